@@ -1,16 +1,15 @@
-/* raftkv-check backup: verifies backup files (see lib/store/backup/backup.h). */
+/* raftkv-check backup: verifies backup files (see lib/store/backup/backup_open.h). */
 #include <inttypes.h>
 #include <limits.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/stat.h>
 
 #include "cmd/raftkv-check/check.h"
 #include "cmd/raftkv-check/findings.h"
 #include "cmd/raftkv-check/scratch_process.h"
-#include "lib/base/text_file.h"
-#include "lib/json/manifest.h"
-#include "lib/store/backup/backup.h"
+#include "lib/base/temp_dir.h"
+#include "lib/etcd_files/snapshot_keys.h"
+#include "lib/store/backup/backup_open.h"
 #include "lib/verify/verify.h"
 
 static const char *temp_dir;
@@ -38,57 +37,28 @@ static void tell_facts(const struct finding_sink *sink, const char *path,
                path);
 }
 
-static void tell_failure(const struct finding_sink *sink, int code, const struct err *why)
+/* A file that a manifest needs counts as damage if it is missing. A snapshot of etcd in a stream may well be intact. */
+static void tell_failure(const struct finding_sink *sink, const struct backup *b, int code,
+                         const struct err *why)
 {
-    sink->tell(sink->self, code == ERR_CORRUPT ? FINDING_WRONG : FINDING_UNKNOWN, why->text);
-    if (code == ERR_CORRUPT)
+    const bool damaged = backup_is_damaged(code, why);
+    const bool incomplete =
+        b->kind == BACKUP_SHARDS && (code == ERR_NOT_FOUND || code == ERR_BAD_REQUEST);
+    sink->tell(sink->self, damaged || incomplete ? FINDING_WRONG : FINDING_UNKNOWN, why->text);
+    if (damaged && b->kind != BACKUP_ETCD)
         sink->tell(sink->self, FINDING_NOTE, BACKUP_SALVAGE_ADVICE);
 }
 
-static int read_manifest(const char *directory, struct manifest *out, struct err *err)
+static int check_snapshot(const char *path, const struct finding_sink *sink, struct err *err)
 {
-    char path[PATH_MAX + sizeof("/" MANIFEST)];
-    struct buf text;
-    snprintf(path, sizeof(path), "%s/" MANIFEST, directory);
-    if (!text_file_filled(path))
-        return err_set(err, ERR_CORRUPT,
-                       "%s: the directory has no " MANIFEST ", so it is not the complete backup of "
-                       "a sharded store; to verify the backups in it, give their names",
-                       directory);
-    int code = text_file_whole(path, MANIFEST_BYTES, &text, err);
-    if (code == 0 && manifest_decode(slice_of(text.data, text.len), out, err) != 0) {
-        err_prefix(err, "%s", path);
-        code = ERR_CORRUPT;
-    }
-    buf_release(&text);
+    char line[PATH_MAX + 128];
+    bool summed;
+    int code = snapshot_keys_verify(path, &summed, err);
+    snprintf(line, sizeof(line), "%s: a snapshot of etcd%s", path,
+             code == 0 && summed ? "" : " without a checksum, so only its structure was verified");
+    if (code == 0)
+        sink->tell(sink->self, FINDING_FACT, line);
     return code;
-}
-
-/* The manifest was written only after its files had been found to have each key exactly once. */
-static void check_store(const char *directory, const struct finding_sink *sink)
-{
-    struct manifest m = {0};
-    struct err why = {0};
-    int code = read_manifest(directory, &m, &why);
-    if (code != 0) {
-        tell_failure(sink, code, &why);
-        return;
-    }
-    for (const struct manifest_file *file = m.files; file < m.files + m.count; file++) {
-        char path[PATH_MAX + sizeof(file->name)];
-        struct backup_facts facts;
-        snprintf(path, sizeof(path), "%s%s%.*s", directory,
-                 directory[strlen(directory) - 1] == '/' ? "" : "/", (int)sizeof(file->name),
-                 file->name);
-        code = backup_prove(path, &facts, &why);
-        if (code == 0 && (!digest_equal(facts.cluster_id, file->cluster) ||
-                          !digest_equal(facts.digest, file->digest)))
-            code = err_set(&why, ERR_CORRUPT, "%s is not the backup that the manifest lists", path);
-        if (code == 0)
-            tell_facts(sink, path, &facts);
-        else
-            tell_failure(sink, code == ERR_NOT_FOUND ? ERR_CORRUPT : code, &why);
-    }
 }
 
 /* `scratch` is NULL if no operand has to be unpacked. */
@@ -97,20 +67,22 @@ static int check_all(const char *const *paths, size_t path_count, const char *sc
 {
     (void)err;
     for (size_t i = 0; i < path_count; i++) {
-        struct backup_facts facts;
+        struct backup b = {
+            .accepts_shards = true, .accepts_etcd = true, .temp_dir = temp_dir_parent(scratch)};
         struct err why = {0};
-        struct stat st;
-        if (strcmp(paths[i], "-") != 0 && stat(paths[i], &st) == 0 && S_ISDIR(st.st_mode)) {
-            check_store(paths[i], sink);
-            continue;
+        int code = backup_open(&b, paths[i], &why);
+        if (code == 0 && b.kind == BACKUP_ETCD)
+            code = check_snapshot(paths[i], sink, &why);
+        if (code != 0 && b.count == 0)
+            tell_failure(sink, &b, code, &why);
+        for (size_t k = 0; k < b.count; k++) {
+            const struct backup_part *p = &b.parts[k];
+            if (p->failure.code == 0)
+                tell_facts(sink, p->name, &p->facts);
+            else
+                tell_failure(sink, &b, p->failure.code, &p->failure);
         }
-        int code = scratch && backup_is_stream(paths[i])
-                       ? backup_prove_stream(paths[i], scratch, &facts, &why)
-                       : backup_prove(paths[i], &facts, &why);
-        if (code == 0)
-            tell_facts(sink, backup_input_name(paths[i]), &facts);
-        else
-            tell_failure(sink, code, &why);
+        backup_close(&b);
     }
     return 0;
 }
@@ -121,7 +93,7 @@ static int run(int operand_count, const char *const *operands)
     bool unpacks = false;
     int from_stdin = 0;
     for (int i = 0; i < operand_count; i++) {
-        unpacks = unpacks || backup_is_stream(operands[i]);
+        unpacks = unpacks || backup_kind_of(operands[i]) == BACKUP_STREAM;
         from_stdin += strcmp(operands[i], "-") == 0;
     }
     if (from_stdin > 1)
@@ -143,8 +115,8 @@ const struct program_command backup_command = {
     .operands_max = -1,
     .footer =
         "FILE may be gzipped or a pipe; - means standard input.\n"
-        "It may also be the directory of a sharded store's backup.\n"
-        "Exit codes: 0 all files are intact, 2 usage, 9 a file is damaged or is not a RaftKV\n"
-        "backup, 10 a file could not be read.\n",
+        "It may also be the directory of a sharded store's backup, or a snapshot of etcd.\n"
+        "Exit codes: 0 all files are intact, 2 usage, 9 a file is damaged or is not a backup,\n"
+        "10 a file could not be read.\n",
     .run = run,
 };

@@ -24,7 +24,7 @@
 #include "lib/etcd_files/export.h"
 #include "lib/member/etcd/directory.h"
 #include "lib/member/member.h"
-#include "lib/store/backup/backup.h"
+#include "lib/store/backup/backup_open.h"
 
 static const char *temp_dir;
 static struct salvage_options salvage = {.keeps_history = true};
@@ -150,11 +150,18 @@ static int open_directory(const char *given, struct kv_view **view, struct err *
 
 static int open_state(const char *path, struct kv_view **view, struct err *err)
 {
-    struct backup_facts facts;
     if (is_directory(path))
         return open_directory(path, view, err);
-    return salvage.wanted ? open_salvaged(path, view, err)
-                          : backup_view(path, temp_dir, &facts, view, err);
+    if (salvage.wanted && backup_kind_of(path) != BACKUP_ETCD)
+        return open_salvaged(path, view, err);
+    struct backup backup = {.wants_views = true, .temp_dir = temp_dir};
+    int code = backup_open(&backup, path, err);
+    if (code == 0) {
+        *view = backup.parts->view;
+        backup.parts->view = NULL;
+    }
+    backup_close(&backup);
+    return code;
 }
 
 /* ---- the output ---- */
@@ -267,7 +274,7 @@ int export_main(int argc, char **argv)
     }
     if (code)
         say(err.text);
-    if (code == ERR_CORRUPT && !salvage.wanted)
+    if (backup_is_damaged(code, &err) && !salvage.wanted)
         say("export another member or backup. If there is none, --salvage saves all that is "
             "readable of damaged data");
     mem_free(operands);

@@ -6,7 +6,7 @@
 #include "lib/base/mem.h"
 #include "lib/base/opt.h"
 #include "lib/kv/version_jump.h"
-#include "lib/store/backup/backup.h"
+#include "lib/store/backup/backup_open.h"
 #include "lib/store/backup/restore.h"
 
 static const char *data_dir;
@@ -114,7 +114,7 @@ int restore_main(int argc, char **argv)
         code = restore_state_above(file, data_dir, above_version, &restored, &err);
     if (code != 0) {
         fprintf(stderr, "raftkv-node: " RESTORE_COMMAND ": %s\n", err.text);
-        if (code == ERR_CORRUPT)
+        if (backup_is_damaged(code, &err))
             fputs("raftkv-node: " RESTORE_COMMAND ": " BACKUP_SALVAGE_ADVICE "\n", stderr);
         return err_exit_status(code);
     }

@@ -47,7 +47,7 @@ static int take_row(void *keys, const struct bolt_row *row, struct err *err)
     struct snapshot_keys *s = keys;
     struct scratch_row stored;
     int code = key_row_decode(&s->file, row, &stored, err);
-    if (code == 0 && stored.key.len > 0 && slice_has_prefix(stored.key, s->prefix))
+    if (code == 0 && s->scratch && stored.key.len > 0 && slice_has_prefix(stored.key, s->prefix))
         scratch_add(s->scratch, &stored);
     return code;
 }
@@ -64,23 +64,39 @@ static int open_scratch(struct snapshot_keys *s, const char *temp_dir, struct er
     return code;
 }
 
-int snapshot_keys_open(const char *path, struct slice prefix, const char *temp_dir,
-                       struct snapshot_keys **out, struct err *err)
+/* Without `temp_dir`, the keys are not kept. */
+static int load(struct snapshot_keys *s, const char *path, const char *temp_dir, struct err *err)
 {
-    struct snapshot_keys *s = *out = mem_zalloc(sizeof(*s));
     struct bolt_reader *bolt = NULL;
     const char *slash = strrchr(path, '/');
     char directory[PATH_MAX];
     snprintf(directory, sizeof(directory), "%.*s", slash ? (int)(slash - path) : 1,
              slash ? path : ".");
-    s->prefix = prefix;
     buf_init(&s->value, LIMIT_VALUE_BYTES_CEILING);
     int code = dir_file_open(&s->file, directory, slash ? slash + 1 : path, err);
     code = code ? code : check_sum(s, err);
     code = code ? code : bolt_read_open(&s->file, &bolt, err);
-    code = code ? code : open_scratch(s, temp_dir, err);
+    code = code || !temp_dir ? code : open_scratch(s, temp_dir, err);
     code = code ? code : bolt_read_walk(bolt, "key", take_row, s, err);
     bolt_read_close(bolt);
+    return code;
+}
+
+int snapshot_keys_verify(const char *path, bool *summed, struct err *err)
+{
+    struct snapshot_keys *s = mem_zalloc(sizeof(*s));
+    int code = load(s, path, NULL, err);
+    *summed = s->file.size % SECTOR_BYTES != 0;
+    snapshot_keys_close(s);
+    return code;
+}
+
+int snapshot_keys_open(const char *path, struct slice prefix, const char *temp_dir,
+                       struct snapshot_keys **out, struct err *err)
+{
+    struct snapshot_keys *s = *out = mem_zalloc(sizeof(*s));
+    s->prefix = prefix;
+    int code = load(s, path, temp_dir, err);
     if (code != 0)
         return code;
     scratch_loaded(s->scratch);

@@ -343,16 +343,20 @@ void inspect_tell(const struct inspection *in, enum finding kind, const char *fi
     in->sink.tell(in->sink.self, kind, line.text);
 }
 
-/* The message usually begins with a path in the copy, which the user does not know. */
+void inspect_name_original(struct err *err, const char *copy, const char *shown)
+{
+    const char *rest = err ? strstr(err->text, copy) : NULL;
+    if (rest)
+        err_reword(err, err->code, err, "%.*s%s%s", (int)(rest - err->text), err->text, shown,
+                   rest + strlen(copy));
+    else
+        err_prefix(err, "%s", shown);
+}
+
 void inspect_tell_err(const struct inspection *in, enum finding kind, const struct err *err)
 {
-    const char *copy = data_dir_path(in->copy), *rest = strstr(err->text, copy);
-    struct err line;
-    if (!rest)
-        err_set(&line, err->code, "%s: %s", in->shown, err->text);
-    else
-        err_set(&line, err->code, "%.*s%s%s", (int)(rest - err->text), err->text, in->shown,
-                rest + strlen(copy));
+    struct err line = *err;
+    inspect_name_original(&line, data_dir_path(in->copy), in->shown);
     in->sink.tell(in->sink.self, kind, line.text);
 }
 

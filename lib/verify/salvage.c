@@ -10,7 +10,7 @@
 #include <sys/stat.h>
 
 #include "lib/base/mem.h"
-#include "lib/store/backup/backup.h"
+#include "lib/store/backup/backup_open.h"
 #include "lib/verify/dropped_internal.h"
 #include "lib/verify/replay_internal.h"
 #include "lib/verify/scratch_internal.h"
@@ -57,7 +57,7 @@ static int copy(struct salvage *s, const char *path, const char *to, struct err 
     if (stat(path, &st) != 0)
         return err_errno(err, errno == ENOENT ? ERR_NOT_FOUND : ERR_IO, errno, "%s", path);
     s->is_backup = !S_ISDIR(st.st_mode);
-    if (s->is_backup && backup_is_stream(path))
+    if (backup_kind_of(path) == BACKUP_STREAM)
         return err_set(err, ERR_USAGE,
                        "%s: --salvage needs a plain file; unpack it first, as with "
                        "'gzip -dc FILE >plain.db', even if that reports an error",

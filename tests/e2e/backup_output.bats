@@ -61,6 +61,12 @@ load backup
     assert_equal "$(ls)" share
 }
 
+@test "backup: no other member is tried after the local file has failed" {
+    start_cluster 3
+    run -7 injected fallocate error=ENOSPC "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(endpoints)" backup b.db
+    assert_equal "$(grep -c INJECTED ../calls)" 1
+}
+
 @test "backup --keep: neither replaces a file that has the new name, nor deletes a link" {
     local index second link taken=()
     one_node

@@ -126,10 +126,26 @@ lease_of() { raftkv-ctl get -o json "$1" | field .lease; }
     assert_output $'-other\t1'
     run -70 raftkv-ctl diff --all --from-backup - <etcd.db
     assert_output --partial 'this is a snapshot of etcd'
+    run -0 raftkv-check backup etcd.db
+    assert_line 'etcd.db: a snapshot of etcd'
+    head -c -32 etcd.db >unsummed.db
+    run -0 raftkv-check backup unsummed.db
+    assert_output --partial 'without a checksum'
+    run -10 raftkv-check backup - <etcd.db
+    refute_output --partial salvage
+    for command in 'raftkv-node restore --data-dir new etcd.db' 'raftkv-etcd export etcd.db again.db'; do
+        # shellcheck disable=SC2086
+        run -70 $command
+        assert_output --partial 'this is a snapshot of etcd'
+        refute_output --partial salvage
+    done
     printf x | dd of=etcd.db bs=1 seek=500000 conv=notrunc
     printf y | dd of=etcd.db bs=1 seek=500001 conv=notrunc
     run -70 raftkv-ctl diff --all --from-backup etcd.db
     assert_output --partial checksum
+    run -9 raftkv-check backup etcd.db
+    assert_output --partial 'its checksum is wrong'
+    refute_output --partial salvage
     assert_equal "$(ls plans)" ''
 }
 

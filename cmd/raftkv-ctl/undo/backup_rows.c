@@ -1,38 +1,29 @@
 #include "cmd/raftkv-ctl/undo/backup_rows.h"
 
-#include <fcntl.h>
 #include <inttypes.h>
-#include <limits.h>
-#include <stdio.h>
 #include <string.h>
-#include <sys/stat.h>
-#include <unistd.h>
 
 #include "cmd/raftkv-ctl/archive/access.h"
 #include "cmd/raftkv-ctl/shard/shard.h"
 #include "lib/archive/extract.h"
 #include "lib/archive/log_object.h"
 #include "lib/base/mem.h"
-#include "lib/base/text_file.h"
 #include "lib/client/log_read.h"
 #include "lib/etcd_files/snapshot_keys.h"
-#include "lib/json/manifest.h"
 #include "lib/kv/range.h"
 #include "lib/kv/shard/shard_page.h"
-#include "lib/store/backup/backup.h"
-#include "lib/store/backup/view.h"
+#include "lib/store/backup/backup_open.h"
 
 enum { PAGE_ITEMS = 1000, PAGE_BYTES_WANTED = 1 << 20 };
 
 struct backup_rows {
     struct ctl *c;
     struct selection keys;
-    struct snapshot_keys *snapshot; /* if it is NULL, there are `count` files */
-    size_t count;
+    struct snapshot_keys *snapshot; /* if it is NULL, the backup has the keys */
+    struct backup backup;
     /* For a state from an archive: whether the cluster with its id has another history, or why that is not known. */
     bool forked;
     struct err uncompared;
-    struct kv_view *views[SHARD_CLUSTERS_MAX];
     const struct shard_map *maps[SHARD_CLUSTERS_MAX]; /* NULL if the store was not sharded */
     struct slice start, end;                          /* of the keys that have not been read */
     uint8_t start_space[LIMIT_KEY_BYTES + 1], end_space[LIMIT_KEY_BYTES];
@@ -40,23 +31,23 @@ struct backup_rows {
 
 /* ---- opening ---- */
 
-static int add_file(struct backup_rows *b, const char *path, struct backup_facts *facts,
-                    struct err *err)
+/* Each call adds the files of one backup. */
+static int add_backup(struct backup_rows *b, const char *path, struct err *err)
 {
-    const size_t i = b->count++;
-    int code = backup_view(path, ctl_temp_dir(), facts, &b->views[i], err);
-    if (code != 0 || state_header(b->views[i]->state)->shard_revision == 0)
-        return code;
-    b->maps[i] = state_shards(b->views[i]->state, err);
-    return b->maps[i] ? 0 : err->code;
+    size_t i = b->backup.count;
+    int code = backup_open(&b->backup, path, err);
+    for (; code == 0 && i < b->backup.count; i++) {
+        struct state *state = b->backup.parts[i].view->state;
+        if (state_header(state)->shard_revision > 0 && !(b->maps[i] = state_shards(state, err)))
+            code = err->code;
+    }
+    return code;
 }
 
-static int open_file(struct backup_rows *b, const char *path, struct err *err)
+static int check_single(const struct backup_rows *b, struct err *err)
 {
-    struct backup_facts facts = {0};
-    int code = add_file(b, path, &facts, err);
-    if (code != 0 || !b->maps[0])
-        return code;
+    if (b->backup.count > 1 || !b->maps[0])
+        return 0;
     struct shard_reach reach = {.map = b->maps[0]};
     shard_reach_range(&reach, (struct key_range){b->start, b->end});
     if (!reach.own)
@@ -67,49 +58,15 @@ static int open_file(struct backup_rows *b, const char *path, struct err *err)
     return 0;
 }
 
-/* The manifest is written only if its files have each key exactly once. */
-static int open_directory(struct backup_rows *b, const char *directory, struct err *err)
-{
-    char path[PATH_MAX + 64];
-    struct manifest m = {0};
-    struct buf text;
-    snprintf(path, sizeof(path), "%s/" MANIFEST, directory);
-    if (!text_file_filled(path))
-        return err_set(err, ERR_USAGE,
-                       "%s has no " MANIFEST ", so it is not the complete backup of a sharded "
-                       "store; name one backup in it",
-                       directory);
-    int code = text_file_whole(path, MANIFEST_BYTES, &text, err);
-    if (code == 0 && (code = manifest_decode(slice_of(text.data, text.len), &m, err)) != 0)
-        err_prefix(err, "%s", path);
-    buf_release(&text);
-    for (size_t i = 0; code == 0 && i < m.count; i++) {
-        struct backup_facts facts = {0};
-        snprintf(path, sizeof(path), "%s/%.*s", directory, (int)sizeof(m.files[i].name),
-                 m.files[i].name);
-        code = add_file(b, path, &facts, err);
-        if (code == 0 && (!b->maps[i] || !digest_equal(facts.digest, m.files[i].digest)))
-            code = err_set(err, ERR_CORRUPT, "%s is not the backup that the manifest lists", path);
-    }
-    return code || b->count > 0 ? code : err_set(err, ERR_USAGE, "%s lists no backup", path);
-}
-
-static bool is_snapshot(const char *path)
-{
-    uint8_t beginning[BACKUP_ETCD_MAGIC_END];
-    int fd = text_file_filled(path) ? open(path, O_RDONLY | O_CLOEXEC) : -1;
-    if (fd < 0)
-        return false;
-    const ssize_t len = read(fd, beginning, sizeof(beginning));
-    close(fd);
-    return len > 0 && backup_is_of_etcd(slice_of(beginning, (size_t)len));
-}
-
 static struct backup_rows *rows_new(struct ctl *c, const struct selection *keys)
 {
     struct backup_rows *b = mem_zalloc(sizeof(*b));
     b->c = c;
     b->keys = *keys;
+    b->backup = (struct backup){.accepts_shards = true,
+                                .accepts_etcd = true,
+                                .wants_views = true,
+                                .temp_dir = ctl_temp_dir()};
     b->start = keys->name;
     b->end = selection_range(keys, b->end_space).end;
     b->end = b->end.data ? b->end : prefix_end(keys->name, b->end_space);
@@ -120,12 +77,10 @@ int backup_rows_open(struct ctl *c, const char *path, const struct selection *ke
                      struct backup_rows **out, struct err *err)
 {
     struct backup_rows *b = *out = rows_new(c, keys);
-    struct stat st;
-    int code = is_snapshot(path)
-                   ? snapshot_keys_open(path, keys->name, ctl_temp_dir(), &b->snapshot, err)
-               : strcmp(path, "-") != 0 && stat(path, &st) == 0 && S_ISDIR(st.st_mode)
-                   ? open_directory(b, path, err)
-                   : open_file(b, path, err);
+    int code = add_backup(b, path, err);
+    if (code == 0 && b->backup.kind == BACKUP_ETCD)
+        code = snapshot_keys_open(path, keys->name, ctl_temp_dir(), &b->snapshot, err);
+    code = code ? code : check_single(b, err);
     /* That exit status would mean that a key is missing. */
     return code == ERR_NOT_FOUND ? (err->code = ERR_USAGE) : code;
 }
@@ -174,16 +129,14 @@ static int check_version(const struct backup_rows *b, const struct extracted *s,
 static int open_extracted(struct backup_rows *b, const struct extraction *x, struct err *err)
 {
     char time[HISTORY_POINT_TEXT_BYTES];
-    struct backup_facts facts;
     int code = 0;
     for (const struct extracted *s = x->states; code == 0 && s < x->states + x->count; s++) {
         archive_note(x->archive, "the earlier state is version %" PRIu64 " of line %s, as of %s",
                      s->version, s->line->name,
                      history_point_text(HISTORY_POINT_TIME | s->time_ms, time));
-        code = x->count == 1 ? open_file(b, s->workspace.state, err)
-                             : add_file(b, s->workspace.state, &facts, err);
+        code = add_backup(b, s->workspace.state, err);
     }
-    return code;
+    return code ? code : check_single(b, err);
 }
 
 /* The views keep the files open, so those are deleted at once, and a later signal leaves nothing behind. */
@@ -218,8 +171,7 @@ void backup_rows_close(struct backup_rows *b)
 {
     if (!b)
         return;
-    for (size_t i = 0; i < b->count; i++)
-        kv_view_close(b->views[i]);
+    backup_close(&b->backup);
     snapshot_keys_close(b->snapshot);
     mem_free(b);
 }
@@ -228,9 +180,9 @@ void backup_rows_close(struct backup_rows *b)
 
 static const struct kv_view *owner_of(const struct backup_rows *b, struct slice key)
 {
-    for (size_t i = 0; i < b->count; i++)
+    for (size_t i = 0; i < b->backup.count; i++)
         if (!b->maps[i] || shard_owns(b->maps[i], key))
-            return b->views[i];
+            return b->backup.parts[i].view;
     return NULL;
 }
 
@@ -260,7 +212,7 @@ static void continue_after(struct backup_rows *b, const struct buf *page)
 int backup_rows_read(struct backup_rows *b, struct buf *page, bool *more, struct err *err)
 {
     const struct slice border =
-        b->maps[0] ? next_border(b->maps, b->count, b->start) : slice_of(NULL, 0);
+        b->maps[0] ? next_border(b->maps, b->backup.count, b->start) : slice_of(NULL, 0);
     const bool ends_at_border =
         border.len > 0 && (b->end.len == 0 || slice_compare(border, b->end) < 0);
     const struct kv_view *view = owner_of(b, b->start);
@@ -291,7 +243,8 @@ static int compare_stores(const struct backup_rows *b, bool *same, struct err *e
     struct err why;
     int code = survey_add_first(v, b->c->client, &s, &why);
     *same = code == 0 && s->map->revision > 0 &&
-            digest_equal(s->map->store, b->maps[0] ? b->maps[0]->store : b->views[0]->cluster_id);
+            digest_equal(s->map->store,
+                         b->maps[0] ? b->maps[0]->store : b->backup.parts[0].view->cluster_id);
     survey_free(v);
     if (code == 0 || code == ERR_UPGRADE_PENDING) /* an earlier release has no shards */
         return 0;
@@ -310,7 +263,7 @@ int backup_rows_origin(const struct backup_rows *b, enum backup_origin *origin, 
         return 0;
     }
     int code = selection_probe(c, &b->keys, CLIENT_NOW, &version, NULL, err);
-    hex128(b->views[0]->cluster_id, id);
+    hex128(b->backup.parts[0].view->cluster_id, id);
     bool same = strcmp(id, client_cluster(c->client)) == 0 || strcmp(id, c->reply.partner) == 0;
     code = code || same ? code : compare_stores(b, &same, err);
     if (code == 0 && !same)

@@ -51,26 +51,8 @@ struct shard_map;
 /* Reads the map from the verified backup of a shard. */
 int backup_read_shards(const char *path, struct shard_map *map, struct err *err);
 
-/* Whether the backup has to be unpacked before it can be read: `path` is "-" for standard input, a
- * pipe, or a compressed file. Nothing is consumed from a pipe. */
-bool backup_is_stream(const char *path);
 /* Returns the name to use in messages: the path, or "standard input". */
 const char *backup_input_name(const char *path);
-/* Like backup_prove, for a path for which backup_is_stream is true. The backup is unpacked into
- * the existing directory `scratch`, which the caller deletes afterwards. Returns ERR_USAGE for
- * an unsupported format, with a message that says how to unpack it, and ERR_DISK_FULL if the
- * unpacked backup does not fit. */
-int backup_prove_stream(const char *path, const char *scratch, struct backup_facts *out,
-                        struct err *err);
-
-enum { BACKUP_ETCD_MAGIC_END = 20 };
-bool backup_is_of_etcd(
-    struct slice beginning); /* whether a file that begins so is etcd's snapshot */
-
-struct kv_view;
-/* Verifies a backup, and opens it for reading. A stream is unpacked in `temp_dir`. Close `*view` also after an error. */
-int backup_view(const char *path, const char *temp_dir, struct backup_facts *facts,
-                struct kv_view **view, struct err *err);
 
 /* Returns ERR_USAGE if a backup at this path would replace a file of a node, or be mistaken for
  * one. */

@@ -86,16 +86,20 @@ bool backup_is_of_etcd(struct slice beginning)
                0;
 }
 
+int backup_refuse_etcd(const char *name, struct err *err)
+{
+    return err_caused(err, ERR_CORRUPT, CAUSE_MISPLACED,
+                      "%s: this is a snapshot of etcd; etcdutl restores it, and raftkv-ctl and "
+                      "raftkv-check read it from a file that is not compressed",
+                      name);
+}
+
 int backup_header_read(const char *name, const uint8_t page[PAGE_BYTES], size_t len,
                        struct backup_header *out, struct err *err)
 {
     static const char magic[] = "SQLite format 3";
     if (backup_is_of_etcd(slice_of(page, len)))
-        return err_set(
-            err, ERR_CORRUPT,
-            "%s: this is a snapshot of etcd; etcdutl restores it, and raftkv-ctl reads it "
-            "from a file that is not compressed",
-            name);
+        return backup_refuse_etcd(name, err);
     if (len < sizeof(magic) || memcmp(page, magic, sizeof(magic)) != 0)
         return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED, "%s: not a database", name);
     if (len < PAGE_BYTES)

@@ -21,8 +21,14 @@ int backup_header_read(const char *name, const uint8_t page[PAGE_BYTES], size_t 
 /* Returns ERR_CORRUPT, with the message that page `number` has a wrong checksum. */
 int backup_page_damaged(const char *name, uint64_t number, struct err *err);
 
+enum { BACKUP_ETCD_MAGIC_END = 20 };
+bool backup_is_of_etcd(struct slice beginning);
+int backup_refuse_etcd(const char *name, struct err *err); /* returns ERR_CORRUPT */
+
+bool backup_is_compressed(struct slice beginning);
+
 struct backup_stream;
-/* Opens a path for which backup_is_stream is true, and checks its first page. Writes nothing. */
+/* Opens a path of the kind BACKUP_STREAM, and checks its first page. Writes nothing. */
 int backup_stream_open(const char *path, struct backup_stream **out, struct err *err);
 /* Writes the rest of the stream to the new file `name` in `dir`, and verifies that file. The file
  * is not synced; after an error it is deleted. */

@@ -10,8 +10,6 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <poll.h>
-#include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -20,15 +18,12 @@
 #include "lib/base/cause.h"
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
-#include "lib/base/temp_dir.h"
 #include "lib/store/backup/backup_internal.h"
-#include "lib/store/backup/view.h"
 #include "lib/store/inspect.h"
 #include "lib/store/store_internal.h"
 
 enum {
     BLOCK_BYTES = 64 * PAGE_BYTES,
-    MAGIC_BYTES = 6,
     WRITER_WAIT_MS = 2000, /* how long to wait for a writer to open a named pipe */
 };
 
@@ -64,22 +59,9 @@ static const struct compression *compression_of(const uint8_t *bytes, size_t len
     return NULL;
 }
 
-bool backup_is_stream(const char *path)
+bool backup_is_compressed(struct slice beginning)
 {
-    struct stat st;
-    uint8_t magic[MAGIC_BYTES];
-    if (strcmp(path, "-") == 0)
-        return true;
-    if (stat(path, &st) != 0)
-        return false;
-    if (!S_ISREG(st.st_mode))
-        return S_ISFIFO(st.st_mode);
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
-    if (fd < 0)
-        return false;
-    ssize_t len = pread(fd, magic, sizeof(magic), 0);
-    close(fd);
-    return len > 0 && compression_of(magic, (size_t)len);
+    return compression_of(beginning.data, beginning.len) != NULL;
 }
 
 const char *backup_input_name(const char *path)
@@ -223,19 +205,6 @@ static int write_file(struct backup_stream *s, struct data_dir *dir, const char 
     return code;
 }
 
-/* Messages name the input, since the user does not know the unpacked file. */
-static int verify_file(const struct backup_stream *s, const char *path, struct backup_facts *out,
-                       struct err *err)
-{
-    struct err why = {0};
-    size_t len = strlen(path);
-    int code = backup_prove(path, out, &why);
-    if (code == 0)
-        return 0;
-    bool named = strncmp(why.text, path, len) == 0;
-    return err_set(err, code, "%s%s%s", s->name, named ? "" : ": ", why.text + (named ? len : 0));
-}
-
 int backup_stream_unpack(struct backup_stream *s, struct data_dir *dir, const char *name,
                          struct backup_facts *out, struct err *err)
 {
@@ -243,56 +212,10 @@ int backup_stream_unpack(struct backup_stream *s, struct data_dir *dir, const ch
     int code = check_space(s, dir, err);
     if (code == 0)
         code = write_file(s, dir, name, err);
-    if (code == 0)
-        code = verify_file(s, path, out, err);
+    if (code == 0 && (code = backup_prove(path, out, err)) != 0)
+        inspect_name_original(err, path, s->name);
     if (code)
         data_dir_unlink(dir, name, NULL);
     mem_free(path);
-    return code;
-}
-
-/* The view, unless that is NULL, keeps the file open after it is deleted. */
-static int unpack(const char *path, const char *scratch, struct backup_facts *out,
-                  struct kv_view **view, struct err *err)
-{
-    static const char name[] = "unpacked.db";
-    struct backup_stream *s = NULL;
-    struct data_dir *dir = NULL;
-    int code = backup_stream_open(path, &s, err);
-    if (code == 0)
-        code = data_dir_open(scratch, &dir, err);
-    if (code == 0)
-        code = backup_stream_unpack(s, dir, name, out, err);
-    if (code == 0 && view) {
-        char *file = data_dir_join(dir, name);
-        code = kv_view_open_file(file, !out->sqlite_copy, view, err);
-        mem_free(file);
-    }
-    if (code == 0)
-        code = data_dir_unlink(dir, name, err);
-    data_dir_close(dir);
-    backup_stream_close(s);
-    return code;
-}
-
-int backup_prove_stream(const char *path, const char *scratch, struct backup_facts *out,
-                        struct err *err)
-{
-    return unpack(path, scratch, out, NULL, err);
-}
-
-int backup_view(const char *path, const char *temp_dir, struct backup_facts *facts,
-                struct kv_view **view, struct err *err)
-{
-    char scratch[PATH_MAX];
-    if (!backup_is_stream(path)) {
-        int code = backup_prove(path, facts, err);
-        return code ? code : kv_view_open_file(path, !facts->sqlite_copy, view, err);
-    }
-    int code = temp_dir_make(temp_dir, "raftkv-backup-", scratch, sizeof(scratch), err);
-    if (code != 0)
-        return code;
-    code = unpack(path, scratch, facts, view, err);
-    temp_dir_erase(scratch, NULL);
     return code;
 }

@@ -19,6 +19,7 @@
 #include "lib/kv/gaps.h"
 #include "lib/kv/version_jump.h"
 #include "lib/store/backup/backup_internal.h"
+#include "lib/store/backup/backup_open.h"
 #include "lib/store/backup/snapshot_internal.h"
 #include "lib/store/inspect.h"
 #include "lib/store/log/log_store_internal.h"
@@ -32,20 +33,19 @@ enum { GENERATION = 2 }; /* raft.db is created with generation 1, which gets no 
 
 struct proved {
     const char *path;
-    kv_version above;             /* the operator's bound */
-    struct backup_stream *stream; /* NULL if the file is verified in place and then copied */
+    kv_version above; /* the operator's bound */
     struct stat before;
-    struct backup_facts facts;
+    struct backup backup;       /* a file is verified in place and then copied */
+    struct backup_facts *facts; /* of a stream only once it is unpacked */
 };
 
-/* Verifies a file. For a stream, only the first page can be verified before it is unpacked. */
 static int prove(struct proved *file, struct err *err)
 {
-    if (backup_is_stream(file->path))
-        return backup_stream_open(file->path, &file->stream, err);
     if (stat(file->path, &file->before) != 0)
-        file->before = (struct stat){0}; /* backup_prove reports the error */
-    return backup_prove(file->path, &file->facts, err);
+        file->before = (struct stat){0}; /* backup_open reports the error */
+    int code = backup_open(&file->backup, file->path, err);
+    file->facts = code ? NULL : &file->backup.parts->facts;
+    return code;
 }
 
 static int file_open(const char *path, struct plain_file *f, struct err *err)
@@ -342,8 +342,8 @@ static int kv_fetch(struct proved *file, struct data_dir *dir, struct err *err)
     struct plain_file f = {.fd = -1};
     kv_file_name(GENERATION, name);
     int code = kv_store_clean(dir, 1, NULL, err);
-    if (code == 0 && file->stream)
-        return backup_stream_unpack(file->stream, dir, name, &file->facts, err);
+    if (code == 0 && file->backup.stream)
+        return backup_stream_unpack(file->backup.stream, dir, name, file->facts, err);
     if (code == 0)
         code = file_open(file->path, &f, err);
     if (code == 0)
@@ -374,12 +374,12 @@ static int kv_secure(const struct proved *file, struct data_dir *dir, struct err
     uint64_t repaired;
     kv_file_name(GENERATION, name);
     int code = plain_open(&f, dir, name, true, err);
-    if (code == 0 && file->facts.sqlite_copy)
+    if (code == 0 && file->facts->sqlite_copy)
         code = leave_wal_mode(&f, err);
     if (code == 0)
         code = plain_sync(&f, err);
     plain_close(&f);
-    if (code == 0 && file->facts.sqlite_copy)
+    if (code == 0 && file->facts->sqlite_copy)
         code = kv_store_repair_checksums(dir, GENERATION, &repaired, err);
     return code;
 }
@@ -388,16 +388,16 @@ static int kv_secure(const struct proved *file, struct data_dir *dir, struct err
 
 static int plan(const struct proved *file, struct restored *out, struct err *err)
 {
-    raft_index index = file->facts.index;
-    kv_version version = state_version_at(&file->facts.header, index);
-    *out = (struct restored){.from_cluster = file->facts.cluster_id,
+    raft_index index = file->facts->index;
+    kv_version version = state_version_at(&file->facts->header, index);
+    *out = (struct restored){.from_cluster = file->facts->cluster_id,
                              .cluster_id = {.hi = random_id(), .lo = random_id()},
                              .after = index,
                              .version = version,
-                             .keys = file->facts.keys,
-                             .from_role = (enum mirror_role)file->facts.header.mirror_role,
+                             .keys = file->facts->keys,
+                             .from_role = (enum mirror_role)file->facts->header.mirror_role,
                              .generation = GENERATION,
-                             .header = file->facts.header};
+                             .header = file->facts->header};
     uint64_t now_ms = clock_wall_ms();
     kv_version above = mirror_promotion_bound(&out->header, now_ms);
     const uint64_t serial = state_serial_at(&out->header, index);
@@ -416,7 +416,7 @@ static int fill(struct proved *file, struct data_dir *dir, struct log_store *log
     int code = kv_fetch(file, dir, err);
     if (code == 0)
         code = plan(file, r, err);
-    raft_term term = file->facts.term + 1;
+    raft_term term = file->facts->term + 1;
     struct membership m = first_membership(id, r->begins, LOG_STORE_UNNAMED, LOG_STORE_UNNAMED);
     if (code == 0)
         code = kv_secure(file, dir, err);
@@ -459,7 +459,7 @@ int restore_state_above(const char *file, const char *dir, kv_version above, str
         code = refuse_own_copy(file, dir, err);
     if (code == 0)
         code = prove(&proved, err);
-    if (code == 0 && !proved.stream)
+    if (code == 0 && !proved.backup.stream)
         code = plan(&proved, out, err); /* so that a refusal creates nothing */
     if (code == 0)
         code = data_dir_open(dir, &d, err);
@@ -475,7 +475,7 @@ int restore_state_above(const char *file, const char *dir, kv_version above, str
     if (d)
         hand_over(d, is_new);
     data_dir_close(d);
-    backup_stream_close(proved.stream);
+    backup_close(&proved.backup);
     return code ? code : closed;
 }
 

@@ -40,7 +40,7 @@ struct restored {
 
 /*
  * Verifies `file`, which holds a state without a WAL, and restores it into `dir`, which may be
- * missing or empty. A stream (backup_is_stream) is unpacked into `dir` and verified there, so a
+ * missing or empty. A stream (BACKUP_STREAM) is unpacked into `dir` and verified there, so a
  * damaged stream leaves an unfinished restore.
  *
  * Returns ERR_USAGE if `dir` already holds data, which is left unchanged, or if the file has an

@@ -28,6 +28,7 @@ struct fetch {
     struct replicas_options how;
     struct backup_members members;
     struct backup_file file;
+    bool file_failed; /* the error concerns the local file, so trying another member is pointless */
     struct replica *source;
     uint64_t patience_us, moved_us;
     raft_index index;
@@ -286,6 +287,13 @@ static int await_copy(struct fetch *f, struct err *err)
     return code;
 }
 
+/* Passes on the result of an operation on the local file. */
+static int on_file(struct fetch *f, int code)
+{
+    f->file_failed = code != 0;
+    return code;
+}
+
 static int fetch_piece(struct fetch *f, struct err *err)
 {
     struct client_reply *reply = &f->members.replicas.reply;
@@ -300,12 +308,12 @@ static int fetch_piece(struct fetch *f, struct err *err)
                        "%s: sent a piece of the backup with an invalid size, %zu bytes",
                        f->source->url, reply->body.len);
     f->moved_us = clock_now_us();
-    return backup_file_write(&f->file, &reply->body, err);
+    return on_file(f, backup_file_write(&f->file, &reply->body, err));
 }
 
 static int fetch_copy(struct fetch *f, struct err *err)
 {
-    int code = backup_file_begin(&f->file, f->bytes, err);
+    int code = on_file(f, backup_file_begin(&f->file, f->bytes, err));
     while (code == 0 && f->file.written < f->bytes) {
         progress(f, "fetching", f->file.written, f->bytes);
         while ((code = fetch_piece(f, err)) != 0 && goes_on(f, code))
@@ -324,6 +332,7 @@ static int prove(struct fetch *f, struct backup_facts *facts, struct err *err)
         code = backup_prove(f->file.path, facts, err);
     if (code == 0 && facts->sqlite_copy) /* a member always sends valid checksums */
         code = err_set(err, ERR_CORRUPT, "its first page is damaged");
+    f->file_failed = code != 0 && code != ERR_CORRUPT;
     if (code == ERR_CORRUPT)
         err_prefix(err, "the backup sent by %s (%s) is invalid", f->source->node.name,
                    f->source->url);
@@ -346,7 +355,7 @@ static int prove(struct fetch *f, struct backup_facts *facts, struct err *err)
                        f->index, f->acknowledged);
     if (!f->options->whole_store || facts->header.shard_revision == 0)
         return 0;
-    code = backup_read_shards(f->file.path, f->map, err);
+    code = on_file(f, backup_read_shards(f->file.path, f->map, err));
     return code ? code : check_whole(f, err);
 }
 
@@ -354,6 +363,7 @@ static int prove(struct fetch *f, struct backup_facts *facts, struct err *err)
 
 static int try_source(struct fetch *f, struct backup_facts *facts, struct err *err)
 {
+    f->file_failed = false;
     int code = choose_index(f, err);
     if (code == 0)
         code = await_copy(f, err);
@@ -414,12 +424,6 @@ static int fetch_from(struct fetch *f, size_t at, struct backup_facts *facts, st
     }
 }
 
-/* Whether the error concerns the local file, in which case trying another member is pointless. */
-static bool is_ours(const struct fetch *f, const struct err *err)
-{
-    return strncmp(err->text, f->file.path, strlen(f->file.path)) == 0;
-}
-
 static int fetch_from_any(struct fetch *f, struct backup_facts *facts, struct err *err)
 {
     enum mirror_role role;
@@ -435,7 +439,7 @@ static int fetch_from_any(struct fetch *f, struct backup_facts *facts, struct er
         try_acknowledged(f);
     for (size_t at = 0; at < f->members.replicas.count; at++) {
         code = fetch_from(f, at, facts, err);
-        if (code == 0 || code == ERR_CROSS_SHARD || is_ours(f, err) || stopped(f) ||
+        if (code == 0 || code == ERR_CROSS_SHARD || f->file_failed || stopped(f) ||
             is_last_source(&f->members.replicas, at))
             break;
         f->options->note(f->options->self, err);

@@ -1,0 +1,169 @@
+#include "lib/store/backup/backup_open.h"
+
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "lib/base/cause.h"
+#include "lib/base/mem.h"
+#include "lib/base/temp_dir.h"
+#include "lib/base/text_file.h"
+#include "lib/json/manifest.h"
+#include "lib/store/backup/backup_internal.h"
+
+#define UNPACKED "unpacked.db"
+
+enum backup_kind backup_kind_of(const char *path)
+{
+    uint8_t bytes[BACKUP_ETCD_MAGIC_END];
+    struct stat st;
+    if (strcmp(path, "-") == 0)
+        return BACKUP_STREAM;
+    if (stat(path, &st) != 0)
+        return BACKUP_FILE;
+    if (!S_ISREG(st.st_mode))
+        return S_ISDIR(st.st_mode)    ? BACKUP_SHARDS
+               : S_ISFIFO(st.st_mode) ? BACKUP_STREAM
+                                      : BACKUP_FILE;
+    const int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return BACKUP_FILE;
+    const ssize_t len = pread(fd, bytes, sizeof(bytes), 0);
+    close(fd);
+    const struct slice beginning = slice_of(bytes, len > 0 ? (size_t)len : 0);
+    if (backup_is_of_etcd(beginning))
+        return BACKUP_ETCD;
+    return backup_is_compressed(beginning) ? BACKUP_STREAM : BACKUP_FILE;
+}
+
+static struct backup_part *part_add(struct backup *b, const char *name)
+{
+    b->parts = mem_realloc(b->parts, (b->count + 1) * sizeof(*b->parts));
+    b->parts[b->count] = (struct backup_part){.name = mem_strdup(name)};
+    return &b->parts[b->count++];
+}
+
+static int view_open(const struct backup *b, struct backup_part *p, const char *file,
+                     struct err *err)
+{
+    return b->wants_views ? kv_view_open_file(file, !p->facts.sqlite_copy, &p->view, err) : 0;
+}
+
+static int open_file(const struct backup *b, struct backup_part *p, struct err *err)
+{
+    int code = backup_prove(p->name, &p->facts, err);
+    return code ? code : view_open(b, p, p->name, err);
+}
+
+/* The view keeps the unpacked file open after it is deleted. */
+static int unpack(struct backup *b, struct backup_part *p, struct err *err)
+{
+    char scratch[PATH_MAX], file[PATH_MAX + sizeof("/" UNPACKED)];
+    struct data_dir *dir = NULL;
+    int code = temp_dir_make(b->temp_dir, "raftkv-backup-", scratch, sizeof(scratch), err);
+    if (code != 0)
+        return code;
+    snprintf(file, sizeof(file), "%s/" UNPACKED, scratch);
+    code = data_dir_open(scratch, &dir, err);
+    code = code ? code : backup_stream_unpack(b->stream, dir, UNPACKED, &p->facts, err);
+    code = code ? code : view_open(b, p, file, err);
+    data_dir_close(dir);
+    temp_dir_erase(scratch, NULL);
+    return code;
+}
+
+static int open_stream(struct backup *b, struct backup_part *p, const char *path, struct err *err)
+{
+    int code = backup_stream_open(path, &b->stream, err);
+    if (code != 0 || !b->temp_dir)
+        return code;
+    code = unpack(b, p, err);
+    backup_stream_close(b->stream);
+    b->stream = NULL;
+    return code;
+}
+
+static int manifest_read(const char *directory, struct manifest *out, struct err *err)
+{
+    char path[PATH_MAX + sizeof("/" MANIFEST)];
+    struct buf text;
+    snprintf(path, sizeof(path), "%s/" MANIFEST, directory);
+    if (!text_file_filled(path))
+        return err_set(err, ERR_NOT_FOUND,
+                       "%s: the directory has no " MANIFEST ", so it is not the complete backup of "
+                       "a sharded store; to use a backup in it, give the name of that file",
+                       directory);
+    struct err why;
+    int code = text_file_whole(path, MANIFEST_BYTES, &text, err);
+    if (code == 0 && manifest_decode(slice_of(text.data, text.len), out, &why) != 0)
+        code = err_set(err, ERR_BAD_REQUEST, "%s: %s", path, why.text);
+    buf_release(&text);
+    return code;
+}
+
+/* The manifest was written only after its files had been found to have each key exactly once. */
+static int open_shards(struct backup *b, const char *directory, struct err *err)
+{
+    struct manifest m = {0};
+    int code = manifest_read(directory, &m, err);
+    if (code != 0)
+        return code;
+    for (const struct manifest_file *file = m.files; file < m.files + m.count; file++) {
+        char path[PATH_MAX + sizeof(file->name)];
+        snprintf(path, sizeof(path), "%s%s%.*s", directory,
+                 directory[strlen(directory) - 1] == '/' ? "" : "/", (int)sizeof(file->name),
+                 file->name);
+        struct backup_part *p = part_add(b, path);
+        struct err why = {0};
+        int failed = open_file(b, p, &why);
+        if (!failed && (p->facts.header.shard_revision == 0 ||
+                        !digest_equal(p->facts.cluster_id, file->cluster) ||
+                        !digest_equal(p->facts.digest, file->digest)))
+            failed =
+                err_set(&why, ERR_CORRUPT, "%s is not the backup that the manifest lists", path);
+        if (failed)
+            err_copy(&p->failure, failed, &why);
+        if (failed && code == 0)
+            code = err_copy(err, failed, &why);
+    }
+    return code;
+}
+
+int backup_open(struct backup *b, const char *path, struct err *err)
+{
+    b->kind = backup_kind_of(path);
+    if (b->kind == BACKUP_ETCD)
+        return b->accepts_etcd ? 0 : backup_refuse_etcd(path, err);
+    if (b->kind == BACKUP_SHARDS)
+        return b->accepts_shards
+                   ? open_shards(b, path, err)
+                   : err_caused(err, ERR_CORRUPT, CAUSE_MISPLACED,
+                                "%s: not a regular file, but a directory; give one backup in it",
+                                path);
+    struct backup_part *p = part_add(b, backup_input_name(path));
+    struct err why = {0};
+    int code = b->kind == BACKUP_STREAM ? open_stream(b, p, path, &why) : open_file(b, p, &why);
+    if (code == 0)
+        return 0;
+    err_copy(&p->failure, code, &why);
+    return err_copy(err, code, &why);
+}
+
+void backup_close(struct backup *b)
+{
+    for (size_t i = 0; i < b->count; i++) {
+        kv_view_close(b->parts[i].view);
+        mem_free(b->parts[i].name);
+    }
+    mem_free(b->parts);
+    backup_stream_close(b->stream);
+    *b = (struct backup){0};
+}
+
+bool backup_is_damaged(int code, const struct err *err)
+{
+    return code == ERR_CORRUPT && err->cause != CAUSE_MISPLACED;
+}
