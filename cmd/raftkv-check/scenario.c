@@ -65,17 +65,6 @@ static int read_file(const char *path, struct buf *text, struct err *err)
                : code;
 }
 
-static int write_all(int fd, const struct buf *text)
-{
-    for (size_t at = 0; at < text->len;) {
-        ssize_t n = write(fd, text->data + at, text->len - at);
-        if (n < 0)
-            return -1;
-        at += (size_t)n;
-    }
-    return 0;
-}
-
 /* Replaces the file atomically. If `path` is a symbolic link, its target is replaced. */
 static int replace_file(const char *path, const struct buf *text, struct err *err)
 {
@@ -227,7 +216,7 @@ static int write_page(struct scenario_page *page, int fd, struct err *err)
     if (code != 0)
         err_set(err, code, "cannot write the page: it would be larger than %d bytes",
                 SCENARIO_PAGE_BYTES);
-    else if (write_all(fd, &text) != 0)
+    else if (!durable_write(fd, slice_of(text.data, text.len)))
         code = err_errno(err, ERR_IO, errno, "cannot write %s", page_path);
     if (close(fd) != 0 && code == 0)
         code = err_errno(err, ERR_IO, errno, "cannot write %s", page_path);

@@ -91,7 +91,7 @@ static int write_new(const char *name, const char *path, const struct buf *text,
         return err_set(err, ERR_USAGE, "the context '%s' exists already; remove it first", name);
     if (fd < 0)
         return err_errno(err, ERR_USAGE, errno, "cannot create %s", path);
-    if (dprintf(fd, "{%s}", (const char *)text->data) < 0 || !durable_write(fd, slice_str("\n")) ||
+    if (dprintf(fd, "{%s}\n", (const char *)text->data) < 0 || !durable_sync_file(fd) ||
         !durable_sync_name(path)) {
         code = err_errno(err, ERR_IO, errno, "cannot write %s", path);
         unlink(path);

@@ -179,12 +179,8 @@ static int write_all(struct export *e, int fd, const char *name, struct err *err
         int code = export_step(e, &piece, err);
         if (code)
             return code;
-        for (size_t done = 0; done < piece.len;) {
-            ssize_t n = write(fd, piece.data + done, piece.len - done);
-            if (n < 0 && errno != EINTR)
-                return write_failed(name, err);
-            done += n > 0 ? (size_t)n : 0;
-        }
+        if (!durable_write(fd, piece))
+            return write_failed(name, err);
     }
     return 0;
 }

@@ -48,7 +48,7 @@ bool durable_write(int fd, struct slice data)
             return false;
         done += n > 0 ? (size_t)n : 0;
     }
-    return durable_sync_file(fd);
+    return true;
 }
 
 bool durable_rename(int dir, const char *from, const char *to, bool replace)
@@ -81,7 +81,7 @@ bool durable_publish(int fd, struct slice rest, const char *temporary, const cha
 {
     if (fd < 0)
         return false;
-    if (!close_after(fd, durable_write(fd, rest)) ||
+    if (!close_after(fd, durable_write(fd, rest) && durable_sync_file(fd)) ||
         !durable_rename(AT_FDCWD, temporary, path, true))
         return remove_failed(temporary, 0);
     return durable_sync_name(path);

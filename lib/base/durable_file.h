@@ -29,10 +29,8 @@ bool durable_mkdir_all(const char *path);
 
 /* ---- the steps, for callers that keep the file open, or change several names before one sync ---- */
 
-/* Syncs the contents of a file, but not its name. */
-bool durable_sync_file(int fd);
-/* Writes all of `data` first. */
-bool durable_write(int fd, struct slice data);
+bool durable_write(int fd, struct slice data); /* writes all of it, but does not sync */
+bool durable_sync_file(int fd);                /* its contents, but not its name */
 /* Renames a file, which is not durable before one of the syncs below. The names are relative to `dir`, which may be
  * AT_FDCWD. Without `replace`, it fails if `to` exists; check that beforehand too, because some network file systems
  * cannot. */

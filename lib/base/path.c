@@ -8,34 +8,50 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { LINKS_MAX = 40 }; /* as in Linux */
+bool path_is_descriptor(const char *link)
+{
+    struct stat st, proc;
+    return lstat(link, &st) == 0 && S_ISLNK(st.st_mode) && stat("/proc/self", &proc) == 0 &&
+           st.st_dev == proc.st_dev;
+}
 
-/* Also finds out whether a link, such as /proc/self/fd/3, stands for a file that this process has open. */
-static bool follow(const char *path, char out[PATH_MAX], bool *descriptor)
+bool path_follow_link(char path[PATH_MAX])
 {
     char target[PATH_MAX];
-    struct stat st, proc;
-    size_t kept = 0;
+    const ssize_t len = readlink(path, target, sizeof(target) - 1);
+    if (len < 0)
+        return false;
+    target[len] = '\0';
+    const char *slash = strrchr(path, '/');
+    const int kept = slash && target[0] != '/' ? (int)(slash + 1 - path) : 0;
+    if (snprintf(path + kept, (size_t)(PATH_MAX - kept), "%s", target) < PATH_MAX - kept)
+        return true;
+    errno = ENAMETOOLONG;
+    return false;
+}
+
+/* Also finds out whether one of the links is that of a descriptor. */
+static bool follow(const char *path, char out[PATH_MAX], bool *descriptor)
+{
+    struct stat st;
     if (stat(path, &st) != 0 && errno != ENOENT) /* also a link that the kernel refuses to follow */
         return false;
-    for (unsigned links = 0; links <= LINKS_MAX; links++) {
-        if (kept + strlen(path) >= PATH_MAX) {
-            errno = ENAMETOOLONG;
-            return false;
-        }
-        memcpy(out + kept, path, strlen(path) + 1);
-        ssize_t len = readlink(out, target, sizeof(target) - 1);
-        if (len < 0)
+    snprintf(out, PATH_MAX, "%s", path); /* stat has refused a longer one */
+    for (unsigned links = 0; links <= PATH_LINKS_MAX; links++) {
+        *descriptor |= path_is_descriptor(out);
+        if (!path_follow_link(out))
             return errno == EINVAL || errno == ENOENT;
-        target[len] = '\0';
-        if (lstat(out, &st) == 0 && stat("/proc/self", &proc) == 0 && st.st_dev == proc.st_dev)
-            *descriptor = true;
-        const char *slash = strrchr(out, '/');
-        kept = slash && target[0] != '/' ? (size_t)(slash + 1 - out) : 0;
-        path = target;
     }
     errno = ELOOP;
     return false;
+}
+
+bool path_reaches_descriptor(const char *path)
+{
+    char final[PATH_MAX];
+    bool descriptor = false;
+    follow(path, final, &descriptor);
+    return descriptor;
 }
 
 bool path_final(const char *path, char out[PATH_MAX])

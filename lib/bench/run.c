@@ -95,10 +95,8 @@ static int begin(struct bench *b, struct err *err)
         code = open_history(b, err);
     if (code == 0 && !o->endpoints)
         code = temp_dir_make(NULL, "raftkv-bench-", b->dir, sizeof(b->dir), err);
-    if (code != 0) {
-        b->dir[0] = '\0';
+    if (code != 0)
         return code;
-    }
     code = fleet_init(&b->fleet, o->node_program, b->dir, o->endpoints,
                       o->etcd ? CLIENT_ETCD : CLIENT_HTTP, err);
     if (code == 0 && !o->endpoints)

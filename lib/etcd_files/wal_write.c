@@ -54,7 +54,8 @@ static void save(struct writer *w, const char *directory, const char *name)
     char path[PATH_MAX + NAME_MAX];
     snprintf(path, sizeof(path), "%s/%s", directory, name);
     int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-    if (fd < 0 || !durable_write(fd, contents(&w->file)) || !durable_sync_name(path))
+    if (fd < 0 || !durable_write(fd, contents(&w->file)) || !durable_sync_file(fd) ||
+        !durable_sync_name(path))
         w->code = err_errno(w->err, ERR_IO, errno, "%s: cannot write", path);
     if (fd >= 0)
         close(fd);

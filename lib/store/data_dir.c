@@ -18,7 +18,6 @@
 #include <unistd.h>
 
 #include "lib/base/cause.h"
-#include "lib/base/check.h"
 #include "lib/base/durable_file.h"
 #include "lib/base/mem.h"
 #include "lib/store/fault/fault_vfs.h"

@@ -123,7 +123,7 @@ has_run_directory() {
 
 @test "nodes: it names what it lacks: a directory for its files, or raftkv-sim" {
     run -70 env TMPDIR="$BATS_TEST_TMPDIR/missing" "$RAFTKV_BIN/raftkv-check" nodes
-    assert_output --partial "cannot create a directory in $BATS_TEST_TMPDIR/missing"
+    assert_output --partial "cannot create a temporary directory in $BATS_TEST_TMPDIR/missing"
     run -70 prlimit --nofile=20 "$RAFTKV_BIN/raftkv-check" nodes
     assert_output --partial 'raise ulimit -n'
     run -70 prlimit --fsize=65536 "$RAFTKV_BIN/raftkv-check" nodes

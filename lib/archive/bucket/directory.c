@@ -84,14 +84,6 @@ static int check_root(const struct directory *d, struct err *err)
     return 0;
 }
 
-/* Another process may have emptied and removed the folder. */
-static int sync_name(const char *path, struct err *err)
-{
-    return durable_sync_name(path) || errno == ENOENT
-               ? 0
-               : report_errno("sync the folder of", path, err);
-}
-
 /* ---- writing ---- */
 
 static bool make_folders(const struct directory *d, char *path)
@@ -153,9 +145,11 @@ static int directory_put(struct bucket *b, const char *name, struct slice data, 
         code = report_errno("create", path, err);
     if (code)
         unlink(temporary);
-    /* Existing folders are synced too, because the process that made them may have been killed before its sync. */
+    /* Existing folders are synced too, because the process that made them may have been killed before its sync.
+     * Another process may have emptied and removed a folder. */
     for (; !code && strcmp(path, d->root) != 0; to_parent(path))
-        code = sync_name(path, err);
+        if (!durable_sync_name(path) && errno != ENOENT)
+            code = report_errno("sync the folder of", path, err);
     return code ? code : check_root(d, err);
 }
 

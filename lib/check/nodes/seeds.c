@@ -1,7 +1,6 @@
 /* Runs each seed in a real process of its own, because a run frees nothing and may crash. */
 #include <errno.h>
 #include <fcntl.h>
-#include <ftw.h>
 #include <limits.h>
 #include <signal.h>
 #include <stdio.h>
@@ -15,10 +14,11 @@
 #include <unistd.h>
 
 #include "lib/base/clock.h"
+#include "lib/base/temp_dir.h"
 #include "lib/check/nodes/fault/space_internal.h"
 #include "lib/check/sim/subprocess.h"
 
-enum { JOBS_MAX = 256, DESCRIPTORS = 1000, SET_UP_FAILED = 70, FTW_DESCRIPTORS = 8 };
+enum { JOBS_MAX = 256, DESCRIPTORS = 1000, SET_UP_FAILED = 70 };
 /* A run that takes more CPU time is in an endless loop. */
 #ifdef __SANITIZE_ADDRESS__
 enum { CPU_S = 300 };
@@ -46,19 +46,6 @@ static void on_signal(int signum)
 
 /* ---- directories ---- */
 
-static int remove_entry(const char *path, const struct stat *st, int type, struct FTW *place)
-{
-    (void)st;
-    (void)type;
-    (void)place;
-    return remove(path);
-}
-
-static void remove_tree(const char *path)
-{
-    nftw(path, remove_entry, FTW_DESCRIPTORS, FTW_DEPTH | FTW_PHYS);
-}
-
 static const char *directory_of(const struct job *j)
 {
     static char path[PATH_MAX + sizeof("/000")];
@@ -79,9 +66,8 @@ int nodes_init(struct nodes_programs *programs, struct err *err)
     struct rlimit files;
     if (getrlimit(RLIMIT_NOFILE, &files) == 0 && files.rlim_max < DESCRIPTORS)
         return err_set(err, ERR_IO, "a run needs %d open files; raise ulimit -n", DESCRIPTORS);
-    snprintf(top, sizeof(top), "%s/raftkv-sim.XXXXXX", parent);
-    if (!mkdtemp(top))
-        return err_errno(err, ERR_IO, errno, "cannot create a directory in %s", parent);
+    if (temp_dir_make(parent, "raftkv-sim.", top, sizeof(top), err) != 0)
+        return ERR_IO;
     sigaction(SIGINT, &action, NULL);
     sigaction(SIGTERM, &action, NULL);
     sigaction(SIGHUP, &action, NULL);
@@ -92,7 +78,7 @@ int nodes_init(struct nodes_programs *programs, struct err *err)
 
 void nodes_release(void)
 {
-    remove_tree(top);
+    temp_dir_erase(top, NULL);
     if (interrupted) {
         signal(interrupted, SIG_DFL);
         raise(interrupted);
@@ -161,7 +147,7 @@ static int reap(struct job **out, uint64_t *cpu_us, struct err *err)
     struct statfs disk; /* statvfs is simulated */
     bool lacks_space =
         statfs(top, &disk) == 0 && disk.f_bavail * (uint64_t)disk.f_bsize < FREE_BYTES_MIN;
-    remove_tree(directory_of(j));
+    temp_dir_erase(directory_of(j), NULL);
     *cpu_us += (uint64_t)(used.ru_utime.tv_sec + used.ru_stime.tv_sec) * OS_S +
                (uint64_t)(used.ru_utime.tv_usec + used.ru_stime.tv_usec);
     int signum = WIFSIGNALED(status) ? WTERMSIG(status) : 0;

@@ -63,7 +63,9 @@ static int make_folders(const struct dropin *d, struct err *err)
 static int overwrite(const char *path, const char *text, struct err *err)
 {
     int fd = open(path, O_WRONLY | O_CLOEXEC);
-    int code = fd >= 0 && durable_write(fd, slice_str(text)) ? 0 : failure(err, path, "write");
+    int code = fd >= 0 && durable_write(fd, slice_str(text)) && durable_sync_file(fd)
+                   ? 0
+                   : failure(err, path, "write");
     if (fd >= 0)
         close(fd);
     return code;
@@ -77,13 +79,12 @@ static int replace_file(const struct dropin *d, const char *name, const char *te
     return durable_publish(fd, slice_str(text), next, path) ? 0 : failure(err, next, "write");
 }
 
-static int delete_file(const struct dropin *d, const char *folder, const char *name,
-                       struct err *err)
+static int delete_file(const struct dropin *d, const char *name, struct err *err)
 {
     char path[PATH_MAX];
     if (unlink(path_of(d, name, path)) != 0)
         return errno == ENOENT ? 0 : failure(err, path, "delete");
-    return sync_folder(path_of(d, folder, path), err);
+    return durable_sync_name(path) ? 0 : failure(err, path, "sync its folder");
 }
 
 /* ---- the record ---- */
@@ -123,8 +124,8 @@ int origin_store(const struct dropin *d, struct err *err)
     int code = make_folders(d, err);
     code = code ? code : replace_file(d, RECORD, text, err);
     if (!d->origin.opened) { /* a seal would be that of a former member */
-        code = code ? code : delete_file(d, FENCE, SEAL_COPY, err);
-        code = code ? code : delete_file(d, WAL_FOLDER, SEAL, err);
+        code = code ? code : delete_file(d, SEAL_COPY, err);
+        code = code ? code : delete_file(d, SEAL, err);
     }
     return code ? code : sync_folder(d->options->data_dir, err);
 }
@@ -190,7 +191,7 @@ static int renew_seal(const struct dropin *d, uint64_t serial, struct err *err)
     code = code ? code : overwrite(path_of(d, SEAL_COPY, path), text, err);
     if (code == 0)
         code = etcd_dir_fingerprint(d->options->data_dir, d->options->wal_dir, &fingerprint, err);
-    return code || fingerprint != 0 ? code : delete_file(d, SNAP_FOLDER, SNAP_FOLDER "/db", err);
+    return code || fingerprint != 0 ? code : delete_file(d, SNAP_FOLDER "/db", err);
 }
 
 void origin_seal(const struct dropin *d)

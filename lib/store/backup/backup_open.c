@@ -20,14 +20,11 @@ enum backup_kind backup_kind_of(const char *path)
 {
     uint8_t bytes[BACKUP_ETCD_MAGIC_END];
     struct stat st;
-    if (strcmp(path, "-") == 0)
+    const mode_t mode = stat(path, &st) == 0 ? st.st_mode : 0;
+    if (strcmp(path, "-") == 0 || S_ISFIFO(mode))
         return BACKUP_STREAM;
-    if (stat(path, &st) != 0)
-        return BACKUP_FILE;
-    if (!S_ISREG(st.st_mode))
-        return S_ISDIR(st.st_mode)    ? BACKUP_SHARDS
-               : S_ISFIFO(st.st_mode) ? BACKUP_STREAM
-                                      : BACKUP_FILE;
+    if (!S_ISREG(mode))
+        return S_ISDIR(mode) ? BACKUP_SHARDS : BACKUP_FILE;
     const int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0)
         return BACKUP_FILE;
@@ -59,11 +56,14 @@ static int open_file(const struct backup *b, struct backup_part *p, struct err *
 }
 
 /* The view keeps the unpacked file open after it is deleted. */
-static int unpack(struct backup *b, struct backup_part *p, struct err *err)
+static int open_stream(struct backup *b, struct backup_part *p, const char *path, struct err *err)
 {
     char scratch[PATH_MAX], file[PATH_MAX + sizeof("/" UNPACKED)];
     struct data_dir *dir = NULL;
-    int code = temp_dir_make(b->temp_dir, "raftkv-backup-", scratch, sizeof(scratch), err);
+    int code = backup_stream_open(path, &b->stream, err);
+    if (code != 0 || !b->temp_dir)
+        return code;
+    code = temp_dir_make(b->temp_dir, "raftkv-backup-", scratch, sizeof(scratch), err);
     if (code != 0)
         return code;
     snprintf(file, sizeof(file), "%s/" UNPACKED, scratch);
@@ -72,17 +72,6 @@ static int unpack(struct backup *b, struct backup_part *p, struct err *err)
     code = code ? code : view_open(b, p, file, err);
     data_dir_close(dir);
     temp_dir_erase(scratch, NULL);
-    return code;
-}
-
-static int open_stream(struct backup *b, struct backup_part *p, const char *path, struct err *err)
-{
-    int code = backup_stream_open(path, &b->stream, err);
-    if (code != 0 || !b->temp_dir)
-        return code;
-    code = unpack(b, p, err);
-    backup_stream_close(b->stream);
-    b->stream = NULL;
     return code;
 }
 
@@ -117,17 +106,13 @@ static int open_shards(struct backup *b, const char *directory, struct err *err)
                  directory[strlen(directory) - 1] == '/' ? "" : "/", (int)sizeof(file->name),
                  file->name);
         struct backup_part *p = part_add(b, path);
-        struct err why = {0};
-        int failed = open_file(b, p, &why);
-        if (!failed && (p->facts.header.shard_revision == 0 ||
-                        !digest_equal(p->facts.cluster_id, file->cluster) ||
-                        !digest_equal(p->facts.digest, file->digest)))
-            failed =
-                err_set(&why, ERR_CORRUPT, "%s is not the backup that the manifest lists", path);
-        if (failed)
-            err_copy(&p->failure, failed, &why);
-        if (failed && code == 0)
-            code = err_copy(err, failed, &why);
+        p->failure.code = open_file(b, p, &p->failure);
+        if (p->failure.code == 0 && (p->facts.header.shard_revision == 0 ||
+                                     !digest_equal(p->facts.cluster_id, file->cluster) ||
+                                     !digest_equal(p->facts.digest, file->digest)))
+            err_set(&p->failure, ERR_CORRUPT, "%s is not the backup that the manifest lists", path);
+        if (code == 0 && p->failure.code != 0)
+            code = err_copy(err, p->failure.code, &p->failure);
     }
     return code;
 }
@@ -144,12 +129,9 @@ int backup_open(struct backup *b, const char *path, struct err *err)
                                 "%s: not a regular file, but a directory; give one backup in it",
                                 path);
     struct backup_part *p = part_add(b, backup_input_name(path));
-    struct err why = {0};
-    int code = b->kind == BACKUP_STREAM ? open_stream(b, p, path, &why) : open_file(b, p, &why);
-    if (code == 0)
-        return 0;
-    err_copy(&p->failure, code, &why);
-    return err_copy(err, code, &why);
+    p->failure.code = b->kind == BACKUP_STREAM ? open_stream(b, p, path, &p->failure)
+                                               : open_file(b, p, &p->failure);
+    return p->failure.code ? err_copy(err, p->failure.code, &p->failure) : 0;
 }
 
 void backup_close(struct backup *b)

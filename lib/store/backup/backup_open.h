@@ -31,13 +31,14 @@ struct backup {
 
     enum backup_kind kind;
     size_t count;
-    struct backup_part *parts;    /* one for each file of RaftKV */
-    struct backup_stream *stream; /* only its first page is verified, and its part has no facts */
+    struct backup_part *parts; /* one for each file of RaftKV */
+    struct backup_stream
+        *stream; /* without `temp_dir`, only its first page has been read and verified */
 };
 
 /*
- * Verifies every byte of the backup, and appends its parts to `b`. All files of a manifest are examined, and the first
- * failure is returned. Call backup_close also after an error.
+ * Verifies every byte of the backup, and appends its parts to `b`, which takes only one stream. All files of a manifest
+ * are examined, and the first failure is returned. Call backup_close also after an error.
  *
  * Errors: ERR_CORRUPT for damage, and with CAUSE_MISPLACED for a kind that is not accepted; ERR_NOT_FOUND if a file or
  * the manifest is missing; ERR_BAD_REQUEST for a malformed manifest; ERR_USAGE for an unsupported compression;

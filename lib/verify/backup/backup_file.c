@@ -12,6 +12,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/durable_file.h"
 #include "lib/base/mem.h"
+#include "lib/base/path.h"
 #include "lib/base/temp_dir.h"
 #include "lib/verify/backup/backup_internal.h"
 #include "lib/verify/backup/write_behind_internal.h"
@@ -19,7 +20,7 @@
 
 #define PART ".raftkv-part"
 
-enum { CREATE_TRIES = 8, LINKS_MAX = 40 };
+enum { CREATE_TRIES = 8 };
 
 static int fail(const struct backup_file *f, const char *what, struct err *err)
 {
@@ -124,52 +125,19 @@ static int fail_path(const char *path, const char *what, struct err *err)
     return err_errno(err, code, errno, "%s: cannot %s", path, what);
 }
 
-/* A link such as /proc/self/fd/3 stands for an open file, which may have no name any more. */
-static bool is_descriptor(const char *link)
-{
-    struct stat st, proc;
-    return lstat(link, &st) == 0 && S_ISLNK(st.st_mode) && stat("/proc/self", &proc) == 0 &&
-           st.st_dev == proc.st_dev;
-}
-
-/* Replaces *path by the link's target. Returns false, with errno set, if it cannot be read. */
-static bool follow_link(char **path)
-{
-    char target[PATH_MAX], *link = *path, *slash = strrchr(link, '/');
-    ssize_t len = readlink(link, target, sizeof(target) - 1);
-    if (len < 0)
-        return false;
-    target[len] = '\0';
-    link[slash && target[0] != '/' ? slash + 1 - link : 0] = '\0';
-    *path = concatenate(link, target);
-    mem_free(link);
-    return true;
-}
-
-bool backup_names_descriptor(const char *path)
-{
-    char *at = mem_strdup(path);
-    unsigned links = 0;
-    while (!is_descriptor(at) && links < LINKS_MAX && follow_link(&at))
-        links++;
-    bool found = is_descriptor(at);
-    mem_free(at);
-    return found;
-}
-
 /* A rename would replace a symbolic link, so the backup goes to the link's final target, even if
  * that does not exist yet. No name along the chain may be that of a node's file. */
 static int follow_links(struct backup_file *f, struct err *err)
 {
-    for (unsigned links = 0; links <= LINKS_MAX; links++) {
+    for (unsigned links = 0; links <= PATH_LINKS_MAX; links++) {
         if (backup_refuse_name(f->final, err) != 0)
             return ERR_USAGE;
-        if (is_descriptor(f->final))
+        if (path_is_descriptor(f->final))
             return err_set(err, ERR_USAGE,
                            "%s: this names a file descriptor; give - and redirect "
                            "standard output instead",
                            f->options->path);
-        if (!follow_link(&f->final))
+        if (!path_follow_link(f->final))
             return errno == EINVAL || errno == ENOENT ? 0
                                                       : fail_path(f->final, "access the path", err);
     }
@@ -204,7 +172,8 @@ static int open_for_file(struct backup_file *f, const char *path, struct err *er
             S_ISDIR(st.st_mode)
                 ? "is a directory; give a file name, or use --keep N to keep dated backups in it"
                 : "not a regular file");
-    f->final = mem_strdup(path);
+    f->final = mem_alloc(PATH_MAX);
+    snprintf(f->final, PATH_MAX, "%s", path);
     int code = follow_links(f, err);
     if (code)
         return code;

@@ -62,7 +62,4 @@ int backup_members_find(struct backup_members *m, struct err *err);
 bool backup_members_votes(const struct backup_members *m, const struct replica *x);
 void backup_members_release(struct backup_members *m);
 
-/* Whether the path leads to the link of a file descriptor, as /dev/stdout does. */
-bool backup_names_descriptor(const char *path);
-
 #endif

@@ -13,6 +13,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/durable_file.h"
 #include "lib/base/mem.h"
+#include "lib/base/path.h"
 #include "lib/verify/backup/backup_internal.h"
 
 enum {
@@ -28,7 +29,7 @@ bool backup_goes_to_stdout(const char *path)
         return true;
     return stat(path, &named) == 0 && fstat(STDOUT_FILENO, &out) == 0 &&
            named.st_dev == out.st_dev && named.st_ino == out.st_ino &&
-           (S_ISFIFO(named.st_mode) || backup_names_descriptor(path));
+           (S_ISFIFO(named.st_mode) || path_reaches_descriptor(path));
 }
 
 bool backup_goes_to_stream(const char *path)

@@ -2,10 +2,10 @@
  * Does to one raft.db what the disk thread does, in any order, and compares it with a model. No client could notice that
  * compacted rows or segments stay, that a WAL keeps growing, or that the sizes which a node starts with are wrong.
  */
-#include <fcntl.h>
 #include <string.h>
 #include <unistd.h>
 
+#include "lib/base/durable_file.h"
 #include "lib/base/mark.h"
 #include "lib/base/mem.h"
 #include "lib/base/program.h"
@@ -279,9 +279,7 @@ void log_file_reuse_wal(void)
         append(f);
     }
     /* A file system may store the new name at any time, and that is the dangerous case. */
-    const int directory = open(OFFLINE_HOST, O_RDONLY | O_DIRECTORY);
-    REQUIRE(directory >= 0 && fsync(directory) == 0, "the directory of a log cannot be synced");
-    close(directory);
+    REQUIRE(durable_sync_directory(OFFLINE_HOST), "the directory of a log cannot be synced");
     _exit(EXIT_DONE);
 }
 
