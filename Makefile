@@ -123,7 +123,13 @@ support := $(if $(filter release,$(VARIANT)),$(test_vfs_objects)) $(test_archive
 binaries := $(programs:%=$(OUT)/bin/%)
 units := $(unit_sources:%.c=$(OUT)/%)
 tools := $(tool_sources:%.c=$(OUT)/%)
-objects = $(patsubst %.c,$(OUT)/obj/%.o,$(1))
+# With CHECKERS=release, a variant links the checking tools and the benchmark from the release's objects, which must have
+# been built. The simulated system stays instrumented, because it accesses the product's buffers in place of the kernel,
+# and so do the files whose code depends on the variant.
+ifeq ($(CHECKERS),release)
+borrowed_sources := $(shell grep -LE 'RAFTKV_TEST_VFS|__SANITIZE_' $(filter-out lib/check/os/%,$(check_sources) $(sim_sources)))
+endif
+objects = $(foreach source,$(1),$(if $(filter $(source),$(borrowed_sources)),$(BUILD),$(OUT))/obj/$(source:.c=.o))
 
 submake = $(MAKE) --no-print-directory -Otarget $(if $(findstring jobserver,$(MAKEFLAGS)),,-j$(JOBS))
 
@@ -172,7 +178,7 @@ $(OUT)/lib/%.members: FORCE
 	@mkdir -p $(@D)
 	@echo '$(members)' | cmp -s - $@ || echo '$(members)' >$@
 $(OUT)/lib/libinternal.members: members = $(internal_sources)
-$(OUT)/lib/libcheck.members: members = $(check_sources)
+$(OUT)/lib/libcheck.members: members = $(call objects,$(check_sources))
 $(OUT)/lib/libtest.members: members = $(support_sources)
 
 $(internal_archive): $(call objects,$(internal_sources)) $(OUT)/lib/libinternal.members
@@ -264,7 +270,7 @@ help:
 	@echo 'make deps GOAL    install with apt-get what that goal needs, and make it; alone: what .ci/run needs'
 	@echo 'make demo         the tour on three nodes'
 	@echo 'make test         the first tier: unit tests, simulations, real nodes; SUBJECT="shard lease" for some'
-	@echo 'make test-ci      what .ci/run adds besides lint: sanitizers, and the other ordinary end-to-end tests'
+	@echo 'make test-ci      what .ci/run adds besides lint: sanitizers, conversions from etcd 3.5, the other end-to-end tests'
 	@echo 'make test-changed those of both that concern the changes since SINCE, by default the upstream branch'
 	@echo 'make test-all     the longest tests; continues where it stopped; BUDGET=60m, or PARTS="clang museum-*" for some'
 	@echo 'make steady       the end-to-end tests that a change has touched, ROUNDS=20 times beside a load'

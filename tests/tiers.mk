@@ -31,11 +31,13 @@ heavy_units := $(patsubst %,tests/unit/%.c,explore_search history_model kv_model
 light_units = $(call unit_programs,$(BUILD)/san,$(filter-out $(heavy_units),$(unit_files)))
 last_release := $(file <tests/compat/last-release)
 part_unit-light = $(call run_units,$(light_units))
+part_nodes-healing-san = $(BUILD)/san/bin/raftkv-check nodes --layout healing --seeds 1..6 --jobs $(JOBS)
+part_nodes-archive-san = $(BUILD)/san/bin/raftkv-check nodes --layout archive --seeds 1..6 --jobs $(JOBS)
 part_races = $(submake) VARIANT=tsan $(BUILD)/tsan/races && $(BUILD)/tsan/races 3 >/dev/null
 part_e2e = $(call run_e2e,E2E_RELEASES=$(last_release) $(call programs_in,$(BUILD),$(BUILD)/san,$(BUILD)),!quick$(comma)!full$(comma)!long,$(E2E_JOBS))
 
-ci_parts = $(if $(light_units),unit-light) $(call of_subject,races) $(if $(e2e_files),e2e)
-ci_build = $(submake) all tools && $(submake) VARIANT=san all tools $(light_units)
+ci_parts = $(if $(light_units),unit-light) $(call of_subject,nodes-healing-san nodes-archive-san races) $(if $(e2e_files),e2e)
+ci_build = $(submake) all tools && $(submake) VARIANT=san CHECKERS=release all tools $(light_units)
 test-ci:
 	$(call require_parts,$(ci_parts),test)
 	+@REPORT=$(BUILD)/reports/test-ci.txt $(call run_parts,$(ci_build),$(ci_parts))
