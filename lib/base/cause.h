@@ -53,6 +53,7 @@
     X(NO_SPACE_FOR_SNAPSHOT, "no_space_for_snapshot")                                              \
     X(AWAITS_SNAPSHOT, "awaits_snapshot")                                                          \
     X(DIVERGED, "diverged")                                                                        \
+    X(COMMIT_CONFLICT, "commit_conflict")                                                          \
     X(WRITE_HANGS, "write_hangs")                                                                  \
     X(FLUSH_HANGS, "flush_hangs")                                                                  \
     X(READ_HANGS, "read_hangs")                                                                    \

@@ -270,8 +270,7 @@ static void report_repairs(struct doctor *d)
     for (uint32_t i = 0; i < d->status.member_count; i++)
         if (d->repairs[i].text[0])
             doctor_find(d, CAUSE_REPAIRED, d->status.members[i].name, d->repairs[i].text,
-                        "nothing is lost, and this finding clears after a day; look for disk "
-                        "errors in the system log");
+                        "this finding clears after a day; look for disk errors in the system log");
 }
 
 static void note_repairs(struct doctor *d)

@@ -44,6 +44,7 @@ enum topic {
     TOPIC_DISK = 16,
     TOPIC_DIGEST = 32,
     TOPIC_DAMAGE = 64,
+    TOPIC_CONFLICT = 128,
 };
 
 /* A node's answer to GET /health. */

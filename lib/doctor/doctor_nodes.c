@@ -32,6 +32,17 @@ static const char move_advice[] = "move the member to another disk";
 static const char heal_advice[] =
     "it repairs itself, unless it runs with --heal off; start the members that are down, and "
     "look for disk errors in the system log";
+static const char diverged_advice[] =
+    "its data differs from the majority's, and it fetches theirs as soon as the cluster can spare "
+    "it. With --heal off or release 0.3.0: while the other members have a leader, stop it, move "
+    "its data directory away and keep it, start it with --standby, then run: raftkv-ctl member "
+    "replace @ @ URL";
+static const char conflict_advice[] =
+    "stop it, and move its data directory to DIR. To save the writes, run: raftkv-check recover "
+    "--write NEWDIR DIR, start a node with NEWDIR on an unused port, and run raftkv-ctl dump "
+    "there. To go on without them, start @ with an empty directory and --standby, then run: "
+    "raftkv-ctl member replace @ @ URL. If most voters report this, or its data is to win, see 'A "
+    "commit conflict' in raftkv-operations(7)";
 static const char renew_advice[] =
     "renew the certificate, or remove it from the file if it is an authority that is no longer "
     "used; the node reloads the file by itself";
@@ -93,14 +104,8 @@ static const struct check_advice {
          TOPIC_SNAPSHOT},
     [CAUSE_INSTALLING_SNAPSHOT] = {catch_up_advice, TOPIC_SNAPSHOT},
     [CAUSE_AWAITS_SNAPSHOT] = {catch_up_advice, TOPIC_SNAPSHOT},
-    [CAUSE_DIVERGED] = {"its data differs from the majority's, and it fetches theirs as soon as "
-                        "the cluster can spare "
-                        "it. With --heal off or release 0.3.0: while the other members have a "
-                        "leader, stop it, move "
-                        "its data directory away and keep it, start it with --standby, then run: "
-                        "raftkv-ctl member "
-                        "replace @ @ URL",
-                        TOPIC_DIGEST},
+    [CAUSE_DIVERGED] = {diverged_advice, TOPIC_DIGEST},
+    [CAUSE_COMMIT_CONFLICT] = {conflict_advice, TOPIC_DIGEST | TOPIC_CONFLICT},
     [CAUSE_WRITE_HANGS] = {hang_advice, TOPIC_DISK},
     [CAUSE_FLUSH_HANGS] = {hang_advice, TOPIC_DISK},
     [CAUSE_READ_HANGS] = {hang_advice, TOPIC_DISK},

@@ -191,7 +191,9 @@ static void describe_checks(struct member *me, const struct health_verdict *v, s
                   : failure_if(upgrade_awaited(me), CAUSE_OLD_FORMAT,
                                "the new cluster has not switched to data format 3 yet"));
     add_check(out, "snapshot", first_failure(v, HEALTH_INSTALLING, HEALTH_LACKS_STATE));
-    add_check(out, "digest", first_failure(v, HEALTH_DIVERGED, HEALTH_DIVERGED));
+    add_check(out, "digest",
+              heal_has_conflict(me) ? (struct failure){CAUSE_COMMIT_CONFLICT, MEMBER_CONFLICT}
+                                    : first_failure(v, HEALTH_DIVERGED, HEALTH_DIVERGED));
     add_check(out, "disk", first_failure(v, HEALTH_WRITE_HANGS, HEALTH_READ_HANGS));
     add_check(out, "space", failure_if(v->full, CAUSE_DISK_FULL, "the disk is nearly full"));
     availability_describe(me, true, out);

@@ -130,6 +130,7 @@ bool member_turn(struct member *me, uint64_t now_us)
     change_guard_turn(me, now_us);
     replica_turn(me->replica, now_us, clock_wall_ms());
     note_commit(me);
+    heal_turn(me);
     changes_turn(me, now_us);
     log_reads_turn(me, now_us);
     peer_errors_turn(me);

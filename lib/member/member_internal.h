@@ -264,6 +264,10 @@ void member_hello(struct member *me, struct hello *h);
 void reply_hello(struct member *me, struct http_request *r, const struct http_header *extra);
 
 /* ---- peer_errors.c ---- */
+/* What a leader reports of a member with a commit conflict. */
+#define PEER_ERRORS_CONFLICT                                                                       \
+    "it has committed entries that its leader lacks, so the cluster has lost acknowledged "        \
+    "writes; keep a copy of that member's data directory before you replace it"
 /* Records that a member has not accepted an append or a heartbeat from this node. `code` and
  * `refusal` are as in struct peer_transport_events. */
 void peer_errors_heard(struct member *me, raft_id by, int code, const struct peer_refusal *refusal);

@@ -145,6 +145,7 @@ static void io_compact(void *self, raft_index index, raft_term term, const struc
     c->index = index;
     c->term = term;
     c->membership = *m;
+    heal_store_terms(me);
     disk_want_cut(me->disk, c);
     worker_post(disk_worker(me->disk), &c->work);
 }
@@ -236,7 +237,8 @@ void member_io_state_changed(void *self)
     const char *leader = note_leader(me);
     snprintf(me->site.term, sizeof(me->site.term), "%llu",
              (unsigned long long)raft_term_current(raft));
-    if (replica_diverged(me->replica) && !me->diverged_said) {
+    if (replica_diverged(me->replica) && !me->diverged_said &&
+        !replica_commit_conflict(me->replica) && !heal_has_conflict(me)) {
         me->diverged_said = true;
         log_error("state diverged",
                   "what=\"the digest of kv.db differs from that of a majority, so this node is "

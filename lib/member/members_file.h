@@ -1,5 +1,5 @@
 /*
- * A file in which a node keeps what etcd_urls.c, peer_urls.c or archives.c has learned from others. It is one line of text, and
+ * A file in which a node keeps what etcd_urls.c, peer_urls.c, archives.c or heal/conflict.c has learned from others. It is one line of text, and
  * is replaced atomically. The node can learn that again, so it runs without the file, and a failure to write it is only logged.
  */
 #ifndef RAFTKV_MEMBER_MEMBERS_FILE_H

@@ -86,8 +86,8 @@ void peer_errors_heard(struct member *me, raft_id by, int code, const struct pee
         (f = find_or_make(me, me->refusals, by)) == NULL)
         return;
     f->lasts = true;
-    /* No response has ERR_CORRUPT; it comes from look_for_contradiction. */
-    f->cause = code == ERR_CORRUPT ? CAUSE_MEMBER_CONTRADICTS_LEADER : CAUSE_MEMBER_REJECTS_ENTRIES;
+    f->cause =
+        code == ERR_CONFLICT ? CAUSE_MEMBER_CONTRADICTS_LEADER : CAUSE_MEMBER_REJECTS_ENTRIES;
     f->needed = match < raft_last_index(raft) ? match + 1 : match;
     snprintf(what, sizeof(what), "%s rejects the leader's log entries, so no write reaches it: %s",
              member_name_of(me, by), refusal ? refusal->message : err_name(code));
@@ -182,12 +182,9 @@ static void look_at_copy(struct member *me, const struct raft_message *reply)
  * committed other entries than this leader has. */
 static void look_for_contradiction(struct member *me, const struct raft_message *reply)
 {
-    struct peer_refusal more = {.code = ERR_CORRUPT};
+    struct peer_refusal more = {.code = ERR_CONFLICT};
     if (!reply->accepted && reply->hint_index > reply->reject_index) {
-        snprintf(
-            more.message, sizeof(more.message),
-            "it has committed entries that its leader lacks, so the cluster has lost acknowledged "
-            "writes; keep a copy of that member's data directory before you replace it");
+        snprintf(more.message, sizeof(more.message), PEER_ERRORS_CONFLICT);
         peer_errors_heard(me, reply->from, more.code, &more);
     }
 }

@@ -184,6 +184,11 @@ static void serve_message(void *member, struct http_request *r, struct slice non
         peer_message_release(&m);
         return;
     }
+    if (m.message.type == RAFT_APPEND && heal_has_conflict(me)) {
+        refuse(me, r, ERR_CONFLICT, 0, PEER_ERRORS_CONFLICT);
+        peer_message_release(&m);
+        return;
+    }
     if (m.message.type == RAFT_HEARTBEAT) {
         leader = m.message.from;
         snprintf(troubles, sizeof(troubles), "%s", header ? header : "");
@@ -261,6 +266,7 @@ void reply_hello(struct member *me, struct http_request *r, const struct http_he
 {
     struct hello h;
     struct buf body, etcd_urls;
+    char terms[TERM_HISTORY_BYTES];
     struct reply reply = {.status = 200, .body = &body};
     if (extra)
         reply.extra[reply.extra_count++] = *extra;
@@ -268,6 +274,8 @@ void reply_hello(struct member *me, struct http_request *r, const struct http_he
     tls_required_hello_header(me, &reply);
     etcd_urls_hello_header(me, &reply, &etcd_urls);
     peer_urls_hello_header(me, &reply);
+    if (me->replica)
+        reply_header(&reply, PEER_TERMS_HEADER, heal_terms_text(me, terms));
     member_hello(me, &h);
     buf_init(&body, PEER_REPLY_MAX);
     hello_encode(&h, &body);

@@ -295,11 +295,13 @@ static void post(struct snapshot_send *send, const struct snapshot_info *info,
     const struct member_address *to = member_address_of(me, send->peer);
     bool last = send->chunk && send->offset + send->chunk_len == info->bytes;
     char url[LIMIT_URL_BYTES + 200], from[HEX64_BYTES], receiver[HEX64_BYTES], term[24];
+    char terms[TERM_HISTORY_BYTES];
     struct http_header headers[] = {{"RaftKV-Cluster", me->site.cluster},
                                     {"RaftKV-From", hex64(me->id, from)},
                                     {"RaftKV-To", hex64(send->peer, receiver)},
                                     {"RaftKV-Term", term},
                                     {"RaftKV-Protocol", "1"},
+                                    {PEER_TERMS_HEADER, heal_terms_text(me, terms)},
                                     {"Prefer", "respond-async"},
                                     {"Content-Type", "application/octet-stream"}};
     struct http_call call = {

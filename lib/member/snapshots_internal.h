@@ -131,6 +131,7 @@ struct snapshot_receive {
     bool patient;                 /* the sender polls for the result (Prefer: respond-async) */
     struct snapshot_info info;    /* as announced by the sender */
     raft_id from;
+    struct term_history terms; /* the sender's; empty if it has named none */
     /* For credit_us after answered_us, requests of other senders are refused. */
     uint64_t answered_us, credit_us;
     uint64_t offset;

@@ -126,9 +126,12 @@ static void verified(struct work *w)
     cut.index = r->verified.index;
     cut.term = r->verified.term;
     cut.membership = r->verified.membership;
-    int code = me->replica
-                   ? replica_snapshot_received(me->replica, r->generation, &cut, clock_now_us())
-                   : ERR_AGAIN;
+    if (cut.index > 0 && cut.term > 0) /* a sender of release 0.4.0 names no other entry */
+        term_history_end_at(&r->terms, cut.index, cut.term);
+    int code = !me->replica ? ERR_AGAIN
+               : !heal_admits_snapshot(me, &r->terms)
+                   ? ERR_NOT_FOUND
+                   : replica_snapshot_received(me->replica, r->generation, &cut, clock_now_us());
     if (code == 0) {
         r->stage = RECEIVE_INSTALLING;
     } else if (code == ERR_AGAIN) {
@@ -340,12 +343,17 @@ void snapshots_receive_chunk(struct member *me, struct http_request *r)
     }
     snapshots_receive_poll(me->snapshots);
     code = replica_snapshot_wanted(me->replica, from, term, info.index);
+    struct term_history terms;
+    term_history_decode(http_request_header(r, PEER_TERMS_HEADER, NULL), from, &terms);
     bool goes_on = (receive->in_part || receive->stage > RECEIVE_WRITING) &&
                    receive->from == from && same_snapshot(&receive->info, &info);
     bool reserved = receive->from != from && credit_left(receive) > 0;
     if (code == ERR_FORBIDDEN && goes_on)
         code = 0;
-    if (code == ERR_NOT_FOUND) {
+    if (code != ERR_FORBIDDEN && code != ERR_AGAIN && !heal_admits_snapshot(me, &terms)) {
+        /* After any other status, the sender would copy its state for each further attempt. */
+        reply_failure(&me->site, r, ERR_NO_LEADER, MEMBER_CONFLICT);
+    } else if (code == ERR_NOT_FOUND) {
         bool installed = receive->installed && same_snapshot(&receive->info, &info);
         reply_progress(me, r, installed ? "installed" : "not_needed", info.bytes);
     } else if (code == ERR_FORBIDDEN) {
@@ -357,6 +365,7 @@ void snapshots_receive_chunk(struct member *me, struct http_request *r)
         reply_failure(&me->site, r, ERR_NO_LEADER,
                       "another snapshot is being received or installed");
     } else {
+        me->snapshots->receive.terms = terms;
         receive_begin(me, r, from, patient, &info, offset);
     }
 }
@@ -375,6 +384,7 @@ static void opened(void *argument)
     machine_start_auth(me->machine, me->auth);
     me->clients.rights_changed(me->clients.self);
     me->clients.state_replaced(me->clients.self, s->install.cut.index);
+    heal_snapshot_installed(me, &r->terms);
     if (me->replica) {
         replica_header_changed(me->replica, machine_start_header(me->machine));
         replica_installed(me->replica, s->install.kept_tail, clock_now_us());
@@ -393,6 +403,11 @@ static void installed(struct work *w)
     struct member *me = s->member;
     if (!me->machine)
         return; /* the node is stopping; the next start opens the new state */
+    struct err err;
+    if (heal_snapshot_committed(me, &err) != 0) {
+        member_give_up(me, &err);
+        return;
+    }
     me->kv_generation = i->generation;
     snapshots_source_replaced(s);
     backup_drop(s);
@@ -417,6 +432,7 @@ void snapshots_install(void *member, uint64_t generation, const struct snapshot_
 {
     struct member *me = member;
     struct snapshots *s = me->snapshots;
+    heal_snapshot_begins(me);
     s->install.owner = s;
     s->install.generation = generation;
     s->install.cut = *cut;

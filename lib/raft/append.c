@@ -110,6 +110,15 @@ static raft_index extend(struct raft *r, const struct raft_message *m, raft_inde
     return last;
 }
 
+/* The terms of compacted entries are no longer known, but none is later than the snapshot's. */
+static bool contradicts_snapshot(const struct raft *r, const struct raft_message *m)
+{
+    const raft_index last = m->prev_index + m->entry_count;
+    if (last >= r->terms.snapshot_index)
+        return term_in(m, r->terms.snapshot_index) != r->terms.snapshot_term;
+    return (m->entry_count > 0 ? term_in(m, last) : m->prev_term) > r->terms.snapshot_term;
+}
+
 /* Stores the entries that the log does not have yet, after truncating the log at the first
  * conflict. If there is no conflict, nothing is truncated, not even entries beyond the end of
  * the message, because the message may be an old one. Returns false, having refused the append,
@@ -120,7 +129,7 @@ static bool take_entries(struct raft *r, const struct raft_message *m, raft_inde
     raft_index snapshot = r->terms.snapshot_index;
     *verified = last;
     if (first <= snapshot) {
-        if (last >= snapshot && term_in(m, snapshot) != r->terms.snapshot_term) {
+        if (contradicts_snapshot(r, m)) {
             refuse_contradiction(r, m, snapshot);
             return false;
         }

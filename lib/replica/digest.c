@@ -189,6 +189,11 @@ bool replica_diverged(const struct replica *replica)
     return replica->diverged;
 }
 
+bool replica_commit_conflict(const struct replica *replica)
+{
+    return replica->commit_conflict;
+}
+
 struct peer_digest replica_digest_last(const struct replica *replica)
 {
     return replica->digest_last;

@@ -419,10 +419,8 @@ static void deliver(struct replica *replica, struct peer_message *m, uint64_t co
     m->message.configuration_count = configuration_count;
     replica_step(replica, &event, m->entries, n);
     peer_message_release(m);
-    if (replica->commit_conflict) {
-        replica->commit_conflict = false;
+    if (replica->commit_conflict)
         replica_mark_diverged(replica, now_us);
-    }
 }
 
 /* Delivers the held appends that continue the stream. With `all`, delivers the others too, in

@@ -522,6 +522,9 @@ struct peer_digest replica_digest_last(const struct replica *replica);
  * accepts appends. */
 bool replica_diverged(const struct replica *replica);
 void replica_mark_diverged(struct replica *replica, uint64_t now_us); /* begins that quarantine */
+/* Returns true once a leader has contradicted an entry that is committed here. The node is then quarantined too, and
+ * installs no snapshot, because its state may be the only one that has that entry. */
+bool replica_commit_conflict(const struct replica *replica);
 /* Says whether the member has found damage in its files. That only changes the condition that it reports. */
 void replica_set_damaged(struct replica *replica, bool damaged);
 /* Returns the highest index for which all voters have reported digests and no majority agrees,

@@ -204,7 +204,8 @@ int replica_snapshot_received(struct replica *replica, uint64_t generation,
         !raft_configuration_valid(&cut->membership.configuration))
         return ERR_CORRUPT;
     replica_held_deliver(replica, now_us); /* no append is accepted from now on */
-    if (raft_state(replica->raft) == RAFT_LEADER || cut->index <= raft_commit_index(replica->raft))
+    if (raft_state(replica->raft) == RAFT_LEADER ||
+        cut->index <= raft_commit_index(replica->raft) || replica->commit_conflict)
         return ERR_NOT_FOUND;
     replica->install = INSTALL_DRAINING;
     replica->install_generation = generation;

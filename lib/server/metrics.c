@@ -464,6 +464,8 @@ static void healing(const struct member_stats *member, struct samples *out)
     const struct metric table[] = {
         {"raftkv_scrubbed_bytes_total", "counter",
          "bytes of the state and the log that scrubs read", (double)member->scrubbed_bytes},
+        {"raftkv_commit_conflict", "gauge",
+         "1 if this node has committed entries that its leader lacks", member->commit_conflict},
         {"raftkv_state_damaged", "gauge", "1 while this node's state needs a repair for damage",
          member->state_damaged},
         {"raftkv_log_damaged", "gauge", "1 while this node's log is known to be damaged",

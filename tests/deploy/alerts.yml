@@ -60,7 +60,15 @@ tests:
     input_series:
       - {series: 'raftkv_state_diverged{job="raftkv",instance="a"}', values: 0+0x29 1x60}
       - {series: 'raftkv_state_disputed_index{job="raftkv",instance="a"}', values: 0+0x90}
+      - {series: 'raftkv_commit_conflict{job="raftkv",instance="a"}', values: 0+0x59 1x30}
     alert_rule_test:
+      - {alertname: RaftKVWritesLost, eval_time: 59m}
+      - alertname: RaftKVWritesLost
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {job: raftkv, instance: a, severity: critical}
+            exp_annotations: {summary: "The cluster has lost acknowledged writes that a still has. Keep its data directory; raftkv-ctl doctor says how to save them."}
+      - {alertname: RaftKVStateDiffers, eval_time: 60m}
       - {alertname: RaftKVStateDiffers, eval_time: 29m}
       - alertname: RaftKVStateDiffers
         eval_time: 30m

@@ -1,10 +1,12 @@
-/* What one member says to another: messages, hellos, refusals, commit indexes. The first byte chooses. */
+/* What one member says to another: messages, hellos, refusals, commit indexes, term histories. The first byte chooses. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/base/hash.h"
 #include "lib/base/mem.h"
 #include "lib/json/peer.h"
+#include "lib/policy/term_history.h"
 #include "lib/server/forward/commit_header.h"
 #include "tests/fuzz/fuzz.h"
 
@@ -128,6 +130,21 @@ static void fuzz_commit_header(struct slice value)
     mem_free(text);
 }
 
+/* The checksum is appended, because no mutation would find it. */
+static void fuzz_term_history(struct slice value)
+{
+    struct term_history h, again;
+    char encoded[TERM_HISTORY_BYTES], *text = mem_zalloc(value.len + HEX64_BYTES);
+    memcpy(text, value.data, value.len);
+    hex64(hash64(text, value.len, 1), text + value.len);
+    term_history_decode(text, 1, &h);
+    term_history_encode(&h, 1, encoded);
+    term_history_decode(encoded, 1, &again);
+    FUZZ_CHECK(again.count == h.count && again.last == h.last);
+    FUZZ_CHECK(!term_history_conflicts(&h, &again));
+    mem_free(text);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     switch (fuzz_choose(&data, &size)) {
@@ -135,6 +152,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     case 'h': fuzz_hello(slice_of(data, size)); break;
     case 'r': fuzz_refusal(slice_of(data, size)); break;
     case 'c': fuzz_commit_header(slice_of(data, size)); break;
+    case 't': fuzz_term_history(slice_of(data, size)); break;
     case 'e': fuzz_entries(data, size); break;
     default: return -1;
     }

@@ -315,6 +315,13 @@ static void append_behind_a_snapshot(void)
     reply = cluster_append(c, 1, APPEND(2, 3, 1, 1, TERMS(1), 0)); /* all of it below */
     REQUIRE(reply);
     CHECK(reply->accepted);
+    /* No entry below the snapshot has a later term than it, so this leader lacks committed entries. */
+    reply = cluster_append(c, 1, APPEND(2, 4, 1, 1, TERMS(4), 0));
+    REQUIRE(reply);
+    CHECK(!reply->accepted);
+    reply = cluster_append(c, 1, APPEND(2, 4, 2, 4, NULL, 0));
+    REQUIRE(reply);
+    CHECK(!reply->accepted);
     CHECK(cluster_log_is(c, 1, 4, TERMS(2, 3)));
     cluster_free(c);
 }

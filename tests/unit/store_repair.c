@@ -93,7 +93,15 @@ static void test_folder(void)
     ok(store_count_files(folder, "snapshot.") == 2 && store_count_files(path, "snapshot.") == 0,
        "so are snapshots, beside which an empty node would refuse to start");
     store_write_file(folder, "kv.1.db.mine", "x", 1);
+    store_write_file(path, "kv.3.db", "x", 1);
+    store_write_file(path, "kv.3.db-wal", "x", 1);
+    store_write_file(path, "kv.4.db", "x", 1);
+    char kept[DIVERGED_NAME_BYTES];
+    must(damaged_keep_diverged(dir, 0xa1, 3, kept, NULL) == 0);
+    is_str(kept, "diverged.00000000000000a1.kv.3.db", "a diverged state gets another name");
+    must(kv_store_clean(dir, 4, NULL, NULL) == 0 && damaged_keep_all(dir, NULL) == 0);
     must(damaged_discard(dir, NULL, NULL) == 0);
+    is_u64(store_count_files(path, kept), 2, "under which nothing deletes it or its WAL");
     ok(store_count_files(folder, "kv.") == 1 && store_count_files(folder, "raft.") == 0 &&
            store_count_files(folder, "snapshot.") == 0,
        "all are deleted but the user's");

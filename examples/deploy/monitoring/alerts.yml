@@ -32,8 +32,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} has frequent elections. Check network and disks, or raise --election-timeout."
+      - alert: RaftKVWritesLost
+        expr: raftkv_commit_conflict == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "The cluster has lost acknowledged writes that {{ $labels.instance }} still has. Keep its data directory; raftkv-ctl doctor says how to save them."
       - alert: RaftKVStateDiffers
-        expr: raftkv_state_diverged + raftkv_state_disputed_index > 0
+        expr: raftkv_state_diverged + raftkv_state_disputed_index > 0 unless raftkv_commit_conflict == 1
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} reports that members have different data. One that differs from a majority repairs itself; if this lasts, run raftkv-check replicas."

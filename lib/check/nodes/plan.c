@@ -221,7 +221,7 @@ void plan_draw(void)
 
 bool plan_has_model(void)
 {
-    return world.plan.layout != LAYOUT_SPACE;
+    return world.plan.layout != LAYOUT_SPACE && !world.rolled_back;
 }
 
 bool plan_has_damage(const struct plan *plan)

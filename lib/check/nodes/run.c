@@ -327,6 +327,9 @@ void run_seed(void)
     rights_judge_commits();
     if (world.plan.etcd && inspects)
         etcd_seals_try();
+    if (world.plan.unattended && inspects && !world.plan.etcd && world.plan.clusters == 1 &&
+        world.plan.spares == 0)
+        rollback_try();
     if (world.plan.archives)
         archive_finish();
 }

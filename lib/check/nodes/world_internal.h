@@ -160,6 +160,7 @@ extern struct world {
     unsigned losses; /* the restores and promotions so far */
     uint64_t lost_at;  /* the time of the last one */
     bool clock_jumped; /* the wall clock of some node has */
+    bool rolled_back;  /* rollback.c has begun, so the model no longer applies */
     bool ending;       /* the watchers stop */
 } world;
 
@@ -274,6 +275,9 @@ void faults_register(void);
 void faults_run(void *unused);
 bool faults_have_lasted(void); /* so long that a leader may have stopped counting on a member */
 void faults_follow_write(const struct node *n); /* it is the first to have applied one */
+
+/* ---- rollback.c ---- */
+void rollback_try(void); /* when the nodes of a single cluster have stopped */
 
 /* ---- operator.c ---- */
 void operator_register(void);

@@ -82,6 +82,9 @@ static void hello_came(void *contact, const struct http_result *result)
         c->listed_count = 0;
         return;
     }
+    struct term_history theirs;
+    term_history_decode(http_result_header(result, PEER_TERMS_HEADER), h.id, &theirs);
+    c->conflicts = term_history_conflicts(&c->healing->terms, &theirs);
     c->listed_count = h.count;
     for (uint32_t i = 0; i < h.count; i++) {
         c->listed[i] = h.list[i].id;

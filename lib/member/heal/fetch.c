@@ -34,6 +34,7 @@ void fetch_begin(struct healing *h, bool state_unusable)
 {
     struct member *me = h->member;
     struct fetch *f = &h->fetch;
+    conflict_recall_commit(h);
     h->task = TASK_FETCH;
     h->began_us = clock_now_us();
     me->has_cluster = true;
@@ -62,7 +63,8 @@ static bool fits(struct healing *h, uint64_t freed_bytes)
 }
 
 /* The damaged state may be the best one that is left. It goes only for one that a majority has, and whose pages have all
- * been read once without being stored, because equal digests say nothing about the source's disk. */
+ * been read once without being stored, because equal digests say nothing about the source's disk. A diverged state
+ * passes its checksums, and is never deleted. */
 static int make_room(struct healing *h, struct err *err)
 {
     struct member *me = h->member;
@@ -72,6 +74,7 @@ static int make_room(struct healing *h, struct err *err)
     if (code == 0 && !fits(h, 0))
         code = damaged_discard(me->dir, &h->cancel.set, err);
     const bool needs_all = code == 0 && !fits(h, 0) && h->source.confirmed &&
+                           h->record.need == REPAIR_DAMAGED &&
                            fits(h, damaged_state_bytes(me->dir, me->kv_generation));
     f->previews = needs_all && !previewed;
     if (f->previews)
@@ -302,6 +305,14 @@ static void stay_out(struct healing *h)
     member_give_up(h->member, &err);
 }
 
+/* The next start opens the member's own state, or reports why it cannot. */
+static void refuse_source(struct healing *h)
+{
+    conflict_begin(h, h->source.contact->node.name);
+    source_drop(h, 0);
+    heal_restart_with(h, &h->record);
+}
+
 /* A cluster without a leader may need this member's vote, so that does not wait for silent members. An attempt after
  * HEAL_PATIENCE_US no longer needs them. */
 static bool has_waited(const struct healing *h, uint64_t now_us)
@@ -323,7 +334,7 @@ void fetch_due(struct healing *h, uint64_t now_us)
     if (source_says_removed(h))
         stay_out(h);
     else if (source_poll(h, now_us))
-        copy_begin(h);
+        (h->source.contact->conflicts ? refuse_source : copy_begin)(h);
     else if (!h->fetch.state_unusable && has_waited(h, now_us))
         defer(h, h->doing);
     else

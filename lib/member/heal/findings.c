@@ -19,7 +19,7 @@ enum {
 
 /* ---- findings ---- */
 
-static void note(struct healing *h, enum repair_need need, const char *cause)
+void findings_note(struct healing *h, enum repair_need need, const char *cause)
 {
     pthread_mutex_lock(&h->mutex);
     h->record.need = need;
@@ -27,6 +27,7 @@ static void note(struct healing *h, enum repair_need need, const char *cause)
     h->record.generation = h->member->kv_generation;
     snprintf(h->record.cause, sizeof(h->record.cause), "%s", cause);
     pthread_mutex_unlock(&h->mutex);
+    h->recorded = false;
 }
 
 void heal_state_damaged(struct member *me, const char *cause)
@@ -34,7 +35,7 @@ void heal_state_damaged(struct member *me, const char *cause)
     struct healing *h = me->healing;
     if (h->record.need != REPAIR_NOTHING)
         return;
-    note(h, REPAIR_DAMAGED, cause);
+    findings_note(h, REPAIR_DAMAGED, cause);
     machine_flush_soon(me->machine, 0); /* starts the copy of the live data */
 }
 
@@ -92,6 +93,30 @@ static void forget(struct healing *h)
     pthread_mutex_unlock(&h->mutex);
 }
 
+/* A quarantine must survive a restart in every mode, or the member would serve its state and could lose it. */
+static void follow_quarantine(struct healing *h)
+{
+    struct member *me = h->member;
+    if (!replica_diverged(me->replica))
+        return;
+    if (h->record.need != REPAIR_DIVERGED && !heal_has_conflict(me)) {
+        findings_note(h, REPAIR_DIVERGED, "the digest of kv.db differs from that of a majority");
+        machine_flush_soon(me->machine, replica_applied_index(me->replica));
+    }
+    if (!h->recorded)
+        heal_record(h, &h->record, NULL);
+}
+
+void heal_snapshot_begins(struct member *me)
+{
+    follow_quarantine(me->healing);
+}
+
+int heal_snapshot_committed(struct member *me, struct err *err)
+{
+    return heal_keep_diverged(me->healing, err);
+}
+
 /* A snapshot replaces the state, and so does a copy of its live data. */
 static void follow_state(struct healing *h)
 {
@@ -109,12 +134,7 @@ static void follow_state(struct healing *h)
         heal_state_damaged(me, h->read_cause);
     if (m.damage.present)
         heal_state_damaged(me, "kv.db has failed a check of its pages or its rows");
-    if (replica_diverged(me->replica) && h->record.need != REPAIR_DIVERGED) {
-        note(h, REPAIR_DIVERGED, "the digest of kv.db differs from that of a majority");
-        h->recorded = false;
-    }
-    if (h->record.need == REPAIR_DIVERGED && !h->recorded && h->possible)
-        heal_record(h, &h->record, NULL);
+    follow_quarantine(h);
 }
 
 static void follow_log(struct healing *h)
@@ -230,7 +250,7 @@ void heal_state_failed(struct member *me, const struct err *err)
     if (!h->possible || !damage_is_meant(err))
         return;
     pthread_mutex_lock(&h->mutex);
-    if (!heal_within_limit(h))
+    if (heal_has_conflict(me) || !heal_within_limit(h))
         return;
     struct repair_record r = h->record; /* the loop reads the original without the mutex */
     if (r.need != REPAIR_DIVERGED || r.generation != me->kv_generation) {
@@ -251,6 +271,6 @@ void heal_log_failed(struct member *me, const struct err *err)
     if (me->options.heal != MEMBER_HEAL_ALL || !h->possible || !damage_is_meant(err))
         return;
     pthread_mutex_lock(&h->mutex);
-    if (heal_within_limit(h))
+    if (!heal_has_conflict(me) && heal_within_limit(h))
         restart("this node has its member replaced if its log is damaged", err);
 }

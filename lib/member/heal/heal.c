@@ -14,6 +14,10 @@ enum {
     HEAL_KEEP_FREE_BYTES = 2 * MEMBER_DISK_RESERVE,
 };
 
+#define UNREPAIRED                                                                                 \
+    "this node has committed entries that the cluster has lost, so it is not repaired; keep its "  \
+    "data directory"
+
 /* ---- the record ---- */
 
 bool heal_needs_state(const struct repair_record *r)
@@ -102,12 +106,19 @@ static void timer_due(void *healing)
         (h->task == TASK_FETCH ? fetch_due : lost_log_due)(h, clock_now_us());
 }
 
+static void terms_written(struct member *me, bool succeeded)
+{
+    (void)me;
+    (void)succeeded; /* heal_poll repeats the write */
+}
+
 struct healing *heal_new(struct member *me)
 {
     struct healing *h = mem_zalloc(sizeof(*h));
     h->member = me;
     h->timer = loop_timer_new(me->loop, timer_due, h);
     h->state_scrub.healing = h->log_scrub.healing = h;
+    h->terms_file = members_file_new(me, LOG_TERMS_NAME, terms_written);
     pthread_mutex_init(&h->mutex, NULL);
     snapshot_cancel_init(&h->cancel);
     return h;
@@ -138,6 +149,23 @@ bool heal_may_fetch(const struct member *me, const struct membership *m, bool re
            (!me->dropin || dropin_has_opened(me));
 }
 
+int heal_keep_diverged(struct healing *h, struct err *err)
+{
+    const struct repair_record *r = &h->record;
+    char name[DIVERGED_NAME_BYTES], what[2 * ERR_TEXT_BYTES];
+    if (r->need != REPAIR_DIVERGED)
+        return 0;
+    int code = damaged_keep_diverged(h->member->dir, r->member_id, r->generation, name, err);
+    if (code == 0 && name[0]) {
+        snprintf(what, sizeof(what),
+                 "the former state may have writes that no other member has, so it stays in the "
+                 "data directory as %s until you delete it",
+                 name);
+        heal_log(LOG_WARN, "former state kept", what, NULL);
+    }
+    return code;
+}
+
 /* The state that the record is about has been replaced by a repair. Files that are not kept are deleted as any former
  * state is. */
 static void finish_repair(struct healing *h, struct repair_record *r)
@@ -146,12 +174,16 @@ static void finish_repair(struct healing *h, struct repair_record *r)
     uint64_t free_bytes = 0;
     struct err why = {0};
     char what[2 * ERR_TEXT_BYTES];
+    repair_record_count(r, clock_wall_ms());
+    if (r->need == REPAIR_DIVERGED) {
+        heal_log(LOG_WARN, "state repaired", "the former files are kept", r->cause);
+        return;
+    }
     data_dir_free_bytes(me->dir, &free_bytes, NULL);
     const int code = free_bytes >= HEAL_KEEP_FREE_BYTES
                          ? damaged_keep_state(me->dir, r->generation, &why)
                          : err_set(&why, ERR_DISK_FULL, "the disk lacks the space");
     h->files_kept |= code == 0;
-    repair_record_count(r, clock_wall_ms());
     snprintf(what, sizeof(what), "the former files %s%s",
              code ? "are not kept: " : "are in the folder " DAMAGED_FOLDER ", if there were any",
              why.text);
@@ -178,14 +210,17 @@ int heal_resume(struct member *me, struct err *err)
         s->membership_count > 0 ? s->memberships[s->membership_count - 1] : s->snapshot_membership;
     h->possible =
         s->has_cluster && !s->unnamed && heal_may_fetch(me, &h->members, s->hard.removed > 0);
+    conflict_recall_terms(h);
     if (r.need == REPAIR_NOTHING)
         return 0;
     if (!is_obsolete(h)) {
-        if (r.due && h->possible && heal_within_limit(h))
+        if (r.due && heal_needs_state(&r) && h->possible && heal_within_limit(h))
             fetch_begin(h, false);
         return 0;
     }
     const bool replaced = r.member_id == s->member_id && r.generation < s->kv_generation;
+    if (replaced && heal_keep_diverged(h, err) != 0)
+        return err->code;
     if (replaced && heal_needs_state(&r) && r.due)
         finish_repair(h, &r);
     r.need = REPAIR_NOTHING;
@@ -202,6 +237,8 @@ int heal_take_log_error(struct member *me, struct err *err)
 {
     struct healing *h = me->healing;
     const bool damaged = damage_is_meant(err) || damaged_log_header(me->dir, err);
+    if (damaged && heal_has_conflict(me))
+        return err_prefix(err, UNREPAIRED);
     if (me->options.heal != MEMBER_HEAL_ALL || !damaged || damaged_log_is_linked(me->dir) ||
         !damaged_may_keep(me->dir) || !heal_within_limit(h) || !lost_log_begin(h, err))
         return err->code;
@@ -214,6 +251,8 @@ int heal_take_state_error(struct member *me, struct err *err)
     struct repair_record r = h->record;
     const bool damaged = damage_is_meant(err) || (err->code == ERR_CORRUPT &&
                                                   damaged_state_header(me->dir, me->kv_generation));
+    if (damaged && heal_has_conflict(me))
+        return err_prefix(err, UNREPAIRED);
     if (!damaged || !h->possible || !heal_within_limit(h))
         return err->code;
     r.need = r.need == REPAIR_DIVERGED ? r.need : REPAIR_DAMAGED;
@@ -244,8 +283,10 @@ void heal_start(struct member *me)
 
 void heal_replica_started(struct member *me)
 {
-    if (me->healing->record.need == REPAIR_DIVERGED)
+    if (me->healing->record.need == REPAIR_DIVERGED || heal_has_conflict(me))
         replica_mark_diverged(me->replica, clock_now_us());
+    if (heal_has_conflict(me))
+        heal_log(LOG_ERROR, "commit conflict", MEMBER_CONFLICT, me->healing->record.cause);
     findings_judge_reads(me->healing);
 }
 
@@ -298,6 +339,8 @@ void heal_poll(struct member *me, uint64_t now_us)
         h->files_kept = false;
         heal_post(h, discard, discarded);
     }
+    if (raft_snapshot_index(replica_raft(me->replica)) > 0) /* until then the log has all terms */
+        heal_store_terms(me);
     warn_of_bootstrap(h);
     findings_poll(h, now_us);
     scrub_poll(h, now_us);
@@ -319,6 +362,7 @@ void heal_close(struct healing *h)
     worker_stop(h->worker);
     h->worker = NULL;
     fetch_close(h);
+    members_file_close(h->terms_file);
 }
 
 void heal_free(struct healing *h)
@@ -326,6 +370,7 @@ void heal_free(struct healing *h)
     snapshot_cancel_release(&h->cancel);
     pthread_mutex_destroy(&h->mutex);
     loop_timer_free(h->timer);
+    members_file_free(h->terms_file);
     mem_free(h->contacts);
     mem_free(h);
 }

@@ -6,6 +6,7 @@
 #define RAFTKV_MEMBER_HEAL_H
 
 #include "lib/member/member.h"
+#include "lib/policy/term_history.h"
 #include "lib/store/log/log_store.h"
 
 struct healing;
@@ -29,6 +30,7 @@ void heal_replica_started(struct member *me);
 /* ---- while the member runs ---- */
 
 void heal_poll(struct member *me, uint64_t now_us);
+void heal_turn(struct member *me); /* needs a replica */
 /* These are for a fatal error. They restart the process if that leads to a repair, and otherwise return. */
 void heal_state_failed(struct member *me, const struct err *err);
 void heal_log_failed(struct member *me, const struct err *err);
@@ -45,6 +47,24 @@ bool heal_is_stalled(const struct member *me, raft_id id);
 const char *heal_zone_objection(const struct member *me, raft_id voter, raft_id spare);
 /* Makes the nodes of --cluster those through which this node joins. */
 void heal_join_through_founders(struct member *me);
+
+/* ---- what may be the only copy ---- */
+
+#define MEMBER_CONFLICT                                                                            \
+    "this node has committed entries that its leader lacks, so the cluster has lost acknowledged " \
+    "writes; the node keeps its data, and takes no entries or snapshots"
+
+/* Returns whether the member has a commit conflict. Only an operator ends that. */
+bool heal_has_conflict(const struct member *me);
+const char *heal_terms_text(struct member *me, char out[TERM_HISTORY_BYTES]); /* returns `out` */
+void heal_store_terms(struct member *me); /* before the log is compacted */
+/* Returns false if the member has a commit conflict, which the term history of the snapshot's sender may begin. */
+bool heal_admits_snapshot(struct member *me, const struct term_history *senders);
+/* These three follow an installation. The second comes after its commit point, and the former state may be deleted only
+ * if it returns 0. `senders` ends with the snapshot's last entry. */
+void heal_snapshot_begins(struct member *me);
+int heal_snapshot_committed(struct member *me, struct err *err);
+void heal_snapshot_installed(struct member *me, const struct term_history *senders);
 
 /* ---- reports ---- */
 

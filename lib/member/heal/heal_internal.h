@@ -3,6 +3,7 @@
  *
  *   heal.c         the life cycle, and what a start does about the repair record
  *   findings.c     what a running member knows to be wrong, and when it restarts for a repair
+ *   conflict.c     the term history, and the member that has committed entries which the cluster has lost
  *   scrub.c        the pace of the scrubs
  *   contacts.c     the nodes that a member asks while it has no replica
  *   source.c       choosing the member, and the index, of the state to fetch
@@ -19,6 +20,7 @@
 #include "lib/base/log.h"
 #include "lib/member/heal/heal.h"
 #include "lib/member/member_internal.h"
+#include "lib/member/members_file.h"
 #include "lib/store/repair/damaged_files.h"
 #include "lib/store/repair/repair_record.h"
 #include "lib/store/sqlite/page_sum.h"
@@ -42,6 +44,7 @@ struct contact {
     uint64_t ask_us, hello_us;        /* when the next request, and the next hello, is due */
     raft_id listed[RAFT_MEMBERS_MAX]; /* the members that its last hello has named */
     uint32_t listed_count;
+    bool conflicts; /* the term history in that hello conflicts with this member's */
 
     /* The rest is for source.c. */
     struct link_call call;
@@ -149,6 +152,8 @@ struct healing {
     raft_index log_damaged_to;
     bool log_sheds; /* the log gives up its entries up to there */
     char log_cause[ERR_TEXT_BYTES];
+    struct term_history terms;
+    struct members_file *terms_file;
 
     struct contact *contacts; /* HEAL_CONTACTS_MAX of them, while there is a task */
     uint32_t contact_count;
@@ -174,8 +179,17 @@ void heal_post(struct healing *h, int (*run)(struct healing *h, struct err *err)
                void (*ended)(struct healing *h));
 bool heal_may_fetch(const struct member *me, const struct membership *m, bool removed);
 bool heal_needs_state(const struct repair_record *r);
+/* The state that the record is about has been replaced. Sets its files aside if it had diverged. */
+int heal_keep_diverged(struct healing *h, struct err *err);
+
+/* ---- conflict.c ---- */
+void conflict_recall_terms(struct healing *h);  /* up to the log's base, once the log is open */
+void conflict_recall_commit(struct healing *h); /* the rest, for a run without a replica */
+void conflict_begin(struct healing *h, const char *other); /* `other` names who lacks the entries */
 
 /* ---- findings.c ---- */
+/* Changes the record without storing it. */
+void findings_note(struct healing *h, enum repair_need need, const char *cause);
 void findings_judge_reads(struct healing *h); /* sets `outlives_reads` */
 void findings_poll(struct healing *h, uint64_t now_us);
 

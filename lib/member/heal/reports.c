@@ -130,6 +130,7 @@ void heal_stats(const struct member *me, struct member_stats *out)
     out->scrubbed_bytes = h->scrubbed_bytes;
     out->repairs = h->record.repairs;
     out->repairs_today = repair_record_today(&h->record, clock_wall_ms());
+    out->commit_conflict = heal_has_conflict(me);
     out->state_damaged = heal_state_is_damaged(me);
     out->log_damaged = h->log_damaged_to > 0 || h->task == TASK_LOST_LOG;
     out->repairing = heal_holds(me) || h->record.need == REPAIR_REPLACING;

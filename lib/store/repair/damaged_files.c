@@ -238,3 +238,34 @@ int damaged_discard(struct data_dir *dir, const volatile bool *cancelled, struct
     folder_close(&folder);
     return code;
 }
+
+/* ---- diverged states ---- */
+
+struct diverged {
+    struct selection files;
+    raft_id member; /* the generations of a member that replaces this one begin again */
+    char *name;
+};
+
+static int rename_diverged(void *diverged, const char *name)
+{
+    const struct diverged *d = diverged;
+    char kept[DIVERGED_NAME_BYTES], id[HEX64_BYTES];
+    uint64_t generation;
+    const char *suffix;
+    if (!kv_file_parse(name, &generation, &suffix) || generation != d->files.generation)
+        return 0;
+    snprintf(kept, sizeof(kept), "diverged.%s.%.60s", hex64(d->member, id), name);
+    if (!*suffix)
+        memcpy(d->name, kept, sizeof(kept));
+    return data_dir_rename(d->files.dir, name, kept, d->files.err);
+}
+
+int damaged_keep_diverged(struct data_dir *dir, raft_id member, uint64_t generation,
+                          char name[DIVERGED_NAME_BYTES], struct err *err)
+{
+    struct diverged d = {{dir, generation, NULL, err}, member, name};
+    name[0] = '\0';
+    int code = data_dir_each(dir, rename_diverged, &d, err);
+    return code ? code : data_dir_sync(dir, err);
+}

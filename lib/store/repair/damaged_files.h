@@ -38,4 +38,10 @@ int damaged_delete_state(struct data_dir *dir, uint64_t generation, struct err *
 /* Deletes what the two functions above have kept. Other files in the folder stay. */
 int damaged_discard(struct data_dir *dir, const volatile bool *cancelled, struct err *err);
 
+/* Renames the files of a diverged state to diverged.MEMBER.kv.N.db and so on, which nothing deletes. `name` is the new
+ * name of the database, or "" if this call has not found it. */
+enum { DIVERGED_NAME_BYTES = 96 };
+int damaged_keep_diverged(struct data_dir *dir, raft_id member, uint64_t generation,
+                          char name[DIVERGED_NAME_BYTES], struct err *err);
+
 #endif

@@ -13,6 +13,7 @@
 #include "lib/store/log/log_store.h"
 
 #define REPAIR_RECORD_NAME "raftkv.repairs"
+#define LOG_TERMS_NAME     "raft.terms" /* see member/heal/conflict.c */
 
 enum { REPAIR_URLS_BYTES = 4096 };
 
@@ -22,6 +23,7 @@ enum repair_need {
     REPAIR_DIVERGED,  /* the state differs from that of a majority */
     REPAIR_MOVING,    /* the log is damaged, and all files are being moved aside */
     REPAIR_REPLACING, /* they have been moved, and the node is to replace its former member */
+    REPAIR_CONFLICT, /* it has committed entries that its leader lacks; 0.4.0 ignores such a record */
     REPAIR_NEEDS
 };
 

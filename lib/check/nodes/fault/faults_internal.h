@@ -119,6 +119,7 @@ bool healing_finish(struct client *prober);
 /* ---- repairs.c ---- */
 struct raft_message;
 void repairs_register(void);
+void repairs_require_diverged(void); /* each such state that has been replaced is still there */
 void repairs_logged(const struct node *n, const char *line);
 void repairs_hear(const struct node *n, const struct raft_message *m); /* that its core receives */
 void repairs_state_sent(const struct node *sender);

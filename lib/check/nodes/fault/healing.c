@@ -404,6 +404,7 @@ bool healing_finish(struct client *prober)
         return false;
     }
     tell("run", "all clusters have healed");
+    repairs_require_diverged();
     EACH_NODE(n) {
         struct damage *d = damage_of(n);
         if (d->id != 0)

@@ -1,4 +1,5 @@
 /* Follows the steps by which nodes repair themselves or replace others, and requires a cause for each. */
+#include <glob.h>
 #include <string.h>
 
 #include "lib/base/program.h"
@@ -28,6 +29,7 @@ static const struct {
 #define CONFIRMED         "repair: a state is fetched that a majority has confirmed"
 #define UNCONFIRMED       "repair: a state is fetched without a majority"
 #define BESIDE_QUARANTINE "repair: a member seeks a state while another is quarantined"
+#define DIVERGED_KEPT     "repair: a diverged state is kept"
 #define GIVEN_UP          "repair: a damaged log is given up"
 #define SPARE_ASKS        "repair: a spare asks to replace a voter"
 
@@ -40,12 +42,13 @@ static struct {
     struct contact with_leader, as_follower;
     uint64_t answered_at; /* when a leader had last been hearing from it for longer than a glance */
     bool said_unreplaced;
+    bool left_diverged; /* a state has been replaced whose quarantine it had recorded */
 } facts[NODES_MAX];
 
 void repairs_register(void)
 {
-    static const char *const others[] = {CONFIRMED, UNCONFIRMED, BESIDE_QUARANTINE, GIVEN_UP,
-                                         SPARE_ASKS};
+    static const char *const others[] = {CONFIRMED, UNCONFIRMED,   BESIDE_QUARANTINE,
+                                         GIVEN_UP,  DIVERGED_KEPT, SPARE_ASKS};
     for (size_t i = 0; i < COUNT(findings); i++)
         coverage_add_to(LAYOUT_HEALING, findings[i].situation);
     for (size_t i = 0; i < COUNT(others); i++)
@@ -115,7 +118,23 @@ void repairs_state_replaced(const struct node *n, uint64_t generation)
         return;
     d->present &= d->of_log || generation <= d->generation;
     d->diverges = d->disputed || d->flushes_wrongly;
+    facts[n - world.nodes].left_diverged |= d->quarantined != 0;
     d->quarantined = 0;
+}
+
+/* Damage may have removed any file. */
+void repairs_require_diverged(void)
+{
+    EACH_NODE(n) {
+        glob_t found;
+        if (!facts[n - world.nodes].left_diverged || damage_of(n)->id != 0 || n->retired)
+            continue;
+        if (glob(text("%s/diverged.*.db", node_directory(n)), 0, NULL, &found) != 0)
+            violated(PROMISE_HEALING, ALL_KEYS, "%s has deleted a state that passed its checksums",
+                     n->host->name);
+        globfree(&found);
+        reach(DIVERGED_KEPT);
+    }
 }
 
 /* ---- the log ---- */
