@@ -259,7 +259,7 @@ void heal_state_failed(struct member *me, const struct err *err)
     }
     r.member_id = me->id;
     r.generation = me->kv_generation;
-    r.due = true;
+    r.due = r.failed = true;
     if (repair_record_write(me->dir, &r, NULL) == 0)
         restart("this node fetches the state of another member", err);
 }

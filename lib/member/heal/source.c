@@ -200,9 +200,10 @@ static enum verdict judge(struct healing *h, uint64_t now_us)
     if (t.disputed)
         return VERDICT_CONTRADICTED;
     const bool hopeless = t.agreeing + t.unheard <= t.voters / 2;
-    /* A diverged member that cannot start has no state to prefer, and the majority may need its vote. */
-    const bool suffices = h->record.need == REPAIR_DIVERGED ? lenient && h->fetch.state_unusable
-                                                            : hopeless || lenient;
+    /* A diverged member that cannot run has no state to prefer, and the majority may need its vote. */
+    const bool cannot_run = h->fetch.state_unusable || h->record.failed;
+    const bool suffices =
+        h->record.need == REPAIR_DIVERGED ? lenient && cannot_run : hopeless || lenient;
     return suffices ? VERDICT_UNOPPOSED : VERDICT_UNCONFIRMED;
 }
 

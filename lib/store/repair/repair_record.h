@@ -31,10 +31,12 @@ struct repair_record {
     enum repair_need need;
     raft_id member_id; /* these two identify the state that `need` is about */
     uint64_t generation;
-    bool due;             /* the next start fetches a state instead of opening this one */
-    uint64_t deferrals;   /* how often such a start has found no usable state */
-    uint64_t deferred_ms; /* the time of the first of those starts */
-    uint64_t repairs;     /* completed ones, since the directory was created */
+    bool due; /* the next start fetches a state instead of opening this one */
+    bool
+        failed; /* it is due because the state has failed while the member ran; `due` is then stored as 2 */
+    uint64_t deferrals;                 /* how often such a start has found no usable state */
+    uint64_t deferred_ms;               /* the time of the first of those starts */
+    uint64_t repairs;                   /* completed ones, since the directory was created */
     uint64_t day_began_ms, day_repairs; /* those within 24 hours of this time */
     char cause[ERR_TEXT_BYTES];         /* of `need`, or else of the last repair */
     char urls[REPAIR_URLS_BYTES];       /* of the other members, separated by commas */
