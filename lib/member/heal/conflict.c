@@ -38,24 +38,28 @@ void conflict_recall_commit(struct healing *h)
     }
 }
 
+static const struct term_history *current_terms(struct member *me)
+{
+    if (me->replica)
+        term_history_follow(&me->healing->terms, replica_raft(me->replica));
+    return &me->healing->terms;
+}
+
 /* The file ends with the first entry of the last term, so that it changes only when the term does. */
 void heal_store_terms(struct member *me)
 {
-    struct healing *h = me->healing;
-    struct term_history stored = h->terms;
+    struct term_history stored = *current_terms(me);
     char text[TERM_HISTORY_BYTES];
     if (stored.count == 0)
         return;
     stored.last = stored.runs[stored.count - 1].first;
     term_history_encode(&stored, me->id, text);
-    members_file_write(h->terms_file, text);
+    members_file_write(me->healing->terms_file, text);
 }
 
 const char *heal_terms_text(struct member *me, char out[TERM_HISTORY_BYTES])
 {
-    if (me->replica)
-        term_history_follow(&me->healing->terms, replica_raft(me->replica));
-    term_history_encode(&me->healing->terms, me->id, out);
+    term_history_encode(current_terms(me), me->id, out);
     return out;
 }
 
@@ -85,7 +89,7 @@ void conflict_begin(struct healing *h, const char *other)
 void heal_turn(struct member *me)
 {
     struct healing *h = me->healing;
-    term_history_follow(&h->terms, replica_raft(me->replica));
+    current_terms(me);
     if (replica_commit_conflict(me->replica) && !heal_has_conflict(me)) {
         MARK(LEADER_LACKS_COMMITTED);
         conflict_begin(h, "the leader");
