@@ -1,5 +1,6 @@
 /* A copy of table meta in memory, from which a roll fills the next file. Damage to raft.db thus cannot prevent the roll
  * that leaves it behind. The rows keep their CRCs. */
+#include "lib/base/cause.h"
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/store/log/log_store_internal.h"
@@ -14,14 +15,20 @@ void log_meta_release(struct log_store *s)
     s->meta_count = 0;
 }
 
-static void row_add(struct log_store *s, sqlite3_stmt *from)
+/* Only damage yields a row that the table's constraints forbid. A roll would take their violation for a failed write. */
+static int row_add(struct log_store *s, sqlite3_stmt *from, struct err *err)
 {
+    if (sqlite3_column_type(from, 0) != SQLITE_TEXT ||
+        sqlite3_column_type(from, 2) != SQLITE_INTEGER)
+        return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED, "%s: a row of table meta is malformed",
+                          sqlite3_db_filename(s->db, "main"));
     s->meta_rows = mem_realloc(s->meta_rows, (s->meta_count + 1) * sizeof(s->meta_rows[0]));
     struct log_meta_row *row = &s->meta_rows[s->meta_count++];
     for (int k = 0; k < LOG_META_COLUMNS; k++) {
         row->values[k] = sqlite3_value_dup(sqlite3_column_value(from, k));
         ASSERT(row->values[k]);
     }
+    return 0;
 }
 
 int log_meta_refresh(struct log_store *s, struct err *err)
@@ -34,7 +41,7 @@ int log_meta_refresh(struct log_store *s, struct err *err)
     log_meta_release(s);
     int code = sq_prepare(s->db, "SELECT name, value, crc FROM meta", &rows, err);
     while (code == 0 && (code = sq_row(rows, err)) == 0)
-        row_add(s, rows);
+        code = row_add(s, rows, err);
     sqlite3_finalize(rows);
     if (code == ERR_NOT_FOUND)
         return 0;
