@@ -12,7 +12,7 @@ load auth
 setup() {
     # shellcheck disable=SC2034 # read by the teardown of ctl_jobs.bash
     started=()
-    cd "$BATS_TEST_TMPDIR"
+    cd "$BATS_TEST_TMPDIR" || return
     mkdir plans
     export RAFTKV_ENDPOINTS RAFTKV_TIMEOUT=30s TMPDIR=$PWD/plans PATH=$RAFTKV_BIN:$PATH
 }

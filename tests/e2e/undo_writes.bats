@@ -6,7 +6,7 @@ load helper
 load etcd
 
 setup() {
-    cd "$BATS_TEST_TMPDIR"
+    cd "$BATS_TEST_TMPDIR" || return
     mkdir plans
     start_etcd_node node1
     wait_ready node1
