@@ -28,7 +28,7 @@ static void test_record(void)
 {
     const char *path = store_fresh_path("record");
     const struct repair_record written = {
-        REPAIR_DIVERGED,         11,      12, true, 13, 17, 14, 15, 16, "a cause",
+        REPAIR_DIVERGED,         11,      12, true, false, 13, 17, 14, 15, 16, "a cause",
         "http://a:1,http://b:2", {18, 19}};
     struct repair_record read;
     struct data_dir *dir;
@@ -52,8 +52,13 @@ static void test_record(void)
         store_flip_bit(path, REPAIR_RECORD_NAME, bit);
     }
     is_u64(believed, 0, "a damaged record counts as absent");
+    struct repair_record failed = written;
+    failed.failed = true;
+    must(repair_record_write(dir, &failed, NULL) == 0 && repair_record_read(dir, &read, NULL) == 0);
+    ok(read.due && read.failed, "a repair can be due because the state has failed");
     store_cut_file(path, REPAIR_RECORD_NAME, 100);
-    ok(repair_record_read(dir, &read, NULL) == 0 && read.member_id == 0, "so does a short one");
+    ok(repair_record_read(dir, &read, NULL) == 0 && read.member_id == 0,
+       "a short record counts as absent");
     data_dir_close(dir);
 }
 

@@ -51,9 +51,10 @@ static const char *copy_of(const struct node *n)
     return text("%s.copy", n->host->directory);
 }
 
-static void lose_writes(const struct node *keeper)
+static void lose_writes(struct node *keeper)
 {
-    start_others(NULL);
+    start_others(keeper);
+    start(keeper);
     insist(keeper, &put_other, "takes no write after a restart");
     EACH_NODE(n)
         if (n->member && n != keeper)
