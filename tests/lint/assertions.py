@@ -44,6 +44,10 @@ def is_check(statement: Node) -> bool:
     return statement["Cmd"]["Type"] in ("TestClause", "ArithmCmd") or bool(CHECKS.fullmatch(name_of(statement)))
 
 
+def does_nothing(statement: Node) -> bool:
+    return name_of(statement) in ("true", ":") and not statement.get("Redirs")
+
+
 def in_list(statements: list[Node], counts: bool, errexit: bool) -> Iterator[Finding]:
     """`counts` says whether the status of the last statement is used."""
     for statement, following in zip(statements, [*statements[1:], None]):
@@ -61,7 +65,7 @@ def in_statement(statement: Node, counts: bool, errexit: bool) -> Iterator[Findi
     elif kind == "BinaryCmd" and command["Op"] in (AND, OR):
         if command["Op"] == AND and not counts and name_of(command["Y"]) not in JUMPS:
             yield statement, "`A && B` never fails for A here; write two commands, or `if`"
-        elif command["Op"] == OR and name_of(command["Y"]) == "true" and is_check(command["X"]):
+        elif command["Op"] == OR and does_nothing(command["Y"]) and is_check(command["X"]):
             yield statement, "`|| true` discards this check"
         yield from in_statement(command["X"], True, False)
         yield from in_statement(command["Y"], counts, errexit)
@@ -103,7 +107,7 @@ def findings_in(commands: list[Node], conditions: set[str]) -> Iterator[Finding]
             yield from in_statement(node["Body"], True, True)
         elif node.get("Type") == "FuncDecl":
             yield from in_statement(node["Body"], True, node["Name"]["Value"] not in conditions)
-        words = [word for word in words_of(node) if word != "-r"]
+        words = [word for word in words_of(node) if word not in ("-r", "-c")]
         if len(words) > 1 and words[0] == "jq" and PLAIN_FIELD.fullmatch(words[1]):
             yield node, f"jq prints null for a missing field; write `field {words[1]}`"
 

@@ -85,7 +85,7 @@ CPPCHECK = """cppcheck -q --std=c11 --enable=warning,performance,portability --i
 
 # clang-tidy also reports clang's own warnings. Its path analysis takes an hour of CPU time for all files, so it has
 # three verdicts. TIDY is that of the other checks. ANALYSIS depends only on a file's own code, without its place and
-# its include lines, and a header earns it through one file that includes it. THOROUGH is that of all checks with the
+# its include lines, and a header earns it through files that include it. THOROUGH is that of all checks with the
 # present headers.
 THOROUGH = Linter("thorough", "*.c", tidy_command(""), "clang-tidy --version", ".clang-tidy", with_includes,
                   recorded=False)
@@ -95,8 +95,8 @@ ANALYSIS = replace(THOROUGH, name="analysis", patterns="*.c *.h", inputs=alone, 
 LINTERS = [
     Linter("format", "*.c *.h", "clang-format --dry-run -Werror --ferror-limit=1 {}", "clang-format --version",
            ".clang-format", batch=50, recorded=False),
-    Linter("shell", "*.sh *.bash *.bats .ci/run debian/*rm debian/*inst", "shellcheck -x {}", "shellcheck --version",
-           ".shellcheckrc", with_includes),
+    Linter("shell", "*.sh *.bash *.bats .ci/run debian/*rm debian/*inst", "SHELLCHECK_OPTS= shellcheck --norc -x {}",
+           "shellcheck --version", inputs=with_includes),
     Linter("assertions", "tests/e2e/*.bats", "tests/lint/assertions.py {}", "shfmt --version",
            "tests/lint/assertions.py", with_shared_functions, batch=sys.maxsize),
     Linter("zsh", "*.zsh", "zsh -n {}", recorded=False),

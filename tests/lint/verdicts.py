@@ -108,15 +108,22 @@ def sample() -> set[str]:
     return set(sorted(files_of(THOROUGH), key=lambda name: digest(seed, name))[:int(os.environ["LINT_SAMPLE"])])
 
 
-def includer_of(header: str, analysed: set[str]) -> str:
-    """Returns the file to analyse for a header. The analysis enters an inline function only through a call."""
-    inline = set(re.findall(r"^static inline [^(]*?(\w+)\(", tree.text_of(header), re.M))
+def includers_of(header: str, analysed: set[str]) -> list[str]:
+    """Returns the files to analyse for a header. The analysis enters an inline function only through a call."""
+    uncalled = set(re.findall(r"^static inline [^(]*?(\w+)\(", tree.text_of(header), re.M))
+    texts = {name: tree.text_of(name) for name in files_of(TIDY) if header in with_includes(name)}
+    chosen: list[str] = []
+
+    def called_in(name: str) -> set[str]:
+        return {function for function in uncalled if f"{function}(" in texts[name]}
 
     def merit(name: str) -> tuple[int, bool, bool, int]:
-        text = tree.text_of(name)
-        return sum(f"{function}(" in text for function in inline), name in analysed, header in read_by(name), -len(text)
+        return len(called_in(name)), name in analysed, header in read_by(name), -len(texts[name])
 
-    return max((name for name in files_of(TIDY) if header in with_includes(name)), key=merit)
+    while called_in(best := max(texts, key=merit)) or not chosen:
+        chosen.append(best)
+        uncalled -= called_in(best)
+    return chosen
 
 
 def tidy_jobs(everything: bool) -> list[Job]:
@@ -124,11 +131,16 @@ def tidy_jobs(everything: bool) -> list[Job]:
     chosen = set(files_of(THOROUGH)) if everything else sample()
     names = chosen.intersection(lacking(THOROUGH, False)) | {name for name in edited if name.endswith(".c")}
     headers: dict[str, list[str]] = {}
+    groups = []  # A header that needs several files earns its verdict only if all of them pass.
     for header in (name for name in edited if name.endswith(".h")):
-        headers.setdefault(includer_of(header, names.union(headers)), []).append(verdict(ANALYSIS, header))
+        includers = includers_of(header, names.union(headers))
+        if len(includers) > 1:
+            groups.append(Job(THOROUGH, includers, [verdict(ANALYSIS, header)]))
+        else:
+            headers.setdefault(includers[0], []).append(verdict(ANALYSIS, header))
     names.update(headers)
     return ([Job(THOROUGH, [name], [verdict(kind, name) for kind in (TIDY, ANALYSIS, THOROUGH)] + headers.get(name, []))
-             for name in sorted(names)]
+             for name in sorted(names)] + groups
             + [Job(TIDY, [name], [verdict(TIDY, name)]) for name in lacking(TIDY, not everything) if name not in names])
 
 

@@ -26,6 +26,8 @@ def included_by(name: str) -> set[str]:
     if not name.endswith((".c", ".h")):
         return set()
     paths = {header or embedded for header, embedded in INCLUDE.findall(text_of(name))}
+    if re.search(r"^#include <raftkv\.h>", text_of(name), re.M):
+        paths.add("lib/public/raftkv.h")
     return {path if (TOP / path).exists() else os.path.normpath(os.path.join(name, "..", path)) for path in paths}
 
 
