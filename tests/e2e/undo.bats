@@ -268,7 +268,9 @@ answer_after() { # ANSWER COMMAND REVERT_ARGUMENT…
     assert_equal "$(raftkv-ctl ls | xargs) $(raftkv-ctl scan --count big/)" 'apple big/ 1500'
     run -2 raftkv-ctl revert pear --from-backup shards/shard1.db
     raftkv-ctl delete big/00001 big/01400
-    run -1 raftkv-ctl diff --all --from-backup shards --keys-only
+    cp -r shards packed
+    gzip <shards/shard2.db >packed/shard2.db
+    run -1 raftkv-ctl diff --all --from-backup packed --keys-only
     assert_output $'-big/00001\n-big/01400\n-mark\n-pear'
     run -0 raftkv-ctl revert --all --from-backup shards/
     assert_output --partial '4 put and 0 deleted'

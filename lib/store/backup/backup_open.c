@@ -106,7 +106,11 @@ static int open_shards(struct backup *b, const char *directory, struct err *err)
                  directory[strlen(directory) - 1] == '/' ? "" : "/", (int)sizeof(file->name),
                  file->name);
         struct backup_part *p = part_add(b, path);
-        p->failure.code = open_file(b, p, &p->failure);
+        p->failure.code = b->temp_dir && backup_kind_of(path) == BACKUP_STREAM
+                              ? open_stream(b, p, path, &p->failure)
+                              : open_file(b, p, &p->failure);
+        backup_stream_close(b->stream);
+        b->stream = NULL;
         if (p->failure.code == 0 && (p->facts.header.shard_revision == 0 ||
                                      !digest_equal(p->facts.cluster_id, file->cluster) ||
                                      !digest_equal(p->facts.digest, file->digest)))
