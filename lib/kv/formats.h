@@ -1,6 +1,6 @@
 /*
- * The data formats, and the table of what each has. Code asks for the feature that it depends on, and never compares
- * the number of a format. The rows of released formats are frozen, because old logs must replay exactly.
+ * The data formats, and the table of what each has. Code asks for the feature that it depends on, and uses the number
+ * of a format only to store, validate or negotiate it. The rows of released formats are frozen, because old logs must replay exactly.
  *
  * The simulators' models do not use this table, so that they notice a wrong row.
  */

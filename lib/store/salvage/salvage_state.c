@@ -389,9 +389,9 @@ static int file_create(struct rebuild *b)
     mem_free(path);
     if (code == 0)
         code = sq_exec(b->db, "PRAGMA synchronous=OFF; PRAGMA cache_size=-65536; BEGIN", b->err);
-    if (code == 0 && format > STATE_FORMAT_2)
+    if (code == 0 && format_has(format, FEATURE_SYSTEM_TABLE))
         code = kv_file_switch(b->db, STATE_FORMAT_2, format, b->err);
-    if (code == 0 && format > STATE_FORMAT_2)
+    if (code == 0 && format_has(format, FEATURE_SYSTEM_TABLE))
         code = sq_prepare(b->db,
                           format_has(format, FEATURE_COMPRESSED_VALUES) ? KV_LARGE_INSERT_FRAME
                                                                         : KV_LARGE_INSERT,

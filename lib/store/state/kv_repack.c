@@ -395,7 +395,7 @@ static int create(struct kv_repack *c, uint64_t format, struct err *err)
                        err);
     if (code == 0)
         code = sq_format_create(c->db, &kv_format, err);
-    if (code == 0 && format > STATE_FORMAT_2)
+    if (code == 0 && format_has(format, FEATURE_SYSTEM_TABLE))
         code = kv_file_switch(c->db, STATE_FORMAT_2, format, err);
     if (code == 0)
         c->rows = kv_rows_writer_new(c->db);
@@ -414,11 +414,11 @@ int kv_repack_new(struct kv_tables *source, struct data_dir *dir, const char *pa
     int code = kv_file_format(source->db, &format, err);
     if (code == 0)
         code = create(c, format, err);
-    if (code == 0 && live && format > STATE_FORMAT_2)
+    if (code == 0 && live && format_has(format, FEATURE_SYSTEM_TABLE))
         code = kv_live_new(&(struct kv_live_copy){source, live, c->db, c->rows, &c->sums}, &c->live,
                            err);
     if (code == 0)
-        code = follow(c, format > STATE_FORMAT_2, err);
+        code = follow(c, format_has(format, FEATURE_SYSTEM_TABLE), err);
     if (code == 0)
         *out = c;
     else
