@@ -86,6 +86,7 @@ catches_up() { # NODE INDEX
 applied() {
     local name index names=("$@")
     [ $# -gt 0 ] || find_names pid status
+    ((${#names[@]} > 0)) || fail_with "no node runs" || return
     for name in "${names[@]}"; do
         wait_until "$E2E_WAIT_SECONDS" find_acknowledged "$name" || return
         wait_until "$E2E_WAIT_SECONDS" catches_up "$name" "$index" || return
@@ -128,6 +129,7 @@ flushed() {
     fi
     local names=("$@")
     [ $# -gt 0 ] || find_names pid status
+    ((${#names[@]} > 0)) || fail_with "no node runs" || return
     for name in "${names[@]}"; do
         wait_until "$E2E_WAIT_SECONDS" find_acknowledged "$name" || return
         wait_until "$E2E_WAIT_SECONDS" catches_up "$name" "$index" || return

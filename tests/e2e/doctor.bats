@@ -21,7 +21,7 @@ load auth
     run -4 ctl -o json doctor
     assert_equal "$(jq -c '[.findings[].cause]' <<<"$output")" '["other_cluster","not_a_member","node_silent"]'
     http GET node3 /readyz
-    assert_equal "$(http_header RaftKV-Cause) $(jq -c .causes <<<"$http_body")" 'awaits_addition [{"cause":"awaits_addition"}]'
+    assert_equal "$(http_header RaftKV-Cause) $(jq -ce .causes <<<"$http_body")" 'awaits_addition [{"cause":"awaits_addition"}]'
     run -4 ctl --endpoints "$(url_of node4)" doctor
     assert_line --regexp "^$(url_of node4): Failed to connect"
 }
@@ -92,9 +92,9 @@ load auth
     wait_until "$E2E_WAIT_SECONDS" problem_named "$left" '1 of 3 voters'
     http GET "$left" /readyz
     assert_equal "$(grep -o 'are needed' <<<"$http_body" | wc -l)" 1
-    assert_equal "$(jq -c .causes <<<"$http_body")" '[{"cause":"no_leader"}]'
+    assert_equal "$(jq -ce .causes <<<"$http_body")" '[{"cause":"no_leader"}]'
     http GET "$left" /health
-    assert_equal "$(jq -c .causes <<<"$http_body")" '[{"cause":"no_majority"}]'
+    assert_equal "$(jq -ce .causes <<<"$http_body")" '[{"cause":"no_majority"}]'
     run -4 ctl -o json doctor
     assert_equal "$(jq -c '[.findings[].cause] | sort' <<<"$output")" '["no_leader","node_silent","node_silent"]'
     run -4 ctl doctor

@@ -36,7 +36,7 @@ put_random() { # NODE KEY BYTES
     wait_ready
     read_log node1 after=0
     page_is '.bytes == 0 and .crc != 0 and .flags == 1'
-    start=$(jq -c .end <<<"$page")
+    start=$(jq -ce .end <<<"$page")
     version=$(ctl put a the-value)
     last=$(last_index "$(leader)")
     for name in node1 node2 node3 node4; do
@@ -66,7 +66,7 @@ put_random() { # NODE KEY BYTES
         read_log "$name" after=1
         for ((pages = 1; $(field .complete_ms <<<"$page") == 0; pages++)); do
             page_is '.version == 0 and (.bytes <= 1048576 or .end[0] == .after + 1)'
-            end=$(jq -c .end <<<"$page")
+            end=$(jq -ce .end <<<"$page")
             read_log "$name" "after=$(field '.[0]' <<<"$end")"
             page_is "[.after, .term, .crc] == $end"
         done

@@ -165,7 +165,7 @@ member_json() { # NAME [NAME TO GIVE]
     refused 503 no_leader not_applied
     json_post node1 '/members?x' "$(member_json node2)"
     refused 400 bad_request not_applied
-    [ "$(ask node1 /members | jq -c .configuration_index)" = "$before" ]
+    [ "$(ask node1 /members | field .configuration_index)" = "$before" ]
     kill_node stranger
     json_post node1 /members "$(member_json node2)"
     replied 200

@@ -127,7 +127,7 @@ never_fills() { # MIB WRITES ERRORS_ALLOWED [FLAG…]
     "$RAFTKV_BIN/raftkv-bench" --endpoints "$(url_of node1)" -w put --keys 1 --value-size 1048576 \
         -c 1 -n "$2" -o json >"$BATS_TEST_TMPDIR/result"
     jq -e --arg allowed "$3" '.operations.all | .errors == (.error_kinds[$allowed] // 0) and .unknown == 0' "$BATS_TEST_TMPDIR/result" ||
-        fail_with "$(jq -c .operations.all "$BATS_TEST_TMPDIR/result")"
+        fail_with "$(jq -ce .operations.all "$BATS_TEST_TMPDIR/result")"
     [ "$(free_mib)" -gt 100 ]
 }
 
@@ -155,8 +155,7 @@ never_fills() { # MIB WRITES ERRORS_ALLOWED [FLAG…]
         grep -q 'backup given up' "$(log_of node1)"
     }
     wait_until 50 fill_until_given_up
-    all_is_moved() { http GET node1 /node && holds ".index.last == $(metric_of node1 raftkv_checkpointed_index)"; }
-    wait_until "$E2E_WAIT_SECONDS" all_is_moved
+    flushed node1
     wait_until "$E2E_WAIT_SECONDS" put_done node1
     run -1 grep 'flush failed' "$(log_of node1)"
 }

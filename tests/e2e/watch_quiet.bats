@@ -28,7 +28,7 @@ etcd_outcome() { /usr/bin/python3 -B "$REPO/tests/e2e/etcd_watch.py" show_outcom
 
 resumes() { # NODE PREFIX FROM
     await has_verdict "$@"
-    assert_equal "$http_status $(jq -c .events <<<"$http_body") $(etcd_outcome "$@")" '200 [] []'
+    assert_equal "$http_status $(jq -ce .events <<<"$http_body") $(etcd_outcome "$@")" '200 [] []'
 }
 
 is_refused() { # NODE PREFIX FROM

@@ -2,7 +2,7 @@
 """Prints the words for SUBJECT that a change concerns, or ALL: subjects.py [COMMIT]
 
 The change is all that differs from the commit. By default that is the last one that the branch shares with its
-upstream, or HEAD if it has none.
+upstream, or with main if it has none.
 """
 import subprocess
 import sys
@@ -39,10 +39,12 @@ def words_for(name: str, files: list[str]) -> set[str]:
 
 
 def default_commit() -> str:
-    try:
-        return tree.output_of("git", "merge-base", "HEAD", "@{upstream}").strip()
-    except (subprocess.CalledProcessError, FileNotFoundError):
-        return "HEAD"
+    for branch in "@{upstream}", "main":
+        try:
+            return tree.output_of("git", "merge-base", "HEAD", branch).strip()
+        except (subprocess.CalledProcessError, FileNotFoundError):
+            continue
+    return "HEAD"
 
 
 def main() -> int:

@@ -14,7 +14,7 @@ import subjects
 import tree
 
 # A test or a function, of one line or up to the next brace that begins a line.
-DEFINITION = re.compile(r'^(?:(@test ".*") \{$|(\w+)\(\) \{)(.*\}(?: +#.*)?$|(?s:.*?)^\}$)', re.M)
+DEFINITION = re.compile(r'^(?:(@test ".*?") \{(?= |$)|(\w+)\(\) \{)(.*\}(?: +#.*)?$|(?s:.*?)^\}$)', re.M)
 # What every test of a file runs. The empty name stands for the code outside the definitions.
 COMMON = {"", "setup", "setup_file", "teardown", "teardown_file"}
 
