@@ -198,8 +198,8 @@ static struct slice meta_integer(uint64_t v, uint8_t out[8])
 static int meta_damaged(struct sq_meta *m, const char *name, const char *how, struct err *err)
 {
     sqlite3_reset(m->get);
-    return err_set(err, ERR_CORRUPT, "%s: row '%s' of table meta %s",
-                   sqlite3_db_filename(m->db, "main"), name, how);
+    return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED, "%s: row '%s' of table meta %s",
+                      sqlite3_db_filename(m->db, "main"), name, how);
 }
 
 /* Finds and verifies a row. On success the statement is left positioned on it. */

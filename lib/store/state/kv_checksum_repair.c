@@ -183,13 +183,13 @@ static int not_whole(const struct reseal *r, const struct err *why, struct err *
     if (r->wrong == 0 && !r->lacks_wal)
         return err_reword(
             err, ERR_CORRUPT, &damage,
-            "%s:  the disk has lost a write, and the database is inconsistent without it "
+            "%s: the disk has lost a write, and the database is inconsistent without it "
             "(%s). Put back a copy of the whole data directory, or replace this member",
             r->file.path, why->text);
     if (r->wrong == 0)
         return err_reword(
             err, ERR_CORRUPT, &damage,
-            "%s:  its -wal file is missing, and the database is inconsistent without it "
+            "%s: its -wal file is missing, and the database is inconsistent without it "
             "(%s). Put both files back as they were, or replace this member",
             r->file.path, why->text);
     struct err wrong;
