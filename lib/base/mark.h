@@ -117,6 +117,7 @@
 /* Only whole nodes reach these. */
 #define NODES_MARK_TABLE(X)                                                                        \
     X(LEADER_LACKS_COMMITTED, "a member keeps committed entries that its leader lacks")            \
+    X(HEARTBEAT_LACKS_COMMITTED, "such a member learns that from the terms in a heartbeat")        \
     X(SNAPSHOT_LACKS_COMMITTED, "such a member refuses a snapshot")                                \
     X(WAL_REUSED, "a roll of the log takes the WAL of a spare")                                    \
     X(RESULT_SETTLED, "a result names a version that its entry then gives back")                   \

@@ -38,11 +38,11 @@ static const char diverged_advice[] =
     "its data directory away and keep it, start it with --standby, then run: raftkv-ctl member "
     "replace @ @ URL";
 static const char conflict_advice[] =
-    "stop it, and move its data directory to DIR. To save the writes, run: raftkv-check recover "
-    "--write NEWDIR DIR, start a node with NEWDIR on an unused port, and run raftkv-ctl dump "
-    "there. To go on without them, start @ with an empty directory and --standby, then run: "
-    "raftkv-ctl member replace @ @ URL. If most voters report this, or its data is to win, see 'A "
-    "commit conflict' in raftkv-operations(7)";
+    "keep the data directories of all members, because the leader may have writes that @ lacks "
+    "too. If most voters report this, see 'A commit conflict' in raftkv-operations(7). Otherwise "
+    "stop @, and move its directory to DIR. To save its writes, run: raftkv-check recover --write "
+    "NEWDIR DIR, start a node with NEWDIR on an unused port, and run raftkv-ctl dump there. To go "
+    "on, start @ empty and with --standby, then run: raftkv-ctl member replace @ @ URL";
 static const char renew_advice[] =
     "renew the certificate, or remove it from the file if it is an authority that is no longer "
     "used; the node reloads the file by itself";
@@ -368,6 +368,12 @@ static bool needs_help(const struct doctor *d, const char *name)
     return doctor_leader_says(d, name, CAUSE_MEMBER_NO_SPACE_FOR_SNAPSHOT);
 }
 
+static bool has_conflict(const struct problems *checks)
+{
+    const struct problem *p = failure_of(checks, "digest");
+    return p && p->cause == CAUSE_COMMIT_CONFLICT;
+}
+
 /* Whether a failed check is only a consequence of a problem that is reported elsewhere. Such a
  * check is suppressed, because advice to wait would mislead when the leader knows that waiting
  * will not help. */
@@ -377,7 +383,7 @@ static bool is_consequence(const struct doctor *d, const char *name, int cause,
     switch (cause) {
     case CAUSE_INSTALLING_SNAPSHOT:
     case CAUSE_AWAITS_SNAPSHOT:
-        return needs_help(d, name) ||
+        return needs_help(d, name) || has_conflict(checks) ||
                doctor_leader_says(d, name, CAUSE_LEADER_NO_SPACE_FOR_SNAPSHOT);
     case CAUSE_NOTHING_APPLIED:
     case CAUSE_OLD_FORMAT:

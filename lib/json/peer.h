@@ -72,7 +72,7 @@ const char *peer_zones_find(const char *list, raft_id id, char zone[LIMIT_ZONE_B
  * members of other releases reject unknown fields. */
 #define PEER_LOST_HEADER "RaftKV-Owes"
 #define PEER_KEPT_HEADER "RaftKV-Kept"
-/* The sender's term history (policy/term_history.h), in the requests of a snapshot and in the reply to a hello. */
+/* The sender's term history (policy/term_history.h), in heartbeats, snapshots and the reply to a hello. */
 #define PEER_TERMS_HEADER "RaftKV-Terms"
 
 int peer_message_encode(const struct peer_message *m, struct buf *out);

@@ -264,7 +264,8 @@ void member_hello(struct member *me, struct hello *h);
 void reply_hello(struct member *me, struct http_request *r, const struct http_header *extra);
 
 /* ---- peer_errors.c ---- */
-/* What a leader reports of a member with a commit conflict. */
+void peer_errors_conflict(struct member *me, raft_id member); /* it has a commit conflict */
+/* What a leader reports of such a member. */
 #define PEER_ERRORS_CONFLICT                                                                       \
     "it has committed entries that its leader lacks, so the cluster has lost acknowledged "        \
     "writes; keep a copy of that member's data directory before you replace it"

@@ -178,15 +178,18 @@ static void look_at_copy(struct member *me, const struct raft_message *reply)
     }
 }
 
+void peer_errors_conflict(struct member *me, raft_id member)
+{
+    const struct peer_refusal refusal = {.code = ERR_CONFLICT, .message = PEER_ERRORS_CONFLICT};
+    peer_errors_heard(me, member, refusal.code, &refusal);
+}
+
 /* A rejection whose hint lies after the rejected index can only come from a member that has
  * committed other entries than this leader has. */
 static void look_for_contradiction(struct member *me, const struct raft_message *reply)
 {
-    struct peer_refusal more = {.code = ERR_CONFLICT};
-    if (!reply->accepted && reply->hint_index > reply->reject_index) {
-        snprintf(more.message, sizeof(more.message), PEER_ERRORS_CONFLICT);
-        peer_errors_heard(me, reply->from, more.code, &more);
-    }
+    if (!reply->accepted && reply->hint_index > reply->reject_index)
+        peer_errors_conflict(me, reply->from);
 }
 
 /* ---- replies ---- */

@@ -166,7 +166,7 @@ static void serve_message(void *member, struct http_request *r, struct slice non
     struct peer_message m = {0};
     struct err err = {0};
     char from[HEX64_BYTES], troubles[PEER_TROUBLES_BYTES], zones[PEER_ZONES_BYTES];
-    char archives[PEER_ARCHIVES_BYTES];
+    char archives[PEER_ARCHIVES_BYTES], terms[PEER_TERMS_BYTES];
     const char *header = http_request_header(r, PEER_TROUBLES_HEADER, &(unsigned){0});
     raft_id leader = 0;
     bool tells = false;
@@ -197,6 +197,8 @@ static void serve_message(void *member, struct http_request *r, struct slice non
         snprintf(zones, sizeof(zones), "%s", header ? header : "");
         header = http_request_header(r, PEER_ARCHIVES_HEADER, NULL);
         snprintf(archives, sizeof(archives), "%s", header ? header : "");
+        header = http_request_header(r, PEER_TERMS_HEADER, NULL);
+        snprintf(terms, sizeof(terms), "%s", header ? header : "");
     }
     code = replica_peer_request(me->replica, &m, (uint64_t)(uintptr_t)r, clock_now_us(),
                                 &configuration_index);
@@ -205,6 +207,7 @@ static void serve_message(void *member, struct http_request *r, struct slice non
             availability_told(me, tells ? troubles : NULL);
             zones_told(me, zones);
             archives_told(me->archives, archives);
+            heal_terms_told(me, leader, terms);
             replica_retain_log(me->replica, kept);
         }
         return;

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "lib/api/problems.h"
+#include "lib/base/cause.h"
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
@@ -421,6 +422,9 @@ static void offered(void *argument, const struct http_result *result)
     struct snapshot_send *send = argument;
     int status = result->code == 0 ? result->status : 0;
     const char *state = status == 200 ? http_result_header(result, "RaftKV-Snapshot") : NULL;
+    if (status != 0 && leads_still(send) &&
+        cause_by_name(http_result_header(result, CAUSE_HEADER)) == CAUSE_COMMIT_CONFLICT)
+        peer_errors_conflict(send->snapshots->member, send->peer);
     if (given_up(send)) {
         send_end(send, false, given_up(send));
     } else if (status == err_http_status(ERR_DISK_FULL)) {

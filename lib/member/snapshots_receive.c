@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
@@ -352,7 +353,8 @@ void snapshots_receive_chunk(struct member *me, struct http_request *r)
         code = 0;
     if (code != ERR_FORBIDDEN && code != ERR_AGAIN && !heal_admits_snapshot(me, &terms)) {
         /* After any other status, the sender would copy its state for each further attempt. */
-        reply_failure(&me->site, r, ERR_NO_LEADER, MEMBER_CONFLICT);
+        err_caused(&err, ERR_NO_LEADER, CAUSE_COMMIT_CONFLICT, MEMBER_CONFLICT);
+        reply_err(&me->site, r, &err, OUTCOME_NONE);
     } else if (code == ERR_NOT_FOUND) {
         bool installed = receive->installed && same_snapshot(&receive->info, &info);
         reply_progress(me, r, installed ? "installed" : "not_needed", info.bytes);

@@ -71,6 +71,7 @@ struct peer_transport {
     unsigned refused_count;
     uint64_t bytes_sent;
     char troubles[PEER_TROUBLES_BYTES], zones[PEER_ZONES_BYTES], archives[PEER_ARCHIVES_BYTES];
+    char terms[PEER_TERMS_BYTES];
     bool finishing;
     struct hist heartbeat_gaps;
 };
@@ -240,7 +241,7 @@ void peer_transport_send(struct peer_transport *t, const struct peer_message *m)
         refuse_sending(t, m, ERR_TOO_LARGE);
         return;
     }
-    struct http_header headers[6] = {{"Content-Type", "application/json"}};
+    struct http_header headers[7] = {{"Content-Type", "application/json"}};
     size_t header_count = 1;
     char lost_up_to[24], kept[24];
     if (raft->lost_up_to > 0) {
@@ -257,6 +258,8 @@ void peer_transport_send(struct peer_transport *t, const struct peer_message *m)
         headers[header_count++] = (struct http_header){PEER_ZONES_HEADER, t->zones};
     if (raft->type == RAFT_HEARTBEAT && t->archives[0])
         headers[header_count++] = (struct http_header){PEER_ARCHIVES_HEADER, t->archives};
+    if (raft->type == RAFT_HEARTBEAT && t->terms[0])
+        headers[header_count++] = (struct http_header){PEER_TERMS_HEADER, t->terms};
     struct http_call call = {
         .method = HTTP_POST,
         .url = p->url,
@@ -438,6 +441,11 @@ void peer_transport_zones(struct peer_transport *t, const char *text)
 void peer_transport_archives(struct peer_transport *t, const char *text)
 {
     snprintf(t->archives, sizeof(t->archives), "%s", text);
+}
+
+void peer_transport_terms(struct peer_transport *t, const char *text)
+{
+    snprintf(t->terms, sizeof(t->terms), "%s", text);
 }
 
 enum http_trouble peer_transport_trouble(struct peer_transport *t, raft_id peer)

@@ -67,6 +67,9 @@ void peer_transport_zones(struct peer_transport *t, const char *text);
 #define PEER_ARCHIVES_HEADER "RaftKV-Archives"
 enum { PEER_ARCHIVES_BYTES = 1024 };
 void peer_transport_archives(struct peer_transport *t, const char *text);
+/* The same for PEER_TERMS_HEADER. */
+enum { PEER_TERMS_BYTES = 256 };
+void peer_transport_terms(struct peer_transport *t, const char *text);
 /* Returns how the last exchange with a peer ended, or HTTP_NO_TROUBLE if there was none. */
 enum http_trouble peer_transport_trouble(struct peer_transport *t, raft_id peer);
 /* Sends a request. `m` is encoded before this returns, so it is only borrowed. */

@@ -67,7 +67,7 @@ tests:
         eval_time: 60m
         exp_alerts:
           - exp_labels: {job: raftkv, instance: a, severity: critical}
-            exp_annotations: {summary: "The cluster has lost acknowledged writes that a still has. Keep its data directory; raftkv-ctl doctor says how to save them."}
+            exp_annotations: {summary: "a has acknowledged writes that its leader lacks. Keep the data directories of all members; raftkv-ctl doctor says how to save them."}
       - {alertname: RaftKVStateDiffers, eval_time: 60m}
       - {alertname: RaftKVStateDiffers, eval_time: 29m}
       - alertname: RaftKVStateDiffers

@@ -5,30 +5,29 @@ load api
 load cluster
 load heal
 
-# node1 and node2 are put back from copies, and continue in a later term than node3 has. That one is down, and alone has
-# the keys paid000001 to paid000050.
+# node1 and node2 are put back from copies of the stopped cluster, and so usually repeat its next term. node3 is down, and
+# alone has the keys paid000001 to paid000050.
 roll_back_majority() { # [FLAG…]
     local name term
     start_cluster 3 "$@"
-    wait_until "$E2E_WAIT_SECONDS" handed_over node3 '{"to":"node3"}'
-    for name in node1 node2; do
-        pause_node $name
-        cp -a "$(data_dir_of $name)" "$BATS_TEST_TMPDIR/$name.copy"
-        resume_node $name
-    done
+    for name in node1 node2 node3; do kill_node $name; done
+    for name in node1 node2; do cp -a "$(data_dir_of $name)" "$BATS_TEST_TMPDIR/$name.copy"; done
+    for name in node1 node2 node3; do restart_node $name; done
+    wait_ready
     put_many node3 paid 1 50
     flushed node3
     term=$(term_of node3)
+    wait_until "$E2E_WAIT_SECONDS" grep -Eqs ":$(printf %x "$term"):[0-9a-f]{2,}:[0-9a-f]+:[0-9a-f]+$" "$(data_dir_of node3)/raft.terms"
     for name in node3 node1 node2; do kill_node $name; done
     for name in node1 node2; do
         rm -r "$(data_dir_of $name)"
         mv "$BATS_TEST_TMPDIR/$name.copy" "$(data_dir_of $name)"
     done
-    restart_majority "$@"
-    while (($(term_of node1) <= term)); do restart_majority "$@"; done
+    restart_majority
+    while (($(term_of node1) < term)); do restart_majority; done # or node3 would become their leader
 }
 
-restart_majority() { # [FLAG…]
+restart_majority() {
     local name
     for name in node1 node2; do
         if node_runs $name; then stop_node $name; fi
@@ -88,7 +87,9 @@ keeps_writes() {
     restart_majority
     restart_node node3
     keeps_writes
-    logged node3 "commit conflict .*the leader's snapshot lacks entries"
+    wait_until "$E2E_WAIT_SECONDS" problem_named "$(leader)" 'the cluster has lost acknowledged writes'
+    run -4 ctl doctor
+    refute_output --partial 'it is catching up'
 
     # Without its record and its state, the log is what is left of those writes.
     kill_node node3

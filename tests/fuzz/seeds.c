@@ -112,7 +112,7 @@ static void peer_seeds(struct buf *b)
     peer_refusal_encode(&r, b);
     seed_buf('r', b);
     seed('c', "3:18446744073709551615", 22);
-    seed('t', "1:1:2:2:4:1a:9:", 15);
+    seed('t', "1:1:0:4:1a:beef:9:", 18);
     seed('e', "\1\40x\0\2y", 6);
 }
 

@@ -81,13 +81,30 @@ static void conflicts(void)
     ok(found > 2000 && found < 18000, "both verdicts are common");
 }
 
+static void nonces(void)
+{
+    const struct term_history unknown = history_of((const raft_term[]){0, 1, 2, 2, 3, 3}, 1, 5);
+    struct term_history first = unknown, second = unknown, follower = unknown;
+    first.runs[1].nonce = 11;
+    second.runs[1].nonce = 13;
+    ok(term_history_conflicts(&first, &second), "two leaders of one term conflict");
+    ok(!term_history_conflicts(&first, &unknown), "a nonce that is not known proves nothing");
+    term_history_abridge(&first, 2);
+    ok(first.count == 2 && first.last == 4,
+       "the last runs are kept, up to the last one's beginning");
+    term_history_adopt_nonces(&follower, &first);
+    ok(!term_history_conflicts(&follower, &first) && term_history_conflicts(&follower, &second),
+       "a follower copies the nonce");
+}
+
 static void text(void)
 {
     struct term_history h = history_of((const raft_term[]){0, 1, 2, 2, 26}, 1, 4), read;
     char out[TERM_HISTORY_BYTES];
     unsigned accepted = 0;
+    h.runs[2].nonce = 0xbeef;
     term_history_encode(&h, 7, out);
-    is_str(out, "1:1:2:2:4:1a:4:5d688cf6d3e009ee", "the stored text");
+    is_str(out, "1:1:0:2:2:0:4:1a:beef:4:da9e7a7949321906", "the stored text");
     term_history_decode(out, 7, &read);
     ok(read.count == 3 && read.last == 4 && read.runs[2].term == 26, "it is read again");
     term_history_decode(out, 8, &read);
@@ -114,6 +131,7 @@ int main(void)
 {
     what_is_kept();
     conflicts();
+    nonces();
     text();
     return done();
 }

@@ -36,7 +36,7 @@ groups:
         expr: raftkv_commit_conflict == 1
         labels: {severity: critical}
         annotations:
-          summary: "The cluster has lost acknowledged writes that {{ $labels.instance }} still has. Keep its data directory; raftkv-ctl doctor says how to save them."
+          summary: "{{ $labels.instance }} has acknowledged writes that its leader lacks. Keep the data directories of all members; raftkv-ctl doctor says how to save them."
       - alert: RaftKVStateDiffers
         expr: raftkv_state_diverged + raftkv_state_disputed_index > 0 unless raftkv_commit_conflict == 1
         labels: {severity: critical}

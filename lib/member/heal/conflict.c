@@ -8,18 +8,27 @@
 
 #include "lib/base/clock.h"
 #include "lib/base/mark.h"
+#include "lib/base/prng.h"
 #include "lib/member/heal/heal_internal.h"
+
+enum { HEARTBEAT_RUNS = 4 }; /* heartbeats are frequent, so they carry only the last terms */
+_Static_assert((3 * HEARTBEAT_RUNS + 2) * 17 < PEER_TERMS_BYTES, "the header holds those runs");
 
 /* ---- the term history ---- */
 
-/* The log decides wherever it has the entry, because the file may be older or newer. */
+static void recall_entry(struct healing *h, raft_index index, raft_term term)
+{
+    if (index > h->terms.last && term > 0)
+        term_history_end_at(&h->terms, index, term);
+}
+
 void conflict_recall_terms(struct healing *h)
 {
     const struct log_store_state *s = &h->member->stored;
-    if (s->snapshot_index == 0 || s->snapshot_term == 0 || s->unnamed)
+    if (!s->has_cluster || s->unnamed)
         return;
     term_history_decode(members_file_read(h->terms_file), s->member_id, &h->terms);
-    term_history_end_at(&h->terms, s->snapshot_index, s->snapshot_term);
+    recall_entry(h, s->snapshot_index, s->snapshot_term);
 }
 
 /* The mark names an entry of the leader of its term. The log equals that leader's as far as it has that term. */
@@ -31,30 +40,48 @@ void conflict_recall_commit(struct healing *h)
         if (s->runs[i].term != s->commit.term || s->runs[i].first > s->commit.index)
             continue;
         for (uint32_t k = 0; k <= i; k++) {
-            const raft_index end = k < i ? s->runs[k + 1].first - 1 : MIN(last, s->commit.index);
-            term_history_end_at(&h->terms, s->runs[k].first, s->runs[k].term);
-            term_history_end_at(&h->terms, end, s->runs[k].term);
+            recall_entry(h, s->runs[k].first, s->runs[k].term);
+            recall_entry(h, k < i ? s->runs[k + 1].first - 1 : MIN(last, s->commit.index),
+                         s->runs[k].term);
         }
     }
 }
 
-static const struct term_history *current_terms(struct member *me)
+static const char *abridged_text(const struct healing *h, uint32_t runs,
+                                 char out[TERM_HISTORY_BYTES])
 {
-    if (me->replica)
-        term_history_follow(&me->healing->terms, replica_raft(me->replica));
-    return &me->healing->terms;
+    struct term_history abridged = h->terms;
+    term_history_abridge(&abridged, runs);
+    term_history_encode(&abridged, h->member->id, out);
+    return out;
 }
 
-/* The file ends with the first entry of the last term, so that it changes only when the term does. */
+/* Only the leader of a term draws its nonce, and no process leads a term that it has not won itself. */
+static const struct term_history *current_terms(struct member *me)
+{
+    struct healing *h = me->healing;
+    char text[TERM_HISTORY_BYTES];
+    if (!me->replica)
+        return &h->terms;
+    const struct raft *raft = replica_raft(me->replica);
+    term_history_follow(&h->terms, raft);
+    struct term_run *run = h->terms.count > 0 ? &h->terms.runs[h->terms.count - 1] : NULL;
+    if (run && run->nonce == 0 && run->term == raft_term_current(raft) &&
+        raft_state(raft) == RAFT_LEADER) {
+        run->nonce = (uint32_t)random_id() | 1;
+        peer_transport_terms(me->transport, abridged_text(h, HEARTBEAT_RUNS, text));
+        heal_store_terms(me);
+    }
+    return &h->terms;
+}
+
 void heal_store_terms(struct member *me)
 {
-    struct term_history stored = *current_terms(me);
     char text[TERM_HISTORY_BYTES];
-    if (stored.count == 0)
-        return;
-    stored.last = stored.runs[stored.count - 1].first;
-    term_history_encode(&stored, me->id, text);
-    members_file_write(me->healing->terms_file, text);
+    if (me->replica && replica_membership(me->replica)->configuration.count > 1 &&
+        current_terms(me)->count > 0)
+        members_file_write(me->healing->terms_file,
+                           abridged_text(me->healing, TERM_HISTORY_RUNS, text));
 }
 
 const char *heal_terms_text(struct member *me, char out[TERM_HISTORY_BYTES])
@@ -94,6 +121,23 @@ void heal_turn(struct member *me)
         MARK(LEADER_LACKS_COMMITTED);
         conflict_begin(h, "the leader");
     }
+}
+
+void heal_terms_told(struct member *me, raft_id leader, const char *text)
+{
+    struct healing *h = me->healing;
+    struct term_history leaders;
+    term_history_decode(text, leader, &leaders);
+    heal_turn(me);
+    if (heal_has_conflict(me))
+        return;
+    if (term_history_conflicts(&h->terms, &leaders)) {
+        MARK(HEARTBEAT_LACKS_COMMITTED);
+        conflict_begin(h, "the leader");
+        return;
+    }
+    if (term_history_adopt_nonces(&h->terms, &leaders))
+        heal_store_terms(me);
 }
 
 bool heal_admits_snapshot(struct member *me, const struct term_history *senders)

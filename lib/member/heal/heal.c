@@ -339,8 +339,7 @@ void heal_poll(struct member *me, uint64_t now_us)
         h->files_kept = false;
         heal_post(h, discard, discarded);
     }
-    if (raft_snapshot_index(replica_raft(me->replica)) > 0) /* until then the log has all terms */
-        heal_store_terms(me);
+    heal_store_terms(me);
     warn_of_bootstrap(h);
     findings_poll(h, now_us);
     scrub_poll(h, now_us);

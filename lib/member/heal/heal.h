@@ -58,6 +58,8 @@ void heal_join_through_founders(struct member *me);
 bool heal_has_conflict(const struct member *me);
 const char *heal_terms_text(struct member *me, char out[TERM_HISTORY_BYTES]); /* returns `out` */
 void heal_store_terms(struct member *me); /* before the log is compacted */
+void heal_terms_told(struct member *me, raft_id leader,
+                     const char *text); /* by its leader's heartbeat */
 /* Returns false if the member has a commit conflict, which the term history of the snapshot's sender may begin. */
 bool heal_admits_snapshot(struct member *me, const struct term_history *senders);
 /* These three follow an installation. The second comes after its commit point, and the former state may be deleted only

@@ -7,6 +7,7 @@
 #include "lib/check/nodes/operator/operator_internal.h"
 
 enum { POLL_US = 100000, SETTLE_S = 3, EXPOSED_S = 8 };
+enum { FURTHER_TERMS = 5 }; /* more than a heartbeat names */
 
 static const struct exchange put_paid = {"PUT /kv/paid only-here", 200, .waits = true};
 static const struct exchange put_other = {"PUT /kv/other $S", 200, .waits = true};
@@ -51,14 +52,23 @@ static const char *copy_of(const struct node *n)
     return text("%s.copy", n->host->directory);
 }
 
-static void lose_writes(struct node *keeper)
+static void copy_others(const struct node *keeper)
 {
-    start_others(keeper);
-    start(keeper);
-    insist(keeper, &put_other, "takes no write after a restart");
     EACH_NODE(n)
         if (n->member && n != keeper)
             os_disk_copy(n->host->directory, copy_of(n));
+}
+
+/* After copies of a stopped cluster, the next term has two leaders. */
+static void lose_writes(struct node *keeper, bool cold)
+{
+    if (cold)
+        copy_others(keeper);
+    start_others(keeper);
+    start(keeper);
+    insist(keeper, &put_other, "takes no write after a restart");
+    if (!cold)
+        copy_others(keeper);
     for (int i = 0; i < 8; i++)
         insist(keeper, &put_paid, "takes no write");
     insist(keeper, &get_paid, "lacks a write");
@@ -75,33 +85,39 @@ static void lose_writes(struct node *keeper)
 }
 
 /* With an earlier term, the others would only make the keeper their leader. */
-static void continue_without(const struct node *keeper, const struct node *other, bool compacts)
+static void reach_term(const struct node *keeper, const struct node *other, uint64_t term)
 {
     for (;; kill_all()) {
         start_others(keeper);
         insist(other, &put_other, "takes no write after the rollback");
-        if (raft_states_last(other, CORE_TERM) > raft_states_last(keeper, CORE_TERM))
-            break;
+        if (raft_states_last(other, CORE_TERM) >= term)
+            return;
     }
-    if (!compacts)
-        return;
-    for (int i = 0; i < 100; i++)
+}
+
+static void continue_without(const struct node *keeper, const struct node *other, bool compacts,
+                             bool long_ago)
+{
+    reach_term(keeper, other, raft_states_last(keeper, CORE_TERM));
+    for (int i = 0; i < (compacts ? 100 : 16); i++)
         insist(other, &put_other, "takes no write");
     os_sleep(SETTLE_S * OS_S);
+    if (!long_ago)
+        return;
     kill_all(); /* the terms of the compacted entries must outlast this */
-    start_others(keeper);
-    insist(other, &put_other, "takes no write after a restart");
+    reach_term(keeper, other, raft_states_last(other, CORE_TERM) + FURTHER_TERMS);
 }
 
 void rollback_try(void)
 {
     struct prng p = random_stream("rollback", 0);
+    const bool compacts = one_in(&p, 2), long_ago = !one_in(&p, 3);
     struct node *keeper = NULL, *other = NULL;
     unsigned count = 0;
     EACH_NODE(n) {
         if (n->member && one_in(&p, ++count))
             keeper = n;
-        if (!limit_is_small("trailing-entries"))
+        if (compacts && !limit_is_small("trailing-entries"))
             n->start[1] = "--trailing-entries=0";
     }
     EACH_NODE(n)
@@ -111,8 +127,8 @@ void rollback_try(void)
     world.rolled_back = true;
     damage_of(keeper)->diverges = true;
     kill_all();
-    lose_writes(keeper);
-    continue_without(keeper, other, one_in(&p, 2));
+    lose_writes(keeper, !long_ago);
+    continue_without(keeper, other, compacts, long_ago);
     for (int starts = 0; starts < 2; starts++) {
         start(keeper);
         insist(keeper, &reports, "does not report that the cluster has lost its writes");
