@@ -362,8 +362,10 @@ upgrade_node() { # NAME: restarts it with the program under test
     wait_ready "$1"
 }
 
+# The process may have ended. $(<FILE) would then end the test, even within a condition.
 process_stopped() {
-    [[ $(<"/proc/$1/stat") =~ \)\ T ]]
+    local stat
+    read -r stat 2>/dev/null <"/proc/$1/stat" && [[ $stat =~ \)\ T ]]
 }
 
 signal_node() {
