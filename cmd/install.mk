@@ -37,6 +37,7 @@ $(Q)rm -f '$(2)'
 
 endef
 
+chart := examples/deploy/chart
 node_unit := cmd/raftkv-node/systemd/raftkv.service.in
 # Name, template, description, options.
 place_unit = $(Q)umask 022 && sed 's|@BINDIR@|$(PREFIX)/bin|; s|@DESCRIPTION@|$(3)|; s|@OPTIONS@|$(4)|' \
@@ -60,7 +61,8 @@ install-files: $(man_pages)
 	$(call placed_files,place)
 	$(foreach alias,$(man_aliases),$(call place_alias,$(alias)))
 	$(Q)install -D -m 644 -t '$(to)/share/raftkv' lib/api_grpc/raftkv.proto cmd/raftkv-node/systemd/node.json \
-		lib/api_http/openapi.json examples/deploy/monitoring/*
+		lib/api_http/openapi.json examples/deploy/monitoring/* $(chart)/files/alerts.yml
+	$(foreach file,$(call files_below,$(chart),*),$(if $(wildcard $(file)/.),,$(call place,$(file),$(to)/share/raftkv/chart/$(file:$(chart)/%=%))))
 	$(Q)install -D -t '$(doc)/examples' $(filter-out %/demo.sh,$(wildcard examples/*.sh))
 	$(Q)install -m 644 -t '$(doc)/examples' examples/*.c
 	$(Q)install -D -m 644 -t '$(doc)/scenarios' tests/scenarios/*.txt tests/scenarios/README.md

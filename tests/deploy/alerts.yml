@@ -1,5 +1,5 @@
 # For promtool test rules. All is well for half an hour; then each alert comes at its minute, and not before.
-rule_files: [../../examples/deploy/monitoring/alerts.yml]
+rule_files: [../../examples/deploy/chart/files/alerts.yml]
 tests:
   - interval: 1m
     input_series:

@@ -53,6 +53,11 @@ teardown() {
     assert_equal "$(find "$root" ! -type d)" ''
 }
 
+@test "the chart is installed whole, and has no link that a copy would break" {
+    diff -r "$REPO/examples/deploy/chart" "$INSTALLED/share/raftkv/chart"
+    assert_equal "$(find "$REPO/examples/deploy/chart" -type l)" ''
+}
+
 @test "man finds the pages of earlier releases under their former names" {
     local alias section name title
     for alias in '7 changes UPGRADE' '7 etcd ETCD-API' '1 etcd ETCD' '7 scenario CHECK' '1 sim CHECK'; do

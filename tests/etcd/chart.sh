@@ -244,7 +244,7 @@ drain() {
 monitor() {
     local to_json='import json, sys, yaml; json.dump(yaml.safe_load(sys.stdin), sys.stdout)' scheme name secret bearer
     manual 'Monitoring in Kubernetes' &&
-        diff <("$python" -c "$to_json" <examples/deploy/monitoring/alerts.yml | jq -S .) \
+        diff <("$python" -c "$to_json" <examples/deploy/chart/files/alerts.yml | jq -S .) \
             <(kubectl get prometheusrule raftkv -o json | jq -S .spec) || return
     read -r scheme name secret < <(kubectl get podmonitor raftkv -o json |
         jq -r '.spec.podMetricsEndpoints[] | "\(.scheme) \(.tlsConfig.serverName) \(.authorization.credentials.name)"')

@@ -33,5 +33,5 @@ kind: PrometheusRule
 metadata:
   name: {{ $name }}
   labels: {{ toJson .Values.monitoring.labels }}
-spec: {{- .Files.Get "alerts.yml" | required "the chart lacks alerts.yml" | nindent 2 }}
+spec: {{- .Files.Get "files/alerts.yml" | required "the chart lacks files/alerts.yml" | nindent 2 }}
 {{- end }}
