@@ -30,10 +30,12 @@
     X(TLS_FAILED, "tls_failed")                                                                    \
     X(MAP_OUTDATED, "map_outdated")                                                                \
     X(NEEDS_FORCE, "needs_force")                                                                  \
+    X(DISPLACED, "displaced")                                                                      \
     X(UNKNOWN_ROUTE, "unknown_route") /* only from earlier releases */                             \
     X(UNKNOWN_FIELD, "unknown_field") /* only from earlier releases */                             \
     /* Why a node is not ready. */                                                                 \
     X(STARTING, "starting")                                                                        \
+    X(CALLED, "called")                                                                            \
     X(AWAITS_ADDITION, "awaits_addition")                                                          \
     X(JOINING, "joining")                                                                          \
     X(REPLACING, "replacing")                                                                      \
@@ -69,6 +71,7 @@
     X(LOG_DAMAGED, "log_damaged")                                                                  \
     X(REPAIRED, "repaired")                                                                        \
     X(REPAIRS_STOPPED, "repairs_stopped")                                                          \
+    X(MEMBERS_REPLACED, "members_replaced")                                                        \
     X(CERTIFICATE_NOT_YET_VALID, "certificate_not_yet_valid")                                      \
     X(CERTIFICATE_EXPIRING, "certificate_expiring")                                                \
     X(CERTIFICATE_EXPIRED, "certificate_expired")                                                  \
@@ -121,6 +124,7 @@
     X(NO_STATUS, "no_status")                                                                      \
     X(NOT_ENTERED, "not_entered")                                                                  \
     X(MEMBER_LAGS, "member_lags")                                                                  \
+    X(MAJORITY_LOST, "majority_lost")                                                              \
     X(CHANGE_STUCK, "change_stuck")                                                                \
     X(NO_FAULT_TOLERANCE, "no_fault_tolerance")                                                    \
     X(NOT_OK, "not_ok")                                                                            \

@@ -119,6 +119,10 @@
     X(LEADER_LACKS_COMMITTED, "a member keeps committed entries that its leader lacks")            \
     X(HEARTBEAT_LACKS_COMMITTED, "such a member learns that from the terms in a heartbeat")        \
     X(SNAPSHOT_LACKS_COMMITTED, "such a member refuses a snapshot")                                \
+    X(FOUNDING_FORBIDDEN, "an empty node founds no cluster, because a member calls it")            \
+    X(FOUNDING_WITHDRAWN, "a node gives up a cluster that it has founded just before such a call") \
+    X(VOLUME_RETURNED, "a data directory comes back after its member was replaced")                \
+    X(REPLACEMENTS_STOPPED, "a leader refuses to replace a node too often")                        \
     X(WAL_REUSED, "a roll of the log takes the WAL of a spare")                                    \
     X(RESULT_SETTLED, "a result names a version that its entry then gives back")                   \
     X(TALLY_TRIMMED, "the history no longer has the events that would correct a tally")            \

@@ -361,6 +361,7 @@ static void examine(struct doctor *d)
     doctor_ask_leader(d);
     doctor_survey_mirror(d);
     doctor_survey_shards(d);
+    doctor_examine_majority(d);
     doctor_examine_members(d);
     doctor_examine_endpoints(d);
     bool commits = examine_writes(d);
@@ -392,6 +393,8 @@ static void examine(struct doctor *d)
         doctor_note(d, d->archives.list[i].cause, d->archives.list[i].text);
     if (as_notes)
         note_repairs(d);
+    if (d->replacements.text[0])
+        doctor_note(d, CAUSE_MEMBERS_REPLACED, d->replacements.text);
     const struct problem *warning = problems_first(&d->health.problems, PROBLEM_WARNING);
     if (warning)
         doctor_note(d, warning->cause, warning->text);

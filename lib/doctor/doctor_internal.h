@@ -4,6 +4,7 @@
  *   doctor.c          the report, and the checks of the cluster as a whole
  *   doctor_health.c   the problems in the leader's /health
  *   doctor_nodes.c    the checks of each endpoint and each member
+ *   doctor_majority.c the check whether only a recovery helps
  *   doctor_zones.c    the checks of how the voters are spread over zones
  *   doctor_mirror.c   the checks of a mirror
  *   doctor_shards.c   the checks of a sharded store
@@ -45,6 +46,7 @@ enum topic {
     TOPIC_DIGEST = 32,
     TOPIC_DAMAGE = 64,
     TOPIC_CONFLICT = 128,
+    TOPIC_LOST = 256, /* its data is gone, and the majority with it */
 };
 
 /* A node's answer to GET /health. */
@@ -82,6 +84,7 @@ struct doctor {
     bool write_denied;                    /* the user may not make the trial write */
     bool by_host[RAFT_MEMBERS_MAX];       /* it recognizes members by host name alone */
     struct err repairs[RAFT_MEMBERS_MAX]; /* what it says of its successful repairs, or empty */
+    struct err replacements;              /* what a member says of the last ones, or empty */
     bool leaderless_told, other_cluster_told;
 };
 
@@ -104,6 +107,11 @@ bool doctor_leader_says(const struct doctor *d, const char *member, int cause);
 /* Reports the leader's problems, except duplicates. Returns whether one of those reported says that writes do not
  * commit. */
 bool doctor_report_problems(struct doctor *d);
+
+/* ---- doctor_majority.c ---- */
+
+/* Reports that too few voters still have their data, and then marks the others with TOPIC_LOST. */
+void doctor_examine_majority(struct doctor *d);
 
 /* ---- doctor_mirror.c ---- */
 

@@ -22,6 +22,8 @@ static const char add_advice[] =
     "if it was just added, wait; if it has lost its data directory, run: "
     "raftkv-ctl member replace @ @ URL";
 static const char replace_advice[] = "run that command if this node should replace the member";
+static const char displaced_advice[] =
+    "run that command if the cluster should grow; otherwise stop the node";
 static const char stop_advice[] = "the node is shutting down; start it again after it has stopped";
 static const char catch_up_advice[] =
     "it is catching up; wait, and do not stop any other member until it has finished";
@@ -59,6 +61,10 @@ static const struct check_advice {
     [CAUSE_AWAITS_REPLACEMENT] = {replace_advice, TOPIC_ABSENT},
     [CAUSE_REPLACING] = {"wait; if this persists, its log says why the leader refuses",
                          TOPIC_ABSENT},
+    [CAUSE_CALLED] = {"wait until it has found its place there; if this persists, it cannot reach "
+                      "that member, or that cluster does not list it",
+                      TOPIC_ABSENT},
+    [CAUSE_DISPLACED] = {displaced_advice, TOPIC_ABSENT},
     [CAUSE_PAUSED] = {stop_advice, TOPIC_UNHEARD},
     [CAUSE_STOPPING] = {stop_advice, TOPIC_UNHEARD},
     [CAUSE_STATES_DISPUTED] = {"start the members that are down. If that does not decide it, list "
@@ -128,6 +134,11 @@ static const struct check_advice {
     [CAUSE_CERTIFICATE_EXPIRED] = {renew_advice, 0},
 };
 
+static const char returned_advice[] =
+    "that node runs with the data directory of a former member, and the present one may be below "
+    "its mount point. With --heal all it replaces @ by itself, unless its log says why not. "
+    "Otherwise stop it, move its data directory away and keep it, start it with --standby, then "
+    "run: raftkv-ctl member replace @ @ URL";
 static const char two_clusters_advice[] =
     "both clusters may take writes, so keep all data directories. Decide which cluster to keep, "
     "and stop the nodes of the other (see \"other cluster\" in raftkv-operations(7)); if they are "
@@ -433,6 +444,8 @@ static void report_warnings(struct doctor *d, uint32_t member, const struct prob
         d->by_host[member] |= p->cause == CAUSE_MEMBERS_BY_HOST;
         if (p->cause == CAUSE_REPAIRED)
             err_set(&d->repairs[member], 0, "%s", p->text);
+        else if (p->cause == CAUSE_MEMBERS_REPLACED)
+            err_set(&d->replacements, 0, "%s", p->text);
         else if (advices[p->cause].advice)
             report_check(d, d->status.members[member].name, p);
     }
@@ -503,8 +516,10 @@ static void report_impostor(struct doctor *d, uint32_t member)
     err_set(&what, 0, "another node answers at %s: %s, with member id %s", m->url, s->node.name,
             hex64(s->node.id, id));
     doctor_find(d, CAUSE_OTHER_NODE, m->name, what.text,
-                "if that node is replacing this member, wait; otherwise start @ again, at an "
-                "address of its own");
+                strcmp(s->node.state, "removed") == 0 && strcmp(s->node.name, m->name) == 0
+                    ? returned_advice
+                    : "if that node is replacing this member, wait; otherwise start @ again, at an "
+                      "address of its own");
 }
 
 /* Whether a follower lags by more than BEHIND entries. Only a leader's status has match indexes. */
@@ -550,7 +565,8 @@ static void examine_member(struct doctor *d, uint32_t member)
 void doctor_examine_members(struct doctor *d)
 {
     for (uint32_t i = 0; i < d->status.member_count; i++)
-        examine_member(d, i);
+        if (!(d->told[i] & TOPIC_LOST))
+            examine_member(d, i);
 }
 
 /* ---- endpoints ---- */
@@ -576,6 +592,8 @@ static void report_outsider(struct doctor *d, const struct sighting *s)
         "raftkv-ctl --endpoints URL-OF-A-MEMBER member add NAME @";
     if (failed && failed->cause == CAUSE_AWAITS_REPLACEMENT)
         advice = replace_advice;
+    else if (failed && failed->cause == CAUSE_DISPLACED)
+        advice = displaced_advice;
     else if (strcmp(s->node.state, "removed") == 0)
         advice = "stop it, and remove it from the list of endpoints";
     else if (s->cluster[0])

@@ -60,6 +60,7 @@ static void take_answer(struct member *me, const struct discovery_question *q,
                                      .reach = reach_of(http_result_header(result, reached_header))};
         answer = &heard;
         peer_urls_heard(me, &h, result);
+        heal_replacements_told(me, http_result_header(result, REPLACEMENTS_HEADER));
         if (h.id == q->to && url_is_tls(q->url))
             tls_names_heard(me, &h);
     }
@@ -84,9 +85,11 @@ static void ask(void *self, const struct discovery_question *asked)
 {
     struct member *me = self;
     char from[HEX64_BYTES];
-    const struct http_header claim[HELLO_CLAIM_HEADERS] = {{"RaftKV-Cluster", me->site.cluster},
-                                                           {by_header, hex64(me->id, from)},
-                                                           {at_header, me->options.advertise}};
+    const struct http_header claim[] = {{"RaftKV-Cluster", me->site.cluster},
+                                        {by_header, hex64(me->id, from)},
+                                        {at_header, me->options.advertise},
+                                        {REPLACEMENTS_HEADER, heal_replacements_text(me)},
+                                        {NULL, NULL}};
     struct question *q = mem_alloc(sizeof(*q));
     *q = (struct question){.member = me, .asked = *asked};
     peers_send_hello(me, asked->url, asked->request ? NULL : claim, asked->timeout_ms, answered, q);
@@ -98,12 +101,21 @@ bool addresses_told(struct member *me, struct http_request *r)
 {
     const char *by = http_request_header(r, by_header, NULL);
     const char *url = http_request_header(r, at_header, NULL);
+    const char *of = http_request_header(r, "RaftKV-Cluster", NULL);
+    struct digest cluster;
     raft_id id;
-    if (heal_holds(me) && url && http_request_header(r, "RaftKV-Cluster", NULL))
+    if (heal_holds(me) && url && of)
         heal_called_from(me, url);
-    return is_active(me) && by && url && http_request_header(r, "RaftKV-Cluster", NULL) &&
-           hex64_parse(by, strlen(by), &id) == 0 && url_valid(url, NULL) &&
-           discovery_claimed(&me->discovery, id, url, r);
+    if (!by || !url || !of || hex64_parse(by, strlen(by), &id) != 0 || !url_valid(url, NULL))
+        return false;
+    if (!me->replica && hex128_parse(of, strlen(of), &cluster) == 0 &&
+        !forming_expects(me, cluster))
+        calls_note(me, r, id, url);
+    if (!is_active(me))
+        return false;
+    heal_replacements_told(me, http_request_header(r, REPLACEMENTS_HEADER, NULL));
+    heal_greeted_by(me, url);
+    return discovery_claimed(&me->discovery, id, url, r);
 }
 
 static void reply(void *self, void *request, enum discovery_reach reach)
@@ -205,6 +217,15 @@ void addresses_membership(struct member *me, const struct membership *m)
     discovery_membership(&me->discovery, m);
     dropin_members_changed(me);
     tls_names_update(me, m);
+}
+
+void addresses_greet_members(struct member *me)
+{
+    const struct membership *m = replica_membership(me->replica);
+    for (uint32_t i = 0; is_active(me) && i < m->configuration.count; i++) {
+        const raft_id id = m->addresses[i].id;
+        discovery_offer(&me->discovery, id, member_address_of(me, id)->url);
+    }
 }
 
 void addresses_state(struct member *me)

@@ -16,7 +16,8 @@ struct change_order {
     struct raft_change change;
     struct member_address address; /* the node that is added; its id is 0 if there is none */
     uint64_t deadline_us;
-    bool force; /* the change is made without the check */
+    bool automatic; /* a node has asked for it, and no operator */
+    bool force;     /* the change is made without the check */
     /* Makes the change and answers the request. */
     void (*apply)(struct member *me, const struct change_order *order);
 };

@@ -222,6 +222,8 @@ static void apply_change(struct member *me, const struct change_order *o)
         return;
     }
     log_change(me, o);
+    if (o->change.kind == RAFT_REPLACE)
+        heal_note_replacement(me, o->change.id, o->address.name, o->automatic);
     await_change(me, o);
 }
 
@@ -332,6 +334,17 @@ static int check_silence(const struct asking *a, raft_id newcomer, struct err *e
                    member_name_of(me, a->replaced), CHANGES_SILENT_TIMEOUTS);
 }
 
+/* Only an operator may replace a node too often, or bring back one whose place another has taken. */
+static int check_history(const struct asking *a, const struct http_result *hello, raft_id newcomer,
+                         struct err *err)
+{
+    if (a->node.if_silent)
+        return heal_judge_replacement(a->member, member_to_replace(a, newcomer), a->node.name, err);
+    if (!a->replaced && a->node.auto_promote && http_result_header(hello, UNATTENDED_HEADER))
+        return heal_judge_joiner(a->member, a->node.name, err);
+    return 0;
+}
+
 /* The spare has checked the zones, but may not have known of another spare's request. */
 static void apply_for_spare(struct member *me, const struct change_order *o)
 {
@@ -357,6 +370,7 @@ static struct change_order order_for(const struct asking *a, raft_id newcomer)
         .address.id = newcomer,
         .deadline_us = a->deadline_us,
         .force = a->force,
+        .automatic = a->node.if_silent,
         .apply = is_spare ? apply_for_spare : apply_change,
     };
     snprintf(o.address.name, sizeof(o.address.name), "%s", a->node.name);
@@ -393,7 +407,9 @@ static void newcomer_answered(void *argument, const struct http_result *result)
             code = code ? code : upgrade_judge_newcomer(me, result, a->node.url, &err);
             code = code ? code : tls_required_judge_newcomer(me, result, a->node.url, &err);
             code = code ? code : check_silence(a, h.id, &err);
+            code = code ? code : check_history(a, result, h.id, &err);
             for_good = code == ERR_CONFLICT;
+            refusal.cause = err.cause;
         }
         moved = code == 0 && addresses_moved(me, &h, a->node.url) && a->replaced == 0;
         if (code == 0 && a->replaced == h.id) {

@@ -8,6 +8,9 @@
  * digest (`view`). Once all others report the same view, the node writes the membership as entry
  * 1 of term 1. A node that is wiped in between gets a new member id and thus another view, so no
  * cluster is formed from a mix of old and new ids.
+ *
+ * A node reports its view, and writes it, only while calls.c allows that. If a member calls it instead, it asks that
+ * member for its list, as it would ask another founder.
  */
 #include <stdio.h>
 #include <string.h>
@@ -15,6 +18,7 @@
 #include "lib/base/cause.h"
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
+#include "lib/base/mark.h"
 #include "lib/base/mem.h"
 #include "lib/member/member_internal.h"
 
@@ -49,11 +53,15 @@ struct forming {
     bool adopting;      /* it is an existing cluster, not a new one */
     struct disk_cluster work;
     bool stopped;
-    uint32_t calls; /* hellos and disk writes in flight */
+    bool forbidden;         /* a member's call keeps it from founding the cluster */
+    bool asks_caller;       /* a hello to that member is in flight */
+    uint64_t caller_due_us; /* when the next one is sent */
+    uint32_t calls;         /* hellos and disk writes in flight */
     /* The message for a node whose name or address belongs to a member with another data
      * directory. */
     char lost[4 * LIMIT_URL_BYTES + 800];
     int lost_cause;
+    bool replaces; /* it asks for the replacement itself */
 };
 
 static const struct digest no_view;
@@ -62,6 +70,11 @@ static void forming_free(struct forming *f)
 {
     if (f->stopped && f->calls == 0)
         mem_free(f);
+}
+
+static bool founds(const struct forming *f)
+{
+    return f->mode == FORMING_SOLO || f->mode == FORMING_TOGETHER;
 }
 
 /* ---- the initial membership ---- */
@@ -104,7 +117,7 @@ static uint64_t founding_format(const struct forming *f)
     uint64_t format = f->member->options.data_format;
     for (uint32_t i = 0; i < f->peer_count; i++)
         format = f->peers[i].format < format ? f->peers[i].format : format;
-    return f->mode == FORMING_SOLO || f->mode == FORMING_TOGETHER ? format : STATE_FORMAT_2;
+    return founds(f) && !f->forbidden ? format : STATE_FORMAT_2;
 }
 
 static void cluster_written(struct work *w)
@@ -123,6 +136,7 @@ static void cluster_written(struct work *w)
     log_info(f->adopting ? "cluster entered" : "cluster formed", "cluster=%s members=%u",
              hex128(c->write.cluster_id, id), f->first.configuration.count);
     me->forming = NULL;
+    me->calls = (struct calls){.founded_us = f->adopting ? 0 : clock_now_us()};
     me->founding_format = founding_format(f);
     me->founding_until_us = me->founding_format > STATE_FORMAT_2 ? UINT64_MAX : 0;
     member_enter_cluster(me, c->write.cluster_id, f->adopting ? NULL : &f->first);
@@ -171,7 +185,7 @@ static void write_cluster(struct forming *f, struct digest cluster_id)
 bool forming_adopt(struct member *me, struct digest cluster_id)
 {
     struct forming *f = me->forming;
-    if (!f || f->mode == FORMING_SOLO || me->phase == MEMBER_STOPPING)
+    if (!f || (f->mode == FORMING_SOLO && !f->forbidden) || me->phase == MEMBER_STOPPING)
         return false;
     if (!f->writing) {
         f->adopting = true;
@@ -217,19 +231,35 @@ static const struct member_address *our_place(const struct member *me, const str
     return place;
 }
 
+static void join_through_founders(struct member_options *o)
+{
+    if (o->join_count > 0)
+        return;
+    for (uint32_t i = 0; i < o->cluster_count; i++)
+        if (strcmp(o->cluster[i].name, o->name) != 0)
+            o->join[o->join_count++] = o->cluster[i].url;
+}
+
 /* Each request to join is refused for the name, and so leads here again until the replacement is accepted. */
 static void replace_former_self(struct forming *f, const char *url,
                                 const struct member_address *place)
 {
     struct member *me = f->member;
     const bool first = !f->lost[0];
-    heal_join_through_founders(me);
+    const char *stopped = heal_replacements_stopped(me);
+    join_through_founders(&me->options);
     loop_timer_at(f->timer, clock_now_us() + FORMING_JOIN_US);
-    snprintf(f->lost, sizeof(f->lost),
-             "the cluster has a member %s at %s with another data directory. This node is asking "
-             "to replace it",
-             place->name, place->url);
-    f->lost_cause = CAUSE_REPLACING;
+    if (stopped)
+        snprintf(f->lost, sizeof(f->lost),
+                 "%s. Then run: raftkv-ctl --endpoints %s member replace %s %s %s", stopped, url,
+                 place->name, place->name, place->url);
+    else
+        snprintf(f->lost, sizeof(f->lost),
+                 "the cluster has a member %s at %s with another data directory. This node is "
+                 "asking to replace it",
+                 place->name, place->url);
+    f->lost_cause = stopped ? CAUSE_AWAITS_REPLACEMENT : CAUSE_REPLACING;
+    f->replaces = true;
     if (first)
         log_warn("replacing", "what=\"%s\"", f->lost);
     if (place->id != me->id)
@@ -268,6 +298,20 @@ bool forming_stand_by(struct member *me, const char *url, const struct hello *h)
     return true;
 }
 
+void forming_displaced(struct member *me)
+{
+    struct forming *f = me->forming;
+    f->mode = FORMING_STANDBY;
+    f->replaces = false;
+    loop_timer_at(f->timer, UINT64_MAX);
+    snprintf(f->lost, sizeof(f->lost),
+             "another node has replaced the member %s, so this one does not join by itself. To "
+             "add it as a further member, run: raftkv-ctl member add %s %s",
+             me->options.name, me->options.name, me->options.advertise);
+    f->lost_cause = CAUSE_DISPLACED;
+    log_warn("stands by", "what=\"%s\"", f->lost);
+}
+
 /* Handles a node of the list that already belongs to a cluster. That is this node's cluster if
  * it contains this node's member id. Otherwise this data directory is unknown there. */
 static void peer_has_cluster(struct forming *f, struct forming_peer *p, const struct hello *h)
@@ -295,7 +339,7 @@ static void peer_has_cluster(struct forming *f, struct forming_peer *p, const st
     if (forming_stand_by(me, p->address.url, h))
         return;
     if (me->options.heal == MEMBER_HEAL_ALL) {
-        heal_join_through_founders(me);
+        join_through_founders(&me->options);
         f->mode = FORMING_JOIN;
     } else {
         err_set(&err, ERR_LOCKED,
@@ -326,7 +370,8 @@ static void judge_hello(struct forming *f, struct forming_peer *p, const struct 
 static void form_if_agreed(struct forming *f)
 {
     first_make(f);
-    if (f->writing || digest_equal(f->view, no_view))
+    if (f->writing || !founds(f) || digest_equal(f->view, no_view) ||
+        calls_judge(f->member) != FOUNDING_ALLOWED)
         return;
     for (uint32_t i = 0; i < f->peer_count; i++)
         if (!digest_equal(f->peers[i].view, f->view))
@@ -377,6 +422,73 @@ static void ask_peers(struct forming *f)
     }
 }
 
+/* ---- a member that has called ---- */
+
+bool forming_expects(const struct member *me, struct digest cluster_id)
+{
+    return me->forming && digest_equal(me->forming->view, cluster_id);
+}
+
+static bool lists_id(const struct hello *h, raft_id id)
+{
+    for (uint32_t i = 0; i < h->count; i++)
+        if (h->list[i].id == id)
+            return true;
+    return false;
+}
+
+/* The node never joins the caller's cluster as a further member, because no option has named that cluster. */
+static void caller_answered(void *forming, const struct http_result *result)
+{
+    struct forming *f = forming;
+    struct member *me = f->member;
+    struct hello h;
+    f->calls--;
+    f->asks_caller = false;
+    if (f->stopped || f->writing || me->phase == MEMBER_STOPPING) {
+        forming_free(f);
+        return;
+    }
+    const bool answers = result->code == 0 && result->status == 200 &&
+                         hello_decode(result->body, &h, NULL) == 0 && h.has_cluster;
+    if (answers && url_is_tls(me->calls.caller.url))
+        tls_names_heard(me, &h);
+    if (!answers || lists_id(&h, me->id) || !forming_stand_by(me, me->calls.caller.url, &h))
+        calls_forget_caller(me);
+}
+
+/* The address may have been used by one cluster, and is now meant for another, so the nodes of --join come first. */
+static bool needs_caller(const struct forming *f)
+{
+    const struct member *me = f->member;
+    if (f->mode == FORMING_JOIN)
+        return me->joining.unanswered >= me->options.join_count;
+    return founds(f) || f->replaces;
+}
+
+static void ask_caller(struct forming *f, uint64_t now_us)
+{
+    struct member *me = f->member;
+    if (!me->calls.caller.url[0] || f->asks_caller || now_us < f->caller_due_us ||
+        me->joining.added || !needs_caller(f))
+        return;
+    f->asks_caller = true;
+    f->caller_due_us = now_us + FORMING_JOIN_US / 2;
+    f->calls++;
+    peers_send_hello(me, me->calls.caller.url, NULL, FORMING_ASK_TIMEOUT_MS, caller_answered, f);
+}
+
+static void note_verdict(struct forming *f)
+{
+    const bool forbidden = calls_judge(f->member) == FOUNDING_FORBIDDEN;
+    if (forbidden && !f->forbidden) {
+        MARK(FOUNDING_FORBIDDEN);
+        log_warn("called", "what=\"a member of an existing cluster calls this node's address, so "
+                           "the node bootstraps none\"");
+    }
+    f->forbidden = forbidden;
+}
+
 /* ---- life cycle ---- */
 
 static void forming_due(void *argument)
@@ -384,11 +496,16 @@ static void forming_due(void *argument)
     struct forming *f = argument;
     if (f->writing || f->member->phase == MEMBER_STOPPING)
         return;
-    if (f->mode == FORMING_TOGETHER) {
+    ask_caller(f, clock_now_us());
+    if (founds(f)) {
+        note_verdict(f);
         ask_peers(f);
         loop_timer_at(f->timer, clock_now_us() + FORMING_ASK_US);
-    } else if (f->member->options.join_count > 0) {
-        joining_ask(f->member);
+        if (f->mode == FORMING_SOLO)
+            form_if_agreed(f);
+    } else if (f->member->options.join_count > 0 || f->replaces) {
+        if (f->member->options.join_count > 0)
+            joining_ask(f->member);
         const bool eager = f->mode == FORMING_JOIN || f->member->options.heal == MEMBER_HEAL_ALL;
         loop_timer_at(f->timer, clock_now_us() + (eager ? FORMING_JOIN_US : FORMING_STANDBY_US));
     }
@@ -408,6 +525,10 @@ int forming_describe(struct member *me, struct buf *out)
     if (!f) {
         buf_append_str(out, me->dropin ? dropin_describe(me) : "starting");
         return me->dropin ? CAUSE_NOT_OPEN : CAUSE_STARTING;
+    }
+    if (founds(f) && f->forbidden) {
+        calls_describe(me, out);
+        return CAUSE_CALLED;
     }
     switch (f->mode) {
     case FORMING_SOLO: buf_append_str(out, "starting"); break;
@@ -441,10 +562,10 @@ void forming_hello(const struct member *me, struct hello *h)
     const struct forming *f = me->forming;
     if (!f)
         return;
-    h->waits = f->mode == FORMING_JOIN || f->mode == FORMING_STANDBY;
+    h->waits = !founds(f) || f->forbidden;
     h->count = me->options.cluster_count;
     memcpy(h->list, me->options.cluster, me->options.cluster_count * sizeof(h->list[0]));
-    h->view = f->view;
+    h->view = f->writing || calls_judge(me) == FOUNDING_ALLOWED ? f->view : no_view;
 }
 
 int forming_start(struct member *me, struct err *err)
@@ -465,12 +586,9 @@ int forming_start(struct member *me, struct err *err)
             p->address = me->options.cluster[i];
         }
     }
-    if (f->mode == FORMING_TOGETHER && f->peer_count == 0) {
+    if (f->mode == FORMING_TOGETHER && f->peer_count == 0)
         f->mode = FORMING_SOLO;
-        first_make(f);
-        write_cluster(f, f->view);
-        return 0;
-    }
+    calls_begin(me);
     loop_timer_at(f->timer, clock_now_us());
     return 0;
 }

@@ -87,6 +87,8 @@ static void answered(void *member, const struct http_result *result)
     j->asked = false;
     if (!me->replica && !forming_waits(me)) /* the node is entering a cluster, or stopping */
         return;
+    const bool by_member = result->code == 0 && http_result_header(result, "RaftKV-Cluster");
+    j->unanswered = by_member ? 0 : j->unanswered + 1;
     bool tls_failed = result->code != 0 && result->trouble == HTTP_TLS;
     if (tls_failed) {
         snprintf(why, sizeof(why), "TLS failed: %.200s", result->detail);
@@ -97,7 +99,9 @@ static void answered(void *member, const struct http_result *result)
         snprintf(why, sizeof(why), "added; waiting for the leader's first message");
     } else if (link_error_decode(result, &e)) {
         snprintf(why, sizeof(why), "refused: %.200s", reason_of(me, &e));
-        if (e.code == ERR_BAD_REQUEST && !me->replica)
+        if (e.cause == CAUSE_DISPLACED && !me->replica)
+            forming_displaced(me);
+        else if (e.code == ERR_BAD_REQUEST && !me->replica)
             ask_hello(me, judged);
         else if (e.code == ERR_CONFLICT && !me->replica && me->options.tls_members)
             ask_hello(me, hosts_came); /* this node may have refused the leader's certificate */

@@ -224,7 +224,7 @@ struct member_stats {
     /* The following fields are updated by each call of member_stats(). */
     uint64_t peer_bytes_sent, snapshot_bytes, disk_free, faults_active;
     uint32_t voters, voters_up;
-    uint64_t scrubbed_bytes, repairs, repairs_today;
+    uint64_t scrubbed_bytes, repairs, repairs_today, replacements_today;
     bool commit_conflict, state_damaged, log_damaged, repairing, repairs_stopped;
 };
 const struct member_stats *member_stats(struct member *me);

@@ -6,6 +6,7 @@
  *   member_io.c      the replica's I/O, and the replies of peers
  *   peers.c          /raft/message and /raft/hello
  *   forming.c        bootstrapping a cluster, and waiting to be added
+ *   calls.c          the calls of members that keep an empty node from bootstrapping one
  *   joining.c        asking to be added to a running cluster, and knowing when that has been applied
  *   restored.c       the first start of a restored directory
  *   addresses.c      the current addresses of members
@@ -42,6 +43,7 @@
 
 #include "lib/json/api.h"
 #include "lib/json/peer.h"
+#include "lib/member/calls.h"
 #include "lib/member/heal/heal.h"
 #include "lib/member/member.h"
 #include "lib/net/http/http_client.h"
@@ -62,10 +64,11 @@ enum {
 
 /* The state of joining.c. */
 struct joining {
-    uint32_t next; /* requests so far; selects the next URL of --join */
-    bool asked;    /* a request is in flight */
-    bool added;    /* the addition is committed, so the leader will contact this node */
-    bool told;     /* the "not added" warning was logged */
+    uint32_t next;       /* requests so far; selects the next URL of --join */
+    uint32_t unanswered; /* the last so many have not reached a member of a cluster */
+    bool asked;          /* a request is in flight */
+    bool added;          /* the addition is committed, so the leader will contact this node */
+    bool told;           /* the "not added" warning was logged */
     uint64_t alone_us;
     raft_index listed; /* from this entry on it is a member; UINT64_MAX if it knows of none */
     char why[256];     /* the result of the last request, as text */
@@ -128,6 +131,7 @@ struct member {
     struct archives *archives;
     struct page_read *page_reads; /* see log_reads.c */
     struct joining joining;
+    struct calls calls;
     struct refusal refusals[RAFT_MEMBERS_MAX];     /* members' refusals of this leader's appends */
     struct refusal tls_failures[RAFT_MEMBERS_MAX]; /* why TLS with each member fails */
     struct refusal refused_here; /* the last peer message that this node refused */
@@ -254,10 +258,13 @@ void upgrade_turn(struct member *me, uint64_t now_us); /* before replica_turn() 
 bool upgrade_answered(struct member *me, struct replica_request *r, const struct replica_answer *a);
 
 /* ---- peers.c ---- */
+#define REPLACEMENTS_HEADER "RaftKV-Replaced" /* in hellos and their answers; see heal/replaced.c */
+#define UNATTENDED_HEADER                                                                          \
+    "RaftKV-Unattended" /* in such an answer: the node asks to join because of --heal all */
 void peers_reply(void *member, uint64_t context,
                  const struct raft_message *reply); /* replica_io.reply */
-/* Sends a hello to the node at `url`. `claim` is NULL, or the headers that announce this member's address. */
-enum { HELLO_CLAIM_HEADERS = 3 };
+/* Sends a hello to the node at `url`. `claim` is NULL, or the headers that announce this member's address; one without a
+ * value ends them. */
 void peers_send_hello(struct member *me, const char *url, const struct http_header *claim,
                       uint32_t timeout_ms, http_done *done, void *argument);
 void member_hello(struct member *me, struct hello *h);
@@ -331,6 +338,9 @@ void forming_hello(const struct member *me, struct hello *h);
 /* Called when a leader addresses this node by its member id. A node that is waiting for a
  * cluster enters the leader's. Returns true if the node is entering a cluster. */
 bool forming_adopt(struct member *me, struct digest cluster_id);
+/* Returns whether this node is about to found that cluster, which another founder may have done already. */
+bool forming_expects(const struct member *me, struct digest cluster_id);
+void forming_displaced(struct member *me);   /* the cluster lets only an operator add this node */
 bool forming_waits(const struct member *me); /* the node has no cluster and is not entering one */
 /* Makes this node a waiting node, and returns true, if the cluster that answered with `h` at `url`
  * already has a member with this node's name or address. That member's data directory was
@@ -386,7 +396,8 @@ bool addresses_leader_missed(const struct member *me);
 void addresses_membership(struct member *me, const struct membership *m);
 void addresses_poll(struct member *me, uint64_t now_us);
 void addresses_turn(struct member *me, uint64_t now_us);
-void addresses_state(struct member *me); /* called when the leader may have changed */
+void addresses_greet_members(struct member *me); /* sends each a hello now */
+void addresses_state(struct member *me);         /* called when the leader may have changed */
 /* Handles a hello in which a member announces its address. Returns true if this function answers
  * the request, now or later, and false if the caller must. */
 bool addresses_told(struct member *me, struct http_request *r);

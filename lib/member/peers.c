@@ -117,9 +117,12 @@ static bool verify(struct member *me, struct http_request *r, const struct peer_
 {
     char b[HEX64_BYTES], own[HEX64_BYTES];
     if (me->replica && !digest_equal(m->cluster, me->cluster_id)) {
+        calls_note(me, r, m->message.from, NULL);
         refuse_stranger(me, r, m);
         return false;
     }
+    if (!me->replica && m->message.to != me->id)
+        calls_note(me, r, m->message.from, NULL);
     if (!me->replica && me->dropin) {
         refuse(me, r, ERR_NO_LEADER, 0, "this node has not entered the cluster yet");
         return false;
@@ -230,10 +233,13 @@ void peers_send_hello(struct member *me, const char *url, const struct http_head
                       uint32_t timeout_ms, http_done *done, void *argument)
 {
     char target[LIMIT_URL_BYTES + sizeof("/raft/hello")];
+    size_t header_count = 0;
+    while (claim && claim[header_count].value)
+        header_count++;
     const struct http_call call = {.method = HTTP_GET,
                                    .url = target,
                                    .headers = claim,
-                                   .header_count = claim ? HELLO_CLAIM_HEADERS : 0,
+                                   .header_count = header_count,
                                    .timeout_ms = timeout_ms,
                                    .reply_max = LIMIT_PEER_HELLO_BYTES,
                                    .idempotent = true};
@@ -279,6 +285,10 @@ void reply_hello(struct member *me, struct http_request *r, const struct http_he
     peer_urls_hello_header(me, &reply);
     if (me->replica)
         reply_header(&reply, PEER_TERMS_HEADER, heal_terms_text(me, terms));
+    if (heal_replacements_text(me))
+        reply_header(&reply, REPLACEMENTS_HEADER, heal_replacements_text(me));
+    if (!me->replica && me->joining.asked && me->options.heal == MEMBER_HEAL_ALL)
+        reply_header(&reply, UNATTENDED_HEADER, "1");
     member_hello(me, &h);
     buf_init(&body, PEER_REPLY_MAX);
     hello_encode(&h, &body);

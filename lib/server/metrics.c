@@ -476,6 +476,9 @@ static void healing(const struct member_stats *member, struct samples *out)
          (double)member->repairs},
         {"raftkv_repairs_last_day", "gauge", "repairs that count against --heal-limit",
          (double)member->repairs_today},
+        {"raftkv_replacements_last_day", "gauge",
+         "members of the cluster that were replaced without an operator within a day",
+         (double)member->replacements_today},
         {"raftkv_repairs_stopped", "gauge", "1 while those repairs have reached --heal-limit",
          member->repairs_stopped},
     };

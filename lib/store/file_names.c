@@ -62,6 +62,8 @@ static const struct fixed_name {
     {LOG_TERMS_NAME ".new", NULL},
     {"raftkv.archives", NULL},
     {"raftkv.archives.new", NULL},
+    {REPLACEMENTS_NAME, NULL},
+    {REPLACEMENTS_NAME ".new", NULL},
     {REPAIR_RECORD_NAME, NULL},
     {REPAIR_RECORD_NAME ".new", NULL},
     {"raft.db-journal", is_journal},

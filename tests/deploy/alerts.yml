@@ -318,6 +318,18 @@ tests:
               summary: "c has been repairing its files for half an hour; /readyz?verbose shows the progress. See REPAIRS in raftkv-operations(7)."
   - interval: 1m
     input_series:
+      - {series: 'raftkv_replacements_last_day{job="raftkv",instance="a"}', values: 0+0x29 1x30}
+      - {series: 'raftkv_replacements_last_day{job="raftkv",instance="b"}', values: 0+0x29 1x30}
+    alert_rule_test:
+      - {alertname: RaftKVMemberReplaced, eval_time: 29m}
+      - alertname: RaftKVMemberReplaced
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: raftkv, severity: warning}
+            exp_annotations:
+              summary: "raftkv has replaced a member by itself within the last day. Check that the volumes are mounted and keep their data; raftkv-ctl doctor names the member."
+  - interval: 1m
+    input_series:
       - {series: 'raftkv_repairs_last_day{job="raftkv",instance="a"}', values: 0+0x29 1x29 3x30}
       - {series: 'raftkv_repairs_stopped{job="raftkv",instance="a"}', values: 0+0x59 1x30}
     alert_rule_test:

@@ -413,7 +413,10 @@ readyz_says() { # NODE TEXT
     gone=$(followers | head -n 1)
     kill_node "$gone"
     mv "$(data_dir_of "$gone")" "$BATS_TEST_TMPDIR/kept"
-    start_node stranger --port "$(port_of "$gone")" # the last one counts
+    start_node stranger # an empty node would bootstrap no cluster at that address
+    wait_ready stranger
+    stop_node stranger
+    restart_node stranger --port "$(port_of "$gone")" # the last one counts
     answers() {
         curl -sf -o /dev/null "$(url_of "$gone")/readyz"
     }

@@ -346,6 +346,19 @@ static void note_listed_members(struct dropin *d)
     }
 }
 
+static bool may_found(struct dropin *d)
+{
+    const enum founding_verdict verdict = calls_judge(d->member);
+    struct buf why;
+    if (verdict == FOUNDING_FORBIDDEN) {
+        buf_init(&why, sizeof(d->doing));
+        calls_describe(d->member, &why);
+        dropin_doing(d, "%s", (const char *)why.data);
+        buf_release(&why);
+    }
+    return verdict == FOUNDING_ALLOWED;
+}
+
 /* Only a leader is sure to know every claim. Without one, a majority of the founders has to suffice, because
  * the cluster may need this node for its first election. */
 void bootstrap_surveyed(struct dropin *d)
@@ -363,21 +376,38 @@ void bootstrap_surveyed(struct dropin *d)
                      d->former_id != 0 ? "; " : "", d->emptied.text);
         return;
     }
+    bool awaited = false; /* a cluster that has been founded has a free place for this node */
     for (const struct surveyed *s = d->surveyed; s < end; s++) {
         const struct member_address *place = has_our_cluster(d, s) ? place_in(d, &s->hello) : NULL;
         if (place && !membership_unclaimed(place)) {
             refuse_claimed(d, s, place);
             return;
         }
+        awaited |= place != NULL;
         if (has_files(d) && s->answered && s->says.cluster.hi == d->cluster.hi &&
             cluster_attempt(s->says.cluster) > d->origin.attempt)
             set_attempt(d, cluster_attempt(s->says.cluster));
     }
-    found_if_agreed(d);
+    if (has_files(d) || awaited || may_found(d))
+        found_if_agreed(d);
+}
+
+/* The survey shows whether the caller's cluster knows a member at this node's URL. */
+static void note_caller(struct dropin *d)
+{
+    const struct member_address *caller = &d->member->calls.caller;
+    struct membership *m = &d->contacts;
+    if (has_files(d) || d->options->existing || d->unanswered > 0)
+        return;
+    *m = d->founders;
+    if (caller->id != 0 && !has_contact(m, caller) && m->configuration.count < RAFT_MEMBERS_MAX)
+        add_founder(m, caller->id, caller->url, false);
+    calls_forget_caller(d->member);
 }
 
 void bootstrap_turn(struct dropin *d)
 {
+    note_caller(d);
     if (d->id == 0)
         dropin_doing(d, "reading etcd's files: %u%%",
                      __atomic_load_n(&d->reading.share, __ATOMIC_RELAXED) / 10);

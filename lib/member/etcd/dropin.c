@@ -185,6 +185,7 @@ int dropin_prepare(struct member *me, struct err *err)
 int dropin_start(struct member *me, struct err *err)
 {
     me->phase = MEMBER_FORMING;
+    calls_begin(me);
     dropin_wake(me->dropin);
     return bootstrap_start(me->dropin, err);
 }

@@ -119,6 +119,7 @@ struct healing *heal_new(struct member *me)
     h->timer = loop_timer_new(me->loop, timer_due, h);
     h->state_scrub.healing = h->log_scrub.healing = h;
     h->terms_file = members_file_new(me, LOG_TERMS_NAME, terms_written);
+    replaced_init(h);
     pthread_mutex_init(&h->mutex, NULL);
     snapshot_cancel_init(&h->cancel);
     return h;
@@ -129,6 +130,7 @@ int heal_prepare(struct member *me, struct err *err)
     struct healing *h = me->healing;
     int code = repair_record_read(me->dir, &h->record, err);
     h->recorded = h->record.need != REPAIR_NOTHING;
+    code = code ? code : former_resume(h, err);
     code = code ? code : lost_log_resume(h, err);
     h->files_kept = damaged_has_files(me->dir);
     return code;
@@ -283,21 +285,12 @@ void heal_start(struct member *me)
 
 void heal_replica_started(struct member *me)
 {
+    replaced_recall(me->healing);
     if (me->healing->record.need == REPAIR_DIVERGED || heal_has_conflict(me))
         replica_mark_diverged(me->replica, clock_now_us());
     if (heal_has_conflict(me))
         heal_log(LOG_ERROR, "commit conflict", MEMBER_CONFLICT, me->healing->record.cause);
     findings_judge_reads(me->healing);
-}
-
-void heal_join_through_founders(struct member *me)
-{
-    struct member_options *o = &me->options;
-    if (o->join_count > 0)
-        return;
-    for (uint32_t i = 0; i < o->cluster_count; i++)
-        if (strcmp(o->cluster[i].name, o->name) != 0)
-            o->join[o->join_count++] = o->cluster[i].url;
 }
 
 /* ---- while the member runs ---- */
@@ -315,20 +308,6 @@ static void discarded(struct healing *h)
              NULL);
 }
 
-/* An empty node knows its cluster only by its options. */
-static void warn_of_bootstrap(struct healing *h)
-{
-    const struct member_options *o = &h->member->options;
-    if (h->bootstrap_said || o->heal != MEMBER_HEAL_ALL || o->cluster_count > 1 ||
-        o->join_count > 0 || o->standby || !h->possible)
-        return;
-    h->bootstrap_said = true;
-    heal_log(LOG_WARN, "no members in the options",
-             "if its data directory were emptied, this node would bootstrap a second cluster; give "
-             "it --join with the URLs of the other members",
-             NULL);
-}
-
 void heal_poll(struct member *me, uint64_t now_us)
 {
     struct healing *h = me->healing;
@@ -340,7 +319,7 @@ void heal_poll(struct member *me, uint64_t now_us)
         heal_post(h, discard, discarded);
     }
     heal_store_terms(me);
-    warn_of_bootstrap(h);
+    replaced_store(h);
     findings_poll(h, now_us);
     scrub_poll(h, now_us);
     spare_poll(h, now_us);
@@ -362,6 +341,7 @@ void heal_close(struct healing *h)
     h->worker = NULL;
     fetch_close(h);
     members_file_close(h->terms_file);
+    members_file_close(h->replaced.file);
 }
 
 void heal_free(struct healing *h)
@@ -370,6 +350,7 @@ void heal_free(struct healing *h)
     pthread_mutex_destroy(&h->mutex);
     loop_timer_free(h->timer);
     members_file_free(h->terms_file);
+    members_file_free(h->replaced.file);
     mem_free(h->contacts);
     mem_free(h);
 }

@@ -45,8 +45,24 @@ void heal_ask_replacement(struct member *me, const char *url, const struct membe
 bool heal_is_stalled(const struct member *me, raft_id id);
 /* Returns why the zones forbid that the spare replaces the voter, as a constant text, or NULL. */
 const char *heal_zone_objection(const struct member *me, raft_id voter, raft_id spare);
-/* Makes the nodes of --cluster those through which this node joins. */
-void heal_join_through_founders(struct member *me);
+/* Returns why the leader has refused that request, if the reason is its --heal-limit, and otherwise NULL. */
+const char *heal_replacements_stopped(const struct member *me);
+
+/* ---- what the cluster remembers of its replacements ---- */
+
+const char *heal_replacements_text(const struct member *me);      /* NULL if there were none */
+void heal_replacements_told(struct member *me, const char *text); /* `text` may be NULL */
+/* These three are for a leader. `successor` and `name` are the newcomer's name. */
+void heal_note_replacement(struct member *me, raft_id former, const char *successor,
+                           bool automatic);
+int heal_judge_replacement(const struct member *me, raft_id former, const char *successor,
+                           struct err *err);
+int heal_judge_joiner(const struct member *me, const char *name, struct err *err);
+/* A member at `url` has sent a hello. This node may be one that it knows to be replaced. */
+void heal_greeted_by(struct member *me, const char *url);
+/* Restarts the node as an empty one, and keeps the files of its member. */
+void heal_retire(struct member *me, const char *cause);
+bool heal_has_retired(const struct member *me); /* just before this start */
 
 /* ---- what may be the only copy ---- */
 

@@ -10,6 +10,8 @@
  *   fetch.c        copying and installing that state
  *   lost_log.c     giving up a damaged log
  *   replacement.c  asking to replace a member, for a node that has lost its log or is a spare
+ *   replaced.c     what the cluster remembers of its replacements
+ *   former.c       setting aside the files of a member that has been replaced, or was founded by mistake
  *   reports.c      the texts and figures for operators
  */
 #ifndef RAFTKV_MEMBER_HEAL_INTERNAL_H
@@ -19,6 +21,7 @@
 
 #include "lib/base/log.h"
 #include "lib/member/heal/heal.h"
+#include "lib/member/heal/replaced.h"
 #include "lib/member/member_internal.h"
 #include "lib/member/members_file.h"
 #include "lib/store/repair/damaged_files.h"
@@ -109,6 +112,7 @@ struct replacement {
     raft_id replaced, accepted; /* the member in the last request, and in the last accepted one */
     char subject[LIMIT_NAME_BYTES + 64]; /* what it asks for, as text */
     char refusal[ERR_TEXT_BYTES];        /* as last logged */
+    bool at_limit;                       /* that is the reason of the last refusal */
     uint64_t polled_us;
     struct silent_voter voters[RAFT_MEMBERS_MAX];
 };
@@ -144,7 +148,6 @@ struct healing {
     atomic_bool read_failed;    /* a client has needed the damaged data */
     char read_cause[ERR_TEXT_BYTES]; /* written under the mutex, before `read_failed` is set */
     atomic_bool limit_said;
-    bool bootstrap_said;
     bool snapshot_failed;     /* the damage has kept this member from sending one */
     bool files_kept;          /* damaged/ may have files */
     uint64_t damages_ended;   /* of kv_damage_stats.found */
@@ -165,6 +168,7 @@ struct healing {
     struct scrub state_scrub, log_scrub;
     uint64_t scrubbed_bytes;
     struct replacement replacement;
+    struct replaced replaced;
     char join_urls[REPAIR_URLS_BYTES]; /* what the member's `join` refers to after a lost log */
 };
 

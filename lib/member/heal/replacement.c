@@ -30,12 +30,19 @@ static void answered(void *healing, const struct http_result *result)
     }
     if (result->code != 0 || !link_error_decode(result, &e))
         snprintf(e.message, sizeof(e.message), "the request got no answer from a member");
+    r->at_limit = e.cause == CAUSE_REPAIRS_STOPPED;
     const char *why = e.cause == CAUSE_UNKNOWN_FIELD
                           ? "a member of an earlier release cannot check that the other is silent"
                           : e.message;
     if (strncmp(why, r->refusal, sizeof(r->refusal) - 1) != 0)
-        heal_log(LOG_INFO, "replacement refused", r->subject, why);
+        heal_log(r->at_limit ? LOG_ERROR : LOG_INFO, "replacement refused", r->subject, why);
     snprintf(r->refusal, sizeof(r->refusal), "%s", why);
+}
+
+const char *heal_replacements_stopped(const struct member *me)
+{
+    const struct replacement *r = &me->healing->replacement;
+    return r->at_limit && !me->replica ? r->refusal : NULL;
 }
 
 void heal_ask_replacement(struct member *me, const char *url, const struct member_address *silent)

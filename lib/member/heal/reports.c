@@ -110,6 +110,7 @@ void heal_describe(const struct member *me, struct problems *checks)
         problems_add_check(checks, PROBLEM_WARNING, prospect, "damage",
                            "its state is damaged (%s); %s", h->record.cause, prospects[prospect]);
     }
+    replaced_describe(h, checks);
     if (h->log_damaged_to > 0)
         problems_add_check(checks, PROBLEM_WARNING, CAUSE_LOG_DAMAGED, "damage",
                            "its log is damaged (%s)", h->log_cause);
@@ -134,5 +135,6 @@ void heal_stats(const struct member *me, struct member_stats *out)
     out->state_damaged = heal_state_is_damaged(me);
     out->log_damaged = h->log_damaged_to > 0 || h->task == TASK_LOST_LOG;
     out->repairing = heal_holds(me) || h->record.need == REPAIR_REPLACING;
-    out->repairs_stopped = is_at_limit(me);
+    out->repairs_stopped = is_at_limit(me) || heal_replacements_stopped(me);
+    out->replacements_today = replaced_today(h, NULL);
 }

@@ -269,3 +269,40 @@ int damaged_keep_diverged(struct data_dir *dir, raft_id member, uint64_t generat
     int code = data_dir_each(dir, rename_diverged, &d, err);
     return code ? code : data_dir_sync(dir, err);
 }
+
+/* ---- former members ---- */
+
+struct former {
+    struct selection files;
+    const char *folder;
+};
+
+static int move_former(void *former, const char *name)
+{
+    const struct former *f = former;
+    char moved[FORMER_NAME_BYTES + NAME_MAX + 1];
+    snprintf(moved, sizeof(moved), "%s/%s", f->folder, name);
+    return is_selected(&f->files, name) ? data_dir_rename(f->files.dir, name, moved, f->files.err)
+                                        : 0;
+}
+
+int damaged_keep_former(struct data_dir *dir, raft_id member, uint64_t seconds,
+                        char name[FORMER_NAME_BYTES], struct err *err)
+{
+    char id[HEX64_BYTES];
+    snprintf(name, FORMER_NAME_BYTES, "former.%s.%llu", hex64(member, id),
+             (unsigned long long)seconds);
+    struct data_dir folder = {.path = data_dir_join(dir, name), .fd = -1};
+    int code = 0;
+    if (mkdir(folder.path, 0700) == 0 || errno == EEXIST)
+        folder.fd = open(folder.path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (folder.fd < 0)
+        code = err_errno(err, errno == ENOSPC ? ERR_DISK_FULL : ERR_IO, errno,
+                         "%s: cannot create the directory", folder.path);
+    code = code ? code : data_dir_sync(dir, err);
+    code = code ? code
+                : data_dir_each(dir, move_former, &(struct former){{dir, 0, NULL, err}, name}, err);
+    code = code ? code : data_dir_sync(&folder, err);
+    folder_close(&folder);
+    return code ? code : data_dir_sync(dir, err);
+}

@@ -44,4 +44,9 @@ enum { DIVERGED_NAME_BYTES = 96 };
 int damaged_keep_diverged(struct data_dir *dir, raft_id member, uint64_t generation,
                           char name[DIVERGED_NAME_BYTES], struct err *err);
 
+/* Moves the log, the states and the snapshots into the folder former.MEMBER.SECONDS, which nothing deletes. */
+enum { FORMER_NAME_BYTES = 48 };
+int damaged_keep_former(struct data_dir *dir, raft_id member, uint64_t seconds,
+                        char name[FORMER_NAME_BYTES], struct err *err);
+
 #endif

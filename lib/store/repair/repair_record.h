@@ -13,7 +13,8 @@
 #include "lib/store/log/log_store.h"
 
 #define REPAIR_RECORD_NAME "raftkv.repairs"
-#define LOG_TERMS_NAME     "raft.terms" /* see member/heal/conflict.c */
+#define REPLACEMENTS_NAME  "raftkv.replaced" /* see member/heal/replaced.c */
+#define LOG_TERMS_NAME     "raft.terms"      /* see member/heal/conflict.c */
 
 enum { REPAIR_URLS_BYTES = 4096 };
 
@@ -24,6 +25,8 @@ enum repair_need {
     REPAIR_MOVING,    /* the log is damaged, and all files are being moved aside */
     REPAIR_REPLACING, /* they have been moved, and the node is to replace its former member */
     REPAIR_CONFLICT, /* it has committed entries that its leader lacks; 0.4.0 ignores such a record */
+    /* All files are being moved to a folder that is named after `member_id`, and the time in `generation`. */
+    REPAIR_RETIRING,
     REPAIR_NEEDS
 };
 

@@ -59,6 +59,11 @@ groups:
         labels: {severity: info}
         annotations:
           summary: "{{ $labels.instance }} has repaired its files within the last day. Have its disk examined; raftkv-ctl doctor gives the cause."
+      - alert: RaftKVMemberReplaced
+        expr: max by (job) (raftkv_replacements_last_day) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has replaced a member by itself within the last day. Check that the volumes are mounted and keep their data; raftkv-ctl doctor names the member."
       - alert: RaftKVRepairsStopped
         expr: raftkv_repairs_stopped == 1
         labels: {severity: critical}
