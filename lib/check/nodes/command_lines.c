@@ -91,7 +91,7 @@ static struct arguments node_arguments(const struct node *n)
     const char *mode = one_in(p, 4) ? "--read-mode=lease" : NULL;
     arguments_add(&a, plan->reads_stale ? "--read-mode=stale" : mode);
     arguments_add(&a, text("--heal=%s", plan->heal));
-    arguments_add(&a, text("--heal-limit=%d", HEAL_LIMIT));
+    arguments_add(&a, text("--heal-limit=%u", world.heal_limit ? world.heal_limit : HEAL_LIMIT));
     if (plan->scrub_ms > 0)
         arguments_add(&a, text("--scrub-interval=%" PRIu64 "ms", plan->scrub_ms));
     arguments_add(&a, plan->injects ? "--enable-faults" : NULL);

@@ -330,6 +330,8 @@ void run_seed(void)
     if (world.plan.unattended && inspects && !world.plan.etcd && world.plan.clusters == 1 &&
         world.plan.spares == 0)
         rollback_try();
+    else if (world.plan.unattended && strcmp(world.plan.heal, "all") == 0)
+        wipes_try();
     if (world.plan.archives)
         archive_finish();
 }

@@ -111,6 +111,7 @@ struct cluster {
     uint32_t backup_owned;       /* the keys that it owned at its own latest backup */
     uint64_t backup_version;     /* it had been committed when that backup began */
     bool backup_sharded;
+    bool replaced_unattended; /* a leader has begun a replacement that no operator has asked for */
     struct commit **commits;
     size_t commit_count;
 };
@@ -158,10 +159,11 @@ extern struct world {
     uint64_t
         caught_up;   /* the entries that nodes have applied over a second after the first one did */
     unsigned losses; /* the restores and promotions so far */
-    uint64_t lost_at;  /* the time of the last one */
-    bool clock_jumped; /* the wall clock of some node has */
-    bool rolled_back;  /* rollback.c has begun, so the model no longer applies */
-    bool ending;       /* the watchers stop */
+    uint64_t lost_at;    /* the time of the last one */
+    bool clock_jumped;   /* the wall clock of some node has */
+    bool rolled_back;    /* rollback.c or wipes.c has begun, so the model no longer applies */
+    unsigned heal_limit; /* of the nodes that start; 0: one that no run reaches */
+    bool ending;         /* the watchers stop */
 } world;
 
 #define EACH_NODE(n) for (struct node *n = world.nodes; n < world.nodes + world.node_count; n++)
@@ -278,6 +280,13 @@ void faults_follow_write(const struct node *n); /* it is the first to have appli
 
 /* ---- rollback.c ---- */
 void rollback_try(void); /* when the nodes of a single cluster have stopped */
+struct exchange;
+/* Repeats the request until it gets that response. The complaint follows the node's name if it never does. */
+void rollback_insist(const struct node *n, const struct exchange *e, const char *complaint);
+
+/* ---- wipes.c ---- */
+void wipes_register(void);
+void wipes_try(void); /* when all nodes have stopped; they must have --heal all */
 
 /* ---- operator.c ---- */
 void operator_register(void);

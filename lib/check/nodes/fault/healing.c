@@ -44,6 +44,7 @@ void healing_register(void)
     coverage_add_to(LAYOUT_HEALING, RETURNED);
     coverage_add_to(LAYOUT_HEALING, DIVERGED);
     repairs_register();
+    wipes_register();
 }
 
 /* ---- the members ---- */

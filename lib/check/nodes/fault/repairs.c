@@ -75,6 +75,7 @@ void repairs_logged(const struct node *n, const char *line)
             reach(BESIDE_QUARANTINE);
     if (strstr(line, " state fetched "))
         check_source(n, line);
+    n->cluster->replaced_unattended |= world.plan.unattended && strstr(line, " kind=replace ");
     facts[n - world.nodes].said_unreplaced |= strstr(line, " not replaced ") != NULL;
     for (size_t i = 0; i < COUNT(findings); i++) {
         if (!strstr(line, findings[i].event))

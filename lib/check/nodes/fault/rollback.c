@@ -17,7 +17,7 @@ static const struct exchange has_paid = {"GET /kv?prefix=paid&consistency=stale&
 static const struct exchange reports = {"GET /metrics", 200, "\nraftkv_commit_conflict 1\n",
                                         .waits = true};
 
-static void insist(const struct node *n, const struct exchange *e, const char *complaint)
+void rollback_insist(const struct node *n, const struct exchange *e, const char *complaint)
 {
     const uint64_t began = os_now();
     for (const char *why; (why = exchange_try(n, e)) != NULL; os_sleep(POLL_US))
@@ -66,12 +66,12 @@ static void lose_writes(struct node *keeper, bool cold)
         copy_others(keeper);
     start_others(keeper);
     start(keeper);
-    insist(keeper, &put_other, "takes no write after a restart");
+    rollback_insist(keeper, &put_other, "takes no write after a restart");
     if (!cold)
         copy_others(keeper);
     for (int i = 0; i < 8; i++)
-        insist(keeper, &put_paid, "takes no write");
-    insist(keeper, &get_paid, "lacks a write");
+        rollback_insist(keeper, &put_paid, "takes no write");
+    rollback_insist(keeper, &get_paid, "lacks a write");
     os_sleep(SETTLE_S * OS_S); /* until it has noted on its disk that the write is committed */
     kill_all();
     tell("fault", "the disks of all members but %s are rolled back", keeper->host->name);
@@ -89,7 +89,7 @@ static void reach_term(const struct node *keeper, const struct node *other, uint
 {
     for (;; kill_all()) {
         start_others(keeper);
-        insist(other, &put_other, "takes no write after the rollback");
+        rollback_insist(other, &put_other, "takes no write after the rollback");
         if (raft_states_last(other, CORE_TERM) >= term)
             return;
     }
@@ -100,7 +100,7 @@ static void continue_without(const struct node *keeper, const struct node *other
 {
     reach_term(keeper, other, raft_states_last(keeper, CORE_TERM));
     for (int i = 0; i < (compacts ? 100 : 16); i++)
-        insist(other, &put_other, "takes no write");
+        rollback_insist(other, &put_other, "takes no write");
     os_sleep(SETTLE_S * OS_S);
     if (!long_ago)
         return;
@@ -131,9 +131,9 @@ void rollback_try(void)
     continue_without(keeper, other, compacts, long_ago);
     for (int starts = 0; starts < 2; starts++) {
         start(keeper);
-        insist(keeper, &reports, "does not report that the cluster has lost its writes");
+        rollback_insist(keeper, &reports, "does not report that the cluster has lost its writes");
         os_sleep(EXPOSED_S * OS_S);
-        insist(keeper, &has_paid, "has lost the writes that only it had");
+        rollback_insist(keeper, &has_paid, "has lost the writes that only it had");
         exchanges_close();
         node_retire(keeper);
         os_sleep(OS_S);

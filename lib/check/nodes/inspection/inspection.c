@@ -180,7 +180,9 @@ static const char *reports_wrong(const struct node *n)
     if (!s.leader)
         return text("cluster %c has no leader", c->name);
     bool owns = mirror_owns(c->role), at_risk = s.down || (s.tolerance == 0 && s.members > 1);
-    const char *quiet = damage_of(n)->id || damage_of(n)->diverged ? "" : "![!]"; /* of repairs */
+    const char *quiet = damage_of(n)->id || damage_of(n)->diverged ? "" /* of repairs */
+                        : c->replaced_unattended                   ? "![!]damage|![!]repair"
+                                                                   : "![!]";
     const char *problem = s.down ? text("%s ", s.down->host->name) : NULL;
     const struct exchange list[] = {
         REPORT("GET /health", 200,
