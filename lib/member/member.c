@@ -10,6 +10,7 @@
 #include "lib/member/archives.h"
 #include "lib/member/change_guard_internal.h"
 #include "lib/member/etcd_urls.h"
+#include "lib/member/former_timeout.h"
 #include "lib/member/log_reads.h"
 #include "lib/member/peer_urls.h"
 
@@ -184,6 +185,7 @@ static void second_passed(void *argument)
     availability_poll(me, now_us);
     addresses_poll(me, now_us);
     etcd_urls_poll(me, now_us);
+    former_timeout_poll(me->former_timeout, now_us);
     tls_names_poll(me);
     peer_transport_look_up(me->transport);
 }
@@ -280,6 +282,7 @@ void member_close(struct member *me)
     peer_urls_close(me);
     dropin_close(me->dropin);
     etcd_urls_close(me);
+    former_timeout_close(me->former_timeout);
     archives_close(me->archives);
     snapshots_stop(me);
     machine_stop(me->machine);
@@ -304,6 +307,7 @@ void member_free(struct member *me)
     heal_free(me->healing);
     archives_free(me->archives);
     etcd_urls_free(me->etcd_urls);
+    former_timeout_free(me->former_timeout);
     peer_urls_free(me);
     dropin_free(me->dropin);
     mem_free(me->shard_urls);

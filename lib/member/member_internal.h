@@ -9,6 +9,7 @@
  *   calls.c          the calls of members that keep an empty node from bootstrapping one
  *   joining.c        asking to be added to a running cluster, and knowing when that has been applied
  *   restored.c       the first start of a restored directory
+ *   former_timeout.c the election timeout of the former run
  *   addresses.c      the current addresses of members
  *   etcd_urls.c      the URLs of the members' etcd ports
  *   zones.c          the members' zones, and setting the preferred one
@@ -148,6 +149,7 @@ struct member {
     raft_index older_here;
     struct discovery discovery; /* where the members can be reached now; see addresses.c */
     struct etcd_urls *etcd_urls;
+    struct former_timeout *former_timeout; /* NULL in a run that only repairs */
     /* Members that only other members' answers have named so far; see tls_names.c. */
     struct member_address hearsay[RAFT_MEMBERS_MAX];
     uint32_t hearsay_count;

@@ -85,7 +85,8 @@ static void ended(struct work *w)
     struct members_file *f = (struct members_file *)w;
     members_file_close(f);
     note_result(f);
-    f->written(f->member, f->code == 0);
+    if (f->written)
+        f->written(f->member, f->code == 0);
 }
 
 void members_file_write(struct members_file *f, const char *text)
@@ -103,6 +104,14 @@ void members_file_write(struct members_file *f, const char *text)
     f->work = (struct work){.done = ended};
     worker_post(f->worker, &f->work);
     worker_flush(f->worker);
+}
+
+void members_file_store(struct members_file *f, const char *text)
+{
+    mem_free(f->text);
+    f->text = mem_strdup(text);
+    f->code = replace(f);
+    note_result(f);
 }
 
 bool members_file_busy(const struct members_file *f)

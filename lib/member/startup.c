@@ -5,6 +5,7 @@
 #include "lib/base/prng.h"
 #include "lib/member/archives.h"
 #include "lib/member/etcd_urls.h"
+#include "lib/member/former_timeout.h"
 #include "lib/member/member_internal.h"
 #include "lib/member/peer_urls.h"
 #include "lib/member/restored_internal.h"
@@ -219,6 +220,7 @@ static int start_member(struct member *me, const struct log_store_state *s, stru
         .wall_ms = clock_wall_ms(),
         .cluster_id = s->cluster_id,
         .hard = s->hard,
+        .former_timeout_us = former_timeout_us(me->former_timeout),
         .snapshot = {.index = s->snapshot_index,
                      .term = s->snapshot_term,
                      .membership = s->snapshot_membership},
@@ -365,6 +367,7 @@ static int start_threads(struct member *me, const struct log_store_state *s, str
     if (code != 0)
         return code;
     me->restored = machine_restored(me->machine);
+    me->former_timeout = former_timeout_open(me, s->has_cluster);
     space_memtables(me);
     machine_start_auth(me->machine, me->auth);
     code = disk_start(me->log_store, me->done, member_log_fatal, me, me->faults, &me->disk, err);

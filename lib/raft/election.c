@@ -84,6 +84,17 @@ void raft_election_note_leader_contact(struct raft *r, raft_id leader)
     r->promise_to = leader;
     r->promise_until_us = r->now_us + r->options.election_timeout_us;
     r->election_due_us = r->now_us + r->election_timeout_us;
+    /* A leader of a later term shows that every lease of the earlier ones has ended. */
+    if (r->term > r->former_promise_term)
+        r->former_promise_until_us = r->former_promise_term = 0;
+    if (r->promise_until_us < r->former_promise_until_us)
+        r->promise_until_us = r->former_promise_until_us;
+}
+
+void raft_election_keep_former_promise(struct raft *r, uint64_t timeout_us)
+{
+    r->promise_until_us = r->former_promise_until_us = r->now_us + timeout_us;
+    r->former_promise_term = r->term;
 }
 
 /* Returns true if granting this vote would break the promise that we made by answering a leader,
@@ -278,7 +289,7 @@ void raft_election_tick(struct raft *r)
         forget_leader(r);
     }
     count_leaderless(r);
-    if (raft_election_eligible(r)) {
+    if (raft_election_eligible(r) && r->now_us >= r->former_promise_until_us) {
         if (!raft_configuration_find(raft_latest(r), r->options.id))
             MARK(STANDS_DROPPED);
         start_pre_vote(r);

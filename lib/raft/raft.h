@@ -421,6 +421,9 @@ struct raft_start {
     /* The data directory has never communicated with another node, so the core need not wait
      * before its first vote or campaign. */
     bool fresh;
+    /* The longest election timeout with which an earlier run may have made a promise that still
+     * holds. It matters only if it exceeds the present one. */
+    uint64_t former_timeout_us;
 };
 
 struct raft;

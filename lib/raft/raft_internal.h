@@ -207,6 +207,10 @@ struct raft {
     uint64_t contact_us;    /* when we last heard from our leader; 0: never */
     uint32_t votes_granted; /* one bit for each position in the latest configuration */
     uint32_t votes_refused;
+    /* After a restart with a shorter election timeout: the end of a promise that we may have made
+     * with the longer one, and the last term in which we can have made it. Otherwise 0. */
+    uint64_t former_promise_until_us;
+    raft_term former_promise_term;
 
     /* Used only by a leader. */
     raft_index noop; /* the index of the first entry of our term; 0 if not the leader */
@@ -315,6 +319,8 @@ void raft_election_note_lost_entries(struct raft *r, const struct raft_message *
  * entries have been received again. */
 void raft_election_clear_lost_entries(struct raft *r);
 bool raft_election_eligible(const struct raft *r);
+/* At a start: neither votes nor campaigns for this long, unless a leader of a later term appears. */
+void raft_election_keep_former_promise(struct raft *r, uint64_t timeout_us);
 /* Returns true if granting this vote would break the promise made to a leader (§4.2.3). */
 bool raft_election_breaks_promise(const struct raft *r, const struct raft_message *request);
 void raft_election_pre_vote(struct raft *r, const struct raft_message *m);

@@ -136,6 +136,8 @@ int raft_init(struct raft *r, const struct raft_options *options, const struct r
         r->promise_until_us = start->now_us + own->election_timeout_us;
     if (may_lead_at_once(r, start))
         r->election_due_us = start->now_us;
+    else if (start->former_timeout_us > own->election_timeout_us)
+        raft_election_keep_former_promise(r, start->former_timeout_us);
     /* Mixing in the time and the term makes request numbers differ between restarts, even if the
      * generator always yields the same values. */
     r->read_base = (prng_next(&r->prng) ^ (start->now_us << 20) ^ start->hard.term) >>

@@ -483,6 +483,7 @@ static int start_core(struct replica *replica, const struct replica_start *s, st
         .commit = s->applied > s->snapshot.index ? s->applied : s->snapshot.index,
         .configuration_count = s->membership_count,
         .fresh = s->fresh,
+        .former_timeout_us = s->former_timeout_us,
     };
     struct raft_configuration *configurations =
         mem_calloc(s->membership_count + 1, sizeof(*configurations));

@@ -232,6 +232,7 @@ struct replica_start {
     struct digest cluster_id;
     struct raft_hard_state hard;
     bool fresh;
+    uint64_t former_timeout_us;   /* see raft_start */
     struct snapshot_cut snapshot; /* where the log begins; index 0 if there is no snapshot */
     const struct raft_run *runs;
     uint32_t run_count;

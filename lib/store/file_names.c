@@ -58,6 +58,8 @@ static const struct fixed_name {
     {"raft.members.new", NULL},
     {"raft.peers", NULL},
     {"raft.peers.new", NULL},
+    {"raft.timeout", NULL},
+    {"raft.timeout.new", NULL},
     {LOG_TERMS_NAME, NULL},
     {LOG_TERMS_NAME ".new", NULL},
     {"raftkv.archives", NULL},

@@ -301,6 +301,7 @@ teardown() {
     kill_node m1
     kill_node m2
     rm -r "$(data_dir_of m2)"/member/*
+    rm "$(data_dir_of m1)"/raftkv/raft.timeout "$(data_dir_of m2)"/raftkv/raft.timeout # there has been no leader, and so no lease
     restart_node m1 --election-timeout=500
     restart_node m2 --election-timeout=500
     leader_waits() { is_unready m1 "$1" || is_unready m2 "$1"; }

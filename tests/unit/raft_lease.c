@@ -256,6 +256,57 @@ static void restart_elects_nobody_beside_a_lease(void)
     cluster_free(c);
 }
 
+static void restart_with_shorter_timeout(struct cluster *c, raft_id id)
+{
+    c->nodes[id].former_timeout_us = ELECTION_TIMEOUT;
+    c->nodes[id].options.election_timeout_us = ELECTION_TIMEOUT / 10;
+    c->nodes[id].options.heartbeat_interval_us = ELECTION_TIMEOUT / 100;
+    cluster_restart(c, id);
+}
+
+/* The lease rests on node 2 alone. Either it or node 3 has the log to win, so it must neither campaign nor vote. */
+static void shorter_timeout_keeps_the_promise(void)
+{
+    for (int variant = 0; variant < 4; variant++) {
+        const bool is_ahead = variant & 1, hears_leader = variant & 2;
+        struct cluster *c = cluster_new((struct cluster_plan){.voters = 3});
+        cluster_elect(c, 1);
+        cluster_run(c, 5 * HEARTBEAT);
+        cluster_cut_both(c, 1, 3);
+        if (is_ahead)
+            cluster_propose(c, 1, 1);
+        c->nodes[3].options.election_timeout_us = ELECTION_TIMEOUT / 10;
+        c->nodes[3].options.heartbeat_interval_us = ELECTION_TIMEOUT / 100;
+        cluster_restart(c, 3);
+        cluster_run(c, 2 * ELECTION_TIMEOUT);
+        restart_with_shorter_timeout(c, 2);
+        if (hears_leader)
+            cluster_run(c, HEARTBEAT + HEARTBEAT / 10);
+        cluster_isolate(c, 1);
+        const uint64_t lease_us = raft_read_lease_until_us(cluster_core(c, 1));
+        REQUIRE(lease_us > c->now_us + ELECTION_TIMEOUT / 2);
+        cluster_run(c, lease_us - c->now_us);
+        CHECK(raft_state(cluster_core(c, 2)) != RAFT_LEADER);
+        CHECK(raft_state(cluster_core(c, 3)) != RAFT_LEADER);
+        cluster_run(c, 2 * ELECTION_TIMEOUT);
+        CHECK(cluster_leader(c) == 2 || cluster_leader(c) == 3);
+        cluster_free(c);
+    }
+}
+
+static void later_leader_ends_the_former_promise(void)
+{
+    struct cluster *c = cluster_new((struct cluster_plan){.alone = true});
+    restart_with_shorter_timeout(c, 1);
+    cluster_append(c, 1, APPEND(2, 2, 1, 1, TERMS(2), 2));
+    cluster_sleep(c, ELECTION_TIMEOUT / 10);
+    const struct raft_message vote = {
+        .type = RAFT_VOTE, .from = 3, .term = 6, .last_index = 99, .last_term = 5};
+    const struct raft_message *reply = cluster_feed(c, 1, vote);
+    CHECK(reply && reply->granted);
+    cluster_free(c);
+}
+
 /* At a follower there is no lease: the read goes to the leader. */
 static void follower_takes_a_round(void)
 {
@@ -329,6 +380,8 @@ static const struct test_case cases[] = {
     {"§6.4.1 while a lease holds nobody else is elected", lease_excludes_another_leader},
     {"§6.4.1 a restarted follower waits out its promise", restart_does_not_break_a_promise},
     {"§6.4.1 … also when another one stands at once", restart_elects_nobody_beside_a_lease},
+    {"§6.4.1 … also with a shorter election timeout", shorter_timeout_keeps_the_promise},
+    {"§6.4.1 … but not once a later term has a leader", later_leader_ends_the_former_promise},
     {"§6.4.1 a follower's lease read goes to the leader", follower_takes_a_round},
     {"§6.4.1 a follower promises its minimum timeout in every reply, and keeps it",
      followers_promise},

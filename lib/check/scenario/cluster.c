@@ -100,6 +100,7 @@ static void node_start(struct cluster *c, struct cluster_node *n)
         .last_index = disk->last > disk->snapshot.index ? disk->last : disk->snapshot.index,
         .commit = n->applied,
         .fresh = n->fresh,
+        .former_timeout_us = n->former_timeout_us,
         .runs = runs,
         .configurations = configurations,
     };

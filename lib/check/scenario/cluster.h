@@ -82,6 +82,7 @@ struct cluster_node {
     bool disk_held;
     bool draining; /* its writes are being completed */
     bool fresh;
+    uint64_t former_timeout_us; /* for its next start */
     struct raft_options options;
 
     raft_index last; /* last index of the log in memory */
