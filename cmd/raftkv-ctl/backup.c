@@ -12,9 +12,9 @@
 #include "lib/json/api.h"
 #include "lib/verify/backup/backup.h"
 
-enum { SHOW_US = 200000, MIB = 1 << 20 };
+enum { SHOW_US = 200000, MIB = 1 << 20, HOUR_MS = 60 * 60 * 1000 };
 
-static uint64_t keep;
+static uint64_t keep, wait_ms = 6 * (uint64_t)HOUR_MS;
 static bool without_majority, one_shard;
 static const char *temp_dir;
 
@@ -47,6 +47,16 @@ static const struct opt options[] = {
         .argument = "DIR",
         .help = "where to verify a streamed backup, instead of TMPDIR",
         .fallback = "/tmp",
+    },
+    {
+        .name = "wait",
+        .type = OPT_DURATION,
+        .value = &wait_ms,
+        .argument = "DUR",
+        .help = "how long to wait while the members that have the state are busy",
+        .min = 1,
+        .max = 7 * 24 * (uint64_t)HOUR_MS,
+        .fallback = "6h",
     },
 };
 
@@ -165,6 +175,7 @@ static int run_backup(struct ctl *c, int argc, const char *const *argv)
     struct err err = {0};
     struct backup_options how = {.endpoints = c->endpoints,
                                  .timeout_ms = (uint32_t)c->timeout_ms,
+                                 .wait_ms = wait_ms,
                                  .path = argv[0],
                                  .is_directory = keep > 0,
                                  .temp_dir = temp_dir,

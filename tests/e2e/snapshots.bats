@@ -91,6 +91,24 @@ tries_ms() { # NODE WHAT COUNT: from the first of them to the last
     same_everywhere
 }
 
+@test "a backup waits, and says why, while the only source sends its kv.db" {
+    local pid backup=("$RAFTKV_BIN/raftkv-ctl" backup "$BATS_TEST_TMPDIR/backup.db" --endpoints)
+    one_disk --trailing-entries 10
+    fill node1 3
+    disk node1 'snapshot write full'
+    add_node node2 'incoming write stall after=1'
+    wait_until "$E2E_WAIT_SECONDS" has_file node2 'incoming.*'
+    disk node1
+    run -4 "${backup[@]}" "$(url_of node1)" --wait 1s
+    assert_output --regexp 'within the time of --wait.*busy with a snapshot'
+    "${backup[@]}" "$(url_of node1)" 2>"$BATS_TEST_TMPDIR/notes" 3>&- &
+    pid=$!
+    wait_until "$E2E_WAIT_SECONDS" grep -q 'waiting until .*busy with a snapshot' "$BATS_TEST_TMPDIR/notes"
+    disk node2
+    wait "$pid"
+    "$RAFTKV_BIN/raftkv-check" backup "$BATS_TEST_TMPDIR/backup.db"
+}
+
 @test "a held kv.db is released when writes need its space, and /health says why" {
     one_disk --trailing-entries 10
     fill node1 8

@@ -17,6 +17,7 @@ enum {
     CHOOSE_US = 60000000,   /* time limit for finding an index with enough digests */
     PATIENCE_US = 45000000, /* how long to wait for the last member that could send the backup */
     TURN_US = 10000000,     /* how long to wait if another member could send it */
+    BUSY_US = 2000000,      /* the same for a busy member, which gets further turns */
     /* attempts with one member whose copy is released before it is fetched */
     TRIES = 5,
 };
@@ -31,6 +32,7 @@ struct fetch {
     bool file_failed; /* the error concerns the local file, so trying another member is pointless */
     struct replica *source;
     uint64_t patience_us, moved_us;
+    bool waits; /* the user has been told of a busy member */
     raft_index index;
     uint64_t bytes;
     raft_index asked; /* the index of the copy that was requested; 0 if none */
@@ -269,6 +271,9 @@ static bool goes_on(const struct fetch *f, int code)
 {
     bool passes = code == ERR_UNREACHABLE || code == ERR_TIMEOUT || code == ERR_OVERLOADED ||
                   code == ERR_SHUTTING_DOWN;
+    if (code == ERR_OVERLOADED && f->options->wait_ms > 0 && f->asked == 0 &&
+        clock_now_us() >= f->moved_us + BUSY_US)
+        return false; /* it has not begun a copy, so fetch_in_rounds asks the others meanwhile */
     return passes && !stopped(f) && clock_now_us() < f->moved_us + f->patience_us;
 }
 
@@ -424,6 +429,46 @@ static int fetch_from(struct fetch *f, size_t at, struct backup_facts *facts, st
     }
 }
 
+/* Tries each member once. `busy` gets the refusal of the last one that was too busy, or keeps its code 0. */
+static int fetch_round(struct fetch *f, struct backup_facts *facts, struct err *busy,
+                       struct err *err)
+{
+    for (size_t at = 0;; at++) {
+        const int code = fetch_from(f, at, facts, err);
+        if (code == 0 || code == ERR_CROSS_SHARD || f->file_failed || stopped(f)) {
+            busy->code = 0;
+            return code;
+        }
+        if (code == ERR_OVERLOADED)
+            err_copy(busy, code, err);
+        if (is_last_source(&f->members.replicas, at))
+            return code;
+        if (!f->waits)
+            f->options->note(f->options->self, err);
+    }
+}
+
+/* A member that sends a snapshot may be busy for hours, and is worth waiting for whatever is wrong with the others. */
+static int fetch_in_rounds(struct fetch *f, struct backup_facts *facts, struct err *err)
+{
+    const uint64_t until_us = clock_now_us() + f->options->wait_ms * 1000;
+    for (;;) {
+        struct err busy = {0};
+        const int code = fetch_round(f, facts, &busy, err);
+        if (busy.code == 0 || f->options->wait_ms == 0)
+            return code;
+        if (clock_now_us() >= until_us) {
+            err_prefix(&busy, "no member could send the backup within the time of --wait");
+            return err_copy(err, busy.code, &busy);
+        }
+        err_prefix(&busy, "waiting until a member can send the backup");
+        if (!f->waits)
+            f->options->note(f->options->self, &busy);
+        f->waits = true;
+        progress(f, "waiting for a busy member", 0, 0);
+    }
+}
+
 static int fetch_from_any(struct fetch *f, struct backup_facts *facts, struct err *err)
 {
     enum mirror_role role;
@@ -437,13 +482,7 @@ static int fetch_from_any(struct fetch *f, struct backup_facts *facts, struct er
         return code;
     if (owns && f->options->alone)
         try_acknowledged(f);
-    for (size_t at = 0; at < f->members.replicas.count; at++) {
-        code = fetch_from(f, at, facts, err);
-        if (code == 0 || code == ERR_CROSS_SHARD || f->file_failed || stopped(f) ||
-            is_last_source(&f->members.replicas, at))
-            break;
-        f->options->note(f->options->self, err);
-    }
+    code = fetch_in_rounds(f, facts, err);
     return code == ERR_NOT_FOUND ? ERR_UNREACHABLE : code;
 }
 

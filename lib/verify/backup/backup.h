@@ -24,12 +24,13 @@ struct backup_options {
     const char *endpoints; /* URL,URL,…; the first node that can send the backup is used */
     const char *cluster;   /* the cluster id; NULL to use that of the first endpoint that has one */
     uint32_t timeout_ms;   /* per request */
-    const char *path;      /* the destination */
-    bool is_directory;     /* `path` is a directory, and the file is named after date and index */
-    const char *temp_dir;  /* for the temporary file of a stream; NULL for TMPDIR or /tmp */
-    bool alone;            /* proceed even if no majority answers */
-    bool whole_store;      /* fail with ERR_CROSS_SHARD if other shards own some of the keys */
-    bool only_endpoints;   /* do not contact members at their own URLs or through a relay */
+    uint64_t wait_ms;  /* how long to keep trying while a member is too busy to send the backup */
+    const char *path;  /* the destination */
+    bool is_directory; /* `path` is a directory, and the file is named after date and index */
+    const char *temp_dir; /* for the temporary file of a stream; NULL for TMPDIR or /tmp */
+    bool alone;           /* proceed even if no majority answers */
+    bool whole_store;     /* fail with ERR_CROSS_SHARD if other shards own some of the keys */
+    bool only_endpoints;  /* do not contact members at their own URLs or through a relay */
     /* Reports that `done` of `bytes` have arrived. Both are 0 in a phase that has no size. May
      * be NULL. */
     void (*progress)(void *self, const char *what, uint64_t done, uint64_t bytes);
