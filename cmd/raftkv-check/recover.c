@@ -9,6 +9,7 @@
 
 static const char *temp_dir, *to;
 static uint64_t above_version;
+static bool accept_loss;
 static struct salvage_options salvage;
 
 static const struct opt options[] = {
@@ -21,6 +22,10 @@ static const struct opt options[] = {
      .help = "with --write: a version that the former cluster cannot have passed",
      .max = JUMP_VERSION_MAX - 1,
      .fallback = "by the clock"},
+    {.name = "accept-loss",
+     .type = OPT_FLAG,
+     .value = &accept_loss,
+     .help = "let rolled-back members go on without the writes that no DIR has"},
     SALVAGE_OPTIONS(salvage),
     SCRATCH_PROCESS_OPTION(temp_dir),
 };
@@ -30,6 +35,9 @@ static int look(const char *const *paths, size_t path_count, const char *scratch
 {
     if (above_version > 0 && !to)
         return err_set(err, ERR_USAGE, "--above-version can be used only with --write");
+    if (accept_loss && (to || salvage.wanted))
+        return err_set(err, ERR_USAGE,
+                       "--accept-loss keeps the cluster, so it excludes --write and --salvage");
     if (salvage.wanted && path_count > 1)
         return err_set(err, ERR_USAGE,
                        "--salvage takes one directory. Recover from the intact ones without it, or "
@@ -37,6 +45,8 @@ static int look(const char *const *paths, size_t path_count, const char *scratch
     if (salvage.wanted)
         return verify_recover_salvaging(paths[0], to, above_version, &salvage, scratch, sink, err);
     int code = salvage_options_check(&salvage, err);
+    if (code == 0 && accept_loss)
+        return verify_accept_loss(paths, path_count, scratch, sink, err);
     return code ? code : verify_recover(paths, path_count, to, above_version, scratch, sink, err);
 }
 

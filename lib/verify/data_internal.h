@@ -123,6 +123,9 @@ void data_note_loss(const struct data_directory *d);
  * Returns whether there are any. `kind` is FINDING_LOSS or FINDING_LOST. */
 bool data_tell_owed(const struct data_directory *all, size_t count, enum finding kind,
                     const struct finding_sink *sink);
+/* Makes each directory forget the entries that it has acknowledged and lost, unless one of `all` has them. */
+void data_accept_loss(const struct data_directory *all, size_t count,
+                      const struct finding_sink *sink);
 
 /* Compares every directory with every other. */
 void data_compare(const struct data_directory *all, size_t count, const char *scratch,

@@ -1,6 +1,7 @@
-/* Signs that data directories lack writes that were acknowledged, although no file is damaged. */
+/* Signs that data directories lack writes that were acknowledged, although no file is damaged, and accepting that loss. */
 #include <inttypes.h>
 
+#include "lib/store/log/log_store.h"
 #include "lib/verify/data_internal.h"
 
 /* Whether the log ends before the given entry, compared as in an election (§3.6.1). */
@@ -63,11 +64,68 @@ bool data_tell_owed(const struct data_directory *all, size_t count, enum finding
     data_tell(sink, FINDING_FACT,
               "entries up to %" PRIu64 " were acknowledged by %s, and the last of them are in none "
               "of these directories. Keep the disks of the other members: the leader of term "
-              "%" PRIu64 " had them. To go on without them, use recover --write, or see \"Copies "
-              "of a data directory\" in raftkv-operations(7)",
+              "%" PRIu64 " had them. To go on without them, use recover --accept-loss, or "
+              "--write if no majority of the members is left",
               most->hard.lost_index, most->name, most->hard.lost_term);
     data_tell(sink, kind,
               "acknowledged writes are missing: no directory has the log up to entry %" PRIu64,
               most->hard.lost_index);
     return true;
+}
+
+/* ---- accepting the loss ---- */
+
+/* The directory was unlocked since it was inspected, so its node may have run meanwhile. */
+static int forget_lost_entries(const struct data_directory *d, struct err *err)
+{
+    struct data_dir *dir = NULL;
+    struct log_store *log = NULL;
+    struct log_store_state state;
+    int code = data_dir_open(d->in.shown, &dir, err);
+    code = code ? code : log_store_open(dir, NULL, &log, &state, err);
+    if (code == 0 && (state.hard.lost_term != d->log.hard.lost_term ||
+                      state.hard.lost_index != d->log.hard.lost_index))
+        code = err_set(err, ERR_CONFLICT, "its node has run meanwhile; run this again");
+    if (code == 0) {
+        struct log_write write = {.hard_state = true, .hard = state.hard};
+        write.hard.lost_term = write.hard.lost_index = 0;
+        code = log_store_write(log, &write, 1, err);
+    }
+    if (log) {
+        const int closed = log_store_close(log, code ? NULL : err);
+        code = code ? code : closed;
+    }
+    if (dir)
+        data_dir_close(dir);
+    return code;
+}
+
+void data_accept_loss(const struct data_directory *all, size_t count,
+                      const struct finding_sink *sink)
+{
+    bool any = false;
+    for (const struct data_directory *d = all; d < all + count; d++) {
+        const struct raft_hard_state *hard = &d->log.hard;
+        struct err err = {0};
+        if (hard->lost_index == 0 || !ends_before(d, hard->lost_term, hard->lost_index))
+            continue;
+        any = true;
+        if (any_has(all, count, hard->lost_term, hard->lost_index))
+            data_tell(sink, FINDING_FACT,
+                      "%s was not changed, because another of these directories has the entries "
+                      "that it has lost. Start the members, and it receives them again",
+                      d->in.shown);
+        else if (forget_lost_entries(d, &err) != 0)
+            data_tell(sink, FINDING_UNKNOWN, "%s: the loss was not accepted: %s", d->in.shown,
+                      err.text);
+        else
+            data_tell(sink, FINDING_FACT,
+                      "%s: the loss is accepted, so %s votes and campaigns without the entries up "
+                      "to %" PRIu64 ". Start the members again",
+                      d->in.shown, d->log.name, hard->lost_index);
+    }
+    if (!any)
+        data_tell(sink, FINDING_FACT,
+                  "nothing was changed, because none of these directories waits for entries that "
+                  "it has lost");
 }

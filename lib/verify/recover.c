@@ -18,6 +18,7 @@ struct recovery {
     struct data_directory *all;
     size_t count;
     kv_version above;
+    bool accepts_loss;
     unsigned flaws; /* findings that are FINDING_WRONG or FINDING_UNKNOWN */
 };
 
@@ -380,10 +381,10 @@ static void found(const struct recovery *r, const struct data_directory *newest,
 
 /* ---- the whole recovery ---- */
 
-int verify_recover(const char *const *paths, size_t count, const char *to, uint64_t above,
-                   const char *scratch, const struct finding_sink *sink, struct err *err)
+static int recover(struct recovery r, const char *const *paths, const char *to, const char *scratch,
+                   struct err *err)
 {
-    struct recovery r = {.sink = sink, .count = count, .above = above};
+    const size_t count = r.count;
     const struct finding_sink counted = {.tell = count_flaws, .self = &r};
     int code = to ? restore_refuse_data(to, err) : 0;
     for (size_t i = 0; i < count && code == 0; i++)
@@ -409,11 +410,29 @@ int verify_recover(const char *const *paths, size_t count, const char *to, uint6
         }
         if (to)
             found(&r, newest, to, scratch);
+        else if (r.accepts_loss && r.flaws > 0)
+            tell(&r, FINDING_UNKNOWN, "no loss was accepted because of the problems above");
+        else if (r.accepts_loss)
+            data_accept_loss(r.all, count, r.sink);
     }
     for (size_t i = 0; i < count; i++)
         data_directory_release(&r.all[i]);
     mem_free(r.all);
     return 0;
+}
+
+int verify_recover(const char *const *paths, size_t count, const char *to, uint64_t above,
+                   const char *scratch, const struct finding_sink *sink, struct err *err)
+{
+    const struct recovery r = {.sink = sink, .count = count, .above = above};
+    return recover(r, paths, to, scratch, err);
+}
+
+int verify_accept_loss(const char *const *paths, size_t count, const char *scratch,
+                       const struct finding_sink *sink, struct err *err)
+{
+    const struct recovery r = {.sink = sink, .count = count, .accepts_loss = true};
+    return recover(r, paths, NULL, scratch, err);
 }
 
 int verify_recover_salvaging(const char *path, const char *to, uint64_t above,

@@ -24,7 +24,12 @@
 int verify_recover(const char *const *paths, size_t count, const char *to, uint64_t above,
                    const char *scratch, const struct finding_sink *sink, struct err *err);
 
-/* The same for one directory or backup that may be damaged; see salvage.h. */
+/* Inspects the directories likewise. If all checks pass, those that were rolled back are changed in place, so that their
+ * members vote as if they had never had the entries that no directory has. */
+int verify_accept_loss(const char *const *paths, size_t count, const char *scratch,
+                       const struct finding_sink *sink, struct err *err);
+
+/* Like verify_recover, for one directory or backup that may be damaged; see salvage.h. */
 int verify_recover_salvaging(const char *path, const char *to, uint64_t above,
                              const struct salvage_options *options, const char *scratch,
                              const struct finding_sink *sink, struct err *err);

@@ -80,22 +80,38 @@ said() { # NODE TEXT
     same_everywhere
 }
 
-# The node goes on from a file that people have changed so.
-@test "what is owed to a leader that is gone for good is cancelled with the manual's command" {
-    local db command
-    command=$(sed -n 's/^sqlite3 DIR\/raft.db "\(.*\)"$/\1/p' "$REPO/man/raftkv-operations.7.md")
-    [[ $command == "DELETE FROM meta WHERE name LIKE 'owes%'" ]]
-    start_node node1
-    wait_ready node1
-    put node1 a x
-    stop_node node1
-    db=$(node_dir node1)/data/raft.db
-    sqlite3 "$db" "INSERT INTO meta SELECT 'owes_index', value, crc FROM meta WHERE name = 'term'"
-    [ "$(sqlite3 "$db" "SELECT count(*) FROM meta WHERE name LIKE 'owes%'")" -eq 1 ]
-    sqlite3 "$db" "$command"
-    [ "$(sqlite3 "$db" "SELECT count(*) FROM meta WHERE name LIKE 'owes%'")" -eq 0 ]
-    restart_node node1
-    wait_ready node1
-    http GET node1 '/kv/a?raw'
-    [ "$http_body" = x ]
+# bats test_tags=full
+@test "recover --accept-loss lets the cluster go on without a leader that had the only copy" {
+    local i other accept=("$RAFTKV_BIN/raftkv-check" recover --accept-loss)
+    three_nodes --enable-faults --election-timeout 3s
+    other=$(running_nodes | grep -vx -e "$LEADER" -e "$FOLLOWER")
+    put "$LEADER" kept x
+    copy_of "$FOLLOWER"
+    stop_node "$other"
+    head -c 1000000 /dev/zero >"$BATS_TEST_TMPDIR/value" # more than a few appends bring
+    for i in {1..16}; do
+        http PUT "$LEADER" "/kv/k$i" --data-binary "@$BATS_TEST_TMPDIR/value"
+        replied 200
+    done
+    post "$LEADER" /faults "{\"kind\":\"delay\",\"peer\":\"$FOLLOWER\",\"delay_ms\":800}"
+    replied 200
+    set_back "$FOLLOWER"
+    wait_until "$E2E_WAIT_SECONDS" said "$FOLLOWER" 'this node: its data directory was rolled back to an older copy'
+    kill_node "$LEADER"
+    run -10 "${accept[@]}" "$(data_dir_of "$FOLLOWER")"
+    assert_output --partial 'no loss was accepted'
+    stop_node --now "$FOLLOWER"
+    run -2 "${accept[@]}" --write "$BATS_TEST_TMPDIR/new" "$(data_dir_of "$FOLLOWER")"
+    run -0 "${accept[@]}" "$(data_dir_of "$FOLLOWER")" "$(data_dir_of "$LEADER")"
+    assert_output --partial 'was not changed, because another of these directories has the entries'
+    run -3 "${accept[@]}" "$(data_dir_of "$FOLLOWER")" "$(data_dir_of "$other")"
+    assert_output --partial "the loss is accepted, so $FOLLOWER votes"
+    run -0 "${accept[@]}" "$(data_dir_of "$FOLLOWER")"
+    assert_output --partial 'nothing was changed'
+    restart_node "$FOLLOWER"
+    restart_node "$other"
+    wait_ready "$FOLLOWER"
+    wait_until "$E2E_WAIT_SECONDS" put_answers "$FOLLOWER" 200
+    http GET "$FOLLOWER" '/kv/kept?raw'
+    assert_equal "$http_body" x
 }

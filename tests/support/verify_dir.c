@@ -320,6 +320,15 @@ void find_recover(const char *const *paths, size_t count, const char *to, struct
     scratch_end(scratch);
 }
 
+void find_accept_loss(const char *const *paths, size_t count, struct found *f)
+{
+    const char *scratch = scratch_begin();
+    found_begin(f);
+    const struct finding_sink sink = {.tell = note, .self = f};
+    f->code = verify_accept_loss(paths, count, scratch, &sink, &f->err);
+    scratch_end(scratch);
+}
+
 static void diag_found(const struct found *f)
 {
     diag("code %d %s", f->code, f->err.text);

@@ -45,6 +45,7 @@ void find_data(const char *const *paths, size_t count, struct found *f);
 void find_data_in(const char *path, const char *scratch, struct found *f);
 void find_data_of(const char *path, struct found *f);
 void find_recover(const char *const *paths, size_t count, const char *to, struct found *f);
+void find_accept_loss(const char *const *paths, size_t count, struct found *f);
 void find_replay(const char *path, const char *from, struct found *f);
 /* Nothing is wrong and nothing unknown. */
 void found_sound(const struct found *f, const char *what);

@@ -183,6 +183,16 @@ static void test_owed(void)
     found_fact(&f, "nothing that was acknowledged is lost", "another directory has them");
     is_i64(f.losses, 0, "so nothing is missing");
     found_release(&f);
+    find_accept_loss(paths + 1, 2, &f);
+    found_fact(&f, "was not changed", "and no loss is accepted");
+    found_release(&f);
+    find_accept_loss(paths, 2, &f);
+    found_fact(&f, "the loss is accepted", "without that directory, it is");
+    found_release(&f);
+    find_accept_loss(paths, 2, &f);
+    found_fact(&f, "nothing was changed", "and the member waits for the entries no longer");
+    is_i64(f.losses, 0, "nor are they reported again");
+    found_release(&f);
 }
 
 static void test_without_wal(void)
