@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the Helm chart with the commands of raftkv-service(7), and lets Kubernetes' API server and controller manager
 # run it, with kubelet.py in place of a node. Under load it scales the cluster, deletes volumes, rolls the pods and
-# archives the writes. Then it damages the members of raftkv-etcd beneath that API server.
+# archives the writes. Then it damages the members of raftkv-etcd beneath that API server, and restores lost clusters.
 #
 #     run.sh --dropin --members 3 chart.sh
 # shellcheck disable=SC2317 # functions are called through `check`
@@ -14,7 +14,7 @@
 bin=$(realpath "$bin")
 PATH=$bin:$top/build/etcd-clients/bin:$top/build/buckets/bin:$PATH # the machine may have an older kubectl
 unset "${!RCLONE_@}"
-need kube-controller-manager kubectl helm rclone unshare nsenter setpriv pgrep
+need kube-controller-manager kubectl helm rclone unshare nsenter setpriv pgrep pkill
 need_modules yaml:python3-yaml
 export HELM_{CACHE,CONFIG,DATA}_HOME="$room/helm"
 namespace=default chart=examples/deploy/chart manifest=examples/deploy/container/kubernetes.yaml
@@ -49,12 +49,23 @@ roster() { in_pod 0 member list -o json | jq -r '[.members[] | .name + ":" + .ro
 id_of() { in_pod 0 member list -o json | jq -er --arg name "raftkv-$1" '.members[] | select(.name == $name) | .id'; }
 ids() { in_pod 0 member list -o json | jq -er '[.members[].id] | sort | join(" ")'; }
 numbered() { seq -s ' ' -f "$1" 0 $(($2 - 1)); }
-wrong() { grep '^wrong ' "$room"/{kubelet,load}.log; }
+wrong() { tail -n "+${excused:-1}" "$room/kubelet.log" | cat - "$room/load.log" | grep '^wrong '; }
+# Uninstalling stops all pods at once, so the hooks and the archiver end with errors.
+excuse() { excused=$(($(wc -l <"$room/kubelet.log") + 1)); }
 
-has_size() { # REPLICAS: of ready pods, volumes and voters
+has_size() { # REPLICAS: of ready pods and voters
     is "$(numbered raftkv-%g:True "$1")" objects pods '"\(.metadata.name):\(.status.conditions[0].status)"' &&
-        is "$(numbered data-raftkv-%g "$1")" objects persistentvolumeclaims .metadata.name &&
         is "$(numbered raftkv-%g:voter "$1")" roster
+}
+
+has_volumes() { is "$(numbered data-raftkv-%g "$1")" objects persistentvolumeclaims .metadata.name; }
+has_no_pods() { is '' objects pods .metadata.name; }
+uninstall() { helm uninstall raftkv --namespace $namespace && within 60 has_no_pods && excuse; }
+volume_of() { echo "node/$namespace/$(field .metadata.uid "/api/v1/namespaces/$namespace/persistentvolumeclaims/$1")"; }
+
+new_volume() { # CLAIM: prints its directory
+    kubectl create -f - >&2 <<<"{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: $1},
+        spec: {accessModes: [ReadWriteMany], resources: {requests: {storage: 1Gi}}}}" && volume_of "$1"
 }
 
 acknowledged() { grep -c '^acknowledged ' "$room/load.log"; }
@@ -106,6 +117,61 @@ is_current() {
         grep -x "appVersion: $(raftkv-ctl --version | cut -d' ' -f2)" $chart/Chart.yaml
 }
 
+render() { helm template raftkv $chart "$@"; }
+rendered() { # FILTER ARGUMENT...: the filter gets the list of objects
+    render "${@:2}" | "$python" -c 'import json, sys, yaml; json.dump([*filter(None, yaml.safe_load_all(sys.stdin))], sys.stdout)' |
+        jq -c "$1"
+}
+
+names_namespace() {
+    is '["ValidatingAdmissionPolicy","ValidatingAdmissionPolicyBinding"]' \
+        rendered 'map(select(.metadata.namespace != "prod").kind)' --namespace prod \
+        --set archive.claim=archive,archive.keySecret=key,monitoring.podMonitor=true,monitoring.alerts=true
+}
+
+refuses_wrong_values() {
+    local setting
+    for setting in tlssecret=tls archive.Claim=archive image.repository=raftkv bootstrap=no storage.class=fast replicas=many \
+        resources.limit.cpu=1 monitoring.alert=true 'imagePullSecrets={registry}' 'tolerations[0].efect=NoSchedule' \
+        serviceAccount.nome=db restore.file=backup.db; do
+        refused 'specifications of the schema' render --set "$setting" || return
+    done
+    refused 'needs serviceAccount.name' render --set serviceAccount.create=false &&
+        refused 'either restore.backup' render --set restore.backup=a,restore.archive=b,restore.claim=c &&
+        refused 'need restore.archive' render --set restore.backup=a,restore.claim=c,restore.at=5 &&
+        refused 'needs restore.backup' render --set restore.claim=c &&
+        refused 'must begin with' render --set restore.backup=s3://backups/a &&
+        refused 'either a URL' render --set restore.backup=a &&
+        refused 'either a URL' render --set restore.archive=s3://backups,restore.claim=c &&
+        refused 'needs archive.bucketSecret' render --set restore.archive=s3://backups &&
+        refused 'data-dir' render --set 'restore.backup=a,restore.claim=c,extraArgs={--data-dir=d}'
+}
+
+# An upgrade with --reuse-values has only the values of the former chart.
+takes_former_values() {
+    local unset=imagePullSecrets=null,nodeSelector=null,tolerations=null,priorityClassName=null,serviceAccount=null
+    diff <(render) <(render --set "$unset,extraContainers=null,extraVolumes=null,restore=null") &&
+        diff <(render --set bootstrap=false,replicas=5) <(render --set-string bootstrap=false,replicas=5,monitoring.alerts=false) &&
+        render --set 'global.team=a,tlsSecret=1,storage.size=1000000000,resources.limits.cpu=2,archive.resources=null' \
+            --set 'archive.claim=a,archive.keySecret=k,archive.env.AWS_MAX_ATTEMPTS=3,extraArgs={--heal-limit,5}' >/dev/null
+}
+
+takes_usual_values() {
+    local values=(-f usual.yaml --set 'archive.claim=archive,archive.keySecret=key')
+    local fields='[.serviceAccountName, .imagePullSecrets[].name, .nodeSelector.disk, .tolerations[].key, .priorityClassName]'
+    cat >usual.yaml <<END
+{imagePullSecrets: [{name: registry}], nodeSelector: {disk: ssd}, tolerations: [{key: db, operator: Exists}],
+ priorityClassName: high, serviceAccount: {name: db, annotations: {role: backup}}, extraVolumes: [{name: logs, emptyDir: {}}],
+ extraContainers: [{name: shipper, image: shipper, volumeMounts: [{name: logs, mountPath: /logs}]}]}
+END
+    is '[["db","registry","ssd","db","high"]]' rendered "map(.spec.template.spec | values | $fields) | unique" "${values[@]}" &&
+        is '["archiver","raftkv","shipper"]' rendered '[.[].spec.template.spec.containers[]?.name]' "${values[@]}" &&
+        is '["backup","db"]' rendered '[.[] | .metadata.annotations.role // .subjects[]?.name]' "${values[@]}" &&
+        is '["own"]' rendered '[.[] | (select(.kind == "ServiceAccount").kind), .subjects[]?.name]' \
+            --set serviceAccount.create=false,serviceAccount.name=own &&
+        render "${values[@]}" | kubectl create --dry-run=server --validate=strict -f -
+}
+
 install() {
     manual 'Kubernetes with TLS and authentication' && within 60 has_size 3 || return
     start load "$python" -B "$top/tests/etcd/chart_load.py" --ready "$room/node/default/ready" --ca tls/ca.crt \
@@ -137,7 +203,6 @@ refuses_to_shrink() {
 upgrade() { helm upgrade raftkv $chart --reuse-values "$@"; }
 scale() { kubectl scale statefulset raftkv --replicas "$1"; }
 grow_with_helm() { refused 'from 3 to 15' upgrade --set replicas=2 && upgrade --set replicas=7 && settles 7; }
-resize() { scale "$1" && settles "$1"; }
 
 # Four of the seven voters leave, and the leader is among them. At first their hooks may not read the number of replicas.
 shrink_by_majority() {
@@ -148,7 +213,7 @@ shrink_by_majority() {
             --subresource=scale && scale 3 || return
     for pod in 3 4 5 6; do within 30 grep 'preStop: this pod may not read' "node/default/raftkv-$pod.log" || return; done
     within 60 has_acknowledged $(($(acknowledged) + 500)) && is "$(numbered raftkv-%g:voter 7)" roster &&
-        kubectl patch role raftkv --patch-file rules.json && settles 3
+        kubectl patch role raftkv --patch-file rules.json && settles 3 && has_volumes 7
 }
 
 is_replaced() { # POD FORMER_ID
@@ -161,21 +226,24 @@ lose_volume() { # POD
     id=$(id_of "$1") && POD=raftkv-$1 manual 'Repairs in Kubernetes' && within 120 is_replaced "$1" "$id" && settles 5
 }
 
-# A finalizer keeps the pod, and so its volume, until the StatefulSet has grown again.
 regrow() {
-    local id claim=/api/v1/namespaces/default/persistentvolumeclaims/data-raftkv-4 volume
-    id=$(id_of 4) && volume=$(field .metadata.uid $claim) &&
-        kubectl patch pod raftkv-4 -p '{"metadata":{"finalizers":["test.example/hold"]}}' && scale 4 &&
-        within 60 is "$(numbered raftkv-%g:voter 4)" roster && scale 5 &&
-        within 60 is null field .metadata.ownerReferences $claim &&
-        kubectl patch pod raftkv-4 -p '{"metadata":{"finalizers":null}}' &&
-        within 120 is_replaced 4 "$id" && settles 5 && is "$volume" field .metadata.uid $claim
+    local volume
+    volume=$(volume_of data-raftkv-4) && scale 5 && settles 5 && is "$volume" volume_of data-raftkv-4 &&
+        raftkv-check data "$volume"/removed.*/raftkv-4.raftkv && [ ! -e "$volume/removed" ]
+}
+
+# The member is removed behind the chart's back, as after a pod that was deleted by force.
+readmit() {
+    local id
+    id=$(id_of 4) && in_pod 0 member remove raftkv-4 &&
+        within 30 is False field '.status.conditions[0].status' "/api/v1/namespaces/$namespace/pods/raftkv-4" &&
+        kubectl delete pod raftkv-4 && within 120 is_replaced 4 "$id" && settles 5
 }
 
 in_archiver() { kubectl exec deployment/raftkv-archiver -- "$@"; }
 
 refuses_wrong_archives() {
-    local render=(helm template raftkv "$chart" --set)
+    local render=(render --set)
     refused 'either' "${render[@]}" archive.bucket=s3://backups,archive.claim=archive &&
         refused 'must have the form' "${render[@]}" archive.bucket=backups &&
         refused 'needs archive.keySecret' "${render[@]}" archive.claim=archive &&
@@ -218,9 +286,7 @@ archiver_is_apart() {
 
 archive_to_volume() {
     local volume
-    volume=$(kubectl create -o 'jsonpath={.metadata.uid}' -f - <<<'{apiVersion: v1, kind: PersistentVolumeClaim,
-        metadata: {name: archive}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}') &&
-        upgrade --set archive.bucket=,archive.claim=archive && is_archived "node/default/$volume/raftkv"
+    volume=$(new_volume archive) && upgrade --set archive.bucket=,archive.claim=archive && is_archived "$volume/raftkv"
 }
 
 roll() {
@@ -254,31 +320,104 @@ monitor() {
 
 reinstall() {
     local before
-    before=$(ids) && stop "$load" && ! wrong && helm get values raftkv -o yaml >values.yaml && helm uninstall raftkv &&
-        within 60 is '' objects pods .metadata.name && helm install raftkv $chart -f values.yaml &&
-        within 120 has_size 5 && is "$before" ids && within 20 has_writes 4 && helm uninstall raftkv &&
-        within 60 is '' objects pods .metadata.name
+    before=$(ids) && stop "$load" && ! wrong && helm get values raftkv -o yaml >values.yaml && uninstall &&
+        helm install raftkv $chart -f values.yaml &&
+        within 120 has_size 5 && is "$before" ids && within 20 has_writes 4
+}
+
+has_said() { grep "restore: $1" "node/$namespace/raftkv-0.log"; }
+restores() { grep -c 'restore: raftkv-0 is the first member' "node/$namespace/raftkv-0.log"; }
+hold() { kubectl patch pod "raftkv-$1" -p '{"metadata":{"finalizers":["test.example/hold"]}}'; }
+release() { kubectl patch pod "raftkv-$1" -p '{"metadata":{"finalizers":null}}'; }
+
+# The manual's commands take the values of the lost release, whose archiver last wrote to a volume.
+restore_from_bucket() {
+    manual 'Restoring in Kubernetes' && excuse && within 60 has_size 5 && is s3/backups/prod in_pod 4 get archived &&
+        refused unauthenticated via_service raftkv.default.svc /kv/archived && is 1 restores && ! wrong
+}
+
+restart_restored() {
+    local before
+    before=$(ids) && in_pod 1 put archived later && kubectl delete pod raftkv-0 && within 60 has_said '.* raftkv-0.raftkv exists' &&
+        within 60 has_size 5 && is "$before" ids && is later in_pod 0 get archived && is 1 restores
+}
+
+# A finalizer keeps a deleted pod from returning. The pod that waits can itself be deleted.
+lose_restored_volume() {
+    local id pod
+    id=$(id_of 0) || return
+    for pod in 1 2 3 4; do hold $pod && kubectl delete pod --wait=false raftkv-$pod || return; done
+    within 60 is raftkv-0 objects pods 'select(.metadata.deletionGracePeriodSeconds != 0).metadata.name' &&
+        POD=raftkv-0 manual 'Repairs in Kubernetes' && within 60 has_said 'waiting until raftkv-4' &&
+        kubectl delete pod raftkv-0 || return
+    for pod in 1 2 3 4; do release $pod || return; done
+    within 60 has_said '.* belongs to a cluster' && within 120 is_replaced 0 "$id" && within 60 has_size 5 &&
+        is later in_pod 0 get archived && is 1 restores && ! wrong && uninstall
 }
 
 plain_manifest() {
-    local namespace=shop
     kubectl create namespace $namespace && prepare_namespace && kubectl apply -f $manifest && within 60 has_size 3 &&
-        in_pod 1 put color blue && refuses_to_shrink && scale 4 && within 60 has_size 4 && scale 3 && within 60 has_size 3 &&
-        is blue curl -fsS -H 'Host: raftkv.shop.svc.cluster.local' "http://$(head -n 1 node/shop/ready):5001/kv/color?raw" &&
-        ! wrong | grep shop/
+        in_pod 1 put color blue && refuses_to_shrink &&
+        is blue curl -fsS -H 'Host: raftkv.shop.svc.cluster.local' "http://$(head -n 1 node/shop/ready):5001/kv/color?raw"
+}
+
+# Only the fourth pod gets the changed variable, with which it takes a node of another cluster for the founders.
+shrink_beside_stranger() {
+    local port
+    port=$(free_port)
+    start stranger raftkv-node --port "$port" --data-dir stranger
+    within 30 curl -fs "127.0.0.1:$port/readyz" &&
+        kubectl patch statefulset raftkv -p '{"spec":{"updateStrategy":{"rollingUpdate":{"partition":3}}}}' &&
+        kubectl set env statefulset/raftkv -c raftkv "RAFTKV_ENDPOINTS=http://127.0.0.1:$port" &&
+        scale 4 && within 60 has_size 4 && scale 3 && within 60 has_size 3 && has_volumes 4 &&
+        kubectl rollout undo statefulset/raftkv && ! wrong
+}
+
+scale_to_nothing() {
+    local before
+    scale 4 && within 60 has_size 4 && before=$(ids) && kubectl delete validatingadmissionpolicybinding raftkv &&
+        within 30 scale 0 && within 60 has_no_pods && has_volumes 4 && scale 4 && within 60 has_size 4 && is "$before" ids &&
+        is blue in_pod 3 get color && ! wrong
+}
+
+# Ends with the color blue in a backup and at $version of an archive, and with red later in that archive.
+fill_claim() {
+    local volume ctl=(raftkv-ctl --endpoints "$(head -n 1 "node/$namespace/ready")")
+    volume=$(new_volume backups) && mkdir "$volume" && in_pod 0 backup - >"$volume/backup.db" || return
+    start archiver "${ctl[@]}" archive run --archive "$volume/archive" --interval 1s
+    within 60 raftkv-ctl archive get --archive "$volume/archive" archived.db && version=$(in_pod 0 put color blue) &&
+        within 60 raftkv-ctl archive get --archive "$volume/archive" --at "$(in_pod 0 put color red)" archived.db &&
+        stop "$pid" && chmod -R a+rX "$volume" && kubectl delete --ignore-not-found -f $manifest &&
+        within 60 has_no_pods && excuse
+}
+
+restore_with() { # SETTINGS
+    kubectl delete pvc -l app=raftkv && helm install raftkv $chart --namespace $namespace --set "$1" && within 60 has_size 3 &&
+        is blue in_pod 2 get color && [ ! -e "$(volume_of data-raftkv-0)/restoring" ] && ! wrong && uninstall
+}
+
+restore_from_url() {
+    local port
+    port=$(free_port)
+    start files "$python" -m http.server --bind 127.0.0.1 --directory "$(volume_of backups)" "$port"
+    within 30 curl -fsI "127.0.0.1:$port/backup.db" && restore_with "restore.backup=http://127.0.0.1:$port/backup.db"
 }
 
 check 'the API server, the controllers and the kubelet start' begin_kubernetes || exit
 check 'kubernetes.yaml is what manifest.sh prints' is_current
 check 'incomplete settings of an archive are refused' refuses_wrong_archives
+check 'misspelt and contradictory values are refused' refuses_wrong_values
+check 'the values of 0.4.0 are accepted' takes_former_values
+check 'the usual values reach all pods' takes_usual_values
+check 'every object names its namespace' names_namespace
 check 'helm installs three voters with TLS and users' install || exit
 check 'clients need a token, and the pods may only read their number' is_confined
 check 'fewer than three replicas are refused' refuses_to_shrink || exit
 check '3 to 7 replicas' grow_with_helm || exit
 check '7 to 3 replicas: the pods stay until their members are removed' shrink_by_majority || exit
-check '3 to 5 replicas' resize 5 || exit
+check '3 to 5 replicas: the data of the removed members is kept' regrow || exit
 check "a founder's volume is deleted" lose_volume 1 || exit
-check 'a removed pod returns with its volume' regrow || exit
+check 'a member that was removed by hand returns with its next pod' readmit || exit
 check 'the archiver starts, with a bucket' archive_to_bucket || exit
 check 'all pods roll from --cluster to --join, and keep their ids' roll || exit
 check "another founder's volume is deleted" lose_volume 2 || exit
@@ -293,5 +432,15 @@ check_verdict
 check 'the pods have run on, and have lost no write' settles 5
 echo "                 ($(acknowledged) writes acknowledged, $(grep -c '^failed ' "$room/load.log") failed)"
 check 'uninstalling keeps the volumes and the members' reinstall
-check 'kubernetes.yaml runs and scales without TLS, in another namespace' plain_manifest
+check 'a lost cluster is restored from the bucket' restore_from_bucket || exit
+check 'a restart of the first pod restores nothing' restart_restored
+check 'nor does the loss of its volume while all other pods are down' lose_restored_volume
+namespace=shop
+check 'kubernetes.yaml runs without TLS, in another namespace' plain_manifest || exit
+check 'a surplus pod leaves its own cluster, although the founders have another' shrink_beside_stranger
+check 'without the guard, scaling to 0 keeps the volumes and the members' scale_to_nothing
+check 'a claim gets a backup and an archive' fill_claim || exit
+check 'a backup is restored from the claim' restore_with restore.claim=backups,restore.backup=backup.db
+check 'a backup is restored from a URL' restore_from_url
+check 'a version of the archive is restored' restore_with "restore.claim=backups,restore.archive=archive,restore.at=$version"
 finished

@@ -33,7 +33,7 @@ from typing import Any
 
 Json = dict[str, Any]
 # What a container may rely on. tests/deploy/pods.py checks that the real image has them.
-IMAGE_PROGRAMS = "raftkv-node raftkv-ctl sh cat curl rm sed sleep tr touch".split()
+IMAGE_PROGRAMS = "raftkv-node raftkv-ctl sh cat curl date mkdir mv rm sed sleep sync tr touch".split()
 IMAGE_USER = 5001
 IS_ROOT = os.getuid() == 0
 PERIOD_SECONDS = 0.25
@@ -165,6 +165,8 @@ class Pod(threading.Thread):
         steps += [["mount", "-n", "--bind", f"{room}/{name}", f"/etc/{name}"] for name in ("hosts", "nsswitch.conf")]
         for target, source in mounts.items():
             steps += [["mkdir", "-p", target], ["mount", "-n", "--bind", str(source), target]]
+        steps += [["mount", "-n", "-o", "remount,bind,ro", m["mountPath"]] for m in container["volumeMounts"]
+                  if m.get("readOnly")]
         words = container.get("command", ["raftkv-node"]) + container.get("args", [])
         steps.append(["exec", *self.command(container, words)])
         return subprocess.Popen(["unshare", "--mount-proc", "--pid", "--kill-child", "sh", "-ec",
@@ -208,12 +210,25 @@ class Pod(threading.Thread):
                 elif failed if self.ready else failures[name] == 0:
                     self.report(not self.ready)
 
+    def initialize(self, container: Json) -> bool:
+        """Runs an init container. Returns False if the pod is deleted meanwhile."""
+        process = self.launch(container)
+        deadline = None
+        while process.poll() is None:
+            if self.deleted.is_set():
+                deadline = deadline or time.monotonic() + 30
+                assert time.monotonic() < deadline, f"{container['name']} ignores SIGTERM"
+                subprocess.run(["pkill", "-P", str(process.pid)])
+            time.sleep(PERIOD_SECONDS)
+        assert deadline or process.returncode == 0, f"{container['name']} has failed"
+        return not deadline
+
     def live(self) -> None:
         self.volumes = {volume["name"]: self.prepare(volume) for volume in self.spec["volumes"]}
         self.api.call("POST", f"{self.scope}/pods/{self.name}/binding",
                       {"metadata": {"name": self.name}, "target": {"name": "machine"}})
-        for container in self.spec.get("initContainers", []):
-            assert self.launch(container).wait() == 0, f"{container['name']} has failed"
+        if not all(map(self.initialize, self.spec.get("initContainers", []))):
+            return
         process = self.launch(self.container)
         self.running = True
         self.report(False)

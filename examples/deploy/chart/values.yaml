@@ -3,10 +3,13 @@
 # An image that was built from examples/deploy/container/Containerfile. The default is raftkv, with the release as its tag.
 image: ""
 
+# The Secrets with which the image is pulled, such as [{name: registry}].
+imagePullSecrets: []
+
 # The number of voters, from 3 to 15. An even number survives no more failures than the odd number below it.
 replicas: 3
 
-# Whether three empty pods may bootstrap a new cluster. Set it to false after the first start.
+# Whether three empty pods may bootstrap a new cluster. Set it to false after the first start. A restore implies false.
 bootstrap: true
 
 # The name of a Secret with tls.crt, tls.key and ca.crt. It turns on TLS, and must be set from the first start.
@@ -26,7 +29,23 @@ resources:
 # The label of nodes over whose values the pods are spread.
 topologyKey: kubernetes.io/hostname
 
-# An admission policy refuses to scale the StatefulSet below three replicas, which would delete the founders' volumes.
+# These three are fields of the pods, including the archiver's.
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+
+# The account of all pods. The chart allows it to read the number of replicas, also if it does not create it.
+serviceAccount:
+  create: true
+  # The default is the name of the StatefulSet.
+  name: ""
+  annotations: {}
+
+# Further containers and volumes of each member's pod. The volume "data" holds the data directory.
+extraContainers: []
+extraVolumes: []
+
+# An admission policy refuses to scale the StatefulSet below three replicas, which would stop voters without removing them.
 # It covers the StatefulSet of this name in the release's "namespace" or in the whole "cluster". Creating it requires
 # rights in the whole cluster; "none" leaves it out.
 scaleGuard: namespace
@@ -54,6 +73,21 @@ archive:
   resources:
     requests: {cpu: 100m, memory: 128Mi, ephemeral-storage: 5Gi}
     limits: {memory: 512Mi}
+
+# Setting either "backup" or "archive" starts the cluster from that state. It has no effect while any pod has data.
+restore:
+  # A file of raftkv-ctl backup: an http or https URL, or a path within "claim".
+  backup: ""
+  # An archive: s3://BUCKET/PREFIX, or a path within "claim", where the archiver uses the name of the StatefulSet. It is read
+  # with archive.keySecret, archive.bucketSecret and archive.env.
+  archive: ""
+  # The name of an existing PersistentVolumeClaim. All pods mount it, so it must allow readers on several machines.
+  claim: ""
+  # The options --at and --line of raftkv-ctl archive get. The default is the latest state.
+  at: ""
+  line: ""
+  # The option --above-version of raftkv-node restore.
+  aboveVersion: ""
 
 # Objects for the Prometheus Operator.
 monitoring:

@@ -19,7 +19,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: raftkv
-rules: # the preStop script reads the number of replicas
+rules: # the scripts of the pods read the number of replicas
   - {apiGroups: [apps], resources: [statefulsets/scale], resourceNames: [raftkv], verbs: [get]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -56,15 +56,15 @@ spec:
   serviceName: raftkv-members
   podManagementPolicy: Parallel # no pod is ready before a majority runs, so none may wait for another
   minReadySeconds: 10
-  persistentVolumeClaimRetentionPolicy: {whenScaled: Delete, whenDeleted: Retain}
+  persistentVolumeClaimRetentionPolicy: {whenScaled: Retain, whenDeleted: Retain}
   selector:
     matchLabels: {app: raftkv}
   template:
     metadata:
       labels: {app: raftkv}
     spec:
-      serviceAccountName: raftkv
       terminationGracePeriodSeconds: 3600 # only a pod whose member cannot be removed takes this long
+      serviceAccountName: raftkv
       enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
@@ -78,8 +78,7 @@ spec:
           labelSelector:
             matchLabels: {app: raftkv}
       initContainers:
-        # The volume of a removed member survives if the StatefulSet grows again at once. That member cannot return.
-        - name: discard-removed
+        - name: set-aside
           image: "raftkv:0.5.0"
           workingDir: /var/lib/raftkv
           resources:
@@ -92,7 +91,24 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
-          command: [sh, -ec, "if [ -e removed ]; then rm -rf ./*.raftkv; rm removed; fi"]
+          command:
+            - sh
+            - -c
+            - |
+              # A removed member cannot return, so its pod starts anew when the StatefulSet grows again. The former data is kept,
+              # because the other members may have lost theirs since.
+              set -eu
+              [ -e removed ] || exit 0
+              kept=removed.$(date -u +%Y%m%dT%H%M%SZ)
+              for data in *.raftkv; do
+                  [ -e "$data" ] || continue
+                  mkdir -p "$kept"
+                  mv "$data" "$kept"
+                  echo "$data belongs to a removed member, and is now in $PWD/$kept. Delete it when the cluster is healthy."
+              done
+              sync .
+              rm removed
+              sync .
           volumeMounts:
             - {name: data, mountPath: /var/lib/raftkv}
       containers:
@@ -116,14 +132,16 @@ spec:
             - name: NAMESPACE
               valueFrom:
                 fieldRef: {fieldPath: metadata.namespace}
+            - name: URL
+              value: http://$(POD).raftkv-members.$(NAMESPACE).svc:5001
             - name: RAFTKV_ENDPOINTS # for raftkv-ctl
               value: http://raftkv-0.raftkv-members.$(NAMESPACE).svc:5001,http://raftkv-1.raftkv-members.$(NAMESPACE).svc:5001,http://raftkv-2.raftkv-members.$(NAMESPACE).svc:5001
           args:
-            - --node-id=$(POD)
-            - --advertise=http://$(POD).raftkv-members.$(NAMESPACE).svc:5001
             - --cluster=raftkv-0=http://raftkv-0.raftkv-members.$(NAMESPACE).svc:5001,
               raftkv-1=http://raftkv-1.raftkv-members.$(NAMESPACE).svc:5001,
               raftkv-2=http://raftkv-2.raftkv-members.$(NAMESPACE).svc:5001
+            - --node-id=$(POD)
+            - --advertise=$(URL)
             - --heal=all
             - --allowed-hosts=raftkv, raftkv.$(NAMESPACE), raftkv.$(NAMESPACE).svc,
               raftkv.$(NAMESPACE).svc.cluster.local
@@ -147,40 +165,57 @@ spec:
                   - sh
                   - -c
                   - |
-                    #!/bin/sh
-                    # Removes this pod's member if the StatefulSet has shrunk. The node keeps voting until this script ends, so the script
-                    # never gives up on a removal: the pods of a large shrink may be a majority, and must leave one after the other.
-                    set -u
-                    ordinal=${POD##*-}
+                    # The chart puts these functions before pre-stop.sh and restore.sh. URL is that of this pod's node.
                     account=/var/run/secrets/kubernetes.io/serviceaccount
                     host=$KUBERNETES_SERVICE_HOST
                     case $host in *:*) host=[$host] ;; esac
                     scale=https://$host:$KUBERNETES_SERVICE_PORT/apis/apps/v1/namespaces/$NAMESPACE/statefulsets/${POD%-*}/scale
+                    # Prints the StatefulSet's number of replicas, or else "status" and the HTTP status.
+                    read_replicas() {
+                        echo "Authorization: Bearer $(cat $account/token)" |
+                            curl -sg --noproxy '*' --max-time 10 --cacert $account/ca.crt -H @- -w '%{http_code}' "$scale" | tr -d ' \n' |
+                            sed 's/.*"spec":{"replicas":\([0-9]*\).*}200$/\1/; t; s/.*"spec":{}.*}200$/0/; t; s/.*\(...\)$/status \1/'
+                    }
+                    ask_node() { # CURL_ARGUMENT...
+                        [ -z "${RAFTKV_TLS_CA:-}" ] || set -- --cacert "$RAFTKV_TLS_CA" --cert "$RAFTKV_TLS_CERT" --key "$RAFTKV_TLS_KEY" "$@"
+                        curl -s --noproxy '*' --max-time 5 "$@"
+                    }
+                    # Removes this pod's member if the StatefulSet has shrunk. The node keeps voting until this script ends, so the script
+                    # never gives up on a removal: the pods of a large shrink may be a majority, and must leave one after the other.
+                    set -u
+                    ordinal=${POD##*-}
                     # Kubernetes discards the output of a hook, so this writes to the node's log.
                     say() { echo "preStop: $*" >>/proc/1/fd/2; }
-                    # Prints the object without white space, followed by the HTTP status.
-                    read_scale() {
-                        echo "Authorization: Bearer $(cat $account/token)" |
-                            curl -sg --noproxy '*' --max-time 10 --cacert $account/ca.crt -H @- -w '%{http_code}' "$scale" | tr -d ' \n'
+                    # Returns whether this pod's node is outside all clusters. Only that node can tell, because the founders may belong to
+                    # another cluster than it does. It calls itself removed only once its cluster has committed the removal.
+                    has_left() {
+                        case $(ask_node "$URL/node") in
+                        *'"state":"removed"'*) touch removed ;; # for set-aside.sh
+                        *'"state":"forming"'*) ;;
+                        *) return 1 ;;
+                        esac
                     }
                     # The first three pods are the founders, through which all others join.
                     [ "$ordinal" -ge 3 ] || exit 0
+                    has_left # an operator may have removed the member
                     while :; do
-                        reply=$(read_scale)
-                        case $reply in
-                        *'}200')
-                            replicas=$(echo "$reply" | sed -n 's/.*"spec":{"replicas":\([0-9]*\).*/\1/p')
-                            [ "$ordinal" -ge "${replicas:-0}" ] || exit 0
-                            # A name is listed twice during a replacement, so only "not found" shows that the work is done.
-                            answer=$(raftkv-ctl member remove --yes --wait 30s "$POD" 2>&1)
+                        replicas=$(read_replicas)
+                        case $replicas in
+                        0 | 1 | 2 | 'status 404') exit 0 ;; # founders stop too, so the cluster is being stopped with all its members
+                        [0-9]*)
+                            [ "$ordinal" -ge "$replicas" ] || { has_left; exit 0; }
+                            # A name is listed twice during a replacement, so the work is not done before the answer is "not found".
+                            answer=$(raftkv-ctl --endpoints "$URL,$RAFTKV_ENDPOINTS" member remove --yes --wait 30s "$POD" 2>&1)
                             case $? in
-                            0) say "$POD has been removed" && touch removed ;;
-                            1) touch removed && exit 0 ;;
+                            0) say "$POD has been removed" ;;
+                            1)
+                                has_left && exit 0
+                                say "$POD is not listed, but its node has not learned of a removal"
+                                ;;
                             *) say "$POD is not removed yet: $answer" ;;
                             esac
                             ;;
-                        *404) exit 0 ;;
-                        *401 | *403)
+                        'status 401' | 'status 403')
                             # Uninstalling takes this right away too, but it also stops the founders.
                             say "this pod may not read $scale"
                             raftkv-ctl member list >/dev/null || exit 1
@@ -212,7 +247,7 @@ spec:
         resourceNames: [raftkv]
   validations:
     - expression: has(object.spec.replicas) && object.spec.replicas >= 3
-      message: RaftKV needs at least three replicas, because a smaller number would delete the volumes of voters
+      message: RaftKV needs at least three replicas, because a smaller number would stop voters without removing them
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -5,4 +5,5 @@ cat <<END
 # An example cluster of three members; see raftkv-service(7). Clients in the namespace use http://raftkv:5001.
 # manifest.sh generates this file from the Helm chart in examples/deploy/chart.
 END
-helm template raftkv "$(dirname "$0")/../chart" --set scaleGuard=cluster | sed '/^# Source: /d; /^ *$/d'
+# The file serves for any namespace, so its objects name none, and its guard covers all.
+helm template raftkv "$(dirname "$0")/../chart" --set scaleGuard=cluster | sed '/^# Source: /d; /^  namespace: /d; /^ *$/d'

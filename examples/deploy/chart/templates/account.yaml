@@ -1,19 +1,30 @@
 {{- $name := include "raftkv.name" . -}}
+{{- $account := .Values.serviceAccount | default dict -}}
+{{- if ne (toString $account.create) "false" -}}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: {{ $name }}
+  name: {{ include "raftkv.account" . }}
+  namespace: {{ quote $.Release.Namespace }}
+  {{- with $account.annotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
 ---
+{{ else if or (not $account.name) $account.annotations }}
+{{- fail "serviceAccount.create=false needs serviceAccount.name, and takes no serviceAccount.annotations" }}
+{{- end -}}
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: {{ $name }}
-rules: # the preStop script reads the number of replicas
+  namespace: {{ quote $.Release.Namespace }}
+rules: # the scripts of the pods read the number of replicas
   - {apiGroups: [apps], resources: [statefulsets/scale], resourceNames: [{{ $name }}], verbs: [get]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: {{ $name }}
+  namespace: {{ quote $.Release.Namespace }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}}
-subjects: [{kind: ServiceAccount, name: {{ $name }}}]
+subjects: [{kind: ServiceAccount, name: {{ include "raftkv.account" . }}}]

@@ -14,6 +14,7 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: {{ $name }}-archiver
+  namespace: {{ quote $.Release.Namespace }}
 spec:
   replicas: 1
   strategy: {type: Recreate} # a volume may allow only one pod, and the members keep the log meanwhile

@@ -6,6 +6,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: {{ $name }}
+  namespace: {{ quote $.Release.Namespace }}
 spec:
   maxUnavailable: 1
   selector:
@@ -32,7 +33,7 @@ spec:
         resourceNames: [{{ $name }}]
   validations:
     - expression: has(object.spec.replicas) && object.spec.replicas >= 3
-      message: RaftKV needs at least three replicas, because a smaller number would delete the volumes of voters
+      message: RaftKV needs at least three replicas, because a smaller number would stop voters without removing them
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

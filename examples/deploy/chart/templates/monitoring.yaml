@@ -1,9 +1,10 @@
 {{- $name := include "raftkv.name" . -}}
-{{- if .Values.monitoring.podMonitor }}
+{{- if include "raftkv.on" .Values.monitoring.podMonitor }}
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
   name: {{ $name }}
+  namespace: {{ quote $.Release.Namespace }}
   labels: {{ toJson .Values.monitoring.labels }}
 spec:
   selector:
@@ -26,12 +27,13 @@ spec:
         credentials: {name: {{ quote . }}, key: token}
       {{- end }}
 {{- end }}
-{{- if .Values.monitoring.alerts }}
+{{- if include "raftkv.on" .Values.monitoring.alerts }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
   name: {{ $name }}
+  namespace: {{ quote $.Release.Namespace }}
   labels: {{ toJson .Values.monitoring.labels }}
 spec: {{- .Files.Get "files/alerts.yml" | required "the chart lacks files/alerts.yml" | nindent 2 }}
 {{- end }}

@@ -3,6 +3,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}
+  namespace: {{ quote $.Release.Namespace }}
 spec:
   selector: {app: {{ $name }}}
   ports: [{name: http, port: 5001}]
@@ -11,6 +12,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}-members
+  namespace: {{ quote $.Release.Namespace }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true # members must reach each other before they are ready, and while they leave

@@ -4,6 +4,7 @@
 {{- fail "replicas must be from 3 to 15" }}
 {{- end }}
 {{- $scheme := .Values.tlsSecret | empty | ternary "HTTP" "HTTPS" }}
+{{- $restores := include "raftkv.restore.wanted" . }}
 {{- $founders := list }}
 {{- range until 3 }}
 {{- $pod := printf "%s-%d" $name . }}
@@ -13,19 +14,19 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
+  namespace: {{ quote $.Release.Namespace }}
 spec:
   replicas: {{ $replicas }}
   serviceName: {{ $name }}-members
   podManagementPolicy: Parallel # no pod is ready before a majority runs, so none may wait for another
   minReadySeconds: 10
-  persistentVolumeClaimRetentionPolicy: {whenScaled: Delete, whenDeleted: Retain}
+  persistentVolumeClaimRetentionPolicy: {whenScaled: Retain, whenDeleted: Retain}
   selector:
     matchLabels: {app: {{ $name }}}
   template:
     metadata:
       labels: {app: {{ $name }}}
     spec:
-      serviceAccountName: {{ $name }}
       terminationGracePeriodSeconds: 3600 # only a pod whose member cannot be removed takes this long
       {{- include "raftkv.pod" . | nindent 6 }}
       topologySpreadConstraints:
@@ -35,50 +36,27 @@ spec:
           labelSelector:
             matchLabels: {app: {{ $name }}}
       initContainers:
-        # The volume of a removed member survives if the StatefulSet grows again at once. That member cannot return.
-        - name: discard-removed
+        - name: set-aside
           {{- include "raftkv.container" (list . .Values.resources) | nindent 10 }}
-          command: [sh, -ec, "if [ -e removed ]; then rm -rf ./*.raftkv; rm removed; fi"]
+          command:
+            {{- include "raftkv.script" (list . "set-aside.sh") | nindent 12 }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/raftkv}
+        {{- if $restores }}
+        {{- include "raftkv.restore.container" . | nindent 8 }}
+        {{- end }}
       containers:
         - name: raftkv
           {{- include "raftkv.container" (list . .Values.resources) | nindent 10 }}
           env:
-            - name: POD
-              valueFrom:
-                fieldRef: {fieldPath: metadata.name}
-            - name: NAMESPACE
-              valueFrom:
-                fieldRef: {fieldPath: metadata.namespace}
-            - name: RAFTKV_ENDPOINTS # for raftkv-ctl
-              value: {{ include "raftkv.endpoints" . }}
-            {{- if .Values.tlsSecret }}
-            - {name: RAFTKV_TLS_CERT, value: /run/raftkv-tls/tls.crt}
-            - {name: RAFTKV_TLS_KEY, value: /run/raftkv-tls/tls.key}
-            - {name: RAFTKV_TLS_CA, value: /run/raftkv-tls/ca.crt}
-            {{- end }}
+            {{- include "raftkv.node.env" . | nindent 12 }}
           args:
-            - --node-id=$(POD)
-            - --advertise={{ include "raftkv.url" (list . "$(POD)") }}
-            {{- if .Values.bootstrap }}
+            {{- if and (include "raftkv.on" .Values.bootstrap) (not $restores) }}
             - --cluster={{ join ",\n              " $founders }}
             {{- else }}
             - --join=$(RAFTKV_ENDPOINTS)
             {{- end }}
-            - --heal=all
-            - --allowed-hosts={{ $name }}, {{ $name }}.$(NAMESPACE), {{ $name }}.$(NAMESPACE).svc,
-              {{ $name }}.$(NAMESPACE).svc.cluster.local
-            {{- if .Values.tlsSecret }}
-            - --tls-member-subjects=OU=raftkv-member
-            - --tls-member-names=*.{{ include "raftkv.domain" . }}
-            {{- end }}
-            {{- if or .Values.archive.bucket .Values.archive.claim }}
-            - --expect-archive={{ required "archive.expect must be a duration" .Values.archive.expect }}
-            {{- end }}
-            {{- range .Values.extraArgs }}
-            - {{ quote . }}
-            {{- end }}
+            {{- include "raftkv.node.args" . | nindent 12 }}
           ports: [{name: http, containerPort: 5001}]
           startupProbe: # allow an hour, because startup may have to read all data
             httpGet: {path: /livez, port: http, scheme: {{ $scheme }}}
@@ -96,17 +74,24 @@ spec:
             preStop:
               exec:
                 command:
-                  - sh
-                  - -c
-                  - |
-                    {{- .Files.Get "pre-stop.sh" | trim | nindent 20 }}
+                  {{- include "raftkv.script" (list . "common.sh" "pre-stop.sh") | nindent 18 }}
           volumeMounts:
-            - {name: data, mountPath: /var/lib/raftkv}
-      {{- with .Values.tlsSecret }}
-            - {name: tls, mountPath: /run/raftkv-tls, readOnly: true}
+            {{- include "raftkv.node.mounts" . | nindent 12 }}
+        {{- with .Values.extraContainers }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+      {{- if or .Values.tlsSecret $restores .Values.extraVolumes }}
       volumes:
+        {{- with .Values.tlsSecret }}
         - name: tls
           secret: {secretName: {{ quote . }}, defaultMode: 288} # 0440
+        {{- end }}
+        {{- if $restores }}
+        {{- include "raftkv.restore.volumes" . | trim | nindent 8 }}
+        {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       {{- end }}
   volumeClaimTemplates:
     - metadata: {name: data}
