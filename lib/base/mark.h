@@ -124,6 +124,7 @@
     X(VOLUME_RETURNED, "a data directory comes back after its member was replaced")                \
     X(REPLACEMENTS_STOPPED, "a leader refuses to replace a node too often")                        \
     X(WAL_REUSED, "a roll of the log takes the WAL of a spare")                                    \
+    X(LOG_SHED, "a start drops a damaged part of the log, which the state has")                    \
     X(RESULT_SETTLED, "a result names a version that its entry then gives back")                   \
     X(TALLY_TRIMMED, "the history no longer has the events that would correct a tally")            \
     X(SHARD_REPLY_LOST, "a write gets no reply from another shard")

@@ -22,6 +22,7 @@
 #include "lib/base/mem.h"
 #include "lib/store/fault/fault_vfs.h"
 #include "lib/store/inspect.h"
+#include "lib/store/sectors.h"
 #include "lib/store/sqlite/sum_list.h"
 #include "lib/store/sqlite/write_pace.h"
 #include "lib/store/store_internal.h"
@@ -526,24 +527,32 @@ void plain_write_back(struct plain_file *f)
         f->lost = write_back(f->fd, 0, 0);
 }
 
+static int read_sectors(struct plain_file *f, uint64_t offset, void *out, size_t len,
+                        struct sectors *got, struct err *err)
+{
+    int errnum = fault_plain_read(f->path);
+    *got = (struct sectors){0};
+    errnum = errnum ? errnum : sectors_read(f->fd, offset, out, len, got);
+    return errnum ? plain_fail(f, errnum, "read", err) : 0;
+}
+
+int plain_read_lossy(struct plain_file *f, uint64_t offset, void *out, size_t *len, struct err *err)
+{
+    struct sectors got;
+    int code = read_sectors(f, offset, out, *len, &got, err);
+    *len = got.len;
+    return code;
+}
+
 int plain_read(struct plain_file *f, uint64_t offset, void *out, size_t *len, struct err *err)
 {
-    size_t done = 0;
-    int errnum = fault_plain_read(f->path);
-    if (errnum)
-        return plain_fail(f, errnum, "read", err);
-    while (done < *len) {
-        ssize_t n = pread(f->fd, (char *)out + done, *len - done, (off_t)(offset + done));
-        if (n < 0 && errno == EINTR)
-            continue;
-        if (n < 0)
-            return plain_fail(f, errno, "read", err);
-        if (n == 0)
-            break;
-        done += (size_t)n;
-    }
-    *len = done;
-    return 0;
+    struct sectors got;
+    int code = read_sectors(f, offset, out, *len, &got, err);
+    *len = got.len;
+    if (code == 0 && got.unreadable)
+        return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED,
+                          "%s: a sector is damaged: " SECTORS_UNREADABLE, f->path);
+    return code;
 }
 
 int plain_copy(struct plain_file *in, struct data_dir *to, const char *name, struct err *err)
@@ -567,16 +576,23 @@ int plain_copy(struct plain_file *in, struct data_dir *to, const char *name, str
     return code;
 }
 
+/* Zeros must not replace an unreadable sector, because it may become readable again, and would then be missed. */
 static int write_anew(struct plain_file *f, struct err *err)
 {
     enum { CHUNK = 1 << 18 };
     uint8_t *chunk = mem_alloc(CHUNK);
-    size_t len = CHUNK;
+    struct sectors got = {.len = CHUNK};
+    size_t step = CHUNK;
     int code = 0;
-    for (uint64_t at = 0; code == 0 && len == CHUNK; at += len) {
-        code = plain_read(f, at, chunk, &len, err);
-        if (code == 0 && len > 0)
-            code = plain_write(f, at, chunk, len, err);
+    for (uint64_t at = 0; code == 0 && got.len >= step;) {
+        code = read_sectors(f, at, chunk, step, &got, err);
+        if (got.unreadable && step == CHUNK) {
+            step = got.len = SECTORS_UNIT_BYTES;
+            continue;
+        }
+        if (code == 0 && got.len > 0 && !got.unreadable)
+            code = plain_write(f, at, chunk, got.len, err);
+        at += got.len;
     }
     mem_free(chunk);
     return code ? code : plain_sync(f, err);

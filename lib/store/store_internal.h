@@ -50,7 +50,7 @@ int data_dir_resolve(const struct data_dir *d, const char *name, const char *suf
 int data_dir_check_link(const struct data_dir *d, const char *name, struct err *err);
 /* Rewrites the database's WAL, if any, in place and syncs it. Call it before sq_take_wal_in,
  * while nothing writes to the WAL. After a failed sync the WAL may exist only in the page cache,
- * and it must be on disk to repair a torn checkpoint. */
+ * and it must be on disk to repair a torn checkpoint. Unreadable sectors are left as they are. */
 int data_dir_keep_wal(struct data_dir *d, const char *name, struct err *err);
 int data_dir_sync(struct data_dir *d, struct err *err);
 /* Syncs the directory that holds `path`, which is absolute. */
@@ -109,8 +109,11 @@ int plain_sync(struct plain_file *f, struct err *err);
  * does not delay syncs of other files. The next plain_sync reports any error. */
 void plain_write_back(struct plain_file *f);
 /* `*len` is the buffer size on entry and the number of bytes read on return, which is smaller
- * only at the end of the file. */
+ * only at the end of the file. An unreadable sector (sectors.h) is ERR_CORRUPT. */
 int plain_read(struct plain_file *f, uint64_t offset, void *out, size_t *len, struct err *err);
+/* Reads such a sector as zeros instead. It is for data whose checksum will be verified. */
+int plain_read_lossy(struct plain_file *f, uint64_t offset, void *out, size_t *len,
+                     struct err *err);
 /* Copies `in` to a new file, and closes `in`. The copy is not synced, and is not deleted after
  * an error. */
 int plain_copy(struct plain_file *in, struct data_dir *to, const char *name, struct err *err);

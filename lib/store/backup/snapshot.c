@@ -270,7 +270,7 @@ int snapshot_read(struct data_dir *dir, raft_index index, uint64_t offset, uint8
     snapshot_name(index, name);
     int code = plain_open(&f, dir, name, false, err);
     if (code == 0)
-        code = plain_read(&f, offset, out, len, err);
+        code = plain_read_lossy(&f, offset, out, len, err); /* the receiver checks the CRC */
     /* Drop the sent pages from the kernel's cache. Otherwise they would evict the state file's
      * pages, and later be freed all at once. */
     if (code == 0)

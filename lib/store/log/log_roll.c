@@ -151,6 +151,8 @@ int log_store_finish_roll(struct log_store *s, struct err *err)
         code = log_spares_take(s, log_file_page_bytes(&s->home.dir, s->home.name), err);
     if (code == 0) /* SQLite would report a lack of space for it as an I/O error */
         code = log_store_create_wal(s, err);
+    if (code == 0) /* SQLite syncs the WAL's name too, but ignores a failure */
+        code = data_dir_sync(&s->home.dir, err);
     if (code == 0)
         code = log_store_reopen(s, err);
     if (code == 0)

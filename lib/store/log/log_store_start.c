@@ -491,6 +491,8 @@ int log_store_start(struct log_store *s, const char *name, struct log_store_stat
      * disk that is too full for it must not prevent the start. */
     if (code == 0)
         (void)log_store_create_wal(s, NULL);
+    if (code == 0) /* SQLite syncs the WAL's name too, but ignores a failure */
+        code = data_dir_sync(&s->home.dir, err);
     /* This comes last, so that a failed startup leaves the file's journal mode unchanged. */
     return code ? code : sq_use_wal(s->db, err);
 }

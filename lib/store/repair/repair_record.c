@@ -80,7 +80,7 @@ int repair_record_read(struct data_dir *dir, struct repair_record *out, struct e
     struct err why;
     *out = (struct repair_record){0};
     int code = plain_open(&f, dir, REPAIR_RECORD_NAME, false, &why);
-    code = code ? code : plain_read(&f, 0, bytes, &len, &why);
+    code = code ? code : plain_read_lossy(&f, 0, bytes, &len, &why);
     plain_close(&f);
     if (code == 0 && len == RECORD_BYTES)
         decode(bytes, out);

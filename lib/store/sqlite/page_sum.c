@@ -4,11 +4,13 @@
 #include <bsd/sys/endian.h>
 #include <inttypes.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "lib/base/cause.h"
 #include "lib/base/check.h"
 #include "lib/base/hash.h"
 #include "lib/base/mem.h"
+#include "lib/store/sectors.h"
 #include "lib/store/sqlite/vfs_wrap.h"
 #include "lib/store/sqlite/wal_sums.h"
 
@@ -25,7 +27,7 @@ enum {
 };
 
 static _Thread_local uint64_t wrong_page;
-static _Thread_local bool creating_tables;
+static _Thread_local bool wrong_page_unreadable, creating_tables;
 static _Thread_local struct {
     bool (*allows)(void *self);
     void *self;
@@ -38,13 +40,29 @@ static void sum_of(const uint8_t *page, uint64_t number, uint8_t out[PAGE_SUM_BY
         out[i] = (uint8_t)(sum >> (8 * i));
 }
 
-int page_sum_fail(const char *path, uint64_t number, struct err *err)
+static int page_fail(const char *path, uint64_t number, const char *how, struct err *err)
 {
-    err_caused(err, ERR_CORRUPT, CAUSE_WRONG_CHECKSUM,
-               "%s: page %" PRIu64 " is damaged: " PAGE_SUM_WRONG, path, number);
+    err_caused(err, ERR_CORRUPT, CAUSE_WRONG_CHECKSUM, "%s: page %" PRIu64 " is damaged: %s", path,
+               number, how);
     if (err)
         err->page = (uint32_t)number;
     return ERR_CORRUPT;
+}
+
+int page_sum_fail(const char *path, uint64_t number, struct err *err)
+{
+    return page_fail(path, number, PAGE_SUM_WRONG, err);
+}
+
+int page_sum_fail_unreadable(const char *path, uint64_t number, struct err *err)
+{
+    return page_fail(path, number, SECTORS_UNREADABLE, err);
+}
+
+int page_sum_fail_read(const char *path, struct err *err)
+{
+    return page_fail(path, wrong_page, wrong_page_unreadable ? SECTORS_UNREADABLE : PAGE_SUM_WRONG,
+                     err);
 }
 
 void page_sum_set(uint8_t page[PAGE_BYTES], uint64_t number)
@@ -123,10 +141,12 @@ static uint64_t number_at(sqlite3_int64 offset)
 static int read_page(sqlite3_file *file, uint8_t *out, sqlite3_int64 offset)
 {
     int code = real(file)->pMethods->xRead(real(file), out, PAGE_BYTES, offset);
-    if (code == SQLITE_OK ? is_current(file, out, number_at(offset))
-                          : code != SQLITE_IOERR_SHORT_READ || creating_tables)
+    const bool unreadable = code == SQLITE_IOERR_CORRUPTFS,
+               cut = code == SQLITE_IOERR_SHORT_READ && !creating_tables;
+    if (code == SQLITE_OK ? is_current(file, out, number_at(offset)) : !unreadable && !cut)
         return code;
     wrong_page = number_at(offset);
+    wrong_page_unreadable = unreadable;
     return SQLITE_IOERR_DATA;
 }
 
@@ -284,7 +304,19 @@ static int result_of(sqlite3 *db, int code, struct err *err)
 int page_sum_read_raw(sqlite3 *db, uint64_t offset, void *out, size_t len, struct err *err)
 {
     sqlite3_file *file = real(file_of(db));
-    return result_of(db, file->pMethods->xRead(file, out, (int)len, (sqlite3_int64)offset), err);
+    int code = file->pMethods->xRead(file, out, (int)len, (sqlite3_int64)offset);
+    if (code != SQLITE_IOERR_CORRUPTFS)
+        return result_of(db, code, err);
+    const size_t first = MIN(len, PAGE_BYTES - offset % PAGE_BYTES);
+    if (first == len) {
+        memset(out, 0, len);
+        return 0;
+    }
+    code = page_sum_read_raw(db, offset, out, first, err);
+    for (size_t at = first; code == 0 && at < len; at += PAGE_BYTES)
+        code = page_sum_read_raw(db, offset + at, (uint8_t *)out + at, MIN(len - at, PAGE_BYTES),
+                                 err);
+    return code;
 }
 
 /* Ends early once `*found` is not 0. */

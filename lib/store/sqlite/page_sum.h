@@ -8,7 +8,8 @@
  * A VFS sets the checksum whenever a page is written to the database file, and verifies it
  * whenever one is read. WAL frames are covered by wal_sums.h, and get these checksums when they are
  * checkpointed. A page with a wrong checksum is never returned: the read fails with
- * SQLITE_IOERR_DATA, which sq_fail turns into ERR_CORRUPT with the page number.
+ * SQLITE_IOERR_DATA, which sq_fail turns into ERR_CORRUPT with the page number. The same happens to an
+ * unreadable page.
  *
  * All functions are thread-safe.
  */
@@ -28,6 +29,7 @@ enum { PAGE_BYTES = 4096, PAGE_SUM_BYTES = 8 };
 #define PAGE_SUM_WRONG "wrong checksum" /* appears in the error message */
 /* Fails with ERR_CORRUPT and CAUSE_WRONG_CHECKSUM, for this page of that file. */
 int page_sum_fail(const char *path, uint64_t number, struct err *err);
+int page_sum_fail_unreadable(const char *path, uint64_t number, struct err *err); /* likewise */
 
 /* The page that holds SQLite's locks, in a file that is large enough. It has no checksum. */
 enum { PAGE_NEVER_WRITTEN = 0x40000000 / PAGE_BYTES + 1 };
@@ -52,8 +54,8 @@ int page_sum_scan(sqlite3 *db, void (*wrong)(void *self, uint64_t number), void 
 /* Like page_sum_scan, but stops at the first bad page. `*number` is 0 if there is none. */
 int page_sum_first_wrong(sqlite3 *db, uint64_t *number, struct err *err);
 
-/* Reads bytes of the database file without verifying them; bytes past the end read as zeros. It
- * uses SQLite's descriptor, because closing a second one would release SQLite's POSIX locks. */
+/* Reads bytes of the database file without verifying them; unreadable pages and bytes past the end read
+ * as zeros. It uses SQLite's descriptor, because closing a second one would release SQLite's POSIX locks. */
 int page_sum_read_raw(sqlite3 *db, uint64_t offset, void *out, size_t len, struct err *err);
 
 /* From now on, the calling thread calls `allows` before each write to a database file, while it
@@ -66,5 +68,6 @@ void page_sum_creating_tables(bool on);
 
 /* The page for which this thread last got SQLITE_IOERR_DATA. */
 uint64_t page_sum_wrong_page(void);
+int page_sum_fail_read(const char *path, struct err *err); /* page_sum_fail for that page */
 
 #endif

@@ -13,6 +13,7 @@
 #include "lib/base/cause.h"
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
+#include "lib/store/sectors.h"
 #include "lib/store/sqlite/sqlite_util.h"
 #include "lib/store/store_internal.h"
 
@@ -79,9 +80,12 @@ int sq_format_probe(const char *path, const struct sq_format *format, bool *empt
     }
     if (fd < 0)
         return err_errno(err, ERR_IO, errno, "%s: cannot open", path);
-    ssize_t n = pread(fd, header, sizeof(header), 0);
+    ssize_t n = sectors_pread(fd, header, sizeof(header), 0);
     int errnum = errno;
     close(fd);
+    if (n < 0 && errnum == EIO)
+        return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED,
+                          "%s: its header is damaged: " SECTORS_UNREADABLE, path);
     if (n < 0)
         return err_errno(err, ERR_IO, errnum, "%s: cannot read", path);
     *empty = n == 0;

@@ -10,6 +10,7 @@
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/store/fault/fault_internal.h"
+#include "lib/store/sectors.h"
 #include "lib/store/sqlite/page_cache.h"
 #include "lib/store/sqlite/page_sum.h"
 #include "lib/store/sqlite/wal_seal.h"
@@ -24,6 +25,7 @@ static void start_once(void)
     ASSERT(code == SQLITE_OK || code == SQLITE_MISUSE); /* MISUSE: SQLite was already initialized */
     page_cache_install();
     write_pace_install();
+    sectors_install();
     if (fault_vfs_on())
         ASSERT(fault_vfs_register(NULL) == 0);
     code = sqlite3_initialize();
@@ -47,7 +49,11 @@ int sq_fail(sqlite3 *db, int rc, struct err *err)
     }
     const char *path = db ? sqlite3_db_filename(db, "main") : NULL;
     if (rc == SQLITE_IOERR_DATA)
-        return page_sum_fail(path ? path : "database", page_sum_wrong_page(), err);
+        return page_sum_fail_read(path ? path : "database", err);
+    if (rc == SQLITE_IOERR_CORRUPTFS) /* a statement that runs gets SQLITE_CORRUPT instead */
+        return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED,
+                          "%s: a sector of it or of its WAL is damaged: " SECTORS_UNREADABLE,
+                          path ? path : "database");
     if (rc == WAL_SUMS_WRONG)
         return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED, "%s-wal: a frame is damaged",
                           path ? path : "database");

@@ -1,8 +1,8 @@
 /*
  * Wrappers around SQLite that return our error codes. SQLITE_FULL becomes ERR_DISK_FULL,
- * SQLITE_CORRUPT and SQLITE_NOTADB become ERR_CORRUPT, and SQLITE_BUSY (another connection has
- * locked the file) becomes ERR_LOCKED. Running out of memory aborts the process, and any other
- * error is ERR_IO. Messages begin with the path of the file.
+ * SQLITE_CORRUPT, SQLITE_NOTADB and an unreadable sector become ERR_CORRUPT, and SQLITE_BUSY (another
+ * connection has locked the file) becomes ERR_LOCKED. Running out of memory aborts the process, and
+ * any other error is ERR_IO. Messages begin with the path of the file.
  */
 #ifndef RAFTKV_STORE_SQLITE_UTIL_H
 #define RAFTKV_STORE_SQLITE_UTIL_H

@@ -5,19 +5,18 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "lib/base/cause.h"
 #include "lib/base/mem.h"
+#include "lib/store/sectors.h"
 #include "lib/store/sqlite/wal_seal.h"
 
 enum {
     HEADER_BYTES = WAL_HEADER_BYTES,
     FRAME_HEADER_BYTES = WAL_FRAME_HEADER_BYTES,
-    SECTOR_BYTES = 512,
-    FRAMES_AT_ONCE = 64
+    SECTOR_BYTES = 512
 };
 
 /* The file header: magic, version, page size, checkpoint number, salts, and checksums of the
@@ -42,13 +41,16 @@ static uint32_t le32(const uint8_t *p)
 }
 
 struct scan {
-    FILE *f;
+    int fd;
+    int errnum; /* of a read that has failed, other than for an unreadable sector */
     const char *path;
     size_t frame_bytes;
     bool big_endian;
     uint8_t salts[8];
     uint32_t sum[2];
     uint8_t *frame;
+    uint64_t offset;    /* of the next frame */
+    bool unreadable;    /* zeros have replaced a part of some frame */
     size_t read;        /* bytes read of the frame; short only at the end of the file */
     bool ours_behind;   /* the first bad frame or a later one has the salts of this generation */
     bool commit_behind; /* such a frame ends a transaction */
@@ -86,7 +88,11 @@ void wal_header_make(uint8_t *out, uint32_t page_bytes, uint64_t salts)
 /* Reads the next frame. Returns false for a partial frame at the end, which is necessarily torn. */
 static bool frame_next(struct scan *s)
 {
-    s->read = fread(s->frame, 1, s->frame_bytes, s->f);
+    struct sectors got;
+    s->errnum = sectors_read(s->fd, s->offset, s->frame, s->frame_bytes, &got);
+    s->offset += s->frame_bytes;
+    s->unreadable |= got.unreadable;
+    s->read = got.len;
     return s->read == s->frame_bytes;
 }
 
@@ -188,7 +194,7 @@ static bool is_sealed(const struct scan *s, const void *argument)
 
 static bool bytes_at(const struct scan *s, uint64_t offset, uint8_t *out, size_t len)
 {
-    return pread(fileno(s->f), out, len, (off_t)offset) == (ssize_t)len;
+    return sectors_pread(s->fd, out, len, (off_t)offset) == (ssize_t)len;
 }
 
 /* Reads a seal. Past the end of the file it returns 0, which fails to match like any wrong seal. */
@@ -325,54 +331,74 @@ static int header_check(struct scan *s, const uint8_t *header, uint32_t page_byt
     }
     static const uint8_t zeros[FRAME_HEADER_BYTES];
     while (frame_next(s)) {
-        if (memcmp(s->frame, zeros, sizeof(zeros)) != 0)
+        if (s->unreadable || memcmp(s->frame, zeros, sizeof(zeros)) != 0)
             return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED, "%s: the header is damaged",
                               s->path);
     }
     return 0;
 }
 
-int wal_scan(const char *path, uint32_t page_bytes, struct wal_scan *out, struct err *err)
+/* Called when the first bad frame has just been read, and does not belong to a commit with one flipped bit. */
+static int tail_check(struct scan *s, const uint32_t before[2], struct wal_scan *out,
+                      struct err *err)
 {
-    struct scan s = {.path = path, .frame_bytes = FRAME_HEADER_BYTES + page_bytes};
-    int code = 0;
-    *out = (struct wal_scan){0};
-    s.f = fopen(path, "re");
-    if (!s.f)
-        return errno == ENOENT ? 0 : err_errno(err, ERR_IO, errno, "%s: cannot open", path);
-    s.frame = mem_alloc(s.frame_bytes);
-    char *buffer = mem_alloc(s.frame_bytes * FRAMES_AT_ONCE);
-    setvbuf(s.f, buffer, _IOFBF, s.frame_bytes * FRAMES_AT_ONCE);
+    const uint64_t offset = HEADER_BYTES + out->frames * s->frame_bytes;
+    uint8_t salts[sizeof(s->salts)];
+    const bool may_be_ours =
+        s->unreadable && !bytes_at(s, offset + FRAME_AT_SALTS, salts, sizeof(salts));
+    out->torn = frame_of_generation(s) || sum_goes_on(s, before);
+    const bool synced = commit_synced_behind(s, out->frames, before);
+    out->torn |= s->ours_behind;
+    out->torn_commit = s->commit_behind;
+    if (s->unreadable && (may_be_ours || out->torn))
+        return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED,
+                          "%s: frame %" PRIu64 " or a later one is damaged: " SECTORS_UNREADABLE,
+                          s->path, out->frames + 1);
+    if (synced)
+        return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED,
+                          "%s: frame %" PRIu64 " is damaged, and committed frames follow it: "
+                          "acknowledged log entries are lost",
+                          s->path, out->frames + 1);
+    return 0;
+}
+
+static int frames_check(struct scan *s, uint32_t page_bytes, struct wal_scan *out, struct err *err)
+{
     uint8_t header[HEADER_BYTES];
+    struct sectors got;
     bool usable;
-    if (fread(header, sizeof(header), 1, s.f) != 1)
-        goto out; /* the file is empty, or shorter than a header */
-    code = header_check(&s, header, page_bytes, &usable, err);
-    if (code || !usable)
-        goto out;
-    while (frame_next(&s)) {
-        uint32_t before[2] = {s.sum[0], s.sum[1]};
-        if (!frame_good(&s, before) && !rot_undo(&s, before, out)) {
-            out->torn = frame_of_generation(&s) || sum_goes_on(&s, before);
-            if (commit_synced_behind(&s, out->frames, before))
-                code =
-                    err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED,
-                               "%s: frame %" PRIu64 " is damaged, and committed frames follow it: "
-                               "acknowledged log entries are lost",
-                               path, out->frames + 1);
-            out->torn |= s.ours_behind;
-            out->torn_commit = s.commit_behind;
-            break;
-        }
+    s->errnum = sectors_read(s->fd, 0, header, sizeof(header), &got);
+    if (s->errnum != 0 || got.len < sizeof(header))
+        return 0;
+    if (got.unreadable)
+        return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED,
+                          "%s: the header is damaged: " SECTORS_UNREADABLE, s->path);
+    int code = header_check(s, header, page_bytes, &usable, err);
+    while (code == 0 && usable && frame_next(s)) {
+        const uint32_t before[2] = {s->sum[0], s->sum[1]};
+        if (s->unreadable || (!frame_good(s, before) && !rot_undo(s, before, out)))
+            return tail_check(s, before, out, err);
         out->frames++;
-        if (be32(s.frame + FRAME_AT_COMMIT))
+        if (be32(s->frame + FRAME_AT_COMMIT))
             out->committed = out->frames;
     }
-out:
-    if (code == 0 && ferror(s.f))
-        code = err_errno(err, ERR_IO, errno, "%s: cannot read", path);
-    fclose(s.f);
+    return code;
+}
+
+int wal_scan(const char *path, uint32_t page_bytes, struct wal_scan *out, struct err *err)
+{
+    struct scan s = {.fd = open(path, O_RDONLY | O_CLOEXEC),
+                     .path = path,
+                     .frame_bytes = FRAME_HEADER_BYTES + page_bytes,
+                     .offset = HEADER_BYTES};
+    *out = (struct wal_scan){0};
+    if (s.fd < 0)
+        return errno == ENOENT ? 0 : err_errno(err, ERR_IO, errno, "%s: cannot open", path);
+    s.frame = mem_alloc(s.frame_bytes);
+    int code = frames_check(&s, page_bytes, out, err);
+    if (code == 0 && s.errnum != 0)
+        code = err_errno(err, ERR_IO, s.errnum, "%s: cannot read", path);
+    close(s.fd);
     mem_free(s.frame);
-    mem_free(buffer);
     return code;
 }

@@ -16,6 +16,9 @@
  * flipped on disk, the commit may have been acknowledged and must be kept. If a torn write
  * caused it, the repair completes the transaction, as a slightly later crash would have done.
  *
+ * An unreadable sector (sectors.h) never passes for a torn tail, because it may hide the frames that prove corruption. It is
+ * harmless only behind a frame whose header is readable and has other salts, if no frame of this generation follows that.
+ *
  * The format is described in https://www.sqlite.org/fileformat2.html#the_write_ahead_log
  */
 #ifndef RAFTKV_STORE_WAL_SCAN_H

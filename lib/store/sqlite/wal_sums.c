@@ -1,5 +1,7 @@
 #include "lib/store/sqlite/wal_sums.h"
 
+#include <string.h>
+
 #include "lib/base/hash.h"
 #include "lib/store/sqlite/page_sum.h"
 #include "lib/store/sqlite/vfs_wrap.h"
@@ -12,6 +14,20 @@ struct summed_file {
     sqlite3_io_methods methods;
     struct sum_list *sums;
 };
+
+static _Thread_local bool recovering, met_unreadable;
+
+void wal_sums_recovery_begin(void)
+{
+    recovering = true;
+    met_unreadable = false;
+}
+
+bool wal_sums_recovery_end(void)
+{
+    recovering = false;
+    return met_unreadable;
+}
 
 static struct summed_file *of(sqlite3_file *file)
 {
@@ -40,6 +56,11 @@ static int summed_read(sqlite3_file *file, void *out, int len, sqlite3_int64 off
 {
     struct summed_file *f = of(file);
     int code = wrapped_methods.xRead(file, out, len, offset);
+    if (code == SQLITE_IOERR_CORRUPTFS && recovering && (offset == 0 || len == FRAME_BYTES)) {
+        memset(out, 0, (size_t)len);
+        met_unreadable = true;
+        return SQLITE_OK;
+    }
     if (!ends_with_page(len, offset) || (code != SQLITE_OK && code != SQLITE_IOERR_SHORT_READ))
         return code;
     size_t frame = frame_of(len, offset);

@@ -13,10 +13,16 @@
 #define RAFTKV_STORE_WAL_SUMS_H
 
 #include <sqlite3.h>
+#include <stdbool.h>
 #include <stddef.h>
 
 /* An extended code that SQLite neither returns nor translates. */
 enum { WAL_SUMS_WRONG = SQLITE_IOERR | 255 << 8 };
+
+/* Between these two calls, the calling thread reads zeros for an unreadable header or frame, so that SQLite's recovery ends
+ * there as it does at any damaged one. The second returns whether that has happened. */
+void wal_sums_recovery_begin(void);
+bool wal_sums_recovery_end(void);
 
 size_t wal_sums_file_bytes(void); /* the size of the wrapper of a file */
 /* Opens a WAL, as xOpen does. No other process may write to it. */

@@ -124,7 +124,7 @@ static int each_wrong(struct reseal *r,
     int code;
     do {
         len = (size_t)PAGES_AT_ONCE * PAGE_BYTES;
-        code = plain_read(&r->file, (number - 1) * PAGE_BYTES, block, &len, err);
+        code = plain_read_lossy(&r->file, (number - 1) * PAGE_BYTES, block, &len, err);
         for (size_t at = 0; code == 0 && at + PAGE_BYTES <= len; at += PAGE_BYTES, number++) {
             if (number != PAGE_NEVER_WRITTEN && !page_sum_is_right(block + at, number))
                 code = each(r, block + at, number, err);
@@ -243,10 +243,10 @@ static int excuse_wal_pages(struct data_dir *dir, const char *name, bool *differ
     char *path;
     int code = data_dir_resolve(dir, name, "-wal", &path, NULL);
     code = code ? code : plain_open(&f, dir, path, false, NULL);
-    code = code ? code : plain_read(&f, 0, header, &len, NULL);
+    code = code ? code : plain_read_lossy(&f, 0, header, &len, NULL);
     for (uint64_t at = sizeof(header); code == 0; at += sizeof(frame) + PAGE_BYTES) {
         len = sizeof(frame);
-        code = plain_read(&f, at, frame, &len, NULL);
+        code = plain_read_lossy(&f, at, frame, &len, NULL);
         if (code || len < sizeof(frame) ||
             memcmp(frame + AT_FRAME_SALTS, header + AT_SALTS, SALTS_BYTES) != 0)
             break;

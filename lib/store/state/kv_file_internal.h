@@ -83,8 +83,17 @@ bool kv_file_is_left_over(const char *name);
 
 /* ---- kv_wal_check.c ---- */
 
-/* Returns ERR_CORRUPT if the WAL does not fit the file any more. Call it before the first checkpoint. */
-int kv_file_check_wal(struct data_dir *dir, sqlite3 *db, raft_index applied, struct err *err);
+/* Returns ERR_CORRUPT if the WAL does not fit the file any more. Call it before the first checkpoint. `cut` says
+ * that SQLite's recovery has ended at an unreadable sector. */
+int kv_file_check_wal(struct data_dir *dir, sqlite3 *db, raft_index applied, bool cut,
+                      struct err *err);
+
+/* ---- kv_writer.c ---- */
+
+/* Runs kv_file_verify on the state of a writer that has just been opened. After a success, that state is durable in the
+ * file itself. Returns ERR_DISK_FULL if the file lacks the space for its WAL. */
+int kv_writer_prove(struct kv_writer *w, struct err *err);
+const struct kv_head *kv_writer_head(const struct kv_writer *w);
 
 /* ---- kv_shrink.c ---- */
 

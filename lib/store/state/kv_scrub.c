@@ -12,6 +12,7 @@
 
 #include "lib/base/cause.h"
 #include "lib/base/mem.h"
+#include "lib/store/sectors.h"
 #include "lib/store/state/kv_writer_internal.h"
 
 enum { STEP_PAGES = SCRUB_STEP_BYTES / PAGE_BYTES };
@@ -35,28 +36,30 @@ static int file_open(struct kv_writer *w, const char *path, struct err *err)
     return 0;
 }
 
-/* What lies beyond the end of the file is read as zeros. */
-static int pages_read(int fd, uint64_t first, uint64_t count, uint8_t *out)
+/* What lies beyond the end of the file is read as zeros, and so is an unreadable page. */
+static int pages_read(int fd, uint64_t first, uint64_t count, uint8_t *out, struct sectors *got)
 {
-    const off_t at = (off_t)(first * PAGE_BYTES);
     const size_t len = count * PAGE_BYTES;
-    ssize_t got = pread(fd, out, len, at);
-    if (got < 0 && errno == EINVAL) { /* the file system has no direct reads of such blocks */
+    int errnum = sectors_read(fd, first * PAGE_BYTES, out, len, got);
+    if (errnum == EINVAL) { /* the file system has no direct reads of such blocks */
         (void)fcntl(fd, F_SETFL, 0);
-        got = pread(fd, out, len, at);
+        errnum = sectors_read(fd, first * PAGE_BYTES, out, len, got);
     }
-    if (got < 0)
-        return errno;
-    memset(out + got, 0, len - (size_t)got);
-    return 0;
+    memset(out + got->len, 0, len - got->len);
+    return errnum;
 }
 
 /* A wrong page is read again, because the first read may have gone wrong on its way from the disk. */
-static bool page_is_sound(struct kv_writer *w, uint8_t *page, uint64_t number)
+static int page_check(struct kv_writer *w, const char *path, uint8_t *page, uint64_t number,
+                      struct err *err)
 {
-    return number == PAGE_NEVER_WRITTEN || page_sum_is_current(w->db, page, number) ||
-           (pages_read(w->scrub_fd, number - 1, 1, page) == 0 &&
-            page_sum_is_current(w->db, page, number));
+    struct sectors got;
+    if (number == PAGE_NEVER_WRITTEN || page_sum_is_current(w->db, page, number) ||
+        (pages_read(w->scrub_fd, number - 1, 1, page, &got) == 0 &&
+         page_sum_is_current(w->db, page, number)))
+        return 0;
+    return got.unreadable ? page_sum_fail_unreadable(path, number, err)
+                          : page_sum_fail(path, number, err);
 }
 
 static int pages_check(struct kv_writer *w, const char *path, uint64_t first, uint64_t count,
@@ -64,13 +67,13 @@ static int pages_check(struct kv_writer *w, const char *path, uint64_t first, ui
 {
     uint8_t *space = mem_alloc((count + 1) * PAGE_BYTES);
     uint8_t *pages = space + (PAGE_BYTES - (uintptr_t)space % PAGE_BYTES);
-    int errnum = pages_read(w->scrub_fd, first, count, pages);
+    struct sectors got;
+    int errnum = pages_read(w->scrub_fd, first, count, pages, &got);
     int code = errnum == 0 ? 0
-                           : err_errno(err, errnum == EIO ? ERR_CORRUPT : ERR_IO, errnum,
+                           : err_errno(err, ERR_IO, errnum,
                                        "%s: cannot read the pages from %" PRIu64, path, first + 1);
     for (uint64_t i = 0; code == 0 && i < count; i++)
-        if (!page_is_sound(w, pages + i * PAGE_BYTES, first + i + 1))
-            code = page_sum_fail(path, first + i + 1, err);
+        code = page_check(w, path, pages + i * PAGE_BYTES, first + i + 1, err);
     mem_free(space);
     return code;
 }

@@ -95,11 +95,12 @@ static int verify(sqlite3 *db, struct err *err)
     return code ? code : kv_cache_set(db, (int)-cache, err);
 }
 
-int kv_file_check_wal(struct data_dir *dir, sqlite3 *db, raft_index applied, struct err *err)
+int kv_file_check_wal(struct data_dir *dir, sqlite3 *db, raft_index applied, bool cut,
+                      struct err *err)
 {
     const char *path = sqlite3_db_filename(db, "main");
-    bool suspect;
-    int code = look_for_signs(dir, db, applied, &suspect, err);
+    bool suspect = cut;
+    int code = cut ? 0 : look_for_signs(dir, db, applied, &suspect, err);
     if (code || !suspect)
         return code;
     log_info("verifying kv.db",

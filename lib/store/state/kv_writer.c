@@ -12,6 +12,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
+#include "lib/store/sqlite/wal_sums.h"
 #include "lib/store/sqlite/write_pace.h"
 
 enum {
@@ -176,8 +177,10 @@ static int writer_open(struct kv_writer *w, const struct digest *cluster_id, str
         code = err_set(err, ERR_CORRUPT, "%s: missing or empty", path);
     if (code == 0)
         code = sq_open(path, SQ_WRITE | SQ_SHARED | SQ_SUMS, &w->db, err);
+    wal_sums_recovery_begin();
     if (code == 0)
         code = kv_file_check(w->db, err);
+    const bool cut = wal_sums_recovery_end();
     if (code == 0)
         code = configure(w, err);
     if (code == 0)
@@ -189,7 +192,7 @@ static int writer_open(struct kv_writer *w, const struct digest *cluster_id, str
     if (code == 0)
         code = cluster_check(w, cluster_id, err);
     if (code == 0)
-        code = kv_file_check_wal(w->dir, w->db, w->head.applied, err);
+        code = kv_file_check_wal(w->dir, w->db, w->head.applied, cut, err);
     if (code == 0)
         code = take_wal_in(w, err);
     if (code == 0)
@@ -260,6 +263,20 @@ int kv_writer_open(struct data_dir *dir, uint64_t generation, const struct diges
     writer_show(w);
     *out = w;
     return 0;
+}
+
+const struct kv_head *kv_writer_head(const struct kv_writer *w)
+{
+    return &w->head;
+}
+
+int kv_writer_prove(struct kv_writer *w, struct err *err)
+{
+    struct kv_head *head = mem_zalloc(sizeof(*head));
+    int code = sq_take_wal_in(w->db, err);
+    code = code ? code : kv_file_verify(w->db, head, err);
+    mem_free(head);
+    return code;
 }
 
 /* No data is lost, because the next startup checkpoints the rest of the WAL. */
