@@ -10,6 +10,7 @@
 #include "lib/member/peer_urls.h"
 #include "lib/member/restored_internal.h"
 #include "lib/store/backup/restore.h"
+#include "lib/store/log/log_shed.h"
 #include "lib/store/repair/damaged_files.h"
 
 enum {
@@ -263,10 +264,47 @@ static int open_directory(struct member *me, struct err *err)
     return code ? code : heal_prepare(me, err);
 }
 
+static int open_log_files(struct member *me, struct log_store_state *s, struct err *err)
+{
+    return me->dropin ? dropin_open_log(me, err)
+                      : log_store_open(me->dir, me->options.name, &me->log_store, s, err);
+}
+
+/* A member with a commit conflict keeps all that it has. */
+static bool may_shed(struct member *me, const struct err *err)
+{
+    return !me->log_store && me->options.heal != MEMBER_HEAL_OFF && !heal_has_conflict(me) &&
+           (damage_is_meant(err) || damaged_log_header(me->dir, err));
+}
+
+/* `err` has the damage, and keeps it if that cannot be dropped. Any other failure is no reason to give up the log. */
+static int shed_log(struct member *me, struct log_store_state *s, struct err *err)
+{
+    const char *name = me->dropin ? DROPIN_LOG_NAME : me->options.name;
+    char quoted[2 * ERR_TEXT_BYTES];
+    struct err why = {0};
+    raft_index base = 0;
+    int code = log_shed(me->dir, name, &base, &why);
+    if (code == ERR_DISK_FULL && data_dir_ballast_drop(me->dir))
+        code = log_shed(me->dir, name, &base, &why);
+    if (code == ERR_CORRUPT) {
+        log_info("log not repaired", "what=%s", log_quote(why.text, quoted, sizeof(quoted)));
+        return code;
+    }
+    if (code != 0)
+        return err_copy(err, code, &why);
+    log_warn("log repaired",
+             "what=\"the entries up to %llu are dropped, because kv.db has them\" cause=%s",
+             (unsigned long long)base, log_quote(err->text, quoted, sizeof(quoted)));
+    *err = (struct err){0};
+    return open_log_files(me, s, err);
+}
+
 static int open_log(struct member *me, struct log_store_state *s, struct err *err)
 {
-    int code = me->dropin ? dropin_open_log(me, err)
-                          : log_store_open(me->dir, me->options.name, &me->log_store, s, err);
+    int code = err->code = open_log_files(me, s, err);
+    if (may_shed(me, err))
+        code = shed_log(me, s, err);
     if (code == 0 && s->unnamed)
         code = restore_check_start(me->dir, s, err);
     if (code == 0) /* before a restored directory is given its name */

@@ -98,8 +98,15 @@ static int cookie_set(sqlite3 *db, uint64_t id, struct err *err)
     return sq_exec(db, sql, err);
 }
 
-/* It needs no journal, because it means nothing before it is complete. */
-static int next_fill(struct log_store *s, const char *name, struct err *err)
+/* The term and the membership of a base that only the next file has. */
+struct new_base {
+    raft_term term;
+    const struct membership *membership;
+};
+
+/* It needs no journal, because it means nothing before it is complete. `base` may be NULL. */
+static int next_fill(struct log_store *s, const char *name, const struct new_base *base,
+                     struct err *err)
 {
     char *path = data_dir_join(&s->home.dir, name);
     struct sq_meta meta = {0};
@@ -121,6 +128,8 @@ static int next_fill(struct log_store *s, const char *name, struct err *err)
         code = sq_meta_open(&meta, db, err);
     if (code == 0)
         code = log_meta_store(s, &meta, err);
+    if (code == 0 && base)
+        code = log_base_store(&meta, s->base, base->term, base->membership, err);
     if (code == 0 && s->successor.first <= s->last)
         code = entries_copy(s, db, err);
     if (code == 0)
@@ -191,7 +200,7 @@ static int roll(struct log_store *s, uint64_t segment_bytes, bool scarce, struct
     s->successor = successor_of(s, segment_bytes);
     int code = file_create(s, next, err);
     if (code == 0)
-        code = next_fill(s, next, err);
+        code = next_fill(s, next, NULL, err);
     /* The damage may lie in entries that nobody will read. If they stay behind in a segment, a scrub reports it. */
     const bool again = code == ERR_CORRUPT && s->successor.first <= s->last;
     if ((code == ERR_DISK_FULL || again) && data_dir_unlink(&s->home.dir, next, err) != 0)
@@ -205,6 +214,23 @@ static int roll(struct log_store *s, uint64_t segment_bytes, bool scarce, struct
         return code;
     log_spares_rolled(s, is_format_5(s) && 2 * wal_bytes(s) > segment_bytes && !scarce);
     s->file_damaged = false;
+    log_store_close_file(s);
+    return log_store_finish_roll(s, err);
+}
+
+int log_store_roll_from(struct log_store *s, raft_index index, raft_term term,
+                        const struct membership *membership, struct err *err)
+{
+    char next[LOG_NAME_BYTES];
+    const struct log_segment *newest = log_segments_newest(&s->segments);
+    log_segment_name(&s->home, newest->id, "-next", next);
+    s->successor = (struct log_segment){.id = newest->id + 1, newest->first};
+    s->base = index;
+    int code = file_create(s, next, err);
+    code = code ? code : next_fill(s, next, &(struct new_base){term, membership}, err);
+    code = code ? code : data_dir_sync(&s->home.dir, err);
+    if (code)
+        return code; /* the next start deletes the file */
     log_store_close_file(s);
     return log_store_finish_roll(s, err);
 }

@@ -14,10 +14,15 @@ enum {
 
 /* ---- reading ---- */
 
+static raft_index run_first(struct slice data)
+{
+    return data.len >= sizeof(raft_index) ? le64dec(data.data) : 0;
+}
+
 static int run_decode(struct slice data, raft_index last, raft_term term, struct log_row *row,
                       struct err *err)
 {
-    raft_index first = data.len >= sizeof(first) ? le64dec(data.data) : 0;
+    raft_index first = run_first(data);
     int code = first > 0 ? entries_decode(data, first, &row->entries, &row->count, err) : 0;
     if (code)
         return code;
@@ -50,6 +55,23 @@ void log_row_release(struct log_row *row)
         entry_unref(row->entries[--row->count]);
     mem_free(row->entries);
     row->entries = NULL;
+}
+
+int log_rows_last(sqlite3 *db, raft_index *last, struct err *err)
+{
+    sqlite3_stmt *st = NULL;
+    struct log_row row = {0};
+    int code = sq_prepare(db, "SELECT idx, data FROM log ORDER BY idx DESC LIMIT 1", &st, err);
+    code = code ? code : sq_row(st, err);
+    *last = code == 0 ? sq_column_u64(st, 0) : 0;
+    const struct slice data = code == 0 ? sq_column_bytes(st, 1) : (struct slice){0};
+    const raft_index first = run_first(data);
+    if (first > 0 && entries_decode(data, first, &row.entries, &row.count, NULL) == 0 &&
+        first + row.count - 1 > *last)
+        *last = first + row.count - 1;
+    log_row_release(&row);
+    sqlite3_finalize(st);
+    return code == ERR_NOT_FOUND ? 0 : code;
 }
 
 static int missing(raft_index index, struct err *err)

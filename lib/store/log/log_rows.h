@@ -22,6 +22,9 @@ struct log_row {
 int log_row_decode(sqlite3_stmt *st, struct log_row *row, struct err *err);
 void log_row_release(struct log_row *row);
 
+/* Finds the last entry that the key or the contents of the last row name, although that row may be damaged; or 0. */
+int log_rows_last(sqlite3 *db, raft_index *last, struct err *err);
+
 /* Runs LOG_ROW_INSERT until the entries are stored. */
 int log_rows_insert(sqlite3_stmt *insert, struct entry *const *entries, size_t count, bool runs,
                     struct err *err);

@@ -6,6 +6,7 @@
  * segment again. A log that has no segments, as before data format 4, is read as it is.
  */
 #include <fcntl.h>
+#include <sys/param.h>
 #include <unistd.h>
 
 #include "lib/base/mem.h"
@@ -45,6 +46,7 @@ struct log_damage log_store_isolate(struct log_store *s)
     const size_t i = file_of(&s->segments, s->unreadable);
     if (i == s->segments.count)
         s->file_damaged = true;
+    s->spares.damaged_id = MAX(s->spares.damaged_id, s->segments.list[i].id);
     return (struct log_damage){s->unreadable, file_end(s, i), s->segments.enabled};
 }
 

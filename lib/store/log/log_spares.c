@@ -36,7 +36,8 @@ bool log_spares_exceeded(const struct log_store *s)
     if (g->obsolete_count > (s->spares.until_us > 0 ? SPARES_MAX : 0))
         return true;
     for (size_t i = 0; i < g->obsolete_count; i++)
-        if (g->obsolete[i].bytes > SPARE_SEGMENTS_MAX * s->spares.segment_bytes)
+        if (g->obsolete[i].bytes > SPARE_SEGMENTS_MAX * s->spares.segment_bytes ||
+            g->obsolete[i].id <= s->spares.damaged_id)
             return true;
     return false;
 }

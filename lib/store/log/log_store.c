@@ -30,12 +30,18 @@ void log_store_watch_wal(struct log_store *s)
     sqlite3_wal_hook(s->db, count_frames, s);
 }
 
-int log_store_open(struct data_dir *dir, const char *name, struct log_store **out,
-                   struct log_store_state *state, struct err *err)
+struct log_store *log_store_new(struct data_dir *dir)
 {
     struct log_store *s = mem_zalloc(sizeof(*s));
     s->dir = dir;
     s->space.fd = s->end_fd = -1;
+    return s;
+}
+
+int log_store_open(struct data_dir *dir, const char *name, struct log_store **out,
+                   struct log_store_state *state, struct err *err)
+{
+    struct log_store *s = log_store_new(dir);
     int code = log_store_start(s, name, state, err);
     if (code) {
         s->failed = true;
@@ -470,21 +476,21 @@ int log_store_write(struct log_store *s, const struct log_write *writes, size_t 
 
 /* ---- compaction ---- */
 
-int log_store_set_base(struct log_store *s, raft_index index, raft_term term,
-                       const struct membership *membership, struct err *err)
+int log_base_store(struct sq_meta *meta, raft_index index, raft_term term,
+                   const struct membership *membership, struct err *err)
 {
     struct buf encoded;
     buf_init(&encoded, LIMIT_MEMBERSHIP_BYTES);
     size_t len = membership_encode(membership, &encoded);
     ASSERT(len > 0);
-    int code = sq_meta_set_u64(&s->meta, "snapshot_index", index, err);
+    int code = sq_meta_set_u64(meta, "snapshot_index", index, err);
     if (code == 0)
-        code = sq_meta_set_u64(&s->meta, "snapshot_term", term, err);
+        code = sq_meta_set_u64(meta, "snapshot_term", term, err);
     if (code == 0)
-        code = sq_meta_set_u64(&s->meta, "snapshot_membership_index",
+        code = sq_meta_set_u64(meta, "snapshot_membership_index",
                                membership->configuration.index, err);
     if (code == 0)
-        code = sq_meta_set_bytes(&s->meta, "snapshot_membership",
+        code = sq_meta_set_bytes(meta, "snapshot_membership",
                                  slice_of(encoded.data, encoded.len), err);
     buf_release(&encoded);
     return code;
@@ -499,7 +505,7 @@ int log_store_compact(struct log_store *s, raft_index index, raft_term term,
     struct change c;
     int code = begin(s, &c, err);
     if (code == 0)
-        code = log_store_set_base(s, index, term, membership, err);
+        code = log_base_store(&s->meta, index, term, membership, err);
     c.base = index;
     c.garbage = index;
     return end(s, &c, code, err);
@@ -551,7 +557,7 @@ int log_store_install(struct log_store *s, uint64_t kv_generation, raft_index in
         code = term_find(s, index, &ours, err);
     bool keep = ours == term || index == s->base; /* the base is committed */
     if (code == 0)
-        code = log_store_set_base(s, index, term, membership, err);
+        code = log_base_store(&s->meta, index, term, membership, err);
     if (code == 0)
         code = sq_meta_set_u64(&s->meta, "kv_generation", kv_generation, err);
     /* The term of the log's base must not exceed the node's current term. The core stores the
@@ -584,7 +590,7 @@ int log_store_found(struct log_store *s, struct digest cluster_id, uint64_t kv_g
     struct change c = {0};
     int code = begin(s, &c, err);
     if (code == 0)
-        code = log_store_set_base(s, index, term, membership, err);
+        code = log_base_store(&s->meta, index, term, membership, err);
     if (code == 0)
         code = sq_meta_set_u64(&s->meta, "kv_generation", kv_generation, err);
     if (code == 0)

@@ -1,6 +1,6 @@
 /*
  * The state of the log store, shared by log_store.c (normal operation), log_store_start.c
- * (startup), log_roll.c (the work between writes), log_meta.c, log_scrub.c, log_spares.c and log_space.c (returning
+ * (startup), log_shed.c, log_roll.c (the work between writes), log_meta.c, log_scrub.c, log_spares.c and log_space.c (returning
  * free space).
  */
 #ifndef RAFTKV_STORE_LOG_STORE_INTERNAL_H
@@ -30,6 +30,7 @@ struct log_space {
 struct log_spares {
     uint64_t until_us; /* obsolete segments are kept until then; 0 if they are not */
     uint64_t segment_bytes;
+    uint64_t damaged_id; /* no file up to this one is kept, because it may have an unreadable sector */
 };
 
 enum { LOG_META_COLUMNS = 3 };
@@ -93,10 +94,21 @@ struct log_store {
  * that the scan identifies. */
 int log_wal_restore(struct data_dir *dir, struct wal_scan *scan, unsigned *restored,
                     struct err *err);
+struct log_store *log_store_new(struct data_dir *dir); /* log_store_close frees it */
 /* Does the work of log_store_open: opens and verifies the file, and fills in `state`. The arrays
  * that `state` points to remain the store's. */
 int log_store_start(struct log_store *s, const char *name, struct log_store_state *state,
                     struct err *err);
+/* These are steps of log_store_start. The first opens raft.db, and reads table meta and the list of files. A fault in the
+ * file's structure is an error only if `well_formed` is NULL. The next two check the log after `state->snapshot_index`. */
+int log_store_attach(struct log_store *s, const char *name, struct log_store_state *state,
+                     bool *well_formed, struct err *err);
+int log_entries_check(struct log_store *s, struct log_store_state *state, struct err *err);
+int log_end_check(struct log_store *s, const struct log_store_state *state, struct err *err);
+int log_structure_check(struct log_store *s, const char *pragma, struct err *err);
+/* Replaces raft.db with a file that has this base, and copies only its later entries. */
+int log_store_roll_from(struct log_store *s, raft_index index, raft_term term,
+                        const struct membership *membership, struct err *err);
 int log_store_reopen(struct log_store *s,
                      struct err *err); /* opens the file that a roll has left */
 int log_store_create_wal(struct log_store *s, struct err *err); /* an empty one, if there is none */
@@ -124,7 +136,7 @@ int log_spares_take(struct log_store *s, uint32_t page_bytes, struct err *err);
 void log_space_poll(struct log_store *s); /* recounts free pages after a transaction */
 void log_space_close(struct log_store *s);
 
-int log_store_set_base(struct log_store *s, raft_index index, raft_term term,
-                       const struct membership *membership, struct err *err);
+int log_base_store(struct sq_meta *meta, raft_index index, raft_term term,
+                   const struct membership *membership, struct err *err);
 
 #endif

@@ -7,7 +7,8 @@
  *                -> check its structure -> meta rows -> every entry, also in the segments -> the end mark
  *
  * No entry is deleted. The only repair is that of a flipped bit in the WAL's last commit, which
- * the commit's seal identifies. Any other problem is reported as an error.
+ * the commit's seal identifies. Any other problem is reported as an error, after which
+ * the caller may try log_shed.h.
  */
 #include <inttypes.h>
 #include <limits.h>
@@ -120,7 +121,7 @@ static int create(struct log_store *s, const char *name, struct err *err)
     if (code == 0)
         code = sq_meta_set_u64(&s->meta, "kv_generation", 1, err);
     if (code == 0)
-        code = log_store_set_base(s, 0, 0, &(struct membership){0}, err);
+        code = log_base_store(&s->meta, 0, 0, &(struct membership){0}, err);
     if (code == 0)
         code = sq_exec(s->db, "COMMIT", err);
     if (code)
@@ -199,10 +200,10 @@ static int page_size_read(struct log_store *s, struct err *err)
     return code;
 }
 
-static int structure_check(struct log_store *s, struct err *err)
+int log_structure_check(struct log_store *s, const char *pragma, struct err *err)
 {
     char result[256];
-    int code = sq_text(s->db, "PRAGMA quick_check(1)", result, sizeof(result), err);
+    int code = sq_text(s->db, pragma, result, sizeof(result), err);
     if (code == 0 && strcmp(result, "ok") != 0)
         code = err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED, "%s: %s",
                           sqlite3_db_filename(s->db, "main"), result);
@@ -285,10 +286,6 @@ static int open_database(struct log_store *s, const char *name, struct log_store
         code = take_wal_in(s, err);
     if (code == 0)
         code = data_dir_sync(s->dir, err);
-    if (code == 0)
-        code = structure_check(s, err);
-    if (code == 0)
-        code = prepare_statements(s, err);
     state->created = empty;
     mem_free(path);
     return code;
@@ -411,18 +408,21 @@ static int entry_check(void *checking, struct entry *e, struct err *err)
     return e->kind == RAFT_CONFIGURATION ? membership_add(s, state, e, err) : 0;
 }
 
-static int log_check(struct log_store *s, struct log_store_state *state, struct err *err)
+int log_entries_check(struct log_store *s, struct log_store_state *state, struct err *err)
 {
     struct log_walk walk = {state->snapshot_index + 1, entry_check, &(struct checking){s, state}};
-    s->segments = (struct log_segments){.home = &s->home, .member_id = state->member_id};
     state->last_index = state->snapshot_index;
+    return log_segments_walk(&s->segments, s->range, &walk, LOG_WALK_TO_END, err);
+}
+
+static int list_read(struct log_store *s, const struct log_store_state *state, struct err *err)
+{
+    s->segments = (struct log_segments){.home = &s->home, .member_id = state->member_id};
     int code = log_segments_load(&s->segments, &s->meta, state->snapshot_index, err);
     if (code == 0)
         code = log_segments_survey(&s->segments, err);
     if (code == 0 && s->segments.enabled) /* an earlier process may have failed to sync a roll */
         code = data_dir_sync(&s->home.dir, err);
-    if (code == 0)
-        code = log_segments_walk(&s->segments, s->range, &walk, LOG_WALK_TO_END, err);
     return code;
 }
 
@@ -436,7 +436,7 @@ static int garbage_look(struct log_store *s, struct err *err)
     return code;
 }
 
-static int end_check(struct log_store *s, const struct log_store_state *state, struct err *err)
+int log_end_check(struct log_store *s, const struct log_store_state *state, struct err *err)
 {
     struct log_end found = {state->member_id, state->hard.term, state->last_index};
     raft_index lost = log_end_lost(s->dir, found);
@@ -458,29 +458,43 @@ static int end_check(struct log_store *s, const struct log_store_state *state, s
         sqlite3_db_filename(s->db, "main"), what, s->dir->path, LOG_END_NAME);
 }
 
-int log_store_start(struct log_store *s, const char *name, struct log_store_state *state,
-                    struct err *err)
+static int structure_judge(struct log_store *s, bool *well_formed, struct err *err)
+{
+    int code = log_structure_check(s, "PRAGMA quick_check(1)", err);
+    if (well_formed)
+        *well_formed = code == 0;
+    return code == ERR_CORRUPT && well_formed ? 0 : code;
+}
+
+int log_store_attach(struct log_store *s, const char *name, struct log_store_state *state,
+                     bool *well_formed, struct err *err)
 {
     memset(state, 0, sizeof(*state));
     int code = log_dir_open(s->dir, &s->home, err);
-    if (code == 0)
-        code = log_dir_settle(&s->home, err);
-    if (code == 0)
-        code = open_database(s, name, state, err);
-    if (code == 0)
-        code = meta_read(s, name, state, err);
-    if (code == 0)
-        code = log_check(s, state, err);
-    if (code == 0 && name) /* tools that work on a copy save what remains */
-        code = end_check(s, state, err);
-    if (code)
-        return code;
-    state->commit = log_end_commit(s->dir, state->member_id);
+    code = code ? code : log_dir_settle(&s->home, err);
+    code = code ? code : open_database(s, name, state, err);
+    code = code ? code : structure_judge(s, well_formed, err);
+    code = code ? code : prepare_statements(s, err);
+    code = code ? code : meta_read(s, name, state, err);
     s->member_id = state->member_id;
     s->hard = state->hard;
     s->base = state->snapshot_index;
-    s->last = state->last_index;
     s->kv_generation = state->kv_generation;
+    return code ? code : list_read(s, state, err);
+}
+
+int log_store_start(struct log_store *s, const char *name, struct log_store_state *state,
+                    struct err *err)
+{
+    int code = log_store_attach(s, name, state, NULL, err);
+    if (code == 0)
+        code = log_entries_check(s, state, err);
+    if (code == 0 && name) /* tools that work on a copy save what remains */
+        code = log_end_check(s, state, err);
+    if (code)
+        return code;
+    state->commit = log_end_commit(s->dir, state->member_id);
+    s->last = state->last_index;
     state->runs = s->runs;
     state->memberships = s->memberships;
     state->marks = s->marks;
