@@ -9,6 +9,7 @@
 #include "lib/base/mem.h"
 #include "lib/base/opt.h"
 #include "lib/member/snapshots_internal.h"
+#include "lib/store/state/kv_link.h"
 
 /* Each chunk earns its sender a period in which no other sender may begin a snapshot. A sender
  * that achieves 4 MiB a second can therefore pause for a while, but one that is slow or dead is
@@ -149,7 +150,7 @@ static void verified(struct work *w)
 static bool has_space(struct member *me, uint64_t bytes)
 {
     data_dir_free_bytes(me->dir, &me->disk_free, NULL);
-    return bytes == 0 || me->disk_free >= bytes + SNAPSHOT_RESERVE;
+    return bytes == 0 || kv_link_free_bytes(me->dir, me->kv_generation) >= bytes + SNAPSHOT_RESERVE;
 }
 
 static uint64_t credit_left(const struct snapshot_receive *r)

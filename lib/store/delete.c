@@ -13,6 +13,7 @@
 #include "lib/base/clock.h"
 #include "lib/store/backup/snapshot_internal.h"
 #include "lib/store/state/kv_file_internal.h"
+#include "lib/store/state/kv_link.h"
 
 enum { SMALL_BYTES = 32 << 20, STEP_BYTES = 4 << 20 };
 
@@ -52,10 +53,10 @@ static bool is_ours_alone(const struct data_dir *dir, const char *name)
 int store_delete(struct data_dir *dir, const char *name, const volatile bool *cancelled,
                  struct err *err)
 {
-    if (data_dir_file_bytes(dir, name) <= SMALL_BYTES || !is_ours_alone(dir, name))
-        return data_dir_unlink(dir, name, err);
+    int code = kv_link_exists(dir, name) ? kv_link_delete_target(dir, name, false, err) : 0;
+    if (code || data_dir_file_bytes(dir, name) <= SMALL_BYTES || !is_ours_alone(dir, name))
+        return code ? code : data_dir_unlink(dir, name, err);
     struct plain_file f = {.fd = -1};
-    int code = 0;
     if (strcmp(name, SNAPSHOT_TEMPORARY) != 0) {
         code = store_delete(dir, SNAPSHOT_TEMPORARY, cancelled, err);
         if (code == 0)

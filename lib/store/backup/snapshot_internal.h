@@ -20,7 +20,8 @@ int snapshot_cancelled(struct err *err); /* sets and returns ERR_AGAIN */
 int snapshot_checksum(struct plain_file *f, const volatile bool *cancelled, uint64_t *bytes,
                       uint32_t *crc, struct err *err);
 
-/* Deletes a file, in steps if it is large (delete.c). A missing file is not an error. If
+/* Deletes a file, in steps if it is large (delete.c). A missing file is not an error. A link to a
+ * state takes its target along (kv_link.h). If
  * `cancelled` is set, this returns ERR_AGAIN and leaves a large file, or its remainder under
  * SNAPSHOT_TEMPORARY, for the next kv_store_clean. */
 int store_delete(struct data_dir *dir, const char *name, const volatile bool *cancelled,

@@ -12,6 +12,7 @@
 #include "lib/store/backup/snapshot_internal.h"
 #include "lib/store/sqlite/write_pace.h"
 #include "lib/store/state/kv_file_internal.h"
+#include "lib/store/state/kv_link.h"
 
 enum { INCOMING_NAME_BYTES = 128 };
 
@@ -54,6 +55,8 @@ int snapshot_receive_open(struct data_dir *dir, const struct snapshot_info *expe
              expected->term, expected->bytes, expected->crc);
     struct clearing c = {.r = r, .err = err};
     int code = data_dir_each(dir, delete_other, &c, err);
+    if (code == 0)
+        code = kv_link_prepare(dir, r->name, err);
     if (code == 0)
         code = plain_open(&r->file, dir, r->name, true, err);
     if (code == 0)
@@ -225,6 +228,9 @@ static int put_in_place(struct snapshot_receiver *r, uint64_t generation, struct
     char name[KV_NAME_BYTES], beside[KV_NAME_BYTES + 16];
     kv_file_name(generation, name);
     int code = plain_sync(&r->file, err);
+    code = code ? code : kv_link_sync(r->dir, r->name, err);
+    if (code == 0 && kv_link_exists(r->dir, name)) /* an earlier one that was not installed */
+        code = store_delete(r->dir, name, NULL, err);
     for (size_t i = 0; i < sizeof(leftovers) / sizeof(leftovers[0]) && code == 0; i++) {
         snprintf(beside, sizeof(beside), "%s%s", name, leftovers[i]);
         code = data_dir_unlink(r->dir, beside, err);

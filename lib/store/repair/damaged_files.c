@@ -13,6 +13,7 @@
 #include "lib/store/log/log_dir.h"
 #include "lib/store/log/log_end.h"
 #include "lib/store/state/kv_file_internal.h"
+#include "lib/store/state/kv_link.h"
 
 /* ---- what the files show ---- */
 
@@ -40,22 +41,6 @@ bool damaged_state_header(struct data_dir *dir, uint64_t generation)
     return code == 0 && (len < sizeof(page) || !page_sum_is_right(page, 1));
 }
 
-static int note_latest(void *latest, const char *name)
-{
-    uint64_t generation;
-    const char *suffix;
-    if (kv_file_parse(name, &generation, &suffix) && !*suffix && generation > *(uint64_t *)latest)
-        *(uint64_t *)latest = generation;
-    return 0;
-}
-
-static uint64_t latest_generation(struct data_dir *dir)
-{
-    uint64_t latest = 0;
-    data_dir_each(dir, note_latest, &latest, NULL);
-    return latest;
-}
-
 uint64_t damaged_state_bytes(struct data_dir *dir, uint64_t generation)
 {
     char name[KV_NAME_BYTES];
@@ -65,7 +50,7 @@ uint64_t damaged_state_bytes(struct data_dir *dir, uint64_t generation)
 
 bool damaged_state_superseded(struct data_dir *dir, uint64_t generation)
 {
-    return damaged_state_bytes(dir, generation) == 0 && latest_generation(dir) > generation;
+    return damaged_state_bytes(dir, generation) == 0 && kv_file_latest(dir) > generation;
 }
 
 bool damaged_read_members(struct data_dir *dir, struct snapshot_info *out)
@@ -73,7 +58,7 @@ bool damaged_read_members(struct data_dir *dir, struct snapshot_info *out)
     char name[KV_NAME_BYTES];
     sqlite3 *db = NULL;
     struct err ignored;
-    kv_file_name(latest_generation(dir), name);
+    kv_file_name(kv_file_latest(dir), name);
     char *path = data_dir_join(dir, name);
     bool read =
         sq_open_immutable(path, &db, &ignored) == 0 && snapshot_info_read(db, out, &ignored) == 0;
@@ -122,7 +107,10 @@ static int move_one(void *selection, const char *name)
     const struct selection *s = selection;
     char moved[sizeof(DAMAGED_FOLDER "/") + NAME_MAX];
     snprintf(moved, sizeof(moved), DAMAGED_FOLDER "/%s", name);
-    return is_selected(s, name) ? data_dir_rename(s->dir, name, moved, s->err) : 0;
+    if (!is_selected(s, name))
+        return 0;
+    return (kv_link_exists(s->dir, name) ? kv_link_move : data_dir_rename)(s->dir, name, moved,
+                                                                           s->err);
 }
 
 /* `fd` is -1 if it is missing, or is no directory. */
@@ -220,9 +208,14 @@ static int delete_one(void *selection, const char *name)
     return is_selected(s, name) ? store_delete(s->dir, name, s->cancelled, s->err) : 0;
 }
 
-/* The file itself goes first, because without its WAL it could pass for an intact state. */
+/* The file itself goes first, because without its WAL it could pass for an intact state. A link stays, and so shows
+ * where the next state belongs. */
 int damaged_delete_state(struct data_dir *dir, uint64_t generation, struct err *err)
 {
+    char name[KV_NAME_BYTES];
+    kv_file_name(generation, name);
+    if (kv_link_exists(dir, name))
+        return kv_link_delete_target(dir, name, true, err);
     int code = kv_store_delete(dir, generation, NULL, err);
     code = code ? code : data_dir_sync(dir, err);
     return code ? code
@@ -230,11 +223,24 @@ int damaged_delete_state(struct data_dir *dir, uint64_t generation, struct err *
                                 err);
 }
 
+/* A link is deleted from the data directory, whose other links may still need its target. */
+static int discard_link(void *selection, const char *name)
+{
+    const struct selection *s = selection;
+    char kept[sizeof(DAMAGED_FOLDER "/") + NAME_MAX];
+    snprintf(kept, sizeof(kept), DAMAGED_FOLDER "/%s", name);
+    return is_selected(s, name) && kv_link_exists(s->dir, kept)
+               ? store_delete(s->dir, kept, s->cancelled, s->err)
+               : 0;
+}
+
 int damaged_discard(struct data_dir *dir, const volatile bool *cancelled, struct err *err)
 {
     struct data_dir folder = folder_open(dir);
-    struct selection all = {&folder, 0, cancelled, err};
-    int code = is_marked(&folder) ? data_dir_each(&folder, delete_one, &all, err) : 0;
+    struct selection links = {dir, 0, cancelled, err}, all = {&folder, 0, cancelled, err};
+    const bool ours = is_marked(&folder);
+    int code = ours ? data_dir_each(&folder, discard_link, &links, err) : 0;
+    code = code || !ours ? code : data_dir_each(&folder, delete_one, &all, err);
     folder_close(&folder);
     return code;
 }

@@ -13,6 +13,7 @@
 #include "lib/base/mem.h"
 #include "lib/store/backup/snapshot_internal.h"
 #include "lib/store/state/kv_file_internal.h"
+#include "lib/store/state/kv_link.h"
 
 static void put64(uint8_t *out, uint64_t v)
 {
@@ -101,6 +102,22 @@ int kv_sessions_read(sqlite3 *db, struct session **out, size_t *out_count, struc
 void kv_file_name(uint64_t generation, char out[KV_NAME_BYTES])
 {
     snprintf(out, KV_NAME_BYTES, "kv.%" PRIu64 ".db", generation);
+}
+
+static int note_latest(void *latest, const char *name)
+{
+    uint64_t generation;
+    const char *suffix;
+    if (kv_file_parse(name, &generation, &suffix) && !*suffix && generation > *(uint64_t *)latest)
+        *(uint64_t *)latest = generation;
+    return 0;
+}
+
+uint64_t kv_file_latest(struct data_dir *dir)
+{
+    uint64_t latest = 0;
+    data_dir_each(dir, note_latest, &latest, NULL);
+    return latest;
 }
 
 int kv_cache_set(sqlite3 *db, int kib, struct err *err)
@@ -237,8 +254,9 @@ static int delete_other(void *argument, const char *name)
     uint64_t generation;
     const char *suffix;
     bool other;
+    /* A link that has lost its target still shows where the next state belongs. */
     if (kv_file_parse(name, &generation, &suffix))
-        other = generation != p->generation || !p->exists;
+        other = generation != p->generation || (!p->exists && *suffix);
     else
         other = kv_file_is_left_over(name);
     /* A node never creates a subdirectory, so one is left alone whatever its name. */
@@ -289,13 +307,17 @@ int kv_file_create(struct data_dir *dir, const char *name, struct err *err)
 {
     char *path = data_dir_join(dir, "kv.new");
     sqlite3 *db = NULL;
-    int code = plain_create(dir, "kv.new", err);
+    int code = kv_link_prepare(dir, "kv.new", err);
+    if (code == 0)
+        code = plain_create(dir, "kv.new", err);
     if (code == 0)
         code = sq_open(path, SQ_CREATE | SQ_SUMS, &db, err);
     if (code == 0)
         code = fill_new(db, err);
     sq_close(db);
     mem_free(path);
+    if (code == 0)
+        code = kv_link_sync(dir, "kv.new", err);
     if (code == 0)
         code = data_dir_rename(dir, "kv.new", name, err);
     return code;

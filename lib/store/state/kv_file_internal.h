@@ -33,6 +33,8 @@ struct kv_head {
 };
 
 void kv_file_name(uint64_t generation, char out[KV_NAME_BYTES]);
+/* Returns the highest generation that has a file or a link in the directory, or 0. */
+uint64_t kv_file_latest(struct data_dir *dir);
 /* Creates an empty state of format 2. The directory is not synced. */
 int kv_file_create(struct data_dir *dir, const char *name, struct err *err);
 int kv_head_read(struct sq_meta *meta, struct kv_head *out, struct err *err);

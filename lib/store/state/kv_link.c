@@ -1,0 +1,190 @@
+#include "lib/store/state/kv_link.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+#include "lib/base/mem.h"
+#include "lib/base/prng.h"
+#include "lib/store/repair/damaged_files.h"
+#include "lib/store/state/kv_file_internal.h"
+
+#define INFIX "-state-"
+
+enum { ADDED_BYTES = sizeof(INFIX) - 1 + HEX64_BYTES - 1 };
+
+bool kv_link_exists(const struct data_dir *dir, const char *name)
+{
+    struct stat st;
+    return fstatat(dir->fd, name, &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISLNK(st.st_mode);
+}
+
+/* Returns the length of the path that the operator has chosen, with which those of all later states begin. */
+static size_t stem_length(const char *path)
+{
+    const size_t len = strlen(path);
+    return len > ADDED_BYTES && data_dir_name_is(path + len - ADDED_BYTES, INFIX "@")
+               ? len - ADDED_BYTES
+               : len;
+}
+
+static char *parent_of(const char *path)
+{
+    char *parent = mem_strdup(path), *slash = strrchr(parent, '/');
+    slash[slash == parent] = '\0';
+    return parent;
+}
+
+/* ---- where the next state belongs ---- */
+
+/* A member that has given up its log has moved its link to the folder of damaged files. That link counts only while its
+ * target exists. `*target` is NULL for a state in the data directory. */
+static int latest_target(struct data_dir *dir, char **target, struct err *err)
+{
+    struct data_dir folder = {.path = data_dir_join(dir, DAMAGED_FOLDER)};
+    char name[KV_NAME_BYTES], kept[sizeof(DAMAGED_FOLDER "/") + KV_NAME_BYTES];
+    const uint64_t own = kv_file_latest(dir);
+    kv_file_name(own > 0 ? own : kv_file_latest(&folder), name);
+    mem_free(folder.path);
+    snprintf(kept, sizeof(kept), DAMAGED_FOLDER "/%s", name);
+    const char *link = own > 0 ? name : kept;
+    *target = NULL;
+    if (!kv_link_exists(dir, link) || (own == 0 && faccessat(dir->fd, link, F_OK, 0) != 0))
+        return 0;
+    return data_dir_resolve(dir, link, "", target, err);
+}
+
+uint64_t kv_link_free_bytes(const struct data_dir *dir, uint64_t generation)
+{
+    char name[KV_NAME_BYTES], *target = NULL;
+    struct statvfs v;
+    uint64_t bytes = 0;
+    kv_file_name(generation, name);
+    if (kv_link_exists(dir, name))
+        data_dir_resolve(dir, name, "", &target, NULL);
+    char *parent = target ? parent_of(target) : NULL;
+    if (parent && statvfs(parent, &v) == 0)
+        bytes = (uint64_t)v.f_bavail * v.f_frsize;
+    else
+        data_dir_free_bytes(dir, &bytes, NULL);
+    mem_free(parent);
+    mem_free(target);
+    return bytes;
+}
+
+static int link_make(struct data_dir *dir, const char *target, const char *name, struct err *err)
+{
+    if (symlinkat(target, dir->fd, name) != 0)
+        return err_errno(err, errno == ENOSPC ? ERR_DISK_FULL : ERR_IO, errno,
+                         "%s/%s: cannot create a link", dir->path, name);
+    char *path = data_dir_join(dir, name);
+    int code = data_dir_sync_beside(path, err);
+    mem_free(path);
+    return code;
+}
+
+/* The link is durable before its target exists, so no crash leaves a file there that nothing would delete. */
+int kv_link_prepare(struct data_dir *dir, const char *name, struct err *err)
+{
+    char *target = NULL, next[PATH_MAX + ADDED_BYTES], random[HEX64_BYTES];
+    struct stat st;
+    int code = file_stat(dir->fd, name, AT_SYMLINK_NOFOLLOW, &st, err);
+    if (code == 0 && st.st_mode == 0)
+        code = latest_target(dir, &target, err);
+    if (!target)
+        return code;
+    char *parent = parent_of(target);
+    snprintf(next, sizeof(next), "%.*s" INFIX "%s", (int)stem_length(target), target,
+             hex64(random_id(), random));
+    if (access(parent, W_OK) != 0)
+        code = err_errno(err, ERR_IO, errno,
+                         "%s: the state is a symbolic link into %s, where no file can be created; "
+                         "mount that disk, or delete the link",
+                         dir->path, parent);
+    mem_free(parent);
+    mem_free(target);
+    return code ? code : link_make(dir, next, name, err);
+}
+
+int kv_link_sync(struct data_dir *dir, const char *name, struct err *err)
+{
+    char *target = NULL;
+    int code = kv_link_exists(dir, name) ? data_dir_resolve(dir, name, "", &target, err) : 0;
+    if (target)
+        code = data_dir_sync_beside(target, err);
+    mem_free(target);
+    return code;
+}
+
+/* A relative link would lead elsewhere from another directory, so it is made anew. */
+int kv_link_move(struct data_dir *dir, const char *from, const char *to, struct err *err)
+{
+    char *target = NULL;
+    int code = data_dir_resolve(dir, from, "", &target, err);
+    code = code ? code : data_dir_unlink(dir, to, err);
+    code = code ? code : link_make(dir, target, to, err);
+    mem_free(target);
+    return code ? code : data_dir_unlink(dir, from, err);
+}
+
+/* ---- deleting ---- */
+
+static int stop_at_successor(void *stem, const char *name)
+{
+    const size_t len = strlen(stem);
+    return stem_length(name) == len && name[len] && strncmp(name, stem, len) == 0;
+}
+
+static bool is_ours(char *target)
+{
+    struct data_dir there = {.path = parent_of(target)};
+    const bool ours = target[stem_length(target)] ||
+                      data_dir_each(&there, stop_at_successor, strrchr(target, '/') + 1, NULL) > 0;
+    mem_free(there.path);
+    return ours;
+}
+
+struct sharing {
+    struct data_dir *dir;
+    const char *name, *target;
+};
+
+/* The operator may have copied a link. */
+static int stop_at_other_link(void *sharing, const char *name)
+{
+    const struct sharing *s = sharing;
+    char *target = NULL;
+    const bool same = strcmp(name, s->name) != 0 && kv_link_exists(s->dir, name) &&
+                      data_dir_resolve(s->dir, name, "", &target, NULL) == 0 &&
+                      strcmp(target, s->target) == 0;
+    mem_free(target);
+    return same;
+}
+
+/* The file itself goes first, because without its WAL it could pass for an intact state. */
+int kv_link_delete_target(struct data_dir *dir, const char *name, bool forced, struct err *err)
+{
+    static const char *const suffixes[] = {"",         "-wal",          "-shm",
+                                           "-journal", SUM_LIST_SUFFIX, KV_REPACK_SUFFIX};
+    char *target = NULL, path[PATH_MAX + sizeof(KV_REPACK_SUFFIX) + 1];
+    if (data_dir_resolve(dir, name, "", &target, NULL) != 0)
+        return 0; /* the link leads nowhere */
+    char *parent = parent_of(target);
+    struct sharing sharing = {dir, name, target};
+    const bool deletes = access(parent, F_OK) == 0 && (forced || is_ours(target)) &&
+                         data_dir_each(dir, stop_at_other_link, &sharing, NULL) == 0;
+    int code = 0;
+    for (size_t i = 0; deletes && code == 0 && i < sizeof(suffixes) / sizeof(suffixes[0]); i++) {
+        snprintf(path, sizeof(path), "%s%s", target, suffixes[i]);
+        code = data_dir_unlink(dir, path, err);
+        code = code || i > 0 ? code : data_dir_sync_beside(target, err);
+    }
+    code = code || !deletes ? code : data_dir_sync_beside(target, err);
+    mem_free(parent);
+    mem_free(target);
+    return code;
+}
