@@ -125,6 +125,7 @@
     X(REPLACEMENTS_STOPPED, "a leader refuses to replace a node too often")                        \
     X(WAL_REUSED, "a roll of the log takes the WAL of a spare")                                    \
     X(LOG_SHED, "a start drops a damaged part of the log, which the state has")                    \
+    X(WAL_MENDED, "a start replaces a WAL of the log that has a flipped bit")                      \
     X(RESULT_SETTLED, "a result names a version that its entry then gives back")                   \
     X(TALLY_TRIMMED, "the history no longer has the events that would correct a tally")            \
     X(SHARD_REPLY_LOST, "a write gets no reply from another shard")

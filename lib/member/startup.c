@@ -271,40 +271,59 @@ static int open_log_files(struct member *me, struct log_store_state *s, struct e
 }
 
 /* A member with a commit conflict keeps all that it has. */
-static bool may_shed(struct member *me, const struct err *err)
+static bool may_repair_log(struct member *me, const struct err *err)
 {
     return !me->log_store && me->options.heal != MEMBER_HEAL_OFF && !heal_has_conflict(me) &&
            (damage_is_meant(err) || damaged_log_header(me->dir, err));
 }
 
-/* `err` has the damage, and keeps it if that cannot be dropped. Any other failure is no reason to give up the log. */
-static int shed_log(struct member *me, struct log_store_state *s, struct err *err)
+static int mend_log(struct member *me, struct err *outcome)
 {
-    const char *name = me->dropin ? DROPIN_LOG_NAME : me->options.name;
-    char quoted[2 * ERR_TEXT_BYTES];
-    struct err why = {0};
+    int code = log_mend_wals(me->dir, outcome);
+    if (code == 0)
+        err_set(outcome, 0, "a WAL with one flipped bit has been rewritten");
+    return code;
+}
+
+static int shed_log(struct member *me, struct err *outcome)
+{
     raft_index base = 0;
-    int code = log_shed(me->dir, name, &base, &why);
-    if (code == ERR_DISK_FULL && data_dir_ballast_drop(me->dir))
-        code = log_shed(me->dir, name, &base, &why);
-    if (code == ERR_CORRUPT) {
-        log_info("log not repaired", "what=%s", log_quote(why.text, quoted, sizeof(quoted)));
-        return code;
+    int code = log_shed(me->dir, me->dropin ? DROPIN_LOG_NAME : me->options.name, &base, outcome);
+    if (code == 0)
+        err_set(outcome, 0, "the entries up to %llu are dropped, because kv.db has them",
+                (unsigned long long)base);
+    return code;
+}
+
+/* `err` has the damage, and keeps it if no remedy applies. Any other failure is no reason to give up the log. */
+static int repair_log(struct member *me, struct log_store_state *s, struct err *err)
+{
+    static int (*const remedies[])(struct member *, struct err *) = {mend_log, shed_log};
+    char what[2 * ERR_TEXT_BYTES], cause[2 * ERR_TEXT_BYTES];
+    struct err outcome = {0};
+    int code = 0;
+    for (size_t i = 0; i < sizeof(remedies) / sizeof(remedies[0]) && may_repair_log(me, err); i++) {
+        code = remedies[i](me, &outcome);
+        if (code == ERR_DISK_FULL && data_dir_ballast_drop(me->dir))
+            code = remedies[i](me, &outcome);
+        if (code == ERR_CORRUPT)
+            continue;
+        if (code != 0)
+            return err_copy(err, code, &outcome);
+        log_warn("log repaired", "what=%s cause=%s", log_quote(outcome.text, what, sizeof(what)),
+                 log_quote(err->text, cause, sizeof(cause)));
+        *err = (struct err){0};
+        err->code = open_log_files(me, s, err);
     }
-    if (code != 0)
-        return err_copy(err, code, &why);
-    log_warn("log repaired",
-             "what=\"the entries up to %llu are dropped, because kv.db has them\" cause=%s",
-             (unsigned long long)base, log_quote(err->text, quoted, sizeof(quoted)));
-    *err = (struct err){0};
-    return open_log_files(me, s, err);
+    if (code == ERR_CORRUPT)
+        log_info("log not repaired", "what=%s", log_quote(outcome.text, what, sizeof(what)));
+    return err->code;
 }
 
 static int open_log(struct member *me, struct log_store_state *s, struct err *err)
 {
-    int code = err->code = open_log_files(me, s, err);
-    if (may_shed(me, err))
-        code = shed_log(me, s, err);
+    err->code = open_log_files(me, s, err);
+    int code = err->code ? repair_log(me, s, err) : 0;
     if (code == 0 && s->unnamed)
         code = restore_check_start(me->dir, s, err);
     if (code == 0) /* before a restored directory is given its name */

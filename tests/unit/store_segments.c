@@ -203,6 +203,46 @@ static void test_interruptions(void)
     ok(good, "a full disk only delays a roll");
 }
 
+/* Returns whether the sync has been reached. */
+static bool fail_directory_sync(unsigned after, bool restarts, bool *good)
+{
+    struct rig r = {.path = store_fresh_path("unsynced")};
+    char rule[64];
+    must(start(&r) == 0);
+    for (int i = 0; i < 4; i++)
+        append(&r, 4000);
+    raft_index acknowledged = r.last;
+    if (restarts)
+        stop(&r);
+    snprintf(rule, sizeof(rule), "dir sync error after=%u count=1", after);
+    must(test_vfs_rules(rule, NULL) == 0);
+    const int code = restarts ? start(&r) : log_store_tidy(r.store, SMALL_SEGMENT, false, NULL);
+    if (code == 0) {
+        append(&r, 10);
+        acknowledged = r.last;
+    }
+    must(test_vfs_rules("* any powerloss", NULL) == 0);
+    must(data_dir_open(store_fresh_path("trigger"), &(struct data_dir *){0}, NULL) != 0);
+    if (r.store)
+        stop(&r);
+    test_vfs_restart();
+    *good &= start(&r) == 0 && r.last == acknowledged;
+    if (r.store)
+        stop(&r);
+    return code != 0;
+}
+
+/* SQLite ignores the failure of its own sync of the directory. */
+static void test_unsynced_names(bool restarts)
+{
+    bool good = true;
+    unsigned after = 0;
+    while (fail_directory_sync(after, restarts, &good))
+        after++;
+    ok(good && after > 1, "no failed sync of the directory in a %s loses the name of the WAL",
+       restarts ? "start" : "roll");
+}
+
 /* A file system may store the second rename before the first. */
 static void test_reordered_renames(void)
 {
@@ -411,6 +451,8 @@ int main(void)
     test_page_sizes();
     test_damage();
     test_interruptions();
+    test_unsynced_names(false);
+    test_unsynced_names(true);
     test_reordered_renames();
     return done();
 }

@@ -6,6 +6,7 @@
 #include <pthread.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -14,9 +15,11 @@
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
 #include "lib/store/fault/test_vfs.h"
+#include "lib/store/repair/damaged_files.h"
 #include "lib/store/sqlite/page_sum.h"
 #include "lib/store/sqlite/sqlite_util.h"
 #include "lib/store/sqlite/write_pace.h"
+#include "lib/store/state/kv_link.h"
 #include "tests/unit/store.h"
 #include "tests/unit/tap.h"
 
@@ -315,6 +318,86 @@ static void test_cancelled(void)
     is_i64(snapshot_receive_finish(r, 2, NULL, &got, &err), 0, "and whole");
     snapshot_receive_close(r, false);
     data_dir_close(dir);
+    sender_release(&s);
+}
+
+/* ---- a state on another disk ---- */
+
+struct linked {
+    struct data_dir *dir;
+    char disk[600];
+};
+
+/* The link is a relative one. Another node has its state on the same disk. */
+static struct linked linked_open(void)
+{
+    struct linked l;
+    char path[700], moved[700];
+    const char *top = store_fresh_path("linked");
+    snprintf(l.disk, sizeof(l.disk), "%s/disk", top);
+    snprintf(path, sizeof(path), "%s/data", top);
+    must(mkdir(top, 0700) == 0 && mkdir(l.disk, 0700) == 0);
+    must(data_dir_open(path, &l.dir, NULL) == 0 && kv_store_prepare(l.dir, 1, true, NULL) == 0);
+    snprintf(path, sizeof(path), "%s/data/kv.1.db", top);
+    snprintf(moved, sizeof(moved), "%s/own", l.disk);
+    must(rename(path, moved) == 0 && symlink("../disk/own", path) == 0);
+    store_write_file(l.disk, "own-wal", "", 0);
+    store_write_file(l.disk, "other", "x", 1);
+    return l;
+}
+
+static bool lies_there(const struct linked *l, const char *name, size_t files)
+{
+    return kv_link_exists(l->dir, name) && store_file_bytes(data_dir_path(l->dir), name) > 0 &&
+           store_count_files(l->disk, "own") == files && store_count_files(l->disk, "other") == 1;
+}
+
+static void test_linked(void)
+{
+    struct sender s = {0};
+    struct snapshot_receiver *r;
+    char path[700];
+    sender_init(&s, "sender", 1, 50);
+    struct linked l = linked_open();
+    must(snapshot_receive_open(l.dir, &s.info, NULL, &r, NULL) == 0);
+    must(snapshot_receive_chunk(r, 0, s.bytes, 100, NULL) == 0);
+    snapshot_receive_close(r, true);
+    is_u64(store_count_files(l.disk, "own-state-"), 1, "a snapshot is received beside the target");
+    ok(kv_store_clean(l.dir, 1, NULL, NULL) == 0 && lies_there(&l, "kv.1.db", 2),
+       "a start deletes its remains there");
+    for (int i = 0; i < 2; i++)
+        must(receive(l.dir, &s.info, s.bytes, 2, NULL) == 0);
+    ok(lies_there(&l, "kv.2.db", 3), "the new state is a link too");
+    ok(kv_store_clean(l.dir, 2, NULL, NULL) == 0 && lies_there(&l, "kv.2.db", 1),
+       "the former one is deleted with its WAL");
+    ok(!store_kv_differs(l.dir, 2, s.rig.map), "and the new one has the data");
+    must(damaged_delete_state(l.dir, 2, NULL) == 0 && kv_store_clean(l.dir, 2, NULL, NULL) == 0);
+    is_u64(store_count_files(l.disk, "own"), 0, "a repair that needs the space frees it there");
+    ok(receive(l.dir, &s.info, s.bytes, 3, NULL) == 0 && lies_there(&l, "kv.3.db", 1),
+       "and still knows the disk");
+    data_dir_close(l.dir);
+
+    l = linked_open();
+    must(receive(l.dir, &s.info, s.bytes, 2, NULL) == 0 && damaged_keep_state(l.dir, 1, NULL) == 0);
+    ok(kv_store_clean(l.dir, 2, NULL, NULL) == 0 && lies_there(&l, DAMAGED_FOLDER "/kv.1.db", 3),
+       "a damaged state is kept on its disk");
+    ok(damaged_discard(l.dir, NULL, NULL) == 0 && lies_there(&l, "kv.2.db", 1),
+       "and is discarded there");
+    must(damaged_keep_all(l.dir, NULL) == 0);
+    ok(kv_store_prepare(l.dir, 1, true, NULL) == 0 && lies_there(&l, "kv.1.db", 2),
+       "a member that has given up its log keeps the disk");
+    data_dir_close(l.dir);
+
+    l = linked_open();
+    snprintf(path, sizeof(path), "%s/kv.9.db", data_dir_path(l.dir));
+    must(receive(l.dir, &s.info, s.bytes, 2, NULL) == 0 && symlink("kv.1.db", path) == 0);
+    must(kv_store_delete(l.dir, 9, NULL, NULL) == 0);
+    ok(lies_there(&l, "kv.1.db", 3), "a target stays while another link leads to it");
+    store_remove_dir(l.disk);
+    struct err err = {0};
+    ok(receive(l.dir, &s.info, s.bytes, 3, &err) == ERR_IO && strstr(err.text, "mount that disk"),
+       "without the disk, no state is received");
+    data_dir_close(l.dir);
     sender_release(&s);
 }
 
@@ -851,6 +934,7 @@ int main(void)
     test_resume();
     test_again();
     test_cancelled();
+    test_linked();
     test_cannot_be_looked_at();
     test_large_files();
     test_refused();

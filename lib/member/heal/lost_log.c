@@ -12,6 +12,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/member/heal/heal_internal.h"
+#include "lib/policy/dispensable_log.h"
 
 enum { LOST_LOG_POLL_US = 100000 };
 
@@ -45,31 +46,6 @@ static bool is_self(const struct member *me, const struct api_member *m)
     return strcmp(m->name, me->options.name) == 0 && strcmp(m->url, me->options.advertise) == 0;
 }
 
-/* Returns why the cluster may still need this member's log, or NULL. Only a leader's status has the members' matches.
- * It may yet commit an entry that it has counted for this member, so the others must have those too. */
-static const char *obstacle_in(const struct member *me, const struct api_status *s)
-{
-    raft_index needed = s->commit;
-    uint32_t voters = 0, complete = 0;
-    bool listed = false;
-    for (const struct api_member *m = s->members; m < s->members + s->member_count; m++) {
-        if (is_self(me, m) && m->reachable)
-            return "the leader still hears from this member";
-        listed |= is_self(me, m);
-        needed = is_self(me, m) && m->match > needed ? m->match : needed;
-    }
-    if (!listed)
-        return "the cluster has no member with this node's name and URL";
-    if (s->change.phase && strcmp(s->change.phase, "catching_up") != 0)
-        return "a change of members is in progress";
-    for (const struct api_member *m = s->members; m < s->members + s->member_count; m++) {
-        const bool votes = strcmp(m->role, "voter") == 0;
-        voters += votes;
-        complete += votes && m->reachable && m->match >= needed && needed > 0;
-    }
-    return complete > voters / 2 ? NULL : "no majority of the other members has all entries";
-}
-
 static void give_up_log(struct healing *h, const struct api_status *s)
 {
     struct repair_record r = h->record;
@@ -99,7 +75,7 @@ static void status_came(void *contact, const struct http_result *result)
     if (!h->stopped && !member_stopping(me) && result->code == 0 && result->status == 200 &&
         api_status_decode(result->body, s, NULL) == 0 && s->leader[0] &&
         (!me->has_cluster || digest_equal(s->cluster, me->cluster_id))) {
-        const char *obstacle = obstacle_in(me, s);
+        const char *obstacle = dispensable_log_obstacle(s, me->options.name, me->options.advertise);
         if (obstacle)
             heal_say(h, true, "%s", obstacle);
         else

@@ -11,6 +11,7 @@
 
 #include "lib/base/mem.h"
 #include "lib/store/fault/fault_internal.h"
+#include "lib/store/sectors.h"
 #include "lib/store/store_internal.h"
 
 static int ask(const char *name, enum fault_operation operation)
@@ -29,7 +30,7 @@ int fault_plain_write(const char *path, int fd, uint64_t offset, const void *dat
     int errnum = fault_rules_begin(path, FAULT_WRITE);
     if (errnum == 0 && memory && fstat(fd, &st) == 0) {
         uint8_t *old = mem_zalloc(len);
-        if (pread(fd, old, len, (off_t)offset) < 0)
+        if (sectors_pread(fd, old, len, (off_t)offset) < 0)
             errnum = errno;
         memory->write(path, (uint64_t)st.st_size, offset, old, data, len);
         mem_free(old);
@@ -48,7 +49,7 @@ int fault_plain_truncate(const char *path, int fd, uint64_t bytes)
     if (errnum == 0 && memory && fstat(fd, &st) == 0 && (uint64_t)st.st_size > bytes) {
         size_t len = (size_t)st.st_size - bytes;
         uint8_t *old = mem_zalloc(len);
-        if (pread(fd, old, len, (off_t)bytes) < 0)
+        if (sectors_pread(fd, old, len, (off_t)bytes) < 0)
             errnum = errno;
         memory->truncate(path, (uint64_t)st.st_size, bytes, old, len);
         mem_free(old);

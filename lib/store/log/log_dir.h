@@ -4,8 +4,9 @@
  *
  *     raft.db-segment-N, raft.db-segment-N-wal    a former raft.db, which is only read
  *     raft.db-segment-N-next                      the file that is about to replace raft.db, when that becomes segment N
+ *     raft.db-wal-mended                          the copy that is about to replace a WAL (log_shed.h)
  *
- * That replacement, called a roll, takes three renames. It is decided by the first of them that reaches the disk, and
+ * The replacement of raft.db, called a roll, takes three renames. It is decided by the first of them that reaches the disk, and
  * is then completed by whoever opens the log next.
  */
 #ifndef RAFTKV_STORE_LOG_LOG_DIR_H
@@ -14,6 +15,8 @@
 #include <limits.h>
 
 #include "lib/store/store_internal.h"
+
+#define LOG_MENDED_SUFFIX "-wal-mended"
 
 enum { LOG_NAME_BYTES = NAME_MAX + 64 };
 enum { LOG_PAGE_SMALL = 1024, LOG_PAGE_LARGE = 4096 };

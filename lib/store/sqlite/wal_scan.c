@@ -54,6 +54,8 @@ struct scan {
     size_t read;        /* bytes read of the frame; short only at the end of the file */
     bool ours_behind;   /* the first bad frame or a later one has the salts of this generation */
     bool commit_behind; /* such a frame ends a transaction */
+    bool guesses;       /* see rot_guess */
+    bool uncertain;     /* the bit that it has reported is one of several */
 };
 
 static void sum_add(struct scan *s, const uint8_t *p, size_t len)
@@ -245,6 +247,45 @@ static bool rot_undo(struct scan *s, const uint32_t before[2], struct wal_scan *
     return true;
 }
 
+static bool is_any(const struct scan *s, const void *argument)
+{
+    (void)s;
+    (void)argument;
+    return true;
+}
+
+static bool is_other(const struct scan *s, const void *frame)
+{
+    return memcmp(s->frame, frame, s->frame_bytes) != 0;
+}
+
+/* Like rot_undo, for a commit whose seal has been overwritten. If several bits would do, none may lie in the frame's header,
+ * because a wrong page number would bring back an earlier version of a page. */
+static bool rot_guess(struct scan *s, const uint32_t before[2], struct wal_scan *out)
+{
+    struct turning first = {.before = {before[0], before[1]}, .wanted = is_any}, other = first;
+    if (!s->guesses || out->rotten_bit || !turn_one(s, &first))
+        return false;
+    uint8_t *turned = mem_dup(s->frame, s->frame_bytes);
+    const uint8_t mask = (uint8_t)(1U << (first.bit % 8));
+    bool in_header = first.bit < (size_t)FRAME_HEADER_BYTES * 8;
+    other.wanted = is_other;
+    other.argument = turned;
+    s->frame[first.bit / 8] ^= mask;
+    for (size_t bit = 0; !s->uncertain && bit < (size_t)FRAME_HEADER_BYTES * 8; bit++)
+        s->uncertain = turn(s, &other, bit);
+    in_header |= s->uncertain;
+    s->uncertain = s->uncertain || turn_one(s, &other);
+    memcpy(s->frame, turned, s->frame_bytes);
+    mem_free(turned);
+    if (s->uncertain && in_header) {
+        s->frame[first.bit / 8] ^= mask;
+        return false;
+    }
+    out->rotten_bit = (HEADER_BYTES + out->frames * s->frame_bytes) * 8 + first.bit;
+    return frame_good(s, before);
+}
+
 /* ---- corruption, or a torn tail ---- */
 
 /* Disks write whole sectors, so a frame header that lies within one sector is reliable even if
@@ -376,7 +417,8 @@ static int frames_check(struct scan *s, uint32_t page_bytes, struct wal_scan *ou
     int code = header_check(s, header, page_bytes, &usable, err);
     while (code == 0 && usable && frame_next(s)) {
         const uint32_t before[2] = {s->sum[0], s->sum[1]};
-        if (s->unreadable || (!frame_good(s, before) && !rot_undo(s, before, out)))
+        if (s->unreadable ||
+            !(frame_good(s, before) || rot_undo(s, before, out) || rot_guess(s, before, out)))
             return tail_check(s, before, out, err);
         out->frames++;
         if (be32(s->frame + FRAME_AT_COMMIT))
@@ -385,20 +427,83 @@ static int frames_check(struct scan *s, uint32_t page_bytes, struct wal_scan *ou
     return code;
 }
 
+/* The caller calls scan_close, even after an error. */
+static int scan_file(struct scan *s, uint32_t page_bytes, struct wal_scan *out, struct err *err)
+{
+    *out = (struct wal_scan){0};
+    s->frame_bytes = FRAME_HEADER_BYTES + page_bytes;
+    s->offset = HEADER_BYTES;
+    s->frame = mem_alloc(s->frame_bytes);
+    s->fd = open(s->path, O_RDONLY | O_CLOEXEC);
+    if (s->fd < 0)
+        return errno == ENOENT ? 0 : err_errno(err, ERR_IO, errno, "%s: cannot open", s->path);
+    int code = frames_check(s, page_bytes, out, err);
+    if (code == 0 && s->errnum != 0)
+        code = err_errno(err, ERR_IO, s->errnum, "%s: cannot read", s->path);
+    return code;
+}
+
+static void scan_close(struct scan *s)
+{
+    if (s->fd >= 0)
+        close(s->fd);
+    mem_free(s->frame);
+}
+
 int wal_scan(const char *path, uint32_t page_bytes, struct wal_scan *out, struct err *err)
 {
-    struct scan s = {.fd = open(path, O_RDONLY | O_CLOEXEC),
-                     .path = path,
-                     .frame_bytes = FRAME_HEADER_BYTES + page_bytes,
-                     .offset = HEADER_BYTES};
-    *out = (struct wal_scan){0};
-    if (s.fd < 0)
-        return errno == ENOENT ? 0 : err_errno(err, ERR_IO, errno, "%s: cannot open", path);
-    s.frame = mem_alloc(s.frame_bytes);
-    int code = frames_check(&s, page_bytes, out, err);
-    if (code == 0 && s.errnum != 0)
-        code = err_errno(err, ERR_IO, s.errnum, "%s: cannot read", path);
-    close(s.fd);
-    mem_free(s.frame);
+    struct scan s = {.path = path};
+    int code = scan_file(&s, page_bytes, out, err);
+    scan_close(&s);
+    return code;
+}
+
+/* ---- mending ---- */
+
+/* Reads a frame again, corrects the bit if that is certain, and gives the frame the checksums that follow `s->sum`. It must
+ * still continue `stored`, or a new error of reading would get valid checksums too. */
+static bool frame_renew(struct scan *s, uint64_t offset, uint64_t bit, uint32_t stored[2])
+{
+    const uint32_t before[2] = {s->sum[0], s->sum[1]};
+    const bool has_bit = bit / 8 >= offset && bit / 8 < offset + s->frame_bytes;
+    uint8_t *byte = has_bit ? &s->frame[bit / 8 - offset] : s->frame;
+    const uint8_t mask = has_bit ? (uint8_t)(1U << (bit % 8)) : 0;
+    if (!bytes_at(s, offset, s->frame, s->frame_bytes))
+        return false;
+    *byte ^= mask;
+    if (!frame_good(s, stored))
+        return false;
+    memcpy(stored, s->sum, sizeof(s->sum));
+    *byte ^= s->uncertain ? mask : 0;
+    sum_goes_on(s, before);
+    be32enc(s->frame + FRAME_AT_SUM, s->sum[0]);
+    be32enc(s->frame + FRAME_AT_SUM + 4, s->sum[1]);
+    return true;
+}
+
+int wal_mend(const char *path, uint32_t page_bytes,
+             int (*write)(void *self, uint64_t offset, const void *data, size_t len,
+                          struct err *err),
+             void *self, struct err *err)
+{
+    struct scan s = {.path = path, .guesses = true};
+    struct wal_scan found;
+    uint8_t header[HEADER_BYTES] = {0};
+    /* A torn tail needs no guess. */
+    if (wal_scan(path, page_bytes, &found, NULL) != ERR_CORRUPT && !found.rotten_bit)
+        return ERR_NOT_FOUND;
+    /* A second bit would pass for a torn tail if it lay in the last commit. */
+    const bool mends = scan_file(&s, page_bytes, &found, NULL) == 0 && found.rotten_bit &&
+                       !found.torn_commit && bytes_at(&s, 0, header, sizeof(header));
+    uint32_t stored[2] = {be32(header + AT_SUM), be32(header + AT_SUM + 4)};
+    memcpy(s.sum, stored, sizeof(s.sum));
+    int code = mends ? write(self, 0, header, sizeof(header), err) : ERR_NOT_FOUND;
+    for (uint64_t i = 0; code == 0 && i < found.committed; i++) {
+        const uint64_t offset = HEADER_BYTES + i * s.frame_bytes;
+        code = frame_renew(&s, offset, found.rotten_bit, stored)
+                   ? write(self, offset, s.frame, s.frame_bytes, err)
+                   : ERR_NOT_FOUND;
+    }
+    scan_close(&s);
     return code;
 }

@@ -25,6 +25,7 @@
 #define RAFTKV_STORE_WAL_SCAN_H
 
 #include <stdbool.h>
+#include <stddef.h>
 #include <stdint.h>
 
 #include "lib/base/err.h"
@@ -40,6 +41,14 @@ struct wal_scan {
 /* Returns 0, ERR_CORRUPT (naming the file and frame) or ERR_IO. A missing or empty file counts
  * as having no frames. */
 int wal_scan(const char *path, uint32_t page_bytes, struct wal_scan *out, struct err *err);
+
+/* Passes the committed frames of a WAL whose only damage is one flipped bit to `write`, as a valid WAL. The bit is corrected
+ * if the checksums identify it. Often several bits of the page would do; the page then stays as it is, so its contents must
+ * have checksums of their own. Returns ERR_NOT_FOUND, without a message, for a WAL that is intact or has other damage. */
+int wal_mend(const char *path, uint32_t page_bytes,
+             int (*write)(void *self, uint64_t offset, const void *data, size_t len,
+                          struct err *err),
+             void *self, struct err *err);
 
 /* Writes the 32 bytes with which a WAL begins. */
 void wal_header_make(uint8_t *out, uint32_t page_bytes, uint64_t salts);

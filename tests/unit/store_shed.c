@@ -1,0 +1,359 @@
+/* A start drops a damaged part of the log if the state has it, and never more than that. */
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "lib/base/mem.h"
+#include "lib/base/prng.h"
+#include "lib/store/fault/test_vfs.h"
+#include "lib/store/log/log_shed.h"
+#include "lib/store/sqlite/sqlite_util.h"
+#include "tests/unit/store.h"
+#include "tests/unit/tap.h"
+
+enum { APPEND = 4, ENTRY_BYTES = 300, TERM = 7, VOTE = 101, PAGE = 4096, PATH_BYTES = 1024 };
+
+static const struct digest cluster = {1, 2};
+
+/* A stopped member. It has no end mark, which would hide a missing check. */
+struct shape {
+    uint64_t format;
+    raft_index segments[2]; /* the last entry of each, or 0 */
+    raft_index applied, last;
+    raft_term state_term; /* TERM if it is 0 */
+    bool killed;          /* so that the entries lie in the WAL */
+};
+
+static void state_make(struct store_file *f, const struct shape *shape)
+{
+    struct state_options options = kv_rig_options();
+    struct kv_rig rig;
+    kv_rig_init(&rig, &options);
+    rig.term = shape->state_term ? shape->state_term : TERM;
+    while (rig.index < shape->applied)
+        kv_rig_apply(&rig, (struct command){.op = COMMAND_PUT,
+                                            .key = slice_str("key"),
+                                            .value = slice_str("STATE-VALUE")});
+    must(kv_store_prepare(f->dir, 1, true, NULL) == 0);
+    store_file_reopen(f);
+    store_file_flush(f, state_freeze(rig.state));
+    store_file_stop(f);
+    kv_rig_release(&rig);
+}
+
+static const char *make(struct shape shape)
+{
+    struct store_file f = {.path = store_fresh_path("member")};
+    struct log_store *log;
+    struct log_store_state found;
+    must(data_dir_open(f.path, &f.dir, NULL) == 0);
+    must(log_store_open(f.dir, "n", &log, &found, NULL) == 0);
+    for (raft_index last = 0; last < shape.last;) {
+        struct entry *entries[APPEND];
+        for (size_t i = 0; i < APPEND; i++)
+            entries[i] = store_entry(++last, TERM, ENTRY_BYTES);
+        const struct log_write w = {.hard_state = last == APPEND,
+                                    .hard = {.term = TERM, .vote = VOTE},
+                                    .set_cluster = last == APPEND,
+                                    .cluster_id = cluster,
+                                    .entries = entries,
+                                    .entry_count = APPEND,
+                                    .format = shape.format};
+        must(log_store_write(log, &w, 1, NULL) == 0);
+        for (size_t i = 0; i < APPEND; i++)
+            entry_unref(entries[i]);
+        if (last == shape.segments[0] || last == shape.segments[1])
+            must(log_store_tidy(log, 1, false, NULL) == 0);
+    }
+    state_make(&f, &shape);
+    const char *path = shape.killed ? store_fresh_path("killed") : f.path;
+    if (shape.killed)
+        store_copy_dir(f.path, path);
+    must(log_store_close(log, NULL) == 0);
+    data_dir_close(f.dir);
+    return path;
+}
+
+static const char *copy_of(const char *member)
+{
+    static const char *copy;
+    copy = copy ? copy : store_fresh_path("copy");
+    store_copy_dir(member, copy);
+    return copy;
+}
+
+/* ---- damage ---- */
+
+static uint8_t *contents(const char *dir, const char *name, size_t *len)
+{
+    char path[PATH_BYTES];
+    snprintf(path, sizeof(path), "%s/%s", dir, name);
+    *len = store_file_bytes(dir, name);
+    uint8_t *bytes = mem_alloc(*len);
+    FILE *f = fopen(path, "re");
+    must(f && fread(bytes, 1, *len, f) == *len && fclose(f) == 0);
+    return bytes;
+}
+
+static uint64_t offset_of(const char *dir, const char *name, const void *part, size_t part_len)
+{
+    size_t len;
+    uint8_t *bytes = contents(dir, name, &len);
+    const uint8_t *at = memmem(bytes, len, part, part_len);
+    must(at);
+    const uint64_t offset = (uint64_t)(at - bytes);
+    mem_free(bytes);
+    return offset;
+}
+
+static uint64_t entry_offset(const char *dir, const char *name, raft_index index)
+{
+    struct entry *e = store_entry(index, TERM, ENTRY_BYTES);
+    const uint64_t offset = offset_of(dir, name, e->data, 16);
+    entry_unref(e);
+    return offset;
+}
+
+static const char *flip_entry(const char *dir, const char *name, raft_index index)
+{
+    store_flip_bit(dir, name, entry_offset(dir, name, index) * 8);
+    return dir;
+}
+
+static const char *zero(const char *dir, const char *name, uint64_t offset, size_t count)
+{
+    size_t len;
+    uint8_t *bytes = contents(dir, name, &len);
+    memset(bytes + offset / count * count, 0, count);
+    store_write_file(dir, name, bytes, len);
+    mem_free(bytes);
+    return dir;
+}
+
+/* No single bit explains this. */
+static const char *zero_entry(const char *dir, const char *name, raft_index index)
+{
+    return zero(dir, name, entry_offset(dir, name, index) + 8, 8);
+}
+
+static const char *zero_page_of(const char *dir, raft_index index)
+{
+    return zero(dir, "raft.db", entry_offset(dir, "raft.db", index), PAGE);
+}
+
+/* ---- a start ---- */
+
+enum result { WHOLE, SHED, REFUSED, FAILED, WRONG };
+
+static bool serves(struct log_store *log, const struct log_store_state *found,
+                   const struct shape *shape)
+{
+    bool done = false;
+    int code = 0;
+    while (code == 0 && log_store_compacting(log))
+        code = log_store_compact_slice(log, NULL);
+    return code == 0 && log_store_checkpoint(log, &done, NULL) == 0 &&
+           found->snapshot_index == shape->applied && found->snapshot_term == TERM &&
+           found->last_index == shape->last && found->hard.term == TERM && found->hard.vote == VOTE;
+}
+
+static enum result start(const char *path, const struct shape *shape)
+{
+    struct data_dir *dir;
+    struct log_store *log = NULL;
+    struct log_store_state found;
+    struct err err = {0};
+    raft_index base = 0;
+    enum result outcome = WHOLE;
+    must(data_dir_open(path, &dir, NULL) == 0);
+    int code = log_store_open(dir, "n", &log, &found, &err);
+    if (code == ERR_CORRUPT && (code = log_mend_wals(dir, &err)) == 0)
+        code = log_store_open(dir, "n", &log, &found, &err);
+    if (code == ERR_CORRUPT && (code = log_shed(dir, "n", &base, &err)) == 0)
+        code = log_store_open(dir, "n", &log, &found, &err);
+    if (code != 0)
+        outcome = code != ERR_CORRUPT ? FAILED : base > 0 ? WRONG : REFUSED;
+    else if (base > 0 || found.snapshot_index > 0)
+        outcome = serves(log, &found, shape) ? SHED : WRONG;
+    else if (found.last_index != shape->last || found.hard.vote != VOTE)
+        outcome = WRONG;
+    log_store_close(log, NULL);
+    data_dir_close(dir);
+    return outcome;
+}
+
+/* ---- the cases ---- */
+
+static const struct shape segmented = {STATE_FORMAT_4, {20, 40}, .applied = 30, .last = 60};
+static const struct shape single = {STATE_FORMAT_4, .applied = 42, .last = 60};
+static const struct shape idle = {STATE_FORMAT_4, .applied = 60, .last = 60};
+
+static void test_segments(void)
+{
+    const struct shape *s = &segmented;
+    const char *member = make(*s), *dir = zero_entry(copy_of(member), "raft.db-segment-1-wal", 5);
+    is_i64(start(dir, s), SHED, "a damaged segment that the state covers is dropped");
+    is_u64(store_count_files(dir, "raft.db-segment-1"), 0, "and deleted");
+    store_cut_file(copy_of(member), "raft.db-segment-1", 0);
+    is_i64(start(dir, s), SHED, "so is an empty one");
+    is_i64(start(zero_entry(copy_of(member), "raft.db-segment-2-wal", 38), s), REFUSED,
+           "a segment with later entries is not");
+    is_u64(store_count_files(dir, "raft.db-segment-"), 4, "and all segments stay");
+    flip_entry(zero_entry(copy_of(member), "raft.db-segment-1-wal", 5), "raft.db", 50);
+    is_i64(start(dir, s), REFUSED, "further damage after the state is found");
+}
+
+static void test_rows(void)
+{
+    const struct shape old = {STATE_FORMAT_3, .applied = 42, .last = 60};
+    const char *member = make(single), *dir = zero_page_of(copy_of(member), 14);
+    is_i64(start(dir, &single), SHED, "a lost page of raft.db is left behind");
+    is_u64(store_count_files(dir, "raft.db-segment-"), 0, "and the former file is deleted");
+    is_i64(start(flip_entry(copy_of(member), "raft.db", 14), &single), SHED, "a damaged row");
+    is_i64(start(flip_entry(copy_of(member), "raft.db", 43), &single), REFUSED,
+           "but not one with a later entry");
+    is_i64(start(flip_entry(make(idle), "raft.db", 60), &idle), SHED,
+           "the last row, if the state has it");
+    is_i64(start(zero_page_of(make(idle), 60), &idle), REFUSED,
+           "but not the last page, which may have had further rows");
+    is_i64(start(flip_entry(make(old), "raft.db", 14), &old), SHED, "a row of format 3");
+    is_i64(start(zero_page_of(make(old), 14), &old), REFUSED, "whose file keeps its version");
+}
+
+/* The high bits of a word have the same effect on a WAL's checksums as those of other words. */
+static void test_wals(void)
+{
+    enum { FRAME = 24 + PAGE };
+    const struct shape killed = {STATE_FORMAT_4, .applied = 42, .last = 60, .killed = true};
+    const char *member = make(killed), *wal = "raft.db-wal", *dir;
+    const uint64_t word = entry_offset(member, wal, 16) / 4 * 4 + 4;
+    unsigned outcomes[WRONG + 1] = {0};
+    for (uint64_t bit = 0; bit < 64; bit++) {
+        store_flip_bit(dir = copy_of(member), wal, word * 8 + bit);
+        outcomes[start(dir, &killed)]++;
+    }
+    ok(outcomes[WHOLE] > 32 && outcomes[WHOLE] + outcomes[SHED] + outcomes[REFUSED] == 64 &&
+           outcomes[REFUSED] < 8,
+       "a flipped bit in an old entry of a WAL: %u corrected, %u dropped, %u refused",
+       outcomes[WHOLE], outcomes[SHED], outcomes[REFUSED]);
+
+    /* A lost frame of table meta would bring back the state before the vote. */
+    bool good = true;
+    for (uint64_t frame = 0; frame < 6; frame++) {
+        for (uint64_t bit = 24; bit < 32; bit++) {
+            store_flip_bit(dir = copy_of(member), wal, (32 + frame * FRAME) * 8 + bit);
+            const enum result outcome = start(dir, &killed);
+            good &= outcome == WHOLE || (outcome == REFUSED && offset_of(dir, wal, "vote", 4) > 0);
+        }
+    }
+    ok(good, "one in the number of a page is corrected or refused, and is never passed over");
+    flip_entry(flip_entry(dir = copy_of(member), wal, 16), wal, 60);
+    is_i64(start(dir, &killed), REFUSED, "a second one does not pass for a torn tail");
+    is_i64(start(zero_entry(copy_of(member), wal, 16), &killed), REFUSED,
+           "other damage may have hit any page, and is refused");
+    is_i64(start(flip_entry(make(segmented), "raft.db-segment-2-wal", 34), &segmented), WHOLE,
+           "the WAL of a segment is mended too");
+}
+
+static void test_state(void)
+{
+    const struct shape ahead = {STATE_FORMAT_4, .applied = 64, .last = 60};
+    const struct shape other = {STATE_FORMAT_4, .applied = 42, .last = 60, .state_term = TERM - 1};
+    const char *dir = flip_entry(make(single), "raft.db", 14);
+    const uint64_t bit = offset_of(dir, "kv.1.db", "STATE-VALUE", 11) * 8;
+    store_flip_bit(dir, "kv.1.db", bit);
+    is_i64(start(dir, &single), REFUSED, "a state with a damaged value replaces no entry");
+    store_flip_bit(dir, "kv.1.db", bit);
+    is_i64(start(dir, &single), SHED, "and the attempt has changed nothing");
+    is_i64(start(flip_entry(make(ahead), "raft.db", 14), &ahead), REFUSED,
+           "nor does a state that is ahead of the log");
+    is_i64(start(flip_entry(make(other), "raft.db", 14), &other), REFUSED,
+           "nor one whose last entry has another term");
+}
+
+static void run_sql(const char *dir, const char *sql)
+{
+    char path[PATH_BYTES];
+    sqlite3 *db;
+    snprintf(path, sizeof(path), "%s/raft.db", dir);
+    must(sq_open(path, SQ_WRITE, &db, NULL) == 0 && sq_exec(db, sql, NULL) == 0);
+    sq_close(db);
+}
+
+static void test_hidden_end(void)
+{
+    const struct shape within = {STATE_FORMAT_4, .applied = 58, .last = 60};
+    const char *dir = make(within);
+    run_sql(dir, "UPDATE log SET idx=58 WHERE idx=60");
+    is_i64(start(dir, &within), REFUSED, "a wrong key does not hide the end of the last row");
+
+    /* Bytes 3 and 4 of a page count its rows. */
+    dir = make(single);
+    const uint64_t page = entry_offset(dir, "raft.db", 60) / PAGE * PAGE;
+    size_t len;
+    uint8_t *bytes = contents(dir, "raft.db", &len);
+    must(bytes[page + 4]-- > 1);
+    store_write_file(dir, "raft.db", bytes, len);
+    mem_free(bytes);
+    is_i64(start(dir, &single), REFUSED, "nor does a wrong count of rows");
+}
+
+static void test_random_damage(void)
+{
+    const struct shape *shapes[] = {&single, &idle};
+    unsigned outcomes[WRONG + 1] = {0};
+    struct prng p;
+    prng_seed(&p, test_seed());
+    for (size_t i = 0; i < sizeof(shapes) / sizeof(shapes[0]); i++) {
+        const char *member = make(*shapes[i]);
+        const uint64_t bytes = store_file_bytes(member, "raft.db");
+        for (uint64_t at = PAGE; at < bytes; at += 512)
+            outcomes[start(zero(copy_of(member), "raft.db", at, 512), shapes[i])]++;
+        for (uint64_t at = PAGE; at < bytes; at += PAGE / 4) { /* in the headers of the pages */
+            const char *dir = copy_of(member);
+            store_flip_bit(dir, "raft.db", at / PAGE * PAGE * 8 + prng_below(&p, 128));
+            outcomes[start(dir, shapes[i])]++;
+        }
+    }
+    ok(outcomes[WRONG] + outcomes[FAILED] == 0 && outcomes[SHED] > outcomes[REFUSED] / 2,
+       "no damage loses a later entry or the vote (%u dropped, %u refused)", outcomes[SHED],
+       outcomes[REFUSED]);
+}
+
+static void test_interruptions(const char *member, enum result expected, const char *what)
+{
+    bool good = true, struck = true;
+    unsigned after = 0;
+    for (; struck; after++) {
+        const char *path = copy_of(member);
+        struct data_dir *dir;
+        raft_index base;
+        char rule[64];
+        snprintf(rule, sizeof(rule), "* any powerloss after=%u seed=%u", after, after % 2 * after);
+        must(data_dir_open(path, &dir, NULL) == 0 && test_vfs_rules(rule, NULL) == 0);
+        if (log_mend_wals(dir, NULL) == ERR_CORRUPT)
+            (void)log_shed(dir, "n", &base, NULL);
+        data_dir_close(dir);
+        struck = test_vfs_dead();
+        test_vfs_restart();
+        good &= start(path, &single) == expected;
+    }
+    ok(good && after > 10, "a power loss at each of the %u calls that %s", after, what);
+}
+
+int main(void)
+{
+    test_segments();
+    test_rows();
+    test_wals();
+    test_state();
+    test_hidden_end();
+    test_random_damage();
+    test_interruptions(flip_entry(make(single), "raft.db", 14), SHED, "drop a row");
+    test_interruptions(zero_page_of(make(single), 14), SHED, "drop a page");
+    const struct shape killed = {STATE_FORMAT_4, .applied = 42, .last = 60, .killed = true};
+    const char *dir = make(killed);
+    store_flip_bit(dir, "raft.db-wal", (entry_offset(dir, "raft.db-wal", 16) / 4 * 4 + 4) * 8);
+    test_interruptions(dir, WHOLE, "mend a WAL");
+    return done();
+}
