@@ -335,11 +335,11 @@ stopped_node() { # [FLAG…]; sets dir and kv
     kv=$(basename "$dir"/kv.*.db)
 }
 
-damaged() { # FILE WORD…: refuses to start, names the file, deletes and changes nothing of it
+damaged() { # FILE WORD…: refuses to start, names the file, deletes and changes nothing of it; $heal is the mode
     local file=$1 sum
     shift
     sum=$(md5sum <"$dir/$file")
-    start_fails "$file" "$@" -- --port "$(port_of node1)" --data-dir "$dir"
+    start_fails "$file" "$@" -- --port "$(port_of node1)" --data-dir "$dir" --heal "${heal:-state}"
     [ "$(md5sum <"$dir/$file")" = "$sum" ]
 }
 
@@ -412,7 +412,7 @@ flip() { # FILE OFFSET…: one bit of each of these bytes
     mapfile -t at < <(grep -abo a-value-to-be-found "$dir/raft.db" | cut -d: -f1)
     [ ${#at[@]} -gt 0 ]
     flip "$dir/raft.db" "${at[@]}"
-    damaged raft.db 4
+    heal=off damaged raft.db 4
     flip "$dir/raft.db" "${at[@]}"
     restart_node node1
     wait_ready node1
@@ -427,7 +427,11 @@ flip() { # FILE OFFSET…: one bit of each of these bytes
     [ "$size" -gt 20000 ]
     cp -r "$dir" "$BATS_TEST_TMPDIR/whole"
     flip "$dir/raft.db-wal" 3000
-    damaged raft.db
+    heal=off damaged raft.db
+    restart_node node1
+    wait_ready node1
+    grep -Eq 'log repaired .*one flipped bit' "$(log_of node1)"
+    kill_node node1
     rm -r "$dir"
     cp -r "$BATS_TEST_TMPDIR/whole" "$dir"
     # Half a frame more, as a power loss may leave it.

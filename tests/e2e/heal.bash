@@ -3,6 +3,7 @@
 #   fill NODE                     200 small keys, and the key "cold", whose value is in $COLD
 #   damage_cold NODE [DIRECTORY]  overwrites a byte of that value in the node's state, which may be open
 #   damage_log NODE               the same in its log
+#   lose_log NODE                 damages what no state can replace in the log of a stopped node
 #   logged NODE PATTERN           the node's log has such a line; `awaited` waits for it
 #   id_of NODE, roster NODE       its member id; the members as "NAME:ROLE …"
 # shellcheck disable=SC2034,SC2154
@@ -32,6 +33,7 @@ overwrite() { # TEXT FILE…: the first byte of each occurrence
 
 damage_cold() { applied_if_able "$1" && overwrite COLD-VALUE "${2:-$(data_dir_of "$1")}"/kv.*.db; }
 damage_log() { applied_if_able "$1" && overwrite COLD-VALUE "$(data_dir_of "$1")"/raft.db*; }
+lose_log() { overwrite kv_generation "$(data_dir_of "$1")"/raft.db; }
 
 logged() { grep -Eq -- "$2" "$(log_of "$1")"; }
 awaited() { wait_until "${3:-$E2E_WAIT_SECONDS}" logged "$1" "$2"; }

@@ -47,14 +47,55 @@ replaced() {
     local id dir
     id=$(id_of node1) dir=$(data_dir_of node1)
     stop_node node1
-    damage_log node1
+    lose_log node1
     restart_node node1
     replaced node1 "$id"
-    logged node1 'log given up .*cause=.*checksum'
+    logged node1 'log given up .*cause=.*raft.db'
     metric_is node1 raftkv_repairs_total 1
     [ -e "$dir/damaged/raft.db" ]
     [ -e "$dir/damaged/kv.1.db" ]
     same_everywhere
+}
+
+@test "two members whose old log entries are damaged start again with their ids, and without the third" {
+    start_cluster 3
+    fill node1
+    flushed
+    local name ids
+    ids="$(id_of node1) $(id_of node2)"
+    for name in node3 node2 node1; do stop_node "$name"; done
+    for name in node1 node2; do
+        damage_log "$name"
+        restart_node "$name"
+    done
+    for name in node1 node2; do
+        wait_ready "$name"
+        logged "$name" 'log repaired .*are dropped.*cause=.*checksum'
+        has_cold "$name"
+    done
+    assert_equal "$(id_of node1) $(id_of node2)" "$ids"
+    put node1 later value
+    restart_node node3
+    wait_ready node3
+    same_everywhere
+}
+
+@test "a repair leaves a state that is a symbolic link on its disk" {
+    start_cluster 3
+    fill node1
+    flushed node2
+    stop_node node2
+    local dir disk=$BATS_TEST_TMPDIR/disk
+    dir=$(data_dir_of node2)
+    mkdir "$disk"
+    mv "$dir"/kv.1.db* "$disk"
+    ln -s "$disk/kv.1.db" "$dir"
+    truncate -s 8192 "$disk/kv.1.db"
+    restart_node node2
+    repaired node2
+    has_cold node2
+    [[ $(readlink "$dir/kv.2.db") == "$(realpath "$disk")"/kv.1.db-state-* ]]
+    [ "$dir/damaged/kv.1.db" -ef "$disk/kv.1.db" ]
 }
 
 @test "a log whose header names another program counts as damaged" {
@@ -77,7 +118,7 @@ replaced() {
     stop_node node3
     ctl put only 'on node1 and node2'
     stop_node node2
-    damage_log node2
+    lose_log node2
     restart_node node2
     wait_until "$E2E_WAIT_SECONDS" metric_is node2 raftkv_log_damaged 1
     awaited node1 'no leader .*node2 is repairing its files'

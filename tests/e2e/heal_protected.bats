@@ -25,7 +25,7 @@ load heal
     awaited node3 'state repaired'
     secure_ready node1 node2 node3
     stop_node node2
-    damage_log node2
+    lose_log node2
     restart_node node2
     awaited node2 'replacement accepted'
     secure_ready node2

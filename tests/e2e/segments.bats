@@ -39,7 +39,7 @@ has_file() { [ -e "$(data_dir_of "$1")/$2" ]; }
     run ! has_file node1 raft.db-segment-1-wal
 }
 
-@test "a segment that has lost its end is named by the node and by raftkv-check" {
+@test "a segment that has lost its end is named by the node and by raftkv-check, and is dropped" {
     local dir
     start_node node1
     wait_ready
@@ -49,8 +49,11 @@ has_file() { [ -e "$(data_dir_of "$1")/$2" ]; }
     truncate -s 5M "$dir/raft.db-segment-1-wal"
     run -9 "$RAFTKV_BIN/raftkv-check" data "$dir"
     assert_line --regexp "^WRONG: $dir/raft.db-segment-1: table log, row [0-9]+: missing"
-    run ! timeout "$E2E_WAIT_SECONDS" "$RAFTKV_BIN/raftkv-node" --node-id node1 --data-dir "$dir" --port "$(port_of node1)"
+    run ! timeout "$E2E_WAIT_SECONDS" "$RAFTKV_BIN/raftkv-node" --node-id node1 --data-dir "$dir" --port "$(port_of node1)" --heal off
     assert_output --regexp 'raft.db-segment-1: row [0-9]+ of the log is missing'
+    restart_node node1
+    wait_ready
+    grep -Eq 'log repaired .*raft.db-segment-1: row [0-9]+ of the log is missing' "$(log_of node1)"
 }
 
 @test "in format 3, which 0.2.0 must be able to open, the log stays in raft.db" {

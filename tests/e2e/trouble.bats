@@ -180,7 +180,7 @@ paste_manual() { # ENTRY N WORD=TEXT…
 
 @test "a disk has changed what was written: the node names the file, and takes its own place as the manual has it" {
     local bad lead at
-    start_cluster 3
+    start_cluster 3 --heal off
     put_many "$(leader)" key 1 50
     lead=$(leader)
     bad=$(followers | head -n 1)

@@ -99,7 +99,11 @@ static uint64_t offset_of(const char *dir, const char *name, const void *part, s
 {
     size_t len;
     uint8_t *bytes = contents(dir, name, &len);
-    const uint8_t *at = memmem(bytes, len, part, part_len);
+    const uint8_t *at = NULL;
+    for (size_t i = 0; i + part_len <= len; i++) /* earlier copies are obsolete */
+        at = bytes[i] == *(const uint8_t *)part && memcmp(bytes + i, part, part_len) == 0
+                 ? bytes + i
+                 : at;
     must(at);
     const uint64_t offset = (uint64_t)(at - bytes);
     mem_free(bytes);
@@ -220,6 +224,23 @@ static void test_rows(void)
     is_i64(start(zero_page_of(make(old), 14), &old), REFUSED, "whose file keeps its version");
 }
 
+static uint8_t byte_at(const char *dir, const char *name, uint64_t offset)
+{
+    size_t len;
+    uint8_t *bytes = contents(dir, name, &len), byte = bytes[offset];
+    mem_free(bytes);
+    return byte;
+}
+
+static bool mends(const char *path)
+{
+    struct data_dir *dir;
+    must(data_dir_open(path, &dir, NULL) == 0);
+    const int code = log_mend_wals(dir, NULL);
+    data_dir_close(dir);
+    return code == 0;
+}
+
 /* The high bits of a word have the same effect on a WAL's checksums as those of other words. */
 static void test_wals(void)
 {
@@ -232,7 +253,7 @@ static void test_wals(void)
         store_flip_bit(dir = copy_of(member), wal, word * 8 + bit);
         outcomes[start(dir, &killed)]++;
     }
-    ok(outcomes[WHOLE] > 32 && outcomes[WHOLE] + outcomes[SHED] + outcomes[REFUSED] == 64 &&
+    ok(outcomes[WHOLE] > 32 && outcomes[SHED] > 0 && outcomes[WRONG] + outcomes[FAILED] == 0 &&
            outcomes[REFUSED] < 8,
        "a flipped bit in an old entry of a WAL: %u corrected, %u dropped, %u refused",
        outcomes[WHOLE], outcomes[SHED], outcomes[REFUSED]);
@@ -242,8 +263,8 @@ static void test_wals(void)
     for (uint64_t frame = 0; frame < 6; frame++) {
         for (uint64_t bit = 24; bit < 32; bit++) {
             store_flip_bit(dir = copy_of(member), wal, (32 + frame * FRAME) * 8 + bit);
-            const enum result outcome = start(dir, &killed);
-            good &= outcome == WHOLE || (outcome == REFUSED && offset_of(dir, wal, "vote", 4) > 0);
+            good &= !mends(dir) || byte_at(dir, wal, 32 + frame * FRAME + 3) ==
+                                       byte_at(member, wal, 32 + frame * FRAME + 3);
         }
     }
     ok(good, "one in the number of a page is corrected or refused, and is never passed over");

@@ -82,9 +82,12 @@ static const struct theme {
 #define REPAIRS DAMAGE, {"damage to most states", 3}, {"divergence", 3}, {"batch", 4}, \
                 {"compaction_entries", 1}, {"a backup is made", 1}
     {"repairs", 5, LAYOUT_CLUSTER, 0xd1d1, 150, .faults = 10, .members = 3, .unattended = true,
-     .favours = {REPAIRS, {"wipe", 1}, {"leadership is transferred", 2}, {"trailing-entries", 1}}},
+     .favours = {REPAIRS, {"wipe", 1}, {"unreadable sector", 2}, {"leadership is transferred", 2},
+                 {"trailing-entries", 1}}},
     {"repairs of the log", 3, LAYOUT_CLUSTER, 0xd1, 150, .faults = 8, .members = 3,
-     .unattended = true, .favours = {DAMAGE, {"misdirected sector", 1}, {"log_segment_bytes", 1}}},
+     .unattended = true,
+     .favours = {DAMAGE, {"misdirected sector", 1}, {"unreadable sector", 3},
+                 {"damage to old entries", 8}, {"log_segment_bytes", 1}}},
     {"repairs of raftkv-etcd", 2, LAYOUT_ETCD, 0xd1d1, 150, .faults = 10, .members = 3,
      .unattended = true, .favours = {REPAIRS}},
     {"spares", 3, LAYOUT_CLUSTER, 0xd1, 100, .faults = 8, .members = 3, .spares = 2,

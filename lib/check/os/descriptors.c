@@ -6,7 +6,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include "lib/check/os/os_internal.h"
+#include "lib/check/os/disk_internal.h"
 
 /* The C library declares these only for fortified programs. */
 // NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp,readability-redundant-declaration)
@@ -19,8 +19,10 @@ extern __typeof__(recv) replace_recv __asm__("recv");
 
 REPLACE(ssize_t, read, int fd, void *out, size_t size)
 {
-    return os.current && fd >= OS_FIRST_FD ? replace_recv(fd, out, size, 0)
-                                           : syscall(SYS_read, fd, out, size);
+    if (os.current && fd >= OS_FIRST_FD)
+        return replace_recv(fd, out, size, 0);
+    const ssize_t readable = disk_sectors_limit(fd, -1, size);
+    return readable < 0 ? -1 : syscall(SYS_read, fd, out, readable);
 }
 
 REPLACE(ssize_t, write, int fd, const void *data, size_t len)

@@ -120,7 +120,7 @@ static void record(int fd, const struct stat *st, off_t offset, off_t end)
     u->offset = offset;
     u->len = len;
     u->truncates = end < 0;
-    ASSERT(offset >= st->st_size || pread(d->fd, u->old, len, offset) >= 0);
+    ASSERT(offset >= st->st_size || syscall(SYS_pread64, d->fd, u->old, len, offset) >= 0);
     SLIST_INSERT_HEAD(&d->undos, u, link);
 }
 
@@ -176,7 +176,10 @@ WRAP(FILE *, fdopen, int fd, const char *mode)
 REPLACE(ssize_t, pwrite, int fd, const void *data, size_t len, off_t offset)
 {
     off_t end = offset + (off_t)len;
-    return prepare(fd, offset, end, end) ? syscall(SYS_pwrite64, fd, data, len, offset) : -1;
+    if (!prepare(fd, offset, end, end))
+        return -1;
+    disk_sectors_replace(fd, offset, end);
+    return syscall(SYS_pwrite64, fd, data, len, offset);
 }
 
 REPLACE(ssize_t, pwrite64, int fd, const void *data, size_t len, off64_t offset)
@@ -186,7 +189,10 @@ REPLACE(ssize_t, pwrite64, int fd, const void *data, size_t len, off64_t offset)
 
 REPLACE(int, ftruncate, int fd, off_t size)
 {
-    return prepare(fd, size, -1, size) ? (int)syscall(SYS_ftruncate, fd, size) : -1;
+    if (!prepare(fd, size, -1, size))
+        return -1;
+    disk_sectors_replace(fd, size, -1);
+    return (int)syscall(SYS_ftruncate, fd, size);
 }
 
 REPLACE(int, ftruncate64, int fd, off64_t size)
@@ -326,6 +332,7 @@ static void replace_by_copy(void *host, const char *path, const struct stat *st)
     int from = disk_open(AT_FDCWD, path, O_RDONLY, 0);
     ASSERT(from >= 0 && syscall(SYS_unlinkat, AT_FDCWD, path, 0) == 0);
     int to = disk_copy(from, path);
+    disk_sectors_move(host, st->st_ino, path);
     if (d) {
         d->inode = status_of(to).st_ino;
         ASSERT(dup2(to, d->fd) == d->fd);

@@ -22,6 +22,13 @@ const char *disk_names_renamed(const struct os_host *h);
 void disk_names_sync(const struct os_host *h, int fd); /* of that directory, or with -1 of all */
 void disk_names_lose(const struct os_host *h, bool all);
 
+/* ---- disk_sectors.c ---- */
+/* Returns how many of those bytes a read gets, or -1 with errno set. A negative offset is the descriptor's own. */
+ssize_t disk_sectors_limit(int fd, off_t offset, size_t len);
+/* The calling process overwrites those bytes, or with a negative `end` cuts them off. */
+void disk_sectors_replace(int fd, off_t offset, off_t end);
+void disk_sectors_move(const struct os_host *h, ino_t from, const char *path); /* to that copy */
+
 /* ---- disk_space.c ---- */
 bool disk_is_limited(void); /* that of the calling process */
 /* Returns whether that disk has the space for a file to change its size like this, and counts it as used. */

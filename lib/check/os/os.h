@@ -136,6 +136,12 @@ void os_power_loss(struct os_process *p, uint64_t until);
 void os_disk_write_back(const struct os_host *h);    /* makes all its changes durable at once */
 void os_disk_copy(const char *from, const char *to); /* replaces a directory, in no virtual time */
 
+/* ---- disk_sectors.c ---- */
+
+/* The host's reads of the 4 KiB around that offset fail with EIO from now on. */
+void os_disk_spoil(const struct os_host *h, const char *path, uint64_t offset);
+extern void (*os_disk_read_failed)(void); /* if set, this is called for each of them */
+
 /* ---- disk_names.c ---- */
 
 void os_disk_erase(const char *path); /* a file, or a directory with its contents */

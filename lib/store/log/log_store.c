@@ -487,11 +487,11 @@ int log_base_store(struct sq_meta *meta, raft_index index, raft_term term,
     if (code == 0)
         code = sq_meta_set_u64(meta, "snapshot_term", term, err);
     if (code == 0)
-        code = sq_meta_set_u64(meta, "snapshot_membership_index",
-                               membership->configuration.index, err);
+        code = sq_meta_set_u64(meta, "snapshot_membership_index", membership->configuration.index,
+                               err);
     if (code == 0)
-        code = sq_meta_set_bytes(meta, "snapshot_membership",
-                                 slice_of(encoded.data, encoded.len), err);
+        code = sq_meta_set_bytes(meta, "snapshot_membership", slice_of(encoded.data, encoded.len),
+                                 err);
     buf_release(&encoded);
     return code;
 }

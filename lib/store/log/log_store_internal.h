@@ -30,7 +30,8 @@ struct log_space {
 struct log_spares {
     uint64_t until_us; /* obsolete segments are kept until then; 0 if they are not */
     uint64_t segment_bytes;
-    uint64_t damaged_id; /* no file up to this one is kept, because it may have an unreadable sector */
+    uint64_t
+        damaged_id; /* no file up to this one is kept, because it may have an unreadable sector */
 };
 
 enum { LOG_META_COLUMNS = 3 };

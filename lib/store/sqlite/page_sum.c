@@ -314,8 +314,8 @@ int page_sum_read_raw(sqlite3 *db, uint64_t offset, void *out, size_t len, struc
     }
     code = page_sum_read_raw(db, offset, out, first, err);
     for (size_t at = first; code == 0 && at < len; at += PAGE_BYTES)
-        code = page_sum_read_raw(db, offset + at, (uint8_t *)out + at, MIN(len - at, PAGE_BYTES),
-                                 err);
+        code =
+            page_sum_read_raw(db, offset + at, (uint8_t *)out + at, MIN(len - at, PAGE_BYTES), err);
     return code;
 }
 

@@ -65,7 +65,7 @@ static unsigned lasting_voters(const struct node *victim)
 
 static bool may_be_damaged(const struct node *n)
 {
-    return !n->retired && raft_states_id(n) != 0 &&
+    return !n->retired && raft_states_id(n) != 0 && !damage_of(n)->of_old_entries &&
            (world.plan.unattended ? healing_allows(n, false) : !cluster_is_damaged(n->cluster)) &&
            lasting_voters(n) >= VOTERS_MIN + departures[n->cluster->number];
 }
@@ -252,6 +252,13 @@ static const char *spoil(struct prng *p, enum damage_kind kind, const struct fil
     return overwrite(f, at / len * len, f->data + from, len < f->len - from ? len : f->len - from);
 }
 
+static const char *make_unreadable(struct prng *p, const struct node *n, const struct file *f)
+{
+    const size_t at = one_in(p, 4) ? 0 : draw_offset(p, f);
+    os_disk_spoil(n->host, f->path, at);
+    return text("byte %zu is in an unreadable sector", at);
+}
+
 /* ---- the fault ---- */
 
 void damage_forget_member(struct node *n)
@@ -307,7 +314,8 @@ static bool is_noticeable(const struct node *n, enum damage_kind kind, const cha
     bool is_wal = strcmp(name, "raft.db-wal") == 0, lost_power = damage_of(n)->lost_power;
     if (kind == DAMAGE_LOST && (is_wal || strcmp(name, "raft.db") == 0))
         return !lost_power && !node_runs(n);
-    return !is_wal || !lost_power || kind == DAMAGE_BIT || kind == DAMAGE_WIPE;
+    return !is_wal || !lost_power || kind == DAMAGE_BIT || kind == DAMAGE_WIPE ||
+           kind == DAMAGE_UNREADABLE;
 }
 
 /* Returns whether the node can still be damaged. */
@@ -376,6 +384,8 @@ static bool strike(struct prng *p, struct node *n, enum damage_kind kind,
         reach(node_runs(n) ? "damage: the node runs" : "damage: the node is down");
         if (kind == DAMAGE_WIPE)
             wipe(n, until);
+        else if (kind == DAMAGE_UNREADABLE)
+            tell("fault", "%s: %s", f.path, make_unreadable(p, n, &f));
         else
             tell("fault", "%s: %s", f.path, spoil(p, kind, &f, &before));
     }
@@ -410,10 +420,33 @@ bool damage_strike_states(struct prng *p, const struct node *kept, uint64_t unti
     return struck > 1;
 }
 
+/* The state must be sound, and stays so until the member has started. */
+bool damage_strike_old_entries(struct prng *p, struct node *n, uint64_t until)
+{
+    struct damage *d = damage_of(n);
+    if (d->present || d->diverges || !may_be_damaged(n) || !bring_down(n, !one_in(p, 3), until) ||
+        node_runs(n) || d->present || d->diverges || !old_entries_spoil(p, n))
+        return false;
+    note_damage(n, DAMAGE_OLD_ENTRIES, "/raft.db");
+    d->of_log = false;
+    d->of_old_entries = true;
+    return true;
+}
+
 /* ---- its consequences ---- */
+
+#define READ_FAILS "damage: a read meets an unreadable sector"
+
+static void read_failed(void)
+{
+    reach(READ_FAILS);
+}
 
 void damage_register(void)
 {
+    os_disk_read_failed = read_failed;
+    coverage_add_to(LAYOUT_HEALING, READ_FAILS);
+    old_entries_register();
     coverage_add("damage: the node runs", true);
     coverage_add("damage: the node is down", true);
     coverage_add("damage: a page of kv.db is an earlier version", false);

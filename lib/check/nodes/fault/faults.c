@@ -193,6 +193,7 @@ static bool try_damage(struct fault *f)
 {
     switch (f->damage) {
     case DAMAGE_STATES: return damage_strike_states(&f->prng, f->node, f->until);
+    case DAMAGE_OLD_ENTRIES: return damage_strike_old_entries(&f->prng, f->node, f->until);
     case DAMAGE_DIVERGENCE: return diverge(f);
     case DAMAGE_MACHINE: return lose_machine(f);
     default: return damage_strike(&f->prng, f->node, f->damage, f->until);
@@ -241,6 +242,8 @@ static const struct fault_kind {
     {"cut file", 2, damage, false, DAMAGE_CUT},
     {"deleted file", 2, damage, false, DAMAGE_DELETED},
     {"wipe", 1, damage, false, DAMAGE_WIPE},
+    {"unreadable sector", 3, damage, false, DAMAGE_UNREADABLE},
+    {"damage to old entries", 2, damage, false, DAMAGE_OLD_ENTRIES},
     {"damage to most states", 1, damage, false, DAMAGE_STATES},
     {"divergence", 1, damage, false, DAMAGE_DIVERGENCE},
     {"lost machine", 1, damage, false, DAMAGE_MACHINE},

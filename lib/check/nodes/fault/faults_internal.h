@@ -55,6 +55,8 @@ enum damage_kind {
     DAMAGE_DELETED,
     DAMAGE_WIPE,
     /* Only unattended runs have the rest. */
+    DAMAGE_UNREADABLE,
+    DAMAGE_OLD_ENTRIES,
     DAMAGE_STATES,
     DAMAGE_DIVERGENCE,
     DAMAGE_MACHINE
@@ -71,6 +73,7 @@ struct damage {
 
     /* The rest is for unattended runs. */
     bool of_log;          /* what is `present` may include the log */
+    bool of_old_entries;  /* it is in entries that the state has, and no start has dropped them */
     bool replaced;        /* that log is gone, and the node is to become a new member */
     bool gone;            /* its machine is lost */
     uint64_t generation;  /* the latest of the state that may be damaged */
@@ -91,11 +94,16 @@ void damage_expect_departures(const struct cluster *c, int more);
 bool damage_strike(struct prng *p, struct node *n, enum damage_kind kind, uint64_t until);
 /* Damages the states of the other members, as far as the cluster can spare them. */
 bool damage_strike_states(struct prng *p, const struct node *kept, uint64_t until);
+bool damage_strike_old_entries(struct prng *p, struct node *n, uint64_t until);
 void damage_forget_member(struct node *n); /* it has lost its log, and with that its id */
 void damage_erase(struct node *n);         /* deletes its directory; it must not run */
 /* Returns whether a command's error names a diverged state, or a record of raftkv-etcd that is damaged. */
 bool damage_is_named(const char *line);
 bool damage_explains_exit(const struct node *n, int status, const char *last_line);
+
+/* ---- old_entries.c ---- */
+void old_entries_register(void);
+bool old_entries_spoil(struct prng *p, const struct node *n); /* false if it has none */
 
 /* ---- remedies.c; only the operator's thread may call these while it runs ---- */
 void remedies_register(void);
