@@ -6,6 +6,7 @@
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
 #include "lib/store/fault/test_vfs.h"
+#include "lib/store/log/log_end.h"
 #include "lib/store/log/log_shed.h"
 #include "lib/store/sqlite/sqlite_util.h"
 #include "tests/unit/store.h"
@@ -286,8 +287,11 @@ static void test_state(void)
     is_i64(start(dir, &single), REFUSED, "a state with a damaged value replaces no entry");
     store_flip_bit(dir, "kv.1.db", bit);
     is_i64(start(dir, &single), SHED, "and the attempt has changed nothing");
+    const struct shape later = {STATE_FORMAT_4, .applied = 60, .last = 60, .state_term = TERM + 1};
+    is_i64(start(flip_entry(make(later), "raft.db", 60), &later), REFUSED,
+           "nor does a state of a later term than the member's");
     is_i64(start(flip_entry(make(ahead), "raft.db", 14), &ahead), REFUSED,
-           "nor does a state that is ahead of the log");
+           "nor one that is ahead of the log");
     is_i64(start(flip_entry(make(other), "raft.db", 14), &other), REFUSED,
            "nor one whose last entry has another term");
 }
@@ -301,6 +305,27 @@ static void run_sql(const char *dir, const char *sql)
     sq_close(db);
 }
 
+/* Bytes 3 and 4 of a page count its rows. */
+static void hide_last_row(const char *dir, uint64_t in_page)
+{
+    size_t len;
+    uint8_t *bytes = contents(dir, "raft.db", &len);
+    must(bytes[in_page / PAGE * PAGE + 4]-- > 1);
+    store_write_file(dir, "raft.db", bytes, len);
+    mem_free(bytes);
+}
+
+static raft_id id_of(const char *path)
+{
+    struct data_dir *dir;
+    struct log_store *log;
+    struct log_store_state found;
+    must(data_dir_open(path, &dir, NULL) == 0 && log_store_open(dir, "n", &log, &found, NULL) == 0);
+    log_store_close(log, NULL);
+    data_dir_close(dir);
+    return found.member_id;
+}
+
 static void test_hidden_end(void)
 {
     const struct shape within = {STATE_FORMAT_4, .applied = 58, .last = 60};
@@ -308,15 +333,32 @@ static void test_hidden_end(void)
     run_sql(dir, "UPDATE log SET idx=58 WHERE idx=60");
     is_i64(start(dir, &within), REFUSED, "a wrong key does not hide the end of the last row");
 
-    /* Bytes 3 and 4 of a page count its rows. */
     dir = make(single);
-    const uint64_t page = entry_offset(dir, "raft.db", 60) / PAGE * PAGE;
-    size_t len;
-    uint8_t *bytes = contents(dir, "raft.db", &len);
-    must(bytes[page + 4]-- > 1);
-    store_write_file(dir, "raft.db", bytes, len);
-    mem_free(bytes);
+    hide_last_row(dir, entry_offset(dir, "raft.db", 60));
     is_i64(start(dir, &single), REFUSED, "nor does a wrong count of rows");
+
+    const struct shape before = {STATE_FORMAT_4, .applied = 56, .last = 60};
+    dir = make(before);
+    hide_last_row(dir, entry_offset(dir, "raft.db", 60));
+    is_i64(start(flip_entry(dir, "raft.db", 56), &before), REFUSED,
+           "nor does a page whose remaining rows are damaged");
+
+    /* Table meta has a row whose absence is valid. */
+    dir = make(single);
+    run_sql(dir, "INSERT INTO meta VALUES('zero', 0, 0)");
+    hide_last_row(dir, offset_of(dir, "raft.db", "kv_generation", 13));
+    is_i64(start(flip_entry(dir, "raft.db", 14), &single), REFUSED,
+           "no row of table meta is hidden");
+
+    struct data_dir *d;
+    int fd = -1;
+    const raft_id id = id_of(dir = make(single));
+    must(data_dir_open(dir, &d, NULL) == 0);
+    log_end_note(d, &fd, (struct log_end){id, TERM, single.last + 1});
+    close(fd);
+    data_dir_close(d);
+    is_i64(start(flip_entry(dir, "raft.db", 14), &single), REFUSED,
+           "a log that ends before its end mark stays as it is");
 }
 
 static void test_random_damage(void)

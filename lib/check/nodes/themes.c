@@ -80,7 +80,7 @@ static const struct theme {
                {"cut file", 1}, {"deleted file", 1}, {"crash", 1}, {"power loss", 2}, \
                {"put", 10}, {"pace_ms", 1}, {"index_stride", 1}
 #define REPAIRS DAMAGE, {"damage to most states", 3}, {"divergence", 3}, {"batch", 4}, \
-                {"compaction_entries", 1}, {"a backup is made", 1}
+                {"compaction_entries", 1}, {"a backup is made", 1}, {"damage to old entries", 3}
     {"repairs", 5, LAYOUT_CLUSTER, 0xd1d1, 150, .faults = 10, .members = 3, .unattended = true,
      .favours = {REPAIRS, {"wipe", 1}, {"unreadable sector", 2}, {"leadership is transferred", 2},
                  {"trailing-entries", 1}}},

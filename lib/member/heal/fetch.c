@@ -15,6 +15,7 @@
 #include "lib/base/prng.h"
 #include "lib/member/heal/heal_internal.h"
 #include "lib/member/snapshots_internal.h"
+#include "lib/store/state/kv_link.h"
 
 enum {
     FETCH_POLL_US = 25000,
@@ -56,9 +57,8 @@ void fetch_begin(struct healing *h, bool state_unusable)
 
 static bool fits(struct healing *h, uint64_t freed_bytes)
 {
-    uint64_t free_bytes = 0;
     data_dir_ask_quota(h->member->dir);
-    data_dir_free_bytes(h->member->dir, &free_bytes, NULL);
+    const uint64_t free_bytes = kv_link_free_bytes(h->member->dir, h->member->kv_generation);
     return free_bytes + freed_bytes >= h->fetch.info.bytes + SNAPSHOT_RESERVE;
 }
 

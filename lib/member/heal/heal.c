@@ -7,6 +7,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/member/heal/heal_internal.h"
+#include "lib/store/state/kv_link.h"
 
 enum {
     HEAL_STOP_US = 10000,
@@ -173,7 +174,6 @@ int heal_keep_diverged(struct healing *h, struct err *err)
 static void finish_repair(struct healing *h, struct repair_record *r)
 {
     struct member *me = h->member;
-    uint64_t free_bytes = 0;
     struct err why = {0};
     char what[2 * ERR_TEXT_BYTES];
     repair_record_count(r, clock_wall_ms());
@@ -181,7 +181,7 @@ static void finish_repair(struct healing *h, struct repair_record *r)
         heal_log(LOG_WARN, "state repaired", "the former files are kept", r->cause);
         return;
     }
-    data_dir_free_bytes(me->dir, &free_bytes, NULL);
+    const uint64_t free_bytes = kv_link_free_bytes(me->dir, r->generation);
     const int code = free_bytes >= HEAL_KEEP_FREE_BYTES
                          ? damaged_keep_state(me->dir, r->generation, &why)
                          : err_set(&why, ERR_DISK_FULL, "the disk lacks the space");

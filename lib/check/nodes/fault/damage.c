@@ -424,7 +424,7 @@ bool damage_strike_states(struct prng *p, const struct node *kept, uint64_t unti
 bool damage_strike_old_entries(struct prng *p, struct node *n, uint64_t until)
 {
     struct damage *d = damage_of(n);
-    if (d->present || d->diverges || !may_be_damaged(n) || !bring_down(n, !one_in(p, 3), until) ||
+    if (d->present || d->diverges || !may_be_damaged(n) || !bring_down(n, one_in(p, 2), until) ||
         node_runs(n) || d->present || d->diverges || !old_entries_spoil(p, n))
         return false;
     note_damage(n, DAMAGE_OLD_ENTRIES, "/raft.db");

@@ -193,7 +193,9 @@ static bool try_damage(struct fault *f)
 {
     switch (f->damage) {
     case DAMAGE_STATES: return damage_strike_states(&f->prng, f->node, f->until);
-    case DAMAGE_OLD_ENTRIES: return damage_strike_old_entries(&f->prng, f->node, f->until);
+    case DAMAGE_OLD_ENTRIES:
+        f->until += OS_S; /* for an orderly stop */
+        return damage_strike_old_entries(&f->prng, f->node, f->until);
     case DAMAGE_DIVERGENCE: return diverge(f);
     case DAMAGE_MACHINE: return lose_machine(f);
     default: return damage_strike(&f->prng, f->node, f->damage, f->until);
