@@ -6,8 +6,10 @@
 
 #include "lib/check/nodes/inspection/inspection_internal.h"
 #include "lib/check/nodes/inspection/reports_internal.h"
+#include "lib/check/os/interpose.h"
+#include "lib/store/repair/damaged_files.h"
 
-enum { POLL_US = 100000, SETTLE_S = 3, EXPOSED_S = 4, LIMIT = 2 };
+enum { POLL_US = 100000, SETTLE_S = 3, EXPOSED_S = 4, LIMIT = 2, MOVE_SYNCS = 4 };
 
 #define MINORITY "wipes: the founders are a minority, and are replaced"
 #define MAJORITY "wipes: the founders are a majority, and doctor names the recovery"
@@ -142,6 +144,30 @@ static void lose_founders(unsigned founders, unsigned joiners, bool late)
 
 /* ---- a volume comes back ---- */
 
+static bool moves_files;
+
+WRAP(int, damaged_keep_former, struct data_dir *dir, raft_id member, uint64_t seconds, char *name,
+     struct err *err)
+{
+    moves_files = true;
+    os_notify_supervisor(&moves_files);
+    return real_damaged_keep_former(dir, member, seconds, name, err);
+}
+
+static void interrupt_move(void *node)
+{
+    struct node *n = node;
+    struct prng p = random_stream("wipes", 1);
+    while (!moves_files)
+        os_await(&moves_files, OS_NEVER);
+    os_sleep(prng_below(&p, MOVE_SYNCS * (uint64_t)world.plan.os.sync_us));
+    tell("fault", "%s fails while it sets its files aside", n->host->name);
+    if (world.plan.os.power_fails)
+        os_power_loss(n->process, os_now());
+    else
+        node_kill(n, 0);
+}
+
 /* The leader must miss the member for four election timeouts. Its last answer may be older than its end. */
 static void await_replacement(const struct cluster *c, const struct node *n, unsigned count)
 {
@@ -171,6 +197,7 @@ static void lose_volume(void)
     os_disk_copy(volume, n->host->directory);
     os_disk_write_back(n->host);
     raft_states_roll_back(n);
+    os_thread(interrupt_move, n);
     await_replacement(c, n, LIMIT);
     if (glob(text("%s/former.*/raft.db", node_directory(n)), 0, NULL, &kept) != 0)
         violated(PROMISE_HEALING, ALL_KEYS, "%s has deleted the log of its former member",
