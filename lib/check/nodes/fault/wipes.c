@@ -67,7 +67,7 @@ static void wipe(struct node *n)
     os_disk_write_back(n->host);
     os_disk_erase(n->host->directory);
     raft_states_roll_back(n);
-    damage_of(n)->present = true;
+    damage_of(n)->present = damage_of(n)->of_log = true;
 }
 
 static struct cluster *found(unsigned founders, unsigned joiners)
