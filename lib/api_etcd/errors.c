@@ -1,5 +1,6 @@
 /* etcd's errors, and the translation of the server's errors into them. */
 #include "lib/api_etcd/errors_internal.h"
+#include "lib/base/cause.h"
 
 const struct etcd_error_form etcd_errors[ETCD_ERRORS] = {
     [ETCD_EMPTY_KEY] = {GRPC_INVALID_ARGUMENT, "etcdserver: key is not provided"},
@@ -104,7 +105,9 @@ static const struct {
 enum grpc_status etcd_status_of(const struct api_error *e, const char **text)
 {
     /* Any other text could make a client believe that its write was not applied. */
-    int code = e->outcome == OUTCOME_UNKNOWN ? ERR_UNKNOWN : e->code;
+    int code = e->outcome == OUTCOME_UNKNOWN     ? ERR_UNKNOWN
+               : e->cause == CAUSE_STATE_DAMAGED ? ERR_AGAIN
+                                                 : e->code;
     for (size_t i = 0; i < sizeof(shared) / sizeof(shared[0]); i++) {
         if (shared[i].code == code) {
             *text = etcd_errors[shared[i].error].text;

@@ -1,4 +1,5 @@
 #include "lib/api_etcd/task_internal.h"
+#include "lib/base/cause.h"
 
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
@@ -19,6 +20,8 @@ bool etcd_decoded(struct etcd_exchange *x, struct slice request, const struct pr
 
 bool etcd_error_passes(const struct etcd_exchange *x, const struct api_error *e)
 {
+    if (e->cause == CAUSE_STATE_DAMAGED) /* the client is to try another member */
+        return false;
     switch (e->code) {
     case ERR_NO_LEADER:
     case ERR_TIMEOUT:

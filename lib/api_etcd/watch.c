@@ -336,7 +336,7 @@ static void tell_denied(const struct etcd_watcher *w, const struct api_error *e)
 static bool is_denied(const struct etcd_watcher *w, const struct api_error *e)
 {
     return e->code == ERR_FORBIDDEN || e->code == ERR_WRONG_SHARD || e->code == ERR_CROSS_SHARD ||
-           (e->code == ERR_UNAUTHENTICATED && !w->created);
+           e->code == ERR_CORRUPT || (e->code == ERR_UNAUTHENTICATED && !w->created);
 }
 
 static bool done(struct api_call *call, const struct api_response *response)

@@ -123,6 +123,9 @@
     X(FOUNDING_WITHDRAWN, "a node gives up a cluster that it has founded just before such a call") \
     X(VOLUME_RETURNED, "a data directory comes back after its member was replaced")                \
     X(REPLACEMENTS_STOPPED, "a leader refuses to replace a node too often")                        \
+    X(DAMAGED_STATE_DELETED, "a damaged state is deleted to make room for another")                \
+    X(REPAIR_REPLAYS, "the state of a repair ends before entries that were applied")               \
+    X(APPLYING_HALTED, "a member keeps voting although it cannot apply entries")                   \
     X(WAL_REUSED, "a roll of the log takes the WAL of a spare")                                    \
     X(LOG_SHED, "a start drops a damaged part of the log, which the state has")                    \
     X(WAL_MENDED, "a start replaces a WAL of the log that has a flipped bit")                      \

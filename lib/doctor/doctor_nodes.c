@@ -35,7 +35,8 @@ static const char heal_advice[] =
     "it repairs itself, unless it runs with --heal off; start the members that are down, and "
     "look for disk errors in the system log";
 static const char diverged_advice[] =
-    "its data differs from the majority's, and it fetches theirs as soon as the cluster can spare "
+    "its data differs from the majority's, and it fetches theirs as soon as a majority has "
+    "confirmed "
     "it. With --heal off or release 0.3.0: while the other members have a leader, stop it, move "
     "its data directory away and keep it, start it with --standby, then run: raftkv-ctl member "
     "replace @ @ URL";

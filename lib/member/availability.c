@@ -124,6 +124,7 @@ static const char *const obstacle_words[REPLICA_OBSTACLES] = {
     [REPLICA_HANDS_OVER] = "it is transferring leadership",
     [REPLICA_STOPPING] = "it is shutting down",
     [REPLICA_STALLED] = "a write to its disk hangs",
+    [REPLICA_REPAIRS] = "it is repairing its state",
     [REPLICA_BUFFER_FULL] = "its write buffer is full until more of it has been flushed to kv.db",
     [REPLICA_BACKLOG] = "too many earlier writes are not applied yet",
     [REPLICA_NOT_READY] = "a majority has not stored the first entry of its term yet",

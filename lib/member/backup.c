@@ -80,7 +80,7 @@ static void opened(struct work *w)
     struct backup *b = of_work(w, offsetof(struct backup, held.work));
     int code = b->held.code;
     b->stage = BACKUP_READY;
-    if (code == ERR_CORRUPT) /* this node's own kv.db is corrupt */
+    if (code == ERR_CORRUPT && !b->discard) /* this node's own kv.db is corrupt */
         member_read_damaged(b->snapshots->member, &b->held.err);
     if (b->discard || code == ERR_AGAIN || (code == 0 && b->held.index != b->index))
         backup_drop(b->snapshots); /* the client's next request starts over */

@@ -161,7 +161,7 @@ static void stepped(struct work *w)
         return;
     }
     if (x->code == ERR_CORRUPT) /* this node's own kv.db is corrupt */
-        member_read_damaged(me, &x->err);
+        x->code = member_read_damaged(me, &x->err);
     if (x->code != 0) {
         end(x, &x->err);
         return;

@@ -15,8 +15,8 @@ static int refuse_while_forming(struct member *me, struct err *err)
     struct buf why;
     buf_init(&why, 4096);
     forming_describe(me, &why);
-    err_set(err, ERR_NO_LEADER, "%s%s",
-            heal_holds(me) ? "" : "no cluster yet: ", why.len > 0 ? (char *)why.data : "");
+    err_set(err, ERR_NO_LEADER, "%s%s", heal_withholds_service(me) ? "" : "no cluster yet: ",
+            why.len > 0 ? (char *)why.data : "");
     buf_release(&why);
     return ERR_NO_LEADER;
 }
@@ -28,7 +28,7 @@ int member_admit(struct member *me, unsigned access, const struct api_caller *ca
         return err_set(err, ERR_WRONG_CLUSTER, "this is cluster %s, not %.40s", me->site.cluster,
                        caller->cluster);
     }
-    if (!me->replica && !(access & API_BEFORE_CLUSTER))
+    if ((!me->replica || heal_withholds_service(me)) && !(access & API_BEFORE_CLUSTER))
         return refuse_while_forming(me, err);
     if (dropin_closed(me) && !(access & API_BEFORE_CLUSTER))
         return err_set(err, ERR_NO_LEADER, "not serving yet: %s", dropin_describe(me));
@@ -75,7 +75,7 @@ static struct failure failure_if(bool fails, int cause, const char *text)
 /* Returns why this node serves no clients yet. A node without a cluster has its own checks. */
 static struct failure not_open(const struct member *me)
 {
-    if (heal_holds(me))
+    if (heal_withholds_service(me))
         return (struct failure){CAUSE_REPAIRING, MEMBER_REPAIRING};
     if (dropin_closed(me))
         return (struct failure){CAUSE_NOT_OPEN, dropin_describe(me)};
@@ -164,12 +164,15 @@ static void describe_checks(struct member *me, const struct health_verdict *v, s
 {
     char why[LIMIT_URL_BYTES + 600];
     struct buf forming;
-    if (!me->replica) {
+    if (!me->replica || heal_withholds_service(me)) {
         buf_init(&forming, API_REPORT_BYTES);
         const int cause = forming_describe(me, &forming);
-        problems_add_check(out, PROBLEM_FAILURE, cause, heal_holds(me) ? "repair" : "cluster", "%s",
+        problems_add_check(out, PROBLEM_FAILURE, cause,
+                           heal_withholds_service(me) ? "repair" : "cluster", "%s",
                            forming.data ? (const char *)forming.data : "");
         buf_release(&forming);
+        if (me->replica)
+            heal_describe(me, out);
         return;
     }
     const char *no_leader = leader_missing(me, v, why, sizeof(why));

@@ -202,8 +202,8 @@ bool joining_lacks_users(const struct member *me)
 {
     if (!me->options.tls && !me->options.etcd)
         return false;
-    if (!me->replica)
-        return me->forming != NULL || heal_holds(me);
+    if (!me->replica || heal_withholds_service(me))
+        return me->forming != NULL || heal_withholds_service(me);
     raft_index applied = replica_applied_index(me->replica),
                removed = raft_removed_index(replica_raft(me->replica));
     return applied < me->joining.listed && (removed == 0 || applied < removed);

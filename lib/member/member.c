@@ -49,10 +49,9 @@ void member_fatal(void *member, const struct err *err)
     end_process(member, err, heal_state_failed);
 }
 
-void member_read_damaged(struct member *me, const struct err *err)
+int member_read_damaged(struct member *me, struct err *err)
 {
-    if (!me || !heal_outlives_read(me, err))
-        member_fatal(me, err);
+    return me ? heal_read_failed(me, err) : err->code;
 }
 
 void member_log_fatal(void *member, const struct err *err)
@@ -170,7 +169,7 @@ static void second_passed(void *argument)
     archives_poll(me->archives, now_us);
     space_poll(me, now_us);
     if (me->replica && raft_leader_ready(replica_raft(me->replica)) && !me->expired_asked &&
-        !replica_installing(me->replica)) {
+        !replica_installing(me->replica) && !heal_withholds_service(me)) {
         me->expired_asked = true;
         me->expired.work.done = expired_known;
         me->expired.owner = me;
@@ -199,7 +198,8 @@ static kv_version site_applied(const struct api_site *site)
     const struct state_header *h = me->replica ? replica_header(me->replica) : NULL;
     /* The version of an incomplete copy may be its own, which says nothing about the source. That of a cluster
      * which is not open yet may fall. */
-    return h && h->mirror_role != MIRROR_COPYING && !dropin_closed(me)
+    return h && h->mirror_role != MIRROR_COPYING && !dropin_closed(me) &&
+                   !heal_withholds_service(me)
                ? replica_applied_version(me->replica)
                : 0;
 }
@@ -323,9 +323,9 @@ const struct err *member_failure(const struct member *me)
     return me->failed ? &me->fatal : NULL;
 }
 
-bool member_restarts(const struct member *me)
+bool member_leads_damaged(const struct member *me)
 {
-    return me->restarts;
+    return heal_state_is_damaged(me) && raft_state(replica_raft(me->replica)) == RAFT_LEADER;
 }
 
 bool member_tls_only(const struct member *me)

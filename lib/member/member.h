@@ -147,14 +147,13 @@ void member_free(struct member *me);
 const char *member_damage_advice(const struct err *err);
 /* Returns the error that made the member stop the event loop, or NULL. */
 const struct err *member_failure(const struct member *me);
-/* Returns whether the owner is to stop the member in order, and then to run a new one. */
-bool member_restarts(const struct member *me);
 /* Logs an error of the state, and ends the process with its exit status or restarts it for a repair. Any thread may call
  * it, and `member` may be NULL. */
 void member_fatal(void *member, const struct err *err);
-/* Like member_fatal, for an error in reading the state for a client. It returns if a restart would interrupt the whole
- * cluster, and the request then fails. */
-void member_read_damaged(struct member *me, const struct err *err);
+/* Reports ERR_CORRUPT from reading the state for a client, on any thread. Returns the code with which the request fails,
+ * and changes `err` to it. */
+int member_read_damaged(struct member *me, struct err *err);
+bool member_leads_damaged(const struct member *me); /* it leads, and knows of damage in its state */
 
 /* ---- accessors ---- */
 

@@ -188,7 +188,6 @@ struct member {
     bool space_gone; /* a write ran out of space, and free space has not been confirmed since */
     bool failed;     /* the node stops with the error in `fatal` */
     struct err fatal;
-    bool restarts; /* see member_restarts */
 
     struct waiter *waiters;           /* see changes.c */
     struct held_change *held_changes; /* see change_guard.c */
@@ -436,6 +435,8 @@ int snapshots_start(struct member *me, struct err *err);
  * cancels the work and gives up all requests; snapshots_stop() then waits for the thread. */
 void snapshots_leave(struct member *me);
 void snapshots_stop(struct member *me);
+void snapshots_serve_repair(struct member *me, struct http_request *r); /* POST /raft/repair */
+void snapshots_discard_damaged(struct member *me); /* deletes what a repair has kept */
 void snapshots_send(void *member, raft_id peer, raft_index index); /* replica_io.snapshot_send */
 /* Deletes unused snapshot copies, serves the followers that wait for one, and drops an incoming
  * snapshot that the log has overtaken. */
@@ -452,6 +453,10 @@ uint64_t snapshots_bytes(const struct member *me);
 void snapshots_install(void *member, uint64_t generation,
                        const struct snapshot_cut *cut); /* replica_io.install */
 void snapshots_receive_chunk(struct member *me, struct http_request *r);
+/* The same for a piece of a backup. Returns false if the receiver is busy with another state. */
+bool snapshots_receive_piece(struct member *me, raft_id from, const struct snapshot_info *info,
+                             uint64_t offset, struct slice piece);
+bool snapshots_receiving(const struct member *me); /* it writes, verifies or installs one now */
 /* Returns true if this node refused the last snapshot for lack of disk space, and still needs
  * it. */
 bool snapshots_space_lacking(const struct member *me);

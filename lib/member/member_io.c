@@ -47,9 +47,9 @@ static void applied(struct work *w)
     if (auth_update(me->auth, slice_of(a->auth.data, a->auth.len)))
         me->clients.rights_changed(me->clients.self);
     /* After a crash, a node decides by the users in kv.db until it hears from a leader. */
-    if (auth_version(me->auth) != rights)
+    if (auth_version(me->auth) != rights && a->count > 0)
         machine_flush_soon(me->machine, a->results[a->count - 1].result.index);
-    if (me->replica) {
+    if (me->replica && !replica_halted(me->replica)) {
         uint64_t now_us = clock_now_us();
         bool was_joining = joining_lacks_users(me);
         replica_write_buffer_size(me->replica, a->write_buffer_bytes, now_us);
@@ -60,6 +60,8 @@ static void applied(struct work *w)
         if (was_joining && !joining_lacks_users(me)) /* or a crash would make it joining again */
             machine_flush_soon(me->machine, replica_applied_index(me->replica));
         me->clients.applied(me->clients.self, a->results, a->count);
+        if (a->damage)
+            heal_state_unusable(me, EXTENT_HALTED, a->damage);
     }
 }
 

@@ -103,7 +103,7 @@ static void refuse_stranger(struct member *me, struct http_request *r, const str
            me->site.cluster, me->options.name, cluster);
 }
 
-/* A member that repairs its files is not heard from, as if it were down. Returns true if it has refused the request. */
+/* A member that has lost its log is not heard from, as if it were down. Returns true if it has refused the request. */
 static bool is_absent(struct member *me, struct http_request *r)
 {
     if (heal_holds(me))
@@ -310,6 +310,12 @@ static void serve_snapshot(void *member, struct http_request *r, struct slice no
         snapshots_receive_chunk(member, r);
 }
 
+static void serve_repair(void *member, struct http_request *r, struct slice none)
+{
+    (void)none;
+    snapshots_serve_repair(member, r);
+}
+
 static void message_arriving(void *member)
 {
     struct member *me = member;
@@ -329,6 +335,7 @@ void member_routes(struct member *me, struct http_routes *out)
         {HTTP_GET, "/raft/hello", BODY_NONE, API_BEFORE_CLUSTER, serve_hello, ROUTE_MEMBER},
         {HTTP_POST, "/raft/snapshot", BODY_CHUNK, API_WRITES | API_BEFORE_CLUSTER, serve_snapshot,
          ROUTE_MEMBER},
+        {HTTP_POST, "/raft/repair", BODY_NONE, API_WRITES, serve_repair, ROUTE_MEMBER},
     };
     *out = (struct http_routes){.table = routes,
                                 .count = sizeof(routes) / sizeof(routes[0]),

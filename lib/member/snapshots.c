@@ -15,6 +15,7 @@
 #include "lib/base/opt.h"
 #include "lib/base/tuning.h"
 #include "lib/member/snapshots_internal.h"
+#include "lib/store/repair/damaged_files.h"
 
 enum {
     SNAPSHOT_ASK_US = 100000,  /* interval for polling a receiver that is verifying or busy */
@@ -38,6 +39,8 @@ static void run_deletion(struct snapshots *s, struct snapshot_deletion *d)
     case DELETE_RECEIVED:
         d->code = kv_store_delete(s->member->dir, d->number, cancelled, &d->err);
         break;
+    case DELETE_DAMAGED: d->code = damaged_delete_state(s->member->dir, d->number, &d->err); break;
+    case DELETE_KEPT: d->code = damaged_discard(s->member->dir, cancelled, &d->err); break;
     case DELETE_OTHERS:
         d->code = kv_store_clean(s->member->dir, d->number, cancelled, &d->err);
         break;
@@ -107,6 +110,11 @@ void snapshots_delete(struct snapshots *s, enum deletion what, uint64_t number)
     snapshots_help(s, &d->work, HELPER_DELETE, deleted);
 }
 
+void snapshots_discard_damaged(struct member *me)
+{
+    snapshots_delete(me->snapshots, DELETE_KEPT, 0);
+}
+
 /* ---- sending ---- */
 
 static bool leads_still(const struct snapshot_send *send)
@@ -122,7 +130,8 @@ static bool leads_still(const struct snapshot_send *send)
 static const char *given_up(const struct snapshot_send *send)
 {
     const struct replica *replica = send->snapshots->member->replica;
-    if (!leads_still(send) && (!replica || send->offset == 0 || replica_diverged(replica)))
+    if (!leads_still(send) &&
+        (!replica || send->offset == 0 || replica_diverged(replica) || replica_halted(replica)))
         return "leadership was lost";
     return raft_configuration_find(raft_configuration_latest(replica_raft(replica)), send->peer)
                ? NULL
@@ -156,7 +165,7 @@ static void copy_spoilt(struct snapshot_send *send, const char *why)
     send->snapshots->spoilt = true;
     send->failed += send->failed < SNAPSHOT_FAILED_MAX;
     send_end(send, false, why);
-    snapshots_source_failed(send->snapshots, ERR_IO);
+    snapshots_source_failed(send->snapshots, &(struct err){.code = ERR_IO});
 }
 
 /* Ends a transfer that the receiver has no space for. It is retried later, because the size of
@@ -514,6 +523,42 @@ void snapshots_send(void *member, raft_id peer, raft_index index)
         await_copy(send);
     } else {
         offer(send);
+    }
+}
+
+static int parse_repair(const struct http_request *r, raft_id *peer, raft_index *index,
+                        struct err *err)
+{
+    struct query_parameter p[] = {{.name = "member"}, {.name = "index"}};
+    int code = query_parse(r->query, p, 2, err);
+    code = code ? code : query_number(&p[1], (1ULL << 53) - 1, index, err);
+    if (code == 0 && (*index == 0 || !p[0].seen ||
+                      hex64_parse((const char *)p[0].value.data, p[0].value.len, peer) != 0))
+        code = err_set(err, ERR_BAD_REQUEST, "a repair needs a member's id and an index");
+    query_release(p, 2);
+    return code;
+}
+
+/* The core knows nothing of this snapshot, and keeps sending entries. The member repeats its request until it has one. */
+void snapshots_serve_repair(struct member *me, struct http_request *r)
+{
+    const struct raft *raft = replica_raft(me->replica);
+    struct err err = {0};
+    raft_index index = 0;
+    raft_id peer = 0;
+    if (parse_repair(r, &peer, &index, &err) != 0) {
+        reply_err(&me->site, r, &err, OUTCOME_NONE);
+    } else if (raft_state(raft) != RAFT_LEADER || replica_diverged(me->replica) ||
+               heal_state_is_damaged(me)) {
+        reply_failure(&me->site, r, ERR_NO_LEADER, "it is not a leader with a sound state");
+    } else if (peer == me->id || !raft_configuration_find(raft_configuration_latest(raft), peer) ||
+               index > replica_applied_index(me->replica)) {
+        reply_failure(&me->site, r, ERR_CONFLICT, "it lacks that member, or that entry");
+    } else {
+        const struct snapshot_send *send = send_of(me->snapshots, peer);
+        if (send && send->stage == SEND_FREE)
+            snapshots_send(me, peer, index);
+        reply_send(&me->site, r, &(struct reply){.status = 200});
     }
 }
 

@@ -8,7 +8,8 @@
  *             ASKING     asks the receiver for the offset to continue from
  *             READING <-> SENDING   one chunk at a time, until the transfer ends or fails
  *             PAUSING    the receiver is verifying or unreachable; it will be asked again
- *   receiver  WRITING    the helper thread writes a chunk
+ *   receiver  CLEARING   a damaged state is being closed, so that its deletion makes room
+ *             WRITING    the helper thread writes a chunk
  *             VERIFYING  the helper thread verifies the complete file
  *             INSTALLING the replica decides when to switch to the new state
  *
@@ -111,6 +112,8 @@ enum deletion {
     DELETE_COPY,     /* this node's snapshot copy with the given index */
     DELETE_PART,     /* a partly received snapshot that will not be continued */
     DELETE_RECEIVED, /* a received state, of the given generation, that was not installed */
+    DELETE_DAMAGED,  /* this node's state, of the given generation, which has been closed */
+    DELETE_KEPT,     /* the damaged files that a repair has kept */
     DELETE_OTHERS,   /* every state except that of the given generation */
 };
 
@@ -122,7 +125,13 @@ struct snapshot_deletion {
     struct err err;
 };
 
-enum receive_stage { RECEIVE_IDLE, RECEIVE_WRITING, RECEIVE_VERIFYING, RECEIVE_INSTALLING };
+enum receive_stage {
+    RECEIVE_IDLE,
+    RECEIVE_CLEARING,
+    RECEIVE_WRITING,
+    RECEIVE_VERIFYING,
+    RECEIVE_INSTALLING
+};
 
 struct snapshot_receive {
     struct work work;
@@ -241,8 +250,8 @@ void snapshots_source_take(struct snapshots *s);
 void snapshots_source_reuse(struct snapshots *s);    /* uses the existing source again */
 void snapshots_source_used(struct snapshots *s);     /* a transfer has stopped reading the source */
 void snapshots_source_replaced(struct snapshots *s); /* another state is being installed */
-/* The source could not be prepared or sent. Transfers leadership if this node's state is damaged or missing. */
-void snapshots_source_failed(struct snapshots *s, int code);
+/* The source could not be prepared or sent. Reports the damage if this node's state is to blame. */
+void snapshots_source_failed(struct snapshots *s, const struct err *err);
 void snapshots_source_poll(struct snapshots *s, uint64_t now_us); /* once a second */
 /* Estimated size of a copy made now. */
 uint64_t snapshots_expected(const struct snapshots *s);

@@ -6,6 +6,7 @@
 #include "lib/base/cause.h"
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
+#include "lib/base/mark.h"
 #include "lib/base/mem.h"
 #include "lib/base/opt.h"
 #include "lib/member/snapshots_internal.h"
@@ -112,6 +113,7 @@ static void refused(struct snapshots *s, bool repeated)
         reply_refusal(s->member, request, r->code, &r->err);
     else
         r->verdict = r->code;
+    heal_snapshot_refused(s->member, r->from, &r->err);
 }
 
 static void verified(struct work *w)
@@ -145,13 +147,54 @@ static void verified(struct work *w)
     }
 }
 
+/* ---- making room ---- */
+
+/* Nothing may keep the files of a closed state open, or their space would not return. */
+static void release_state(struct snapshots *s)
+{
+    snapshots_source_replaced(s);
+    backup_drop(s);
+    exports_drop(s, ERR_AGAIN, "this node has received a new state; try again");
+    defragment_restart(s);
+}
+
+static void cleared(void *argument)
+{
+    struct snapshots *s = argument;
+    if (!s->helper)
+        return; /* the node is stopping */
+    release_state(s);
+    snapshots_delete(s, DELETE_DAMAGED, s->member->kv_generation);
+    s->receive.stage = RECEIVE_IDLE; /* the helper thread writes the next chunk after that */
+}
+
+/* The sender repeats the request that is refused here. */
+static void clear(struct snapshots *s)
+{
+    struct member *me = s->member;
+    struct http_request *request = s->receive.request;
+    MARK(DAMAGED_STATE_DELETED);
+    log_warn("damaged files deleted", "what=\"the disk has no space for two states\"");
+    s->receive.stage = RECEIVE_CLEARING;
+    s->receive.request = NULL;
+    heal_state_unusable(me, EXTENT_ABSENT, NULL);
+    machine_close(me->machine, cleared, s);
+    if (request)
+        reply_failure(&me->site, request, ERR_NO_LEADER, "this node is making room for it");
+}
+
 /* Measures the free space again, because the remains of another snapshot may just have been
  * deleted. */
-static bool has_space(struct member *me, uint64_t bytes)
+static uint64_t bytes_lacking(struct member *me, uint64_t bytes)
 {
     data_dir_free_bytes(me->dir, &me->disk_free, NULL);
-    return bytes == 0 || kv_link_free_bytes(me->dir, me->kv_generation) >= bytes + SNAPSHOT_RESERVE;
+    const uint64_t free_bytes = kv_link_free_bytes(me->dir, me->kv_generation);
+    return bytes == 0 || free_bytes >= bytes + SNAPSHOT_RESERVE
+               ? 0
+               : bytes + SNAPSHOT_RESERVE - free_bytes;
 }
+
+/* ---- the chunks ---- */
 
 static uint64_t credit_left(const struct snapshot_receive *r)
 {
@@ -167,16 +210,24 @@ static void written(struct work *w)
     struct http_request *request = r->request;
     mem_free(r->chunk);
     r->chunk = NULL;
-    if (r->code == 0 && !has_space(s->member, r->info.bytes - r->next)) {
+    const uint64_t lacking = r->code == 0 ? bytes_lacking(s->member, r->info.bytes - r->next) : 0;
+    if (lacking > 0 && lacking > heal_expendable_bytes(s->member, r->from)) {
         r->code =
-            err_set(&r->err, ERR_DISK_FULL, "not enough disk space for a snapshot of %llu bytes",
-                    (unsigned long long)r->info.bytes);
+            err_set(&r->err, ERR_DISK_FULL,
+                    "not enough disk space for a snapshot of %llu bytes; free %llu MiB more",
+                    (unsigned long long)r->info.bytes, (unsigned long long)(lacking >> 20) + 1);
+    } else if (lacking > 0 &&
+               r->info.crc != 0) { /* an offer has no CRC: its file is not read yet */
+        clear(s);
+        return;
     }
     bool lacked_space = r->no_space;
     r->no_space = r->code == ERR_DISK_FULL;
     if (r->code != 0) {
         refused(s, lacked_space && r->no_space);
-    } else if (r->next < r->info.bytes) {
+        return;
+    }
+    if (r->next < r->info.bytes) {
         r->stage = RECEIVE_IDLE;
         r->request = NULL;
         r->answered_us = clock_now_us();
@@ -192,6 +243,7 @@ static void written(struct work *w)
         }
         snapshots_help(s, &r->work, HELPER_VERIFY, verified);
     }
+    heal_snapshot_progressed(s->member, r->from, r->next, r->info.bytes);
 }
 
 void snapshots_receive_poll(struct snapshots *s)
@@ -204,8 +256,7 @@ void snapshots_receive_poll(struct snapshots *s)
         snapshots_delete(s, DELETE_RECEIVED, r->generation);
         received(s, "not_needed");
     }
-    if (r->stage == RECEIVE_IDLE && r->in_part &&
-        r->info.index <= raft_commit_index(replica_raft(replica))) {
+    if (r->stage == RECEIVE_IDLE && r->in_part && !replica_needs_snapshot(replica, r->info.index)) {
         r->in_part = false;
         snapshots_delete(s, DELETE_PART, 0);
     }
@@ -304,7 +355,8 @@ static bool answer_known(struct member *me, struct http_request *request,
 }
 
 static void receive_begin(struct member *me, struct http_request *request, raft_id from,
-                          bool patient, const struct snapshot_info *info, uint64_t offset)
+                          bool patient, const struct snapshot_info *info, uint64_t offset,
+                          struct slice chunk)
 {
     struct snapshots *s = me->snapshots;
     struct snapshot_receive *r = &s->receive;
@@ -316,8 +368,8 @@ static void receive_begin(struct member *me, struct http_request *request, raft_
     r->info = *info;
     r->info.cluster_id = me->cluster_id;
     r->offset = offset;
-    r->chunk = mem_dup(request->body.data, request->body.len);
-    r->chunk_len = request->body.len;
+    r->chunk = mem_dup(chunk.data, chunk.len);
+    r->chunk_len = chunk.len;
     r->generation = me->kv_generation + 1;
     r->installed = false;
     r->in_part = true;
@@ -369,8 +421,25 @@ void snapshots_receive_chunk(struct member *me, struct http_request *r)
                       "another snapshot is being received or installed");
     } else {
         me->snapshots->receive.terms = terms;
-        receive_begin(me, r, from, patient, &info, offset);
+        receive_begin(me, r, from, patient, &info, offset, r->body);
     }
+}
+
+bool snapshots_receive_piece(struct member *me, raft_id from, const struct snapshot_info *info,
+                             uint64_t offset, struct slice piece)
+{
+    struct snapshot_receive *r = &me->snapshots->receive;
+    const bool goes_on = r->in_part && same_snapshot(&r->info, info);
+    if (r->stage != RECEIVE_IDLE || (!goes_on && (offset > 0 || credit_left(r) > 0)))
+        return false;
+    r->terms = (struct term_history){0};
+    receive_begin(me, NULL, from, false, info, offset, piece);
+    return true;
+}
+
+bool snapshots_receiving(const struct member *me)
+{
+    return me->snapshots->receive.stage != RECEIVE_IDLE;
 }
 
 /* ---- installing ---- */
@@ -387,7 +456,7 @@ static void opened(void *argument)
     machine_start_auth(me->machine, me->auth);
     me->clients.rights_changed(me->clients.self);
     me->clients.state_replaced(me->clients.self, s->install.cut.index);
-    heal_snapshot_installed(me, &r->terms);
+    heal_snapshot_installed(me, r->from, &r->terms);
     if (me->replica) {
         replica_header_changed(me->replica, machine_start_header(me->machine));
         replica_installed(me->replica, s->install.kept_tail, clock_now_us());
@@ -412,10 +481,7 @@ static void installed(struct work *w)
         return;
     }
     me->kv_generation = i->generation;
-    snapshots_source_replaced(s);
-    backup_drop(s);
-    exports_drop(s, ERR_AGAIN, "this node has received a new state; try again");
-    defragment_restart(s);
+    release_state(s);
     snapshots_delete(s, DELETE_OTHERS, me->kv_generation);
     machine_open(me->machine, i->generation, opened, s);
 }

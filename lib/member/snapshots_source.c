@@ -145,28 +145,23 @@ void snapshots_run_take(struct snapshots *s)
                                        &s->stop.set, &s->taken, &s->take_err);
 }
 
-/* A repair may be turned off, or may wait for disk space or for the very member that needs the snapshot. */
-void snapshots_source_failed(struct snapshots *s, int code)
+void snapshots_source_failed(struct snapshots *s, const struct err *err)
 {
     struct member *me = s->member;
-    if (!me->replica || me->failed)
+    if (!me->replica || me->failed || replica_installing(me->replica))
         return;
-    if (code == ERR_IO && damaged_state_bytes(me->dir, me->kv_generation) == 0)
+    if (err->code == ERR_IO && damaged_state_bytes(me->dir, me->kv_generation) == 0)
         heal_state_damaged(me, "kv.db is missing");
-    if (code == ERR_CORRUPT || code == ERR_IO)
-        heal_snapshot_failed(me);
-    if (code == ERR_CORRUPT || heal_state_is_damaged(me))
-        replica_yield(me->replica, clock_now_us());
+    if (damage_is_meant(err)) {
+        kv_store_outlives(me->dir, err);
+        heal_state_damaged(me, err->text);
+    }
 }
 
 static void taken(struct work *w)
 {
     struct snapshots *s = (struct snapshots *)((char *)w - offsetof(struct snapshots, take));
     s->taking = false;
-    if (s->take_code == ERR_CORRUPT && !kv_store_outlives(s->member->dir, &s->take_err) &&
-        !heal_serves_despite_damage(s->member))
-        member_fatal(s->member, &s->take_err);
-    const int code = s->take_code;
     s->copy_too_large |= s->take_code == ERR_DISK_FULL && !s->opened.source;
     s->opened.source = NULL;
     if (s->discard) {
@@ -181,8 +176,8 @@ static void taken(struct work *w)
     }
     snapshots_source_ready(s, s->take_code != 0 ? &s->take_err : NULL);
     snapshots_source_used(s);
-    if (code != 0)
-        snapshots_source_failed(s, code);
+    if (s->take_code != 0)
+        snapshots_source_failed(s, &s->take_err);
 }
 
 void snapshots_source_reuse(struct snapshots *s)
@@ -200,8 +195,6 @@ static void opened(struct work *w)
 {
     struct snapshots *s = (struct snapshots *)((char *)w - offsetof(struct snapshots, opened.work));
     int code = s->opened.code;
-    if (code == ERR_CORRUPT) /* this node's own kv.db is corrupt */
-        member_fatal(s->member, &s->opened.err);
     if (code == 0 && s->helper && !s->discard) {
         s->held = s->opened.source;
         s->copy_too_large = false;
@@ -213,7 +206,7 @@ static void opened(struct work *w)
     s->taking = s->discard = false;
     snapshots_source_ready(s, code == 0 || code == ERR_AGAIN ? NULL : &s->opened.err);
     if (code != 0)
-        snapshots_source_failed(s, code);
+        snapshots_source_failed(s, &s->opened.err);
 }
 
 void snapshots_source_take(struct snapshots *s)

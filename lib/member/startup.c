@@ -232,7 +232,7 @@ static int start_member(struct member *me, const struct log_store_state *s, stru
         .mark_count = s->mark_count,
         .memberships = s->memberships,
         .membership_count = s->membership_count,
-        .applied = machine_start_applied(me->machine),
+        .applied = heal_lacks_state(me) ? s->snapshot_index : machine_start_applied(me->machine),
         .cluster_time_ms = machine_start_cluster_time_ms(me->machine),
         .header = *machine_start_header(me->machine),
         .auth = me->auth,
@@ -344,6 +344,7 @@ static int start_machine(struct member *me, const struct log_store_state *s, str
     struct machine_options machine = {
         .dir = me->dir,
         .generation = s->kv_generation,
+        .closed = heal_lacks_state(me),
         .cluster_id = s->has_cluster ? &s->cluster_id : NULL,
         .done = me->done,
         .loop = me->loop,
@@ -398,7 +399,7 @@ static int take_log_error(struct member *me, struct err *err)
     return heal_take_log_error(me, err);
 }
 
-/* If this succeeds without a state machine, the run only repairs (heal_holds). */
+/* If this succeeds without a state machine, the run only gives up its log (heal_holds). */
 static int open_stores(struct member *me, struct log_store_state *s, struct err *err)
 {
     bool log_is_older = false;
@@ -407,13 +408,15 @@ static int open_stores(struct member *me, struct log_store_state *s, struct err 
         return code;
     if ((err->code = open_log(me, s, err)) != 0)
         return take_log_error(me, err);
-    if ((code = heal_resume(me, err)) != 0 || heal_holds(me))
-        return code;
-    if ((err->code = open_state(me, s, &log_is_older, err)) == 0)
+    code = heal_resume(me, err);
+    if ((err->code = code ? code : open_state(me, s, &log_is_older, err)) == 0)
         return 0;
     machine_stop(me->machine);
     me->machine = NULL;
-    return log_is_older ? take_log_error(me, err) : heal_take_state_error(me, err);
+    if (log_is_older)
+        return take_log_error(me, err);
+    code = heal_take_state_error(me, err);
+    return code ? code : start_machine(me, s, err);
 }
 
 /* The stores have been checked, which matters because a forced entry would hide that the log has lost its end. */

@@ -243,7 +243,7 @@ void member_describe(struct member *me, raft_index digest_at, struct api_node *d
         out.term = raft_term_current(raft);
         out.last = raft_last_index(raft);
         out.commit = raft_commit_index(raft);
-        out.applied = replica_applied_index(me->replica);
+        out.applied = heal_lacks_state(me) ? 0 : replica_applied_index(me->replica);
         out.snapshot = raft_snapshot_index(raft);
         out.first = raft_first_index(raft);
         out.log_entries = out.last + 1 - out.first;
@@ -251,7 +251,7 @@ void member_describe(struct member *me, raft_index digest_at, struct api_node *d
         out.diverged = replica_diverged(me->replica);
         describe_members(me, &out);
     }
-    out.repairing = heal_holds(me);
+    out.repairing = heal_withholds_service(me);
     out.damaged = heal_state_is_damaged(me);
     out.digest_index = machine.flushed;
     out.digest = machine.digest.rows;

@@ -133,12 +133,6 @@ static uint64_t stop_left_us(const struct node *n)
     return end_us > now_us ? clock_real_us(end_us - now_us) : 0;
 }
 
-/* Returns whether the process ends in order, and has a time limit for that. */
-static bool ends_in_order(const struct node *n)
-{
-    return member_stopping(n->member) && (n->asked_to_stop || !member_restarts(n->member));
-}
-
 /* Starts a thread that ends the process at the stop timeout. That is safe once all clients are
  * answered, because the remaining work only saves time at the next start. Returns NULL if no
  * limit applies. */
@@ -148,7 +142,8 @@ static struct worker *limit_stop(const struct node *n)
     struct err err;
     struct worker_options options = {
         .name = "raftkv-stop", .batch = cut_short, .idle_us = stop_left_us(n) + 1};
-    if (ends_in_order(n) && !member_failure(n->member) && worker_start(&options, &limit, &err) != 0)
+    if (member_stopping(n->member) && !member_failure(n->member) &&
+        worker_start(&options, &limit, &err) != 0)
         log_warn("stop without a limit", "what=\"%s\"", err.text);
     return limit;
 }
@@ -156,7 +151,7 @@ static struct worker *limit_stop(const struct node *n)
 /* All clients are answered before anything waits for the disk, which may hang. */
 static void node_stop(struct node *n)
 {
-    bool orderly = ends_in_order(n);
+    bool orderly = member_stopping(n->member);
     http_api_quiesce(n->http);
     quiesce_streams(n);
     page_stop(n->page);
@@ -228,8 +223,6 @@ static void turn_ends(void *argument)
     uint64_t now_us = clock_now_us();
     if (member_turn(n->member, now_us))
         server_turn(n->server, now_us);
-    if (member_restarts(n->member) && !member_stopping(n->member))
-        stop_begin(n);
     if (n->options.etcd)
         follow_etcd(n);
     if (n->etcd)
@@ -447,8 +440,6 @@ static int run_once(const struct node_options *options, struct err *err)
     if (failure) {
         code = failure->code;
         *err = *failure;
-    } else if (member_restarts(n.member)) {
-        code = ERR_AGAIN;
     } else if (n.refused) {
         code = err_set(err, ERR_REMOVED,
                        "the member has been permanently removed from the cluster. To add it again, "

@@ -122,12 +122,10 @@ static void judge(struct replica *replica, const struct peer_digest *d)
 
 void replica_mark_diverged(struct replica *replica, uint64_t now_us)
 {
-    struct raft_event event = {.type = RAFT_DIVERGED, .now_us = now_us, .ok = true};
     if (replica->diverged)
         return;
     replica->diverged = true;
-    replica_step(replica, &event, NULL, 0);
-    replica->io.state_changed(replica->io.self);
+    replica_note_fitness(replica, now_us);
 }
 
 /* Quarantine is deferred while a snapshot is being installed, because that may repair the state. */
@@ -168,20 +166,15 @@ void replica_digest_heard(struct replica *replica, const struct peer_message *m,
 }
 
 /* A snapshot has replaced the state, so any divergence of the old state no longer applies. */
-void replica_digests_forget(struct replica *replica, uint64_t now_us)
+void replica_digests_forget(struct replica *replica)
 {
-    struct raft_event event = {.type = RAFT_DIVERGED, .now_us = now_us, .ok = false};
     replica->digests = (struct replica_digests){0};
     replica->differs = false;
     for (uint32_t i = 0; i < REPLICA_MAJORITY_DIGESTS; i++)
         if (replica->future_majority_digests[i].index <= replica->applied)
             replica->future_majority_digests[i].index = 0;
     replica->digest_last = (struct peer_digest){0};
-    if (replica->diverged) {
-        replica->diverged = false;
-        replica_step(replica, &event, NULL, 0);
-        replica->io.state_changed(replica->io.self);
-    }
+    replica->diverged = false;
 }
 
 bool replica_diverged(const struct replica *replica)

@@ -96,12 +96,7 @@ enum peer_condition replica_condition(const struct replica *replica, uint64_t no
         return PEER_DIVERGED;
     if (replica->slow_writes >= REPLICA_SLOW_REPORTED)
         return PEER_LOG_SLOW;
-    return replica->damaged ? PEER_DAMAGED : PEER_SOUND;
-}
-
-void replica_set_damaged(struct replica *replica, bool damaged)
-{
-    replica->damaged = damaged;
+    return replica->damaged || replica->halted ? PEER_DAMAGED : PEER_SOUND;
 }
 
 /* A disk that is nearly full is not probed, because the probe could fail for lack of space. */
@@ -184,6 +179,8 @@ enum replica_obstacle replica_obstacle(const struct replica *replica, uint64_t n
         return REPLICA_STOPPING;
     if (replica->stalled)
         return REPLICA_STALLED;
+    if (replica_withholds_state(replica))
+        return REPLICA_REPAIRS;
     if (!raft_leader_ready(replica->raft))
         return REPLICA_NOT_READY;
     if (replica->commit_waits_us > 0 &&

@@ -208,6 +208,8 @@ int replica_change(struct replica *replica, const struct raft_change *change,
         return err_set(err, ERR_NO_LEADER, "this node is not the leader");
     if (replica->shutting_down)
         return err_set(err, ERR_SHUTTING_DOWN, "this node is shutting down");
+    if (replica->install == INSTALL_SWITCHING)
+        return err_set(err, ERR_NO_LEADER, "the leader is repairing its state");
     if (address && change->kind != RAFT_MOVE) {
         code = check_address(replica, address, change->kind == RAFT_REPLACE ? change->id : 0,
                              &there, err);
@@ -243,7 +245,8 @@ int replica_change(struct replica *replica, const struct raft_change *change,
 int replica_transfer(struct replica *replica, raft_id to, uint64_t now_us, struct err *err)
 {
     struct raft_event event = {.type = RAFT_TRANSFER, .now_us = now_us, .peer = to};
-    int code = replica_step(replica, &event, NULL, 0);
+    int code = replica->install == INSTALL_SWITCHING ? ERR_NO_LEADER
+                                                     : replica_step(replica, &event, NULL, 0);
     switch (code) {
     case 0: return 0;
     case ERR_NOT_FOUND:

@@ -55,6 +55,10 @@ static int unfit(const struct replica *replica, const struct replica_request *r,
         *why = "this node was removed from the cluster";
         return ERR_REMOVED;
     }
+    if (replica_withholds_state(replica)) {
+        *why = REPLICA_WITHHOLDS;
+        return ERR_NO_LEADER;
+    }
     if (replica->diverged && !r->allow_diverged) {
         *why = "this node's state differs from that of a majority, so it serves no reads; use "
                "another node";
@@ -90,7 +94,8 @@ static raft_index index_awaited(const struct replica *replica, const struct repl
 static void dispatch_read(struct replica *replica, struct replica_request *r, uint64_t now_us)
 {
     const char *why;
-    if (r->index > replica->applying || replica->install == INSTALL_SWITCHING) {
+    if ((r->index > replica->applying && !replica->halted) ||
+        replica->install == INSTALL_SWITCHING) {
         r->state = REPLICA_APPLYING;
         RB_INSERT(replica_index_tree, &replica->reads, r);
         replica_deadline_set(replica, r);
@@ -338,7 +343,7 @@ static bool read_lease_held(const struct replica *replica, const struct replica_
 bool replica_read_done(struct replica *replica, struct replica_request *r, uint64_t now_us)
 {
     ASSERT(r->state == REPLICA_READING);
-    if ((replica->diverged && !r->allow_diverged) ||
+    if ((replica->diverged && !r->allow_diverged) || replica->halted ||
         (r->read_lease_until_us > 0 && !read_lease_held(replica, r, now_us))) {
         MARK(READ_ANEW);
         batch_read(replica, r, READS_BY_INDEX);

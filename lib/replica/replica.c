@@ -238,6 +238,8 @@ void replica_apply_committed(struct replica *replica, uint64_t now_us)
     struct entry *batch[REPLICA_APPLY_BATCH];
     if (limit > replica->applied + REPLICA_AHEAD_ENTRIES)
         limit = replica->applied + REPLICA_AHEAD_ENTRIES;
+    if (replica->halted)
+        limit = replica->applying;
     if (replica_apply_waits(replica, limit, keeps_up(replica), now_us))
         limit = replica->applying;
     while (replica->applying < limit && replica->install == INSTALL_NONE &&

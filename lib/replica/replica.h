@@ -427,7 +427,9 @@ uint64_t replica_bulk_charge(struct replica *replica, bool buffered);
 /* Called when a write is finally refused for lack of space. If only the leader's own disk was too
  * small for it, this transfers leadership to a member with more space, and returns true. */
 bool replica_yield_for_space(struct replica *replica, uint64_t now_us);
-/* Transfers leadership to a sound voter with space, if there is one and no such transfer was tried lately. */
+bool replica_has_successor(
+    const struct replica *replica); /* it leads, and a sound voter has space */
+/* Transfers leadership to that voter, unless such a transfer was tried lately. */
 void replica_yield(struct replica *replica, uint64_t now_us);
 /* Record the disk space that a peer has reported. */
 void replica_peer_space(struct replica *replica, raft_id peer, enum peer_space space);
@@ -453,6 +455,7 @@ enum replica_obstacle {
     REPLICA_HANDS_OVER,  /* it is transferring leadership, or is about to step down */
     REPLICA_STOPPING,    /* it is shutting down, and no transfer is in progress */
     REPLICA_STALLED,     /* it is stalled, and stays leader because it is the only voter */
+    REPLICA_REPAIRS,     /* likewise, and it withholds its state */
     REPLICA_BUFFER_FULL, /* its write buffer is full */
     REPLICA_BACKLOG,     /* too many entries are not applied yet */
     REPLICA_NOT_READY,   /* no entry of its term is committed yet */
@@ -526,11 +529,26 @@ void replica_mark_diverged(struct replica *replica, uint64_t now_us); /* begins 
 /* Returns true once a leader has contradicted an entry that is committed here. The node is then quarantined too, and
  * installs no snapshot, because its state may be the only one that has that entry. */
 bool replica_commit_conflict(const struct replica *replica);
-/* Says whether the member has found damage in its files. That only changes the condition that it reports. */
-void replica_set_damaged(struct replica *replica, bool damaged);
 /* Returns the highest index for which all voters have reported digests and no majority agrees,
  * or 0 if there is none. */
 raft_index replica_digest_disputed(const struct replica *replica);
+
+/* ---- repairing the state ---- */
+
+/* Says whether the member has found damage in its files, which it then reports to its leader. While it `holds_log`, it
+ * compacts only a log that exceeds the space of replica_log_space. */
+void replica_set_damaged(struct replica *replica, bool damaged, bool holds_log);
+/* Ends the applying of entries, and with it the service of clients. The state machine must apply none of those that
+ * it still has. The member keeps voting and storing entries, and leads only to replicate its log. */
+void replica_halt(struct replica *replica, uint64_t now_us);
+void replica_resume(struct replica *replica, uint64_t now_us); /* an installation does that too */
+bool replica_halted(const struct replica *replica);
+/* Returns true if it is halted, or has yet to apply entries again that its former state had. */
+bool replica_withholds_state(const struct replica *replica);
+/* Lets a snapshot that reaches `index` replace the state, even if the log has all its entries. 0 ends that. */
+void replica_expect_repair(struct replica *replica, raft_index index);
+bool replica_needs_snapshot(const struct replica *replica, raft_index index);
+#define REPLICA_WITHHOLDS "this node is repairing its state; use another node"
 
 /* ---- inspection ---- */
 

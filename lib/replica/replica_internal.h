@@ -16,6 +16,7 @@
  * - health.c: whether the disks respond, and whether writes can commit
  * - zones.c: the members' zones, and moving leadership to the preferred one
  * - digest.c: whether this node's state matches the majority's
+ * - repair.c: going on without a usable state, and taking another
  */
 #ifndef RAFTKV_REPLICA_REPLICA_INTERNAL_H
 #define RAFTKV_REPLICA_REPLICA_INTERNAL_H
@@ -340,7 +341,10 @@ struct replica {
     bool differs; /* one of our digests differs from the majority's */
     /* See replica_diverged, and raft_update.commit_conflict. */
     bool diverged, commit_conflict;
-    bool damaged; /* see replica_set_damaged */
+    bool damaged, holds_log; /* see replica_set_damaged */
+    bool halted;
+    raft_index repair_index; /* see replica_expect_repair */
+    raft_index replays_to;   /* the last entry that a former state has applied */
 
     enum replica_install install;
     uint64_t install_generation;
@@ -386,6 +390,7 @@ RB_PROTOTYPE(replica_deadline_tree, replica_request, by_deadline, replica_deadli
 void replica_requests_init(struct replica *replica);
 void replica_requests_free(struct replica *replica);
 void replica_requests_turn(struct replica *replica, uint64_t now_us);
+void replica_requests_withhold(struct replica *replica); /* fails those that wait for the state */
 void replica_requests_expire(struct replica *replica, uint64_t now_us);
 uint64_t replica_requests_wake_us(const struct replica *replica);
 void replica_deadline_set(struct replica *replica, struct replica_request *r);
@@ -513,8 +518,12 @@ void replica_zones_leader(struct replica *replica,
                           uint64_t now_us); /* the leader may have changed */
 void replica_zones_turn(struct replica *replica, uint64_t now_us);
 
+/* repair.c */
+void replica_note_fitness(struct replica *replica,
+                          uint64_t now_us); /* after `diverged` or `halted` has changed */
+
 /* digest.c */
-void replica_digests_forget(struct replica *replica, uint64_t now_us);
+void replica_digests_forget(struct replica *replica);
 
 /* ticks.c */
 uint64_t replica_standby_bytes(const struct replica *replica); /* as in struct command */

@@ -103,15 +103,35 @@ void replica_deadline_clear(struct replica *replica, struct replica_request *r)
     }
 }
 
-/* The core is paused while a snapshot is switched in. Reads wait, subject to their deadlines.
- * Only a follower installs snapshots, so any batched writes date from when this node led, and
- * are refused. */
-static void turn_while_switching(struct replica *replica)
+static void refuse_batch(struct replica *replica)
 {
-    struct replica_request *r;
     replica_writes_refuse(replica, &replica->write_batch, ERR_NO_LEADER);
     replica->write_batch_count = replica->urgent_count = 0;
     replica->rules_batched = false;
+}
+
+void replica_requests_withhold(struct replica *replica)
+{
+    struct replica_request *r;
+    refuse_batch(replica);
+    while ((r = RB_MIN(replica_index_tree, &replica->writes)) != NULL) {
+        RB_REMOVE(replica_index_tree, &replica->writes, r);
+        replica_answer_error(replica, r, ERR_NO_LEADER, OUTCOME_UNKNOWN,
+                             "this node's state is damaged, so it cannot tell the outcome of the "
+                             "write; it may still take effect");
+    }
+    while ((r = RB_MIN(replica_index_tree, &replica->reads)) != NULL) {
+        RB_REMOVE(replica_index_tree, &replica->reads, r);
+        replica_answer_error(replica, r, ERR_NO_LEADER, OUTCOME_NONE, REPLICA_WITHHOLDS);
+    }
+}
+
+/* The core is paused while a snapshot is switched in. Reads wait, subject to their deadlines, and
+ * writes that were batched before the installation began are refused. */
+static void turn_while_switching(struct replica *replica)
+{
+    struct replica_request *r;
+    refuse_batch(replica);
     for (int i = 0; i < READ_LISTS; i++) {
         TAILQ_FOREACH(r, &replica->read_lists[i], link)
         {

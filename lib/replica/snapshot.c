@@ -56,6 +56,9 @@ static raft_index where_to_cut(const struct replica *replica)
         replica->checkpointed < replica->applied ? replica->checkpointed : replica->applied;
     raft_index by_count = end > trailing ? end - trailing : 0;
     raft_index by_bytes = log_marks_find(&replica->marks, end, replica->options.trailing_bytes);
+    if (replica->holds_log && !has_many_terms(replica) &&
+        log_marks_behind(&replica->marks, began) <= replica->options.sending_bytes_max)
+        return 0;
     if (replica->trailing_dropped > by_bytes && replica->trailing_dropped <= end)
         by_bytes = replica->trailing_dropped;
     if (replica->hold_first > 0 && replica->hold_first <= floor && !has_many_terms(replica))
@@ -192,7 +195,16 @@ int replica_snapshot_wanted(struct replica *replica, raft_id from, raft_term ter
         return ERR_FORBIDDEN; /* a former leader */
     if (replica->install != INSTALL_NONE)
         return ERR_AGAIN;
-    return index > raft_commit_index(replica->raft) ? 0 : ERR_NOT_FOUND;
+    return replica_needs_snapshot(replica, index) ? 0 : ERR_NOT_FOUND;
+}
+
+/* Only a repair installs a snapshot whose entries are all committed here. The log must then continue it. */
+static bool may_install(const struct replica *replica, const struct snapshot_cut *cut)
+{
+    if (cut->index > raft_commit_index(replica->raft))
+        return raft_state(replica->raft) != RAFT_LEADER;
+    return replica_needs_snapshot(replica, cut->index) &&
+           raft_term_at(replica->raft, cut->index) == cut->term;
 }
 
 int replica_snapshot_received(struct replica *replica, uint64_t generation,
@@ -204,8 +216,7 @@ int replica_snapshot_received(struct replica *replica, uint64_t generation,
         !raft_configuration_valid(&cut->membership.configuration))
         return ERR_CORRUPT;
     replica_held_deliver(replica, now_us); /* no append is accepted from now on */
-    if (raft_state(replica->raft) == RAFT_LEADER ||
-        cut->index <= raft_commit_index(replica->raft) || replica->commit_conflict)
+    if (!may_install(replica, cut) || replica->commit_conflict)
         return ERR_NOT_FOUND;
     replica->install = INSTALL_DRAINING;
     replica->install_generation = generation;
@@ -219,8 +230,7 @@ void replica_install_continue(struct replica *replica)
 {
     if (replica->install != INSTALL_DRAINING)
         return;
-    if (raft_state(replica->raft) == RAFT_LEADER ||
-        replica->install_cut.index <= raft_commit_index(replica->raft)) {
+    if (!may_install(replica, &replica->install_cut)) {
         MARK(INSTALL_OVERTAKEN);
         replica->install = INSTALL_NONE; /* no longer needed; the next start deletes the file */
         return;
@@ -250,6 +260,13 @@ void replica_installed(struct replica *replica, bool kept_tail, uint64_t now_us)
         log_marks_truncate(&replica->marks, 0);
         replica_members_reset(replica, &replica->install_cut.membership);
     }
+    const bool was_unfit = replica->diverged || replica->halted;
+    if (replica->applied > replica->replays_to)
+        replica->replays_to = replica->applied;
+    if (snapshot.index < replica->replays_to)
+        MARK(REPAIR_REPLAYS);
+    replica->halted = false;
+    replica->repair_index = replica->large_applying = 0;
     replica->applying = replica->applied = replica->checkpointed = snapshot.index;
     replica->version = state_version_at(&replica->header, snapshot.index);
     replica->write_buffer_bytes = 0; /* the write buffer was discarded with the old state */
@@ -258,7 +275,9 @@ void replica_installed(struct replica *replica, bool kept_tail, uint64_t now_us)
     replica->stats.snapshots_installed++;
     replica_writes_superseded(replica, snapshot.index);
     replica_step(replica, &event, NULL, 0);
-    replica_digests_forget(replica, now_us);
+    replica_digests_forget(replica);
+    if (was_unfit)
+        replica_note_fitness(replica, now_us);
     replica_note_members(replica);
     replica->io.membership(replica->io.self, &replica->membership);
     replica_check_stall(replica, now_us);

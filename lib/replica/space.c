@@ -425,6 +425,11 @@ static bool hand_over(struct replica *replica, raft_id to, uint64_t now_us)
     return true;
 }
 
+bool replica_has_successor(const struct replica *replica)
+{
+    return best_with_space(replica, PEER_SPACE, 0) != 0;
+}
+
 void replica_yield(struct replica *replica, uint64_t now_us)
 {
     replica->now_us = now_us;

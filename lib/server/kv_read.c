@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "lib/base/budget.h"
+#include "lib/base/cause.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/kv/gaps.h"
@@ -111,6 +112,7 @@ static void respond(struct server *s, struct kv_read *r)
         response.error = &absent;
     } else if (r->code != 0) {
         api_error_set(&e, r->code, OUTCOME_NONE, "%s", r->err ? r->err->text : "");
+        e.cause = r->err && r->err->cause == CAUSE_STATE_DAMAGED ? CAUSE_STATE_DAMAGED : e.cause;
         e.has_oldest = r->code == ERR_COMPACTED;
         e.oldest = r->oldest;
         response = (struct api_response){.error = &e};

@@ -180,11 +180,18 @@ void kv_write_in_turn(struct server *s, const struct turn *turn, const struct de
     }
 }
 
+void kv_write_await_turn(struct server *s, const struct turn *turn)
+{
+    if (turn->kind == TURN_NONE || !turns_hold(s->turns, turn->call, turn->kind, turn->deadline_us))
+        kv_write_in_turn(s, turn, NULL);
+}
+
 void kv_write_submit(struct server *s, struct api_call *call, enum turn_kind kind,
                      uint64_t deadline_us)
 {
-    if (kind == TURN_NONE || !turns_hold(s->turns, call, kind, deadline_us))
-        kv_write_in_turn(s, &(struct turn){call, kind, deadline_us}, NULL);
+    const struct turn turn = {call, kind, deadline_us};
+    if (!write_probe_takes(s, &turn))
+        kv_write_await_turn(s, &turn);
 }
 
 void kv_write(struct server *s, struct api_call *call)

@@ -296,7 +296,7 @@ void read_evaluate(struct replica_request *request, struct state *state)
     }
     err.code = r->code;
     if (r->code == ERR_CORRUPT)
-        member_read_damaged(r->request.server->member, &err);
+        r->code = member_read_damaged(r->request.server->member, &err);
     mem_free(r->err);
     bool missing_key = r->code == ERR_NOT_FOUND && r->key_len > 0;
     r->err = r->code != 0 && !missing_key ? mem_dup(&err, sizeof(err)) : NULL;

@@ -27,6 +27,7 @@ static void apply_done(struct work *w)
     if (machine_flush_lags(m, a->apply.frozen, a->apply.write_buffer_bytes))
         machine_flush_hurry(m);
     a->done(w);
+    mem_free(a->apply.damage);
     mem_free(a->apply.results);
     buf_release(&a->apply.auth);
     mem_free(a);
@@ -170,6 +171,29 @@ static int open_files(struct machine *m, struct err *err)
     return code;
 }
 
+static int open_state(struct machine *m, struct err *err)
+{
+    int code = open_files(m, err);
+    if (code != 0)
+        return code;
+    kv_reader_base(m->reader, &m->base);
+    m->state = state_new(&m->options.state, &m->base, &m->image.image);
+    machine_sessions_forget(m);
+    code = machine_auth_changes(m, &m->start_auth, err);
+    if (code != 0)
+        return code;
+    state_limits(m->state, &m->limits);
+    m->checkpointed = m->image.image.applied;
+    m->digest = m->image.digest;
+    m->keys = m->image.keys;
+    m->stats.flushed = m->stats.checkpointed = m->image.image.applied;
+    m->stats.digest =
+        (struct machine_digest){.rows = m->digest, .sessions = state_sessions_digest(m->state)};
+    m->stats.keys = m->keys;
+    m->open = true;
+    return 0;
+}
+
 int machine_start(const struct machine_options *options, struct machine **out, struct err *err)
 {
     struct machine *m = mem_zalloc(sizeof(*m));
@@ -185,24 +209,9 @@ int machine_start(const struct machine_options *options, struct machine **out, s
     STAILQ_INIT(&m->reads);
     STAILQ_INIT(&m->bulky_reads);
     pthread_mutex_init(&m->mutex, NULL);
-    int code = open_files(m, err);
+    int code = options->closed ? 0 : open_state(m, err);
     if (code != 0)
         goto out;
-    kv_reader_base(m->reader, &m->base);
-    m->state = state_new(&options->state, &m->base, &m->image.image);
-    machine_sessions_forget(m);
-    code = machine_auth_changes(m, &m->start_auth, err);
-    if (code != 0)
-        goto out;
-    state_limits(m->state, &m->limits);
-    m->checkpointed = m->image.image.applied;
-    m->digest = m->image.digest;
-    m->keys = m->image.keys;
-    m->stats.flushed = m->stats.checkpointed = m->image.image.applied;
-    m->stats.digest =
-        (struct machine_digest){.rows = m->digest, .sessions = state_sessions_digest(m->state)};
-    m->stats.keys = m->keys;
-    m->open = true;
     m->pace = loop_timer_new(options->loop, machine_flush_due, m);
     code = worker_start(&machine, &m->machine, err);
     if (code == 0)
@@ -210,7 +219,7 @@ int machine_start(const struct machine_options *options, struct machine **out, s
     if (code != 0)
         goto out;
     loop_timer_at(m->pace, clock_now_us() + (uint64_t)options->pace_ms * 1000);
-    if (options->cluster_id) /* in case there was no disk space to record it earlier */
+    if (options->cluster_id && m->open) /* in case there was no disk space to record it earlier */
         machine_set_cluster(m, *options->cluster_id);
     *out = m;
     return 0;
@@ -332,7 +341,7 @@ void machine_stop(struct machine *m)
     machine_halt(m);
     if (m->reader) /* an open reader would prevent emptying the WAL */
         kv_reader_close(m->reader);
-    if (m->flusher && m->open) {
+    if (m->flusher && m->open && !m->stats.unwritable) {
         uint64_t spent_us = clock_now_us() - m->stopped_us;
         bool late = spent_us >= MACHINE_STOP_US;
         m->last.kind = FLUSHER_LAST;

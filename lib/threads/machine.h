@@ -42,7 +42,8 @@ struct machine_apply {
     struct work work;
     void *owner;
     struct entry **entries; /* released before the work's `done` callback runs */
-    size_t count;
+    size_t count; /* result: fewer if an entry needs damaged data, and 0 for the work after that */
+    struct err *damage; /* result: the error of that entry, or NULL */
     struct replica_applied_entry *results;
     struct state_header header;  /* after the last entry */
     kv_version large_compaction; /* see state_large_compaction */
@@ -102,11 +103,13 @@ struct machine_stats {
     struct kv_data_size data; /* of kv.db and the write buffer together; see machine_count_data */
     uint64_t flushes, flush_failures;
     bool flush_failing;
+    bool unwritable; /* a flush has met damage, and no further one is tried until machine_open */
 };
 
 struct machine_options {
     struct data_dir *dir;
     uint64_t generation;
+    bool closed;                     /* it opens no file, and starts as machine_close leaves it */
     const struct digest *cluster_id; /* NULL if not known yet */
     struct state_options state;
     /* What is unflushed is flushed this often. While at least `steady_entries` are applied in each such period,
@@ -176,7 +179,7 @@ void machine_hand_over(struct machine *m);
 
 /*
  * These switch to another generation of kv.db, which is a received snapshot. machine_close waits
- * for the flush in progress, closes all connections to the current file, and then calls back.
+ * for the flush in progress, closes any connections to the current file, and then calls back.
  * machine_open opens the new file and resets the state from it. No work may be posted in
  * between. Once machine_stop has begun, neither is guaranteed to finish or to call back; the
  * next start opens the generation that raft.db names.

@@ -8,6 +8,7 @@
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
+#include "lib/store/repair/damaged_files.h"
 #include "lib/threads/machine_internal.h"
 
 enum {
@@ -44,6 +45,8 @@ static void opened_reader(struct work *w)
 {
     struct machine *m = (struct machine *)((char *)w - offsetof(struct machine, switching));
     m->open = true;
+    m->stats.unwritable = m->stats.flush_failing = false;
+    m->failures = 0;
     memset(m->digests, 0, sizeof(m->digests));
     m->stats.flushed = m->stats.checkpointed = m->checkpointed = m->image.image.applied;
     m->digest = m->image.digest;
@@ -82,7 +85,7 @@ static void close_continue(struct machine *m)
 
 void machine_close(struct machine *m, void (*closed)(void *), void *argument)
 {
-    ASSERT(m->open && !m->closing);
+    ASSERT(!m->closing);
     m->switched = closed;
     m->switched_argument = argument;
     m->closing = true;
@@ -122,7 +125,7 @@ static void flush_send(struct machine *m, struct worker *to, int kind, enum flus
 
 void machine_flush_start(struct machine *m)
 {
-    if (m->stage == FLUSH_IDLE && m->open && !m->closing && !m->stopped)
+    if (m->stage == FLUSH_IDLE && m->open && !m->closing && !m->stopped && !m->stats.unwritable)
         flush_send(m, m->machine, MACHINE_FREEZE, FLUSH_FREEZING);
 }
 
@@ -192,8 +195,8 @@ static void flush_end(struct machine *m, uint64_t again_in_us)
 }
 
 /* A flush that failed for lack of disk space changed nothing visible, so it is retried from the
- * write buffer, which still has every row. Any other error is fatal, because only a restart can
- * determine what is on the disk. */
+ * write buffer, which still has every row. After damage that buffer keeps them until the state is replaced.
+ * Any other error is fatal, because only a restart can determine what is on the disk. */
 static void flush_failed(struct machine *m)
 {
     m->failures++;
@@ -203,7 +206,8 @@ static void flush_failed(struct machine *m)
         log_warn("flush failed", "tries=%u code=%s what=\"%s\"", m->failures,
                  err_name(m->flush_code), m->flush_err.text);
     }
-    if (m->flush_code != ERR_DISK_FULL)
+    m->stats.unwritable = m->flush_code == ERR_CORRUPT && damage_is_meant(&m->flush_err);
+    if (m->flush_code != ERR_DISK_FULL && !m->stats.unwritable)
         m->options.fatal(m->options.argument, &m->flush_err);
     if (m->failures == MACHINE_FAILING_AFTER) {
         log_error("kv.db cannot be written", "what=\"%s\"", m->flush_err.text);

@@ -4,11 +4,13 @@
  */
 #include <time.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
 #include "lib/kv/lease/lease.h"
 #include "lib/store/backup/backup.h"
+#include "lib/store/repair/damaged_files.h"
 #include "lib/store/sqlite/page_sum.h"
 #include "lib/threads/faults.h"
 #include "lib/threads/machine_internal.h"
@@ -95,6 +97,27 @@ static bool leaves_the_rest(struct machine *m)
     return m->leaves;
 }
 
+/* An entry that needs damaged data leaves the state unchanged, so those after it no longer follow. */
+static bool apply_one(struct machine *m, struct machine_apply *a, size_t i)
+{
+    struct entry *e = a->entries[i];
+    struct err err;
+    if (e->index != state_applied(m->state) + 1)
+        return false;
+    err.cause = CAUSE_NONE;
+    err.code = state_apply(m->state, e, &a->results[i].result, &err);
+    if (err.code != 0 && !damage_is_meant(&err))
+        m->options.fatal(m->options.argument, &err);
+    if (err.code != 0) {
+        a->damage = mem_dup(&err, sizeof(err));
+        return false;
+    }
+    a->results[i].term = e->term;
+    a->results[i].bytes = command_weight(e);
+    a->results[i].cluster_time_ms = state_cluster_time_ms(m->state);
+    return true;
+}
+
 static void run_apply(struct machine *m, struct machine_apply *a)
 {
     uint64_t start_us = clock_now_us();
@@ -107,19 +130,8 @@ static void run_apply(struct machine *m, struct machine_apply *a)
     a->results = mem_calloc(a->count, sizeof(*a->results));
     size_t applied = 0;
     for (size_t i = 0; i < a->count; i++) {
-        struct entry *e = a->entries[i];
-        if (leaves_the_rest(m)) {
-            entry_unref(e);
-            continue;
-        }
-        applied++;
-        int code = state_apply(m->state, e, &a->results[i].result, &err);
-        if (code != 0)
-            m->options.fatal(m->options.argument, &err);
-        a->results[i].term = e->term;
-        a->results[i].bytes = command_weight(e);
-        a->results[i].cluster_time_ms = state_cluster_time_ms(m->state);
-        entry_unref(e);
+        applied += !leaves_the_rest(m) && apply_one(m, a, i);
+        entry_unref(a->entries[i]);
     }
     a->count = applied;
     a->header = *state_header(m->state);
@@ -193,13 +205,17 @@ static void run_machine_work(struct machine *m, struct work *w)
         m->more_frozen = state_oldest_frozen(m->state) != NULL;
         break;
     case MACHINE_CLOSE:
-        kv_reader_close(m->reader);
+        if (m->reader)
+            kv_reader_close(m->reader);
         m->reader = NULL;
         break;
     case MACHINE_OPEN:
         if (with_space(m, open_reader) == 0) {
             kv_reader_base(m->reader, &m->base);
-            state_reset(m->state, &m->image.image);
+            if (m->state)
+                state_reset(m->state, &m->image.image);
+            else
+                m->state = state_new(&m->options.state, &m->base, &m->image.image);
             m->sessions_digest = state_sessions_digest(m->state);
             machine_sessions_forget(m);
             buf_release(&m->start_auth);
@@ -264,10 +280,12 @@ bool machine_state_batch(void *self, struct work_list *list)
     }
     run_slice(m, &m->bulky_reads, start_us, &finished);
     run_slice(m, &m->reads, start_us, &finished);
-    pthread_mutex_lock(&m->mutex);
-    state_limits(m->state, &m->limits);
-    m->sessions = state_session_count(m->state);
-    pthread_mutex_unlock(&m->mutex);
+    if (m->state) {
+        pthread_mutex_lock(&m->mutex);
+        state_limits(m->state, &m->limits);
+        m->sessions = state_session_count(m->state);
+        pthread_mutex_unlock(&m->mutex);
+    }
     done_post(m->options.done, &finished);
     return !STAILQ_EMPTY(&m->reads) || !STAILQ_EMPTY(&m->bulky_reads);
 }
@@ -343,8 +361,10 @@ bool machine_flusher_batch(void *self, struct work_list *list)
         }
         case FLUSHER_CLUSTER: with_space(m, set_cluster); break;
         case FLUSHER_CLOSE:
-            kv_writer_give_up(m->writer); /* another file replaces this one */
-            kv_writer_close(m->writer);
+            if (m->writer) {
+                kv_writer_give_up(m->writer); /* another file replaces this one */
+                kv_writer_close(m->writer);
+            }
             m->writer = NULL;
             break;
         case FLUSHER_OPEN: with_space(m, open_writer); break;

@@ -30,6 +30,15 @@ snapshot_needed() { # [FLAG…]
     log_compacted node2 100
 }
 
+never_restarted() { # NODE STARTS: it has started only as often as the test has started it
+    assert_equal "$(grep -c ' info started ' "$(log_of "$1")")" "$2"
+}
+
+# The write is committed, and each member then needs the value of that key.
+write_needing_cold() { # NODE
+    ctl --endpoints "$(url_of "$1")" --timeout "${2:-30s}" txn - <<<'{"then":[{"op":"put","key":"a","value":"1"},{"op":"get","key":"cold"}]}' >/dev/null
+}
+
 # Whether the manual's loop for a rolling restart accepts this report of doctor.
 restart_continues() {
     grep -Eq "$(sed -n 's/^ *raftkv-ctl doctor | grep -Eq "\(.*\)" && break$/\1/p' "$REPO/man/raftkv-service.7.md")" <<<"$1"
@@ -65,14 +74,14 @@ restart_continues() {
     run ! restart_continues "$output"
 }
 
-@test "a damaged leader that cannot be spared lets another member send a snapshot, and is then repaired" {
+@test "a damaged leader lets another member lead, which sends a snapshot to a follower and to it" {
     snapshot_needed --scrub-interval 2s
     rm "$(data_dir_of node1)/kv.1.db"
     awaited node1 'scrub found damage'
-    run ! logged node1 restarting
     restart_node node3
     awaited node2 'snapshot sent .*to=node3'
     repaired node1
+    awaited node2 'snapshot sent .*to=node1'
     has_cold node1
     same_everywhere
 }
@@ -137,19 +146,19 @@ restart_continues() {
     same_everywhere
 }
 
-@test "a read that meets the damage restarts the process, which needs no supervisor" {
+@test "a read that meets the damage fails, so that its client tries another member, and starts a repair" {
     three_filled --scrub-interval 0
     stop_node node2
     damage_cold node2
     restart_node node2
     wait_ready
-    local pid
-    pid=$(pid_of node2)
-    run ! has_cold node2
+    http GET node2 /kv/cold
+    refused 503 no_leader
+    [[ $http_body == *'is damaged'* ]]
+    ctl --endpoints "$(url_of node2),$(url_of node1)" get cold | cmp -n 3010 - "$COLD"
     repaired node2
-    assert_equal "$(pid_of node2) $(<"/proc/$pid/comm")" "$pid raftkv-node"
     has_cold node2
-    stop_node node2
+    never_restarted node2 2
 }
 
 @test "a state that is missing, cut short, overwritten or older than the log is fetched at the start" {
@@ -179,7 +188,7 @@ restart_continues() {
     same_everywhere
 }
 
-@test "two of three states are lost, and both are fetched from the third without a leader" {
+@test "two of three states are lost, and their members elect the third, which sends its own" {
     three_filled
     local name
     for name in node1 node2; do kill_node "$name"; done
@@ -193,7 +202,7 @@ restart_continues() {
     same_everywhere
 }
 
-@test "a damaged member keeps serving while the cluster cannot spare it, and says so" {
+@test "a damaged member serves and votes while a third is down, and says what its repair waits for" {
     three_filled --scrub-interval 2s
     cooled node2
     stop_node node3
@@ -201,27 +210,47 @@ restart_continues() {
     damage_cold node2
     wait_until "$E2E_WAIT_SECONDS" eval 'ask node1 /health | grep -q "the files of node2 are damaged"'
     metric_is node2 raftkv_state_damaged 1
+    wait_until "$E2E_WAIT_SECONDS" eval 'ask node2 "/readyz?verbose" | grep -q "no majority has confirmed"'
     run -4 ctl doctor
-    assert_output --regexp 'node2: its state is damaged \(.*wrong checksum\); it is repaired as soon as'
-    # Two more passes of the scrub take longer than the wait before a restart.
-    wait_until "$E2E_WAIT_SECONDS" eval '(($(grep -c "scrub found damage" "$(log_of node2)") >= 3))'
-    ctl put still served
-    run ! logged node2 restarting
+    assert_output --regexp 'node2: its state is damaged \(.*wrong checksum\); it is being repaired'
+    run ! has_cold node2
+    ctl --endpoints "$(url_of node2)" put still served
     restart_node node3
     repaired node2
     has_cold node2
+    never_restarted node2 2
 }
 
-@test "a member that the majority needs does not wait for a silent one" {
+@test "a member that cannot apply an entry keeps the majority, and serves no client until it is repaired" {
     three_filled --scrub-interval 0
     cooled node2
+    wait_until "$E2E_WAIT_SECONDS" handed_over node1 '{"to":"node1"}'
     stop_node node3
     damage_cold node2
-    run ! has_cold node2
-    awaited node2 'repair deferred .*no majority has confirmed'
-    wait_ready node1 node2
-    ctl put still served
-    metric_is node2 raftkv_state_damaged 1
+    write_needing_cold node1
+    awaited node2 'applying halted'
+    put_many node1 later 1 50
+    http GET node2 '/kv/k000001?consistency=stale'
+    refused 503 no_leader
+    restart_node node3
+    repaired node2
+    assert_equal "$(ask node2 '/kv/later000050?consistency=stale' | field .value)" value-50
+    never_restarted node2 2
+    same_everywhere
+}
+
+@test "a member without a state hands on the entries that only it has, when the leader fails" {
+    three_filled
+    wait_until "$E2E_WAIT_SECONDS" handed_over node1 '{"to":"node1"}'
+    stop_node node2
+    stop_node node3
+    shred -n1 "$(data_dir_of node2)/kv.1.db"
+    restart_node node2
+    ctl --endpoints "$(url_of node1)" --timeout 30s put acknowledged 'without node3'
+    kill_node node1
+    restart_node node3
+    wait_until "$E2E_WAIT_SECONDS" ctl --endpoints "$(url_of node3)" put still served
+    assert_equal "$(ctl --endpoints "$(url_of node3)" get acknowledged)" 'without node3'
 }
 
 @test "a member learns of a cluster whose other members have all been replaced" {
@@ -294,49 +323,27 @@ restart_continues() {
     done
     wait_ready
     run ! has_cold node1
-    awaited node1 'the state of node[23] could not be fetched: .*page [0-9]+ is damaged'
+    wait_until "$E2E_WAIT_SECONDS" metric_is node2 raftkv_state_damaged 1
+    wait_until "$E2E_WAIT_SECONDS" metric_is node3 raftkv_state_damaged 1
     ctl put still served
     metric_is node1 raftkv_repairs_total 0
 }
 
-# A damaged only voter cannot apply this write, and so makes one attempt at a repair after another.
-write_needing_cold() {
-    run ! ctl --endpoints "$(url_of node1)" --timeout 2s txn - <<<'{"then":[{"op":"put","key":"a","value":"1"},{"op":"get","key":"cold"}]}'
-}
-
-@test "a member that is the only one with a state does not wait for a source" {
-    start_node node1 --scrub-interval 0
-    wait_ready
-    fill node1
-    start_node node2 --join "$(url_of node1)" --learner
-    wait_ready
-    flushed node1 node2
-    stop_node node1
-    stop_node node2
-    damage_cold node1
-    shred -n1 "$(data_dir_of node2)/kv.1.db"
-    restart_node node1
-    restart_node node2
-    awaited node2 'the state of node1 could not be fetched'
-    run ! has_cold node1
-    ctl --endpoints "$(url_of node1)" put still served
-    wait_until "$E2E_WAIT_SECONDS" metric_is node1 raftkv_state_damaged 1
-    write_needing_cold
-    awaited node1 'repair deferred'
-}
-
 has_tried() { (($(grep -c 'snapshot not sent' "$(log_of node1)") >= $1)); }
 
-# node1 is the only voter and knows of its damage.
+# node1 is the only voter and knows of its damage, and the learner is stopped.
 only_voter_damaged() { # [LEARNER]
     start_node node1 --trailing-entries 10 --scrub-interval 2s
     wait_ready
-    [ $# = 0 ] || start_node "$1" --join "$(url_of node1)" --learner --enable-faults
+    [ $# = 0 ] || start_node "$1" --join "$(url_of node1)" --learner
     wait_ready
     fill node1
     flushed node1 "$@"
     log_compacted node1 100
-    cooled node1
+    [ $# = 0 ] || stop_node "$1"
+    stop_node node1
+    restart_node node1
+    wait_ready node1
     damage_cold node1
     awaited node1 'scrub found damage'
 }
@@ -346,51 +353,31 @@ only_voter_damaged() { # [LEARNER]
     start_node new --join "$(url_of node1)"
     wait_until "$E2E_WAIT_SECONDS" has_tried 2
     ctl --endpoints "$(url_of node1)" put still served
-    run ! logged node1 restarting
+    never_restarted node1 2
     run -4 ctl doctor
     assert_line --regexp '^node1: its state is damaged .*cannot be fetched'
 }
 
-@test "the only voter takes a learner's state if its damage prevents a new member's snapshot" {
+@test "the only voter holds its log for a learner that is down, and takes that learner's state under load" {
     only_voter_damaged node2
-    stop_node node2
+    local base
+    base=$(metric_of node1 raftkv_raft_snapshot_index)
+    put_many node1 later 1 2000
+    flushed node1
     start_node new --join "$(url_of node1)"
     awaited node1 'snapshot not sent'
+    metric_is node1 raftkv_raft_snapshot_index "$base"
+    begin_load
     restart_node node2
     repaired node1
+    await_acks 20
+    end_load
+    verify_load node1
     wait_until "$E2E_WAIT_SECONDS" has_cold new
+    never_restarted node1 2
 }
 
-# bats test_tags=full
-@test "the only voter does not interrupt the cluster for a learner whose disk is full" {
-    only_voter_damaged node2
-    ctl --endpoints "$(url_of node2)" fault add disk-full
-    ctl put a 1
-    start_node new --join "$(url_of node1)"
-    wait_until "$E2E_WAIT_SECONDS" has_tried 7
-    run ! logged node1 restarting
-}
-
-# The fifth number of the record counts the deferrals, each of which doubles the wait for the next attempt.
-@test "each failed attempt of the only voter postpones the next, although it finds no leader" {
-    has_deferred() { (($(od -An -j32 -N8 -tu8 "$(data_dir_of node1)/raftkv.repairs") >= $1)); }
-    start_node node1 --trailing-entries 10 --scrub-interval 0
-    wait_ready
-    start_node node2 --join "$(url_of node1)" --learner
-    wait_ready
-    stop_node node2
-    fill node1
-    flushed node1
-    log_compacted node1 100
-    cooled node1
-    damage_cold node1
-    restart_node node2
-    awaited node1 'snapshot not sent'
-    write_needing_cold
-    wait_until "$E2E_WAIT_SECONDS" has_deferred 2
-}
-
-@test "the only voter fails the reads of its damaged data, and restarts for them only if a learner has a state" {
+@test "the only voter fails the requests that need its damaged data, and serves the others" {
     start_node node1 --trailing-entries 10 --scrub-interval 0
     wait_ready
     start_node node2 --join "$(url_of node1)" --learner
@@ -400,28 +387,65 @@ only_voter_damaged() { # [LEARNER]
     cooled node1
     damage_cold node1
     stop_node node2
-    awaited node1 'member silent'
-    http GET node1 /kv/cold
-    assert_equal "$http_status" 500
+    wait_until "$E2E_WAIT_SECONDS" eval 'http GET node1 /kv/cold && ((http_status == 500))'
     run ! ctl backup damaged.db
     run ! ctl watch cold --from 0 --limit 1
     assert_output --partial damaged
+    run ! write_needing_cold node1 2s
+    assert_output --partial damaged
+    run ! ctl put --if-absent cold other
     ctl put still served
-    run ! logged node1 restarting
+    assert_equal "$(ctl get k000001)" value-1
     restart_node node2
     repaired node1
     wait_until "$E2E_WAIT_SECONDS" has_cold node1
+    run -1 ctl get a
+    never_restarted node1 2
 }
 
-@test "the only voter is repaired from a learner by following doctor's advice" {
-    only_voter_damaged node2
-    run -4 ctl doctor
-    assert_output --regexp 'no majority without this member.*move its files kv'
-    stop_node node1
-    mv "$(data_dir_of node1)"/kv.* "$(mktemp -d -p "$BATS_TEST_TMPDIR")"
-    restart_node node1
+@test "the only voter takes a learner's state if a write is the first to meet its damage" {
+    start_node node1 --scrub-interval 0
+    wait_ready
+    start_node node2 --join "$(url_of node1)" --learner
+    wait_ready
+    fill node1
+    flushed node1 node2
+    cooled node1
+    damage_cold node1
+    run write_needing_cold node1 # its outcome is unknown, unless the client's next attempt finds the repair done
+    logged node1 'applying halted'
     repaired node1
-    wait_until "$E2E_WAIT_SECONDS" has_cold node1
+    assert_equal "$(ctl get a)" 1
+    never_restarted node1 2
+}
+
+@test "the only member fails a read of its damaged data, and keeps running" {
+    start_node node1 --scrub-interval 0
+    wait_ready
+    fill node1
+    flushed node1
+    cooled node1
+    damage_cold node1
+    http GET node1 /kv/cold
+    assert_equal "$http_status" 500
+    ctl put still served
+    wait_until "$E2E_WAIT_SECONDS" metric_is node1 raftkv_state_damaged 1
+}
+
+@test "a state that is moved away and back leaves no finding" {
+    only_voter_damaged node2
+    local dir away=$BATS_TEST_TMPDIR/away
+    dir=$(data_dir_of node1)
+    stop_node node1
+    mkdir "$away"
+    mv "$dir"/kv.* "$away"
+    restart_node node1 --scrub-interval 0
+    awaited node1 'repair waits'
+    stop_node node1
+    mv "$away"/* "$dir"
+    restart_node node1
+    wait_ready node1
+    metric_is node1 raftkv_state_damaged 0
 }
 
 @test "repairs stop at the limit and name the disk, and --heal off makes none" {
@@ -575,11 +599,11 @@ fetches_from() { # COMMIT
 }
 
 # bats test_tags=full
-@test "under a leader of 0.3.0, damaged members report that themselves, and take turns" {
+@test "under a leader of 0.3.0, damaged members report that themselves, and are repaired" {
     build_release e07e91d6
     NODE_PROGRAM=$old_node start_cluster 3
     fill node1
-    local name at=()
+    local name
     for name in node2 node3; do
         upgrade_node "$name"
         flushed "$name"
@@ -591,9 +615,6 @@ fetches_from() { # COMMIT
     damage_cold node2
     damage_cold node3
     wait_until "$E2E_WAIT_SECONDS" eval 'ask node2 /health | grep -q "degraded.*files of node2 are damaged"'
-    for name in node2 node3; do
-        repaired "$name"
-        at+=("$(date +%s%3N -d "$(awk '/ restarting / { print $1; exit }' "$(log_of "$name")")")")
-    done
-    ((at[0] - at[1] > 1500 || at[1] - at[0] > 1500))
+    repaired node2
+    repaired node3
 }

@@ -11,6 +11,7 @@ NOT_PUBLIC = {
     "GET /raft/hello",
     "POST /raft/message",
     "POST /raft/snapshot",
+    "POST /raft/repair",
     "POST /raft/mirror",
     "POST /raft/shard",
     "GET /forward/clock",

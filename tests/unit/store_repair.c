@@ -28,7 +28,7 @@ static void test_record(void)
 {
     const char *path = store_fresh_path("record");
     const struct repair_record written = {
-        REPAIR_DIVERGED,         11,      12, true, false, 13, 17, 14, 15, 16, "a cause",
+        REPAIR_DIVERGED,         11,      12, true, {13, 17}, 14, 15, 16, "a cause",
         "http://a:1,http://b:2", {18, 19}};
     struct repair_record read;
     struct data_dir *dir;
@@ -38,9 +38,8 @@ static void test_record(void)
     must(repair_record_write(dir, &written, NULL) == 0 &&
          repair_record_read(dir, &read, NULL) == 0);
     ok(read.need == REPAIR_DIVERGED && read.member_id == 11 && read.generation == 12 && read.due &&
-           read.deferrals == 13 && read.deferred_ms == 17 && read.repairs == 14 &&
-           read.day_began_ms == 15 && read.day_repairs == 16 && read.disputants[0] == 18 &&
-           read.disputants[1] == 19,
+           read.repairs == 14 && read.day_began_ms == 15 && read.day_repairs == 16 &&
+           read.disputants[0] == 18 && read.disputants[1] == 19,
        "its numbers are read back");
     ok(strcmp(read.cause, written.cause) == 0 && strcmp(read.urls, written.urls) == 0,
        "and so are its texts");
@@ -52,10 +51,6 @@ static void test_record(void)
         store_flip_bit(path, REPAIR_RECORD_NAME, bit);
     }
     is_u64(believed, 0, "a damaged record counts as absent");
-    struct repair_record failed = written;
-    failed.failed = true;
-    must(repair_record_write(dir, &failed, NULL) == 0 && repair_record_read(dir, &read, NULL) == 0);
-    ok(read.due && read.failed, "a repair can be due because the state has failed");
     store_cut_file(path, REPAIR_RECORD_NAME, 100);
     ok(repair_record_read(dir, &read, NULL) == 0 && read.member_id == 0,
        "a short record counts as absent");

@@ -110,6 +110,8 @@ void dropin_surveyed(struct dropin *d)
         bootstrap_surveyed(d);
         return;
     }
+    if (heal_withholds_service(d->member))
+        return;
     if (dropin_closed(d->member))
         conversion_surveyed(d);
     claims_surveyed(d);
@@ -141,7 +143,7 @@ static void timer_due(void *dropin)
         return;
     if (!me->replica) {
         bootstrap_turn(d);
-    } else if (member_paused(me)) {
+    } else if (member_paused(me) || heal_withholds_service(me)) {
         busy = true;
     } else if (dropin_closed(me)) {
         conversion_turn(d);

@@ -4,7 +4,6 @@
  */
 #include <inttypes.h>
 #include <stdio.h>
-#include <sys/param.h>
 
 #include "lib/base/clock.h"
 #include "lib/base/mark.h"
@@ -16,35 +15,14 @@ _Static_assert((3 * HEARTBEAT_RUNS + 2) * 17 < PEER_TERMS_BYTES, "the header hol
 
 /* ---- the term history ---- */
 
-static void recall_entry(struct healing *h, raft_index index, raft_term term)
-{
-    if (index > h->terms.last && term > 0)
-        term_history_end_at(&h->terms, index, term);
-}
-
 void conflict_recall_terms(struct healing *h)
 {
     const struct log_store_state *s = &h->member->stored;
     if (!s->has_cluster || s->unnamed)
         return;
     term_history_decode(members_file_read(h->terms_file), s->member_id, &h->terms);
-    recall_entry(h, s->snapshot_index, s->snapshot_term);
-}
-
-/* The mark names an entry of the leader of its term. The log equals that leader's as far as it has that term. */
-void conflict_recall_commit(struct healing *h)
-{
-    const struct log_store_state *s = &h->member->stored;
-    for (uint32_t i = 0; i < s->run_count; i++) {
-        const raft_index last = i + 1 < s->run_count ? s->runs[i + 1].first - 1 : s->last_index;
-        if (s->runs[i].term != s->commit.term || s->runs[i].first > s->commit.index)
-            continue;
-        for (uint32_t k = 0; k <= i; k++) {
-            recall_entry(h, s->runs[k].first, s->runs[k].term);
-            recall_entry(h, k < i ? s->runs[k + 1].first - 1 : MIN(last, s->commit.index),
-                         s->runs[k].term);
-        }
-    }
+    if (s->snapshot_index > h->terms.last && s->snapshot_term > 0)
+        term_history_end_at(&h->terms, s->snapshot_index, s->snapshot_term);
 }
 
 static const char *abridged_text(const struct healing *h, uint32_t runs,
@@ -105,10 +83,8 @@ void conflict_begin(struct healing *h, const char *other)
              "%s lacks entries that this member has committed, up to index %" PRIu64, other,
              h->terms.last);
     findings_note(h, REPAIR_CONFLICT, cause);
-    heal_record(h, &h->record, NULL); /* findings.c repeats this if it fails */
+    findings_store(h);
     heal_log(LOG_ERROR, "commit conflict", MEMBER_CONFLICT, cause);
-    if (!me->replica)
-        return;
     replica_mark_diverged(me->replica, clock_now_us());
     machine_flush_soon(me->machine, replica_applied_index(me->replica));
 }
@@ -117,6 +93,7 @@ void heal_turn(struct member *me)
 {
     struct healing *h = me->healing;
     current_terms(me);
+    findings_turn(h);
     if (replica_commit_conflict(me->replica) && !heal_has_conflict(me)) {
         MARK(LEADER_LACKS_COMMITTED);
         conflict_begin(h, "the leader");
@@ -148,11 +125,7 @@ bool heal_admits_snapshot(struct member *me, const struct term_history *senders)
         MARK(SNAPSHOT_LACKS_COMMITTED);
         conflict_begin(h, "the leader's snapshot");
     }
+    findings_store(
+        h); /* or a start could take the later state beside a missing one for a rollback of the log */
     return !heal_has_conflict(me);
-}
-
-void heal_snapshot_installed(struct member *me, const struct term_history *senders)
-{
-    me->healing->terms = *senders;
-    heal_store_terms(me);
 }

@@ -1,5 +1,5 @@
 /*
- * The nodes that a member asks while it has no replica. It begins with those in its own files and options, and adds the
+ * The nodes that a member asks during a repair. It begins with those in its own files and options, and adds the
  * members that these name, because the cluster may have changed since.
  */
 #include <stdio.h>
@@ -46,12 +46,24 @@ static void add_member(struct healing *h, const struct member_address *a)
     }
 }
 
+static void add_members(struct healing *h, const struct membership *m)
+{
+    for (uint32_t i = 0; i < m->configuration.count; i++)
+        add_member(h, &m->addresses[i]);
+}
+
 void contacts_begin(struct healing *h, const struct membership *m)
 {
     const struct member_options *o = &h->member->options;
-    h->contacts = mem_calloc(HEAL_CONTACTS_MAX, sizeof(*h->contacts));
-    for (uint32_t i = 0; i < m->configuration.count; i++)
-        add_member(h, &m->addresses[i]);
+    bool in_use = h->source.call.pending || h->transfer.call.pending;
+    for (uint32_t i = 0; i < h->contact_count; i++)
+        in_use |= h->contacts[i].asked;
+    if (!in_use) { /* by a request of an earlier repair */
+        mem_free(h->contacts);
+        h->contacts = mem_calloc(HEAL_CONTACTS_MAX, sizeof(*h->contacts));
+        h->contact_count = 0;
+    }
+    add_members(h, m);
     for (uint32_t i = 0; i < o->cluster_count; i++)
         add_url(h, o->cluster[i].url);
     for (uint32_t i = 0; i < o->join_count; i++)
@@ -94,6 +106,8 @@ static void hello_came(void *contact, const struct http_result *result)
 
 void contacts_poll(struct healing *h, uint64_t now_us, void (*ask)(struct contact *c))
 {
+    if (h->member->replica)
+        add_members(h, replica_membership(h->member->replica));
     for (struct contact *c = h->contacts; c < h->contacts + h->contact_count; c++) {
         if (c->asked || now_us < c->ask_us)
             continue;

@@ -1,21 +1,15 @@
-/* What a running member knows to be wrong with its files, and when it restarts to repair them. */
-#include <inttypes.h>
+/* What a running member knows to be wrong with its files. lib/policy/damage.h decides what follows from that. */
 #include <stdio.h>
 #include <unistd.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/clock.h"
 #include "lib/base/restart.h"
 #include "lib/member/heal/heal_internal.h"
 
 enum {
-    /* The others learn of a finding within this time. A small file has also been copied by then (kv_damage.c). */
-    RESTART_DELAY_US = 2000000,
-    /* Each damaged member with a lower id gets this long, and two election timeouts, to leave and be missed. */
-    RESTART_TURN_US = 3000000,
-    /* The wait after a repair has found no source. It doubles up to RETRY_DOUBLINGS times. */
-    RETRY_US = 30000000,
-    RETRY_DOUBLINGS = 6,
-};
+    RECENT_US = 2000000
+}; /* the live data of a small file has been copied by then (kv_damage.c) */
 
 /* ---- findings ---- */
 
@@ -28,27 +22,44 @@ void findings_note(struct healing *h, enum repair_need need, const char *cause)
     snprintf(h->record.cause, sizeof(h->record.cause), "%s", cause);
     pthread_mutex_unlock(&h->mutex);
     h->recorded = false;
+    h->noted_us = clock_now_us();
+}
+
+void findings_store(struct healing *h)
+{
+    if (h->record.need != REPAIR_NOTHING && !h->recorded)
+        heal_record(h, &h->record, NULL);
+}
+
+void findings_forget(struct healing *h)
+{
+    struct repair_record r = h->record;
+    r.need = REPAIR_NOTHING;
+    r.due = false;
+    r.disputants[0] = r.disputants[1] = 0;
+    h->read_failed = false;
+    if (h->recorded && heal_record(h, &r, NULL) == 0)
+        return;
+    pthread_mutex_lock(&h->mutex);
+    h->record = r;
+    pthread_mutex_unlock(&h->mutex);
 }
 
 void heal_state_damaged(struct member *me, const char *cause)
 {
     struct healing *h = me->healing;
-    if (h->record.need != REPAIR_NOTHING)
+    if (h->record.need != REPAIR_NOTHING && h->record.need != REPAIR_REPLACING)
         return;
     findings_note(h, REPAIR_DAMAGED, cause);
-    machine_flush_soon(me->machine, 0); /* starts the copy of the live data */
+    if (me->machine)
+        machine_flush_soon(me->machine, 0); /* starts the copy of the live data */
 }
 
-void heal_snapshot_failed(struct member *me)
-{
-    me->healing->snapshot_failed = heal_state_is_damaged(me);
-}
-
-bool heal_outlives_read(struct member *me, const struct err *err)
+int heal_read_failed(struct member *me, struct err *err)
 {
     struct healing *h = me->healing;
-    if (!h->outlives_reads || !damage_is_meant(err))
-        return false;
+    if (!damage_is_meant(err))
+        return err->code;
     pthread_mutex_lock(&h->mutex);
     if (!h->read_failed) {
         heal_log(LOG_ERROR, "read found damage", err->text, NULL);
@@ -56,7 +67,30 @@ bool heal_outlives_read(struct member *me, const struct err *err)
         h->read_failed = true;
     }
     pthread_mutex_unlock(&h->mutex);
-    return true;
+    if (h->has_source) {
+        err->code = ERR_NO_LEADER;
+        err->cause = CAUSE_STATE_DAMAGED;
+    }
+    return err->code;
+}
+
+void heal_state_unusable(struct member *me, enum damage_extent extent, const struct err *err)
+{
+    struct healing *h = me->healing;
+    h->extent = extent;
+    if (err) {
+        h->failure = *err;
+        heal_state_damaged(me, err->text);
+    } else {
+        err_caused(&h->failure, ERR_CORRUPT, CAUSE_DAMAGED, "%s", h->record.cause);
+    }
+    if (!me->replica)
+        return;
+    if (err)
+        heal_log(LOG_ERROR, "applying halted",
+                 "an entry needs damaged data; this node keeps voting, and serves no clients",
+                 err->text);
+    replica_halt(me->replica, clock_now_us());
 }
 
 void heal_log_damaged(struct member *me, struct log_damage damage, const char *cause)
@@ -78,21 +112,6 @@ raft_index heal_log_shed(const struct member *me)
     return me->healing->log_sheds ? me->healing->log_damaged_to : 0;
 }
 
-static void forget(struct healing *h)
-{
-    struct repair_record r = h->record;
-    r.need = REPAIR_NOTHING;
-    r.due = false;
-    r.deferrals = r.disputants[0] = r.disputants[1] = 0;
-    h->snapshot_failed = false;
-    h->read_failed = false;
-    if (h->recorded && heal_record(h, &r, NULL) == 0)
-        return;
-    pthread_mutex_lock(&h->mutex);
-    h->record = r;
-    pthread_mutex_unlock(&h->mutex);
-}
-
 /* A quarantine must survive a restart in every mode, or the member would serve its state and could lose it. */
 static void follow_quarantine(struct healing *h)
 {
@@ -103,8 +122,7 @@ static void follow_quarantine(struct healing *h)
         findings_note(h, REPAIR_DIVERGED, "the digest of kv.db differs from that of a majority");
         machine_flush_soon(me->machine, replica_applied_index(me->replica));
     }
-    if (!h->recorded)
-        heal_record(h, &h->record, NULL);
+    findings_store(h);
 }
 
 void heal_snapshot_begins(struct member *me)
@@ -112,12 +130,13 @@ void heal_snapshot_begins(struct member *me)
     follow_quarantine(me->healing);
 }
 
-int heal_snapshot_committed(struct member *me, struct err *err)
+void findings_turn(struct healing *h)
 {
-    return heal_keep_diverged(me->healing, err);
+    if (h->read_failed)
+        heal_state_damaged(h->member, h->read_cause);
 }
 
-/* A snapshot replaces the state, and so does a copy of its live data. */
+/* A copy of the live data may leave the damage behind. */
 static void follow_state(struct healing *h)
 {
     struct member *me = h->member;
@@ -125,14 +144,15 @@ static void follow_state(struct healing *h)
     machine_stats(me->machine, &m);
     const bool copied = !m.damage.present && m.damage.found > h->damages_ended;
     h->damages_ended = copied ? m.damage.found : h->damages_ended;
-    if (h->record.need == REPAIR_REPLACING || (copied && h->record.need == REPAIR_DAMAGED) ||
-        (h->record.need != REPAIR_NOTHING && h->record.generation != me->kv_generation))
-        forget(h);
-    if (replica_installing(me->replica))
-        return;
-    if (h->read_failed)
-        heal_state_damaged(me, h->read_cause);
-    if (m.damage.present)
+    if (h->record.need == REPAIR_REPLACING ||
+        (copied && h->record.need == REPAIR_DAMAGED && h->extent != EXTENT_ABSENT))
+        findings_forget(h);
+    if (h->record.need == REPAIR_NOTHING && h->extent == EXTENT_HALTED) {
+        h->extent = EXTENT_USABLE;
+        replica_resume(me->replica, clock_now_us());
+    }
+    findings_turn(h);
+    if (m.damage.present || m.unwritable)
         heal_state_damaged(me, "kv.db has failed a check of its pages or its rows");
     follow_quarantine(h);
 }
@@ -150,87 +170,85 @@ static void follow_log(struct healing *h)
     }
 }
 
-/* ---- the restart ---- */
+/* ---- the verdict ---- */
 
-static bool is_only_voter(const struct member *me)
+static enum damage_finding finding_of(const struct repair_record *r)
 {
-    const struct raft_configuration *c = raft_configuration_latest(replica_raft(me->replica));
-    return heal_other_voters(me, c) == 0;
+    static const enum damage_finding findings[REPAIR_NEEDS] = {[REPAIR_DAMAGED] = FINDING_DAMAGED,
+                                                               [REPAIR_DIVERGED] = FINDING_DIVERGED,
+                                                               [REPAIR_CONFLICT] =
+                                                                   FINDING_CONFLICT};
+    return findings[r->need];
 }
 
-/* Returns how long the member waits before it leaves, or UINT64_MAX while that would cost the cluster its majority,
- * or no other member seems to have a state. The only voter does leave if a member waits for a snapshot that it cannot
- * send, or a client for the damaged data, because no other leader will supply them. */
-static uint64_t restart_delay_us(const struct healing *h, uint64_t now_us)
+static enum damage_permission permission_of(struct healing *h)
 {
-    const struct member *me = h->member;
-    const struct raft *raft = replica_raft(me->replica);
-    const struct raft_configuration *c = raft_configuration_latest(raft);
-    const uint64_t doublings =
-        h->record.deferrals < RETRY_DOUBLINGS ? h->record.deferrals : RETRY_DOUBLINGS;
-    uint64_t delay_us = RESTART_DELAY_US + (doublings ? (uint64_t)RETRY_US << (doublings - 1) : 0);
-    uint32_t voters = 0, others = 0, sources = 0;
-    bool votes = false, awaited = h->read_failed;
-    /* A leader that omits this member's damage would omit that of any other. */
-    const bool unreported = health_omits_damage(&me->availability.health, now_us);
+    if (!h->possible)
+        return REPAIRS_IMPOSSIBLE;
+    if (h->member->options.heal == MEMBER_HEAL_OFF)
+        return REPAIRS_OFF;
+    return heal_within_limit(h) ? REPAIRS_PERMITTED : REPAIRS_EXHAUSTED;
+}
+
+/* Without a leader, nobody reports the troubles of the others. */
+static bool has_source(const struct member *me)
+{
+    const struct raft_configuration *c = raft_configuration_latest(replica_raft(me->replica));
     for (uint32_t i = 0; i < c->count; i++) {
         const raft_id id = c->members[i].id;
         const enum peer_trouble what = peer_trouble_of(&me->availability.health.troubles, id);
-        const bool flawed = what == PEER_FLAWED || what == PEER_DIFFERS;
-        const bool is_voter = c->members[i].flags & RAFT_VOTER;
-        voters += is_voter;
-        awaited |= what == PEER_BEHIND && h->snapshot_failed;
-        if (id == me->id) {
-            votes = is_voter;
-        } else if (availability_counts(me, id)) {
-            others += is_voter && what != PEER_FULL;
-            sources += !flawed;
-            if ((flawed || unreported) && id < me->id)
-                delay_us += RESTART_TURN_US + 2 * me->options.election_timeout_ms * 1000;
-        }
+        if (id != me->id && availability_counts(me, id) && what != PEER_FLAWED &&
+            what != PEER_DIFFERS)
+            return true;
     }
-    const bool spared = !votes || others > voters / 2;
-    const bool must = voters == 1 && awaited && heal_has_source(me);
-    const bool leaves = raft_leader(raft) != 0 && !c->joint && (spared || must);
-    return leaves && sources > 0 ? delay_us : UINT64_MAX;
+    return false;
 }
 
-static void restart_if_spared(struct healing *h, uint64_t now_us)
+struct damage_verdict findings_judge(struct healing *h)
 {
-    struct member *me = h->member;
-    const bool wanted = heal_needs_state(&h->record) && h->possible &&
-                        !replica_installing(me->replica) && heal_within_limit(h);
-    const uint64_t delay_us = wanted ? restart_delay_us(h, now_us) : UINT64_MAX;
-    if (delay_us == UINT64_MAX || h->spared_since_us == 0)
-        h->spared_since_us = delay_us == UINT64_MAX ? 0 : now_us;
-    if (delay_us == UINT64_MAX || now_us - h->spared_since_us < delay_us)
-        return;
-    struct repair_record r = h->record;
-    r.due = true;
-    if (heal_record(h, &r, NULL) != 0)
-        return;
-    heal_log(LOG_WARN, "restarting",
-             is_only_voter(me)
-                 ? "the only voter fetches a learner's state, because the damaged data is needed"
-                 : "the cluster can spare this member while it fetches a state",
-             r.cause);
-    me->restarts = true;
+    const struct replica *replica = h->member->replica;
+    if (finding_of(&h->record) == FINDING_NONE)
+        return damage_judge(&(struct damage_facts){.finding = FINDING_NONE});
+    return damage_judge(&(struct damage_facts){
+        .finding = finding_of(&h->record),
+        .extent = h->extent,
+        .permission = permission_of(h),
+        .is_recent = h->noted_us > 0 && clock_now_us() < h->noted_us + RECENT_US,
+        .has_successor = replica && replica_has_successor(replica),
+        .has_source = h->has_source,
+        .is_confirmed = h->transfer.from && h->transfer.confirmed,
+        .awaits_its_turn = source_sees_earlier_repair(h)});
 }
 
-void findings_judge_reads(struct healing *h)
+bool findings_go_on_without_state(struct healing *h, const struct repair_record *r)
 {
-    h->outlives_reads = h->possible && is_only_voter(h->member);
+    const struct damage_facts facts = {finding_of(r), EXTENT_ABSENT,
+                                       .permission = permission_of(h)};
+    return facts.finding != FINDING_NONE && damage_judge(&facts).step != STEP_EXIT;
 }
 
 void findings_poll(struct healing *h, uint64_t now_us)
 {
     struct member *me = h->member;
-    h->possible = heal_may_fetch(me, replica_membership(me->replica), replica_removed(me->replica));
+    h->removed |=
+        replica_removed(me->replica) || (h->task == TASK_REPAIR && source_says_removed(h));
+    h->possible = heal_may_fetch(me, replica_membership(me->replica));
+    h->has_source = has_source(me);
+    if (replica_installing(me->replica))
+        return;
     follow_state(h);
     follow_log(h);
-    findings_judge_reads(h);
-    replica_set_damaged(me->replica, h->record.need == REPAIR_DAMAGED || h->log_damaged_to > 0);
-    restart_if_spared(h, now_us);
+    const struct damage_verdict v = findings_judge(h);
+    replica_set_damaged(me->replica, h->record.need == REPAIR_DAMAGED || h->log_damaged_to > 0,
+                        v.holds_log && heal_log_shed(me) == 0);
+    if ((v.step == STEP_REPAIR) != (h->task == TASK_REPAIR))
+        (v.step == STEP_REPAIR ? repair_begin : repair_end)(h);
+    if (v.step == STEP_HAND_OVER)
+        replica_yield(me->replica, now_us);
+    if (v.step == STEP_EXIT) {
+        heal_explain_exit(h, &h->failure);
+        member_give_up(me, &h->failure);
+    }
 }
 
 /* ---- fatal errors ---- */
@@ -243,25 +261,24 @@ static void restart(const char *what, const struct err *err)
         _exit(0);
 }
 
-/* The mutex is never released, so that no other thread changes the record or restarts the process too. */
+/* The state machine has failed in a step that it cannot give up, such as the opening of a file. The mutex is never
+ * released, so that no other thread changes the record or restarts the process too. */
 void heal_state_failed(struct member *me, const struct err *err)
 {
     struct healing *h = me->healing;
-    if (!h->possible || !damage_is_meant(err))
+    if (!damage_is_meant(err))
         return;
     pthread_mutex_lock(&h->mutex);
-    if (heal_has_conflict(me) || !heal_within_limit(h))
-        return;
     struct repair_record r = h->record; /* the loop reads the original without the mutex */
-    if (r.need != REPAIR_DIVERGED || r.generation != me->kv_generation) {
+    if (finding_of(&r) == FINDING_NONE || r.generation != me->kv_generation) {
         r.need = REPAIR_DAMAGED;
         snprintf(r.cause, sizeof(r.cause), "%s", err->text);
     }
     r.member_id = me->id;
     r.generation = me->kv_generation;
-    r.due = r.failed = true;
-    if (repair_record_write(me->dir, &r, NULL) == 0)
-        restart("this node fetches the state of another member", err);
+    r.due = true;
+    if (findings_go_on_without_state(h, &r) && repair_record_write(me->dir, &r, NULL) == 0)
+        restart("this node starts without its state, and fetches another member's", err);
 }
 
 /* The next start verifies the whole log, and so meets the damage again. */

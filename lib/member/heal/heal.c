@@ -1,16 +1,15 @@
 /* The life cycle of self-healing, and what a start does about the repair record. */
 #include <inttypes.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/member/heal/heal_internal.h"
 #include "lib/store/state/kv_link.h"
 
 enum {
-    HEAL_STOP_US = 10000,
     /* The damaged files are deleted when less than this is free, which is before writes are refused. */
     HEAL_KEEP_FREE_BYTES = 2 * MEMBER_DISK_RESERVE,
 };
@@ -58,44 +57,10 @@ bool heal_within_limit(struct healing *h)
 void heal_restart_with(struct healing *h, const struct repair_record *r)
 {
     struct err err;
-    if (!r || heal_record(h, r, &err) == 0)
+    if (heal_record(h, r, &err) == 0)
         err_set(&err, ERR_AGAIN, "the node starts again");
     h->stopped = true;
     member_give_up(h->member, &err);
-}
-
-/* ---- the thread ---- */
-
-static bool jobs_run(void *healing, struct work_list *list)
-{
-    struct healing *h = healing;
-    if (!STAILQ_EMPTY(list)) {
-        h->job.code = h->job.run(h, &h->job.err);
-        done_post(h->member->done, list);
-    }
-    return false;
-}
-
-static void job_done(struct work *w)
-{
-    struct healing *h = (struct healing *)((char *)w - offsetof(struct healing, job.work));
-    h->job.busy = false;
-    if (!h->stopped)
-        h->job.ended(h);
-}
-
-void heal_post(struct healing *h, int (*run)(struct healing *h, struct err *err),
-               void (*ended)(struct healing *h))
-{
-    const struct worker_options options = {.name = "raftkv-heal", .batch = jobs_run, .self = h};
-    h->job = (struct heal_job){.work.done = job_done, .run = run, .ended = ended};
-    if (!h->worker && (h->job.code = worker_start(&options, &h->worker, &h->job.err)) != 0) {
-        member_give_up(h->member, &h->job.err);
-        return;
-    }
-    h->job.busy = true;
-    worker_post(h->worker, &h->job.work);
-    worker_flush(h->worker);
 }
 
 /* ---- the start ---- */
@@ -104,7 +69,7 @@ static void timer_due(void *healing)
 {
     struct healing *h = healing;
     if (!h->stopped && !member_stopping(h->member))
-        (h->task == TASK_FETCH ? fetch_due : lost_log_due)(h, clock_now_us());
+        (h->task == TASK_REPAIR ? repair_due : lost_log_due)(h, clock_now_us());
 }
 
 static void terms_written(struct member *me, bool succeeded)
@@ -122,7 +87,6 @@ struct healing *heal_new(struct member *me)
     h->terms_file = members_file_new(me, LOG_TERMS_NAME, terms_written);
     replaced_init(h);
     pthread_mutex_init(&h->mutex, NULL);
-    snapshot_cancel_init(&h->cancel);
     return h;
 }
 
@@ -146,18 +110,17 @@ static bool has_others(const struct member *me, const struct membership *m)
     return m->configuration.count > 1;
 }
 
-bool heal_may_fetch(const struct member *me, const struct membership *m, bool removed)
+bool heal_may_fetch(const struct member *me, const struct membership *m)
 {
-    return me->options.heal != MEMBER_HEAL_OFF && !removed && has_others(me, m) &&
-           (!me->dropin || dropin_has_opened(me));
+    return !me->healing->removed && has_others(me, m) && (!me->dropin || dropin_has_opened(me));
 }
 
-int heal_keep_diverged(struct healing *h, struct err *err)
+/* ---- the end of a repair ---- */
+
+static int keep_diverged(struct healing *h, struct err *err)
 {
     const struct repair_record *r = &h->record;
     char name[DIVERGED_NAME_BYTES], what[2 * ERR_TEXT_BYTES];
-    if (r->need != REPAIR_DIVERGED)
-        return 0;
     int code = damaged_keep_diverged(h->member->dir, r->member_id, r->generation, name, err);
     if (code == 0 && name[0]) {
         snprintf(what, sizeof(what),
@@ -166,31 +129,65 @@ int heal_keep_diverged(struct healing *h, struct err *err)
                  name);
         heal_log(LOG_WARN, "former state kept", what, NULL);
     }
+    if (code == 0)
+        heal_log(LOG_WARN, "state repaired", "the former files are kept", r->cause);
     return code;
 }
 
-/* The state that the record is about has been replaced by a repair. Files that are not kept are deleted as any former
- * state is. */
-static void finish_repair(struct healing *h, struct repair_record *r)
+/* Files that are not kept are deleted as any former state is. */
+static void keep_damaged(struct healing *h)
 {
     struct member *me = h->member;
     struct err why = {0};
     char what[2 * ERR_TEXT_BYTES];
-    repair_record_count(r, clock_wall_ms());
-    if (r->need == REPAIR_DIVERGED) {
-        heal_log(LOG_WARN, "state repaired", "the former files are kept", r->cause);
-        return;
-    }
-    const uint64_t free_bytes = kv_link_free_bytes(me->dir, r->generation);
+    const uint64_t free_bytes = kv_link_free_bytes(me->dir, h->record.generation);
     const int code = free_bytes >= HEAL_KEEP_FREE_BYTES
-                         ? damaged_keep_state(me->dir, r->generation, &why)
+                         ? damaged_keep_state(me->dir, h->record.generation, &why)
                          : err_set(&why, ERR_DISK_FULL, "the disk lacks the space");
     h->files_kept |= code == 0;
     snprintf(what, sizeof(what), "the former files %s%s",
              code ? "are not kept: " : "are in the folder " DAMAGED_FOLDER ", if there were any",
              why.text);
-    heal_log(LOG_WARN, "state repaired", what, r->cause);
+    heal_log(LOG_WARN, "state repaired", what, h->record.cause);
 }
+
+int heal_snapshot_committed(struct member *me, struct err *err)
+{
+    struct healing *h = me->healing;
+    if (h->record.need == REPAIR_DAMAGED)
+        keep_damaged(h);
+    return h->record.need == REPAIR_DIVERGED ? keep_diverged(h, err) : 0;
+}
+
+static void count_repair(struct healing *h)
+{
+    if (!heal_needs_state(&h->record) || h->member->options.heal == MEMBER_HEAL_OFF)
+        return;
+    pthread_mutex_lock(&h->mutex);
+    repair_record_count(&h->record, clock_wall_ms());
+    pthread_mutex_unlock(&h->mutex);
+    h->recorded = true; /* so that findings_forget stores the count */
+}
+
+void heal_snapshot_installed(struct member *me, raft_id sender, const struct term_history *senders)
+{
+    struct healing *h = me->healing;
+    const struct transfer *t = &h->transfer;
+    if (t->from && t->from->node.id == sender)
+        log_info("state fetched", "from=%s index=%" PRIu64 " bytes=%" PRIu64 " confirmed=%s",
+                 t->from->node.name, senders->last, t->offset, t->confirmed ? "yes" : "no");
+    if (senders->last > h->terms.last)
+        h->terms = *senders;
+    heal_store_terms(me);
+    count_repair(h);
+    if (!heal_has_conflict(me))
+        findings_forget(h);
+    h->extent = EXTENT_USABLE;
+    if (h->task == TASK_REPAIR && me->replica)
+        repair_end(h);
+}
+
+/* ---- the start of a member that has a record ---- */
 
 /* Returns whether what the record needs no longer applies to the files. */
 static bool is_obsolete(const struct healing *h)
@@ -200,39 +197,34 @@ static bool is_obsolete(const struct healing *h)
     if (r->need == REPAIR_REPLACING)
         return s->has_cluster;
     return r->member_id != s->member_id || r->generation != s->kv_generation ||
-           !has_others(h->member, &h->members) || (r->need == REPAIR_DAMAGED && !h->possible);
+           !has_others(h->member, &h->members);
 }
 
 int heal_resume(struct member *me, struct err *err)
 {
     struct healing *h = me->healing;
     const struct log_store_state *s = &me->stored;
-    struct repair_record r = h->record;
+    const struct repair_record *r = &h->record;
     h->members =
         s->membership_count > 0 ? s->memberships[s->membership_count - 1] : s->snapshot_membership;
-    h->possible =
-        s->has_cluster && !s->unnamed && heal_may_fetch(me, &h->members, s->hard.removed > 0);
+    h->removed = s->hard.removed > 0;
+    h->possible = s->has_cluster && !s->unnamed && heal_may_fetch(me, &h->members);
     conflict_recall_terms(h);
-    if (r.need == REPAIR_NOTHING)
-        return 0;
-    if (!is_obsolete(h)) {
-        if (r.due && heal_needs_state(&r) && h->possible && heal_within_limit(h))
-            fetch_begin(h, false);
-        return 0;
+    if (r->need != REPAIR_NOTHING && is_obsolete(h)) {
+        const bool replaced = r->member_id == s->member_id && r->generation < s->kv_generation;
+        if (replaced && heal_snapshot_committed(me, err) != 0)
+            return err->code;
+        if (replaced)
+            count_repair(h);
+        findings_forget(h);
     }
-    const bool replaced = r.member_id == s->member_id && r.generation < s->kv_generation;
-    if (replaced && heal_keep_diverged(h, err) != 0)
-        return err->code;
-    if (replaced && heal_needs_state(&r) && r.due)
-        finish_repair(h, &r);
-    r.need = REPAIR_NOTHING;
-    r.due = false;
-    r.deferrals = r.disputants[0] = r.disputants[1] = 0;
-    int code = heal_record(h, &r, err);
-    if (code != ERR_DISK_FULL) /* a node must start on a full disk */
-        return code;
-    h->record = r;
-    return 0;
+    if (!r->due)
+        return 0;
+    h->record.due = false; /* the next start tries the state again */
+    heal_record(h, r, NULL);
+    if (!findings_go_on_without_state(h, r))
+        return 0;
+    return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED, "%s", r->cause);
 }
 
 int heal_take_log_error(struct member *me, struct err *err)
@@ -250,27 +242,36 @@ int heal_take_log_error(struct member *me, struct err *err)
 int heal_take_state_error(struct member *me, struct err *err)
 {
     struct healing *h = me->healing;
-    struct repair_record r = h->record;
-    const bool damaged = damage_is_meant(err) || (err->code == ERR_CORRUPT &&
-                                                  damaged_state_header(me->dir, me->kv_generation));
-    if (damaged && heal_has_conflict(me))
+    if (!damage_is_meant(err) &&
+        !(err->code == ERR_CORRUPT && damaged_state_header(me->dir, me->kv_generation)))
+        return err->code;
+    heal_state_unusable(me, EXTENT_ABSENT, err);
+    return findings_judge(h).step == STEP_EXIT ? heal_explain_exit(h, err) : 0;
+}
+
+int heal_explain_exit(const struct healing *h, struct err *err)
+{
+    if (heal_has_conflict(h->member))
         return err_prefix(err, UNREPAIRED);
-    if (!damaged || !h->possible || !heal_within_limit(h))
-        return err->code;
-    r.need = r.need == REPAIR_DIVERGED ? r.need : REPAIR_DAMAGED;
-    r.member_id = me->id;
-    r.generation = me->kv_generation;
-    r.due = true;
-    snprintf(r.cause, sizeof(r.cause), "%s", err->text);
-    if (heal_record(h, &r, NULL) != 0)
-        return err->code;
-    fetch_begin(h, true);
-    return 0;
+    return h->removed
+               ? err_prefix(err, "this node has been removed from the cluster, and is not repaired")
+               : err->code;
 }
 
 bool heal_holds(const struct member *me)
 {
-    return me->healing->task != TASK_NONE;
+    return me->healing->task == TASK_LOST_LOG;
+}
+
+bool heal_lacks_state(const struct member *me)
+{
+    return me->healing->extent == EXTENT_ABSENT;
+}
+
+bool heal_withholds_service(const struct member *me)
+{
+    return heal_holds(me) || heal_lacks_state(me) ||
+           (me->replica && replica_withholds_state(me->replica));
 }
 
 void heal_start(struct member *me)
@@ -286,37 +287,32 @@ void heal_start(struct member *me)
 void heal_replica_started(struct member *me)
 {
     replaced_recall(me->healing);
+    if (heal_lacks_state(me))
+        replica_halt(me->replica, clock_now_us());
     if (me->healing->record.need == REPAIR_DIVERGED || heal_has_conflict(me))
         replica_mark_diverged(me->replica, clock_now_us());
     if (heal_has_conflict(me))
         heal_log(LOG_ERROR, "commit conflict", MEMBER_CONFLICT, me->healing->record.cause);
-    findings_judge_reads(me->healing);
 }
 
 /* ---- while the member runs ---- */
 
-static int discard(struct healing *h, struct err *err)
+void heal_discard_kept(struct healing *h)
 {
-    return damaged_discard(h->member->dir, &h->cancel.set, err);
-}
-
-static void discarded(struct healing *h)
-{
-    heal_log(LOG_WARN, "damaged files deleted",
-             h->job.code ? h->job.err.text
-                         : "the disk needs the space of those that the last repair has kept",
-             NULL);
+    if (h->files_kept)
+        snapshots_discard_damaged(h->member);
+    h->files_kept = false;
 }
 
 void heal_poll(struct member *me, uint64_t now_us)
 {
     struct healing *h = me->healing;
-    if (!me->replica || member_stopping(me) || me->restarts)
+    if (!me->replica || member_stopping(me))
         return;
-    if (h->files_kept && !h->job.busy &&
-        (me->disk_free < HEAL_KEEP_FREE_BYTES || snapshots_space_lacking(me))) {
-        h->files_kept = false;
-        heal_post(h, discard, discarded);
+    if (h->files_kept && (me->disk_free < HEAL_KEEP_FREE_BYTES || snapshots_space_lacking(me))) {
+        heal_log(LOG_WARN, "damaged files deleted",
+                 "the disk needs the space of those that the last repair has kept", NULL);
+        heal_discard_kept(h);
     }
     heal_store_terms(me);
     replaced_store(h);
@@ -330,23 +326,16 @@ void heal_poll(struct member *me, uint64_t now_us)
 void heal_leave(struct healing *h)
 {
     h->stopped = true;
-    snapshot_cancel(&h->cancel);
 }
 
 void heal_close(struct healing *h)
 {
-    while (h->worker && !worker_finish(h->worker, HEAL_STOP_US))
-        snapshot_cancel(&h->cancel);
-    worker_stop(h->worker);
-    h->worker = NULL;
-    fetch_close(h);
     members_file_close(h->terms_file);
     members_file_close(h->replaced.file);
 }
 
 void heal_free(struct healing *h)
 {
-    snapshot_cancel_release(&h->cancel);
     pthread_mutex_destroy(&h->mutex);
     loop_timer_free(h->timer);
     members_file_free(h->terms_file);

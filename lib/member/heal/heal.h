@@ -1,11 +1,12 @@
 /*
  * What the rest of a member calls of self-healing; see README.md. Only heal_state_failed, heal_log_failed and
- * heal_outlives_read may be called on other threads than the event loop's.
+ * heal_read_failed may be called on other threads than the event loop's.
  */
 #ifndef RAFTKV_MEMBER_HEAL_H
 #define RAFTKV_MEMBER_HEAL_H
 
 #include "lib/member/member.h"
+#include "lib/policy/damage.h"
 #include "lib/policy/term_history.h"
 #include "lib/store/log/log_store.h"
 
@@ -15,14 +16,17 @@ struct healing;
 
 struct healing *heal_new(struct member *me);
 int heal_prepare(struct member *me, struct err *err); /* before the log is opened */
-/* The log has been opened. Afterwards `heal_holds` says whether the state is to stay closed. */
+/* The log has been opened. Returns ERR_CORRUPT if the state has ended the last run, and is to stay closed. */
 int heal_resume(struct member *me, struct err *err);
 /* These take the error of a store that cannot be used, and that has been closed. They return 0 if the member is to
  * repair it, and otherwise the error's code. */
 int heal_take_log_error(struct member *me, struct err *err);
 int heal_take_state_error(struct member *me, struct err *err);
-/* Returns whether this run only repairs. It then has no replica, and ends with a restart or an error. */
+/* Returns whether this run only gives up a damaged log. It then has no replica, and ends with a restart or an error. */
 bool heal_holds(const struct member *me);
+bool heal_lacks_state(const struct member *me); /* no file of it is open */
+bool heal_withholds_service(
+    const struct member *me);       /* it serves no clients until a repair has ended */
 void heal_start(struct member *me); /* in place of the replica, if heal_holds */
 void heal_called_from(struct member *me, const char *url); /* a member of its cluster is there */
 void heal_replica_started(struct member *me);
@@ -34,8 +38,11 @@ void heal_turn(struct member *me); /* needs a replica */
 /* These are for a fatal error. They restart the process if that leads to a repair, and otherwise return. */
 void heal_state_failed(struct member *me, const struct err *err);
 void heal_log_failed(struct member *me, const struct err *err);
-/* Records that a read has met damage. Returns false if that error is fatal. */
-bool heal_outlives_read(struct member *me, const struct err *err);
+/* Records that a read has met damage. If another member could serve it, `err` becomes an error with which clients try
+ * one. Returns its code. */
+int heal_read_failed(struct member *me, struct err *err);
+/* Halts the replica. `err` is NULL if the damage is known. */
+void heal_state_unusable(struct member *me, enum damage_extent extent, const struct err *err);
 void heal_log_damaged(struct member *me, struct log_damage damage, const char *cause);
 raft_index heal_log_shed(
     const struct member *me); /* the log is to give up its tail to here, or 0 */
@@ -82,16 +89,18 @@ bool heal_admits_snapshot(struct member *me, const struct term_history *senders)
  * if it returns 0. `senders` ends with the snapshot's last entry. */
 void heal_snapshot_begins(struct member *me);
 int heal_snapshot_committed(struct member *me, struct err *err);
-void heal_snapshot_installed(struct member *me, const struct term_history *senders);
+void heal_snapshot_installed(struct member *me, raft_id sender, const struct term_history *senders);
+/* These two follow the transfer before it. */
+void heal_snapshot_progressed(struct member *me, raft_id sender, uint64_t offset, uint64_t bytes);
+void heal_snapshot_refused(struct member *me, raft_id sender, const struct err *err);
+/* Returns the size of this member's state if it may be deleted to make room for the sender's, and otherwise 0. */
+uint64_t heal_expendable_bytes(struct member *me, raft_id sender);
 
 /* ---- reports ---- */
 
-int heal_describe_task(const struct member *me, struct buf *out); /* if heal_holds */
+int heal_describe_task(const struct member *me, struct buf *out); /* if heal_withholds_service */
 void heal_state_damaged(struct member *me, const char *cause);    /* records a finding */
 bool heal_state_is_damaged(const struct member *me);
-void heal_snapshot_failed(struct member *me); /* the member could not take one from its state */
-/* Returns whether the member goes on when its known damage prevents a snapshot. */
-bool heal_serves_despite_damage(const struct member *me);
 /* Adds a warning of /readyz for each finding, and for the repairs of the last day. */
 void heal_describe(const struct member *me, struct problems *checks);
 void heal_stats(const struct member *me, struct member_stats *out);

@@ -2,12 +2,12 @@
  * The state of self-healing. README.md has the procedures and their reasons.
  *
  *   heal.c         the life cycle, and what a start does about the repair record
- *   findings.c     what a running member knows to be wrong, and when it restarts for a repair
+ *   findings.c     what a running member knows to be wrong, and what it does about that
  *   conflict.c     the term history, and the member that has committed entries which the cluster has lost
  *   scrub.c        the pace of the scrubs
- *   contacts.c     the nodes that a member asks while it has no replica
+ *   contacts.c     the nodes that a member asks during a repair
  *   source.c       choosing the member, and the index, of the state to fetch
- *   fetch.c        copying and installing that state
+ *   transfer.c     bringing that state to the receiver of snapshots
  *   lost_log.c     giving up a damaged log
  *   replacement.c  asking to replace a member, for a node that has lost its log or is a spare
  *   replaced.c     what the cluster remembers of its replacements
@@ -26,7 +26,6 @@
 #include "lib/member/members_file.h"
 #include "lib/store/repair/damaged_files.h"
 #include "lib/store/repair/repair_record.h"
-#include "lib/store/sqlite/page_sum.h"
 
 enum {
     HEAL_PATIENCE_US = 60000000, /* for members that do not answer */
@@ -35,7 +34,7 @@ enum {
     HEAL_CONTACTS_MAX = 2 * RAFT_MEMBERS_MAX + MEMBER_JOIN_MAX,
 };
 
-enum heal_task { TASK_NONE, TASK_FETCH, TASK_LOST_LOG };
+enum heal_task { TASK_NONE, TASK_REPAIR, TASK_LOST_LOG };
 
 /* What a node knows of its digest at the chosen index. */
 enum testimony { TESTIMONY_UNASKED, TESTIMONY_AWAITED, TESTIMONY_GIVEN, TESTIMONY_MISSED };
@@ -58,6 +57,7 @@ struct contact {
     enum testimony testimony;
     struct machine_digest digest;
     uint64_t avoided_until_us; /* as a source */
+    bool sends_no_repair;      /* it runs release 0.4.0, or an earlier one */
 };
 
 struct source {
@@ -68,26 +68,22 @@ struct source {
     raft_index applied;           /* as last reported, */
     uint64_t applied_us;          /* and since when */
     uint64_t choose_us;           /* no choice is made before this time */
+    uint64_t backups_us;          /* until then, only a leader that sends snapshots is chosen */
+    bool sends_snapshot;
     struct link_call call;
-    bool ready; /* it holds the state for this node, */
+    bool ready; /* it can supply the state, */
     uint64_t bytes;
     bool confirmed; /* and a majority has the same digest */
 };
 
-struct fetch {
-    struct contact *from; /* the source of the last copy */
-    bool state_unusable;  /* the member cannot run with its own state */
-    uint64_t lenient_us;  /* from then on, a state needs no majority */
-    uint64_t defer_us;    /* when it gives up, unless `state_unusable` */
-    uint64_t began_ms;
+struct transfer {
+    struct contact *from; /* NULL between the attempts */
+    bool is_snapshot, confirmed;
     unsigned failures;
-    struct snapshot_info info;
-    raft_term term; /* the source's current one */
-    struct snapshot_receiver *receiver;
+    struct link_call call;
+    struct snapshot_info info; /* of a snapshot, only the least index is known */
     uint64_t offset;
-    struct buf piece;
-    bool previews; /* the pieces are only checked, page by page */
-    uint8_t page[PAGE_BYTES];
+    uint64_t quiet_us; /* until then, further chunks are expected */
 };
 
 struct scrub {
@@ -117,16 +113,6 @@ struct replacement {
     struct silent_voter voters[RAFT_MEMBERS_MAX];
 };
 
-/* Work for the thread, which has at most one piece at a time. */
-struct heal_job {
-    struct work work;
-    bool busy;
-    int (*run)(struct healing *h, struct err *err);
-    void (*ended)(struct healing *h); /* not called once the member stops */
-    int code;
-    struct err err;
-};
-
 struct healing {
     struct member *member;
     enum heal_task task;
@@ -134,35 +120,34 @@ struct healing {
     struct loop_timer *timer; /* of the task */
     uint64_t began_us;
     char doing[2 * ERR_TEXT_BYTES], said[2 * ERR_TEXT_BYTES];
-    int doing_cause;       /* with which /readyz reports `doing` */
-    struct worker *worker; /* NULL until there is work */
-    struct heal_job job;
-    struct snapshot_cancel cancel;
+    int doing_cause; /* with which /readyz reports `doing` */
 
     /* The loop changes the record only under the mutex, because a thread that fails copies it. */
     pthread_mutex_t mutex;
     struct repair_record record;
-    bool recorded;              /* its `need` is on the disk */
-    atomic_bool possible;       /* other members could supply a state, and this one may fetch it */
-    atomic_bool outlives_reads; /* this is the only voter, and a learner might supply a state */
-    atomic_bool read_failed;    /* a client has needed the damaged data */
+    bool recorded;     /* its `need` is on the disk */
+    uint64_t noted_us; /* when that was found; 0: in an earlier run */
+    enum damage_extent extent;
+    struct err failure;      /* why the state is not usable */
+    bool removed;            /* it knows that it is no member, or a leader has not listed it */
+    atomic_bool possible;    /* it has other members, from which it could take a state */
+    atomic_bool has_source;  /* as in struct damage_facts */
+    atomic_bool read_failed; /* a client has needed the damaged data */
     char read_cause[ERR_TEXT_BYTES]; /* written under the mutex, before `read_failed` is set */
     atomic_bool limit_said;
-    bool snapshot_failed;     /* the damage has kept this member from sending one */
-    bool files_kept;          /* damaged/ may have files */
-    uint64_t damages_ended;   /* of kv_damage_stats.found */
-    uint64_t spared_since_us; /* since when the cluster could do without this member; or 0 */
+    bool files_kept;        /* damaged/ may have files */
+    uint64_t damages_ended; /* of kv_damage_stats.found */
     raft_index log_damaged_to;
     bool log_sheds; /* the log gives up its entries up to there */
     char log_cause[ERR_TEXT_BYTES];
     struct term_history terms;
     struct members_file *terms_file;
 
-    struct contact *contacts; /* HEAL_CONTACTS_MAX of them, while there is a task */
+    struct contact *contacts; /* HEAL_CONTACTS_MAX of them, from the first task on */
     uint32_t contact_count;
-    struct membership members; /* the latest in the log */
+    struct membership members; /* the latest in the log, at the start */
     struct source source;
-    struct fetch fetch;
+    struct transfer transfer;
     struct err log_error; /* of TASK_LOST_LOG */
 
     struct scrub state_scrub, log_scrub;
@@ -177,30 +162,27 @@ struct healing {
 int heal_record(struct healing *h, const struct repair_record *r, struct err *err);
 /* Returns false, and logs why, if the repairs of the last day have reached --heal-limit. */
 bool heal_within_limit(struct healing *h);
-/* Ends the task. The node starts again unless `r` (may be NULL) cannot be stored. */
+/* Ends the task. The node starts again unless `r` cannot be stored. */
 void heal_restart_with(struct healing *h, const struct repair_record *r);
-void heal_post(struct healing *h, int (*run)(struct healing *h, struct err *err),
-               void (*ended)(struct healing *h));
-bool heal_may_fetch(const struct member *me, const struct membership *m, bool removed);
+void heal_discard_kept(struct healing *h); /* the files in damaged/ */
+bool heal_may_fetch(const struct member *me, const struct membership *m);
+int heal_explain_exit(const struct healing *h, struct err *err); /* adds why it is not repaired */
 bool heal_needs_state(const struct repair_record *r);
-/* The state that the record is about has been replaced. Sets its files aside if it had diverged. */
-int heal_keep_diverged(struct healing *h, struct err *err);
 
 /* ---- conflict.c ---- */
-void conflict_recall_terms(struct healing *h);  /* up to the log's base, once the log is open */
-void conflict_recall_commit(struct healing *h); /* the rest, for a run without a replica */
+void conflict_recall_terms(struct healing *h); /* up to the log's base, once the log is open */
 void conflict_begin(struct healing *h, const char *other); /* `other` names who lacks the entries */
 
 /* ---- findings.c ---- */
 /* Changes the record without storing it. */
 void findings_note(struct healing *h, enum repair_need need, const char *cause);
-void findings_judge_reads(struct healing *h); /* sets `outlives_reads` */
+void findings_store(struct healing *h); /* unless it is stored; a failure leaves `recorded` false */
+void findings_forget(struct healing *h); /* the need has ended */
+struct damage_verdict findings_judge(struct healing *h);
+bool findings_go_on_without_state(struct healing *h,
+                                  const struct repair_record *r); /* on any thread */
+void findings_turn(struct healing *h);
 void findings_poll(struct healing *h, uint64_t now_us);
-
-/* ---- reports.c ---- */
-uint32_t heal_other_voters(const struct member *me, const struct raft_configuration *c);
-/* Returns whether another member answers, needs no snapshot, and has reported no trouble. */
-bool heal_has_source(const struct member *me);
 
 /* ---- scrub.c ---- */
 void scrub_poll(struct healing *h, uint64_t now_us);
@@ -223,17 +205,13 @@ bool source_poll(struct healing *h, uint64_t now_us);
 /* Releases the source's state, and does not choose that member again for so long. */
 void source_drop(struct healing *h, uint64_t avoid_us);
 bool source_says_removed(const struct healing *h);
-enum source_outlook {
-    OUTLOOK_OPEN,
-    OUTLOOK_NO_STATE,  /* all members answer, and none has a state */
-    OUTLOOK_NO_LEADER, /* some have one, but none of them knows a leader */
-};
-enum source_outlook source_outlook(const struct healing *h);
+bool source_sees_earlier_repair(const struct healing *h); /* see damage_facts.awaits_its_turn */
+void source_await_leader(struct healing *h);              /* postpones `backups_us` */
 
-/* ---- fetch.c and lost_log.c: the callbacks of the timer ---- */
-void fetch_begin(struct healing *h, bool state_unusable);
-void fetch_due(struct healing *h, uint64_t now_us);
-void fetch_close(struct healing *h);
+/* ---- transfer.c and lost_log.c: the tasks; the timer calls the functions named *_due ---- */
+void repair_begin(struct healing *h);
+void repair_due(struct healing *h, uint64_t now_us);
+void repair_end(struct healing *h);
 bool lost_log_begin(struct healing *h, const struct err *err); /* false: it has nobody to ask */
 void lost_log_due(struct healing *h, uint64_t now_us);
 int lost_log_resume(struct healing *h, struct err *err); /* before the log is opened */

@@ -53,7 +53,6 @@ static void give_up_log(struct healing *h, const struct api_status *s)
     size_t len = 0;
     r.need = REPAIR_MOVING;
     r.due = false;
-    r.deferrals = 0;
     snprintf(r.cause, sizeof(r.cause), "%s", h->log_error.text);
     for (const struct api_member *m = s->members; m < s->members + s->member_count; m++)
         if (!is_self(h->member, m) && len + strlen(m->url) + 2 <= sizeof(r.urls))

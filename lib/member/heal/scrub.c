@@ -7,6 +7,7 @@
  */
 #include "lib/base/clock.h"
 #include "lib/member/heal/heal_internal.h"
+#include "lib/store/sqlite/page_sum.h"
 
 enum { SCRUB_QUIET_US = 600000000 }; /* after the start, while the caches fill */
 

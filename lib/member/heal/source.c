@@ -1,9 +1,9 @@
 /*
  * Chooses the member whose state is fetched, and the log index of that state.
  *
- * The source is asked to hold its state at the index, as for a backup, and all members are asked for their digests
- * there. A member can give one only if it has not passed the index yet, so in a cluster that writes the index lies
- * somewhat ahead. A choice that fails is simply followed by another.
+ * All members are asked for their digests at the index. A member can give one only if it has not passed the index yet,
+ * so in a cluster that writes the index lies somewhat ahead. A source that sends no snapshot is asked to hold its state
+ * there, as for a backup. A choice that fails is simply followed by another.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -22,6 +22,7 @@ enum {
         2000000, /* the others may take this much longer than it for their digests */
     SOURCE_READY_US = 60000000,
     SOURCE_AVOID_US = 1000000,
+    SOURCE_LEADER_TIMEOUTS = 8, /* the election timeouts for which a sound leader is awaited */
 };
 
 enum verdict {
@@ -77,6 +78,11 @@ static bool has_state(const struct contact *c)
            strcmp(c->node.state, "removed") != 0;
 }
 
+static bool leads(const struct contact *c)
+{
+    return strcmp(c->node.state, "leader") == 0;
+}
+
 static const struct contact *contact_of(const struct healing *h, raft_id id)
 {
     for (const struct contact *c = h->contacts; c < h->contacts + h->contact_count; c++)
@@ -89,25 +95,20 @@ static const struct contact *contact_of(const struct healing *h, raft_id id)
 bool source_says_removed(const struct healing *h)
 {
     const raft_id self = h->member->id;
+    const struct membership *own = replica_membership(h->member->replica);
     for (const struct contact *c = h->contacts; c < h->contacts + h->contact_count; c++)
-        if (has_state(c) && strcmp(c->node.state, "leader") == 0 && c->listed_count > 0 &&
-            !contact_lists(c, self) && membership_by_id(&h->members, self) &&
-            c->node.applied > h->members.configuration.index)
+        if (has_state(c) && leads(c) && c->listed_count > 0 && !contact_lists(c, self) &&
+            membership_by_id(own, self) && c->node.applied > own->configuration.index)
             return true;
     return false;
 }
 
-enum source_outlook source_outlook(const struct healing *h)
+bool source_sees_earlier_repair(const struct healing *h)
 {
-    bool silent = false, any = false, led = false;
-    for (const struct contact *c = h->contacts; c < h->contacts + h->contact_count; c++) {
-        silent |= !c->answers;
-        any |= has_state(c);
-        led |= has_state(c) && c->node.leader[0];
-    }
-    if (any)
-        return led ? OUTLOOK_OPEN : OUTLOOK_NO_LEADER;
-    return silent ? OUTLOOK_OPEN : OUTLOOK_NO_STATE;
+    for (const struct contact *c = h->contacts; c < h->contacts + h->contact_count; c++)
+        if (c->answers && c->node.damaged && !c->node.ready && c->node.id < h->member->id)
+            return true;
+    return false;
 }
 
 /* ---- the verdict ---- */
@@ -126,10 +127,12 @@ static bool is_same(const struct contact *a, const struct contact *b)
             !b->node.has_sessions_digest);
 }
 
-/* A hello has no roles, so a member that has joined since this one's log ends counts as a voter. */
+/* A hello has no roles, so a member that has joined since this one's log ends counts as a voter. A damaged member may be
+ * unable to give a digest, and is not awaited. */
 static void count_member(const struct healing *h, raft_id id, struct tally *t)
 {
-    const struct raft_member *known = raft_configuration_find(&h->members.configuration, id);
+    const struct raft_member *known =
+        raft_configuration_find(&replica_membership(h->member->replica)->configuration, id);
     const bool votes = !known || (known->flags & RAFT_VOTER);
     const struct contact *c = contact_of(h, id);
     const bool disputant = id == h->record.disputants[0] || id == h->record.disputants[1];
@@ -144,6 +147,8 @@ static void count_member(const struct healing *h, raft_id id, struct tally *t)
         return;
     }
     t->disputed |= disputant;
+    if (c && c->node.damaged && !c->node.ready)
+        return;
     t->unheard += votes;
     t->missed |= c && c->testimony == TESTIMONY_MISSED;
     t->awaited |= c && c->testimony != TESTIMONY_MISSED;
@@ -167,7 +172,8 @@ static void report_dispute(struct healing *h)
     bool silent = false;
     for (size_t i = 0; i < 2; i++) {
         const raft_id id = h->record.disputants[i];
-        const struct member_address *known = membership_by_id(&h->members, id);
+        const struct member_address *known =
+            membership_by_id(replica_membership(h->member->replica), id);
         names[i] = known ? known->name : hex64(id, ids[i]);
         silent |= !contact_of(h, id);
     }
@@ -180,7 +186,7 @@ static enum verdict judge(struct healing *h, uint64_t now_us)
 {
     struct source *s = &h->source;
     const struct contact *c = s->contact;
-    const bool lenient = now_us >= h->fetch.lenient_us;
+    const bool lenient = now_us >= h->began_us + HEAL_PATIENCE_US;
     struct tally t = {0};
     if (c->testimony != TESTIMONY_GIVEN)
         return c->testimony == TESTIMONY_MISSED ? VERDICT_MISSED : VERDICT_AWAITED;
@@ -200,10 +206,7 @@ static enum verdict judge(struct healing *h, uint64_t now_us)
     if (t.disputed)
         return VERDICT_CONTRADICTED;
     const bool hopeless = t.agreeing + t.unheard <= t.voters / 2;
-    /* A diverged member that cannot run has no state to prefer, and the majority may need its vote. */
-    const bool cannot_run = h->fetch.state_unusable || h->record.failed;
-    const bool suffices =
-        h->record.need == REPAIR_DIVERGED ? lenient && cannot_run : hopeless || lenient;
+    const bool suffices = h->record.need != REPAIR_DIVERGED && (hopeless || lenient);
     return suffices ? VERDICT_UNOPPOSED : VERDICT_UNCONFIRMED;
 }
 
@@ -215,14 +218,20 @@ static void released(void *call, const struct link_reply *reply)
     mem_free(call);
 }
 
-void source_drop(struct healing *h, uint64_t avoid_us)
+static void release_copy(struct source *s)
 {
-    struct source *s = &h->source;
     struct link_call *call = mem_alloc(sizeof(*call));
     char path[64];
     snprintf(path, sizeof(path), "/backup?index=%" PRIu64, s->index);
     contact_send(s->contact, call, (struct link_request){.method = LINK_DELETE, .path = path},
                  released, call);
+}
+
+void source_drop(struct healing *h, uint64_t avoid_us)
+{
+    struct source *s = &h->source;
+    if (!s->sends_snapshot)
+        release_copy(s);
     s->contact->avoided_until_us = clock_now_us() + avoid_us;
     s->contact = NULL;
     s->choices++;
@@ -259,7 +268,7 @@ static void stage_came(void *healing, const struct link_reply *reply)
     struct healing *h = healing;
     struct source *s = &h->source;
     struct api_error e = {0};
-    if (h->stopped ||
+    if (h->stopped || !s->contact ||
         (link_served(reply, &e) && json_flat_object(reply->body, take_field, s, NULL) == 0))
         return;
     if (e.code == ERR_CONFLICT) {
@@ -284,14 +293,27 @@ static void ask_stage(struct healing *h)
 /* The log must continue the state, or lie wholly before it. */
 static bool is_eligible(const struct healing *h, const struct contact *c)
 {
-    return has_state(c) && contact_lists(c, h->member->id) &&
-           c->node.applied >= h->member->stored.snapshot_index;
+    return has_state(c) && !c->node.damaged && contact_lists(c, h->member->id) &&
+           c->node.applied >= raft_snapshot_index(replica_raft(h->member->replica));
 }
 
-/* A leader has other work, and a member that knows of damage will probably send it. */
+static bool sends_snapshot(const struct contact *c)
+{
+    return leads(c) && !c->sends_no_repair;
+}
+
+/* The only voter knows that no other member will lead. */
+void source_await_leader(struct healing *h)
+{
+    const struct member *me = h->member;
+    const uint64_t wait_us = SOURCE_LEADER_TIMEOUTS * me->options.election_timeout_ms * 1000;
+    h->source.backups_us = replica_single_voter(me->replica) ? 0 : clock_now_us() + wait_us;
+}
+
+/* A leader has too much other work to hold its state for a backup. */
 static int rank_of(const struct contact *c)
 {
-    return c->node.damaged ? 0 : c->node.ready && strcmp(c->node.state, "leader") != 0 ? 2 : 1;
+    return sends_snapshot(c) ? 2 : c->node.ready && !leads(c);
 }
 
 static bool is_better(const struct contact *a, const struct contact *b)
@@ -309,7 +331,8 @@ static void choose(struct healing *h, uint64_t now_us)
             return;
         c->testimony = TESTIMONY_UNASKED;
         any |= is_eligible(h, c);
-        if (is_eligible(h, c) && now_us >= c->avoided_until_us && (!best || is_better(c, best)))
+        if (is_eligible(h, c) && now_us >= c->avoided_until_us &&
+            (sends_snapshot(c) || now_us >= s->backups_us) && (!best || is_better(c, best)))
             best = c;
     }
     if (!any)
@@ -320,6 +343,9 @@ static void choose(struct healing *h, uint64_t now_us)
                          .index = best->node.leader[0] ? highest_applied(h) + s->lead
                                                        : best->node.applied,
                          .lead = s->lead,
+                         .sends_snapshot = sends_snapshot(best),
+                         .ready = sends_snapshot(best),
+                         .backups_us = s->backups_us,
                          .choices = s->choices + 1,
                          .chosen_us = now_us,
                          .applied_us = now_us};
@@ -373,7 +399,7 @@ bool source_poll(struct healing *h, uint64_t now_us)
             return true;
         if (!s->contact)
             choose(h, now_us);
-        if (s->contact)
+        if (s->contact && !s->sends_snapshot)
             ask_stage(h);
     }
     contacts_poll(h, now_us, ask_node);

@@ -39,6 +39,9 @@ bool turns_await_space(struct turns *t, const struct turn *turn, uint64_t bytes,
 /* Measures the deletes of `steps` for `inner`, which has been initialized as a read. */
 void txn_measure_submit(struct server *s, struct api_call *inner, struct slice steps,
                         struct delete_cost *out);
+/* Returns true if it has taken the call, to refuse it or to pass it to kv_write_await_turn. */
+bool write_probe_takes(struct server *s, const struct turn *turn);
+void kv_write_await_turn(struct server *s, const struct turn *turn);
 void kv_write_submit(struct server *s, struct api_call *call, enum turn_kind kind,
                      uint64_t deadline_us);
 

@@ -96,6 +96,7 @@ struct watch_feed {
     bool etcd, ignores_puts;    /* private: as in its watch */
     kv_version until;           /* private: that of its watcher */
     bool was_read, scanning;    /* private: its slice has begun; the scan still adds to it */
+    bool scans_alone;           /* private: a scan with others has met damage */
     size_t slice_bytes;         /* private: so far */
     kv_version seen;            /* private: the state's version at its last slice, or 0 */
     int code;

@@ -154,10 +154,9 @@ static int read_live(struct watch_pass *p, struct state *state, kv_version seen)
 
 /* ---- slices ---- */
 
-void pass_check_fatal(struct watch_pass *p, int code)
+int pass_report(struct watch_pass *p, int code)
 {
-    if (code == ERR_CORRUPT)
-        member_read_damaged(p->member, &p->err);
+    return code == ERR_CORRUPT ? member_read_damaged(p->member, &p->err) : code;
 }
 
 void pass_slice_begin(const struct watch_pass *p, struct watch_feed *f)
@@ -284,8 +283,7 @@ static void read_others(struct watch_pass *p, struct state *state)
                    : f->end.initial             ? read_state(&r)
                    : f->end.version <= p->floor ? read_trimmed(&r)
                                                 : 0;
-        f->code = r.code ? r.code : code;
-        pass_check_fatal(p, f->code);
+        f->code = pass_report(p, r.code ? r.code : code);
         if (r.bytes >= PASS_BYTES || clock_now_us() >= r.began_us + PASS_US)
             return;
     }
@@ -298,9 +296,8 @@ static bool read_shards(struct watch_pass *p, struct state *state)
     struct shard_position at;
     if (!side.map || (side.map->move.state == MOVE_INCOMING &&
                       state_shard_side(state, &side, &at, &p->err) != 0)) {
-        p->live_code = p->err.code;
+        p->live_code = pass_report(p, p->err.code);
         p->round = 0;
-        pass_check_fatal(p, p->live_code);
         return false;
     }
     p->expecting = side.sealed > 0;
@@ -321,8 +318,7 @@ void watch_pass_evaluate(struct replica_request *handle, struct state *state)
     p->compacted = floor_first_watchable(state_header(state));
     p->compacted_by_request = state_header(state)->compacted;
     p->upgraded = state_upgraded(state_header(state));
-    p->live_code = p->tree ? read_live(p, state, seen) : 0;
-    pass_check_fatal(p, p->live_code);
+    p->live_code = p->tree ? pass_report(p, read_live(p, state, seen)) : 0;
     if (state_header(state)->shard_revision == 0 || read_shards(p, state)) {
         scan_read(p, state);
         read_others(p, state);

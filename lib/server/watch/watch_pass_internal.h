@@ -53,7 +53,7 @@ bool reading_takes_more(struct reading *r);
 /* `seen` is the state's version at the reader's last turn, or 0. */
 void reading_keep_pace(struct reading *r, kv_version from, kv_version seen);
 void reading_next_event(struct reading *r, const struct event *e);
-void pass_check_fatal(struct watch_pass *p, int code);
+int pass_report(struct watch_pass *p, int code); /* see member_read_damaged */
 void pass_slice_begin(const struct watch_pass *p, struct watch_feed *f);
 /* Returns false if the present event was not taken. */
 bool pass_slice_add(struct reading *r, struct watch_feed *f);

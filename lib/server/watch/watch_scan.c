@@ -114,6 +114,8 @@ void scan_read(struct watch_pass *p, struct state *state)
     for (uint32_t i = 0; i < p->slice_count; i++) {
         if (!scan_concerns(p, p->slices[i]))
             continue;
+        if (oldest && (oldest->scans_alone || p->slices[i]->scans_alone))
+            continue;
         oldest = oldest ? oldest : p->slices[i];
         feeds[r.count++] = p->slices[i];
     }
@@ -124,14 +126,17 @@ void scan_read(struct watch_pass *p, struct state *state)
         while (by_position(&feeds[r.joined], &oldest) < 0)
             r.joined++;
     int code = scan_history(&r);
-    pass_check_fatal(p, code);
+    const bool spoilt =
+        code == ERR_CORRUPT && r.joined > 1; /* perhaps by a value that only one wants */
+    code = pass_report(p, code);
     if (code == 0 && r.scanning > 0 && at.version <= p->version && !reading_is_late(&r) &&
         r.bytes < PASS_BYTES / CUT_SHARE)
         p->cut = at.version;
     for (uint32_t i = 0; i < r.joined; i++) {
         if (!feeds[i]->scanning)
             continue;
-        feeds[i]->code = code;
+        feeds[i]->code = spoilt ? ERR_AGAIN : code;
+        feeds[i]->scans_alone |= spoilt;
         feeds[i]->scanning = false;
         if (code == 0)
             leave_scan(&r, feeds[i], slice_of(at.key, at.key_len));

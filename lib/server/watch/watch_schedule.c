@@ -69,7 +69,7 @@ static void publish_slices(struct watches *ws, uint64_t now_us)
             watch_feed_publish(ws, f, f->has_end, now_us);
         if (!w) {
             watch_feed_free(f);
-        } else if (!f->was_read) {
+        } else if (!f->was_read || f->code == ERR_AGAIN) {
             put_first(w);
         } else if (f->code == ERR_COMPACTED) {
             watcher_end_trimmed(w);
@@ -206,6 +206,8 @@ void watches_turn(struct watches *ws, uint64_t now_us)
         }
         watcher_deliver(w, now_us);
     }
-    if (!ws->passing && !ws->stopped && !replica_installing(replica))
+    if (replica_withholds_state(replica))
+        watches_end_if_unfit(ws);
+    else if (!ws->passing && !ws->stopped && !replica_installing(replica))
         post_pass(ws, now_us);
 }

@@ -2,7 +2,7 @@
  * The repair record, raftkv.repairs: what a node has found wrong with its files, and how often it has repaired them.
  * It exists only on a node that has needed a repair, and is replaced atomically.
  *
- *     need | member id | generation | due | deferrals | first deferral | repairs | day began | day's repairs   (8 bytes each)
+ *     need | member id | generation | due | two unused numbers | repairs | day began | day's repairs   (8 bytes each)
  *     two disputants (8 bytes each) | cause (512 bytes) | URLs (4,096 bytes) | XXH3 of all that (8 bytes)   (little-endian)
  *
  * Texts are padded with zeros. A file of another size, or with a wrong checksum, counts as absent.
@@ -34,12 +34,9 @@ struct repair_record {
     enum repair_need need;
     raft_id member_id; /* these two identify the state that `need` is about */
     uint64_t generation;
-    bool due; /* the next start fetches a state instead of opening this one */
-    bool
-        failed; /* it is due because the state has failed while the member ran; `due` is then stored as 2 */
-    uint64_t deferrals;                 /* how often such a start has found no usable state */
-    uint64_t deferred_ms;               /* the time of the first of those starts */
-    uint64_t repairs;                   /* completed ones, since the directory was created */
+    bool due;           /* the state has ended the last run, so the next one does not open it */
+    uint64_t unused[2]; /* release 0.4.0 counts its attempts here */
+    uint64_t repairs;   /* completed ones, since the directory was created */
     uint64_t day_began_ms, day_repairs; /* those within 24 hours of this time */
     char cause[ERR_TEXT_BYTES];         /* of `need`, or else of the last repair */
     char urls[REPAIR_URLS_BYTES];       /* of the other members, separated by commas */

@@ -19,7 +19,8 @@ static const struct {
     {" scrub found damage ", "repair: a scrub finds a damaged state"},
     {" log repaired ", "repair: a damaged part of the log is dropped"},
     {" state diverged ", "repair: a member is quarantined"},
-    {" restarting what=\"the cluster can spare", "repair: a member waits until it can be spared"},
+    {" applying halted ", "repair: an entry needs damaged data"},
+    {" read found damage ", "repair: a read finds a damaged state"},
     {" restarting what=\"this node", "repair: a fatal error restarts the process"},
     {" repairing what=", "repair: a member seeks a state"},
     {" log damaged ", "repair: a member finds its log damaged"},
@@ -41,6 +42,7 @@ struct contact {
 static struct {
     struct contact with_leader, as_follower;
     uint64_t answered_at; /* when a leader had last been hearing from it for longer than a glance */
+    uint64_t repair_began;
     bool said_unreplaced;
     bool left_diverged; /* a state has been replaced whose quarantine it had recorded */
 } facts[NODES_MAX];
@@ -62,7 +64,7 @@ static void check_source(const struct node *n, const char *line)
     reach(strstr(line, " confirmed=yes") ? CONFIRMED : UNCONFIRMED);
     EACH_NODE(source)
         if (strstr(line, text(" from=%s ", source->host->name)) && damage_of(source)->quarantined &&
-            damage_of(source)->quarantined < n->started_at)
+            damage_of(source)->quarantined < facts[n - world.nodes].repair_began)
             violated(PROMISE_HEALING, ALL_KEYS, "%s has fetched the diverged state of %s",
                      n->host->name, source->host->name);
 }
@@ -73,6 +75,8 @@ void repairs_logged(const struct node *n, const char *line)
     EACH_NODE(other)
         if (other != n && damage_of(other)->quarantined && strstr(line, " repairing what="))
             reach(BESIDE_QUARANTINE);
+    if (strstr(line, " repairing what="))
+        facts[n - world.nodes].repair_began = os_now();
     if (strstr(line, " state fetched "))
         check_source(n, line);
     n->cluster->replaced_unattended |= world.plan.unattended && strstr(line, " kind=replace ");

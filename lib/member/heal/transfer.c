@@ -1,0 +1,216 @@
+/*
+ * Brings the state of the source that source.c has accepted to the receiver of snapshots, which verifies and installs it.
+ * A leader is asked for an ordinary snapshot. Any other source is read through the routes of a backup.
+ */
+#include <inttypes.h>
+#include <stdio.h>
+#include <sys/param.h>
+
+#include "lib/base/cause.h"
+#include "lib/base/clock.h"
+#include "lib/base/prng.h"
+#include "lib/member/heal/heal_internal.h"
+
+enum {
+    REPAIR_POLL_US = 25000,
+    REPAIR_IDLE_US = 100000,
+    TRANSFER_ASK_US = 1000000,
+    TRANSFER_PAUSE_US = 1000000, /* after a failure; it doubles with each further one */
+    TRANSFER_DOUBLINGS = 4,
+    TRANSFER_QUIET_US = 10000000, /* a former leader that sends nothing for so long has given up */
+    PIECE_TIMEOUT_MS = 30000,
+    PIECE_BYTES_MAX = 16 << 20,
+};
+
+/* ---- the end of an attempt ---- */
+
+static void end_attempt(struct healing *h)
+{
+    if (h->source.contact)
+        source_drop(h, 0);
+    h->transfer.from = NULL;
+    replica_expect_repair(h->member->replica, 0);
+}
+
+static void fail(struct healing *h, const char *why)
+{
+    struct transfer *t = &h->transfer;
+    const uint64_t pause_us = (uint64_t)TRANSFER_PAUSE_US << MIN(t->failures, TRANSFER_DOUBLINGS);
+    struct contact *source = t->from;
+    heal_say(h, false, "the state of %s could not be fetched: %s", source->node.name, why);
+    end_attempt(h);
+    t->failures++;
+    h->source.choose_us = clock_now_us() + pause_us;
+    source->avoided_until_us = h->source.choose_us + pause_us;
+}
+
+/* ---- a leader's snapshot ---- */
+
+/* A former leader finishes a transfer that it has begun. A leader of release 0.4.0 lacks the route. */
+static void request_answered(void *healing, const struct link_reply *reply)
+{
+    struct healing *h = healing;
+    struct transfer *t = &h->transfer;
+    struct api_error e;
+    if (h->stopped || !t->from)
+        return;
+    if (link_served(reply, &e) || snapshots_receiving(h->member) || clock_now_us() < t->quiet_us) {
+        source_await_leader(h);
+    } else if (reply->verdict == LINK_ANSWERED && reply->status == 404) {
+        t->from->sends_no_repair = true;
+        h->source.backups_us = 0;
+        end_attempt(h);
+    } else {
+        fail(h, e.message);
+    }
+}
+
+static void request_snapshot(struct healing *h)
+{
+    char path[96], id[HEX64_BYTES];
+    snprintf(path, sizeof(path), "/raft/repair?member=%s&index=%" PRIu64, hex64(h->member->id, id),
+             h->transfer.info.index);
+    contact_send(h->transfer.from, &h->transfer.call,
+                 (struct link_request){.method = LINK_POST, .path = path}, request_answered, h);
+}
+
+/* ---- the pieces of a backup ---- */
+
+static void piece_came(void *healing, const struct link_reply *reply)
+{
+    struct healing *h = healing;
+    struct transfer *t = &h->transfer;
+    struct api_error e;
+    if (h->stopped || !t->from)
+        return;
+    if (!link_served(reply, &e))
+        fail(h, e.message);
+    else if (reply->body.len == 0 || reply->body.len > t->info.bytes - t->offset)
+        fail(h, "it has sent a piece of a wrong size");
+    else if (!snapshots_receive_piece(h->member, t->from->node.id, &t->info, t->offset,
+                                      reply->body))
+        fail(h, "a snapshot is being received");
+}
+
+static void request_piece(struct healing *h)
+{
+    struct transfer *t = &h->transfer;
+    char path[96];
+    snprintf(path, sizeof(path), "/backup?index=%" PRIu64 "&offset=%" PRIu64, t->info.index,
+             t->offset);
+    const struct link_request request = {
+        .path = path, .timeout_ms = PIECE_TIMEOUT_MS, .reply_max = PIECE_BYTES_MAX};
+    contact_send(t->from, &t->call, request, piece_came, h);
+}
+
+/* ---- what the receiver reports ---- */
+
+static bool is_source(const struct healing *h, raft_id sender)
+{
+    return !h->stopped && h->transfer.from && h->transfer.from->node.id == sender;
+}
+
+void heal_snapshot_progressed(struct member *me, raft_id sender, uint64_t offset, uint64_t bytes)
+{
+    struct healing *h = me->healing;
+    struct transfer *t = &h->transfer;
+    if (!is_source(h, sender))
+        return;
+    heal_say(h, true, "it has fetched %" PRIu64 " of the %" PRIu64 " bytes of the state of %s",
+             offset, bytes, t->from->node.name);
+    t->offset = offset;
+    t->quiet_us = offset > 0 ? clock_now_us() + TRANSFER_QUIET_US : 0;
+    if (!t->is_snapshot && offset < bytes && !t->call.pending)
+        request_piece(h);
+    else if (!t->is_snapshot && h->source.contact)
+        source_drop(h, 0);
+}
+
+void heal_snapshot_refused(struct member *me, raft_id sender, const struct err *err)
+{
+    struct healing *h = me->healing;
+    if (!is_source(h, sender))
+        return;
+    fail(h, err->text);
+    if (err->code == ERR_DISK_FULL)
+        h->doing_cause = CAUSE_NO_SPACE_FOR_SNAPSHOT;
+}
+
+/* Equal digests say nothing about the source's disk. Only a leader has read all pages before it sends the first. */
+uint64_t heal_expendable_bytes(struct member *me, raft_id sender)
+{
+    struct healing *h = me->healing;
+    return is_source(h, sender) && h->transfer.is_snapshot && h->recorded &&
+                   findings_judge(h).may_delete
+               ? damaged_state_bytes(me->dir, me->kv_generation)
+               : 0;
+}
+
+/* ---- the attempts ---- */
+
+/* The CRC only names the file of a backup, so that the pieces of two sources are never mixed. */
+static void begin_attempt(struct healing *h)
+{
+    const struct source *s = &h->source;
+    struct transfer *t = &h->transfer;
+    if (s->contact->conflicts) {
+        conflict_begin(h, s->contact->node.name);
+        end_attempt(h);
+        return;
+    }
+    *t = (struct transfer){.from = s->contact,
+                           .is_snapshot = s->sends_snapshot,
+                           .confirmed = s->confirmed,
+                           .failures = t->failures,
+                           .info = {.index = s->index,
+                                    .state_digest = s->contact->digest.rows,
+                                    .bytes = s->bytes,
+                                    .crc = (uint32_t)random_id()}};
+    findings_store(h);
+    heal_discard_kept(h);
+    heal_say(h, true, "it has asked %s for its state", t->from->node.name);
+    replica_expect_repair(h->member->replica, s->index);
+    (t->is_snapshot ? request_snapshot : request_piece)(h);
+}
+
+void repair_due(struct healing *h, uint64_t now_us)
+{
+    struct transfer *t = &h->transfer;
+    if (t->call.pending || replica_installing(h->member->replica)) {
+        /* Their callbacks continue. */
+    } else if (!t->from) {
+        if (source_poll(h, now_us))
+            begin_attempt(h);
+    } else if (t->is_snapshot) {
+        request_snapshot(h);
+    } else if (!snapshots_receiving(h->member)) {
+        fail(h, "it could not be installed");
+    }
+    const uint64_t pause_us = t->from             ? TRANSFER_ASK_US
+                              : h->source.contact ? REPAIR_POLL_US
+                                                  : REPAIR_IDLE_US;
+    loop_timer_at(h->timer, now_us + pause_us);
+}
+
+void repair_begin(struct healing *h)
+{
+    h->task = TASK_REPAIR;
+    h->began_us = clock_now_us();
+    h->transfer.failures = 0;
+    h->source.choose_us = 0;
+    h->said[0] = '\0';
+    contacts_begin(h, replica_membership(h->member->replica));
+    source_await_leader(h);
+    heal_log(LOG_WARN, "repairing",
+             "this node fetches the state of another member, and keeps voting and storing entries",
+             h->record.cause);
+    heal_say(h, true, "it is asking the other members");
+    loop_timer_at(h->timer, 0);
+}
+
+void repair_end(struct healing *h)
+{
+    h->task = TASK_NONE;
+    end_attempt(h);
+    loop_timer_at(h->timer, UINT64_MAX);
+}
