@@ -193,7 +193,7 @@ paste_manual() { # ENTRY N WORD=TEXT…
     assert_failure 70
     log_says "$bad" "$(data_dir_of "$bad")/raft.db: entry [0-9]+: checksum"
     mv "$(data_dir_of "$bad")" "$BATS_TEST_TMPDIR/kept"
-    paste_manual 'page N is damaged, entry N: checksum, state diverged' 1 OLD="$bad" URL="$(url_of "$bad")" \
+    paste_manual 'page N is damaged, entry N: checksum, applying halted, state diverged' 1 OLD="$bad" URL="$(url_of "$bad")" \
         MEMBER="$(url_of "$lead")"
     wait_ready "$bad"
     same_everywhere

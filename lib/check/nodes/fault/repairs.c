@@ -11,6 +11,7 @@
 
 /* A spare looks at the voters once in a second, and learns of them through the leader. It may miss what is shorter. */
 enum { GLANCE_US = 2500000 };
+enum { CRAMPED_CHUNKS = 2, SNAPSHOT_RESERVE_BYTES = 16 << 20 };
 
 static const struct {
     const char *event; /* in a node's log */
@@ -43,6 +44,8 @@ static struct {
     struct contact with_leader, as_follower;
     uint64_t answered_at; /* when a leader had last been hearing from it for longer than a glance */
     uint64_t repair_began;
+    bool cramped;      /* its next measurement finds no space for a snapshot */
+    unsigned refusals; /* such measurements so far */
     bool said_unreplaced;
     bool left_diverged; /* a state has been replaced whose quarantine it had recorded */
 } facts[NODES_MAX];
@@ -105,6 +108,40 @@ WRAP(int, damaged_keep_state, struct data_dir *dir, uint64_t generation, struct 
 {
     aims_pass(AIM_REPAIR);
     return real_damaged_keep_state(dir, generation, err);
+}
+
+/* The states of these runs are too small for that, so a disk only claims to lack the space for a second one. It does so
+ * when the receiver of a snapshot has written a chunk, and a few times after each start. */
+WRAP(uint64_t, snapshot_receive_offset, const struct snapshot_receiver *r)
+{
+    const struct node *n = node_current();
+    if (n && world.plan.unattended && damage_of(n)->present && n->starts % 2 == 0 &&
+        facts[n - world.nodes].refusals < n->starts * CRAMPED_CHUNKS)
+        facts[n - world.nodes].cramped = true;
+    return real_snapshot_receive_offset(r);
+}
+
+WRAP(int, data_dir_free_bytes, const struct data_dir *dir, uint64_t *bytes, struct err *err)
+{
+    const struct node *n = node_current();
+    int code = real_data_dir_free_bytes(dir, bytes, err);
+    if (code != 0 || !n || !facts[n - world.nodes].cramped)
+        return code;
+    facts[n - world.nodes].cramped = false;
+    facts[n - world.nodes].refusals++;
+    *bytes = SNAPSHOT_RESERVE_BYTES;
+    return 0;
+}
+
+WRAP(int, damaged_delete_state, struct data_dir *dir, uint64_t generation, struct err *err)
+{
+    const struct node *n = node_current();
+    if (!damage_of(n)->present || damage_of(n)->quarantined)
+        violated(PROMISE_HEALING, ALL_KEYS, "%s deletes a state that passes its checksums",
+                 n->host->name);
+    facts[n - world.nodes].refusals = n->starts * CRAMPED_CHUNKS;
+    aims_pass(AIM_REPAIR);
+    return real_damaged_delete_state(dir, generation, err);
 }
 
 /* A snapshot spreads a divergence that is not known yet, and the majority may then have either state. */
