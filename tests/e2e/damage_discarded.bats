@@ -110,10 +110,10 @@ join_damaged() { # KIND
     assert grep -q 'kv.db is repaired' "$(log_of node1)"
 }
 
-@test "damage: a page of live data ends the member that is to send it, if it may not repair itself" {
+@test "damage: a page of live data keeps a snapshot from a new member, and the sender says what to do" {
     join_damaged value --heal off
-    run wait_exit node1 "$E2E_WAIT_SECONDS"
-    assert_failure 70
-    assert grep -q 'live data cannot be copied' "$(log_of node1)"
-    assert grep -q 'fatal.*page [0-9]* is damaged.*--salvage' "$(log_of node1)"
+    wait_until "$E2E_WAIT_SECONDS" grep -q 'live data cannot be copied.*--salvage' "$(log_of node1)"
+    wait_until "$E2E_WAIT_SECONDS" grep -q 'snapshot not sent.*page [0-9]* is damaged' "$(log_of node1)"
+    wait_until "$E2E_WAIT_SECONDS" eval 'ask node1 "/readyz?verbose" | grep -q "damage .*cannot be fetched"'
+    ctl --endpoints "$(url_of node1)" put still served
 }
