@@ -101,3 +101,16 @@ keeps_writes() {
     run ! logged node3 'state fetched'
     grep -q paid000050 "$(data_dir_of node3)"/raft.db*
 }
+
+# bats test_tags=full
+@test "a member with a commit conflict drops no damaged entry, although its state has it" {
+    roll_back_majority
+    restart_node node3
+    keeps_writes
+    stop_node --now node3
+    overwrite paid000001 "$(data_dir_of node3)"/raft.db*
+    restart_node node3
+    run -70 wait_exit node3
+    run ! logged node3 'log repaired'
+    grep -q paid000050 "$(data_dir_of node3)"/raft.db*
+}
