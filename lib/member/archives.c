@@ -121,7 +121,7 @@ bool archives_concern(const struct state_header *h)
 static bool can_judge(const struct archives *a)
 {
     const struct member *me = a->member;
-    if (!me->replica || !a->informed || dropin_closed(me))
+    if (!me->replica || !a->informed || dropin_closed(me) || heal_lacks_state(me))
         return false;
     const struct state_header *h = replica_header(me->replica);
     return archives_concern(h) || (!h->detached && archive_table_active(&a->table).count > 0);

@@ -385,7 +385,7 @@ struct link member_link(const struct member *me)
 
 uint64_t member_data_format(const struct member *me)
 {
-    return me->replica ? state_format(replica_header(me->replica)) : 0;
+    return me->replica && !heal_lacks_state(me) ? state_format(replica_header(me->replica)) : 0;
 }
 
 const struct kv_restored *member_restored(const struct member *me)

@@ -188,7 +188,7 @@ const struct member_address *member_address_of(const struct member *me, raft_id 
 int member_find(const struct member *me, struct slice name, bool leaving, raft_id *id,
                 struct err *err);
 struct digest member_cluster(const struct member *me); /* its id */
-uint64_t member_data_format(const struct member *me);  /* 0 while there is no replica */
+uint64_t member_data_format(const struct member *me);  /* 0 while it has no state */
 /* Names the other cluster of a mirror, whose members' certificates are then accepted like those of this cluster.
  * `urls` are separated by commas, and empty if there is none. */
 void member_partner(struct member *me, struct digest cluster, const char *urls);

@@ -163,7 +163,7 @@ static void consensus(const struct server *s, const struct replica *replica, str
         {"raftkv_raft_commit_index", "gauge", "highest log index known to be committed",
          (double)raft_commit_index(raft)},
         {"raftkv_raft_applied_index", "gauge", "highest log index applied to the state machine",
-         (double)replica_applied_index(replica)},
+         member_data_format(s->member) > 0 ? (double)replica_applied_index(replica) : 0},
         {"raftkv_raft_last_index", "gauge", "last index of the log", (double)raft_last_index(raft)},
         {"raftkv_raft_durable_index", "gauge", "highest log index synced to this node's disk",
          (double)raft_durable_index(raft)},
@@ -518,7 +518,7 @@ void server_metrics(struct server *s,
         zones(s, replica, out);
     }
     metrics_coordination(s, out);
-    if (replica)
+    if (member_data_format(s->member) > 0)
         metrics_mirror(s, replica, out);
     metrics_shards(s, out);
     archive_reports_metrics(s, out);

@@ -55,7 +55,7 @@ void metrics_coordination(const struct server *s, struct samples *out)
          "watches that ended because their position had left the history",
          (double)watches.compacted},
     };
-    if (replica)
+    if (member_data_format(s->member) > 0)
         replicated(s, replica_header(replica), out);
     metrics_add(out, table, sizeof(table) / sizeof(table[0]));
 }

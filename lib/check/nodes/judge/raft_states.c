@@ -146,7 +146,10 @@ WRAP(void, replica_applied, struct replica *replica, const struct replica_applie
 WRAP(int, raft_step, struct raft *r, const struct raft_event *event, struct raft_update *update)
 {
     int code = real_raft_step(r, event, update);
-    const struct node *n = node_current();
+    struct node *n = node_current();
+    if (n &&
+        event->type == RAFT_SNAPSHOT_INSTALLED) /* that of a repair may be older than the state */
+        cores[n - world.nodes].applied = n->applied = event->snapshot->index;
     note(r);
     if (n && world.plan.spares > 0 && event->type == RAFT_MESSAGE)
         repairs_hear(n, event->message);
@@ -166,19 +169,22 @@ WRAP(int, raft_step, struct raft *r, const struct raft_event *event, struct raft
         for (const struct moment *(m) = &cores[(n)-world.nodes].moments[i_];                       \
              (m) && (m)->at <= (call)->ended_at; (m) = NULL)
 
-/* A node that has no cluster yet, or repairs its files, has no core, and reports zeros. */
+/* A node that has no cluster yet, or has lost its log, has no core, and reports zeros. One without a state has applied
+ * nothing. */
 bool raft_states_had(const struct node *n, const struct call *call,
                      const char *const names[CORE_FIELDS])
 {
     bool empty = true;
     for (int f = 0; f < CORE_FIELDS; f++)
         empty &= !names[f] || number_of(call->reply, names[f]) == 0;
-    if (empty && world.plan.unattended && (damage_of(n)->id != 0 || damage_of(n)->diverged))
+    const bool hurt = world.plan.unattended && (damage_of(n)->id != 0 || damage_of(n)->diverged);
+    if (empty && hurt)
         return true;
     EACH_MOMENT(m, n, call) {
         bool equal = true;
         for (int f = 0; f < CORE_FIELDS; f++)
-            equal &= !names[f] || number_of(call->reply, names[f]) == m->fields[f];
+            equal &= !names[f] || number_of(call->reply, names[f]) == m->fields[f] ||
+                     (hurt && f == CORE_APPLIED && number_of(call->reply, names[f]) == 0);
         if (equal || m->at < call->sent_at)
             return equal;
     }
