@@ -389,6 +389,15 @@ static void test_linked(void)
     data_dir_close(l.dir);
 
     l = linked_open();
+    char former[FORMER_NAME_BYTES];
+    must(damaged_keep_former(l.dir, 1, 1, former, NULL) == 0);
+    snprintf(path, sizeof(path), "%s/kv.1.db", former);
+    ok(kv_store_prepare(l.dir, 1, true, NULL) == 0 && lies_there(&l, "kv.1.db", 3) &&
+           lies_there(&l, path, 3),
+       "so does one that has been replaced, and its former state stays there");
+    data_dir_close(l.dir);
+
+    l = linked_open();
     snprintf(path, sizeof(path), "%s/kv.9.db", data_dir_path(l.dir));
     must(receive(l.dir, &s.info, s.bytes, 2, NULL) == 0 && symlink("kv.1.db", path) == 0);
     must(kv_store_delete(l.dir, 9, NULL, NULL) == 0);

@@ -100,7 +100,7 @@ void heal_log_damaged(struct member *me, struct log_damage damage, const char *c
     if (h->log_damaged_to == 0 || sheds != h->log_sheds)
         heal_log(LOG_ERROR, "log damaged",
                  sheds ? "that part of the log is dropped as soon as kv.db has its entries"
-                       : "this node cannot start again while its log has that part",
+                       : "only a start can drop that part, and not with --heal off",
                  cause);
     h->log_damaged_to = damage.last > h->log_damaged_to ? damage.last : h->log_damaged_to;
     h->log_sheds = sheds;

@@ -102,15 +102,20 @@ static bool is_selected(const struct selection *s, const char *name)
     return s->generation == 0 && (of_log || kv_file_is_left_over(name));
 }
 
+static int move_to(const struct selection *s, const char *name, const char *moved)
+{
+    if (!is_selected(s, name))
+        return 0;
+    return kv_link_exists(s->dir, name) ? kv_link_move(s->dir, name, moved, s->err)
+                                        : data_dir_rename(s->dir, name, moved, s->err);
+}
+
 static int move_one(void *selection, const char *name)
 {
     const struct selection *s = selection;
     char moved[sizeof(DAMAGED_FOLDER "/") + NAME_MAX];
     snprintf(moved, sizeof(moved), DAMAGED_FOLDER "/%s", name);
-    if (!is_selected(s, name))
-        return 0;
-    return (kv_link_exists(s->dir, name) ? kv_link_move : data_dir_rename)(s->dir, name, moved,
-                                                                           s->err);
+    return move_to(s, name, moved);
 }
 
 /* `fd` is -1 if it is missing, or is no directory. */
@@ -288,8 +293,7 @@ static int move_former(void *former, const char *name)
     const struct former *f = former;
     char moved[FORMER_NAME_BYTES + NAME_MAX + 1];
     snprintf(moved, sizeof(moved), "%s/%s", f->folder, name);
-    return is_selected(&f->files, name) ? data_dir_rename(f->files.dir, name, moved, f->files.err)
-                                        : 0;
+    return move_to(&f->files, name, moved);
 }
 
 int damaged_keep_former(struct data_dir *dir, raft_id member, uint64_t seconds,

@@ -41,21 +41,35 @@ static char *parent_of(const char *path)
 
 /* ---- where the next state belongs ---- */
 
-/* A member that has given up its log has moved its link to the folder of damaged files. That link counts only while its
- * target exists. `*target` is NULL for a state in the data directory. */
+struct kept_link {
+    struct data_dir *dir;
+    char name[NAME_MAX + 1 + KV_NAME_BYTES];
+};
+
+/* A node that becomes a new member has moved its link to a folder. That link counts only while its target exists. */
+static int stop_at_kept_link(void *kept_link, const char *name)
+{
+    struct kept_link *k = kept_link;
+    char state[KV_NAME_BYTES];
+    if (strcmp(name, DAMAGED_FOLDER) != 0 && !data_dir_name_is(name, "former.@.#"))
+        return 0;
+    struct data_dir folder = {.path = data_dir_join(k->dir, name)};
+    kv_file_name(kv_file_latest(&folder), state);
+    mem_free(folder.path);
+    snprintf(k->name, sizeof(k->name), "%s/%s", name, state);
+    return kv_link_exists(k->dir, k->name) && faccessat(k->dir->fd, k->name, F_OK, 0) == 0;
+}
+
+/* `*target` is NULL for a state in the data directory. */
 static int latest_target(struct data_dir *dir, char **target, struct err *err)
 {
-    struct data_dir folder = {.path = data_dir_join(dir, DAMAGED_FOLDER)};
-    char name[KV_NAME_BYTES], kept[sizeof(DAMAGED_FOLDER "/") + KV_NAME_BYTES];
+    struct kept_link link = {.dir = dir};
     const uint64_t own = kv_file_latest(dir);
-    kv_file_name(own > 0 ? own : kv_file_latest(&folder), name);
-    mem_free(folder.path);
-    snprintf(kept, sizeof(kept), DAMAGED_FOLDER "/%s", name);
-    const char *link = own > 0 ? name : kept;
+    kv_file_name(own, link.name);
     *target = NULL;
-    if (!kv_link_exists(dir, link) || (own == 0 && faccessat(dir->fd, link, F_OK, 0) != 0))
-        return 0;
-    return data_dir_resolve(dir, link, "", target, err);
+    const bool linked = own > 0 ? kv_link_exists(dir, link.name)
+                                : data_dir_each(dir, stop_at_kept_link, &link, NULL) > 0;
+    return linked ? data_dir_resolve(dir, link.name, "", target, err) : 0;
 }
 
 uint64_t kv_link_free_bytes(const struct data_dir *dir, uint64_t generation)
