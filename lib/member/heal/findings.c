@@ -67,7 +67,7 @@ int heal_read_failed(struct member *me, struct err *err)
         h->read_failed = true;
     }
     pthread_mutex_unlock(&h->mutex);
-    if (h->has_source) {
+    if (!h->serves_alone) {
         err->code = ERR_NO_LEADER;
         err->cause = CAUSE_STATE_DAMAGED;
     }
@@ -215,7 +215,7 @@ struct damage_verdict findings_judge(struct healing *h)
         .permission = permission_of(h),
         .is_recent = h->noted_us > 0 && clock_now_us() < h->noted_us + RECENT_US,
         .has_successor = replica && replica_has_successor(replica),
-        .has_source = h->has_source,
+        .has_source = replica && has_source(h->member),
         .is_confirmed = h->transfer.from && h->transfer.confirmed,
         .awaits_its_turn = source_sees_earlier_repair(h)});
 }
@@ -233,7 +233,7 @@ void findings_poll(struct healing *h, uint64_t now_us)
     h->removed |=
         replica_removed(me->replica) || (h->task == TASK_REPAIR && source_says_removed(h));
     h->possible = heal_may_fetch(me, replica_membership(me->replica));
-    h->has_source = has_source(me);
+    h->serves_alone = replica_single_voter(me->replica) && !has_source(me);
     if (replica_installing(me->replica))
         return;
     follow_state(h);

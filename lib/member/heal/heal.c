@@ -293,6 +293,7 @@ void heal_replica_started(struct member *me)
         replica_mark_diverged(me->replica, clock_now_us());
     if (heal_has_conflict(me))
         heal_log(LOG_ERROR, "commit conflict", MEMBER_CONFLICT, me->healing->record.cause);
+    me->healing->serves_alone = replica_membership(me->replica)->configuration.count == 1;
 }
 
 /* ---- while the member runs ---- */

@@ -128,11 +128,11 @@ struct healing {
     bool recorded;     /* its `need` is on the disk */
     uint64_t noted_us; /* when that was found; 0: in an earlier run */
     enum damage_extent extent;
-    struct err failure;      /* why the state is not usable */
-    bool removed;            /* it knows that it is no member, or a leader has not listed it */
-    atomic_bool possible;    /* it has other members, from which it could take a state */
-    atomic_bool has_source;  /* as in struct damage_facts */
-    atomic_bool read_failed; /* a client has needed the damaged data */
+    struct err failure;       /* why the state is not usable */
+    bool removed;             /* it knows that it is no member, or a leader has not listed it */
+    atomic_bool possible;     /* it has other members, from which it could take a state */
+    atomic_bool serves_alone; /* it is the only voter, and no learner could serve a read */
+    atomic_bool read_failed;  /* a client has needed the damaged data */
     char read_cause[ERR_TEXT_BYTES]; /* written under the mutex, before `read_failed` is set */
     atomic_bool limit_said;
     bool files_kept;        /* damaged/ may have files */
