@@ -285,9 +285,9 @@ void heal_state_failed(struct member *me, const struct err *err)
 void heal_log_failed(struct member *me, const struct err *err)
 {
     struct healing *h = me->healing;
-    if (me->options.heal != MEMBER_HEAL_ALL || !h->possible || !damage_is_meant(err))
+    if (me->options.heal == MEMBER_HEAL_OFF || !h->possible || !damage_is_meant(err))
         return;
     pthread_mutex_lock(&h->mutex);
     if (!heal_has_conflict(me) && heal_within_limit(h))
-        restart("this node has its member replaced if its log is damaged", err);
+        restart("this node verifies its log, and repairs what its options allow", err);
 }
