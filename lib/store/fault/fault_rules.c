@@ -248,6 +248,16 @@ int fault_rules_begin(const char *path, enum fault_operation operation)
     return errnum;
 }
 
+bool fault_rules_fail_unchecked(const char *name, enum fault_operation operation)
+{
+    fault_rules_lock();
+    const uint64_t calls = rules.calls[operation];
+    const bool fails = decide(name, operation) != 0;
+    rules.calls[operation] = calls;
+    fault_rules_unlock();
+    return fails;
+}
+
 void fault_rules_done(void)
 {
     if (rules.memory)

@@ -136,7 +136,7 @@ static int file_sync(sqlite3_file *file, int flags)
         code = f->file.real->pMethods->xSync(f->file.real, flags);
     if (code == SQLITE_OK && memory && f->path) {
         memory->synced(f->path);
-        if (f->syncs_dir && fault_directory_sync() == 0) /* SQLite ignores a failure */
+        if (f->syncs_dir && !fault_rules_fail_unchecked("dir", FAULT_SYNC))
             memory->directory_synced(f->path);
         f->syncs_dir = false;
     }

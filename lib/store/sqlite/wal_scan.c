@@ -467,7 +467,7 @@ static bool frame_renew(struct scan *s, uint64_t offset, uint64_t bit, uint32_t 
     const uint32_t before[2] = {s->sum[0], s->sum[1]};
     const bool has_bit = bit / 8 >= offset && bit / 8 < offset + s->frame_bytes;
     uint8_t *byte = has_bit ? &s->frame[bit / 8 - offset] : s->frame;
-    const uint8_t mask = has_bit ? (uint8_t)(1U << (bit % 8)) : 0;
+    const uint8_t mask = (uint8_t)((unsigned)has_bit << (bit % 8));
     if (!bytes_at(s, offset, s->frame, s->frame_bytes))
         return false;
     *byte ^= mask;
