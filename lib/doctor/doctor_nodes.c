@@ -81,7 +81,8 @@ static const struct check_advice {
          TOPIC_ABSENT},
     [CAUSE_STATE_REPAIRS_STOPPED] = {move_advice, TOPIC_DAMAGE},
     [CAUSE_STATE_WITHOUT_SOURCE] =
-        {"take a backup from another member if there is one; see REPAIRS in raftkv-operations(7)",
+        {"if it runs with --heal off, restart it without that; otherwise start the members that "
+         "are down, and take a backup from one; see REPAIRS in raftkv-operations(7)",
          TOPIC_DAMAGE},
     [CAUSE_STATE_WITHOUT_MAJORITY] =
         {"add voters until there are three; or stop this node, which pauses the cluster, move its "

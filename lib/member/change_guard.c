@@ -208,9 +208,10 @@ static bool await_successor(struct member *me, const struct held_change *h, uint
     } else if (raft_state(raft) == RAFT_LEADER) {
         if (raft_transfer_target(raft) != 0)
             return false;
-        refuse(h, "the change would remove the leader, but no other voter has taken over "
-                  "leadership, so the cluster might have no reachable majority. Check the network "
-                  "between the other voters");
+        refuse(h,
+               "the change would remove the leader, but no other voter has taken over "
+               "leadership, so the cluster might have no reachable majority. Check the network "
+               "between the other voters, and with raftkv-ctl doctor that their states are sound");
     } else if (member_leader(me) && raft_commit_index(raft) > h->last_own) {
         call->request.timeout_ms = (h->order.deadline_us - now_us) / 1000 + 1;
         me->clients.forward(me->clients.self, call);

@@ -75,6 +75,8 @@ static struct failure failure_if(bool fails, int cause, const char *text)
 /* Returns why this node serves no clients yet. A node without a cluster has its own checks. */
 static struct failure not_open(const struct member *me)
 {
+    if (heal_is_unrepaired(me))
+        return (struct failure){CAUSE_STATE_WITHOUT_SOURCE, MEMBER_UNREPAIRED};
     if (heal_withholds_service(me))
         return (struct failure){CAUSE_REPAIRING, MEMBER_REPAIRING};
     if (dropin_closed(me))

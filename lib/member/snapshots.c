@@ -539,6 +539,15 @@ static int parse_repair(const struct http_request *r, raft_id *peer, raft_index 
     return code;
 }
 
+/* The receiver may delete its own state to make room, so repairs follow each other. */
+static bool sends_repair(const struct snapshots *s)
+{
+    for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++)
+        if (s->sends[i].repairs && s->sends[i].stage > SEND_REFUSED)
+            return true;
+    return false;
+}
+
 /* The core knows nothing of this snapshot, and keeps sending entries. The member repeats its request until it has one. */
 void snapshots_serve_repair(struct member *me, struct http_request *r)
 {
@@ -555,9 +564,11 @@ void snapshots_serve_repair(struct member *me, struct http_request *r)
                index > replica_applied_index(me->replica)) {
         reply_failure(&me->site, r, ERR_CONFLICT, "it lacks that member, or that entry");
     } else {
-        const struct snapshot_send *send = send_of(me->snapshots, peer);
-        if (send && send->stage == SEND_FREE)
+        struct snapshot_send *send = send_of(me->snapshots, peer);
+        if (send && send->stage == SEND_FREE && !sends_repair(me->snapshots)) {
             snapshots_send(me, peer, index);
+            send->repairs = true;
+        }
         reply_send(&me->site, r, &(struct reply){.status = 200});
     }
 }

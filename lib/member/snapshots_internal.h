@@ -70,6 +70,7 @@ struct snapshot_send {
     uint64_t not_before; /* earliest time of the next attempt, in microseconds */
     /* Consecutive failures; each doubles the delay of the next attempt. */
     unsigned failed;
+    bool repairs;               /* the receiver has asked for it */
     bool no_space;              /* the last failure was the receiver's lack of space */
     bool no_hold;               /* the last transfer ended because this node lacked space */
     uint64_t refused_bytes;     /* size of a snapshot that the receiver lacks the space for, or 0 */

@@ -35,12 +35,12 @@ static int cause_of(const struct damage_facts *f)
 }
 
 /* A diverged state passes its checksums, and is never deleted. A damaged one may be the best that is left, so it goes
- * only for a confirmed one. If most states are lost, none can be confirmed. Those that serve nobody then go one after
- * another, and each one that is replaced is a further copy. */
+ * only for a confirmed one. If most states are lost or unwritable, none can be confirmed, and those go nevertheless.
+ * States go one after another, so that each one that is replaced is a further copy before the next is deleted. */
 static bool may_delete(const struct damage_facts *f)
 {
-    return f->finding == FINDING_DAMAGED &&
-           (f->is_confirmed || (f->extent != EXTENT_USABLE && !f->awaits_its_turn));
+    return f->finding == FINDING_DAMAGED && !f->awaits_its_turn &&
+           (f->is_confirmed || f->extent != EXTENT_USABLE || f->is_unwritable);
 }
 
 struct damage_verdict damage_judge(const struct damage_facts *f)

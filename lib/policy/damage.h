@@ -38,10 +38,13 @@ struct damage_facts {
     enum damage_extent extent;
     enum damage_permission permission;
     bool is_recent; /* a copy of the live data may not have shown yet whether the damage matters */
-    bool has_successor;   /* it leads, and a sound voter could take over */
-    bool has_source;      /* another member seems to have a sound state */
-    bool is_confirmed;    /* a majority of the voters has the digest of the state that is offered */
-    bool awaits_its_turn; /* a member with a lower id has no usable state either */
+    bool has_successor; /* it leads, and a sound voter could take over */
+    bool has_source;    /* another member seems to have a sound state */
+    bool is_confirmed;  /* a majority of the voters has the digest of the state that is offered */
+    bool
+        is_unwritable; /* a flush has met the damage, so the state gives no digest, and the log only grows */
+    bool
+        awaits_its_turn; /* another member has no state at all, and this one has one or a higher id */
 };
 
 enum damage_step {

@@ -226,8 +226,11 @@ static int fault_tolerance(const struct health_view *h, const struct health_fact
     const struct raft_configuration *c = members(h);
     struct raft_progress_view views[RAFT_MEMBERS_MAX]; /* in the order of the configuration */
     bool has_views = raft_progress(raft, views) > 0;
-    int voters = 0, up = 0;
+    int voters = 0, up = 0, damaged = 0, sound = 0;
     for (uint32_t i = 0; i < c->count; i++) {
+        const bool flawed = peer_trouble_of(&h->troubles, c->members[i].id) == PEER_FLAWED;
+        damaged += flawed;
+        sound += !flawed && health_counts(h, c->members[i].id);
         if (c->members[i].flags & RAFT_VOTER) {
             voters++;
             up += has_views ? counts_now(h, facts, &views[i], now_us)
@@ -235,6 +238,9 @@ static int fault_tolerance(const struct health_view *h, const struct health_fact
         }
     }
     int spare = up - (voters / 2 + 1);
+    if (damaged > 0 &&
+        spare >= sound) /* a damaged member votes, but a sound state must remain too */
+        spare = sound - 1;
     return spare > 0 ? spare : 0;
 }
 

@@ -242,9 +242,20 @@ int replica_change(struct replica *replica, const struct raft_change *change,
     }
 }
 
+/* The core would choose by the logs alone, but such a member may refuse to lead. */
+static bool has_unfit_peer(const struct replica *replica)
+{
+    for (uint32_t i = 0; i < replica->peer_count; i++)
+        if (replica->peers[i].condition == PEER_DAMAGED)
+            return true;
+    return false;
+}
+
 int replica_transfer(struct replica *replica, raft_id to, uint64_t now_us, struct err *err)
 {
     struct raft_event event = {.type = RAFT_TRANSFER, .now_us = now_us, .peer = to};
+    if (to == 0 && has_unfit_peer(replica))
+        event.peer = replica_successor(replica);
     int code = replica->install == INSTALL_SWITCHING ? ERR_NO_LEADER
                                                      : replica_step(replica, &event, NULL, 0);
     switch (code) {

@@ -463,6 +463,8 @@ void replica_install_continue(struct replica *replica);
 raft_index replica_retention_floor(const struct replica *replica);
 
 /* space.c */
+raft_id replica_successor(
+    const struct replica *replica); /* see replica_has_successor; 0 if there is none */
 bool replica_has_space(const struct replica *replica, size_t bytes, bool deletes);
 /* Returns the bytes for writes, or for deletes, that a majority of the voters has. */
 uint64_t replica_majority_space(const struct replica *replica, bool deletes);

@@ -63,6 +63,8 @@ static raft_index where_to_cut(const struct replica *replica)
         by_bytes = replica->trailing_dropped;
     if (replica->hold_first > 0 && replica->hold_first <= floor && !has_many_terms(replica))
         floor = replica->hold_first - 1;
+    if (replica->repair_index > 0 && replica->repair_index < floor && !has_many_terms(replica))
+        floor = replica->repair_index; /* the transfer itself ends if the disk fills */
     by_count = by_count < floor ? by_count : floor;
     by_bytes = by_bytes < floor ? by_bytes : floor;
     if (by_bytes > by_count && by_bytes > began)

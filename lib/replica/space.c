@@ -425,9 +425,14 @@ static bool hand_over(struct replica *replica, raft_id to, uint64_t now_us)
     return true;
 }
 
+raft_id replica_successor(const struct replica *replica)
+{
+    return best_with_space(replica, PEER_SPACE, 0);
+}
+
 bool replica_has_successor(const struct replica *replica)
 {
-    return best_with_space(replica, PEER_SPACE, 0) != 0;
+    return replica_successor(replica) != 0;
 }
 
 void replica_yield(struct replica *replica, uint64_t now_us)

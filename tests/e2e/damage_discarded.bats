@@ -114,7 +114,7 @@ join_damaged() { # KIND
     join_damaged value --heal off
     wait_until "$E2E_WAIT_SECONDS" grep -q 'live data cannot be copied.*--salvage' "$(log_of node1)"
     wait_until "$E2E_WAIT_SECONDS" grep -q 'snapshot not sent.*page [0-9]* is damaged' "$(log_of node1)"
-    wait_until "$E2E_WAIT_SECONDS" eval 'ask node1 "/readyz?verbose" | grep -q "damage .*cannot be fetched"'
+    wait_until "$E2E_WAIT_SECONDS" eval 'ask node1 "/readyz?verbose" | grep -q "damage .*runs with --heal off"'
     run -70 ctl --endpoints "$(url_of node1)" put kept other
     assert_output --regexp 'page [0-9]+ is damaged'
     wait_ready node1

@@ -239,6 +239,20 @@ restart_continues() {
     same_everywhere
 }
 
+@test "with two damaged members and --heal off, no member may fail, and doctor names the option" {
+    three_filled --scrub-interval 0 --heal off
+    cooled node2
+    cooled node3
+    wait_until "$E2E_WAIT_SECONDS" handed_over node1 '{"to":"node1"}'
+    damage_cold node2
+    damage_cold node3
+    write_needing_cold node1
+    wait_until "$E2E_WAIT_SECONDS" eval 'ask node1 /health | jq -e ".fault_tolerance == 0 and .writable"'
+    run -4 ctl doctor
+    assert_output --regexp 'node2: .*runs with --heal off'
+    refute_output --partial repairing
+}
+
 @test "a member without a state hands on the entries that only it has, when the leader fails" {
     three_filled
     wait_until "$E2E_WAIT_SECONDS" handed_over node1 '{"to":"node1"}'

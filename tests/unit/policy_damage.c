@@ -3,7 +3,7 @@
 #include "lib/policy/damage.h"
 #include "tests/unit/tap.h"
 
-enum { FLAGS = 5, STEPS = STEP_EXIT + 1 };
+enum { FLAGS = 6, STEPS = STEP_EXIT + 1 };
 
 static const char *const rules[] = {
     "a sound member just continues",
@@ -17,9 +17,9 @@ static const char *const rules[] = {
     "a usable state is repaired in the end, whether or not a source is known",
     "the log is held from the finding until the repair",
     "only a damaged state is deleted, and only during its repair",
-    "a usable state is deleted only for a confirmed one",
-    "without a confirmation, states are deleted in turn",
-    "a lack of space never blocks the repair of the first member that has no usable state",
+    "a state that can be used and written is deleted only for a confirmed one",
+    "states are deleted in turn",
+    "a lack of space never blocks the repair of the first member that cannot go on",
     "a repair is promised only if it is permitted and has a source",
     "damage is always reported, and stopped repairs as such",
 };
@@ -51,9 +51,10 @@ static void check(const struct damage_facts *f)
         implies(due && usable, repairs == !(damaged && (f->is_recent || f->has_successor))),
         v.holds_log == due,
         implies(v.may_delete, damaged && repairs),
-        implies(v.may_delete && usable, f->is_confirmed),
-        implies(v.may_delete && f->awaits_its_turn, f->is_confirmed),
-        implies(damaged && repairs && (f->is_confirmed || (!usable && !f->awaits_its_turn)),
+        implies(v.may_delete && usable && !f->is_unwritable, f->is_confirmed),
+        implies(v.may_delete, !f->awaits_its_turn),
+        implies(damaged && repairs && !f->awaits_its_turn &&
+                    (f->is_confirmed || !usable || f->is_unwritable),
                 v.may_delete),
         (v.cause == CAUSE_STATE_DAMAGED) == (damaged && permitted && f->has_source),
         damaged == (v.cause != CAUSE_NONE) && (v.cause == CAUSE_STATE_REPAIRS_STOPPED) ==
@@ -78,6 +79,7 @@ int main(void)
             .has_source = n & 4,
             .is_confirmed = n & 8,
             .awaits_its_turn = n & 16,
+            .is_unwritable = n & 32,
         };
         if (f.finding != FINDING_NONE || f.extent == EXTENT_USABLE)
             check(&f);

@@ -125,14 +125,33 @@ static void log_is_held(void)
     struct rig *r = led_by_first((struct rig_plan){.options = &options});
     struct rig_snapshot *s = rig_snapshot_take(r, 1);
     replica_set_damaged(rig_replica(r, 2), true, true);
-    replica_expect_repair(rig_replica(r, 2), s->cut.index);
     put_many(r, 1, 100);
     rig_checkpoint(r, 2);
     CHECK_EQ(r->nodes[2].compactions, 0);
+    replica_expect_repair(rig_replica(r, 2), s->cut.index);
     replica_log_space(rig_replica(r, 2), 0);
     rig_checkpoint(r, 2);
-    CHECK_EQ(r->nodes[2].compactions, 1);
+    CHECK(r->nodes[2].compacted <= s->cut.index);
+    replica_expect_repair(rig_replica(r, 2), 0);
+    rig_checkpoint(r, 2);
+    CHECK(r->nodes[2].compacted > s->cut.index);
+    replica_expect_repair(rig_replica(r, 2), s->cut.index);
     CHECK_EQ(rig_snapshot_give(r, 2, s), ERR_NOT_FOUND);
+    rig_free(r);
+}
+
+static void transfer_passes_over_damaged_member(void)
+{
+    struct rig *r = led_by_first((struct rig_plan){0});
+    for (raft_id damaged = 2; damaged <= 3; damaged++) {
+        replica_peer_condition(rig_replica(r, 1), damaged, PEER_DAMAGED);
+        replica_peer_condition(rig_replica(r, 1), 5 - damaged, PEER_SOUND);
+        CHECK_EQ(replica_transfer(rig_replica(r, 1), 0, r->now_us, NULL), 0);
+        CHECK_EQ(raft_transfer_target(rig_core(r, 1)), 5 - damaged);
+        rig_run(r, RIG_ELECTION);
+        CHECK_EQ(replica_transfer(rig_replica(r, 5 - damaged), 1, r->now_us, NULL), 0);
+        rig_run(r, RIG_ELECTION);
+    }
     rig_free(r);
 }
 
@@ -142,7 +161,9 @@ static const struct test_case cases[] = {
     {"a halted leader answers its writes at once", halted_leader_answers_at_once},
     {"a follower takes an older state", follower_takes_older_state},
     {"the only voter takes an older state", only_voter_takes_older_state},
+    {"a transfer passes over a damaged member", transfer_passes_over_damaged_member},
     {"a state of another history is refused", state_of_another_history},
-    {"the log is held while it fits, and must continue the state", log_is_held},
+    {"the log is held while it fits or a state is on its way, and must continue the state",
+     log_is_held},
 };
 CASES_MAIN(cases)

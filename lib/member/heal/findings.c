@@ -143,6 +143,7 @@ static void follow_state(struct healing *h)
     struct machine_stats m;
     machine_stats(me->machine, &m);
     const bool copied = !m.damage.present && m.damage.found > h->damages_ended;
+    h->unwritable = m.unwritable;
     h->damages_ended = copied ? m.damage.found : h->damages_ended;
     if (h->record.need == REPAIR_REPLACING ||
         (copied && h->record.need == REPAIR_DAMAGED && h->extent != EXTENT_ABSENT))
@@ -190,11 +191,11 @@ static enum damage_permission permission_of(struct healing *h)
     return heal_within_limit(h) ? REPAIRS_PERMITTED : REPAIRS_EXHAUSTED;
 }
 
-/* Without a leader, nobody reports the troubles of the others. */
+/* Only a leader reports the troubles of the others. */
 static bool has_source(const struct member *me)
 {
     const struct raft_configuration *c = raft_configuration_latest(replica_raft(me->replica));
-    for (uint32_t i = 0; i < c->count; i++) {
+    for (uint32_t i = 0; i < c->count && member_leader(me); i++) {
         const raft_id id = c->members[i].id;
         const enum peer_trouble what = peer_trouble_of(&me->availability.health.troubles, id);
         if (id != me->id && availability_counts(me, id) && what != PEER_FLAWED &&
@@ -217,6 +218,7 @@ struct damage_verdict findings_judge(struct healing *h)
         .has_successor = replica && replica_has_successor(replica),
         .has_source = replica && has_source(h->member),
         .is_confirmed = h->transfer.from && h->transfer.confirmed,
+        .is_unwritable = h->unwritable,
         .awaits_its_turn = source_sees_earlier_repair(h)});
 }
 

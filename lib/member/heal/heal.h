@@ -101,6 +101,8 @@ uint64_t heal_expendable_bytes(struct member *me, raft_id sender);
 int heal_describe_task(const struct member *me, struct buf *out); /* if heal_withholds_service */
 void heal_state_damaged(struct member *me, const char *cause);    /* records a finding */
 bool heal_state_is_damaged(const struct member *me);
+#define MEMBER_UNREPAIRED "this node cannot use its state, and only votes"
+bool heal_is_unrepaired(const struct member *me); /* that is so, and no repair is in progress */
 /* Adds a warning of /readyz for each finding, and for the repairs of the last day. */
 void heal_describe(const struct member *me, struct problems *checks);
 void heal_stats(const struct member *me, struct member_stats *out);

@@ -128,6 +128,7 @@ struct healing {
     bool recorded;     /* its `need` is on the disk */
     uint64_t noted_us; /* when that was found; 0: in an earlier run */
     enum damage_extent extent;
+    bool unwritable;          /* as in struct machine_stats */
     struct err failure;       /* why the state is not usable */
     bool removed;             /* it knows that it is no member, or a leader has not listed it */
     atomic_bool possible;     /* it has other members, from which it could take a state */
@@ -202,6 +203,7 @@ void contact_send(struct contact *c, struct link_call *call, struct link_request
 /* ---- source.c ---- */
 /* Returns true once the chosen source holds a state that may be fetched. */
 bool source_poll(struct healing *h, uint64_t now_us);
+void source_follow_others(struct healing *h, uint64_t now_us); /* only asks for their reports */
 /* Releases the source's state, and does not choose that member again for so long. */
 void source_drop(struct healing *h, uint64_t avoid_us);
 bool source_says_removed(const struct healing *h);

@@ -33,15 +33,19 @@ void heal_say(struct healing *h, bool progress, const char *fmt, ...)
 int heal_describe_task(const struct member *me, struct buf *out)
 {
     const struct healing *h = me->healing;
-    const char *doing = h->task != TASK_NONE         ? h->doing
-                        : h->extent == EXTENT_USABLE ? "it applies the entries after the new state"
-                                                     : NULL;
-    if (!doing) {
-        buf_printf(out, "this node cannot use its state, and only votes: %s", h->failure.text);
+    const char *doing =
+        h->task != TASK_NONE ? h->doing : "it applies the entries after the new state";
+    if (heal_is_unrepaired(me)) {
+        buf_printf(out, MEMBER_UNREPAIRED ": %s", h->failure.text);
         return CAUSE_STATE_WITHOUT_SOURCE;
     }
     buf_printf(out, "this node is repairing its %s: %s", heal_holds(me) ? "log" : "state", doing);
     return h->task != TASK_NONE && h->doing_cause != CAUSE_NONE ? h->doing_cause : CAUSE_REPAIRING;
+}
+
+bool heal_is_unrepaired(const struct member *me)
+{
+    return me->healing->task == TASK_NONE && me->healing->extent != EXTENT_USABLE;
 }
 
 bool heal_state_is_damaged(const struct member *me)
@@ -69,7 +73,10 @@ void heal_describe(const struct member *me, struct problems *checks)
     if (me->replica && heal_state_is_damaged(me)) {
         const int prospect = findings_judge(me->healing).cause;
         problems_add_check(checks, PROBLEM_WARNING, prospect, "damage",
-                           "its state is damaged (%s); %s", h->record.cause, prospects[prospect]);
+                           "its state is damaged (%s); %s", h->record.cause,
+                           me->options.heal == MEMBER_HEAL_OFF
+                               ? "it is not repaired, because the node runs with --heal off"
+                               : prospects[prospect]);
     }
     replaced_describe(h, checks);
     if (h->task == TASK_REPAIR && !heal_withholds_service(me))

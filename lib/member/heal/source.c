@@ -106,7 +106,8 @@ bool source_says_removed(const struct healing *h)
 bool source_sees_earlier_repair(const struct healing *h)
 {
     for (const struct contact *c = h->contacts; c < h->contacts + h->contact_count; c++)
-        if (c->answers && c->node.damaged && !c->node.ready && c->node.id < h->member->id)
+        if (c->answers && c->node.damaged && c->node.applied == 0 &&
+            (h->extent != EXTENT_ABSENT || c->node.id < h->member->id))
             return true;
     return false;
 }
@@ -128,7 +129,7 @@ static bool is_same(const struct contact *a, const struct contact *b)
 }
 
 /* A hello has no roles, so a member that has joined since this one's log ends counts as a voter. A damaged member may be
- * unable to give a digest, and is not awaited. */
+ * unable to give a digest, and is awaited only briefly. */
 static void count_member(const struct healing *h, raft_id id, struct tally *t)
 {
     const struct raft_member *known =
@@ -147,9 +148,7 @@ static void count_member(const struct healing *h, raft_id id, struct tally *t)
         return;
     }
     t->disputed |= disputant;
-    if (c && c->node.damaged && !c->node.ready)
-        return;
-    t->unheard += votes;
+    t->unheard += votes && !(c && c->node.damaged);
     t->missed |= c && c->testimony == TESTIMONY_MISSED;
     t->awaited |= c && c->testimony != TESTIMONY_MISSED;
 }
@@ -391,6 +390,11 @@ static bool follow_choice(struct healing *h, uint64_t now_us)
     return s->contact && s->ready && verdict != VERDICT_AWAITED;
 }
 
+void source_follow_others(struct healing *h, uint64_t now_us)
+{
+    contacts_poll(h, now_us, ask_node);
+}
+
 bool source_poll(struct healing *h, uint64_t now_us)
 {
     struct source *s = &h->source;
@@ -402,6 +406,6 @@ bool source_poll(struct healing *h, uint64_t now_us)
         if (s->contact && !s->sends_snapshot)
             ask_stage(h);
     }
-    contacts_poll(h, now_us, ask_node);
+    source_follow_others(h, now_us);
     return false;
 }

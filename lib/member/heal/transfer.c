@@ -181,7 +181,10 @@ void repair_due(struct healing *h, uint64_t now_us)
     } else if (!t->from) {
         if (source_poll(h, now_us))
             begin_attempt(h);
+    } else if (!replica_needs_snapshot(h->member->replica, t->info.index)) {
+        fail(h, "the log no longer continues it");
     } else if (t->is_snapshot) {
+        source_follow_others(h, now_us);
         request_snapshot(h);
     } else if (!snapshots_receiving(h->member)) {
         fail(h, "it could not be installed");
