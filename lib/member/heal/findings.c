@@ -143,7 +143,7 @@ static void follow_state(struct healing *h)
     struct machine_stats m;
     machine_stats(me->machine, &m);
     const bool copied = !m.damage.present && m.damage.found > h->damages_ended;
-    h->unwritable = m.unwritable;
+    h->unwritable = m.unwritable || (m.damage.present && m.flush_failing);
     h->damages_ended = copied ? m.damage.found : h->damages_ended;
     if (h->record.need == REPAIR_REPLACING ||
         (copied && h->record.need == REPAIR_DAMAGED && h->extent != EXTENT_ABSENT))

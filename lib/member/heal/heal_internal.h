@@ -128,7 +128,7 @@ struct healing {
     bool recorded;     /* its `need` is on the disk */
     uint64_t noted_us; /* when that was found; 0: in an earlier run */
     enum damage_extent extent;
-    bool unwritable;          /* as in struct machine_stats */
+    bool unwritable;          /* see struct damage_facts */
     struct err failure;       /* why the state is not usable */
     bool removed;             /* it knows that it is no member, or a leader has not listed it */
     atomic_bool possible;     /* it has other members, from which it could take a state */
