@@ -58,6 +58,44 @@ teardown() {
     assert_equal "$(find "$REPO/examples/deploy/chart" -type l)" ''
 }
 
+# Runs the chart's restore in the working directory, as the first of three pods. The others say that they are empty.
+chart_restore() {
+    local port others='
+        read_replicas() { echo 3; }
+        ask_node() { case $* in *://raftkv-*) echo /,joining, ;; *) curl -s --noproxy "*" "$@" ;; esac; }'
+    free_port port
+    PATH=$RAFTKV_BIN:$PATH POD=raftkv-0 URL=http://127.0.0.1:$port BACKUP=backup.db \
+        sh -c "$others; $(<"$REPO/examples/deploy/chart/files/restore.sh")" restore --node-id raftkv-0 --port "$port"
+}
+
+@test "the chart's restore moves aside a data directory that has only waited to join, and no other" {
+    cd "$BATS_TEST_TMPDIR"
+    start_node node1
+    wait_ready node1
+    ctl backup backup.db
+    stop_node node1
+    start_node raftkv-0 --join "$(url_of node1)"
+    wait_until "$E2E_WAIT_SECONDS" says_ok raftkv-0 /status
+    stop_node raftkv-0
+    cp -r "$(data_dir_of raftkv-0)" raftkv-0.raftkv
+    local kept
+    for kept in damaged former.1.1 diverged.1.kv.1.db; do
+        mkdir "raftkv-0.raftkv/$kept"
+        run chart_restore
+        assert_success
+        assert_output --partial 'delete the volumes of all pods'
+        rmdir "raftkv-0.raftkv/$kept"
+    done
+    run chart_restore
+    assert_success
+    assert_output --partial 'raftkv-0 is the first member'
+    diff -r "$(data_dir_of raftkv-0)" unused.*.raftkv-0.raftkv
+    rm -f raftkv-0.raftkv/raftkv.ballast
+    run chart_restore
+    assert_success
+    assert_output --partial 'nothing is restored, because raftkv-0.raftkv exists'
+}
+
 @test "man finds the pages of earlier releases under their former names" {
     local alias section name title
     for alias in '7 changes UPGRADE' '7 etcd ETCD-API' '1 etcd ETCD' '7 scenario CHECK' '1 sim CHECK'; do

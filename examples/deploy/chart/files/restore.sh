@@ -28,6 +28,16 @@ survey() {
     done
 }
 
+# Whether the data directory is that of a node that has only waited to join. The check copies it, so a large one is not tried.
+is_unused() {
+    for kept in "$data"/damaged "$data"/former.* "$data"/diverged.*; do
+        [ ! -e "$kept" ] && [ ! -L "$kept" ] || return 1
+    done
+    [ "$(du -skL --exclude=raftkv.ballast "$data" | cut -f1)" -lt 1024 ] &&
+        raftkv-check data --temp-dir restoring "$data" >restoring/report 2>&1 &&
+        grep -q '/raft.db: .* of cluster 0\{32\}, term 0, log from 1 to 0$' restoring/report
+}
+
 # Sets `file` to the backup.
 fetch() {
     file=restoring/backup
@@ -63,6 +73,11 @@ restore() { # OPTION...
     raftkv-node restore --data-dir restoring/data ${ABOVE_VERSION:+--above-version "$ABOVE_VERSION"} "$file" >restoring/report
     sed 2q restoring/report >&2 # the rest is advice for a restore by hand
     serve_once "$@"
+    if [ -e "$data" ]; then
+        unused=unused.$(date +%s).$data
+        mv -T "$data" "$unused"
+        say "$data belonged to no cluster, and is now $unused"
+    fi
     mv -T restoring/data "$data"
     sync .
     rm -r restoring
@@ -72,8 +87,14 @@ restore() { # OPTION...
 [ "${POD##*-}" = 0 ] || exit 0
 rm -rf restoring
 if [ -e "$data" ]; then
-    say "nothing is restored, because $data exists"
-    exit 0
+    mkdir restoring
+    is_unused && restores=true || restores=false
+    rm -rf restoring
+    if ! $restores; then
+        say "nothing is restored, because $data exists and may hold data"
+        say "if the cluster is lost, copy what is left, delete the volumes of all pods, and install the chart again"
+        exit 0
+    fi
 fi
 # The first process of a container ignores a signal for which it has no handler, and a shell runs one only while it waits.
 trap 'exit 143' TERM
