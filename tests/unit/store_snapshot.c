@@ -372,9 +372,10 @@ static void test_linked(void)
        "the former one is deleted with its WAL");
     ok(!store_kv_differs(l.dir, 2, s.rig.map), "and the new one has the data");
     must(damaged_delete_state(l.dir, 2, NULL) == 0 && kv_store_clean(l.dir, 2, NULL, NULL) == 0);
-    is_u64(store_count_files(l.disk, "own"), 0, "a repair that needs the space frees it there");
-    ok(receive(l.dir, &s.info, s.bytes, 3, NULL) == 0 && lies_there(&l, "kv.3.db", 1),
-       "and still knows the disk");
+    ok(kv_link_dangles(l.dir, "kv.2.db"), "a repair that needs the space frees it there");
+    must(damaged_delete_state(l.dir, 2, NULL) == 0);
+    must(receive(l.dir, &s.info, s.bytes, 3, NULL) == 0 && damaged_keep_state(l.dir, 2, NULL) == 0);
+    ok(lies_there(&l, "kv.3.db", 1), "and still knows the disk");
     data_dir_close(l.dir);
 
     l = linked_open();
@@ -402,10 +403,38 @@ static void test_linked(void)
     must(receive(l.dir, &s.info, s.bytes, 2, NULL) == 0 && symlink("kv.1.db", path) == 0);
     must(kv_store_delete(l.dir, 9, NULL, NULL) == 0);
     ok(lies_there(&l, "kv.1.db", 3), "a target stays while another link leads to it");
-    store_remove_dir(l.disk);
+    data_dir_close(l.dir);
+    sender_release(&s);
+}
+
+static void test_linked_unmounted(void)
+{
+    struct sender s = {0};
     struct err err = {0};
-    ok(receive(l.dir, &s.info, s.bytes, 3, &err) == ERR_IO && strstr(err.text, "mount that disk"),
-       "without the disk, no state is received");
+    char away[700];
+    sender_init(&s, "sender", 1, 50);
+    struct linked l = linked_open();
+    snprintf(away, sizeof(away), "%s.away", l.disk);
+    must(receive(l.dir, &s.info, s.bytes, 2, NULL) == 0 &&
+         kv_store_clean(l.dir, 2, NULL, NULL) == 0);
+    must(rename(l.disk, away) == 0 && mkdir(l.disk, 0700) == 0);
+    ok(kv_store_ready(l.dir, 2, false, &err) == ERR_CORRUPT && strstr(err.text, "/disk/own-state-"),
+       "the error for a missing state names the link's target");
+    must(damaged_delete_state(l.dir, 2, NULL) == 0);
+    must(receive(l.dir, &s.info, s.bytes, 3, NULL) == 0 && damaged_keep_state(l.dir, 2, NULL) == 0);
+    ok(!kv_link_exists(l.dir, "kv.3.db") && store_count_files(l.disk, "own") == 0,
+       "a repair puts nothing below an empty mount point");
+    must(rename(away, l.disk) == 0);
+    must(damaged_discard(l.dir, NULL, NULL) == 0 && kv_store_clean(l.dir, 3, NULL, NULL) == 0);
+    is_u64(store_count_files(l.disk, "own"), 1, "the hidden state stays when its disk is back");
+    data_dir_close(l.dir);
+
+    l = linked_open();
+    snprintf(away, sizeof(away), "%s.away", l.disk);
+    must(rename(l.disk, away) == 0 && mkdir(l.disk, 0700) == 0);
+    ok(kv_store_prepare(l.dir, 1, true, NULL) == 0 && !kv_link_exists(l.dir, "kv.1.db") &&
+           store_count_files(l.disk, "own") == 0,
+       "a state that is rebuilt from the log goes into the data directory too");
     data_dir_close(l.dir);
     sender_release(&s);
 }
@@ -944,6 +973,7 @@ int main(void)
     test_again();
     test_cancelled();
     test_linked();
+    test_linked_unmounted();
     test_cannot_be_looked_at();
     test_large_files();
     test_refused();

@@ -110,11 +110,14 @@ static int move_to(const struct selection *s, const char *name, const char *move
                                         : data_dir_rename(s->dir, name, moved, s->err);
 }
 
+/* A link without its target is not kept. Its disk may come back, and the target would then be discarded with the folder. */
 static int move_one(void *selection, const char *name)
 {
     const struct selection *s = selection;
     char moved[sizeof(DAMAGED_FOLDER "/") + NAME_MAX];
     snprintf(moved, sizeof(moved), DAMAGED_FOLDER "/%s", name);
+    if (is_selected(s, name) && kv_link_dangles(s->dir, name))
+        return store_delete(s->dir, name, NULL, s->err);
     return move_to(s, name, moved);
 }
 

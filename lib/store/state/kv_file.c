@@ -361,8 +361,7 @@ int kv_store_ready(struct data_dir *dir, uint64_t generation, bool may_create, s
     if (code != 0 || found)
         return code;
     if (!may_create)
-        return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED, "%s/%s: the state file is missing",
-                          dir->path, name);
+        return kv_link_report_missing(dir, name, err);
     /* A leftover WAL must be deleted first, or SQLite would apply it to the new file. */
     code = kv_store_clean(dir, generation, NULL, err);
     if (code == 0)

@@ -8,12 +8,16 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
+#include "lib/base/cause.h"
+#include "lib/base/log.h"
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
 #include "lib/store/repair/damaged_files.h"
 #include "lib/store/state/kv_file_internal.h"
 
 #define INFIX "-state-"
+#define DELETED_SUFFIX                                                                             \
+    "-deleted" /* of the empty file that stands for a target deleted to make room */
 
 enum { ADDED_BYTES = sizeof(INFIX) - 1 + HEX64_BYTES - 1 };
 
@@ -21,6 +25,31 @@ bool kv_link_exists(const struct data_dir *dir, const char *name)
 {
     struct stat st;
     return fstatat(dir->fd, name, &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISLNK(st.st_mode);
+}
+
+bool kv_link_dangles(const struct data_dir *dir, const char *name)
+{
+    return kv_link_exists(dir, name) && faccessat(dir->fd, name, F_OK, 0) != 0 && errno == ENOENT;
+}
+
+int kv_link_report_missing(const struct data_dir *dir, const char *name, struct err *err)
+{
+    char *target = NULL;
+    if (kv_link_exists(dir, name))
+        data_dir_resolve(dir, name, "", &target, NULL);
+    int code = err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED, "%s/%s: the state file is missing%s%s",
+                          dir->path, name, target ? ": it is a symbolic link to " : "",
+                          target ? target : "");
+    mem_free(target);
+    return code;
+}
+
+/* The target's directory proves nothing, because it may be an empty mount point. */
+static bool disk_is_there(const char *target)
+{
+    char deleted[PATH_MAX + sizeof(DELETED_SUFFIX)];
+    snprintf(deleted, sizeof(deleted), "%s" DELETED_SUFFIX, target);
+    return access(target, F_OK) == 0 || access(deleted, F_OK) == 0;
 }
 
 /* Returns the length of the path that the operator has chosen, with which those of all later states begin. */
@@ -80,7 +109,7 @@ uint64_t kv_link_free_bytes(const struct data_dir *dir, uint64_t generation)
     kv_file_name(generation, name);
     if (kv_link_exists(dir, name))
         data_dir_resolve(dir, name, "", &target, NULL);
-    char *parent = target ? parent_of(target) : NULL;
+    char *parent = target && disk_is_there(target) ? parent_of(target) : NULL;
     if (parent && statvfs(parent, &v) == 0)
         bytes = (uint64_t)v.f_bavail * v.f_frsize;
     else
@@ -106,18 +135,24 @@ int kv_link_prepare(struct data_dir *dir, const char *name, struct err *err)
 {
     char *target = NULL, next[PATH_MAX + ADDED_BYTES], random[HEX64_BYTES];
     struct stat st;
-    int code = file_stat(dir->fd, name, AT_SYMLINK_NOFOLLOW, &st, err);
+    int code = kv_link_dangles(dir, name) ? data_dir_unlink(dir, name, err) : 0;
+    code = code ? code : file_stat(dir->fd, name, AT_SYMLINK_NOFOLLOW, &st, err);
     if (code == 0 && st.st_mode == 0)
         code = latest_target(dir, &target, err);
     if (!target)
         return code;
+    if (!disk_is_there(target)) {
+        log_warn("linked state missing",
+                 "target=\"%s\" what=\"the new state goes into the data directory\"", target);
+        mem_free(target);
+        return 0;
+    }
     char *parent = parent_of(target);
     snprintf(next, sizeof(next), "%.*s" INFIX "%s", (int)stem_length(target), target,
              hex64(random_id(), random));
     if (access(parent, W_OK) != 0)
         code = err_errno(err, ERR_IO, errno,
-                         "%s: the state is a symbolic link into %s, where no file can be created; "
-                         "mount that disk, or delete the link",
+                         "%s: the state is a symbolic link into %s, where no file can be created",
                          dir->path, parent);
     mem_free(parent);
     mem_free(target);
@@ -182,21 +217,24 @@ static int stop_at_other_link(void *sharing, const char *name)
 /* The file itself goes first, because without its WAL it could pass for an intact state. */
 int kv_link_delete_target(struct data_dir *dir, const char *name, bool forced, struct err *err)
 {
-    static const char *const suffixes[] = {"",         "-wal",          "-shm",
-                                           "-journal", SUM_LIST_SUFFIX, KV_REPACK_SUFFIX};
-    char *target = NULL, path[PATH_MAX + sizeof(KV_REPACK_SUFFIX) + 1];
+    static const char *const suffixes[] = {
+        "", "-wal", "-shm", "-journal", SUM_LIST_SUFFIX, KV_REPACK_SUFFIX, DELETED_SUFFIX};
+    char *target = NULL, path[PATH_MAX + sizeof(DELETED_SUFFIX) + 1];
     if (data_dir_resolve(dir, name, "", &target, NULL) != 0)
         return 0; /* the link leads nowhere */
     char *parent = parent_of(target);
     struct sharing sharing = {dir, name, target};
     const bool deletes = access(parent, F_OK) == 0 && (forced || is_ours(target)) &&
                          data_dir_each(dir, stop_at_other_link, &sharing, NULL) == 0;
+    const bool marks = deletes && forced && disk_is_there(target);
     int code = 0;
     for (size_t i = 0; deletes && code == 0 && i < sizeof(suffixes) / sizeof(suffixes[0]); i++) {
         snprintf(path, sizeof(path), "%s%s", target, suffixes[i]);
         code = data_dir_unlink(dir, path, err);
         code = code || i > 0 ? code : data_dir_sync_beside(target, err);
     }
+    snprintf(path, sizeof(path), "%s" DELETED_SUFFIX, target);
+    code = code || !marks ? code : plain_create(dir, path, err);
     code = code || !deletes ? code : data_dir_sync_beside(target, err);
     mem_free(parent);
     mem_free(target);

@@ -6,6 +6,9 @@
  *
  * So only links are ever renamed, within the data directory, and an installation has the same steps as with plain files.
  * Several nodes may share the other directory. It is never searched for files to delete: each goes with its link.
+ *
+ * A missing target may lie on a disk that is not mounted, so the next state then goes into the data directory. A node that
+ * deletes a target to make room therefore leaves an empty file beside it, which shows that the disk is there.
  */
 #ifndef RAFTKV_STORE_KV_LINK_H
 #define RAFTKV_STORE_KV_LINK_H
@@ -17,7 +20,10 @@ uint64_t kv_link_free_bytes(const struct data_dir *dir, uint64_t generation);
 
 /* ---- for lib/store ---- */
 
-bool kv_link_exists(const struct data_dir *dir, const char *name); /* it may lack its target */
+bool kv_link_exists(const struct data_dir *dir, const char *name);  /* it may lack its target */
+bool kv_link_dangles(const struct data_dir *dir, const char *name); /* it does lack it */
+int kv_link_report_missing(const struct data_dir *dir, const char *name,
+                           struct err *err); /* any state */
 /* Call it before a state is written under this name. If the state belongs on another disk, and the name is free, that
  * becomes a link to a new name there. */
 int kv_link_prepare(struct data_dir *dir, const char *name, struct err *err);

@@ -10,9 +10,9 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "lib/base/cause.h"
 #include "lib/base/mem.h"
 #include "lib/store/sectors.h"
+#include "lib/store/state/kv_link.h"
 #include "lib/store/state/kv_writer_internal.h"
 
 enum { STEP_PAGES = SCRUB_STEP_BYTES / PAGE_BYTES };
@@ -27,7 +27,7 @@ void writer_scrub_close(struct kv_writer *w)
 static int file_open(struct kv_writer *w, const char *path, struct err *err)
 {
     if (faccessat(w->dir->fd, w->name, F_OK, 0) != 0 && errno == ENOENT)
-        return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED, "%s: the state file is missing", path);
+        return kv_link_report_missing(w->dir, w->name, err);
     if (w->scrub_fd < 0)
         w->scrub_fd = openat(w->dir->fd, w->name, O_RDONLY | O_CLOEXEC);
     if (w->scrub_fd < 0) /* descriptors are short, or the file's mode has been changed */
