@@ -11,6 +11,8 @@ export TSAN_OPTIONS ?= halt_on_error=1:second_deadlock_stack=1:atexit_sleep_ms=0
 TEST_SECONDS ?= 600
 UNIT_SECONDS ?= 300
 export BATS_TEST_TIMEOUT := $(TEST_SECONDS)
+# Or each new cluster would first listen for more than a second.
+export RAFTKV_TEST_BRIEF_LISTENING := 1
 # Tests wait for half of their time, so more files than cores run at once.
 E2E_JOBS ?= $(shell expr $(JOBS) + 2)
 N ?= 10

@@ -13,11 +13,11 @@ static const char recovery_advice[] =
     "RECOVERING FROM A LOST MAJORITY in raftkv-operations(7)";
 
 /* A silent member may still have its data. One whose node answers under another id has not. A node of another cluster
- * has a finding of its own. */
+ * has a finding of its own, and one that knows a leader shows that the list of members is out of date. */
 static bool has_lost_data(const struct doctor *d, uint32_t member)
 {
     const struct sighting *s = &d->members[member];
-    return s->answers && !doctor_locate(d, member) &&
+    return s->answers && !s->node.leader[0] && !doctor_locate(d, member) &&
            strcmp(s->node.name, d->status.members[member].name) == 0 &&
            (!s->cluster[0] || strcmp(s->cluster, d->cluster) == 0);
 }

@@ -299,13 +299,10 @@ static int denial(const struct doctor *d, struct err *err)
     return code;
 }
 
-int doctor_survey(struct doctor *d, struct err *err)
+static int survey_members(struct doctor *d, struct err *err)
 {
     const struct api_status *s = &d->status;
     struct buf urls;
-    survey_endpoints(d);
-    if (s->member_count == 0)
-        return denial(d, err);
     buf_init(&urls, sizeof(s->members));
     for (uint32_t i = 0; i < s->member_count; i++)
         buf_printf(&urls, "%s%s", i ? "," : "", address_of(d, i));
@@ -325,6 +322,40 @@ int doctor_survey(struct doctor *d, struct err *err)
             find_detour(d, i);
     }
     return code;
+}
+
+/* The endpoints may know only former members, as a node does whose old volume has come back. A node of the same cluster
+ * that has another id than the listed one, and knows a leader, has the present list. Returns whether that was taken. */
+static bool take_newer_status(struct doctor *d)
+{
+    struct api_status status;
+    for (uint32_t i = 0; !d->status.leader[0] && i < d->status.member_count; i++) {
+        const struct sighting *s = &d->members[i];
+        struct err ignored;
+        if (s->answers && s->node.leader[0] && s->node.id != d->status.members[i].id &&
+            strcmp(s->cluster, d->cluster) == 0 &&
+            doctor_ask(d, s, client_fetch_from, "/status", &ignored) == 0 &&
+            api_status_decode(reply_body(d), &status, &ignored) == 0 &&
+            digest_equal(status.cluster, d->status.cluster) && knows_more(&status, &d->status)) {
+            d->status = status;
+            return true;
+        }
+    }
+    return false;
+}
+
+int doctor_survey(struct doctor *d, struct err *err)
+{
+    survey_endpoints(d);
+    if (d->status.member_count == 0)
+        return denial(d, err);
+    int code = survey_members(d, err);
+    if (code != 0 || !take_newer_status(d))
+        return code;
+    client_free(d->member_client);
+    d->member_client = NULL;
+    memset(d->members, 0, sizeof(d->members));
+    return survey_members(d, err);
 }
 
 static bool is_foreign(const struct doctor *d, const struct sighting *s)

@@ -15,6 +15,8 @@ _Static_assert(RAFT_MEMBERS_MAX + MEMBER_JOIN_MAX <= DISCOVERY_SEEDS_MAX,
 
 static const char by_header[] = "RaftKV-From", at_header[] = "RaftKV-Advertise",
                   reached_header[] = "RaftKV-Reached";
+/* Marks a claim that goes to a URL at which its sender knows no member, such as a seed. That is not a call. */
+static const char guess_header[] = "RaftKV-Guess";
 
 static const char *const reach_words[DISCOVERY_REACHES] = {
     [DISCOVERY_REACHED_KNOWN] = "known",
@@ -85,11 +87,14 @@ static void ask(void *self, const struct discovery_question *asked)
 {
     struct member *me = self;
     char from[HEX64_BYTES];
-    const struct http_header claim[] = {{"RaftKV-Cluster", me->site.cluster},
-                                        {by_header, hex64(me->id, from)},
-                                        {at_header, me->options.advertise},
-                                        {REPLACEMENTS_HEADER, heal_replacements_text(me)},
-                                        {NULL, NULL}};
+    struct http_header claim[6] = {{"RaftKV-Cluster", me->site.cluster},
+                                   {by_header, hex64(me->id, from)},
+                                   {at_header, me->options.advertise}};
+    size_t count = 3;
+    if (asked->to == 0)
+        claim[count++] = (struct http_header){guess_header, "1"};
+    /* The first header without a value ends the list. */
+    claim[count] = (struct http_header){REPLACEMENTS_HEADER, heal_replacements_text(me)};
     struct question *q = mem_alloc(sizeof(*q));
     *q = (struct question){.member = me, .asked = *asked};
     peers_send_hello(me, asked->url, asked->request ? NULL : claim, asked->timeout_ms, answered, q);
@@ -108,8 +113,8 @@ bool addresses_told(struct member *me, struct http_request *r)
         heal_called_from(me, url);
     if (!by || !url || !of || hex64_parse(by, strlen(by), &id) != 0 || !url_valid(url, NULL))
         return false;
-    if (!me->replica && hex128_parse(of, strlen(of), &cluster) == 0 &&
-        !forming_expects(me, cluster))
+    if (!me->replica && !http_request_header(r, guess_header, NULL) &&
+        hex128_parse(of, strlen(of), &cluster) == 0 && !forming_expects(me, cluster))
         calls_note(me, r, id, url);
     if (!is_active(me))
         return false;

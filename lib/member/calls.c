@@ -1,6 +1,7 @@
 #include "lib/member/calls.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 
@@ -11,7 +12,10 @@
 #include "lib/kv/formats.h"
 #include "lib/member/member_internal.h"
 
-enum { FOUNDING_ENTRIES = 2 }; /* the first membership, and the first leader's no-op */
+enum {
+    FOUNDING_ENTRIES = 2,    /* the first membership, and the first leader's no-op */
+    CALLS_ROUND_US = 1200000 /* a member without a leader calls once a second */
+};
 
 static uint64_t age_of(uint64_t at_us, uint64_t now_us)
 {
@@ -31,20 +35,32 @@ static bool may_have_writes(const struct member *me)
             raft_configuration_latest(replica_raft(me->replica))->index > 1);
 }
 
+/* Test suites found thousands of clusters at addresses that nobody calls, so they may wait only for a leader. */
+static bool listens_briefly(void)
+{
+    const char *brief = getenv("RAFTKV_TEST_BRIEF_LISTENING");
+    return brief && *brief;
+}
+
 enum founding_verdict calls_judge(const struct member *me)
 {
     const struct calls *c = &me->calls;
     const uint64_t now_us = clock_now_us();
+    const bool brief = listens_briefly();
     const struct founding_facts facts = {
         .listened_us = now_us - c->began_us,
         .called_us = age_of(c->called_us, now_us),
         .founded_us = age_of(c->founded_us, now_us),
         .written = me->replica && may_have_writes(me),
-        .unattended = me->options.heal == MEMBER_HEAL_ALL,
+        /* A supervisor may restart any node. But etcd's default election timeout would double the wait. */
+        .unattended = me->options.heal == MEMBER_HEAL_ALL || (!brief && !me->dropin),
         .heartbeat_interval_us = me->options.heartbeat_interval_ms * 1000,
         .election_timeout_us = me->options.election_timeout_ms * 1000,
     };
-    return founding_judge(&facts);
+    const enum founding_verdict verdict = founding_judge(&facts);
+    if (verdict == FOUNDING_ALLOWED && !brief && facts.listened_us < CALLS_ROUND_US)
+        return FOUNDING_LISTENS;
+    return verdict;
 }
 
 /* Such a node has been called before its restart. */

@@ -53,6 +53,7 @@ struct forming {
     bool adopting;      /* it is an existing cluster, not a new one */
     struct disk_cluster work;
     bool stopped;
+    bool founder;           /* its options tell it to found a cluster */
     bool forbidden;         /* a member's call keeps it from founding the cluster */
     bool asks_caller;       /* a hello to that member is in flight */
     uint64_t caller_due_us; /* when the next one is sent */
@@ -516,6 +517,14 @@ bool forming_waits(const struct member *me)
     return me->forming && !me->forming->writing;
 }
 
+/* Such a node does not found a cluster by itself, because it knows of one whose members may only be down. */
+static bool is_abandoned(const struct forming *f)
+{
+    const struct member *me = f->member;
+    return f->founder && f->mode == FORMING_STANDBY && f->lost_cause != CAUSE_DISPLACED &&
+           me->calls.called_us != 0 && calls_judge(me) == FOUNDING_ALLOWED;
+}
+
 int forming_describe(struct member *me, struct buf *out)
 {
     const struct forming *f = me->forming;
@@ -528,6 +537,12 @@ int forming_describe(struct member *me, struct buf *out)
     }
     if (founds(f) && f->forbidden) {
         calls_describe(me, out);
+        return CAUSE_CALLED;
+    }
+    if (is_abandoned(f)) {
+        buf_append_str(out, "the members of an existing cluster have stopped calling this node. If "
+                            "that cluster is still wanted, start them. Otherwise restart this "
+                            "node, which then bootstraps a new one");
         return CAUSE_CALLED;
     }
     switch (f->mode) {
@@ -588,6 +603,7 @@ int forming_start(struct member *me, struct err *err)
     }
     if (f->mode == FORMING_TOGETHER && f->peer_count == 0)
         f->mode = FORMING_SOLO;
+    f->founder = founds(f);
     calls_begin(me);
     loop_timer_at(f->timer, clock_now_us());
     return 0;

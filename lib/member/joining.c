@@ -65,9 +65,12 @@ static void ask_hello(struct member *me, http_done *done)
     peers_send_hello(me, asked_last(me), NULL, JOINING_TIMEOUT_MS, done, me);
 }
 
-/* A node cannot follow the advice for clients, which is to give a token. */
-static const char *reason_of(const struct member *me, const struct api_error *e)
+/* A node without a cluster may quote this node's last reason in its own. And a node cannot follow the advice for
+ * clients, which is to give a token. */
+static const char *reason_of(const struct member *me, const struct api_error *e, bool by_member)
 {
+    if (e->code == ERR_NO_LEADER && !by_member)
+        return "no cluster yet at the node of --join; its /readyz says why";
     if (e->cause != CAUSE_NO_CREDENTIALS)
         return e->message;
     if (me->options.tls_members && url_is_tls(asked_last(me)))
@@ -98,7 +101,7 @@ static void answered(void *member, const struct http_result *result)
         j->added = true;
         snprintf(why, sizeof(why), "added; waiting for the leader's first message");
     } else if (link_error_decode(result, &e)) {
-        snprintf(why, sizeof(why), "refused: %.200s", reason_of(me, &e));
+        snprintf(why, sizeof(why), "refused: %.200s", reason_of(me, &e, by_member));
         if (e.cause == CAUSE_DISPLACED && !me->replica)
             forming_displaced(me);
         else if (e.code == ERR_BAD_REQUEST && !me->replica)

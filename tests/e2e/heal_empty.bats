@@ -44,6 +44,78 @@ founded() { [ "$(grep -c 'cluster formed' "$(log_of "$1")")" = "$2" ]; }
     metric_is node2 raftkv_replacements_last_day 0
 }
 
+@test "an emptied leader listens until a follower calls it, with or without a majority" {
+    grow 3 --election-timeout 1s
+    wipe node1
+    RAFTKV_TEST_BRIEF_LISTENING='' restart_node node1
+    eventually says node1 'member replace node1 node1'
+    founded node1 1
+    kill_node node3
+    eventually says node2 '[-]leader'
+    wipe node1
+    RAFTKV_TEST_BRIEF_LISTENING='' restart_node node1
+    eventually says node1 'member replace node1 node1'
+    founded node1 1
+}
+
+@test "a cluster does not call the address of a founder that it has removed" {
+    start_cluster 3
+    ctl member remove node1 --yes
+    members_settled node2 node3
+    wipe node1
+    kill_node node3
+    eventually says node2 '[-]leader'
+    start_node node1 --heal all --election-timeout 1s # it listens for two rounds of hellos
+    wait_ready node1
+    run ! logged node1 'warn called'
+}
+
+# bats test_tags=full
+@test "a called node names the way out when its callers have stopped" {
+    grow 2
+    wipe node1
+    RAFTKV_TEST_BRIEF_LISTENING='' restart_node node1
+    eventually says node1 'member replace node1 node1'
+    kill_node node2
+    eventually says node1 'Otherwise restart this node'
+    stop_node node1
+    restart_node node1
+    wait_ready node1
+}
+
+@test "nodes that ask each other to join do not quote each other" {
+    prepare_node node2
+    start_node node1 --join "$(url_of node2)"
+    start_node node2 --join "$(url_of node1)"
+    eventually says node2 'refused: no cluster yet'
+    run ! says node2 'no cluster yet: this node is asking'
+}
+
+@test "doctor finds the present members through a node whose former volume has come back" {
+    start_cluster 3
+    local name dir
+    dir=$(data_dir_of node3)
+    for name in node3 node2 node1; do
+        stop_node "$name"
+        mv "$(data_dir_of "$name")" "$(data_dir_of "$name").volume"
+        restart_node "$name"
+        eventually says "$name" "member replace $name $name"
+        ctl member replace "$name" "$name" "$(url_of "$name")" --yes
+        wait_ready "$name"
+        members_settled node1 node2 node3
+    done
+    stop_node node3
+    mv "$dir" "$dir.hidden"
+    mv "$dir.volume" "$dir"
+    restart_node node3
+    wait_leader node1 node2
+    eventually says node3 '[+]cluster ok'
+    run -4 "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of node3)" doctor
+    assert_line --regexp '^node3: another node answers at '
+    refute_line --regexp '^node[12]: '
+    refute_output --partial 'raftkv-check recover'
+}
+
 @test "emptied founders are replaced through the members that have joined them" {
     start_cluster 2 --heal all
     local name

@@ -111,6 +111,8 @@ else
 fi
 # Or a node that hangs as it stops would end well after five seconds.
 export RAFTKV_STOP_TIMEOUT=1h
+# Or each new cluster would first listen for more than a second.
+export RAFTKV_TEST_BRIEF_LISTENING=1
 # The tests of a file take turns at 0, 1 and 3 I/O threads, unless E2E_IO_THREADS names one number for all.
 export RAFTKV_IO_THREADS=${E2E_IO_THREADS:-$(((1 << (${BATS_TEST_NUMBER:-0} > 0 ? BATS_TEST_NUMBER : 0) % 3) - 1))}
 export RAFTKV_CONTEXT=none # whichever one the developer uses

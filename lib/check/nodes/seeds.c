@@ -92,6 +92,7 @@ _Noreturn static void run_child(struct job *j, const struct nodes_setup *setup)
     static char *no_variables[] = {NULL};
     struct rlimit files;
     environ = no_variables;
+    setenv("RAFTKV_TEST_BRIEF_LISTENING", "1", true); /* so that some calls come late */
     getrlimit(RLIMIT_NOFILE, &files);
     files.rlim_cur = DESCRIPTORS; /* below the simulated ones */
     signal(SIGINT, SIG_DFL);
