@@ -12,10 +12,7 @@
 #include "lib/kv/formats.h"
 #include "lib/member/member_internal.h"
 
-enum {
-    FOUNDING_ENTRIES = 2,    /* the first membership, and the first leader's no-op */
-    CALLS_ROUND_US = 1200000 /* a member without a leader calls once a second */
-};
+enum { FOUNDING_ENTRIES = 2 }; /* the first membership, and the first leader's no-op */
 
 static uint64_t age_of(uint64_t at_us, uint64_t now_us)
 {
@@ -46,21 +43,16 @@ enum founding_verdict calls_judge(const struct member *me)
 {
     const struct calls *c = &me->calls;
     const uint64_t now_us = clock_now_us();
-    const bool brief = listens_briefly();
     const struct founding_facts facts = {
         .listened_us = now_us - c->began_us,
         .called_us = age_of(c->called_us, now_us),
         .founded_us = age_of(c->founded_us, now_us),
         .written = me->replica && may_have_writes(me),
-        /* A supervisor may restart any node. But etcd's default election timeout would double the wait. */
-        .unattended = me->options.heal == MEMBER_HEAL_ALL || (!brief && !me->dropin),
+        .patient = me->options.heal == MEMBER_HEAL_ALL || !listens_briefly(),
         .heartbeat_interval_us = me->options.heartbeat_interval_ms * 1000,
         .election_timeout_us = me->options.election_timeout_ms * 1000,
     };
-    const enum founding_verdict verdict = founding_judge(&facts);
-    if (verdict == FOUNDING_ALLOWED && !brief && facts.listened_us < CALLS_ROUND_US)
-        return FOUNDING_LISTENS;
-    return verdict;
+    return founding_judge(&facts);
 }
 
 /* Such a node has been called before its restart. */

@@ -3,6 +3,7 @@
 enum {
     FOUNDING_HEARTBEATS = 2,
     FOUNDING_BRIEF_MAX_US = 1000000,
+    FOUNDING_PATIENT_MIN_US = 1200000, /* a member without a leader calls once a second */
     FOUNDING_PATIENT_MAX_US = 10000000,
     FOUNDING_QUIET_US = 10000000, /* members call at least once a second */
     FOUNDING_YOUNG_US = 60000000, /* longer than a name server's cache keeps a former address */
@@ -19,8 +20,11 @@ static uint64_t listening_us(const struct founding_facts *f)
 {
     const uint64_t brief_us =
         at_most(FOUNDING_HEARTBEATS * f->heartbeat_interval_us, FOUNDING_BRIEF_MAX_US);
-    return f->unattended ? at_most(brief_us + 2 * f->election_timeout_us, FOUNDING_PATIENT_MAX_US)
-                         : brief_us;
+    const uint64_t patient_us =
+        at_most(brief_us + 2 * f->election_timeout_us, FOUNDING_PATIENT_MAX_US);
+    if (!f->patient)
+        return brief_us;
+    return patient_us > FOUNDING_PATIENT_MIN_US ? patient_us : FOUNDING_PATIENT_MIN_US;
 }
 
 enum founding_verdict founding_judge(const struct founding_facts *f)

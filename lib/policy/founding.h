@@ -17,7 +17,7 @@ struct founding_facts {
     uint64_t called_us;   /* since the last call */
     uint64_t founded_us;  /* since it founded its cluster */
     bool written;         /* that cluster may have a client's write */
-    bool unattended;      /* the node is expected to return with an empty directory (--heal all) */
+    bool patient;         /* it also waits for members that have no leader */
     uint64_t heartbeat_interval_us, election_timeout_us;
 };
 
