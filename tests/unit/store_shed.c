@@ -100,13 +100,11 @@ static uint64_t offset_of(const char *dir, const char *name, const void *part, s
 {
     size_t len;
     uint8_t *bytes = contents(dir, name, &len);
-    const uint8_t *at = NULL;
+    uint64_t offset = UINT64_MAX;
     for (size_t i = 0; i + part_len <= len; i++) /* earlier copies are obsolete */
-        at = bytes[i] == *(const uint8_t *)part && memcmp(bytes + i, part, part_len) == 0
-                 ? bytes + i
-                 : at;
-    must(at);
-    const uint64_t offset = (uint64_t)(at - bytes);
+        if (bytes[i] == *(const uint8_t *)part && memcmp(bytes + i, part, part_len) == 0)
+            offset = i;
+    must(offset != UINT64_MAX);
     mem_free(bytes);
     return offset;
 }
