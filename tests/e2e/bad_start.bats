@@ -512,9 +512,8 @@ cut_wal_is_refused() { # BYTES
     restart_node node1
     wait_ready node1
     ! curl -sf "$(url_of node1)/kv/findme?raw" || fail_with 'it was answered'
-    run wait_exit node1
-    assert_failure 70
-    assert_regex "$(cat "$(log_of node1)")" "error fatal .*$kv: page [0-9]+ is damaged: wrong checksum"
+    wait_until "$E2E_WAIT_SECONDS" grep -Eq "error read found damage .*$kv: page [0-9]+ is damaged: wrong checksum" "$(log_of node1)"
+    node_runs node1
 }
 
 @test "a kv.db that is cut within its last page stops the start" {

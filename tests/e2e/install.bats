@@ -302,11 +302,11 @@ unit_allows_trace() { # NAME; it reads the file "trace", and lists its calls in 
     damage_cold node2
     NOTIFY_SOCKET=$PWD/none restart_node node2 --scrub-interval 0
     wait_ready node2
-    run ! has_cold node2 # a read that meets the damage makes the process execute itself
+    run ! has_cold node2 # a read that meets the damage starts the repair
     repaired node2
     stop_node node2
     wait_until "$E2E_WAIT_SECONDS" eval '[ "$(grep -c " exit_group(" trace)" = 2 ]'
-    assert_equal "$(grep -c ' execve(' trace)" 3 # two starts, and the restart for the repair
+    assert_equal "$(grep -c ' execve(' trace)" 2 # the repair needs no restart
     unit_allows_trace raftkv
     grep -x accept4 called
 }
