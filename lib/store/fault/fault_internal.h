@@ -47,7 +47,7 @@ const struct fault_memory *fault_memory(void); /* NULL except in test builds */
  * the result. */
 int fault_rules_begin(const char *path, enum fault_operation operation);
 void fault_rules_done(void);
-/* For a call whose result SQLite ignores. No test can expect an error from it, so it is not counted. */
+/* For a call whose result SQLite ignores. No test can expect an error from it, so it exists only for a rule that names it. */
 bool fault_rules_fail_unchecked(const char *name, enum fault_operation operation);
 /* The lock is recursive, because a write by SQLite reaches our replacement of pwrite
  * (write_pace.c), which consults the rules again. */

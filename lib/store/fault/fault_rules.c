@@ -251,9 +251,10 @@ int fault_rules_begin(const char *path, enum fault_operation operation)
 bool fault_rules_fail_unchecked(const char *name, enum fault_operation operation)
 {
     fault_rules_lock();
-    const uint64_t calls = rules.calls[operation];
-    const bool fails = decide(name, operation) != 0;
-    rules.calls[operation] = calls;
+    bool named = false;
+    for (size_t i = 0; i < rules.count; i++)
+        named |= strcmp(rules.list[i].file, name) == 0;
+    const bool fails = named && decide(name, operation) != 0;
     fault_rules_unlock();
     return fails;
 }
