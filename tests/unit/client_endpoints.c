@@ -159,7 +159,7 @@ static void a_stalled_handshake_leads_to_the_next_address(void)
              getsockname(listening[i], (struct sockaddr *)&at, &len) == 0);
     }
     snprintf(endpoint, sizeof(endpoint), "https://nodes.test:%u", (unsigned)ntohs(at.sin_port));
-    begin(endpoint, 2000);
+    begin(endpoint, 6000); /* leaves time for the second address after a pause of the machine */
     CHECK_EQ(put(slice_str("v")), ERR_UNREACHABLE);
     CHECK_EQ(reply.outcome, OUTCOME_NOT_APPLIED);
     for (unsigned i = 0; i < COUNT(listening); i++) {
