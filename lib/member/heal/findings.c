@@ -51,6 +51,9 @@ void heal_state_damaged(struct member *me, const char *cause)
     if (h->record.need != REPAIR_NOTHING && h->record.need != REPAIR_REPLACING)
         return;
     findings_note(h, REPAIR_DAMAGED, cause);
+    if (me->replica) /* before the next flush compacts the log */
+        replica_set_damaged(me->replica, true,
+                            findings_judge(h).holds_log && heal_log_shed(me) == 0);
     if (me->machine)
         machine_flush_soon(me->machine, 0); /* starts the copy of the live data */
 }
