@@ -210,6 +210,9 @@ $(units) $(filter-out %/http-send,$(tools)): $(OUT)/%: $(OUT)/obj/%.o $(support)
 	$(link)
 	$(Q)$(CC) $(ALL_CFLAGS) $(ALL_LDFLAGS) $(fast_linker) -o $@ $(filter %.o %.a,$^) $(LIBS)
 
+# This test replaces functions as raftkv-sim does.
+$(OUT)/tests/unit/member_heal: private LIBS += $(patsubst %,-Xlinker --wrap=%,$(call wrapped_by,tests/unit/member_rig.h))
+
 # The end-to-end tests start this client thousands of times, so no variant adds its instrumentation or libraries.
 $(OUT)/tests/tools/http-send: tests/tools/http-send.c $(OUT)/flags
 	$(link)

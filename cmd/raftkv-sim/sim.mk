@@ -3,7 +3,8 @@
 guests := node ctl etcd
 guest_objects := $(call objects,$(filter-out %/main.c,$(filter $(guests:%=cmd/raftkv-%/%),$(cmd_sources)))) \
 	$(guests:%=$(OUT)/obj/cmd/raftkv-%/guest.o)
-wrapped = $(shell sed -nE 's/^WRAP[^,]*, ([a-z_0-9]+).*/\1/p' $(sim_sources))
+wrapped_by = $(shell sed -nE 's/^WRAP[^,]*, ([a-z_0-9]+).*/\1/p' $(1))
+wrapped = $(call wrapped_by,$(sim_sources))
 
 $(OUT)/obj/cmd/raftkv-%/guest.o: $(OUT)/obj/cmd/raftkv-%/main.o
 	$(Q)objcopy --redefine-sym main=$*_main --wildcard --localize-symbol '*malloc_conf' $< $@

@@ -1,6 +1,8 @@
 /* The term history: what it keeps, which histories conflict, and its text. */
+#include <stdio.h>
 #include <string.h>
 
+#include "lib/base/hash.h"
 #include "lib/base/prng.h"
 #include "lib/policy/term_history.h"
 #include "tests/unit/tap.h"
@@ -88,13 +90,16 @@ static void nonces(void)
     first.runs[1].nonce = 11;
     second.runs[1].nonce = 13;
     ok(term_history_conflicts(&first, &second), "two leaders of one term conflict");
-    ok(!term_history_conflicts(&first, &unknown), "a nonce that is not known proves nothing");
+    ok(!term_history_conflicts(&first, &unknown) && !term_history_conflicts(&unknown, &first),
+       "a nonce that is not known proves nothing");
     term_history_abridge(&first, 2);
     ok(first.count == 2 && first.last == 4,
        "the last runs are kept, up to the last one's beginning");
     term_history_adopt_nonces(&follower, &first);
     ok(!term_history_conflicts(&follower, &first) && term_history_conflicts(&follower, &second),
        "a follower copies the nonce");
+    term_history_adopt_nonces(&follower, &unknown);
+    ok(term_history_conflicts(&follower, &second), "and keeps it when another history lacks it");
 }
 
 static void text(void)
@@ -125,6 +130,14 @@ static void text(void)
     term_history_encode(&h, 7, out);
     term_history_decode(out, 7, &read);
     is_u64(read.count, TERM_HISTORY_RUNS, "the longest history fits");
+    size_t len = 0;
+    for (unsigned i = 1; i <= TERM_HISTORY_RUNS + 1; i++)
+        len += (size_t)snprintf(out + len, sizeof(out) - len, "%x:%x:0:", i, i);
+    len += (size_t)snprintf(out + len, sizeof(out) - len, "ffff:");
+    hex64(hash64(out, len, 7), out + len);
+    struct term_history room[2]; /* an overflow would otherwise depend on the compiler */
+    term_history_decode(out, 7, room);
+    is_u64(room[0].count, 0, "a longer one is refused");
 }
 
 int main(void)

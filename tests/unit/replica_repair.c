@@ -136,6 +136,7 @@ static void log_is_held(void)
     rig_checkpoint(r, 2);
     CHECK(r->nodes[2].compacted > s->cut.index);
     replica_expect_repair(rig_replica(r, 2), s->cut.index);
+    CHECK(!replica_needs_snapshot(rig_replica(r, 2), s->cut.index));
     CHECK_EQ(rig_snapshot_give(r, 2, s), ERR_NOT_FOUND);
     rig_free(r);
 }

@@ -5,6 +5,7 @@
 
 #include "lib/base/cause.h"
 #include "lib/base/mem.h"
+#include "lib/store/log/log_end.h"
 #include "lib/store/log/log_store_internal.h"
 #include "lib/store/repair/damaged_files.h"
 #include "lib/store/repair/repair_record.h"
@@ -84,6 +85,7 @@ static void test_folder(void)
     must(damaged_keep_state(dir, 1, NULL) == 0 && damaged_keep_state(dir, 1, NULL) == 0);
     ok(store_count_files(folder, "kv.1.") == 3 && store_count_files(path, "kv.") == 1,
        "one state is moved, with its other files");
+    ok(store_count_files(path, "raft.db") == 3, "and without the log");
     ok(damaged_state_superseded(dir, 1) && !damaged_state_superseded(dir, 3),
        "a missing state is superseded only by a later one");
     must(damaged_keep_all(dir, NULL) == 0);
@@ -99,6 +101,7 @@ static void test_folder(void)
     char kept[DIVERGED_NAME_BYTES];
     must(damaged_keep_diverged(dir, 0xa1, 3, kept, NULL) == 0);
     is_str(kept, "diverged.00000000000000a1.kv.3.db", "a diverged state gets another name");
+    is_u64(store_count_files(path, "kv.4.db"), 1, "and its successor keeps its own");
     must(kv_store_clean(dir, 4, NULL, NULL) == 0 && damaged_keep_all(dir, NULL) == 0);
     must(damaged_discard(dir, NULL, NULL) == 0);
     is_u64(store_count_files(path, kept), 2, "under which nothing deletes it or its WAL");
@@ -152,6 +155,23 @@ static void test_misfits(void)
         store_flip_bit(path, "raft.db", cases[i].byte * 8);
     }
     data_dir_close(dir);
+}
+
+/* A header that names another program or cluster is damage only if something else shows that the file is ours. */
+static void test_headers(void)
+{
+    const struct err other = {.code = ERR_CORRUPT, .cause = CAUSE_OTHER_PROGRAM};
+    struct store_file f = {0};
+    store_file_open(&f);
+    store_file_checkpoint(&f);
+    ok(!damaged_log_header(f.dir, &other), "another program's database is no damaged log");
+    store_write_file(f.path, LOG_END_NAME, "x", 1);
+    ok(damaged_log_header(f.dir, &other), "unless it has an end mark");
+    ok(!damaged_state_header(f.dir, 1), "a first page with the right checksum is not damaged");
+    store_flip_bit(f.path, "kv.1.db", (uint64_t)68 * 8);
+    ok(damaged_state_header(f.dir, 1), "one with a flipped bit is");
+    store_flip_bit(f.path, "kv.1.db", (uint64_t)68 * 8);
+    store_file_close(&f);
 }
 
 static int scrub_state(struct kv_writer *w, uint64_t *bytes, struct err *err)
@@ -294,6 +314,7 @@ int main(void)
     test_day();
     test_folder();
     test_misfits();
+    test_headers();
     test_state_scrub();
     test_unreadable_state();
     test_log_scrub();

@@ -404,6 +404,11 @@ static void test_linked(void)
     must(kv_store_delete(l.dir, 9, NULL, NULL) == 0);
     ok(lies_there(&l, "kv.1.db", 3), "a target stays while another link leads to it");
     data_dir_close(l.dir);
+
+    l = linked_open();
+    ok(kv_store_delete(l.dir, 1, NULL, NULL) == 0 && store_count_files(l.disk, "own") == 2,
+       "so does the operator's own file, until a later state lies beside it");
+    data_dir_close(l.dir);
     sender_release(&s);
 }
 

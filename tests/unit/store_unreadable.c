@@ -11,6 +11,7 @@
 #include "lib/store/repair/damaged_files.h"
 #include "lib/store/repair/repair_record.h"
 #include "lib/store/sqlite/wal_scan.h"
+#include "lib/store/sqlite/wal_seal.h"
 #include "tests/unit/store.h"
 #include "tests/unit/tap.h"
 
@@ -153,6 +154,28 @@ static void test_scan(void)
     is_u64(log_start(killed), ENTRIES, "one behind its end does no harm");
 }
 
+/* Zeros in place of the sector would look like the end of the file, or like a file that was never written. */
+static void test_scan_of_zeros(void)
+{
+    static uint8_t bytes[3 * SECTOR];
+    const char *dir = copy_of(killed_log());
+    struct wal_scan scan;
+    store_write_file(dir, "wal", bytes, WAL_HEADER_BYTES);
+    spoil(dir, "wal", 0);
+    is_i64(wal_scan(in(dir, "wal"), SECTOR, &scan, NULL), ERR_CORRUPT, "an unreadable header");
+    store_write_file(dir, "wal", bytes, sizeof(bytes));
+    spoil(dir, "wal", SECTOR);
+    is_i64(wal_scan(in(dir, "wal"), SECTOR, &scan, NULL), ERR_CORRUPT,
+           "an unreadable frame after a header of zeros");
+
+    dir = killed_log();
+    must(wal_scan(in(dir, "raft.db-wal"), 1024, &scan, NULL) == 0);
+    spoil(dir, "raft.db-wal",
+          WAL_HEADER_BYTES + (scan.committed - 1) * (WAL_FRAME_HEADER_BYTES + 1024));
+    is_i64(wal_scan(in(dir, "raft.db-wal"), 1024, &scan, NULL), ERR_CORRUPT,
+           "a last frame that is unreadable as a whole");
+}
+
 /* ---- the state ---- */
 
 static void flush_some(struct store_file *f, struct kv_rig *rig)
@@ -241,6 +264,7 @@ int main(void)
 {
     test_log();
     test_scan();
+    test_scan_of_zeros();
     test_state();
     test_record();
     return done();
