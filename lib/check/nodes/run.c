@@ -332,6 +332,8 @@ void run_seed(void)
         rollback_try();
     else if (world.plan.unattended && strcmp(world.plan.heal, "all") == 0)
         wipes_try();
+    if (world.plan.unattended && !world.plan.etcd)
+        spoilt_states_try();
     if (world.plan.archives)
         archive_finish();
 }

@@ -159,9 +159,10 @@ extern struct world {
     uint64_t
         caught_up;   /* the entries that nodes have applied over a second after the first one did */
     unsigned losses; /* the restores and promotions so far */
-    uint64_t lost_at;    /* the time of the last one */
-    bool clock_jumped;   /* the wall clock of some node has */
-    bool rolled_back;    /* rollback.c or wipes.c has begun, so the model no longer applies */
+    uint64_t lost_at;  /* the time of the last one */
+    bool clock_jumped; /* the wall clock of some node has */
+    bool
+        rolled_back; /* rollback.c, wipes.c or spoilt_states.c has begun, so the model no longer applies */
     unsigned heal_limit; /* of the nodes that start; 0: one that no run reaches */
     bool ending;         /* the watchers stop */
 } world;
@@ -287,6 +288,11 @@ void rollback_insist(const struct node *n, const struct exchange *e, const char 
 /* ---- wipes.c ---- */
 void wipes_register(void);
 void wipes_try(void); /* when all nodes have stopped; they must have --heal all */
+/* Founds a further cluster, and waits until all its members have the key `paid`. */
+struct cluster *wipes_found(unsigned founders, unsigned joiners);
+
+/* ---- spoilt_states.c ---- */
+void spoilt_states_try(void); /* when all nodes have stopped */
 
 /* ---- operator.c ---- */
 void operator_register(void);

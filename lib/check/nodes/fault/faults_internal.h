@@ -76,6 +76,7 @@ struct damage {
     bool of_old_entries;  /* it is in entries that the state has, and no start has dropped them */
     bool replaced;        /* that log is gone, and the node is to become a new member */
     bool gone;            /* its machine is lost */
+    bool cramped;         /* its disk cannot hold a second state until it deletes this one */
     uint64_t generation;  /* the latest of the state that may be damaged */
     bool flushes_wrongly; /* its next flush makes its state diverge */
     bool diverges;        /* its state may differ from the majority's, */

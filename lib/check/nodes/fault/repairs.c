@@ -8,10 +8,14 @@
 #include "lib/net/http/http_client.h"
 #include "lib/store/repair/damaged_files.h"
 #include "lib/store/repair/repair_record.h"
+#include "lib/store/state/kv_link.h"
 
 /* A spare looks at the voters once in a second, and learns of them through the leader. It may miss what is shorter. */
 enum { GLANCE_US = 2500000 };
-enum { CRAMPED_CHUNKS = 2, SNAPSHOT_RESERVE_BYTES = 16 << 20 };
+enum { CRAMPED_CHUNKS = 3, SNAPSHOT_RESERVE_BYTES = 16 << 20 };
+enum {
+    SPARE_BYTES = 8192
+}; /* less than any state, but the new one may be a little larger than the old */
 
 static const struct {
     const char *event; /* in a node's log */
@@ -111,26 +115,26 @@ WRAP(int, damaged_keep_state, struct data_dir *dir, uint64_t generation, struct 
 }
 
 /* The states of these runs are too small for that, so a disk only claims to lack the space for a second one. It does so
- * when the receiver of a snapshot has written a chunk, and a few times after each start. */
+ * when the receiver of a snapshot has written a chunk: until a `cramped` state is deleted, or else a few times,
+ * because each refusal doubles the pause before the next attempt. */
 WRAP(uint64_t, snapshot_receive_offset, const struct snapshot_receiver *r)
 {
     const struct node *n = node_current();
-    if (n && world.plan.unattended && damage_of(n)->present && n->starts % 2 == 0 &&
-        facts[n - world.nodes].refusals < n->starts * CRAMPED_CHUNKS)
+    if (n && world.plan.unattended && damage_of(n)->present &&
+        (damage_of(n)->cramped ||
+         (n->starts % 2 == 0 && facts[n - world.nodes].refusals < CRAMPED_CHUNKS)))
         facts[n - world.nodes].cramped = true;
     return real_snapshot_receive_offset(r);
 }
 
-WRAP(int, data_dir_free_bytes, const struct data_dir *dir, uint64_t *bytes, struct err *err)
+WRAP(uint64_t, kv_link_free_bytes, const struct data_dir *dir, uint64_t generation)
 {
     const struct node *n = node_current();
-    int code = real_data_dir_free_bytes(dir, bytes, err);
-    if (code != 0 || !n || !facts[n - world.nodes].cramped)
-        return code;
+    if (!n || !facts[n - world.nodes].cramped)
+        return real_kv_link_free_bytes(dir, generation);
     facts[n - world.nodes].cramped = false;
     facts[n - world.nodes].refusals++;
-    *bytes = SNAPSHOT_RESERVE_BYTES;
-    return 0;
+    return SNAPSHOT_RESERVE_BYTES + SPARE_BYTES;
 }
 
 WRAP(int, damaged_delete_state, struct data_dir *dir, uint64_t generation, struct err *err)
@@ -139,7 +143,8 @@ WRAP(int, damaged_delete_state, struct data_dir *dir, uint64_t generation, struc
     if (!damage_of(n)->present || damage_of(n)->quarantined)
         violated(PROMISE_HEALING, ALL_KEYS, "%s deletes a state that passes its checksums",
                  n->host->name);
-    facts[n - world.nodes].refusals = n->starts * CRAMPED_CHUNKS;
+    facts[n - world.nodes].refusals = CRAMPED_CHUNKS;
+    damage_of(n)->cramped = false;
     aims_pass(AIM_REPAIR);
     return real_damaged_delete_state(dir, generation, err);
 }

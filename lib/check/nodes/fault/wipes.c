@@ -70,7 +70,7 @@ static void wipe(struct node *n)
     damage_of(n)->present = damage_of(n)->of_log = true;
 }
 
-static struct cluster *found(unsigned founders, unsigned joiners)
+struct cluster *wipes_found(unsigned founders, unsigned joiners)
 {
     struct node *first = &world.nodes[world.node_count];
     struct cluster *c = founders > 1 ? cluster_found(founders) : cluster_new();
@@ -113,7 +113,7 @@ static void call_late(const struct cluster *c, struct node *first, unsigned foun
 static void lose_founders(unsigned founders, unsigned joiners, bool late)
 {
     struct node *first = &world.nodes[world.node_count], *survivor = first + founders;
-    const struct cluster *c = found(founders, joiners);
+    const struct cluster *c = wipes_found(founders, joiners);
     if (late)
         os_sleep(SETTLE_S *
                  OS_S); /* until all have noted on their disks that the write is committed */
@@ -184,7 +184,7 @@ static void await_replacement(const struct cluster *c, const struct node *n, uns
 
 static void lose_volume(void)
 {
-    const struct cluster *c = found(3, 0);
+    const struct cluster *c = wipes_found(3, 0);
     struct node *n = &world.nodes[world.node_count - 1];
     const char *volume = text("%s.volume", n->host->directory);
     glob_t kept;
