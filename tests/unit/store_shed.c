@@ -231,7 +231,7 @@ static uint8_t byte_at(const char *dir, const char *name, uint64_t offset)
     return byte;
 }
 
-static bool mends(const char *path)
+static bool corrects(const char *path)
 {
     struct data_dir *dir;
     must(data_dir_open(path, &dir, NULL) == 0);
@@ -240,10 +240,56 @@ static bool mends(const char *path)
     return code == 0;
 }
 
+enum { FRAME = 24 + PAGE };
+
+static uint64_t frame_at(uint64_t frame)
+{
+    return 32 + frame * FRAME;
+}
+
+static bool is_rewritten(const char *dir, uint64_t frame)
+{
+    size_t len;
+    uint8_t *wal = contents(dir, "raft.db-wal", &len);
+    bool found = false;
+    for (uint64_t at = frame_at(frame + 1); at + FRAME <= len; at += FRAME)
+        found |= memcmp(wal + at, wal + frame_at(frame), 4) == 0;
+    mem_free(wal);
+    return found;
+}
+
+/* A lost frame would bring back an earlier version of its page, such as table meta before the vote. */
+static bool survives_number(const char *member, uint64_t frame, uint64_t bit)
+{
+    const char *dir = copy_of(member), *wal = "raft.db-wal";
+    store_flip_bit(dir, wal, frame_at(frame) * 8 + bit);
+    return !corrects(dir) || is_rewritten(member, frame) ||
+           byte_at(dir, wal, frame_at(frame) + 3) == byte_at(member, wal, frame_at(frame) + 3);
+}
+
+/* Each third word has the same highest bit as the page number, and the log is so long that both numbers exist. */
+static void test_highest_bits(void)
+{
+    const struct shape shape = {STATE_FORMAT_4, .applied = 1700, .last = 1720, .killed = true};
+    const char *member = make(shape), *wal = "raft.db-wal", *dir;
+    const raft_index entries[] = {16, 1660, 1664, 1668};
+    unsigned served = 0;
+    bool good = true;
+    for (size_t i = 0; i < sizeof(entries) / sizeof(entries[0]); i++) {
+        const uint64_t word = entry_offset(member, wal, entries[i]) / 4 + 1;
+        for (uint64_t k = 0; k < 3; k++) {
+            store_flip_bit(dir = copy_of(member), wal, (word + k) * 32 + 31);
+            served += start(dir, &shape) == SHED;
+        }
+        good &= survives_number(member, (word * 4 - frame_at(0)) / FRAME, 31);
+    }
+    is_u64(served, 12, "the highest bit of a word in an old entry does not cost the log");
+    ok(good, "nor is that of a page number taken for one");
+}
+
 /* The high bits of a word have the same effect on a WAL's checksums as those of other words. */
 static void test_wals(void)
 {
-    enum { FRAME = 24 + PAGE };
     const struct shape killed = {STATE_FORMAT_4, .applied = 42, .last = 60, .killed = true};
     const char *member = make(killed), *wal = "raft.db-wal", *dir;
     const uint64_t word = entry_offset(member, wal, 16) / 4 * 4 + 4;
@@ -252,27 +298,27 @@ static void test_wals(void)
         store_flip_bit(dir = copy_of(member), wal, word * 8 + bit);
         outcomes[start(dir, &killed)]++;
     }
-    ok(outcomes[WHOLE] > 32 && outcomes[SHED] > 0 && outcomes[WRONG] + outcomes[FAILED] == 0 &&
-           outcomes[REFUSED] < 8,
+    ok(outcomes[WHOLE] > 32 && outcomes[SHED] > 0 && outcomes[WHOLE] + outcomes[SHED] == 64,
        "a flipped bit in an old entry of a WAL: %u corrected, %u dropped, %u refused",
        outcomes[WHOLE], outcomes[SHED], outcomes[REFUSED]);
 
-    /* A lost frame of table meta would bring back the state before the vote. */
     bool good = true;
-    for (uint64_t frame = 0; frame < 6; frame++) {
-        for (uint64_t bit = 24; bit < 32; bit++) {
-            store_flip_bit(dir = copy_of(member), wal, (32 + frame * FRAME) * 8 + bit);
-            good &= !mends(dir) || byte_at(dir, wal, 32 + frame * FRAME + 3) ==
-                                       byte_at(member, wal, 32 + frame * FRAME + 3);
-        }
-    }
+    for (uint64_t frame = 0; frame < 6; frame++)
+        for (uint64_t bit = 24; bit < 32; bit++)
+            good &= survives_number(member, frame, bit);
     ok(good, "one in the number of a page is corrected or refused, and is never passed over");
+    good = true;
+    for (uint64_t bit = 31; bit < (uint64_t)24 * 8; bit += 32) {
+        store_flip_bit(dir = copy_of(member), wal, frame_at(3) * 8 + bit);
+        good &= start(dir, &killed) == WHOLE;
+    }
+    ok(good, "the highest bit of each word of a frame's header costs nothing");
     flip_entry(flip_entry(dir = copy_of(member), wal, 16), wal, 60);
     is_i64(start(dir, &killed), REFUSED, "a second one does not pass for a torn tail");
     is_i64(start(zero_entry(copy_of(member), wal, 16), &killed), REFUSED,
            "other damage may have hit any page, and is refused");
     is_i64(start(flip_entry(make(segmented), "raft.db-segment-2-wal", 34), &segmented), WHOLE,
-           "the WAL of a segment is mended too");
+           "the WAL of a segment is corrected too");
 }
 
 static void test_state(void)
@@ -359,6 +405,24 @@ static void test_hidden_end(void)
            "a log that ends before its end mark stays as it is");
 }
 
+/* Byte 7 of a page counts its fragments. */
+static void test_fragments(void)
+{
+    const struct shape old = {STATE_FORMAT_3, .applied = 42, .last = 60};
+    const struct shape *shapes[] = {&single, &old};
+    for (size_t i = 0; i < sizeof(shapes) / sizeof(shapes[0]); i++) {
+        const char *member = make(*shapes[i]);
+        bool good = true;
+        for (uint64_t page = 0; page < store_file_bytes(member, "raft.db") / PAGE; page++) {
+            const char *dir = copy_of(member);
+            store_flip_bit(dir, "raft.db", (page > 0 ? page * PAGE + 7 : 107) * 8 + page % 8);
+            good &= start(dir, shapes[i]) == WHOLE;
+        }
+        ok(good, "a wrong count of fragments costs nothing in format %u",
+           (unsigned)shapes[i]->format);
+    }
+}
+
 static void test_random_damage(void)
 {
     const struct shape *shapes[] = {&single, &idle};
@@ -407,14 +471,16 @@ int main(void)
     test_segments();
     test_rows();
     test_wals();
+    test_highest_bits();
     test_state();
     test_hidden_end();
+    test_fragments();
     test_random_damage();
     test_interruptions(flip_entry(make(single), "raft.db", 14), SHED, "drop a row");
     test_interruptions(zero_page_of(make(single), 14), SHED, "drop a page");
     const struct shape killed = {STATE_FORMAT_4, .applied = 42, .last = 60, .killed = true};
     const char *dir = make(killed);
     store_flip_bit(dir, "raft.db-wal", (entry_offset(dir, "raft.db-wal", 16) / 4 * 4 + 4) * 8);
-    test_interruptions(dir, WHOLE, "mend a WAL");
+    test_interruptions(dir, WHOLE, "correct a WAL");
     return done();
 }

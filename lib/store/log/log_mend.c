@@ -29,7 +29,7 @@ static int mend(struct mending *m, const char *database)
     char wal[LOG_NAME_BYTES + sizeof("-wal")];
     snprintf(wal, sizeof(wal), "%s-wal", database);
     char *path = data_dir_join(dir, wal);
-    int code = wal_mend(path, log_file_page_bytes(dir, database), copy_write, m, m->err);
+    int code = wal_correct(path, log_file_page_bytes(dir, database), copy_write, m, m->err);
     code = code ? code : plain_sync(&m->copy, m->err);
     code = code ? code : data_dir_rename(dir, m->name, wal, m->err);
     if (code != 0 && m->copy.fd >= 0)

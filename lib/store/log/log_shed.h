@@ -7,7 +7,7 @@
 
 #include "lib/store/log/log_store.h"
 
-/* Replaces each WAL that has one flipped bit (wal_mend), so that SQLite reads its later frames. Returns ERR_CORRUPT if
+/* Replaces each WAL that has one flipped bit (wal_correct), so that SQLite reads its later frames. Returns ERR_CORRUPT if
  * there is none. */
 int log_mend_wals(struct data_dir *dir, struct err *err);
 

@@ -6,8 +6,8 @@
  *   a file       -> check its identity -> scan the WAL -> open -> checkpoint(TRUNCATE)
  *                -> check its structure -> meta rows -> every entry, also in the segments -> the end mark
  *
- * No entry is deleted. The only repair is that of a flipped bit in the WAL's last commit, which
- * the commit's seal identifies. Any other problem is reported as an error, after which
+ * No entry is deleted. The only repairs are those of a flipped bit in the WAL's last commit, which
+ * the commit's seal identifies, and of a page's count of fragments. Any other problem is reported as an error, after which
  * the caller may try log_shed.h.
  */
 #include <inttypes.h>
@@ -17,9 +17,11 @@
 
 #include "lib/base/cause.h"
 #include "lib/base/check.h"
+#include "lib/base/log.h"
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
 #include "lib/store/log/log_store_internal.h"
+#include "lib/store/sqlite/page_fragments.h"
 #include "lib/store/sqlite/wal_scan.h"
 #include "lib/store/state/kv_file_internal.h"
 
@@ -458,9 +460,27 @@ int log_end_check(struct log_store *s, const struct log_store_state *state, stru
         sqlite3_db_filename(s->db, "main"), what, s->dir->path, LOG_END_NAME);
 }
 
-static int structure_judge(struct log_store *s, bool *well_formed, struct err *err)
+/* `err` has the fault, and keeps it unless a count is corrected. */
+static int fragments_correct(struct log_store *s, struct err *err)
+{
+    struct err why;
+    unsigned pages;
+    int code = page_fragments_correct(s->db, &pages, &why);
+    if (code == ERR_CORRUPT || (code == 0 && pages == 0))
+        return ERR_CORRUPT;
+    if (code != 0)
+        return err_copy(err, code, &why);
+    log_warn("page header corrected",
+             "file=raft.db pages=%u what=\"its count of fragments was wrong\"", pages);
+    return log_structure_check(s, "PRAGMA quick_check(1)", err);
+}
+
+/* Without `corrects`, as in the tools, a wrong count of fragments is reported like any other fault. */
+static int structure_judge(struct log_store *s, bool corrects, bool *well_formed, struct err *err)
 {
     int code = log_structure_check(s, "PRAGMA quick_check(1)", err);
+    if (code == ERR_CORRUPT && corrects)
+        code = fragments_correct(s, err);
     if (well_formed)
         *well_formed = code == 0;
     return code == ERR_CORRUPT && well_formed ? 0 : code;
@@ -473,7 +493,7 @@ int log_store_attach(struct log_store *s, const char *name, struct log_store_sta
     int code = log_dir_open(s->dir, &s->home, err);
     code = code ? code : log_dir_settle(&s->home, err);
     code = code ? code : open_database(s, name, state, err);
-    code = code ? code : structure_judge(s, well_formed, err);
+    code = code ? code : structure_judge(s, name != NULL, well_formed, err);
     code = code ? code : prepare_statements(s, err);
     code = code ? code : meta_read(s, name, state, err);
     s->member_id = state->member_id;

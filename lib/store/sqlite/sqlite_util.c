@@ -164,6 +164,20 @@ int sq_open_unsummed(const char *path, sqlite3 **db, struct err *err)
     return open_immutable(path, NULL, db, err);
 }
 
+int sq_open_image(uint8_t *image, size_t bytes, sqlite3 **db, struct err *err)
+{
+    int code = open_with(":memory:", "an image in memory", SQ_WRITE, NULL, db, err);
+    if (code != 0)
+        return code;
+    const int rc = sqlite3_deserialize(*db, "main", image, (sqlite3_int64)bytes,
+                                       (sqlite3_int64)bytes, SQLITE_DESERIALIZE_READONLY);
+    if (rc == SQLITE_OK)
+        return 0;
+    sq_close(*db);
+    *db = NULL;
+    return err_set(err, ERR_IO, "an image in memory: cannot open: %s", sqlite3_errstr(rc));
+}
+
 void sq_close(sqlite3 *db)
 {
     int code = sqlite3_close(db);

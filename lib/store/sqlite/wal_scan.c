@@ -11,6 +11,7 @@
 #include "lib/base/cause.h"
 #include "lib/base/mem.h"
 #include "lib/store/sectors.h"
+#include "lib/store/sqlite/wal_doubt.h"
 #include "lib/store/sqlite/wal_seal.h"
 
 enum {
@@ -40,6 +41,14 @@ static uint32_t le32(const uint8_t *p)
     return (uint32_t)p[3] << 24 | (uint32_t)p[2] << 16 | (uint32_t)p[1] << 8 | p[0];
 }
 
+/* The bits of a frame of which each, when flipped, makes it valid. */
+struct suspects {
+    unsigned count;
+    size_t bit;          /* the one in the page number if there is one, and otherwise the first */
+    uint32_t other_page; /* what that one makes of the number, or 0 */
+    bool in_size;        /* one lies in the size of the database */
+};
+
 struct scan {
     int fd;
     int errnum; /* of a read that has failed, other than for an unreadable sector */
@@ -55,7 +64,7 @@ struct scan {
     bool ours_behind;   /* the first bad frame or a later one has the salts of this generation */
     bool commit_behind; /* such a frame ends a transaction */
     bool guesses;       /* see rot_guess */
-    bool uncertain;     /* the bit that it has reported is one of several */
+    struct suspects suspects;
 };
 
 static void sum_add(struct scan *s, const uint8_t *p, size_t len)
@@ -124,8 +133,20 @@ struct turning {
     uint32_t before[2]; /* the checksums after the previous frame */
     bool (*wanted)(const struct scan *s, const void *argument);
     const void *argument;
+    struct suspects
+        *all;   /* if it is set, the search collects all solutions there, and keeps none */
     size_t bit; /* the result */
 };
+
+static void suspect_add(struct suspects *all, const uint8_t *turned_frame, size_t bit)
+{
+    const bool in_number = bit / 8 < FRAME_AT_COMMIT;
+    if (all->count++ == 0 || in_number)
+        all->bit = bit;
+    if (in_number)
+        all->other_page = be32(turned_frame + FRAME_AT_PAGE);
+    all->in_size |= !in_number && bit / 8 < FRAME_AT_SALTS;
+}
 
 /* Tries flipping one bit. The flip is kept only if it is the solution. */
 static bool turn(struct scan *s, struct turning *t, size_t bit)
@@ -133,8 +154,11 @@ static bool turn(struct scan *s, struct turning *t, size_t bit)
     uint8_t mask = (uint8_t)(1U << (bit % 8));
     s->frame[bit / 8] ^= mask;
     t->bit = bit;
-    if (t->wanted(s, t->argument) && frame_good(s, t->before))
-        return true;
+    if (t->wanted(s, t->argument) && frame_good(s, t->before)) {
+        if (!t->all)
+            return true;
+        suspect_add(t->all, s->frame, bit);
+    }
     s->frame[bit / 8] ^= mask;
     return false;
 }
@@ -254,35 +278,34 @@ static bool is_any(const struct scan *s, const void *argument)
     return true;
 }
 
-static bool is_other(const struct scan *s, const void *frame)
+/* Whether the next frame continues the stored checksums, which tells a flipped bit in those from one elsewhere. */
+static bool is_continued(const struct scan *s, const void *next_frame)
 {
-    return memcmp(s->frame, frame, s->frame_bytes) != 0;
+    const uint32_t sum[2] = {be32(s->frame + FRAME_AT_SUM), be32(s->frame + FRAME_AT_SUM + 4)};
+    struct scan next = *s;
+    next.frame = *(uint8_t *const *)next_frame;
+    return frame_good(&next, sum);
 }
 
-/* Like rot_undo, for a commit whose seal has been overwritten. If several bits would do, none may lie in the frame's header,
- * because a wrong page number would bring back an earlier version of a page. */
+/* Like rot_undo, for a commit whose seal has been overwritten. Several bits may do, and doubt_settle judges those. */
 static bool rot_guess(struct scan *s, const uint32_t before[2], struct wal_scan *out)
 {
-    struct turning first = {.before = {before[0], before[1]}, .wanted = is_any}, other = first;
-    if (!s->guesses || out->rotten_bit || !turn_one(s, &first))
+    struct suspects *all = &s->suspects;
+    if (!s->guesses || out->rotten_bit)
         return false;
-    uint8_t *turned = mem_dup(s->frame, s->frame_bytes);
-    const uint8_t mask = (uint8_t)(1U << (first.bit % 8));
-    bool in_header = first.bit < (size_t)FRAME_HEADER_BYTES * 8;
-    other.wanted = is_other;
-    other.argument = turned;
-    s->frame[first.bit / 8] ^= mask;
-    for (size_t bit = 0; !s->uncertain && bit < (size_t)FRAME_HEADER_BYTES * 8; bit++)
-        s->uncertain = turn(s, &other, bit);
-    in_header |= s->uncertain;
-    s->uncertain = s->uncertain || turn_one(s, &other);
-    memcpy(s->frame, turned, s->frame_bytes);
-    mem_free(turned);
-    if (s->uncertain && in_header) {
-        s->frame[first.bit / 8] ^= mask;
+    uint8_t *next = mem_alloc(s->frame_bytes);
+    struct turning t = {
+        .before = {before[0], before[1]}, .wanted = is_continued, .argument = &next, .all = all};
+    if (bytes_at(s, s->offset, next, s->frame_bytes))
+        turn_one(s, &t);
+    mem_free(next);
+    t.wanted = is_any;
+    if (all->count == 0)
+        turn_one(s, &t);
+    if (all->count == 0)
         return false;
-    }
-    out->rotten_bit = (HEADER_BYTES + out->frames * s->frame_bytes) * 8 + first.bit;
+    s->frame[all->bit / 8] ^= (uint8_t)(1U << (all->bit % 8));
+    out->rotten_bit = (HEADER_BYTES + out->frames * s->frame_bytes) * 8 + all->bit;
     return frame_good(s, before);
 }
 
@@ -458,7 +481,26 @@ int wal_scan(const char *path, uint32_t page_bytes, struct wal_scan *out, struct
     return code;
 }
 
-/* ---- mending ---- */
+/* ---- correcting ---- */
+
+/* Returns whether the frame with the flipped bit can be used. If several suspects remain, it is used as it is. A wrong size
+ * then does no harm if a later commit sets another. */
+static bool doubt_settle(struct scan *s, uint32_t page_bytes, const struct wal_scan *found)
+{
+    struct suspects *all = &s->suspects;
+    const uint64_t frame = (found->rotten_bit / 8 - HEADER_BYTES) / s->frame_bytes;
+    if (all->count <= 1)
+        return true;
+    if (frame + all->in_size >= found->committed)
+        return false;
+    if (all->other_page == 0)
+        return true;
+    const enum wal_verdict verdict = wal_doubt_judge(
+        &(struct wal_doubt){s->path, page_bytes, found->committed, frame, all->other_page});
+    if (verdict == WAL_NUMBER_FLIPPED)
+        all->count = 1;
+    return verdict != WAL_UNDECIDED;
+}
 
 /* Reads a frame again, corrects the bit if that is certain, and gives the frame the checksums that follow `s->sum`. It must
  * still continue `stored`, or a new error of reading would get valid checksums too. */
@@ -474,17 +516,17 @@ static bool frame_renew(struct scan *s, uint64_t offset, uint64_t bit, uint32_t 
     if (!frame_good(s, stored))
         return false;
     memcpy(stored, s->sum, sizeof(s->sum));
-    *byte ^= s->uncertain ? mask : 0;
+    *byte ^= s->suspects.count > 1 ? mask : 0;
     sum_goes_on(s, before);
     be32enc(s->frame + FRAME_AT_SUM, s->sum[0]);
     be32enc(s->frame + FRAME_AT_SUM + 4, s->sum[1]);
     return true;
 }
 
-int wal_mend(const char *path, uint32_t page_bytes,
-             int (*write)(void *self, uint64_t offset, const void *data, size_t len,
-                          struct err *err),
-             void *self, struct err *err)
+int wal_correct(const char *path, uint32_t page_bytes,
+                int (*write)(void *self, uint64_t offset, const void *data, size_t len,
+                             struct err *err),
+                void *self, struct err *err)
 {
     struct scan s = {.path = path, .guesses = true};
     struct wal_scan found;
@@ -493,11 +535,12 @@ int wal_mend(const char *path, uint32_t page_bytes,
     if (wal_scan(path, page_bytes, &found, NULL) != ERR_CORRUPT && !found.rotten_bit)
         return ERR_NOT_FOUND;
     /* A second bit would pass for a torn tail if it lay in the last commit. */
-    const bool mends = scan_file(&s, page_bytes, &found, NULL) == 0 && found.rotten_bit &&
-                       !found.torn_commit && bytes_at(&s, 0, header, sizeof(header));
+    const bool corrects = scan_file(&s, page_bytes, &found, NULL) == 0 && found.rotten_bit &&
+                          !found.torn_commit && doubt_settle(&s, page_bytes, &found) &&
+                          bytes_at(&s, 0, header, sizeof(header));
     uint32_t stored[2] = {be32(header + AT_SUM), be32(header + AT_SUM + 4)};
     memcpy(s.sum, stored, sizeof(s.sum));
-    int code = mends ? write(self, 0, header, sizeof(header), err) : ERR_NOT_FOUND;
+    int code = corrects ? write(self, 0, header, sizeof(header), err) : ERR_NOT_FOUND;
     for (uint64_t i = 0; code == 0 && i < found.committed; i++) {
         const uint64_t offset = HEADER_BYTES + i * s.frame_bytes;
         code = frame_renew(&s, offset, found.rotten_bit, stored)

@@ -44,11 +44,12 @@ int wal_scan(const char *path, uint32_t page_bytes, struct wal_scan *out, struct
 
 /* Passes the committed frames of a WAL whose only damage is one flipped bit to `write`, as a valid WAL. The bit is corrected
  * if the checksums identify it. Often several bits of the page would do; the page then stays as it is, so its contents must
- * have checksums of their own. Returns ERR_NOT_FOUND, without a message, for a WAL that is intact or has other damage. */
-int wal_mend(const char *path, uint32_t page_bytes,
-             int (*write)(void *self, uint64_t offset, const void *data, size_t len,
-                          struct err *err),
-             void *self, struct err *err);
+ * have checksums of their own. Returns ERR_NOT_FOUND, without a message, for a WAL that is intact or has other damage, and if
+ * the bit may have changed the number of a page (wal_doubt.h). */
+int wal_correct(const char *path, uint32_t page_bytes,
+                int (*write)(void *self, uint64_t offset, const void *data, size_t len,
+                             struct err *err),
+                void *self, struct err *err);
 
 /* Writes the 32 bytes with which a WAL begins. */
 void wal_header_make(uint8_t *out, uint32_t page_bytes, uint64_t salts);
