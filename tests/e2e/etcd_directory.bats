@@ -124,6 +124,23 @@ unseal() {
     serves new
 }
 
+# No process has memory at address 0, so a read of that file fails with EIO.
+make_unreadable() { ln -sf /proc/self/mem "$1"; }
+
+@test "an unreadable record or half of the seal is written again, and hides no emptied member" {
+    local files file
+    convert
+    for files in proxy/raftkv-origin proxy/raftkv-seal member/wal/raftkv-seal.wal 'proxy/* member/wal/raftkv-*'; do
+        # shellcheck disable=SC2086 # patterns
+        (cd "$data" && for file in $files; do make_unreadable "$file"; done)
+        serves new
+        assert_equal "$(find "$data" -type l)" ''
+    done
+    make_unreadable "$data/proxy/raftkv-seal"
+    rm -r "$data"/member/*
+    refuses 'member/ has been emptied' m1
+}
+
 @test "an emptied member keeps its data until it has been removed and added, and then joins" {
     local id join
     start_members 3

@@ -13,6 +13,7 @@
 #include "lib/base/mem.h"
 #include "lib/etcd_files/dir_file.h"
 #include "lib/member/etcd/dropin_internal.h"
+#include "lib/store/sectors.h"
 
 const char *directory_path(const char *folder, const char *name, char out[PATH_MAX])
 {
@@ -45,17 +46,31 @@ void directory_seal_text(uint64_t serial, char out[SEAL_BYTES])
              serial);
 }
 
+#define SERIAL_UNREADABLE UINT64_MAX
+
 /* `*serial` is 0 if the file is missing, or is no seal. */
 static int read_seal(const char *data_dir, const char *name, uint64_t *serial, struct err *err)
 {
     char path[PATH_MAX], text[SEAL_BYTES] = "";
     int code = 0, fd = open(directory_path(data_dir, name, path), O_RDONLY | O_CLOEXEC);
-    if (fd < 0 ? errno != ENOENT : read(fd, text, sizeof(text) - 1) < 0)
+    const bool fails = fd < 0 ? errno != ENOENT : sectors_pread(fd, text, sizeof(text) - 1, 0) < 0;
+    const bool unreadable = fails && fd >= 0 && errno == EIO;
+    if (fails && !unreadable)
         code = err_errno(err, ERR_IO, errno, "%s: cannot read", path);
     if (fd >= 0)
         close(fd);
-    *serial = strtoull(text, NULL, 10);
+    *serial = unreadable ? SERIAL_UNREADABLE : strtoull(text, NULL, 10);
     return code;
+}
+
+/* A half that the disk cannot read is still there, and is taken to match the other. */
+static void complete_halves(uint64_t *seal, struct directory *out)
+{
+    const uint64_t known = *seal == SERIAL_UNREADABLE ? out->serial : *seal;
+    const uint64_t serial = known == 0 || known == SERIAL_UNREADABLE ? 1 : known;
+    out->damaged |= *seal == SERIAL_UNREADABLE || out->serial == SERIAL_UNREADABLE;
+    *seal = *seal == SERIAL_UNREADABLE ? serial : *seal;
+    out->serial = out->serial == SERIAL_UNREADABLE ? serial : out->serial;
 }
 
 /* ---- etcd's files before they are retired ---- */
@@ -192,6 +207,8 @@ int directory_examine(const char *data_dir, const char *wal_dir, bool has_cluste
     code = code || !origin.opened ? code : read_seal(data_dir, SEAL_COPY, &out->serial, err);
     if (code != 0)
         return code;
+    out->damaged = origin.inferred;
+    complete_halves(&seal, out);
     if (!has_cluster) {
         out->kind = out->fingerprint != 0 ? DIRECTORY_ETCD : DIRECTORY_EMPTY;
         out->lost = out->fingerprint == 0

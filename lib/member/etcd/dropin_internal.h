@@ -58,12 +58,14 @@ struct origin {
      * member took its place; its files then move into a folder that is named after that time. */
     uint64_t wipes;
     uint64_t opened; /* 1: its own files have served, so they may have writes that etcd's lack */
+    bool inferred;   /* the record is damaged, but the seal shows that the cluster has opened */
 };
 
 struct directory {
     enum directory_kind kind;
     uint64_t fingerprint; /* of etcd's files; 0: there are none, or they are retired */
     uint64_t serial;      /* of the seal; 0: it is not complete */
+    bool damaged;         /* the record or a half of the seal; all three are then replaced */
     bool lost;            /* RaftKV has served here, but its data is gone */
 };
 

@@ -20,6 +20,7 @@
 #include "lib/base/mem.h"
 #include "lib/etcd_files/dir_file.h"
 #include "lib/member/etcd/dropin_internal.h"
+#include "lib/store/sectors.h"
 
 #define RECORD_TEXT                                                                                \
     "files %" PRIx64 " term %" PRIu64 " index %" PRIu64 " attempt %" PRIu64 " wipes %" PRIu64      \
@@ -98,6 +99,14 @@ static size_t record_format(const struct origin *o, char out[RECORD_BYTES])
                                   hash64(out, len, 0));
 }
 
+/* The seal is completed only after the cluster has opened, and the rest of the record then no longer matters. */
+static bool infer_record(const char *data_dir, struct origin *o)
+{
+    char path[PATH_MAX];
+    *o = (struct origin){.opened = 1, .inferred = true};
+    return access(directory_path(data_dir, SEAL_COPY, path), F_OK) == 0;
+}
+
 int origin_load(const char *data_dir, struct origin *o, bool *found, struct err *err)
 {
     char path[PATH_MAX], text[RECORD_BYTES] = "", again[RECORD_BYTES];
@@ -106,14 +115,16 @@ int origin_load(const char *data_dir, struct origin *o, bool *found, struct err 
     *found = fd >= 0;
     if (fd < 0)
         return errno == ENOENT ? 0 : failure(err, path, "open");
-    int code = read(fd, text, sizeof(text) - 1) < 0 ? failure(err, path, "read") : 0;
+    const bool fails = sectors_pread(fd, text, sizeof(text) - 1, 0) < 0;
+    int code = fails && errno != EIO ? failure(err, path, "read") : 0;
     close(fd);
     /* NOLINTNEXTLINE(cert-err34-c): the text is compared with that of the result */
     sscanf(text, RECORD_TEXT, &o->fingerprint, &o->tip.term, &o->tip.index, &o->attempt, &o->wipes,
            &o->opened);
     record_format(o, again);
-    if (code == 0 && strcmp(text, again) != 0)
-        return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED, "%s is damaged", path);
+    if (code == 0 && strcmp(text, again) != 0 && !infer_record(data_dir, o))
+        return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED, "%s is damaged%s", path,
+                          fails ? ": " SECTORS_UNREADABLE : "");
     return code;
 }
 
@@ -166,15 +177,15 @@ static int retire_files(const struct dropin *d, struct err *err)
 }
 
 /* The first half announces the renaming and the second ends it, so a start can finish what a crash has left. */
-static int seal(const struct dropin *d, struct err *err)
+static int seal(const struct dropin *d, uint64_t former_serial, struct err *err)
 {
     char text[SEAL_BYTES];
-    directory_seal_text(clock_wall_ms(), text);
+    directory_seal_text(former_serial != 0 ? former_serial + 1 : clock_wall_ms(), text);
     int code = origin_store(d, err);
     code = code ? code : replace_file(d, SEAL, text, err);
     code = code ? code : retire_files(d, err);
     code = code ? code : replace_file(d, SEAL_COPY, text, err);
-    if (code == 0 && d->origin.fingerprint != 0)
+    if (code == 0 && former_serial == 0 && d->origin.fingerprint != 0)
         log_info("etcd's files retired",
                  "what=\"their names now end in " RETIRED ", and they may be deleted\"");
     return code;
@@ -201,7 +212,11 @@ void origin_seal(const struct dropin *d)
     struct directory found;
     int code = directory_examine(d->options->data_dir, d->options->wal_dir, true, &found, &err);
     if (code == 0)
-        code = found.serial != 0 ? renew_seal(d, found.serial, &err) : seal(d, &err);
+        code = found.serial != 0 && !found.damaged ? renew_seal(d, found.serial, &err)
+                                                   : seal(d, found.serial, &err);
+    if (code == 0 && found.damaged)
+        log_warn("seal repaired",
+                 "what=\"a damaged file of the seal or in " FENCE "/ has been written again\"");
     if (code != 0)
         log_warn("directory not sealed", "what=%s", log_quote(err.text, quoted, sizeof(quoted)));
 }
