@@ -23,6 +23,13 @@ static int count_next(void *self, struct event *e, struct err *err)
     return file.base.history->next(self, e, err);
 }
 
+static int fail_first_key(void *self, unsigned parts, struct event *e, struct err *err)
+{
+    if (slice_compare(e->row.key, slice_str(names[0])) == 0)
+        return err_set(err, ERR_CORRUPT, "the value is damaged");
+    return file.base.history->values(self, parts, e, err);
+}
+
 static void apply(struct command c)
 {
     struct apply_result result;
@@ -124,12 +131,43 @@ static unsigned catch_up(size_t slice_bytes)
     return wrong;
 }
 
+/* Both feeds begin at the damaged event, so their first scan is a shared one. */
+static void test_damage(int first)
+{
+    struct watch_pass *p = mem_zalloc(sizeof(*p));
+    struct watch_feed *feeds[] = {feed_from(0, 2), feed_from(1, 2)};
+    unsigned taken = 0, passes = 0;
+    counting.values = fail_first_key;
+    p->slice_bytes = PLENTY;
+    p->has_space = true;
+    do {
+        p->slice_count = 0;
+        taken += take(feeds[1]);
+        for (int i = 0; i < 2; i++) {
+            struct watch_feed *f = feeds[i ^ first];
+            f->selection.parts = EVENT_KEY | EVENT_VALUE;
+            f->was_read = false;
+            if (f->code != ERR_CORRUPT && f->end.version <= state_version(state))
+                p->slices[p->slice_count++] = f;
+        }
+        watch_pass_evaluate(&p->handle, state);
+    } while (p->slice_count > 0 && ++passes < OTHERS);
+    is_i64(feeds[0]->code, ERR_CORRUPT, "a feed that wants a damaged value fails, in place %d",
+           first);
+    ok(feeds[1]->code == 0 && taken == 2, "and one that has shared its scan gets all its events");
+    watch_feed_free(feeds[0]);
+    watch_feed_free(feeds[1]);
+    mem_free(p);
+}
+
 int main(void)
 {
     fill();
     is_u64(catch_up(PLENTY), 0, "feeds that begin at different versions get their own events");
     ok(events_read < 2 * (uint64_t)OTHERS, "and share one scan of the history");
     is_u64(catch_up(1), 0, "they also get them if each slice holds only one event");
+    test_damage(0);
+    test_damage(1);
     state_free(state);
     store_file_close(&file);
     return done();
