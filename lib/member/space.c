@@ -13,6 +13,7 @@
 #include "lib/base/log.h"
 #include "lib/member/archives.h"
 #include "lib/member/snapshots_internal.h"
+#include "lib/store/state/kv_link.h"
 
 enum {
     SPACE_POLL_BYTES = 4 << 20, /* bytes written between two measurements */
@@ -224,6 +225,15 @@ static void say_small(struct member *me)
     }
 }
 
+/* A linked state may lie on a fuller disk than the data directory. */
+static int free_for_state(const struct member *me, uint64_t *bytes)
+{
+    const int code = data_dir_free_bytes(me->dir, bytes, NULL);
+    if (code == 0)
+        *bytes = min_u64(*bytes, kv_link_free_bytes(me->dir, me->kv_generation));
+    return code;
+}
+
 /* Limits the rows of a memtable according to the free space. Small writes may arrive much faster
  * than the space is measured, and each may dirty several pages. Space is reserved for the splits of
  * only one memtable, so each must fit into what the splits of those before it may leave. */
@@ -233,7 +243,7 @@ void space_memtables(struct member *me)
     uint64_t free_bytes, rows = SPACE_FLUSH_ROWS;
     machine_stats(me->machine, &m);
     uint64_t splits = split_bytes(&m, m.write_buffer_rows);
-    if (data_dir_free_bytes(me->dir, &free_bytes, NULL) == 0)
+    if (free_for_state(me, &free_bytes) == 0)
         rows = min_u64(rows, above(free_bytes, splits) / (SPACE_FLUSH_SHARE * SPACE_PAGE));
     machine_rows(me->machine, rows > SPACE_FLUSH_ROWS_MIN ? (uint32_t)rows : SPACE_FLUSH_ROWS_MIN);
 }
@@ -273,7 +283,7 @@ void space_poll(struct member *me, uint64_t now_us)
 {
     struct machine_stats m;
     struct disk_stats d;
-    if (data_dir_free_bytes(me->dir, &me->disk_free, NULL) != 0)
+    if (free_for_state(me, &me->disk_free) != 0)
         return;
     uint64_t log_free = data_dir_log_free_bytes(me->dir);
     me->least_free = min_u64(me->disk_free, log_free);

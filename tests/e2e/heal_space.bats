@@ -37,3 +37,42 @@ two_states_lost() { # MIB that stay free
     has_cold node2
     same_everywhere
 }
+
+# With two voters and one digest, no majority can confirm the source.
+# bats test_tags=full
+@test "a state that cannot be flushed makes room for one that nobody has confirmed" {
+    local key
+    small_disk 500
+    mkdir -p "$small/node2" "$(dirname "$(data_dir_of node2)")"
+    ln -s "$small/node2" "$(data_dir_of node2)"
+    start_cluster 2 --trailing-entries 10 --scrub-interval 0 --data-format 2
+    fill node1
+    for key in {1..24}; do head -c 1000000 /dev/urandom | curl -fsS -o /dev/null -T - "$(url_of node1)/kv/large$key"; done
+    flushed node1 node2
+    stop_node node2
+    overwrite COLD-VALUE "$small/node2/kv.1.db"
+    restart_node node2
+    wait_ready
+    wait_until "$E2E_WAIT_SECONDS" handed_over node1 '{"to":"node1"}'
+    ctl put cold new # in format 2, only the flush reads the former value
+    fallocate -l "$(($(free_mib) - 20))M" "$small/other"
+    wait_until "$E2E_WAIT_SECONDS" eval 'request_flush node2; logged node2 "damaged files deleted .*no space for two states"'
+    run ! logged node2 'applying halted'
+    rm "$small/other"
+    repaired node2
+    logged node2 'state fetched .*confirmed=no'
+    assert_equal "$(ask node2 '/kv/cold?consistency=stale' | field .value)" new
+}
+
+@test "writes are refused when the disk of a linked state is nearly full" {
+    small_disk 200
+    start_node node1
+    wait_ready
+    stop_node node1
+    mv "$(data_dir_of node1)"/kv.1.db* "$small"
+    ln -s "$small/kv.1.db" "$(data_dir_of node1)/kv.1.db"
+    restart_node node1
+    wait_ready
+    ctl put still fits
+    fill_until_refused node1 20
+}
