@@ -20,6 +20,7 @@ static const unsigned repeats[CAUSES] = {
     [CAUSE_MEMBER_FLUSH_HANGS] = TOPIC_ABSENT | TOPIC_DISK,
     [CAUSE_MEMBER_DIVERGED] = TOPIC_DIGEST,
     [CAUSE_MEMBER_DAMAGED] = TOPIC_DAMAGE,
+    [CAUSE_STATE_WITHOUT_SOURCE] = TOPIC_DAMAGE,
 };
 
 /* ---- reading ---- */
@@ -138,8 +139,9 @@ static bool is_repetition(const struct doctor *d, const struct problem *p)
     case CAUSE_DETACHED: return doctor_is_detached(d); /* see doctor_examine_shards */
     default: break;
     }
+    const char *name = p->cause == CAUSE_STATE_WITHOUT_SOURCE ? d->status.leader : p->member;
     for (uint32_t i = 0; i < d->status.member_count; i++)
-        if ((d->told[i] & repeats[p->cause]) && strcmp(d->status.members[i].name, p->member) == 0)
+        if ((d->told[i] & repeats[p->cause]) && strcmp(d->status.members[i].name, name) == 0)
             return true;
     return false;
 }

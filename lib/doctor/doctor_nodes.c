@@ -34,6 +34,11 @@ static const char move_advice[] = "move the member to another disk";
 static const char heal_advice[] =
     "it repairs itself, unless it runs with --heal off; start the members that are down, and "
     "look for disk errors in the system log";
+static const char salvage_advice[] = "no member can be added. Stop @, and keep its data directory "
+                                     "DIR. To see what can be saved, run: "
+                                     "raftkv-check recover --salvage DIR. Then repeat that with "
+                                     "--write NEWDIR, or restore a backup; see "
+                                     "SALVAGING DAMAGED DATA in raftkv-operations(7)";
 static const char diverged_advice[] =
     "its data differs from the majority's, and it fetches theirs as soon as a majority has "
     "confirmed "
@@ -395,7 +400,8 @@ static bool ask_checks(struct doctor *d, const struct sighting *s, struct proble
 
 static void report_check(struct doctor *d, const char *name, const struct problem *p)
 {
-    const char *advice = advices[p->cause].advice;
+    const bool alone = p->cause == CAUSE_STATE_WITHOUT_SOURCE && d->status.member_count == 1;
+    const char *advice = alone ? salvage_advice : advices[p->cause].advice;
     doctor_find(d, p->cause, name, p->text, advice ? advice : "see its log for details");
 }
 

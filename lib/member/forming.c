@@ -529,7 +529,7 @@ int forming_describe(struct member *me, struct buf *out)
 {
     const struct forming *f = me->forming;
     bool any = false;
-    if (heal_withholds_service(me))
+    if (heal_refuses_clients(me))
         return heal_describe_task(me, out);
     if (!f) {
         buf_append_str(out, me->dropin ? dropin_describe(me) : "starting");

@@ -10,12 +10,23 @@
 
 /* ---- admission ---- */
 
+/* No other member can serve the request, and no repair will come, so clients are not to try again. */
+static int refuse_for_good(const struct member *me, struct err *err)
+{
+    struct buf why;
+    buf_init(&why, 4096);
+    heal_describe_task(me, &why);
+    err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED, "%s", (const char *)why.data);
+    buf_release(&why);
+    return ERR_CORRUPT;
+}
+
 static int refuse_while_forming(struct member *me, struct err *err)
 {
     struct buf why;
     buf_init(&why, 4096);
     forming_describe(me, &why);
-    err_set(err, ERR_NO_LEADER, "%s%s", heal_withholds_service(me) ? "" : "no cluster yet: ",
+    err_set(err, ERR_NO_LEADER, "%s%s", heal_refuses_clients(me) ? "" : "no cluster yet: ",
             why.len > 0 ? (char *)why.data : "");
     buf_release(&why);
     return ERR_NO_LEADER;
@@ -28,8 +39,8 @@ int member_admit(struct member *me, unsigned access, const struct api_caller *ca
         return err_set(err, ERR_WRONG_CLUSTER, "this is cluster %s, not %.40s", me->site.cluster,
                        caller->cluster);
     }
-    if ((!me->replica || heal_withholds_service(me)) && !(access & API_BEFORE_CLUSTER))
-        return refuse_while_forming(me, err);
+    if ((!me->replica || heal_refuses_clients(me)) && !(access & API_BEFORE_CLUSTER))
+        return heal_has_halted_alone(me) ? refuse_for_good(me, err) : refuse_while_forming(me, err);
     if (dropin_closed(me) && !(access & API_BEFORE_CLUSTER))
         return err_set(err, ERR_NO_LEADER, "not serving yet: %s", dropin_describe(me));
     if (!me->faults && (access & API_NEEDS_FAULTS)) {
@@ -49,6 +60,11 @@ bool member_explain(const struct member *me, const struct api_error *e, struct a
     char why[512];
     if (e->code == ERR_UPGRADE_PENDING && upgrade_awaited(me)) {
         api_error_set(out, ERR_NO_LEADER, e->outcome, "the new cluster is not ready yet");
+        return true;
+    }
+    if (e->code == ERR_NO_LEADER && heal_has_halted_alone(me)) { /* it was admitted before that */
+        refuse_for_good(me, &err);
+        api_error_from(out, &err, e->outcome);
         return true;
     }
     if (e->code != ERR_NO_LEADER || !me->replica ||
@@ -76,8 +92,10 @@ static struct failure failure_if(bool fails, int cause, const char *text)
 static struct failure not_open(const struct member *me)
 {
     if (heal_is_unrepaired(me))
-        return (struct failure){CAUSE_STATE_WITHOUT_SOURCE, MEMBER_UNREPAIRED};
-    if (heal_withholds_service(me))
+        return (struct failure){CAUSE_STATE_WITHOUT_SOURCE, heal_has_halted_alone(me)
+                                                                ? MEMBER_HALTED_ALONE
+                                                                : MEMBER_UNREPAIRED};
+    if (heal_refuses_clients(me))
         return (struct failure){CAUSE_REPAIRING, MEMBER_REPAIRING};
     if (dropin_closed(me))
         return (struct failure){CAUSE_NOT_OPEN, dropin_describe(me)};
@@ -166,11 +184,11 @@ static void describe_checks(struct member *me, const struct health_verdict *v, s
 {
     char why[LIMIT_URL_BYTES + 600];
     struct buf forming;
-    if (!me->replica || heal_withholds_service(me)) {
+    if (!me->replica || heal_refuses_clients(me)) {
         buf_init(&forming, API_REPORT_BYTES);
         const int cause = forming_describe(me, &forming);
         problems_add_check(out, PROBLEM_FAILURE, cause,
-                           heal_withholds_service(me) ? "repair" : "cluster", "%s",
+                           heal_refuses_clients(me) ? "repair" : "cluster", "%s",
                            forming.data ? (const char *)forming.data : "");
         buf_release(&forming);
         if (me->replica)

@@ -205,8 +205,8 @@ bool joining_lacks_users(const struct member *me)
 {
     if (!me->options.tls && !me->options.etcd)
         return false;
-    if (!me->replica || heal_withholds_service(me))
-        return me->forming != NULL || heal_withholds_service(me);
+    if (!me->replica || heal_refuses_clients(me))
+        return me->forming != NULL || heal_refuses_clients(me);
     raft_index applied = replica_applied_index(me->replica),
                removed = raft_removed_index(replica_raft(me->replica));
     return applied < me->joining.listed && (removed == 0 || applied < removed);

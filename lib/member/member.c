@@ -169,7 +169,7 @@ static void second_passed(void *argument)
     archives_poll(me->archives, now_us);
     space_poll(me, now_us);
     if (me->replica && raft_leader_ready(replica_raft(me->replica)) && !me->expired_asked &&
-        !replica_installing(me->replica) && !heal_withholds_service(me)) {
+        !replica_installing(me->replica) && !heal_refuses_clients(me)) {
         me->expired_asked = true;
         me->expired.work.done = expired_known;
         me->expired.owner = me;
@@ -198,8 +198,7 @@ static kv_version site_applied(const struct api_site *site)
     const struct state_header *h = me->replica ? replica_header(me->replica) : NULL;
     /* The version of an incomplete copy may be its own, which says nothing about the source. That of a cluster
      * which is not open yet may fall. */
-    return h && h->mirror_role != MIRROR_COPYING && !dropin_closed(me) &&
-                   !heal_withholds_service(me)
+    return h && h->mirror_role != MIRROR_COPYING && !dropin_closed(me) && !heal_refuses_clients(me)
                ? replica_applied_version(me->replica)
                : 0;
 }

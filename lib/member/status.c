@@ -251,7 +251,7 @@ void member_describe(struct member *me, raft_index digest_at, struct api_node *d
         out.diverged = replica_diverged(me->replica);
         describe_members(me, &out);
     }
-    out.repairing = heal_withholds_service(me);
+    out.repairing = heal_refuses_clients(me);
     out.damaged = heal_state_is_damaged(me);
     out.digest_index = machine.flushed;
     out.digest = machine.digest.rows;

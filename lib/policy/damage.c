@@ -10,8 +10,9 @@ static bool is_repairable(const struct damage_facts *f)
            (f->finding == FINDING_DAMAGED || f->finding == FINDING_DIVERGED);
 }
 
-/* A member that has opened its state stays for its vote, even if it will never apply an entry again. The core makes the
- * leader resign whose state is not usable or has diverged. */
+/* A member that has opened its state stays, even if it will never apply an entry again. Others need its vote, and the only
+ * member would meet the same entry after each restart. The core makes the leader resign whose state is not usable or has
+ * diverged. */
 static enum damage_step step_of(const struct damage_facts *f)
 {
     if (f->extent == EXTENT_ABSENT && !is_repairable(f))
@@ -39,7 +40,7 @@ static int cause_of(const struct damage_facts *f)
  * States go one after another, so that each one that is replaced is a further copy before the next is deleted. */
 static bool may_delete(const struct damage_facts *f)
 {
-    return f->finding == FINDING_DAMAGED && !f->awaits_its_turn &&
+    return f->finding == FINDING_DAMAGED && !f->is_hidden && !f->awaits_its_turn &&
            (f->is_confirmed || f->extent != EXTENT_USABLE || f->is_unwritable);
 }
 

@@ -29,7 +29,8 @@ enum damage_permission {
     REPAIRS_PERMITTED,
     REPAIRS_OFF,        /* by --heal off */
     REPAIRS_EXHAUSTED,  /* by --heal-limit */
-    REPAIRS_IMPOSSIBLE, /* the node has no other members, or is no member itself */
+    REPAIRS_ALONE,      /* the node is the only member */
+    REPAIRS_IMPOSSIBLE, /* it has been removed, or its cluster is still being converted */
     DAMAGE_PERMISSIONS
 };
 
@@ -37,6 +38,7 @@ struct damage_facts {
     enum damage_finding finding; /* not FINDING_NONE unless the state is usable */
     enum damage_extent extent;
     enum damage_permission permission;
+    bool is_hidden; /* it lies on a disk that was not mounted at the start, and may be intact */
     bool is_recent; /* a copy of the live data may not have shown yet whether the damage matters */
     bool has_successor; /* it leads, and a sound voter could take over */
     bool has_source;    /* another member seems to have a sound state */

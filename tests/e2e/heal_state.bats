@@ -327,6 +327,37 @@ restart_continues() {
     has_cold node1
 }
 
+@test "a linked state whose disk is mounted during its repair stays on that disk" {
+    three_filled --trailing-entries 0
+    local name dir disk=$BATS_TEST_TMPDIR/disk target=kv-state-0123456789abcdef
+    dir=$(data_dir_of node1)
+    log_compacted node1 100
+    for name in node1 node2 node3; do stop_node "$name"; done
+    mkdir "$disk" "$disk.hidden"
+    mv "$dir/kv.1.db" "$disk.hidden/$target"
+    rm -f "$dir"/kv.1.db-*
+    ln -s "$disk/$target" "$dir/kv.1.db"
+    restart_node node1
+    awaited node1 'repair waits'
+    mv "$disk.hidden/$target" "$disk"
+    for name in node2 node3; do restart_node "$name"; done
+    repaired node1
+    has_cold node1
+    assert [ -s "$disk/$target" ]
+    assert_equal "$(find "$dir" -lname "*/$target")" '' # it would be deleted with the folder damaged
+    logged node1 "former state kept .*$target"
+}
+
+@test "a repair record that cannot be stored is reported once, and the repair goes on" {
+    three_filled --scrub-interval 0
+    cooled node2
+    mkdir "$(data_dir_of node2)/raftkv.repairs.new"
+    damage_cold node2
+    run ! has_cold node2
+    repaired node2
+    assert_equal "$(grep -c 'repair record not stored .*raftkv.repairs' "$(log_of node2)")" 1
+}
+
 @test "a damaged state of another member is refused" {
     three_filled --scrub-interval 0
     local name

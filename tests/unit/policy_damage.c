@@ -3,14 +3,14 @@
 #include "lib/policy/damage.h"
 #include "tests/unit/tap.h"
 
-enum { FLAGS = 6, STEPS = STEP_EXIT + 1 };
+enum { FLAGS = 7, STEPS = STEP_EXIT + 1 };
 
 static const char *const rules[] = {
     "a sound member just continues",
     "a state with a commit conflict is never repaired",
     "no state is repaired without permission",
     "a member that can serve never exits",
-    "a member that has opened its state keeps its vote, if there is a cluster that needs it",
+    "a member that has opened its state keeps its vote, and stays even if it is the only member",
     "a member without a state runs only to be repaired",
     "a state that serves nobody is repaired at once, if it may be",
     "a damaged leader hands over rather than being repaired, even without permission",
@@ -19,6 +19,7 @@ static const char *const rules[] = {
     "only a damaged state is deleted, and only during its repair",
     "a state that can be used and written is deleted only for a confirmed one",
     "states are deleted in turn",
+    "a state on a disk that was not mounted is never deleted",
     "a lack of space never blocks the repair of the first member that cannot go on",
     "a repair is promised only if it is permitted and has a source",
     "damage is always reported, and stopped repairs as such",
@@ -53,7 +54,8 @@ static void check(const struct damage_facts *f)
         implies(v.may_delete, damaged && repairs),
         implies(v.may_delete && usable && !f->is_unwritable, f->is_confirmed),
         implies(v.may_delete, !f->awaits_its_turn),
-        implies(damaged && repairs && !f->awaits_its_turn &&
+        implies(v.may_delete, !f->is_hidden),
+        implies(damaged && repairs && !f->awaits_its_turn && !f->is_hidden &&
                     (f->is_confirmed || !usable || f->is_unwritable),
                 v.may_delete),
         (v.cause == CAUSE_STATE_DAMAGED) == (damaged && permitted && f->has_source),
@@ -80,6 +82,7 @@ int main(void)
             .is_confirmed = n & 8,
             .awaits_its_turn = n & 16,
             .is_unwritable = n & 32,
+            .is_hidden = n & 64,
         };
         if (f.finding != FINDING_NONE || f.extent == EXTENT_USABLE)
             check(&f);

@@ -110,7 +110,7 @@ void dropin_surveyed(struct dropin *d)
         bootstrap_surveyed(d);
         return;
     }
-    if (heal_withholds_service(d->member))
+    if (heal_refuses_clients(d->member))
         return;
     if (dropin_closed(d->member))
         conversion_surveyed(d);
@@ -143,7 +143,7 @@ static void timer_due(void *dropin)
         return;
     if (!me->replica) {
         bootstrap_turn(d);
-    } else if (member_paused(me) || heal_withholds_service(me)) {
+    } else if (member_paused(me) || heal_refuses_clients(me)) {
         busy = true;
     } else if (dropin_closed(me)) {
         conversion_turn(d);

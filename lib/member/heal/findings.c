@@ -91,7 +91,9 @@ void heal_state_unusable(struct member *me, enum damage_extent extent, const str
         return;
     if (err)
         heal_log(LOG_ERROR, "applying halted",
-                 "an entry needs damaged data; this node keeps voting, and serves no clients",
+                 heal_has_halted_alone(me)
+                     ? MEMBER_HALTED_ALONE
+                     : "an entry needs damaged data; this node keeps voting, and serves no clients",
                  err->text);
     replica_halt(me->replica, clock_now_us());
 }
@@ -116,7 +118,7 @@ raft_index heal_log_shed(const struct member *me)
 }
 
 /* A quarantine must survive a restart in every mode, or the member would serve its state and could lose it. */
-static void follow_quarantine(struct healing *h)
+void findings_follow_quarantine(struct healing *h)
 {
     struct member *me = h->member;
     if (!replica_diverged(me->replica))
@@ -126,11 +128,6 @@ static void follow_quarantine(struct healing *h)
         machine_flush_soon(me->machine, replica_applied_index(me->replica));
     }
     findings_store(h);
-}
-
-void heal_snapshot_begins(struct member *me)
-{
-    follow_quarantine(me->healing);
 }
 
 void findings_turn(struct healing *h)
@@ -158,7 +155,7 @@ static void follow_state(struct healing *h)
     findings_turn(h);
     if (m.damage.present || m.unwritable)
         heal_state_damaged(me, "kv.db has failed a check of its pages or its rows");
-    follow_quarantine(h);
+    findings_follow_quarantine(h);
 }
 
 static void follow_log(struct healing *h)
@@ -188,7 +185,7 @@ static enum damage_finding finding_of(const struct repair_record *r)
 static enum damage_permission permission_of(struct healing *h)
 {
     if (!h->possible)
-        return REPAIRS_IMPOSSIBLE;
+        return h->alone ? REPAIRS_ALONE : REPAIRS_IMPOSSIBLE;
     if (h->member->options.heal == MEMBER_HEAL_OFF)
         return REPAIRS_OFF;
     return heal_within_limit(h) ? REPAIRS_PERMITTED : REPAIRS_EXHAUSTED;
@@ -217,6 +214,7 @@ struct damage_verdict findings_judge(struct healing *h)
         .finding = finding_of(&h->record),
         .extent = h->extent,
         .permission = permission_of(h),
+        .is_hidden = h->hidden,
         .is_recent = h->noted_us > 0 && clock_now_us() < h->noted_us + RECENT_US,
         .has_successor = replica && replica_has_successor(replica),
         .has_source = replica && has_source(h->member),
@@ -237,7 +235,7 @@ void findings_poll(struct healing *h, uint64_t now_us)
     struct member *me = h->member;
     h->removed |=
         replica_removed(me->replica) || (h->task == TASK_REPAIR && source_says_removed(h));
-    h->possible = heal_may_fetch(me, replica_membership(me->replica));
+    heal_follow_members(h, replica_membership(me->replica));
     h->serves_alone = replica_single_voter(me->replica) && !has_source(me);
     if (replica_installing(me->replica))
         return;

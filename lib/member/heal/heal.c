@@ -27,13 +27,18 @@ bool heal_needs_state(const struct repair_record *r)
 
 int heal_record(struct healing *h, const struct repair_record *r, struct err *err)
 {
+    struct err why;
     pthread_mutex_lock(&h->mutex);
-    int code = repair_record_write(h->member->dir, r, err);
+    int code = repair_record_write(h->member->dir, r, err ? err : &why);
     if (code == 0) {
         h->record = *r;
         h->recorded = r->need != REPAIR_NOTHING;
     }
     pthread_mutex_unlock(&h->mutex);
+    if (code != 0 && !err && !h->write_failed)
+        heal_log(LOG_ERROR, "repair record not stored",
+                 "after a restart, this node may not know what it has found or repaired", why.text);
+    h->write_failed = code != 0;
     return code;
 }
 
@@ -110,9 +115,11 @@ static bool has_others(const struct member *me, const struct membership *m)
     return m->configuration.count > 1;
 }
 
-bool heal_may_fetch(const struct member *me, const struct membership *m)
+void heal_follow_members(struct healing *h, const struct membership *m)
 {
-    return !me->healing->removed && has_others(me, m) && (!me->dropin || dropin_has_opened(me));
+    const struct member *me = h->member;
+    h->alone = !h->removed && !has_others(me, m);
+    h->possible = !h->removed && !h->alone && (!me->dropin || dropin_has_opened(me));
 }
 
 /* ---- the end of a repair ---- */
@@ -151,9 +158,27 @@ static void keep_damaged(struct healing *h)
     heal_log(LOG_WARN, "state repaired", what, h->record.cause);
 }
 
+/* The disk of a hidden state may have been mounted meanwhile. Nothing deletes a target to which no link leads. */
+static int unlink_hidden(struct healing *h, struct err *err)
+{
+    if (!h->hidden || h->extent != EXTENT_ABSENT)
+        return 0;
+    return kv_link_abandon(h->member->dir, h->record.generation, err);
+}
+
+/* The link goes before the commit point, because a restart would not know that its state was hidden. */
+void heal_snapshot_begins(struct member *me)
+{
+    findings_follow_quarantine(me->healing);
+    (void)unlink_hidden(me->healing, NULL); /* heal_snapshot_committed reports a failure */
+}
+
 int heal_snapshot_committed(struct member *me, struct err *err)
 {
     struct healing *h = me->healing;
+    const int code = unlink_hidden(h, err);
+    if (code != 0)
+        return code;
     if (h->record.need == REPAIR_DAMAGED)
         keep_damaged(h);
     return h->record.need == REPAIR_DIVERGED ? keep_diverged(h, err) : 0;
@@ -183,6 +208,7 @@ void heal_snapshot_installed(struct member *me, raft_id sender, const struct ter
     if (!heal_has_conflict(me))
         findings_forget(h);
     h->extent = EXTENT_USABLE;
+    h->hidden = false;
     if (h->task == TASK_REPAIR && me->replica)
         repair_end(h);
 }
@@ -208,7 +234,9 @@ int heal_resume(struct member *me, struct err *err)
     h->members =
         s->membership_count > 0 ? s->memberships[s->membership_count - 1] : s->snapshot_membership;
     h->removed = s->hard.removed > 0;
-    h->possible = s->has_cluster && !s->unnamed && heal_may_fetch(me, &h->members);
+    if (s->has_cluster && !s->unnamed)
+        heal_follow_members(h, &h->members);
+    h->hidden = kv_link_is_hidden(me->dir, s->kv_generation);
     conflict_recall_terms(h);
     if (r->need != REPAIR_NOTHING && is_obsolete(h)) {
         const bool replaced = r->member_id == s->member_id && r->generation < s->kv_generation;
@@ -268,7 +296,7 @@ bool heal_lacks_state(const struct member *me)
     return me->healing->extent == EXTENT_ABSENT;
 }
 
-bool heal_withholds_service(const struct member *me)
+bool heal_refuses_clients(const struct member *me)
 {
     return heal_holds(me) || heal_lacks_state(me) ||
            (me->replica && replica_withholds_state(me->replica));
@@ -287,6 +315,7 @@ void heal_start(struct member *me)
 void heal_replica_started(struct member *me)
 {
     replaced_recall(me->healing);
+    me->healing->hidden &= heal_lacks_state(me);
     if (heal_lacks_state(me))
         replica_halt(me->replica, clock_now_us());
     if (me->healing->record.need == REPAIR_DIVERGED || heal_has_conflict(me))

@@ -25,7 +25,7 @@ int heal_take_state_error(struct member *me, struct err *err);
 /* Returns whether this run only gives up a damaged log. It then has no replica, and ends with a restart or an error. */
 bool heal_holds(const struct member *me);
 bool heal_lacks_state(const struct member *me); /* no file of it is open */
-bool heal_withholds_service(
+bool heal_refuses_clients(
     const struct member *me);       /* it serves no clients until a repair has ended */
 void heal_start(struct member *me); /* in place of the replica, if heal_holds */
 void heal_called_from(struct member *me, const char *url); /* a member of its cluster is there */
@@ -98,11 +98,14 @@ uint64_t heal_expendable_bytes(struct member *me, raft_id sender);
 
 /* ---- reports ---- */
 
-int heal_describe_task(const struct member *me, struct buf *out); /* if heal_withholds_service */
+int heal_describe_task(const struct member *me, struct buf *out); /* if heal_refuses_clients */
 void heal_state_damaged(struct member *me, const char *cause);    /* records a finding */
 bool heal_state_is_damaged(const struct member *me);
 #define MEMBER_UNREPAIRED "this node cannot use its state, and only votes"
 bool heal_is_unrepaired(const struct member *me); /* that is so, and no repair is in progress */
+#define MEMBER_HALTED_ALONE                                                                        \
+    "the only member cannot apply an entry, and needs raftkv-check recover --salvage or a restore"
+bool heal_has_halted_alone(const struct member *me);
 /* Adds a warning of /readyz for each finding, and for the repairs of the last day. */
 void heal_describe(const struct member *me, struct problems *checks);
 void heal_stats(const struct member *me, struct member_stats *out);

@@ -126,12 +126,15 @@ struct healing {
     pthread_mutex_t mutex;
     struct repair_record record;
     bool recorded;     /* its `need` is on the disk */
+    bool write_failed; /* the last write of it has failed, and that has been logged */
     uint64_t noted_us; /* when that was found; 0: in an earlier run */
     enum damage_extent extent;
     bool unwritable;          /* see struct damage_facts */
+    bool hidden;              /* likewise */
     struct err failure;       /* why the state is not usable */
     bool removed;             /* it knows that it is no member, or a leader has not listed it */
     atomic_bool possible;     /* it has other members, from which it could take a state */
+    atomic_bool alone;        /* it is the only member */
     atomic_bool serves_alone; /* it is the only voter, and no learner could serve a read */
     atomic_bool read_failed;  /* a client has needed the damaged data */
     char read_cause[ERR_TEXT_BYTES]; /* written under the mutex, before `read_failed` is set */
@@ -159,14 +162,15 @@ struct healing {
 };
 
 /* ---- heal.c ---- */
-/* Takes `r` for the record, and stores it. */
+/* Takes `r` for the record, and stores it. A failure changes nothing, and is logged if `err` is NULL. */
 int heal_record(struct healing *h, const struct repair_record *r, struct err *err);
 /* Returns false, and logs why, if the repairs of the last day have reached --heal-limit. */
 bool heal_within_limit(struct healing *h);
 /* Ends the task. The node starts again unless `r` cannot be stored. */
 void heal_restart_with(struct healing *h, const struct repair_record *r);
 void heal_discard_kept(struct healing *h); /* the files in damaged/ */
-bool heal_may_fetch(const struct member *me, const struct membership *m);
+void heal_follow_members(struct healing *h,
+                         const struct membership *m);            /* sets `possible` and `alone` */
 int heal_explain_exit(const struct healing *h, struct err *err); /* adds why it is not repaired */
 bool heal_needs_state(const struct repair_record *r);
 
@@ -182,6 +186,7 @@ void findings_forget(struct healing *h); /* the need has ended */
 struct damage_verdict findings_judge(struct healing *h);
 bool findings_go_on_without_state(struct healing *h,
                                   const struct repair_record *r); /* on any thread */
+void findings_follow_quarantine(struct healing *h);
 void findings_turn(struct healing *h);
 void findings_poll(struct healing *h, uint64_t now_us);
 

@@ -36,7 +36,9 @@ int heal_describe_task(const struct member *me, struct buf *out)
     const char *doing =
         h->task != TASK_NONE ? h->doing : "it applies the entries after the new state";
     if (heal_is_unrepaired(me)) {
-        buf_printf(out, MEMBER_UNREPAIRED ": %s", h->failure.text);
+        buf_printf(out, "%s: %s",
+                   heal_has_halted_alone(me) ? MEMBER_HALTED_ALONE : MEMBER_UNREPAIRED,
+                   h->failure.text);
         return CAUSE_STATE_WITHOUT_SOURCE;
     }
     buf_printf(out, "this node is repairing its %s: %s", heal_holds(me) ? "log" : "state", doing);
@@ -46,6 +48,12 @@ int heal_describe_task(const struct member *me, struct buf *out)
 bool heal_is_unrepaired(const struct member *me)
 {
     return me->healing->task == TASK_NONE && me->healing->extent != EXTENT_USABLE;
+}
+
+bool heal_has_halted_alone(const struct member *me)
+{
+    return me->replica && heal_is_unrepaired(me) &&
+           replica_membership(me->replica)->configuration.count == 1;
 }
 
 bool heal_state_is_damaged(const struct member *me)
@@ -70,7 +78,7 @@ void heal_describe(const struct member *me, struct problems *checks)
     const struct healing *h = me->healing;
     const uint64_t today = repair_record_today(&h->record, clock_wall_ms());
     char device[DAMAGED_DEVICE_BYTES];
-    if (me->replica && heal_state_is_damaged(me)) {
+    if (me->replica && heal_state_is_damaged(me) && !heal_has_halted_alone(me)) {
         const int prospect = findings_judge(me->healing).cause;
         problems_add_check(checks, PROBLEM_WARNING, prospect, "damage",
                            "its state is damaged (%s); %s", h->record.cause,
@@ -79,7 +87,7 @@ void heal_describe(const struct member *me, struct problems *checks)
                                : prospects[prospect]);
     }
     replaced_describe(h, checks);
-    if (h->task == TASK_REPAIR && !heal_withholds_service(me))
+    if (h->task == TASK_REPAIR && !heal_refuses_clients(me))
         problems_add_check(checks, PROBLEM_WARNING,
                            h->doing_cause != CAUSE_NONE ? h->doing_cause : CAUSE_REPAIRING,
                            "repair", "this node is repairing its state: %s", h->doing);

@@ -101,14 +101,29 @@ static int latest_target(struct data_dir *dir, char **target, struct err *err)
     return linked ? data_dir_resolve(dir, link.name, "", target, err) : 0;
 }
 
-uint64_t kv_link_free_bytes(const struct data_dir *dir, uint64_t generation)
+/* Returns NULL for a state in the data directory. */
+static char *target_of(const struct data_dir *dir, uint64_t generation)
 {
     char name[KV_NAME_BYTES], *target = NULL;
-    struct statvfs v;
-    uint64_t bytes = 0;
     kv_file_name(generation, name);
     if (kv_link_exists(dir, name))
         data_dir_resolve(dir, name, "", &target, NULL);
+    return target;
+}
+
+bool kv_link_is_hidden(const struct data_dir *dir, uint64_t generation)
+{
+    char *target = target_of(dir, generation);
+    const bool hidden = target && !disk_is_there(target);
+    mem_free(target);
+    return hidden;
+}
+
+uint64_t kv_link_free_bytes(const struct data_dir *dir, uint64_t generation)
+{
+    char *target = target_of(dir, generation);
+    struct statvfs v;
+    uint64_t bytes = 0;
     char *parent = target && disk_is_there(target) ? parent_of(target) : NULL;
     if (parent && statvfs(parent, &v) == 0)
         bytes = (uint64_t)v.f_bavail * v.f_frsize;
@@ -169,7 +184,7 @@ int kv_link_sync(struct data_dir *dir, const char *name, struct err *err)
     return code;
 }
 
-/* A relative link would lead elsewhere from another directory, so it is made anew. */
+/* A relative link would lead elsewhere from another directory, so a new one is made. */
 int kv_link_move(struct data_dir *dir, const char *from, const char *to, struct err *err)
 {
     char *target = NULL;
@@ -181,6 +196,21 @@ int kv_link_move(struct data_dir *dir, const char *from, const char *to, struct 
 }
 
 /* ---- deleting ---- */
+
+int kv_link_abandon(struct data_dir *dir, uint64_t generation, struct err *err)
+{
+    char name[KV_NAME_BYTES], *target = target_of(dir, generation);
+    kv_file_name(generation, name);
+    int code = kv_link_exists(dir, name) ? data_dir_unlink(dir, name, err) : 0;
+    code = code ? code : data_dir_sync(dir, err);
+    if (code == 0 && target)
+        log_warn(
+            "former state kept",
+            "target=\"%s\" what=\"it was missing at the start, and stays until you delete it\"",
+            target);
+    mem_free(target);
+    return code;
+}
 
 static int stop_at_successor(void *stem, const char *name)
 {

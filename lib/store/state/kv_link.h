@@ -18,6 +18,11 @@
 /* Returns the free space on the disk of this state, where its successor will lie too. Any thread may call it. */
 uint64_t kv_link_free_bytes(const struct data_dir *dir, uint64_t generation);
 
+/* Returns whether this state is a link whose target may lie on a disk that is not mounted. */
+bool kv_link_is_hidden(const struct data_dir *dir, uint64_t generation);
+/* Removes the link of this state, if it has one, and leaves the target for the operator. */
+int kv_link_abandon(struct data_dir *dir, uint64_t generation, struct err *err);
+
 /* ---- for lib/store ---- */
 
 bool kv_link_exists(const struct data_dir *dir, const char *name);  /* it may lack its target */

@@ -1,5 +1,5 @@
 # shellcheck shell=sh
-# A removed member cannot return, so its pod starts anew when the StatefulSet grows again. The former data is kept,
+# A removed member cannot return, so its pod starts empty when the StatefulSet grows again. The former data is kept,
 # because the other members may have lost theirs since.
 set -eu
 [ -e removed ] || exit 0
