@@ -1,13 +1,15 @@
 /*
  * Declarations shared by the parts of doctor.
  *
- *   doctor.c          the report, and the checks of the cluster as a whole
- *   doctor_health.c   the problems in the leader's /health
- *   doctor_nodes.c    the checks of each endpoint and each member
- *   doctor_majority.c the check whether only a recovery helps
- *   doctor_zones.c    the checks of how the voters are spread over zones
- *   doctor_mirror.c   the checks of a mirror
- *   doctor_shards.c   the checks of a sharded store
+ *   doctor.c            the report, and the checks of the cluster as a whole
+ *   doctor_health.c     the problems in the leader's /health
+ *   doctor_sightings.c  which node answers at each endpoint and each member's URL
+ *   doctor_nodes.c      the checks of each endpoint and each member
+ *   doctor_readiness.c  the checks in a node's /readyz, and their advice
+ *   doctor_majority.c   the check whether only a recovery helps
+ *   doctor_zones.c      the checks of how the voters are spread over zones
+ *   doctor_mirror.c     the checks of a mirror
+ *   doctor_shards.c     the checks of a sharded store
  *
  * A finding is one reported problem: its cause, its subject, a description, and advice.
  */
@@ -124,6 +126,25 @@ bool doctor_describe_mirror(const struct doctor *d, struct err *text);
 
 /* ---- doctor_nodes.c ---- */
 
+void doctor_examine_members(struct doctor *d);
+void doctor_examine_endpoints(struct doctor *d);
+
+/* ---- doctor_readiness.c ---- */
+
+const char *doctor_advice(int cause); /* for a check of /readyz; NULL if there is none */
+/* Adds the failures and warnings of /readyz?verbose. Returns false, and sets `err`, if the node does not answer. */
+bool doctor_ask_checks(struct doctor *d, const struct sighting *s, struct problems *checks,
+                       struct err *err);
+const struct problem *doctor_failure_of(const struct problems *checks,
+                                        const char *check); /* or NULL */
+/* Returns whether the leader says that this member lacks the space for a snapshot. */
+bool doctor_needs_help(const struct doctor *d, const char *name);
+void doctor_report_check(struct doctor *d, const char *name, const struct problem *p);
+void doctor_report_failures(struct doctor *d, uint32_t member, const struct problems *checks);
+void doctor_report_warnings(struct doctor *d, uint32_t member, const struct problems *checks);
+
+/* ---- doctor_sightings.c ---- */
+
 typedef int doctor_question(struct client *c, size_t endpoint, const char *path,
                             struct client_reply *reply, struct err *err);
 /* Sends a GET and leaves the reply in d->reply. Retries briefly if a load balancer routes the
@@ -136,8 +157,11 @@ int doctor_ask(struct doctor *d, const struct sighting *s, doctor_question *ask,
 int doctor_survey(struct doctor *d, struct err *err);
 /* Returns where the member answers: at its own URL, or else at an endpoint. NULL if neither. */
 const struct sighting *doctor_locate(const struct doctor *d, uint32_t member);
-void doctor_examine_members(struct doctor *d);
-void doctor_examine_endpoints(struct doctor *d);
+const struct sighting *doctor_endpoint_at(const struct doctor *d, const char *url); /* or NULL */
+const char *doctor_url_of(const struct sighting *s);
+const char *doctor_address_of(const struct doctor *d, uint32_t member);
+bool doctor_is_foreign(const struct doctor *d, const struct sighting *s); /* of another cluster */
+bool doctor_is_member(const struct doctor *d, const struct sighting *s, uint32_t member);
 
 /* ---- doctor_shards.c ---- */
 
