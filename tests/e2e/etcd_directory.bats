@@ -129,7 +129,11 @@ make_unreadable() { ln -sf /proc/self/mem "$1"; }
 
 @test "an unreadable record or half of the seal is written again, and hides no emptied member" {
     local files file
-    convert
+    flags=(--initial-cluster="$(initial_cluster m1)")
+    starts m1 "${flags[@]}"
+    data=$(data_dir_of m1)
+    at m1 put key new
+    stop_node m1
     for files in proxy/raftkv-origin proxy/raftkv-seal member/wal/raftkv-seal.wal 'proxy/* member/wal/raftkv-*'; do
         # shellcheck disable=SC2086 # patterns
         (cd "$data" && for file in $files; do make_unreadable "$file"; done)
