@@ -3,6 +3,8 @@
 load helper
 load api
 load cluster
+load etcd
+load dropin
 load heal
 
 # The log is compacted, so that only the state has the value.
@@ -78,4 +80,19 @@ salvaged() {
     restart_node node1
     wait_ready
     assert_equal "$(ctl get k001500-leased)" LEASED-VALUE
+}
+
+@test "the only member of raftkv-etcd halts too, and its clients learn the cause" {
+    start_members 1
+    make_cold
+    etcd_ctl_at m1 put cold <"$COLD"
+    stop_node m1
+    overwrite COLD-VALUE "$(data_dir_of m1)"/raftkv/kv.*.db
+    restart_node m1
+    wait_healthy m1
+    run ! etcd_ctl_at m1 put --prev-kv cold new
+    run ! etcd_ctl_at m1 get other
+    assert_output --regexp 'recover --salvage.*page [0-9]+ is damaged'
+    run ! etcd_ctl_at m1 endpoint health
+    stop_node m1
 }
