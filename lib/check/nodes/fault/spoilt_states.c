@@ -67,7 +67,7 @@ static bool spoil_pages(struct node *n, bool (*wanted)(const uint8_t *page))
     for (off_t at = 0; pread(fd, page, sizeof(page), at) == PAGE_BYTES; at += PAGE_BYTES) {
         if (!wanted(page))
             continue;
-        page[PAGE_BYTES / 2] ^= 1;
+        page[0] ^= 1;
         ASSERT(pwrite(fd, page, sizeof(page), at) == PAGE_BYTES);
         tell("fault", "%s: the page at %lld has a flipped bit", path, (long long)at);
         d->present = true;
@@ -89,6 +89,8 @@ static void lose_most_states(struct node *first)
     for (struct node *n = first; n < first + MEMBERS; n++) {
         rollback_insist(n, &ready, "is not repaired, although its damaged state could make room");
         rollback_insist(n, &has_paid, "lacks a write");
+        if (n != first)
+            rollback_insist(n, &repaired, "has not counted its repair");
     }
 }
 
