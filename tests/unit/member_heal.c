@@ -477,6 +477,34 @@ static void replaced_state_is_kept(void)
     finish();
 }
 
+/* The member starts while the disk of its linked state is not mounted, and the disk comes back during the repair. */
+static void hide_state(void)
+{
+    struct member *me = begin(3);
+    struct err err = damage;
+    REQUIRE(unlink(path_of("kv.1.db")) == 0 && symlink("mounted", path_of("kv.1.db")) == 0);
+    me->replica = NULL;
+    REQUIRE(heal_resume(me, &err) == 0 && heal_take_state_error(me, &err) == 0);
+    me->replica = rig_replica(w.rig, SELF);
+    heal_replica_started(me);
+    write_file("mounted");
+    REQUIRE(run(BRIEFLY_S) == LEADER);
+}
+
+static void hidden_state_is_kept(void)
+{
+    hide_state();
+    CHECK(!makes_room(LEADER, 1, SNAPSHOT_RESERVE));
+    hide_state();
+    heal_snapshot_begins(&w.me);
+    CHECK(count_files("kv.1.db") == 0 && count_files("mounted") == 1);
+    finish();
+    hide_state();
+    CHECK_EQ(heal_snapshot_committed(&w.me, NULL), 0);
+    CHECK(access(path_of(DAMAGED_FOLDER "/kv.1.db"), F_OK) != 0 && count_files("mounted") == 1);
+    finish();
+}
+
 static void diverged_state_survives_crash(void)
 {
     struct member *me = begin_repair("a.a", REPAIR_DIVERGED);
@@ -777,6 +805,7 @@ static const struct test_case cases[] = {
     {"room is made only by a damaged state, and in turn", room_needs_the_verdict},
     {"room is made only after the finding is stored", room_needs_a_stored_finding},
     {"a replaced state is kept", replaced_state_is_kept},
+    {"a state that an unmounted disk has hidden is kept", hidden_state_is_kept},
     {"a diverged state survives a crash in its replacement", diverged_state_survives_crash},
     {"a diverged state survives a failure to rename it", diverged_state_survives_failed_rename},
     {"a finding is stored before a snapshot is taken", finding_is_stored_before_snapshot},

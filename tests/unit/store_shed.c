@@ -6,9 +6,12 @@
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
 #include "lib/store/fault/test_vfs.h"
+#include "lib/store/log/log_dir.h"
 #include "lib/store/log/log_end.h"
 #include "lib/store/log/log_shed.h"
 #include "lib/store/sqlite/sqlite_util.h"
+#include "lib/store/sqlite/wal_scan.h"
+#include "lib/store/store_internal.h"
 #include "tests/unit/store.h"
 #include "tests/unit/tap.h"
 
@@ -23,6 +26,7 @@ struct shape {
     raft_index applied, last;
     raft_term state_term; /* TERM if it is 0 */
     bool killed;          /* so that the entries lie in the WAL */
+    bool unclustered;
 };
 
 static void state_make(struct store_file *f, const struct shape *shape)
@@ -55,7 +59,7 @@ static const char *make(struct shape shape)
             entries[i] = store_entry(++last, TERM, ENTRY_BYTES);
         const struct log_write w = {.hard_state = last == APPEND,
                                     .hard = {.term = TERM, .vote = VOTE},
-                                    .set_cluster = last == APPEND,
+                                    .set_cluster = last == APPEND && !shape.unclustered,
                                     .cluster_id = cluster,
                                     .entries = entries,
                                     .entry_count = APPEND,
@@ -321,6 +325,73 @@ static void test_wals(void)
            "the WAL of a segment is corrected too");
 }
 
+/* A guess would add a second wrong bit to the page. */
+static bool adds_no_wrong_bit(const char *member, uint64_t bit)
+{
+    const char *dir = copy_of(member), *wal = "raft.db-wal";
+    const uint64_t page = frame_at((bit / 8 - frame_at(0)) / FRAME) + FRAME - PAGE;
+    size_t len, wrong = 0;
+    store_flip_bit(dir, wal, bit);
+    must(corrects(dir));
+    uint8_t *before = contents(member, wal, &len), *after = contents(dir, wal, &len);
+    for (uint64_t at = page; at < page + PAGE; at++)
+        wrong += before[at] != after[at] && at != bit / 8;
+    mem_free(before);
+    mem_free(after);
+    return wrong == 0;
+}
+
+static int spoil_first_frame(void *dir, uint64_t offset, const void *data, size_t len,
+                             struct err *err)
+{
+    (void)data;
+    (void)len;
+    (void)err;
+    if (offset == 0)
+        store_flip_bit(*(const char **)dir, "raft.db-wal", (frame_at(0) + PAGE / 2) * 8);
+    return 0;
+}
+
+static void test_corrected_copy(void)
+{
+    const struct shape killed = {STATE_FORMAT_4, .applied = 42, .last = 60, .killed = true};
+    const char *member = make(killed), *wal = "raft.db-wal", *dir;
+    const uint64_t bit = (entry_offset(member, wal, 16) / 4 + 1) * 32;
+    const uint64_t bytes = store_file_bytes(member, wal);
+    char path[PATH_BYTES];
+    ok(adds_no_wrong_bit(member, bit + 31),
+       "a bit that is one of several suspects is left as it is");
+
+    store_flip_bit(dir = copy_of(member), wal, bit);
+    snprintf(path, sizeof(path), "%s/%s", dir, wal);
+    is_i64(wal_correct(path, PAGE, spoil_first_frame, (void *)&dir, NULL), ERR_NOT_FOUND,
+           "damage that appears during the copy gets no valid checksums");
+
+    store_flip_bit(dir = copy_of(member), wal, bit);
+    void *remains = mem_zalloc(2 * bytes);
+    store_write_file(dir, "raft.db" LOG_MENDED_SUFFIX, remains, 2 * bytes);
+    mem_free(remains);
+    ok(corrects(dir) && store_file_bytes(dir, wal) <= bytes, "nothing of an earlier copy remains");
+
+    struct data_dir *d;
+    store_flip_bit(dir = copy_of(member), wal, bit);
+    must(data_dir_open(dir, &d, NULL) == 0 && log_mend_wals(d, NULL) == 0);
+    must(test_vfs_rules("* any powerloss", NULL) == 0 && data_dir_sync(d, NULL) != 0);
+    data_dir_close(d);
+    test_vfs_restart();
+    ok(!corrects(dir) && start(dir, &killed) == WHOLE, "the copy outlasts a power loss");
+}
+
+static int shed_again(const char *path)
+{
+    struct data_dir *dir;
+    raft_index base;
+    must(data_dir_open(path, &dir, NULL) == 0);
+    const int code = log_shed(dir, "n", &base, NULL);
+    data_dir_close(dir);
+    return code;
+}
+
 static void test_state(void)
 {
     const struct shape ahead = {STATE_FORMAT_4, .applied = 64, .last = 60};
@@ -331,6 +402,10 @@ static void test_state(void)
     is_i64(start(dir, &single), REFUSED, "a state with a damaged value replaces no entry");
     store_flip_bit(dir, "kv.1.db", bit);
     is_i64(start(dir, &single), SHED, "and the attempt has changed nothing");
+    is_i64(shed_again(dir), ERR_CORRUPT, "nor does a state that ends at the log's base");
+    const struct shape loose = {STATE_FORMAT_4, .applied = 42, .last = 60, .unclustered = true};
+    is_i64(start(flip_entry(make(loose), "raft.db", 14), &loose), REFUSED,
+           "nor does one beside a log that names no cluster");
     const struct shape later = {STATE_FORMAT_4, .applied = 60, .last = 60, .state_term = TERM + 1};
     is_i64(start(flip_entry(make(later), "raft.db", 60), &later), REFUSED,
            "nor does a state of a later term than the member's");
@@ -338,6 +413,27 @@ static void test_state(void)
            "nor one that is ahead of the log");
     is_i64(start(flip_entry(make(other), "raft.db", 14), &other), REFUSED,
            "nor one whose last entry has another term");
+}
+
+/* SQLite syncs the name of a new WAL too, but ignores a failure. */
+static void test_name_of_wal(void)
+{
+    const char *member = flip_entry(make(single), "raft.db", 14);
+    bool good = true;
+    for (unsigned after = 0; after < 8; after++) {
+        const char *path = copy_of(member);
+        struct data_dir *dir;
+        raft_index base;
+        char rule[64];
+        snprintf(rule, sizeof(rule), "dir sync error after=%u", after);
+        must(data_dir_open(path, &dir, NULL) == 0 && test_vfs_rules(rule, NULL) == 0);
+        const int code = log_shed(dir, "n", &base, NULL);
+        must(test_vfs_rules("* any powerloss", NULL) == 0 && data_dir_sync(dir, NULL) != 0);
+        data_dir_close(dir);
+        test_vfs_restart();
+        good &= code != 0 || shed_again(path) == ERR_CORRUPT;
+    }
+    ok(good, "a new base outlasts a power loss, whichever sync of the directory has failed");
 }
 
 static void run_sql(const char *dir, const char *sql)
@@ -380,6 +476,10 @@ static void test_hidden_end(void)
     dir = make(single);
     hide_last_row(dir, entry_offset(dir, "raft.db", 60));
     is_i64(start(dir, &single), REFUSED, "nor does a wrong count of rows");
+
+    dir = make(segmented);
+    hide_last_row(dir, entry_offset(dir, "raft.db", 60));
+    is_i64(start(dir, &segmented), REFUSED, "also if the state ends in a segment");
 
     const struct shape before = {STATE_FORMAT_4, .applied = 56, .last = 60};
     dir = make(before);
@@ -472,7 +572,9 @@ int main(void)
     test_rows();
     test_wals();
     test_highest_bits();
+    test_corrected_copy();
     test_state();
+    test_name_of_wal();
     test_hidden_end();
     test_fragments();
     test_random_damage();
