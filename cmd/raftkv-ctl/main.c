@@ -42,7 +42,7 @@ static const char *const modes[] = {"linearizable", "lease", "stale", NULL};
 
 static const char *endpoints;
 static int output = OUTPUT_TEXT;
-static uint64_t timeout_ms = TIMEOUT_DEFAULT_MS;
+static uint64_t timeout_ms; /* 0 unless the user gives one */
 static int consistency = -1;
 static struct opt_each fences;
 
@@ -157,10 +157,11 @@ static int run(const struct program_command *command, int argc, const char *cons
     int code = !online ? 0 : choose_cluster(&err);
     struct ctl c = {.output = (enum ctl_output)output,
                     .endpoints = endpoints,
-                    .timeout_ms = timeout_ms,
+                    .timeout_ms = timeout_ms ? timeout_ms : TIMEOUT_DEFAULT_MS,
                     .command = command};
     struct client_options options = {.endpoints = endpoints,
-                                     .timeout_ms = (uint32_t)timeout_ms,
+                                     .timeout_ms = (uint32_t)c.timeout_ms,
+                                     .follows_progress = timeout_ms == 0,
                                      .consistency = of_ctl->reads_latest ? modes[0]
                                                     : consistency < 0    ? NULL
                                                                          : modes[consistency]};
@@ -188,8 +189,7 @@ static void complete(struct completion *to, const char *what)
     struct err err;
     if (choose_cluster(&err) != 0)
         return;
-    struct ctl c = {.timeout_ms =
-                        timeout_ms == TIMEOUT_DEFAULT_MS ? TIMEOUT_COMPLETE_MS : timeout_ms};
+    struct ctl c = {.timeout_ms = timeout_ms ? timeout_ms : TIMEOUT_COMPLETE_MS};
     struct client_options options = {
         .endpoints = endpoints, .timeout_ms = (uint32_t)c.timeout_ms, .consistency = "stale"};
     if (tls_options_start(endpoints, &err) != 0 || auth_options_start_quietly(&err) != 0 ||

@@ -9,12 +9,11 @@
  * node's certificate. The requests have connections of their own, and never delay Raft's messages.
  */
 #include "lib/api_http/http_internal.h"
+#include "lib/net/transfer.h"
 
 enum {
-    RELAY_REQUESTS = 16,          /* in flight at a time */
-    RELAY_REPLY_BYTES = 1 << 20,  /* fits one piece of a backup */
-    RELAY_NODE_TIMEOUT_MS = 2000, /* /node is answered from memory */
-    RELAY_BACKUP_TIMEOUT_MS = 30000,
+    RELAY_REQUESTS = 16,         /* in flight at a time */
+    RELAY_REPLY_BYTES = 1 << 20, /* fits one piece of a backup */
 };
 
 static int admit(struct http_api *api, struct err *err)
@@ -25,14 +24,14 @@ static int admit(struct http_api *api, struct err *err)
         return err_set(err, ERR_OVERLOADED,
                        "this node is already relaying %d requests; try again later",
                        RELAY_REQUESTS);
-    if (link_open(&api->relay_link, api->loop, RELAY_REQUESTS, RELAY_NODE_TIMEOUT_MS,
-                  TLS_LANE_CLIENT, err) != 0)
+    if (link_open(&api->relay_link, api->loop, RELAY_REQUESTS, TRANSFER_SILENCE_MS, TLS_LANE_CLIENT,
+                  err) != 0)
         return err->code = ERR_INTERNAL;
     return 0;
 }
 
 static void pass_on(struct http_api *api, struct http_request *r, const struct member_address *to,
-                    const char *path, uint32_t timeout_ms)
+                    const char *path, uint32_t silence_ms)
 {
     char user[ROUTE_USER_BYTES];
     struct server_identity self;
@@ -40,14 +39,14 @@ static void pass_on(struct http_api *api, struct http_request *r, const struct m
     const struct link_request request = {
         .forwarded_by = self.member,
         .headers = {{"RaftKV-User", route_user(r->caller->who, user)}},
-        .timeout_ms = timeout_ms,
+        .silence_ms = silence_ms,
         .reply_max = RELAY_REPLY_BYTES,
         .idempotent = true};
     route_relay(api->site, r, api->relay_link, to, slice_str(path), request, &api->relays);
 }
 
 static void relay(struct http_api *api, struct http_request *r, struct slice member, enum api_op op,
-                  uint32_t timeout_ms)
+                  uint32_t silence_ms)
 {
     char name[LIMIT_NAME_BYTES + 1];
     struct member_address to;
@@ -59,18 +58,18 @@ static void relay(struct http_api *api, struct http_request *r, struct slice mem
     else if (self)
         exchange_begin(api, route_of(op), r, slice_str(""), r->caller);
     else
-        pass_on(api, r, &to, route_of(op)->path, timeout_ms);
+        pass_on(api, r, &to, route_of(op)->path, silence_ms);
 }
 
 void relay_node(void *api, struct http_request *r, struct slice member)
 {
-    relay(api, r, member, API_NODE, RELAY_NODE_TIMEOUT_MS);
+    relay(api, r, member, API_NODE, TRANSFER_SILENCE_MS);
 }
 
 void relay_backup(void *api, struct http_request *r, struct slice member)
 {
     relay(api, r, member, http_request_writes(r) ? API_BACKUP_END : API_BACKUP_READ,
-          RELAY_BACKUP_TIMEOUT_MS);
+          TRANSFER_DISK_SILENCE_MS);
 }
 
 void relay_stop(struct http_api *api)

@@ -7,6 +7,7 @@
 #include "lib/base/check.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
+#include "lib/base/opt.h"
 
 enum {
     ROUTER_SMALL_BODY = 64 << 10,
@@ -157,11 +158,19 @@ static size_t body_max(void *self, const struct http_request *head, struct http_
     return 0;
 }
 
+/* Only an append is larger than a message without entries. */
+static bool is_append(const struct http_request *head)
+{
+    const char *length = http_request_header(head, "Content-Length", NULL);
+    uint64_t bytes;
+    return length && opt_parse_uint(length, &bytes) == 0 && bytes > LIMIT_PEER_HEAD_BYTES;
+}
+
 static void body_arriving(void *api, const struct http_request *head)
 {
     const struct router_entry *e = entry_of(api, head);
-    if (e && e->route.body == BODY_PEER && let_in(api, head, e))
-        e->mount->part(e->mount->self);
+    if (e && e->route.body == BODY_PEER && is_append(head) && let_in(api, head, e))
+        e->mount->part(e->mount->self, head->received_us);
 }
 
 /* ---- refusals ---- */

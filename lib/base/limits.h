@@ -104,8 +104,6 @@ enum {
     LIMIT_PEER_APPENDS = 8,          /* appends in flight to one peer, each on its own connection */
     LIMIT_PEER_INFLIGHT = 24,        /* messages of all kinds in flight to one peer */
     LIMIT_PEER_REPLY_BYTES = 64 << 10,
-    /* the lowest bandwidth to a peer that timeouts allow for */
-    LIMIT_PEER_BYTES_A_MS = 1000,
     LIMIT_PEER_MESSAGE_BYTES = 32 << 20, /* one append; fits the largest entry in base64 */
     LIMIT_PEER_REFUSED = 256,            /* unsent messages whose failure is not reported yet */
     LIMIT_PEER_CONNECTIONS = 1024,       /* to one peer, for forwarding and snapshots */

@@ -96,6 +96,7 @@ static void set_times(const struct retry *t, struct wire_request *request)
         left = t->c->timeout_ms;
     request->timeout_ms = left > 0 ? left : 1;
     request->silence_ms = request->timeout_ms;
+    request->follows_progress = t->c->follows_progress;
     /* A paused node accepts connections but never replies, so leave time to try another. */
     if (others && call->kind != CALL_CHANGE && left / 2 >= SILENCE_MIN_MS)
         request->silence_ms = left / 2 < t->silence_ms ? left / 2 : t->silence_ms;

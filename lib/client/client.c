@@ -77,6 +77,7 @@ int client_new(const struct client_options *options, struct client **out, struct
     ASSERT(options->timeout_ms > 0);
     struct client *c = mem_zalloc(sizeof(*c));
     c->timeout_ms = options->timeout_ms;
+    c->follows_progress = options->follows_progress;
     c->consistency = options->consistency ? mem_strdup(options->consistency) : NULL;
     c->protocol = options->protocol;
     c->etcd_cluster = options->etcd_cluster;
@@ -154,6 +155,7 @@ void client_set_timeout(struct client *c, uint32_t timeout_ms)
 {
     ASSERT(timeout_ms > 0);
     c->timeout_ms = timeout_ms;
+    c->follows_progress = false;
 }
 
 void client_set_stop(struct client *c, bool (*stop)(void *argument), void *argument)

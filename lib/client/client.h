@@ -82,8 +82,11 @@ enum client_protocol {
 uint16_t client_default_port(enum client_protocol protocol);
 
 struct client_options {
-    const char *endpoints;   /* comma-separated URLs; the scheme may be omitted (url.h) */
-    uint32_t timeout_ms;     /* limit for each call, including retries; must be > 0 */
+    const char *endpoints; /* comma-separated URLs; the scheme may be omitted (url.h) */
+    uint32_t timeout_ms;   /* limit for each call, including retries; must be > 0 */
+    /* A request that is still moving when that time has passed goes on until it is silent (net/transfer.h). This is for a
+     * timeout that no user has asked for, and for the steps of a long job. client_set_timeout turns it off. */
+    bool follows_progress;
     const char *consistency; /* for gets and scans; NULL uses the node's default */
     const char *cluster;     /* id of the required cluster; NULL learns it from the first success */
     uint64_t seen;           /* a version of that cluster that the caller has seen; 0: none */

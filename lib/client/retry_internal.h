@@ -39,6 +39,7 @@ struct client {
     size_t endpoint_count;
     size_t at; /* the endpoint to try next: the last one that answered, if any did */
     uint32_t timeout_ms;
+    bool follows_progress;
     char *consistency;
     enum client_protocol protocol;
     uint64_t etcd_cluster;

@@ -20,6 +20,7 @@
 #include "lib/client/grpc_internal.h"
 #include "lib/net/http/curl_setup.h"
 #include "lib/net/http/curl_tls.h"
+#include "lib/net/transfer.h"
 #include "lib/net/url.h"
 
 /* Interval for polling the socket's send queue, because no event signals that it has shrunk. */
@@ -358,7 +359,8 @@ static void set_up(struct wire *w, const struct wire_request *request, struct cu
 {
     curl_setup_reset(w->curl, &w->receiver);
     SET(CURLOPT_USERAGENT, "raftkv/" RAFTKV_VERSION);
-    SET(CURLOPT_TIMEOUT_MS, request->stream ? 0L : (long)request->timeout_ms);
+    SET(CURLOPT_TIMEOUT_MS,
+        request->stream || request->follows_progress ? 0L : (long)request->timeout_ms);
     SET(CURLOPT_CONNECTTIMEOUT_MS, (long)request->connect_timeout_ms);
     SET(CURLOPT_HTTPHEADER, headers);
     SET(CURLOPT_URL, request->url);
@@ -449,9 +451,7 @@ static bool has_line(struct wire *w)
  * soon as a stream has a line. */
 static CURLcode perform(struct wire *w)
 {
-    uint64_t limit_us = (uint64_t)w->request->silence_ms * 1000;
-    uint64_t moved_us = clock_now_us();
-    int64_t moved = 0;
+    struct transfer_meter transfer = transfer_begin(w->request->silence_ms, clock_now_us());
     for (;;) {
         int running;
         w->passed_over = false;
@@ -468,16 +468,14 @@ static CURLcode perform(struct wire *w)
             continue;
         uint64_t now_us = clock_now_us();
         int64_t waiting = bytes_waiting(w), so_far = bytes_handed(w) - waiting;
-        if (so_far != moved) {
-            moved = so_far;
-            moved_us = now_us;
-        }
+        if (so_far > (int64_t)transfer.bytes)
+            transfer_note(&transfer, &(struct transfer_sample){.bytes = (uint64_t)so_far}, now_us);
         bool stopped = w->request->stop && w->request->stop(w->request->argument);
-        if (stopped || now_us - moved_us >= limit_us) {
+        if (stopped || now_us >= transfer.deadline_us) {
             w->silent = true;
             return CURLE_OPERATION_TIMEDOUT;
         }
-        uint64_t wait_ms = (limit_us - (now_us - moved_us) + 999) / 1000;
+        uint64_t wait_ms = (transfer.deadline_us - now_us + 999) / 1000;
         /* libcurl 7.88 ends an HTTP/2 stream from a timer, which it loses if another one has just expired. */
         if ((waiting > 0 || w->request->stop || w->request->grpc) && wait_ms > LOOK_MS)
             wait_ms = LOOK_MS;

@@ -2,7 +2,7 @@
  * Performs one blocking HTTP exchange over a persistent connection. This is the client's only
  * use of libcurl.
  *
- * An exchange fails after `silence_ms` without progress. Progress is a byte of the reply
+ * An exchange fails after `silence_ms` without progress, by the rule of net/transfer.h. Progress is a byte of the reply
  * arriving, or the peer's kernel acknowledging a byte of the request. On a slow link, the whole
  * exchange may therefore take longer than `silence_ms`.
  *
@@ -54,8 +54,9 @@ struct wire_request {
     struct slice long_headers; /* further headers of any length, each terminated by a NUL */
     struct slice body;         /* sent if data is not NULL */
     bool grpc;                 /* use HTTP/2 */
-    bool stream;     /* a reply with status 200 stays open after its first line has arrived */
-    bool send_again; /* libcurl may resend the request */
+    bool stream;           /* a reply with status 200 stays open after its first line has arrived */
+    bool send_again;       /* libcurl may resend the request */
+    bool follows_progress; /* only the silence ends it, and not `timeout_ms` */
     uint32_t timeout_ms, connect_timeout_ms, silence_ms;
     bool (*stop)(void *argument); /* optional; returning true ends the exchange as a timeout */
     void *argument;

@@ -18,6 +18,7 @@
 #include "lib/base/log.h"
 #include "lib/base/tuning.h"
 #include "lib/member/snapshots_internal.h"
+#include "lib/net/transfer.h"
 #include "lib/store/backup/backup.h"
 
 enum {
@@ -42,9 +43,8 @@ void backup_run_read(struct snapshots *s)
     struct backup *b = &s->backup;
     struct backup_piece *p = &b->piece;
     uint64_t left = bytes_of(b) - p->offset;
-    size_t len =
-        left < tuning_default.backup_piece_bytes ? (size_t)left : tuning_default.backup_piece_bytes;
-    buf_init(&p->data, tuning_default.backup_piece_bytes);
+    size_t len = left < p->bytes_max ? (size_t)left : p->bytes_max;
+    buf_init(&p->data, p->bytes_max);
     p->code = buf_reserve(&p->data, len);
     if (p->code == 0)
         p->code = backup_source_read(b->held.source, p->offset, p->data.data, len, &p->err);
@@ -237,6 +237,10 @@ static void read_piece(struct member *me, struct api_call *call, raft_index inde
         b->piece.reading = true;
         b->piece.call = call;
         b->piece.offset = offset;
+        b->piece.bytes_max = transfer_piece_bytes(offset > 0 ? b->piece.bytes_max : 0,
+                                                  clock_now_us() - b->piece.requested_us,
+                                                  tuning_default.backup_piece_bytes);
+        b->piece.requested_us = clock_now_us();
         snapshots_help(s, &b->piece.work, HELPER_BACKUP_READ, piece_read);
     }
 }

@@ -165,7 +165,6 @@ struct member {
     uint64_t kv_generation;
     struct kv_restored restored; /* the restore that created this cluster, if any */
     uint64_t started_us;
-    uint64_t part_us; /* when a part of a still incomplete peer message last arrived */
     /* Free bytes for the data directory, and the lesser of that and the free bytes for raft.db,
      * which may be a link to another disk. */
     uint64_t disk_free, least_free;
@@ -231,6 +230,7 @@ void member_peer_replied(void *member, const struct peer_request_info *asked,
                          const struct peer_message *reply);
 void member_peer_failed(void *member, const struct peer_request_info *asked, int code,
                         const struct peer_refusal *refusal);
+void member_peer_delivering(void *member, raft_id peer, uint64_t age_us);
 
 /* ---- changes.c ---- */
 /* Answers the changes and transfers that have completed, failed or timed out. */
@@ -435,6 +435,8 @@ int snapshots_start(struct member *me, struct err *err);
  * cancels the work and gives up all requests; snapshots_stop() then waits for the thread. */
 void snapshots_leave(struct member *me);
 void snapshots_stop(struct member *me);
+/* If another member is being repaired first, the reply names it in this header. */
+#define REPAIR_AHEAD_HEADER "RaftKV-Ahead"
 void snapshots_serve_repair(struct member *me, struct http_request *r); /* POST /raft/repair */
 void snapshots_discard_damaged(struct member *me); /* deletes what a repair has kept */
 void snapshots_send(void *member, raft_id peer, raft_index index); /* replica_io.snapshot_send */

@@ -263,14 +263,6 @@ void member_io_state_changed(void *self)
     say_state(me, leader);
 }
 
-/* Returns whether a peer's message is still arriving. The parts of a large append may be far
- * apart if several appends share a slow link. */
-static bool io_arriving(void *self)
-{
-    const struct member *me = self;
-    return clock_now_us() < me->part_us + me->options.election_timeout_ms * 1000 / 2;
-}
-
 struct replica_io member_io(struct member *me)
 {
     return (struct replica_io){
@@ -281,7 +273,6 @@ struct replica_io member_io(struct member *me)
         .log_read = io_log_read,
         .send = io_send,
         .reply = peers_reply,
-        .arriving = io_arriving,
         .answer = io_answer,
         .compact = io_compact,
         .snapshot_send = snapshots_send,
@@ -313,6 +304,13 @@ void member_peer_replied(void *self, const struct peer_request_info *asked,
         peer_errors_answered(me, &reply->message);
         availability_note_repair(me, asked->to, false);
     }
+}
+
+void member_peer_delivering(void *self, raft_id peer, uint64_t age_us)
+{
+    struct member *me = self;
+    if (me->replica && !member_paused(me))
+        replica_append_delivers(me->replica, peer, age_us, clock_now_us());
 }
 
 void member_peer_failed(void *self, const struct peer_request_info *asked, int code,

@@ -21,7 +21,7 @@ void peers_reply(void *member, uint64_t context, const struct raft_message *repl
     struct member *me = member;
     struct peer_message m = {.cluster = me->cluster_id, .message = *reply};
     struct buf body;
-    struct http_header headers[7];
+    struct http_header headers[8];
     char bulk_limit[24], writes[24], deletes[24];
     struct http_reply out = {.status = 200, .content_type = "application/json", .headers = headers};
     const char *space = peer_space_name(replica_space(me->replica));
@@ -45,6 +45,9 @@ void peers_reply(void *member, uint64_t context, const struct raft_message *repl
         headers[out.header_count++] = (struct http_header){PEER_IDLE_HEADER, "1"};
     if (me->options.zone)
         headers[out.header_count++] = (struct http_header){PEER_ZONE_HEADER, me->options.zone};
+    if (reply->type == RAFT_HEARTBEAT_REPLY &&
+        replica_append_is_arriving(me->replica, clock_now_us()))
+        headers[out.header_count++] = (struct http_header){PEER_ARRIVING_HEADER, "1"};
     if (reply->type == RAFT_HEARTBEAT_REPLY)
         m.digest = replica_digest_last(me->replica);
     buf_init(&body, PEER_REPLY_MAX);
@@ -316,10 +319,12 @@ static void serve_repair(void *member, struct http_request *r, struct slice none
     snapshots_serve_repair(member, r);
 }
 
-static void message_arriving(void *member)
+static void message_arriving(void *member, uint64_t began_us)
 {
+    const uint64_t now_us = clock_now_us();
     struct member *me = member;
-    me->part_us = clock_now_us();
+    if (me->replica && !member_paused(me))
+        replica_append_arrives(me->replica, now_us > began_us ? now_us - began_us : 0, now_us);
 }
 
 static void message_too_large(void *member, const char *why)

@@ -5,6 +5,7 @@
 #include <stddef.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "lib/api/problems.h"
 #include "lib/base/cause.h"
@@ -15,14 +16,13 @@
 #include "lib/base/opt.h"
 #include "lib/base/tuning.h"
 #include "lib/member/snapshots_internal.h"
+#include "lib/net/transfer.h"
 #include "lib/store/repair/damaged_files.h"
 
 enum {
-    SNAPSHOT_ASK_US = 100000,  /* interval for polling a receiver that is verifying or busy */
-    SNAPSHOT_FAILED_MAX = 6,   /* the delay before a retry doubles at most this many times */
-    SNAPSHOT_UNHELD_MAX = 3,   /* the same limit after a held kv.db was released early */
-    SNAPSHOT_PIECE_MS = 10000, /* timeout of a chunk; a lost chunk is then sent again */
-    SNAPSHOT_LAST_MS = 60000,  /* timeout of the last chunk, which may include verification */
+    SNAPSHOT_ASK_US = 100000, /* interval for polling a receiver that is verifying or busy */
+    SNAPSHOT_FAILED_MAX = 6,  /* the delay before a retry doubles at most this many times */
+    SNAPSHOT_UNHELD_MAX = 3,  /* the same limit after a held kv.db was released early */
     /* Interval for repeating the cancellation of the helper thread's work. */
     SNAPSHOT_STOP_US = 50000,
     SNAPSHOT_AGAIN_US = 1000000, /* minimum delay before a retry after a failure */
@@ -50,10 +50,8 @@ static void run_deletion(struct snapshots *s, struct snapshot_deletion *d)
 static void run_read(struct snapshots *s, struct snapshot_send *send)
 {
     uint64_t left = s->info.bytes - send->offset;
-    send->chunk_len = left < tuning_default.snapshot_chunk_bytes
-                          ? (size_t)left
-                          : tuning_default.snapshot_chunk_bytes;
-    send->chunk = mem_alloc(tuning_default.snapshot_chunk_bytes);
+    send->chunk_len = MIN(left, send->chunk_max);
+    send->chunk = mem_alloc(send->chunk_max);
     send->code = send->held ? backup_source_read(send->held, send->offset, send->chunk,
                                                  send->chunk_len, &send->err)
                             : snapshot_read(s->member->dir, s->info.index, send->offset,
@@ -288,7 +286,13 @@ static void chunk_answered(void *argument, const struct http_result *result)
     } else {
         if (next > send->offset)
             send->moved_us = clock_now_us();
+        if (next > send->offset && send->chunk_max > 0)
+            peer_transport_note_transfer(s->member->transport, send->peer, send->chunk_max,
+                                         clock_now_us() - send->chunk_us);
         send->offset = next;
+        send->chunk_max = transfer_piece_bytes(send->chunk_max, clock_now_us() - send->chunk_us,
+                                               tuning_default.snapshot_chunk_bytes);
+        send->chunk_us = clock_now_us();
         send->all_sent = false;
         send->refused_bytes = 0;
         send->held = s->held;
@@ -303,7 +307,6 @@ static void post(struct snapshot_send *send, const struct snapshot_info *info,
 {
     struct member *me = send->snapshots->member;
     const struct member_address *to = member_address_of(me, send->peer);
-    bool last = send->chunk && send->offset + send->chunk_len == info->bytes;
     char url[LIMIT_URL_BYTES + 200], from[HEX64_BYTES], receiver[HEX64_BYTES], term[24];
     char terms[TERM_HISTORY_BYTES];
     struct http_header headers[] = {{"RaftKV-Cluster", me->site.cluster},
@@ -321,7 +324,7 @@ static void post(struct snapshot_send *send, const struct snapshot_info *info,
         .header_count = sizeof(headers) / sizeof(headers[0]),
         .body = send->chunk ? (const void *)send->chunk : "",
         .body_len = send->chunk ? send->chunk_len : 0,
-        .timeout_ms = last ? SNAPSHOT_LAST_MS : SNAPSHOT_PIECE_MS,
+        .silence_ms = TRANSFER_DISK_SILENCE_MS,
         .reply_max = 64 << 10,
         .idempotent = true,
     };
@@ -539,13 +542,13 @@ static int parse_repair(const struct http_request *r, raft_id *peer, raft_index 
     return code;
 }
 
-/* The receiver may delete its own state to make room, so repairs follow each other. */
-static bool sends_repair(const struct snapshots *s)
+/* Returns the member whose repair is being sent, or 0. It may delete its own state to make room, so repairs follow each other. */
+static raft_id repaired_member(const struct snapshots *s)
 {
     for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++)
         if (s->sends[i].repairs && s->sends[i].stage > SEND_REFUSED)
-            return true;
-    return false;
+            return s->sends[i].peer;
+    return 0;
 }
 
 /* The core knows nothing of this snapshot, and keeps sending entries. The member repeats its request until it has one. */
@@ -565,11 +568,15 @@ void snapshots_serve_repair(struct member *me, struct http_request *r)
         reply_failure(&me->site, r, ERR_CONFLICT, "it lacks that member, or that entry");
     } else {
         struct snapshot_send *send = send_of(me->snapshots, peer);
-        if (send && send->stage == SEND_FREE && !sends_repair(me->snapshots)) {
+        const raft_id first = repaired_member(me->snapshots);
+        struct reply reply = {.status = 200};
+        if (first != 0 && first != peer) {
+            reply_header(&reply, REPAIR_AHEAD_HEADER, member_name_of(me, first));
+        } else if (send && send->stage == SEND_FREE) {
             snapshots_send(me, peer, index);
             send->repairs = true;
         }
-        reply_send(&me->site, r, &(struct reply){.status = 200});
+        reply_send(&me->site, r, &reply);
     }
 }
 

@@ -85,6 +85,8 @@ struct snapshot_send {
     uint64_t offset;
     uint8_t *chunk;
     size_t chunk_len;
+    size_t chunk_max; /* the size that was chosen for the latest chunk, and when that began */
+    uint64_t chunk_us;
     int code;
     struct err err;
 };
@@ -171,6 +173,8 @@ struct backup_piece {
     struct api_call *call; /* NULL if no call is waiting */
     bool reading;
     uint64_t offset;
+    size_t bytes_max; /* the size that was chosen for the latest piece, and when it was requested */
+    uint64_t requested_us;
     struct buf data;
     int code;
     struct err err;

@@ -14,7 +14,7 @@
 
 /* Each chunk earns its sender a period in which no other sender may begin a snapshot. A sender
  * that achieves 4 MiB a second can therefore pause for a while, but one that is slow or dead is
- * soon displaced. */
+ * soon displaced. After half of the file, any chunk earns the longest period. */
 enum { CREDIT_A_PIECE_US = 250000, CREDIT_MAX_US = 5000000 };
 
 /* ---- on the helper thread ---- */
@@ -231,7 +231,8 @@ static void written(struct work *w)
         r->stage = RECEIVE_IDLE;
         r->request = NULL;
         r->answered_us = clock_now_us();
-        if (r->chunk_len > 0 && (r->credit_us += CREDIT_A_PIECE_US) > CREDIT_MAX_US)
+        if (r->chunk_len > 0 &&
+            ((r->credit_us += CREDIT_A_PIECE_US) > CREDIT_MAX_US || r->next > r->info.bytes / 2))
             r->credit_us = CREDIT_MAX_US;
         reply_progress(s->member, request, "more", r->next);
     } else if (s->helper) { /* otherwise the node is stopping, and the HTTP server answers */

@@ -9,6 +9,7 @@
 #include "lib/member/member_internal.h"
 #include "lib/member/peer_urls.h"
 #include "lib/member/restored_internal.h"
+#include "lib/net/transfer.h"
 #include "lib/store/backup/restore.h"
 #include "lib/store/log/log_shed.h"
 #include "lib/store/repair/damaged_files.h"
@@ -18,8 +19,6 @@ enum {
     MEMBER_STEADY_ENTRIES = 100,
     MEMBER_STEADY_PERIODS = 15,
     MEMBER_APPEND_BYTES = 1 << 20, /* payload of one append on the wire */
-    MEMBER_TRANSPORT_TIMEOUT_MS = 2000,
-    MEMBER_VOTE_TIMEOUTS = 5, /* election timeouts that a candidate may wait for a vote */
     MEMBER_WIRE_INFLIGHT = 8,
     MEMBER_BURST_BYTES = 256 << 10, /* one or two milliseconds of event loop time */
     MEMBER_APPEND_ENTRIES = 4096,
@@ -93,6 +92,7 @@ static void replica_limits(const struct member *me, struct replica_options *o)
             },
         .append_bytes_max = MEMBER_APPEND_BYTES,
         .message_inflight_max = MEMBER_WIRE_INFLIGHT,
+        .window_min_bytes = FLOW_WINDOW_MIN_BYTES,
         .burst_bytes_max = MEMBER_BURST_BYTES,
         .cache_bytes_max = budget_scaled(MEMBER_CACHE_BYTES),
         .pending_writes_max = MEMBER_PENDING_WRITES,
@@ -436,14 +436,14 @@ static int start_threads(struct member *me, const struct log_store_state *s, str
 
 static int start_transport(struct member *me, struct err *err)
 {
-    struct peer_transport_events events = {
-        .self = me, .reply = member_peer_replied, .failed = member_peer_failed};
-    int code =
-        peer_transport_new(me->loop, &events, MEMBER_TRANSPORT_TIMEOUT_MS, &me->transport, err);
+    struct peer_transport_events events = {.self = me,
+                                           .reply = member_peer_replied,
+                                           .failed = member_peer_failed,
+                                           .delivering = member_peer_delivering};
+    int code = peer_transport_new(me->loop, &events, TRANSFER_SILENCE_MS, &me->transport, err);
     if (code != 0)
         return code;
-    peer_transport_vote_timeout(me->transport,
-                                MEMBER_VOTE_TIMEOUTS * (uint32_t)me->options.election_timeout_ms);
+    peer_transport_election_timeout(me->transport, (uint32_t)me->options.election_timeout_ms);
     peer_transport_name(me->transport, me->options.name);
     me->client = peer_transport_client(me->transport);
     if (me->faults)

@@ -1,5 +1,4 @@
 /* The half of a connection that the protocol uses; see connection.h and connection_internal.h. */
-#include <linux/tcp.h> /* glibc's tcp_info lacks the byte counters */
 #include <netinet/in.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -9,6 +8,7 @@
 #include "lib/base/mem.h"
 #include "lib/net/connection_internal.h"
 #include "lib/net/tls/tls.h"
+#include "lib/net/transfer.h"
 
 enum {
     /* Less output than this is assumed to fit the socket, which spares a report for each reply. */
@@ -251,10 +251,7 @@ bool connection_blocked(const struct connection *c)
 /* The descriptor stays open until connection_close, so the home loop may ask about it. */
 uint64_t connection_transferred(const struct connection *c)
 {
-    struct tcp_info info = {.tcpi_state = 0};
-    socklen_t len = sizeof(info);
-    getsockopt(c->fd, IPPROTO_TCP, TCP_INFO, &info, &len);
-    return info.tcpi_bytes_received + info.tcpi_bytes_acked;
+    return transfer_sample_of(c->fd).bytes;
 }
 
 uint64_t connection_age_us(const struct connection *c)

@@ -179,6 +179,7 @@ static void start(struct link link, struct link_call *call, const struct link_re
                                .body_len = q->body.len,
                                .body_take = q->body_take && q->body_take->len > 0,
                                .timeout_ms = q->timeout_ms,
+                               .silence_ms = q->silence_ms,
                                .reply_max = q->reply_max,
                                .budgeted = q->budgeted,
                                .idempotent = q->idempotent};

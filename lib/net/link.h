@@ -51,7 +51,8 @@ struct link_request {
     struct buf *body_take;    /* the link takes its memory; if it is NULL or empty, */
     struct slice body;        /* this is copied instead */
 
-    uint32_t timeout_ms;
+    /* At least one of these is set. The first limits the whole call, and the second its pauses, as in transfer.h. */
+    uint32_t timeout_ms, silence_ms;
     size_t reply_max;
     bool budgeted;   /* the reply must fit into the memory budget */
     bool idempotent; /* it is sent again if a reused connection breaks before the reply */

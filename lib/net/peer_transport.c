@@ -10,6 +10,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
+#include <sys/queue.h>
 
 #include "lib/base/check.h"
 #include "lib/base/hist.h"
@@ -24,6 +26,12 @@ enum {
     /* Enough for the appends of one loop iteration, and those sent while their failures are
      * reported. */
     REFUSED_APPENDS = 2 * PEERS_MAX * LIMIT_PEER_APPENDS,
+    EXAMINE_US = 50000, /* how often the connections of large appends are examined */
+    VOTE_TIMEOUTS = 5,  /* the election timeouts to wait for a vote, which the voter has to sync */
+    /* A link is narrow if a transfer takes longer than both of these. */
+    NARROW_US = 200000,
+    NARROW_US_A_BYTE = 4,
+    NARROW_HEARTBEATS = 3, /* those of one election timeout on such a link */
     WARM_US = LIMIT_HTTP_CLIENT_IDLE_S * 1000000 / 3,
 };
 
@@ -32,12 +40,13 @@ static const char message_path[] = "/raft/message", hello_path[] = "/raft/hello"
 struct peer {
     raft_id id; /* 0: the peer is forgotten, and is kept only for its messages in flight */
     unsigned appends, others;
-    uint64_t bytes;   /* the size of all messages in flight */
-    uint64_t stamp;   /* orders the peers by when their address was last set */
-    uint64_t warm_us; /* until then, a connection is assumed to be open */
+    LIST_HEAD(, sending) sendings; /* the appends in flight, newest first */
+    uint64_t stamp;                /* orders the peers by when their address was last set */
+    uint64_t warm_us;              /* until then, a connection is assumed to be open */
     uint64_t failures;
     uint64_t heartbeat_us; /* when the last one was due to be sent, and its term */
     raft_term heartbeat_term;
+    uint64_t narrow_until_us, next_heartbeat_us; /* the latter applies only until the former */
     enum http_trouble trouble;
     char url[LIMIT_URL_BYTES + sizeof(message_path)];
 };
@@ -46,7 +55,10 @@ struct sending {
     struct peer_transport *transport;
     struct peer *peer;
     struct peer_request_info asked;
-    size_t bytes;
+    struct http_pending *call;
+    uint64_t began_us;
+    LIST_ENTRY(sending) link;
+    bool overtaken; /* a later append has been answered, or has begun another stream */
     struct digest cluster;
     raft_id self;
 };
@@ -62,7 +74,7 @@ struct peer_transport {
     struct loop *loop;
     struct peer_transport_events events;
     struct http_client *messages, *client;
-    uint32_t timeout_ms, vote_timeout_ms;
+    uint32_t timeout_ms, election_ms;
     struct digest cluster;
     raft_id self;
     struct peer *peers[PEERS_MAX];
@@ -72,7 +84,8 @@ struct peer_transport {
     uint64_t bytes_sent;
     char troubles[PEER_TROUBLES_BYTES], zones[PEER_ZONES_BYTES], archives[PEER_ARCHIVES_BYTES];
     char terms[PEER_TERMS_BYTES];
-    bool finishing;
+    bool finishing, examining;
+    struct loop_timer *examine_timer;
     struct hist heartbeat_gaps;
 };
 
@@ -99,6 +112,73 @@ static unsigned *inflight(struct peer *p, enum raft_message_type type)
 static enum raft_message_type reply_type(enum raft_message_type request)
 {
     return (enum raft_message_type)(request + (RAFT_PRE_VOTE_REPLY - RAFT_PRE_VOTE));
+}
+
+/* ---- appends that take long ---- */
+
+/* A peer answers the appends of a stream in their order, so one that has arrived is silent while an earlier one moves. */
+static void prolong_appends(struct peer *p, uint64_t until_us)
+{
+    const struct sending *s;
+    LIST_FOREACH(s, &p->sendings, link)
+    {
+        if (!s->overtaken)
+            http_client_prolong(s->call, until_us);
+    }
+}
+
+static void overtake_earlier(struct sending *s)
+{
+    while ((s = LIST_NEXT(s, link)) != NULL)
+        s->overtaken = true;
+}
+
+void peer_transport_note_transfer(struct peer_transport *t, raft_id peer, uint64_t bytes,
+                                  uint64_t took_us)
+{
+    struct peer *p = find_peer(t, peer);
+    if (p && took_us > MAX(NARROW_US, bytes * NARROW_US_A_BYTE))
+        p->narrow_until_us = loop_now_us(t->loop) + t->timeout_ms * UINT64_C(1000);
+}
+
+static void examine_appends(struct peer_transport *t, struct peer *p)
+{
+    const struct sending *s, *oldest = NULL;
+    uint64_t until_us = 0;
+    LIST_FOREACH(s, &p->sendings, link)
+    {
+        uint64_t deadline_us;
+        if (s->asked.flight.bytes > LIMIT_PEER_HEAD_BYTES &&
+            http_client_delivers(s->call, &deadline_us)) {
+            until_us = MAX(until_us, deadline_us);
+            oldest = s;
+        }
+    }
+    if (!oldest)
+        return;
+    const uint64_t age_us = loop_now_us(t->loop) - oldest->began_us;
+    prolong_appends(p, until_us);
+    peer_transport_note_transfer(t, p->id, oldest->asked.flight.bytes, age_us);
+    if (t->events.delivering)
+        t->events.delivering(t->events.self, p->id, age_us);
+}
+
+static void examine_soon(struct peer_transport *t)
+{
+    if (!t->examining)
+        loop_timer_at(t->examine_timer, loop_now_us(t->loop) + EXAMINE_US);
+    t->examining = true;
+}
+
+static void examine_peers(void *transport)
+{
+    struct peer_transport *t = transport;
+    t->examining = false;
+    for (int i = 0; i < PEERS_MAX; i++)
+        if (t->peers[i] && t->peers[i]->appends > 0) {
+            examine_soon(t);
+            examine_appends(t, t->peers[i]);
+        }
 }
 
 /* ---- results ---- */
@@ -129,6 +209,8 @@ static void on_reply(struct sending *s, const struct http_result *result)
     m.free.known = writes && deletes && opt_parse_uint(writes, &m.free.writes) == 0 &&
                    opt_parse_uint(deletes, &m.free.deletes) == 0;
     m.message.may_lag = http_result_header(result, PEER_IDLE_HEADER) != NULL;
+    if (s->asked.type == RAFT_HEARTBEAT && http_result_header(result, PEER_ARRIVING_HEADER))
+        prolong_appends(s->peer, loop_now_us(t->loop) + t->timeout_ms * UINT64_C(1000));
     m.zone = http_result_header(result, PEER_ZONE_HEADER);
     if (!digest_equal(m.cluster, s->cluster))
         report(t, &s->asked, ERR_WRONG_CLUSTER, NULL);
@@ -146,7 +228,10 @@ static void on_done(void *argument, const struct http_result *result)
     struct peer_transport *t = s->transport;
     struct peer_refusal refusal;
     --*inflight(s->peer, s->asked.type);
-    s->peer->bytes -= s->bytes;
+    if (s->asked.type == RAFT_APPEND && result->status == 200)
+        overtake_earlier(s);
+    if (s->asked.type == RAFT_APPEND)
+        LIST_REMOVE(s, link);
     s->peer->failures += result->code < 0;
     s->peer->trouble = result->trouble;
     s->peer->warm_us = loop_now_us(t->loop) + WARM_US;
@@ -201,16 +286,19 @@ void peer_transport_withhold(struct peer_transport *t, const struct peer_message
 
 /* ---- sending ---- */
 
-/* Returns the number of bytes that a message's timeout must allow for. On a slow link, all
- * messages to a peer share the bandwidth, and a large one that timed out and was resent would
- * never arrive. An append waits for the earlier appends, and also competes with those that may
- * still be sent after it. */
-static uint64_t bytes_with(const struct peer *p, enum raft_message_type type, size_t len)
+/* Records that the core wants to send a heartbeat, and returns false if the link is too narrow for it. */
+static bool heartbeat_is_due(struct peer_transport *t, struct peer *p, const struct raft_message *m)
 {
-    if (type != RAFT_APPEND)
-        return p->bytes;
-    uint64_t mean = p->bytes / (p->appends + 1);
-    return p->bytes + (LIMIT_PEER_APPENDS - 1 - p->appends) * (mean > len ? mean : len);
+    const uint64_t now_us = loop_now_us(t->loop);
+    const bool same_term = p->heartbeat_term == m->term;
+    if (same_term && m->sent_us >= p->heartbeat_us)
+        hist_record(&t->heartbeat_gaps, m->sent_us - p->heartbeat_us);
+    p->heartbeat_us = m->sent_us;
+    p->heartbeat_term = m->term;
+    if (same_term && now_us < MIN(p->narrow_until_us, p->next_heartbeat_us))
+        return false;
+    p->next_heartbeat_us = now_us + t->election_ms * UINT64_C(1000) / NARROW_HEARTBEATS;
+    return true;
 }
 
 void peer_transport_send(struct peer_transport *t, const struct peer_message *m)
@@ -222,11 +310,9 @@ void peer_transport_send(struct peer_transport *t, const struct peer_message *m)
         refuse_sending(t, m, ERR_UNREACHABLE);
         return;
     }
-    if (raft->type == RAFT_HEARTBEAT) {
-        if (p->heartbeat_term == raft->term && raft->sent_us >= p->heartbeat_us)
-            hist_record(&t->heartbeat_gaps, raft->sent_us - p->heartbeat_us);
-        p->heartbeat_us = raft->sent_us;
-        p->heartbeat_term = raft->term;
+    if (raft->type == RAFT_HEARTBEAT && !heartbeat_is_due(t, p, raft)) {
+        refuse_sending(t, m, ERR_OVERLOADED);
+        return;
     }
     unsigned *sent = inflight(p, raft->type);
     if (*sent >= (raft->type == RAFT_APPEND ? LIMIT_PEER_APPENDS
@@ -273,15 +359,26 @@ void peer_transport_send(struct peer_transport *t, const struct peer_message *m)
     };
     call.body = buf_take(&body, &call.body_len);
     t->bytes_sent += call.body_len;
-    p->bytes += call.body_len;
-    call.timeout_ms = t->timeout_ms +
-                      (uint32_t)(bytes_with(p, raft->type, call.body_len) / LIMIT_PEER_BYTES_A_MS);
-    if (raft->type == RAFT_VOTE && call.timeout_ms < t->vote_timeout_ms)
-        call.timeout_ms = t->vote_timeout_ms;
+    if (raft->type == RAFT_APPEND)
+        call.silence_ms = t->timeout_ms;
+    else
+        call.timeout_ms =
+            MAX(t->timeout_ms, raft->type == RAFT_VOTE ? VOTE_TIMEOUTS * t->election_ms : 0);
     struct sending *s = mem_alloc(sizeof(*s));
-    *s = (struct sending){t, p, peer_request_info_of(m), call.body_len, t->cluster, t->self};
+    *s = (struct sending){t,
+                          p,
+                          peer_request_info_of(m),
+                          .began_us = loop_now_us(t->loop),
+                          .cluster = t->cluster,
+                          .self = t->self};
     ++*sent;
-    http_client_call(t->messages, &call, on_done, s);
+    if (raft->type == RAFT_APPEND)
+        LIST_INSERT_HEAD(&p->sendings, s, link);
+    if (raft->type == RAFT_APPEND && m->seq == 1)
+        overtake_earlier(s);
+    if (m->flight.bytes > LIMIT_PEER_HEAD_BYTES)
+        examine_soon(t);
+    s->call = http_client_call(t->messages, &call, on_done, s);
 }
 
 /* ---- warm connections ---- */
@@ -323,6 +420,7 @@ int peer_transport_new(struct loop *l, const struct peer_transport_events *event
     t->loop = l;
     t->events = *events;
     t->timeout_ms = timeout_ms;
+    t->examine_timer = loop_timer_new(l, examine_peers, t);
     struct http_client_options options = {.connections_per_host = LIMIT_PEER_INFLIGHT,
                                           .connect_timeout_ms = timeout_ms,
                                           .lane = TLS_LANE_CONSENSUS,
@@ -342,9 +440,9 @@ int peer_transport_new(struct loop *l, const struct peer_transport_events *event
     return 0;
 }
 
-void peer_transport_vote_timeout(struct peer_transport *t, uint32_t timeout_ms)
+void peer_transport_election_timeout(struct peer_transport *t, uint32_t timeout_ms)
 {
-    t->vote_timeout_ms = timeout_ms;
+    t->election_ms = timeout_ms;
 }
 
 void peer_transport_free(struct peer_transport *t)
@@ -354,6 +452,7 @@ void peer_transport_free(struct peer_transport *t)
     t->finishing = true;
     http_client_free(t->messages);
     http_client_free(t->client);
+    loop_timer_free(t->examine_timer);
     loop_hook_remove(t->loop, LOOP_FIRST, report_refused, t);
     for (int i = 0; i < PEERS_MAX; i++)
         mem_free(t->peers[i]);

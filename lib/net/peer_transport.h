@@ -22,6 +22,9 @@
 #include "lib/json/peer.h"
 #include "lib/net/http/http_client.h"
 
+/* In the reply to a heartbeat, this says that parts of an append are arriving. The sender cannot see that if a proxy has taken them. */
+#define PEER_ARRIVING_HEADER "RaftKV-Arriving"
+
 struct peer_transport;
 
 struct peer_transport_events {
@@ -34,14 +37,19 @@ struct peer_transport_events {
      * node as a member, `code` is ERR_FORBIDDEN and `refusal` has the details. */
     void (*failed)(void *self, const struct peer_request_info *asked, int code,
                    const struct peer_refusal *refusal);
+    /* Reports that the peer has received more of an append that is so old. May be NULL. */
+    void (*delivering)(void *self, raft_id peer, uint64_t age_us);
 };
 
-/* `timeout_ms` is the timeout for a small message. Each message gets one more millisecond for
- * every LIMIT_PEER_BYTES_A_MS bytes in flight to its peer. */
+/* `timeout_ms` limits a small message as a whole, and the silence of an append (transfer.h). */
 int peer_transport_new(struct loop *l, const struct peer_transport_events *events,
                        uint32_t timeout_ms, struct peer_transport **out, struct err *err);
-/* Waits at least this long for a vote, which the voter has to sync before it replies. */
-void peer_transport_vote_timeout(struct peer_transport *t, uint32_t timeout_ms);
+/* Sets the election timeout, from which the wait for a vote and the longest gap between heartbeats follow. */
+void peer_transport_election_timeout(struct peer_transport *t, uint32_t timeout_ms);
+/* Reports that so many bytes have been on their way to the peer for so long. Heartbeats would take much of a narrow link, so
+ * they are sent less often for a while if that is slow. */
+void peer_transport_note_transfer(struct peer_transport *t, raft_id peer, uint64_t bytes,
+                                  uint64_t took_us);
 void peer_transport_free(struct peer_transport *t);
 void peer_transport_identity(struct peer_transport *t, struct digest cluster, raft_id self);
 /* Sets the name in the User-Agent header of each request: "raftkv-node/0.1.0 (NAME)". Nodes

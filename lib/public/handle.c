@@ -40,6 +40,7 @@ static int client_of(raftkv *kv, const struct settings *s, struct client **out)
 {
     struct client_options options = {.endpoints = s->endpoints,
                                      .timeout_ms = s->timeout_ms,
+                                     .follows_progress = !s->timeout_given,
                                      .consistency = s->consistency,
                                      .cluster = s->cluster[0] ? s->cluster : NULL,
                                      .credentials = &s->credentials,
@@ -336,6 +337,7 @@ static int set_timeout(raftkv *kv, uint32_t timeout_ms)
         return err_set(&kv->err, RAFTKV_INVALID, "the timeout must be from 1 to %d ms",
                        TIMEOUT_MAX_MS);
     kv->settings.timeout_ms = timeout_ms;
+    kv->settings.timeout_given = true;
     if (kv->client)
         client_set_timeout(kv->client, timeout_ms);
     return 0;

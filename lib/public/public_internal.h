@@ -21,6 +21,7 @@ struct settings {
     char endpoints[LIMIT_ENDPOINTS * (LIMIT_URL_BYTES + 1)];
     char cluster[HEX128_BYTES]; /* "" until a call has succeeded */
     uint32_t timeout_ms;
+    bool timeout_given;      /* by raftkv_set_timeout */
     const char *consistency; /* a static string, or NULL */
     struct credentials credentials;
     struct shared_tls *tls; /* NULL without raftkv_set_tls */

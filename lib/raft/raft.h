@@ -236,6 +236,9 @@ enum raft_event_type {
     RAFT_PROBE_DISK, /* rewrite the hard state unchanged, to test whether the disk responds */
     /* A peer reports that its commit index was `index` while its term was `term`. */
     RAFT_COMMITTED,
+    /* A part of a large append has been delivered: by a leader to `peer`, or to a follower. That counts as contact, because
+     * heartbeats may be lost or late on the link that the append fills. */
+    RAFT_CONTACT,
     RAFT_EVENT_TYPES
 };
 

@@ -205,6 +205,17 @@ static void commit_reported(struct raft *r, raft_index index, raft_term term)
         raft_election_become_follower(r, r->term, 0);
 }
 
+/* A follower does not know the sender before the append is complete. A former leader can thus delay an election until its last
+ * appends have arrived, but withholding a vote is always safe. */
+static void note_contact(struct raft *r, raft_id peer)
+{
+    struct raft_follower *f = r->state == RAFT_LEADER ? raft_progress_find(r, peer) : NULL;
+    if (f)
+        f->contact_us = r->now_us;
+    else if (r->state == RAFT_FOLLOWER && r->leader != 0)
+        raft_election_note_leader_contact(r, r->leader);
+}
+
 static int dispatch(struct raft *r, const struct raft_event *event)
 {
     switch (event->type) {
@@ -225,6 +236,7 @@ static int dispatch(struct raft *r, const struct raft_event *event)
     case RAFT_REMOVED: return raft_membership_removal_reported(r, event->index);
     case RAFT_PROBE_DISK: r->out.probe = true; return 0;
     case RAFT_COMMITTED: commit_reported(r, event->index, event->term); return 0;
+    case RAFT_CONTACT: note_contact(r, event->peer); return 0;
     case RAFT_EVENT_TYPES: break;
     }
     return ERR_BAD_REQUEST;

@@ -24,6 +24,8 @@ void replica_note_write(struct replica *replica, uint64_t now_us)
     uint64_t since_us = replica->persist_since_us;
     uint64_t took_us = now_us > since_us ? now_us - since_us : 0;
     uint64_t timeout_us = replica->options.raft.election_timeout_us;
+    if (took_us > 0)
+        replica_admission_synced(replica, took_us);
     if (took_us > timeout_us) {
         replica->slow_writes += replica->slow_writes < REPLICA_SLOW_UNFIT;
         replica->slow_ended_us = now_us;

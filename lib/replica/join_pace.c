@@ -3,7 +3,7 @@
  * slowly. A joiner that is hardly faster than the clients would otherwise never vote.
  *
  * Once in each period of options.backpressure_us, the leader compares what the joiner has stored with what was appended. The
- * result is an allowance for the next period, which the backpressure of writes.c enforces.
+ * result is an allowance for the next period, which admission.c enforces.
  */
 #include "lib/replica/replica_internal.h"
 

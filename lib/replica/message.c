@@ -19,7 +19,8 @@ struct peer_request_info peer_request_info_of(const struct peer_message *request
                                       .round = m->round,
                                       .sent_us = m->sent_us,
                                       .stream = request->stream,
-                                      .seq = request->seq};
+                                      .seq = request->seq,
+                                      .flight = request->flight};
 }
 
 void peer_message_release(struct peer_message *m)

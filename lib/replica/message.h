@@ -8,6 +8,7 @@
 #include "lib/base/hash.h"
 #include "lib/kv/entry.h"
 #include "lib/raft/raft.h"
+#include "lib/replica/flow_window.h"
 
 /* The digest of the state at a log index. Index 0 means that there is none. */
 struct peer_digest {
@@ -77,6 +78,7 @@ struct peer_message {
     /* APPEND: the message's position among the appends from one leader to one follower (see
      * peers.c). Both are 0 for other types. */
     uint64_t stream, seq;
+    struct flow_flight flight; /* APPEND: its place in the sender's window; it is not sent */
     /* In a HEARTBEAT, a digest that a majority agrees on, if one is known. In its reply, the
      * sender's own latest digest. */
     struct peer_digest digest;
@@ -99,7 +101,8 @@ struct peer_request_info {
     enum raft_message_type type;
     raft_term term;
     uint64_t round, sent_us;
-    uint64_t stream, seq; /* APPEND */
+    uint64_t stream, seq;      /* APPEND */
+    struct flow_flight flight; /* APPEND */
 };
 struct peer_request_info peer_request_info_of(const struct peer_message *request);
 

@@ -9,6 +9,7 @@
  * stream begins.
  */
 #include <string.h>
+#include <sys/param.h>
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
@@ -20,7 +21,9 @@ enum {
     REPLICA_QUIET_SHARE = 2,
     /* The size limit of an append to a peer that may have no disk space for it. */
     REPLICA_TRY_BYTES = 64 << 10,
-    REPLICA_RETRY_US_A_BYTE = 1, /* the pause after such a peer has refused an append */
+    REPLICA_RETRY_US_A_BYTE = 1,      /* the pause after such a peer has refused an append */
+    REPLICA_WINDOW_DELAY_US = 100000, /* how long appends may queue on the link */
+    REPLICA_WINDOW_SLICES = 4,        /* so that one travels while another is stored */
 };
 
 static void slice_drop(struct replica_peer *p)
@@ -94,6 +97,7 @@ void replica_peer_added(struct replica *replica, raft_id id)
     if (p) {
         outbox_clear(p);
         p->inflight = 0;
+        p->window = (struct flow_window){0};
     }
 }
 
@@ -113,7 +117,7 @@ void replica_outboxes_clear(struct replica *replica)
     replica->sends_left = false;
 }
 
-void replica_outbox_add(struct replica *replica, const struct raft_message *m)
+void replica_outbox_add(struct replica *replica, const struct raft_message *m, uint64_t now_us)
 {
     struct replica_peer *p = replica_peer(replica, m->to, true);
     /* No slot is free, which can affect only a member that was just removed. It can do without
@@ -136,13 +140,38 @@ void replica_outbox_add(struct replica *replica, const struct raft_message *m)
         .sent_us = m->sent_us,
     };
     p->outbox_end = m->prev_index + m->entry_count;
-    replica_outbox_send(replica, p);
+    replica_outbox_send(replica, p, now_us);
 }
 
 static uint64_t append_bytes_max(const struct replica *replica, const struct replica_peer *p)
 {
     uint64_t bytes = replica->options.append_bytes_max;
     return p->space == PEER_SPACE || bytes < REPLICA_TRY_BYTES ? bytes : REPLICA_TRY_BYTES;
+}
+
+static struct flow_rules window_rules(const struct replica *replica)
+{
+    return replica_flow_rules(replica, REPLICA_WINDOW_DELAY_US);
+}
+
+/* The window counts entries as they travel, that is, after compression. */
+static uint64_t sent_bytes_max(const struct replica *replica, const struct replica_peer *p,
+                               uint64_t now_us)
+{
+    const uint64_t window = flow_window_size(&p->window, window_rules(replica), now_us);
+    return MAX(window / REPLICA_WINDOW_SLICES, replica->options.window_min_bytes);
+}
+
+/* An append of an earlier stream may have been stored while this one waited for the window. */
+static void skip_stored(const struct replica *replica, const struct replica_peer *p,
+                        struct replica_append *a)
+{
+    const raft_index stored = MIN(raft_match_index(replica->raft, p->id), a->prev_index + a->left);
+    if (stored <= a->prev_index || stored < raft_snapshot_index(replica->raft))
+        return;
+    a->left -= (uint32_t)(stored - a->prev_index);
+    a->prev_index = stored;
+    a->prev_term = raft_term_at(replica->raft, stored);
 }
 
 static struct entry *entry_for(struct replica *replica, struct replica_peer *p, raft_index index)
@@ -156,18 +185,22 @@ static struct entry *entry_for(struct replica *replica, struct replica_peer *p, 
 
 /* Sends the next slice of the append at the head of the outbox. Returns false if the entries
  * must first be read from the disk. */
-static bool send_slice(struct replica *replica, struct replica_peer *p)
+static bool send_slice(struct replica *replica, struct replica_peer *p, uint64_t now_us)
 {
     struct replica_append *a = &p->outbox[p->outbox_head];
     struct entry *entries[REPLICA_SLICE_ENTRIES];
     struct peer_message m;
     uint64_t bytes = 0, bytes_max = append_bytes_max(replica, p);
+    uint64_t sent = 0, sent_max = sent_bytes_max(replica, p, now_us);
     uint32_t n = 0, configurations = 0; /* deliver() would drop what follows too many of those */
+    skip_stored(replica, p, a);
     while (n < a->left && n < REPLICA_SLICE_ENTRIES && configurations < RAFT_CONFIGURATIONS_MAX) {
         struct entry *e = entry_for(replica, p, a->prev_index + n + 1);
-        if (!e || (n > 0 && bytes + e->size > bytes_max))
+        if (!e ||
+            (n > 0 && (bytes + e->size > bytes_max || sent + entry_stored_bytes(e) > sent_max)))
             break;
         bytes += e->size;
+        sent += entry_stored_bytes(e);
         configurations += e->kind == RAFT_CONFIGURATION;
         entries[n++] = e;
     }
@@ -192,6 +225,7 @@ static bool send_slice(struct replica *replica, struct replica_peer *p)
     m.message.sent_us = a->sent_us;
     m.stream = p->stream;
     m.seq = ++p->seq;
+    m.flight = flow_window_begin(&p->window, sent, now_us);
     m.entries = entries;
     if (n > 0) {
         a->prev_index += n;
@@ -230,10 +264,10 @@ static void note_refusal(const struct replica *replica, struct replica_peer *p, 
         p->retry_us = now_us + (pause_us < most_us ? pause_us : most_us);
 }
 
-void replica_outbox_send(struct replica *replica, struct replica_peer *p)
+void replica_outbox_send(struct replica *replica, struct replica_peer *p, uint64_t now_us)
 {
     while (p->outbox_count > 0 && p->inflight < replica->options.message_inflight_max &&
-           p->log_read == 0) {
+           flow_window_is_open(&p->window, window_rules(replica), now_us) && p->log_read == 0) {
         const struct replica_append *a = &p->outbox[p->outbox_head];
         if (a->term != raft_term_current(replica->raft) ||
             raft_state(replica->raft) != RAFT_LEADER) {
@@ -248,7 +282,7 @@ void replica_outbox_send(struct replica *replica, struct replica_peer *p)
             replica->sends_left = true;
             return;
         }
-        if (!send_slice(replica, p))
+        if (!send_slice(replica, p, now_us))
             return;
     }
     if (p->outbox_count == 0)
@@ -275,7 +309,7 @@ bool replica_peer_log_read(struct replica *replica, uint64_t id, int code, struc
         ASSERT(p->slice_count == 0);
         p->slice = entries;
         p->slice_count = count;
-        replica_outbox_send(replica, p);
+        replica_outbox_send(replica, p, now_us);
         return true;
     }
     return false;
@@ -283,9 +317,10 @@ bool replica_peer_log_read(struct replica *replica, uint64_t id, int code, struc
 
 /* Accounts for an append that was answered or has failed. Returns false if its stream had
  * already ended, in which case replication has been restarted since. */
-static bool append_back(struct replica_peer *p, const struct peer_request_info *asked,
-                        uint64_t now_us)
+static bool append_back(const struct replica *replica, struct replica_peer *p,
+                        const struct peer_request_info *asked, bool answered, uint64_t now_us)
 {
+    flow_window_end(&p->window, window_rules(replica), &asked->flight, answered, now_us);
     p->inflight -= p->inflight > 0;
     if (asked->stream != p->stream)
         return false;
@@ -331,7 +366,7 @@ void replica_peer_reply(struct replica *replica, const struct peer_request_info 
     m.request_term = asked->term;
     m.round = asked->round;
     m.sent_us = asked->sent_us;
-    if (p && asked->type == RAFT_APPEND && append_back(p, asked, now_us) &&
+    if (p && asked->type == RAFT_APPEND && append_back(replica, p, asked, true, now_us) &&
         asked->seq == p->check_seq) {
         p->check_seq = 0;
         if (!m.accepted)
@@ -348,7 +383,7 @@ void replica_peer_reply(struct replica *replica, const struct peer_request_info 
         return;
     replica_step(replica, &event, NULL, 0);
     if (p)
-        replica_outbox_send(replica, p);
+        replica_outbox_send(replica, p, now_us);
 }
 
 void replica_peer_failed(struct replica *replica, const struct peer_request_info *asked,
@@ -356,10 +391,11 @@ void replica_peer_failed(struct replica *replica, const struct peer_request_info
 {
     struct raft_event event = {.type = RAFT_UNREACHABLE, .now_us = now_us, .peer = asked->to};
     struct replica_peer *p = replica_peer(replica, asked->to, false);
-    /* A peer whose slot was reused has no stream, so the failure of an append to it is ignored. */
-    bool is_news = asked->type != RAFT_APPEND;
+    /* A peer whose slot was reused has no stream, so the failure of an append to it is ignored. That of a heartbeat does not
+     * restart appends in flight, which may have crowded it out, and which fail by themselves if the peer is gone. */
+    bool is_news = asked->type != RAFT_APPEND && !(p && p->stream_inflight > 0);
     if (p && asked->type == RAFT_APPEND) {
-        is_news = append_back(p, asked, now_us);
+        is_news = append_back(replica, p, asked, false, now_us);
         if (is_news) {
             outbox_clear(p); /* the peer would only hold the later appends of this stream */
             note_refusal(replica, p, now_us);
@@ -370,7 +406,7 @@ void replica_peer_failed(struct replica *replica, const struct peer_request_info
     if (is_news)
         replica_step(replica, &event, NULL, 0);
     if (p)
-        replica_outbox_send(replica, p);
+        replica_outbox_send(replica, p, now_us);
 }
 
 /* ---- incoming appends ---- */
@@ -614,23 +650,23 @@ uint64_t replica_peers_wake_us(const struct replica *replica)
 
 /* The byte count is reset after sending rather than before. Otherwise one loop iteration could
  * send two bursts. */
-static void end_bursts(struct replica *replica)
+static void end_bursts(struct replica *replica, uint64_t now_us)
 {
     replica->sends_left = false;
     for (uint32_t i = 0; i < replica->peer_count; i++) {
-        replica_outbox_send(replica, &replica->peers[i]);
+        replica_outbox_send(replica, &replica->peers[i], now_us);
         replica->peers[i].burst_bytes = 0;
     }
 }
 
 void replica_peers_tick(struct replica *replica, uint64_t now_us)
 {
-    end_bursts(replica);
+    end_bursts(replica, now_us);
     for (uint32_t i = 0; replica->held_count > 0 && i < replica->peer_count; i++) {
         struct replica_peer *p = &replica->peers[i];
         if (p->held_count == 0 || now_us < p->held_until_us)
             continue;
-        if (replica->io.arriving && replica->io.arriving(replica->io.self))
+        if (replica_append_is_arriving(replica, now_us))
             p->held_until_us = now_us + replica->options.raft.heartbeat_interval_us;
         else
             deliver_held(replica, p, now_us);

@@ -97,7 +97,7 @@ static void hand_out_message(struct replica *replica, const struct raft_message 
         reply.may_lag = replica_is_idle(replica, now_us);
         replica->io.reply(replica->io.self, m->context, &reply);
     } else if (m->type == RAFT_APPEND) {
-        replica_outbox_add(replica, m);
+        replica_outbox_add(replica, m, now_us);
     } else if (m->type == RAFT_SEND_SNAPSHOT) {
         /* Retain the log from this index, because the snapshot may reach no further. */
         replica_snapshot_sending(replica, m->to, m->snapshot_index);
@@ -138,6 +138,7 @@ static void note_state(struct replica *replica, uint64_t now_us)
     }
     if (replica->seen_state == RAFT_LEADER)
         replica_outboxes_clear(replica);
+    replica_admission_reset(replica);
     replica->seen_state = state;
 }
 
@@ -164,8 +165,10 @@ int replica_step(struct replica *replica, struct raft_event *event, struct entry
     if (u.persist > 0)
         take_write(replica, &u, attached, attached_count, event->now_us);
     ASSERT(replica->cache.next == raft_last_index(replica->raft) + 1);
-    if (replica->seen_state == RAFT_LEADER)
+    if (replica->seen_state == RAFT_LEADER) {
         replica_note_commit(replica, event->now_us);
+        replica_admission_committed(replica, event->now_us);
+    }
     if (u.configuration_changed) { /* before anything is sent to a new member */
         replica_note_members(replica);
         replica->io.membership(replica->io.self, &replica->membership);
@@ -434,6 +437,7 @@ void replica_tick(struct replica *replica, uint64_t now_us, uint64_t wall_ms)
     replica->wall_read_us = now_us;
     replica_check_stall(replica, now_us);
     if (replica->install != INSTALL_SWITCHING) {
+        replica_contact_tick(replica, now_us);
         replica_step(replica, &event, NULL, 0);
         replica_peers_tick(replica, now_us);
     }

@@ -45,9 +45,8 @@ struct replica_read_batch;
 enum replica_read_mode { REPLICA_LINEARIZABLE, REPLICA_READ_LEASE, REPLICA_STALE };
 
 enum replica_request_state {
-    REPLICA_IDLE, /* not held by the replica */
-    /* Waits for the end of the loop iteration. A write may be held longer by backpressure. */
-    REPLICA_BATCHED,
+    REPLICA_IDLE,    /* not held by the replica */
+    REPLICA_BATCHED, /* waits for the end of the loop iteration, or for more writes to gather */
     REPLICA_AWAITS_READ_INDEX, /* read: waits for its read index */
     /* A write has been proposed. A read waits until its index is handed to the state machine. */
     REPLICA_APPLYING,
@@ -82,8 +81,6 @@ struct replica_request {
     uint64_t read_lease_until_us; /* lease read: valid only before this time */
     uint64_t number;              /* in the order of arrival, in which equal requests are served */
     bool in_deadlines;
-    /* Halfway to its deadline. Backpressure does not hold a write beyond this time. */
-    uint64_t halfway_us;
     uint8_t list;                     /* read in REPLICA_BATCHED: an enum replica_read_list */
     struct replica_read_batch *batch; /* read in REPLICA_AWAITS_READ_INDEX: its batch */
     RB_ENTRY(replica_request) by_index;
@@ -153,9 +150,6 @@ struct replica_io {
     void (*send)(void *self, const struct peer_message *m);
     /* Sends the reply to a peer's request. */
     void (*reply)(void *self, uint64_t context, const struct raft_message *reply);
-    /* Returns true if an append is partly received: some of it arrived recently, and more is
-     * expected. May be NULL if messages always arrive whole. */
-    bool (*arriving)(void *self);
     /* Answers a client's request, and returns `r` to its owner. */
     void (*answer)(void *self, struct replica_request *r, const struct replica_answer *a);
     void (*compact)(void *self, raft_index index, raft_term term, const struct membership *m);
@@ -183,6 +177,8 @@ struct replica_options {
     /* Limit on the payload of one append message. A single entry is always allowed. */
     uint64_t append_bytes_max;
     uint32_t message_inflight_max; /* limit on append messages in flight to one peer */
+    /* The smallest window of appends, and of uncommitted writes (flow_window.h). 0 disables both windows. */
+    uint64_t window_min_bytes;
     /* Limit on the runs of terms accepted from one incoming append. 0 means REPLICA_RUNS, which
      * is also the maximum. */
     uint32_t append_runs_max;
@@ -199,7 +195,7 @@ struct replica_options {
      * would exceed it. While it is exceeded, no entries are applied, except by a leader whose state
      * has leases: that one goes on up to 1/REPLICA_RENEWAL_SHARE more plus LIMIT_ENTRY_BYTES. */
     uint64_t write_buffer_bytes_max;
-    /* Backpressure: once the last quarter of the write buffer is in use, writes are proposed at
+    /* Backpressure: once the last quarter of the write buffer is in use, replica_admission allows
      * a rate at which the remaining space would last this long. It is also the period of
      * join_pace.c. 0 disables both. */
     uint64_t backpressure_us;
@@ -267,8 +263,7 @@ void replica_note_demand(struct replica *replica, uint64_t now_us);
 uint64_t replica_wake_us(const struct replica *replica);
 void replica_tick(struct replica *replica, uint64_t now_us, uint64_t wall_ms);
 /* To be called at the end of each loop iteration. It proposes the writes and starts the reads
- * that arrived during the iteration, in batches. A leader that applies backpressure holds writes
- * back. */
+ * that arrived during the iteration, in batches. */
 void replica_turn(struct replica *replica, uint64_t now_us, uint64_t wall_ms);
 
 /* ---- clients ---- */
@@ -292,7 +287,16 @@ bool replica_admits(struct replica *replica, struct command *command, struct rep
  * much as a put does on a follower. `a` keeps the first refusal if space is still lacking. */
 bool replica_admits_step(struct replica *replica, const struct command *command,
                          uint64_t cost_bytes, bool frees, struct replica_answer *a);
-/* Submits a write that these two functions have accepted in the same loop
+/* Whether a write that has been routed here should wait before it is submitted. The replica does not enforce this. */
+struct replica_admission {
+    uint64_t window_bytes; /* the size of the uncommitted writes at which the window is full */
+    bool window_full;
+    bool paused; /* by backpressure, which passes with time */
+};
+struct replica_admission replica_admission(const struct replica *replica, uint64_t now_us);
+/* Returns how long a write of this size will take to commit if large writes have been slow lately, and otherwise 0. */
+uint64_t replica_commit_estimate_us(const struct replica *replica, uint64_t bytes, uint64_t now_us);
+/* Submits a write that replica_route_write and replica_admits have accepted in the same loop
  * iteration. The replica holds the request until io->answer. It fills in the times of `command`. */
 void replica_write_request(struct replica *replica, struct replica_request *r,
                            struct command *command, uint64_t now_us);
@@ -343,6 +347,13 @@ bool replica_leads_outside_zone(const struct replica *replica);
  */
 int replica_peer_request(struct replica *replica, struct peer_message *m, uint64_t context,
                          uint64_t now_us, raft_index *configuration_index);
+/* These two report that a part of a large append has been delivered: to this node, or by it to `peer`. `age_us` is the time for
+ * which that append has been under way. */
+void replica_append_arrives(struct replica *replica, uint64_t age_us, uint64_t now_us);
+void replica_append_delivers(struct replica *replica, raft_id peer, uint64_t age_us,
+                             uint64_t now_us);
+/* Returns whether such a part has arrived lately. */
+bool replica_append_is_arriving(const struct replica *replica, uint64_t now_us);
 /* These two report how a request passed to io->send ended. `asked` identifies the request. */
 void replica_peer_reply(struct replica *replica, const struct peer_request_info *asked,
                         const struct raft_message *reply, uint64_t now_us);

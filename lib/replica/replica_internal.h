@@ -6,9 +6,11 @@
  * - writes.c, reads.c: client requests and their answers
  * - requests.c: batching and deadlines, which writes and reads share
  * - demand.c: whether any client needs this member's state at once
+ * - admission.c: when the log takes another write
  * - join_pace.c: the rate of writes at which a joining member catches up
  * - ticks.c: the entries that a leader proposes because time has passed
  * - peers.c: splitting and numbering outgoing appends, and reordering incoming ones
+ * - contact.c: the parts of large appends, which count as contact
  * - snapshot.c: log compaction, and sending and installing snapshots
  * - space.c: the disk space of this member and of its peers
  * - reservations.c: the disk space that is reserved for entries until they are applied
@@ -43,7 +45,8 @@ enum {
     REPLICA_ABSTAIN_TIMEOUTS = 12,
     /* An apply that takes this many election timeouts is a stall even if it is still computing. */
     REPLICA_COMPUTE_TIMEOUTS = 20,
-    REPLICA_MARKS = 64, /* log marks in each options.trailing_bytes of the log */
+    REPLICA_PROPOSALS = 128, /* uncommitted ones that are timed separately */
+    REPLICA_MARKS = 64,      /* log marks in each options.trailing_bytes of the log */
 };
 
 /* An append that the core has requested. The replica splits it into messages, called slices. */
@@ -71,12 +74,14 @@ struct replica_peer {
     raft_id id;
     /* Outgoing appends. */
     uint32_t outbox_head, outbox_count;
-    raft_index outbox_end;    /* the last entry of the newest append queued */
-    uint64_t stream, seq;     /* of the last message sent */
-    uint32_t inflight;        /* appends in flight, which includes those that the peer holds */
-    uint32_t stream_inflight; /* those of them that belong to the current stream */
-    raft_index sent_end;      /* the last entry of the newest append in flight */
-    uint64_t quiet_us;        /* since when no append of the current stream was answered */
+    raft_index outbox_end;     /* the last entry of the newest append queued */
+    uint64_t stream, seq;      /* of the last message sent */
+    uint32_t inflight;         /* appends in flight, which includes those that the peer holds */
+    uint32_t stream_inflight;  /* those of them that belong to the current stream */
+    struct flow_window window; /* the payload of all appends in flight */
+    uint64_t contact_until_us; /* see contact.c */
+    raft_index sent_end;       /* the last entry of the newest append in flight */
+    uint64_t quiet_us;         /* since when no append of the current stream was answered */
     /* The `seq` of the empty append that tests whether the others arrived (see ask_for_appends);
      * 0 if none is in flight. */
     uint64_t check_seq;
@@ -178,6 +183,27 @@ struct replica_join {
     uint64_t proposed, demand, allowance;
 };
 
+struct replica_proposal {
+    raft_index last;
+    uint64_t plain_bytes; /* before compression */
+    struct flow_flight flight;
+};
+
+struct replica_slow_flight {
+    uint64_t plain_bytes, took_us, ended_us;
+};
+
+/* The state of admission.c. */
+struct replica_admission_state {
+    struct flow_window
+        window; /* the writes that this leader has proposed, until they are committed */
+    struct replica_proposal proposals[REPLICA_PROPOSALS]; /* a ring of those */
+    uint32_t first, count;
+    struct replica_slow_flight slow[2]; /* the latest two, newest first; zeros after a quick one */
+    uint64_t sync_us;                   /* the duration of a write of this member's log */
+    uint64_t paced_until_us;            /* the admitted writes have used the allowance until then */
+};
+
 struct replica {
     struct replica_options options;
     struct replica_io io;
@@ -197,6 +223,8 @@ struct replica {
     raft_index hold_first;       /* see replica_hold_log */
     raft_index retained_index;   /* see replica_retain_log */
     uint32_t held_count;         /* out-of-order appends held, for all peers together */
+    uint64_t arriving_until_us;  /* see replica_append_is_arriving */
+    uint64_t contact_until_us;   /* with the leader; see contact.c */
     bool sends_left;             /* sending was interrupted by options.burst_bytes_max */
     /* A compact copy of the ids in `peers`, whose elements are large, for fast lookup. */
     raft_id peer_ids[RAFT_MEMBERS_MAX + 1];
@@ -234,9 +262,7 @@ struct replica {
     /* Client requests. */
     struct replica_list write_batch; /* writes in REPLICA_BATCHED */
     uint32_t write_batch_count;
-    uint32_t urgent_count; /* those at its head that backpressure does not hold */
-    uint64_t step_us;      /* under backpressure, when the next of them are proposed */
-    uint64_t release_us;   /* when one has waited half its timeout, and all are proposed */
+    uint64_t write_batch_bytes;
     raft_index
         proposals[2]; /* the last entries of the latest proposal of writes, and of the one before */
     uint64_t proposed_us;                       /* the time of the latest */
@@ -352,6 +378,7 @@ struct replica {
 
     struct replica_zones zones;
     struct replica_join join;
+    struct replica_admission_state admission;
     struct replica_stats stats;
     struct replica_read_troubles read_troubles;
 
@@ -415,8 +442,6 @@ void replica_reads_ready(struct replica *replica, uint64_t now_us);
 void replica_reads_follow_shift(struct replica *replica);
 
 /* writes.c */
-/* Returns true if the last quarter of the write buffer is in use. */
-bool replica_write_buffer_nearly_full(const struct replica *replica);
 bool replica_write_buffer_full(const struct replica *replica); /* no entries are applied */
 /* Returns the memory taken by unapplied entries that no client waits for, beyond what the log
  * cache may hold anyway. */
@@ -425,7 +450,7 @@ uint64_t replica_backlog(const struct replica *replica);
 bool replica_admits_charge(struct replica *replica, struct command *command,
                            struct replica_charge charge, struct replica_answer *a);
 uint64_t replica_writes_wake_us(const struct replica *replica);
-/* Proposes the batched writes, or as many as backpressure allows. */
+/* Proposes the batched writes, unless more are to gather. */
 void replica_writes_propose(struct replica *replica, uint64_t now_us);
 /* Proposes a command that no client waits for. Returns its index, or 0 if it was refused. */
 raft_index replica_propose_own(struct replica *replica, struct command *command, uint64_t now_us);
@@ -437,6 +462,19 @@ void replica_writes_resolve(struct replica *replica, const struct replica_applie
 /* Answers the writes that an installed snapshot covers, with the outcome unknown. */
 void replica_writes_superseded(struct replica *replica, raft_index up_to);
 
+/* admission.c */
+/* Returns true if the last quarter of the write buffer is in use. */
+bool replica_write_buffer_nearly_full(const struct replica *replica);
+struct flow_rules replica_flow_rules(const struct replica *replica, uint64_t delay_us);
+void replica_admission_reset(struct replica *replica); /* leadership has begun or ended */
+void replica_admission_synced(struct replica *replica, uint64_t took_us);
+/* Charges a write to the allowance of backpressure. */
+void replica_admission_paced(struct replica *replica, uint64_t footprint, uint64_t now_us);
+/* Writes of this size, after and before compression, are now the last entries of the log. */
+void replica_admission_proposed(struct replica *replica, uint64_t bytes, uint64_t plain_bytes,
+                                uint64_t now_us);
+void replica_admission_committed(struct replica *replica, uint64_t now_us);
+
 /* join_pace.c */
 void replica_join_turn(struct replica *replica, uint64_t now_us);
 
@@ -444,10 +482,10 @@ void replica_join_turn(struct replica *replica, uint64_t now_us);
 struct replica_peer *replica_peer(struct replica *replica, raft_id id, bool make);
 void replica_peer_added(struct replica *replica, raft_id id); /* `id` has become a member */
 /* Queues an append that the core has requested. */
-void replica_outbox_add(struct replica *replica, const struct raft_message *m);
+void replica_outbox_add(struct replica *replica, const struct raft_message *m, uint64_t now_us);
 void replica_outboxes_clear(struct replica *replica);
 /* Sends a peer's queued appends, as far as the limits allow. */
-void replica_outbox_send(struct replica *replica, struct replica_peer *p);
+void replica_outbox_send(struct replica *replica, struct replica_peer *p, uint64_t now_us);
 void replica_peers_tick(struct replica *replica, uint64_t now_us);
 uint64_t replica_peers_wake_us(const struct replica *replica);
 void replica_peers_free(struct replica *replica);
@@ -455,6 +493,9 @@ bool replica_peer_log_read(struct replica *replica, uint64_t id, int code, struc
                            size_t count, uint64_t now_us);
 /* Delivers all held appends to the core, despite any gaps. */
 void replica_held_deliver(struct replica *replica, uint64_t now_us);
+
+/* contact.c */
+void replica_contact_tick(struct replica *replica, uint64_t now_us); /* before the core's tick */
 
 /* snapshot.c */
 void replica_install_continue(struct replica *replica);

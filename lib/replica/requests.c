@@ -106,7 +106,8 @@ void replica_deadline_clear(struct replica *replica, struct replica_request *r)
 static void refuse_batch(struct replica *replica)
 {
     replica_writes_refuse(replica, &replica->write_batch, ERR_NO_LEADER);
-    replica->write_batch_count = replica->urgent_count = 0;
+    replica->write_batch_count = 0;
+    replica->write_batch_bytes = 0;
     replica->rules_batched = false;
 }
 

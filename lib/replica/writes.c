@@ -21,12 +21,7 @@
 #include "lib/kv/txn/txn.h"
 #include "lib/replica/replica_internal.h"
 
-enum {
-    REPLICA_GATHER_ENTRIES = 8, /* with fewer uncommitted ones, too few writes would gather */
-    REPLICA_BRAKE_SHARE = 4,    /* backpressure applies in the last 1/N of the write buffer */
-    REPLICA_BRAKE_STEPS = 400,  /* each proposal takes about 1/N of the remaining space */
-    REPLICA_BRAKE_PAUSES = 80,  /* the pause between proposals is at most backpressure_us / N */
-};
+enum { REPLICA_GATHER_ENTRIES = 8 }; /* with fewer uncommitted ones, too few writes would gather */
 
 static enum replica_route refuse(struct replica *replica, struct replica_answer *a, int code,
                                  const char *message)
@@ -287,18 +282,13 @@ void replica_write_request(struct replica *replica, struct replica_request *r,
     replica->pending_writes++;
     replica->pending_bytes += r->entry->size;
     replica->pending_footprint += entry_footprint(command_weight(r->entry));
-    r->halfway_us = now_us / 2 + r->deadline_us / 2;
-    if (replica->write_batch_count == 0 || r->halfway_us < replica->release_us)
-        replica->release_us = r->halfway_us;
+    if (command_need(command) != COMMAND_RENEWS)
+        replica_admission_paced(replica, entry_footprint(command_weight(r->entry)), now_us);
     replica->rules_batched |= changes_rules(command);
-    /* An upgrade must not overtake the writes whose `since` has been cleared. */
-    if (command_need(command) == COMMAND_RENEWS) {
-        TAILQ_INSERT_HEAD(&replica->write_batch, r, link);
-        replica->urgent_count++;
-    } else {
-        TAILQ_INSERT_TAIL(&replica->write_batch, r, link);
-    }
+    /* Writes keep their order here, so an upgrade never overtakes one whose `since` has been cleared. */
+    TAILQ_INSERT_TAIL(&replica->write_batch, r, link);
     replica->write_batch_count++;
+    replica->write_batch_bytes += entry_stored_bytes(r->entry);
     replica_reservation_add(replica, replica_charge_of(replica, command),
                             raft_last_index(replica->raft) + replica->write_batch_count);
 }
@@ -329,25 +319,25 @@ static bool knows_version(struct replica *replica, raft_index put)
     return !state_is_dense(&replica->header) || replica->applied + 1 >= replica->first_put;
 }
 
-/* Proposes writes from the head of the batch until they take more than `footprint_max` of the
- * write buffer, and at least the urgent ones. Returns the amount that they take. */
-static uint64_t propose(struct replica *replica, uint64_t footprint_max, uint64_t now_us)
+/* Proposes as many writes from the head of the batch as one step takes. */
+static void propose(struct replica *replica, uint64_t now_us)
 {
     struct entry *entries[REPLICA_BATCH_MAX];
     struct replica_list batch = TAILQ_HEAD_INITIALIZER(batch);
     struct raft_event event = {.type = RAFT_PROPOSE, .now_us = now_us};
     struct replica_request *r;
     uint32_t n = 0;
-    uint64_t footprint = 0;
-    while (n < REPLICA_BATCH_MAX && (footprint <= footprint_max || n < replica->urgent_count) &&
-           (r = TAILQ_FIRST(&replica->write_batch)) != NULL) {
+    uint64_t footprint = 0, bytes = 0, plain_bytes = 0;
+    while (n < REPLICA_BATCH_MAX && (r = TAILQ_FIRST(&replica->write_batch)) != NULL) {
         TAILQ_REMOVE(&replica->write_batch, r, link);
         TAILQ_INSERT_TAIL(&batch, r, link);
         entries[n++] = r->entry;
         footprint += entry_footprint(command_weight(r->entry));
+        bytes += entry_stored_bytes(r->entry);
+        plain_bytes += r->entry->size;
     }
     replica->write_batch_count -= n;
-    replica->urgent_count -= n < replica->urgent_count ? n : replica->urgent_count;
+    replica->write_batch_bytes -= bytes;
     ASSERT((replica->write_batch_count == 0) == TAILQ_EMPTY(&replica->write_batch));
     if (replica->rules_batched)
         replica->may_change_rules = raft_last_index(replica->raft) + n;
@@ -358,9 +348,10 @@ static uint64_t propose(struct replica *replica, uint64_t footprint_max, uint64_
         if (replica->may_change_rules > raft_last_index(replica->raft))
             replica->may_change_rules = raft_last_index(replica->raft);
         replica_writes_refuse(replica, &batch, code);
-        return 0;
+        return;
     }
     replica->stats.proposals += n;
+    replica_admission_proposed(replica, bytes, plain_bytes, now_us);
     replica->join.proposed += footprint;
     /* The step that proposes the writes never commits them, so it is safe to index them
      * afterwards. */
@@ -377,26 +368,6 @@ static uint64_t propose(struct replica *replica, uint64_t footprint_max, uint64_
         RB_INSERT(replica_index_tree, &replica->writes, r);
         replica_deadline_set(replica, r);
     }
-    return footprint;
-}
-
-bool replica_write_buffer_nearly_full(const struct replica *replica)
-{
-    uint64_t max = replica->options.write_buffer_bytes_max;
-    return replica->write_buffer_bytes > max - max / REPLICA_BRAKE_SHARE;
-}
-
-/* Returns true if the leader applies backpressure. The write buffer shrinks only by whole
- * memtables, and a busy disk takes seconds to flush one. If the buffer filled at full speed, all
- * writes would be refused for that long. The last part of it is therefore filled slowly, and
- * more slowly the less is left. Clients that wait for their answers then send less.
- * join_pace.c has the other reason for backpressure. */
-static bool brakes(const struct replica *replica)
-{
-    return replica->options.backpressure_us > 0 &&
-           (replica_write_buffer_nearly_full(replica) || replica->join.allowance > 0) &&
-           raft_state(replica->raft) == RAFT_LEADER && !raft_handing_over(replica->raft) &&
-           !replica->shutting_down;
 }
 
 /* Returns the time until which writes gather, which may have passed. Each proposal costs every member a message and a
@@ -411,76 +382,20 @@ static uint64_t gathers_until(const struct replica *replica)
     return busy ? replica->proposed_us + replica->options.batch_delay_us : 0;
 }
 
-static void propose_all(struct replica *replica, uint64_t now_us)
-{
-    if (replica->write_batch_count == 0)
-        return;
-    while (replica->write_batch_count > 0)
-        propose(replica, UINT64_MAX, now_us);
-    replica->proposals[1] = replica->proposals[0];
-    replica->proposals[0] = raft_last_index(replica->raft);
-    replica->proposed_us = now_us;
-}
-
 uint64_t replica_writes_wake_us(const struct replica *replica)
 {
-    if (replica->write_batch_count == 0)
-        return UINT64_MAX;
-    if (!brakes(replica))
-        return gathers_until(replica);
-    if (replica->urgent_count > 0)
-        return 0;
-    return replica->step_us < replica->release_us ? replica->step_us : replica->release_us;
-}
-
-/* Returns true if a held write has waited for half of its timeout. release_us is recomputed
- * first, because the write that set it may have been proposed since. */
-static bool must_release(struct replica *replica, uint64_t now_us)
-{
-    const struct replica_request *r;
-    if (now_us < replica->release_us)
-        return false;
-    replica->release_us = UINT64_MAX;
-    TAILQ_FOREACH(r, &replica->write_batch, link)
-    {
-        if (r->halfway_us < replica->release_us)
-            replica->release_us = r->halfway_us;
-    }
-    return now_us >= replica->release_us;
-}
-
-/* Returns the footprint that may be proposed in options.backpressure_us. */
-static uint64_t allowance(const struct replica *replica)
-{
-    uint64_t used = replica->write_buffer_bytes + replica->pending_footprint,
-             max = replica->options.write_buffer_bytes_max;
-    uint64_t left = used < max ? max - used : 1, for_join = replica->join.allowance;
-    if (for_join > 0 && (for_join < left || !replica_write_buffer_nearly_full(replica)))
-        return for_join;
-    return left;
-}
-
-static void propose_step(struct replica *replica, uint64_t now_us)
-{
-    uint64_t left = allowance(replica);
-    uint64_t pause_us = replica->options.backpressure_us *
-                        propose(replica, left / REPLICA_BRAKE_STEPS, now_us) / left;
-    /* A flush can end at any time, but a joiner gains on large writes only if the pauses are whole. */
-    uint64_t longest_us = replica->options.backpressure_us /
-                          (left == replica->join.allowance ? 1 : REPLICA_BRAKE_PAUSES);
-    replica->step_us = now_us + (pause_us < longest_us ? pause_us : longest_us);
+    return replica->write_batch_count == 0 ? UINT64_MAX : gathers_until(replica);
 }
 
 void replica_writes_propose(struct replica *replica, uint64_t now_us)
 {
-    if (!brakes(replica) && now_us < gathers_until(replica))
+    if (now_us < replica_writes_wake_us(replica))
         return;
-    if (!brakes(replica) || must_release(replica, now_us))
-        propose_all(replica, now_us);
-    else if (replica->write_batch_count > 0 && now_us >= replica->step_us)
-        propose_step(replica, now_us);
-    while (replica->urgent_count > 0)
-        propose(replica, 0, now_us);
+    while (replica->write_batch_count > 0)
+        propose(replica, now_us);
+    replica->proposals[1] = replica->proposals[0];
+    replica->proposals[0] = raft_last_index(replica->raft);
+    replica->proposed_us = now_us;
 }
 
 /* Answers the plain puts up to `up_to`, which are committed: a majority has them on disk, though
@@ -554,13 +469,11 @@ void replica_writes_superseded(struct replica *replica, raft_index up_to)
     }
 }
 
-/* An entry that overtakes held writes must not be stamped later than they are, or the clock would seem to go back. */
+/* An entry that overtakes gathering writes must not be stamped later than they are, or the clock would seem to go back. */
 static uint64_t wall_ms_ahead_of_batch(const struct replica *replica, uint64_t now_us)
 {
     uint64_t wall_ms = wall_ms_at(replica, now_us);
     const struct replica_request *r = TAILQ_FIRST(&replica->write_batch);
-    for (uint32_t i = 0; r && i < replica->urgent_count; i++)
-        r = TAILQ_NEXT(r, link);
     return r && r->wall_ms < wall_ms ? r->wall_ms : wall_ms;
 }
 

@@ -76,8 +76,9 @@ void kv_write_propose(struct server *s, struct api_call *call, struct command *c
     propose(proposal_new(s, call, TURN_NONE, deadline_of(call)), command, 0);
 }
 
-static void send_to_leader(struct server *s, struct api_call *call, raft_id id)
+static void send_to_leader(struct server *s, const struct turn *turn, uint64_t bytes, raft_id id)
 {
+    struct api_call *call = turn->call;
     const struct member_address *leader = member_address_of(s->member, id);
     struct api_error e;
     if (!leader) {
@@ -87,7 +88,7 @@ static void send_to_leader(struct server *s, struct api_call *call, raft_id id)
     } else if (call->request.redirect) {
         server_redirect(s, call, leader);
     } else {
-        forward_call(s, call);
+        forward_write(s, turn, bytes);
     }
 }
 
@@ -124,7 +125,7 @@ static bool awaits_space(struct server *s, const struct turn *turn, const struct
                          const struct delete_cost *cost, struct replica_answer *refusal)
 {
     uint64_t bytes = command_encoded_bytes(command) + (cost ? cost->bytes / REPLICA_COPIES : 0);
-    if (turns_await_space(s->turns, turn, bytes, command_need(command) != COMMAND_ADDS))
+    if (space_wait_takes(s->space_wait, turn, bytes, command_need(command) != COMMAND_ADDS))
         return true;
     if (replica_yield_for_space(member_replica(s->member), clock_now_us())) {
         refusal->code = ERR_NO_LEADER;
@@ -144,8 +145,13 @@ void kv_write_in_turn(struct server *s, const struct turn *turn, const struct de
     struct replica_answer refusal;
     raft_id leader = 0;
     enum command_need need = command_need(&command);
-    enum replica_route route = replica_route_write(replica, command_encoded_bytes(&command), need,
-                                                   call->request.caller.member, &leader, &refusal);
+    const size_t bytes = command_encoded_bytes(&command);
+    enum replica_route route =
+        replica_route_write(replica, bytes, need, call->request.caller.member, &leader, &refusal);
+    const bool travels =
+        route == REPLICA_HERE || (route == REPLICA_FORWARD && !call->request.redirect);
+    if (travels && need != COMMAND_RENEWS && turns_hold(s->turns, turn, bytes))
+        return;
     /* The replica decides which delete limit the entry gets. */
     command.delete_limit = 0;
     if (route == REPLICA_HERE && !cost && turn->kind != TURN_NONE &&
@@ -175,23 +181,17 @@ void kv_write_in_turn(struct server *s, const struct turn *turn, const struct de
     case REPLICA_HERE:
         propose(proposal_new(s, call, turn->kind, turn->deadline_us), &command, served_revision);
         break;
-    case REPLICA_FORWARD: send_to_leader(s, call, leader); break;
+    case REPLICA_FORWARD: send_to_leader(s, turn, bytes, leader); break;
     case REPLICA_REFUSE: refuse(s, call, &refusal); break;
     }
-}
-
-void kv_write_await_turn(struct server *s, const struct turn *turn)
-{
-    if (turn->kind == TURN_NONE || !turns_hold(s->turns, turn->call, turn->kind, turn->deadline_us))
-        kv_write_in_turn(s, turn, NULL);
 }
 
 void kv_write_submit(struct server *s, struct api_call *call, enum turn_kind kind,
                      uint64_t deadline_us)
 {
-    const struct turn turn = {call, kind, deadline_us};
+    const struct turn turn = {call, kind, deadline_us, false};
     if (!write_probe_takes(s, &turn))
-        kv_write_await_turn(s, &turn);
+        kv_write_in_turn(s, &turn, NULL);
 }
 
 void kv_write(struct server *s, struct api_call *call)

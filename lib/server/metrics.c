@@ -13,6 +13,7 @@
 #include "lib/net/tls/tls.h"
 #include "lib/server/archive_reports_internal.h"
 #include "lib/server/metrics_internal.h"
+#include "lib/server/txn/turns_internal.h"
 #include "lib/threads/disk.h"
 
 static struct api_sample *add(struct samples *out, const struct metric *m)
@@ -153,6 +154,7 @@ static void consensus(const struct server *s, const struct replica *replica, str
 {
     const struct raft *raft = replica_raft(replica);
     const struct member_address *leader = member_leader(s->member);
+    const struct turns_stats queue = turns_stats(s->turns);
     struct replica_stats f;
     replica_stats(replica, &f);
     const struct metric table[] = {
@@ -212,6 +214,15 @@ static void consensus(const struct server *s, const struct replica *replica, str
         {"raftkv_snapshots_sent_total", "counter", "snapshots sent to other members",
          (double)f.snapshots_sent},
         {"raftkv_pending_writes", "gauge", "writes waiting for commit", f.pending_writes},
+        {"raftkv_queued_writes", "gauge",
+         "writes waiting for their turn to enter the log or to be forwarded", (double)queue.writes},
+        {"raftkv_queued_write_bytes", "gauge", "size of the queued writes", (double)queue.bytes},
+        {"raftkv_queue_refusals_total", "counter",
+         "writes refused because the queue was full, or because they could not commit in time",
+         (double)queue.refused},
+        {"raftkv_log_window_bytes", "gauge",
+         "size of the uncommitted writes at which this node, as leader, queues further ones",
+         (double)replica_admission(replica, clock_now_us()).window_bytes},
         {"raftkv_join_backpressure", "gauge",
          "1 while this leader delays writes so that a new member can catch up",
          f.join_backpressure},

@@ -430,6 +430,7 @@ struct server *server_new(struct loop *loop, struct member *member,
     s->watches = watches_new(s);
     s->locks = locks_new(s);
     s->turns = turns_new(s);
+    s->space_wait = space_wait_new(s);
     s->renewals = renewals_new(s);
     s->groups = renewal_groups_new(s);
     s->passwords = passwords_new(loop);
@@ -452,6 +453,7 @@ void server_turn(struct server *s, uint64_t now_us)
     kv_read_turn(s);
     monotonic_reads_turn(s, now_us);
     watches_turn(s->watches, now_us);
+    turns_serve(s->turns);
     forward_turn(s, now_us);
     mirror_turn(s, now_us);
     shards_turn(s, now_us);
@@ -465,6 +467,7 @@ void server_stop(struct server *s)
     renewals_stop(s->renewals);
     renewal_groups_stop(s->groups);
     turns_stop(s->turns);
+    space_wait_stop(s->space_wait);
     mirror_stop(s->mover);
     kv_read_turn(s);
     forward_stop(s);
@@ -479,6 +482,7 @@ void server_free(struct server *s)
     renewals_free(s->renewals);
     renewal_groups_free(s->groups);
     turns_free(s->turns);
+    space_wait_free(s->space_wait);
     bundles_free(s->bundles);
     loop_timer_free(s->watchdog);
     loop_timer_free(s->waits_timer);

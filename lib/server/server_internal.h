@@ -18,7 +18,7 @@
  *   range_read.c  ranges with the options of etcd's API
  *   maintenance.c exports, hashes of the keys, and defragmentation
  *   read_state.c  the part of a read that runs on the state machine thread
- *   turns.c       writes that may pass many keys, and wait for a turn
+ *   turns.c       the queue in which writes wait for their turn to enter the log
  *   renewals.c    the quotas of renewals for connections and users; renewal_groups.c lets renewals share an entry
  *   watchdog.c    reads that the state machine does not answer in time, or that wait for a version
  *   watch*.c      watches; see watch_internal.h
@@ -212,6 +212,7 @@ struct server {
     struct watches *watches;
     struct locks *locks;
     struct turns *turns;
+    struct space_wait *space_wait;
     struct renewals *renewals;
     struct passwords *passwords;
     struct logins logins;

@@ -348,6 +348,7 @@ int verify_replicas(const struct replicas_options *options, const struct finding
     struct client_options how = {
         .endpoints = options->endpoints,
         .timeout_ms = options->timeout_ms < CALL_MS_MAX ? options->timeout_ms : CALL_MS_MAX,
+        .follows_progress = true,
         .stop = options->stop,
         .argument = options->argument,
     };

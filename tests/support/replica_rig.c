@@ -377,11 +377,6 @@ static void read_log(const struct rig_node *n, struct raft_run *runs,
     start->mark_count = (uint32_t)n->disk.count;
 }
 
-static bool io_arriving(void *self)
-{
-    return ((const struct rig_node *)self)->arriving;
-}
-
 void rig_start(struct rig *r, raft_id id)
 {
     struct rig_node *n = &r->nodes[id];
@@ -389,7 +384,6 @@ void rig_start(struct rig *r, raft_id id)
         .self = n,
         .send = io_send,
         .reply = io_reply,
-        .arriving = io_arriving,
         .answer = io_answer,
         .membership = io_membership,
         .state_changed = io_state_changed,

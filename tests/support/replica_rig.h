@@ -158,7 +158,6 @@ struct rig_node {
     size_t log_read_count;
     unsigned log_reads_asked;
 
-    bool arriving; /* a part of an append has come, and more is to come */
     struct rig_waiting waiting[256];
     size_t waiting_count;
 

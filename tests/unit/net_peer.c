@@ -454,7 +454,7 @@ static void test_large(void)
 static void test_vote_timeout(void)
 {
     begin(200);
-    peer_transport_vote_timeout(f.transport, 60000);
+    peer_transport_election_timeout(f.transport, 12000);
     f.manner = HOLDS;
     send_type(RAFT_VOTE, PEER);
     run(1); /* until the peer has it */

@@ -794,8 +794,8 @@ static void gap_is_waited_for(void)
     rig_feed(r, append_in(1, 1), 1, 1, 10);
     rig_feed(r, append_in(3, 1), 1, 3, 10);
     rig_feed(r, append_in(4, 1), 1, 4, 10);
-    r->nodes[1].arriving = true;
     for (int i = 0; i < 100; i++) {
+        replica_append_arrives(rig_replica(r, 1), 0, r->now_us);
         rig_run(r, RIG_HEARTBEAT);
         rig_feed(r, beat, 0, 0, 0);
     }

@@ -5,7 +5,8 @@ enum {
     JOINER = 2,
     STEP_US = 10000,
     PERIOD = 100, /* steps */
-    CLIENTS = 2,  /* each writes once in a step, unless its last write is unanswered */
+    CLIENTS =
+        2, /* each writes once in a step, unless its last write is unanswered or it must wait */
     DEMAND = CLIENTS * PERIOD,
     BACKLOG = 4 * DEMAND,
     VALUE = 1000,
@@ -66,7 +67,8 @@ static int period(struct join *j, int speed)
 
     for (int step = 0; step < PERIOD; step++) {
         for (struct rig_request **q = j->clients; q < j->clients + CLIENTS - j->halved; q++) {
-            if (!*q || (*q)->answers > 0) {
+            if ((!*q || (*q)->answers > 0) &&
+                !replica_admission(rig_replica(j->r, 1), j->r->now_us).paused) {
                 CHECK(!*q || (*q)->answer.code == 0);
                 *q = put(j->r);
                 writes++;

@@ -272,7 +272,6 @@ static void history_gives_way(void)
 static void renewal_passes_overload(void)
 {
     struct replica_options options = rig_options();
-    options.backpressure_us = 4 * SECOND;
     options.pending_writes_max = 10;
     struct rig *r = upgraded(options);
     const struct rig_request *held = NULL, *q;
@@ -281,37 +280,10 @@ static void renewal_passes_overload(void)
     while ((q = rig_put(r, 1, "k", "v"))->answers == 0)
         held = q;
     CHECK_EQ(q->answer.code, ERR_OVERLOADED);
-    CHECK_EQ(run(r, 1, "renew lease=4").status, 0);
     CHECK(held && held->answers == 0);
+    CHECK_EQ(run(r, 1, "renew lease=4").status, 0);
     replica_write_buffer_size(rig_replica(r, 1), options.write_buffer_bytes_max + 1, r->now_us);
     CHECK_EQ(run(r, 1, "renew lease=4").status, 0);
-    rig_free(r);
-}
-
-static void tick_overtakes_held_writes(void)
-{
-    struct replica_options options = rig_options();
-    options.backpressure_us = 4 * SECOND;
-    struct rig *r = upgraded(options);
-    const struct rig_request *held = NULL;
-    run(r, 1, "grant ttl=1000");
-    replica_write_buffer_size(rig_replica(r, 1), options.write_buffer_bytes_max - 10000, r->now_us);
-    for (int i = 0; i < 60; i++)
-        held = rig_write(
-            r, 1,
-            (struct rig_write){.key = "k", .value = "v", .timeout_us = (uint64_t)20 * SECOND});
-    rig_run(r, 3 * SECOND / 2);
-    CHECK_EQ(header_of(r, 1)->leases, 0);
-    CHECK_EQ(held->answers, 0);
-    replica_write_buffer_size(rig_replica(r, 1), 0, r->now_us);
-    rig_run(r, SECOND);
-    REQUIRE(held->answers == 1 && held->answer.code == 0);
-    for (raft_index i = 4; i < held->answer.result.index; i++) {
-        const struct entry *e = rig_disk_entry(&r->nodes[1], i);
-        struct command c;
-        REQUIRE(command_decode(slice_of(e->data, e->size), &c, NULL) == 0);
-        CHECK(c.wall_ms <= held->answer.result.timestamp_ms);
-    }
     rig_free(r);
 }
 
@@ -329,8 +301,6 @@ static const struct test_case cases[] = {
     {"what a standby lacks is kept until a majority is short of space", standby_keeps_its_history},
     {"the history gives way to work that does not fit, and is kept again afterwards",
      history_gives_way},
-    {"a renewal passes backpressure, the limit on pending writes and a full buffer",
-     renewal_passes_overload},
-    {"a tick that overtakes held writes is not stamped later", tick_overtakes_held_writes},
+    {"a renewal passes the limit on pending writes and a full buffer", renewal_passes_overload},
 };
 CASES_MAIN(cases)

@@ -84,6 +84,7 @@ static int new_client(struct import *im, struct import_side *side, const char *a
 {
     const struct client_options o = {.endpoints = addresses,
                                      .timeout_ms = (uint32_t)im->c->timeout_ms,
+                                     .follows_progress = true,
                                      .tls = side->tls,
                                      .protocol = CLIENT_ETCD,
                                      .etcd_cluster = side->cluster,

@@ -93,6 +93,7 @@ static int compare_logs(struct ctl *c, const struct extraction *x, bool *differ,
     char id[HEX128_BYTES];
     const struct client_options how = {.endpoints = c->endpoints,
                                        .timeout_ms = (uint32_t)c->timeout_ms,
+                                       .follows_progress = true,
                                        .cluster = hex128(l->cluster, id)};
     struct log_position end;
     struct client *client;

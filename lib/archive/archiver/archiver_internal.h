@@ -43,6 +43,7 @@ struct feed {
 
     char *endpoints;
     bool retired, ended; /* it is to end after one more round, and it has */
+    bool failing;        /* its last round has failed */
     bool urgent;         /* it is to write an object now */
     bool outdated;       /* it is to list the archive again */
     bool found_damage;   /* since the last verification */

@@ -21,7 +21,7 @@ enum {
     EARLY_LOG_FACTOR = 4,
     UNVERIFIED_INTERVAL_MS =
         3600000,            /* the alert lasts until the next base, so that comes sooner */
-    LOG_WAIT_US = 60000000, /* for a feed that makes no progress */
+    LOG_WAIT_US = 60000000, /* for a feed that fails without any progress */
     RETRY_DOUBLINGS = 9,
     NOT_NEEDED = 1, /* a result: the line has ended, or another archiver has taken the base */
 };
@@ -144,14 +144,14 @@ static int await_log(struct attempt *t, struct err *err)
     f->urgent = true;
     pthread_cond_broadcast(&a->changed);
     do {
-        if (until_us == 0 || progress != f->line.log_bytes)
+        if (clock_now_us() >= until_us || progress != f->line.log_bytes)
             until_us = clock_now_us() + LOG_WAIT_US;
         progress = f->line.log_bytes;
         if (!f->ended)
             archiver_wait(a, until_us);
         if (f->ended || f->line.number != t->line.number)
             code = NOT_NEEDED;
-        else if (clock_now_us() >= until_us)
+        else if (clock_now_us() >= until_us && f->failing)
             code = err_set(err, ERR_TIMEOUT, "the log up to the base could not be archived");
     } while (code == 0 && f->requested_us < fetched_us);
     t->base.latest_ms = f->written_ms - 1;

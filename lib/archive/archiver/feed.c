@@ -35,6 +35,7 @@ static int prepare_query(struct copier *c, struct log_query *query, struct err *
     archiver_lock(c->archiver);
     const struct client_options how = {.endpoints = f->endpoints,
                                        .timeout_ms = options->timeout_ms,
+                                       .follows_progress = true,
                                        .cluster = f->name,
                                        .stop = feed_is_overdue,
                                        .argument = c->archiver};
@@ -208,6 +209,7 @@ void *feed_main(void *feed)
         if (err.code == 0 && stopping && !retired)
             err.code = feed_confirm_end(&c, &err);
         archiver_lock(a);
+        f->failing = err.code != 0;
         if (err.code != 0) {
             archiver_failed(a, &c.failure, "archiving failed", f->name, &err);
             due_us = clock_now_us() + MIN(interval_us, RETRY_US);

@@ -61,6 +61,7 @@ static void next(struct sim *s, struct sim_line *l)
     uint64_t served_at = s->exchanges[l->first - 1].served_at;
     uint64_t left = served_at - sim_min(served_at, l->served); /* may be 0 */
     uint64_t takes_us = (left * l->count + s->plan.line_bytes_ms - 1) / s->plan.line_bytes_ms;
+    takes_us = sim_min(takes_us, s->plan.heartbeat_us); /* both ends see the parts */
     sim_push(s, s->now_us + takes_us, SIM_LINE, (uint32_t)(l - s->lines), l->generation);
 }
 
@@ -72,6 +73,7 @@ void sim_bandwidth_enter(struct sim *s, struct sim_exchange *x, uint64_t latency
     advance(s, l);
     x->served_at = l->served + x->bytes * 1000;
     x->latency_us = latency_us;
+    x->entered_us = s->now_us;
     x->on_line = true;
     x->events++;
     while (*at > 0 && s->exchanges[*at - 1].served_at <= x->served_at)
@@ -98,33 +100,38 @@ void sim_bandwidth_leave(struct sim *s, struct sim_exchange *x)
     next(s, l);
 }
 
+/* Tells both ends that a part of an append has been delivered. */
+static void note_part(struct sim *s, struct sim_line *l, raft_id from, raft_id to, uint64_t age_us)
+{
+    struct sim_node *sender = &s->nodes[from], *receiver = &s->nodes[to];
+    if (sim_net_is_cut(s, from, to))
+        return;
+    l->moved_us = s->now_us;
+    if (receiver->replica && sim_runs(receiver)) {
+        replica_append_arrives(receiver->replica, age_us, sim_clock(receiver));
+        sim_node_after(receiver);
+    }
+    if (l->count > 0 && sender->replica && sim_runs(sender) && !sim_net_is_cut(s, to, from)) {
+        replica_append_delivers(sender->replica, to, age_us, sim_clock(sender));
+        sim_node_after(sender);
+    }
+}
+
 void sim_bandwidth_event(struct sim *s, const struct sim_event *e)
 {
     struct sim_line *l = &s->lines[e->index];
     if (l->generation != e->generation)
         return;
+    const uint64_t age_us = s->now_us - s->exchanges[l->first - 1].entered_us;
     advance(s, l);
     while (l->count > 0 && s->exchanges[l->first - 1].served_at <= l->served) {
         struct sim_exchange *x = &s->exchanges[l->first - 1];
         sim_push(s, s->now_us + x->latency_us, SIM_REQUEST, l->first - 1, x->generation);
-        l->arrives_us = sim_max(l->arrives_us, s->now_us + x->latency_us);
         l->first = x->line_next;
         l->count--;
         x->on_line = false;
+        x->give_up_us = s->now_us + SIM_PEER_TIMEOUT_US;
     }
     next(s, l);
-}
-
-/* Tells the replica whether an append to this node has partly arrived. A healthy link delivers
- * without a pause up to the last byte, but a faulty one may fall silent earlier. */
-bool sim_bandwidth_arriving(void *self)
-{
-    const struct sim_node *n = self;
-    const struct sim *s = n->sim;
-    for (raft_id from = 1; s->lines && from <= s->node_count; from++) {
-        const struct sim_line *l = &s->lines[line_index(from, n->id)];
-        if (l->count > 0 || (s->calm && s->now_us < l->arrives_us))
-            return true;
-    }
-    return false;
+    note_part(s, l, e->index / (SIM_NODES_MAX + 1), e->index % (SIM_NODES_MAX + 1), age_us);
 }

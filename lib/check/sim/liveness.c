@@ -82,9 +82,9 @@ void sim_freeze(struct sim *s, uint32_t nodes)
  * snapshots, and for a client that asks the wrong nodes first. */
 uint64_t sim_progress_us(const struct sim *s)
 {
-    uint64_t append_bytes = SIM_VALUE_BYTES * s->plan.value_scale / 3 * 4;
-    return 20 * s->plan.election_us +
-           3 * sim_net_patience_us(append_bytes * s->plan.wire_inflight) +
+    uint64_t bytes = SIM_VALUE_BYTES * s->plan.value_scale / 3 * 4 * s->plan.wire_inflight;
+    uint64_t line_us = s->plan.line_bytes_ms > 0 ? 1000 * bytes / s->plan.line_bytes_ms : 0;
+    return 20 * s->plan.election_us + 3 * (2 * (uint64_t)SIM_PEER_TIMEOUT_US + line_us) +
            2 * SIM_SNAPSHOT_TIMEOUT_US + 5 * (s->plan.timeout_us + 1000000);
 }
 

@@ -14,7 +14,7 @@ enum { SIM_LOSSY_SHARE = 300, SIM_FLAP_US = 120000 };
 
 /* ---- links ---- */
 
-static bool is_cut(const struct sim *s, raft_id from, raft_id to)
+bool sim_net_is_cut(const struct sim *s, raft_id from, raft_id to)
 {
     const struct sim_node *a = &s->nodes[from], *b = &s->nodes[to];
     if (a->cut_until_us[to] > s->now_us)
@@ -35,7 +35,7 @@ bool sim_net_link(struct sim *s, raft_id from, raft_id to, uint64_t *at_us)
     *at_us = s->now_us + takes_us;
     if (a->clog_until_us[to] > *at_us) /* held messages arrive together, in random order */
         *at_us = a->clog_until_us[to] + takes_us % 1000;
-    if (is_cut(s, from, to))
+    if (sim_net_is_cut(s, from, to))
         return false;
     if (s->lossy_until_us > s->now_us)
         return !sim_chance(&s->net, SIM_LOSSY_SHARE);
@@ -101,8 +101,6 @@ static void exchange_let_go(struct sim *s, struct sim_exchange *x)
 /* The sender stops waiting for a reply or failure. */
 static void over(struct sim *s, struct sim_exchange *x)
 {
-    if (x->bytes > 0 && !x->settled && !x->double_)
-        sim_line(s, x->from, x->to)->awaited -= x->bytes;
     if (x->on_line)
         sim_bandwidth_leave(s, x);
     x->settled = true;
@@ -187,20 +185,22 @@ static void echo(struct sim *s, uint32_t exchange, uint64_t at_us)
         send_double(s, &s->exchanges[exchange], at_us);
 }
 
-/* Large requests take longer on a slow link, so the timeout grows with the size, as in the real
- * transport (lib/net/peer_transport.c). */
-uint64_t sim_net_patience_us(uint64_t bytes)
+static void overtake_earlier(struct sim *s, const struct sim_exchange *x)
 {
-    return SIM_PEER_TIMEOUT_US + 1000 * (bytes / LIMIT_PEER_BYTES_A_MS);
+    if (x->type != RAFT_APPEND || s->plan.line_bytes_ms == 0)
+        return;
+    struct sim_line *l = sim_line(s, x->from, x->to);
+    l->overtaken = sim_max(l->overtaken, x->generation);
 }
 
-static void weigh(struct sim *s, struct sim_exchange *x)
+/* As in lib/net/peer_transport.c, an append lasts while it moves, or while one moves for which it may be waiting. */
+static uint64_t give_up_us(struct sim *s, const struct sim_exchange *x)
 {
-    struct sim_line *l = sim_line(s, x->from, x->to);
-    x->bytes = sim_append_bytes(s, &x->request);
-    l->sent += x->bytes;
-    l->awaited += x->bytes;
-    x->give_up_us = s->now_us + sim_net_patience_us(l->awaited);
+    if (x->type != RAFT_APPEND || s->plan.line_bytes_ms == 0)
+        return x->give_up_us;
+    const struct sim_line *l = sim_line(s, x->from, x->to);
+    const bool follows_line = x->on_line || x->generation >= l->overtaken;
+    return sim_max(x->give_up_us, follows_line ? l->moved_us + SIM_PEER_TIMEOUT_US : 0);
 }
 
 void sim_net_send(void *self, const struct peer_message *m)
@@ -224,8 +224,12 @@ void sim_net_send(void *self, const struct peer_message *m)
     x->asked = peer_request_info_of(m);
     ASSERT(x->to >= 1 && x->to <= s->node_count && x->to != n->id);
     push_timeout(s, x);
-    if (s->plan.value_scale > 1 && m->message.entry_count > 0)
-        weigh(s, x);
+    if (m->seq == 1)
+        overtake_earlier(s, x);
+    if (s->plan.value_scale > 1 && m->message.entry_count > 0) {
+        x->bytes = sim_append_bytes(s, &x->request);
+        sim_line(s, x->from, x->to)->sent += x->bytes;
+    }
     bool arrives = sim_net_latency(s, x->from, x->to, &at_us);
     at_us += vote_delay_us(s, x->type);
     if (arrives && x->bytes > 0 && s->plan.line_bytes_ms > 0)
@@ -307,7 +311,7 @@ static void request(struct sim *s, struct sim_exchange *x)
     uint32_t index = index_of(s, x);
     raft_index stranger = 0;
     struct peer_message m = x->request;
-    if (is_cut(s, x->from, x->to))
+    if (sim_net_is_cut(s, x->from, x->to))
         return;
     if (!n->replica || !sim_finds(s, x->from, x->to) ||
         x->bytes > LIMIT_PEER_MESSAGE_BYTES) { /* the size limit of api_http/router.c */
@@ -355,6 +359,7 @@ static void settle(struct sim *s, struct sim_exchange *x, enum sim_event_kind ki
     uint32_t index = index_of(s, x);
     audit_settled(n, x, kind == SIM_REPLY);
     if (kind == SIM_REPLY) {
+        overtake_earlier(s, x);
         sim_check_vote(n, &x->request.message, &x->reply);
         replica_peer_zone(n->replica, asked.to, sim_zone_of(s, asked.to));
         replica_peer_space(n->replica, asked.to, x->space);
@@ -398,12 +403,8 @@ void sim_net_timeout(struct sim *s)
     struct sim_exchange *x = &s->exchanges[t.exchange];
     if (x->generation != t.generation || x->settled)
         return;
-    if (x->give_up_us > s->now_us + SIM_PEER_TIMEOUT_US) {
+    if (give_up_us(s, x) > s->now_us) {
         push_timeout(s, x);
-        return;
-    }
-    if (x->give_up_us > s->now_us) {
-        later(s, x, SIM_FAILED, x->give_up_us);
         return;
     }
     settle(s, x, SIM_FAILED);

@@ -20,11 +20,11 @@ struct sim_exchange {
     bool double_;        /* a duplicate delivery, whose reply is discarded */
     raft_index stranger; /* for SIM_FAILED: index of the configuration that excludes the sender */
     uint64_t bytes;      /* size of its entries, in runs that model sizes */
-    uint64_t give_up_us; /* extended deadline for a large request */
-    bool on_line;        /* it is being transmitted; only then are the next three fields valid */
+    uint64_t give_up_us; /* of a request that has been transmitted, or 0 */
+    bool on_line;        /* it is being transmitted; only then are the next four fields valid */
     uint32_t line_next;  /* the exchange that finishes next on the line, + 1 */
     uint64_t served_at;  /* it finishes when the line's `served` reaches this value */
-    uint64_t latency_us;
+    uint64_t latency_us, entered_us;
     struct peer_message request;
     struct raft_message reply;
     enum peer_space space;     /* disk space that the replying node reports */
@@ -46,9 +46,10 @@ struct sim_line {
     uint64_t served;       /* cumulative share of each exchange, in thousandths of a byte */
     uint64_t at_us;        /* when `served` was last updated */
     uint64_t generation;   /* generation of the pending SIM_LINE event */
-    uint64_t arrives_us;   /* arrival time of the last byte transmitted so far */
-    uint64_t awaited;      /* bytes of requests that have no reply or failure yet */
-    uint64_t sent;         /* bytes sent since the counter was reset */
+    uint64_t moved_us;     /* when a part of an append was last delivered */
+    /* Appends before this exchange's generation wait for no other, because it has been answered or has begun a stream. */
+    uint64_t overtaken;
+    uint64_t sent; /* bytes sent since the counter was reset */
 };
 
 /* ---- snapshots in flight ---- */
@@ -87,7 +88,7 @@ void sim_net_reply(void *self, uint64_t context, const struct raft_message *m);
 void sim_net_event(struct sim *s, const struct sim_event *e);
 void sim_net_timeout(struct sim *s);
 uint64_t sim_net_timeout_us(const struct sim *s);
-uint64_t sim_net_patience_us(uint64_t bytes); /* the reply timeout for this many bytes */
+bool sim_net_is_cut(const struct sim *s, raft_id from, raft_id to);
 void sim_net_crash(struct sim_node *n);
 void sim_net_free(struct sim *s);
 /* These compute a message's arrival time, and return false if it is lost. sim_net_latency also
@@ -123,6 +124,5 @@ struct sim_line *sim_line(struct sim *s, raft_id from, raft_id to);
 void sim_bandwidth_enter(struct sim *s, struct sim_exchange *x, uint64_t latency_us);
 void sim_bandwidth_leave(struct sim *s, struct sim_exchange *x);
 void sim_bandwidth_event(struct sim *s, const struct sim_event *e);
-bool sim_bandwidth_arriving(void *self);
 
 #endif

@@ -143,7 +143,8 @@ void contact_send(struct contact *c, struct link_call *call, struct link_request
     request.forwarded_by = me->id;
     request.headers[0] = (struct link_header){
         "RaftKV-User", route_user((struct identity){.user = AUTH_MEMBER}, user)};
-    request.timeout_ms = request.timeout_ms ? request.timeout_ms : HEAL_ASK_TIMEOUT_MS;
+    if (request.timeout_ms == 0 && request.silence_ms == 0)
+        request.timeout_ms = HEAL_ASK_TIMEOUT_MS;
     request.reply_max = request.reply_max ? request.reply_max : HEAL_REPLY_BYTES;
     request.idempotent = true;
     link_send(member_link(me), call, &request, ended, argument);

@@ -10,6 +10,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/prng.h"
 #include "lib/member/heal/heal_internal.h"
+#include "lib/net/transfer.h"
 
 enum {
     REPAIR_POLL_US = 25000,
@@ -18,7 +19,6 @@ enum {
     TRANSFER_PAUSE_US = 1000000, /* after a failure; it doubles with each further one */
     TRANSFER_DOUBLINGS = 4,
     TRANSFER_QUIET_US = 10000000, /* a former leader that sends nothing for so long has given up */
-    PIECE_TIMEOUT_MS = 30000,
     PIECE_BYTES_MAX = 16 << 20,
 };
 
@@ -54,6 +54,10 @@ static void request_answered(void *healing, const struct link_reply *reply)
     struct api_error e;
     if (h->stopped || !t->from)
         return;
+    const char *ahead =
+        reply->verdict == LINK_ANSWERED ? link_reply_header(reply, REPAIR_AHEAD_HEADER) : NULL;
+    if (ahead)
+        heal_say(h, true, "it waits until %s has sent its state to %s", t->from->node.name, ahead);
     if (link_served(reply, &e) || snapshots_receiving(h->member) || clock_now_us() < t->quiet_us) {
         source_await_leader(h);
     } else if (reply->verdict == LINK_ANSWERED && reply->status == 404) {
@@ -99,7 +103,7 @@ static void request_piece(struct healing *h)
     snprintf(path, sizeof(path), "/backup?index=%" PRIu64 "&offset=%" PRIu64, t->info.index,
              t->offset);
     const struct link_request request = {
-        .path = path, .timeout_ms = PIECE_TIMEOUT_MS, .reply_max = PIECE_BYTES_MAX};
+        .path = path, .silence_ms = TRANSFER_DISK_SILENCE_MS, .reply_max = PIECE_BYTES_MAX};
     contact_send(t->from, &t->call, request, piece_came, h);
 }
 

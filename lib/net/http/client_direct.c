@@ -18,7 +18,8 @@ enum { RECEIVE_BYTES = 16 << 10, HEAD_BYTES_MAX = 1 << 20 };
 
 struct direct {
     struct loop_poll *poll; /* NULL unless it is connected */
-    bool is_added;          /* to the multi handle */
+    int fd;
+    bool is_added; /* to the multi handle */
     bool awaits_reply;
     bool
         may_be_stale; /* the connection has carried an earlier call, and nothing has arrived since */
@@ -230,8 +231,14 @@ CURLcode direct_connected(struct http_pending *call)
     curl_sockets_give_up(c->sockets, fd);
     if (loop_poll_new(c->loop, fd, on_event, call, &d->poll, NULL) != 0)
         return CURLE_COULDNT_CONNECT;
+    d->fd = fd;
     begin_request(call, false);
     return CURLE_OK;
+}
+
+int direct_socket(const struct http_pending *call)
+{
+    return call->direct->poll ? call->direct->fd : -1;
 }
 
 int direct_status(const struct http_pending *call)

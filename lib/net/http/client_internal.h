@@ -9,6 +9,7 @@
 #include "lib/net/http/curl_sockets.h"
 #include "lib/net/http/http_client.h"
 #include "lib/net/http/names.h"
+#include "lib/net/transfer.h"
 
 struct http_pending {
     struct http_pending *prev, *next; /* links in the list of running or of unused calls */
@@ -27,7 +28,10 @@ struct http_pending {
     bool nameless;     /* not yet given to libcurl, because its host name is being resolved */
     bool held, lost;   /* held back by an injected fault; if `lost`, it is never sent */
     uint64_t due_us;   /* when a held call is sent or fails */
-    uint64_t until_us; /* the call's deadline */
+    uint64_t until_us; /* the call's present deadline, */
+    uint64_t limit_us; /* which progress does not postpone beyond this */
+    struct transfer_meter transfer; /* unused if the call has no silence_ms */
+    int fd;                         /* of the connection on which libcurl waits for it, or -1 */
     unsigned sendings;
     size_t body_len;
     bool failed;            /* the call failed, or the wrong server answered */
@@ -68,6 +72,7 @@ void call_finish(struct http_pending *call, CURLcode code);
 void direct_prepare(struct http_pending *call, const struct http_call *wanted);
 void direct_send(struct http_pending *call);
 CURLcode direct_connected(struct http_pending *call); /* libcurl has connected; sends the request */
+int direct_socket(const struct http_pending *call);   /* -1 unless it is connected */
 int direct_status(const struct http_pending *call);
 const char *direct_header(const struct http_pending *call, const char *name);
 void direct_finish(struct http_pending *call); /* after the callback */
@@ -77,7 +82,7 @@ void direct_release(struct http_pending *call);
 void waiting_init(struct http_client *c);
 void waiting_release(struct http_client *c);
 /* Begins a new call, which is sent now, is sent later, or times out without being sent. */
-void waiting_begin(struct http_pending *call, const char *url);
+void waiting_begin(struct http_pending *call, const struct http_call *wanted);
 /* Starts the calls that no longer need to wait. Runs in the first stage of a loop iteration. */
 void waiting_poll(struct http_client *c);
 /* Ends the calls that are past their deadline. Runs after the results have been delivered. */

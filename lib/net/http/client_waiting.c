@@ -5,7 +5,11 @@
  * Deadlines are not left to libcurl, because version 7.88 forgets a timeout that is due less
  * than a millisecond after another event of the same transfer, such as the connect timeout. The
  * call would then never end.
+ *
+ * A call's connection is examined for progress only when its deadline is reached, so a quick call costs no system call.
  */
+#include <sys/param.h>
+
 #include "lib/net/http/client_internal.h"
 #include "lib/net/net_internal.h"
 
@@ -93,10 +97,25 @@ static void start_nameless(struct http_client *c)
 
 void http_client_until(struct http_pending *call, uint64_t until_us)
 {
-    if (until_us >= call->until_us)
-        return;
-    call->until_us = until_us;
-    watch_end(call->client, until_us);
+    call->limit_us = MIN(call->limit_us, until_us);
+    call->until_us = MIN(call->until_us, until_us);
+    watch_end(call->client, call->until_us);
+}
+
+void http_client_prolong(struct http_pending *call, uint64_t until_us)
+{
+    if (!call->held)
+        call->until_us = MAX(call->until_us, MIN(until_us, call->limit_us));
+}
+
+bool http_client_delivers(struct http_pending *call, uint64_t *deadline_us)
+{
+    const struct transfer_sample sample =
+        transfer_sample_of(call->direct ? direct_socket(call) : call->fd);
+    const bool moved = call->sendings > 0 &&
+                       transfer_note(&call->transfer, &sample, loop_now_us(call->client->loop));
+    http_client_prolong(call, *deadline_us = call->transfer.deadline_us);
+    return moved && sample.sending;
 }
 
 bool http_client_sent(const struct http_pending *call)
@@ -111,7 +130,10 @@ void waiting_overdue(struct http_client *c)
         return;
     c->end_us = UINT64_MAX;
     for (struct http_pending *call = c->running, *next; call; call = next) {
+        uint64_t deadline_us;
         next = call->next;
+        if (call->until_us <= now_us && now_us < call->limit_us)
+            http_client_delivers(call, &deadline_us);
         if (call->until_us > now_us) {
             watch_end(c, call->until_us);
             continue;
@@ -187,10 +209,15 @@ void http_client_fates(struct http_client *c, http_fate_of *fate_of, void *argum
 
 /* ---- interface to http_client.c ---- */
 
-void waiting_begin(struct http_pending *call, const char *url)
+void waiting_begin(struct http_pending *call, const struct http_call *wanted)
 {
+    const uint64_t now_us = loop_now_us(call->client->loop);
+    call->transfer = transfer_begin(wanted->silence_ms, now_us);
+    call->limit_us = wanted->timeout_ms ? now_us + (uint64_t)wanted->timeout_ms * 1000 : UINT64_MAX;
+    call->until_us =
+        wanted->silence_ms ? MIN(call->transfer.deadline_us, call->limit_us) : call->limit_us;
     watch_end(call->client, call->until_us);
-    if (!call->client->fate_of || !hold(call, url))
+    if (!call->client->fate_of || !hold(call, wanted->url))
         start(call);
 }
 

@@ -134,6 +134,7 @@ static int on_want(CURL *easy, curl_socket_t fd, int what, void *all, void *igno
     (void)ignored;
     struct socket_watch *w = watch_of(s, fd);
     w->wanted = what != CURL_POLL_REMOVE;
+    s->events.watched(easy, w->wanted ? fd : -1);
     if (!w->wanted) {
         if (!w->ours || !is_connected(w)) /* libcurl and its resolver close these silently */
             unwatch(s, fd);

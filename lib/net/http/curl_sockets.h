@@ -16,6 +16,8 @@ struct curl_sockets_events {
     void *self;
     /* a socket had activity, so transfers may have ended */
     void (*moved)(void *self);
+    void (*watched)(CURL *easy,
+                    int fd); /* the transfer now waits on this socket, or with -1 on none */
     void (*unwatched)(void *self, CURL *easy); /* this transfer's socket cannot be watched */
 };
 

@@ -49,6 +49,14 @@ static void on_timer(void *client)
 
 /* ---- one call ---- */
 
+/* libcurl's internal handles have no call. */
+static struct http_pending *call_of(CURL *easy)
+{
+    char *call = NULL;
+    curl_easy_getinfo(easy, CURLINFO_PRIVATE, &call);
+    return (struct http_pending *)(void *)call;
+}
+
 bool call_take_body(struct http_pending *call, struct slice piece)
 {
     call->no_memory = call->budgeted && !budget_allows_message(call->reply.len, call->reply.len);
@@ -190,7 +198,8 @@ void call_send(struct http_pending *call)
 struct http_pending *http_client_call(struct http_client *c, const struct http_call *wanted,
                                       http_done *done, void *argument)
 {
-    ASSERT(wanted->method != HTTP_OTHER && wanted->timeout_ms > 0 && !c->finishing);
+    ASSERT(wanted->method != HTTP_OTHER && !c->finishing);
+    ASSERT(wanted->timeout_ms > 0 || wanted->silence_ms > 0);
     struct http_pending *call = call_new(c, wanted->url);
     union {
         const void *in;
@@ -211,8 +220,8 @@ struct http_pending *http_client_call(struct http_client *c, const struct http_c
         direct_prepare(call, wanted);
     else
         curl_request_set(&call->request, wanted, call->body, c->user_agent);
-    call->until_us = loop_now_us(c->loop) + (uint64_t)wanted->timeout_ms * 1000;
-    waiting_begin(call, wanted->url);
+    call->fd = -1;
+    waiting_begin(call, wanted);
     return call;
 }
 
@@ -341,9 +350,7 @@ static void hand_out(void *client)
     while ((m = curl_multi_info_read(c->multi, &left))) {
         if (m->msg != CURLMSG_DONE)
             continue;
-        char *own;
-        curl_easy_getinfo(m->easy_handle, CURLINFO_PRIVATE, &own);
-        struct http_pending *call = (struct http_pending *)(void *)own;
+        struct http_pending *call = call_of(m->easy_handle);
         CURLcode code = m->data.result;
         if (!call->direct || code != CURLE_OK || (code = direct_connected(call)) != CURLE_OK)
             call_finish(call, code);
@@ -378,12 +385,19 @@ static void moved(void *client)
     c->handing = true;
 }
 
+static void watched(CURL *easy, int fd)
+{
+    struct http_pending *call = call_of(easy);
+    if (call)
+        call->fd = fd;
+}
+
 static void unwatched(void *client, CURL *easy)
 {
     struct http_client *c = client;
-    char *call = NULL; /* libcurl's internal handles have no call */
-    if (curl_easy_getinfo(easy, CURLINFO_PRIVATE, &call) == CURLE_OK && call)
-        http_client_until((struct http_pending *)(void *)call, loop_now_us(c->loop));
+    struct http_pending *call = call_of(easy);
+    if (call)
+        http_client_until(call, loop_now_us(c->loop));
 }
 
 /* ---- life cycle ---- */
@@ -408,7 +422,8 @@ int http_client_new(struct loop *l, const struct http_client_options *options,
     waiting_init(c);
     c->sockets = curl_sockets_new(
         l, c->multi,
-        &(struct curl_sockets_events){.self = c, .moved = moved, .unwatched = unwatched});
+        &(struct curl_sockets_events){
+            .self = c, .moved = moved, .watched = watched, .unwatched = unwatched});
     curl_multi_setopt(c->multi, CURLMOPT_TIMERFUNCTION, on_timeout_wanted);
     curl_multi_setopt(c->multi, CURLMOPT_TIMERDATA, c);
     loop_hook_add(l, LOOP_FIRST, hand_out, c);

@@ -46,8 +46,9 @@ struct http_call {
     const void *body; /* copied; with body_take, the client frees it with mem_free instead */
     size_t body_len;
     bool body_take;
-    uint32_t timeout_ms; /* for the whole call */
-    size_t reply_max;    /* the call fails if the reply's body is larger */
+    /* At least one of these is set. The first limits the whole call, and the second its pauses, as in transfer.h. */
+    uint32_t timeout_ms, silence_ms;
+    size_t reply_max; /* the call fails if the reply's body is larger */
     bool budgeted; /* it also fails, with ERR_OVERLOADED, if the memory budget has no room for it */
     bool idempotent; /* may be sent twice */
 };
@@ -97,6 +98,10 @@ struct http_pending *http_client_call(struct http_client *c, const struct http_c
 /* Moves the call's deadline forward to `until_us`, if that is earlier. Never runs the callback
  * itself. */
 void http_client_until(struct http_pending *call, uint64_t until_us);
+/* These two concern a call with `silence_ms`. The first examines its connection, stores its present deadline, and returns
+ * whether more of the request has been delivered while some is left. The second lets it be silent until that time. */
+bool http_client_delivers(struct http_pending *call, uint64_t *deadline_us);
+void http_client_prolong(struct http_pending *call, uint64_t until_us);
 bool http_client_sent(const struct http_pending *call); /* part of it may have been sent */
 /* Starts resolving the URL's host name unless an address is already known. A later call then
  * does not depend on the resolver, which may be unresponsive by that time. */

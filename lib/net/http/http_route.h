@@ -49,8 +49,8 @@ struct http_routes {
     const struct http_route *table;
     size_t count;
     void *self;
-    /* Only for routes with BODY_PEER: a part of a body has arrived, or a body was too large. */
-    void (*part)(void *self);
+    /* Only for routes with BODY_PEER: a part of a large append has arrived, or a body was too large. */
+    void (*part)(void *self, uint64_t began_us);
     void (*too_large)(void *self, const char *why);
 };
 

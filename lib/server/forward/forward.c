@@ -24,6 +24,7 @@ struct forward {
     struct server *server;
     struct api_call *call;
     struct server_attempt attempt;
+    struct flow_flight flight; /* zeros unless it is a write that turns.c counts */
     struct link_call *carrier; /* the attempt's own call, or that of its bundle */
 };
 
@@ -46,6 +47,7 @@ static void fail(void *server, struct forward_item *item, const struct replica_a
     struct server *s = server;
     struct forward *f = (struct forward *)item;
     struct api_error e;
+    turns_forward_ends(s->turns, &f->flight, false);
     s->forward_failed++;
     s->timeouts += timed_out;
     if (item->kind == FORWARD_QUERY) {
@@ -62,7 +64,9 @@ static void relay(void *server, struct forward_item *item, const struct forward_
     struct forward *f = (struct forward *)item;
     struct api_response response = *(const struct api_response *)result->reply;
     struct api_timings timings;
-    (void)server;
+    const struct server *s = server;
+    turns_forward_ends(s->turns, &f->flight,
+                       !response.error || response.error->code == ERR_PRECONDITION_FAILED);
     if (response.timings) {
         timings = *response.timings;
         api_timing_set(&timings, API_TIMING_FORWARD, clock_now_us() - item->submitted_us);
@@ -176,19 +180,39 @@ static struct forward_request describe(const struct server *s, const struct api_
     return request;
 }
 
-void forward_call(struct server *s, struct api_call *call)
+static void submit(struct server *s, struct api_call *call, const struct forward_request *request,
+                   struct flow_flight flight)
 {
     struct forward *f = mem_alloc(sizeof(*f));
     const struct forward_view view = view_of(s, clock_now_us());
-    const struct forward_request request = describe(s, &call->request);
     struct err err;
-    *f = (struct forward){.server = s, .call = call};
-    if (forwarder_submit(s->forwarder, &f->item, &request, &view, &err) != 0) {
+    *f = (struct forward){.server = s, .call = call, .flight = flight};
+    if (forwarder_submit(s->forwarder, &f->item, request, &view, &err) != 0) {
+        turns_forward_ends(s->turns, &flight, false);
         mem_free(f);
         api_refuse_err(call, &err);
         return;
     }
     s->forwarded++;
+}
+
+void forward_call(struct server *s, struct api_call *call)
+{
+    const struct forward_request request = describe(s, &call->request);
+    submit(s, call, &request, (struct flow_flight){0});
+}
+
+void forward_write(struct server *s, const struct turn *turn, uint64_t bytes)
+{
+    struct forward_request request = describe(s, &turn->call->request);
+    struct flow_flight flight = {0};
+    const uint64_t now_us = clock_now_us();
+    if (turn->granted)
+        request.timeout_ms =
+            (uint32_t)((turn->deadline_us > now_us ? turn->deadline_us - now_us : 0) / 1000 + 1);
+    if (turn->kind == TURN_NONE && request.kind != FORWARD_RENEWAL)
+        flight = turns_forward_begins(s->turns, bytes);
+    submit(s, turn->call, &request, flight);
 }
 
 /* ---- life cycle ---- */

@@ -39,7 +39,7 @@ static void group_free(struct group *g)
 static void propose_each(struct server *s, struct group *g)
 {
     for (unsigned i = 0; i < g->count; i++)
-        kv_write_in_turn(s, &(struct turn){g->calls[i], TURN_NONE, g->earliest_us}, NULL);
+        kv_write_in_turn(s, &(struct turn){g->calls[i], TURN_NONE, g->earliest_us, false}, NULL);
 }
 
 /* Returns whether the group has had no effect, for a reason that need not hold for each of its leases. */
@@ -93,7 +93,7 @@ static void propose(struct server *s, struct group *g)
     q->caller.member = true; /* so it is never forwarded or redirected */
     q->command.command = &g->command;
     q->command.counted_as = API_COMMAND;
-    kv_write_in_turn(s, &(struct turn){&g->inner.call, TURN_NONE, g->earliest_us}, NULL);
+    kv_write_in_turn(s, &(struct turn){&g->inner.call, TURN_NONE, g->earliest_us, false}, NULL);
 }
 
 static void propose_all(void *groups)

@@ -7,6 +7,7 @@
 
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
+#include "lib/net/transfer.h"
 #include "lib/net/url.h"
 #include "lib/server/mirror/mirror_internal.h"
 
@@ -16,8 +17,6 @@ enum {
     PAUSE_SWITCH_US = 5000,
     PAUSE_FAILED_US = 100000,
     PAUSE_US = 1000000,
-    TIMEOUT_MIN_MS = 2000,
-    TIMEOUT_MAX_MS = 128000,
 };
 
 static bool follows(enum mirror_role role)
@@ -220,16 +219,6 @@ static void take_page(struct mover *m, const struct mirror_message *reply)
         imported(m, 0, NULL, facts.current ? m->asked_us : 0);
 }
 
-/* A request that times out while the partner's own requests arrive suggests a slow link, and not a dead one. */
-static void adapt_timeout(struct mover *m, bool timed_out)
-{
-    uint64_t took_ms = (clock_now_us() - m->asked_us) / 1000;
-    if (timed_out && m->watch.heard_us > m->asked_us)
-        m->timeout_ms *= m->timeout_ms < TIMEOUT_MAX_MS ? 2 : 1;
-    else if (timed_out || took_ms < m->timeout_ms / 8)
-        m->timeout_ms /= 2;
-}
-
 static void answered(void *mover, const struct link_reply *answer)
 {
     struct mover *m = mover;
@@ -239,7 +228,9 @@ static void answered(void *mover, const struct link_reply *answer)
     if (m->term == 0 || !member_replica(m->server->member))
         return;
     mover_wake(m, 0);
-    adapt_timeout(m, answer->code == ERR_TIMEOUT);
+    /* A partner whose own requests arrive is not dead, so it may need long to read a page. */
+    if (answer->code == ERR_TIMEOUT)
+        m->slow_pages = m->watch.heard_us > m->asked_us;
     if (!link_served(answer, &e)) {
         failed(m, e.message);
     } else if (!mirror_message_decode(answer->body, &reply)) {
@@ -249,6 +240,7 @@ static void answered(void *mover, const struct link_reply *answer)
     } else if (reply.leads) {
         m->watch.trouble[0] = '\0';
         m->partner.redirected = false;
+        m->slow_pages &= clock_now_us() - m->asked_us > TRANSFER_SILENCE_MS * 1000 / 2;
         take_page(m, &reply);
         hear(m, &reply);
     } else if (m->record.fixed || !link_redirect(&m->partner, reply.urls)) {
@@ -272,7 +264,6 @@ static void send_request(struct mover *m)
     buf_init(&body, MIRROR_MESSAGE_BYTES_MAX);
     mirror_message_append(&body, &request);
     m->asking = true;
-    m->timeout_ms = m->timeout_ms > TIMEOUT_MIN_MS ? m->timeout_ms : TIMEOUT_MIN_MS;
     const struct link_request message = {
         .method = LINK_POST,
         .url = link_choose(&m->partner, slice_str(m->record.urls), !member_tls_flaw(me)),
@@ -281,7 +272,7 @@ static void send_request(struct mover *m)
         .data_format = member_data_format(me),
         .content_type = LINK_BINARY,
         .body_take = &body,
-        .timeout_ms = m->timeout_ms,
+        .silence_ms = m->slow_pages ? TRANSFER_DISK_SILENCE_MS : TRANSFER_SILENCE_MS,
         .reply_max = MIRROR_MESSAGE_BYTES_MAX,
         .idempotent = true};
     link_send(member_link(me), &m->call, &message, answered, m);

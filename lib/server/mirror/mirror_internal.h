@@ -61,7 +61,7 @@ struct mover {
     uint64_t ask_us;   /* when the next request is due */
     uint64_t asked_us; /* when the last one was sent, and with which revision */
     uint64_t asked_revision;
-    uint32_t timeout_ms;
+    bool slow_pages; /* the partner is given the time to read a page from a slow disk */
     struct link_call call;
     struct link_choice partner; /* among record.urls */
     bool both_use_tls;          /* all members of both clusters have https URLs */

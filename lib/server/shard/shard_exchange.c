@@ -8,6 +8,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
+#include "lib/net/transfer.h"
 #include "lib/server/shard/shard_internal.h"
 
 enum {
@@ -16,8 +17,6 @@ enum {
     PAUSE_MOVE_US = 100000,
     PAUSE_FAILED_US = 100000,
     WARN_AGAIN_US = 10000000,
-    TIMEOUT_MIN_MS = 2000,
-    TIMEOUT_MAX_MS = 64000,
     UNEXPECTED_US = 30000000, /* an operator has this long to tell the target of a move */
 };
 
@@ -291,6 +290,7 @@ static void take_reply(struct exchange *x, struct slice body)
         if (is_partner(p->shards->map, p->id))
             p->shards->watch.trouble[0] = '\0';
         p->choice.redirected = false;
+        p->slow_pages &= clock_now_us() - x->asked_us > TRANSFER_SILENCE_MS * 1000 / 2;
         shards_note_claims(p, x->mine.map, x->their_map, x->asked_us);
         hear(p->shards, x);
         take_data(x);
@@ -301,7 +301,7 @@ static void take_reply(struct exchange *x, struct slice body)
     }
 }
 
-/* Only a page or a catalog can need more time, on a slow link. */
+/* Only a page or a catalog can take long to read. */
 static bool expects_data(const struct exchange *x)
 {
     const struct shard_map *map = x->mine.map;
@@ -314,13 +314,10 @@ static void answered(void *exchange, const struct link_reply *reply)
     struct exchange *x = exchange;
     struct shard_peer *p = x->peer;
     struct shards *h = p->shards;
-    bool timed_out = reply->code == ERR_TIMEOUT;
     struct api_error e;
     p->asking = false;
-    if (timed_out && expects_data(x))
-        p->timeout_ms *= p->timeout_ms < TIMEOUT_MAX_MS ? 2 : 1;
-    else if (timed_out || (clock_now_us() - x->asked_us) / 1000 < p->timeout_ms / 8)
-        p->timeout_ms /= 2;
+    if (reply->code == ERR_TIMEOUT)
+        p->slow_pages = expects_data(x);
     if (h->term > 0 && member_replica(h->server->member)) {
         shards_wake(h, 0);
         if (link_served(reply, &e))
@@ -368,7 +365,6 @@ static void send_side(void *server, struct api_call *call, struct api_response *
                                        .failure = s->shards->watch.failure,
                                        .wants_whole_catalog = s->shards->wants_whole_catalog,
                                        .kind = x->mine.side.catalog > 0 ? p->got : SHARD_NO_STEP});
-    p->timeout_ms = p->timeout_ms > TIMEOUT_MIN_MS ? p->timeout_ms : TIMEOUT_MIN_MS;
     x->asked_us = clock_now_us();
     const struct link_request message = {.method = LINK_POST,
                                          .url = x->url,
@@ -377,7 +373,8 @@ static void send_side(void *server, struct api_call *call, struct api_response *
                                          .data_format = member_data_format(s->member),
                                          .content_type = LINK_BINARY,
                                          .body_take = &body,
-                                         .timeout_ms = p->timeout_ms,
+                                         .silence_ms = p->slow_pages ? TRANSFER_DISK_SILENCE_MS
+                                                                     : TRANSFER_SILENCE_MS,
                                          .reply_max = SHARD_MESSAGE_BYTES_MAX,
                                          .idempotent = true};
     link_send(member_link(s->member), &x->link_call, &message, answered, x);

@@ -47,8 +47,8 @@ struct shard_peer {
     enum shard_step_kind got; /* the kind of data in its last reply */
     uint64_t ask_us;          /* when the next message is due */
     uint64_t warn_us;         /* no failure is logged before this time */
-    uint32_t timeout_ms;
-    kv_version catalog; /* the last that it has reported */
+    bool slow_pages;          /* it is given the time to read a page from a slow disk */
+    kv_version catalog;       /* the last that it has reported */
     struct shard_claims claims;
 };
 

@@ -1,48 +1,76 @@
-/* The queues of writes that wait for a turn; see turns_internal.h. */
+/* The queue of writes that wait for a turn; see turns_internal.h. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "lib/base/budget.h"
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
+#include "lib/base/hash.h"
 #include "lib/base/mem.h"
 #include "lib/kv/txn/trial.h"
+#include "lib/policy/fair_queue.h"
 #include "lib/replica/delete_limit.h"
 #include "lib/server/txn/turns_internal.h"
 
 enum {
-    /* The window is the number of scans that may be pending. It grows while they are applied within
+    SMALL_BYTES = 2 << 10,
+    WRITE_COST = 256, /* a write costs about as much as so many more bytes */
+    /* The scan window is the number of scans that may be pending. It grows while they are applied within
      * APPLY_US and others wait, and shrinks otherwise. */
-    WINDOW_MIN = 16,
-    WINDOW_MAX = 128,
+    SCAN_WINDOW_MIN = 16,
+    SCAN_WINDOW_MAX = 128,
     APPLY_US = 25000,
     POLL_US = 5000,
-    SPACE_POLL_US = 50000,
+    RELEASE_US = 5000,         /* the time that released writes may take in one loop iteration */
+    FORWARD_DELAY_US = 500000, /* longer than the leader's, so that its log stays full */
     /* A forwarded write occupies one of its member's few connections, and this node does not learn when its
-     * client leaves. Only this many large ones may therefore wait. */
+     * client leaves. Only this many of the kind TURN_LARGE may therefore wait. */
     FORWARDED_MAX = 8,
+    /* While the queue is full, clients that have nothing in it may use 1/N more. */
+    NEWCOMER_SHARE = 4,
 };
+
+enum write_class { CLASS_SMALL, CLASS_PLAIN, CLASS_SCAN, CLASS_LARGE };
+enum { ALL_CLASSES = (1U << (CLASS_LARGE + 1)) - 1 };
+
+#define LOG_BUSY "the cluster receives more writes than it can commit"
 
 struct waiter {
-    TAILQ_ENTRY(waiter) link;
-    struct api_call *call;
-    enum turn_kind kind; /* in the queue for space */
-    uint64_t deadline_us;
+    struct fair_item item; /* must be the first field */
+    RB_ENTRY(waiter) link;
+    struct turn turn;
     uint64_t last_us; /* a later turn would leave it too little time */
+    uint64_t number;
 };
-
-TAILQ_HEAD(waiters, waiter);
 
 struct turns {
     struct server *server;
-    struct loop_timer *timer, *space_timer;
-    struct waiters queues[TURN_NONE], for_space;
-    unsigned awaiting_space;
-    uint64_t space_retry_us; /* when `space_timer` is due; 0: it is not set */
+    struct loop_timer *timer;
+    struct fair_queue *queue;
+    RB_HEAD(waiters, waiter) by_time;
     bool stopped, measuring;
-    unsigned waiting, forwarded; /* the latter counts only large ones */
-    uint64_t expiry_us;          /* no waiter has an earlier last_us */
-    unsigned window, scans;
+    struct turns_stats stats;
+    uint64_t arrivals;
+    unsigned forwarded;
+    struct flow_window
+        forwards[CLASS_PLAIN + 1]; /* the writes that are on their way to the leader */
+    unsigned scan_window, scans;
     /* Scans that have timed out stay in the log, and count until the last of them is applied. */
     unsigned abandoned;
     raft_index abandoned_index;
 };
+
+static const struct flow_rules forward_rules = {FLOW_WINDOW_MIN_BYTES, FORWARD_DELAY_US, 0};
+
+static int compare_waiters(const struct waiter *a, const struct waiter *b)
+{
+    if (a->last_us != b->last_us)
+        return a->last_us < b->last_us ? -1 : 1;
+    return a->number < b->number ? -1 : a->number > b->number;
+}
+
+RB_PROTOTYPE(waiters, waiter, link, compare_waiters)
+RB_GENERATE(waiters, waiter, link, compare_waiters)
 
 enum turn_kind turn_kind_of(const struct api_request *q)
 {
@@ -55,144 +83,228 @@ enum turn_kind turn_kind_of(const struct api_request *q)
     return TURN_NONE;
 }
 
-/* A node that no longer leads lets all writes go, to be forwarded or refused. */
-static bool is_open(struct turns *t, enum turn_kind kind)
+static enum write_class class_of(enum turn_kind kind, uint64_t bytes)
 {
-    const struct replica *replica = member_replica(t->server->member);
-    if (raft_state(replica_raft(replica)) != RAFT_LEADER)
-        return true;
-    if (kind == TURN_LARGE)
-        return !t->measuring && replica_admits_large(replica, clock_now_us());
+    if (kind == TURN_NONE)
+        return bytes <= SMALL_BYTES ? CLASS_SMALL : CLASS_PLAIN;
+    return kind == TURN_SCAN ? CLASS_SCAN : CLASS_LARGE;
+}
+
+/* ---- which writes may go ---- */
+
+static bool takes_scan(struct turns *t, const struct replica *replica)
+{
     if (replica_applied_index(replica) >= t->abandoned_index ||
         raft_last_index(replica_raft(replica)) < t->abandoned_index) {
         t->abandoned = 0;
         t->abandoned_index = 0;
     }
-    return t->scans + t->abandoned < t->window;
+    return t->scans + t->abandoned < t->scan_window;
 }
 
-static bool is_large_forward(const struct api_call *call, enum turn_kind kind)
+/* The other kinds wait for their turn on the leader. Without a leader, all writes go, to be refused. */
+static unsigned open_on_follower(const struct turns *t, uint64_t now_us)
 {
-    return kind == TURN_LARGE && call->request.caller.member;
+    unsigned open = ALL_CLASSES;
+    for (unsigned c = CLASS_SMALL; c <= CLASS_PLAIN && member_leader(t->server->member); c++)
+        if (!flow_window_is_open(&t->forwards[c], forward_rules, now_us))
+            open &= ~(1U << c);
+    return open;
 }
 
-static struct waiter take(struct turns *t, enum turn_kind kind, struct waiter *w)
+/* Backpressure only spreads the writes over time, so it does not hold an `overdue` one. */
+static unsigned open_classes(struct turns *t, bool overdue, uint64_t now_us)
 {
-    const struct waiter taken = *w;
-    TAILQ_REMOVE(&t->queues[kind], w, link);
-    t->waiting--;
-    t->forwarded -= is_large_forward(w->call, kind);
-    ASSERT((t->waiting == 0) ==
-           (TAILQ_EMPTY(&t->queues[TURN_SCAN]) && TAILQ_EMPTY(&t->queues[TURN_LARGE])));
-    ASSERT(t->forwarded <= t->waiting);
+    const struct replica *replica = member_replica(t->server->member);
+    if (raft_state(replica_raft(replica)) != RAFT_LEADER)
+        return open_on_follower(t, now_us);
+    const struct replica_admission admission = replica_admission(replica, now_us);
+    if (admission.window_full || (admission.paused && !overdue))
+        return 0;
+    unsigned open = 1U << CLASS_SMALL | 1U << CLASS_PLAIN;
+    if (takes_scan(t, replica))
+        open |= 1U << CLASS_SCAN;
+    if (!t->measuring && replica_admits_large(replica, now_us))
+        open |= 1U << CLASS_LARGE;
+    return open;
+}
+
+/* ---- leaving the queue ---- */
+
+static void refuse(struct turns *t, struct api_call *call, const char *why)
+{
+    t->stats.refused++;
+    kv_write_refuse(t->server, call, ERR_OVERLOADED, why);
+}
+
+static bool is_large_forward(const struct turn *turn)
+{
+    return turn->kind == TURN_LARGE && turn->call->request.caller.member;
+}
+
+/* The waiter has left the fair queue already. */
+static struct turn dismiss(struct turns *t, struct waiter *w)
+{
+    const struct turn turn = w->turn;
+    RB_REMOVE(waiters, &t->by_time, w);
+    t->stats.writes--;
+    t->stats.bytes -= w->item.cost - WRITE_COST;
+    t->forwarded -= is_large_forward(&turn);
+    ASSERT((t->stats.writes == 0) == RB_EMPTY(&t->by_time) && t->forwarded <= t->stats.writes);
     mem_free(w);
-    return taken;
+    return turn;
 }
 
-static void refuse_until(struct turns *t, uint64_t until_us, int code, const char *why)
+static void grant(struct turns *t, struct turn turn)
 {
-    t->expiry_us = UINT64_MAX;
-    for (enum turn_kind kind = 0; kind < TURN_NONE; kind++) {
-        for (struct waiter *w = TAILQ_FIRST(&t->queues[kind]), *next; w; w = next) {
-            next = TAILQ_NEXT(w, link);
-            if (w->last_us <= until_us)
-                kv_write_refuse(t->server, take(t, kind, w).call, code, why);
-            else if (w->last_us < t->expiry_us)
-                t->expiry_us = w->last_us;
-        }
-    }
+    turn.granted = true;
+    if (turn.call->responder->gone(turn.call))
+        kv_write_refuse(t->server, turn.call, ERR_TIMEOUT, "the client has disconnected");
+    else
+        kv_write_in_turn(t->server, &turn, NULL);
 }
 
-static void release(struct turns *t, enum turn_kind kind)
+static void end_overdue(struct turns *t, uint64_t now_us)
 {
-    for (struct waiter *w = TAILQ_FIRST(&t->queues[kind]), *next; w && is_open(t, kind); w = next) {
-        next = TAILQ_NEXT(w, link);
-        const struct waiter taken = take(t, kind, w);
-        if (taken.call->responder->gone(taken.call))
-            kv_write_refuse(t->server, taken.call, ERR_TIMEOUT, "the client has disconnected");
+    for (struct waiter *w; (w = RB_MIN(waiters, &t->by_time)) != NULL && w->last_us <= now_us;) {
+        const unsigned open = open_classes(t, true, now_us), own = 1U << w->item.path[FAIR_CLASS];
+        fair_queue_remove(&w->item);
+        const struct turn turn = dismiss(t, w);
+        if (open & own)
+            grant(t, turn);
         else
-            kv_write_in_turn(t->server, &(struct turn){taken.call, kind, taken.deadline_us}, NULL);
+            refuse(t, turn.call, open != 0 && turn.kind != TURN_NONE ? TRIAL_BUSY : LOG_BUSY);
     }
 }
 
-static void serve(void *turns)
+void turns_serve(struct turns *t)
 {
-    struct turns *t = turns;
-    uint64_t now_us = clock_now_us();
-    if (!member_replica(t->server->member))
+    if (t->stats.writes == 0)
+        return;
+    if (!member_replica(t->server->member)) {
         turns_stop(t);
-    if (now_us >= t->expiry_us)
-        refuse_until(t, now_us, ERR_OVERLOADED, TRIAL_BUSY);
-    release(t, TURN_SCAN);
-    release(t, TURN_LARGE);
-    if (t->waiting > 0)
+        return;
+    }
+    const uint64_t until_us = clock_now_us() + RELEASE_US;
+    uint64_t now_us;
+    struct fair_item *item;
+    while ((now_us = clock_now_us()) < until_us &&
+           (item = fair_queue_take(t->queue, open_classes(t, false, now_us))) != NULL)
+        grant(t, dismiss(t, (struct waiter *)item));
+    end_overdue(t, now_us);
+    if (t->stats.writes > 0)
+        loop_timer_at(t->timer, now_us < until_us ? now_us + POLL_US : 0);
+}
+
+static void serve_due(void *turns)
+{
+    turns_serve(turns);
+}
+
+/* ---- entering the queue ---- */
+
+/* A node that is asked by another member does not know the client, so that member stands for all of its clients. */
+static struct fair_item item_of(const struct turn *turn, uint64_t bytes)
+{
+    const struct api_caller *caller = &turn->call->request.caller;
+    return (struct fair_item){
+        .path = {[FAIR_CLASS] = class_of(turn->kind, bytes),
+                 [FAIR_USER] = caller->who.user,
+                 [FAIR_ADDRESS] = hash64(caller->address, sizeof(caller->address), 0),
+                 [FAIR_CONNECTION] = caller->connection},
+        .cost = bytes + WRITE_COST};
+}
+
+static bool has_room(struct turns *t, const struct fair_item *item)
+{
+    struct replica_stats pending;
+    uint64_t writes_max = MEMBER_PENDING_WRITES, bytes_max = budget_scaled(MEMBER_PENDING_BYTES);
+    replica_stats(member_replica(t->server->member), &pending);
+    if (!fair_queue_has(t->queue, item->path, FAIR_ADDRESS)) {
+        writes_max += writes_max / NEWCOMER_SHARE;
+        bytes_max += bytes_max / NEWCOMER_SHARE;
+    }
+    return pending.pending_writes + t->stats.writes < writes_max &&
+           pending.pending_bytes + t->stats.bytes + item->cost <= bytes_max;
+}
+
+static void enqueue(struct turns *t, const struct turn *turn, uint64_t bytes, uint64_t now_us)
+{
+    const struct fair_item item = item_of(turn, bytes);
+    if (is_large_forward(turn) && t->forwarded == FORWARDED_MAX) {
+        refuse(t, turn->call, TRIAL_BUSY);
+        return;
+    }
+    if (!has_room(t, &item)) {
+        refuse(t, turn->call, "too many writes are pending");
+        return;
+    }
+    struct waiter *w = mem_alloc(sizeof(*w));
+    *w = (struct waiter){.item = item,
+                         .turn = *turn,
+                         .last_us = now_us / 4 + turn->deadline_us / 4 * 3,
+                         .number = ++t->arrivals};
+    fair_queue_add(t->queue, &w->item);
+    RB_INSERT(waiters, &t->by_time, w);
+    t->forwarded += is_large_forward(turn);
+    t->stats.bytes += bytes;
+    if (t->stats.writes++ == 0)
         loop_timer_at(t->timer, now_us + POLL_US);
 }
 
-bool turns_hold(struct turns *t, struct api_call *call, enum turn_kind kind, uint64_t deadline_us)
+/* Such a write would only end with an unknown outcome, and would delay all others meanwhile. */
+static bool refuses_as_late(struct turns *t, const struct turn *turn, uint64_t bytes,
+                            uint64_t now_us)
 {
-    if (TAILQ_EMPTY(&t->queues[kind]) && is_open(t, kind))
+    const uint64_t takes_us =
+        replica_commit_estimate_us(member_replica(t->server->member), bytes, now_us);
+    char why[sizeof(((struct replica_answer *)NULL)->message)];
+    if (takes_us == 0 || now_us + takes_us <= turn->deadline_us)
         return false;
-    if (t->waiting == MEMBER_PENDING_WRITES ||
-        (is_large_forward(call, kind) && t->forwarded == FORWARDED_MAX)) {
-        kv_write_refuse(t->server, call, ERR_OVERLOADED, TRIAL_BUSY);
+    snprintf(why, sizeof(why),
+             "at the cluster's present speed, this write needs %" PRIu64
+             " ms to commit, which is more than is left of its timeout",
+             takes_us / 1000);
+    refuse(t, turn->call, why);
+    return true;
+}
+
+bool turns_hold(struct turns *t, const struct turn *turn, uint64_t bytes)
+{
+    const uint64_t now_us = clock_now_us();
+    const unsigned own = 1U << class_of(turn->kind, bytes);
+    if (refuses_as_late(t, turn, bytes, now_us))
         return true;
-    }
-    uint64_t now_us = clock_now_us();
-    struct waiter *w = mem_alloc(sizeof(*w));
-    *w = (struct waiter){
-        .call = call, .deadline_us = deadline_us, .last_us = now_us / 4 + deadline_us / 4 * 3};
-    TAILQ_INSERT_TAIL(&t->queues[kind], w, link);
-    if (w->last_us < t->expiry_us)
-        t->expiry_us = w->last_us;
-    t->forwarded += is_large_forward(call, kind);
-    if (t->waiting++ == 0)
-        loop_timer_at(t->timer, now_us + POLL_US);
-    return true;
-}
-
-/* A write that still does not fit returns to the end of the queue. */
-static void retry_for_space(void *turns)
-{
-    struct turns *t = turns;
-    t->space_retry_us = 0;
-    if (!t->stopped)
-        member_measure_space(t->server->member);
-    for (unsigned left = t->awaiting_space; left > 0 && t->awaiting_space > 0; left--) {
-        struct waiter *first = TAILQ_FIRST(&t->for_space);
-        const struct waiter w = *first;
-        TAILQ_REMOVE(&t->for_space, first, link);
-        t->awaiting_space--;
-        ASSERT(TAILQ_EMPTY(&t->for_space) == (t->awaiting_space == 0));
-        mem_free(first);
-        if (t->stopped || !member_replica(t->server->member))
-            kv_write_refuse(t->server, w.call, ERR_SHUTTING_DOWN, "this node is shutting down");
-        else if (w.call->responder->gone(w.call))
-            kv_write_refuse(t->server, w.call, ERR_TIMEOUT, "the client has disconnected");
-        else
-            kv_write_submit(t->server, w.call, w.kind, w.deadline_us);
-    }
-}
-
-bool turns_await_space(struct turns *t, const struct turn *turn, uint64_t bytes, bool deletes)
-{
-    struct member *member = t->server->member;
-    uint64_t now_us = clock_now_us(), since_us = turn->call->request.received_us;
-    if (t->stopped || t->awaiting_space == MEMBER_PENDING_WRITES ||
-        now_us + SPACE_POLL_US > since_us / 4 + turn->deadline_us / 4 * 3 ||
-        (!deletes && replica_header(member_replica(member))->over_quota) ||
-        !member_awaits_space(member, bytes, deletes, since_us, now_us))
+    if (turn->granted || t->stopped)
         return false;
-    struct waiter *w = mem_alloc(sizeof(*w));
-    *w = (struct waiter){.call = turn->call, .kind = turn->kind, .deadline_us = turn->deadline_us};
-    TAILQ_INSERT_TAIL(&t->for_space, w, link);
-    t->awaiting_space++;
-    if (t->space_retry_us == 0) {
-        t->space_retry_us = now_us + SPACE_POLL_US;
-        loop_timer_at(t->space_timer, t->space_retry_us);
-    }
+    const unsigned open = open_classes(t, false, now_us);
+    if (open & own && (t->stats.writes == 0 || !(open & fair_queue_classes(t->queue))))
+        return false;
+    enqueue(t, turn, bytes, now_us);
     return true;
 }
+
+/* ---- forwarded writes ---- */
+
+static struct flow_window *forward_window_of(struct turns *t, uint64_t cost)
+{
+    return &t->forwards[class_of(TURN_NONE, cost - WRITE_COST)];
+}
+
+struct flow_flight turns_forward_begins(struct turns *t, uint64_t bytes)
+{
+    const uint64_t cost = bytes + WRITE_COST;
+    return flow_window_begin(forward_window_of(t, cost), cost, clock_now_us());
+}
+
+void turns_forward_ends(struct turns *t, const struct flow_flight *flight, bool served)
+{
+    if (flight->bytes > 0)
+        flow_window_end(forward_window_of(t, flight->bytes), forward_rules, flight, served,
+                        clock_now_us());
+}
+
+/* ---- large writes and scans ---- */
 
 struct measurement {
     struct inner_call inner; /* must be the first field */
@@ -224,6 +336,7 @@ void turns_measure(struct turns *t, const struct turn *turn)
         return;
     }
     m->turn = *turn;
+    m->turn.granted = true;
     t->measuring = true;
     inner_call_init(&m->inner, t->server, turn->call, API_COMMAND, measured);
     m->inner.call.request.timeout_ms = (turn->deadline_us - now_us) / 1000 + 1;
@@ -239,8 +352,6 @@ void turns_scan_begins(struct turns *t)
 void turns_scan_ends(struct turns *t)
 {
     t->scans--;
-    if (!TAILQ_EMPTY(&t->queues[TURN_SCAN]))
-        loop_timer_at(t->timer, 0);
 }
 
 /* The wait for the leader's own disk does not count. */
@@ -256,40 +367,45 @@ void turns_scan_answered(struct turns *t, raft_index index)
 {
     const struct replica *replica = member_replica(t->server->member);
     bool is_abandoned = replica && index > replica_applied_index(replica);
-    bool is_wanted = !TAILQ_EMPTY(&t->queues[TURN_SCAN]);
+    bool is_wanted = fair_queue_classes(t->queue) & 1U << CLASS_SCAN;
     t->abandoned += is_abandoned;
     if (is_abandoned && index > t->abandoned_index)
         t->abandoned_index = index;
     if (is_wanted && !is_abandoned && index > 0 && was_quick(t->server, index))
-        t->window += t->window < WINDOW_MAX;
+        t->scan_window += t->scan_window < SCAN_WINDOW_MAX;
     else
-        t->window -= t->window > WINDOW_MIN;
+        t->scan_window -= t->scan_window > SCAN_WINDOW_MIN;
     turns_scan_ends(t);
+}
+
+/* ---- life cycle ---- */
+
+struct turns_stats turns_stats(const struct turns *t)
+{
+    return t->stats;
 }
 
 struct turns *turns_new(struct server *s)
 {
     struct turns *t = mem_zalloc(sizeof(*t));
     t->server = s;
-    t->timer = loop_timer_new(s->loop, serve, t);
-    t->space_timer = loop_timer_new(s->loop, retry_for_space, t);
-    t->window = WINDOW_MIN;
-    TAILQ_INIT(&t->for_space);
-    TAILQ_INIT(&t->queues[TURN_SCAN]);
-    TAILQ_INIT(&t->queues[TURN_LARGE]);
+    t->timer = loop_timer_new(s->loop, serve_due, t);
+    t->queue = fair_queue_new();
+    t->scan_window = SCAN_WINDOW_MIN;
     return t;
 }
 
 void turns_stop(struct turns *t)
 {
     t->stopped = true;
-    retry_for_space(t);
-    refuse_until(t, UINT64_MAX, ERR_SHUTTING_DOWN, "this node is shutting down");
+    for (struct fair_item *item; (item = fair_queue_take(t->queue, ALL_CLASSES)) != NULL;)
+        kv_write_refuse(t->server, dismiss(t, (struct waiter *)item).call, ERR_SHUTTING_DOWN,
+                        "this node is shutting down");
 }
 
 void turns_free(struct turns *t)
 {
+    fair_queue_free(t->queue);
     loop_timer_free(t->timer);
-    loop_timer_free(t->space_timer);
     mem_free(t);
 }

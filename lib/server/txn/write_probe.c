@@ -99,7 +99,7 @@ static void probed(void *server, struct api_call *inner, struct api_response *re
     else if (e.code == ERR_CORRUPT || e.code == ERR_NO_LEADER || e.code == ERR_TIMEOUT)
         server_fail_here(s, p->turn.call, &e);
     else
-        kv_write_await_turn(s, &p->turn);
+        kv_write_in_turn(s, &p->turn, NULL);
     mem_free(p);
 }
 

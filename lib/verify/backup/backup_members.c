@@ -26,6 +26,7 @@ static int connect_to(const struct backup_members *m, const char *endpoints, uin
     struct client_options how = {
         .endpoints = endpoints,
         .timeout_ms = timeout_ms < m->options->timeout_ms ? timeout_ms : m->options->timeout_ms,
+        .follows_progress = true,
         .consistency = "linearizable",
         .cluster = m->status.has_cluster ? hex128(m->status.cluster, cluster) : m->options->cluster,
         .stop = m->options->stop,

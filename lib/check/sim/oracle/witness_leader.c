@@ -368,6 +368,8 @@ void witness_leader(const struct witness_step *x)
         meets(x, w->sets.members & ~witness_sets_of(raft_configuration_latest(x->before)).members);
     } else if (x->heard == RAFT_APPEND_REPLY || x->heard == RAFT_HEARTBEAT_REPLY) {
         hears(x);
+    } else if (type == RAFT_CONTACT) {
+        w->peers[x->event->peer].heard_us = x->now_us;
     } else if (type == RAFT_UNREACHABLE || type == RAFT_SNAPSHOT_SENT) {
         hears_of_transport(x);
     } else if (type == RAFT_STALL || type == RAFT_DIVERGED) {

@@ -96,7 +96,7 @@ static void hears_leader(const struct witness_step *x)
     if (x->heard == RAFT_TIMEOUT_NOW)
         return;
     w->led_us = x->now_us;
-    w->promised_to = x->m->from;
+    w->promised_to = raft_leader(x->after);
     w->promised_us = x->now_us + x->n->election_us;
     rests(x);
 }
@@ -253,7 +253,8 @@ void witness_votes(const struct witness_step *x)
         return;
     if (x->led)
         led_until_now(x);
-    if (x->heard == RAFT_APPEND || x->heard == RAFT_HEARTBEAT || x->heard == RAFT_TIMEOUT_NOW)
+    if (x->heard == RAFT_APPEND || x->heard == RAFT_HEARTBEAT || x->heard == RAFT_TIMEOUT_NOW ||
+        (type == RAFT_CONTACT && follows && raft_leader(x->before) != 0))
         hears_leader(x);
     if (x->heard == RAFT_TIMEOUT_NOW)
         check_told_to_stand(x);

@@ -1,0 +1,43 @@
+/*
+ * A queue whose items take turns by their cost. An item has a path of ids: its class, its user, its client's address and its
+ * connection. At each of these levels, the groups that have items get equal shares of what their parent gets. Items with
+ * the same path keep their order. A group that has been idle earns no credit.
+ *
+ * Each level is a self-clocked fair queue: a group's tag is the virtual time at which its first item would be finished, and the
+ * lowest tag is served. All operations take logarithmic time.
+ */
+#ifndef RAFTKV_POLICY_FAIR_QUEUE_H
+#define RAFTKV_POLICY_FAIR_QUEUE_H
+
+#include <stdbool.h>
+#include <stdint.h>
+#include <sys/queue.h>
+
+enum { FAIR_CLASS, FAIR_USER, FAIR_ADDRESS, FAIR_CONNECTION, FAIR_LEVELS };
+enum { FAIR_CLASSES = 8 }; /* a class is below this, and is one bit in a set of classes */
+
+struct fair_group;
+struct fair_queue;
+
+/* The caller embeds this in its own record, and sets the first two fields. */
+struct fair_item {
+    uint64_t path[FAIR_LEVELS];
+    uint64_t cost;
+    struct fair_group *group;
+    TAILQ_ENTRY(fair_item) link;
+};
+
+struct fair_queue *fair_queue_new(void);
+void fair_queue_free(struct fair_queue *q); /* it must be empty */
+
+void fair_queue_add(struct fair_queue *q, struct fair_item *item);
+/* Removes the item whose turn it is among these classes, and charges its groups. Returns NULL if they have none. */
+struct fair_item *fair_queue_take(struct fair_queue *q, unsigned classes);
+/* Removes an item without charge. */
+void fair_queue_remove(struct fair_item *item);
+
+unsigned fair_queue_classes(const struct fair_queue *q); /* the set of those that have items */
+/* Returns whether an item waits whose path agrees with `path` down to `level`. */
+bool fair_queue_has(struct fair_queue *q, const uint64_t path[FAIR_LEVELS], unsigned level);
+
+#endif

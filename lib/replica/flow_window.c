@@ -1,0 +1,63 @@
+/* The window of bytes in flight; see flow_window.h. */
+#include "lib/replica/flow_window.h"
+
+#include <sys/param.h>
+
+enum {
+    FIRST_WINDOWS = 32, /* the first window, in smallest ones */
+    /* A link may have changed after so long, so a larger window than the first must be earned again. */
+    CONFIRMED_US = 5000000,
+    WINDOW_MAX = 1 << 30,
+};
+
+uint64_t flow_window_size(const struct flow_window *w, struct flow_rules rules, uint64_t now_us)
+{
+    const uint64_t first = FIRST_WINDOWS * rules.min_bytes;
+    if (rules.min_bytes == 0)
+        return UINT64_MAX;
+    if (w->bytes == 0)
+        return first;
+    return now_us > w->confirmed_us + CONFIRMED_US ? MIN(w->bytes, first) : w->bytes;
+}
+
+bool flow_window_is_open(const struct flow_window *w, struct flow_rules rules, uint64_t now_us)
+{
+    return w->in_flight < flow_window_size(w, rules, now_us);
+}
+
+struct flow_flight flow_window_begin(struct flow_window *w, uint64_t bytes, uint64_t now_us)
+{
+    const struct flow_flight f = {bytes, now_us, w->in_flight, w->delivered};
+    w->in_flight += bytes;
+    return f;
+}
+
+/* A flight behind others has waited for them, so it can only show that the round trip is shorter than assumed. If the round
+ * trip has grown, the window shrinks until flights are small enough to show that. */
+static void note_round_trip(struct flow_window *w, struct flow_rules rules,
+                            const struct flow_flight *f, uint64_t took_us)
+{
+    if (took_us < w->round_trip_us || f->ahead + f->bytes <= rules.min_bytes)
+        w->round_trip_us = took_us;
+}
+
+void flow_window_end(struct flow_window *w, struct flow_rules rules, const struct flow_flight *f,
+                     bool delivered, uint64_t now_us)
+{
+    const uint64_t took_us = now_us > f->began_us ? now_us - f->began_us : 1;
+    w->in_flight -= MIN(f->bytes, w->in_flight);
+    if (f->bytes == 0 || rules.min_bytes == 0)
+        return;
+    if (delivered) {
+        w->delivered += f->bytes;
+        note_round_trip(w, rules, f, took_us);
+    }
+    const uint64_t wanted_us = 2 * MAX(w->round_trip_us, rules.round_trip_us) + rules.delay_us;
+    const uint64_t moved = MIN(w->delivered - MIN(f->delivered, w->delivered), WINDOW_MAX);
+    const uint64_t fitting = MAX(MIN(moved * wanted_us / took_us, WINDOW_MAX), rules.min_bytes);
+    const uint64_t size = flow_window_size(w, rules, now_us);
+    /* A flight that was on time may have had too little to carry, so it never shrinks the window. */
+    w->bytes = took_us > wanted_us ? MIN(fitting, size) : MAX(fitting, size);
+    if (fitting >= w->bytes / 2)
+        w->confirmed_us = now_us;
+}

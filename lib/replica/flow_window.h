@@ -1,0 +1,41 @@
+/*
+ * A limit on the bytes that are under way to a receiver, which follows the measured rate and round trip.
+ *
+ * Bytes are sent in flights, such as one append. The time of a flight gives the rate, and that of a small one the round trip.
+ * The window holds what that rate delivers in two round trips plus a permitted delay. More would only wait in a queue, where
+ * nothing can overtake it. The second round trip is for a flight that must wait for the sync of the one before.
+ */
+#ifndef RAFTKV_REPLICA_FLOW_WINDOW_H
+#define RAFTKV_REPLICA_FLOW_WINDOW_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+enum { FLOW_WINDOW_MIN_BYTES = 8 << 10 }; /* of a real node */
+
+struct flow_rules {
+    uint64_t min_bytes; /* the smallest window; the first is 32 times as large. 0 means no limit */
+    uint64_t delay_us;
+    uint64_t round_trip_us; /* a lower bound that is known from elsewhere, or 0 */
+};
+
+/* It begins as zeros. */
+struct flow_window {
+    uint64_t bytes, confirmed_us; /* the measured size, and when a flight last supported it */
+    uint64_t in_flight, delivered;
+    uint64_t round_trip_us;
+};
+
+struct flow_flight {
+    uint64_t bytes, began_us;
+    uint64_t ahead, delivered; /* `in_flight` and `delivered` of the window at that time */
+};
+
+uint64_t flow_window_size(const struct flow_window *w, struct flow_rules rules, uint64_t now_us);
+/* Returns whether a further flight may begin. It may be of any size, so one is always possible. */
+bool flow_window_is_open(const struct flow_window *w, struct flow_rules rules, uint64_t now_us);
+struct flow_flight flow_window_begin(struct flow_window *w, uint64_t bytes, uint64_t now_us);
+void flow_window_end(struct flow_window *w, struct flow_rules rules, const struct flow_flight *f,
+                     bool delivered, uint64_t now_us);
+
+#endif
