@@ -127,8 +127,8 @@
     X(REPAIR_REPLAYS, "the state of a repair ends before entries that were applied")               \
     X(APPLYING_HALTED, "a member keeps voting although it cannot apply entries")                   \
     X(WAL_REUSED, "a roll of the log takes the WAL of a spare")                                    \
-    X(LOG_SHED, "a start drops a damaged part of the log, which the state has")                    \
-    X(WAL_MENDED, "a start replaces a WAL of the log that has a flipped bit")                      \
+    X(LOG_DROPPED, "a start drops a damaged part of the log, which the state has")                 \
+    X(WAL_CORRECTED, "a start replaces a WAL of the log that has a flipped bit")                   \
     X(RESULT_SETTLED, "a result names a version that its entry then gives back")                   \
     X(TALLY_TRIMMED, "the history no longer has the events that would correct a tally")            \
     X(SHARD_REPLY_LOST, "a write gets no reply from another shard")

@@ -11,7 +11,7 @@
 #include "lib/member/restored_internal.h"
 #include "lib/net/transfer.h"
 #include "lib/store/backup/restore.h"
-#include "lib/store/log/log_shed.h"
+#include "lib/store/log/log_repair.h"
 #include "lib/store/repair/damaged_files.h"
 
 enum {
@@ -277,18 +277,19 @@ static bool may_repair_log(struct member *me, const struct err *err)
            (damage_is_meant(err) || damaged_log_header(me->dir, err));
 }
 
-static int mend_log(struct member *me, struct err *outcome)
+static int correct_log(struct member *me, struct err *outcome)
 {
-    int code = log_mend_wals(me->dir, outcome);
+    int code = log_correct_wals(me->dir, outcome);
     if (code == 0)
         err_set(outcome, 0, "a WAL with one flipped bit has been rewritten");
     return code;
 }
 
-static int shed_log(struct member *me, struct err *outcome)
+static int drop_damage(struct member *me, struct err *outcome)
 {
     raft_index base = 0;
-    int code = log_shed(me->dir, me->dropin ? DROPIN_LOG_NAME : me->options.name, &base, outcome);
+    int code =
+        log_drop_damage(me->dir, me->dropin ? DROPIN_LOG_NAME : me->options.name, &base, outcome);
     if (code == 0)
         err_set(outcome, 0, "the entries up to %llu are dropped, because kv.db has them",
                 (unsigned long long)base);
@@ -298,7 +299,7 @@ static int shed_log(struct member *me, struct err *outcome)
 /* `err` has the damage, and keeps it if no remedy applies. Any other failure is no reason to give up the log. */
 static int repair_log(struct member *me, struct log_store_state *s, struct err *err)
 {
-    static int (*const remedies[])(struct member *, struct err *) = {mend_log, shed_log};
+    static int (*const remedies[])(struct member *, struct err *) = {correct_log, drop_damage};
     char what[2 * ERR_TEXT_BYTES], cause[2 * ERR_TEXT_BYTES];
     struct err outcome = {0};
     int code = 0;

@@ -140,7 +140,7 @@ struct replica_admission replica_admission(const struct replica *replica, uint64
     const uint64_t size = flow_window_size(&a->window, log_rules(replica), now_us);
     const uint64_t ahead_us = replica->options.backpressure_us / PACE_STEPS;
     if (raft_state(replica->raft) != RAFT_LEADER || raft_handing_over(replica->raft) ||
-        replica->shutting_down || replica->stalled || replica_withholds_state(replica))
+        replica->shutting_down || replica->stalled || replica_refuses_clients(replica))
         return (struct replica_admission){.window_bytes = size}; /* writes are refused at once */
     return (struct replica_admission){
         .window_bytes = size,

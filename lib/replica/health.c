@@ -181,7 +181,7 @@ enum replica_obstacle replica_obstacle(const struct replica *replica, uint64_t n
         return REPLICA_STOPPING;
     if (replica->stalled)
         return REPLICA_STALLED;
-    if (replica_withholds_state(replica))
+    if (replica_refuses_clients(replica))
         return REPLICA_REPAIRS;
     if (!raft_leader_ready(replica->raft))
         return REPLICA_NOT_READY;

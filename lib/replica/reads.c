@@ -55,8 +55,8 @@ static int unfit(const struct replica *replica, const struct replica_request *r,
         *why = "this node was removed from the cluster";
         return ERR_REMOVED;
     }
-    if (replica_withholds_state(replica)) {
-        *why = REPLICA_WITHHOLDS;
+    if (replica_refuses_clients(replica)) {
+        *why = REPLICA_UNUSABLE;
         return ERR_NO_LEADER;
     }
     if (replica->diverged && !r->allow_diverged) {

@@ -29,7 +29,7 @@ void replica_halt(struct replica *replica, uint64_t now_us)
     replica->applying = replica->applied;
     replica->applying_bytes = replica->apply_read = replica->large_applying = 0;
     replica_note_fitness(replica, now_us);
-    replica_requests_withhold(replica);
+    replica_requests_halt(replica);
 }
 
 void replica_resume(struct replica *replica, uint64_t now_us)
@@ -44,7 +44,7 @@ bool replica_halted(const struct replica *replica)
     return replica->halted;
 }
 
-bool replica_withholds_state(const struct replica *replica)
+bool replica_refuses_clients(const struct replica *replica)
 {
     return replica->halted || replica->applied < replica->replays_to;
 }

@@ -466,7 +466,7 @@ enum replica_obstacle {
     REPLICA_HANDS_OVER,  /* it is transferring leadership, or is about to step down */
     REPLICA_STOPPING,    /* it is shutting down, and no transfer is in progress */
     REPLICA_STALLED,     /* it is stalled, and stays leader because it is the only voter */
-    REPLICA_REPAIRS,     /* likewise, and it withholds its state */
+    REPLICA_REPAIRS,     /* likewise, and it cannot use its state */
     REPLICA_BUFFER_FULL, /* its write buffer is full */
     REPLICA_BACKLOG,     /* too many entries are not applied yet */
     REPLICA_NOT_READY,   /* no entry of its term is committed yet */
@@ -555,11 +555,11 @@ void replica_halt(struct replica *replica, uint64_t now_us);
 void replica_resume(struct replica *replica, uint64_t now_us); /* an installation does that too */
 bool replica_halted(const struct replica *replica);
 /* Returns true if it is halted, or has yet to apply entries again that its former state had. */
-bool replica_withholds_state(const struct replica *replica);
+bool replica_refuses_clients(const struct replica *replica);
 /* Lets a snapshot that reaches `index` replace the state, even if the log has all its entries. 0 ends that. */
 void replica_expect_repair(struct replica *replica, raft_index index);
 bool replica_needs_snapshot(const struct replica *replica, raft_index index);
-#define REPLICA_WITHHOLDS "this node is repairing its state; use another node"
+#define REPLICA_UNUSABLE "this node is repairing its state; use another node"
 
 /* ---- inspection ---- */
 

@@ -417,7 +417,7 @@ RB_PROTOTYPE(replica_deadline_tree, replica_request, by_deadline, replica_deadli
 void replica_requests_init(struct replica *replica);
 void replica_requests_free(struct replica *replica);
 void replica_requests_turn(struct replica *replica, uint64_t now_us);
-void replica_requests_withhold(struct replica *replica); /* fails those that wait for the state */
+void replica_requests_halt(struct replica *replica); /* fails those that wait for the state */
 void replica_requests_expire(struct replica *replica, uint64_t now_us);
 uint64_t replica_requests_wake_us(const struct replica *replica);
 void replica_deadline_set(struct replica *replica, struct replica_request *r);

@@ -111,7 +111,7 @@ static void refuse_batch(struct replica *replica)
     replica->rules_batched = false;
 }
 
-void replica_requests_withhold(struct replica *replica)
+void replica_requests_halt(struct replica *replica)
 {
     struct replica_request *r;
     refuse_batch(replica);
@@ -123,7 +123,7 @@ void replica_requests_withhold(struct replica *replica)
     }
     while ((r = RB_MIN(replica_index_tree, &replica->reads)) != NULL) {
         RB_REMOVE(replica_index_tree, &replica->reads, r);
-        replica_answer_error(replica, r, ERR_NO_LEADER, OUTCOME_NONE, REPLICA_WITHHOLDS);
+        replica_answer_error(replica, r, ERR_NO_LEADER, OUTCOME_NONE, REPLICA_UNUSABLE);
     }
 }
 

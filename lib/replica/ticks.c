@@ -40,7 +40,7 @@ static uint64_t sooner(uint64_t a, uint64_t b)
 bool replica_may_propose(const struct replica *replica)
 {
     return raft_leader_ready(replica->raft) && !raft_handing_over(replica->raft) &&
-           replica->install == INSTALL_NONE && !replica_withholds_state(replica);
+           replica->install == INSTALL_NONE && !replica_refuses_clients(replica);
 }
 
 void replica_sessions_expired(struct replica *replica, char (*ids)[COMMAND_CLIENT_BYTES + 1],

@@ -70,7 +70,7 @@ enum replica_route replica_route_write(struct replica *replica, size_t bytes,
     }
     if (raft_handing_over(replica->raft))
         return refuse(replica, a, ERR_NO_LEADER, "leadership is being transferred");
-    if (replica_withholds_state(replica) || replica->install != INSTALL_NONE)
+    if (replica_refuses_clients(replica) || replica->install != INSTALL_NONE)
         return refuse(replica, a, ERR_NO_LEADER, "the leader is repairing its state");
     uint64_t backlog = replica_backlog(replica);
     if (!replica_has_space(replica, backlog + bytes, deletes))

@@ -53,7 +53,7 @@ static const struct fixed_name {
     {"raft.db", NULL},
     {"raft.db-wal", NULL},
     {LOG_END_NAME, NULL},
-    {"raft.db" LOG_MENDED_SUFFIX, NULL},
+    {"raft.db" LOG_FIXED_SUFFIX, NULL},
     {"raft.db-shm", NULL},  /* only other programs make it, and a node leaves it alone */
     {"raft.members", NULL}, /* see member/members_file.h */
     {"raft.members.new", NULL},

@@ -87,7 +87,7 @@ static void takes_older_state(struct rig *r, raft_id id)
     rig_settle(r);
     CHECK_EQ(replica_applied_index(rig_replica(r, id)), index);
     CHECK_EQ(rig_disk_last(&r->nodes[id]), index + 5);
-    CHECK(replica_withholds_state(rig_replica(r, id)));
+    CHECK(replica_refuses_clients(rig_replica(r, id)));
     CHECK(!serves(r, id));
     r->nodes[id].hold.machine = false;
     rig_settle(r);

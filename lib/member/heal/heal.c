@@ -299,7 +299,7 @@ bool heal_lacks_state(const struct member *me)
 bool heal_refuses_clients(const struct member *me)
 {
     return heal_holds(me) || heal_lacks_state(me) ||
-           (me->replica && replica_withholds_state(me->replica));
+           (me->replica && replica_refuses_clients(me->replica));
 }
 
 void heal_start(struct member *me)

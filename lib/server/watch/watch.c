@@ -80,8 +80,8 @@ void watches_end_if_unfit(struct watches *ws)
     const struct replica *replica = member_replica(ws->server->member);
     if (replica && replica_removed(replica)) {
         end_all(ws, ERR_REMOVED, "this node was removed from the cluster");
-    } else if (replica && replica_withholds_state(replica)) {
-        end_all(ws, ERR_NO_LEADER, REPLICA_WITHHOLDS);
+    } else if (replica && replica_refuses_clients(replica)) {
+        end_all(ws, ERR_NO_LEADER, REPLICA_UNUSABLE);
     } else if (replica && replica_diverged(replica)) {
         end_all(ws, ERR_NO_LEADER,
                 "this node's state differs from that of a majority, so it serves no watches; use "

@@ -206,7 +206,7 @@ void watches_turn(struct watches *ws, uint64_t now_us)
         }
         watcher_deliver(w, now_us);
     }
-    if (replica_withholds_state(replica))
+    if (replica_refuses_clients(replica))
         watches_end_if_unfit(ws);
     else if (!ws->passing && !ws->stopped && !replica_installing(replica))
         post_pass(ws, now_us);

@@ -4,7 +4,7 @@
  *
  *     raft.db-segment-N, raft.db-segment-N-wal    a former raft.db, which is only read
  *     raft.db-segment-N-next                      the file that is about to replace raft.db, when that becomes segment N
- *     raft.db-wal-mended                          the copy that is about to replace a WAL (log_shed.h)
+ *     raft.db-wal-fixed                           the copy that is about to replace a WAL (log_repair.h)
  *
  * The replacement of raft.db, called a roll, takes three renames. It is decided by the first of them that reaches the disk, and
  * is then completed by whoever opens the log next.
@@ -16,7 +16,7 @@
 
 #include "lib/store/store_internal.h"
 
-#define LOG_MENDED_SUFFIX "-wal-mended"
+#define LOG_FIXED_SUFFIX "-wal-fixed"
 
 enum { LOG_NAME_BYTES = NAME_MAX + 64 };
 enum { LOG_PAGE_SMALL = 1024, LOG_PAGE_LARGE = 4096 };

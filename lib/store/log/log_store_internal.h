@@ -1,6 +1,6 @@
 /*
  * The state of the log store, shared by log_store.c (normal operation), log_store_start.c
- * (startup), log_shed.c, log_roll.c (the work between writes), log_meta.c, log_scrub.c, log_spares.c and log_space.c (returning
+ * (startup), log_drop.c, log_roll.c (the work between writes), log_meta.c, log_scrub.c, log_spares.c and log_space.c (returning
  * free space).
  */
 #ifndef RAFTKV_STORE_LOG_STORE_INTERNAL_H

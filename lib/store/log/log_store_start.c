@@ -8,7 +8,7 @@
  *
  * No entry is deleted. The only repairs are those of a flipped bit in the WAL's last commit, which
  * the commit's seal identifies, and of a page's count of fragments. Any other problem is reported as an error, after which
- * the caller may try log_shed.h.
+ * the caller may try log_repair.h.
  */
 #include <inttypes.h>
 #include <limits.h>

@@ -10,8 +10,8 @@
 #include "lib/base/check.h"
 #include "lib/check/nodes/fault/faults_internal.h"
 #include "lib/check/os/interpose.h"
+#include "lib/store/log/log_repair.h"
 #include "lib/store/log/log_segments.h"
-#include "lib/store/log/log_shed.h"
 #include "lib/store/sqlite/wal_scan.h"
 #include "lib/store/sqlite/wal_seal.h"
 
@@ -142,18 +142,19 @@ bool old_entries_spoil(struct prng *p, const struct node *n)
     return c.segment > 0 || c.row > 0;
 }
 
-WRAP(int, log_mend_wals, struct data_dir *dir, struct err *err)
+WRAP(int, log_correct_wals, struct data_dir *dir, struct err *err)
 {
-    int code = real_log_mend_wals(dir, err);
+    int code = real_log_correct_wals(dir, err);
     damage_of(node_current())->of_old_entries &= code != 0;
     return code;
 }
 
-WRAP(int, log_shed, struct data_dir *dir, const char *name, raft_index *base, struct err *err)
+WRAP(int, log_drop_damage, struct data_dir *dir, const char *name, raft_index *base,
+     struct err *err)
 {
     const struct node *n = node_current();
     aims_pass(AIM_REPAIR);
-    int code = real_log_shed(dir, name, base, err);
+    int code = real_log_drop_damage(dir, name, base, err);
     if (code == ERR_CORRUPT && damage_of(n)->of_old_entries)
         violated(PROMISE_HEALING, ALL_KEYS, "%s cannot drop entries that its state has: %s",
                  n->host->name, err->text);

@@ -8,7 +8,7 @@
 #include "lib/store/fault/test_vfs.h"
 #include "lib/store/log/log_dir.h"
 #include "lib/store/log/log_end.h"
-#include "lib/store/log/log_shed.h"
+#include "lib/store/log/log_repair.h"
 #include "lib/store/sqlite/sqlite_util.h"
 #include "lib/store/sqlite/wal_scan.h"
 #include "lib/store/store_internal.h"
@@ -150,7 +150,7 @@ static const char *zero_page_of(const char *dir, raft_index index)
 
 /* ---- a start ---- */
 
-enum result { WHOLE, SHED, REFUSED, FAILED, WRONG };
+enum result { WHOLE, DROPPED, REFUSED, FAILED, WRONG };
 
 static bool serves(struct log_store *log, const struct log_store_state *found,
                    const struct shape *shape)
@@ -174,14 +174,14 @@ static enum result start(const char *path, const struct shape *shape)
     enum result outcome = WHOLE;
     must(data_dir_open(path, &dir, NULL) == 0);
     int code = log_store_open(dir, "n", &log, &found, &err);
-    if (code == ERR_CORRUPT && (code = log_mend_wals(dir, &err)) == 0)
+    if (code == ERR_CORRUPT && (code = log_correct_wals(dir, &err)) == 0)
         code = log_store_open(dir, "n", &log, &found, &err);
-    if (code == ERR_CORRUPT && (code = log_shed(dir, "n", &base, &err)) == 0)
+    if (code == ERR_CORRUPT && (code = log_drop_damage(dir, "n", &base, &err)) == 0)
         code = log_store_open(dir, "n", &log, &found, &err);
     if (code != 0)
         outcome = code != ERR_CORRUPT ? FAILED : base > 0 ? WRONG : REFUSED;
     else if (base > 0 || found.snapshot_index > 0)
-        outcome = serves(log, &found, shape) ? SHED : WRONG;
+        outcome = serves(log, &found, shape) ? DROPPED : WRONG;
     else if (found.last_index != shape->last || found.hard.vote != VOTE)
         outcome = WRONG;
     log_store_close(log, NULL);
@@ -199,10 +199,10 @@ static void test_segments(void)
 {
     const struct shape *s = &segmented;
     const char *member = make(*s), *dir = zero_entry(copy_of(member), "raft.db-segment-1-wal", 5);
-    is_i64(start(dir, s), SHED, "a damaged segment that the state covers is dropped");
+    is_i64(start(dir, s), DROPPED, "a damaged segment that the state covers is dropped");
     is_u64(store_count_files(dir, "raft.db-segment-1"), 0, "and deleted");
     store_cut_file(copy_of(member), "raft.db-segment-1", 0);
-    is_i64(start(dir, s), SHED, "so is an empty one");
+    is_i64(start(dir, s), DROPPED, "so is an empty one");
     is_i64(start(zero_entry(copy_of(member), "raft.db-segment-2-wal", 38), s), REFUSED,
            "a segment with later entries is not");
     is_u64(store_count_files(dir, "raft.db-segment-"), 4, "and all segments stay");
@@ -214,16 +214,16 @@ static void test_rows(void)
 {
     const struct shape old = {STATE_FORMAT_3, .applied = 42, .last = 60};
     const char *member = make(single), *dir = zero_page_of(copy_of(member), 14);
-    is_i64(start(dir, &single), SHED, "a lost page of raft.db is left behind");
+    is_i64(start(dir, &single), DROPPED, "a lost page of raft.db is left behind");
     is_u64(store_count_files(dir, "raft.db-segment-"), 0, "and the former file is deleted");
-    is_i64(start(flip_entry(copy_of(member), "raft.db", 14), &single), SHED, "a damaged row");
+    is_i64(start(flip_entry(copy_of(member), "raft.db", 14), &single), DROPPED, "a damaged row");
     is_i64(start(flip_entry(copy_of(member), "raft.db", 43), &single), REFUSED,
            "but not one with a later entry");
-    is_i64(start(flip_entry(make(idle), "raft.db", 60), &idle), SHED,
+    is_i64(start(flip_entry(make(idle), "raft.db", 60), &idle), DROPPED,
            "the last row, if the state has it");
     is_i64(start(zero_page_of(make(idle), 60), &idle), REFUSED,
            "but not the last page, which may have had further rows");
-    is_i64(start(flip_entry(make(old), "raft.db", 14), &old), SHED, "a row of format 3");
+    is_i64(start(flip_entry(make(old), "raft.db", 14), &old), DROPPED, "a row of format 3");
     is_i64(start(zero_page_of(make(old), 14), &old), REFUSED, "whose file keeps its version");
 }
 
@@ -239,7 +239,7 @@ static bool corrects(const char *path)
 {
     struct data_dir *dir;
     must(data_dir_open(path, &dir, NULL) == 0);
-    const int code = log_mend_wals(dir, NULL);
+    const int code = log_correct_wals(dir, NULL);
     data_dir_close(dir);
     return code == 0;
 }
@@ -283,7 +283,7 @@ static void test_highest_bits(void)
         const uint64_t word = entry_offset(member, wal, entries[i]) / 4 + 1;
         for (uint64_t k = 0; k < 3; k++) {
             store_flip_bit(dir = copy_of(member), wal, (word + k) * 32 + 31);
-            served += start(dir, &shape) == SHED;
+            served += start(dir, &shape) == DROPPED;
         }
         good &= survives_number(member, (word * 4 - frame_at(0)) / FRAME, 31);
     }
@@ -302,9 +302,9 @@ static void test_wals(void)
         store_flip_bit(dir = copy_of(member), wal, word * 8 + bit);
         outcomes[start(dir, &killed)]++;
     }
-    ok(outcomes[WHOLE] > 32 && outcomes[SHED] > 0 && outcomes[WHOLE] + outcomes[SHED] == 64,
+    ok(outcomes[WHOLE] > 32 && outcomes[DROPPED] > 0 && outcomes[WHOLE] + outcomes[DROPPED] == 64,
        "a flipped bit in an old entry of a WAL: %u corrected, %u dropped, %u refused",
-       outcomes[WHOLE], outcomes[SHED], outcomes[REFUSED]);
+       outcomes[WHOLE], outcomes[DROPPED], outcomes[REFUSED]);
 
     bool good = true;
     for (uint64_t frame = 0; frame < 6; frame++)
@@ -369,13 +369,13 @@ static void test_corrected_copy(void)
 
     store_flip_bit(dir = copy_of(member), wal, bit);
     void *remains = mem_zalloc(2 * bytes);
-    store_write_file(dir, "raft.db" LOG_MENDED_SUFFIX, remains, 2 * bytes);
+    store_write_file(dir, "raft.db" LOG_FIXED_SUFFIX, remains, 2 * bytes);
     mem_free(remains);
     ok(corrects(dir) && store_file_bytes(dir, wal) <= bytes, "nothing of an earlier copy remains");
 
     struct data_dir *d;
     store_flip_bit(dir = copy_of(member), wal, bit);
-    must(data_dir_open(dir, &d, NULL) == 0 && log_mend_wals(d, NULL) == 0);
+    must(data_dir_open(dir, &d, NULL) == 0 && log_correct_wals(d, NULL) == 0);
     must(test_vfs_rules("* any powerloss", NULL) == 0 && data_dir_sync(d, NULL) != 0);
     data_dir_close(d);
     test_vfs_restart();
@@ -387,7 +387,7 @@ static int shed_again(const char *path)
     struct data_dir *dir;
     raft_index base;
     must(data_dir_open(path, &dir, NULL) == 0);
-    const int code = log_shed(dir, "n", &base, NULL);
+    const int code = log_drop_damage(dir, "n", &base, NULL);
     data_dir_close(dir);
     return code;
 }
@@ -401,7 +401,7 @@ static void test_state(void)
     store_flip_bit(dir, "kv.1.db", bit);
     is_i64(start(dir, &single), REFUSED, "a state with a damaged value replaces no entry");
     store_flip_bit(dir, "kv.1.db", bit);
-    is_i64(start(dir, &single), SHED, "and the attempt has changed nothing");
+    is_i64(start(dir, &single), DROPPED, "and the attempt has changed nothing");
     is_i64(shed_again(dir), ERR_CORRUPT, "nor does a state that ends at the log's base");
     const struct shape loose = {STATE_FORMAT_4, .applied = 42, .last = 60, .unclustered = true};
     is_i64(start(flip_entry(make(loose), "raft.db", 14), &loose), REFUSED,
@@ -427,7 +427,7 @@ static void test_name_of_wal(void)
         char rule[64];
         snprintf(rule, sizeof(rule), "dir sync error after=%u", after);
         must(data_dir_open(path, &dir, NULL) == 0 && test_vfs_rules(rule, NULL) == 0);
-        const int code = log_shed(dir, "n", &base, NULL);
+        const int code = log_drop_damage(dir, "n", &base, NULL);
         must(test_vfs_rules("* any powerloss", NULL) == 0 && data_dir_sync(dir, NULL) != 0);
         data_dir_close(dir);
         test_vfs_restart();
@@ -540,8 +540,8 @@ static void test_random_damage(void)
             outcomes[start(dir, shapes[i])]++;
         }
     }
-    ok(outcomes[WRONG] + outcomes[FAILED] == 0 && outcomes[SHED] > outcomes[REFUSED] / 2,
-       "no damage loses a later entry or the vote (%u dropped, %u refused)", outcomes[SHED],
+    ok(outcomes[WRONG] + outcomes[FAILED] == 0 && outcomes[DROPPED] > outcomes[REFUSED] / 2,
+       "no damage loses a later entry or the vote (%u dropped, %u refused)", outcomes[DROPPED],
        outcomes[REFUSED]);
 }
 
@@ -556,8 +556,8 @@ static void test_interruptions(const char *member, enum result expected, const c
         char rule[64];
         snprintf(rule, sizeof(rule), "* any powerloss after=%u seed=%u", after, after % 2 * after);
         must(data_dir_open(path, &dir, NULL) == 0 && test_vfs_rules(rule, NULL) == 0);
-        if (log_mend_wals(dir, NULL) == ERR_CORRUPT)
-            (void)log_shed(dir, "n", &base, NULL);
+        if (log_correct_wals(dir, NULL) == ERR_CORRUPT)
+            (void)log_drop_damage(dir, "n", &base, NULL);
         data_dir_close(dir);
         struck = test_vfs_dead();
         test_vfs_restart();
@@ -578,8 +578,8 @@ int main(void)
     test_hidden_end();
     test_fragments();
     test_random_damage();
-    test_interruptions(flip_entry(make(single), "raft.db", 14), SHED, "drop a row");
-    test_interruptions(zero_page_of(make(single), 14), SHED, "drop a page");
+    test_interruptions(flip_entry(make(single), "raft.db", 14), DROPPED, "drop a row");
+    test_interruptions(zero_page_of(make(single), 14), DROPPED, "drop a page");
     const struct shape killed = {STATE_FORMAT_4, .applied = 42, .last = 60, .killed = true};
     const char *dir = make(killed);
     store_flip_bit(dir, "raft.db-wal", (entry_offset(dir, "raft.db-wal", 16) / 4 * 4 + 4) * 8);

@@ -4,7 +4,7 @@
  *
  * Only the last step changes the log, and it is atomic.
  */
-#include "lib/store/log/log_shed.h"
+#include "lib/store/log/log_repair.h"
 
 #include <inttypes.h>
 #include <sys/param.h>
@@ -15,7 +15,7 @@
 #include "lib/store/log/log_store_internal.h"
 #include "lib/store/state/kv_file_internal.h"
 
-struct shed {
+struct drop {
     struct log_store *store;
     struct log_store_state found;
     struct kv_writer *writer;
@@ -30,7 +30,7 @@ static int refuse(const char *why, struct err *err)
 
 /* ---- the state ---- */
 
-static int state_open(struct shed *d, struct err *err)
+static int state_open(struct drop *d, struct err *err)
 {
     struct data_dir *dir = d->store->dir;
     const struct log_store_state *log = &d->found;
@@ -68,7 +68,7 @@ static int range_read(struct log_store *s, raft_index first, raft_index last, ra
 }
 
 /* The log must end with its last row. A flipped bit in that row's key could hide entries from a search. */
-static int last_row_check(struct shed *d, struct err *err)
+static int last_row_check(struct drop *d, struct err *err)
 {
     const struct log_store *s = d->store;
     raft_index last;
@@ -80,7 +80,7 @@ static int last_row_check(struct shed *d, struct err *err)
 
 /* A fault in the structure can hide rows without an error. It must therefore show in an entry that is dropped, and spare
  * table meta, in which a missing row can be valid. */
-static int structure_explain(struct shed *d, struct err *err)
+static int structure_explain(struct drop *d, struct err *err)
 {
     struct log_store *s = d->store;
     const raft_index first = MAX(s->base + 1, log_segments_newest(&s->segments)->first);
@@ -95,7 +95,7 @@ static int structure_explain(struct shed *d, struct err *err)
     return code;
 }
 
-static int rest_check(struct shed *d, struct err *err)
+static int rest_check(struct drop *d, struct err *err)
 {
     struct log_store *s = d->store;
     const struct kv_head *state = d->state;
@@ -120,7 +120,7 @@ static int rest_check(struct shed *d, struct err *err)
 /* ---- the new base ---- */
 
 /* Deleting rows from a malformed file would read its damaged pages, so the others are copied to a new file instead. */
-static int base_store(struct shed *d, struct err *err)
+static int base_store(struct drop *d, struct err *err)
 {
     struct log_store *s = d->store;
     const struct kv_head *state = d->state;
@@ -135,7 +135,7 @@ static int base_store(struct shed *d, struct err *err)
                : log_store_compact(s, state->applied, state->applied_term, &state->membership, err);
 }
 
-static int shed(struct shed *d, const char *name, struct err *err)
+static int drop(struct drop *d, const char *name, struct err *err)
 {
     int code = log_store_attach(d->store, name, &d->found, &d->well_formed, err);
     code = code ? code : state_open(d, err);
@@ -147,15 +147,15 @@ static int shed(struct shed *d, const char *name, struct err *err)
     code = kv_writer_prove(d->writer, err);
     if (code)
         return code;
-    MARK(LOG_SHED);
+    MARK(LOG_DROPPED);
     return base_store(d, err);
 }
 
-int log_shed(struct data_dir *dir, const char *name, raft_index *base, struct err *err)
+int log_drop_damage(struct data_dir *dir, const char *name, raft_index *base, struct err *err)
 {
-    struct shed *d = mem_zalloc(sizeof(*d));
+    struct drop *d = mem_zalloc(sizeof(*d));
     d->store = log_store_new(dir);
-    int code = shed(d, name, err);
+    int code = drop(d, name, err);
     if (code == 0)
         *base = d->state->applied;
     kv_writer_close(d->writer);
