@@ -37,7 +37,7 @@ struct flow_flight flow_window_begin(struct flow_window *w, uint64_t bytes, uint
 static void note_round_trip(struct flow_window *w, struct flow_rules rules,
                             const struct flow_flight *f, uint64_t took_us)
 {
-    if (took_us < w->round_trip_us || f->ahead + f->bytes <= rules.min_bytes)
+    if (took_us < w->round_trip_us || MAX(f->ahead, f->bytes) <= rules.min_bytes)
         w->round_trip_us = took_us;
 }
 

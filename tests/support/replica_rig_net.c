@@ -42,6 +42,7 @@ void rig_net_send(struct rig_node *n, const struct peer_message *m)
 
     ASSERT(p.to < RIG_NODES && p.from == n->id);
     through_json(m, &p.m);
+    p.m.flight = m->flight; /* the rig makes the sender's record again from what has arrived */
     push(n->rig, &p);
 }
 

@@ -27,7 +27,8 @@ enum manner {
     REFUSES,
     REPAIRS,
     PLAIN_503,
-    HOLDS
+    HOLDS,
+    RECEIVES /* it says that an append is arriving */
 };
 
 struct failure {
@@ -92,9 +93,10 @@ static void answer(struct http_request *r, enum manner manner)
     if (manner == WRONG_TYPE)
         a.message.type = RAFT_TIMEOUT_NOW_REPLY;
     static const struct http_header space = {PEER_SPACE_HEADER, "deletes"};
+    static const struct http_header arriving = {PEER_ARRIVING_HEADER, "1"};
     struct http_reply reply = {.status = 200};
     if (m.message.type == RAFT_HEARTBEAT) {
-        reply.headers = &space;
+        reply.headers = manner == RECEIVES ? &arriving : &space;
         reply.header_count = 1;
     }
     if (manner == NOT_JSON) {
@@ -419,34 +421,57 @@ static void on_late(void *argument)
         answer(f.held[i], GOOD);
 }
 
-/* On a slow line a large append takes longer than a small one. */
-static void test_large(void)
+static void send_append(uint64_t stream)
 {
-    enum { BYTES = 1 << 20, TIMEOUT_MS = 100 };
-    begin(TIMEOUT_MS);
+    struct peer_message m = {.cluster = cluster, .stream = stream, .seq = 1};
+    m.message = (struct raft_message){.type = RAFT_APPEND, .from = SELF, .to = PEER, .term = 7};
     f.manner = HOLDS;
-    struct entry *e = entry_alloc(RAFT_NORMAL, BYTES);
-    memset(e->data, 'x', BYTES);
-    entry_seal(e);
-    entry_place(e, 1, 7);
-    struct peer_message m = {.cluster = cluster, .stream = 1, .seq = 1, .entries = &e};
-    m.message = (struct raft_message){
-        .type = RAFT_APPEND, .from = SELF, .to = PEER, .term = 7, .entry_count = 1};
     peer_transport_send(f.transport, &m);
-    struct loop_timer *late = loop_timer_new(f.loop, on_late, NULL);
-    run(1); /* until the peer has it */
-    loop_timer_at(late, clock_now_us() + 5000 * TIMEOUT_MS);
-    run(1);
-    is_u64(f.replies, 1, "it is waited for");
-    f.held_count = 0;
-    send_type(RAFT_APPEND, PEER);
-    run(1);
-    run(1);
-    is_u64(f.failures, 1, "a small one is given up");
-    is_i64(f.failure.code, ERR_TIMEOUT, "in its time");
+    f.wanted = f.held_count + 1;
+    loop_run(f.loop);
+}
+
+static void exchange_heartbeat(enum manner manner)
+{
+    f.manner = manner;
+    f.stop_at_reply = true;
+    f.wanted = UINT32_MAX;
+    send_type(RAFT_HEARTBEAT, PEER);
+    loop_run(f.loop);
+}
+
+/* A proxy takes an append at once, and passes it on slowly. Only the peer sees that. */
+static void test_arriving(void)
+{
+    enum { SILENCE_MS = 500 };
+    begin(SILENCE_MS);
+    send_append(1);
+    send_append(2);
+    for (uint64_t until_us = clock_now_us() + UINT64_C(2000) * SILENCE_MS;
+         clock_now_us() < until_us;)
+        exchange_heartbeat(RECEIVES);
+    is_u64(f.failed_appends, 1,
+           "an append that is arriving is waited for, but not one of an earlier stream");
+    while (f.failed_appends < 2)
+        exchange_heartbeat(GOOD);
+    is_i64(f.failure.code, ERR_TIMEOUT, "it fails once nothing arrives");
     on_late(NULL);
-    loop_timer_free(late);
-    entry_unref(e);
+    end();
+}
+
+static void test_narrow_link(void)
+{
+    begin(60000);
+    peer_transport_election_timeout(f.transport, 600000);
+    peer_transport_note_transfer(f.transport, PEER, 1000000, 1000000);
+    exchange_heartbeat(GOOD);
+    exchange_heartbeat(GOOD);
+    is_u64(f.failures, 0, "a link of 1 MB/s gets all heartbeats");
+    peer_transport_note_transfer(f.transport, PEER, 100000, 1000000);
+    f.wanted = f.replies + 1;
+    send_type(RAFT_HEARTBEAT, PEER);
+    loop_run(f.loop);
+    is_i64(f.failure.code, ERR_OVERLOADED, "one of 100 kB/s gets fewer");
     end();
 }
 
@@ -518,7 +543,8 @@ int main(void)
     test_bounded();
     test_hung();
     test_refused_appends();
-    test_large();
+    test_arriving();
+    test_narrow_link();
     test_vote_timeout();
     test_forget();
     return done();
