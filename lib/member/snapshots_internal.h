@@ -239,6 +239,10 @@ struct snapshots {
 /* snapshots.c. snapshots_help() queues a work item for the helper thread. */
 void snapshots_help(struct snapshots *s, struct work *w, int kind, void (*done)(struct work *));
 void snapshots_delete(struct snapshots *s, enum deletion what, uint64_t number);
+
+/* snapshots_send.c. The first function runs on the helper thread. */
+void snapshots_run_read(struct snapshots *s, struct snapshot_send *send);
+void snapshots_resume_sends(void *snapshots); /* the callback of the timer `again` */
 /* Reports that an attempt to prepare the source has ended. `failure` is its error, or NULL. If
  * there is no error and `have` is false, the attempt will be repeated. */
 void snapshots_source_ready(struct snapshots *s, const struct err *failure);

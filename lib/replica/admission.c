@@ -56,7 +56,8 @@ void replica_admission_proposed(struct replica *replica, uint64_t bytes, uint64_
                                 uint64_t now_us)
 {
     struct replica_admission_state *a = &replica->admission;
-    const struct flow_flight flight = flow_window_begin(&a->window, bytes, now_us);
+    const struct flow_flight flight =
+        flow_window_begin(&a->window, log_rules(replica), bytes, now_us);
     const bool merges = a->count == REPLICA_PROPOSALS;
     a->count += !merges;
     struct replica_proposal *p = &a->proposals[(a->first + a->count - 1) % REPLICA_PROPOSALS];
@@ -144,7 +145,8 @@ struct replica_admission replica_admission(const struct replica *replica, uint64
         return (struct replica_admission){.window_bytes = size}; /* writes are refused at once */
     return (struct replica_admission){
         .window_bytes = size,
-        .window_full = a->window.in_flight + replica->write_batch_bytes >= size,
+        .window_full = a->window.in_flight + replica->write_batch_bytes >= size ||
+                       !flow_window_is_open(&a->window, log_rules(replica), now_us),
         .paused = a->paced_until_us > now_us + ahead_us && allowance(replica) > 0};
 }
 

@@ -7,6 +7,9 @@ enum {
     FIRST_WINDOWS = 32, /* the first window, in smallest ones */
     /* A link may have changed after so long, so a larger window than the first must be earned again. */
     CONFIRMED_US = 5000000,
+    /* A window that is always full hides that the round trip has become shorter. After so long, it is drained to 1/N. */
+    FULL_US = 5000000,
+    DRAINED_SHARE = 4,
     WINDOW_MAX = 1 << 30,
 };
 
@@ -22,12 +25,17 @@ uint64_t flow_window_size(const struct flow_window *w, struct flow_rules rules, 
 
 bool flow_window_is_open(const struct flow_window *w, struct flow_rules rules, uint64_t now_us)
 {
-    return w->in_flight < flow_window_size(w, rules, now_us);
+    const uint64_t size = flow_window_size(w, rules, now_us);
+    const bool drains = w->round_trip_us > rules.delay_us / 2 && now_us > w->roomy_us + FULL_US;
+    return w->in_flight < (drains ? size / DRAINED_SHARE : size);
 }
 
-struct flow_flight flow_window_begin(struct flow_window *w, uint64_t bytes, uint64_t now_us)
+struct flow_flight flow_window_begin(struct flow_window *w, struct flow_rules rules, uint64_t bytes,
+                                     uint64_t now_us)
 {
     const struct flow_flight f = {bytes, now_us, w->in_flight, w->delivered};
+    if (w->in_flight < flow_window_size(w, rules, now_us) / 4 * 3)
+        w->roomy_us = now_us;
     w->in_flight += bytes;
     return f;
 }

@@ -24,6 +24,7 @@ struct flow_window {
     uint64_t bytes, confirmed_us; /* the measured size, and when a flight last supported it */
     uint64_t in_flight, delivered;
     uint64_t round_trip_us;
+    uint64_t roomy_us; /* when a flight last began while the window was not nearly full */
 };
 
 struct flow_flight {
@@ -34,7 +35,8 @@ struct flow_flight {
 uint64_t flow_window_size(const struct flow_window *w, struct flow_rules rules, uint64_t now_us);
 /* Returns whether a further flight may begin. It may be of any size, so one is always possible. */
 bool flow_window_is_open(const struct flow_window *w, struct flow_rules rules, uint64_t now_us);
-struct flow_flight flow_window_begin(struct flow_window *w, uint64_t bytes, uint64_t now_us);
+struct flow_flight flow_window_begin(struct flow_window *w, struct flow_rules rules, uint64_t bytes,
+                                     uint64_t now_us);
 void flow_window_end(struct flow_window *w, struct flow_rules rules, const struct flow_flight *f,
                      bool delivered, uint64_t now_us);
 

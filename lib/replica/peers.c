@@ -225,7 +225,7 @@ static bool send_slice(struct replica *replica, struct replica_peer *p, uint64_t
     m.message.sent_us = a->sent_us;
     m.stream = p->stream;
     m.seq = ++p->seq;
-    m.flight = flow_window_begin(&p->window, sent, now_us);
+    m.flight = flow_window_begin(&p->window, window_rules(replica), sent, now_us);
     m.entries = entries;
     if (n > 0) {
         a->prev_index += n;

@@ -25,7 +25,7 @@ static void begin(struct link l, uint64_t bytes)
     REQUIRE(m.begun - m.ended < FLIGHTS);
     m.busy_us = (m.busy_us > m.now_us ? m.busy_us : m.now_us) + bytes * SECOND / l.rate;
     m.ends_us[m.begun % FLIGHTS] = m.busy_us + l.round_trip_us;
-    m.flights[m.begun++ % FLIGHTS] = flow_window_begin(&m.window, bytes, m.now_us);
+    m.flights[m.begun++ % FLIGHTS] = flow_window_begin(&m.window, rules, bytes, m.now_us);
 }
 
 static void end(void)
@@ -61,12 +61,13 @@ static void start(struct link l)
     end();
 }
 
+/* A drained window is refilled at once, and the end of that burst waits for one more round trip. */
 static void check_follows(struct link l)
 {
     const uint64_t least = l.flight_bytes > rules.min_bytes ? l.flight_bytes : rules.min_bytes;
     run(l, 40);
     CHECK(run(l, 20) >= 85);
-    CHECK(m.longest_us <= 2 * l.round_trip_us + 2 * rules.delay_us + 3 * least * SECOND / l.rate);
+    CHECK(m.longest_us <= 3 * l.round_trip_us + 2 * rules.delay_us + 3 * least * SECOND / l.rate);
 }
 
 static const struct link links[] = {
@@ -123,11 +124,11 @@ static void large_window_is_earned_again(void)
 static void failure_delivers_nothing(void)
 {
     struct flow_window w = {0};
-    const struct flow_flight refused = flow_window_begin(&w, 1000000, SECOND);
+    const struct flow_flight refused = flow_window_begin(&w, rules, 1000000, SECOND);
     CHECK(!flow_window_is_open(&w, rules, SECOND));
     flow_window_end(&w, rules, &refused, false, SECOND + MS);
     CHECK(w.in_flight == 0 && flow_window_size(&w, rules, SECOND) == 32 * rules.min_bytes);
-    const struct flow_flight lost = flow_window_begin(&w, 1000000, SECOND);
+    const struct flow_flight lost = flow_window_begin(&w, rules, 1000000, SECOND);
     flow_window_end(&w, rules, &lost, false, 3 * SECOND);
     CHECK_EQ(flow_window_size(&w, rules, 3 * SECOND), rules.min_bytes);
 }

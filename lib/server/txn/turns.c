@@ -294,7 +294,7 @@ static struct flow_window *forward_window_of(struct turns *t, uint64_t cost)
 struct flow_flight turns_forward_begins(struct turns *t, uint64_t bytes)
 {
     const uint64_t cost = bytes + WRITE_COST;
-    return flow_window_begin(forward_window_of(t, cost), cost, clock_now_us());
+    return flow_window_begin(forward_window_of(t, cost), forward_rules, cost, clock_now_us());
 }
 
 void turns_forward_ends(struct turns *t, const struct flow_flight *flight, bool served)

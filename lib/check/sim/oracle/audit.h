@@ -31,6 +31,7 @@ struct ledger_reservation {
 };
 
 struct ledger_peer {
+    uint64_t wire_bytes; /* the payload of the appends in flight */
     /* unanswered appends to this peer: all, and those of the newest stream */
     uint32_t wire, in_stream;
     uint64_t stream, seq;

@@ -55,6 +55,8 @@ void audit_sent(struct sim_node *n, const struct peer_message *m)
         p->sent = m->message.prev_index;
         p->flows = true;
     }
+    if (m->message.prev_index <= raft_match_index(replica_raft(n->replica), m->message.to))
+        p->sent = sim_max(p->sent, m->message.prev_index); /* what the member has may be left out */
     SIM_MUST(n, m->stream == p->stream && m->seq == p->seq + 1 && m->message.prev_index == p->sent,
              "sends a stream of appends with a gap or a step back");
     SIM_MUST(n, p->wire < n->options.message_inflight_max || !is_counted(n, m->message.to),
@@ -69,6 +71,7 @@ void audit_sent(struct sim_node *n, const struct peer_message *m)
     p->seq++;
     p->sent += m->message.entry_count;
     p->wire++;
+    p->wire_bytes += bytes;
     p->question = m->message.entry_count == 0 && m->message.commit == 0 ? m->seq : p->question;
     if (p->in_stream++ == 0)
         p->quiet_us = sim_clock(n);
@@ -99,6 +102,7 @@ void audit_settled(struct sim_node *n, const struct sim_exchange *x, bool replie
     if (x->type != RAFT_APPEND)
         return;
     p->wire--;
+    p->wire_bytes = p->wire > 0 ? p->wire_bytes - sim_min(x->asked.flight.bytes, p->wire_bytes) : 0;
     if (x->asked.stream == p->stream) {
         p->in_stream--;
         p->flows &= !replied || x->reply.accepted;
@@ -107,13 +111,16 @@ void audit_settled(struct sim_node *n, const struct sim_exchange *x, bool replie
     }
 }
 
-/* A failure must be reported to the core, unless it belongs to a stream that has already ended. */
+/* A failure must be reported to the core, unless it belongs to a stream that has already ended. That of another
+ * message must not restart appends that are in flight. */
 void audit_failed(struct sim_node *n, const struct peer_request_info *asked)
 {
     struct ledger_peer *p = &n->ledger.peers[asked->to];
     bool append = asked->type == RAFT_APPEND, old = append && asked->stream < p->stream;
-    bool news = !n->installing && !old &&
-                (!append || (p->flows && p->sent == p->decided && is_counted(n, asked->to)));
+    bool flows = p->flows && p->sent == p->decided && is_counted(n, asked->to);
+    bool news =
+        !n->installing && !old && (append ? flows : p->in_stream == 0 && is_counted(n, asked->to));
+    old |= !append && flows && p->in_stream > 0;
     p->flows &= !append || old;
     if (append && !old && p->space != PEER_SPACE) {
         p->refuses = true;
@@ -135,11 +142,14 @@ void audit_ticked(struct sim_node *n)
     }
 }
 
-/* Unsent entries may wait for a free in-flight slot, for a disk, for the pause after a refusal, or for a tick
+/* Unsent entries may wait for a free in-flight slot, for the window, for a disk, for the pause after a refusal, or for a tick
  * that is already due. */
 static bool may_wait(const struct sim_node *n, const struct ledger_peer *p)
 {
-    return p->wire == n->options.message_inflight_max || n->disk.read_count > 0 || may_be_held(p) ||
+    const uint64_t window_min = n->options.window_min_bytes / 4;
+    return p->wire == n->options.message_inflight_max ||
+           (window_min > 0 && p->wire_bytes >= window_min) || n->disk.read_count > 0 ||
+           may_be_held(p) ||
            ((p->burst_was_full || p->burst_bytes > n->options.burst_bytes_max) &&
             replica_wake_us(n->replica) == 0);
 }
