@@ -429,7 +429,7 @@ void tls_names_update(struct member *me, const struct membership *m);
 void tls_names_heard(struct member *me, const struct hello *h); /* a member has answered a hello */
 void tls_names_poll(struct member *me);
 
-/* ---- snapshots.c ---- */
+/* ---- snapshots*.c ---- */
 int snapshots_start(struct member *me, struct err *err);
 /* Stopping takes two steps, because the helper thread's file I/O may hang. snapshots_leave()
  * cancels the work and gives up all requests; snapshots_stop() then waits for the thread. */

@@ -26,7 +26,8 @@
  * snapshot again with the next heartbeat. Because copies are expensive, such requests fail
  * immediately until at least a second has passed.
  *
- * - snapshots.c: offering and sending, and the helper thread
+ * - snapshots.c: the helper thread
+ * - snapshots_send.c: offering and sending
  * - snapshots_source.c: the file that is sent, which is a copy of kv.db or kv.db itself
  * - snapshots_receive.c: receiving and installing
  * - snapshots_hold.c: retaining the log that the receiver needs after the snapshot
