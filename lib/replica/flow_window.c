@@ -33,7 +33,10 @@ bool flow_window_is_open(const struct flow_window *w, struct flow_rules rules, u
 struct flow_flight flow_window_begin(struct flow_window *w, struct flow_rules rules, uint64_t bytes,
                                      uint64_t now_us)
 {
-    const struct flow_flight f = {bytes, now_us, w->in_flight, w->delivered};
+    if (w->in_flight == 0)
+        w->last_began_us = w->last_ended_us = now_us;
+    const struct flow_flight f = {bytes,        now_us,           w->in_flight,
+                                  w->delivered, w->last_began_us, w->last_ended_us};
     if (w->in_flight < flow_window_size(w, rules, now_us) / 4 * 3)
         w->roomy_us = now_us;
     w->in_flight += bytes;
@@ -49,6 +52,14 @@ static void note_round_trip(struct flow_window *w, struct flow_rules rules,
         w->round_trip_us = took_us;
 }
 
+/* Returns the time in which the bytes moved that were delivered during a flight. Flights often end together, so a short one may
+ * see many bytes that set out long before it. They cannot have moved faster than they were sent, or than they were answered. */
+static uint64_t interval_us(const struct flow_flight *f, uint64_t took_us)
+{
+    return MAX(f->began_us - MIN(f->last_began_us, f->began_us),
+               f->began_us - MIN(f->last_ended_us, f->began_us) + took_us);
+}
+
 void flow_window_end(struct flow_window *w, struct flow_rules rules, const struct flow_flight *f,
                      bool delivered, uint64_t now_us)
 {
@@ -58,11 +69,14 @@ void flow_window_end(struct flow_window *w, struct flow_rules rules, const struc
         return;
     if (delivered) {
         w->delivered += f->bytes;
+        w->last_began_us = f->began_us;
+        w->last_ended_us = now_us;
         note_round_trip(w, rules, f, took_us);
     }
     const uint64_t wanted_us = 2 * MAX(w->round_trip_us, rules.round_trip_us) + rules.delay_us;
     const uint64_t moved = MIN(w->delivered - MIN(f->delivered, w->delivered), WINDOW_MAX);
-    const uint64_t fitting = MAX(MIN(moved * wanted_us / took_us, WINDOW_MAX), rules.min_bytes);
+    const uint64_t fitting =
+        MAX(MIN(moved * wanted_us / interval_us(f, took_us), WINDOW_MAX), rules.min_bytes);
     const uint64_t size = flow_window_size(w, rules, now_us);
     /* A flight that was on time may have had too little to carry, so it never shrinks the window. */
     w->bytes = took_us > wanted_us ? MIN(fitting, size) : MAX(fitting, size);

@@ -23,6 +23,8 @@ struct flow_rules {
 struct flow_window {
     uint64_t bytes, confirmed_us; /* the measured size, and when a flight last supported it */
     uint64_t in_flight, delivered;
+    uint64_t last_began_us,
+        last_ended_us; /* of the latest delivered flight, or the time at which it was last empty */
     uint64_t round_trip_us;
     uint64_t roomy_us; /* when a flight last began while the window was not nearly full */
 };
@@ -30,6 +32,7 @@ struct flow_window {
 struct flow_flight {
     uint64_t bytes, began_us;
     uint64_t ahead, delivered; /* `in_flight` and `delivered` of the window at that time */
+    uint64_t last_began_us, last_ended_us; /* likewise */
 };
 
 uint64_t flow_window_size(const struct flow_window *w, struct flow_rules rules, uint64_t now_us);

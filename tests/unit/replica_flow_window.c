@@ -121,6 +121,23 @@ static void large_window_is_earned_again(void)
     CHECK_EQ(flow_window_size(&m.window, rules, m.now_us + 6 * SECOND), 32 * rules.min_bytes);
 }
 
+/* Three large flights share a link of 1 MB/s. A small one begins just before they end, or just after the first has. */
+static void flights_that_end_together(void)
+{
+    for (unsigned ended = 0; ended < 2; ended++) {
+        struct flow_window w = {0};
+        struct flow_flight f[4];
+        for (unsigned i = 0; i < 3; i++)
+            f[i] = flow_window_begin(&w, rules, 100000, SECOND);
+        if (ended)
+            flow_window_end(&w, rules, &f[0], true, SECOND + 298 * MS);
+        f[3] = flow_window_begin(&w, rules, 100, SECOND + 299 * MS);
+        for (unsigned i = ended; i < 4; i++)
+            flow_window_end(&w, rules, &f[i], true, SECOND + 300 * MS);
+        CHECK(flow_window_size(&w, rules, SECOND) < 110000);
+    }
+}
+
 static void failure_delivers_nothing(void)
 {
     struct flow_window w = {0};
@@ -138,6 +155,7 @@ static const struct test_case cases[] = {
     {"it follows changes of the rate and the round trip", follows_changes},
     {"it recovers at once from a pause", recovers_from_a_pause},
     {"a large window must be earned again after some seconds", large_window_is_earned_again},
+    {"flights that end together do not feign a fast link", flights_that_end_together},
     {"a failed flight delivers nothing", failure_delivers_nothing},
 };
 CASES_MAIN(cases)

@@ -98,6 +98,9 @@ void heal_turn(struct member *me)
         MARK(LEADER_LACKS_COMMITTED);
         conflict_begin(h, "the leader");
     }
+    /* An installation that was under way when the conflict showed has ended the quarantine. */
+    if (heal_has_conflict(me) && !replica_diverged(me->replica))
+        replica_mark_diverged(me->replica, clock_now_us());
 }
 
 void heal_terms_told(struct member *me, raft_id leader, const char *text)

@@ -1,0 +1,188 @@
+#!/usr/bin/env bats
+# Transfers over narrow links, and a quiet client beside a noisy one.
+# shellcheck disable=SC2154,SC2030,SC2031
+load helper
+load api
+load cluster
+load heal
+load mirror
+load shard
+load ctl_jobs
+
+# Starts a site whose nodes others reach only through narrow.py, at the URLs in $narrow_urls.
+start_narrow_site() { # SITE COUNT [FLAG…]
+    local i port pairs=() members='' ports=()
+    narrow_urls=
+    for ((i = 1; i <= $2; i++)); do
+        prepare_node "$1$i"
+        free_port port
+        ports[i]=$port
+        pairs+=("$port:$(port_of "$1$i")")
+        members+=,$1$i=http://127.0.0.1:$port
+        narrow_urls+=${narrow_urls:+,}http://127.0.0.1:$port
+    done
+    in_background "narrow.$1" /usr/bin/python3 "$REPO/tests/e2e/narrow.py" rate "${pairs[@]}"
+    await grep -qs ready "narrow.$1"
+    for ((i = 1; i <= $2; i++)); do
+        start_node "$1$i" --advertise "http://127.0.0.1:${ports[i]}" --cluster "${members#,}" "${@:3}"
+    done
+    wait_ready
+    RAFTKV_ENDPOINTS=$(site_urls "$1")
+}
+
+limit_rate() { echo "$1" >rate.new && mv rate.new rate; }
+
+put_random() { # NODE KEY BYTES [TIMEOUT]
+    head -c "$3" /dev/urandom >value
+    http PUT "$1" "/kv/$2?timeout=${4:-60s}" --max-time 70 --data-binary @value
+}
+
+@test "a large value crosses a narrow link once, and deposes nobody" {
+    start_narrow_site a 3 --election-timeout 2s
+    local leader term before
+    leader=$(wait_leader) term=$(term_of "$leader") before=$(metric_of "$leader" raftkv_peer_bytes_sent_total)
+    limit_rate 100000
+    put_random "$leader" large 400000
+    replied 200
+    assert_equal "$(term_of "$leader")" "$term"
+    assert [ $(($(metric_of "$leader" raftkv_peer_bytes_sent_total) - before)) -lt 1400000 ] # two copies in base64, and heartbeats
+}
+
+@test "a backup and a dump take as long as the link needs, but a timeout that was asked for holds" {
+    start_narrow_site a 1
+    put_random a1 large 500000
+    limit_rate 200000
+    in_background backup.out raftkv-ctl --endpoints "$narrow_urls" backup backup.db
+    raftkv-ctl --endpoints "$narrow_urls" dump >dumped
+    ends_with 0
+    raftkv-ctl dump | cmp - dumped
+    raftkv-check backup backup.db
+    run -4 raftkv-ctl --endpoints "$narrow_urls" --timeout 1s dump
+    assert_output --partial 'no reply within 1000 ms'
+}
+
+# bats test_tags=full
+@test "a server that trickles does not hold a client" {
+    start_narrow_site a 1
+    put_random a1 large 100000
+    limit_rate 500
+    run -4 timeout 40 raftkv-ctl --endpoints "$narrow_urls" dump
+}
+
+# Keeps 48 writes of 100 kB open at a node. Each line of noise.out is a status and a key.
+make_noise() { # NODE
+    head -c 100000 /dev/urandom >noise
+    in_background noise.out stdbuf -oL curl -s --parallel --parallel-max 48 --parallel-immediate -X PUT --data-binary @noise \
+        -o /dev/null -w '%{http_code} %{url}\n' "$(url_of "$1")/kv/noise/[1-5000]?timeout=2s"
+    await grep -q ^429 noise.out
+}
+
+quiet_beside_noise() { # NOISY_NODE QUIET_NODE
+    local i
+    hold job --ttl 3s
+    local holder=$job
+    limit_rate 1000000
+    make_noise "$1"
+    for i in {1..8}; do
+        http PUT "$2" "/kv/quiet/$i?timeout=3s" --data-binary x
+        replied 200
+    done
+    assert [ "$(metric_of "$1" raftkv_queue_refusals_total)" -gt 0 ]
+    kill "$job"
+    rm rate
+    refute is_gone "$holder"
+    raftkv-ctl scan noise/ --keys-only | sort >stored
+    sed -nE 's|^429 .*/kv/(.*)\?.*|\1|p' noise.out | sort >refused
+    assert [ -s stored ]
+    assert_equal "$(comm -12 stored refused)" ''
+}
+
+@test "a noisy client costs no other its writes or its lock, and its refused writes are not applied" {
+    start_narrow_site a 3 --election-timeout 2s
+    quiet_beside_noise "$(wait_leader)" "$(wait_leader)"
+}
+
+# bats test_tags=full
+@test "a noisy client at a follower costs that follower's other clients nothing" {
+    start_narrow_site a 3 --election-timeout 2s
+    local follower
+    wait_leader
+    follower=$(followers | head -n 1)
+    quiet_beside_noise "$follower" "$follower"
+}
+
+# bats test_tags=full
+@test "a write that cannot commit within its timeout is refused as not applied" {
+    start_narrow_site a 3 --election-timeout 2s
+    local leader
+    leader=$(wait_leader)
+    limit_rate 100000
+    put_random "$leader" first 150000
+    put_random "$leader" second 150000
+    put_random "$leader" third 300000 2s
+    replied 429
+    assert_equal "$(field .error.outcome <<<"$http_body")" not_applied
+    assert_regex "$http_body" 'this write needs [0-9]+ ms to commit'
+    put_random "$leader" fourth 300000 30s
+    replied 200
+}
+
+# bats test_tags=full
+@test "a node that stops refuses its queued writes" {
+    start_narrow_site a 3 --election-timeout 2s
+    local leader
+    leader=$(wait_leader)
+    limit_rate 500000
+    make_noise "$leader"
+    stop_node --now "$leader"
+    await grep -q ^503 noise.out
+}
+
+# bats test_tags=full
+@test "a standby copies a primary of three members over a narrow link" {
+    start_narrow_site a 3 --election-timeout 2s
+    start_site b 3
+    wait_ready
+    put_random a1 large 1000000
+    limit_rate 150000
+    raftkv-ctl --endpoints "$narrow_urls" mirror start --to "$(site_urls b)" --wait 60s
+    rm rate
+    same_keys a b
+}
+
+# bats test_tags=full
+@test "a range moves between shards of three members over a narrow link" {
+    start_narrow_site a 3 --election-timeout 2s
+    start_site b 3
+    wait_ready
+    put_random a1 m/large 1000000
+    limit_rate 150000
+    raftkv-ctl --endpoints "$narrow_urls" shard move --start m --yes --to "$(site_urls b)" --wait 60s
+    at b get m/large | head -c 1000000 | cmp - value
+}
+
+# bats test_tags=full
+@test "two damaged members are repaired in turn over a narrow link" {
+    start_narrow_site a 3 --election-timeout 2s
+    local leader name damaged
+    leader=$(wait_leader)
+    mapfile -t damaged < <(followers)
+    fill "$leader"
+    put_random "$leader" large 900000
+    for name in "${damaged[@]}"; do
+        stop_node "$name"
+        damage_cold "$name"
+        restart_node "$name"
+        wait_ready "$name"
+    done
+    limit_rate 70000
+    for name in "${damaged[@]}"; do
+        http GET "$name" '/kv/cold?consistency=stale'
+        replied 503
+    done
+    for name in "${damaged[@]}"; do
+        wait_until 90 metric_is "$name" raftkv_repairs_total 1
+        has_cold "$name"
+    done
+    assert_equal "$(metric_of "$leader" raftkv_snapshots_sent_total)" 2
+}
