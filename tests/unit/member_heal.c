@@ -83,6 +83,9 @@ static void conflict_lasts(void)
     CHECK_EQ(heal_take_log_error(me, &err), ERR_CORRUPT);
     heal_snapshot_installed(me, LEADER, &none); /* one that had begun before the conflict */
     CHECK_EQ(stored_need(), REPAIR_CONFLICT);
+    replica_digests_forget(me->replica); /* as that installation does */
+    heal_turn(me);
+    CHECK(replica_diverged(me->replica));
     finish();
 }
 
