@@ -341,6 +341,28 @@ static bool adds_no_wrong_bit(const char *member, uint64_t bit)
     return wrong == 0;
 }
 
+/* The highest bits of several words have the same effect on the header's checksums. */
+static void test_header_of_wal(void)
+{
+    const struct shape killed = {STATE_FORMAT_4, .applied = 42, .last = 60, .killed = true};
+    const char *member = make(killed), *wal = "raft.db-wal", *dir;
+    size_t len;
+    uint8_t *intact = contents(member, wal, &len);
+    bool good = true;
+    for (uint64_t bit = 0; bit < frame_at(0) * 8; bit += bit % 8 == 0 ? 7 : 1) {
+        store_flip_bit(dir = copy_of(member), wal, bit);
+        good &= corrects(dir);
+        uint8_t *after = contents(dir, wal, &len);
+        good &= memcmp(after, intact, len) == 0 && start(dir, &killed) == WHOLE;
+        mem_free(after);
+    }
+    mem_free(intact);
+    ok(good, "a flipped bit in the header of a WAL is corrected");
+    store_flip_bit(dir = copy_of(member), wal, 100);
+    store_flip_bit(dir, wal, frame_at(3) * 8 + 1000);
+    is_i64(start(dir, &killed), REFUSED, "unless a frame has another");
+}
+
 static int spoil_first_frame(void *dir, uint64_t offset, const void *data, size_t len,
                              struct err *err)
 {
@@ -572,6 +594,7 @@ int main(void)
     test_rows();
     test_wals();
     test_highest_bits();
+    test_header_of_wal();
     test_corrected_copy();
     test_state();
     test_name_of_wal();

@@ -55,6 +55,7 @@ struct scan {
     const char *path;
     size_t frame_bytes;
     bool big_endian;
+    uint8_t header[HEADER_BYTES];
     uint8_t salts[8];
     uint32_t sum[2];
     uint8_t *frame;
@@ -374,15 +375,22 @@ static bool commit_synced_behind(struct scan *s, uint64_t frame, const uint32_t 
     return commit && s->read >= FRAME_AT_SUM && frame_of_generation(s);
 }
 
+/* This sets the byte order and `s->sum`. */
+static bool header_is_whole(struct scan *s)
+{
+    s->big_endian = be32(s->header + AT_MAGIC) & 1;
+    s->sum[0] = s->sum[1] = 0;
+    sum_add(s, s->header, AT_SUM);
+    return (be32(s->header + AT_MAGIC) & ~1U) == MAGIC && sum_is(s, s->header + AT_SUM);
+}
+
 /* The header is synced before the first frame is written. A bad header followed by frames is
  * therefore corruption, whereas one without frames is an interrupted write. */
-static int header_check(struct scan *s, const uint8_t *header, uint32_t page_bytes, bool *usable,
-                        struct err *err)
+static int header_check(struct scan *s, uint32_t page_bytes, bool *usable, struct err *err)
 {
+    const uint8_t *header = s->header;
     *usable = false;
-    s->big_endian = be32(header + AT_MAGIC) & 1;
-    sum_add(s, header, AT_SUM);
-    if ((be32(header + AT_MAGIC) & ~1U) == MAGIC && sum_is(s, header + AT_SUM)) {
+    if (header_is_whole(s)) {
         if (be32(header + AT_VERSION) != VERSION || be32(header + AT_PAGE_BYTES) != page_bytes)
             return err_set(err, ERR_CORRUPT,
                            "%s: the WAL has version %" PRIu32 " and pages of %" PRIu32
@@ -400,6 +408,27 @@ static int header_check(struct scan *s, const uint8_t *header, uint32_t page_byt
                               s->path);
     }
     return 0;
+}
+
+/* Corrects one flipped bit in `s->header`. The first frame repeats the salts and continues the checksums, and header_check
+ * knows all other words but one, so at most one bit will do. */
+static bool header_undo(struct scan *s, uint32_t page_bytes)
+{
+    if (!bytes_at(s, HEADER_BYTES, s->frame, s->frame_bytes))
+        return false;
+    for (size_t bit = 0; bit < (size_t)HEADER_BYTES * 8; bit++) {
+        const uint8_t mask = (uint8_t)(1U << (bit % 8));
+        struct scan t = *s;
+        bool usable;
+        t.header[bit / 8] ^= mask;
+        const uint32_t sum[2] = {be32(t.header + AT_SUM), be32(t.header + AT_SUM + 4)};
+        if (header_is_whole(&t) && header_check(&t, page_bytes, &usable, NULL) == 0 &&
+            frame_good(&t, sum)) {
+            s->header[bit / 8] ^= mask;
+            return true;
+        }
+    }
+    return false;
 }
 
 /* Called when the first bad frame has just been read, and does not belong to a commit with one flipped bit. */
@@ -428,16 +457,17 @@ static int tail_check(struct scan *s, const uint32_t before[2], struct wal_scan 
 
 static int frames_check(struct scan *s, uint32_t page_bytes, struct wal_scan *out, struct err *err)
 {
-    uint8_t header[HEADER_BYTES];
     struct sectors got;
     bool usable;
-    s->errnum = sectors_read(s->fd, 0, header, sizeof(header), &got);
-    if (s->errnum != 0 || got.len < sizeof(header))
+    s->errnum = sectors_read(s->fd, 0, s->header, HEADER_BYTES, &got);
+    if (s->errnum != 0 || got.len < HEADER_BYTES)
         return 0;
     if (got.unreadable)
         return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED,
                           "%s: the header is damaged: " SECTORS_UNREADABLE, s->path);
-    int code = header_check(s, header, page_bytes, &usable, err);
+    if (s->guesses && !header_is_whole(s) && header_undo(s, page_bytes))
+        out->rotten_bit = 1; /* it stands for any bit of the header, which may be bit 0 */
+    int code = header_check(s, page_bytes, &usable, err);
     while (code == 0 && usable && frame_next(s)) {
         const uint32_t before[2] = {s->sum[0], s->sum[1]};
         if (s->unreadable ||
@@ -530,17 +560,15 @@ int wal_correct(const char *path, uint32_t page_bytes,
 {
     struct scan s = {.path = path, .guesses = true};
     struct wal_scan found;
-    uint8_t header[HEADER_BYTES] = {0};
     /* A torn tail needs no guess. */
     if (wal_scan(path, page_bytes, &found, NULL) != ERR_CORRUPT && !found.rotten_bit)
         return ERR_NOT_FOUND;
     /* A second bit would pass for a torn tail if it lay in the last commit. */
     const bool corrects = scan_file(&s, page_bytes, &found, NULL) == 0 && found.rotten_bit &&
-                          !found.torn_commit && doubt_settle(&s, page_bytes, &found) &&
-                          bytes_at(&s, 0, header, sizeof(header));
-    uint32_t stored[2] = {be32(header + AT_SUM), be32(header + AT_SUM + 4)};
+                          !found.torn_commit && doubt_settle(&s, page_bytes, &found);
+    uint32_t stored[2] = {be32(s.header + AT_SUM), be32(s.header + AT_SUM + 4)};
     memcpy(s.sum, stored, sizeof(s.sum));
-    int code = corrects ? write(self, 0, header, sizeof(header), err) : ERR_NOT_FOUND;
+    int code = corrects ? write(self, 0, s.header, HEADER_BYTES, err) : ERR_NOT_FOUND;
     for (uint64_t i = 0; code == 0 && i < found.committed; i++) {
         const uint64_t offset = HEADER_BYTES + i * s.frame_bytes;
         code = frame_renew(&s, offset, found.rotten_bit, stored)
