@@ -74,7 +74,9 @@ static const struct check_advice {
     [CAUSE_STATE_REPAIRS_STOPPED] = {move_advice, TOPIC_DAMAGE},
     [CAUSE_STATE_WITHOUT_SOURCE] =
         {"if it runs with --heal off, restart it without that; otherwise start the members that "
-         "are down, and take a backup from one; see REPAIRS in raftkv-operations(7)",
+         "are down, and take a backup from one. If no member has a sound state any more, run: "
+         "raftkv-check recover --salvage DIR; see REPAIRS and SALVAGING DAMAGED DATA in "
+         "raftkv-operations(7)",
          TOPIC_DAMAGE},
     [CAUSE_STATE_WITHOUT_MAJORITY] =
         {"add voters until there are three; or stop this node, which pauses the cluster, move its "

@@ -82,6 +82,25 @@ salvaged() {
     assert_equal "$(ctl get k001500-leased)" LEASED-VALUE
 }
 
+@test "doctor names the salvage too if the only voter halts after its learner has been lost" {
+    start_node node1 --scrub-interval 0 --trailing-entries 0
+    wait_ready
+    start_node learner --join "$(url_of node1)" --learner
+    wait_ready learner
+    stop_node learner
+    fill node1
+    flushed node1
+    stop_node node1
+    overwrite COLD-VALUE "$(data_dir_of node1)"/kv.*.db
+    restart_node node1
+    wait_ready node1
+    http POST node1 /txn -H 'Content-Type: application/json' \
+        --data-binary '{"then":[{"op":"put","key":"a","value":"1"},{"op":"get","key":"cold"}]}'
+    awaited node1 'applying halted'
+    run -4 ctl doctor
+    assert_output --partial 'raftkv-check recover --salvage DIR'
+}
+
 @test "the only member of raftkv-etcd halts too, and its clients learn the cause" {
     start_members 1
     make_cold
