@@ -363,6 +363,37 @@ static void test_header_of_wal(void)
     is_i64(start(dir, &killed), REFUSED, "unless a frame has another");
 }
 
+/* Frames without a commit follow the last commit, so none would replace a wrong size of the database. It cuts the WAL. */
+static bool keeps_last_size(const char *member)
+{
+    const char *wal = "raft.db-wal";
+    char path[PATH_BYTES];
+    struct wal_scan scan;
+    bool good = true;
+    size_t len;
+    snprintf(path, sizeof(path), "%s/%s", member, wal);
+    must(wal_scan(path, PAGE, &scan, NULL) == 0);
+    uint64_t frames;
+    do {
+        frames = scan.committed - 1;
+        must(truncate(path, (off_t)frame_at(frames)) == 0 &&
+             wal_scan(path, PAGE, &scan, NULL) == 0);
+    } while (scan.committed == frames);
+    const uint64_t size_at = frame_at(scan.committed - 1) + 4;
+    uint8_t *before = contents(member, wal, &len);
+    for (uint64_t bit = 24; bit < 32; bit++) {
+        const char *dir = copy_of(member);
+        store_flip_bit(dir, wal, size_at * 8 + bit);
+        if (corrects(dir)) {
+            uint8_t *after = contents(dir, wal, &len);
+            good &= memcmp(before + size_at, after + size_at, 4) == 0;
+            mem_free(after);
+        }
+    }
+    mem_free(before);
+    return good;
+}
+
 static int spoil_first_frame(void *dir, uint64_t offset, const void *data, size_t len,
                              struct err *err)
 {
@@ -402,9 +433,10 @@ static void test_corrected_copy(void)
     data_dir_close(d);
     test_vfs_restart();
     ok(!corrects(dir) && start(dir, &killed) == WHOLE, "the copy outlasts a power loss");
+    ok(keeps_last_size(member), "a doubtful size in the last commit gets no valid checksums");
 }
 
-static int shed_again(const char *path)
+static int drop_again(const char *path)
 {
     struct data_dir *dir;
     raft_index base;
@@ -424,7 +456,7 @@ static void test_state(void)
     is_i64(start(dir, &single), REFUSED, "a state with a damaged value replaces no entry");
     store_flip_bit(dir, "kv.1.db", bit);
     is_i64(start(dir, &single), DROPPED, "and the attempt has changed nothing");
-    is_i64(shed_again(dir), ERR_CORRUPT, "nor does a state that ends at the log's base");
+    is_i64(drop_again(dir), ERR_CORRUPT, "nor does a state that ends at the log's base");
     const struct shape loose = {STATE_FORMAT_4, .applied = 42, .last = 60, .unclustered = true};
     is_i64(start(flip_entry(make(loose), "raft.db", 14), &loose), REFUSED,
            "nor does one beside a log that names no cluster");
@@ -453,7 +485,7 @@ static void test_name_of_wal(void)
         must(test_vfs_rules("* any powerloss", NULL) == 0 && data_dir_sync(dir, NULL) != 0);
         data_dir_close(dir);
         test_vfs_restart();
-        good &= code != 0 || shed_again(path) == ERR_CORRUPT;
+        good &= code != 0 || drop_again(path) == ERR_CORRUPT;
     }
     ok(good, "a new base outlasts a power loss, whichever sync of the directory has failed");
 }
