@@ -241,6 +241,17 @@ int peer_message_encode(const struct peer_message *m, struct buf *out)
     return code < 0 ? code : buf_append_byte(out, '}');
 }
 
+int peer_append_encode_binary(const struct peer_message *m, struct buf *out)
+{
+    struct peer_message head = *m;
+    ASSERT(m->message.type == RAFT_APPEND && m->message.entry_count > 0);
+    head.message.entry_count = 0;
+    int code = peer_message_encode(&head, out);
+    if (code == 0)
+        code = buf_append_byte(out, '\n');
+    return code < 0 ? code : entries_encode(out, m->entries, m->message.entry_count);
+}
+
 /* ---- the fast reader ---- */
 
 /* These functions expect the fields in the writer's order and without white space, as nodes send
@@ -347,7 +358,9 @@ static bool take_entries(struct slice *rest, struct slice *entries)
     return true;
 }
 
-static bool take_message(struct slice rest, struct peer_message *m, struct slice *entries)
+/* `run` receives the entries of the binary form, which only this reader accepts. */
+static bool take_message(struct slice rest, struct peer_message *m, struct slice *entries,
+                         struct slice *run)
 {
     struct raft_message *message = &m->message;
     uint64_t version;
@@ -366,7 +379,12 @@ static bool take_message(struct slice rest, struct peer_message *m, struct slice
         (!skip(&rest, ",\"stream\":") || !take_u64(&rest, &m->stream) ||
          !skip(&rest, ",\"seq\":") || !take_u64(&rest, &m->seq) || !take_entries(&rest, entries)))
         return false;
-    return skip(&rest, "}") && rest.len == 0;
+    if (!skip(&rest, "}"))
+        return false;
+    if (message->type != RAFT_APPEND || entries->len > 0 || !skip(&rest, "\n"))
+        return rest.len == 0;
+    *run = rest;
+    return true;
 }
 
 /* ---- the general reader ---- */
@@ -499,33 +517,37 @@ static int check_terms(const struct peer_message *m, struct err *err)
     return 0;
 }
 
-static int read_entries(struct slice text, struct peer_message *m, struct err *err)
+static int read_run(struct slice run, struct peer_message *m, struct err *err)
 {
-    if (text.len == 0)
-        return 0;
     struct err detail = {0};
-    size_t run_len, count = 0;
-    uint8_t *run = mem_alloc(text.len / 4 * 3 + 1);
-    int code = base64_decode(run, &run_len, (const char *)text.data, text.len);
-    if (code < 0) {
-        err_set(&detail, code, "must be base64 with padding");
-    } else {
-        code = entries_decode(slice_of(run, run_len), m->message.prev_index + 1, &m->entries,
-                              &count, &detail);
-        if (code == 0 && count > RAFT_APPEND_ENTRIES_MAX) {
-            code = err_set(&detail, ERR_BAD_REQUEST, "has more than %d entries",
-                           RAFT_APPEND_ENTRIES_MAX);
-            for (size_t i = 0; i < count; i++)
-                entry_unref(m->entries[i]);
-            mem_free(m->entries);
-            m->entries = NULL;
-        }
+    size_t count = 0;
+    int code = entries_decode(run, m->message.prev_index + 1, &m->entries, &count, &detail);
+    if (code == 0 && count > RAFT_APPEND_ENTRIES_MAX) {
+        code =
+            err_set(&detail, ERR_BAD_REQUEST, "has more than %d entries", RAFT_APPEND_ENTRIES_MAX);
+        for (size_t i = 0; i < count; i++)
+            entry_unref(m->entries[i]);
+        mem_free(m->entries);
+        m->entries = NULL;
     }
-    mem_free(run);
     if (code < 0)
         return err_set(err, ERR_BAD_REQUEST, "field 'entries': %s", detail.text);
     m->message.entry_count = (uint32_t)count;
     return check_terms(m, err);
+}
+
+static int read_entries(struct slice text, struct peer_message *m, struct err *err)
+{
+    if (text.len == 0)
+        return 0;
+    size_t run_len;
+    uint8_t *run = mem_alloc(text.len / 4 * 3 + 1);
+    const int code =
+        base64_decode(run, &run_len, (const char *)text.data, text.len) < 0
+            ? err_set(err, ERR_BAD_REQUEST, "field 'entries': must be base64 with padding")
+            : read_run(slice_of(run, run_len), m, err);
+    mem_free(run);
+    return code;
 }
 
 static int parse_message(struct slice body, struct peer_message *m, struct slice *entries,
@@ -550,14 +572,14 @@ static int parse_message(struct slice body, struct peer_message *m, struct slice
 int peer_message_decode(struct slice body, struct peer_message *m, struct err *err)
 {
     struct peer_message found = {0};
-    struct slice entries = slice_of(NULL, 0);
+    struct slice entries = slice_of(NULL, 0), run = entries;
     int code = 0;
-    if (!take_message(body, &found, &entries)) {
+    if (!take_message(body, &found, &entries, &run)) {
         found = (struct peer_message){0};
         code = parse_message(body, &found, &entries, err);
     }
     if (code == 0 && found.message.type == RAFT_APPEND)
-        code = read_entries(entries, &found, err);
+        code = run.len > 0 ? read_run(run, &found, err) : read_entries(entries, &found, err);
     if (code == 0)
         *m = found;
     else

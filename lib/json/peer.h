@@ -9,6 +9,8 @@
  * to its receiver and is not sent, and `lost_up_to` is sent in a header. Integers are below
  * 2^53, and ids are hexadecimal strings.
  *
+ * In the binary form of an append, `entries` is empty, and a newline and the bytes of entries_encode follow the object.
+ *
  * Decoding is strict. An unknown type, a missing or unknown field, a number out of range and a
  * different protocol version are all ERR_BAD_REQUEST, with a message that names the field.
  */
@@ -76,6 +78,9 @@ const char *peer_zones_find(const char *list, raft_id id, char zone[LIMIT_ZONE_B
 #define PEER_TERMS_HEADER "RaftKV-Terms"
 
 int peer_message_encode(const struct peer_message *m, struct buf *out);
+/* A member that reads the binary form says so with this header, in its replies to heartbeats. The append must have entries. */
+#define PEER_BINARY_HEADER "RaftKV-Binary"
+int peer_append_encode_binary(const struct peer_message *m, struct buf *out);
 int peer_message_decode(struct slice body, struct peer_message *m, struct err *err);
 
 /* How a node describes itself at /raft/hello to nodes that bootstrap a cluster with it or add

@@ -21,7 +21,7 @@ void peers_reply(void *member, uint64_t context, const struct raft_message *repl
     struct member *me = member;
     struct peer_message m = {.cluster = me->cluster_id, .message = *reply};
     struct buf body;
-    struct http_header headers[8];
+    struct http_header headers[9];
     char bulk_limit[24], writes[24], deletes[24];
     struct http_reply out = {.status = 200, .content_type = "application/json", .headers = headers};
     const char *space = peer_space_name(replica_space(me->replica));
@@ -48,8 +48,10 @@ void peers_reply(void *member, uint64_t context, const struct raft_message *repl
     if (reply->type == RAFT_HEARTBEAT_REPLY &&
         replica_append_is_arriving(me->replica, clock_now_us()))
         headers[out.header_count++] = (struct http_header){PEER_ARRIVING_HEADER, "1"};
-    if (reply->type == RAFT_HEARTBEAT_REPLY)
+    if (reply->type == RAFT_HEARTBEAT_REPLY) {
+        headers[out.header_count++] = (struct http_header){PEER_BINARY_HEADER, "1"};
         m.digest = replica_digest_last(me->replica);
+    }
     buf_init(&body, PEER_REPLY_MAX);
     peer_message_encode(&m, &body);
     out.body = buf_take(&body, &out.body_len);

@@ -48,6 +48,8 @@ struct peer {
     raft_term heartbeat_term;
     uint64_t narrow_until_us, next_heartbeat_us; /* the latter applies only until the former */
     enum http_trouble trouble;
+    bool
+        reads_binary; /* it has said so, and no exchange has failed since, as at a restart with another release */
     char url[LIMIT_URL_BYTES + sizeof(message_path)];
 };
 
@@ -209,6 +211,8 @@ static void on_reply(struct sending *s, const struct http_result *result)
     m.free.known = writes && deletes && opt_parse_uint(writes, &m.free.writes) == 0 &&
                    opt_parse_uint(deletes, &m.free.deletes) == 0;
     m.message.may_lag = http_result_header(result, PEER_IDLE_HEADER) != NULL;
+    if (s->asked.type == RAFT_HEARTBEAT)
+        s->peer->reads_binary = http_result_header(result, PEER_BINARY_HEADER) != NULL;
     if (s->asked.type == RAFT_HEARTBEAT && http_result_header(result, PEER_ARRIVING_HEADER))
         prolong_appends(s->peer, loop_now_us(t->loop) + t->timeout_ms * UINT64_C(1000));
     m.zone = http_result_header(result, PEER_ZONE_HEADER);
@@ -234,6 +238,8 @@ static void on_done(void *argument, const struct http_result *result)
         LIST_REMOVE(s, link);
     s->peer->failures += result->code < 0;
     s->peer->trouble = result->trouble;
+    s->peer->reads_binary &=
+        result->status != 0 && result->status != err_http_status(ERR_BAD_REQUEST);
     s->peer->warm_us = loop_now_us(t->loop) + WARM_US;
     bool known = s->peer->id == s->asked.to && !t->finishing; /* otherwise it is not reported */
     if (known && result->code < 0)
@@ -322,12 +328,14 @@ void peer_transport_send(struct peer_transport *t, const struct peer_message *m)
     }
     struct buf body;
     buf_init(&body, LIMIT_PEER_MESSAGE_BYTES);
-    if (peer_message_encode(m, &body) < 0) {
+    const bool binary = p->reads_binary && raft->type == RAFT_APPEND && raft->entry_count > 0;
+    if ((binary ? peer_append_encode_binary : peer_message_encode)(m, &body) < 0) {
         buf_release(&body);
         refuse_sending(t, m, ERR_TOO_LARGE);
         return;
     }
-    struct http_header headers[7] = {{"Content-Type", "application/json"}};
+    struct http_header headers[7] = {
+        {"Content-Type", binary ? "application/octet-stream" : "application/json"}};
     size_t header_count = 1;
     char lost_up_to[24], kept[24];
     if (raft->lost_up_to > 0) {

@@ -45,7 +45,7 @@ put_random() { # NODE KEY BYTES [TIMEOUT]
     put_random "$leader" large 400000
     replied 200
     assert_equal "$(term_of "$leader")" "$term"
-    assert [ $(($(metric_of "$leader" raftkv_peer_bytes_sent_total) - before)) -lt 1400000 ] # two copies in base64, and heartbeats
+    assert [ $(($(metric_of "$leader" raftkv_peer_bytes_sent_total) - before)) -lt 1000000 ] # two copies, and heartbeats
 }
 
 @test "a backup and a dump take as long as the link needs, but a timeout that was asked for holds" {
@@ -117,8 +117,8 @@ quiet_beside_noise() { # NOISY_NODE QUIET_NODE
     local leader
     leader=$(wait_leader)
     limit_rate 100000
-    put_random "$leader" first 150000
-    put_random "$leader" second 150000
+    put_random "$leader" first 200000
+    put_random "$leader" second 200000
     put_random "$leader" third 300000 2s
     replied 429
     assert_equal "$(field .error.outcome <<<"$http_body")" not_applied

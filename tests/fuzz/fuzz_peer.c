@@ -38,6 +38,15 @@ static void fuzz_message(struct slice body)
     FUZZ_CHECK(peer_message_encode(&again, &text) == 0);
     fuzz_check_same(&text, &second);
     peer_message_release(&again);
+    if (m.message.entry_count > 0) {
+        buf_clear(&text);
+        FUZZ_CHECK(peer_append_encode_binary(&m, &text) == 0);
+        FUZZ_CHECK(peer_message_decode(slice_of(text.data, text.len), &again, &err) == 0);
+        buf_clear(&text);
+        FUZZ_CHECK(peer_message_encode(&again, &text) == 0);
+        fuzz_check_same(&text, &second);
+        peer_message_release(&again);
+    }
     peer_message_release(&m);
     buf_release(&second);
     buf_release(&text);

@@ -94,6 +94,10 @@ static void peer_seeds(struct buf *b)
         }
         peer_message_encode(&m, b);
         seed_buf('m', b);
+        if (type == RAFT_APPEND) {
+            peer_append_encode_binary(&m, b);
+            seed_buf('m', b);
+        }
         for (uint32_t i = 0; i < m.message.entry_count; i++)
             entry_unref(entries[i]);
     }

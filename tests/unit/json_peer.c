@@ -370,6 +370,37 @@ static void test_entries(struct prng *p)
     mem_free(entries);
 }
 
+static void test_binary(struct prng *p)
+{
+    struct peer_message m = sample(p, RAFT_APPEND, 3), back;
+    struct buf binary, text, again;
+    bool refused = true;
+    buf_init(&binary, 1 << 20);
+    buf_init(&text, 1 << 20);
+    buf_init(&again, 1 << 20);
+    must(peer_append_encode_binary(&m, &binary) == 0 && peer_message_encode(&m, &text) == 0);
+    must(peer_message_decode(slice_of(binary.data, binary.len), &back, NULL) == 0);
+    must(peer_message_encode(&back, &again) == 0);
+    ok(again.len == text.len && memcmp(again.data, text.data, text.len) == 0,
+       "the binary form of an append is the same message");
+    const uint8_t *newline = memchr(binary.data, '\n', binary.len);
+    peer_message_release(&back);
+    for (size_t at = (size_t)(newline - binary.data); at < binary.len; at++) {
+        binary.data[at] ^= 0x40;
+        refused &=
+            peer_message_decode(slice_of(binary.data, binary.len), &back, NULL) == ERR_BAD_REQUEST;
+        binary.data[at] ^= 0x40;
+    }
+    ok(refused, "a flipped bit in any of its entries is refused");
+    must(buf_append(&text, newline, binary.len - (size_t)(newline - binary.data)) == 0);
+    is_i64(peer_message_decode(slice_of(text.data, text.len), &back, NULL), ERR_BAD_REQUEST,
+           "so are entries in both forms");
+    peer_message_release(&m);
+    buf_release(&binary);
+    buf_release(&text);
+    buf_release(&again);
+}
+
 static void test_place_of_entries(struct prng *p)
 {
     struct peer_message m = sample(p, RAFT_APPEND, 2), back;
@@ -611,6 +642,7 @@ int main(void)
     test_members(&p);
     test_version_and_type(&p);
     test_entries(&p);
+    test_binary(&p);
     test_place_of_entries(&p);
     test_mutations(&p);
     test_hello();
