@@ -11,6 +11,7 @@
 
 enum {
     ADMISSION_DELAY_US = 250000,
+    PROPOSAL_PARTS = 16,   /* of one that fills the window */
     PACE_BUFFER_SHARE = 4, /* the pace applies in the last 1/N of the write buffer */
     PACE_STEPS = 400,      /* writes may be ahead of the pace by backpressure_us / N */
     PACE_PAUSES = 80,      /* the pause for the write buffer is at most backpressure_us / N */
@@ -38,13 +39,14 @@ static struct flow_rules log_rules(const struct replica *replica)
 
 /* ---- measuring ---- */
 
-/* Members usually have the same kind of disk, so this tells a slow disk from a slow link. */
+/* Members usually have the same kind of disk, so this tells a slow disk from a slow link. It takes two slow syncs in a row. */
 void replica_admission_synced(struct replica *replica, uint64_t took_us)
 {
     struct replica_admission_state *a = &replica->admission;
-    if (took_us < a->sync_us ||
-        a->window.in_flight <= SYNC_SAMPLE_WINDOWS * replica->options.window_min_bytes)
-        a->sync_us = took_us;
+    if (a->window.in_flight <= SYNC_SAMPLE_WINDOWS * replica->options.window_min_bytes)
+        a->sync_us = a->last_sync_us;
+    a->sync_us = MIN(a->sync_us, took_us);
+    a->last_sync_us = took_us;
 }
 
 void replica_admission_reset(struct replica *replica)
@@ -52,8 +54,8 @@ void replica_admission_reset(struct replica *replica)
     replica->admission = (struct replica_admission_state){.sync_us = replica->admission.sync_us};
 }
 
-void replica_admission_proposed(struct replica *replica, uint64_t bytes, uint64_t plain_bytes,
-                                uint64_t now_us)
+static void add_flight(struct replica *replica, raft_index last, uint64_t bytes,
+                       uint64_t plain_bytes, uint64_t now_us)
 {
     struct replica_admission_state *a = &replica->admission;
     const struct flow_flight flight =
@@ -66,7 +68,24 @@ void replica_admission_proposed(struct replica *replica, uint64_t bytes, uint64_
     else
         *p = (struct replica_proposal){.flight = flight};
     p->plain_bytes += plain_bytes;
-    p->last = raft_last_index(replica->raft);
+    p->last = last;
+}
+
+/* A large proposal commits in parts, so it is timed in parts. Its first one then shows the round trip. */
+void replica_admission_proposed(struct replica *replica, struct entry *const *entries,
+                                uint32_t count, uint64_t now_us)
+{
+    const uint64_t part_bytes =
+        flow_window_size(&replica->admission.window, log_rules(replica), now_us) / PROPOSAL_PARTS;
+    uint64_t bytes = 0, plain_bytes = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        bytes += entry_stored_bytes(entries[i]);
+        plain_bytes += entries[i]->size;
+        if (bytes >= part_bytes || i + 1 == count) {
+            add_flight(replica, entries[i]->index, bytes, plain_bytes, now_us);
+            bytes = plain_bytes = 0;
+        }
+    }
 }
 
 /* One pause of a disk delays all flights at once, so a second counts only if it began after the first had ended. */

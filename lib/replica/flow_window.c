@@ -8,7 +8,7 @@ enum {
     /* A link may have changed after so long, so a larger window than the first must be earned again. */
     CONFIRMED_US = 5000000,
     /* A window that is always full hides that the round trip has become shorter. After so long, it is drained to 1/N. */
-    FULL_US = 5000000,
+    FULL_US = 2000000,
     DRAINED_SHARE = 4,
     WINDOW_MAX = 1 << 30,
 };
@@ -26,7 +26,7 @@ uint64_t flow_window_size(const struct flow_window *w, struct flow_rules rules, 
 bool flow_window_is_open(const struct flow_window *w, struct flow_rules rules, uint64_t now_us)
 {
     const uint64_t size = flow_window_size(w, rules, now_us);
-    const bool drains = w->round_trip_us > rules.delay_us / 2 && now_us > w->roomy_us + FULL_US;
+    const bool drains = w->round_trip_us > rules.delay_us / 2 && w->full_us > w->low_us + FULL_US;
     return w->in_flight < (drains ? size / DRAINED_SHARE : size);
 }
 
@@ -37,19 +37,26 @@ struct flow_flight flow_window_begin(struct flow_window *w, struct flow_rules ru
         w->last_began_us = w->last_ended_us = now_us;
     const struct flow_flight f = {bytes,        now_us,           w->in_flight,
                                   w->delivered, w->last_began_us, w->last_ended_us};
-    if (w->in_flight < flow_window_size(w, rules, now_us) / 4 * 3)
-        w->roomy_us = now_us;
+    const uint64_t size = flow_window_size(w, rules, now_us);
+    if (w->in_flight <= size / DRAINED_SHARE)
+        w->low_us = now_us;
     w->in_flight += bytes;
+    if (w->in_flight >= size)
+        w->full_us = now_us;
     return f;
 }
 
 /* A flight behind others has waited for them, so it can only show that the round trip is shorter than assumed. If the round
- * trip has grown, the window shrinks until flights are small enough to show that. */
+ * trip has grown, the window shrinks until flights are small enough to show that. It takes two in a row, because one may have met a pause. */
 static void note_round_trip(struct flow_window *w, struct flow_rules rules,
                             const struct flow_flight *f, uint64_t took_us)
 {
-    if (took_us < w->round_trip_us || MAX(f->ahead, f->bytes) <= rules.min_bytes)
-        w->round_trip_us = took_us;
+    if (MAX(f->ahead, f->bytes) <= rules.min_bytes && f->began_us >= w->small_ended_us) {
+        w->round_trip_us = w->small_took_us > 0 ? MIN(w->small_took_us, took_us) : took_us;
+        w->small_took_us = took_us;
+        w->small_ended_us = f->began_us + took_us;
+    }
+    w->round_trip_us = MIN(w->round_trip_us, took_us);
 }
 
 /* Returns the time in which the bytes moved that were delivered during a flight. Flights often end together, so a short one may

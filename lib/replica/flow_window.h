@@ -26,7 +26,9 @@ struct flow_window {
     uint64_t last_began_us,
         last_ended_us; /* of the latest delivered flight, or the time at which it was last empty */
     uint64_t round_trip_us;
-    uint64_t roomy_us; /* when a flight last began while the window was not nearly full */
+    uint64_t small_took_us, small_ended_us; /* of the latest small flight that was timed */
+    uint64_t low_us,
+        full_us; /* when a flight last found the window nearly empty, and when one last filled it */
 };
 
 struct flow_flight {

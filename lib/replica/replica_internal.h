@@ -200,8 +200,9 @@ struct replica_admission_state {
     struct replica_proposal proposals[REPLICA_PROPOSALS]; /* a ring of those */
     uint32_t first, count;
     struct replica_slow_flight slow[2]; /* the latest two, newest first; zeros after a quick one */
-    uint64_t sync_us;                   /* the duration of a write of this member's log */
-    uint64_t paced_until_us;            /* the admitted writes have used the allowance until then */
+    uint64_t last_sync_us;
+    uint64_t sync_us;        /* the duration of a write of this member's log */
+    uint64_t paced_until_us; /* the admitted writes have used the allowance until then */
 };
 
 struct replica {
@@ -470,9 +471,8 @@ void replica_admission_reset(struct replica *replica); /* leadership has begun o
 void replica_admission_synced(struct replica *replica, uint64_t took_us);
 /* Charges a write to the allowance of backpressure. */
 void replica_admission_paced(struct replica *replica, uint64_t footprint, uint64_t now_us);
-/* Writes of this size, after and before compression, are now the last entries of the log. */
-void replica_admission_proposed(struct replica *replica, uint64_t bytes, uint64_t plain_bytes,
-                                uint64_t now_us);
+void replica_admission_proposed(struct replica *replica, struct entry *const *entries,
+                                uint32_t count, uint64_t now_us);
 void replica_admission_committed(struct replica *replica, uint64_t now_us);
 
 /* join_pace.c */

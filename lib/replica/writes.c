@@ -327,17 +327,15 @@ static void propose(struct replica *replica, uint64_t now_us)
     struct raft_event event = {.type = RAFT_PROPOSE, .now_us = now_us};
     struct replica_request *r;
     uint32_t n = 0;
-    uint64_t footprint = 0, bytes = 0, plain_bytes = 0;
+    uint64_t footprint = 0;
     while (n < REPLICA_BATCH_MAX && (r = TAILQ_FIRST(&replica->write_batch)) != NULL) {
         TAILQ_REMOVE(&replica->write_batch, r, link);
         TAILQ_INSERT_TAIL(&batch, r, link);
         entries[n++] = r->entry;
         footprint += entry_footprint(command_weight(r->entry));
-        bytes += entry_stored_bytes(r->entry);
-        plain_bytes += r->entry->size;
+        replica->write_batch_bytes -= entry_stored_bytes(r->entry);
     }
     replica->write_batch_count -= n;
-    replica->write_batch_bytes -= bytes;
     ASSERT((replica->write_batch_count == 0) == TAILQ_EMPTY(&replica->write_batch));
     if (replica->rules_batched)
         replica->may_change_rules = raft_last_index(replica->raft) + n;
@@ -351,7 +349,7 @@ static void propose(struct replica *replica, uint64_t now_us)
         return;
     }
     replica->stats.proposals += n;
-    replica_admission_proposed(replica, bytes, plain_bytes, now_us);
+    replica_admission_proposed(replica, entries, n, now_us);
     replica->join.proposed += footprint;
     /* The step that proposes the writes never commits them, so it is safe to index them
      * afterwards. */

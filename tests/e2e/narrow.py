@@ -10,7 +10,8 @@ import time
 from pathlib import Path
 
 RATE_FILE = Path(sys.argv[1])
-PACKETS_A_SECOND = 100
+PACKETS_A_SECOND = 50
+BURST_SECONDS = 0.1  # for which the link makes up if this process was late
 
 
 def rate():
@@ -29,7 +30,7 @@ class Line:
         with contextlib.suppress(OSError), contextlib.closing(writer):
             while data := await reader.read(rate() // PACKETS_A_SECOND or 1 << 16):
                 if limit := rate():
-                    self.busy_until = max(self.busy_until, time.monotonic() - 0.02) + len(data) / limit
+                    self.busy_until = max(self.busy_until, time.monotonic() - BURST_SECONDS) + len(data) / limit
                     await asyncio.sleep(self.busy_until - time.monotonic())
                 writer.write(data)
                 await writer.drain()

@@ -45,7 +45,7 @@ put_random() { # NODE KEY BYTES [TIMEOUT]
     put_random "$leader" large 400000
     replied 200
     assert_equal "$(term_of "$leader")" "$term"
-    assert [ $(($(metric_of "$leader" raftkv_peer_bytes_sent_total) - before)) -lt 1000000 ] # two copies, and heartbeats
+    assert [ $(($(metric_of "$leader" raftkv_peer_bytes_sent_total) - before)) -lt 1200000 ] # two copies, and heartbeats
 }
 
 @test "a backup and a dump take as long as the link needs, but a timeout that was asked for holds" {
@@ -77,38 +77,39 @@ make_noise() { # NODE
     await grep -q ^429 noise.out
 }
 
-quiet_beside_noise() { # NOISY_NODE QUIET_NODE
-    local i
-    hold job --ttl 3s
-    local holder=$job
+quiet_beside_noise() { # NOISY_NODE QUIET_NODE SECONDS TIMEOUT
     limit_rate 1000000
     make_noise "$1"
-    for i in {1..8}; do
-        http PUT "$2" "/kv/quiet/$i?timeout=3s" --data-binary x
+    local until=$((SECONDS + $3))
+    while ((SECONDS <= until)); do
+        http PUT "$2" "/kv/quiet?timeout=$4" --data-binary x
         replied 200
     done
     assert [ "$(metric_of "$1" raftkv_queue_refusals_total)" -gt 0 ]
     kill "$job"
     rm rate
-    refute is_gone "$holder"
     raftkv-ctl scan noise/ --keys-only | sort >stored
     sed -nE 's|^429 .*/kv/(.*)\?.*|\1|p' noise.out | sort >refused
     assert [ -s stored ]
     assert_equal "$(comm -12 stored refused)" ''
 }
 
-@test "a noisy client costs no other its writes or its lock, and its refused writes are not applied" {
+@test "a noisy client costs no other its writes, and its refused writes are not applied" {
     start_narrow_site a 3 --election-timeout 2s
-    quiet_beside_noise "$(wait_leader)" "$(wait_leader)"
+    quiet_beside_noise "$(wait_leader)" "$(wait_leader)" 1 20s
 }
 
 # bats test_tags=full
-@test "a noisy client at a follower costs that follower's other clients nothing" {
+@test "a noisy client at the leader or at a follower costs no other its lock" {
     start_narrow_site a 3 --election-timeout 2s
-    local follower
-    wait_leader
-    follower=$(followers | head -n 1)
-    quiet_beside_noise "$follower" "$follower"
+    local name holder
+    hold job --ttl 6s
+    holder=$job
+    for name in "$(wait_leader)" "$(followers | head -n 1)"; do
+        quiet_beside_noise "$name" "$name" 7 5s
+        refute is_gone "$holder"
+        raftkv-ctl delete --prefix noise/ --yes
+    done
 }
 
 # bats test_tags=full

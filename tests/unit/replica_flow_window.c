@@ -112,6 +112,19 @@ static void recovers_from_a_pause(void)
     CHECK(run(l, 1) >= 95);
 }
 
+static void one_pause_is_no_round_trip(void)
+{
+    const struct link l = links[3];
+    start(l);
+    m.busy_us = m.now_us + 3 * SECOND;
+    begin(l, 100);
+    begin(l, 100);
+    end();
+    end();
+    run(l, 5);
+    CHECK(m.longest_us < 500 * MS);
+}
+
 static void large_window_is_earned_again(void)
 {
     const struct link l = links[6];
@@ -154,6 +167,7 @@ static const struct test_case cases[] = {
     {"the window fills a link without building a queue", fills_the_link_without_a_queue},
     {"it follows changes of the rate and the round trip", follows_changes},
     {"it recovers at once from a pause", recovers_from_a_pause},
+    {"one pause is not taken for the round trip", one_pause_is_no_round_trip},
     {"a large window must be earned again after some seconds", large_window_is_earned_again},
     {"flights that end together do not feign a fast link", flights_that_end_together},
     {"a failed flight delivers nothing", failure_delivers_nothing},
