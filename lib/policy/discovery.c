@@ -4,6 +4,8 @@
 #include <string.h>
 #include <strings.h>
 
+#include "lib/replica/contact.h"
+
 enum {
     DISCOVERY_ASK_MS = 2000,
     DISCOVERY_PROBE_MS = 900, /* two probes fit into the timeout of the hello that they verify */
@@ -190,10 +192,18 @@ static void ask_member(struct discovery *d, raft_id id)
         ask(d, id, discovery_address(d, id)->url);
 }
 
+/* A probe that appends have crowded out says nothing about an address. */
+static bool is_conclusive(struct discovery *d, raft_id id, enum discovery_reach reach,
+                          uint64_t now_us)
+{
+    return reach != DISCOVERY_REACH_LATER &&
+           (reach != DISCOVERY_NOT_REACHED || !replica_link_is_full(d->replica, id, now_us));
+}
+
 static void note_reached(struct discovery *d, struct whereabouts *w, enum discovery_reach reach,
                          uint64_t now_us)
 {
-    if (reach == DISCOVERY_REACH_LATER)
+    if (!is_conclusive(d, w->today.id, reach, now_us))
         return;
     w->reached_us = now_us;
     w->reached = reach != DISCOVERY_NOT_REACHED;
@@ -278,7 +288,8 @@ static void probe_claimed(struct discovery *d, const struct discovery_question *
     d->io.ask(d->io.self, &q);
 }
 
-static void probe_answered(struct discovery *d, const struct discovery_question *q, bool answers)
+static void probe_answered(struct discovery *d, const struct discovery_question *q, bool answers,
+                           uint64_t now_us)
 {
     enum discovery_reach reach = DISCOVERY_NOT_REACHED;
     if (is_other_member(d, q->to)) {
@@ -296,7 +307,7 @@ static void probe_answered(struct discovery *d, const struct discovery_question 
             reach = DISCOVERY_REACHED_KNOWN;
         whereabouts(d, q->to)->looked_for = false;
     }
-    if (q->to == raft_leader(replica_raft(d->replica)))
+    if (q->to == raft_leader(replica_raft(d->replica)) && is_conclusive(d, q->to, reach, now_us))
         d->leader_missed = reach == DISCOVERY_NOT_REACHED ? d->leader_missed + 1 : 0;
     d->io.reply(d->io.self, q->request, reach);
 }
@@ -305,7 +316,7 @@ void discovery_answered(struct discovery *d, const struct discovery_question *q,
                         const struct discovery_hello *hello, uint64_t now_us)
 {
     if (q->request)
-        probe_answered(d, q, is_from(hello, q->to));
+        probe_answered(d, q, is_from(hello, q->to), now_us);
     else
         hello_answered(d, q, hello, now_us);
 }

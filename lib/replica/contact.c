@@ -3,11 +3,16 @@
  * that the append fills. On such a link TCP also pauses to repeat lost packets. The contact therefore outlasts the latest part by
  * as long as the append has been under way, within a limit. On a fast link, that delays no election noticeably.
  */
+#include "lib/replica/contact.h"
+
 #include <sys/param.h>
 
 #include "lib/replica/replica_internal.h"
 
-enum { CONTACT_PAUSE_MAX_US = 2000000 };
+enum {
+    CONTACT_PAUSE_MAX_US = 2000000,
+    FULL_AGE_US = 250000, /* an append that is still moving after so long fills its link */
+};
 
 static void step_contact(struct replica *replica, raft_id peer, uint64_t now_us)
 {
@@ -23,6 +28,8 @@ void replica_append_delivers(struct replica *replica, raft_id peer, uint64_t age
     struct replica_peer *p = replica_peer(replica, peer, false);
     if (p)
         p->contact_until_us = now_us + MIN(age_us, CONTACT_PAUSE_MAX_US);
+    if (p && age_us >= FULL_AGE_US)
+        p->full_until_us = now_us + CONTACT_PAUSE_MAX_US;
     step_contact(replica, peer, now_us);
 }
 
@@ -30,7 +37,17 @@ void replica_append_arrives(struct replica *replica, uint64_t age_us, uint64_t n
 {
     replica->arriving_until_us = now_us + CONTACT_PAUSE_MAX_US;
     replica->contact_until_us = now_us + MIN(age_us, CONTACT_PAUSE_MAX_US);
+    if (age_us >= FULL_AGE_US)
+        replica->full_until_us = now_us + CONTACT_PAUSE_MAX_US;
     step_contact(replica, 0, now_us);
+}
+
+bool replica_link_is_full(struct replica *replica, raft_id peer, uint64_t now_us)
+{
+    const struct replica_peer *p = replica_peer(replica, peer, false);
+    if (peer == raft_leader(replica->raft))
+        return now_us < replica->full_until_us;
+    return p && now_us < p->full_until_us;
 }
 
 bool replica_append_is_arriving(const struct replica *replica, uint64_t now_us)

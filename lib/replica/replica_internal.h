@@ -79,9 +79,9 @@ struct replica_peer {
     uint32_t inflight;         /* appends in flight, which includes those that the peer holds */
     uint32_t stream_inflight;  /* those of them that belong to the current stream */
     struct flow_window window; /* the payload of all appends in flight */
-    uint64_t contact_until_us; /* see contact.c */
-    raft_index sent_end;       /* the last entry of the newest append in flight */
-    uint64_t quiet_us;         /* since when no append of the current stream was answered */
+    uint64_t contact_until_us, full_until_us; /* see contact.c */
+    raft_index sent_end;                      /* the last entry of the newest append in flight */
+    uint64_t quiet_us; /* since when no append of the current stream was answered */
     /* The `seq` of the empty append that tests whether the others arrived (see ask_for_appends);
      * 0 if none is in flight. */
     uint64_t check_seq;
@@ -225,8 +225,8 @@ struct replica {
     raft_index retained_index;   /* see replica_retain_log */
     uint32_t held_count;         /* out-of-order appends held, for all peers together */
     uint64_t arriving_until_us;  /* see replica_append_is_arriving */
-    uint64_t contact_until_us;   /* with the leader; see contact.c */
-    bool sends_left;             /* sending was interrupted by options.burst_bytes_max */
+    uint64_t contact_until_us, full_until_us; /* with the leader; see contact.c */
+    bool sends_left; /* sending was interrupted by options.burst_bytes_max */
     /* A compact copy of the ids in `peers`, whose elements are large, for fast lookup. */
     raft_id peer_ids[RAFT_MEMBERS_MAX + 1];
     struct membership membership; /* the latest membership, with addresses */

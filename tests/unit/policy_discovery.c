@@ -7,6 +7,7 @@ enum { QUESTIONS_MAX = 100, FORMER_ID = 9 };
 struct hellos {
     struct discovery_question sent[QUESTIONS_MAX];
     size_t count;
+    unsigned hand_overs;
 };
 
 static void note_hello(void *hellos, const struct discovery_question *q)
@@ -37,8 +38,52 @@ static void outdated_list_costs_one_hello(void)
     rig_free(r);
 }
 
+static void note_event(void *hellos, enum discovery_event event,
+                       const struct member_address *member, const char *url)
+{
+    (void)member, (void)url;
+    ((struct hellos *)hellos)->hand_overs += event == DISCOVERY_HANDED_OVER;
+}
+
+/* Both followers report for five seconds that they cannot reach the leader, while appends of this age are delivered. */
+static unsigned hand_overs_beside(uint64_t age_us)
+{
+    struct rig *r = rig_new((struct rig_plan){.voters = 3});
+    struct replica *replica = rig_replica(r, 1);
+    const struct discovery_options options = {
+        .id = 1, .advertise = replica_address(replica, 1)->url, .election_timeout_us = 10000000};
+    struct hellos hellos = {0};
+    struct discovery d;
+    rig_elect(r, 1);
+    discovery_init(&d, &options,
+                   &(struct discovery_io){.self = &hellos, .ask = note_hello, .report = note_event},
+                   replica);
+    for (int second = 0; second < 5 && hellos.hand_overs == 0; second++) {
+        rig_run(r, 1000000);
+        hellos.count = 0;
+        discovery_poll(&d, r->now_us);
+        for (size_t i = 0; i < hellos.count; i++) {
+            const struct discovery_question *q = &hellos.sent[i];
+            const struct discovery_hello answer = {
+                .id = q->to, .url = q->url, .reach = DISCOVERY_NOT_REACHED};
+            replica_append_delivers(replica, q->to, age_us, r->now_us);
+            discovery_answered(&d, q, &answer, r->now_us);
+        }
+    }
+    rig_free(r);
+    return hellos.hand_overs;
+}
+
+static void full_link_causes_no_hand_over(void)
+{
+    CHECK(hand_overs_beside(1000000) == 0);
+    CHECK(hand_overs_beside(10000) == 1);
+}
+
 static const struct test_case cases[] = {
     {"a member that lists its own former id gets one more hello, not an endless series",
      outdated_list_costs_one_hello},
+    {"a leader is not taken for unreachable while its own appends fill the links",
+     full_link_causes_no_hand_over},
 };
 CASES_MAIN(cases)
