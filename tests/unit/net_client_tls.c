@@ -27,6 +27,7 @@ static struct {
     struct http_client *client;
     struct http_result result;
     char detail[ERR_TEXT_BYTES];
+    int first_record_bytes;
 } f;
 
 static void make_tls(void)
@@ -48,12 +49,13 @@ static void make_tls(void)
 static void *serve(void *unused)
 {
     static const char reply[] = "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n";
-    char request[1024];
+    char request[16 << 10];
     int fd = accept(f.listening, NULL, NULL);
     SSL *ssl = tls_accept(f.tls, "http/1.1");
     close(f.listening);
     SSL_set_fd(ssl, fd);
-    if (SSL_accept(ssl) == 1 && SSL_read(ssl, request, sizeof(request)) > 0 &&
+    if (SSL_accept(ssl) == 1 &&
+        (f.first_record_bytes = SSL_read(ssl, request, sizeof(request))) > 0 &&
         SSL_write(ssl, reply, sizeof(reply) - 1) > 0 && read(f.go[0], request, 1) == 0)
         SSL_shutdown(ssl);
     SSL_free(ssl);
@@ -146,9 +148,28 @@ static void closed_unnoticed(void)
     end();
 }
 
+/* The server can read the head of a large request as soon as one packet has arrived. */
+static void first_record_is_small(void)
+{
+    static char body[10000];
+    const struct http_call call = {.method = HTTP_POST,
+                                   .url = f.url,
+                                   .body = body,
+                                   .body_len = sizeof(body),
+                                   .timeout_ms = 30000,
+                                   .reply_max = 1};
+    begin(true, true);
+    http_client_call(f.client, &call, on_done, NULL);
+    loop_run(f.loop);
+    stop_server();
+    CHECK(f.result.status == 200 && f.first_record_bytes <= 1400);
+    end();
+}
+
 static const struct test_case cases[] = {
     {"closed_unnoticed", closed_unnoticed},
     {"wrong_authority", wrong_authority},
     {"closed_while_idle", closed_while_idle},
+    {"first_record_is_small", first_record_is_small},
 };
 CASES_MAIN(cases)

@@ -7,6 +7,7 @@
  */
 #include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
@@ -14,7 +15,16 @@
 #include "lib/net/http/reply_reader.h"
 #include "lib/net/net_internal.h"
 
-enum { RECEIVE_BYTES = 16 << 10, HEAD_BYTES_MAX = 1 << 20 };
+enum {
+    RECEIVE_BYTES = 16 << 10,
+    HEAD_BYTES_MAX = 1 << 20,
+    FIRST_RECORD_BYTES = 1200, /* fits one packet */
+    FULL_RECORD_BYTES = 16 << 10,
+    LARGE_BYTES = 4 << 10,
+    /* A connection that has carried a large request within QUICK_US counts as quick for QUICK_TRUST_US. */
+    QUICK_US = 100000,
+    QUICK_TRUST_US = 1000000,
+};
 
 struct direct {
     struct loop_poll *poll; /* NULL unless it is connected */
@@ -24,7 +34,8 @@ struct direct {
     bool
         may_be_stale; /* the connection has carried an earlier call, and nothing has arrived since */
     bool is_reusable;
-    uint64_t connected_us, used_us;
+    bool is_tls, begins_small;
+    uint64_t connected_us, used_us, began_us, quick_until_us;
     enum http_method method;
     struct buf request;
     size_t sent;
@@ -38,6 +49,7 @@ static void disconnect(struct http_pending *call)
     if (d->is_added)
         curl_multi_remove_handle(call->client->multi, call->request.easy);
     d->poll = NULL;
+    d->quick_until_us = 0;
     d->is_added = d->awaits_reply = false;
 }
 
@@ -110,7 +122,18 @@ void direct_prepare(struct http_pending *call, const struct http_call *wanted)
     }
     call->direct->method = wanted->method;
     call->direct->is_reusable = false;
+    call->direct->is_tls = url_is_tls(wanted->url);
     compose(call, wanted);
+}
+
+/* The server sees nothing of a TLS record until all of it has arrived, and on a narrow link a full one takes longer than an
+ * election timeout. The records therefore begin small and double, unless the link is known to be quick. */
+static size_t bytes_to_write(const struct direct *d)
+{
+    const size_t left = d->request.len - d->sent;
+    if (!d->begins_small || d->sent >= FULL_RECORD_BYTES)
+        return left;
+    return MIN(left, MAX(d->sent, FIRST_RECORD_BYTES));
 }
 
 /* After an error the reply is still read, because a server may refuse a request before it has all of it. */
@@ -119,8 +142,8 @@ static void write_request(struct http_pending *call)
     struct direct *d = call->direct;
     CURLcode code = CURLE_OK;
     for (size_t len = 0; code == CURLE_OK && d->sent < d->request.len; d->sent += len) {
-        code = curl_easy_send(call->request.easy, d->request.data + d->sent,
-                              d->request.len - d->sent, &len);
+        code =
+            curl_easy_send(call->request.easy, d->request.data + d->sent, bytes_to_write(d), &len);
         len = code == CURLE_OK ? len : 0;
     }
     loop_poll_set(d->poll, POLL_READ | (code == CURLE_AGAIN ? POLL_WRITE : 0));
@@ -132,6 +155,8 @@ static void begin_request(struct http_pending *call, bool reuses)
     d->awaits_reply = true;
     d->may_be_stale = reuses;
     d->sent = 0;
+    d->began_us = loop_now_us(call->client->loop);
+    d->begins_small = d->is_tls && d->request.len > LARGE_BYTES && d->began_us >= d->quick_until_us;
     call->sendings++;
     reply_reader_begin(&d->reply, d->method);
     write_request(call);
@@ -254,8 +279,10 @@ const char *direct_header(const struct http_pending *call, const char *name)
 void direct_finish(struct http_pending *call)
 {
     struct direct *d = call->direct;
-    buf_release(&d->request);
     d->used_us = loop_now_us(call->client->loop);
+    if (d->request.len > LARGE_BYTES)
+        d->quick_until_us = d->used_us < d->began_us + QUICK_US ? d->used_us + QUICK_TRUST_US : 0;
+    buf_release(&d->request);
     if (call->failed || !d->is_reusable)
         disconnect(call);
 }
