@@ -4,11 +4,14 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "lib/api/writers.h"
 #include "lib/base/cause.h"
 #include "lib/base/last_release.h"
 
 const char *const api_timing_names[API_TIMINGS] = {"queue", "persist", "replicate", "commit",
                                                    "apply", "read",    "forward"};
+const char *const writer_kind_names[WRITER_KINDS] = {"key", "prefix", "user", "client",
+                                                     "forwarder"};
 
 int api_error_from(struct api_error *e, const struct err *err, enum outcome outcome)
 {

@@ -90,6 +90,7 @@ enum api_op {
     API_HASH = 62,       /* version, or 0 for the present one */
     API_DEFRAGMENT = 63, /* it ends when this node's files have shrunk */
     API_LOG_READ = 64,   /* log; the response's `page` is for log_page_decode */
+    API_WRITERS = 65,
     API_OPS
 };
 
@@ -336,6 +337,7 @@ struct api_response {
         const struct api_leader *leader;
         const struct api_readiness *readiness;
         const struct api_health *health;
+        const struct api_writers *writers; /* see writers.h */
         struct {
             const struct api_sample *samples;
             size_t count;

@@ -1,6 +1,7 @@
 /* Parses the credentials of a request: Bearer (RFC 6750) and Basic (RFC 7617) authentication. */
 #include "lib/api/caller.h"
 
+#include <arpa/inet.h>
 #include <string.h>
 #include <strings.h>
 
@@ -68,4 +69,12 @@ void api_credentials_parse(struct slice authorization, bool bare, struct api_cre
         parse_basic(authorization, out);
     else if (take_scheme(&authorization, "Bearer") || bare)
         parse_token(authorization, out);
+}
+
+const char *api_address_text(const uint8_t address[16], char out[API_ADDRESS_BYTES])
+{
+    static const uint8_t mapped[12] = {[10] = 0xff, [11] = 0xff};
+    if (memcmp(address, mapped, sizeof(mapped)) == 0)
+        return inet_ntop(AF_INET, address + sizeof(mapped), out, API_ADDRESS_BYTES);
+    return inet_ntop(AF_INET6, address, out, API_ADDRESS_BYTES);
 }

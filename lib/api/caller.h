@@ -38,6 +38,7 @@ struct api_caller {
     bool member;         /* another member sent the request, so it is not forwarded again */
     bool direct;         /* it is to be told the owner of a key, instead of being forwarded there */
     bool shard; /* another shard has forwarded it; the proof is API_ASSERTED, and it is direct */
+    bool for_shard; /* this node makes the call in order to serve such a request */
     enum api_protocol protocol;
     uint8_t address[16]; /* of the connection's other end: IPv6, or IPv4 mapped to it */
     uint64_t connection; /* identifies a connection that carries concurrent calls; otherwise 0 */
@@ -45,5 +46,9 @@ struct api_caller {
     struct api_credentials credentials;
     struct identity who; /* set by the server, unless the proof is API_ASSERTED */
 };
+
+/* Formats the address of a caller, and returns `out`. */
+enum { API_ADDRESS_BYTES = 46 };
+const char *api_address_text(const uint8_t address[16], char out[API_ADDRESS_BYTES]);
 
 #endif

@@ -8,6 +8,7 @@
  *   indexes.c   the messages about indexes
  *   mirror.c    the status of a mirror
  *   shards.c    the map of the shards
+ *   writers.c   the report on who writes most
  *   auth.c      the messages of AuthService
  *   health.c    the messages of grpc.health.v1
  *
@@ -35,7 +36,7 @@ int grpc_take_write_options(struct grpc_exchange *x, struct slice message, struc
                             uint64_t seq, struct err *err);
 
 grpc_decoder grpc_decode_index_change, grpc_decode_index_list;
-grpc_encoder grpc_encode_indexes, grpc_encode_mirror, grpc_encode_shards;
+grpc_encoder grpc_encode_indexes, grpc_encode_mirror, grpc_encode_shards, grpc_encode_writers;
 
 struct slice grpc_cluster_id(struct digest id, char text[HEX128_BYTES]); /* empty for 0 */
 /* Appends URLs that are separated by commas as the repeated field `number`. */

@@ -4,6 +4,7 @@
 #include "lib/api/problems.h"
 #include "lib/api_http/http_internal.h"
 #include "lib/json/api_faults.h"
+#include "lib/json/api_writers.h"
 
 void encode_nothing(const struct http_exchange *x, const struct api_response *response,
                     struct reply *reply)
@@ -32,6 +33,13 @@ void encode_node(const struct http_exchange *x, const struct api_response *respo
 {
     (void)x;
     api_node_encode(response->node, reply->body);
+}
+
+void encode_writers(const struct http_exchange *x, const struct api_response *response,
+                    struct reply *reply)
+{
+    (void)x;
+    api_writers_encode(response->writers, reply->body);
 }
 
 void encode_leader(const struct http_exchange *x, const struct api_response *response,

@@ -13,6 +13,7 @@
 #include "lib/base/last_release.h"
 #include "lib/base/version.h"
 #include "lib/json/api_mirror.h"
+#include "lib/json/api_writers.h"
 
 enum {
     LINK_BYTES_MAX = 64 << 20, /* for the body of a request */
@@ -36,6 +37,7 @@ struct decoded {
         struct apply_result written;
         struct api_status status;
         struct api_mirror mirror;
+        struct api_writers writers;
     };
 };
 
@@ -80,6 +82,9 @@ static void explain_missing_route(const struct server_attempt *attempt, struct a
     if (attempt->request->op == API_LOG_READ)
         api_error_set(e, ERR_UPGRADE_PENDING, OUTCOME_NONE, "the leader %s " LOG_EARLIER_RELEASE,
                       attempt->call.member);
+    if (attempt->request->op == API_WRITERS)
+        api_error_set(e, ERR_UPGRADE_PENDING, OUTCOME_NONE,
+                      "the leader %s " WRITERS_EARLIER_RELEASE, attempt->call.member);
     if (attempt->request->op == API_UPGRADE) {
         api_error_set(e, ERR_CONFLICT, OUTCOME_NOT_APPLIED,
                       "not upgraded: %s runs an earlier release; install version " RAFTKV_VERSION
@@ -117,6 +122,10 @@ static int decode_response(const struct server_attempt *attempt, const struct li
     if (q->op == API_LOG_READ) {
         d->response.page = &d->page;
         return buf_append(&d->page, reply->body.data, reply->body.len);
+    }
+    if (q->op == API_WRITERS) {
+        d->response.writers = &d->writers;
+        return api_writers_decode(reply->body, &d->writers, &err);
     }
     if (is_for_mirror(q)) {
         d->response.mirror = &d->mirror;

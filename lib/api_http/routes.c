@@ -55,6 +55,7 @@ const struct operation_route operation_routes[] = {
     {API_UPGRADE, HTTP_POST, "/upgrade", BODY_SMALL, decode_upgrade, encode_status},
     {API_READY, HTTP_GET, "/readyz", BODY_NONE, decode_ready, encode_ready},
     {API_HEALTH, HTTP_GET, "/health", BODY_NONE, decode_nothing, encode_health},
+    {API_WRITERS, HTTP_GET, "/writers", BODY_NONE, decode_nothing, encode_writers},
     {API_METRICS, HTTP_GET, "/metrics", BODY_NONE, decode_nothing, encode_metrics},
     {API_BACKUP_READ, HTTP_GET, "/backup", BODY_NONE, decode_backup, encode_backup},
     {API_BACKUP_END, HTTP_DELETE, "/backup", BODY_NONE, decode_backup, encode_nothing},

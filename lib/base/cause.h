@@ -151,7 +151,8 @@
     X(ADOPTION_UNFINISHED, "adoption_unfinished")                                                  \
     X(MOVE_STALLED, "move_stalled")                                                                \
     X(MOVE_CROSSED, "move_crossed")                                                                \
-    X(CATALOG_BEHIND, "catalog_behind")
+    X(CATALOG_BEHIND, "catalog_behind")                                                            \
+    X(HISTORY_SHORT, "history_short")
 
 enum err_cause {
     CAUSE_NONE = 0,

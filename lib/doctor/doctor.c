@@ -407,6 +407,8 @@ static void examine(struct doctor *d)
         doctor_note(d, CAUSE_MIRROR_ROLE, role.text);
     if (commits && format_has(d->status.format, FEATURE_SYSTEM_TABLE) && !d->options.inside)
         note_indexes(d);
+    if (commits)
+        doctor_note_history(d);
     write_notes(d);
 }
 

@@ -3,6 +3,7 @@
  *
  *   doctor.c            the report, and the checks of the cluster as a whole
  *   doctor_health.c     the problems in the leader's /health
+ *   doctor_history.c    the note on a history that is too short
  *   doctor_sightings.c  which node answers at each endpoint and each member's URL
  *   doctor_nodes.c      the checks of each endpoint and each member
  *   doctor_readiness.c  the checks in a node's /readyz, and their advice
@@ -109,6 +110,10 @@ bool doctor_leader_says(const struct doctor *d, const char *member, int cause);
 /* Reports the leader's problems, except duplicates. Returns whether one of those reported says that writes do not
  * commit. */
 bool doctor_report_problems(struct doctor *d);
+
+/* ---- doctor_history.c ---- */
+
+void doctor_note_history(struct doctor *d);
 
 /* ---- doctor_majority.c ---- */
 

@@ -33,6 +33,12 @@ bool leader_is_outside_zone(const struct api_status *s)
     return leader && s->preferred_zone[0] && strcmp(leader->zone, s->preferred_zone) != 0;
 }
 
+static int invalid_reply(const struct client_reply *reply, struct err *err)
+{
+    err_prefix(err, "invalid reply from %s", reply->endpoint);
+    return err->code = ERR_INTERNAL;
+}
+
 int mirror_decode(int code, const struct client_reply *reply, struct api_mirror *m, struct err *err)
 {
     if (code == ERR_NOT_FOUND)
@@ -46,8 +52,7 @@ int mirror_decode(int code, const struct client_reply *reply, struct api_mirror 
         m->cause = last_release_cause(reply->causes[0], TEXT_OF_MIRROR, m->problem, NULL);
         return 0;
     }
-    err_prefix(err, "invalid reply from %s", reply->endpoint);
-    return err->code = ERR_INTERNAL;
+    return invalid_reply(reply, err);
 }
 
 const char *mirror_span(const char *lead, uint64_t ms, char out[MIRROR_SPAN_BYTES])
@@ -63,4 +68,44 @@ const char *mirror_span(const char *lead, uint64_t ms, char out[MIRROR_SPAN_BYTE
 const char *mirror_lag(const struct api_mirror *m, char out[MIRROR_SPAN_BYTES])
 {
     return mirror_span(m->lag_known ? "" : "at least ", m->lag_ms, out);
+}
+
+int writers_decode(int code, const struct client_reply *reply, struct api_writers *w,
+                   struct err *err)
+{
+    if (code == ERR_NOT_FOUND)
+        return err_set(err, ERR_UPGRADE_PENDING, "%s " WRITERS_EARLIER_RELEASE, reply->endpoint);
+    if (code == 0 && api_writers_decode(slice_of(reply->body.data, reply->body.len), w, err) != 0)
+        return invalid_reply(reply, err);
+    return code;
+}
+
+unsigned writer_percent(const struct api_writers *w, const struct api_writer *row,
+                        enum writer_measure m)
+{
+    return w->totals[m] > 0 ? (unsigned)((row->amounts[m] * 100 + w->totals[m] / 2) / w->totals[m])
+                            : 0;
+}
+
+const char *rounded_time(uint64_t ms, char out[AMOUNT_BYTES])
+{
+    const uint64_t s = (ms + 500) / 1000;
+    if (s < 120)
+        snprintf(out, AMOUNT_BYTES, "%" PRIu64 " s", s);
+    else if (s < 7200)
+        snprintf(out, AMOUNT_BYTES, "%" PRIu64 " min", s / 60);
+    else
+        snprintf(out, AMOUNT_BYTES, "%" PRIu64 " h", s / 3600);
+    return out;
+}
+
+const char *rounded_size(uint64_t bytes, char out[AMOUNT_BYTES])
+{
+    static const char *const units[] = {"B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"};
+    double amount = (double)bytes;
+    size_t unit = 0;
+    for (; bytes >= 1024; bytes /= 1024, unit++)
+        amount /= 1024;
+    snprintf(out, AMOUNT_BYTES, "%.*f %s", unit > 0 && amount < 100, amount, units[unit]);
+    return out;
 }

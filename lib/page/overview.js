@@ -95,9 +95,12 @@ function showOverview() {
 }
 
 function tickOverview() {
-    if (knownMembers().length > 0)
+    if (knownMembers().length > 0) {
         pollOverview();
+        pollWriters();
+    }
     pollDoctor();
     showOverview();
     showNodes();
+    showWriters();
 }

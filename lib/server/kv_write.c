@@ -11,6 +11,7 @@
 #include "lib/replica/delete_limit.h"
 #include "lib/server/lease/renewal_groups_internal.h"
 #include "lib/server/txn/turns_internal.h"
+#include "lib/server/writers_internal.h"
 
 struct proposal {
     struct kv_request request; /* must be the first field */
@@ -300,6 +301,7 @@ static void finish_committed(struct server *s, struct api_call *call,
     struct api_timings timings;
     struct api_error e;
     uint64_t now_us = clock_now_us();
+    writers_count(s, q, result);
     if (time_stages(s, q, result->index, now_us, &timings) && q->timings)
         response.timings = &timings;
     if (q->op == API_COMMAND) {

@@ -1,5 +1,6 @@
 /* The metrics of the history, leases, locks, watches and indexes. */
 #include "lib/server/metrics_internal.h"
+#include "lib/server/writers_internal.h"
 
 static void indexes(const struct state_header *h, struct samples *out)
 {
@@ -16,6 +17,7 @@ static void indexes(const struct state_header *h, struct samples *out)
 
 static void replicated(const struct server *s, const struct state_header *h, struct samples *out)
 {
+    const struct api_history history = writers_history(s);
     const struct metric table[] = {
         {"raftkv_data_format", "gauge", "format of the replicated state", (double)state_format(h)},
         {"raftkv_versions_ahead_seconds", "gauge",
@@ -24,10 +26,18 @@ static void replicated(const struct server *s, const struct state_header *h, str
         {"raftkv_history_oldest_version", "gauge",
          "oldest version that can be read; 0 before the upgrade to format 3", (double)h->floor},
         {"raftkv_history_bytes", "gauge", "size of the changes that are kept as history",
-         (double)(h->history_bytes - h->floor_bytes)},
+         (double)history.bytes},
         {"raftkv_history_bytes_limit", "gauge",
          "size above which this node, as leader, trims the history (--history-size)",
          (double)member_options(s->member)->history_bytes},
+        {"raftkv_history_age_seconds", "gauge",
+         "how far the history reaches back; 0 before format 4", (double)history.age_ms / 1000},
+        {"raftkv_history_age_seconds_limit", "gauge",
+         "age at which this node, as leader, trims the history (--history-time); 0 if it has none",
+         (double)history.age_limit_ms / 1000},
+        {"raftkv_history_short", "gauge",
+         "1 while --history-size has cut the history to less than a quarter of --history-time",
+         history.is_short},
         {"raftkv_leases", "gauge", "leases in the cluster", (double)h->leases},
         {"raftkv_lock_waiters", "gauge", "places in the queues of all locks in the cluster",
          (double)h->waiters},

@@ -5,7 +5,7 @@
 #include "lib/server/server_internal.h"
 
 enum {
-    SAMPLES_MAX = 270 + MIRROR_ROLES + 3 * API_OPS + 4 * RAFT_MEMBERS_MAX + SERVER_ETCD_CALLS_MAX
+    SAMPLES_MAX = 273 + MIRROR_ROLES + 3 * API_OPS + 4 * RAFT_MEMBERS_MAX + SERVER_ETCD_CALLS_MAX
 };
 
 struct samples {

@@ -1,6 +1,6 @@
 /* The table of operations. operations_internal.h explains its columns, and DESIGN.md how to add a row. */
 #include "lib/member/log_reads.h"
-#include "lib/server/server_internal.h"
+#include "lib/server/writers_internal.h"
 
 enum {
     REPORT = API_READS | API_BEFORE_CLUSTER,
@@ -235,6 +235,11 @@ const struct operation operations[API_OPS] = {
         .audit = {KEYS_NONE, FIELDS_NONE}},
     [API_HEALTH] = {"health", REPORT, RULE_MONITOR,
         NO_LIMITS, UNMEASURED, ROUTE_HERE, .serve = report_health,
+        .shard = {LOCAL},
+        .audit = {KEYS_NONE, FIELDS_NONE}},
+    /* Its handler leaves out the keys and users that the caller may not see. */
+    [API_WRITERS] = {"writers", API_READS, RULE_MONITOR,
+        NO_LIMITS, UNMEASURED, ROUTE_LEADER, .serve = writers_serve,
         .shard = {LOCAL},
         .audit = {KEYS_NONE, FIELDS_NONE}},
     [API_METRICS] = {"metrics", OBSERVE | API_OPEN_HEALTH, RULE_METRICS,

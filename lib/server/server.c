@@ -1,5 +1,6 @@
 /* The path that every call takes: admission, limits, routing, and the response. */
 #include <stdio.h>
+#include <string.h>
 
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
@@ -9,6 +10,7 @@
 #include "lib/server/lease/renewals_internal.h"
 #include "lib/server/server_internal.h"
 #include "lib/server/txn/turns_internal.h"
+#include "lib/server/writers_internal.h"
 
 /* ---- the end of a call ---- */
 
@@ -161,18 +163,21 @@ void inner_call_init(struct inner_call *inner, struct server *s, struct api_call
     static const struct api_responder responder = {.gone = outer_gone};
     const struct api_request *q = &outer->request;
     inner->outer = outer;
-    inner->call =
-        (struct api_call){.request = {.op = op,
-                                      .received_us = q->received_us,
-                                      .timeout_ms = q->timeout_ms,
-                                      .caller = {.member = q->caller.member, .who = q->caller.who},
-                                      .redirect = q->redirect,
-                                      .timings = q->timings,
-                                      .etcd_limits = q->etcd_limits},
-                          .responder = &responder,
-                          .refused_outcome = outer->refused_outcome,
-                          .finish = ended,
-                          .server = s};
+    inner->call = (struct api_call){
+        .request = {.op = op,
+                    .received_us = q->received_us,
+                    .timeout_ms = q->timeout_ms,
+                    .caller = {.member = q->caller.member,
+                               .for_shard = q->caller.shard || q->caller.for_shard,
+                               .who = q->caller.who},
+                    .redirect = q->redirect,
+                    .timings = q->timings,
+                    .etcd_limits = q->etcd_limits},
+        .responder = &responder,
+        .refused_outcome = outer->refused_outcome,
+        .finish = ended,
+        .server = s};
+    memcpy(inner->call.request.caller.address, q->caller.address, sizeof(q->caller.address));
 }
 
 uint64_t value_limit(const struct server *s, const struct api_request *q)
@@ -382,6 +387,7 @@ static void state_replaced(void *server, raft_index index)
     const struct server *s = server;
     read_cache_reset(s->cache, index);
     locks_state_replaced(s->locks, index);
+    writers_state_replaced(s->writers);
     watches_applied(s->watches);
 }
 
@@ -437,6 +443,7 @@ struct server *server_new(struct loop *loop, struct member *member,
     passwords_use_bcrypt(s->passwords, options->bcrypt_cost);
     s->mover = mirror_new(s);
     s->shards = shards_new(s);
+    s->writers = writers_new();
     forward_start(s);
     reports_start(s);
     member_attach(member, &clients);
@@ -457,6 +464,7 @@ void server_turn(struct server *s, uint64_t now_us)
     forward_turn(s, now_us);
     mirror_turn(s, now_us);
     shards_turn(s, now_us);
+    writers_turn(s, now_us);
     gate_turn(s);
 }
 
@@ -492,6 +500,7 @@ void server_free(struct server *s)
     locks_free(s->locks);
     mirror_free(s->mover);
     shards_free(s->shards);
+    writers_free(s->writers);
     read_cache_free(s->cache);
     ranges_free(s->ranges);
     for (int op = 0; op < API_OPS; op++)

@@ -26,6 +26,7 @@
  *   mirror*.c     mirrors; see mirror_internal.h
  *   shard*.c      shards; see shard_internal.h
  *   reports.c     node status, readiness and health
+ *   writers.c     the report on who writes most
  *   metrics*.c    all metrics
  *   stages.c      the latency breakdown of writes
  */
@@ -218,6 +219,7 @@ struct server {
     struct logins logins;
     struct mover *mover;
     struct shards *shards;
+    struct writers *writers;
     uint64_t rights_changes;
     uint64_t refusals[REFUSALS];
     struct audited_reader audited_readers[AUDITED_READERS];

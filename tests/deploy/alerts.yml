@@ -350,6 +350,17 @@ tests:
       - {alertname: RaftKVRepaired, eval_time: 60m}
   - interval: 1m
     input_series:
+      - {series: 'raftkv_history_short{job="raftkv",instance="a"}', values: 0+0x9 1x30}
+    alert_rule_test:
+      - {alertname: RaftKVHistoryShort, eval_time: 24m}
+      - alertname: RaftKVHistoryShort
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: {job: raftkv, severity: warning}
+            exp_annotations:
+              summary: "--history-size has cut the history of raftkv far below --history-time. raftkv-ctl top names the writers."
+  - interval: 1m
+    input_series:
       - {series: 'raftkv_archive_overdue{job="raftkv",instance="a"}', values: 0+0x29 1x10}
       - {series: 'raftkv_archives_stale{job="raftkv",instance="a"}', values: 0+0x9 1x30}
       - {series: 'raftkv_archives_unverified{job="raftkv",instance="a"}', values: 0+0x9 1x30}

@@ -34,6 +34,7 @@ METHODS = {
     "GetClusterStatus": (pb.Empty, pb.ClusterStatus),
     "GetMirrorStatus": (pb.Empty, pb.MirrorStatus),
     "GetShards": (pb.Empty, pb.ShardMap),
+    "GetWriters": (pb.Empty, pb.Writers),
     "GetNodeInfo": (pb.Empty, pb.NodeInfo),
 }
 
@@ -153,6 +154,11 @@ def calls(address):
     assert kv.Delete(key=key).deleted and not kv.Delete(key=key).deleted
     status, node = kv.GetClusterStatus(), kv.GetNodeInfo()
     assert status.leader == node.leader == node.name == "node1" and node.ready and len(status.members) == 1
+    kv.Put(key=b"hot\xff", value=bytes(500000))
+    writers = kv.GetWriters()
+    assert ("key", b"hot\xff", 500004, 1) in [(w.kind, w.name, w.bytes, w.writes) for w in writers.by_bytes], writers
+    assert (writers.cluster, writers.leader, writers.history.age_limit_ms) == (status.cluster, "node1", 900000), writers
+    assert writers.by_writes[-1].kind == "client" and writers.by_writes[-1].writes == writers.writes, writers
     fails(grpc.StatusCode.UNIMPLEMENTED, kv.channel.unary_unary("/raftkv.v1.RaftKVService/Nothing"), b"")
 
 

@@ -163,6 +163,9 @@ def operator():
     press("Cluster")
     until(lambda: put("k") and re.search(r"entries committed [1-9].*Write latency.*?median \d", texts("#curves")[0]))
     until(lambda: put("k") and re.search(r"Writes(?!0/)[\d.]+/s99% within \d", texts("#figures")[0]))
+    put("<b>\x1b", bytes(1000000))
+    sees("#writers tr", r"\n<b>\\x1Bkey\d+%977 KiB1\n")
+    picture("writers", height=2400)
     before = js("readMeters()")  # A monitor has only these.
     put("k")
     until(lambda: js("readMeters().then(now => answers(waitsSince(arguments[0], now.writes)))", before["writes"]) == 1)

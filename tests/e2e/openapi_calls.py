@@ -158,6 +158,8 @@ def reports(call):
                  "/debug/trace", "/debug/cluster", "/debug/cluster/trace", "/debug/doctor"):
         call(f"GET {path}")
         call(f"HEAD {path}")
+    call("PUT /kv/%FF", bytes(100000))
+    call("GET /writers", node=follower)
     call("GET /members/none/node", expect="not_found")
 
 

@@ -90,7 +90,8 @@ static const struct {
     {NAMED(API_HASH), 62},
     {NAMED(API_DEFRAGMENT), 63},
     {NAMED(API_LOG_READ), 64},
-    {NAMED(API_OPS), 65},
+    {NAMED(API_WRITERS), 65},
+    {NAMED(API_OPS), 66},
 
     {NAMED(ARCHIVE_WELL), 0},
     {NAMED(ARCHIVE_UNVERIFIED), 1},

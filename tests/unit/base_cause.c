@@ -36,7 +36,7 @@ static const char pinned[] =
     "commits_cross_zones,leader_outside_zone,long_versions,write_unchecked,index_building,"
     "index_truncated,mirror_role,mirror_deposed,mirror_promoted,mirror_lags,no_shard_map,"
     "too_many_ranges,shard_silent,other_store,adoption_unfinished,move_stalled,move_crossed,"
-    "catalog_behind";
+    "catalog_behind,history_short";
 
 static void test_names(void)
 {

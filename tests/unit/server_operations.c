@@ -57,6 +57,7 @@ static const bool known_to_link[API_OPS] = {
     [API_STATUS] = true,          [API_MEMBERS] = true,        [API_MEMBER_ADD] = true,
     [API_MEMBER_REMOVE] = true,   [API_MEMBER_PROMOTE] = true, [API_MEMBER_REPLACE] = true,
     [API_LEADER_TRANSFER] = true, [API_LEADER_PREFER] = true,  [API_LOG_READ] = true,
+    [API_WRITERS] = true,
 };
 
 /* ---- the row ---- */

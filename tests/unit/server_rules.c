@@ -40,6 +40,7 @@ static const unsigned allowed[API_OPS] = {
     [API_NODE] = MONITORS,
     [API_HEALTH] = MONITORS,
     [API_METRICS] = MONITORS,
+    [API_WRITERS] = MONITORS,
     [API_GET] = READS,
     [API_SCAN] = READS,
     [API_COUNT] = READS,

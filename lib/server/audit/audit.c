@@ -5,7 +5,6 @@
  * credentials, and sees one outcome however often the request was forwarded. A backup is the exception:
  * a relay does not decode it, so the node that serves it writes the line.
  */
-#include <arpa/inet.h>
 #include <string.h>
 
 #include "lib/base/clock.h"
@@ -22,13 +21,8 @@ static void put_origin(struct buf *line, enum api_protocol protocol, const uint8
                                                          [API_BY_GRPC] = "grpc",
                                                          [API_BY_ETCD_GRPC] = "etcd",
                                                          [API_BY_ETCD_JSON] = "etcd_json"};
-    static const uint8_t mapped[12] = {[10] = 0xff, [11] = 0xff};
-    char text[INET6_ADDRSTRLEN] = "";
-    if (memcmp(address, mapped, sizeof(mapped)) == 0)
-        inet_ntop(AF_INET, address + sizeof(mapped), text, sizeof(text));
-    else
-        inet_ntop(AF_INET6, address, text, sizeof(text));
-    audit_word(line, "address", text);
+    char text[API_ADDRESS_BYTES];
+    audit_word(line, "address", api_address_text(address, text));
     audit_word(line, "protocol", protocols[protocol]);
 }
 

@@ -93,6 +93,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} has an archive for which no base can be taken. See the archiver's log."
+      - alert: RaftKVHistoryShort
+        expr: max by (job) (raftkv_history_short) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "--history-size has cut the history of {{ $labels.job }} far below --history-time. raftkv-ctl top names the writers."
       - alert: RaftKVClustersDiffer
         expr: count by (job) (count by (job, cluster) (raftkv_info{cluster!=""})) > 1
         for: 1m

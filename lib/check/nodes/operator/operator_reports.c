@@ -9,9 +9,9 @@
 
 static bool look(struct prng *p)
 {
-    static const char *const commands[] = {"status", "doctor",     "member list",   "leader",
-                                           "node",   "shard list", "mirror status", "index list",
-                                           "health", "lease list"};
+    static const char *const commands[] = {
+        "status",        "doctor",     "member list", "leader",     "node", "shard list",
+        "mirror status", "index list", "health",      "lease list", "top"};
     const struct cluster *c = cluster_among(p, true);
     for (uint64_t count = between(p, 1, 3); c && count > 0; count--) {
         const char *command = commands[prng_below(p, COUNT(commands))];
