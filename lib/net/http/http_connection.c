@@ -178,12 +178,13 @@ static void on_sent(void *connection, size_t bytes)
 /* ---- deadlines ---- */
 
 /* Returns whether at least LIMIT_HTTP_PACE_BYTES were received or acknowledged since the last
- * call. */
+ * call. A member's appends share one link, so each needs only its share of that. */
 static bool moves_on(struct http_connection *c)
 {
+    const bool shares = c->phase == PHASE_BODY && c->request->sender == SENDER_MEMBER;
     uint64_t before = c->moved;
     c->moved = connection_transferred(c->connection);
-    if (c->moved < before + LIMIT_HTTP_PACE_BYTES)
+    if (c->moved < before + (uint64_t)LIMIT_HTTP_PACE_BYTES / (shares ? LIMIT_PEER_APPENDS : 1U))
         return false;
     c->ahead = c->moved - before < AHEAD_MAX ? c->moved - before : AHEAD_MAX;
     return true;
