@@ -16,6 +16,9 @@ enum {
     TRANSFER_SILENCE_MS = 2000,       /* for a peer that normally answers at once */
     TRANSFER_DISK_SILENCE_MS = 10000, /* for one that first reads or writes a megabyte */
     TRANSFER_FIRST_PIECE_BYTES = 32 << 10,
+    /* A write that stores a page may take a millisecond longer for so many bytes. If it timed out while it was being
+     * replicated, the page would be fetched and replicated again. */
+    TRANSFER_STORED_BYTES_A_MS = 2,
 };
 
 struct transfer_meter {

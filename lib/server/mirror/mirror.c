@@ -6,6 +6,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
+#include "lib/net/transfer.h"
 #include "lib/server/mirror/mirror_internal.h"
 
 enum { LOAD_PAUSE_US = 200000, THAW_RETRY_US = 50000, STEP_TIMEOUT_MS = 10000 };
@@ -198,6 +199,7 @@ static void propose(struct mover *m, const struct mirror_step *step, uint64_t wa
     *c = (struct step_call){own_call(m, API_MIRROR_CHANGE, step_ended), ended, argument};
     buf_init(&encoded, LIMIT_ENTRY_BYTES);
     mirror_step_append(&encoded, step);
+    c->call.request.timeout_ms += encoded.len / TRANSFER_STORED_BYTES_A_MS;
     struct command command = {
         .op = COMMAND_MIRROR, .wall_ms = wall_ms, .mirror = slice_of(encoded.data, encoded.len)};
     const char *flaw = command_flaw(&command);

@@ -8,6 +8,7 @@
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
 #include "lib/kv/shard/shard_adopt.h"
+#include "lib/net/transfer.h"
 #include "lib/server/shard/shard_internal.h"
 
 enum {
@@ -241,6 +242,7 @@ static void propose(struct shards *h, const struct shard_step *step, const uint6
     *c = (struct step_call){shards_own_call(h, API_SHARD_CHANGE, step_ended), ended, argument};
     buf_init(&encoded, SHARD_PAGE_BYTES_MAX + 256);
     int code = shard_step_append(&encoded, step);
+    c->call.request.timeout_ms += encoded.len / TRANSFER_STORED_BYTES_A_MS;
     struct command command = {.op = COMMAND_SHARD, .shard = slice_of(encoded.data, encoded.len)};
     h->steps++;
     if (code != 0 || command_flaw(&command)) {
