@@ -1,7 +1,8 @@
 /*
  * Links with limited bandwidth, called lines. Everything in flight in one direction shares the
  * line equally, because each append has its own connection. A small append can therefore
- * overtake a large one. Only appends with entries are large enough to count.
+ * overtake a large one. Only appends with entries are large enough to count, but other
+ * requests wait in the line's queue behind them. In some runs, all lines from a node are one uplink.
  *
  * Simulated values are small. In runs that model sizes, each byte of a value represents many
  * bytes, so that limits and speeds can be those of real nodes.
@@ -45,6 +46,12 @@ struct sim_line *sim_line(struct sim *s, raft_id from, raft_id to)
     return &s->lines[line_index(from, to)];
 }
 
+/* Returns the line that transmits for this one. */
+static struct sim_line *carrier(struct sim *s, raft_id from, raft_id to)
+{
+    return sim_line(s, from, s->plan.uplinks ? 0 : to);
+}
+
 /* Updates `served`. Bytes per millisecond equal thousandths of a byte per microsecond. */
 static void advance(const struct sim *s, struct sim_line *l)
 {
@@ -65,10 +72,20 @@ static void next(struct sim *s, struct sim_line *l)
     sim_push(s, s->now_us + takes_us, SIM_LINE, (uint32_t)(l - s->lines), l->generation);
 }
 
+uint64_t sim_bandwidth_queue_us(struct sim *s, raft_id from, raft_id to)
+{
+    struct sim_line *l = carrier(s, from, to);
+    uint64_t left = 0;
+    advance(s, l);
+    for (uint32_t at = l->first; at > 0; at = s->exchanges[at - 1].line_next)
+        left += s->exchanges[at - 1].served_at - sim_min(s->exchanges[at - 1].served_at, l->served);
+    return sim_min(left / s->plan.line_bytes_ms, s->plan.line_queue_us);
+}
+
 /* Starts transmitting a request. Its SIM_REQUEST event is scheduled once the last byte is sent. */
 void sim_bandwidth_enter(struct sim *s, struct sim_exchange *x, uint64_t latency_us)
 {
-    struct sim_line *l = sim_line(s, x->from, x->to);
+    struct sim_line *l = carrier(s, x->from, x->to);
     uint32_t *at = &l->first;
     advance(s, l);
     x->served_at = l->served + x->bytes * 1000;
@@ -87,7 +104,7 @@ void sim_bandwidth_enter(struct sim *s, struct sim_exchange *x, uint64_t latency
 /* Stops transmitting a request, because its connection has closed. */
 void sim_bandwidth_leave(struct sim *s, struct sim_exchange *x)
 {
-    struct sim_line *l = sim_line(s, x->from, x->to);
+    struct sim_line *l = carrier(s, x->from, x->to);
     uint32_t *at = &l->first, index = (uint32_t)(x - s->exchanges) + 1;
     ASSERT(x->on_line && x->events > 0);
     advance(s, l);
@@ -101,17 +118,17 @@ void sim_bandwidth_leave(struct sim *s, struct sim_exchange *x)
 }
 
 /* Tells both ends that a part of an append has been delivered. */
-static void note_part(struct sim *s, struct sim_line *l, raft_id from, raft_id to, uint64_t age_us)
+static void note_part(struct sim *s, raft_id from, raft_id to, uint64_t age_us, bool goes_on)
 {
     struct sim_node *sender = &s->nodes[from], *receiver = &s->nodes[to];
     if (sim_net_is_cut(s, from, to))
         return;
-    l->moved_us = s->now_us;
+    sim_line(s, from, to)->moved_us = s->now_us;
     if (receiver->replica && sim_runs(receiver)) {
         replica_append_arrives(receiver->replica, age_us, sim_clock(receiver));
         sim_node_after(receiver);
     }
-    if (l->count > 0 && sender->replica && sim_runs(sender) && !sim_net_is_cut(s, to, from)) {
+    if (goes_on && sender->replica && sim_runs(sender) && !sim_net_is_cut(s, to, from)) {
         replica_append_delivers(sender->replica, to, age_us, sim_clock(sender));
         sim_node_after(sender);
     }
@@ -122,8 +139,16 @@ void sim_bandwidth_event(struct sim *s, const struct sim_event *e)
     struct sim_line *l = &s->lines[e->index];
     if (l->generation != e->generation)
         return;
-    const uint64_t age_us = s->now_us - s->exchanges[l->first - 1].entered_us;
+    const raft_id from = e->index / (SIM_NODES_MAX + 1);
+    uint64_t age_us[SIM_NODES_MAX + 1] = {0};
+    uint32_t receivers = 0, unfinished = 0;
     advance(s, l);
+    for (uint32_t at = l->first; at > 0; at = s->exchanges[at - 1].line_next) {
+        const struct sim_exchange *x = &s->exchanges[at - 1];
+        age_us[x->to] = sim_max(age_us[x->to], s->now_us - x->entered_us);
+        receivers |= 1U << x->to;
+        unfinished |= (uint32_t)(x->served_at > l->served) << x->to;
+    }
     while (l->count > 0 && s->exchanges[l->first - 1].served_at <= l->served) {
         struct sim_exchange *x = &s->exchanges[l->first - 1];
         sim_push(s, s->now_us + x->latency_us, SIM_REQUEST, l->first - 1, x->generation);
@@ -133,5 +158,7 @@ void sim_bandwidth_event(struct sim *s, const struct sim_event *e)
         x->give_up_us = s->now_us + SIM_PEER_TIMEOUT_US;
     }
     next(s, l);
-    note_part(s, l, e->index / (SIM_NODES_MAX + 1), e->index % (SIM_NODES_MAX + 1), age_us);
+    for (raft_id to = 1; to <= s->node_count; to++)
+        if (receivers >> to & 1)
+            note_part(s, from, to, age_us[to], unfinished >> to & 1);
 }

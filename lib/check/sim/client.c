@@ -161,6 +161,26 @@ static void write_here(struct sim_node *n, struct sim_op *op, const struct sim_r
     buf_release(&made.writes);
 }
 
+/* As in server/txn/turns.c, a write waits while the log takes none, and is refused if too little of its time is left.
+ * Returns false if it may go on. */
+static bool hold_write(struct sim_node *n, struct sim_op *op, bool forwarded)
+{
+    struct sim *s = n->sim;
+    const struct replica_admission admission = replica_admission(n->replica, sim_clock(n));
+    const bool overdue = s->now_us >= op->made_us + op->timeout_us / 4 * 3;
+    audit_held(n, &admission);
+    if (!admission.window_full && (!admission.paused || overdue))
+        return false;
+    if (overdue) {
+        op->answer.code = ERR_OVERLOADED;
+        op->answer.outcome = OUTCOME_NOT_APPLIED;
+        respond(s, op, false);
+    } else {
+        sim_op_later(s, op, forwarded ? SIM_FORWARDED : SIM_CALL, s->now_us + s->plan.heartbeat_us);
+    }
+    return true;
+}
+
 static void call_write(struct sim_node *n, struct sim_op *op, bool forwarded)
 {
     const struct sim_record *r = &n->sim->model.records[op->record];
@@ -173,6 +193,8 @@ static void call_write(struct sim_node *n, struct sim_op *op, bool forwarded)
         respond(n->sim, op, false);
         return;
     }
+    if (hold_write(n, op, forwarded))
+        return;
     size_t bytes = sim_key(r->key).len + r->value_bytes;
     enum command_need need = sim_need(r);
     enum replica_route route =

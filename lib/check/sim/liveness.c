@@ -82,7 +82,8 @@ void sim_freeze(struct sim *s, uint32_t nodes)
  * snapshots, and for a client that asks the wrong nodes first. */
 uint64_t sim_progress_us(const struct sim *s)
 {
-    uint64_t bytes = SIM_VALUE_BYTES * s->plan.value_scale / 3 * 4 * s->plan.wire_inflight;
+    uint64_t bytes = SIM_VALUE_BYTES * s->plan.value_scale / 3 * 4 * s->plan.wire_inflight *
+                     (s->plan.uplinks ? s->node_count : 1);
     uint64_t line_us = s->plan.line_bytes_ms > 0 ? 1000 * bytes / s->plan.line_bytes_ms : 0;
     return 20 * s->plan.election_us + 3 * (2 * (uint64_t)SIM_PEER_TIMEOUT_US + line_us) +
            2 * SIM_SNAPSHOT_TIMEOUT_US + 5 * (s->plan.timeout_us + 1000000);
@@ -257,11 +258,13 @@ static void newcomers(struct sim *s)
 
 /* ---- network traffic ---- */
 
+enum { WRITING_US = 5000000 };
+
 /* With no losses or failures, each entry should cross each link about once, however slow the
  * link is. The margin allows for the probes of a new leader. */
-static void check_lines(struct sim *s, raft_id leader)
+static void check_lines(struct sim *s, raft_id leader, uint64_t took_us)
 {
-    enum { BYTES_FREE = 4 << 20 };
+    const uint64_t bytes_free = 8 * SIM_VALUE_BYTES * s->plan.value_scale;
     const struct raft_configuration *c =
         raft_configuration_latest(replica_raft(s->nodes[leader].replica));
     uint64_t written = s->nodes[leader].written_bytes;
@@ -270,17 +273,25 @@ static void check_lines(struct sim *s, raft_id leader)
         uint64_t sent = sim_line(s, leader, to)->sent;
         sim_note(s, leader, "sent n%" PRIu64 " %" PRIu64 " kB, and wrote %" PRIu64 " kB", to,
                  sent / 1000, written / 1000);
-        if (sent > written + written / 2 + BYTES_FREE)
+        if (sent > written + written / 2 + bytes_free)
             sim_violated(s,
                          "n%" PRIu64 " has sent n%" PRIu64 " %" PRIu64
                          " kB of entries over a healthy link, but has written only %" PRIu64 " kB",
                          leader, to, sent / 1000, written / 1000);
     }
+    const uint64_t needed_us =
+        1000 * written * (s->plan.uplinks ? c->count - 1 : 1) / s->plan.line_bytes_ms;
+    if (took_us > sim_max(needed_us + needed_us / 2, WRITING_US) + s->plan.timeout_us +
+                      2 * (SIM_PEER_TIMEOUT_US + s->plan.line_queue_us))
+        sim_violated(s,
+                     "Liveness: the lines need %" PRIu64 " ms for the entries of n%" PRIu64
+                     ", but the members have them only after %" PRIu64 " ms",
+                     needed_us / 1000, leader, took_us / 1000);
 }
 
 static void write_over_lines(struct sim *s)
 {
-    enum { FOR_US = 5000000 };
+    const uint64_t began_us = s->now_us;
     raft_id leader = sim_leader(s);
     raft_term term = raft_term_current(replica_raft(s->nodes[leader].replica));
     for (raft_id id = 1; id <= s->node_count; id++) {
@@ -289,12 +300,15 @@ static void write_over_lines(struct sim *s)
     }
     s->quiet = false;
     sim_clients_go_on(s);
-    sim_run_until(s, s->now_us + FOR_US, NULL);
+    sim_run_until(s, s->now_us + WRITING_US, NULL);
     s->quiet = true;
     sim_everybody_agrees(s);
     if (sim_leader(s) == leader &&
         raft_term_current(replica_raft(s->nodes[leader].replica)) == term)
-        check_lines(s, leader);
+        check_lines(s, leader, s->now_us - began_us);
+    else if (s->nodes[leader].asked_in != term) /* it may hand over, as to a preferred zone */
+        sim_violated(s, "n%" PRIu64 " has lost its office, although only its lines were busy",
+                     leader);
 }
 
 /* ---- the end ---- */

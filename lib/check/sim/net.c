@@ -232,6 +232,8 @@ void sim_net_send(void *self, const struct peer_message *m)
     }
     bool arrives = sim_net_latency(s, x->from, x->to, &at_us);
     at_us += vote_delay_us(s, x->type);
+    if (x->bytes == 0 && s->plan.line_queue_us > 0)
+        at_us += sim_bandwidth_queue_us(s, x->from, x->to);
     if (arrives && x->bytes > 0 && s->plan.line_bytes_ms > 0)
         sim_bandwidth_enter(s, x, at_us - s->now_us);
     else if (arrives)

@@ -121,6 +121,7 @@ void sim_relocation(struct sim *s);
 uint64_t sim_entry_bytes(const struct sim *s, const struct entry *e);
 uint64_t sim_append_bytes(const struct sim *s, const struct peer_message *m);
 struct sim_line *sim_line(struct sim *s, raft_id from, raft_id to);
+uint64_t sim_bandwidth_queue_us(struct sim *s, raft_id from, raft_id to); /* of a small request */
 void sim_bandwidth_enter(struct sim *s, struct sim_exchange *x, uint64_t latency_us);
 void sim_bandwidth_leave(struct sim *s, struct sim_exchange *x);
 void sim_bandwidth_event(struct sim *s, const struct sim_event *e);

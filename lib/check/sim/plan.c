@@ -205,7 +205,13 @@ static void draw_sizes(struct sim_plan *p, struct prng *g, const struct sim_setu
     draw_trait(p, g, setup, SIM_WITH_LINES);
     draw_trait(p, g, setup, SIM_WITH_OPTIONS);
     bool lines = p->traits >> SIM_WITH_LINES & 1, options = p->traits >> SIM_WITH_OPTIONS & 1;
+    if (lines && prng_chance(g, 1, 2)) { /* a value then takes up to half a second */
+        line_bytes_ms = ONE_OF(g, 20, 160);
+        value_scale = line_bytes_ms * 2 / 5;
+    }
     p->line_bytes_ms = lines ? line_bytes_ms : 0;
+    p->line_queue_us = lines ? ONE_OF(g, 0, 200000, 1000000) : 0;
+    p->uplinks = lines && prng_chance(g, 1, 2);
     p->value_scale = lines ? value_scale : options ? 4096 : 1; /* 4096: up to 4 MiB */
     if (lines || options) {
         p->value_bytes = SIM_VALUE_BYTES - sizeof(uint64_t);
@@ -461,7 +467,8 @@ size_t sim_describe(const struct sim_setup *setup, char *out, size_t bytes)
         LINE("the disk with the %s of n%u takes %" PRIu64 " ms longer\n",
              p.lagging == SIM_LOG_FILE ? "log" : "state", p.laggard, p.lag_us / 1000);
     if (p.line_bytes_ms > 0)
-        LINE("links carry %" PRIu64 " bytes per ms; ", p.line_bytes_ms);
+        LINE("%s carry %" PRIu64 " bytes per ms and queue for %" PRIu64 " ms; ",
+             p.uplinks ? "uplinks" : "links", p.line_bytes_ms, p.line_queue_us / 1000);
     if (p.value_scale > 1)
         LINE("each byte of a value represents %" PRIu64 " bytes\n", p.value_scale);
     if (p.upgrade_us != UINT64_MAX)

@@ -48,6 +48,8 @@ struct sim_plan {
     uint64_t chaos_us;      /* duration of the fault phase */
     bool loses_unsynced;    /* some fault reverts kv.db to its last sync */
     uint64_t value_scale;   /* the number of bytes that each byte of a value represents */
+    uint64_t line_queue_us; /* the longest time that a small message waits behind appends */
+    bool uplinks;           /* all links from a node share that bandwidth */
     uint64_t line_bytes_ms; /* link bandwidth in bytes per millisecond; 0: unlimited */
     uint64_t upgrade_us;    /* when clients begin to ask for the upgrade; UINT64_MAX: never */
     uint64_t shift;         /* at the beginning */

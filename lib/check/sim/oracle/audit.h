@@ -32,6 +32,7 @@ struct ledger_reservation {
 
 struct ledger_peer {
     uint64_t wire_bytes; /* the payload of the appends in flight */
+    uint64_t empty_us;   /* when an append last began while none was in flight */
     /* unanswered appends to this peer: all, and those of the newest stream */
     uint32_t wire, in_stream;
     uint64_t stream, seq;
@@ -132,6 +133,7 @@ int audit_request(struct sim_node *n, struct peer_message *m, uint64_t context,
 void audit_message(struct sim_node *n, const struct raft_message *m); /* the core has handled it */
 void audit_ticked(struct sim_node *n);
 void audit_wire(const struct sim_node *n);
+void audit_held(const struct sim_node *n, const struct replica_admission *admission);
 void audit_write(struct sim_node *n, const struct replica_write *w);
 /* Calls replica_disk_space and checks the result. */
 void audit_space(struct sim_node *n, uint64_t space, uint64_t deletes);

@@ -3,6 +3,7 @@
 
 enum {
     AUDIT_LOW_TIMEOUTS = 20, /* election timeouts between two transfers for lack of disk space */
+    AUDIT_FULL_US = 5000000, /* a window that has not been empty for so long may be drained */
 };
 
 /* ---- outgoing messages ---- */
@@ -67,6 +68,7 @@ void audit_sent(struct sim_node *n, const struct peer_message *m)
              "sends too many bytes between two ticks");
     SIM_MUST(n, bytes == 0 || p->condition != PEER_LOG_HANGS || !is_counted(n, m->message.to),
              "sends entries to a member whose log writes hang");
+    p->empty_us = p->wire == 0 ? sim_clock(n) : p->empty_us;
     p->burst_bytes += bytes;
     p->seq++;
     p->sent += m->message.entry_count;
@@ -146,7 +148,8 @@ void audit_ticked(struct sim_node *n)
  * that is already due. */
 static bool may_wait(const struct sim_node *n, const struct ledger_peer *p)
 {
-    const uint64_t window_min = n->options.window_min_bytes / 4;
+    const bool may_drain = sim_clock(n) > p->empty_us + AUDIT_FULL_US;
+    const uint64_t window_min = n->options.window_min_bytes / (may_drain ? 4 : 1);
     return p->wire == n->options.message_inflight_max ||
            (window_min > 0 && p->wire_bytes >= window_min) || n->disk.read_count > 0 ||
            may_be_held(p) ||
@@ -181,6 +184,23 @@ void audit_wire(const struct sim_node *n)
                      n->witness.wake_us <= sim_clock(n) + 1 || may_be_lazy(n, v),
                  "holds entries back although the core's window has capacity for them");
     }
+}
+
+/* Only a leader holds writes back, and its window only for the sake of others that have not committed. */
+void audit_held(const struct sim_node *n, const struct replica_admission *admission)
+{
+    const struct raft *r = replica_raft(n->replica);
+    struct replica_stats stats;
+    if (!admission->window_full && !admission->paused)
+        return;
+    replica_stats(n->replica, &stats);
+    SIM_MUST(n, raft_state(r) == RAFT_LEADER, "holds writes back although it does not lead");
+    SIM_MUST(n, !admission->paused || n->options.backpressure_us > 0,
+             "paces writes although it has no backpressure");
+    SIM_MUST(n,
+             !admission->window_full || stats.pending_writes > 0 ||
+                 raft_commit_index(r) < raft_last_index(r),
+             "holds writes back although its whole log is committed");
 }
 
 /* ---- incoming messages ---- */
