@@ -69,6 +69,7 @@ part_conversions = $(checker) nodes --layout conversion --seeds 1..100 --coverag
 part_nodes-space = $(checker) nodes --layout space --seeds 1..120 --coverage --jobs $(JOBS)
 part_nodes-healing = $(checker) nodes --layout healing --seeds 1..200 --coverage --jobs $(JOBS)
 part_nodes-archive = $(checker) nodes --layout archive --seeds 1..200 --coverage --jobs $(JOBS)
+part_nodes-narrow = $(checker) nodes --layout narrow --seeds 1..64 --coverage --jobs $(JOBS)
 part_nodes-san = $(BUILD)/san/bin/raftkv-check nodes --seeds 1..30 --jobs $(JOBS)
 part_explore-long = tests/sim/explore.sh 10000000 $(checker) --jobs $(JOBS)
 part_mirror-long = $(checker) mirror --seeds 1..500 --coverage
@@ -118,7 +119,7 @@ $(foreach n,$(museum_shares),$(eval part_museum-$(n) = \
 	$$(again) museum BUGS="$$$$(basename -s .patch tests/museum/*.patch | sed -n $(n)~$(words $(museum_shares))p | xargs)"))
 
 all_parts := manual clang flags lint unit-san fuzz points sim-long nodes-long conversions nodes-space nodes-healing nodes-archive \
-	nodes-san explore-long mirror-long hand-over shards-long moves histories odd e2e-release long kills memory join join-busy run-1 run-2 owners \
+	nodes-narrow nodes-san explore-long mirror-long hand-over shards-long moves histories odd e2e-release long kills memory join join-busy run-1 run-2 owners \
 	etcd etcd34 etcd35 etcd-testing dropin buckets drill chart $(museum_shares:%=museum-%) debian13 package e2e-san-1 e2e-san-2 unit-tsan \
 	e2e-tsan-1 e2e-tsan-2 e2e-tsan-3 soak
 test-all: export RAFTKV_FULL = 1

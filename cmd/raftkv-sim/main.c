@@ -71,7 +71,8 @@ static int explain(struct err *err)
                                                  " --layout conversion",
                                                  " --layout space",
                                                  " --layout healing",
-                                                 " --layout archive"};
+                                                 " --layout archive",
+                                                 " --layout narrow"};
     static struct nodes_result told;
     if (nodes_options.reduce_ms > 0)
         printf("seed %" PRIu64 " breaks the promise of %s; looking for a smaller run\n", setup.seed,

@@ -152,7 +152,7 @@ static const struct limit {
 #define EACH_LIMIT(l) for (const struct limit *l = limits; l < limits + COUNT(limits); l++)
 
 static struct choice {
-    bool small;
+    bool small, everywhere;
     uint64_t value;
 } choices[COUNT(limits)];
 
@@ -178,11 +178,12 @@ bool limit_is_small(const char *name)
     check_failed("a known limit", __FILE__, __LINE__);
 }
 
-/* The speed is measured with the real limits, and the checks of full disks rely on all but the first. A write
+/* Speeds are measured with the real limits, and the checks of full disks rely on all but the first. A write
  * buffer must hold the largest request. */
 static bool may_be_small(const struct plan *plan, const struct limit *l)
 {
-    return plan->layout != LAYOUT_QUIET && (plan->layout != LAYOUT_SPACE || l == limits) &&
+    return plan->layout != LAYOUT_QUIET && plan->layout != LAYOUT_NARROW &&
+           (plan->layout != LAYOUT_SPACE || l == limits) &&
            (l->setting != BY_OPTION || !plan->etcd) &&
            (l->setting != BY_MEMBER || (plan->value_bytes <= 5000 && plan->memory_limit == 0));
 }
@@ -204,12 +205,22 @@ void limits_draw(struct plan *plan)
                   limit_is_small("index_rows_step");
 }
 
+void limits_shorten_log(void)
+{
+    static const char *const names[] = {"trailing-entries", "compaction_entries", "pace_ms"};
+    EACH_LIMIT(l)
+        for (size_t i = 0; i < COUNT(names); i++)
+            if (strcmp(l->name, names[i]) == 0)
+                *choice_of(l) = (struct choice){.small = true, .everywhere = true, l->values[0]};
+}
+
 /* ---- putting it into effect ---- */
 
 /* Members with small and usual limits must work together. */
 static bool applies(const struct limit *l, enum setting setting, struct prng *p)
 {
-    return l->setting == setting && choice_of(l)->small && (setting == BY_DEFAULT || !one_in(p, 5));
+    return l->setting == setting && choice_of(l)->small &&
+           (setting == BY_DEFAULT || choice_of(l)->everywhere || !one_in(p, 5));
 }
 
 static void set_fields(enum setting setting, void *options, struct prng *p)

@@ -42,6 +42,7 @@ enum layout {
     LAYOUT_SPACE,
     LAYOUT_HEALING, /* a plan has one of the others instead, and is `unattended` */
     LAYOUT_ARCHIVE, /* likewise, and has `archives` */
+    LAYOUT_NARROW,
     LAYOUTS
 };
 

@@ -1,7 +1,7 @@
 /* Draws the shape of a run. Each seed has its own mix, because a rare fault hides where everything happens at once. */
 #include <limits.h>
 
-#include "lib/check/nodes/world_internal.h"
+#include "lib/check/nodes/fault/narrow_internal.h"
 #include "lib/kv/state.h"
 
 enum { MEMORY_LIMIT_BYTES = 16 << 20, AMPLE_QUOTA_BYTES = 1 << 30 };
@@ -159,9 +159,15 @@ void plan_register(void)
 
 void plan_draw(void)
 {
-    static const char *const layouts[LAYOUTS] = {
-        "",          "one cluster", "a mirror",     "shards",
-        "no faults", "raftkv-etcd", "a conversion", "full disks"};
+    static const char *const layouts[LAYOUTS] = {"",
+                                                 "one cluster",
+                                                 "a mirror",
+                                                 "shards",
+                                                 "no faults",
+                                                 "raftkv-etcd",
+                                                 "a conversion",
+                                                 "full disks",
+                                                 [LAYOUT_NARROW] = "narrow links"};
     struct plan *plan = &world.plan;
     struct prng chance = random_stream("plan", 0), *p = &chance;
     plan->layout = draw_layout(p);
@@ -203,6 +209,8 @@ void plan_draw(void)
         make_etcd(p, plan);
     if (plan->layout == LAYOUT_SPACE)
         make_space(p, plan);
+    if (plan->layout == LAYOUT_NARROW)
+        narrow_plan(p, plan);
     draw_healing(plan);
     limits_draw(plan);
     tell("plan", "%s: %u x %u nodes, format %u%s%s%s, %u clients, %u watchers, %" PRIu64 " s",
@@ -221,7 +229,8 @@ void plan_draw(void)
 
 bool plan_has_model(void)
 {
-    return world.plan.layout != LAYOUT_SPACE && !world.rolled_back;
+    return world.plan.layout != LAYOUT_SPACE && world.plan.layout != LAYOUT_NARROW &&
+           !world.rolled_back;
 }
 
 bool plan_has_damage(const struct plan *plan)

@@ -33,6 +33,12 @@ struct os_options {
     bool power_fails;       /* os_power_loss may be called, so unsynced writes must be recorded */
 };
 
+/* A link with a limited rate in one direction. A packet waits behind all earlier ones, for up to about `queue_us`. */
+struct os_link {
+    uint64_t bytes_a_second, queue_us;
+    uint64_t carried; /* the bytes that have entered its queue */
+};
+
 /* A fault is a time until which it lasts. The supervisor may set each field but the first four at any time. */
 struct os_host {
     unsigned number; /* its address is 10.0.0.NUMBER */
@@ -41,8 +47,10 @@ struct os_host {
     int32_t rate_ppm;      /* how much faster its clocks run; set both before the first process */
     int64_t wall_shift_ms;
     uint64_t cut_until[OS_HOSTS_MAX]; /* packets to that host wait, as TCP would repeat them */
-    uint64_t stall_until;             /* syncs wait */
-    uint64_t slow_until;              /* syncs take up to `slow_us` longer */
+    struct os_link
+        *links[OS_HOSTS_MAX]; /* to that host, or NULL; each may be set once, and be shared */
+    uint64_t stall_until;     /* syncs wait */
+    uint64_t slow_until;      /* syncs take up to `slow_us` longer */
     uint32_t slow_us;
     uint64_t full_until; /* see os_disk_limit */
     uint64_t disk_bytes;
@@ -117,6 +125,10 @@ const struct os_usage *os_usage(const struct os_process *p);
 
 /* Resets each of the process's connections with a chance of one in `odds`. */
 void os_reset_connections(const struct os_process *p, unsigned odds);
+
+/* ---- links.c ---- */
+
+struct os_link *os_link_new(uint64_t bytes_a_second, uint64_t queue_us); /* for the supervisor */
 
 /* ---- disk_space.c ---- */
 

@@ -99,7 +99,20 @@ struct timespec;
 uint64_t clock_deadline(const struct timespec *at);
 uint64_t clock_after(uint64_t own_us); /* the same for a duration on its clock */
 
+/* ---- links.c ---- */
+struct link_sender {
+    TAILQ_ENTRY(link_sender) turn;
+    bool waits;
+};
+
+void link_offer(struct os_link *link, struct link_sender *sender); /* it has something to send */
+void link_carry(struct os_link *link, size_t bytes); /* puts a packet into its queue */
+/* Returns when a packet without data that is sent at that time leaves, as far as that is known now. */
+uint64_t link_free_at(const struct os_host *from, const struct os_host *to, uint64_t at);
+
 /* ---- sockets.c ---- */
+/* Gives the link a packet of at most that size, if there is one. Returns whether more are waiting. */
+bool socket_transmit(struct link_sender *sender, struct os_link *link, size_t most_bytes);
 /* Returns the earliest time at which poll reports something, as far as that is known now, and sets `revents` to what
  * it reports at present. With `wait`, the calling thread is woken if that time becomes earlier. */
 uint64_t socket_ready_at(int fd, short events, short *revents, bool wait);

@@ -1,14 +1,17 @@
 /*
  * TCP connections between hosts, and event descriptors. A write puts a segment into the peer's queue at once, with
- * the time at which it arrives, so the network needs no thread of its own.
+ * the time at which it arrives, unless it must first wait for a link with a limited rate (links.c).
  */
 #include <errno.h>
+#include <linux/sockios.h>
 #include <linux/tcp.h>
 #include <netinet/in.h>
 #include <poll.h>
+#include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/eventfd.h>
+#include <sys/ioctl.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -23,8 +26,16 @@ struct segment {
     uint8_t data[];
 };
 
+/* A segment that has been sent, until its sender learns that it has arrived. */
+struct flight {
+    STAILQ_ENTRY(flight) link;
+    uint64_t acknowledged_at, round_trip_us;
+    size_t len;
+};
+
 /* The two ends of a connection point to each other, so neither is ever freed. */
 struct socket {
+    struct link_sender sender; /* must be the first field */
     struct os_process *process;
     struct os_host *host, *remote;
     struct os_thread *waiter;
@@ -34,10 +45,12 @@ struct socket {
     int error; /* reported from `error_at` on */
     /* These are OS_NEVER until they are known. An event descriptor uses `ended_at` for its signal. */
     uint64_t open_at, ended_at, error_at;
-    uint64_t last_at; /* of the latest segment, which no later one overtakes */
-    STAILQ_HEAD(, segment) input;
-    size_t queued;
-    uint64_t transferred;
+    uint64_t last_at;                     /* of the latest segment, which no later one overtakes */
+    STAILQ_HEAD(, segment) input, output; /* the output waits for a link */
+    size_t queued;                        /* the input, and the peer's output */
+    STAILQ_HEAD(, flight) flights;
+    uint64_t written, transmitted, acknowledged, read;        /* bytes so far */
+    uint64_t acknowledged_at, read_arrived_at, round_trip_us; /* of the latest of them */
     STAILQ_HEAD(, socket) backlog;
     STAILQ_ENTRY(socket) backlog_link;
 };
@@ -52,6 +65,8 @@ static struct socket *socket_new(struct os_process *p)
     s->host = p->command.host;
     s->open_at = s->ended_at = s->error_at = OS_NEVER;
     STAILQ_INIT(&s->input);
+    STAILQ_INIT(&s->output);
+    STAILQ_INIT(&s->flights);
     STAILQ_INIT(&s->backlog);
     return s;
 }
@@ -94,6 +109,7 @@ static uint64_t arrival(const struct os_host *from, const struct os_host *to, ui
 {
     const struct os_options *o = &os.options;
     uint64_t cut_until = from->cut_until[to->number];
+    sent = link_free_at(from, to, sent);
     if (sent < cut_until)
         sent = cut_until + os_draw(os_earlier(cut_until - sent, REPEAT_US));
     return sent + o->latency_us / 2 + os_draw(o->latency_us) +
@@ -117,9 +133,81 @@ static void fail_at(struct socket *s, int error, uint64_t at)
     thread_wake(s->waiter, at);
 }
 
+static void note_acknowledgements(struct socket *s, uint64_t until)
+{
+    for (struct flight *f; (f = STAILQ_FIRST(&s->flights)) != NULL && f->acknowledged_at <= until;
+         free(f)) {
+        STAILQ_REMOVE_HEAD(&s->flights, link);
+        s->acknowledged += f->len;
+        s->acknowledged_at = os_later(s->acknowledged_at, f->acknowledged_at);
+        s->round_trip_us = f->round_trip_us;
+    }
+}
+
+/* TCP does not measure the round trip of a packet that it has repeated, so a cut does not count for that. */
+static void expect_acknowledgement(struct socket *s, const struct segment *g)
+{
+    const uint64_t back_us =
+        link_free_at(s->remote, s->host, os.now) - os.now + os.options.latency_us;
+    struct flight *f = os_alloc(sizeof(*f));
+    f->len = g->len;
+    f->acknowledged_at = os_later(g->at, s->remote->cut_until[s->host->number]) + back_us;
+    f->round_trip_us =
+        link_free_at(s->host, s->remote, os.now) - os.now + os.options.latency_us + back_us;
+    note_acknowledgements(s, os.now);
+    STAILQ_INSERT_TAIL(&s->flights, f, link);
+    s->transmitted += g->len;
+}
+
+static struct segment *segment_new(const uint8_t *data, size_t len)
+{
+    struct segment *g = os_alloc(sizeof(*g) + len);
+    g->len = len;
+    memcpy(g->data, data, len);
+    return g;
+}
+
+static void deliver(struct socket *s, struct segment *g)
+{
+    g->at = next_arrival(s);
+    STAILQ_INSERT_TAIL(&s->peer->input, g, link);
+    expect_acknowledgement(s, g);
+}
+
+static void drop_output(struct socket *s)
+{
+    for (struct segment *g; (g = STAILQ_FIRST(&s->output)) != NULL; free(g))
+        STAILQ_REMOVE_HEAD(&s->output, link);
+}
+
+/* As in a kernel, a socket that has been closed in order still sends what it has taken. */
+bool socket_transmit(struct link_sender *sender, struct os_link *link, size_t most_bytes)
+{
+    struct socket *s = (struct socket *)sender;
+    if (s->peer->closed && !STAILQ_EMPTY(&s->output))
+        fail_at(s, ECONNRESET, arrival(s->remote, s->host, next_arrival(s)));
+    if (s->peer->closed || s->error_at <= os.now)
+        drop_output(s);
+    if (STAILQ_EMPTY(&s->output))
+        return false;
+    for (struct segment *g; most_bytes > 0 && (g = STAILQ_FIRST(&s->output)) != NULL;) {
+        const size_t len = os_earlier(g->len - g->taken, most_bytes);
+        most_bytes -= len;
+        link_carry(link, len);
+        deliver(s, segment_new(g->data + g->taken, len));
+        if ((g->taken += len) == g->len) {
+            STAILQ_REMOVE_HEAD(&s->output, link);
+            free(g);
+        }
+    }
+    if (s->shut && STAILQ_EMPTY(&s->output))
+        s->peer->ended_at = next_arrival(s);
+    return !STAILQ_EMPTY(&s->output);
+}
+
 static void shut(struct socket *s)
 {
-    if (s->peer && !s->shut)
+    if (s->peer && !s->shut && STAILQ_EMPTY(&s->output))
         s->peer->ended_at = next_arrival(s);
     s->shut = true;
 }
@@ -133,6 +221,9 @@ static void release(struct socket *s)
         fail_at(s->peer, ECONNRESET, arrival(s->host, s->remote, first->at));
     if (!s->lingers_not && !(first && first->at <= os.now))
         shut(s);
+    else
+        drop_output(s);
+    note_acknowledgements(s, OS_NEVER);
     s->closed = true;
     s->waiter = NULL;
     for (struct segment *g; (g = STAILQ_FIRST(&s->input)) != NULL; free(g))
@@ -266,12 +357,15 @@ static size_t room(const struct socket *s)
 
 static void send_segment(struct socket *s, const uint8_t *data, size_t len)
 {
-    struct segment *g = os_alloc(sizeof(*g) + len);
-    g->at = next_arrival(s);
-    g->len = len;
-    memcpy(g->data, data, len);
-    STAILQ_INSERT_TAIL(&s->peer->input, g, link);
+    struct segment *g = segment_new(data, len);
+    struct os_link *narrow = s->host->links[s->remote->number];
     s->peer->queued += len;
+    if (!narrow) {
+        deliver(s, g);
+        return;
+    }
+    STAILQ_INSERT_TAIL(&s->output, g, link);
+    link_offer(narrow, &s->sender);
 }
 
 REPLACE(ssize_t, send, int fd, const void *data, size_t len, int flags UNUSED)
@@ -283,7 +377,7 @@ REPLACE(ssize_t, send, int fd, const void *data, size_t len, int flags UNUSED)
         return failure(EAGAIN);
     len = os_earlier(len, room(s));
     s->process->usage.sends++;
-    s->transferred += len;
+    s->written += len;
     trace_add(len);
     size_t first = len > 1 && os_draw(99) < os.options.split_percent ? 1 + os_draw(len - 2) : 0;
     if (s->peer->closed) {
@@ -320,6 +414,7 @@ REPLACE(ssize_t, recv, int fd, void *out, size_t size, int flags)
         next = STAILQ_NEXT(g, link);
         memcpy((uint8_t *)out + len, g->data + g->taken, part);
         len += part;
+        s->read_arrived_at = g->at;
         if (!(flags & MSG_PEEK) && (g->taken += part) == g->len) {
             STAILQ_REMOVE_HEAD(&s->input, link);
             free(g);
@@ -332,7 +427,7 @@ REPLACE(ssize_t, recv, int fd, void *out, size_t size, int flags)
     if (s->queued == os.options.socket_bytes)
         thread_wake(s->peer->waiter, os.now);
     s->queued -= len;
-    s->transferred += len;
+    s->read += len;
     return (ssize_t)len;
 }
 
@@ -399,14 +494,48 @@ REPLACE(int, setsockopt, int fd, int level, int option, const void *value UNUSED
     return 0;
 }
 
+static void describe(struct socket *s, struct tcp_info *info)
+{
+    uint64_t received = s->read, received_at = s->read_arrived_at;
+    for (const struct segment *g = STAILQ_FIRST(&s->input); g && g->at <= os.now;
+         g = STAILQ_NEXT(g, link)) {
+        received += g->len - g->taken;
+        received_at = g->at;
+    }
+    note_acknowledgements(s, os.now);
+    info->tcpi_bytes_acked = s->acknowledged;
+    info->tcpi_bytes_received = received;
+    info->tcpi_last_ack_recv = (uint32_t)((os.now - s->acknowledged_at) / OS_MS);
+    info->tcpi_last_data_recv = (uint32_t)((os.now - received_at) / OS_MS);
+    info->tcpi_rtt = (uint32_t)s->round_trip_us;
+    info->tcpi_unacked = s->transmitted > s->acknowledged;
+    info->tcpi_notsent_bytes = (uint32_t)(s->written - s->transmitted);
+}
+
 REPLACE(int, getsockopt, int fd, int level, int option, void *out, socklen_t *len)
 {
-    const struct socket *s = socket_of(fd);
+    struct socket *s = socket_of(fd);
     memset(out, 0, *len);
     if (level == SOL_SOCKET && option == SO_ERROR && s->error_at <= os.now)
         *(int *)out = s->error;
     if (level == IPPROTO_TCP && option == TCP_INFO)
-        ((struct tcp_info *)out)->tcpi_bytes_acked = s->transferred;
+        describe(s, out);
+    return 0;
+}
+
+WRAP(int, ioctl, int fd, unsigned long request, ...)
+{
+    va_list ap;
+    va_start(ap, request);
+    int *out = va_arg(ap, int *);
+    va_end(ap);
+    if (!os.current || fd < OS_FIRST_FD)
+        return real_ioctl(fd, request, out);
+    struct socket *s = socket_of(fd);
+    if (s->closed || request != SIOCOUTQ)
+        return failure(s->closed ? EBADF : ENOTTY);
+    note_acknowledgements(s, os.now);
+    *out = (int)(s->written - s->acknowledged);
     return 0;
 }
 

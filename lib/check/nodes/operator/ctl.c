@@ -55,10 +55,15 @@ struct os_process *start_program(struct os_command command, const char *command_
     return os_spawn(&command);
 }
 
-int run_program(struct os_program *program, const char *command_line)
+struct os_host *operator_host(void)
 {
     static struct os_host *host;
-    host = host ? host : os_host_new("operator");
+    return host = host ? host : os_host_new("operator");
+}
+
+int run_program(struct os_program *program, const char *command_line)
+{
+    struct os_host *host = operator_host();
     buf_clear(&output);
     last_error = "";
     tell("operator", "$ %s", command_line);

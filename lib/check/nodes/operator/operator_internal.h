@@ -48,6 +48,7 @@ bool etcd_maintenance_meets_damage(const struct call *call); /* etcd_maintenance
 /* The text is split at spaces. These return the exit status, or OS_KILLED if the command has taken too long. */
 int ctl(const char *endpoints, const char *format, ...) __attribute__((format(printf, 2, 3)));
 int run_program(struct os_program *program, const char *command_line);
+struct os_host *operator_host(void); /* on which those two run */
 struct os_process *start_program(struct os_command command, const char *command_line);
 /* Repeats a command until it succeeds, or ends with the status `also`. */
 void ctl_insist(int also, const char *endpoints, const char *format, ...)
