@@ -508,6 +508,9 @@ static void describe(struct wire *w, CURLcode code)
     else if (w->silent && w->reply->sends > 0 && w->request->silence_ms < w->request->timeout_ms)
         snprintf(w->detail, sizeof(w->detail), "no reply: the connection was silent for %u ms",
                  w->request->silence_ms);
+    else if (w->silent && w->request->follows_progress && w->body.len > 0)
+        snprintf(w->detail, sizeof(w->detail),
+                 "the reply stopped, or came at less than 1 kB/s, after %zu bytes", w->body.len);
     else if (code == CURLE_OPERATION_TIMEDOUT && w->reply->sends > 0)
         snprintf(w->detail, sizeof(w->detail), "no reply within %u ms", w->request->timeout_ms);
     else if (w->detail[0] == '\0')

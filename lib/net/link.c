@@ -215,6 +215,11 @@ bool link_sent(const struct link_call *call)
     return http_client_sent(call->pending);
 }
 
+size_t link_received(const struct link_call *call)
+{
+    return http_client_received(call->pending);
+}
+
 void link_shorten(struct link_call *call, uint64_t until_us)
 {
     http_client_until(call->pending, until_us);

@@ -92,9 +92,10 @@ struct link_call {
  * `path`, and its address is malformed. */
 void link_send(struct link link, struct link_call *call, const struct link_request *request,
                link_ended *ended, void *argument);
-/* These two need a call in flight. The first returns whether a part of it may have been sent. The
- * second makes it end at `until_us` at the latest, but never runs the callback itself. */
+/* These need a call in flight. They return whether a part of it may have been sent, and how much of the reply has come. The
+ * third makes it end at `until_us` at the latest, but never runs the callback itself. */
 bool link_sent(const struct link_call *call);
+size_t link_received(const struct link_call *call);
 void link_shorten(struct link_call *call, uint64_t until_us);
 
 /* Returns a header of an answer, or NULL. */

@@ -31,6 +31,10 @@ enum {
     /* A link is narrow if a transfer takes longer than both of these. */
     NARROW_US = 200000,
     NARROW_US_A_BYTE = 4,
+    /* It is narrow too, for a period, if the round trip exceeds the shortest of the last period by this much. */
+    NARROW_QUEUE_US = 100000,
+    NARROW_PERIOD_US = 10000000,
+    NARROW_IN_FLIGHT = 4,  /* each further one would need a connection, and with TLS a handshake */
     NARROW_HEARTBEATS = 3, /* those of one election timeout on such a link */
     WARM_US = LIMIT_HTTP_CLIENT_IDLE_S * 1000000 / 3,
 };
@@ -47,6 +51,8 @@ struct peer {
     uint64_t heartbeat_us; /* when the last one was due to be sent, and its term */
     raft_term heartbeat_term;
     uint64_t narrow_until_us, next_heartbeat_us; /* the latter applies only until the former */
+    uint64_t quickest_us[2],
+        period_end_us; /* the times of heartbeats, in this period and in the last; 0: none */
     enum http_trouble trouble;
     bool
         reads_binary; /* it has said so, and no exchange has failed since, as at a restart with another release */
@@ -140,7 +146,8 @@ void peer_transport_note_transfer(struct peer_transport *t, raft_id peer, uint64
 {
     struct peer *p = find_peer(t, peer);
     if (p && took_us > MAX(NARROW_US, bytes * NARROW_US_A_BYTE))
-        p->narrow_until_us = loop_now_us(t->loop) + t->timeout_ms * UINT64_C(1000);
+        p->narrow_until_us =
+            MAX(p->narrow_until_us, loop_now_us(t->loop) + t->timeout_ms * UINT64_C(1000));
 }
 
 static void examine_appends(struct peer_transport *t, struct peer *p)
@@ -192,6 +199,24 @@ static void report(struct peer_transport *t, const struct peer_request_info *ask
         t->events.failed(t->events.self, asked, code, refusal);
 }
 
+/* Heartbeats alone can fill a narrow link. The kernel's round trip tells their queue from a pause of the peer. A link that has
+ * merely become longer counts as narrow for two periods at most. */
+static void note_heartbeat_time(const struct sending *s, uint64_t now_us)
+{
+    struct peer *p = s->peer;
+    const uint64_t took_us = now_us - s->began_us + 1;
+    if (now_us >= p->period_end_us) {
+        p->quickest_us[1] = p->quickest_us[0] ? p->quickest_us[0] : took_us;
+        p->quickest_us[0] = took_us;
+        p->period_end_us = now_us + NARROW_PERIOD_US;
+    }
+    p->quickest_us[0] = MIN(p->quickest_us[0], took_us);
+    const uint64_t late_us = MIN(p->quickest_us[0], p->quickest_us[1]) + NARROW_QUEUE_US;
+    if (took_us > late_us && now_us >= p->narrow_until_us &&
+        http_client_round_trip_us(s->call) > late_us)
+        p->narrow_until_us = now_us + NARROW_PERIOD_US;
+}
+
 static void on_reply(struct sending *s, const struct http_result *result)
 {
     struct peer_transport *t = s->transport;
@@ -211,8 +236,10 @@ static void on_reply(struct sending *s, const struct http_result *result)
     m.free.known = writes && deletes && opt_parse_uint(writes, &m.free.writes) == 0 &&
                    opt_parse_uint(deletes, &m.free.deletes) == 0;
     m.message.may_lag = http_result_header(result, PEER_IDLE_HEADER) != NULL;
-    if (s->asked.type == RAFT_HEARTBEAT)
+    if (s->asked.type == RAFT_HEARTBEAT) {
+        note_heartbeat_time(s, loop_now_us(t->loop));
         s->peer->reads_binary = http_result_header(result, PEER_BINARY_HEADER) != NULL;
+    }
     if (s->asked.type == RAFT_HEARTBEAT && http_result_header(result, PEER_ARRIVING_HEADER))
         prolong_appends(s->peer, loop_now_us(t->loop) + t->timeout_ms * UINT64_C(1000));
     m.zone = http_result_header(result, PEER_ZONE_HEADER);
@@ -301,7 +328,8 @@ static bool heartbeat_is_due(struct peer_transport *t, struct peer *p, const str
         hist_record(&t->heartbeat_gaps, m->sent_us - p->heartbeat_us);
     p->heartbeat_us = m->sent_us;
     p->heartbeat_term = m->term;
-    if (same_term && now_us < MIN(p->narrow_until_us, p->next_heartbeat_us))
+    if (same_term && now_us < p->narrow_until_us &&
+        (now_us < p->next_heartbeat_us || p->others >= NARROW_IN_FLIGHT))
         return false;
     p->next_heartbeat_us = now_us + t->election_ms * UINT64_C(1000) / NARROW_HEARTBEATS;
     return true;

@@ -11,6 +11,7 @@
 
 enum {
     ADMISSION_DELAY_US = 250000,
+    FIRST_WINDOWS = 32,    /* the first window, in smallest ones */
     PROPOSAL_PARTS = 16,   /* of one that fills the window */
     PACE_BUFFER_SHARE = 4, /* the pace applies in the last 1/N of the write buffer */
     PACE_STEPS = 400,      /* writes may be ahead of the pace by backpressure_us / N */
@@ -26,15 +27,17 @@ enum {
     SYNC_SAMPLE_WINDOWS = 256, /* a sync with more in flight may be slow because of its size */
 };
 
-struct flow_rules replica_flow_rules(const struct replica *replica, uint64_t delay_us)
+struct flow_rules replica_flow_rules(const struct replica *replica, uint64_t first_windows,
+                                     uint64_t delay_us)
 {
-    return (struct flow_rules){replica->options.window_min_bytes, delay_us,
+    return (struct flow_rules){replica->options.window_min_bytes,
+                               first_windows * replica->options.window_min_bytes, delay_us,
                                replica->admission.sync_us};
 }
 
 static struct flow_rules log_rules(const struct replica *replica)
 {
-    return replica_flow_rules(replica, ADMISSION_DELAY_US);
+    return replica_flow_rules(replica, FIRST_WINDOWS, ADMISSION_DELAY_US);
 }
 
 /* ---- measuring ---- */

@@ -4,7 +4,6 @@
 #include <sys/param.h>
 
 enum {
-    FIRST_WINDOWS = 32, /* the first window, in smallest ones */
     /* A link may have changed after so long, so a larger window than the first must be earned again. */
     CONFIRMED_US = 5000000,
     /* A window that is always full hides that the round trip has become shorter. After so long, it is drained to 1/N. */
@@ -15,7 +14,7 @@ enum {
 
 uint64_t flow_window_size(const struct flow_window *w, struct flow_rules rules, uint64_t now_us)
 {
-    const uint64_t first = FIRST_WINDOWS * rules.min_bytes;
+    const uint64_t first = rules.first_bytes;
     if (rules.min_bytes == 0)
         return UINT64_MAX;
     if (w->bytes == 0)

@@ -14,7 +14,8 @@
 enum { FLOW_WINDOW_MIN_BYTES = 8 << 10 }; /* of a real node */
 
 struct flow_rules {
-    uint64_t min_bytes; /* the smallest window; the first is 32 times as large. 0 means no limit */
+    uint64_t min_bytes;   /* the smallest window; 0 means no limit */
+    uint64_t first_bytes; /* the window before anything has been measured */
     uint64_t delay_us;
     uint64_t round_trip_us; /* a lower bound that is known from elsewhere, or 0 */
 };

@@ -23,7 +23,9 @@ enum {
     REPLICA_TRY_BYTES = 64 << 10,
     REPLICA_RETRY_US_A_BYTE = 1,      /* the pause after such a peer has refused an append */
     REPLICA_WINDOW_DELAY_US = 100000, /* how long appends may queue on the link */
-    REPLICA_WINDOW_SLICES = 4,        /* so that one travels while another is stored */
+    REPLICA_FIRST_WINDOWS =
+        2, /* in smallest ones; several appends at once would overrun a narrow link */
+    REPLICA_WINDOW_SLICES = 4, /* so that one travels while another is stored */
 };
 
 static void slice_drop(struct replica_peer *p)
@@ -151,7 +153,7 @@ static uint64_t append_bytes_max(const struct replica *replica, const struct rep
 
 static struct flow_rules window_rules(const struct replica *replica)
 {
-    return replica_flow_rules(replica, REPLICA_WINDOW_DELAY_US);
+    return replica_flow_rules(replica, REPLICA_FIRST_WINDOWS, REPLICA_WINDOW_DELAY_US);
 }
 
 /* The window counts entries as they travel, that is, after compression. */

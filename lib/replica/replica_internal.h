@@ -466,7 +466,8 @@ void replica_writes_superseded(struct replica *replica, raft_index up_to);
 /* admission.c */
 /* Returns true if the last quarter of the write buffer is in use. */
 bool replica_write_buffer_nearly_full(const struct replica *replica);
-struct flow_rules replica_flow_rules(const struct replica *replica, uint64_t delay_us);
+struct flow_rules replica_flow_rules(const struct replica *replica, uint64_t first_windows,
+                                     uint64_t delay_us);
 void replica_admission_reset(struct replica *replica); /* leadership has begun or ended */
 void replica_admission_synced(struct replica *replica, uint64_t took_us);
 /* Charges a write to the allowance of backpressure. */

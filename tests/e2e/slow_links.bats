@@ -163,6 +163,20 @@ quiet_beside_noise() { # NOISY_NODE QUIET_NODE SECONDS TIMEOUT
 }
 
 # bats test_tags=full
+@test "a dump gets smaller pages from a shard behind a narrow link" {
+    start_narrow_site b 1
+    start_site a 1
+    wait_ready
+    head -c 20000 /dev/urandom >value
+    curl -fsS -o /dev/null -X PUT --data-binary @value "$(url_of a1)/kv/m[1-40]"
+    at a shard move --start m --yes --to "$narrow_urls" --wait 60s
+    at a dump >quick
+    limit_rate 100000
+    at a dump | cmp - quick
+    assert_equal "$(wc -l <quick)" 40
+}
+
+# bats test_tags=full
 @test "two damaged members are repaired in turn over a narrow link" {
     start_narrow_site a 3 --election-timeout 2s
     local leader name damaged

@@ -6,7 +6,7 @@
 #define SECOND (1000 * MS)
 enum { FLIGHTS = 1 << 16 };
 
-static const struct flow_rules rules = {FLOW_WINDOW_MIN_BYTES, 100 * MS, 0};
+static const struct flow_rules rules = {FLOW_WINDOW_MIN_BYTES, 256 << 10, 100 * MS, 0};
 
 struct link {
     uint64_t rate, round_trip_us, flight_bytes;

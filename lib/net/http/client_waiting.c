@@ -108,10 +108,24 @@ void http_client_prolong(struct http_pending *call, uint64_t until_us)
         call->until_us = MAX(call->until_us, MIN(until_us, call->limit_us));
 }
 
+static struct transfer_sample sample_of(const struct http_pending *call)
+{
+    return transfer_sample_of(call->direct ? direct_socket(call) : call->fd);
+}
+
+uint64_t http_client_round_trip_us(const struct http_pending *call)
+{
+    return sample_of(call).round_trip_us;
+}
+
+size_t http_client_received(const struct http_pending *call)
+{
+    return call->reply.len;
+}
+
 bool http_client_delivers(struct http_pending *call, uint64_t *deadline_us)
 {
-    const struct transfer_sample sample =
-        transfer_sample_of(call->direct ? direct_socket(call) : call->fd);
+    const struct transfer_sample sample = sample_of(call);
     const bool moved = call->sendings > 0 &&
                        transfer_note(&call->transfer, &sample, loop_now_us(call->client->loop));
     http_client_prolong(call, *deadline_us = call->transfer.deadline_us);

@@ -42,6 +42,7 @@ struct shard_peer {
     struct shards *shards;
     struct digest id;          /* 0: the place is free */
     struct link_choice choice; /* among its URLs */
+    uint64_t page_bytes;       /* the limit on pages of scans that its link needs, or 0 */
     /* The rest matters only on the leader. */
     bool asking;
     enum shard_step_kind got; /* the kind of data in its last reply */

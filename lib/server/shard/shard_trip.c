@@ -17,7 +17,10 @@ enum {
     CONNECT_MS = 1000,
     PAUSE_MIN_US = 2000,
     PAUSE_MAX_US = 32000,
-    LOOK_US = 200000,      /* between two checks whether the client of a waiting lock has gone */
+    LOOK_US = 200000, /* between two checks whether the client of a waiting lock has gone */
+    PAGE_SHARE =
+        3, /* a page that is still arriving after 1/N of the time is asked for again, smaller */
+    PAGE_MIN_BYTES = 4 << 10,
     REPLY_MARGIN_MS = 200, /* the owner's own timeout is to arrive before the request's */
 };
 
@@ -36,6 +39,9 @@ struct trip {
     uint64_t pause_us;
     uint32_t failures; /* of the target's members, in a row */
     struct link_call post;
+    uint64_t
+        page_due_us; /* when the page that was asked for should have come; 0 for other requests */
+    bool page_cut;   /* one attempt has been abandoned for a smaller page */
     /* The owner of the last attempt, or a later one of which that has told. */
     struct digest target;
     kv_version epoch;
@@ -178,6 +184,9 @@ static void take_reply(struct trip *t, const struct decoded_response *d)
         (e->code == ERR_MOVING || e->code == ERR_WRONG_SHARD || guard_is_refusal(e->code)))
         link_give_up(&peer->choice, t->url);
     t->failures = 0;
+    if (peer && !e && !t->page_cut && clock_now_us() < t->page_due_us)
+        peer->page_bytes =
+            peer->page_bytes < API_PAGE_BYTES ? peer->page_bytes + peer->page_bytes / 8 : 0;
     if (e)
         snprintf(t->delay, sizeof(t->delay), "%s", e->code == ERR_MOVING ? e->message : "");
     take_response(t, &d->response);
@@ -282,16 +291,25 @@ static void post(struct trip *t, const struct api_request *q, struct buf *body, 
     h->forwarded++;
     if (q->op == API_LOCK)
         schedule(t, now_us + LOOK_US);
+    t->page_due_us = q->op == API_SCAN ? now_us + q->timeout_ms * 1000 / PAGE_SHARE : 0;
+    if (t->page_due_us != 0 && !t->page_cut)
+        schedule(t, t->page_due_us);
     link_send(h->link, &t->post, &request, replied, t); /* this may end the trip */
 }
 
 /* A request that cannot be encoded has invalid arguments, which any shard can describe. */
 static void send_away(struct trip *t, uint64_t now_us)
 {
-    const struct api_request q = remainder_of(t, now_us);
+    struct api_request q = remainder_of(t, now_us);
     struct shards *h = t->shards;
+    const struct shard_peer *peer =
+        q.op == API_SCAN && !q.scan.digest && !t->plan.to_leader ? shards_peer(h, t->target) : NULL;
     struct buf body;
     struct err err;
+    if (peer && peer->page_bytes > 0 &&
+        peer->page_bytes < (q.scan.max_bytes ? q.scan.max_bytes : API_PAGE_BYTES) &&
+        q.scan.max_bytes <= API_PAGE_BYTES)
+        q.scan.max_bytes = peer->page_bytes;
     buf_init(&body, LIMIT_ENTRY_BYTES);
     if (link_open(&h->link, h->server->loop, CONNECTIONS, CONNECT_MS, TLS_LANE_MEMBER, &err) != 0)
         fail(t, ERR_INTERNAL, err.text);
@@ -359,6 +377,19 @@ static void look_at(struct trip *t, uint64_t now_us)
     }
 }
 
+/* The client hears nothing while its page crosses the link between the shards, so the page must fit into its timeout. */
+static void shrink_page(struct trip *t, uint64_t now_us)
+{
+    struct shard_peer *peer = t->plan.to_leader ? NULL : shards_peer(t->shards, t->target);
+    const size_t received = link_received(&t->post);
+    t->due_us = UINT64_MAX;
+    if (!peer || received == 0)
+        return;
+    peer->page_bytes = received / 2 > PAGE_MIN_BYTES ? received / 2 : PAGE_MIN_BYTES;
+    t->page_cut = true;
+    link_shorten(&t->post, now_us);
+}
+
 /* An attempt ends only its own trip, and new ones are appended. */
 void trips_run(void *shards)
 {
@@ -369,8 +400,10 @@ void trips_run(void *shards)
         next = TAILQ_NEXT(t, link);
         if (t->due_us > now_us)
             schedule(t, t->due_us);
+        else if (!t->post.pending)
+            attempt(t, now_us);
         else
-            (t->post.pending ? look_at : attempt)(t, now_us);
+            (t->page_due_us != 0 ? shrink_page : look_at)(t, now_us);
     }
 }
 

@@ -21,7 +21,8 @@ enum {
     SCAN_WINDOW_MAX = 128,
     APPLY_US = 25000,
     POLL_US = 5000,
-    RELEASE_US = 5000,         /* the time that released writes may take in one loop iteration */
+    RELEASE_US = 5000, /* the time that released writes may take in one loop iteration */
+    FORWARD_FIRST_BYTES = 256 << 10,
     FORWARD_DELAY_US = 500000, /* longer than the leader's, so that its log stays full */
     /* A forwarded write occupies one of its member's few connections, and this node does not learn when its
      * client leaves. Only this many of the kind TURN_LARGE may therefore wait. */
@@ -60,7 +61,8 @@ struct turns {
     raft_index abandoned_index;
 };
 
-static const struct flow_rules forward_rules = {FLOW_WINDOW_MIN_BYTES, FORWARD_DELAY_US, 0};
+static const struct flow_rules forward_rules = {FLOW_WINDOW_MIN_BYTES, FORWARD_FIRST_BYTES,
+                                                FORWARD_DELAY_US, 0};
 
 static int compare_waiters(const struct waiter *a, const struct waiter *b)
 {
