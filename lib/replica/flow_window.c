@@ -9,6 +9,8 @@ enum {
     /* A window that is always full hides that the round trip has become shorter. After so long, it is drained to 1/N. */
     FULL_US = 2000000,
     DRAINED_SHARE = 4,
+    /* A shaper lets a first burst pass at any speed, so a flight justifies at most so many times the bytes that it has seen. */
+    GROWTH_MAX = 4,
     WINDOW_MAX = 1 << 30,
 };
 
@@ -81,8 +83,8 @@ void flow_window_end(struct flow_window *w, struct flow_rules rules, const struc
     }
     const uint64_t wanted_us = 2 * MAX(w->round_trip_us, rules.round_trip_us) + rules.delay_us;
     const uint64_t moved = MIN(w->delivered - MIN(f->delivered, w->delivered), WINDOW_MAX);
-    const uint64_t fitting =
-        MAX(MIN(moved * wanted_us / interval_us(f, took_us), WINDOW_MAX), rules.min_bytes);
+    const uint64_t by_rate = moved * wanted_us / interval_us(f, took_us);
+    const uint64_t fitting = MAX(MIN(by_rate, GROWTH_MAX * moved), rules.min_bytes);
     const uint64_t size = flow_window_size(w, rules, now_us);
     /* A flight that was on time may have had too little to carry, so it never shrinks the window. */
     w->bytes = took_us > wanted_us ? MIN(fitting, size) : MAX(fitting, size);

@@ -169,6 +169,7 @@ void inner_call_init(struct inner_call *inner, struct server *s, struct api_call
                     .timeout_ms = q->timeout_ms,
                     .caller = {.member = q->caller.member,
                                .for_shard = q->caller.shard || q->caller.for_shard,
+                               .connection = q->caller.connection,
                                .who = q->caller.who},
                     .redirect = q->redirect,
                     .timings = q->timings,

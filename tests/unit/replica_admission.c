@@ -76,7 +76,7 @@ static void log_holds_what_commits_soon(void)
     CHECK(admission(r).window_full); /* before it is proposed */
     hold_links(r, false);
     rig_settle(r);
-    CHECK(!admission(r).window_full && admission(r).window_bytes > LARGE);
+    CHECK(!admission(r).window_full && admission(r).window_bytes > LARGE / 2);
     rig_free(r);
 }
 

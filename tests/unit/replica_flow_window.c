@@ -151,6 +151,14 @@ static void flights_that_end_together(void)
     }
 }
 
+static void one_quick_flight_proves_little(void)
+{
+    struct flow_window w = {0};
+    const struct flow_flight f = flow_window_begin(&w, rules, 100000, SECOND);
+    flow_window_end(&w, rules, &f, true, SECOND + MS);
+    CHECK_EQ(flow_window_size(&w, rules, SECOND), 400000);
+}
+
 static void failure_delivers_nothing(void)
 {
     struct flow_window w = {0};
@@ -170,6 +178,7 @@ static const struct test_case cases[] = {
     {"one pause is not taken for the round trip", one_pause_is_no_round_trip},
     {"a large window must be earned again after some seconds", large_window_is_earned_again},
     {"flights that end together do not feign a fast link", flights_that_end_together},
+    {"one quick flight does not open the window wide", one_quick_flight_proves_little},
     {"a failed flight delivers nothing", failure_delivers_nothing},
 };
 CASES_MAIN(cases)
