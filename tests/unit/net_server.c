@@ -695,9 +695,17 @@ static void client_steady(void)
     int fd = http_dial(f.port), small = 64 << 10;
     struct pollfd p = {.fd = fd, .events = POLLIN};
     http_say(fd, "PUT /bare HTTP/1.1\r\nHost: a\r\nContent-Length: 2097152\r\n\r\n");
-    for (int i = 0; i < 16 && poll(&p, 1, 150) == 0; i++)
+    const int of_member = http_dial(f.port);
+    http_say(of_member, "PUT /member HTTP/1.1\r\nHost: a\r\nContent-Length: 65536\r\n\r\n");
+    for (int i = 0; i < 16 && poll(&p, 1, 150) == 0; i++) {
         http_say_bytes(fd, piece, sizeof(piece));
-    struct http_heard h = http_hear(fd, false);
+        http_say_bytes(of_member, piece, 4096);
+    }
+    struct http_heard h = http_hear(of_member, false);
+    is_i64(h.status, 200, "a member's body needs only its share of the pace");
+    http_forget(&h);
+    close(of_member);
+    h = http_hear(fd, false);
     is_i64(h.status, 204, "a large body has the time again for each part of it");
     http_forget(&h);
     close(fd);
