@@ -84,6 +84,8 @@ quiet_beside_noise() { # NOISY_NODE QUIET_NODE SECONDS TIMEOUT
     while ((SECONDS <= until)); do
         http PUT "$2" "/kv/quiet?timeout=$4" --data-binary x
         replied 200
+        http GET "$2" "/kv/quiet?timeout=$4"
+        replied 200
     done
     assert [ "$(metric_of "$1" raftkv_queue_refusals_total)" -gt 0 ]
     kill "$job"

@@ -287,6 +287,34 @@ static void renewal_passes_overload(void)
     rig_free(r);
 }
 
+static void tick_overtakes_gathering_writes(void)
+{
+    struct replica_options options = rig_options();
+    options.batch_delay_us = 4 * SECOND;
+    struct rig *r = upgraded(options);
+    const struct rig_request *held = NULL;
+    run(r, 1, "grant ttl=1000");
+    rig_run(r, 9 * SECOND / 10);
+    r->nodes[2].hold.disk = r->nodes[3].hold.disk = true;
+    for (int i = 0; i < 10; i++) {
+        held = rig_put(r, 1, "k", "v");
+        rig_settle(r);
+    }
+    const raft_index last = raft_last_index(rig_core(r, 1));
+    rig_run(r, SECOND / 4);
+    REQUIRE(held->replica.state == REPLICA_BATCHED && raft_last_index(rig_core(r, 1)) > last);
+    r->nodes[2].hold.disk = r->nodes[3].hold.disk = false;
+    rig_run(r, SECOND);
+    REQUIRE(held->answers == 1 && held->answer.code == 0);
+    for (raft_index i = 4; i < held->answer.result.index; i++) {
+        const struct entry *e = rig_disk_entry(&r->nodes[1], i);
+        struct command c;
+        REQUIRE(command_decode(slice_of(e->data, e->size), &c, NULL) == 0);
+        CHECK(c.wall_ms <= held->answer.result.timestamp_ms);
+    }
+    rig_free(r);
+}
+
 static const struct test_case cases[] = {
     {"pending revocations are charged disk space, but renewals pass", sweeps_are_charged},
     {"many revocations at once are overload, and other writes pass", sweeps_leave_space},
@@ -302,5 +330,7 @@ static const struct test_case cases[] = {
     {"the history gives way to work that does not fit, and is kept again afterwards",
      history_gives_way},
     {"a renewal passes the limit on pending writes and a full buffer", renewal_passes_overload},
+    {"a tick that overtakes gathering writes is not stamped later",
+     tick_overtakes_gathering_writes},
 };
 CASES_MAIN(cases)

@@ -47,7 +47,7 @@ static void fail(void *server, struct forward_item *item, const struct replica_a
     struct server *s = server;
     struct forward *f = (struct forward *)item;
     struct api_error e;
-    turns_forward_ends(s->turns, &f->flight, false);
+    turns_forward_ends(s->turns, &f->flight, NULL);
     s->forward_failed++;
     s->timeouts += timed_out;
     if (item->kind == FORWARD_QUERY) {
@@ -65,8 +65,7 @@ static void relay(void *server, struct forward_item *item, const struct forward_
     struct api_response response = *(const struct api_response *)result->reply;
     struct api_timings timings;
     const struct server *s = server;
-    turns_forward_ends(s->turns, &f->flight,
-                       !response.error || response.error->code == ERR_PRECONDITION_FAILED);
+    turns_forward_ends(s->turns, &f->flight, &response);
     if (response.timings) {
         timings = *response.timings;
         api_timing_set(&timings, API_TIMING_FORWARD, clock_now_us() - item->submitted_us);
@@ -188,7 +187,7 @@ static void submit(struct server *s, struct api_call *call, const struct forward
     struct err err;
     *f = (struct forward){.server = s, .call = call, .flight = flight};
     if (forwarder_submit(s->forwarder, &f->item, request, &view, &err) != 0) {
-        turns_forward_ends(s->turns, &flight, false);
+        turns_forward_ends(s->turns, &flight, NULL);
         mem_free(f);
         api_refuse_err(call, &err);
         return;

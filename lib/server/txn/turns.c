@@ -55,6 +55,9 @@ struct turns {
     unsigned forwarded;
     struct flow_window
         forwards[CLASS_PLAIN + 1]; /* the writes that are on their way to the leader */
+    /* A version that the leader has given to a forwarded write, and when this node learned of it. */
+    kv_version awaited;
+    uint64_t awaited_us;
     unsigned scan_window, scans;
     /* Scans that have timed out stay in the log, and count until the last of them is applied. */
     unsigned abandoned;
@@ -104,12 +107,26 @@ static bool takes_scan(struct turns *t, const struct replica *replica)
     return t->scans + t->abandoned < t->scan_window;
 }
 
+static bool has_applied_awaited(const struct turns *t)
+{
+    return t->server->site->applied(t->server->site) >= t->awaited;
+}
+
+/* Forwarded writes come back as appends, beside their replies. A follower whose link is as narrow as the others' would
+ * therefore fall behind for as long as it forwards at the full rate, and could serve no reads. */
+static bool forwards_more(const struct turns *t, const struct flow_window *w, uint64_t now_us)
+{
+    const bool lags = now_us > t->awaited_us + FORWARD_DELAY_US && !has_applied_awaited(t);
+    return lags ? w->in_flight < forward_rules.min_bytes
+                : flow_window_is_open(w, forward_rules, now_us);
+}
+
 /* The other kinds wait for their turn on the leader. Without a leader, all writes go, to be refused. */
 static unsigned open_on_follower(const struct turns *t, uint64_t now_us)
 {
     unsigned open = ALL_CLASSES;
     for (unsigned c = CLASS_SMALL; c <= CLASS_PLAIN && member_leader(t->server->member); c++)
-        if (!flow_window_is_open(&t->forwards[c], forward_rules, now_us))
+        if (!forwards_more(t, &t->forwards[c], now_us))
             open &= ~(1U << c);
     return open;
 }
@@ -299,11 +316,19 @@ struct flow_flight turns_forward_begins(struct turns *t, uint64_t bytes)
     return flow_window_begin(forward_window_of(t, cost), forward_rules, cost, clock_now_us());
 }
 
-void turns_forward_ends(struct turns *t, const struct flow_flight *flight, bool served)
+void turns_forward_ends(struct turns *t, const struct flow_flight *flight,
+                        const struct api_response *response)
 {
-    if (flight->bytes > 0)
-        flow_window_end(forward_window_of(t, flight->bytes), forward_rules, flight, served,
-                        clock_now_us());
+    const uint64_t now_us = clock_now_us();
+    const bool served =
+        response && (!response->error || response->error->code == ERR_PRECONDITION_FAILED);
+    if (flight->bytes == 0)
+        return;
+    flow_window_end(forward_window_of(t, flight->bytes), forward_rules, flight, served, now_us);
+    if (served && member_replica(t->server->member) && has_applied_awaited(t)) {
+        t->awaited = response->index;
+        t->awaited_us = now_us;
+    }
 }
 
 /* ---- large writes and scans ---- */

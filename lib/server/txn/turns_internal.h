@@ -40,9 +40,11 @@ enum turn_kind turn_kind_of(const struct api_request *q);
 /* Returns false if the write, of that size, may be proposed or forwarded now. Otherwise it has taken the call, and either
  * passes it to kv_write_in_turn later or refuses it before the deadline. */
 bool turns_hold(struct turns *t, const struct turn *turn, uint64_t bytes);
-/* These count a write of the kind TURN_NONE while it is forwarded. The second ignores a flight of zeros. */
+/* These count a write of the kind TURN_NONE while it is forwarded. The second ignores a flight of zeros, and
+ * `response` is NULL if the leader has given none. */
 struct flow_flight turns_forward_begins(struct turns *t, uint64_t bytes);
-void turns_forward_ends(struct turns *t, const struct flow_flight *flight, bool served);
+void turns_forward_ends(struct turns *t, const struct flow_flight *flight,
+                        const struct api_response *response);
 /* Like forward_call, for a write that may have waited. */
 void forward_write(struct server *s, const struct turn *turn, uint64_t bytes);
 /* `cost` is NULL unless the write has been measured. */
