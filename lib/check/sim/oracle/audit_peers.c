@@ -3,7 +3,7 @@
 
 enum {
     AUDIT_LOW_TIMEOUTS = 20, /* election timeouts between two transfers for lack of disk space */
-    AUDIT_FULL_US = 5000000, /* a window that has not been empty for so long may be drained */
+    AUDIT_FULL_US = 2000000, /* a window that has not been empty for so long may be drained */
 };
 
 /* ---- outgoing messages ---- */
