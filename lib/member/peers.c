@@ -13,6 +13,7 @@
 #include "lib/member/archives.h"
 #include "lib/member/member_internal.h"
 #include "lib/member/peer_urls.h"
+#include "lib/replica/contact.h"
 
 enum { PEER_REPLY_MAX = 64 << 10 };
 
@@ -153,8 +154,8 @@ static bool verify(struct member *me, struct http_request *r, const struct peer_
     return true;
 }
 
-/* Parses a log index from a header; *out is 0 if the header is absent. Like all numbers between
- * peers, the index must be below 2^53. Returns false if it has refused the request. */
+/* Parses a positive number from a header; *out is 0 if the header is absent. Like all numbers between
+ * peers, it must be below 2^53. Returns false if it has refused the request. */
 static bool read_index(struct member *me, struct http_request *r, const char *header,
                        raft_index *out)
 {
@@ -178,7 +179,7 @@ static void serve_message(void *member, struct http_request *r, struct slice non
     const char *header = http_request_header(r, PEER_TROUBLES_HEADER, &(unsigned){0});
     raft_id leader = 0;
     bool tells = false;
-    raft_index configuration_index = 0, kept = 0;
+    raft_index configuration_index = 0, kept = 0, delay_ms = 0;
     int code = peer_message_decode(r->body, &m, &err);
     http_request_drop_body(r); /* free it now, because the reply to an append waits for the disk */
     if (code != 0) {
@@ -188,7 +189,8 @@ static void serve_message(void *member, struct http_request *r, struct slice non
     }
     if (is_absent(me, r) || !verify(me, r, &m) ||
         !read_index(me, r, PEER_LOST_HEADER, &m.message.lost_up_to) ||
-        !read_index(me, r, PEER_KEPT_HEADER, &kept)) {
+        !read_index(me, r, PEER_KEPT_HEADER, &kept) ||
+        !read_index(me, r, PEER_DELAY_HEADER, &delay_ms)) {
         peer_message_release(&m);
         return;
     }
@@ -217,6 +219,7 @@ static void serve_message(void *member, struct http_request *r, struct slice non
             archives_told(me->archives, archives);
             heal_terms_told(me, leader, terms);
             replica_retain_log(me->replica, kept);
+            replica_leader_is_delayed(me->replica, delay_ms * 1000, clock_now_us());
         }
         return;
     }

@@ -34,7 +34,11 @@ enum {
     /* It is narrow too, for a period, if the round trip exceeds the shortest of the last period by this much. */
     NARROW_QUEUE_US = 100000,
     NARROW_PERIOD_US = 10000000,
-    NARROW_IN_FLIGHT = 4,  /* each further one would need a connection, and with TLS a handshake */
+    NARROW_IN_FLIGHT = 4, /* each further one would need a connection, and with TLS a handshake */
+    /* A round trip above 1/N of the election timeout is that of a queue, in which TCP may pause for several of them. */
+    QUEUE_SHARE = 4,
+    QUEUE_ROUND_TRIPS = 4,
+    QUEUE_MEMORY_US = 5000000,
     NARROW_HEARTBEATS = 3, /* those of one election timeout on such a link */
     WARM_US = LIMIT_HTTP_CLIENT_IDLE_S * 1000000 / 3,
 };
@@ -52,7 +56,9 @@ struct peer {
     raft_term heartbeat_term;
     uint64_t narrow_until_us, next_heartbeat_us; /* the latter applies only until the former */
     uint64_t quickest_us[2],
-        period_end_us; /* the times of heartbeats, in this period and in the last; 0: none */
+        period_end_us;       /* the times of heartbeats, in this period and in the last; 0: none */
+    uint32_t delay_ms;       /* see PEER_DELAY_HEADER */
+    uint64_t delay_until_us; /* it does not fall before then */
     enum http_trouble trouble;
     bool
         reads_binary; /* it has said so, and no exchange has failed since, as at a restart with another release */
@@ -217,6 +223,24 @@ static void note_heartbeat_time(const struct sending *s, uint64_t now_us)
         p->narrow_until_us = now_us + NARROW_PERIOD_US;
 }
 
+static void note_queue(const struct sending *s, uint64_t now_us)
+{
+    struct peer_transport *t = s->transport;
+    const uint64_t long_us = t->election_ms * UINT64_C(1000) / QUEUE_SHARE,
+                   took_us = now_us - s->began_us;
+    const uint64_t round_trip_us =
+        took_us > long_us ? MIN(took_us, http_client_round_trip_us(s->call)) : 0;
+    const uint64_t delay_ms =
+        round_trip_us > long_us ? MIN(QUEUE_ROUND_TRIPS * round_trip_us / 1000, t->timeout_ms) : 0;
+    /* TCP empties the queue after each loss, and then fills it again. */
+    if (delay_ms >= s->peer->delay_ms || now_us >= s->peer->delay_until_us) {
+        s->peer->delay_ms = (uint32_t)delay_ms;
+        s->peer->delay_until_us = now_us + QUEUE_MEMORY_US;
+    }
+    if (s->peer->delay_ms > 0 && t->events.delivering)
+        t->events.delivering(t->events.self, s->asked.to, s->peer->delay_ms * UINT64_C(1000));
+}
+
 static void on_reply(struct sending *s, const struct http_result *result)
 {
     struct peer_transport *t = s->transport;
@@ -238,6 +262,7 @@ static void on_reply(struct sending *s, const struct http_result *result)
     m.message.may_lag = http_result_header(result, PEER_IDLE_HEADER) != NULL;
     if (s->asked.type == RAFT_HEARTBEAT) {
         note_heartbeat_time(s, loop_now_us(t->loop));
+        note_queue(s, loop_now_us(t->loop));
         s->peer->reads_binary = http_result_header(result, PEER_BINARY_HEADER) != NULL;
     }
     if (s->asked.type == RAFT_HEARTBEAT && http_result_header(result, PEER_ARRIVING_HEADER))
@@ -362,10 +387,10 @@ void peer_transport_send(struct peer_transport *t, const struct peer_message *m)
         refuse_sending(t, m, ERR_TOO_LARGE);
         return;
     }
-    struct http_header headers[7] = {
+    struct http_header headers[8] = {
         {"Content-Type", binary ? "application/octet-stream" : "application/json"}};
     size_t header_count = 1;
-    char lost_up_to[24], kept[24];
+    char lost_up_to[24], kept[24], delay[12];
     if (raft->lost_up_to > 0) {
         snprintf(lost_up_to, sizeof(lost_up_to), "%" PRIu64, raft->lost_up_to);
         headers[header_count++] = (struct http_header){PEER_LOST_HEADER, lost_up_to};
@@ -373,6 +398,10 @@ void peer_transport_send(struct peer_transport *t, const struct peer_message *m)
     if (m->retained_index > 0) {
         snprintf(kept, sizeof(kept), "%" PRIu64, m->retained_index);
         headers[header_count++] = (struct http_header){PEER_KEPT_HEADER, kept};
+    }
+    if (raft->type == RAFT_HEARTBEAT && p->delay_ms > 0) {
+        snprintf(delay, sizeof(delay), "%" PRIu32, p->delay_ms);
+        headers[header_count++] = (struct http_header){PEER_DELAY_HEADER, delay};
     }
     if (raft->type == RAFT_HEARTBEAT && t->troubles[0])
         headers[header_count++] = (struct http_header){PEER_TROUBLES_HEADER, t->troubles};
@@ -398,8 +427,8 @@ void peer_transport_send(struct peer_transport *t, const struct peer_message *m)
     if (raft->type == RAFT_APPEND)
         call.silence_ms = t->timeout_ms;
     else
-        call.timeout_ms =
-            MAX(t->timeout_ms, raft->type == RAFT_VOTE ? VOTE_TIMEOUTS * t->election_ms : 0);
+        call.timeout_ms = MAX(t->timeout_ms + p->delay_ms,
+                              raft->type == RAFT_VOTE ? VOTE_TIMEOUTS * t->election_ms : 0);
     struct sending *s = mem_alloc(sizeof(*s));
     *s = (struct sending){t,
                           p,

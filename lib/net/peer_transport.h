@@ -24,6 +24,8 @@
 
 /* In the reply to a heartbeat, this says that parts of an append are arriving. The sender cannot see that if a proxy has taken them. */
 #define PEER_ARRIVING_HEADER "RaftKV-Arriving"
+/* In a heartbeat, this has the milliseconds by which the next one may be late. It is absent unless the link has a long queue. */
+#define PEER_DELAY_HEADER "RaftKV-Delay"
 
 struct peer_transport;
 
@@ -37,7 +39,7 @@ struct peer_transport_events {
      * node as a member, `code` is ERR_FORBIDDEN and `refusal` has the details. */
     void (*failed)(void *self, const struct peer_request_info *asked, int code,
                    const struct peer_refusal *refusal);
-    /* Reports that the peer has received more of an append that is so old. May be NULL. */
+    /* Reports that the peer has received more of an append that is so old, or has answered a heartbeat over a link that may pause for so long. May be NULL. */
     void (*delivering)(void *self, raft_id peer, uint64_t age_us);
 };
 

@@ -2,6 +2,9 @@
  * Counts the parts of a large append as contact between a leader and a follower, because heartbeats are lost or late on a link
  * that the append fills. On such a link TCP also pauses to repeat lost packets. The contact therefore outlasts the latest part by
  * as long as the append has been under way, within a limit. On a fast link, that delays no election noticeably.
+ *
+ * Other data, such as a snapshot or a client's reply, can fill the link too. A heartbeat that has waited in a long queue therefore
+ * counts as contact for some of its round trips.
  */
 #include "lib/replica/contact.h"
 
@@ -27,18 +30,24 @@ void replica_append_delivers(struct replica *replica, raft_id peer, uint64_t age
 {
     struct replica_peer *p = replica_peer(replica, peer, false);
     if (p)
-        p->contact_until_us = now_us + MIN(age_us, CONTACT_PAUSE_MAX_US);
+        p->contact_until_us = MAX(p->contact_until_us, now_us + MIN(age_us, CONTACT_PAUSE_MAX_US));
     if (p && age_us >= FULL_AGE_US)
         p->full_until_us = now_us + CONTACT_PAUSE_MAX_US;
     step_contact(replica, peer, now_us);
 }
 
+void replica_leader_is_delayed(struct replica *replica, uint64_t delay_us, uint64_t now_us)
+{
+    replica->contact_until_us =
+        MAX(replica->contact_until_us, now_us + MIN(delay_us, CONTACT_PAUSE_MAX_US));
+    if (delay_us >= FULL_AGE_US)
+        replica->full_until_us = now_us + CONTACT_PAUSE_MAX_US;
+}
+
 void replica_append_arrives(struct replica *replica, uint64_t age_us, uint64_t now_us)
 {
     replica->arriving_until_us = now_us + CONTACT_PAUSE_MAX_US;
-    replica->contact_until_us = now_us + MIN(age_us, CONTACT_PAUSE_MAX_US);
-    if (age_us >= FULL_AGE_US)
-        replica->full_until_us = now_us + CONTACT_PAUSE_MAX_US;
+    replica_leader_is_delayed(replica, age_us, now_us);
     step_contact(replica, 0, now_us);
 }
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env bats
 # Transfers over narrow links, and a quiet client beside a noisy one.
-# shellcheck disable=SC2154,SC2030,SC2031
+# shellcheck disable=SC2034,SC2154,SC2030,SC2031
 load helper
 load api
 load cluster

@@ -1,4 +1,5 @@
 /* What a leader does on a slow link or disk: the windows of its log and its appends, backpressure, and contact. */
+#include "lib/replica/contact.h"
 #include "tests/support/replica_rig.h"
 
 #define MS     UINT64_C(1000)
@@ -145,6 +146,25 @@ static void parts_are_contact_for_a_while(void)
     rig_free(r);
 }
 
+static void long_queue_postpones_elections(void)
+{
+    struct rig *r = leading();
+    hold_links(r, true);
+    for (raft_id id = 2; id <= 3; id++) {
+        replica_append_delivers(rig_replica(r, 1), id, SECOND, r->now_us);
+        replica_leader_is_delayed(rig_replica(r, id), SECOND, r->now_us);
+        CHECK(!replica_append_is_arriving(rig_replica(r, id), r->now_us));
+    }
+    rig_run(r, 900 * MS);
+    for (raft_id id = 1; id <= 3; id++)
+        CHECK_EQ(raft_leader(rig_core(r, id)), 1);
+    rig_run(r, 100 * MS + 3 * (uint64_t)RIG_ELECTION);
+    CHECK(raft_leader(rig_core(r, 2)) != 1);
+    hold_links(r, false);
+    rig_run(r, SECOND);
+    rig_free(r);
+}
+
 static void lost_heartbeat_restarts_nothing(void)
 {
     struct rig *r = leading();
@@ -236,6 +256,7 @@ static const struct test_case cases[] = {
     {"two slow writes in a row give an estimate, which expires", estimate_needs_two_slow_writes},
     {"one pause gives no estimate", one_pause_is_no_estimate},
     {"the parts of an append count as contact, for a limited time", parts_are_contact_for_a_while},
+    {"a long queue on the leader's link postpones elections", long_queue_postpones_elections},
     {"a lost heartbeat does not restart appends in flight", lost_heartbeat_restarts_nothing},
     {"the last of the write buffer is given out slowly", writes_are_spread},
     {"what ends the backpressure", backpressure_ends},
