@@ -19,6 +19,7 @@
 #include "lib/base/mem.h"
 #include "lib/base/opt.h"
 #include "lib/base/version.h"
+#include "lib/net/heartbeat_pace.h"
 #include "lib/net/net_internal.h"
 
 enum {
@@ -28,18 +29,6 @@ enum {
     REFUSED_APPENDS = 2 * PEERS_MAX * LIMIT_PEER_APPENDS,
     EXAMINE_US = 50000, /* how often the connections of large appends are examined */
     VOTE_TIMEOUTS = 5,  /* the election timeouts to wait for a vote, which the voter has to sync */
-    /* A link is narrow if a transfer takes longer than both of these. */
-    NARROW_US = 200000,
-    NARROW_US_A_BYTE = 4,
-    /* It is narrow too, for a period, if the round trip exceeds the shortest of the last period by this much. */
-    NARROW_QUEUE_US = 100000,
-    NARROW_PERIOD_US = 10000000,
-    NARROW_IN_FLIGHT = 4, /* each further one would need a connection, and with TLS a handshake */
-    /* A round trip above 1/N of the election timeout is that of a queue, in which TCP may pause for several of them. */
-    QUEUE_SHARE = 4,
-    QUEUE_ROUND_TRIPS = 4,
-    QUEUE_MEMORY_US = 5000000,
-    NARROW_HEARTBEATS = 3, /* those of one election timeout on such a link */
     WARM_US = LIMIT_HTTP_CLIENT_IDLE_S * 1000000 / 3,
 };
 
@@ -54,14 +43,11 @@ struct peer {
     uint64_t failures;
     uint64_t heartbeat_us; /* when the last one was due to be sent, and its term */
     raft_term heartbeat_term;
-    uint64_t narrow_until_us, next_heartbeat_us; /* the latter applies only until the former */
-    uint64_t quickest_us[2],
-        period_end_us;       /* the times of heartbeats, in this period and in the last; 0: none */
-    uint32_t delay_ms;       /* see PEER_DELAY_HEADER */
-    uint64_t delay_until_us; /* it does not fall before then */
+    struct heartbeat_pace pace;
     enum http_trouble trouble;
-    bool
-        reads_binary; /* it has said so, and no exchange has failed since, as at a restart with another release */
+    /* It has said so, and no exchange has failed since, as at a restart with another release. */
+    bool reads_binary;
+    bool reporting; /* a result is being reported, which may forget the peer */
     char url[LIMIT_URL_BYTES + sizeof(message_path)];
 };
 
@@ -88,7 +74,8 @@ struct peer_transport {
     struct loop *loop;
     struct peer_transport_events events;
     struct http_client *messages, *client;
-    uint32_t timeout_ms, election_ms;
+    uint32_t timeout_ms;
+    uint64_t election_us;
     struct digest cluster;
     raft_id self;
     struct peer *peers[PEERS_MAX];
@@ -114,7 +101,7 @@ static struct peer *find_peer(struct peer_transport *t, raft_id id)
 /* Frees a forgotten peer once it has no messages in flight. */
 static void drop_peer(struct peer *p)
 {
-    if (p->id == 0 && p->appends + p->others == 0)
+    if (p->id == 0 && p->appends + p->others == 0 && !p->reporting)
         mem_free(p);
 }
 
@@ -151,9 +138,8 @@ void peer_transport_note_transfer(struct peer_transport *t, raft_id peer, uint64
                                   uint64_t took_us)
 {
     struct peer *p = find_peer(t, peer);
-    if (p && took_us > MAX(NARROW_US, bytes * NARROW_US_A_BYTE))
-        p->narrow_until_us =
-            MAX(p->narrow_until_us, loop_now_us(t->loop) + t->timeout_ms * UINT64_C(1000));
+    if (p)
+        heartbeat_pace_note_transfer(&p->pace, bytes, took_us, loop_now_us(t->loop));
 }
 
 static void examine_appends(struct peer_transport *t, struct peer *p)
@@ -205,40 +191,19 @@ static void report(struct peer_transport *t, const struct peer_request_info *ask
         t->events.failed(t->events.self, asked, code, refusal);
 }
 
-/* Heartbeats alone can fill a narrow link. The kernel's round trip tells their queue from a pause of the peer. A link that has
- * merely become longer counts as narrow for two periods at most. */
-static void note_heartbeat_time(const struct sending *s, uint64_t now_us)
-{
-    struct peer *p = s->peer;
-    const uint64_t took_us = now_us - s->began_us + 1;
-    if (now_us >= p->period_end_us) {
-        p->quickest_us[1] = p->quickest_us[0] ? p->quickest_us[0] : took_us;
-        p->quickest_us[0] = took_us;
-        p->period_end_us = now_us + NARROW_PERIOD_US;
-    }
-    p->quickest_us[0] = MIN(p->quickest_us[0], took_us);
-    const uint64_t late_us = MIN(p->quickest_us[0], p->quickest_us[1]) + NARROW_QUEUE_US;
-    if (took_us > late_us && now_us >= p->narrow_until_us &&
-        http_client_round_trip_us(s->call) > late_us)
-        p->narrow_until_us = now_us + NARROW_PERIOD_US;
-}
-
-static void note_queue(const struct sending *s, uint64_t now_us)
+static void note_heartbeat_reply(const struct sending *s, const struct http_result *result)
 {
     struct peer_transport *t = s->transport;
-    const uint64_t long_us = t->election_ms * UINT64_C(1000) / QUEUE_SHARE,
-                   took_us = now_us - s->began_us;
-    const uint64_t round_trip_us =
-        took_us > long_us ? MIN(took_us, http_client_round_trip_us(s->call)) : 0;
-    const uint64_t delay_ms =
-        round_trip_us > long_us ? MIN(QUEUE_ROUND_TRIPS * round_trip_us / 1000, t->timeout_ms) : 0;
-    /* TCP empties the queue after each loss, and then fills it again. */
-    if (delay_ms >= s->peer->delay_ms || now_us >= s->peer->delay_until_us) {
-        s->peer->delay_ms = (uint32_t)delay_ms;
-        s->peer->delay_until_us = now_us + QUEUE_MEMORY_US;
-    }
-    if (s->peer->delay_ms > 0 && t->events.delivering)
-        t->events.delivering(t->events.self, s->asked.to, s->peer->delay_ms * UINT64_C(1000));
+    struct peer *p = s->peer;
+    const uint64_t now_us = loop_now_us(t->loop), took_us = now_us - s->began_us;
+    const bool late = heartbeat_pace_is_late(took_us, t->election_us);
+    heartbeat_pace_note_reply(&p->pace, took_us, late ? http_client_round_trip_us(s->call) : 0,
+                              t->election_us, now_us);
+    p->reads_binary = http_result_header(result, PEER_BINARY_HEADER) != NULL;
+    if (http_result_header(result, PEER_ARRIVING_HEADER))
+        prolong_appends(p, now_us + t->timeout_ms * UINT64_C(1000));
+    if (p->pace.delay_us > 0 && t->events.delivering)
+        t->events.delivering(t->events.self, s->asked.to, p->pace.delay_us);
 }
 
 static void on_reply(struct sending *s, const struct http_result *result)
@@ -260,21 +225,17 @@ static void on_reply(struct sending *s, const struct http_result *result)
     m.free.known = writes && deletes && opt_parse_uint(writes, &m.free.writes) == 0 &&
                    opt_parse_uint(deletes, &m.free.deletes) == 0;
     m.message.may_lag = http_result_header(result, PEER_IDLE_HEADER) != NULL;
-    if (s->asked.type == RAFT_HEARTBEAT) {
-        note_heartbeat_time(s, loop_now_us(t->loop));
-        note_queue(s, loop_now_us(t->loop));
-        s->peer->reads_binary = http_result_header(result, PEER_BINARY_HEADER) != NULL;
-    }
-    if (s->asked.type == RAFT_HEARTBEAT && http_result_header(result, PEER_ARRIVING_HEADER))
-        prolong_appends(s->peer, loop_now_us(t->loop) + t->timeout_ms * UINT64_C(1000));
     m.zone = http_result_header(result, PEER_ZONE_HEADER);
-    if (!digest_equal(m.cluster, s->cluster))
+    if (!digest_equal(m.cluster, s->cluster)) {
         report(t, &s->asked, ERR_WRONG_CLUSTER, NULL);
-    else if (m.message.from != s->asked.to || m.message.to != s->self ||
-             m.message.type != reply_type(s->asked.type))
+    } else if (m.message.from != s->asked.to || m.message.to != s->self ||
+               m.message.type != reply_type(s->asked.type)) {
         report(t, &s->asked, ERR_BAD_REQUEST, NULL);
-    else
+    } else {
+        if (s->asked.type == RAFT_HEARTBEAT)
+            note_heartbeat_reply(s, result);
         t->events.reply(t->events.self, &s->asked, &m);
+    }
     peer_message_release(&m);
 }
 
@@ -294,6 +255,7 @@ static void on_done(void *argument, const struct http_result *result)
         result->status != 0 && result->status != err_http_status(ERR_BAD_REQUEST);
     s->peer->warm_us = loop_now_us(t->loop) + WARM_US;
     bool known = s->peer->id == s->asked.to && !t->finishing; /* otherwise it is not reported */
+    s->peer->reporting = true;
     if (known && result->code < 0)
         report(t, &s->asked, result->code, NULL);
     else if (known && result->status == 200)
@@ -306,6 +268,7 @@ static void on_done(void *argument, const struct http_result *result)
         report(t, &s->asked, refusal.code, &refusal);
     } else if (known)
         report(t, &s->asked, ERR_BAD_REQUEST, NULL);
+    s->peer->reporting = false;
     drop_peer(s->peer);
     mem_free(s);
 }
@@ -353,11 +316,7 @@ static bool heartbeat_is_due(struct peer_transport *t, struct peer *p, const str
         hist_record(&t->heartbeat_gaps, m->sent_us - p->heartbeat_us);
     p->heartbeat_us = m->sent_us;
     p->heartbeat_term = m->term;
-    if (same_term && now_us < p->narrow_until_us &&
-        (now_us < p->next_heartbeat_us || p->others >= NARROW_IN_FLIGHT))
-        return false;
-    p->next_heartbeat_us = now_us + t->election_ms * UINT64_C(1000) / NARROW_HEARTBEATS;
-    return true;
+    return heartbeat_pace_admits(&p->pace, p->others, t->election_us, now_us) || !same_term;
 }
 
 void peer_transport_send(struct peer_transport *t, const struct peer_message *m)
@@ -390,6 +349,7 @@ void peer_transport_send(struct peer_transport *t, const struct peer_message *m)
     struct http_header headers[8] = {
         {"Content-Type", binary ? "application/octet-stream" : "application/json"}};
     size_t header_count = 1;
+    const uint32_t delay_ms = (uint32_t)(p->pace.delay_us / 1000);
     char lost_up_to[24], kept[24], delay[12];
     if (raft->lost_up_to > 0) {
         snprintf(lost_up_to, sizeof(lost_up_to), "%" PRIu64, raft->lost_up_to);
@@ -399,8 +359,8 @@ void peer_transport_send(struct peer_transport *t, const struct peer_message *m)
         snprintf(kept, sizeof(kept), "%" PRIu64, m->retained_index);
         headers[header_count++] = (struct http_header){PEER_KEPT_HEADER, kept};
     }
-    if (raft->type == RAFT_HEARTBEAT && p->delay_ms > 0) {
-        snprintf(delay, sizeof(delay), "%" PRIu32, p->delay_ms);
+    if (raft->type == RAFT_HEARTBEAT && delay_ms > 0) {
+        snprintf(delay, sizeof(delay), "%" PRIu32, delay_ms);
         headers[header_count++] = (struct http_header){PEER_DELAY_HEADER, delay};
     }
     if (raft->type == RAFT_HEARTBEAT && t->troubles[0])
@@ -427,8 +387,9 @@ void peer_transport_send(struct peer_transport *t, const struct peer_message *m)
     if (raft->type == RAFT_APPEND)
         call.silence_ms = t->timeout_ms;
     else
-        call.timeout_ms = MAX(t->timeout_ms + p->delay_ms,
-                              raft->type == RAFT_VOTE ? VOTE_TIMEOUTS * t->election_ms : 0);
+        call.timeout_ms =
+            MAX(t->timeout_ms + delay_ms,
+                raft->type == RAFT_VOTE ? (uint32_t)(VOTE_TIMEOUTS * t->election_us / 1000) : 0);
     struct sending *s = mem_alloc(sizeof(*s));
     *s = (struct sending){t,
                           p,
@@ -507,7 +468,7 @@ int peer_transport_new(struct loop *l, const struct peer_transport_events *event
 
 void peer_transport_election_timeout(struct peer_transport *t, uint32_t timeout_ms)
 {
-    t->election_ms = timeout_ms;
+    t->election_us = timeout_ms * UINT64_C(1000);
 }
 
 void peer_transport_free(struct peer_transport *t)
