@@ -209,9 +209,12 @@ leaderless() { http GET "$1" /node && holds '.leader == null'; }
 @test "backup: goes on where it was after a broken connection" {
     one_node
     three_pieces
-    between break:offset=1048576 node1
+    between break:offset=32768 node1
     backup_from "$via" b.db
-    assert_equal "$(sed -n 's/.*offset=//p' "$heard" | xargs)" '0 1048576 1048576 2097152'
+    # The sizes of all pieces but the first follow the speed of the link. Only the broken one is requested twice.
+    sed -n 's/.*offset=//p' "$heard" >../offsets
+    sort --check --numeric-sort ../offsets
+    assert_equal "$(head -n 1 ../offsets) $(uniq --all-repeated ../offsets | xargs)" '0 32768 32768'
 }
 
 @test "backup: what is written meanwhile is not in it, and reaches the node's file afterwards" {
@@ -219,7 +222,7 @@ leaderless() { http GET "$1" /node && holds '.leader == null'; }
     one_node
     three_pieces
     ctl backup before.db
-    held_backup offset=1048576 node1
+    held_backup offset=32768 node1
     run -4 ctl backup b.db
     assert_output --partial 'another backup is being written there'
     for key in a b c; do
@@ -240,7 +243,7 @@ leaderless() { http GET "$1" /node && holds '.leader == null'; }
     three_pieces
     for signal in TERM KILL; do
         rm -f ../go
-        held_backup offset=1048576 node1
+        held_backup offset=32768 node1
         ctl put last "$signal"
         flushed --to-wal node1
         kill_node node1 "$signal"
@@ -331,13 +334,13 @@ CASES
         "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(endpoints)" backup b.db
     assert_output --partial 'b.db.raftkv-part: cannot write'
     assert_failure
-    assert_equal "$(grep -c ' pwrite64(' ../calls) MiB; $(ls)" '16 MiB; '
+    assert_equal "$(awk '/pwrite64/ { sum += $NF } END { print int(sum / 2^20) }' ../calls) MiB; $(ls)" '16 MiB; '
 }
 
 @test "backup: a node with a full disk sends one, but gives it up if it keeps room from writes" {
     one_node --enable-faults --history-time 1s
     three_pieces
-    held_backup offset=1048576 node1
+    held_backup offset=32768 node1
     three_pieces
     three_pieces
     three_pieces

@@ -116,7 +116,7 @@ load backup
     run -2 ctl backup --keep 1 -
     run /usr/bin/python3 -c 'import pty, sys; pty.spawn(sys.argv[1:])' "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(endpoints)" backup - </dev/null
     assert_output --partial 'standard output is a terminal'
-    between "hold:offset=1048576:$BATS_TEST_TMPDIR/go" node1
+    between "hold:offset=32768:$BATS_TEST_TMPDIR/go" node1
     "$RAFTKV_BIN/raftkv-ctl" --endpoints "$via" backup --temp-dir . - >../out.db 3>&- &
     held=$!
     wait_until "$E2E_WAIT_SECONDS" grep -q asked "$heard"

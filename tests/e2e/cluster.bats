@@ -330,15 +330,16 @@ readyz_says() { # NODE TEXT
     other=$(followers | head -n 1)
     head -c 1000000 /dev/zero >"$BATS_TEST_TMPDIR/large"
     pause_node "$lead"
-    # 134 of them fit into 128 MiB, and some of those are sent. None may time out before the last has arrived.
-    curl -sS --parallel --parallel-immediate --parallel-max 160 -X PUT -H Expect: -o /dev/null \
+    # One is sent, and 134 fit into the queue of 128 MiB. None may time out before the last has arrived.
+    curl -sS --parallel --parallel-immediate --parallel-max 160 -X PUT -H Expect: -o "$BATS_TEST_TMPDIR/reply.#1" \
         --data-binary "@$BATS_TEST_TMPDIR/large" -w '%{http_code}\n' \
         "$(url_of "$other")/kv/large[1-160]?timeout=$((E2E_WAIT_SECONDS / 3))s" >"$statuses"
-    [ "$(grep -cxE '50[34]' "$statuses")" -eq 134 ]
-    [ "$(grep -cx 429 "$statuses")" -eq 26 ]
+    [ "$(grep -cx 504 "$statuses")" -eq 1 ]
+    [ "$(grep -cx 429 "$statuses")" -eq 159 ]
+    [ "$(grep -l '"not_applied"' "$BATS_TEST_TMPDIR"/reply.* | wc -l)" -eq 159 ]
+    [ "$(grep -l 'too many writes are pending' "$BATS_TEST_TMPDIR"/reply.* | wc -l)" -eq 25 ]
     resume_node "$lead"
     wait_ready
-    # Behind what it has kept, more than a hundred megabytes.
     put "$other" 'afterwards?timeout=60s' x
 }
 

@@ -289,7 +289,7 @@ is_told_of() { # NODE MEMBER WORD: what it has heard of that one last
 @test "a snapshot outlasts its sender's leadership: the rest is sent, and the next leader has the log after it" {
     local lead other victim first
     needs_speed 'the 4 MiB a second with which a sender keeps its turn'
-    send_to_victim 20 'incoming write stall after=16'
+    send_to_victim 22 'incoming write stall after=19' # the first pieces are smaller than 1 MiB
     wait_until "$E2E_WAIT_SECONDS" has_received "$victim" $((16 << 20))
     put_many "$lead" b/ 1 100
     flushed "$other"
@@ -374,7 +374,7 @@ is_told_of() { # NODE MEMBER WORD: what it has heard of that one last
 @test "a former leader whose disk hangs is not waited for" {
     local lead other victim first
     send_to_victim 5 'incoming write stall after=1'
-    wait_until "$E2E_WAIT_SECONDS" has_received "$victim" $((1 << 20))
+    wait_until "$E2E_WAIT_SECONDS" has_file "$victim" 'incoming.*'
     disk "$lead" 'snapshot read stall'
     wait_until "$E2E_WAIT_SECONDS" ctl leader transfer "$other"
     disk "$victim"

@@ -156,6 +156,19 @@ static void refuse(struct turns *t, struct api_call *call, const char *why)
     kv_write_refuse(t->server, call, ERR_OVERLOADED, why);
 }
 
+/* Unlike the other refusals, this one tells the client to pause. */
+static void refuse_as_full(struct turns *t, struct api_call *call)
+{
+    const struct replica_answer full = {.code = ERR_OVERLOADED,
+                                        .outcome = OUTCOME_NOT_APPLIED,
+                                        .retryable = true,
+                                        .message = "too many writes are pending"};
+    struct api_error e;
+    t->stats.refused++;
+    error_from_answer(&e, &full);
+    server_fail_here(t->server, call, &e);
+}
+
 static bool is_large_forward(const struct turn *turn)
 {
     return turn->kind == TURN_LARGE && turn->call->request.caller.member;
@@ -255,7 +268,7 @@ static void enqueue(struct turns *t, const struct turn *turn, uint64_t bytes, ui
         return;
     }
     if (!has_room(t, &item)) {
-        refuse(t, turn->call, "too many writes are pending");
+        refuse_as_full(t, turn->call);
         return;
     }
     struct waiter *w = mem_alloc(sizeof(*w));
