@@ -116,7 +116,7 @@ long_batch() {
         '["member_certificate","ann",[{"end":"ann0","op":"readwrite","start":"ann/"}]]'
     assert_recorded '.action == "token_create" and .target_user == "bob"' .target_token "\"$(cut -d_ -f2 <<<"$token")\""
     secure_ctl "$token" backup "$BATS_TEST_TMPDIR/backup.db"
-    assert_recorded '.event == "backup"' '[.user, .offset]' '["bob",0]'
+    assert_recorded '.event == "backup" and .offset == 0' .user '"bob"'
     as "$token" POST "$FOLLOWER" /faults '{"kind":"delay","peer":"*","delay_ms":1}'
     as "$token" DELETE "$FOLLOWER" /faults
     assert_recorded '.op == "fault_add"' '.fault' '"delay peer=* delay_ms=1"'
