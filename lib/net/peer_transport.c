@@ -316,6 +316,9 @@ static bool heartbeat_is_due(struct peer_transport *t, struct peer *p, const str
         hist_record(&t->heartbeat_gaps, m->sent_us - p->heartbeat_us);
     p->heartbeat_us = m->sent_us;
     p->heartbeat_term = m->term;
+    /* No connection is left to a peer that has just refused one. The handshakes of many at once would fill a narrow link. */
+    if (p->trouble == HTTP_CLOSED && p->others > 0 && same_term)
+        return false;
     return heartbeat_pace_admits(&p->pace, p->others, t->election_us, now_us) || !same_term;
 }
 

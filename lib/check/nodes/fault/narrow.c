@@ -12,6 +12,7 @@
 #include "lib/check/nodes/fault/faults_internal.h"
 #include "lib/check/nodes/fault/narrow_internal.h"
 #include "lib/check/nodes/operator/operator_internal.h"
+#include "lib/replica/flow_window.h"
 
 enum {
     TIME_PERCENT = 150, /* of what the links need */
@@ -23,16 +24,15 @@ enum {
     TRANSFER_S = 24, /* the data is as much as the links carry in this time */
     DATA_BYTES_MAX = 6000000,
     VALUE_BYTES_MAX = 1000000,
+    SLOWEST_RATE = 20000,
     NOISY_WRITERS = 48,
     NOISY_S = 15,
-    NOISY_PERCENT = 50,       /* of the links' capacity must go to writes that succeed */
-    BUSY_UPLINK_RATE = 50000, /* heartbeats and the quiet client alone may fill a slower one */
-    BUSY_QUEUE_US = 400000,   /* behind a longer one, a heartbeat on a new connection times out */
-    NOISY_RATE = 75000, /* for each follower; below it, the smallest log window holds seconds */
+    NOISY_PERCENT = 50,        /* of the links' capacity must go to writes that succeed */
+    CHATTER_RATE = 10000,      /* the heartbeats to a follower, and the quiet client */
     MOVE_CHATTER_RATE = 32000, /* the two clusters of a move keep asking each other */
-    /* Below these, the handshakes of new connections crowd out heartbeats. */
-    TLS_RATE = 50000,
-    TLS_BURST_RATE = 500000,
+    /* A window measures its round trip with up to two smallest ones in flight. A call may wait for two such round trips
+     * in the log, for one among the appends, and for one among the forwarded writes. */
+    QUIET_AHEAD_BYTES = 4 * 2 * FLOW_WINDOW_MIN_BYTES,
     QUIET_CALL_S = 2,
     IDLE_S = 2,
     POLL_US = 250000,
@@ -223,7 +223,8 @@ static unsigned followers_on_a_link(void)
 /* A call may pass the queue on its way to the leader, behind an earlier append, in its own, and on its way back. */
 static void start_quiet_client(const struct node *n)
 {
-    narrow_quiet_begin(n, QUIET_CALL_S * OS_S + 4 * run.queue_us);
+    narrow_quiet_begin(n, QUIET_CALL_S * OS_S + 4 * run.queue_us +
+                              QUIET_AHEAD_BYTES * OS_S * followers_on_a_link() / run.rate);
 }
 
 static void play_burst(void)
@@ -239,7 +240,7 @@ static void play_burst(void)
 
 static void play_noise(void)
 {
-    const uint64_t capacity = run.rate * 100 / BASE64 / followers_on_a_link();
+    const uint64_t capacity = (run.rate / followers_on_a_link() - CHATTER_RATE) * 100 / BASE64;
     const uint64_t bytes = MAX(capacity / 8, 3000);
     const struct node *n = any_member();
     slow_down();
@@ -286,6 +287,8 @@ static void catch_up(struct node *n)
     slow_down();
     start_quiet_client(any_member());
     begin_transfer();
+    /* From now on, one more follower exchanges heartbeats and the quiet client's writes. */
+    run.idle_rate += run.idle_rate / (world.plan.members - 2);
     node_release(n);
     await_flag(world.clusters);
     end_transfer();
@@ -409,21 +412,17 @@ void narrow_plan(struct prng *p, struct plan *plan)
     run.rate = ONE_OF(p, 20, 20, 50, 150, 500) * 1000;
     run.queue_us = ONE_OF(p, 20, 200, 1000) * OS_MS;
     run.shared = one_in(p, 2);
-    if (run.shared && run.scene->play != play_burst) {
-        run.rate = MAX(run.rate, BUSY_UPLINK_RATE);
-        run.queue_us = MIN(run.queue_us, BUSY_QUEUE_US);
-    }
     *plan = (struct plan){.layout = LAYOUT_NARROW,
                           .os = plan->os,
                           .clusters = run.scene->clusters,
                           .format = STATE_FORMAT_LATEST,
                           .election_ms = ONE_OF(p, 500, 500, 1000)};
     plan->members = plan->clusters == 1 && run.rate >= 150000 && one_in(p, 3) ? 5 : 3;
-    if (run.scene->play == play_noise)
-        run.rate = MAX(run.rate, (uint64_t)NOISY_RATE * followers_on_a_link());
+    /* The heartbeats of two followers would fill the slowest uplink, so its rate is that for each of them. */
+    if (run.scene->play != play_burst)
+        run.rate = MAX(run.rate, (uint64_t)SLOWEST_RATE * followers_on_a_link());
     plan->etcd = run.scene->of_etcd && one_in(p, 4);
-    plan->tls =
-        one_in(p, 4) && run.rate >= (run.scene->play == play_burst ? TLS_BURST_RATE : TLS_RATE);
+    plan->tls = one_in(p, 4);
     plan->os.jitter_us = MIN(plan->os.jitter_us, 5000);
     plan->os.preempt_us = MIN(plan->os.preempt_us, 1000);
     plan->os.socket_bytes =
