@@ -39,7 +39,10 @@ static void note_history(struct doctor *d, int code, const char *shard_url)
         shard_url ? " of the shard at " : "", shard_url ? shard_url : "",
         rounded_time(w.history.age_ms, age), rounded_time(w.history.age_limit_ms, wanted),
         rounded_size(w.history.bytes_limit, size));
-    if (!d->options.inside || !d->options.inside->auth_enabled)
+    if (w.totals[WRITER_BYTES] < w.history.bytes / 100 * LEAST_PERCENT)
+        buf_append_str(&note,
+                       "; the writes that have caused this are older than the leader's count");
+    else if (!d->options.inside || !d->options.inside->auth_enabled)
         put_heaviest(&w, &note);
     buf_append_str(&note, "; slow down the writers that raftkv-ctl top shows to an administrator, "
                           "or restart the members one at a time with a larger --history-size");

@@ -1,6 +1,6 @@
 /*
- * A queue whose items take turns by their cost. An item has a path of ids: its class, its user, its client's address and its
- * connection. At each of these levels, the groups that have items get equal shares of what their parent gets. Items with
+ * A queue whose items take turns by their cost. An item has a path of ids: its class, its user, its client's address, the
+ * magnitude of its size, and its connection. At each of these levels, the groups that have items get equal shares of what their parent gets. Items with
  * the same path keep their order. A group that has been idle earns no credit.
  *
  * Each level is a self-clocked fair queue: a group's tag is the virtual time at which its first item would be finished, and the
@@ -13,7 +13,7 @@
 #include <stdint.h>
 #include <sys/queue.h>
 
-enum { FAIR_CLASS, FAIR_USER, FAIR_ADDRESS, FAIR_CONNECTION, FAIR_LEVELS };
+enum { FAIR_CLASS, FAIR_USER, FAIR_ADDRESS, FAIR_SIZE, FAIR_CONNECTION, FAIR_LEVELS };
 enum { FAIR_CLASSES = 8 }; /* a class is below this, and is one bit in a set of classes */
 
 struct fair_group;

@@ -11,7 +11,8 @@
 
 enum {
     ADMISSION_DELAY_US = 250000,
-    FIRST_WINDOWS = 32,    /* the first window, in smallest ones */
+    FIRST_WINDOWS =
+        4, /* the first window, in smallest ones; the slowest link needs two seconds for it */
     PROPOSAL_PARTS = 16,   /* of one that fills the window */
     PACE_BUFFER_SHARE = 4, /* the pace applies in the last 1/N of the write buffer */
     PACE_STEPS = 400,      /* writes may be ahead of the pace by backpressure_us / N */

@@ -301,7 +301,7 @@ static void finish_committed(struct server *s, struct api_call *call,
     struct api_timings timings;
     struct api_error e;
     uint64_t now_us = clock_now_us();
-    writers_count(s, q, result);
+    writers_count(s, q);
     if (time_stages(s, q, result->index, now_us, &timings) && q->timings)
         response.timings = &timings;
     if (q->op == API_COMMAND) {

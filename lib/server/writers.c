@@ -111,28 +111,14 @@ static void count_step(struct tally *t, const struct txn_step *step)
         count_key(t, step->key, step->kind == TXN_DELETE_RANGE || step->end.len > 0, 0);
 }
 
-/* The result does not say which branch of a nested transaction has run, so its first one is counted. */
-static void count_branch(struct tally *t, struct slice steps, enum txn_part branch)
-{
-    struct txn_step step, nested;
-    while (txn_step_next(&steps, &step)) {
-        if (step.part == branch && step.kind == TXN_NESTED) {
-            struct txn_walk walk = {.rest = {step.value}};
-            while (txn_walk_next(&walk, &nested))
-                if (nested.part == TXN_THEN)
-                    count_step(t, &nested);
-        } else if (step.part == branch) {
-            count_step(t, &step);
-        }
-    }
-}
-
-void writers_count(struct server *s, const struct api_request *q, const struct apply_result *result)
+/* Whatever an entry carries loads the log and the links, whether or not it takes effect. */
+void writers_count(struct server *s, const struct api_request *q)
 {
     const struct api_caller *c = &q->caller;
     struct tally t = {.top = s->writers->top};
     struct command_write write;
-    if (!t.top || result->status != 0 || result->replayed)
+    struct txn_step step;
+    if (!t.top)
         return;
     if (q->op == API_PUT || q->op == API_DELETE) {
         count_key(&t, q->key, false, q->value.len);
@@ -140,7 +126,9 @@ void writers_count(struct server *s, const struct api_request *q, const struct a
         for (struct slice rest = q->batch.writes; command_write_next(&rest, &write);)
             count_key(&t, write.key, false, write.value.len);
     } else if (q->op == API_COMMAND && q->command.command->op == COMMAND_TXN) {
-        count_branch(&t, q->command.command->steps, result->existed ? TXN_THEN : TXN_ELSE);
+        for (struct txn_walk walk = {.rest = {q->command.command->steps}};
+             txn_walk_next(&walk, &step);)
+            count_step(&t, &step);
     }
     if (t.amounts[WRITER_WRITES] == 0)
         return;

@@ -10,8 +10,7 @@ void writers_free(struct writers *w);
 void writers_turn(struct server *s, uint64_t now_us);
 void writers_state_replaced(struct writers *w);
 /* Counts a request whose entry has been committed. */
-void writers_count(struct server *s, const struct api_request *q,
-                   const struct apply_result *result);
+void writers_count(struct server *s, const struct api_request *q);
 struct api_history writers_history(const struct server *s); /* needs a replica */
 void writers_serve(struct server *s, struct api_call *call);
 

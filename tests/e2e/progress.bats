@@ -85,7 +85,7 @@ resident_mib() { # NODE
     [ "$(grep -c 504 "$BATS_TEST_TMPDIR/statuses")" -lt 50 ]
     grep -q 429 "$BATS_TEST_TMPDIR/statuses"
     is_sanitized || [ "$(resident_mib "$lead")" -lt $((before + 120)) ]
-    health_says "$lead" '.writable | not'
+    wait_until "$E2E_WAIT_SECONDS" health_says "$lead" '.writable | not'
     kill_node "$lead"
     http DELETE "$slow" /faults
     restart_node "$lead"

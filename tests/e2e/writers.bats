@@ -44,16 +44,16 @@ flood() { # NODE KEY [CURL_ARGUMENT…]
     etcd_ctl_at "$FOLLOWER" del /registry/pods/shop/web
     for node in node1 node2 node3; do
         http GET "$node" /writers
-        holds '.leader == $leader and .cluster == $id and .writes == 10 and (.restricted | not)' \
+        holds '.leader == $leader and .cluster == $id and .writes == 13 and (.restricted | not)' \
             --arg leader "$LEADER" --arg id "$(http_header RaftKV-Cluster)"
-        has_row key plain 2 20
-        has_row key once 1
+        has_row key plain 3 32
+        has_row key once 2
         has_row key deleted 1
         has_row prefix range/ 1
         has_row prefix batch/ 2 15
-        has_row key else 1
+        has_row key then 1
         has_row key /registry/pods/shop/web 2
-        has_row client 127.0.0.1 4
+        has_row client 127.0.0.1 7
         has_row forwarder 127.0.0.1 6
     done
 
@@ -119,6 +119,10 @@ flood() { # NODE KEY [CURL_ARGUMENT…]
     [ "$(metric_of "$FOLLOWER" raftkv_history_age_seconds_limit)" = 900 ]
     wait_until "$E2E_WAIT_SECONDS" handed_over "$LEADER" "{\"to\":\"$FOLLOWER\"}"
     history_is "$FOLLOWER" '.short and .age_ms < 225000 and .bytes_limit == 1048576'
+    put "$FOLLOWER" innocent 1
+    run -0 ctl doctor
+    assert_output --partial "older than the leader's count"
+    refute_output --partial innocent
 }
 
 @test "a history that is young, compacted or restored is not short" {

@@ -22,7 +22,7 @@ enum {
     APPLY_US = 25000,
     POLL_US = 5000,
     RELEASE_US = 5000, /* the time that released writes may take in one loop iteration */
-    FORWARD_FIRST_BYTES = 256 << 10,
+    FORWARD_FIRST_BYTES = 4 * FLOW_WINDOW_MIN_BYTES,
     FORWARD_DELAY_US = 500000, /* longer than the leader's, so that its log stays full */
     /* A forwarded write occupies one of its member's few connections, and this node does not learn when its
      * client leaves. Only this many of the kind TURN_LARGE may therefore wait. */
@@ -243,6 +243,7 @@ static struct fair_item item_of(const struct turn *turn, uint64_t bytes)
         .path = {[FAIR_CLASS] = class_of(turn->kind, bytes),
                  [FAIR_USER] = caller->who.user,
                  [FAIR_ADDRESS] = hash64(caller->address, sizeof(caller->address), 0),
+                 [FAIR_SIZE] = (uint64_t)__builtin_clzll(bytes + WRITE_COST),
                  [FAIR_CONNECTION] = caller->connection},
         .cost = bytes + WRITE_COST};
 }

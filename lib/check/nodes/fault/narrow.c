@@ -244,12 +244,6 @@ static void play_noise(void)
     const uint64_t bytes = MAX(capacity / 8, 3000);
     const struct node *n = any_member();
     slow_down();
-    /* The first windows are not measured, and may hold many seconds of such a link. */
-    narrow_write_noisily(n, NOISY_WRITERS, bytes, os_now() + IDLE_S * OS_S);
-    narrow_write_flag(n);
-    for (const uint64_t began = os_now();
-         !narrow_has_flag(follower(1)) || !narrow_has_flag(follower(2));)
-        operator_waits(began, "the first writes do not arrive");
     start_quiet_client(any_member());
     const uint64_t written =
         bytes * narrow_write_noisily(n, NOISY_WRITERS, bytes, os_now() + NOISY_S * OS_S);

@@ -2,6 +2,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "lib/api/api.h"
 #include "lib/base/mem.h"
 #include "lib/check/nodes/fault/narrow_internal.h"
 
@@ -161,6 +162,10 @@ static json_t *call_quietly(const char *path, const char *body)
 {
     const uint64_t began = os_now();
     json_t *reply = gateway_post(&quiet.stream, quiet.node, text("/v3/%s", path), body);
+    /* The slowest links need longer than a call of etcd's API may take. */
+    if (quiet.stream.status != STATUS_OK && os_now() - began > API_TIMEOUT_DEFAULT_MS * OS_MS / 2 &&
+        quiet.call_us > API_TIMEOUT_DEFAULT_MS * OS_MS)
+        reply = gateway_post(&quiet.stream, quiet.node, text("/v3/%s", path), body);
     const uint64_t took_us = os_now() - began;
     if (tells_detail(ALL_KEYS))
         tell("quiet", "%s at %s: %" PRIu64 " ms", path, quiet.node->host->name, took_us / OS_MS);
