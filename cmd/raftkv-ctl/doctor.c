@@ -2,10 +2,28 @@
 #include "lib/doctor/doctor.h"
 
 #include <stdio.h>
+#include <unistd.h>
 
 #include "cmd/raftkv-ctl/ctl.h"
+#include "lib/base/clock.h"
 #include "lib/client/auth_options.h"
 #include "lib/client/tls_options.h"
+
+#define NO_WAIT UINT64_MAX
+enum { PAUSE_US = 250000, WAIT_MAX_MS = 7 * 24 * 60 * 60 * 1000 };
+
+static uint64_t wait_ms = NO_WAIT;
+
+static const struct opt wait_options[] = {
+    {
+        .name = "wait",
+        .type = OPT_DURATION,
+        .value = &wait_ms,
+        .argument = "DUR",
+        .help = "wait at most this long until any one member may be stopped, and succeed only then",
+        .max = WAIT_MAX_MS,
+    },
+};
 
 static void warn_unencrypted(const char *urls)
 {
@@ -20,19 +38,32 @@ static int run_doctor(struct ctl *c, int argc, const char *const *argv)
                                            .has_credentials = credentials_usual.secret[0] ||
                                                               tls_options_files.cert,
                                            .members_found = warn_unencrypted};
+    const uint64_t until_us = clock_now_us() + (wait_ms == NO_WAIT ? 0 : wait_ms * 1000);
+    struct doctor_verdict verdict;
     struct buf report;
     struct err err;
-    unsigned findings;
+    int code;
     (void)argc;
     (void)argv;
     buf_init(&report, DOCTOR_REPORT_BYTES);
-    int code = doctor_run(&options, &report, &findings, &err);
+    while ((code = doctor_run(&options, &report, &verdict, &err)) == 0 && wait_ms != NO_WAIT &&
+           !verdict.member_may_stop && clock_now_us() < until_us) {
+        usleep(PAUSE_US);
+        buf_clear(&report);
+    }
     if (code == 0)
         printf("%s%s", (const char *)report.data, options.json ? "\n" : "");
     buf_release(&report);
     if (code != 0)
         return ctl_failed(c, code, &err, NULL);
-    return findings > 0 ? EXIT_UNAVAILABLE : EXIT_DONE;
+    if (wait_ms == NO_WAIT)
+        return verdict.findings > 0 ? EXIT_UNAVAILABLE : EXIT_DONE;
+    if (verdict.member_may_stop)
+        return EXIT_DONE;
+    fflush(stdout);
+    fputs("raftkv-ctl: the time of --wait has passed, and it is not safe to stop a member\n",
+          stderr);
+    return EXIT_UNAVAILABLE;
 }
 
 const struct ctl_command doctor_command = {
@@ -41,8 +72,11 @@ const struct ctl_command doctor_command = {
             .name = "doctor",
             .usage = "[options]",
             .summary = "diagnose problems in the cluster, and suggest fixes",
+            .options = wait_options,
+            .option_count = sizeof(wait_options) / sizeof(wait_options[0]),
             .footer = "The exit status is 0 if no problem is found, 6 if access is denied, and 4 "
-                      "otherwise.\n",
+                      "otherwise.\nWith --wait it is 0 if any one member may be stopped, whatever "
+                      "else is found.\n",
             .operands_max = 0,
         },
     .run = run_doctor,

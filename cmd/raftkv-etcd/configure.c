@@ -61,6 +61,15 @@ static int choose_healing(struct member_options *member, struct err *err)
     return 0;
 }
 
+static int choose_hand_over(struct member_options *member, struct err *err)
+{
+    const char *mode = variable("RAFTKV_HAND_OVER", "on");
+    member->keeps_leadership = strcasecmp(mode, "off") == 0;
+    if (!member->keeps_leadership && strcasecmp(mode, "on") != 0)
+        return err_set(err, ERR_USAGE, "RAFTKV_HAND_OVER: '%s' is neither on nor off", mode);
+    return 0;
+}
+
 static int choose_archive_age(struct member_options *member, struct err *err)
 {
     const char *age = variable("RAFTKV_EXPECT_ARCHIVE", "0");
@@ -78,6 +87,7 @@ int configure(struct flags *flags, struct etcd_settings *s, struct memory_option
     int code = etcd_settings_convert(flags, s, err);
     code = code ? code : etcd_settings_read_key(s, err);
     code = code ? code : choose_healing(&s->node.member, err);
+    code = code ? code : choose_hand_over(&s->node.member, err);
     code = code ? code : choose_archive_age(&s->node.member, err);
     return code ? code : choose_memory(&s->node, memory, err);
 }

@@ -41,6 +41,7 @@ static struct settings set = {
 };
 
 static const char *const read_modes[] = {"linearizable", "lease", "stale", NULL};
+static const char *const hand_over_modes[] = {"on", "off", NULL};
 static const char *const heal_modes[] = {"off", "state", "all", NULL};
 static const char *const log_levels[] = {"debug", "info", "warn", "error", NULL};
 static const char *const log_formats[] = {"text", "json", NULL};
@@ -129,6 +130,13 @@ static const struct opt options[] = {
      .help = "with --join: remain a learner until a voter is silent for this long, then replace it",
      .min = 1000,
      .max = 30ULL * 24 * 3600 * 1000},
+    {.name = "hand-over",
+     .type = OPT_WORD,
+     .value = &set.hand_over,
+     .argument = "MODE",
+     .help = "whether this node gives up leadership to a member that is far quicker: on or off",
+     .words = hand_over_modes,
+     .fallback = "on"},
     {.name = "heal",
      .type = OPT_WORD,
      .value = &set.heal,

@@ -22,7 +22,7 @@ struct settings {
     struct tls_files tls;
     const char *tls_member_names;
     bool standby, learner, enable_faults, version, tls_transition, open_health;
-    int read_mode, heal, log_level, log_format;
+    int read_mode, heal, hand_over, log_level, log_format;
 };
 
 /* Checks the settings, completes those whose defaults depend on others, and fills `o`, which then

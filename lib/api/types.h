@@ -251,6 +251,7 @@ struct api_health {
     char leader[LIMIT_NAME_BYTES + 1]; /* "": none */
     int fault_tolerance;
     uint32_t member_count;
+    const struct api_timing_table *timings;
     const struct problems *problems; /* with the warnings, which do not affect the status */
 };
 
@@ -305,6 +306,7 @@ struct api_site {
     char partner[HEX128_BYTES]; /* the id of the other cluster of its mirror, or "" */
     raft_index (*applied)(const struct api_site *site);
     uint64_t bytes_in, bytes_out;
+    uint64_t large_replies; /* those that may take a narrow link for a while */
 };
 
 #endif

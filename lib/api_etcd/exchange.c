@@ -199,6 +199,11 @@ void etcd_dispatch(struct etcd_exchange *x, struct slice request)
         etcd_refuse(x, ETCD_NO_LEADER);
     } else if (m->shape != ETCD_UNARY && x->api->quiet) {
         etcd_refuse(x, ETCD_STOPPED);
+    } else if (m->shape == ETCD_UNARY && !(m->access & (API_WRITES | API_OPEN_HEALTH)) &&
+               server_catches_up(x->api->server)) {
+        x->request = request;
+        if (!etcd_postpone(x, &(struct api_error){.code = ERR_NO_LEADER}))
+            etcd_refuse(x, has_leader(x->api) ? ETCD_TIMED_OUT : ETCD_NO_LEADER);
     } else {
         if (m->shape != ETCD_UNARY)
             enlist(x);

@@ -2,6 +2,7 @@
 #include <inttypes.h>
 
 #include "lib/api/problems.h"
+#include "lib/api/timings.h"
 #include "lib/api_http/http_internal.h"
 #include "lib/json/api_faults.h"
 #include "lib/json/api_writers.h"
@@ -113,6 +114,53 @@ void encode_ready(const struct http_exchange *x, const struct api_response *resp
     }
 }
 
+static void put_time(const char *name, uint64_t time_us, struct buf *out)
+{
+    if (time_us == UINT64_MAX)
+        buf_printf(out, ",\"%s\":null", name);
+    else
+        buf_printf(out, ",\"%s\":%" PRIu64, name, time_us);
+}
+
+static void put_member_timings(const struct api_member_timings *m, struct buf *out)
+{
+    const char *comma = "";
+    buf_append_str(out, "{\"name\":");
+    json_quote(slice_str(m->name), out);
+    put_time("sync_us", m->sync_us, out);
+    put_time("pause_us", m->pause_us, out);
+    put_time("lag_us", m->lag_us, out);
+    put_time("commit_us", m->commit_us, out);
+    buf_append_str(out, ",\"slow\":[");
+    for (size_t i = 0; i < API_RESOURCES; i++) {
+        if (m->resources[i].slow) {
+            buf_printf(out, "%s\"%s\"", comma, m->resources[i].name);
+            comma = ",";
+        }
+    }
+    buf_append_str(out, "]}");
+}
+
+static void put_timings(const struct api_timing_table *t, struct buf *out)
+{
+    buf_append_str(out, ",\"timings\":{\"members\":[");
+    for (uint32_t i = 0; i < t->member_count; i++) {
+        buf_append_str(out, i > 0 ? "," : "");
+        put_member_timings(&t->members[i], out);
+    }
+    buf_append_str(out, "],\"links\":[");
+    for (uint32_t i = 0; i < t->link_count; i++) {
+        buf_append_str(out, i > 0 ? ",{\"between\":[" : "{\"between\":[");
+        json_quote(slice_str(t->links[i].ends[0]), out);
+        buf_append_byte(out, ',');
+        json_quote(slice_str(t->links[i].ends[1]), out);
+        buf_printf(out, "],\"state\":\"%s\"", t->links[i].state);
+        put_time("round_trip_us", t->links[i].round_trip_us, out);
+        buf_append_byte(out, '}');
+    }
+    buf_append_str(out, "]}");
+}
+
 void encode_health(const struct http_exchange *x, const struct api_response *response,
                    struct reply *reply)
 {
@@ -133,6 +181,8 @@ void encode_health(const struct http_exchange *x, const struct api_response *res
         put_texts("warnings", h->problems, PROBLEM_WARNING, out);
         put_causes("warning_causes", h->problems, PROBLEM_WARNING, out);
     }
+    if (h->member_count > 1)
+        put_timings(h->timings, out);
     buf_append_byte(out, '}');
 }
 

@@ -54,6 +54,7 @@
     X(INSTALLING_SNAPSHOT, "installing_snapshot")                                                  \
     X(NO_SPACE_FOR_SNAPSHOT, "no_space_for_snapshot")                                              \
     X(AWAITS_SNAPSHOT, "awaits_snapshot")                                                          \
+    X(CATCHING_UP, "catching_up")                                                                  \
     X(DIVERGED, "diverged")                                                                        \
     X(COMMIT_CONFLICT, "commit_conflict")                                                          \
     X(WRITE_HANGS, "write_hangs")                                                                  \
@@ -86,6 +87,9 @@
     X(MEMBER_REPAIRING, "member_repairing")                                                        \
     X(MEMBER_DISK_FULL, "member_disk_full")                                                        \
     X(MEMBER_DISK_SLOW, "member_disk_slow")                                                        \
+    X(MEMBER_PROCESSOR_SLOW, "member_processor_slow")                                              \
+    X(MEMBER_LINKS_SLOW, "member_links_slow")                                                      \
+    X(MEMBER_LAGS, "member_lags")                                                                  \
     X(MEMBER_DISK_HANGS, "member_disk_hangs")                                                      \
     X(MEMBER_FLUSH_HANGS, "member_flush_hangs")                                                    \
     X(MEMBER_AWAITS_SNAPSHOT, "member_awaits_snapshot")                                            \
@@ -100,6 +104,9 @@
     X(WRITES_BLOCKED, "writes_blocked")                                                            \
     /* What a node says of its cluster and its store. */                                           \
     X(NO_MAJORITY, "no_majority")                                                                  \
+    X(LINK_DOWN, "link_down")                                                                      \
+    X(LINK_DROPS_LARGE, "link_drops_large")                                                        \
+    X(LINK_SLOW, "link_slow")                                                                      \
     X(MESSAGE_REFUSED, "message_refused")                                                          \
     X(OTHER_CLUSTER, "other_cluster")                                                              \
     X(MIRROR_BROKEN, "mirror_broken")                                                              \
@@ -123,7 +130,6 @@
     X(NOT_A_MEMBER, "not_a_member")                                                                \
     X(NO_STATUS, "no_status")                                                                      \
     X(NOT_ENTERED, "not_entered")                                                                  \
-    X(MEMBER_LAGS, "member_lags")                                                                  \
     X(MAJORITY_LOST, "majority_lost")                                                              \
     X(CHANGE_STUCK, "change_stuck")                                                                \
     X(NO_FAULT_TOLERANCE, "no_fault_tolerance")                                                    \

@@ -17,7 +17,7 @@
 #include "lib/base/err.h"
 
 enum {
-    OPT_OPTIONS_MAX = 48,     /* in one program or command */
+    OPT_OPTIONS_MAX = 56,     /* in one program or command */
     OPT_LIST_ITEMS_MAX = 256, /* in all repetitions of a list option together */
 };
 

@@ -225,8 +225,8 @@ static void examine_timeouts(struct doctor *d)
     buf_release(&what);
 }
 
-/* Two voters, unequal timeouts and zones are reported only if there is no other finding; the rolling
- * restart in raftkv-service(7) relies on that. A single voter with learners is "degraded" by
+/* Two voters, unequal timeouts and zones are reported only if there is no other finding; scripts
+ * for the rolling restart of 0.4.0 rely on that. A single voter with learners is "degraded" by
  * design, so it is not reported. */
 static void examine_setup(struct doctor *d)
 {
@@ -264,20 +264,13 @@ static void report_archives(struct doctor *d)
     }
 }
 
-/* A repair that has succeeded is reported for a day, because it casts doubt on the disk. */
-static void report_repairs(struct doctor *d)
-{
-    for (uint32_t i = 0; i < d->status.member_count; i++)
-        if (d->repairs[i].text[0])
-            doctor_find(d, CAUSE_REPAIRED, d->status.members[i].name, d->repairs[i].text,
-                        "this finding clears after a day; look for disk errors in the system log");
-}
-
+/* A repair that has succeeded is noted for a day, because it casts doubt on the disk. */
 static void note_repairs(struct doctor *d)
 {
     struct err text;
     for (uint32_t i = 0; i < d->status.member_count; i++) {
-        err_set(&text, 0, "%s: %s", d->status.members[i].name, d->repairs[i].text);
+        err_set(&text, 0, "%s: %s; look for disk errors in the system log",
+                d->status.members[i].name, d->repairs[i].text);
         if (d->repairs[i].text[0])
             doctor_note(d, CAUSE_REPAIRED, text.text);
     }
@@ -353,7 +346,23 @@ static void note_indexes(struct doctor *d)
     reply_indexes_release(&all);
 }
 
-static void examine(struct doctor *d)
+/* The leader takes an election timeout to miss a member, so a voter that is not ready counts against its figure, unless the
+ * leader itself says that this voter does not count. */
+static bool member_may_stop(const struct doctor *d)
+{
+    int spare = voters_of(&d->status) > 2 ? d->health.fault_tolerance - 1 : 0;
+    for (uint32_t i = 0; i < d->status.member_count; i++) {
+        const struct api_member *m = &d->status.members[i];
+        const bool discounted =
+            voters_of(&d->status) > 2 && (doctor_leader_says(d, m->name, CAUSE_MEMBER_SILENT) ||
+                                          doctor_leader_says(d, m->name, CAUSE_MEMBER_UNRESOLVED));
+        spare -= strcmp(m->role, "learner") != 0 && !d->ready[i] && !discounted;
+    }
+    return spare >= 0 && !d->status.change.kind;
+}
+
+/* Returns whether writes commit. */
+static bool examine(struct doctor *d)
 {
     struct err role, identity;
     if (d->options.json)
@@ -372,12 +381,10 @@ static void examine(struct doctor *d)
     doctor_examine_mirror(d);
     doctor_examine_shards(d);
     bool note_identity = examine_identity(d, &identity);
-    /* A rolling restart goes on when it sees one of these findings, so beside any other they are notes. */
+    /* Scripts for 0.4.0 go on with a rolling restart when they see such a finding, so beside any other it is a note. */
     const bool as_notes = d->count > 0;
-    if (!as_notes) {
+    if (!as_notes)
         report_archives(d);
-        report_repairs(d);
-    }
     if (d->options.json)
         buf_append_byte(d->report, ']');
     else if (d->count == 0)
@@ -391,13 +398,12 @@ static void examine(struct doctor *d)
         doctor_note(d, CAUSE_MEMBERS_BY_HOST, identity.text);
     for (size_t i = 0; as_notes && i < d->archives.count; i++)
         doctor_note(d, d->archives.list[i].cause, d->archives.list[i].text);
-    if (as_notes)
-        note_repairs(d);
+    note_repairs(d);
     if (d->replacements.text[0])
         doctor_note(d, CAUSE_MEMBERS_REPLACED, d->replacements.text);
-    const struct problem *warning = problems_first(&d->health.problems, PROBLEM_WARNING);
-    if (warning)
-        doctor_note(d, warning->cause, warning->text);
+    for (size_t i = 0; i < d->health.problems.count; i++)
+        if (d->health.problems.list[i].kind == PROBLEM_WARNING)
+            doctor_note(d, d->health.problems.list[i].cause, d->health.problems.list[i].text);
     if (d->version >= JUMP_LONG_VERSION)
         doctor_note(d, CAUSE_LONG_VERSIONS, long_note);
     doctor_note_zones(d);
@@ -410,19 +416,19 @@ static void examine(struct doctor *d)
     if (commits)
         doctor_note_history(d);
     write_notes(d);
+    return commits;
 }
 
-int doctor_run(const struct doctor_options *options, struct buf *report, unsigned *findings,
-               struct err *err)
+int doctor_run(const struct doctor_options *options, struct buf *report,
+               struct doctor_verdict *verdict, struct err *err)
 {
     struct doctor *d = mem_zalloc(sizeof(*d));
     d->options = *options;
     d->report = report;
     client_reply_init(&d->reply);
     int code = doctor_survey(d, err);
-    if (code == 0)
-        examine(d);
-    *findings = d->count;
+    const bool commits = code == 0 && examine(d);
+    *verdict = (struct doctor_verdict){d->count, commits && member_may_stop(d)};
     problems_release(&d->health.problems);
     problems_release(&d->archives);
     problems_release(&d->notes);

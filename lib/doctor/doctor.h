@@ -28,9 +28,16 @@ struct doctor_options {
     const struct doctor_inside *inside;
 };
 
+struct doctor_verdict {
+    unsigned findings;
+    /* Writes commit, and would go on if any one member were stopped. With fewer than three voters that cannot be, and it suffices
+     * that all voters are ready. */
+    bool member_may_stop;
+};
+
 /* Appends the report as lines of text, or as a JSON object. It blocks for several of the clients' timeouts if
  * nodes hang. Fails if no endpoint answers and one of them has denied access. */
-int doctor_run(const struct doctor_options *options, struct buf *report, unsigned *findings,
-               struct err *err);
+int doctor_run(const struct doctor_options *options, struct buf *report,
+               struct doctor_verdict *verdict, struct err *err);
 
 #endif

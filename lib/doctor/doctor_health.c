@@ -15,6 +15,8 @@ static const unsigned repeats[CAUSES] = {
     [CAUSE_MEMBER_CONTRADICTS_LEADER] = TOPIC_ABSENT | TOPIC_CONFLICT,
     [CAUSE_LEADER_NO_SPACE_FOR_SNAPSHOT] = TOPIC_ABSENT,
     [CAUSE_MEMBER_AWAITS_SNAPSHOT] = TOPIC_ABSENT | TOPIC_SNAPSHOT,
+    [CAUSE_MEMBER_LAGS] = TOPIC_ABSENT | TOPIC_UNHEARD | TOPIC_SNAPSHOT | TOPIC_DISK | TOPIC_DIGEST,
+    [CAUSE_LINK_DOWN] = TOPIC_ABSENT | TOPIC_UNHEARD,
     [CAUSE_MEMBER_DISK_FULL] = TOPIC_SPACE,
     [CAUSE_MEMBER_DISK_HANGS] = TOPIC_DISK,
     [CAUSE_MEMBER_FLUSH_HANGS] = TOPIC_ABSENT | TOPIC_DISK,
@@ -51,6 +53,8 @@ static int take_field(void *report, const char *path, struct slice value)
         h->ok = strcmp(word, "ok") == 0;
     } else if (strcmp(path, "writable") == 0) {
         h->unwritable = strcmp(word, "true") != 0;
+    } else if (strcmp(path, "fault_tolerance") == 0) {
+        h->fault_tolerance = (int)strtol(word, NULL, 10);
     } else if (is_failure || strncmp(path, "warnings[", strlen("warnings[")) == 0) {
         if (h->problems.count < DOCTOR_PROBLEMS_MAX)
             problems_add(&h->problems, is_failure ? PROBLEM_FAILURE : PROBLEM_WARNING, CAUSE_NONE,
@@ -79,7 +83,8 @@ bool doctor_read_health(struct doctor *d, const struct client_reply *reply, cons
     struct err ignored;
     const bool valid =
         json_walk(slice_of(reply->body.data, reply->body.len), take_field, &all, &ignored) == 0;
-    *out = (struct health_report){.ok = all.ok, .unwritable = all.unwritable};
+    *out = (struct health_report){
+        .ok = all.ok, .unwritable = all.unwritable, .fault_tolerance = all.fault_tolerance};
     for (size_t i = 0; valid && i < all.problems.count; i++) {
         struct problem *p = &all.problems.list[i];
         const int cause = last_release_cause(p->cause, TEXT_OF_HEALTH, p->text, p->member);
@@ -146,11 +151,22 @@ static bool is_repetition(const struct doctor *d, const struct problem *p)
     return false;
 }
 
-/* Whether the problem's own text says what to do. */
-static bool has_remedy(int cause)
+static const char *advice_for(int cause)
 {
-    return cause == CAUSE_MEMBER_NO_SPACE_FOR_SNAPSHOT || cause == CAUSE_RANGE_UNOWNED ||
-           cause == CAUSE_RANGE_OWNER_SILENT;
+    switch (cause) {
+    case CAUSE_MEMBER_NO_SPACE_FOR_SNAPSHOT:
+    case CAUSE_RANGE_UNOWNED:
+    case CAUSE_RANGE_OWNER_SILENT: return ""; /* the problem's own text says what to do */
+    case CAUSE_MEMBER_LAGS: return doctor_advice(CAUSE_CATCHING_UP);
+    case CAUSE_LINK_DOWN:
+        return "check the firewalls and routes between them, and whether each can reach the "
+               "address "
+               "that raftkv-ctl member list shows for the other";
+    case CAUSE_LINK_DROPS_LARGE:
+        return "check the MTU of the interfaces and tunnels between them, and whether a firewall "
+               "drops ICMP";
+    default: return "see the leader's log for details";
+    }
 }
 
 bool doctor_report_problems(struct doctor *d)
@@ -171,8 +187,10 @@ bool doctor_report_problems(struct doctor *d)
             continue;
         }
         said |= p->cause == CAUSE_WRITES_BLOCKED || p->cause == CAUSE_LACKS_USERS;
-        doctor_find(d, p->cause, "cluster", p->text,
-                    has_remedy(p->cause) ? "" : "see the leader's log for details");
+        if (p->cause != CAUSE_MEMBER_LAGS)
+            doctor_find(d, p->cause, "cluster", p->text, advice_for(p->cause));
+        else if (!doctor_needs_help(d, p->member))
+            doctor_find(d, p->cause, p->member, p->text, advice_for(p->cause));
     }
     return said;
 }

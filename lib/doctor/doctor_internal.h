@@ -55,7 +55,8 @@ enum topic {
 /* A node's answer to GET /health. */
 struct health_report {
     bool ok;
-    bool unwritable;    /* the first release does not say */
+    bool unwritable; /* the first release does not say */
+    int fault_tolerance;
     bool lacks_archive; /* an archive has a problem, which explains why the status is not ok */
     struct problems problems; /* and warnings, except those about archives */
 };
@@ -84,6 +85,7 @@ struct doctor {
     struct problems notes;
     unsigned count;                       /* of findings */
     unsigned told[RAFT_MEMBERS_MAX];      /* for each member, the reported topics as a bit set */
+    bool ready[RAFT_MEMBERS_MAX];         /* doctor itself has seen that it is */
     bool write_denied;                    /* the user may not make the trial write */
     bool by_host[RAFT_MEMBERS_MAX];       /* it recognizes members by host name alone */
     struct err repairs[RAFT_MEMBERS_MAX]; /* what it says of its successful repairs, or empty */

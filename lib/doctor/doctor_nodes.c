@@ -1,10 +1,7 @@
 /* The part of doctor that reports what is wrong with each member, and with the node at each endpoint. */
-#include <inttypes.h>
 #include <string.h>
 
 #include "lib/doctor/doctor_internal.h"
-
-enum { BEHIND = 1000 }; /* entries by which a follower may lag under load without a finding */
 
 static const char returned_advice[] =
     "that node runs with the data directory of a former member, and the present one may be below "
@@ -87,13 +84,6 @@ static void report_impostor(struct doctor *d, uint32_t member)
                       "address of its own");
 }
 
-/* Whether a follower lags by more than BEHIND entries. Only a leader's status has match indexes. */
-static bool is_behind(const struct doctor *d, const struct api_member *m)
-{
-    return strcmp(m->state, "follower") == 0 && m->match > 0 &&
-           m->match + BEHIND < d->status.commit;
-}
-
 static void examine_member(struct doctor *d, uint32_t member)
 {
     const struct api_member *m = &d->status.members[member];
@@ -105,6 +95,8 @@ static void examine_member(struct doctor *d, uint32_t member)
     }
     struct problems checks = {0};
     const bool answers = s->relayed || (s->answers && doctor_ask_checks(d, s, &checks, &err));
+    d->ready[member] = answers && doctor_is_member(d, s, member) &&
+                       (s->relayed ? s->node.ready : !problems_first(&checks, PROBLEM_FAILURE));
     doctor_report_warnings(d, member, &checks);
     if (!answers) {
         report_silent(d, member, &err);
@@ -120,9 +112,6 @@ static void examine_member(struct doctor *d, uint32_t member)
             d, CAUSE_MEMBER_SILENT, m->name, "answers doctor, but does not answer the leader",
             "check the network between them, and whether the other members can reach the address "
             "that raftkv-ctl member list shows for @");
-    } else if (is_behind(d, m) && !doctor_needs_help(d, m->name)) {
-        err_set(&err, 0, "lacks %" PRIu64 " entries of the log", d->status.commit - m->match);
-        doctor_find(d, CAUSE_MEMBER_LAGS, m->name, err.text, doctor_advice(CAUSE_AWAITS_SNAPSHOT));
     }
     problems_release(&checks);
 }

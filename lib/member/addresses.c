@@ -238,25 +238,12 @@ void addresses_state(struct member *me)
     discovery_state_changed(&me->discovery);
 }
 
-/* Followers send each other nothing until the leader fails, and then every delay is an outage. */
-static void keep_voters_warm(const struct member *me)
-{
-    const struct raft_configuration *c = raft_configuration_latest(replica_raft(me->replica));
-    const struct raft_member *self = raft_configuration_find(c, me->id);
-    if (!self || !(self->flags & RAFT_VOTER) || replica_removed(me->replica))
-        return;
-    for (uint32_t i = 0; i < c->count; i++)
-        if (c->members[i].flags & RAFT_VOTER && c->members[i].id != me->id)
-            peer_transport_keep_warm(me->transport, c->members[i].id);
-}
-
 void addresses_poll(struct member *me, uint64_t now_us)
 {
     if (!is_active(me))
         return;
     discovery_poll(&me->discovery, now_us);
     peer_urls_poll(me);
-    keep_voters_warm(me);
 }
 
 void addresses_turn(struct member *me, uint64_t now_us)

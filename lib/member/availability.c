@@ -12,6 +12,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/member/member_internal.h"
+#include "lib/replica/hand_over.h"
 
 enum {
     AVAILABILITY_ALONE_TIMEOUTS = 3, /* election timeouts without a leader before that is logged */
@@ -94,6 +95,7 @@ struct health_verdict availability_judge(const struct member *me, bool refusals)
                                  .paused = me->faults && faults_have(me->faults, API_FAULT_PAUSE),
                                  .leader_missed = addresses_leader_missed(me),
                                  .lacks_space = snapshots_space_lacking(me),
+                                 .lags = replica_lags(me->replica, clock_now_us()),
                                  .reads_hang = me->clients.reads_hang(me->clients.self),
                                  .refusals = refusals};
     for (uint32_t i = 0; i < c->count; i++)

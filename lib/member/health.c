@@ -7,6 +7,11 @@
 #include "lib/base/clock.h"
 #include "lib/member/joining.h"
 #include "lib/member/member_internal.h"
+#include "lib/member/timings.h"
+#include "lib/replica/hand_over.h"
+
+#define MEMBER_CATCHING_UP                                                                         \
+    "this node has not caught up with its leader, so it cannot serve linearizable reads"
 
 /* ---- admission ---- */
 
@@ -173,6 +178,7 @@ static struct failure first_failure(const struct health_verdict *v, int first, i
         [HEALTH_FLUSH_HANGS] = {CAUSE_FLUSH_HANGS,
                                 "the write buffer is full, and its flush to kv.db hangs"},
         [HEALTH_READ_HANGS] = {CAUSE_READ_HANGS, "a read from the disk hangs"},
+        [HEALTH_LAGS] = {CAUSE_CATCHING_UP, MEMBER_CATCHING_UP},
     };
     for (int i = first; i <= last; i++)
         if (v->fails[i])
@@ -211,8 +217,10 @@ static void describe_checks(struct member *me, const struct health_verdict *v, s
     add_check(out, "state",
               v->fails[HEALTH_NOTHING_APPLIED]
                   ? first_failure(v, HEALTH_NOTHING_APPLIED, HEALTH_NOTHING_APPLIED)
-                  : failure_if(upgrade_awaited(me), CAUSE_OLD_FORMAT,
-                               "the new cluster has not switched to data format 3 yet"));
+              : upgrade_awaited(me)
+                  ? (struct failure){CAUSE_OLD_FORMAT,
+                                     "the new cluster has not switched to data format 3 yet"}
+                  : first_failure(v, HEALTH_LAGS, HEALTH_LAGS));
     add_check(out, "snapshot", first_failure(v, HEALTH_INSTALLING, HEALTH_LACKS_STATE));
     add_check(out, "digest",
               heal_has_conflict(me) ? (struct failure){CAUSE_COMMIT_CONFLICT, MEMBER_CONFLICT}
@@ -231,6 +239,15 @@ bool member_ready(struct member *me, struct problems *out)
     return is_ready(me, &v);
 }
 
+bool member_serves(struct member *me)
+{
+    const struct health_verdict v = availability_judge(me, false);
+    if (!v.full)
+        return is_ready(me, &v);
+    return member_leader(me) && !member_stopping(me) && is_open(me) &&
+           !replica_lags(me->replica, clock_now_us());
+}
+
 /* ---- health ---- */
 
 void member_health(struct member *me, struct api_health *out, struct problems *problems)
@@ -240,6 +257,8 @@ void member_health(struct member *me, struct api_health *out, struct problems *p
     char why[512];
     availability_poll(me, clock_now_us());
     struct health_verdict v = availability_judge(me, peer_errors_describe(me, problems));
+    if (v.fails[HEALTH_LAGS])
+        problems_add(problems, PROBLEM_FAILURE, CAUSE_CATCHING_UP, NULL, MEMBER_CATCHING_UP);
     const struct failure closed = not_open(me);
     if (closed.cause != CAUSE_NONE) {
         v.status = HEALTH_UNAVAILABLE;
@@ -254,6 +273,8 @@ void member_health(struct member *me, struct api_health *out, struct problems *p
                                .fault_tolerance = v.fault_tolerance};
     if (me->replica) {
         availability_describe(me, false, problems);
+        if (timings_describe(me, problems) && v.status == HEALTH_OK)
+            out->status = statuses[HEALTH_DEGRADED];
         snapshots_describe(me, v.writable, problems);
         if (availability_majority_missing(me, why, sizeof(why)))
             problems_add(problems, PROBLEM_FAILURE, CAUSE_NO_MAJORITY, NULL, "%s", why);

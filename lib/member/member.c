@@ -13,6 +13,7 @@
 #include "lib/member/former_timeout.h"
 #include "lib/member/log_reads.h"
 #include "lib/member/peer_urls.h"
+#include "lib/member/timings.h"
 
 enum { MEMBER_SECOND_US = 1000000 };
 
@@ -134,6 +135,7 @@ bool member_turn(struct member *me, uint64_t now_us)
     changes_turn(me, now_us);
     log_reads_turn(me, now_us);
     peer_errors_turn(me);
+    timings_turn(me->timings, now_us);
     availability_turn(me, now_us);
     addresses_turn(me, now_us);
     return true;
@@ -217,6 +219,7 @@ struct member *member_new(struct loop *loop, const struct member_options *option
     me->etcd_urls = etcd_urls_new(me);
     me->healing = heal_new(me);
     me->archives = archives_new(me);
+    me->timings = timings_new(me);
     me->dropin = options->etcd ? dropin_new(me) : NULL;
     if (options->faults) {
         me->faults = faults_new(member_peer_at, me);
@@ -305,6 +308,7 @@ void member_free(struct member *me)
     loop_timer_free(me->second);
     heal_free(me->healing);
     archives_free(me->archives);
+    timings_free(me->timings);
     etcd_urls_free(me->etcd_urls);
     former_timeout_free(me->former_timeout);
     peer_urls_free(me);

@@ -65,6 +65,7 @@ struct member_options {
     bool standby;
     bool learner; /* with `join`: it asks to remain a learner */
 
+    bool keeps_leadership; /* it does not hand over for being slow */
     enum member_heal heal;
     uint64_t heal_limit;        /* repairs within a day */
     uint64_t scrub_interval_ms; /* 0: no scrubs */
@@ -211,6 +212,8 @@ void member_status(const struct member *me, struct api_status *out);
 void member_describe(struct member *me, raft_index digest_at, struct api_node *out);
 /* If `checks` is not NULL, the result of each check is added to it. */
 bool member_ready(struct member *me, struct problems *checks);
+/* The same, but a lack of disk space does not count, because reads and deletes are still served. */
+bool member_serves(struct member *me);
 /* Returns whether this is raftkv-etcd, and its cluster serves no clients yet. */
 bool dropin_closed(const struct member *me);
 /* Fills all fields but `problems`, and adds the problems to the list. */
@@ -223,6 +226,7 @@ struct member_stats {
     /* The following fields are updated by each call of member_stats(). */
     uint64_t peer_bytes_sent, snapshot_bytes, disk_free, faults_active;
     uint32_t voters, voters_up;
+    int fault_tolerance;
     uint64_t scrubbed_bytes, repairs, repairs_today, replacements_today;
     bool commit_conflict, state_damaged, log_damaged, repairing, repairs_stopped;
 };

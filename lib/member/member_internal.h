@@ -15,6 +15,7 @@
  *   zones.c          the members' zones, and setting the preferred one
  *   tls_names.c      the names that members' certificates must have
  *   availability.c   reporting members that are down or impaired
+ *   timings*.c       the timings of all members: probes, and the reports on what is slow
  *   peer_errors.c    rejected appends, rolled-back disks and foreign clusters
  *   status.c         the status of the cluster and of this node
  *   health.c         admission, readiness and health
@@ -130,6 +131,7 @@ struct member {
     struct dropin *dropin;       /* NULL in raftkv-node */
     struct healing *healing;
     struct archives *archives;
+    struct timings *timings;
     struct page_read *page_reads; /* see log_reads.c */
     struct joining joining;
     struct calls calls;
@@ -200,7 +202,7 @@ struct member {
 
     /* What has been logged already, so that it is not repeated. */
     raft_index configuration_said;
-    uint64_t zone_transfers_said, format_said;
+    uint64_t zone_transfers_said, slow_hand_overs_said, format_said;
     bool searching_said, diverged_said, removed_said;
     struct machine_expired expired;
     struct member_stats stats;

@@ -11,6 +11,8 @@
 #include "lib/member/joining.h"
 #include "lib/member/log_reads.h"
 #include "lib/member/member_internal.h"
+#include "lib/member/timings.h"
+#include "lib/replica/hand_over.h"
 
 /* ---- requests from the replica ---- */
 
@@ -214,10 +216,15 @@ static void io_stepped(void *self, const struct raft_event *event, const struct 
     if (!me->replica) /* NULL while replica_new() is running */
         return;
     me->clients.stepped(me->clients.self, replica_raft(me->replica), event->now_us);
-    if (event->type == RAFT_STALL)
+    if (event->type == RAFT_STALL && event->ok && !replica_stalled(me->replica) &&
+        replica_abstains_for(me->replica) != LEADERSHIP_NO_REASON)
+        timings_say_hand_over(me, 0);
+    else if (event->type == RAFT_STALL)
         say_stall(me, event->ok);
     if (event->type == RAFT_TRANSFER)
         zones_transfer_begun(me, event->peer);
+    if (event->type == RAFT_TRANSFER && event->peer != 0)
+        timings_say_hand_over(me, event->peer);
 }
 
 /* Failed elections repeat about once a second, so only the first state change without a leader

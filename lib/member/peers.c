@@ -13,6 +13,7 @@
 #include "lib/member/archives.h"
 #include "lib/member/member_internal.h"
 #include "lib/member/peer_urls.h"
+#include "lib/member/timings.h"
 #include "lib/replica/contact.h"
 
 enum { PEER_REPLY_MAX = 64 << 10 };
@@ -306,9 +307,10 @@ void reply_hello(struct member *me, struct http_request *r, const struct http_he
 
 static void serve_hello(void *member, struct http_request *r, struct slice none)
 {
+    struct member *me = member;
     (void)none;
-    if (!addresses_told(member, r) && !is_absent(member, r))
-        reply_hello(member, r, NULL);
+    if (!addresses_told(me, r) && !is_absent(me, r) && !timings_answer(me->timings, r))
+        reply_hello(me, r, NULL);
 }
 
 static void serve_snapshot(void *member, struct http_request *r, struct slice none)

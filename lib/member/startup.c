@@ -9,6 +9,7 @@
 #include "lib/member/member_internal.h"
 #include "lib/member/peer_urls.h"
 #include "lib/member/restored_internal.h"
+#include "lib/member/timings.h"
 #include "lib/net/transfer.h"
 #include "lib/store/backup/restore.h"
 #include "lib/store/log/log_repair.h"
@@ -114,6 +115,7 @@ static void replica_limits(const struct member *me, struct replica_options *o)
         .standby_bytes = me->options.standby_bytes,
         .history_min_ms = state_options_default.history_min_ms,
         .index_pause_us = MEMBER_INDEX_PAUSE_US,
+        .hands_over = !me->options.keeps_leadership,
         .zone = me->options.zone,
     };
 }
@@ -140,6 +142,7 @@ static int start_replica(struct member *me, const struct replica_start *start, s
     hex128(me->cluster_id, me->site.cluster);
     peer_transport_identity(me->transport, me->cluster_id, me->id);
     archives_start(me->archives);
+    timings_start(me->timings);
     member_io_membership(me, replica_membership(me->replica));
     member_io_state_changed(me);
     heal_replica_started(me);

@@ -29,7 +29,8 @@ enum {
     REFUSED_APPENDS = 2 * PEERS_MAX * LIMIT_PEER_APPENDS,
     EXAMINE_US = 50000, /* how often the connections of large appends are examined */
     VOTE_TIMEOUTS = 5,  /* the election timeouts to wait for a vote, which the voter has to sync */
-    WARM_US = LIMIT_HTTP_CLIENT_IDLE_S * 1000000 / 3,
+    FIRST_PACKETS_US =
+        500000, /* the small ones of an append pass even a link that drops the rest */
 };
 
 static const char message_path[] = "/raft/message", hello_path[] = "/raft/hello";
@@ -39,7 +40,6 @@ struct peer {
     unsigned appends, others;
     LIST_HEAD(, sending) sendings; /* the appends in flight, newest first */
     uint64_t stamp;                /* orders the peers by when their address was last set */
-    uint64_t warm_us;              /* until then, a connection is assumed to be open */
     uint64_t failures;
     uint64_t heartbeat_us; /* when the last one was due to be sent, and its term */
     raft_term heartbeat_term;
@@ -82,7 +82,7 @@ struct peer_transport {
     uint64_t stamp;
     struct refused refused[LIMIT_PEER_REFUSED + REFUSED_APPENDS];
     unsigned refused_count;
-    uint64_t bytes_sent;
+    uint64_t bytes_sent, moved_us;
     char troubles[PEER_TROUBLES_BYTES], zones[PEER_ZONES_BYTES], archives[PEER_ARCHIVES_BYTES];
     char terms[PEER_TERMS_BYTES];
     bool finishing, examining;
@@ -138,6 +138,8 @@ void peer_transport_note_transfer(struct peer_transport *t, raft_id peer, uint64
                                   uint64_t took_us)
 {
     struct peer *p = find_peer(t, peer);
+    if (took_us > FIRST_PACKETS_US)
+        t->moved_us = loop_now_us(t->loop);
     if (p)
         heartbeat_pace_note_transfer(&p->pace, bytes, took_us, loop_now_us(t->loop));
 }
@@ -200,8 +202,10 @@ static void note_heartbeat_reply(const struct sending *s, const struct http_resu
     heartbeat_pace_note_reply(&p->pace, took_us, late ? http_client_round_trip_us(s->call) : 0,
                               t->election_us, now_us);
     p->reads_binary = http_result_header(result, PEER_BINARY_HEADER) != NULL;
-    if (http_result_header(result, PEER_ARRIVING_HEADER))
+    if (http_result_header(result, PEER_ARRIVING_HEADER)) {
         prolong_appends(p, now_us + t->timeout_ms * UINT64_C(1000));
+        t->moved_us = now_us;
+    }
     if (p->pace.delay_us > 0 && t->events.delivering)
         t->events.delivering(t->events.self, s->asked.to, p->pace.delay_us);
 }
@@ -234,6 +238,8 @@ static void on_reply(struct sending *s, const struct http_result *result)
     } else {
         if (s->asked.type == RAFT_HEARTBEAT)
             note_heartbeat_reply(s, result);
+        else if (s->asked.flight.bytes > 0 && m.message.accepted)
+            t->moved_us = loop_now_us(t->loop);
         t->events.reply(t->events.self, &s->asked, &m);
     }
     peer_message_release(&m);
@@ -253,7 +259,8 @@ static void on_done(void *argument, const struct http_result *result)
     s->peer->trouble = result->trouble;
     s->peer->reads_binary &=
         result->status != 0 && result->status != err_http_status(ERR_BAD_REQUEST);
-    s->peer->warm_us = loop_now_us(t->loop) + WARM_US;
+    if (s->asked.flight.bytes > 0 && result->code == 0 && result->status != 200)
+        t->moved_us = loop_now_us(t->loop);
     bool known = s->peer->id == s->asked.to && !t->finishing; /* otherwise it is not reported */
     s->peer->reporting = true;
     if (known && result->code < 0)
@@ -410,34 +417,25 @@ void peer_transport_send(struct peer_transport *t, const struct peer_message *m)
     s->call = http_client_call(t->messages, &call, on_done, s);
 }
 
-/* ---- warm connections ---- */
-
-static void on_warmed(void *peer, const struct http_result *result)
+bool peer_transport_probe(struct peer_transport *t, raft_id peer, struct http_header header,
+                          http_done *done, void *argument)
 {
-    struct peer *p = peer;
-    p->others--;
-    if (result->code != 0)
-        p->warm_us = 0;
-    drop_peer(p);
-}
-
-void peer_transport_keep_warm(struct peer_transport *t, raft_id peer)
-{
-    struct peer *p = find_peer(t, peer);
+    const struct peer *p = find_peer(t, peer);
     char url[LIMIT_URL_BYTES + sizeof(hello_path)];
-    if (!p || !url_is_tls(p->url) || p->appends + p->others > 0 ||
-        loop_now_us(t->loop) < p->warm_us)
-        return;
+    if (!p)
+        return false;
     snprintf(url, sizeof(url), "%.*s%s", (int)(strlen(p->url) - strlen(message_path)), p->url,
              hello_path);
     const struct http_call call = {.method = HTTP_GET,
                                    .url = url,
-                                   .timeout_ms = t->timeout_ms,
+                                   .headers = &header,
+                                   .header_count = 1,
+                                   .timeout_ms =
+                                       t->timeout_ms + (uint32_t)(p->pace.delay_us / 1000),
                                    .reply_max = LIMIT_PEER_HELLO_BYTES,
                                    .idempotent = true};
-    p->warm_us = loop_now_us(t->loop) + WARM_US;
-    p->others++;
-    http_client_call(t->messages, &call, on_warmed, p);
+    http_client_call(t->messages, &call, done, argument);
+    return true;
 }
 
 /* ---- life cycle ---- */
@@ -580,6 +578,11 @@ enum http_trouble peer_transport_trouble(struct peer_transport *t, raft_id peer)
 {
     const struct peer *p = find_peer(t, peer);
     return p ? p->trouble : HTTP_NO_TROUBLE;
+}
+
+uint64_t peer_transport_moved_us(const struct peer_transport *t)
+{
+    return t->moved_us;
 }
 
 uint64_t peer_transport_bytes_sent(const struct peer_transport *t)

@@ -65,9 +65,12 @@ void peer_transport_address(struct peer_transport *t, raft_id peer, const char *
 /* Resolves the host names of all peers that have no known address. Call it once a second, so
  * that the addresses of peers which are contacted only after a failure are known in advance. */
 void peer_transport_look_up(struct peer_transport *t);
-/* Keeps a connection to an https peer open, by sending a hello if nothing else was sent for some
- * seconds. An election then needs no handshake. Call it once a second. */
-void peer_transport_keep_warm(struct peer_transport *t, raft_id peer);
+/* Sends a hello with this header over a connection for Raft's messages. Returns false, and never calls `done`, if the peer has no
+ * address. Only one may be in flight to each peer. */
+bool peer_transport_probe(struct peer_transport *t, raft_id peer, struct http_header header,
+                          http_done *done, void *argument);
+/* Returns when bytes of an entry or a snapshot were last seen to reach a peer, or 0. */
+uint64_t peer_transport_moved_us(const struct peer_transport *t);
 /* Sets the value of the RaftKV-Troubles header of later heartbeats, or "" for none. It is
  * copied. */
 void peer_transport_troubles(struct peer_transport *t, const char *text);

@@ -3,6 +3,7 @@
 
 #include <pthread.h>
 #include <signal.h>
+#include <stdlib.h>
 #include <sys/resource.h>
 #include <unistd.h>
 
@@ -27,6 +28,7 @@ enum {
     /* The part of the stop timeout that is kept for the last log line and the exit. */
     NODE_EXIT_MS = 400,
     NODE_LAST_LINE_MS = 100,
+    START_POLL_US = 50000, /* until systemd has been told that the node is ready */
     NODE_WARN_US = 60000000,
     NODE_OWN_DESCRIPTORS = 256, /* descriptors reserved for files and outgoing connections */
 };
@@ -36,7 +38,8 @@ struct node {
     struct certificates certificates;
     struct port ports[PORTS_MAX]; /* of raftkv-etcd */
     unsigned port_count;
-    bool open; /* it has begun to serve clients */
+    bool open;    /* it has begun to serve clients */
+    bool started; /* see has_started */
     bool asked_to_stop;
     bool refused; /* raftkv-etcd has found itself removed before it served */
     struct loop *loop;
@@ -235,13 +238,32 @@ static void turn_ends(void *argument)
     audit_file_turn(n->options.server.audit);
 }
 
+/* A node that is no member yet has nothing to catch up with, and whoever has started it must go on to start or add others. */
+static bool has_started(struct node *n)
+{
+    const struct replica *replica = member_replica(n->member);
+    if (n->options.etcd)
+        return n->open;
+    if (server_serves(n->server))
+        return true;
+    if (replica)
+        return replica_not_yet_member(replica) || replica_removed(replica);
+    struct api_node node;
+    server_describe(n->server, &node);
+    return !node.repairing;
+}
+
 /* This also runs while a fault pauses the node, because systemd's watchdog would otherwise kill
  * it. */
 static void systemd_due(void *argument)
 {
     struct node *n = argument;
-    loop_timer_at(n->systemd_timer, clock_now_us() + systemd_interval_us());
-    systemd_notify(n->member, n->server, n->open || !n->options.etcd);
+    const uint64_t interval_us = systemd_interval_us();
+    n->started = n->started || !getenv("NOTIFY_SOCKET") || has_started(n);
+    loop_timer_at(n->systemd_timer,
+                  clock_now_us() +
+                      (n->started || interval_us < START_POLL_US ? interval_us : START_POLL_US));
+    systemd_notify(n->member, n->server, n->started);
 }
 
 static void listener_stats(void *self, struct server_listener_stats *out)

@@ -69,9 +69,9 @@ static bool examine(void *self, struct work_list *list)
                 .argument = p},
         .json = true,
         .inside = &e->inside};
-    unsigned findings;
+    struct doctor_verdict verdict;
     int code = client_new(&options.how, &options.endpoints, &e->failure);
-    e->failure.code = code ? code : doctor_run(&options, &e->report, &findings, &e->failure);
+    e->failure.code = code ? code : doctor_run(&options, &e->report, &verdict, &e->failure);
     client_free(options.endpoints);
     secret_wipe(e->headers.data, e->headers.len);
     done_post(p->done, list);

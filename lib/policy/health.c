@@ -1,6 +1,7 @@
 #include "lib/policy/health.h"
 
 #include "lib/base/mark.h"
+#include "lib/replica/hand_over.h"
 
 void health_init(struct health_view *h, const struct replica *replica, raft_id id,
                  uint64_t election_timeout_us)
@@ -139,6 +140,11 @@ bool health_poll(struct health_view *h, uint64_t now_us)
     uint32_t count = raft_progress(replica_raft(h->replica), views);
     struct peer_troubles found = {0};
     h->obstacle = replica_obstacle(h->replica, now_us);
+    if (now_us >= h->commit_us + TIMING_KEEPS_UP_US) {
+        h->commits[0] = h->commits[1];
+        h->commits[1] = raft_commit_index(replica_raft(h->replica));
+        h->commit_us = now_us;
+    }
     for (uint32_t i = 0; i < count; i++) {
         enum peer_trouble what = trouble_of(h, &views[i], now_us);
         if (what != PEER_WELL) {
@@ -191,6 +197,21 @@ bool health_counts(const struct health_view *h, raft_id id)
     return what != PEER_SILENT && what != PEER_BEHIND && what != PEER_STALLED;
 }
 
+/* A member of 0.4.0 does not report its lag, so the leader checks that it has stored what was committed some seconds ago. */
+bool health_trails(const struct health_view *h, raft_id id)
+{
+    const struct raft *raft = replica_raft(h->replica);
+    const struct timing_table *timings = replica_timings(h->replica);
+    struct raft_progress_view views[RAFT_MEMBERS_MAX];
+    if (timing_row_of(timings, id) || id == h->id)
+        return !timing_keeps_up(timings, id, raft_leader(raft));
+    const uint32_t count = raft_progress(raft, views);
+    for (uint32_t i = 0; i < count; i++)
+        if (views[i].id == id)
+            return views[i].match < h->commits[0];
+    return false;
+}
+
 bool health_omits_damage(const struct health_view *h, uint64_t now_us)
 {
     return replica_condition_of(h->replica, h->id, now_us) == PEER_DAMAGED &&
@@ -226,18 +247,18 @@ static int fault_tolerance(const struct health_view *h, const struct health_fact
     const struct raft_configuration *c = members(h);
     struct raft_progress_view views[RAFT_MEMBERS_MAX]; /* in the order of the configuration */
     bool has_views = raft_progress(raft, views) > 0;
-    int voters = 0, up = 0, damaged = 0, sound = 0;
+    int damaged = 0, sound = 0;
+    uint32_t able = 0;
     for (uint32_t i = 0; i < c->count; i++) {
         const bool flawed = peer_trouble_of(&h->troubles, c->members[i].id) == PEER_FLAWED;
         damaged += flawed;
         sound += !flawed && health_counts(h, c->members[i].id);
-        if (c->members[i].flags & RAFT_VOTER) {
-            voters++;
-            up += has_views ? counts_now(h, facts, &views[i], now_us)
-                            : raft_leader(raft) != 0 && health_counts(h, c->members[i].id);
-        }
+        const bool counts = has_views
+                                ? counts_now(h, facts, &views[i], now_us)
+                                : raft_leader(raft) != 0 && health_counts(h, c->members[i].id);
+        able |= counts && !health_trails(h, c->members[i].id) ? 1U << i : 0;
     }
-    int spare = up - (voters / 2 + 1);
+    int spare = timing_tolerance(replica_timings(h->replica), c, able);
     if (damaged > 0 &&
         spare >= sound) /* a damaged member votes, but a sound state must remain too */
         spare = sound - 1;
@@ -283,6 +304,9 @@ struct health_verdict health_judge(const struct health_view *h, const struct hea
     for (int i = 0; i < HEALTH_FAILURES; i++)
         if (v.fails[i])
             return v;
+    v.fails[HEALTH_LAGS] = facts->lags;
+    if (facts->lags)
+        return v;
     v.ready = !v.full;
     v.writable = can_commit(h);
     bool at_risk = v.fault_tolerance == 0 && members(h)->count > 1;

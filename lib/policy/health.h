@@ -20,7 +20,10 @@ struct health_view {
     const struct replica *replica;
     raft_id id;
     uint64_t election_timeout_us;
-    struct peer_troubles troubles;  /* determined here on the leader, received on followers */
+    struct peer_troubles troubles; /* determined here on the leader, received on followers */
+    /* The leader's commit index at two earlier times, the older first, and the time of the newer. */
+    raft_index commits[2];
+    uint64_t commit_us;
     enum replica_obstacle obstacle; /* why this node could not commit at its last poll as leader */
 };
 
@@ -43,6 +46,8 @@ void health_told(struct health_view *h, const struct peer_troubles *troubles);
 bool health_answers(const struct health_view *h, raft_id id);
 bool health_takes(const struct health_view *h, raft_id id);
 bool health_counts(const struct health_view *h, raft_id id);
+/* Returns whether a member is too far behind to count for the fault tolerance. */
+bool health_trails(const struct health_view *h, raft_id id);
 /* Returns whether this node has found damage that the troubles omit, as those from a leader of 0.3.0 do. */
 bool health_omits_damage(const struct health_view *h, uint64_t now_us);
 
@@ -54,6 +59,7 @@ struct health_facts {
     bool paused;                        /* by an injected fault */
     bool leader_missed;                 /* see discovery_leader_missed */
     bool lacks_space;                   /* no disk space for a snapshot that this node needs */
+    bool lags;                          /* see replica_lags */
     bool reads_hang;                    /* the state machine has stopped answering reads */
     raft_id refusing[RAFT_MEMBERS_MAX]; /* members that keep refusing this leader's appends */
     uint32_t refusing_count;
@@ -75,6 +81,7 @@ enum health_failure {
     HEALTH_WRITE_HANGS,
     HEALTH_FLUSH_HANGS,
     HEALTH_READ_HANGS,
+    HEALTH_LAGS, /* only if nothing else explains why it has not served a read */
     HEALTH_FAILURES
 };
 

@@ -8,9 +8,13 @@
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
+#include "lib/replica/hand_over.h"
 #include "lib/replica/replica_internal.h"
 
-enum { SLOW_READ_INDEX_US = 500000 };
+enum {
+    SLOW_READ_INDEX_US = 500000,
+    PROBE_PAUSE_US = 1000000,
+};
 
 /* The index of a dense version is not known before it has been applied. A read that waits for one has this bit and
  * the version as its index, so those reads come last, in the order of their versions. */
@@ -22,6 +26,10 @@ enum { SLOW_READ_INDEX_US = 500000 };
  * delayed. */
 static void note_fresh(struct replica *replica, uint64_t asked_us, raft_index index)
 {
+    if (replica->proof.first == 0)
+        replica->proof.first = index;
+    if (replica->proof.confirmed_us < asked_us)
+        replica->proof.confirmed_us = asked_us;
     if (asked_us > replica->fresh_us && index <= replica->applying) {
         replica->fresh_us = asked_us;
     } else if (asked_us > replica->fresh_us && replica->fresh_next_us == 0) {
@@ -352,4 +360,41 @@ bool replica_read_done(struct replica *replica, struct replica_request *r, uint6
     r->state = REPLICA_IDLE;
     replica->pending_reads--;
     return true;
+}
+
+/* ---- the proof that reads can be served ---- */
+
+static uint64_t overdue_us(uint64_t proved_us, uint64_t now_us)
+{
+    return now_us > proved_us + PROBE_PAUSE_US ? now_us - proved_us - PROBE_PAUSE_US : 0;
+}
+
+/* A probe is a batch without reads. A follower that still works towards one read index has no use for the next. */
+void replica_probe_read(struct replica *replica, uint64_t now_us)
+{
+    const bool leads = replica->seen_state == RAFT_LEADER;
+    const uint64_t proved_us = leads ? replica->proof.confirmed_us : replica->fresh_us;
+    if ((proved_us > 0 && overdue_us(proved_us, now_us) == 0) ||
+        now_us < replica->proof.asked_us + replica->options.raft.heartbeat_interval_us ||
+        !TAILQ_EMPTY(&replica->read_batches) || (!leads && replica->fresh_next_us > 0) ||
+        raft_leader(replica->raft) == 0 || replica->install != INSTALL_NONE ||
+        replica->shutting_down)
+        return;
+    replica->proof.asked_us = now_us;
+    replica_reads_request_index(replica, READS_BY_INDEX, now_us);
+}
+
+uint64_t replica_lag_us(const struct replica *replica, uint64_t now_us)
+{
+    if (replica->fresh_us == 0 || replica->applied < replica->proof.first)
+        return TIMING_NEVER;
+    return overdue_us(replica->fresh_us, now_us);
+}
+
+bool replica_lags(const struct replica *replica, uint64_t now_us)
+{
+    const uint64_t lag_us = replica_lag_us(replica, now_us);
+    if (lag_us != TIMING_NEVER && replica->seen_state == RAFT_LEADER)
+        return overdue_us(replica->proof.confirmed_us, now_us) > TIMING_READY_US;
+    return lag_us > TIMING_READY_US;
 }

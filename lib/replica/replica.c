@@ -349,17 +349,21 @@ static bool writes_hang(const struct replica *replica)
            !(excused && raft_state(replica->raft) == RAFT_LEADER);
 }
 
+void replica_abstain(struct replica *replica, uint64_t now_us)
+{
+    replica->abstains_term = raft_term_current(replica->raft);
+    replica->abstains_until_us =
+        now_us + REPLICA_ABSTAIN_TIMEOUTS * replica->options.raft.election_timeout_us;
+}
+
 /* A leader that cannot commit its inherited tail (replica_tail_is_stuck) can serve no requests.
  * It steps down and abstains from the next elections, as in a stall, so that the others can
  * elect a member with a shorter log. */
 static bool abstains(struct replica *replica, uint64_t now_us)
 {
     const struct raft *raft = replica->raft;
-    if (!replica->core_stalled && replica_tail_is_stuck(replica, now_us)) {
-        replica->abstains_term = raft_term_current(raft);
-        replica->abstains_until_us =
-            now_us + REPLICA_ABSTAIN_TIMEOUTS * replica->options.raft.election_timeout_us;
-    }
+    if (!replica->core_stalled && replica_tail_is_stuck(replica, now_us))
+        replica_abstain(replica, now_us);
     if (now_us < replica->abstains_until_us &&
         raft_term_at(raft, raft_commit_index(raft)) > replica->abstains_term)
         replica->abstains_until_us = 0; /* a later leader has settled what becomes of the tail */
@@ -455,7 +459,7 @@ void replica_turn(struct replica *replica, uint64_t now_us, uint64_t wall_ms)
     replica_requests_turn(replica, now_us);
     replica_ticks_turn(replica, now_us); /* after the renewals that have arrived */
     replica_index_turn(replica, now_us);
-    replica_zones_turn(replica, now_us);
+    replica_hand_over_turn(replica, now_us);
 }
 
 /* Cluster time is the value in the last applied entry plus the monotonic time since this leader was

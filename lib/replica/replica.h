@@ -219,6 +219,7 @@ struct replica_options {
     uint64_t standby_bytes;  /* the size up to which it keeps the history that a standby lacks */
     /* The pause between two steps of building or dropping an index, if clients write. */
     uint64_t index_pause_us;
+    bool hands_over;  /* it gives up leadership if it is slow; see leadership.h */
     const char *zone; /* NULL: none; it must outlive the replica */
 };
 
@@ -607,9 +608,10 @@ struct replica_stats {
     uint64_t timeouts, refused, appends_sent, appends_held;
     uint64_t proposed_bytes, proposed_stored_bytes; /* before and after compression */
     uint64_t snapshots_installed, snapshots_sent;
-    uint64_t zone_transfers; /* transfers of leadership begun because of the preferred zone */
-    uint64_t history_cuts;   /* ticks that have trimmed the history early, for lack of disk space */
-    bool join_backpressure;  /* writes are slowed down for a joining member */
+    uint64_t slow_hand_overs; /* terms in which it began to give up leadership for being slow */
+    uint64_t zone_transfers;  /* transfers of leadership begun because of the preferred zone */
+    uint64_t history_cuts;  /* ticks that have trimmed the history early, for lack of disk space */
+    bool join_backpressure; /* writes are slowed down for a joining member */
 };
 void replica_stats(const struct replica *replica, struct replica_stats *out);
 

@@ -16,7 +16,8 @@
  * - reservations.c: the disk space that is reserved for entries until they are applied
  * - delete_limit.c: how much one entry may delete
  * - health.c: whether the disks respond, and whether writes can commit
- * - zones.c: the members' zones, and moving leadership to the preferred one
+ * - zones.c: the members' zones
+ * - hand_over.c: moving leadership to a quicker member, or to the preferred zone
  * - digest.c: whether this node's state matches the majority's
  * - repair.c: going on without a usable state, and taking another
  */
@@ -25,6 +26,7 @@
 
 #include "lib/base/mark.h"
 #include "lib/kv/growth.h"
+#include "lib/replica/leadership.h"
 #include "lib/replica/log_cache.h"
 #include "lib/replica/log_marks.h"
 #include "lib/replica/replica.h"
@@ -110,7 +112,6 @@ struct replica_peer {
     struct peer_free free;
     uint64_t bulk_limit;
     char zone[LIMIT_ZONE_BYTES + 1];
-    uint32_t steady_rounds;    /* the examinations of zones.c that it has passed in a row */
     raft_index no_space_match; /* its match index while it has no space for more entries */
     /* Since when it has accepted nothing for lack of space, and when it last reported its space. */
     uint64_t no_space_since_us, heard_us;
@@ -165,9 +166,27 @@ struct replica_zones {
     raft_id leader;                       /* the last leader that was known, and since when */
     uint64_t leader_us;
     uint32_t failures;
-    bool tried;             /* this member has begun a transfer that is not judged yet */
-    uint64_t round_us;      /* when the next examination is due; 0: the first round has not begun */
+    bool tried; /* this member has begun a transfer that is not judged yet */
+};
+
+/* The state of hand_over.c. */
+struct replica_hand_over {
+    const struct timing_table *timings;
+    struct leadership_memory memory;
+    uint64_t round_us;      /* when the next round is due; 0: the first has not begun */
     raft_index round_index; /* the last index when the present round began */
+    uint64_t moved_us;      /* see replica_entries_moved */
+    uint64_t rests_until_us;
+    uint32_t rests; /* the recent ones */
+    raft_term rested_term, abstained_term;
+    enum leadership_reason abstained_for;
+};
+
+/* The state of the read probes in reads.c. */
+struct replica_proof {
+    uint64_t asked_us;     /* when the last probe was sent */
+    uint64_t confirmed_us; /* when the last read index that has arrived was requested */
+    raft_index first;      /* the first one that has arrived; 0 before that */
 };
 
 /* The current period of join_pace.c. */
@@ -378,6 +397,8 @@ struct replica {
     struct snapshot_cut install_cut;
 
     struct replica_zones zones;
+    struct replica_hand_over hand_over;
+    struct replica_proof proof;
     struct replica_join join;
     struct replica_admission_state admission;
     struct replica_stats stats;
@@ -397,6 +418,7 @@ int replica_step(struct replica *replica, struct raft_event *event, struct entry
 /* Hands committed, durable entries to the state machine, as far as its limits allow. */
 void replica_apply_committed(struct replica *replica, uint64_t now_us);
 void replica_check_stall(struct replica *replica, uint64_t now_us);
+void replica_abstain(struct replica *replica, uint64_t now_us); /* from the next check on */
 
 /* members.c */
 /* Updates replica->membership from the core's latest configuration. */
@@ -559,8 +581,13 @@ void replica_note_commit(struct replica *replica, uint64_t now_us);
 /* zones.c */
 void replica_zones_header(struct replica *replica); /* the header has changed */
 void replica_zones_leader(struct replica *replica,
-                          uint64_t now_us); /* the leader may have changed */
-void replica_zones_turn(struct replica *replica, uint64_t now_us);
+                          uint64_t now_us);        /* the leader may have changed */
+void replica_zones_round(struct replica *replica); /* a round of hand_over.c begins */
+bool replica_is_preferred(const struct replica *replica, raft_id id);
+
+/* hand_over.c */
+void replica_hand_over_reset(struct replica *replica);
+void replica_hand_over_turn(struct replica *replica, uint64_t now_us);
 
 /* repair.c */
 void replica_note_fitness(struct replica *replica,

@@ -18,10 +18,7 @@ void server_identity(struct server *s, struct server_identity *out)
 
 bool server_serves(struct server *s)
 {
-    const struct replica *replica = member_replica(s->member);
-    return member_ready(s->member, NULL) ||
-           (replica && replica_space(replica) != PEER_SPACE && member_leader(s->member) &&
-            !member_stopping(s->member) && !server_users_unknown(s));
+    return member_serves(s->member);
 }
 
 bool server_reads_hang(const struct server *s)

@@ -467,6 +467,8 @@ static void health(struct server *s, const struct member_stats *member, struct s
         {"raftkv_voters", "gauge", "voting members of the cluster", member->voters},
         {"raftkv_voters_up", "gauge", "voters that can confirm writes; 0 without a leader",
          member->voters_up},
+        {"raftkv_fault_tolerance", "gauge", "further voters that may fail before writes stop",
+         member->fault_tolerance},
     };
     metrics_add(out, table, sizeof(table) / sizeof(table[0]));
 }
@@ -528,6 +530,7 @@ void server_metrics(struct server *s,
     if (replica) {
         consensus(s, replica, out);
         zones(s, replica, out);
+        metrics_timings(s, replica, out);
     }
     metrics_coordination(s, out);
     if (member_data_format(s->member) > 0)

@@ -5,7 +5,7 @@
 #include "lib/server/server_internal.h"
 
 enum {
-    SAMPLES_MAX = 273 + MIRROR_ROLES + 3 * API_OPS + 4 * RAFT_MEMBERS_MAX + SERVER_ETCD_CALLS_MAX
+    SAMPLES_MAX = 281 + MIRROR_ROLES + 3 * API_OPS + 6 * RAFT_MEMBERS_MAX + SERVER_ETCD_CALLS_MAX
 };
 
 struct samples {
@@ -27,6 +27,7 @@ void metrics_add_doubling(struct samples *out, const struct metric *m, const str
                           uint32_t first_edge_us, uint32_t edges, const char *name,
                           const char *value);
 void metrics_etcd(struct server *s, const struct member_stats *member, struct samples *out);
+void metrics_timings(const struct server *s, const struct replica *replica, struct samples *out);
 void metrics_security(const struct server *s, struct samples *out);
 void metrics_shards(const struct server *s, struct samples *out);
 void metrics_mirror(const struct server *s, const struct replica *replica, struct samples *out);

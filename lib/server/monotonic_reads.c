@@ -7,6 +7,7 @@
  * restart. It is therefore also forgotten once a later read index has been applied.
  */
 #include "lib/base/clock.h"
+#include "lib/member/timings.h"
 #include "lib/server/server_internal.h"
 
 enum { PROBE_PAUSE_US = 100000, STRANDED_TIMEOUTS = 4 };
@@ -37,12 +38,24 @@ static bool is_ahead(const struct server *s)
            (replica && s->shown.index > replica_applied_index(replica));
 }
 
+static bool seeks_leader_in_vain(const struct server *s)
+{
+    uint64_t wait_us = member_options(s->member)->election_timeout_ms * 1000 * STRANDED_TIMEOUTS;
+    return !member_leader(s->member) && clock_now_us() > member_started_us(s->member) + wait_us;
+}
+
 /* It has found no leader since its start. Its data must be readable, as in etcd, when the majority is lost. */
 static bool is_stranded(const struct server *s)
 {
-    uint64_t wait_us = member_options(s->member)->election_timeout_ms * 1000 * STRANDED_TIMEOUTS;
-    return s->shown.round == 0 && !member_leader(s->member) &&
-           clock_now_us() > member_started_us(s->member) + wait_us;
+    return s->shown.round == 0 && seeks_leader_in_vain(s);
+}
+
+bool server_catches_up(const struct server *s)
+{
+    const struct replica *replica = member_replica(s->member);
+    return replica && !member_has_caught_up(s->member) && !seeks_leader_in_vain(s) &&
+           replica_space(replica) == PEER_SPACE && !replica_refuses_clients(replica) &&
+           !replica_removed(replica);
 }
 
 bool monotonic_reads_need_index(const struct server *s)

@@ -3,6 +3,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/kv/version_jump.h"
+#include "lib/member/timings.h"
 #include "lib/server/archive_reports_internal.h"
 
 enum {
@@ -115,8 +116,12 @@ static void finish_health(struct server *s, struct api_call *call, const struct 
                      "--above-version; see VERSIONS AFTER A RECOVERY in raftkv-operations(7)");
     if ((archive_reports_health(s, &problems) || degraded) && health.serves)
         health.status = "degraded";
+    struct api_timing_table *timings = mem_alloc(sizeof(*timings));
+    member_timings(s->member, timings);
+    health.timings = timings;
     health.problems = &problems;
     api_finish(call, &(struct api_response){.health = &health});
+    mem_free(timings);
     problems_release(&problems);
 }
 

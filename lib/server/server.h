@@ -137,6 +137,9 @@ void server_shows(struct server *s, kv_version version);
 #define SERVER_SHOWN_UNKNOWN UINT64_MAX
 /* Returns the applied version, or a later one of this cluster that has been shown. */
 kv_version server_present(const struct server *s);
+/* Returns whether that may still be older than a response from before this node's start. A node that cannot catch up, as for
+ * lack of a leader or of disk space, does not count, because it must be able to say so. */
+bool server_catches_up(const struct server *s);
 /* Returns this node's URL as recorded in the Raft log, or NULL. It may differ from the
  * advertised one. */
 const char *server_logged_url(const struct server *s);

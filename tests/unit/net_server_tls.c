@@ -284,7 +284,7 @@ static void members_pass_the_queue(void)
     gather(crowd);
     url_format_tls("127.0.0.1", http_server_port(f.server), url, sizeof(url));
     peer_transport_address(transport, 1, url);
-    peer_transport_keep_warm(transport, 1);
+    CHECK(peer_transport_probe(transport, 1, (struct http_header){"Probe", "1"}, ignore, NULL));
     while (f.handled < 1)
         turn();
     CHECK(strcmp(f.path, "/raft/hello") == 0);

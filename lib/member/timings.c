@@ -1,0 +1,285 @@
+/*
+ * Measures this member's row of the timings, and exchanges rows with the other members.
+ *
+ * A probe is a hello that carries its sender's row, and its reply has the receiver's. A member of 0.4.0 answers it like any hello,
+ * which still measures the link. The probes also keep a connection to each member open, so that an election needs no handshake.
+ */
+#include "lib/member/timings.h"
+
+#include <string.h>
+#include <sys/param.h>
+
+#include "lib/base/clock.h"
+#include "lib/base/mem.h"
+#include "lib/base/prng.h"
+#include "lib/json/peer_timings.h"
+#include "lib/member/member_internal.h"
+#include "lib/policy/timing_meter.h"
+#include "lib/replica/contact.h"
+#include "lib/replica/hand_over.h"
+
+enum {
+    /* Samples are taken at irregular times, so that they do not keep step with a scheduler that throttles this process. */
+    SAMPLE_MIN_US = 300000,
+    SAMPLE_SPREAD_US = 200000,
+    LARGE_PROBE_BYTES = 1500,
+    ROW_LIFE_US = 15000000,
+    PROBE_GAP_US = 20000,     /* the shortest, whatever hastens them */
+    LARGE_REPLY_US = 5000000, /* for so long, a large reply to a client may delay probes */
+};
+
+struct probed_peer {
+    raft_id id; /* 0: the slot is free, unless a probe is in flight */
+    struct timings *timings;
+    struct link_meter meter;
+    bool in_flight, hastened, crowded;
+    uint64_t sent_us, heard_us;
+    struct timing_row row; /* its id is 0 if there is none */
+};
+
+struct timings {
+    struct member *member;
+    struct loop_timer *timer;
+    struct prng chance;
+    uint64_t sample_due_us, large_replies, crowded_until_us;
+    struct median_meter syncs, pauses;
+    struct timing_row own;
+    struct timing_table table;
+    struct probed_peer peers[2 * RAFT_MEMBERS_MAX];
+};
+
+#define EACH_PEER(p, t)                                                                            \
+    for (struct probed_peer *p = (t)->peers; p < (t)->peers + 2 * RAFT_MEMBERS_MAX; p++)
+
+static bool is_active(const struct member *me)
+{
+    return me->replica && me->phase != MEMBER_STOPPING && !replica_removed(me->replica) &&
+           !member_paused(me);
+}
+
+static struct probed_peer *find_peer(struct timings *t, raft_id id)
+{
+    EACH_PEER(p, t)
+    if (p->id == id && (id != 0 || !p->in_flight))
+        return p;
+    return NULL;
+}
+
+static void follow_members(struct timings *t)
+{
+    const struct member *me = t->member;
+    const struct raft_configuration *c = raft_configuration_latest(replica_raft(me->replica));
+    EACH_PEER(p, t)
+    if (p->id != 0 && !raft_configuration_find(c, p->id))
+        p->id = 0;
+    for (uint32_t i = 0; i < c->count && raft_configuration_find(c, me->id); i++) {
+        const raft_id id = c->members[i].id;
+        struct probed_peer *p = id != me->id && !find_peer(t, id) ? find_peer(t, 0) : NULL;
+        if (p)
+            *p = (struct probed_peer){.id = id, .timings = t};
+    }
+}
+
+/* ---- the table ---- */
+
+static bool is_news(const struct timing_row *before, const struct timing_row *after)
+{
+    bool differs = (before->lag_us > TIMING_KEEPS_UP_US) != (after->lag_us > TIMING_KEEPS_UP_US);
+    for (uint32_t i = 0; i < MIN(before->link_count, after->link_count); i++)
+        differs |= before->links[i].state != after->links[i].state;
+    return differs;
+}
+
+/* The others learn at once of anything that changes the fault tolerance. */
+static void update_table(struct timings *t, uint64_t now_us)
+{
+    const struct replica *replica = t->member->replica;
+    const struct timing_row before = t->own;
+    t->own.lag_us = replica_lag_us(replica, now_us);
+    t->own.rests = replica_rests(replica, now_us);
+    t->own.link_count = 0;
+    t->table.count = 1;
+    EACH_PEER(p, t)
+    {
+        if (p->id == 0 || t->own.link_count == RAFT_MEMBERS_MAX - 1)
+            continue;
+        t->own.links[t->own.link_count++] =
+            (struct timing_link){p->id, p->meter.state, link_meter_round_trip_us(&p->meter)};
+        if (p->row.id != 0 && now_us < p->heard_us + ROW_LIFE_US)
+            t->table.rows[t->table.count++] = p->row;
+    }
+    t->table.rows[0] = t->own;
+    if (is_news(&before, &t->own))
+        EACH_PEER(p, t)
+    p->hastened |= p->meter.state == LINK_WORKS;
+}
+
+/* ---- probing ---- */
+
+static uint64_t probe_due_us(const struct probed_peer *p)
+{
+    if (p->id == 0 || p->in_flight)
+        return UINT64_MAX;
+    return MAX(p->hastened ? 0 : p->meter.due_us, p->sent_us + PROBE_GAP_US);
+}
+
+static void schedule(struct timings *t)
+{
+    uint64_t due_us = t->sample_due_us;
+    EACH_PEER(p, t)
+    due_us = MIN(due_us, probe_due_us(p));
+    loop_timer_at(t->timer, due_us);
+}
+
+static bool is_crowded(struct timings *t, uint64_t now_us)
+{
+    const struct member *me = t->member;
+    if (me->site.large_replies != t->large_replies)
+        t->crowded_until_us = now_us + LARGE_REPLY_US;
+    t->large_replies = me->site.large_replies;
+    return now_us < t->crowded_until_us || replica_fills_links(me->replica, now_us);
+}
+
+/* Returns false if another node has answered in the peer's place. */
+static bool take_row(struct probed_peer *p, const struct http_result *result, uint64_t now_us)
+{
+    const char *text = http_result_header(result, PEER_TIMINGS_HEADER);
+    const bool valid = text && peer_timings_read(text, p->timings->member->cluster_id, &p->row) &&
+                       p->row.id == p->id;
+    p->row.id = valid ? p->id : 0;
+    p->heard_us = now_us;
+    return valid || !text;
+}
+
+static void probe_ended(void *peer, const struct http_result *result)
+{
+    struct probed_peer *p = peer;
+    struct timings *t = p->timings;
+    const uint64_t now_us = clock_now_us();
+    p->in_flight = false;
+    if (p->id == 0 || !is_active(t->member))
+        return;
+    struct probe_result r = {.outcome = PROBE_REFUSED,
+                             .took_us = now_us - p->sent_us,
+                             .crowded = p->crowded || is_crowded(t, now_us),
+                             .full = replica_link_is_full(t->member->replica, p->id, now_us)};
+    if (result->code == 0 && take_row(p, result, now_us))
+        r.outcome = PROBE_ANSWERED;
+    else if (result->code != 0 && result->trouble == HTTP_SILENT)
+        r.outcome = PROBE_SILENT;
+    else if (result->trouble == HTTP_CLOSED)
+        p->row.id = 0;
+    link_meter_note(&p->meter, &r, now_us);
+    update_table(t, now_us);
+    schedule(t);
+}
+
+static void probe(struct timings *t, struct probed_peer *p, uint64_t now_us)
+{
+    char text[PEER_TIMINGS_BYTES + LARGE_PROBE_BYTES];
+    peer_timings_write(t->member->cluster_id, &t->own, text);
+    const size_t len = strlen(text);
+    if (!p->meter.probes_small && len < LARGE_PROBE_BYTES) {
+        memset(text + len, ';', LARGE_PROBE_BYTES - len);
+        text[LARGE_PROBE_BYTES] = '\0';
+    }
+    p->sent_us = now_us;
+    p->hastened = false;
+    p->crowded = is_crowded(t, now_us);
+    p->meter.due_us = t->sample_due_us; /* in case it has no address yet */
+    p->in_flight =
+        peer_transport_probe(t->member->transport, p->id,
+                             (struct http_header){PEER_TIMINGS_HEADER, text}, probe_ended, p);
+}
+
+bool timings_answer(struct timings *t, struct http_request *r)
+{
+    struct member *me = t->member;
+    const char *text = http_request_header(r, PEER_TIMINGS_HEADER, NULL);
+    const uint64_t now_us = clock_now_us();
+    char own[PEER_TIMINGS_BYTES];
+    struct timing_row row;
+    if (!text || !is_active(me))
+        return false;
+    struct probed_peer *p =
+        peer_timings_read(text, me->cluster_id, &row) && row.id != 0 ? find_peer(t, row.id) : NULL;
+    if (p) {
+        /* It has returned, or it has just found that its link to this member works again. */
+        p->hastened |= p->meter.state == LINK_DOWN && (p->row.id == 0 || is_news(&p->row, &row));
+        p->row = row;
+        p->heard_us = now_us;
+    }
+    update_table(t, now_us);
+    schedule(t);
+    peer_timings_write(me->cluster_id, &t->own, own);
+    const struct http_header header = {PEER_TIMINGS_HEADER, own};
+    http_reply(r, &(struct http_reply){.status = 200, .headers = &header, .header_count = 1});
+    return true;
+}
+
+/* ---- periodic work ---- */
+
+static void take_samples(struct timings *t, uint64_t now_us)
+{
+    struct member *me = t->member;
+    t->own.sync_us = median_meter_add(&t->syncs, replica_sync_us(me->replica, now_us));
+    t->own.pause_us = median_meter_add(&t->pauses, now_us - t->sample_due_us + 1);
+    replica_entries_moved(me->replica, peer_transport_moved_us(me->transport));
+    is_crowded(t, now_us);
+}
+
+static void work_due(void *timings)
+{
+    struct timings *t = timings;
+    const uint64_t now_us = clock_now_us();
+    const bool active = is_active(t->member);
+    if (active && now_us >= t->sample_due_us)
+        take_samples(t, now_us);
+    if (now_us >= t->sample_due_us)
+        t->sample_due_us = now_us + SAMPLE_MIN_US + prng_below(&t->chance, SAMPLE_SPREAD_US);
+    if (!active) {
+        loop_timer_at(t->timer, t->sample_due_us);
+        return;
+    }
+    follow_members(t);
+    update_table(t, now_us);
+    EACH_PEER(p, t)
+    if (now_us >= probe_due_us(p))
+        probe(t, p, now_us);
+    schedule(t);
+}
+
+void timings_turn(struct timings *t, uint64_t now_us)
+{
+    struct replica *replica = t->member->replica;
+    replica_probe_read(replica, now_us);
+    if (t->own.lag_us > TIMING_KEEPS_UP_US && replica_lag_us(replica, now_us) <= TIMING_KEEPS_UP_US)
+        work_due(t);
+}
+
+/* ---- life cycle ---- */
+
+struct timings *timings_new(struct member *me)
+{
+    struct timings *t = mem_zalloc(sizeof(*t));
+    t->member = me;
+    t->timer = loop_timer_new(me->loop, work_due, t);
+    return t;
+}
+
+void timings_start(struct timings *t)
+{
+    const struct member *me = t->member;
+    t->own = (struct timing_row){.id = me->id, .lag_us = TIMING_NEVER};
+    t->table = (struct timing_table){1, {t->own}};
+    t->sample_due_us = clock_now_us();
+    prng_seed(&t->chance, me->id);
+    replica_set_timings(me->replica, &t->table);
+    loop_timer_at(t->timer, t->sample_due_us);
+}
+
+void timings_free(struct timings *t)
+{
+    loop_timer_free(t->timer);
+    mem_free(t);
+}

@@ -1,0 +1,182 @@
+/*
+ * Collects the facts for leadership_decide, and carries out its decision.
+ *
+ * Some faults show only in a leader, such as a disk that is too slow for the clients' load. A member that has given up its office
+ * for being slow therefore rests: nobody hands over to it for REST_US, and for twice as long each further time. If the load itself
+ * is the cause, leadership thus passes each member once, and then stays.
+ */
+#include "lib/replica/hand_over.h"
+
+#include <sys/param.h>
+
+#include "lib/replica/replica_internal.h"
+
+#define REST_US UINT64_C(600000000)
+enum { REST_DOUBLINGS_MAX = 7, FILLED_MEMORY_US = 2000000 };
+
+/* ---- the timings ---- */
+
+void replica_set_timings(struct replica *replica, const struct timing_table *timings)
+{
+    replica->hand_over.timings = timings;
+}
+
+const struct timing_table *replica_timings(const struct replica *replica)
+{
+    static const struct timing_table none;
+    return replica->hand_over.timings ? replica->hand_over.timings : &none;
+}
+
+uint64_t replica_sync_us(const struct replica *replica, uint64_t now_us)
+{
+    const bool writes = replica->persist_done < replica->persist_issued;
+    const uint64_t so_far_us = writes ? now_us - MIN(replica->persist_since_us, now_us) : 0;
+    return MAX(replica->admission.sync_us, so_far_us);
+}
+
+bool replica_rests(const struct replica *replica, uint64_t now_us)
+{
+    return now_us < replica->hand_over.rests_until_us;
+}
+
+bool replica_fills_links(const struct replica *replica, uint64_t now_us)
+{
+    for (uint32_t i = 0; i < replica->peer_count; i++) {
+        const struct replica_peer *p = &replica->peers[i];
+        const struct flow_window *w = &p->window;
+        if (p->sending > 0 || (w->in_flight > 0 && w->in_flight >= w->bytes) ||
+            (w->full_us > 0 && now_us < w->full_us + FILLED_MEMORY_US))
+            return true;
+    }
+    return false;
+}
+
+void replica_entries_moved(struct replica *replica, uint64_t at_us)
+{
+    replica->hand_over.moved_us = at_us;
+}
+
+enum leadership_reason replica_abstains_for(const struct replica *replica)
+{
+    return replica->abstains_term == replica->hand_over.abstained_term
+               ? replica->hand_over.abstained_for
+               : LEADERSHIP_NO_REASON;
+}
+
+/* ---- the facts ---- */
+
+/* Writes wait during a transfer until its target has the whole log. A fit member therefore has the entries that the leader had one
+ * round ago. It also reports none of the reasons for which a leader gives up its office. */
+static void examine(struct replica *replica, const struct raft_progress_view *view, uint32_t bit,
+                    struct leadership_facts *f, uint64_t now_us)
+{
+    const struct replica_peer *p = replica_peer(replica, view->id, false);
+    f->preferred |= replica_is_preferred(replica, view->id) ? bit : 0;
+    if (view->id == f->self) {
+        f->able |= bit;
+        return;
+    }
+    if (!p || view->last_contact_us == 0 || now_us >= view->last_contact_us + f->round_us ||
+        p->condition != PEER_SOUND || p->space != PEER_SPACE || view->lost_up_to != 0)
+        return;
+    f->able |= p->sending == 0 ? bit : 0;
+    if (now_us < view->last_contact_us + f->round_us / 2 &&
+        view->match >= replica->hand_over.round_index)
+        f->fit |= bit;
+}
+
+static uint64_t stuck_for_us(const struct replica *replica, uint64_t now_us)
+{
+    const uint64_t since_us = MAX(replica->commit_waits_us, replica->hand_over.moved_us);
+    return replica->commit_waits_us > 0 && now_us > since_us ? now_us - since_us : 0;
+}
+
+static struct leadership_facts facts_of(struct replica *replica, uint64_t now_us)
+{
+    const struct raft_configuration *c = raft_configuration_latest(replica->raft);
+    struct raft_progress_view views[RAFT_MEMBERS_MAX];
+    const uint32_t count = raft_progress(replica->raft, views);
+    struct leadership_facts f = {
+        .timings = replica_timings(replica),
+        .members = c,
+        .self = raft_self(replica->raft),
+        .round_us = replica->options.raft.election_timeout_us,
+        .by_speed = replica->options.hands_over,
+        /* The request for a change of members would fail if its leader left before it has committed. */
+        .may_transfer = replica_may_propose(replica) && !c->joint &&
+                        c->index <= raft_commit_index(replica->raft),
+        .zone_failures = replica->zones.failures,
+        .stuck_us = stuck_for_us(replica, now_us)};
+    for (uint32_t i = 0; i < count && i < c->count; i++) {
+        examine(replica, &views[i], 1U << i, &f, now_us);
+        f.match[i] = views[i].match;
+    }
+    return f;
+}
+
+/* ---- carrying out ---- */
+
+/* The rests that lie further back than the longest one are forgotten. */
+static void begin_rest(struct replica *replica, uint64_t now_us)
+{
+    struct replica_hand_over *h = &replica->hand_over;
+    const raft_term term = raft_term_current(replica->raft);
+    if (h->rested_term == term)
+        return;
+    if (now_us > h->rests_until_us + (REST_US << REST_DOUBLINGS_MAX))
+        h->rests = 0;
+    h->rested_term = term;
+    h->rests_until_us = now_us + (REST_US << h->rests);
+    h->rests += h->rests < REST_DOUBLINGS_MAX;
+    replica->stats.slow_hand_overs++;
+}
+
+static void carry_out(struct replica *replica, const struct leadership_decision *d, uint64_t now_us)
+{
+    struct replica_hand_over *h = &replica->hand_over;
+    if (d->reason == LEADERSHIP_ZONE) {
+        MARK(ZONE_TRANSFER);
+        if (replica->zones.failures > 0)
+            MARK(ZONE_TRANSFER_AGAIN);
+        h->round_us = 0;
+        replica->zones.tried = true;
+        replica->stats.zone_transfers++;
+    } else {
+        begin_rest(replica, now_us);
+    }
+    if (d->successor != 0) {
+        replica_transfer(replica, d->successor, now_us, NULL);
+    } else {
+        h->abstained_for = d->reason;
+        h->abstained_term = raft_term_current(replica->raft);
+        replica_abstain(replica, now_us);
+        replica_check_stall(replica, now_us);
+    }
+}
+
+void replica_hand_over_reset(struct replica *replica)
+{
+    replica->hand_over.memory = (struct leadership_memory){0};
+    replica->hand_over.round_us = 0;
+}
+
+void replica_hand_over_turn(struct replica *replica, uint64_t now_us)
+{
+    struct replica_hand_over *h = &replica->hand_over;
+    if (replica->seen_state != RAFT_LEADER || now_us < h->round_us || replica->shutting_down ||
+        raft_handing_over(replica->raft) || replica->install != INSTALL_NONE ||
+        !(replica->options.hands_over ||
+          (replica_leads_outside_zone(replica) && replica_may_propose(replica))))
+        return;
+    replica_zones_round(replica);
+    struct leadership_decision d = {.reason = LEADERSHIP_NO_REASON};
+    if (h->round_us > 0) {
+        const struct leadership_facts facts = facts_of(replica, now_us);
+        d = leadership_decide(&facts, &h->memory);
+    }
+    h->memory = d.memory;
+    h->round_us = now_us + replica->options.raft.election_timeout_us;
+    h->round_index = raft_last_index(replica->raft);
+    if (d.reason != LEADERSHIP_NO_REASON)
+        carry_out(replica, &d, now_us);
+}

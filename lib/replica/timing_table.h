@@ -1,0 +1,75 @@
+/*
+ * The timings of a cluster: what each member has measured of its own disk, event loop and lag, and of its links to the
+ * others. The members exchange their rows, so each has the whole table. This uses no clock or I/O.
+ *
+ * A member of 0.4.0 has no row. Whatever is not known counts as working and quick.
+ */
+#ifndef RAFTKV_REPLICA_TIMING_TABLE_H
+#define RAFTKV_REPLICA_TIMING_TABLE_H
+
+#include "lib/raft/raft.h"
+
+#define TIMING_NEVER UINT64_MAX
+enum {
+    TIMING_KEEPS_UP_US = 2000000, /* the longest lag of a member that counts for fault tolerance */
+    TIMING_READY_US = 4000000,    /* and that of a ready one */
+};
+
+enum link_state { LINK_WORKS, LINK_DROPS_LARGE, LINK_DOWN, LINK_STATES };
+
+struct timing_link {
+    raft_id to;
+    enum link_state state;
+    uint64_t round_trip_us; /* of a message above one packet; 0 if it is not measured yet */
+};
+
+struct timing_row {
+    raft_id id;
+    uint64_t sync_us;  /* a write of its log */
+    uint64_t pause_us; /* by which its event loop is late */
+    uint64_t lag_us;   /* see replica_lag_us */
+    bool rests;        /* it has lately given up leadership because it was slow */
+    uint32_t link_count;
+    struct timing_link links[RAFT_MEMBERS_MAX];
+};
+
+struct timing_table {
+    uint32_t count;
+    struct timing_row rows[RAFT_MEMBERS_MAX];
+};
+
+const struct timing_row *timing_row_of(const struct timing_table *t, raft_id id); /* or NULL */
+/* Returns the link as both of its ends see it: the worse state, and the shorter round trip. */
+struct timing_link timing_link_of(const struct timing_table *t, raft_id from, raft_id to);
+/* The lag of the leader does not count against the others, because the load then causes it. */
+bool timing_keeps_up(const struct timing_table *t, raft_id id, raft_id leader);
+
+/* This is the one comparison by which anything counts as slow: four times as long, and 50 ms longer. */
+bool timing_far_exceeds(uint64_t time_us, uint64_t other_us);
+
+/* In the following, a set has a bit for each position in the configuration. */
+
+/* Estimates the time of a commit if `leader` led, and only the voters in `able` confirmed. Returns TIMING_NEVER if too few
+ * of them have a working link to it. */
+uint64_t timing_commit_us(const struct timing_table *t, const struct raft_configuration *c,
+                          uint32_t able, raft_id leader);
+/* Returns how many of the voters in `able` may fail, whichever they are, so that another still has working links to a majority. */
+int timing_tolerance(const struct timing_table *t, const struct raft_configuration *c,
+                     uint32_t able);
+
+enum timing_resource { TIMING_DISK, TIMING_PROCESSOR, TIMING_LINKS, TIMING_RESOURCES };
+
+struct timing_comparison {
+    uint64_t own_us, peers_us; /* the latter is the lower median of the other members */
+    bool slow;
+};
+
+/* The figure of a member's links is that of its quickest one. A member whose event loop is slow is not blamed for anything else,
+ * because its pauses lengthen all that it measures. */
+struct timing_comparison timing_compare(const struct timing_table *t, raft_id id,
+                                        enum timing_resource resource);
+/* The same for one link, against the quickest of the cluster. */
+struct timing_comparison timing_compare_link(const struct timing_table *t, raft_id from,
+                                             raft_id to);
+
+#endif
