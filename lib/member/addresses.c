@@ -161,12 +161,6 @@ static void report(void *self, enum discovery_event event, const struct member_a
                  "certificates of both\"",
                  member->name, url);
         break;
-    case DISCOVERY_HANDED_OVER:
-        log_warn("leadership handed over",
-                 "url=%s what=\"most members cannot reach this leader at this URL, so they cannot "
-                 "forward requests to it; set --advertise to a URL that they can reach\"",
-                 url);
-        break;
     case DISCOVERY_LOOPBACK:
         log_warn("loopback address",
                  "member=%s url=%s what=\"other machines cannot reach a loopback address; start %s "

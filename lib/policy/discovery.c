@@ -16,7 +16,6 @@ enum {
     DISCOVERY_WRITE_US = 10000000,
     /* Minimum interval between reports that this node is unreachable. */
     DISCOVERY_AGAIN_US = 60000000,
-    DISCOVERY_HAND_OVER_US = 10000000,
 };
 
 void discovery_init(struct discovery *d, const struct discovery_options *options,
@@ -349,22 +348,6 @@ static bool majority_reaches(struct discovery *d)
     return reach > voters / 2;
 }
 
-/* Returns whether a majority reports that it cannot reach this leader. Those voters can elect
- * another leader and commit without this one. */
-static bool majority_misses(struct discovery *d)
-{
-    uint32_t voters = 0, miss = 0;
-    for (uint32_t i = 0; i < latest(d)->count; i++) {
-        const struct raft_member *m = &latest(d)->members[i];
-        if (m->flags & RAFT_VOTER) {
-            voters++;
-            miss +=
-                m->id != d->options.id && whereabouts(d, m->id)->unreached >= DISCOVERY_UNREACHED;
-        }
-    }
-    return miss > voters / 2;
-}
-
 static void forget_reach(struct whereabouts *w)
 {
     w->reached = w->reached_there = false;
@@ -437,16 +420,6 @@ static bool reach_doubted(const struct whereabouts *w, uint64_t now_us)
     return !w->reached || now_us - w->reached_us > DISCOVERY_REACHED_US;
 }
 
-static void hand_over_unreached(struct discovery *d, uint64_t now_us)
-{
-    if (now_us < d->hand_over_us || !majority_misses(d) ||
-        replica_transfer(d->replica, 0, now_us, NULL) != 0)
-        return;
-    d->hand_over_us = now_us + DISCOVERY_HAND_OVER_US;
-    d->io.report(d->io.self, DISCOVERY_HANDED_OVER, discovery_address(d, d->options.id),
-                 d->options.advertise);
-}
-
 /* ---- periodic work ---- */
 
 /* Reports loopback addresses in a cluster that also has other addresses, once for each member
@@ -494,10 +467,7 @@ void discovery_poll(struct discovery *d, uint64_t now_us)
     }
     for (uint32_t i = 0; misses && i < d->options.seed_count; i++)
         ask_stranger(d, d->options.seeds[i]);
-    if (leads) {
-        hand_over_unreached(d, now_us);
-        d->addresses_due = true;
-    }
+    d->addresses_due |= leads;
 }
 
 void discovery_offer(struct discovery *d, raft_id id, const char *url)

@@ -28,9 +28,6 @@
  * but the leader writes it into the log only once every member has one, because a member of an
  * earlier release could not use it. A node that requires TLS reads every http address as https.
  *
- * A leader that a majority cannot reach transfers leadership: the others would hear from it, but
- * could not forward any request to it.
- *
  * This module makes decisions and does no I/O (`make lint-pure` checks that). The time is passed
  * with each call, and all actions go through struct discovery_io. It holds no resources and
  * needs no release.
@@ -81,7 +78,6 @@ enum discovery_event {
     DISCOVERY_MOVE_WRITTEN, /* this leader has appended the member's new URL to the log */
     DISCOVERY_SELF_MOVED,   /* the log has this node at another address than the URL */
     DISCOVERY_UNREACHABLE,  /* the member does not reach this node at the URL */
-    DISCOVERY_HANDED_OVER,  /* this leader is unreachable at the URL, so it transfers leadership */
     DISCOVERY_LOOPBACK,     /* the member has a loopback URL, but other members do not */
 };
 
@@ -138,7 +134,7 @@ struct discovery {
     raft_term reached_term; /* the term to which the members' reachability reports belong */
     unsigned leader_missed; /* consecutive claims of the leader that could not be verified */
     bool own_said;          /* DISCOVERY_SELF_MOVED was reported */
-    uint64_t unreached_said_us, hand_over_us;
+    uint64_t unreached_said_us;
 };
 
 void discovery_init(struct discovery *d, const struct discovery_options *options,

@@ -8,10 +8,6 @@
 
 enum {
     REPLICA_COMMIT_TIMEOUTS = 2, /* election timeouts without a commit while entries wait */
-    REPLICA_SLOW_REPORTED = 2,   /* consecutive slow writes after which the disk is reported */
-    /* Consecutive slow writes after which a leader transfers leadership. By then, other members
-     * with slow disks have reported theirs. */
-    REPLICA_SLOW_UNFIT = 3,
 };
 
 /* ---- this member ---- */
@@ -27,17 +23,17 @@ void replica_note_write(struct replica *replica, uint64_t now_us)
     if (took_us > 0)
         replica_admission_synced(replica, took_us);
     if (took_us > timeout_us) {
-        replica->slow_writes += replica->slow_writes < REPLICA_SLOW_UNFIT;
+        replica->disk_state = replica->disk_state == DISK_QUICK ? DISK_WAS_LATE : DISK_SLOW;
         replica->slow_ended_us = now_us;
     } else if (took_us < timeout_us / 2 && now_us > replica->slow_ended_us + timeout_us / 2) {
-        replica->slow_writes = 0;
+        replica->disk_state = DISK_QUICK;
     }
 }
 
 /* A slow disk is given more time, or it would appear to fail and recover with every write. */
 uint64_t replica_write_limit_us(const struct replica *replica)
 {
-    return (replica->slow_writes > 0 ? REPLICA_SLOW_TIMEOUTS : 1) *
+    return (replica->disk_state != DISK_QUICK ? REPLICA_SLOW_TIMEOUTS : 1) *
            replica->options.raft.election_timeout_us;
 }
 
@@ -96,7 +92,7 @@ enum peer_condition replica_condition(const struct replica *replica, uint64_t no
         return PEER_STATE_HANGS;
     if (replica->diverged)
         return PEER_DIVERGED;
-    if (replica->slow_writes >= REPLICA_SLOW_REPORTED)
+    if (replica->disk_state == DISK_SLOW)
         return PEER_LOG_SLOW;
     return replica->damaged || replica->halted ? PEER_DAMAGED : PEER_SOUND;
 }
@@ -124,7 +120,7 @@ bool replica_only_probes(const struct replica *replica)
 bool replica_disk_unfit(const struct replica *replica, uint64_t now_us)
 {
     uint64_t limit_us = REPLICA_SLOW_TIMEOUTS * replica->options.raft.election_timeout_us;
-    return replica_flush_hangs(replica, now_us) || replica->slow_writes >= REPLICA_SLOW_UNFIT ||
+    return replica_flush_hangs(replica, now_us) ||
            (replica_only_probes(replica) && now_us > replica->persist_since_us + limit_us);
 }
 

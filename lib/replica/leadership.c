@@ -49,7 +49,9 @@ static enum leadership_reason reason_for(const struct leadership_facts *f, uint3
         return LEADERSHIP_NO_REASON;
     if (!f->by_speed)
         return in_zone && !leads_in_zone ? LEADERSHIP_ZONE : LEADERSHIP_NO_REASON;
-    if (row && (row->rests || !timing_keeps_up(f->timings, m->id, f->self)))
+    /* A member that cannot reach this leader obtains no read index, so its lag is not its own fault. */
+    const bool reaches = timing_link_of(f->timings, m->id, f->self).state != LINK_DOWN;
+    if (row && (row->rests || (reaches && !timing_keeps_up(f->timings, m->id, f->self))))
         return LEADERSHIP_NO_REASON;
     if (row && (leads_in_zone && !in_zone
                     ? is_at_fault(f, f->self, m->id)

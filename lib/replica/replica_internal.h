@@ -139,6 +139,9 @@ struct replica_read_batch {
 };
 TAILQ_HEAD(replica_read_batches, replica_read_batch);
 
+/* Whether the last write, or the last two, took longer than an election timeout; see replica_note_write. */
+enum replica_disk_state { DISK_QUICK, DISK_WAS_LATE, DISK_SLOW };
+
 enum replica_install { INSTALL_NONE, INSTALL_DRAINING, INSTALL_SWITCHING };
 
 enum {
@@ -258,7 +261,7 @@ struct replica {
     /* When the oldest outstanding write was issued or, if that is later, when the one before it
      * ended. */
     uint64_t persist_since_us;
-    uint32_t slow_writes;   /* consecutive slow writes; see replica_note_write */
+    enum replica_disk_state disk_state;
     uint64_t slow_ended_us; /* when the last slow write ended */
     uint64_t persist_probe; /* the number of the last write of replica_probe_disk */
 

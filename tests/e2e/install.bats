@@ -254,6 +254,19 @@ while True: print(s.recv(4096).decode())" >told 3>&- &
     stop_node node1
 }
 
+@test "systemd is told that a restarted member is ready only when it can serve" {
+    start_cluster 2
+    listen_like_systemd
+    stop_node node1
+    stop_node node2
+    NOTIFY_SOCKET=$PWD/notify restart_node node1
+    wait_until "$E2E_WAIT_SECONDS" told 'STATUS=not ready: no leader.*' 3
+    refute told READY=1
+    restart_node node2
+    wait_until "$E2E_WAIT_SECONDS" told READY=1
+    answers_ready node1
+}
+
 system_calls() { # NAME or @GROUP…
     local name
     for name; do

@@ -1,4 +1,4 @@
-/* What one member says to another: messages, hellos, refusals, commit indexes, term histories. The first byte chooses. */
+/* What one member says to another: messages, hellos, refusals, commit indexes, term histories, timings. The first byte chooses. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -6,6 +6,7 @@
 #include "lib/base/hash.h"
 #include "lib/base/mem.h"
 #include "lib/json/peer.h"
+#include "lib/json/peer_timings.h"
 #include "lib/policy/term_history.h"
 #include "lib/server/forward/commit_header.h"
 #include "tests/fuzz/fuzz.h"
@@ -154,6 +155,23 @@ static void fuzz_term_history(struct slice value)
     mem_free(text);
 }
 
+static void fuzz_timings(struct slice value)
+{
+    const struct digest cluster = {0};
+    struct timing_row row;
+    char first[PEER_TIMINGS_BYTES], second[PEER_TIMINGS_BYTES];
+    char *text = mem_zalloc(HEX128_BYTES + value.len);
+    hex128(cluster, text);
+    memcpy(text + HEX128_BYTES - 1, value.data, value.len);
+    if (peer_timings_read(text, cluster, &row)) {
+        peer_timings_write(cluster, &row, first);
+        FUZZ_CHECK(peer_timings_read(first, cluster, &row));
+        peer_timings_write(cluster, &row, second);
+        FUZZ_CHECK(strcmp(first, second) == 0);
+    }
+    mem_free(text);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     switch (fuzz_choose(&data, &size)) {
@@ -162,6 +180,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     case 'r': fuzz_refusal(slice_of(data, size)); break;
     case 'c': fuzz_commit_header(slice_of(data, size)); break;
     case 't': fuzz_term_history(slice_of(data, size)); break;
+    case 's': fuzz_timings(slice_of(data, size)); break;
     case 'e': fuzz_entries(data, size); break;
     default: return -1;
     }

@@ -7,7 +7,7 @@ enum { QUESTIONS_MAX = 100, FORMER_ID = 9 };
 struct hellos {
     struct discovery_question sent[QUESTIONS_MAX];
     size_t count;
-    unsigned hand_overs;
+    unsigned complaints;
 };
 
 static void note_hello(void *hellos, const struct discovery_question *q)
@@ -42,11 +42,11 @@ static void note_event(void *hellos, enum discovery_event event,
                        const struct member_address *member, const char *url)
 {
     (void)member, (void)url;
-    ((struct hellos *)hellos)->hand_overs += event == DISCOVERY_HANDED_OVER;
+    ((struct hellos *)hellos)->complaints += event == DISCOVERY_UNREACHABLE;
 }
 
 /* Both followers report for five seconds that they cannot reach the leader, while appends of this age are delivered. */
-static unsigned hand_overs_beside(uint64_t age_us)
+static unsigned complaints_beside(uint64_t age_us)
 {
     struct rig *r = rig_new((struct rig_plan){.voters = 3});
     struct replica *replica = rig_replica(r, 1);
@@ -58,7 +58,7 @@ static unsigned hand_overs_beside(uint64_t age_us)
     discovery_init(&d, &options,
                    &(struct discovery_io){.self = &hellos, .ask = note_hello, .report = note_event},
                    replica);
-    for (int second = 0; second < 5 && hellos.hand_overs == 0; second++) {
+    for (int second = 0; second < 5 && hellos.complaints == 0; second++) {
         rig_run(r, 1000000);
         hellos.count = 0;
         discovery_poll(&d, r->now_us);
@@ -71,19 +71,19 @@ static unsigned hand_overs_beside(uint64_t age_us)
         }
     }
     rig_free(r);
-    return hellos.hand_overs;
+    return hellos.complaints;
 }
 
-static void full_link_causes_no_hand_over(void)
+static void full_link_causes_no_complaint(void)
 {
-    CHECK(hand_overs_beside(1000000) == 0);
-    CHECK(hand_overs_beside(10000) == 1);
+    CHECK(complaints_beside(1000000) == 0);
+    CHECK(complaints_beside(10000) == 1);
 }
 
 static const struct test_case cases[] = {
     {"a member that lists its own former id gets one more hello, not an endless series",
      outdated_list_costs_one_hello},
     {"a leader is not taken for unreachable while its own appends fill the links",
-     full_link_causes_no_hand_over},
+     full_link_causes_no_complaint},
 };
 CASES_MAIN(cases)

@@ -200,7 +200,6 @@ static void report(void *self, enum discovery_event event, const struct member_a
                                         [DISCOVERY_SELF_MOVED] =
                                             "knows that the log is wrong about",
                                         [DISCOVERY_UNREACHABLE] = "is not reached by",
-                                        [DISCOVERY_HANDED_OVER] = "is not reached, and deposes",
                                         [DISCOVERY_LOOPBACK] = "has a loopback address for"};
     struct sim_node *n = self;
     sim_note(n->sim, n->id, "%s %s: %s", deeds[event], member->name, url);

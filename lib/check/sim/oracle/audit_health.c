@@ -36,9 +36,8 @@ bool audit_flush_hangs(const struct sim_node *n)
 bool audit_disk_unfit(const struct sim_node *n)
 {
     const struct witness *w = &n->witness;
-    return audit_flush_hangs(n) || w->slow_writes >= 3 ||
-           (w->durable < w->issued && w->issued == w->probe &&
-            sim_clock(n) > w->write_us + 4 * n->election_us);
+    return audit_flush_hangs(n) || (w->durable < w->issued && w->issued == w->probe &&
+                                    sim_clock(n) > w->write_us + 4 * n->election_us);
 }
 
 void audit_condition(const struct sim_node *n, enum peer_condition told)
