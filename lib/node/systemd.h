@@ -1,13 +1,9 @@
 /*
  * Notifications to systemd (sd_notify(3)), if systemd has started the node.
  *
- * The node reports READY as soon as it listens, with or without a cluster, because members wait
- * for each other and a boot must not wait for other machines. STATUS says whether the node
- * serves. The watchdog monitors only the event loop, because a restart neither restores a
- * majority nor repairs a disk.
- *
- * Like etcd, raftkv-etcd reports READY only when it serves. Until then it extends systemd's timeout,
- * which would otherwise interrupt a long conversion.
+ * The node reports READY once it has started, as node.c defines that. Until then it extends systemd's timeout, which would
+ * otherwise interrupt a long conversion or catch-up. STATUS says whether the node serves. The watchdog monitors only the event
+ * loop, because a restart neither restores a majority nor repairs a disk.
  */
 #ifndef RAFTKV_NODE_SYSTEMD_H
 #define RAFTKV_NODE_SYSTEMD_H
