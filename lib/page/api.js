@@ -74,7 +74,7 @@ async function call(method, path, body, headers, timeoutMs = 8000) {
         error.message = `HTTP status ${response.status}`;
         partnered = response.headers.has('RaftKV-Partner');
         const answer = await response.json();
-        if (response.ok)
+        if (response.ok || (path === 'health' && !answer.error)) // A node that cannot serve still sends its summary.
             return answer;
         error = answer.error || error;
     } catch {

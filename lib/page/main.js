@@ -56,6 +56,8 @@ async function watch() {
         checkSession();
         pollMirror();
         pollMap();
+        if (may.monitor)
+            pollHealth();
         await updateHeadline();
         if (session.state !== 'running')
             return;

@@ -53,8 +53,9 @@ const tally = (members, isThere) => ['outgoing', 'incoming'].map(without => {
     return {there, all: voters.length, needed, spare: there - needed};
 }).sort((a, b) => a.spare - b.spare)[0];
 
-/** @param {Member[]} members @param {Member} self @returns {[string, string]} class and sentence */
-function headline(members, self) {
+/** @param {Member[]} members @param {Member} self @param {Health} [health] only for the present
+ * @returns {[string, string]} class and sentence */
+function headline(members, self, health) {
     const leader = leaderOf(members), listed = leader ? ledBy(leader, members) : members;
     if (self.role === 'none')
         return ['warn', `${self.name} is not a member of a cluster.`];
@@ -73,6 +74,8 @@ function headline(members, self) {
         : `${leads}, with ${there} of ${all} voters. A majority is ${needed}, so ${spare || 'no more'} may fail.`;
     if (!listed.some(m => m.name === self.name))
         return ['warn', `${margin} ${self.name}, which serves this page, is not among its members.`];
+    if (health && health.leader === leader.name && health.fault_tolerance < spare)
+        return ['warn', `${leads}, with ${there} of ${all} voters. A member or a link has a problem, so ${health.fault_tolerance || 'no more'} may fail.`];
     const unheard = listed.filter(m => m.role === 'learner' && !heardBy(leader, m)).map(m => m.name);
     if (unheard.length > 0)
         return ['warn', `${margin} It gets no answer from ${counted(unheard.length, 'learner')}: ${unheard.join(', ')}.`];
@@ -102,6 +105,9 @@ function placeOf(i, count) {
     return {x: RING_RADIUS * Math.sin(angle), y: RING_RADIUS * (down - Math.cos(angle)), scale: Math.min(1, 4 / count)};
 }
 
+/** @param {string} name */
+const shortName = name => name.length > 8 ? `…${name.slice(-6)}` : name;
+
 /** @param {Place} from @param {Place} to @param {string} style @param {string} label */
 function drawArrow(from, to, style, label) {
     const dx = to.x - from.x, dy = to.y - from.y, margin = (BODY_RADIUS + 11) * from.scale;
@@ -122,7 +128,7 @@ function drawMember(m, {x, y, scale}, at) {
         el('circle', {class: 'body', r: BODY_RADIUS}),
         el('circle', {class: 'timer', r: BODY_RADIUS + 5, pathLength: 1, 'stroke-dasharray': `${share} 1`,
             transform: 'rotate(-90)'}),
-        el('text', {class: 'name', y: -10}, m.name.length > 8 ? `…${m.name.slice(-6)}` : m.name),
+        el('text', {class: 'name', y: -10}, shortName(m.name)),
         el('text', {y: 7}, stateOf(m)),
         el('text', {y: 22}, m.view.term > 0 && `term ${m.view.term}`),
         suffers(m, 'isolate') && el('circle', {class: 'wall', r: BODY_RADIUS + 12}));

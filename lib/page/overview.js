@@ -101,6 +101,7 @@ function tickOverview() {
     }
     pollDoctor();
     showOverview();
+    showTimings();
     showNodes();
     showWriters();
 }

@@ -31,6 +31,7 @@ EMBED(logs_js, "lib/page/logs.js");
 EMBED(curves_js, "lib/page/curves.js");
 EMBED(status_js, "lib/page/status.js");
 EMBED(overview_js, "lib/page/overview.js");
+EMBED(timings_js, "lib/page/timings.js");
 EMBED(writers_js, "lib/page/writers.js");
 EMBED(cluster_js, "lib/page/cluster.js");
 EMBED(faults_js, "lib/page/faults.js");
@@ -51,10 +52,10 @@ EMBED(shards_js, "lib/page/shards.js");
 EMBED(main_js, "lib/page/main.js");
 
 static const char *const scripts[] = {
-    dom_js,    bytes_js,  api_js,    session_js,  route_js,    story_js,   recording_js, members_js,
-    logs_js,   curves_js, status_js, overview_js, writers_js,  cluster_js, faults_js,    browse_js,
-    field_js,  keys_js,   follow_js, diff_js,     conflict_js, moment_js,  history_js,   undo_js,
-    lookup_js, leases_js, users_js,  mirror_js,   shards_js,   main_js};
+    dom_js,    bytes_js,  api_js,    session_js,  route_js,   story_js,    recording_js, members_js,
+    logs_js,   curves_js, status_js, overview_js, timings_js, writers_js,  cluster_js,   faults_js,
+    browse_js, field_js,  keys_js,   follow_js,   diff_js,    conflict_js, moment_js,    history_js,
+    undo_js,   lookup_js, leases_js, users_js,    mirror_js,  shards_js,   main_js};
 
 static const char *const libraries[] = {codemirror_js, codemirror_json, codemirror_yaml,
                                         codemirror_brackets};

@@ -18,7 +18,7 @@ const knownMembers = () => !may.admin ? lastStatus ? lastStatus.members : []
 /** @param {Status} status */
 function showStatus({leader, term, fault_tolerance: spare}) {
     show('headline', el('span', {class: leader ? 'good' : 'bad'},
-        leader ? `${leader} leads term ${term}, and ${counted(spare, 'voter')} may fail.` : 'There is no leader.'));
+        leader ? `${leader} leads term ${term}, and ${counted(spare, 'voter')} may fail.` : 'There is no leader.'), slowMembers());
     showTitle(!leader);
 }
 

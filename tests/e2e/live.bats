@@ -20,6 +20,12 @@ surveyed() { # NODE FILTER [JQ_ARGUMENT…]
     refused 403 forbidden not_applied
 }
 
+# bats test_tags=full
+@test "the console names a slow disk, and marks a broken link and a slow one" {
+    three_nodes --enable-faults --election-timeout 2s
+    visit timings "$LEADER"
+}
+
 @test "the console shows locks, follows keys, undoes changes and uses indexes, from the upgrade on" {
     start_node node1 --data-format 2
     wait_ready

@@ -151,6 +151,7 @@ def operator():
     leader()
     rare_moments()
     late_traces()
+    odd_timings()
     assert not texts("#members button, #experiments button")
     sees("#findings", "Nothing is wrong")
     release = api("GET", "/node")["version"]
@@ -174,6 +175,53 @@ def operator():
     sees("#headline", r"has not answered since .* Watch from node\d node\d")
     os.kill(int(sys.argv[3]), signal.SIGCONT)
     leader()
+
+
+def timings():
+    """Of the leader's page. The faults are those of the followers."""
+    leads = leader()
+    sees("#mesh .label", r"^([\d.]+ ms\n?){3}$")
+    ids = {member["name"]: member["id"] for member in api("GET", "/status")["members"]}
+    one, other = sorted(ids.keys() - {leads})
+
+    def inflict(name, **fault):
+        api("POST", f"/debug/members/{ids[name]}/faults", fault)
+
+    inflict(one, kind="fsync-delay", file="raft.db", delay_ms=300)
+    inflict(one, kind="drop", peer=other)
+    until(lambda: put("k") and f"Slow: {one} (disk)" in texts("#headline")[0])
+    sees("#timing-troubles", rf"the disk of {one} is slow: .* takes [\d.]+ ms, against [\d.]+ ms at its peers")
+    sees("#timing-table tr", rf"\n{one}slow: [\d.]+ ms.*✕ down")
+    sees("#mesh g", f"{one}slow disk")
+    sees("#mesh .label.bad", "^✕ down$")
+    sees("#timing-troubles", f"the link between ({one} and {other}|{other} and {one}) is down")
+    sees("#headline .warn", "with 3 of 3 voters.* no more may fail")
+    picture("timings", height=1700)
+    picture("timings-phone", 360, "dark", 3400)
+
+    press("Heal all")
+    sees("#lesson", "Members that were away")
+    for name, peer in (one, other), (other, one):
+        inflict(name, kind="delay", peer=peer, delay_ms=200)
+    sees("#mesh .label.warn", r"^slow: \d{3} ms$")
+    sees("#headline .good", "so 1 may fail")
+    picture("slow-link", height=1700)
+
+
+def odd_timings():
+    """A name is text, a member may have no row, and a node that cannot serve answers with status 503."""
+    got = js("""(async () => {
+        const real = fetch, name = '<i>a</i>';
+        const timings = {members: [{name, sync_us: 400000, pause_us: null, lag_us: null, commit_us: null, slow: ['disk']}],
+            links: [{between: [name, 'b'], state: 'drops_large', round_trip_us: null}]};
+        fetch = (url, options) => url.endsWith('/health')
+            ? Promise.resolve(new Response(JSON.stringify({problems: [], timings}), {status: 503})) : real(url, options);
+        lastHealth = await call('GET', 'health');
+        fetch = real;
+        showTimings();
+        return [...document.querySelectorAll('#timing-table tr:not(.headings), #timings i')].map(e => e.textContent);
+    })()""")
+    assert got == ["<i>a</i>slow: 400 ms–––✕ drops large", "bno timings✕ drops large"], got
 
 
 def coordination():
@@ -313,5 +361,5 @@ def behind():
     sees("#planned .bad", "leader|in time|majority")
 
 
-run({visit.__name__: visit for visit in (learner, operator, coordination, zones, proxied, logins, standby,
-                                         shards, behind, editing)}[sys.argv[1]])
+run({visit.__name__: visit for visit in (learner, operator, timings, coordination, zones, proxied, logins,
+                                         standby, shards, behind, editing)}[sys.argv[1]])
