@@ -106,6 +106,7 @@ tests:
     input_series:
       - {series: 'raftkv_persist_seconds_sum{job="raftkv",instance="a"}', values: 0+9x29 361+100x60}
       - {series: 'raftkv_persist_seconds_count{job="raftkv",instance="a"}', values: 0+100x90}
+      - {series: 'raftkv_slow{job="raftkv",instance="a",resource="disk"}', values: 0+0x59 1x30}
     alert_rule_test:
       - {alertname: RaftKVDiskSlow, eval_time: 39m}
       - alertname: RaftKVDiskSlow
@@ -113,6 +114,61 @@ tests:
         exp_alerts:
           - exp_labels: {job: raftkv, instance: a, severity: warning}
             exp_annotations: {summary: "a takes over 100 ms on average to sync its log."}
+      - {alertname: RaftKVDiskSlow, eval_time: 60m}
+  - interval: 1m
+    input_series:
+      - {series: 'raftkv_slow{job="raftkv",instance="a",resource="disk"}', values: 0+0x29 1x9 0+0x50}
+      - {series: 'raftkv_slow{job="raftkv",instance="a",resource="processor"}', values: 0+0x39 1x9 0+0x40}
+      - {series: 'raftkv_slow{job="raftkv",instance="a",resource="links"}', values: 0+0x49 1x40}
+      - {series: 'raftkv_sync_seconds{job="raftkv",instance="a"}', values: 0.4+0x90}
+      - {series: 'raftkv_sync_seconds{job="raftkv",instance="b"}', values: 0.002+0x90}
+      - {series: 'raftkv_sync_seconds{job="raftkv-2",instance="c"}', values: 0.001+0x90}
+      - {series: 'raftkv_pause_seconds{job="raftkv",instance="a"}', values: 0.3+0x90}
+      - {series: 'raftkv_pause_seconds{job="raftkv",instance="b"}', values: 0.003+0x90}
+      - {series: 'raftkv_link_round_trip_seconds{job="raftkv",instance="a",peer="nb"}', values: 0.2+0x90}
+      - {series: 'raftkv_link_round_trip_seconds{job="raftkv",instance="a",peer="nc"}', values: 0.25+0x90}
+      - {series: 'raftkv_link_round_trip_seconds{job="raftkv",instance="b",peer="nc"}', values: 0.004+0x90}
+    alert_rule_test:
+      - {alertname: RaftKVMemberSlow, eval_time: 34m}
+      - alertname: RaftKVMemberSlow
+        eval_time: 35m
+        exp_alerts:
+          - exp_labels: {job: raftkv, instance: a, resource: disk, severity: warning}
+            exp_annotations: {summary: "a is slow in its disk: 400ms, against 2ms at the quickest member. See SLOW MEMBERS in raftkv-operations(7)."}
+      - alertname: RaftKVMemberSlow
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {job: raftkv, instance: a, resource: processor, severity: warning}
+            exp_annotations: {summary: "a is slow in its processor: 300ms, against 3ms at the quickest member. See SLOW MEMBERS in raftkv-operations(7)."}
+      - alertname: RaftKVMemberSlow
+        eval_time: 55m
+        exp_alerts:
+          - exp_labels: {job: raftkv, instance: a, resource: links, severity: warning}
+            exp_annotations: {summary: "a is slow in its links: 200ms, against 4ms at the quickest member. See SLOW MEMBERS in raftkv-operations(7)."}
+  - interval: 1m
+    input_series:
+      - {series: 'raftkv_lag_seconds{job="raftkv",instance="a"}', values: 2+0x29 20+0x60}
+      - {series: 'raftkv_raft_has_leader{job="raftkv",instance="a"}', values: 1x59 0+0x30}
+    alert_rule_test:
+      - {alertname: RaftKVMemberLags, eval_time: 31m}
+      - alertname: RaftKVMemberLags
+        eval_time: 32m
+        exp_alerts:
+          - exp_labels: {job: raftkv, instance: a, severity: warning}
+            exp_annotations: {summary: "a is 20s behind. Do not stop any other member; run raftkv-ctl doctor."}
+      - {alertname: RaftKVMemberLags, eval_time: 60m}
+  - interval: 1m
+    input_series:
+      - {series: 'raftkv_link_up{job="raftkv",instance="a",peer="nb"}', values: 1x29 0+0x60}
+      - {series: 'raftkv_info{job="raftkv",instance="b",node="nb"}', values: 1x59 stale}
+    alert_rule_test:
+      - {alertname: RaftKVLinkBroken, eval_time: 31m}
+      - alertname: RaftKVLinkBroken
+        eval_time: 32m
+        exp_alerts:
+          - exp_labels: {job: raftkv, instance: a, peer: nb, severity: warning}
+            exp_annotations: {summary: "The link between a and nb is down, or drops large packets. Run raftkv-ctl doctor."}
+      - {alertname: RaftKVLinkBroken, eval_time: 60m}
   - interval: 1m
     input_series:
       - {series: 'raftkv_timeouts_total{job="raftkv",instance="a"}', values: 0+1x29 100+100x60}

@@ -394,6 +394,7 @@ finds() { # QUERY
         wait_until "$E2E_WAIT_SECONDS" finds "$query"
     done
     wait_until "$E2E_WAIT_SECONDS" finds 'absent(ALERTS{alertname!~"RaftKVDisk.*"})' # the disk is this machine's
+    wait_until "$E2E_WAIT_SECONDS" finds 'count(raftkv:resource_seconds and raftkv_slow) == 9'
     ctl --endpoints "$(url_of node1)" fault add disk-full # no write has failed: they are refused before
     wait_until "$E2E_WAIT_SECONDS" finds "ALERTS{alertname='RaftKVCannotWrite'} and on (instance) raftkv_disk_nearly_full == 1"
     kill_node node1

@@ -117,8 +117,36 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is low on disk space for a snapshot. Free disk space, or delete keys."
-      - alert: RaftKVDiskSlow
-        expr: rate(raftkv_persist_seconds_sum[5m]) / rate(raftkv_persist_seconds_count[5m]) > 0.1
+      - record: raftkv:resource_seconds # the figure by which the members compare each resource
+        expr: >-
+          label_replace(raftkv_sync_seconds, "resource", "disk", "", "")
+          or label_replace(raftkv_pause_seconds, "resource", "processor", "", "")
+          or label_replace(min without (peer) (raftkv_link_round_trip_seconds), "resource", "links", "", "")
+      - alert: RaftKVMemberSlow
+        expr: raftkv:resource_seconds and raftkv_slow == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.instance }} is slow in its {{ $labels.resource }}: {{ $value | humanizeDuration }}, against
+            {{ range printf "min(raftkv:resource_seconds{job=%q,resource=%q})" $labels.job $labels.resource | query }}{{ .Value | humanizeDuration }}{{ end }}
+            at the quickest member. See SLOW MEMBERS in raftkv-operations(7).
+      - alert: RaftKVMemberLags
+        expr: raftkv_lag_seconds > 2 and raftkv_raft_has_leader == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is {{ $value | humanizeDuration }} behind. Do not stop any other member; run raftkv-ctl doctor."
+      - alert: RaftKVLinkBroken # a peer that cannot be scraped has RaftKVDown instead
+        expr: raftkv_link_up == 0 and on (job, peer) label_replace(raftkv_info, "peer", "$1", "node", "(.*)")
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The link between {{ $labels.instance }} and {{ $labels.peer }} is down, or drops large packets. Run raftkv-ctl doctor."
+      - alert: RaftKVDiskSlow # for a single node, and for members that are all equally slow
+        expr: >-
+          rate(raftkv_persist_seconds_sum[5m]) / rate(raftkv_persist_seconds_count[5m]) > 0.1
+          unless ignoring (resource) raftkv_slow{resource="disk"} == 1
         for: 10m
         labels: {severity: warning}
         annotations:
