@@ -212,10 +212,11 @@ def odd_timings():
     """A name is text, a member may have no row, and a node that cannot serve answers with status 503."""
     got = js("""(async () => {
         const real = fetch, name = '<i>a</i>';
-        const timings = {members: [{name, sync_us: 400000, pause_us: null, lag_us: null, commit_us: null, slow: ['disk']}],
+        const timings = {members: [{name, sync_us: 400000, pause_us: null, lag_us: null, commit_us: null,
+                slow: ['disk']}],
             links: [{between: [name, 'b'], state: 'drops_large', round_trip_us: null}]};
-        fetch = (url, options) => url.endsWith('/health')
-            ? Promise.resolve(new Response(JSON.stringify({problems: [], timings}), {status: 503})) : real(url, options);
+        fetch = async (url, options) => url.endsWith('/health')
+            ? new Response(JSON.stringify({problems: [], timings}), {status: 503}) : real(url, options);
         lastHealth = await call('GET', 'health');
         fetch = real;
         showTimings();
