@@ -197,6 +197,29 @@ offers() { # EXPECTED PROGRAM WORD…
     done
 }
 
+@test "units: booting does not wait for a node or the archiver, and a shutdown stops them" {
+    local units=$BATS_TEST_TMPDIR/units unit
+    mkdir -p "$units/multi-user.target.wants"
+    cp "$INSTALLED"/lib/systemd/system/raftkv{,@,-archive}.service "$units"
+    printf '[Service]\nExecStart=/bin/true\n' >"$units/plain.service"
+    for unit in plain raftkv raftkv@n1 raftkv-archive; do
+        ln -s "../${unit/n1/}.service" "$units/multi-user.target.wants/$unit.service"
+    done
+    dependencies() { # UNIT
+        SYSTEMD_LOG_LEVEL=debug SYSTEMD_UNIT_PATH=$units: systemd-analyze verify --man=no multi-user.target "$1" 2>/dev/null |
+            awk -v unit="$1:" '$2 == "Unit" { on = $3 == unit } on { print $1, $2 }'
+    }
+    run dependencies multi-user.target
+    assert_line 'After: plain.service'
+    assert_line 'Wants: raftkv@n1.service'
+    refute_line --partial 'After: raftkv'
+    run dependencies shutdown.target
+    for unit in raftkv raftkv@n1 raftkv-archive; do
+        assert_line "ConflictedBy: $unit.service"
+        assert_line "After: $unit.service"
+    done
+}
+
 told() { # LINE, as often as TIMES
     [ "$(grep -cxE "$1" told)" -ge "${2:-1}" ]
 }
