@@ -214,17 +214,20 @@ paste_manual() { # ENTRY N WORD=TEXT…
     holds '.items | length == 50'
 }
 
-@test "two voters: the loop of raftkv-service(7) waits for a member that restarts, and then ends" {
-    local loop
-    loop=$(sed -n '/until raftkv-ctl doctor/,/done)$/p' "$REPO/man/raftkv-service.7.md")
-    upgraded() { # WHAT SLEEP DOES
-        PATH=$RAFTKV_BIN:$PATH RAFTKV_ENDPOINTS=$(url_of node1) timeout "$E2E_WAIT_SECONDS" bash -ec "sleep() { $1; }; $loop"
+@test "two voters: the rolling restart of raftkv-service(7) stops no member until the other is back" {
+    local line
+    line=$(grep '^raftkv-ctl doctor --wait 5m && systemctl' "$REPO/man/raftkv-service.7.md")
+    upgraded() { # WAIT
+        PATH=$RAFTKV_BIN:$PATH RAFTKV_ENDPOINTS=$(url_of node1) RAFTKV_TIMEOUT=1s \
+            bash -ec "systemctl() { echo systemctl \"\$@\"; }; ${line/5m/$1}"
     }
     start_cluster 2
     kill_node node2
-    run -9 upgraded 'exit 9'
+    run -4 upgraded 0s
+    refute_line 'systemctl restart raftkv'
     restart_node node2
-    run -0 upgraded 'command sleep 0.1'
+    run -0 upgraded "${E2E_WAIT_SECONDS}s"
+    assert_line 'systemctl restart raftkv'
 }
 
 metric_is() { # NODE NAME VALUE
