@@ -101,6 +101,7 @@ use_etcd35 = tests/compat/debian13_unpack.sh $(BUILD)/etcd-3.5 etcd-server etcd-
 part_dropin = $(use_etcd35) && \
 	tests/etcd/dropin.sh $(BUILD)/bin/raftkv-etcd && $(usual_programs) tests/etcd/run.sh --etcd --members 3 swap.sh
 part_drill = $(use_etcd35) && $(usual_programs) tests/etcd/run.sh --dropin --members 3 drill.sh
+part_gray = $(use_etcd35) && tests/run/gray.sh $(checker) $(BUILD)/etcd-3.5/root/usr/bin/etcd
 part_buckets = S3_SERVER=seaweedfs $(usual_programs) tests/etcd/run.sh buckets.sh && \
 	S3_SERVER=rclone $(usual_programs) tests/etcd/run.sh buckets.sh
 part_chart = $(usual_programs) tests/etcd/run.sh --dropin --members 3 chart.sh
@@ -119,7 +120,7 @@ $(foreach n,$(museum_shares),$(eval part_museum-$(n) = \
 	$$(again) museum BUGS="$$$$(basename -s .patch tests/museum/*.patch | sed -n $(n)~$(words $(museum_shares))p | xargs)"))
 
 all_parts := manual clang flags lint unit-san fuzz points sim-long nodes-long conversions nodes-space nodes-healing nodes-archive \
-	nodes-narrow nodes-san explore-long mirror-long hand-over shards-long moves histories odd e2e-release long kills memory join join-busy run-1 run-2 owners \
+	nodes-narrow nodes-san explore-long mirror-long hand-over shards-long moves histories odd e2e-release long kills memory join join-busy run-1 run-2 gray owners \
 	etcd etcd34 etcd35 etcd-testing dropin buckets drill chart $(museum_shares:%=museum-%) debian13 package e2e-san-1 e2e-san-2 unit-tsan \
 	e2e-tsan-1 e2e-tsan-2 e2e-tsan-3 soak
 test-all: export RAFTKV_FULL = 1

@@ -9,15 +9,17 @@
 #include "cmd/raftkv-check/check.h"
 #include "cmd/raftkv-check/run_series.h"
 #include "lib/base/prng.h"
+#include "lib/check/run/fault/schedule.h"
 #include "lib/check/run/run.h"
 #include "lib/client/auth_options.h"
 #include "lib/client/context.h"
 #include "lib/client/tls_options.h"
 #include "lib/kv/state.h"
 
-enum { PATH_BYTES = 4096, SEED_MAX = 1000000000, HAND_OVERS_MAX = 5000 };
+enum { PATH_BYTES = 4096, SEED_MAX = 1000000000, HAND_OVERS_MAX = 5000, USUAL_TIME_MS = 30000 };
 
-#define USUAL_FAULTS "kill,pause,partition,slow,transfer"
+#define ETCD_FAULTS  "kill,pause,partition,slow"
+#define USUAL_FAULTS ETCD_FAULTS ",transfer"
 
 static const char *const consistency_words[] = {"linearizable", "lease", "stale", NULL};
 static const char *const workload_words[] = {"register", "append", "set",   "bank", "scan",
@@ -50,7 +52,7 @@ static const struct opt options[] = {
         .type = OPT_STRING,
         .value = &program_text,
         .argument = "FILE",
-        .help = "node executable (default: raftkv-node in this program's directory)",
+        .help = "node executable, or etcd (default: raftkv-node in this program's directory)",
     },
     {
         .name = "endpoints",
@@ -249,11 +251,40 @@ static int check_healing(const char *name)
     return 0;
 }
 
+static int check_gray(const char *name)
+{
+    if (mirror || shards)
+        return command_usage(&run_command, "--faults: %s cannot be used with %s", name,
+                             mirror ? "--mirror" : "--shards");
+    if (nodes < FAULT_GRAY_VOTERS_MIN)
+        return command_usage(&run_command, "--faults: %s needs at least %d nodes", name,
+                             FAULT_GRAY_VOTERS_MIN);
+    return 0;
+}
+
+/* Gray faults are long, so the time must be chosen to have room for each. */
+static int fit_time(struct run_options *o)
+{
+    const uint64_t gray = fault_sets_gray(sets, set_count);
+    const uint32_t needed_s = gray ? (schedule_round_ms(set_count, gray) + 999) / 1000 : 0;
+    if (time_ms && time_ms < needed_s * UINT64_C(1000))
+        return command_usage(&run_command,
+                             "--time: these faults need at least %us; raise the time, or omit it",
+                             (unsigned)needed_s);
+    if (!time_ms && !o->hand_overs)
+        o->time_ms = needed_s * 1000 > USUAL_TIME_MS ? needed_s * 1000 : USUAL_TIME_MS;
+    return 0;
+}
+
 /* Rejects faults that cannot be injected into the chosen nodes. */
-static int check_faults(void)
+static int check_faults(const struct run_options *o)
 {
     for (unsigned i = 0; i < set_count; i++) {
         unsigned needs = fault_set_needs(&sets[i]);
+        if (o->runs_etcd &&
+            needs & ~(unsigned)(FAULT_OF_PROCESS | FAULT_OF_LINK | FAULT_OF_TIME | FAULT_OF_SYNCS))
+            return command_usage(&run_command, "--faults: %s cannot be injected into etcd",
+                                 sets[i].name);
         if (!mirror && !shards && needs & FAULT_OF_SITES)
             return command_usage(&run_command, "--faults: %s needs --mirror or --shards",
                                  sets[i].name);
@@ -278,7 +309,9 @@ static int check_faults(void)
                 &run_command,
                 "--faults: %s needs nodes that support --enable-faults, and %s does not",
                 sets[i].name, program_path);
-        int status = needs & FAULT_OF_HEALING ? check_healing(sets[i].name) : 0;
+        int status = needs & FAULT_OF_HEALING ? check_healing(sets[i].name)
+                     : needs & FAULT_OF_TIME  ? check_gray(sets[i].name)
+                                              : 0;
         if (status != 0)
             return status;
     }
@@ -293,7 +326,8 @@ static int check_protocol(const struct run_options *o)
     if (o->protocol == CLIENT_ETCD && strcmp(o->consistency, "lease") == 0)
         return command_usage(&run_command, "--consistency: etcd's API has no lease reads; use "
                                            "linearizable, or stale for serializable reads");
-    if (o->protocol != CLIENT_HTTP && !endpoints_text && !program_has_option(program_path, port))
+    if (o->protocol != CLIENT_HTTP && !endpoints_text && !o->runs_etcd &&
+        !program_has_option(program_path, port))
         return command_usage(&run_command,
                              "--protocol %s needs nodes that support %s, and %s does not",
                              protocol_words[o->protocol], port, program_path);
@@ -308,6 +342,8 @@ static int check_format(const struct run_options *o)
                              "%s needs nodes that this command starts, so it cannot be "
                              "used with --endpoints",
                              option);
+    if (o->runs_etcd)
+        return data_format ? command_usage(&run_command, "%s cannot be used with etcd", option) : 0;
     if (upgrade && data_format > 2)
         return command_usage(&run_command, "--upgrade cannot be used with --data-format %u",
                              (unsigned)data_format);
@@ -416,8 +452,6 @@ static int check_report(void)
 /* Sets the defaults that depend on --moves and --switches. */
 static void set_defaults(void)
 {
-    if (!time_ms && !moves && !switches)
-        time_ms = 30000;
     if (rate == UINT64_MAX)
         rate = moves || switches ? 500 : 2000;
     if (moves && !shards)
@@ -451,7 +485,10 @@ static int parse(struct run_options *o)
                               .shards = (uint32_t)shards,
                               .hand_overs = (uint32_t)(moves ? moves : switches),
                               .report = report_dir};
+    o->runs_etcd = protocol == CLIENT_ETCD && program_text &&
+                   program_has_option(program_text, "--initial-advertise-peer-urls");
     const char *usual = endpoints_text || o->hand_overs ? "none"
+                        : o->runs_etcd                  ? ETCD_FAULTS
                         : mirror ? USUAL_FAULTS ",partition-sites,crash-mirror"
                         : shards ? USUAL_FAULTS ",partition-sites,crash-shard"
                                  : USUAL_FAULTS;
@@ -480,7 +517,9 @@ static int parse(struct run_options *o)
     if (status == 0)
         status = check_format(o);
     if (status == 0)
-        status = check_faults();
+        status = check_faults(o);
+    if (status == 0)
+        status = fit_time(o);
     if (status == 0)
         status = check_report();
     return status;
@@ -522,6 +561,8 @@ static const char footer[] =
     "rolling-restart, connections, names; with --mirror, partition-sites and crash-mirror;\n"
     "with --shards, partition-sites and crash-shard. The cluster must heal these by itself:\n"
     "bit-flip, lost-sector, truncated-file, deleted-file, wipe, divergence, lost-machine.\n"
+    "Gray faults last 20 s each: slow-disk-leader, slow-disk-follower, far-leader,\n"
+    "lossy-leader, mtu-leader, partial-leader, partial-followers, narrow, noisy-client.\n"
     "Exit codes: 0 no violation, 2 usage, 9 a guarantee was violated, 10 inconclusive (the\n"
     "run was interrupted, no request was answered, or the client history could not be checked\n"
     "completely).\n";

@@ -36,7 +36,8 @@ static void print_beginning(const struct run_options *o)
     else if (o->shards)
         printf("%" PRIu32 " shards of %" PRIu32 " nodes", o->shards, o->nodes);
     else
-        printf("%s%" PRIu32 " nodes", o->mirror ? "two sites of " : "", o->nodes);
+        printf("%s%" PRIu32 " nodes%s", o->mirror ? "two sites of " : "", o->nodes,
+               o->runs_etcd ? " of etcd" : "");
     if (o->protocol != CLIENT_HTTP)
         printf(" by %s", o->protocol == CLIENT_ETCD ? "etcd's API" : "gRPC");
     printf(", %" PRIu32 " clients, %" PRIu32 " keys, faults:", o->clients, o->keys);

@@ -70,6 +70,17 @@ nothing_left() {
     nothing_left
 }
 
+# bats test_tags=long
+@test "run: a leader with a slow disk is named and replaced, and the reports say so" {
+    run check run --faults slow-disk-leader --rate 200 --report report
+    assert_success
+    assert_line --regexp '^  slow-disk-leader .* named after [0-9.]+ s \(member_disk_slow\)$'
+    jq -e '.faults[0] | .culprit.named and .new_leader_ms > 0 and .writes.p99_ms >= 400 and
+        .writes_before.median_ms < 400 and .writes_at_end.median_ms < 400' report/report.json
+    grep -q 'culprit: named after' report/report.html
+    nothing_left
+}
+
 @test "run: the nodes start in the data format that is asked for" {
     for format in 3 4 5; do
         paced_run --nodes 1 --time 1s --data-format "$format" --report "$format"
@@ -396,6 +407,11 @@ run_went_wrong() { # WHAT: fails with the run's output, and with the logs that i
 --mirror --upgrade|--mirror needs data format 3
 --mirror --protocol etcd|cannot be used with --protocol etcd
 --mirror --node-program /bin/true|/bin/true does not
+--faults narrow+far-leader|two gray faults cannot be combined
+--faults narrow --nodes 2|narrow needs at least 3 nodes
+--faults narrow --mirror|narrow cannot be used with --mirror
+--faults narrow,far-leader --time 30s|need at least 59s
+--faults slow-disk-leader --endpoints http://127.0.0.1:1|cannot be used with --endpoints
 --faults wipe+kill|cannot be combined
 --faults wipe --nodes 2|wipe needs at least 3 nodes
 --faults wipe --mirror|wipe cannot be used with --mirror

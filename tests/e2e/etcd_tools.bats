@@ -93,6 +93,18 @@ bench_agrees_with_store() { # ADDRESSES
     assert_line --regexp '^replicas +3 have identical data'
 }
 
+# bats test_tags=full
+@test "etcd tools: a run starts a real etcd, and injects the faults that do not need RaftKV" {
+    local etcd
+    etcd=$(command -v etcd) || skip "etcd is not installed"
+    run -2 check --node-program "$etcd" --faults transfer
+    assert_output --partial 'transfer cannot be injected into etcd'
+    ETCD_NAME=other run -0 check --node-program "$etcd" --time 8s --seed 6 --faults kill,partition-leader
+    assert_line --regexp '^seed 6: workload register, 3 nodes of etcd '
+    assert_line --regexp ' partition-leader .* isolated: node[1-3]'
+    assert_line --regexp '^history +linearizable'
+}
+
 @test "etcd tools: an unknown outcome is not repeated, and lies are found" {
     start_etcd_cluster 1
     start_liar timeout

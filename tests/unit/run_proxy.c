@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <netinet/in.h>
 #include <poll.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/wait.h>
@@ -24,15 +25,15 @@ static struct {
     struct proxy *proxy;
     int listening, client, server;
     unsigned one, two;
-    uint16_t port;
+    uint16_t port, port_of_one;
 } f;
 
 static void set_up(void)
 {
-    uint16_t target, other;
+    uint16_t target;
     f.listening = http_listen(&target);
     REQUIRE(f.listening >= 0 && proxy_new(5, &f.proxy, NULL) == 0);
-    REQUIRE(proxy_add(f.proxy, "n1", 1, &f.one, &other, NULL) == 0);
+    REQUIRE(proxy_add(f.proxy, "n1", 1, &f.one, &f.port_of_one, NULL) == 0);
     REQUIRE(proxy_add(f.proxy, "n2", target, &f.two, &f.port, NULL) == 0);
     f.client = http_dial(f.port);
     REQUIRE(f.client >= 0);
@@ -195,6 +196,49 @@ static void a_lost_piece_is_a_pause_or_a_reset(void)
     tear_down();
 }
 
+static void etcd_is_recognized_on_a_connection_that_began_with_a_probe(void)
+{
+    static const char probe[] = "GET /raft/probing HTTP/1.1\r\n\r\n";
+    char message[128];
+    set_up();
+    snprintf(message, sizeof(message),
+             "POST /raft HTTP/1.1\r\nX-Peerurls: http://127.0.0.1:%u\r\n\r\n", f.port_of_one);
+    cut(f.one, f.two, true);
+    CHECK(http_say(f.client, probe) && hears_text(f.server, probe));
+    CHECK(http_say(f.client, message) && !hears(f.server, QUIET_MS));
+    tear_down();
+}
+
+static void a_large_piece_blocks_its_direction_until_the_link_heals(void)
+{
+    set_up();
+    introduce();
+    proxy_set(f.proxy, f.one, f.two, &(struct proxy_link){.largest_bytes = 5});
+    CHECK(http_say(f.client, "small") && hears_text(f.server, "small"));
+    CHECK(http_say(f.client, "larger") && !hears(f.server, QUIET_MS));
+    CHECK(http_say(f.server, "the other way") && hears_text(f.client, "the other way"));
+    proxy_set(f.proxy, f.one, f.two, &(struct proxy_link){0});
+    CHECK(hears(f.server, SOON_MS));
+    tear_down();
+}
+
+/* The link needs a minute for the bulk, so the other connection must overtake it. */
+static void connections_share_a_narrow_link_that_has_a_window(void)
+{
+    static char bulk[60000];
+    set_up();
+    introduce();
+    proxy_set(f.proxy, f.one, f.two, &(struct proxy_link){.bytes_a_ms = 1, .window_bytes = 40});
+    CHECK(send(f.client, bulk, sizeof(bulk), MSG_DONTWAIT) > 20000 && hears(f.server, SOON_MS));
+    int other = http_dial(f.port);
+    int met = http_accept(f.listening);
+    CHECK(http_say(other, request_of_one) && hears_text(met, request_of_one));
+    CHECK(recv(f.server, bulk, sizeof(bulk), 0) < 20000);
+    close(other);
+    close(met);
+    tear_down();
+}
+
 static void a_closed_port_refuses(void)
 {
     set_up();
@@ -277,6 +321,12 @@ static const struct test_case cases[] = {
     {"an_end_is_not_seen_across_a_cut", an_end_is_not_seen_across_a_cut},
     {"a_slow_link_delays_in_order", a_slow_link_delays_in_order},
     {"a_lost_piece_is_a_pause_or_a_reset", a_lost_piece_is_a_pause_or_a_reset},
+    {"etcd_is_recognized_on_a_connection_that_began_with_a_probe",
+     etcd_is_recognized_on_a_connection_that_began_with_a_probe},
+    {"a_large_piece_blocks_its_direction_until_the_link_heals",
+     a_large_piece_blocks_its_direction_until_the_link_heals},
+    {"connections_share_a_narrow_link_that_has_a_window",
+     connections_share_a_narrow_link_that_has_a_window},
     {"a_closed_port_refuses", a_closed_port_refuses},
     {"a_node_that_does_not_listen_closes", a_node_that_does_not_listen_closes},
     {"a_child_holds_copies_of_the_sockets", a_child_holds_copies_of_the_sockets},

@@ -118,6 +118,27 @@ static void an_election_is_timed_only_if_the_fault_hit_the_leader(void)
     case_row_done();
 }
 
+static void a_gray_fault_has_a_row_with_its_latency_and_culprit(void)
+{
+    struct run_event events[] = {
+        {.name = "far-leader",
+         .gray = true,
+         .has_culprit = true,
+         .gap_us = 900000,
+         .before = {.answered = 1, .median_us = 2500},
+         .during = {.answered = 1, .unanswered = 7, .median_us = 210000},
+         .named = {"member_links_slow", 6100000}},
+        {.name = "mtu-leader", .gray = true, .has_culprit = true},
+        {.name = "narrow", .gray = true},
+    };
+    char *text = text_of(&(struct run_report){.events = events, .event_count = 3});
+    CHECK(strstr(text, "900 ms         2.5 ms   210 ms           -           7  "
+                       "named after 6.1 s (member_links_slow)\n  mtu-leader") != NULL);
+    CHECK(strstr(text, "not named\n  narrow") != NULL);
+    CHECK(strstr(text, "no member is at fault\n") != NULL);
+    free(text);
+}
+
 static void outages_are_listed_with_their_times(void)
 {
     struct run_report report = {.measured_us = 10400000};
@@ -149,6 +170,8 @@ static const struct test_case cases[] = {
     {"a_node_is_called_leader_only_while_it_leads", a_node_is_called_leader_only_while_it_leads},
     {"an_election_is_timed_only_if_the_fault_hit_the_leader",
      an_election_is_timed_only_if_the_fault_hit_the_leader},
+    {"a_gray_fault_has_a_row_with_its_latency_and_culprit",
+     a_gray_fault_has_a_row_with_its_latency_and_culprit},
     {"outages_are_listed_with_their_times", outages_are_listed_with_their_times},
     {"a_long_list_of_outages_is_abbreviated", a_long_list_of_outages_is_abbreviated},
 };

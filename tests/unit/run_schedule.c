@@ -11,9 +11,9 @@ enum { TIME_MS = 60000, SETS = 5 };
 static void the_same_seed_draws_the_same(void)
 {
     struct schedule a, b, other;
-    schedule_draw(&a, 7, TIME_MS, SETS);
-    schedule_draw(&b, 7, TIME_MS, SETS);
-    schedule_draw(&other, 8, TIME_MS, SETS);
+    schedule_draw(&a, 7, TIME_MS, SETS, 0);
+    schedule_draw(&b, 7, TIME_MS, SETS, 0);
+    schedule_draw(&other, 8, TIME_MS, SETS, 0);
     REQUIRE(a.count > SETS && a.count == b.count);
     CHECK(memcmp(a.entries, b.entries, a.count * sizeof(a.entries[0])) == 0);
     CHECK(other.count != a.count ||
@@ -26,7 +26,7 @@ static void the_same_seed_draws_the_same(void)
 static void a_seed_is_what_it_was(void)
 {
     struct schedule s;
-    schedule_draw(&s, 1, 10000, 3);
+    schedule_draw(&s, 1, 10000, 3, 0);
     REQUIRE(s.count == 5);
     CHECK_EQ(s.entries[0].at_ms, 800);
     CHECK_EQ(s.entries[0].set, 2);
@@ -40,7 +40,7 @@ static void one_comes_after_the_other_and_all_end_in_time(void)
     for (uint64_t seed = 1; seed <= 200; seed++) {
         struct schedule s;
         uint64_t free_ms = 0;
-        schedule_draw(&s, seed, TIME_MS, SETS);
+        schedule_draw(&s, seed, TIME_MS, SETS, 0);
         case_row("seed %llu", (unsigned long long)seed);
         for (uint32_t i = 0; i < s.count; i++) {
             const struct schedule_entry *e = &s.entries[i];
@@ -53,10 +53,31 @@ static void one_comes_after_the_other_and_all_end_in_time(void)
     case_row_done();
 }
 
+static void a_round_has_room_for_every_gray_fault(void)
+{
+    const uint64_t gray = 1 << 1 | 1 << 4;
+    for (uint64_t seed = 1; seed <= 200; seed++) {
+        struct schedule s;
+        uint32_t free_ms = 0, seen = 0;
+        schedule_draw(&s, seed, schedule_round_ms(SETS, gray), SETS, gray);
+        case_row("seed %llu", (unsigned long long)seed);
+        for (const struct schedule_entry *e = s.entries; e < s.entries + s.count; e++) {
+            const bool is_gray = gray >> e->set & 1;
+            CHECK_EQ(e->for_ms == SCHEDULE_GRAY_MS, is_gray);
+            CHECK_EQ(e->at_ms >= free_ms + SCHEDULE_GRAY_REST_MS, is_gray);
+            free_ms = e->at_ms + e->for_ms;
+            seen |= 1U << e->set;
+        }
+        CHECK_EQ(seen, (1U << SETS) - 1);
+        schedule_release(&s);
+    }
+    case_row_done();
+}
+
 static void each_set_comes_once_before_one_comes_again(void)
 {
     struct schedule s;
-    schedule_draw(&s, 3, TIME_MS, SETS);
+    schedule_draw(&s, 3, TIME_MS, SETS, 0);
     REQUIRE(s.count >= 2 * SETS);
     for (uint32_t round = 0; round < s.count / SETS; round++) {
         uint32_t seen = 0;
@@ -70,10 +91,10 @@ static void each_set_comes_once_before_one_comes_again(void)
 static void no_set_and_too_little_time_are_no_faults(void)
 {
     struct schedule s;
-    schedule_draw(&s, 3, TIME_MS, 0);
+    schedule_draw(&s, 3, TIME_MS, 0, 0);
     CHECK_EQ(s.count, 0);
     schedule_release(&s);
-    schedule_draw(&s, 3, 1500, 1);
+    schedule_draw(&s, 3, 1500, 1, 0);
     CHECK_EQ(s.count, 0);
     schedule_release(&s);
 }
@@ -103,6 +124,8 @@ static void other_words_are_refused_by_name(void)
         {"kill,", "empty"},
         {"kill,,pause", "empty"},
         {"frob", "'frob' is not a fault; the faults are kill, "},
+        {"frob", "gray faults in --help"},
+        {"narrow+kill+far-leader", "two gray faults cannot be combined"},
         {"frob", ", rolling-restart"},
         {"frob", ", lost-machine"},
         {"kill+wipe", "cannot be combined"},
@@ -131,7 +154,7 @@ static void every_fault_is_found_by_its_name(void)
         CHECK(fault_find(fault->name) == fault);
         CHECK(fault->begin && fault->summary[0]);
     }
-    CHECK_EQ(count, 32);
+    CHECK_EQ(count, 41);
 }
 
 static const struct test_case cases[] = {
@@ -139,6 +162,7 @@ static const struct test_case cases[] = {
     {"a_seed_is_what_it_was", a_seed_is_what_it_was},
     {"one_comes_after_the_other_and_all_end_in_time",
      one_comes_after_the_other_and_all_end_in_time},
+    {"a_round_has_room_for_every_gray_fault", a_round_has_room_for_every_gray_fault},
     {"each_set_comes_once_before_one_comes_again", each_set_comes_once_before_one_comes_again},
     {"no_set_and_too_little_time_are_no_faults", no_set_and_too_little_time_are_no_faults},
     {"words_name_faults_and_several_at_once", words_name_faults_and_several_at_once},

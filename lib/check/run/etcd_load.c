@@ -250,6 +250,8 @@ static bool exchange_end(struct worker *w, struct exchange *x)
     x->record.request = x->request.len ? (const char *)x->request.data : "";
     x->record.reply = slice_of(x->reply.data, x->reply.len);
     recorder_versioned(w->load->recorder, &x->record);
+    if (x->record.writes)
+        worker_wrote(w, x->record.end == RECORD_OK || x->record.unmet);
     worker_go_on(w, x->record.end, x->record.unmet);
     buf_release(&x->message);
     buf_release(&x->request);

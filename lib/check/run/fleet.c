@@ -29,6 +29,8 @@ enum {
     LOOK_MS = 100, /* interval for checking for a signal, which another thread may have consumed */
 };
 
+_Static_assert((int)FLEET_NODES_MAX <= (int)SYNC_DELAY_PLACES, "each node has a place");
+
 const char *const fleet_remedy_texts[REMEDIES] = {
     [REMEDY_FETCHED] = "state fetched",    [REMEDY_COPIED] = "live data copied",
     [REMEDY_REPLACED] = "member replaced", [REMEDY_SPARE] = "spare promoted",
@@ -85,7 +87,7 @@ int fleet_init(struct fleet *c, const char *program, const char *dir, const char
 
 bool fleet_is_foreign(const struct fleet *c)
 {
-    return !c->program && c->protocol == CLIENT_ETCD;
+    return c->runs_etcd || (!c->program && c->protocol == CLIENT_ETCD);
 }
 
 void fleet_release(struct fleet *c)
@@ -165,6 +167,24 @@ void fleet_data_dir(const struct fleet *c, const struct fleet_member *m, char ou
     ASSERT(snprintf(out, FLEET_PATH_BYTES, "%s/%s.raftkv", c->dir, m->name) < FLEET_PATH_BYTES);
 }
 
+/* etcd serves its peers on the member's first port, and its clients on the second. */
+static void make_etcd_arguments(const struct fleet *c, const struct fleet_member *m,
+                                struct arguments *a)
+{
+    struct buf list;
+    first_members(c, m->site, &list);
+    a->count = 0;
+    add_argument(a, "%s", c->program);
+    add_argument(a, "--name=%s", m->name);
+    add_argument(a, "--data-dir=%s/%s.etcd", c->dir, m->name);
+    add_argument(a, "--listen-peer-urls=http://127.0.0.1:%u", m->port);
+    add_argument(a, "--initial-advertise-peer-urls=%s", m->peer_url);
+    add_argument(a, "--listen-client-urls=%s", m->url);
+    add_argument(a, "--advertise-client-urls=%s", m->url);
+    add_argument(a, "--initial-cluster=%s", (const char *)list.data);
+    buf_release(&list);
+}
+
 static void make_arguments(const struct fleet *c, const struct fleet_member *m, struct arguments *a)
 {
     struct buf list;
@@ -219,13 +239,14 @@ static void make_arguments(const struct fleet *c, const struct fleet_member *m, 
 }
 
 /* The variables RAFTKV_TLS_* are meant for this program. A node would take them for its own
- * options, but the nodes of a fleet use plain HTTP. */
-static void drop_tls_variables(void)
+ * options, but the nodes of a fleet use plain HTTP. The variables ETCD_* would configure etcd. */
+static void drop_variables(void)
 {
-    static const char prefix[] = "RAFTKV_TLS_";
+    static const char tls[] = "RAFTKV_TLS_", etcd[] = "ETCD_";
     char **kept = environ;
     for (char **variable = environ; *variable; variable++)
-        if (strncmp(*variable, prefix, sizeof(prefix) - 1) != 0)
+        if (strncmp(*variable, tls, sizeof(tls) - 1) != 0 &&
+            strncmp(*variable, etcd, sizeof(etcd) - 1) != 0)
             *kept++ = *variable;
     *kept = NULL;
 }
@@ -241,14 +262,14 @@ _Noreturn static void become(const struct arguments *a, pid_t parent, int in, in
     prctl(PR_SET_PDEATHSIG, SIGKILL);
     if (getppid() != parent)
         _exit(126);
-    drop_tls_variables();
+    drop_variables();
     if (dup2(in, 0) == 0 && dup2(out, 1) == 1 && dup2(out, 2) == 2)
         execv(a->list[0], a->list);
     _exit(127);
 }
 
-static int spawn(struct fleet_member *m, const struct arguments *a, const char *log,
-                 struct err *err)
+static int spawn(const struct fleet *c, struct fleet_member *m, const struct arguments *a,
+                 const char *log, struct err *err)
 {
     int in = open("/dev/null", O_RDONLY | O_CLOEXEC);
     int out = open(log, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0644);
@@ -261,6 +282,8 @@ static int spawn(struct fleet_member *m, const struct arguments *a, const char *
     }
     signal(SIGCHLD, SIG_DFL); /* if inherited as ignored, the node's exit status would be lost */
     pid_t pid = fork();
+    if (pid == 0 && c->syncs && !sync_delay_enter(c->syncs, m->place))
+        _exit(126);
     if (pid == 0)
         become(a, parent, in, out);
     int saved = errno;
@@ -286,11 +309,11 @@ int fleet_member_start(struct fleet *c, struct fleet_member *m, struct err *err)
     char log[ARGUMENT_BYTES];
     ASSERT(c->program && m->pid == 0);
     snprintf(log, sizeof(log), "%s/%s.log", c->dir, m->name);
-    make_arguments(c, m, &a);
+    (c->runs_etcd ? make_etcd_arguments : make_arguments)(c, m, &a);
     m->may_end = m->crashed = false;
     int code = open_port(c, m, true, err);
     if (code == 0)
-        code = spawn(m, &a, log, err);
+        code = spawn(c, m, &a, log, err);
     for (unsigned i = 0; i < a.count; i++)
         mem_free(a.list[i]);
     if (code == 0)
@@ -311,7 +334,7 @@ static int make_member(struct fleet *c, unsigned site, enum member_start start, 
     if (m->port == 0 || (c->protocol != CLIENT_HTTP && m->grpc_port == 0))
         return err_set(err, ERR_IO, "cannot find a free TCP port");
     snprintf(m->name, sizeof(m->name), "node%u", c->count + 1);
-    url_format("127.0.0.1", m->port, m->url, sizeof(m->url));
+    url_format("127.0.0.1", c->runs_etcd ? m->grpc_port : m->port, m->url, sizeof(m->url));
     uint16_t peer_port = m->port;
     m->place = c->count;
     int code = c->proxy ? proxy_add(c->proxy, m->name, m->port, &m->place, &peer_port, err) : 0;
@@ -539,7 +562,7 @@ bool fleet_await_exit(struct fleet *c, uint32_t ms)
     return !c->interrupted && !c->failed;
 }
 
-static bool says_200(const struct fleet_member *m, const char *path)
+static bool says_200(const struct fleet *c, const struct fleet_member *m, const char *path)
 {
     struct client_options options = {.endpoints = m->url, .timeout_ms = READY_TRY_MS};
     struct client *client;
@@ -547,7 +570,9 @@ static bool says_200(const struct fleet_member *m, const char *path)
     if (client_new(&options, &client, NULL) != 0)
         return false;
     client_reply_init(&reply);
-    bool ready = client_read_from(client, 0, path, &reply, NULL) == 0 && reply.status == 200;
+    /* The client refuses a reply that is not RaftKV's, but keeps its status. */
+    bool ready = (client_read_from(client, 0, path, &reply, NULL) == 0 || c->runs_etcd) &&
+                 reply.status == 200;
     client_reply_release(&reply);
     client_free(client);
     return ready;
@@ -556,7 +581,7 @@ static bool says_200(const struct fleet_member *m, const char *path)
 bool fleet_await_alive(struct fleet *c, const struct fleet_member *m, uint32_t ms)
 {
     uint64_t until = clock_now_us() + (uint64_t)ms * 1000;
-    while (!says_200(m, "/livez"))
+    while (!says_200(c, m, "/livez"))
         if (clock_now_us() >= until || !fleet_wait(c, READY_PAUSE_MS))
             return false;
     return true;
@@ -565,11 +590,11 @@ bool fleet_await_alive(struct fleet *c, const struct fleet_member *m, uint32_t m
 bool fleet_await_ready(struct fleet *c, const struct fleet_member *m, uint32_t ms)
 {
     uint64_t until = clock_now_us() + (uint64_t)ms * 1000;
-    for (unsigned i = 0; i < c->count && !fleet_is_foreign(c); i++) {
+    for (unsigned i = 0; i < c->count && (c->program || !fleet_is_foreign(c)); i++) {
         const struct fleet_member *one = &c->members[i];
         if ((m && m != one) || !fleet_member_answers(one))
             continue;
-        while (!says_200(one, "/readyz"))
+        while (!says_200(c, one, c->runs_etcd ? "/health" : "/readyz"))
             if (clock_now_us() >= until || !fleet_wait(c, READY_PAUSE_MS))
                 return false;
     }
@@ -587,7 +612,7 @@ static unsigned list_members(struct fleet *c, const struct fleet_member **list)
     return count;
 }
 
-static void put_url(const struct fleet_member *m, bool clients, struct buf *out)
+void fleet_member_url(const struct fleet_member *m, bool clients, struct buf *out)
 {
     char url[sizeof(m->url)];
     bool grpc = clients && m->grpc_port != 0;
@@ -604,7 +629,7 @@ void fleet_urls(struct fleet *c, unsigned first, bool clients, struct buf *out)
     buf_clear(out);
     for (unsigned i = 0; i < count; i++) {
         ASSERT(buf_append_str(out, i ? "," : "") == 0);
-        put_url(list[(first + i) % count], clients, out);
+        fleet_member_url(list[(first + i) % count], clients, out);
     }
     pthread_mutex_unlock(&c->lock);
 }
@@ -615,7 +640,7 @@ void fleet_site_urls(struct fleet *c, unsigned site, bool clients, struct buf *o
     buf_clear(out);
     for (uint32_t left = fleet_site_members(c, site); left; left &= left - 1) {
         ASSERT(buf_append_str(out, out->len ? "," : "") == 0);
-        put_url(&c->members[__builtin_ctz(left)], clients, out);
+        fleet_member_url(&c->members[__builtin_ctz(left)], clients, out);
     }
     pthread_mutex_unlock(&c->lock);
 }
@@ -627,7 +652,7 @@ void fleet_url(struct fleet *c, unsigned which, bool clients, struct buf *out)
     unsigned count = list_members(c, list);
     buf_clear(out);
     if (count > 0)
-        put_url(list[which % count], clients, out);
+        fleet_member_url(list[which % count], clients, out);
     pthread_mutex_unlock(&c->lock);
 }
 
@@ -644,7 +669,7 @@ unsigned fleet_shard_urls(struct fleet *c, unsigned first, unsigned most, struct
         if (m->site != site)
             continue;
         ASSERT(buf_append_str(out, out->len ? "," : "") == 0);
-        put_url(m, true, out);
+        fleet_member_url(m, true, out);
         most--;
     }
     pthread_mutex_unlock(&c->lock);

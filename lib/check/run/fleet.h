@@ -22,6 +22,7 @@
 #include "lib/base/hash.h"
 #include "lib/base/limits.h"
 #include "lib/check/run/fault/proxy.h"
+#include "lib/check/run/fault/sync_delay.h"
 #include "lib/client/client.h"
 #include "lib/client/credentials.h"
 
@@ -85,10 +86,12 @@ struct fleet_member {
 
 struct fleet {
     const char *program;           /* path of raftkv-node; NULL for an external cluster */
+    bool runs_etcd;                /* that program is etcd instead */
     const char *dir;               /* directory for data and logs */
     bool faults;                   /* start nodes with --enable-faults */
     bool heals;                    /* start nodes with --heal all, and let them scrub often */
     struct proxy *proxy;           /* NULL: nodes connect to each other directly */
+    struct sync_delay *syncs;      /* NULL: the syncs of the nodes cannot be delayed */
     uint32_t trailing_entries;     /* --trailing-entries; 0: the node's default */
     uint32_t connections;          /* --max-connections; 0: the node's default */
     bool names;                    /* nodes address each other by host name */
@@ -118,7 +121,7 @@ struct fleet {
  * and SIGTERM in this thread and in the threads that it starts later; fleet_wait receives them. */
 int fleet_init(struct fleet *c, const char *program, const char *dir, const char *endpoints,
                enum client_protocol protocol, struct err *err);
-/* Returns true for an external cluster that is known only through etcd's API. */
+/* Returns true for a cluster that is known only through etcd's API. */
 bool fleet_is_foreign(const struct fleet *c);
 /* Kills the nodes that are still running. */
 void fleet_release(struct fleet *c);
@@ -159,13 +162,15 @@ bool fleet_interrupted(void *fleet);
 bool fleet_wait(struct fleet *c, uint32_t ms);
 /* Like fleet_wait, but returns as soon as any node exits. */
 bool fleet_await_exit(struct fleet *c, uint32_t ms);
-/* Waits until /readyz returns 200 on `m`, or on all running nodes if `m` is NULL. A foreign
- * cluster is not asked. */
+/* Waits until /readyz returns 200 on `m`, or on all running nodes if `m` is NULL. etcd is asked
+ * for /health, and an external foreign cluster is not asked. */
 bool fleet_await_ready(struct fleet *c, const struct fleet_member *m, uint32_t ms);
 
 /* Waits until /livez of the node answers, which shows that it is listening. */
 bool fleet_await_alive(struct fleet *c, const struct fleet_member *m, uint32_t ms);
 
+/* Appends one node's URL. With `clients`, it is that for the fleet's protocol. */
+void fleet_member_url(const struct fleet_member *m, bool clients, struct buf *out);
 /* Writes the comma-separated URLs of the nodes that have not been removed, starting with number
  * `first` (modulo their count). With `clients`, they are those for the fleet's protocol. */
 void fleet_urls(struct fleet *c, unsigned first, bool clients, struct buf *out);

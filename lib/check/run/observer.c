@@ -127,10 +127,15 @@ static void on_reply(void *argument, const struct http_result *result)
 {
     struct asked *asked = argument;
     struct answer a = {0};
-    bool foreign = fleet_is_foreign(asked->observer->fleet);
+    const struct fleet *c = asked->observer->fleet;
+    bool foreign = fleet_is_foreign(c);
     asked->waits = false;
-    if (result->code == 0 && result->status == 200 &&
-        json_walk(result->body, foreign ? read_etcd_member : read_member, &a, NULL) == 0 && a.leads)
+    const bool answered =
+        result->code == 0 && result->status == 200 &&
+        json_walk(result->body, foreign ? read_etcd_member : read_member, &a, NULL) == 0;
+    if (c->runs_etcd) /* its status has only an id */
+        memcpy(a.name, c->members[asked->place].name, sizeof(a.name));
+    if (answered && a.leads)
         note_leader(asked->observer, asked->place, &a);
     else
         note_no_leader(asked->observer, asked->place);

@@ -66,6 +66,15 @@ static size_t fill_spans(const struct run_report *r, struct chart_span *spans,
     return count;
 }
 
+static void put_gray(FILE *out, const struct run_event *e)
+{
+    char before[RUN_TEXT_BYTES], during[RUN_TEXT_BYTES], at_end[RUN_TEXT_BYTES];
+    char culprit[RUN_TEXT_BYTES];
+    fprintf(out, "<br>median write: %s before, %s during, %s at the end<br>culprit: %s",
+            run_median_text(&e->before, before), run_median_text(&e->during, during),
+            run_median_text(&e->at_end, at_end), run_culprit_text(e, culprit));
+}
+
 /* Prints a table of the faults that overlap the chart's time range. */
 static void put_faults(FILE *out, const struct run_report *r, const struct chart *c)
 {
@@ -93,7 +102,10 @@ static void put_faults(FILE *out, const struct run_report *r, const struct chart
             fprintf(out, "after %" PRIu64 " ms", e->leader_us / 1000);
         else
             fputs(leader_texts[e->leader], out);
-        html_between(out, "<td class=\"long\">", e->text, "</tr>\n");
+        html_between(out, "<td class=\"long\">", e->text, "");
+        if (e->gray)
+            put_gray(out, e);
+        fputs("</tr>\n", out);
     }
     if (any)
         fputs("</table></div>\n", out);

@@ -74,6 +74,45 @@ static void print_event(FILE *out, const struct run_event *e)
     fprintf(out, "  %s\n", e->text);
 }
 
+const char *run_median_text(const struct run_latency *l, char out[RUN_TEXT_BYTES])
+{
+    const double ms = (double)l->median_us / 1000;
+    if (l->answered == 0)
+        snprintf(out, RUN_TEXT_BYTES, "-");
+    else
+        snprintf(out, RUN_TEXT_BYTES, "%.*f ms", ms < 10 ? 1 : 0, ms);
+    return out;
+}
+
+const char *run_culprit_text(const struct run_event *e, char out[RUN_TEXT_BYTES])
+{
+    if (!e->named.cause)
+        return e->has_culprit ? "not named" : "no member is at fault";
+    snprintf(out, RUN_TEXT_BYTES, "named after %.1f s (%s)", (double)e->named.after_us / 1e6,
+             e->named.cause);
+    return out;
+}
+
+static void print_gray_events(FILE *out, const struct run_report *r)
+{
+    char before[RUN_TEXT_BYTES], during[RUN_TEXT_BYTES], at_end[RUN_TEXT_BYTES];
+    char culprit[RUN_TEXT_BYTES];
+    bool any = false;
+    for (uint32_t i = 0; i < r->event_count; i++) {
+        const struct run_event *e = &r->events[i];
+        if (!e->gray)
+            continue;
+        if (!any)
+            fprintf(out, "%-20s %9s %14s %8s %11s %11s  %s\n", "gray faults", "pause",
+                    "median before", "during", "at the end", "unanswered", "culprit");
+        any = true;
+        fprintf(out, "  %-18s %6" PRIu64 " ms %14s %8s %11s %11" PRIu64 "  %s\n", e->name,
+                e->gap_us / 1000, run_median_text(&e->before, before),
+                run_median_text(&e->during, during), run_median_text(&e->at_end, at_end),
+                e->during.unanswered, run_culprit_text(e, culprit));
+    }
+}
+
 static void put_steps(FILE *out, const struct run_options *o, unsigned steps, const char *quote,
                       const char *between)
 {
@@ -171,6 +210,7 @@ void run_print_text(FILE *out, const struct run_options *o, const struct run_rep
                 STRIKES_LISTED, r->event_count);
     for (uint32_t i = omitted; i < r->event_count; i++)
         print_event(out, &r->events[i]);
+    print_gray_events(out, r);
     if (seconds > 0)
         fprintf(out,
                 "operations     %" PRIu64 " succeeded, %" PRIu64
@@ -208,7 +248,29 @@ static void put_text(FILE *out, const char *name, const char *text)
     buf_release(&b);
 }
 
-static void put_events(FILE *out, const struct run_report *r)
+static void put_latency(FILE *out, const char *name, const struct run_latency *l)
+{
+    fprintf(out, "\"%s\":{\"answered\":%" PRIu64 ",\"unanswered\":%" PRIu64, name, l->answered,
+            l->unanswered);
+    if (l->answered > 0)
+        fprintf(out, ",\"median_ms\":%.3f,\"p99_ms\":%.3f},", (double)l->median_us / 1000,
+                (double)l->p99_us / 1000);
+    else
+        fputs(",\"median_ms\":null,\"p99_ms\":null},", out);
+}
+
+static void put_gray(FILE *out, const struct run_event *e)
+{
+    put_latency(out, "writes_before", &e->before);
+    put_latency(out, "writes_at_end", &e->at_end);
+    if (e->named.cause)
+        fprintf(out, "\"culprit\":{\"named\":true,\"after_ms\":%" PRIu64 ",\"cause\":\"%s\"},",
+                e->named.after_us / 1000, e->named.cause);
+    else
+        fprintf(out, "\"culprit\":%s,", e->has_culprit ? "{\"named\":false}" : "null");
+}
+
+static void put_events(FILE *out, const struct run_options *o, const struct run_report *r)
 {
     fprintf(out, "\"faults\":[");
     for (uint32_t i = 0; i < r->event_count; i++) {
@@ -216,6 +278,10 @@ static void put_events(FILE *out, const struct run_report *r)
         fprintf(out, "%s{", i ? "," : "");
         put_text(out, "name", e->name);
         fputc(',', out);
+        if (!o->hand_overs)
+            put_latency(out, "writes", &e->during);
+        if (e->gray)
+            put_gray(out, e);
         put_text(out, "text", e->text);
         fprintf(out,
                 ",\"from_ms\":%" PRIu64 ",\"to_ms\":%" PRIu64 ",\"gap_ms\":%" PRIu64
@@ -313,6 +379,6 @@ void run_print_json(FILE *out, const struct run_options *o, const struct run_rep
     }
     put_text(out, "why", r->why);
     fprintf(out, ",\"result\":\"%s\",", run_verdict_word(r->verdict));
-    put_events(out, r);
+    put_events(out, o, r);
     fprintf(out, "}\n");
 }

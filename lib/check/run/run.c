@@ -77,12 +77,17 @@ static int start_nodes(struct run *r, struct err *err)
     c->names = needs & FAULT_OF_NAMES;
     c->sharded = r->options->shards > 0;
     c->sites = c->sharded ? r->options->shards : r->options->mirror ? FLEET_MIRROR_SITES : 1;
+    c->runs_etcd = r->options->runs_etcd;
     c->data_format = r->options->data_format;
     /* a limit that the fault can fill, but that is enough for the clients */
     if (needs & FAULT_OF_CLIENTS)
         c->connections = 256 + 2 * r->options->clients;
     c->trailing_entries = 200; /* small, so that a node that was down for long needs a snapshot */
     int code = proxy_new(r->options->seed, &c->proxy, err);
+    if (code == 0 && needs & FAULT_OF_TIME)
+        proxy_limit_buffers(c->proxy);
+    if (code == 0 && needs & FAULT_OF_SYNCS)
+        code = sync_delay_new(&c->syncs, err);
     return code ? code : fleet_start(c, r->options->nodes, err);
 }
 
@@ -205,7 +210,8 @@ static bool load_and_faults(struct run *r, struct err *err)
                   "the workload needs data format 3, and the cluster is in format 2");
         return false;
     }
-    schedule_draw(&r->schedule, r->options->seed, r->options->time_ms, r->options->set_count);
+    schedule_draw(&r->schedule, r->options->seed, r->options->time_ms, r->options->set_count,
+                  fault_sets_gray(r->options->sets, r->options->set_count));
     if (load_start(&r->load, err) != 0) {
         run_judge(r->report, RUN_INCONCLUSIVE, "%s", err->text);
         load_stop(&r->load);
@@ -371,7 +377,7 @@ int run_execute(const struct run_options *options, struct run_report *report, st
         report->proxied = r->fleet.proxy != NULL;
         if (r->fleet.proxy)
             proxy_stats(r->fleet.proxy, &report->proxy);
-        stop_nodes(r, whole && !fleet_interrupted(&r->fleet));
+        stop_nodes(r, whole && !options->runs_etcd && !fleet_interrupted(&r->fleet));
         judge_all(r, whole);
     } else if (r->recording) {
         recorder_close(&r->recorder, NULL);
@@ -380,6 +386,7 @@ int run_execute(const struct run_options *options, struct run_report *report, st
         observer_free(r->observers[site]);
     fleet_release(&r->fleet);
     proxy_free(r->fleet.proxy);
+    sync_delay_free(r->fleet.syncs);
     load_release(&r->load);
     schedule_release(&r->schedule);
     if (code != 0 && r->temporary)

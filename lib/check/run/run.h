@@ -22,6 +22,7 @@ enum {
     RUN_NODES_MAX = 7,
     RUN_WHY_BYTES = 512,
     RUN_TEXT_BYTES = 256,
+    RUN_SAMPLE_MS = 5000,
 };
 
 struct run_progress {
@@ -36,6 +37,7 @@ struct run_progress {
 struct run_options {
     uint32_t nodes;
     const char *program;   /* path of raftkv-node */
+    bool runs_etcd;        /* that program is etcd instead; needs CLIENT_ETCD */
     const char *endpoints; /* NULL: the run starts its own nodes */
     const struct workload *workload;
     const struct fault_set *sets;
@@ -68,6 +70,12 @@ enum run_leader {
     RUN_LEADER_NONE,     /* there was no leader when the fault began */
 };
 
+/* The writes that ended in some period. The times are of the answered ones, and 0 without any. */
+struct run_latency {
+    uint64_t answered, unanswered;
+    uint64_t median_us, p99_us;
+};
+
 /* One injected fault. Times are in µs since the beginning of the run. */
 struct run_event {
     char name[FAULT_NAME_BYTES];
@@ -81,6 +89,11 @@ struct run_event {
     bool had_leader; /* some node was the leader when the fault began */
     bool hit_leader; /* the fault targeted that node, or the cluster as a whole */
     enum run_leader leader;
+    struct run_latency during;
+    /* The rest is set only for a gray fault. */
+    bool gray, has_culprit;
+    struct run_latency before, at_end; /* the RUN_SAMPLE_MS before its start, and before its end */
+    struct culprit_finding named;
 };
 
 /* Sets `leader` and `leader_us`. `after_us` is the time from the start of the fault until a leader
@@ -135,6 +148,10 @@ void run_report_release(struct run_report *r);
 const char *run_verdict_word(enum run_verdict v);             /* "ok", "violated", "inconclusive" */
 const char *run_verdict_text(enum run_verdict v);             /* as in the text report */
 const char *run_hand_overs_word(const struct run_options *o); /* "moves" or "switches" */
+/* Formats the median, or a dash if no write was answered. Returns `out`. */
+const char *run_median_text(const struct run_latency *l, char out[RUN_TEXT_BYTES]);
+/* Says whether the culprit of a gray fault was named. The result is `out` or a constant. */
+const char *run_culprit_text(const struct run_event *e, char out[RUN_TEXT_BYTES]);
 /* Print the report as text, as one JSON object, and as an HTML page with a chart. */
 void run_print_text(FILE *out, const struct run_options *o, const struct run_report *r);
 void run_print_json(FILE *out, const struct run_options *o, const struct run_report *r);

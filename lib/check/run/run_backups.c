@@ -108,7 +108,7 @@ void run_backups_start(struct run *r)
 {
     /* A standby's backup may lack acknowledged writes, and any site may be the standby. That of a
      * shard has only some of the keys. */
-    if (r->options->endpoints || r->fleet.sites > 1)
+    if (r->options->endpoints || r->fleet.runs_etcd || r->fleet.sites > 1)
         return;
     r->backups = mem_zalloc(sizeof(*r->backups));
     r->backups->run = r;

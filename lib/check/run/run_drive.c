@@ -105,6 +105,50 @@ static bool await_healing(struct run *r, struct fault_run *f)
     return true;
 }
 
+static uint64_t sample_start_us(uint64_t end_us)
+{
+    const uint64_t length_us = RUN_SAMPLE_MS * UINT64_C(1000);
+    return end_us > length_us ? end_us - length_us : 0;
+}
+
+static struct run_latency latency_of(const struct load_writes *w)
+{
+    return (struct run_latency){.answered = w->answered.count,
+                                .unanswered = w->unanswered,
+                                .median_us = hist_quantile(&w->answered, 0.5),
+                                .p99_us = hist_quantile(&w->answered, 0.99)};
+}
+
+/* Returns the latency since the last call, and adds those writes to `sum`, which may be NULL. */
+static struct run_latency take_latency(struct run *r, struct load_writes *sum)
+{
+    struct load_writes taken;
+    load_take_writes(&r->load, &taken);
+    if (sum) {
+        hist_merge(&sum->answered, &taken.answered);
+        sum->unanswered += taken.unanswered;
+    }
+    return latency_of(&taken);
+}
+
+/* Waits for the end of a gray fault, and meanwhile observes how the cluster reacts. */
+static bool observe_gray(struct run *r, struct run_event *e, uint64_t until_us,
+                         struct fault_run *faults, unsigned count)
+{
+    struct load_writes all = {0};
+    struct culprit_search *search = NULL;
+    for (unsigned i = 0; i < count && !search; i++)
+        search = culprit_search_start(&faults[i].culprit, &r->fleet);
+    e->has_culprit = search != NULL;
+    bool goes_on = run_wait(r, sample_start_us(until_us), faults, count);
+    take_latency(r, &all);
+    goes_on = goes_on && run_wait(r, until_us, faults, count);
+    e->at_end = take_latency(r, &all);
+    e->during = latency_of(&all);
+    e->named = culprit_search_stop(search);
+    return goes_on;
+}
+
 static bool run_entry(struct run *r, const struct schedule_entry *entry, uint64_t end_us)
 {
     const struct fault_set *set = &r->options->sets[entry->set];
@@ -118,6 +162,8 @@ static bool run_entry(struct run *r, const struct schedule_entry *entry, uint64_
                             .term = view.term,
                             .had_leader = view.leads};
     snprintf(e->name, sizeof(e->name), "%s", set->name);
+    e->gray = fault_set_needs(set) & FAULT_OF_TIME;
+    e->before = take_latency(r, NULL);
     r->fault = set->name;
     load_set_calm(&r->load, false);
     const bool damages = fault_set_needs(set) & FAULT_OF_HEALING;
@@ -133,14 +179,29 @@ static bool run_entry(struct run *r, const struct schedule_entry *entry, uint64_
             e->hit_leader = true;
     }
     describe(e, faults, set->count);
-    bool goes_on = damages ? await_healing(r, &faults[0]) : run_wait(r, until, faults, set->count);
+    bool goes_on = damages   ? await_healing(r, &faults[0])
+                   : e->gray ? observe_gray(r, e, until, faults, set->count)
+                             : run_wait(r, until, faults, set->count);
+    if (!e->gray)
+        e->during = take_latency(r, NULL);
     r->fleet.damage_turns += damages;
     for (unsigned i = 0; i < set->count && !r->fleet.interrupted; i++)
         fault_end(&faults[entry->seed & 1 ? i : set->count - 1 - i]);
+    for (unsigned i = 0; i < set->count && r->fleet.interrupted; i++)
+        fault_abandon(&faults[i]);
     describe(e, faults, set->count);
     e->to_us = recorder_now_us(&r->recorder);
     r->fault = "";
     return goes_on && !r->fleet.failed && !r->fleet.interrupted;
+}
+
+/* Waits for the start of a fault, and keeps only the latest writes for its `before`. */
+static bool await_entry(struct run *r, uint64_t at_us)
+{
+    if (!run_wait(r, sample_start_us(at_us), NULL, 0))
+        return false;
+    load_take_writes(&r->load, NULL);
+    return run_wait(r, at_us, NULL, 0);
 }
 
 void run_drive(struct run *r)
@@ -156,7 +217,7 @@ void run_drive(struct run *r)
         /* If earlier faults took longer than planned, this one may be shortened or skipped. */
         if (clock_now_us() >= end)
             break;
-        goes_on = run_wait(r, at, NULL, 0) && run_entry(r, entry, end);
+        goes_on = await_entry(r, at) && run_entry(r, entry, end);
     }
     if (goes_on)
         run_wait(r, end, NULL, 0);
@@ -206,7 +267,8 @@ static bool all_ready(struct run *r)
 static void settle_members(struct run *r, unsigned site)
 {
     struct api_status status;
-    if (!r->fleet.program || admin_members(&r->fleet, site, &status, NULL) != 0)
+    if (!r->fleet.program || r->fleet.runs_etcd ||
+        admin_members(&r->fleet, site, &status, NULL) != 0)
         return;
     for (unsigned i = 0; i < r->fleet.count; i++) {
         struct fleet_member *m = &r->fleet.members[i];

@@ -61,7 +61,7 @@ static int end_call(struct worker *w, const char *kind, const struct request *q,
         record.reply = slice_of(w->reply.body.data, w->reply.body.len);
     recorder_versioned(w->load->recorder, &record);
     if (writes && strcmp(kind, "lock") != 0) /* a lock may wait for its holder */
-        worker_wrote(w);
+        worker_wrote(w, code == 0 || answered);
     worker_go_on(w, record.end, answered);
     return code;
 }

@@ -139,14 +139,16 @@ static void note_refusal(struct worker *w)
         atomic_store(&w->load->shut_out, true);
 }
 
-void worker_wrote(struct worker *w)
+void worker_wrote(struct worker *w, bool answered)
 {
     struct load *l = w->load;
     uint64_t took_us = clock_now_us() - w->called_us;
-    if (w->called_us < atomic_load(&l->calm_since_us) || took_us <= atomic_load(&l->calm_write_us))
-        return;
     pthread_mutex_lock(&l->lock);
-    if (took_us > l->calm_write_us)
+    if (answered)
+        hist_record(&l->writes.answered, took_us);
+    else
+        l->writes.unanswered++;
+    if (w->called_us >= l->calm_since_us && took_us > l->calm_write_us)
         l->calm_write_us = took_us;
     pthread_mutex_unlock(&l->lock);
 }
@@ -181,7 +183,7 @@ static enum record_end end_call(struct worker *w, const struct record_call *call
     result->index = w->reply.index;
     recorder_return(w->load->recorder, w->process, call, end, result);
     if (record_op_writes(call->op))
-        worker_wrote(w);
+        worker_wrote(w, end == RECORD_OK || result->unmet);
     worker_go_on(w, end, result->unmet);
     return end;
 }
@@ -432,6 +434,15 @@ __attribute__((format(printf, 3, 0))) static void keep_first(struct load *l,
 void load_set_calm(struct load *l, bool calm)
 {
     atomic_store(&l->calm_since_us, calm ? clock_now_us() : UINT64_MAX);
+}
+
+void load_take_writes(struct load *l, struct load_writes *out)
+{
+    pthread_mutex_lock(&l->lock);
+    if (out)
+        *out = l->writes;
+    memset(&l->writes, 0, sizeof(l->writes));
+    pthread_mutex_unlock(&l->lock);
 }
 
 void load_violated(struct load *l, const char *fmt, ...)

@@ -11,6 +11,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "lib/base/hist.h"
 #include "lib/base/prng.h"
 #include "lib/check/run/fleet.h"
 #include "lib/check/run/record.h"
@@ -49,6 +50,11 @@ struct workload {
 const struct workload *workload_find(const char *name, enum client_protocol protocol);
 const struct workload *workload_at(unsigned i); /* NULL after the last one */
 
+struct load_writes {
+    struct hist answered; /* how long they took */
+    uint64_t unanswered;
+};
+
 /* The state that all workers share. */
 struct load {
     const struct workload *workload;
@@ -62,8 +68,9 @@ struct load {
     struct set_check tally;
     struct timestamps *stamps;
     atomic_bool stop;
-    pthread_mutex_t lock;     /* protects the next two fields */
-    char why[LOAD_WHY_BYTES]; /* the first violation of the workload's invariant, or "" */
+    pthread_mutex_t lock;      /* protects the next three fields */
+    struct load_writes writes; /* since load_take_writes */
+    char why[LOAD_WHY_BYTES];  /* the first violation of the workload's invariant, or "" */
     /* the first invalid refusal, timestamp or scan order, or "" */
     char told_wrongly[LOAD_WHY_BYTES];
     /* The first watcher's position, and the number of times that it had to restart. */
@@ -92,6 +99,8 @@ bool load_finish(struct load *l, uint32_t ms);
 int load_start(struct load *l, struct err *err);
 void load_stop(struct load *l);                /* waits for all workers */
 void load_set_calm(struct load *l, bool calm); /* says whether the nodes are free of faults */
+/* Returns the writes that have ended since the last call. `out` may be NULL. */
+void load_take_writes(struct load *l, struct load_writes *out);
 void load_violated(struct load *l, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 void load_told_wrongly(struct load *l, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 
@@ -117,7 +126,7 @@ struct worker {
 
 /* Schedules the worker's next operation at an interval with random jitter. */
 void worker_schedule(struct worker *w);
-void worker_wrote(struct worker *w); /* notes how long a write took, whatever its outcome */
+void worker_wrote(struct worker *w, bool answered); /* notes how long a write took */
 /* Follows each operation: pauses after a failure, and sometimes changes the node. After an unknown
  * outcome, the worker continues with a new client, as a new process. */
 void worker_go_on(struct worker *w, enum record_end end, bool unmet);

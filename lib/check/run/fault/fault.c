@@ -8,6 +8,7 @@
 
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
+#include "lib/check/run/fault/noise.h"
 
 enum { READY_MS = 5000, STOP_MS = 10000, FAULT_LIST_BYTES = 512 };
 
@@ -167,17 +168,48 @@ static const struct fault fault_pause = {"pause",
 /* ---- the table ---- */
 
 static const struct fault *const faults[] = {
-    &fault_kill,           &fault_kill_all,     &fault_pause,
-    &fault_partition,      &fault_halves,       &fault_alone,
-    &fault_one_way,        &fault_ring,         &fault_flapping,
-    &fault_slow,           &fault_lossy,        &fault_disk_stall,
-    &fault_disk_error,     &fault_disk_full,    &fault_clock_jump,
-    &fault_clock_drift,    &fault_crash,        &fault_membership,
-    &fault_transfer,       &fault_rolling,      &fault_connections,
-    &fault_names,          &fault_sites,        &fault_crash_mirror,
-    &fault_crash_shard,    &fault_bit_flip,     &fault_lost_sector,
-    &fault_truncated_file, &fault_deleted_file, &fault_wipe,
-    &fault_divergence,     &fault_lost_machine, NULL,
+    &fault_kill,
+    &fault_kill_all,
+    &fault_pause,
+    &fault_partition,
+    &fault_halves,
+    &fault_alone,
+    &fault_one_way,
+    &fault_ring,
+    &fault_flapping,
+    &fault_slow,
+    &fault_lossy,
+    &fault_disk_stall,
+    &fault_disk_error,
+    &fault_disk_full,
+    &fault_clock_jump,
+    &fault_clock_drift,
+    &fault_crash,
+    &fault_membership,
+    &fault_transfer,
+    &fault_rolling,
+    &fault_connections,
+    &fault_names,
+    &fault_sites,
+    &fault_crash_mirror,
+    &fault_crash_shard,
+    &fault_bit_flip,
+    &fault_lost_sector,
+    &fault_truncated_file,
+    &fault_deleted_file,
+    &fault_wipe,
+    &fault_divergence,
+    &fault_lost_machine,
+    &fault_slow_disk_leader,
+    &fault_slow_disk_follower,
+    &fault_far_leader,
+    &fault_lossy_leader,
+    &fault_mtu_leader,
+    &fault_partial_leader,
+    &fault_partial_followers,
+    &fault_narrow,
+    &fault_noisy_client,
+    NULL,
 };
 
 const struct fault *fault_at(unsigned i)
@@ -193,14 +225,17 @@ const struct fault *fault_find(const char *name)
     return NULL;
 }
 
+/* A message has no room for the gray faults, which end the table. */
 static int no_fault(const char *name, struct err *err)
 {
     char all[FAULT_LIST_BYTES] = "";
-    for (unsigned i = 0; faults[i]; i++) {
+    for (unsigned i = 0; faults[i] && !(faults[i]->needs & FAULT_OF_TIME); i++) {
         size_t len = strlen(all);
         snprintf(all + len, sizeof(all) - len, "%s%s", i > 0 ? ", " : "", faults[i]->name);
     }
-    return err_set(err, ERR_USAGE, "'%s' is not a fault; the faults are %s", name, all);
+    return err_set(err, ERR_USAGE,
+                   "'%s' is not a fault; the faults are %s, and the gray faults in --help", name,
+                   all);
 }
 
 /* Parses one item of the list, such as "kill+slow". */
@@ -223,6 +258,10 @@ static int parse_set(const char *word, struct fault_set *set, struct err *err)
         for (unsigned i = 0; i < set->count; i++)
             if (set->parts[i] == fault)
                 return err_set(err, ERR_USAGE, "'%s' names %s twice", word, name);
+        if (fault->needs & fault_set_needs(set) & FAULT_OF_TIME)
+            return err_set(err, ERR_USAGE,
+                           "'%s': two gray faults cannot be combined; separate them by a comma",
+                           word);
         set->parts[set->count++] = fault;
         from += len;
         if (*from == '+' && *++from == '\0')
@@ -266,6 +305,14 @@ unsigned fault_set_needs(const struct fault_set *set)
     return needs;
 }
 
+uint64_t fault_sets_gray(const struct fault_set *sets, unsigned count)
+{
+    uint64_t gray = 0;
+    for (unsigned i = 0; i < count; i++)
+        gray |= fault_set_needs(&sets[i]) & FAULT_OF_TIME ? UINT64_C(1) << i : 0;
+    return gray;
+}
+
 /* ---- running ---- */
 
 void fault_init(struct fault_run *f, const struct fault *fault, struct fleet *c, unsigned site,
@@ -295,4 +342,11 @@ void fault_end(struct fault_run *f)
 {
     if (f->fault->end)
         f->fault->end(f);
+}
+
+void fault_abandon(struct fault_run *f)
+{
+    if (f->noise)
+        noise_stop(f->noise);
+    f->noise = NULL;
 }

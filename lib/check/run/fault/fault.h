@@ -16,6 +16,7 @@
 
 #include "lib/base/err.h"
 #include "lib/base/prng.h"
+#include "lib/check/run/culprit.h"
 #include "lib/check/run/fault/damage.h"
 #include "lib/check/run/fleet.h"
 #include "lib/check/run/observer.h"
@@ -28,6 +29,7 @@ enum {
     FAULT_NAME_BYTES = 64,
     FAULT_TICK_MS = 100,
     FAULT_DAMAGE_VOTERS_MIN = 3, /* the fewest that have a majority without the damaged one */
+    FAULT_GRAY_VOTERS_MIN = 3,   /* the fewest among which one can be told from its peers */
 };
 
 enum fault_needs {
@@ -40,10 +42,14 @@ enum fault_needs {
     FAULT_OF_MIRROR = 64,
     FAULT_OF_SHARDS = 128,
     FAULT_OF_HEALING =
-        256, /* nodes that run with --heal all, and no other fault at the same time */
+        256,               /* nodes that run with --heal all, and no other fault at the same time */
+    FAULT_OF_TIME = 512,   /* a gray fault, which lasts until the cluster can have reacted */
+    FAULT_OF_SYNCS = 1024, /* nodes that were started under the fleet's sync_delay */
+    FAULT_OF_RAFTKV = 2048, /* RaftKV's administrative API or its way of stopping */
 };
 
 struct fault;
+struct noise;
 
 /* What a repair changes in a node's reports. */
 struct fault_marks {
@@ -79,6 +85,8 @@ struct fault_run {
     unsigned step; /* the kind of step at which crash-mirror or crash-shard strikes */
     int *sockets;  /* idle connections that fault_clients.c holds */
     unsigned socket_count;
+    struct culprit culprit; /* that the cluster should name */
+    struct noise *noise;
     char text[FAULT_TEXT_BYTES]; /* details for the report: "node2", "node1 | node2 node3" */
 };
 
@@ -104,6 +112,8 @@ const struct fault *fault_find(const char *name);
 int fault_sets_parse(const char *text, struct fault_set sets[FAULT_SETS_MAX], unsigned *count,
                      struct err *err);
 unsigned fault_set_needs(const struct fault_set *set);
+/* Returns a bit for each of the sets that has a gray fault. */
+uint64_t fault_sets_gray(const struct fault_set *sets, unsigned count);
 
 /* Before fault_begin, the caller may set `step`, which the fault otherwise chooses. */
 void fault_init(struct fault_run *f, const struct fault *fault, struct fleet *c, unsigned site,
@@ -111,6 +121,8 @@ void fault_init(struct fault_run *f, const struct fault *fault, struct fleet *c,
 void fault_begin(struct fault_run *f);
 void fault_tick(struct fault_run *f);
 void fault_end(struct fault_run *f);
+/* Takes the place of fault_end when the run is interrupted. */
+void fault_abandon(struct fault_run *f);
 
 /* ---- helpers for the implementations of faults ---- */
 
@@ -145,5 +157,8 @@ extern const struct fault fault_disk_stall, fault_disk_error, fault_disk_full, f
 extern const struct fault fault_membership, fault_transfer, fault_rolling; /* fault_members.c */
 extern const struct fault fault_bit_flip, fault_lost_sector, fault_truncated_file,
     fault_deleted_file, fault_wipe, fault_divergence, fault_lost_machine; /* fault_damage.c */
+extern const struct fault fault_slow_disk_leader, fault_slow_disk_follower, fault_far_leader,
+    fault_lossy_leader, fault_mtu_leader, fault_partial_leader, fault_partial_followers,
+    fault_narrow, fault_noisy_client; /* fault_gray.c */
 
 #endif

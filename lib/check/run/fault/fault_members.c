@@ -162,14 +162,17 @@ static void begin_rolling(struct fault_run *f)
     fault_say(f, "all nodes, one at a time");
 }
 
-const struct fault fault_membership = {
-    "membership", "add, remove or replace a member", FAULT_OF_PROCESS, begin_membership, NULL,
-    NULL};
+const struct fault fault_membership = {"membership",
+                                       "add, remove or replace a member",
+                                       FAULT_OF_PROCESS | FAULT_OF_RAFTKV,
+                                       begin_membership,
+                                       NULL,
+                                       NULL};
 const struct fault fault_transfer = {
-    "transfer", "transfer leadership repeatedly", 0, hand_over, tick_transfer, NULL};
+    "transfer", "transfer leadership repeatedly", FAULT_OF_RAFTKV, hand_over, tick_transfer, NULL};
 const struct fault fault_rolling = {"rolling-restart",
                                     "restart all nodes, one at a time",
-                                    FAULT_OF_PROCESS,
+                                    FAULT_OF_PROCESS | FAULT_OF_RAFTKV,
                                     begin_rolling,
                                     NULL,
                                     NULL};

@@ -66,6 +66,7 @@ static int listen_for(struct proxy *p, struct proxy_node *n, struct err *err)
     n->listening.fd = bind_port(n->port, true);
     if (n->listening.fd < 0)
         return err_errno(err, ERR_IO, errno, "cannot listen on port %u", n->port);
+    flow_limit_buffer(p, n->listening.fd);
     struct epoll_event event = {.events = EPOLLIN, .data.ptr = &n->listening};
     ASSERT(epoll_ctl(p->epoll, EPOLL_CTL_ADD, n->listening.fd, &event) == 0);
     return 0;
@@ -185,6 +186,14 @@ void proxy_free(struct proxy *p)
 
 /* ---- nodes and links ---- */
 
+void proxy_limit_buffers(struct proxy *p)
+{
+    pthread_mutex_lock(&p->lock);
+    ASSERT(p->node_count == 0);
+    p->limits_buffers = true;
+    pthread_mutex_unlock(&p->lock);
+}
+
 int proxy_add(struct proxy *p, const char *name, uint16_t target, unsigned *place, uint16_t *port,
               struct err *err)
 {
@@ -237,7 +246,8 @@ void proxy_set(struct proxy *p, unsigned from, unsigned to, const struct proxy_l
 {
     ASSERT(from < PROXY_NODES_MAX && to < PROXY_NODES_MAX);
     pthread_mutex_lock(&p->lock);
-    p->healed = p->healed || (p->links[from][to].cut && !link->cut);
+    p->healed = p->healed || (p->links[from][to].cut && !link->cut) ||
+                (p->links[from][to].largest_bytes > 0 && link->largest_bytes == 0);
     p->links[from][to] = *link;
     pthread_mutex_unlock(&p->lock);
     wake(p);

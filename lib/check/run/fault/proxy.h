@@ -4,9 +4,9 @@
  * them passes through the proxy; clients use the nodes' own ports.
  *
  * The proxy identifies the sender from the User-Agent of a connection's first request, in which
- * a node gives its name. Each ordered pair of nodes is therefore a separate link: link i -> j
- * carries the requests of node i to node j, and also the responses of i to j. Connections
- * without a node's name are not affected by faults.
+ * a node gives its name, or from the header X-PeerURLs, in which etcd gives its port. Each ordered
+ * pair of nodes is therefore a separate link: link i -> j carries the requests of node i to node j,
+ * and also the responses of i to j. Connections without a sender are not affected by faults.
  *
  * TCP never drops data, so a cut link is silent: the bytes wait, as if they were being
  * retransmitted. When the link heals, they are either delivered late or the connection is reset,
@@ -33,6 +33,10 @@ struct proxy_link {
     uint32_t delay_ms, jitter_ms; /* added to each piece of data; order is preserved */
     uint32_t loss_per_mille;      /* pieces per 1,000 that count as lost */
     uint32_t bytes_a_ms;          /* bandwidth limit; 0: unlimited */
+    /* If not 0, only this much of a connection's data is under way, and the rest waits at its
+     * sender. The connections then share the bandwidth, as with TCP. */
+    uint32_t window_bytes;
+    uint32_t largest_bytes; /* if not 0, a larger piece cuts its direction of the connection */
 };
 
 struct proxy_stats {
@@ -42,6 +46,9 @@ struct proxy_stats {
 
 int proxy_new(uint64_t seed, struct proxy **out, struct err *err);
 void proxy_free(struct proxy *p);
+/* Gives the sockets Ethernet's segment size and small buffers. Otherwise the kernel acknowledges
+ * megabytes that a narrow link has yet to carry. It must be called before proxy_add. */
+void proxy_limit_buffers(struct proxy *p);
 /* Opens a free port that forwards to 127.0.0.1:`target`, for the node called `name`. Stores the
  * node's index, counted from 0, in `place`. */
 int proxy_add(struct proxy *p, const char *name, uint16_t target, unsigned *place, uint16_t *port,

@@ -54,6 +54,20 @@ static void identify(struct proxy *p, struct connection *c)
     p->stats.strangers += c->from == PROXY_NOBODY;
 }
 
+/* etcd's health probes have no sender, and it reuses their connections for messages. Every piece
+ * of an unknown sender is therefore searched. */
+static void identify_etcd(const struct proxy *p, struct connection *c, const void *data, size_t len)
+{
+    char header[64];
+    for (unsigned i = 0; i < p->node_count; i++) {
+        int header_len = snprintf(header, sizeof(header), "\r\nX-Peerurls: http://127.0.0.1:%u\r\n",
+                                  p->nodes[i].port);
+        if (memmem(data, len < PROXY_HEAD_BYTES ? len : PROXY_HEAD_BYTES, header,
+                   (size_t)header_len))
+            c->from = i;
+    }
+}
+
 /* ---- pieces ---- */
 
 static struct proxy_link *link_of(struct proxy *p, const struct connection *c, unsigned way)
@@ -63,7 +77,8 @@ static struct proxy_link *link_of(struct proxy *p, const struct connection *c, u
 
 static bool is_cut(struct proxy *p, const struct connection *c, unsigned way)
 {
-    return c->identified && link_of(p, c, way)->cut;
+    const struct proxy_link *link = link_of(p, c, way);
+    return c->identified && (link->cut || (link->largest_bytes > 0 && c->flows[way].too_large));
 }
 
 static uint32_t distance_ms(const struct proxy *p, const struct connection *c)
@@ -112,6 +127,8 @@ static void take_piece(struct proxy *p, struct connection *c, unsigned way, cons
     f->tail = &piece->next;
     f->queued += len;
     p->stats.bytes += len;
+    if (way == 0 && c->from == PROXY_NOBODY)
+        identify_etcd(p, c, data, len);
     if (way == 0 && !c->identified) {
         size_t space = PROXY_HEAD_BYTES - c->head_len;
         size_t take = len < space ? len : space;
@@ -119,6 +136,8 @@ static void take_piece(struct proxy *p, struct connection *c, unsigned way, cons
         c->head_len += take;
         identify(p, c);
     }
+    const uint32_t largest = link_of(p, c, way)->largest_bytes;
+    f->too_large = largest > 0 && (f->too_large || len > largest);
     if (!schedule(p, c, way, piece))
         flow_close(p, c, true);
 }
@@ -135,17 +154,25 @@ static void drop_first(struct flow *f)
 
 /* ---- reading and writing ---- */
 
+static size_t queue_limit(struct proxy *p, const struct connection *c, unsigned way)
+{
+    const uint32_t window = link_of(p, c, way)->window_bytes;
+    return window > 0 ? window : PROXY_QUEUE_BYTES;
+}
+
 static bool may_read(struct proxy *p, const struct connection *c, unsigned way)
 {
     const struct flow *f = &c->flows[way];
-    return !f->in_ended && !c->gone && f->queued < PROXY_QUEUE_BYTES && !is_cut(p, c, way) &&
+    return !f->in_ended && !c->gone && f->queued < queue_limit(p, c, way) && !is_cut(p, c, way) &&
            !(c->connecting && way == 1);
 }
 
 static void read_side(struct proxy *p, struct connection *c, unsigned side)
 {
     uint8_t data[PROXY_PIECE_BYTES];
-    ssize_t got = recv(c->sides[side].fd, data, sizeof(data), 0);
+    /* With half a window in each piece, the next one is under way when the first arrives. */
+    const size_t half = (queue_limit(p, c, side) + 1) / 2;
+    ssize_t got = recv(c->sides[side].fd, data, half < sizeof(data) ? half : sizeof(data), 0);
     if (got > 0)
         take_piece(p, c, side, data, (size_t)got);
     else if (got == 0)
@@ -229,13 +256,23 @@ static void watch_side(struct proxy *p, struct connection *c, unsigned side, int
     ASSERT(epoll_ctl(p->epoll, EPOLL_CTL_ADD, fd, &event) == 0);
 }
 
-static int dial(uint16_t port)
+void flow_limit_buffer(const struct proxy *p, int fd)
+{
+    const int segment = PROXY_SEGMENT_BYTES, buffer = PROXY_BUFFER_BYTES;
+    if (!p->limits_buffers)
+        return;
+    setsockopt(fd, IPPROTO_TCP, TCP_MAXSEG, &segment, sizeof(segment));
+    setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &buffer, sizeof(buffer));
+}
+
+static int dial(const struct proxy *p, uint16_t port)
 {
     struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons(port)};
     address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd < 0)
         return -1;
+    flow_limit_buffer(p, fd);
     if (connect(fd, (struct sockaddr *)&address, sizeof(address)) != 0 && errno != EINPROGRESS) {
         close(fd);
         return -1;
@@ -248,7 +285,7 @@ void flow_accept(struct proxy *p, unsigned place)
     int in = accept4(p->nodes[place].listening.fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
     if (in < 0)
         return;
-    int out = p->connection_count < PROXY_CONNECTIONS_MAX ? dial(p->nodes[place].target) : -1;
+    int out = p->connection_count < PROXY_CONNECTIONS_MAX ? dial(p, p->nodes[place].target) : -1;
     if (out < 0) {
         close(in);
         return;

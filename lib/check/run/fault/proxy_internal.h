@@ -19,6 +19,8 @@ enum {
     PROXY_HEAD_BYTES = 4096,     /* bytes of the first request searched for the sender's name */
     PROXY_RESEND_MS = 200,       /* minimum delay that a lost packet causes */
     PROXY_RESETS_OF_LOSSES = 8,  /* one loss in this many resets the connection */
+    PROXY_SEGMENT_BYTES = 1460,
+    PROXY_BUFFER_BYTES = 32 << 10,
     PROXY_NOBODY = PROXY_NODES_MAX,
 };
 
@@ -37,6 +39,7 @@ struct flow {
     bool in_ended; /* the sender closed its side */
     bool out_full; /* the receiving socket is full; wait for EPOLLOUT */
     bool out_shut;
+    bool too_large; /* it has a piece that its link does not carry */
 };
 
 /* The source of an epoll event: one side of a connection, or a listening port. */
@@ -72,7 +75,7 @@ struct proxy_node {
 struct proxy {
     pthread_t thread;
     pthread_mutex_t lock;
-    bool stop, healed;
+    bool stop, healed, limits_buffers;
     int epoll, wake;
     struct prng prng;
     struct proxy_node nodes[PROXY_NODES_MAX];
@@ -84,6 +87,8 @@ struct proxy {
     struct proxy_stats stats;
 };
 
+/* Applies proxy_limit_buffers to a socket that is not connected yet. */
+void flow_limit_buffer(const struct proxy *p, int fd);
 /* Accepts one connection on a node's port. */
 void flow_accept(struct proxy *p, unsigned place);
 void flow_event(struct proxy *p, struct connection *c, unsigned side, uint32_t events);

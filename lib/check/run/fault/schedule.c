@@ -27,7 +27,8 @@ static void shuffle(struct prng *p, uint32_t *order, uint32_t count)
     }
 }
 
-void schedule_draw(struct schedule *s, uint64_t seed, uint32_t time_ms, uint32_t set_count)
+void schedule_draw(struct schedule *s, uint64_t seed, uint32_t time_ms, uint32_t set_count,
+                   uint64_t gray)
 {
     struct prng p;
     uint32_t order[SETS_MAX], next = 0;
@@ -43,11 +44,26 @@ void schedule_draw(struct schedule *s, uint64_t seed, uint32_t time_ms, uint32_t
             shuffle(&p, order, set_count);
         e.set = order[next++ % set_count];
         e.seed = prng_next(&p);
+        if (gray >> e.set & 1) {
+            at += SCHEDULE_GRAY_REST_MS;
+            e.at_ms = (uint32_t)at;
+            e.for_ms = SCHEDULE_GRAY_MS;
+        }
         if (at + e.for_ms + END_MS > time_ms)
             break;
         s->entries[s->count++] = e;
         at += e.for_ms + QUIET_MIN_MS + prng_below(&p, QUIET_MAX_MS - QUIET_MIN_MS + 1);
     }
+}
+
+uint32_t schedule_round_ms(uint32_t set_count, uint64_t gray)
+{
+    uint32_t ms = START_MS + END_MS;
+    for (uint32_t i = 0; i < set_count; i++) {
+        ms += i > 0 ? QUIET_MAX_MS : 0;
+        ms += gray >> i & 1 ? SCHEDULE_GRAY_REST_MS + SCHEDULE_GRAY_MS : LENGTH_MAX_MS;
+    }
+    return ms;
 }
 
 void schedule_release(struct schedule *s)
