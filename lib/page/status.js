@@ -16,10 +16,11 @@ const knownMembers = () => !may.admin ? lastStatus ? lastStatus.members : []
     : recording.frames.length === 0 ? [] : membersNow().map(m => ({...m, state: stateOf(m), match: m.view.durable}));
 
 /** @param {Status} status */
-function showStatus({leader, term, fault_tolerance: spare}) {
-    show('headline', el('span', {class: leader ? 'good' : 'bad'},
+function showStatus({leader, term, fault_tolerance: spare, members}) {
+    const style = !leader ? 'bad' : spare === 0 && members.filter(m => m.role === 'voter').length > 1 ? 'warn' : 'good';
+    show('headline', el('span', {class: style},
         leader ? `${leader} leads term ${term}, and ${counted(spare, 'voter')} may fail.` : 'There is no leader.'), slowMembers());
-    showTitle(!leader);
+    showTitle(style !== 'good');
 }
 
 function showNodes() {

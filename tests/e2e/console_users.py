@@ -153,6 +153,8 @@ def logins():
     sees("#examined", "as of")
     sees("#figures", r"on 3 of 3 members.*Free disk\d.*Reads at node\d[\d.]+/s.*Writes at node\d[\d.]+/s")
     sees("#mesh .label", r"^(.* ms\n?){3}$")
+    assert js("""(showStatus({...lastStatus, leader: 'node1', fault_tolerance: 0}),
+        $('headline').firstChild.className)""") == "warn"
     assert texts("#tabs a") == ["Cluster", "Account", "Shards and standby"]
     assert not find("#ring").is_displayed() and not find("#timeline").is_displayed()
     pictures("monitor")
