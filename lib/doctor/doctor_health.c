@@ -187,10 +187,12 @@ bool doctor_report_problems(struct doctor *d)
             continue;
         }
         said |= p->cause == CAUSE_WRITES_BLOCKED || p->cause == CAUSE_LACKS_USERS;
+        const char *after_name = strchr(p->text, ' ');
         if (p->cause != CAUSE_MEMBER_LAGS)
             doctor_find(d, p->cause, "cluster", p->text, advice_for(p->cause));
         else if (!doctor_needs_help(d, p->member))
-            doctor_find(d, p->cause, p->member, p->text, advice_for(p->cause));
+            doctor_find(d, p->cause, p->member, after_name ? after_name + 1 : p->text,
+                        advice_for(p->cause));
     }
     return said;
 }

@@ -24,7 +24,7 @@ enum {
     SAMPLE_SPREAD_US = 200000,
     LARGE_PROBE_BYTES = 1500,
     ROW_LIFE_US = 15000000,
-    PROBE_GAP_US = 20000,     /* the shortest, whatever hastens them */
+    PROBE_GAP_US = 1000,      /* the shortest, whatever hastens them */
     LARGE_REPLY_US = 5000000, /* for so long, a large reply to a client may delay probes */
 };
 

@@ -197,19 +197,20 @@ bool health_counts(const struct health_view *h, raft_id id)
     return what != PEER_SILENT && what != PEER_BEHIND && what != PEER_STALLED;
 }
 
-/* A member of 0.4.0 does not report its lag, so the leader checks that it has stored what was committed some seconds ago. */
+/* A member of 0.4.0 does not report its lag, so the leader checks that it has stored what was committed some seconds ago. The
+ * report of one that has just started may be outdated, so for that one the whole log suffices. */
 bool health_trails(const struct health_view *h, raft_id id)
 {
     const struct raft *raft = replica_raft(h->replica);
     const struct timing_table *timings = replica_timings(h->replica);
+    const struct timing_row *row = timing_row_of(timings, id);
     struct raft_progress_view views[RAFT_MEMBERS_MAX];
-    if (timing_row_of(timings, id) || id == h->id)
-        return !timing_keeps_up(timings, id, raft_leader(raft));
-    const uint32_t count = raft_progress(raft, views);
+    const uint32_t count =
+        id != h->id && (!row || row->lag_us == TIMING_NEVER) ? raft_progress(raft, views) : 0;
     for (uint32_t i = 0; i < count; i++)
         if (views[i].id == id)
-            return views[i].match < h->commits[0];
-    return false;
+            return views[i].match < (row ? raft_commit_index(raft) : h->commits[0]);
+    return !timing_keeps_up(timings, id, raft_leader(raft));
 }
 
 bool health_omits_damage(const struct health_view *h, uint64_t now_us)

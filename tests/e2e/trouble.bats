@@ -91,11 +91,11 @@ paste_manual() { # ENTRY N WORD=TEXT…
     local late
     start_cluster 3 --enable-faults --election-timeout 3s
     late=$(followers | head -n 1)
-    begin_load -c 64 -r 2000 # doctor reports a lag of 1,000 entries, which must build up during one sync
+    begin_load -c 8 -r 200
     await_acks 50
-    post "$late" /faults '{"kind":"fsync-delay","file":"raft.db","delay_ms":1500}'
+    post "$late" /faults '{"kind":"fsync-delay","file":"raft.db","delay_ms":2500}'
     replied 200
-    lacks() { ctl doctor | grep -Eq "^$late: lacks [0-9]+ entries of the log"; }
+    lacks() { ctl doctor | grep -Eq "^$late: lags behind the leader by [0-9.]+ s"; }
     wait_until "$E2E_WAIT_SECONDS" lacks
     end_load
     well() { ctl doctor >/dev/null; }
