@@ -33,6 +33,8 @@ struct probed_peer {
     struct timings *timings;
     struct link_meter meter;
     bool in_flight, hastened, crowded;
+    bool
+        excused; /* the last probe has timed out on a full link, and is repeated when that has drained */
     uint64_t sent_us, heard_us;
     struct timing_row row; /* its id is 0 if there is none */
 };
@@ -43,6 +45,7 @@ struct timings {
     struct prng chance;
     uint64_t sample_due_us, large_replies, crowded_until_us;
     struct median_meter syncs, pauses;
+    struct peak_meter pause_medians;
     struct timing_row own;
     struct timing_table table;
     struct probed_peer peers[2 * RAFT_MEMBERS_MAX];
@@ -82,15 +85,23 @@ static void follow_members(struct timings *t)
 
 /* ---- the table ---- */
 
+static bool has_slowed(const struct timing_link *before, const struct timing_link *after)
+{
+    return before->round_trip_us > 0 &&
+           timing_far_exceeds(after->round_trip_us, before->round_trip_us);
+}
+
 static bool is_news(const struct timing_row *before, const struct timing_row *after)
 {
     bool differs = (before->lag_us > TIMING_KEEPS_UP_US) != (after->lag_us > TIMING_KEEPS_UP_US);
     for (uint32_t i = 0; i < MIN(before->link_count, after->link_count); i++)
-        differs |= before->links[i].state != after->links[i].state;
+        differs |= before->links[i].state != after->links[i].state ||
+                   has_slowed(&before->links[i], &after->links[i]);
     return differs;
 }
 
-/* The others learn at once of anything that changes the fault tolerance. */
+/* The others learn at once of anything that changes the fault tolerance, and of a link that has become slow, because such a
+ * link is seldom probed. */
 static void update_table(struct timings *t, uint64_t now_us)
 {
     const struct replica *replica = t->member->replica;
@@ -138,6 +149,16 @@ static bool is_crowded(struct timings *t, uint64_t now_us)
         t->crowded_until_us = now_us + LARGE_REPLY_US;
     t->large_replies = me->site.large_replies;
     return now_us < t->crowded_until_us || replica_fills_links(me->replica, now_us);
+}
+
+/* A probe whose result was put down to other data is repeated as soon as that has gone. */
+static bool excuse_has_ended(struct timings *t, const struct probed_peer *p, uint64_t now_us)
+{
+    if (p->id == 0 || p->in_flight || p->meter.excuse == EXCUSE_NONE)
+        return false;
+    return p->meter.excuse == EXCUSE_CROWDED
+               ? !is_crowded(t, now_us)
+               : !replica_link_is_full(t->member->replica, p->id, now_us);
 }
 
 /* Returns false if another node has answered in the peer's place. */
@@ -223,7 +244,9 @@ static void take_samples(struct timings *t, uint64_t now_us)
 {
     struct member *me = t->member;
     t->own.sync_us = median_meter_add(&t->syncs, replica_sync_us(me->replica, now_us));
-    t->own.pause_us = median_meter_add(&t->pauses, now_us - t->sample_due_us + 1);
+    /* A sample shows only the rest of a pause, so even their median is now and then far too short. */
+    t->own.pause_us = peak_meter_add(&t->pause_medians,
+                                     median_meter_add(&t->pauses, now_us - t->sample_due_us + 1));
     replica_entries_moved(me->replica, peer_transport_moved_us(me->transport));
     is_crowded(t, now_us);
 }
@@ -244,8 +267,11 @@ static void work_due(void *timings)
     follow_members(t);
     update_table(t, now_us);
     EACH_PEER(p, t)
-    if (now_us >= probe_due_us(p))
-        probe(t, p, now_us);
+    {
+        p->hastened |= excuse_has_ended(t, p, now_us);
+        if (now_us >= probe_due_us(p))
+            probe(t, p, now_us);
+    }
     schedule(t);
 }
 

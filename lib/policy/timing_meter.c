@@ -28,6 +28,16 @@ uint64_t median_meter_add(struct median_meter *m, uint64_t sample)
     return median;
 }
 
+uint64_t peak_meter_add(struct peak_meter *m, uint64_t sample)
+{
+    uint64_t peak = 0;
+    m->samples[m->next] = sample;
+    m->next = (m->next + 1) % PEAK_SAMPLES;
+    for (unsigned i = 0; i < PEAK_SAMPLES; i++)
+        peak = MAX(peak, m->samples[i]);
+    return peak;
+}
+
 uint64_t link_meter_round_trip_us(const struct link_meter *m)
 {
     uint64_t shortest_us = UINT64_MAX;
@@ -44,26 +54,38 @@ static uint64_t note_large_answer(struct link_meter *m, const struct probe_resul
     const uint64_t before_us = link_meter_round_trip_us(m);
     m->state = LINK_WORKS;
     m->large_failures = 0;
-    if (r->crowded && r->took_us > before_us + CHANGE_US)
+    if (r->crowded && r->took_us > before_us + CHANGE_US) {
+        m->excuse = EXCUSE_CROWDED;
         return pause_us;
+    }
     m->samples_us[m->next] = MAX(r->took_us, 1);
     m->next = (m->next + 1) % LINK_SAMPLES;
     const uint64_t after_us = link_meter_round_trip_us(m);
-    return after_us == 0 || r->took_us > after_us + CHANGE_US ? MAX(QUICK_PAUSE_US, r->took_us)
-                                                              : pause_us;
+    return after_us == 0 || timing_far_exceeds(r->took_us, after_us)
+               ? MAX(QUICK_PAUSE_US, r->took_us)
+               : pause_us;
 }
 
-static uint64_t note_small_answer(struct link_meter *m)
+/* If even a small probe waits behind this member's own data, the large one has failed for the same reason. */
+static uint64_t note_small_answer(struct link_meter *m, const struct probe_result *r)
 {
+    const uint64_t usual_us = link_meter_round_trip_us(m);
+    const bool queued = r->crowded && usual_us > 0 && timing_far_exceeds(r->took_us, usual_us);
+    if (queued) {
+        m->excuse = EXCUSE_CROWDED;
+        m->large_failures = 0;
+    }
     m->state = m->large_failures >= LARGE_FAILURES ? LINK_DROPS_LARGE : LINK_WORKS;
     m->probes_small = false;
-    return 0;
+    return queued ? PROBE_PAUSE_MAX_US : 0;
 }
 
 static uint64_t note_failure(struct link_meter *m, const struct probe_result *r)
 {
-    if (r->outcome == PROBE_SILENT && r->full && m->state == LINK_WORKS)
+    if (r->outcome == PROBE_SILENT && r->full && m->state == LINK_WORKS) {
+        m->excuse = EXCUSE_FULL;
         return PROBE_PAUSE_MAX_US;
+    }
     if (r->outcome == PROBE_SILENT && !m->probes_small) {
         m->large_failures += m->large_failures < LARGE_FAILURES;
     } else {
@@ -77,8 +99,9 @@ static uint64_t note_failure(struct link_meter *m, const struct probe_result *r)
 
 void link_meter_note(struct link_meter *m, const struct probe_result *r, uint64_t now_us)
 {
+    m->excuse = EXCUSE_NONE;
     const uint64_t pause_us = r->outcome != PROBE_ANSWERED ? note_failure(m, r)
-                              : m->probes_small            ? note_small_answer(m)
+                              : m->probes_small            ? note_small_answer(m, r)
                                                            : note_large_answer(m, r);
     m->due_us = now_us + pause_us;
 }

@@ -10,9 +10,9 @@
 
 #include "lib/replica/timing_table.h"
 
-enum { MEDIAN_SAMPLES = 7, LINK_SAMPLES = 3 };
+enum { MEDIAN_SAMPLES = 7, PEAK_SAMPLES = 6, LINK_SAMPLES = 3 };
 
-/* Both meters begin as zeros. */
+/* All meters begin as zeros. */
 struct median_meter {
     uint64_t samples[MEDIAN_SAMPLES];
     unsigned next;
@@ -21,10 +21,22 @@ struct median_meter {
 /* Adds a sample, and returns the median of the latest ones. */
 uint64_t median_meter_add(struct median_meter *m, uint64_t sample);
 
+struct peak_meter {
+    uint64_t samples[PEAK_SAMPLES];
+    unsigned next;
+};
+
+/* Adds a sample, and returns the highest of the latest ones. */
+uint64_t peak_meter_add(struct peak_meter *m, uint64_t sample);
+
+/* Why the last probe has not counted against its link; see struct probe_result. */
+enum probe_excuse { EXCUSE_NONE, EXCUSE_CROWDED, EXCUSE_FULL };
+
 struct link_meter {
     enum link_state state;
     bool probes_small; /* the next probe */
     uint64_t due_us;
+    enum probe_excuse excuse;
     unsigned large_failures;
     uint64_t samples_us[LINK_SAMPLES];
     unsigned next;

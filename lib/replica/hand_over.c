@@ -12,7 +12,7 @@
 #include "lib/replica/replica_internal.h"
 
 #define REST_US UINT64_C(600000000)
-enum { REST_DOUBLINGS_MAX = 7, FILLED_MEMORY_US = 2000000 };
+enum { REST_DOUBLINGS_MAX = 7, FILLED_MEMORY_US = 2000000, SHARED_SYNC_PART = 8 };
 
 /* ---- the timings ---- */
 
@@ -27,11 +27,27 @@ const struct timing_table *replica_timings(const struct replica *replica)
     return replica->hand_over.timings ? replica->hand_over.timings : &none;
 }
 
+/* Writes that share a sync end almost together, and count as one. */
+static void time_writes(struct replica *replica, uint64_t now_us)
+{
+    struct replica_hand_over *h = &replica->hand_over;
+    if (h->written != replica->persist_done &&
+        now_us >= h->synced_us + h->syncs_us[1] / SHARED_SYNC_PART) {
+        const uint64_t since_us =
+            h->writing_since_us > 0 ? MIN(h->writing_since_us, now_us) : now_us;
+        h->syncs_us[0] = h->syncs_us[1];
+        h->syncs_us[1] = MAX(now_us - since_us, replica->admission.last_sync_us);
+        h->synced_us = now_us;
+    }
+    h->written = replica->persist_done;
+    h->writing_since_us = h->written < replica->persist_issued ? replica->persist_since_us : 0;
+}
+
 uint64_t replica_sync_us(const struct replica *replica, uint64_t now_us)
 {
     const bool writes = replica->persist_done < replica->persist_issued;
     const uint64_t so_far_us = writes ? now_us - MIN(replica->persist_since_us, now_us) : 0;
-    return MAX(replica->admission.sync_us, so_far_us);
+    return MAX(MIN(replica->hand_over.syncs_us[0], replica->hand_over.syncs_us[1]), so_far_us);
 }
 
 bool replica_rests(const struct replica *replica, uint64_t now_us)
@@ -65,6 +81,13 @@ enum leadership_reason replica_abstains_for(const struct replica *replica)
 
 /* ---- the facts ---- */
 
+static uint64_t own_pause_us(const struct replica *replica)
+{
+    const struct timing_row *own =
+        timing_row_of(replica_timings(replica), raft_self(replica->raft));
+    return own ? own->pause_us : 0;
+}
+
 /* Writes wait during a transfer until its target has the whole log. A fit member therefore has the entries that the leader had one
  * round ago. It also reports none of the reasons for which a leader gives up its office. */
 static void examine(struct replica *replica, const struct raft_progress_view *view, uint32_t bit,
@@ -80,14 +103,20 @@ static void examine(struct replica *replica, const struct raft_progress_view *vi
         p->condition != PEER_SOUND || p->space != PEER_SPACE || view->lost_up_to != 0)
         return;
     f->able |= p->sending == 0 ? bit : 0;
-    if (now_us < view->last_contact_us + f->round_us / 2 &&
+    /* A reply may have waited unread for a whole pause of this leader, of which a sample shows about half. */
+    if (now_us < view->last_contact_us + f->round_us / 2 + 2 * own_pause_us(replica) &&
         view->match >= replica->hand_over.round_index)
         f->fit |= bit;
 }
 
+/* The head of each repeated append passes even a link that drops large packets, so movement on such links does not count. */
 static uint64_t stuck_for_us(const struct replica *replica, uint64_t now_us)
 {
-    const uint64_t since_us = MAX(replica->commit_waits_us, replica->hand_over.moved_us);
+    const bool reaches_majority =
+        timing_commit_us(replica_timings(replica), raft_configuration_latest(replica->raft),
+                         UINT32_MAX, raft_self(replica->raft)) != TIMING_NEVER;
+    const uint64_t since_us =
+        MAX(replica->commit_waits_us, reaches_majority ? replica->hand_over.moved_us : 0);
     return replica->commit_waits_us > 0 && now_us > since_us ? now_us - since_us : 0;
 }
 
@@ -163,6 +192,7 @@ void replica_hand_over_reset(struct replica *replica)
 void replica_hand_over_turn(struct replica *replica, uint64_t now_us)
 {
     struct replica_hand_over *h = &replica->hand_over;
+    time_writes(replica, now_us);
     if (replica->seen_state != RAFT_LEADER || now_us < h->round_us || replica->shutting_down ||
         raft_handing_over(replica->raft) || replica->install != INSTALL_NONE ||
         !(replica->options.hands_over ||
@@ -175,7 +205,9 @@ void replica_hand_over_turn(struct replica *replica, uint64_t now_us)
         d = leadership_decide(&facts, &h->memory);
     }
     h->memory = d.memory;
-    h->round_us = now_us + replica->options.raft.election_timeout_us;
+    /* A slow leader begins each round late, which must not postpone its hand-over. */
+    const uint64_t timeout_us = replica->options.raft.election_timeout_us;
+    h->round_us = now_us + timeout_us - MIN(own_pause_us(replica), timeout_us / 2);
     h->round_index = raft_last_index(replica->raft);
     if (d.reason != LEADERSHIP_NO_REASON)
         carry_out(replica, &d, now_us);
