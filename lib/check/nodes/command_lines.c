@@ -60,6 +60,7 @@ static struct arguments etcd_arguments(const struct node *n)
     add_etcd_security(&a);
     /* All processes share these variables. An empty one counts as absent. */
     setenv("RAFTKV_HEAL", world.plan.heal, true);
+    setenv("RAFTKV_HAND_OVER", world.plan.keeps_slow_leader ? "off" : "", true);
     setenv("RAFTKV_HEAL_LIMIT", text("%d", HEAL_LIMIT), true);
     setenv("RAFTKV_SCRUB_INTERVAL",
            world.plan.scrub_ms ? text("%" PRIu64 "ms", world.plan.scrub_ms) : "", true);
@@ -83,7 +84,7 @@ static struct arguments node_arguments(const struct node *n)
     arguments_add(&a, text("--host=10.0.0.%u", n->host->number));
     arguments_add(&a, text("--grpc-port=%d", PORT_GRPC));
     arguments_add(&a, text("--etcd-port=%d", PORT_ETCD));
-    arguments_add(&a, text("--zone=%s", node_zone(n)));
+    arguments_add(&a, plan->without_zones ? NULL : text("--zone=%s", node_zone(n)));
     arguments_add(&a, text("--data-format=%u", plan->format));
     arguments_add(&a, text("--election-timeout=%" PRIu64 "ms", plan->election_ms));
     arguments_add(&a, text("--heartbeat-interval=%" PRIu64 "ms", plan->election_ms / 5));
@@ -94,6 +95,7 @@ static struct arguments node_arguments(const struct node *n)
     arguments_add(&a, text("--heal-limit=%u", world.heal_limit ? world.heal_limit : HEAL_LIMIT));
     if (plan->scrub_ms > 0)
         arguments_add(&a, text("--scrub-interval=%" PRIu64 "ms", plan->scrub_ms));
+    arguments_add(&a, plan->keeps_slow_leader ? "--hand-over=off" : NULL);
     arguments_add(&a, plan->injects ? "--enable-faults" : NULL);
     arguments_add(&a, plan->audit ? text("--audit-log=%s.audit", name) : NULL);
     if (plan->tls) {

@@ -8,6 +8,7 @@
 #include "lib/check/nodes/etcd/conversion_internal.h"
 #include "lib/check/nodes/fault/faults_internal.h"
 #include "lib/check/nodes/fault/narrow_internal.h"
+#include "lib/check/nodes/fault/signals_internal.h"
 #include "lib/check/nodes/fault/space_internal.h"
 #include "lib/check/os/interpose.h"
 #include "lib/server/server.h"
@@ -53,6 +54,7 @@ void coverage_init(void)
     etcd_seals_register();
     space_register();
     narrow_register();
+    signals_register();
     changes_register();
     archivers_register();
     first_operation = json_object_size(numbers);

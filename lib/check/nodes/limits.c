@@ -182,7 +182,7 @@ bool limit_is_small(const char *name)
  * buffer must hold the largest request. */
 static bool may_be_small(const struct plan *plan, const struct limit *l)
 {
-    return plan->layout != LAYOUT_QUIET && plan->layout != LAYOUT_NARROW &&
+    return plan->layout != LAYOUT_QUIET && !plan_has_scenes(plan) &&
            (plan->layout != LAYOUT_SPACE || l == limits) &&
            (l->setting != BY_OPTION || !plan->etcd) &&
            (l->setting != BY_MEMBER || (plan->value_bytes <= 5000 && plan->memory_limit == 0));

@@ -43,6 +43,7 @@ enum layout {
     LAYOUT_HEALING, /* a plan has one of the others instead, and is `unattended` */
     LAYOUT_ARCHIVE, /* likewise, and has `archives` */
     LAYOUT_NARROW,
+    LAYOUT_SIGNALS,
     LAYOUTS
 };
 

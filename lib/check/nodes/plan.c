@@ -2,6 +2,7 @@
 #include <limits.h>
 
 #include "lib/check/nodes/fault/narrow_internal.h"
+#include "lib/check/nodes/fault/signals_internal.h"
 #include "lib/kv/state.h"
 
 enum { MEMORY_LIMIT_BYTES = 16 << 20, AMPLE_QUOTA_BYTES = 1 << 30 };
@@ -167,7 +168,8 @@ void plan_draw(void)
                                                  "raftkv-etcd",
                                                  "a conversion",
                                                  "full disks",
-                                                 [LAYOUT_NARROW] = "narrow links"};
+                                                 [LAYOUT_NARROW] = "narrow links",
+                                                 [LAYOUT_SIGNALS] = "signals"};
     struct plan *plan = &world.plan;
     struct prng chance = random_stream("plan", 0), *p = &chance;
     plan->layout = draw_layout(p);
@@ -211,6 +213,8 @@ void plan_draw(void)
         make_space(p, plan);
     if (plan->layout == LAYOUT_NARROW)
         narrow_plan(p, plan);
+    if (plan->layout == LAYOUT_SIGNALS)
+        signals_plan(p, plan);
     draw_healing(plan);
     limits_draw(plan);
     tell("plan", "%s: %u x %u nodes, format %u%s%s%s, %u clients, %u watchers, %" PRIu64 " s",
@@ -229,8 +233,12 @@ void plan_draw(void)
 
 bool plan_has_model(void)
 {
-    return world.plan.layout != LAYOUT_SPACE && world.plan.layout != LAYOUT_NARROW &&
-           !world.rolled_back;
+    return world.plan.layout != LAYOUT_SPACE && !plan_has_scenes(&world.plan) && !world.rolled_back;
+}
+
+bool plan_has_scenes(const struct plan *plan)
+{
+    return plan->layout == LAYOUT_NARROW || plan->layout == LAYOUT_SIGNALS;
 }
 
 bool plan_has_damage(const struct plan *plan)

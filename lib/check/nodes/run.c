@@ -280,7 +280,7 @@ void nodes_stop(void)
     EACH_NODE(n)
         if (n->process && os_wait(n->process, until) == OS_RUNNING)
             violated(PROMISE_PROGRESS, ALL_KEYS, "%s does not stop", n->host->name);
-    if (world.plan.layout != LAYOUT_QUIET && world.plan.layout != LAYOUT_NARROW)
+    if (world.plan.layout != LAYOUT_QUIET && !plan_has_scenes(&world.plan))
         directories_verify();
 }
 

@@ -16,6 +16,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/temp_dir.h"
 #include "lib/check/nodes/fault/narrow_internal.h"
+#include "lib/check/nodes/fault/signals_internal.h"
 #include "lib/check/nodes/fault/space_internal.h"
 #include "lib/check/sim/subprocess.h"
 
@@ -109,9 +110,10 @@ _Noreturn static void run_child(struct job *j, const struct nodes_setup *setup)
     timeline_start();
     plan_draw();
     os_run(&world.plan.os, &world.programs->libraries,
-           world.plan.layout == LAYOUT_SPACE    ? space_run
-           : world.plan.layout == LAYOUT_NARROW ? narrow_run
-                                                : run_seed);
+           world.plan.layout == LAYOUT_SPACE     ? space_run
+           : world.plan.layout == LAYOUT_NARROW  ? narrow_run
+           : world.plan.layout == LAYOUT_SIGNALS ? signals_run
+                                                 : run_seed);
     j->result.trace = os_trace();
     j->result.virtual_us = os_now();
     coverage_finish();

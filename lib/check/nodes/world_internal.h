@@ -87,6 +87,9 @@ struct plan {
     uint64_t spare_ms;
 
     bool archives; /* archivers run */
+
+    bool without_zones;
+    bool keeps_slow_leader; /* the nodes have --hand-over off */
 };
 
 /* ---- clusters and nodes ---- */
@@ -188,6 +191,7 @@ unsigned weight_of(const char *choice, unsigned usual);
 void plan_register(void);
 void plan_draw(void);
 bool plan_has_model(void); /* otherwise no commits are recorded, and the layout has its own judge */
+bool plan_has_scenes(const struct plan *plan); /* it plays one scene, with the real limits */
 bool plan_has_damage(const struct plan *plan); /* its faults may damage files */
 bool item_runs(unsigned number);               /* also records that the run has this item */
 

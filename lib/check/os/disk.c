@@ -218,7 +218,7 @@ static void wait_for_disk(void)
 {
     const struct os_host *h = os_host();
     uint64_t us = os.options.sync_us / 2 + os_draw(os.options.sync_us);
-    os_sleep(us + (os.now < h->slow_until ? os_draw(h->slow_us) : 0));
+    os_sleep(us + (os.now < h->slow_until ? h->slow_min_us + os_draw(h->slow_us) : 0));
     while (os.now < h->stall_until)
         os_sleep_until(h->stall_until);
 }

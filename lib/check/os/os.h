@@ -47,11 +47,13 @@ struct os_host {
     int32_t rate_ppm;      /* how much faster its clocks run; set both before the first process */
     int64_t wall_shift_ms;
     uint64_t cut_until[OS_HOSTS_MAX]; /* packets to that host wait, as TCP would repeat them */
+    uint64_t large_cut_until[OS_HOSTS_MAX]; /* the same for full packets, and what follows them */
+    uint32_t delay_us[OS_HOSTS_MAX];        /* packets to that host take so much longer */
     struct os_link
         *links[OS_HOSTS_MAX]; /* to that host, or NULL; each may be set once, and be shared */
     uint64_t stall_until;     /* syncs wait */
-    uint64_t slow_until;      /* syncs take up to `slow_us` longer */
-    uint32_t slow_us;
+    uint64_t slow_until;      /* syncs take `slow_min_us` longer, and up to `slow_us` more */
+    uint32_t slow_min_us, slow_us;
     uint64_t full_until; /* see os_disk_limit */
     uint64_t disk_bytes;
     bool sync_fails; /* syncs fail */

@@ -18,6 +18,7 @@
 #include "lib/check/os/os_internal.h"
 
 enum { SOCKETS_MAX = 8192, JITTER_ODDS = 100, REPEAT_US = 400000, CLIENT_PORT = 40000 };
+enum { SMALL_PACKET_BYTES = 1400 };
 
 struct segment {
     STAILQ_ENTRY(segment) link;
@@ -112,7 +113,7 @@ static uint64_t arrival(const struct os_host *from, const struct os_host *to, ui
     sent = link_free_at(from, to, sent);
     if (sent < cut_until)
         sent = cut_until + os_draw(os_earlier(cut_until - sent, REPEAT_US));
-    return sent + o->latency_us / 2 + os_draw(o->latency_us) +
+    return sent + from->delay_us[to->number] + o->latency_us / 2 + os_draw(o->latency_us) +
            (os_draw(JITTER_ODDS) == 0 ? os_draw(o->jitter_us) : 0);
 }
 
@@ -147,13 +148,13 @@ static void note_acknowledgements(struct socket *s, uint64_t until)
 /* TCP does not measure the round trip of a packet that it has repeated, so a cut does not count for that. */
 static void expect_acknowledgement(struct socket *s, const struct segment *g)
 {
-    const uint64_t back_us =
-        link_free_at(s->remote, s->host, os.now) - os.now + os.options.latency_us;
+    const uint64_t back_us = link_free_at(s->remote, s->host, os.now) - os.now +
+                             os.options.latency_us + s->remote->delay_us[s->host->number];
     struct flight *f = os_alloc(sizeof(*f));
     f->len = g->len;
     f->acknowledged_at = os_later(g->at, s->remote->cut_until[s->host->number]) + back_us;
-    f->round_trip_us =
-        link_free_at(s->host, s->remote, os.now) - os.now + os.options.latency_us + back_us;
+    f->round_trip_us = link_free_at(s->host, s->remote, os.now) - os.now + os.options.latency_us +
+                       s->host->delay_us[s->remote->number] + back_us;
     note_acknowledgements(s, os.now);
     STAILQ_INSERT_TAIL(&s->flights, f, link);
     s->transmitted += g->len;
@@ -169,6 +170,8 @@ static struct segment *segment_new(const uint8_t *data, size_t len)
 
 static void deliver(struct socket *s, struct segment *g)
 {
+    if (g->len > SMALL_PACKET_BYTES)
+        s->peer->last_at = os_later(s->peer->last_at, s->host->large_cut_until[s->remote->number]);
     g->at = next_arrival(s);
     STAILQ_INSERT_TAIL(&s->peer->input, g, link);
     expect_acknowledgement(s, g);

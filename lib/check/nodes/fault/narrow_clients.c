@@ -1,4 +1,4 @@
-/* The clients of the layout `narrow`. Their own links are fast. */
+/* The clients of the layout `narrow`, which `signals` uses too. Their own links are fast. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -18,8 +18,7 @@ enum {
 
 static struct stream stream;
 
-/* Returns the status, or 0 if there is no whole response. */
-static int request(struct stream *s, const struct node *n, const char *method, const char *path,
+int narrow_request(struct stream *s, const struct node *n, const char *method, const char *path,
                    struct slice body)
 {
     const uint64_t began = os_now();
@@ -60,8 +59,8 @@ static int put_value(struct stream *s, const struct writers *w, unsigned key, co
         bits = i % sizeof(bits) == 0 ? prng_next(&p) : bits;
         value[i] = letters[bits % (sizeof(letters) - 1)];
     }
-    const int status = request(s, w->node, "PUT", text("/kv/data/%u?timeout=%s", key, timeout),
-                               slice_of(value, w->bytes));
+    const int status = narrow_request(
+        s, w->node, "PUT", text("/kv/data/%u?timeout=%s", key, timeout), slice_of(value, w->bytes));
     mem_free(value);
     return status;
 }
@@ -128,20 +127,20 @@ void narrow_write_flag(const struct node *n)
 {
     const char *path = text("/kv/flag%u", ++flags);
     for (const uint64_t began = os_now();
-         request(&stream, n, "PUT", path, slice_str("set")) != STATUS_OK;)
+         narrow_request(&stream, n, "PUT", path, slice_str("set")) != STATUS_OK;)
         retry(began, &stream, "a small write");
 }
 
 bool narrow_has_flag(const struct node *n)
 {
-    return request(&stream, n, "GET", text("/kv/flag%u?consistency=stale", flags), slice_str("")) ==
-           STATUS_OK;
+    return narrow_request(&stream, n, "GET", text("/kv/flag%u?consistency=stale", flags),
+                          slice_str("")) == STATUS_OK;
 }
 
 uint64_t narrow_metric(const struct node *n, const char *name)
 {
     for (const uint64_t began = os_now();
-         request(&stream, n, "GET", "/metrics", slice_str("")) != STATUS_OK;)
+         narrow_request(&stream, n, "GET", "/metrics", slice_str("")) != STATUS_OK;)
         retry(began, &stream, "a request for the metrics");
     const char *line = strstr((const char *)stream.body.data, text("\n%s ", name));
     if (!line)

@@ -11,6 +11,10 @@ void narrow_run(void); /* in place of run_seed */
 
 /* ---- narrow_clients.c ---- */
 
+/* Returns the status, or 0 if there is no whole response. */
+int narrow_request(struct stream *s, const struct node *n, const char *method, const char *path,
+                   struct slice body);
+
 /* These write `count` values of random letters below "data/", and return when all have been answered. */
 void narrow_write_in_turn(const struct node *n, unsigned count, uint64_t bytes);
 void narrow_write_at_once(const struct node *n, unsigned count, uint64_t bytes);

@@ -1,0 +1,226 @@
+/* The scenes in which a leader is slow. It must be named, and must hand over once if another member would do better. */
+#include <string.h>
+#include <sys/param.h>
+
+#include "lib/base/cause.h"
+#include "lib/base/program.h"
+#include "lib/check/nodes/fault/signals_internal.h"
+#include "lib/check/nodes/operator/operator_internal.h"
+
+enum {
+    SAMPLE_S = 3,
+    STAY_S = 15, /* longer than a leader takes to decide on a hand-over */
+    LATENCY_FACTOR = 2,
+    LATENCY_SPARE_US = 10000,
+    SYNCS_MAX = 10,
+    RUNS_US = 10000, /* between two pauses of a throttled process */
+};
+
+/* ---- the faults, which last until the run ends ---- */
+
+static void slow_disk(struct node *n, uint32_t us)
+{
+    n->host->slow_until = OS_NEVER;
+    n->host->slow_min_us = us;
+    n->host->slow_us = us / 10;
+}
+
+static void slow_links(struct node *n, uint32_t us)
+{
+    EACH_NODE(other)
+        n->host->delay_us[other->host->number] = other->host->delay_us[n->host->number] = us / 2;
+}
+
+static uint32_t pause_us;
+
+static void throttle(void *node)
+{
+    const struct node *n = node;
+    for (; !n->retired; os_sleep(pause_us + RUNS_US))
+        os_pause(n->process, os_now() + pause_us);
+}
+
+static void slow_processor(struct node *n, uint32_t us)
+{
+    pause_us = us;
+    os_thread(throttle, n);
+}
+
+static void drop_large_packets(struct node *n, uint32_t us)
+{
+    (void)us;
+    EACH_NODE(other)
+        n->host->large_cut_until[other->host->number] = os_now() + 3600 * OS_S;
+}
+
+enum { DISK, LINKS, PROCESSOR, PACKETS, FAULTS };
+
+static const struct fault {
+    const char *name;
+    void (*begin)(struct node *n, uint32_t us);
+    int cause;
+    uint32_t least_us, most_us;
+} faults[FAULTS] = {
+    [DISK] = {"a slow disk", slow_disk, CAUSE_MEMBER_DISK_SLOW, 100000, 400000},
+    [LINKS] = {"slow links", slow_links, CAUSE_MEMBER_LINKS_SLOW, 100000, 400000},
+    [PROCESSOR] = {"a slow processor", slow_processor, CAUSE_MEMBER_PROCESSOR_SLOW, 200000, 300000},
+    [PACKETS] = {"links that drop large packets", drop_large_packets, CAUSE_LINK_DROPS_LARGE, 0, 0},
+};
+
+static uint32_t draw_us(struct prng *p, const struct fault *f)
+{
+    return (uint32_t)between(p, f->least_us, f->most_us);
+}
+
+/* A leader whose disk hangs for an election timeout steps down in any case, and a roll of its log takes many syncs. */
+static uint32_t draw_bearable_us(struct prng *p, const struct fault *f)
+{
+    const uint32_t us = draw_us(p, f);
+    return f == &faults[DISK] ? MIN(us, (uint32_t)(world.plan.election_ms * OS_MS / SYNCS_MAX))
+                              : us;
+}
+
+static void strike(const struct fault *f, struct node *n, uint32_t us)
+{
+    tell("fault", "%s has %s%s", n->host->name, f->name, us ? text(" (%u ms)", us / 1000) : "");
+    f->begin(n, us);
+}
+
+/* ---- the demands ---- */
+
+static void check_mention(const struct fault *f, const struct node *n, const char *cause,
+                          const char *what, bool *named)
+{
+    const bool concerns = strstr(what, n->host->name) != NULL;
+    for (const struct fault *other = faults; other < faults + FAULTS; other++)
+        if (strcmp(cause, cause_name(other->cause)) == 0 && (other != f || !concerns))
+            violated(PROMISE_PROGRESS, ALL_KEYS, "%s has %s, but doctor says that %s",
+                     n->host->name, f->name, what);
+    *named |= concerns && strcmp(cause, cause_name(f->cause)) == 0;
+}
+
+/* Doctor must name that fault of that member, and no other of these faults. */
+static void require_named(const struct fault *f, const struct node *n)
+{
+    bool named = false;
+    ctl(cluster_urls(world.clusters), "doctor --output json");
+    const json_t *report = json_loads(ctl_output(), 0, NULL);
+    const json_t *findings = json_object_get(report, "findings"),
+                 *notes = json_object_get(report, "notes"),
+                 *causes = json_object_get(report, "note_causes");
+    for (size_t i = 0; i < json_array_size(findings); i++)
+        check_mention(f, n, string_of(json_array_get(findings, i), "cause"),
+                      string_of(json_array_get(findings, i), "what"), &named);
+    for (size_t i = 0; i < json_array_size(notes); i++)
+        check_mention(f, n, string_of(json_array_get(causes, i), "cause"),
+                      json_string_value(json_array_get(notes, i)), &named);
+    if (!named)
+        violated(PROMISE_PROGRESS, ALL_KEYS, "doctor does not say that %s has %s: %.600s",
+                 n->host->name, f->name, ctl_output());
+}
+
+static void require_office(const struct node *n, uint64_t since)
+{
+    if (n->led_until != OS_NEVER || n->led_from > since)
+        violated(PROMISE_PROGRESS, ALL_KEYS, "%s should have stayed the leader", n->host->name);
+}
+
+static void require_hand_over(struct prng *p, const struct fault *f)
+{
+    struct node *slow = signals_leader();
+    const uint64_t healthy_us = signals_write_us(SAMPLE_S, slow), began = os_now();
+    strike(f, slow, draw_us(p, f));
+    os_sleep(SIGNALS_NOTICE_S * OS_S);
+    const uint64_t noticed = os_now();
+    const struct node *successor = signals_leader();
+    if (successor == slow || successor->led_from > noticed)
+        violated(PROMISE_PROGRESS, ALL_KEYS, "%s has had %s for %d s, but has no successor",
+                 slow->host->name, f->name, SIGNALS_NOTICE_S);
+    tell("run", "%s leads after %" PRIu64 " ms", successor->host->name,
+         (successor->led_from - began) / OS_MS);
+    require_named(f, slow);
+    const uint64_t now_us = signals_write_us(STAY_S, slow);
+    if (now_us > LATENCY_FACTOR * healthy_us + LATENCY_SPARE_US)
+        violated(PROMISE_PROGRESS, ALL_KEYS,
+                 "a write at the other members took %" PRIu64 " ms, and now takes %" PRIu64 " ms",
+                 healthy_us / OS_MS, now_us / OS_MS);
+    require_office(successor, noticed);
+    EACH_NODE(n)
+        if (n != successor && n->led_from > began)
+            violated(PROMISE_PROGRESS, ALL_KEYS, "leadership has passed %s on its way to %s",
+                     n->host->name, successor->host->name);
+}
+
+/* ---- the scenes ---- */
+
+void signals_play_slow_disk(struct prng *p)
+{
+    require_hand_over(p, &faults[DISK]);
+}
+
+void signals_play_slow_links(struct prng *p)
+{
+    require_hand_over(p, &faults[LINKS]);
+}
+
+void signals_play_slow_processor(struct prng *p)
+{
+    require_hand_over(p, &faults[PROCESSOR]);
+}
+
+void signals_play_dropped_packets(struct prng *p)
+{
+    require_hand_over(p, &faults[PACKETS]);
+}
+
+/* The nodes have --hand-over off. */
+void signals_play_kept_leader(struct prng *p)
+{
+    const struct fault *f = &faults[prng_below(p, FAULTS)];
+    const uint64_t began = os_now();
+    struct node *slow = signals_leader();
+    strike(f, slow, draw_bearable_us(p, f));
+    os_sleep(SIGNALS_NOTICE_S * OS_S);
+    require_named(f, slow);
+    os_sleep(SAMPLE_S * OS_S);
+    require_office(slow, began);
+}
+
+static struct node *prefer_leaders_zone(void)
+{
+    struct node *leader = signals_leader();
+    ctl_insist(EXIT_DONE, cluster_urls(world.clusters), "leader prefer %s", node_zone(leader));
+    return leader;
+}
+
+/* The first return to the zone would come after twenty election timeouts. */
+void signals_play_faulty_zone(struct prng *p)
+{
+    prefer_leaders_zone();
+    require_hand_over(p, &faults[ONE_OF(p, DISK, PROCESSOR, PACKETS)]);
+    const uint64_t since = os_now();
+    const struct node *successor = signals_leader();
+    os_sleep(STAY_S * OS_S);
+    require_office(successor, since);
+}
+
+void signals_play_distant_zone(struct prng *p)
+{
+    struct node *leader = prefer_leaders_zone();
+    const uint64_t began = os_now();
+    strike(&faults[LINKS], leader, draw_us(p, &faults[LINKS]));
+    os_sleep((SIGNALS_NOTICE_S + SAMPLE_S) * OS_S);
+    require_office(leader, began);
+}
+
+void signals_play_all_slow(struct prng *p)
+{
+    const struct fault *f = &faults[ONE_OF(p, DISK, LINKS)];
+    const uint32_t us = draw_bearable_us(p, f);
+    const uint64_t began = os_now();
+    const struct node *leader = signals_leader();
+    EACH_NODE(n)
+        strike(f, n, us);
+    os_sleep(2 * SIGNALS_NOTICE_S * OS_S);
+    require_office(leader, began);
+}
