@@ -138,6 +138,16 @@ static json_t *run_model(struct sketch *d, const struct call *call, const struct
     return without_defaults(expected);
 }
 
+/* A retry explains an entry only if an attempt that was sent in time has left its outcome open. */
+static bool an_attempt_admits(const struct call *call, const struct commit *x)
+{
+    for (size_t i = call->first->number - 1; i < call_count; i++)
+        if (calls[i]->first == call->first && calls[i]->sent_at <= x->known_at &&
+            (calls[i]->ending == CALL_UNKNOWN || call_succeeded(calls[i])))
+            return true;
+    return false;
+}
+
 static bool try_commit(struct commit *x, void *trial)
 {
     struct trial *t = trial;
@@ -152,6 +162,9 @@ static bool try_commit(struct commit *x, void *trial)
         return false;
     json_t *expected = run_model(d, call, x, t->applies);
     d->shares_commit = x->changed == 0 && !x->changes_leases && !x->changes_indexes;
+    /* A renewal fits any entry that changes nothing, and must not be dated back to an attempt that was refused. */
+    d->unfit |= t->applies && d->shares_commit && d->promise_count > 0 && call != call->first &&
+                !an_attempt_admits(call, x);
     if (spans && has(call->reply, "index")) /* it is that of no part */
         set_number(expected, "index", number_of(call->reply, "index"));
     bool equal = json_equal(expected, call->reply);
@@ -257,13 +270,10 @@ static bool is_lost_by(const struct commit *grant, uint64_t time)
            last->after->rows[key] != grant->after->rows[key];
 }
 
-/* A retry explains an entry only if an attempt that was sent in time has left its outcome open. */
 static void judge_earlier_attempts(const struct call *call, const struct commit *x)
 {
-    for (size_t i = call->first->number - 1; i < call_count; i++)
-        if (calls[i]->first == call->first && calls[i]->sent_at <= x->known_at &&
-            (calls[i]->ending == CALL_UNKNOWN || call_succeeded(calls[i])))
-            return;
+    if (an_attempt_admits(call, x))
+        return;
     violated_at(call->first->ended_at, PROMISE_LINEARIZABILITY, call->keys,
                 "%s; but it was applied at version %" PRIu64 ", before any attempt that admits it",
                 call_shown(call->first), x->version);
