@@ -144,6 +144,7 @@ static void require_hand_over(struct prng *p, const struct fault *f)
         violated(PROMISE_PROGRESS, ALL_KEYS,
                  "a write at the other members took %" PRIu64 " ms, and now takes %" PRIu64 " ms",
                  healthy_us / OS_MS, now_us / OS_MS);
+    require_named(f, slow);
     require_office(successor, noticed);
     EACH_NODE(n)
         if (n != successor && n->led_from > began)
