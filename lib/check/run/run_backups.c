@@ -107,8 +107,10 @@ static void *take_all(void *backups)
 void run_backups_start(struct run *r)
 {
     /* A standby's backup may lack acknowledged writes, and any site may be the standby. That of a
-     * shard has only some of the keys. */
-    if (r->options->endpoints || r->fleet.runs_etcd || r->fleet.sites > 1)
+     * shard has only some of the keys. Under a gray fault, backups would be a load that etcd does not
+     * get, and their large replies keep a node from measuring its links. */
+    if (r->options->endpoints || r->fleet.runs_etcd || r->fleet.sites > 1 ||
+        fault_sets_gray(r->options->sets, r->options->set_count))
         return;
     r->backups = mem_zalloc(sizeof(*r->backups));
     r->backups->run = r;
