@@ -52,7 +52,7 @@ struct timings {
 };
 
 #define EACH_PEER(p, t)                                                                            \
-    for (struct probed_peer *p = (t)->peers; p < (t)->peers + 2 * RAFT_MEMBERS_MAX; p++)
+    for (struct probed_peer * (p) = (t)->peers; (p) < (t)->peers + 2 * RAFT_MEMBERS_MAX; (p)++)
 
 static bool is_active(const struct member *me)
 {
