@@ -24,8 +24,10 @@ enum {
     SAMPLE_SPREAD_US = 200000,
     LARGE_PROBE_BYTES = 1500,
     ROW_LIFE_US = 15000000,
-    PROBE_GAP_US = 1000,      /* the shortest, whatever hastens them */
-    LARGE_REPLY_US = 5000000, /* for so long, a large reply to a client may delay probes */
+    PROBE_GAP_US = 1000, /* the shortest, whatever hastens them */
+    BACKLOG_MIN_US = 5000000,
+    BACKLOG_MAX_US = 60000000,
+    BACKLOG_US_A_BYTE = 50,
 };
 
 struct probed_peer {
@@ -33,17 +35,21 @@ struct probed_peer {
     struct timings *timings;
     struct link_meter meter;
     bool in_flight, hastened, crowded;
-    bool
-        excused; /* the last probe has timed out on a full link, and is repeated when that has drained */
     uint64_t sent_us, heard_us;
     struct timing_row row; /* its id is 0 if there is none */
+};
+
+/* Bytes that this node has given to the kernel, and until when they may be crossing the slowest link. */
+struct backlog {
+    uint64_t bytes, until_us;
 };
 
 struct timings {
     struct member *member;
     struct loop_timer *timer;
     struct prng chance;
-    uint64_t sample_due_us, large_replies, crowded_until_us;
+    uint64_t sample_due_us;
+    struct backlog replies, pages;
     struct median_meter syncs, pauses;
     struct peak_meter pause_medians;
     struct timing_row own;
@@ -142,13 +148,36 @@ static void schedule(struct timings *t)
     loop_timer_at(t->timer, due_us);
 }
 
+static void note_backlog(struct backlog *b, uint64_t bytes, uint64_t now_us)
+{
+    const uint64_t takes_us = BACKLOG_MIN_US + (bytes - b->bytes) * BACKLOG_US_A_BYTE;
+    if (bytes != b->bytes)
+        b->until_us = MAX(b->until_us, now_us + MIN(takes_us, BACKLOG_MAX_US));
+    b->bytes = bytes;
+}
+
+static void note_large_replies(struct timings *t, uint64_t now_us)
+{
+    note_backlog(&t->replies, t->member->site.large_bytes, now_us);
+    note_backlog(&t->pages, t->member->site.page_bytes, now_us);
+}
+
+/* Returns whether data that would follow the leadership may fill this member's links. */
 static bool is_crowded(struct timings *t, uint64_t now_us)
 {
+    note_large_replies(t, now_us);
+    return now_us < t->pages.until_us || replica_fills_links(t->member->replica, now_us);
+}
+
+/* Returns the part of a probe's time that is not spent behind this leader's replies to its clients. */
+static uint64_t time_on_link_us(struct timings *t, const struct probed_peer *p, uint64_t now_us)
+{
     const struct member *me = t->member;
-    if (me->site.large_replies != t->large_replies)
-        t->crowded_until_us = now_us + LARGE_REPLY_US;
-    t->large_replies = me->site.large_replies;
-    return now_us < t->crowded_until_us || replica_fills_links(me->replica, now_us);
+    const uint64_t took_us = now_us - p->sent_us;
+    note_large_replies(t, now_us);
+    if (now_us >= t->replies.until_us || raft_state(replica_raft(me->replica)) != RAFT_LEADER)
+        return took_us;
+    return MIN(took_us, peer_transport_quickest_us(me->transport, p->id));
 }
 
 /* A probe whose result was put down to other data is repeated as soon as that has gone. */
@@ -182,6 +211,7 @@ static void probe_ended(void *peer, const struct http_result *result)
         return;
     struct probe_result r = {.outcome = PROBE_REFUSED,
                              .took_us = now_us - p->sent_us,
+                             .on_link_us = time_on_link_us(t, p, now_us),
                              .crowded = p->crowded || is_crowded(t, now_us),
                              .full = replica_link_is_full(t->member->replica, p->id, now_us)};
     if (result->code == 0 && take_row(p, result, now_us))
@@ -248,7 +278,7 @@ static void take_samples(struct timings *t, uint64_t now_us)
     t->own.pause_us = peak_meter_add(&t->pause_medians,
                                      median_meter_add(&t->pauses, now_us - t->sample_due_us + 1));
     replica_entries_moved(me->replica, peer_transport_moved_us(me->transport));
-    is_crowded(t, now_us);
+    note_large_replies(t, now_us);
 }
 
 static void work_due(void *timings)

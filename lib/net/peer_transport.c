@@ -1,9 +1,8 @@
 /*
  * The transport of Raft messages; see peer_transport.h.
  *
- * There are two HTTP clients, so that Raft messages never compete for connections with forwarded
- * requests and snapshots. In the client for Raft messages, appends may use LIMIT_PEER_APPENDS
- * connections to each peer, and all other messages share the rest.
+ * There are three HTTP clients, each with its own connections: for large appends, for the other Raft messages, and for forwarded
+ * requests and snapshots. A heartbeat thus finds an open connection when a burst of appends begins, whose data would delay its handshake.
  */
 #include "lib/net/peer_transport.h"
 
@@ -73,7 +72,7 @@ struct refused {
 struct peer_transport {
     struct loop *loop;
     struct peer_transport_events events;
-    struct http_client *messages, *client;
+    struct http_client *messages, *large_appends, *client;
     uint32_t timeout_ms;
     uint64_t election_us;
     struct digest cluster;
@@ -412,9 +411,10 @@ void peer_transport_send(struct peer_transport *t, const struct peer_message *m)
         LIST_INSERT_HEAD(&p->sendings, s, link);
     if (raft->type == RAFT_APPEND && m->seq == 1)
         overtake_earlier(s);
-    if (m->flight.bytes > LIMIT_PEER_HEAD_BYTES)
+    const bool is_large = m->flight.bytes > LIMIT_PEER_HEAD_BYTES;
+    if (is_large)
         examine_soon(t);
-    s->call = http_client_call(t->messages, &call, on_done, s);
+    s->call = http_client_call(is_large ? t->large_appends : t->messages, &call, on_done, s);
 }
 
 bool peer_transport_probe(struct peer_transport *t, raft_id peer, struct http_header header,
@@ -454,6 +454,8 @@ int peer_transport_new(struct loop *l, const struct peer_transport_events *event
                                           .direct = true};
     loop_hook_add(l, LOOP_FIRST, report_refused, t);
     int code = http_client_new(l, &options, &t->messages, err);
+    if (code == 0)
+        code = http_client_new(l, &options, &t->large_appends, err);
     options.connections_per_host = LIMIT_PEER_CONNECTIONS;
     options.lane = TLS_LANE_MEMBER;
     options.direct = false;
@@ -478,6 +480,7 @@ void peer_transport_free(struct peer_transport *t)
         return;
     t->finishing = true;
     http_client_free(t->messages);
+    http_client_free(t->large_appends);
     http_client_free(t->client);
     loop_timer_free(t->examine_timer);
     loop_hook_remove(t->loop, LOOP_FIRST, report_refused, t);
@@ -497,6 +500,7 @@ void peer_transport_name(struct peer_transport *t, const char *name)
     char text[LIMIT_NAME_BYTES + 64];
     snprintf(text, sizeof(text), "raftkv-node/" RAFTKV_VERSION " (%s)", name);
     http_client_user_agent(t->messages, text);
+    http_client_user_agent(t->large_appends, text);
     http_client_user_agent(t->client, text);
 }
 
@@ -550,6 +554,7 @@ void peer_transport_look_up(struct peer_transport *t)
     for (int i = 0; i < PEERS_MAX; i++)
         if (t->peers[i]) {
             http_client_look_up(t->messages, t->peers[i]->url);
+            http_client_look_up(t->large_appends, t->peers[i]->url);
             http_client_look_up(t->client, t->peers[i]->url);
         }
 }
@@ -580,6 +585,12 @@ enum http_trouble peer_transport_trouble(struct peer_transport *t, raft_id peer)
     return p ? p->trouble : HTTP_NO_TROUBLE;
 }
 
+uint64_t peer_transport_quickest_us(struct peer_transport *t, raft_id peer)
+{
+    const struct peer *p = find_peer(t, peer);
+    return p ? MIN(p->pace.quickest_us[0], p->pace.quickest_us[1]) : 0;
+}
+
 uint64_t peer_transport_moved_us(const struct peer_transport *t)
 {
     return t->moved_us;
@@ -593,7 +604,8 @@ uint64_t peer_transport_bytes_sent(const struct peer_transport *t)
 struct http_traffic peer_transport_traffic(const struct peer_transport *t)
 {
     struct http_traffic a = http_client_traffic(t->messages), b = http_client_traffic(t->client);
-    return (struct http_traffic){a.sent + b.sent, a.received + b.received};
+    const struct http_traffic c = http_client_traffic(t->large_appends);
+    return (struct http_traffic){a.sent + b.sent + c.sent, a.received + b.received + c.received};
 }
 
 uint64_t peer_transport_late_heartbeats(const struct peer_transport *t, uint64_t gap_us)
@@ -615,5 +627,6 @@ struct http_client *peer_transport_client(struct peer_transport *t)
 void peer_transport_fates(struct peer_transport *t, http_fate_of *fate_of, void *argument)
 {
     http_client_fates(t->messages, fate_of, argument);
+    http_client_fates(t->large_appends, fate_of, argument);
     http_client_fates(t->client, fate_of, argument);
 }

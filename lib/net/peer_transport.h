@@ -69,6 +69,8 @@ void peer_transport_look_up(struct peer_transport *t);
  * address. Only one may be in flight to each peer. */
 bool peer_transport_probe(struct peer_transport *t, raft_id peer, struct http_header header,
                           http_done *done, void *argument);
+/* Returns the shortest time of a recent heartbeat to the peer, or 0. */
+uint64_t peer_transport_quickest_us(struct peer_transport *t, raft_id peer);
 /* Returns when bytes of an entry or a snapshot were last seen to reach a peer, or 0. */
 uint64_t peer_transport_moved_us(const struct peer_transport *t);
 /* Sets the value of the RaftKV-Troubles header of later heartbeats, or "" for none. It is
@@ -91,12 +93,12 @@ void peer_transport_send(struct peer_transport *t, const struct peer_message *m)
 void peer_transport_withhold(struct peer_transport *t, const struct peer_message *m);
 uint64_t peer_transport_bytes_sent(const struct peer_transport *t);
 struct http_traffic peer_transport_traffic(
-    const struct peer_transport *t); /* of both HTTP clients */
+    const struct peer_transport *t); /* of all its HTTP clients */
 uint64_t peer_transport_failures(struct peer_transport *t,
                                  raft_id peer); /* messages without a reply */
 /* Returns the HTTP client for forwarded requests and snapshots. */
 struct http_client *peer_transport_client(struct peer_transport *t);
-/* Injects faults into all traffic of both HTTP clients; see http_client_fates. */
+/* Injects faults into all traffic of all its HTTP clients; see http_client_fates. */
 void peer_transport_fates(struct peer_transport *t, http_fate_of *fate_of, void *argument);
 
 /* Counts the heartbeats that have followed the one before, to the same peer and in the same term, after more than this. */

@@ -54,14 +54,14 @@ static uint64_t note_large_answer(struct link_meter *m, const struct probe_resul
     const uint64_t before_us = link_meter_round_trip_us(m);
     m->state = LINK_WORKS;
     m->large_failures = 0;
-    if (r->crowded && r->took_us > before_us + CHANGE_US) {
+    if (r->crowded && r->on_link_us > before_us + CHANGE_US) {
         m->excuse = EXCUSE_CROWDED;
         return pause_us;
     }
-    m->samples_us[m->next] = MAX(r->took_us, 1);
+    m->samples_us[m->next] = MAX(r->on_link_us, 1);
     m->next = (m->next + 1) % LINK_SAMPLES;
     const uint64_t after_us = link_meter_round_trip_us(m);
-    return after_us == 0 || timing_far_exceeds(r->took_us, after_us)
+    return after_us == 0 || timing_far_exceeds(r->on_link_us, after_us)
                ? MAX(QUICK_PAUSE_US, r->took_us)
                : pause_us;
 }

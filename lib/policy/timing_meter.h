@@ -47,7 +47,8 @@ enum probe_outcome { PROBE_ANSWERED, PROBE_REFUSED, PROBE_SILENT };
 struct probe_result {
     enum probe_outcome outcome;
     uint64_t took_us;
-    bool crowded; /* this member's own data may have delayed it */
+    uint64_t on_link_us; /* the same, unless it is known to have waited behind other data */
+    bool crowded;        /* this member's own data may have delayed it */
     bool full; /* data is known to cross the link, so the probe may even have timed out behind it */
 };
 

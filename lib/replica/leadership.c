@@ -5,7 +5,7 @@
 
 enum {
     ZONE_ROUNDS = 10,
-    SLOW_US = 8000000, /* longer than the usual pause of a disk */
+    SLOW_US = 6000000, /* longer than the usual pause of a disk */
     SLOW_ROUNDS_MIN = 3,
     STUCK_US = 5000000, /* an append has been silent and repeated twice by then */
     STUCK_ROUNDS_MIN = 4,

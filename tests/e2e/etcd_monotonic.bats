@@ -50,7 +50,8 @@ write_without_applying() {
     kill_node l1
     pause_node a1
     restart_node l1 --election-timeout 30s
-    await v3 l1 maintenance/status '{}'
+    await curl -sf "$(etcd_url_of l1)/livez"
+    refute v3 l1 maintenance/status '{}' -H 'Grpc-Timeout: 200m'
     withholds l1 $NEAR
     resume_node a1
     shows l1 $NEAR new1

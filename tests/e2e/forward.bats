@@ -67,7 +67,7 @@ put_at_once() { # NODE COUNT TIMEOUT
     other=$(followers | head -n 1)
     pause_node "$lead"
     put_at_once "$other" 200 4s >"$BATS_TEST_TMPDIR/told"
-    [ "$(grep -c '^50[34] ' "$BATS_TEST_TMPDIR/told")" -eq 200 ]
+    [ "$(grep -cE '^(429|503|504) ' "$BATS_TEST_TMPDIR/told")" -eq 200 ]
     timed "$(awk '$2 > most { most = $2 } END { print int(most * 1000) }' "$BATS_TEST_TMPDIR/told")" 4200
     resume_node "$lead"
 }

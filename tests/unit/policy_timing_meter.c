@@ -19,8 +19,11 @@ static unsigned probe_for(struct path path, uint64_t time_us)
     unsigned probes = 0;
     for (const uint64_t until_us = now_us + time_us; meter.due_us < until_us; probes++) {
         const uint64_t took_us = meter.probes_small ? path.small_us : path.large_us;
-        const struct probe_result r = {took_us > 0 ? PROBE_ANSWERED : PROBE_SILENT,
-                                       took_us > 0 ? took_us : 2 * SECOND, path.crowded, path.full};
+        const struct probe_result r = {.outcome = took_us > 0 ? PROBE_ANSWERED : PROBE_SILENT,
+                                       .took_us = took_us > 0 ? took_us : 2 * SECOND,
+                                       .on_link_us = took_us,
+                                       .crowded = path.crowded,
+                                       .full = path.full};
         now_us = meter.due_us + r.took_us;
         link_meter_note(&meter, &r, now_us);
     }

@@ -5,7 +5,7 @@
 
 #define MS     UINT64_C(1000)
 #define SECOND (1000 * MS)
-enum { SLOW_ROUNDS = 16, ZONE_ROUNDS = 10, MANY_ROUNDS = 200 };
+enum { SLOW_ROUNDS = 12, ZONE_ROUNDS = 10, MANY_ROUNDS = 200 };
 
 static struct test_timings t;
 static struct leadership_facts facts;

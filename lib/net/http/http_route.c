@@ -101,7 +101,7 @@ bool reply_send(struct api_site *site, struct http_request *r, struct reply *rep
     if (!http_reply(r, &out))
         return false;
     site->bytes_out += out.body_len;
-    site->large_replies += out.body_len >= LARGE_REPLY_BYTES;
+    site->large_bytes += out.body_len >= LARGE_REPLY_BYTES ? out.body_len : 0;
     return true;
 }
 

@@ -220,7 +220,9 @@ void turns_serve(struct turns *t)
     const uint64_t until_us = clock_now_us() + RELEASE_US;
     uint64_t now_us;
     struct fair_item *item;
-    while ((now_us = clock_now_us()) < until_us &&
+    /* Without a leader, a write that has never left this node waits for the next one. */
+    const bool has_leader = member_leader(t->server->member) != NULL;
+    while ((now_us = clock_now_us()) < until_us && has_leader &&
            (item = fair_queue_take(t->queue, open_classes(t, false, now_us))) != NULL)
         grant(t, dismiss(t, (struct waiter *)item));
     end_overdue(t, now_us);
