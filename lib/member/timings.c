@@ -128,7 +128,7 @@ static void update_table(struct timings *t, uint64_t now_us)
     t->table.rows[0] = t->own;
     if (is_news(&before, &t->own))
         EACH_PEER(p, t)
-    p->hastened |= p->meter.state == LINK_WORKS;
+    p->hastened = true;
 }
 
 /* ---- probing ---- */
@@ -194,9 +194,12 @@ static bool excuse_has_ended(struct timings *t, const struct probed_peer *p, uin
 static bool take_row(struct probed_peer *p, const struct http_result *result, uint64_t now_us)
 {
     const char *text = http_result_header(result, PEER_TIMINGS_HEADER);
+    const struct timing_row before = p->row;
     const bool valid = text && peer_timings_read(text, p->timings->member->cluster_id, &p->row) &&
                        p->row.id == p->id;
     p->row.id = valid ? p->id : 0;
+    /* The peer's own probe has crossed this one, so it is not known which row is newer. */
+    p->hastened |= valid && p->heard_us >= p->sent_us && is_news(&before, &p->row);
     p->heard_us = now_us;
     return valid || !text;
 }
