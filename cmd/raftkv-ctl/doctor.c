@@ -35,6 +35,7 @@ static int run_doctor(struct ctl *c, int argc, const char *const *argv)
     const struct doctor_options options = {.endpoints = c->client,
                                            .how = {.timeout_ms = (uint32_t)c->timeout_ms},
                                            .json = c->output == OUTPUT_JSON,
+                                           .waits = wait_ms != NO_WAIT,
                                            .has_credentials = credentials_usual.secret[0] ||
                                                               tls_options_files.cert,
                                            .members_found = warn_unencrypted};

@@ -346,19 +346,14 @@ static void note_indexes(struct doctor *d)
     reply_indexes_release(&all);
 }
 
-/* The leader takes an election timeout to miss a member, so a voter that is not ready counts against its figure, unless the
- * leader itself says that this voter does not count. */
+/* A larger cluster could spare a further voter, but a rolling restart must end when one does not come back. */
 static bool member_may_stop(const struct doctor *d)
 {
-    int spare = voters_of(&d->status) > 2 ? d->health.fault_tolerance - 1 : 0;
-    for (uint32_t i = 0; i < d->status.member_count; i++) {
-        const struct api_member *m = &d->status.members[i];
-        const bool discounted =
-            voters_of(&d->status) > 2 && (doctor_leader_says(d, m->name, CAUSE_MEMBER_SILENT) ||
-                                          doctor_leader_says(d, m->name, CAUSE_MEMBER_UNRESOLVED));
-        spare -= strcmp(m->role, "learner") != 0 && !d->ready[i] && !discounted;
-    }
-    return spare >= 0 && !d->status.change.kind;
+    for (uint32_t i = 0; i < d->status.member_count; i++)
+        if (!d->ready[i] && strcmp(d->status.members[i].role, "learner") != 0)
+            return false;
+    return !d->status.change.kind && (voters_of(&d->status) <= 2 ||
+                                      (d->health.fault_tolerance > 0 && !d->health.links_unproved));
 }
 
 /* Returns whether writes commit. */
@@ -372,6 +367,7 @@ static bool examine(struct doctor *d)
     doctor_survey_shards(d);
     doctor_examine_majority(d);
     doctor_examine_members(d);
+    doctor_ask_followers(d);
     doctor_examine_endpoints(d);
     bool commits = examine_writes(d);
     examine_change(d, commits);

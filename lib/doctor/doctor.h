@@ -20,6 +20,7 @@ struct doctor_options {
     struct client *endpoints;
     struct client_options how; /* for the clients of the members and of other shards */
     bool json;
+    bool waits; /* the caller needs `member_may_stop` */
     bool has_credentials;
     /* Optional. Gets the members' URLs, separated by commas, before they are contacted. */
     void (*members_found)(const char *urls);
@@ -30,8 +31,7 @@ struct doctor_options {
 
 struct doctor_verdict {
     unsigned findings;
-    /* Writes commit, and would go on if any one member were stopped. With fewer than three voters that cannot be, and it suffices
-     * that all voters are ready. */
+    /* All voters are ready, and writes commit. With three voters or more, writes would also go on if any one were stopped. */
     bool member_may_stop;
 };
 

@@ -1,4 +1,5 @@
 /* The part of doctor that reads /health, and reports the problems in the leader's. */
+#include <ctype.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -41,6 +42,16 @@ static struct problem *problem_at(const struct problems *p, enum problem_kind ki
     return NULL;
 }
 
+/* A link's state precedes its round trip. */
+static void take_link_field(struct health_report *h, const char *field, const char *word)
+{
+    h->has_timings = true;
+    if (strcmp(field, ".state") == 0)
+        h->link_is_ok = strcmp(word, "ok") == 0;
+    else if (strcmp(field, ".round_trip_us") == 0)
+        h->links_unproved |= h->link_is_ok && !isdigit((unsigned char)word[0]);
+}
+
 static int take_field(void *report, const char *path, struct slice value)
 {
     struct health_report *h = report;
@@ -55,6 +66,8 @@ static int take_field(void *report, const char *path, struct slice value)
         h->unwritable = strcmp(word, "true") != 0;
     } else if (strcmp(path, "fault_tolerance") == 0) {
         h->fault_tolerance = (int)strtol(word, NULL, 10);
+    } else if (strncmp(path, "timings.links[", strlen("timings.links[")) == 0) {
+        take_link_field(h, strrchr(path, '.'), word);
     } else if (is_failure || strncmp(path, "warnings[", strlen("warnings[")) == 0) {
         if (h->problems.count < DOCTOR_PROBLEMS_MAX)
             problems_add(&h->problems, is_failure ? PROBLEM_FAILURE : PROBLEM_WARNING, CAUSE_NONE,
@@ -83,8 +96,8 @@ bool doctor_read_health(struct doctor *d, const struct client_reply *reply, cons
     struct err ignored;
     const bool valid =
         json_walk(slice_of(reply->body.data, reply->body.len), take_field, &all, &ignored) == 0;
-    *out = (struct health_report){
-        .ok = all.ok, .unwritable = all.unwritable, .fault_tolerance = all.fault_tolerance};
+    *out = all;
+    out->problems = (struct problems){0};
     for (size_t i = 0; valid && i < all.problems.count; i++) {
         struct problem *p = &all.problems.list[i];
         const int cause = last_release_cause(p->cause, TEXT_OF_HEALTH, p->text, p->member);
@@ -121,6 +134,43 @@ void doctor_ask_leader(struct doctor *d)
             d->leader = s;
     }
     d->version = d->leader ? d->reply.index : 0;
+}
+
+static void adopt_link_problems(struct doctor *d, const struct problems *told)
+{
+    for (size_t i = 0; i < told->count; i++) {
+        const struct problem *p = &told->list[i];
+        bool known = p->cause != CAUSE_LINK_DOWN && p->cause != CAUSE_LINK_DROPS_LARGE &&
+                     p->cause != CAUSE_LINK_SLOW;
+        for (size_t k = 0; k < d->health.problems.count; k++)
+            known |= strcmp(d->health.problems.list[k].text, p->text) == 0;
+        if (!known)
+            problems_add(&d->health.problems, p->kind, p->cause, p->member, "%s", p->text);
+    }
+}
+
+void doctor_ask_followers(struct doctor *d)
+{
+    struct err err;
+    if (!d->leader || (d->health.has_timings && !d->options.waits))
+        return;
+    for (uint32_t i = 0; i < d->status.member_count; i++) {
+        const struct sighting *s = &d->members[i];
+        struct health_report h = {0};
+        if (!d->ready[i] || s->relayed || strcmp(d->status.members[i].name, d->status.leader) == 0)
+            continue;
+        d->ready[i] =
+            doctor_ask(d, s, client_read_from, "/health", &err) == 0 &&
+            json_walk(slice_of(d->reply.body.data, d->reply.body.len), take_field, &h, &err) == 0;
+        if (h.has_timings && strcmp(d->status.members[i].role, "learner") != 0) {
+            d->health.links_unproved |= h.links_unproved;
+            if (h.fault_tolerance < d->health.fault_tolerance)
+                d->health.fault_tolerance = h.fault_tolerance;
+            if (!d->health.has_timings)
+                adopt_link_problems(d, &h.problems);
+        }
+        problems_release(&h.problems);
+    }
 }
 
 bool doctor_leader_says(const struct doctor *d, const char *member, int cause)
@@ -162,6 +212,9 @@ static const char *advice_for(int cause)
         return "check the firewalls and routes between them, and whether each can reach the "
                "address "
                "that raftkv-ctl member list shows for the other";
+    case CAUSE_LINK_SLOW:
+        return "repair that link, or restart the members one at a time with a longer "
+               "--election-timeout";
     case CAUSE_LINK_DROPS_LARGE:
         return "check the MTU of the interfaces and tunnels between them, and whether a firewall "
                "drops ICMP";

@@ -88,6 +88,19 @@ static enum peer_trouble trouble_of(const struct member *me, raft_id id)
     return peer_trouble_of(&me->availability.health.troubles, id);
 }
 
+/* Returns what explains that a slow member still leads, or "". */
+static const char *reason_to_stay(const struct member *me, raft_id id)
+{
+    const struct timing_table *t = replica_timings(me->replica);
+    bool all_rest = id == raft_leader(replica_raft(me->replica));
+    for (uint32_t i = 0; i < t->count; i++)
+        all_rest &= t->rows[i].id == id || t->rows[i].rests ||
+                    !raft_configuration_is_voter(members(me), t->rows[i].id);
+    return all_rest ? "; it stays leader because the others have lately been slow too, but "
+                      "raftkv-ctl leader transfer can move it"
+                    : "";
+}
+
 static void describe_resources(const struct member *me, raft_id id, struct problems *problems)
 {
     const char *name = member_name_of(me, id);
@@ -96,9 +109,9 @@ static void describe_resources(const struct member *me, raft_id id, struct probl
         const struct timing_comparison c = compare_member(me, id, r);
         if (c.slow)
             problems_add(problems, PROBLEM_WARNING, resources[r].cause, name,
-                         "%s of %s %s %s, against %s at its peers", resources[r].subject, name,
+                         "%s of %s %s %s, against %s at its peers%s", resources[r].subject, name,
                          resources[r].predicate, shown_time(c.own_us, own),
-                         shown_time(c.peers_us, peers));
+                         shown_time(c.peers_us, peers), reason_to_stay(me, id));
     }
 }
 
@@ -137,6 +150,7 @@ static bool describe_link(const struct member *me, raft_id from, raft_id to,
     const char *culprit = all_links_are(me, from, state) == all_links_are(me, to, state) ? NULL
                           : all_links_are(me, from, state)                               ? a
                                                                                          : b;
+    const bool too_slow = c.own_us > me->options.election_timeout_ms * 1000;
     char own[TIME_BYTES], peers[TIME_BYTES];
     if (state == LINK_DOWN)
         problems_add(problems, PROBLEM_FAILURE, CAUSE_LINK_DOWN, culprit,
@@ -145,12 +159,17 @@ static bool describe_link(const struct member *me, raft_id from, raft_id to,
         problems_add(problems, PROBLEM_FAILURE, CAUSE_LINK_DROPS_LARGE, culprit,
                      "the link between %s and %s carries small messages, but drops large ones", a,
                      b);
+    else if (too_slow)
+        problems_add(problems, PROBLEM_FAILURE, CAUSE_LINK_SLOW, NULL,
+                     "the link between %s and %s is too slow for an election: a round trip takes "
+                     "%s, which exceeds the election timeout",
+                     a, b, shown_time(c.own_us, own));
     else if (c.slow && !slows_its_links(me, from) && !slows_its_links(me, to))
         problems_add(problems, PROBLEM_WARNING, CAUSE_LINK_SLOW, NULL,
                      "the link between %s and %s is slow: a round trip takes %s, against %s on the "
                      "quickest link",
                      a, b, shown_time(c.own_us, own), shown_time(c.peers_us, peers));
-    return state != LINK_WORKS;
+    return state != LINK_WORKS || too_slow;
 }
 
 /* A member that does not answer the leader is reported as such, and not once for each of its links. */

@@ -259,7 +259,7 @@ static int fault_tolerance(const struct health_view *h, const struct health_fact
                                 : raft_leader(raft) != 0 && health_counts(h, c->members[i].id);
         able |= counts && !health_trails(h, c->members[i].id) ? 1U << i : 0;
     }
-    int spare = timing_tolerance(replica_timings(h->replica), c, able);
+    int spare = timing_tolerance(replica_timings(h->replica), c, able, h->election_timeout_us);
     if (damaged > 0 &&
         spare >= sound) /* a damaged member votes, but a sound state must remain too */
         spare = sound - 1;

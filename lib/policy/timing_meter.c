@@ -1,6 +1,7 @@
 /* The figures of a member's timings, and the pace of its probes; see timing_meter.h. */
 #include "lib/policy/timing_meter.h"
 
+#include <string.h>
 #include <sys/param.h>
 
 enum {
@@ -54,11 +55,12 @@ static uint64_t note_large_answer(struct link_meter *m, const struct probe_resul
     const uint64_t before_us = link_meter_round_trip_us(m);
     m->state = LINK_WORKS;
     m->large_failures = 0;
-    if (r->crowded && r->on_link_us > before_us + CHANGE_US) {
+    if (r->crowded && before_us > 0 && r->on_link_us > before_us + CHANGE_US) {
         m->excuse = EXCUSE_CROWDED;
         return pause_us;
     }
-    m->samples_us[m->next] = MAX(r->on_link_us, 1);
+    m->samples_us[m->next] =
+        MAX(r->crowded ? MIN(r->on_link_us, before_us + CHANGE_US) : r->on_link_us, 1);
     m->next = (m->next + 1) % LINK_SAMPLES;
     const uint64_t after_us = link_meter_round_trip_us(m);
     return after_us == 0 || timing_far_exceeds(r->on_link_us, after_us)
@@ -90,6 +92,7 @@ static uint64_t note_failure(struct link_meter *m, const struct probe_result *r)
         m->large_failures += m->large_failures < LARGE_FAILURES;
     } else {
         m->state = LINK_DOWN;
+        memset(m->samples_us, 0, sizeof(m->samples_us));
         m->large_failures = 0;
     }
     m->probes_small = true;

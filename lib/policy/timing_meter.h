@@ -53,7 +53,7 @@ struct probe_result {
 };
 
 void link_meter_note(struct link_meter *m, const struct probe_result *r, uint64_t now_us);
-/* Returns the shortest of the latest round trips, or 0 if there are too few. */
+/* Returns the shortest of the latest round trips, or 0 if there are too few since the link was last down. */
 uint64_t link_meter_round_trip_us(const struct link_meter *m);
 
 #endif

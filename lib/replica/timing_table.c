@@ -111,16 +111,18 @@ static bool has_centre(const uint32_t reached[RAFT_MEMBERS_MAX], uint32_t left, 
 }
 
 int timing_tolerance(const struct timing_table *t, const struct raft_configuration *c,
-                     uint32_t able)
+                     uint32_t able, uint64_t election_us)
 {
     const uint32_t voters = voters_of(c) & able;
     const int majority = majority_of(c);
     uint32_t reached[RAFT_MEMBERS_MAX] = {0};
     bool complete = true;
     for (uint32_t i = 0; i < c->count; i++) {
-        for (uint32_t k = 0; k < c->count; k++)
-            if (timing_link_of(t, c->members[i].id, c->members[k].id).state == LINK_WORKS)
-                reached[i] |= 1U << k;
+        for (uint32_t k = 0; k < c->count; k++) {
+            const struct timing_link link = timing_link_of(t, c->members[i].id, c->members[k].id);
+            reached[i] |=
+                link.state == LINK_WORKS && link.round_trip_us <= election_us ? 1U << k : 0;
+        }
         complete &= !(voters >> i & 1) || (reached[i] & voters) == voters;
     }
     int tolerance = size_of(voters) - majority;

@@ -53,9 +53,10 @@ bool timing_far_exceeds(uint64_t time_us, uint64_t other_us);
  * of them have a working link to it. */
 uint64_t timing_commit_us(const struct timing_table *t, const struct raft_configuration *c,
                           uint32_t able, raft_id leader);
-/* Returns how many of the voters in `able` may fail, whichever they are, so that another still has working links to a majority. */
+/* Returns how many of the voters in `able` may fail, whichever they are, so that another still has working links to a majority. A
+ * link whose round trip exceeds `election_us` does not count, because votes would come too late. */
 int timing_tolerance(const struct timing_table *t, const struct raft_configuration *c,
-                     uint32_t able);
+                     uint32_t able, uint64_t election_us);
 
 enum timing_resource { TIMING_DISK, TIMING_PROCESSOR, TIMING_LINKS, TIMING_RESOURCES };
 

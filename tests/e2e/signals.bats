@@ -1,6 +1,6 @@
 #!/usr/bin/env bats
 # Readiness, the fault tolerance and doctor tell the truth about slow and partial faults, and a slow leader hands over.
-# shellcheck disable=SC2016,SC2030,SC2031,SC2034,SC2154
+# shellcheck disable=SC2016,SC2030,SC2031,SC2034,SC2153,SC2154
 load helper
 load api
 load cluster
@@ -50,7 +50,7 @@ status_revision() { # PORT
 @test "a broken link between the followers is named, and costs the fault tolerance" {
     local first second name
     three_nodes --enable-faults
-    { read -r first && read -r second; } < <(followers)
+    first=$(followers | head -n 1) second=$(followers | tail -n 1)
     await health_says "$LEADER" '[.timings.members[].slow, (.timings.links[] | .state, .round_trip_us > 0)] == [[], [], [], "ok", true, "ok", true, "ok", true]'
     inject "$first" "{\"kind\":\"drop\",\"peer\":\"$second\"}"
     for name in node1 node2 node3; do
@@ -61,6 +61,21 @@ status_revision() { # PORT
     assert_line --regexp "^cluster: the link between ($first and $second|$second and $first) is down"
     http DELETE "$first" /faults
     run -0 ctl doctor --wait 30s
+}
+
+# bats test_tags=full
+@test "doctor --wait counts a link only when it has been measured, and only if votes would cross it in time" {
+    local first second
+    three_nodes --enable-faults --election-timeout 1s
+    first=$(followers | head -n 1) second=$(followers | tail -n 1)
+    inject "$first" "{\"kind\":\"delay\",\"peer\":\"$second\",\"delay_ms\":1200}"
+    stop_node "$second"
+    await health_says "$first" 'any(.timings.links[]; .state == "down")'
+    restart_node "$second"
+    wait_ready
+    inject "$second" "{\"kind\":\"delay\",\"peer\":\"$first\",\"delay_ms\":1200}"
+    run -4 ctl doctor --wait 0s
+    await health_says "$LEADER" '.fault_tolerance == 0 and .causes == [{cause: "link_slow"}]'
 }
 
 @test "doctor --wait waits for a node that is starting, and overlooks what a restart is to cure" {
@@ -113,8 +128,14 @@ slow_down_links() { # NODE
 # bats test_tags=full
 @test "members of the last release answer probes, and count while they keep up" {
     build_release "$LAST_RELEASE"
-    NODE_PROGRAM=$old_node three_nodes
+    NODE_PROGRAM=$old_node three_nodes --enable-faults
     upgrade_node "$FOLLOWER"
+    run -0 ctl doctor --wait 30s
+    inject "$FOLLOWER" "{\"kind\":\"drop\",\"peer\":\"$(followers | grep -vx "$FOLLOWER")\"}"
+    await health_says "$FOLLOWER" '.fault_tolerance == 0'
+    run -4 ctl doctor --wait 0s
+    assert_line --regexp '^cluster: the link between .* is down'
+    http DELETE "$FOLLOWER" /faults
     run -0 ctl doctor --wait 30s
     await ctl leader transfer "$FOLLOWER"
     await health_says "$FOLLOWER" '.status == "ok" and .fault_tolerance == 1 and (.timings.members | length) == 1 and

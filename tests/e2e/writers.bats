@@ -51,7 +51,7 @@ flood() { # NODE KEY [CURL_ARGUMENT…]
         has_row key deleted 1
         has_row prefix range/ 1
         has_row prefix batch/ 2 15
-        has_row key then 1
+        has_row key 'then' 1
         has_row key /registry/pods/shop/web 2
         has_row client 127.0.0.1 7
         has_row forwarder 127.0.0.1 6

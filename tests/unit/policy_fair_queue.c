@@ -146,7 +146,8 @@ static void random_operations(void)
             added[at] = 0;
         } else if (classes & waiting) {
             const struct fair_item *item = fair_queue_take(q, classes);
-            REQUIRE(item && added[item - items] && classes >> item->path[FAIR_CLASS] & 1);
+            REQUIRE(item != NULL);
+            REQUIRE(added[item - items] && classes >> item->path[FAIR_CLASS] & 1);
             for (unsigned i = 0; i < WRITERS; i++)
                 CHECK(!added[i] || !same_path(&items[i], item, FAIR_CONNECTION) ||
                       added[i] >= added[item - items]);

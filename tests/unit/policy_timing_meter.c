@@ -58,7 +58,9 @@ static void faults_are_told_apart(void)
     probe_for((struct path){0}, 5 * SECOND);
     CHECK_EQ(meter.state, LINK_DOWN);
     probe_for(quick, MS);
-    CHECK_EQ(meter.state, LINK_WORKS);
+    CHECK(meter.state == LINK_WORKS && link_meter_round_trip_us(&meter) == 0);
+    probe_for((struct path){.large_us = SECOND, .crowded = true}, 6 * SECOND);
+    CHECK(link_meter_round_trip_us(&meter) > 0 && link_meter_round_trip_us(&meter) < 50 * MS);
 }
 
 static void one_lost_probe_means_nothing(void)

@@ -17,7 +17,7 @@ static void cut(raft_id from, raft_id to)
 
 static int tolerance(uint32_t able)
 {
-    return timing_tolerance(&t.table, &t.members, able);
+    return timing_tolerance(&t.table, &t.members, able, 500 * MS);
 }
 
 static void tolerance_follows_links(void)
@@ -26,6 +26,10 @@ static void tolerance_follows_links(void)
     CHECK_EQ(tolerance(ALL), 1);
     CHECK_EQ(tolerance(3), 0);
     cut(2, 3);
+    CHECK_EQ(tolerance(ALL), 0);
+    test_timings_links_of(&t, 3, LINK_WORKS, 400 * MS);
+    CHECK_EQ(tolerance(ALL), 1);
+    test_timings_links_of(&t, 3, LINK_WORKS, 600 * MS);
     CHECK_EQ(tolerance(ALL), 0);
     test_timings_init(&t, 5);
     CHECK_EQ(tolerance(ALL), 2);
