@@ -1,7 +1,7 @@
 """A narrow link in front of nodes: narrow.py RATE_FILE PORT:TARGET_PORT...
 
-All connections to one port share the bytes a second that RATE_FILE holds, in each direction. Without that file the link has no
-limit. Like any proxy, it takes what a sender writes long before it has passed that on.
+All connections to one port share the bytes a second that RATE_FILE holds, in each direction. Without that file the link
+has no limit. Like any proxy, it takes what a sender writes long before it has passed that on.
 """
 import asyncio
 import contextlib

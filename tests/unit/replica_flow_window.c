@@ -48,7 +48,8 @@ static uint64_t run(struct link l, uint64_t seconds)
             begin(l, l.flight_bytes);
         end();
     }
-    return 100 * m.bytes / (l.rate * (m.now_us - from_us) / SECOND);
+    const uint64_t capacity = l.rate * (m.now_us - from_us) / SECOND;
+    return capacity > 0 ? 100 * m.bytes / capacity : 0;
 }
 
 /* A leader's first entry is small. */

@@ -65,7 +65,7 @@ static size_t cell_bytes(const struct page *p, size_t start)
 static bool use(struct page *p, size_t at, size_t bytes)
 {
     if (at < p->content || bytes < CELL_BYTES_MIN || at + bytes > p->bytes ||
-        memchr(p->used + at, true, bytes))
+        memchr(p->used + at, 1, bytes))
         return false;
     memset(p->used + at, true, bytes);
     return true;

@@ -145,7 +145,7 @@ uint64_t narrow_metric(const struct node *n, const char *name)
     const char *line = strstr((const char *)stream.body.data, text("\n%s ", name));
     if (!line)
         violated(PROMISE_PROTOCOL, ALL_KEYS, "%s lacks the metric %s", n->host->name, name);
-    return strtoull(strchr(line, ' '), NULL, 10);
+    return line ? strtoull(strchr(line, ' '), NULL, 10) : 0;
 }
 
 /* ---- the quiet client ---- */
