@@ -146,7 +146,10 @@ static void random_operations(void)
             added[at] = 0;
         } else if (classes & waiting) {
             const struct fair_item *item = fair_queue_take(q, classes);
-            REQUIRE(item != NULL);
+            if (!item) {
+                case_fail("no item of these classes was taken");
+                break;
+            }
             REQUIRE(added[item - items] && classes >> item->path[FAIR_CLASS] & 1);
             for (unsigned i = 0; i < WRITERS; i++)
                 CHECK(!added[i] || !same_path(&items[i], item, FAIR_CONNECTION) ||
