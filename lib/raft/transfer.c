@@ -36,19 +36,33 @@ void raft_transfer_to_best_target(struct raft *r)
         send_timeout_now(r, best->id);
 }
 
+/* A voter that has not answered yet has an election timeout to do so. */
+static bool voter_lacks_entries(const struct raft *r)
+{
+    const struct raft_configuration *c = raft_latest(r);
+    for (uint32_t i = 0; i < c->count; i++) {
+        const struct raft_follower *f = &r->followers[i];
+        if (c->members[i].flags & RAFT_VOTER && !raft_id_is_self(r, f->id) &&
+            f->match < r->terms.last && r->now_us - f->contact_us <= r->options.election_timeout_us)
+            return true;
+    }
+    return false;
+}
+
 /*
  * Transfers leadership away from a stalled or diverged leader. A voter that has our whole log
  * can be elected whatever the others have. A voter that merely has the highest match index may
  * be behind another by entries that are still in flight, and that other voter would refuse its
  * vote. The leader therefore waits for those entries, but only until step_down_due_us.
  *
- * A diverged leader that was elected to replicate its log first commits its no-op. A majority
- * then has its whole log, and every majority includes a member that has not diverged.
+ * A diverged leader that was elected to replicate its log first commits its no-op, and brings all
+ * voters that answer up to date. The quickest majority may consist of damaged members alone, and each
+ * of their terms would leave the sound one a further entry behind.
  */
 void raft_transfer_resign(struct raft *r)
 {
     const struct raft_follower *best = raft_transfer_best_target(r);
-    if (r->diverged && r->needed_as_leader && !raft_leader_ready(r) &&
+    if (r->diverged && r->needed_as_leader && (!raft_leader_ready(r) || voter_lacks_entries(r)) &&
         r->now_us < r->step_down_due_us)
         return;
     if (best && best->match < r->terms.last && r->now_us < r->step_down_due_us) {
