@@ -39,6 +39,7 @@ compact() { at "$1" compact "$(at "$1" get x -w json | field .header.revision)";
     eventually counts m1 360000
     at m1 put a b
     assert_equal "$(grep -c 'refuses writes that add data' "$(log_of m1)")" 2
+    eventually counts m1 360034 # a put is answered before it is applied
     assert_equal "$(status_of m1 dbSizeInUse)" 360034
 }
 
