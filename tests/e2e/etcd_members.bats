@@ -62,6 +62,7 @@ gives_up() { # NAME TEXT
     eventually lists m1 "^$id, started, m2, .*, true$"
     eventually at m1 member promote "$id"
     lists m1 "^$id, .*, false$"
+    eventually at m2 get any # a member that is removed before it has served exits with an error
     eventually at m1 member remove "$id"
     wait_exit m2
     at m1 put alone yes

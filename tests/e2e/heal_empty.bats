@@ -124,13 +124,16 @@ founded() { [ "$(grep -c 'cluster formed' "$(log_of "$1")")" = "$2" ]; }
         wait_ready "$name"
     done
     ctl put order paid
-    wipe node1
-    wipe node2
+    local -A foundings # a founder may also have entered the cluster that the other has formed
+    for name in node1 node2; do
+        foundings[$name]=$(grep -c 'cluster formed' "$(log_of "$name")" || true)
+        wipe "$name"
+    done
     restart_node node1
     restart_node node2
     for name in node1 node2; do
         eventually has_order "$name"
-        founded "$name" 1
+        founded "$name" "${foundings[$name]}"
     done
     eventually metric_is node1 raftkv_replacements_last_day 2
 }

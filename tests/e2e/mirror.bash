@@ -65,8 +65,11 @@ await_copy() {
 
 keys_at() { at "$1" -o json scan "${@:2}" | jq -c '.items[]'; }
 
+keys_equal() { diff <(keys_at "$1") <(keys_at "$2" --consistency stale); }
+
+# The stale read may go to another member than the one that has shown the copy.
 same_keys() {
-    await_copy "$1" "$2" && diff <(keys_at "$1") <(keys_at "$2" --consistency stale)
+    await_copy "$1" "$2" && wait_until "$E2E_WAIT_SECONDS" keys_equal "$1" "$2"
 }
 
 start_link() {
