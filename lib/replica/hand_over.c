@@ -3,7 +3,7 @@
  *
  * Some faults show only in a leader, such as a disk that is too slow for the clients' load. A member that has given up its office
  * for being slow therefore rests: nobody hands over to it for REST_US, and for twice as long each further time. If the load itself
- * is the cause, leadership thus passes each member once, and then stays.
+ * is the cause, leadership thus moves ever more rarely.
  */
 #include "lib/replica/hand_over.h"
 
