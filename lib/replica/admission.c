@@ -173,6 +173,11 @@ struct replica_admission replica_admission(const struct replica *replica, uint64
         .paused = a->paced_until_us > now_us + ahead_us && allowance(replica) > 0};
 }
 
+const struct flow_window *replica_log_window(const struct replica *replica)
+{
+    return &replica->admission.window;
+}
+
 static uint64_t time_by(const struct replica_slow_flight *f, uint64_t bytes)
 {
     return f->plain_bytes == 0

@@ -31,6 +31,13 @@ bool flow_window_is_open(const struct flow_window *w, struct flow_rules rules, u
     return w->in_flight < (drains ? size / DRAINED_SHARE : size);
 }
 
+/* The time may be mostly that of a sync, so it is not extrapolated to more bytes. */
+uint64_t flow_window_expected_us(const struct flow_window *w, uint64_t bytes)
+{
+    const struct flow_sample *s = &w->latest;
+    return s->bytes == 0 ? 0 : s->took_us * MIN(w->in_flight + bytes, s->bytes) / s->bytes;
+}
+
 struct flow_flight flow_window_begin(struct flow_window *w, struct flow_rules rules, uint64_t bytes,
                                      uint64_t now_us)
 {
@@ -47,12 +54,14 @@ struct flow_flight flow_window_begin(struct flow_window *w, struct flow_rules ru
     return f;
 }
 
-/* A flight behind others has waited for them, so it can only show that the round trip is shorter than assumed. If the round
- * trip has grown, the window shrinks until flights are small enough to show that. It takes two in a row, because one may have met a pause. */
+/* A flight shares its link with all that were under way during its time, also with later ones, which use other connections. Beside
+ * many bytes it can therefore only show that the round trip is shorter than assumed. If the round trip has grown, the window
+ * shrinks until few are left. It takes two flights in a row, because one may have met a pause. */
 static void note_round_trip(struct flow_window *w, struct flow_rules rules,
                             const struct flow_flight *f, uint64_t took_us)
 {
-    if (MAX(f->ahead, f->bytes) <= rules.min_bytes && f->began_us >= w->small_ended_us) {
+    const uint64_t under_way = w->delivered - f->delivered + w->in_flight;
+    if (under_way <= rules.min_bytes * 3 / 2 && f->began_us >= w->small_ended_us) {
         w->round_trip_us = w->small_took_us > 0 ? MIN(w->small_took_us, took_us) : took_us;
         w->small_took_us = took_us;
         w->small_ended_us = f->began_us + took_us;
@@ -79,6 +88,7 @@ void flow_window_end(struct flow_window *w, struct flow_rules rules, const struc
         w->delivered += f->bytes;
         w->last_began_us = f->began_us;
         w->last_ended_us = now_us;
+        w->latest = (struct flow_sample){f->ahead + f->bytes, took_us};
         note_round_trip(w, rules, f, took_us);
     }
     const uint64_t wanted_us = 2 * MAX(w->round_trip_us, rules.round_trip_us) + rules.delay_us;

@@ -26,6 +26,9 @@ struct flow_window {
     uint64_t in_flight, delivered;
     uint64_t last_began_us,
         last_ended_us; /* of the latest delivered flight, or the time at which it was last empty */
+    struct flow_sample {
+        uint64_t bytes, took_us;
+    } latest; /* the latest delivered flight, with the bytes that were ahead of it */
     uint64_t round_trip_us;
     uint64_t small_took_us, small_ended_us; /* of the latest small flight that was timed */
     uint64_t low_us,
@@ -41,6 +44,8 @@ struct flow_flight {
 uint64_t flow_window_size(const struct flow_window *w, struct flow_rules rules, uint64_t now_us);
 /* Returns whether a further flight may begin. It may be of any size, so one is always possible. */
 bool flow_window_is_open(const struct flow_window *w, struct flow_rules rules, uint64_t now_us);
+/* Returns how long a further flight would take, judging by the latest one, or 0 if there was none. */
+uint64_t flow_window_expected_us(const struct flow_window *w, uint64_t bytes);
 struct flow_flight flow_window_begin(struct flow_window *w, struct flow_rules rules, uint64_t bytes,
                                      uint64_t now_us);
 void flow_window_end(struct flow_window *w, struct flow_rules rules, const struct flow_flight *f,

@@ -295,6 +295,7 @@ struct replica_admission {
     bool paused; /* by backpressure, which passes with time */
 };
 struct replica_admission replica_admission(const struct replica *replica, uint64_t now_us);
+const struct flow_window *replica_log_window(const struct replica *replica);
 /* Returns how long a write of this size will take to commit if large writes have been slow lately, and otherwise 0. */
 uint64_t replica_commit_estimate_us(const struct replica *replica, uint64_t bytes, uint64_t now_us);
 /* Submits a write that replica_route_write and replica_admits have accepted in the same loop

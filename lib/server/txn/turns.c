@@ -187,11 +187,26 @@ static struct turn dismiss(struct turns *t, struct waiter *w)
     return turn;
 }
 
-static void grant(struct turns *t, struct turn turn)
+/* Under overload, most writes get their turn late. If they then timed out in the log, the links would carry little else. */
+static bool has_time_left(const struct turns *t, const struct waiter *w, uint64_t now_us)
 {
+    const struct replica *replica = member_replica(t->server->member);
+    const struct flow_window *window = raft_state(replica_raft(replica)) == RAFT_LEADER
+                                           ? replica_log_window(replica)
+                                           : &t->forwards[CLASS_PLAIN];
+    return w->item.path[FAIR_CLASS] != CLASS_PLAIN ||
+           now_us + flow_window_expected_us(window, w->item.cost) <= w->turn.deadline_us;
+}
+
+static void grant(struct turns *t, struct waiter *w, uint64_t now_us)
+{
+    const bool in_time = has_time_left(t, w, now_us);
+    struct turn turn = dismiss(t, w);
     turn.granted = true;
     if (turn.call->responder->gone(turn.call))
         kv_write_refuse(t->server, turn.call, ERR_TIMEOUT, "the client has disconnected");
+    else if (!in_time)
+        refuse(t, turn.call, LOG_BUSY);
     else
         kv_write_in_turn(t->server, &turn, NULL);
 }
@@ -201,11 +216,11 @@ static void end_overdue(struct turns *t, uint64_t now_us)
     for (struct waiter *w; (w = RB_MIN(waiters, &t->by_time)) != NULL && w->last_us <= now_us;) {
         const unsigned open = open_classes(t, true, now_us), own = 1U << w->item.path[FAIR_CLASS];
         fair_queue_remove(&w->item);
-        const struct turn turn = dismiss(t, w);
+        const char *why = open != 0 && w->turn.kind != TURN_NONE ? TRIAL_BUSY : LOG_BUSY;
         if (open & own)
-            grant(t, turn);
+            grant(t, w, now_us);
         else
-            refuse(t, turn.call, open != 0 && turn.kind != TURN_NONE ? TRIAL_BUSY : LOG_BUSY);
+            refuse(t, dismiss(t, w).call, why);
     }
 }
 
@@ -224,7 +239,7 @@ void turns_serve(struct turns *t)
     const bool has_leader = member_leader(t->server->member) != NULL;
     while ((now_us = clock_now_us()) < until_us && has_leader &&
            (item = fair_queue_take(t->queue, open_classes(t, false, now_us))) != NULL)
-        grant(t, dismiss(t, (struct waiter *)item));
+        grant(t, (struct waiter *)item, now_us);
     end_overdue(t, now_us);
     if (t->stats.writes > 0)
         loop_timer_at(t->timer, now_us < until_us ? now_us + POLL_US : 0);
