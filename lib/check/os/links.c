@@ -15,7 +15,7 @@ struct link {
     uint64_t busy_until;   /* when the last packet in the queue has left */
     uint64_t next_at;      /* the next one enters no earlier */
     struct os_thread *thread;
-    TAILQ_HEAD(, link_sender) senders;
+    TAILQ_HEAD(link_senders, link_sender) fresh, senders; /* the former have been idle */
 };
 
 uint64_t link_free_at(const struct os_host *from, const struct os_host *to, uint64_t at)
@@ -41,7 +41,7 @@ void link_offer(struct os_link *link, struct link_sender *sender)
     if (sender->waits)
         return;
     sender->waits = true;
-    TAILQ_INSERT_HEAD(&l->senders, sender, turn);
+    TAILQ_INSERT_TAIL(&l->fresh, sender, turn);
     thread_wake(l->thread, os.now);
 }
 
@@ -51,12 +51,13 @@ static _Noreturn void *fill_queue(void *link)
     const size_t packet_bytes =
         os_later(PACKET_MIN_BYTES, l->public.bytes_a_second / PACKETS_A_SECOND);
     for (;;) {
-        struct link_sender *sender = TAILQ_FIRST(&l->senders);
+        struct link_senders *list = TAILQ_EMPTY(&l->fresh) ? &l->senders : &l->fresh;
+        struct link_sender *sender = TAILQ_FIRST(list);
         if (!sender || l->next_at > os.now) {
             thread_block(sender ? l->next_at : OS_NEVER);
             continue;
         }
-        TAILQ_REMOVE(&l->senders, sender, turn);
+        TAILQ_REMOVE(list, sender, turn);
         sender->waits = socket_transmit(sender, &l->public, packet_bytes);
         if (sender->waits)
             TAILQ_INSERT_TAIL(&l->senders, sender, turn);
@@ -67,6 +68,7 @@ struct os_link *os_link_new(uint64_t bytes_a_second, uint64_t queue_us)
 {
     struct link *l = os_alloc(sizeof(*l));
     l->public = (struct os_link){.bytes_a_second = bytes_a_second, .queue_us = queue_us};
+    TAILQ_INIT(&l->fresh);
     TAILQ_INIT(&l->senders);
     l->thread = thread_start(os_process(), fill_queue, l);
     return &l->public;
