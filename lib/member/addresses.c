@@ -97,7 +97,11 @@ static void ask(void *self, const struct discovery_question *asked)
     claim[count] = (struct http_header){REPLACEMENTS_HEADER, heal_replacements_text(me)};
     struct question *q = mem_alloc(sizeof(*q));
     *q = (struct question){.member = me, .asked = *asked};
-    peers_send_hello(me, asked->url, asked->request ? NULL : claim, asked->timeout_ms, answered, q);
+    /* The reply to a claim waits for up to two probes in the other direction. */
+    const uint32_t delay_ms =
+        (asked->request ? 1 : 3) * peer_transport_delay_ms(me->transport, asked->to);
+    peers_send_hello(me, asked->url, asked->request ? NULL : claim, asked->timeout_ms + delay_ms,
+                     answered, q);
 }
 
 /* ---- receiving hellos ---- */

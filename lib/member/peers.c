@@ -221,6 +221,7 @@ static void serve_message(void *member, struct http_request *r, struct slice non
             heal_terms_told(me, leader, terms);
             replica_retain_log(me->replica, kept);
             replica_leader_is_delayed(me->replica, delay_ms * 1000, clock_now_us());
+            peer_transport_leader_is_delayed(me->transport, leader, delay_ms * 1000);
         }
         return;
     }

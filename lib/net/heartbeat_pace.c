@@ -61,6 +61,12 @@ void heartbeat_pace_note_reply(struct heartbeat_pace *p, uint64_t took_us, uint6
     }
 }
 
+void heartbeat_pace_adopt_delay(struct heartbeat_pace *p, uint64_t delay_us)
+{
+    p->delay_us = MIN(delay_us, DELAY_MAX_US);
+    p->delay_until_us = 0;
+}
+
 bool heartbeat_pace_admits(struct heartbeat_pace *p, unsigned in_flight, uint64_t election_us,
                            uint64_t now_us)
 {

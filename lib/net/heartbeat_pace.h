@@ -29,6 +29,8 @@ bool heartbeat_pace_is_late(uint64_t took_us, uint64_t election_us);
 /* `round_trip_us` is the kernel's, or 0. It tells a queue on the link from a pause of the peer. */
 void heartbeat_pace_note_reply(struct heartbeat_pace *p, uint64_t took_us, uint64_t round_trip_us,
                                uint64_t election_us, uint64_t now_us);
+/* A follower sends no heartbeats, and takes the delay that its leader announces. */
+void heartbeat_pace_adopt_delay(struct heartbeat_pace *p, uint64_t delay_us);
 /* Returns whether a heartbeat is to be sent beside `in_flight` small messages, and if so counts it as sent. */
 bool heartbeat_pace_admits(struct heartbeat_pace *p, unsigned in_flight, uint64_t election_us,
                            uint64_t now_us);

@@ -28,6 +28,9 @@ enum {
     REFUSED_APPENDS = 2 * PEERS_MAX * LIMIT_PEER_APPENDS,
     EXAMINE_US = 50000, /* how often the connections of large appends are examined */
     VOTE_TIMEOUTS = 5,  /* the election timeouts to wait for a vote, which the voter has to sync */
+    /* The core repeats a request for a read index at each heartbeat interval. On a full link, more would only add to its queue. */
+    READ_INDEXES_MAX = 4,
+    HANDSHAKE_DELAYS = 2, /* a handshake passes a queue several times */
     FIRST_PACKETS_US =
         500000, /* the small ones of an append pass even a link that drops the rest */
 };
@@ -37,6 +40,7 @@ static const char message_path[] = "/raft/message", hello_path[] = "/raft/hello"
 struct peer {
     raft_id id; /* 0: the peer is forgotten, and is kept only for its messages in flight */
     unsigned appends, others;
+    unsigned read_indexes;         /* among the others */
     LIST_HEAD(, sending) sendings; /* the appends in flight, newest first */
     uint64_t stamp;                /* orders the peers by when their address was last set */
     uint64_t failures;
@@ -112,6 +116,35 @@ static unsigned *inflight(struct peer *p, enum raft_message_type type)
 static enum raft_message_type reply_type(enum raft_message_type request)
 {
     return (enum raft_message_type)(request + (RAFT_PRE_VOTE_REPLY - RAFT_PRE_VOTE));
+}
+
+/* ---- links with a long queue ---- */
+
+/* A call that timed out would cost its connection, and the next handshake would add to the queue. */
+static void follow_delays(struct peer_transport *t)
+{
+    uint64_t delay_us = 0;
+    for (int i = 0; i < PEERS_MAX; i++)
+        delay_us = MAX(delay_us, t->peers[i] ? t->peers[i]->pace.delay_us : 0);
+    const unsigned timeout_ms = t->timeout_ms + (unsigned)(HANDSHAKE_DELAYS * delay_us / 1000);
+    http_client_connect_timeout(t->messages, timeout_ms);
+    http_client_connect_timeout(t->large_appends, timeout_ms);
+    http_client_connect_timeout(t->client, timeout_ms);
+}
+
+void peer_transport_leader_is_delayed(struct peer_transport *t, raft_id leader, uint64_t delay_us)
+{
+    for (int i = 0; i < PEERS_MAX; i++)
+        if (t->peers[i])
+            heartbeat_pace_adopt_delay(&t->peers[i]->pace,
+                                       t->peers[i]->id == leader ? delay_us : 0);
+    follow_delays(t);
+}
+
+uint32_t peer_transport_delay_ms(struct peer_transport *t, raft_id peer)
+{
+    const struct peer *p = find_peer(t, peer);
+    return p ? (uint32_t)(p->pace.delay_us / 1000) : 0;
 }
 
 /* ---- appends that take long ---- */
@@ -198,8 +231,11 @@ static void note_heartbeat_reply(const struct sending *s, const struct http_resu
     struct peer *p = s->peer;
     const uint64_t now_us = loop_now_us(t->loop), took_us = now_us - s->began_us;
     const bool late = heartbeat_pace_is_late(took_us, t->election_us);
+    const uint64_t delay_before_us = p->pace.delay_us;
     heartbeat_pace_note_reply(&p->pace, took_us, late ? http_client_round_trip_us(s->call) : 0,
                               t->election_us, now_us);
+    if (p->pace.delay_us != delay_before_us)
+        follow_delays(t);
     p->reads_binary = http_result_header(result, PEER_BINARY_HEADER) != NULL;
     if (http_result_header(result, PEER_ARRIVING_HEADER)) {
         prolong_appends(p, now_us + t->timeout_ms * UINT64_C(1000));
@@ -250,6 +286,7 @@ static void on_done(void *argument, const struct http_result *result)
     struct peer_transport *t = s->transport;
     struct peer_refusal refusal;
     --*inflight(s->peer, s->asked.type);
+    s->peer->read_indexes -= s->asked.type == RAFT_READ_INDEX;
     if (s->asked.type == RAFT_APPEND && result->status == 200)
         overtake_earlier(s);
     if (s->asked.type == RAFT_APPEND)
@@ -337,7 +374,8 @@ void peer_transport_send(struct peer_transport *t, const struct peer_message *m)
         refuse_sending(t, m, ERR_UNREACHABLE);
         return;
     }
-    if (raft->type == RAFT_HEARTBEAT && !heartbeat_is_due(t, p, raft)) {
+    if ((raft->type == RAFT_HEARTBEAT && !heartbeat_is_due(t, p, raft)) ||
+        (raft->type == RAFT_READ_INDEX && p->read_indexes >= READ_INDEXES_MAX)) {
         refuse_sending(t, m, ERR_OVERLOADED);
         return;
     }
@@ -407,6 +445,7 @@ void peer_transport_send(struct peer_transport *t, const struct peer_message *m)
                           .cluster = t->cluster,
                           .self = t->self};
     ++*sent;
+    p->read_indexes += raft->type == RAFT_READ_INDEX;
     if (raft->type == RAFT_APPEND)
         LIST_INSERT_HEAD(&p->sendings, s, link);
     if (raft->type == RAFT_APPEND && m->seq == 1)

@@ -52,6 +52,10 @@ void peer_transport_election_timeout(struct peer_transport *t, uint32_t timeout_
  * they are sent less often for a while if that is slow. */
 void peer_transport_note_transfer(struct peer_transport *t, raft_id peer, uint64_t bytes,
                                   uint64_t took_us);
+/* Reports the delay that the leader's heartbeat announces; see heartbeat_pace.h. */
+void peer_transport_leader_is_delayed(struct peer_transport *t, raft_id leader, uint64_t delay_us);
+/* Returns how much longer than usual a small call to the peer may take, because its link has a long queue. */
+uint32_t peer_transport_delay_ms(struct peer_transport *t, raft_id peer);
 void peer_transport_free(struct peer_transport *t);
 void peer_transport_identity(struct peer_transport *t, struct digest cluster, raft_id self);
 /* Sets the name in the User-Agent header of each request: "raftkv-node/0.1.0 (NAME)". Nodes

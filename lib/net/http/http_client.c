@@ -97,7 +97,6 @@ static void set_constants(struct http_pending *call)
     CURL *e = call->request.easy;
     struct http_client *c = call->client;
     curl_easy_setopt(e, CURLOPT_MAXAGE_CONN, (long)LIMIT_HTTP_CLIENT_IDLE_S);
-    curl_easy_setopt(e, CURLOPT_CONNECTTIMEOUT_MS, (long)c->options.connect_timeout_ms);
     curl_setup_lane(e, c->options.lane);
     curl_sockets_use(c->sockets, e);
 }
@@ -177,6 +176,8 @@ static void call_recycle(struct http_pending *call)
 void call_add_handle(struct http_pending *call)
 {
     struct http_client *c = call->client;
+    curl_easy_setopt(call->request.easy, CURLOPT_CONNECTTIMEOUT_MS,
+                     (long)c->options.connect_timeout_ms);
     CURLMcode code = curl_multi_add_handle(c->multi, call->request.easy);
     ASSERT(code == CURLM_OK);
     c->kick = true;
@@ -451,6 +452,11 @@ void http_client_free(struct http_client *c)
     loop_timer_free(c->timer);
     mem_free(c->user_agent);
     mem_free(c);
+}
+
+void http_client_connect_timeout(struct http_client *c, unsigned timeout_ms)
+{
+    c->options.connect_timeout_ms = timeout_ms;
 }
 
 void http_client_user_agent(struct http_client *c, const char *text)

@@ -90,6 +90,8 @@ typedef struct http_fate http_fate_of(void *argument, const char *url);
 int http_client_new(struct loop *l, const struct http_client_options *options,
                     struct http_client **out, struct err *err);
 void http_client_free(struct http_client *c);
+/* Changes the time that later calls have to connect, which includes the TLS handshake. */
+void http_client_connect_timeout(struct http_client *c, unsigned timeout_ms);
 /* Sets the User-Agent header of all later calls; `text` is copied. By default none is sent. */
 void http_client_user_agent(struct http_client *c, const char *text);
 /* Starts a call. The returned pointer is valid until the callback. */
