@@ -31,11 +31,16 @@ bool flow_window_is_open(const struct flow_window *w, struct flow_rules rules, u
     return w->in_flight < (drains ? size / DRAINED_SHARE : size);
 }
 
-/* The time may be mostly that of a sync, so it is not extrapolated to more bytes. */
+/* The latest time may be mostly that of a sync, so it is extrapolated only as far as one flight lets the window grow. That flight may
+ * also have overtaken those ahead of it, but a full window is meant to take two round trips. */
 uint64_t flow_window_expected_us(const struct flow_window *w, uint64_t bytes)
 {
     const struct flow_sample *s = &w->latest;
-    return s->bytes == 0 ? 0 : s->took_us * MIN(w->in_flight + bytes, s->bytes) / s->bytes;
+    const uint64_t total = w->in_flight + bytes;
+    if (s->bytes == 0)
+        return 0;
+    return MAX(s->took_us * MIN(total, GROWTH_MAX * s->bytes) / s->bytes,
+               2 * w->round_trip_us * MIN(total, w->bytes) / w->bytes);
 }
 
 struct flow_flight flow_window_begin(struct flow_window *w, struct flow_rules rules, uint64_t bytes,
@@ -60,8 +65,8 @@ struct flow_flight flow_window_begin(struct flow_window *w, struct flow_rules ru
 static void note_round_trip(struct flow_window *w, struct flow_rules rules,
                             const struct flow_flight *f, uint64_t took_us)
 {
-    const uint64_t under_way = w->delivered - f->delivered + w->in_flight;
-    if (under_way <= rules.min_bytes * 3 / 2 && f->began_us >= w->small_ended_us) {
+    if (MAX(MAX(f->ahead, w->in_flight), f->bytes) <= rules.min_bytes &&
+        f->began_us >= w->small_ended_us) {
         w->round_trip_us = w->small_took_us > 0 ? MIN(w->small_took_us, took_us) : took_us;
         w->small_took_us = took_us;
         w->small_ended_us = f->began_us + took_us;

@@ -172,6 +172,25 @@ static void failure_delivers_nothing(void)
     CHECK_EQ(flow_window_size(&w, rules, 3 * SECOND), rules.min_bytes);
 }
 
+/* Flights on several connections share the link, so even the first of a batch ends only with the last. */
+static void own_queue_is_no_round_trip(void)
+{
+    const struct flow_rules narrow = {FLOW_WINDOW_MIN_BYTES, 32 << 10, 250 * MS, 0};
+    const uint64_t rate = 15000, bytes = 2500;
+    struct flow_window w = {0};
+    uint64_t now_us = SECOND, count = 0;
+    for (int batch = 0; batch < 30; batch++) {
+        for (count = 0; flow_window_is_open(&w, narrow, now_us); count++)
+            m.flights[count] = flow_window_begin(&w, narrow, bytes, now_us);
+        now_us += count * bytes * SECOND / rate;
+        for (uint64_t i = 0; i < count; i++)
+            flow_window_end(&w, narrow, &m.flights[i], true, now_us);
+        CHECK(batch == 0 || count * bytes <= 2 * rate);
+    }
+    CHECK_EQ(flow_window_expected_us(&w, count * bytes), count * bytes * SECOND / rate);
+    CHECK(flow_window_expected_us(&w, bytes) <= 2 * bytes * SECOND / rate);
+}
+
 static const struct test_case cases[] = {
     {"the window fills a link without building a queue", fills_the_link_without_a_queue},
     {"it follows changes of the rate and the round trip", follows_changes},
@@ -180,6 +199,7 @@ static const struct test_case cases[] = {
     {"a large window must be earned again after some seconds", large_window_is_earned_again},
     {"flights that end together do not feign a fast link", flights_that_end_together},
     {"one quick flight does not open the window wide", one_quick_flight_proves_little},
+    {"the window does not take its own queue for the round trip", own_queue_is_no_round_trip},
     {"a failed flight delivers nothing", failure_delivers_nothing},
 };
 CASES_MAIN(cases)

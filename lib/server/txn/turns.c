@@ -14,7 +14,8 @@
 
 enum {
     SMALL_BYTES = 2 << 10,
-    WRITE_COST = 256, /* a write costs about as much as so many more bytes */
+    SMALL_US_A_BYTE = 500, /* at this rate, small writes enter even a log whose window is full */
+    WRITE_COST = 256,      /* a write costs about as much as so many more bytes */
     /* The scan window is the number of scans that may be pending. It grows while they are applied within
      * APPLY_US and others wait, and shrinks otherwise. */
     SCAN_WINDOW_MIN = 16,
@@ -22,7 +23,7 @@ enum {
     APPLY_US = 25000,
     POLL_US = 5000,
     RELEASE_US = 5000, /* the time that released writes may take in one loop iteration */
-    FORWARD_FIRST_BYTES = 4 * FLOW_WINDOW_MIN_BYTES,
+    FORWARD_FIRST_BYTES = 2 * FLOW_WINDOW_MIN_BYTES,
     FORWARD_DELAY_US = 500000, /* longer than the leader's, so that its log stays full */
     /* A forwarded write occupies one of its member's few connections, and this node does not learn when its
      * client leaves. Only this many of the kind TURN_LARGE may therefore wait. */
@@ -52,6 +53,7 @@ struct turns {
     bool stopped, measuring;
     struct turns_stats stats;
     uint64_t arrivals;
+    uint64_t small_share_us; /* when the next small write may enter a full log */
     unsigned forwarded;
     struct flow_window
         forwards[CLASS_PLAIN + 1]; /* the writes that are on their way to the leader */
@@ -138,14 +140,22 @@ static unsigned open_classes(struct turns *t, bool overdue, uint64_t now_us)
     if (raft_state(replica_raft(replica)) != RAFT_LEADER)
         return open_on_follower(t, now_us);
     const struct replica_admission admission = replica_admission(replica, now_us);
-    if (admission.window_full || (admission.paused && !overdue))
+    if (admission.paused && !overdue)
         return 0;
+    if (admission.window_full)
+        return now_us >= t->small_share_us ? 1U << CLASS_SMALL : 0;
     unsigned open = 1U << CLASS_SMALL | 1U << CLASS_PLAIN;
     if (takes_scan(t, replica))
         open |= 1U << CLASS_SCAN;
     if (!t->measuring && replica_admits_large(replica, now_us))
         open |= 1U << CLASS_LARGE;
     return open;
+}
+
+static void charge_small_share(struct turns *t, unsigned class, uint64_t cost, uint64_t now_us)
+{
+    if (class == CLASS_SMALL)
+        t->small_share_us = now_us + cost * SMALL_US_A_BYTE;
 }
 
 /* ---- leaving the queue ---- */
@@ -201,6 +211,7 @@ static bool has_time_left(const struct turns *t, const struct waiter *w, uint64_
 static void grant(struct turns *t, struct waiter *w, uint64_t now_us)
 {
     const bool in_time = has_time_left(t, w, now_us);
+    charge_small_share(t, (unsigned)w->item.path[FAIR_CLASS], w->item.cost, now_us);
     struct turn turn = dismiss(t, w);
     turn.granted = true;
     if (turn.call->responder->gone(turn.call))
@@ -216,7 +227,8 @@ static void end_overdue(struct turns *t, uint64_t now_us)
     for (struct waiter *w; (w = RB_MIN(waiters, &t->by_time)) != NULL && w->last_us <= now_us;) {
         const unsigned open = open_classes(t, true, now_us), own = 1U << w->item.path[FAIR_CLASS];
         fair_queue_remove(&w->item);
-        const char *why = open != 0 && w->turn.kind != TURN_NONE ? TRIAL_BUSY : LOG_BUSY;
+        const char *why =
+            open & 1U << CLASS_PLAIN && w->turn.kind != TURN_NONE ? TRIAL_BUSY : LOG_BUSY;
         if (open & own)
             grant(t, w, now_us);
         else
@@ -328,8 +340,10 @@ bool turns_hold(struct turns *t, const struct turn *turn, uint64_t bytes)
     if (turn->granted || t->stopped)
         return false;
     const unsigned open = open_classes(t, false, now_us);
-    if (open & own && (t->stats.writes == 0 || !(open & fair_queue_classes(t->queue))))
+    if (open & own && (t->stats.writes == 0 || !(open & fair_queue_classes(t->queue)))) {
+        charge_small_share(t, class_of(turn->kind, bytes), bytes + WRITE_COST, now_us);
         return false;
+    }
     enqueue(t, turn, bytes, now_us);
     return true;
 }
