@@ -4,10 +4,13 @@
  * results, and the replica acts on them: peers.c neither sends nor accepts entries for a log
  * that hangs, and space.c transfers leadership away from a member whose flush hangs.
  */
+#include <sys/param.h>
+
 #include "lib/replica/replica_internal.h"
 
 enum {
     REPLICA_COMMIT_TIMEOUTS = 2, /* election timeouts without a commit while entries wait */
+    REPLICA_ROLL_SYNCS = 16,     /* a write that rolls the log takes fewer */
 };
 
 /* ---- this member ---- */
@@ -30,11 +33,15 @@ void replica_note_write(struct replica *replica, uint64_t now_us)
     }
 }
 
-/* A slow disk is given more time, or it would appear to fail and recover with every write. */
+/* A slow disk is given more time, or it would appear to fail and recover with every write, or with every roll of the log. */
 uint64_t replica_write_limit_us(const struct replica *replica)
 {
-    return (replica->disk_state != DISK_QUICK ? REPLICA_SLOW_TIMEOUTS : 1) *
-           replica->options.raft.election_timeout_us;
+    const uint64_t timeout_us = replica->options.raft.election_timeout_us;
+    const uint64_t most_us = REPLICA_SLOW_TIMEOUTS * timeout_us;
+    if (replica->disk_state != DISK_QUICK)
+        return most_us;
+    const uint64_t *syncs_us = replica->hand_over.syncs_us;
+    return MIN(MAX(timeout_us, REPLICA_ROLL_SYNCS * MIN(syncs_us[0], syncs_us[1])), most_us);
 }
 
 bool replica_log_hangs(const struct replica *replica, uint64_t now_us)
