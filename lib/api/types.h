@@ -306,8 +306,6 @@ struct api_site {
     char partner[HEX128_BYTES]; /* the id of the other cluster of its mirror, or "" */
     raft_index (*applied)(const struct api_site *site);
     uint64_t bytes_in, bytes_out;
-    /* The bytes of replies that may take a narrow link for a while, and of those among them that went to another cluster or an archiver. */
-    uint64_t large_bytes, page_bytes;
 };
 
 #endif

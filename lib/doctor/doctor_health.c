@@ -214,7 +214,7 @@ static const char *advice_for(int cause)
                "that raftkv-ctl member list shows for the other";
     case CAUSE_LINK_SLOW:
         return "repair that link, or restart the members one at a time with a longer "
-               "--election-timeout";
+               "--election-timeout, the leader last, and wait for raftkv-ctl health after each";
     case CAUSE_LINK_DROPS_LARGE:
         return "check the MTU of the interfaces and tunnels between them, and whether a firewall "
                "drops ICMP";

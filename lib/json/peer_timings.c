@@ -15,6 +15,9 @@ void peer_timings_write(struct digest cluster, const struct timing_row *row,
         out, PEER_TIMINGS_BYTES, "%s %016" PRIx64 " %" PRIu64 " %" PRIu64 " %" PRIu64 " %d",
         hex128(cluster, name), row->id, MIN(row->sync_us, PEER_TIMING_MAX),
         MIN(row->pause_us, PEER_TIMING_MAX), MIN(row->lag_us, PEER_TIMING_MAX), row->rests);
+    len += snprintf(out + len, (size_t)(PEER_TIMINGS_BYTES - len),
+                    " %" PRIu64 " %" PRIu64 " %" PRIu64, MIN(row->send_rate, PEER_TIMING_MAX),
+                    MIN(row->append_us, PEER_TIMING_MAX), MIN(row->tested_rate, PEER_TIMING_MAX));
     for (uint32_t i = 0; i < row->link_count; i++) {
         const struct timing_link *link = &row->links[i];
         len +=
@@ -53,7 +56,10 @@ bool peer_timings_read(const char *text, struct digest cluster, struct timing_ro
     text += HEX128_BYTES - 1;
     if (!read_id(&text, &out->id) || !read_number(&text, PEER_TIMING_MAX, &out->sync_us) ||
         !read_number(&text, PEER_TIMING_MAX, &out->pause_us) ||
-        !read_number(&text, PEER_TIMING_MAX, &out->lag_us) || !read_number(&text, 1, &number))
+        !read_number(&text, PEER_TIMING_MAX, &out->lag_us) || !read_number(&text, 1, &number) ||
+        !read_number(&text, PEER_TIMING_MAX, &out->send_rate) ||
+        !read_number(&text, PEER_TIMING_MAX, &out->append_us) ||
+        !read_number(&text, PEER_TIMING_MAX, &out->tested_rate))
         return false;
     out->rests = number;
     if (out->lag_us == PEER_TIMING_MAX)

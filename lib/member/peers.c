@@ -327,6 +327,13 @@ static void serve_repair(void *member, struct http_request *r, struct slice none
     snapshots_serve_repair(member, r);
 }
 
+static void serve_rate_test(void *member, struct http_request *r, struct slice none)
+{
+    (void)member;
+    (void)none;
+    http_reply(r, &(struct http_reply){.status = 200});
+}
+
 static void message_arriving(void *member, uint64_t began_us)
 {
     const uint64_t now_us = clock_now_us();
@@ -349,6 +356,7 @@ void member_routes(struct member *me, struct http_routes *out)
         {HTTP_POST, "/raft/snapshot", BODY_CHUNK, API_WRITES | API_BEFORE_CLUSTER, serve_snapshot,
          ROUTE_MEMBER},
         {HTTP_POST, "/raft/repair", BODY_NONE, API_WRITES, serve_repair, ROUTE_MEMBER},
+        {HTTP_POST, "/raft/rate-test", BODY_CHUNK, 0, serve_rate_test, ROUTE_MEMBER},
     };
     *out = (struct http_routes){.table = routes,
                                 .count = sizeof(routes) / sizeof(routes[0]),

@@ -14,6 +14,7 @@
 #include "lib/base/prng.h"
 #include "lib/json/peer_timings.h"
 #include "lib/member/member_internal.h"
+#include "lib/policy/rate_test.h"
 #include "lib/policy/timing_meter.h"
 #include "lib/replica/contact.h"
 #include "lib/replica/hand_over.h"
@@ -25,23 +26,17 @@ enum {
     LARGE_PROBE_BYTES = 1500,
     ROW_LIFE_US = 15000000,
     PROBE_GAP_US = 1000, /* the shortest, whatever hastens them */
-    BACKLOG_MIN_US = 5000000,
-    BACKLOG_MAX_US = 60000000,
-    BACKLOG_US_A_BYTE = 50,
 };
 
 struct probed_peer {
-    raft_id id; /* 0: the slot is free, unless a probe is in flight */
+    raft_id id; /* 0: the slot is free, unless a probe or a piece is in flight */
     struct timings *timings;
     struct link_meter meter;
-    bool in_flight, hastened, crowded;
+    bool in_flight, hastened;
     uint64_t sent_us, heard_us;
-    struct timing_row row; /* its id is 0 if there is none */
-};
-
-/* Bytes that this node has given to the kernel, and until when they may be crossing the slowest link. */
-struct backlog {
-    uint64_t bytes, until_us;
+    struct rate_test test;
+    uint64_t piece_bytes, piece_sent_us; /* the former is 0 unless a piece is in flight */
+    struct timing_row row;               /* its id is 0 if there is none */
 };
 
 struct timings {
@@ -49,8 +44,8 @@ struct timings {
     struct loop_timer *timer;
     struct prng chance;
     uint64_t sample_due_us;
-    struct backlog replies, pages;
-    struct median_meter syncs, pauses;
+    struct rate_meter sent;
+    struct median_meter syncs, pauses, appends;
     struct peak_meter pause_medians;
     struct timing_row own;
     struct timing_table table;
@@ -66,21 +61,31 @@ static bool is_active(const struct member *me)
            !member_paused(me);
 }
 
+static const struct raft *raft_of(const struct timings *t)
+{
+    return replica_raft(t->member->replica);
+}
+
+static bool votes(const struct timings *t, raft_id id)
+{
+    return raft_configuration_is_voter(raft_configuration_latest(raft_of(t)), id);
+}
+
 static struct probed_peer *find_peer(struct timings *t, raft_id id)
 {
     EACH_PEER(p, t)
-    if (p->id == id && (id != 0 || !p->in_flight))
-        return p;
+        if (p->id == id && (id != 0 || (!p->in_flight && p->piece_bytes == 0)))
+            return p;
     return NULL;
 }
 
 static void follow_members(struct timings *t)
 {
     const struct member *me = t->member;
-    const struct raft_configuration *c = raft_configuration_latest(replica_raft(me->replica));
+    const struct raft_configuration *c = raft_configuration_latest(raft_of(t));
     EACH_PEER(p, t)
-    if (p->id != 0 && !raft_configuration_find(c, p->id))
-        p->id = 0;
+        if (p->id != 0 && !raft_configuration_find(c, p->id))
+            p->id = 0;
     for (uint32_t i = 0; i < c->count && raft_configuration_find(c, me->id); i++) {
         const raft_id id = c->members[i].id;
         struct probed_peer *p = id != me->id && !find_peer(t, id) ? find_peer(t, 0) : NULL;
@@ -99,11 +104,39 @@ static bool has_slowed(const struct timing_link *before, const struct timing_lin
 
 static bool is_news(const struct timing_row *before, const struct timing_row *after)
 {
-    bool differs = (before->lag_us > TIMING_KEEPS_UP_US) != (after->lag_us > TIMING_KEEPS_UP_US);
+    bool differs = (before->lag_us > TIMING_KEEPS_UP_US) != (after->lag_us > TIMING_KEEPS_UP_US) ||
+                   before->tested_rate != after->tested_rate;
     for (uint32_t i = 0; i < MIN(before->link_count, after->link_count); i++)
         differs |= before->links[i].state != after->links[i].state ||
                    has_slowed(&before->links[i], &after->links[i]);
     return differs;
+}
+
+/* Returns the highest rate that has been tested with so many voters that they form a majority with this one. */
+static uint64_t tested_rate(struct timings *t, uint64_t now_us)
+{
+    uint64_t highest = 0;
+    EACH_PEER(p, t) {
+        const uint64_t rate = p->id != 0 ? rate_test_passed(&p->test, now_us) : 0;
+        unsigned voters = 1, carrying = 1;
+        if (rate <= highest)
+            continue;
+        EACH_PEER(other, t)
+            if (other->id != 0 && votes(t, other->id)) {
+                voters++;
+                carrying += rate_test_passed(&other->test, now_us) >= rate;
+            }
+        highest = carrying > voters / 2 ? rate : highest;
+    }
+    return highest;
+}
+
+/* A member of 0.4.0 sends no row, but says in its hellos whether it can reach this leader. */
+static enum link_state state_of(struct timings *t, const struct probed_peer *p)
+{
+    const bool misses = p->row.id == 0 && raft_state(raft_of(t)) == RAFT_LEADER &&
+                        discovery_is_missed_by(&t->member->discovery, p->id);
+    return misses ? LINK_DOWN : p->meter.state;
 }
 
 /* The others learn at once of anything that changes the fault tolerance, and of a link that has become slow, because such a
@@ -114,21 +147,24 @@ static void update_table(struct timings *t, uint64_t now_us)
     const struct timing_row before = t->own;
     t->own.lag_us = replica_lag_us(replica, now_us);
     t->own.rests = replica_rests(replica, now_us);
+    t->own.tested_rate = tested_rate(t, now_us);
     t->own.link_count = 0;
     t->table.count = 1;
-    EACH_PEER(p, t)
-    {
+    EACH_PEER(p, t) {
         if (p->id == 0 || t->own.link_count == RAFT_MEMBERS_MAX - 1)
             continue;
         t->own.links[t->own.link_count++] =
-            (struct timing_link){p->id, p->meter.state, link_meter_round_trip_us(&p->meter)};
+            (struct timing_link){p->id, state_of(t, p), link_meter_round_trip_us(&p->meter)};
         if (p->row.id != 0 && now_us < p->heard_us + ROW_LIFE_US)
             t->table.rows[t->table.count++] = p->row;
     }
     t->table.rows[0] = t->own;
-    if (is_news(&before, &t->own))
+    const bool was_suspect = t->table.suspect.id == t->own.id;
+    t->table.suspect = timing_suspect_of(&t->table, raft_configuration_latest(raft_of(t)),
+                                         raft_leader(raft_of(t)));
+    if (is_news(&before, &t->own) || (!was_suspect && t->table.suspect.id == t->own.id))
         EACH_PEER(p, t)
-    p->hastened = true;
+            p->hastened = true;
 }
 
 /* ---- probing ---- */
@@ -144,50 +180,15 @@ static void schedule(struct timings *t)
 {
     uint64_t due_us = t->sample_due_us;
     EACH_PEER(p, t)
-    due_us = MIN(due_us, probe_due_us(p));
+        due_us = MIN(due_us, probe_due_us(p));
     loop_timer_at(t->timer, due_us);
 }
 
-static void note_backlog(struct backlog *b, uint64_t bytes, uint64_t now_us)
-{
-    const uint64_t takes_us = BACKLOG_MIN_US + (bytes - b->bytes) * BACKLOG_US_A_BYTE;
-    if (bytes != b->bytes)
-        b->until_us = MAX(b->until_us, now_us + MIN(takes_us, BACKLOG_MAX_US));
-    b->bytes = bytes;
-}
-
-static void note_large_replies(struct timings *t, uint64_t now_us)
-{
-    note_backlog(&t->replies, t->member->site.large_bytes, now_us);
-    note_backlog(&t->pages, t->member->site.page_bytes, now_us);
-}
-
-/* Returns whether data that would follow the leadership may fill this member's links. */
-static bool is_crowded(struct timings *t, uint64_t now_us)
-{
-    note_large_replies(t, now_us);
-    return now_us < t->pages.until_us || replica_fills_links(t->member->replica, now_us);
-}
-
-/* Returns the part of a probe's time that is not spent behind this leader's replies to its clients. */
-static uint64_t time_on_link_us(struct timings *t, const struct probed_peer *p, uint64_t now_us)
-{
-    const struct member *me = t->member;
-    const uint64_t took_us = now_us - p->sent_us;
-    note_large_replies(t, now_us);
-    if (now_us >= t->replies.until_us || raft_state(replica_raft(me->replica)) != RAFT_LEADER)
-        return took_us;
-    return MIN(took_us, peer_transport_quickest_us(me->transport, p->id));
-}
-
-/* A probe whose result was put down to other data is repeated as soon as that has gone. */
+/* A probe that was lost behind other data is repeated as soon as that has gone. */
 static bool excuse_has_ended(struct timings *t, const struct probed_peer *p, uint64_t now_us)
 {
-    if (p->id == 0 || p->in_flight || p->meter.excuse == EXCUSE_NONE)
-        return false;
-    return p->meter.excuse == EXCUSE_CROWDED
-               ? !is_crowded(t, now_us)
-               : !replica_link_is_full(t->member->replica, p->id, now_us);
+    return p->id != 0 && !p->in_flight && p->meter.excused &&
+           !replica_link_is_full(t->member->replica, p->id, now_us);
 }
 
 /* Returns false if another node has answered in the peer's place. */
@@ -214,8 +215,7 @@ static void probe_ended(void *peer, const struct http_result *result)
         return;
     struct probe_result r = {.outcome = PROBE_REFUSED,
                              .took_us = now_us - p->sent_us,
-                             .on_link_us = time_on_link_us(t, p, now_us),
-                             .crowded = p->crowded || is_crowded(t, now_us),
+                             .leads = raft_state(raft_of(t)) == RAFT_LEADER,
                              .full = replica_link_is_full(t->member->replica, p->id, now_us)};
     if (result->code == 0 && take_row(p, result, now_us))
         r.outcome = PROBE_ANSWERED;
@@ -239,7 +239,6 @@ static void probe(struct timings *t, struct probed_peer *p, uint64_t now_us)
     }
     p->sent_us = now_us;
     p->hastened = false;
-    p->crowded = is_crowded(t, now_us);
     p->meter.due_us = t->sample_due_us; /* in case it has no address yet */
     p->in_flight =
         peer_transport_probe(t->member->transport, p->id,
@@ -271,7 +270,47 @@ bool timings_answer(struct timings *t, struct http_request *r)
     return true;
 }
 
+/* ---- rate tests ---- */
+
+static void test_rate(struct timings *t, struct probed_peer *p, uint64_t now_us);
+
+static void piece_ended(void *peer, const struct http_result *result)
+{
+    struct probed_peer *p = peer;
+    const uint64_t now_us = clock_now_us(), took_us = now_us - p->piece_sent_us;
+    const uint64_t beyond_us = took_us - MIN(link_meter_shortest_us(&p->meter), took_us);
+    rate_test_note(&p->test, p->piece_bytes, result->status == 200 ? beyond_us : UINT64_MAX,
+                   now_us);
+    p->piece_bytes = 0;
+    if (p->id != 0 && is_active(p->timings->member))
+        test_rate(p->timings, p, now_us);
+}
+
+static void test_rate(struct timings *t, struct probed_peer *p, uint64_t now_us)
+{
+    const struct timing_row *suspect = timing_row_of(&t->table, t->table.suspect.id);
+    const bool is_wanted = suspect && suspect->id != t->own.id && suspect->id != p->id &&
+                           p->row.id != 0 && p->meter.state == LINK_WORKS && votes(t, p->id) &&
+                           votes(t, t->own.id);
+    const uint64_t bytes =
+        rate_test_next(&p->test, is_wanted ? MAX(suspect->send_rate, 1) : 0, now_us);
+    p->piece_sent_us = now_us;
+    if (bytes > 0 && peer_transport_test_rate(t->member->transport, p->id, bytes, piece_ended, p))
+        p->piece_bytes = bytes;
+}
+
 /* ---- periodic work ---- */
+
+static uint64_t shortest_append_us(struct timings *t)
+{
+    uint64_t shortest_us = UINT64_MAX;
+    EACH_PEER(p, t)
+        if (p->id != 0 && votes(t, p->id) && p->meter.state == LINK_WORKS) {
+            const uint64_t append_us = peer_transport_take_append_us(t->member->transport, p->id);
+            shortest_us = MIN(shortest_us, append_us);
+        }
+    return shortest_us == UINT64_MAX ? 0 : shortest_us;
+}
 
 static void take_samples(struct timings *t, uint64_t now_us)
 {
@@ -281,7 +320,10 @@ static void take_samples(struct timings *t, uint64_t now_us)
     t->own.pause_us = peak_meter_add(&t->pause_medians,
                                      median_meter_add(&t->pauses, now_us - t->sample_due_us + 1));
     replica_entries_moved(me->replica, peer_transport_moved_us(me->transport));
-    note_large_replies(t, now_us);
+    const uint64_t sent = me->site.bytes_out + peer_transport_bytes_sent(me->transport) +
+                          http_client_traffic(me->client).sent;
+    t->own.send_rate = rate_meter_add(&t->sent, sent, now_us);
+    t->own.append_us = median_meter_add(&t->appends, shortest_append_us(t));
 }
 
 static void work_due(void *timings)
@@ -299,11 +341,12 @@ static void work_due(void *timings)
     }
     follow_members(t);
     update_table(t, now_us);
-    EACH_PEER(p, t)
-    {
+    EACH_PEER(p, t) {
         p->hastened |= excuse_has_ended(t, p, now_us);
         if (now_us >= probe_due_us(p))
             probe(t, p, now_us);
+        if (p->id != 0 && p->piece_bytes == 0)
+            test_rate(t, p, now_us);
     }
     schedule(t);
 }
@@ -330,7 +373,7 @@ void timings_start(struct timings *t)
 {
     const struct member *me = t->member;
     t->own = (struct timing_row){.id = me->id, .lag_us = TIMING_NEVER};
-    t->table = (struct timing_table){1, {t->own}};
+    t->table = (struct timing_table){.count = 1, .rows = {t->own}};
     t->sample_due_us = clock_now_us();
     prng_seed(&t->chance, me->id);
     replica_set_timings(me->replica, &t->table);

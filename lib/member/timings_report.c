@@ -197,7 +197,7 @@ static struct api_link_timings link_for_api(const struct member *me, raft_id fro
 {
     static const char *const states[LINK_STATES] = {
         [LINK_WORKS] = "ok", [LINK_DROPS_LARGE] = "drops_large", [LINK_DOWN] = "down"};
-    const struct timing_link link = timing_link_of(replica_timings(me->replica), from, to);
+    const struct timing_link link = timing_link_measured(replica_timings(me->replica), from, to);
     const bool works = link.state == LINK_WORKS;
     return (struct api_link_timings){
         .ends = {member_name_of(me, from), member_name_of(me, to)},

@@ -35,7 +35,8 @@ enum {
         500000, /* the small ones of an append pass even a link that drops the rest */
 };
 
-static const char message_path[] = "/raft/message", hello_path[] = "/raft/hello";
+static const char message_path[] = "/raft/message", hello_path[] = "/raft/hello",
+                  rate_test_path[] = "/raft/rate-test";
 
 struct peer {
     raft_id id; /* 0: the peer is forgotten, and is kept only for its messages in flight */
@@ -44,6 +45,7 @@ struct peer {
     LIST_HEAD(, sending) sendings; /* the appends in flight, newest first */
     uint64_t stamp;                /* orders the peers by when their address was last set */
     uint64_t failures;
+    uint64_t append_us;    /* see peer_transport_take_append_us */
     uint64_t heartbeat_us; /* when the last one was due to be sent, and its term */
     raft_term heartbeat_term;
     struct heartbeat_pace pace;
@@ -192,6 +194,7 @@ static void examine_appends(struct peer_transport *t, struct peer *p)
     if (!oldest)
         return;
     const uint64_t age_us = loop_now_us(t->loop) - oldest->began_us;
+    p->append_us = MAX(p->append_us, age_us);
     prolong_appends(p, until_us);
     peer_transport_note_transfer(t, p->id, oldest->asked.flight.bytes, age_us);
     if (t->events.delivering)
@@ -456,25 +459,36 @@ void peer_transport_send(struct peer_transport *t, const struct peer_message *m)
     s->call = http_client_call(is_large ? t->large_appends : t->messages, &call, on_done, s);
 }
 
-bool peer_transport_probe(struct peer_transport *t, raft_id peer, struct http_header header,
-                          http_done *done, void *argument)
+static bool call_peer(struct peer_transport *t, raft_id peer, const char *path,
+                      struct http_call call, http_done *done, void *argument)
 {
     const struct peer *p = find_peer(t, peer);
-    char url[LIMIT_URL_BYTES + sizeof(hello_path)];
+    char url[LIMIT_URL_BYTES + sizeof(rate_test_path)];
     if (!p)
         return false;
     snprintf(url, sizeof(url), "%.*s%s", (int)(strlen(p->url) - strlen(message_path)), p->url,
-             hello_path);
-    const struct http_call call = {.method = HTTP_GET,
-                                   .url = url,
-                                   .headers = &header,
-                                   .header_count = 1,
-                                   .timeout_ms =
-                                       t->timeout_ms + (uint32_t)(p->pace.delay_us / 1000),
-                                   .reply_max = LIMIT_PEER_HELLO_BYTES,
-                                   .idempotent = true};
-    http_client_call(t->messages, &call, done, argument);
+             path);
+    call.url = url;
+    call.timeout_ms = t->timeout_ms + (uint32_t)(p->pace.delay_us / 1000);
+    call.reply_max = LIMIT_PEER_HELLO_BYTES;
+    call.idempotent = call.body_take = true;
+    call.body = call.body_len > 0 ? mem_zalloc(call.body_len) : NULL;
+    http_client_call(call.body_len > 0 ? t->large_appends : t->messages, &call, done, argument);
     return true;
+}
+
+bool peer_transport_probe(struct peer_transport *t, raft_id peer, struct http_header header,
+                          http_done *done, void *argument)
+{
+    const struct http_call call = {.method = HTTP_GET, .headers = &header, .header_count = 1};
+    return call_peer(t, peer, hello_path, call, done, argument);
+}
+
+bool peer_transport_test_rate(struct peer_transport *t, raft_id peer, size_t bytes, http_done *done,
+                              void *argument)
+{
+    const struct http_call call = {.method = HTTP_POST, .body_len = bytes};
+    return call_peer(t, peer, rate_test_path, call, done, argument);
 }
 
 /* ---- life cycle ---- */
@@ -624,10 +638,13 @@ enum http_trouble peer_transport_trouble(struct peer_transport *t, raft_id peer)
     return p ? p->trouble : HTTP_NO_TROUBLE;
 }
 
-uint64_t peer_transport_quickest_us(struct peer_transport *t, raft_id peer)
+uint64_t peer_transport_take_append_us(struct peer_transport *t, raft_id peer)
 {
-    const struct peer *p = find_peer(t, peer);
-    return p ? MIN(p->pace.quickest_us[0], p->pace.quickest_us[1]) : 0;
+    struct peer *p = find_peer(t, peer);
+    const uint64_t append_us = p ? p->append_us : 0;
+    if (p)
+        p->append_us = 0;
+    return append_us;
 }
 
 uint64_t peer_transport_moved_us(const struct peer_transport *t)

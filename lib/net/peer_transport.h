@@ -73,8 +73,11 @@ void peer_transport_look_up(struct peer_transport *t);
  * address. Only one may be in flight to each peer. */
 bool peer_transport_probe(struct peer_transport *t, raft_id peer, struct http_header header,
                           http_done *done, void *argument);
-/* Returns the shortest time of a recent heartbeat to the peer, or 0. */
-uint64_t peer_transport_quickest_us(struct peer_transport *t, raft_id peer);
+/* The same for a piece of a rate test, which takes a connection for large appends. */
+bool peer_transport_test_rate(struct peer_transport *t, raft_id peer, size_t bytes, http_done *done,
+                              void *argument);
+/* Returns the longest time for which a large append has been seen crossing the link, since the last call. */
+uint64_t peer_transport_take_append_us(struct peer_transport *t, raft_id peer);
 /* Returns when bytes of an entry or a snapshot were last seen to reach a peer, or 0. */
 uint64_t peer_transport_moved_us(const struct peer_transport *t);
 /* Sets the value of the RaftKV-Troubles header of later heartbeats, or "" for none. It is

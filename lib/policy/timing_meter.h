@@ -10,7 +10,7 @@
 
 #include "lib/replica/timing_table.h"
 
-enum { MEDIAN_SAMPLES = 7, PEAK_SAMPLES = 6, LINK_SAMPLES = 3 };
+enum { MEDIAN_SAMPLES = 7, PEAK_SAMPLES = 9, LINK_SAMPLES = 12 };
 
 /* All meters begin as zeros. */
 struct median_meter {
@@ -29,14 +29,20 @@ struct peak_meter {
 /* Adds a sample, and returns the highest of the latest ones. */
 uint64_t peak_meter_add(struct peak_meter *m, uint64_t sample);
 
-/* Why the last probe has not counted against its link; see struct probe_result. */
-enum probe_excuse { EXCUSE_NONE, EXCUSE_CROWDED, EXCUSE_FULL };
+struct rate_meter {
+    uint64_t bytes, at_us;
+    uint64_t average, rate;
+};
+
+/* Takes a running count of bytes, and returns a rate that rises within seconds. It falls more slowly, because bytes that were
+ * counted may still wait in the kernel. */
+uint64_t rate_meter_add(struct rate_meter *m, uint64_t bytes, uint64_t now_us);
 
 struct link_meter {
     enum link_state state;
     bool probes_small; /* the next probe */
     uint64_t due_us;
-    enum probe_excuse excuse;
+    bool excused; /* the last probe has not counted, because the link was full */
     unsigned large_failures;
     uint64_t samples_us[LINK_SAMPLES];
     unsigned next;
@@ -47,13 +53,14 @@ enum probe_outcome { PROBE_ANSWERED, PROBE_REFUSED, PROBE_SILENT };
 struct probe_result {
     enum probe_outcome outcome;
     uint64_t took_us;
-    uint64_t on_link_us; /* the same, unless it is known to have waited behind other data */
-    bool crowded;        /* this member's own data may have delayed it */
+    bool leads; /* this member's own data may then have delayed it */
     bool full; /* data is known to cross the link, so the probe may even have timed out behind it */
 };
 
 void link_meter_note(struct link_meter *m, const struct probe_result *r, uint64_t now_us);
-/* Returns the shortest of the latest round trips, or 0 if there are too few since the link was last down. */
+/* Returns the third longest of the latest round trips, which ignores a pause but shows frequent losses. It is 0 if there are too
+ * few since the link was last down. */
 uint64_t link_meter_round_trip_us(const struct link_meter *m);
+uint64_t link_meter_shortest_us(const struct link_meter *m); /* 0 if there is none */
 
 #endif

@@ -12,7 +12,7 @@
 #include "lib/replica/replica_internal.h"
 
 #define REST_US UINT64_C(600000000)
-enum { REST_DOUBLINGS_MAX = 7, FILLED_MEMORY_US = 2000000, SHARED_SYNC_PART = 8 };
+enum { REST_DOUBLINGS_MAX = 7, SHARED_SYNC_PART = 8 };
 
 /* ---- the timings ---- */
 
@@ -53,18 +53,6 @@ uint64_t replica_sync_us(const struct replica *replica, uint64_t now_us)
 bool replica_rests(const struct replica *replica, uint64_t now_us)
 {
     return now_us < replica->hand_over.rests_until_us;
-}
-
-bool replica_fills_links(const struct replica *replica, uint64_t now_us)
-{
-    for (uint32_t i = 0; i < replica->peer_count; i++) {
-        const struct replica_peer *p = &replica->peers[i];
-        const struct flow_window *w = &p->window;
-        if (p->sending > 0 || (w->in_flight > 0 && w->in_flight >= w->bytes) ||
-            (w->full_us > 0 && now_us < w->full_us + FILLED_MEMORY_US))
-            return true;
-    }
-    return false;
 }
 
 void replica_entries_moved(struct replica *replica, uint64_t at_us)

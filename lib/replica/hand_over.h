@@ -12,8 +12,6 @@ const struct timing_table *replica_timings(const struct replica *replica);
 /* Returns the time of a write of the log: the shorter of the last two, or that of the present one so far. */
 uint64_t replica_sync_us(const struct replica *replica, uint64_t now_us);
 bool replica_rests(const struct replica *replica, uint64_t now_us);
-/* Returns whether this member sends as much as a link takes. A long round trip then says nothing against that link. */
-bool replica_fills_links(const struct replica *replica, uint64_t now_us);
 /* Reports when bytes of an entry last reached another member. */
 void replica_entries_moved(struct replica *replica, uint64_t at_us);
 /* Returns why this member last abstained, or no reason if that was for the lack of disk space. */

@@ -39,6 +39,16 @@ static bool is_at_fault(const struct leadership_facts *f, raft_id id, raft_id ot
     return timing_far_exceeds(own_us, commit_us(f, other));
 }
 
+/* A member of 0.4.0 has no row to compare with. It is only known to be sound, which means that its syncs take less than a round. */
+static bool would_be_faster(const struct leadership_facts *f, raft_id id, bool leaves_zone)
+{
+    const struct timing_row *own = timing_row_of(f->timings, f->self);
+    if (!timing_row_of(f->timings, id) && commit_us(f, f->self) != TIMING_NEVER)
+        return own && own->sync_us > f->round_us && commit_us(f, id) != TIMING_NEVER;
+    return leaves_zone ? is_at_fault(f, f->self, id)
+                       : timing_far_exceeds(commit_us(f, f->self), commit_us(f, id));
+}
+
 static enum leadership_reason reason_for(const struct leadership_facts *f, uint32_t at)
 {
     const struct raft_member *m = &f->members->members[at];
@@ -53,9 +63,7 @@ static enum leadership_reason reason_for(const struct leadership_facts *f, uint3
     const bool reaches = timing_link_of(f->timings, m->id, f->self).state != LINK_DOWN;
     if (row && (row->rests || (reaches && !timing_keeps_up(f->timings, m->id, f->self))))
         return LEADERSHIP_NO_REASON;
-    if (row && (leads_in_zone && !in_zone
-                    ? is_at_fault(f, f->self, m->id)
-                    : timing_far_exceeds(commit_us(f, f->self), commit_us(f, m->id))))
+    if (would_be_faster(f, m->id, leads_in_zone && !in_zone))
         return LEADERSHIP_SLOW;
     return in_zone && !leads_in_zone && !is_at_fault(f, m->id, f->self) ? LEADERSHIP_ZONE
                                                                         : LEADERSHIP_NO_REASON;

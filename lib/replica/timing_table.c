@@ -3,7 +3,12 @@
 
 #include <sys/param.h>
 
-enum { SLOW_FACTOR = 4, SLOW_MARGIN_US = 50000 };
+enum {
+    SLOW_FACTOR = 4,
+    SLOW_MARGIN_US = 50000,
+    APPEND_ROUND_TRIPS = 16, /* TCP needs up to so many for a large append, even on a wide link */
+    TESTED_RATE_FACTOR = 2,  /* a rate test holds until the leader sends this much more */
+};
 
 const struct timing_row *timing_row_of(const struct timing_table *t, raft_id id)
 {
@@ -22,7 +27,7 @@ static const struct timing_link *link_in_row(const struct timing_table *t, raft_
     return NULL;
 }
 
-struct timing_link timing_link_of(const struct timing_table *t, raft_id from, raft_id to)
+struct timing_link timing_link_measured(const struct timing_table *t, raft_id from, raft_id to)
 {
     const struct timing_link *out = link_in_row(t, from, to), *back = link_in_row(t, to, from);
     if (!out && !back)
@@ -31,6 +36,42 @@ struct timing_link timing_link_of(const struct timing_table *t, raft_id from, ra
     back = back ? back : out;
     return (struct timing_link){to, MAX(out->state, back->state),
                                 MIN(out->round_trip_us, back->round_trip_us)};
+}
+
+struct timing_link timing_link_of(const struct timing_table *t, raft_id from, raft_id to)
+{
+    const struct timing_suspect *s = &t->suspect;
+    struct timing_link link = timing_link_measured(t, from, to);
+    if (link.round_trip_us > 0 && (from == s->id || to == s->id))
+        link.round_trip_us = s->confirmed ? MAX(link.round_trip_us, s->own_us) : s->others_us;
+    return link;
+}
+
+struct timing_suspect timing_suspect_of(const struct timing_table *t,
+                                        const struct raft_configuration *c, raft_id leader)
+{
+    const struct timing_row *row = timing_row_of(t, leader);
+    struct timing_suspect s = {leader, TIMING_NEVER, TIMING_NEVER, false};
+    uint64_t tested_rate = 0;
+    for (uint32_t i = 0; i < c->count; i++) {
+        const struct raft_member *a = &c->members[i];
+        const struct timing_row *other = a->id != leader ? timing_row_of(t, a->id) : NULL;
+        tested_rate = MAX(tested_rate, other ? other->tested_rate : 0);
+        for (const struct raft_member *b = a + 1; b < c->members + c->count; b++) {
+            const struct timing_link link = timing_link_measured(t, a->id, b->id);
+            uint64_t *quickest_us = a->id == leader || b->id == leader ? &s.own_us : &s.others_us;
+            if (a->flags & b->flags & RAFT_VOTER && link.state == LINK_WORKS &&
+                link.round_trip_us > 0)
+                *quickest_us = MIN(*quickest_us, link.round_trip_us);
+        }
+    }
+    if (!row || s.own_us == TIMING_NEVER || s.others_us == TIMING_NEVER)
+        return (struct timing_suspect){0};
+    if (row->append_us / APPEND_ROUND_TRIPS > s.others_us)
+        s.own_us = MAX(s.own_us, row->append_us);
+    s.confirmed = timing_far_exceeds(s.own_us, s.others_us + row->pause_us) && tested_rate > 0 &&
+                  row->send_rate <= TESTED_RATE_FACTOR * tested_rate;
+    return timing_far_exceeds(s.own_us, s.others_us) ? s : (struct timing_suspect){0};
 }
 
 bool timing_keeps_up(const struct timing_table *t, raft_id id, raft_id leader)

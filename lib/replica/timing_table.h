@@ -3,6 +3,10 @@
  * others. The members exchange their rows, so each has the whole table. This uses no clock or I/O.
  *
  * A member of 0.4.0 has no row. Whatever is not known counts as working and quick.
+ *
+ * A leader's own data lengthens the round trips of its links, and would do the same to any other leader. If all of its links are far
+ * slower than one between two followers, it is therefore only a suspect. Its links count as slow once a follower has shown, in a
+ * rate test (policy/rate_test.h), that its own would carry that data with ease. Until then, they count as equal to that other link.
  */
 #ifndef RAFTKV_REPLICA_TIMING_TABLE_H
 #define RAFTKV_REPLICA_TIMING_TABLE_H
@@ -25,21 +29,36 @@ struct timing_link {
 
 struct timing_row {
     raft_id id;
-    uint64_t sync_us;  /* a write of its log */
-    uint64_t pause_us; /* by which its event loop is late */
-    uint64_t lag_us;   /* see replica_lag_us */
-    bool rests;        /* it has lately given up leadership because it was slow */
+    uint64_t sync_us;   /* a write of its log */
+    uint64_t pause_us;  /* by which its event loop is late */
+    uint64_t lag_us;    /* see replica_lag_us */
+    bool rests;         /* it has lately given up leadership because it was slow */
+    uint64_t send_rate; /* the bytes a second that it has lately sent, to members and to clients */
+    uint64_t append_us; /* for so long, each of its links carries a large append; usually 0 */
+    uint64_t tested_rate; /* for which it has lately passed the rate test with a majority, or 0 */
     uint32_t link_count;
     struct timing_link links[RAFT_MEMBERS_MAX];
+};
+
+struct timing_suspect {
+    raft_id id;         /* 0 if there is none */
+    uint64_t own_us;    /* the time on its quickest link */
+    uint64_t others_us; /* the same between two other voters */
+    bool confirmed;
 };
 
 struct timing_table {
     uint32_t count;
     struct timing_row rows[RAFT_MEMBERS_MAX];
+    struct timing_suspect suspect; /* the owner sets it from timing_suspect_of */
 };
 
 const struct timing_row *timing_row_of(const struct timing_table *t, raft_id id); /* or NULL */
 /* Returns the link as both of its ends see it: the worse state, and the shorter round trip. */
+struct timing_link timing_link_measured(const struct timing_table *t, raft_id from, raft_id to);
+struct timing_suspect timing_suspect_of(const struct timing_table *t,
+                                        const struct raft_configuration *c, raft_id leader);
+/* Returns the link as it counts in all of the following, which differs from the measured one for a suspect. */
 struct timing_link timing_link_of(const struct timing_table *t, raft_id from, raft_id to);
 /* The lag of the leader does not count against the others, because the load then causes it. */
 bool timing_keeps_up(const struct timing_table *t, raft_id id, raft_id leader);

@@ -47,11 +47,7 @@ static void finish(void *server, struct api_call *call, struct api_response *res
         explained.error = &error;
         response = &explained;
     }
-    const bool is_page = call->request.op == API_MIRROR_EXCHANGE ||
-                         call->request.op == API_SHARD_EXCHANGE || call->request.op == API_LOG_READ;
-    const uint64_t large_bytes = s->site->large_bytes;
     failed |= !call->responder->done(call, response);
-    s->site->page_bytes += is_page ? s->site->large_bytes - large_bytes : 0;
     mem_free(copies);
     if (meters) {
         hist_record(&meters->client, clock_now_us() - received_us);

@@ -11,6 +11,7 @@ NOT_PUBLIC = {
     "GET /raft/hello",
     "POST /raft/message",
     "POST /raft/snapshot",
+    "POST /raft/rate-test",
     "POST /raft/repair",
     "POST /raft/mirror",
     "POST /raft/shard",

@@ -7,19 +7,15 @@
 # The exit status is 1 if a run of RaftKV does not pass, or misses a target: the culprit is named within 15 s, writes
 # never pause for more than 10 s, and their median at the end is at most twice the healthy one, plus the allowance
 # below. etcd has no targets, but its runs must be complete.
-#
-# RaftKV judges a link by its shortest recent round trip, so it does not name a member that only loses packets. The table
-# shows that, but lossy-leader has no target for it.
 set -u
 check=${1:?usage: gray.sh CHECK [ETCD]} etcd=${2:-}
 read -ra faults <<<"${FAULTS:-slow-disk-leader slow-disk-follower far-leader lossy-leader mtu-leader partial-leader \
 partial-followers narrow noisy-client}"
 
-# In milliseconds. A leader tolerates a difference of 50 ms, and lets 250 ms of large writes precede a small one. A lost
-# packet costs up to 400 ms.
+# In milliseconds. A leader tolerates a difference of 50 ms, and lets 250 ms of large writes precede a small one.
 allowance() {
     case $1 in
-    noisy-client | lossy-leader) echo 500 ;;
+    noisy-client) echo 500 ;;
     *) echo 50 ;;
     esac
 }
@@ -51,7 +47,7 @@ one() {
 
 missed_targets() {
     jq -r --argjson allowance "$(allowance "$1")" '.seed as $seed | .faults[0] | (
-        (select(.culprit != null and .name != "lossy-leader" and (.culprit.after_ms // infinite) > 15000) |
+        (select(.culprit != null and (.culprit.after_ms // infinite) > 15000) |
             "the culprit was not named within 15 s"),
         (select(.gap_ms > 10000) | "writes paused for more than 10 s"),
         (select((.writes_at_end.median_ms // infinite) > 2 * .writes_before.median_ms + $allowance) | "writes stayed slow")

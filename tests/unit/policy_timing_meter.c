@@ -10,7 +10,7 @@ static uint64_t now_us;
 
 struct path {
     uint64_t large_us, small_us; /* 0: such a probe is lost */
-    bool crowded, full;
+    bool leads, full;
 };
 
 /* Returns the number of probes. */
@@ -21,8 +21,7 @@ static unsigned probe_for(struct path path, uint64_t time_us)
         const uint64_t took_us = meter.probes_small ? path.small_us : path.large_us;
         const struct probe_result r = {.outcome = took_us > 0 ? PROBE_ANSWERED : PROBE_SILENT,
                                        .took_us = took_us > 0 ? took_us : 2 * SECOND,
-                                       .on_link_us = took_us,
-                                       .crowded = path.crowded,
+                                       .leads = path.leads,
                                        .full = path.full};
         now_us = meter.due_us + r.took_us;
         link_meter_note(&meter, &r, now_us);
@@ -59,8 +58,6 @@ static void faults_are_told_apart(void)
     CHECK_EQ(meter.state, LINK_DOWN);
     probe_for(quick, MS);
     CHECK(meter.state == LINK_WORKS && link_meter_round_trip_us(&meter) == 0);
-    probe_for((struct path){.large_us = SECOND, .crowded = true}, 6 * SECOND);
-    CHECK(link_meter_round_trip_us(&meter) > 0 && link_meter_round_trip_us(&meter) < 50 * MS);
 }
 
 static void one_lost_probe_means_nothing(void)
@@ -81,15 +78,45 @@ static void longer_round_trip_shows_within_seconds(void)
     begin();
     probe_for((struct path){.large_us = 200 * MS}, 4 * SECOND);
     CHECK_EQ(link_meter_round_trip_us(&meter), 200 * MS);
+    probe_for((struct path){.large_us = 200 * MS}, 5 * SECOND);
     CHECK(probe_for((struct path){.large_us = 200 * MS}, 60 * SECOND) <= 15);
 }
 
-static void own_data_does_not_count_against_a_link(void)
+static void own_data_does_not_break_a_link(void)
 {
     begin();
-    probe_for((struct path){.large_us = SECOND, .crowded = true}, 60 * SECOND);
+    probe_for((struct path){.small_us = SECOND, .leads = true}, 60 * SECOND);
+    CHECK_EQ(meter.state, LINK_WORKS);
     probe_for((struct path){.full = true}, 60 * SECOND);
     CHECK(meter.state == LINK_WORKS && link_meter_round_trip_us(&meter) == MS);
+}
+
+/* Returns the round trip while every nth probe waits for a lost packet. */
+static uint64_t round_trip_with_losses(unsigned nth)
+{
+    begin();
+    for (unsigned i = 1; i <= 3 * LINK_SAMPLES; i++)
+        link_meter_note(&meter, &(struct probe_result){.took_us = i % nth == 0 ? 200 * MS : MS},
+                        now_us);
+    return link_meter_round_trip_us(&meter);
+}
+
+static void only_frequent_losses_count(void)
+{
+    CHECK_EQ(round_trip_with_losses(6), MS);
+    CHECK_EQ(round_trip_with_losses(3), 200 * MS);
+}
+
+static void rate_rises_quickly_and_falls_slowly(void)
+{
+    struct rate_meter m = {0};
+    uint64_t rate = 0, tenth = 1;
+    for (; tenth <= 50; tenth++)
+        rate = rate_meter_add(&m, tenth * 1000, tenth * 100 * MS);
+    CHECK(rate > 9000 && rate <= 10000);
+    for (; tenth <= 100; tenth++)
+        rate = rate_meter_add(&m, 50 * 1000, tenth * 100 * MS);
+    CHECK(rate > 5000 && rate < 6500);
 }
 
 static void refusals_are_not_repeated_at_once(void)
@@ -105,7 +132,9 @@ static const struct test_case cases[] = {
     {"one lost probe does not break a link", one_lost_probe_means_nothing},
     {"a longer round trip shows within seconds, and is then probed less often",
      longer_round_trip_shows_within_seconds},
-    {"a member's own data does not count against a link", own_data_does_not_count_against_a_link},
+    {"a member's own data does not break a link", own_data_does_not_break_a_link},
+    {"frequent losses lengthen the round trip, and rare ones do not", only_frequent_losses_count},
+    {"a rate rises quickly and falls slowly", rate_rises_quickly_and_falls_slowly},
     {"a refused probe breaks the link, and is repeated after a pause",
      refusals_are_not_repeated_at_once},
 };

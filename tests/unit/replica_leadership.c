@@ -106,6 +106,18 @@ static void successor_must_be_trusted(void)
     CHECK(leaves_within(MANY_ROUNDS) > 0 && decision.successor == 3);
 }
 
+static void member_without_row_succeeds_only_a_failed_leader(void)
+{
+    begin();
+    t.table.count = 1;
+    t.table.rows[0].sync_us = 600 * MS;
+    CHECK(leaves_within(MANY_ROUNDS) == SLOW_ROUNDS && decision.successor == 3);
+    begin();
+    t.table.count = 1;
+    test_timings_links_of(&t, 1, LINK_DOWN, 0);
+    CHECK(leaves_within(MANY_ROUNDS) == SLOW_ROUNDS && decision.successor == 3);
+}
+
 static void preferred_zone_yields_only_to_a_fault(void)
 {
     for (size_t i = 0; i < FAULTS; i++) {
@@ -233,6 +245,8 @@ static const struct test_case cases[] = {
     {"a leader stays if its slowness passes, or if no other would be quicker",
      passing_or_common_slowness_changes_nothing},
     {"a member that rests, lags or reports nothing is no successor", successor_must_be_trusted},
+    {"a member of 0.4.0 succeeds a leader that is unreachable, or whose syncs exceed a round",
+     member_without_row_succeeds_only_a_failed_leader},
     {"the preferred zone yields to a fault, but not to distance",
      preferred_zone_yields_only_to_a_fault},
     {"a slow leader abstains if no transfer can succeed",

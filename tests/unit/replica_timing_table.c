@@ -123,11 +123,45 @@ static void lag_is_measured_against_the_leader(void)
     CHECK(!timing_keeps_up(&t.table, 3, 1));
 }
 
+static bool leaders_links_count_as_slow(void)
+{
+    t.table.suspect = timing_suspect_of(&t.table, &t.members, 1);
+    const bool is_slow = timing_compare(&t.table, 1, TIMING_LINKS).slow;
+    CHECK(is_slow == (timing_commit_us(&t.table, &t.members, UINT32_MAX, 1) > 100 * MS));
+    return is_slow;
+}
+
+static void own_data_is_no_fault_of_a_leader(void)
+{
+    test_timings_init(&t, 3);
+    test_timings_links_of(&t, 1, LINK_WORKS, 900 * MS);
+    t.table.rows[0].send_rate = 100000;
+    CHECK(!leaders_links_count_as_slow() && t.table.suspect.id == 1);
+    CHECK_EQ(timing_tolerance(&t.table, &t.members, UINT32_MAX, 500 * MS), 1);
+    CHECK_EQ(timing_link_measured(&t.table, 1, 2).round_trip_us, 900 * MS);
+    t.table.rows[2].tested_rate = 40000;
+    CHECK(!leaders_links_count_as_slow());
+    t.table.rows[2].tested_rate = 80000;
+    CHECK(leaders_links_count_as_slow());
+}
+
+/* A fair queue on a narrow link lets the probes pass. */
+static void slow_appends_make_a_suspect(void)
+{
+    test_timings_init(&t, 3);
+    t.table.rows[0].append_us = 600 * MS;
+    t.table.rows[1].tested_rate = 1;
+    CHECK(leaders_links_count_as_slow());
+    for (raft_id id = 1; id <= 3; id++)
+        test_timings_links_of(&t, id, LINK_WORKS, 80 * MS);
+    CHECK(!leaders_links_count_as_slow() && t.table.suspect.id == 0);
+}
+
 static void largest_row_travels_whole(void)
 {
     const struct digest cluster = {7, 9};
-    struct timing_row row = {UINT64_MAX, UINT64_MAX,       5,    TIMING_NEVER,
-                             true,       RAFT_MEMBERS_MAX, {{0}}},
+    struct timing_row row = {UINT64_MAX, UINT64_MAX, 5,          TIMING_NEVER,     true,
+                             UINT64_MAX, UINT64_MAX, UINT64_MAX, RAFT_MEMBERS_MAX, {{0}}},
                       back;
     char text[PEER_TIMINGS_BYTES];
     for (uint32_t i = 0; i < row.link_count; i++)
@@ -146,15 +180,15 @@ static void malformed_rows_are_refused(void)
     static const char *const texts[] = {"",
                                         HEAD,
                                         HEAD " 1 1 1",
-                                        HEAD " 1 1 1 2",
-                                        HEAD " -1 1 1 0",
-                                        HEAD " 99999999999999999999999 1 1 0",
-                                        HEAD " 1 1 1 0x",
-                                        HEAD " 1 1 1 0 0000000000000002 3 1",
-                                        HEAD " 1 1 1 0 0000000000000001 0 1",
-                                        HEAD " 1 1 1 0 2 0 1"};
+                                        HEAD " 1 1 1 2 0 0 0",
+                                        HEAD " -1 1 1 0 0 0 0",
+                                        HEAD " 99999999999999999999999 1 1 0 0 0 0",
+                                        HEAD " 1 1 1 0 0 0 0x",
+                                        HEAD " 1 1 1 0 0 0 0 0000000000000002 3 1",
+                                        HEAD " 1 1 1 0 0 0 0 0000000000000001 0 1",
+                                        HEAD " 1 1 1 0 0 0 0 2 0 1"};
     struct timing_row row;
-    CHECK(peer_timings_read(HEAD " 1 1 1 0;of a later release", (struct digest){0}, &row));
+    CHECK(peer_timings_read(HEAD " 1 1 1 0 0 0 0;of a later release", (struct digest){0}, &row));
     for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++) {
         case_row("%s", texts[i]);
         CHECK(!peer_timings_read(texts[i], (struct digest){0}, &row));
@@ -168,6 +202,9 @@ static const struct test_case cases[] = {
      commit_needs_the_leader_and_a_majority},
     {"only a resource that is far slower than its peers is named", only_the_outlier_is_named},
     {"a lag that the leader shares does not count", lag_is_measured_against_the_leader},
+    {"a leader's slow links count only after a rate test", own_data_is_no_fault_of_a_leader},
+    {"appends that take far longer than distance explains make a suspect",
+     slow_appends_make_a_suspect},
     {"the largest row is read as it was written, by its own cluster alone",
      largest_row_travels_whole},
     {"a malformed row is refused", malformed_rows_are_refused},

@@ -9,8 +9,6 @@
 #include "lib/base/opt.h"
 #include "lib/json/api.h"
 
-enum { LARGE_REPLY_BYTES = 16 << 10 };
-
 struct slice route_member(struct slice argument, char decoded[LIMIT_NAME_BYTES + 1])
 {
     struct buf text;
@@ -101,7 +99,6 @@ bool reply_send(struct api_site *site, struct http_request *r, struct reply *rep
     if (!http_reply(r, &out))
         return false;
     site->bytes_out += out.body_len;
-    site->large_bytes += out.body_len >= LARGE_REPLY_BYTES ? out.body_len : 0;
     return true;
 }
 

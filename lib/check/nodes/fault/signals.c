@@ -11,7 +11,6 @@ static const struct scene {
     void (*play)(struct prng *p);
     unsigned members; /* 0: three or five */
     bool zones, keeps_slow_leader;
-    bool patient; /* it has the longer election timeout, within which a slow disk rolls its log */
 } scenes[] = {
     {"a restart with a backlog", signals_play_backlog, .members = 3},
     {"a leader with a slow disk", signals_play_slow_disk, .members = 0},
@@ -22,11 +21,12 @@ static const struct scene {
     {"a leader with slow links", signals_play_slow_links, .members = 0},
     {"a leader with a slow processor", signals_play_slow_processor, .members = 0},
     {"a leader whose large packets are dropped", signals_play_dropped_packets, .members = 0},
-    {"a slow leader that must stay", signals_play_kept_leader, .keeps_slow_leader = true,
-     .patient = true},
+    {"a slow leader that must stay", signals_play_kept_leader, .keeps_slow_leader = true},
     {"a fault in the preferred zone", signals_play_faulty_zone, 3, .zones = true},
     {"a distant preferred zone", signals_play_distant_zone, 3, .zones = true},
-    {"equally slow members", signals_play_all_slow, .patient = true},
+    {"equally slow members", signals_play_all_slow, .members = 0},
+    {"a distant leader with large writes", signals_play_distant_under_load, .members = 0},
+    {"a leader with a narrow uplink", signals_play_narrow_uplink, .members = 0},
 };
 
 /* The scene follows from the number of the seed, so that each short series has all of them. */
@@ -49,7 +49,7 @@ void signals_plan(struct prng *p, struct plan *plan)
                           .os = plan->os,
                           .clusters = 1,
                           .format = STATE_FORMAT_LATEST,
-                          .election_ms = one_in(p, 3) || s->patient ? 1000 : 500,
+                          .election_ms = one_in(p, 3) ? 1000 : 500,
                           .without_zones = !s->zones,
                           .keeps_slow_leader = s->keeps_slow_leader};
     plan->members = s->members > 0 ? s->members : one_in(p, 4) ? 5 : 3;

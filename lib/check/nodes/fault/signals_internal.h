@@ -15,6 +15,7 @@ struct node *signals_follower(struct prng *p);
 
 /* ---- signals_writers.c: each member has a client that keeps writing values above one packet ---- */
 void signals_writers_begin(void);
+void signals_writers_add_large(struct node *n); /* one more, whose values fill the windows */
 void signals_writers_end(void);
 /* Waits for the success of a write that begins from now on. Returns false if the time `until` came first. */
 bool signals_await_write(uint64_t until);
@@ -32,6 +33,8 @@ void signals_play_slow_disk(struct prng *p);
 void signals_play_slow_links(struct prng *p);
 void signals_play_slow_processor(struct prng *p);
 void signals_play_dropped_packets(struct prng *p);
+void signals_play_distant_under_load(struct prng *p);
+void signals_play_narrow_uplink(struct prng *p);
 void signals_play_kept_leader(struct prng *p);
 void signals_play_faulty_zone(struct prng *p);
 void signals_play_distant_zone(struct prng *p);

@@ -12,7 +12,8 @@ enum {
     STAY_S = 15, /* longer than a leader takes to decide on a hand-over */
     LATENCY_FACTOR = 2,
     LATENCY_SPARE_US = 10000,
-    SYNCS_MAX = 10,
+    BEARABLE_SYNC_US = 150000,
+    UPLINK_PACKET_BYTES = 1500,
     RUNS_US = 10000, /* between two pauses of a throttled process */
 };
 
@@ -53,7 +54,16 @@ static void drop_large_packets(struct node *n, uint32_t us)
         n->host->large_cut_until[other->host->number] = os_now() + 3600 * OS_S;
 }
 
-enum { DISK, LINKS, PROCESSOR, PACKETS, FAULTS };
+/* A packet takes `us`. */
+static void narrow_uplink(struct node *n, uint32_t us)
+{
+    struct os_link *uplink =
+        os_link_new(UPLINK_PACKET_BYTES * OS_S / us, (us % 2 == 0 ? 20 : 200) * OS_MS);
+    EACH_NODE(other)
+        n->host->links[other->host->number] = other != n ? uplink : NULL;
+}
+
+enum { DISK, LINKS, PROCESSOR, PACKETS, UPLINK, FAULTS };
 
 static const struct fault {
     const char *name;
@@ -65,6 +75,7 @@ static const struct fault {
     [LINKS] = {"slow links", slow_links, CAUSE_MEMBER_LINKS_SLOW, 100000, 400000},
     [PROCESSOR] = {"a slow processor", slow_processor, CAUSE_MEMBER_PROCESSOR_SLOW, 200000, 300000},
     [PACKETS] = {"links that drop large packets", drop_large_packets, CAUSE_LINK_DROPS_LARGE, 0, 0},
+    [UPLINK] = {"a narrow uplink", narrow_uplink, CAUSE_MEMBER_LINKS_SLOW, 5000, 12000},
 };
 
 static uint32_t draw_us(struct prng *p, const struct fault *f)
@@ -72,12 +83,11 @@ static uint32_t draw_us(struct prng *p, const struct fault *f)
     return (uint32_t)between(p, f->least_us, f->most_us);
 }
 
-/* A leader whose disk hangs for an election timeout steps down in any case, and a roll of its log takes many syncs. */
+/* A leader steps down in any case if a roll of its log, which takes many syncs, lasts for four election timeouts. */
 static uint32_t draw_bearable_us(struct prng *p, const struct fault *f)
 {
     const uint32_t us = draw_us(p, f);
-    return f == &faults[DISK] ? MIN(us, (uint32_t)(world.plan.election_ms * OS_MS / SYNCS_MAX))
-                              : us;
+    return f == &faults[DISK] ? MIN(us, BEARABLE_SYNC_US) : us;
 }
 
 static void strike(const struct fault *f, struct node *n, uint32_t us)
@@ -93,7 +103,7 @@ static void check_mention(const struct fault *f, const struct node *n, const cha
 {
     const bool concerns = strstr(what, n->host->name) != NULL;
     for (const struct fault *other = faults; other < faults + FAULTS; other++)
-        if (strcmp(cause, cause_name(other->cause)) == 0 && (other != f || !concerns))
+        if (strcmp(cause, cause_name(other->cause)) == 0 && (other->cause != f->cause || !concerns))
             violated(PROMISE_PROGRESS, ALL_KEYS, "%s has %s, but doctor says that %s",
                      n->host->name, f->name, what);
     *named |= concerns && strcmp(cause, cause_name(f->cause)) == 0;
@@ -138,13 +148,16 @@ static void require_hand_over(struct prng *p, const struct fault *f)
                  slow->host->name, f->name, SIGNALS_NOTICE_S);
     tell("run", "%s leads after %" PRIu64 " ms", successor->host->name,
          (successor->led_from - began) / OS_MS);
-    require_named(f, slow);
+    const bool shows_in_follower = f != &faults[UPLINK];
+    if (shows_in_follower)
+        require_named(f, slow);
     const uint64_t now_us = signals_write_us(STAY_S, slow);
     if (now_us > LATENCY_FACTOR * healthy_us + LATENCY_SPARE_US)
         violated(PROMISE_PROGRESS, ALL_KEYS,
                  "a write at the other members took %" PRIu64 " ms, and now takes %" PRIu64 " ms",
                  healthy_us / OS_MS, now_us / OS_MS);
-    require_named(f, slow);
+    if (shows_in_follower)
+        require_named(f, slow);
     require_office(successor, noticed);
     EACH_NODE(n)
         if (n != successor && n->led_from > began)
@@ -174,12 +187,26 @@ void signals_play_dropped_packets(struct prng *p)
     require_hand_over(p, &faults[PACKETS]);
 }
 
+void signals_play_distant_under_load(struct prng *p)
+{
+    signals_writers_add_large(signals_follower(p));
+    require_hand_over(p, &faults[LINKS]);
+}
+
+void signals_play_narrow_uplink(struct prng *p)
+{
+    signals_writers_add_large(signals_follower(p));
+    require_hand_over(p, &faults[UPLINK]);
+}
+
 /* The nodes have --hand-over off. */
 void signals_play_kept_leader(struct prng *p)
 {
     const struct fault *f = &faults[prng_below(p, FAULTS)];
     const uint64_t began = os_now();
     struct node *slow = signals_leader();
+    if (f == &faults[UPLINK])
+        signals_writers_add_large(slow);
     strike(f, slow, draw_bearable_us(p, f));
     os_sleep(SIGNALS_NOTICE_S * OS_S);
     require_named(f, slow);
@@ -216,10 +243,12 @@ void signals_play_distant_zone(struct prng *p)
 
 void signals_play_all_slow(struct prng *p)
 {
-    const struct fault *f = &faults[ONE_OF(p, DISK, LINKS)];
+    const struct fault *f = &faults[ONE_OF(p, DISK, LINKS, UPLINK)];
     const uint32_t us = draw_bearable_us(p, f);
     const uint64_t began = os_now();
-    const struct node *leader = signals_leader();
+    struct node *leader = signals_leader();
+    if (f == &faults[UPLINK] || one_in(p, 2))
+        signals_writers_add_large(leader);
     EACH_NODE(n)
         strike(f, n, us);
     os_sleep(2 * SIGNALS_NOTICE_S * OS_S);

@@ -6,6 +6,8 @@
 enum {
     VALUE_BYTES = 1600,
     PAUSE_PER_MEMBER_US = 150000,
+    LARGE_BYTES = 60000,
+    LARGE_PAUSE_US = 100000,
     SAMPLES_MAX = 256,
     STATUS_OK = 200,
 };
@@ -49,6 +51,20 @@ void signals_writers_begin(void)
     writers.running = world.node_count;
     EACH_NODE(n)
         os_thread(run_writer, n);
+}
+
+static void run_large_writer(void *node)
+{
+    for (; !writers.stop; os_sleep(LARGE_PAUSE_US))
+        narrow_write_in_turn(node, 1, LARGE_BYTES);
+    writers.running--;
+    os_notify(&writers);
+}
+
+void signals_writers_add_large(struct node *n)
+{
+    writers.running++;
+    os_thread(run_large_writer, n);
 }
 
 void signals_writers_end(void)
