@@ -38,6 +38,11 @@ int bucket_open(const struct bucket_options *options, struct bucket **out, struc
     return bucket_directory_open(options, out, err);
 }
 
+uint64_t bucket_repetitions(const struct bucket *b)
+{
+    return b->repetitions;
+}
+
 void bucket_close(struct bucket *b)
 {
     if (b)

@@ -23,6 +23,13 @@ struct bucket_options {
     bool creates;             /* a missing directory is created, if its parent exists */
     bool (*stop)(void *self); /* polled while a call waits; may be NULL */
     void *self;
+    uint32_t stall_ms; /* a request may stall for so long, if that is longer than usual */
+    /* Further headers of each upload, each as "NAME: VALUE". The list ends with NULL, and may itself be NULL. */
+    const char *const *upload_headers;
+    /* Is asked after a page of a listing has failed with ERR_UNREACHABLE, and may pause. If it returns true, that page is requested
+     * again. `failures` counts from 1 for each page. It may be NULL. */
+    bool (*repeats_page)(void *owner, unsigned failures, const struct err *why);
+    void *owner;
 };
 
 struct bucket;
@@ -30,6 +37,8 @@ struct bucket;
 bool bucket_is_remote(const char *location);
 /* Sends no request. */
 int bucket_open(const struct bucket_options *options, struct bucket **out, struct err *err);
+/* Returns how many requests have been repeated within calls so far. */
+uint64_t bucket_repetitions(const struct bucket *b);
 void bucket_close(struct bucket *b); /* accepts NULL */
 
 /* The object appears whole or not at all, and is durable on success. Several processes may put one name at once. */

@@ -14,6 +14,7 @@ struct bucket {
     int (*list)(struct bucket *b, const char *folder, bucket_visitor *visit, void *self,
                 struct err *err);
     void (*close)(struct bucket *b);
+    uint64_t repetitions;
 };
 
 /* Listings leave out all other names, so that a visitor can print a name and pass it on. */

@@ -162,7 +162,7 @@ static void s3_close(struct bucket *b)
 int bucket_s3_open(const struct bucket_options *options, struct bucket **out, struct err *err)
 {
     struct s3 *s = mem_zalloc(sizeof(*s));
-    s->bucket = (struct bucket){s3_put, s3_get, s3_delete, s3_list, s3_close};
+    s->bucket = (struct bucket){s3_put, s3_get, s3_delete, s3_list, s3_close, 0};
     int code = s3_config_init(&s->config, options->location, err);
     if (!code)
         code = s3_client_open(&s->config, options, &s->client, err);
