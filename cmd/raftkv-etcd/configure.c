@@ -74,7 +74,7 @@ static int choose_archive_age(struct member_options *member, struct err *err)
 {
     const char *age = variable("RAFTKV_EXPECT_ARCHIVE", "0");
     if (opt_parse_duration(age, &member->expect_archive_ms) != 0 ||
-        member->expect_archive_ms > ARCHIVE_FORGET_MS)
+        member->expect_archive_ms > ARCHIVE_HOLD_MS)
         return err_set(err, ERR_USAGE,
                        "RAFTKV_EXPECT_ARCHIVE: '%s' is not a duration such as 10m, up to a day",
                        age);

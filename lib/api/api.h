@@ -91,6 +91,8 @@ enum api_op {
     API_DEFRAGMENT = 63, /* it ends when this node's files have shrunk */
     API_LOG_READ = 64,   /* log; the response's `page` is for log_page_decode */
     API_WRITERS = 65,
+    API_ARCHIVES = 66,
+    API_ARCHIVE_WITHDRAW = 67, /* log.archive */
     API_OPS
 };
 
@@ -337,7 +339,8 @@ struct api_response {
         const struct api_leader *leader;
         const struct api_readiness *readiness;
         const struct api_health *health;
-        const struct api_writers *writers; /* see writers.h */
+        const struct api_writers *writers;   /* see writers.h */
+        const struct api_archives *archives; /* see archives.h */
         struct {
             const struct api_sample *samples;
             size_t count;

@@ -163,6 +163,19 @@ int decode_log(struct http_exchange *x, struct slice argument, struct err *err)
     return code;
 }
 
+int decode_archive(struct http_exchange *x, struct slice argument, struct err *err)
+{
+    struct query_parameter timeout = {.name = "timeout"};
+    struct api_request *q = &x->call.request;
+    int code = query_parse(x->http->query, &timeout, 1, err);
+    code = code ? code : query_timeout(&timeout, &q->timeout_ms, err);
+    query_release(&timeout, 1);
+    if (code == 0 && hex64_parse((const char *)argument.data, argument.len, &q->log.archive) != 0)
+        return err_set(err, ERR_BAD_REQUEST,
+                       "the id of an archive must have 16 hexadecimal digits");
+    return code;
+}
+
 int decode_fault(struct http_exchange *x, struct slice argument, struct err *err)
 {
     struct api_fault *fault = mem_zalloc(sizeof(*fault));

@@ -1,6 +1,7 @@
 /* Encodes the responses about the cluster and the node. */
 #include <inttypes.h>
 
+#include "lib/api/archives.h"
 #include "lib/api/problems.h"
 #include "lib/api/timings.h"
 #include "lib/api_http/http_internal.h"
@@ -207,6 +208,21 @@ void encode_log(const struct http_exchange *x, const struct api_response *respon
     reply->content_type = "application/octet-stream";
     reply->no_store = true;
     reply->body = response->page;
+}
+
+void encode_archives(const struct http_exchange *x, const struct api_response *response,
+                     struct reply *reply)
+{
+    (void)x;
+    buf_append_str(reply->body, "{\"archives\":[");
+    for (size_t i = 0; i < response->archives->count; i++) {
+        const struct api_archive *a = &response->archives->list[i];
+        buf_printf(reply->body,
+                   "%s{\"id\":\"%016" PRIx64 "\",\"age_ms\":%" PRIu64 ",\"silent_ms\":%" PRIu64
+                   ",\"trouble\":%" PRIu64 "}",
+                   i > 0 ? "," : "", a->id, a->age_ms, a->silent_ms, a->trouble);
+    }
+    buf_append_str(reply->body, "]}");
 }
 
 void encode_faults(const struct http_exchange *x, const struct api_response *response,

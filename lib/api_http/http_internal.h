@@ -133,10 +133,10 @@ int forwarded_reply_decode(const struct api_request *q, struct slice body,
 /* ---- admin_decode.c, admin_encode.c, prometheus.c ---- */
 http_decoder decode_nothing, decode_node, decode_ready, decode_newcomer, decode_member_change,
     decode_transfer, decode_prefer, decode_upgrade, decode_backup, decode_log, decode_fault,
-    decode_fault_id;
+    decode_fault_id, decode_archive;
 http_encoder encode_status, encode_members, encode_node, encode_leader, encode_ready, encode_health,
     encode_backup, encode_log, encode_nothing, encode_faults, encode_fault, encode_metrics,
-    encode_writers;
+    encode_writers, encode_archives;
 /* Appends the buckets, sum and count of one series. `labels` has no braces, and may be empty. */
 void prometheus_histogram(struct buf *out, const char *name, const char *labels,
                           const struct hist *h);

@@ -85,6 +85,10 @@ static void explain_missing_route(const struct server_attempt *attempt, struct a
     if (attempt->request->op == API_WRITERS)
         api_error_set(e, ERR_UPGRADE_PENDING, OUTCOME_NONE,
                       "the leader %s " WRITERS_EARLIER_RELEASE, attempt->call.member);
+    if (attempt->request->op == API_ARCHIVE_WITHDRAW && e->cause == CAUSE_UNKNOWN_ROUTE)
+        api_error_set(e, ERR_UPGRADE_PENDING, OUTCOME_NOT_APPLIED,
+                      "the leader %s runs a release before 0.5.0; use raftkv-ctl archive withdraw",
+                      attempt->call.member);
     if (attempt->request->op == API_UPGRADE) {
         api_error_set(e, ERR_CONFLICT, OUTCOME_NOT_APPLIED,
                       "not upgraded: %s runs an earlier release; install version " RAFTKV_VERSION
@@ -123,6 +127,8 @@ static int decode_response(const struct server_attempt *attempt, const struct li
         d->response.page = &d->page;
         return buf_append(&d->page, reply->body.data, reply->body.len);
     }
+    if (q->op == API_ARCHIVE_WITHDRAW)
+        return 0;
     if (q->op == API_WRITERS) {
         d->response.writers = &d->writers;
         return api_writers_decode(reply->body, &d->writers, &err);
@@ -181,6 +187,10 @@ static void put_target(const struct server_attempt *attempt, const struct operat
     bool for_keys =
         q->op == API_PUT || q->op == API_DELETE || q->op == API_BATCH || q->op == API_COMMAND;
     buf_append(url, route->path, fixed);
+    if (q->op == API_ARCHIVE_WITHDRAW) {
+        buf_printf(url, "%016" PRIx64 "?timeout=%ums", q->log.archive, attempt->leader_timeout_ms);
+        return;
+    }
     if (route->path[fixed] == '*') {
         target_encode(q->key, false, url);
     } else if (route->path[fixed] == '{') { /* truncating is safe: no member has such a long name */

@@ -22,6 +22,7 @@ static const struct {
     {ERR_BAD_REQUEST, CAUSE_TLS_FAILED, "this port requires TLS"},
     {ERR_BAD_REQUEST, CAUSE_UNKNOWN_FIELD, "*if_silent"},
     {ERR_NOT_FOUND, CAUSE_UNKNOWN_ROUTE, "nothing at /members/"},
+    {ERR_NOT_FOUND, CAUSE_UNKNOWN_ROUTE, "no such path: /archives/"},
     {ERR_CONFLICT, CAUSE_MAP_OUTDATED, "the map has changed since it was read"},
     {ERR_CONFLICT, CAUSE_NEEDS_FORCE, "*?force"},
     {ERR_NO_LEADER, CAUSE_DIVERGED, "this node's state differs"},

@@ -1,5 +1,8 @@
 #include "lib/client/log_read.h"
 
+#include <inttypes.h>
+
+#include "lib/base/cause.h"
 #include "lib/client/call_internal.h"
 
 struct expected_page {
@@ -46,4 +49,28 @@ int client_log_read(struct client *c, const struct log_query *query, struct clie
     for (size_t i = 0; code == ERR_NOT_FOUND && i < client_endpoint_count(c); i++)
         code = read_once(c, query, reply, page, err);
     return code == ERR_NOT_FOUND ? ERR_UPGRADE_PENDING : code;
+}
+
+int client_archive_withdraw(struct client *c, uint64_t id, struct client_reply *reply,
+                            struct err *err)
+{
+    struct call call = {.kind = CALL_RENEW,
+                        .method = "DELETE",
+                        .pass_timeout = true,
+                        .one_cluster = true,
+                        .unfenced = true};
+    struct buf target;
+    struct err why;
+    target_init(&target, "/archives/");
+    buf_printf(&target, "%016" PRIx64, id);
+    const int code = client_call_target(c, &call, &target, 0, reply, &why);
+    if (code == ERR_UPGRADE_PENDING ||
+        (code == ERR_NOT_FOUND && why.cause == CAUSE_UNKNOWN_ROUTE)) {
+        const struct log_query query = {.archive = id, .trouble = ARCHIVE_WITHDRAWN};
+        struct log_page page;
+        return client_log_read(c, &query, reply, &page, err);
+    }
+    if (code != 0 && err)
+        *err = why;
+    return code;
 }

@@ -1,4 +1,4 @@
-/* Reads a cluster's committed log. */
+/* Reads a cluster's committed log, and withdraws the archives that follow it. */
 #ifndef RAFTKV_CLIENT_LOG_READ_H
 #define RAFTKV_CLIENT_LOG_READ_H
 
@@ -10,5 +10,10 @@
  * ERR_UPGRADE_PENDING if an earlier release would have to serve the request. */
 int client_log_read(struct client *c, const struct log_query *query, struct client_reply *reply,
                     struct log_page *page, struct err *err);
+
+/* Makes the members stop holding the log for an archive and reporting on it. It may be repeated. Fails with ERR_NOT_FOUND
+ * if the leader does not know the archive, except that release 0.4.0 accepts any id. */
+int client_archive_withdraw(struct client *c, uint64_t id, struct client_reply *reply,
+                            struct err *err);
 
 #endif

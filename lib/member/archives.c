@@ -26,9 +26,10 @@ struct archives {
     raft_index first_held;   /* 0: none */
     raft_index first_wanted; /* the same, if there were no limits */
     bool informed;           /* it has led, or has had a heartbeat, since it read the file */
+    bool leader_lags;        /* the last heartbeat lacked a record or a report of this table */
     bool served;             /* archives_concern() at the last poll */
     uint64_t serving_us;     /* since when archives can be judged here, in that role */
-    uint64_t save_us, quiet_us;
+    uint64_t save_us, check_us, quiet_us;
 };
 
 /* ---- the hold ---- */
@@ -56,7 +57,7 @@ static void hold(struct archives *a)
     a->first_held = a->first_wanted = 0;
     for (size_t i = 0; i < a->table.count; i++) {
         const raft_index position = a->table.list[i].position;
-        if (a->table.list[i].trouble == ARCHIVE_WITHDRAWN)
+        if (!archive_table_holds_log(&a->table, &a->table.list[i]))
             continue;
         if (position < compacted) {
             if (position == wanted_before)
@@ -80,6 +81,11 @@ void archives_set_space(struct archives *a, uint64_t bytes)
 
 /* ---- the table ---- */
 
+static raft_term current_term(const struct archives *a)
+{
+    return raft_term_current(replica_raft(a->member->replica));
+}
+
 static void table_changed(struct archives *a)
 {
     char text[ARCHIVE_TABLE_BYTES];
@@ -98,18 +104,51 @@ void archives_report(struct archives *a, const struct log_query *q, raft_index a
     struct log_query held = *q;
     if (held.archived > 0 && held.archived < compacted)
         held.archived = compacted;
-    archive_table_report(&a->table, &held, after,
-                         raft_term_current(replica_raft(a->member->replica)), clock_wall_ms());
+    archive_table_report(&a->table, &held, after, current_term(a), clock_wall_ms());
     table_changed(a);
+}
+
+void member_archive_withdraw(struct member *me, struct api_call *call)
+{
+    struct archives *a = me->archives;
+    const uint64_t id = call->request.log.archive;
+    if (!archive_table_withdraw(&a->table, id, current_term(a))) {
+        api_refuse(call, ERR_NOT_FOUND, "the leader knows no archive %016" PRIx64, id);
+        return;
+    }
+    table_changed(a);
+    api_finish(call, &(struct api_response){0});
+}
+
+static bool has_more_than(const struct archive_table *t, const char *text)
+{
+    struct archive_table other = {0};
+    char own[ARCHIVE_TABLE_BYTES];
+    archive_table_encode(t, own);
+    archive_table_merge(&other, text, 0);
+    return archive_table_merge(&other, own, 0);
 }
 
 void archives_told(struct archives *a, const char *text)
 {
     a->informed = true;
-    if (!text[0])
-        return;
-    archive_table_merge(&a->table, text, clock_wall_ms());
-    table_changed(a);
+    if (archive_table_merge(&a->table, text, current_term(a)))
+        table_changed(a);
+    a->leader_lags = has_more_than(&a->table, text);
+}
+
+bool archives_reply(const struct archives *a, char out[ARCHIVE_TABLE_BYTES])
+{
+    if (a->leader_lags)
+        archive_table_encode(&a->table, out);
+    return a->leader_lags;
+}
+
+void archives_replied(void *member, const char *text)
+{
+    struct member *me = member;
+    if (me->replica && archive_table_merge(&me->archives->table, text, 0))
+        table_changed(me->archives);
 }
 
 bool archives_concern(const struct state_header *h)
@@ -170,7 +209,7 @@ void archives_start(struct archives *a)
     const char *text = members_file_read(a->file);
     const size_t len = strlen(me->site.cluster);
     if (strncmp(text, me->site.cluster, len) == 0)
-        archive_table_merge(&a->table, text + len, clock_wall_ms());
+        archive_table_merge(&a->table, text + len, 0);
     for (size_t i = 0; i < a->table.count; i++)
         if (a->table.list[i].position < compacted)
             a->table.list[i].position = compacted;
@@ -191,7 +230,10 @@ void archives_poll(struct archives *a, uint64_t now_us)
     a->informed |= raft_state(replica_raft(replica)) == RAFT_LEADER;
     if (a->table.count == 0)
         return;
-    archive_table_expire(&a->table, clock_wall_ms());
+    if (now_us >= a->check_us) {
+        a->check_us = now_us + (uint64_t)ARCHIVE_CHECK_MS * 1000;
+        archive_table_check_clock(&a->table, clock_wall_ms(), clock_now_us() / 1000);
+    }
     table_changed(a);
     if ((a->table.has_news || now_us >= a->save_us) && !members_file_busy(a->file))
         save(a, now_us);

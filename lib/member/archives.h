@@ -15,6 +15,7 @@ struct archives_view {
     uint64_t held_bytes; /* the approximate size of the log from the first held entry on */
 };
 struct archives_view archives_view(const struct member *me);
+void member_archive_withdraw(struct member *me, struct api_call *call); /* on the leader */
 
 /* ---- for the member ---- */
 
@@ -30,6 +31,9 @@ bool archives_concern(const struct state_header *h);
 void archives_report(struct archives *a, const struct log_query *q, raft_index after);
 void archives_told(struct archives *a,
                    const char *text); /* the leader's PEER_ARCHIVES_HEADER, or "" */
+/* Writes the table for the reply to a heartbeat. Returns false instead if the leader lacks nothing of it. */
+bool archives_reply(const struct archives *a, char out[ARCHIVE_TABLE_BYTES]);
+void archives_replied(void *member, const char *text); /* the same text, on the leader */
 void archives_set_space(struct archives *a,
                         uint64_t bytes); /* the disk space that the hold may take */
 

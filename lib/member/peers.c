@@ -23,8 +23,8 @@ void peers_reply(void *member, uint64_t context, const struct raft_message *repl
     struct member *me = member;
     struct peer_message m = {.cluster = me->cluster_id, .message = *reply};
     struct buf body;
-    struct http_header headers[9];
-    char bulk_limit[24], writes[24], deletes[24];
+    struct http_header headers[10];
+    char bulk_limit[24], writes[24], deletes[24], archives[ARCHIVE_TABLE_BYTES];
     struct http_reply out = {.status = 200, .content_type = "application/json", .headers = headers};
     const char *space = peer_space_name(replica_space(me->replica));
     const char *condition = peer_condition_name(replica_condition(me->replica, clock_now_us()));
@@ -52,6 +52,8 @@ void peers_reply(void *member, uint64_t context, const struct raft_message *repl
         headers[out.header_count++] = (struct http_header){PEER_ARRIVING_HEADER, "1"};
     if (reply->type == RAFT_HEARTBEAT_REPLY) {
         headers[out.header_count++] = (struct http_header){PEER_BINARY_HEADER, "1"};
+        if (archives_reply(me->archives, archives))
+            headers[out.header_count++] = (struct http_header){PEER_ARCHIVES_HEADER, archives};
         m.digest = replica_digest_last(me->replica);
     }
     buf_init(&body, PEER_REPLY_MAX);

@@ -443,7 +443,8 @@ static int start_transport(struct member *me, struct err *err)
     struct peer_transport_events events = {.self = me,
                                            .reply = member_peer_replied,
                                            .failed = member_peer_failed,
-                                           .delivering = member_peer_delivering};
+                                           .delivering = member_peer_delivering,
+                                           .archives = archives_replied};
     int code = peer_transport_new(me->loop, &events, TRANSFER_SILENCE_MS, &me->transport, err);
     if (code != 0)
         return code;

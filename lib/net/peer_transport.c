@@ -246,6 +246,9 @@ static void note_heartbeat_reply(const struct sending *s, const struct http_resu
     }
     if (p->pace.delay_us > 0 && t->events.delivering)
         t->events.delivering(t->events.self, s->asked.to, p->pace.delay_us);
+    const char *archives = http_result_header(result, PEER_ARCHIVES_HEADER);
+    if (archives && t->events.archives)
+        t->events.archives(t->events.self, archives);
 }
 
 static void on_reply(struct sending *s, const struct http_result *result)

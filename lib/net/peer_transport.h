@@ -41,6 +41,8 @@ struct peer_transport_events {
                    const struct peer_refusal *refusal);
     /* Reports that the peer has received more of an append that is so old, or has answered a heartbeat over a link that may pause for so long. May be NULL. */
     void (*delivering)(void *self, raft_id peer, uint64_t age_us);
+    /* Delivers the PEER_ARCHIVES_HEADER of a reply that has one. May be NULL. */
+    void (*archives)(void *self, const char *text);
 };
 
 /* `timeout_ms` limits a small message as a whole, and the silence of an append (transfer.h). */

@@ -3,7 +3,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-enum { FIELDS = 8, ID_DIGITS = 16, NUMBER_DIGITS = 14 };
+enum { FIELDS = 8, ID_DIGITS = 16, NUMBER_DIGITS = 14, CLOCK_DRIFT_MS = 10000 };
 
 _Static_assert((ID_DIGITS + (FIELDS - 1) * NUMBER_DIGITS + FIELDS + 1) * ARCHIVES_MAX <
                    ARCHIVE_TABLE_BYTES,
@@ -16,17 +16,28 @@ static uint64_t since(uint64_t then_ms, uint64_t now_ms)
 
 /* ---- records ---- */
 
+static bool is_withdrawn(const struct archive_record *r)
+{
+    return r->trouble == ARCHIVE_WITHDRAWN;
+}
+
+/* Returns whether a full table gives up `a` rather than `b`. */
+static bool matters_less(const struct archive_record *a, const struct archive_record *b)
+{
+    return is_withdrawn(a) != is_withdrawn(b) ? is_withdrawn(a) : a->heard_ms < b->heard_ms;
+}
+
 /* Returns the archive's record, or else an empty one, or else the one that it would displace. */
 static struct archive_record *slot_for(struct archive_table *t, uint64_t id)
 {
-    struct archive_record *oldest = t->list;
+    struct archive_record *least = t->list;
     for (size_t i = 0; i < t->count; i++) {
         if (t->list[i].id == id)
             return &t->list[i];
-        oldest = t->list[i].heard_ms < oldest->heard_ms ? &t->list[i] : oldest;
+        least = matters_less(&t->list[i], least) ? &t->list[i] : least;
     }
     if (t->count == ARCHIVES_MAX)
-        return oldest;
+        return least;
     t->list[t->count] = (struct archive_record){0};
     return &t->list[t->count++];
 }
@@ -47,9 +58,9 @@ void archive_table_report(struct archive_table *t, const struct log_query *q, ra
     struct archive_record r = {.id = q->archive, .first_ms = now_ms};
     if (slot->id == r.id)
         r = *slot;
-    else if (slot->id != 0 && q->trouble == ARCHIVE_WITHDRAWN)
+    else if (slot->id != 0 && !is_withdrawn(slot) && q->trouble == ARCHIVE_WITHDRAWN)
         return;
-    if (r.trouble == ARCHIVE_WITHDRAWN) {
+    if (is_withdrawn(&r)) {
         r.first_ms = now_ms;
         r.archived_ms = 0;
     }
@@ -58,31 +69,57 @@ void archive_table_report(struct archive_table *t, const struct log_query *q, ra
     r.position = q->archived > 0 && q->archived < after ? q->archived : after;
     if (q->archived_ms > 0) /* an archiver that has just started may not know it */
         r.archived_ms = q->archived_ms < now_ms ? q->archived_ms : now_ms;
-    r.heard_ms = now_ms;
+    if (now_ms > r.heard_ms) /* a clock that falls back must not end the hold */
+        r.heard_ms = now_ms;
     r.trouble = q->trouble;
     store(t, slot, &r);
 }
 
-static bool is_forgotten(const struct archive_record *r, uint64_t now_ms)
+bool archive_table_withdraw(struct archive_table *t, uint64_t id, raft_term term)
 {
-    return since(r->heard_ms, now_ms) > ARCHIVE_FORGET_MS;
+    for (struct archive_record *r = t->list; r < t->list + t->count; r++) {
+        if (r->id != id)
+            continue;
+        r->term = term;
+        r->reports++;
+        r->trouble = ARCHIVE_WITHDRAWN;
+        t->has_news = true;
+        return true;
+    }
+    return false;
 }
 
-void archive_table_expire(struct archive_table *t, uint64_t now_ms)
+static void limit_to_present(uint64_t *time_ms, uint64_t now_ms)
 {
-    size_t left = 0;
-    for (size_t i = 0; i < t->count; i++)
-        if (!is_forgotten(&t->list[i], now_ms))
-            t->list[left++] = t->list[i];
-    t->has_news |= left < t->count;
-    t->count = left;
+    if (*time_ms > now_ms + CLOCK_DRIFT_MS)
+        *time_ms = now_ms;
+}
+
+void archive_table_check_clock(struct archive_table *t, uint64_t now_ms, uint64_t monotonic_ms)
+{
+    const uint64_t offset_ms = now_ms - monotonic_ms, before_ms = t->clock_offset_ms;
+    t->clock_offset_ms = offset_ms;
+    if (since(before_ms, offset_ms) > CLOCK_DRIFT_MS ||
+        since(offset_ms, before_ms) > CLOCK_DRIFT_MS)
+        return;
+    t->confirmed_ms = now_ms;
+    for (struct archive_record *r = t->list; r < t->list + t->count; r++) {
+        limit_to_present(&r->archived_ms, now_ms);
+        limit_to_present(&r->first_ms, now_ms);
+        limit_to_present(&r->heard_ms, now_ms);
+    }
+}
+
+bool archive_table_holds_log(const struct archive_table *t, const struct archive_record *r)
+{
+    return !is_withdrawn(r) && since(r->heard_ms, t->confirmed_ms) <= ARCHIVE_HOLD_MS;
 }
 
 struct archive_table archive_table_active(const struct archive_table *t)
 {
     struct archive_table active = {0};
     for (size_t i = 0; i < t->count; i++)
-        if (t->list[i].trouble != ARCHIVE_WITHDRAWN)
+        if (!is_withdrawn(&t->list[i]))
             active.list[active.count++] = t->list[i];
     return active;
 }
@@ -124,23 +161,34 @@ static bool read_record(const char *text, struct archive_record *r)
     return r->id != 0 && r->position != 0;
 }
 
-static bool supersedes(const struct archive_record *r, const struct archive_record *own)
+/* A copy of the same report is ignored, because its times may be those that were corrected here. A leader's own record
+ * counts even with fewer reports, because 0.4.0 forgets an archive after a day, and then counts from 1 again. */
+static bool supersedes(const struct archive_record *r, const struct archive_record *own,
+                       raft_term leader_term)
 {
     if (r->id != own->id)
-        return r->heard_ms >= own->heard_ms;
-    return r->term != own->term ? r->term > own->term : r->reports >= own->reports;
+        return own->id == 0 || matters_less(own, r);
+    if (r->term != own->term)
+        return r->term > own->term;
+    if (r->term == leader_term)
+        return r->reports != own->reports || r->trouble != own->trouble;
+    return r->reports > own->reports;
 }
 
-void archive_table_merge(struct archive_table *t, const char *text, uint64_t now_ms)
+bool archive_table_merge(struct archive_table *t, const char *text, raft_term leader_term)
 {
+    bool changed = false;
     for (const char *at = text; *at; at++) {
         struct archive_record r;
-        if ((at > text && at[-1] != ',') || !read_record(at, &r) || is_forgotten(&r, now_ms))
+        if ((at > text && at[-1] != ',') || !read_record(at, &r))
             continue;
         struct archive_record *slot = slot_for(t, r.id);
-        if (supersedes(&r, slot))
+        if (supersedes(&r, slot, leader_term)) {
             store(t, slot, &r);
+            changed = true;
+        }
     }
+    return changed;
 }
 
 /* ---- the judgement ---- */

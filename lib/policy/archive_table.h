@@ -8,8 +8,9 @@
 #include "lib/api/log_page.h"
 
 enum {
-    ARCHIVES_MAX = 8, /* a further one displaces the one that is silent longest */
-    ARCHIVE_FORGET_MS = 24 * 3600 * 1000, /* after the last request */
+    ARCHIVES_MAX = 8, /* a further one displaces a withdrawn one, or else the longest silent */
+    ARCHIVE_HOLD_MS = 24 * 3600 * 1000, /* for how long the log is held after the last report */
+    ARCHIVE_CHECK_MS = 60 * 1000,       /* between two calls of archive_table_check_clock() */
     ARCHIVE_STALE_MS = 15 * 60 * 1000, /* the age that is too high unless an option names another */
     ARCHIVE_GRACE_MS = 5 * 60 * 1000,  /* the longest that a node waits for the first report */
     ARCHIVE_SAVE_MS = 60 * 1000,       /* the most by which a member's stored table lags */
@@ -31,20 +32,28 @@ struct archive_table {
     struct archive_record list[ARCHIVES_MAX];
     size_t count;
     bool has_news; /* it has changed by more than an archive's progress; its owner clears this */
+    uint64_t clock_offset_ms; /* the wall clock less the monotonic one, at the last check */
+    uint64_t confirmed_ms; /* the last reading of the wall clock that agreed with the one before */
 };
 
 /* Records a request that names an archive, and whose page begins after the entry `after`. */
 void archive_table_report(struct archive_table *t, const struct log_query *q, raft_index after,
                           raft_term term, uint64_t now_ms);
-void archive_table_expire(struct archive_table *t, uint64_t now_ms);
+/* Returns false if the archive is unknown. It may have been withdrawn already. */
+bool archive_table_withdraw(struct archive_table *t, uint64_t id, raft_term term);
+/* Ends the holds of silent archives, and moves times that lie in the future back to the present. Neither can be undone,
+ * so both happen only if the wall clock has kept pace with the monotonic one since the last call. */
+void archive_table_check_clock(struct archive_table *t, uint64_t now_ms, uint64_t monotonic_ms);
+bool archive_table_holds_log(const struct archive_table *t, const struct archive_record *r);
 /* Returns the table without the withdrawn archives, whose records remain only to supersede other members' copies. */
 struct archive_table archive_table_active(const struct archive_table *t);
 
 /* The text has the fields of each record in their order, in hexadecimal. Each field ends with a colon, and each record
  * with a comma. A reader skips further fields and malformed records. */
 void archive_table_encode(const struct archive_table *t, char out[ARCHIVE_TABLE_BYTES]);
-/* Takes the records that are not older than its own. */
-void archive_table_merge(struct archive_table *t, const char *text, uint64_t now_ms);
+/* Takes the records that are newer than its own, and returns whether there were any. `leader_term` is 0 unless
+ * the text comes from that term's leader. */
+bool archive_table_merge(struct archive_table *t, const char *text, raft_term leader_term);
 
 struct archive_expectation {
     uint64_t now_ms;

@@ -1,6 +1,7 @@
 /* Reports on the archives. Doctor shows what follows the first semicolon of a sentence as its advice. */
 #include <inttypes.h>
 
+#include "lib/api/archives.h"
 #include "lib/api/problems.h"
 #include "lib/member/archives.h"
 #include "lib/server/archive_reports_internal.h"
@@ -18,17 +19,22 @@ static void put_time(struct buf *out, uint64_t ms)
         buf_printf(out, "%" PRIu64 " h", s / 3600);
 }
 
+static uint64_t silent_ms(const struct archive_record *r, uint64_t now_ms)
+{
+    return now_ms > r->heard_ms ? now_ms - r->heard_ms : 0;
+}
+
 static void describe_age(const struct archive_record *r, uint64_t now_ms, struct buf *out)
 {
     buf_printf(out, THE_ARCHIVE "%s ", r->id,
                r->archived_ms > 0 ? "is behind by" : "has nothing to restore after");
     put_time(out, archive_age_ms(r, now_ms));
     buf_append_str(out, ", and its archiver was last heard ");
-    put_time(out, now_ms > r->heard_ms ? now_ms - r->heard_ms : 0);
+    put_time(out, silent_ms(r, now_ms));
     buf_printf(out,
                " ago; see whether raftkv-ctl archive run is running, and read its log, or withdraw "
-               "an abandoned archive with the request GET /log?archive=%016" PRIx64 "&trouble=%d",
-               r->id, ARCHIVE_WITHDRAWN);
+               "an abandoned archive with: raftkv-ctl archive withdraw %016" PRIx64,
+               r->id);
 }
 
 static void add_trouble(const struct archive_record *r, struct problems *problems)
@@ -36,8 +42,7 @@ static void add_trouble(const struct archive_record *r, struct problems *problem
     const char *text = "needs attention; see the archiver's log";
     int cause = CAUSE_ARCHIVE_TROUBLE;
     if (r->trouble == ARCHIVE_UNVERIFIED) {
-        text = "has failed a verification; read the archiver's log, and run: raftkv-ctl archive "
-               "verify";
+        text = "may not restore all of its period; run: raftkv-ctl archive status";
         cause = CAUSE_ARCHIVE_UNVERIFIED;
     } else if (r->trouble == ARCHIVE_BASE_FAILS) {
         text = "gets no new base, because none can be taken; see the archiver's log";
@@ -70,6 +75,20 @@ bool archive_reports_health(const struct server *s, struct problems *problems)
     return overdue;
 }
 
+void archive_reports_list(struct server *s, struct api_call *call)
+{
+    const struct archives_view v = archives_view(s->member);
+    const uint64_t now_ms = v.expectation.now_ms;
+    struct api_archive list[ARCHIVES_MAX];
+    for (size_t i = 0; i < v.table.count; i++) {
+        const struct archive_record *r = &v.table.list[i];
+        list[i] = (struct api_archive){r->id, archive_age_ms(r, now_ms), silent_ms(r, now_ms),
+                                       r->trouble};
+    }
+    const struct api_archives archives = {list, v.table.count};
+    api_finish(call, &(struct api_response){.archives = &archives});
+}
+
 void archive_reports_metrics(const struct server *s, struct samples *out)
 {
     const struct archives_view v = archives_view(s->member);
@@ -84,11 +103,11 @@ void archive_reports_metrics(const struct server *s, struct samples *out)
         failing += r->trouble == ARCHIVE_BASE_FAILS;
     }
     const struct metric table[] = {
-        {"raftkv_archives", "gauge", "archives that were reported within a day, and not withdrawn",
+        {"raftkv_archives", "gauge", "archives that were reported, and not withdrawn",
          (double)v.table.count},
         {"raftkv_archives_stale", "gauge",
          "archives that are older than --expect-archive, or than 15 minutes without it", stale},
-        {"raftkv_archives_unverified", "gauge", "archives that have failed a verification",
+        {"raftkv_archives_unverified", "gauge", "archives that may not restore all of their period",
          unverified},
         {"raftkv_archives_base_failing", "gauge", "archives for which no base can be taken",
          failing},

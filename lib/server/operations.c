@@ -1,5 +1,7 @@
 /* The table of operations. operations_internal.h explains its columns, and DESIGN.md how to add a row. */
+#include "lib/member/archives.h"
 #include "lib/member/log_reads.h"
+#include "lib/server/archive_reports_internal.h"
 #include "lib/server/writers_internal.h"
 
 enum {
@@ -308,6 +310,14 @@ const struct operation operations[API_OPS] = {
         NO_LIMITS, UNMEASURED, ROUTE_LEADER, .serve_member = member_log_read,
         .shard = {LOCAL},
         .audit = {KEYS_NONE, FIELDS_LOG}},
+    [API_ARCHIVES] = {"archives", API_READS, RULE_MONITOR,
+        NO_LIMITS, UNMEASURED, ROUTE_HERE, .serve = archive_reports_list,
+        .shard = {LOCAL},
+        .audit = {KEYS_NONE, FIELDS_NONE}},
+    [API_ARCHIVE_WITHDRAW] = {"archive_withdraw", API_WRITES, RULE_ADMIN,
+        NO_LIMITS, UNMEASURED, ROUTE_LEADER, .serve_member = member_archive_withdraw,
+        .shard = {LOCAL},
+        .audit = {KEYS_NONE, FIELDS_ARCHIVE}},
     [API_FAULT_LIST] = {"fault_list", FAULTS, RULE_ADMIN,
         NO_LIMITS, UNMEASURED, ROUTE_HERE, .serve_member = member_fault_list,
         .shard = {LOCAL},

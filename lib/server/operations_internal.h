@@ -141,6 +141,7 @@ enum audited_fields {
     FIELDS_MIRROR_CHANGE,
     FIELDS_BACKUP,
     FIELDS_LOG,
+    FIELDS_ARCHIVE,
     FIELDS_FAULT,
     FIELDS_FAULT_ID,
 };

@@ -442,7 +442,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: raftkv, severity: critical}
             exp_annotations:
-              summary: "raftkv has an archive that has failed a verification. Read the archiver's log, and run raftkv-ctl archive verify."
+              summary: "raftkv has an archive that may not restore all of its period. Run raftkv-ctl archive status."
       - {alertname: RaftKVArchiveBaseFails, eval_time: 14m}
       - alertname: RaftKVArchiveBaseFails
         eval_time: 15m

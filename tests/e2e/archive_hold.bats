@@ -54,8 +54,7 @@ compact_beyond() { # INDEX
     ctl backup expected.db
     stop_archiver
     await all_know 1
-    await test -s "$(data_dir_of node1)/raftkv.archives"
-    printf -v id %016x "0x$(awk -F '[,:]' '{print $2}' "$(data_dir_of node1)/raftkv.archives")"
+    id=$(ask node1 /archives | jq -r '.archives[0].id')
     curl -fsS -o /dev/null "$(url_of node1)/log?archive=$id&trouble=3"
     await all_know 0
     ctl put key missed

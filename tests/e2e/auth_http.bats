@@ -48,7 +48,7 @@ on_both() { statuses "$1" "$LEADER" "$FOLLOWER"; }
 all_get() { sed "s/^/$1|/" | statuses "${@:2}"; } # STATUS TOKEN|- NODE…
 
 monitor_routes() {
-    printf 'GET|%s\n' /status /members /node /mirror /health /metrics /members/node{1,2}/node /debug/doctor /writers
+    printf 'GET|%s\n' /status /members /node /mirror /health /metrics /members/node{1,2}/node /debug/doctor /writers /archives
 }
 
 admin_routes() {

@@ -107,7 +107,7 @@ put_random() { # NODE KEY BYTES
     page_is '.flags == 0 and .version > 0 and .bytes > 0'
 }
 
-@test "log: only administrators read it, and the audit log has each refusal but not each poll" {
+@test "log: only administrators read it or withdraw an archive, and the audit log has each refusal but not each poll" {
     local audit=$BATS_TEST_TMPDIR/audit watcher after
     start_secure_cluster 2 --audit-log "$audit"
     find_secure_roles
@@ -129,6 +129,17 @@ backup admin 1 $ID
 refusal watcher 0 null
 refusal watcher 0 null
 refusal null 0 null"
+
+    as "$watcher" GET "$FOLLOWER" /archives
+    assert_equal "$http_status" 200
+    as "$watcher" DELETE "$FOLLOWER" "/archives/$ID"
+    assert_equal "$http_status" 403
+    as "$ADMIN_TOKEN" DELETE "$FOLLOWER" "/archives/$ID"
+    assert_equal "$http_status" 200
+    await grep -q 'archive_withdraw.*"ok"' "$audit"
+    run jq -r 'select(.op == "archive_withdraw") | "\(.event) \(.user) \(.archive)"' "$audit"
+    assert_output "refusal watcher $ID
+change admin $ID"
 }
 
 # ---- the hold ----
@@ -232,6 +243,53 @@ churn() {
 # ---- reports ----
 
 health_is() { ask "$1" /health | jq -e "$2" >/dev/null; }
+archives_are() { ask "$1" /archives | jq -e ".archives | $2" >/dev/null; }
+withdraw() { curl -sSf -o /dev/null -X DELETE "$(url_of "$1")/archives/$ID"; }
+
+@test "archives: any member lists an archive and withdraws it, also twice" {
+    local name
+    start_cluster 2
+    archive_all node1 3600000 1
+    for name in node1 node2; do
+        await archives_are "$name" "map([.id, .age_ms >= 3600000, .silent_ms < 3600000, .trouble]) == [[\"$ID\", true, true, 1]]"
+    done
+    for name in node1 node2; do
+        http DELETE "$name" /archives/00000000000000b2
+        assert_equal "$http_status" 404
+        http DELETE "$name" /archives/a1
+        assert_equal "$http_status" 400
+        withdraw "$name"
+    done
+    for name in node1 node2; do await archives_are "$name" '. == []'; done
+}
+
+@test "archives: a leader with an old table learns of a withdrawal and of another archive from its followers" {
+    local old=$BATS_TEST_TMPDIR/old
+    start_cluster 1
+    start_standby node2
+    ctl member add --learner node2 "$(url_of node2)" # so that node1 is elected again
+    archive_all node1 3600000
+    await has_stored node1
+    cp "$(data_dir_of node1)/raftkv.archives" "$old"
+    withdraw node1
+    ID=00000000000000b2 archive_all node1
+    await grep -q ',b2:' "$(data_dir_of node2)/raftkv.archives"
+    kill_node node1
+    cp "$old" "$(data_dir_of node1)/raftkv.archives"
+    restart_node node1
+    await archives_are node1 'map(.id) == ["00000000000000b2"]'
+}
+
+# bats test_tags=long
+@test "archives: a last report under a clock that is a year ahead does not hide the age for long" {
+    local year_ms=31536000000
+    start_cluster 1 --enable-faults
+    ctl fault add clock-offset "offset_ms=$year_ms"
+    archive_all node1 "-$year_ms"
+    ctl fault clear
+    archives_are node1 'map([.age_ms, .silent_ms]) == [[0, 0]]'
+    wait_until 150 archives_are node1 'map(.age_ms > 0 and .silent_ms > 0) == [true]'
+}
 
 @test "expect-archive: an old archive is a problem on all members, also after an election and a restart" {
     local name
@@ -275,7 +333,8 @@ health_is() { ask "$1" /health | jq -e "$2" >/dev/null; }
     metric_is b1 raftkv_archive_overdue 1
     run -4 at b doctor
     assert_output --partial "the archive $ID is behind by 60 min"
-    read_log b1 "$(grep -o 'archive=.*trouble=[0-9]*' <<<"$output")"
+    assert_output --partial "raftkv-ctl archive withdraw $ID"
+    withdraw b1
     metric_is b1 raftkv_archives 0
     health_is b1 'tostring | contains("archive") | not'
 }
@@ -290,7 +349,7 @@ health_is() { ask "$1" /health | jq -e "$2" >/dev/null; }
     await health_is node1 '.status == "ok" and (.warnings | length) == 2'
     run -4 ctl doctor
     assert_line --partial "cluster: the archive $ID is behind by 60 min"
-    assert_line --partial 'run: raftkv-ctl archive verify'
+    assert_line --partial 'run: raftkv-ctl archive status'
     metric_is node1 raftkv_archives_stale 1
     metric_is node1 raftkv_archives_unverified 1
     archive_all node1 0 2
@@ -308,7 +367,7 @@ health_is() { ask "$1" /health | jq -e "$2" >/dev/null; }
     page_is '.shard_revision > 0 and .flags == 1'
     metric_is a1 raftkv_archives 0
     run -4 at a doctor
-    assert_output --partial "archive verify; this concerns the shard at $(url_of b1)"
+    assert_output --partial "archive status; this concerns the shard at $(url_of b1)"
     assert_output --partial "the archive lacks the shard at $(url_of a1)"
     archive_all a1
     archive_all b1

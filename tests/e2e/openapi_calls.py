@@ -175,6 +175,9 @@ def backups(call):
         call(f"GET {backup}&offset=0", expect="not_found")
         call(f"GET {prefix}/backup?index=1", expect="conflict")
     call("GET /log?after=0&archive=00000000000000a1&archived=0&archived_ms=0&trouble=0&timeout=5s")
+    call("GET /archives")
+    call("DELETE /archives/00000000000000a1?timeout=5s")
+    call("DELETE /archives/00000000000000b2", expect="not_found")
     call("GET /log?after=1000000000", expect="future_version")
 
 

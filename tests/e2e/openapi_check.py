@@ -233,7 +233,9 @@ class Client:
 
     def example(self, operation, query=""):
         """Returns a well-formed request and its body. Every member that it names is this client's node."""
-        target = re.sub(r"{\w+}", "1", operation.path.replace("{member}", self.node))
+        given = operation.parameters_in("path")
+        target = re.sub(r"{(\w+)}", lambda m: given.get(m[1], {}).get("example", "1"),
+                        operation.path.replace("{member}", self.node))
         required = [f"{name}=1" for name, p in operation.parameters_in("query").items() if p.get("required")]
         query = "&".join(filter(None, [query] + required))
         body = operation.bodies.get("application/json", {}).get("example")

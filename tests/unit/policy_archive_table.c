@@ -4,6 +4,7 @@
 
 #define NOW    UINT64_C(0x10000000000)
 #define MINUTE UINT64_C(60000)
+#define YEAR   (MINUTE * 60 * 24 * 365)
 
 static void report(struct archive_table *t, uint64_t id, raft_index archived, raft_term term,
                    uint64_t now_ms)
@@ -13,11 +14,11 @@ static void report(struct archive_table *t, uint64_t id, raft_index archived, ra
     archive_table_report(t, &q, 100, term, now_ms);
 }
 
-static void tell(struct archive_table *to, const struct archive_table *from, uint64_t now_ms)
+static bool tell(struct archive_table *to, const struct archive_table *from, raft_term leader_term)
 {
     char text[ARCHIVE_TABLE_BYTES];
     archive_table_encode(from, text);
-    archive_table_merge(to, text, now_ms);
+    return archive_table_merge(to, text, leader_term);
 }
 
 static void reports(void)
@@ -37,25 +38,30 @@ static void reports(void)
     ok(t.count == ARCHIVES_MAX && t.list[0].id == ARCHIVES_MAX,
        "the longest silent archive is displaced");
     is_u64(t.list[0].position, 100, "a position never lies after the page's beginning");
-    archive_table_expire(&t, NOW + 1 + ARCHIVES_MAX + ARCHIVE_FORGET_MS);
-    is_u64(t.count, 1, "an archive is forgotten after a day of silence");
+    archive_table_withdraw(&t, 5, 2);
+    report(&t, 0xb1, 500, 2, NOW + MINUTE);
+    is_u64(archive_table_active(&t).count, ARCHIVES_MAX, "a withdrawn archive is displaced first");
 }
 
 static void copies(void)
 {
     struct archive_table former = {0}, next = {0}, other = {0};
     report(&former, 1, 10, 2, NOW);
-    tell(&next, &former, NOW);
+    tell(&next, &former, 2);
     report(&former, 1, 20, 2, NOW);
     report(&former, 1, 30, 2, NOW);
-    tell(&former, &next, NOW);
+    tell(&former, &next, 3);
     is_u64(former.list[0].position, 30, "a new leader's older copy is ignored");
     report(&next, 1, 40, 3, NOW - MINUTE);
-    tell(&former, &next, NOW);
+    tell(&former, &next, 3);
     is_u64(former.list[0].position, 40,
            "a report to that leader counts, although its clock is behind");
-    tell(&other, &next, NOW + ARCHIVE_FORGET_MS);
-    is_u64(other.count, 0, "a copy does not bring a forgotten archive back");
+    report(&next, 1, 45, 3, NOW);
+    tell(&former, &next, 3);
+    next = (struct archive_table){0};
+    report(&next, 1, 50, 3, NOW + YEAR);
+    tell(&former, &next, 3);
+    is_u64(former.list[0].position, 50, "a leader that has forgotten the archive is believed");
     archive_table_merge(&other, "1:x,2:1:1:7:0:0:0:9:later:,0:1:1:1:0:0:0:0:,3:1:1", 0);
     ok(other.count == 1 && other.list[0].position == 7,
        "further fields and malformed records are skipped");
@@ -71,12 +77,12 @@ static void withdrawals(void)
 {
     struct archive_table leader = {0}, follower = {0};
     report(&leader, 1, 10, 2, NOW);
-    tell(&follower, &leader, NOW);
+    tell(&follower, &leader, 2);
     withdraw(&leader, 1);
-    tell(&leader, &follower, NOW);
+    tell(&leader, &follower, 0);
     is_u64(archive_table_active(&leader).count, 0, "an older copy does not undo a withdrawal");
     follower.has_news = false;
-    tell(&follower, &leader, NOW);
+    tell(&follower, &leader, 2);
     ok(archive_table_active(&follower).count == 0 && follower.has_news,
        "another member takes it over, and stores it at once");
     for (uint64_t id = 1; id <= ARCHIVES_MAX; id++)
@@ -85,12 +91,62 @@ static void withdrawals(void)
            "an archive that returns is judged like a new one");
     withdraw(&leader, 99);
     is_u64(archive_table_active(&leader).count, ARCHIVES_MAX, "a withdrawal displaces no archive");
+    ok(!archive_table_withdraw(&leader, 99, 2), "an unknown archive cannot be withdrawn");
+    for (int i = 0; i < 2; i++)
+        ok(archive_table_withdraw(&leader, 1, 2), "a known one can, also a second time");
+    follower = (struct archive_table){0};
+    withdraw(&follower, 98);
+    report(&leader, 1, 10, 2, NOW);
+    ok(!tell(&leader, &follower, 0), "the copy of a withdrawal displaces no archive either");
 }
 
 static struct archive_expectation at(uint64_t minutes, uint64_t expected, uint64_t serving)
 {
     return (struct archive_expectation){NOW + minutes * MINUTE, expected * MINUTE,
                                         serving * MINUTE};
+}
+
+/* Checks the clock at so many minutes after NOW, when it is wrong by `error_ms`. */
+static void check_clock(struct archive_table *t, uint64_t minutes, uint64_t error_ms)
+{
+    archive_table_check_clock(t, NOW + minutes * MINUTE + error_ms, minutes * MINUTE);
+}
+
+static void silence(void)
+{
+    const uint64_t day = ARCHIVE_HOLD_MS / MINUTE;
+    struct archive_table t = {0};
+    report(&t, 1, 10, 2, NOW);
+    check_clock(&t, 0, 0);
+    check_clock(&t, day, 0);
+    ok(archive_table_holds_log(&t, t.list), "the log is held for a day of silence");
+    check_clock(&t, day + 1, 0);
+    ok(!archive_table_holds_log(&t, t.list), "then the hold ends");
+    ok(archive_table_active(&t).count == 1 && archive_is_stale(t.list, at(day + 1, 0, 99)),
+       "the archive stays known and stale");
+    report(&t, 1, 20, 2, NOW + (day + 2) * MINUTE);
+    ok(archive_table_holds_log(&t, t.list), "the next report begins a new hold");
+}
+
+static void wrong_clocks(void)
+{
+    struct archive_table leader = {0}, follower = {0};
+    report(&leader, 1, 10, 2, NOW);
+    check_clock(&leader, 0, 0);
+    check_clock(&leader, 1, YEAR);
+    ok(archive_table_holds_log(&leader, leader.list), "one reading a year ahead ends no hold");
+    check_clock(&leader, 2, -YEAR);
+    is_u64(leader.list[0].archived_ms, NOW, "one reading a year behind changes no time");
+
+    report(&leader, 1, 20, 2, NOW + YEAR);
+    tell(&follower, &leader, 2);
+    check_clock(&follower, 3, 0);
+    check_clock(&follower, 4, 0);
+    tell(&follower, &leader, 2);
+    ok(archive_is_stale(follower.list, at(20, 0, 99)),
+       "a last report from the future does not hide the age, although the leader repeats it");
+    check_clock(&follower, 5 + ARCHIVE_HOLD_MS / MINUTE, 0);
+    ok(!archive_table_holds_log(&follower, follower.list), "its hold ends after a day");
 }
 
 static void ages(void)
@@ -118,6 +174,8 @@ int main(void)
     reports();
     copies();
     withdrawals();
+    silence();
+    wrong_clocks();
     ages();
     return done();
 }

@@ -48,16 +48,17 @@ static const bool without_grpc_method[API_OPS] = {
     [API_LEADER] = true,
     [API_HEALTH] = true,
     [API_METRICS] = true,
+    [API_ARCHIVES] = true,
 };
 
 /* The operations with ROUTE_LEADER or ROUTE_BEST. Add one only after lib/api_http/link.c has learned to encode its
  * request and to decode its reply. By default, it sends no body and expects the status of the cluster. */
 static const bool known_to_link[API_OPS] = {
-    [API_MIRROR_STATUS] = true,   [API_MIRROR_CHANGE] = true,  [API_UPGRADE] = true,
-    [API_STATUS] = true,          [API_MEMBERS] = true,        [API_MEMBER_ADD] = true,
-    [API_MEMBER_REMOVE] = true,   [API_MEMBER_PROMOTE] = true, [API_MEMBER_REPLACE] = true,
-    [API_LEADER_TRANSFER] = true, [API_LEADER_PREFER] = true,  [API_LOG_READ] = true,
-    [API_WRITERS] = true,
+    [API_MIRROR_STATUS] = true,   [API_MIRROR_CHANGE] = true,    [API_UPGRADE] = true,
+    [API_STATUS] = true,          [API_MEMBERS] = true,          [API_MEMBER_ADD] = true,
+    [API_MEMBER_REMOVE] = true,   [API_MEMBER_PROMOTE] = true,   [API_MEMBER_REPLACE] = true,
+    [API_LEADER_TRANSFER] = true, [API_LEADER_PREFER] = true,    [API_LOG_READ] = true,
+    [API_WRITERS] = true,         [API_ARCHIVE_WITHDRAW] = true,
 };
 
 /* ---- the row ---- */

@@ -41,6 +41,7 @@ static const unsigned allowed[API_OPS] = {
     [API_HEALTH] = MONITORS,
     [API_METRICS] = MONITORS,
     [API_WRITERS] = MONITORS,
+    [API_ARCHIVES] = MONITORS,
     [API_GET] = READS,
     [API_SCAN] = READS,
     [API_COUNT] = READS,

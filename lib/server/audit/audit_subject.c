@@ -392,6 +392,9 @@ void audit_subject(struct buf *line, const struct api_call *call,
         if (q->log.archive != 0)
             audit_word(line, "archive", hex64(q->log.archive, (char[HEX64_BYTES]){0}));
         break;
+    case FIELDS_ARCHIVE:
+        audit_word(line, "archive", hex64(q->log.archive, (char[HEX64_BYTES]){0}));
+        break;
     case FIELDS_FAULT: put_fault(line, q->fault); break;
     case FIELDS_FAULT_ID: audit_id(line, "fault_id", q->fault_id); break;
     }

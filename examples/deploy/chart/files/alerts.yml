@@ -86,7 +86,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }} has an archive that has failed a verification. Read the archiver's log, and run raftkv-ctl archive verify."
+          summary: "{{ $labels.job }} has an archive that may not restore all of its period. Run raftkv-ctl archive status."
       - alert: RaftKVArchiveBaseFails
         expr: max by (job) (raftkv_archives_base_failing) > 0
         for: 5m
