@@ -306,6 +306,7 @@ struct api_site {
     char partner[HEX128_BYTES]; /* the id of the other cluster of its mirror, or "" */
     raft_index (*applied)(const struct api_site *site);
     uint64_t bytes_in, bytes_out;
+    uint64_t socket_bytes; /* as from io_threads_sent; the node updates it */
 };
 
 #endif

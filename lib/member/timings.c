@@ -160,8 +160,8 @@ static void update_table(struct timings *t, uint64_t now_us)
     }
     t->table.rows[0] = t->own;
     const bool was_suspect = t->table.suspect.id == t->own.id;
-    t->table.suspect = timing_suspect_of(&t->table, raft_configuration_latest(raft_of(t)),
-                                         raft_leader(raft_of(t)));
+    t->table.leader = raft_leader(raft_of(t));
+    t->table.suspect = timing_suspect_of(&t->table, raft_configuration_latest(raft_of(t)));
     if (is_news(&before, &t->own) || (!was_suspect && t->table.suspect.id == t->own.id))
         EACH_PEER(p, t)
             p->hastened = true;
@@ -320,7 +320,7 @@ static void take_samples(struct timings *t, uint64_t now_us)
     t->own.pause_us = peak_meter_add(&t->pause_medians,
                                      median_meter_add(&t->pauses, now_us - t->sample_due_us + 1));
     replica_entries_moved(me->replica, peer_transport_moved_us(me->transport));
-    const uint64_t sent = me->site.bytes_out + peer_transport_bytes_sent(me->transport) +
+    const uint64_t sent = me->site.socket_bytes + peer_transport_bytes_sent(me->transport) +
                           http_client_traffic(me->client).sent;
     t->own.send_rate = rate_meter_add(&t->sent, sent, now_us);
     t->own.append_us = median_meter_add(&t->appends, shortest_append_us(t));

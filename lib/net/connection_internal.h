@@ -154,6 +154,7 @@ struct io_threads {
     struct connections reviewed; /* in the order in which they are due */
     struct loop_timer *recheck_timer;
     atomic_size_t undelivered; /* bytes that the threads have read for the home loop */
+    _Atomic uint64_t sent;     /* see io_threads_sent */
     bool guarded;
     struct lobby guests;
     struct connections throttled; /* strangers that wait for a window */

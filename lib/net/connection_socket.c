@@ -390,6 +390,7 @@ static void write_output(struct connection *c)
             fail(c);
         if (n < 0)
             break;
+        s->io->threads->sent += (size_t)n;
         forget_sent(s, (size_t)n);
         s->unreported += (size_t)n;
     }

@@ -238,6 +238,11 @@ bool io_threads_guarded(const struct io_threads *t)
     return t->guarded;
 }
 
+uint64_t io_threads_sent(const struct io_threads *t)
+{
+    return t->sent;
+}
+
 unsigned io_threads_closing(const struct io_threads *t)
 {
     return atomic_load(&t->closing);

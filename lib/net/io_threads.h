@@ -22,6 +22,8 @@ void io_threads_guard(struct io_threads *t, bool guarded);
 bool io_threads_guarded(const struct io_threads *t);
 /* Returns the number of connections that were closed, but whose descriptors are still open. */
 unsigned io_threads_closing(const struct io_threads *t);
+/* Returns the bytes that the servers have given to the kernel so far, without those that still wait for a slow reader. */
+uint64_t io_threads_sent(const struct io_threads *t);
 /* Sends what the sockets accept without blocking, and ends the threads. The servers that use them
  * must have been stopped. `t` may be NULL. */
 void io_threads_free(struct io_threads *t);

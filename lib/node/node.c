@@ -233,6 +233,7 @@ static void turn_ends(void *argument)
     if (member_stopping(n->member))
         stop_poll(n);
     io_threads_guard(n->threads, server_guarded(n->server));
+    server_site(n->server)->socket_bytes = io_threads_sent(n->threads);
     watch_memory(n, now_us);
     member_turn_end(n->member);
     audit_file_turn(n->options.server.audit);

@@ -98,7 +98,7 @@ static void examine(struct replica *replica, const struct raft_progress_view *vi
 }
 
 /* The head of each repeated append passes even a link that drops large packets, so movement on such links does not count. */
-static uint64_t stuck_for_us(const struct replica *replica, uint64_t now_us)
+uint64_t replica_stuck_us(const struct replica *replica, uint64_t now_us)
 {
     const bool reaches_majority =
         timing_commit_us(replica_timings(replica), raft_configuration_latest(replica->raft),
@@ -123,7 +123,7 @@ static struct leadership_facts facts_of(struct replica *replica, uint64_t now_us
         .may_transfer = replica_may_propose(replica) && !c->joint &&
                         c->index <= raft_commit_index(replica->raft),
         .zone_failures = replica->zones.failures,
-        .stuck_us = stuck_for_us(replica, now_us)};
+        .stuck_us = replica_stuck_us(replica, now_us)};
     for (uint32_t i = 0; i < count && i < c->count; i++) {
         examine(replica, &views[i], 1U << i, &f, now_us);
         f.match[i] = views[i].match;

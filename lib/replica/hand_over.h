@@ -14,6 +14,8 @@ uint64_t replica_sync_us(const struct replica *replica, uint64_t now_us);
 bool replica_rests(const struct replica *replica, uint64_t now_us);
 /* Reports when bytes of an entry last reached another member. */
 void replica_entries_moved(struct replica *replica, uint64_t at_us);
+/* Returns for how long this leader's entries have waited, while none has committed and none of their bytes has moved. */
+uint64_t replica_stuck_us(const struct replica *replica, uint64_t now_us);
 /* Returns why this member last abstained, or no reason if that was for the lack of disk space. */
 enum leadership_reason replica_abstains_for(const struct replica *replica);
 

@@ -6,6 +6,7 @@
  */
 #include <sys/param.h>
 
+#include "lib/replica/hand_over.h"
 #include "lib/replica/replica_internal.h"
 
 enum {
@@ -188,8 +189,7 @@ enum replica_obstacle replica_obstacle(const struct replica *replica, uint64_t n
         return REPLICA_REPAIRS;
     if (!raft_leader_ready(replica->raft))
         return REPLICA_NOT_READY;
-    if (replica->commit_waits_us > 0 &&
-        now_us > replica->commit_waits_us + commit_limit_us(replica))
+    if (replica_stuck_us(replica, now_us) > commit_limit_us(replica))
         return REPLICA_NO_COMMIT;
     if (replica->write_buffer_bytes > o->write_buffer_bytes_max)
         return REPLICA_BUFFER_FULL;

@@ -7,7 +7,8 @@ enum {
     ZONE_ROUNDS = 10,
     SLOW_US = 6000000, /* longer than the usual pause of a disk */
     SLOW_ROUNDS_MIN = 3,
-    STUCK_US = 5000000, /* an append has been silent and repeated twice by then */
+    FORGIVEN_ROUNDS = 2, /* by each good one, because losses make the timings waver */
+    STUCK_US = 5000000,  /* an append has been silent and repeated twice by then */
     STUCK_ROUNDS_MIN = 4,
 };
 
@@ -59,8 +60,9 @@ static enum leadership_reason reason_for(const struct leadership_facts *f, uint3
         return LEADERSHIP_NO_REASON;
     if (!f->by_speed)
         return in_zone && !leads_in_zone ? LEADERSHIP_ZONE : LEADERSHIP_NO_REASON;
-    /* A member that cannot reach this leader obtains no read index, so its lag is not its own fault. */
-    const bool reaches = timing_link_of(f->timings, m->id, f->self).state != LINK_DOWN;
+    /* If this leader's links are broken or slow, a member's lag is not its own fault. */
+    const bool reaches = timing_link_of(f->timings, m->id, f->self).state != LINK_DOWN &&
+                         !f->timings->suspect.confirmed;
     if (row && (row->rests || (reaches && !timing_keeps_up(f->timings, m->id, f->self))))
         return LEADERSHIP_NO_REASON;
     if (would_be_faster(f, m->id, leads_in_zone && !in_zone))
@@ -94,21 +96,26 @@ struct leadership_decision leadership_decide(const struct leadership_facts *f,
     const uint32_t needed[] = {[LEADERSHIP_NO_REASON] = UINT32_MAX,
                                [LEADERSHIP_ZONE] = (uint32_t)ZONE_ROUNDS << f->zone_failures,
                                [LEADERSHIP_SLOW] = rounds_for_speed(f)};
-    struct leadership_decision d = {.reason = LEADERSHIP_NO_REASON};
+    struct leadership_decision d = {
+        .reason = LEADERSHIP_NO_REASON,
+        .memory.slow_rounds = before->slow_rounds - MIN(before->slow_rounds, FORGIVEN_ROUNDS)};
+    bool is_slow = false;
     uint32_t best = RAFT_MEMBERS_MAX;
     for (uint32_t i = 0; i < f->members->count; i++) {
         const struct leadership_candidate *last = &before->candidates[i];
         struct leadership_candidate *c = &d.memory.candidates[i];
         *c = (struct leadership_candidate){f->members->members[i].id, reason_for(f, i), 0};
-        if (c->reason == LEADERSHIP_SLOW)
-            d.memory.slow_rounds = before->slow_rounds + 1;
+        is_slow |= c->reason == LEADERSHIP_SLOW;
         if (f->fit >> i & 1)
             c->rounds = (last->id == c->id && last->reason == c->reason ? last->rounds : 0) + 1;
         if (c->rounds >= needed[c->reason] && (best == RAFT_MEMBERS_MAX || is_better(f, i, best)))
             best = i;
     }
+    if (is_slow)
+        d.memory.slow_rounds = before->slow_rounds + 1;
     const bool stuck = f->stuck_us > MAX(STUCK_US, STUCK_ROUNDS_MIN * f->round_us);
-    const bool overdue = f->may_transfer && d.memory.slow_rounds > needed[LEADERSHIP_SLOW] * 3 / 2;
+    const bool overdue =
+        is_slow && f->may_transfer && d.memory.slow_rounds > needed[LEADERSHIP_SLOW] * 3 / 2;
     if (f->by_speed && (stuck || overdue) && others_can_commit(f))
         return (struct leadership_decision){.reason = stuck ? LEADERSHIP_STUCK : LEADERSHIP_SLOW};
     if (best == RAFT_MEMBERS_MAX || !f->may_transfer)

@@ -31,7 +31,8 @@ enum leadership_reason { LEADERSHIP_NO_REASON, LEADERSHIP_ZONE, LEADERSHIP_SLOW,
 
 /* It begins as zeros in each term. */
 struct leadership_memory {
-    uint32_t slow_rounds; /* in a row, in which some voter would have committed far sooner */
+    uint32_t
+        slow_rounds; /* in which some voter would have committed far sooner, less the forgiven ones */
     struct leadership_candidate {
         raft_id id;
         enum leadership_reason reason;

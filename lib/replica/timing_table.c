@@ -7,7 +7,8 @@ enum {
     SLOW_FACTOR = 4,
     SLOW_MARGIN_US = 50000,
     APPEND_ROUND_TRIPS = 16, /* TCP needs up to so many for a large append, even on a wide link */
-    TESTED_RATE_FACTOR = 2,  /* a rate test holds until the leader sends this much more */
+    BUSY_RATE = 50000,
+    TESTED_RATE_FACTOR = 2, /* a rate test holds until the leader sends this much more */
 };
 
 const struct timing_row *timing_row_of(const struct timing_table *t, raft_id id)
@@ -27,15 +28,27 @@ static const struct timing_link *link_in_row(const struct timing_table *t, raft_
     return NULL;
 }
 
-struct timing_link timing_link_measured(const struct timing_table *t, raft_id from, raft_id to)
+/* Returns the link with the shorter of the round trips that its ends have measured, and stores the longer. */
+static struct timing_link both_ends(const struct timing_table *t, raft_id from, raft_id to,
+                                    uint64_t *longer_us)
 {
     const struct timing_link *out = link_in_row(t, from, to), *back = link_in_row(t, to, from);
+    *longer_us = 0;
     if (!out && !back)
         return (struct timing_link){.to = to};
     out = out ? out : back;
     back = back ? back : out;
+    *longer_us = MAX(out->round_trip_us, back->round_trip_us);
     return (struct timing_link){to, MAX(out->state, back->state),
                                 MIN(out->round_trip_us, back->round_trip_us)};
+}
+
+struct timing_link timing_link_measured(const struct timing_table *t, raft_id from, raft_id to)
+{
+    uint64_t longer_us;
+    struct timing_link link = both_ends(t, from, to, &longer_us);
+    link.round_trip_us = link.round_trip_us > 0 ? longer_us : 0;
+    return link;
 }
 
 struct timing_link timing_link_of(const struct timing_table *t, raft_id from, raft_id to)
@@ -48,8 +61,9 @@ struct timing_link timing_link_of(const struct timing_table *t, raft_id from, ra
 }
 
 struct timing_suspect timing_suspect_of(const struct timing_table *t,
-                                        const struct raft_configuration *c, raft_id leader)
+                                        const struct raft_configuration *c)
 {
+    const raft_id leader = t->leader;
     const struct timing_row *row = timing_row_of(t, leader);
     struct timing_suspect s = {leader, TIMING_NEVER, TIMING_NEVER, false};
     uint64_t tested_rate = 0;
@@ -227,7 +241,13 @@ struct timing_comparison timing_compare_link(const struct timing_table *t, raft_
     uint64_t quickest_us = link.round_trip_us;
     for (uint32_t i = 0; i < t->count; i++)
         quickest_us = MIN(quickest_us, figure_of(t, &t->rows[i], TIMING_LINKS));
+    const struct timing_row *leader = timing_row_of(t, t->leader);
+    const bool may_be_filled =
+        leader && leader->send_rate > BUSY_RATE && (from == t->leader || to == t->leader);
+    uint64_t longer_us;
+    const uint64_t agreed_us =
+        MIN(link.round_trip_us, both_ends(t, from, to, &longer_us).round_trip_us);
     return (struct timing_comparison){link.round_trip_us, quickest_us,
-                                      link.state == LINK_WORKS &&
-                                          timing_far_exceeds(link.round_trip_us, quickest_us)};
+                                      link.state == LINK_WORKS && !may_be_filled &&
+                                          timing_far_exceeds(agreed_us, quickest_us)};
 }

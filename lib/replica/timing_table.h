@@ -50,14 +50,15 @@ struct timing_suspect {
 struct timing_table {
     uint32_t count;
     struct timing_row rows[RAFT_MEMBERS_MAX];
+    raft_id leader;
     struct timing_suspect suspect; /* the owner sets it from timing_suspect_of */
 };
 
 const struct timing_row *timing_row_of(const struct timing_table *t, raft_id id); /* or NULL */
-/* Returns the link as both of its ends see it: the worse state, and the shorter round trip. */
+/* Returns the link as both of its ends see it: the worse state, and the longer round trip once both have measured one. */
 struct timing_link timing_link_measured(const struct timing_table *t, raft_id from, raft_id to);
 struct timing_suspect timing_suspect_of(const struct timing_table *t,
-                                        const struct raft_configuration *c, raft_id leader);
+                                        const struct raft_configuration *c);
 /* Returns the link as it counts in all of the following, which differs from the measured one for a suspect. */
 struct timing_link timing_link_of(const struct timing_table *t, raft_id from, raft_id to);
 /* The lag of the leader does not count against the others, because the load then causes it. */
@@ -88,7 +89,8 @@ struct timing_comparison {
  * because its pauses lengthen all that it measures. */
 struct timing_comparison timing_compare(const struct timing_table *t, raft_id id,
                                         enum timing_resource resource);
-/* The same for one link, against the quickest of the cluster. */
+/* The same for one link, against the quickest of the cluster. Both of its ends must find it slow. A busy leader may fill one of
+ * its links more than the others, so those do not count. */
 struct timing_comparison timing_compare_link(const struct timing_table *t, raft_id from,
                                              raft_id to);
 

@@ -83,13 +83,26 @@ static void passing_or_common_slowness_changes_nothing(void)
         slow_disk();
         CHECK_EQ(leaves_within(SLOW_ROUNDS - 1), 0);
         t.table.rows[0].sync_us = MS;
-        CHECK_EQ(leaves_within(1), 0);
+        CHECK_EQ(leaves_within(SLOW_ROUNDS / 2), 0);
     }
     slow_disk();
     t.table.rows[1].sync_us = t.table.rows[2].sync_us = 150 * MS;
     CHECK_EQ(leaves_within(MANY_ROUNDS), 0);
     t.table.rows[2].sync_us = MS; /* it would still wait for one of the others */
     CHECK_EQ(leaves_within(MANY_ROUNDS), 0);
+}
+
+static void wavering_timings_end_in_an_abstention(void)
+{
+    unsigned spells = 0;
+    begin();
+    for (; decision.reason == LEADERSHIP_NO_REASON && spells < 10; spells++) {
+        t.table.rows[0].sync_us = MS;
+        CHECK_EQ(leaves_within(1), 0);
+        slow_disk();
+        leaves_within(SLOW_ROUNDS - 1);
+    }
+    CHECK(spells == 2 && decision.reason == LEADERSHIP_SLOW && decision.successor == 0);
 }
 
 static void successor_must_be_trusted(void)
@@ -245,6 +258,7 @@ static const struct test_case cases[] = {
     {"a leader stays if its slowness passes, or if no other would be quicker",
      passing_or_common_slowness_changes_nothing},
     {"a member that rests, lags or reports nothing is no successor", successor_must_be_trusted},
+    {"a leader that is slow most of the time abstains", wavering_timings_end_in_an_abstention},
     {"a member of 0.4.0 succeeds a leader that is unreachable, or whose syncs exceed a round",
      member_without_row_succeeds_only_a_failed_leader},
     {"the preferred zone yields to a fault, but not to distance",

@@ -125,7 +125,8 @@ static void lag_is_measured_against_the_leader(void)
 
 static bool leaders_links_count_as_slow(void)
 {
-    t.table.suspect = timing_suspect_of(&t.table, &t.members, 1);
+    t.table.leader = 1;
+    t.table.suspect = timing_suspect_of(&t.table, &t.members);
     const bool is_slow = timing_compare(&t.table, 1, TIMING_LINKS).slow;
     CHECK(is_slow == (timing_commit_us(&t.table, &t.members, UINT32_MAX, 1) > 100 * MS));
     return is_slow;
@@ -143,6 +144,18 @@ static void own_data_is_no_fault_of_a_leader(void)
     CHECK(!leaders_links_count_as_slow());
     t.table.rows[2].tested_rate = 80000;
     CHECK(leaders_links_count_as_slow());
+}
+
+static void busy_leader_may_fill_one_link(void)
+{
+    test_timings_init(&t, 3);
+    t.table.leader = 1;
+    test_timings_link(&t, 1, (struct timing_link){2, LINK_WORKS, 300 * MS});
+    CHECK(!timing_compare_link(&t.table, 1, 2).slow);
+    test_timings_link(&t, 2, (struct timing_link){1, LINK_WORKS, 200 * MS});
+    CHECK(timing_compare_link(&t.table, 1, 2).slow);
+    t.table.rows[0].send_rate = 200000;
+    CHECK(!timing_compare_link(&t.table, 1, 2).slow);
 }
 
 /* A fair queue on a narrow link lets the probes pass. */
@@ -203,6 +216,8 @@ static const struct test_case cases[] = {
     {"only a resource that is far slower than its peers is named", only_the_outlier_is_named},
     {"a lag that the leader shares does not count", lag_is_measured_against_the_leader},
     {"a leader's slow links count only after a rate test", own_data_is_no_fault_of_a_leader},
+    {"one link is slow only if both ends say so, and no busy leader fills it",
+     busy_leader_may_fill_one_link},
     {"appends that take far longer than distance explains make a suspect",
      slow_appends_make_a_suspect},
     {"the largest row is read as it was written, by its own cluster alone",
