@@ -250,6 +250,21 @@ refuses_wrong_archives() {
         refused 'needs archive.bucketSecret' "${render[@]}" archive.bucket=s3://backups,archive.keySecret=key
 }
 
+renders_other_credentials() {
+    local settings=archive.bucket=s3://backups,archive.keySecret=key,archive.serviceAccountName=writer
+    settings+=',archive.initContainers[0].name=copy,archive.initContainers[0].image=tool,archive.extraVolumes[0].name=tool'
+    settings+=',archive.extraVolumeMounts[0].name=tool,archive.extraVolumeMounts[0].mountPath=/tool'
+    render --set "$settings" | python3 -c '
+import sys, yaml
+pods = {d["kind"]: d["spec"]["template"]["spec"] for d in yaml.safe_load_all(sys.stdin) if d and "template" in d.get("spec", {})}
+pod = pods["Deployment"]
+assert (pod["serviceAccountName"], pods["StatefulSet"]["serviceAccountName"]) == ("writer", "raftkv")
+assert pod["initContainers"] == [{"name": "copy", "image": "tool"}]
+for parts in pod["volumes"], pod["containers"][0]["volumeMounts"]:
+    assert {part["name"] for part in parts} == {"temporary", "key", "tool"}
+assert "AWS_SHARED_CREDENTIALS_FILE" not in str(pod)'
+}
+
 # The nodes begin to roll for --expect-archive, and the next step waits for them.
 archive_to_bucket() {
     local address secret=$SRANDOM$SRANDOM
@@ -406,6 +421,7 @@ restore_from_url() {
 check 'the API server, the controllers and the kubelet start' begin_kubernetes || exit
 check 'kubernetes.yaml is what manifest.sh prints' is_current
 check 'incomplete settings of an archive are refused' refuses_wrong_archives
+check 'the archiver can have an account and volumes of its own, and then needs no Secret' renders_other_credentials
 check 'misspelt and contradictory values are refused' refuses_wrong_values
 check 'the values of 0.4.0 are accepted' takes_former_values
 check 'the usual values reach all pods' takes_usual_values

@@ -34,7 +34,7 @@ nodeSelector: {}
 tolerations: []
 priorityClassName: ""
 
-# The account of all pods. The chart allows it to read the number of replicas, also if it does not create it.
+# The account of the pods. The chart allows it to read the number of replicas, also if it does not create it.
 serviceAccount:
   create: true
   # The default is the name of the StatefulSet.
@@ -55,8 +55,10 @@ archive:
   # A location of the form s3://BUCKET/PREFIX.
   bucket: ""
   # The name of a Secret whose key "credentials" has the form of ~/.aws/credentials. It is mounted at /run/raftkv-bucket, so
-  # it can also hold a file for AWS_CA_BUNDLE.
+  # it can also hold a file for AWS_CA_BUNDLE or AWS_CONFIG_FILE.
   bucketSecret: ""
+  # The name of an existing ServiceAccount for the archiver alone, such as one with a role for web identity.
+  serviceAccountName: ""
   # The name of an existing PersistentVolumeClaim, on storage that does not fail together with the members' volumes.
   claim: ""
   # The name of a Secret whose key "archive.key" is the archive's key file.
@@ -67,6 +69,11 @@ archive:
   env: {}
   # Further options of raftkv-ctl archive run, such as --keep=7d.
   extraArgs: []
+  # Further parts of the archiver's pod, which can supply a token or the program of credential_process. An init container with
+  # "restartPolicy: Always" runs beside the archiver, and stops after it. The mounts are those of the archiver's container.
+  initContainers: []
+  extraVolumes: []
+  extraVolumeMounts: []
   # The nodes report a problem while no archive is this recent.
   expect: 10m
   # The ephemeral storage must hold one copy of the state, and 128 MiB more.

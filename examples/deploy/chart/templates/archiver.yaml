@@ -9,6 +9,14 @@
 {{- end }}
 {{- if not (or $archive.keySecret (has "--no-encryption" $archive.extraArgs)) }}
 {{- fail "an archive needs archive.keySecret, or --no-encryption in archive.extraArgs" }}
+{{- end }}
+{{- if and $archive.bucket (not (or $archive.bucketSecret $archive.serviceAccountName $archive.extraVolumeMounts)) }}
+{{- fail "archive.bucket needs archive.bucketSecret, archive.serviceAccountName, or credentials in archive.extraVolumeMounts" }}
+{{- end }}
+{{- $secret := and $archive.bucket $archive.bucketSecret }}
+{{- $pod := . }}
+{{- with $archive.serviceAccountName }}
+{{- $pod = dict "Release" $.Release "Chart" $.Chart "Values" (set (deepCopy $.Values) "serviceAccount" (dict "name" .)) }}
 {{- end -}}
 apiVersion: apps/v1
 kind: Deployment
@@ -25,7 +33,10 @@ spec:
       labels: {app: {{ $name }}-archiver} # the Services, the budget and the monitor must select only nodes
     spec:
       automountServiceAccountToken: false
-      {{- include "raftkv.pod" . | nindent 6 }}
+      {{- include "raftkv.pod" $pod | nindent 6 }}
+      {{- with $archive.initContainers }}
+      initContainers: {{ toJson . }}
+      {{- end }}
       containers:
         - name: archiver
           {{- include "raftkv.container" (list . $archive.resources) | nindent 10 }}
@@ -39,7 +50,7 @@ spec:
               value: {{ include "raftkv.endpoints" . }}
             - {name: TMPDIR, value: /var/lib/raftkv}
             - {name: RAFTKV_ARCHIVE, value: {{ $archive.bucket | default (print "/var/lib/raftkv-archive/" $name) | quote }}}
-            {{- if $archive.bucket }}
+            {{- if $secret }}
             - {name: AWS_SHARED_CREDENTIALS_FILE, value: /run/raftkv-bucket/credentials}
             {{- end }}
             {{- if $archive.keySecret }}
@@ -59,9 +70,9 @@ spec:
                              (list "tls" .Values.tlsSecret "ca.crt") }}
           volumeMounts:
             - {name: temporary, mountPath: /var/lib/raftkv}
-            {{- if $archive.bucket }}
+            {{- if $secret }}
             - {name: bucket, mountPath: /run/raftkv-bucket, readOnly: true}
-            {{- else }}
+            {{- else if $archive.claim }}
             - {name: archive, mountPath: /var/lib/raftkv-archive}
             {{- end }}
             {{- range $files }}
@@ -69,14 +80,20 @@ spec:
             - {name: {{ first . }}, mountPath: /run/raftkv-{{ first . }}, readOnly: true}
             {{- end }}
             {{- end }}
+            {{- range $archive.extraVolumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
       volumes:
         - {name: temporary, emptyDir: {}}
-        {{- if $archive.bucket }}
+        {{- range $archive.extraVolumes }}
+        - {{ toJson . }}
+        {{- end }}
+        {{- if $secret }}
         - name: bucket
           secret:
-            secretName: {{ required "archive.bucket needs archive.bucketSecret" $archive.bucketSecret | quote }}
+            secretName: {{ quote $secret }}
             defaultMode: 288 # 0440
-        {{- else }}
+        {{- else if $archive.claim }}
         - name: archive
           persistentVolumeClaim: {claimName: {{ quote $archive.claim }}}
         {{- end }}
