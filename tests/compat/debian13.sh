@@ -35,5 +35,5 @@ NODE_PROGRAM=$room/raftkv-node RAFTKV_BIN=$build/bin \
     bats -f 'cut short by the thousand|malformed call fails alone' "$top/tests/e2e/grpc.bats" || failed=1
 sed 's|/bin/raftkv-node|/tests/tools/bucket-call|' "$room/raftkv-node" >"$room/bucket-call"
 chmod +x "$room/bucket-call"
-BUCKET_CALL=$room/bucket-call RAFTKV_BIN=$build/bin bats "$top/tests/e2e/archive_s3.bats" || failed=1
+BUCKET_CALL=$room/bucket-call RAFTKV_BIN=$build/bin bats "$top"/tests/e2e/archive_{s3,credentials}.bats || failed=1
 exit $failed

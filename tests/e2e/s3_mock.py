@@ -1,10 +1,12 @@
 """A strict S3 on loopback, with the bucket "b" in memory:  s3_mock.py PORT [CERTIFICATE KEY CA]
 
-It checks signatures and checksums as AWS does, and its listings are as awkward as the API allows. It uses these
-files of the current directory:
+It checks signatures and checksums as AWS does, and its listings are as awkward as the API allows. It also answers
+AssumeRoleWithWebIdentity as STS. It uses these files of the current directory:
 
     account    "KEY_ID SECRET [TOKEN]"
     faults     each request consumes a line: "STATUS CODE", or the name of a method fault_NAME
+    identity   "ROLE SESSION TOKEN SECONDS": what STS accepts, and the lifetime of the account that it then writes
+    encrypted  has lines "NAME: VALUE" of headers that each upload needs
     read-only  forbids uploads if it exists
     write-only forbids downloads if it exists
     unlisted   forbids listings if it exists, or leaves them unanswered if it contains "stall"
@@ -20,13 +22,17 @@ import re
 import secrets
 import ssl
 import sys
+import threading
 import time
+from datetime import datetime, timezone
+from html import escape
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from urllib.parse import parse_qsl, quote, quote_plus, unquote, urlsplit
 
 REGION = "us-east-1"
 TOKEN_HEAD = "1a+b/c==&"
+faults_lock = threading.Lock()
 objects = {"p/foreign \x01<": b"", "p/folder/": b"", "p2/neighbour": b""}
 
 
@@ -43,7 +49,9 @@ class Handler(BaseHTTPRequestHandler):
 
     def refuse(self, status, code, message="Refused.", headers=None):
         echo = self.headers["x-amz-security-token"]
-        body = f"<Error><Code>{code}</Code><Message>{message}</Message><Token-0>{echo}</Token-0></Error>"
+        body = f"<Error><Code>{code}</Code><Message>{escape(message)}</Message><Token-0>{echo}</Token-0></Error>"
+        if self.command == "POST":
+            body = f"<ErrorResponse>{body}</ErrorResponse>"
         self.reply(int(status), body.encode(), headers)
 
     def page(self, keys, token):
@@ -77,12 +85,40 @@ class Handler(BaseHTTPRequestHandler):
         at = int(query.get("continuation-token", "0").removeprefix(TOKEN_HEAD))
         self.page(keys[at - 1:at + 1] if at % 2 else [], f"{TOKEN_HEAD}{at + 1}" if at < len(keys) else "")
 
+    def assume_role(self):
+        role, session, token, seconds = Path("identity").read_text().split()
+        assert "Authorization" not in self.headers
+        assert self.headers["Content-Type"] == "application/x-www-form-urlencoded"
+        given = dict(parse_qsl(self.body.decode()))
+        if given != {"Action": "AssumeRoleWithWebIdentity", "Version": "2011-06-15", "RoleArn": role,
+                     "RoleSessionName": session, "WebIdentityToken": token}:
+            self.refuse(403, "AccessDenied", f"Bad token {given['WebIdentityToken']}")
+            return
+        account = {"AccessKeyId": secrets.token_hex(8), "SecretAccessKey": secrets.token_hex(),
+                   "SessionToken": secrets.token_hex(2500)}
+        Path("account").write_text(" ".join(account.values()))
+        account["Expiration"] = datetime.fromtimestamp(time.time() + float(seconds), timezone.utc).isoformat()
+        body = "".join(f"<{name}>{value}</{name}>" for name, value in account.items())
+        for name in "Credentials", "AssumeRoleWithWebIdentityResult", "AssumeRoleWithWebIdentityResponse":
+            body = f"<{name}>{body}</{name}>"
+        self.reply(200, body.encode())
+
+    def meets_policy(self):
+        """Only uploads may have the headers for encryption."""
+        needed = Path("encrypted").read_text().splitlines() if self.command == "PUT" else []
+        given = [f"{name.lower()}: {value}" for name, value in self.headers.items() if "-encryption" in name.lower()]
+        return sorted(given) == sorted(needed)
+
     def serve(self):
         url = urlsplit(self.path)
         path, query = unquote(url.path), dict(parse_qsl(url.query))
         bucket, _, key = ("b" + path if self.headers["Host"].startswith("b.") else path[1:]).partition("/")
-        if not self.is_authentic(path, query):
+        if self.command == "POST":
+            self.assume_role()
+        elif not self.is_authentic(path, query):
             self.refuse(403, "SignatureDoesNotMatch")
+        elif Path("encrypted").exists() and not self.meets_policy():
+            self.refuse(403, "AccessDenied")
         elif bucket != "b":
             self.refuse(404, "NoSuchBucket")
         elif not key and Path("unlisted").exists() and "stall" in Path("unlisted").read_text():
@@ -119,8 +155,10 @@ class Handler(BaseHTTPRequestHandler):
 
     def do_GET(self):
         self.body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-        fault, _, rest = Path("faults").read_text().partition("\n")
-        Path("faults").write_text(rest)
+        with faults_lock:
+            fault, _, rest = Path("faults").read_text().partition("\n")
+            if fault:
+                Path("faults").write_text(rest)
         with open("requests", "a") as log:
             print(self.command, self.headers["Host"], self.path, file=log)
         if isinstance(self.connection, ssl.SSLSocket) and self.connection.getpeercert():
@@ -133,7 +171,11 @@ class Handler(BaseHTTPRequestHandler):
         else:
             self.serve()
 
-    do_PUT = do_DELETE = do_CONNECT = do_GET
+    do_PUT = do_POST = do_DELETE = do_CONNECT = do_GET
+
+    def fault_delay(self, seconds):
+        time.sleep(float(seconds))
+        self.serve()
 
     def fault_cut(self):
         self.reply(200, b"par", {"Content-Length": 100})
@@ -175,6 +217,7 @@ class Handler(BaseHTTPRequestHandler):
 
 
 def main():
+    ThreadingHTTPServer.request_queue_size = 128
     server = ThreadingHTTPServer(("127.0.0.1", int(sys.argv[1])), Handler)
     if sys.argv[2:]:
         context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=sys.argv[4])

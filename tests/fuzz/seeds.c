@@ -658,6 +658,13 @@ static void bucket_seeds(void)
     seed_text(0, "<!DOCTYPE a [<!ENTITY e \"x\">]><a>&e;</a>");
     seed_text(1, "[default]\naws_access_key_id=a ; b\naws_secret_access_key = c\n"
                  "aws_session_token=d\n[profile default]\ns3 =\n endpoint_url = e\n");
+    seed_text(0, "<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult><Credentials>"
+                 "<AccessKeyId>a</AccessKeyId><SecretAccessKey>b</SecretAccessKey><SessionToken>c"
+                 "</SessionToken><Expiration>2026-05-01T09:30:00Z</Expiration></Credentials>"
+                 "</AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>");
+    seed_text(2, "{\"Version\":1,\"AccessKeyId\":\"a\",\"SecretAccessKey\":\"b\","
+                 "\"SessionToken\":null,\"Expiration\":\"2026-05-01T09:30:00+02:00\"}");
+    seed_text(3, "x-amz-server-side-encryption: \"a \\\" b\"  'c' d\\ e");
 }
 
 static void plan_seeds(struct buf *b)

@@ -1,19 +1,30 @@
 /*
  * Makes one call of lib/archive/bucket, and prints the name and the text of its error. SIGTERM interrupts the call.
  *
- *     bucket-call LOCATION put|get|delete|list NAME
+ *     bucket-call LOCATION put|get|delete|list NAME [UPLOAD_HEADER...]
+ *
+ * These variables change the call:
+ *
+ *     STALL_MS   is `stall_ms`
+ *     REPEATS    allows a page to fail so often; each failure is printed, and so is the number of repetitions
+ *     THREADS    makes the call in so many threads at once, each with a bucket of its own
+ *     PACED      makes the call once for each line of the standard input, and prints "done" or "failed" after each
  */
 #include <inttypes.h>
+#include <pthread.h>
 #include <signal.h>
+#include <stdatomic.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "lib/archive/bucket/bucket.h"
 #include "lib/base/check.h"
 
-enum { OBJECT_BYTES_MAX = 25 << 20 };
+enum { OBJECT_BYTES_MAX = 25 << 20, THREADS_MAX = 64 };
 
-static volatile sig_atomic_t signalled;
+static atomic_int signalled;
+static atomic_bool failed;
 
 static void on_signal(int number)
 {
@@ -52,22 +63,69 @@ static int call(struct bucket *b, const char *verb, const char *name, struct buf
     return code;
 }
 
-int main(int argc, char **argv)
+static unsigned number_in(const char *variable)
 {
+    const char *text = getenv(variable);
+    return text ? (unsigned)strtoul(text, NULL, 10) : 0;
+}
+
+static bool repeats_page(void *owner, unsigned failures, const struct err *why)
+{
+    (void)owner;
+    fprintf(stderr, "failure %u: %s\n", failures, why->text);
+    return failures <= number_in("REPEATS");
+}
+
+static void report(int code, const struct err *err)
+{
+    if (!code)
+        return;
+    fprintf(stderr, "%s: %s\n", err_name(code), err->text);
+    failed = true;
+}
+
+static void *open_and_call(void *arguments)
+{
+    const char *const *argv = arguments;
+    const struct bucket_options options = {.location = argv[1],
+                                           .stop = is_signalled,
+                                           .stall_ms = number_in("STALL_MS"),
+                                           .upload_headers = argv + 4,
+                                           .repeats_page = getenv("REPEATS") ? repeats_page : NULL};
     struct bucket *b;
     struct buf data;
     struct err err;
-    ASSERT(argc == 4);
-    signal(SIGTERM, on_signal);
-    signal(SIGPIPE, SIG_IGN);
+    char line[16];
+    report(bucket_open(&options, &b, &err), &err);
+    if (!b)
+        return NULL;
     buf_init(&data, OBJECT_BYTES_MAX);
-    int code =
-        bucket_open(&(struct bucket_options){.location = argv[1], .stop = is_signalled}, &b, &err);
-    if (!code)
-        code = call(b, argv[2], argv[3], &data, &err);
-    if (code)
-        fprintf(stderr, "%s: %s\n", err_name(code), err.text);
+    if (!getenv("PACED"))
+        report(call(b, argv[2], argv[3], &data, &err), &err);
+    while (getenv("PACED") && fgets(line, sizeof(line), stdin)) {
+        int code = call(b, argv[2], argv[3], &data, &err);
+        report(code, &err);
+        puts(code ? "failed" : "done");
+        fflush(stdout);
+    }
+    if (options.repeats_page)
+        fprintf(stderr, "repetitions: %" PRIu64 "\n", bucket_repetitions(b));
     bucket_close(b);
     buf_release(&data);
-    return code != 0;
+    return NULL;
+}
+
+int main(int argc, char **argv)
+{
+    pthread_t threads[THREADS_MAX];
+    unsigned count = number_in("THREADS");
+    ASSERT(argc >= 4 && count <= THREADS_MAX);
+    signal(SIGTERM, on_signal);
+    signal(SIGPIPE, SIG_IGN);
+    for (unsigned i = 1; i < count; i++)
+        ASSERT(pthread_create(&threads[i], NULL, open_and_call, argv) == 0);
+    open_and_call(argv);
+    for (unsigned i = 1; i < count; i++)
+        pthread_join(threads[i], NULL);
+    return failed;
 }

@@ -8,6 +8,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "lib/archive/bucket/s3_process.h"
 #include "lib/archive/bucket/s3_signature.h"
 #include "lib/archive/bucket/s3_xml.h"
 #include "lib/base/clock.h"
@@ -218,8 +219,8 @@ static void test_credentials(void)
     struct s3_config c;
     must(configure(&c, "s3://b", "AWS_ACCESS_KEY_ID=e AWS_SECRET_ACCESS_KEY=0123456789\n") == 0);
     is_str(c.credentials.secret, "0123456789", "variables come first, without a final newline");
-    ok(s3_credentials_appear_in(&c.credentials, "x23456789") &&
-           !s3_credentials_appear_in(&c.credentials, "x3456789"),
+    ok(s3_secret_appears_in(c.credentials.secret, "x23456789") &&
+           !s3_secret_appears_in(c.credentials.secret, "x3456789"),
        "a part of a secret is recognized");
     must(configure(&c, "s3://b", "AWS_PROFILE=two") == 0);
     is_str(c.credentials.token, "t2", "a profile may be indented");
@@ -231,6 +232,129 @@ static void test_credentials(void)
        "nor does half a file");
     write_text(".aws/credentials", "[default]\naws_access_key_id=new\naws_secret_access_key=s\n");
     ok(s3_config_refresh(&c) && strcmp(c.credentials.secret, "s") == 0, "a whole file does");
+}
+
+#define KEYS(id) "aws_access_key_id=" id "\naws_secret_access_key=s\n"
+#define PROGRAM  "credential_process = run a ; b\n"
+#define IDENTITY "web_identity_token_file=t\nrole_arn=r\n"
+
+/* Each case has variables, the profile in the credentials file and in the configuration file, and the result. */
+static void test_sources(void)
+{
+    static const char *const cases[][4] = {
+        {"AWS_ACCESS_KEY_ID=e AWS_SECRET_ACCESS_KEY=s", KEYS("f"), IDENTITY, "key=e "},
+        {"", KEYS("f"), IDENTITY, "sts=t,r,raftkv-archive,https://sts.us-east-1.amazonaws.com"},
+        {"AWS_ROLE_ARN=v AWS_ROLE_SESSION_NAME=n AWS_ENDPOINT_URL=http://x", "", IDENTITY,
+         "sts=t,v,n,http://x"},
+        {"AWS_WEB_IDENTITY_TOKEN_FILE=v AWS_ENDPOINT_URL_STS=http://y AWS_ENDPOINT_URL=http://x",
+         "", "role_arn=r\nrole_session_name=n\n", "sts=v,r,n,http://y"},
+        {"AWS_WEB_IDENTITY_TOKEN_FILE=v", KEYS("f"), "", "needs a role"},
+        {"", KEYS("f"), PROGRAM KEYS("c"), "key=f "},
+        {"", "", PROGRAM KEYS("c"), "key= program=run a ; b "},
+        {"", PROGRAM, "credential_process=other\n", "program=run"},
+        {"", "", PROGRAM "sso_session=s\n", "program=run"},
+        {"", "", KEYS("c"), "key=c "},
+        {"AWS_SHARED_CREDENTIALS_FILE=absent", "", KEYS("c"), "key=c "},
+        {"AWS_SHARED_CREDENTIALS_FILE=absent", "", "", "cannot open absent"},
+        {"", "aws_access_key_id=f\n", KEYS("c"), "secret access key is missing"},
+        {"", KEYS("f"), "role_arn=r\nsource_profile=default\n", "has source_profile"},
+        {"", "", PROGRAM "role_arn=r\ncredential_source=Environment\n", "has credential_source"},
+        {"", "", PROGRAM "role_arn=r\n", "has role_arn"},
+        {"", KEYS("f"), "sso_session=s\n", "has sso_session"},
+        {"", "", KEYS("c") "login_session=s\n", "has login_session"},
+    };
+    static char text[1 << 15];
+    struct s3_config c;
+    for (size_t i = 0; i < COUNT_OF(cases); i++) {
+        snprintf(text, sizeof(text), "[default]\n%s", cases[i][1]);
+        write_text(".aws/credentials", text);
+        snprintf(text, sizeof(text), "[default]\n%s", cases[i][2]);
+        write_text(".aws/config", text);
+        int code = configure(&c, "s3://b", cases[i][0]);
+        snprintf(text, sizeof(text), "key=%s program=%s sts=%s,%s,%s,%s", c.credentials.key_id,
+                 c.source.command, c.source.token_path, c.source.role, c.source.session,
+                 c.source.sts_url);
+        has_str(code ? err.text : text, cases[i][3], "source %zu is chosen or refused", i);
+    }
+    write_text(".aws/config", "[profile p]\n" KEYS("old"));
+    must(configure(&c, "s3://b", "AWS_PROFILE=p") == 0);
+    write_text(".aws/config", "[profile p]\n" KEYS("new"));
+    ok(s3_config_refresh(&c) && strcmp(c.credentials.key_id, "new") == 0,
+       "keys in the configuration file can be replaced");
+}
+
+static void test_commands(void)
+{
+    static const char *const cases[][2] = {
+        {" a\tb  $HOME ~ ", "<a><b><$HOME><~>"},
+        {"\"/a b\"c '' 'd \"\\' e\\ f", "</a bc><><d \"\\><e f>"},
+        {"\"a\\\"\\\\\\b'\"", "<a\"\\\\b'>"},
+        {"a \"b", ""},
+        {"a \"b\\", ""},
+        {"a\\", ""},
+        {" ", ""},
+    };
+    for (size_t i = 0; i < COUNT_OF(cases); i++) {
+        struct s3_process_command command;
+        char text[64] = "", *end = text;
+        bool is_valid = s3_process_split(cases[i][0], &command);
+        for (char **word = command.words; is_valid && *word; word++)
+            end = stpcpy(stpcpy(stpcpy(end, "<"), *word), ">");
+        is_str(text, cases[i][1], "command %zu is split or refused", i);
+    }
+}
+
+#define OUTPUT(rest) "{\"Version\":1,\"AccessKeyId\":\"i\",\"SecretAccessKey\":\"hidden\"" rest "}"
+
+static void test_program_output(void)
+{
+    static const char *const refused[][2] = {
+        {"hidden", "not a JSON object"},
+        {"{\"Version\":2}", "Version"},
+        {"{\"Version\":1,\"Credentials\":{\"AccessKeyId\":\"i\"}}", "key id is missing"},
+        {OUTPUT(",\"Expiration\":\"10m\""), "Expiration"},
+        {OUTPUT(",\"SessionToken\":\"a\\nb\""), "not printable"},
+    };
+    struct s3_grant g;
+    for (size_t i = 0; i < COUNT_OF(refused); i++) {
+        int code = s3_process_parse(slice_str(refused[i][0]), &g, &err);
+        has_str(code == ERR_USAGE && !strstr(err.text, "hidden") ? err.text : "", refused[i][1],
+                "output %zu is refused without showing a secret", i);
+    }
+    must(!s3_process_parse(slice_str(OUTPUT(",\"SessionToken\":null,\"Expiration\":null")), &g,
+                           &err));
+    ok(!g.credentials.token[0] && g.expiry_wall_ms > 2 * clock_wall_ms(), "null means absent");
+    must(!s3_process_parse(slice_str(OUTPUT(",\"Expiration\":\"1970-01-01T01:00:02.5+01:00\"")), &g,
+                           &err));
+    ok(g.expiry_wall_ms == 2500, "an expiry may have a fraction and an offset");
+}
+
+#define SSE "X-Amz-Server-Side-Encryption"
+
+static void test_upload_headers(void)
+{
+    static const char *const refused[][3] = {
+        {"hidden", NULL, "must have the form"},
+        {"Authorization: hidden", NULL, "must begin with"},
+        {SSE "-Customer-Key: hidden", NULL, "not supported"},
+        {SSE ": hidden\r\nHost: h", NULL, "printable"},
+        {SSE ":  ", NULL, "no value"},
+        {SSE ": a", "x-amz-server-side-encryption: b", "twice"},
+    };
+    struct s3_headers h;
+    struct bucket *b;
+    for (size_t i = 0; i < COUNT_OF(refused); i++) {
+        int code = s3_headers_parse((const char *[]){refused[i][0], refused[i][1], NULL}, &h, &err);
+        has_str(code == ERR_USAGE && !strstr(err.text, "hidden") ? err.text : "", refused[i][2],
+                "header %zu is refused without showing its value", i);
+    }
+    const char *const lines[] = {SSE "-Context:  a   b ", SSE ":AES256", NULL};
+    must(s3_headers_parse(lines, &h, &err) == 0);
+    is_str(h.list[0].name, "x-amz-server-side-encryption", "names are sorted in lower case");
+    is_str(h.list[1].value, "a b", "needless spaces are removed");
+    is_i64(
+        bucket_open(&(struct bucket_options){.location = ".", .upload_headers = lines}, &b, &err),
+        ERR_USAGE, "a directory takes no headers");
 }
 
 /* The example of a listing in AWS's description of the signature, with its placeholder for a secret. */
@@ -296,6 +420,10 @@ int main(void)
     test_addresses();
     test_refused_settings();
     test_credentials();
+    test_sources();
+    test_commands();
+    test_program_output();
+    test_upload_headers();
     test_signature();
     test_replies();
     return done();

@@ -35,6 +35,8 @@ int bucket_open(const struct bucket_options *options, struct bucket **out, struc
                        "the location that begins with \"%.*s:\" is neither a directory nor "
                        "s3://BUCKET[/PREFIX]; a service's address belongs in AWS_ENDPOINT_URL",
                        (int)scheme_len, location);
+    if (options->upload_headers && options->upload_headers[0])
+        return err_set(err, ERR_USAGE, "upload headers apply only to s3://, not to a directory");
     return bucket_directory_open(options, out, err);
 }
 

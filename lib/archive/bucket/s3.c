@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "lib/archive/bucket/bucket_internal.h"
+#include "lib/archive/bucket/s3_http.h"
 #include "lib/archive/bucket/s3_request.h"
 #include "lib/archive/bucket/s3_xml.h"
 #include "lib/base/mem.h"
@@ -19,6 +20,8 @@ struct s3 {
     struct bucket bucket;
     struct s3_config config;
     struct s3_client *client;
+    bool (*repeats_page)(void *owner, unsigned failures, const struct err *why);
+    void *owner;
 };
 
 /* ---- objects ---- */
@@ -57,7 +60,7 @@ static int s3_delete(struct bucket *b, const char *name, struct err *err)
 /* ---- listings ---- */
 
 struct listing {
-    const struct s3 *s3;
+    struct s3 *s3;
     char prefix[KEY_BYTES]; /* the location's prefix and the folder */
     bucket_visitor *visit;
     void *self;
@@ -81,31 +84,21 @@ static int visit_key(void *self, const char *key, uint64_t bytes, struct err *er
 static int accept_page(void *self, struct slice reply, struct err *err)
 {
     struct listing *l = self;
-    if (s3_xml_page(reply, visit_key, l, &l->page, err) == 0)
-        return 0;
-    return l->visitor_code ? ERR_IO : ERR_AGAIN;
-}
-
-/* Appends `head` and the escaped value, unless the value is empty. Returns the new end. */
-static char *append_parameter(char *end, const char *head, const char *value)
-{
-    if (value[0])
-        end = stpcpy(end, head);
-    for (; *value; value++) {
-        bool is_plain = strchr(LETTERS_AND_DIGITS "-._~", *value);
-        end += snprintf(end, 4, is_plain ? "%c" : "%%%02X", (unsigned char)*value);
-    }
-    return end;
+    struct s3_xml_page page; /* an invalid one must not replace the token that requests it */
+    if (s3_xml_page(reply, visit_key, l, &page, err))
+        return l->visitor_code ? ERR_IO : ERR_AGAIN;
+    l->page = page;
+    return 0;
 }
 
 /* The query is signed as it is, so its parameters must be sorted and fully escaped. */
 static int fetch_page(struct listing *l, struct err *err)
 {
     char url[URL_BYTES], *end = stpcpy(url, l->s3->config.url);
-    end = append_parameter(end, "?continuation-token=", l->page.next);
+    end = s3_http_append_parameter(end, "?continuation-token=", l->page.next);
     *end++ = l->page.next[0] ? '&' : '?';
     end = stpcpy(end, "encoding-type=url&list-type=2");
-    append_parameter(end, "&prefix=", l->prefix);
+    s3_http_append_parameter(end, "&prefix=", l->prefix);
     struct s3_request request = {
         .method = S3_GET, .url = url, .reply = &l->reply, .accept = accept_page, .self = l};
     int code = s3_request_send(l->s3->client, &request, err);
@@ -116,12 +109,24 @@ static int fetch_page(struct listing *l, struct err *err)
     return code == ERR_TOO_LARGE ? ERR_UNREACHABLE : code;
 }
 
+static int fetch_page_patiently(struct listing *l, struct err *err)
+{
+    struct s3 *s = l->s3;
+    for (unsigned failures = 1;; failures++) {
+        int code = fetch_page(l, err);
+        if (code != ERR_UNREACHABLE || !s->repeats_page ||
+            !s->repeats_page(s->owner, failures, err))
+            return code;
+        s->bucket.repetitions++;
+    }
+}
+
 /* A cycle of tokens is found by comparing each with that of the last page whose number is a power of two. */
 static int fetch_pages(struct listing *l, struct err *err)
 {
     char earlier[S3_XML_TEXT_BYTES] = "";
     for (unsigned pages = 1, empty_pages = 0;; pages++) {
-        int code = fetch_page(l, err);
+        int code = fetch_page_patiently(l, err);
         if (code || !l->page.next[0])
             return code;
         empty_pages = l->page.keys > 0 ? 0 : empty_pages + 1;
@@ -163,9 +168,13 @@ int bucket_s3_open(const struct bucket_options *options, struct bucket **out, st
 {
     struct s3 *s = mem_zalloc(sizeof(*s));
     s->bucket = (struct bucket){s3_put, s3_get, s3_delete, s3_list, s3_close, 0};
+    s->repeats_page = options->repeats_page;
+    s->owner = options->owner;
     int code = s3_config_init(&s->config, options->location, err);
     if (!code)
-        code = s3_client_open(&s->config, options, &s->client, err);
+        code = s3_headers_parse(options->upload_headers, &s->config.upload_headers, err);
+    if (!code)
+        code = s3_client_open(&s->config, options, &s->bucket.repetitions, &s->client, err);
     if (code)
         s3_close(&s->bucket);
     else

@@ -2,8 +2,12 @@
 #include "lib/archive/bucket/s3_profile.h"
 
 #include <ctype.h>
+#include <stdio.h>
 #include <string.h>
 #include <strings.h>
+
+#include "lib/base/history_point.h"
+#include "lib/base/secret.h"
 
 enum { REVEALING_BYTES = 8 };
 
@@ -60,6 +64,8 @@ struct slice s3_profile_value(const struct s3_profile *p, const char *group, con
     bool inside = false;
     for (struct slice rest = p->text; rest.len > 0;) {
         struct slice raw = split(&rest, '\n'), line = trim(without_comment(raw));
+        if (line.len > 0 && p->keeps_comments)
+            line = trim(raw);
         ptrdiff_t indent = line.data - raw.data;
         if (line.len > 0 && line.data[0] == '[') {
             inside = is_section(p, trim(skip(split(&line, ']'), 1)));
@@ -115,7 +121,29 @@ int s3_credentials_set(struct s3_credentials *out, struct slice key_id, struct s
     return 0;
 }
 
-static bool reveals(const char *text, const char *secret)
+void s3_grant_take(struct s3_grant_text *t, const char *name, struct slice value)
+{
+    static const char names[S3_GRANT_FIELDS][16] = {"AccessKeyId", "SecretAccessKey",
+                                                    "SessionToken", "Expiration", "Version"};
+    for (size_t i = 0; i < S3_GRANT_FIELDS; i++)
+        if (strcmp(name, names[i]) == 0)
+            snprintf(t->fields[i], sizeof(t->fields[i]), "%.*s", (int)value.len,
+                     (const char *)value.data);
+}
+
+int s3_grant_set(struct s3_grant *out, const struct s3_grant_text *t, struct err *err)
+{
+    struct slice expiry = trim(slice_str(t->fields[S3_GRANT_EXPIRY]));
+    uint64_t point = HISTORY_POINT_NUMBER_MAX;
+    if (expiry.len > 0 && (!history_point_parse(expiry, &point) || !history_point_is_time(point)))
+        return err_set(err, ERR_USAGE, "Expiration is not a time such as 2026-05-01T09:30:00Z");
+    out->expiry_wall_ms = history_point_ms(point);
+    return s3_credentials_set(&out->credentials, slice_str(t->fields[S3_GRANT_KEY_ID]),
+                              slice_str(t->fields[S3_GRANT_SECRET]),
+                              slice_str(t->fields[S3_GRANT_TOKEN]), err);
+}
+
+bool s3_secret_appears_in(const char *secret, const char *text)
 {
     size_t len = strlen(secret), part = len < REVEALING_BYTES ? len : REVEALING_BYTES;
     for (size_t i = 0, text_len = strlen(text); part > 0 && i + part <= text_len; i++)
@@ -124,7 +152,9 @@ static bool reveals(const char *text, const char *secret)
     return false;
 }
 
-bool s3_credentials_appear_in(const struct s3_credentials *c, const char *text)
+void s3_secret_release(struct buf *text)
 {
-    return reveals(text, c->secret) || reveals(text, c->token);
+    if (text->data)
+        secret_wipe(text->data, text->len);
+    buf_release(text);
 }

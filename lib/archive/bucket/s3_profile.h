@@ -14,11 +14,32 @@ struct s3_credentials {
     char token[S3_SESSION_TOKEN_BYTES]; /* may be empty */
 };
 
+/* Credentials that a program or STS has issued. */
+struct s3_grant {
+    struct s3_credentials credentials;
+    uint64_t expiry_wall_ms; /* in the far future if none is stated */
+};
+
+enum {
+    S3_GRANT_KEY_ID,
+    S3_GRANT_SECRET,
+    S3_GRANT_TOKEN,
+    S3_GRANT_EXPIRY,
+    S3_GRANT_VERSION,
+    S3_GRANT_FIELDS
+};
+
+/* The unchecked fields of a grant, which have the same names in a program's JSON and in STS's XML. */
+struct s3_grant_text {
+    char fields[S3_GRANT_FIELDS][S3_SESSION_TOKEN_BYTES + 1];
+};
+
 /* The section [KIND NAME] of a text, or [NAME] if `kind` is empty. */
 struct s3_profile {
     struct slice text;
     const char *kind;
     struct slice name;
+    bool keeps_comments; /* a '#' or ';' within a line belongs to the value */
 };
 
 /* Returns the last value of a key, or an empty slice. Unless `group` is empty, the key must be indented below a line
@@ -31,7 +52,14 @@ int s3_profile_credentials(const struct s3_profile *p, struct s3_credentials *ou
 int s3_credentials_set(struct s3_credentials *out, struct slice key_id, struct slice secret,
                        struct slice token, struct err *err);
 
-/* Returns whether the text contains the secret or the token, or eight consecutive characters of either. */
-bool s3_credentials_appear_in(const struct s3_credentials *c, const char *text);
+/* Ignores a field whose name is unknown. */
+void s3_grant_take(struct s3_grant_text *t, const char *name, struct slice value);
+/* Errors are ERR_USAGE. */
+int s3_grant_set(struct s3_grant *out, const struct s3_grant_text *t, struct err *err);
+
+/* Returns whether the text contains the secret, or eight consecutive characters of it. */
+bool s3_secret_appears_in(const char *secret, const char *text);
+/* Wipes the buffer's contents, and releases it. */
+void s3_secret_release(struct buf *text);
 
 #endif

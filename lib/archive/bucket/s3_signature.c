@@ -15,11 +15,12 @@
 #define ALGORITHM "AWS4-HMAC-SHA256"
 
 enum { HEX_BYTES = 2 * SECRET_HASH_BYTES + 1, DAY_DIGITS = 8, CANONICAL_BYTES_MAX = 64 << 10 };
+enum { NAMES_BYTES = 128 + S3_HEADERS_MAX * S3_HEADER_NAME_BYTES };
 
 struct signer {
     struct curl_slist *headers;
-    struct buf canonical; /* the form of the request that is signed */
-    char names[128];      /* of the headers, each after a semicolon */
+    struct buf canonical;    /* the form of the request that is signed */
+    char names[NAMES_BYTES]; /* of the headers, each after a semicolon */
     char time[sizeof("20260501T093000Z")];
 };
 
@@ -74,7 +75,7 @@ static struct slice add_target(struct signer *s, const char *method, const char 
 /* The secret is the key of the HMAC of the day, and each result is the key for the next text. */
 static void add_authorization(struct signer *s, const struct s3_config *config)
 {
-    char scope[2 * S3_WORD_BYTES], hex[HEX_BYTES], text[2 * S3_KEY_BYTES];
+    char scope[2 * S3_WORD_BYTES], hex[HEX_BYTES], text[2 * S3_KEY_BYTES + NAMES_BYTES];
     const char *const steps[] = {config->region, "s3", "aws4_request", text};
     enum { STEPS = sizeof(steps) / sizeof(*steps) };
     uint8_t keys[STEPS + 1][SECRET_HASH_BYTES];
@@ -107,13 +108,18 @@ struct curl_slist *s3_signature_headers(const struct s3_config *config, const ch
     hash_to_hex(body, body_hash);
 
     struct slice host = add_target(&s, method, url);
-    if (strcmp(method, "PUT") == 0)
+    bool is_upload = strcmp(method, "PUT") == 0;
+    if (is_upload)
         add_content_headers(&s, body);
     add_header(&s, "host", host);
     add_header(&s, "x-amz-content-sha256", slice_str(body_hash));
     add_header(&s, "x-amz-date", slice_str(s.time));
     if (config->credentials.token[0])
         add_header(&s, "x-amz-security-token", slice_str(config->credentials.token));
+    for (size_t i = 0; is_upload && i < config->upload_headers.count; i++) {
+        const struct s3_header *h = &config->upload_headers.list[i];
+        add_header(&s, h->name, slice_str(h->value));
+    }
     ASSERT(buf_printf(&s.canonical, "\n%s\n%s", s.names + 1, body_hash) == 0);
     add_authorization(&s, config);
     buf_release(&s.canonical);

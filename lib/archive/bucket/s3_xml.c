@@ -1,4 +1,4 @@
-/* S3's listings and errors, through expat; see s3_xml.h. */
+/* Listings, errors and credentials, through expat; see s3_xml.h. */
 #include "lib/archive/bucket/s3_xml.h"
 
 #include <ctype.h>
@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "lib/base/mem.h"
+#include "lib/base/secret.h"
 
 enum { PATH_BYTES = 256 }; /* also bounds the depth */
 
@@ -21,7 +22,7 @@ struct reader {
     void *self;
     bool failed; /* expat may call a handler after it was stopped */
     char path[PATH_BYTES];
-    char text[S3_XML_TEXT_BYTES];
+    char text[S3_SESSION_TOKEN_BYTES];
     size_t text_len; /* including what did not fit */
 };
 
@@ -84,6 +85,7 @@ static bool parse(struct slice body, element_handler *handle, void *self)
     XML_SetStartDoctypeDeclHandler(r.parser, on_doctype);
     enum XML_Status status = XML_Parse(r.parser, (const char *)body.data, (int)body.len, XML_TRUE);
     XML_ParserFree(r.parser);
+    secret_wipe(r.text, sizeof(r.text));
     return status == XML_STATUS_OK && !r.failed;
 }
 
@@ -100,6 +102,8 @@ void s3_xml_copy_printable(char *out, size_t size, const char *text)
 static bool on_error_element(void *self, const char *path, const char *text)
 {
     struct s3_xml_error *e = self;
+    if (slice_has_prefix(slice_str(path), slice_str("/ErrorResponse/"))) /* of STS */
+        path += strlen("/ErrorResponse");
     if (text && strcmp(path, "/Error/Code") == 0)
         s3_xml_copy_printable(e->code, sizeof(e->code), text);
     else if (text && strcmp(path, "/Error/Message") == 0)
@@ -114,6 +118,28 @@ void s3_xml_error(struct slice body, struct s3_xml_error *out)
     *out = (struct s3_xml_error){0};
     if (!parse(body, on_error_element, out))
         *out = (struct s3_xml_error){0};
+}
+
+/* ---- credentials ---- */
+
+static bool on_grant_element(void *self, const char *path, const char *text)
+{
+    static const char parent[] =
+        "/AssumeRoleWithWebIdentityResponse/AssumeRoleWithWebIdentityResult/Credentials/";
+    if (text && slice_has_prefix(slice_str(path), slice_str(parent)))
+        s3_grant_take(self, path + strlen(parent), slice_str(text));
+    return true;
+}
+
+int s3_xml_grant(struct slice body, struct s3_grant *out, struct err *err)
+{
+    struct s3_grant_text t = {0};
+    bool is_whole = parse(body, on_grant_element, &t) && t.fields[S3_GRANT_TOKEN][0] &&
+                    t.fields[S3_GRANT_EXPIRY][0];
+    int code = is_whole ? s3_grant_set(out, &t, err)
+                        : err_set(err, ERR_USAGE, "the reply contains no temporary credentials");
+    secret_wipe(&t, sizeof(t));
+    return code;
 }
 
 /* ---- listings ---- */
@@ -158,7 +184,7 @@ static bool on_page_element(void *self, const char *path, const char *text)
     struct page_reader *r = self;
     if (strcmp(path, "/ListBucketResult/Contents") == 0)
         return finish_object(r);
-    if (!text)
+    if (!text || strlen(text) >= S3_XML_TEXT_BYTES)
         return true; /* a missing key or token is noticed later */
     if (strcmp(path, "/ListBucketResult/Contents/Key") == 0) {
         decode_key(text, r->key);
