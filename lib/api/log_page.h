@@ -26,12 +26,20 @@ struct log_query {
     enum archive_trouble trouble;
 };
 
-/* Identifies an entry, and thereby the log up to it. */
+/* Names an entry. Two lives of a cluster, as before and after a restore, may have different logs that end with equal entries. */
 struct log_position {
     raft_index index;
     raft_term term;
-    uint32_t crc; /* 0 if it is not known, as for the last entry of a snapshot */
+    uint32_t crc;   /* 0 if it is not known, as for the last entry of a snapshot */
+    uint32_t nonce; /* that the leader of the term has drawn (policy/term_history.h), or 0 */
+    bool timed;     /* the entry is known to have a time */
 };
+
+enum log_relation { LOG_DIFFERS, LOG_UNPROVED, LOG_PROVED };
+
+/* Returns whether two logs are equal up to these positions. The nonce proves that, because a leader never changes its log. So does
+ * the CRC of an entry with a time, which no other leader makes again. */
+enum log_relation log_positions_relate(struct log_position a, struct log_position b);
 
 struct log_page {
     struct log_position after; /* the entry before the first one */
@@ -40,16 +48,24 @@ struct log_page {
     kv_version version;      /* of the state after the page; 0 exactly if `complete_ms` is */
     uint64_t shard_revision; /* as in the state's header, at present */
     bool serves;             /* the cluster is neither a standby nor a detached shard */
-    struct slice entries;    /* for entries_decode; may be empty */
+    /* The terms from that of `after` on, or all that the leader knows if only the end was asked for. 0.4.0 sends none. */
+    struct slice terms;
+    struct slice entries; /* for entries_decode; may be empty */
 };
+
+/* Returns the first entry of the term that the page shows for an index, with its nonce. The result is of zeros if it shows none. */
+struct log_position log_page_term(const struct log_page *page, raft_index index);
+/* The same relation for a position and the log whose end is the page's `after`. That log need not have the entry any more. */
+enum log_relation log_page_relate(const struct log_page *end, struct log_position position);
 
 #define LOG_EARLIER_RELEASE "runs a release before 0.4.0, which does not serve its log"
 
 /* Appends the query of the request's URL, from the question mark on. */
 void log_query_encode(const struct log_query *query, struct buf *url);
 
-/* The body of the response is this head, followed by the entries. */
-enum { LOG_PAGE_HEAD_BYTES = 56 };
+/* The body of the response is this head, followed by the terms and the entries. */
+enum { LOG_PAGE_HEAD_BYTES = 60, LOG_PAGE_TERM_BYTES = 20 };
+void log_page_encode_term(struct log_position first, uint8_t out[LOG_PAGE_TERM_BYTES]);
 void log_page_encode_head(const struct log_page *page, uint8_t out[LOG_PAGE_HEAD_BYTES]);
 /* The page borrows from `in`. Its entries are not examined. Fails with ERR_CORRUPT. */
 int log_page_decode(struct slice in, struct log_page *page, struct err *err);

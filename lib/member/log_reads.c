@@ -107,6 +107,25 @@ static void fill(struct page_read *r)
     worker_post(disk_worker(me->disk), &r->disk.work);
 }
 
+static int add_terms(struct page_read *r, raft_index from)
+{
+    const struct term_history *h = heal_terms(r->member);
+    uint8_t encoded[LOG_PAGE_TERM_BYTES];
+    int code = 0;
+    for (uint32_t i = 0; code == 0 && i < h->count; i++) {
+        const struct term_run *run = &h->runs[i];
+        if (i + 1 < h->count && run[1].first <= from)
+            continue;
+        log_page_encode_term((struct log_position){.index = run->first,
+                                                   .term = run->term,
+                                                   .nonce = (uint32_t)run->nonce},
+                             encoded);
+        code = buf_append(&r->body, encoded, sizeof(encoded));
+        r->page.terms.len += sizeof(encoded);
+    }
+    return code;
+}
+
 /* The page ends at the applied index, because a dense version is known only there. */
 static int begin_page(struct page_read *r, struct err *err)
 {
@@ -127,12 +146,14 @@ static int begin_page(struct page_read *r, struct err *err)
     archives_report(r->member->archives, q, after);
     if (after < r->end && !budget_allows(BUDGET_ORDINARY, 2 * LOG_PAGE_BYTES))
         return err_set(err, ERR_OVERLOADED, "the leader lacks the memory for a page of its log");
-    r->page.after = (struct log_position){after, raft_term_at(replica_raft(replica), after), 0};
+    r->page.after =
+        (struct log_position){.index = after, .term = raft_term_at(replica_raft(replica), after)};
     r->page.version = replica_applied_version(replica);
     r->page.shard_revision = h->shard_revision;
     r->page.serves = archives_concern(h);
     r->wanted = after > compacted || replica_log_entry(replica, after) ? after : after + 1;
-    return buf_append(&r->body, head, sizeof(head));
+    const int code = buf_append(&r->body, head, sizeof(head));
+    return code ? code : add_terms(r, q->after);
 }
 
 /* ---- the life of a read ---- */
@@ -170,7 +191,7 @@ static void finish(struct page_read *r)
         e.retryable |= e.code == ERR_TIMEOUT;
         api_finish_error(r->call, &e);
     } else {
-        r->page.entries.len = r->body.len - LOG_PAGE_HEAD_BYTES;
+        r->page.entries.len = r->body.len - LOG_PAGE_HEAD_BYTES - r->page.terms.len;
         log_page_encode_head(&r->page, r->body.data);
         api_finish(r->call, &(struct api_response){.page = &r->body});
     }

@@ -35,7 +35,7 @@ static const char *abridged_text(const struct healing *h, uint32_t runs,
 }
 
 /* Only the leader of a term draws its nonce, and no process leads a term that it has not won itself. */
-static const struct term_history *current_terms(struct member *me)
+const struct term_history *heal_terms(struct member *me)
 {
     struct healing *h = me->healing;
     char text[TERM_HISTORY_BYTES];
@@ -56,15 +56,14 @@ static const struct term_history *current_terms(struct member *me)
 void heal_store_terms(struct member *me)
 {
     char text[TERM_HISTORY_BYTES];
-    if (me->replica && replica_membership(me->replica)->configuration.count > 1 &&
-        current_terms(me)->count > 0)
+    if (me->replica && heal_terms(me)->count > 0)
         members_file_write(me->healing->terms_file,
                            abridged_text(me->healing, TERM_HISTORY_RUNS, text));
 }
 
 const char *heal_terms_text(struct member *me, char out[TERM_HISTORY_BYTES])
 {
-    term_history_encode(current_terms(me), me->id, out);
+    term_history_encode(heal_terms(me), me->id, out);
     return out;
 }
 
@@ -92,7 +91,7 @@ void conflict_begin(struct healing *h, const char *other)
 void heal_turn(struct member *me)
 {
     struct healing *h = me->healing;
-    current_terms(me);
+    heal_terms(me);
     findings_turn(h);
     if (replica_commit_conflict(me->replica) && !heal_has_conflict(me)) {
         MARK(LEADER_LACKS_COMMITTED);

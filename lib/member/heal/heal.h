@@ -79,6 +79,7 @@ bool heal_has_retired(const struct member *me); /* just before this start */
 
 /* Returns whether the member has a commit conflict. Only an operator ends that. */
 bool heal_has_conflict(const struct member *me);
+const struct term_history *heal_terms(struct member *me);
 const char *heal_terms_text(struct member *me, char out[TERM_HISTORY_BYTES]); /* returns `out` */
 void heal_store_terms(struct member *me); /* before the log is compacted */
 void heal_terms_told(struct member *me, raft_id leader,
