@@ -38,8 +38,8 @@ struct ctl_command {
     bool offline;                             /* it contacts no node, and gets no client */
     bool reads_latest;   /* its reads are linearizable whatever the options and the node say */
     bool stores_options; /* it is offline, but takes the options for TLS and credentials */
-    /* If it is set, the other subcommands get no client, and so work when the cluster's credentials are lost. */
-    const char *online_subcommand;
+    /* If this list, which ends with NULL, is set, the other subcommands get no client, and so work when the cluster's credentials are lost. */
+    const char *const *online_subcommands;
 };
 
 extern const struct ctl_command put_command, get_command, delete_command, batch_command,

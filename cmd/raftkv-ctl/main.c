@@ -173,8 +173,9 @@ static int run(const struct program_command *command, int argc, const char *cons
     struct err err;
     if (of_ctl->prepare)
         of_ctl->prepare(argv);
-    const bool online = of_ctl->online_subcommand ? strcmp(argv[0], of_ctl->online_subcommand) == 0
-                                                  : !of_ctl->offline;
+    bool online = !of_ctl->online_subcommands && !of_ctl->offline;
+    for (const char *const *name = of_ctl->online_subcommands; name && *name; name++)
+        online |= strcmp(argv[0], *name) == 0;
     int code = !online ? 0 : choose_cluster(&err);
     struct ctl c = {.output = (enum ctl_output)output,
                     .endpoints = endpoints,

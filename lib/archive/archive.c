@@ -1,23 +1,118 @@
 #include "lib/archive/archive.h"
 
 #include <inttypes.h>
+#include <stdio.h>
+#include <sys/param.h>
+#include <time.h>
 
 #include "lib/archive/base.h"
 #include "lib/archive/envelope.h"
+#include "lib/archive/prefetch.h"
+#include "lib/base/clock.h"
+
+enum {
+    PAUSE_US = 500000, /* doubles with each failure of a step */
+    PAUSE_DOUBLINGS = 4,
+    STOP_POLL_US = 100000,
+    NOTE_US = 30000000,
+    LONE_FAILURES = 3, /* in a row, after which an object counts as damaged */
+};
 
 /* The linker can replace a variable only outside the file that defines it. */
 const uint32_t base_part_bytes_default = BASE_PART_BYTES;
 
+/* ---- repeating a step ---- */
+
+static bool is_stopped(const struct archive *a)
+{
+    return a->options.bucket.stop && a->options.bucket.stop(a->options.bucket.self);
+}
+
+/* Returns false if it was stopped. */
+static bool pause_for(const struct archive *a, uint64_t time_us)
+{
+    for (uint64_t slept_us = 0; slept_us < time_us && !is_stopped(a); slept_us += STOP_POLL_US)
+        nanosleep(&(struct timespec){.tv_nsec = STOP_POLL_US * 1000L}, NULL);
+    return !is_stopped(a);
+}
+
+/* A bucket that has never answered probably has a wrong address, so that is reported at once. */
+static bool repeats_step(void *archive, unsigned failures, const struct err *why)
+{
+    struct archive *a = archive;
+    const uint64_t now_us = clock_now_us();
+    a->failing_us = failures == 1 ? now_us : a->failing_us;
+    const uint64_t until_us = a->failing_us + a->options.patience_ms * 1000;
+    if (a->answered_us == 0 || now_us >= until_us || is_stopped(a))
+        return false;
+    if (a->noted_us == 0 || now_us >= a->noted_us + NOTE_US) {
+        a->noted_us = now_us;
+        archive_note(a, "%s; trying again for %" PRIu64 " s", why->text,
+                     (until_us - now_us) / 1000000);
+    }
+    return pause_for(a, PAUSE_US << MIN(failures - 1, PAUSE_DOUBLINGS));
+}
+
+static bool repeats(struct archive *a, int code, unsigned failures, const struct err *why)
+{
+    if (code == 0 || code == ERR_NOT_FOUND)
+        a->answered_us = clock_now_us();
+    return code == ERR_UNREACHABLE && repeats_step(a, failures, why);
+}
+
+/* Asks for an object beside `o` that does not exist. Under throttling a request may succeed at last, which does not count. */
+static bool answers_others(struct archive *a, const struct object *o, struct buf *scratch)
+{
+    struct object absent = *o;
+    char name[BUCKET_NAME_BYTES];
+    const uint64_t repetitions = bucket_repetitions(a->bucket);
+    absent.index = 0;
+    return bucket_get(a->bucket, object_name(&absent, name), scratch, &(struct err){0}) ==
+               ERR_NOT_FOUND &&
+           bucket_repetitions(a->bucket) == repetitions;
+}
+
+/* Storage reports damage as an error more often than as wrong bytes. */
+static int fetch(struct archive *a, const struct object *o, const char *name, struct buf *sealed,
+                 struct err *err)
+{
+    unsigned lone_failures = 0;
+    for (unsigned failures = 0;;) {
+        const int code = bucket_get(a->bucket, name, sealed, err);
+        if (code == 0 || code == ERR_NOT_FOUND || code == ERR_TOO_LARGE || is_stopped(a))
+            return code;
+        lone_failures = answers_others(a, o, sealed) ? lone_failures + 1 : 0;
+        if (lone_failures == LONE_FAILURES) {
+            err->code = ERR_CORRUPT;
+            return err_prefix(err, "it cannot be read, although the bucket answers");
+        }
+        if (lone_failures > 0 ? !pause_for(a, PAUSE_US) : !repeats(a, code, ++failures, err))
+            return code;
+    }
+}
+
+/* ---- objects ---- */
+
 int archive_open(struct archive *a, const struct archive_options *options, struct err *err)
 {
+    struct bucket_options bucket = options->bucket;
     *a = (struct archive){.options = *options};
-    return bucket_open(&a->options.bucket, &a->bucket, err);
+    bucket.repeats_page = repeats_step;
+    bucket.owner = a;
+    return bucket_open(&bucket, &a->bucket, err);
 }
 
 void archive_close(struct archive *a)
 {
+    archive_prefetch(a, NULL, 0);
     bucket_close(a->bucket);
     a->bucket = NULL;
+}
+
+void archive_prefetch(struct archive *a, struct object **list, size_t count)
+{
+    prefetch_free(a->prefetch);
+    a->prefetch = prefetch_new(&a->options.bucket, a->options.fetchers, list, count);
 }
 
 int archive_write(struct archive *a, struct object *o, struct slice contents, struct err *err)
@@ -29,15 +124,25 @@ int archive_write(struct archive *a, struct object *o, struct slice contents, st
     o->key = key->id;
     envelope_seal(key, object_name(o, name), contents, &sealed);
     o->bytes = sealed.len;
-    int code = bucket_put(a->bucket, name, slice_of(sealed.data, sealed.len), err);
+    int code;
+    unsigned failures = 0;
+    do
+        code = bucket_put(a->bucket, name, slice_of(sealed.data, sealed.len), err);
+    while (repeats(a, code, ++failures, err));
     buf_release(&sealed);
     return code;
+}
+
+/* An envelope cannot be empty. */
+int archive_write_record(struct archive *a, struct object *o, struct err *err)
+{
+    return archive_write(a, o, slice_str("\n"), err);
 }
 
 int archive_reject(struct object *o, struct err *err)
 {
     char name[BUCKET_NAME_BYTES];
-    o->unusable = true;
+    o->unusable = err->code == ERR_UNAUTHENTICATED ? FLAW_KEY : FLAW_UNREADABLE;
     return err_prefix(err, "object %s", object_name(o, name));
 }
 
@@ -59,7 +164,12 @@ int archive_read(struct archive *a, struct object *o, struct buf *contents, stru
     buf_init(&sealed, ENVELOPE_BYTES_MAX);
     buf_init(contents, ENVELOPE_CONTENTS_MAX);
     object_name(o, name);
-    int code = key ? bucket_get(a->bucket, name, &sealed, err) : refuse_key(a, o->key, err);
+    const bool has_arrived = prefetch_take(a->prefetch, o, &sealed);
+    int code = !key          ? refuse_key(a, o->key, err)
+               : has_arrived ? 0
+                             : fetch(a, o, name, &sealed, err);
+    if (code == 0)
+        a->answered_us = clock_now_us();
     if (code == 0)
         code = envelope_open(key, name, &sealed, contents, err);
     else if (code == ERR_NOT_FOUND)
@@ -69,23 +179,59 @@ int archive_read(struct archive *a, struct object *o, struct buf *contents, stru
     buf_release(&sealed);
     if (archive_is_at_fault(code))
         archive_reject(o, err);
+    if (code == ERR_CORRUPT)
+        a->damaged = *o;
     return code;
 }
 
 int archive_delete(struct archive *a, const struct object *o, struct err *err)
 {
     char name[BUCKET_NAME_BYTES];
-    return bucket_delete(a->bucket, object_name(o, name), err);
+    int code;
+    unsigned failures = 0;
+    do
+        code = bucket_delete(a->bucket, object_name(o, name), err);
+    while (repeats(a, code, ++failures, err));
+    return code;
 }
+
+struct listing {
+    struct archive *archive;
+    bucket_visitor *visit;
+    void *self;
+    uint64_t names;
+};
+
+static int visit_name(void *listing, const char *name, uint64_t bytes, struct err *err)
+{
+    enum { PROGRESS_NAMES = 1000 };
+    struct listing *l = listing;
+    const struct archive_options *options = &l->archive->options;
+    l->archive->answered_us = clock_now_us();
+    if (++l->names % PROGRESS_NAMES == 0 && options->progress)
+        options->progress(options->bucket.self, "listing the objects", l->names, 0);
+    return l->visit(l->self, name, bytes, err);
+}
+
+int archive_list(struct archive *a, const char *folder, bucket_visitor *visit, void *self,
+                 struct err *err)
+{
+    struct listing l = {a, visit, self, 0};
+    const int code = bucket_list(a->bucket, folder, visit_name, &l, err);
+    if (code == 0)
+        a->answered_us = clock_now_us();
+    return code;
+}
+
+/* ---- reports ---- */
 
 int archive_progress(const struct archive *a, const char *what, uint64_t done, uint64_t total,
                      struct err *err)
 {
-    const struct bucket_options *bucket = &a->options.bucket;
-    if (bucket->stop && bucket->stop(bucket->self))
+    if (is_stopped(a))
         return err_set(err, ERR_SHUTTING_DOWN, "interrupted");
     if (a->options.progress)
-        a->options.progress(bucket->self, what, done, total);
+        a->options.progress(a->options.bucket.self, what, done, total);
     return 0;
 }
 

@@ -2,14 +2,23 @@
 #ifndef RAFTKV_ARCHIVE_ARCHIVE_H
 #define RAFTKV_ARCHIVE_ARCHIVE_H
 
+#include <stdatomic.h>
+
 #include "lib/archive/keys.h"
 #include "lib/archive/object.h"
 
-/* What it points to must outlive the archive. The functions get bucket.self, and may be NULL. */
+enum { ARCHIVE_PATIENCE_MS = 300000 }; /* of a long job */
+
+/* What it points to must outlive the archive. The functions get bucket.self, and may be NULL. Any thread may call bucket.stop. */
 struct archive_options {
     struct bucket_options bucket;
     const struct archive_keys *keys;
     const char *temp_dir; /* where states are built */
+    /* Once the bucket has answered, a step that fails for a passing reason is repeated for so long. */
+    uint64_t patience_ms;
+    unsigned fetchers;      /* the requests that archive_prefetch makes at once */
+    bool accepts_disproved; /* an inventory does not count a disproved log as damaged */
+    bool skips_expired;     /* it has only a limited number of the log objects before a border */
     void (*progress)(void *self, const char *what, uint64_t done, uint64_t total);
     void (*note)(void *self, const char *text); /* something that is no failure */
 };
@@ -17,6 +26,11 @@ struct archive_options {
 struct archive {
     struct archive_options options;
     struct bucket *bucket;
+    struct prefetch *prefetch;
+    struct object damaged;        /* the last one that archive_read has found so */
+    _Atomic uint64_t answered_us; /* when the bucket last answered; 0 if it has not yet */
+    uint64_t failing_us,
+        noted_us; /* since when the present step fails, and when that was last noted */
 };
 
 /* Call archive_close also after an error. */
@@ -25,10 +39,17 @@ void archive_close(struct archive *a);
 
 /* Encrypts with the first key, and sets o->key and o->bytes. */
 int archive_write(struct archive *a, struct object *o, struct slice contents, struct err *err);
-/* Initialises `contents`, which the caller releases also after an error. A missing or damaged object is ERR_CORRUPT, and
- * one whose key is missing is ERR_UNAUTHENTICATED. Both set o->unusable. */
+int archive_write_record(struct archive *a, struct object *o, struct err *err);
+/* Initialises `contents`, which the caller releases also after an error. An object that is missing or damaged, or that keeps failing
+ * while the bucket answers other requests, is ERR_CORRUPT. One whose key is missing is ERR_UNAUTHENTICATED. Both set o->unusable. */
 int archive_read(struct archive *a, struct object *o, struct buf *contents, struct err *err);
 int archive_delete(struct archive *a, const struct object *o, struct err *err);
+int archive_list(struct archive *a, const char *folder, bucket_visitor *visit, void *self,
+                 struct err *err);
+
+/* Announces that archive_read will get these objects in this order, so that they are fetched in parallel. It takes over `list`, which
+ * is from mem_alloc. The objects must last until the next announcement, which may have none. */
+void archive_prefetch(struct archive *a, struct object **list, size_t count);
 
 /* Sets o->unusable, names the object in `err`, and returns that error's code. */
 int archive_reject(struct object *o, struct err *err);

@@ -115,24 +115,40 @@ static int append(int fd, uint64_t *offset, struct slice data)
     return 0;
 }
 
+static struct object *announce_parts(struct archive *a, const struct object *base, uint64_t bytes)
+{
+    struct object *parts = mem_calloc(base->parts, sizeof(*parts));
+    struct object **list = mem_calloc(base->parts, sizeof(struct object *));
+    for (uint64_t i = 0; i < base->parts; i++) {
+        parts[i] = object_part(base, i + 1);
+        parts[i].bytes = bytes / base->parts;
+        list[i] = &parts[i];
+    }
+    archive_prefetch(a, list, base->parts);
+    return parts;
+}
+
 static int download_parts(struct archive *a, struct object *base, uint64_t bytes, const char *path,
                           struct err *err)
 {
     const int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     if (fd < 0)
         return file_failed(path, "create", errno, err);
+    struct object *parts = announce_parts(a, base, bytes);
     uint64_t offset = 0;
     int code = 0, errnum;
-    for (uint64_t number = 1; code == 0 && number <= base->parts && offset <= bytes; number++) {
-        struct object part = object_part(base, number);
+    for (uint64_t i = 0; code == 0 && i < base->parts && offset <= bytes; i++) {
         struct buf contents;
-        code = archive_read(a, &part, &contents, err);
-        base->unusable |= part.unusable;
+        code = archive_read(a, &parts[i], &contents, err);
+        if (parts[i].unusable)
+            base->unusable = FLAW_PART;
         if (code == 0 && (errnum = append(fd, &offset, slice_of(contents.data, contents.len))) != 0)
             code = file_failed(path, "write", errnum, err);
         buf_release(&contents);
         code = code ? code : archive_progress(a, "downloading a base", offset, bytes, err);
     }
+    archive_prefetch(a, NULL, 0);
+    mem_free(parts);
     if (code == 0 && !durable_sync_file(fd))
         code = file_failed(path, "sync", errno, err);
     close(fd);

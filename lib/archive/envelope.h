@@ -15,6 +15,7 @@
 
 enum {
     ENVELOPE_CONTENTS_MAX = 24 << 20,
+    ENVELOPE_BYTES_MIN = 57,
     ENVELOPE_BYTES_MAX = 25 << 20,
 };
 

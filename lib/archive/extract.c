@@ -1,6 +1,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "lib/archive/base.h"
 #include "lib/archive/extract_internal.h"
 #include "lib/archive/rebuild.h"
 #include "lib/base/clock.h"
@@ -61,6 +62,28 @@ static int prove(struct archive *a, struct extracted *s, struct err *err)
     return code;
 }
 
+/* 0.4.0 has not stored why a verification failed, so the replay is repeated. */
+static int refuse_disproved(struct archive *a, struct extracted *s, struct err *err)
+{
+    struct object *next = s->line->bases.at, *end = next + s->line->bases.count;
+    struct base_manifest manifest;
+    while (next < end && next->index <= s->index)
+        next++;
+    if (a->options.accepts_disproved || next == end || next->verdict != BASE_FAILED ||
+        next->unusable || extract_base(s)->index == s->index ||
+        extract_base(&(struct extracted){.line = s->line, .index = next->index - 1}) !=
+            extract_base(s))
+        return 0;
+    struct rebuild r = {.archive = a, .line = s->line};
+    int code = base_read_manifest(a, next, &manifest, err);
+    code = code ? code : rebuild_open(&r, extract_base(s), err);
+    code = code ? code : rebuild_compare(&r, next, manifest.digest, err);
+    rebuild_close(&r);
+    if (r.differs)
+        line_disprove(s->line, next);
+    return r.differs || !archive_is_at_fault(code) ? code : 0;
+}
+
 int extract_build(struct archive *a, struct extracted *s, struct err *err)
 {
     struct object *base = extract_base(s);
@@ -86,6 +109,7 @@ int extract_build(struct archive *a, struct extracted *s, struct err *err)
     s->index = r.position.index;
     s->version = r.version;
     s->time_ms = s->time_ms ? s->time_ms : o.command_ms;
+    code = code ? code : refuse_disproved(a, s, err);
     return code ? code : prove(a, s, err);
 }
 
@@ -121,6 +145,16 @@ static bool drop_unusable(struct extraction *x, const struct err *why)
     return dropped;
 }
 
+static int extract_intact(struct extraction *x, const struct extract_request *request,
+                          struct err *err)
+{
+    int code;
+    do
+        code = try_extraction(x, request, err);
+    while (archive_is_at_fault(code) && drop_unusable(x, err));
+    return code;
+}
+
 static void note_doubts(const struct extraction *x, const struct extracted *s)
 {
     const struct object *last = line_last_base(s->line);
@@ -132,7 +166,7 @@ static void note_doubts(const struct extraction *x, const struct extracted *s)
                      s->line->name, (newest_ms - s->line->latest_ms) / 1000);
     if (s->line->damage.code != 0)
         archive_note(x->archive, "the archive is damaged: %s", s->line->damage.text);
-    if (last->verdict == BASE_FAILED && s->index < last->index)
+    if (last->verdict >= BASE_FAILED && s->index < last->index)
         archive_note(
             x->archive,
             "line %s has failed its last verification; 'raftkv-ctl archive verify' says why",
@@ -144,15 +178,22 @@ int archive_extract(struct archive *a, const struct extract_request *request,
 {
     struct extract_request anchored = *request;
     anchored.at = history_point_anchor(request->at, clock_wall_ms());
-    *out = (struct extraction){.archive = a};
+    *out = (struct extraction){
+        .archive = a, .or_earlier = request->or_earlier, .skips_replaced = request->at == 0};
     int code = inventory_read(&out->inventory, a, NULL, err);
     code = code ? code : inventory_select(&out->inventory, a, request->lines, err);
     if (code != 0)
         return code;
     out->states = mem_calloc(out->inventory.line_count, sizeof(*out->states));
-    do
-        code = try_extraction(out, &anchored, err);
-    while (archive_is_at_fault(code) && drop_unusable(out, err));
+    code = extract_intact(out, &anchored, err);
+    if (code == ERR_COMPACTED && out->has_skipped && request->shards) { /* that was an idle shard */
+        out->skips_replaced = out->has_skipped = false;
+        code = extract_intact(out, &anchored, err);
+    }
+    if (code == 0 && out->has_skipped)
+        archive_note(
+            a,
+            "the lines of a cluster that this one has replaced are left out; --line takes those");
     for (size_t i = 0; code == 0 && i < out->count; i++)
         note_doubts(out, &out->states[i]);
     return code;

@@ -34,6 +34,8 @@ struct extraction {
     struct inventory inventory;
     struct extracted *states;
     size_t count;
+    bool or_earlier;
+    bool skips_replaced, has_skipped; /* see is_replaced in extract_choice.c */
 };
 
 /* Fails with ERR_COMPACTED if the archive lacks the state, with ERR_USAGE if several states match, which it lists in

@@ -1,5 +1,6 @@
 #include <inttypes.h>
 #include <stdio.h>
+#include <sys/param.h>
 
 #include "lib/archive/extract_internal.h"
 #include "lib/archive/rebuild.h"
@@ -54,6 +55,20 @@ static bool is_continued(const struct inventory *v, const struct line *l)
     for (const struct line *later = l + 1;
          later < v->lines + v->line_count && lines_share_branch(later, l); later++)
         if (later->bases.count > 0 && later->last >= l->last)
+            return true;
+    return false;
+}
+
+/* A cluster that was restored or promoted begins after the end of the one that it replaces, and above its versions. One that was
+ * merely emptied does not. */
+static bool is_replaced(const struct inventory *v, const struct line *l)
+{
+    kv_version version = l->bases.count > 0 ? line_last_base(l)->version : 0;
+    for (size_t i = 0; i < l->logs.count; i++)
+        version = MAX(version, l->logs.at[i].version);
+    for (const struct line *other = v->lines; other < v->lines + v->line_count; other++)
+        if (!lines_share_branch(other, l) && other->window_count > 0 &&
+            other->bases.at->latest_ms >= l->latest_ms && other->bases.at->version >= version)
             return true;
     return false;
 }
@@ -233,7 +248,7 @@ static void choose_earlier(struct extraction *x, uint64_t at)
         const struct window *w = window_before(l, at);
         for (size_t k = 0; k < x->count; k++)
             w = lines_share_branch(x->states[k].line, l) ? NULL : w;
-        if (w)
+        if (w && !(x->skips_replaced && is_replaced(&x->inventory, l)))
             x->states[x->count++] = end_of(l, w);
     }
 }
@@ -250,6 +265,10 @@ int extract_choose(struct extraction *x, const struct extract_request *request, 
             unrestorable->name);
     for (struct line *l = v->lines; l < v->lines + v->line_count; l++) {
         const size_t before = x->count;
+        if (x->skips_replaced && is_replaced(v, l)) {
+            x->has_skipped = true;
+            continue;
+        }
         int code = choose_in(x, l, request->at, err);
         if (code != 0)
             return code;

@@ -64,10 +64,10 @@ static int cut_before(struct extraction *x, const struct piece *p, struct err *e
     shown_range(p->range, range);
     for (size_t i = 0; i < x->count; i++)
         archived |= digest_equal(x->states[i].line->cluster, p->newest->owner);
-    if (!archived)
+    if (!archived && !x->or_earlier)
         return err_set(err, ERR_COMPACTED,
-                       "the archive lacks that moment of shard %s, which owns %s; see 'raftkv-ctl "
-                       "archive status'",
+                       "the archive lacks that moment of shard %s, which owns %s; --or-earlier "
+                       "takes the last state before its move",
                        hex128(p->newest->owner, owner), range);
     for (struct extracted *s = x->states; s < x->states + x->count; s++) {
         if (!is_shard(s) || shard_row_of(s->map, shard_key(&key))->epoch != epoch)

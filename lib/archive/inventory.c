@@ -7,9 +7,12 @@
 #include <strings.h>
 #include <sys/param.h>
 
+#include "lib/archive/envelope.h"
 #include "lib/base/mem.h"
 #include "lib/base/printable.h"
 #include "lib/kv/watch/history.h"
+
+enum { EXPIRED_OBJECTS_MAX = 50000 };
 
 /* ---- windows ---- */
 
@@ -74,6 +77,49 @@ bool lines_share_branch(const struct line *a, const struct line *b)
            a->number / LINES_PER_BRANCH == b->number / LINES_PER_BRANCH;
 }
 
+bool object_is_in_branch(const struct object *o, struct digest cluster, uint64_t number)
+{
+    return o->line > 0 && digest_equal(o->cluster, cluster) &&
+           o->line / LINES_PER_BRANCH == number / LINES_PER_BRANCH;
+}
+
+struct line *inventory_line(const struct inventory *v, struct digest cluster, uint64_t number)
+{
+    for (size_t i = 0; i < v->line_count; i++)
+        if (v->lines[i].number == number && digest_equal(v->lines[i].cluster, cluster))
+            return &v->lines[i];
+    return NULL;
+}
+
+struct line *inventory_branch_end(const struct inventory *v, struct digest cluster, uint64_t number)
+{
+    for (size_t i = v->line_count; i-- > 0;)
+        if (lines_share_branch(&v->lines[i], &(struct line){.cluster = cluster, .number = number}))
+            return &v->lines[i];
+    return NULL;
+}
+
+struct object *line_find_faulty(const struct line *l, const struct object *fault)
+{
+    const struct object_list lists[] = {l->bases, l->parts, l->logs},
+                             list = lists[fault->faulty_kind];
+    for (size_t i = 0; i < list.count; i++)
+        if (list.at[i].index == fault->index && object_hash(&list.at[i]) == fault->id)
+            return &list.at[i];
+    return NULL;
+}
+
+void line_disprove(struct line *l, const struct object *base)
+{
+    const struct object *before = base > l->bases.at ? base - 1 : NULL;
+    for (struct object *o = l->logs.at; before && o < l->logs.at + l->logs.count; o++) {
+        const bool follows = o->last > before->index ||
+                             (o->last == before->index && o->latest_ms > before->latest_ms + 1);
+        if (follows && (o->index < base->index || o->latest_ms <= base->latest_ms))
+            o->unusable = FLAW_DISPROVED;
+    }
+}
+
 struct object *line_last_base(const struct line *l)
 {
     return l->bases.count > 0 ? &l->bases.at[l->bases.count - 1] : NULL;
@@ -89,7 +135,7 @@ static size_t count_unusable(struct object_list list)
 {
     size_t count = 0;
     for (size_t i = 0; i < list.count; i++)
-        count += list.at[i].unusable;
+        count += list.at[i].unusable != FLAW_NONE;
     return count;
 }
 
@@ -108,15 +154,30 @@ bool line_drop_unusable(struct line *l, const struct err *why)
 static void check_parts(struct line *l, struct object *base)
 {
     char name[BUCKET_NAME_BYTES];
-    uint64_t number = 1;
-    while (number <= base->parts && line_find_part(l, base, number))
-        number++;
-    if (number > base->parts)
-        return;
-    const struct object part = object_part(base, number);
-    base->unusable = true;
-    l->unusable++;
-    err_set(&l->damage, ERR_CORRUPT, "object %s is missing", object_name(&part, name));
+    for (uint64_t number = 1; number <= base->parts && !base->unusable; number++) {
+        const struct object part = object_part(base, number),
+                            *found = line_find_part(l, base, number);
+        base->unusable = !found || found->unusable ? FLAW_PART : FLAW_NONE;
+        if (!found)
+            err_set(&l->damage, ERR_CORRUPT, "object %s is missing", object_name(&part, name));
+        else if (found->unusable)
+            object_describe_flaw(found, &l->damage);
+    }
+}
+
+static void check_objects(struct line *l, bool accepts_disproved)
+{
+    for (struct object *base = l->bases.at; base < l->bases.at + l->bases.count; base++) {
+        if (base->unusable)
+            object_describe_flaw(base, &l->damage);
+        check_parts(l, base);
+        if (base->verdict == BASE_DISPROVED && !accepts_disproved)
+            line_disprove(l, base);
+    }
+    for (size_t i = l->logs.count; i-- > 0;)
+        if (l->logs.at[i].unusable)
+            object_describe_flaw(&l->logs.at[i], &l->damage);
+    l->unusable = count_unusable(l->bases) + count_unusable(l->logs);
 }
 
 /* Retention deletes the log from its beginning, and never beyond the last base. Any other break after the first base
@@ -143,36 +204,54 @@ static bool in_one_line(const struct object *a, const struct object *b)
     return a->line == b->line && digest_equal(a->cluster, b->cluster);
 }
 
-/* Returns the first object of the next line. */
-static struct object *line_init(struct line *l, struct object *first, const struct object *end)
+/* Adds the line of an object unless it has only records, and returns the first object of the next line. */
+static struct object *add_line(struct inventory *v, struct object *first)
 {
-    struct object_list *lists[OBJECT_KINDS] = {&l->bases, &l->parts, &l->logs};
+    const struct object *end = v->objects.at + v->objects.count;
+    struct line *l = &v->lines[v->line_count];
+    struct object_list settings;
+    struct object_list *lists[OBJECT_KINDS] = {&l->bases,   &l->parts,  &l->logs, &l->terms,
+                                               &l->borders, &l->faults, &settings};
     struct object *o = first;
     char cluster[HEX128_BYTES];
     *l = (struct line){.cluster = o->cluster, .number = o->line};
     snprintf(l->name, sizeof(l->name), "%s/%" PRIu64, hex128(l->cluster, cluster), l->number);
     for (enum object_kind kind = OBJECT_BASE; kind < OBJECT_KINDS; kind++) {
-        for (lists[kind]->at = o; o < end && in_one_line(o, first) && o->kind == kind; o++) {
+        *lists[kind] = (struct object_list){o, 0};
+        for (; o < end && in_one_line(o, first) && o->kind == kind; o++)
             lists[kind]->count++;
-            l->last = MAX(l->last, kind == OBJECT_BASE ? o->index : o->last);
-            l->latest_ms = MAX(l->latest_ms, o->latest_ms);
-        }
     }
-    for (size_t i = 0; i < l->bases.count; i++)
-        check_parts(l, &l->bases.at[i]);
+    if (first->kind >= OBJECT_TERM)
+        return o;
+    for (const struct object *data = first; data < l->terms.at; data++) {
+        l->last = MAX(l->last, data->kind == OBJECT_BASE ? data->index : data->last);
+        l->latest_ms = MAX(l->latest_ms, data->latest_ms);
+    }
+    check_objects(l, v->accepts_disproved);
     check_log(l);
     l->windows = mem_calloc(l->bases.count + 1, sizeof(*l->windows));
     find_windows(l);
+    v->line_count++;
     return o;
 }
 
 /* ---- the listing ---- */
 
+/* A bucket that forbids deletes grows for ever. S3 lists a line's borders before its log. */
+static bool is_skipped(struct inventory *v, const struct object *o)
+{
+    if (o->kind == OBJECT_BORDER && (!in_one_line(o, &v->border) || o->index > v->border.index))
+        v->border = *o;
+    const bool has_expired = o->kind == OBJECT_LOG && in_one_line(o, &v->border) &&
+                             o->last <= v->border.index && o->latest_ms < v->border.latest_ms;
+    return v->skips_expired && has_expired && ++v->expired > EXPIRED_OBJECTS_MAX;
+}
+
 int inventory_add(void *inventory, const char *name, uint64_t bytes, struct err *err)
 {
     struct inventory *v = inventory;
     struct object o;
-    if (!object_parse(name, &o))
+    if (!object_parse(name, &o) || is_skipped(v, &o))
         return 0;
     if (v->objects.count == INVENTORY_OBJECTS_MAX)
         return err_set(err, ERR_TOO_LARGE, "the archive has more than %d objects",
@@ -182,6 +261,7 @@ int inventory_add(void *inventory, const char *name, uint64_t bytes, struct err 
         v->objects.at = mem_realloc(v->objects.at, v->capacity * sizeof(o));
     }
     o.bytes = bytes;
+    o.unusable = bytes < ENVELOPE_BYTES_MIN ? FLAW_CUT : FLAW_NONE;
     v->objects.at[v->objects.count++] = o;
     return 0;
 }
@@ -201,10 +281,12 @@ void inventory_finish(struct inventory *v)
     v->objects.count = count;
     v->lines = mem_calloc(lines, sizeof(*v->lines));
     for (struct object *o = all; o < all + count;)
-        o = line_init(&v->lines[v->line_count++], o, all + count);
-    for (struct line *l = &v->lines[lines - 1]; l > v->lines; l--)
+        o = add_line(v, o);
+    for (size_t i = v->line_count; i-- > 1;) {
+        struct line *l = &v->lines[i];
         l[-1].forked =
             lines_share_branch(l - 1, l) ? l->forked : digest_equal(l[-1].cluster, l->cluster);
+    }
 }
 
 static uint64_t hash_damage(const struct inventory *v)
@@ -229,7 +311,9 @@ int inventory_read(struct inventory *v, struct archive *a, const struct digest *
     for (unsigned listings = 1;; listings++) {
         const uint64_t before = damage;
         inventory_release(v);
-        int code = bucket_list(a->bucket, folder, inventory_add, v, err);
+        v->accepts_disproved = a->options.accepts_disproved;
+        v->skips_expired = a->options.skips_expired;
+        int code = archive_list(a, folder, inventory_add, v, err);
         if (code != 0)
             return code;
         inventory_finish(v);

@@ -26,7 +26,7 @@ struct line {
     struct digest cluster;
     uint64_t number;
     char name[LINE_NAME_BYTES]; /* CLUSTER/NUMBER */
-    struct object_list bases, parts, logs;
+    struct object_list bases, parts, logs, terms, borders, faults;
     bool forked;            /* its cluster has a later branch */
     struct window *windows; /* along the log */
     size_t window_count;
@@ -40,7 +40,11 @@ struct inventory {
     struct object_list objects;
     size_t capacity;
     struct line *lines; /* by cluster and number */
-    size_t line_count;
+    size_t line_count;  /* a line that has only records is left out */
+    /* As in struct archive_options. */
+    bool accepts_disproved, skips_expired;
+    struct object border; /* the highest one so far of the line that is being listed */
+    size_t expired;
 };
 
 /* Lists the whole archive, or only `cluster` unless that is NULL. `v` must be of zeros, or hold an earlier listing,
@@ -60,10 +64,20 @@ int inventory_select(struct inventory *v, const struct archive *a, const char *n
 /* Returns the last line in time if it has no base, and otherwise NULL. */
 const struct line *inventory_unrestorable_end(const struct inventory *v);
 
+struct line *inventory_line(const struct inventory *v, struct digest cluster, uint64_t number);
+/* Returns the last line of the branch to which that number belongs, or NULL. */
+struct line *inventory_branch_end(const struct inventory *v, struct digest cluster,
+                                  uint64_t number);
+bool object_is_in_branch(const struct object *o, struct digest cluster, uint64_t number);
+
+/* Makes the log between this base and the one before it unusable. */
+void line_disprove(struct line *l, const struct object *base);
 /* If further objects have become unusable, records `why`, finds the windows again, and returns true. */
 bool line_drop_unusable(struct line *l, const struct err *why);
 bool lines_share_branch(const struct line *a, const struct line *b);
 struct object *line_last_base(const struct line *l); /* usable or not; NULL if it has none */
+/* Returns the object that a fault names, or NULL. */
+struct object *line_find_faulty(const struct line *l, const struct object *fault);
 struct object *line_find_part(const struct line *l, const struct object *base, uint64_t number);
 /* Returns the window's last usable base that exceeds neither limit, or NULL. */
 struct object *window_base(const struct window *w, raft_index index, kv_version version);

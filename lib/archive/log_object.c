@@ -13,11 +13,6 @@ _Static_assert(LOG_OBJECT_BYTES + LOG_PAGE_BYTES + LIMIT_ENTRY_BYTES < ENVELOPE_
 
 const uint32_t log_object_bytes_default = LOG_OBJECT_BYTES;
 
-bool log_positions_agree(struct log_position a, struct log_position b)
-{
-    return a.index == b.index && a.term == b.term && (a.crc == b.crc || a.crc == 0 || b.crc == 0);
-}
-
 uint64_t log_entry_time_ms(const struct entry *e)
 {
     struct command c;
@@ -28,7 +23,7 @@ uint64_t log_entry_time_ms(const struct entry *e)
 
 static struct log_position position_of(const struct entry *e)
 {
-    return (struct log_position){e->index, e->term, e->crc};
+    return (struct log_position){.index = e->index, .term = e->term, .crc = e->crc};
 }
 
 static void free_batch(struct entry **batch, size_t count)
@@ -54,8 +49,9 @@ int log_reader_take(struct log_reader *r, struct object *o, struct buf *contents
     r->contents = *contents;
     if (contents->len < HEAD_BYTES)
         return reject(r, "it is too short", err);
-    r->position =
-        (struct log_position){o->index, le64dec(contents->data), le32dec(contents->data + CRC_AT)};
+    r->position = (struct log_position){.index = o->index,
+                                        .term = le64dec(contents->data),
+                                        .crc = le32dec(contents->data + CRC_AT)};
     r->complete_ms = le64dec(contents->data + COMPLETE_AT);
     r->rest = slice_of(contents->data + HEAD_BYTES, contents->len - HEAD_BYTES);
     return 0;
@@ -121,19 +117,45 @@ void log_reader_release(struct log_reader *r)
 
 /* ---- writing ---- */
 
-int log_read_end(struct archive *a, const struct line *l, struct log_position *end, struct err *err)
+/* Prefers an object that has the entry itself, which shows whether that has a time. */
+static int read_last_entry(struct archive *a, const struct line *l, struct log_position *end,
+                           struct err *err)
 {
     struct log_reader reader = {0};
     struct object *last = NULL;
+    struct entry *e = NULL;
     for (struct object *o = l->logs.at; o < l->logs.at + l->logs.count; o++)
-        last = o->last == l->last ? o : last;
+        if (o->last == l->last && !o->unusable && (!last || o->index < o->last))
+            last = o;
     if (!last)
-        return err_set(err, ERR_CORRUPT, "the log after its last base is missing");
+        return err_set(err, ERR_CORRUPT, "the end of line %s is missing or damaged", l->name);
     int code = log_reader_open(&reader, a, last, err);
-    code = code ? code : log_reader_skip(&reader, last->last, err);
+    while (code == 0 && reader.position.index < last->last)
+        code = log_reader_next(&reader, &e, err);
     *end = reader.position;
+    end->timed = code == 0 && e && log_entry_time_ms(e) > 0;
     log_reader_release(&reader);
     return code;
+}
+
+/* A term that has two nonces has none, because one of them is that of another life. */
+int log_read_end(struct archive *a, const struct line *l, struct log_position *end, struct err *err)
+{
+    const struct object *terms = l->terms.at;
+    unsigned nonces = 0;
+    const int code = read_last_entry(a, l, end, err);
+    if (code != 0)
+        *end = (struct log_position){.index = l->last};
+    for (size_t i = 0; code == ERR_CORRUPT && i < l->terms.count && terms[i].index <= l->last; i++)
+        end->term = terms[i].term;
+    for (size_t i = 0; i < l->terms.count; i++) {
+        if (terms[i].term == end->term && terms[i].nonce != end->nonce) {
+            end->nonce = (uint32_t)terms[i].nonce;
+            nonces++;
+        }
+    }
+    end->nonce = nonces == 1 ? end->nonce : 0;
+    return code == ERR_CORRUPT && end->nonce != 0 ? 0 : code;
 }
 
 void log_writer_init(struct log_writer *w, struct digest cluster, uint64_t line,
@@ -175,7 +197,9 @@ int log_writer_add(struct log_writer *w, const struct log_page *page, struct err
         include_time(&w->object, time_ms);
         command_ms = time_ms > 0 ? time_ms : command_ms;
         w->end = position_of(batch[i]);
+        w->end.timed = time_ms > 0;
     }
+    w->end.nonce = log_page_term(page, w->end.index).nonce;
     free_batch(batch, count);
     if (count > 0) {
         le32enc(length, (uint32_t)page->entries.len);

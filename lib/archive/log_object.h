@@ -16,8 +16,6 @@
 enum { LOG_OBJECT_BYTES = 4 << 20 };
 extern const uint32_t log_object_bytes_default; /* the same; the simulator lowers it */
 
-/* Returns whether both name the same entry, as far as their CRCs are known. */
-bool log_positions_agree(struct log_position a, struct log_position b);
 /* Returns the time that the leader has given the entry, or 0 if it is not a command. */
 uint64_t log_entry_time_ms(const struct entry *e);
 
@@ -41,7 +39,8 @@ int log_reader_next(struct log_reader *r, struct entry **out, struct err *err);
 int log_reader_skip(struct log_reader *r, raft_index index, struct err *err);
 void log_reader_release(struct log_reader *r);
 
-/* Finds the last entry of a line. Errors are as in archive_read. */
+/* Finds the last entry of a line, with its nonce. The line's terms stand in for an object that is missing or damaged. Errors are as
+ * in archive_read. */
 int log_read_end(struct archive *a, const struct line *l, struct log_position *end,
                  struct err *err);
 

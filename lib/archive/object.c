@@ -20,13 +20,21 @@ static const struct {
     [OBJECT_LOG] = {"/log",
                     {FIELD(index), FIELD(last), FIELD(version), FIELD(earliest_ms),
                      FIELD(latest_ms)}},
+    [OBJECT_TERM] = {"/" TERMS_FOLDER "term", {FIELD(index), FIELD(term), FIELD(nonce)}},
+    [OBJECT_BORDER] = {"/border", {FIELD(index), FIELD(latest_ms), FIELD(id), FIELD(days)}},
+    [OBJECT_FAULT] = {"/fault", {FIELD(index), FIELD(id), FIELD(faulty_kind)}},
+    [OBJECT_SETTINGS] = {SETTINGS_FOLDER "settings",
+                         {FIELD(index), FIELD(id), FIELD(keep_ms), FIELD(days)}},
 };
 
 const char *object_name(const struct object *o, char out[BUCKET_NAME_BYTES])
 {
     char cluster[HEX128_BYTES];
-    size_t len = (size_t)snprintf(out, BUCKET_NAME_BYTES, "%s/%" PRIu64 "%s",
-                                  hex128(o->cluster, cluster), o->line, kinds[o->kind].prefix);
+    size_t len = 0;
+    if (o->kind != OBJECT_SETTINGS)
+        len = (size_t)snprintf(out, BUCKET_NAME_BYTES, "%s/%" PRIu64, hex128(o->cluster, cluster),
+                               o->line);
+    len += (size_t)snprintf(out + len, BUCKET_NAME_BYTES - len, "%s", kinds[o->kind].prefix);
     for (const size_t *field = kinds[o->kind].fields; *field; field++) {
         uint64_t value;
         memcpy(&value, (const char *)o + *field, sizeof(value));
@@ -39,19 +47,22 @@ const char *object_name(const struct object *o, char out[BUCKET_NAME_BYTES])
 
 static bool is_plausible(const struct object *o)
 {
-    return o->line > 0 && o->index > 0 && o->earliest_ms <= o->latest_ms &&
-           o->verdict <= BASE_FAILED &&
-           (o->kind == OBJECT_LOG ? o->last >= o->index : o->parts > 0) &&
+    const bool suits_kind = o->kind == OBJECT_LOG    ? o->last >= o->index
+                            : o->kind <= OBJECT_TERM ? o->parts > 0
+                            : o->kind == OBJECT_FAULT
+                                ? o->faulty_kind <= OBJECT_LOG
+                                : o->id > 0 && (o->id | o->days) <= HISTORY_POINT_NUMBER_MAX;
+    return suits_kind && (o->line > 0) == (o->kind != OBJECT_SETTINGS) && o->index > 0 &&
+           o->earliest_ms <= o->latest_ms && o->verdict <= BASE_DISPROVED &&
            (o->line | o->index | o->last | o->version | o->latest_ms) <= HISTORY_POINT_NUMBER_MAX;
 }
 
 bool object_parse(const char *name, struct object *out)
 {
-    char canonical[BUCKET_NAME_BYTES], *at;
+    char canonical[BUCKET_NAME_BYTES], *at = strchr(name, name[0]);
     *out = (struct object){0};
-    if (strlen(name) < HEX128_BYTES || hex128_parse(name, HEX128_BYTES - 1, &out->cluster) != 0)
-        return false;
-    out->line = strtoull(name + HEX128_BYTES, &at, 10);
+    if (strlen(name) >= HEX128_BYTES && hex128_parse(name, HEX128_BYTES - 1, &out->cluster) == 0)
+        out->line = strtoull(name + HEX128_BYTES, &at, 10);
     while (!slice_has_prefix(slice_str(at), slice_str(kinds[out->kind].prefix)))
         if (++out->kind == OBJECT_KINDS)
             return false;
@@ -86,6 +97,27 @@ int object_compare(const void *one, const void *other)
         if (pairs[i][0] != pairs[i][1])
             return pairs[i][0] < pairs[i][1] ? -1 : 1;
     return 0;
+}
+
+uint64_t object_hash(const struct object *o)
+{
+    char name[BUCKET_NAME_BYTES];
+    object_name(o, name);
+    return hash64(name, strlen(name), 0);
+}
+
+int object_describe_flaw(const struct object *o, struct err *err)
+{
+    static const char *const flaws[FLAWS] = {
+        [FLAW_UNREADABLE] = "is altered, or cannot be read",
+        [FLAW_CUT] = "is empty or cut off",
+        [FLAW_PART] = "lacks a part that can be read",
+        [FLAW_KEY] = "needs a key that the key file lacks",
+        [FLAW_DISPROVED] = "leads to a state that a verification has disproved",
+    };
+    char name[BUCKET_NAME_BYTES];
+    return err_set(err, o->unusable == FLAW_KEY ? ERR_UNAUTHENTICATED : ERR_CORRUPT, "object %s %s",
+                   object_name(o, name), flaws[o->unusable]);
 }
 
 struct object object_part(const struct object *base, uint64_t number)

@@ -5,6 +5,13 @@
  *   CLUSTER/LINE/part-INDEX-ID-PARTS.KEY                          one of its parts
  *   CLUSTER/LINE/log-INDEX-LAST-VERSION-EARLIEST-LATEST.KEY       log entries (log_object.h)
  *
+ * These objects have data. The following ones are records, whose names say everything:
+ *
+ *   CLUSTER/LINE/terms/term-INDEX-TERM-NONCE.KEY      the line has entries of this leader, who made the entry INDEX
+ *   CLUSTER/LINE/border-INDEX-LATEST-ID-DAYS.KEY      the promised period begins with this base (health.h)
+ *   CLUSTER/LINE/fault-INDEX-ID-KIND.KEY              the object of kind KIND whose name has the hash ID could not be read
+ *   settings/settings-INDEX-ID-KEEP-DAYS.KEY          the archive's id and retention (settings.h); INDEX counts the changes
+ *
  * CLUSTER has 32 hexadecimal digits, and KEY has 8. The other fields are decimal, and INDEX is padded to 16 digits.
  * Readers ignore all other names, so a later format must use new ones.
  */
@@ -15,10 +22,38 @@
 #include "lib/base/hash.h"
 #include "lib/kv/command.h"
 
-enum object_kind { OBJECT_BASE, OBJECT_PART, OBJECT_LOG, OBJECT_KINDS };
+#define TERMS_FOLDER    "terms/"
+#define SETTINGS_FOLDER "settings/"
+
+enum object_kind {
+    OBJECT_BASE,
+    OBJECT_PART,
+    OBJECT_LOG,
+    OBJECT_TERM, /* the first kind of record */
+    OBJECT_BORDER,
+    OBJECT_FAULT,
+    OBJECT_SETTINGS,
+    OBJECT_KINDS
+};
 
 /* What the replay from the previous base has shown. The numbers are stored. */
-enum base_verdict { BASE_FIRST = 0, BASE_VERIFIED = 1, BASE_FAILED = 2 };
+enum base_verdict {
+    BASE_FIRST = 0,
+    BASE_VERIFIED = 1,
+    BASE_FAILED = 2,    /* the replay was impossible; 0.4.0 also stored this in place of the next */
+    BASE_DISPROVED = 3, /* it has led to another state */
+};
+
+/* Why an object is unusable. */
+enum object_flaw {
+    FLAW_NONE,
+    FLAW_UNREADABLE,
+    FLAW_CUT,
+    FLAW_PART,
+    FLAW_KEY,
+    FLAW_DISPROVED,
+    FLAWS
+};
 
 /* The id of a base is the time at which it was taken, in milliseconds, times this, plus a random number below it. */
 enum { BASE_IDS_PER_MS = 1000000 };
@@ -37,13 +72,21 @@ struct object {
     raft_index last;    /* equals `index` if the log object has no entry */
     kv_version version; /* of the base, or at `last`; 0 if that is not known */
     /* The range of the times in a log object, or 0 if it has none. No entry in a base is later than `latest_ms`. */
-    uint64_t earliest_ms, latest_ms;
-    uint64_t id;
-    uint64_t parts;   /* how many the base has, or the part's number, from 1 */
+    uint64_t earliest_ms;
+    union {
+        uint64_t latest_ms, keep_ms;
+    };
+    union {
+        uint64_t id, nonce;
+    };
+    union {
+        uint64_t parts; /* how many the base has, or the part's number, from 1 */
+        uint64_t term, days, faulty_kind;
+    };
     uint64_t verdict; /* enum base_verdict */
 
     uint64_t bytes; /* as stored; this and the next field are not in the name */
-    bool unusable;  /* it is known to be damaged or incomplete, or its key is missing */
+    enum object_flaw unusable;
 };
 
 const char *object_name(const struct object *o, char out[BUCKET_NAME_BYTES]);
@@ -51,6 +94,9 @@ const char *object_name(const struct object *o, char out[BUCKET_NAME_BYTES]);
 bool object_parse(const char *name, struct object *out);
 /* For qsort: orders by cluster, line and kind, and then along the log. Equal objects have the same name. */
 int object_compare(const void *one, const void *other);
+uint64_t object_hash(const struct object *o); /* of its name */
+/* Sets `err` to a sentence that names an unusable object and its flaw, and returns its code. */
+int object_describe_flaw(const struct object *o, struct err *err);
 struct object object_part(const struct object *base, uint64_t number);
 
 #endif

@@ -3,6 +3,7 @@
 #include <inttypes.h>
 
 #include "lib/archive/base.h"
+#include "lib/base/mem.h"
 
 int rebuild_open(struct rebuild *r, struct object *base, struct err *err)
 {
@@ -16,22 +17,37 @@ int rebuild_open(struct rebuild *r, struct object *base, struct err *err)
     if (code == 0)
         code =
             replay_side_open(&r->side, r->workspace.dir, WORKSPACE_GENERATION, &base->cluster, err);
-    r->position = (struct log_position){base->index, r->side.image.image.applied_term, 0};
+    r->position =
+        (struct log_position){.index = base->index, .term = r->side.image.image.applied_term};
     r->version = base->version;
     r->first = base->index;
     return code;
 }
 
-/* Opens an object that has the next entry. Those of two archivers overlap, so it may begin earlier. */
-static int open_next_object(struct rebuild *r, struct err *err)
+/* Advances `*next` to an object that has the entry after `index`. Those of two archivers overlap, so it may begin earlier. */
+static struct object *find_object(const struct object_list *logs, size_t *next, raft_index index)
+{
+    while (*next < logs->count && (logs->at[*next].unusable || logs->at[*next].last <= index))
+        ++*next;
+    return *next < logs->count && logs->at[*next].index <= index ? &logs->at[*next] : NULL;
+}
+
+static void announce_objects(struct rebuild *r)
 {
     const struct object_list *logs = &r->line->logs;
+    struct object **list = mem_calloc(logs->count + 1, sizeof(struct object *)), *o;
+    raft_index index = r->reader.object ? r->reader.object->last : r->position.index;
+    size_t next = r->next_log, count = 0;
+    for (; index < r->goal && (o = find_object(logs, &next, index)) != NULL; index = o->last)
+        list[count++] = o;
+    archive_prefetch(r->archive, list, count);
+}
+
+static int open_next_object(struct rebuild *r, struct err *err)
+{
     const raft_index index = r->position.index;
-    while (r->next_log < logs->count &&
-           (logs->at[r->next_log].unusable || logs->at[r->next_log].last <= index))
-        r->next_log++;
-    struct object *o = &logs->at[r->next_log];
-    if (r->next_log == logs->count || o->index > index)
+    struct object *o = find_object(&r->line->logs, &r->next_log, index);
+    if (!o)
         return err_set(err, ERR_CORRUPT,
                        "no intact object of line %s has entry %" PRIu64
                        ", which follows version %" PRIu64,
@@ -40,7 +56,7 @@ static int open_next_object(struct rebuild *r, struct err *err)
                                 r->goal - r->first, err);
     code = code ? code : log_reader_open(&r->reader, r->archive, o, err);
     code = code ? code : log_reader_skip(&r->reader, index, err);
-    if (code == 0 && !log_positions_agree(r->reader.position, r->position)) {
+    if (code == 0 && log_positions_relate(r->reader.position, r->position) == LOG_DIFFERS) {
         code = err_set(err, ERR_CORRUPT, "it continues another log at entry %" PRIu64, index);
         archive_reject(o, err);
     }
@@ -72,7 +88,10 @@ int rebuild_advance(struct rebuild *r, raft_index to, struct err *err)
 {
     const struct replay_source source = {.next = next_entry, .self = r, .applied = entry_applied};
     r->goal = to;
-    return replay_side_apply(&r->side, &source, to, err);
+    announce_objects(r);
+    const int code = replay_side_apply(&r->side, &source, to, err);
+    archive_prefetch(r->archive, NULL, 0);
+    return code;
 }
 
 int rebuild_compare(struct rebuild *r, const struct object *base, struct digest digest,
@@ -82,6 +101,7 @@ int rebuild_compare(struct rebuild *r, const struct object *base, struct digest 
     int code = rebuild_advance(r, base->index, err);
     if (code != 0 || digest_equal(r->side.image.digest, digest))
         return code;
+    r->differs = true;
     return err_set(err, ERR_CORRUPT,
                    "the log of line %s leads to digest %s at version %" PRIu64
                    ", but the cluster had %s",

@@ -23,12 +23,14 @@ struct rebuild {
     raft_index first, goal; /* for the progress */
     struct log_reader reader;
     size_t next_log;
+    bool differs; /* see rebuild_compare */
 };
 
 /* Downloads the base. Errors are as in archive_read. After an error of any function, only rebuild_close may follow. */
 int rebuild_open(struct rebuild *r, struct object *base, struct err *err);
 int rebuild_advance(struct rebuild *r, raft_index to, struct err *err);
-/* Advances to a later base, and returns ERR_CORRUPT unless the state then has that base's digest. */
+/* Advances to a later base, and returns ERR_CORRUPT unless the state then has that base's digest. If the replay itself
+ * has succeeded, that also sets `differs`. */
 int rebuild_compare(struct rebuild *r, const struct object *base, struct digest digest,
                     struct err *err);
 /* Closes the state file, which thereby becomes a backup, and passes its workspace to the caller. */

@@ -4,103 +4,230 @@
 
 #include "lib/base/mem.h"
 
-#define DAY_MS UINT64_C(86400000)
+enum { SKEW_MS = 60000, KEEP_DAYS_MAX = 3660 };
 
-struct plan {
-    const struct inventory *inventory;
-    const struct retention *policy;
-    uint64_t now_ms;
-    bool *kept; /* for each object */
+struct dated_base {
+    const struct object *object;
+    const struct line *line;
+    uint64_t time_ms;
 };
 
-static void keep(struct plan *p, const struct object *o)
+struct planner {
+    const struct inventory *inventory;
+    const struct retention_request *request;
+    struct dated_base *bases; /* those of the branch, in their order */
+    size_t count;
+    uint64_t now_ms;
+    bool *kept;
+    const struct object *anchor; /* the latest base that begins the period in a line */
+};
+
+/* ---- times ---- */
+
+static bool is_in_branch(const struct planner *p, const struct line *l)
 {
-    p->kept[o - p->inventory->objects.at] = true;
+    return object_is_in_branch(l->bases.at, p->request->branch.cluster, p->request->branch.line);
 }
 
-static void keep_base(struct plan *p, const struct line *l, const struct object *base)
+/* A base has a time from the leader and one from the archiver, and either clock may have been wrong. It counts as the later one,
+ * unless that is still in the future, in which case it is no later than the next base. The present is the earlier of the two clocks,
+ * and one reading advances it by one interval at most, so that clocks that run ahead cannot make everything expire. */
+static void date_bases(struct planner *p)
 {
-    const struct object *part;
-    keep(p, base);
-    for (uint64_t n = 1; n <= base->parts && (part = line_find_part(l, base, n)); n++)
-        keep(p, part);
-}
-
-static void keep_daily(struct plan *p)
-{
-    const struct object *first = NULL;
-    const struct line *of_first = NULL;
-    uint64_t days = 0;
-    for (size_t i = p->inventory->line_count; i-- > 0;) {
-        const struct line *l = &p->inventory->lines[i];
-        for (size_t k = l->bases.count; !l->forked && k-- > 0;) {
-            const struct object *base = &l->bases.at[k];
-            if (base->unusable)
-                continue;
-            if (first && base->latest_ms / DAY_MS != first->latest_ms / DAY_MS &&
-                days++ < p->policy->keep_daily)
-                keep_base(p, of_first, first);
-            first = base;
-            of_first = l;
-        }
+    const struct inventory *v = p->inventory;
+    const struct retention_request *q = p->request;
+    size_t total = 0;
+    for (size_t i = 0; i < v->line_count; i++)
+        total += v->lines[i].bases.count;
+    p->bases = mem_calloc(total, sizeof(*p->bases));
+    for (const struct line *l = v->lines; l < v->lines + v->line_count; l++)
+        for (size_t k = 0; is_in_branch(p, l) && k < l->bases.count; k++)
+            p->bases[p->count++] = (struct dated_base){&l->bases.at[k], l, 0};
+    const uint64_t last_ms = p->bases[p->count - 1].object->latest_ms;
+    uint64_t next_ms = MAX(last_ms, q->wall_ms);
+    const uint64_t future_ms = next_ms + SKEW_MS;
+    p->now_ms = MIN(last_ms, q->wall_ms);
+    for (size_t i = p->count; i-- > 0; next_ms = p->bases[i].time_ms) {
+        const struct object *o = p->bases[i].object;
+        const uint64_t taken_ms = o->id / BASE_IDS_PER_MS;
+        const uint64_t time_ms = taken_ms > o->latest_ms + SKEW_MS ? taken_ms : o->latest_ms;
+        p->bases[i].time_ms = time_ms > future_ms ? next_ms : time_ms;
     }
-    if (first && days < p->policy->keep_daily)
-        keep_base(p, of_first, first);
+    if (p->count > 1)
+        p->now_ms = MIN(p->now_ms, p->bases[p->count - 2].time_ms + q->base_interval_ms + SKEW_MS);
 }
 
-/* Keeps the last base before the period, and everything after it. */
-static void keep_period(struct plan *p, const struct line *l)
+/* ---- what is kept ---- */
+
+static bool *kept_flag(const struct planner *p, const struct object *o)
 {
-    const struct object *end = l->bases.at + l->bases.count, *anchor = NULL;
-    for (const struct object *base = l->bases.at;
-         base < end && base->latest_ms + p->policy->keep_ms <= p->now_ms; base++)
-        anchor = base->unusable ? anchor : base;
-    for (const struct object *base = anchor ? anchor : l->bases.at; base < end; base++)
-        keep_base(p, l, base);
+    return &p->kept[o - p->inventory->objects.at];
+}
+
+static void keep_base(struct planner *p, const struct dated_base *base)
+{
+    const struct object_list parts = base->line->parts;
+    *kept_flag(p, base->object) = true;
+    const struct object *first = line_find_part(base->line, base->object, 1);
+    for (const struct object *part = first ? first : parts.at;
+         part < parts.at + parts.count && part->index <= base->object->index; part++)
+        *kept_flag(p, part) |= part->id == base->object->id;
+}
+
+/* A base that is unusable does not count, but stays for as long as the others, because it may become readable again. */
+static void keep_daily(struct planner *p)
+{
+    const struct dated_base *first = NULL;
+    uint64_t days = 0;
+    for (size_t i = p->count; i-- > 0;) {
+        const struct dated_base *base = &p->bases[i];
+        if (base->object->unusable) {
+            if (days < p->request->policy.keep_daily)
+                keep_base(p, base);
+            continue;
+        }
+        if (first && base->time_ms / DAY_MS != first->time_ms / DAY_MS &&
+            days++ < p->request->policy.keep_daily)
+            keep_base(p, first);
+        first = base;
+    }
+    if (first && days < p->request->policy.keep_daily)
+        keep_base(p, first);
+}
+
+/* Keeps the last base of the line before the period, and everything after it. `end` follows the line's bases. */
+static void keep_period(struct planner *p, const struct line *l, const struct dated_base *end)
+{
+    const struct dated_base *first = end - l->bases.count, *anchor = NULL;
+    for (const struct dated_base *base = first;
+         base < end && base->time_ms + p->request->policy.keep_ms <= p->now_ms; base++)
+        anchor = base->object->unusable ? anchor : base;
+    for (const struct dated_base *base = anchor ? anchor : first; base < end; base++)
+        keep_base(p, base);
     for (const struct object *o = l->logs.at; o < l->logs.at + l->logs.count; o++)
-        if (!anchor || o->last > anchor->index ||
-            (o->last == anchor->index && o->latest_ms > anchor->latest_ms))
-            keep(p, o);
+        *kept_flag(p, o) = !anchor || border_promises(o, anchor->object);
+    for (size_t i = 0; i < l->terms.count; i++)
+        *kept_flag(p, &l->terms.at[i]) =
+            !anchor || i + 1 == l->terms.count || l->terms.at[i + 1].index >= anchor->object->index;
+    p->anchor = anchor ? anchor->object : p->anchor;
 }
 
 /* Recent parts without a manifest may be those of a base that another archiver is still verifying. */
-static void keep_unfinished(struct plan *p, const struct line *l)
+static void keep_unfinished(struct planner *p, const struct line *l)
 {
     const struct object *base = l->bases.at, *end = base + l->bases.count;
     for (const struct object *part = l->parts.at; part < l->parts.at + l->parts.count; part++) {
+        const uint64_t taken_ms = part->id / BASE_IDS_PER_MS;
         bool finished = false;
         while (base < end && base->index < part->index)
             base++;
         for (const struct object *same = base; same < end && same->index == part->index; same++)
             finished |= same->id == part->id;
-        if (!finished && part->id / BASE_IDS_PER_MS + DAY_MS > p->now_ms)
-            keep(p, part);
+        if (!finished && taken_ms + DAY_MS > p->now_ms &&
+            taken_ms < MAX(p->now_ms, p->request->wall_ms) + DAY_MS)
+            *kept_flag(p, part) = true;
     }
 }
 
-/* A former branch may be the only copy of a lost cluster, whose successor has the same id. */
-static void keep_forked(struct plan *p, const struct line *l)
+static void keep_line(struct planner *p, const struct line *l, const struct dated_base *end)
 {
-    for (const struct object *o = l->bases.at; l->forked && o < l->logs.at + l->logs.count; o++)
-        keep(p, o);
+    const struct retention *policy = &p->request->policy;
+    const bool is_last = l->number >= p->request->branch.line;
+    if (is_last ||
+        MIN(l->latest_ms, end->time_ms) + MAX(policy->keep_ms, policy->keep_daily * DAY_MS) >
+            p->now_ms)
+        keep_period(p, l, end);
+    keep_unfinished(p, l);
+    for (const struct object *fault = l->faults.at; fault < l->faults.at + l->faults.count;
+         fault++) {
+        const struct object *o = line_find_faulty(l, fault);
+        *kept_flag(p, fault) = o && *kept_flag(p, o);
+    }
 }
 
-/* The order of the inventory has a manifest before its parts, and the log from its beginning. */
-int retention_visit(const struct inventory *v, const struct retention *policy, uint64_t now_ms,
-                    retention_visitor *visit, void *self, struct err *err)
+/* ---- plans ---- */
+
+/* A daily base that is lost stays in the count, so that the loss shows until an operator accepts it. */
+static struct object next_border(const struct planner *p)
 {
-    const uint64_t ended_ms = MAX(policy->keep_ms, policy->keep_daily * DAY_MS);
-    struct plan p = {v, policy, now_ms, mem_calloc(v->objects.count + 1, sizeof(bool))};
-    int code = 0;
+    const struct object *former = &p->request->border;
+    const uint64_t found = border_count_days(p->inventory, former, NULL);
+    struct object border =
+        p->anchor && border_promises(p->anchor, former) ? border_at(p->anchor) : *former;
+    border.id = former->id + 1;
+    border.days =
+        border_count_days(p->inventory, &border, p->kept) + former->days - MIN(found, former->days);
+    return border;
+}
+
+/* Another branch may be the only copy of a lost cluster with the same id, so none of its objects expires. */
+struct retention_plan retention_decide(const struct inventory *v, const struct retention_request *q)
+{
+    struct planner p = {v, q, .kept = mem_calloc(v->objects.count, sizeof(bool))};
+    for (size_t i = 0; i < v->objects.count; i++)
+        p.kept[i] = !object_is_in_branch(&v->objects.at[i], q->branch.cluster, q->branch.line) ||
+                    v->objects.at[i].line > q->branch.line;
+    date_bases(&p);
     keep_daily(&p);
-    for (size_t i = 0; i < v->line_count; i++) {
-        if (i + 1 == v->line_count || v->lines[i].latest_ms + ended_ms > now_ms)
-            keep_period(&p, &v->lines[i]);
-        keep_unfinished(&p, &v->lines[i]);
-        keep_forked(&p, &v->lines[i]);
+    const struct dated_base *end = p.bases;
+    for (const struct line *l = v->lines; l < v->lines + v->line_count; l++)
+        if (is_in_branch(&p, l))
+            keep_line(&p, l, end += l->bases.count);
+    struct retention_plan plan = {.kept = p.kept, .border = next_border(&p)};
+    for (size_t i = 0; i < v->objects.count; i++) {
+        const struct object *o = &v->objects.at[i];
+        plan.bases += !p.kept[i] && o->kind == OBJECT_BASE;
+        plan.logs += !p.kept[i] && o->kind == OBJECT_LOG;
+        plan.bytes += !p.kept[i] && o->kind < OBJECT_TERM ? o->bytes : 0;
     }
-    for (size_t i = 0; code == 0 && i < v->objects.count; i++)
-        code = p.kept[i] ? 0 : visit(self, &v->objects.at[i], err);
-    mem_free(p.kept);
-    return code;
+    mem_free(p.bases);
+    return plan;
+}
+
+struct retention_plan retention_preview(const struct inventory *v, struct retention policy,
+                                        uint64_t wall_ms)
+{
+    struct retention_plan sum = {0};
+    for (const struct line *l = v->lines; l < v->lines + v->line_count; l++) {
+        const struct branch b = {l->cluster, l->number};
+        if (l->forked || l->bases.count == 0 || inventory_branch_end(v, b.cluster, b.line) != l)
+            continue;
+        const struct retention_request q = {b, policy, branch_border(v, b, NULL), wall_ms, wall_ms};
+        const struct retention_plan plan = retention_decide(v, &q);
+        sum.bases += plan.bases;
+        sum.logs += plan.logs;
+        sum.bytes += plan.bytes;
+        sum.border = plan.border.latest_ms > sum.border.latest_ms ? plan.border : sum.border;
+        mem_free(plan.kept);
+    }
+    return sum;
+}
+
+static uint64_t days_with_bases(const struct inventory *v)
+{
+    uint64_t most = 0;
+    for (const struct line *l = v->lines; l < v->lines + v->line_count; l++)
+        most = MAX(
+            most,
+            border_count_days(
+                v, &(struct object){.cluster = l->cluster, .line = l->number, .index = UINT64_MAX},
+                NULL));
+    return most;
+}
+
+struct retention retention_complete(const struct inventory *v, struct retention given,
+                                    uint64_t wall_ms)
+{
+    struct retention r = given;
+    if (given.keep_daily == RETENTION_UNSET)
+        r.keep_daily = MAX(RETENTION_DEFAULT.keep_daily, days_with_bases(v));
+    if (given.keep_ms != RETENTION_UNSET)
+        return r;
+    for (r.keep_ms = RETENTION_DEFAULT.keep_ms; r.keep_ms < KEEP_DAYS_MAX * DAY_MS;
+         r.keep_ms += DAY_MS) {
+        const struct retention_plan plan = retention_preview(v, r, wall_ms);
+        if (plan.logs == 0 && (plan.bases == 0 || given.keep_daily != RETENTION_UNSET))
+            break;
+    }
+    return r;
 }

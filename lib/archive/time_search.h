@@ -6,7 +6,8 @@
 
 enum { TIME_CUTS_MAX = 8 };
 
-/* There are several if a leader's clock went back across the time, and none if no window has the time. */
+/* There are several if a leader's clock has passed the time more than once, other than in a jump. There are none if no window has
+ * the time. */
 struct time_cuts {
     size_t count;
     raft_index indexes[TIME_CUTS_MAX]; /* of the first ones */

@@ -2,6 +2,7 @@
 
 #include "lib/archive/base.h"
 #include "lib/archive/rebuild.h"
+#include "lib/base/mem.h"
 
 struct verifier {
     struct archive *archive;
@@ -40,6 +41,20 @@ static int read_log(struct verifier *v, struct object *o, struct err *err)
     return code;
 }
 
+static int read_logs(struct verifier *v, struct err *err)
+{
+    const struct object_list *logs = &v->line->logs;
+    struct object **list = mem_calloc(logs->count + 1, sizeof(struct object *));
+    int code = 0;
+    for (size_t i = 0; i < logs->count; i++)
+        list[i] = &logs->at[i];
+    archive_prefetch(v->archive, list, logs->count);
+    for (size_t i = 0; code == 0 && i < logs->count; i++)
+        code = count_damage(v, read_log(v, &logs->at[i], err), err);
+    archive_prefetch(v->archive, NULL, 0);
+    return code;
+}
+
 static int replay_window(struct verifier *v, const struct window *w, struct err *err)
 {
     struct rebuild r = {.archive = v->archive, .line = v->line};
@@ -70,8 +85,7 @@ int archive_verify_line(struct archive *a, struct line *l, struct verification *
     for (size_t i = 0; code == 0 && i < l->bases.count; i++)
         if (!l->bases.at[i].unusable)
             code = count_damage(&v, read_base(&v, &l->bases.at[i], err), err);
-    for (size_t i = 0; code == 0 && i < l->logs.count; i++)
-        code = count_damage(&v, read_log(&v, &l->logs.at[i], err), err);
+    code = code ? code : read_logs(&v, err);
     line_drop_unusable(l, err);
     for (size_t i = 0; code == 0 && i < l->window_count; i++)
         code = count_damage(&v, replay_window(&v, &l->windows[i], err), err);

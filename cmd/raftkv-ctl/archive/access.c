@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "cmd/raftkv-ctl/interruption.h"
+#include "lib/archive/prefetch.h"
 #include "lib/base/clock.h"
 
 /* A log gets a line now and then, where a terminal has one that changes. */
@@ -65,8 +66,14 @@ int access_begin(struct archive_access *a, const struct ctl *c, struct err *err)
     const char *key_file = or_variable(access_options.key_file, "RAFTKV_ARCHIVE_KEY");
     *a = (struct archive_access){.ctl = c, .key_file = key_file, .shown_us = clock_now_us()};
     a->options = (struct archive_options){
-        .bucket = {.location = location, .stop = interruption_pending, .self = a},
+        .bucket = {.location = location,
+                   .stop = interruption_pending,
+                   .self = a,
+                   .stall_ms = (uint32_t)c->timeout_ms},
         .keys = &a->keys,
+        .patience_ms = ARCHIVE_PATIENCE_MS,
+        .fetchers = PREFETCH_THREADS_MAX,
+        .accepts_disproved = access_options.accepts_disproved,
         .temp_dir = access_options.temp_dir ? access_options.temp_dir : ctl_temp_dir(),
         .progress = show_progress,
         .note = show_note};

@@ -7,7 +7,7 @@
 
 struct access_options {
     const char *location, *key_file, *lines, *temp_dir;
-    bool or_earlier;
+    bool or_earlier, accepts_disproved;
 };
 extern struct access_options access_options;
 

@@ -1,9 +1,14 @@
 /* archive status, which needs only the listing. */
 #include <inttypes.h>
 #include <stdio.h>
+#include <string.h>
 #include <sys/param.h>
 
 #include "cmd/raftkv-ctl/archive/subcommands.h"
+#include "lib/archive/settings.h"
+#include "lib/base/clock.h"
+
+enum { SKEW_MS = 60000 };
 
 struct line_report {
     const struct line *line;
@@ -13,7 +18,18 @@ struct line_report {
     uint32_t keys[ARCHIVE_KEYS_MAX];
     size_t key_count;
     const struct object *judged; /* the last base that has a verdict, or NULL */
+    struct err problem;          /* of the branch that the line ends */
+    bool is_past;                /* its damage lies before the promised period */
 };
+
+int archive_judge_line(const struct inventory *v, const struct line *l, struct err *err)
+{
+    const struct branch b = {l->cluster, l->number};
+    if (inventory_branch_end(v, b.cluster, b.line) != l)
+        return 0;
+    const struct object border = branch_border(v, b, NULL);
+    return branch_judge(v, b, &border, err);
+}
 
 static void add_key(struct line_report *r, uint32_t key)
 {
@@ -24,9 +40,14 @@ static void add_key(struct line_report *r, uint32_t key)
         r->keys[r->key_count++] = key;
 }
 
-static void report_init(struct line_report *r, const struct line *l, const struct window *previous)
+static void report_init(struct line_report *r, const struct inventory *v, const struct line *l,
+                        const struct window *previous)
 {
+    const struct branch b = {l->cluster, inventory_branch_end(v, l->cluster, l->number)->number};
+    const struct object border = branch_border(v, b, NULL);
     *r = (struct line_report){.line = l};
+    r->is_past = border.id > 0 && branch_judge(v, b, &border, &r->problem) == 0;
+    r->problem.code = archive_judge_line(v, l, &r->problem);
     for (const struct object *o = l->bases.at; o < l->logs.at + l->logs.count; o++) {
         r->objects++;
         r->bytes += o->bytes;
@@ -62,12 +83,14 @@ static void print_text(const struct line_report *r, const struct archive_keys *k
     if (l->window_count == 0)
         puts("  restores  nothing, because it has no complete base");
     if (r->judged)
-        printf("  verified  %s%s\n", r->judged->verdict == BASE_FAILED ? "FAILED at " : "",
+        printf("  verified  %s%s\n", r->judged->verdict >= BASE_FAILED ? "FAILED at " : "",
                shown_time(r->judged->latest_ms, from));
     else
         puts("  verified  not yet by a replay");
     if (l->damage.code != 0)
-        printf("  damage    %s\n", l->damage.text);
+        printf("  %s%s\n", r->is_past ? "past loss " : "damage    ", l->damage.text);
+    if (r->problem.code != 0 && l->window_count > 0 && strcmp(r->problem.text, l->damage.text) != 0)
+        printf("  problem   %s\n", r->problem.text);
     printf("  keys      %s", r->key_count == 0 ? "none; it is not encrypted" : "");
     for (size_t i = 0; i < r->key_count; i++)
         printf("%s%08" PRIx32 "%s", i > 0 ? ", " : "", r->keys[i],
@@ -92,29 +115,86 @@ static void print_json(const struct line_report *r)
     if (r->gap_after)
         printf(",\"gap_from_ms\":%" PRIu64, r->gap_after->until_ms);
     if (r->judged)
-        printf(",\"%s\":%" PRIu64, r->judged->verdict == BASE_FAILED ? "failed_ms" : "verified_ms",
+        printf(",\"%s\":%" PRIu64, r->judged->verdict >= BASE_FAILED ? "failed_ms" : "verified_ms",
                r->judged->latest_ms);
     if (l->damage.code != 0)
-        printf(",\"damage\":\"%s\"", l->damage.text);
+        printf(",\"%s\":\"%s\"", r->is_past ? "past_loss" : "damage", l->damage.text);
+    if (r->problem.code != 0)
+        printf(",\"problem\":\"%s\"", r->problem.text);
     putchar('}');
+}
+
+/* Returns the time up to which the latest state is known, or 0. A time in the future is that of a wrong clock. */
+static uint64_t newest_ms(const struct inventory *v, uint64_t now_ms)
+{
+    uint64_t newest = 0;
+    for (const struct line *l = v->lines; l < v->lines + v->line_count; l++) {
+        for (const struct window *w = l->windows; w < l->windows + l->window_count; w++) {
+            if (w->bases.at->latest_ms <= now_ms + SKEW_MS)
+                newest = MAX(newest, w->bases.at->latest_ms);
+            for (const struct object *o = w->logs.at; o < w->logs.at + w->logs.count; o++)
+                if (!o->unusable && o->latest_ms <= now_ms + SKEW_MS)
+                    newest = MAX(newest, o->latest_ms);
+        }
+    }
+    return newest;
+}
+
+static void print_settings(const struct inventory *v, bool json, uint64_t age_ms)
+{
+    const struct archive_settings s = settings_listed(v);
+    char text[RETENTION_TEXT_BYTES];
+    if (json)
+        printf("],\"age_ms\":%" PRIu64, age_ms);
+    if (json && s.number > 0)
+        printf(",\"id\":\"%016" PRIx64 "\",\"keep_ms\":%" PRIu64 ",\"keep_daily\":%" PRIu64, s.id,
+               s.retention.keep_ms, s.retention.keep_daily);
+    else if (s.number > 0)
+        printf("\narchive %016" PRIx64 "\n  retention %s\n", s.id,
+               retention_text(s.retention, text));
+    fputs(json ? "}\n" : "", stdout);
+}
+
+/* A line that never got a base has promised nothing, unless it is the latest one. */
+static void note_failure(const struct inventory *v, const struct line_report *r,
+                         struct err *failure)
+{
+    const struct line *l = r->line;
+    const struct err *found = r->problem.code != 0 ? &r->problem : &l->damage;
+    if (found->code == ERR_NOT_FOUND ? l != inventory_unrestorable_end(v)
+                                     : found->code == 0 || r->is_past)
+        return;
+    if (failure->code == 0)
+        err_reword(failure, found->code, found, "line %s: %s", l->name, found->text);
 }
 
 int archive_status(struct archive_access *a, struct inventory *v, struct err *err)
 {
     const bool json = a->ctl->output == OUTPUT_JSON;
+    const uint64_t now_ms = clock_wall_ms(), until_ms = newest_ms(v, now_ms),
+                   age_ms = now_ms - MIN(until_ms, now_ms);
     const struct window *previous = NULL;
     struct line_report report;
+    char time[HISTORY_POINT_TEXT_BYTES];
+    err->code = 0;
+    access_clear(a);
     fputs(json ? "{\"lines\":[" : "", stdout);
     for (const struct line *l = v->lines; l < v->lines + v->line_count; l++) {
-        report_init(&report, l, previous);
+        report_init(&report, v, l, previous);
         if (l > v->lines)
             putchar(json ? ',' : '\n');
         if (json)
             print_json(&report);
         else
             print_text(&report, &a->keys);
+        note_failure(v, &report, err);
         previous = l->window_count > 0 ? &l->windows[l->window_count - 1] : previous;
     }
-    fputs(json ? "]}\n" : "", stdout);
-    return previous ? 0 : err_set(err, ERR_NOT_FOUND, "nothing can be restored");
+    print_settings(v, json, age_ms);
+    if (!previous && err->code != ERR_UNAUTHENTICATED)
+        return err_set(err, ERR_NOT_FOUND, "nothing can be restored");
+    if (err->code == 0 && reading_options.max_age_ms > 0 && age_ms > reading_options.max_age_ms)
+        return err_set(err, ERR_TOO_STALE, "the archive ends at %s, which is %" PRIu64 " s ago",
+                       shown_time(until_ms, time), age_ms / 1000);
+    return err->code;
 }

@@ -37,6 +37,11 @@ int archive_verify(struct archive_access *a, struct inventory *v, struct err *er
     if (faults > 0)
         return err_set(err, ERR_CORRUPT,
                        "the archive is damaged; see FAILURES in raftkv-archive(7)");
+    for (const struct line *l = v->lines; l < v->lines + v->line_count; l++) {
+        const int code = archive_judge_line(v, l, err);
+        if (code != 0 && code != ERR_NOT_FOUND)
+            return err_prefix(err, "line %s", l->name);
+    }
     if (unrestorable)
         return err_set(err, ERR_NOT_FOUND, "the latest line, %s, has no base", unrestorable->name);
     return 0;

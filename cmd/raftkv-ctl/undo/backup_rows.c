@@ -109,7 +109,8 @@ static int compare_logs(struct ctl *c, const struct extraction *x, bool *differ,
     code = client_log_read(client, &(struct log_query){.after = end.index}, &reply, &page, err);
     client_reply_release(&reply);
     client_free(client);
-    *differ = code == ERR_FUTURE_VERSION || (code == 0 && !log_positions_agree(page.after, end));
+    *differ = code == ERR_FUTURE_VERSION ||
+              (code == 0 && log_positions_relate(page.after, end) == LOG_DIFFERS);
     return *differ ? 0 : code;
 }
 

@@ -1,6 +1,5 @@
 #include <inttypes.h>
 #include <signal.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
 #include <time.h>
@@ -11,7 +10,7 @@
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
 
-enum { STOP_POLL_US = 200000, LOG_AGAIN_US = 60000000 };
+enum { STOP_POLL_US = 200000, LOG_AGAIN_US = 60000000, FETCHERS = 8 };
 
 /* ---- for all threads ---- */
 
@@ -48,18 +47,51 @@ static void stop(struct archiver *a)
     pthread_cond_broadcast(&a->changed);
 }
 
-int archiver_open(struct archiver *a, bool (*stops)(void *self), void *self, struct archive *out,
+uint64_t archiver_interval_us(const struct archiver *a)
+{
+    return a->options->interval_ms * 1000;
+}
+
+int archiver_open(struct archiver *a, struct archive_options own, struct archive *out,
                   struct err *err)
 {
     const struct archive_options *given = &a->options->archive;
-    const struct archive_options options = {
-        .bucket = {.location = given->bucket.location, .stop = stops, .self = self},
-        .keys = given->keys,
-        .temp_dir = given->temp_dir};
-    int code = out->bucket ? 0 : archive_open(out, &options, err);
+    own.bucket.location = given->bucket.location;
+    own.bucket.stall_ms = given->bucket.stall_ms;
+    own.bucket.upload_headers = given->bucket.upload_headers;
+    own.keys = given->keys;
+    own.temp_dir = given->temp_dir;
+    own.fetchers = FETCHERS;
+    own.skips_expired = true;
+    int code = out->bucket ? 0 : archive_open(out, &own, err);
     if (code != 0)
         archive_close(out);
     return code;
+}
+
+void archiver_log(enum log_level level, const char *event, const struct feed *f, const char *what)
+{
+    char quoted[2 * ERR_TEXT_BYTES];
+    log_write(level, event, "cluster=%s what=%s", f->name, log_quote(what, quoted, sizeof(quoted)));
+}
+
+void archiver_adopt_view(struct feed *f, const struct line_view *view)
+{
+    const struct err *before = &f->view.fault, *now = &view->fault;
+    if (view->number != f->view.number)
+        return;
+    if (now->code != 0 && !view->ended &&
+        (before->code == 0 || strcmp(before->text, now->text) != 0))
+        archiver_log(LOG_ERROR, "archive incomplete", f, now->text);
+    else if (now->code == 0 && before->code != 0 && !view->ended)
+        log_info("archive complete", "cluster=%s", f->name);
+    const struct err kept = *before;
+    f->view = *view;
+    if (view->ended) /* the later line has the border */
+        f->view.fault = kept;
+    f->view_count++;
+    f->line_doubted |= view->ended;
+    pthread_cond_broadcast(&f->archiver->changed);
 }
 
 void archiver_failed(struct archiver *a, struct failure *f, const char *event, const char *cluster,
@@ -67,7 +99,8 @@ void archiver_failed(struct archiver *a, struct failure *f, const char *event, c
 {
     const uint64_t now_us = clock_now_us();
     char what[2 * ERR_TEXT_BYTES];
-    if (!a->has_succeeded && (client_denied(err->code) || err->code == ERR_USAGE)) {
+    if ((!a->has_succeeded && (client_denied(err->code) || err->code == ERR_USAGE)) ||
+        (a->options->takes_one_base && f->count + 1 >= FAILURES_ALERT)) {
         a->fatal = *err;
         stop(a);
     } else if (f->count == 0 || f->code != err->code || now_us >= f->logged_us + LOG_AGAIN_US) {
@@ -102,7 +135,7 @@ static int require_feed(struct archiver *a, struct digest cluster, const char *e
 {
     for (size_t i = 0; i < a->feed_count; i++) {
         struct feed *known = a->feeds[i];
-        if (known->ended || !digest_equal(known->cluster, cluster))
+        if (known->state > FEED_COPYING || !digest_equal(known->cluster, cluster))
             continue;
         mem_free(known->endpoints);
         known->endpoints = mem_strdup(endpoints);
@@ -126,7 +159,7 @@ static void reap_feeds(struct archiver *a)
 {
     for (size_t i = a->feed_count; i-- > 0;) {
         struct feed *f = a->feeds[i];
-        if (!f->ended || f->taking_base)
+        if (f->state != FEED_ENDED || f->taking_base || f->checking)
             continue;
         pthread_join(f->thread, NULL);
         feed_free(f);
@@ -164,13 +197,21 @@ int archiver_assign_feeds(struct archiver *a, struct digest first, const char *e
 
 /* ---- the calling thread ---- */
 
+static bool has_taken_all_bases(const struct archiver *a)
+{
+    bool all = a->options->takes_one_base && a->feed_count > 0;
+    for (size_t i = 0; i < a->feed_count; i++)
+        all &= a->feeds[i]->has_taken_base;
+    return all;
+}
+
 static void supervise(struct archiver *a, struct discovery *d)
 {
-    const uint64_t interval_us = a->options->interval_ms * 1000;
+    const uint64_t interval_us = archiver_interval_us(a);
     uint64_t earliest_us = 0, latest_us = 0;
     struct failure failure = {0};
     struct err err;
-    while (!archiver_stopping(a) && !d->how.stop(d->how.argument)) {
+    while (!archiver_stopping(a) && !d->how.stop(d->how.argument) && !has_taken_all_bases(a)) {
         const uint64_t now_us = clock_now_us();
         const uint64_t due_us = a->discovery_due || failure.count > 0 ? earliest_us : latest_us;
         reap_feeds(a);
@@ -193,6 +234,8 @@ static void supervise(struct archiver *a, struct discovery *d)
     if (a->feed_count == 0)
         err_set(&a->incomplete, ERR_UNREACHABLE,
                 "nothing was archived, because no cluster was found");
+    else if (a->options->takes_one_base && !has_taken_all_bases(a))
+        err_set(&a->incomplete, ERR_UNREACHABLE, "it was stopped before the base was complete");
     for (reap_feeds(a); a->feed_count > 0; reap_feeds(a))
         pthread_cond_wait(&a->changed, &a->mutex);
 }
@@ -210,16 +253,24 @@ static int check_settings(const struct archiver_options *options, struct err *er
     return code;
 }
 
-/* Another spelling of the location must not leave a stale archive behind at the nodes. */
-static uint64_t id_of(const char *location)
+static int run_threads(struct archiver *a, struct discovery *d, struct err *err)
 {
-    char *path = bucket_is_remote(location) ? NULL : realpath(location, NULL);
-    struct slice name = slice_str(path ? path : location);
-    while (name.len > 0 && name.data[name.len - 1] == '/')
-        name.len--;
-    const uint64_t id = hash64(name.data, name.len, 0) % HISTORY_POINT_NUMBER_MAX + 1;
-    free(path);
-    return id;
+    void *(*const mains[])(void *) = {base_taker_main, checker_main};
+    pthread_t threads[sizeof(mains) / sizeof(mains[0])];
+    size_t count = 0;
+    int code = 0;
+    while (count < sizeof(mains) / sizeof(mains[0]) &&
+           (code = start_thread(&threads[count], mains[count], a, err)) == 0)
+        count++;
+    archiver_lock(a);
+    if (code == 0)
+        supervise(a, d);
+    stop(a);
+    archiver_unlock(a);
+    while (count > 0)
+        pthread_join(threads[--count], NULL);
+    const struct err *failure = a->fatal.code ? &a->fatal : &a->incomplete;
+    return code == 0 && failure->code ? err_copy(err, failure->code, failure) : code;
 }
 
 int archiver_run(const struct archiver_options *options, struct err *err)
@@ -230,28 +281,22 @@ int archiver_run(const struct archiver_options *options, struct err *err)
                                   .stop = options->archive.bucket.stop,
                                   .argument = options->archive.bucket.self}};
     pthread_condattr_t monotonic;
-    pthread_t base_taker;
     pthread_mutex_init(&a.mutex, NULL);
+    pthread_mutex_init(&a.settings_mutex, NULL);
+    pthread_mutex_init(&a.proof_mutex, NULL);
     pthread_condattr_init(&monotonic);
     pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
     pthread_cond_init(&a.changed, &monotonic);
     pthread_condattr_destroy(&monotonic);
     client_reply_init(&d.reply);
     int code = check_settings(options, err);
-    a.id = id_of(options->archive.bucket.location);
     code = code ? code : client_new(&d.how, &d.endpoints, err);
-    code = code ? code : start_thread(&base_taker, base_taker_main, &a, err);
-    if (code == 0) {
-        archiver_lock(&a);
-        supervise(&a, &d);
-        archiver_unlock(&a);
-        pthread_join(base_taker, NULL);
-        const struct err *failure = a.fatal.code ? &a.fatal : &a.incomplete;
-        code = failure->code ? err_copy(err, failure->code, failure) : 0;
-    }
+    code = code ? code : run_threads(&a, &d, err);
     client_free(d.endpoints);
     client_reply_release(&d.reply);
     pthread_cond_destroy(&a.changed);
+    pthread_mutex_destroy(&a.proof_mutex);
+    pthread_mutex_destroy(&a.settings_mutex);
     pthread_mutex_destroy(&a.mutex);
     return code;
 }

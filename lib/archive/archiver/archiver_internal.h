@@ -1,10 +1,13 @@
 /*
- *   archiver.c       the calling thread, which starts a feed for each cluster
- *   discovery.c      finds those clusters
- *   feed.c           a thread for each cluster, which copies its log
- *   feed_line.c      chooses the line for that log
- *   feed_listing.c   lists the archive for that thread
- *   base_taker.c     one thread for all clusters, which takes and verifies bases, and applies the retention
+ *   archiver.c          the calling thread, which starts a feed for each cluster
+ *   discovery.c         finds those clusters
+ *   stored_settings.c   keeps the archive's settings
+ *   feed.c              a thread for each cluster, which copies its log
+ *   feed_line.c         chooses the line for that log
+ *   feed_proof.c        shows by a replay that the log continues a line
+ *   checker.c           one thread for all clusters, which lists their objects and reads them back
+ *   base_taker.c        one thread for all clusters, which takes and verifies bases
+ *   expiry.c            applies the retention, on that thread
  */
 #ifndef RAFTKV_ARCHIVE_ARCHIVER_INTERNAL_H
 #define RAFTKV_ARCHIVE_ARCHIVER_INTERNAL_H
@@ -14,18 +17,17 @@
 
 #include "lib/api/log_page.h"
 #include "lib/archive/archiver/archiver.h"
+#include "lib/archive/archiver/feed_step.h"
+#include "lib/archive/archiver/line_view.h"
+#include "lib/archive/settings.h"
+#include "lib/base/log.h"
 #include "lib/doctor/survey.h"
+#include "lib/store/backup/backup.h"
 
 /* An idle cluster gets an empty log object, and the clusters are looked for, after this many intervals. */
 enum { IDLE_INTERVALS = 12, RETRY_US = 1000000 };
 
-/* What decides when a line needs its next base. */
-struct line_summary {
-    uint64_t number;                /* 0 if there is no line that can be continued */
-    uint64_t base_ms;               /* the time of its last base; 0 if it has none */
-    uint64_t base_bytes, log_bytes; /* of that base, and of the log after it */
-    bool unverified;                /* the cluster's last verification has failed */
-};
+enum { FAILURES_ALERT = 3 }; /* of a task, in a row */
 
 /* The last failure of a task, which is logged again only when it changes or has lasted long. */
 struct failure {
@@ -41,38 +43,59 @@ struct feed {
     char name[HEX128_BYTES];
     pthread_t thread;
 
+    /* From the discovery, and for it. */
     char *endpoints;
-    bool retired, ended; /* it is to end after one more round, and it has */
-    bool failing;        /* its last round has failed */
-    bool urgent;         /* it is to write an object now */
-    bool outdated;       /* it is to list the archive again */
-    bool found_damage;   /* since the last verification */
-    uint64_t rank;       /* page_rank of its last complete page */
+    bool retired;  /* it is to end after one more copy */
+    uint64_t rank; /* page_rank of its last complete page */
     bool serving_shard;
-    bool retention_applied; /* since the start, whose options may differ from the earlier ones */
-    struct line_summary line;
-    uint64_t complete_ms; /* the archive has the log up to this time of the cluster */
+
+    /* From the feed's thread. */
+    enum feed_state state;
+    bool failing;         /* its last work has failed */
+    raft_index archived;  /* the end of its last object */
+    struct object term;   /* the record of that entry's term; of zeros if there is none */
+    uint64_t complete_ms; /* the line has the log up to this time of the cluster */
     /* The last object that reached the end of the log: its time, and when its last page was requested. */
     uint64_t written_ms, requested_us;
-    bool taking_base;
-    uint64_t bases_stored; /* by this process */
+
+    /* Requests to that thread. */
+    bool object_wanted; /* even an empty one, at once */
+    bool line_doubted;
+
+    /* From whichever thread has listed the archive last; see archiver_adopt_view. */
+    struct line_view view;
+    uint64_t view_count;
+
+    bool checking;
+    uint64_t check_due_us, scrubbed_us;
+    struct object
+        read_until; /* the log objects that a border there would promise have not been read back */
+    struct failure check_failure;
+
+    bool taking_base, has_taken_base;
+    bool retention_applied; /* since the start, whose options may differ from the earlier ones */
     struct failure base_failure;
     uint64_t base_retry_us;
 };
 
 struct archiver {
     const struct archiver_options *options;
-    uint64_t id;              /* by which the nodes know the archive */
-    _Atomic uint64_t stop_us; /* when it was told to stop; 0 until then */
+    _Atomic uint64_t stop_us;    /* when it was told to stop; 0 until then */
+    atomic_bool line_lacks_base; /* a new one does, for which any other base is interrupted */
+    pthread_mutex_t settings_mutex, proof_mutex; /* each lets one thread at a time do that work */
 
     pthread_mutex_t mutex;
     pthread_cond_t changed;
     struct feed *feeds[SURVEY_MAX];
     size_t feed_count;
+    struct archive_settings settings; /* their number is 0 until they have been stored */
+    /* The ids under which the nodes may also know this archive. */
+    uint64_t former_ids[2 * SETTINGS_RIVALS_MAX];
+    size_t former_id_count;
     bool discovery_due;
     bool has_succeeded;
     struct err fatal;
-    struct err incomplete; /* why a feed could not archive everything at the stop */
+    struct err incomplete; /* why not all is well at the stop */
 };
 
 /* ---- archiver.c ---- */
@@ -82,9 +105,14 @@ void archiver_unlock(struct archiver *a);
 /* With the mutex: waits for a change, at most until that time of clock_now_us. */
 void archiver_wait(struct archiver *a, uint64_t until_us);
 bool archiver_stopping(void *archiver);
-/* Opens the archive for a thread, unless it is open. */
-int archiver_open(struct archiver *a, bool (*stops)(void *self), void *self, struct archive *out,
+uint64_t archiver_interval_us(const struct archiver *a);
+/* Opens the archive for a thread, unless it is open. Only `bucket.stop`, `bucket.self`, `patience_ms` and the functions are taken
+ * from `own`. */
+int archiver_open(struct archiver *a, struct archive_options own, struct archive *out,
                   struct err *err);
+void archiver_log(enum log_level level, const char *event, const struct feed *f, const char *what);
+/* With the mutex: replaces the feed's view by one of the same line, and logs what has changed. */
+void archiver_adopt_view(struct feed *f, const struct line_view *view);
 /* With the mutex: counts and logs a failure, or stops the archiver for it. `cluster` may be NULL. */
 void archiver_failed(struct archiver *a, struct failure *f, const char *event, const char *cluster,
                      const struct err *err);
@@ -115,13 +143,32 @@ struct discovery {
 uint64_t page_rank(const struct log_page *page);
 int discovery_run(struct archiver *a, struct discovery *d, struct err *err);
 
+/* ---- stored_settings.c ---- */
+
+/* Stores the settings of the start, unless that is done. */
+int stored_settings_require(struct archiver *a, struct archive *archive, struct err *err);
+/* Adopts what another archiver has stored since, and replaces a record that is lost. */
+int stored_settings_refresh(struct archiver *a, struct archive *archive, struct err *err);
+void stored_settings_add_former_id(struct archiver *a, uint64_t id); /* with the mutex */
+
 /* ---- feed.c ---- */
 
 void *feed_main(void *feed);
 
-/* ---- base_taker.c ---- */
+/* ---- checker.c ---- */
 
-struct line_summary line_summarize(const struct inventory *of_cluster);
+/* Lists the feed's objects, reads back the new ones, and updates its view. With `is_last`, it does nothing else. */
+int checker_check(struct feed *f, struct archive *archive, bool is_last, struct err *err);
+void *checker_main(void *archiver);
+
+/* ---- base_taker.c, expiry.c ---- */
+
+/* Fetches a backup of the feed's cluster, which a majority of its members has confirmed. */
+int base_taker_fetch(struct feed *f, const struct archive *archive, const char *path,
+                     struct backup_facts *facts, struct err *err);
 void *base_taker_main(void *archiver);
+/* Writes the border again, and deletes what has expired if the last base is verified. Unless that base `is_proved` to be readable,
+ * it is read first. Failures are logged. */
+void expiry_run(struct feed *f, struct archive *archive, bool is_proved);
 
 #endif

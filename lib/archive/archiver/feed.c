@@ -1,62 +1,74 @@
-/*
- * Copies the log of one cluster into its last line.
- *
- *     list the archive --> read the end of the last line --> copy the log <--.
- *        ^      '--> there is none, or the cluster's log does    |   '-------'
- *        |           not continue it: begin another line ------->|
- *        '-- the log does not continue, or the listing is old ---'
- */
+/* The thread that copies the log of one cluster into a line. feed_step.h has its states. */
 #include <inttypes.h>
 #include <string.h>
 #include <sys/param.h>
 
 #include "lib/archive/archiver/feed_internal.h"
 #include "lib/base/clock.h"
-#include "lib/base/log.h"
 #include "lib/client/log_read.h"
 
 enum {
-    LAST_ROUND_US = 10000000, /* how long a stop waits for the last entries */
-    BASE_FAILURES_ALERT = 3,  /* the failures in a row that raise the alert */
+    LAST_COPY_US = 10000000, /* how long a stop waits for the last entries */
+    /* It then waits for the check while the bucket answers, within a limit that is below systemd's. */
+    CONFIRM_SILENCE_US = 10000000,
+    CONFIRM_US = 45000000,
 };
 
-bool feed_is_overdue(void *archiver)
+static bool is_overdue(void *copier)
 {
-    const uint64_t stop_us = ((struct archiver *)archiver)->stop_us;
-    return stop_us != 0 && clock_now_us() > stop_us + LAST_ROUND_US;
+    const struct copier *c = copier;
+    const uint64_t stop_us = c->archiver->stop_us, confirming_us = c->confirming_us,
+                   answered_us = c->archive.answered_us;
+    if (confirming_us == 0)
+        return stop_us != 0 && clock_now_us() > stop_us + LAST_COPY_US;
+    return clock_now_us() >
+           MIN(stop_us + CONFIRM_US, MAX(confirming_us, answered_us) + CONFIRM_SILENCE_US);
 }
 
 /* ---- the cluster ---- */
 
-static int prepare_query(struct copier *c, struct log_query *query, struct err *err)
+static int send_query(struct copier *c, const struct log_query *query, struct log_page *page,
+                      struct err *err)
 {
-    const struct archiver_options *options = c->archiver->options;
-    const struct feed *f = c->feed;
     archiver_lock(c->archiver);
-    const struct client_options how = {.endpoints = f->endpoints,
-                                       .timeout_ms = options->timeout_ms,
+    const struct client_options how = {.endpoints = c->feed->endpoints,
+                                       .timeout_ms = c->archiver->options->timeout_ms,
                                        .follows_progress = true,
-                                       .cluster = f->name,
-                                       .stop = feed_is_overdue,
-                                       .argument = c->archiver};
+                                       .cluster = c->feed->name,
+                                       .stop = is_overdue,
+                                       .argument = c};
     int code = c->client ? 0 : client_new(&how, &c->client, err);
-    query->archive = c->archiver->id;
-    query->archived = query->after > 0 ? c->archived.index : 0;
-    query->archived_ms = f->line.base_ms > 0 ? f->complete_ms : 0;
-    if (f->line.unverified || f->found_damage)
-        query->trouble = ARCHIVE_UNVERIFIED;
-    else if (f->base_failure.count >= BASE_FAILURES_ALERT)
-        query->trouble = ARCHIVE_BASE_FAILS;
     archiver_unlock(c->archiver);
+    code = code ? code : client_log_read(c->client, query, &c->reply, page, err);
+    if (code != 0 && code != ERR_COMPACTED && code != ERR_FUTURE_VERSION) {
+        client_free(c->client); /* the endpoints may have changed */
+        c->client = NULL;
+        c->cluster_failed = true;
+        c->is_trusted = false;
+    }
     return code;
 }
 
-int feed_read_page(struct copier *c, struct log_position after, struct log_page *page,
-                   struct err *err)
+static struct log_query report_of(struct copier *c, raft_index after)
 {
-    struct log_query query = {.after = after.index};
-    int code = prepare_query(c, &query, err);
-    code = code ? code : client_log_read(c->client, &query, &c->reply, page, err);
+    const struct feed *f = c->feed;
+    struct log_query query = {.after = after, .archived = after > 0 ? c->archived.index : 0};
+    archiver_lock(c->archiver);
+    query.archive = c->archiver->settings.id;
+    query.archived_ms = f->view.restorable ? f->complete_ms : 0;
+    if (f->view.fault.code != 0 || f->check_failure.count >= FAILURES_ALERT)
+        query.trouble = ARCHIVE_UNVERIFIED;
+    else if (f->base_failure.count >= FAILURES_ALERT)
+        query.trouble = ARCHIVE_BASE_FAILS;
+    archiver_unlock(c->archiver);
+    return query;
+}
+
+int feed_request(struct copier *c, raft_index after, bool holds, struct log_page *page,
+                 struct err *err)
+{
+    const struct log_query query = holds ? report_of(c, after) : (struct log_query){.after = after};
+    const int code = send_query(c, &query, page, err);
     archiver_lock(c->archiver);
     c->archiver->discovery_due |=
         code != 0 || !page->serves || page->shard_revision != c->shard_revision;
@@ -65,48 +77,84 @@ int feed_read_page(struct copier *c, struct log_position after, struct log_page 
         c->feed->serving_shard = page->serves && page->shard_revision > 0;
     }
     archiver_unlock(c->archiver);
-    if (code == ERR_COMPACTED)
-        return err_set(err, LINE_ENDS, "the cluster no longer has entry %" PRIu64, after.index + 1);
-    if (code == ERR_FUTURE_VERSION ||
-        (code == 0 && after.index > 0 && !log_positions_agree(page->after, after))) {
-        c->log_differs = true;
-        return err_set(err, LINE_ENDS, "the cluster's log differs at entry %" PRIu64, after.index);
-    }
-    if (code == 0) {
-        c->shard_revision = page->shard_revision;
-    } else { /* the endpoints may have changed */
-        client_free(c->client);
-        c->client = NULL;
-    }
+    c->shard_revision = code == 0 ? page->shard_revision : c->shard_revision;
     return code;
+}
+
+int feed_read_page(struct copier *c, struct log_position after, struct log_page *page,
+                   struct err *err)
+{
+    const int code = feed_request(c, after.index, true, page, err);
+    if (code != 0 && c->cluster_failed)
+        return code;
+    const enum log_relation relation =
+        code ? LOG_DIFFERS : log_positions_relate(page->after, after);
+    if (relation == LOG_DIFFERS || (relation == LOG_UNPROVED && !c->is_trusted))
+        return err_set(err, LINE_LOST, "the cluster's log does not continue entry %" PRIu64,
+                       after.index);
+    c->is_trusted |= page->terms.len == 0;
+    return 0;
+}
+
+static int withdraw_id(struct copier *c, uint64_t id, struct err *err)
+{
+    return send_query(c, &(struct log_query){.archive = id, .trouble = ARCHIVE_WITHDRAWN},
+                      &(struct log_page){0}, err);
+}
+
+/* The nodes would report these as dead archives. By now they hold the log for the present id. */
+static int withdraw_former_ids(struct copier *c, struct err *err)
+{
+    struct archiver *a = c->archiver;
+    for (;; c->withdrawn_ids++) {
+        archiver_lock(a);
+        const bool done = c->withdrawn_ids == a->former_id_count;
+        const uint64_t id = done ? 0 : a->former_ids[c->withdrawn_ids], own = a->settings.id;
+        archiver_unlock(a);
+        const int code = done || id == own ? 0 : withdraw_id(c, id, err);
+        if (done || code != 0)
+            return code;
+    }
 }
 
 /* ---- copying ---- */
 
-static int store_object(struct copier *c, struct log_writer *w, uint64_t requested_us,
-                        struct err *err)
+static void note_stored(struct copier *c, const struct log_writer *w, bool written,
+                        uint64_t requested_us)
 {
     struct archiver *a = c->archiver;
     struct feed *f = c->feed;
-    const bool needed = w->end.index > c->archived.index || requested_us >= c->idle_until_us;
-    const struct slice contents = slice_of(w->contents.data, w->contents.len);
-    int code = needed ? archive_write(&c->archive, &w->object, contents, err) : 0;
-    if (code != 0)
-        return code;
     c->archived = w->end;
+    c->is_trusted &= w->end.nonce == 0;
     archiver_lock(a);
-    a->has_succeeded |= needed;
-    f->line.log_bytes += w->object.bytes;
+    a->has_succeeded |= written;
+    if (f->view.base_ms == 0 && f->complete_ms == 0 && f->base_failure.count == 0)
+        a->line_lacks_base = true;
+    f->archived = w->end.index;
+    f->term = c->term;
+    f->view.log_bytes += w->object.bytes;
     f->complete_ms = w->complete_ms > 0 ? w->complete_ms : MAX(f->complete_ms, w->object.latest_ms);
-    if (needed && w->complete_ms > 0) {
-        c->idle_until_us = requested_us + IDLE_INTERVALS * a->options->interval_ms * 1000;
+    if (written && w->complete_ms > 0) {
+        c->idle_until_us = requested_us + IDLE_INTERVALS * archiver_interval_us(a);
         f->written_ms = w->complete_ms;
         f->requested_us = requested_us;
     }
-    if (f->taking_base || f->line.base_ms == 0)
+    if (f->taking_base || !f->view.restorable)
         pthread_cond_broadcast(&a->changed);
     archiver_unlock(a);
-    return 0;
+}
+
+static int store_object(struct copier *c, struct log_writer *w, struct log_position term,
+                        uint64_t requested_us, struct err *err)
+{
+    const bool needed = w->end.index > c->archived.index || requested_us >= c->idle_until_us;
+    int code = feed_record_term(c, term, err);
+    if (code == 0 && needed)
+        code = archive_write(&c->archive, &w->object, slice_of(w->contents.data, w->contents.len),
+                             err);
+    if (code == 0)
+        note_stored(c, w, needed, requested_us);
+    return code;
 }
 
 /* The entries that were read before the cluster failed are stored all the same, since they may be its last. */
@@ -114,6 +162,7 @@ static int copy_object(struct copier *c, bool *complete, struct err *err)
 {
     struct log_writer w;
     struct log_page page = {0};
+    struct log_position term = {0};
     uint64_t requested_us;
     int code;
     log_writer_init(&w, c->feed->cluster, c->line, c->archived);
@@ -121,67 +170,127 @@ static int copy_object(struct copier *c, bool *complete, struct err *err)
         requested_us = clock_now_us();
         code = feed_read_page(c, w.end, &page, err);
         code = code ? code : log_writer_add(&w, &page, err);
+        term = code ? term : log_page_term(&page, w.end.index);
     } while (code == 0 && w.complete_ms == 0 && w.contents.len < log_object_bytes_default);
     *complete = w.complete_ms > 0;
     const bool has_news = code == 0 || w.end.index > c->archived.index;
-    const int stored = has_news ? store_object(c, &w, requested_us, err) : 0;
+    const int stored = has_news ? store_object(c, &w, term, requested_us, err) : 0;
     buf_release(&w.contents);
+    c->cluster_failed &= stored == 0;
     return stored ? stored : code;
 }
 
 static int copy_log(struct copier *c, struct err *err)
 {
-    int code = 0;
+    archiver_lock(c->archiver);
+    const bool is_doubted = c->feed->line_doubted;
+    archiver_unlock(c->archiver);
+    int code = is_doubted ? err_set(err, LINE_LOST, "its line has ended") : 0;
     for (bool complete = false; code == 0 && !complete;)
-        code = feed_is_overdue(c->archiver) ? err_set(err, ERR_TIMEOUT, "the archiver is stopping")
-                                            : copy_object(c, &complete, err);
+        code = is_overdue(c) ? err_set(err, ERR_TIMEOUT, "the archiver is stopping")
+                             : copy_object(c, &complete, err);
+    return code ? code : withdraw_former_ids(c, err);
+}
+
+/* ---- the end ---- */
+
+/* A base that is being stored counts. The last request carries the alert, which then outlasts this process. */
+static int confirm(struct copier *c, struct err *err)
+{
+    struct archiver *a = c->archiver;
+    struct feed *f = c->feed;
+    archiver_lock(a);
+    while (f->taking_base || f->checking)
+        pthread_cond_wait(&a->changed, &a->mutex);
+    archiver_unlock(a);
+    c->confirming_us = clock_now_us();
+    if (checker_check(f, &c->archive, true, err) != 0)
+        return err_prefix(err, "its objects could not be checked");
+    archiver_lock(a);
+    const struct line_view view = f->view;
+    if (view.restorable && view.fault.code != 0 && a->incomplete.code == 0)
+        err_reword(&a->incomplete, view.fault.code, &view.fault,
+                   "the last writes of cluster %s are archived, but %s", f->name, view.fault.text);
+    archiver_unlock(a);
+    if (view.fault.code != 0)
+        feed_request(c, c->archived.index, true, &(struct log_page){0}, err);
+    if (view.restorable)
+        return 0;
+    return err_set(err, ERR_CORRUPT, "%s",
+                   view.base_ms == 0 && view.fault.code != ERR_CORRUPT ? "its line has no base yet"
+                                                                       : view.fault.text);
+}
+
+static int withdraw(struct copier *c, struct err *err)
+{
+    const int code = withdraw_id(c, report_of(c, 0).archive, err);
+    archiver_lock(c->archiver);
+    c->archiver->discovery_due |= !c->feed->retired; /* it may have been required again meanwhile */
+    archiver_unlock(c->archiver);
     return code;
 }
 
 /* ---- the thread ---- */
 
-static int run_round(struct copier *c, struct err *err)
+static const struct {
+    int (*work)(struct copier *c, struct err *err);
+    const char *failure; /* the event in the log */
+} states[FEED_ENDED] = {
+    [FEED_RESOLVING] = {feed_resolve, "archiving failed"},
+    [FEED_PROVING] = {feed_prove, "archiving failed"},
+    [FEED_COPYING] = {copy_log, "archiving failed"},
+    [FEED_CONFIRMING] = {confirm, "archiving failed"},
+    [FEED_WITHDRAWING] = {withdraw, "withdrawal failed"},
+};
+
+static enum feed_outcome work(struct copier *c, enum feed_state state, struct err *err)
 {
-    struct inventory v = {0};
-    bool listed = false;
-    int code = c->archived.index == 0 ? LINE_ENDS : copy_log(c, err);
-    if (code == LINE_ENDS) {
-        c->archived.index = 0;
-        code = feed_read_inventory(c, &v, err);
-        listed = code == 0;
-    } else if (code == 0 && clock_now_us() >= c->listing_due_us) {
-        listed = feed_check_inventory(c, &v);
-    }
-    code = listed ? feed_find_line(c, &v, err) : code;
-    inventory_release(&v);
-    return listed && code == 0 ? copy_log(c, err) : code;
+    const struct archive_options own = {.bucket = {.stop = is_overdue, .self = c}};
+    c->cluster_failed = false;
+    err->code = archiver_open(c->archiver, own, &c->archive, err);
+    err->code = err->code ? err->code : states[state].work(c, err);
+    if (err->code >= 0)
+        return err->code == 0 ? FEED_DONE : err->code == LINE_LOST ? FEED_LINE_LOST : FEED_UNPROVED;
+    return c->cluster_failed ? FEED_CLUSTER_FAILED : FEED_BUCKET_FAILED;
 }
 
-static void report_end(const struct copier *c, const struct err *last_round)
+/* The following need the mutex. A bucket that has failed may return without its objects, so those are checked then. */
+static void note_outcome(struct copier *c, const struct feed_facts *facts, const struct err *err)
+{
+    struct feed *f = c->feed;
+    f->failing = err->code < 0;
+    if (f->failing) {
+        archiver_failed(c->archiver, &c->failure, states[facts->state].failure, f->name, err);
+    } else if (c->failure.count > 0 && facts->state == FEED_COPYING &&
+               facts->outcome == FEED_DONE) {
+        log_info("archiving resumed", "cluster=%s", f->name);
+        c->failure.count = 0;
+    }
+    if (facts->outcome == FEED_BUCKET_FAILED)
+        f->check_due_us = MIN(f->check_due_us,
+                              clock_now_us() + IDLE_INTERVALS * archiver_interval_us(c->archiver));
+}
+
+static void pause_for(struct feed *f, enum feed_pause pause, uint64_t began_us)
+{
+    struct archiver *a = f->archiver;
+    const uint64_t due_us = pause == FEED_INTERVAL_PAUSE
+                                ? began_us + archiver_interval_us(a)
+                                : clock_now_us() + MIN(archiver_interval_us(a), RETRY_US);
+    while (pause != FEED_NO_PAUSE && clock_now_us() < due_us &&
+           (pause == FEED_RETRY_PAUSE ||
+            !(f->object_wanted || f->line_doubted || archiver_stopping(a))))
+        archiver_wait(a, due_us);
+}
+
+static void report_end(const struct copier *c, const struct err *last_work)
 {
     const struct feed *f = c->feed;
-    if (f->retired || (last_round->code == 0 && f->line.base_ms > 0))
+    if (f->retired || last_work->code == 0)
         log_info("archiving ended", "cluster=%s index=%" PRIu64, f->name, c->archived.index);
     else
         err_set(&c->archiver->incomplete, ERR_UNREACHABLE,
-                "the archive may lack the last writes of cluster %s: %s", f->name,
-                last_round->code ? last_round->text : "its line has no base yet");
-}
-
-/* With the mutex: tells the cluster not to wait for this archive, which is retired or could not be begun. */
-static void withdraw(struct copier *c)
-{
-    struct log_query query = {0};
-    struct log_page page = {0};
-    struct err err;
-    archiver_unlock(c->archiver);
-    int code = prepare_query(c, &query, &err);
-    query.trouble = ARCHIVE_WITHDRAWN;
-    code = code ? code : client_log_read(c->client, &query, &c->reply, &page, &err);
-    archiver_lock(c->archiver);
-    if (code != 0)
-        archiver_failed(c->archiver, &c->failure, "withdrawal failed", c->feed->name, &err);
-    c->archiver->discovery_due |= !c->feed->retired; /* it may have been required again meanwhile */
+                "the archive may lack the last writes of cluster %s: %s", f->name, last_work->text);
 }
 
 void *feed_main(void *feed)
@@ -189,47 +298,33 @@ void *feed_main(void *feed)
     struct feed *f = feed;
     struct archiver *a = f->archiver;
     struct copier c = {.feed = f, .archiver = a};
-    const uint64_t interval_us = a->options->interval_ms * 1000;
+    struct feed_facts facts = {0};
     struct err err = {0};
     client_reply_init(&c.reply);
     archiver_lock(a);
-    while (a->fatal.code == 0) {
-        const bool stopping = archiver_stopping(a), retired = f->retired;
-        uint64_t due_us = clock_now_us() + interval_us;
-        if (f->urgent || stopping || retired)
+    while (f->state != FEED_ENDED) {
+        const uint64_t began_us = clock_now_us();
+        facts =
+            (struct feed_facts){f->state, .stopping = archiver_stopping(a), .retired = f->retired,
+                                .has_copied = facts.has_copied && f->state == FEED_COPYING};
+        if (f->object_wanted || facts.stopping || facts.retired)
             c.idle_until_us = 0;
-        /* A check that is merely due is left to feed_confirm_end, which follows the last upload. */
-        c.base_unlisted |= f->outdated || (stopping && f->line.base_ms == 0);
-        if (f->outdated || stopping)
-            c.listing_due_us = c.base_unlisted ? 0 : UINT64_MAX;
-        c.is_last_round = stopping;
-        f->urgent = f->outdated = false;
+        f->object_wanted = false;
         archiver_unlock(a);
-        err.code = run_round(&c, &err);
-        if (err.code == 0 && stopping && !retired)
-            err.code = feed_confirm_end(&c, &err);
+        facts.outcome = work(&c, facts.state, &err);
         archiver_lock(a);
-        f->failing = err.code != 0;
-        if (err.code != 0) {
-            archiver_failed(a, &c.failure, "archiving failed", f->name, &err);
-            due_us = clock_now_us() + MIN(interval_us, RETRY_US);
-            if (c.client) /* the bucket has failed, and may return without its objects */
-                c.listing_due_us = 0;
-        } else if (c.failure.count > 0) {
-            log_info("archiving resumed", "cluster=%s", f->name);
-            c.failure.count = 0;
-        }
-        /* A retired cluster that still answers may have entries for which the bucket has failed. */
-        if (stopping || (retired && f->retired && (err.code == 0 || !c.client)))
-            break;
-        while (clock_now_us() < due_us && !f->urgent && !f->outdated && !archiver_stopping(a))
-            archiver_wait(a, due_us);
+        note_outcome(&c, &facts, &err);
+        facts.retired &= f->retired;
+        facts.overdue = is_overdue(&c);
+        facts.refused = a->fatal.code != 0;
+        facts.has_copied |= facts.state == FEED_COPYING && facts.outcome == FEED_DONE;
+        facts.is_first_line = c.is_first_line;
+        const struct feed_step step = feed_step(&facts);
+        f->state = step.state;
+        pause_for(f, step.pause, began_us);
     }
     if (a->fatal.code == 0)
         report_end(&c, &err);
-    if (c.client && (a->fatal.code ? c.is_first_line : f->retired && c.failure.count == 0))
-        withdraw(&c);
-    f->ended = true;
     pthread_cond_broadcast(&a->changed);
     archiver_unlock(a);
     client_free(c.client);

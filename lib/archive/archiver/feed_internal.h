@@ -5,59 +5,54 @@
 #include "lib/archive/archiver/archiver_internal.h"
 #include "lib/archive/log_object.h"
 
-/* The result for every reason that a line cannot be continued. */
-enum { LINE_ENDS = ERR_COMPACTED };
-
-/* A listing that only checks the stored objects, and that the uploads can do without. */
-struct check {
-    const struct inventory *inventory; /* NULL between checks */
-    size_t objects;                    /* as many as it had at `progress_us` */
-    uint64_t progress_us;
-};
+/* Results that are no errors. They stand for FEED_LINE_LOST and FEED_UNPROVED. */
+enum { LINE_LOST = 1, LINE_UNPROVED = 2 };
 
 struct copier {
     struct feed *feed;
     struct archiver *archiver;
     struct archive archive;
-    struct client *client;
+    struct client *client; /* NULL after a request has failed */
     struct client_reply reply;
+    bool cluster_failed; /* in the present work */
     struct failure failure;
-    uint64_t line;
-    struct log_position archived; /* its index is 0 until the archive has been listed */
-    uint64_t idle_until_us;       /* no empty object is needed before this time */
-    uint64_t listing_due_us;
-    uint64_t bases_stored; /* the feed's count when the last listing began */
-    struct check check;
     uint64_t shard_revision;
-    bool is_last_round;
-    bool base_unlisted; /* the archive may have a base that no listing has shown yet */
-    bool log_differs;   /* that is why the last line cannot be continued */
-    bool is_first_line; /* the archive had no object of the cluster when this line was begun */
+    size_t withdrawn_ids;           /* of the archiver's former ones */
+    _Atomic uint64_t confirming_us; /* since when it is in that state, or 0 */
+
+    uint64_t line;
+    struct log_position archived;
+    /* The cluster has just been shown to continue that position, and has answered ever since. This stands in for the nonce that a
+     * leader of 0.4.0 does not send. */
+    bool is_trusted;
+    struct object term;     /* as in struct feed */
+    uint64_t idle_until_us; /* no empty object is needed before this time */
+    bool is_first_line;
+
+    uint64_t unproved_line; /* that FEED_PROVING replays */
+    bool proof_failed;      /* since a line was last entered */
 };
 
 /* ---- feed.c ---- */
 
-/* Returns whether a stop has waited long enough for the last entries. */
-bool feed_is_overdue(void *archiver);
-/* Reads the entries after a position, or only finds the end of the log if that is of zeros. */
+/* Reads the entries after an index, or only finds the end of the log if that is 0. Unless the request `holds` the log, the cluster
+ * does not learn of the archive. ERR_COMPACTED and ERR_FUTURE_VERSION are answers, and any other error is the cluster's failure. */
+int feed_request(struct copier *c, raft_index after, bool holds, struct log_page *page,
+                 struct err *err);
+/* Reads the page that follows a position. Returns LINE_LOST unless the log is known to continue it. */
 int feed_read_page(struct copier *c, struct log_position after, struct log_page *page,
                    struct err *err);
 
 /* ---- feed_line.c ---- */
 
-/* Continues the last line of the inventory, or begins another. */
-int feed_find_line(struct copier *c, struct inventory *v, struct err *err);
+int feed_resolve(struct copier *c, struct err *err);
+void feed_enter_line(struct copier *c, const struct inventory *v, uint64_t number,
+                     struct log_position end);
+/* Records a term before the line gets its entries. Returns LINE_LOST if another cluster writes to the line. */
+int feed_record_term(struct copier *c, struct log_position first, struct err *err);
 
-/* ---- feed_listing.c ---- */
+/* ---- feed_proof.c ---- */
 
-/* Lists the cluster's objects, and schedules the next listing. */
-int feed_read_inventory(struct copier *c, struct inventory *v, struct err *err);
-/* The same, to find objects that somebody has deleted. A listing that fails casts no doubt on the stored writes, and must
- * not hold up the next ones, so this only logs the failure and returns false. */
-bool feed_check_inventory(struct copier *c, struct inventory *v);
-/* With the mutex: returns whether this process has stored a base that the last listing may lack. */
-bool feed_listing_is_stale(const struct copier *c);
-/* At a stop: fails if a listing shows that the last stored write cannot be restored. */
-int feed_confirm_end(struct copier *c, struct err *err);
+int feed_prove(struct copier *c, struct err *err);
 
 #endif

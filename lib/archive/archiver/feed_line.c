@@ -1,152 +1,284 @@
 /* Chooses the line into which a feed copies the log. */
 #include <inttypes.h>
+#include <stdio.h>
+#include <sys/param.h>
 
 #include "lib/archive/archiver/feed_internal.h"
-#include "lib/base/log.h"
+#include "lib/base/clock.h"
+#include "lib/base/prng.h"
 
-static void enter_line(struct copier *c, struct line_summary line, struct log_position end)
+/* How the cluster's log stands to the end of a line, from the worst to the best. */
+enum standing { FOREIGN, UNRELATED_GAP, GAP, UNPROVED, CONTINUED };
+
+struct candidate {
+    enum standing standing;
+    const struct line *line;
+    struct log_position end;
+    struct err why; /* it cannot be continued */
+};
+
+void feed_enter_line(struct copier *c, const struct inventory *v, uint64_t number,
+                     struct log_position end)
 {
     struct feed *f = c->feed;
     archiver_lock(c->archiver);
-    if (line.number != c->line)
+    const struct line_view view =
+        line_view_of(v, (struct branch){f->cluster, number}, &f->view.border, clock_wall_ms());
+    if (number != c->line) {
         c->idle_until_us = f->complete_ms = f->requested_us = 0;
-    if (line.number != f->line.number || !feed_listing_is_stale(c))
-        f->line = line;
-    archiver_unlock(c->archiver);
-    c->line = line.number;
-    c->archived = end;
-}
-
-static int continue_line(struct copier *c, const struct inventory *v, struct err *err)
-{
-    const struct line_summary line = line_summarize(v);
-    struct log_position end = {0};
-    struct log_page page = {0};
-    c->log_differs = false;
-    if (line.number == 0)
-        return err_set(err, LINE_ENDS, "%s",
-                       v->line_count > 0 ? "the last line has failed its verification"
-                                         : "the archive has no line of this cluster");
-    const struct line *l = &v->lines[v->line_count - 1];
-    int code = l->damage.code ? err_copy(err, ERR_CORRUPT, &l->damage)
-                              : log_read_end(&c->archive, l, &end, err);
-    if (code == ERR_CORRUPT) {
-        archiver_lock(c->archiver);
-        c->feed->found_damage = true;
-        archiver_unlock(c->archiver);
-        err->code = LINE_ENDS;
-        return err_prefix(err, "the last line is damaged");
+        f->view.number = number;
+        archiver_adopt_view(f, &view);
     }
+    f->line_doubted = false;
+    f->archived = 0;
+    f->term = (struct object){0};
+    f->check_due_us = clock_now_us() + archiver_interval_us(c->archiver);
+    pthread_cond_broadcast(&c->archiver->changed);
+    archiver_unlock(c->archiver);
+    c->term = c->term.line == number && number != c->line ? c->term : (struct object){0};
+    c->line = number;
     c->archived = end;
-    code = code ? code : feed_read_page(c, end, &page, err);
-    c->archived.index = 0;
-    if (code != 0)
+    c->proof_failed = false;
+}
+
+/* ---- the terms of a line ---- */
+
+/* `end` must be later than the listing. Unless that is `strict`, a term of which the cluster knows nothing counts as its own. */
+static bool has_foreign_term(struct object_list objects, const struct log_page *end, bool strict)
+{
+    for (const struct object *o = objects.at; end->terms.len > 0 && o < objects.at + objects.count;
+         o++) {
+        const struct log_position first = {
+            .index = o->index, .term = o->term, .nonce = (uint32_t)o->nonce};
+        if (o->kind == OBJECT_TERM &&
+            log_page_relate(end, first) < (strict ? LOG_PROVED : LOG_UNPROVED))
+            return true;
+    }
+    return false;
+}
+
+/* Writes the record, and then looks for those of others, so that one of two clusters sees the other. It takes its record back then.
+ * `v` gets the line's objects below `folder`. */
+static int claim(struct copier *c, struct object *term, const char *folder, struct inventory *v,
+                 struct err *err)
+{
+    char path[LINE_NAME_BYTES + sizeof("/" TERMS_FOLDER)];
+    struct log_page end = {0};
+    snprintf(path, sizeof(path), "%s/%" PRIu64 "/%s", c->feed->name, term->line, folder);
+    int code = archive_list(&c->archive, path, inventory_add, v, err);
+    inventory_finish(v);
+    code = code ? code : feed_request(c, 0, false, &end, err);
+    if (code != 0 || !has_foreign_term(v->objects, &end, !*folder && v->line_count == 0))
         return code;
-    if (line.number != c->line)
-        log_info("line continued", "line=%s index=%" PRIu64, l->name, end.index);
-    enter_line(c, line, end);
-    return 0;
+    if (term->nonce != 0)
+        archive_delete(&c->archive, term, err);
+    return err_set(err, LINE_LOST, "another cluster with the same id writes to line %" PRIu64,
+                   term->line);
 }
 
-static struct object last_object(const struct inventory *v)
+static int write_term(struct copier *c, uint64_t line, struct log_position first,
+                      struct object *out, struct err *err)
 {
-    return v->objects.count > 0 ? v->objects.at[v->objects.count - 1] : (struct object){0};
+    *out = (struct object){.cluster = c->feed->cluster,
+                           .line = line,
+                           .kind = OBJECT_TERM,
+                           .index = first.index,
+                           .term = first.term,
+                           .nonce = first.nonce};
+    return first.nonce != 0 ? archive_write_record(&c->archive, out, err) : 0;
 }
 
-/* An object of another archiver may begin before the last one, and yet reach further. */
-static raft_index last_index(const struct inventory *v)
+/* A failed listing must not stop the uploads, and the next check repeats it. */
+int feed_record_term(struct copier *c, struct log_position first, struct err *err)
 {
-    return v->line_count > 0 ? v->lines[v->line_count - 1].last : 0;
-}
-
-static int list_again(struct copier *c, struct inventory *v, bool *changed, struct err *err)
-{
-    const struct object before = last_object(v);
-    const raft_index end = last_index(v);
-    const int code = inventory_read(v, &c->archive, &c->feed->cluster, err);
-    const struct object now = last_object(v);
-    *changed = object_compare(&before, &now) != 0 || last_index(v) != end;
+    struct inventory v = {0};
+    struct object term;
+    struct err why;
+    if (first.nonce == 0 || (first.term == c->term.term && first.nonce == c->term.nonce))
+        return 0;
+    int code = write_term(c, c->line, first, &term, err);
+    if (code == 0 && !c->cluster_failed && claim(c, &term, TERMS_FOLDER, &v, &why) == LINE_LOST)
+        code = err_copy(err, LINE_LOST, &why);
+    inventory_release(&v);
+    c->term = code ? c->term : term;
     return code;
 }
 
-/* Another archiver may have kept the former line going. That must be known before the request for the end of the log,
- * which moves the hold there. Two archivers that begin at once choose the same number, and one that comes later finds
- * the other's line in the listing after that request. `err` holds the reason for the new line. */
-static int begin_line(struct copier *c, struct inventory *v, struct err *err)
+/* ---- continuing a line ---- */
+
+/* 0.4.0 stored no terms, and one verdict for damage and for a wrong state. */
+static bool has_failed(const struct line *l)
 {
-    char why[2 * ERR_TEXT_BYTES];
+    const struct object *last = line_last_base(l);
+    return last && last->verdict >= (l->terms.count > 0 ? BASE_DISPROVED : BASE_FAILED);
+}
+
+static int examine(struct copier *c, const struct log_page *log_end, struct candidate *x,
+                   struct err *err)
+{
     struct log_page page = {0};
-    bool changed;
-    log_quote(err->text, why, sizeof(why));
-    int code = list_again(c, v, &changed, err);
-    if (code == 0 && !changed) {
-        code = feed_read_page(c, (struct log_position){0}, &page, err);
-        code = code ? code : list_again(c, v, &changed, err);
+    if (has_failed(x->line) || has_foreign_term(x->line->terms, log_end, false)) {
+        err_set(&x->why, 0, "line %s %s", x->line->name,
+                has_failed(x->line) ? "has failed its verification" : "has entries of another log");
+        return 0;
     }
+    int code = log_read_end(&c->archive, x->line, &x->end, &x->why);
     if (code != 0)
+        return code == ERR_CORRUPT ? 0 : err_copy(err, code, &x->why);
+    code = feed_request(c, x->end.index, false, &page, err);
+    if (code != 0 && c->cluster_failed)
         return code;
-    if (changed) /* if the other gets ahead again, this fails, and the next round decides */
-        return continue_line(c, v, err);
-    const struct object now = last_object(v);
-    const bool forks = c->log_differs || page.after.index < now.last;
-    const uint64_t number =
-        (forks ? (now.line / LINES_PER_BRANCH + 1) * LINES_PER_BRANCH : now.line) + 1;
-    log_write(now.line > 0 ? LOG_WARN : LOG_INFO, "line begun",
-              "line=%s/%" PRIu64 " index=%" PRIu64 " why=%s", c->feed->name, number,
-              page.after.index, why);
-    c->line = 0;
-    c->is_first_line = now.line == 0;
-    enter_line(c, (struct line_summary){number, .unverified = line_summarize(v).unverified},
-               page.after);
+    const enum log_relation relation =
+        code ? log_page_relate(log_end, x->end) : log_positions_relate(page.after, x->end);
+    if (code == ERR_FUTURE_VERSION || relation == LOG_DIFFERS) {
+        err_set(&x->why, 0, "the cluster's log differs at entry %" PRIu64, x->end.index);
+    } else if (code != 0) {
+        x->standing = relation == LOG_PROVED ? GAP : UNRELATED_GAP;
+        err_set(&x->why, 0, "the cluster no longer has entry %" PRIu64 "%s", x->end.index + 1,
+                relation == LOG_PROVED ? "" : ", and cannot show that it had those before");
+    } else if (relation == LOG_PROVED || (x->line->window_count > 0 && !c->proof_failed)) {
+        x->standing = relation == LOG_PROVED ? CONTINUED : UNPROVED;
+    } else {
+        err_set(&x->why, 0,
+                "nothing shows that the cluster's log up to entry %" PRIu64 " is that of line %s",
+                x->end.index, x->line->name);
+    }
     return 0;
 }
 
-static int refuse_encrypted(void *unused, const char *name, uint64_t bytes, struct err *err)
+/* Any branch may be this cluster's, because another with the same id may use the archive too. A former one may have needed another
+ * key. */
+static int find_best(struct copier *c, const struct inventory *v, struct candidate *best,
+                     struct err *err)
 {
-    struct object o;
-    (void)unused, (void)bytes;
-    if (!object_parse(name, &o) || o.key == 0)
-        return 0;
-    return err_set(err, ERR_UNAUTHENTICATED, "the archive is encrypted; give --archive-key");
+    struct log_page log_end = {0};
+    struct buf terms;
+    int code = feed_request(c, 0, false, &log_end, err);
+    buf_init(&terms, log_end.terms.len + 1);
+    buf_append(&terms, log_end.terms.data,
+               log_end.terms.len); /* the next request overwrites the reply */
+    log_end.terms.data = terms.data;
+    err_set(&best->why, 0, "the archive has no line of this cluster");
+    for (size_t i = v->line_count; code == 0 && best->standing != CONTINUED && i-- > 0;) {
+        struct candidate x = {.line = &v->lines[i]};
+        if (inventory_branch_end(v, x.line->cluster, x.line->number) != x.line)
+            continue;
+        code = examine(c, &log_end, &x, err);
+        code = code == ERR_UNAUTHENTICATED && x.line->forked && !c->cluster_failed ? 0 : code;
+        if (!best->line || x.standing > best->standing)
+            *best = x;
+    }
+    buf_release(&terms);
+    return code;
 }
 
-/* The retention deletes a base only after a later one has been added. */
-static void notice_lost_bases(struct copier *c, const struct inventory *v)
+/* ---- beginning a line ---- */
+
+static uint64_t next_branch(uint64_t number)
 {
-    struct feed *f = c->feed;
-    for (size_t i = 0; i < v->line_count; i++)
-        if (v->lines[i].number >= c->line && v->lines[i].bases.count > 0)
-            return;
-    archiver_lock(c->archiver);
-    if (f->line.base_ms > 0 && !feed_listing_is_stale(c)) {
-        log_error("bases missing",
-                  "line=%s/%" PRIu64 " what=\"they were deleted from the archive\"", f->name,
-                  c->line);
-        f->found_damage = true;
-        f->line.base_ms = 0;
+    return (number / LINES_PER_BRANCH + 1) * LINES_PER_BRANCH + 1;
+}
+
+/* Only a gap that is proved stays in its branch, whose earlier lines expire. A line whose objects are gone keeps its number. */
+static uint64_t next_number(const struct copier *c, const struct inventory *v,
+                            const struct candidate *best)
+{
+    uint64_t highest = c->line;
+    for (const struct object *o = v->objects.at; o < v->objects.at + v->objects.count; o++)
+        highest = o->kind == OBJECT_TERM ? highest : MAX(highest, o->line);
+    if (best->standing == GAP)
+        return best->line->number + 1;
+    return best->line ? next_branch(highest) : highest + 1;
+}
+
+/* Another archiver may have kept the line going while it was examined. That must be known before the request for the end of the
+ * log, which moves the hold there. */
+static int require_unchanged(struct copier *c, const struct line *l, struct err *err)
+{
+    struct inventory v = {0};
+    int code = inventory_read(&v, &c->archive, &l->cluster, err);
+    const struct line *now = inventory_branch_end(&v, l->cluster, l->number);
+    if (code == 0 && now && (now->number != l->number || now->last != l->last))
+        code = err_set(err, LINE_LOST, "another archiver has continued line %s", l->name);
+    inventory_release(&v);
+    return code;
+}
+
+/* Two archivers of one cluster choose the same number, and the later one finds the objects of the other. Two clusters that choose the
+ * same number may both give way, so they move on by a random distance. */
+static int claim_number(struct copier *c, uint64_t *number, struct log_position first,
+                        struct err *err)
+{
+    for (;; *number = next_branch(*number) + random_id() % 2 * LINES_PER_BRANCH) {
+        struct inventory v = {0};
+        int code = write_term(c, *number, first, &c->term, err);
+        code = code ? code : claim(c, &c->term, "", &v, err);
+        const bool has_objects = v.line_count > 0;
+        inventory_release(&v);
+        if (code >= 0 && has_objects)
+            return err_set(err, LINE_LOST, "another archiver has begun line %" PRIu64, *number);
+        if (code != LINE_LOST || first.nonce == 0)
+            return code == LINE_LOST ? 0 : code;
     }
+}
+
+static int begin_line(struct copier *c, const struct inventory *v, const struct candidate *best,
+                      struct err *err)
+{
+    char why[2 * ERR_TEXT_BYTES];
+    struct log_page page = {0};
+    uint64_t number = next_number(c, v, best);
+    int code = best->standing != FOREIGN ? require_unchanged(c, best->line, err) : 0;
+    code = code ? code : feed_request(c, 0, true, &page, err);
+    if (code != 0)
+        return code;
+    c->is_first_line = !best->line;
+    c->is_trusted = page.after.nonce == 0;
+    const struct log_position end = page.after;
+    if ((code = claim_number(c, &number, log_page_term(&page, end.index), err)) != 0)
+        return code;
+    log_write(best->line ? LOG_WARN : LOG_INFO, "line begun",
+              "line=%s/%" PRIu64 " index=%" PRIu64 " why=%s", c->feed->name, number, end.index,
+              log_quote(best->why.text, why, sizeof(why)));
+    feed_enter_line(c, v, number, end);
+    return 0;
+}
+
+/* ---- the decision ---- */
+
+static void note_former_id(struct copier *c, const struct inventory *v)
+{
+    if (v->line_count == 0 || v->lines[v->line_count - 1].terms.count > 0)
+        return;
+    const uint64_t id = settings_former_id(c->archive.options.bucket.location);
+    archiver_lock(c->archiver);
+    stored_settings_add_former_id(c->archiver, id);
     archiver_unlock(c->archiver);
 }
 
-/* Returns whether the feed is copying into the last line, which still has all that it has stored. */
-static bool is_confirmed(const struct copier *c, const struct inventory *v)
+/* The first request shows that the cluster admits this archiver, before anything is written. */
+int feed_resolve(struct copier *c, struct err *err)
 {
-    return c->archived.index > 0 && line_summarize(v).number == c->line &&
-           v->lines[v->line_count - 1].damage.code == 0 && last_index(v) >= c->archived.index;
-}
-
-int feed_find_line(struct copier *c, struct inventory *v, struct err *err)
-{
-    int code = 0;
-    notice_lost_bases(c, v);
-    if (is_confirmed(c, v)) { /* a download or a request that failed here would stop the uploads */
-        enter_line(c, line_summarize(v), c->archived);
-        return 0;
+    struct inventory v = {0};
+    struct candidate best = {0};
+    c->is_trusted = false;
+    int code = feed_request(c, 0, false, &(struct log_page){0}, err);
+    code = code ? code : stored_settings_require(c->archiver, &c->archive, err);
+    code = code ? code
+                : faults_read_inventory(&v, &c->archive, &c->feed->cluster, c->archive.options.keys,
+                                        err);
+    code = code ? code : find_best(c, &v, &best, err);
+    note_former_id(c, &v);
+    if (code == 0 && best.standing == UNPROVED) {
+        c->unproved_line = best.line->number;
+        code = err_set(err, LINE_UNPROVED, "line %s has yet to be replayed", best.line->name);
+    } else if (code == 0 && best.standing == CONTINUED) {
+        if (best.line->number != c->line)
+            log_info("line continued", "line=%s index=%" PRIu64, best.line->name, best.end.index);
+        feed_enter_line(c, &v, best.line->number, best.end);
+    } else if (code == 0) {
+        code = begin_line(c, &v, &best, err);
     }
-    c->archived.index = 0;
-    /* A new cluster has no object of its own that would reveal a forgotten key. */
-    if (c->line == 0 && c->archive.options.keys->list[0].id == 0)
-        code = bucket_list(c->archive.bucket, "", refuse_encrypted, NULL, err);
-    code = code ? code : continue_line(c, v, err);
-    return code == LINE_ENDS ? begin_line(c, v, err) : code;
+    inventory_release(&v);
+    return code;
 }

@@ -1,0 +1,44 @@
+/* archive accept-loss, which moves the border of each unhealthy branch past what is lost. It deletes nothing. */
+#include <stdio.h>
+
+#include "cmd/raftkv-ctl/archive/subcommands.h"
+#include "lib/archive/health.h"
+
+static int accept_loss(struct archive_access *a, const struct inventory *v, const struct line *l,
+                       const struct err *loss, struct err *err)
+{
+    const struct branch b = {l->cluster, l->number};
+    struct object border = branch_border(v, b, NULL);
+    char time[HISTORY_POINT_TEXT_BYTES];
+    if (!branch_next_border(v, b, &border))
+        return err_set(err, ERR_CORRUPT,
+                       "the last state of line %s cannot be restored; take a base first, or remove "
+                       "the line's folder",
+                       l->name);
+    const int code = archive_write_record(&a->archive, &border, err);
+    if (code == 0 && a->ctl->output == OUTPUT_JSON)
+        printf("{\"line\":\"%s\",\"loss\":\"%s\",\"from_ms\":%llu}\n", l->name, loss->text,
+               (unsigned long long)border.latest_ms);
+    else if (code == 0)
+        printf("line %s: %s; it now promises every moment from %s on\n", l->name, loss->text,
+               shown_time(border.latest_ms, time));
+    return code;
+}
+
+int archive_accept_loss(struct archive_access *a, struct inventory *v, struct err *err)
+{
+    size_t losses = 0;
+    int code = 0;
+    access_clear(a);
+    for (const struct line *l = v->lines; code == 0 && l < v->lines + v->line_count; l++) {
+        struct err loss;
+        const int judged = archive_judge_line(v, l, &loss);
+        if (judged == 0 || judged == ERR_NOT_FOUND)
+            continue;
+        losses++;
+        code = accept_loss(a, v, l, &loss, err);
+    }
+    if (losses == 0)
+        archive_note(&a->archive, "nothing is lost");
+    return code;
+}

@@ -1,0 +1,54 @@
+/* archive withdraw. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "cmd/raftkv-ctl/archive/subcommands.h"
+#include "lib/archive/settings.h"
+#include "lib/client/log_read.h"
+
+static int find_id(struct archive_access *a, uint64_t *id, struct err *err)
+{
+    struct inventory v = {0};
+    int code = archive_open(&a->archive, &a->options, err);
+    code = code ? code : archive_list(&a->archive, SETTINGS_FOLDER, inventory_add, &v, err);
+    inventory_finish(&v);
+    const struct archive_settings stored = settings_listed(&v);
+    inventory_release(&v);
+    *id = stored.number > 0 ? stored.id : settings_former_id(a->options.bucket.location);
+    return code;
+}
+
+static int parse_id(const char *text, uint64_t *id, struct err *err)
+{
+    char shown[SHOWN_KEY_BYTES];
+    if (strlen(text) == HEX64_BYTES - 1 && strspn(text, "0123456789abcdefABCDEF") == strlen(text) &&
+        (*id = strtoull(text, NULL, 16)) != 0)
+        return 0;
+    return err_set(err, ERR_USAGE,
+                   "%s is not an archive's id of 16 hexadecimal digits, as doctor shows it",
+                   shown_key(text, shown));
+}
+
+int archive_withdraw(struct archive_access *a, struct err *err)
+{
+    const struct client_options how = {.endpoints = a->ctl->endpoints,
+                                       .timeout_ms = (uint32_t)a->ctl->timeout_ms};
+    struct client *client = NULL;
+    struct client_reply reply;
+    uint64_t id = 0;
+    client_reply_init(&reply);
+    int code =
+        reading_options.path ? parse_id(reading_options.path, &id, err) : find_id(a, &id, err);
+    code = code ? code : client_new(&how, &client, err);
+    code = code ? code : client_archive_withdraw(client, id, &reply, err);
+    if (code == 0)
+        printf(a->ctl->output == OUTPUT_JSON ? "{\"id\":\"%016" PRIx64 "\",\"withdrawn\":true}\n"
+                                             : "archive %016" PRIx64
+                                               " is withdrawn until its archiver runs again\n",
+               id);
+    client_free(client);
+    client_reply_release(&reply);
+    return code;
+}

@@ -1,0 +1,226 @@
+#include "lib/archive/health.h"
+
+#include <inttypes.h>
+
+#include "lib/base/history_point.h"
+
+/* ---- faults ---- */
+
+int faults_record(struct archive *a, const struct object *o, struct err *err)
+{
+    struct object fault = {.cluster = o->cluster,
+                           .line = o->line,
+                           .kind = OBJECT_FAULT,
+                           .index = o->index,
+                           .id = object_hash(o),
+                           .faulty_kind = o->kind};
+    return archive_write_record(a, &fault, err);
+}
+
+static void mark(struct line *l, struct object *o, enum object_flaw flaw, struct err *first)
+{
+    for (size_t i = 0; o->kind == OBJECT_PART && i < l->bases.count; i++) {
+        struct object *base = &l->bases.at[i];
+        if (base->id == o->id && !base->unusable)
+            base->unusable = flaw;
+    }
+    o->unusable = o->unusable ? o->unusable : flaw;
+    if (first->code == 0)
+        object_describe_flaw(o, first);
+}
+
+void faults_mark(struct inventory *v, const struct archive_keys *keys)
+{
+    for (struct line *l = v->lines; l < v->lines + v->line_count; l++) {
+        struct err first = {0};
+        struct object *o;
+        for (size_t i = 0; i < l->faults.count; i++)
+            if ((o = line_find_faulty(l, &l->faults.at[i])) != NULL)
+                mark(l, o, FLAW_UNREADABLE, &first);
+        for (o = l->bases.at; keys && o < l->terms.at; o++)
+            if (o->kind != OBJECT_PART && !archive_keys_find(keys, o->key))
+                mark(l, o, FLAW_KEY, &first);
+        line_drop_unusable(l, &first);
+    }
+}
+
+static bool has_unexplained_loss(const struct inventory *v)
+{
+    for (const struct line *l = v->lines; l < v->lines + v->line_count; l++) {
+        const struct branch b = {l->cluster, l->number};
+        if (l->damage.code != 0 || inventory_branch_end(v, b.cluster, b.line) != l)
+            continue;
+        const struct object border = branch_border(v, b, NULL);
+        if (branch_judge(v, b, &border, &(struct err){0}) == ERR_CORRUPT)
+            return true;
+    }
+    return false;
+}
+
+/* A listing may have passed the former border just before a retention began. */
+int faults_read_inventory(struct inventory *v, struct archive *a, const struct digest *cluster,
+                          const struct archive_keys *keys, struct err *err)
+{
+    int code = inventory_read(v, a, cluster, err);
+    if (code == 0 && has_unexplained_loss(v))
+        code = inventory_read(v, a, cluster, err);
+    if (code == 0)
+        faults_mark(v, keys);
+    return code;
+}
+
+/* ---- the border ---- */
+
+struct object border_at(const struct object *base)
+{
+    return (struct object){.cluster = base->cluster,
+                           .line = base->line,
+                           .kind = OBJECT_BORDER,
+                           .index = base->index,
+                           .latest_ms = base->latest_ms};
+}
+
+/* An idle cluster has several bases with one index. */
+static bool precedes(const struct object *o, const struct object *border)
+{
+    if (o->line != border->line)
+        return o->line < border->line;
+    return o->index != border->index ? o->index < border->index : o->latest_ms < border->latest_ms;
+}
+
+bool border_promises(const struct object *o, const struct object *border)
+{
+    if (o->kind != OBJECT_LOG || o->line != border->line)
+        return !precedes(o, border);
+    return o->last > border->index ||
+           (o->last == border->index && o->latest_ms > border->latest_ms);
+}
+
+uint64_t border_count_days(const struct inventory *v, const struct object *border, const bool *kept)
+{
+    uint64_t days = 0, last_day = UINT64_MAX;
+    for (size_t i = 0; i < v->objects.count; i++) {
+        const struct object *o = &v->objects.at[i];
+        if (o->kind != OBJECT_BASE || !object_is_in_branch(o, border->cluster, border->line) ||
+            !precedes(o, border) || o->unusable || (kept && !kept[i]))
+            continue;
+        days += o->latest_ms / DAY_MS != last_day;
+        last_day = o->latest_ms / DAY_MS;
+    }
+    return days;
+}
+
+static struct object assume_border(const struct inventory *v, struct branch b)
+{
+    const struct line *l = inventory_line(v, b.cluster, b.line);
+    if (!l || l->bases.count == 0)
+        return (struct object){0};
+    const struct object *base = l->bases.at;
+    while (base < line_last_base(l) && (l->logs.count == 0 || base->index < l->logs.at->index))
+        base++;
+    struct object border = border_at(base);
+    border.days = border_count_days(v, &border, NULL);
+    return border;
+}
+
+/* Two archivers may write borders for one base at once. The one that has fewer days is about to delete the others. */
+static bool supersedes(const struct object *o, const struct object *border)
+{
+    if (precedes(o, border) || precedes(border, o))
+        return precedes(border, o);
+    return o->id != border->id ? o->id > border->id : o->days <= border->days;
+}
+
+struct object branch_border(const struct inventory *v, struct branch b, const struct object *known)
+{
+    struct object border = {0};
+    if (known && known->id > 0 && object_is_in_branch(known, b.cluster, b.line))
+        border = *known;
+    for (const struct object *o = v->objects.at; o < v->objects.at + v->objects.count; o++)
+        if (o->kind == OBJECT_BORDER && object_is_in_branch(o, b.cluster, b.line) &&
+            supersedes(o, &border))
+            border = *o;
+    return border.index > 0 ? border : assume_border(v, b);
+}
+
+/* ---- the judgement ---- */
+
+static const struct window *last_window(const struct line *l)
+{
+    return l && l->window_count > 0 ? &l->windows[l->window_count - 1] : NULL;
+}
+
+static const char *time_text(uint64_t time_ms, char out[HISTORY_POINT_TEXT_BYTES])
+{
+    return history_point_text(HISTORY_POINT_TIME | time_ms, out);
+}
+
+static int judge_objects(const struct inventory *v, struct branch b, const struct object *border,
+                         struct err *err)
+{
+    for (const struct object *o = v->objects.at; o < v->objects.at + v->objects.count; o++)
+        if (o->unusable && (o->kind == OBJECT_BASE || o->kind == OBJECT_LOG) &&
+            object_is_in_branch(o, b.cluster, b.line) && border_promises(o, border))
+            return object_describe_flaw(o, err);
+    return 0;
+}
+
+static int judge_period(const struct inventory *v, struct branch b, const struct object *border,
+                        struct err *err)
+{
+    const struct line *l = inventory_line(v, b.cluster, b.line);
+    const struct window *w = last_window(l);
+    const struct window *before = last_window(inventory_line(v, b.cluster, b.line - 1));
+    char from[HISTORY_POINT_TEXT_BYTES], to[HISTORY_POINT_TEXT_BYTES] = "the next base";
+    if (w && w->last == l->last && !precedes(border, w->bases.at))
+        return 0;
+    if (w && w->last == l->last)
+        time_text(w->bases.at->latest_ms, to);
+    if (border->line < b.line && before && (!l || l->window_count <= 1) &&
+        (!w || w->last == l->last))
+        return err_set(err, ERR_COMPACTED, "there is a gap from %s to %s",
+                       time_text(before->until_ms, from), to);
+    before = w && w->last < l->last ? w : w && w > l->windows ? w - 1 : NULL;
+    const bool follows_border = before && before->until_ms > border->latest_ms;
+    return err_set(err, ERR_CORRUPT,
+                   "objects are missing, so the moments from %s to %s cannot be restored",
+                   time_text(follows_border ? before->until_ms : border->latest_ms, from), to);
+}
+
+int branch_judge(const struct inventory *v, struct branch b, const struct object *border,
+                 struct err *err)
+{
+    char time[HISTORY_POINT_TEXT_BYTES];
+    if (border->index == 0)
+        return err_set(err, ERR_NOT_FOUND, "there is no base yet");
+    int code = judge_objects(v, b, border, err);
+    code = code ? code : judge_period(v, b, border, err);
+    if (code != 0)
+        return code;
+    const struct object *last = line_last_base(inventory_line(v, b.cluster, b.line));
+    if (last->verdict >= BASE_FAILED && precedes(border, last))
+        return err_set(err, ERR_CORRUPT, "the verification of %s has failed",
+                       time_text(last->latest_ms, time));
+    const uint64_t days = border_count_days(v, border, NULL);
+    if (days < border->days)
+        return err_set(err, ERR_CORRUPT,
+                       "%" PRIu64 " of the %" PRIu64
+                       " daily bases before %s are missing or damaged",
+                       border->days - days, border->days, time_text(border->latest_ms, time));
+    return 0;
+}
+
+bool branch_next_border(const struct inventory *v, struct branch b, struct object *border)
+{
+    const struct window *w = last_window(inventory_line(v, b.cluster, b.line));
+    for (size_t i = 0; w && i < w->bases.count; i++) {
+        struct object next = border_at(&w->bases.at[i]);
+        next.id = border->id + 1;
+        next.days = border_count_days(v, &next, NULL);
+        if (!precedes(&next, border) && branch_judge(v, b, &next, &(struct err){0}) == 0) {
+            *border = next;
+            return true;
+        }
+    }
+    return false;
+}

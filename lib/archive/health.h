@@ -1,0 +1,46 @@
+/*
+ * Judges from a listing whether a branch can restore what it promises.
+ *
+ * The promised period begins with a base, which a record called the border names, and ends with the last line. The retention moves
+ * the border before it deletes anything, so whatever is missing after the border was lost. The border also counts the earlier days
+ * of which a base is kept. No clock is needed.
+ */
+#ifndef RAFTKV_ARCHIVE_HEALTH_H
+#define RAFTKV_ARCHIVE_HEALTH_H
+
+#include "lib/archive/inventory.h"
+
+#define DAY_MS UINT64_C(86400000)
+
+/* A branch, which is named by its last line. That line need not have objects yet. */
+struct branch {
+    struct digest cluster;
+    uint64_t line;
+};
+
+/* As inventory_read, but also marks the objects as unusable for which a fault is recorded. Unless `keys` is NULL, it does the same
+ * with those whose key is missing. Whoever restores must not use this, because such an object may be readable again. */
+int faults_read_inventory(struct inventory *v, struct archive *a, const struct digest *cluster,
+                          const struct archive_keys *keys, struct err *err);
+int faults_record(struct archive *a, const struct object *o, struct err *err);
+void faults_mark(struct inventory *v,
+                 const struct archive_keys *keys); /* the second step of the former */
+
+/* Returns the branch's border, or `known` if that is later. Without either, as in an archive of 0.4.0, the border is where the log of
+ * the last line begins, and has the id 0. Its index is 0 if there is no base either. */
+struct object branch_border(const struct inventory *v, struct branch b, const struct object *known);
+struct object border_at(const struct object *base);
+/* Returns whether a base or a log object belongs to the promised period. */
+bool border_promises(const struct object *o, const struct object *border);
+/* Counts the days of the bases before the border: those that are usable, or else those that `kept` selects among the objects. */
+uint64_t border_count_days(const struct inventory *v, const struct object *border,
+                           const bool *kept);
+
+/* Returns 0 if all is well, ERR_NOT_FOUND if there has been no base yet, ERR_COMPACTED for a gap, and otherwise an error as in
+ * archive_read. */
+int branch_judge(const struct inventory *v, struct branch b, const struct object *border,
+                 struct err *err);
+/* Finds the earliest border with which the branch is healthy. Returns false if its last state cannot be restored. */
+bool branch_next_border(const struct inventory *v, struct branch b, struct object *border);
+
+#endif

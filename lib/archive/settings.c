@@ -1,0 +1,128 @@
+#include "lib/archive/settings.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "lib/base/clock.h"
+#include "lib/base/history_point.h"
+
+/* Of records with one number, all archivers take the last one in the inventory's order. */
+static struct object *valid_record(const struct inventory *v)
+{
+    struct object *valid = NULL;
+    for (size_t i = 0; i < v->objects.count && v->objects.at[i].kind == OBJECT_SETTINGS; i++)
+        valid = &v->objects.at[i];
+    return valid;
+}
+
+struct archive_settings settings_listed(const struct inventory *v)
+{
+    const struct object *valid = valid_record(v);
+    if (!valid)
+        return (struct archive_settings){0};
+    struct archive_settings s = {
+        valid->index, valid->id, {valid->keep_ms, valid->days}, .key = valid->key};
+    for (const struct object *o = v->objects.at; o < valid; o++)
+        if (o->id != s.id && s.rival_count < SETTINGS_RIVALS_MAX)
+            s.rivals[s.rival_count++] = o->id;
+    return s;
+}
+
+static int read_records(struct archive *a, struct inventory *v, struct archive_settings *out,
+                        struct err *err)
+{
+    struct buf contents;
+    int code = archive_list(a, SETTINGS_FOLDER, inventory_add, v, err);
+    inventory_finish(v);
+    *out = settings_listed(v);
+    if (code != 0 || out->number == 0)
+        return code;
+    code = archive_read(a, valid_record(v), &contents, err);
+    buf_release(&contents);
+    out->damaged = code == ERR_CORRUPT;
+    return out->damaged ? 0 : code;
+}
+
+/* Another archiver may replace the record between the listing and the read. */
+int settings_read(struct archive *a, struct archive_settings *out, struct err *err)
+{
+    int code = 0;
+    for (uint64_t number = 0; code == 0; number = out->number) {
+        struct inventory v = {0};
+        code = read_records(a, &v, out, err);
+        inventory_release(&v);
+        if (!out->damaged || out->number == number)
+            break;
+    }
+    return code;
+}
+
+int settings_write(struct archive *a, struct archive_settings *s, struct err *err)
+{
+    struct object record = {.kind = OBJECT_SETTINGS,
+                            .index = s->number + 1,
+                            .id = s->id,
+                            .keep_ms = s->retention.keep_ms,
+                            .days = s->retention.keep_daily};
+    struct inventory v = {0};
+    int code = archive_write_record(a, &record, err);
+    code = code ? code : read_records(a, &v, s, err);
+    if (code == 0 && (s->number == 0 || s->damaged))
+        code = err_set(err, ERR_UNREACHABLE, "the archive's settings cannot be read back");
+    for (size_t i = 0; code == 0 && i < v.objects.count; i++)
+        if (v.objects.at[i].id == s->id && v.objects.at[i].index < s->number)
+            archive_delete(a, &v.objects.at[i], &(struct err){0});
+    inventory_release(&v);
+    return code;
+}
+
+struct retention settings_retention(const struct archive_settings *s, struct retention given,
+                                    const struct inventory *v)
+{
+    if (s->number == 0 || s->damaged)
+        return retention_complete(v, given, clock_wall_ms());
+    return (struct retention){
+        given.keep_ms == RETENTION_UNSET ? s->retention.keep_ms : given.keep_ms,
+        given.keep_daily == RETENTION_UNSET ? s->retention.keep_daily : given.keep_daily};
+}
+
+const char *retention_text(struct retention r, char out[RETENTION_TEXT_BYTES])
+{
+    static const struct {
+        uint64_t ms;
+        const char *name;
+    } units[] = {{DAY_MS, "d"}, {3600000, "h"}, {60000, "m"}, {1000, "s"}, {1, "ms"}};
+    size_t i = 0;
+    while (r.keep_ms % units[i].ms != 0)
+        i++;
+    snprintf(out, RETENTION_TEXT_BYTES, "--keep %" PRIu64 "%s --keep-daily %" PRIu64,
+             r.keep_ms / units[i].ms, units[i].name, r.keep_daily);
+    return out;
+}
+
+void settings_describe_expiry(const struct inventory *v, struct retention r, struct err *out)
+{
+    const struct retention_plan plan = retention_preview(v, r, clock_wall_ms());
+    char policy[RETENTION_TEXT_BYTES], time[HISTORY_POINT_TEXT_BYTES];
+    retention_text(r, policy);
+    if (plan.bases + plan.logs == 0)
+        err_set(out, 0, "%s deletes nothing at present", policy);
+    else
+        err_set(out, 0,
+                "%s deletes %" PRIu64 " bases and %" PRIu64
+                " log objects with %.1f MB, and keeps every moment from %s on",
+                policy, plan.bases, plan.logs, (double)plan.bytes / 1e6,
+                history_point_text(HISTORY_POINT_TIME | plan.border.latest_ms, time));
+}
+
+uint64_t settings_former_id(const char *location)
+{
+    char *path = bucket_is_remote(location) ? NULL : realpath(location, NULL);
+    struct slice name = slice_str(path ? path : location);
+    while (name.len > 0 && name.data[name.len - 1] == '/')
+        name.len--;
+    const uint64_t id = hash64(name.data, name.len, 0) % HISTORY_POINT_NUMBER_MAX + 1;
+    free(path);
+    return id;
+}
