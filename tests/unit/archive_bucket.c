@@ -243,12 +243,13 @@ static void test_sources(void)
 {
     static const char *const cases[][4] = {
         {"AWS_ACCESS_KEY_ID=e AWS_SECRET_ACCESS_KEY=s", KEYS("f"), IDENTITY, "key=e "},
-        {"", KEYS("f"), IDENTITY, "sts=t,r,raftkv-archive,https://sts.us-east-1.amazonaws.com"},
+        {"AWS_WEB_IDENTITY_TOKEN_FILE=v", KEYS("f"), IDENTITY "sso_session=s\n", "key=f "},
+        {"", "", IDENTITY, "sts=t,r,raftkv-archive,https://sts.us-east-1.amazonaws.com"},
         {"AWS_ROLE_ARN=v AWS_ROLE_SESSION_NAME=n AWS_ENDPOINT_URL=http://x", "", IDENTITY,
          "sts=t,v,n,http://x"},
         {"AWS_WEB_IDENTITY_TOKEN_FILE=v AWS_ENDPOINT_URL_STS=http://y AWS_ENDPOINT_URL=http://x",
          "", "role_arn=r\nrole_session_name=n\n", "sts=v,r,n,http://y"},
-        {"AWS_WEB_IDENTITY_TOKEN_FILE=v", KEYS("f"), "", "needs a role"},
+        {"AWS_WEB_IDENTITY_TOKEN_FILE=v", "", "", "needs a role"},
         {"", KEYS("f"), PROGRAM KEYS("c"), "key=f "},
         {"", "", PROGRAM KEYS("c"), "key= program=run a ; b "},
         {"", PROGRAM, "credential_process=other\n", "program=run"},
@@ -257,10 +258,10 @@ static void test_sources(void)
         {"AWS_SHARED_CREDENTIALS_FILE=absent", "", KEYS("c"), "key=c "},
         {"AWS_SHARED_CREDENTIALS_FILE=absent", "", "", "cannot open absent"},
         {"", "aws_access_key_id=f\n", KEYS("c"), "secret access key is missing"},
-        {"", KEYS("f"), "role_arn=r\nsource_profile=default\n", "has source_profile"},
+        {"", "", KEYS("c") "role_arn=r\nsource_profile=default\n", "has source_profile"},
         {"", "", PROGRAM "role_arn=r\ncredential_source=Environment\n", "has credential_source"},
         {"", "", PROGRAM "role_arn=r\n", "has role_arn"},
-        {"", KEYS("f"), "sso_session=s\n", "has sso_session"},
+        {"", "", KEYS("c") "sso_session=s\n", "has sso_session"},
         {"", "", KEYS("c") "login_session=s\n", "has login_session"},
     };
     static char text[1 << 15];

@@ -292,6 +292,8 @@ static int choose_source(struct s3_config *c, struct files *f, const struct err 
 {
     const char *const roles[] = {"source_profile", "credential_source", NULL};
     const char *const sign_ons[] = {"role_arn", "sso_session", "sso_start_url", NULL};
+    if (has_keys(&f->credentials)) /* 0.4.0 knew no other source, and ignored all other settings */
+        return use_keys(c, &f->credentials, err);
     bool has_token = setting(f, "web_identity_token_file").len > 0;
     if (!has_token && setting(f, "role_arn").len > 0 && refuse_settings(c, f, roles, err))
         return ERR_USAGE;
@@ -299,12 +301,10 @@ static int choose_source(struct s3_config *c, struct files *f, const struct err 
         return use_web_identity(c, f, err);
     /* Tools that log in by SSO add credential_process to its settings, for programs like this one. */
     bool has_program = setting(f, "credential_process").len > 0;
-    if (has_program && setting(f, "role_arn").len == 0 && !has_keys(&f->credentials))
+    if (has_program && setting(f, "role_arn").len == 0)
         return use_program(c, f, err);
     if (refuse_settings(c, f, sign_ons, err))
         return ERR_USAGE;
-    if (has_keys(&f->credentials))
-        return use_keys(c, &f->credentials, err);
     if (refuse_settings(c, f, (const char *const[]){"login_session", NULL}, err))
         return ERR_USAGE;
     if (has_keys(&f->config))
