@@ -3,6 +3,7 @@
 #include "lib/archive/envelope.h"
 #include "lib/archive/log_object.h"
 #include "lib/archive/retention.h"
+#include "lib/base/mem.h"
 #include "tests/fuzz/fuzz.h"
 
 static void check_envelope(struct slice in, bool authentic)
@@ -43,11 +44,17 @@ static void check_log(struct slice in)
     log_reader_release(&reader);
 }
 
-static int check_expired(void *last_base, const struct object *o, struct err *err)
+static void check_branch(const struct inventory *v, const struct line *l)
 {
-    (void)err;
-    FUZZ_CHECK(o != last_base);
-    return 0;
+    const struct branch b = {l->cluster, l->number};
+    struct retention_request q = {b, {10, 1}, branch_border(v, b, NULL), 100, 50};
+    struct err err;
+    const struct retention_plan plan = retention_decide(v, &q);
+    const struct object *last = line_last_base(l);
+    FUZZ_CHECK(plan.kept[last - v->objects.at]);
+    mem_free(plan.kept);
+    if (branch_next_border(v, b, &q.border))
+        FUZZ_CHECK(branch_judge(v, b, &q.border, &err) == 0);
 }
 
 static void check_listing(struct slice in)
@@ -57,14 +64,14 @@ static void check_listing(struct slice in)
     buf_init(&names, in.len + 1);
     buf_append(&names, in.data, in.len);
     for (char *rest = (char *)names.data, *name; (name = strsep(&rest, "\n"));)
-        inventory_add(&v, name, 1, NULL);
+        inventory_add(&v, name, ENVELOPE_BYTES_MAX, NULL);
     inventory_finish(&v);
+    faults_mark(&v, NULL);
     for (size_t i = 0; i < v.line_count; i++)
         for (size_t k = 0; k < v.lines[i].window_count; k++)
             FUZZ_CHECK(window_base(&v.lines[i].windows[k], v.lines[i].last, UINT64_MAX));
-    if (v.line_count > 0)
-        retention_visit(&v, &(struct retention){10, 1}, 100, check_expired,
-                        line_last_base(&v.lines[v.line_count - 1]), NULL);
+    if (v.line_count > 0 && line_last_base(&v.lines[v.line_count - 1]))
+        check_branch(&v, &v.lines[v.line_count - 1]);
     inventory_release(&v);
     buf_release(&names);
 }

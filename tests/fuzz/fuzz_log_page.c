@@ -15,10 +15,11 @@ static void check_page(struct slice in)
         fuzz_check_error(code, ERR_CORRUPT, &err);
         return;
     }
-    FUZZ_CHECK(page.entries.len <= in.len - sizeof(head));
+    FUZZ_CHECK(page.terms.len + page.entries.len < in.len);
+    FUZZ_CHECK(page.terms.len == 0 || page.terms.data + page.terms.len <= page.entries.data);
     FUZZ_CHECK(page.entries.data + page.entries.len == in.data + in.len);
     log_page_encode_head(&page, head);
-    FUZZ_CHECK(memcmp(head + 4, in.data + 4, sizeof(head) - 8) == 0); /* between size and flags */
+    FUZZ_CHECK(memcmp(head + 4, in.data + 4, 48) == 0); /* between size and flags */
 }
 
 static void check_table(struct slice in)

@@ -684,11 +684,15 @@ static void item_seeds(void)
 
 static void log_page_seeds(void)
 {
-    const struct log_page page = {
-        .after = {7, 2, 1}, .complete_ms = 9, .version = 5, .entries.len = 3};
-    uint8_t bytes[LOG_PAGE_HEAD_BYTES + 3] = {0};
+    const struct log_page page = {.after = {7, 2, 1},
+                                  .complete_ms = 9,
+                                  .version = 5,
+                                  .terms.len = LOG_PAGE_TERM_BYTES,
+                                  .entries.len = 3};
+    uint8_t bytes[LOG_PAGE_HEAD_BYTES + LOG_PAGE_TERM_BYTES + 3] = {0};
     seeds_begin("fuzz_log_page");
     log_page_encode_head(&page, bytes);
+    log_page_encode_term((struct log_position){6, 2, .nonce = 4}, bytes + LOG_PAGE_HEAD_BYTES);
     seed(0, bytes, sizeof(bytes));
     seed_text(1, "a1:2:1:10:5:4:6:0:,b2:2:7:11:0:4:6:1:,");
 }

@@ -89,7 +89,7 @@ static void test_names(void)
         CLUSTER "/1/part-7-8-1.0000000b",
         CLUSTER "/1/part-0000000000000007-8-1.0000000b.tmp",
         CLUSTER "/1/log-0000000000000007-6-0-0-0.0000000b",
-        CLUSTER "/1/base-0000000000000007-8-1-7-5-3.0000000b",
+        CLUSTER "/1/base-0000000000000007-8-1-7-5-4.0000000b",
     };
     struct object o;
     ok(object_parse(CLUSTER "/2/log-0000000000000007-9-4-50-60.0000000b", &o) && o.line == 2 &&
@@ -99,6 +99,15 @@ static void test_names(void)
     ok(object_parse(CLUSTER "/2/base-0000000000000007-8-3-4-60-1.00000000", &o) && o.id == 8 &&
            o.parts == 3 && o.version == 4 && o.latest_ms == 60 && o.verdict == BASE_VERIFIED,
        "so has that of a base");
+    ok(object_parse(CLUSTER "/2/terms/term-0000000000000007-3-99.00000000", &o) &&
+           o.kind == OBJECT_TERM && o.term == 3 && o.nonce == 99,
+       "and that of a term");
+    ok(object_parse(CLUSTER "/2/border-0000000000000007-60-5-30.00000000", &o) &&
+           o.kind == OBJECT_BORDER && o.latest_ms == 60 && o.id == 5 && o.days == 30,
+       "and that of a border");
+    ok(object_parse("settings/settings-0000000000000001-8-1000-30.00000000", &o) &&
+           o.kind == OBJECT_SETTINGS && o.id == 8 && o.keep_ms == 1000 && o.days == 30,
+       "and that of the settings");
     for (size_t i = 0; i < sizeof(foreign) / sizeof(foreign[0]); i++)
         ok(!object_parse(foreign[i], &o), "'%s' is no object", foreign[i]);
 }

@@ -1,12 +1,12 @@
-/* The retention over months, on the names of a made-up archive. */
+/* The retention and the health over months, on the names of a made-up archive. */
 #include <string.h>
 
 #include "lib/archive/retention.h"
+#include "lib/base/mem.h"
 #include "lib/base/prng.h"
 #include "tests/unit/tap.h"
 
 #define HOUR_MS UINT64_C(3600000)
-#define DAY_MS  (24 * HOUR_MS)
 
 enum { OBJECTS_MAX = 4096 };
 
@@ -15,14 +15,14 @@ static struct {
     size_t count;
     uint64_t line, now_ms;
     raft_index index;
-    uint64_t deletions_left; /* the archiver is killed after that many */
 } world;
 static struct inventory inventory;
 
 static void add(struct object o)
 {
     must(world.count < OBJECTS_MAX);
-    o.line = world.line;
+    o.line = o.line ? o.line : world.line;
+    o.bytes = 1000;
     world.objects[world.count++] = o;
 }
 
@@ -65,27 +65,45 @@ static void list(void)
     char name[BUCKET_NAME_BYTES];
     inventory_release(&inventory);
     for (size_t i = 0; i < world.count; i++)
-        must(inventory_add(&inventory, object_name(&world.objects[i], name), 1, NULL) == 0);
+        must(inventory_add(&inventory, object_name(&world.objects[i], name), world.objects[i].bytes,
+                           NULL) == 0);
     inventory_finish(&inventory);
     must(inventory.objects.count == world.count);
 }
 
-static int delete_object(void *self, const struct object *o, struct err *err)
+static void delete_object(const struct object *o)
 {
-    (void)self, (void)err;
-    if (world.deletions_left-- == 0)
-        return ERR_SHUTTING_DOWN;
     for (size_t i = 0; i < world.count; i++)
         if (object_compare(&world.objects[i], o) == 0)
             world.objects[i] = world.objects[--world.count];
-    return 0;
 }
 
+static struct branch branch(void)
+{
+    return (struct branch){.line = world.line};
+}
+
+static int judge(void)
+{
+    list();
+    const struct object border = branch_border(&inventory, branch(), NULL);
+    return branch_judge(&inventory, branch(), &border, &(struct err){0});
+}
+
+/* The archiver is killed after `deletions`. */
 static void expire(struct retention policy, uint64_t deletions)
 {
-    world.deletions_left = deletions;
     list();
-    retention_visit(&inventory, &policy, world.now_ms - 1, delete_object, NULL, NULL);
+    const struct retention_request q = {branch(), policy, branch_border(&inventory, branch(), NULL),
+                                        world.now_ms - 1, 12 * HOUR_MS};
+    const struct retention_plan plan = retention_decide(&inventory, &q);
+    add(plan.border);
+    for (size_t i = 0; i < inventory.objects.count && deletions > 0; i++)
+        if (!plan.kept[i]) {
+            delete_object(&inventory.objects.at[i]);
+            deletions--;
+        }
+    mem_free(plan.kept);
     list();
 }
 
@@ -124,6 +142,78 @@ static void test_defaults(void)
     is_u64(inventory.lines->number, 2, "and then the line is gone");
 }
 
+static void test_losses(void)
+{
+    unsigned unnoticed = 0;
+    begin();
+    run_days(4);
+    must(judge() == 0);
+    const size_t count = world.count;
+    for (size_t i = 0; i < count; i++) {
+        const struct object o = world.objects[i];
+        /* A log object without entries only says that time has passed. */
+        if (o.kind >= OBJECT_TERM || (o.kind == OBJECT_LOG && o.last == o.index))
+            continue;
+        world.objects[i].bytes = 0;
+        unnoticed += judge() == 0;
+        world.objects[i] = world.objects[--world.count];
+        unnoticed += judge() == 0 && o.kind != OBJECT_BASE;
+        world.objects[world.count++] = world.objects[i];
+        world.objects[i] = o;
+    }
+    is_u64(unnoticed, 0,
+           "each object that is empty, and each part or log that is missing, is noticed");
+
+    list();
+    delete_object(inventory.lines->bases.at);
+    is_i64(judge(), ERR_CORRUPT, "so is a missing daily base");
+    run_days(3);
+    is_i64(judge(), ERR_CORRUPT, "and the retention does not hide that");
+    struct object border = branch_border(&inventory, branch(), NULL);
+    must(branch_next_border(&inventory, branch(), &border));
+    add(border);
+    is_i64(judge(), 0, "until the loss is accepted");
+
+    world.line++;
+    world.index += 100;
+    add_base(true);
+    is_i64(judge(), ERR_COMPACTED, "a gap between two lines is not healthy");
+    run_days(2);
+    is_i64(judge(), 0, "until it has left the period");
+}
+
+static void test_clocks(void)
+{
+    begin();
+    run_days(5);
+    const size_t bases = inventory.lines->bases.count;
+    const uint64_t now_ms = world.now_ms;
+    world.now_ms += 3650 * DAY_MS;
+    add_base(true);
+    expire((struct retention){DAY_MS, 30}, UINT64_MAX);
+    ok(inventory.lines->bases.count >= bases && inventory.lines->logs.at->earliest_ms < now_ms,
+       "clocks that are years ahead expire one interval at most");
+    world.now_ms = now_ms;
+    run_days(40);
+    ok(inventory.lines->bases.count <= 32 && judge() == 0, "and the retention goes on after them");
+}
+
+static void test_archive_without_policy(void)
+{
+    begin();
+    for (unsigned day = 0; day < 40; day++) {
+        add_log(DAY_MS, 10);
+        add_base(true);
+    }
+    is_i64(judge(), 0, "an archive without a border is healthy");
+    const struct retention unset = {RETENTION_UNSET, RETENTION_UNSET};
+    const struct retention policy = retention_complete(&inventory, unset, world.now_ms);
+    is_u64(retention_preview(&inventory, policy, world.now_ms).bytes, 0,
+           "and the retention that it gets deletes nothing");
+    is_u64(retention_preview(&inventory, RETENTION_DEFAULT, world.now_ms).bases, 11,
+           "which the default would");
+}
+
 static bool random_run_keeps_period(struct prng *random)
 {
     const struct retention policy = {prng_below(random, 4) * 20 * HOUR_MS, prng_below(random, 4)};
@@ -134,6 +224,8 @@ static bool random_run_keeps_period(struct prng *random)
             add_log(prng_below(random, 12 * HOUR_MS) + 1, prng_below(random, 3));
         add_base(true);
         expire(policy, prng_below(random, 20));
+        if (judge() != 0)
+            return false;
         const struct line *l = inventory.lines;
         if (l->damage.code != 0 || l->window_count == 0)
             return false;
@@ -152,6 +244,9 @@ int main(void)
     unsigned failed = 0;
     prng_seed(&random, test_seed());
     test_defaults();
+    test_losses();
+    test_clocks();
+    test_archive_without_policy();
     for (unsigned run = 0; run < 50; run++)
         failed += !random_run_keeps_period(&random);
     is_u64(failed, 0, "wherever a deletion ends, the period is kept and nothing looks damaged");
