@@ -150,6 +150,18 @@ static const struct window *last_window(const struct line *l)
     return l && l->window_count > 0 ? &l->windows[l->window_count - 1] : NULL;
 }
 
+/* A line may have ended before it got a base. */
+static const struct window *window_before_line(const struct inventory *v, struct branch b,
+                                               const struct object *border)
+{
+    const struct window *w = NULL;
+    for (const struct line *l = v->lines; l < v->lines + v->line_count; l++)
+        if (l->number >= border->line && l->number < b.line && l->window_count > 0 &&
+            object_is_in_branch(l->bases.at, b.cluster, b.line))
+            w = last_window(l);
+    return w;
+}
+
 static const char *time_text(uint64_t time_ms, char out[HISTORY_POINT_TEXT_BYTES])
 {
     return history_point_text(HISTORY_POINT_TIME | time_ms, out);
@@ -170,14 +182,13 @@ static int judge_period(const struct inventory *v, struct branch b, const struct
 {
     const struct line *l = inventory_line(v, b.cluster, b.line);
     const struct window *w = last_window(l);
-    const struct window *before = last_window(inventory_line(v, b.cluster, b.line - 1));
+    const struct window *before = window_before_line(v, b, border);
     char from[HISTORY_POINT_TEXT_BYTES], to[HISTORY_POINT_TEXT_BYTES] = "the next base";
     if (w && w->last == l->last && !precedes(border, w->bases.at))
         return 0;
     if (w && w->last == l->last)
         time_text(w->bases.at->latest_ms, to);
-    if (border->line < b.line && before && (!l || l->window_count <= 1) &&
-        (!w || w->last == l->last))
+    if (before && (!l || l->window_count <= 1) && (!w || w->last == l->last))
         return err_set(err, ERR_COMPACTED, "there is a gap from %s to %s",
                        time_text(before->until_ms, from), to);
     before = w && w->last < l->last ? w : w && w > l->windows ? w - 1 : NULL;
