@@ -43,7 +43,8 @@ struct line_model {
     uint64_t first;    /* the index at which its log begins */
     uint64_t first_ms; /* of the base that begins it; of the later one, if two archivers took one */
     bool damaged, overtaken, forked; /* the causes for which it may end; see README.md */
-    bool withdrawn; /* an archiver has released the hold, because the cluster had no keys */
+    bool withdrawn;  /* an archiver has released the hold, because the cluster had no keys */
+    bool unverified; /* a replay has failed, for which a failing disk suffices */
     bool ended;
 };
 
@@ -53,6 +54,8 @@ extern struct line_model *newest_line;
 void archive_lines_register(void);
 struct line_model *line_named(const char *name);
 struct line_model *line_of_cluster(const struct cluster *c); /* its last one, or NULL */
+/* Returns whether a command that judges the archive may end with this status: 0, or that for a gap or damage that the run has caused. */
+bool lines_explain(int status);
 /* Waits for a random time while faults strike, and then often until a base is being written or deleted. */
 void archive_await_moment(struct prng *p);
 bool archive_damage(struct prng *p); /* returns false if there is no object */

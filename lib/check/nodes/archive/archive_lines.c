@@ -7,6 +7,7 @@
 #include "lib/archive/archive.h"
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
+#include "lib/base/program.h"
 #include "lib/check/nodes/archive/archive_internal.h"
 #include "lib/check/nodes/inspection/reports_internal.h"
 #include "lib/check/nodes/offline/offline_internal.h"
@@ -18,33 +19,18 @@
 enum { SHORT_HOLD_BYTES = 1000 };
 enum { WRITE_SYNCS = 5 }; /* storing an object takes about so many */
 
-enum situation {
-    GAP,
-    FORK,
-    DAMAGE,
-    VERIFIED,
-    FAILED,
-    PARTS,
-    OVERLAP,
-    UNFINISHED,
-    EXPIRED,
-    SITUATIONS
-};
+enum situation { GAP, FORK, VERIFIED, FAILED, PARTS, OVERLAP, UNFINISHED, EXPIRED, SITUATIONS };
 static const char *const situations[SITUATIONS] = {
-    [GAP] = "archive: a line begins after a gap",
-    [FORK] = "archive: a line begins after a fork",
-    [DAMAGE] = "archive: a line begins after damage",
-    [VERIFIED] = "archive: a base verifies the log",
-    [FAILED] = "archive: a verification fails",
-    [PARTS] = "archive: a base has several parts",
-    [OVERLAP] = "archive: log objects overlap",
-    [UNFINISHED] = "archive: a log object is full",
-    [EXPIRED] = "archive: a base expires",
+    [GAP] = "archive: a line begins after a gap",    [FORK] = "archive: a line begins after a fork",
+    [VERIFIED] = "archive: a base verifies the log", [FAILED] = "archive: a verification fails",
+    [PARTS] = "archive: a base has several parts",   [OVERLAP] = "archive: log objects overlap",
+    [UNFINISHED] = "archive: a log object is full",  [EXPIRED] = "archive: a base expires",
 };
 
 struct line_model *newest_line;
 static struct digest cluster_ids[CLUSTERS_MAX];
-static struct object *objects; /* all whose writes have succeeded */
+static bool has_refused[CLUSTERS_MAX]; /* to serve entries that it had dropped */
+static struct object *objects;         /* all whose writes have succeeded */
 static size_t object_count;
 static char base_changes; /* its address is notified */
 
@@ -86,12 +72,34 @@ struct line_model *line_of_cluster(const struct cluster *c)
     return NULL;
 }
 
+bool lines_explain(int status)
+{
+    bool damaged = false, has_gap = false;
+    EACH_LINE(l)
+    {
+        damaged |= l->damaged || l->unverified;
+        has_gap |= l->overtaken || (l->ended && !l->has_base);
+    }
+    return status == EXIT_DONE || (status == err_exit_status(ERR_CORRUPT) && damaged) ||
+           (status == err_exit_status(ERR_COMPACTED) && has_gap);
+}
+
+static bool has_another_leader(const struct line_model *l)
+{
+    const struct cluster *c = l->cluster;
+    return cluster_latest(c)->term != c->commits[l->first - c->commits[0]->index]->term;
+}
+
+/* A leader's nonce may be lost with it, and only a line that has a base can then be proved by a replay. */
 static void end_line(struct line_model *l)
 {
+    l->ended = true;
+    if (!l->has_base && (has_another_leader(l) || has_refused[l->cluster->number]))
+        return;
     ARCHIVE_REQUIRE(l->forked || l->overtaken || l->damaged, "line %s ends without a cause",
                     l->name);
-    reach(situations[l->forked ? FORK : l->overtaken ? GAP : DAMAGE]);
-    l->ended = true;
+    if (l->forked || l->overtaken)
+        reach(situations[l->forked ? FORK : GAP]);
 }
 
 static struct line_model *line_of_object(const struct object *o)
@@ -122,10 +130,9 @@ WRAP(void, archives_set_space, struct archives *a, uint64_t bytes)
 static bool hold_may_end(const struct line_model *l)
 {
     const struct cluster *c = l->cluster;
-    const struct commit *first = c->commits[l->first - c->commits[0]->index];
     const bool has_newcomers = cluster_latest(c)->after->members != c->commits[1]->after->members;
     return archive_site.short_hold || l->withdrawn || disk_was_full() || cluster_is_damaged(c) ||
-           (cluster_latest(c)->term != first->term && (world.result->faults > 0 || has_newcomers));
+           (has_another_leader(l) && (world.result->faults > 0 || has_newcomers));
 }
 
 static bool has_dropped(const struct cluster *c, uint64_t index)
@@ -157,6 +164,7 @@ WRAP(int, client_log_read, struct client *client, const struct log_query *query,
         return code;
     const struct cluster *c = cluster_with(client_cluster(client));
     struct line_model *l = line_of_cluster(c);
+    has_refused[c->number] = true;
     if (l && query->after >= l->last && has_dropped(c, query->after + 1) && hold_may_end(l))
         l->overtaken = true;
     return code;
@@ -186,20 +194,29 @@ static void note_written(struct line_model *l, const struct object *o)
     }
 }
 
+static void admit_write(struct line_model *l, const struct object *o)
+{
+    ARCHIVE_REQUIRE(MAX(o->index, o->last) <= cluster_latest(l->cluster)->index,
+                    "line %s gets entry %" PRIu64 ", which its cluster has not committed", l->name,
+                    MAX(o->index, o->last));
+    ARCHIVE_REQUIRE(o->verdict != BASE_DISPROVED, "line %s leads to another state", l->name);
+    ARCHIVE_REQUIRE(o->verdict != BASE_FAILED || l->damaged || archive_site.host->full_until > 0 ||
+                        archive_site.host->sync_failed,
+                    "line %s fails its verification without a cause", l->name);
+    l->unverified |= o->verdict == BASE_FAILED;
+    if (o->kind == OBJECT_BASE && o->verdict == BASE_FIRST)
+        l->first_ms = MAX(l->first_ms, o->latest_ms);
+    if (o->kind != OBJECT_LOG)
+        os_notify_supervisor(&base_changes);
+}
+
+/* Records do not pass here, because archive.c writes them itself. */
 WRAP(int, archive_write, struct archive *a, struct object *o, struct slice contents,
      struct err *err)
 {
     char name[BUCKET_NAME_BYTES];
     struct line_model *l = line_of_object(o);
-    ARCHIVE_REQUIRE(MAX(o->index, o->last) <= cluster_latest(l->cluster)->index,
-                    "line %s gets entry %" PRIu64 ", which its cluster has not committed", l->name,
-                    MAX(o->index, o->last));
-    ARCHIVE_REQUIRE(o->verdict != BASE_FAILED || l->damaged,
-                    "line %s fails its verification without a cause", l->name);
-    if (o->kind == OBJECT_BASE && o->verdict == BASE_FIRST)
-        l->first_ms = MAX(l->first_ms, o->latest_ms);
-    if (o->kind != OBJECT_LOG)
-        os_notify_supervisor(&base_changes);
+    admit_write(l, o);
     const int code = real_archive_write(a, o, contents, err);
     if (code == 0)
         note_written(l, o);

@@ -313,7 +313,8 @@ static const json_t *judge_status(struct reader *r, const struct line_model *l)
     const json_t *windows = json_object_get(shown, "windows");
     const json_t *last = json_array_get(windows, json_array_size(windows) - 1);
     const uint64_t kept_ms = os_wall_ms(archive_site.host, os_now()) - archive_site.keep_ms;
-    if (has(shown, "damage") || has(shown, "failed_ms")) {
+    if (has(shown, "damage") || has(shown, "past_loss") ||
+        (has(shown, "failed_ms") && !l->unverified)) {
         ARCHIVE_REQUIRE(l->damaged, "the status shows damage without a cause: %s",
                         json_dumps(shown, JSON_COMPACT));
         reach(situations[SHOWN]);
@@ -382,6 +383,6 @@ void archive_read_all(struct prng *p)
                             line_named(string_of(result, "line"))->damaged,
                         "'%s' finds damage without a cause:%s", r.command, r.errors);
     }
-    ARCHIVE_REQUIRE(status == (finds_damage ? err_exit_status(ERR_CORRUPT) : EXIT_DONE),
+    ARCHIVE_REQUIRE(finds_damage ? status == err_exit_status(ERR_CORRUPT) : lines_explain(status),
                     "'%s' ends with status %d:%s", r.command, status, r.errors);
 }

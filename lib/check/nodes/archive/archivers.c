@@ -53,8 +53,8 @@ static void on_end(void *archiver, int status)
         return;
     tell(a->name, "exits with status %d", status);
     const bool has_stopped =
-        status == EXIT_DONE || status == EXIT_UNAVAILABLE; /* the latter: incompletely */
-    if (has_stopped ? a->stopped_at == 0 : status == OS_ABORTED || !disk_failed)
+        a->stopped_at > 0 && (status == EXIT_UNAVAILABLE || lines_explain(status));
+    if (!has_stopped && (status == EXIT_DONE || status == OS_ABORTED || !disk_failed))
         violated(PROMISE_CRASH, ALL_KEYS, "%s has ended with status %d: %s", a->name, status,
                  a->last_line);
 }

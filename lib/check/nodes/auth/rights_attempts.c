@@ -237,6 +237,8 @@ static const struct attempt {
     {"administration", "PUT /debug/members/p1/debug/kv", "{'key':'a/0','value':'refused'}", true},
     {"administration", "DELETE /debug/members/p1/debug/kv", "{'key':'a/0'}", true},
     {"administration", "POST /debug/members/p1/batch", EMPTY, true},
+    {"monitoring", "GET /archives", "{}", true},
+    {"administration", "DELETE /archives/0000000000000001", "{}", true},
     {"administration", "GET /faults", "{}", true},
     {"administration", "POST /faults", "{'body':{'kind':'drop','peer':'*'}}", true},
     {"administration", "DELETE /faults", "{}", true},
