@@ -3,7 +3,7 @@
 #   use_archive [LOCATION]      exports RAFTKV_ARCHIVE, by default the directory "archive", and a new RAFTKV_ARCHIVE_KEY
 #   launch_archiver [OPTION…]   at $archived_endpoints, or all nodes; sets $archiver, its pid, and $archiver_log
 #   start_archiver [OPTION…]    that, and waits for the first base in the archive
-#   stop_archiver               SIGTERM, after which the archive has all writes; requires exit status 0
+#   stop_archiver [STATUS]      SIGTERM, after which the archive has all writes; requires that exit status, or 0
 #   archive_is JQ_CONDITION     whether that holds for `archive status`
 #   await_archive JQ_CONDITION
 #   await_version VERSION       until some window reaches it
@@ -33,9 +33,10 @@ start_archiver() {
     await_archive 'any(.lines[]; .windows != [])'
 }
 
+# shellcheck disable=SC2120 # the argument is optional
 stop_archiver() {
     kill "$archiver"
-    ends_with 0 "$archiver" || fail_with "$(<"$archiver_log")"
+    ends_with "${1:-0}" "$archiver" || fail_with "$(<"$archiver_log")"
 }
 
 archive_is() { raftkv-ctl -o json archive status 2>/dev/null | jq -es "length == 1 and (.[0] | $1)" >/dev/null; }

@@ -202,7 +202,7 @@ load archive
     done
 }
 
-@test "a failed verification deletes nothing and begins a line, and get passes a damaged base" {
+@test "a failed verification deletes nothing, later bases verify, and get passes a damaged base" {
     local bases part
     start_cluster 1
     use_archive
@@ -220,7 +220,8 @@ load archive
 
     start_archiver --base-interval 200ms
     await_event 'verification failed.*part-.*altered'
-    await_archive '.lines[0].failed_ms and .lines[1].verified_ms'
+    await_verified
+    stop_archiver 70
     ls "${bases[@]}"
 }
 
@@ -231,7 +232,8 @@ load archive
     await_version "$(ctl put a 1)"
     rm archive/*/1/base-*
     await_version "$(ctl put a 2)"
-    await_event 'bases missing'
+    await_event 'archive incomplete'
+    await_archive "any(.lines[].windows[]; .until_ms > $(date +%s%3N))"
     await eval 'ask node1 /metrics | grep -x "raftkv_archives_unverified 1"'
 }
 
@@ -243,9 +245,8 @@ load archive
     start_archiver --interval 5m
     rm -r archive/*/1
     ctl put a 1
-    kill "$archiver"
-    ends_with 4 "$archiver"
-    await_event 'may lack the last writes.*is missing'
+    stop_archiver 4
+    await_event 'may lack the last writes.*missing'
     await eval 'ask node1 /metrics | grep -x "raftkv_archives_unverified 1"'
 }
 
@@ -271,32 +272,33 @@ load archive
     assert_output --partial '1 keys'
 }
 
-@test "a time across which the clock went back lists the candidate versions" {
-    local before after time
+jump_clock() { # OFFSET_MS
+    ctl fault add clock-offset offset_ms="$1"
+    ctl put a ahead
+    ctl fault clear
+}
+
+@test "a jump of the clock is passed over, and a time that it leaves open lists the candidate versions" {
+    local after time
     start_cluster 1 --enable-faults
     use_archive
     start_archiver
-    before=$(ctl put a 1)
-    ctl fault add clock-offset offset_ms=3600000
-    ctl put a 2
-    ctl fault clear
-    after=$(ctl put a 3)
+    jump_clock 3600000
+    after=$(ctl put a back)
     time=$(moment)
     stop_archiver
-    run -2 raftkv-ctl archive get --at "$time" state.db
-    assert_output --partial "give one of these versions: $before, $after"
+    run -0 raftkv-ctl archive get --at "$time" state.db
+    assert_output --partial "at version $after,"
 
     start_archiver
     for _ in {1..8}; do
-        ctl fault add clock-offset offset_ms=7200000
-        ctl put a ahead
-        ctl fault clear
+        jump_clock 7200000
         ctl put a back
     done
-    time=$(date -u -d '90 minutes' +%FT%TZ)
+    time=$(date -u -d '30 minutes' +%FT%TZ)
     stop_archiver
     run -2 raftkv-ctl archive get --at "$time" state.db
-    assert_output --regexp 'versions: ([0-9]+, ){8}or 1 more$'
+    assert_output --regexp 'versions: ([0-9]+, ){8}or [0-9] more$'
 }
 
 @test "wrong options are refused before anything is written" {

@@ -210,7 +210,7 @@ archives_through() { # COMMIT
     run -2 ctl revert --all --yes --from-archive "$revision"
     assert_output --partial 'which the cluster has not continued'
     start_archiver --base-interval 200ms --keep 0 --keep-daily 0
-    await_event "line begun.*/1001 .*log differs"
+    await_event "line begun.*/1001 .*another log"
     await_event 'expired objects deleted'
     stop_archiver
     run -2 raftkv-ctl archive get state.db

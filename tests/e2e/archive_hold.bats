@@ -65,8 +65,8 @@ compact_beyond() { # INDEX
     await_event 'line begun.*no longer has entry'
     await_archive '[.lines[].windows | length] == [1, 1]'
     await all_know 1
-    stop_archiver
-    run -0 raftkv-ctl archive status
+    stop_archiver 9
+    run -9 raftkv-ctl archive status
     assert_line --regexp '^  gap +from '
     run -9 raftkv-ctl archive get --at "$within" state.db
     assert_output --partial 'lies in a gap'

@@ -155,12 +155,15 @@ break_listings() { # [stall]
     ctl put a 2
 }
 
-last_write_survives_stop() {
-    local version
+# The archiver cannot confirm that its last write is stored, and says so.
+last_write_survives_stop() { # [FILE of the mock that hinders the check]
+    local version status=0
     version=$(ctl put a 3)
     kill "$archiver_pid"
-    wait "$archiver_pid"
-    rm unlisted
+    wait "$archiver_pid" || status=$?
+    assert_equal "$status" 4
+    grep 'could not be checked' archiver.log
+    rm "${1:-unlisted}"
     is_stored "$version"
 }
 
@@ -172,11 +175,9 @@ last_write_survives_stop() {
 }
 
 # bats test_tags=full
-@test "a listing that hangs is given up, and does not cost a stop its last writes" {
+@test "a listing that hangs does not cost a stop its last writes" {
     start_archiving
     break_listings stall
-    wait_until $((E2E_WAIT_SECONDS + 10)) grep -q 'objects not checked.*not answered' archiver.log
-    rm stalled
     wait_until "$E2E_WAIT_SECONDS" test -e stalled
     last_write_survives_stop
 }
@@ -203,19 +204,12 @@ is_unverified() { curl -fsS "$(url_of node1)/metrics" | grep -x 'raftkv_archives
     last_write_survives_stop
 }
 
-@test "a check that finds all objects downloads none, and so cannot stop the uploads" {
-    local version
-    start_archiving
+@test "objects that cannot be read back raise the alert, but do not stop the uploads" {
+    start_archiving --interval 10ms
     touch write-only
-    faults '403 AccessDenied'
     ctl put a 2
-    wait_until "$E2E_WAIT_SECONDS" grep -q 'archiving resumed' archiver.log
-    grep -q list-type requests
-    version=$(ctl put a 3)
-    kill "$archiver_pid"
-    wait "$archiver_pid"
-    rm write-only
-    is_stored "$version"
+    wait_until "$E2E_WAIT_SECONDS" is_unverified
+    last_write_survives_stop write-only
 }
 
 @test "a base whose upload seemed to fail is followed by others, although each upload outlasts the interval" {

@@ -10,6 +10,7 @@ FIELDS = "head", "crc", "after", "term", "complete_ms", "version", "shard_revisi
 
 body = Path(sys.argv[1]).read_bytes()
 page = dict(zip(FIELDS, struct.unpack_from("<IIQQQQQII", body), strict=True))
+page["serves"] = bool(page["flags"] & 1)
 page["end"] = [page["after"], page["term"], page["crc"]]
 at = page["head"]
 while at < len(body):

@@ -35,7 +35,7 @@ put_random() { # NODE KEY BYTES
     start_node node4 --join "$(url_of node1)" --learner
     wait_ready
     read_log node1 after=0
-    page_is '.bytes == 0 and .crc != 0 and .flags == 1'
+    page_is '.bytes == 0 and .crc != 0 and .serves'
     start=$(jq -ce .end <<<"$page")
     version=$(ctl put a the-value)
     last=$(last_index "$(leader)")
@@ -104,7 +104,7 @@ put_random() { # NODE KEY BYTES
     at a put key the-value
     await_copy a b
     read_log b1 after=1
-    page_is '.flags == 0 and .version > 0 and .bytes > 0'
+    page_is '.serves == false and .version > 0 and .bytes > 0'
 }
 
 @test "log: only administrators read it or withdraw an archive, and the audit log has each refusal but not each poll" {
@@ -364,7 +364,7 @@ withdraw() { curl -sSf -o /dev/null -X DELETE "$(url_of "$1")/archives/$ID"; }
     two_clusters
     move b --start m
     archive_all b1 0 1
-    page_is '.shard_revision > 0 and .flags == 1'
+    page_is '.shard_revision > 0 and .serves'
     metric_is a1 raftkv_archives 0
     run -4 at a doctor
     assert_output --partial "archive status; this concerns the shard at $(url_of b1)"
