@@ -31,8 +31,8 @@ struct object *extract_base(const struct extracted *s)
 static bool begins_after(const struct window *w, uint64_t at)
 {
     const struct object *base = w->bases.at;
-    return at > 0 && (history_point_is_time(at) ? base->latest_ms > history_point_ms(at)
-                                                : base->version > at);
+    return at > 0 &&
+           (history_point_is_time(at) ? w->from_ms > history_point_ms(at) : base->version > at);
 }
 
 /* Returns the last window that does not begin after the point, or NULL. */
@@ -60,14 +60,14 @@ static bool is_continued(const struct inventory *v, const struct line *l)
 }
 
 /* A cluster that was restored or promoted begins after the end of the one that it replaces, and above its versions. One that was
- * merely emptied does not. */
+ * merely emptied does not, and one with the same id may be a copy. */
 static bool is_replaced(const struct inventory *v, const struct line *l)
 {
     kv_version version = l->bases.count > 0 ? line_last_base(l)->version : 0;
     for (size_t i = 0; i < l->logs.count; i++)
         version = MAX(version, l->logs.at[i].version);
     for (const struct line *other = v->lines; other < v->lines + v->line_count; other++)
-        if (!lines_share_branch(other, l) && other->window_count > 0 &&
+        if (!digest_equal(other->cluster, l->cluster) && other->window_count > 0 &&
             other->bases.at->latest_ms >= l->latest_ms && other->bases.at->version >= version)
             return true;
     return false;
@@ -126,7 +126,7 @@ static bool has_lost(const struct inventory *v, const struct line *l, uint64_t a
 {
     bool reaches = false;
     if (l->damage.code == 0 || l->bases.count == 0 ||
-        begins_after(&(struct window){.bases = l->bases}, at))
+        begins_after(&(struct window){.bases = l->bases, .from_ms = l->bases.at->latest_ms}, at))
         return false;
     if (at == 0)
         return !is_continued(v, l);

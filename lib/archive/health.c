@@ -221,6 +221,37 @@ int branch_judge(const struct inventory *v, struct branch b, const struct object
     return 0;
 }
 
+int line_judge(const struct inventory *v, const struct line *l, struct err *err)
+{
+    const struct branch b = {l->cluster, l->number};
+    if (inventory_branch_end(v, b.cluster, b.line) != l)
+        return 0;
+    const struct object border = branch_border(v, b, NULL);
+    return branch_judge(v, b, &border, err);
+}
+
+bool line_damage_is_past(const struct inventory *v, const struct line *l)
+{
+    const struct branch b = {l->cluster, inventory_branch_end(v, l->cluster, l->number)->number};
+    const struct object border = branch_border(v, b, NULL);
+    return border.id > 0 && branch_judge(v, b, &border, &(struct err){0}) == 0;
+}
+
+/* 0.4.0 recorded neither terms nor ends. */
+bool line_is_current(const struct inventory *v, const struct line *l)
+{
+    for (const struct object *end = l->ends.at; end < l->ends.at + l->ends.count; end++)
+        if (end->index >= l->last && end->latest_ms >= l->latest_ms)
+            return false;
+    for (const struct line *other = v->lines; other < v->lines + v->line_count; other++)
+        if (other != l &&
+            (digest_equal(other->cluster, l->cluster)
+                 ? other->latest_ms > l->latest_ms
+                 : other->bases.count > 0 && other->bases.at->latest_ms >= l->latest_ms))
+            return false;
+    return l->terms.count > 0;
+}
+
 bool branch_next_border(const struct inventory *v, struct branch b, struct object *border)
 {
     const struct window *w = last_window(inventory_line(v, b.cluster, b.line));

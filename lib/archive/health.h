@@ -40,6 +40,12 @@ uint64_t border_count_days(const struct inventory *v, const struct object *borde
  * archive_read. */
 int branch_judge(const struct inventory *v, struct branch b, const struct object *border,
                  struct err *err);
+/* Returns branch_judge's result for the branch that ends with this line, or 0 for any other line. */
+int line_judge(const struct inventory *v, const struct line *l, struct err *err);
+/* Returns whether all damage that is known of the line lies before its branch's stored border. */
+bool line_damage_is_past(const struct inventory *v, const struct line *l);
+/* Returns whether the line should still grow: its archiver has not left it, and no other one has begun since its end. */
+bool line_is_current(const struct inventory *v, const struct line *l);
 /* Finds the earliest border with which the branch is healthy. Returns false if its last state cannot be restored. */
 bool branch_next_border(const struct inventory *v, struct branch b, struct object *border);
 

@@ -40,6 +40,23 @@ static void add_logs(const struct line *l, struct window *w, size_t *next)
     }
 }
 
+/* A base that is dated before an earlier window was taken while a clock was behind. It stands only for the next time that is right. */
+static void date_window(struct line *l, struct window *w)
+{
+    const struct window *end = l->windows + l->window_count;
+    uint64_t passed_ms = 0;
+    for (const struct window *before = l->windows; before < w; before++)
+        passed_ms =
+            before->until_ms <= end[-1].until_ms ? MAX(passed_ms, before->until_ms) : passed_ms;
+    w->from_ms = w->bases.at->latest_ms;
+    if (w->from_ms + TIMELINE_SLACK_MS >= passed_ms)
+        return;
+    w->from_ms = w + 1 < end ? w[1].from_ms : w->until_ms;
+    for (size_t i = w->logs.count; i-- > 0;)
+        if (w->logs.at[i].latest_ms >= passed_ms && w->logs.at[i].index >= w->bases.at->index)
+            w->from_ms = MIN(w->from_ms, w->logs.at[i].latest_ms);
+}
+
 static void find_windows(struct line *l)
 {
     struct window *w = NULL;
@@ -57,6 +74,8 @@ static void find_windows(struct line *l)
             add_logs(l, w, &next_log);
         }
     }
+    for (size_t i = l->window_count; i-- > 0;)
+        date_window(l, &l->windows[i]);
 }
 
 struct object *window_base(const struct window *w, raft_index index, kv_version version)
@@ -211,7 +230,7 @@ static struct object *add_line(struct inventory *v, struct object *first)
     struct line *l = &v->lines[v->line_count];
     struct object_list settings;
     struct object_list *lists[OBJECT_KINDS] = {&l->bases,   &l->parts,  &l->logs, &l->terms,
-                                               &l->borders, &l->faults, &settings};
+                                               &l->borders, &l->faults, &l->ends, &settings};
     struct object *o = first;
     char cluster[HEX128_BYTES];
     *l = (struct line){.cluster = o->cluster, .number = o->line};

@@ -17,16 +17,16 @@ struct window {
     struct object_list bases; /* the first one is usable, and begins the window */
     struct object_list logs;
     raft_index last;
-    kv_version last_version; /* the last one that the names show */
-    raft_index versioned;    /* the index of that version */
-    uint64_t until_ms;       /* the last time that can be restored */
+    kv_version last_version;    /* the last one that the names show */
+    raft_index versioned;       /* the index of that version */
+    uint64_t from_ms, until_ms; /* the first and the last time that can be restored */
 };
 
 struct line {
     struct digest cluster;
     uint64_t number;
     char name[LINE_NAME_BYTES]; /* CLUSTER/NUMBER */
-    struct object_list bases, parts, logs, terms, borders, faults;
+    struct object_list bases, parts, logs, terms, borders, faults, ends;
     bool forked;            /* its cluster has a later branch */
     struct window *windows; /* along the log */
     size_t window_count;

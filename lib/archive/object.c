@@ -23,6 +23,7 @@ static const struct {
     [OBJECT_TERM] = {"/" TERMS_FOLDER "term", {FIELD(index), FIELD(term), FIELD(nonce)}},
     [OBJECT_BORDER] = {"/border", {FIELD(index), FIELD(latest_ms), FIELD(id), FIELD(days)}},
     [OBJECT_FAULT] = {"/fault", {FIELD(index), FIELD(id), FIELD(faulty_kind)}},
+    [OBJECT_END] = {"/end", {FIELD(index), FIELD(latest_ms)}},
     [OBJECT_SETTINGS] = {SETTINGS_FOLDER "settings",
                          {FIELD(index), FIELD(id), FIELD(keep_ms), FIELD(days)}},
 };
@@ -45,14 +46,21 @@ const char *object_name(const struct object *o, char out[BUCKET_NAME_BYTES])
     return out;
 }
 
+static bool suits_kind(const struct object *o)
+{
+    switch (o->kind) {
+    case OBJECT_LOG: return o->last >= o->index;
+    case OBJECT_FAULT: return o->faulty_kind <= OBJECT_LOG;
+    case OBJECT_END: return true;
+    case OBJECT_BORDER:
+    case OBJECT_SETTINGS: return o->id > 0 && (o->id | o->days) <= HISTORY_POINT_NUMBER_MAX;
+    default: return o->parts > 0;
+    }
+}
+
 static bool is_plausible(const struct object *o)
 {
-    const bool suits_kind = o->kind == OBJECT_LOG    ? o->last >= o->index
-                            : o->kind <= OBJECT_TERM ? o->parts > 0
-                            : o->kind == OBJECT_FAULT
-                                ? o->faulty_kind <= OBJECT_LOG
-                                : o->id > 0 && (o->id | o->days) <= HISTORY_POINT_NUMBER_MAX;
-    return suits_kind && (o->line > 0) == (o->kind != OBJECT_SETTINGS) && o->index > 0 &&
+    return suits_kind(o) && (o->line > 0) == (o->kind != OBJECT_SETTINGS) && o->index > 0 &&
            o->earliest_ms <= o->latest_ms && o->verdict <= BASE_DISPROVED &&
            (o->line | o->index | o->last | o->version | o->latest_ms) <= HISTORY_POINT_NUMBER_MAX;
 }

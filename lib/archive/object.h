@@ -10,6 +10,7 @@
  *   CLUSTER/LINE/terms/term-INDEX-TERM-NONCE.KEY      the line has entries of this leader, who made the entry INDEX
  *   CLUSTER/LINE/border-INDEX-LATEST-ID-DAYS.KEY      the promised period begins with this base (health.h)
  *   CLUSTER/LINE/fault-INDEX-ID-KIND.KEY              the object of kind KIND whose name has the hash ID could not be read
+ *   CLUSTER/LINE/end-INDEX-LATEST.KEY                 the archiver has left the cluster on purpose when the line ended there
  *   settings/settings-INDEX-ID-KEEP-DAYS.KEY          the archive's id and retention (settings.h); INDEX counts the changes
  *
  * CLUSTER has 32 hexadecimal digits, and KEY has 8. The other fields are decimal, and INDEX is padded to 16 digits.
@@ -32,6 +33,7 @@ enum object_kind {
     OBJECT_TERM, /* the first kind of record */
     OBJECT_BORDER,
     OBJECT_FAULT,
+    OBJECT_END,
     OBJECT_SETTINGS,
     OBJECT_KINDS
 };

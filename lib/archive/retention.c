@@ -29,8 +29,14 @@ static bool is_in_branch(const struct planner *p, const struct line *l)
     return object_is_in_branch(l->bases.at, p->request->branch.cluster, p->request->branch.line);
 }
 
-/* A base has a time from the leader and one from the archiver, and either clock may have been wrong. It counts as the later one,
- * unless that is still in the future, in which case it is no later than the next base. The present is the earlier of the two clocks,
+/* A base has a time from the leader and one from the archiver, and either clock may have been wrong. */
+static uint64_t later_time_ms(const struct object *base)
+{
+    const uint64_t taken_ms = base->id / BASE_IDS_PER_MS;
+    return taken_ms > base->latest_ms + SKEW_MS ? taken_ms : base->latest_ms;
+}
+
+/* A base whose time is still in the future, or earlier than those of both its neighbours, counts as late as the next one. The present is the earlier of the two clocks,
  * and one reading advances it by one interval at most, so that clocks that run ahead cannot make everything expire. */
 static void date_bases(struct planner *p)
 {
@@ -48,10 +54,10 @@ static void date_bases(struct planner *p)
     const uint64_t future_ms = next_ms + SKEW_MS;
     p->now_ms = MIN(last_ms, q->wall_ms);
     for (size_t i = p->count; i-- > 0; next_ms = p->bases[i].time_ms) {
-        const struct object *o = p->bases[i].object;
-        const uint64_t taken_ms = o->id / BASE_IDS_PER_MS;
-        const uint64_t time_ms = taken_ms > o->latest_ms + SKEW_MS ? taken_ms : o->latest_ms;
-        p->bases[i].time_ms = time_ms > future_ms ? next_ms : time_ms;
+        const uint64_t time_ms = later_time_ms(p->bases[i].object),
+                       before_ms = i > 0 ? later_time_ms(p->bases[i - 1].object) : 0;
+        const bool is_behind = time_ms + SKEW_MS < before_ms && before_ms <= next_ms;
+        p->bases[i].time_ms = time_ms > future_ms || is_behind ? next_ms : time_ms;
     }
     if (p->count > 1)
         p->now_ms = MIN(p->now_ms, p->bases[p->count - 2].time_ms + q->base_interval_ms + SKEW_MS);
@@ -230,4 +236,9 @@ struct retention retention_complete(const struct inventory *v, struct retention 
             break;
     }
     return r;
+}
+
+struct retention retention_longer(struct retention a, struct retention b)
+{
+    return (struct retention){MAX(a.keep_ms, b.keep_ms), MAX(a.keep_daily, b.keep_daily)};
 }

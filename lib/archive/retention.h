@@ -37,5 +37,6 @@ struct retention_plan retention_preview(const struct inventory *v, struct retent
 /* Replaces each value that is RETENTION_UNSET by its default, or by as much more as keeps what the archive has. */
 struct retention retention_complete(const struct inventory *v, struct retention given,
                                     uint64_t wall_ms);
+struct retention retention_longer(struct retention a, struct retention b); /* for each value */
 
 #endif

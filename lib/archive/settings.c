@@ -6,6 +6,9 @@
 
 #include "lib/base/clock.h"
 #include "lib/base/history_point.h"
+#include "lib/base/prng.h"
+
+enum { LOCATION_HASHES = 1 << 20 };
 
 /* Of records with one number, all archivers take the last one in the inventory's order. */
 static struct object *valid_record(const struct inventory *v)
@@ -24,7 +27,7 @@ struct archive_settings settings_listed(const struct inventory *v)
     struct archive_settings s = {
         valid->index, valid->id, {valid->keep_ms, valid->days}, .key = valid->key};
     for (const struct object *o = v->objects.at; o < valid; o++)
-        if (o->id != s.id && s.rival_count < SETTINGS_RIVALS_MAX)
+        if (o->index == s.number && o->id != s.id && s.rival_count < SETTINGS_RIVALS_MAX)
             s.rivals[s.rival_count++] = o->id;
     return s;
 }
@@ -68,10 +71,12 @@ int settings_write(struct archive *a, struct archive_settings *s, struct err *er
     struct inventory v = {0};
     int code = archive_write_record(a, &record, err);
     code = code ? code : read_records(a, &v, s, err);
-    if (code == 0 && (s->number == 0 || s->damaged))
+    if (code == 0 && (s->number == 0 || s->damaged)) {
+        archive_delete(a, &record, err); /* or each retry would leave one */
         code = err_set(err, ERR_UNREACHABLE, "the archive's settings cannot be read back");
+    }
     for (size_t i = 0; code == 0 && i < v.objects.count; i++)
-        if (v.objects.at[i].id == s->id && v.objects.at[i].index < s->number)
+        if (v.objects.at[i].index < s->number)
             archive_delete(a, &v.objects.at[i], &(struct err){0});
     inventory_release(&v);
     return code;
@@ -80,11 +85,12 @@ int settings_write(struct archive *a, struct archive_settings *s, struct err *er
 struct retention settings_retention(const struct archive_settings *s, struct retention given,
                                     const struct inventory *v)
 {
+    struct retention r = s->retention;
     if (s->number == 0 || s->damaged)
-        return retention_complete(v, given, clock_wall_ms());
-    return (struct retention){
-        given.keep_ms == RETENTION_UNSET ? s->retention.keep_ms : given.keep_ms,
-        given.keep_daily == RETENTION_UNSET ? s->retention.keep_daily : given.keep_daily};
+        r = retention_longer(r, retention_complete(v, given, clock_wall_ms()));
+    return (struct retention){given.keep_ms == RETENTION_UNSET ? r.keep_ms : given.keep_ms,
+                              given.keep_daily == RETENTION_UNSET ? r.keep_daily
+                                                                  : given.keep_daily};
 }
 
 const char *retention_text(struct retention r, char out[RETENTION_TEXT_BYTES])
@@ -125,4 +131,15 @@ uint64_t settings_former_id(const char *location)
     const uint64_t id = hash64(name.data, name.len, 0) % HISTORY_POINT_NUMBER_MAX + 1;
     free(path);
     return id;
+}
+
+uint64_t settings_draw_id(const char *location)
+{
+    return (random_id() % (HISTORY_POINT_NUMBER_MAX / LOCATION_HASHES) + 1) * LOCATION_HASHES +
+           settings_former_id(location) % LOCATION_HASHES;
+}
+
+bool settings_id_suits(uint64_t id, const char *location)
+{
+    return id != 0 && id % LOCATION_HASHES == settings_former_id(location) % LOCATION_HASHES;
 }

@@ -14,7 +14,8 @@ struct archive_settings {
     uint64_t id;     /* by which the nodes know the archive */
     struct retention retention;
     uint32_t key;
-    bool damaged; /* the record is not authentic, so its retention must not be trusted */
+    bool
+        damaged; /* the record is not shown to be authentic, so it may only lengthen the retention */
     /* The ids that other archivers have drawn, which made their first start at the same moment. */
     uint64_t rivals[SETTINGS_RIVALS_MAX];
     size_t rival_count;
@@ -34,6 +35,9 @@ struct retention settings_retention(const struct archive_settings *s, struct ret
 void settings_describe_expiry(const struct inventory *v, struct retention r, struct err *out);
 const char *retention_text(struct retention r, char out[RETENTION_TEXT_BYTES]); /* as options */
 
+/* An id shows the location at which it was drawn, so that a copy of an archive gets its own. */
+uint64_t settings_draw_id(const char *location);
+bool settings_id_suits(uint64_t id, const char *location);
 /* Returns the id that 0.4.0 has derived from the location. */
 uint64_t settings_former_id(const char *location);
 

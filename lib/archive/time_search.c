@@ -89,9 +89,9 @@ static int search_window(struct archive *a, const struct window *w, uint64_t tim
     struct search s = {.time_ms = time_ms,
                        .cuts = cuts,
                        .closest = closest,
-                       .last_ms = w->bases.at->latest_ms,
+                       .last_ms = w->from_ms,
                        .index = w->bases.at->index,
-                       .before = w->bases.at->latest_ms <= time_ms,
+                       .before = w->from_ms <= time_ms,
                        .changed = true};
     int code = 0;
     for (struct object *o = w->logs.at; code == 0 && o < w->logs.at + w->logs.count; o++)
@@ -109,7 +109,8 @@ int time_search(struct archive *a, const struct line *l, uint64_t time_ms, struc
     int code = 0;
     out->count = 0;
     for (size_t i = 0; code == 0 && i < l->window_count; i++)
-        code = search_window(a, &l->windows[i], time_ms, out, &closest, err);
+        if (l->windows[i].from_ms <= MAX(time_ms, l->windows[i].bases.at->latest_ms))
+            code = search_window(a, &l->windows[i], time_ms, out, &closest, err);
     if (out->count > 1 && closest.next_spread_ms > JUMP_FACTOR * closest.spread_ms + JUMP_MARGIN_MS)
         *out = (struct time_cuts){closest.index > 0, {closest.index}};
     return code;

@@ -1,6 +1,7 @@
 #include "lib/archive/verification.h"
 
 #include "lib/archive/base.h"
+#include "lib/archive/health.h"
 #include "lib/archive/rebuild.h"
 #include "lib/base/mem.h"
 
@@ -18,6 +19,15 @@ static int count_damage(struct verifier *v, int code, const struct err *err)
     v->result->faults++;
     archive_note(v->archive, "%s", err->text);
     return 0;
+}
+
+/* A reader need not be allowed to write. */
+static int count_object(struct verifier *v, int code, const struct err *err)
+{
+    if (code == ERR_CORRUPT && v->archive->damaged.index > 0)
+        faults_record(v->archive, &v->archive->damaged, &(struct err){0});
+    v->archive->damaged = (struct object){0};
+    return count_damage(v, code, err);
 }
 
 static int read_base(struct verifier *v, struct object *base, struct err *err)
@@ -50,7 +60,7 @@ static int read_logs(struct verifier *v, struct err *err)
         list[i] = &logs->at[i];
     archive_prefetch(v->archive, list, logs->count);
     for (size_t i = 0; code == 0 && i < logs->count; i++)
-        code = count_damage(v, read_log(v, &logs->at[i], err), err);
+        code = count_object(v, read_log(v, &logs->at[i], err), err);
     archive_prefetch(v->archive, NULL, 0);
     return code;
 }
@@ -84,10 +94,12 @@ int archive_verify_line(struct archive *a, struct line *l, struct verification *
     int code = count_damage(&v, l->damage.code, &l->damage);
     for (size_t i = 0; code == 0 && i < l->bases.count; i++)
         if (!l->bases.at[i].unusable)
-            code = count_damage(&v, read_base(&v, &l->bases.at[i], err), err);
+            code = count_object(&v, read_base(&v, &l->bases.at[i], err), err);
     code = code ? code : read_logs(&v, err);
     line_drop_unusable(l, err);
+    const uint64_t object_faults = out->faults;
     for (size_t i = 0; code == 0 && i < l->window_count; i++)
         code = count_damage(&v, replay_window(&v, &l->windows[i], err), err);
+    out->failed_replays = out->faults - object_faults;
     return code;
 }

@@ -99,6 +99,7 @@ archives_through() { # COMMIT
     await_bases 2
     await_event 'archiving ended'
     await knows_no_archive a1
+    ls archive/*/1/end-*
     at b put second 2
     after=$(moment)
     stop_archiver
@@ -140,6 +141,24 @@ archives_through() { # COMMIT
     await_bases 4
     await_archive "[.lines[].windows[] | select(.until_ms > $(date +%s%3N))] | length == 3"
     run -1 grep 'archiving ended' "$archiver_log"
+}
+
+@test "--max-age fails for one shard that is not archived, and withdraw reaches all shards" {
+    two_clusters
+    use_archive
+    archived_endpoints=$(site_urls a)
+    start_archiver --timeout 1s
+    move b --start m
+    await_bases 2
+    stop_node b1
+    await eval "at a put a 1 && ! raftkv-ctl archive status --max-age 1s"
+    run -8 raftkv-ctl archive status --max-age 1s
+    restart_node b1
+    await raftkv-ctl archive status --max-age 1s
+    stop_archiver
+    at a archive withdraw
+    await knows_no_archive a1
+    await knows_no_archive b1
 }
 
 @test "the shards of a store are archived, and a range without an owner is cut before its move" {

@@ -9,15 +9,8 @@ load archive
 
 alert_is() { [ "$(metric_of node1 raftkv_archives_unverified)" = "$1" ]; }
 archives_are() { [ "$(metric_of node1 raftkv_archives)" = "$1" ]; }
+alter() { printf XXXX | dd of="$1" bs=1 seek=50 conv=notrunc status=none; }
 data_objects() { (cd archive && ls -- */*/{base,part,log}-*); }
-
-restore_from() { # BACKUP
-    stop_node node1
-    rm -r "$(data_dir_of node1)"
-    raftkv-node restore --data-dir "$(data_dir_of node1)" "$1"
-    restart_node node1
-    wait_ready
-}
 
 # Sets $lost to the log object that ends with a new write.
 archive_a_write() {
@@ -29,31 +22,90 @@ archive_a_write() {
     lost=$(echo archive/*/1/log-*0"$before-$after"-*)
 }
 
+# The copy has the cluster's id, as after a restore under raftkv-etcd.
+start_copy() { # NAME DIRECTORY
+    prepare_node "$1"
+    rm -rf "$(data_dir_of "$1")"
+    cp -a "$2" "$(data_dir_of "$1")"
+    restart_node "$1"
+    wait_ready "$1"
+}
+
 # bats test_tags=quick
-@test "a second restore from one backup does not continue the line of the first" {
+@test "a second restore does not continue the line of the first, although both logs end with equal entries" {
+    local value
     start_cluster 1
     use_archive
-    ctl put common 1
-    ctl backup start.db
-    restore_from start.db
-    start_archiver
-    ctl put key first
     stop_node node1
-    restart_node node1
-    await_archive "any(.lines[].windows[]; .until_ms > $(date +%s%3N))"
-    stop_archiver
-
-    restore_from start.db
-    ctl put key second
-    stop_node node1
-    restart_node node1
-    launch_archiver
-    await_event 'line begun'
-    await_event 'base archived'
-    ctl put later 1
-    stop_archiver
-    ctl backup expected.db
+    cp -a "$(data_dir_of node1)" original
+    for value in first second; do
+        start_copy node1 original
+        ctl put key $value
+        stop_node node1
+        restart_node node1
+        wait_ready
+        launch_archiver
+        await_event 'base archived'
+        ctl backup expected.db
+        stop_archiver
+        stop_node node1
+    done
+    archive_is '.lines | length == 2'
     same_as_archived expected.db --line "$(raftkv-ctl -o json archive status | field '.lines[-1].line')"
+}
+
+@test "a running cluster leaves its line to a copy that has continued it, before it writes there" {
+    local original
+    start_cluster 1
+    use_archive
+    ctl put key 1
+    archived_endpoints=$(url_of node1) start_archiver --interval 500ms
+    original=$archiver
+    cp -a "$(data_dir_of node1)" original
+    prepare_node copy
+    cp -a original "$(data_dir_of copy)"
+    start_node copy --name node1
+    wait_ready copy
+    archived_endpoints=$(url_of copy) start_archiver
+    await_version "$(raftkv-ctl --endpoints "$(url_of copy)" put key copy)"
+    raftkv-ctl --endpoints "$(url_of node1)" put key original
+    await_archive '[.lines[].windows[]] | length == 2'
+    stop_archiver
+    archiver=$original stop_archiver
+    raftkv-ctl archive verify
+}
+
+@test "the line of a lost cluster is watched for as long as it is within the period" {
+    local former
+    start_cluster 1
+    use_archive
+    start_archiver --interval 10ms
+    former=$(echo archive/*/1/part-*)
+    kill_node node1
+    rm -r "$(data_dir_of node1)"
+    restart_node node1
+    await_archive '[.lines[].windows[]] | length == 2'
+    rm "$former"
+    await_event 'archive incomplete.*former line'
+    await alert_is 1
+    stop_archiver 70
+}
+
+@test "what verify finds is shown by status, and no longer fails once it is accepted" {
+    start_cluster 1
+    use_archive
+    start_archiver
+    archive_a_write
+    stop_archiver
+    ctl archive base
+    alter "$lost"
+    run -70 raftkv-ctl archive verify
+    run -70 raftkv-ctl archive status
+    raftkv-ctl archive key >wrong.key
+    run -6 raftkv-ctl archive accept-loss --archive-key wrong.key
+    raftkv-ctl archive accept-loss
+    run -0 raftkv-ctl archive verify
+    assert_output --partial 'damaged before the promised period'
 }
 
 @test "an omitted retention is the stored one, and a shorter one says first what will go" {
@@ -64,6 +116,10 @@ archive_a_write() {
     await_verified
     stop_archiver
     data_objects >before
+    start_archiver
+    await_event 'archive settings.*9d.*40'
+    stop_archiver
+    alter archive/settings/*
     start_archiver
     await_event 'archive settings.*9d.*40'
     stop_archiver
@@ -90,12 +146,11 @@ raises_alert() { # COMMAND…, which is given an object
     run -70 raftkv-ctl archive status
     run -70 raftkv-ctl archive verify
     mv intact "$lost"
+    ctl archive base
     await alert_is 0
     stop_archiver
     raftkv-ctl archive status
 }
-
-alter() { printf XXXX | dd of="$1" bs=1 seek=50 conv=notrunc status=none; }
 
 @test "a missing object raises the alert until it is back" { raises_alert rm; }
 
@@ -148,21 +203,22 @@ alter() { printf XXXX | dd of="$1" bs=1 seek=50 conv=notrunc status=none; }
     stop_archiver 70
 }
 
-@test "a dead archiver fails --max-age, and stays known at another path until it is withdrawn" {
+@test "a dead archiver fails --max-age, a copy of its archive does not report for it, and it is withdrawn" {
     start_cluster 1
     use_archive
+    run -2 ctl archive base
     start_archiver
     stop_archiver
     raftkv-ctl archive status --max-age 1h
     run -8 raftkv-ctl archive status --max-age 1ms
-    mv archive moved
-    export RAFTKV_ARCHIVE=moved
-    start_archiver
+    cp -r archive copy
+    RAFTKV_ARCHIVE=copy start_archiver
+    await_event 'archive relocated'
     stop_archiver
-    archives_are 1
+    archives_are 2
     run -2 ctl archive withdraw 12
     run -0 ctl archive withdraw
-    await archives_are 0
+    await archives_are 1
 }
 
 @test "an archive of the last release is continued under one id, and loses nothing to the default retention" {

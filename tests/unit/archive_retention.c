@@ -198,6 +198,22 @@ static void test_clocks(void)
     ok(inventory.lines->bases.count <= 32 && judge() == 0, "and the retention goes on after them");
 }
 
+static void test_clock_behind(void)
+{
+    begin();
+    run_days(3);
+    add_log(DAY_MS, 10);
+    world.now_ms -= 365 * DAY_MS;
+    add_base(true);
+    world.now_ms += 365 * DAY_MS;
+    run_days(4);
+    const struct line *l = inventory.lines;
+    bool ascends = true;
+    for (size_t i = 1; i < l->window_count; i++)
+        ascends &= l->windows[i - 1].from_ms <= l->windows[i].from_ms;
+    ok(l->window_count > 4 && ascends, "a base of a clock that was behind hides no earlier one");
+}
+
 static void test_archive_without_policy(void)
 {
     begin();
@@ -246,6 +262,7 @@ int main(void)
     test_defaults();
     test_losses();
     test_clocks();
+    test_clock_behind();
     test_archive_without_policy();
     for (unsigned run = 0; run < 50; run++)
         failed += !random_run_keeps_period(&random);

@@ -10,11 +10,14 @@ static int accept_loss(struct archive_access *a, const struct inventory *v, cons
     const struct branch b = {l->cluster, l->number};
     struct object border = branch_border(v, b, NULL);
     char time[HISTORY_POINT_TEXT_BYTES];
+    if (loss->code == ERR_UNAUTHENTICATED)
+        return err_reword(err, loss->code, loss, "line %s: %s", l->name, loss->text);
     if (!branch_next_border(v, b, &border))
-        return err_set(err, ERR_CORRUPT,
-                       "the last state of line %s cannot be restored; take a base first, or remove "
-                       "the line's folder",
-                       l->name);
+        return err_set(err, ERR_CORRUPT, "the last state of line %s cannot be restored; %s",
+                       l->name,
+                       line_is_current(v, l) || v->line_count == 1
+                           ? "take a base first"
+                           : "remove the line's folder when it is no longer needed");
     const int code = archive_write_record(&a->archive, &border, err);
     if (code == 0 && a->ctl->output == OUTPUT_JSON)
         printf("{\"line\":\"%s\",\"loss\":\"%s\",\"from_ms\":%llu}\n", l->name, loss->text,
@@ -30,13 +33,14 @@ int archive_accept_loss(struct archive_access *a, struct inventory *v, struct er
     size_t losses = 0;
     int code = 0;
     access_clear(a);
-    for (const struct line *l = v->lines; code == 0 && l < v->lines + v->line_count; l++) {
+    for (const struct line *l = v->lines; l < v->lines + v->line_count; l++) {
         struct err loss;
-        const int judged = archive_judge_line(v, l, &loss);
-        if (judged == 0 || judged == ERR_NOT_FOUND)
+        loss.code = line_judge(v, l, &loss);
+        if (loss.code == 0 || loss.code == ERR_NOT_FOUND)
             continue;
         losses++;
-        code = accept_loss(a, v, l, &loss, err);
+        const int accepted = accept_loss(a, v, l, &loss, code ? &(struct err){0} : err);
+        code = code ? code : accepted;
     }
     if (losses == 0)
         archive_note(&a->archive, "nothing is lost");

@@ -188,7 +188,7 @@ static const struct subcommand {
     {"status", OPENS "line max-age ", .read = archive_status, .judges = true},
     {"log", OPENS "line temp-dir from to prefix accept-disproved ", .read = archive_log},
     {"get", OPENS "line at or-earlier accept-disproved ", archive_get, .operand = NEEDS_OPERAND},
-    {"verify", OPENS "line temp-dir ", .read = archive_verify},
+    {"verify", OPENS "line temp-dir upload-header ", .read = archive_verify},
     {"accept-loss", OPENS "line upload-header ", .read = archive_accept_loss, .judges = true},
     {"withdraw", OPENS, archive_withdraw, .operand = MAY_HAVE_OPERAND},
 };

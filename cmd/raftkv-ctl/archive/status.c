@@ -22,15 +22,6 @@ struct line_report {
     bool is_past;                /* its damage lies before the promised period */
 };
 
-int archive_judge_line(const struct inventory *v, const struct line *l, struct err *err)
-{
-    const struct branch b = {l->cluster, l->number};
-    if (inventory_branch_end(v, b.cluster, b.line) != l)
-        return 0;
-    const struct object border = branch_border(v, b, NULL);
-    return branch_judge(v, b, &border, err);
-}
-
 static void add_key(struct line_report *r, uint32_t key)
 {
     for (size_t i = 0; i < r->key_count; i++)
@@ -43,11 +34,8 @@ static void add_key(struct line_report *r, uint32_t key)
 static void report_init(struct line_report *r, const struct inventory *v, const struct line *l,
                         const struct window *previous)
 {
-    const struct branch b = {l->cluster, inventory_branch_end(v, l->cluster, l->number)->number};
-    const struct object border = branch_border(v, b, NULL);
-    *r = (struct line_report){.line = l};
-    r->is_past = border.id > 0 && branch_judge(v, b, &border, &r->problem) == 0;
-    r->problem.code = archive_judge_line(v, l, &r->problem);
+    *r = (struct line_report){.line = l, .is_past = line_damage_is_past(v, l)};
+    r->problem.code = line_judge(v, l, &r->problem);
     for (const struct object *o = l->bases.at; o < l->logs.at + l->logs.count; o++) {
         r->objects++;
         r->bytes += o->bytes;
@@ -124,20 +112,31 @@ static void print_json(const struct line_report *r)
     putchar('}');
 }
 
-/* Returns the time up to which the latest state is known, or 0. A time in the future is that of a wrong clock. */
-static uint64_t newest_ms(const struct inventory *v, uint64_t now_ms)
+/* A time in the future is that of a wrong clock. */
+static uint64_t line_until_ms(const struct line *l, uint64_t now_ms)
 {
     uint64_t newest = 0;
-    for (const struct line *l = v->lines; l < v->lines + v->line_count; l++) {
-        for (const struct window *w = l->windows; w < l->windows + l->window_count; w++) {
-            if (w->bases.at->latest_ms <= now_ms + SKEW_MS)
-                newest = MAX(newest, w->bases.at->latest_ms);
-            for (const struct object *o = w->logs.at; o < w->logs.at + w->logs.count; o++)
-                if (!o->unusable && o->latest_ms <= now_ms + SKEW_MS)
-                    newest = MAX(newest, o->latest_ms);
-        }
+    for (const struct window *w = l->windows; w < l->windows + l->window_count; w++) {
+        if (w->bases.at->latest_ms <= now_ms + SKEW_MS)
+            newest = MAX(newest, w->bases.at->latest_ms);
+        for (const struct object *o = w->logs.at; o < w->logs.at + w->logs.count; o++)
+            if (!o->unusable && o->latest_ms <= now_ms + SKEW_MS)
+                newest = MAX(newest, o->latest_ms);
     }
     return newest;
+}
+
+/* Returns the time up to which the state of all shards is known, or 0. */
+static uint64_t newest_ms(const struct inventory *v, uint64_t now_ms)
+{
+    uint64_t newest = 0, oldest_current = UINT64_MAX;
+    for (const struct line *l = v->lines; l < v->lines + v->line_count; l++) {
+        const uint64_t until_ms = line_until_ms(l, now_ms);
+        newest = MAX(newest, until_ms);
+        if (until_ms > 0 && line_is_current(v, l))
+            oldest_current = MIN(oldest_current, until_ms);
+    }
+    return MIN(newest, oldest_current);
 }
 
 static void print_settings(const struct inventory *v, bool json, uint64_t age_ms)

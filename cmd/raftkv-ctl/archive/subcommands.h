@@ -21,9 +21,6 @@ int archive_log(struct archive_access *a, struct inventory *v, struct err *err);
 int archive_verify(struct archive_access *a, struct inventory *v, struct err *err);
 int archive_accept_loss(struct archive_access *a, struct inventory *v, struct err *err);
 
-/* Returns branch_judge's result for the branch that ends with this line, or 0 for any other line. */
-int archive_judge_line(const struct inventory *v, const struct line *l, struct err *err);
-
 static inline const char *shown_time(uint64_t time_ms, char out[HISTORY_POINT_TEXT_BYTES])
 {
     return history_point_text(HISTORY_POINT_TIME | time_ms, out);

@@ -3,9 +3,11 @@
 #include <stdio.h>
 
 #include "cmd/raftkv-ctl/archive/subcommands.h"
+#include "lib/archive/health.h"
 #include "lib/archive/verification.h"
 
-static void print_result(const struct ctl *c, const struct line *l, const struct verification *r)
+static void print_result(const struct ctl *c, const struct line *l, const struct verification *r,
+                         bool is_past)
 {
     if (c->output == OUTPUT_JSON)
         printf("{\"line\":\"%s\",\"faults\":%" PRIu64 ",\"bases\":%" PRIu64 ",\"compared\":%" PRIu64
@@ -15,7 +17,7 @@ static void print_result(const struct ctl *c, const struct line *l, const struct
         printf("line %s: %s; bases read: %" PRIu64 ", reproduced by replay: %" PRIu64
                ", entries replayed: %" PRIu64 "\n",
                l->name,
-               r->faults > 0  ? "DAMAGED"
+               r->faults > 0  ? (is_past ? "damaged before the promised period" : "DAMAGED")
                : r->bases > 0 ? "intact"
                               : "it has no base",
                r->bases, r->compared, r->entries);
@@ -31,14 +33,15 @@ int archive_verify(struct archive_access *a, struct inventory *v, struct err *er
         if (code != 0)
             return code;
         access_clear(a);
-        print_result(a->ctl, l, &result);
-        faults += result.faults;
+        const bool is_past = result.failed_replays == 0 && line_damage_is_past(v, l);
+        print_result(a->ctl, l, &result, is_past);
+        faults += is_past ? 0 : result.faults;
     }
     if (faults > 0)
         return err_set(err, ERR_CORRUPT,
                        "the archive is damaged; see FAILURES in raftkv-archive(7)");
     for (const struct line *l = v->lines; l < v->lines + v->line_count; l++) {
-        const int code = archive_judge_line(v, l, err);
+        const int code = line_judge(v, l, err);
         if (code != 0 && code != ERR_NOT_FOUND)
             return err_prefix(err, "line %s", l->name);
     }

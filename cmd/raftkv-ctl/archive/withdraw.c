@@ -7,6 +7,7 @@
 #include "cmd/raftkv-ctl/archive/subcommands.h"
 #include "lib/archive/settings.h"
 #include "lib/client/log_read.h"
+#include "lib/doctor/survey.h"
 
 static int find_id(struct archive_access *a, uint64_t *id, struct err *err)
 {
@@ -31,6 +32,26 @@ static int parse_id(const char *text, uint64_t *id, struct err *err)
                    shown_key(text, shown));
 }
 
+/* Each shard keeps its own record. */
+static int withdraw_at_other_shards(const struct client_options *how, struct client *first,
+                                    uint64_t id, struct client_reply *reply, struct err *err)
+{
+    err->code = 0;
+    struct survey *store = survey_of_store(how, first, err);
+    int code = err->code;
+    for (size_t i = 1; store && i < store->count; i++) {
+        const struct shard *s = store->list[i];
+        struct err why;
+        const int failed = s->answers ? client_archive_withdraw(s->client, id, reply, &why)
+                                      : shard_silent(s, &why);
+        if (failed != 0 && failed != ERR_NOT_FOUND && code == 0)
+            code = err_reword(err, failed, &why, "shard %s still expects the archive: %s", s->name,
+                              why.text);
+    }
+    survey_free(store);
+    return code;
+}
+
 int archive_withdraw(struct archive_access *a, struct err *err)
 {
     const struct client_options how = {.endpoints = a->ctl->endpoints,
@@ -42,6 +63,7 @@ int archive_withdraw(struct archive_access *a, struct err *err)
     int code =
         reading_options.path ? parse_id(reading_options.path, &id, err) : find_id(a, &id, err);
     code = code ? code : client_new(&how, &client, err);
+    code = code ? code : withdraw_at_other_shards(&how, client, id, &reply, err);
     code = code ? code : client_archive_withdraw(client, id, &reply, err);
     if (code == 0)
         printf(a->ctl->output == OUTPUT_JSON ? "{\"id\":\"%016" PRIx64 "\",\"withdrawn\":true}\n"

@@ -162,6 +162,7 @@ static void reap_feeds(struct archiver *a)
         if (f->state != FEED_ENDED || f->taking_base || f->checking)
             continue;
         pthread_join(f->thread, NULL);
+        a->may_have_former = true;
         feed_free(f);
         a->feeds[i] = a->feeds[--a->feed_count];
     }
@@ -245,7 +246,7 @@ static int check_settings(const struct archiver_options *options, struct err *er
     struct archive_options creating = options->archive;
     struct archive archive;
     struct workspace w = {0};
-    creating.bucket.creates = true;
+    creating.bucket.creates = !options->takes_one_base;
     int code = archive_open(&archive, &creating, err);
     code = code ? code : workspace_open(&w, creating.temp_dir, err);
     workspace_close(&w);

@@ -73,6 +73,7 @@ struct feed {
     struct failure check_failure;
 
     bool taking_base, has_taken_base;
+    unsigned doubts, settled_doubts; /* a base is due, for its verification, while these differ */
     bool retention_applied; /* since the start, whose options may differ from the earlier ones */
     struct failure base_failure;
     uint64_t base_retry_us;
@@ -92,6 +93,9 @@ struct archiver {
     /* The ids under which the nodes may also know this archive. */
     uint64_t former_ids[2 * SETTINGS_RIVALS_MAX];
     size_t former_id_count;
+    /* A former branch is one that no feed continues. It is checked for as long as its end is within the retention's period. */
+    bool may_have_former;
+    struct err former_fault;
     bool discovery_due;
     bool has_succeeded;
     struct err fatal;

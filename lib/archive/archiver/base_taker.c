@@ -265,7 +265,8 @@ static bool is_due(const struct feed *f)
         return false;
     return options->takes_one_base
                ? !f->has_taken_base
-               : line_view_needs_base(&f->view, f->complete_ms, options->base_interval_ms);
+               : f->doubts != f->settled_doubts ||
+                     line_view_needs_base(&f->view, f->complete_ms, options->base_interval_ms);
 }
 
 /* A full archive has no space for the next base, so a shorter retention must take effect without one. */
@@ -306,6 +307,7 @@ static void serve(struct taker *taker, struct feed *f)
                                         .progress = log_progress,
                                         .note = log_note};
     const bool takes_base = !needs_retention(f);
+    const unsigned doubts = f->doubts;
     struct attempt t = {taker, f, .view = f->view};
     struct err err;
     f->taking_base = f->retention_applied = true;
@@ -322,6 +324,7 @@ static void serve(struct taker *taker, struct feed *f)
     archiver_lock(taker->archiver);
     if (takes_base)
         record_result(f, &err);
+    f->settled_doubts = takes_base && err.code == 0 ? doubts : f->settled_doubts;
     f->check_due_us = err.code == 0 ? 0 : f->check_due_us;
     f->taking_base = false;
     pthread_cond_broadcast(&taker->archiver->changed);

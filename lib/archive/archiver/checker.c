@@ -19,6 +19,7 @@ struct check {
     struct feed *feed;
     struct archive *archive;
     bool is_last;
+    bool covers_former; /* branches too, for which it lists the whole archive */
     struct inventory inventory;
     unsigned faults;
     bool has_changed_records;
@@ -32,8 +33,43 @@ struct check {
 
 static int list(struct check *k, struct err *err)
 {
-    return faults_read_inventory(&k->inventory, k->archive, &k->branch.cluster,
+    return faults_read_inventory(&k->inventory, k->archive,
+                                 k->covers_former ? NULL : &k->branch.cluster,
                                  k->archive->options.keys, err);
+}
+
+/* ---- former branches ---- */
+
+/* With the mutex. */
+static bool is_former(const struct check *k, const struct line *l)
+{
+    const struct archiver *a = k->feed->archiver;
+    const struct line *end = inventory_branch_end(&k->inventory, l->cluster, l->number);
+    for (size_t i = 0; i < a->feed_count; i++) {
+        const struct feed *f = a->feeds[i];
+        if (digest_equal(f->cluster, l->cluster) &&
+            (f->view.number == 0 || object_is_in_branch(l->bases.at, f->cluster, f->view.number)))
+            return false;
+    }
+    return k->covers_former && end->latest_ms + a->settings.retention.keep_ms > clock_wall_ms();
+}
+
+/* With the mutex. A former cluster may have had another key, and one that never got a base has promised nothing. */
+static void judge_former(const struct check *k)
+{
+    struct archiver *a = k->feed->archiver;
+    const struct inventory *v = &k->inventory;
+    struct err fault = {0}, found;
+    a->may_have_former = false;
+    for (const struct line *l = v->lines; l < v->lines + v->line_count; l++) {
+        const int code = is_former(k, l) ? line_judge(v, l, &found) : ERR_NOT_FOUND;
+        a->may_have_former |= is_former(k, l);
+        if (code == ERR_CORRUPT || code == ERR_COMPACTED)
+            err_reword(&fault, code, &found, "in the former line %s, %s", l->name, found.text);
+    }
+    if (fault.code != 0 && a->former_fault.code == 0)
+        archiver_log(LOG_ERROR, "archive incomplete", k->feed, fault.text);
+    a->former_fault = fault;
 }
 
 /* ---- reading ---- */
@@ -48,7 +84,8 @@ static int read_object(struct check *k, struct object *o, struct err *err)
 
 static bool is_new(const struct check *k, const struct line *l, const struct object *o)
 {
-    if (o->kind != OBJECT_LOG || l->number != k->branch.line)
+    if (o->kind != OBJECT_LOG || l->number != k->branch.line ||
+        !digest_equal(l->cluster, k->branch.cluster))
         return false;
     return k->read_until.line == l->number ? border_promises(o, &k->read_until)
                                            : l->terms.at - o <= FIRST_OBJECTS;
@@ -98,9 +135,8 @@ static int retry_faults(struct check *k, const struct line *l, struct err *err)
         if (archive_is_at_fault(code = read_object(k, o, err))) {
             failures++;
             code = 0;
-        } else if (code == 0) {
-            k->has_changed_records = true;
-            code = archive_delete(k->archive, &l->faults.at[i], err);
+        } else if (code == 0) { /* a bucket may forbid deletes */
+            k->has_changed_records |= archive_delete(k->archive, &l->faults.at[i], err) == 0;
         }
     }
     return code;
@@ -112,7 +148,11 @@ static int read_branch(struct check *k, struct err *err)
     const struct inventory *v = &k->inventory;
     int code = 0;
     for (const struct line *l = v->lines + v->line_count; code == 0 && l-- > v->lines;) {
-        if (!object_is_in_branch(l->bases.at, k->branch.cluster, k->branch.line))
+        archiver_lock(k->feed->archiver);
+        const bool is_watched =
+            object_is_in_branch(l->bases.at, k->branch.cluster, k->branch.line) || is_former(k, l);
+        archiver_unlock(k->feed->archiver);
+        if (!is_watched)
             continue;
         code = read_line(k, l, err);
         code = code || k->is_last ? code : retry_faults(k, l, err);
@@ -157,6 +197,14 @@ static bool has_unknown_term(const struct check *k, const struct line *l)
 
 /* ---- one check ---- */
 
+static const struct feed *first_copying_feed(const struct archiver *a, const struct feed *otherwise)
+{
+    for (size_t i = 0; i < a->feed_count; i++)
+        if (a->feeds[i]->state == FEED_COPYING)
+            return a->feeds[i];
+    return otherwise;
+}
+
 static struct check check_of(struct feed *f, struct archive *archive, bool is_last)
 {
     const uint64_t now_us = clock_now_us(), interval_ms = f->archiver->options->scrub_interval_ms;
@@ -166,6 +214,7 @@ static struct check check_of(struct feed *f, struct archive *archive, bool is_la
     return (struct check){f,
                           archive,
                           is_last,
+                          f->archiver->may_have_former && f == first_copying_feed(f->archiver, f),
                           .branch = {f->cluster, f->view.number},
                           .archived = f->archived,
                           .term = f->term,
@@ -185,6 +234,8 @@ static void conclude(struct check *k, const struct line_view *view, uint64_t beg
         f->read_until = k->read_until;
         f->scrubbed_us = began_us;
     }
+    if (k->covers_former)
+        judge_former(k);
     if (k->view_count != f->view_count) {
         f->check_due_us = 0;
         return;

@@ -19,6 +19,9 @@ static bool is_overdue(void *copier)
     const struct copier *c = copier;
     const uint64_t stop_us = c->archiver->stop_us, confirming_us = c->confirming_us,
                    answered_us = c->archive.answered_us;
+    const uint64_t listing_until_us = c->listing_until_us;
+    if (listing_until_us != 0 && clock_now_us() > listing_until_us)
+        return true;
     if (confirming_us == 0)
         return stop_us != 0 && clock_now_us() > stop_us + LAST_COPY_US;
     return clock_now_us() >
@@ -56,7 +59,8 @@ static struct log_query report_of(struct copier *c, raft_index after)
     archiver_lock(c->archiver);
     query.archive = c->archiver->settings.id;
     query.archived_ms = f->view.restorable ? f->complete_ms : 0;
-    if (f->view.fault.code != 0 || f->check_failure.count >= FAILURES_ALERT)
+    if (f->view.fault.code != 0 || c->archiver->former_fault.code != 0 ||
+        f->check_failure.count >= FAILURES_ALERT)
         query.trouble = ARCHIVE_UNVERIFIED;
     else if (f->base_failure.count >= FAILURES_ALERT)
         query.trouble = ARCHIVE_BASE_FAILS;
@@ -124,10 +128,15 @@ static void note_stored(struct copier *c, const struct log_writer *w, bool writt
 {
     struct archiver *a = c->archiver;
     struct feed *f = c->feed;
+    /* Without a nonce, a cluster that was restored since the last request may end with an equal entry. */
+    const bool is_doubtful =
+        c->was_idle && c->archived.nonce == 0 && !c->archived.timed && w->end.timed;
+    c->was_idle = w->end.index == c->archived.index;
     c->archived = w->end;
     c->is_trusted &= w->end.nonce == 0;
     archiver_lock(a);
     a->has_succeeded |= written;
+    f->doubts += is_doubtful;
     if (f->view.base_ms == 0 && f->complete_ms == 0 && f->base_failure.count == 0)
         a->line_lacks_base = true;
     f->archived = w->end.index;
@@ -148,7 +157,7 @@ static int store_object(struct copier *c, struct log_writer *w, struct log_posit
                         uint64_t requested_us, struct err *err)
 {
     const bool needed = w->end.index > c->archived.index || requested_us >= c->idle_until_us;
-    int code = feed_record_term(c, term, err);
+    int code = needed ? feed_claim_line(c, term, err) : 0;
     if (code == 0 && needed)
         code = archive_write(&c->archive, &w->object, slice_of(w->contents.data, w->contents.len),
                              err);
@@ -207,7 +216,8 @@ static int confirm(struct copier *c, struct err *err)
     if (checker_check(f, &c->archive, true, err) != 0)
         return err_prefix(err, "its objects could not be checked");
     archiver_lock(a);
-    const struct line_view view = f->view;
+    struct line_view view = f->view;
+    view.fault = view.fault.code != 0 || !view.restorable ? view.fault : a->former_fault;
     if (view.restorable && view.fault.code != 0 && a->incomplete.code == 0)
         err_reword(&a->incomplete, view.fault.code, &view.fault,
                    "the last writes of cluster %s are archived, but %s", f->name, view.fault.text);
@@ -283,6 +293,22 @@ static void pause_for(struct feed *f, enum feed_pause pause, uint64_t began_us)
         archiver_wait(a, due_us);
 }
 
+/* Without the record, the line would look like that of a shard whose archiving has stopped. This releases the mutex meanwhile. */
+static void record_end(struct copier *c)
+{
+    struct object end = {.cluster = c->feed->cluster,
+                         .line = c->line,
+                         .kind = OBJECT_END,
+                         .index = c->archived.index,
+                         .latest_ms = c->feed->complete_ms};
+    struct err err;
+    archiver_unlock(c->archiver);
+    if (end.index > 0 && archive_write_record(&c->archive, &end, &err) != 0)
+        archiver_log(LOG_WARN, "end not recorded", c->feed, err.text);
+    archiver_lock(c->archiver);
+    c->archiver->discovery_due |= !c->feed->retired;
+}
+
 static void report_end(const struct copier *c, const struct err *last_work)
 {
     const struct feed *f = c->feed;
@@ -320,6 +346,8 @@ void *feed_main(void *feed)
         facts.has_copied |= facts.state == FEED_COPYING && facts.outcome == FEED_DONE;
         facts.is_first_line = c.is_first_line;
         const struct feed_step step = feed_step(&facts);
+        if (step.state == FEED_ENDED && f->retired)
+            record_end(&c);
         f->state = step.state;
         pause_for(f, step.pause, began_us);
     }

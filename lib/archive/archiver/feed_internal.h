@@ -27,6 +27,9 @@ struct copier {
     bool is_trusted;
     struct object term;     /* as in struct feed */
     uint64_t idle_until_us; /* no empty object is needed before this time */
+    bool was_idle;          /* the last copy has found no new entries */
+    _Atomic uint64_t
+        listing_until_us; /* a listing that precedes an upload is given up then; otherwise 0 */
     bool is_first_line;
 
     uint64_t unproved_line; /* that FEED_PROVING replays */
@@ -48,8 +51,8 @@ int feed_read_page(struct copier *c, struct log_position after, struct log_page 
 int feed_resolve(struct copier *c, struct err *err);
 void feed_enter_line(struct copier *c, const struct inventory *v, uint64_t number,
                      struct log_position end);
-/* Records a term before the line gets its entries. Returns LINE_LOST if another cluster writes to the line. */
-int feed_record_term(struct copier *c, struct log_position first, struct err *err);
+/* Precedes each upload, and records its term if that is new. Returns LINE_LOST if another cluster writes to the line. */
+int feed_claim_line(struct copier *c, struct log_position first, struct err *err);
 
 /* ---- feed_proof.c ---- */
 

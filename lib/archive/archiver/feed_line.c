@@ -7,6 +7,8 @@
 #include "lib/base/clock.h"
 #include "lib/base/prng.h"
 
+enum { CLAIM_US = 2000000 };
+
 /* How the cluster's log stands to the end of a line, from the worst to the best. */
 enum standing { FOREIGN, UNRELATED_GAP, GAP, UNPROVED, CONTINUED };
 
@@ -26,7 +28,10 @@ void feed_enter_line(struct copier *c, const struct inventory *v, uint64_t numbe
         line_view_of(v, (struct branch){f->cluster, number}, &f->view.border, clock_wall_ms());
     if (number != c->line) {
         c->idle_until_us = f->complete_ms = f->requested_us = 0;
+        const struct line *l = inventory_line(v, f->cluster, number);
+        f->doubts += l && l->terms.count == 0; /* 0.4.0 may have continued it with another log */
         f->view.number = number;
+        c->archiver->may_have_former = true;
         archiver_adopt_view(f, &view);
     }
     f->line_doubted = false;
@@ -67,6 +72,7 @@ static int claim(struct copier *c, struct object *term, const char *folder, stru
     snprintf(path, sizeof(path), "%s/%" PRIu64 "/%s", c->feed->name, term->line, folder);
     int code = archive_list(&c->archive, path, inventory_add, v, err);
     inventory_finish(v);
+    c->listing_until_us = 0;
     code = code ? code : feed_request(c, 0, false, &end, err);
     if (code != 0 || !has_foreign_term(v->objects, &end, !*folder && v->line_count == 0))
         return code;
@@ -88,19 +94,23 @@ static int write_term(struct copier *c, uint64_t line, struct log_position first
     return first.nonce != 0 ? archive_write_record(&c->archive, out, err) : 0;
 }
 
-/* A failed listing must not stop the uploads, and the next check repeats it. */
-int feed_record_term(struct copier *c, struct log_position first, struct err *err)
+/* A copy of the cluster can take over the line only while that has no new entries, so the records are also listed after each such
+ * pause. A failed listing must not stop the uploads, and the next check repeats it. */
+int feed_claim_line(struct copier *c, struct log_position first, struct err *err)
 {
+    const bool is_new = first.term != c->term.term || first.nonce != c->term.nonce;
     struct inventory v = {0};
-    struct object term;
+    struct object term = {.line = c->line};
     struct err why;
-    if (first.nonce == 0 || (first.term == c->term.term && first.nonce == c->term.nonce))
+    if (first.nonce == 0 || !(is_new || c->was_idle))
         return 0;
-    int code = write_term(c, c->line, first, &term, err);
+    int code = is_new ? write_term(c, c->line, first, &term, err) : 0;
+    c->listing_until_us = clock_now_us() + CLAIM_US;
     if (code == 0 && !c->cluster_failed && claim(c, &term, TERMS_FOLDER, &v, &why) == LINE_LOST)
         code = err_copy(err, LINE_LOST, &why);
+    c->listing_until_us = 0;
     inventory_release(&v);
-    c->term = code ? c->term : term;
+    c->term = code == 0 && is_new ? term : c->term;
     return code;
 }
 

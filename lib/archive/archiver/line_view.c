@@ -36,7 +36,7 @@ static int judge(const struct inventory *v, struct branch b, const struct object
         return code;
     for (const struct line *l = v->lines; l < v->lines + v->line_count; l++) {
         const struct branch former = {l->cluster, l->number};
-        if (l->number >= b.line || !is_disproved(l))
+        if (!digest_equal(l->cluster, b.cluster) || l->number >= b.line || !is_disproved(l))
             continue;
         const struct object its_border = branch_border(v, former, NULL);
         if (branch_judge(v, former, &its_border, err) != 0)

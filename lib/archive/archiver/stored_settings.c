@@ -2,8 +2,6 @@
 #include <inttypes.h>
 
 #include "lib/archive/archiver/archiver_internal.h"
-#include "lib/base/history_point.h"
-#include "lib/base/prng.h"
 
 void stored_settings_add_former_id(struct archiver *a, uint64_t id)
 {
@@ -79,6 +77,20 @@ static bool shortens(struct retention before, struct retention given)
     return given.keep_ms < before.keep_ms || given.keep_daily < before.keep_daily;
 }
 
+/* The former id may still be that of the original, so only an operator can withdraw it. */
+static bool renews_id(struct archive_settings *s, const char *location)
+{
+    if (settings_id_suits(s->id, location))
+        return false;
+    if (s->id != 0)
+        log_warn("archive relocated",
+                 "what=\"it gets a new id; unless the original is still in use, run: raftkv-ctl "
+                 "archive withdraw %016" PRIx64 "\"",
+                 s->id);
+    s->id = settings_draw_id(location);
+    return true;
+}
+
 static int store_first(struct archiver *a, struct archive *archive, struct archive_settings *s,
                        struct err *err)
 {
@@ -87,19 +99,26 @@ static int store_first(struct archiver *a, struct archive *archive, struct archi
     struct inventory v = {0};
     int code =
         is_known && !shortens(s->retention, given) ? 0 : inventory_read(&v, archive, NULL, err);
+    if (code == 0 && s->number == 0 && v.line_count == 0 && a->options->takes_one_base)
+        code = err_set(err, ERR_USAGE,
+                       "there is no archive at that location; 'archive run' begins one");
+    if (code == 0 && s->number == 0 && v.line_count > 0 &&
+        v.lines[v.line_count - 1].terms.count > 0)
+        log_warn("archive settings lost",
+                 "what=\"the archive gets a new id, and a retention that keeps what it has\"");
     if (code == 0 && !is_known)
         code = check_key(archive, &v, err);
     if (code == 0) {
         const struct retention before = settings_retention(s, none, &v);
         s->retention = settings_retention(s, given, &v);
-        s->id = s->id ? s->id : random_id() % HISTORY_POINT_NUMBER_MAX + 1;
+        const bool has_new_id = renews_id(s, archive->options.bucket.location);
         if (v.line_count > 0 && shortens(before, given))
             announce_shortening(&v, before, s->retention);
-        if (!is_known || !are_equal(before, s->retention) ||
+        if (!is_known || has_new_id || !are_equal(before, s->retention) ||
             s->key != archive->options.keys->list[0].id)
             code = settings_write(archive, s, err);
         /* A full disk has no room for the record until the shorter retention has made some. */
-        code = code == ERR_DISK_FULL && is_known ? 0 : code;
+        code = code == ERR_DISK_FULL && is_known && !has_new_id ? 0 : code;
     }
     inventory_release(&v);
     return code;
@@ -135,8 +154,10 @@ int stored_settings_refresh(struct archiver *a, struct archive *archive, struct 
                               !are_equal(stored.retention, own.retention);
     if (code == 0 && (stored.number == 0 || stored.damaged || is_unwritten)) {
         const uint64_t number = stored.number > own.number ? stored.number : own.number;
+        const struct retention named = stored.damaged ? stored.retention : own.retention;
         stored = own;
         stored.number = number;
+        stored.retention = retention_longer(own.retention, named);
         code = settings_write(archive, &stored, err);
     }
     if (code == 0)
