@@ -35,7 +35,7 @@ static int apply_plan(struct feed *f, struct archive *archive, const struct inve
     }
     if (code == 0 && recorded != 0)
         code = archive_write_record(archive, &plan->border, err);
-    for (size_t i = 0; code == 0 && i < v->objects.count; i++)
+    for (size_t i = 0; code == 0 && deleted > 0 && i < v->objects.count; i++)
         if (!plan->kept[i] && !is_data(&v->objects.at[i]))
             code = archive_delete(archive, &v->objects.at[i], err);
     if (code == 0 && deleted > 0)
