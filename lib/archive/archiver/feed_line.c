@@ -116,20 +116,23 @@ int feed_claim_line(struct copier *c, struct log_position first, struct err *err
 
 /* ---- continuing a line ---- */
 
-/* 0.4.0 stored no terms, and one verdict for damage and for a wrong state. */
-static bool has_failed(const struct line *l)
+/* 0.4.0 stored no records, and one verdict for damage and for a wrong state. A lifecycle rule deletes the terms long before the border. */
+static bool has_failed(const struct inventory *v, const struct line *l)
 {
     const struct object *last = line_last_base(l);
-    return last && last->verdict >= (l->terms.count > 0 ? BASE_DISPROVED : BASE_FAILED);
+    const bool has_records =
+        l->terms.count > 0 || branch_border(v, (struct branch){l->cluster, l->number}, NULL).id > 0;
+    return last && last->verdict >= (has_records ? BASE_DISPROVED : BASE_FAILED);
 }
 
-static int examine(struct copier *c, const struct log_page *log_end, struct candidate *x,
-                   struct err *err)
+static int examine(struct copier *c, const struct inventory *v, const struct log_page *log_end,
+                   struct candidate *x, struct err *err)
 {
     struct log_page page = {0};
-    if (has_failed(x->line) || has_foreign_term(x->line->terms, log_end, false)) {
+    if (has_failed(v, x->line) || has_foreign_term(x->line->terms, log_end, false)) {
         err_set(&x->why, 0, "line %s %s", x->line->name,
-                has_failed(x->line) ? "has failed its verification" : "has entries of another log");
+                has_failed(v, x->line) ? "has failed its verification"
+                                       : "has entries of another log");
         return 0;
     }
     int code = log_read_end(&c->archive, x->line, &x->end, &x->why);
@@ -173,7 +176,7 @@ static int find_best(struct copier *c, const struct inventory *v, struct candida
         struct candidate x = {.line = &v->lines[i]};
         if (inventory_branch_end(v, x.line->cluster, x.line->number) != x.line)
             continue;
-        code = examine(c, &log_end, &x, err);
+        code = examine(c, v, &log_end, &x, err);
         code = code == ERR_UNAUTHENTICATED && x.line->forked && !c->cluster_failed ? 0 : code;
         if (!best->line || x.standing > best->standing)
             *best = x;
