@@ -7,11 +7,15 @@
 enum { POLL_US = 300000 };
 
 static const char *const overtakes = "archive: a forked log grows beyond the archive unseen";
+static const char *const coincides = "archive: a forked log has the archive's last entry";
+static const char *const restored_twice = "archive: a cluster is restored twice from one copy";
 static const char *const has_last_write = "archive: a stopping archiver stores the last write";
 
 void archive_end_register(void)
 {
     coverage_add_to(LAYOUT_ARCHIVE, overtakes);
+    coverage_add_to(LAYOUT_ARCHIVE, coincides);
+    coverage_add_to(LAYOUT_ARCHIVE, restored_twice);
     coverage_add_to(LAYOUT_ARCHIVE, has_last_write);
 }
 
@@ -73,6 +77,18 @@ void archive_catch_up(void)
         pause_since(began, "a moment of all shards");
 }
 
+static void judge_promises(struct prng *p)
+{
+    const struct commit *last[CLUSTERS_MAX] = {0};
+    archive_await_scrub();
+    EACH_CLUSTER(c)
+        last[c->number] = serves(c) ? cluster_latest(c) : NULL;
+    archive_catch_up();
+    EACH_CLUSTER(c)
+        if (last[c->number] && serves(c))
+            archive_judge_promise(p, c, last[c->number]);
+}
+
 /* ---- a fork: all machines return to earlier copies of their disks ---- */
 
 static void write_key(struct prng *p, const struct cluster *c)
@@ -112,25 +128,53 @@ static void roll_back(struct cluster *c, size_t commit_count)
     copy_disks(c, true);
 }
 
-/* Both branches usually have the same term, so that only the CRCs of their entries differ. */
-static void fork_cluster(struct prng *p, struct cluster *c)
+/* The new leader's first entry has no time, so it is the same in each life of the cluster that reaches its index and term. */
+static void restart_all(const struct cluster *c)
+{
+    const uint64_t term = cluster_latest(c)->term;
+    EACH_NODE(n)
+        if (n->cluster == c && !n->retired)
+            node_kill(n, os_now() + OS_S);
+    for (uint64_t began = os_now(); cluster_latest(c)->term == term;)
+        pause_since(began, "another leader");
+}
+
+static void live(struct prng *p, const struct cluster *c, uint64_t writes, bool restarts)
+{
+    for (; writes > 0; writes--)
+        write_key(p, c);
+    if (restarts)
+        restart_all(c);
+}
+
+/* The lives usually have the same terms, with different entries. */
+static void restore_cluster(struct prng *p, struct cluster *c)
 {
     const size_t common = c->commit_count;
+    const uint64_t writes = between(p, 1, 3);
+    const bool restarts = one_in(p, 2);
     copy_disks(c, false);
-    for (uint64_t writes = between(p, 1, 3); writes > 0; writes--)
+    live(p, c, writes, restarts);
+    archive_catch_up();
+    for (uint64_t restores = between(p, 1, 2), done = 0; done < restores; done++) {
+        archivers_stop();
+        const struct commit *end = cluster_latest(c);
+        roll_back(c, common);
+        if (!one_in(p, 3)) {
+            live(p, c, writes, restarts);
+            const struct commit *x = cluster_latest(c);
+            if (x->index == end->index && x->term == end->term && x->timestamp == 0)
+                reach(coincides);
+            while (cluster_latest(c)->index <= end->index)
+                write_key(p, c);
+            reach(overtakes);
+        }
+        archivers_resume();
         write_key(p, c);
-    archive_catch_up();
-    archivers_stop();
-    const uint64_t end = cluster_latest(c)->index;
-    roll_back(c, common);
-    if (!one_in(p, 3)) {
-        while (cluster_latest(c)->index <= end)
-            write_key(p, c);
-        reach(overtakes);
+        archive_catch_up();
+        if (done > 0)
+            reach(restored_twice);
     }
-    archivers_resume();
-    write_key(p, c);
-    archive_catch_up();
 }
 
 /* ---- the stop ---- */
@@ -160,9 +204,10 @@ void archive_finish(void)
     struct cluster *c = world.clusters;
     while (!serves(c))
         c++;
+    judge_promises(p);
     archive_judge_times();
     if (world.plan.clusters == 1 && one_in(p, 3) && item_runs(ITEM_FORK))
-        fork_cluster(p, c);
+        restore_cluster(p, c);
     stop_after_write(p, c);
     archive_read_all(p);
     archive_judge_times();

@@ -15,7 +15,8 @@
 
 extern struct archive_site {
     struct os_host *host; /* of all archivers, and of the archive */
-    uint64_t interval_ms, base_interval_ms, keep_ms, keep_daily;
+    uint64_t interval_ms, base_interval_ms, scrub_interval_ms, keep_ms, keep_daily;
+    uint64_t latency_us;    /* the longest time of a request to the bucket, and of its response */
     const char *key_option; /* or "" */
     bool short_hold;        /* the members keep only a few entries for the archive */
     uint64_t removals;      /* the deletions and power losses so far */
@@ -53,12 +54,30 @@ extern struct line_model *newest_line;
 
 void archive_lines_register(void);
 struct line_model *line_named(const char *name);
+struct line_model *line_numbered(struct digest cluster, uint64_t number); /* or NULL */
 struct line_model *line_of_cluster(const struct cluster *c); /* its last one, or NULL */
 /* Returns whether a command that judges the archive may end with this status: 0, or that for a gap or damage that the run has caused. */
 bool lines_explain(int status);
 /* Waits for a random time while faults strike, and then often until a base is being written or deleted. */
 void archive_await_moment(struct prng *p);
-bool archive_damage(struct prng *p); /* returns false if there is no object */
+
+/* ---- archive_bucket.c ---- */
+
+void archive_bucket_register(void);
+void archive_bucket_start(void);
+bool archive_bucket_has(const struct line_model *l); /* any of its data */
+/* Both return whether they have met an object. The second deletes all objects of a random age, for some seconds. */
+bool archive_damage(struct prng *p);
+bool archive_apply_lifecycle(struct prng *p);
+
+/* ---- archive_promise.c ---- */
+
+void archive_promise_register(void);
+void archive_promise_base(const struct cluster *c, const struct object *base); /* it is written */
+/* Lets the promise begin with the next base, because the bucket has no border that could show a loss. */
+void archive_promise_anew(const struct cluster *c);
+void archive_await_scrub(void); /* if the run has damaged anything */
+void archive_judge_promise(struct prng *p, const struct cluster *c, const struct commit *last);
 
 /* ---- archive_reads.c ---- */
 
@@ -68,8 +87,13 @@ void archive_read_all(struct prng *p); /* while no archiver runs */
 /* Returns the commit that is the line's latest state, or NULL if damage or an archiver has prevented that. */
 const struct commit *archive_get_latest(const struct line_model *l);
 bool archive_get_shards(uint64_t time_ms); /* returns whether the archive has that moment */
-const char *archive_read_error(void);      /* of the last command */
-void archive_judge_times(void);            /* of the states that were read since the last call */
+struct reader *archive_copy(void);         /* as it is now */
+int archive_status_of(struct reader *copy, const struct cluster *c); /* the exit status */
+/* Returns whether some line yields the commit's version. Whatever it yields must be right. */
+bool archive_restores(struct reader *copy, const struct commit *x);
+uint64_t archive_skew_ms(const struct cluster *c); /* by which its times may have gone back */
+const char *archive_read_error(void);              /* of the last command */
+void archive_judge_times(void); /* of the states that were read since the last call */
 
 /* ---- archive_end.c ---- */
 

@@ -1,16 +1,13 @@
-/* Follows what the archivers write, requires a cause for each new line, and damages objects. */
+/* Follows what the archivers write and report, and requires a cause for each new line and each alert. */
 #include <stdio.h>
 #include <string.h>
 #include <sys/param.h>
-#include <unistd.h>
 
 #include "lib/archive/archive.h"
-#include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/base/program.h"
 #include "lib/check/nodes/archive/archive_internal.h"
 #include "lib/check/nodes/inspection/reports_internal.h"
-#include "lib/check/nodes/offline/offline_internal.h"
 #include "lib/check/os/interpose.h"
 #include "lib/client/log_read.h"
 #include "lib/member/archives.h"
@@ -30,9 +27,7 @@ static const char *const situations[SITUATIONS] = {
 struct line_model *newest_line;
 static struct digest cluster_ids[CLUSTERS_MAX];
 static bool has_refused[CLUSTERS_MAX]; /* to serve entries that it had dropped */
-static struct object *objects;         /* all whose writes have succeeded */
-static size_t object_count;
-static char base_changes; /* its address is notified */
+static char base_changes;              /* its address is notified */
 
 void archive_lines_register(void)
 {
@@ -62,6 +57,14 @@ struct line_model *line_named(const char *name)
     if (strcmp(l->name, name) == 0)
         return l;
     violated(PROMISE_ARCHIVE, ALL_KEYS, "no archiver has written a line %s", name);
+}
+
+struct line_model *line_numbered(struct digest cluster, uint64_t number)
+{
+    EACH_LINE(l)
+    if (digest_equal(l->id, cluster) && l->number == number)
+        return l;
+    return NULL;
 }
 
 struct line_model *line_of_cluster(const struct cluster *c)
@@ -102,11 +105,23 @@ static void end_line(struct line_model *l)
         reach(situations[l->forked ? FORK : GAP]);
 }
 
+/* An archiver uses a number again if the bucket has lost all later lines. */
+static struct line_model *revive(struct line_model *l)
+{
+    struct line_model *last = line_of_cluster(l->cluster), **link = &newest_line;
+    if (l == last || !last->damaged || (l->number < last->number && archive_bucket_has(last)))
+        return l;
+    while (*link != l)
+        link = &(*link)->former;
+    *link = l->former;
+    l->former = newest_line;
+    return newest_line = l;
+}
+
 static struct line_model *line_of_object(const struct object *o)
 {
-    EACH_LINE(l)
-    if (digest_equal(l->id, o->cluster) && l->number == o->line)
-        return l;
+    if (line_numbered(o->cluster, o->line))
+        return revive(line_numbered(o->cluster, o->line));
     const char *id = digest_shown(o->cluster);
     const struct line_model line = {.former = newest_line,
                                     .cluster = cluster_with(id),
@@ -143,6 +158,17 @@ static bool has_dropped(const struct cluster *c, uint64_t index)
     return cluster_is_damaged(c); /* the member that has answered may have been wiped since */
 }
 
+static bool has_disk_failed(void)
+{
+    return archive_site.host->full_until > 0 || archive_site.host->sync_failed;
+}
+
+static bool may_alert(void)
+{
+    return has_disk_failed() || lines_explain(err_exit_status(ERR_CORRUPT)) ||
+           lines_explain(err_exit_status(ERR_COMPACTED));
+}
+
 static void note_withdrawal(const struct cluster *c)
 {
     struct line_model *l = line_of_cluster(c);
@@ -154,6 +180,8 @@ static void note_withdrawal(const struct cluster *c)
 WRAP(int, client_log_read, struct client *client, const struct log_query *query,
      struct client_reply *reply, struct log_page *page, struct err *err)
 {
+    ARCHIVE_REQUIRE(query->trouble != ARCHIVE_UNVERIFIED || may_alert(),
+                    "an archiver raises the alert without a cause");
     if (query->trouble == ARCHIVE_WITHDRAWN)
         note_withdrawal(cluster_with(client_cluster(client)));
     const int code = real_client_log_read(client, query, reply, page, err);
@@ -174,10 +202,9 @@ WRAP(int, client_log_read, struct client *client, const struct log_query *query,
 
 static void note_written(struct line_model *l, const struct object *o)
 {
-    objects = mem_realloc(objects, (object_count + 1) * sizeof(*o));
-    objects[object_count++] = *o;
     if (o->kind == OBJECT_BASE) {
         l->has_base = true;
+        archive_promise_base(l->cluster, o);
         if (o->verdict != BASE_FIRST)
             reach(situations[o->verdict == BASE_VERIFIED ? VERIFIED : FAILED]);
         if (o->parts > 1)
@@ -200,8 +227,7 @@ static void admit_write(struct line_model *l, const struct object *o)
                     "line %s gets entry %" PRIu64 ", which its cluster has not committed", l->name,
                     MAX(o->index, o->last));
     ARCHIVE_REQUIRE(o->verdict != BASE_DISPROVED, "line %s leads to another state", l->name);
-    ARCHIVE_REQUIRE(o->verdict != BASE_FAILED || l->damaged || archive_site.host->full_until > 0 ||
-                        archive_site.host->sync_failed,
+    ARCHIVE_REQUIRE(o->verdict != BASE_FAILED || l->damaged || has_disk_failed(),
                     "line %s fails its verification without a cause", l->name);
     l->unverified |= o->verdict == BASE_FAILED;
     if (o->kind == OBJECT_BASE && o->verdict == BASE_FIRST)
@@ -214,27 +240,20 @@ static void admit_write(struct line_model *l, const struct object *o)
 WRAP(int, archive_write, struct archive *a, struct object *o, struct slice contents,
      struct err *err)
 {
-    char name[BUCKET_NAME_BYTES];
     struct line_model *l = line_of_object(o);
     admit_write(l, o);
     const int code = real_archive_write(a, o, contents, err);
     if (code == 0)
         note_written(l, o);
-    if (world.setup->telling == TELL_ALL)
-        tell(ARCHIVE_HOST, "%s %s", code ? "fails to store" : "has stored", object_name(o, name));
     return code;
 }
 
 WRAP(int, archive_delete, struct archive *a, const struct object *o, struct err *err)
 {
-    char name[BUCKET_NAME_BYTES];
-    archive_site.removals++;
     if (o->kind == OBJECT_BASE) {
         reach(situations[EXPIRED]);
         os_notify_supervisor(&base_changes);
     }
-    if (world.setup->telling == TELL_ALL)
-        tell(ARCHIVE_HOST, "deletes %s", object_name(o, name));
     return real_archive_delete(a, o, err);
 }
 
@@ -245,47 +264,4 @@ void archive_await_moment(struct prng *p)
     for (uint64_t changes = ONE_OF(p, 0, 0, 1, 1, 2, 3, 5); changes > 0; changes--)
         os_await(&base_changes, world.began + duration);
     os_sleep(prng_below(p, WRITE_SYNCS * (uint64_t)world.plan.os.sync_us));
-}
-
-/* ---- damage ---- */
-
-static const char *path_of(const struct object *o)
-{
-    char name[BUCKET_NAME_BYTES];
-    return text(ARCHIVE_PATH "/%s", object_name(o, name));
-}
-
-/* Half of the draws take a recent object, which the archivers will read again. */
-static const struct object *draw_object(struct prng *p)
-{
-    const struct object *chosen = NULL;
-    const uint64_t most = ONE_OF(p, 4, UINT64_MAX);
-    unsigned count = 0;
-    for (size_t i = object_count; i-- > 0 && count < most;)
-        if (access(path_of(&objects[i]), F_OK) == 0 && one_in(p, ++count))
-            chosen = &objects[i];
-    return chosen;
-}
-
-bool archive_damage(struct prng *p)
-{
-    enum { DELETED, FLIPPED, CUT, REPLACED, WAYS };
-    static const char *const ways[WAYS] = {"is deleted", "gets a flipped bit", "is cut",
-                                           "gets another's contents"};
-    const struct object *o = draw_object(p);
-    const uint64_t way = prng_below(p, WAYS);
-    if (!o)
-        return false;
-    struct buf bytes = offline_read(path_of(way == REPLACED ? draw_object(p) : o));
-    const uint64_t bit = prng_below(p, 8 * bytes.len);
-    tell("fault", "%s %s", path_of(o), ways[way]);
-    line_of_object(o)->damaged = true;
-    if (way == FLIPPED)
-        bytes.data[bit / 8] ^= (uint8_t)(1U << bit % 8);
-    if (way == CUT)
-        bytes.len = MAX(bit / 8, 1);
-    ASSERT(unlink(path_of(o)) == 0);
-    if (way != DELETED)
-        offline_write(path_of(o), &bytes);
-    return true;
 }

@@ -66,6 +66,12 @@ static struct reader reader_new(bool live)
     return r;
 }
 
+struct reader *archive_copy(void)
+{
+    const struct reader r = reader_new(false);
+    return mem_dup(&r, sizeof(r));
+}
+
 static bool has_raced(const struct reader *r)
 {
     return r->live && r->removals != archive_site.removals;
@@ -124,6 +130,11 @@ static const struct commit *timed_commit(const struct cluster *c, uint64_t index
 static uint64_t skew_between(const struct commit *a, const struct commit *b)
 {
     return world.clock_jumped || !a || a->term != b->term ? SKEW_MS : 0;
+}
+
+uint64_t archive_skew_ms(const struct cluster *c)
+{
+    return skew_between(timed_commit(c, c->commits[0]->index, true), cluster_latest(c));
 }
 
 void archive_judge_times(void)
@@ -197,20 +208,21 @@ static const char *at_option(uint64_t at)
     return at > 0 ? text("--at %s", history_point_text(at, point)) : "";
 }
 
+static int run_get(struct reader *r, const struct line_model *l, uint64_t at)
+{
+    return run(r, text("get --line %s %s %s/state.db", l->name, at_option(at), r->directory));
+}
+
 /* Returns NULL if the command fails, which needs a cause if the archive has `listed` the point. */
 static const struct commit *get(struct reader *r, const struct line_model *l, uint64_t at,
                                 bool listed)
 {
-    const struct cluster *c = l->cluster;
-    const int status =
-        run(r, text("get --line %s %s %s/state.db", l->name, at_option(at), r->directory));
+    const int status = run_get(r, l, at);
     if (has_raced(r))
         reach(situations[RACED]);
     if (status == EXIT_DONE)
         return judge_file(r, json_array_get(r->output, 0), at);
-    const bool ambiguous =
-        strstr(r->errors, "clock went back") &&
-        skew_between(timed_commit(c, c->commits[0]->index, true), cluster_latest(c)) > 0;
+    const bool ambiguous = strstr(r->errors, "clock went back") && archive_skew_ms(l->cluster) > 0;
     const bool absent = !listed && status == err_exit_status(ERR_COMPACTED);
     ARCHIVE_REQUIRE(ambiguous || absent || l->damaged || has_raced(r), "'%s' fails:%s", r->command,
                     r->errors);
@@ -223,6 +235,14 @@ const struct commit *archive_get_latest(const struct line_model *l)
 {
     struct reader r = reader_new(true);
     return get(&r, l, 0, true);
+}
+
+bool archive_restores(struct reader *copy, const struct commit *x)
+{
+    EACH_LINE(l)
+    if (l->cluster == x->cluster && l->has_base && run_get(copy, l, x->version) == EXIT_DONE)
+        return judge_file(copy, json_array_get(copy->output, 0), x->version) != NULL;
+    return false;
 }
 
 /* Prefers the borders of the window and the times of its entries, and sometimes asks for a point beyond it. */
@@ -303,6 +323,11 @@ static void get_shards_at_move(struct reader *r, struct prng *p)
 }
 
 /* ---- status ---- */
+
+int archive_status_of(struct reader *copy, const struct cluster *c)
+{
+    return run(copy, text("status --line %s", digest_shown(line_of_cluster(c)->id)));
+}
 
 /* Returns the line's windows. The reader must be new, unless no archiver runs. */
 static const json_t *judge_status(struct reader *r, const struct line_model *l)

@@ -74,9 +74,9 @@ static void spawn(struct archiver *a, const char *endpoints)
     const char *line =
         text("raftkv-ctl%s --endpoints %s archive run --archive " ARCHIVE_PATH
              " %s --temp-dir temporary --interval %" PRIu64 "ms --base-interval %" PRIu64
-             "ms --keep %" PRIu64 "ms --keep-daily %" PRIu64,
+             "ms --scrub-interval %" PRIu64 "ms --keep %" PRIu64 "ms --keep-daily %" PRIu64,
              ctl_options(), endpoints, s->key_option, s->interval_ms, s->base_interval_ms,
-             s->keep_ms, s->keep_daily);
+             s->scrub_interval_ms, s->keep_ms, s->keep_daily);
     tell(a->name, "$ %s", line);
     *a = (struct archiver){
         .name = a->name, .endpoints = endpoints, .last_line = "", .started_at = os_now()};
@@ -180,16 +180,18 @@ static void fail_syncs(struct archiver *a, uint64_t until)
 static const struct fault_kind {
     const char *name;
     unsigned weight;
-    void (*begin)(struct archiver *a, uint64_t until); /* NULL: damage */
+    void (*begin)(struct archiver *a, uint64_t until);
+    bool (*damage)(struct prng *p); /* instead of `begin` */
 } kinds[] = {
-    {"crash of an archiver", 4, crash},
-    {"orderly stop of an archiver", 2, stop},
-    {"pause of an archiver", 2, pause_archiver},
-    {"isolation of the archivers", 1, isolate},
-    {"power loss of the archive", 5, lose_power},
-    {"full archive", 2, fill_disk},
-    {"failing sync of the archive", 1, fail_syncs},
-    {"damage to the archive", 3, NULL},
+    {"crash of an archiver", 4, .begin = crash},
+    {"orderly stop of an archiver", 2, .begin = stop},
+    {"pause of an archiver", 2, .begin = pause_archiver},
+    {"isolation of the archivers", 1, .begin = isolate},
+    {"power loss of the archive", 5, .begin = lose_power},
+    {"full archive", 2, .begin = fill_disk},
+    {"failing sync of the archive", 1, .begin = fail_syncs},
+    {"damage to the archive", 6, .damage = archive_damage},
+    {"lifecycle rule of the archive", 2, .damage = archive_apply_lifecycle},
 };
 
 static const struct fault_kind *draw_kind(struct prng *p)
@@ -220,7 +222,7 @@ static void strike(void *argument)
         reach(text("fault: %s", kind->name));
         kind->begin(a, until);
         os_sleep_until(until);
-    } else if (!kind->begin && archive_damage(p)) {
+    } else if (kind->damage && kind->damage(p)) {
         reach(text("fault: %s", kind->name));
     }
     thread_ends();
@@ -234,6 +236,8 @@ void archivers_register(void)
         coverage_add_to(LAYOUT_ARCHIVE, text("fault: %s", kinds[i].name));
     coverage_add_to(LAYOUT_ARCHIVE, two_run);
     archive_lines_register();
+    archive_bucket_register();
+    archive_promise_register();
     archive_reads_register();
     archive_end_register();
 }
@@ -247,10 +251,13 @@ static void prepare_site(struct prng *p)
     s->host->wall_shift_ms = (int64_t)between(p, 0, WALL_SHIFT_MS);
     s->interval_ms = ONE_OF(p, 100, 300, 700);
     s->base_interval_ms = ONE_OF(p, 2000, 3000, 6000);
-    s->keep_ms = ONE_OF(p, 0, 2000, 4000, 60000);
+    s->keep_ms = ONE_OF(p, 0, 2000, 4000, 600000, 600000);
     s->keep_daily = ONE_OF(p, 0, 0, 1);
     s->key_option = one_in(p, 4) ? "" : "--archive-key archive.key";
     s->short_hold = one_in(p, 3);
+    s->scrub_interval_ms = ONE_OF(p, 500, 3000);
+    s->latency_us = ONE_OF(p, 0, 0, 5, 50) * OS_MS;
+    archive_bucket_start();
     mkdir(ARCHIVE_HOST, 0700);
     mkdir("temporary", 0700);
     archive_key_generate(key);

@@ -1,0 +1,125 @@
+/*
+ * Requires that an archive which raises no alert can restore each moment that it promises. The promise is taken from the options and
+ * from the bases that were written, and not from what the archive says about itself.
+ */
+#include <sys/param.h>
+
+#include "lib/base/history_point.h"
+#include "lib/base/mem.h"
+#include "lib/check/nodes/archive/archive_internal.h"
+#include "lib/check/nodes/inspection/inspection_internal.h"
+#include "lib/check/nodes/inspection/reports_internal.h"
+
+enum { CHECK_MS = 4000 }; /* an archiver's check, with the pauses for unreadable objects */
+
+enum situation { KEPT, KEPT_DESPITE_DAMAGE, ALERTED, SITUATIONS };
+static const char *const situations[SITUATIONS] = {
+    [KEPT] = "archive: the promised period is restored",
+    [KEPT_DESPITE_DAMAGE] = "archive: the promised period is restored despite damage",
+    [ALERTED] = "archive: a loss raises the alert",
+};
+
+/* The bases of a cluster since its promise began, in the order of their writes. */
+static struct period {
+    struct object *bases;
+    size_t count;
+} periods[CLUSTERS_MAX];
+
+void archive_promise_register(void)
+{
+    for (size_t i = 0; i < SITUATIONS; i++)
+        coverage_add_to(LAYOUT_ARCHIVE, situations[i]);
+}
+
+void archive_promise_base(const struct cluster *c, const struct object *base)
+{
+    struct period *p = &periods[c->number];
+    p->bases = mem_realloc(p->bases, (p->count + 1) * sizeof(*base));
+    p->bases[p->count++] = *base;
+}
+
+void archive_promise_anew(const struct cluster *c)
+{
+    periods[c->number].count = 0;
+}
+
+/* ---- the promised moments ---- */
+
+static bool ends_replay(const struct period *p, const struct commit *x, const struct commit *next)
+{
+    for (size_t i = 0; i < p->count; i++)
+        if (x->version < p->bases[i].version && p->bases[i].version <= next->version)
+            return true;
+    return false;
+}
+
+/* Returns a promised commit that the copy cannot restore, or NULL. A replay passes all states since its base, so it suffices to ask for
+ * the first commit, the last one before each base, and `last`. */
+static const struct commit *find_loss(struct reader *copy, const struct cluster *c,
+                                      const struct commit *last)
+{
+    const struct period *p = &periods[c->number];
+    const uint64_t kept_ms =
+        os_wall_ms(archive_site.host, os_now()) - archive_site.keep_ms + archive_skew_ms(c);
+    bool has_begun = false;
+    for (size_t i = 0; p->count > 0 && i < c->commit_count && c->commits[i] != last; i++) {
+        const struct commit *x = c->commits[i];
+        const bool begins = !has_begun && x->index >= p->bases->index && x->timestamp > kept_ms;
+        has_begun |= begins;
+        if ((begins || (has_begun && ends_replay(p, x, c->commits[i + 1]))) &&
+            !archive_restores(copy, x))
+            return x;
+    }
+    return archive_restores(copy, last) ? NULL : last;
+}
+
+/* ---- the alert ---- */
+
+static bool nodes_alert(struct prng *p, const struct cluster *c)
+{
+    const struct exchange list = {"GET /archives", 200, .parts = "'id'"};
+    const struct node *n = c->first_to_apply;
+    const char *failure;
+    bool alerts = false;
+    for (uint64_t began = os_now(); (failure = exchange_try(n, &list)); n = node_among(p, c))
+        operator_waits(began, text("no node lists the archive: %s", failure));
+    const json_t *archives = json_object_get(exchange_body(), "archives");
+    for (size_t i = 0; i < json_array_size(archives); i++)
+        alerts |= number_of(json_array_get(archives, i), "trouble") != 0;
+    exchanges_close();
+    return alerts;
+}
+
+static bool is_damaged(const struct cluster *c)
+{
+    bool damaged = false;
+    EACH_LINE(l)
+    damaged |= l->damaged && (!c || l->cluster == c);
+    return damaged;
+}
+
+/* An archiver checks its objects after each base. Its scrub has reached all of them in the first check after one interval. */
+void archive_await_scrub(void)
+{
+    const struct archive_site *s = &archive_site;
+    if (!is_damaged(NULL))
+        return;
+    for (uint64_t since = os_now();; since = os_now()) {
+        os_sleep((s->scrub_interval_ms + 2 * s->base_interval_ms + CHECK_MS) * OS_MS);
+        if (archivers_run_since(since))
+            return;
+    }
+}
+
+void archive_judge_promise(struct prng *p, const struct cluster *c, const struct commit *last)
+{
+    const bool alerts = nodes_alert(p, c);
+    struct reader *copy = archive_copy();
+    const bool status_fails = archive_status_of(copy, c) != 0;
+    const struct commit *lost = find_loss(copy, c, last);
+    ARCHIVE_REQUIRE(!lost || (alerts && status_fails),
+                    "version %" PRIu64 " of cluster %c cannot be restored, but %s:%s",
+                    lost->version, c->name, alerts ? "the status is 0" : "no alert is raised",
+                    archive_read_error());
+    reach(situations[lost ? ALERTED : is_damaged(c) ? KEPT_DESPITE_DAMAGE : KEPT]);
+}
