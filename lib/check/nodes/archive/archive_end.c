@@ -122,6 +122,7 @@ static void roll_back(struct cluster *c, size_t commit_count)
         l->cluster = l->cluster == c ? abandoned : l->cluster;
     }
     c->commit_count = commit_count;
+    archive_promise_anew(c);
     c->superseded = true; /* it will give its versions again */
     tell("fault", "cluster %c returns to entry %" PRIu64 " (item %d)", c->name,
          cluster_latest(c)->index, ITEM_FORK);

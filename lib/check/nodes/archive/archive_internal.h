@@ -11,6 +11,8 @@
 #define ARCHIVE_REQUIRE(condition, ...)                                                            \
     ((condition) ? (void)0 : violated(PROMISE_ARCHIVE, ALL_KEYS, __VA_ARGS__))
 
+struct reader; /* runs commands on the archive, or on a copy of it */
+
 /* ---- archivers.c ---- */
 
 extern struct archive_site {
@@ -74,9 +76,10 @@ bool archive_apply_lifecycle(struct prng *p);
 
 void archive_promise_register(void);
 void archive_promise_base(const struct cluster *c, const struct object *base); /* it is written */
-/* Lets the promise begin with the next base, because the bucket has no border that could show a loss. */
+/* Lets the promise begin with the next base, after a fork, or if the bucket has no border that could show a loss. */
 void archive_promise_anew(const struct cluster *c);
-void archive_await_scrub(void); /* if the run has damaged anything */
+void archive_require_periods(struct reader *r); /* of the clusters that run */
+void archive_await_scrub(void);                 /* if the run has damaged anything */
 void archive_judge_promise(struct prng *p, const struct cluster *c, const struct commit *last);
 
 /* ---- archive_reads.c ---- */

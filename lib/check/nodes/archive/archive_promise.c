@@ -73,6 +73,18 @@ static const struct commit *find_loss(struct reader *copy, const struct cluster 
     return archive_restores(copy, last) ? NULL : last;
 }
 
+void archive_require_periods(struct reader *r)
+{
+    EACH_CLUSTER(c) {
+        const struct line_model *l = line_of_cluster(c);
+        if (c->stopped || !l || l->cluster != c || !l->has_base)
+            continue;
+        const struct commit *lost = find_loss(r, c, c->commits[l->last - c->commits[0]->index]);
+        ARCHIVE_REQUIRE(!lost, "verify succeeds, but version %" PRIu64 " of cluster %c is lost:%s",
+                        lost->version, c->name, archive_read_error());
+    }
+}
+
 /* ---- the alert ---- */
 
 static bool nodes_alert(struct prng *p, const struct cluster *c)

@@ -408,6 +408,8 @@ void archive_read_all(struct prng *p)
                             line_named(string_of(result, "line"))->damaged,
                         "'%s' finds damage without a cause:%s", r.command, r.errors);
     }
-    ARCHIVE_REQUIRE(finds_damage ? status == err_exit_status(ERR_CORRUPT) : lines_explain(status),
-                    "'%s' ends with status %d:%s", r.command, status, r.errors);
+    ARCHIVE_REQUIRE(lines_explain(status), "'%s' ends with status %d:%s", r.command, status,
+                    r.errors);
+    if (finds_damage && status == EXIT_DONE)
+        archive_require_periods(&r);
 }
