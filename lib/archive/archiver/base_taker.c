@@ -296,7 +296,7 @@ static void record_result(struct feed *f, const struct err *result)
     else if (!archiver_stopping(a))
         archiver_failed(a, &f->base_failure, "base failed", f->name, result);
     f->base_retry_us = clock_now_us() + (pause_us << MIN(f->base_failure.count, RETRY_DOUBLINGS));
-    f->has_taken_base |= result->code == 0;
+    f->has_taken_base |= result->code == 0 && f->view.restorable && !f->view.ended;
 }
 
 /* Is called with the mutex, and releases it meanwhile. */

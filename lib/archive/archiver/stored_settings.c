@@ -111,7 +111,8 @@ static int store_first(struct archiver *a, struct archive *archive, struct archi
     if (code == 0) {
         const struct retention before = settings_retention(s, none, &v);
         s->retention = settings_retention(s, given, &v);
-        const bool has_new_id = renews_id(s, archive->options.bucket.location);
+        const bool has_new_id = (s->id == 0 || !a->options->takes_one_base) &&
+                                renews_id(s, archive->options.bucket.location);
         if (v.line_count > 0 && shortens(before, given))
             announce_shortening(&v, before, s->retention);
         if (!is_known || has_new_id || !are_equal(before, s->retention) ||
