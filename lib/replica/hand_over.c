@@ -12,7 +12,7 @@
 #include "lib/replica/replica_internal.h"
 
 #define REST_US UINT64_C(600000000)
-enum { REST_DOUBLINGS_MAX = 7, SHARED_SYNC_PART = 8 };
+enum { REST_DOUBLINGS_MAX = 7 };
 
 /* ---- the timings ---- */
 
@@ -25,29 +25,6 @@ const struct timing_table *replica_timings(const struct replica *replica)
 {
     static const struct timing_table none;
     return replica->hand_over.timings ? replica->hand_over.timings : &none;
-}
-
-/* Writes that share a sync end almost together, and count as one. */
-static void time_writes(struct replica *replica, uint64_t now_us)
-{
-    struct replica_hand_over *h = &replica->hand_over;
-    if (h->written != replica->persist_done &&
-        now_us >= h->synced_us + h->syncs_us[1] / SHARED_SYNC_PART) {
-        const uint64_t since_us =
-            h->writing_since_us > 0 ? MIN(h->writing_since_us, now_us) : now_us;
-        h->syncs_us[0] = h->syncs_us[1];
-        h->syncs_us[1] = MAX(now_us - since_us, replica->admission.last_sync_us);
-        h->synced_us = now_us;
-    }
-    h->written = replica->persist_done;
-    h->writing_since_us = h->written < replica->persist_issued ? replica->persist_since_us : 0;
-}
-
-uint64_t replica_sync_us(const struct replica *replica, uint64_t now_us)
-{
-    const bool writes = replica->persist_done < replica->persist_issued;
-    const uint64_t so_far_us = writes ? now_us - MIN(replica->persist_since_us, now_us) : 0;
-    return MAX(MIN(replica->hand_over.syncs_us[0], replica->hand_over.syncs_us[1]), so_far_us);
 }
 
 bool replica_rests(const struct replica *replica, uint64_t now_us)
@@ -180,7 +157,6 @@ void replica_hand_over_reset(struct replica *replica)
 void replica_hand_over_turn(struct replica *replica, uint64_t now_us)
 {
     struct replica_hand_over *h = &replica->hand_over;
-    time_writes(replica, now_us);
     if (replica->seen_state != RAFT_LEADER || now_us < h->round_us || replica->shutting_down ||
         raft_handing_over(replica->raft) || replica->install != INSTALL_NONE ||
         !(replica->options.hands_over ||

@@ -12,9 +12,32 @@
 enum {
     REPLICA_COMMIT_TIMEOUTS = 2, /* election timeouts without a commit while entries wait */
     REPLICA_ROLL_SYNCS = 16,     /* a write that rolls the log takes fewer */
+    SHARED_SYNC_PART = 8,
 };
 
 /* ---- this member ---- */
+
+/* Writes that share a sync end almost together, and count as one. */
+static void time_sync(struct replica *replica, uint64_t took_us, uint64_t now_us)
+{
+    if (now_us < replica->synced_us + replica->syncs_us[1] / SHARED_SYNC_PART)
+        return;
+    replica->syncs_us[0] = replica->syncs_us[1];
+    replica->syncs_us[1] = took_us;
+    replica->synced_us = now_us;
+}
+
+static uint64_t usual_sync_us(const struct replica *replica)
+{
+    return MIN(replica->syncs_us[0], replica->syncs_us[1]);
+}
+
+uint64_t replica_sync_us(const struct replica *replica, uint64_t now_us)
+{
+    const bool writes = replica->persist_done < replica->persist_issued;
+    const uint64_t so_far_us = writes ? now_us - MIN(replica->persist_since_us, now_us) : 0;
+    return MAX(usual_sync_us(replica), so_far_us);
+}
 
 /* A disk counts as slow after a write that takes longer than an election timeout, until a write
  * takes less than half of that. Writes that share an fsync end together, so a fast write that
@@ -24,6 +47,7 @@ void replica_note_write(struct replica *replica, uint64_t now_us)
     uint64_t since_us = replica->persist_since_us;
     uint64_t took_us = now_us > since_us ? now_us - since_us : 0;
     uint64_t timeout_us = replica->options.raft.election_timeout_us;
+    time_sync(replica, took_us, now_us);
     if (took_us > 0)
         replica_admission_synced(replica, took_us);
     if (took_us > timeout_us) {
@@ -41,8 +65,7 @@ uint64_t replica_write_limit_us(const struct replica *replica)
     const uint64_t most_us = REPLICA_SLOW_TIMEOUTS * timeout_us;
     if (replica->disk_state != DISK_QUICK)
         return most_us;
-    const uint64_t *syncs_us = replica->hand_over.syncs_us;
-    return MIN(MAX(timeout_us, REPLICA_ROLL_SYNCS * MIN(syncs_us[0], syncs_us[1])), most_us);
+    return MIN(MAX(timeout_us, REPLICA_ROLL_SYNCS * usual_sync_us(replica)), most_us);
 }
 
 bool replica_log_hangs(const struct replica *replica, uint64_t now_us)

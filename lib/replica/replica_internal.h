@@ -179,9 +179,6 @@ struct replica_hand_over {
     uint64_t round_us;      /* when the next round is due; 0: the first has not begun */
     raft_index round_index; /* the last index when the present round began */
     uint64_t moved_us;      /* see replica_entries_moved */
-    uint64_t syncs_us[2];   /* the times of the last two writes of the log */
-    uint64_t written;       /* `persist_done` in the last turn */
-    uint64_t writing_since_us, synced_us; /* the former is 0 while no write is outstanding */
     uint64_t rests_until_us;
     uint32_t rests; /* the recent ones */
     raft_term rested_term, abstained_term;
@@ -266,6 +263,8 @@ struct replica {
     uint64_t persist_since_us;
     enum replica_disk_state disk_state;
     uint64_t slow_ended_us; /* when the last slow write ended */
+    uint64_t syncs_us[2],
+        synced_us; /* the times of the last two syncs of the log, and the end of the last */
     uint64_t persist_probe; /* the number of the last write of replica_probe_disk */
 
     /* The state machine. */

@@ -18,7 +18,10 @@ void audit_write_buffer(struct sim_node *n, uint64_t bytes)
 
 uint64_t audit_write_due_us(const struct sim_node *n)
 {
-    return n->witness.write_us + (n->witness.slow_writes > 0 ? 4 : 1) * n->election_us;
+    const struct witness *w = &n->witness;
+    const uint64_t roll_us =
+        w->slow_writes > 0 ? UINT64_MAX : 16 * sim_min(w->syncs_us[0], w->syncs_us[1]);
+    return w->write_us + sim_min(sim_max(roll_us, n->election_us), 4 * n->election_us);
 }
 
 bool audit_log_hangs(const struct sim_node *n)

@@ -187,6 +187,11 @@ static void check_saved(const struct witness_step *x)
         w->slow_us = took_us > timeout_us ? x->now_us : w->slow_us;
         bool quick = took_us < timeout_us / 2 && x->now_us > w->slow_us + timeout_us / 2;
         w->slow_writes = quick ? 0 : w->slow_writes + (took_us > timeout_us);
+        if (x->now_us >= w->synced_us + w->syncs_us[1] / 8) {
+            w->syncs_us[0] = w->syncs_us[1];
+            w->syncs_us[1] = took_us;
+            w->synced_us = x->now_us;
+        }
     }
     if (x->event->type == RAFT_PERSISTED || w->durable == w->issued)
         w->write_us = x->now_us;

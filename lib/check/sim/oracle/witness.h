@@ -65,8 +65,9 @@ struct witness {
     uint64_t probe;       /* number of the last write that only probes the disk */
     uint64_t slow_us;     /* when the last slow write ended */
     uint32_t slow_writes; /* writes slower than an election timeout since the last fast one */
-    uint32_t unanswered;  /* requests from peers that have no reply yet */
-    uint32_t reads;       /* its own reads that have no result yet */
+    uint64_t syncs_us[2], synced_us; /* the times of the last two syncs, and the end of the last */
+    uint32_t unanswered;             /* requests from peers that have no reply yet */
+    uint32_t reads;                  /* its own reads that have no result yet */
     bool stalled, diverged;
     raft_index verified, reported_commit;
     struct witness_place lost_up_to;
