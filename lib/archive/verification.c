@@ -4,9 +4,11 @@
 #include "lib/archive/health.h"
 #include "lib/archive/rebuild.h"
 #include "lib/base/mem.h"
+#include "lib/kv/shard/shard.h"
 
 struct verifier {
     struct archive *archive;
+    const struct inventory *inventory;
     struct line *line;
     struct verification *result;
 };
@@ -65,11 +67,42 @@ static int read_logs(struct verifier *v, struct err *err)
     return code;
 }
 
+static bool has_base_of(const struct inventory *v, struct digest cluster)
+{
+    for (const struct object *o = v->objects.at; o < v->objects.at + v->objects.count; o++)
+        if (o->kind == OBJECT_BASE && digest_equal(o->cluster, cluster))
+            return true;
+    return false;
+}
+
+/* Only the map in a state shows that a whole shard is missing. */
+static int require_shards(const struct verifier *v, struct rebuild *r, struct err *err)
+{
+    struct shard_map *map = shard_map_new();
+    struct backup_facts facts;
+    struct workspace w = {0};
+    char owner[HEX128_BYTES];
+    int code = rebuild_take(r, &w, err);
+    code = code ? code : backup_prove(w.state, &facts, err);
+    if (code == 0 && facts.header.shard_revision > 0)
+        code = backup_read_shards(w.state, map, err);
+    for (uint32_t i = 0; code == 0 && !map->detached && i < map->row_count; i++)
+        if (!has_base_of(v->inventory, map->rows[i].owner))
+            code =
+                err_set(err, ERR_CORRUPT,
+                        "the archive has no base of shard %s, which owns keys according to line %s",
+                        hex128(map->rows[i].owner, owner), v->line->name);
+    workspace_close(&w);
+    mem_free(map);
+    return code;
+}
+
 static int replay_window(struct verifier *v, const struct window *w, struct err *err)
 {
     struct rebuild r = {.archive = v->archive, .line = v->line};
     struct base_manifest manifest;
-    if (w->bases.count == 1 && w->last == w->bases.at->index)
+    const bool is_present = w->last == v->line->last && line_is_current(v->inventory, v->line);
+    if (w->bases.count == 1 && w->last == w->bases.at->index && !is_present)
         return 0;
     int code = rebuild_open(&r, w->bases.at, err);
     for (size_t i = 1; code == 0 && i < w->bases.count; i++) {
@@ -81,15 +114,16 @@ static int replay_window(struct verifier *v, const struct window *w, struct err 
         v->result->compared += code == 0;
     }
     code = code ? code : rebuild_advance(&r, w->last, err);
+    code = code || !is_present ? code : require_shards(v, &r, err);
     v->result->entries += r.position.index - r.first;
     rebuild_close(&r);
     return code;
 }
 
-int archive_verify_line(struct archive *a, struct line *l, struct verification *out,
-                        struct err *err)
+int archive_verify_line(struct archive *a, const struct inventory *inventory, struct line *l,
+                        struct verification *out, struct err *err)
 {
-    struct verifier v = {a, l, out};
+    struct verifier v = {a, inventory, l, out};
     *out = (struct verification){0};
     int code = count_damage(&v, l->damage.code, &l->damage);
     for (size_t i = 0; code == 0 && i < l->bases.count; i++)

@@ -14,7 +14,7 @@ struct verification {
 
 /* Reads every base and log object of the line, and replays the log from each base to the next. It tries to record
  * each object that fails, so that the archiver and a listing learn of it. An error means that this could not be completed. */
-int archive_verify_line(struct archive *a, struct line *l, struct verification *out,
-                        struct err *err);
+int archive_verify_line(struct archive *a, const struct inventory *inventory, struct line *l,
+                        struct verification *out, struct err *err);
 
 #endif

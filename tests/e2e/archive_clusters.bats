@@ -143,7 +143,7 @@ archives_through() { # COMMIT
     run -1 grep 'archiving ended' "$archiver_log"
 }
 
-@test "--max-age fails for one shard that is not archived, and withdraw reaches all shards" {
+@test "--max-age fails for one shard that is not archived, withdraw reaches all shards, and verify misses none" {
     two_clusters
     use_archive
     archived_endpoints=$(site_urls a)
@@ -159,6 +159,10 @@ archives_through() { # COMMIT
     at a archive withdraw
     await knows_no_archive a1
     await knows_no_archive b1
+    raftkv-ctl archive verify
+    rm -r "archive/$(grep -o 'line begun line=[0-9a-f]*' "$archiver_log" | tail -1 | cut -d= -f2)"
+    run -70 raftkv-ctl archive verify
+    assert_output --partial 'has no base of shard'
 }
 
 @test "the shards of a store are archived, and a range without an owner is cut before its move" {
