@@ -77,9 +77,12 @@ void archive_catch_up(void)
         pause_since(began, "a moment of all shards");
 }
 
-static void judge_promises(struct prng *p)
+/* Only the scrub finds late damage to an object that a replay has already passed. */
+static void judge_promises(struct prng *p, const struct cluster *serving)
 {
     const struct commit *last[CLUSTERS_MAX] = {0};
+    if (archive_site.keep_ms == KEEP_ALL_MS && one_in(p, 2) && item_runs(ITEM_LATE_DAMAGE))
+        archive_damage(p);
     archive_await_scrub();
     EACH_CLUSTER(c)
         last[c->number] = serves(c) ? cluster_latest(c) : NULL;
@@ -87,6 +90,8 @@ static void judge_promises(struct prng *p)
     EACH_CLUSTER(c)
         if (last[c->number] && serves(c))
             archive_judge_promise(p, c, last[c->number]);
+        else if (!serves(c) && archive_site.keep_ms == KEEP_ALL_MS)
+            archive_judge_former(p, c, serving);
 }
 
 /* ---- a fork: all machines return to earlier copies of their disks ---- */
@@ -205,7 +210,7 @@ void archive_finish(void)
     struct cluster *c = world.clusters;
     while (!serves(c))
         c++;
-    judge_promises(p);
+    judge_promises(p, c);
     archive_judge_times();
     if (world.plan.clusters == 1 && one_in(p, 3) && item_runs(ITEM_FORK))
         restore_cluster(p, c);

@@ -8,6 +8,8 @@
 #define ARCHIVE_HOST "vault"
 #define ARCHIVE_PATH ARCHIVE_HOST "/archive"
 
+enum { KEEP_ALL_MS = 600000 }; /* a period that is longer than a run */
+
 #define ARCHIVE_REQUIRE(condition, ...)                                                            \
     ((condition) ? (void)0 : violated(PROMISE_ARCHIVE, ALL_KEYS, __VA_ARGS__))
 
@@ -81,6 +83,8 @@ void archive_promise_anew(const struct cluster *c);
 void archive_require_periods(struct reader *r); /* of the clusters that run */
 void archive_await_scrub(void);                 /* if the run has damaged anything */
 void archive_judge_promise(struct prng *p, const struct cluster *c, const struct commit *last);
+/* The same for a cluster that no longer serves, up to its last base. The alert is that of another. */
+void archive_judge_former(struct prng *p, const struct cluster *c, const struct cluster *serving);
 
 /* ---- archive_reads.c ---- */
 

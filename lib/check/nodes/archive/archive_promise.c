@@ -12,11 +12,12 @@
 
 enum { CHECK_MS = 4000 }; /* an archiver's check, with the pauses for unreadable objects */
 
-enum situation { KEPT, KEPT_DESPITE_DAMAGE, ALERTED, SITUATIONS };
+enum situation { KEPT, KEPT_DESPITE_DAMAGE, ALERTED, FORMER, SITUATIONS };
 static const char *const situations[SITUATIONS] = {
     [KEPT] = "archive: the promised period is restored",
     [KEPT_DESPITE_DAMAGE] = "archive: the promised period is restored despite damage",
     [ALERTED] = "archive: a loss raises the alert",
+    [FORMER] = "archive: the period of a former cluster is judged",
 };
 
 /* The bases of a cluster since its promise began, in the order of their writes. */
@@ -123,9 +124,8 @@ void archive_await_scrub(void)
     }
 }
 
-void archive_judge_promise(struct prng *p, const struct cluster *c, const struct commit *last)
+static void judge(const struct cluster *c, const struct commit *last, bool alerts)
 {
-    const bool alerts = nodes_alert(p, c);
     struct reader *copy = archive_copy();
     const bool status_fails = archive_status_of(copy, c) != 0;
     const struct commit *lost = find_loss(copy, c, last);
@@ -134,4 +134,20 @@ void archive_judge_promise(struct prng *p, const struct cluster *c, const struct
                     lost->version, c->name, alerts ? "the status is 0" : "no alert is raised",
                     archive_read_error());
     reach(situations[lost ? ALERTED : is_damaged(c) ? KEPT_DESPITE_DAMAGE : KEPT]);
+}
+
+void archive_judge_promise(struct prng *p, const struct cluster *c, const struct commit *last)
+{
+    judge(c, last, nodes_alert(p, c));
+}
+
+/* Nothing shows the loss of a line's last log objects, once no archiver continues it. */
+void archive_judge_former(struct prng *p, const struct cluster *c, const struct cluster *serving)
+{
+    const struct period *period = &periods[c->number];
+    if (period->count == 0)
+        return;
+    judge(c, c->commits[period->bases[period->count - 1].index - c->commits[0]->index],
+          nodes_alert(p, serving));
+    reach(situations[FORMER]);
 }

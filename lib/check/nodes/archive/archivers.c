@@ -251,7 +251,7 @@ static void prepare_site(struct prng *p)
     s->host->wall_shift_ms = (int64_t)between(p, 0, WALL_SHIFT_MS);
     s->interval_ms = ONE_OF(p, 100, 300, 700);
     s->base_interval_ms = ONE_OF(p, 2000, 3000, 6000);
-    s->keep_ms = ONE_OF(p, 0, 2000, 4000, 600000, 600000);
+    s->keep_ms = ONE_OF(p, 0, 2000, 4000, KEEP_ALL_MS, KEEP_ALL_MS);
     s->keep_daily = ONE_OF(p, 0, 0, 1);
     s->key_option = one_in(p, 4) ? "" : "--archive-key archive.key";
     s->short_hold = one_in(p, 3);
