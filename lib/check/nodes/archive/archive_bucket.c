@@ -197,19 +197,34 @@ static void rewrite(struct prng *p, const struct stored *s, enum way way)
         offline_write(s->path, &bytes);
 }
 
-bool archive_damage(struct prng *p)
+static void damage(struct prng *p, struct stored *s)
 {
-    struct stored *s = draw_object(p);
-    const enum way way = (enum way)prng_below(p, OUTLIVED);
     static const int errors[] = {ERR_IO, ERR_UNREACHABLE, ERR_FORBIDDEN};
-    if (!s)
-        return false;
+    const enum way way = (enum way)prng_below(p, OUTLIVED);
     if (way == UNREADABLE)
         s->read_error = errors[prng_below(p, COUNT(errors))];
     else
         rewrite(p, s, way);
     note_damage(s, way);
-    return true;
+}
+
+bool archive_damage(struct prng *p)
+{
+    struct stored *s = draw_object(p);
+    if (s)
+        damage(p, s);
+    return s != NULL;
+}
+
+void archive_damage_entry(struct prng *p, const struct commit *x)
+{
+    EACH_STORED(s)
+    {
+        const struct line_model *l = line_numbered(s->object.cluster, s->object.line);
+        if (l && l->cluster == x->cluster && s->object.kind == OBJECT_LOG &&
+            s->object.index < x->index && x->index <= s->object.last && exists(s))
+            damage(p, s);
+    }
 }
 
 bool archive_apply_lifecycle(struct prng *p)

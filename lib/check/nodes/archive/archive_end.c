@@ -82,7 +82,7 @@ static void judge_promises(struct prng *p, const struct cluster *serving)
 {
     const struct commit *last[CLUSTERS_MAX] = {0};
     if (archive_site.keep_ms == KEEP_ALL_MS && one_in(p, 2) && item_runs(ITEM_LATE_DAMAGE))
-        archive_damage(p);
+        archive_damage_entry(p, serving->commits[prng_below(p, serving->commit_count)]);
     archive_await_scrub();
     EACH_CLUSTER(c)
         last[c->number] = serves(c) ? cluster_latest(c) : NULL;

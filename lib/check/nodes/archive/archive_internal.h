@@ -73,6 +73,8 @@ bool archive_bucket_has(const struct line_model *l); /* any of its data */
 /* Both return whether they have met an object. The second deletes all objects of a random age, for some seconds. */
 bool archive_damage(struct prng *p);
 bool archive_apply_lifecycle(struct prng *p);
+void archive_damage_entry(struct prng *p,
+                          const struct commit *x); /* in each log object that has it */
 
 /* ---- archive_promise.c ---- */
 
