@@ -19,7 +19,7 @@ void archive_end_register(void)
     coverage_add_to(LAYOUT_ARCHIVE, has_last_write);
 }
 
-static bool serves(const struct cluster *c)
+bool archive_serves(const struct cluster *c)
 {
     return !c->stopped && c->commit_count > 0 && cluster_latest(c)->after->owned;
 }
@@ -48,7 +48,7 @@ static uint64_t common_time_ms(void)
 {
     uint64_t time_ms = os_wall_ms(archive_site.host, os_now());
     EACH_CLUSTER(c)
-        if (serves(c) && line_of_cluster(c) && line_of_cluster(c)->has_base)
+        if (archive_serves(c) && line_of_cluster(c) && line_of_cluster(c)->has_base)
             time_ms = MIN(time_ms, line_of_cluster(c)->latest_ms - 1);
     return time_ms;
 }
@@ -57,7 +57,7 @@ static bool store_serves(void)
 {
     uint32_t owned = 0;
     EACH_CLUSTER(c)
-        owned |= serves(c) && !c->moving ? cluster_latest(c)->after->owned : 0;
+        owned |= archive_serves(c) && !c->moving ? cluster_latest(c)->after->owned : 0;
     return owned == ALL_KEYS;
 }
 
@@ -67,8 +67,8 @@ void archive_catch_up(void)
     while (!store_serves())
         operator_waits(began, "some keys have no settled owner");
     EACH_CLUSTER(c) {
-        const uint64_t index = serves(c) ? cluster_latest(c)->index : 0;
-        while (serves(c) && !is_archived(c, index))
+        const uint64_t index = archive_serves(c) ? cluster_latest(c)->index : 0;
+        while (archive_serves(c) && !is_archived(c, index))
             pause_since(began, text("entry %" PRIu64 " of cluster %c", index, c->name));
     }
     /* With a period that is shorter than the skew of the clocks, the shards may have no moment in common. */
@@ -85,12 +85,12 @@ static void judge_promises(struct prng *p, const struct cluster *serving)
         archive_damage_entry(p, serving->commits[prng_below(p, serving->commit_count)]);
     archive_await_scrub();
     EACH_CLUSTER(c)
-        last[c->number] = serves(c) ? cluster_latest(c) : NULL;
+        last[c->number] = archive_serves(c) ? cluster_latest(c) : NULL;
     archive_catch_up();
     EACH_CLUSTER(c)
-        if (last[c->number] && serves(c))
+        if (last[c->number] && archive_serves(c))
             archive_judge_promise(p, c, last[c->number]);
-        else if (!serves(c) && archive_site.keep_ms == KEEP_ALL_MS)
+        else if (!archive_serves(c) && archive_site.keep_ms == KEEP_ALL_MS)
             archive_judge_former(p, c, serving);
 }
 
@@ -208,7 +208,7 @@ void archive_finish(void)
 {
     struct prng chance = random_stream("fork", 0), *p = &chance;
     struct cluster *c = world.clusters;
-    while (!serves(c))
+    while (!archive_serves(c))
         c++;
     judge_promises(p, c);
     archive_judge_times();

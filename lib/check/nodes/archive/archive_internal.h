@@ -107,6 +107,7 @@ void archive_judge_times(void); /* of the states that were read since the last c
 /* ---- archive_end.c ---- */
 
 void archive_end_register(void);
+bool archive_serves(const struct cluster *c); /* it runs and owns keys, so it must be archived */
 void archive_catch_up(void); /* requires that the archive reaches the present commits */
 void archive_finish(void); /* after the judge, because it writes other keys and may undo commits */
 

@@ -111,14 +111,28 @@ static bool is_damaged(const struct cluster *c)
     return damaged;
 }
 
-/* An archiver checks its objects after each base. Its scrub has reached all of them in the first check after one interval. */
+/* A base may wait most of a minute for a member that has been removed. */
+static void await_bases(void)
+{
+    size_t counts[CLUSTERS_MAX] = {0};
+    const uint64_t began = os_now();
+    EACH_CLUSTER(c)
+        counts[c->number] = periods[c->number].count;
+    EACH_CLUSTER(c)
+        while (archive_serves(c) && periods[c->number].count == counts[c->number])
+            operator_waits(began, "the archive gets no new base");
+}
+
+/* An archiver checks its objects after each base, and its scrub has reached all of them in the first check after one interval. A second
+ * archiver learns the result when it tries to take the next base. */
 void archive_await_scrub(void)
 {
-    const struct archive_site *s = &archive_site;
     if (!is_damaged(NULL))
         return;
     for (uint64_t since = os_now();; since = os_now()) {
-        os_sleep((s->scrub_interval_ms + 2 * s->base_interval_ms + CHECK_MS) * OS_MS);
+        os_sleep(archive_site.scrub_interval_ms * OS_MS);
+        await_bases();
+        os_sleep((archive_site.base_interval_ms + CHECK_MS) * OS_MS);
         if (archivers_run_since(since))
             return;
     }
