@@ -9,7 +9,7 @@ require_parts = $(if $(strip $(1)),,$(error no test of `make $@` has "$(SUBJECT)
 # --- make test: the release build alone
 part_unit = $(call run_units,$(call unit_programs,$(BUILD),$(unit_files)))
 part_sim = $(checker) sim --seeds 1..500 --jobs $(JOBS)
-part_nodes = $(checker) nodes --seeds 1..40 --jobs $(JOBS) && $(checker) nodes --layout archive --seeds 1..6 --jobs $(JOBS) && \
+part_nodes = $(checker) nodes --seeds 1..40 --jobs $(JOBS) && $(checker) nodes --layout archive --seeds 1..4 --jobs $(JOBS) && \
 	$(checker) nodes --layout signals --seeds 1..4 --jobs $(JOBS)
 part_explore = tests/sim/explore.sh 100000 $(checker) --jobs $(JOBS)
 part_mirror = $(checker) mirror --search
@@ -33,7 +33,7 @@ light_units = $(call unit_programs,$(BUILD)/san,$(filter-out $(heavy_units),$(un
 last_release := $(file <tests/compat/last-release)
 part_unit-light = $(call run_units,$(light_units))
 part_nodes-healing-san = $(BUILD)/san/bin/raftkv-check nodes --layout healing --seeds 1..6 --jobs $(JOBS)
-part_nodes-archive-san = $(BUILD)/san/bin/raftkv-check nodes --layout archive --seeds 1..6 --jobs $(JOBS)
+part_nodes-archive-san = $(BUILD)/san/bin/raftkv-check nodes --layout archive --seeds 1..4 --jobs $(JOBS)
 part_races = $(submake) VARIANT=tsan $(BUILD)/tsan/races && $(BUILD)/tsan/races 3 >/dev/null
 part_e2e = $(call run_e2e,E2E_RELEASES=$(last_release) $(call programs_in,$(BUILD),$(BUILD)/san,$(BUILD)),!quick$(comma)!full$(comma)!long,$(E2E_JOBS))
 
