@@ -54,7 +54,7 @@ compact_beyond() { # INDEX
     ctl backup expected.db
     stop_archiver
     await all_know 1
-    id=$(ask node1 /archives | jq -r '.archives[0].id')
+    id=$(ask node1 /archives | field '.archives[0].id')
     curl -fsS -o /dev/null "$(url_of node1)/log?archive=$id&trouble=3"
     await all_know 0
     ctl put key missed

@@ -1,6 +1,6 @@
 #!/usr/bin/env bats
 # The S3 backend against s3_mock.py. tests/etcd/buckets.sh runs it against real servers.
-# shellcheck disable=SC2030,SC2031 # each test has its own environment
+# shellcheck disable=SC2030,SC2031,SC2154 # each test has its own environment, which s3.bash sets
 load helper
 load s3
 
