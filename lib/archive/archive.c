@@ -50,7 +50,7 @@ static bool repeats_step(void *archive, unsigned failures, const struct err *why
         archive_note(a, "%s; trying again for %" PRIu64 " s", why->text,
                      (until_us - now_us) / 1000000);
     }
-    return pause_for(a, PAUSE_US << MIN(failures - 1, PAUSE_DOUBLINGS));
+    return pause_for(a, (uint64_t)PAUSE_US << MIN(failures - 1, PAUSE_DOUBLINGS));
 }
 
 static bool repeats(struct archive *a, int code, unsigned failures, const struct err *why)

@@ -120,11 +120,12 @@ struct line *inventory_branch_end(const struct inventory *v, struct digest clust
 
 struct object *line_find_faulty(const struct line *l, const struct object *fault)
 {
-    const struct object_list lists[] = {l->bases, l->parts, l->logs},
-                             list = lists[fault->faulty_kind];
-    for (size_t i = 0; i < list.count; i++)
-        if (list.at[i].index == fault->index && object_hash(&list.at[i]) == fault->id)
-            return &list.at[i];
+    const struct object_list *list = fault->faulty_kind == OBJECT_BASE   ? &l->bases
+                                     : fault->faulty_kind == OBJECT_PART ? &l->parts
+                                                                         : &l->logs;
+    for (struct object *o = list->at; o < list->at + list->count; o++)
+        if (o->index == fault->index && object_hash(o) == fault->id)
+            return o;
     return NULL;
 }
 

@@ -183,19 +183,19 @@ call_until() { # COMMAND…
 @test "throttling with status 400 passes, and a listing resumes at the page that has failed" {
     bucket put a <<<text
     faults '400 ThrottlingException' 'delay 0' 'web 200' 'web 404' 'web 404' 'delay 0' 'web 404'
-    REPEATS=2 run -0 bucket list ''
+    PAGE_REPEATS=2 run -0 bucket list ''
     assert_line 'a 5'
     assert_equal "$(grep -o '^failure .' <<<"$output" | xargs)" 'failure 1 failure 2 failure 1'
     assert_line 'repetitions: 5'
     assert_equal "$(grep -vc continuation-token requests)" 2
     faults 'web 404'{,}
-    REPEATS=1 run -1 bucket list ''
+    PAGE_REPEATS=1 run -1 bucket list ''
     assert_requests 2
 }
 
 # bats test_tags=full
 @test "a listing whose first byte needs 28 seconds succeeds if a longer stall is allowed" {
     faults 'delay 28'
-    STALL_MS=60000 REPEATS=0 run -0 bucket list ''
+    STALL_MS=60000 PAGE_REPEATS=0 run -0 bucket list ''
     assert_line 'repetitions: 0'
 }

@@ -6,7 +6,7 @@
  * These variables change the call:
  *
  *     STALL_MS   is `stall_ms`
- *     REPEATS    allows a page to fail so often; each failure is printed, and so is the number of repetitions
+ *     PAGE_REPEATS    allows a page to fail so often; each failure is printed, and so is the number of repetitions
  *     THREADS    makes the call in so many threads at once, each with a bucket of its own
  *     PACED      makes the call once for each line of the standard input, and prints "done" or "failed" after each
  */
@@ -73,7 +73,7 @@ static bool repeats_page(void *owner, unsigned failures, const struct err *why)
 {
     (void)owner;
     fprintf(stderr, "failure %u: %s\n", failures, why->text);
-    return failures <= number_in("REPEATS");
+    return failures <= number_in("PAGE_REPEATS");
 }
 
 static void report(int code, const struct err *err)
@@ -91,7 +91,8 @@ static void *open_and_call(void *arguments)
                                            .stop = is_signalled,
                                            .stall_ms = number_in("STALL_MS"),
                                            .upload_headers = argv + 4,
-                                           .repeats_page = getenv("REPEATS") ? repeats_page : NULL};
+                                           .repeats_page =
+                                               getenv("PAGE_REPEATS") ? repeats_page : NULL};
     struct bucket *b;
     struct buf data;
     struct err err;

@@ -34,12 +34,12 @@ int archive_accept_loss(struct archive_access *a, struct inventory *v, struct er
     int code = 0;
     access_clear(a);
     for (const struct line *l = v->lines; l < v->lines + v->line_count; l++) {
-        struct err loss;
+        struct err loss, later;
         loss.code = line_judge(v, l, &loss);
         if (loss.code == 0 || loss.code == ERR_NOT_FOUND)
             continue;
         losses++;
-        const int accepted = accept_loss(a, v, l, &loss, code ? &(struct err){0} : err);
+        const int accepted = accept_loss(a, v, l, &loss, code ? &later : err);
         code = code ? code : accepted;
     }
     if (losses == 0)

@@ -242,7 +242,7 @@ static int begin_line(struct copier *c, const struct inventory *v, const struct 
     char why[2 * ERR_TEXT_BYTES];
     struct log_page page = {0};
     uint64_t number = next_number(c, v, best);
-    int code = best->standing != FOREIGN ? require_unchanged(c, best->line, err) : 0;
+    int code = best->line && best->standing != FOREIGN ? require_unchanged(c, best->line, err) : 0;
     code = code ? code : feed_request(c, 0, true, &page, err);
     if (code != 0)
         return code;

@@ -127,7 +127,7 @@ static int store_first(struct archiver *a, struct archive *archive, struct archi
 
 int stored_settings_require(struct archiver *a, struct archive *archive, struct err *err)
 {
-    struct archive_settings s;
+    struct archive_settings s = {0};
     int code = 0;
     pthread_mutex_lock(&a->settings_mutex);
     if (own_settings(a).number == 0) {
@@ -147,7 +147,7 @@ int stored_settings_require(struct archiver *a, struct archive *archive, struct 
 /* Lifecycle rules remove the oldest objects first, and this is one. */
 int stored_settings_refresh(struct archiver *a, struct archive *archive, struct err *err)
 {
-    struct archive_settings stored;
+    struct archive_settings stored = {0};
     pthread_mutex_lock(&a->settings_mutex);
     const struct archive_settings own = own_settings(a);
     int code = settings_read(archive, &stored, err);

@@ -171,7 +171,7 @@ static int run(char *const *words, const struct s3_http *h, struct buf *output, 
 int s3_process_fetch(const char *line, const struct s3_http *h, struct s3_grant *out,
                      struct err *err)
 {
-    struct s3_process_command command;
+    struct s3_process_command command = {0};
     struct buf output;
     if (!s3_process_split(line, &command))
         return err_set(err, ERR_USAGE, "credential_process has an incomplete quote or escape");
