@@ -6,6 +6,7 @@
 #include <limits.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "lib/base/durable_file.h"
@@ -54,11 +55,22 @@ const char *members_file_read(struct members_file *f)
     return f->text;
 }
 
+/* A group that may read the log, as for a copy of the directory, may read this file too. Some file systems have no modes. */
+static void share_like_log(const struct members_file *f, int fd)
+{
+    char path[PATH_MAX];
+    struct stat st;
+    snprintf(path, sizeof(path), "%s/raft.db", data_dir_path(f->member->dir));
+    if (fd >= 0 && stat(path, &st) == 0)
+        (void)fchmod(fd, S_IRUSR | S_IWUSR | (st.st_mode & S_IRGRP));
+}
+
 static int replace(struct members_file *f)
 {
     char path[PATH_MAX], next[PATH_MAX];
     unlink(path_of(f, ".new", next));
     int fd = open(next, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    share_like_log(f, fd);
     return durable_publish(fd, slice_str(f->text), next, path_of(f, "", path))
                ? 0
                : err_errno(&f->err, ERR_IO, errno, "cannot write %s", next);

@@ -684,7 +684,7 @@ static void item_seeds(void)
 
 static void log_page_seeds(void)
 {
-    const struct log_page page = {.after = {7, 2, 1},
+    const struct log_page page = {.after = {7, 2, .crc = 1},
                                   .complete_ms = 9,
                                   .version = 5,
                                   .terms.len = LOG_PAGE_TERM_BYTES,

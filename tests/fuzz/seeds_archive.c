@@ -10,7 +10,7 @@
 static void log_seed(struct buf *b)
 {
     struct log_writer w;
-    log_writer_init(&w, (struct digest){0}, 1, (struct log_position){1, 1, 0});
+    log_writer_init(&w, (struct digest){0}, 1, (struct log_position){.index = 1, .term = 1});
     for (raft_index index = 2; index <= 3; index++) {
         struct entry *e = entry_new(RAFT_NORMAL, "payload", 7);
         entry_place(e, index, 1);
