@@ -131,6 +131,8 @@ static int run_put(struct ctl *c, int argc, const char *const *argv)
     struct buf value;
     buf_init(&value, LIMIT_VALUE_BYTES_CEILING + 1);
     int code = ctl_read_file(file, &value, &err);
+    if (code == 0 && value.len == 0 && strcmp(file, "-") == 0)
+        ctl_note("put: standard input is empty, so the value will be empty");
     int status = code == 0
                      ? put(c, argv[0], slice_of(value.data ? value.data : (uint8_t *)"", value.len))
                      : ctl_failed(c, code, &err, NULL);

@@ -33,6 +33,21 @@ static const char *where_of(const struct builder *b, enum txn_part part, char ou
     return out;
 }
 
+static bool keeps_lease(const struct txn_step *step)
+{
+    return step->kind == TXN_ADD && step->lease == API_LEASE_KEPT;
+}
+
+static int append(struct buf *out, const struct txn_step *step)
+{
+    struct txn_step encoded = *step;
+    if (keeps_lease(step)) {
+        encoded.lease += step->ttl_ms;
+        encoded.ttl_ms = 0;
+    }
+    return txn_step_append(out, &encoded);
+}
+
 static const char *flaw_of(const struct builder *b, const struct txn_step *step)
 {
     bool has_key = step->kind != TXN_NOTHING && step->kind < TXN_NESTED;
@@ -42,7 +57,7 @@ static const char *flaw_of(const struct builder *b, const struct txn_step *step)
         return NULL;
     if (step->kind == TXN_GRANT && step->lease > INT64_MAX)
         return "the id of a lease must be positive";
-    if (step->lease != 0 && step->ttl_ms != 0)
+    if (step->lease != 0 && step->ttl_ms != 0 && !keeps_lease(step))
         return "'ttl' and 'lease' cannot be combined";
     if (step->lease == 0 && (step->kind == TXN_RENEW || step->kind == TXN_REVOKE))
         return "'lease' must be the id of a lease";
@@ -73,7 +88,7 @@ static int add(struct builder *b, const struct txn_step *step)
                                    where_of(b, step->part, where));
     }
     b->counts[step->part]++;
-    if (b->out && txn_step_append(b->out, step) != 0) {
+    if (b->out && append(b->out, step) != 0) {
         return api_error_too_large(b->error, OUTCOME_NOT_APPLIED, TXN_BYTES_MAX,
                                    b->out->len + step->key.len + step->value.len,
                                    "the value and the keys of the fences are too large in total");

@@ -4,6 +4,18 @@
 
 #include "lib/api/api.h"
 
+/* As the lease of an addition, this keeps the key's lease, and `ttl_ms` then applies only to a new key. In encoded steps
+ * the TTL is added to this number. It never reaches the log; an older node finds no such lease, and refuses the write. */
+#define API_LEASE_KEPT (UINT64_C(1) << 63)
+/* For a decoder that has found `keep_lease`. Returns NULL, or what is wrong with that field. */
+static inline const char *api_keep_lease(uint64_t *lease)
+{
+    if (*lease != 0)
+        return "cannot be combined with 'lease'";
+    *lease = API_LEASE_KEPT;
+    return NULL;
+}
+
 /* Returns whether a put, delete or batch needs a transaction, because it has a lease or a fence. */
 static inline bool api_needs_steps(const struct api_request *q)
 {

@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "lib/api/steps.h"
 #include "lib/api_grpc/grpc_internal.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
@@ -123,6 +124,12 @@ static struct slice if_given(struct slice bytes)
 /* ---- keys ---- */
 
 /* Put and Add. */
+static int take_keep_lease(bool keep, uint64_t *lease, struct err *err)
+{
+    const char *flaw = keep ? api_keep_lease(lease) : NULL;
+    return flaw ? err_set(err, ERR_BAD_REQUEST, "keep_lease %s", flaw) : 0;
+}
+
 int grpc_decode_put(struct grpc_exchange *x, struct slice message, struct err *err)
 {
     struct api_request *q = &x->call.request;
@@ -136,6 +143,7 @@ int grpc_decode_put(struct grpc_exchange *x, struct slice message, struct err *e
     q->wait_ms = m.wait_ms.value;
     code = code ? code : grpc_take_write_options(x, message, m.client, m.seq, err);
     code = code ? code : take_condition(q, &m.if_version, m.if_absent, err);
+    code = code ? code : take_keep_lease(m.keep_lease, &q->lease, err);
     if (code != 0 || !m.wait_ms.has)
         return code;
     q->op = API_LOCK;
@@ -254,11 +262,13 @@ static int take_operation(struct slice message, struct txn_step *step, struct er
         return err_set(err, ERR_BAD_REQUEST, "value is allowed only with PUT");
     if (m.by != 0 && m.op != PROTO_ADD)
         return err_set(err, ERR_BAD_REQUEST, "by is allowed only with ADD");
+    if (m.keep_lease && m.op != PROTO_ADD)
+        return err_set(err, ERR_BAD_REQUEST, "keep_lease is allowed only with ADD");
     if ((m.ttl_ms != 0 || m.lease != 0) && m.op != PROTO_PUT && m.op != PROTO_ADD)
         return err_set(err, ERR_BAD_REQUEST, "ttl_ms and lease are allowed only with PUT and ADD");
     *step = (struct txn_step){step->part, kinds[m.op],       m.key, m.value, m.by,
                               m.lease,    .ttl_ms = m.ttl_ms};
-    return 0;
+    return take_keep_lease(m.keep_lease, &step->lease, err);
 }
 
 static const struct txn_list {

@@ -3,6 +3,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "lib/api/steps.h"
 #include "lib/api_http/decode_internal.h"
 #include "lib/base/clock.h"
 #include "lib/base/opt.h"
@@ -145,7 +146,7 @@ static int decode_at(const struct query_parameter *p, struct api_read_options *r
     return 0;
 }
 
-enum { W_TTL = P_WRITE_COUNT, W_LEASE, W_OWN, W_COUNT };
+enum { W_TTL = P_WRITE_COUNT, W_LEASE, W_OWN, W_KEEP, W_COUNT };
 
 static int decode_wait(struct api_request *q, const struct query_parameter *p, struct err *err)
 {
@@ -158,7 +159,7 @@ static int decode_wait(struct api_request *q, const struct query_parameter *p, s
     return parameter_flaw(p, good ? NULL : flaw, err);
 }
 
-/* Besides `ttl` and `lease`, a PUT has `wait`, and a POST has `add`. */
+/* Besides `ttl` and `lease`, a PUT has `wait`, and a POST has `add` and `keep_lease`. */
 static int decode_value_parameters(struct http_exchange *x, struct err *err)
 {
     struct api_request *q = &x->call.request;
@@ -167,14 +168,18 @@ static int decode_value_parameters(struct http_exchange *x, struct err *err)
         return 0;
     struct query_parameter p[W_COUNT] = {
         WRITE_PARAMETERS, [W_TTL] = {.name = "ttl"}, [W_LEASE] = {.name = "lease"},
-        [W_OWN] = {.name = adds ? "add" : "wait"}};
+        [W_OWN] = {.name = adds ? "add" : "wait"}, [W_KEEP] = {.name = "keep_lease"}};
     const struct query_parameter *ttl = &p[W_TTL], *lease = &p[W_LEASE], *own = &p[W_OWN];
-    int code = query_parse(x->http->query, p, W_COUNT, err);
+    bool keep = false;
+    int code = query_parse(x->http->query, p, adds ? W_COUNT : W_KEEP, err);
     code = code ? code : decode_common(q, p, err);
     if (code == 0 && ttl->seen)
         code = parameter_flaw(ttl, api_ttl_parse(given_bytes(ttl), &q->ttl_ms), err);
     if (code == 0 && lease->seen)
         code = parameter_flaw(lease, api_lease_parse(given_bytes(lease), &q->lease), err);
+    code = code ? code : query_flag(&p[W_KEEP], &keep, err);
+    if (code == 0 && keep)
+        code = parameter_flaw(&p[W_KEEP], api_keep_lease(&q->lease), err);
     if (code == 0 && (own->seen || adds)) {
         code = adds ? parameter_flaw(own, api_addend_parse(given_bytes(own), &q->addend), err)
                     : decode_wait(q, own, err);

@@ -84,8 +84,15 @@ static int accept_written(const struct call *call, struct client_reply *reply, s
     return code;
 }
 
-int client_add(struct client *c, struct slice key, int64_t amount, struct client_reply *reply,
-               int64_t *sum, struct err *err)
+/* What an addition demands of its key, and the lease that it gives it. All fields may be 0. */
+struct addition {
+    enum command_condition condition;
+    uint64_t expected;
+    struct client_life life;
+};
+
+static int add(struct client *c, struct slice key, int64_t amount, const struct addition *a,
+               struct client_reply *reply, int64_t *sum, struct err *err)
 {
     char number[24];
     struct buf target;
@@ -95,13 +102,72 @@ int client_add(struct client *c, struct slice key, int64_t amount, struct client
                         .body = slice_str(""),
                         .content_type = "application/octet-stream",
                         .home = key,
+                        .condition = a->condition,
+                        .expected = a->expected,
                         .accept = accept_written,
                         .result = sum};
     snprintf(number, sizeof(number), "%" PRId64, amount);
     target_init(&target, "/kv/");
     int code = target_add(&target, "", key, err);
     code = code ? code : target_parameter(&target, "add", slice_str(number), err);
+    if (a->life.ttl_ms > 0)
+        target_number(&target, "ttl", a->life.ttl_ms, "ms");
+    if (a->life.lease > 0)
+        target_number(&target, "lease", a->life.lease, "");
     return client_call_target(c, &call, &target, code, reply, err);
+}
+
+int client_add(struct client *c, struct slice key, int64_t amount, struct client_reply *reply,
+               int64_t *sum, struct err *err)
+{
+    return add(c, key, amount, &(struct addition){CONDITION_NONE}, reply, sum, err);
+}
+
+static int plan_addition(struct client *c, struct slice key, uint64_t ttl_ms, struct addition *a,
+                         struct client_reply *reply, struct err *err)
+{
+    struct reply_item item;
+    int code = client_get(c, key, false, reply, err);
+    *a = (struct addition){CONDITION_ABSENT, .life.ttl_ms = ttl_ms};
+    code = code ? code : reply_item_decode(reply_body(reply), &item, err);
+    if (code == ERR_NOT_FOUND)
+        return 0;
+    if (code != 0) {
+        reply->outcome = OUTCOME_NOT_APPLIED;
+        return code;
+    }
+    *a = (struct addition){CONDITION_VERSION, item.version, {.lease = item.lease}};
+    reply_item_release(&item);
+    return 0;
+}
+
+/* Whether an addition was refused because another write, or the end of the lease, came after the read. */
+static bool was_overtaken(int code, const struct client_reply *reply)
+{
+    return code == ERR_LEASE_UNKNOWN ||
+           (code == ERR_PRECONDITION_FAILED && !reply_fence_failed(reply_body(reply)));
+}
+
+/* The node's keep_lease cannot have a session. Here each attempt is a write of its own, which its session settles
+ * before the next one begins, so the amount is added once whichever node fails. */
+int client_add_expiring(struct client *c, struct slice key, int64_t amount, uint64_t ttl_ms,
+                        struct client_reply *reply, int64_t *sum, struct err *err)
+{
+    enum { PAUSE_MAX_MS = 32 };
+    const uint64_t deadline_us = clock_now_us() + (uint64_t)c->timeout_ms * 1000;
+    uint32_t pause_ms = 1;
+    do {
+        struct addition a;
+        struct err why;
+        int code = plan_addition(c, key, ttl_ms, &a, reply, &why);
+        code = code ? code : add(c, key, amount, &a, reply, sum, &why);
+        if (!was_overtaken(code, reply))
+            return code ? err_copy(err, code, &why) : 0;
+        pause_ms = pause_ms < PAUSE_MAX_MS ? 2 * pause_ms : PAUSE_MAX_MS;
+        client_rest(c, (uint32_t)prng_below(&c->prng, pause_ms));
+    } while (clock_now_us() < deadline_us && !client_is_stopped(c));
+    buf_clear(&reply->body);
+    return err_set(err, ERR_TIMEOUT, "not applied: other clients kept changing the key");
 }
 
 static int accept_deleted(const struct call *call, struct client_reply *reply, struct err *err)

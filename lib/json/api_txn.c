@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/api/steps.h"
 #include "lib/base/check.h"
 #include "lib/base/json_text.h"
 #include "lib/base/mem.h"
@@ -67,13 +68,14 @@ enum field {
     F_BY,
     F_TTL,
     F_LEASE,
+    F_KEEP_LEASE,
     F_KEY_BASE64,
     F_VALUE_BASE64,
     FIELDS
 };
-static const char *const field_names[FIELDS] = {"op",     "key",        "value",       "version",
-                                                "absent", "present",    "by",          "ttl",
-                                                "lease",  "key_base64", "value_base64"};
+static const char *const field_names[FIELDS] = {
+    "op", "key", "value", "version",    "absent",     "present",
+    "by", "ttl", "lease", "keep_lease", "key_base64", "value_base64"};
 static const char *const part_names[TXN_PARTS] = {"", "if", "then", "else"};
 
 enum {
@@ -89,7 +91,7 @@ static const struct shape {
 } shapes[] = {
     {"put", TXN_PUT, 1 << F_VALUE, EXPIRY},
     {"delete", TXN_DELETE, 0, 0},
-    {"add", TXN_ADD, 1 << F_BY, EXPIRY},
+    {"add", TXN_ADD, 1 << F_BY, EXPIRY | 1 << F_KEEP_LEASE},
     {"get", TXN_GET, 0, 0},
 };
 
@@ -107,6 +109,7 @@ struct parser {
     struct txn_step step;
     unsigned seen; /* a base64 field counts as its plain form */
     const struct shape *shape;
+    bool keep_lease;
 };
 
 static bool fail(struct parser *p, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
@@ -239,6 +242,7 @@ static const char *take_field(struct parser *p, struct json_text *t, enum field 
         flaw = take_string(t, &text);
         return flaw ? flaw : api_ttl_parse(text, &step->ttl_ms);
     case F_LEASE: return api_lease_parse(take_digits(t), &step->lease);
+    case F_KEEP_LEASE: return json_text_bool(t, &p->keep_lease) ? NULL : "must be true or false";
     default: step->kind = TXN_VALUE; return take_bytes(p, t, field == F_VALUE_BASE64, &step->value);
     }
 }
@@ -286,7 +290,10 @@ static bool judge_step(struct parser *p)
     if (!p->shape)
         return field_fails(p, "op", "is missing");
     p->step.kind = p->shape->kind;
-    return judge_fields(p, 1 << F_OP | 1 << F_KEY | p->shape->required, p->shape->optional);
+    if (!judge_fields(p, 1 << F_OP | 1 << F_KEY | p->shape->required, p->shape->optional))
+        return false;
+    const char *flaw = p->keep_lease ? api_keep_lease(&p->step.lease) : NULL;
+    return !flaw || field_fails(p, field_names[F_KEEP_LEASE], flaw);
 }
 
 /* ---- the whole transaction ---- */
@@ -309,6 +316,7 @@ static bool element(void *parser, struct json_text *t)
     p->step = (struct txn_step){.part = p->step.part};
     p->seen = 0;
     p->shape = NULL;
+    p->keep_lease = false;
     if (!json_text_object(t, step_member, p) || !judge_step(p))
         return false;
     keep_step(p);

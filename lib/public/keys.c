@@ -144,8 +144,13 @@ int raftkv_delete(raftkv *kv, const void *key, size_t key_len, const raftkv_opti
 static int add(raftkv *kv, struct slice key, int64_t amount, const raftkv_options *o, int64_t *sum)
 {
     int64_t result = 0;
-    int code = begin_write(kv, key, o, 0);
-    code = code ? code : client_add(kv->client, key, amount, &kv->reply, &result, &kv->err);
+    const uint64_t ttl_ms = options_number(o, RAFTKV_OPT_TTL_MS);
+    int code = begin_write(kv, key, o, OPTION(TTL_MS));
+    if (code != 0)
+        return code;
+    code = ttl_ms > 0
+               ? client_add_expiring(kv->client, key, amount, ttl_ms, &kv->reply, &result, &kv->err)
+               : client_add(kv->client, key, amount, &kv->reply, &result, &kv->err);
     if (code == 0)
         OUTPUT(sum, result);
     return code;

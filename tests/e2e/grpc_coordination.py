@@ -79,7 +79,18 @@ def transactions(kv, p):
     assert [(i.key, i.writes) for i in kv.Scan(cursor=page.next).items] == [(n, 2)]
 
 
+def kept_leases(kv, key):
+    lease = kv.Add(key=key, by=1, ttl_ms=60000, keep_lease=True).lease
+    assert lease and kv.Add(key=key, by=1, ttl_ms=5000, keep_lease=True).lease == lease
+    kv.Txn(then_ops=[pb.Operation(op=pb.ADD, key=key, by=1, keep_lease=True)])
+    assert (kv.Get(key=key).value, kv.Get(key=key).lease) == (b"3", lease)
+    fails(Status.INVALID_ARGUMENT, kv.Add, key=key, by=1, lease=lease, keep_lease=True)
+    fails(Status.INVALID_ARGUMENT, kv.Txn, then_ops=[pb.Operation(op=pb.PUT, key=key, keep_lease=True)])
+    kv.Delete(key=key)
+
+
 def leases(kv, p):
+    kept_leases(kv, p + b"calls")
     lease, spare = kv.LeaseGrant(ttl_ms=60000).lease, kv.LeaseGrant(ttl_ms=70000).lease
     assert kv.Put(key=p + b"1", lease=lease).lease == kv.Add(key=p + b"2", by=1, lease=lease).lease == lease
     got = kv.Get(key=p + b"1")

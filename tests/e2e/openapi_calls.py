@@ -55,6 +55,7 @@ def keys(call):
     call("PUT /kv/lock?ttl=1m&wait=0s", b"you", "precondition_failed", {"If-None-Match": "*"})
     call("GET /kv/lock?raw=true")
     call("POST /kv/n?add=-2&ttl=1m")
+    call("POST /kv/n?add=0&keep_lease=true")
     call("POST /kv/a/1?add=1", expect="not_a_number")
     call(f"POST /kv/n?add={-2 ** 63}", expect="overflow")
     cursor = call("GET /kv?limit=1&max_bytes=100&start=a&end=z&reverse=true&keys_only=true")["next"]

@@ -203,6 +203,7 @@ static void txn_seeds(struct buf *b)
               "{\"key\":\"c\",\"value\":\"\\n\"},{\"key\":\"d\",\"present\":true}],\"else\":[],"
               "\"then\":[{\"op\":\"put\",\"key\":\"a\",\"value_base64\":\"\",\"ttl\":\"1s\"},"
               "{\"op\":\"add\",\"key\":\"n\",\"by\":-1,\"lease\":\"9\"},"
+              "{\"op\":\"add\",\"key\":\"m\",\"by\":1,\"keep_lease\":true,\"ttl\":\"1m\"},"
               "{\"op\":\"get\",\"key\":\"a\"},{\"op\":\"delete\",\"key\":\"b\"}]}");
     seed_text('g', "{\"ttl\":\"15s\"}");
     seed_text('f', "a%2Cb=c=7, d=0");

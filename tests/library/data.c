@@ -53,6 +53,15 @@ static void test_keys(raftkv *kv)
     gives(raftkv_add(kv, TEXT("n"), INT64_MIN, NULL, &sum), OK);
     is_i64(sum, INT64_MIN, "a sum has 64 bits");
     gives(raftkv_add(kv, TEXT("n"), -1, NULL, &sum), OVERFLOW);
+    uint64_t leases[2];
+    for (size_t i = 0; i < 2; i++) {
+        gives(raftkv_add(kv, TEXT("calls"), 1, only(RAFTKV_OPT_TTL_MS, 60000), &sum), OK);
+        gives(raftkv_get(kv, TEXT("calls"), NULL, &item), OK);
+        leases[i] = raftkv_item_lease(item);
+        raftkv_item_free(item);
+    }
+    ok(sum == 2 && leases[0] != 0 && leases[1] == leases[0], "a counter keeps its first lease");
+    gives(raftkv_delete(kv, TEXT("calls"), NULL, NULL), OK);
 }
 
 static void test_leases(raftkv *kv)

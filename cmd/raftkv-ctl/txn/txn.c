@@ -6,6 +6,7 @@
 #include "cmd/raftkv-ctl/ctl.h"
 #include "lib/base/text_file.h"
 #include "lib/client/coordinate.h"
+#include "lib/kv/lease/lease.h"
 
 /* The node applies the exact limits. This is enough even if every byte is escaped as six. */
 enum { FILE_BYTES = 6 * LIMIT_BATCH_BYTES + 3 * LIMIT_BATCH_WRITES * 1024 };
@@ -63,6 +64,38 @@ const struct ctl_command txn_command = {
     .run = run_txn,
 };
 
+static uint64_t add_ttl_ms;
+
+static const struct opt add_options[] = {
+    {
+        .name = "ttl",
+        .type = OPT_DURATION,
+        .value = &add_ttl_ms,
+        .argument = "DUR",
+        .help = "keep the key's lease, and delete a new key after this long",
+        .min = LEASE_TTL_MIN_MS,
+        .max = LEASE_TTL_MAX_MS,
+    },
+};
+
+/* The reply to an addition does not name the former lease, so this asks the history. The addition has been applied, so a
+ * failure is ignored. */
+static bool had_lease(struct ctl *c, struct slice key)
+{
+    struct reply_item item;
+    if (reply_item_decode(ctl_body(c), &item, NULL) != 0)
+        return false;
+    const uint64_t version = item.version, created = item.created;
+    reply_item_release(&item);
+    if (created == version ||
+        client_get_at(c->client, key, version - 1, false, &c->reply, NULL) != 0 ||
+        reply_item_decode(ctl_body(c), &item, NULL) != 0)
+        return false;
+    const bool leased = item.lease != 0;
+    reply_item_release(&item);
+    return leased;
+}
+
 static int run_add(struct ctl *c, int argc, const char *const *argv)
 {
     (void)argc;
@@ -72,13 +105,25 @@ static int run_add(struct ctl *c, int argc, const char *const *argv)
     struct err err;
     if (!reply_integer(slice_str(number), &amount))
         return command_usage(c->command, "'%.64s' is not a decimal integer of 64 bits", argv[1]);
-    int code = client_add(c->client, slice_str(argv[0]), amount, &c->reply, &sum, &err);
+    const struct slice key = slice_str(argv[0]);
+    int code = add_ttl_ms > 0
+                   ? client_add_expiring(c->client, key, amount, add_ttl_ms, &c->reply, &sum, &err)
+                   : client_add(c->client, key, amount, &c->reply, &sum, &err);
     if (code != 0)
         return ctl_failed(c, code, &err, shown_key(argv[0], shown));
     if (c->output == OUTPUT_JSON)
         ctl_print_body(c);
     else
         printf("%" PRId64 "\n", sum);
+    fflush(stdout);
+    if (add_ttl_ms > 0 && c->reply.lease == 0)
+        ctl_note("add %s: the key will not expire, because --ttl applies only to a new key; delete "
+                 "it to begin again",
+                 shown_key(argv[0], shown));
+    if (add_ttl_ms == 0 && had_lease(c, key))
+        ctl_note(
+            "add %s: the key has lost its lease, and will not expire; use --ttl to keep a lease",
+            shown_key(argv[0], shown));
     return EXIT_DONE;
 }
 
@@ -89,7 +134,10 @@ const struct ctl_command add_command = {
             .usage = "[options] KEY N",
             .summary = "add to a counter, and print its new value",
             .footer = "N may be negative. A missing key counts as 0.\n\n"
-                      "  id=$(raftkv-ctl add next-id 1)\n",
+                      "  id=$(raftkv-ctl add next-id 1)\n"
+                      "  calls=$(raftkv-ctl add --ttl 1m calls/ann 1)\n",
+            .options = add_options,
+            .option_count = sizeof(add_options) / sizeof(add_options[0]),
             .operands_min = 2,
             .operands_max = 2,
             .negative_operands = true,

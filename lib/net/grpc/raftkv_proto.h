@@ -25,7 +25,7 @@ struct proto_fence {
 struct proto_put_request {
     struct slice key, value;
     struct protobuf_optional if_version;
-    bool if_absent;
+    bool if_absent, keep_lease;
     struct slice client;
     uint64_t seq, ttl_ms, lease, by;
     struct protobuf_optional wait_ms;
@@ -83,6 +83,7 @@ struct proto_condition {
 struct proto_operation {
     struct slice key, value;
     uint64_t op, by, ttl_ms, lease;
+    bool keep_lease;
 };
 
 enum { PROTO_TXN_IF = 1, PROTO_TXN_THEN, PROTO_TXN_ELSE, PROTO_TXN_RESULTS = 5 };

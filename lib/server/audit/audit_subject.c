@@ -6,6 +6,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "lib/api/steps.h"
 #include "lib/api/watch.h"
 #include "lib/base/hash.h"
 #include "lib/base/secret.h"
@@ -335,7 +336,7 @@ static void put_write(struct buf *line, const struct api_request *q,
 {
     const struct txn_result *first = response->error ? NULL : response->first;
     uint64_t lease = first && q->op == API_LEASE_GRANT ? first->row.lease : q->lease;
-    if (lease != 0)
+    if (lease != 0 && !(q->op == API_ADD && lease == API_LEASE_KEPT))
         audit_id(line, "lease", lease);
     if (q->ttl_ms != 0)
         audit_number(line, "ttl_ms", q->ttl_ms);

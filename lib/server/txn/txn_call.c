@@ -6,6 +6,7 @@
 #include "lib/api/steps.h"
 #include "lib/base/mem.h"
 #include "lib/server/lease/renewals_internal.h"
+#include "lib/server/txn/kept_lease_internal.h"
 
 int txn_call_init(struct txn_call *t, struct server *s, struct api_call *call, api_finisher *ended)
 {
@@ -64,6 +65,9 @@ void txn_serve(struct server *s, struct api_call *call)
         api_refuse(&t->inner.call, ERR_BAD_REQUEST,
                    "consistency, min_index and max_stale_ms apply only to a transaction that "
                    "does not write");
+    } else if (kept_lease_takes(s, call, t->command.steps)) {
+        buf_release(&t->steps);
+        mem_free(t);
     } else if (command_need(&t->command) == COMMAND_RENEWS) {
         renewals_submit(s->renewals, t);
     } else {
