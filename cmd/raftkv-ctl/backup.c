@@ -15,7 +15,7 @@
 enum { SHOW_US = 200000, MIB = 1 << 20, HOUR_MS = 60 * 60 * 1000 };
 
 static uint64_t keep, wait_ms = 6 * (uint64_t)HOUR_MS;
-static bool without_majority, one_shard;
+static bool without_majority, one_shard, compact;
 static const char *temp_dir;
 
 static const struct opt options[] = {
@@ -39,6 +39,12 @@ static const struct opt options[] = {
         .type = OPT_FLAG,
         .value = &one_shard,
         .help = "back up only the shard at the endpoints, not the whole store",
+    },
+    {
+        .name = "compact",
+        .type = OPT_FLAG,
+        .value = &compact,
+        .help = "keep the members' layout, which is smaller but hides the keys from SQL",
     },
     {
         .name = "temp-dir",
@@ -181,6 +187,7 @@ static int run_backup(struct ctl *c, int argc, const char *const *argv)
                                  .temp_dir = temp_dir,
                                  .alone = without_majority,
                                  .whole_store = !one_shard,
+                                 .expands = !compact,
                                  .progress = isatty(STDERR_FILENO) ? show : NULL,
                                  .note = note,
                                  .stop = interruption_pending,

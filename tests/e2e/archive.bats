@@ -29,6 +29,7 @@ load archive
     assert_output --partial 'time.db: 202 keys at version'
     run -0 raftkv-ctl archive get latest.db
     assert_output --partial 'latest.db: 1 keys at version'
+    assert_equal "$(sqlite3 -readonly time.db 'SELECT count(*), (SELECT max(length(value)) FROM large) FROM kv')" '202|300000'
     run -1 grep -r secret-value archive
     assert_equal "$(stat -c %a archive.key time.db | xargs)" '600 600'
     assert_equal "$(echo .raftkv-archive.*)" '.raftkv-archive.*'

@@ -40,12 +40,29 @@ go_on() { # sets status and output
         ctl put last "$name"
         backup_from "$(url_of "$name")" -o json "/$PWD/a 100%?.db" >../said
         jq -e --arg name "$name" '.from == $name and .same >= 2 and .voters == 3' ../said
-        assert_equal "$(kv_select ./*.db "SELECT value FROM kv WHERE key = CAST('last' AS BLOB)")" "$name"
+        assert_equal "$(sqlite3 -readonly ./*.db "SELECT value FROM kv WHERE key = CAST('last' AS BLOB)")" "$name"
         run -0 check backup ./*.db
         assert_output --partial "$(jq -r '"at log index \(.index), \(.keys) keys, digest \(.digest)"' ../said)"
     done
     end_load
     assert_equal "$(stat -c '%a %n' -- *)" '600 a 100%?.db'
+}
+
+@test "backup: SQL gives small and large values, also from a stream, and --compact has the same state" {
+    local file query='SELECT key, ifnull(large.value, kv.value) FROM kv LEFT JOIN large ON large.id = value_id'
+    start_cluster 1
+    ctl put large "$(seq -s, 10000)"
+    ctl put small 1
+    ctl backup file.db
+    ctl backup - >stream.db
+    for file in file.db stream.db; do
+        assert_equal "$(sqlite3 -readonly $file "$query")" "large|$(seq -s, 10000)"$'\nsmall|1'
+        assert_equal "$(sqlite3 -readonly $file 'PRAGMA freelist_count')" 0
+    done
+    ctl backup --compact compact.db
+    [ "$(stat -c %s compact.db)" -lt "$(stat -c %s file.db)" ]
+    ctl diff --all --from-backup compact.db
+    ctl diff --all --from-backup stream.db
 }
 
 @test "backup: members that say they have applied less than was acknowledged are not believed" {
@@ -201,7 +218,7 @@ leaderless() { http GET "$1" /node && holds '.leader == null'; }
     three_pieces
     run -0 /usr/bin/python3 -c 'import pty, sys; sys.exit(pty.spawn(sys.argv[1:]) != 0)' \
         "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(endpoints)" backup b.db </dev/null
-    assert_output --regexp $'fetching: 0 of 3 MiB.*verifying: 3 of 3 MiB\r\e\\[Kb.db: 23 keys'
+    assert_output --regexp $'fetching: 0 of 3 MiB.*verifying: 3 of 3 MiB.*converting\r\e\\[Kb.db: 23 keys'
     run -0 --separate-stderr ctl backup b.db
     assert_equal "$stderr" ''
 }

@@ -137,7 +137,7 @@ CASES
         restore "from-$copy" "$copy"
         restored_rightly "from-$copy"
     done
-    sqlite3 vacuumed.db "UPDATE blocks SET rows = $CHANGED_BLOCK" '.backup changed.db'
+    sqlite3 vacuumed.db "UPDATE kv SET value = CAST(value || '~' AS BLOB)" '.backup changed.db'
     run -9 check backup changed.db
     assert_output --partial 'rows do not match its stored digest'
     run -70 restore new changed.db

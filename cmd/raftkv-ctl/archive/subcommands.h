@@ -9,6 +9,7 @@ struct reading_options {
     const char *path; /* the operand of get or withdraw, or NULL */
     const char *prefix;
     uint64_t at, from, to, max_age_ms;
+    bool compact;
 };
 extern struct reading_options reading_options;
 

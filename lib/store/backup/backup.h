@@ -47,6 +47,10 @@ int backup_read(const char *path, struct backup_facts *out, struct err *err);
  * This neither writes to the file nor creates files beside it. */
 int backup_prove(const char *path, struct backup_facts *out, struct err *err);
 
+/* Rewrites a verified backup in place, so that SQL shows its rows and large values, and verifies it again. Every release that knows
+ * its format reads the result. After an error the file is unusable. */
+int backup_expand(const char *path, struct backup_facts *facts, struct err *err);
+
 struct shard_map;
 /* Reads the map from the verified backup of a shard. */
 int backup_read_shards(const char *path, struct shard_map *map, struct err *err);

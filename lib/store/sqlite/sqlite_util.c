@@ -136,7 +136,8 @@ int sq_open(const char *path, int flags, sqlite3 **db, struct err *err)
     return code;
 }
 
-static int open_immutable(const char *path, const char *vfs, sqlite3 **db, struct err *err)
+/* A file that is only read counts as immutable. Neither kind is locked. */
+static int open_private(const char *path, int flags, const char *vfs, sqlite3 **db, struct err *err)
 {
     /* In a URI, the characters %, ? and # of a path have to be escaped, and // begins a host. */
     size_t len = strlen(path), at = 0;
@@ -148,20 +149,32 @@ static int open_immutable(const char *path, const char *vfs, sqlite3 **db, struc
         else
             uri[at++] = path[i];
     }
-    snprintf(uri + at, len * 3 + 32 - at, "?immutable=1");
-    int code = open_with(uri, path, SQLITE_OPEN_READONLY | SQLITE_OPEN_URI, vfs, db, err);
+    snprintf(uri + at, len * 3 + 32 - at, "?%s=1",
+             flags == SQLITE_OPEN_READONLY ? "immutable" : "nolock");
+    int code = open_with(uri, path, flags | SQLITE_OPEN_URI, vfs, db, err);
     mem_free(uri);
     return code;
 }
 
 int sq_open_immutable(const char *path, sqlite3 **db, struct err *err)
 {
-    return open_immutable(path, page_sum_vfs(false), db, err);
+    return open_private(path, SQLITE_OPEN_READONLY, page_sum_vfs(false), db, err);
+}
+
+int sq_open_disposable(const char *path, sqlite3 **db, struct err *err)
+{
+    int code = open_private(path, SQLITE_OPEN_READWRITE, page_sum_vfs(false), db, err);
+    if (code != 0)
+        return code;
+    sqlite3_db_config(*db, SQLITE_DBCONFIG_DEFENSIVE, 0, NULL); /* which ignores this mode */
+    code = sq_exec(*db, "PRAGMA journal_mode=OFF", err);
+    sqlite3_db_config(*db, SQLITE_DBCONFIG_DEFENSIVE, 1, NULL);
+    return code;
 }
 
 int sq_open_unsummed(const char *path, sqlite3 **db, struct err *err)
 {
-    return open_immutable(path, NULL, db, err);
+    return open_private(path, SQLITE_OPEN_READONLY, NULL, db, err);
 }
 
 int sq_open_image(uint8_t *image, size_t bytes, sqlite3 **db, struct err *err)

@@ -32,6 +32,9 @@ int sq_open(const char *path, int flags, sqlite3 **db, struct err *err);
 int sq_open_immutable(const char *path, sqlite3 **db, struct err *err);
 /* Like sq_open_immutable, but page checksums are not verified. */
 int sq_open_unsummed(const char *path, sqlite3 **db, struct err *err);
+/* Opens a state file without a WAL for writing, with neither locks nor a journal. No other process may use it, and an error
+ * leaves it unusable. The caller closes `*db` in any case. */
+int sq_open_disposable(const char *path, sqlite3 **db, struct err *err);
 /* Opens a database that lies in memory, read-only. The image must outlast the connection, and must not ask for a WAL. */
 int sq_open_image(uint8_t *image, size_t bytes, sqlite3 **db, struct err *err);
 /* Switches the database to WAL mode, unless it is in that mode already. */

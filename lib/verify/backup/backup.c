@@ -486,6 +486,14 @@ static int fetch_from_any(struct fetch *f, struct backup_facts *facts, struct er
     return code == ERR_NOT_FOUND ? ERR_UNREACHABLE : code;
 }
 
+static int expand(struct fetch *f, struct backup_facts *facts, struct err *err)
+{
+    progress(f, "converting", 0, 0);
+    const int code = backup_expand(f->file.path, facts, err);
+    f->file.written = facts->bytes;
+    return code;
+}
+
 int backup_fetch(const struct backup_options *options, struct backup_result *out, struct err *err)
 {
     struct fetch *f = mem_zalloc(sizeof(*f));
@@ -502,6 +510,8 @@ int backup_fetch(const struct backup_options *options, struct backup_result *out
         code = backup_members_find(&f->members, err);
     if (code == 0)
         code = fetch_from_any(f, &out->facts, err);
+    if (code == 0 && options->expands)
+        code = expand(f, &out->facts, err);
     if (code == 0)
         code = backup_file_finish(&f->file, &out->facts, err);
     if (code == 0) {

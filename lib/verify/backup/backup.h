@@ -30,6 +30,7 @@ struct backup_options {
     const char *temp_dir; /* for the temporary file of a stream; NULL for TMPDIR or /tmp */
     bool alone;           /* proceed even if no majority answers */
     bool whole_store;     /* fail with ERR_CROSS_SHARD if other shards own some of the keys */
+    bool expands;         /* see backup_expand */
     bool only_endpoints;  /* do not contact members at their own URLs or through a relay */
     /* Reports that `done` of `bytes` have arrived. Both are 0 in a phase that has no size. May
      * be NULL. */
