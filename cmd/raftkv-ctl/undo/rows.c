@@ -55,8 +55,11 @@ int selection_is_empty(struct ctl *c, const struct selection *keys, uint64_t at,
     char shown[SHOWN_KEY_BYTES];
     uint64_t version;
     bool then = false, now = false;
-    if (keys->is_key && selection_probe(c, &folder, at, &version, &then, err) == 0)
-        selection_probe(c, &folder, 0, &version, &now, err);
+    int code = keys->is_key ? selection_probe(c, &folder, at, &version, &then, err) : 0;
+    if (code == 0 && keys->is_key)
+        code = selection_probe(c, &folder, 0, &version, &now, err);
+    if (client_is_outage(code, &c->reply))
+        return code;
     return err_set(err, then || now ? ERR_USAGE : ERR_NOT_FOUND, "%s %s, in either state%s",
                    keys->is_key ? "there is no key" : "no key begins with",
                    shown_bytes(keys->name, shown),
@@ -74,7 +77,8 @@ static int fetch_page(struct rows *r, struct err *err)
                                      .end = range.end,
                                      .at = r->at,
                                      .cursor = r->cursor,
-                                     .limit = PAGE_ITEMS};
+                                     .limit = PAGE_ITEMS,
+                                     .keys_only = r->keys_only};
     struct api_page page;
     int code = client_scan(r->c->client, &scan, &r->c->reply, &page, err);
     if (code != 0)

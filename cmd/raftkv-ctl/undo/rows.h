@@ -21,8 +21,13 @@ struct client_range selection_range(const struct selection *keys, uint8_t space[
 /* Finds the version that a read of the keys at `at` shows. `any` may be NULL. */
 int selection_probe(struct ctl *c, const struct selection *keys, uint64_t at, uint64_t *version,
                     bool *any, struct err *err);
+/* Returns whether a probe has failed only because the history does not have its moment. */
+static inline bool selection_lacks_moment(int code)
+{
+    return code == ERR_COMPACTED || code == ERR_BAD_REQUEST;
+}
 /* Describes a selection that has no key, neither now nor at `at`. Returns ERR_USAGE if it names a key where a prefix was
- * probably meant, and otherwise ERR_NOT_FOUND. */
+ * probably meant, and otherwise ERR_NOT_FOUND, or the error of an outage. */
 int selection_is_empty(struct ctl *c, const struct selection *keys, uint64_t at, struct err *err);
 
 /* Set the first fields, and leave the others 0. */
@@ -31,6 +36,7 @@ struct rows {
     struct selection keys;
     uint64_t at;                /* as in struct client_scan */
     struct backup_rows *backup; /* if not NULL, the rows come from it, and rows_release closes it */
+    bool keys_only;
 
     uint64_t version; /* of the last page */
     uint64_t count;   /* of the rows so far */

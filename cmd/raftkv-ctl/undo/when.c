@@ -14,13 +14,12 @@ static bool take_first(void *row, const struct reply_events *version)
 
 /* Finds the version and the time of the first change from version `from` on. The version is 0 if there is none. */
 static int first_change(struct ctl *c, const struct selection *keys, uint64_t from,
-                        struct row *found)
+                        struct row *found, struct err *err)
 {
     struct changes changes = {*keys, from, .visit = take_first, .argument = found};
-    struct err err;
     *found = (struct row){0};
-    int code = selection_probe(c, keys, CLIENT_NOW, &changes.last, NULL, &err);
-    return code ? code : changes_read(c, &changes, &err);
+    int code = selection_probe(c, keys, CLIENT_NOW, &changes.last, NULL, err);
+    return code ? code : changes_read(c, &changes, err);
 }
 
 static int resolve_version(struct ctl *c, const struct selection *keys, enum when_use use,
@@ -41,10 +40,16 @@ static int resolve_version(struct ctl *c, const struct selection *keys, enum whe
         return err_set(err, ERR_USAGE,
                        "these keys belong to several shards, each with its own versions; give a "
                        "time, or a prefix within one shard");
-    /* The history has the state at its first version, but not the changes that led to it. */
-    if (code != 0 ||
-        (first_change(c, keys, at, &change) != 0 && first_change(c, keys, at + 1, &change) != 0))
+    if (code != 0)
         return code;
+    /* The history has the state at its first version, but not the changes that led to it. */
+    struct err why;
+    if (first_change(c, keys, at, &change, &why) != 0 &&
+        first_change(c, keys, at + 1, &change, &why) != 0) {
+        ctl_note("%s: the time of version %" PRIu64 " is not known: %s", c->command->name, at,
+                 why.text);
+        return 0;
+    }
     history_point_text(HISTORY_POINT_TIME | change.timestamp_ms, time);
     if (change.version == 0)
         ctl_note("%s: these keys have not changed since version %" PRIu64, c->command->name, at);
@@ -59,25 +64,36 @@ static int resolve_version(struct ctl *c, const struct selection *keys, enum whe
 }
 
 /* A node refuses the times at which its leader's clock was wrong, so it can vouch for a timestamp. */
-static bool is_well_timed(struct ctl *c, const struct selection *keys, const struct row *change)
+static int check_timestamp(struct ctl *c, const struct selection *keys, const struct row *change,
+                           struct err *err)
 {
     const uint64_t time = HISTORY_POINT_TIME | change->timestamp_ms;
     uint64_t before = 0, after = 0;
-    struct err err;
-    selection_probe(c, keys, time - 1, &before, NULL, &err);
-    selection_probe(c, keys, time, &after, NULL, &err);
-    return before < change->version && change->version <= after;
+    int code = selection_probe(c, keys, time - 1, &before, NULL, err);
+    if (code == 0 || selection_lacks_moment(code))
+        code = selection_probe(c, keys, time, &after, NULL, err);
+    return code != 0 || (before < change->version && change->version <= after) ? code
+                                                                               : ERR_COMPACTED;
 }
 
-/* A node refuses a time before its first write, although the history may show that there were no keys then. */
-static bool precedes_all_changes(struct ctl *c, const struct selection *keys, uint64_t time)
+/* A node refuses a time before its first write, although the history may show that there were no keys then. If it
+ * does not, the refusal in `err` stands. A probe that fails for another reason is reported instead. */
+static int check_before_all_changes(struct ctl *c, const struct selection *keys, uint64_t time,
+                                    struct err *err)
 {
-    struct row change;
-    struct err err;
-    return selection_probe(c, keys, STATE_FIRST_VERSION, &(uint64_t){0}, NULL, &err) == 0 &&
-           first_change(c, keys, STATE_FIRST_VERSION + 1, &change) == 0 &&
-           (change.version == 0 ||
-            (change.timestamp_ms > history_point_ms(time) && is_well_timed(c, keys, &change)));
+    struct row change = {0};
+    struct err why;
+    int code = selection_probe(c, keys, STATE_FIRST_VERSION, &(uint64_t){0}, NULL, &why);
+    code = code ? code : first_change(c, keys, STATE_FIRST_VERSION + 1, &change, &why);
+    if (code == 0 && change.version > 0)
+        code = change.timestamp_ms > history_point_ms(time)
+                   ? check_timestamp(c, keys, &change, &why)
+                   : ERR_COMPACTED;
+    if (selection_lacks_moment(code) || code == ERR_CROSS_SHARD)
+        return ERR_COMPACTED;
+    if (code != 0)
+        *err = why;
+    return code;
 }
 
 void when_note(const struct ctl *c, uint64_t time, uint64_t version)
@@ -101,8 +117,9 @@ int when_resolve(struct ctl *c, const struct selection *keys, enum when_use use,
     const uint64_t time = history_point_anchor(*at, clock_wall_ms());
     uint64_t version = STATE_FIRST_VERSION;
     int code = selection_probe(c, keys, *at, &version, NULL, err);
-    if (code != 0 &&
-        (code != ERR_COMPACTED || use == WHEN_TO_REVERT || !precedes_all_changes(c, keys, time)))
+    if (code == ERR_COMPACTED && use != WHEN_TO_REVERT)
+        code = check_before_all_changes(c, keys, time, err);
+    if (code != 0)
         return code;
     code = selection_probe(c, keys, version, &version, NULL, err);
     if (code != 0 && code != ERR_CROSS_SHARD)
