@@ -7,6 +7,7 @@
 
 #include "cmd/raftkv-ctl/confirm.h"
 #include "cmd/raftkv-ctl/ctl.h"
+#include "cmd/raftkv-ctl/delete_range.h"
 #include "cmd/raftkv-ctl/undo/when.h"
 #include "lib/base/check.h"
 #include "lib/base/limits.h"
@@ -239,7 +240,7 @@ const struct ctl_command get_command = {
 /* ---- delete ---- */
 
 static uint64_t delete_version;
-static bool delete_must_exist, delete_all;
+static bool delete_must_exist, delete_all, delete_dry_run;
 static const char *delete_prefix;
 
 static const struct opt delete_options[] = {
@@ -271,69 +272,13 @@ static const struct opt delete_options[] = {
         .value = &delete_all,
         .help = "delete every key, and print their number",
     },
+    {
+        .name = "dry-run",
+        .type = OPT_FLAG,
+        .value = &delete_dry_run,
+        .help = "with --prefix or --all: print the keys, and delete nothing",
+    },
 };
-
-/* Deletes the first `keys` keys of the range, or as many as one write takes if that is 0. */
-static int delete_first(struct ctl *c, struct client_range range, uint32_t keys, struct err *err)
-{
-    const struct client_scan scan = {.prefix = range.prefix, .limit = keys + 1, .keys_only = true};
-    struct api_page page = {0};
-    int code = keys > 0 ? client_scan(c->client, &scan, &c->reply, &page, err) : 0;
-    if (code != 0)
-        return code;
-    bool more = page.count > 1 && (page.count > keys || page.next);
-    if (more)
-        range.end =
-            slice_of(page.items[page.count - 1].key.data, page.items[page.count - 1].key.len);
-    code = client_delete_range(c->client, &range, &c->reply, err);
-    c->reply.more |= more;
-    api_page_release(&page);
-    return code;
-}
-
-/* On a nearly full disk, a write must delete fewer keys. `*keys` keeps the number that has worked. */
-static int delete_step(struct ctl *c, struct client_range range, uint32_t *keys, struct err *err)
-{
-    enum { FEWER_KEYS = 512, FEWER_SHARE = 8 };
-    int code;
-    while ((code = delete_first(c, range, *keys, err)) == ERR_DISK_FULL &&
-           c->reply.outcome == OUTCOME_NOT_APPLIED && *keys != 1)
-        *keys = *keys == 0 ? FEWER_KEYS : *keys / FEWER_SHARE;
-    return code;
-}
-
-/* One write deletes a limited number of keys, so a large range takes several. */
-static int delete_range(struct ctl *c, const char *prefix)
-{
-    struct client_range range = {.prefix = slice_str(prefix)};
-    char shown[SHOWN_KEY_BYTES];
-    uint64_t deleted = 0;
-    uint32_t step_keys = 0;
-    struct err err;
-    char keys[SHOWN_KEY_BYTES + 32];
-    snprintf(keys, sizeof(keys), "that begin with %s", shown_key(prefix, shown));
-    if (confirm_delete(&err, *prefix ? keys : "of the store") != 0)
-        return ctl_failed(c, ERR_USAGE, &err, NULL);
-    do {
-        int code = delete_step(c, range, &step_keys, &err);
-        if (code != 0) {
-            int status = ctl_failed(c, code, &err, shown_key(prefix, shown));
-            if (deleted > 0)
-                ctl_note("delete: %" PRIu64 " keys were deleted before that", deleted);
-            return status;
-        }
-        deleted += c->reply.count;
-    } while (c->reply.more);
-    if (c->output == OUTPUT_JSON)
-        printf("{\"deleted\":%" PRIu64 ",\"more\":false,\"version\":%" PRIu64 "}\n", deleted,
-               c->reply.version);
-    else
-        printf("%" PRIu64 "\n", deleted);
-    if (deleted > 0 || !delete_must_exist)
-        return EXIT_DONE;
-    ctl_note("delete %s: no key has this prefix", shown_key(prefix, shown));
-    return EXIT_NOT_FOUND;
-}
 
 /* Stops at the first key that cannot be deleted, without trying the remaining keys. */
 static int delete_keys(struct ctl *c, int argc, const char *const *argv)
@@ -357,6 +302,8 @@ static int delete_keys(struct ctl *c, int argc, const char *const *argv)
             ctl_note("%s %s: not found", c->command->name, shown_key(argv[i], shown));
             status = EXIT_NOT_FOUND;
         }
+        if (!c->reply.deleted)
+            delete_range_suggest(c, argv[i]);
     }
     return status;
 }
@@ -368,6 +315,8 @@ static int run_delete(struct ctl *c, int argc, const char *const *argv)
         return command_usage(c->command, "too few arguments; expected %s", c->command->usage);
     if (ways > 1)
         return command_usage(c->command, "KEY, --prefix and --all cannot be combined");
+    if (argc > 0 && delete_dry_run)
+        return command_usage(c->command, "--dry-run needs --prefix or --all");
     if (argc > 0)
         return delete_keys(c, argc, argv);
     if (delete_version > 0)
@@ -375,7 +324,9 @@ static int run_delete(struct ctl *c, int argc, const char *const *argv)
     /* An empty prefix usually comes from a variable that is not set. */
     if (delete_prefix && !delete_prefix[0])
         return command_usage(c->command, "the prefix is empty; to delete every key, use --all");
-    return delete_range(c, delete_all ? "" : delete_prefix);
+    const char *prefix = delete_prefix ? delete_prefix : "";
+    return delete_dry_run ? delete_range_dry_run(c, prefix, delete_must_exist)
+                          : delete_range_run(c, prefix, delete_must_exist);
 }
 
 const struct ctl_command delete_command = {

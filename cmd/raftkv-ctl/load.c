@@ -4,15 +4,20 @@
 #include <unistd.h>
 
 #include "cmd/raftkv-ctl/ctl.h"
+#include "cmd/raftkv-ctl/undo/receipt.h"
 #include "lib/base/check.h"
 #include "lib/base/text_file.h"
+#include "lib/client/coordinate.h"
 #include "lib/json/item_stream.h"
+#include "lib/kv/lease/lease.h"
 
 enum { BATCH_BYTES = 1 << 20 }; /* a larger value is written alone, by a put */
 
 static const char *const formats[] = {
     [ITEM_OF_DUMP] = "dump", [ITEM_OF_ETCD] = "etcd", [ITEM_OF_CONSUL] = "consul", NULL};
 static int format = -1;
+static uint64_t leased_ttl_ms;
+static bool strict, empty_values;
 
 static const struct opt options[] = {
     {.name = "format",
@@ -20,6 +25,21 @@ static const struct opt options[] = {
      .value = &format,
      .help = "the origin of FILE (default: by its fields)",
      .words = formats},
+    {.name = "ttl",
+     .type = OPT_DURATION,
+     .value = &leased_ttl_ms,
+     .argument = "DUR",
+     .help = "load keys that have a lease with this TTL, instead of skipping them",
+     .min = LEASE_TTL_MIN_MS,
+     .max = LEASE_TTL_MAX_MS},
+    {.name = "strict",
+     .type = OPT_FLAG,
+     .value = &strict,
+     .help = "exit with status 3 if a key was skipped, or a limit has cut FILE"},
+    {.name = "empty-values",
+     .type = OPT_FLAG,
+     .value = &empty_values,
+     .help = "accept an export without values, and store empty ones"},
 };
 
 struct load {
@@ -32,34 +52,100 @@ struct load {
     uint64_t leased;         /* the number of keys that were left out */
     struct buf writes;       /* the next batch */
     uint32_t count;
-    uint64_t hashes[LIMIT_BATCH_WRITES]; /* of its keys */
+    uint64_t hashes[LIMIT_BATCH_WRITES];  /* of its keys */
+    uint64_t ttls_ms[LIMIT_BATCH_WRITES]; /* 0 for a permanent key */
+    bool has_values;                      /* an item so far has had a value */
+    struct receipt receipt;
 };
+
+static int encode_put(const struct command_write *w, uint64_t ttl_ms, struct buf *out)
+{
+    int code = buf_append_str(out, "{\"op\":\"put\",");
+    if (code == 0 && ttl_ms > 0)
+        code = buf_printf(out, "\"ttl\":\"%" PRIu64 "ms\",", ttl_ms);
+    code = code ? code : json_bytes_member("key", w->key, out);
+    code = code ? code : buf_append_byte(out, ',');
+    code = code ? code : json_bytes_member("value", w->value, out);
+    return code ? code : buf_append_byte(out, '}');
+}
+
+/* A batch cannot give a key a TTL, but a transaction can. */
+static int send_transaction(struct ctl *c, struct slice writes, const uint64_t *ttls_ms,
+                            struct buf *body, struct err *err)
+{
+    struct command_write w = {0};
+    int code = 0;
+    for (size_t i = 0; code == 0 && command_write_next(&writes, &w); i++) {
+        code = buf_append_str(body, i == 0 ? "{\"then\":[" : ",");
+        code = code ? code : encode_put(&w, ttls_ms[i], body);
+    }
+    code = code ? code : buf_append_str(body, "]}");
+    return code ? code
+                : client_txn_write(c->client, w.key, slice_of(body->data, body->len), &c->reply,
+                                   err);
+}
+
+static int send_one(struct ctl *c, struct slice writes, uint64_t ttl_ms, struct err *err)
+{
+    struct command_write w;
+    ASSERT(command_write_next(&writes, &w));
+    if (ttl_ms == 0)
+        return client_put(c->client, w.key, w.value, CONDITION_NONE, 0, &c->reply, err);
+    return client_put_leased(c->client, w.key, w.value, (struct client_life){.ttl_ms = ttl_ms},
+                             CONDITION_NONE, 0, &c->reply, err);
+}
+
+static int send_many(struct ctl *c, struct slice writes, const uint64_t *ttls_ms, uint32_t count,
+                     struct err *err)
+{
+    struct buf body;
+    bool has_ttl = false;
+    for (uint32_t i = 0; i < count; i++)
+        has_ttl |= ttls_ms[i] > 0;
+    buf_init(&body, 2 * BATCH_BYTES + LIMIT_BATCH_WRITES * API_BATCH_OP_BYTES);
+    ASSERT(has_ttl || api_batch_encode(writes, &body) == 0);
+    int code = has_ttl ? send_transaction(c, writes, ttls_ms, &body, err)
+                       : client_batch(c->client, slice_of(body.data, body.len), &c->reply, err);
+    buf_release(&body);
+    return code;
+}
 
 /* A batch whose keys have too many indexed fields or span shards is refused, and is then sent in
  * two halves. */
-static int send_writes(struct ctl *c, struct slice writes, uint32_t count, struct err *err)
+static int send_writes(struct load *l, struct slice writes, const uint64_t *ttls_ms, uint32_t count,
+                       struct err *err)
 {
+    const uint32_t half = count / 2;
     struct slice rest = writes;
     struct command_write w;
-    struct buf body;
-    if (count == 1 && command_write_next(&rest, &w))
-        return client_put(c->client, w.key, w.value, CONDITION_NONE, 0, &c->reply, err);
-    buf_init(&body, 2 * BATCH_BYTES + LIMIT_BATCH_WRITES * API_BATCH_OP_BYTES);
-    ASSERT(api_batch_encode(writes, &body) == 0);
-    int code = client_batch(c->client, slice_of(body.data, body.len), &c->reply, err);
-    buf_release(&body);
-    if (code != ERR_TOO_LARGE && code != ERR_CROSS_SHARD)
+    int code = count == 1 ? send_one(l->c, writes, *ttls_ms, err)
+                          : send_many(l->c, writes, ttls_ms, count, err);
+    if (code == 0)
+        receipt_add_write(&l->receipt, l->c->reply.version);
+    if (count == 1 || (code != ERR_TOO_LARGE && code != ERR_CROSS_SHARD))
         return code;
-    for (uint32_t i = 0; i < count / 2; i++)
+    for (uint32_t i = 0; i < half; i++)
         command_write_next(&rest, &w);
-    code = send_writes(c, slice_of(writes.data, writes.len - rest.len), count / 2, err);
-    return code != 0 ? code : send_writes(c, rest, count - count / 2, err);
+    code = send_writes(l, slice_of(writes.data, writes.len - rest.len), ttls_ms, half, err);
+    return code != 0 ? code : send_writes(l, rest, ttls_ms + half, count - half, err);
+}
+
+/* etcd omits an empty value, so only a whole batch without one shows that the export has only keys. */
+static int check_values(const struct load *l, struct err *err)
+{
+    if (l->has_values || empty_values)
+        return 0;
+    return err_set(err, ERR_USAGE,
+                   "nothing was changed, because these keys have no values, as in an export with "
+                   "--keys-only; if their values are empty, give --empty-values");
 }
 
 static int flush(struct load *l, struct err *err)
 {
     const struct slice writes = slice_of(l->writes.data, l->writes.len);
-    int code = l->count > 0 ? send_writes(l->c, writes, l->count, err) : 0;
+    int code = l->count > 0 ? check_values(l, err) : 0;
+    if (code == 0 && l->count > 0)
+        code = send_writes(l, writes, l->ttls_ms, l->count, err);
     if (code == 0) {
         progress_add(&l->progress, l->count);
         l->written = l->line;
@@ -72,7 +158,8 @@ static int flush(struct load *l, struct err *err)
 }
 
 /* A batch may name a key only once, so a repeated key begins the next one. */
-static int add_write(struct load *l, const struct reply_item *item, struct err *err)
+static int add_write(struct load *l, const struct reply_item *item, uint64_t ttl_ms,
+                     struct err *err)
 {
     struct command_write w = {COMMAND_PUT, slice_of(item->key.data, item->key.len),
                               slice_of(item->value.data, item->value.len)};
@@ -84,6 +171,9 @@ static int add_write(struct load *l, const struct reply_item *item, struct err *
     int code = full ? flush(l, err) : 0;
     if (code == 0) {
         ASSERT(command_write_append(&l->writes, &w) == 0);
+        receipt_add_key(&l->receipt, w.key);
+        l->receipt.has_leases |= ttl_ms > 0;
+        l->ttls_ms[l->count] = ttl_ms;
         l->hashes[l->count++] = hash;
     }
     return code;
@@ -129,18 +219,34 @@ static int decode_item(struct load *l, struct slice text, enum item_origin origi
     return 0;
 }
 
+/* A key that was about to expire gets the shortest TTL that a node accepts. */
+static int decode_ttl(struct slice text, uint64_t *ttl_ms, struct err *err)
+{
+    int code = item_stream_ttl(text, ttl_ms, err);
+    if (code == 0 && *ttl_ms > LEASE_TTL_MAX_MS)
+        return err_set(err, ERR_USAGE, "its TTL is longer than the limit of %" PRIu64 " seconds",
+                       (uint64_t)LEASE_TTL_MAX_MS / 1000);
+    if (*ttl_ms > 0 && *ttl_ms < LEASE_TTL_MIN_MS)
+        *ttl_ms = LEASE_TTL_MIN_MS;
+    return code;
+}
+
 static int take_item(struct load *l, struct slice text, struct err *err)
 {
     const enum item_origin origin = item_stream_origin(text);
     struct reply_item item;
+    uint64_t ttl_ms;
     l->line = l->stream.item_line - 1;
     l->stream.is_partial = false;
     if (origin == ITEM_OF_NOTHING)
         return 0;
-    if (decode_item(l, text, origin, &item, err) != 0)
+    if (decode_ttl(text, &ttl_ms, err) != 0 || decode_item(l, text, origin, &item, err) != 0)
         return err_prefix(err, "line %" PRIu64, l->stream.item_line);
-    l->leased += item.lease > 0;
-    int code = item.lease > 0 ? 0 : add_write(l, &item, err);
+    ttl_ms = ttl_ms == 0 && item.lease > 0 ? leased_ttl_ms : ttl_ms;
+    const bool is_skipped = item.lease > 0 && ttl_ms == 0;
+    l->leased += is_skipped;
+    l->has_values |= item.has_value;
+    int code = is_skipped ? 0 : add_write(l, &item, ttl_ms, err);
     reply_item_release(&item);
     l->line = code == 0 ? l->stream.line : l->line;
     return code;
@@ -193,9 +299,11 @@ static int report(struct load *l, const char *name, int code, const struct err *
         ctl_note("load: the file says that a limit has cut it, so its source has more keys");
     if (l->leased > 0)
         ctl_note("load: %" PRIu64 " keys with a lease were skipped, because they would never "
-                 "expire; to load them, remove their \"lease\" field",
+                 "expire; to load them, give --ttl",
                  l->leased);
-    return status;
+    receipt_print(l->c, &l->receipt);
+    return code == 0 && strict && (l->leased > 0 || l->stream.is_partial) ? EXIT_INCOMPLETE
+                                                                          : status;
 }
 
 static int run_load(struct ctl *c, int argc, const char *const *argv)
@@ -207,6 +315,7 @@ static int run_load(struct ctl *c, int argc, const char *const *argv)
     int code = text_file_open(&file, argv[0], &err);
     if (code != 0)
         return ctl_failed(c, code, &err, NULL);
+    receipt_init(&l.receipt);
     buf_init(&l.writes, LIMIT_ENTRY_BYTES);
     code = take_file(&l, &file, &err);
     /* The lines before an invalid one are written too, so that the user can continue from it. */
@@ -232,7 +341,7 @@ const struct ctl_command load_command = {
                       "'etcdctl get -w json' or of 'consul kv export'.\n"
                       "The keys are written in batches, so a load is not atomic. After a failure, "
                       "it says how\n"
-                      "many lines were written. Keys with a lease are skipped.\n",
+                      "many lines were written. A line may have a \"ttl\" in seconds.\n",
             .options = options,
             .option_count = sizeof(options) / sizeof(options[0]),
             .operands_min = 1,

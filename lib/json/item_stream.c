@@ -1,10 +1,12 @@
 /* The splitter only counts brackets. The decoder validates each item, and the frame that is left around the items. */
 #include "lib/json/item_stream.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #include "lib/base/hash.h"
 #include "lib/base/json_text.h"
+#include "lib/base/opt.h"
 
 static bool is_blank(uint8_t c)
 {
@@ -27,11 +29,14 @@ enum field {
     ITEMS,
     MORE,
     NEXT,
+    TTL,
+    TTL_MS,
     OTHER
 };
 enum {
     OF_ITEM = 1 << KEY | 1 << KEY_BASE64,
     OF_CONSUL = (1 << (PARTITION + 1)) - 1,
+    OF_TTL = 1 << TTL | 1 << TTL_MS,
     OF_ETCD = 1 << CREATED | 1 << MODIFIED
 };
 
@@ -43,9 +48,10 @@ struct fields {
 static bool note_field(void *fields, struct json_text *t, struct slice name)
 {
     static const char *const names[OTHER] = {
-        "key",   "value",           "flags",        "namespace", "partition", "key_base64",
-        "lease", "create_revision", "mod_revision", "header",    "items",     "more",
-        "next"};
+        "key",          "value",      "flags", "namespace",
+        "partition",    "key_base64", "lease", "create_revision",
+        "mod_revision", "header",     "items", "more",
+        "next",         "ttl",        "ttl_ms"};
     struct fields *f = fields;
     size_t i = 0;
     while (i < OTHER && slice_compare(name, slice_str(names[i])) != 0)
@@ -248,13 +254,18 @@ enum item_origin item_stream_origin(struct slice text)
     struct fields f;
     if (read_fields(text, &f, NULL) != 0)
         return ITEM_OF_DUMP;
-    if ((f.present & ~(unsigned)OF_CONSUL) == 0 && f.text[FLAGS].len > 0)
+    if ((f.present & ~(unsigned)(OF_CONSUL | OF_TTL)) == 0 && f.text[FLAGS].len > 0)
         return ITEM_OF_CONSUL;
     if ((f.present & OF_ETCD) == OF_ETCD)
         return ITEM_OF_ETCD;
     const bool is_frame =
         f.present == 1 << HEADER || slice_compare(f.text[ITEMS], slice_str("[]")) == 0;
     return is_frame && !(f.present & OF_ITEM) ? ITEM_OF_NOTHING : ITEM_OF_DUMP;
+}
+
+static bool is_given(struct slice text)
+{
+    return text.len > 0 && slice_compare(text, slice_str("null")) != 0;
 }
 
 /* A field that is missing or null is empty. */
@@ -288,7 +299,7 @@ static int decode_foreign(struct json_text *t, const struct fields *f, enum item
                              &item->value, err);
     if (code == 0 && item->key.len == 0)
         code = err_set(err, ERR_BAD_REQUEST, "field 'key' must not be empty");
-    item->has_value = true;
+    item->has_value = is_given(f->text[VALUE]);
     for (size_t i = 0; i < lease.len; i++) /* a number, or a string with one */
         item->lease |= lease.data[i] >= '1' && lease.data[i] <= '9';
     if (code == 0)
@@ -312,4 +323,33 @@ int item_stream_decode(struct slice text, enum item_origin origin, struct reply_
                 : decode_foreign(&(struct json_text){.scratch = &scratch}, &f, origin, item, err);
     buf_release(&scratch);
     return code;
+}
+
+/* Reads a number of `unit`, or a string with a duration. Redis writes -1 for a key that does not expire. */
+static bool parse_ttl(struct slice text, const char *unit, uint64_t *ttl_ms)
+{
+    char duration[40];
+    if (text.len + sizeof("ms") > sizeof(duration))
+        return false;
+    if (slice_compare(text, slice_str("-1")) == 0)
+        return true;
+    const size_t quotes = text.data[0] == '"';
+    const uint8_t last = text.data[text.len - 1 - quotes];
+    snprintf(duration, sizeof(duration), "%.*s%s", (int)(text.len - 2 * quotes),
+             (const char *)text.data + quotes, last >= '0' && last <= '9' ? unit : "");
+    return opt_parse_duration(duration, ttl_ms) == 0;
+}
+
+int item_stream_ttl(struct slice text, uint64_t *ttl_ms, struct err *err)
+{
+    struct fields f;
+    *ttl_ms = 0;
+    int code = read_fields(text, &f, err);
+    const bool in_ms = is_given(f.text[TTL_MS]);
+    const struct slice ttl = f.text[in_ms ? TTL_MS : TTL];
+    if (code != 0 || !is_given(ttl) || parse_ttl(ttl, in_ms ? "ms" : "s", ttl_ms))
+        return code;
+    return err_set(err, ERR_BAD_REQUEST,
+                   "field '%s' must be a whole number, or a duration such as \"90s\"",
+                   in_ms ? "ttl_ms" : "ttl");
 }

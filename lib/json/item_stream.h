@@ -32,8 +32,10 @@ int item_stream_end(struct item_stream *s, struct err *err);
 enum item_origin { ITEM_OF_DUMP, ITEM_OF_ETCD, ITEM_OF_CONSUL, ITEM_OF_NOTHING };
 /* Returns the origin that the item's fields suggest. ITEM_OF_NOTHING is a page or an export without keys. */
 enum item_origin item_stream_origin(struct slice text);
-/* After a success, the caller releases `item`. */
+/* After a success, the caller releases `item`. An export may lack the value, and `has_value` is then false. */
 int item_stream_decode(struct slice text, enum item_origin origin, struct reply_item *item,
                        struct err *err);
+/* Reads the item's field "ttl_ms", or else "ttl". The result is 0 if the item states no TTL. */
+int item_stream_ttl(struct slice text, uint64_t *ttl_ms, struct err *err);
 
 #endif

@@ -108,7 +108,7 @@ load archive
 
     run -1 --separate-stderr ctl diff cfg/a --from-archive "$time"
     assert_output $'-cfg/a\t1'
-    run -0 ctl revert --prefix cfg/ --from-archive "$time"
+    run -0 --separate-stderr ctl revert --prefix cfg/ --from-archive "$time"
     assert_output --partial '2 put and 0 deleted'
     run -0 ctl diff --all --from-archive "$time"
     run -9 ctl revert --all --from-archive 1h

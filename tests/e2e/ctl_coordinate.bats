@@ -95,7 +95,7 @@ setup_file() {
     printf '%s\n' '{"key":"d/00001","value":"first"}' '' '{"key":"d/00001","value":"last"}' \
         '{"key_base64":"ZC//AA==","value_base64":"AP8="}' '{"key":"d/empty","value":""}' >>keys
     printf '{"key":"d/large","value":"%s"}' "$(head -c 1048576 /dev/zero | tr '\0' x)" >>keys
-    run -0 raftkv-ctl load keys
+    run -0 --separate-stderr raftkv-ctl load keys
     assert_output 10505
     assert_equal "$(raftkv-ctl get d/00001)" last
     raftkv-ctl put --ttl 1h d/lock held

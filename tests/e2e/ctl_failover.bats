@@ -91,7 +91,7 @@ queue_up() { # NAME NODE
         run -4 ctl $command
         assert_output --partial 'raftkv-ctl upgrade'
     done
-    run -0 ctl load - <<<'{"key":"k","value":"v"}'
+    run -0 --separate-stderr ctl load - <<<'{"key":"k","value":"v"}'
     run -0 ctl status
     assert_line --regexp '^format +2$'
     run -0 ctl doctor

@@ -144,7 +144,7 @@ answer_after() { # ANSWER COMMAND REVERT_ARGUMENT…
     head -c 70000 "$plan" >cut.plan
     run -2 raftkv-ctl revert --resume cut.plan
     assert_output --partial damaged
-    run -0 raftkv-ctl revert --resume "$plan"
+    run -0 --separate-stderr raftkv-ctl revert --resume "$plan"
     assert_output '3000 put and 0 deleted, in several writes, so not atomically'
     assert_equal "$(raftkv-ctl scan --count big/)" 2999
     no_plans
@@ -260,7 +260,7 @@ answer_after() { # ANSWER COMMAND REVERT_ARGUMENT…
     raftkv-ctl delete --all
     assert_equal "$(raftkv-ctl watch --from "$when" --limit 1503 | wc -l)" 1503
     raftkv-ctl put big/new 1
-    run -0 raftkv-ctl revert --prefix big/ --from-backup whole.db.gz
+    run -0 --separate-stderr raftkv-ctl revert --prefix big/ --from-backup whole.db.gz
     assert_output --partial '1500 put and 1 deleted'
     run -1 raftkv-ctl get apple
     run -2 raftkv-ctl revert --prefix '' --from-backup shards/shard1.db
@@ -272,7 +272,7 @@ answer_after() { # ANSWER COMMAND REVERT_ARGUMENT…
     gzip <shards/shard2.db >packed/shard2.db
     run -1 raftkv-ctl diff --all --from-backup packed --keys-only
     assert_output $'-big/00001\n-big/01400\n-mark\n-pear'
-    run -0 raftkv-ctl revert --all --from-backup shards/
+    run -0 --separate-stderr raftkv-ctl revert --all --from-backup shards/
     assert_output --partial '4 put and 0 deleted'
     run -2 raftkv-ctl revert pear --from-backup plans
     run -2 raftkv-ctl revert --prefix big/ --to 5

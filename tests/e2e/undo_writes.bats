@@ -177,7 +177,7 @@ lease_of() { raftkv-ctl get -o json "$1" | field .lease; }
     run -2 raftkv-ctl load - <<<'[{"key":"c/bad","flags":0,"value":"not base64"}]'
     assert_output --regexp 'line 1: .*Consul.*base64'
     run -2 raftkv-ctl load - <<<'[{"key":"c/a","flags":0,"value":""},{"key":"c/b","value":""}]'
-    run -0 raftkv-ctl load - < <(etcd_ctl get --prefix c/ --limit 2 -w json)
+    run -0 raftkv-ctl load - < <(etcd_ctl get --prefix c/ --limit 3 -w json)
     assert_output --partial 'a limit has cut it'
 }
 

@@ -18,7 +18,10 @@ static uint64_t split(const uint8_t *data, size_t size, size_t piece_bytes)
         struct slice rest = slice_of(data + at, size - at < piece_bytes ? size - at : piece_bytes);
         while ((code = item_stream_next(&s, &rest, &item, &err)) == 0 && item.len > 0) {
             FUZZ_CHECK(item.data[0] == '{' && item.len <= ITEM_BYTES && s.item_line <= s.line);
-            hash = hash64(item.data, item.len, hash + s.item_line);
+            uint64_t ttl_ms;
+            const int verdict = item_stream_ttl(item, &ttl_ms, &err);
+            FUZZ_CHECK(verdict == 0 || verdict == ERR_BAD_REQUEST);
+            hash = hash64(item.data, item.len, hash + s.item_line + ttl_ms);
         }
     }
     code = code ? code : item_stream_end(&s, &err);

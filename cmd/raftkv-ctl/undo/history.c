@@ -3,13 +3,8 @@
 #include <stdio.h>
 
 #include "cmd/raftkv-ctl/undo/changes.h"
+#include "cmd/raftkv-ctl/undo/series.h"
 #include "lib/base/check.h"
-
-enum {
-    CUT_PAUSE_MS = 10000, /* the next write of a range delete follows within this time */
-    DOUBTFUL_KEYS_MIN =
-        256, /* a write that was cut looks this small under indexes, or below a longer prefix */
-};
 
 static const char *history_prefix;
 static bool history_all;
@@ -154,7 +149,7 @@ static bool may_continue_delete(const struct summary *s, const char *op,
 {
     const struct reply_item *item = &first->item;
     return s->keys > 0 && op == s->op && op == op_of(first) && first->deleted &&
-           item->timestamp_ms - s->last_ms < CUT_PAUSE_MS &&
+           item->timestamp_ms - s->last_ms < SERIES_PAUSE_MS &&
            slice_compare(slice_of(item->key.data, item->key.len),
                          slice_of(s->last_key.data, s->last_key.len)) > 0;
 }
@@ -172,8 +167,11 @@ static bool take_write(void *history, const struct reply_events *version)
     }
     h->oldest = h->oldest ? h->oldest : first->item.version;
     const bool may_continue = may_continue_delete(s, op, first);
-    if (!may_continue || !s->is_cut) {
-        const bool is_doubtful = may_continue && s->keys >= DOUBTFUL_KEYS_MIN;
+    const bool is_same_write = s->keys > 0 && first->item.version == s->last_version;
+    if (is_same_write) {
+        s->op = op == s->op ? op : "write";
+    } else if (!may_continue || !s->is_cut) {
+        const bool is_doubtful = may_continue && s->keys >= SERIES_KEYS_MIN;
         end_summary(h);
         if (is_doubtful && fflush(stdout) == 0)
             ctl_note("history: %" PRIu64 "..%" PRIu64 " may be one delete", s->version,
@@ -207,18 +205,13 @@ static void note_move(struct history *h, const struct selection *keys)
     }
 }
 
-/* The keys must belong to one shard. A refusal says where the history begins, and that may move
- * on while it is read. */
+/* The keys must belong to one shard. */
 static int print_shard(struct history *h, struct changes *changes, struct err *err)
 {
     int code = selection_probe(h->c, &changes->keys, CLIENT_NOW, &changes->last, NULL, err);
     h->oldest = 0;
-    for (changes->first = 1; code == 0; changes->first = h->c->reply.oldest) {
-        code = changes_read(h->c, changes, err);
-        if (code != ERR_COMPACTED || h->c->reply.oldest <= changes->first)
-            break;
-        code = 0;
-    }
+    changes->first = 1;
+    code = code ? code : changes_read_retained(h->c, changes, err);
     end_summary(h);
     if (code == 0)
         note_move(h, &changes->keys);
@@ -245,7 +238,8 @@ static int print_writes(struct history *h, struct selection keys, struct err *er
 
 static int print_key(struct history *h, struct selection key, struct err *err)
 {
-    struct changes changes = {key, .with_values = true, .visit = take_change, .argument = h};
+    struct changes changes = {key, .with_values = true, .with_replaced_rows = true,
+                              .visit = take_change, .argument = h};
     struct rows present = {.c = h->c, .keys = key, .at = CLIENT_NOW};
     const struct row *row = NULL;
     int code = rows_next(&present, &row, err);

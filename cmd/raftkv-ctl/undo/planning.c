@@ -96,7 +96,8 @@ static bool changes_life(const struct row *old, const struct row *now)
 
 /* ---- actions ---- */
 
-static int print_action(const struct ctl *c, enum action action, struct slice key, struct err *err)
+int planning_print_action(const struct ctl *c, enum action action, struct slice key,
+                          struct err *err)
 {
     struct buf member;
     if (c->output == OUTPUT_JSON) {
@@ -118,7 +119,7 @@ static int leave_alone(struct planning *p, enum action action, struct slice key,
     char shown[SHOWN_KEY_BYTES];
     p->counts[action]++;
     if (!p->plan)
-        return print_action(p->c, action, key, err);
+        return planning_print_action(p->c, action, key, err);
     progress_end(&p->progress);
     ctl_note("%s: %s is left alone, because %s", p->c->command->name, shown_bytes(key, shown), why);
     return 0;
@@ -162,5 +163,6 @@ int planning_restore(void *planning, const struct row *old, const struct row *no
     step.writes = old != NULL;
     step.created = alive;
     step.timestamp_ms = alive ? 0 : p->ttl_ms;
-    return p->plan ? plan_add(p->plan, &step, err) : print_action(p->c, action, step.key, err);
+    return p->plan ? plan_add(p->plan, &step, err)
+                   : planning_print_action(p->c, action, step.key, err);
 }

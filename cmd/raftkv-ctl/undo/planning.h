@@ -41,5 +41,8 @@ bool planning_is_same(const struct row *old, const struct row *now);
 /* Makes a key what it was. It is a rows_visitor. */
 int planning_restore(void *planning, const struct row *old, const struct row *now, struct err *err);
 int planning_spare(struct planning *p, struct slice key, struct err *err);
+/* Prints one line of a dry run. */
+int planning_print_action(const struct ctl *c, enum action action, struct slice key,
+                          struct err *err);
 
 #endif

@@ -7,6 +7,7 @@
 
 #include "cmd/raftkv-ctl/confirm.h"
 #include "cmd/raftkv-ctl/undo/revert_write.h"
+#include "cmd/raftkv-ctl/undo/shell_command.h"
 #include "lib/kv/range.h"
 
 struct reversal_options reversal_options;
@@ -44,51 +45,22 @@ static void note_left_alone(const struct ctl *c, uint64_t leased, uint64_t denie
                  c->command->name, denied);
 }
 
-static void print_shell_word(const char *word)
-{
-    static const char plain[] =
-        "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789%+,-./:=@_";
-    bool is_text = printable_is_text(slice_str(word));
-    if (*word && word[strspn(word, plain)] == '\0') {
-        fputs(word, stderr);
-        return;
-    }
-    for (const char *at = word; *at; at++)
-        is_text &= (uint8_t)*at >= ' ' && *at != 0x7f;
-    fputs(is_text ? "'" : "$'", stderr);
-    for (const char *at = word; *at; at++)
-        if (is_text && *at == '\'')
-            fputs("'\\''", stderr);
-        else
-            fprintf(stderr, is_text || strchr(plain, *at) ? "%c" : "\\x%02x", (uint8_t)*at);
-    fputc('\'', stderr);
-}
-
 /* Prints this command without --dry-run, and with the cluster and the moment that it has meant. */
 static void print_command(uint64_t moment)
 {
     char text[HISTORY_POINT_TEXT_BYTES];
     char *const *word = program_arguments();
-    const bool names_cluster = program_option_given("context") || program_option_given("endpoints");
-    if (!names_cluster &&
-        confirm_context) /* the option would also override the credentials of the environment */
-        fprintf(stderr, "RAFTKV_CONTEXT=%s ", confirm_context);
-    print_shell_word(*word);
-    if (!names_cluster && !confirm_context) {
-        fputs(" --endpoints ", stderr);
-        print_shell_word(confirm_endpoints);
-    }
+    shell_command_begin();
     while (*++word) {
         const bool is_option = !operand_is_literal(*word) && *word != o->prefix;
         if (is_option && strcmp(*word, "--dry-run") == 0)
             continue;
-        fputc(' ', stderr);
         if (is_option && moment > 0 &&
             (strcmp(*word, "--to") == 0 || strncmp(*word, "--to=", 5) == 0)) {
-            fprintf(stderr, "--to %s", history_point_text(moment, text));
+            fprintf(stderr, " --to %s", history_point_text(moment, text));
             word += (*word)[4] == '\0' && word[1];
         } else {
-            print_shell_word(*word);
+            shell_command_add(*word);
         }
     }
     fputc('\n', stderr);
@@ -153,7 +125,7 @@ static int reopen(struct ctl *c, struct plan *plan, struct err *err)
 
 /* ---- the writes ---- */
 
-static int carry_out(struct ctl *c, struct plan *plan, struct err *err)
+static int carry_out(struct ctl *c, struct plan *plan, struct receipt *receipt, struct err *err)
 {
     struct key_progress progress = {.on = isatty(STDERR_FILENO),
                                     .doing = "writing: ",
@@ -163,7 +135,7 @@ static int carry_out(struct ctl *c, struct plan *plan, struct err *err)
     int code = 0;
     while (code == 0 && plan->at.next < plan->at.end) {
         code = plan_read(plan, err);
-        code = code ? code : revert_write_chunk(c, plan, &progress, &leases, err);
+        code = code ? code : revert_write_chunk(c, plan, &progress, &leases, receipt, err);
         code = code ? code : plan_advance(plan, err);
         progress_add(&progress, plan->chunk_steps);
     }
@@ -198,7 +170,11 @@ static int report(const struct ctl *c, const struct plan_progress *at)
 static int finish(struct ctl *c, struct plan *plan, int code, struct err *err)
 {
     const bool began = code == 0;
-    code = code ? code : carry_out(c, plan, err);
+    const bool wrote_before = began && plan->at.writes > 0;
+    struct receipt receipt;
+    receipt_init(&receipt);
+    receipt.has_leases = o->with_leases;
+    code = code ? code : carry_out(c, plan, &receipt, err);
     const bool refused =
         plan->at.writes == 0 && code != ERR_UNKNOWN && !client_is_outage(code, &c->reply);
     const bool keeps = code != 0 && (o->resume || (began && !refused));
@@ -207,6 +183,12 @@ static int finish(struct ctl *c, struct plan *plan, int code, struct err *err)
         ctl_note("%s: %" PRIu64 " of %" PRIu64
                  " keys are known to be done; continue with --resume %s, or delete that file",
                  c->command->name, plan_steps_done(&plan->at), plan->at.steps, plan->path);
+    const bool is_revert = c->command == &revert_command.command;
+    if (is_revert && wrote_before && receipt.writes > 0)
+        ctl_note("%s: the writes before the interruption need an undo of their own",
+                 c->command->name);
+    if (is_revert)
+        receipt_print(c, &receipt);
     plan_close(plan, !keeps);
     return status;
 }

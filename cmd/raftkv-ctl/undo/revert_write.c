@@ -12,6 +12,7 @@ struct writer {
     struct ctl *c;
     struct plan_progress *at;
     struct key_progress *progress;
+    struct receipt *receipt;
 };
 
 static void count_done(struct writer *w, const struct row *step)
@@ -143,8 +144,12 @@ static int write_steps(struct writer *w, struct row *steps, size_t count, struct
     if (code == 0) {
         w->at->writes += count > 0;
         w->at->version = count > 0 ? w->c->reply.version : w->at->version;
-        for (size_t i = 0; i < count; i++)
+        if (count > 0)
+            receipt_add_write(w->receipt, w->at->version);
+        for (size_t i = 0; i < count; i++) {
             count_done(w, &steps[i]);
+            receipt_add_key(w->receipt, steps[i].key);
+        }
         return 0;
     }
     bool failed = code == ERR_PRECONDITION_FAILED && !reply_fence_failed(ctl_body(w->c));
@@ -177,9 +182,9 @@ static int replace_lease(struct ctl *c, struct row *step, struct number_map *lea
 }
 
 int revert_write_chunk(struct ctl *c, struct plan *p, struct key_progress *progress,
-                       struct number_map *leases, struct err *err)
+                       struct number_map *leases, struct receipt *receipt, struct err *err)
 {
-    struct writer w = {c, &p->at, progress};
+    struct writer w = {c, &p->at, progress, receipt};
     struct row *steps = mem_calloc(p->chunk_steps, sizeof(*steps));
     struct slice rest = slice_of(p->chunk.data, p->chunk.len);
     int code = 0;

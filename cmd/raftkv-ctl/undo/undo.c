@@ -8,13 +8,17 @@
 
 #include "cmd/raftkv-ctl/undo/changes.h"
 #include "cmd/raftkv-ctl/undo/reversal.h"
+#include "cmd/raftkv-ctl/undo/series.h"
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 
-enum { LISTED_MAX = 256 }; /* more changed keys are read as one range, instead of one by one */
+enum {
+    LISTED_MAX = 256,      /* more changed keys are read as one range, instead of one by one */
+    DELETED_MAX = 1 << 18, /* a range in which more keys were deleted later is examined in parts */
+};
 
 static uint64_t first_version, last_version;
-static bool undo_all;
+static bool undo_all, is_range;
 
 static const struct opt options[] = {
     {.name = "all",
@@ -28,11 +32,14 @@ struct undoing {
     struct planning *planning;
     uint64_t present;
     /* The keys that the writes have changed. The list ends when it is full. */
-    uint64_t count, writes, time_ms;
+    uint64_t count, writes, time_ms, version;
     struct slice listed[LISTED_MAX];
     struct buf lowest, highest;
     struct number_map
-        deleted; /* the hashes of the keys in that range that later writes have deleted */
+        deleted;        /* the hashes of the keys in that range that later writes have deleted */
+    struct slice start; /* of the part that is being examined */
+    struct buf border;  /* a random one of those keys, at which the part can be divided */
+    uint64_t border_hash;
     struct rows now;
     const struct row *row; /* the next one of `now` */
 };
@@ -68,21 +75,47 @@ static bool take_undone(void *undoing, const struct reply_events *version)
         widen(&u->lowest, key, -1);
         widen(&u->highest, key, 1);
     }
-    if (u->writes++ == 0)
+    if (u->writes == 0)
         u->time_ms = version->events->item.timestamp_ms;
+    u->writes += version->events->item.version != u->version;
+    u->version = version->events->item.version;
     return true;
 }
 
 static bool take_later(void *undoing, const struct reply_events *version)
 {
     struct undoing *u = undoing;
-    for (const struct reply_event *e = version->events; e < version->events + version->count; e++)
-        if (e->deleted)
-            number_map_put(&u->deleted, hash_of(bytes_of(&e->item.key)), 1);
-    return true;
+    for (const struct reply_event *e = version->events; e < version->events + version->count; e++) {
+        const struct slice key = bytes_of(&e->item.key);
+        const uint64_t hash = hash_of(key);
+        if (!e->deleted)
+            continue;
+        number_map_put(&u->deleted, hash, 1);
+        if (hash >= u->border_hash && slice_compare(key, u->start) > 0) {
+            u->border_hash = hash;
+            buf_clear(&u->border);
+            buf_append(&u->border, key.data, key.len);
+        }
+    }
+    return u->deleted.count <= DELETED_MAX;
 }
 
-/* Narrows the selection to the changed keys. A write that is too large for a watch leaves it as it is. */
+/* Refuses one write of a series, because the user would take its undo for that of the whole command. */
+static int check_whole(const struct undoing *u, const struct selection *keys, struct err *err)
+{
+    struct series s;
+    int code = series_find(u->planning->c, keys, first_version, u->time_ms, u->present, &s, err);
+    if (code != 0 || s.first == s.last)
+        return code;
+    return err_set(
+        err, ERR_USAGE,
+        "nothing was changed, because this write seems to be a part of one delete, load or "
+        "revert; give %" PRIu64 "..%" PRIu64 " for all of that, or %" PRIu64 "..%" PRIu64
+        " for this part, with --prefix or --all",
+        s.first, s.last, first_version, first_version);
+}
+
+/* Narrows the selection to the changed keys. */
 static int find_keys(struct undoing *u, struct selection *keys, struct err *err)
 {
     struct ctl *c = u->planning->c;
@@ -90,10 +123,10 @@ static int find_keys(struct undoing *u, struct selection *keys, struct err *err)
     struct changes changes = {*keys, first_version, last_version, .visit = take_undone,
                               .argument = u};
     int code = changes_read(c, &changes, err);
-    if (code == ERR_TOO_LARGE)
-        u->count += LISTED_MAX + 1;
+    if (code == 0 && u->count > 0 && !is_range)
+        code = check_whole(u, keys, err);
     if (code != 0)
-        return code == ERR_TOO_LARGE ? 0 : code;
+        return code;
     if (u->count == 0)
         return err_set(err, ERR_NOT_FOUND,
                        "no key%s was changed then; history --prefix lists the writes",
@@ -155,13 +188,45 @@ static int by_key(const void *a, const void *b)
     return slice_compare(*(const struct slice *)a, *(const struct slice *)b);
 }
 
-static int undo_listed(struct undoing *u, struct err *err)
+static int undo_listed(struct undoing *u, const struct selection *part, struct err *err)
 {
     int code = 0;
     qsort(u->listed, u->count, sizeof(u->listed[0]), by_key);
     for (size_t i = 0; code == 0 && i < u->count; i++)
-        if (i == 0 || by_key(&u->listed[i - 1], &u->listed[i]) != 0)
+        if ((i == 0 || by_key(&u->listed[i - 1], &u->listed[i]) != 0) &&
+            slice_compare(u->listed[i], part->start) >= 0 &&
+            (!part->end.data || slice_compare(u->listed[i], part->end) < 0))
             code = undo_keys(u, (struct selection){.name = u->listed[i], .is_key = true}, err);
+    return code;
+}
+
+/* Fills u->deleted, or stops when that has too many keys. */
+static int find_later_deletes(struct undoing *u, struct selection part, struct err *err)
+{
+    struct changes later = {part, last_version + 1, u->present, .visit = take_later, .argument = u};
+    number_map_release(&u->deleted);
+    u->deleted = (struct number_map){0};
+    u->start = part.start;
+    u->border_hash = 0;
+    return changes_read(u->planning->c, &later, err);
+}
+
+static int undo_in_parts(struct undoing *u, struct selection keys, struct err *err)
+{
+    uint8_t start[LIMIT_KEY_BYTES], end[LIMIT_KEY_BYTES];
+    struct selection part = keys;
+    int code;
+    while ((code = find_later_deletes(u, part, err)) == 0) {
+        if (u->deleted.count > DELETED_MAX) {
+            part.end = slice_of(memcpy(end, u->border.data, u->border.len), u->border.len);
+            continue;
+        }
+        code = u->count <= LISTED_MAX ? undo_listed(u, &part, err) : undo_keys(u, part, err);
+        if (code != 0 || part.end.data != end)
+            break;
+        part.start = slice_of(memcpy(start, end, part.end.len), part.end.len);
+        part.end = keys.end;
+    }
     return code;
 }
 
@@ -177,11 +242,7 @@ static int examine(struct undoing *u, struct selection keys, struct err *err)
     if (code == 0 && last_version > u->present)
         return err_set(err, ERR_NOT_FOUND, "the latest version is %" PRIu64, u->present);
     code = code ? code : find_keys(u, &keys, err);
-    struct changes later = {keys, last_version + 1, u->present, .visit = take_later, .argument = u};
-    code = code ? code : changes_read(c, &later, err);
-    if (code != 0)
-        return code;
-    return u->count <= LISTED_MAX ? undo_listed(u, err) : undo_keys(u, keys, err);
+    return code ? code : undo_in_parts(u, keys, err);
 }
 
 static int compare(const struct reversal *r, struct planning *p, struct err *err)
@@ -189,6 +250,7 @@ static int compare(const struct reversal *r, struct planning *p, struct err *err
     struct undoing u = {.planning = p};
     buf_init(&u.lowest, LIMIT_KEY_BYTES);
     buf_init(&u.highest, LIMIT_KEY_BYTES);
+    buf_init(&u.border, LIMIT_KEY_BYTES);
     int code = examine(&u, r->keys, err);
     if (code == ERR_COMPACTED)
         err_set(err, code,
@@ -199,6 +261,7 @@ static int compare(const struct reversal *r, struct planning *p, struct err *err
         mem_free((void *)(uintptr_t)u.listed[i].data);
     buf_release(&u.lowest);
     buf_release(&u.highest);
+    buf_release(&u.border);
     number_map_release(&u.deleted);
     return code;
 }
@@ -208,6 +271,7 @@ static int compare(const struct reversal *r, struct planning *p, struct err *err
 static bool parse_versions(const char *text)
 {
     char *first = mem_strdup(text), *dots = strstr(first, "..");
+    is_range = dots != NULL;
     if (dots)
         *dots = '\0';
     const bool valid = opt_parse_uint(first, &first_version) == 0 &&
