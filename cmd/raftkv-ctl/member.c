@@ -163,6 +163,14 @@ static bool left_behind(const struct ctl *c, const struct goal *g, int code)
            strcmp(c->reply.node, g->goes_name) == 0;
 }
 
+/* A voter never becomes a learner, so there is nothing to wait for. */
+static bool is_voter_already(const struct goal *g, const struct api_status *s)
+{
+    const struct api_member *m = comer(g, s);
+    return m && !s->change.kind && g->role && strcmp(g->role, "learner") == 0 &&
+           strcmp(m->role, "voter") == 0;
+}
+
 /* Polls until the membership matches the goal. `why` is the error if the request's outcome is
  * unknown, or NULL if the request succeeded. */
 static int await_goal(struct ctl *c, const struct goal *g, const struct err *why)
@@ -180,6 +188,13 @@ static int await_goal(struct ctl *c, const struct goal *g, const struct err *why
             return EXIT_DONE;
         if (code == 0 && reached(g, &s))
             return print_result(c, g, &s);
+        if (code == 0 && is_voter_already(g, &s)) {
+            err_set(&err, ERR_USAGE,
+                    "%s is already a voter; to make it a learner, remove it, empty its data "
+                    "directory, and add it again",
+                    g->comes);
+            return command_failed(c->command, &err);
+        }
         if (code == 0) {
             begun = under_way(g, &s);
             show_progress(g, &s, last);
@@ -200,6 +215,25 @@ static int await_goal(struct ctl *c, const struct goal *g, const struct err *why
     return ctl_failed(c, ERR_UNKNOWN, why ? why : &err, g->verb);
 }
 
+/* A script repeats a replacement after an unknown outcome. If it is complete, the cluster no longer has the old member,
+ * or finds that the new one would replace itself. */
+static int change_refused(struct ctl *c, const struct goal *g, int code, const struct err *err)
+{
+    const bool itself = code == ERR_BAD_REQUEST && strcmp(g->comes, g->goes_name) == 0;
+    struct goal done = *g;
+    struct api_status s;
+    done.goes = 0;
+    if (strcmp(g->verb, "replace") != 0 || (!itself && code != ERR_NOT_FOUND) ||
+        client_status(c->client, "/status", CLIENT_LEADER, &c->reply, &s, NULL) != 0)
+        return ctl_failed(c, code, err, g->verb);
+    const struct api_member *m = comer(&done, &s);
+    if (!m || (done.role && strcmp(m->role, done.role) != 0))
+        return ctl_failed(c, code, err, g->verb);
+    ctl_note("member replace: nothing was changed, because %s is already a member at %s: %s",
+             m->name, m->url, err->text);
+    return wait_ms == 0 ? print_result(c, &done, &s) : await_goal(c, &done, NULL);
+}
+
 static int change(struct ctl *c, struct goal *g, enum client_change verb, const char *path,
                   struct slice body)
 {
@@ -212,7 +246,7 @@ static int change(struct ctl *c, struct goal *g, enum client_change verb, const 
     snprintf(target, sizeof(target), "%s%s", path, force ? "?force" : "");
     int code = client_change(c->client, verb, target, body, &c->reply, &err);
     if (code != 0 && c->reply.outcome != OUTCOME_UNKNOWN)
-        return ctl_failed(c, code, &err, g->verb);
+        return change_refused(c, g, code, &err);
     bool known = g->comes[0] || g->goes;
     if (code != 0)
         return known ? await_goal(c, g, &err) : ctl_failed(c, code, &err, g->verb);

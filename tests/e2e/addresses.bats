@@ -189,8 +189,8 @@ leads_alone() { # NODE: it says so, whoever reaches it
     kill_node "$moved"
     move_node "$moved"
     wait_ready "$moved"
-    run ctl member replace "$moved" "$moved" "$(url_of "$moved")"
-    assert_failure 2
+    wait_until "$E2E_WAIT_SECONDS" known_at "$moved" "$(url_of "$moved")"
+    run -0 ctl member replace "$moved" "$moved" "$(url_of "$moved")"
     assert_output --partial 'the cluster detects that automatically'
     run ctl member add "$moved" "$(url_of "$moved")"
     assert_success

@@ -124,6 +124,8 @@ member_names() {
     run ctl -o json member promote node4
     assert_success
     assert_equal "$(role_of node4)" voter
+    run -2 ctl member add --learner node4 "$(url_of node4)"
+    assert_output --partial 'node4 is already a voter'
 }
 
 @test "member remove: by name, by id, also the leader" {
@@ -155,6 +157,11 @@ member_names() {
     refute [ "$(role_of "$gone")" ]
     assert_equal "$(member_names | wc -w)" 3
     wait_ready node4
+    for old in "$gone" node4; do
+        run -0 ctl member replace "$old" node4 "$(url_of node4)"
+        assert_line --partial 'nothing was changed'
+        assert_line --regexp '^node4  [0-9a-f]{16}  voter$'
+    done
     run "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of node4)" get k000200
     assert_output value-200
 }

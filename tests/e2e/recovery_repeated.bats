@@ -110,13 +110,12 @@ lose() { # NODE
     done
 }
 
-# The leader may have finished the interrupted replacement, and the repetition then says so.
+# The leader may have finished the interrupted replacement, and the repetition then succeeds too.
 replace_twice() { # OLD NEW
     wait_leader a1 a2
     start_standby "$2"
     run at a member replace "$1" "$2" "$(url_of "$2")" --wait 1ms
-    run at a member replace "$1" "$2" "$(url_of "$2")"
-    ((status == 0)) || assert_output --regexp 'nothing to replace|no member has the name'
+    at a member replace "$1" "$2" "$(url_of "$2")"
     wait_ready "$2"
 }
 
