@@ -2,18 +2,16 @@
 #include "cmd/raftkv-ctl/child.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "lib/base/mem.h"
 #include "lib/base/path.h"
 #include "lib/client/auth_options.h"
 #include "lib/client/tls_options.h"
-
-enum { EXIT_CANNOT_RUN = 126, EXIT_NO_SUCH_COMMAND = 127, EXIT_BY_SIGNAL = 128 };
 
 int child_own_operands(int argc, const char *const *argv)
 {
@@ -21,6 +19,24 @@ int child_own_operands(int argc, const char *const *argv)
     while (own < argc && !operand_is_literal(argv[own]))
         own++;
     return own;
+}
+
+bool child_exists(const char *name)
+{
+    const char *at = getenv("PATH");
+    if (strchr(name, '/'))
+        return access(name, F_OK) == 0;
+    for (at = at ? at : "/bin:/usr/bin"; name[0]; at++) {
+        char path[PATH_MAX];
+        const int len = (int)strcspn(at, ":");
+        snprintf(path, sizeof(path), "%.*s%s%s", len, at, len > 0 ? "/" : "", name);
+        if (access(path, F_OK) == 0)
+            return true;
+        at += len;
+        if (!*at)
+            break;
+    }
+    return false;
 }
 
 static void export_file(const char *name, const char *path)
@@ -42,6 +58,8 @@ void child_export(const struct ctl *c)
     auth_options_export();
     if (c->fences.len > 0)
         setenv("RAFTKV_IF", (const char *)c->fences.data, 1);
+    if (c->fences.len > 0 && c->reply.cluster[0])
+        setenv("RAFTKV_IF_CLUSTER", c->reply.cluster, 1);
 }
 
 void child_export_number(const char *name, uint64_t value)
@@ -53,10 +71,8 @@ void child_export_number(const char *name, uint64_t value)
 
 void child_exec(const char *const *argv, pid_t parent, int death_signal)
 {
-    size_t count = 0;
-    while (argv[count])
-        count++;
-    char **arguments = mem_dup(argv, (count + 1) * sizeof(*argv));
+    char *const *arguments; /* execvp changes nothing, although its type allows it */
+    memcpy((void *)&arguments, (const void *)&argv, sizeof(arguments));
     prctl(PR_SET_PDEATHSIG, death_signal);
     if (getppid() != parent)
         _exit(EXIT_CANNOT_RUN);

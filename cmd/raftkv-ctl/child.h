@@ -10,8 +10,12 @@
 
 /* ---- child.c ---- */
 
+enum { EXIT_CANNOT_RUN = 126, EXIT_NO_SUCH_COMMAND = 127, EXIT_BY_SIGNAL = 128 };
+
 /* Returns the number of operands before "--". The others are CMD and its arguments. */
 int child_own_operands(int argc, const char *const *argv);
+/* Whether a file has this name, in PATH unless the name has a slash. */
+bool child_exists(const char *name);
 /* Makes a raftkv-ctl in CMD use the same endpoints, TLS files and fences as this one. */
 void child_export(const struct ctl *c);
 void child_export_number(const char *name, uint64_t value);

@@ -13,6 +13,7 @@
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/hash.h"
+#include "lib/client/endpoints.h"
 #include "lib/json/api.h"
 #include "lib/json/walk.h"
 #include "lib/kv/formats.h"
@@ -353,36 +354,66 @@ static int put_pair(void *argument, const char *path, struct slice text)
     return 0;
 }
 
+/* One of the nodes that the endpoints lead to. */
+struct target {
+    size_t endpoint;
+    const char *address; /* NULL unless the endpoint's host name has several nodes */
+    char name[LIMIT_URL_BYTES + ENDPOINTS_ADDRESS_BYTES + 8];
+    bool first;
+};
+
+/* Returns the exit status of the last visit that has failed. */
+static int visit_nodes(struct ctl *c,
+                       int (*visit)(struct ctl *, const struct target *, struct table *),
+                       struct table *t)
+{
+    int status = EXIT_DONE;
+    for (size_t i = 0; i < client_endpoint_count(c->client); i++) {
+        struct endpoints_addresses addresses;
+        endpoints_look_up(c->client, i, &addresses);
+        for (size_t k = 0; k < addresses.count; k++) {
+            const char *address = addresses.items[k];
+            struct target target = {
+                .endpoint = i, .address = address[0] ? address : NULL, .first = i + k == 0};
+            snprintf(target.name, sizeof(target.name), "%s%s%s", client_endpoint(c->client, i),
+                     address[0] ? " at " : "", address);
+            endpoints_pin(c->client, address);
+            int one = visit(c, &target, t);
+            status = one != EXIT_DONE ? one : status;
+        }
+    }
+    return status;
+}
+
+static int show_node(struct ctl *c, const struct target *target, struct table *unused)
+{
+    (void)unused;
+    struct err err;
+    int code = client_read_from(c->client, target->endpoint, "/node", &c->reply, &err);
+    if (code == 0 && c->reply.status != 200)
+        code =
+            err_set(&err, ERR_INTERNAL, "HTTP status %d (%s)", c->reply.status, c->reply.endpoint);
+    if (code != 0)
+        return ctl_failed(c, code, &err, target->address);
+    if (c->output == OUTPUT_JSON) {
+        ctl_print_body(c);
+        return EXIT_DONE;
+    }
+    struct table *t = table_new(2);
+    table_cell(t, "endpoint");
+    table_cell(t, "%s", target->name);
+    code = json_walk(ctl_body(c), put_pair, t, &err);
+    if (!target->first)
+        putchar('\n');
+    table_print(t);
+    return code == 0 ? EXIT_DONE : ctl_failed(c, ERR_INTERNAL, &err, target->address);
+}
+
 static int run_node(struct ctl *c, int argc, const char *const *argv)
 {
     (void)argc;
     (void)argv;
-    int status = EXIT_DONE;
-    for (size_t i = 0; i < client_endpoint_count(c->client); i++) {
-        struct err err;
-        int code = client_read_from(c->client, i, "/node", &c->reply, &err);
-        if (code == 0 && c->reply.status != 200)
-            code = err_set(&err, ERR_INTERNAL, "HTTP status %d (%s)", c->reply.status,
-                           c->reply.endpoint);
-        if (code != 0) {
-            status = ctl_failed(c, code, &err, NULL);
-            continue;
-        }
-        if (c->output == OUTPUT_JSON) {
-            ctl_print_body(c);
-            continue;
-        }
-        struct table *t = table_new(2);
-        table_cell(t, "endpoint");
-        table_cell(t, "%s", c->reply.endpoint);
-        code = json_walk(ctl_body(c), put_pair, t, &err);
-        if (i > 0)
-            putchar('\n');
-        table_print(t);
-        if (code != 0)
-            status = ctl_failed(c, ERR_INTERNAL, &err, NULL);
-    }
-    return status;
+    return visit_nodes(c, show_node, NULL);
 }
 
 const struct ctl_command node_command = {
@@ -417,26 +448,26 @@ static int take_health(void *argument, const char *path, struct slice text)
     return 0;
 }
 
-static int check_health(struct ctl *c, size_t endpoint, struct table *t)
+static int check_health(struct ctl *c, const struct target *target, struct table *t)
 {
     struct err err;
     struct health h = {.status = "-", .leader = "-", .fault_tolerance = "-"};
-    int code = client_read_from(c->client, endpoint, "/health", &c->reply, &err);
+    int code = client_read_from(c->client, target->endpoint, "/health", &c->reply, &err);
     if (code == 0 && json_walk(ctl_body(c), take_health, &h, &err) != 0)
         code = ERR_INTERNAL;
-    table_cell(t, "%s", client_endpoint(c->client, endpoint));
+    table_cell(t, "%s", target->name);
     table_cell(t, "%s", code == 0 ? h.status : c->reply.shut_out ? "refused" : "no answer");
     table_cell(t, "%s", strcmp(h.leader, "null") == 0 ? "none" : h.leader);
     table_cell(t, "%s", h.fault_tolerance);
     if (code != 0)
-        return ctl_failed(c, code, &err, NULL);
+        return ctl_failed(c, code, &err, target->address);
     if (c->output == OUTPUT_JSON)
         ctl_print_body(c);
     else if (h.warning[0])
-        ctl_note("%s: warning: %s (%s)", c->command->name, h.warning, c->reply.endpoint);
+        ctl_note("%s: warning: %s (%s)", c->command->name, h.warning, target->name);
     if (c->reply.status == 200)
         return EXIT_DONE;
-    ctl_note("%s: not healthy: %s (%s)", c->command->name, h.status, c->reply.endpoint);
+    ctl_note("%s: not healthy: %s (%s)", c->command->name, h.status, target->name);
     return EXIT_UNAVAILABLE;
 }
 
@@ -445,14 +476,10 @@ static int run_health(struct ctl *c, int argc, const char *const *argv)
     (void)argc;
     (void)argv;
     static const char *const heads[] = {"ENDPOINT", "HEALTH", "LEADER", "FAULT TOLERANCE"};
-    int status = EXIT_DONE;
     struct table *t = table_new(4);
     for (size_t i = 0; i < 4; i++)
         table_cell(t, "%s", heads[i]);
-    for (size_t i = 0; i < client_endpoint_count(c->client); i++) {
-        int one = check_health(c, i, t);
-        status = one != EXIT_DONE ? one : status;
-    }
+    int status = visit_nodes(c, check_health, t);
     if (c->output == OUTPUT_TEXT)
         table_print(t);
     else

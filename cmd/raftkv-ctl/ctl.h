@@ -25,6 +25,7 @@ struct ctl {
     enum ctl_output output;
     const char *endpoints;
     uint64_t timeout_ms;
+    bool timeout_given;
     const struct program_command *command;
     struct client *client;
     struct client_reply reply; /* the reply to the most recent client call */
@@ -51,6 +52,14 @@ extern const struct ctl_command put_command, get_command, delete_command, batch_
     diff_command, revert_command, undo_command, context_command, archive_command, top_command;
 
 #define WHEN_HELP "WHEN is " MOMENT_FORMS ".\n"
+
+/* For a command whose operand is PREFIX. If that is its only operand, it gets the option's value as one. */
+extern const char *ctl_prefix;
+#define PREFIX_OPTION                                                                              \
+    {                                                                                              \
+        .name = "prefix", .type = OPT_STRING, .value = &ctl_prefix, .argument = "PREFIX",          \
+        .help = "the same as the argument PREFIX"                                                  \
+    }
 
 static inline struct slice ctl_body(const struct ctl *c)
 {
@@ -128,7 +137,14 @@ void table_cell(struct table *t, const char *fmt, ...) __attribute__((format(pri
 void table_print(struct table *t); /* also frees the table; the last column is not padded */
 void table_free(struct table *t);
 
-/* ---- watch.c ---- */
+/* ---- terminal.c ---- */
+
+/* If standard output is a terminal, makes it escape the control characters that JSON allows in a string. */
+void terminal_protect(void);
+/* Prints stored bytes exactly, except that on a terminal only text, tabs and newlines stay as they are. */
+void terminal_print(struct slice bytes);
+
+/* ---- watch/handler.c ---- */
 
 void print_event(const struct ctl *c, const struct reply_event *e, bool initial);
 

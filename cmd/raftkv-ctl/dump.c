@@ -9,6 +9,8 @@
 
 enum { PAGE_ITEMS = 1000 };
 
+static const struct opt dump_options[] = {PREFIX_OPTION};
+
 static void print_items(const struct reply_events *page)
 {
     struct buf line;
@@ -66,6 +68,8 @@ const struct ctl_command dump_command = {
             .summary = "print keys and values of one moment, as JSON lines",
             .footer = "The load command reads this output.\n\n"
                       "  raftkv-ctl dump cfg/ >cfg.jsonl\n",
+            .options = dump_options,
+            .option_count = sizeof(dump_options) / sizeof(dump_options[0]),
             .operands_max = 1,
         },
     .run = run_dump,

@@ -57,7 +57,6 @@ static const struct opt put_options[] = {
         .value = &put_version,
         .argument = "N",
         .help = condition_help,
-        .min = 1,
         .max = API_NUMBER_MAX,
     },
     {
@@ -112,6 +111,7 @@ static int run_put(struct ctl *c, int argc, const char *const *argv)
         return command_usage(c->command, "VALUE and --file cannot be combined");
     if (put_absent && put_version > 0)
         return command_usage(c->command, "--if-absent and --if-version cannot be combined");
+    put_absent |= put_version == 0 && program_option_given("if-version");
     if (put_life.ttl_ms > 0 && put_life.lease > 0)
         return command_usage(c->command, "--ttl and --lease cannot be combined");
     if (argc == 1 && !file)
@@ -213,8 +213,7 @@ static int run_get(struct ctl *c, int argc, const char *const *argv)
         ctl_print_body(c);
         return EXIT_DONE;
     }
-    if (c->reply.body.len > 0)
-        fwrite(c->reply.body.data, 1, c->reply.body.len, stdout);
+    terminal_print(ctl_body(c));
     if (isatty(STDOUT_FILENO))
         putchar('\n');
     return EXIT_DONE;

@@ -9,6 +9,7 @@
 #include "cmd/raftkv-ctl/context.h"
 #include "lib/client/auth_options.h"
 #include "lib/client/context.h"
+#include "lib/client/endpoints.h"
 #include "lib/client/tls_options.h"
 #include "lib/net/url.h"
 
@@ -60,6 +61,8 @@ static const struct program_command *const commands[] = {
 
 static const char *const outputs[] = {"text", "json", NULL};
 static const char *const modes[] = {"linearizable", "lease", "stale", NULL};
+
+const char *ctl_prefix;
 
 static const char *endpoints;
 static int output = OUTPUT_TEXT;
@@ -138,7 +141,7 @@ static const char *const meant[] = {
     "shards", "shard list",         "split", "shard move",          "query", "find",
     "snapshot", "backup FILE",      "endpoint", "status",           "alarm", "doctor",
     "move-leader", "leader transfer", "make-mirror", "mirror start", "rollback", "revert",
-    "--prefix", "scan, ls, du, dump and watch take a prefix as their argument",
+    "--prefix", "use scan --prefix PREFIX to read several keys",
     "--from-key", "use scan --start KEY",
     "--count-only", "use scan --count",
     "--print-value-only", "get prints only the value",
@@ -171,6 +174,14 @@ static int run(const struct program_command *command, int argc, const char *cons
 {
     const struct ctl_command *of_ctl = (const struct ctl_command *)command;
     struct err err;
+    const char *const prefix[] = {ctl_prefix, NULL};
+    if (ctl_prefix && command->operands_max == 1) {
+        if (argc > 0)
+            return command_usage(command, "PREFIX and --prefix cannot be combined");
+        argc = 1;
+        argv = prefix;
+    }
+    terminal_protect();
     if (of_ctl->prepare)
         of_ctl->prepare(argv);
     bool online = !of_ctl->online_subcommands && !of_ctl->offline;
@@ -180,6 +191,7 @@ static int run(const struct program_command *command, int argc, const char *cons
     struct ctl c = {.output = (enum ctl_output)output,
                     .endpoints = endpoints,
                     .timeout_ms = timeout_ms ? timeout_ms : TIMEOUT_DEFAULT_MS,
+                    .timeout_given = timeout_ms > 0,
                     .command = command};
     struct client_options options = {.endpoints = endpoints,
                                      .timeout_ms = (uint32_t)c.timeout_ms,
@@ -191,6 +203,8 @@ static int run(const struct program_command *command, int argc, const char *cons
         code = start_options(of_ctl->offline, &err);
     if (code == 0 && online)
         code = client_new(&options, &c.client, &err);
+    if (code == 0 && online && c.timeout_given)
+        endpoints_await(c.client);
     buf_init(&c.fences, LIMIT_HTTP_HEAD_BYTES);
     if (code == 0 && online)
         code = ctl_fences_start(&c, &fences, &err);

@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -37,6 +38,19 @@ static void describe_failed_condition(const struct ctl *c, struct err *err)
     reply_found_release(&found);
 }
 
+/* Such a fence is not dropped, because the write would then lose its protection without a word. */
+static void explain_foreign_fence(const struct ctl *c)
+{
+    const char *fences = getenv("RAFTKV_IF"), *origin = getenv("RAFTKV_IF_CLUSTER");
+    const struct client_reply *r = &c->reply;
+    if (fences && *fences && origin && r->cluster[0] && strcmp(origin, r->cluster) != 0 &&
+        strcmp(origin, r->partner) != 0 && reply_fence_failed(ctl_body(c)))
+        ctl_note("%s: the fences in RAFTKV_IF come from a lock in cluster %.32s, but this is "
+                 "cluster %s; "
+                 "to write here without their protection, run the command with RAFTKV_IF=",
+                 c->command->name, origin, r->cluster);
+}
+
 int ctl_failed(const struct ctl *c, int code, const struct err *err, const char *about)
 {
     struct err told = *err;
@@ -46,6 +60,8 @@ int ctl_failed(const struct ctl *c, int code, const struct err *err, const char 
     fflush(stdout);
     fprintf(stderr, "raftkv-ctl: %s%s%s: %s\n", c->command->name, about ? " " : "",
             about ? about : "", told.text);
+    if (code == ERR_PRECONDITION_FAILED)
+        explain_foreign_fence(c);
     return client_exit_status(code, &c->reply);
 }
 

@@ -38,6 +38,7 @@ static const struct opt find_options[] = {
 };
 
 static const struct opt scan_options[] = {
+    PREFIX_OPTION,
     {
         .name = "start",
         .type = OPT_STRING,
@@ -64,8 +65,7 @@ static const struct opt scan_options[] = {
 
 static void print_bytes(const struct buf *b, char behind)
 {
-    if (b->len > 0)
-        fwrite(b->data, 1, b->len, stdout);
+    terminal_print(slice_of(b->data, b->len));
     putchar(behind);
 }
 
@@ -179,10 +179,11 @@ const struct ctl_command scan_command = {
             .name = "scan",
             .usage = "[options] [PREFIX]",
             .summary = "print keys and values in order",
-            .footer = "Each line is a key, a tab and its value, without any escaping. With -o "
-                      "json, each line\n"
-                      "is one page of results, which the batch command accepts as input.\n\n"
-                      "  raftkv-ctl scan --keys-only users/\n",
+            .footer =
+                "Each line is a key, a tab and its value, escaped only on a terminal. With -o "
+                "json, each line\n"
+                "is one page of results, which the batch command accepts as input.\n\n"
+                "  raftkv-ctl scan --keys-only users/\n",
             .options = scan_options,
             .option_count = sizeof(scan_options) / sizeof(scan_options[0]),
             .operands_min = 0,

@@ -296,7 +296,9 @@ static void fill_request(struct retry *t, struct wire_request *request)
     memset(request, 0, sizeof(*request));
     set_times(t, request);
     request->authorization = c->authorization;
-    request->name = t->call->pinned ? NULL : &retry_endpoint(t)->name;
+    request->name = !t->call->pinned     ? &retry_endpoint(t)->name
+                    : t->c->pin.known[0] ? &t->c->pin
+                                         : NULL;
     /* If libcurl resent a write, we would not learn that the first copy may have been applied. */
     request->send_again = t->call->kind == CALL_READ;
     buf_clear(&t->url);

@@ -458,6 +458,12 @@ void client_rest(const struct client *c, uint32_t ms)
     }
 }
 
+/* The deadline of a wait for a lock is later than the timeout, but applies only once the wait has begun. */
+static bool awaits_start(const struct retry *t)
+{
+    return t->c->awaits_endpoints && (clock_now_us() - t->start_us) / 1000 < t->c->timeout_ms;
+}
+
 /* Moves to the next endpoint, and backs off after each full round. Returns false if the call
  * should give up. */
 static bool turn_to_next(struct retry *t)
@@ -477,7 +483,8 @@ static bool turn_to_next(struct retry *t)
         return retry_left_ms(t) > needed_ms(t);
     /* Give up after several rounds without any answer, unless a write may have been applied:
      * then any answer before the deadline could settle it. */
-    if (t->silent >= nodes * LIMIT_CLIENT_SILENT_ROUNDS && !t->maybe_applied && !keeps_waiting(t))
+    if (t->silent >= nodes * LIMIT_CLIENT_SILENT_ROUNDS && !t->maybe_applied && !keeps_waiting(t) &&
+        !awaits_start(t))
         return false;
     if (wait == 0) {
         wait = t->backoff_ms / 2 + (uint32_t)prng_below(&c->prng, t->backoff_ms / 2 + 1);
@@ -553,6 +560,7 @@ int client_retry(struct client *c, const struct call *call, uint64_t start_us,
     do
         try_once(&t);
     while (settled(&t) ? is_readmitted(&t) : turn_to_next(&t) && identity_allows_retry(&t));
+    c->awaits_endpoints &= call->pinned;
     if (t.session)
         t.session->broken = !t.verdict.evaluated;
     int code = conclude(&t, err);

@@ -40,6 +40,8 @@ struct client {
     size_t at; /* the endpoint to try next: the last one that answered, if any did */
     uint32_t timeout_ms;
     bool follows_progress;
+    bool awaits_endpoints; /* see endpoints_await */
+    struct wire_name pin;  /* see endpoints_pin */
     char *consistency;
     enum client_protocol protocol;
     uint64_t etcd_cluster;

@@ -274,3 +274,20 @@ ready_at() { # URL
     restart_node node1 --host 127.0.0.2
     wait_until "$E2E_WAIT_SECONDS" arrives 127.0.0.2 again
 }
+
+@test "health and node ask each address of a host name" {
+    local port
+    begin_names
+    names '127.0.0.1 all.test' '127.0.0.2 all.test'
+    echo 'multi on' >"$BATS_TEST_TMPDIR/host.conf"
+    start_node node1 --allowed-hosts all.test
+    wait_ready node1
+    port=$(port_of node1)
+    named_ctl() { RESOLV_HOST_CONF=$BATS_TEST_TMPDIR/host.conf program=raftkv-ctl "$NODE_PROGRAM" --endpoints "all.test:$port" "$@"; }
+    run -4 named_ctl health
+    assert_line --regexp "^http://all.test:$port at 127.0.0.1 +ok "
+    assert_line --regexp "^http://all.test:$port at 127.0.0.2 +no answer "
+    run -4 named_ctl node
+    assert_line --regexp "^endpoint +http://all.test:$port at 127.0.0.1$"
+    assert_line --partial 'node 127.0.0.2: '
+}

@@ -59,7 +59,7 @@ usage_error() { # what the line must name, arguments…
     usage_error 61s --timeout 61s get a
     usage_error eventual --consistency eventual get a
     usage_error minus put a b --if-version minus
-    usage_error "'0'" put a b --if-version 0
+    usage_error "''" put a b --if-version ''
     usage_error 'too few' get
     usage_error '"b"' get a b
     usage_error 'value is missing' put a
@@ -210,11 +210,49 @@ usage_error() { # what the line must name, arguments…
     assert_equal "$(jq -c '[.key, .deleted]' <<<"$output")" '["json",true]'
 }
 
+@test "stored bytes reach a pipe exactly, and do not control a terminal" {
+    local command value=$'a\e[2J\r\x7f\xc2\x9b' out=$BATS_TEST_TMPDIR/out
+    command -v script >/dev/null || skip "no script(1)"
+    on_terminal() { script -qec "$RAFTKV_BIN/raftkv-ctl --endpoints $(endpoints) $*" /dev/null </dev/null | sed 's/\r$//' >"$out"; }
+    ctl put "tty/$value" "$value"
+    ctl put tty-value "$value"
+    assert_equal "$(ctl scan tty/)" "tty/$value"$'\t'"$value"
+    for command in 'get tty-value' 'scan tty/' 'scan -0 tty/' 'ls -0 tty/' 'history tty-value'; do
+        on_terminal "$command"
+        grep -aqF 'a\x1b[2J\x0d\x7f\xc2\x9b' "$out"
+    done
+    for command in 'dump tty-value' '-o json get tty-value' '-o json watch --key tty-value --from 0 --limit 1'; do
+        on_terminal "$command"
+        grep -qF '\u007f\u009b' "$out"
+        assert_equal "$(jq -r .value "$out")" "$value"
+    done
+    ctl put tty-value $'\xc2\xa3\t\\\n2'
+    on_terminal get tty-value
+    assert_equal "$(<"$out")" $'\xc2\xa3\t\\\n2'
+}
+
+@test "--prefix takes the place of the argument PREFIX" {
+    local command
+    ctl put by-option/a 1
+    for command in scan ls du dump 'watch --from 0 --limit 1'; do
+        # shellcheck disable=SC2086
+        assert_equal "$(ctl $command --prefix by-option/)" "$(ctl $command by-option/)"
+        # shellcheck disable=SC2086
+        run -2 ctl $command --prefix by-option/ other
+    done
+    run -0 ctl watch --from 0 --limit 1 -- by-option/
+    assert_output --regexp $'^[0-9]+\tput\tby-option/a\t1$'
+    run -127 ctl watch -- by-option
+    assert_output --partial 'give it with --prefix'
+}
+
 @test "conditions: --if-absent, --if-version, exit status 3" {
     version=$(ctl put --if-absent cond a)
     run --separate-stderr ctl put --if-absent cond b
     assert_equal "$status" 3
     assert_complaint "\"cond\": not written: key already exists (version $version)"
+    run -3 ctl put --if-version 0 cond b
+    ctl put --if-version 0 cond-new a
     next=$(ctl put --if-version "$version" cond b)
     run ctl put --if-version "$version" cond c
     assert_equal "$status" 3

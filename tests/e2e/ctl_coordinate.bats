@@ -172,6 +172,17 @@ setup_file() {
     assert_equal "$(<position)" text
 }
 
+@test "a watch ends when its reader has gone, and warns of a cursor file for a pipe" {
+    raftkv-ctl put gone/state ready
+    timeout "$E2E_WAIT_SECONDS" raftkv-ctl watch gone/ --from 0 2>said | grep -m1 ready
+    assert_equal "${PIPESTATUS[*]} $(<said)" '0 0 '
+    timeout "$E2E_WAIT_SECONDS" raftkv-ctl watch gone/ --from 0 --cursor-file position 2>said | grep -m1 ready
+    assert_equal "${PIPESTATUS[*]}" '0 0'
+    grep -q 'in the pipe.*watch -- CMD' said
+    raftkv-ctl watch gone/ --from 0 --limit 1 --cursor-file other >events 2>said
+    assert_equal "$(<said)" ''
+}
+
 @test "lock passes on input and exit status, nests its fences, and releases" {
     run -7 raftkv-ctl lock 'a,b' -- raftkv-ctl lock c -- sh -c 'cat; echo "$RAFTKV_IF"; raftkv-ctl put in 1; exit 7' <<<input
     assert_line --index 0 input

@@ -8,7 +8,7 @@ load mirror
 
 export RAFTKV_TIMEOUT=30s
 
-follow() { at "$1" watch --from 0 --limit 1 --cursor-file position "${@:2}"; }
+follow() { at "$1" watch --from 0 --limit 1 --cursor-file position "${@:2}" >events && cat events; }
 
 @test "a cursor file is refused by another cluster, unless a script has chosen its position" {
     start_site a 1
@@ -79,6 +79,66 @@ follow() { at "$1" watch --from 0 --limit 1 --cursor-file position "${@:2}"; }
     assert_output --partial 'app.crt is a symbolic link'
 }
 
+# The handler of the first event waits for the file "go".
+start_slow_watch() { # LIMIT
+    in_background out raftkv-ctl watch --endpoints "$(url_of node1)" k --from 0 --cursor-file position --limit "$1" -- \
+        sh -c 'echo "$RAFTKV_EVENT_KEY $RAFTKV_EVENT_INITIAL $(cat)" >>handled; until [ -e go ]; do sleep 0.05; done'
+    await test -s handled
+}
+
+# bats test_tags=full
+@test "a handler that is slower than the history gets the whole state, and the changes since" {
+    local version
+    start_node node1 --history-time 1s
+    wait_ready node1
+    put_many node1 k 1 1010
+    start_slow_watch 1012
+    version=$(ctl put k-new 1)
+    ctl put k-new 2
+    is_forgotten() { ctl put other x && ! ctl get --at "$version" k-new; }
+    await is_forgotten
+    [ ! -e position ]
+    touch go
+    wait "$job"
+    assert_equal "$(sort -u handled | wc -l) $(tail -n 3 handled | paste -sd,)" '1012 k001010 1 value-1010,k-new 0 1,k-new 0 2'
+    (($(<position) > version + 1))
+}
+
+@test "a watch without a place for waiting events says so, and handles them in order" {
+    start_node node1
+    wait_ready node1
+    ctl put k 0
+    TMPDIR=$PWD/none start_slow_watch 4
+    for value in 1 2 3; do ctl put k $value; done
+    await grep -q 'cannot keep waiting events' out
+    touch go
+    ends_with 0
+    assert_equal "$(paste -sd, handled)" 'k 1 0,k 0 1,k 0 2,k 0 3'
+}
+
+@test "a timeout that the user gives covers a node that is not yet listening" {
+    start_node node1
+    wait_ready node1
+    kill_node node1
+    in_background out raftkv-ctl --endpoints "$(url_of node1)" put k v
+    RAFTKV_TIMEOUT='' run -4 ctl get k
+    run -4 ctl --timeout 500ms lock job -- true # longer than the three rounds of a default timeout
+    restart_node node1
+    ends_with 0
+    assert_equal "$(ctl get k)" v
+}
+
+@test "a write under the lock of another cluster is refused with the way out" {
+    start_site a 1
+    start_site b 1
+    wait_ready
+    run -3 at a lock job -- raftkv-ctl --endpoints "$(site_urls b)" load - <<<'{"key":"k","value":"v"}'
+    assert_output --partial 'run the command with RAFTKV_IF='
+    at a lock job -- env RAFTKV_IF= raftkv-ctl --endpoints "$(site_urls b)" put k v
+    run -3 at a lock job -- raftkv-ctl --if none=1 put k v
+    refute_output --partial RAFTKV_IF
+}
+
 start_waiter() {
     local lease
     start_site a 1
@@ -94,7 +154,7 @@ start_waiter() {
     start_waiter
     stop_node a1
     for _ in {1..5}; do # each takes as long as the waiter would need to give up
-        run -4 at a lock job -- true
+        RAFTKV_TIMEOUT='' run -4 at a lock job -- true
     done
     restart_node a1
     wait_ready

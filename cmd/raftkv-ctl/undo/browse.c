@@ -12,8 +12,9 @@ static const char *delimiter = "/";
 static uint64_t browse_at;
 static bool ls_null;
 
-enum { OPTIONS_OF_BOTH = 2 };
+enum { OPTIONS_OF_BOTH = 3 };
 static const struct opt options[] = {
+    PREFIX_OPTION,
     {.name = "delimiter",
      .type = OPT_STRING,
      .value = &delimiter,
@@ -44,7 +45,7 @@ static void print_names(const struct api_page *page)
 {
     for (const struct api_item *i = page->items; i < page->items + page->count; i++) {
         if (ls_null)
-            fwrite(i->key.data, 1, i->key.len, stdout);
+            terminal_print(slice_of(i->key.data, i->key.len));
         else
             print_escaped(slice_of(i->key.data, i->key.len));
         putchar(ls_null ? '\0' : '\n');

@@ -1,36 +1,30 @@
-/* The watch command, which prints the changes of keys, or runs CMD for each of them. */
+/* The watch command, which follows the changes of keys through all shards, and passes them to handler.c. */
 #include "lib/client/watch.h"
 
-#include <errno.h>
 #include <inttypes.h>
 #include <pthread.h>
 #include <stdatomic.h>
-#include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
-#include <sys/mman.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include "cmd/raftkv-ctl/child.h"
 #include "cmd/raftkv-ctl/undo/when.h"
 #include "cmd/raftkv-ctl/watch/cursor.h"
-#include "lib/base/check.h"
+#include "cmd/raftkv-ctl/watch/handler.h"
+#include "cmd/raftkv-ctl/watch/relay.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
+#include "lib/client/endpoints.h"
 #include "lib/kv/shard/shard.h"
-#include "lib/net/http/http_server.h"
 
-enum {
-    VARIABLE_BYTES = 64 << 10, /* Linux allows 128 KiB for one variable */
-    RETRY_US = 250 * 1000,
-};
+enum { RETRY_US = 250 * 1000 };
 
 static const char *watch_key, *watch_from, *watch_cursor_file;
 static uint64_t watch_limit;
 static bool watch_keys_only;
 
 static const struct opt watch_options[] = {
+    PREFIX_OPTION,
     {
         .name = "key",
         .type = OPT_STRING,
@@ -72,8 +66,8 @@ static const struct opt watch_options[] = {
 /* A range of keys that lies within one shard. Each part but the first has a thread. */
 struct part {
     struct follower *f;
-    struct part *next; /* in the order of the keys */
-    struct cursor_range range;
+    struct part *next;         /* in the order of the keys */
+    struct cursor_range range; /* its position is that of reading, which may be ahead of handling */
     struct client_watch *watch;
     struct client_reply reply;
     pthread_t thread;
@@ -82,11 +76,12 @@ struct part {
         timed; /* its position was found from the time of --from, and no shard has accepted it yet */
 };
 
-/* The mutex protects all of it, and is held while events are handled. */
+/* The mutex protects all of it, and is held while events are handled or queued. */
 struct follower {
     struct ctl *c;
     const char *const *command; /* NULL: print the events */
     struct cursor_file file;
+    struct relay relay; /* only with a cursor file */
     struct part first;
     uint64_t events;
     uint64_t time; /* that of --from, as in history_point.h; 0: none */
@@ -116,6 +111,8 @@ static int position_at_time(const struct follower *f, struct slice start, uint64
     struct client *client = NULL;
     struct api_page page = {0};
     int code = client_new(&options, &client, err);
+    if (code == 0 && f->c->timeout_given)
+        endpoints_await(client);
     code = code ? code : client_scan(client, &scan, &f->c->reply, &page, err);
     f->c->reply.endpoint = NULL;
     *position = page.index + 1;
@@ -172,142 +169,31 @@ static int restore_parts(struct follower *f, struct client_watch_options *option
     return p ? code : err->code;
 }
 
-static int save_parts(struct follower *f, struct err *err)
+static void queue_events(struct follower *f, const struct reply_events *events, bool moved)
 {
     struct cursor cursor = {0};
-    cursor_add(&cursor, &f->first.range);
-    for (const struct part *p = f->first.next; p; p = p->next)
+    for (const struct part *p = &f->first; p && moved; p = p->next)
         cursor_add(&cursor, &p->range);
-    int code = cursor_write(&f->file, &cursor, err);
+    if (moved || events->count > 0)
+        relay_put(&f->relay, events, &cursor);
     mem_free(cursor.ranges);
-    return code;
-}
-
-/* ---- one event ---- */
-
-void print_event(const struct ctl *c, const struct reply_event *e, bool initial)
-{
-    const char *op = reply_op_names[e->deleted ? REPLY_DELETE : REPLY_PUT];
-    struct buf fields;
-    if (c->output == OUTPUT_TEXT) {
-        print_item_line(e->item.version, op, &e->item, e->expired ? "expired" : NULL);
-        return;
-    }
-    buf_init(&fields, ITEM_JSON_BYTES);
-    ASSERT(reply_item_encode(&e->item, &fields) == 0);
-    printf("{\"op\":\"%s\",%s%s%s}\n", op, (const char *)fields.data,
-           e->expired ? ",\"expired\":true" : "", initial ? ",\"initial\":true" : "");
-    buf_release(&fields);
-}
-
-/* Bytes that a variable cannot hold leave it unset, so that CMD never sees only a part of them. */
-static void export_bytes(const char *name, const struct buf *bytes, bool present)
-{
-    const char *text = bytes->len > 0 ? (const char *)bytes->data : "";
-    if (present && bytes->len <= VARIABLE_BYTES && !memchr(text, '\0', bytes->len)) {
-        char *copy = strndup(text, bytes->len);
-        ASSERT(copy && setenv(name, copy, 1) == 0);
-        free(copy);
-    } else {
-        unsetenv(name);
-    }
-}
-
-/* Call it after fork, because setenv never frees a value. */
-static void export_event(const struct reply_event *e, bool initial)
-{
-    struct buf encoded;
-    buf_init(&encoded, (size_t)3 * LIMIT_KEY_BYTES);
-    target_encode(slice_of(e->item.key.data, e->item.key.len), true, &encoded);
-    setenv("RAFTKV_EVENT_OP", reply_op_names[e->deleted ? REPLY_DELETE : REPLY_PUT], 1);
-    child_export_number("RAFTKV_EVENT_VERSION", e->item.version);
-    child_export_number("RAFTKV_EVENT_EXPIRED", e->expired);
-    child_export_number("RAFTKV_EVENT_INITIAL", initial);
-    export_bytes("RAFTKV_EVENT_KEY", &e->item.key, true);
-    export_bytes("RAFTKV_EVENT_KEY_ENCODED", &encoded, true);
-    export_bytes("RAFTKV_EVENT_VALUE", &e->item.value, e->item.has_value);
-    buf_release(&encoded);
-}
-
-/* Returns a file with the value, which, unlike a pipe, CMD need not read; -1 on failure. */
-static int value_file(const struct buf *value)
-{
-    int fd = memfd_create("value", MFD_CLOEXEC);
-    for (size_t at = 0; fd >= 0 && at < value->len;) {
-        ssize_t written = pwrite(fd, value->data + at, value->len - at, (off_t)at);
-        if (written < 0) {
-            close(fd);
-            return -1;
-        }
-        at += (size_t)written;
-    }
-    return fd;
-}
-
-/* If a signal has ended CMD, the watch ends too, and the guard then stops what CMD has left behind. */
-static int await_command(struct guard *guard)
-{
-    int status;
-    do {
-        if (!guard_status(guard, true, &status))
-            status = W_EXITCODE(0, SIGKILL);
-    } while (WIFSTOPPED(status));
-    if (!WIFSIGNALED(status))
-        guard_dismiss(guard);
-    return child_exit_status(status);
-}
-
-static int run_for_event(const char *const *command, const struct reply_event *e, bool initial)
-{
-    char shown[SHOWN_KEY_BYTES];
-    int input = value_file(&e->item.value), status = 0;
-    const struct guard_options options = {.kill_us = UINT64_MAX, .grace_us = GUARD_GRACE_MAX_US};
-    struct guard guard;
-    pid_t pid = input < 0 ? -1 : guard_fork(&guard, &options);
-    if (pid == 0) {
-        dup2(input, STDIN_FILENO);
-        export_event(e, initial);
-        child_exec(command, guard.pid, SIGTERM);
-    }
-    if (pid < 0) {
-        ctl_note("watch: cannot run the command: %s", strerror(errno));
-        status = EXIT_INTERNAL;
-    } else if ((status = await_command(&guard)) != 0) {
-        ctl_note("watch: the command failed with status %d for %s, version %" PRIu64, status,
-                 shown_bytes(slice_of(e->item.key.data, e->item.key.len), shown), e->item.version);
-    }
-    if (input >= 0)
-        close(input);
-    return status;
 }
 
 /* ---- the loop ---- */
 
-/* The position is saved only after all events before it, so a version that was handled in part is
- * reported again as a whole. */
 static int handle(struct part *p, const struct reply_events *events)
 {
     struct follower *f = p->f;
-    struct err err;
-    for (size_t i = 0; i < events->count; i++, f->events++) {
-        int status =
-            f->command ? run_for_event(f->command, &events->events[i], events->initial) : 0;
-        if (status != 0)
-            return status;
-        if (!f->command)
-            print_event(f->c, &events->events[i], events->initial);
-    }
-    if (fflush(stdout) != 0 || ferror(stdout))
-        return EXIT_INTERNAL;
     const struct client_origin *origin = client_watch_origin(p->watch);
-    bool unchanged = f->begun && events->next == p->range.position &&
-                     strcmp(origin->ids, p->range.origin.ids) == 0;
+    bool moved = !f->begun || events->next != p->range.position ||
+                 strcmp(origin->ids, p->range.origin.ids) != 0;
     p->range.origin = *origin;
     p->range.position = events->next;
-    if (!watch_cursor_file || unchanged)
-        return EXIT_DONE;
-    int code = save_parts(f, &err);
-    return code == 0 ? EXIT_DONE : ctl_failed(f->c, code, &err, NULL);
+    f->events += events->count;
+    if (!watch_cursor_file)
+        return handler_run(f->c, f->command, events);
+    queue_events(f, events, moved);
+    return EXIT_DONE;
 }
 
 /* Returns EXIT_DONE if the watch goes on. Once it has begun, it outlasts any outage. */
@@ -354,7 +240,8 @@ static int take(struct part *p, const struct reply_events *events)
     int status = handle(p, events);
     f->begun = f->divisible = true;
     p->interrupted = p->timed = false;
-    f->ended = has_enough(f);
+    if (has_enough(f))
+        f->ended = true;
     return status;
 }
 
@@ -397,7 +284,8 @@ static void *follow(void *part)
             f->status = code == 0                 ? take(p, &events)
                         : code == ERR_CROSS_SHARD ? divide(p, &err)
                                                   : failed(p, code, &err);
-            f->ended = f->ended || f->status != EXIT_DONE;
+            if (f->status != EXIT_DONE)
+                f->ended = true;
         }
         pthread_mutex_unlock(&f->mutex);
         if (code == 0)
@@ -410,7 +298,10 @@ static void *follow(void *part)
 
 static bool has_ended(void *follower)
 {
-    return ((struct follower *)follower)->ended;
+    struct follower *f = follower;
+    if (!f->command && handler_reader_is_gone())
+        f->ended = true;
+    return f->ended;
 }
 
 static int follow_all(struct follower *f)
@@ -418,7 +309,8 @@ static int follow_all(struct follower *f)
     pthread_mutex_lock(&f->mutex);
     for (struct part *p = f->first.next; p && !f->ended; p = p->next) {
         f->status = part_start(p);
-        f->ended = f->status != EXIT_DONE;
+        if (f->status != EXIT_DONE)
+            f->ended = true;
     }
     pthread_mutex_unlock(&f->mutex);
     follow(&f->first);
@@ -428,6 +320,23 @@ static int follow_all(struct follower *f)
         if (p->running)
             pthread_join(p->thread, NULL);
     return f->status;
+}
+
+/* Events that were read before a failure are still handled. */
+static int follow_with_cursor(struct follower *f)
+{
+    if (!f->command && handler_has_reader())
+        ctl_note("watch: the cursor file passes an event as soon as it is in the pipe, so a reader "
+                 "that fails "
+                 "loses events; use watch -- CMD to handle each at least once");
+    f->relay =
+        (struct relay){.c = f->c, .command = f->command, .file = &f->file, .ended = &f->ended};
+    int status = relay_start(&f->relay);
+    if (status != EXIT_DONE)
+        return status;
+    status = follow_all(f);
+    const int handled = relay_finish(&f->relay);
+    return handled != EXIT_DONE ? handled : status;
 }
 
 static void release_parts(struct follower *f)
@@ -441,22 +350,40 @@ static void release_parts(struct follower *f)
     }
 }
 
+/* Counts the operands before CMD. A script may put -- before a prefix, as it does before a key. That is unambiguous
+ * only if the prefix ends with a slash, which the name of no program does. */
+static int own_operands(int argc, const char *const *argv)
+{
+    const char *slash = argc == 1 && !watch_key ? strrchr(argv[0], '/') : NULL;
+    return slash && !slash[1] ? 1 : child_own_operands(argc, argv);
+}
+
 static int run_watch(struct ctl *c, int argc, const char *const *argv)
 {
-    int own = child_own_operands(argc, argv);
+    char shown[SHOWN_KEY_BYTES];
+    int own = own_operands(argc, argv);
+    const char *prefix = own > 0 ? argv[0] : ctl_prefix;
     struct follower f = {
         .c = c, .command = own < argc ? argv + own : NULL, .mutex = PTHREAD_MUTEX_INITIALIZER};
     struct client_watch_options options = {.key =
                                                watch_key ? slice_str(watch_key) : slice_of(NULL, 0),
-                                           .range.prefix = slice_str(own > 0 ? argv[0] : ""),
+                                           .range.prefix = slice_str(prefix ? prefix : ""),
                                            .from = CLIENT_NOW,
                                            .no_values = watch_keys_only};
     struct err err;
     if (own > 1)
         return command_usage(c->command, "unexpected argument \"%.64s\"; put -- before a command",
                              argv[1]);
-    if (own > 0 && watch_key)
+    if (prefix && watch_key)
         return command_usage(c->command, "PREFIX and --key cannot be combined");
+    if (own > 0 && ctl_prefix)
+        return command_usage(c->command, "PREFIX and --prefix cannot be combined");
+    if (argc == 1 && !prefix && !watch_key && !child_exists(argv[0])) {
+        ctl_note("watch: cannot run %s: there is no such command; if it is a prefix, give it with "
+                 "--prefix",
+                 shown_key(argv[0], shown));
+        return EXIT_NO_SUCH_COMMAND;
+    }
     if (watch_from && strcmp(watch_from, "now") != 0 &&
         !moment_parse(watch_from, clock_wall_ms(), &options.from))
         return command_usage(c->command, "--from: '%.64s' is not " MOMENT_FORMS, watch_from);
@@ -468,11 +395,15 @@ static int run_watch(struct ctl *c, int argc, const char *const *argv)
     client_set_stop(c->client, has_ended, &f);
     int code = restore_parts(&f, &options, &err);
     child_export(c);
-    int status = code == 0 ? follow_all(&f) : ctl_failed(c, code, &err, NULL);
+    if (!f.command)
+        signal(SIGPIPE, SIG_IGN); /* the status must not depend on whether an event came last */
+    int status = code != 0           ? ctl_failed(c, code, &err, NULL)
+                 : watch_cursor_file ? follow_with_cursor(&f)
+                                     : follow_all(&f);
     release_parts(&f);
     mem_free(f.file.recent.ranges);
     client_set_stop(c->client, NULL, NULL);
-    return status;
+    return status == HANDLER_READER_GONE ? EXIT_DONE : status;
 }
 
 const struct ctl_command watch_command = {

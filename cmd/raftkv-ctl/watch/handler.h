@@ -1,0 +1,16 @@
+/* Handles the events of the watch command: it prints them, or runs CMD for each. */
+#ifndef RAFTKV_CMD_CTL_HANDLER_H
+#define RAFTKV_CMD_CTL_HANDLER_H
+
+#include "cmd/raftkv-ctl/ctl.h"
+
+/* Not an exit status: nobody reads the output any more, so the watch ends without a failure. */
+enum { HANDLER_READER_GONE = -1 };
+
+/* Returns EXIT_DONE if all events were handled. Without a `command`, it prints them. */
+int handler_run(const struct ctl *c, const char *const *command, const struct reply_events *events);
+/* Whether standard output is a pipe or a socket, and whether its other end has been closed. */
+bool handler_has_reader(void);
+bool handler_reader_is_gone(void);
+
+#endif

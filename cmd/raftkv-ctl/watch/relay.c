@@ -1,0 +1,106 @@
+/* The thread that handles queued events; see relay.h. */
+#include "cmd/raftkv-ctl/watch/relay.h"
+
+#include <string.h>
+
+#include "cmd/raftkv-ctl/watch/backlog.h"
+#include "cmd/raftkv-ctl/watch/handler.h"
+#include "lib/base/check.h"
+#include "lib/base/mem.h"
+
+/* A record has this head, the ranges, the events, and then the key and the value of each event. It never leaves the
+ * process, so the structures are copied as they are. */
+struct head {
+    size_t ranges, events;
+    bool initial;
+};
+
+void relay_put(struct relay *r, const struct reply_events *events, const struct cursor *cursor)
+{
+    const struct head head = {cursor->count, events->count, events->initial};
+    struct buf record;
+    buf_init(&record, (size_t)16 * LIMIT_CLIENT_REPLY_BYTES);
+    ASSERT(buf_append(&record, &head, sizeof(head)) == 0 &&
+           buf_append(&record, cursor->ranges, head.ranges * sizeof(*cursor->ranges)) == 0 &&
+           buf_append(&record, events->events, head.events * sizeof(*events->events)) == 0);
+    for (size_t i = 0; i < events->count; i++) {
+        const struct reply_item *item = &events->events[i].item;
+        ASSERT(buf_append(&record, item->key.data, item->key.len) == 0 &&
+               buf_append(&record, item->value.data, item->value.len) == 0);
+    }
+    backlog_put_take(r->backlog, &record, !events->initial);
+}
+
+static void *advance(uint8_t **at, size_t bytes)
+{
+    *at += bytes;
+    return *at - bytes;
+}
+
+/* The results borrow from the record. */
+static void unpack(const struct buf *record, struct reply_events *events, struct cursor *cursor)
+{
+    uint8_t *at = record->data;
+    const struct head *head = advance(&at, sizeof(*head));
+    *cursor = (struct cursor){advance(&at, head->ranges * sizeof(*cursor->ranges)), head->ranges};
+    *events = (struct reply_events){.events = advance(&at, head->events * sizeof(*events->events)),
+                                    .count = head->events,
+                                    .initial = head->initial};
+    for (size_t i = 0; i < events->count; i++) {
+        struct reply_item *item = &events->events[i].item;
+        item->key.data = advance(&at, item->key.len);
+        item->value.data = advance(&at, item->value.len);
+    }
+    ASSERT(at == record->data + record->len);
+}
+
+/* The position is saved only after all events before it, so a version that was handled in part is reported again as
+ * a whole. Returns false if the relay ends. */
+static bool handle_next(struct relay *r)
+{
+    struct buf record;
+    struct err err;
+    int code = backlog_get(r->backlog, &record, &err);
+    const bool got = code == 0 && record.len > 0;
+    if (got) {
+        struct reply_events events;
+        struct cursor cursor;
+        unpack(&record, &events, &cursor);
+        r->status = handler_run(r->c, r->command, &events);
+        if (r->status == EXIT_DONE && cursor.count > 0)
+            code = cursor_write(r->file, &cursor, &err);
+    }
+    if (code != 0)
+        r->status = command_failed(r->c->command, &err);
+    buf_release(&record);
+    return got && r->status == EXIT_DONE;
+}
+
+static void *handle_all(void *relay)
+{
+    struct relay *r = relay;
+    while (handle_next(r))
+        continue;
+    *r->ended = true;
+    backlog_close(r->backlog);
+    return NULL;
+}
+
+int relay_start(struct relay *r)
+{
+    r->backlog = backlog_new(ctl_temp_dir());
+    int error = pthread_create(&r->thread, NULL, handle_all, r);
+    if (error == 0)
+        return EXIT_DONE;
+    backlog_free(r->backlog);
+    ctl_note("watch: cannot start a thread: %s", strerror(error));
+    return EXIT_INTERNAL;
+}
+
+int relay_finish(struct relay *r)
+{
+    backlog_close(r->backlog);
+    pthread_join(r->thread, NULL);
+    backlog_free(r->backlog);
+    return r->status;
+}
