@@ -47,9 +47,9 @@ async function fetchRows(listing, rows = [], keysOnly = '') {
 /** Reads keys until a page of them matches. A node has no search, so this takes as long as a scan.
  * @param {Listing} listing @param {() => boolean} wanted @returns {Promise<Listed>} */
 async function searchRows({prefix, start, contains, values}, wanted) {
-    const needle = (textOf(contains) || escaped(contains)).toLowerCase(), rows = /** @type {Row[]} */ ([]);
+    const needle = (textOf(contains) || escapedText(contains)).toLowerCase(), rows = /** @type {Row[]} */ ([]);
     /** @param {Item} item @param {'key' | 'value'} name */
-    const has = (item, name) => (item[name] || escaped(bytesOf(item, name))).toLowerCase().includes(needle);
+    const has = (item, name) => (item[name] || escapedText(bytesOf(item, name))).toLowerCase().includes(needle);
     const queries = readableQueries(prefix, start).map(query => values ? query : `${query}&keys_only`);
     let searched = 0;
     const listed = (next = '', more = '') => ({rows, next, note: `${rows.length} of ${counted(searched, 'key')} match${more}.`});
@@ -138,8 +138,7 @@ function crumbs(path) {
 }
 
 /** @param {string} prefix */
-const mayDeleteAll = prefix => [may.read, may.write].every(ranges =>
-    ranges.some(({low, high}) => low <= prefix && prefixRange(prefix).high <= high));
+const mayDeleteAll = prefix => coversAll(may.read, prefix) && coversAll(may.write, prefix);
 
 function showFolder() {
     const {prefix, contains} = browser.listing, limited = !may.admin && !mayDeleteAll('');
@@ -151,6 +150,7 @@ function showFolder() {
         : [...covered('read', may.read), ...covered('write', may.write)]));
     show('folder-actions', coversSome(may.write, prefix) && link('New key', 'keys', {...here.query, key: '', new: '1'}, AS_BUTTON),
         upgraded() && coversSome(may.read, prefix) && link(undoTitle(prefix), 'undo', {prefix}, AS_BUTTON),
+        !contains && coversSome(may.read, prefix) && button('Export', 'exportFolder', ''),
         lookup.indexes.length > 0 && link('Secondary indexes', 'lookup', {}, AS_BUTTON),
         upgraded() && prefix.endsWith('/') && !contains && mayDeleteAll(prefix) &&
             button('Delete folder', 'deleteFolder', '', 'danger'));

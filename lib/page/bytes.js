@@ -6,6 +6,7 @@
 const KEY_SHOWN = 200; // A list shows this many bytes of a key or a value.
 const INVISIBLE = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/u; // These include the characters that change the direction of writing.
 const NEEDS_ESCAPE = new RegExp(`\\\\(?=x)|${INVISIBLE.source}`, 'gu');
+const OUTER_SPACES = /^\p{Zs}+|(?<!\p{Zs})\p{Zs}+$/gu;
 
 /** @param {string} text */
 const isAscii = text => !/[\u0080-\uffff]/.test(text);
@@ -55,16 +56,20 @@ const fromQuery = text => utf8(text).replace(/%([0-9a-f]{2})/gi, unhex);
 /** Returns text in which every byte is visible. \xNN replaces invisible characters, bytes that are not UTF-8,
  * and a backslash before an x. Other backslashes stay, because JSON has many.
  * @param {string} bytes */
-function escaped(bytes, bytesMax = Infinity) {
+function escapedText(bytes, bytesMax = Infinity) {
     const cut = bytes.length > bytesMax, head = bytes.slice(0, bytesMax), text = textOf(head, cut);
     const shown = text === undefined ? head.replace(/\\(?=x)|[^ -~]/g, c => hex(c, '\\x'))
         : text.replace(NEEDS_ESCAPE, c => hex(utf8(c), '\\x'));
     return cut ? `${shown}…` : shown;
 }
 
-/** The same for a line of a text, whose tabs stay.
+/** The same for a whole name or value, in which the spaces at both ends are replaced too.
  * @param {string} bytes */
-const escapedLine = bytes => escaped(bytes).replace(/\\x09/g, '\t');
+const escaped = (bytes, bytesMax = Infinity) => escapedText(bytes, bytesMax).replace(OUTER_SPACES, run => hex(utf8(run), '\\x'));
+
+/** The same for a line of a text, whose tabs and spaces stay.
+ * @param {string} bytes */
+const escapedLine = bytes => escapedText(bytes).replace(/\\x09/g, '\t');
 
 /** The x must be in lower case, because `escaped` leaves a backslash before an X alone.
  * @param {string} text */

@@ -82,7 +82,7 @@ async function conflict(key, value, base, edit) {
     const why = !now ? 'the key was deleted after you read it'
         : base.version ? `the key has changed since you read it (version ${now.version}, expected ${base.version})`
             : `the key already exists (version ${now.version})`;
-    const losesLease = puts && base.item && base.item.lease && !(now && now.lease);
+    const losesLease = puts && base.item && base.item.lease && !(now && now.lease) && !typedTtl();
     const refusal = el('span', {class: 'bad'}, `${refused}: ${why}. `, losesLease && 'Its lease is gone, so it would never expire. ');
     if (edit !== edits)
         return [refusal];

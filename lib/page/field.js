@@ -40,6 +40,14 @@ function breakLine(view) {
         view.replaceSelection('\n' + view.getLine(line).slice(0, ch).replace(/[^ \t][^]*/, ''), 'end');
 }
 
+/** Gives a style to the spaces and tabs at the end of a line.
+ * @param {CodeMirror.StringStream} stream */
+function trailingSpaces(stream) {
+    const end = stream.string.trimEnd().length, inText = stream.pos < end;
+    stream.pos = inText ? end : stream.string.length;
+    return inText ? null : 'trailing';
+}
+
 class ValueField {
     /** @param {string} id of the element that the field fills, which has a paragraph for a value that is withheld
      * @param {string} label */
@@ -59,6 +67,7 @@ class ValueField {
             specialChars: /[^\t -~\u00a1-\u00ac\u00ae-\u200a\u2010-\u2027\u202f-\u205f\u2070-\ufefe\uff00-\uffff]/,
             ...{matchBrackets: true},
         });
+        this.view.addOverlay({token: trailingSpaces});
         this.view.on('change', () => { this.known = undefined; });
         const input = this.view.getInputField();
         Object.assign(input, {role: 'textbox', ariaMultiLine: 'true'});
@@ -146,10 +155,13 @@ function formattedJson(bytes, lineEnd) {
 
 /* ---- files ---- */
 
-/** Saves a value under the last part of its key.
- * @param {string} key @param {string} bytes */
-function download(key, bytes) {
-    const href = URL.createObjectURL(new Blob([asArray(bytes)], {type: 'application/octet-stream'}));
-    /** @type {HTMLElement} */ (el('a', {href, download: escaped(key.slice(folderOf(key).length), 100) || 'value'})).click();
+/** @param {string} name @param {BlobPart[]} parts */
+function saveFile(name, parts) {
+    const href = URL.createObjectURL(new Blob(parts, {type: 'application/octet-stream'}));
+    /** @type {HTMLElement} */ (el('a', {href, download: name})).click();
     URL.revokeObjectURL(href);
 }
+
+/** Saves a value under the last part of its key.
+ * @param {string} key @param {string} bytes */
+const download = (key, bytes) => saveFile(escaped(key.slice(folderOf(key).length), 100) || 'value', [asArray(bytes)]);

@@ -23,8 +23,10 @@ let languageChosen = false; // The user has overruled the guess.
 
 let edits = 0; // This counts every action in the editor, so that a late answer does not undo a newer one.
 
+/** @typedef {{known: typeof editor, key: string, value: string, ttl: string}} Draft */
+
 /** What was typed but not written when the user opened another key, by the key that was open.
- * @type {Map<string, {known: typeof editor, key: string, value: string}>} */
+ * @type {Map<string, Draft>} */
 const drafts = new Map();
 
 /** Returns the path prefix that reaches the chosen member, or else a member that can answer. */
@@ -50,6 +52,8 @@ async function fetchKey(key, options = '', route = keyRoute()) {
 
 const typedKey = (escapes = $('escapes').checked) => (escapes ? unescaped : utf8)($('key').value);
 
+const typedTtl = () => $('ttl').value.trim();
+
 const unsaved = () => valueField.bytes !== editor.value;
 
 /** Returns whether loading the page again would lose text, or interrupt an undo. */
@@ -58,7 +62,26 @@ const unfinished = () => unsaved() || drafts.size > 0 || undoing;
 /** @param {string} key the name to show with the text */
 function keepDraft(key) {
     if (unsaved())
-        drafts.set(editor.key, {known: {...editor}, key, value: valueField.bytes});
+        drafts.set(editor.key, {known: {...editor}, key, value: valueField.bytes, ttl: typedTtl()});
+}
+
+/** What the user has chosen for the lease of one key must not apply to the next one. */
+function resetLeaseChoice(ttl = '') {
+    $('ttl').value = ttl;
+    $('keep-lease').checked = true;
+}
+
+/** Returns a sentence about the spaces at the ends of a field's text, if there are any.
+ * @param {string} noun @param {string} head @param {string} tail */
+function outerSpaces(noun, head, tail) {
+    const ends = [/^\p{Zs}/u.test(head) && 'begins', /\p{Zs}$/u.test(tail) && 'ends'].filter(Boolean);
+    return ends.length > 0 && `The ${noun} ${ends.join(' and ')} with a space. `;
+}
+
+function showSpaces() {
+    const {view} = valueField;
+    show('spaces', outerSpaces('key', $('key').value, $('key').value),
+        outerSpaces('value', view.getLine(0), view.getLine(view.lastLine()).slice(-1)));
 }
 
 /** Puts a key and its value into the editor. It uses hex escapes if asked to, or if plain text would hide or change any byte.
@@ -71,8 +94,7 @@ function fillEditor(key, value, escapes = false) {
     $('escapes').checked = valueField.escapes;
     $('key').value = valueField.escapes ? escaped(key) : keyText || '';
     $('crlf').hidden = valueField.lineEnd === '\n';
-    if (key !== editor.key)
-        $('keep-lease').checked = true;
+    showSpaces();
     showEditorActions();
 }
 
@@ -83,7 +105,8 @@ function showEditorActions() {
     $('read').hidden = !reads;
     $('write').hidden = $('delete').hidden = !writes;
     $('format').hidden = $('upload').hidden = fixed;
-    $('leased').hidden = !(writes && key === editor.key && editor.item && editor.item.lease);
+    $('expires').hidden = !(writes && upgraded());
+    $('leased').hidden = !(writes && key === editor.key && editor.item && editor.item.lease && !typedTtl());
     valueField.view.setOption('readOnly', fixed);
     valueField.view.getInputField().setAttribute('aria-readonly', String(fixed));
     show('denied', key && !writes && `Your roles do not allow ${reads ? '' : 'reading or '}changing this key.`);
@@ -136,6 +159,7 @@ function resumeDraft(key) {
         return false;
     drafts.delete(key);
     Object.assign(editor, draft.known);
+    resetLeaseChoice(draft.ttl);
     fillEditor(draft.key, draft.value);
     show('elsewhere', 'This is what you had typed. It has not been written.');
     return true;
@@ -161,6 +185,8 @@ async function readKey(key) {
         keepDraft(editor.key);
     else if (unsaved() && !discardsDraft(key))
         return 'Your text was kept. It has not been written.';
+    if (key !== editor.key)
+        resetLeaseChoice();
     openItem(key, item);
     return '';
 }
@@ -196,12 +222,33 @@ const unchangedSince = version => version ? {'If-Match': `"${version}"`} : {'If-
 /** @param {string} verb @param {number} version */
 const committed = (verb, version) => `${verb}: a majority has version ${version} on disk.`;
 
-/** Writes a key that keeps its lease, which /debug/kv cannot name.
- * @param {string} key @param {string} value @param {Item} item that it replaces @returns {Promise<Item>} */
-async function putLeased(key, value, item) {
-    const {version} = await call('POST', 'txn', {if: [conditionOf({key, now: item})],
-        then: [{op: 'put', ...asField('key', key), ...asField('value', value), lease: item.lease}]});
-    return {version, lease: item.lease, timestamp: Date.now()};
+/** Returns the field that gives a write a new lease or the key's present one, if it is to have any.
+ * @param {Item | undefined} item that it replaces @returns {{ttl?: string, lease?: string} | undefined} */
+function chosenLease(item) {
+    const typed = typedTtl();
+    if (typed && ttlFlaw(typed))
+        throw new Error(`Not written. ${ttlFlaw(typed)}`);
+    if (typed)
+        return {ttl: `${durationOf(typed)}ms`};
+    return item && item.lease && $('keep-lease').checked ? {lease: item.lease} : undefined;
+}
+
+/** Writes a key with a lease, which /debug/kv cannot name.
+ * @param {string} key @param {string} value @param {{ttl?: string, lease?: string}} leasing @param {object[]} conditions
+ * @returns {Promise<Item>} */
+async function putLeased(key, value, leasing, conditions) {
+    const {version, results} = await call('POST', 'txn', {if: conditions,
+        then: [{op: 'put', ...asField('key', key), ...asField('value', value), ...leasing}]});
+    return {version, lease: leasing.lease || results[0].lease, timestamp: Date.now()};
+}
+
+/** Returns false if the value is meant to be JSON but is not, and the user would rather correct it. A value whose
+ * beginning is damaged no longer looks like JSON, so the former value counts too.
+ * @param {string} former */
+function acceptsJsonFlaw(former) {
+    const meant = $('language').value === 'json' || (!languageChosen && languageOf('', former) === 'json' && !jsonFlaw(former));
+    const flaw = meant && jsonFlaw(valueField.bytes);
+    return !flaw || confirm(`The value is not valid JSON: ${escapedText(utf8(flaw))}. Write it anyway?`);
 }
 
 /** Writes the key, or deletes it if there is no value. The key must still be what `base` says, so that the user never
@@ -209,7 +256,7 @@ async function putLeased(key, value, item) {
  * @param {string} key @param {string | undefined} value @param {Reading} base @returns {Promise<Child | Child[]>} */
 async function changeKey(key, value, base) {
     const blind = !covers(may.read, key), puts = value !== undefined; // A condition needs the right to read.
-    const open = editor.key, edit = edits, {item} = base;
+    const open = editor.key, edit = edits, {item} = base, leasing = puts && chosenLease(item);
     if (!covers(may.write, key))
         throw new Error('Your roles do not allow changing this key.');
     if (blind && puts && !confirm('You may not read this key. Replace whatever value and lease it has?'))
@@ -220,13 +267,15 @@ async function changeKey(key, value, base) {
     if (!puts && !base.version && !blind) // A delete cannot require that the key is absent, so an unseen key is read first.
         return await fetchKey(key, '&keys_only') ? conflict(key, value, base, edit) : 'There is no such key.';
     try {
-        const answer = puts && item && item.lease && $('keep-lease').checked ? await putLeased(key, value, item)
+        const answer = puts && leasing ? await putLeased(key, value, leasing, blind ? [] : [conditionOf({key, now: item})])
             : await call(puts ? 'PUT' : 'DELETE', `${keyRoute()}debug/kv?key=${inQuery(key)}`, puts ? asArray(value) : undefined,
                 blind ? {} : unchangedSince(base.version));
         if (answer.deleted === false)
             return 'There is no such key.';
         if (!puts || (drafts.get(open) || {}).value === value) // The user may have typed on.
             drafts.delete(open);
+        if (editor.key === open && edit === edits && typedTtl()) // The next write keeps the new lease.
+            resetLeaseChoice();
         if (editor.key === open)
             takeKey(key, puts ? answer : undefined, puts ? value : valueField.bytes);
         if (here.view === 'keys' && !browser.listing.contains)
@@ -256,6 +305,7 @@ function enterEditor(returned) {
         retract('outcome');
         if (!resumeDraft(key)) {
             Object.assign(editor, {key, ...UNREAD});
+            resetLeaseChoice();
             fillEditor(key || folderOf(browser.listing.prefix), '');
             show('elsewhere');
             if (key && covers(may.read, key))
@@ -273,18 +323,22 @@ function noteEdit() {
     $('outcome').querySelectorAll('[data-do=force], [data-do=merge]').forEach(stale => stale.remove());
 }
 
-$('key').oninput = () => {
+$('key').oninput = $('ttl').oninput = () => {
     noteEdit();
+    showSpaces();
     showEditorActions();
 };
 
 valueField.view.on('change', view => {
     noteEdit();
+    showSpaces();
     if (!languageChosen)
         valueField.highlight($('language').value = languageOf(typedKey(), view.getRange({line: 0, ch: 0}, {line: 20, ch: 0})));
 });
 
-$('editor').onkeydown = event => event.key === 'Enter' && (event.ctrlKey || event.metaKey) ? ($('write').click(), false) : true;
+/* Enter in a field of the form would press Read, which is not what a time to live is typed for. */
+$('editor').onkeydown = event => event.key === 'Enter' && (event.ctrlKey || event.metaKey || event.target === $('ttl'))
+    ? ($('write').click(), false) : true;
 
 /* The fields keep their bytes when the notation changes. Escapes stay on if the text could not show them. */
 $('escapes').onchange = () => fillEditor(typedKey(valueField.escapes), valueField.bytes, $('escapes').checked);
@@ -339,7 +393,7 @@ onSubmit('editor', ({submitter}) => {
     if (op === 'get')
         report('outcome', () => readKey(key));
     else if (op === 'put')
-        report('outcome', () => changeKey(key, valueField.bytes, base));
+        report('outcome', async () => acceptsJsonFlaw(base.value) ? changeKey(key, valueField.bytes, base) : 'Not written.');
     else if (confirm(`Delete the key ${escaped(key, KEY_SHOWN)} ${inCluster()}?`))
         report('outcome', () => changeKey(key, undefined, base));
 });

@@ -38,6 +38,8 @@ EMBED(faults_js, "lib/page/faults.js");
 EMBED(browse_js, "lib/page/browse.js");
 EMBED(field_js, "lib/page/field.js");
 EMBED(keys_js, "lib/page/keys.js");
+EMBED(drafts_js, "lib/page/drafts.js");
+EMBED(export_js, "lib/page/export.js");
 EMBED(follow_js, "lib/page/follow.js");
 EMBED(diff_js, "lib/page/diff.js");
 EMBED(conflict_js, "lib/page/conflict.js");
@@ -52,10 +54,11 @@ EMBED(shards_js, "lib/page/shards.js");
 EMBED(main_js, "lib/page/main.js");
 
 static const char *const scripts[] = {
-    dom_js,    bytes_js,  api_js,    session_js,  route_js,   story_js,    recording_js, members_js,
-    logs_js,   curves_js, status_js, overview_js, timings_js, writers_js,  cluster_js,   faults_js,
-    browse_js, field_js,  keys_js,   follow_js,   diff_js,    conflict_js, moment_js,    history_js,
-    undo_js,   lookup_js, leases_js, users_js,    mirror_js,  shards_js,   main_js};
+    dom_js,     bytes_js,  api_js,      session_js, route_js,    story_js,   recording_js,
+    members_js, logs_js,   curves_js,   status_js,  overview_js, timings_js, writers_js,
+    cluster_js, faults_js, browse_js,   field_js,   keys_js,     drafts_js,  export_js,
+    follow_js,  diff_js,   conflict_js, moment_js,  history_js,  undo_js,    lookup_js,
+    leases_js,  users_js,  mirror_js,   shards_js,  main_js};
 
 static const char *const libraries[] = {codemirror_js, codemirror_json, codemirror_yaml,
                                         codemirror_brackets};

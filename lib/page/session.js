@@ -3,7 +3,7 @@
  * avoid requests that would be refused.
  *
  * When the session ends or the rights change, the page is loaded again, so that nothing of the former view remains.
- * If rights were only added, that waits until no work would be lost.
+ * If rights were only added, that waits until no work would be interrupted. Otherwise drafts.js keeps the typed text.
  */
 
 const IDENTIFY_MS = 2000;
@@ -92,6 +92,9 @@ function overlap(a, b) {
 /** @param {KeyRange[]} ranges @param {string} prefix */
 const coversSome = (ranges, prefix) => ranges.some(range => overlap(range, prefixRange(prefix)).length > 0);
 
+/** @param {KeyRange[]} ranges @param {string} prefix */
+const coversAll = (ranges, prefix) => ranges.some(({low, high}) => low <= prefix && prefixRange(prefix).high <= high);
+
 /** Returns a query for each readable range among the keys that begin with `prefix` and do not precede `start`.
  * @param {string} prefix @param {string} start */
 function readableQueries(prefix, start = '', ranges = may.read) {
@@ -148,6 +151,7 @@ function takeCaller(caller) {
         return;
     if (session.state === 'running') {
         session.state = 'ending';
+        storeDrafts(session.caller || caller);
         location.reload();
         return;
     }
@@ -197,8 +201,9 @@ function endSession(note) {
 /** Called for every request that was refused for lack of valid credentials.
  * @param {string} message */
 function credentialsRefused(message) {
+    const why = session.token ? `The login has ended: ${message}.` : 'Authentication is required from now on.';
     if (session.state === 'running')
-        endSession(session.token ? `The login has ended: ${message}.` : 'Authentication is required from now on.');
+        endSession(`${why} ${storeDrafts(session.caller)}`.trim());
 }
 
 /** @param {string} token @param {boolean} ours */
@@ -211,6 +216,7 @@ async function beginSession(token, ours) {
     }
     if (token)
         keepInTab({token, ours});
+    restoreDrafts();
     Object.assign(session, {state: 'running'});
     showParts();
     watch();

@@ -296,12 +296,19 @@ function shellWord(bytes) {
     return /^[\w./:-]+$/.test(text) ? text : `'${text.replace(/'/g, '\'\\\'\'')}'`;
 }
 
+/** Shows a command of raftkv-ctl for this cluster. An endpoint has no path, so a proxy that adds one cannot be named.
+ * @param {string} words that follow the endpoints */
+function ctlCommand(words) {
+    const endpoints = location.pathname === '/' ? location.origin : knownMembers().map(({url}) => url).join() || 'URL_OF_A_NODE';
+    return el('pre', {class: 'command'}, `raftkv-ctl --endpoints ${shellWord(utf8(endpoints))} ${words}`);
+}
+
 /** @param {string} prefix @returns {Child[]} */
 function revertCommand(prefix) {
     if (prefix.includes('\0') || !coversSome(may.write, prefix))
         return [' Choose a longer prefix.'];
-    return [' Choose a longer prefix, or run this command, which has no such limit:', el('pre', {class: 'command'},
-        'raftkv-ctl revert ', prefix ? `--prefix ${shellWord(prefix)}` : '--all', ` --to ${planMoment.to}`)];
+    return [' Choose a longer prefix, or run this command, which has no such limit:',
+        ctlCommand(`revert ${prefix ? `--prefix ${shellWord(prefix)}` : '--all'} --to ${planMoment.to}`)];
 }
 
 /** @param {Step} step */

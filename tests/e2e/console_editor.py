@@ -3,13 +3,14 @@
 import json
 import os
 import random
+import subprocess
 import tempfile
 from pathlib import Path
 
 from selenium.webdriver.common.keys import Keys
 
 from visitor import (agree, api, back, devtools, emulate, enter, find, js, kv, late, open_view, picture, pictures,
-                     press, put, put_all, refuse, script, sees, shortcut, shown, stored, texts, until)
+                     press, put, put_all, refuse, script, sees, shortcut, shown, stored, texts, until, url)
 
 END = Keys.CONTROL + Keys.END + Keys.NULL
 START = END + Keys.CONTROL + Keys.HOME + Keys.NULL  # The cursor must move, or the driver's own placing of it may win.
@@ -187,6 +188,88 @@ def leases():
     until(lambda: lease() is None)
 
 
+def times_to_live():
+    """A time to live serves for one write of one key, and also passes a conflict."""
+    def ttl_ms():
+        return api("GET", f"/leases/{json.loads(kv('GET', 'e/brief'))['lease']}")["ttl_ms"]
+
+    open_view("keys", prefix="e/", new=1)
+    enter("#key", "e/brief")
+    enter("#ttl", "soon" + Keys.ENTER)
+    sees("#outcome .bad", "^Not written. Give a time to live")
+    enter("#ttl", "1h30m" + Keys.ENTER)
+    sees("#facts", f"ends with lease {until(lambda: api('GET', '/kv?prefix=e/brief')['items'])[0]['lease']}")
+    paste("kept")
+    assert texts("#ttl", "value") == [""] and write("e/brief") == b"kept" and ttl_ms() == 5400000
+    paste("mine")
+    enter("#ttl", "2d")
+    assert not shown("#leased")
+    pictures("ttl")
+    put("e/brief", b"theirs")
+    press("Write")
+    press("Write anyway")
+    sees("#outcome", "^Written")
+    assert ttl_ms() == 172800000
+    enter("#ttl", "1m")
+    open_key("e/lasting", b"")
+    assert texts("#ttl", "value") == [""]
+
+
+def spaces():
+    put_all({"s/name": "a b", "s/name ": " a ", "s/ name": "a\xa0"})
+    open_view("keys", prefix="s/")
+    sees("#keys .bytes", r"^\\x20name\na\\xC2\\xA0\nname\na b\nname\\x20\n\\x20a\\x20$")
+    press(r"name\x20")
+    sees("#spaces", "^The key ends with a space. The value begins and ends with a space. $")
+    assert texts("#value .cm-trailing") == [" "]
+    picture("spaces")
+    assert write("s/name ") == b" a "
+    paste("a")
+    enter("#key", "s/name")
+    assert texts("#spaces") == [""]
+    paste(" a ")
+
+
+def broken_json():
+    open_key("e/settings", b'{"a": 1}')
+    for text in '{"a": 1,}', '"a": 1}':
+        paste(text)
+        press("Write")
+        refuse("not valid JSON")
+        sees("#outcome", "^Not written")
+    assert stored("e/settings") == {"e/settings": '{"a": 1}'}
+    paste("{")
+    press("Write")
+    agree("Write it anyway?")
+    until(lambda: stored("e/settings") == {"e/settings": "{"})
+    sees("#outcome", "^Written")
+    paste("{{ name }}")
+    find("#language").send_keys("Text")
+    assert write("e/settings") == b"{{ name }}"
+
+
+def exports(folder):
+    """The file is what raftkv-ctl dumps, also beyond one page of a scan."""
+    put_all({f"x/y/deep/{i}": "" for i in range(10001)})
+    put(b"x/y/\xff", bytes(range(256)))
+    put("x/y/é", '"é\n'.encode(), "?ttl=1h")
+    put("x/z")
+    open_view("keys", prefix="x/y/")
+    press("Export")
+    sees("#swept", "^Exported 10,003 keys, 1 with a lease.$")
+    until((folder / "x-y.jsonl").exists)
+    script("report('swept', () => exportFolder('x/y/', 1000))")
+    command = sees("#swept pre", f"^raftkv-ctl --endpoints {url} dump.*")[0]
+    dumped = subprocess.check_output(["bash", "-c", f'"$RAFTKV_BIN"/{command}'])
+    fields = "key", "key_base64", "value", "value_base64", "version", "lease"
+    ours, theirs = ([[item.get(name) for name in fields] for item in map(json.loads, data.splitlines())]
+                    for data in ((folder / "x-y.jsonl").read_bytes(), dumped))
+    assert ours == theirs
+    open_view("keys", prefix="x/none/")
+    press("Export")
+    sees("#swept .bad", "^Nothing was exported")
+
+
 def slow_folders():
     put_all({"scratch/junk": "", "production/database": ""})
     open_view("keys", prefix="scratch/")
@@ -264,7 +347,11 @@ def editing():
     merges()
     with tempfile.TemporaryDirectory() as folder:
         files(Path(folder))
+        exports(Path(folder))
     leases()
+    times_to_live()
+    spaces()
+    broken_json()
     slow_folders()
     moments()
     selections()

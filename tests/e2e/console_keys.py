@@ -8,7 +8,7 @@ import threading
 from selenium.webdriver.common.keys import Keys
 
 from visitor import (agree, api, back, emulate, enter, find, js, kv, late, open_view, picture, pictures, press, put,
-                     put_all, reload, script, sees, shortcut, stored, texts, until)
+                     put_all, reload, script, sees, shortcut, stored, texts, until, url)
 
 ROWS = "#keys .pick"
 MARKUP = "</script><img src=x onerror=\"document.title='run'\">"
@@ -329,7 +329,7 @@ def undoing():
     pictures("undo-large")
     words = texts("#planned pre")[0] + " " + js(r"shellWord('\xff\n\'a')")
     assert subprocess.check_output(["bash", "-c", f"printf '%s|' {words}"]) == \
-        f"raftkv-ctl|revert|--prefix|{prefix}|--to|{before}|".encode() + b"\xff\n'a|"
+        f"raftkv-ctl|--endpoints|{url}|revert|--prefix|{prefix}|--to|{before}|".encode() + b"\xff\n'a|"
     assert not texts("#planned button")
 
 

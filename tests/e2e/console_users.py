@@ -48,7 +48,7 @@ def ann():
     sees("#value", "^value$", "value")
     find("#value").send_keys("x")
     assert not any(shown(action) for action in ("#write", "#delete", "#format", "#upload")) and not js("unsaved()")
-    assert texts("#folder-actions > *") == ["Compare"]
+    assert texts("#folder-actions > *") == ["Compare", "Export"]
     pictures("read-only")
     press("Leases and locks")
     for key, offered in ("app/leased", ["Revoke lease"]), ("shared/a", []):
@@ -61,6 +61,41 @@ def ann():
     assert js("document.cookie") == "" and js("localStorage.length") == 0
     open_view("cluster")
     sees("#no-view", "do not allow this view")
+    log_out()
+
+
+def drafts(admin):
+    """Typed text outlasts a login and a loss of rights, but no other user gets it."""
+    def end_login():
+        script("call('DELETE', `tokens/${session.token.split('_')[1]}`)")
+        sees("#login-note", "The login has ended.*kept for your next login")
+        assert texts("#value", "value") == [""]
+
+    log_in(user="ann", password="ann-password")
+    open_view("keys", prefix="app/", key="app/new")
+    sees("#facts", "^0 bytes")
+    enter("#value", "<b>first")
+    enter("#ttl", "5m")
+    press("New key")
+    enter("#key", "app/newer")
+    enter("#value", "second")
+    end_login()
+    log_in(user="ann", password="ann-password")
+    sees("#value", "^second$", "value")
+    assert texts("#key", "value") == ["app/newer"] and texts("#ttl", "value") == [""]
+    script("window.former = true; takeCaller({...session.caller, roles: []})")
+    until(lambda: js("!window.former && here.view"))
+    sees("#value", "^second$", "value")
+    press("new", "#keys")
+    sees("#value", "^<b>first$", "value")
+    assert texts("#ttl", "value") == ["5m"]
+    press("Write")
+    sees("#outcome", "^Written")
+    end_login()
+    log_in(token=admin)
+    sees("#value", "^<b>first$", "value")
+    assert not js("unfinished()") and "second" not in js("JSON.stringify(sessionStorage)")
+    js("call('PUT', 'kv/app/new', asArray(''))")
     log_out()
 
 
@@ -127,7 +162,7 @@ def reader(token):
     sees("#covered", "^You may read the keys that begin with app/")
     press("a")
     sees("#value", "^value$", "value")
-    assert not find("#write").is_displayed() and texts("#folder-actions > *") == ["Compare"]
+    assert not find("#write").is_displayed() and texts("#folder-actions > *") == ["Compare", "Export"]
     pictures("reader")
     press("History")
     sees("#version ins", "value")
@@ -147,6 +182,7 @@ def logins():
     """The arguments are the tokens of a monitor and of an administrator."""
     monitor, admin = sys.argv[3:]
     ann()
+    drafts(admin)
 
     log_in(token=monitor)
     sees("#status td", "node1\nvoter")
