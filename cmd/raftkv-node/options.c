@@ -1,6 +1,7 @@
 /* The table of options, which also feeds --help and shell completion; see options.h. */
 #include "cmd/raftkv-node/options.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 #include "cmd/raftkv-node/restore.h"
@@ -119,10 +120,14 @@ static const struct opt options[] = {
      .type = OPT_FLAG,
      .value = &set.learner,
      .help = "with --join: remain a learner, which serves reads but does not vote"},
-    {.name = "standby",
+    {.name = "waiting",
      .type = OPT_FLAG,
      .value = &set.standby,
      .help = "start as a waiting node, without data, until 'raftkv-ctl member add' adds it"},
+    {.name = "standby",
+     .type = OPT_FLAG,
+     .value = &set.standby,
+     .help = "the former name of --waiting"},
     {.name = "spare",
      .type = OPT_DURATION,
      .value = &set.spare_ms,
@@ -308,6 +313,11 @@ static const struct opt options[] = {
      .value = &set.tls.client_ca,
      .argument = "FILE",
      .help = "require of every client a certificate from these authorities"},
+    {.name = "tls-crl",
+     .type = OPT_STRING,
+     .value = &set.tls.rules.revocations,
+     .argument = "FILE",
+     .help = "refuse the certificates of members and clients that these revocation lists name"},
     {.name = "tls-member-subjects",
      .type = OPT_STRING,
      .value = &set.tls.member_subjects,
@@ -419,9 +429,75 @@ static int read_config(const bool *seen, struct err *err)
     return code;
 }
 
+/* ---- the environment ---- */
+
+static int read_variable(const char *prefix, const struct opt *o, bool *seen, struct err *err)
+{
+    const struct opt_set one = {.env_prefix = prefix, .options = o, .option_count = 1};
+    return opt_environment(&one, seen, err);
+}
+
+/* A container image sets these defaults, which every other source overrides. A user cancels one by
+ * emptying the usual variable. */
+static int read_defaults(const bool *seen, struct err *err)
+{
+    static const struct {
+        const char *option, *usual;
+    } defaults[] = {{"host", "RAFTKV_HOST"}, {"advertise", "RAFTKV_ADVERTISE"}};
+    int code = 0;
+    for (size_t i = 0; code == 0 && i < sizeof(defaults) / sizeof(defaults[0]); i++) {
+        const struct opt *o = opt_find(&options_of_node, defaults[i].option);
+        bool skipped = seen[o - options] || getenv(defaults[i].usual);
+        code = read_variable("RAFTKV_DEFAULT_", o, &skipped, err);
+    }
+    return code;
+}
+
+/* Returns whether clients read the usual variable of this option too. */
+static bool shared_with_clients(const struct opt *o)
+{
+    return o->value == &set.tls.cert || o->value == &set.tls.key || o->value == &set.tls.ca;
+}
+
+static bool has_own_tls_files(void)
+{
+    static const char *const names[] = {"RAFTKV_NODE_TLS_CERT", "RAFTKV_NODE_TLS_KEY",
+                                        "RAFTKV_NODE_TLS_CA"};
+    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
+        const char *text = getenv(names[i]);
+        if (text && strcspn(text, "\r") > 0)
+            return true;
+    }
+    return false;
+}
+
+/* The variables that clients share are a fallback only as a whole, so that a node never combines
+ * its own files with a client's. */
+static int read_environment(bool seen[OPTION_COUNT], struct err *err)
+{
+    const bool own_files = has_own_tls_files();
+    int code = 0;
+    for (size_t i = 0; code == 0 && i < OPTION_COUNT; i++) {
+        const struct opt *o = &options[i];
+        if (strncmp(o->name, "tls-", 4) == 0)
+            code = read_variable("RAFTKV_NODE_", o, &seen[i], err);
+        if (code == 0 && !(own_files && shared_with_clients(o)))
+            code = read_variable(options_of_node.env_prefix, o, &seen[i], err);
+    }
+    return code;
+}
+
 /* ---- the order of the sources ---- */
 
-/* --cluster, --join and --standby are alternatives. Once one of them is set, all three are
+/* An option that is set under one of its names is marked as seen under all of them. */
+static void close_aliases(bool seen[OPTION_COUNT])
+{
+    for (size_t i = 0; i < OPTION_COUNT; i++)
+        for (size_t j = 0; j < OPTION_COUNT; j++)
+            seen[i] |= seen[j] && options[i].value == options[j].value;
+}
+
+/* --cluster, --join and --waiting are alternatives. Once one of them is set, all three are
  * marked as seen, so that sources of lower precedence cannot set another. */
 static void close_choice(bool seen[OPTION_COUNT])
 {
@@ -458,10 +534,18 @@ int options_read(int argc, char **argv, struct settings **settings, bool *help, 
     if (code != 0 || *help || set.version)
         return code;
     close_choice(seen);
-    bool advertise_flag = set.advertise != NULL;
-    code = opt_environment(&options_of_node, seen, err);
-    if (set.advertise && !advertise_flag)
+    const char *given = set.advertise;
+    code = read_environment(seen, err);
+    if (set.advertise != given)
         set.advertise_source = " (from RAFTKV_ADVERTISE, which overrides a --config file)";
+    close_aliases(seen);
     close_choice(seen);
-    return code ? code : read_config(seen, err);
+    given = set.advertise;
+    code =
+        code ? code : read_defaults(seen, err); /* these mark nothing, so the file replaces them */
+    const char *by_default = set.advertise;
+    code = code ? code : read_config(seen, err);
+    if (!given && by_default && set.advertise == by_default)
+        set.advertise_source = " (from RAFTKV_DEFAULT_ADVERTISE; set --advertise)";
+    return code;
 }

@@ -7,9 +7,9 @@
 
 extern const struct opt_set options_of_node;
 
-/* Reads the command line, the environment and the configuration file, in that order of precedence.
- * If the command line asks for help or for the version, it reads no other source. The settings are
- * static. Returns 0 or a negative code. */
+/* Reads the command line, the environment, the configuration file and the defaults of a container
+ * image, in that order of precedence. If the command line asks for help or for the
+ * version, it reads no other source. The settings are static. Returns 0 or a negative code. */
 int options_read(int argc, char **argv, struct settings **settings, bool *help, struct err *err);
 
 #endif

@@ -86,13 +86,13 @@ static void tell(const char *file, const struct restored *r)
         printf("The former cluster was a shard, so this one serves no keys until 'raftkv-ctl shard "
                "adopt' has returned it to its store; see raftkv-shards(7).\n");
     printf("If a majority of the former cluster still serves, leave those members as they are: "
-           "they have writes that this backup lacks. Move %s away, start this node with --standby "
+           "they have writes that this backup lacks. Move %s away, start this node with --waiting "
            "in place of --cluster or --join, and run: raftkv-ctl --endpoints URL-OF-A-MEMBER "
            "member replace NAME NAME URL\n",
            data_dir);
     printf("If the former cluster is lost, stop all of its members, and move their data "
            "directories away and keep them. Start this node without --cluster, --join and "
-           "--standby, and each other node with a new data directory and --join with the URL of "
+           "--waiting, and each other node with a new data directory and --join with the URL of "
            "this one. To start it: raftkv-node --data-dir %s --node-id NAME …\n",
            data_dir);
 }

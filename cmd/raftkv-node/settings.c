@@ -208,7 +208,7 @@ static int name_and_place(struct settings *set, struct node_options *o, struct e
     if (set->grpc_port == set->port)
         return err_set(err, ERR_USAGE, "--grpc-port must differ from --port");
     if ((set->cluster != NULL) + (set->join != NULL) + set->standby > 1)
-        return err_set(err, ERR_USAGE, "--cluster, --join and --standby cannot be combined");
+        return err_set(err, ERR_USAGE, "--cluster, --join and --waiting cannot be combined");
     o->member.name = set->node_id;
     o->host = set->host;
     o->port = (uint16_t)set->port;
@@ -254,7 +254,7 @@ static int zone_and_role(const struct settings *set, struct node_options *o, str
         return err_set(err, ERR_USAGE, "--zone '%.80s': a zone must have " ZONE_RULE, set->zone);
     if (set->learner && !set->join)
         return err_set(err, ERR_USAGE,
-                       "--learner requires --join; a node with --standby becomes a learner through "
+                       "--learner requires --join; a node with --waiting becomes a learner through "
                        "raftkv-ctl member add --learner");
     if (set->spare_ms > 0 && !set->join)
         return err_set(err, ERR_USAGE, "--spare requires --join");
@@ -273,6 +273,7 @@ int settings_convert(struct settings *set, struct node_options *o, struct err *e
     code = code ? code : memory_choose(&set->memory, set->value_bytes_max, err);
     o->tls = set->tls;
     o->tls.serves = true;
+    o->tls.rules.revocations_option = "--tls-crl";
     o->member.tls_members = set->tls.ca != NULL;
     o->member.tls_transition = set->tls_transition;
     o->server.client_certificates = set->tls.client_ca != NULL;

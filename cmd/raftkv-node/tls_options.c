@@ -19,6 +19,8 @@ static int check_needs(const struct node_options *o, struct err *err)
         {"--tls-key", "--tls-cert", o->tls.key != NULL, tls},
         {"--tls-ca", "--tls-cert and --tls-key", o->tls.ca != NULL, tls},
         {"--tls-client-ca", "--tls-cert and --tls-key", o->tls.client_ca != NULL, tls},
+        {"--tls-crl", "--tls-ca or --tls-client-ca", o->tls.rules.revocations != NULL,
+         o->tls.ca || o->tls.client_ca},
         {"--tls-transition", "--tls-cert and --tls-key", m->tls_transition, tls},
         {"--tls-member-subjects", "--tls-ca", o->tls.member_subjects != NULL, o->tls.ca != NULL},
         {"--tls-member-names", "--tls-ca", m->member_name_count > 0, o->tls.ca != NULL},
@@ -26,7 +28,7 @@ static int check_needs(const struct node_options *o, struct err *err)
         {"--cluster with TLS", "--tls-ca, the members' authority", m->cluster_count > 1,
          may_have_peers},
         {"--join with TLS", "--tls-ca, the members' authority", m->join_count > 0, may_have_peers},
-        {"--standby with TLS", "--tls-ca, the members' authority", m->standby, may_have_peers},
+        {"--waiting with TLS", "--tls-ca, the members' authority", m->standby, may_have_peers},
     };
     for (size_t i = 0; i < sizeof(rules) / sizeof(rules[0]); i++)
         if (rules[i].given && !rules[i].met)

@@ -247,7 +247,7 @@ static void examine_setup(struct doctor *d)
     if (voters == 2)
         doctor_find(d, CAUSE_TWO_VOTERS, "cluster",
                     "only two members vote, so the cluster stops if either of them fails",
-                    "start a third node with --standby, then run: raftkv-ctl member add NAME URL");
+                    "start a third node with --waiting, then run: raftkv-ctl member add NAME URL");
     examine_timeouts(d);
     doctor_examine_zones(d);
 }

@@ -6,7 +6,7 @@
 static const char returned_advice[] =
     "that node runs with the data directory of a former member, and the present one may be below "
     "its mount point. With --heal all it replaces @ by itself, unless its log says why not. "
-    "Otherwise stop it, move its data directory away and keep it, start it with --standby, then "
+    "Otherwise stop it, move its data directory away and keep it, start it with --waiting, then "
     "run: raftkv-ctl member replace @ @ URL";
 static const char two_clusters_advice[] =
     "both clusters may take writes, so keep all data directories. Decide which cluster to keep, "
@@ -35,7 +35,7 @@ static void report_silent(struct doctor *d, uint32_t member, const struct err *w
 {
     const struct api_member *m = &d->status.members[member];
     const char *advice = "start it again; if its machine is permanently lost, start a new node "
-                         "with --standby, then run: raftkv-ctl member replace @ NAME URL";
+                         "with --waiting, then run: raftkv-ctl member replace @ NAME URL";
     if (!d->status.leader[0])
         advice = "start it again; if it runs at another address now, start all members with the "
                  "new URLs in --cluster; no member can be replaced until there is a leader; if a "
@@ -72,7 +72,7 @@ static void report_impostor(struct doctor *d, uint32_t member)
                 ? two_clusters_advice
                 : "the other members are serving, so leave them as they are. If this node was "
                   "restored by mistake, stop it, move its data directory away and keep it, start "
-                  "it with --standby, then run: raftkv-ctl member replace @ @ URL");
+                  "it with --waiting, then run: raftkv-ctl member replace @ @ URL");
         return;
     }
     err_set(&what, 0, "another node answers at %s: %s, with member id %s", m->url, s->node.name,

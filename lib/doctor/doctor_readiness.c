@@ -30,14 +30,14 @@ static const char diverged_advice[] =
     "its data differs from the majority's, and it fetches theirs as soon as a majority has "
     "confirmed "
     "it. With --heal off or release 0.3.0: while the other members have a leader, stop it, move "
-    "its data directory away and keep it, start it with --standby, then run: raftkv-ctl member "
+    "its data directory away and keep it, start it with --waiting, then run: raftkv-ctl member "
     "replace @ @ URL";
 static const char conflict_advice[] =
     "keep the data directories of all members, because the leader may have writes that @ lacks "
     "too. If most voters report this, see 'A commit conflict' in raftkv-operations(7). Otherwise "
     "stop @, and move its directory to DIR. To save its writes, run: raftkv-check recover --write "
     "NEWDIR DIR, start a node with NEWDIR on an unused port, and run raftkv-ctl dump there. To go "
-    "on, start @ empty and with --standby, then run: raftkv-ctl member replace @ @ URL";
+    "on, start @ empty and with --waiting, then run: raftkv-ctl member replace @ @ URL";
 static const char renew_advice[] =
     "renew the certificate, or remove it from the file if it is an authority that is no longer "
     "used; the node reloads the file by itself";
@@ -89,7 +89,7 @@ static const struct check_advice {
     [CAUSE_REPAIRS_STOPPED] = {move_advice, 0},
     [CAUSE_AWAITS_PROMOTION] = {catch_up_advice, TOPIC_SNAPSHOT},
     [CAUSE_REMOVED] =
-        {"stop the node; to add it back, start it with a new --data-dir and --standby, then run: "
+        {"stop the node; to add it back, start it with a new --data-dir and --waiting, then run: "
          "raftkv-ctl member add @ URL",
          TOPIC_ABSENT},
     [CAUSE_LEADER_UNREACHABLE] =

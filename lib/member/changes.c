@@ -271,7 +271,7 @@ static int judge_newcomer(const struct member *me, const struct asking *a, const
     if (!h->has_cluster && !h->waits) {
         return err_set(err, ERR_CONFLICT,
                        "the node at %s is bootstrapping a cluster of its own; start it with --join "
-                       "or --standby",
+                       "or --waiting",
                        a->node.url);
     }
     /* A removed member cannot return with its old data, because that data may be the reason for

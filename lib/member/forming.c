@@ -360,7 +360,7 @@ static void judge_hello(struct forming *f, struct forming_peer *p, const struct 
         peer_has_cluster(f, p, h);
     } else if (h->waits) {
         snprintf(p->why, sizeof(p->why),
-                 "is waiting to be added to a running cluster (--join or --standby)");
+                 "is waiting to be added to a running cluster (--join or --waiting)");
     } else if (same_list(f, h, p->why, sizeof(p->why))) {
         p->good = true;
         p->address.id = h->id;

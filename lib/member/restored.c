@@ -28,7 +28,7 @@ static const char *contradicting_option(const struct member_options *o)
         if (strcmp(o->join[i], o->advertise) != 0)
             return "--join";
     if (o->standby)
-        return "--standby";
+        return "--waiting";
     return o->cluster_count > 1 ? "--cluster" : NULL;
 }
 
@@ -44,7 +44,7 @@ static void log_steps(const struct member_options *o)
     snprintf(step, sizeof(step),
              "If a majority of the former cluster still serves, leave those members as they are; "
              "they will send this node the current data. Move this restored directory away, start "
-             "this node with --standby in place of --cluster or --join, and run: raftkv-ctl "
+             "this node with --waiting in place of --cluster or --join, and run: raftkv-ctl "
              "--endpoints URL-OF-A-MEMBER member "
              "replace %s %s %s",
              o->name, o->name, o->advertise);
@@ -52,7 +52,7 @@ static void log_steps(const struct member_options *o)
     snprintf(
         step, sizeof(step),
         "If the former cluster is lost, stop all of its members and use the restored data on "
-        "exactly one node. Start that node without --cluster, --join and --standby. Start each "
+        "exactly one node. Start that node without --cluster, --join and --waiting. Start each "
         "other node with a new data directory and --join with the URL of the first; if this "
         "node is the first: --join %s",
         o->advertise);

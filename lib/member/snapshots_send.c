@@ -526,7 +526,7 @@ static void describe_no_space(const struct snapshot_send *send, bool spare, stru
                name, mib_above(needed), name);
     if (spare) { /* a membership change needs a majority that can commit */
         buf_printf(out,
-                   ". Or start another node with --standby and run: raftkv-ctl member replace %s "
+                   ". Or start another node with --waiting and run: raftkv-ctl member replace %s "
                    "NAME URL",
                    name);
     }

@@ -210,7 +210,7 @@ static int check_stores(const struct member *me, const struct log_store_state *s
         err, ERR_CORRUPT,
         "%s: kv.%llu.db has applied %llu, but the log in raft.db %s %llu: one of them is an older "
         "copy. Restore both from the same copy; or, if the other members have a leader, move this "
-        "directory away, start with --standby, and run: raftkv-ctl member replace %s %s %s",
+        "directory away, start with --waiting, and run: raftkv-ctl member replace %s %s %s",
         data_dir_path(me->dir), (unsigned long long)s->kv_generation, (unsigned long long)at,
         ahead ? "ends at" : "begins after",
         (unsigned long long)(ahead ? s->last_index : s->snapshot_index), me->options.name,

@@ -174,7 +174,7 @@ start_fails() { # WORD… -- FLAG…
     usage_error --join -- --join http://127.0.0.1:1,, --data-dir "$dir"
     usage_error --cluster --join -- --join http://127.0.0.1:1 --data-dir "$dir" \
         --cluster node1=http://127.0.0.1:5001
-    usage_error --standby --join -- --join http://127.0.0.1:1 --standby --data-dir "$dir"
+    usage_error --waiting --join -- --join http://127.0.0.1:1 --standby --data-dir "$dir"
     for value in a,,b '' a.example:80 http://a.example 'a b' '[::1]'; do
         usage_error --allowed-hosts -- --allowed-hosts "$value" --data-dir "$dir"
     done
@@ -200,6 +200,15 @@ node_says() { # NAME JQ: of GET /node
     echo "{\"cluster\": \"chosen=$(url_of chosen),other=http://127.0.0.1:1\"}" >"$BATS_TEST_TMPDIR/config.json"
     RAFTKV_STANDBY=false start_node chosen --config "$BATS_TEST_TMPDIR/config.json"
     wait_until "$E2E_WAIT_SECONDS" forms 'waiting for other'
+    kill_node chosen
+    # Both names of an option are one setting.
+    echo '{"standby": false}' >"$BATS_TEST_TMPDIR/config.json"
+    RAFTKV_WAITING=true start_node chosen --config "$BATS_TEST_TMPDIR/config.json"
+    wait_until "$E2E_WAIT_SECONDS" forms 'waits until member add'
+    kill_node chosen
+    echo '{"standby": true}' >"$BATS_TEST_TMPDIR/config.json"
+    RAFTKV_WAITING=false start_node chosen --config "$BATS_TEST_TMPDIR/config.json"
+    wait_ready chosen
     kill_node chosen
     run env RAFTKV_CLUSTER=n1=http://127.0.0.1:1 RAFTKV_JOIN=http://127.0.0.1:1 "$RAFTKV_BIN/raftkv-node"
     assert_failure 2

@@ -72,7 +72,7 @@ readyz_says() { # NODE TEXT
     [ "$(ask node3 /status | field .fault_tolerance)" = 1 ]
 }
 
-@test "once there is a cluster, --cluster, --join and --standby make no other, with a notice" {
+@test "once there is a cluster, --cluster, --join and --waiting make no other, with a notice" {
     local port
     start_node node1
     wait_ready node1

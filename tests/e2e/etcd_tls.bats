@@ -34,17 +34,6 @@ gets() { # STATUS CERTIFICATE URL
 
 soon() { wait_until "$E2E_WAIT_SECONDS" "$@"; }
 
-revoke() { # FILE PEM|DER CERTIFICATE…
-    local name
-    : >index
-    printf '%s\n' '[ca]' default_ca=it '[it]' database=index default_md=sha256 certificate=ca.crt private_key=ca.key >config
-    for name in "${@:3}"; do
-        openssl ca -config config -revoke "$name.crt" 2>/dev/null
-    done
-    openssl ca -config config -gencrl -crldays 1 2>/dev/null | openssl crl -outform "$2" -out list
-    mv list "$1"
-}
-
 refused() { # MESSAGE FLAG…
     start_member m1 "${@:2}"
     run -2 wait_exit m1

@@ -66,6 +66,25 @@ grpc_get() { # FILE HEADER…: sends the bytes of the file, and prints the heade
     assert_output --partial 'advertises http://127.0.0.1:5001 (from RAFTKV_ADVERTISE'
 }
 
+@test "configuration: every source overrides the defaults of the container image" {
+    local image
+    read -ra image < <(sed -n 's/^ENV //p' "$REPO/examples/deploy/container/Containerfile")
+    # The list contradicts every address, so the node names its own and does not start.
+    refusal() { run -2 env "${image[@]}" "$@" --cluster node1=http://127.0.0.9:1; }
+    refusal "$RAFTKV_BIN/raftkv-node"
+    assert_output --partial 'advertises http://127.0.0.1:5001 (from RAFTKV_DEFAULT_ADVERTISE'
+    refusal RAFTKV_ADVERTISE= "$RAFTKV_BIN/raftkv-node"
+    assert_output --partial 'host 0.0.0.0 is a wildcard'
+    echo '{"advertise": "http://127.0.0.2:7"}' >node.json
+    refusal "$RAFTKV_BIN/raftkv-node" --config node.json
+    assert_output --regexp 'advertises http://127.0.0.2:7$'
+    refusal "$RAFTKV_BIN/raftkv-node" --config node.json --advertise http://127.0.0.3:7
+    assert_output --regexp 'advertises http://127.0.0.3:7$'
+    echo '{"host": "127.0.0.4"}' >node.json
+    refusal RAFTKV_ADVERTISE= "$RAFTKV_BIN/raftkv-node" --config node.json
+    assert_output --regexp 'advertises http://127.0.0.4:5001$'
+}
+
 @test "scenario: a CR alone is refused, since a comment would swallow the commands after it" {
     printf '# title\rcluster a b c\r' >all.txt
     run -2 "$RAFTKV_BIN/raftkv-check" scenario all.txt

@@ -61,7 +61,7 @@ well() { ctl doctor >/dev/null; }
     refute_output --partial empty
     restart_node node3
     refuses node3 --cluster
-    grep -F -- '--standby in place of --cluster or --join' "$(log_of node3)"
+    grep -F -- '--waiting in place of --cluster or --join' "$(log_of node3)"
     grep -F "member replace node3 node3 $(url_of node3)" "$(log_of node3)"
     ctl put color green
 
@@ -89,7 +89,7 @@ well() { ctl doctor >/dev/null; }
     assert_output green
 }
 
-@test "a recovered directory refuses --join and --standby too, also after a start that failed" {
+@test "a recovered directory refuses --join and --waiting too, also after a start that failed" {
     start_node node1
     wait_ready
     stop_node node1
@@ -101,8 +101,8 @@ well() { ctl doctor >/dev/null; }
     refuses node2 --join
     start_node node2 --port "$(port_of node1)"
     run -70 wait_exit node2
-    start_node node2 --standby
-    refuses node2 --standby
+    start_node node2 --waiting
+    refuses node2 --waiting
     start_node node2 --cluster "node2=$(url_of node2)"
     wait_ready node2
 }

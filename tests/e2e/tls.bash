@@ -27,6 +27,17 @@ issue() { # NAME AUTHORITY EXTENSION…
         -in "$work/request" -out "$1.crt" 2>"$work/log" || fail_with "$(<"$work/log")"
 }
 
+revoke() { # FILE PEM|DER CERTIFICATE…
+    local name
+    : >index
+    printf '%s\n' '[ca]' default_ca=it '[it]' database=index default_md=sha256 certificate=ca.crt private_key=ca.key >config
+    for name in "${@:3}"; do
+        openssl ca -config config -revoke "$name.crt" 2>/dev/null
+    done
+    openssl ca -config config -gencrl -crldays 1 2>/dev/null | openssl crl -outform "$2" -out list
+    mv list "$1"
+}
+
 server=extendedKeyUsage=serverAuth
 client=extendedKeyUsage=clientAuth
 here=subjectAltName=IP:127.0.0.1,DNS:localhost

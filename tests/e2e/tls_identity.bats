@@ -222,3 +222,42 @@ mixed_sites() {
     lead node2
     soon '200$' node node1 /kv/k -X PUT -d v
 }
+
+@test "a node's own variables replace all of a client's, which are otherwise its fallback" {
+    local port
+    free_port port
+    RAFTKV_NODE_TLS_CERT=node.crt RAFTKV_TLS_KEY=node.key refused 'tls-cert needs --tls-key'
+    RAFTKV_TLS_CERT=alice.crt RAFTKV_TLS_KEY=alice.key RAFTKV_TLS_CA=other.crt RAFTKV_NODE_TLS_CERT=node.crt \
+        RAFTKV_NODE_TLS_KEY=node.key RAFTKV_NODE_TLS_CLIENT_CA=ca.crt start_node node1
+    soon '200$' alice node1 /readyz
+    expect '401$' - node1 /readyz
+    RAFTKV_TLS_CERT=node.crt RAFTKV_TLS_KEY=node.key RAFTKV_NODE_TLS_CERT='' start_tls node2
+}
+
+@test "a revoked client is refused, and a revoked member is neither heard nor sent anything" {
+    local port
+    free_port port
+    refused 'tls-crl needs --tls-ca or' "${own[@]}" --tls-crl revoked.crl
+    refused 'tls-crl: cannot read revoked.crl' "${mutual[@]}" --tls-crl revoked.crl
+    issue second ca "$server" "$here"
+    revoke revoked.crl PEM
+    plan_cluster https
+    start_node node1 "${mutual[@]}" --cluster "$cluster" --tls-crl revoked.crl
+    start_node node2 "${mutual[@]}" --cluster "$cluster" --tls-crl revoked.crl
+    start_tls node3 "${member[@]}" --cluster "$cluster" --tls-cert second.crt --tls-key second.key
+    expect '200$' second node1 /raft/hello
+    expect '200$' alice node1 /livez
+
+    revoke revoked.crl DER alice second
+    soon 'revoked.*401$' alice node1 /livez
+    expect 'revoked.*401$' second node1 /livez
+    expect 'revoked.*401$' second node1 /raft/hello
+    soon '"leader":null' node node3 /node
+    soon '200$' node node1 /kv/a -X PUT -d 1
+    expect '404$' node node3 '/kv/a?consistency=stale'
+
+    truncate -s 10 revoked.crl
+    soon 'cannot read its revocation list.*401$' node node1 /raft/hello
+    revoke revoked.crl PEM
+    soon '200$' node node3 '/kv/a?consistency=stale'
+}

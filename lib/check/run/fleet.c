@@ -242,10 +242,11 @@ static void make_arguments(const struct fleet *c, const struct fleet_member *m, 
  * options, but the nodes of a fleet use plain HTTP. The variables ETCD_* would configure etcd. */
 static void drop_variables(void)
 {
-    static const char tls[] = "RAFTKV_TLS_", etcd[] = "ETCD_";
+    static const char tls[] = "RAFTKV_TLS_", own[] = "RAFTKV_NODE_TLS_", etcd[] = "ETCD_";
     char **kept = environ;
     for (char **variable = environ; *variable; variable++)
         if (strncmp(*variable, tls, sizeof(tls) - 1) != 0 &&
+            strncmp(*variable, own, sizeof(own) - 1) != 0 &&
             strncmp(*variable, etcd, sizeof(etcd) - 1) != 0)
             *kept++ = *variable;
     *kept = NULL;

@@ -93,6 +93,13 @@ static int verify_peer(const struct tls *t, const struct tls_set *set, enum tls_
     return result;
 }
 
+static int judge_revocation(struct tls *t, const struct tls_peer *p)
+{
+    if (tls_revoked_any(t, p->certificate, p->chain))
+        return X509_V_ERR_CERT_REVOKED;
+    return p->unchecked ? X509_V_ERR_UNABLE_TO_GET_CRL : X509_V_OK;
+}
+
 static void judge_chain(struct tls *t, struct tls_peer *p)
 {
     /* The version is read first, so that a reload in between causes another judgement. */
@@ -103,10 +110,11 @@ static void judge_chain(struct tls *t, struct tls_peer *p)
     p->as_client = verify_peer(t, set, TLS_CLIENT_CA, p);
     tls_set_release(set);
     p->unchecked = p->unchecked && tls_revoked_unknown(t);
-    if (p->as_client == X509_V_OK && tls_revoked_any(t, p->certificate, p->chain))
-        p->as_client = X509_V_ERR_CERT_REVOKED;
-    else if (p->as_client == X509_V_OK && p->unchecked)
-        p->as_client = X509_V_ERR_UNABLE_TO_GET_CRL;
+    const int by_lists = judge_revocation(t, p);
+    if (p->as_member == X509_V_OK)
+        p->as_member = by_lists;
+    if (p->as_client == X509_V_OK)
+        p->as_client = by_lists;
 }
 
 /* ---- names ---- */
@@ -250,11 +258,13 @@ enum tls_verdict tls_peer_member(struct tls *t, struct tls_peer *p)
     return p->named ? TLS_ACCEPTED : TLS_WRONG_NAME;
 }
 
-/* A certificate that lacks only a member's subject or name may belong to a node, and is told so. */
+/* A certificate that lacks only a member's subject or name, or that only the revocation lists keep
+ * from being a member's, may belong to a node, and is told so. */
 enum tls_verdict tls_peer_client(struct tls *t, struct tls_peer *p)
 {
     enum tls_verdict member = tls_peer_member(t, p);
-    bool of_node = member == TLS_WRONG_SUBJECT || member == TLS_WRONG_NAME;
+    bool of_node = member == TLS_WRONG_SUBJECT || member == TLS_WRONG_NAME ||
+                   member == TLS_REVOKED || member == TLS_REVOCATIONS_UNKNOWN;
     if (!p || member == TLS_ACCEPTED || (of_node && p->as_client != X509_V_OK))
         return member;
     return verdict_of(p->as_client);
