@@ -12,7 +12,7 @@ function exportTooLarge(prefix) {
 /** Reads each range of the user's rights as of one moment, unless the cluster has no history to read from.
  * @param {string} prefix @returns {Promise<Child[]>} */
 async function exportFolder(prefix, charactersMax = EXPORT_CHARACTERS) {
-    const queries = readableQueries(prefix), parts = [];
+    const queries = readableQueries(prefix), parts = [], place = prefix ? [' below ', literal(prefix)] : [];
     let keys = 0, leased = 0, characters = 0;
     for await (const {items} of scanPages(upgraded() && !mirror.stale ? asOf(queries, 'now') : queries, 'limit=10000')) {
         const lines = items.map(item => `${JSON.stringify(item)}\n`).join('');
@@ -24,9 +24,9 @@ async function exportFolder(prefix, charactersMax = EXPORT_CHARACTERS) {
         leased += items.filter(item => item.lease).length;
     }
     if (keys === 0)
-        return [el('span', {class: 'bad'}, 'Nothing was exported: there are no keys here.')];
+        return [el('span', {class: 'bad'}, 'Nothing was exported: there are no keys', place, '.')];
     saveFile(`${escaped(prefix.replace(/\/$/, '').replace(/\//g, '-'), 100) || 'keys'}.jsonl`, parts);
-    return [`Exported ${counted(keys, 'key')}`, leased > 0 && `, ${leased.toLocaleString('en')} with a lease`, '.',
+    return [`Exported ${counted(keys, 'key')}`, ...place, leased > 0 && `, ${leased.toLocaleString('en')} with a lease`, '.',
         !coversAll(may.read, prefix) && ' The file has only the keys that you may read.'];
 }
 

@@ -256,7 +256,7 @@ def exports(folder):
     put("x/z")
     open_view("keys", prefix="x/y/")
     press("Export")
-    sees("#swept", "^Exported 10,003 keys, 1 with a lease.$")
+    sees("#swept", "^Exported 10,003 keys below x/y/, 1 with a lease.$")
     until((folder / "x-y.jsonl").exists)
     script("report('swept', () => exportFolder('x/y/', 1000))")
     command = sees("#swept pre", f"^raftkv-ctl --endpoints {url} dump.*")[0]
@@ -267,7 +267,7 @@ def exports(folder):
     assert ours == theirs
     open_view("keys", prefix="x/none/")
     press("Export")
-    sees("#swept .bad", "^Nothing was exported")
+    sees("#swept .bad", "^Nothing was exported: there are no keys below x/none/")
 
 
 def slow_folders():
