@@ -8,6 +8,7 @@
 #include "cmd/raftkv-ctl/confirm.h"
 #include "cmd/raftkv-ctl/ctl.h"
 #include "cmd/raftkv-ctl/delete_range.h"
+#include "cmd/raftkv-ctl/lease/lost.h"
 #include "cmd/raftkv-ctl/undo/when.h"
 #include "lib/base/check.h"
 #include "lib/base/limits.h"
@@ -101,6 +102,9 @@ static int put(struct ctl *c, const char *key, struct slice value)
         ctl_print_body(c);
     else
         printf("%" PRIu64 "\n", c->reply.version);
+    /* The check costs a request, and needs the right to read, which a script should not pay for. */
+    if (put_life.ttl_ms == 0 && put_life.lease == 0 && isatty(STDERR_FILENO))
+        warn_of_lost_lease(c, key, "give --ttl or --lease with each put");
     return EXIT_DONE;
 }
 

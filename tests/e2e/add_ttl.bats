@@ -65,6 +65,17 @@ counted_exactly() { # FILE COUNT
     assert_output --regexp '^[0-9]+$'
 }
 
+@test "on a terminal, put warns when it removes a lease" {
+    start_cluster 1
+    ctl put --ttl 1h key 1
+    local command
+    command="$RAFTKV_BIN/raftkv-ctl --endpoints $(endpoints) put key 2"
+    run -0 script -qec "$command" /dev/null </dev/null
+    assert_output --partial 'put "key": the key has lost its lease'
+    run -0 script -qec "$command" /dev/null </dev/null
+    refute_output --partial lease
+}
+
 @test "keep_lease keeps a lease in an addition and a transaction, and refusals name only the client's own steps" {
     three_nodes
     local lease add='{"op":"add","by":1,"keep_lease":true,"ttl":"1h","key":'
@@ -116,15 +127,20 @@ END
 # bats test_tags=full
 @test "concurrent additions count exactly while the counter expires and is created again" {
     three_nodes
-    local pids=() pid name sums=$BATS_TEST_TMPDIR/sums
-    for name in node1 node2 node3 node1 node2 node3; do
-        add_by_http "$name" calls 1500 >"$sums.${#pids[@]}" 3>&- &
-        pids+=($!)
+    local pids pid name count=0 sums=$BATS_TEST_TMPDIR/sums
+    : >"$sums"
+    until [ "$(cut -d ' ' -f 1 "$sums" | sort -u | wc -l)" -gt 3 ]; do
+        pids=()
+        for name in node1 node2 node3 node1 node2 node3; do
+            add_by_http "$name" calls 500 >"$sums.${#pids[@]}" 3>&- &
+            pids+=($!)
+        done
+        add_by_ctl calls 3 1s >"$sums.ctl"
+        for pid in "${pids[@]}"; do wait "$pid"; done
+        cat "$sums".* >>"$sums"
+        count=$((count + 3003))
+        counted_exactly "$sums" "$count"
     done
-    add_by_ctl calls 10 1s >"$sums.ctl"
-    for pid in "${pids[@]}"; do wait "$pid"; done
-    cat "$sums".* >"$sums"
-    counted_exactly "$sums" 9010
     wait_until "$E2E_WAIT_SECONDS" is_absent calls
 }
 

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "cmd/raftkv-ctl/ctl.h"
+#include "cmd/raftkv-ctl/lease/lost.h"
 #include "lib/base/text_file.h"
 #include "lib/client/coordinate.h"
 #include "lib/kv/lease/lease.h"
@@ -78,24 +79,6 @@ static const struct opt add_options[] = {
     },
 };
 
-/* The reply to an addition does not name the former lease, so this asks the history. The addition has been applied, so a
- * failure is ignored. */
-static bool had_lease(struct ctl *c, struct slice key)
-{
-    struct reply_item item;
-    if (reply_item_decode(ctl_body(c), &item, NULL) != 0)
-        return false;
-    const uint64_t version = item.version, created = item.created;
-    reply_item_release(&item);
-    if (created == version ||
-        client_get_at(c->client, key, version - 1, false, &c->reply, NULL) != 0 ||
-        reply_item_decode(ctl_body(c), &item, NULL) != 0)
-        return false;
-    const bool leased = item.lease != 0;
-    reply_item_release(&item);
-    return leased;
-}
-
 static int run_add(struct ctl *c, int argc, const char *const *argv)
 {
     (void)argc;
@@ -120,10 +103,8 @@ static int run_add(struct ctl *c, int argc, const char *const *argv)
         ctl_note("add %s: the key will not expire, because --ttl applies only to a new key; delete "
                  "it to begin again",
                  shown_key(argv[0], shown));
-    if (add_ttl_ms == 0 && had_lease(c, key))
-        ctl_note(
-            "add %s: the key has lost its lease, and will not expire; use --ttl to keep a lease",
-            shown_key(argv[0], shown));
+    if (add_ttl_ms == 0)
+        warn_of_lost_lease(c, argv[0], "use --ttl to keep a lease");
     return EXIT_DONE;
 }
 

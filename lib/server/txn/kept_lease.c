@@ -52,7 +52,7 @@ static bool begin_call(struct server *s, struct keeping *k, api_finisher *ended)
     const uint64_t now_us = clock_now_us();
     if (!member_replica(s->member)) {
         kv_write_refuse(s, outer, ERR_SHUTTING_DOWN, "this node is shutting down");
-    } else if (now_us >= k->deadline_us || guard_unwanted(outer)) {
+    } else if (now_us >= k->deadline_us) {
         kv_write_refuse(s, outer, ERR_TIMEOUT,
                         "nothing was written: the lease of a key kept changing");
     } else {
