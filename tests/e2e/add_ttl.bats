@@ -116,7 +116,7 @@ END
     two_clusters
     move b --start m
     local lease
-    lease=$(at a -o json add --ttl 1h quince 1 | jq -r .lease)
+    lease=$(at a -o json add --ttl 1h quince 1 | field .lease)
     http POST a1 '/kv/quince?add=1&keep_lease=true&ttl=1m'
     holds '.value == "2" and .lease == $lease' --arg lease "$lease"
     json_post a1 /txn '{"then":[{"op":"add","key":"quince","by":1,"keep_lease":true},
