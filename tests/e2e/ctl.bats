@@ -224,7 +224,7 @@ usage_error() { # what the line must name, arguments…
     for command in 'dump tty-value' '-o json get tty-value' '-o json watch --key tty-value --from 0 --limit 1'; do
         on_terminal "$command"
         grep -qF '\u007f\u009b' "$out"
-        assert_equal "$(jq -r .value "$out")" "$value"
+        assert_equal "$(field .value "$out")" "$value"
     done
     ctl put tty-value $'\xc2\xa3\t\\\n2'
     on_terminal get tty-value
