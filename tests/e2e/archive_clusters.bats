@@ -143,13 +143,18 @@ archives_through() { # COMMIT
     run -1 grep 'archiving ended' "$archiver_log"
 }
 
-@test "--max-age fails for one shard that is not archived, withdraw reaches all shards, and verify misses none" {
+@test "a new shard gets a base at once, and --max-age, withdraw and verify cover every shard" {
+    local added
     two_clusters
     use_archive
     archived_endpoints=$(site_urls a)
-    start_archiver --timeout 1s
+    start_archiver --interval 5m
     move b --start m
     await_bases 2
+    added=$(grep -o 'line begun line=[0-9a-f]*' "$archiver_log" | tail -1 | cut -d= -f2)
+    stop_archiver
+    start_archiver --timeout 1s
+    await eval "[ \$(grep -c 'line continued' $archiver_log) = 2 ]"
     stop_node b1
     await eval "at a put a 1 && ! raftkv-ctl archive status --max-age 1s"
     run -8 raftkv-ctl archive status --max-age 1s
@@ -160,7 +165,7 @@ archives_through() { # COMMIT
     await knows_no_archive a1
     await knows_no_archive b1
     raftkv-ctl archive verify
-    rm -r "archive/$(grep -o 'line begun line=[0-9a-f]*' "$archiver_log" | tail -1 | cut -d= -f2)"
+    rm -r "archive/$added"
     run -70 raftkv-ctl archive verify
     assert_output --partial 'has no base of shard'
 }

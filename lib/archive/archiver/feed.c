@@ -281,16 +281,33 @@ static void note_outcome(struct copier *c, const struct feed_facts *facts, const
                               clock_now_us() + IDLE_INTERVALS * archiver_interval_us(c->archiver));
 }
 
-static void pause_for(struct feed *f, enum feed_pause pause, uint64_t began_us)
+/* A shard that a move adds can be restored only from its first base on, so a change of the map must not wait for the next copy. This
+ * releases the mutex meanwhile. */
+static void look_for_move(struct copier *c)
 {
-    struct archiver *a = f->archiver;
+    archiver_unlock(c->archiver);
+    feed_request(c, 0, false, &(struct log_page){0}, &(struct err){0});
+    archiver_lock(c->archiver);
+}
+
+static void pause_for(struct copier *c, enum feed_pause pause, uint64_t began_us)
+{
+    struct archiver *a = c->archiver;
+    const struct feed *f = c->feed;
+    uint64_t look_us = clock_now_us() + RETRY_US;
     const uint64_t due_us = pause == FEED_INTERVAL_PAUSE
                                 ? began_us + archiver_interval_us(a)
                                 : clock_now_us() + MIN(archiver_interval_us(a), RETRY_US);
     while (pause != FEED_NO_PAUSE && clock_now_us() < due_us &&
            (pause == FEED_RETRY_PAUSE ||
-            !(f->object_wanted || f->line_doubted || archiver_stopping(a))))
-        archiver_wait(a, due_us);
+            !(f->object_wanted || f->line_doubted || archiver_stopping(a)))) {
+        if (clock_now_us() < look_us) {
+            archiver_wait(a, MIN(due_us, look_us));
+        } else {
+            look_for_move(c);
+            look_us = clock_now_us() + RETRY_US;
+        }
+    }
 }
 
 /* Without the record, the line would look like that of a shard whose archiving has stopped. This releases the mutex meanwhile. */
@@ -349,7 +366,7 @@ void *feed_main(void *feed)
         if (step.state == FEED_ENDED && f->retired)
             record_end(&c);
         f->state = step.state;
-        pause_for(f, step.pause, began_us);
+        pause_for(&c, step.pause, began_us);
     }
     if (a->fatal.code == 0)
         report_end(&c, &err);
