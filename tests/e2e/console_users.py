@@ -151,6 +151,7 @@ def administration():
         enter("#new-role", "late" + Keys.ENTER)
         wait()
         press("Keys", "#tabs")
+        until(lambda: js("here.view") == "keys")
     until(lambda: js("accounts.roles.some(role => role.name === 'late')"))
     assert js("here.view") == "keys"
     return token
