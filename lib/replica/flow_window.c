@@ -59,9 +59,9 @@ struct flow_flight flow_window_begin(struct flow_window *w, struct flow_rules ru
     return f;
 }
 
-/* A flight shares its link with all that were under way during its time, also with later ones, which use other connections. Beside
- * many bytes it can therefore only show that the round trip is shorter than assumed. If the round trip has grown, the window
- * shrinks until few are left. It takes two flights in a row, because one may have met a pause. */
+/* A flight shares the link with every flight that overlaps it in time, including later ones on other connections. While many bytes
+ * are in flight, its duration includes queueing, so it may only lower the estimate of the round trip. If the round trip has grown,
+ * the window shrinks until few bytes are in flight. Two flights in a row must agree, because one may have met a pause. */
 static void note_round_trip(struct flow_window *w, struct flow_rules rules,
                             const struct flow_flight *f, uint64_t took_us)
 {

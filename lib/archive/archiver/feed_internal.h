@@ -22,8 +22,8 @@ struct copier {
 
     uint64_t line;
     struct log_position archived;
-    /* The cluster has just been shown to continue that position, and has answered ever since. This stands in for the nonce that a
-     * leader of 0.4.0 does not send. */
+    /* A leader of 0.4.0 sends no nonce. Its log is trusted to continue `archived` if that was proved, and no request has failed
+     * since. */
     bool is_trusted;
     struct object term;     /* as in struct feed */
     uint64_t idle_until_us; /* no empty object is needed before this time */

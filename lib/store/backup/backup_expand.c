@@ -24,18 +24,16 @@ static void plain_value(sqlite3_context *call, int count, sqlite3_value **column
     mem_free(memory);
 }
 
-/* Without secure_delete, a freed page might get no checksum. The sync also saves
- * the sum list, if the file has one. */
+/* The vacuum needs its own transaction, because it reads pages that the first one has appended.
+ * Without secure_delete, a freed page might get no checksum.
+ * The sync also saves the sum list, if the file has one. */
 static int convert(sqlite3 *db, struct err *err)
 {
     const int rc = sqlite3_create_function(db, "plain_value", 3, SQLITE_UTF8 | SQLITE_DIRECTONLY,
                                            NULL, plain_value, NULL, NULL);
     int code = rc == SQLITE_OK ? 0 : sq_fail(db, rc, err);
-    code = code ? code
-                : sq_exec(db,
-                          "PRAGMA secure_delete=ON; PRAGMA "
-                          "synchronous=FULL; BEGIN",
-                          err);
+    code =
+        code ? code : sq_exec(db, "PRAGMA secure_delete=ON; PRAGMA synchronous=FULL; BEGIN", err);
     if (code == 0 && !kv_rows_want_blocks(db))
         code = kv_rows_convert(db, false, err);
     return code ? code
@@ -70,7 +68,7 @@ int backup_expand(const char *path, struct backup_facts *facts, struct err *err)
     code = code ? code : backup_prove(path, facts, err);
     if (code == 0 && (facts->sqlite_copy || !digest_equal(facts->digest, digest)))
         code = err_set(err, ERR_IO, "%s: it was not written correctly", path);
-    return code
-               ? err_prefix(err, "cannot give the backup the layout for SQL, which --compact omits")
-               : 0;
+    return code ? err_prefix(
+                      err, "cannot convert the backup for SQL queries (--compact skips that step)")
+                : 0;
 }
