@@ -10,7 +10,7 @@
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
 
-enum { STOP_POLL_US = 200000, LOG_AGAIN_US = 60000000, FETCHERS = 8 };
+enum { STOP_POLL_US = 200000, LOG_AGAIN_US = 60000000, FETCHERS = 4 };
 
 /* ---- for all threads ---- */
 
