@@ -225,7 +225,10 @@ small_again() { # NODE KIB
     start_node full --max-connections 16
     wait_ready full
     flooded=full
-    flood -n 16
+    # A connection that the node closes after the flood would leave room, and so would one that it has yet to accept.
+    has_no_connection() { [ -z "$(ss -Htn state established state close-wait "sport = :$(port_of full)")" ]; }
+    wait_until "$E2E_WAIT_SECONDS" has_no_connection
+    flood -n 32 -r /kv/early
     http PUT full /kv/late --data-binary "$(head -c 100000 /dev/zero | tr '\0' x)"
     refused 429 overloaded not_applied
     holds '.error.retryable'
