@@ -17,6 +17,17 @@ int faults_record(struct archive *a, const struct object *o, struct err *err)
     return archive_write_record(a, &fault, err);
 }
 
+int faults_record_fork(struct archive *a, const struct inventory *v, const struct line *l,
+                       raft_index index, struct err *err)
+{
+    struct object fork = {.cluster = l->cluster,
+                          .line = l->number,
+                          .kind = OBJECT_FORK,
+                          .index = index,
+                          .id = branch_border(v, (struct branch){l->cluster, l->number}, NULL).id};
+    return archive_write_record(a, &fork, err);
+}
+
 static void mark(struct line *l, struct object *o, enum object_flaw flaw, struct err *first)
 {
     for (size_t i = 0; o->kind == OBJECT_PART && i < l->bases.count; i++) {
@@ -170,10 +181,18 @@ static const char *time_text(uint64_t time_ms, char out[HISTORY_POINT_TEXT_BYTES
 static int judge_objects(const struct inventory *v, struct branch b, const struct object *border,
                          struct err *err)
 {
-    for (const struct object *o = v->objects.at; o < v->objects.at + v->objects.count; o++)
+    for (const struct object *o = v->objects.at; o < v->objects.at + v->objects.count; o++) {
+        if (!object_is_in_branch(o, b.cluster, b.line))
+            continue;
+        if (o->kind == OBJECT_FORK && o->id >= border->id)
+            return err_set(err, ERR_CORRUPT,
+                           "two clusters with one id have written the log from entry %" PRIu64
+                           " on, so that part cannot be restored",
+                           o->index);
         if (o->unusable && (o->kind == OBJECT_BASE || o->kind == OBJECT_LOG) &&
-            object_is_in_branch(o, b.cluster, b.line) && border_promises(o, border))
+            border_promises(o, border))
             return object_describe_flaw(o, err);
+    }
     return 0;
 }
 

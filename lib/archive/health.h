@@ -23,8 +23,11 @@ struct branch {
 int faults_read_inventory(struct inventory *v, struct archive *a, const struct digest *cluster,
                           const struct archive_keys *keys, struct err *err);
 int faults_record(struct archive *a, const struct object *o, struct err *err);
+/* Records that two clusters have written the line from that entry on. This counts as a loss until the border is written again. */
+int faults_record_fork(struct archive *a, const struct inventory *v, const struct line *l,
+                       raft_index index, struct err *err);
 void faults_mark(struct inventory *v,
-                 const struct archive_keys *keys); /* the second step of the former */
+                 const struct archive_keys *keys); /* the second step of faults_read_inventory */
 
 /* Returns the branch's border, or `known` if that is later. Without either, as in an archive of 0.4.0, the border is where the log of
  * the last line begins, and has the id 0. Its index is 0 if there is no base either. */

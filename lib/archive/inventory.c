@@ -230,8 +230,9 @@ static struct object *add_line(struct inventory *v, struct object *first)
     const struct object *end = v->objects.at + v->objects.count;
     struct line *l = &v->lines[v->line_count];
     struct object_list settings;
-    struct object_list *lists[OBJECT_KINDS] = {&l->bases,   &l->parts,  &l->logs, &l->terms,
-                                               &l->borders, &l->faults, &l->ends, &settings};
+    struct object_list *lists[OBJECT_KINDS] = {&l->bases, &l->parts,   &l->logs,
+                                               &l->terms, &l->borders, &l->faults,
+                                               &l->ends,  &l->forks,   &settings};
     struct object *o = first;
     char cluster[HEX128_BYTES];
     *l = (struct line){.cluster = o->cluster, .number = o->line};
@@ -286,6 +287,21 @@ int inventory_add(void *inventory, const char *name, uint64_t bytes, struct err 
     return 0;
 }
 
+/* The log after a fork is that of either cluster. The objects are in order, so a line's first fork is the last one seen here. */
+static void omit_forked_logs(struct object_list *objects)
+{
+    struct object fork = {0};
+    struct object *kept = objects->at + objects->count;
+    for (const struct object *o = kept; o-- > objects->at;) {
+        if (o->kind == OBJECT_FORK)
+            fork = *o;
+        if (o->kind != OBJECT_LOG || !in_one_line(o, &fork) || o->last < fork.index)
+            *--kept = *o;
+    }
+    objects->count -= (size_t)(kept - objects->at);
+    memmove(objects->at, kept, objects->count * sizeof(*kept));
+}
+
 void inventory_finish(struct inventory *v)
 {
     struct object *all = v->objects.at;
@@ -293,6 +309,8 @@ void inventory_finish(struct inventory *v)
     if (v->objects.count == 0)
         return;
     qsort(all, v->objects.count, sizeof(*all), object_compare);
+    if (!v->accepts_disproved)
+        omit_forked_logs(&v->objects);
     for (size_t i = 1; i < v->objects.count; i++) {
         lines += !in_one_line(&all[count - 1], &all[i]);
         if (object_compare(&all[count - 1], &all[i]) != 0)

@@ -26,7 +26,7 @@ struct line {
     struct digest cluster;
     uint64_t number;
     char name[LINE_NAME_BYTES]; /* CLUSTER/NUMBER */
-    struct object_list bases, parts, logs, terms, borders, faults, ends;
+    struct object_list bases, parts, logs, terms, borders, faults, ends, forks;
     bool forked;            /* its cluster has a later branch */
     struct window *windows; /* along the log */
     size_t window_count;

@@ -24,6 +24,7 @@ static const struct {
     [OBJECT_BORDER] = {"/border", {FIELD(index), FIELD(latest_ms), FIELD(id), FIELD(days)}},
     [OBJECT_FAULT] = {"/fault", {FIELD(index), FIELD(id), FIELD(faulty_kind)}},
     [OBJECT_END] = {"/end", {FIELD(index), FIELD(latest_ms)}},
+    [OBJECT_FORK] = {"/fork", {FIELD(index), FIELD(id)}},
     [OBJECT_SETTINGS] = {SETTINGS_FOLDER "settings",
                          {FIELD(index), FIELD(id), FIELD(keep_ms), FIELD(days)}},
 };
@@ -51,7 +52,8 @@ static bool suits_kind(const struct object *o)
     switch (o->kind) {
     case OBJECT_LOG: return o->last >= o->index;
     case OBJECT_FAULT: return o->faulty_kind <= OBJECT_LOG;
-    case OBJECT_END: return true;
+    case OBJECT_END:
+    case OBJECT_FORK: return true;
     case OBJECT_BORDER:
     case OBJECT_SETTINGS: return o->id > 0 && (o->id | o->days) <= HISTORY_POINT_NUMBER_MAX;
     default: return o->parts > 0;

@@ -1,7 +1,10 @@
 #include "lib/archive/verification.h"
 
+#include <inttypes.h>
+
 #include "lib/archive/base.h"
 #include "lib/archive/health.h"
+#include "lib/archive/log_overlap.h"
 #include "lib/archive/rebuild.h"
 #include "lib/base/mem.h"
 #include "lib/kv/shard/shard.h"
@@ -41,29 +44,35 @@ static int read_base(struct verifier *v, struct object *base, struct err *err)
     return code;
 }
 
-static int read_log(struct verifier *v, struct object *o, struct err *err)
+static int read_log(struct verifier *v, struct log_overlap *overlap, struct object *o,
+                    struct err *err)
 {
     const struct object_list *logs = &v->line->logs;
-    struct log_reader reader = {0};
-    int code =
+    const int code =
         archive_progress(v->archive, "reading the log", (uint64_t)(o - logs->at), logs->count, err);
-    code = code ? code : log_reader_open(&reader, v->archive, o, err);
-    code = code ? code : log_reader_skip(&reader, o->last, err);
-    log_reader_release(&reader);
-    return code;
+    return code ? code : log_overlap_read(overlap, v->archive, o, err);
 }
 
 static int read_logs(struct verifier *v, struct err *err)
 {
     const struct object_list *logs = &v->line->logs;
     struct object **list = mem_calloc(logs->count + 1, sizeof(struct object *));
+    struct log_overlap overlap;
     int code = 0;
     for (size_t i = 0; i < logs->count; i++)
         list[i] = &logs->at[i];
+    log_overlap_init(&overlap, list, logs->count);
     archive_prefetch(v->archive, list, logs->count);
     for (size_t i = 0; code == 0 && i < logs->count; i++)
-        code = count_object(v, read_log(v, &logs->at[i], err), err);
+        code = count_object(v, read_log(v, &overlap, &logs->at[i], err), err);
     archive_prefetch(v->archive, NULL, 0);
+    if (code == 0 && overlap.fork != 0) {
+        faults_record_fork(v->archive, v->inventory, v->line, overlap.fork, &(struct err){0});
+        err_set(err, ERR_CORRUPT, "line %s has two different entries %" PRIu64, v->line->name,
+                overlap.fork);
+        code = count_damage(v, ERR_CORRUPT, err);
+    }
+    log_overlap_release(&overlap);
     return code;
 }
 

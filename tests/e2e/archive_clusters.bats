@@ -46,6 +46,33 @@ archives_through() { # COMMIT
     archives_through "$LAST_RELEASE"
 }
 
+@test "two clusters of the last release that have written one line leave it, and report the loss" {
+    local original name
+    build_release "$LAST_RELEASE"
+    NODE_PROGRAM=$old_node start_cluster 1
+    use_archive
+    ctl put key 1
+    archived_endpoints=$(url_of node1) start_archiver --interval 20ms
+    original=$archiver
+    prepare_node copy
+    cp -a "$(data_dir_of node1)" "$(data_dir_of copy)"
+    NODE_PROGRAM=$old_node start_node copy --node-id node1
+    wait_ready copy
+    archived_endpoints=$(url_of copy) start_archiver --interval 20ms
+    # Both have read the line's end by now, and neither knows of the other.
+    kill -STOP "$archiver" "$original"
+    for name in node1 copy; do raftkv-ctl --endpoints "$(url_of "$name")" put key "$name"; done
+    kill -CONT "$archiver" "$original"
+    await_bases 3
+    run -70 raftkv-ctl archive status
+    assert_output --partial 'two clusters with one id have written the log'
+    stop_archiver 70
+    archiver=$original stop_archiver 70
+    raftkv-ctl archive accept-loss
+    raftkv-ctl archive status
+    raftkv-ctl archive verify
+}
+
 # bats test_tags=full
 @test "a follower of 0.3.0 may be the first endpoint" {
     archives_through e07e91d6

@@ -5,6 +5,7 @@
 #include <sys/param.h>
 
 #include "lib/archive/archiver/archiver_internal.h"
+#include "lib/archive/log_overlap.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 
@@ -74,9 +75,12 @@ static void judge_former(const struct check *k)
 
 /* ---- reading ---- */
 
-static int read_object(struct check *k, struct object *o, struct err *err)
+static int read_object(struct check *k, struct log_overlap *overlap, struct object *o,
+                       struct err *err)
 {
     struct buf contents;
+    if (o->kind == OBJECT_LOG)
+        return log_overlap_read(overlap, k->archive, o, err);
     const int code = archive_read(k->archive, o, &contents, err);
     buf_release(&contents);
     return code;
@@ -101,25 +105,42 @@ static bool is_scrubbed(const struct check *k, const struct object *o)
                k->scrub_ms;
 }
 
+/* An object that has an entry from which a new one begins is read again, so that the two are compared. */
+static size_t choose_objects(const struct check *k, const struct line *l, struct object **list)
+{
+    raft_index new_from = UINT64_MAX;
+    size_t count = 0;
+    for (const struct object *o = l->terms.at; o-- > l->logs.at;)
+        new_from = is_new(k, l, o) && o->last > o->index ? o->index : new_from;
+    for (struct object *o = l->terms.at; o-- > l->bases.at;)
+        if (!o->unusable && archive_keys_find(k->archive->options.keys, o->key) &&
+            (is_new(k, l, o) || is_scrubbed(k, o) || (o->last > o->index && o->last >= new_from)))
+            list[count++] = o;
+    return count;
+}
+
 static int read_line(struct check *k, const struct line *l, struct err *err)
 {
     const size_t most = (size_t)(l->terms.at - l->bases.at);
     struct object **list = mem_calloc(most, sizeof(struct object *));
-    size_t count = 0;
+    const size_t count = choose_objects(k, l, list);
+    struct log_overlap overlap;
     int code = 0;
-    for (struct object *o = l->terms.at; o-- > l->bases.at;)
-        if (!o->unusable && archive_keys_find(k->archive->options.keys, o->key) &&
-            (is_new(k, l, o) || is_scrubbed(k, o)))
-            list[count++] = o;
+    log_overlap_init(&overlap, list, count);
     archive_prefetch(k->archive, mem_dup(list, most * sizeof(struct object *)), count);
     for (size_t i = 0; code == 0 && i < count && k->faults < FAULTS_MAX; i++) {
-        if ((code = read_object(k, list[i], err)) != ERR_CORRUPT)
+        if ((code = read_object(k, &overlap, list[i], err)) != ERR_CORRUPT)
             continue;
         k->faults++;
         k->has_changed_records = true;
         code = faults_record(k->archive, list[i], err);
     }
     archive_prefetch(k->archive, NULL, 0);
+    if (code == 0 && overlap.fork != 0) {
+        k->has_changed_records = true;
+        code = faults_record_fork(k->archive, &k->inventory, l, overlap.fork, err);
+    }
+    log_overlap_release(&overlap);
     mem_free(list);
     return code;
 }
@@ -132,7 +153,11 @@ static int retry_faults(struct check *k, const struct line *l, struct err *err)
         struct object *o = line_find_faulty(l, &l->faults.at[i]);
         if (!o)
             continue;
-        if (archive_is_at_fault(code = read_object(k, o, err))) {
+        struct log_overlap alone;
+        log_overlap_init(&alone, &o, 1);
+        code = read_object(k, &alone, o, err);
+        log_overlap_release(&alone);
+        if (archive_is_at_fault(code)) {
             failures++;
             code = 0;
         } else if (code == 0) { /* a bucket may forbid deletes */

@@ -130,7 +130,8 @@ static int examine(struct copier *c, const struct inventory *v, const struct log
                    struct candidate *x, struct err *err)
 {
     struct log_page page = {0};
-    if (has_failed(v, x->line) || has_foreign_term(x->line->terms, log_end, false)) {
+    if (has_failed(v, x->line) || x->line->forks.count > 0 ||
+        has_foreign_term(x->line->terms, log_end, false)) {
         err_set(&x->why, 0, "line %s %s", x->line->name,
                 has_failed(v, x->line) ? "has failed its verification"
                                        : "has entries of another log");

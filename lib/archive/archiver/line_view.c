@@ -24,7 +24,8 @@ static const struct object *latest_base(const struct line *l, uint64_t wall_ms)
 
 static bool is_disproved(const struct line *l)
 {
-    return l && l->bases.count > 0 && line_last_base(l)->verdict == BASE_DISPROVED;
+    return l && (l->forks.count > 0 ||
+                 (l->bases.count > 0 && line_last_base(l)->verdict == BASE_DISPROVED));
 }
 
 /* A disproved line ends its branch, but its loss is that of this cluster. */
