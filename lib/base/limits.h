@@ -70,9 +70,9 @@ enum {
 
 /* lib/net */
 enum {
-    LIMIT_QUERY_BYTES = 18 << 10, /* a query string: a cursor and a few parameters */
+    LIMIT_QUERY_BYTES = 26 << 10, /* a query string: a cursor or two keys, and a few parameters */
     LIMIT_QUERY_NAME_BYTES = 64,
-    LIMIT_HTTP_HEAD_BYTES = 24 << 10,   /* the request line and the headers together */
+    LIMIT_HTTP_HEAD_BYTES = 32 << 10,   /* the request line and the headers together */
     LIMIT_HTTP_STREAM_BYTES = 64 << 10, /* unsent output at which a stream accepts no more */
     /* in a request; generous, because proxies add headers */
     LIMIT_HTTP_HEADERS = 100,
@@ -128,6 +128,8 @@ _Static_assert(LIMIT_PEER_MESSAGE_BYTES *LIMIT_PEER_APPENDS <= LIMIT_HTTP_BODIES
                "a leader's appends in flight must fit the limit on request bodies");
 _Static_assert(LIMIT_CURSOR_BYTES + 512 <= LIMIT_QUERY_BYTES,
                "the longest cursor fits into a query, with limit, consistency and timeout");
+_Static_assert(2 * 3 * LIMIT_KEY_BYTES + 512 <= LIMIT_QUERY_BYTES,
+               "the two bounds of a scan, with each byte escaped, fit into a query");
 _Static_assert(LIMIT_ENTRY_BYTES / 3 * 4 + LIMIT_PEER_HEAD_BYTES < LIMIT_PEER_MESSAGE_BYTES,
                "an append holds the largest entry");
 _Static_assert(LIMIT_PEER_APPENDS < LIMIT_PEER_INFLIGHT, "heartbeats find a connection");

@@ -312,6 +312,14 @@ usage_error() { # what the line must name, arguments…
 
 # ---- scan
 
+@test "scan: both bounds may be of the greatest length, with every byte escaped" {
+    local bound
+    bound=$(printf '+%.0s' {1..4095})
+    ctl put "${bound}," inside
+    assert_equal "$(ctl scan --count --start "${bound}+" --end "${bound};")" 1
+    ctl delete "${bound},"
+}
+
 @test "scan: order, bounds, limit, reverse, keys only, separators" {
     for key in b a/2 a/1 a c a/10; do
         ctl put "scan/$key" "v-$key" >/dev/null

@@ -434,7 +434,7 @@ static void client_sizes(void)
     snprintf(text, sizeof(text), "GET /kv?cursor=%0*d HTTP/1.1\r\nHost: a\r\n\r\n",
              LIMIT_QUERY_BYTES - 7, 1);
     asked(text, 200, NULL, "the longest query");
-    snprintf(text, sizeof(text), "GET /kv/%030000d HTTP/1.1\r\nHost: a\r\n\r\n", 1);
+    snprintf(text, sizeof(text), "GET /kv/%040000d HTTP/1.1\r\nHost: a\r\n\r\n", 1);
     h = ask(text);
     is_i64(h.status, 414, "a longer target is refused");
     http_forget(&h);
