@@ -136,10 +136,10 @@ static const struct opt upgrade_options[] = {
      .type = OPT_UINT,
      .value = &new_format,
      .argument = "N",
-     .help = "format to switch to; version 0.3.0 reads the formats up to 4",
+     .help = "format to switch to; version 0.4.0 reads the formats up to 5",
      .min = STATE_FORMAT_3,
      .max = STATE_FORMAT_LATEST,
-     .fallback = "5"},
+     .fallback = "6"},
 };
 
 static int run_upgrade(struct ctl *c, int argc, const char *const *argv)
@@ -425,6 +425,7 @@ const struct ctl_command node_command = {
             .operands_max = 0,
         },
     .run = run_node,
+    .need = NEEDS_ALL_RUNNING,
 };
 
 struct health {
@@ -497,4 +498,5 @@ const struct ctl_command health_command = {
             .operands_max = 0,
         },
     .run = run_health,
+    .need = NEEDS_ALL_READY,
 };

@@ -15,7 +15,8 @@ enum {
     STATE_FORMAT_3 = 3,
     STATE_FORMAT_4 = 4,
     STATE_FORMAT_5 = 5,
-    STATE_FORMAT_LATEST = STATE_FORMAT_5,
+    STATE_FORMAT_6 = 6,
+    STATE_FORMAT_LATEST = STATE_FORMAT_6,
 };
 
 /* Each row names a feature, and the first format that has it. */
@@ -76,7 +77,9 @@ enum {
     /* kv.db has a list of its pages' checksums. */                                                \
     X(SUM_LIST, 5)                                                                                 \
     /* raft.db has small pages, and its WALs are reused. */                                        \
-    X(REUSED_WALS, 5)
+    X(REUSED_WALS, 5)                                                                              \
+    /* Other programs cannot query table kv of a file whose rows may lie in blocks. */             \
+    X(GUARDED_KEY_TABLE, 6)
 
 enum format_feature {
 #define FEATURE_ENUM_(id, format) FEATURE_##id,

@@ -48,6 +48,23 @@ go_on() { # sets status and output
     assert_equal "$(stat -c '%a %n' -- *)" '600 a 100%?.db'
 }
 
+@test "backup: a query fails where it cannot see the keys, also after a restore and after the switch from format 5" {
+    local file
+    start_cluster 1 --data-format 5
+    ctl upgrade --yes
+    ctl backup empty.db
+    assert_equal "$(sqlite3 -readonly empty.db 'SELECT count(*) FROM kv')" 0
+    ctl put key value
+    ctl backup --compact compact.db
+    stop_node node1
+    "$RAFTKV_BIN/raftkv-node" restore --data-dir restored empty.db
+    for file in compact.db "$(data_dir_of node1)"/kv.*.db restored/kv.*.db; do
+        run -1 sqlite3 -readonly "$file" 'SELECT count(*) FROM kv'
+        assert_output --partial query_a_file_from_raftkv_ctl_backup
+        run -1 sqlite3 -readonly "$file" 'SELECT key, value FROM kv'
+    done
+}
+
 @test "backup: SQL gives small and large values, also from a stream, and --compact has the same state" {
     local file query='SELECT key, ifnull(large.value, kv.value) FROM kv LEFT JOIN large ON large.id = value_id'
     start_cluster 1

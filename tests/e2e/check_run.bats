@@ -82,7 +82,7 @@ nothing_left() {
 }
 
 @test "run: the nodes start in the data format that is asked for" {
-    for format in 3 4 5; do
+    for format in 3 4 6; do
         paced_run --nodes 1 --time 1s --data-format "$format" --report "$format"
         run check data "$format/node1.raftkv"
         assert_output --partial "; format $format,"
@@ -399,7 +399,7 @@ run_went_wrong() { # WHAT: fails with the run's output, and with the logs that i
 --workload txn --node-program /bin/true|/bin/true does not
 --upgrade --data-format 3|--upgrade cannot be used
 --upgrade --endpoints http://a|cannot be used with --endpoints
---upgrade --data-format 5|--upgrade cannot be used
+--upgrade --data-format 6|--upgrade cannot be used
 --data-format 6|data-format
 --promote|--promote needs --mirror
 --faults partition-sites|partition-sites needs --mirror

@@ -97,7 +97,7 @@ queue_up() { # NAME NODE
     run -0 ctl doctor
     assert_line --regexp '^note: .*raftkv-ctl upgrade$'
     run -0 --separate-stderr ctl upgrade
-    assert_output 'the cluster uses data format 5'
+    assert_output 'the cluster uses data format 6'
     run -0 ctl upgrade
     run -0 ctl doctor
     refute_output --partial note

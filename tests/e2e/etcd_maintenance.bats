@@ -254,6 +254,6 @@ has_shrunk() { curl -sf "$(url_of node1)/metrics" | grep -x "raftkv_shrinks_tota
     wait_until "$E2E_WAIT_SECONDS" has_shrunk 2
     assert_equal "$(one get kept --print-value-only)" yes
     stop_node node1
-    assert_equal "$(sqlite3 -readonly "$(data_dir_of node1)/kv.1.db" 'SELECT count(*) FROM kv')" 0
+    assert_equal "$(sqlite3 -readonly "$(data_dir_of node1)/kv.1.db" 'SELECT count(*) > 0 FROM blocks')" 1
     "$RAFTKV_BIN/raftkv-check" data "$(data_dir_of node1)"
 }

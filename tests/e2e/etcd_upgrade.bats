@@ -49,7 +49,7 @@ start_old() { MEMBER_PROGRAM=${old_node%/*}/raftkv-etcd start_member "$@"; }
     start_member m2 "$cluster"
     wait_healthy m1 m2
     eventually upgrade
-    eventually has_format m2 5
+    eventually has_format m2 6
     latest=$(at m2 get -w json key | field .header.revision)
     assert [ "$latest" -gt "$revision" ]
     at m1 lease grant 60
@@ -59,12 +59,12 @@ start_old() { MEMBER_PROGRAM=${old_node%/*}/raftkv-etcd start_member "$@"; }
 }
 
 # bats test_tags=full
-@test "a node of 0.3.0 gets no vote in a cluster of format 5, and joins with our program" {
+@test "a node of 0.3.0 gets no vote in a cluster of format 6, and joins with our program" {
     local flags
     build_release e07e91d6
     start_members 1
     at m1 put key 1
-    has_format m1 5
+    has_format m1 6
     eventually at m1 member add m2 --peer-urls="$(peer_url_of m2)"
     flags=(--initial-cluster="$(initial_cluster m1 m2)" --initial-cluster-state=existing)
     start_old m2 "${flags[@]}"

@@ -75,7 +75,7 @@ look() { # a SELECT that goes through all, on each database
     assert_output --partial 'locked'
     kill_node node1
     look
-    sqlite3 -readonly "$dir/kv.1.db" 'SELECT count(*) FROM kv'
+    sqlite3 -readonly "$dir/kv.1.db" 'SELECT count(*) FROM blocks'
     [ "$(stat -c %s "$dir/kv.1.db-wal")" = 0 ]
     run "$RAFTKV_BIN/raftkv-check" data "$dir"
     assert_success

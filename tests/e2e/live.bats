@@ -64,7 +64,7 @@ surveyed() { # NODE FILTER [JQ_ARGUMENT…]
     post node1 "/leases/$lease/renew" ''
     http DELETE node1 "/leases/$lease"
     http GET node1 /debug/raft
-    holds '.format == 5 and [.entries[] | select(.op and .op != "tick") | [.op, .key, .keys, .lease] | map(values)] ==
+    holds '.format == 6 and [.entries[] | select(.op and .op != "tick") | [.op, .key, .keys, .lease] | map(values)] ==
         [["upgrade"], ["grant"], ["put", "a", 1, $id], ["add", "n", 1], ["txn", "b", 2], ["delete_range", "z", 1],
          ["renew", $id], ["revoke", $id]]' --arg id "$lease"
 }

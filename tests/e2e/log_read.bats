@@ -53,7 +53,7 @@ put_random() { # NODE KEY BYTES
 
 @test "log: in each format, pages from the disk are bounded and continue each other" {
     local format name i end pages
-    for format in 2 3 4 5; do
+    for format in 2 3 4 5 6; do
         name=format$format
         start_node "$name" --data-format "$format" --max-value-size 2MiB
         wait_ready "$name"

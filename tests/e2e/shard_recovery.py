@@ -276,7 +276,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument('bin')
     parser.add_argument('procedure', choices=[*PROCEDURES, 'random'])
-    parser.add_argument('--format', default='5', help='the data formats of new clusters, such as 3,4')
+    parser.add_argument('--format', default='6', help='the data formats of new clusters, such as 3,4')
     parser.add_argument('--old', metavar='BIN', help='the release that runs the clusters in format 3')
     parser.add_argument('--seed', type=int, default=1)
     parser.add_argument('--rounds', type=int, default=30)

@@ -18,7 +18,7 @@ compat=$BATS_TEST_DIRNAME/../compat
 upgrade_is_refused_for() { # NAME
     run -4 "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of "$1")" upgrade
     assert_output --partial 'earlier release'
-    post node1 '/upgrade?format=5' '{}'
+    post node1 '/upgrade?format=6' '{}'
     refused 409 conflict not_applied
     holds '.error.message | contains($name + " runs an earlier release")' --arg name "$1"
 }
@@ -36,7 +36,7 @@ upgrade_from() { # COMMIT FORMAT
     check=$!
     for name in node1 node2 node3; do
         await_acks 300
-        [[ $name != node3 || $1 == "$LAST_RELEASE" ]] || upgrade_is_refused_for node3
+        [ "$name" != node3 ] || upgrade_is_refused_for node3
         upgrade_node "$name"
         await_acks 300
     done
@@ -44,7 +44,7 @@ upgrade_from() { # COMMIT FORMAT
     holds ".format == $2"
     post node2 /upgrade '{}'
     holds ".format == $(($2 > 3 ? $2 : 3))"
-    ctl upgrade | grep 'format 5'
+    ctl upgrade | grep 'format 6'
     await_acks 300
     http POST node2 '/kv/old?add=1'
     holds '.value == "2" and .writes == 2 and .created < .version'
@@ -91,8 +91,8 @@ found_with() { # COMMIT FORMAT
 }
 
 # Asks a new cluster of ours to add a node of the earlier release.
-add_old_node() {
-    start_node alone
+add_old_node() { # [OPTION…]
+    start_node alone "$@"
     wait_ready alone
     put alone b 2
     NODE_PROGRAM=$old_node start_standby late
@@ -101,7 +101,7 @@ add_old_node() {
 
 @test "a node of the last release founds a cluster of format 5 with ours, and joins one" {
     found_with "$LAST_RELEASE" 5
-    add_old_node
+    add_old_node --data-format 5
     replied 200
     same_everywhere alone late
 }
@@ -137,5 +137,5 @@ add_old_node() {
     http GET "$away" "/kv/leased?at=$version&consistency=stale"
     holds '.value == "1" and .lease == $lease' --arg lease "$lease"
     post "$away" /upgrade '{}'
-    holds '.format == 5'
+    holds '.format == 6'
 }

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "lib/store/sqlite/sqlite_util.h"
+#include "lib/store/state/kv_file_internal.h"
 #include "lib/store/state/kv_rows.h"
 
 static int run(sqlite3 *db, const char *option, const char *sql, struct err *err)
@@ -39,6 +40,8 @@ int main(int argc, char **argv)
         code = sq_exec(db, "PRAGMA locking_mode=EXCLUSIVE", &err);
     if (code == 0)
         code = run(db, argc == 4 ? argv[1] : "", argv[argc - 1], &err);
+    if (code == 0)
+        code = argc == 4 && strcmp(argv[1], "--tables") == 0 ? kv_file_guard(db, false, &err) : 0;
     if (code == 0)
         code = sq_checkpoint(db, SQLITE_CHECKPOINT_TRUNCATE, &frames, &moved, &err);
     sq_close(db);

@@ -1,4 +1,4 @@
-/* Gives a backup of format 5 the layout of the earlier formats, which SQL can query; see backup_expand. */
+/* Gives a backup of format 5 or later the layout of the earlier formats, which SQL can query; see backup_expand. */
 #include <errno.h>
 #include <fcntl.h>
 #include <unistd.h>
@@ -36,6 +36,7 @@ static int convert(sqlite3 *db, struct err *err)
         code ? code : sq_exec(db, "PRAGMA secure_delete=ON; PRAGMA synchronous=FULL; BEGIN", err);
     if (code == 0 && !kv_rows_want_blocks(db))
         code = kv_rows_convert(db, false, err);
+    code = code ? code : kv_file_guard(db, false, err);
     return code ? code
                 : sq_exec(db,
                           "UPDATE large SET value=plain_value(id, value, frame), frame=NULL WHERE "

@@ -294,6 +294,7 @@ static int identity_store(sqlite3 *db, struct sq_meta *meta, struct restored *r,
                           const struct membership *m, struct err *err)
 {
     int code = sq_exec(db, "DELETE FROM sessions", err);
+    code = code ? code : kv_file_guard(db, true, err);
     if (code == 0 && state_upgraded(&r->header))
         code = header_store(meta, r, err);
     if (code == 0)

@@ -30,9 +30,10 @@ static const char schema[] =
     "CREATE TABLE log(idx INTEGER PRIMARY KEY, term INTEGER NOT NULL, "
     "kind INTEGER NOT NULL, crc INTEGER NOT NULL, data BLOB NOT NULL);\n" SQ_META_SCHEMA ";\n";
 
-const struct sq_format log_format = {APPLICATION_ID, 1, schema, &log_format_segmented};
-const struct sq_format log_format_segmented = {APPLICATION_ID, 2, schema, &log_format_compressed};
-const struct sq_format log_format_compressed = {APPLICATION_ID, 3, schema, NULL};
+const struct sq_format log_format = {APPLICATION_ID, 1, schema, NULL, &log_format_segmented};
+const struct sq_format log_format_segmented = {APPLICATION_ID, 2, schema, NULL,
+                                               &log_format_compressed};
+const struct sq_format log_format_compressed = {APPLICATION_ID, 3, schema, NULL, NULL};
 
 /* ---- creating ---- */
 

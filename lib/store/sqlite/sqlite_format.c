@@ -120,7 +120,8 @@ static int schema_check(sqlite3 *db, const struct sq_format *format, struct err 
         return err_set(err, ERR_CORRUPT, "%s: unreadable schema: %s", path, sqlite3_errmsg(db));
     if (code)
         return code;
-    if (strcmp(schema, format->schema) != 0)
+    if (strcmp(schema, format->schema) != 0 &&
+        !(format->other_schema && strcmp(schema, format->other_schema) == 0))
         return err_set(err, ERR_CORRUPT, "%s: its schema does not match format %" PRIu32, path,
                        format->version);
     return 0;

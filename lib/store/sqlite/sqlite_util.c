@@ -66,6 +66,12 @@ int sq_fail(sqlite3 *db, int rc, struct err *err)
                       path ? path : "database", text ? text : sqlite3_errstr(rc), rc);
 }
 
+static int compare_text(void *unused, int a_len, const void *a, int b_len, const void *b)
+{
+    (void)unused;
+    return slice_compare(slice_of(a, (size_t)a_len), slice_of(b, (size_t)b_len));
+}
+
 static int open_with(const char *name, const char *path, int flags, const char *vfs, sqlite3 **db,
                      struct err *err)
 {
@@ -79,6 +85,8 @@ static int open_with(const char *name, const char *path, int flags, const char *
         rc = sqlite3_db_config(*db, SQLITE_DBCONFIG_DEFENSIVE, 1, NULL);
     if (rc == SQLITE_OK)
         rc = sqlite3_db_config(*db, SQLITE_DBCONFIG_TRUSTED_SCHEMA, 0, NULL);
+    if (rc == SQLITE_OK)
+        rc = sqlite3_create_collation(*db, SQ_PRIVATE_COLLATION, SQLITE_UTF8, NULL, compare_text);
     if (rc == SQLITE_OK)
         rc = sqlite3_wal_autocheckpoint(*db, 0);
     if (rc == SQLITE_OK)

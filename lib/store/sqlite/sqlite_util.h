@@ -81,10 +81,14 @@ struct slice sq_value_bytes(sqlite3_value *value);          /* for arguments of 
 struct sq_format {
     uint32_t application_id;
     uint32_t version;
-    const char *schema; /* statements, in order of name, each ended by ";\n" */
+    const char *schema;       /* statements, in order of name, each ended by ";\n" */
+    const char *other_schema; /* NULL, or one that is valid too */
     /* The next version, or NULL. A file may have any of them, but is created with the first. */
     const struct sq_format *newer;
 };
+
+/* Only our connections know this collation. Its name appears in the errors of other programs. */
+#define SQ_PRIVATE_COLLATION "the_keys_are_packed_so_query_a_file_from_raftkv_ctl_backup"
 
 #define SQ_META_SCHEMA                                                                             \
     "CREATE TABLE meta(name TEXT PRIMARY KEY NOT NULL, value, crc INTEGER NOT NULL) "              \

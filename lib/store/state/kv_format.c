@@ -10,9 +10,11 @@ enum { APPLICATION_ID = 0x524b564b }; /* "RKVK" */
 
 /* In format 2 `value` is the last column, so that reading the others does not touch its overflow
  * pages. That stays true for such a row in format 3, since its record lacks the added columns. */
-#define KV_SQL_TABLE(more)                                                                         \
-    "CREATE TABLE kv(key BLOB PRIMARY KEY NOT NULL, version INTEGER NOT NULL, "                    \
+#define KV_SQL_TABLE(guard, more)                                                                  \
+    "CREATE TABLE kv(key BLOB PRIMARY KEY NOT NULL" guard ", version INTEGER NOT NULL, "           \
     "timestamp INTEGER NOT NULL, value BLOB NOT NULL" more ") WITHOUT ROWID;\n"
+/* SQLite refuses to open a table whose collation it does not know, and never applies one to a BLOB. */
+#define GUARD " COLLATE " SQ_PRIVATE_COLLATION
 #define SESSIONS_TABLE                                                                             \
     "CREATE TABLE sessions(client TEXT PRIMARY KEY NOT NULL, seq INTEGER NOT NULL, "               \
     "fingerprint INTEGER NOT NULL, status INTEGER NOT NULL, existed INTEGER NOT NULL, "            \
@@ -46,16 +48,26 @@ enum { APPLICATION_ID = 0x524b564b }; /* "RKVK" */
     "block INTEGER NOT NULL, PRIMARY KEY(tab, key)) WITHOUT ROWID;\n"                              \
     "CREATE TABLE blocks(id INTEGER PRIMARY KEY, rows BLOB NOT NULL);\n"
 
-#define UPGRADED_TABLES(more_in_large)                                                             \
-    HISTORY_TABLES KV_SQL_TABLE(ADDED_COLUMNS(AS_LISTED)) LANDMARKS_TABLE LARGE_TABLE(             \
+#define UPGRADED_TABLES(guard, more_in_large)                                                      \
+    HISTORY_TABLES KV_SQL_TABLE(guard, ADDED_COLUMNS(AS_LISTED)) LANDMARKS_TABLE LARGE_TABLE(      \
         more_in_large) SQ_META_SCHEMA ";\n" SESSIONS_TABLE SYSTEM_TABLE
 
-static const char upgraded_schema[] = UPGRADED_TABLES("");
+static const char upgraded_schema[] = UPGRADED_TABLES("", "");
+
+static const char blocks_schema[] = BLOCK_TABLES UPGRADED_TABLES("", AS_LISTED(FRAME_COLUMN));
+
+static const struct sq_format kv_format_6 = {
+    .application_id = APPLICATION_ID,
+    .version = STATE_FORMAT_6,
+    .schema = BLOCK_TABLES UPGRADED_TABLES(GUARD, AS_LISTED(FRAME_COLUMN)),
+    .other_schema = blocks_schema, /* that of a backup for SQL queries */
+};
 
 static const struct sq_format kv_format_5 = {
     .application_id = APPLICATION_ID,
     .version = STATE_FORMAT_5,
-    .schema = BLOCK_TABLES UPGRADED_TABLES(AS_LISTED(FRAME_COLUMN)),
+    .schema = blocks_schema,
+    .newer = &kv_format_6,
 };
 
 static const struct sq_format kv_format_4 = {
@@ -75,7 +87,7 @@ static const struct sq_format kv_format_3 = {
 const struct sq_format kv_format = {
     .application_id = APPLICATION_ID,
     .version = STATE_FORMAT_2, /* version 1 had no page checksums */
-    .schema = KV_SQL_TABLE("") SQ_META_SCHEMA ";\n" SESSIONS_TABLE,
+    .schema = KV_SQL_TABLE("", "") SQ_META_SCHEMA ";\n" SESSIONS_TABLE,
     .newer = &kv_format_3,
 };
 
@@ -84,6 +96,27 @@ int kv_file_format(sqlite3 *db, uint64_t *format, struct err *err)
     int64_t version = 0;
     int code = sq_integer(db, "PRAGMA user_version", &version, err);
     *format = (uint64_t)version;
+    return code;
+}
+
+/* Only the text changes, as https://www.sqlite.org/lang_altertable.html#otheralter allows for a change that leaves the stored rows
+ * valid. Our connections work with either text, so they need not read it again. */
+int kv_file_guard(sqlite3 *db, bool guarded, struct err *err)
+{
+    static const char *const texts[] = {KV_SQL_TABLE("", ADDED_COLUMNS(AS_LISTED)),
+                                        KV_SQL_TABLE(GUARD, ADDED_COLUMNS(AS_LISTED))};
+    uint64_t format = 0;
+    int code = kv_file_format(db, &format, err);
+    if (code != 0 || !format_has(format, FEATURE_GUARDED_KEY_TABLE))
+        return code;
+    char *sql = sqlite3_mprintf(
+        "UPDATE sqlite_schema SET sql=rtrim(%Q, char(59, 10)) WHERE name='kv'", texts[guarded]);
+    sqlite3_db_config(db, SQLITE_DBCONFIG_DEFENSIVE, 0, NULL);
+    sqlite3_db_config(db, SQLITE_DBCONFIG_WRITABLE_SCHEMA, 1, NULL);
+    code = sq_exec(db, sql, err);
+    sqlite3_db_config(db, SQLITE_DBCONFIG_WRITABLE_SCHEMA, 0, NULL);
+    sqlite3_db_config(db, SQLITE_DBCONFIG_DEFENSIVE, 1, NULL);
+    sqlite3_free(sql);
     return code;
 }
 
@@ -102,6 +135,7 @@ int kv_file_switch(sqlite3 *db, uint64_t from, uint64_t to, struct err *err)
         code = sq_exec(db, BLOCK_TABLES "ALTER TABLE large ADD COLUMN " FRAME_COLUMN, err);
     page_sum_creating_tables(false);
     code = code ? code : sq_exec(db, version, err);
+    code = code ? code : kv_file_guard(db, true, err);
     code = code ? code : kv_file_check(db, err);
     if (code || !adds_blocks)
         return code;
