@@ -231,4 +231,5 @@ const struct ctl_command backup_command = {
             .operands_max = 1,
         },
     .run = run_backup,
+    .need = NEEDS_ONE_READY,
 };

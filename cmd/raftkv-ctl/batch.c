@@ -9,7 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cmd/raftkv-ctl/ctl.h"
+#include "cmd/raftkv-ctl/lease/lost.h"
 #include "lib/base/check.h"
 #include "lib/base/json_text.h"
 #include "lib/base/text_file.h"
@@ -199,7 +199,7 @@ static int over_limit(const char *why, struct err *err)
 
 /* Checks the batch as a whole, and rewrites `body` in a form that fits the node's limit on the size
  * of a request. Only the node knows its limit on the size of a value. */
-static int compact(struct buf *body, struct err *err)
+static int compact(struct buf *body, struct receipt *puts, struct err *err)
 {
     struct api_error e;
     struct buf writes;
@@ -212,11 +212,15 @@ static int compact(struct buf *body, struct err *err)
         return err_set(err, code, "%s", e.message);
     buf_clear(body);
     ASSERT(api_batch_encode(slice_of(writes.data, writes.len), body) == 0);
+    struct command_write w;
+    for (struct slice rest = slice_of(writes.data, writes.len); command_write_next(&rest, &w);)
+        if (w.op == COMMAND_PUT)
+            receipt_add_key(puts, w.key);
     buf_release(&writes);
     return 0;
 }
 
-static int batch(struct ctl *c, struct slice body)
+static int batch(struct ctl *c, struct slice body, struct receipt *puts)
 {
     struct err err;
     int code = client_batch(c->client, body, &c->reply, &err);
@@ -226,6 +230,8 @@ static int batch(struct ctl *c, struct slice body)
         ctl_print_body(c);
     else
         printf("%" PRIu64 "\n", c->reply.version);
+    receipt_add_write(puts, c->reply.version);
+    warn_of_lost_leases(c, puts);
     return EXIT_DONE;
 }
 
@@ -234,7 +240,9 @@ static int run_batch(struct ctl *c, int argc, const char *const *argv)
     (void)argc;
     const char *name = strcmp(argv[0], "-") == 0 ? "standard input" : argv[0];
     struct buf text, body;
+    struct receipt puts;
     struct err err;
+    receipt_init(&puts);
     buf_init(&body, COLLECTED_BYTES);
     int code = text_file_whole(argv[0], FILE_BYTES, &text, &err);
     if (code == ERR_TOO_LARGE) {
@@ -242,9 +250,9 @@ static int run_batch(struct ctl *c, int argc, const char *const *argv)
         over_limit(why.text, &err);
     }
     code = code ? code : collect(name, slice_of(text.data, text.len), &body, &err);
-    code = code ? code : compact(&body, &err);
-    int status =
-        code == 0 ? batch(c, slice_of(body.data, body.len)) : ctl_failed(c, code, &err, NULL);
+    code = code ? code : compact(&body, &puts, &err);
+    int status = code == 0 ? batch(c, slice_of(body.data, body.len), &puts)
+                           : ctl_failed(c, code, &err, NULL);
     buf_release(&text);
     buf_release(&body);
     return status;

@@ -32,11 +32,15 @@ struct ctl {
     struct buf fences;         /* those of the client, as the value of RAFTKV_IF */
 };
 
+/* What a command that asks single nodes needs of its endpoints; see startup.h. */
+enum ctl_need { NEEDS_NO_WAIT, NEEDS_ALL_RUNNING, NEEDS_ONE_READY, NEEDS_ALL_READY };
+
 struct ctl_command {
     struct program_command command; /* must be the first field; its own `run` is unused */
     int (*run)(struct ctl *c, int argc, const char *const *argv);
     void (*prepare)(const char *const *argv); /* optional; precedes the use of global options */
     bool offline;                             /* it contacts no node, and gets no client */
+    enum ctl_need need;
     bool reads_latest;   /* its reads are linearizable whatever the options and the node say */
     bool stores_options; /* it is offline, but takes the options for TLS and credentials */
     /* If this list, which ends with NULL, is set, the other subcommands get no client, and so work when the cluster's credentials are lost. */

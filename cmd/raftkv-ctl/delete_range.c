@@ -86,8 +86,9 @@ int delete_range_run(struct ctl *c, const char *prefix, bool must_exist)
                c->reply.version);
     else if (code == 0)
         printf("%" PRIu64 "\n", deleted);
-    /* A script that gives --yes may capture both streams, and expects only the number. */
-    if (code != 0 || !confirm_yes || isatty(STDERR_FILENO))
+    /* A script that gives --yes may capture both streams, and expects only the number. It can
+     * undo a single write by the line of history. */
+    if (code != 0 || receipt.writes > 1 || !confirm_yes || isatty(STDERR_FILENO))
         receipt_print(c, &receipt);
     return status;
 }

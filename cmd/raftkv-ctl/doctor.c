@@ -81,4 +81,5 @@ const struct ctl_command doctor_command = {
             .operands_max = 0,
         },
     .run = run_doctor,
+    .need = NEEDS_ALL_READY,
 };

@@ -156,4 +156,5 @@ const struct ctl_command fault_command = {
             .operands_max = 10,
         },
     .run = run_fault,
+    .need = NEEDS_ALL_RUNNING,
 };

@@ -102,8 +102,7 @@ static int put(struct ctl *c, const char *key, struct slice value)
         ctl_print_body(c);
     else
         printf("%" PRIu64 "\n", c->reply.version);
-    /* The check costs a request, and needs the right to read, which a script should not pay for. */
-    if (put_life.ttl_ms == 0 && put_life.lease == 0 && isatty(STDERR_FILENO))
+    if (put_life.ttl_ms == 0 && put_life.lease == 0 && !put_absent)
         warn_of_lost_lease(c, key, "give --ttl or --lease with each put");
     return EXIT_DONE;
 }

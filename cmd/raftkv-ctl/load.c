@@ -3,8 +3,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "cmd/raftkv-ctl/ctl.h"
-#include "cmd/raftkv-ctl/undo/receipt.h"
+#include "cmd/raftkv-ctl/lease/lost.h"
 #include "lib/base/check.h"
 #include "lib/base/text_file.h"
 #include "lib/client/coordinate.h"
@@ -301,6 +300,7 @@ static int report(struct load *l, const char *name, int code, const struct err *
         ctl_note("load: %" PRIu64 " keys with a lease were skipped, because they would never "
                  "expire; to load them, give --ttl",
                  l->leased);
+    warn_of_lost_leases(l->c, &l->receipt);
     receipt_print(l->c, &l->receipt);
     return code == 0 && strict && (l->leased > 0 || l->stream.is_partial) ? EXIT_INCOMPLETE
                                                                           : status;

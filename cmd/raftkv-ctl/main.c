@@ -7,6 +7,7 @@
 
 #include "cmd/raftkv-ctl/confirm.h"
 #include "cmd/raftkv-ctl/context.h"
+#include "cmd/raftkv-ctl/startup.h"
 #include "lib/client/auth_options.h"
 #include "lib/client/context.h"
 #include "lib/client/endpoints.h"
@@ -211,6 +212,8 @@ static int run(const struct program_command *command, int argc, const char *cons
     if (code != 0)
         ctl_note("%s", err.text);
     client_reply_init(&c.reply);
+    if (code == 0 && online && c.timeout_given && of_ctl->need != NEEDS_NO_WAIT)
+        startup_await(&c, of_ctl->need);
     int status = code == 0 ? of_ctl->run(&c, argc, argv) : err_exit_status(code);
     buf_release(&c.fences);
     client_reply_release(&c.reply);

@@ -89,4 +89,5 @@ const struct ctl_command top_command = {
             .operands_max = 0,
         },
     .run = run_top,
+    .need = NEEDS_ONE_READY,
 };

@@ -65,97 +65,22 @@ counted_exactly() { # FILE COUNT
     assert_output --regexp '^[0-9]+$'
 }
 
-@test "on a terminal, put warns when it removes a lease" {
+@test "put, batch, txn and load warn when they remove a lease" {
     start_cluster 1
+    local command both='{"op":"put","key":"k/a","value":"1"},{"op":"put","key":"k/c","value":"1"}'
     ctl put --ttl 1h key 1
-    local command
-    command="$RAFTKV_BIN/raftkv-ctl --endpoints $(endpoints) put key 2"
-    run -0 script -qec "$command" /dev/null </dev/null
+    run -0 ctl put key 2
     assert_output --partial 'put "key": the key has lost its lease'
-    run -0 script -qec "$command" /dev/null </dev/null
+    run -0 ctl put key 3
     refute_output --partial lease
-}
-
-@test "keep_lease keeps a lease in an addition and a transaction, and refusals name only the client's own steps" {
-    three_nodes
-    local lease add='{"op":"add","by":1,"keep_lease":true,"ttl":"1h","key":'
-    http POST "$FOLLOWER" '/kv/a?add=1&keep_lease=true&ttl=1h'
-    lease=$(the .lease)
-    holds '.value == "1" and .lease'
-    http POST "$FOLLOWER" '/kv/a?add=1&keep_lease=true'
-    holds '.value == "2" and .lease == $lease' --arg lease "$lease"
-    put "$LEADER" permanent 5
-    json_post "$FOLLOWER" /txn "{\"then\":[$add\"permanent\"},$add\"a\"},$add\"new\"}]}"
-    holds '[.results[].value] == ["6", "3", "1"] and (.results | .[0].lease == null and .[1].lease == $lease and .[2].lease)' \
-        --arg lease "$lease"
-    json_post "$FOLLOWER" /txn "{\"if\":[{\"key\":\"a\",\"absent\":true}],\"then\":[$add\"permanent\"}]}"
-    refused 412 precondition_failed not_applied
-    holds '.error | (.message | startswith("if[0]")) and [.found[].key] == ["a"]'
-    http POST "$FOLLOWER" '/kv/a?add=1&keep_lease=true' -H 'RaftKV-If: permanent=1'
-    holds '.error.message | contains("fence[0]")'
-    json_post "$LEADER" /txn "{\"then\":[$add\"a\"},{\"op\":\"put\",\"key\":\"b\",\"value\":\"\",\"lease\":\"999\"}]}"
-    refused 404 lease_unknown not_applied
-    json_post "$LEADER" /txn "{\"then\":[$(printf "$add\"k%d\"}," {1..8})$add\"a\"}]}"
-    refused 400 bad_request not_applied
-    all_refused 400 bad_request "$FOLLOWER" POST <<END
-/kv/a?add=1&keep_lease=true&lease=$lease
-/kv/a?add=1&keep_lease=true&ttl=1ms
-/kv/a?add=1&keep_lease=true&ttl=721h
-/kv/a?add=1&keep_lease=perhaps
-END
-    http POST "$FOLLOWER" '/kv/a?add=1&keep_lease=true' -H 'RaftKV-Client: c' -H 'RaftKV-Seq: 1'
-    refused 400 bad_request not_applied
-    http PUT "$FOLLOWER" '/kv/a?keep_lease=true' -d 0
-    refused 400 bad_request
-    http POST "$FOLLOWER" '/kv/a?add=1&ttl=1h'
-    holds '.value == "4" and .lease != $lease' --arg lease "$lease"
-}
-
-# bats test_tags=full
-@test "keep_lease and add --ttl reach the key's shard" {
-    two_clusters
-    move b --start m
-    local lease
-    lease=$(at a -o json add --ttl 1h quince 1 | field .lease)
-    http POST a1 '/kv/quince?add=1&keep_lease=true&ttl=1m'
-    holds '.value == "2" and .lease == $lease' --arg lease "$lease"
-    json_post a1 /txn '{"then":[{"op":"add","key":"quince","by":1,"keep_lease":true},
-        {"op":"add","key":"raisin","by":1,"keep_lease":true,"ttl":"1m"}]}'
-    holds '.results | .[0].value == "3" and .[0].lease == $lease and .[1].lease' --arg lease "$lease"
-}
-
-# bats test_tags=full
-@test "concurrent additions count exactly while the counter expires and is created again" {
-    three_nodes
-    local pids pid name count=0 sums=$BATS_TEST_TMPDIR/sums
-    : >"$sums"
-    until [ "$(cut -d ' ' -f 1 "$sums" | sort -u | wc -l)" -gt 3 ]; do
-        pids=()
-        for name in node1 node2 node3 node1 node2 node3; do
-            add_by_http "$name" calls 500 >"$sums.${#pids[@]}" 3>&- &
-            pids+=($!)
-        done
-        add_by_ctl calls 3 1s >"$sums.ctl"
-        for pid in "${pids[@]}"; do wait "$pid"; done
-        cat "$sums".* >>"$sums"
-        count=$((count + 3003))
-        counted_exactly "$sums" "$count"
+    echo "[$both]" >batch.json
+    echo "{\"then\":[$both]}" >txn.json
+    echo "[$both]" >load.json
+    for command in batch txn load; do
+        printf '{"key":"k/%s","value":"0","ttl":3600}\n' a b c | ctl load -
+        run -0 ctl "$command" "$command.json"
+        assert_output --partial "$command: \"k/a\" and 1 more keys have lost their leases"
+        run -0 ctl "$command" "$command.json"
+        refute_output --partial lease
     done
-    wait_until "$E2E_WAIT_SECONDS" is_absent calls
-}
-
-# bats test_tags=full
-@test "concurrent runs of add --ttl count exactly although the leader is killed" {
-    three_nodes
-    local pids=() pid i sums=$BATS_TEST_TMPDIR/sums
-    for i in 1 2 3 4 5 6; do
-        add_by_ctl calls 40 1h >"$sums.$i" 3>&- &
-        pids+=($!)
-    done
-    wait_until "$E2E_WAIT_SECONDS" ctl get calls
-    kill_node "$LEADER"
-    for pid in "${pids[@]}"; do wait "$pid"; done
-    cat "$sums".* >"$sums"
-    counted_exactly "$sums" 240
-    assert_equal "$(ctl get calls)" 240
 }

@@ -78,6 +78,18 @@ status_revision() { # PORT
     await health_says "$LEADER" '.fault_tolerance == 0 and .causes == [{cause: "link_slow"}]'
 }
 
+@test "--timeout covers a starting cluster in the commands that ask each node" {
+    local command jobs=()
+    prepare_node node1
+    for command in health node doctor 'backup file.db' 'shard list'; do
+        # shellcheck disable=SC2086 # a command has several words
+        in_background "report.${#jobs[@]}" ctl --endpoints "$(url_of node1)" --timeout 60s $command
+        jobs+=("$job")
+    done
+    start_node node1
+    for job in "${jobs[@]}"; do ends_with 0 "$job"; done
+}
+
 @test "doctor --wait waits for a node that is starting, and overlooks what a restart is to cure" {
     prepare_node node1
     in_background report ctl --endpoints "$(url_of node1)" doctor --wait 30s

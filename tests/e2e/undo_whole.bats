@@ -53,6 +53,23 @@ parts_are_refused() {
     assert_equal "$(raftkv-ctl scan | cut -f 2)" old
 }
 
+@test "the writes of a load are recognized among those of other clients" {
+    local first last
+    one_node
+    first=$(lines_of load/a 1024 | raftkv-ctl load - 2>/dev/null >&2; last_write load/)
+    lines_of other/ 2 | raftkv-ctl load -
+    lines_of load/b 1024 | raftkv-ctl load -
+    lines_of other/ 3 | raftkv-ctl load -
+    lines_of load/c 5 | raftkv-ctl load -
+    last=$(last_write load/)
+    lines_of other/ 4 new | raftkv-ctl load -
+    for version in "$first" "$last"; do
+        run -2 raftkv-ctl undo "$version"
+        assert_output --partial "give $first..$last for all"
+    done
+    raftkv-ctl undo "$(last_write other/)"
+}
+
 @test "a large delete prints its undo, and one of its writes is undone only as a range" {
     one_node
     lines_of big/ 10010 | raftkv-ctl load -

@@ -272,5 +272,6 @@ const struct ctl_command archive_command = {
          .operands_min = 1,
          .operands_max = 2},
     .run = run_archive,
+    .need = NEEDS_ONE_READY,
     .online_subcommands = (const char *const[]){"run", "base", "withdraw", NULL},
 };

@@ -316,4 +316,5 @@ const struct ctl_command mirror_command = {
             .operands_max = 1,
         },
     .run = run_mirror,
+    .need = NEEDS_ONE_READY,
 };

@@ -331,4 +331,5 @@ const struct ctl_command shard_command = {
             .operands_max = 1,
         },
     .run = run_shard,
+    .need = NEEDS_ONE_READY,
 };

@@ -23,6 +23,17 @@ static void print_results(const struct reply_txn *txn)
     }
 }
 
+static void check_leases(struct ctl *c, const struct reply_txn *txn)
+{
+    struct receipt puts;
+    receipt_init(&puts);
+    for (const struct reply_result *r = txn->results; r < txn->results + txn->count; r++)
+        if (r->op == REPLY_PUT || r->op == REPLY_ADD)
+            receipt_add_key(&puts, slice_of(r->item.key.data, r->item.key.len));
+    receipt_add_write(&puts, txn->version);
+    warn_of_lost_leases(c, &puts);
+}
+
 static int run_txn(struct ctl *c, int argc, const char *const *argv)
 {
     (void)argc;
@@ -42,6 +53,7 @@ static int run_txn(struct ctl *c, int argc, const char *const *argv)
     if (txn.results_gone)
         ctl_note("txn: the transaction was applied, but its results are not available; the node "
                  "was too busy to return them, or they have left the history");
+    check_leases(c, &txn);
     reply_txn_release(&txn);
     return EXIT_DONE;
 }

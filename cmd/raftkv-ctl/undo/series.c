@@ -1,5 +1,7 @@
 #include "cmd/raftkv-ctl/undo/series.h"
 
+#include <sys/param.h>
+
 #include "cmd/raftkv-ctl/undo/changes.h"
 
 enum { FULL_BYTES = 1 << 19 }; /* half of what load and revert put into one write */
@@ -14,7 +16,9 @@ struct search {
     struct series series; /* the current one; 0 before the first */
     uint64_t began_ms;
     bool has_version;
-    bool is_open;        /* another write may continue it */
+    /* The last write of the series, if that is not full, shares so many bytes with `last_key`, plus one. Otherwise it is 0. */
+    size_t likeness;
+    size_t last_keys;    /* of that write */
     struct shape full;   /* its last full write */
     struct buf last_key; /* of that write */
     uint64_t previous;   /* the version of the last visit */
@@ -39,15 +43,29 @@ static bool is_full(const struct shape *s)
             (s->deletes == s->keys || (s->keys & (s->keys - 1)) == 0));
 }
 
+static size_t likeness_of(const struct search *s, struct slice key)
+{
+    size_t len = 0;
+    while (len < key.len && len < s->last_key.len && key.data[len] == s->last_key.data[len])
+        len++;
+    return len + 1;
+}
+
+static bool is_open(const struct search *s, uint64_t time_ms)
+{
+    return s->series.last > 0 && time_ms - s->full.time_ms < SERIES_PAUSE_MS;
+}
+
 /* A load only puts, in any order. The other commands proceed in the order of the keys, and only a plan, whose writes
- * are batches, goes on from deletes to puts. A single key must also resemble the previous one. */
+ * are batches, goes on from deletes to puts. A write that is not full may be the last one or somebody else's, so a later
+ * one takes its place if that resembles the series more. A single key must resemble it in any case. */
 static bool continues(const struct search *s, const struct shape *next, struct slice first_key)
 {
     const struct shape *full = &s->full;
     const bool ascends = slice_compare(first_key, slice_of(s->last_key.data, s->last_key.len)) > 0;
     const bool may_be_plan = full->keys == LIMIT_BATCH_WRITES || full->deletes < full->keys;
-    if (next->keys == 1 && (s->series.last > full->version || first_key.len == 0 ||
-                            first_key.data[0] != s->last_key.data[0]))
+    const size_t likeness = likeness_of(s, first_key) + (is_full(next) && s->last_keys == 1);
+    if (!is_open(s, next->time_ms) || likeness <= MAX(s->likeness, next->keys == 1))
         return false;
     return full->deletes + next->deletes == 0 ||
            (ascends && (may_be_plan || next->deletes == next->keys));
@@ -56,13 +74,11 @@ static bool continues(const struct search *s, const struct shape *next, struct s
 static void add_full(struct search *s, const struct shape *shape, const struct buf *last_key)
 {
     s->full = *shape;
-    s->is_open = true;
+    s->likeness = 0;
     buf_clear(&s->last_key);
     buf_append(&s->last_key, last_key->data, last_key->len);
 }
 
-/* A write of one key may be the end of the series or somebody else's, so it does not close the series, and it is
- * dropped again if a larger one follows. */
 static bool take_write(void *search, const struct reply_events *write)
 {
     struct search *s = search;
@@ -72,11 +88,13 @@ static bool take_write(void *search, const struct reply_events *write)
     s->previous = shape.version;
     if (is_repeated || write->events->expired)
         return true;
-    s->is_open &= shape.time_ms - s->full.time_ms < SERIES_PAUSE_MS;
-    const bool joins = s->is_open && continues(s, &shape, slice_of(first->data, first->len));
-    if (shape.version > s->version && !joins && (!s->is_open || is_full(&shape)))
+    const struct slice first_key = slice_of(first->data, first->len);
+    const bool joins = continues(s, &shape, first_key);
+    if (shape.version > s->version && !joins && !is_open(s, shape.time_ms))
         return false;
     if (!joins && is_full(&shape)) {
+        if (shape.version > s->version) /* another client's, which may lie between two of these */
+            return true;
         s->series.first = shape.version;
         s->began_ms = shape.time_ms;
     }
@@ -84,11 +102,12 @@ static bool take_write(void *search, const struct reply_events *write)
         s->has_version &= s->series.last != s->version || s->full.version == s->version;
         s->has_version |= shape.version == s->version;
         s->series.last = shape.version;
-        s->is_open = shape.keys == 1;
+        s->likeness = likeness_of(s, first_key);
+        s->last_keys = shape.keys;
     }
     if (is_full(&shape))
         add_full(s, &shape, &write->events[write->count - 1].item.key);
-    return shape.version < s->version || (s->has_version && s->is_open);
+    return shape.version < s->version || s->has_version;
 }
 
 /* Reads the writes since `since_ms`, or all if the node cannot place that time. */
