@@ -70,6 +70,17 @@ static int choose_hand_over(struct member_options *member, struct err *err)
     return 0;
 }
 
+static int choose_status_access(struct member_etcd *member, struct err *err)
+{
+    const char *mode = variable("RAFTKV_OPEN_STATUS", NULL);
+    if (!mode)
+        return 0;
+    member->status_access = strcasecmp(mode, "on") == 0 ? MEMBER_STATUS_OPEN : MEMBER_STATUS_CLOSED;
+    if (member->status_access == MEMBER_STATUS_CLOSED && strcasecmp(mode, "off") != 0)
+        return err_set(err, ERR_USAGE, "RAFTKV_OPEN_STATUS: '%s' is neither on nor off", mode);
+    return 0;
+}
+
 static int choose_archive_age(struct member_options *member, struct err *err)
 {
     const char *age = variable("RAFTKV_EXPECT_ARCHIVE", "0");
@@ -88,6 +99,7 @@ int configure(struct flags *flags, struct etcd_settings *s, struct memory_option
     code = code ? code : etcd_settings_read_key(s, err);
     code = code ? code : choose_healing(&s->node.member, err);
     code = code ? code : choose_hand_over(&s->node.member, err);
+    code = code ? code : choose_status_access(&s->member, err);
     code = code ? code : choose_archive_age(&s->node.member, err);
     return code ? code : choose_memory(&s->node, memory, err);
 }

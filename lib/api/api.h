@@ -156,6 +156,7 @@ struct api_scan {
     enum api_choice reverse, keys_only;
     uint64_t limit, max_bytes; /* 0: the default */
     bool digest;               /* return the sum of the rows' digests instead of the rows */
+    bool without_keys;         /* API_LEASE_SHOW: list none, and so need no right to them */
     bool allow_diverged;       /* a node whose state has diverged answers too */
     /* All keys that have this character after the prefix, and agree up to it, become one row: a folder. Its key
      * ends with the delimiter, and its other fields are 0. Data is NULL if it is not given. */

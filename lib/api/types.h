@@ -121,17 +121,19 @@ struct api_member {
     char name[LIMIT_NAME_BYTES + 1];
     raft_id id;
     char url[LIMIT_URL_BYTES + 1];
-    char zone[LIMIT_ZONE_BYTES + 1]; /* "": it has none, or it is not known */
-    const char *role;                /* "voter", "learner", "incoming", "outgoing" */
-    const char *state;               /* "leader", "follower", …; "unknown" */
+    char peer_url[LIMIT_URL_BYTES + 1]; /* raftkv-etcd: where members reach it; otherwise "" */
+    char zone[LIMIT_ZONE_BYTES + 1];    /* "": it has none, or it is not known */
+    const char *role;                   /* "voter", "learner", "incoming", "outgoing" */
+    const char *state;                  /* "leader", "follower", …; "unknown" */
     uint64_t match;
     int64_t last_contact_ms; /* -1: unknown, which is null in JSON */
     bool reachable;
     /* The remaining fields are only for API_ETCD_URLS. */
     const char
         *etcd_url; /* borrowed, and NULL if unknown; raftkv-etcd has a list, separated by commas */
-    bool auto_promote; /* it is a learner that becomes a voter by itself */
-    bool unclaimed;    /* no node has started as this member yet; see lib/member/etcd */
+    const char *etcd_name; /* borrowed; what raftkv-etcd was given for `name`, or NULL if unknown */
+    bool auto_promote;     /* it is a learner that becomes a voter by itself */
+    bool unclaimed;        /* no node has started as this member yet; see lib/member/etcd */
 };
 struct api_change {    /* the membership change in progress; `kind` is NULL if there is none */
     const char *kind;  /* "add", "promote", "remove", "replace" */

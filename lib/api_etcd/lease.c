@@ -146,6 +146,7 @@ static void read_page(struct etcd_task *t)
     q->lease = (uint64_t)l->of.id;
     q->read.consistency = server_strong_consistency(t->x->api->server);
     q->scan.limit = l->of.id == 0 || l->of.keys ? 0 : 1;
+    q->scan.without_keys = l->of.id != 0 && !l->of.keys && server_replaces_etcd(t->x->api->server);
     if (l->cursor.len > 0)
         q->scan.cursor = slice_of(l->cursor.data, l->cursor.len);
     etcd_task_submit(t, page_read);

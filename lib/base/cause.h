@@ -80,6 +80,7 @@
     X(TLS_TRANSITION, "tls_transition")                                                            \
     X(TLS_INCOMPLETE, "tls_incomplete")                                                            \
     X(UNSECURED, "unsecured")                                                                      \
+    X(OPEN_STATUS, "open_status")                                                                  \
     X(MEMBERS_BY_HOST, "members_by_host")                                                          \
     /* What a node says of a member. */                                                            \
     X(MEMBER_SILENT, "member_silent")                                                              \

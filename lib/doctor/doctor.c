@@ -143,6 +143,10 @@ static bool authenticates(struct doctor *d)
     return enabled;
 }
 
+static const char open_status_note[] =
+    "etcd's member list, status and alarms need no login; unless a client asks for them before it "
+    "logs in, as Patroni 4.1.0 does, restart each member with RAFTKV_OPEN_STATUS=off";
+
 static const char identity_advice[] =
     "restart the members one at a time with --tls-member-subjects CN=NAME,... for the certificates "
     "of all members, shards and standbys; see 'Giving members an identity' in raftkv-security(7)";
@@ -394,6 +398,8 @@ static bool examine(struct doctor *d)
         doctor_note(d, CAUSE_OLD_FORMAT, upgrade_notes[d->status.format]);
     if (note_identity)
         doctor_note(d, CAUSE_MEMBERS_BY_HOST, identity.text);
+    if (d->open_status)
+        doctor_note(d, CAUSE_OPEN_STATUS, open_status_note);
     for (size_t i = 0; as_notes && i < d->archives.count; i++)
         doctor_note(d, d->archives.list[i].cause, d->archives.list[i].text);
     note_repairs(d);

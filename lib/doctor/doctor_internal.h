@@ -91,6 +91,7 @@ struct doctor {
     bool ready[RAFT_MEMBERS_MAX];         /* doctor itself has seen that it is */
     bool write_denied;                    /* the user may not make the trial write */
     bool by_host[RAFT_MEMBERS_MAX];       /* it recognizes members by host name alone */
+    bool open_status;                     /* some member shows etcd's status without a login */
     struct err repairs[RAFT_MEMBERS_MAX]; /* what it says of its successful repairs, or empty */
     struct err replacements;              /* what a member says of the last ones, or empty */
     bool leaderless_told, other_cluster_told;

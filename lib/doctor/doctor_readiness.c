@@ -233,6 +233,7 @@ void doctor_report_warnings(struct doctor *d, uint32_t member, const struct prob
             continue;
         d->told[member] |= advices[p->cause].topic;
         d->by_host[member] |= p->cause == CAUSE_MEMBERS_BY_HOST;
+        d->open_status |= p->cause == CAUSE_OPEN_STATUS;
         if (p->cause == CAUSE_REPAIRED)
             err_set(&d->repairs[member], 0, "%s", p->text);
         else if (p->cause == CAUSE_MEMBERS_REPLACED)

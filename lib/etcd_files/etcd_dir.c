@@ -88,6 +88,8 @@ static int take_meta(void *dir, const struct bolt_row *row, struct err *err)
     struct etcd_dir *d = dir;
     bool index = disk_is(row->key, "consistent_index"), term = disk_is(row->key, "term");
     bool mark = disk_is(row->key, "scheduledCompactRev") || disk_is(row->key, "finishedCompactRev");
+    d->made_closed |= disk_is(row->key, RELEASE_CLOSED_KEY) ||
+                      (disk_is(row->key, "storageVersion") && disk_is(row->value, "3.7.0"));
     if (!index && !term && !mark)
         return 0;
     if (row->value.len != (mark ? REVISION_BYTES : sizeof(uint64_t)) ||
@@ -110,6 +112,7 @@ static int use_database(struct etcd_dir *d, const struct dir_file *f, struct err
     d->database = f;
     d->applied = (struct disk_marker){0};
     d->compacted = -1;
+    d->made_closed = false;
     int code = bolt_read_open(f, &d->bolt, err);
     code = code ? code : bolt_read_check_buckets(d->bolt, err);
     return code ? code : bolt_read_walk(d->bolt, "meta", take_meta, d, err);

@@ -12,12 +12,14 @@
 #include "lib/kv/mirror/mirror_page.h"
 #include "lib/net/url_groups.h"
 
+enum { ETCD_DIR_NAME_BYTES = 255 }; /* a longer name of a member is cut */
+
 struct etcd_dir_member {
     uint64_t id;
     bool learner;
     char url[LIMIT_URL_BYTES + 1]; /* the lowest of its peer URLs */
     /* What it has published, or "". The URLs are separated by commas, and have not been validated. */
-    char name[LIMIT_NAME_BYTES + 1], client_urls[4 * (LIMIT_URL_BYTES + 1)];
+    char name[ETCD_DIR_NAME_BYTES + 1], client_urls[4 * (LIMIT_URL_BYTES + 1)];
 };
 
 struct etcd_dir_facts {
@@ -74,6 +76,8 @@ struct etcd_image_facts {
     /* `compacted` was raised above etcd's own, because RaftKV's history cannot hold that revision. */
     bool history_cut;
     bool auth_enabled;
+    bool
+        closed_status; /* the member list, the status and the alarms have certainly needed a login */
 };
 
 struct etcd_image;

@@ -18,6 +18,7 @@ struct etcd_dir {
     const struct dir_file *database; /* one of those two */
     struct bolt_reader *bolt;
     struct disk_marker applied; /* the last entry that it has; etcd 3.4 records no term */
+    bool made_closed;           /* the database is from etcd 3.7, or has RELEASE_CLOSED_KEY */
     unsigned version;           /* of the cluster, as of that entry; see release.h */
     int64_t compacted;          /* -1 if there was no compaction */
 };

@@ -21,6 +21,7 @@
 #include "lib/base/sha256.h"
 #include "lib/etcd_files/export_auth.h"
 #include "lib/etcd_files/export_sort.h"
+#include "lib/etcd_files/release.h"
 #include "lib/kv/lease/lease.h"
 #include "lib/kv/mirror/mirror.h"
 #include "lib/kv/watch/floor.h"
@@ -63,6 +64,7 @@ struct export
 {
     struct kv_view *view;
     struct auth *auth;
+    bool closed_status;
     kv_version version, base;
     kv_version compacted; /* 0: the history is complete */
     enum stage stage;
@@ -329,10 +331,12 @@ static void pass_end(struct export *e)
     bolt_writer_bucket(e->writer, "members");
     bolt_writer_bucket(e->writer, "members_removed");
     bolt_writer_bucket(e->writer, "meta");
-    if (e->compacted > 0) {
+    if (e->compacted > 0)
         bolt_writer_put(e->writer, slice_str("finishedCompactRev"), compacted);
+    if (e->closed_status)
+        bolt_writer_put(e->writer, slice_str(RELEASE_CLOSED_KEY), slice_str("1"));
+    if (e->compacted > 0)
         bolt_writer_put(e->writer, slice_str("scheduledCompactRev"), compacted);
-    }
 }
 
 /* ---- the stages ---- */
@@ -423,6 +427,7 @@ static int refuse_partial(const struct state_header *h, struct err *err)
 static void bounds_choose(struct export *e, const struct state *state)
 {
     const struct state_header *h = state_header(state);
+    e->closed_status = h->closed_status;
     e->version = e->compacted = e->base = state_version(state);
     if (!state_upgraded(h))
         return;

@@ -531,5 +531,7 @@ int image_replay(struct etcd_image *i, struct err *err)
     int code =
         wal_log_visit(&i->dir->log, i->dir->applied.index, i->options.index, apply_entry, &r, err);
     buf_release(&r.plan);
+    /* Only some patch releases of 3.5 and 3.6 demand a login. A restored snapshot has no version yet. */
+    i->facts.closed_status = r.version == 0 ? i->dir->made_closed : r.version >= RELEASE_3_7;
     return code ? code : scratch_status(i->scratch, err);
 }

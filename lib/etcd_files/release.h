@@ -13,6 +13,9 @@
 /* A version is its minor number. It is 0 as long as the cluster has not agreed on one. */
 enum { RELEASE_3_5 = 5, RELEASE_3_6, RELEASE_3_7, RELEASE_NEWEST = RELEASE_3_7 };
 
+/* A key of the bucket meta, which etcd ignores. It passes state_header.closed_status through a snapshot. */
+#define RELEASE_CLOSED_KEY "raftkvClosedStatus"
+
 #define RELEASE_UNKNOWN_ADVICE                                                                     \
     "use a later release of RaftKV, go back to etcd 3.7 with 'etcdctl downgrade', or copy the "    \
     "keys with 'raftkv-ctl import-etcd'"

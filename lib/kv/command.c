@@ -164,6 +164,8 @@ static const char *txn_flaw(const struct command *c)
     return session_flaw(c);
 }
 
+enum { STAGE_CLOSES_STATUS = 0x80 }; /* in the byte of the stage */
+
 static bool is_housekeeping(enum command_op op)
 {
     return op == COMMAND_EXPIRE_SESSIONS || op == COMMAND_UPGRADE || op == COMMAND_TICK ||
@@ -192,7 +194,10 @@ const char *command_flaw(const struct command *c)
     case COMMAND_SHARD:
         return shard_step_decode(c->shard, &(struct shard_step){0}) ? NULL
                                                                     : "invalid step of a shard";
-    case COMMAND_STAGE: return c->stage > STAGE_NEW && c->stage < STAGES ? NULL : "unknown stage";
+    case COMMAND_STAGE:
+        return c->stage == STAGE_OPEN || (c->stage == STAGE_ABANDONED && !c->closes_status)
+                   ? NULL
+                   : "unknown stage";
     case COMMAND_TXN: return txn_flaw(c);
     case COMMAND_PUT:
     case COMMAND_DELETE: return write_flaw(c);
@@ -329,7 +334,8 @@ void command_encode(const struct command *c, uint8_t *out)
             out = put_u64(out, c->floor);
         break;
     case COMMAND_STAGE:
-        out = put_u64(put_bytes(out, slice_of(&c->stage, 1)), c->mirror_revision);
+        *out++ = (uint8_t)(c->stage | (c->closes_status ? STAGE_CLOSES_STATUS : 0));
+        out = put_u64(out, c->mirror_revision);
         if (c->opening_version > 0)
             out = put_u64(out, c->opening_version);
         break;
@@ -471,6 +477,8 @@ static void decode_fields(struct reader *r, struct command *c)
         break;
     case COMMAND_STAGE:
         c->stage = reader_u8(r);
+        c->closes_status = c->stage & STAGE_CLOSES_STATUS;
+        c->stage &= (uint8_t)~STAGE_CLOSES_STATUS;
         c->mirror_revision = reader_u64(r);
         c->opening_version = optional_u64(r);
         break;

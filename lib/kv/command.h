@@ -110,6 +110,7 @@ struct command {
     kv_version floor;
     /* COMMAND_STAGE: the next stage. It has no effect unless the mirror still has this revision. */
     uint8_t stage;
+    bool closes_status; /* format 6, with STAGE_OPEN: it sets state_header.closed_status */
     uint64_t mirror_revision;
     /* COMMAND_STAGE, format 5: the version at which a converted state opens, if that is below its own; otherwise 0. */
     kv_version opening_version;

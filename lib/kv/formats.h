@@ -79,7 +79,11 @@ enum {
     /* raft.db has small pages, and its WALs are reused. */                                        \
     X(REUSED_WALS, 5)                                                                              \
     /* Other programs cannot query table kv of a file whose rows may lie in blocks. */             \
-    X(GUARDED_KEY_TABLE, 6)
+    X(GUARDED_KEY_TABLE, 6)                                                                        \
+    /* A cluster of raftkv-etcd can open with its status closed to strangers. */                   \
+    X(CLOSED_STATUS, 6)                                                                            \
+    /* Under raftkv-etcd, a user needs no right to a key in order to hold a lease. */              \
+    X(LEASES_FOR_READERS, 6)
 
 enum format_feature {
 #define FEATURE_ENUM_(id, format) FEATURE_##id,

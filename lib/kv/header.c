@@ -68,6 +68,7 @@ static const struct {
     FIELD(timeline_start_version),
     FIELD(timeline_last_ms),
     FIELD(unversioned),
+    FIELD(closed_status),
 };
 enum { FIELDS = sizeof(fields) / sizeof(fields[0]) };
 
@@ -141,7 +142,7 @@ int state_header_decode(struct slice in, struct state_header *h, struct err *err
     if (h->detached + h->is_move_source > 1 || h->lacks_users > 1 ||
         (h->shard_revision > 0 && h->mirror_role != MIRROR_NONE))
         return err_set(err, ERR_CORRUPT, "the state's header contradicts itself about its shard");
-    if (h->stage >= STAGES || h->over_quota > 1)
+    if (h->stage >= STAGES || h->over_quota > 1 || h->closed_status > 1)
         return err_set(err, ERR_CORRUPT, "the state's header has an unknown stage or alarm");
     if (h->unversioned > 0 && !state_is_dense(h))
         return err_set(err, ERR_CORRUPT, "the state's header contradicts itself about versions");

@@ -142,6 +142,9 @@ struct state_header {
 
     /* Format 5: the number of entries that have taken no version. It is 0 unless versions are dense. */
     uint64_t unversioned;
+
+    /* Format 6: 1 if etcd's member list, status and alarms need a login. The opening decides that. */
+    uint64_t closed_status;
 };
 
 enum { STATE_FIRST_VERSION = 1 };

@@ -25,6 +25,9 @@ enum {
 
 struct tls;
 
+/* Whether etcd's member list, status and alarms need a login; see state_header.closed_status. */
+enum member_status_access { MEMBER_STATUS_AS_OPENED, MEMBER_STATUS_OPEN, MEMBER_STATUS_CLOSED };
+
 /* What raftkv-etcd adds to the options of a member; see lib/member/etcd. */
 struct member_etcd {
     /* etcd's own directories. The member's data_dir is MEMBER_ETCD_FOLDER in the first. */
@@ -40,6 +43,9 @@ struct member_etcd {
     const char *narrowed; /* a line for each setting that does less than in etcd, or NULL */
     /* What automatic compaction keeps. At most one is not 0. */
     uint64_t retain_ms, retain_revisions;
+    enum member_status_access status_access;
+    const char
+        *name; /* as it was given; the member's own has only the characters that the log allows */
 };
 #define MEMBER_ETCD_FOLDER "raftkv"
 
@@ -216,6 +222,7 @@ bool member_ready(struct member *me, struct problems *checks);
 bool member_serves(struct member *me);
 /* Returns whether this is raftkv-etcd, and its cluster serves no clients yet. */
 bool dropin_closed(const struct member *me);
+uint64_t dropin_key_count(const struct member *me); /* only in raftkv-etcd; it may lag */
 /* Fills all fields but `problems`, and adds the problems to the list. */
 void member_health(struct member *me, struct api_health *out, struct problems *problems);
 

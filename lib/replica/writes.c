@@ -122,7 +122,8 @@ static bool has_right(struct replica *replica, const struct command *command,
 {
     int code =
         replica->auth && rules_settled(replica) ? auth_check_command(replica->auth, command) : 0;
-    if (code == 0)
+    if (code == 0 || (code == ERR_FORBIDDEN && command->op == COMMAND_TXN &&
+                      auth_any_user_may(&replica->header, command->steps)))
         return true;
     refuse(replica, a, code, "the sender has no right to this write");
     a->retryable = false;

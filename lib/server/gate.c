@@ -316,6 +316,9 @@ void gate_describe(const struct server *s, struct problems *checks)
     if (unsecured(s))
         problems_add_check(checks, PROBLEM_WARNING, cause_of_unsecured(s), "tls", UNSECURED "; %s",
                            unsecured(s), consequence(s));
+    if (server_auth_enabled(s) && guard_has_open_status(s))
+        problems_add_check(checks, PROBLEM_WARNING, CAUSE_OPEN_STATUS, "auth",
+                           "etcd's member list, status and alarms need no login");
     for (size_t i = 0; i < SERVER_TLS_MAX && s->options.tls[i]; i++)
         describe_files(s->options.tls[i], member_options(s->member)->tls_transition, checks);
 }

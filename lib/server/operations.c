@@ -215,7 +215,7 @@ const struct operation operations[API_OPS] = {
         .shard = {LOCAL},
         .audit = {KEYS_NONE, FIELDS_NONE}},
     /* It needs no identity, because Patroni asks for the members before it logs in. */
-    [API_ETCD_URLS] = {"roster", API_READS, RULE_OPEN,
+    [API_ETCD_URLS] = {"roster", API_READS, RULE_USER,
         NO_LIMITS, UNMEASURED, ROUTE_HERE, .serve_member = member_report_etcd_urls,
         .shard = {LOCAL},
         .audit = {KEYS_NONE, FIELDS_NONE}},

@@ -273,7 +273,9 @@ int guard_check_again(const struct server *s, const struct api_call *call, struc
  * latter case, that refusal replaces the handler's error, unless the outcome is unknown. */
 bool guard_unwanted(struct api_call *call);
 void guard_cancel(struct api_call *call); /* ends a watch that is `waiting` */
-bool guard_is_refusal(int code);          /* for lack of an identity or of a right */
+/* Returns whether raftkv-etcd shows its members, status and alarms without a login. */
+bool guard_has_open_status(const struct server *s);
+bool guard_is_refusal(int code); /* for lack of an identity or of a right */
 void guard_admit(struct server *s, struct api_call *call); /* serves API_ADMIT */
 
 /* ---- audit.c ---- */

@@ -98,6 +98,7 @@ def main(program, directory, ports, *flags):
     top, numbers = pathlib.Path(directory), [int(port) for port in ports.split(",")]
     expected = [json.loads(line) for line in (top / "rows.jsonl").read_text().splitlines()]
     kinds = {"store", "user", "role", "lease"} | (set() if "--force-new-cluster" in flags else {"member"})
+    database = (min(top.glob("m?")) / "member/snap/db").read_bytes()
     with contextlib.ExitStack() as stack:
         members = [(stack.enter_context(running(program, data, client, peer, flags)), client)
                    for data, client, peer in zip(sorted(top.glob("m?")), numbers[::2], numbers[1::2])]
@@ -109,6 +110,9 @@ def main(program, directory, ports, *flags):
                     break
                 time.sleep(0.1)
             assert not wrong, "\n".join(wrong[:5])
+            if expected[0]["auth"]:
+                is_open = "members" in Client(port).call("cluster/member/list")
+                assert is_open == (b"storageVersion3.6" in database), "etcd 3.7 has closed the member list"
 
 
 if __name__ == "__main__":

@@ -1,4 +1,5 @@
 /* What the state machine does for raftkv-etcd: the stages, the alarm, and a floor that follows compaction. */
+#include "lib/kv/auth/auth.h"
 #include "lib/kv/mirror/mirror_page.h"
 #include "tests/support/command_text.h"
 #include "tests/support/kv_maker.h"
@@ -66,6 +67,26 @@ static void test_stages(void)
     is_i64(end_stage(STAGE_OPEN, 0), ERR_CONFLICT, "format 3 has no stages");
     is_i64(run_step(TXN_ALARM, 1), ERR_UPGRADE_PENDING, "nor an alarm");
     kv_rig_release(&rig);
+
+    for (uint8_t format = STATE_FORMAT_5; format <= STATE_FORMAT_6; format++) {
+        struct buf grant;
+        buf_init(&grant, TXN_BYTES_MAX);
+        txn_step_append(&grant, &(struct txn_step){TXN_THEN, TXN_GRANT, .number = 1000});
+        begin(format);
+        ok(!auth_any_user_may(header(), slice_of(grant.data, grant.len)),
+           "a lease needs a right before the opening");
+        must(kv_rig_apply(
+                 &rig, (struct command){COMMAND_STAGE, .stage = STAGE_OPEN, .closes_status = true})
+                 .status == 0);
+        kv_rig_settle(&rig, KV_RESTARTED);
+        is_u64(header()->closed_status, format == STATE_FORMAT_6,
+               "only format 6 closes the status");
+        ok(auth_any_user_may(header(), slice_of(grant.data, grant.len)) ==
+               (format == STATE_FORMAT_6),
+           "and lets any user hold a lease");
+        buf_release(&grant);
+        kv_rig_release(&rig);
+    }
 
     begin(STATE_FORMAT_4);
     is_i64(end_stage(STAGE_OPEN, 0), 0, "a cluster without etcd's data opens");

@@ -188,7 +188,7 @@ static void check_joining(const struct auth *none)
     for (enum api_op op = 0; op < API_OPS; op++) {
         struct api_request q = request_for(op);
         q.needs = AUTH_ADMIN;
-        bool open = answered[op] || operations[op].rule == RULE_OPEN;
+        bool open = answered[op] || operations[op].rule == RULE_OPEN || op == API_ETCD_URLS;
         int stranger = authorize(&joining, &q, NULL);
         q.caller.credentials.proof = API_MEMBER_CERTIFICATE;
         ok(stranger == (open ? 0 : ERR_NO_LEADER) && authorize(&joining, &q, NULL) == 0,

@@ -30,6 +30,8 @@ enum {
 enum { AUTH_MEMBER = 1, AUTH_ROLE_ADMIN = 1, AUTH_ROLE_MONITOR = 2 };
 #define AUTH_ADMIN_NAME   "admin" /* of that role, and of the user that AUTH_ENABLE creates */
 #define AUTH_MONITOR_NAME "monitor"
+/* An ordinary role without rights, whose existence records that a client of raftkv-etcd has added the role root. */
+#define AUTH_ROOT_RECORD_NAME "raftkv-etcd:root"
 
 /* What a request can need. A role has the first two for spans of keys. */
 enum auth_access {
@@ -115,6 +117,9 @@ int auth_check_scan(const struct auth *a, struct identity who, unsigned access,
                     const struct state_scan *scan);
 /* Checks all steps of all branches, except for the keys of leases. They need not be checked. */
 int auth_check_steps(const struct auth *a, struct identity who, struct slice steps);
+/* Returns whether the steps only grant, renew or revoke leases, in a state that lets every user do so. That
+ * overrides an ERR_FORBIDDEN of auth_check_steps and auth_check_command, but not one of state_check_lease. */
+bool auth_any_user_may(const struct state_header *h, struct slice steps);
 /* Checks any command for its own identity, except for the keys of leases. */
 int auth_check_command(const struct auth *a, const struct command *c);
 

@@ -233,6 +233,17 @@ int auth_check_steps(const struct auth *a, struct identity who, struct slice ste
     return 0;
 }
 
+bool auth_any_user_may(const struct state_header *h, struct slice steps)
+{
+    struct txn_step s;
+    if (!state_has(h, FEATURE_LEASES_FOR_READERS) || h->stage != STAGE_OPEN)
+        return false;
+    for (struct txn_walk walk = {.rest = {steps}}; txn_walk_next(&walk, &s);)
+        if (s.kind != TXN_GRANT && s.kind != TXN_RENEW && s.kind != TXN_REVOKE)
+            return false;
+    return steps.len > 0;
+}
+
 /* ---- commands ---- */
 
 static int check_batch(const struct auth *a, const struct command *c)

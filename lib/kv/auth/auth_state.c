@@ -105,7 +105,11 @@ int state_check_lease(struct state *s, struct identity who, unsigned access, uin
 int auth_admit(struct draft *d, const struct command *c)
 {
     d->who = c->who;
-    return auth_check_command(draft_auth(d), c);
+    int status = auth_check_command(draft_auth(d), c);
+    return status == ERR_FORBIDDEN && c->op == COMMAND_TXN &&
+                   auth_any_user_may(&d->header, c->steps)
+               ? 0
+               : status;
 }
 
 int auth_admit_leases(struct draft *d, const struct command *c)

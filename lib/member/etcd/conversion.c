@@ -74,10 +74,13 @@ static bool propose(struct dropin *d, struct command *command)
     return false;
 }
 
-static void end_stage(struct dropin *d, enum state_stage next, kv_version opening_version)
+static void end_stage(struct dropin *d, enum state_stage next, kv_version opening_version,
+                      bool closes_status)
 {
     propose(d, &(struct command){.op = COMMAND_STAGE,
                                  .stage = (uint8_t)next,
+                                 .closes_status = closes_status &&
+                                                  state_has(header_of(d), FEATURE_CLOSED_STATUS),
                                  .mirror_revision = header_of(d)->mirror_revision,
                                  .opening_version = opening_version});
 }
@@ -88,7 +91,7 @@ static void open_converted(struct dropin *d)
     const struct etcd_image_facts *f = etcd_image_facts(d->reading.image);
     const bool returns =
         state_has(header_of(d), FEATURE_DENSE_VERSIONS) && f->etcd_revision < f->revision;
-    end_stage(d, STAGE_OPEN, returns ? f->etcd_revision : 0);
+    end_stage(d, STAGE_OPEN, returns ? f->etcd_revision : 0, f->closed_status);
 }
 
 static bool take_step(struct dropin *d, const struct mirror_step *step)
@@ -145,7 +148,7 @@ static void find_holder(struct dropin *d)
     }
     dropin_doing(d, "waiting for a member that has the log of etcd that is being converted");
     if (now_us - d->held_us > CONVERSION_PATIENCE * me->options.election_timeout_ms * 1000)
-        end_stage(d, STAGE_ABANDONED, 0);
+        end_stage(d, STAGE_ABANDONED, 0, false);
 }
 
 /* ---- copying ---- */
@@ -209,8 +212,9 @@ static void lead(struct dropin *d)
         d->term = term;
         d->held_us = clock_now_us();
     }
-    if (cluster_attempt(d->member->cluster_id) == 0)
-        end_stage(d, STAGE_OPEN, 0);
+    if (cluster_attempt(d->member->cluster_id) ==
+        0) /* it has users only if it is a backup of raftkv-node */
+        end_stage(d, STAGE_OPEN, 0, auth_version(member_auth(d->member)) == 0);
     else if (!is_current(d))
         read_record(d);
     else if (header_of(d)->mirror_role != MIRROR_NONE && tip_contains(d->origin.tip, chosen(d)))

@@ -38,19 +38,30 @@ static int check_watch(const struct auth *auth, const struct api_request *q)
     return auth_check_scan(auth, q->caller.who, AUTH_READ, &keys);
 }
 
-static int check_write(const struct auth *auth, const struct api_request *q)
+static int allow_leases(const struct authority *a, int code, struct slice steps)
+{
+    return code == ERR_FORBIDDEN && a->header && auth_any_user_may(a->header, steps) ? 0 : code;
+}
+
+static int check_steps(const struct authority *a, struct identity who, struct slice steps)
+{
+    return allow_leases(a, auth_check_steps(a->auth, who, steps), steps);
+}
+
+static int check_write(const struct authority *a, const struct api_request *q)
 {
     struct api_error e;
     struct buf steps;
     if (q->op == API_TXN && q->txn.encoded.data)
-        return auth_check_steps(auth, q->caller.who, q->txn.encoded);
+        return check_steps(a, q->caller.who, q->txn.encoded);
     bool lone = q->op == API_PUT || q->op == API_DELETE || q->op == API_BATCH;
     if (q->op == API_COMMAND || (lone && !api_needs_steps(q))) {
         const struct command c = command_of(q);
-        return auth_check_command(auth, &c);
+        int code = auth_check_command(a->auth, &c);
+        return c.op == COMMAND_TXN ? allow_leases(a, code, c.steps) : code;
     }
     int code = api_steps_build(q, LIMIT_VALUE_BYTES_CEILING, &steps, &e) == 0
-                   ? auth_check_steps(auth, q->caller.who, slice_of(steps.data, steps.len))
+                   ? check_steps(a, q->caller.who, slice_of(steps.data, steps.len))
                    : 0;
     buf_release(&steps);
     return code;
@@ -80,8 +91,21 @@ static bool concerns_self(const struct auth *auth, const struct api_request *q)
 
 /* ---- all requests ---- */
 
+static bool is_by_etcd(const struct api_request *q)
+{
+    return q->caller.protocol == API_BY_ETCD_GRPC || q->caller.protocol == API_BY_ETCD_JSON;
+}
+
+/* MemberList, Status, or the list of alarms. */
+static bool is_etcd_status(const struct api_request *q)
+{
+    return q->op == API_ETCD_URLS || (q->op == API_NODE && is_by_etcd(q));
+}
+
 static enum rule rule_of(const struct api_request *q)
 {
+    if (q->op == API_LEASE_SHOW && q->scan.without_keys)
+        return RULE_USER;
     return operations[operation_of(q)].rule;
 }
 
@@ -89,6 +113,8 @@ static enum rule rule_of(const struct api_request *q)
 static int check_user(const struct authority *a, const struct api_request *q)
 {
     const struct identity who = q->caller.who;
+    if (a->replaces_etcd && is_etcd_status(q))
+        return 0;
     switch (rule_of(q)) {
     case RULE_OPEN:
     case RULE_USER: return 0;
@@ -99,7 +125,7 @@ static int check_user(const struct authority *a, const struct api_request *q)
     case RULE_SCAN: return check_scan(a, q);
     case RULE_RANGE: return auth_check_span(a->auth, who, AUTH_READ, q->range.span);
     case RULE_WATCH: return check_watch(a->auth, q);
-    case RULE_WRITE: return check_write(a->auth, q);
+    case RULE_WRITE: return check_write(a, q);
     case RULE_SOME_KEY: return auth_check(a->auth, who, AUTH_READ);
     case RULE_AUTH_READ: return concerns_self(a->auth, q) ? 0 : ERR_FORBIDDEN;
     case RULE_AUTH_CHANGE: return auth_check_change(a->auth, who, &q->auth_change.change);
@@ -136,19 +162,22 @@ static const char *lack_of(const struct api_request *q)
     return "this needs the role admin";
 }
 
-/* etcd answers Status and lists its alarms without credentials, and health probes rely on that. Since release 3.7
- * it also answers AuthStatus, by which a script finds out whether it must log in. */
-static bool is_etcd_status(const struct api_request *q)
+/* etcd answers AuthStatus without credentials, so that a script can find out whether it must log in. For its status
+ * it accepts any certificate, even one that names no user, and health probes rely on that. raftkv-node has
+ * always listed its members, because Patroni asks for them before it logs in. */
+static bool is_open_in_etcd(const struct authority *a, const struct api_request *q)
 {
-    return (q->op == API_NODE ||
-            (q->op == API_AUTH_READ && q->auth_read.subject == API_AUTH_STATUS)) &&
-           (q->caller.protocol == API_BY_ETCD_GRPC || q->caller.protocol == API_BY_ETCD_JSON);
+    if (!a->replaces_etcd)
+        return q->op == API_ETCD_URLS;
+    if (is_etcd_status(q))
+        return a->open_status || q->caller.credentials.proof == API_CERTIFICATE;
+    return q->op == API_AUTH_READ && q->auth_read.subject == API_AUTH_STATUS && is_by_etcd(q);
 }
 
 static bool is_open(const struct authority *a, const struct api_request *q)
 {
     return rule_of(q) == RULE_OPEN || (rule_of(q) == RULE_METRICS && a->open_health) ||
-           (a->replaces_etcd && is_etcd_status(q));
+           is_open_in_etcd(a, q);
 }
 
 /* These show no key and no user, and an operator needs them to see why a node does not join. The

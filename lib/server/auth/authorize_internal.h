@@ -11,6 +11,8 @@ struct authority {
     bool closed;         /* raftkv-etcd has not opened, so `auth` may still lack etcd's users */
     bool joining;        /* `auth` is from before this node became a member */
     bool has_log;
+    bool open_status; /* raftkv-etcd shows its members, status and alarms to everybody */
+    const struct state_header *header; /* NULL without a log */
 };
 
 /* Returns ERR_NO_LEADER if the node cannot judge the request before it knows the users, and otherwise 0. */

@@ -32,12 +32,27 @@ enum {
 
 static void attempt(struct server *s, struct api_call *call);
 
+/* A member does not know the cluster's choice before it has applied the opening. */
+bool guard_has_open_status(const struct server *s)
+{
+    const struct member_etcd *etcd = member_options(s->member)->etcd;
+    if (!etcd || etcd->status_access != MEMBER_STATUS_AS_OPENED)
+        return etcd && etcd->status_access == MEMBER_STATUS_OPEN;
+    return !dropin_closed(s->member) && !replica_header(member_replica(s->member))->closed_status;
+}
+
 static struct authority authority_of(const struct server *s)
 {
-    return (struct authority){member_auth(s->member),           s->options.open_health,
-                              server_replaces_etcd(s),          server_cursor_salt(s),
-                              dropin_closed(s->member),         joining_lacks_users(s->member),
-                              member_replica(s->member) != NULL};
+    const struct replica *replica = member_replica(s->member);
+    return (struct authority){.auth = member_auth(s->member),
+                              .open_health = s->options.open_health,
+                              .replaces_etcd = server_replaces_etcd(s),
+                              .restored = server_cursor_salt(s),
+                              .closed = dropin_closed(s->member),
+                              .joining = joining_lacks_users(s->member),
+                              .has_log = replica != NULL,
+                              .open_status = guard_has_open_status(s),
+                              .header = replica ? replica_header(replica) : NULL};
 }
 
 bool guard_is_refusal(int code)

@@ -23,6 +23,9 @@ static bool is_login(const struct call *call)
 static bool is_open_to_all(const struct call *call)
 {
     const struct need *need = need_of(call->kind->name);
+    if (call->pass && credentials[call->pass->credential].form == CERTIFICATE &&
+        needs_only_login(call->kind->name))
+        return true;
     return need && need->rule == NEEDS_NOTHING &&
            (world.plan.etcd || !has(call->request, "linearizable"));
 }

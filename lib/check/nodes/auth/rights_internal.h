@@ -37,7 +37,9 @@ struct need {
     const char *options, *rare;
 };
 
-extern const struct need needs[];             /* it ends with a row without a kind */
+extern const struct need needs[]; /* it ends with a row without a kind */
+/* Returns whether this is one of the calls for which raftkv-etcd accepts any login, and any certificate. */
+bool needs_only_login(const char *kind);
 const struct need *need_of(const char *kind); /* or NULL */
 
 enum { GROUNDS = 1 << 9 };

@@ -113,12 +113,26 @@ const struct need needs[] = {
     {.kind = NULL},
 };
 
+bool needs_only_login(const char *kind)
+{
+    return world.plan.etcd && (strcmp(kind, "etcd member list") == 0 ||
+                               strcmp(kind, "etcd status") == 0 || strcmp(kind, "etcd alarm") == 0);
+}
+
+/* Under raftkv-etcd, some kinds have the needs of another. A conversion leaves the status open, because the
+ * simulated etcd is older than 3.7. */
+static const char *in_replacement(const char *kind)
+{
+    static const char nothing[] = "etcd health check", login[] = "leader";
+    if (needs_only_login(kind))
+        return world.plan.layout == LAYOUT_CONVERSION ? nothing : login;
+    return strcmp(kind, "metrics") == 0 || strcmp(kind, "etcd AuthStatus") == 0 ? nothing : kind;
+}
+
 const struct need *need_of(const char *kind)
 {
     const struct need *need = needs;
-    if (world.plan.etcd && is_one_of(kind, " metrics etcd status etcd alarm etcd AuthStatus ") &&
-        strcmp(kind, "status") != 0)
-        kind = "etcd health check"; /* raftkv-etcd answers these without credentials too */
+    kind = world.plan.etcd ? in_replacement(kind) : kind;
     while (need->kind && strcmp(need->kind, kind) != 0)
         need++;
     return need->kind ? need : NULL;
@@ -420,12 +434,16 @@ static void demand_rights(struct inquiry *q, const struct need *need)
     const json_t *request = first_page(call)->request;
     if (strstr(need->kind, "misuse")) /* `previous` is no page */
         request = call->request;
+    if (world.plan.etcd && strcmp(need->kind, "etcd time to live") == 0 &&
+        !flag_of(request, "keys"))
+        return;
     demand_operation(q, need, has(request, "leader") ? json_object_get(request, "leader") : request,
                      0);
     /* A cursor narrows the range of the first page, so a later page may need less. */
     if (request != call->request && need->access && call->reply)
         q->verdict.allowed |= YES;
-    if (need->some)
+    /* Under raftkv-etcd, any user may make a write that concerns nothing but leases. */
+    if (need->some && !(world.plan.etcd && need->some == WRITE && json_array_size(json_object_get(request, "fences")) == 0))
         demand(q, users_allow_some(q->f, q->user, need->some), TO_ANY_KEY);
     if (has(request, "index"))
         demand_index(q, string_of(request, "index"));
