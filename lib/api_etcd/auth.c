@@ -3,6 +3,9 @@
  *
  * The role names root and admin are exchanged in both directions. An ordinary role that a script for etcd
  * calls admin therefore never gives its users the rights of an administrator.
+ *
+ * The role admin always exists, whereas etcd's root has to be added. raftkv-etcd records that addition as the role
+ * AUTH_ROOT_RECORD_NAME, which it does not list.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -114,8 +117,17 @@ static bool is_granted(const struct auth *a, uint64_t role)
     return false;
 }
 
-/* Lists the roles of the user, or all roles but `hidden` if that is NULL. */
-static void list_roles(const struct auth *a, const struct auth_user *u, uint64_t hidden,
+/* etcd has no built-in roles, so its replacement lists them only once they are in use. */
+static bool exists_in_etcd(const struct auth *a, const struct auth_role *r)
+{
+    if (r->id == AUTH_ROLE_ADMIN && auth_role_named(a, slice_str(AUTH_ROOT_RECORD_NAME)))
+        return true;
+    return r->id <= AUTH_ROLE_MONITOR ? is_granted(a, r->id)
+                                      : strcmp(r->name, AUTH_ROOT_RECORD_NAME) != 0;
+}
+
+/* Lists the roles of the user, or all roles if that is NULL. */
+static void list_roles(const struct auth *a, const struct auth_user *u, bool as_etcd,
                        struct buf *out)
 {
     size_t count = 0;
@@ -124,7 +136,7 @@ static void list_roles(const struct auth *a, const struct auth_user *u, uint64_t
     struct slice *names = mem_calloc(count + 1, sizeof(*names));
     count = 0;
     for (const struct auth_role *r = NULL; (r = auth_next_role(a, r)) != NULL;)
-        if (u ? has_role(u, r->id) : r->id != hidden)
+        if (u ? has_role(u, r->id) : !as_etcd || exists_in_etcd(a, r))
             names[count++] = exchanged(slice_str(r->name));
     qsort(names, count, sizeof(*names), by_name);
     for (size_t i = 0; i < count; i++)
@@ -162,9 +174,6 @@ static void list_permissions(const struct auth_role *role, struct buf *out)
 static void show(const struct server *server, const struct api_request *q, const struct auth *a,
                  struct buf *out)
 {
-    /* etcd has no role monitor, so its replacement lists that only once it is in use. */
-    bool hides = q->auth_read.subject == API_AUTH_ROLES && server_replaces_etcd(server) &&
-                 !is_granted(a, AUTH_ROLE_MONITOR);
     const struct etcd_auth_response status = {.enabled = auth_enabled(a),
                                               .revision = auth_version(a)};
     switch (q->auth_read.subject) {
@@ -173,8 +182,8 @@ static void show(const struct server *server, const struct api_request *q, const
         for (const struct auth_user *u = NULL; (u = auth_next_user(a, u)) != NULL;)
             protobuf_nest(ETCD_AUTH_LIST, slice_str(u->name), out);
         break;
-    case API_AUTH_USER: list_roles(a, auth_user_named(a, q->auth_read.name), 0, out); break;
-    case API_AUTH_ROLES: list_roles(a, NULL, hides ? AUTH_ROLE_MONITOR : 0, out); break;
+    case API_AUTH_USER: list_roles(a, auth_user_named(a, q->auth_read.name), false, out); break;
+    case API_AUTH_ROLES: list_roles(a, NULL, server_replaces_etcd(server), out); break;
     case API_AUTH_ROLE: list_permissions(auth_role_named(a, q->auth_read.name), out); break;
     case API_AUTH_TOKENS: break;
     }
@@ -261,9 +270,20 @@ static bool is_needless(const struct auth_change *c)
            is(c->role, AUTH_ADMIN_NAME) && !auth_change_flaw(c);
 }
 
+/* The role root can be removed only while no user has it. */
+static bool changes_record(const struct auth_change *c, const struct auth *a)
+{
+    return is(c->role, AUTH_ADMIN_NAME) &&
+           (c->action == AUTH_ROLE_ADD ||
+            (c->action == AUTH_ROLE_REMOVE && !is_granted(a, AUTH_ROLE_ADMIN)));
+}
+
 static void judge(struct etcd_task *t, const struct api_response *response)
 {
-    const struct change *c = (struct change *)t;
+    struct change *c = (struct change *)t;
+    if (!response->error && server_replaces_etcd(t->x->api->server) &&
+        changes_record(&c->change, response->auth))
+        c->change.role = slice_str(AUTH_ROOT_RECORD_NAME);
     if (response->error || is_needless(&c->change)) {
         etcd_task_acknowledge(t, response);
         return;

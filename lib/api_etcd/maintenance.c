@@ -117,8 +117,9 @@ void etcd_snapshot(struct etcd_exchange *x, struct slice request)
 static void hashed(struct etcd_task *t, const struct api_response *response)
 {
     if (!response->error) {
+        const uint32_t hash = response->hash.crc & INT32_MAX; /* see struct etcd_hash_response */
         const struct etcd_hash_response r = {
-            .hash = response->hash.crc & INT32_MAX, /* see struct etcd_hash_response */
+            .hash = hash != 0 ? hash : 1, /* JSON would leave out the 0 of an empty store */
             .compact_revision = response->hash.compacted ? (int64_t)response->hash.compacted : -1,
             .hash_revision = (int64_t)response->hash.at};
         protobuf_encode(t->x->method->response, &r, &t->reply);

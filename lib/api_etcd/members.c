@@ -39,8 +39,9 @@ static void append_urls(struct etcd_task *t, uint32_t field, const char *urls)
 
 static void append_member(struct etcd_task *t, uint32_t field, const struct api_member *m)
 {
+    const char *name = m->etcd_name ? m->etcd_name : m->name;
     const struct etcd_member member = {.id = etcd_member_id(m->id),
-                                       .name = slice_str(m->unclaimed ? "" : m->name),
+                                       .name = slice_str(m->unclaimed ? "" : name),
                                        .is_learner = is_learner(t, m)};
     size_t mark;
     protobuf_open(field, &mark, &t->reply);

@@ -180,6 +180,14 @@ static void release(struct etcd_task *t)
     buf_release(&((struct range_stream *)t)->end);
 }
 
+/* Without a sort order, etcd accepts any sort target, and still divides the range in the order of its keys. */
+static bool has_sort_order(struct slice request)
+{
+    struct etcd_range_request r = {0};
+    return protobuf_decode(request, &etcd_range_request_message, &r, NULL) == 0 &&
+           r.sort_order != 0;
+}
+
 static const char *unsupported(const struct range_query *q)
 {
     if (!range_in_key_order(q))
@@ -199,6 +207,8 @@ void etcd_range_stream(struct etcd_exchange *x, struct slice request)
         etcd_fail(x, GRPC_INVALID_ARGUMENT, err.text);
         return;
     }
+    if (!has_sort_order(request))
+        query.order = FIELD_KEY;
     if (unsupported(&query)) {
         etcd_fail(x, GRPC_UNIMPLEMENTED, unsupported(&query));
         return;

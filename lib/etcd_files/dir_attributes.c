@@ -62,11 +62,9 @@ static void add_client_url(struct etcd_dir_member *m, struct slice url)
 
 static void set_name(struct etcd_dir_member *m, struct slice name)
 {
-    size_t len = 0;
-    for (const char *text = (const char *)name.data; len < name.len && len < LIMIT_NAME_BYTES;
-         len++)
-        m->name[len] = (char)(member_name_valid(text + len, 1) ? text[len] : '_');
-    m->name[len] = '\0';
+    snprintf(m->name, sizeof(m->name), "%.*s",
+             (int)(name.len < ETCD_DIR_NAME_BYTES ? name.len : ETCD_DIR_NAME_BYTES),
+             name.len > 0 ? (const char *)name.data : "");
 }
 
 /* ---- as JSON ---- */

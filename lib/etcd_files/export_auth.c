@@ -84,7 +84,9 @@ static void role_encode(const struct auth_role *role, struct buf *out)
 static bool is_exported(const struct auth *a, const struct auth_role *r)
 {
     if (r->id != AUTH_ROLE_ADMIN)
-        return r->id != AUTH_ROLE_MONITOR;
+        return r->id != AUTH_ROLE_MONITOR && strcmp(r->name, AUTH_ROOT_RECORD_NAME) != 0;
+    if (auth_role_named(a, slice_str(AUTH_ROOT_RECORD_NAME)))
+        return true;
     for (const struct auth_user *u = NULL; (u = auth_next_user(a, u)) != NULL;)
         if (has_role(u, AUTH_ROLE_ADMIN))
             return true;

@@ -23,6 +23,8 @@ static int put_member(struct buf *out, const struct api_member *m)
         code = json_put_hex64(out, m->id);
     if (code == 0)
         code = json_put_text_after(out, ",\"url\":", m->url);
+    if (code == 0 && m->peer_url[0])
+        code = json_put_text_after(out, ",\"peer_url\":", m->peer_url);
     if (code == 0 && m->zone[0])
         code = json_put_text_after(out, ",\"zone\":", m->zone);
     if (code == 0)
@@ -205,6 +207,7 @@ static void read_member(struct json_reader *r, struct api_member *m)
     json_read_name(r, "name", true, m->name);
     json_read_hex64(r, "id", true, &m->id);
     json_read_url(r, "url", true, m->url);
+    json_read_url(r, "peer_url", false, m->peer_url);
     json_read_zone(r, "zone", false, m->zone);
     m->role = read_word(r, "role", roles);
     m->state = read_word(r, "state", states);

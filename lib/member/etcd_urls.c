@@ -8,7 +8,7 @@
  * the node's own file (members_file.h) and, in a conversion, etcd's database.
  *
  * The log lacks the name of a member that has so far only run as etcd, so the list has names too. They are items that
- * are no URLs, which earlier releases skip.
+ * are no URLs, which earlier releases skip. So is a name that the log cannot hold; see given_name.h.
  */
 #include "lib/member/etcd_urls.h"
 
@@ -17,6 +17,7 @@
 
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
+#include "lib/member/etcd/given_name.h"
 #include "lib/member/member_internal.h"
 #include "lib/member/members_file.h"
 #include "lib/member/peer_urls.h"
@@ -28,7 +29,7 @@
 enum {
     ETCD_URLS_ASK_MS = 2000,
     ETCD_URLS_URLS_BYTES = 4 * (LIMIT_URL_BYTES + 1),
-    ETCD_URLS_LIST_BYTES = RAFT_MEMBERS_MAX * 5 * URL_LIST_ITEM_BYTES,
+    ETCD_URLS_LIST_BYTES = RAFT_MEMBERS_MAX * 7 * URL_LIST_ITEM_BYTES,
     ETCD_URLS_REFRESH_US = 5000000,
     ETCD_URLS_PATIENCE_US = 250000, /* a call waits for a question only while that is this young */
     ETCD_URLS_CALLS_MAX = 256,      /* any further call is answered without waiting */
@@ -36,7 +37,8 @@ enum {
 
 struct etcd_urls_entry {
     raft_id id;
-    char name[LIMIT_NAME_BYTES + 1]; /* in etcd's files; "": none */
+    char name[LIMIT_NAME_BYTES + 1];       /* in etcd's files; "": none */
+    char given_name[GIVEN_NAME_BYTES + 1]; /* "": it is the same as in the log, or unknown */
     char
         url[ETCD_URLS_URLS_BYTES]; /* "": none; raftkv-etcd may have several, separated by commas */
     struct hist *round_trips;      /* only in raftkv-etcd */
@@ -125,12 +127,25 @@ static void append_others(const struct etcd_urls *r, struct buf *text)
         if (e->name[0])
             url_list_append(text, e->id, e->name);
     }
+    for (const struct etcd_urls_entry *e = entry_after(r, 0); e; e = entry_after(r, e->id))
+        given_name_append(text, e->id, e->given_name);
+}
+
+/* Returns NULL unless the log has another name for this member than it was given. */
+static const char *own_given_name(const struct member *me)
+{
+    const struct member_address *listed = me->replica ? replica_address(me->replica, me->id) : NULL;
+    const char *given = me->options.etcd ? me->options.etcd->name : NULL;
+    const char *logged = listed && !membership_unclaimed(listed) ? listed->name : me->options.name;
+    return given && given_name_valid(given) && strcmp(given, logged) != 0 ? given : NULL;
 }
 
 void etcd_urls_hello_header(const struct member *me, struct reply *reply, struct buf *text)
 {
     buf_init(text, (size_t)(RAFT_MEMBERS_MAX + 1) * URL_LIST_ITEM_BYTES);
     append_urls(text, me->id, me->options.etcd_url);
+    if (own_given_name(me))
+        given_name_append(text, me->id, own_given_name(me));
     append_others(me->etcd_urls, text);
     if (text->len > 0)
         reply_header(reply, ETCD_HEADER, (const char *)text->data);
@@ -147,7 +162,7 @@ static struct etcd_urls_entry *entry_open_to(const struct member *me, raft_id id
 /* `from` is NULL if the list comes from a file. */
 static void take_list(const struct member *me, const struct etcd_urls_entry *from, const char *list)
 {
-    char item[LIMIT_URL_BYTES + 1];
+    char item[LIMIT_URL_BYTES + 1], given[GIVEN_NAME_BYTES + 1];
     const char *urls = list, *names = list;
     raft_id id;
     for (raft_id before = 0; url_list_next(&urls, &id, item); before = id) {
@@ -161,13 +176,18 @@ static void take_list(const struct member *me, const struct etcd_urls_entry *fro
         if (e && member_name_valid(item, strlen(item)))
             snprintf(e->name, sizeof(e->name), "%.*s", LIMIT_NAME_BYTES, item);
     }
+    while (given_name_next(&list, &id, given)) {
+        struct etcd_urls_entry *e = entry_open_to(me, id, from);
+        if (e)
+            snprintf(e->given_name, sizeof(e->given_name), "%s", given);
+    }
 }
 
 /* `list` is NULL if the member knows no URL, or runs an earlier release. */
 static void take_answer(const struct member *me, struct etcd_urls_entry *from, const char *list)
 {
     from->heard_us = clock_now_us();
-    from->url[0] = '\0';
+    from->url[0] = from->given_name[0] = '\0';
     take_list(me, from, list ? list : "");
 }
 
@@ -192,10 +212,15 @@ void etcd_urls_recall(struct member *me)
 
 void etcd_urls_inherit(struct member *me, raft_id id, const char *name, const char *urls)
 {
+    char plain[LIMIT_NAME_BYTES + 1] = "";
     struct buf list;
+    for (size_t i = 0; name[i] && i < LIMIT_NAME_BYTES; i++)
+        plain[i] = (char)(member_name_valid(name + i, 1) ? name[i] : '_');
     buf_init(&list, ETCD_URLS_LIST_BYTES);
     append_urls(&list, id, urls);
-    url_list_append(&list, id, name);
+    url_list_append(&list, id, plain);
+    if (strcmp(name, plain) != 0)
+        given_name_append(&list, id, name);
     take_list(me, NULL, (const char *)list.data);
     buf_release(&list);
     store(me);
@@ -254,6 +279,10 @@ static void report(struct member *me, struct api_call *call)
             m->etcd_url = me->options.etcd_url;
         else if (e && e->url[0])
             m->etcd_url = e->url;
+        if (m->id == me->id)
+            m->etcd_name = own_given_name(me);
+        else if (e && e->given_name[0])
+            m->etcd_name = e->given_name;
         if (m->unclaimed && e && e->name[0]) {
             memcpy(m->name, e->name, sizeof(m->name));
             m->unclaimed = false;

@@ -150,8 +150,11 @@ void member_report_status(struct member *me, struct api_call *call)
 {
     struct api_status status;
     member_status(me, &status);
-    for (uint32_t i = 0; i < status.member_count; i++)
-        etcd_urls_url_for_clients(me, status.members[i].id, status.members[i].url);
+    for (struct api_member *m = status.members; m < status.members + status.member_count; m++) {
+        if (me->dropin && url_valid(m->url, NULL))
+            memcpy(m->peer_url, m->url, sizeof(m->peer_url));
+        etcd_urls_url_for_clients(me, m->id, m->url);
+    }
     api_finish(call, &(struct api_response){.status = &status});
 }
 

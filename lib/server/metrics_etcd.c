@@ -44,7 +44,7 @@ static void identity(const struct api_node *node, struct samples *out)
         "cluster_version", minor);
 }
 
-static void state(const struct api_node *node, struct samples *out)
+static void state(const struct api_node *node, uint64_t keys, struct samples *out)
 {
     const struct metric table[] = {
         {"etcd_server_has_leader", "gauge", "1 if this member knows a leader",
@@ -64,8 +64,8 @@ static void state(const struct api_node *node, struct samples *out)
         {"etcd_mvcc_db_total_size_in_use_in_bytes", "gauge",
          "what the quota counts or, without one, the size of kv.db without its free pages",
          (double)node->db_bytes_in_use},
-        {"etcd_debugging_mvcc_keys_total", "gauge", "keys in kv.db as of the last flush",
-         (double)node->keys},
+        {"etcd_debugging_mvcc_keys_total", "gauge", "keys; in a large store, as of the last flush",
+         (double)keys},
     };
     metrics_add(out, table, sizeof(table) / sizeof(table[0]));
 }
@@ -149,7 +149,7 @@ void metrics_etcd(struct server *s, const struct member_stats *member, struct sa
     struct api_node node;
     server_describe(s, &node);
     identity(&node, out);
-    state(&node, out);
+    state(&node, dropin_key_count(s->member), out);
     activity(s, member, out);
     disk(s, member, out);
     network(s, out);

@@ -48,8 +48,10 @@ refuses_to_convert() { # STATUS TEXT [FLAG…]
     assert_line --partial 'settings are not checked'
     run -0 check --name m1 --data-dir "$data" --snapshot-count 5
     assert_line --regexp '^warning +--snapshot-count is ignored'
-    ETCD_ENABLE_V2=true run -2 check "$data"
-    assert_output --partial '--enable-v2 is not supported'
+    ETCD_ENABLE_V2=true run -0 check "$data"
+    assert_line --regexp '^warning +--enable-v2 is ignored'
+    ETCD_PROXY=on run -2 check "$data"
+    assert_output --partial '--proxy is not supported'
     run -2 check "$data" --log-outputs=absent/log
     run -2 check "$data" --listen-client-urls=https://127.0.0.1:1 --cert-file=absent --key-file=absent
     run -0 check "$data" --listen-peer-urls=https://127.0.0.1:1 --peer-auto-tls

@@ -49,7 +49,14 @@ has_risen() { (($(member_metric "$1" "etcd_$2") > ${3:-0})); }
     assert_output --partial 're-configuration failed due to not enough started members'
     call auth/user/add '{"name": "ann", "password": ""}'
     run ! call auth/user/add '{"name": "bob", "hashedPassword": "?"}'
-    assert_equal "$(one role list | xargs)" root
+    call maintenance/hashkv '{}' | jq -e '.hash > 0'
+    assert_equal "$(one role list)" ''
+    one role add root
+    one role delete root
+    assert_equal "$(one role list)" ''
+    one role add root
+    run -1 one role add root
+    assert_output --partial 'role name already exists'
     one user grant-role ann monitor
     assert_equal "$(one role list | xargs)" 'monitor root'
     one user add root:secret

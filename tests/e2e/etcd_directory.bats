@@ -34,7 +34,7 @@ convert() { # [FLAG…]
 
 serves() { starts m1 "${flags[@]}" && assert_equal "$(value m1 key)" "$1" && stop_node m1; }
 put_back() { rm -r "$data/member" && cp -a "$1" "$data/member"; }
-live_files() { find "$@" -name db -o -name '*.snap' -o -name '0*.wal'; }
+live_files() { find "$@" -name db -exec grep -l consistent_index {} + -o \( -name '*.snap' -o -name '0*.wal' \) -print; }
 
 # Release 0.3.0 left etcd's files under their names, and wrote no seal.
 unseal() {
@@ -86,7 +86,11 @@ unseal() {
 
 @test "an offline defragmentation changes nothing, with or without a seal" {
     convert
+    [ -f "$data/member/snap/db" ] # etcdutl 3.7 demands it
     ETCDCTL_API=3 etcdctl defrag --data-dir "$data"
+    MEMBER_PROGRAM=$(command -v etcd) start_member m1 "${flags[@]}"
+    run -1 wait_exit m1
+    grep -q 'both member and proxy' "$(log_of m1)"
     serves new
     assert_equal "$(live_files "$data/member")" ''
     unseal

@@ -63,7 +63,8 @@ refused() { # MESSAGE FLAG…
 
 @test "what would be less secure than asked for is refused by name, and the rest is logged" {
     refused 'not defined: --nonsense' --nonsense
-    ETCD_ENABLE_V2=true refused '--enable-v2 is not supported'
+    ETCD_PROXY=on refused '--proxy is not supported'
+    RAFTKV_OPEN_STATUS=maybe refused 'neither on nor off'
     ETCD_NAME=other refused 'ETCD_NAME conflicts'
     CLIENT_SCHEME=https refused '--key-file peer.key: the key does not belong' "${for_clients[@]}" --key-file=peer.key
     echo "client-transport-security: {allowed-cn: ['']}" >etcd.yaml
@@ -147,7 +148,7 @@ refused() { # MESSAGE FLAG…
     status_is 400 apiserver "$(client_url_of m1)/v3/kv/range" "${key[@]}"
     status_is 401 peer "$(client_url_of m1)/kv/a"
     etcd_ctl_with "$(client_url_of m1)" --cacert peers.crt --cert peer.crt --key peer.key endpoint health
-    status_is 200 peer "$(client_url_of m1)/v3/maintenance/status" -d '{}'
+    status_is 400 peer "$(client_url_of m1)/v3/maintenance/status" -d '{}'
     status_is 401 peer "$(client_url_of m1)/node"
     status_is 403 peer "$(client_url_of m1)/kv/a" -H 'RaftKV-Forwarded: 0000000000000001' -H 'RaftKV-User: 1:0'
     stop_node m1

@@ -73,6 +73,7 @@ def same_as_pages():
                   {"key": b"k/0630", "end": b"\0", "serializable": True}, {"key": b"absent"},
                   {"key": b"z", "end": b"a"}, ALL | {"sort_order": 1, "limit": 3}):
         assert merged(stream(**query)) == paged(**query), query
+    assert merged(stream(**ALL, sort_target=3, limit=77)) == paged(**ALL, limit=77)
 
 
 def refusals():

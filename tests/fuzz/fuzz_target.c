@@ -1,6 +1,7 @@
 /* Request targets: percent-encoding, queries, URLs. The first byte chooses. */
 #include "lib/base/limits.h"
 #include "lib/base/mem.h"
+#include "lib/member/etcd/given_name.h"
 #include "lib/net/http/http_client.h"
 #include "lib/net/http/http_server.h"
 #include "lib/net/url_etcd.h"
@@ -69,6 +70,16 @@ static void fuzz_url(struct slice raw)
     for (const char *rest = url; url_list_next(&rest, &id, item);)
         FUZZ_CHECK((url_valid(item, NULL) || url_etcd_parse(item, &parts)) && strstr(url, item) &&
                    !strpbrk(item, ", \r\n"));
+    char name[GIVEN_NAME_BYTES + 1], again[GIVEN_NAME_BYTES + 1];
+    for (const char *rest = url; given_name_next(&rest, &id, name);)
+        FUZZ_CHECK(given_name_valid(name));
+    struct buf list;
+    buf_init(&list, (size_t)2 * URL_LIST_ITEM_BYTES);
+    given_name_append(&list, 1, url);
+    if (given_name_valid(url))
+        FUZZ_CHECK(given_name_next(&(const char *){(const char *)list.data}, &id, again) &&
+                   strcmp(url, again) == 0);
+    buf_release(&list);
     struct url_groups *groups = mem_zalloc(sizeof(*groups));
     url_groups_merge(groups, url);
     for (const struct url_group *g = groups->list; g < groups->list + URL_GROUPS_MAX; g++)

@@ -178,8 +178,8 @@ static void test_attributes(void)
         buf_printf(&text, "%s=%s ", facts.members[i].name, facts.members[i].client_urls);
     is_str(
         (const char *)text.data,
-        "one=http://snapshot t_o=http://v,http://w three=http://snapshot = last=http://x,http://y ",
-        "a member has its latest valid name and client URLs from the snapshot or the WAL");
+        "one=http://snapshot t o=http://v,http://w three=http://snapshot = last=http://x,http://y ",
+        "a member has its latest name and valid client URLs from the snapshot or the WAL");
     for (size_t i = 0; i < COUNT; i++)
         buf_release(&data[i]);
     buf_release(&text);

@@ -103,6 +103,10 @@ static void test_spellings(void)
     has_str(narrowed(), "--max-txn-ops is 1024 in place of 99999", "a limit is lowered to ours");
     is_i64(with("--enable-v2=false --proxy=off --cors=* --auth-token=simple --peer-crl-file=", ""),
            0, "a refused flag may have its default");
+    ok(!strstr(notes(), "--enable-v2"),
+       "a flag that is ignored is not named if it has its default");
+    is_i64(with("--enable-v2", ""), 0, "version 2 of the API may be asked for");
+    has_str(notes(), "--enable-v2 is ignored", "but that causes a warning");
 }
 
 static void test_refusals(void)
@@ -126,7 +130,7 @@ static void test_refusals(void)
         {"--auth-token=other", "", "simple or jwt"},
         {"--max-txn-ops=1e3", "", "invalid value"},
         {"--cors=http://a", "", "--cors is not"},
-        {"--enable-v2", "", "--enable-v2 is not"},
+        {"--enable-v2v3=x", "", "--enable-v2v3 is not"},
         {"--election-timeout=499", "", "5 times"},
         {"--auto-compaction-retention=soon", "", "neither"},
         {"--listen-peer-urls=http://a.example:1", "", "must be an IP address"},
@@ -272,7 +276,7 @@ static void test_yaml(void)
         {"name: a\nmax-txn-ops: x", "line 2: invalid value"},
         {"a: &a {name: x}\n<<: *a", "merge keys"},
         {"name: \"a\\0b\"", "must be a text"},
-        {"enable-v2: yes", "--enable-v2"},
+        {"proxy: readonly", "--proxy"},
         {"peer-transport-security: {cert-file: {a: b}}", "must be a text"},
     };
     must(

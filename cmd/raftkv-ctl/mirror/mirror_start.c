@@ -194,8 +194,10 @@ static int introduce(struct ctl *c, struct client *cluster, const char *option, 
                        c->reply.endpoint);
     buf_init(&urls, MIRROR_URLS_BYTES);
     code = fixed ? complete_urls(option, fixed, &urls, err) : 0;
-    for (uint32_t i = 0; !fixed && i < status.member_count; i++)
-        buf_printf(&urls, "%s%s", i ? "," : "", status.members[i].url);
+    for (uint32_t i = 0; !fixed && i < status.member_count; i++) {
+        const struct api_member *m = &status.members[i];
+        buf_printf(&urls, "%s%s", i ? "," : "", m->peer_url[0] ? m->peer_url : m->url);
+    }
     const struct mirror_step step = {
         .partner = status.cluster, .urls = slice_of(urls.data, urls.len), .fixed = fixed != NULL};
     ASSERT(code != 0 || api_mirror_partner_encode(&step, body) == 0);

@@ -152,6 +152,7 @@ static void timer_due(void *dropin)
         keep_sealed(d, now_us);
         busy |= claims_turn(d);
         retention_turn(d, now_us);
+        key_count_turn(d, now_us);
     }
     loop_timer_at(d->timer, now_us + (busy ? DROPIN_BUSY_US : DROPIN_IDLE_US));
 }

@@ -11,6 +11,8 @@
  *   reader_thread.c  the thread that reads etcd's files
  *   conversion.c     how a leader chooses one of etcd's logs, copies it, and opens the cluster
  *   claims.c         members that are listed before they run
+ *   given_name.c     the names of members that the log cannot hold
+ *   key_count.c      the number of keys, for etcd's metric
  *   retention.c      the quota, and automatic compaction
  */
 #ifndef RAFTKV_MEMBER_DROPIN_INTERNAL_H
@@ -123,6 +125,20 @@ struct retention {
     uint64_t awaited_until_us;
 };
 
+struct counted_keys {
+    raft_index index; /* 0: there is no count */
+    uint64_t keys;
+};
+
+struct key_count {
+    struct counted_keys known;
+    uint64_t due_us;
+    bool busy; /* the state machine thread has the remaining fields */
+    struct replica_request request;
+    struct machine_read read;
+    struct counted_keys found;
+};
+
 struct dropin {
     struct member *member;
     const struct member_etcd *options;
@@ -166,6 +182,7 @@ struct dropin {
     uint64_t held_us;       /* when it last saw a member that has the chosen log */
 
     struct retention retention;
+    struct key_count key_count;
     raft_id outdated_told; /* the last member whose earlier release has been logged */
 };
 
@@ -177,6 +194,9 @@ void dropin_doing(struct dropin *d, const char *fmt, ...) __attribute__((format(
 bool dropin_may_decide(const struct dropin *d);
 /* Proposes an entry, and wakes the timer when it has been applied. Returns false if it is refused for now. */
 bool dropin_propose(struct dropin *d, struct command *command, struct replica_answer *refusal);
+
+/* ---- key_count.c ---- */
+void key_count_turn(struct dropin *d, uint64_t now_us);
 
 /* ---- origin.c ---- */
 /* These run before the data directory is opened, and after the log has been. */

@@ -18,6 +18,7 @@
 #include "lib/base/hash.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
+#include "lib/etcd_files/bolt_write.h"
 #include "lib/etcd_files/dir_file.h"
 #include "lib/member/etcd/dropin_internal.h"
 #include "lib/store/sectors.h"
@@ -25,9 +26,10 @@
 #define RECORD_TEXT                                                                                \
     "files %" PRIx64 " term %" PRIu64 " index %" PRIu64 " attempt %" PRIu64 " wipes %" PRIu64      \
     " opened %" PRIu64
-#define RETIRED ".converted"
+#define RETIRED  ".converted"
+#define DATABASE SNAP_FOLDER "/db"
 
-enum { RECORD_BYTES = 256 };
+enum { RECORD_BYTES = 256, BLANK_DATABASE_BYTES = 16 * BOLT_WRITE_PAGE_BYTES };
 
 static const char *path_of(const struct dropin *d, const char *name, char out[PATH_MAX])
 {
@@ -72,12 +74,13 @@ static int overwrite(const char *path, const char *text, struct err *err)
     return code;
 }
 
-static int replace_file(const struct dropin *d, const char *name, const char *text, struct err *err)
+static int replace_file(const struct dropin *d, const char *name, struct slice text,
+                        struct err *err)
 {
     char path[PATH_MAX], next[PATH_MAX + sizeof(".new")];
     snprintf(next, sizeof(next), "%s.new", path_of(d, name, path));
     int fd = open(next, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-    return durable_publish(fd, slice_str(text), next, path) ? 0 : failure(err, next, "write");
+    return durable_publish(fd, text, next, path) ? 0 : failure(err, next, "write");
 }
 
 static int delete_file(const struct dropin *d, const char *name, struct err *err)
@@ -133,7 +136,7 @@ int origin_store(const struct dropin *d, struct err *err)
     char text[RECORD_BYTES];
     record_format(&d->origin, text);
     int code = make_folders(d, err);
-    code = code ? code : replace_file(d, RECORD, text, err);
+    code = code ? code : replace_file(d, RECORD, slice_str(text), err);
     if (!d->origin.opened) { /* a seal would be that of a former member */
         code = code ? code : delete_file(d, SEAL_COPY, err);
         code = code ? code : delete_file(d, SEAL, err);
@@ -163,12 +166,32 @@ static int retire_all(const char *folder, const char *suffix, struct err *err)
     return code || count == 0 ? code : sync_folder(folder, err);
 }
 
+static void add_no_buckets(struct bolt_writer *w, void *argument)
+{
+    (void)w, (void)argument;
+}
+
+/* `etcdutl defrag` fails without a database. All releases of raftkv-etcd take one without buckets for none. */
+static int put_blank_database(const struct dropin *d, struct err *err)
+{
+    char path[PATH_MAX];
+    struct buf file;
+    if (access(path_of(d, DATABASE, path), F_OK) == 0)
+        return 0;
+    buf_init(&file, BLANK_DATABASE_BYTES);
+    bolt_write(add_no_buckets, NULL, &file);
+    int code = replace_file(d, DATABASE, slice_of(file.data, file.len), err);
+    buf_release(&file);
+    return code;
+}
+
 /* The files stay in their folders, because each of those may be a volume of its own. */
-static int retire_files(const struct dropin *d, struct err *err)
+static int retire_files(const struct dropin *d, bool has_data, struct err *err)
 {
     char snap[PATH_MAX], wal[PATH_MAX];
     path_of(d, SNAP_FOLDER, snap);
-    int code = retire_file(snap, "db", err);
+    int code = has_data ? retire_file(snap, "db", err)
+                        : 0; /* a blank one must not replace the retired one */
     code = code ? code : sync_folder(snap, err);
     code = code ? code : retire_all(snap, ".snap.db", err);
     code = code ? code : retire_all(snap, ".snap", err);
@@ -177,32 +200,28 @@ static int retire_files(const struct dropin *d, struct err *err)
 }
 
 /* The first half announces the renaming and the second ends it, so a start can finish what a crash has left. */
-static int seal(const struct dropin *d, uint64_t former_serial, struct err *err)
+static int seal(const struct dropin *d, const struct directory *found, struct err *err)
 {
+    const uint64_t former_serial = found->serial;
     char text[SEAL_BYTES];
     directory_seal_text(former_serial != 0 ? former_serial + 1 : clock_wall_ms(), text);
     int code = origin_store(d, err);
-    code = code ? code : replace_file(d, SEAL, text, err);
-    code = code ? code : retire_files(d, err);
-    code = code ? code : replace_file(d, SEAL_COPY, text, err);
+    code = code ? code : replace_file(d, SEAL, slice_str(text), err);
+    code = code ? code : retire_files(d, found->fingerprint != 0, err);
+    code = code ? code : replace_file(d, SEAL_COPY, slice_str(text), err);
     if (code == 0 && former_serial == 0 && d->origin.fingerprint != 0)
         log_info("etcd's files retired",
                  "what=\"their names now end in " RETIRED ", and they may be deleted\"");
     return code;
 }
 
-/* Writing in place needs no space, and cannot bring back a seal that has just been deleted. `etcdutl defrag`
- * creates an empty database, which a backup job would copy. */
+/* Writing in place needs no space, and cannot bring back a seal that has just been deleted. */
 static int renew_seal(const struct dropin *d, uint64_t serial, struct err *err)
 {
     char path[PATH_MAX], text[SEAL_BYTES];
-    uint64_t fingerprint;
     directory_seal_text(serial + 1, text);
     int code = overwrite(path_of(d, SEAL, path), text, err);
-    code = code ? code : overwrite(path_of(d, SEAL_COPY, path), text, err);
-    if (code == 0)
-        code = etcd_dir_fingerprint(d->options->data_dir, d->options->wal_dir, &fingerprint, err);
-    return code || fingerprint != 0 ? code : delete_file(d, SNAP_FOLDER "/db", err);
+    return code ? code : overwrite(path_of(d, SEAL_COPY, path), text, err);
 }
 
 void origin_seal(const struct dropin *d)
@@ -213,10 +232,11 @@ void origin_seal(const struct dropin *d)
     int code = directory_examine(d->options->data_dir, d->options->wal_dir, true, &found, &err);
     if (code == 0)
         code = found.serial != 0 && !found.damaged ? renew_seal(d, found.serial, &err)
-                                                   : seal(d, found.serial, &err);
+                                                   : seal(d, &found, &err);
     if (code == 0 && found.damaged)
         log_warn("seal repaired",
                  "what=\"a damaged file of the seal or in " FENCE "/ has been written again\"");
+    code = code ? code : put_blank_database(d, &err);
     if (code != 0)
         log_warn("directory not sealed", "what=%s", log_quote(err.text, quoted, sizeof(quoted)));
 }

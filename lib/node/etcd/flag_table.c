@@ -160,7 +160,6 @@ const struct flag flag_table[] = {
                           .help = "YAML file that replaces all flags and variables"},
     [FLAG_VERSION] = {"version", FLAG_BOOL, "false", .help = "print the version"},
 
-    {REFUSED("enable-v2", BOOL, "false", no_v2)},
     {REFUSED("enable-v2v3", TEXT, NULL, no_v2), EXPERIMENTAL},
     {REFUSED("proxy", TEXT, "off", "there is no proxy mode; let clients name the members")},
     {REFUSED("cors", TEXT, "*", "web pages of other origins are never admitted")},
@@ -222,6 +221,7 @@ const struct flag flag_table[] = {
     {IGNORED("distributed-tracing-instance-id", TEXT, diagnosis), EXPERIMENTAL},
     {IGNORED("distributed-tracing-sampling-rate", INTEGER, diagnosis), EXPERIMENTAL},
     {IGNORED("downgrade-check-time", DURATION, unused), EXPERIMENTAL},
+    {IGNORED("enable-v2", BOOL, no_v2), .usual = "false"},
     {IGNORED("v2-deprecation", TEXT, unused)},
     {IGNORED("proxy-failure-wait", COUNT, unused)},
     {IGNORED("proxy-refresh-interval", COUNT, unused)},

@@ -70,7 +70,8 @@ static int treat_unused(struct flags *f, struct err *err)
             return err_set(err, ERR_USAGE, "--%s is not supported: %s", flag->name, flag->help);
         if (flag->treatment == FLAG_MISSED && flags_changed(f, row))
             flags_narrow(f, "--%s is ignored: %s, and remove the flag", flag->name, flag->help);
-        else if (flag->treatment != FLAG_REFUSED && f->text[row] && f->text[row][0])
+        else if (flag->treatment != FLAG_REFUSED && f->text[row] && f->text[row][0] &&
+                 (!flag->usual || flags_changed(f, row)))
             flags_note(f, "--%s is ignored: %s", flag->name, flag->help);
     }
     return 0;
@@ -82,8 +83,8 @@ static int name_and_place(struct flags *f, struct etcd_settings *s, struct err *
     etcd_settings_name(slice_str(name), s->name);
     if (strcmp(name, s->name) != 0)
         flags_note(f,
-                   "this member is called %s, because a name must have 1 to 64 of the characters "
-                   "A-Z a-z 0-9 . _ -",
+                   "RaftKV's own tools and logs call this member %s, because their names have 1 to "
+                   "64 of the characters A-Z a-z 0-9 . _ -",
                    s->name);
     if (snprintf(s->data_dir, sizeof(s->data_dir), "%s%s", dir ? dir : name, dir ? "" : ".etcd") >=
         (int)sizeof(s->data_dir))
@@ -92,6 +93,7 @@ static int name_and_place(struct flags *f, struct etcd_settings *s, struct err *
     s->node.member.name = s->name;
     s->node.member.data_dir = s->own_dir;
     s->member = (struct member_etcd){
+        .name = name,
         .data_dir = s->data_dir,
         .wal_dir = flags_text(f, FLAG_WAL_DIR),
         .token = flags_text(f, FLAG_CLUSTER_TOKEN),

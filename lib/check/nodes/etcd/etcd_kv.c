@@ -189,7 +189,8 @@ static bool is_streamable(const json_t *q)
     for (size_t i = 0; i < COUNT(filters); i++)
         filtered |= has(q, filters[i].name);
     return !filtered && strcmp(string_of(q, "sort_order"), "DESCEND") != 0 &&
-           (!has(q, "sort_target") || strcmp(string_of(q, "sort_target"), "KEY") == 0);
+           (!has(q, "sort_order") || !has(q, "sort_target") ||
+            strcmp(string_of(q, "sort_target"), "KEY") == 0);
 }
 
 static bool draw_range_stream(struct client *c, struct call *call)
@@ -555,9 +556,18 @@ static json_t *model_range(struct sketch *d)
     return model_of(d, run_range);
 }
 
+/* A stream is in the order of the keys, whatever its sort target is. */
+static json_t *run_range_stream(struct run *r, const json_t *q)
+{
+    json_t *unsorted = json_deep_copy(q);
+    json_object_del(unsorted, "sort_target");
+    return run_range(r, unsorted);
+}
+
 static json_t *model_range_stream(struct sketch *d)
 {
-    return is_streamable(d->request) ? model_range(d) : sketch_refuse(d, "unimplemented");
+    return is_streamable(d->request) ? model_of(d, run_range_stream)
+                                     : sketch_refuse(d, "unimplemented");
 }
 
 static json_t *model_put(struct sketch *d)
