@@ -12,6 +12,7 @@
 
 #include "cmd/raftkv-etcd/check_converted.h"
 #include "cmd/raftkv-etcd/configure.h"
+#include "cmd/raftkv-etcd/differences.h"
 #include "lib/base/mem.h"
 #include "lib/base/opt.h"
 #include "lib/base/temp_dir.h"
@@ -245,9 +246,10 @@ static int read_settings(struct flags *flags, const char *dir, struct etcd_setti
 /* ---- the command ---- */
 
 /* A member that has shut etcd out only warns of narrowed settings. */
-static int check_directory(const struct flags *flags, const struct member_etcd *member,
+static int check_directory(const struct flags *flags, const struct etcd_settings *settings,
                            struct err *err)
 {
+    const struct member_etcd *member = &settings->member;
     struct findings f = {0};
     enum directory_kind kind;
     int code = directory_classify(member->data_dir, wal_dir, &kind, err);
@@ -261,6 +263,7 @@ static int check_directory(const struct flags *flags, const struct member_etcd *
     if (code != 0)
         return code;
     print_findings(&f);
+    differences_print(flags, settings, &f.image);
     if (kind != DIRECTORY_CONVERTING)
         return judge(member, &f, err);
     printf("\nThe conversion of %s has begun, and continues while a majority runs raftkv-etcd.\n",
@@ -277,7 +280,7 @@ static int check(int argc, char **argv, const char *dir, struct err *err)
     if (code == 0 && (flags.help || flags.number[FLAG_VERSION]))
         code = err_set(err, ERR_USAGE, "a member with these flags would only print a text");
     code = code ? code : read_settings(&flags, dir, &settings, err);
-    return code ? code : check_directory(&flags, &settings.member, err);
+    return code ? code : check_directory(&flags, &settings, err);
 }
 
 static bool is_own_option(const char *argument)
