@@ -68,11 +68,11 @@ static void test_stages(void)
     is_i64(run_step(TXN_ALARM, 1), ERR_UPGRADE_PENDING, "nor an alarm");
     kv_rig_release(&rig);
 
-    for (uint8_t format = STATE_FORMAT_5; format <= STATE_FORMAT_6; format++) {
+    for (unsigned format = STATE_FORMAT_5; format <= STATE_FORMAT_6; format++) {
         struct buf grant;
         buf_init(&grant, TXN_BYTES_MAX);
         txn_step_append(&grant, &(struct txn_step){TXN_THEN, TXN_GRANT, .number = 1000});
-        begin(format);
+        begin((uint8_t)format);
         ok(!auth_any_user_may(header(), slice_of(grant.data, grant.len)),
            "a lease needs a right before the opening");
         must(kv_rig_apply(
