@@ -27,7 +27,8 @@ static int choose_memory(struct node_options *node, struct memory_options *memor
                        limit);
     if (memory_choose(memory, node->server.value_bytes_max, NULL) != 0)
         return err_set(err, ERR_USAGE,
-                       MEMORY_VARIABLE " must be at least %dMiB, and 32 times --max-request-bytes",
+                       MEMORY_VARIABLE " must be at least %dMiB, and 32 times --max-request-bytes "
+                                       "or 512MiB, whichever is less",
                        (int)(BUDGET_MIN_BYTES >> 20));
     node->server.read_cache_bytes = memory->read_cache;
     node->member.write_buffer_bytes = memory->write_buffer;

@@ -283,7 +283,7 @@ int api_steps_check(const struct api_request *q, struct slice steps, uint64_t va
     int code = 0;
     for (struct txn_walk walk = {.rest = {steps}}; code == 0 && txn_walk_next(&walk, &step);)
         code = step.packed ? bad(&b, "", "only the log may have packed steps") : add(&b, &step);
-    if (code == 0 && q->op != API_COMMAND && txn_check(steps, &err) != 0)
+    if (code == 0 && q->op != API_COMMAND && txn_check_long(steps, &err) != 0)
         code = api_error_from(e, &err, OUTCOME_NOT_APPLIED);
     return code;
 }

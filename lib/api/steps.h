@@ -26,8 +26,8 @@ static inline bool api_needs_steps(const struct api_request *q)
  * e->code. */
 int api_steps_build(const struct api_request *q, uint64_t value_bytes_max, struct buf *steps,
                     struct api_error *e);
-/* Applies the limits of the API and txn_check to the encoded steps of API_TXN or API_COMMAND. Those of
- * the latter have passed txn_check when they were decoded. */
+/* Applies the limits of the API and txn_check_long to the encoded steps of API_TXN or API_COMMAND. Those of
+ * the latter have passed that check when they were decoded. */
 int api_steps_check(const struct api_request *q, struct slice steps, uint64_t value_bytes_max,
                     struct api_error *e);
 

@@ -376,7 +376,7 @@ static void contend(struct etcd_exchange *x, const struct etcd_campaign_request 
     char id[HEX64_BYTES];
     if (!etcd_queue_name_fits(x, r->name))
         return;
-    if (r->value.len > x->api->settings.request_bytes) {
+    if (r->value.len > x->api->settings.request_bytes || r->value.len > LIMIT_VALUE_BYTES_CEILING) {
         etcd_refuse(x, ETCD_REQUEST_TOO_LARGE);
         return;
     }

@@ -49,7 +49,7 @@ void etcd_proclaim(struct etcd_exchange *x, struct slice request)
     if (!etcd_decoded(x, request, &etcd_proclaim_request_message, &r) ||
         !leader_decoded(x, r.leader, &leader))
         return;
-    if (r.value.len > x->api->settings.request_bytes) {
+    if (r.value.len > x->api->settings.request_bytes || r.value.len > LIMIT_VALUE_BYTES_CEILING) {
         etcd_refuse(x, ETCD_REQUEST_TOO_LARGE);
         return;
     }

@@ -1,12 +1,10 @@
 /* Validates the requests of the KV service, and translates them into queries and steps. */
 #include <stdlib.h>
+#include <sys/param.h>
 
 #include "lib/api_etcd/errors_internal.h"
 #include "lib/api_etcd/kv_messages.h"
 #include "lib/base/mem.h"
-
-/* A step is larger than the operation that it encodes, but txn_check admits only a few thousand. */
-enum { STEPS_BYTES = TXN_BYTES_MAX + (2 << 20) };
 
 static int refuse(enum etcd_error error, struct err *err)
 {
@@ -132,7 +130,6 @@ static int compare_step(struct slice compare, struct txn_step *step, struct err 
 /* The transaction, or the nested one, that is being translated. */
 struct level {
     struct etcd_txn_steps *whole;
-    struct buf *steps;
     uint64_t ops_max; /* in each of its three lists */
     unsigned depth;
 };
@@ -155,37 +152,40 @@ static int add_range(const struct level *l, enum txn_part part, struct slice req
     l->whole->serializable &= serializable;
     if (query.at > l->whole->newest)
         l->whole->newest = query.at;
-    return appended(txn_range_append(l->steps, part, &query), err);
+    return appended(txn_range_append(&l->whole->steps, part, &query), err);
 }
 
-/* A nested transaction may have `ops_left` elements in each list. */
+/* It may have `ops_left` elements in each list. */
+static int add_nested(const struct level *l, enum txn_part part, struct slice request,
+                      uint64_t ops_left, struct err *err)
+{
+    struct buf *steps = &l->whole->steps;
+    const size_t offset = steps->len;
+    int code = appended(txn_step_append(steps, &(struct txn_step){part, .kind = TXN_NESTED}), err);
+    code = code ? code : add_txn(&(struct level){l->whole, ops_left, l->depth + 1}, request, err);
+    if (code == 0)
+        txn_nested_close(steps, offset);
+    return code;
+}
+
 static int add_op(const struct level *l, enum txn_part part, struct slice message,
                   uint64_t ops_left, struct err *err)
 {
     struct etcd_request_op op = {0};
-    struct txn_step step = {.kind = TXN_NESTED};
-    struct buf nested;
+    struct txn_step step;
     int code = protobuf_decode(message, &etcd_request_op_message, &op, err);
     if (code != 0)
         return code;
-    buf_init(&nested, STEPS_BYTES);
+    l->whole->serializable &= op.which == ETCD_OP_RANGE;
     switch (op.which) {
     case ETCD_OP_RANGE: return add_range(l, part, op.request_range, err);
     case ETCD_OP_PUT: code = etcd_put_step(op.request_put, &step, err); break;
     case ETCD_OP_DELETE_RANGE: code = etcd_delete_step(op.request_delete_range, &step, err); break;
-    case ETCD_OP_TXN:
-        code = add_txn(&(struct level){l->whole, &nested, ops_left, l->depth + 1}, op.request_txn,
-                       err);
-        step.value = slice_of(nested.data, nested.len);
-        break;
+    case ETCD_OP_TXN: return add_nested(l, part, op.request_txn, ops_left, err);
     default: return refuse(ETCD_KEY_NOT_FOUND, err); /* etcd's error for an empty operation */
     }
-    l->whole->serializable = false;
     step.part = part;
-    if (code == 0)
-        code = appended(txn_step_append(l->steps, &step), err);
-    buf_release(&nested);
-    return code;
+    return code ? code : appended(txn_step_append(&l->whole->steps, &step), err);
 }
 
 /* As in etcd, the longest list of a transaction is deducted from what those in it may have. */
@@ -207,7 +207,7 @@ static int add_txn(const struct level *l, struct slice request, struct err *err)
     }
     for (rest = request; code == 0 && protobuf_next(&rest, ETCD_TXN_COMPARE, &element);) {
         code = compare_step(element, &step, err);
-        code = code ? code : appended(txn_step_append(l->steps, &step), err);
+        code = code ? code : appended(txn_step_append(&l->whole->steps, &step), err);
     }
     for (rest = request; code == 0 && protobuf_next(&rest, ETCD_TXN_SUCCESS, &element);)
         code = add_op(l, TXN_THEN, element, l->ops_max - longest, err);
@@ -217,7 +217,7 @@ static int add_txn(const struct level *l, struct slice request, struct err *err)
         return code;
     /* Without an else branch, a failed comparison would be a refusal. */
     step = (struct txn_step){.part = TXN_ELSE, .kind = TXN_NOTHING};
-    return appended(txn_step_append(l->steps, &step), err);
+    return appended(txn_step_append(&l->whole->steps, &step), err);
 }
 
 static int by_bytes(const void *one, const void *other)
@@ -229,17 +229,18 @@ static int by_bytes(const void *one, const void *other)
  * transaction cannot charge for them. This bounds how often each of them is passed instead. */
 static int check_overlap(struct slice steps, struct err *err)
 {
-    enum { OVERLAP_MAX = 16, SPANS_MAX = 3 * TXN_STEPS_MAX /* txn_check refuses more */ };
+    enum { OVERLAP_MAX = 16 };
     struct slice *starts = NULL, *ends = NULL;
     size_t count = 0, bounded = 0, ended = 0, i = 0;
     struct txn_step s;
-    for (struct txn_walk walk = {.rest = {steps}}; count < SPANS_MAX && txn_walk_next(&walk, &s);) {
+    for (struct txn_walk walk = {.rest = {steps}}; txn_walk_next(&walk, &s);) {
         const struct state_scan scan = span_scan(span_of(s.key, s.end));
         if (s.end.len == 0 || (scan.end.len > 0 && slice_compare(scan.start, scan.end) >= 0))
             continue;
         if (!starts) {
-            starts = mem_alloc(sizeof(*starts) * 2 * SPANS_MAX);
-            ends = starts + SPANS_MAX;
+            const size_t most = txn_step_count(steps);
+            starts = mem_alloc(sizeof(*starts) * 2 * most);
+            ends = starts + most;
         }
         starts[count++] = scan.start;
         if (scan.end.len > 0)
@@ -262,8 +263,12 @@ static int check_overlap(struct slice steps, struct err *err)
 int etcd_txn_steps(struct slice request, uint32_t ops_max, struct etcd_txn_steps *out,
                    struct err *err)
 {
+    /* A step is larger than the operation that it encodes. txn_check refuses what only the first bound admits. */
+    const size_t overhead = TXN_PARTS * (size_t)ops_max * TXN_STEP_OVERHEAD_BYTES;
     *out = (struct etcd_txn_steps){.serializable = true};
-    buf_init(&out->steps, STEPS_BYTES);
-    int code = add_txn(&(struct level){out, &out->steps, ops_max, 0}, request, err);
+    buf_init(&out->steps, MAX(TXN_BYTES_MAX + (2 << 20), request.len + overhead));
+    if (request.len > TXN_BYTES_MAX) /* growing would copy it again */
+        buf_reserve(&out->steps, out->steps.max);
+    int code = add_txn(&(struct level){out, ops_max, 0}, request, err);
     return code ? code : check_overlap(slice_of(out->steps.data, out->steps.len), err);
 }

@@ -4,6 +4,7 @@
  */
 #include <inttypes.h>
 #include <stdio.h>
+#include <sys/param.h>
 
 #include "lib/api_etcd/errors_internal.h"
 #include "lib/api_etcd/handlers_internal.h"
@@ -11,7 +12,7 @@
 #include "lib/base/mem.h"
 
 /* With its header and numbers, a response is less than twice as large as the results. */
-enum { RESPONSE_BYTES = 2 * TXN_RESULTS_BYTES_MAX };
+enum { RESPONSE_BYTES = 2 * TXN_LONG_RESULTS_BYTES_MAX };
 
 struct write_call;
 /* Appends what follows the header of the response. Returns an error if that is not known. */
@@ -123,7 +124,7 @@ static struct write_call *call_new(struct etcd_exchange *x, enum api_op op, body
     c->body = body;
     c->kind = TXN_NOTHING;
     buf_init(&c->steps, x->api->message_bytes);
-    buf_init(&c->trial, TXN_BYTES_MAX);
+    buf_init(&c->trial, TXN_LONG_BYTES_MAX);
     return c;
 }
 
@@ -199,7 +200,8 @@ static void submit_trial(struct server *server, struct write_call *c)
     static const struct api_responder trial = {.done = tried, .gone = gone};
     struct txn_walk walk = {.rest = {steps_of(c)}};
     struct txn_step s;
-    for (int count = 0; count < TXN_STEPS_MAX && txn_walk_next(&walk, &s);) {
+    const uint32_t most = MAX(TXN_STEPS_MAX, c->exchange->api->settings.txn_ops);
+    for (uint32_t count = 0; count < most && txn_walk_next(&walk, &s);) {
         if (s.kind != TXN_RANGE || s.number == 0)
             continue;
         const struct range_query q = {.span = {s.key, s.end}, .at = s.number, .count_only = true};
@@ -217,6 +219,9 @@ void etcd_txn(struct etcd_exchange *x, struct slice request)
     struct server *server = x->api->server;
     struct etcd_txn_steps t;
     struct err err;
+    if (request.len > TXN_BYTES_MAX && /* its translation would be a further copy */
+        !accepted(x, server_check_txn_size(server, request.len, 0, &err), &err, 0))
+        return;
     int code = etcd_txn_steps(request, x->api->settings.txn_ops, &t, &err);
     bool reads = code == 0 && txn_only_reads(slice_of(t.steps.data, t.steps.len));
     if (!accepted(x, code, &err, reads ? 0 : request.len)) {

@@ -16,7 +16,7 @@
 #include "lib/json/api_writers.h"
 
 enum {
-    LINK_BYTES_MAX = 64 << 20, /* for the body of a request */
+    LINK_BYTES_MAX = LIMIT_PEER_LONG_MESSAGE_BYTES, /* for a command, or a page of the log */
     LINK_URL_BYTES = LIMIT_URL_BYTES + 3 * LIMIT_KEY_BYTES + LIMIT_QUERY_BYTES + 64,
 };
 

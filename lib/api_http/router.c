@@ -148,9 +148,9 @@ static size_t body_max(void *self, const struct http_request *head, struct http_
     switch (e ? e->route.body : BODY_SMALL) {
     case BODY_VALUE: return server_value_bytes_max(api->server);
     case BODY_BATCH: return ROUTER_BATCH_BODY;
-    case BODY_PEER: return LIMIT_PEER_MESSAGE_BYTES;
+    case BODY_PEER: return server_message_bytes_max(api->server);
     case BODY_CHUNK: return ROUTER_CHUNK_BODY;
-    case BODY_COMMAND: return LIMIT_ENTRY_BYTES;
+    case BODY_COMMAND: return server_command_bytes_max(api->server);
     case BODY_EMPTY:
     case BODY_SMALL: return ROUTER_SMALL_BODY;
     case BODY_NONE: break;

@@ -14,9 +14,9 @@
 #include "lib/archive/keys.h"
 
 enum {
-    ENVELOPE_CONTENTS_MAX = 24 << 20,
+    ENVELOPE_CONTENTS_MAX = 132 << 20, /* an object of the log may have a long transaction */
     ENVELOPE_BYTES_MIN = 57,
-    ENVELOPE_BYTES_MAX = 25 << 20,
+    ENVELOPE_BYTES_MAX = 133 << 20,
 };
 
 /* Both replace what `out` holds. Its maximum must be ENVELOPE_BYTES_MAX and ENVELOPE_CONTENTS_MAX respectively. */

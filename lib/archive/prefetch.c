@@ -9,6 +9,7 @@
 #include "lib/base/mem.h"
 
 enum { AHEAD_OBJECTS = 128, AHEAD_BYTES_A_THREAD = 2 << 20 };
+enum { UNLISTED_BYTES_MAX = 25 << 20 }; /* for an object that is larger than the listing says */
 
 struct slot {
     struct buf sealed;
@@ -51,7 +52,7 @@ static bool fetch(struct prefetch *p, struct bucket **bucket, const struct objec
     struct err ignored;
     options.stop = is_stopped;
     options.self = p;
-    buf_init(sealed, ENVELOPE_BYTES_MAX);
+    buf_init(sealed, MIN(MAX(o->bytes, UNLISTED_BYTES_MAX), ENVELOPE_BYTES_MAX));
     return (*bucket || bucket_open(&options, bucket, &ignored) == 0) &&
            bucket_get(*bucket, object_name(o, name), sealed, &ignored) == 0;
 }

@@ -35,6 +35,13 @@ enum {
     LIMIT_RETURNED_ROW_BYTES = 128,     /* what each of those counts besides its key and value */
 };
 
+/* lib/kv: a long transaction, which needs format 6. Only its entry may exceed LIMIT_ENTRY_BYTES. */
+enum {
+    LIMIT_LONG_STEPS = 131072,            /* the maximum of --max-txn-ops */
+    LIMIT_LONG_REQUEST_BYTES = 100 << 20, /* the maximum of --max-request-bytes */
+    LIMIT_LONG_ENTRY_BYTES = 125 << 20,   /* a step is larger than the operation that it encodes */
+};
+
 /* lib/store */
 enum {
     /* compaction may delete at least this many log rows along with each write */
@@ -105,8 +112,10 @@ enum {
     LIMIT_PEER_INFLIGHT = 24,        /* messages of all kinds in flight to one peer */
     LIMIT_PEER_REPLY_BYTES = 64 << 10,
     LIMIT_PEER_MESSAGE_BYTES = 32 << 20, /* one append; fits the largest entry in base64 */
-    LIMIT_PEER_REFUSED = 256,            /* unsent messages whose failure is not reported yet */
-    LIMIT_PEER_CONNECTIONS = 1024,       /* to one peer, for forwarding and snapshots */
+    /* an append with a long transaction, which is never sent in base64 */
+    LIMIT_PEER_LONG_MESSAGE_BYTES = LIMIT_LONG_ENTRY_BYTES + (2 << 20),
+    LIMIT_PEER_REFUSED = 256,      /* unsent messages whose failure is not reported yet */
+    LIMIT_PEER_CONNECTIONS = 1024, /* to one peer, for forwarding and snapshots */
 };
 
 _Static_assert(LIMIT_KEY_BYTES >= 1, "a key has at least one byte");

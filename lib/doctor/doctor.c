@@ -291,8 +291,9 @@ static const char *const upgrade_notes[STATE_FORMAT_LATEST] = {
     [STATE_FORMAT_3] = "the cluster uses data format 3, which gives fewer guarantees for moves and "
                        "recoveries" UPGRADE_ADVICE,
     [STATE_FORMAT_4] = "the cluster uses data format 4, whose files are larger" UPGRADE_ADVICE,
-    [STATE_FORMAT_5] = "the cluster uses data format 5, in whose files SQL finds no keys, and "
-                       "reports no error" UPGRADE_ADVICE,
+    [STATE_FORMAT_5] = "the cluster uses data format 5, which limits a transaction of raftkv-etcd "
+                       "to 1,024 operations and 16 MiB, and in whose files SQL silently finds no "
+                       "keys" UPGRADE_ADVICE,
 };
 static const char long_note[] = "the versions have passed 10^14, so a backup from before that must "
                                 "be restored with --above-version 100000000000000";

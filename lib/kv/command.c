@@ -67,6 +67,8 @@ _Static_assert(COMMON_BYTES + TXN_BYTES + 4 * 8 + IDENTITY_BYTES + COMMAND_CLIEN
                        TXN_BYTES_MAX <=
                    LIMIT_ENTRY_BYTES,
                "a transaction fits into an entry");
+_Static_assert(LIMIT_LONG_ENTRY_BYTES - TXN_LONG_BYTES_MAX >= LIMIT_ENTRY_BYTES - TXN_BYTES_MAX,
+               "so does a long one");
 
 bool client_id_valid(const void *id, size_t len)
 {
@@ -154,7 +156,7 @@ static const char *batch_flaw(const struct command *c)
 
 static const char *txn_flaw(const struct command *c)
 {
-    if (txn_check(c->steps, NULL) != 0)
+    if (txn_check_long(c->steps, NULL) != 0)
         return "invalid steps of a transaction";
     if (c->queue > QUEUE_LEAVE || (c->queue != QUEUE_NONE) != (c->waiter > 0) ||
         c->waiter > INT64_MAX)
@@ -514,6 +516,18 @@ int command_decode(struct slice in, struct command *c, struct err *err)
     if (r.left > 0)
         return err_set(err, ERR_CORRUPT, "command: %zu extra bytes after the end", r.left);
     return 0;
+}
+
+int command_decode_quickly(const struct entry *e, struct command *c)
+{
+    const struct slice in = slice_of(e->data, e->size);
+    struct reader r = reader_of(in);
+    if (in.len > COMMON_BYTES && in.data[1] == COMMAND_TXN) {
+        decode_fields(&r, c);
+        if (txn_is_long(c->steps))
+            return 0;
+    }
+    return command_decode(in, c, NULL);
 }
 
 bool command_is_put(const struct entry *e)

@@ -128,6 +128,9 @@ size_t command_encoded_bytes(const struct command *c);
 /* Writes exactly command_encoded_bytes(c) bytes. */
 void command_encode(const struct command *c, uint8_t *out);
 int command_decode(struct slice in, struct command *c, struct err *err);
+/* Like command_decode, but it leaves the steps of a long transaction unchecked, which would delay the event loop. They may
+ * only be walked. */
+int command_decode_quickly(const struct entry *e, struct command *c);
 /* Format 5: calls entry_compress for the span from the first of the command's large values to the last. */
 struct entry *command_compress(struct entry *e);
 /* The weight of an entry is entry_held_bytes plus, for each row that it may write besides a lone key,

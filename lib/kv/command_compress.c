@@ -19,7 +19,7 @@ struct entry *command_compress(struct entry *e)
     struct slice span = {0};
     if (e->size < COMPRESS_BYTES_MIN)
         return e;
-    int code = command_decode(slice_of(e->data, e->size), &c, NULL);
+    int code = command_decode_quickly(e, &c);
     ASSERT(code == 0);
     span_extend(&span, c.value);
     while (command_write_next(&c.writes, &w))

@@ -14,7 +14,7 @@ void command_changes(const struct entry *e, command_change_visitor *visit, void 
     struct shard_step shard;
     struct command_write w;
     struct txn_step step;
-    if (e->kind != RAFT_NORMAL || command_decode(slice_of(e->data, e->size), &c, NULL) != 0)
+    if (e->kind != RAFT_NORMAL || command_decode_quickly(e, &c) != 0)
         return;
     switch (c.op) {
     case COMMAND_PUT:

@@ -13,7 +13,16 @@ enum { DRAFT_ROWS_EXPECTED = 16 };
 struct draft_row {
     struct hash_link link; /* must be the first field */
     struct memwrite write;
+    struct draft_row *next_put;
+    RB_ENTRY(draft_row) node;
 };
+
+static int compare_rows(const struct draft_row *a, const struct draft_row *b)
+{
+    return slice_compare(a->write.row.key, b->write.row.key);
+}
+
+RB_GENERATE_INTERNAL(draft_puts, draft_row, node, compare_rows, static __attribute__((unused)))
 
 void draft_init(struct draft *d, struct state *s)
 {
@@ -42,7 +51,9 @@ void draft_discard(struct draft *d)
     bulk_free(d->bulk);
     d->bulk = NULL;
     d->deletes = d->loose_size = 0;
-    d->count = d->put_count = d->step = 0;
+    d->count = d->step = 0;
+    d->unsorted_puts = NULL;
+    RB_INIT(&d->puts);
     d->step_changes = false;
     d->header = d->state->header;
     d->turn = d->event_bytes = d->index_rows = 0;
@@ -165,12 +176,15 @@ void row_list_release(struct row_list *list)
     mem_free(list->copies);
 }
 
-int draft_visit_puts(const struct draft *d, struct span span, range_emitter *emit, void *argument)
+int draft_visit_puts(struct draft *d, struct span span, range_emitter *emit, void *argument)
 {
+    struct draft_row first = {.write.row.key = span.key};
     int status = 0;
-    for (uint32_t i = 0; i < d->put_count && status == 0; i++)
-        if (span_has(span, d->puts[i]->write.row.key))
-            status = emit(argument, &d->puts[i]->write.row);
+    for (; d->unsorted_puts; d->unsorted_puts = d->unsorted_puts->next_put)
+        RB_INSERT(draft_puts, &d->puts, d->unsorted_puts);
+    for (struct draft_row *r = RB_NFIND(draft_puts, &d->puts, &first);
+         status == 0 && r && span_has(span, r->write.row.key); r = RB_NEXT(draft_puts, &d->puts, r))
+        status = emit(argument, &r->write.row);
     return status;
 }
 
@@ -189,13 +203,32 @@ bool draft_changes_keys(const struct draft *d)
            (d->bulk && d->bulk->sizes[TABLE_KEYS] > 0);
 }
 
+/* An event has 16 bits for its step, which a long transaction can exhaust. The events of one step are ordered by key, so
+ * its later operations share a step while their keys ascend. */
+static uint16_t event_step(struct draft *d, const struct memwrite *w)
+{
+    if (d->step < TXN_STEPS_MAX - 1)
+        return (uint16_t)d->step;
+    if (d->step < TXN_STEPS_MAX)
+        d->last_step = (uint16_t)d->step;
+    if (w->table != TABLE_KEYS)
+        return d->last_step;
+    if (d->step >= TXN_STEPS_MAX && d->last_step < UINT16_MAX &&
+        slice_compare(w->row.key, slice_of(d->last_key, d->last_key_len)) < 0)
+        d->last_step++;
+    ASSERT(w->row.key.len <= sizeof(d->last_key));
+    memcpy(d->last_key, w->row.key.data, w->row.key.len);
+    d->last_key_len = w->row.key.len;
+    return d->last_step;
+}
+
 void draft_stage(struct draft *d, struct memwrite w)
 {
     uint64_t hash = hash_index_hash(&d->index, w.row.key);
     struct draft_row *r = find(d, w.table, w.row.key, hash);
     if (w.row.version == 0)
         w.row.version = w.table == TABLE_KEYS ? d->version : draft_serial(d);
-    w.step = d->step;
+    w.step = event_step(d, &w);
     d->step_changes |= w.table == TABLE_KEYS;
     d->deletes += w.deleted;
     d->loose_size += w.deleted ? trim_event_bytes(&w.row) : 0;
@@ -215,8 +248,8 @@ void draft_stage(struct draft *d, struct memwrite w)
     *r = (struct draft_row){.link.hash = hash, .write = w};
     hash_index_insert(&d->index, &r->link);
     if (w.table == TABLE_KEYS && !w.deleted) {
-        ASSERT(d->put_count < LIMIT_BATCH_WRITES);
-        d->puts[d->put_count++] = r;
+        r->next_put = d->unsorted_puts;
+        d->unsorted_puts = r;
     }
     if (w.table == TABLE_KEYS)
         draft_index_key(d, w.row.key, w.row.value);
@@ -256,7 +289,7 @@ void draft_write_through(struct draft *d, struct memwrite *w)
 static int by_key(const void *one, const void *other)
 {
     const struct draft_row *const *a = one, *const *b = other;
-    return slice_compare((*a)->write.row.key, (*b)->write.row.key);
+    return compare_rows(*a, *b);
 }
 
 /* ---- bulk deletes ---- */

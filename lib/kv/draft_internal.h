@@ -55,7 +55,7 @@ struct draft {
     uint64_t turn; /* as in apply_result */
     uint64_t event_bytes;
     uint64_t index_rows; /* the entries and lists of indexes that it has changed */
-    uint16_t step;       /* as in struct event */
+    uint32_t step;       /* the number of earlier operations that have changed keys */
     bool step_changes;   /* the present operation has changed a key */
     bool crosses;        /* it has keys on both sides of the border that a move would make */
     bool ends_memtable;
@@ -70,8 +70,14 @@ struct draft {
     struct hash_index index;
     struct draft_row **rows;
     size_t count, space;
-    uint32_t put_count;
-    struct draft_row *puts[LIMIT_BATCH_WRITES]; /* those rows that put a key */
+    /* The rows that put a key. They move from the list to the tree when a span is read. */
+    struct draft_row *unsorted_puts;
+    RB_HEAD(draft_puts, draft_row) puts;
+
+    /* The step and the key of the last event; see event_step. */
+    uint16_t last_step;
+    size_t last_key_len;
+    uint8_t last_key[LIMIT_KEY_BYTES];
 };
 
 /* Returns the entry's serial number; see state_serial_at. */
@@ -115,7 +121,7 @@ struct entry *row_copy(struct row *row);
 struct entry *draft_row_copy(const struct draft *d, struct row *row);
 
 /* Calls `emit` for the keys of a span that the draft has put, and returns its first result that is not 0. */
-int draft_visit_puts(const struct draft *d, struct span span, range_emitter *emit, void *argument);
+int draft_visit_puts(struct draft *d, struct span span, range_emitter *emit, void *argument);
 
 void draft_next_step(struct draft *d); /* begins an operation of a transaction */
 /* These copy their arguments. */

@@ -30,7 +30,7 @@ _Static_assert(RAFT_NORMAL == 0 && RAFT_NOOP == 1 && RAFT_CONFIGURATION == 2,
 struct entry *entry_alloc(enum raft_entry_kind kind, size_t size)
 {
     ASSERT(kind <= RAFT_CONFIGURATION);
-    ASSERT(size <= LIMIT_ENTRY_BYTES);
+    ASSERT(size <= LIMIT_LONG_ENTRY_BYTES);
     struct entry *e = mem_alloc(sizeof(*e) + size);
     atomic_init(&e->refs, 1);
     e->kind = kind;
@@ -164,7 +164,7 @@ bool entry_intact(const struct entry *e)
 static bool head_valid(enum raft_entry_kind kind, raft_index index, raft_term term, size_t size,
                        struct err *err)
 {
-    if (kind <= RAFT_CONFIGURATION && index > 0 && term > 0 && size <= LIMIT_ENTRY_BYTES)
+    if (kind <= RAFT_CONFIGURATION && index > 0 && term > 0 && size <= LIMIT_LONG_ENTRY_BYTES)
         return true;
     err_set(err, ERR_CORRUPT,
             "entry %" PRIu64 ": kind %d, term %" PRIu64 " or size %zu out of range", index,

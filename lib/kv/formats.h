@@ -83,7 +83,9 @@ enum {
     /* A cluster of raftkv-etcd can open with its status closed to strangers. */                   \
     X(CLOSED_STATUS, 6)                                                                            \
     /* Under raftkv-etcd, a user needs no right to a key in order to hold a lease. */              \
-    X(LEASES_FOR_READERS, 6)
+    X(LEASES_FOR_READERS, 6)                                                                       \
+    /* A transaction may have more steps and bytes; see txn_is_long. */                            \
+    X(LONG_TRANSACTIONS, 6)
 
 enum format_feature {
 #define FEATURE_ENUM_(id, format) FEATURE_##id,

@@ -259,6 +259,6 @@ void member_log_read(struct member *me, struct api_call *call)
                                           .mode = REPLICA_LINEARIZABLE,
                                           .min_index = raft_last_index(raft),
                                           .received_us = call->request.received_us};
-    buf_init(&r->body, LIMIT_ENTRY_BYTES + LOG_PAGE_BYTES);
+    buf_init(&r->body, LIMIT_LONG_ENTRY_BYTES + LOG_PAGE_BYTES);
     replica_read_request(me->replica, &r->request, now_us);
 }

@@ -11,6 +11,8 @@ enum {
     UNKNOWN_GUESTS = 16, /* while fewer lack an identity, a new guest may displace a user's */
     RENEWALS_PART = 4,
     STRANGERS_PART = 16, /* strangers get this fraction of the users' bytes */
+    /* One request of a stranger may have a value of the greatest size in JSON, but not a long transaction. */
+    STRANGER_REQUEST_BYTES = 2 * LIMIT_VALUE_BYTES_CEILING + (1 << 20),
     SILENT_US = 1000000, /* a new connection is spared for this long */
     LOGIN_US = 10000000, /* the same while there is room, so that all clients can log in at once */
 
@@ -47,6 +49,8 @@ bool intake_fits(const struct intake *in, enum sender who, uint64_t counted, uin
         return true;
     if (who == SENDER_RENEWALS) /* grpc_backlog.c keeps them within their share */
         return true;
+    if (who == SENDER_STRANGER && size > STRANGER_REQUEST_BYTES)
+        return false;
     return (others < BUDGET_LARGE_BYTES || others + size <= in->bytes_max[who]) &&
            (who == SENDER_MEMBER || budget_allows_message(size, size - counted));
 }

@@ -371,6 +371,13 @@ static bool heartbeat_is_due(struct peer_transport *t, struct peer *p, const str
     return heartbeat_pace_admits(&p->pace, p->others, t->election_us, now_us) || !same_term;
 }
 
+/* A follower is silent while it writes an append to its disk, which matters only for a long transaction. */
+static uint32_t writing_ms(size_t bytes)
+{
+    enum { BYTES_A_MS = 10000 };
+    return bytes > LIMIT_PEER_MESSAGE_BYTES ? (uint32_t)(bytes / BYTES_A_MS) : 0;
+}
+
 void peer_transport_send(struct peer_transport *t, const struct peer_message *m)
 {
     const struct raft_message *raft = &m->message;
@@ -392,8 +399,8 @@ void peer_transport_send(struct peer_transport *t, const struct peer_message *m)
         return;
     }
     struct buf body;
-    buf_init(&body, LIMIT_PEER_MESSAGE_BYTES);
     const bool binary = p->reads_binary && raft->type == RAFT_APPEND && raft->entry_count > 0;
+    buf_init(&body, binary ? LIMIT_PEER_LONG_MESSAGE_BYTES : LIMIT_PEER_MESSAGE_BYTES);
     if ((binary ? peer_append_encode_binary : peer_message_encode)(m, &body) < 0) {
         buf_release(&body);
         refuse_sending(t, m, ERR_TOO_LARGE);
@@ -438,7 +445,7 @@ void peer_transport_send(struct peer_transport *t, const struct peer_message *m)
     call.body = buf_take(&body, &call.body_len);
     t->bytes_sent += call.body_len;
     if (raft->type == RAFT_APPEND)
-        call.silence_ms = t->timeout_ms;
+        call.silence_ms = t->timeout_ms + writing_ms(call.body_len);
     else
         call.timeout_ms =
             MAX(t->timeout_ms + delay_ms,

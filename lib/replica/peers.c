@@ -241,6 +241,7 @@ static bool send_slice(struct replica *replica, struct replica_peer *p, uint64_t
     p->sent_end = m.message.prev_index + n;
     p->sent_bytes = bytes;
     p->burst_bytes += bytes;
+    replica->copied_long |= bytes > LIMIT_ENTRY_BYTES;
     p->inflight++;
     if (p->stream_inflight++ == 0)
         p->quiet_us = a->sent_us;
@@ -280,7 +281,7 @@ void replica_outbox_send(struct replica *replica, struct replica_peer *p, uint64
             return; /* the next heartbeat reply continues */
         /* Encoding everything that the network accepts would delay clients by tens of
          * milliseconds. */
-        if (p->burst_bytes > replica->options.burst_bytes_max) {
+        if (p->burst_bytes > replica->options.burst_bytes_max || replica->copied_long) {
             replica->sends_left = true;
             return;
         }
@@ -654,11 +655,13 @@ uint64_t replica_peers_wake_us(const struct replica *replica)
  * send two bursts. */
 static void end_bursts(struct replica *replica, uint64_t now_us)
 {
+    const bool rests = replica->copied_long;
     replica->sends_left = false;
     for (uint32_t i = 0; i < replica->peer_count; i++) {
         replica_outbox_send(replica, &replica->peers[i], now_us);
         replica->peers[i].burst_bytes = 0;
     }
+    replica->copied_long &= !rests;
 }
 
 void replica_peers_tick(struct replica *replica, uint64_t now_us)

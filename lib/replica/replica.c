@@ -47,6 +47,28 @@ static void note_cluster_time(struct replica *replica, uint64_t time_ms, uint64_
         replica->cluster_time_ms = time_ms;
 }
 
+/* The time that a disk needs for the bytes of a long transaction says nothing about its health, so the clock of such a
+ * write starts later. So does that of the next one, which may have to roll the log. */
+static void start_write_clock(struct replica *replica, uint64_t now_us)
+{
+    const bool is_long = replica->persist_done <= replica->long_persist;
+    replica->long_write_us = is_long ? replica->long_write_us : 0;
+    replica->persist_since_us = now_us + replica->long_write_us;
+}
+
+static void allow_for_size(struct replica *replica, uint64_t persist, const struct entry *e)
+{
+    enum { LONG_BYTES_A_US = 10 };
+    if (e->size <= LIMIT_ENTRY_BYTES)
+        return;
+    if (replica->persist_done >= replica->long_persist)
+        replica->long_write_us = 0;
+    replica->copied_long = true;
+    replica->long_persist = persist;
+    replica->long_write_us += e->size / LONG_BYTES_A_US;
+    replica->persist_since_us += e->size / LONG_BYTES_A_US;
+}
+
 /* Submits the update's disk write. Its entries enter the cache first, so that the appends of the
  * same update find them there. */
 static void take_write(struct replica *replica, const struct raft_update *u,
@@ -81,9 +103,10 @@ static void take_write(struct replica *replica, const struct raft_update *u,
         }
         log_marks_add(&replica->marks, index, w->entries[k]->size);
         log_cache_append(&replica->cache, w->entries[k]);
+        allow_for_size(replica, u->persist, w->entries[k]);
     }
     if (replica->persist_issued == replica->persist_done)
-        replica->persist_since_us = now_us;
+        start_write_clock(replica, now_us);
     ASSERT(u->persist > replica->persist_issued);
     replica->persist_issued = u->persist;
     replica->io.persist(replica->io.self, w);
@@ -331,7 +354,7 @@ void replica_persisted(struct replica *replica, uint64_t persist, uint64_t now_u
     ASSERT(persist > replica->persist_done && persist <= replica->persist_issued);
     replica->persist_done = persist;
     replica_note_write(replica, now_us);
-    replica->persist_since_us = now_us;
+    start_write_clock(replica, now_us);
     /* First, because this step may start the installation of a snapshot. */
     replica_step(replica, &event, NULL, 0);
     replica_check_stall(replica, now_us);

@@ -249,6 +249,8 @@ struct replica {
     uint64_t arriving_until_us;  /* see replica_append_is_arriving */
     uint64_t contact_until_us, full_until_us; /* with the leader; see contact.c */
     bool sends_left; /* sending was interrupted by options.burst_bytes_max */
+    /* An entry above LIMIT_ENTRY_BYTES has just been copied. Appends wait for a loop iteration, so that heartbeats leave. */
+    bool copied_long;
     /* A compact copy of the ids in `peers`, whose elements are large, for fast lookup. */
     raft_id peer_ids[RAFT_MEMBERS_MAX + 1];
     struct membership membership; /* the latest membership, with addresses */
@@ -261,6 +263,8 @@ struct replica {
     /* When the oldest outstanding write was issued or, if that is later, when the one before it
      * ended. */
     uint64_t persist_since_us;
+    /* The last write with an entry above LIMIT_ENTRY_BYTES, and the time that is allowed for such entries. */
+    uint64_t long_persist, long_write_us;
     enum replica_disk_state disk_state;
     uint64_t slow_ended_us; /* when the last slow write ended */
     uint64_t syncs_us[2],

@@ -84,9 +84,8 @@ void replica_reservation_add(struct replica *replica, struct replica_charge char
 void replica_bulk_applying(struct replica *replica, const struct entry *e)
 {
     struct command command;
-    uint64_t charge = command_decode(slice_of(e->data, e->size), &command, NULL) == 0
-                          ? limit_charge(replica, &command)
-                          : 0;
+    uint64_t charge =
+        command_decode_quickly(e, &command) == 0 ? limit_charge(replica, &command) : 0;
     bool is_known = charge > 0 && charge < UINT64_MAX - replica->bulk_charge;
     replica->bulk_charge = is_known ? replica->bulk_charge + charge : UINT64_MAX;
 }

@@ -176,8 +176,7 @@ void replica_set_margins(struct replica *replica, struct replica_margins margins
 static bool only_deletes(const struct replica *replica, const struct entry *e)
 {
     struct command command;
-    return command_decode(slice_of(e->data, e->size), &command, NULL) == 0 &&
-           command_need(&command) != COMMAND_ADDS &&
+    return command_decode_quickly(e, &command) == 0 && command_need(&command) != COMMAND_ADDS &&
            (command.op != COMMAND_INDEX_STEP || replica->header.indexes_dropping > 0);
 }
 
@@ -186,7 +185,7 @@ static bool only_deletes(const struct replica *replica, const struct entry *e)
 static struct replica_charge entry_charge(const struct replica *replica, const struct entry *e)
 {
     struct command command;
-    if (e->kind != RAFT_NORMAL || command_decode(slice_of(e->data, e->size), &command, NULL) != 0)
+    if (e->kind != RAFT_NORMAL || command_decode_quickly(e, &command) != 0)
         return (struct replica_charge){0};
     struct replica_charge charge = replica_charge_of(replica, &command);
     if (command.delete_limit > COMMAND_TRIAL && !charge.measured && replica->space == 0 &&

@@ -142,6 +142,21 @@ static bool leaves_space_for_deletes(const struct replica *replica, const struct
     return replica->delete_space >= margin && replica_majority_space(replica, true) >= margin;
 }
 
+/* A new leader may not have applied the switch to the format yet. */
+static bool format_allows_length(struct replica *replica, const struct command *command,
+                                 struct replica_answer *a)
+{
+    if (state_has(&replica->header, FEATURE_LONG_TRANSACTIONS) || !txn_is_long(command->steps))
+        return true;
+    if (!replica_format_settled(replica)) {
+        refuse(replica, a, ERR_NO_LEADER, "the leader has not applied its whole log yet");
+        return false;
+    }
+    refuse(replica, a, ERR_UPGRADE_PENDING, TXN_LONG_ADVICE);
+    a->retryable = false;
+    return false;
+}
+
 bool replica_admits(struct replica *replica, struct command *command, struct replica_answer *a)
 {
     return replica_admits_charge(replica, command, replica_charge_of(replica, command), a);
@@ -157,7 +172,7 @@ bool replica_admits_charge(struct replica *replica, struct command *command,
         refuse(replica, a, refusal, "this cluster takes no writes");
         return false;
     }
-    if (!has_right(replica, command, a))
+    if (!has_right(replica, command, a) || !format_allows_length(replica, command, a))
         return false;
     if (replica->header.over_quota && command_need(command) == COMMAND_ADDS) {
         refuse(replica, a, ERR_DISK_FULL, "the data exceeds --quota-backend-bytes");
@@ -225,7 +240,7 @@ static struct entry *command_entry(struct replica *replica, struct command *comm
 {
     const struct slice plain = command->steps;
     struct buf packed = {0};
-    if (command->op == COMMAND_TXN && command->seq == 0 &&
+    if (command->op == COMMAND_TXN && command->seq == 0 && plain.len <= TXN_BYTES_MAX &&
         state_has(&replica->header, FEATURE_PACKED_STEPS)) {
         txn_pack(plain, &packed);
         command->steps = slice_of(packed.data, packed.len);

@@ -105,6 +105,10 @@ struct server_identity {
 void server_identity(struct server *s, struct server_identity *out); /* cheap */
 struct api_site *server_site(struct server *s);
 uint64_t server_value_bytes_max(const struct server *s);
+size_t server_message_bytes_max(const struct server *s); /* of a peer's message */
+size_t server_command_bytes_max(const struct server *s); /* of one that a follower forwards */
+/* Returns ERR_TOO_LARGE, and names the setting to raise, unless the memory limit allows a long transaction of this size. */
+int server_check_txn_size(const struct server *s, uint64_t bytes, uint64_t steps, struct err *err);
 bool server_auth_enabled(const struct server *s); /* as far as this node knows */
 /* Returns whether this node cannot tell yet if authentication is enabled. */
 bool server_users_unknown(const struct server *s);
@@ -215,6 +219,7 @@ struct server_options {
     /* The remaining fields are only for raftkv-etcd. */
     const struct port *ports;
     unsigned port_count;
+    bool long_transactions;   /* the flags allow them; see txn_is_long */
     bool member_certificates; /* every peer port requires a certificate */
     bool certificate_users;   /* the common name of a client's certificate is a user */
     unsigned bcrypt_cost;     /* new passwords are hashed with bcrypt, and not with Argon2id */

@@ -314,6 +314,8 @@ void txn_serve(struct server *s, struct api_call *call);
 void txn_serve_forwarded(struct server *s, struct api_call *call);
 /* On success the caller must release t->steps. Otherwise the call has ended. */
 int txn_call_init(struct txn_call *t, struct server *s, struct api_call *call, api_finisher *ended);
+/* long_txn.c: returns 0 unless the steps, which need not be checked, are long and this node cannot serve them. */
+int long_txn_admit(const struct server *s, struct slice steps, struct api_error *e);
 /* Ends a call with the response to its API_COMMAND. */
 void txn_reply(struct api_call *call, struct slice steps, const struct api_response *applied);
 /* Serves an API_COMMAND that only reads. */

@@ -56,11 +56,12 @@ refuses_to_convert() { # STATUS TEXT [FLAG…]
     run -2 check "$data" --listen-client-urls=https://127.0.0.1:1 --cert-file=absent --key-file=absent
     run -0 check "$data" --listen-peer-urls=https://127.0.0.1:1 --peer-auto-tls
     [ ! -e "$data/fixtures" ]
-    printf 'data-dir: %s\nmax-txn-ops: 1e4\nauth-token-ttl: 100000\n' "$data" >etcd.yml
+    printf 'data-dir: %s\nmax-txn-ops: 1e6\nauth-token-ttl: 100000\n' "$data" >etcd.yml
     run -2 check --config-file etcd.yml
-    assert_line --regexp '^problem .*set --max-txn-ops=1024'
+    assert_line --regexp '^problem .*set --max-txn-ops=131072'
     assert_line --regexp '^problem .*set --auth-token-ttl=86400'
-    refuses_to_convert 2 'set --max-txn-ops=1024' --max-txn-ops=5000
+    refuses_to_convert 2 'set --max-txn-ops=131072' --max-txn-ops=500000
+    run -0 check "$data" --max-txn-ops=131072 --max-request-bytes=104857600
 }
 
 @test "on a converted directory check reports RaftKV's data" {
@@ -71,7 +72,7 @@ refuses_to_convert() { # STATUS TEXT [FLAG…]
     run -4 check "$data"
     assert_output --partial "has RaftKV's data"
     stop_node m1
-    run -0 check "$data" --max-txn-ops=5000
+    run -0 check "$data" --max-txn-ops=500000
     assert_line --regexp '^keys +4$'
     assert_line --regexp '^warning +--max-txn-ops'
     assert_line --partial 'needs no conversion'

@@ -66,7 +66,7 @@ static void test_envelope(void)
 
 static void test_bounds(void)
 {
-    uint8_t *zeros = mem_zalloc(ENVELOPE_CONTENTS_MAX + 1), frame[4096];
+    uint8_t *zeros = mem_zalloc(ENVELOPE_CONTENTS_MAX + 1), frame[8192];
     const size_t len = ZSTD_compress(frame, sizeof(frame), zeros, ENVELOPE_CONTENTS_MAX + 1, 1);
     must(!ZSTD_isError(len));
     envelope_seal_frame(keys.list, "name", slice_of(frame, len), ENVELOPE_CONTENTS_MAX + 1,

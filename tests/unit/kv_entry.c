@@ -69,7 +69,7 @@ static void test_restore(void)
     ok(!entry_restore(e->kind, 5, 2, e->crc, "paxload", e->size, NULL), "another payload");
     ok(!entry_restore(e->kind, 5, 2, e->crc, e->data, e->size - 1, NULL), "a shorter one");
     ok(!entry_restore(e->kind, 0, 2, e->crc, e->data, e->size, NULL), "index 0");
-    ok(!entry_restore(e->kind, 5, 2, e->crc, e->data, (size_t)LIMIT_ENTRY_BYTES + 1, NULL),
+    ok(!entry_restore(e->kind, 5, 2, e->crc, e->data, (size_t)LIMIT_LONG_ENTRY_BYTES + 1, NULL),
        "a size over the limit, without looking at it");
     entry_unref(e);
     struct entry *empty = make_noop(1, 1);

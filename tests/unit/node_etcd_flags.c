@@ -97,10 +97,10 @@ static void test_spellings(void)
          0);
     is_str(s.name, "e", "a variable sets a flag, unless it is empty");
     has_str(notes(), "ETCD_SERVICE_HOST is ignored", "an unknown variable only warns");
-    must(with("--unsafe-no-fsync --discovery-password=secret --max-txn-ops=99999", "") == 0);
+    must(with("--unsafe-no-fsync --discovery-password=secret --max-txn-ops=999999", "") == 0);
     has_str(notes(), "--unsafe-no-fsync is ignored", "an ignored flag is named");
     ok(!strstr(notes(), "secret"), "without its value");
-    has_str(narrowed(), "--max-txn-ops is 1024 in place of 99999", "a limit is lowered to ours");
+    has_str(narrowed(), "--max-txn-ops is 131072 in place of 999999", "a limit is lowered to ours");
     is_i64(with("--enable-v2=false --proxy=off --cors=* --auth-token=simple --peer-crl-file=", ""),
            0, "a refused flag may have its default");
     ok(!strstr(notes(), "--enable-v2"),

@@ -1,4 +1,5 @@
 /* How a leader keeps large transactions from holding up its other clients. */
+#include "lib/base/mem.h"
 #include "lib/kv/txn/trial.h"
 #include "lib/replica/delete_limit.h"
 #include "lib/replica/replica_internal.h"
@@ -90,9 +91,65 @@ static void full_buffer(void)
     rig_free(r);
 }
 
+/* Returns the request of a transaction with that many comparisons of a value of that size, and a put. */
+static struct rig_request *submit_long(struct rig *r, uint32_t count, size_t value_bytes)
+{
+    uint8_t *zeros = mem_zalloc(value_bytes);
+    const struct txn_step compare = {TXN_IF, TXN_VALUE, .key = slice_str("k"),
+                                     .value = slice_of(zeros, value_bytes)};
+    struct buf steps;
+    buf_init(&steps, TXN_LONG_BYTES_MAX);
+    while (count-- > 0)
+        txn_step_append(&steps, &compare);
+    txn_step_append(&steps, &(struct txn_step){TXN_THEN, TXN_PUT, .key = compare.key});
+    const struct command c = {COMMAND_TXN, .steps = slice_of(steps.data, steps.len)};
+    struct rig_request *q = rig_write(r, 1, (struct rig_write){.command = &c});
+    rig_settle(r);
+    buf_release(&steps);
+    mem_free(zeros);
+    return q;
+}
+
+static void upgrade_to(struct rig *r, uint8_t format)
+{
+    rig_write(r, 1,
+              (struct rig_write){.command = &(struct command){COMMAND_UPGRADE, .format = format}});
+    rig_settle(r);
+}
+
+static void long_needs_format(void)
+{
+    struct rig *r = rig_new((struct rig_plan){0});
+    rig_elect(r, 1);
+    upgrade_to(r, STATE_FORMAT_5);
+    CHECK_EQ(submit_long(r, TXN_STEPS_MAX, 1)->answer.code, 0);
+    CHECK_EQ(submit_long(r, TXN_STEPS_MAX + 1, 1)->answer.code, ERR_UPGRADE_PENDING);
+    upgrade_to(r, STATE_FORMAT_6);
+    CHECK_EQ(submit_long(r, TXN_STEPS_MAX + 1, 1)->answer.result.status, ERR_PRECONDITION_FAILED);
+    rig_free(r);
+}
+
+static void long_write(void)
+{
+    struct replica_options options = rig_options();
+    options.pending_bytes_max = LIMIT_LONG_ENTRY_BYTES;
+    struct rig *r = rig_new((struct rig_plan){.voters = 1, .options = &options});
+    rig_elect(r, 1);
+    upgrade_to(r, STATE_FORMAT_6);
+    r->nodes[1].hold.disk = true;
+    submit_long(r, 2, 9 << 20);
+    rig_run(r, UINT64_C(5) * RIG_ELECTION);
+    CHECK(!replica_stalled(rig_replica(r, 1)));
+    rig_run(r, UINT64_C(5) * RIG_ELECTION);
+    CHECK(replica_stalled(rig_replica(r, 1)));
+    rig_free(r);
+}
+
 static const struct test_case cases[] = {
     {"large writes take turns, with a rest between them", turns},
     {"a long computation ends neither a term nor a lease", long_wait},
     {"one bulk delete leaves a leader room for renewals", full_buffer},
+    {"a leader refuses a long transaction before format 6", long_needs_format},
+    {"a disk has more time for a long entry, but not for ever", long_write},
 };
 CASES_MAIN(cases)

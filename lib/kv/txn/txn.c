@@ -12,12 +12,19 @@
  * Integers are little endian. The log may have a step in a shorter form; see txn_pack.c.
  */
 #include <stdio.h>
+#include <sys/param.h>
 
 #include "lib/kv/txn/txn_internal.h"
 #include "lib/kv/wire_internal.h"
 
 enum { STEP_BYTES = 4 + 2 + 2 + 4 + 3 * 8, RANGE_NUMBERS = 5, RANGE_BYTES = TXN_RANGE_BYTES };
 enum { RANGE_DESCENDING = 1, RANGE_KEYS_ONLY = 2, RANGE_COUNT_ONLY = 4, RANGE_SWITCHES = 7 };
+
+_Static_assert(STEP_BYTES + RANGE_BYTES == TXN_STEP_OVERHEAD_BYTES, "a range has the most");
+_Static_assert(LIMIT_LONG_REQUEST_BYTES +
+                       (LIMIT_LONG_STEPS + 1) * (STEP_BYTES + 2 * TXN_STEP_OVERHEAD_BYTES) <=
+                   TXN_LONG_BYTES_MAX,
+               "the largest request fits into a long transaction");
 
 const struct txn_traits txn_traits[TXN_KINDS] = {
     [TXN_VERSION] = {.has = CONDITION | NEEDS_KEY | HAS_NUMBER},
@@ -53,7 +60,7 @@ int txn_step_append(struct buf *out, const struct txn_step *step)
     uint8_t head[STEP_BYTES] = {(uint8_t)step->part, (uint8_t)step->kind, (uint8_t)step->flags,
                                 (uint8_t)(step->field * TXN_RELATIONS + step->relation)};
     if (step->key.len > SPAN_BOUND_BYTES || step->end.len > SPAN_BOUND_BYTES ||
-        step->value.len > TXN_BYTES_MAX)
+        step->value.len > TXN_LONG_BYTES_MAX)
         return ERR_TOO_LARGE;
     int code = buf_reserve(out, sizeof(head) + step->key.len + step->end.len + step->value.len);
     if (code != 0)
@@ -68,6 +75,11 @@ int txn_step_append(struct buf *out, const struct txn_step *step)
     buf_append(out, step->key.data, step->key.len);
     buf_append(out, step->end.data, step->end.len);
     return buf_append(out, step->value.data, step->value.len);
+}
+
+void txn_nested_close(struct buf *out, size_t offset)
+{
+    le32enc(out->data + offset + 8, (uint32_t)(out->len - offset - STEP_BYTES));
 }
 
 /* This is also safe for bytes that were not checked: it stops at a malformed step. */
@@ -167,6 +179,33 @@ struct range_query txn_range_of(const struct txn_step *step)
 
 /* ---- what a transaction does ---- */
 
+uint32_t txn_step_count(struct slice steps)
+{
+    struct txn_step s;
+    uint32_t count = 0;
+    for (struct txn_walk walk = {.rest = {steps}}; txn_walk_next(&walk, &s);)
+        count++;
+    return count;
+}
+
+bool txn_is_long(struct slice steps)
+{
+    enum { SHORTEST_STEP_BYTES = 3 }; /* a packed one */
+    uint32_t counts[TXN_PARTS] = {0};
+    enum txn_part part = TXN_FENCE;
+    struct txn_step s;
+    if (steps.len <= SHORTEST_STEP_BYTES * TXN_STEPS_MAX || steps.len > TXN_BYTES_MAX)
+        return steps.len > TXN_BYTES_MAX;
+    for (struct txn_walk walk = {.rest = {steps}}; txn_walk_next(&walk, &s);) {
+        bool nests = s.kind == TXN_NESTED;
+        if (walk.depth == (nests ? 1 : 0))
+            part = s.part;
+        if (++counts[part] > TXN_STEPS_MAX || (nests && s.value.len > LIMIT_VALUE_BYTES_CEILING))
+            return true;
+    }
+    return false;
+}
+
 bool txn_only_reads(struct slice steps)
 {
     struct txn_step s;
@@ -223,10 +262,13 @@ uint32_t txn_rows(struct slice steps)
 {
     struct txn_walk walk = {.rest = {steps}};
     struct txn_step s;
-    uint32_t rows = 0;
-    for (int i = 0; i < TXN_FENCES_MAX + 3 * TXN_STEPS_MAX && txn_walk_next(&walk, &s); i++)
+    uint64_t rows = 0, keys = 0;
+    for (int i = 0; i < TXN_FENCES_MAX + 3 * LIMIT_LONG_STEPS && txn_walk_next(&walk, &s); i++) {
         rows += rows_of(&s);
-    return rows < 2 * TXN_RANGE_ROWS ? rows : 2 * TXN_RANGE_ROWS;
+        keys += txn_step_writes_key(&s);
+    }
+    const uint64_t most = MAX(2 * TXN_RANGE_ROWS, 2 * keys);
+    return (uint32_t)MIN(rows, most);
 }
 
 bool txn_is_lock(struct slice steps)

@@ -100,6 +100,10 @@ enum {
     TXN_BYTES_MAX = LIMIT_VALUE_BYTES_CEILING + (60 << 10), /* of the encoded steps */
     /* The encoded results: the values that a transaction may read, and the key of each step. */
     TXN_RESULTS_BYTES_MAX = 2 * TXN_BYTES_MAX + (1 << 20),
+    /* The same for a long transaction, whose parts may have LIMIT_LONG_STEPS. */
+    TXN_STEP_OVERHEAD_BYTES = 78, /* the most that a step has besides its key, end and value */
+    TXN_LONG_BYTES_MAX = LIMIT_LONG_ENTRY_BYTES - (4 << 10),
+    TXN_LONG_RESULTS_BYTES_MAX = TXN_LONG_BYTES_MAX + TXN_RESULTS_BYTES_MAX,
 };
 
 /* Appends a step to `out`. Steps must be appended in the order of their parts. Returns
@@ -109,10 +113,18 @@ int txn_step_append(struct buf *out, const struct txn_step *step);
 /* The same for a step of the kind TXN_RANGE. txn_range_of returns the query of such a step. */
 int txn_range_append(struct buf *out, enum txn_part part, const struct range_query *query);
 struct range_query txn_range_of(const struct txn_step *step);
+/* Makes all that follows it in `out` the value of the TXN_NESTED that was appended, without one, at `offset`. */
+void txn_nested_close(struct buf *out, size_t offset);
 /* Checks encoded steps from any source, and describes a flaw by naming the step as the API does, such
  * as "then[2]: ...". Returns ERR_CONFLICT if a key is written twice, ERR_TOO_LARGE if there are too
  * many steps or levels, and otherwise ERR_BAD_REQUEST. All functions below require checked steps. */
 int txn_check(struct slice steps, struct err *err);
+/* A transaction is long if it has more steps or bytes than txn_check allows. The steps need not be checked. */
+bool txn_is_long(struct slice steps);
+int txn_check_long(struct slice steps, struct err *err); /* also accepts a long one */
+#define TXN_LONG_ADVICE                                                                            \
+    "a transaction of more than 1,024 operations or 16 MiB needs data format 6; run 'raftkv-ctl "  \
+    "upgrade'"
 /* Decodes the next step of one level and advances `*rest`. Returns false at the end. */
 bool txn_step_next(struct slice *rest, struct txn_step *step);
 
@@ -128,6 +140,7 @@ struct txn_walk {
 };
 bool txn_walk_next(struct txn_walk *walk, struct txn_step *step);
 
+uint32_t txn_step_count(struct slice steps); /* of all levels and branches */
 bool txn_only_reads(struct slice steps);
 /* What TXN_THEN or TXN_ELSE may do, with all that is nested in it. */
 struct txn_branch {

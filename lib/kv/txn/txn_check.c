@@ -7,34 +7,40 @@
  */
 #include <stdlib.h>
 
+#include "lib/base/mem.h"
 #include "lib/kv/index/index.h"
 #include "lib/kv/lease/lease.h"
 #include "lib/kv/txn/txn_internal.h"
 
 #define ADVANCE_MAX (UINT64_C(1) << 52) /* later versions must still be exact in JSON */
 
+/* Bounds the time of a check. A key may lie in the spans of 16 deletes, which is all that etcd's API admits. */
+enum { PAIRS_MAX = 16 * LIMIT_LONG_STEPS };
+_Static_assert(TXN_STEPS_MAX *TXN_STEPS_MAX <= PAIRS_MAX, "only a long transaction can have more");
+
 struct written {
     struct span span;
-    uint16_t position; /* of the step of the outermost branch that it is, or lies in */
-    uint16_t order;    /* among all steps of that branch */
-    uint16_t scope;
+    uint32_t position; /* of the step of the outermost branch that it is, or lies in */
+    uint32_t order;    /* among all steps of that branch */
+    uint32_t scope;
     bool deletes;
 };
 
 /* The state of checking one part of the outermost level. */
 struct part_check {
+    uint32_t steps_max, bytes_max;
     enum txn_part part;
-    uint16_t position; /* of its present step */
-    uint16_t steps;    /* at all levels */
+    uint32_t position; /* of its present step */
+    uint32_t steps;    /* at all levels */
     bool alone, fenced;
-    uint16_t renewals;
+    uint32_t renewals;
     struct err *err;
 
     /* The steps that write one key fill `writes` from the front, and TXN_CLEAR from the back. */
-    uint16_t keys, clears;
-    struct written writes[TXN_STEPS_MAX];
-    uint16_t nested;                     /* transactions, including the outermost one */
-    uint16_t parents[TXN_STEPS_MAX + 1]; /* the scope in which each lies */
+    uint32_t keys, clears;
+    struct written *writes; /* has space for steps_max */
+    uint32_t nested;        /* transactions, including the outermost one */
+    uint32_t *parents;      /* the scope in which each lies */
 };
 
 static int refuse(const struct part_check *c, int code, const char *flaw)
@@ -59,7 +65,7 @@ static bool has_foreign_field(const struct txn_step *s)
            (s->field != FIELD_KEY) != compares || (s->relation != TXN_EQUAL && !compares);
 }
 
-static const char *step_flaw(const struct txn_step *s)
+static const char *step_flaw(const struct txn_step *s, bool is_long)
 {
     unsigned has = txn_traits[s->kind].has;
     struct auth_change change;
@@ -71,7 +77,7 @@ static const char *step_flaw(const struct txn_step *s)
     if (s->key.len > (has & HAS_SPAN ? SPAN_BOUND_BYTES : LIMIT_KEY_BYTES) ||
         s->end.len > SPAN_BOUND_BYTES || ((has & HAS_BOUNDS) && s->value.len > LIMIT_KEY_BYTES))
         return "the key is too long";
-    if (s->value.len > LIMIT_VALUE_BYTES_CEILING)
+    if (s->value.len > LIMIT_VALUE_BYTES_CEILING && !(is_long && s->kind == TXN_NESTED))
         return "the value is too long";
     if (has_foreign_field(s))
         return "it has a field that does not belong to its kind";
@@ -91,15 +97,15 @@ static const char *step_flaw(const struct txn_step *s)
     return NULL;
 }
 
-static int check_nested(struct part_check *c, struct slice steps, uint16_t scope, unsigned depth);
+static int check_nested(struct part_check *c, struct slice steps, uint32_t scope, unsigned depth);
 
 /* `first` says that no step of its part comes before it, and `*nothing` that one was TXN_NOTHING. */
-static int check_step(struct part_check *c, const struct txn_step *s, uint16_t scope,
+static int check_step(struct part_check *c, const struct txn_step *s, uint32_t scope,
                       unsigned depth, bool first, bool *nothing)
 {
-    unsigned most = c->part == TXN_FENCE ? TXN_FENCES_MAX : TXN_STEPS_MAX;
+    unsigned most = c->part == TXN_FENCE ? TXN_FENCES_MAX : c->steps_max;
     unsigned has = txn_traits[s->kind].has;
-    const char *flaw = step_flaw(s);
+    const char *flaw = step_flaw(s, c->steps_max > TXN_STEPS_MAX);
     *nothing |= s->kind == TXN_NOTHING;
     if (!flaw && *nothing && (s->part != TXN_ELSE || !first))
         flaw = "only an empty else branch may be marked as empty";
@@ -117,16 +123,16 @@ static int check_step(struct part_check *c, const struct txn_step *s, uint16_t s
     if (s->kind == TXN_RENEW && s->part == TXN_THEN)
         c->renewals++;
     if (has & WRITES) {
-        size_t at = s->kind == TXN_CLEAR ? TXN_STEPS_MAX - ++c->clears : c->keys++;
+        size_t at = s->kind == TXN_CLEAR ? c->steps_max - ++c->clears : c->keys++;
         c->writes[at] =
             (struct written){txn_span_of(s), c->position, c->steps, scope, s->kind == TXN_DELETE};
     }
     return s->kind == TXN_NESTED ? check_nested(c, s->value, scope, depth + 1) : 0;
 }
 
-static int check_nested(struct part_check *c, struct slice steps, uint16_t scope, unsigned depth)
+static int check_nested(struct part_check *c, struct slice steps, uint32_t scope, unsigned depth)
 {
-    uint16_t number = c->nested++;
+    uint32_t number = c->nested++;
     struct txn_step s;
     bool nothing = false;
     if (depth > TXN_DEPTH_MAX)
@@ -135,8 +141,8 @@ static int check_nested(struct part_check *c, struct slice steps, uint16_t scope
     for (enum txn_part last = TXN_FENCE; steps.len > 0; last = s.part) {
         if (!txn_step_next(&steps, &s) || s.part < last)
             return refuse(c, ERR_BAD_REQUEST, "a nested step is malformed or misplaced");
-        int code = check_step(c, &s, (uint16_t)(2 * number + (s.part == TXN_ELSE)), depth,
-                              s.part != last, &nothing);
+        int code =
+            check_step(c, &s, 2 * number + (s.part == TXN_ELSE), depth, s.part != last, &nothing);
         if (code != 0)
             return code;
     }
@@ -146,7 +152,7 @@ static int check_nested(struct part_check *c, struct slice steps, uint16_t scope
 /* ---- keys that are written twice ---- */
 
 /* A transaction has a higher number than those that contain it. */
-static bool exclusive(const struct part_check *c, uint16_t a, uint16_t b)
+static bool exclusive(const struct part_check *c, uint32_t a, uint32_t b)
 {
     while (a / 2 != b / 2) {
         if (a > b)
@@ -173,7 +179,7 @@ static int by_key(const void *one, const void *other)
 {
     const struct written *a = one, *b = other;
     int order = slice_compare(a->span.key, b->span.key);
-    return order != 0 ? order : a->order - b->order;
+    return order != 0 ? order : (int)a->order - (int)b->order;
 }
 
 /* Returns the first of the sorted keys that is not below the span or, if `beyond`, is above it. */
@@ -195,15 +201,20 @@ static size_t bound(const struct part_check *c, struct span span, bool beyond)
 static int check_repeats(struct part_check *c)
 {
     struct written *w = c->writes;
+    size_t pairs = 0;
     int code = 0;
     if (c->keys > 1)
         qsort(w, c->keys, sizeof(*w), by_key);
     for (size_t i = 1; i < c->keys && code == 0; i++)
         if (span_has(w[i - 1].span, w[i].span.key))
             code = check_pair(c, &w[i - 1], &w[i]);
-    for (size_t clear = TXN_STEPS_MAX - c->clears; clear < TXN_STEPS_MAX && code == 0; clear++) {
-        size_t end = bound(c, w[clear].span, true);
-        for (size_t i = bound(c, w[clear].span, false); i < end && code == 0; i++)
+    for (size_t clear = c->steps_max - c->clears; clear < c->steps_max && code == 0; clear++) {
+        const size_t first = bound(c, w[clear].span, false), end = bound(c, w[clear].span, true);
+        pairs += end - first;
+        if (pairs > PAIRS_MAX)
+            return err_set(c->err, ERR_TOO_LARGE, "%s: too many operations concern the same keys",
+                           txn_part_names[c->part]);
+        for (size_t i = first; i < end && code == 0; i++)
             code = w[i].deletes ? 0 : check_pair(c, &w[clear], &w[i]);
     }
     return code;
@@ -228,15 +239,12 @@ static int check_part(struct part_check *c, struct slice *rest, enum txn_part pa
     return check_repeats(c);
 }
 
-int txn_check(struct slice steps, struct err *err)
+static int check_all(struct part_check c, struct slice steps, struct err *err)
 {
-    struct part_check c; /* its arrays are large, and are filled as needed */
     uint32_t counts[TXN_PARTS];
-    c.alone = c.fenced = false;
-    c.renewals = 0;
     c.err = err;
-    if (steps.len > TXN_BYTES_MAX)
-        return err_set(err, ERR_TOO_LARGE, "the transaction has more than %d bytes", TXN_BYTES_MAX);
+    if (steps.len > c.bytes_max)
+        return err_set(err, ERR_TOO_LARGE, "the transaction has more than %u bytes", c.bytes_max);
     if (steps.len == 0)
         return err_set(err, ERR_BAD_REQUEST, "the transaction has no conditions and no operations");
     for (enum txn_part part = 0; part < TXN_PARTS; part++) {
@@ -253,4 +261,26 @@ int txn_check(struct slice steps, struct err *err)
                        "a range delete or a call on a lease cannot be combined with other steps");
     }
     return 0;
+}
+
+int txn_check(struct slice steps, struct err *err)
+{
+    struct written writes[TXN_STEPS_MAX];
+    uint32_t parents[TXN_STEPS_MAX + 1];
+    const struct part_check c = {TXN_STEPS_MAX, TXN_BYTES_MAX, .writes = writes,
+                                 .parents = parents};
+    return check_all(c, steps, err);
+}
+
+int txn_check_long(struct slice steps, struct err *err)
+{
+    if (!txn_is_long(steps))
+        return txn_check(steps, err);
+    const struct part_check c = {LIMIT_LONG_STEPS, TXN_LONG_BYTES_MAX,
+                                 .writes = mem_alloc(LIMIT_LONG_STEPS * sizeof(*c.writes)),
+                                 .parents = mem_alloc((LIMIT_LONG_STEPS + 1) * sizeof(*c.parents))};
+    int code = check_all(c, steps, err);
+    mem_free(c.writes);
+    mem_free(c.parents);
+    return code;
 }

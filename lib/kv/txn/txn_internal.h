@@ -2,6 +2,8 @@
 #ifndef RAFTKV_KV_TXN_INTERNAL_H
 #define RAFTKV_KV_TXN_INTERNAL_H
 
+#include <bsd/sys/tree.h>
+
 #include "lib/kv/auth/auth.h"
 #include "lib/kv/txn/txn.h"
 
@@ -97,11 +99,13 @@ int txn_test_nested(struct draft *d, struct slice steps, kv_version at, struct t
 struct txn_view {
     struct draft *draft;      /* for reading */
     kv_version before, after; /* the versions before and after the transaction */
-    uint32_t count;           /* of the operations that have written so far */
-    struct span written[TXN_STEPS_MAX];
+    /* What the operations have written so far: single keys, and spans that do not overlap. */
+    RB_HEAD(written_spans, written_span) keys, cleared;
 };
+void txn_view_add(struct txn_view *v, struct span written); /* borrows its bounds */
+void txn_view_release(struct txn_view *v);
 /* Like txn_visit. */
-int txn_view_visit(const struct txn_view *v, struct span span, unsigned parts, range_emitter *emit,
+int txn_view_visit(struct txn_view *v, struct span span, unsigned parts, range_emitter *emit,
                    void *argument);
 
 /* ---- txn_run.c, txn_result.c ---- */

@@ -245,7 +245,7 @@ static int note_lease(void *lease, const struct row *row)
 /* Finds what from_numbers would have given. */
 static int from_history(struct builder *b, const struct txn_step *s)
 {
-    const struct txn_view *v = &b->view;
+    struct txn_view *v = &b->view;
     struct txn_result *r = &b->result;
     struct txn_finding found;
     uint64_t count = 0;
@@ -320,8 +320,8 @@ static int build_step(struct builder *b, const struct txn_step *s)
         code = from_history(b, s);
     if (code == 0 && returns_rows(s))
         code = read_rows(b, s);
-    if (writes)
-        b->view.written[b->view.count++] = txn_span_of(s);
+    if (writes && b->view.draft)
+        txn_view_add(&b->view, txn_span_of(s));
     return code ? code : append(b->out, &b->result);
 }
 
@@ -342,17 +342,14 @@ static int build_level(struct builder *b, struct slice steps, int status, bool h
 int txn_results_at(struct draft *d, struct slice steps, const struct apply_result *result,
                    kv_version before, struct buf *out, struct err *err)
 {
-    struct builder b; /* its view is large, and is filled as needed */
-    b.applied = result;
-    b.numbers = numbers_of(result);
-    b.out = out;
-    b.view.draft = d;
-    b.view.before = before;
-    b.view.after = result->version;
-    b.view.count = 0;
+    struct builder b = {.applied = result,
+                        .numbers = numbers_of(result),
+                        .out = out,
+                        .view = {.draft = d, .before = before, .after = result->version}};
     buf_init(&b.rows, out->max);
     int code = build_level(&b, steps, result->status, result->existed);
     buf_release(&b.rows);
+    txn_view_release(&b.view);
     if (d && d->code != 0)
         return d->code;
     return code ? err_set(err, code, "the results of the transaction are too large") : 0;

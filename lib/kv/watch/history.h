@@ -17,7 +17,8 @@ struct event {
     bool deleted;
     bool expired; /* the key was deleted because its lease ran out */
     /* The number of operations of its transaction that had changed keys before this one. Sorting the
-     * events of a version by it gives the order of the operations. It is 0 for all other entries. */
+     * events of a version by it gives the order of the operations. It is 0 for all other entries. In a long
+     * transaction it grows more slowly from 1,023 on, and stops at its maximum (draft.c). */
     uint16_t step;
     /* The row that was replaced or deleted. Its version is 0 if there was none. */
     struct row former;

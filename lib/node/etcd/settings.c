@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "lib/base/opt.h"
 #include "lib/base/secret.h"
@@ -167,10 +168,12 @@ static void choose_limits(struct flags *f, struct etcd_settings *s)
     struct server_options *o = &s->node.server;
     struct etcd_api_settings *limits = &s->etcd.api;
     int64_t cost = f->number[FLAG_BCRYPT_COST], progress_ns = f->number[FLAG_WATCH_PROGRESS];
-    limits->txn_ops = (uint32_t)bounded(f, FLAG_MAX_TXN_OPS, 1, TXN_STEPS_MAX);
+    limits->txn_ops = (uint32_t)bounded(f, FLAG_MAX_TXN_OPS, 1, LIMIT_LONG_STEPS);
     limits->request_bytes =
-        (uint32_t)bounded(f, FLAG_MAX_REQUEST_BYTES, 1, LIMIT_VALUE_BYTES_CEILING);
-    o->value_bytes_max = limits->request_bytes;
+        (uint32_t)bounded(f, FLAG_MAX_REQUEST_BYTES, 1, LIMIT_LONG_REQUEST_BYTES);
+    o->value_bytes_max = MIN(limits->request_bytes, LIMIT_VALUE_BYTES_CEILING);
+    o->long_transactions =
+        limits->txn_ops > TXN_STEPS_MAX || limits->request_bytes > o->value_bytes_max;
     limits->progress_ms = progress_ns > 0 ? (uint64_t)progress_ns / 1000000 : HOUR_MS / 6;
     limits->progress_ms =
         limits->progress_ms < PROGRESS_MIN_MS ? PROGRESS_MIN_MS : limits->progress_ms;

@@ -172,7 +172,7 @@ static struct forward_request describe(const struct server *s, const struct api_
         .timeout_ms = (uint32_t)q->timeout_ms};
     if (q->op == API_COMMAND) {
         request.bytes = q->command.command->steps.len;
-        request.scans = turn_kind_of(q) == TURN_SCAN;
+        request.scans = turn_kind_of(q) != TURN_NONE;
         if (command_need(q->command.command) == COMMAND_RENEWS)
             request.kind = FORWARD_RENEWAL;
     }

@@ -84,6 +84,8 @@ enum turn_kind turn_kind_of(const struct api_request *q)
     struct txn_step step;
     if (q->op != API_COMMAND || !q->command.command || q->command.command->op != COMMAND_TXN)
         return TURN_NONE;
+    if (txn_is_long(q->command.command->steps)) /* a trial would put it into the log twice */
+        return TURN_LARGE;
     for (struct txn_walk walk = {.rest = {q->command.command->steps}}; txn_walk_next(&walk, &step);)
         if (step.end.len > 0 || step.kind == TXN_DELETE_RANGE || step.kind == TXN_REVOKE)
             return TURN_SCAN;

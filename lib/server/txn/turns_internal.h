@@ -13,8 +13,8 @@
 #include "lib/server/server_internal.h"
 
 enum turn_kind {
-    TURN_SCAN,  /* it has a range or revokes a lease; as many run as are applied without delay */
-    TURN_LARGE, /* its trial has failed (kv/txn/trial.h), or it is measured; one runs at a time */
+    TURN_SCAN, /* it has a range or revokes a lease; as many run as are applied without delay */
+    TURN_LARGE, /* it is long, has failed its trial (kv/txn/trial.h) or is measured; one runs at a time */
     TURN_NONE,
 };
 

@@ -8,6 +8,13 @@
 #include "lib/server/lease/renewals_internal.h"
 #include "lib/server/txn/kept_lease_internal.h"
 
+static int check_encoded(const struct server *s, const struct api_request *q, struct slice steps,
+                         struct api_error *e)
+{
+    int code = long_txn_admit(s, steps, e);
+    return code ? code : api_steps_check(q, steps, value_limit(s, q), e);
+}
+
 int txn_call_init(struct txn_call *t, struct server *s, struct api_call *call, api_finisher *ended)
 {
     const struct api_request *q = &call->request;
@@ -15,7 +22,7 @@ int txn_call_init(struct txn_call *t, struct server *s, struct api_call *call, a
     struct slice steps = q->op == API_TXN ? q->txn.encoded : (struct slice){0};
     t->steps = (struct buf){0};
     t->ticket = NULL;
-    if (steps.data ? api_steps_check(q, steps, value_limit(s, q), &e) != 0
+    if (steps.data ? check_encoded(s, q, steps, &e) != 0
                    : api_steps_build(q, value_limit(s, q), &t->steps, &e) != 0) {
         buf_release(&t->steps);
         server_fail_here(s, call, &e);
@@ -79,7 +86,7 @@ void txn_serve_forwarded(struct server *s, struct api_call *call)
 {
     const struct api_request *q = &call->request;
     struct api_error e;
-    if (api_steps_check(q, q->command.command->steps, value_limit(s, q), &e) != 0)
+    if (check_encoded(s, q, q->command.command->steps, &e) != 0)
         server_fail_here(s, call, &e);
     else
         kv_write(s, call);

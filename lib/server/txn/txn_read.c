@@ -42,7 +42,8 @@ static struct buf *results_of(struct kv_read *r)
     enum { MEMORY_SHARE = 16 };
     uint64_t share = budget_limit() / MEMORY_SHARE;
     buf_release(&r->body);
-    buf_init(&r->body, share > 0 && share < TXN_RESULTS_BYTES_MAX ? share : TXN_RESULTS_BYTES_MAX);
+    buf_init(&r->body,
+             share > 0 && share < TXN_LONG_RESULTS_BYTES_MAX ? share : TXN_LONG_RESULTS_BYTES_MAX);
     return &r->body;
 }
 
@@ -183,7 +184,7 @@ void txn_collect(struct server *s, struct api_call *call, struct api_response *r
         collect_from_state(s, call, response, now_us);
         return;
     }
-    buf_init(&results, TXN_RESULTS_BYTES_MAX);
+    buf_init(&results, TXN_LONG_RESULTS_BYTES_MAX);
     if (has_results && txn_results(NULL, steps, result, &results, NULL) != 0)
         response->results_gone = true;
     else

@@ -91,6 +91,9 @@ void audit_admission(struct sim_node *n, const struct sim_record *r, const struc
                  "does not refuse a write properly while its cluster takes none");
         return;
     }
+    const bool too_long = r->kind == SIM_TXN && r->txn->count > TXN_STEPS_MAX &&
+                          n->sim->model.after[l->applied].header.format < STATE_FORMAT_6;
+    SIM_MUST(n, refusal || !too_long, "accepts a long transaction before format 6");
     if (!refusal || refusal->code == ERR_DISK_FULL) {
         audit_reservation_of_write(n, c, refusal != NULL);
         return;
@@ -101,6 +104,11 @@ void audit_admission(struct sim_node *n, const struct sim_record *r, const struc
         return;
     }
     /* Another member may have applied the upgrade before this leader. */
+    if (too_long) {
+        SIM_MUST(n, refusal->code == (refusal->retryable ? ERR_NO_LEADER : ERR_UPGRADE_PENDING),
+                 "does not refuse a long transaction properly before format 6");
+        return;
+    }
     if (txn_renews_several(c->steps) &&
         n->sim->model.after[l->applied].header.format < STATE_FORMAT_4) {
         SIM_MUST(n, refusal->code == ERR_UPGRADE_PENDING && !refusal->retryable,

@@ -17,7 +17,9 @@ enum {
     SIM_SHORT_VALUE_BYTES = 40,
     SIM_DEPTH_MAX = 3,
     SIM_NESTING_STEPS = 16, /* after so many steps, no further nested transaction begins */
-    SIM_EARLY_SHARE = 20,   /* requests per thousand that ask for format 3 before the upgrade */
+    SIM_LONG_RARITY = 32,
+    SIM_LONG_ROOM_BYTES = 1 << 20, /* smaller buffers would refuse a long transaction for ever */
+    SIM_EARLY_SHARE = 20, /* requests per thousand that ask for format 3 before the upgrade */
 };
 
 /* ---- encoding ---- */
@@ -471,6 +473,35 @@ static bool only_reads(const struct draft *d)
     return true;
 }
 
+static bool may_repeat(const struct sim_step *step)
+{
+    return step->part != TXN_FENCE && (step->kind == TXN_VERSION || step->kind == TXN_PRESENT ||
+                                       (step->kind == TXN_CLEAR && step->end == SIM_NO_KEY));
+}
+
+/* Makes some transactions of format 6 long, by repeating a step that costs little. Returns false if it leaves this one. */
+static bool set_long(struct sim *s, struct sim_record *r, const struct draft *d)
+{
+    const struct sim_plan *p = &s->plan;
+    const struct sim_step *step = d->steps, *end = d->steps + d->count;
+    if (s->model.now.header.format < STATE_FORMAT_6 || s->calm ||
+        s->model.record_count % SIM_LONG_RARITY != 0 ||
+        sim_min(p->pending_bytes, p->write_buffer_bytes) < SIM_LONG_ROOM_BYTES ||
+        p->line_bytes_ms > 0 || p->value_scale > 1)
+        return false;
+    while (step < end && !may_repeat(step))
+        step = sim_step_after(step);
+    if (step == end)
+        return false;
+    const uint32_t at = (uint32_t)(step - d->steps), count = d->count + TXN_STEPS_MAX;
+    struct sim_step *steps = mem_alloc(count * sizeof(*steps));
+    for (uint32_t i = 0; i < count; i++)
+        steps[i] = d->steps[i <= at ? i : i <= at + TXN_STEPS_MAX ? at : i - TXN_STEPS_MAX];
+    sim_txn_set(s, r, steps, count);
+    mem_free(steps);
+    return true;
+}
+
 void sim_draw_txn(struct sim *s, struct sim_record *r)
 {
     if (!wants_format_3(s, s->plan.txn_share))
@@ -490,7 +521,8 @@ void sim_draw_txn(struct sim *s, struct sim_record *r)
         return;
     if (d.count > 3 || s->plan.value_scale > 1)
         r->value_bytes = (uint32_t)sim_min(r->value_bytes, SIM_SHORT_VALUE_BYTES);
-    sim_txn_set(s, r, d.steps, d.count);
+    if (!set_long(s, r, &d))
+        sim_txn_set(s, r, d.steps, d.count);
 }
 
 /* An advance is refused once a key has been written, so for a while clients write none. Then plain puts

@@ -1,0 +1,72 @@
+/*
+ * Decides whether this node serves a long transaction (txn_is_long). Each member holds several copies of it at once, and
+ * cannot refuse it once it is in the log, so its memory is estimated before.
+ */
+#include <inttypes.h>
+
+#include "lib/base/budget.h"
+#include "lib/server/server_internal.h"
+
+enum {
+    /* The request, the steps, the entry, its row in the log, the memtable, and the query for the results. The leader
+     * also has one for each follower. */
+    COPIES = 6,
+    STEP_BYTES = 512,   /* for its rows in the draft and the memtable, and for its result */
+    LIMIT_PERCENT = 40, /* caches and buffers take as much, and the rest is kept for other calls */
+};
+
+static uint64_t peak_bytes(const struct server *s, uint64_t bytes, uint64_t steps)
+{
+    const struct replica *replica = member_replica(s->member);
+    const uint32_t members = replica ? replica_membership(replica)->configuration.count : 1;
+    return (COPIES - 1 + members) * bytes + STEP_BYTES * steps;
+}
+
+int server_check_txn_size(const struct server *s, uint64_t bytes, uint64_t steps, struct err *err)
+{
+    const uint64_t needed = peak_bytes(s, bytes, steps) * 100 / LIMIT_PERCENT;
+    if (budget_limit() == 0 || needed <= budget_limit())
+        return 0;
+    return err_set(err, ERR_TOO_LARGE,
+                   "the transaction is too large for the memory limit of %" PRIu64
+                   "MiB; raise RAFTKV_MEMORY_LIMIT to at least %" PRIu64 "MiB on all members",
+                   budget_limit() >> 20, (needed >> 20) + 1);
+}
+
+/* A member must accept what its leader has accepted, whatever its own flags are. */
+size_t server_message_bytes_max(const struct server *s)
+{
+    const struct replica *replica = member_replica(s->member);
+    return server_replaces_etcd(s) || (replica && replica_header(replica)->stage == STAGE_OPEN)
+               ? LIMIT_PEER_LONG_MESSAGE_BYTES
+               : LIMIT_PEER_MESSAGE_BYTES;
+}
+
+size_t server_command_bytes_max(const struct server *s)
+{
+    return s->options.long_transactions ? LIMIT_LONG_ENTRY_BYTES : LIMIT_ENTRY_BYTES;
+}
+
+/* The leader judges the format too, but one of an earlier release would not say why it refuses. */
+static int judge(const struct server *s, struct slice steps, struct err *err)
+{
+    if (!s->options.long_transactions)
+        return txn_check(steps, err);
+    if (!format_has(server_format(s), FEATURE_LONG_TRANSACTIONS) && !txn_only_reads(steps))
+        return err_set(err, ERR_UPGRADE_PENDING, TXN_LONG_ADVICE);
+    const uint32_t count = txn_step_count(steps);
+    int code = server_check_txn_size(s, steps.len, count, err);
+    /* The request and the steps exist already. */
+    if (code == 0 &&
+        !budget_allows(BUDGET_ORDINARY, peak_bytes(s, steps.len, count) - 2 * steps.len))
+        code = err_set(err, ERR_OVERLOADED, "this node is near its memory limit; try again later");
+    return code;
+}
+
+int long_txn_admit(const struct server *s, struct slice steps, struct api_error *e)
+{
+    struct err err;
+    if (!txn_is_long(steps) || judge(s, steps, &err) == 0)
+        return 0;
+    return api_error_from(e, &err, OUTCOME_NOT_APPLIED);
+}
