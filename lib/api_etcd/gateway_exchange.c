@@ -427,16 +427,19 @@ static int read_timeout(struct gateway_exchange *g, struct err *err)
 
 /* A body is parsed in one piece, and values cost far more than bytes. Strings need no care here, because
  * the long ones are base64. */
-static int count_values(struct slice body, struct err *err)
+static int count_values(const struct gateway_exchange *g, struct err *err)
 {
+    const struct slice body = g->http->body;
+    const size_t ops = http_request_throttled(g->http) ? 0 : g->x.api->settings.txn_ops;
+    const size_t most =
+        GATEWAY_VALUES_MAX * (ops > TXN_STEPS_MAX ? ops : TXN_STEPS_MAX) / TXN_STEPS_MAX;
     size_t count = 0;
-    if (body.len <= GATEWAY_VALUES_MAX)
+    if (body.len <= most)
         return 0;
     for (size_t i = 0; i < body.len; i++)
         count += body.data[i] == ',' || body.data[i] == '[' || body.data[i] == '{';
-    if (count > GATEWAY_VALUES_MAX)
-        return err_set(err, ERR_BAD_REQUEST, "the body has more than %d JSON values",
-                       GATEWAY_VALUES_MAX);
+    if (count > most)
+        return err_set(err, ERR_BAD_REQUEST, "the body has more than %zu JSON values", most);
     return 0;
 }
 
@@ -448,7 +451,7 @@ static bool read_request(struct gateway_exchange *g)
     int code = read_timeout(g, &err);
     buf_init(&g->requests, g->x.api->message_bytes);
     if (code == 0)
-        code = count_values(g->http->body, &err);
+        code = count_values(g, &err);
     if (code == 0 && method->serve && method->shape == ETCD_DUPLEX)
         code = read_several(g, g->http->body, &err);
     else if (code == 0 && method->serve)
