@@ -1,0 +1,129 @@
+# Transactions of raftkv-etcd with more than 1,024 operations or 16 MiB.
+# shellcheck disable=SC2030,SC2031,SC2154
+load helper
+load ctl_jobs
+load etcd
+load dropin
+load archive
+load mirror
+
+MOST=(--max-txn-ops=131072 --max-request-bytes=104857600)
+export RAFTKV_MEMORY_LIMIT=3GiB
+
+client() { # CHECK NODE [ARGUMENT]: with $size, the number of keys and the bytes of a value
+    /usr/bin/python3 -B "$REPO/tests/e2e/long_txn.py" "$1" "$(etcd_address_of "$2")" "${size[@]}" "${@:3}"
+}
+
+has_sound_data() { # NODE
+    stop_node "$1"
+    "$RAFTKV_BIN/raftkv-check" data "$(data_dir_of "$1")/raftkv"
+    "$RAFTKV_BIN/raftkv-check" replay "$(data_dir_of "$1")/raftkv"
+}
+
+# The timeout outlasts the pauses of a busy machine.
+start_pair() {
+    start_members 2 "${MOST[@]}" --election-timeout=$((E2E_WAIT_SECONDS * 1000 / 6))
+    await ctl leader transfer m1
+}
+
+# The follower m2 gets the transaction.
+passes_everywhere() {
+    local revision term
+    start_pair
+    use_archive
+    start_archiver
+    prepare_node b1
+    start_etcd_node b1 --cluster "b1=$(site_urls b)" --memory-limit 3GiB --history-size 1GiB
+    wait_ready b1
+    raftkv-ctl --endpoints "$(client_url_of m1)" mirror start --to "$(site_urls b)" --wait "${E2E_WAIT_SECONDS}s"
+    term=$(etcd_field RaftTerm etcd_ctl_at m1 get k)
+
+    revision=$(client put m2)
+    client watched m1 "$revision"
+    assert_equal "$(etcd_field RaftTerm etcd_ctl_at m1 get k)" "$term"
+    await mirror_is b ".version >= $revision"
+    client stored b1 "$revision"
+    await_version "$revision"
+    stop_archiver
+    raftkv-ctl archive get archived.db
+    assert_equal "$(kv_select archived.db "SELECT count(*) FROM kv WHERE version = $revision")" "${size[0]}"
+
+    etcd_ctl_at m1 snapshot save snapshot.db
+    kill_node m2
+    restart_node m2
+    wait_healthy m2
+    client stored m2 "$revision"
+    has_sound_data m2
+}
+
+@test "a transaction of 3,000 comparisons and operations is atomic, and is one revision" {
+    local revision size=(3000 4)
+    start_members 1 --max-txn-ops=3000
+    size=(3001 4)
+    client refused m1 'too many operations'
+    size=(3000 4)
+    revision=$(client put m1)
+    client watched m1 "$revision"
+    client delete m1 "$revision"
+}
+
+@test "the gateway takes as many operations as the flag allows" {
+    start_members 1 --max-txn-ops=40000
+    jq -nc '{success: [range(40000) | {request_put: {key: (tostring | @base64), value: "dg=="}}]}' >body
+    assert_equal "$(member_get m1 /v3/kv/txn -d @body -H "Grpc-Timeout: ${E2E_WAIT_SECONDS}S" | field '.responses | length')" 40000
+}
+
+# bats test_tags=full
+@test "a transaction that the memory limit does not allow is refused, with the setting to raise" {
+    local size=(40 1000000)
+    RAFTKV_MEMORY_LIMIT=512MiB start_members 1 "${MOST[@]}"
+    client refused m1 'INVALID_ARGUMENT: the transaction is too large for the memory limit of 512MiB; raise RAFTKV_MEMORY_LIMIT'
+    size=(1 17000000)
+    client refused m1 'the value is too large'
+}
+
+@test "an unauthenticated client cannot send a request of that size" {
+    start_members 1 "${MOST[@]}" --bcrypt-cost=4
+    etcd_ctl user add root:secret
+    etcd_ctl user grant-role root root
+    etcd_ctl auth enable
+    http POST "$(client_url_of m1)" /v3/kv/txn -H 'Content-Length: 40000000' -d '{}'
+    assert_equal "$http_status" 429
+}
+
+# bats test_tags=full
+@test "a long transaction needs format 6" {
+    local cluster revision size=(2000 4)
+    build_release "$LAST_RELEASE"
+    cluster=--initial-cluster=$(initial_cluster m1 m2)
+    MEMBER_PROGRAM=${old_node%/*}/raftkv-etcd start_member m2 "$cluster"
+    start_member m1 "$cluster" "${MOST[@]}"
+    wait_healthy m1 m2
+    client refused m1 "FAILED_PRECONDITION: a transaction of more than 1,024 operations or 16 MiB needs data format 6"
+    stop_node m2
+    start_member m2 "$cluster" "${MOST[@]}"
+    wait_healthy m1 m2
+    await ctl upgrade --yes
+    await etcd_ctl_at m1 get k
+    revision=$(client put m1)
+    client watched m2 "$revision"
+}
+
+# bats test_tags=full
+@test "131,072 puts pass a follower, a watch, a mirror, an archive, a snapshot and a restart" {
+    local size=(131072 4)
+    passes_everywhere
+}
+
+# bats test_tags=full
+@test "so do 100 MiB" {
+    local size=(1000 104000)
+    passes_everywhere
+}
+
+# bats test_tags=full
+@test "131,072 comparisons, reads and deletes work" {
+    local size=(131072 4)
+    start_members 1 "${MOST[@]}"
+    client delete m1 "$(client put m1)"
+}

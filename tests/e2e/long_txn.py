@@ -1,0 +1,93 @@
+"""The checks of long_txn.bats: long_txn.py CHECK ADDRESS KEYS VALUE_BYTES [ARGUMENT]. The keys lie below "k/"."""
+import os
+import queue
+import random
+import sys
+
+import grpc
+from etcd3.etcdrpc import rpc_pb2 as pb
+
+WAIT = min(60, 2 * int(os.environ.get("E2E_WAIT_SECONDS", 30)))
+ORDERED = 65535  # so many events of a revision always have the order of their operations
+ALL = {"key": b"k/", "range_end": b"k0"}
+
+
+class Client:
+    def __init__(self, address, count, value_bytes):
+        self.channel = grpc.insecure_channel(
+            address, [("grpc.enable_http_proxy", 0), ("grpc.max_receive_message_length", -1)])
+        self.keys = [b"k/%07d" % i for i in range(int(count))]
+        random.Random(1).shuffle(self.keys)
+        self.value_bytes = int(value_bytes)
+
+    def value(self, key):
+        """A large one cannot be compressed."""
+        return random.Random(key).randbytes(self.value_bytes) if self.value_bytes > 100 else key[-self.value_bytes:]
+
+    def call(self, method, **fields):
+        wire = getattr(pb, method + "Request")(**fields).SerializeToString()
+        reply = self.channel.unary_unary("/etcdserverpb.KV/" + method)(wire, timeout=WAIT, wait_for_ready=True)
+        return getattr(pb, method + "Response").FromString(reply)
+
+    def puts(self):
+        return [{"request_put": {"key": key, "value": self.value(key)}} for key in self.keys]
+
+    def unchanged_since(self, revision):
+        return [{"key": key, "target": "MOD", "result": "LESS", "mod_revision": revision + 1} for key in self.keys]
+
+    def events(self, revision):
+        """Those of the first response that has any."""
+        requests = queue.SimpleQueue()
+        requests.put(pb.WatchRequest(create_request={**ALL, "start_revision": revision}).SerializeToString())
+        stream = self.channel.stream_stream("/etcdserverpb.Watch/Watch")(iter(requests.get, None), timeout=WAIT)
+        events = next(r.events for r in map(pb.WatchResponse.FromString, stream) if r.events or r.canceled)
+        requests.put(None)
+        stream.cancel()
+        return events
+
+
+def put(c):
+    """Prints the revision."""
+    response = c.call("Txn", compare=c.unchanged_since(0), success=c.puts())
+    assert response.succeeded and len(response.responses) == len(c.keys)
+    print(response.header.revision)
+
+
+def refused(c, text):
+    try:
+        c.call("Txn", success=c.puts())
+    except grpc.RpcError as e:
+        assert text in f"{e.code().name}: {e.details()}", e
+    else:
+        sys.exit("the transaction was applied")
+    assert c.call("Range", **ALL, count_only=True).count == 0
+
+
+def stored(c, revision):
+    found = c.call("Range", **ALL, serializable=True).kvs
+    assert [(kv.key, kv.mod_revision) for kv in found] == [(key, int(revision)) for key in sorted(c.keys)]
+    assert all(kv.value == c.value(kv.key) for kv in found)
+
+
+def watched(c, revision):
+    events = c.events(int(revision))
+    keys = [e.kv.key for e in events]
+    assert {e.kv.mod_revision for e in events} == {int(revision)}
+    assert sorted(keys) == sorted(c.keys) and keys[:ORDERED] == c.keys[:ORDERED]
+
+
+def delete(c, revision):
+    """One comparison that fails prevents all deletes."""
+    deletes = [{"request_delete_range": {"key": key, "prev_kv": True}} for key in c.keys]
+    reads = [{"request_range": {"key": key}} for key in c.keys]
+    compare = c.unchanged_since(int(revision))
+    response = c.call("Txn", compare=[*compare[:-1], c.unchanged_since(0)[-1]], success=deletes, failure=reads)
+    assert not response.succeeded
+    assert [r.response_range.kvs[0].key for r in response.responses] == c.keys
+    response = c.call("Txn", compare=compare, success=deletes)
+    assert [r.response_delete_range.prev_kvs[0].value for r in response.responses] == [c.value(key) for key in c.keys]
+    assert c.call("Range", **ALL, count_only=True).count == 0
+
+
+if __name__ == "__main__":
+    globals()[sys.argv[1]](Client(*sys.argv[2:5]), *sys.argv[5:])
