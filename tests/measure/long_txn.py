@@ -5,7 +5,8 @@
 
 MEMBERS members (3) get five transactions of PUTS new keys (100000) in random order, with values of 100 bytes, through
 gRPC and each member in turn. The target for the median is at most etcd's time. The script also shows the highest peak
-memory of a member, and the number of elections. RAFTKV_BIN says where the programs are, and TMPDIR where their data goes."""
+memory of a member, and the number of elections. RAFTKV_BIN says where the programs are, and TMPDIR where their
+data goes."""
 import contextlib
 import os
 import random
@@ -55,8 +56,9 @@ def peak_mib(process):
 def seconds_of(url, turn, puts, value_bytes):
     """A call that fails counts as infinitely slow."""
     chance = random.Random(turn)
-    wire = pb.TxnRequest(success=[{"request_put": {"key": b"/%d/%07d" % (turn, key), "value": chance.randbytes(value_bytes)}}
-                                  for key in chance.sample(range(puts), puts)]).SerializeToString()
+    keys = [b"/%d/%07d" % (turn, key) for key in chance.sample(range(puts), puts)]
+    operations = [{"request_put": {"key": key, "value": chance.randbytes(value_bytes)}} for key in keys]
+    wire = pb.TxnRequest(success=operations).SerializeToString()
     options = [("grpc.enable_http_proxy", 0), ("grpc.max_receive_message_length", -1)]
     with grpc.insecure_channel(url.removeprefix("http://"), options) as channel:
         began = time.monotonic()
