@@ -5,12 +5,13 @@
 #include <inttypes.h>
 
 #include "lib/base/hash.h"
+#include "lib/base/limits.h"
 
 enum {
     LENGTH_BYTES = 8,
     SECTOR_BYTES = 512,
     WINDOW_BYTES = 256 << 10,
-    RECORD_BYTES_MAX = 64 << 20,
+    RECORD_BYTES_MAX = LIMIT_LONG_REQUEST_BYTES + (1 << 20),
     RECORD_HEAD_BYTES = 2 + 6 + 6, /* at most: the type, the CRC, and the length of the data */
 };
 

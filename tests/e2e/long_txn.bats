@@ -7,7 +7,8 @@ load dropin
 load archive
 load mirror
 
-MOST=(--max-txn-ops=131072 --max-request-bytes=104857600)
+PATIENT=--election-timeout=$((E2E_WAIT_SECONDS * 1000 / 6)) # it outlasts the pauses of a busy machine
+MOST=(--max-txn-ops=131072 --max-request-bytes=104857600 "$PATIENT")
 export RAFTKV_MEMORY_LIMIT=3GiB
 
 client() { # CHECK NODE [ARGUMENT]: with $size, the number of keys and the bytes of a value
@@ -20,9 +21,8 @@ has_sound_data() { # NODE
     "$RAFTKV_BIN/raftkv-check" replay "$(data_dir_of "$1")/raftkv"
 }
 
-# The timeout outlasts the pauses of a busy machine.
 start_pair() {
-    start_members 2 "${MOST[@]}" --election-timeout=$((E2E_WAIT_SECONDS * 1000 / 6))
+    start_members 2 "${MOST[@]}"
     await ctl leader transfer m1
 }
 
@@ -57,9 +57,8 @@ passes_everywhere() {
 }
 
 @test "a transaction of 3,000 comparisons and operations is atomic, and is one revision" {
-    local revision size=(3000 4)
-    start_members 1 --max-txn-ops=3000
-    size=(3001 4)
+    local revision size=(3001 4)
+    start_members 1 --max-txn-ops=3000 "$PATIENT"
     client refused m1 'too many operations'
     size=(3000 4)
     revision=$(client put m1)
@@ -68,7 +67,7 @@ passes_everywhere() {
 }
 
 @test "the gateway takes as many operations as the flag allows" {
-    start_members 1 --max-txn-ops=40000
+    start_members 1 --max-txn-ops=40000 "$PATIENT"
     jq -nc '{success: [range(40000) | {request_put: {key: (tostring | @base64), value: "dg=="}}]}' >body
     assert_equal "$(member_get m1 /v3/kv/txn -d @body -H "Grpc-Timeout: ${E2E_WAIT_SECONDS}S" | field '.responses | length')" 40000
 }
@@ -96,7 +95,7 @@ passes_everywhere() {
     local cluster revision size=(2000 4)
     build_release "$LAST_RELEASE"
     cluster=--initial-cluster=$(initial_cluster m1 m2)
-    MEMBER_PROGRAM=${old_node%/*}/raftkv-etcd start_member m2 "$cluster"
+    MEMBER_PROGRAM=${old_node%/*}/raftkv-etcd start_member m2 "$cluster" "$PATIENT"
     start_member m1 "$cluster" "${MOST[@]}"
     wait_healthy m1 m2
     client refused m1 "FAILED_PRECONDITION: a transaction of more than 1,024 operations or 16 MiB needs data format 6"
@@ -126,4 +125,32 @@ passes_everywhere() {
     local size=(131072 4)
     start_members 1 "${MOST[@]}"
     client delete m1 "$(client put m1)"
+}
+
+# bats test_tags=full
+@test "a new member gets 100 MiB from the log, and a salvage finds them there" {
+    local revision size=(1000 104000)
+    start_members 1 "${MOST[@]}"
+    revision=$(client put m1)
+    await etcd_ctl_at m1 member add m2 --learner --peer-urls="$(peer_url_of m2)"
+    start_member m2 --initial-cluster="$(initial_cluster m1 m2)" --initial-cluster-state=existing "$PATIENT"
+    wait_healthy m2
+    client stored m2 "$revision"
+    kill_node m1
+    rm "$(data_dir_of m1)"/raftkv/kv.*
+    run -0 "$RAFTKV_BIN/raftkv-check" recover --salvage --write salvaged "$(data_dir_of m1)/raftkv"
+    assert_output --partial 'with 1000 keys'
+}
+
+# bats test_tags=full
+@test "a directory in which etcd has applied 100 MiB at once is converted" {
+    local revision size=(1000 104000)
+    command -v etcd >/dev/null || skip "etcd is not installed"
+    MEMBER_PROGRAM=$(command -v etcd) start_members 1 "${MOST[@]}"
+    revision=$(client put m1)
+    kill_node m1
+    "$RAFTKV_BIN/raftkv-etcd" check --temp-dir . "${MOST[@]}" "$(data_dir_of m1)"
+    start_members 1 "${MOST[@]}"
+    client stored m1 "$revision"
+    client watched m1 "$revision"
 }

@@ -18,7 +18,7 @@ enum {
     LINK = 4, /* size of a page number */
     CELL_MIN = 4,
     DEPTH_MAX = 20,
-    RECORD_MAX = 64 << 20,
+    RECORD_MAX = LIMIT_LONG_ENTRY_BYTES + (1 << 20),
     MAP_ENTRY_BYTES = 1 + LINK,
     FIRST_ROOTS = 3, /* the tables that every state file is created with */
     LOG_ROOTS = 2,
