@@ -35,7 +35,9 @@ static void evaluated(struct work *w)
 {
     struct key_count *c = ((struct machine_read *)w)->owner;
     c->busy = false;
-    c->known = c->read.skipped ? (struct counted_keys){0} : c->found;
+    c->known = c->found;
+    if (c->read.skipped)
+        c->known.index = 0;
 }
 
 void key_count_turn(struct dropin *d, uint64_t now_us)
