@@ -214,7 +214,7 @@ void etcd_urls_inherit(struct member *me, raft_id id, const char *name, const ch
 {
     char plain[LIMIT_NAME_BYTES + 1] = "";
     struct buf list;
-    for (size_t i = 0; name[i] && i < LIMIT_NAME_BYTES; i++)
+    for (size_t i = 0; i < LIMIT_NAME_BYTES && name[i]; i++)
         plain[i] = (char)(member_name_valid(name + i, 1) ? name[i] : '_');
     buf_init(&list, ETCD_URLS_LIST_BYTES);
     append_urls(&list, id, urls);
