@@ -221,6 +221,12 @@ void etcd_send(struct etcd_exchange *x, struct buf *response)
         x->transport->send(x, response);
 }
 
+void etcd_send_series(struct etcd_exchange *x, struct slice series)
+{
+    if (!x->left)
+        x->transport->send_series(x, series);
+}
+
 size_t etcd_buffered(const struct etcd_exchange *x)
 {
     return x->left ? 0 : x->transport->buffered(x);

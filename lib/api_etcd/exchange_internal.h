@@ -94,6 +94,7 @@ struct etcd_transport {
     void (*cut)(struct etcd_exchange *x, enum grpc_status status, const char *text);
     void (*abort)(struct etcd_exchange *x); /* the same, but it discards the queued output */
     void (*send)(struct etcd_exchange *x, struct buf *response);
+    void (*send_series)(struct etcd_exchange *x, struct slice series);
     size_t (*buffered)(const struct etcd_exchange *x);
     void (*hold)(struct etcd_exchange *x, bool held);
     bool (*gone)(const struct etcd_exchange *x);
@@ -142,6 +143,8 @@ void etcd_fail(struct etcd_exchange *x, enum grpc_status status, const char *tex
 void etcd_abort(struct etcd_exchange *x);
 /* Queues a message of a stream and releases it. The handler bounds its output with etcd_buffered. */
 void etcd_send(struct etcd_exchange *x, struct buf *response);
+/* The same for several small messages, which share one write; see grpc_series_open. */
+void etcd_send_series(struct etcd_exchange *x, struct slice series);
 size_t etcd_buffered(const struct etcd_exchange *x);
 /* While a duplex call is held, no request is delivered, and flow control stops the client. */
 void etcd_hold(struct etcd_exchange *x, bool held);

@@ -112,12 +112,10 @@ static void fail_overloaded(struct gateway_exchange *g)
     fail_served(g, full->status, full->text);
 }
 
-/* Initialises `out`. If the response cannot be translated, fails the call and returns false. */
-static bool translate(struct gateway_exchange *g, const struct buf *response, struct buf *out)
+/* Appends a response. If that cannot be translated, fails the call and returns false. */
+static bool translate(struct gateway_exchange *g, struct slice message, struct buf *out)
 {
-    struct slice message = response ? slice_of(response->data, response->len) : slice_str("");
     struct err err;
-    buf_init(out, GATEWAY_RESPONSE_BYTES);
     (void)buf_reserve(out, message.len + message.len / 2 + 256); /* only an estimate */
     buf_append_str(out, has_stream(g) ? "{\"result\":" : "");
     int code = transcode_to_json(message, g->x.method->response, out, &err);
@@ -142,7 +140,8 @@ static void reply_json(struct gateway_exchange *g, struct buf *json)
 static void reply(struct gateway_exchange *g, const struct buf *response)
 {
     struct buf json;
-    if (translate(g, response, &json))
+    buf_init(&json, GATEWAY_RESPONSE_BYTES);
+    if (translate(g, response ? slice_of(response->data, response->len) : slice_str(""), &json))
         reply_json(g, &json);
     buf_release(&json);
 }
@@ -229,16 +228,35 @@ static bool stream_begin(struct gateway_exchange *g)
     return g->http != NULL;
 }
 
+static void queue_lines(struct gateway_exchange *g, const struct buf *lines)
+{
+    if (!stream_begin(g))
+        return;
+    http_stream_queue_lines(g->http, slice_of(lines->data, lines->len));
+    /* The count stays above 0 until `drained` has been called. */
+    if (g->buffered > 0 || http_stream_blocked(g->http))
+        g->buffered += lines->len;
+}
+
 static void stream_write(struct gateway_exchange *g, const struct buf *response)
 {
     struct buf line;
-    if (translate(g, response, &line) && stream_begin(g)) {
-        http_stream_queue(g->http, slice_of(line.data, line.len));
-        /* The count stays above 0 until `drained` has been called. */
-        if (g->buffered > 0 || http_stream_blocked(g->http))
-            g->buffered += line.len;
-    }
+    buf_init(&line, GATEWAY_RESPONSE_BYTES);
+    if (translate(g, slice_of(response->data, response->len), &line))
+        queue_lines(g, &line);
     buf_release(&line);
+}
+
+static void stream_write_series(struct gateway_exchange *g, struct slice series)
+{
+    struct buf lines;
+    buf_init(&lines, GATEWAY_RESPONSE_BYTES);
+    (void)buf_reserve(&lines, 3 * series.len); /* only an estimate */
+    while (series.len > 0 && translate(g, grpc_series_next(&series), &lines))
+        continue;
+    if (g->http)
+        queue_lines(g, &lines);
+    buf_release(&lines);
 }
 
 /* ---- the transport ---- */
@@ -286,6 +304,15 @@ static void transport_send(struct etcd_exchange *x, struct buf *response)
         loop_timer_at(g->timer, 0);
 }
 
+static void transport_send_series(struct etcd_exchange *x, struct slice series)
+{
+    struct gateway_exchange *g = gateway_of(x);
+    if (g->http)
+        stream_write_series(g, series);
+    if (g->lost)
+        loop_timer_at(g->timer, 0);
+}
+
 static size_t transport_buffered(const struct etcd_exchange *x)
 {
     return ((const struct gateway_exchange *)x)->buffered;
@@ -313,6 +340,7 @@ static const struct etcd_transport transport = {.end = transport_end,
                                                 .cut = transport_cut,
                                                 .abort = transport_abort,
                                                 .send = transport_send,
+                                                .send_series = transport_send_series,
                                                 .buffered = transport_buffered,
                                                 .hold = transport_hold,
                                                 .gone = transport_gone,

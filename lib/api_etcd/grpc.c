@@ -62,6 +62,12 @@ static void send_message(struct etcd_exchange *x, struct buf *response)
     grpc_queue(call_of(x), response);
 }
 
+static void send_series(struct etcd_exchange *x, struct slice series)
+{
+    count_bytes(x->api, 0, series.len);
+    grpc_queue_series(call_of(x), series);
+}
+
 static size_t buffered(const struct etcd_exchange *x)
 {
     return grpc_buffered(call_of(x));
@@ -147,6 +153,7 @@ static void handle(void *self, struct grpc_call *call)
                                                     .cut = cut_call,
                                                     .abort = abort_call,
                                                     .send = send_message,
+                                                    .send_series = send_series,
                                                     .buffered = buffered,
                                                     .hold = hold,
                                                     .gone = gone};

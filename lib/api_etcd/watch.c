@@ -53,6 +53,7 @@ static void free_if_unused(struct etcd_stream *s)
     all->api->watches = NULL;
     loop_timer_free(all->progress_timer);
     loop_timer_free(all->timer);
+    etcd_watches_release_output(all);
     mem_free(all);
 }
 
@@ -238,6 +239,7 @@ static void request_progress(struct etcd_stream *s)
 static void tell_created(struct etcd_watcher *w, kv_version revision)
 {
     w->created = true;
+    w->began = revision;
     w->told = w->watch.from > 0 ? w->watch.from - 1 : revision;
     etcd_stream_tell(w->stream, revision,
                      (struct etcd_watch_response){.watch_id = w->id, .created = true});
@@ -513,7 +515,7 @@ static struct etcd_watches *watches_of(struct etcd_api *api)
         api->watches = mem_zalloc(sizeof(*api->watches));
         api->watches->api = api;
         api->watches->timer = loop_timer_new(api->loop, etcd_watches_evict, api->watches);
-        buf_init(&api->watches->batch, ETCD_WATCH_RESPONSE_BYTES);
+        etcd_watches_init_output(api->watches);
         TAILQ_INIT(&api->watches->waiting);
         if (api->settings.progress_ms > 0) {
             api->watches->progress_timer = loop_timer_new(api->loop, progress_due, api->watches);

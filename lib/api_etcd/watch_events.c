@@ -5,6 +5,9 @@
  * of the operations and in one response, so a watch gathers each revision completely. Fragments are
  * sent back to back, because clientv3 loses them if another response comes between them.
  *
+ * Some programs read only the first event of a response, which works with etcd as long as they keep up.
+ * Revisions therefore share a response only if they are older than the watch.
+ *
  * A watch begins no revision while its stream's queue is full. A revision that outgrows the watch's
  * share takes memory from a budget for the whole port. When that is used up, one revision at a time
  * may exceed it, the others wait, and the streams of clients that do not read are ended.
@@ -17,6 +20,7 @@
 #include "lib/base/check.h"
 
 enum {
+    WATCH_ID_FIELD = 2, /* of a WatchResponse */
     QUEUE_BYTES_MAX = 1 << 20,
     BUDGET_BYTES = 64 << 20,
     EVICT_LOOK_US = 250000,
@@ -140,6 +144,21 @@ void etcd_watches_evict(void *watches)
 
 /* ---- responses ---- */
 
+void etcd_watches_init_output(struct etcd_watches *all)
+{
+    buf_init(&all->batch, ETCD_WATCH_RESPONSE_BYTES);
+    buf_init(&all->series, ETCD_WATCH_RESPONSE_BYTES);
+    for (size_t i = 0; i < ETCD_WATCH_HEADERS; i++)
+        buf_init(&all->headers[i].bytes, ETCD_WATCH_TAIL_BYTES);
+}
+
+void etcd_watches_release_output(struct etcd_watches *all)
+{
+    buf_release(&all->series);
+    for (size_t i = 0; i < ETCD_WATCH_HEADERS; i++)
+        buf_release(&all->headers[i].bytes);
+}
+
 /* Adds the other fields to the events in `out`, and sends and releases it. */
 static void send_response(struct etcd_stream *s, kv_version revision,
                           const struct etcd_watch_response *r, struct buf *out)
@@ -191,6 +210,31 @@ static void send_batch(struct etcd_watcher *w)
     w->busy = true;
 }
 
+static void send_series(struct etcd_watcher *w)
+{
+    struct etcd_watches *all = w->stream->all;
+    if (all->series.len == 0)
+        return;
+    etcd_send_series(w->stream->x, slice_of(all->series.data, all->series.len));
+    buf_clear(&all->series);
+    etcd_stream_count_queue(w->stream);
+    w->told = all->batch_revision;
+    w->busy = true;
+}
+
+static const struct buf *shared_header(struct etcd_watches *all, kv_version revision)
+{
+    struct etcd_watch_header *h = &all->headers[revision % ETCD_WATCH_HEADERS];
+    uint64_t turn_us = loop_now_us(all->api->loop);
+    if (h->revision != revision || h->turn_us != turn_us) {
+        h->revision = revision;
+        h->turn_us = turn_us;
+        buf_clear(&h->bytes);
+        ASSERT(etcd_header(all->api, revision, &h->bytes) == 0);
+    }
+    return &h->bytes;
+}
+
 /* ---- revisions ---- */
 
 static void end_step(struct etcd_watcher *w)
@@ -227,8 +271,26 @@ static void forget_revision(struct etcd_watcher *w)
     w->step_begins = 0;
 }
 
+/* Makes the revision a response of the series. The buffer of its events is kept until the run ends. */
+static void add_to_series(struct etcd_watcher *w, size_t share)
+{
+    struct etcd_watches *all = w->stream->all;
+    const struct buf *header = shared_header(all, w->revision);
+    size_t mark = grpc_series_open(&all->series);
+    buf_append(&all->series, header->data, header->len);
+    if (w->id != 0)
+        protobuf_put_number(WATCH_ID_FIELD, (uint64_t)w->id, &all->series);
+    buf_append(&all->series, w->events.data, w->events.len);
+    grpc_series_close(mark, &all->series);
+    all->bytes -= w->events.len;
+    buf_clear(&w->events);
+    all->batch_revision = w->revision;
+    if (all->series.len > share)
+        send_series(w);
+}
+
 /* Moves the revision to the batch. A revision that exceeds the share is sent alone and at once. */
-static void complete_revision(struct etcd_watcher *w, size_t share)
+static void add_to_batch(struct etcd_watcher *w, size_t share)
 {
     struct etcd_watches *all = w->stream->all;
     if (all->batch.len + w->events.len > share)
@@ -248,8 +310,24 @@ static void complete_revision(struct etcd_watcher *w, size_t share)
         all->borrower = NULL;
         all->debtor = w->stream;
     }
-    if (all->batch.len > share || all->debtor == w->stream)
+    if (all->batch.len > share || all->debtor == w->stream || w->revision > w->began)
         send_batch(w);
+}
+
+/* The series is a shortcut for the usual revision, which is small and needs no sorting. */
+static void complete_revision(struct etcd_watcher *w, size_t share)
+{
+    bool alone = w->revision > w->began;
+    bool plain = w->events.len <= share && w->events.len <= etcd_fragment_bytes &&
+                 w->steps.len == 0 && w->stream->all->borrower != w;
+    if (alone)
+        send_batch(w);
+    if (alone && plain) {
+        add_to_series(w, share);
+    } else {
+        send_series(w);
+        add_to_batch(w, share);
+    }
 }
 
 /* ---- the sink ---- */
@@ -312,7 +390,10 @@ void etcd_events_flush(struct etcd_watcher *w)
 {
     if (w->events.len > 0 && w->watch.position.next > w->revision)
         complete_revision(w, w->watch.watcher ? server_watch_share(&w->watch) : 0);
+    send_series(w);
     send_batch(w);
+    if (w->events.len == 0)
+        buf_release(&w->events);
 }
 
 void etcd_events_release(struct etcd_watcher *w)

@@ -22,6 +22,7 @@ enum {
     ETCD_WATCH_TAIL_BYTES = 1024,        /* the fields of a response besides its events */
     ETCD_WATCH_RESPONSE_BYTES = ETCD_REVISION_BYTES_MAX + ETCD_WATCH_TAIL_BYTES,
     ETCD_WATCH_ID_NONE = -1,
+    ETCD_WATCH_HEADERS = 256, /* the encoded headers that are kept */
 };
 
 /* The most bytes of events in a fragment, unless it has only one. */
@@ -36,10 +37,11 @@ struct etcd_watcher {
     int64_t id;
     uint64_t filters;
     bool fragments, notifies;
-    bool numbered;   /* the stream has chosen its id */
-    bool created;    /* the reply to its request has been sent */
-    kv_version told; /* the client knows that it has all events up to this revision */
-    bool busy;       /* it has sent events since the last periodic notification was due */
+    bool numbered;    /* the stream has chosen its id */
+    bool created;     /* the reply to its request has been sent */
+    kv_version began; /* the node's revision then; only revisions up to it share a response */
+    kv_version told;  /* the client knows that it has all events up to this revision */
+    bool busy;        /* it has sent events since the last periodic notification was due */
 
     /* These belong to watch_events.c. */
     kv_version revision;  /* that of the latest event that it has taken */
@@ -82,12 +84,22 @@ struct etcd_stream {
     uint64_t queued_us;            /* since when there are any */
 };
 
+/* An encoded ResponseHeader, which all watches share during one turn of the loop. */
+struct etcd_watch_header {
+    kv_version revision;
+    uint64_t turn_us;
+    struct buf bytes;
+};
+
 /* What the streams of a port share. */
 struct etcd_watches {
     struct etcd_api *api;
     LIST_HEAD(, etcd_stream) streams;
-    struct buf batch; /* whole revisions of the watch that is being served */
-    kv_version batch_revision;
+    /* The output of the watch that is being served. At most one of the two buffers has any. */
+    struct buf batch;          /* the events of whole revisions, for one response */
+    struct buf series;         /* whole responses, for etcd_send_series */
+    kv_version batch_revision; /* the last one in either */
+    struct etcd_watch_header headers[ETCD_WATCH_HEADERS]; /* by revision */
 
     size_t bytes;                   /* all `events` and `queued` */
     struct etcd_watch_list waiting; /* for memory */
@@ -113,6 +125,8 @@ void etcd_events_init(struct etcd_watcher *w);
 bool etcd_events_take(struct api_call *call, const struct api_watch_event *event);
 void etcd_events_flush(struct etcd_watcher *w); /* sends the revisions that are complete */
 void etcd_events_release(struct etcd_watcher *w);
+void etcd_watches_init_output(struct etcd_watches *all);
+void etcd_watches_release_output(struct etcd_watches *all);
 void etcd_watches_evict(void *watches); /* the timer's callback */
 
 #endif

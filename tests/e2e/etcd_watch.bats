@@ -40,6 +40,10 @@ clients() { # SCENE NODE ARGUMENT…
     clients fragments node1
 }
 
+@test "each revision since the creation of a watch has a response of its own" {
+    clients separate node1 "$(etcd_url_of node1)"
+}
+
 @test "a slow client loses nothing and delays nobody" {
     clients slow node1
 }

@@ -5,6 +5,7 @@
 An endpoint is HOST:PORT of an etcd port, and a URL is that of the same node's HTTP API.
 """
 import collections
+import concurrent.futures
 import json
 import os
 import queue
@@ -190,6 +191,30 @@ def fragments(endpoint):
     assert behind.revisions(small[-1])[6:] == [last] * 6 + small
     behind.create(**prefix(b"f"), start_revision=small[0])
     assert len(behind.read().events) > 1
+
+
+def separate(endpoint, url):
+    """The writes are concurrent, so that one turn has several revisions, and of several sizes and kinds."""
+    store, stream = Store(endpoint), Stream(Store(endpoint))
+    first = min(store.put(b"e/old") for _ in range(5))
+    began = stream.create(**prefix(b"e")).header.revision
+    stream.create(**prefix(b"e"), start_revision=first)
+    request = json.dumps({"create_request": {"key": "ZS8=", "range_end": "ZTA="}}).encode()
+    lines = OPENER.open(url + "/v3/watch", request, timeout=PATIENCE)
+    assert json.loads(next(lines))["result"]["created"]
+    writes = [lambda: store.put(b"e/k"), lambda: store.put(b"e/k", b"v" * 1000), lambda: store.put_all([b"e/2", b"e/1"])]
+    with concurrent.futures.ThreadPoolExecutor(16) as pool:
+        written = sorted(pool.map(lambda write: write(), writes * 40 + [lambda: store.put(b"e/k", b"v" * 200000)] + writes))
+    seen = collections.defaultdict(list)
+    while len(seen[0]) < len(written) or len(seen[1]) < len(written):
+        reply = stream.read()
+        if reply.header.revision > began:
+            assert {event.kv.mod_revision for event in reply.events} == {reply.header.revision}, reply
+            seen[reply.watch_id].append(reply.header.revision)
+    assert seen == {0: written, 1: written}
+    for revision in written:
+        reply = json.loads(next(lines))["result"]
+        assert {event["kv"]["mod_revision"] for event in reply["events"]} == {str(revision)}, reply
 
 
 def crowd(endpoint, url, count):

@@ -191,19 +191,24 @@ static void write_prefix(size_t bytes, uint8_t out[PREFIX_BYTES])
     memcpy(out + 1, &len, sizeof(len));
 }
 
+static void reserve_out(struct grpc_stream *s, size_t bytes)
+{
+    if (s->out_at == s->out.len) {
+        buf_clear(&s->out);
+        s->out_at = 0;
+    }
+    s->out.max = s->out.len + bytes;
+    if (s->flow) /* a tight limit would make the buffer grow by single messages */
+        s->out.max = s->out.max > FLOW_BYTES ? 2 * s->out.max : FLOW_BYTES;
+    ASSERT(buf_reserve(&s->out, bytes) == 0);
+}
+
 /* `reserved` is the part of the message for which space is made at once. */
 static void put_prefix(struct grpc_stream *s, size_t bytes, size_t reserved)
 {
     uint8_t prefix[PREFIX_BYTES];
     write_prefix(bytes, prefix);
-    if (s->out_at == s->out.len) {
-        buf_clear(&s->out);
-        s->out_at = 0;
-    }
-    s->out.max = s->out.len + PREFIX_BYTES + reserved;
-    if (s->flow) /* a tight limit would make the buffer grow by single messages */
-        s->out.max = s->out.max > FLOW_BYTES ? 2 * s->out.max : FLOW_BYTES;
-    ASSERT(buf_reserve(&s->out, PREFIX_BYTES + reserved) == 0);
+    reserve_out(s, PREFIX_BYTES + reserved);
     buf_append(&s->out, prefix, sizeof(prefix));
 }
 
@@ -410,6 +415,34 @@ void grpc_queue(struct grpc_call *call, struct buf *body)
         go_on((struct grpc_stream *)call);
     }
     buf_release(body);
+}
+
+size_t grpc_series_open(struct buf *series)
+{
+    ASSERT(buf_append(series, (const uint8_t[PREFIX_BYTES]){0}, PREFIX_BYTES) == 0);
+    return series->len;
+}
+
+void grpc_series_close(size_t mark, struct buf *series)
+{
+    write_prefix(series->len - mark, series->data + mark - PREFIX_BYTES);
+}
+
+struct slice grpc_series_next(struct slice *series)
+{
+    uint32_t len;
+    memcpy(&len, series->data + 1, sizeof(len));
+    const struct slice message = slice_of(series->data + PREFIX_BYTES, ntohl(len));
+    *series = slice_of(message.data + message.len, series->len - PREFIX_BYTES - message.len);
+    return message;
+}
+
+void grpc_queue_series(struct grpc_call *call, struct slice series)
+{
+    if (grpc_gone(call))
+        return;
+    reserve_out((struct grpc_stream *)call, series.len);
+    grpc_write(call, series);
 }
 
 bool grpc_send(struct grpc_call *call, struct buf *body)

@@ -137,6 +137,11 @@ void grpc_follow(struct grpc_call *call, const struct grpc_flow *flow);
 void grpc_hold(struct grpc_call *call, bool held);
 /* Queues a message of any size, and releases `body`. */
 void grpc_queue(struct grpc_call *call, struct buf *body);
+/* The same for a series: several messages, each of which was appended between the next two calls. */
+void grpc_queue_series(struct grpc_call *call, struct slice series);
+size_t grpc_series_open(struct buf *series); /* returns the mark */
+void grpc_series_close(size_t mark, struct buf *series);
+struct slice grpc_series_next(struct slice *series); /* consumes its first message */
 /* Begins a message of a stream, whose bytes then follow in any number of writes. */
 void grpc_write_begin(struct grpc_call *call, size_t bytes);
 void grpc_write(struct grpc_call *call, struct slice bytes);

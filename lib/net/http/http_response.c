@@ -278,18 +278,23 @@ bool http_stream_begin(struct http_request *request, const struct http_reply *re
     return true;
 }
 
+/* Writes at most CHUNK_FRAME_BYTES besides the data, and returns the end. */
+static char *put_chunk(char *at, const struct request *r, struct slice data)
+{
+    if (r->head.old)
+        return mempcpy(at, data.data, data.len);
+    for (int shift = (63 - __builtin_clzll(data.len)) / 4 * 4; shift >= 0; shift -= 4)
+        *at++ = "0123456789abcdef"[data.len >> shift & 15];
+    return mempcpy(mempcpy(mempcpy(at, "\r\n", 2), data.data, data.len), "\r\n", 2);
+}
+
 static void queue_chunk(const struct request *r, struct slice data)
 {
     struct connection *to = r->connection->connection;
     if (data.len == 0) /* an empty chunk would end the body */
         return;
-    char *text = (char *)connection_reserve(to, CHUNK_FRAME_BYTES + data.len), *end = text;
-    if (!r->head.old)
-        end += snprintf(end, CHUNK_FRAME_BYTES, "%zx\r\n", data.len);
-    end = mempcpy(end, data.data, data.len);
-    if (!r->head.old)
-        end = mempcpy(end, "\r\n", 2);
-    connection_commit(to, (size_t)(end - text));
+    char *text = (char *)connection_reserve(to, CHUNK_FRAME_BYTES + data.len);
+    connection_commit(to, (size_t)(put_chunk(text, r, data) - text));
     http_connection_wrote(r->connection);
 }
 
@@ -308,6 +313,30 @@ void http_stream_queue(struct http_request *request, struct slice data)
     const struct request *r = (const struct request *)request;
     ASSERT(r->state == REQUEST_STREAMED);
     queue_chunk(r, data);
+}
+
+static struct slice take_line(struct slice *lines)
+{
+    const uint8_t *end = memchr(lines->data, '\n', lines->len);
+    const struct slice line =
+        slice_of(lines->data, end ? (size_t)(end + 1 - lines->data) : lines->len);
+    *lines = slice_of(lines->data + line.len, lines->len - line.len);
+    return line;
+}
+
+void http_stream_queue_lines(struct http_request *request, struct slice lines)
+{
+    const struct request *r = (const struct request *)request;
+    struct connection *to = r->connection->connection;
+    size_t bytes = 0;
+    ASSERT(r->state == REQUEST_STREAMED);
+    for (struct slice rest = lines; rest.len > 0;)
+        bytes += CHUNK_FRAME_BYTES + take_line(&rest).len;
+    char *text = (char *)connection_reserve(to, bytes), *end = text;
+    while (lines.len > 0)
+        end = put_chunk(end, r, take_line(&lines));
+    connection_commit(to, (size_t)(end - text));
+    http_connection_wrote(r->connection);
 }
 
 bool http_stream_blocked(const struct http_request *request)

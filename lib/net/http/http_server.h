@@ -117,6 +117,8 @@ bool http_stream_begin(struct http_request *r, const struct http_reply *reply,
 bool http_stream_write(struct http_request *r, struct slice data);
 /* Queues `data` as one chunk, however much is waiting, for a handler that limits its own output. */
 void http_stream_queue(struct http_request *r, struct slice data);
+/* The same with one chunk for each line. The chunks share one write. */
+void http_stream_queue_lines(struct http_request *r, struct slice lines);
 /* Returns whether more than a few KiB may be waiting. If so, `ready` or `gone` will follow. If not, a
  * write is accepted. */
 bool http_stream_blocked(const struct http_request *r);
