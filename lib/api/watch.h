@@ -92,6 +92,9 @@ struct api_watch {
     bool etcd;
     bool
         patient; /* with `etcd`: the watch waits for a leader, and stays open without one, for ever */
+    /* With `patient` and API_WATCH_VERSION: a node without a leader begins the watch from its own state,
+     * if it would answer a serializable read, and has applied all versions before `from`. */
+    bool serializable;
     api_watch_encoder *encoder;
     const struct api_watch_sink *sink;
 

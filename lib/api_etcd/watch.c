@@ -428,6 +428,7 @@ static void create(struct etcd_stream *s, const struct etcd_watch_create_request
                                   .wait_ms = API_WATCH_FOREVER,
                                   .etcd = true,
                                   .patient = !s->x->needs_leader,
+                                  .serializable = !s->x->needs_leader && from > 0,
                                   .encoder = etcd_event_encode,
                                   .sink = &sink};
     select_keys(&w->watch, span_of(q->key, q->range_end));

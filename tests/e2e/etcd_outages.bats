@@ -121,3 +121,26 @@ print(int.from_bytes(open(sys.argv[1], "rb").read().split(b"finishedCompactRev")
     start_member m3 --initial-cluster="$cluster"
     wait_healthy m3
 }
+
+@test "without a majority, a watch from an applied revision begins, and only with the right to its keys" {
+    local written
+    start_members 2 --bcrypt-cost=4
+    at m1 user add root:secret
+    at m1 user grant-role root root
+    at m1 user add ann:secret
+    at m1 role add app
+    at m1 role grant-permission app read k
+    at m1 user grant-role ann app
+    written=$(revision m1 put k v)
+    at m1 put a v
+    at m1 auth enable
+    MEMBER_CURL=(-H "Authorization: $(member_get m1 /v3/auth/authenticate -d '{"name": "ann", "password": "secret"}' | field .token)")
+    member_get m1 /v3/kv/range -d '{"key": "aw=="}'
+    kill_node m2
+    has_no_leader() { (($(member_metric m1 etcd_server_has_leader) == 0)); }
+    eventually has_no_leader
+    assert_equal "$(first_news "\"key\": \"aw==\", \"start_revision\": $written")" "$written"
+    assert_equal "$(first_news "\"key\": \"YQ==\", \"start_revision\": $written")" cancelled
+    MEMBER_CURL=()
+    assert_equal "$(first_news "\"key\": \"aw==\", \"start_revision\": $written")" cancelled
+}

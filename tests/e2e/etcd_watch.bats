@@ -58,7 +58,7 @@ clients() { # SCENE NODE ARGUMENT…
     jq -e '.result | .created and .canceled and .cancel_reason == "mvcc: watcher range is empty"' <<<"$output"
 }
 
-@test "a watch outlasts the loss of the leader and a snapshot, unless it requires a leader" {
+@test "a watch outlasts the loss of the leader and a snapshot, and begins at an applied revision, unless it requires a leader" {
     local installed
     find_roles
     installed=$(metric_of "$FOLLOWER" raftkv_snapshots_installed_total)

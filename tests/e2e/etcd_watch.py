@@ -304,6 +304,8 @@ def cut_off(endpoint, url, other_endpoint, snapshot_url=None):
     patient, strict = Stream(Store(endpoint)), Stream(Store(endpoint), [("hasleader", "true")])
     for stream in patient, strict:
         stream.create(**prefix(b"i"))
+    applied = Store(endpoint).put(b"applied")
+    assert Store(endpoint).revision() >= applied
     native = urllib.request.Request(url + "/watch?key=a", headers={"Accept": "application/x-ndjson"})
     native = OPENER.open(native, timeout=PATIENCE)
     http(url + "/faults", "POST", {"kind": "isolate"})
@@ -311,16 +313,22 @@ def cut_off(endpoint, url, other_endpoint, snapshot_url=None):
     written = [other.put(b"i/%d" % (i % 7)) for i in range(200 if snapshot_url else 5)]
     assert strict.ending() == ([], "UNAVAILABLE", "etcdserver: no leader")
     patient.ask(key=b"late")
+    local = Stream(Store(endpoint))
+    local.create(key=b"applied", start_revision=applied)
+    assert local.revisions(applied) == [applied]
+    local.create(**prefix(b"i"), start_revision=applied + 1)
+    local.ask(key=b"future", start_revision=written[-1])
     assert b"no_leader" in native.read()  # The patient watch has outlasted the point at which others end.
     if snapshot_url:
         until(lambda: json.loads(http(snapshot_url + "/node"))["index"]["first"] > written[100])
     http(url + "/faults", "DELETE")
-    seen, created = [], False
-    while not created or len(seen) < len(written):
-        reply = patient.read()
-        created |= reply.created
-        seen += [event.kv.mod_revision for event in reply.events]
-    assert seen == written
+    for stream in patient, local:
+        seen, created = [], 0
+        while not created or len(seen) < len(written):
+            reply = stream.read()
+            created = reply.header.revision if reply.created else created
+            seen += [event.kv.mod_revision for event in reply.events]
+        assert seen == written and created >= written[-1]  # The last watch of each has waited for a leader.
 
 
 def outcome(store, last, **fields):

@@ -153,7 +153,7 @@ void watch_serve(struct server *s, struct api_call *call)
     ws->etcd_open += call->request.watch->etcd;
     if (ws->open++ == 0)
         loop_timer_at(ws->sweep, now_us + SWEEP_US);
-    ws->probe_wanted = true;
+    ws->probe_wanted = ws->local_due = true;
 }
 
 void watcher_begin(struct watcher *w, uint64_t now_us)
@@ -237,6 +237,7 @@ static void sweep(void *watches)
     if (ws->open == 0)
         return;
     watch_probe_tick(ws, now_us);
+    ws->local_due = true;
     loop_timer_at(ws->sweep, now_us + SWEEP_US);
     loop_wake_send(ws->wake);
 }

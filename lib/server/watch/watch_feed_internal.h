@@ -130,6 +130,7 @@ struct watcher {
     uint64_t deadline_us, progress_us, delivered_us;
     enum api_watch_flush why;          /* for the next flush */
     server_watch_confirmed *confirmed; /* NULL unless it is in the list `confirming` */
+    bool local; /* it may begin after the present pass, without a read index */
     bool paused;
     bool refused; /* the front end may have taken a part of the next event */
 };
@@ -139,6 +140,7 @@ struct watch_pass {
     struct machine_read work;
     struct member *member;
     uint64_t round; /* the read index that it follows */
+    bool local;     /* some starting watcher is `local` */
     struct watch_feed *tree;
     struct event_position live;
     struct watch_feed *slices[WATCH_PASS_SLICES];
@@ -183,7 +185,8 @@ struct watches {
 
     struct watch_pass pass;
     bool passing;
-    bool advanced;              /* the state has changed since the last pass was posted */
+    bool local_due; /* a watch has arrived, or a sweep has passed, since the last pass was posted */
+    bool advanced;  /* the state has changed since the last pass was posted */
     kv_version version;         /* the state's version in the last pass */
     struct event_position live; /* the shared feeds have all events before it */
     struct shard_map *shards;   /* as of the last pass; NULL unless the store is sharded */
@@ -222,6 +225,7 @@ void watcher_end_compacted(struct watcher *w, kv_version needed, kv_version olde
 
 /* ---- watch_shard.c; these need a map ---- */
 enum watch_place { WATCH_HERE, WATCH_UNDECIDED, WATCH_ENDED };
+bool watch_shard_is_here(const struct watcher *w); /* this cluster has its events from `from` on */
 /* Sets the limit of a watcher that is about to begin, or ends it, or leaves it to a later pass. */
 enum watch_place watch_shard_admit(struct watcher *w);
 void watch_shards_changed(struct watches *ws); /* before the events of that pass are published */

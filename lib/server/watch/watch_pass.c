@@ -298,6 +298,7 @@ static bool read_shards(struct watch_pass *p, struct state *state)
                       state_shard_side(state, &side, &at, &p->err) != 0)) {
         p->live_code = pass_report(p, p->err.code);
         p->round = 0;
+        p->local = false;
         return false;
     }
     p->expecting = side.sealed > 0;

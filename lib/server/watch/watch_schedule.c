@@ -91,6 +91,43 @@ static void take_shards(struct watches *ws)
     watch_shards_changed(ws);
 }
 
+/* ---- watches that begin without a leader ---- */
+
+/* The conditions are those of a serializable read. Returns whether any watcher needs a pass. */
+static bool choose_local(struct watches *ws)
+{
+    const struct server *s = ws->server;
+    struct watcher *w;
+    bool due = ws->local_due, any = false;
+    ws->local_due = false;
+    if (!due || member_leader(s->member) || server_catches_up(s) || monotonic_reads_need_index(s))
+        return false;
+    TAILQ_FOREACH(w, &ws->starting, link)
+    {
+        w->local = w->call->request.watch->serializable;
+        any |= w->local;
+    }
+    return any;
+}
+
+/* The state may be outdated, so a watch that it would send elsewhere goes on waiting. */
+static void begin_local(struct watches *ws, uint64_t now_us)
+{
+    struct watchers chosen = TAILQ_HEAD_INITIALIZER(chosen);
+    struct watcher *w, *next;
+    for (w = TAILQ_FIRST(&ws->starting); w; w = next) {
+        next = TAILQ_NEXT(w, link);
+        if (w->local && ws->pass.upgraded && w->call->request.watch->from <= ws->version + 1 &&
+            (!ws->shards || watch_shard_is_here(w)))
+            watcher_move(w, &chosen);
+        w->local = false;
+    }
+    while ((w = TAILQ_FIRST(&chosen)) != NULL)
+        watcher_begin(w, now_us);
+}
+
+/* ---- passes ---- */
+
 static void passed(struct work *work)
 {
     struct watches *ws = ((struct machine_read *)work)->owner;
@@ -114,6 +151,8 @@ static void passed(struct work *work)
     watch_probe_passed(ws, now_us);
     while ((w = TAILQ_FIRST(&ws->starting)) != NULL && w->round <= ws->served)
         watcher_begin(w, now_us);
+    if (p->local)
+        begin_local(ws, now_us);
 }
 
 /* The watches of a stream begin one after the other, so each would have a long scan to itself. While more are
@@ -172,7 +211,8 @@ static void post_pass(struct watches *ws, uint64_t now_us)
     watch_feeds_prune(ws);
     choose_slices(ws, now_us);
     bool unread = ws->tree && (ws->advanced || ws->live.version <= ws->version);
-    if (!unread && p->slice_count == 0 && ws->indexed == ws->served)
+    p->local = choose_local(ws);
+    if (!unread && !p->local && p->slice_count == 0 && ws->indexed == ws->served)
         return;
     ws->passing = true;
     ws->advanced = false;

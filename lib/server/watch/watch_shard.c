@@ -135,6 +135,11 @@ static bool may_arrive(const struct watches *ws, const struct shard_row *row,
            key_range_has(incoming, slice_compare(start, s->low) > 0 ? start : s->low);
 }
 
+bool watch_shard_is_here(const struct watcher *w)
+{
+    return !holders_of(w, w->call->request.watch->from).foreign;
+}
+
 enum watch_place watch_shard_admit(struct watcher *w)
 {
     const struct api_watch *q = w->call->request.watch;

@@ -19,7 +19,7 @@ struct watch {
     json_t *request;
     enum { WATCH_ASKED, WATCH_OPEN, WATCH_CANCELLING, WATCH_ENDED } phase;
     uint64_t id;
-    bool compacted; /* a Compact had made its start unreadable before it was asked for */
+    bool compacted; /* its node had applied a Compact above its start before it was asked for */
 };
 
 struct watches {
@@ -72,7 +72,8 @@ static json_t *draw_create(struct watches *s, struct watcher *w, uint64_t start)
         append_to(q, "filters", json_string(one_in(p, 2) ? "NOPUT" : "NODELETE"));
     s->watches[s->count++] =
         (struct watch){w, without_defaults(q),
-                       .compacted = start > 0 && latest && start < latest->after->compaction};
+                       .compacted = start > 0 && latest && start < latest->after->compaction &&
+                                    s->w->call->node->applied >= latest->index};
     return json_pack("{s:O}", "create_request", q);
 }
 
@@ -241,9 +242,11 @@ static void take_creation(struct watches *s, const json_t *message)
     }
     struct call accepted = *s->w->call;
     accepted.request = watch->request;
+    accepted.stale = has(watch->request, "start_revision"); /* it may begin without a leader */
+    watch->compacted &= accepted.node->started_at < accepted.sent_at;
     rights_judge_watch(&accepted, false);
     watch->phase = WATCH_OPEN;
-    etcd_require_recent(s->w->call);
+    etcd_require_recent(&accepted);
     if (!has(watch->request, "start_revision"))
         watcher_begins_now(watch->w, s->w->call->version + 1);
 }
