@@ -78,19 +78,21 @@ static bool count_event(void *argument, const struct event *e)
     return is_small(size);
 }
 
-kv_version state_large_compaction(struct state *s)
+kv_version state_large_compaction(struct state *s, bool *unreadable)
 {
     const struct state_header *h = &s->header;
+    *unreadable = false;
     if (!state_is_dense(h) || h->compacted <= h->floor)
         return 0;
     if (s->measured_compaction != h->compacted) {
         struct version_size size = {.version = h->compacted};
         const struct event_reader reader = {&size, wants_former, count_event, KEPT_EVENTS_MAX + 1};
         struct event_position at = {.version = h->compacted};
-        struct err unreadable;
+        struct err err;
         s->measured_compaction = h->compacted;
-        s->compaction_is_large =
-            state_events(s, &at, &reader, &unreadable) != 0 || !is_small(&size);
+        s->compaction_is_unreadable = state_events(s, &at, &reader, &err) != 0;
+        s->compaction_is_large = s->compaction_is_unreadable || !is_small(&size);
     }
+    *unreadable = s->compaction_is_unreadable;
     return s->compaction_is_large ? h->compacted : 0;
 }

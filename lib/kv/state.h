@@ -375,8 +375,8 @@ struct state *state_new(const struct state_options *options, const struct state_
                         const struct state_image *image);
 void state_free(struct state *s);
 /* Returns the version of the last compaction if the history still has its events, and they hold much space or cannot be
- * read. Otherwise it returns 0. Members may differ in this, so it is advice for the leader, and no entry depends on it. */
-kv_version state_large_compaction(struct state *s);
+ * read. Otherwise it returns 0. Members may differ in this, so it is only advice, and no entry depends on it. */
+kv_version state_large_compaction(struct state *s, bool *unreadable);
 /* Sets the row limit of memtables, from the next entry on. A flush with fewer rows needs less
  * disk space. */
 void state_memtable_rows(struct state *s, uint32_t max);

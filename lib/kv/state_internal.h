@@ -81,8 +81,8 @@ struct state {
         _Atomic uint32_t frozen, rows_most;
     } published;
     uint64_t leases_expired;        /* see state_take_expired_leases; it is no part of the state */
-    kv_version measured_compaction; /* see state_large_compaction; nor are these two */
-    bool compaction_is_large;
+    kv_version measured_compaction; /* see state_large_compaction; nor are these three */
+    bool compaction_is_large, compaction_is_unreadable;
 };
 
 static inline struct memtable *state_active(const struct state *s)

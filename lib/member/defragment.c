@@ -7,15 +7,22 @@
  * A physical compaction ends before the last stage. A call never succeeds before its work is done,
  * and fails if that work stands still for a cause that may last.
  *
+ * A compaction keeps the events of its own version, with the values that they have replaced. If those
+ * are large, Defragment asks the leader to trim them too.
+ *
  * Whenever kv.db has shrunk, the log gives up its tail too if that is the larger of the two.
  */
+#include <string.h>
+
 #include "lib/base/clock.h"
+#include "lib/base/hash.h"
 #include "lib/base/mem.h"
 #include "lib/member/maintenance.h"
 #include "lib/member/snapshots_internal.h"
 
 enum {
     DEFRAGMENT_CALLS_MAX = 64,
+    DEFRAGMENT_ASK_MS = 500, /* between two requests to the leader, and the timeout of each */
     /* A call fails if it has made no progress for this long and the cause is known. That is shorter
      * than etcdctl's default timeout, so that the operator sees the cause. */
     DEFRAGMENT_STALL_US = 3000000,
@@ -34,7 +41,7 @@ struct defragment_call {
     kv_version floor;      /* as last seen while TRIMMING */
     raft_index index; /* the entry that must be applied while TRIMMING, and flushed afterwards */
     uint64_t request; /* for machine_shrunk */
-    uint64_t progress_us, deadline_us;
+    uint64_t progress_us, deadline_us, ask_us;
 };
 
 /* ---- the log ---- */
@@ -70,6 +77,38 @@ raft_index defragment_shed(struct member *me, const struct machine_stats *m)
     return d->shed > raft_snapshot_index(replica_raft(me->replica)) ? d->shed : 0;
 }
 
+/* ---- the events of a compaction's own version ---- */
+
+/* In a hello, it names a compaction. A leader of release 0.4.0 ignores it, but trims large events unasked. */
+static const char trim_header[] = "RaftKV-Trim";
+
+void defragment_told(struct member *me, const struct http_request *hello)
+{
+    const char *text = http_request_header(hello, trim_header, NULL);
+    kv_version version;
+    if (text && me->replica && hex64_parse(text, strlen(text), &version) == 0 &&
+        version == replica_header(me->replica)->compacted)
+        replica_complete_compaction(me->replica);
+}
+
+/* The floor shows whether the request has had its effect. */
+static void ignore_reply(void *argument, const struct http_result *result)
+{
+    (void)argument, (void)result;
+}
+
+static void ask_to_trim(struct member *me, struct defragment_call *c, uint64_t now_us)
+{
+    const struct member_address *leader = member_leader(me);
+    char text[HEX64_BYTES];
+    const struct http_header headers[] = {{trim_header, hex64(c->compaction, text)}, {NULL, NULL}};
+    replica_complete_compaction(me->replica);
+    if (!leader || leader->id == me->id || now_us < c->ask_us)
+        return;
+    c->ask_us = now_us + DEFRAGMENT_ASK_MS * UINT64_C(1000);
+    peers_send_hello(me, leader->url, headers, DEFRAGMENT_ASK_MS, ignore_reply, NULL);
+}
+
 /* ---- calls ---- */
 
 /* Otherwise a compaction only hides the history, and has nothing to free. */
@@ -89,6 +128,9 @@ static bool is_trimmed(struct member *me, struct defragment_call *c, uint64_t no
         return false;
     if (c->compaction == 0 && floor_follows_compaction(me))
         c->compaction = h->compacted;
+    if (c->shrinks && c->compaction > h->floor && c->compaction == h->compacted &&
+        c->compaction == me->large_compaction)
+        ask_to_trim(me, c, now_us);
     return h->floor >= c->compaction ||
            (h->compacted >= c->compaction && (h->floor >= replica_compaction_floor(me->replica) ||
                                               h->history_bytes == h->floor_bytes));

@@ -177,6 +177,7 @@ struct member {
     uint64_t space_added;    /* about how much the entries applied since then add to kv.db */
     /* One past the index of the last flush that space.c requested. */
     raft_index flush_asked;
+    kv_version large_compaction; /* see state_large_compaction */
     struct ballast ballast;
     uint64_t log_excess;               /* what the next compaction may free */
     uint64_t space_soon, deletes_soon; /* for writes and deletes, after that and the next flush */
@@ -448,6 +449,9 @@ void snapshots_poll(struct member *me, uint64_t now_us);
 /* On a leader, adds a problem for each member that gets no snapshot for lack of disk space.
  * `spare` is true if the cluster can commit without these members. */
 void snapshots_describe(const struct member *me, bool spare, struct problems *problems);
+
+/* ---- defragment.c ---- */
+void defragment_told(struct member *me, const struct http_request *hello);
 
 /* ---- snapshots_source.c ---- */
 void snapshots_flushed(struct member *me); /* called after each flush */

@@ -56,7 +56,9 @@ static void applied(struct work *w)
         bool was_joining = joining_lacks_users(me);
         replica_write_buffer_size(me->replica, a->write_buffer_bytes, now_us);
         replica_header_changed(me->replica, &a->header);
-        replica_large_compaction(me->replica, a->large_compaction);
+        me->large_compaction = a->large_compaction;
+        if (a->unreadable_compaction) /* a repair can leave out only what has been trimmed */
+            replica_complete_compaction(me->replica);
         space_applied(me, a, now_us);
         replica_applied(me->replica, a->results, a->count, now_us);
         if (was_joining && !joining_lacks_users(me)) /* or a crash would make it joining again */

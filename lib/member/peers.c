@@ -312,6 +312,7 @@ static void serve_hello(void *member, struct http_request *r, struct slice none)
 {
     struct member *me = member;
     (void)none;
+    defragment_told(me, r);
     if (!addresses_told(me, r) && !is_absent(me, r) && !timings_answer(me->timings, r))
         reply_hello(me, r, NULL);
 }

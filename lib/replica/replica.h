@@ -376,11 +376,9 @@ void replica_applied(struct replica *replica, const struct replica_applied_entry
 /* Reports the state's header: before each call of replica_applied, as of the last of its entries,
  * and before replica_installed. A leader proposes ticks by it. */
 void replica_header_changed(struct replica *replica, const struct state_header *header);
-/* Reports the result of state_large_compaction, together with the header. */
-void replica_large_compaction(struct replica *replica, kv_version version);
 /* Lets the last compaction also remove the events of its own version, as it does during the alarm NOSPACE. */
 void replica_complete_compaction(struct replica *replica);
-/* Returns the floor that the last compaction allows. The events of its own version stay unless they are large. */
+/* Returns the floor that the last compaction allows. The events of its own version normally stay. */
 kv_version replica_compaction_floor(const struct replica *replica);
 /* Takes ownership of the array `entries` (freed with mem_free) and of the entries' references.
  * `code` is ERR_NOT_FOUND if the entries were compacted in the meantime. */

@@ -343,7 +343,7 @@ struct replica {
     kv_version ticked_floor;  /* the floor of the history before the last tick */
     /* The floor that a compaction allows from this cluster time on, which spares the results of
      * transactions that are still being read. */
-    kv_version allowed_floor, large_compaction;
+    kv_version allowed_floor;
     kv_version complete_compaction; /* see replica_complete_compaction */
     uint64_t allowed_ms;
     kv_version standby_version; /* see replica_standby_has; 0: not known */

@@ -71,11 +71,6 @@ void replica_header_changed(struct replica *replica, const struct state_header *
     replica_zones_header(replica);
 }
 
-void replica_large_compaction(struct replica *replica, kv_version version)
-{
-    replica->large_compaction = version;
-}
-
 void replica_complete_compaction(struct replica *replica)
 {
     replica->complete_compaction = replica->header.compacted;
@@ -85,8 +80,7 @@ kv_version replica_compaction_floor(const struct replica *replica)
 {
     const struct state_header *h = &replica->header;
     return h->compacted - (state_is_dense(h) && h->compacted > h->floor && !h->over_quota &&
-                           h->compacted != replica->complete_compaction &&
-                           h->compacted != replica->large_compaction);
+                           h->compacted != replica->complete_compaction);
 }
 
 const struct state_header *replica_header(const struct replica *replica)

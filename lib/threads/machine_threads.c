@@ -135,7 +135,7 @@ static void run_apply(struct machine *m, struct machine_apply *a)
     }
     a->count = applied;
     a->header = *state_header(m->state);
-    a->large_compaction = state_large_compaction(m->state);
+    a->large_compaction = state_large_compaction(m->state, &a->unreadable_compaction);
     m->leases_expired += state_take_expired_leases(m->state);
     if (machine_auth_changes(m, &a->auth, &err) != 0)
         m->options.fatal(m->options.argument, &err);

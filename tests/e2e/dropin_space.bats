@@ -18,7 +18,8 @@ overwrite() { # MEGABYTES
 @test "a physical compaction returns when the history has left the file" {
     local last
     start_members 1
-    last=$(overwrite 4)
+    overwrite 4
+    last=$(etcd_field Revision one put other value)
     one defrag
     (($(in_use) > 4000000))
     one compact --physical "$last"

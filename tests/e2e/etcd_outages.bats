@@ -10,7 +10,7 @@ revision() { at "$1" -w json "${@:2}" | field .header.revision; }
 floor_reaches() { (($(member_metric m1 raftkv_history_oldest_version) >= $1)); }
 lists() { at "$1" member list | grep -F ", started, $2, $(peer_url_of "$2"), $(client_url_of "$2"),"; }
 
-# A compaction removes the events of its own revision only if they have replaced this much.
+# Defragment removes the events of a compaction's own revision only if they have replaced this much.
 put_large() { head -c 300000 /dev/urandom | at m1 put "$1"; }
 
 # Prints the revision of the watch's first event, or "cancelled".
@@ -26,20 +26,24 @@ first_news() { # FIELDS
     compacted=$(revision m1 put k missed)
     at m1 put other x
     at m1 compact "$compacted"
-    eventually floor_reaches "$compacted"
+    at m1 defrag
+    floor_reaches "$compacted"
     at m1 put k later
     assert_equal "$(first_news "\"key\": \"aw==\", \"start_revision\": $compacted")" "$compacted"
     assert_equal "$(at m1 get k --rev "$compacted" --print-value-only)" missed
 }
 
-@test "a large delete at the first compaction cancels a watch from there, and a snapshot does not claim to have it" {
-    local compacted
-    start_members 1
+@test "a large delete at a compaction is watched until a follower's Defragment, and a snapshot then does not claim to have it" {
+    local compacted follower=m1
+    start_members 2
     put_large k
     compacted=$(revision m1 del k)
     at m1 put other x
-    at m1 compact "$compacted"
-    eventually floor_reaches "$compacted"
+    at m1 compact "$compacted" --physical
+    assert_equal "$(first_news "\"key\": \"aw==\", \"start_revision\": $compacted, \"prev_kv\": true")" "$compacted"
+    (($(member_metric m1 etcd_server_is_leader) == 0)) || follower=m2
+    at "$follower" get k
+    eventually at "$follower" defrag
     at m1 put k later
     assert_equal "$(first_news "\"key\": \"aw==\", \"start_revision\": $compacted")" cancelled
     at m1 snapshot save "$BATS_TEST_TMPDIR/db"

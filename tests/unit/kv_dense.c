@@ -130,6 +130,7 @@ static void a_session_of_format_4_costs_no_version(void)
 static void a_compaction_is_measured(void)
 {
     static char large[300 << 10];
+    bool unreadable;
     for (int mode = 0; mode < KV_MODES; mode++) {
         struct kv_rig rig;
         begin(&rig, STATE_FORMAT_5, 10);
@@ -140,10 +141,11 @@ static void a_compaction_is_measured(void)
         kv_pair_write(&rig, "unset large");
         kv_rig_settle(&rig, mode);
         kv_pair_write(&rig, "compact 4");
-        CHECK_EQ(state_large_compaction(rig.state), 0);
+        CHECK_EQ(state_large_compaction(rig.state, &unreadable), 0);
         CHECK_EQ(state_readable(state_header(rig.state)), 4);
         kv_pair_write(&rig, "compact 5");
-        CHECK_EQ(state_large_compaction(rig.state), 5);
+        CHECK_EQ(state_large_compaction(rig.state, &unreadable), 5);
+        CHECK(!unreadable);
         kv_rig_release(&rig);
     }
 }
