@@ -89,7 +89,7 @@ ALL_LDFLAGS = -pie -Wl,-z,relro,-z,now,-z,noexecstack -Wl,--as-needed $(LDFLAGS)
 # jemalloc, except under sanitizers that have an allocator of their own. One loop iteration allocates and frees
 # more requests than glibc's caches hold.
 allocator := $(if $(filter release ubsan cov,$(VARIANT)),-ljemalloc)
-LIBS = $(allocator) $(PKG_LIBS) -lisal -lpthread -lm
+LIBS = $(allocator) $(PKG_LIBS) -lisal -lwslay -lpthread -lm
 # Scripts start raftkv-ctl for each request, and jemalloc would add the loading of libstdc++ to every start.
 $(OUT)/bin/raftkv-ctl: private allocator :=
 

@@ -7,7 +7,7 @@ packages=(
     gcc libc6-dev make pkg-config binutils protobuf-compiler lowdown
     libjansson-dev libssl-dev libnghttp2-dev libuv1-dev libcurl4-openssl-dev libsqlite3-dev
     libbsd-dev libxxhash-dev nettle-dev libisal-dev libjemalloc-dev libsystemd-dev zlib1g-dev libargon2-dev
-    libcrypt-dev libyaml-dev libzstd-dev libexpat1-dev libjs-codemirror
+    libcrypt-dev libyaml-dev libzstd-dev libexpat1-dev libwslay-dev libjs-codemirror
 )
 for_demo=(curl jq)
 for_unit=(perl python3 util-linux ca-certificates)

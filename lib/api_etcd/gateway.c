@@ -135,11 +135,14 @@ static bool refused(struct etcd_api *api, struct http_request *r, struct route r
         err_set(&err, ERR_NOT_FOUND, "no such path: %.*s; %s",
                 r->path.len < PATH_SHOWN ? (int)r->path.len : PATH_SHOWN,
                 r->path.len > 0 ? (const char *)r->path.data : "", what_is_served(api, r->port));
+    } else if (route.method && etcd_method_streams(route.method) && gateway_wants_socket(r)) {
+        if (!gateway_upgrade_refused(r, &e))
+            return false;
     } else if (route.method ? r->method != HTTP_POST : http_request_writes(r)) {
         e.status = GRPC_UNIMPLEMENTED;
         e.http_status = 405;
-        e.allow = route.method ? "POST" : "GET, HEAD";
-        err_set(&err, ERR_METHOD_NOT_ALLOWED, "this path allows only %s", e.allow);
+        e.header = (struct http_header){"Allow", route.method ? "POST" : "GET, HEAD"};
+        err_set(&err, ERR_METHOD_NOT_ALLOWED, "this path allows only %s", e.header.value);
     } else if (route.method && !has_json(r)) {
         e.status = GRPC_INVALID_ARGUMENT;
         e.http_status = 415;
@@ -164,7 +167,8 @@ static size_t body_max(void *self, const struct http_request *head, struct http_
     if (server_gate(api->server, &visitor, NULL) != 0)
         return 0;
     if (http_request_throttled(head))
-        server_verify_early(api->server, &visitor, gateway_proof(head));
+        server_verify_early(api->server, &visitor,
+                            gateway_proof(head, &(struct gateway_proof){{0}}));
     /* Twice the size allows for base64 and the names of fields. */
     return route.method ? 2 * api->message_bytes : route.probe ? PROBE_BODY_BYTES : 0;
 }
@@ -175,7 +179,8 @@ static bool from_stranger(void *self, const struct http_request *head)
     const struct server_visitor visitor = visitor_of(head, (struct route){0});
     if (route_of(api, head).native)
         return api->native.stranger(api->native.self, head);
-    return server_stranger(api->server, &visitor, gateway_proof(head));
+    return server_stranger(api->server, &visitor,
+                           gateway_proof(head, &(struct gateway_proof){{0}}));
 }
 
 static bool is_probe(void *api, const struct http_request *head)

@@ -57,13 +57,12 @@ void gateway_error_line(const struct gateway_error *e, struct buf *out)
 
 void gateway_error_reply(struct http_request *r, const struct gateway_error *e)
 {
-    const struct http_header allow = {"Allow", e->allow};
     struct buf body;
     gateway_error_line(e, &body);
     http_reply(r, &(struct http_reply){.status = e->http_status ? e->http_status
                                                                 : http_status_of(e->status).code,
-                                       .headers = &allow,
-                                       .header_count = e->allow != NULL,
+                                       .headers = &e->header,
+                                       .header_count = e->header.name != NULL,
                                        .body = body.data,
                                        .body_len = body.len,
                                        .close = e->close});

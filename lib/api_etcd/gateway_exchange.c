@@ -4,6 +4,9 @@
  * The whole body is translated before the method is called, so a bad request has no effect. A stream's
  * headers are sent with its first message, so an error before that has its own HTTP status. Each
  * message is one line in one chunk, because some clients parse each chunk by itself.
+ *
+ * A WebSocket is open before the method is called. Each of those lines is then a text message, and
+ * requests are translated as they arrive.
  */
 #include <string.h>
 
@@ -15,19 +18,24 @@
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/net/grpc/etcd_proto.h"
+#include "lib/net/http/websocket.h"
 
 enum {
     /* Until a stream has begun, the HTTP server does not report that its client has gone. */
     LOOK_EVERY_US = 200000,
     JUDGE_US = 10000000, /* between two checks of the credentials of a duplex call */
     STEP_PAUSE_US = 500,
-    QUEUED = 1, /* the field of `requests` that holds the requests of a duplex call */
+    FIRST_REQUEST_US = 10000000, /* for a WebSocket whose method has only one */
+    BACKLOG_BYTES = 4096, /* a WebSocket is not read while more requests wait for the handler */
+    QUEUED = 1,           /* the field of `requests` that holds the requests of a duplex call */
 };
 
 struct gateway_exchange {
     struct etcd_exchange x;
     struct http_request *http; /* NULL once it has been answered or lost */
     struct loop_timer *timer;  /* in a unary call, only for a large response */
+    struct websocket *socket;  /* NULL unless the client has opened one */
+    struct err *unreadable;    /* while it is read: why a message is refused, if the code is set */
     struct buf requests;
     struct slice undelivered; /* of a duplex call */
     uint64_t judged_us;       /* when its credentials were last checked; 0: at its beginning */
@@ -50,7 +58,7 @@ static struct gateway_exchange *gateway_of(struct etcd_exchange *x)
 
 static bool has_stream(const struct gateway_exchange *g)
 {
-    return g->x.method->shape == ETCD_STREAMS || g->x.method->shape == ETCD_DUPLEX;
+    return etcd_method_streams(g->x.method);
 }
 
 static void exchange_free(struct gateway_exchange *g)
@@ -63,6 +71,7 @@ static void exchange_free(struct gateway_exchange *g)
     buf_release(&g->json);
     buf_release(&g->steps.others);
     buf_release(&g->requests);
+    websocket_free(g->socket);
     mem_free(g);
 }
 
@@ -75,20 +84,43 @@ static struct http_request *take_http(struct gateway_exchange *g)
     return r;
 }
 
+/* Replaces each line by a message of the WebSocket. */
+static void frame_lines(struct gateway_exchange *g, struct buf *lines)
+{
+    struct buf frames;
+    buf_init(&frames, 2 * (size_t)GATEWAY_RESPONSE_BYTES);
+    for (const uint8_t *at = lines->data, *end; at < lines->data + lines->len; at = end + 1) {
+        end = rawmemchr(at, '\n');
+        websocket_send(g->socket, slice_of(at, (size_t)(end - at)), &frames);
+    }
+    buf_release(lines);
+    *lines = frames;
+}
+
+/* Ends a stream that has begun, after the line of the error unless that is NULL. */
+static void stream_close(struct gateway_exchange *g, const struct gateway_error *e)
+{
+    struct buf last;
+    buf_init(&last, 0);
+    if (e)
+        gateway_error_line(e, &last);
+    if (g->socket) {
+        frame_lines(g, &last);
+        websocket_close(g->socket, &last);
+    }
+    http_stream_close(take_http(g), slice_of(last.data, last.len), true);
+    buf_release(&last);
+}
+
 /* Tells the client of an error, unless it has been answered or lost. */
 static void fail(struct gateway_exchange *g, enum grpc_status status, const char *text)
 {
     const struct gateway_error e = {.status = status, .text = text, .of_stream = has_stream(g)};
-    struct http_request *r = take_http(g);
     g->lost = true;
-    if (r && g->streaming) {
-        struct buf line;
-        gateway_error_line(&e, &line);
-        http_stream_close(r, slice_of(line.data, line.len), true);
-        buf_release(&line);
-    } else if (r) {
-        gateway_error_reply(r, &e);
-    }
+    if (g->http && g->streaming)
+        stream_close(g, &e);
+    else if (g->http)
+        gateway_error_reply(take_http(g), &e);
 }
 
 /* Fails a call that may have been served. The outcome of a write must then be reported as unknown. */
@@ -214,13 +246,19 @@ static void stream_gone(void *exchange)
     etcd_left(&g->x);
 }
 
+static void socket_input(void *exchange, struct slice *input);
+
 /* Returns whether the stream is open. */
 static bool stream_begin(struct gateway_exchange *g)
 {
     static const struct http_reply head = {.status = 200, .content_type = "application/json"};
-    const struct http_stream stream = {.ready = stream_ready, .gone = stream_gone, .self = g};
+    const struct http_stream stream = {.ready = stream_ready,
+                                       .gone = stream_gone,
+                                       .input = g->socket ? socket_input : NULL,
+                                       .self = g};
     if (g->http && !g->streaming) {
-        g->streaming = http_stream_begin(g->http, &head, &stream);
+        g->streaming = g->socket ? gateway_upgrade(g->http, &stream)
+                                 : http_stream_begin(g->http, &head, &stream);
         g->lost = !g->streaming;
         if (g->lost)
             g->http = NULL;
@@ -228,11 +266,16 @@ static bool stream_begin(struct gateway_exchange *g)
     return g->http != NULL;
 }
 
-static void queue_lines(struct gateway_exchange *g, const struct buf *lines)
+static void queue_lines(struct gateway_exchange *g, struct buf *lines)
 {
     if (!stream_begin(g))
         return;
-    http_stream_queue_lines(g->http, slice_of(lines->data, lines->len));
+    if (g->socket) {
+        frame_lines(g, lines);
+        http_stream_queue(g->http, slice_of(lines->data, lines->len));
+    } else {
+        http_stream_queue_lines(g->http, slice_of(lines->data, lines->len));
+    }
     /* The count stays above 0 until `drained` has been called. */
     if (g->buffered > 0 || http_stream_blocked(g->http))
         g->buffered += lines->len;
@@ -272,7 +315,7 @@ static void transport_end(struct etcd_exchange *x, enum grpc_status status, cons
     else if (g->http && !has_stream(g))
         reply(g, response);
     else if (stream_begin(g))
-        http_stream_end(take_http(g));
+        stream_close(g, NULL);
     if (response)
         buf_release(response);
     g->ended = true;
@@ -348,17 +391,47 @@ static const struct etcd_transport transport = {.end = transport_end,
 
 /* ---- requests ---- */
 
+/* The requests of a body end with it, whereas a WebSocket may always bring more. */
 static void deliver(struct gateway_exchange *g)
 {
     struct etcd_exchange *x = &g->x;
     while (!g->ended && !x->left && !g->lost && !g->held && !g->half_closed) {
         struct slice request;
-        g->half_closed = !protobuf_next(&g->undelivered, QUEUED, &request);
-        if (!g->half_closed && x->follower->request)
-            x->follower->request(x, request);
-        if (g->half_closed && x->follower->half_closed)
-            x->follower->half_closed(x);
+        if (protobuf_next(&g->undelivered, QUEUED, &request)) {
+            if (x->follower->request)
+                x->follower->request(x, request);
+        } else if (g->socket) {
+            return;
+        } else {
+            g->half_closed = true;
+            if (x->follower->half_closed)
+                x->follower->half_closed(x);
+        }
     }
+}
+
+static void dispatch_first(struct etcd_exchange *x, struct slice request)
+{
+    gateway_of(x)->half_closed = true;
+    x->follower = NULL;
+    etcd_dispatch(x, request);
+}
+
+static void left_before_first(struct etcd_exchange *x)
+{
+    etcd_reply(x, NULL);
+}
+
+/* It stands in for the handler until a WebSocket has brought the only request of its method. */
+static const struct etcd_follower first_request = {.request = dispatch_first,
+                                                   .left = left_before_first};
+
+static uint64_t deadline_us(const struct etcd_exchange *x)
+{
+    if (x->timeout_ms > 0 &&
+        (x->follower != &first_request || x->timeout_ms * 1000 < FIRST_REQUEST_US))
+        return x->received_us + x->timeout_ms * 1000;
+    return x->follower == &first_request ? x->received_us + FIRST_REQUEST_US : UINT64_MAX;
 }
 
 static uint64_t next_judged_us(const struct gateway_exchange *g)
@@ -381,10 +454,10 @@ static void attend(void *exchange)
 {
     struct gateway_exchange *g = exchange;
     uint64_t now_us = loop_now_us(g->x.api->loop);
-    uint64_t due_us = g->x.timeout_ms > 0 ? g->x.received_us + g->x.timeout_ms * 1000 : UINT64_MAX;
     g->calling = true;
-    if (g->x.method->shape == ETCD_DUPLEX)
+    if (g->x.method->shape == ETCD_DUPLEX || g->socket)
         deliver(g);
+    uint64_t due_us = deadline_us(&g->x);
     if (!g->ended && !g->x.left && transport_gone(&g->x)) {
         fail(g, GRPC_CANCELLED, "context canceled");
         etcd_left(&g->x);
@@ -400,8 +473,12 @@ static void attend(void *exchange)
         exchange_free(g);
         return;
     }
-    if (g->x.method->shape != ETCD_DUPLEX || g->half_closed)
+    if (g->half_closed || g->undelivered.len == 0) {
         buf_release(&g->requests);
+        g->undelivered = slice_str("");
+    }
+    if (g->socket && g->http && g->undelivered.len <= BACKLOG_BYTES)
+        http_stream_resume(g->http);
     if (due_us > next_judged_us(g))
         due_us = next_judged_us(g);
     if (!g->streaming && due_us > now_us + LOOK_EVERY_US)
@@ -410,9 +487,10 @@ static void attend(void *exchange)
         loop_timer_at(g->timer, due_us);
 }
 
-static int read_several(struct gateway_exchange *g, struct slice body, struct err *err)
+/* Appends the requests in `body` to the undelivered ones. Returns their number, or an error. */
+static int queue_requests(struct gateway_exchange *g, struct slice body, struct err *err)
 {
-    unsigned count = 0;
+    int count = 0;
     for (; !transcode_at_end(body); count++) {
         size_t mark;
         if (count == GATEWAY_REQUESTS_MAX)
@@ -426,9 +504,15 @@ static int read_several(struct gateway_exchange *g, struct slice body, struct er
         protobuf_close(mark, &g->requests);
     }
     g->undelivered = slice_of(g->requests.data, g->requests.len);
+    return count;
+}
+
+static int read_several(struct gateway_exchange *g, struct slice body, struct err *err)
+{
+    int count = queue_requests(g, body, err);
     /* A stream would end the connection, and clients renew their leases every few seconds. */
     g->single = count == 1 && g->x.method->request == &etcd_lease_keep_alive_request_message;
-    return 0;
+    return count < 0 ? count : 0;
 }
 
 /* An empty body stands for a message without fields. */
@@ -497,15 +581,52 @@ static bool read_request(struct gateway_exchange *g)
     return false;
 }
 
-/* A header that is repeated proves nothing. */
-const char *gateway_proof(const struct http_request *r)
+/* ---- the input of a WebSocket ---- */
+
+static void message_arrives(void *exchange, struct slice message)
 {
-    unsigned count = 0;
-    const char *proof = http_request_header(r, "Grpc-Metadata-Token", &count);
-    if (!proof)
-        proof = http_request_header(r, "Authorization", &count);
-    return count > 1 ? "" : proof;
+    struct gateway_exchange *g = exchange;
+    if (g->unreadable->code != 0 || g->half_closed)
+        return;
+    buf_consume(&g->requests, g->requests.len - g->undelivered.len);
+    if (queue_requests(g, message, g->unreadable) == ERR_TOO_LARGE)
+        err_set(g->unreadable, ERR_TOO_LARGE, "too many requests are waiting");
 }
+
+/* The server does not see the part of a message that has arrived, so its memory is checked here. */
+static void socket_input(void *exchange, struct slice *input)
+{
+    const struct etcd_error_form *full = &etcd_errors[ETCD_TOO_MANY_REQUESTS];
+    struct gateway_exchange *g = exchange;
+    struct err err = {0};
+    struct buf frames;
+    if (input->len == 0 || g->undelivered.len > BACKLOG_BYTES)
+        return;
+    buf_init(&frames, GATEWAY_RESPONSE_BYTES);
+    g->unreadable = &err;
+    websocket_read(g->socket, input, &frames);
+    g->unreadable = NULL;
+    http_stream_queue(g->http, slice_of(frames.data, frames.len));
+    buf_release(&frames);
+    if (websocket_closed(g->socket))
+        fail(g, GRPC_CANCELLED, "context canceled");
+    else if (err.code != 0)
+        fail(g, GRPC_INVALID_ARGUMENT, err.text);
+    else if (websocket_pending(g->socket) > BACKLOG_BYTES && !budget_allows(BUDGET_ORDINARY, 0))
+        fail(g, full->status, full->text);
+    attend(g);
+}
+
+/* Returns false if the client has gone. */
+static bool socket_open(struct gateway_exchange *g)
+{
+    g->socket = websocket_new(GATEWAY_MESSAGE_BYTES, message_arrives, g);
+    if (g->x.method->shape != ETCD_DUPLEX)
+        g->x.follower = &first_request;
+    return stream_begin(g);
+}
+
+/* ---- calls ---- */
 
 void gateway_call(struct etcd_api *api, const struct etcd_method *method, struct http_request *r)
 {
@@ -524,7 +645,7 @@ void gateway_call(struct etcd_api *api, const struct etcd_method *method, struct
     }
     const struct server_visitor visitor = {
         .port = r->port, .encrypted = r->encrypted, .peer = r->peer};
-    etcd_identify(&g->x, &visitor, r->address, gateway_proof(r));
+    etcd_identify(&g->x, &visitor, r->address, gateway_proof(r, &(struct gateway_proof){{0}}));
     struct slice request = slice_of(g->requests.data, g->requests.len);
     if (method->shape == ETCD_DUPLEX || request.len == 0)
         request = slice_str("");
@@ -535,7 +656,10 @@ void gateway_call(struct etcd_api *api, const struct etcd_method *method, struct
     http_request_drop_body(r);
     g->timer = loop_timer_new(api->loop, attend, g);
     g->calling = true;
-    etcd_dispatch(&g->x, request);
+    if (gateway_wants_socket(r) && !socket_open(g))
+        etcd_fail(&g->x, GRPC_CANCELLED, "context canceled");
+    else if (!g->x.follower)
+        etcd_dispatch(&g->x, request);
     attend(g);
 }
 

@@ -3,7 +3,8 @@
  *
  *   gateway.c           finds the route of a request and checks its headers
  *   probes.c            the routes for monitoring
- *   gateway_exchange.c  the transport of an exchange
+ *   gateway_upgrade.c   credentials, and the handshake of a WebSocket
+ *   gateway_exchange.c  the transport of an exchange, in a body or over a WebSocket
  *   gateway_error.c     the forms of errors
  */
 #ifndef RAFTKV_API_ETCD_GATEWAY_INTERNAL_H
@@ -15,6 +16,7 @@
 enum {
     GATEWAY_REQUESTS_MAX = 1024,      /* in the body of a duplex call */
     GATEWAY_VALUES_MAX = 100000,      /* twice what the largest Txn needs */
+    GATEWAY_MESSAGE_BYTES = 64 << 10, /* from a WebSocket; its requests have at most two keys */
     GATEWAY_RESPONSE_BYTES = 1 << 30, /* of JSON for one message */
     /* A larger response to Range is translated over several turns of the loop, this much in each, so
      * that it does not delay heartbeats. */
@@ -35,7 +37,6 @@ const struct probe *probe_at(const struct http_request *r); /* NULL if the path 
 
 /* ---- gateway_exchange.c ---- */
 
-const char *gateway_proof(const struct http_request *r); /* its credentials, or NULL */
 /* Translates the body of a request that has passed all checks, and calls the method. */
 void gateway_call(struct etcd_api *api, const struct etcd_method *method, struct http_request *r);
 /* Answers a request that was passed to gateway_call and is still waiting when the server stops. */
@@ -46,14 +47,28 @@ void gateway_abandon(struct http_request *r);
 struct gateway_error {
     enum grpc_status status;
     const char *text;
-    int http_status;   /* 0: the one that corresponds to `status` */
-    bool of_stream;    /* it has the form of the last line of a stream */
-    bool close;        /* the connection ends */
-    const char *allow; /* the header Allow, or NULL */
+    int http_status;           /* 0: the one that corresponds to `status` */
+    bool of_stream;            /* it has the form of the last line of a stream */
+    bool close;                /* the connection ends */
+    struct http_header header; /* a further one, unless its name is NULL */
 };
 
 /* Initialises `out` with the body or line that reports the error. */
 void gateway_error_line(const struct gateway_error *e, struct buf *out);
 void gateway_error_reply(struct http_request *r, const struct gateway_error *e);
+
+/* ---- gateway_upgrade.c ---- */
+
+struct gateway_proof {
+    char text[128]; /* more than any token needs */
+};
+
+/* Returns the request's credentials, which may lie in `space`, or NULL. */
+const char *gateway_proof(const struct http_request *r, struct gateway_proof *space);
+bool gateway_wants_socket(const struct http_request *r);
+bool gateway_upgrade_refused(const struct http_request *r,
+                             struct gateway_error *e); /* then sets `e` */
+bool gateway_upgrade(struct http_request *r,
+                     const struct http_stream *stream); /* like http_stream_begin */
 
 #endif

@@ -28,6 +28,11 @@ struct etcd_method {
     unsigned variant; /* tells apart the methods that share a handler */
 };
 
+static inline bool etcd_method_streams(const struct etcd_method *m)
+{
+    return m->shape == ETCD_STREAMS || m->shape == ETCD_DUPLEX;
+}
+
 extern const struct etcd_method etcd_methods[];
 extern const size_t etcd_method_count;
 /* These return NULL if there is no such method. */

@@ -168,7 +168,7 @@ static enum api_watch_demand send_run(struct http_watch *h)
                               .content_type = content_types[h->form],
                               .index = h->watch.position.index,
                               .by_accept = true};
-        const struct http_stream stream = {stream_ready, stream_gone, h};
+        const struct http_stream stream = {.ready = stream_ready, .gone = stream_gone, .self = h};
         reply_header(&reply, "Vary", "Accept");
         reply_header(&reply, "X-Accel-Buffering", "no"); /* keeps nginx from holding lines back */
         h->streaming = true;

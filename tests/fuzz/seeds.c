@@ -273,6 +273,11 @@ static void http_seeds(void)
                  "\r\n\r\n3;x=1\r\nabc\r\n0\r\nT: 1\r\n\r\n");
     seed_text(5, "HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nab");
     seed_text(2, "HTTP/1.1 503\r\nTransfer-Encoding: chunked\r\n\r\n1\r\na\r\n0\r\n\r\n");
+    seeds_begin("fuzz_websocket");
+    seed_text(1, "\1\201    a\211\201    p\200\201    b\202\200    \210\202    #\310");
+    seed_text(3, "\201\376\1\1    a");
+    seed_text(1, "dGhlIHNhbXBsZSBub25jZQ==");
+    seed_text(1, "chat, Bearer, abc; token=def");
 }
 
 static void command_seed(const struct command *c)

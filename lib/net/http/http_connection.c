@@ -103,6 +103,8 @@ static size_t window_of(const struct http_connection *c)
     const struct request *r = c->request;
     if (c->closing)
         return DISCARD_WINDOW_BYTES;
+    if (request_is_upgraded(r) && c->phase == PHASE_REPLY) /* input could cause more output */
+        return 0;
     if (r && r->state == REQUEST_BODY) {
         uint64_t left = r->head.chunked ? DISCARD_WINDOW_BYTES : r->head.length - r->body_seen;
         return LIMIT_HTTP_HEAD_BYTES + (left < BODY_WINDOW_BYTES ? left : BODY_WINDOW_BYTES);
@@ -169,6 +171,8 @@ static void on_sent(void *connection, size_t bytes)
     if (c->phase != PHASE_REPLY || connection_blocked(c->connection))
         return;
     http_connection_wrote(c);
+    if (request_is_upgraded(c->request))
+        connection_window(c->connection, window_of(c));
     if (is_streamed(c)) {
         loop_again(c->server->loop); /* for the hooks that dispatch what the callback causes */
         c->request->stream.ready(c->request->stream.self);

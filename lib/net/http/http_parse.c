@@ -196,7 +196,7 @@ static struct http_refusal take_header(char *line, size_t len, struct http_head 
     return accepted;
 }
 
-static bool list_has(const char *list, const char *word)
+bool http_parse_list_has(const char *list, const char *word)
 {
     for (size_t len; *(list += strspn(list, ", \t")); list += len) {
         len = strcspn(list, ", \t");
@@ -237,8 +237,8 @@ static struct http_refusal take_framing(struct http_head *out, bool is_reply)
             encodings++;
             out->chunked = strcasecmp(h->value, "chunked") == 0;
         } else if (is_named(h, "connection")) {
-            out->close |= list_has(h->value, "close");
-            keep_alive |= list_has(h->value, "keep-alive");
+            out->close |= http_parse_list_has(h->value, "close");
+            keep_alive |= http_parse_list_has(h->value, "keep-alive");
         } else if (is_named(h, "expect")) {
             out->expects = !out->old && strcasecmp(h->value, "100-continue") == 0;
         }

@@ -54,6 +54,9 @@ struct http_head {
  * had been parsed until then. */
 struct http_refusal http_parse_head(char *text, size_t len, struct http_head *out);
 
+/* Returns whether a header's value has the word among its items, in any case. */
+bool http_parse_list_has(const char *list, const char *word);
+
 #define HTTP_LENGTH_UNTIL_CLOSE UINT64_MAX /* the length of a reply that ends with its connection */
 /* The same for the head of a reply, which has a status in place of the method and the target. */
 struct http_refusal http_parse_reply_head(char *text, size_t len, struct http_head *out,

@@ -299,6 +299,10 @@ static bool hand_over(struct request *r)
 static bool step(struct http_connection *c, struct slice *input)
 {
     struct request *r = c->request;
+    if (request_is_upgraded(r)) {
+        r->stream.input(r->stream.self, input);
+        return false;
+    }
     if (c->closing || c->phase == PHASE_REPLY)
         return false;
     if (!r)
@@ -363,6 +367,22 @@ bool http_request_throttled(const struct http_request *request)
     const struct request *r = (const struct request *)request;
     return r->sender == SENDER_STRANGER &&
            (r->head.chunked || r->head.length >= BUDGET_SMALL_BYTES);
+}
+
+static bool header_has(const struct http_request *r, const char *name, const char *word)
+{
+    const char *list;
+    for (unsigned n = 0; (list = http_request_nth_header(r, name, n)) != NULL; n++)
+        if (http_parse_list_has(list, word))
+            return true;
+    return false;
+}
+
+bool http_request_upgrades(const struct http_request *request, const char *protocol)
+{
+    const struct http_head *head = &((const struct request *)request)->head;
+    return request->method == HTTP_GET && !head->old && head->length == 0 && !head->chunked &&
+           header_has(request, "Upgrade", protocol) && header_has(request, "Connection", "upgrade");
 }
 
 bool http_request_handed(const struct http_request *request)

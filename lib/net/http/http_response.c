@@ -27,6 +27,7 @@ static const char *reason_of(int status)
         int status;
         const char *reason;
     } reasons[] = {
+        {101, "Switching Protocols"},
         {200, "OK"},
         {201, "Created"},
         {202, "Accepted"},
@@ -109,13 +110,21 @@ static bool status_has_body(int status)
     return status != 204 && status != 304;
 }
 
-/* Returns the end of the head. A stream to an HTTP/1.0 client ends with its connection. */
+/* A stream to an HTTP/1.0 client ends with its connection. */
+static bool has_chunks(const struct request *r)
+{
+    return r->state == REQUEST_STREAMED && !r->head.old && !request_is_upgraded(r);
+}
+
+/* Returns the end of the head. */
 static char *put_head(char *at, const struct request *r, const struct http_reply *reply)
 {
     at = put_number(stpcpy(at, "HTTP/1.1 "), (uint64_t)reply->status);
     at = stpcpy(stpcpy(stpcpy(at, " "), reason_of(reply->status)), "\r\n");
     at = stpcpy(at, date_line(r->server));
-    if (r->head.close || r->head.old)
+    if (request_is_upgraded(r))
+        at = put_header(at, "Connection", "Upgrade");
+    else if (r->head.close || r->head.old)
         at = put_header(at, "Connection", r->head.close ? "close" : "Keep-Alive");
     if (type_of(reply))
         at = put_header(at, "Content-Type", type_of(reply));
@@ -123,7 +132,7 @@ static char *put_head(char *at, const struct request *r, const struct http_reply
         at = put_header(at, reply->headers[i].name, reply->headers[i].value);
     if (r->state != REQUEST_STREAMED && reply->status != 204)
         at = stpcpy(put_number(stpcpy(at, "Content-Length: "), reply->body_len), "\r\n");
-    else if (r->state == REQUEST_STREAMED && !r->head.old)
+    else if (has_chunks(r))
         at = put_header(at, "Transfer-Encoding", "chunked");
     return mempcpy(at, "\r\n", 2);
 }
@@ -266,7 +275,8 @@ bool http_stream_begin(struct http_request *request, const struct http_reply *re
     }
     r->state = REQUEST_STREAMED;
     r->stream = *stream;
-    r->head.close = c->closing = true;
+    r->head.close = true;
+    c->closing = !request_is_upgraded(r);
     queue_reply(r, reply);
     if (request->method == HTTP_HEAD) {
         finish(r);
@@ -281,7 +291,7 @@ bool http_stream_begin(struct http_request *request, const struct http_reply *re
 /* Writes at most CHUNK_FRAME_BYTES besides the data, and returns the end. */
 static char *put_chunk(char *at, const struct request *r, struct slice data)
 {
-    if (r->head.old)
+    if (!has_chunks(r))
         return mempcpy(at, data.data, data.len);
     for (int shift = (63 - __builtin_clzll(data.len)) / 4 * 4; shift >= 0; shift -= 4)
         *at++ = "0123456789abcdef"[data.len >> shift & 15];
@@ -344,12 +354,19 @@ bool http_stream_blocked(const struct http_request *request)
     return connection_blocked(((const struct request *)request)->connection->connection);
 }
 
+void http_stream_resume(struct http_request *request)
+{
+    struct http_connection *c = ((struct request *)request)->connection;
+    if (c->parsing || c->in.len > 0)
+        http_connection_ready(c);
+}
+
 void http_stream_close(struct http_request *request, struct slice last, bool whole)
 {
     struct request *r = (struct request *)request;
     ASSERT(r->state == REQUEST_STREAMED);
     queue_chunk(r, last);
-    if (whole && !r->head.old)
+    if (whole && has_chunks(r))
         connection_write(r->connection->connection, "0\r\n\r\n", 5);
     finish(r);
 }

@@ -59,6 +59,8 @@ static inline bool http_request_writes(const struct http_request *r)
 const char *http_request_header(const struct http_request *r, const char *name, unsigned *count);
 /* Returns occurrence `n` of a header, counted from 0, or NULL. */
 const char *http_request_nth_header(const struct http_request *r, const char *name, unsigned n);
+/* Returns whether this is a GET of HTTP/1.1 without a body that asks for an upgrade to the protocol. */
+bool http_request_upgrades(const struct http_request *r, const char *protocol);
 /* Returns whether the client has disconnected, so that a reply would be discarded. */
 bool http_request_gone(const struct http_request *r);
 /* Returns whether the client has disconnected or closed its side. A client that has merely exited looks
@@ -104,6 +106,10 @@ struct http_stream {
     /* The client has disconnected or stopped reading, or the server stops. The request is freed
      * when this returns, and must not be used even during the call. */
     void (*gone)(void *self);
+    /* Only with status 101, after which the bytes in both directions belong to another protocol. It advances
+     * `bytes` over what it takes, and may end the stream. The rest is offered again after http_stream_resume.
+     * The socket is not read while output waits for the client. */
+    void (*input)(void *self, struct slice *bytes);
     void *self;
 };
 
@@ -122,7 +128,8 @@ void http_stream_queue_lines(struct http_request *r, struct slice lines);
 /* Returns whether more than a few KiB may be waiting. If so, `ready` or `gone` will follow. If not, a
  * write is accepted. */
 bool http_stream_blocked(const struct http_request *r);
-void http_stream_end(struct http_request *r); /* frees the request */
+void http_stream_resume(struct http_request *r); /* see `input` */
+void http_stream_end(struct http_request *r);    /* frees the request */
 /* Like http_stream_end, but first queues `last`, however much is waiting. Unless `whole` is set, the
  * final chunk is omitted, which tells the client that the body is incomplete. */
 void http_stream_close(struct http_request *r, struct slice last, bool whole);

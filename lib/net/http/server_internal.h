@@ -128,6 +128,11 @@ struct http_server {
     int64_t date_s;
 };
 
+static inline bool request_is_upgraded(const struct request *r)
+{
+    return r && r->stream.input;
+}
+
 extern const char http_connections_full[];
 
 /* ---- http_connection.c ---- */
