@@ -78,6 +78,8 @@ enum {
     X(SUM_LIST, 5)                                                                                 \
     /* raft.db has small pages, and its WALs are reused. */                                        \
     X(REUSED_WALS, 5)                                                                              \
+    /* The gateway of raftkv-etcd has the HTTP statuses of etcd 3.7. */                            \
+    X(GATEWAY_STATUSES, 6)                                                                         \
     /* Other programs cannot query table kv of a file whose rows may lie in blocks. */             \
     X(GUARDED_KEY_TABLE, 6)                                                                        \
     /* A cluster of raftkv-etcd can open with its status closed to strangers. */                   \

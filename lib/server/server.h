@@ -115,6 +115,8 @@ bool server_users_unknown(const struct server *s);
 /* Returns whether a stream that has renewals in progress should submit another; see api_caller.connection. */
 bool server_takes_renewal(const struct server *s, uint64_t connection);
 bool server_replaces_etcd(const struct server *s); /* the program is raftkv-etcd */
+/* Returns whether the gateway keeps the HTTP statuses of etcd 3.4; see FEATURE_GATEWAY_STATUSES. */
+bool server_keeps_statuses(const struct server *s);
 /* These get and set all peer URLs of a member of raftkv-etcd; see member/peer_urls.h. */
 const char *server_peer_urls(const struct server *s, const char *logged);
 void server_set_peer_urls(struct server *s, const char *urls, uint64_t version);

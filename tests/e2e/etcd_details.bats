@@ -66,3 +66,11 @@ has_risen() { (($(member_metric "$1" "etcd_$2") > ${3:-0})); }
     run ! call auth/authenticate '{"name": "ann", "password": ""}'
     run ! call auth/user/list '{}'
 }
+
+@test "the gateway has the HTTP statuses of etcd 3.7" {
+    start_members 1
+    post "$(client_url_of m1)" /v3/auth/user/get '{"name":"none"}'
+    assert_equal "$http_status $(field .code <<<"$http_body")" '400 9'
+    http GET "$(client_url_of m1)" /v3/kv/range
+    assert_equal "$http_status $(field .code <<<"$http_body")" '501 12'
+}

@@ -56,6 +56,8 @@ has_keys() { # KEY RANGE_END COUNT
     http GET "$url" /v3/kv/range
     expect 405 '"code":12'
     assert_equal "$(http_header Allow)" POST
+    call auth/user/get '{"name":"none"}'
+    expect 412 '"code":9'
     post "$url" /health '{}'
     expect 405 'only GET, HEAD'
     call maintenance/downgrade 'not even JSON'

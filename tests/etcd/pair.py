@@ -12,14 +12,19 @@ from side import Side
 from stream import Stream
 
 
+def with_status_of_3_4(reply: Json) -> Json:
+    """FailedPrecondition has the HTTP status 400 in later releases of etcd, and in raftkv-etcd."""
+    if reply.get("body", {}).get("code") == 9 and reply["status"] == 400:
+        reply["status"] = 412
+    return reply
+
+
 def as_in_3_4(reply: Json) -> Json:
     """Undoes what later releases of etcd have changed in a reply, so that any of them can be the reference."""
     body = reply.get("body", reply)
     if "body" in reply and "code" in body:
         body.setdefault("error", body["message"])  # Patroni reads it
-        if body["code"] == 9:  # FailedPrecondition
-            reply["status"] = 412
-    return reply
+    return with_status_of_3_4(reply)
 
 
 def may_be_local(path: str, request: Json) -> bool:
@@ -92,7 +97,7 @@ class Pair:
             self.revs.learn(revision_of(etcd), revision_of(store))
         if path == "maintenance/alarm" and not revision_of(etcd):  # etcd 3.4 sends no header here
             require(bool(store.get("body", store).pop("header", None)), "the reply to Alarm has no header")
-        self.same(as_in_3_4(etcd), store)
+        self.same(as_in_3_4(etcd), with_status_of_3_4(store))
         if path == "kv/compaction" and revision_of(etcd):
             self.revs.compacted, self.revs.compacted_store = (int(r["revision"]) for r in requests)
         return etcd
@@ -108,7 +113,7 @@ class Pair:
             at = {"revision": self.revs.outward(str(revision), exact=False)}
         etcd = send(self.etcd, "kv/range", requests[0] | at)
         etcd.get("body", etcd).get("header", {}).update(at)
-        self.same(as_in_3_4(etcd), store)
+        self.same(as_in_3_4(etcd), with_status_of_3_4(store))
         return etcd
 
     def post(self, path: str, request: Json, headers: Json | None = None) -> Json:

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "lib/base/mem.h"
+#include "lib/check/nodes/etcd/etcd_internal.h"
 #include "lib/check/nodes/inspection/inspection_internal.h"
 
 enum { RESPONSE_S = 8, OPEN_MS = 150, REPEAT_MS = 200, SHOWN_BYTES = 700 };
@@ -134,8 +135,9 @@ static bool is_expected(const struct node *n, const struct stream *s, const stru
 {
     if (e->status == 0)
         return !s->complete && !s->broken;
-    return s->status == e->status && (s->complete || !e->request) &&
-           has_parts(n, body_of(s), e->parts);
+    bool of_gateway = e->request && strstr(e->request, " /v3/");
+    return s->status == (of_gateway ? etcd_gateway_status(e->status) : e->status) &&
+           (s->complete || !e->request) && has_parts(n, body_of(s), e->parts);
 }
 
 static const char *request_shown(const struct exchange *e)
