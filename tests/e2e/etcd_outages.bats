@@ -1,5 +1,5 @@
 # What the clients of raftkv-etcd can rely on after a compaction, and while members are down.
-# shellcheck disable=SC2030,SC2031,SC2154,SC2317
+# shellcheck disable=SC2030,SC2031,SC2034,SC2154,SC2317
 load helper
 load etcd
 load dropin

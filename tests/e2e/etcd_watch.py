@@ -202,9 +202,11 @@ def separate(endpoint, url):
     request = json.dumps({"create_request": {"key": "ZS8=", "range_end": "ZTA="}}).encode()
     lines = OPENER.open(url + "/v3/watch", request, timeout=PATIENCE)
     assert json.loads(next(lines))["result"]["created"]
-    writes = [lambda: store.put(b"e/k"), lambda: store.put(b"e/k", b"v" * 1000), lambda: store.put_all([b"e/2", b"e/1"])]
+    writes = [lambda: store.put(b"e/k"), lambda: store.put(b"e/k", b"v" * 1000),
+              lambda: store.put_all([b"e/2", b"e/1"])] * 40
+    writes.insert(100, lambda: store.put(b"e/k", b"v" * 200000))
     with concurrent.futures.ThreadPoolExecutor(16) as pool:
-        written = sorted(pool.map(lambda write: write(), writes * 40 + [lambda: store.put(b"e/k", b"v" * 200000)] + writes))
+        written = sorted(pool.map(lambda write: write(), writes))
     seen = collections.defaultdict(list)
     while len(seen[0]) < len(written) or len(seen[1]) < len(written):
         reply = stream.read()

@@ -109,9 +109,11 @@ def until_no_watches():
 
 def watches():
     """The first requests are Vitastor's, and do not wait for the handshake."""
-    ws = Socket(early=b"".join(frame(TEXT, create("w", watch_id=i, start_revision=0, progress_notify=True)) for i in (1, 2)))
+    first = [create("w", watch_id=i, start_revision=0, progress_notify=True) for i in (1, 2)]
+    ws = Socket(early=b"".join(frame(TEXT, request) for request in first))
     assert ws.status == 101 and ws.headers["Sec-WebSocket-Accept"] == "s3pPLMBiTxaQ9kYGzzhZRbK+xOo="
-    assert (ws.headers["Upgrade"], ws.headers["Connection"], ws.headers["Sec-WebSocket-Protocol"]) == ("websocket", "Upgrade", None)
+    assert (ws.headers["Upgrade"], ws.headers["Connection"]) == ("websocket", "Upgrade")
+    assert "Sec-WebSocket-Protocol" not in ws.headers
     assert [ws.result()["watch_id"] for _ in range(2)] == ["1", "2"]
     assert ws.send(b'{"cancel_request": {"watch_id": 1}}').result()["canceled"]
     for size in 1, 1000, 100000:  # the three forms of a length
@@ -203,12 +205,13 @@ def tokens(pid):
     call("auth/user/grant", user="ann", role="app")
     call("auth/enable")
     token = call("auth/authenticate", name="ann", password="secret")["token"]
-    for headers in {}, {"Cookie": "token=wrong"}, {"Cookie": "mytoken=" + token}, {"Sec-WebSocket-Protocol": "Bearer, " + token * 9}:
+    protocol = "Sec-WebSocket-Protocol"
+    for headers in {}, {"Cookie": "token=wrong"}, {"Cookie": "mytoken=" + token}, {protocol: "Bearer, " + token * 9}:
         assert Socket(headers=headers).send(create("k")).result()["canceled"], headers
-    for headers in {"Authorization": token}, {"Cookie": f"a=b; token={token}; c=d"}, {"Sec-WebSocket-Protocol": "Bearer, " + token}:
+    for headers in {"Authorization": token}, {"Cookie": f"a=b; token={token}; c=d"}, {protocol: "Bearer, " + token}:
         ws = Socket(headers=headers).send(create("k"), create("other"))
         assert "canceled" not in ws.result() and "permission denied" in ws.result()["cancel_reason"], headers
-    assert ws.headers["Sec-WebSocket-Protocol"] == "Bearer"
+    assert ws.headers[protocol] == "Bearer"
     os.kill(int(pid), signal.SIGTERM)
     while "error" not in (last := ws.message()):
         assert "events" not in last["result"]

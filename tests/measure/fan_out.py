@@ -3,9 +3,9 @@
 
     fan_out.py PROGRAM...
 
-The programs run in turn, ROUNDS (3) times for each load, and the medians are printed in milliseconds. Puts of 100 bytes arrive
-in bursts, each from a connection of its own, and a burst begins when all watches have the one before. The watchers discard
-what they read, so they always keep up.
+The programs run in turn, ROUNDS (3) times for each load, and the medians are printed in milliseconds. Puts of 100 bytes
+arrive in bursts, each from a connection of its own, and a burst begins when all watches have the one before. The
+watchers only count what they read, so they always keep up.
 """
 import base64
 import glob
@@ -96,7 +96,8 @@ class Watcher:
 
 
 def measure(pid, port, protocol, connections, burst, bursts):
-    first = grpc_watches(WATCHES // connections) if protocol == "gRPC" else post("watch", {"create_request": {"key": "aw=="}})
+    create = {"create_request": {"key": "aw=="}}
+    first = grpc_watches(WATCHES // connections) if protocol == "gRPC" else post("watch", create)
     watchers = {c.fileno(): Watcher(c, protocol == "gRPC") for c in (connect(port, first) for _ in range(connections))}
     writers = [connect(port) for _ in range(burst)]
     put = post("kv/put", {"key": "aw==", "value": base64.b64encode(MARK.rjust(100, b"v")).decode()})
@@ -135,7 +136,8 @@ def main():
     for load in LOADS:
         rounds = [[run(program, load) for program in sys.argv[1:]] for _ in range(int(os.environ.get("ROUNDS", "3")))]
         medians = [statistics.median(times) for times in zip(*rounds)]
-        print("%s, %d connections, bursts of %d:" % load[:3], *(f"{ms:.0f} ({ms / medians[0]:.2f})" for ms in medians), flush=True)
+        figures = [f"{ms:.0f} ({ms / medians[0]:.2f})" for ms in medians]
+        print("%s, %d connections, bursts of %d:" % load[:3], *figures, flush=True)
 
 
 main()
