@@ -185,7 +185,7 @@ static uint32_t events_in_order(uint32_t count, uint64_t stride)
     must(state_events(rig.state, &from, &reader, NULL) == 0);
     for (; i < count; i++) {
         const uint64_t a = (i - 1) * stride % count, b = i * stride % count;
-        if (step_of[a] > step_of[b] || (step_of[a] == step_of[b] && a > b))
+        if (step_of[a] * (uint64_t)count + a > step_of[b] * (uint64_t)count + b)
             break;
     }
     kv_rig_release(&rig);
