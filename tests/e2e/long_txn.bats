@@ -154,3 +154,18 @@ passes_everywhere() {
     client stored m1 "$revision"
     client watched m1 "$revision"
 }
+
+# bats test_tags=full
+@test "a standby of the last release copies a long transaction" {
+    local revision size=(131072 200)
+    build_release "$LAST_RELEASE"
+    start_members 1 "${MOST[@]}"
+    prepare_node b1
+    NODE_PROGRAM=$old_node start_etcd_node b1 --cluster "b1=$(site_urls b)"
+    wait_ready b1
+    await grep -q 'data format.*format=5' "$(log_of b1)"
+    raftkv-ctl --endpoints "$(client_url_of m1)" mirror start --to "$(site_urls b)" --wait "${E2E_WAIT_SECONDS}s"
+    revision=$(client put m1)
+    await mirror_is b ".version >= $revision"
+    client stored b1 "$revision"
+}
