@@ -1,16 +1,26 @@
 /* The load command, which writes the keys of a dump, or of an export of etcd or Consul. */
 #include <inttypes.h>
 #include <stdio.h>
+#include <string.h>
 #include <unistd.h>
 
 #include "cmd/raftkv-ctl/lease/lost.h"
+#include "cmd/raftkv-ctl/undo/series.h"
 #include "lib/base/check.h"
 #include "lib/base/text_file.h"
 #include "lib/client/coordinate.h"
 #include "lib/json/item_stream.h"
 #include "lib/kv/lease/lease.h"
 
-enum { BATCH_BYTES = 1 << 20 }; /* a larger value is written alone, by a put */
+/* A batch is sent once a large write follows it, so that undo recognizes the last one; see series.h. */
+enum { WAITING_MAX = LIMIT_BATCH_WRITES + SERIES_KEYS_MIN };
+
+struct waiting_write {
+    uint64_t hash;   /* of its key */
+    uint64_t ttl_ms; /* 0 for a permanent key */
+    uint64_t line;
+    size_t bytes;
+};
 
 static const char *const formats[] = {
     [ITEM_OF_DUMP] = "dump", [ITEM_OF_ETCD] = "etcd", [ITEM_OF_CONSUL] = "consul", NULL};
@@ -49,11 +59,11 @@ struct load {
     uint64_t line;           /* the number of lines that were taken */
     uint64_t written;        /* the last line up to which everything is written */
     uint64_t leased;         /* the number of keys that were left out */
-    struct buf writes;       /* the next batch */
+    struct buf writes;       /* that wait */
     uint32_t count;
-    uint64_t hashes[LIMIT_BATCH_WRITES];  /* of its keys */
-    uint64_t ttls_ms[LIMIT_BATCH_WRITES]; /* 0 for a permanent key */
-    bool has_values;                      /* an item so far has had a value */
+    uint64_t repeated; /* writes that later ones have replaced, and that are not counted yet */
+    struct waiting_write waiting[WAITING_MAX];
+    bool has_values; /* an item so far has had a value */
     struct receipt receipt;
 };
 
@@ -69,14 +79,14 @@ static int encode_put(const struct command_write *w, uint64_t ttl_ms, struct buf
 }
 
 /* A batch cannot give a key a TTL, but a transaction can. */
-static int send_transaction(struct ctl *c, struct slice writes, const uint64_t *ttls_ms,
+static int send_transaction(struct ctl *c, struct slice writes, const struct waiting_write *each,
                             struct buf *body, struct err *err)
 {
     struct command_write w = {0};
     int code = 0;
     for (size_t i = 0; code == 0 && command_write_next(&writes, &w); i++) {
         code = buf_append_str(body, i == 0 ? "{\"then\":[" : ",");
-        code = code ? code : encode_put(&w, ttls_ms[i], body);
+        code = code ? code : encode_put(&w, each[i].ttl_ms, body);
     }
     code = code ? code : buf_append_str(body, "]}");
     return code ? code
@@ -94,39 +104,41 @@ static int send_one(struct ctl *c, struct slice writes, uint64_t ttl_ms, struct 
                              CONDITION_NONE, 0, &c->reply, err);
 }
 
-static int send_many(struct ctl *c, struct slice writes, const uint64_t *ttls_ms, uint32_t count,
-                     struct err *err)
+static int send_many(struct ctl *c, struct slice writes, const struct waiting_write *each,
+                     uint32_t count, struct err *err)
 {
     struct buf body;
     bool has_ttl = false;
     for (uint32_t i = 0; i < count; i++)
-        has_ttl |= ttls_ms[i] > 0;
-    buf_init(&body, 2 * BATCH_BYTES + LIMIT_BATCH_WRITES * API_BATCH_OP_BYTES);
+        has_ttl |= each[i].ttl_ms > 0;
+    if (count > LIMIT_BATCH_WRITES || writes.len > LIMIT_BATCH_BYTES)
+        return ERR_TOO_LARGE;
+    buf_init(&body, 2 * LIMIT_BATCH_BYTES + LIMIT_BATCH_WRITES * API_BATCH_OP_BYTES);
     ASSERT(has_ttl || api_batch_encode(writes, &body) == 0);
-    int code = has_ttl ? send_transaction(c, writes, ttls_ms, &body, err)
+    int code = has_ttl ? send_transaction(c, writes, each, &body, err)
                        : client_batch(c->client, slice_of(body.data, body.len), &c->reply, err);
     buf_release(&body);
     return code;
 }
 
-/* A batch whose keys have too many indexed fields or span shards is refused, and is then sent in
+/* A batch that is too large, or whose keys have too many indexed fields or span shards, is refused, and is then sent in
  * two halves. */
-static int send_writes(struct load *l, struct slice writes, const uint64_t *ttls_ms, uint32_t count,
-                       struct err *err)
+static int send_writes(struct load *l, struct slice writes, const struct waiting_write *each,
+                       uint32_t count, struct err *err)
 {
-    const uint32_t half = count / 2;
+    const uint32_t half = count > LIMIT_BATCH_WRITES ? LIMIT_BATCH_WRITES / 2 : count / 2;
     struct slice rest = writes;
     struct command_write w;
-    int code = count == 1 ? send_one(l->c, writes, *ttls_ms, err)
-                          : send_many(l->c, writes, ttls_ms, count, err);
+    int code = count == 1 ? send_one(l->c, writes, each->ttl_ms, err)
+                          : send_many(l->c, writes, each, count, err);
     if (code == 0)
         receipt_add_write(&l->receipt, l->c->reply.version);
     if (count == 1 || (code != ERR_TOO_LARGE && code != ERR_CROSS_SHARD))
         return code;
     for (uint32_t i = 0; i < half; i++)
         command_write_next(&rest, &w);
-    code = send_writes(l, slice_of(writes.data, writes.len - rest.len), ttls_ms, half, err);
-    return code != 0 ? code : send_writes(l, rest, ttls_ms + half, count - half, err);
+    code = send_writes(l, slice_of(writes.data, writes.len - rest.len), each, half, err);
+    return code != 0 ? code : send_writes(l, rest, each + half, count - half, err);
 }
 
 /* etcd omits an empty value, so only a whole batch without one shows that the export has only keys. */
@@ -139,42 +151,86 @@ static int check_values(const struct load *l, struct err *err)
                    "--keys-only; if their values are empty, give --empty-values");
 }
 
-static int flush(struct load *l, struct err *err)
+/* Removes `count` waiting writes from number `first` on, which begins at the offset `at`. */
+static void forget_writes(struct load *l, uint32_t first, uint32_t count, size_t at, size_t bytes)
 {
-    const struct slice writes = slice_of(l->writes.data, l->writes.len);
-    int code = l->count > 0 ? check_values(l, err) : 0;
-    if (code == 0 && l->count > 0)
-        code = send_writes(l, writes, l->ttls_ms, l->count, err);
-    if (code == 0) {
-        progress_add(&l->progress, l->count);
-        l->written = l->line;
-    } else if (!l->stream.is_nested) {
-        err_prefix(err, "lines %" PRIu64 " to %" PRIu64, l->written + 1, l->line);
-    }
-    l->count = 0;
-    buf_clear(&l->writes);
-    return code;
+    if (count == 0)
+        return;
+    l->count -= count;
+    l->writes.len -= bytes;
+    memmove(l->waiting + first, l->waiting + first + count,
+            (l->count - first) * sizeof(*l->waiting));
+    memmove(l->writes.data + at, l->writes.data + at + bytes, l->writes.len - at);
 }
 
-/* A batch may name a key only once, so a repeated key begins the next one. */
+/* Sends the first `count` waiting writes. If that fails, the others are dropped too. */
+static int flush(struct load *l, uint32_t count, struct err *err)
+{
+    const uint64_t line = count == l->count ? l->line : l->waiting[count - 1].line;
+    size_t bytes = 0;
+    for (uint32_t i = 0; i < count; i++)
+        bytes += l->waiting[i].bytes;
+    int code = count > 0 ? check_values(l, err) : 0;
+    if (code == 0 && count > 0)
+        code = send_writes(l, slice_of(l->writes.data, bytes), l->waiting, count, err);
+    if (code != 0) {
+        l->count = 0;
+        return l->stream.is_nested
+                   ? code
+                   : err_prefix(err, "lines %" PRIu64 " to %" PRIu64, l->written + 1, line);
+    }
+    progress_add(&l->progress, count + l->repeated);
+    l->repeated = 0;
+    l->written = line;
+    forget_writes(l, 0, count, 0, bytes);
+    return 0;
+}
+
+/* Returns the number of writes in the first full batch if a large write follows that, and otherwise 0. */
+static uint32_t count_due(const struct load *l)
+{
+    uint32_t count = 0;
+    size_t bytes = 0;
+    if (l->count < WAITING_MAX && l->writes.len < SERIES_FULL_BYTES + SERIES_LARGE_BYTES)
+        return 0;
+    while (count < l->count && count < LIMIT_BATCH_WRITES && bytes < SERIES_FULL_BYTES)
+        bytes += l->waiting[count++].bytes;
+    return l->count - count >= SERIES_KEYS_MIN || l->writes.len - bytes >= SERIES_LARGE_BYTES
+               ? count
+               : 0;
+}
+
+/* A batch may name a key only once, so a repeated key replaces its earlier write. */
+static void forget_key(struct load *l, struct slice key, uint64_t hash)
+{
+    size_t at = 0;
+    for (uint32_t i = 0; i < l->count; at += l->waiting[i++].bytes) {
+        struct slice one = slice_of(l->writes.data + at, l->waiting[i].bytes);
+        struct command_write w;
+        if (l->waiting[i].hash == hash && command_write_next(&one, &w) &&
+            slice_compare(w.key, key) == 0) {
+            forget_writes(l, i, 1, at, l->waiting[i].bytes);
+            l->repeated++;
+            return;
+        }
+    }
+}
+
 static int add_write(struct load *l, const struct reply_item *item, uint64_t ttl_ms,
                      struct err *err)
 {
     struct command_write w = {COMMAND_PUT, slice_of(item->key.data, item->key.len),
                               slice_of(item->value.data, item->value.len)};
-    uint64_t hash = hash64(w.key.data, w.key.len, 0);
-    bool full =
-        l->count == LIMIT_BATCH_WRITES || l->writes.len + command_write_bytes(&w) > BATCH_BYTES;
-    for (uint32_t i = 0; i < l->count && !full; i++)
-        full = l->hashes[i] == hash;
-    int code = full ? flush(l, err) : 0;
-    if (code == 0) {
-        ASSERT(command_write_append(&l->writes, &w) == 0);
-        receipt_add_key(&l->receipt, w.key);
-        l->receipt.has_leases |= ttl_ms > 0;
-        l->ttls_ms[l->count] = ttl_ms;
-        l->hashes[l->count++] = hash;
-    }
+    const uint64_t hash = hash64(w.key.data, w.key.len, 0);
+    int code = 0;
+    forget_key(l, w.key, hash);
+    ASSERT(command_write_append(&l->writes, &w) == 0);
+    receipt_add_key(&l->receipt, w.key);
+    l->receipt.has_leases |= ttl_ms > 0;
+    l->waiting[l->count++] =
+        (struct waiting_write){hash, ttl_ms, l->stream.line, command_write_bytes(&w)};
+    for (uint32_t due; code == 0 && (due = count_due(l)) > 0;)
+        code = flush(l, due, err);
     return code;
 }
 
@@ -316,10 +372,10 @@ static int run_load(struct ctl *c, int argc, const char *const *argv)
     if (code != 0)
         return ctl_failed(c, code, &err, NULL);
     receipt_init(&l.receipt);
-    buf_init(&l.writes, LIMIT_ENTRY_BYTES);
+    buf_init(&l.writes, 3 * (size_t)LIMIT_ENTRY_BYTES);
     code = take_file(&l, &file, &err);
     /* The lines before an invalid one are written too, so that the user can continue from it. */
-    if ((code == 0 || l.count > 0) && flush(&l, &last) != 0) {
+    if ((code == 0 || l.count > 0) && flush(&l, l.count, &last) != 0) {
         err = last;
         code = err.code;
     }

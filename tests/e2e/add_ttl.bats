@@ -68,6 +68,7 @@ counted_exactly() { # FILE COUNT
 @test "put, batch, txn and load warn when they remove a lease" {
     start_cluster 1
     local command both='{"op":"put","key":"k/a","value":"1"},{"op":"put","key":"k/c","value":"1"}'
+    cd "$BATS_TEST_TMPDIR"
     ctl put --ttl 1h key 1
     run -0 ctl put key 2
     assert_output --partial 'put "key": the key has lost its lease'

@@ -496,6 +496,12 @@ NO_LEADER='{"error":{"code":"no_leader","message":"m","outcome":"not_applied","r
     assert_equal "$status" 5
 }
 
+@test "a probe of the history that fails is reported, and not taken for a moment that is too old" {
+    scripted_server reply 410 '{"error":{"code":"compacted","message":"too old","retryable":false}}' reply 503 "$NO_LEADER"
+    run -4 "$RAFTKV_BIN/raftkv-ctl" --timeout 200ms --endpoints "$scripted_url" get --at 1h key
+    refute_output --partial 'too old'
+}
+
 @test "a write that is sent twice is applied once" {
     scripted_server reply 200 ok reset 0 ''
     run ctl --endpoints "$scripted_url,$(url_of node1)" put twice v

@@ -60,14 +60,32 @@ parts_are_refused() {
     lines_of other/ 2 | raftkv-ctl load -
     lines_of load/b 1024 | raftkv-ctl load -
     lines_of other/ 3 | raftkv-ctl load -
-    lines_of load/c 5 | raftkv-ctl load -
-    last=$(last_write load/)
+    lines_of another/ 300 | raftkv-ctl load -
+    last=$(last_write another/)
+    raftkv-ctl put load/b001025 mine
     lines_of other/ 4 new | raftkv-ctl load -
     for version in "$first" "$last"; do
         run -2 raftkv-ctl undo "$version"
         assert_output --partial "give $first..$last for all"
     done
     raftkv-ctl undo "$(last_write other/)"
+}
+
+@test "a load is recognized whatever the sizes and the order of its keys" {
+    local large input
+    one_node
+    large=$(head -c 900000 /dev/zero | tr '\0' x)
+    { lines_of small/ 100 && printf '{"key":"%s","value":"%s"}\n' z "$large" y "$large" x "$large" && lines_of a/ 3; } >sizes
+    { lines_of b/ 700 && lines_of b/ 1 again && lines_of c/ 1349 && lines_of a/ 1; } >repeated
+    for input in sizes repeated; do
+        undoable load "$input"
+        for version in $(seq "${range%..*}" "${range#*..}"); do
+            run -2 raftkv-ctl undo "$version"
+            assert_output --partial "..${range#*..} for all"
+        done
+    done
+    assert_equal "$(raftkv-ctl get b/000001)" again
+    run -2 raftkv-ctl undo "${range%..*}" --prefix c/
 }
 
 @test "a large delete prints its undo, and one of its writes is undone only as a range" {

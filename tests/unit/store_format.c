@@ -347,7 +347,7 @@ static const struct damage damages[] = {
     {"UPDATE meta SET value=zeroblob(120) WHERE name='header'", "row 'header'", NULL},
     {"DELETE FROM meta WHERE name='events_trimmed'", "row 'events_trimmed'", NULL},
     {"PRAGMA user_version=2", "does not match format 2", NULL},
-    {"PRAGMA user_version=6", "format 6 is newer", NULL},
+    {"PRAGMA user_version=7", "format 7 is newer", NULL},
 };
 
 static void note_wrong(void *findings, enum finding kind, const char *text)

@@ -23,7 +23,9 @@ enum {
     SHORT_NUMBERS = offsetof(struct plan_progress, spared) / sizeof(uint64_t),
     HEAD_BYTES = NUMBERS_AT + NUMBERS * 8 + 4,
     CHUNK_HEAD_BYTES = 8,
-    CHUNK_BYTES = 1 << 20, /* a larger step has a chunk of its own */
+    /* A chunk ends when it has the first size, or before it would exceed a batch; see series.h. */
+    CHUNK_BYTES = 1 << 20,
+    CHUNK_BYTES_MAX = LIMIT_BATCH_BYTES - LIMIT_KEY_BYTES,
 };
 
 static const int ending_signals[] = {SIGINT, SIGTERM, SIGHUP, SIGPIPE};
@@ -116,8 +118,8 @@ static int write_chunk(struct plan *p, struct err *err)
 
 int plan_add(struct plan *p, const struct row *step, struct err *err)
 {
-    bool full =
-        p->chunk_steps == LIMIT_BATCH_WRITES || p->chunk.len + step->value.len > CHUNK_BYTES;
+    bool full = p->chunk_steps == LIMIT_BATCH_WRITES || p->chunk.len >= CHUNK_BYTES ||
+                p->chunk.len + step->value.len > CHUNK_BYTES_MAX;
     int code = full && p->chunk_steps > 0 ? write_chunk(p, err) : 0;
     ASSERT(row_append(&p->chunk, step) == 0);
     p->chunk_steps++;
