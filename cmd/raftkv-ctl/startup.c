@@ -1,36 +1,44 @@
 #include "cmd/raftkv-ctl/startup.h"
 
+#include <sys/param.h>
 #include <unistd.h>
 
 #include "lib/base/clock.h"
 
-enum { PROBE_SHARE = 4 }; /* an endpoint that is silent adds this part of the timeout */
+enum { PROBE_SHARE = 4, PROBE_MAX_MS = 1000 }; /* what a silent endpoint adds to the timeout */
 
-/* One that is silent or refuses the client is not starting, so it counts as ready. */
-static size_t count_ready(struct ctl *c, enum ctl_need need)
+/* A node that has run for longer than the timeout is in an outage, and so is one that is silent. */
+static bool is_starting(struct ctl *c, size_t endpoint, enum ctl_need need)
 {
-    size_t ready = 0;
-    for (size_t i = 0; i < client_endpoint_count(c->client); i++) {
-        struct err err;
-        const int code = client_read_from(c->client, i, "/readyz", &c->reply, &err);
-        if (code == 0)
-            ready += c->reply.status == 200 || need == NEEDS_ALL_RUNNING;
-        else if (code != ERR_UNREACHABLE || c->reply.shut_out)
-            return client_endpoint_count(c->client);
-    }
-    return ready;
+    struct api_node node;
+    struct err err;
+    const int code = client_read_from(c->client, endpoint, "/readyz", &c->reply, &err);
+    if (code != 0)
+        return code == ERR_UNREACHABLE && !c->reply.shut_out;
+    if (c->reply.status == 200 || need == NEEDS_ALL_RUNNING)
+        return false;
+    if (client_fetch_from(c->client, endpoint, "/node", &c->reply, &err) != 0)
+        return !c->reply.shut_out;
+    return api_node_decode(ctl_body(c), &node, &err) != 0 || node.uptime_ms < c->timeout_ms;
+}
+
+static bool has_to_wait(struct ctl *c, enum ctl_need need, bool for_all)
+{
+    for (size_t i = 0; i < client_endpoint_count(c->client); i++)
+        if (is_starting(c, i, need) == for_all)
+            return for_all;
+    return !for_all;
 }
 
 void startup_await(struct ctl *c, enum ctl_need need)
 {
     const uint64_t deadline_us = clock_now_us() + c->timeout_ms * 1000;
-    const size_t wanted = need == NEEDS_ONE_READY ? 1 : client_endpoint_count(c->client);
-    client_set_timeout(c->client, (uint32_t)(c->timeout_ms / PROBE_SHARE + 1));
-    const bool is_starting = count_ready(c, need) == 0;
-    if (is_starting && isatty(STDERR_FILENO))
+    client_set_timeout(c->client, (uint32_t)MIN(c->timeout_ms / PROBE_SHARE + 1, PROBE_MAX_MS));
+    const bool waits = has_to_wait(c, need, false);
+    if (waits && isatty(STDERR_FILENO))
         ctl_note("%s: no endpoint is ready; waiting for as long as --timeout allows",
                  c->command->name);
-    while (is_starting && poll_wait(deadline_us) && count_ready(c, need) < wanted)
+    while (waits && poll_wait(deadline_us) && has_to_wait(c, need, need != NEEDS_ONE_READY))
         continue;
     client_set_timeout(c->client, (uint32_t)c->timeout_ms);
 }

@@ -4,7 +4,7 @@
 
 #include "cmd/raftkv-ctl/ctl.h"
 
-/* Returns at once if any endpoint is ready, and otherwise when the command's need is met or its timeout has passed. The command
+/* Returns at once unless all endpoints are down or starting, and otherwise when the command's need is met or its timeout has passed. The command
  * itself reports whatever is wrong then. */
 void startup_await(struct ctl *c, enum ctl_need need);
 

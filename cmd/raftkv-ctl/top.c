@@ -89,5 +89,4 @@ const struct ctl_command top_command = {
             .operands_max = 0,
         },
     .run = run_top,
-    .need = NEEDS_ONE_READY,
 };
