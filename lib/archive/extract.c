@@ -91,6 +91,12 @@ int extract_build(struct archive *a, struct extracted *s, struct err *err)
     struct rebuild r = {.archive = a, .line = s->line, .applied = observe, .self = &o};
     workspace_close(&s->workspace);
     s->owners_index = base->index;
+    if (!a->options.accepts_disproved && s->line->forks.count > 0 &&
+        base->index >= s->line->forks.at->index)
+        return err_set(err, ERR_CORRUPT,
+                       "two clusters with one id have written line %s from entry %" PRIu64
+                       " on, so this may be the state of either; --accept-disproved takes it",
+                       s->line->name, s->line->forks.at->index);
     int code = rebuild_open(&r, base, err);
     const struct state_header *header = &r.side.image.image.header;
     if (header->timeline_last_ms > 0)

@@ -32,8 +32,9 @@ struct copier {
         listing_until_us; /* a listing that precedes an upload is given up then; otherwise 0 */
     bool is_first_line;
 
-    uint64_t unproved_line; /* that FEED_PROVING replays */
-    bool proof_failed;      /* since a line was last entered */
+    uint64_t unproved_line;         /* that FEED_PROVING replays */
+    uint64_t base_awaited_until_us; /* without a base, a line cannot be replayed */
+    bool proof_failed;              /* since a line was last entered */
 };
 
 /* ---- feed.c ---- */

@@ -7,7 +7,11 @@
 #include "lib/base/clock.h"
 #include "lib/base/prng.h"
 
-enum { CLAIM_US = 2000000 };
+enum {
+    CLAIM_US = 2000000,
+    FIRST_BASE_US = 5000000, /* how long a line that another archiver has just begun is awaited */
+    FORK_SPREAD = 64, /* both clusters of a fork begin a branch, and must not take the same one */
+};
 
 /* How the cluster's log stands to the end of a line, from the worst to the best. */
 enum standing { FOREIGN, UNRELATED_GAP, GAP, UNPROVED, CONTINUED };
@@ -126,6 +130,13 @@ static bool has_failed(const struct inventory *v, const struct line *l)
     return last && last->verdict >= (has_records ? BASE_DISPROVED : BASE_FAILED);
 }
 
+static bool awaits_first_base(struct copier *c)
+{
+    c->base_awaited_until_us =
+        c->base_awaited_until_us ? c->base_awaited_until_us : clock_now_us() + FIRST_BASE_US;
+    return clock_now_us() < c->base_awaited_until_us;
+}
+
 static int examine(struct copier *c, const struct inventory *v, const struct log_page *log_end,
                    struct candidate *x, struct err *err)
 {
@@ -153,6 +164,8 @@ static int examine(struct copier *c, const struct inventory *v, const struct log
                 relation == LOG_PROVED ? "" : ", and cannot show that it had those before");
     } else if (relation == LOG_PROVED || (x->line->window_count > 0 && !c->proof_failed)) {
         x->standing = relation == LOG_PROVED ? CONTINUED : UNPROVED;
+    } else if (x->line->bases.count == 0 && awaits_first_base(c)) {
+        return err_set(err, LINE_LOST, "line %s has no base yet", x->line->name);
     } else {
         err_set(&x->why, 0,
                 "nothing shows that the cluster's log up to entry %" PRIu64 " is that of line %s",
@@ -199,8 +212,12 @@ static uint64_t next_number(const struct copier *c, const struct inventory *v,
                             const struct candidate *best)
 {
     uint64_t highest = c->line;
-    for (const struct object *o = v->objects.at; o < v->objects.at + v->objects.count; o++)
+    bool has_fork = false;
+    for (const struct object *o = v->objects.at; o < v->objects.at + v->objects.count; o++) {
         highest = o->kind == OBJECT_TERM ? highest : MAX(highest, o->line);
+        has_fork |= o->kind == OBJECT_FORK && o->line == c->line;
+    }
+    highest += has_fork ? random_id() % FORK_SPREAD * LINES_PER_BRANCH : 0;
     if (best->standing == GAP)
         return best->line->number + 1;
     return best->line ? next_branch(highest) : highest + 1;
