@@ -87,6 +87,25 @@ start_slow_watch() { # LIMIT
 }
 
 # bats test_tags=full
+@test "a watch that fails within the state goes on there, and repeats only what has changed" {
+    local handler='[ "$RAFTKV_EVENT_KEY" != "$0" ] && echo "$RAFTKV_EVENT_KEY" >>handled'
+    start_site a 1
+    wait_ready
+    printf '{"op":"put","key":"k/%s","value":"1"}\n' a b c d e | at a batch -
+    run -1 follow a k/ -- sh -c "$handler" k/c
+    at a put k/a 2
+    run -1 follow a k/ -- sh -c "$handler" k/e
+    follow a k/ -- sh -c "$handler" none
+    assert_equal "$(xargs <handled)" 'k/a k/b k/a k/c k/d k/e'
+    [ ! -e position.state ]
+
+    rm position handled
+    run -1 follow a k/ -- sh -c "$handler" k/b
+    rm position
+    follow a k/ -- sh -c "$handler" none
+    assert_equal "$(xargs <handled)" 'k/a k/a k/b k/c k/d k/e'
+}
+
 @test "a handler that is slower than the history gets the whole state, and the changes since" {
     local version
     start_node node1 --history-time 1s

@@ -41,7 +41,7 @@ static struct cursor_range *find(const struct cursor *c, const struct cursor_ran
     return NULL;
 }
 
-static int name_beside(const char *path, const char *suffix, char out[PATH_MAX], struct err *err)
+int cursor_name_beside(const char *path, const char *suffix, char out[PATH_MAX], struct err *err)
 {
     char final[PATH_MAX];
     if (!path_final(path, final))
@@ -53,8 +53,7 @@ static int name_beside(const char *path, const char *suffix, char out[PATH_MAX],
 
 /* ---- reading ---- */
 
-/* Decodes in place. */
-static bool parse_hex(char *text, struct slice *out)
+bool cursor_parse_hex(char *text, struct slice *out)
 {
     size_t len = strlen(text) / 2;
     if (strspn(text, "0123456789abcdef") != 2 * len || text[2 * len])
@@ -78,7 +77,7 @@ static bool parse_range(char *line, struct cursor_range *out)
 {
     struct slice start;
     *out = (struct cursor_range){.position = CLIENT_NOW};
-    if (!parse_hex(cut_word(line), &start) || start.len > sizeof(out->start.data))
+    if (!cursor_parse_hex(cut_word(line), &start) || start.len > sizeof(out->start.data))
         return false;
     shard_border_set(&out->start, start);
     return strcmp(line, "now") == 0 ||
@@ -105,7 +104,7 @@ static bool parse_origins(char *text, struct client_watch_options *saved, struct
     char *line = strsep(&text, "\n"), *hex = cut_word(line);
     bool one_key = strcmp(line, "key") == 0;
     if ((!one_key && strcmp(line, "prefix") != 0) ||
-        !parse_hex(hex, one_key ? &saved->key : &saved->range.prefix))
+        !cursor_parse_hex(hex, one_key ? &saved->key : &saved->range.prefix))
         return false;
     for (struct cursor_range range; text && text[0]; cursor_add(recent, &range)) {
         line = strsep(&text, "\n");
@@ -153,7 +152,7 @@ static int read_origins(struct cursor_file *f, struct cursor *c, struct err *err
     struct client_watch_options saved = {.range.prefix = slice_str("")};
     char path[PATH_MAX];
     struct buf text;
-    int code = name_beside(f->path, ORIGIN_SUFFIX, path, err);
+    int code = cursor_name_beside(f->path, ORIGIN_SUFFIX, path, err);
     if (code != 0 || !text_file_filled(path))
         return code;
     code = text_file_whole(path, FILE_BYTES, &text, err);
@@ -188,7 +187,7 @@ int cursor_read(struct cursor_file *f, struct cursor *c, struct err *err)
 
 /* ---- writing ---- */
 
-static int end_line(struct buf *text, struct slice key)
+int cursor_end_line(struct buf *text, struct slice key)
 {
     int code = 0;
     for (size_t i = 0; i < key.len && code == 0; i++)
@@ -203,7 +202,7 @@ static int put_lines(struct buf *text, const struct cursor *c,
     int code = 0;
     if (watched) {
         code = buf_append_str(text, watched->key.data ? "key" : "prefix");
-        code = code ? code : end_line(text, key_or_prefix(watched));
+        code = code ? code : cursor_end_line(text, key_or_prefix(watched));
     }
     for (size_t i = 0; i < c->count && code == 0; i++) {
         const struct cursor_range *r = &c->ranges[i];
@@ -211,27 +210,36 @@ static int put_lines(struct buf *text, const struct cursor *c,
         if (code == 0)
             code = r->position == CLIENT_NOW ? buf_append_str(text, "now")
                                              : buf_printf(text, "%" PRIu64, r->position);
-        code = code ? code : end_line(text, shard_key(&r->start));
+        code = code ? code : cursor_end_line(text, shard_key(&r->start));
     }
     return code;
+}
+
+int cursor_replace_file(const char *path, const char *suffix, const char *partial_suffix,
+                        const struct buf *text, struct err *err)
+{
+    char final[PATH_MAX], partial[PATH_MAX];
+    int code = cursor_name_beside(path, suffix, final, err);
+    code = code ? code : cursor_name_beside(path, partial_suffix, partial, err);
+    if (code != 0)
+        return code;
+    const int fd = open(partial, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0666);
+    if (fd < 0)
+        return err_errno(err, ERR_USAGE, errno, "cannot create %s", partial);
+    return durable_publish(fd, slice_of(text->data, text->len), partial, final)
+               ? 0
+               : err_errno(err, ERR_IO, errno, "cannot write %s", final);
 }
 
 static int replace(const char *path, const struct cursor *c,
                    const struct client_watch_options *watched, struct err *err)
 {
-    char final[PATH_MAX], partial[PATH_MAX];
-    int code = name_beside(path, watched ? ORIGIN_SUFFIX : "", final, err);
-    code = code ? code : name_beside(path, watched ? ORIGIN_SUFFIX "~" : ".partial", partial, err);
-    if (code != 0)
-        return code;
     struct buf text;
     buf_init(&text, FILE_BYTES);
-    const bool fits = put_lines(&text, c, watched) == 0;
-    int fd = fits ? open(partial, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0666) : -1;
-    if (fits && fd < 0)
-        code = err_errno(err, ERR_USAGE, errno, "cannot create %s", partial);
-    else if (!durable_publish(fd, slice_of(text.data, text.len), partial, final))
-        code = err_errno(err, ERR_IO, fits ? errno : EFBIG, "cannot write %s", final);
+    const int code =
+        put_lines(&text, c, watched) != 0 ? err_errno(err, ERR_IO, EFBIG, "cannot write %s", path)
+        : watched ? cursor_replace_file(path, ORIGIN_SUFFIX, ORIGIN_SUFFIX "~", &text, err)
+                  : cursor_replace_file(path, "", ".partial", &text, err);
     buf_release(&text);
     return code;
 }

@@ -13,6 +13,8 @@
 #ifndef RAFTKV_CMD_CTL_CURSOR_H
 #define RAFTKV_CMD_CTL_CURSOR_H
 
+#include <limits.h>
+
 #include "lib/client/watch.h"
 #include "lib/kv/shard/shard.h"
 
@@ -39,5 +41,14 @@ struct cursor_file {
 int cursor_read(struct cursor_file *f, struct cursor *c, struct err *err);
 /* Replaces the file atomically. */
 int cursor_write(struct cursor_file *f, const struct cursor *c, struct err *err);
+
+/* ---- for the other files beside a cursor file ---- */
+
+int cursor_name_beside(const char *path, const char *suffix, char out[PATH_MAX], struct err *err);
+int cursor_replace_file(const char *path, const char *suffix, const char *partial_suffix,
+                        const struct buf *text, struct err *err);
+int cursor_end_line(struct buf *text,
+                    struct slice key);                /* with a space and the key in hexadecimal */
+bool cursor_parse_hex(char *text, struct slice *out); /* decodes in place */
 
 #endif

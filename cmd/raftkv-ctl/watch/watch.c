@@ -151,6 +151,7 @@ static int restore_parts(struct follower *f, struct client_watch_options *option
     int code = watch_cursor_file ? cursor_read(&f->file, &saved, err) : 0;
     if (saved.count > 0)
         options->from = saved.ranges[0].position;
+    f->relay.resumes_state = saved.count == 1 && options->from == 0;
     p->timed = saved.count == 0 && f->time > 0;
     if (code == 0 && p->timed)
         code = position_at_time(f, slice_of(NULL, 0), &options->from, err);
@@ -174,8 +175,10 @@ static void queue_events(struct follower *f, const struct reply_events *events, 
     struct cursor cursor = {0};
     for (const struct part *p = &f->first; p && moved; p = p->next)
         cursor_add(&cursor, &p->range);
+    const bool gets_mark = events->initial && f->command && !f->first.next && !watch_key;
     if (moved || events->count > 0)
-        relay_put(&f->relay, events, &cursor);
+        relay_put(&f->relay, events, &cursor,
+                  gets_mark ? state_mark_scope(&f->file, &f->first.range.origin) : 0);
     mem_free(cursor.ranges);
 }
 
@@ -329,8 +332,11 @@ static int follow_with_cursor(struct follower *f)
         ctl_note("watch: the cursor file passes an event as soon as it is in the pipe, so a reader "
                  "that fails "
                  "loses events; use watch -- CMD to handle each at least once");
-    f->relay =
-        (struct relay){.c = f->c, .command = f->command, .file = &f->file, .ended = &f->ended};
+    f->relay = (struct relay){.c = f->c,
+                              .command = f->command,
+                              .file = &f->file,
+                              .ended = &f->ended,
+                              .resumes_state = f->relay.resumes_state};
     int status = relay_start(&f->relay);
     if (status != EXIT_DONE)
         return status;
