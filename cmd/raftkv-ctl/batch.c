@@ -199,29 +199,24 @@ static int over_limit(const char *why, struct err *err)
 
 /* Checks the batch as a whole, and rewrites `body` in a form that fits the node's limit on the size
  * of a request. Only the node knows its limit on the size of a value. */
-static int compact(struct buf *body, struct receipt *puts, struct err *err)
+static int compact(struct buf *body, struct buf *writes, struct err *err)
 {
     struct api_error e;
-    struct buf writes;
     uint32_t count;
-    int code = api_batch_decode(slice_of(body->data, body->len), LIMIT_VALUE_BYTES_CEILING, &writes,
+    int code = api_batch_decode(slice_of(body->data, body->len), LIMIT_VALUE_BYTES_CEILING, writes,
                                 &count, &e);
     if (code == ERR_TOO_LARGE)
         return over_limit(e.message, err);
     if (code != 0)
         return err_set(err, code, "%s", e.message);
     buf_clear(body);
-    ASSERT(api_batch_encode(slice_of(writes.data, writes.len), body) == 0);
-    struct command_write w;
-    for (struct slice rest = slice_of(writes.data, writes.len); command_write_next(&rest, &w);)
-        if (w.op == COMMAND_PUT)
-            receipt_add_key(puts, w.key);
-    buf_release(&writes);
+    ASSERT(api_batch_encode(slice_of(writes->data, writes->len), body) == 0);
     return 0;
 }
 
-static int batch(struct ctl *c, struct slice body, struct receipt *puts)
+static int batch(struct ctl *c, struct slice body, struct slice writes)
 {
+    struct lost_leases lost = {.c = c};
     struct err err;
     int code = client_batch(c->client, body, &c->reply, &err);
     if (code != 0)
@@ -230,8 +225,8 @@ static int batch(struct ctl *c, struct slice body, struct receipt *puts)
         ctl_print_body(c);
     else
         printf("%" PRIu64 "\n", c->reply.version);
-    receipt_add_write(puts, c->reply.version);
-    warn_of_lost_leases(c, puts);
+    lost_leases_find_in_batch(&lost, writes);
+    lost_leases_report(&lost, NULL);
     return EXIT_DONE;
 }
 
@@ -239,10 +234,8 @@ static int run_batch(struct ctl *c, int argc, const char *const *argv)
 {
     (void)argc;
     const char *name = strcmp(argv[0], "-") == 0 ? "standard input" : argv[0];
-    struct buf text, body;
-    struct receipt puts;
+    struct buf text, body, writes = {0};
     struct err err;
-    receipt_init(&puts);
     buf_init(&body, COLLECTED_BYTES);
     int code = text_file_whole(argv[0], FILE_BYTES, &text, &err);
     if (code == ERR_TOO_LARGE) {
@@ -250,11 +243,13 @@ static int run_batch(struct ctl *c, int argc, const char *const *argv)
         over_limit(why.text, &err);
     }
     code = code ? code : collect(name, slice_of(text.data, text.len), &body, &err);
-    code = code ? code : compact(&body, &puts, &err);
-    int status = code == 0 ? batch(c, slice_of(body.data, body.len), &puts)
-                           : ctl_failed(c, code, &err, NULL);
+    code = code ? code : compact(&body, &writes, &err);
+    int status = code == 0
+                     ? batch(c, slice_of(body.data, body.len), slice_of(writes.data, writes.len))
+                     : ctl_failed(c, code, &err, NULL);
     buf_release(&text);
     buf_release(&body);
+    buf_release(&writes);
     return status;
 }
 

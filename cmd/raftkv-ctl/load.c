@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "cmd/raftkv-ctl/lease/lost.h"
+#include "cmd/raftkv-ctl/undo/receipt.h"
 #include "cmd/raftkv-ctl/undo/series.h"
 #include "lib/base/check.h"
 #include "lib/base/text_file.h"
@@ -44,7 +45,7 @@ static const struct opt options[] = {
     {.name = "strict",
      .type = OPT_FLAG,
      .value = &strict,
-     .help = "exit with status 3 if a key was skipped, or a limit has cut FILE"},
+     .help = "exit with status 3 if a key was skipped, or FILE is empty or cut by a limit"},
     {.name = "empty-values",
      .type = OPT_FLAG,
      .value = &empty_values,
@@ -65,6 +66,7 @@ struct load {
     struct waiting_write waiting[WAITING_MAX];
     bool has_values; /* an item so far has had a value */
     struct receipt receipt;
+    struct lost_leases lost;
 };
 
 static int encode_put(const struct command_write *w, uint64_t ttl_ms, struct buf *out)
@@ -131,8 +133,10 @@ static int send_writes(struct load *l, struct slice writes, const struct waiting
     struct command_write w;
     int code = count == 1 ? send_one(l->c, writes, each->ttl_ms, err)
                           : send_many(l->c, writes, each, count, err);
-    if (code == 0)
+    if (code == 0) {
         receipt_add_write(&l->receipt, l->c->reply.version);
+        lost_leases_find_in_batch(&l->lost, writes);
+    }
     if (count == 1 || (code != ERR_TOO_LARGE && code != ERR_CROSS_SHARD))
         return code;
     for (uint32_t i = 0; i < half; i++)
@@ -356,16 +360,21 @@ static int report(struct load *l, const char *name, int code, const struct err *
         ctl_note("load: %" PRIu64 " keys with a lease were skipped, because they would never "
                  "expire; to load them, give --ttl",
                  l->leased);
-    warn_of_lost_leases(l->c, &l->receipt);
+    const bool is_empty = code == 0 && l->progress.keys + l->leased == 0;
+    if (is_empty)
+        ctl_note("load: %s has no keys", name);
+    lost_leases_report(&l->lost, NULL);
     receipt_print(l->c, &l->receipt);
-    return code == 0 && strict && (l->leased > 0 || l->stream.is_partial) ? EXIT_INCOMPLETE
-                                                                          : status;
+    return code == 0 && strict && (is_empty || l->leased > 0 || l->stream.is_partial)
+               ? EXIT_INCOMPLETE
+               : status;
 }
 
 static int run_load(struct ctl *c, int argc, const char *const *argv)
 {
     (void)argc;
-    struct load l = {.c = c, .origin = ITEM_OF_NOTHING, .progress.on = isatty(STDERR_FILENO)};
+    struct load l = {
+        .c = c, .lost.c = c, .origin = ITEM_OF_NOTHING, .progress.on = isatty(STDERR_FILENO)};
     struct text_file file;
     struct err err, last;
     int code = text_file_open(&file, argv[0], &err);

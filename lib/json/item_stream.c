@@ -54,6 +54,7 @@ static bool note_field(void *fields, struct json_text *t, struct slice name)
         "next",         "ttl",        "ttl_ms"};
     struct fields *f = fields;
     size_t i = 0;
+    name = slice_compare(name, slice_str("TTL")) == 0 ? slice_str("ttl") : name; /* as in etcd */
     while (i < OTHER && slice_compare(name, slice_str(names[i])) != 0)
         i++;
     while (t->at < t->end && is_blank(*t->at))

@@ -80,7 +80,7 @@ counted_exactly() { # FILE COUNT
     for command in batch txn load; do
         printf '{"key":"k/%s","value":"0","ttl":3600}\n' a b c | ctl load -
         run -0 ctl "$command" "$command.json"
-        assert_output --partial "$command: \"k/a\" and 1 more keys have lost their leases"
+        assert_output --partial "$command: 2 keys, such as \"k/a\", have lost their leases"
         run -0 ctl "$command" "$command.json"
         refute_output --partial lease
     done

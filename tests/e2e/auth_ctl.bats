@@ -140,6 +140,28 @@ who() { "$@" -o json auth status | field .user; }
     fails 1 'lease' shop lease show "$lease"
 }
 
+@test "the search for lost leases stays within the user's rights, and provokes no refusal" {
+    local before
+    refusals() {
+        for name in $(all_nodes); do
+            curl -fsS --cacert "$CERTS/ca.crt" -H "Authorization: Bearer $MONITOR" "$(secure_url_of "$name")/metrics"
+        done | awk '/^raftkv_auth_refusals_total/ { sum += $2 } END { print sum + 0 }'
+    }
+    admin put --ttl 1h left/1 x
+    admin put --ttl 1h right/1 x
+    admin put --ttl 1h blind/1 x
+    RAFTKV_TOKEN=$(make_user narrow readwrite:left/ readwrite:right/ write:blind/)
+    export RAFTKV_TOKEN
+    before=$(refusals)
+    run -0 raftkv-ctl load - < <(printf '{"key":"%s/1","value":"y"}\n' left blind right)
+    assert_output --partial '2 keys, such as "left/1", have lost their leases'
+    assert_output --partial 'you may not read all that it selects'
+    raftkv-ctl put blind/1 z
+    assert_equal "$(refusals)" "$before"
+    run -6 raftkv-ctl get blind/1
+    assert [ "$(refusals)" -gt "$before" ]
+}
+
 @test "only an admin manages indexes, and a user sees those within their rights" {
     shop put shop/indexed '{"a":"x"}'
     fails 6 admin shop index create mine --prefix shop/indexed --path /a
@@ -215,7 +237,7 @@ who() { "$@" -o json auth status | field .user; }
     scripted_server close 0 ''
     members=$(monitor -o json status | jq -c --arg url "$scripted_url" '.members = [.members[0] | .url = $url | .name = "plain"]')
     # The last reply is repeated, and serves for all later requests.
-    scripted_server reply 200 "$node" reply 200 "$members" reply 200 "$caller"
+    scripted_server reply 200 '{}' reply 200 "$node" reply 200 "$members" reply 200 "$caller"
     run monitor --endpoints "$scripted_url" --timeout 300ms doctor
     assert_failure 4
     assert_line --regexp '^plain: has no TLS at .* although authentication is enabled'

@@ -400,7 +400,7 @@ run_went_wrong() { # WHAT: fails with the run's output, and with the logs that i
 --upgrade --data-format 3|--upgrade cannot be used
 --upgrade --endpoints http://a|cannot be used with --endpoints
 --upgrade --data-format 6|--upgrade cannot be used
---data-format 6|data-format
+--data-format 7|data-format
 --promote|--promote needs --mirror
 --faults partition-sites|partition-sites needs --mirror
 --mirror --endpoints http://a|cannot be used with --endpoints

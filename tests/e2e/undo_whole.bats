@@ -149,6 +149,14 @@ parts_are_refused() {
     done
 }
 
+@test "load warns of empty input, and reads etcd's spelling of a TTL" {
+    one_node
+    run -3 raftkv-ctl load --strict - </dev/null
+    assert_output --partial 'has no keys'
+    raftkv-ctl load - <<<'{"key":"k","value":"v","TTL":60}'
+    assert_equal "$(ttl_of k)" 60000
+}
+
 @test "load refuses an export without values, unless they are meant to be empty" {
     one_node
     lines_of cfg/ 1100 | raftkv-ctl load -

@@ -5,6 +5,7 @@
 
 #include "cmd/raftkv-ctl/ctl.h"
 #include "cmd/raftkv-ctl/lease/lost.h"
+#include "lib/base/mem.h"
 #include "lib/base/text_file.h"
 #include "lib/client/coordinate.h"
 #include "lib/kv/lease/lease.h"
@@ -25,13 +26,16 @@ static void print_results(const struct reply_txn *txn)
 
 static void check_leases(struct ctl *c, const struct reply_txn *txn)
 {
-    struct receipt puts;
-    receipt_init(&puts);
+    struct lost_leases lost = {.c = c};
+    struct slice *keys = mem_calloc(txn->count + 1, sizeof(*keys));
+    size_t count = 0;
     for (const struct reply_result *r = txn->results; r < txn->results + txn->count; r++)
         if (r->op == REPLY_PUT || r->op == REPLY_ADD)
-            receipt_add_key(&puts, slice_of(r->item.key.data, r->item.key.len));
-    receipt_add_write(&puts, txn->version);
-    warn_of_lost_leases(c, &puts);
+            keys[count++] = slice_of(r->item.key.data, r->item.key.len);
+    c->reply.version = txn->version;
+    lost_leases_find(&lost, keys, count);
+    lost_leases_report(&lost, NULL);
+    mem_free(keys);
 }
 
 static int run_txn(struct ctl *c, int argc, const char *const *argv)

@@ -4,8 +4,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "cmd/raftkv-ctl/rights.h"
 #include "lib/base/check.h"
-#include "lib/client/auth.h"
 #include "lib/client/coordinate.h"
 
 static const char *const action_names[ACTIONS] = {"create", "overwrite", "delete",
@@ -15,8 +15,7 @@ int planning_begin(struct planning *p, struct err *err)
 {
     p->progress = (struct key_progress){
         .on = isatty(STDERR_FILENO) && (p->plan || !isatty(STDOUT_FILENO)), .doing = "comparing: "};
-    int code = client_auth_read(p->c->client, REPLY_CALLER, NULL, &p->c->reply, &p->caller, err);
-    return code == ERR_UPGRADE_PENDING ? 0 : code;
+    return rights_read(p->c, &p->caller, err);
 }
 
 void planning_end(struct planning *p)
@@ -24,31 +23,6 @@ void planning_end(struct planning *p)
     progress_end(&p->progress);
     reply_auth_release(&p->caller);
     number_map_release(&p->leases);
-}
-
-/* ---- rights ---- */
-
-static bool right_covers(const struct reply_right *r, struct slice key)
-{
-    const struct slice first = slice_of(r->first.data, r->first.len);
-    switch (r->keys) {
-    case REPLY_PREFIX: return slice_has_prefix(key, first);
-    case REPLY_KEY: return slice_compare(key, first) == 0;
-    case REPLY_RANGE: break;
-    }
-    return slice_compare(key, first) >= 0 &&
-           (r->end.len == 0 || slice_compare(key, slice_of(r->end.data, r->end.len)) < 0);
-}
-
-static bool may_write(const struct planning *p, struct slice key)
-{
-    const struct reply_subject *who = p->caller.subjects;
-    bool allowed = !who || !who->enabled || who->member;
-    for (size_t i = 0; !allowed && i < who->role_count; i++)
-        allowed = strcmp(who->roles[i], AUTH_ADMIN_NAME) == 0;
-    for (size_t i = 0; !allowed && i < who->right_count; i++)
-        allowed = strstr(who->rights[i].access, "write") && right_covers(&who->rights[i], key);
-    return allowed;
 }
 
 /* ---- leases ---- */
@@ -146,7 +120,7 @@ int planning_restore(void *planning, const struct row *old, const struct row *no
     progress_add(&p->progress, 1);
     if (planning_is_same(old, now))
         return 0;
-    if (!may_write(p, step.key))
+    if (!rights_allow(&p->caller, "write", step.key, step.key))
         return leave_alone(p, ACTION_DENY, step.key, "the user may not write it", err);
     if (changes_life(old, now) && !p->with_leases)
         return leave_alone(p, ACTION_SKIP, step.key, "it has or had a lease", err);

@@ -2,7 +2,9 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <string.h>
 
+#include "cmd/raftkv-ctl/rights.h"
 #include "cmd/raftkv-ctl/undo/rows.h"
 #include "cmd/raftkv-ctl/undo/shell_command.h"
 #include "lib/base/clock.h"
@@ -33,30 +35,49 @@ void receipt_add_write(struct receipt *r, uint64_t version)
     r->writes++;
 }
 
-static bool spans_shards(struct ctl *c, const struct receipt *r)
+/* Returns the result of a read of all keys with the prefix, without making one that would be refused for lack of rights. */
+static int probe_prefix(struct ctl *c, const struct receipt *r)
 {
     const struct selection keys = {.name = slice_str(r->prefix)};
+    uint8_t last[LIMIT_KEY_BYTES];
+    struct reply_auth caller;
     struct err err;
+    memset(last, UINT8_MAX, sizeof(last));
+    memcpy(last, keys.name.data, keys.name.len);
     client_set_timeout(c->client, PROBE_MS);
-    const int code = selection_probe(c, &keys, r->first, &(uint64_t){0}, NULL, &err);
+    int code = rights_read(c, &caller, &err);
+    if (code == 0)
+        code = rights_allow(&caller, "read", keys.name, slice_of(last, sizeof(last)))
+                   ? selection_probe(c, &keys, r->first, &(uint64_t){0}, NULL, &err)
+                   : ERR_FORBIDDEN;
+    reply_auth_release(&caller);
     client_set_timeout(c->client, (uint32_t)c->timeout_ms);
-    return code == ERR_CROSS_SHARD;
+    return code;
+}
+
+static const char *caveat_of(const struct receipt *r, int probed)
+{
+    if (probed == ERR_CROSS_SHARD)
+        return " in all shards, with all later changes of the keys that it selects, so try it with "
+               "--dry-run";
+    if (probed == ERR_FORBIDDEN)
+        return ", but you may not read all that it selects, so give each of your folders as "
+               "--prefix in turn";
+    return r->last - r->first < r->writes ? ""
+                                          : ", with what others wrote meanwhile to the keys that "
+                                            "it selects, so try it with --dry-run";
 }
 
 /* Even one version is printed as a range, because undo takes a range without examining its neighbours. */
 void receipt_print(struct ctl *c, const struct receipt *r)
 {
     char time[HISTORY_POINT_TEXT_BYTES];
-    if (r->writes == 0)
+    const int probed = r->writes > 0 ? probe_prefix(c, r) : 0;
+    const bool by_time = probed == ERR_CROSS_SHARD;
+    if (r->writes == 0 || probed == ERR_UPGRADE_PENDING) /* format 2 has no history */
         return;
-    const bool by_time = spans_shards(c, r);
-    const bool is_exact = !by_time && r->last - r->first < r->writes;
     fflush(stdout);
-    ctl_note("%s: this command undoes it%s:", c->command->name,
-             is_exact ? ""
-             : by_time
-                 ? " in all shards, with all later changes of these keys, so try it with --dry-run"
-                 : ", with what others wrote to these keys meanwhile, so try it with --dry-run");
+    ctl_note("%s: this command undoes it%s:", c->command->name, caveat_of(r, probed));
     shell_command_begin();
     shell_command_add_connection();
     if (by_time)

@@ -1,0 +1,41 @@
+#include "cmd/raftkv-ctl/rights.h"
+
+#include <string.h>
+
+#include "lib/client/auth.h"
+#include "lib/client/credentials.h"
+#include "lib/client/tls_options.h"
+
+int rights_read(struct ctl *c, struct reply_auth *caller, struct err *err)
+{
+    *caller = (struct reply_auth){0};
+    if (!credentials_usual.secret[0] && !tls_options_files.cert)
+        return 0;
+    const int code = client_auth_read(c->client, REPLY_CALLER, NULL, &c->reply, caller, err);
+    return code == ERR_UPGRADE_PENDING ? 0 : code;
+}
+
+static bool right_covers(const struct reply_right *r, struct slice key)
+{
+    const struct slice first = slice_of(r->first.data, r->first.len);
+    switch (r->keys) {
+    case REPLY_PREFIX: return slice_has_prefix(key, first);
+    case REPLY_KEY: return slice_compare(key, first) == 0;
+    case REPLY_RANGE: break;
+    }
+    return slice_compare(key, first) >= 0 &&
+           (r->end.len == 0 || slice_compare(key, slice_of(r->end.data, r->end.len)) < 0);
+}
+
+bool rights_allow(const struct reply_auth *caller, const char *access, struct slice first,
+                  struct slice last)
+{
+    const struct reply_subject *who = caller->subjects;
+    bool allowed = !who || !who->enabled || who->member;
+    for (size_t i = 0; !allowed && i < who->role_count; i++)
+        allowed = strcmp(who->roles[i], AUTH_ADMIN_NAME) == 0;
+    for (size_t i = 0; !allowed && i < who->right_count; i++)
+        allowed = strstr(who->rights[i].access, access) && right_covers(&who->rights[i], first) &&
+                  right_covers(&who->rights[i], last);
+    return allowed;
+}
