@@ -1,5 +1,6 @@
 /* The part of doctor that reads /health, and reports the problems in the leader's. */
 #include <ctype.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -183,6 +184,15 @@ bool doctor_leader_says(const struct doctor *d, const char *member, int cause)
     return false;
 }
 
+/* The problem of a link names its two ends only in its text. */
+static bool is_end_of_link(const struct problem *p, const char *name)
+{
+    char first[LIMIT_NAME_BYTES + 32], second[sizeof(first)];
+    snprintf(first, sizeof(first), " between %s and ", name);
+    snprintf(second, sizeof(second), " and %s is down", name);
+    return p->cause == CAUSE_LINK_DOWN && (strstr(p->text, first) || strstr(p->text, second));
+}
+
 static bool is_repetition(const struct doctor *d, const struct problem *p)
 {
     switch (p->cause) {
@@ -196,7 +206,8 @@ static bool is_repetition(const struct doctor *d, const struct problem *p)
     }
     const char *name = p->cause == CAUSE_STATE_WITHOUT_SOURCE ? d->status.leader : p->member;
     for (uint32_t i = 0; i < d->status.member_count; i++)
-        if ((d->told[i] & repeats[p->cause]) && strcmp(d->status.members[i].name, name) == 0)
+        if ((d->told[i] & repeats[p->cause]) && (strcmp(d->status.members[i].name, name) == 0 ||
+                                                 is_end_of_link(p, d->status.members[i].name)))
             return true;
     return false;
 }
