@@ -9,7 +9,6 @@
 #include <string.h>
 
 #include "lib/store/sqlite/sqlite_util.h"
-#include "lib/store/state/kv_file_internal.h"
 #include "lib/store/state/kv_rows.h"
 
 static int run(sqlite3 *db, const char *option, const char *sql, struct err *err)

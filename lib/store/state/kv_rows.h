@@ -28,6 +28,8 @@ bool kv_rows_want_blocks(sqlite3 *db);
 
 /* Moves all rows of a file of format 5 to the other layout, inside the caller's transaction. */
 int kv_rows_convert(sqlite3 *db, bool to_blocks, struct err *err);
+/* Makes other programs fail at table kv, or lets them query it. This does nothing before format 6. */
+int kv_file_guard(sqlite3 *db, bool guarded, struct err *err);
 /* Checks that a file of format 5 has no rows or blocks that a scan would miss. */
 int kv_rows_audit(sqlite3 *db, struct err *err);
 
