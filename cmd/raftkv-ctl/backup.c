@@ -6,6 +6,7 @@
 
 #include "cmd/raftkv-ctl/interruption.h"
 #include "cmd/raftkv-ctl/shard/shard.h"
+#include "cmd/raftkv-ctl/startup.h"
 #include "lib/base/cause.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
@@ -193,6 +194,7 @@ static int run_backup(struct ctl *c, int argc, const char *const *argv)
                                  .stop = interruption_pending,
                                  .self = &shown};
     int status;
+    startup_await(c, without_majority ? NEEDS_ALL_RUNNING : NEEDS_ONE_READY);
     if (run_for_shards(c, &how, &status))
         return status;
     bool to_stdout = backup_goes_to_stdout(how.path);
@@ -235,5 +237,4 @@ const struct ctl_command backup_command = {
             .operands_max = 1,
         },
     .run = run_backup,
-    .need = NEEDS_ONE_READY,
 };

@@ -2,6 +2,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
 #include <unistd.h>
 
 #include "cmd/raftkv-ctl/lease/lost.h"
@@ -20,6 +21,7 @@ struct waiting_write {
     uint64_t hash;   /* of its key */
     uint64_t ttl_ms; /* 0 for a permanent key */
     uint64_t line;
+    uint64_t first_line, repeats; /* of the earlier writes of its key, which it replaces */
     size_t bytes;
 };
 
@@ -62,7 +64,6 @@ struct load {
     uint64_t leased;         /* the number of keys that were left out */
     struct buf writes;       /* that wait */
     uint32_t count;
-    uint64_t repeated; /* writes that later ones have replaced, and that are not counted yet */
     struct waiting_write waiting[WAITING_MAX];
     bool has_values; /* an item so far has had a value */
     struct receipt receipt;
@@ -123,6 +124,24 @@ static int send_many(struct ctl *c, struct slice writes, const struct waiting_wr
     return code;
 }
 
+/* A line counts as written only when the write that has replaced it is. */
+static void note_written(struct load *l, const struct waiting_write *each, uint32_t count)
+{
+    l->written = l->line;
+    for (const struct waiting_write *w = each + count; w < l->waiting + l->count; w++)
+        l->written = MIN(l->written, w->first_line - 1);
+    for (uint32_t i = 0; i < count; i++)
+        progress_add(&l->progress, 1 + each[i].repeats);
+}
+
+static int name_lines(const struct load *l, const struct waiting_write *each, uint32_t count,
+                      struct err *err)
+{
+    return l->stream.is_nested
+               ? err->code
+               : err_prefix(err, "lines %" PRIu64 " to %" PRIu64, each->line, each[count - 1].line);
+}
+
 /* A batch that is too large, or whose keys have too many indexed fields or span shards, is refused, and is then sent in
  * two halves. */
 static int send_writes(struct load *l, struct slice writes, const struct waiting_write *each,
@@ -135,10 +154,11 @@ static int send_writes(struct load *l, struct slice writes, const struct waiting
                           : send_many(l->c, writes, each, count, err);
     if (code == 0) {
         receipt_add_write(&l->receipt, l->c->reply.version);
+        note_written(l, each, count);
         lost_leases_find_in_batch(&l->lost, writes);
     }
     if (count == 1 || (code != ERR_TOO_LARGE && code != ERR_CROSS_SHARD))
-        return code;
+        return code == 0 ? 0 : name_lines(l, each, count, err);
     for (uint32_t i = 0; i < half; i++)
         command_write_next(&rest, &w);
     code = send_writes(l, slice_of(writes.data, writes.len - rest.len), each, half, err);
@@ -158,8 +178,6 @@ static int check_values(const struct load *l, struct err *err)
 /* Removes `count` waiting writes from number `first` on, which begins at the offset `at`. */
 static void forget_writes(struct load *l, uint32_t first, uint32_t count, size_t at, size_t bytes)
 {
-    if (count == 0)
-        return;
     l->count -= count;
     l->writes.len -= bytes;
     memmove(l->waiting + first, l->waiting + first + count,
@@ -170,24 +188,16 @@ static void forget_writes(struct load *l, uint32_t first, uint32_t count, size_t
 /* Sends the first `count` waiting writes. If that fails, the others are dropped too. */
 static int flush(struct load *l, uint32_t count, struct err *err)
 {
-    const uint64_t line = count == l->count ? l->line : l->waiting[count - 1].line;
     size_t bytes = 0;
     for (uint32_t i = 0; i < count; i++)
         bytes += l->waiting[i].bytes;
-    int code = count > 0 ? check_values(l, err) : 0;
-    if (code == 0 && count > 0)
-        code = send_writes(l, slice_of(l->writes.data, bytes), l->waiting, count, err);
-    if (code != 0) {
-        l->count = 0;
-        return l->stream.is_nested
-                   ? code
-                   : err_prefix(err, "lines %" PRIu64 " to %" PRIu64, l->written + 1, line);
-    }
-    progress_add(&l->progress, count + l->repeated);
-    l->repeated = 0;
-    l->written = line;
-    forget_writes(l, 0, count, 0, bytes);
-    return 0;
+    if (count == 0)
+        return 0;
+    const int code = check_values(l, err) != 0
+                         ? name_lines(l, l->waiting, count, err)
+                         : send_writes(l, slice_of(l->writes.data, bytes), l->waiting, count, err);
+    forget_writes(l, 0, code == 0 ? count : l->count, 0, code == 0 ? bytes : l->writes.len);
+    return code;
 }
 
 /* Returns the number of writes in the first full batch if a large write follows that, and otherwise 0. */
@@ -205,16 +215,17 @@ static uint32_t count_due(const struct load *l)
 }
 
 /* A batch may name a key only once, so a repeated key replaces its earlier write. */
-static void forget_key(struct load *l, struct slice key, uint64_t hash)
+static void replace_key(struct load *l, struct slice key, struct waiting_write *later)
 {
     size_t at = 0;
     for (uint32_t i = 0; i < l->count; at += l->waiting[i++].bytes) {
         struct slice one = slice_of(l->writes.data + at, l->waiting[i].bytes);
         struct command_write w;
-        if (l->waiting[i].hash == hash && command_write_next(&one, &w) &&
+        if (l->waiting[i].hash == later->hash && command_write_next(&one, &w) &&
             slice_compare(w.key, key) == 0) {
+            later->first_line = l->waiting[i].first_line;
+            later->repeats = l->waiting[i].repeats + 1;
             forget_writes(l, i, 1, at, l->waiting[i].bytes);
-            l->repeated++;
             return;
         }
     }
@@ -225,14 +236,14 @@ static int add_write(struct load *l, const struct reply_item *item, uint64_t ttl
 {
     struct command_write w = {COMMAND_PUT, slice_of(item->key.data, item->key.len),
                               slice_of(item->value.data, item->value.len)};
-    const uint64_t hash = hash64(w.key.data, w.key.len, 0);
+    struct waiting_write waiting = {hash64(w.key.data, w.key.len, 0), ttl_ms, l->stream.line,
+                                    l->stream.item_line, .bytes = command_write_bytes(&w)};
     int code = 0;
-    forget_key(l, w.key, hash);
+    replace_key(l, w.key, &waiting);
     ASSERT(command_write_append(&l->writes, &w) == 0);
     receipt_add_key(&l->receipt, w.key);
     l->receipt.has_leases |= ttl_ms > 0;
-    l->waiting[l->count++] =
-        (struct waiting_write){hash, ttl_ms, l->stream.line, command_write_bytes(&w)};
+    l->waiting[l->count++] = waiting;
     for (uint32_t due; code == 0 && (due = count_due(l)) > 0;)
         code = flush(l, due, err);
     return code;

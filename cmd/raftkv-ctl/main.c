@@ -212,7 +212,7 @@ static int run(const struct program_command *command, int argc, const char *cons
     if (code != 0)
         ctl_note("%s", err.text);
     client_reply_init(&c.reply);
-    if (code == 0 && online && c.timeout_given && of_ctl->need != NEEDS_NO_WAIT)
+    if (code == 0 && online)
         startup_await(&c, of_ctl->need);
     int status = code == 0 ? of_ctl->run(&c, argc, argv) : err_exit_status(code);
     buf_release(&c.fences);

@@ -39,3 +39,11 @@ bool rights_allow(const struct reply_auth *caller, const char *access, struct sl
                   right_covers(&who->rights[i], last);
     return allowed;
 }
+
+bool rights_allow_prefix(const struct reply_auth *caller, const char *access, struct slice prefix)
+{
+    uint8_t last[LIMIT_KEY_BYTES];
+    memset(last, UINT8_MAX, sizeof(last));
+    memcpy(last, prefix.data, prefix.len);
+    return rights_allow(caller, access, prefix, slice_of(last, sizeof(last)));
+}

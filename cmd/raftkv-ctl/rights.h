@@ -10,5 +10,6 @@ int rights_read(struct ctl *c, struct reply_auth *caller, struct err *err);
 /* Returns whether one right allows "read" or "write" for all keys from `first` to `last`. */
 bool rights_allow(const struct reply_auth *caller, const char *access, struct slice first,
                   struct slice last);
+bool rights_allow_prefix(const struct reply_auth *caller, const char *access, struct slice prefix);
 
 #endif

@@ -33,6 +33,8 @@ static bool has_to_wait(struct ctl *c, enum ctl_need need, bool for_all)
 void startup_await(struct ctl *c, enum ctl_need need)
 {
     const uint64_t deadline_us = clock_now_us() + c->timeout_ms * 1000;
+    if (!c->timeout_given || need == NEEDS_NO_WAIT)
+        return;
     client_set_timeout(c->client, (uint32_t)MIN(c->timeout_ms / PROBE_SHARE + 1, PROBE_MAX_MS));
     const bool waits = has_to_wait(c, need, false);
     if (waits && isatty(STDERR_FILENO))

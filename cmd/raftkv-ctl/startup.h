@@ -4,7 +4,7 @@
 
 #include "cmd/raftkv-ctl/ctl.h"
 
-/* Returns at once unless all endpoints are down or starting, and otherwise when the command's need is met or its timeout has passed. The command
+/* Returns at once unless the user has given a timeout and all endpoints are down or starting, and otherwise when the command's need is met or its timeout has passed. The command
  * itself reports whatever is wrong then. */
 void startup_await(struct ctl *c, enum ctl_need need);
 

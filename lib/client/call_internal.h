@@ -25,6 +25,7 @@ struct call {
     bool one_cluster;  /* it concerns the cluster itself, so a mirror's partner must not serve it */
     bool any_status;   /* a node's reply is a success whatever its HTTP status */
     bool format3;      /* a node of an earlier release does not know this request */
+    bool fenced;       /* it has no session, but writes keys, so it takes the fences */
     bool unfenced;     /* it has a session, but writes no key or lease, so it takes no fences */
     bool stream;       /* the reply is a stream of JSON lines; see wire_stream */
     bool waits;        /* it may wait for a lock; requires pass_timeout */
@@ -55,7 +56,8 @@ struct call {
 
 static inline bool call_is_fenced(const struct call *call)
 {
-    return (call->kind == CALL_WRITE || call->kind == CALL_RENEW) && !call->unfenced;
+    return call->fenced ||
+           ((call->kind == CALL_WRITE || call->kind == CALL_RENEW) && !call->unfenced);
 }
 
 static inline struct slice reply_body(const struct client_reply *reply)

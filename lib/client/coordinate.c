@@ -31,7 +31,11 @@ static int accept_txn(const struct call *call, struct client_reply *reply, struc
 int client_txn(struct client *c, struct slice body, struct client_reply *reply,
                struct reply_txn *txn, struct err *err)
 {
-    struct call call = {.kind = request_txn_writes(body) ? CALL_WRITE : CALL_READ,
+    const bool keeps_lease = request_txn_keeps_lease(body); /* which cannot have a session */
+    struct call call = {.kind = keeps_lease                ? CALL_CHANGE
+                                : request_txn_writes(body) ? CALL_WRITE
+                                                           : CALL_READ,
+                        .fenced = keeps_lease,
                         .method = "POST",
                         .format3 = true,
                         .body = body.data ? body : slice_str(""),

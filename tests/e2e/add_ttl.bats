@@ -65,6 +65,17 @@ counted_exactly() { # FILE COUNT
     assert_output --regexp '^[0-9]+$'
 }
 
+@test "txn can keep a lease, also behind a fence" {
+    local lease body='{"then":[{"op":"add","key":"calls","by":1,"ttl":"1h","keep_lease":true}]}'
+    start_cluster 1
+    ctl txn - <<<"$body"
+    lease=$(lease_of calls)
+    [ "$lease" != none ]
+    RAFTKV_IF=absent=9 run -3 ctl txn - <<<"$body"
+    RAFTKV_IF=absent=0 ctl txn - <<<"$body"
+    assert_equal "$(ctl get calls) $(lease_of calls)" "2 $lease"
+}
+
 @test "put, batch, txn and load warn when they remove a lease" {
     start_cluster 1
     local command both='{"op":"put","key":"k/a","value":"1"},{"op":"put","key":"k/c","value":"1"}'

@@ -157,6 +157,7 @@ who() { "$@" -o json auth status | field .user; }
     assert_output --partial '2 keys, such as "left/1", have lost their leases'
     assert_output --partial 'you may not read all that it selects'
     raftkv-ctl put blind/1 z
+    raftkv-ctl undo "$(raftkv-ctl put left/1 z)" --prefix left/
     assert_equal "$(refusals)" "$before"
     run -6 raftkv-ctl get blind/1
     assert [ "$(refusals)" -gt "$before" ]

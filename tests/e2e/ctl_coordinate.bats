@@ -161,7 +161,8 @@ setup_file() {
     first=$(raftkv-ctl put k/1 x)
     second=$(printf '{"op":"put","key":"k/%s","value":"x"}' 2 3 | raftkv-ctl batch -)
     run -42 raftkv-ctl watch k/ --from 0 --cursor-file position -- sh -c "$command" k/3
-    [ ! -e position ]
+    assert_equal "$(<position)" 0
+    rm position
     run -42 raftkv-ctl watch k/ --from "$first" --cursor-file position -- sh -c "$command" k/3
     assert_equal "$(<position)" "$second"
     run -0 raftkv-ctl watch k/ --from "$first" --cursor-file position --limit 1 -- sh -c "$command" none

@@ -149,6 +149,15 @@ parts_are_refused() {
     done
 }
 
+@test "load names the line of a value that is refused, and counts no line that this has replaced" {
+    start_cluster 1
+    RAFTKV_ENDPOINTS=$(url_of node1)
+    { lines_of k/ 10 && printf '{"key":"k/000006","value":"%s"}\n' "$(head -c 1100000 /dev/zero | tr '\0' x)"; } >input
+    run -7 raftkv-ctl load input
+    assert_output --partial 'lines 11 to 11'
+    assert_output --partial 'the first 5 lines'
+}
+
 @test "load warns of empty input, and reads etcd's spelling of a TTL" {
     one_node
     run -3 raftkv-ctl load --strict - </dev/null

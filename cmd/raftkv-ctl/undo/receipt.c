@@ -2,7 +2,6 @@
 
 #include <inttypes.h>
 #include <stdio.h>
-#include <string.h>
 
 #include "cmd/raftkv-ctl/rights.h"
 #include "cmd/raftkv-ctl/undo/rows.h"
@@ -39,15 +38,12 @@ void receipt_add_write(struct receipt *r, uint64_t version)
 static int probe_prefix(struct ctl *c, const struct receipt *r)
 {
     const struct selection keys = {.name = slice_str(r->prefix)};
-    uint8_t last[LIMIT_KEY_BYTES];
     struct reply_auth caller;
     struct err err;
-    memset(last, UINT8_MAX, sizeof(last));
-    memcpy(last, keys.name.data, keys.name.len);
     client_set_timeout(c->client, PROBE_MS);
     int code = rights_read(c, &caller, &err);
     if (code == 0)
-        code = rights_allow(&caller, "read", keys.name, slice_of(last, sizeof(last)))
+        code = rights_allow_prefix(&caller, "read", keys.name)
                    ? selection_probe(c, &keys, r->first, &(uint64_t){0}, NULL, &err)
                    : ERR_FORBIDDEN;
     reply_auth_release(&caller);

@@ -14,7 +14,8 @@ struct shape {
 };
 
 struct search {
-    uint64_t version; /* whose series is wanted */
+    uint64_t version;  /* whose series is wanted */
+    uint64_t pause_ms; /* the longest that this series can have */
     /* The current series up to its last write that is full or large. It is of zeros before the first. */
     struct series series;
     uint64_t began_ms;
@@ -45,11 +46,15 @@ static bool is_full(const struct shape *s)
             (s->deletes == s->keys || (s->keys & (s->keys - 1)) == 0));
 }
 
+static bool is_large(const struct shape *s)
+{
+    return s->keys >= SERIES_KEYS_MIN || s->bytes >= SERIES_LARGE_BYTES;
+}
+
 static bool continues_load(const struct search *s, const struct shape *next)
 {
-    return s->series.last > 0 && next->time_ms - s->full.time_ms < SERIES_LOAD_PAUSE_MS &&
-           s->full.deletes + next->deletes == 0 &&
-           (next->keys >= SERIES_KEYS_MIN || next->bytes >= SERIES_LARGE_BYTES);
+    return s->series.last > 0 && next->time_ms - s->full.time_ms < s->pause_ms &&
+           s->full.deletes + next->deletes == 0 && is_large(next);
 }
 
 /* Only a plan, whose writes are batches, goes on from deletes to puts. Nothing is left to follow a load's last write. */
@@ -57,7 +62,9 @@ static bool continues_order(const struct search *s, const struct shape *next, st
 {
     const struct shape *full = &s->full;
     const bool may_be_plan = full->keys == LIMIT_BATCH_WRITES || full->deletes < full->keys;
-    return s->series.last > 0 && s->series.last == full->version &&
+    const bool are_two_puts =
+        full->keys == 1 && next->keys == 1 && key.data[0] != s->last_key.data[0];
+    return s->series.last > 0 && s->series.last == full->version && !are_two_puts &&
            next->time_ms - full->time_ms < SERIES_PAUSE_MS &&
            (may_be_plan || next->deletes == next->keys) &&
            slice_compare(key, slice_of(s->last_key.data, s->last_key.len)) > 0 &&
@@ -104,7 +111,7 @@ static bool take_write(void *search, const struct reply_events *write)
         set_key(&s->last_key, &write->events[write->count - 1].item.key);
     }
     return shape.version < s->version ||
-           (includes_version(s) && shape.time_ms - s->full.time_ms < SERIES_LOAD_PAUSE_MS);
+           (includes_version(s) && shape.time_ms - s->full.time_ms < s->pause_ms);
 }
 
 /* Reads the writes since `since_ms`, or all if the node cannot place that time. */
@@ -120,17 +127,18 @@ static int search_since(struct ctl *c, struct changes *changes, uint64_t since_m
     return changes_read_retained(c, changes, err);
 }
 
-int series_find(struct ctl *c, const struct selection *keys, uint64_t version, uint64_t time_ms,
-                uint64_t present, struct series *out, struct err *err)
+static int search_around(struct ctl *c, const struct selection *keys, uint64_t version,
+                         uint64_t time_ms, uint64_t pause_ms, uint64_t present, struct series *out,
+                         struct err *err)
 {
     enum { WIDENING = 8 };
     int code = 0;
     *out = (struct series){version, version};
     /* A series that begins near the start of the period may have begun before it. */
     bool is_whole = false;
-    for (uint64_t period_ms = 2 * (uint64_t)SERIES_LOAD_PAUSE_MS;
-         code == 0 && !is_whole && period_ms < time_ms; period_ms *= WIDENING) {
-        struct search s = {.version = version};
+    for (uint64_t period_ms = 2 * pause_ms; code == 0 && !is_whole && period_ms < time_ms;
+         period_ms *= WIDENING) {
+        struct search s = {.version = version, .pause_ms = pause_ms};
         struct changes changes = {*keys, .last = present, .with_values = true, .visit = take_write,
                                   .argument = &s};
         buf_init(&s.last_key, LIMIT_KEY_BYTES);
@@ -140,8 +148,36 @@ int series_find(struct ctl *c, const struct selection *keys, uint64_t version, u
         buf_release(&s.tail_key);
         if (includes_version(&s))
             *out = (struct series){s.series.first, MAX(s.series.last, s.tail)};
-        is_whole =
-            !includes_version(&s) || s.began_ms >= time_ms - period_ms + SERIES_LOAD_PAUSE_MS;
+        is_whole = !includes_version(&s) || s.began_ms >= time_ms - period_ms + pause_ms;
     }
     return code;
+}
+
+static bool take_shape(void *shape, const struct reply_events *write)
+{
+    *(struct shape *)shape = shape_of(write);
+    return false;
+}
+
+/* A prefix hides the shape of a write, so a large one is examined among all keys, if those can be read. A small one can only be the
+ * end of a delete or a plan, so its search is shorter and narrower. */
+int series_find(struct ctl *c, const struct selection *keys, bool may_read_all, uint64_t version,
+                uint64_t time_ms, uint64_t present, struct series *out, struct err *err)
+{
+    struct shape shape = {0};
+    struct changes own = {may_read_all ? (struct selection){.name = slice_str("")} : *keys,
+                          version,
+                          version,
+                          .with_values = true,
+                          .visit = take_shape,
+                          .argument = &shape};
+    int code = changes_read(c, &own, err);
+    if (code == 0)
+        code = is_large(&shape)
+                   ? search_around(c, &own.keys, version, time_ms, SERIES_LOAD_PAUSE_MS, present,
+                                   out, err)
+                   : search_around(c, keys, version, time_ms, SERIES_PAUSE_MS, present, out, err);
+    return code == ERR_CROSS_SHARD && may_read_all
+               ? series_find(c, keys, false, version, time_ms, present, out, err)
+               : code;
 }

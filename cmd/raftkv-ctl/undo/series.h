@@ -28,7 +28,7 @@ struct series {
 
 /* Finds the series of the write at `version`, which was made at `time_ms`. Both versions of the result are `version` if
  * the write stands alone. The keys must belong to one shard, whose latest version is `present`. */
-int series_find(struct ctl *c, const struct selection *keys, uint64_t version, uint64_t time_ms,
-                uint64_t present, struct series *out, struct err *err);
+int series_find(struct ctl *c, const struct selection *keys, bool may_read_all, uint64_t version,
+                uint64_t time_ms, uint64_t present, struct series *out, struct err *err);
 
 #endif

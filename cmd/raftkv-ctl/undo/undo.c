@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cmd/raftkv-ctl/rights.h"
 #include "cmd/raftkv-ctl/undo/changes.h"
 #include "cmd/raftkv-ctl/undo/reversal.h"
 #include "cmd/raftkv-ctl/undo/series.h"
@@ -104,19 +105,17 @@ static bool take_later(void *undoing, const struct reply_events *version)
 static int check_whole(const struct undoing *u, const struct selection *keys, struct err *err)
 {
     struct series s;
-    struct ctl *c = u->planning->c;
-    /* A prefix hides the shape of a write, so it is used only if the other keys cannot be read. */
-    int code = series_find(c, &(struct selection){.name = slice_str("")}, first_version, u->time_ms,
-                           u->present, &s, err);
-    if (keys->name.len > 0 && (client_denied(code) || code == ERR_CROSS_SHARD))
-        code = series_find(c, keys, first_version, u->time_ms, u->present, &s, err);
+    const bool may_read_all = rights_allow_prefix(&u->planning->caller, "read", slice_str(""));
+    const int code = series_find(u->planning->c, keys, may_read_all, first_version, u->time_ms,
+                                 u->present, &s, err);
     if (code != 0 || s.first == s.last)
         return code;
     return err_set(
         err, ERR_USAGE,
         "nothing was changed, because this write seems to be a part of one delete, load or "
         "revert; give %" PRIu64 "..%" PRIu64 " for all of that, or %" PRIu64 "..%" PRIu64
-        " for this part, with --prefix or --all, and try it with --dry-run",
+        " for this part, with --prefix or --all; the range may include other commands, so check it "
+        "with history first",
         s.first, s.last, first_version, first_version);
 }
 

@@ -173,12 +173,12 @@ static int restore_parts(struct follower *f, struct client_watch_options *option
 static void queue_events(struct follower *f, const struct reply_events *events, bool moved)
 {
     struct cursor cursor = {0};
+    const bool gets_mark = events->initial && f->command && !f->first.next && !watch_key;
+    const uint64_t scope = gets_mark ? state_mark_scope(&f->file, &f->first.range.origin) : 0;
     for (const struct part *p = &f->first; p && moved; p = p->next)
         cursor_add(&cursor, &p->range);
-    const bool gets_mark = events->initial && f->command && !f->first.next && !watch_key;
     if (moved || events->count > 0)
-        relay_put(&f->relay, events, &cursor,
-                  gets_mark ? state_mark_scope(&f->file, &f->first.range.origin) : 0);
+        relay_put(&f->relay, events, &cursor, scope);
     mem_free(cursor.ranges);
 }
 
