@@ -135,11 +135,11 @@ static void note_written(struct load *l, const struct waiting_write *each, uint3
 }
 
 static int name_lines(const struct load *l, const struct waiting_write *each, uint32_t count,
-                      struct err *err)
+                      int code, struct err *err)
 {
-    return l->stream.is_nested
-               ? err->code
-               : err_prefix(err, "lines %" PRIu64 " to %" PRIu64, each->line, each[count - 1].line);
+    if (code != 0 && !l->stream.is_nested)
+        err_prefix(err, "lines %" PRIu64 " to %" PRIu64, each->line, each[count - 1].line);
+    return code;
 }
 
 /* A batch that is too large, or whose keys have too many indexed fields or span shards, is refused, and is then sent in
@@ -158,7 +158,7 @@ static int send_writes(struct load *l, struct slice writes, const struct waiting
         lost_leases_find_in_batch(&l->lost, writes);
     }
     if (count == 1 || (code != ERR_TOO_LARGE && code != ERR_CROSS_SHARD))
-        return code == 0 ? 0 : name_lines(l, each, count, err);
+        return name_lines(l, each, count, code, err);
     for (uint32_t i = 0; i < half; i++)
         command_write_next(&rest, &w);
     code = send_writes(l, slice_of(writes.data, writes.len - rest.len), each, half, err);
@@ -193,9 +193,8 @@ static int flush(struct load *l, uint32_t count, struct err *err)
         bytes += l->waiting[i].bytes;
     if (count == 0)
         return 0;
-    const int code = check_values(l, err) != 0
-                         ? name_lines(l, l->waiting, count, err)
-                         : send_writes(l, slice_of(l->writes.data, bytes), l->waiting, count, err);
+    int code = name_lines(l, l->waiting, count, check_values(l, err), err);
+    code = code ? code : send_writes(l, slice_of(l->writes.data, bytes), l->waiting, count, err);
     forget_writes(l, 0, code == 0 ? count : l->count, 0, code == 0 ? bytes : l->writes.len);
     return code;
 }

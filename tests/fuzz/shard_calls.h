@@ -20,7 +20,7 @@ static const struct api_request sample_condition = {.condition = {CONDITION_VERS
                                 sample_version = {.version = 21}, sample_plain = {0};
 static const struct api_request sample_scan = {
     .scan = {BYTES("prefix"), BYTES(""), BYTES("end"), BYTES("cursor"), API_YES, API_NO, 22, 23,
-             true, true, .index = BYTES("index"),
+             true, .allow_diverged = true, .index = BYTES("index"),
              .bounds = {BYTES("eq"), BYTES("gt"), BYTES("gte"), BYTES("lt"), BYTES("lte")}}};
 static const struct api_request sample_range = {
     .range = {

@@ -443,7 +443,8 @@ static void demand_rights(struct inquiry *q, const struct need *need)
     if (request != call->request && need->access && call->reply)
         q->verdict.allowed |= YES;
     /* Under raftkv-etcd, any user may make a write that concerns nothing but leases. */
-    if (need->some && !(world.plan.etcd && need->some == WRITE && json_array_size(json_object_get(request, "fences")) == 0))
+    if (need->some && !(world.plan.etcd && need->some == WRITE &&
+                        json_array_size(json_object_get(request, "fences")) == 0))
         demand(q, users_allow_some(q->f, q->user, need->some), TO_ANY_KEY);
     if (has(request, "index"))
         demand_index(q, string_of(request, "index"));
