@@ -319,15 +319,30 @@ struct bulk *draft_bulk(struct draft *d)
     return d->bulk;
 }
 
+/* Sorts the deleted rows, and returns the position before which there are none. Sorting the other rows too determines the
+ * order of the journal, which is frozen, but would take too long for the many puts of a long transaction. */
+static size_t sort_deletes(struct draft *d)
+{
+    size_t first = 0;
+    for (size_t i = 0; d->step > TXN_STEPS_MAX && i < d->count; i++) {
+        struct draft_row *r = d->rows[i];
+        if (!r->write.deleted) {
+            d->rows[i] = d->rows[first];
+            d->rows[first++] = r;
+        }
+    }
+    qsort(d->rows + first, d->count - first, sizeof(struct draft_row *), by_key);
+    return first;
+}
+
 void draft_pack(struct draft *d)
 {
     struct packed runs[TABLES] = {0};
-    size_t kept = 0;
     if (d->loose_size <= d->state->options.pack_bytes)
         return;
     struct bulk *b = draft_bulk(d);
-    qsort(d->rows, d->count, sizeof(struct draft_row *), by_key);
-    for (size_t i = 0; i < d->count; i++) {
+    size_t kept = sort_deletes(d);
+    for (size_t i = kept; i < d->count; i++) {
         struct draft_row *r = d->rows[i];
         if (r->write.deleted) {
             bulk_append(b, &runs[r->write.table], &r->write);
