@@ -1,9 +1,11 @@
 /* Every HTTP request on etcd's port passes through here: its route is found, and its headers are
  * checked. The client ports of raftkv-etcd pass what etcd has no route for to RaftKV's own API. */
+#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 
 #include "lib/api_etcd/gateway_internal.h"
+#include "lib/api_etcd/screen_internal.h"
 #include "lib/api_http/http_api.h"
 
 enum {
@@ -211,6 +213,25 @@ static void handle(void *self, struct http_request *r)
         gateway_call(api, route.method, r);
 }
 
+/* If a body finds no room and never will, refuses it with the reason, and then returns true. */
+static bool screened_out(struct etcd_api *api, struct http_request *r, struct route route)
+{
+    const char *length = route.method ? http_request_header(r, "Content-Length", NULL) : NULL;
+    const size_t bytes = length ? strtoull(length, NULL, 10) / 4 * 3 : 0; /* without base64 */
+    if (bytes <= ETCD_UNSCREENED_BYTES)
+        return false;
+    struct gateway_proof space = {{0}};
+    struct err err;
+    const struct etcd_arrival arrival = {.method = route.method,
+                                         .visitor = visitor_of(r, (struct route){0}),
+                                         .proof = gateway_proof(r, &space),
+                                         .bytes = bytes};
+    const struct gateway_error e = {.status = etcd_screen(api, &arrival, &err), .text = err.text};
+    if (e.status != GRPC_OK)
+        refuse(api, r, route, &e);
+    return e.status != GRPC_OK;
+}
+
 static void listener_refuses(void *self, struct http_request *r, int status, const char *why,
                              uint64_t limit, uint64_t actual)
 {
@@ -226,6 +247,8 @@ static void listener_refuses(void *self, struct http_request *r, int status, con
         return;
     }
     if ((status == 405 || status == 413) && refused(api, r, route))
+        return;
+    if (status == 429 && screened_out(api, r, route))
         return;
     if (status == 413 || status == 429)
         e.status = GRPC_RESOURCE_EXHAUSTED;

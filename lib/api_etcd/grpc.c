@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "lib/api_etcd/errors_internal.h"
+#include "lib/api_etcd/screen_internal.h"
 #include "lib/base/mem.h"
 
 enum { METADATA_HAS_LEADER }; /* positions in the gRPC server's option `metadata` */
@@ -208,6 +209,16 @@ static void verify(void *self, const struct grpc_call *call)
     server_verify_early(api->server, &visitor, call->token ? call->token : call->authorization);
 }
 
+static enum grpc_status screen(void *api, const struct grpc_call *call, size_t bytes,
+                               struct err *err)
+{
+    const struct etcd_arrival arrival = {.method = etcd_method_named(call->method),
+                                         .visitor = visitor_of(call, NULL),
+                                         .proof = call->token ? call->token : call->authorization,
+                                         .bytes = bytes};
+    return etcd_screen(api, &arrival, err);
+}
+
 static bool is_vital(const char *name)
 {
     return etcd_method_vital(etcd_method_named(name));
@@ -224,6 +235,8 @@ void etcd_grpc_callbacks(struct etcd_api *api, struct grpc_server_options *optio
     options->streams = streams;
     options->stranger = from_stranger;
     options->verify = verify;
+    options->screen = screen;
+    options->unscreened_max = ETCD_UNSCREENED_BYTES;
     options->vital = is_vital;
     options->handle = handle;
     options->refused = refused;

@@ -9,6 +9,8 @@
 #include "lib/api_etcd/errors_internal.h"
 #include "lib/api_etcd/handlers_internal.h"
 #include "lib/api_etcd/kv_messages.h"
+#include "lib/api_etcd/screen_internal.h"
+#include "lib/base/budget.h"
 #include "lib/base/mem.h"
 
 /* With its header and numbers, a response is less than twice as large as the results. */
@@ -214,14 +216,13 @@ static void submit_trial(struct server *server, struct write_call *c)
     server_submit(server, &c->call);
 }
 
-void etcd_txn(struct etcd_exchange *x, struct slice request)
+static void submit_txn(struct etcd_exchange *x, struct slice request)
 {
     struct server *server = x->api->server;
     struct etcd_txn_steps t;
     struct err err;
-    if (request.len > TXN_BYTES_MAX && /* its translation would be a further copy */
-        !accepted(x, server_check_txn_size(server, request.len, 0, &err), &err, 0))
-        return;
+    if (!accepted(x, etcd_screen_txn(x->api, request.len, &err), &err, 0))
+        return; /* its translation would have been a further copy */
     int code = etcd_txn_steps(request, x->api->settings.txn_ops, &t, &err);
     bool reads = code == 0 && txn_only_reads(slice_of(t.steps.data, t.steps.len));
     if (!accepted(x, code, &err, reads ? 0 : request.len)) {
@@ -241,6 +242,38 @@ void etcd_txn(struct etcd_exchange *x, struct slice request)
         submit_trial(server, c);
     else
         server_submit(server, &c->call);
+}
+
+static bool identified(struct api_call *call, const struct api_response *response)
+{
+    struct write_call *c = (struct write_call *)call;
+    if (response->error)
+        return done(call, response);
+    submit_txn(c->exchange, c->exchange->request);
+    return call_free(c);
+}
+
+/* The server judges the credentials of an empty transaction. It may verify a password, or learn of a new token. */
+static void identify_first(struct etcd_exchange *x)
+{
+    static const struct api_responder identity = {.done = identified, .gone = gone};
+    struct write_call *c = call_new(x, API_TXN, txn_body);
+    txn_step_append(&c->steps, &(struct txn_step){.part = TXN_ELSE, .kind = TXN_NOTHING});
+    c->call.responder = &identity;
+    c->call.request.txn.encoded = steps_of(c);
+    c->call.request.read.consistency = API_STALE;
+    server_submit(x->api->server, &c->call);
+}
+
+/* Translating a long transaction takes more time than a client without a login may cost. */
+void etcd_txn(struct etcd_exchange *x, struct slice request)
+{
+    const bool may_be_long =
+        x->api->settings.txn_ops > TXN_STEPS_MAX && request.len > BUDGET_LARGE_BYTES;
+    if (may_be_long && (x->caller.credentials.proof == API_PASSWORD || !etcd_admitted(x)))
+        identify_first(x);
+    else
+        submit_txn(x, request);
 }
 
 /* The compaction has been applied, so a failure has the status of fail_applied. */

@@ -26,6 +26,13 @@ start_pair() {
     await ctl leader transfer m1
 }
 
+start_guarded() {
+    start_members 1 "${MOST[@]}" --bcrypt-cost=4
+    etcd_ctl user add root:secret
+    etcd_ctl user grant-role root root
+    etcd_ctl auth enable
+}
+
 # The follower m2 gets the transaction.
 passes_everywhere() {
     local revision term
@@ -74,20 +81,42 @@ passes_everywhere() {
 
 # bats test_tags=full
 @test "a transaction that the memory limit does not allow is refused, with the setting to raise" {
-    local size=(40 1000000)
+    local size=(100 1000000)
     RAFTKV_MEMORY_LIMIT=512MiB start_members 1 "${MOST[@]}"
     client refused m1 'INVALID_ARGUMENT: the transaction is too large for the memory limit of 512MiB; raise RAFTKV_MEMORY_LIMIT'
+    run -0 client compressed m1
+    assert_output --partial 'raise RAFTKV_MEMORY_LIMIT'
     size=(1 17000000)
     client refused m1 'the value is too large'
 }
 
-@test "an unauthenticated client cannot send a request of that size" {
-    start_members 1 "${MOST[@]}" --bcrypt-cost=4
-    etcd_ctl user add root:secret
-    etcd_ctl user grant-role root root
-    etcd_ctl auth enable
-    http POST "$(client_url_of m1)" /v3/kv/txn -H 'Content-Length: 40000000' -d '{}'
-    assert_equal "$http_status" 429
+# bats test_tags=full
+@test "the memory limit that a refusal names is enough" {
+    local size=(100000 400)
+    RAFTKV_MEMORY_LIMIT=512MiB start_members 1 "${MOST[@]}"
+    run -0 client compressed m1
+    [[ $output =~ at\ least\ ([0-9]+MiB) ]]
+    local limit=${BASH_REMATCH[1]}
+    stop_node m1
+    RAFTKV_MEMORY_LIMIT=$limit start_members 1 "${MOST[@]}"
+    assert_equal "$(client compressed m1)" applied
+}
+
+@test "a client without a login is told to log in, however large its request is" {
+    local size=(40 1000000)
+    start_guarded
+    http POST "$(client_url_of m1)" /v3/kv/txn -H 'Content-Length: 40000000' -H 'Authorization: stale.5' -d '{}'
+    assert_equal "$http_status" 401
+    assert_equal "$(client compressed m1 stale.5)" 'UNAUTHENTICATED: etcdserver: invalid auth token'
+}
+
+# bats test_tags=full
+@test "the credentials of a long transaction are judged before its elements" {
+    local size=(131073 1)
+    start_guarded
+    assert_equal "$(client compressed m1)" 'INVALID_ARGUMENT: etcdserver: user name is empty'
+    size=(5000 20)
+    assert_equal "$(client compressed m1 "Basic $(printf root:secret | base64)")" applied
 }
 
 # bats test_tags=full

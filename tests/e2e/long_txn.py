@@ -24,9 +24,10 @@ class Client:
         """A large one cannot be compressed."""
         return random.Random(key).randbytes(self.value_bytes) if self.value_bytes > 100 else key[-self.value_bytes:]
 
-    def call(self, method, **fields):
+    def call(self, method, options=None, **fields):
         wire = getattr(pb, method + "Request")(**fields).SerializeToString()
-        reply = self.channel.unary_unary("/etcdserverpb.KV/" + method)(wire, timeout=WAIT, wait_for_ready=True)
+        reply = self.channel.unary_unary("/etcdserverpb.KV/" + method)(
+            wire, timeout=WAIT, wait_for_ready=True, **(options or {}))
         return getattr(pb, method + "Response").FromString(reply)
 
     def puts(self):
@@ -53,14 +54,24 @@ def put(c):
     print(response.header.revision)
 
 
-def refused(c, text):
+def outcome(c, puts, **options):
     try:
-        c.call("Txn", success=c.puts())
+        c.call("Txn", options, success=puts)
     except grpc.RpcError as e:
-        assert text in f"{e.code().name}: {e.details()}", e
-    else:
-        sys.exit("the transaction was applied")
+        return f"{e.code().name}: {e.details()}"
+    return "applied"
+
+
+def refused(c, text):
+    found = outcome(c, c.puts())
+    assert text in found, found
     assert c.call("Range", **ALL, count_only=True).count == 0
+
+
+def compressed(c, token=None):
+    """Prints the outcome of puts whose values are zeros."""
+    puts = [{"request_put": {"key": key, "value": bytes(c.value_bytes)}} for key in c.keys]
+    print(outcome(c, puts, compression=grpc.Compression.Gzip, metadata=[("token", token)] if token else []))
 
 
 def stored(c, revision):

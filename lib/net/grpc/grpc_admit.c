@@ -61,6 +61,18 @@ void grpc_admit_piece(struct grpc_stream *s, size_t len)
     grpc_judge(s);
 }
 
+enum grpc_status grpc_screen(struct grpc_stream *s, size_t held, size_t announced, struct err *err)
+{
+    const struct grpc_server_options *o = &s->server->options;
+    if (!o->screen || held <= o->unscreened_max)
+        return GRPC_OK;
+    if (announced <= o->message_max)
+        return o->screen(o->self, &s->call, announced > held ? announced : held, err);
+    err_set(err, ERR_TOO_LARGE, "grpc: received message larger than max (%zu vs. %zu)", announced,
+            o->message_max);
+    return GRPC_RESOURCE_EXHAUSTED;
+}
+
 bool grpc_judge_again(struct grpc_stream *s, uint64_t now_us)
 {
     if (s->judged_us == 0 || now_us < s->judged_us + JUDGE_US)

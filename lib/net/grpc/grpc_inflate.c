@@ -7,6 +7,8 @@
  * its turn in its compressed form, and the connections take turns, one message each. Uncompressed
  * messages that are large or streamed join that queue when too many complete in one iteration.
  */
+#include <bsd/sys/endian.h>
+
 #include "lib/base/clock.h"
 #include "lib/net/grpc/grpc_server_internal.h"
 #include "lib/net/grpc/gzip.h"
@@ -77,31 +79,50 @@ static enum grpc_status check_flag(const struct grpc_stream *s, uint8_t flag, st
     return GRPC_OK;
 }
 
+/* A gzip member ends with its inflated size (RFC 1952), which is only a hint until it has been verified. */
+static size_t announced_size(struct slice in, size_t most)
+{
+    if (in.len < sizeof(uint32_t))
+        return 0;
+    size_t size = le32dec(in.data + in.len - sizeof(uint32_t));
+    return size < most ? size : most;
+}
+
+/* Inflates for one turn, and then judges the output so far. */
+static enum grpc_status advance(struct grpc_stream *s, struct slice in, bool *done, struct err *err)
+{
+    struct grpc_inflater *f = &s->server->inflater;
+    int code = run(f, in, done, err);
+    if (code == ERR_TOO_LARGE) {
+        err_set(err, code, "grpc: received message larger than max (%zu) after decompression",
+                f->out.max);
+        return GRPC_RESOURCE_EXHAUSTED;
+    }
+    if (code != 0)
+        return GRPC_INTERNAL;
+    enum grpc_status status = grpc_screen(s, f->out.len, announced_size(in, f->out.max), err);
+    if (status != GRPC_OK || intake_fits(&s->server->intake, s->sender, s->in_counted, f->out.len))
+        return status;
+    err_set(err, ERR_OVERLOADED, "%s", intake_too_much);
+    return GRPC_UNAVAILABLE;
+}
+
 enum grpc_status grpc_inflate(struct grpc_stream *s, const uint8_t *prefix, struct buf *out,
                               struct err *err)
 {
     struct grpc_inflater *f = &s->server->inflater;
     enum grpc_status status = check_flag(s, prefix[0], err);
     bool done = false;
-    int code = 0;
     if (status != GRPC_OK)
         return status;
     if (f->stream == s)
-        code = run(f, slice_of(prefix + PREFIX_BYTES, grpc_prefix_length(prefix)), &done, err);
-    if (code == 0 && !done) {
+        status =
+            advance(s, slice_of(prefix + PREFIX_BYTES, grpc_prefix_length(prefix)), &done, err);
+    if (status == GRPC_OK && !done) {
         enqueue(s);
         return GRPC_OK;
     }
-    if (code == ERR_TOO_LARGE) {
-        err_set(err, code, "grpc: received message larger than max (%zu) after decompression",
-                f->out.max);
-        status = GRPC_RESOURCE_EXHAUSTED;
-    } else if (code != 0) {
-        status = GRPC_INTERNAL;
-    } else if (!intake_fits(&s->server->intake, s->sender, s->in_counted, f->out.len)) {
-        err_set(err, ERR_OVERLOADED, "%s", intake_too_much);
-        status = GRPC_UNAVAILABLE;
-    } else {
+    if (status == GRPC_OK) {
         *out = f->out;
         buf_init(&f->out, 0);
     }

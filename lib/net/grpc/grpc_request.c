@@ -201,6 +201,19 @@ static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const
     return 0;
 }
 
+/* Returns false if the call was refused. */
+static bool passes_screen(struct grpc_stream *s)
+{
+    struct err err;
+    if (s->in.len < PREFIX_BYTES)
+        return true;
+    enum grpc_status status =
+        grpc_screen(s, s->in.len - PREFIX_BYTES, grpc_prefix_length(s->in.data), &err);
+    if (status != GRPC_OK)
+        grpc_refuse(s, status, err.text);
+    return status == GRPC_OK;
+}
+
 static void gather(struct grpc_stream *s, struct slice bytes)
 {
     char text[TOO_LARGE_BYTES];
@@ -214,7 +227,7 @@ static void gather(struct grpc_stream *s, struct slice bytes)
     grpc_admit_piece(s, bytes.len);
     if (s->sender != SENDER_STRANGER)
         grpc_pace(s, s->in.len);
-    if (!grpc_count_in(s) || !grpc_has_memory(s))
+    if (passes_screen(s) && (!grpc_count_in(s) || !grpc_has_memory(s)))
         grpc_refuse(s, GRPC_UNAVAILABLE, intake_too_much);
 }
 

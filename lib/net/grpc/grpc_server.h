@@ -168,6 +168,11 @@ struct grpc_server_options {
     bool (*vital)(const char *method);
     /* Called once if a stranger's request is not small, to begin verifying its password. */
     void (*verify)(void *self, const struct grpc_call *call);
+    /* Called repeatedly while a message grows beyond `unscreened_max` bytes, with the size that it announces. Any
+     * status but GRPC_OK refuses the call, with the text of `err`. May be NULL. */
+    enum grpc_status (*screen)(void *self, const struct grpc_call *call, size_t bytes,
+                               struct err *err);
+    size_t unscreened_max;
     void (*handle)(void *self, struct grpc_call *call);
     /* Reports a call that the server has refused by itself. May be NULL. */
     void (*refused)(void *self, const char *method, enum grpc_status status);

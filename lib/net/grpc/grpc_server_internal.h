@@ -194,6 +194,8 @@ bool grpc_has_memory(struct grpc_stream *s);
 void grpc_judge(struct grpc_stream *s); /* decides whose share it uses */
 /* A unary request has grown by `len` bytes. Its sender's password may have been verified meanwhile. */
 void grpc_admit_piece(struct grpc_stream *s, size_t len);
+/* Returns GRPC_OK unless the option `screen` refuses a message of which `held` bytes are in memory. */
+enum grpc_status grpc_screen(struct grpc_stream *s, size_t held, size_t announced, struct err *err);
 /* Judges it again if that is due. Returns false if it has turned out to have no identity. */
 bool grpc_judge_again(struct grpc_stream *s, uint64_t now_us);
 bool grpc_identified(void *connection);       /* see struct connection_protocol */
