@@ -345,14 +345,17 @@ static bool may_begin(const struct etcd_stream *s, kv_version revision, size_t s
     return s->queued < QUEUE_BYTES_MAX && s->queued < share * s->count;
 }
 
-/* A revision is copied on its way, and the event loop translates it to JSON in one go. */
+/* A revision is copied on its way, and the event loop translates it to JSON in one go. JSON therefore gets more than
+ * the least only for the puts of a long transaction. */
 static size_t revision_bytes_max(const struct etcd_stream *s)
 {
-    enum { LEAST_BYTES = 64 << 20, MEMORY_SHARE = 8 };
-    uint64_t share = budget_limit() / MEMORY_SHARE;
-    if (s->x->transport->json || share < LEAST_BYTES)
-        return LEAST_BYTES;
-    return share < ETCD_REVISION_BYTES_MAX ? share : ETCD_REVISION_BYTES_MAX;
+    enum { LEAST_BYTES = 64 << 20, MEMORY_SHARE = 8, EVENT_OVERHEAD_BYTES = 64 };
+    const struct etcd_api *api = s->x->api;
+    const uint64_t largest_txn =
+        api->message_bytes + (uint64_t)api->settings.txn_ops * EVENT_OVERHEAD_BYTES;
+    const uint64_t most = s->x->transport->json ? largest_txn : ETCD_REVISION_BYTES_MAX;
+    const uint64_t share = budget_limit() / MEMORY_SHARE, bytes = share < most ? share : most;
+    return bytes < LEAST_BYTES ? LEAST_BYTES : bytes;
 }
 
 bool etcd_events_take(struct api_call *call, const struct api_watch_event *e)

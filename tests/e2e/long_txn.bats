@@ -150,6 +150,13 @@ passes_everywhere() {
 }
 
 # bats test_tags=full
+@test "a watch in JSON gets 100 MiB of one revision" {
+    local size=(1000 104000)
+    start_members 1 "${MOST[@]}"
+    client watched_in_json m1 "$(client put m1)"
+}
+
+# bats test_tags=full
 @test "131,072 comparisons, reads and deletes work" {
     local size=(131072 4)
     start_members 1 "${MOST[@]}"

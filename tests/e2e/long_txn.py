@@ -1,4 +1,7 @@
 """The checks of long_txn.bats: long_txn.py CHECK ADDRESS KEYS VALUE_BYTES [ARGUMENT]. The keys lie below "k/"."""
+import base64
+import http.client
+import json
 import os
 import queue
 import random
@@ -14,6 +17,7 @@ ALL = {"key": b"k/", "range_end": b"k0"}
 
 class Client:
     def __init__(self, address, count, value_bytes):
+        self.address = address
         self.channel = grpc.insecure_channel(
             address, [("grpc.enable_http_proxy", 0), ("grpc.max_receive_message_length", -1)])
         self.keys = [b"k/%07d" % i for i in range(int(count))]
@@ -85,6 +89,16 @@ def watched(c, revision):
     keys = [e.kv.key for e in events]
     assert {e.kv.mod_revision for e in events} == {int(revision)}
     assert sorted(keys) == sorted(c.keys) and keys[:ORDERED] == c.keys[:ORDERED]
+
+
+def watched_in_json(c, revision):
+    span = {name: base64.b64encode(key).decode() for name, key in ALL.items()}
+    connection = http.client.HTTPConnection(c.address, timeout=WAIT)
+    connection.request("POST", "/v3/watch", json.dumps({"create_request": {**span, "start_revision": revision}}))
+    results = (json.loads(line)["result"] for line in connection.getresponse())
+    result = next(r for r in results if not r.get("created"))
+    assert "events" in result, result
+    assert [base64.b64decode(e["kv"]["value"]) for e in result["events"]] == [c.value(key) for key in c.keys]
 
 
 def delete(c, revision):
