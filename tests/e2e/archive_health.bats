@@ -187,9 +187,11 @@ raises_alert() { # COMMAND…, which is given an object
 @test "a lifecycle rule that deletes the oldest objects is not taken for the retention" {
     start_cluster 1
     use_archive
-    start_archiver --base-interval 200ms
+    start_archiver
     await_version "$(ctl put a 1)"
+    stop_archiver # so that no base is listed in part
     find archive -type f >oldest
+    start_archiver --base-interval 200ms
     ctl put a 2
     await_verified
     await_verified

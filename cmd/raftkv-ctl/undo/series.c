@@ -165,12 +165,10 @@ int series_find(struct ctl *c, const struct selection *keys, bool may_read_all, 
                 uint64_t time_ms, uint64_t present, struct series *out, struct err *err)
 {
     struct shape shape = {0};
-    struct changes own = {may_read_all ? (struct selection){.name = slice_str("")} : *keys,
-                          version,
-                          version,
-                          .with_values = true,
-                          .visit = take_shape,
-                          .argument = &shape};
+    const struct selection all = {.name = slice_str("")};
+    struct changes own = {
+        may_read_all ? all : *keys, version,           version, .with_values = true,
+        .visit = take_shape,        .argument = &shape};
     int code = changes_read(c, &own, err);
     if (code == 0)
         code = is_large(&shape)
