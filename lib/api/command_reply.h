@@ -11,4 +11,10 @@ int command_reply_encode(const struct api_response *response, struct buf *out);
 int command_reply_decode(struct slice in, struct slice steps, struct apply_result *storage,
                          struct api_response *response);
 
+/* A leader refuses a forwarded command with this text if its own flags allow no long transaction. */
+#define COMMAND_LONG_REFUSAL                                                                       \
+    "the leader allows no transaction above 1,024 operations or 16 MiB; give all members the "     \
+    "same "                                                                                        \
+    "--max-txn-ops and --max-request-bytes"
+
 #endif

@@ -3,6 +3,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "lib/api/command_reply.h"
 #include "lib/api_http/watch_internal.h"
 #include "lib/base/check.h"
 #include "lib/base/log.h"
@@ -304,7 +305,10 @@ static void listener_refuses(void *self, struct http_request *r, int status, con
     } else if (reveals_route && !e) {
         refuse_unrouted(api, r);
     } else {
-        const struct api_error error = listener_error(r, status, why, limit, actual);
+        const bool is_long =
+            status == 413 && e->route.body == BODY_COMMAND && limit == LIMIT_ENTRY_BYTES;
+        const struct api_error error =
+            listener_error(r, status, is_long ? COMMAND_LONG_REFUSAL : why, limit, actual);
         if (status == 413 && e->route.body == BODY_PEER)
             e->mount->too_large(e->mount->self, why);
         if (!http_request_handed(r)) /* the server counts the calls that it was given */

@@ -3,6 +3,7 @@
  * carries them to the log, here or on the leader. A transaction that only reads is evaluated like any
  * other read instead. txn_reply.c then translates the response.
  */
+#include "lib/api/command_reply.h"
 #include "lib/api/steps.h"
 #include "lib/base/mem.h"
 #include "lib/server/lease/renewals_internal.h"
@@ -11,6 +12,8 @@
 static int check_encoded(const struct server *s, const struct api_request *q, struct slice steps,
                          struct api_error *e)
 {
+    if (q->op == API_COMMAND && !s->options.long_transactions && txn_is_long(steps))
+        return api_error_set(e, ERR_TOO_LARGE, OUTCOME_NOT_APPLIED, COMMAND_LONG_REFUSAL);
     int code = long_txn_admit(s, steps, e);
     return code ? code : api_steps_check(q, steps, value_limit(s, q), e);
 }
