@@ -6,9 +6,13 @@
  */
 #include "lib/member/timings.h"
 
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
 
+#include "lib/base/budget.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
@@ -19,7 +23,10 @@
 #include "lib/replica/contact.h"
 #include "lib/replica/hand_over.h"
 
+#define MEMORY_MARK ";memory=" /* it follows a row, with the sender's memory limit in bytes */
+
 enum {
+    REPORT_BYTES = PEER_TIMINGS_BYTES + sizeof(MEMORY_MARK) + 20,
     /* Samples are taken at irregular times, so that they do not keep step with a scheduler that throttles this process. */
     SAMPLE_MIN_US = 300000,
     SAMPLE_SPREAD_US = 200000,
@@ -37,6 +44,8 @@ struct probed_peer {
     struct rate_test test;
     uint64_t piece_bytes, piece_sent_us; /* the former is 0 unless a piece is in flight */
     struct timing_row row;               /* its id is 0 if there is none */
+    uint64_t
+        memory_limit; /* 0: unknown; it outlasts the row, because an absent member gets the same entries later */
 };
 
 struct timings {
@@ -167,6 +176,35 @@ static void update_table(struct timings *t, uint64_t now_us)
             p->hastened = true;
 }
 
+/* ---- memory limits ---- */
+
+static void write_report(const struct timings *t, char out[REPORT_BYTES])
+{
+    peer_timings_write(t->member->cluster_id, &t->own, out);
+    const size_t len = strlen(out);
+    snprintf(out + len, REPORT_BYTES - len, MEMORY_MARK "%" PRIu64, budget_limit());
+}
+
+static uint64_t memory_limit_in(const char *report)
+{
+    const char *mark = strstr(report, MEMORY_MARK);
+    return mark ? strtoull(mark + strlen(MEMORY_MARK), NULL, 10) : 0;
+}
+
+uint64_t member_least_memory(const struct member *me, const char **name)
+{
+    uint64_t least = budget_limit();
+    *name = NULL;
+    if (!me->replica)
+        return least;
+    EACH_PEER(p, me->timings)
+        if (p->id != 0 && p->memory_limit > 0 && p->memory_limit < least) {
+            least = p->memory_limit;
+            *name = member_name_of(me, p->id);
+        }
+    return least;
+}
+
 /* ---- probing ---- */
 
 static uint64_t probe_due_us(const struct probed_peer *p)
@@ -199,6 +237,8 @@ static bool take_row(struct probed_peer *p, const struct http_result *result, ui
     const bool valid = text && peer_timings_read(text, p->timings->member->cluster_id, &p->row) &&
                        p->row.id == p->id;
     p->row.id = valid ? p->id : 0;
+    if (valid)
+        p->memory_limit = memory_limit_in(text);
     /* The peer's own probe has crossed this one, so it is not known which row is newer. */
     p->hastened |= valid && p->heard_us >= p->sent_us && is_news(&before, &p->row);
     p->heard_us = now_us;
@@ -230,8 +270,8 @@ static void probe_ended(void *peer, const struct http_result *result)
 
 static void probe(struct timings *t, struct probed_peer *p, uint64_t now_us)
 {
-    char text[PEER_TIMINGS_BYTES + LARGE_PROBE_BYTES];
-    peer_timings_write(t->member->cluster_id, &t->own, text);
+    char text[REPORT_BYTES + LARGE_PROBE_BYTES];
+    write_report(t, text);
     const size_t len = strlen(text);
     if (!p->meter.probes_small && len < LARGE_PROBE_BYTES) {
         memset(text + len, ';', LARGE_PROBE_BYTES - len);
@@ -250,7 +290,7 @@ bool timings_answer(struct timings *t, struct http_request *r)
     struct member *me = t->member;
     const char *text = http_request_header(r, PEER_TIMINGS_HEADER, NULL);
     const uint64_t now_us = clock_now_us();
-    char own[PEER_TIMINGS_BYTES];
+    char own[REPORT_BYTES];
     struct timing_row row;
     if (!text || !is_active(me))
         return false;
@@ -260,11 +300,12 @@ bool timings_answer(struct timings *t, struct http_request *r)
         /* It has returned, or it has just found that its link to this member works again. */
         p->hastened |= p->meter.state == LINK_DOWN && (p->row.id == 0 || is_news(&p->row, &row));
         p->row = row;
+        p->memory_limit = memory_limit_in(text);
         p->heard_us = now_us;
     }
     update_table(t, now_us);
     schedule(t);
-    peer_timings_write(me->cluster_id, &t->own, own);
+    write_report(t, own);
     const struct http_header header = {PEER_TIMINGS_HEADER, own};
     http_reply(r, &(struct http_reply){.status = 200, .headers = &header, .header_count = 1});
     return true;

@@ -91,6 +91,19 @@ passes_everywhere() {
 }
 
 # bats test_tags=full
+@test "a refusal names what another member lacks" {
+    local cluster size=(2000 4)
+    cluster=--initial-cluster=$(initial_cluster m1 m2)
+    start_member m1 "$cluster" "${MOST[@]}"
+    RAFTKV_MEMORY_LIMIT=512MiB start_member m2 "$cluster" "$PATIENT"
+    wait_healthy m1 m2
+    await ctl leader transfer m2
+    await client refused m1 'give all members the same --max-txn-ops'
+    size=(40 1000000)
+    await client refused m1 'the memory limit of 512MiB at m2'
+}
+
+# bats test_tags=full
 @test "the memory limit that a refusal names is enough" {
     local size=(100000 400)
     RAFTKV_MEMORY_LIMIT=512MiB start_members 1 "${MOST[@]}"

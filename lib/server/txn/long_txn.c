@@ -5,6 +5,7 @@
 #include <inttypes.h>
 
 #include "lib/base/budget.h"
+#include "lib/member/timings.h"
 #include "lib/server/server_internal.h"
 
 enum {
@@ -25,12 +26,14 @@ static uint64_t peak_bytes(const struct server *s, uint64_t bytes, uint64_t step
 int server_check_txn_size(const struct server *s, uint64_t bytes, uint64_t steps, struct err *err)
 {
     const uint64_t needed = peak_bytes(s, bytes, steps) * 100 / LIMIT_PERCENT;
-    if (budget_limit() == 0 || needed <= budget_limit())
+    const char *name;
+    const uint64_t limit = member_least_memory(s->member, &name);
+    if (limit == 0 || needed <= limit)
         return 0;
     return err_set(err, ERR_TOO_LARGE,
                    "the transaction is too large for the memory limit of %" PRIu64
-                   "MiB; raise RAFTKV_MEMORY_LIMIT to at least %" PRIu64 "MiB on all members",
-                   budget_limit() >> 20, (needed >> 20) + 1);
+                   "MiB%s%s; raise RAFTKV_MEMORY_LIMIT to at least %" PRIu64 "MiB on all members",
+                   limit >> 20, name ? " at " : "", name ? name : "", (needed >> 20) + 1);
 }
 
 /* A member must accept what its leader has accepted, whatever its own flags are. */
