@@ -171,21 +171,22 @@ static int judge_promotion(const struct mover *m, const struct api_mirror *now, 
 }
 
 /* Without TLS at both ends, either the copy could never begin, or a node with TLS would take its data and its
- * role from a partner that it has not authenticated. */
+ * role from a partner that it has not authenticated. Under raftkv-etcd, only the peer URLs matter. */
 static int judge_schemes(const struct mover *m, struct slice urls, struct err *err)
 {
     const struct member_options *o = member_options(m->server->member);
+    const bool tls = o->etcd ? url_is_tls(o->advertise) : o->tls != NULL;
     char list[MIRROR_URLS_BYTES];
     if (urls.len == 0 || o->tls_transition)
         return 0;
     snprintf(list, sizeof(list), "%.*s", (int)urls.len, (const char *)urls.data);
     for (char *rest = list; rest;) {
         const char *url = strsep(&rest, ",");
-        if (url_is_tls(url) != (o->tls != NULL))
+        if (url_is_tls(url) != tls)
             return err_set(err, ERR_CONFLICT,
-                           "this cluster %s TLS, but its partner's address is %.255s; both "
+                           "this cluster %s TLS%s, but its partner's address is %.255s; both "
                            "clusters must use TLS, or neither",
-                           o->tls ? "uses" : "does not use", url);
+                           tls ? "uses" : "does not use", o->etcd ? " at its peer URLs" : "", url);
     }
     return 0;
 }
