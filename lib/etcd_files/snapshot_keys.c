@@ -75,6 +75,11 @@ static int load(struct snapshot_keys *s, const char *path, const char *temp_dir,
     buf_init(&s->value, LIMIT_VALUE_BYTES_CEILING);
     int code = dir_file_open(&s->file, directory, slash ? slash + 1 : path, err);
     code = code ? code : check_sum(s, err);
+    if (code == 0 && bolt_read_is_blank(&s->file))
+        code = err_set(err, ERR_CORRUPT,
+                       "%s has no data: it is the empty placeholder that raftkv-etcd keeps in "
+                       "member/snap/db; make backups with etcdctl snapshot save",
+                       path);
     code = code ? code : bolt_read_open(&s->file, &bolt, err);
     code = code || !temp_dir ? code : open_scratch(s, temp_dir, err);
     code = code ? code : bolt_read_walk(bolt, "key", take_row, s, err);

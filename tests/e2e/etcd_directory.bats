@@ -99,6 +99,20 @@ unseal() {
     assert_equal "$(live_files "$data/member")" ''
 }
 
+@test "a copy of the empty database passes neither for a backup nor for a new directory" {
+    starts m1
+    stop_node m1
+    data=$(data_dir_of m1)
+    mv "$data" "$data.former"
+    install -D {"$data.former","$data"}/member/snap/db
+    run -9 "$RAFTKV_BIN/raftkv-check" backup "$data/member/snap/db"
+    assert_output --partial 'empty placeholder'
+    refuses 'empty placeholder' m1
+    refuses 'empty placeholder' m1
+    rm "$data/member/snap/db"
+    starts m1
+}
+
 @test "a directory without a seal gets one, unless its files were put back" {
     convert
     unseal

@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "lib/base/mem.h"
+#include "lib/etcd_files/bolt_read.h"
 #include "lib/etcd_files/dir_file.h"
 #include "lib/member/etcd/dropin_internal.h"
 #include "lib/store/sectors.h"
@@ -126,6 +127,18 @@ static bool ends_at(const char *data_dir, const char *wal_dir, struct log_tip ti
 
 /* ---- the judgement ---- */
 
+static bool has_blank_database(const char *data_dir)
+{
+    char folder[PATH_MAX];
+    struct dir_file file = {0};
+    struct err ignored;
+    bool blank =
+        dir_file_open(&file, directory_path(data_dir, SNAP_FOLDER, folder), "db", &ignored) == 0 &&
+        bolt_read_is_blank(&file);
+    dir_file_close(&file);
+    return blank;
+}
+
 /* The remedy that loses nothing comes first. */
 static int refuse(const char *data_dir, const char *wal_dir, const char *finding, struct err *err)
 {
@@ -146,6 +159,12 @@ static int refuse_both(const char *data_dir, const char *wal_dir, struct err *er
 
 int directory_refuse_lost(const char *data_dir, const struct directory *found, struct err *err)
 {
+    if (found->placeholder)
+        return err_set(err, ERR_LOCKED,
+                       "%s/" SNAP_FOLDER "/db has no data: it is the empty placeholder of "
+                       "raftkv-etcd, and no backup. Restore a file of etcdctl snapshot save, or "
+                       "delete this one to found an empty cluster",
+                       data_dir);
     return err_set(err, ERR_LOCKED,
                    "%s/" MEMBER_ETCD_FOLDER " has lost the data with which this member has served. "
                    "Bring that back, or replace the member; %s",
@@ -211,8 +230,10 @@ int directory_examine(const char *data_dir, const char *wal_dir, bool has_cluste
     complete_halves(&seal, out);
     if (!has_cluster) {
         out->kind = out->fingerprint != 0 ? DIRECTORY_ETCD : DIRECTORY_EMPTY;
+        out->placeholder =
+            out->fingerprint == 0 && seal == 0 && !fenced && has_blank_database(data_dir);
         out->lost = out->fingerprint == 0
-                        ? origin.opened || (seal != 0 && !fenced)
+                        ? origin.opened || (seal != 0 && !fenced) || out->placeholder
                         : origin.opened && (seal != 0 || out->fingerprint == origin.fingerprint);
         return 0;
     }

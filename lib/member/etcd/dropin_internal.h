@@ -69,6 +69,7 @@ struct directory {
     uint64_t serial;      /* of the seal; 0: it is not complete */
     bool damaged;         /* the record or a half of the seal; all three are then replaced */
     bool lost;            /* RaftKV has served here, but its data is gone */
+    bool placeholder;     /* the only sign of that is a database without buckets */
 };
 
 /* What a node says of itself in a hello, besides struct hello. */
