@@ -8,6 +8,7 @@
 
 #include "cmd/raftkv-ctl/mirror/mirror.h"
 #include "cmd/raftkv-ctl/shard/shard.h"
+#include "lib/base/cause.h"
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/secret.h"
@@ -269,6 +270,27 @@ static int await_copy(struct start *s, struct err *err)
                    "continue with it, see raftkv-ctl mirror status");
 }
 
+/* ---- the command ---- */
+
+/* A member of raftkv-etcd reports this only while authentication is enabled. */
+static bool has_open_status(struct ctl *c, struct client *cluster)
+{
+    struct err ignored;
+    for (size_t i = 0; i < client_endpoint_count(cluster); i++)
+        if (client_text_from(cluster, i, "/readyz?verbose", &c->reply, &ignored) == 0)
+            return memchr(c->reply.causes, CAUSE_OPEN_STATUS, CLIENT_CAUSES_MAX) != NULL;
+    return false;
+}
+
+/* The copy has the source's users, but not its choice of the calls that need none. */
+static void warn_of_closed_status(const struct start *s)
+{
+    if (has_open_status(s->c, s->source->client) && !has_open_status(s->c, s->target))
+        ctl_note("mirror start: warning: the primary shows its members, status and alarms without "
+                 "a login, but a standby does not take that over; if clients rely on it, run the "
+                 "standby's members with RAFTKV_OPEN_STATUS=on");
+}
+
 static int start(struct start *s, struct sites *sites, struct err *err)
 {
     struct buf source, standby;
@@ -294,6 +316,8 @@ int mirror_start(struct ctl *c, struct sites *sites, struct err *err)
 {
     struct start s = {.c = c};
     int code = start(&s, sites, err);
+    if (code == 0)
+        warn_of_closed_status(&s);
     client_free(s.target);
     if (code != 0)
         return code;
