@@ -4,6 +4,8 @@
  * its directory would get the same id again, so a node joins only under an id that no other node
  * has claimed.
  */
+#include "lib/member/etcd/bootstrap.h"
+
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -142,6 +144,13 @@ int bootstrap_start(struct dropin *d, struct err *err)
     else if (code == 0)
         code = found_by_flags(d, err);
     return code;
+}
+
+bool bootstrap_awaits_founders(const struct member *me)
+{
+    const struct dropin *d = me->dropin;
+    return !me->replica && d->founders.configuration.count > 0 && d->origin.fingerprint == 0 &&
+           !d->options->existing;
 }
 
 /* ---- entering ---- */

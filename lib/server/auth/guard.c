@@ -20,6 +20,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/base/secret.h"
+#include "lib/member/etcd/bootstrap.h"
 #include "lib/member/joining.h"
 #include "lib/server/auth/authorize_internal.h"
 #include "lib/server/auth/passwords_internal.h"
@@ -38,7 +39,9 @@ bool guard_has_open_status(const struct server *s)
     const struct member_etcd *etcd = member_options(s->member)->etcd;
     if (!etcd || etcd->status_access != MEMBER_STATUS_AS_OPENED)
         return etcd && etcd->status_access == MEMBER_STATUS_OPEN;
-    return !dropin_closed(s->member) && !replica_header(member_replica(s->member))->closed_status;
+    if (dropin_closed(s->member))
+        return bootstrap_awaits_founders(s->member);
+    return !replica_header(member_replica(s->member))->closed_status;
 }
 
 static struct authority authority_of(const struct server *s)
