@@ -189,10 +189,21 @@ static void show(const struct server *server, const struct api_request *q, const
     }
 }
 
+/* The role monitor is always found, because it cannot be added. */
+static bool reads_hidden_role(const struct etcd_task *t, const struct auth *a)
+{
+    const struct api_request *q = &t->call.request;
+    if (q->auth_read.subject != API_AUTH_ROLE || !server_replaces_etcd(t->x->api->server))
+        return false;
+    const struct auth_role *r = auth_role_named(a, q->auth_read.name);
+    return r->id != AUTH_ROLE_MONITOR && !exists_in_etcd(a, r);
+}
+
 static void was_read(struct etcd_task *t, const struct api_response *response)
 {
     const struct api_request *q = &t->call.request;
-    if (response->error && response->error->code == ERR_BAD_REQUEST) { /* an impossible name */
+    if (response->error ? response->error->code == ERR_BAD_REQUEST /* an impossible name */
+                        : reads_hidden_role(t, response->auth)) {
         etcd_task_refuse(t, q->auth_read.subject == API_AUTH_ROLE ? ETCD_ROLE_NOT_FOUND
                                                                   : ETCD_USER_NOT_FOUND);
         return;

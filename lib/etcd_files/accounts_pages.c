@@ -108,10 +108,16 @@ static uint64_t role_id(const struct accounts *a, struct slice name)
     return FIRST_ID + (uint64_t)(accounts_find(&a->roles, name) - a->roles.items);
 }
 
+static struct slice role_name(const struct account *role)
+{
+    if (disk_is(role->name, ACCOUNTS_ROOT))
+        return slice_str(AUTH_ROOT_RECORD_NAME);
+    return disk_is(role->name, AUTH_ADMIN_NAME) ? slice_str(ACCOUNTS_ROOT) : role->name;
+}
+
 static bool compose_role(const struct account *role, uint64_t id, struct mirror_composer *c)
 {
-    bool fits = mirror_compose_role(
-        c, id, disk_is(role->name, AUTH_ADMIN_NAME) ? slice_str(ACCOUNTS_ROOT) : role->name);
+    bool fits = mirror_compose_role(c, id, role_name(role));
     for (size_t i = 0; i < role->count && fits; i++) {
         const struct auth_right right = {span_of_grant(&role->grants[i]), role->grants[i].access};
         fits = mirror_compose_right(c, id, &right);
@@ -137,8 +143,10 @@ static bool compose_user(const struct accounts *a, size_t position, struct mirro
 bool accounts_compose(const struct accounts *a, struct mirror_composer *c)
 {
     bool fits = (!a->enabled && accounts_last_id(a) == 0) || mirror_compose_switch(c, a->enabled);
+    /* A snapshot by release 0.4.0 has the record of the role root as an ordinary role. */
+    const bool recorded = accounts_find(&a->roles, slice_str(AUTH_ROOT_RECORD_NAME)) != NULL;
     for (size_t i = 0; i < a->roles.count && fits; i++)
-        if (!disk_is(a->roles.items[i].name, ACCOUNTS_ROOT))
+        if (!recorded || !disk_is(a->roles.items[i].name, ACCOUNTS_ROOT))
             fits = compose_role(&a->roles.items[i], FIRST_ID + i, c);
     for (size_t i = 0; i < a->users.count && fits; i++)
         fits = compose_user(a, i, c);

@@ -51,7 +51,10 @@ has_risen() { (($(member_metric "$1" "etcd_$2") > ${3:-0})); }
     run ! call auth/user/add '{"name": "bob", "hashedPassword": "?"}'
     call maintenance/hashkv '{}' | jq -e '.hash > 0'
     assert_equal "$(one role list)" ''
+    run -1 one role get root
+    assert_output --partial 'role name not found'
     one role add root
+    one role get root
     one role delete root
     assert_equal "$(one role list)" ''
     one role add root
