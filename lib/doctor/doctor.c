@@ -293,7 +293,8 @@ static const char *const upgrade_notes[STATE_FORMAT_LATEST] = {
     [STATE_FORMAT_4] = "the cluster uses data format 4, whose files are larger" UPGRADE_ADVICE,
     [STATE_FORMAT_5] = "the cluster uses data format 5, which limits a transaction of raftkv-etcd "
                        "to 1,024 operations and 16 MiB, and in whose files SQL silently finds no "
-                       "keys" UPGRADE_ADVICE,
+                       "keys; format 6 also changes the HTTP statuses of raftkv-etcd's gateway to "
+                       "those of etcd 3.7" UPGRADE_ADVICE,
 };
 static const char long_note[] = "the versions have passed 10^14, so a backup from before that must "
                                 "be restored with --above-version 100000000000000";
