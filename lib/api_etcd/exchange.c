@@ -159,6 +159,7 @@ static void enlist(struct etcd_exchange *x)
     struct etcd_api *api = x->api;
     bool led = x->needs_leader && x->method->shape != ETCD_WAITS;
     struct etcd_exchanges *list = led ? &api->led : &api->lasting;
+    unlist(x);
     bool first = LIST_EMPTY(list);
     LIST_INSERT_HEAD(list, x, link);
     x->listed = true;
@@ -183,6 +184,16 @@ void etcd_identify(struct etcd_exchange *x, const struct server_visitor *visitor
     else
         server_visitor_credentials(x->api->server, visitor, slice_str(""), true,
                                    &caller->credentials);
+}
+
+void etcd_await_request(struct etcd_exchange *x)
+{
+    if (x->api->quiet) {
+        etcd_refuse(x, ETCD_STOPPED);
+        return;
+    }
+    LIST_INSERT_HEAD(&x->api->lasting, x, link);
+    x->listed = true;
 }
 
 void etcd_dispatch(struct etcd_exchange *x, struct slice request)

@@ -128,6 +128,9 @@ void etcd_identify(struct etcd_exchange *x, const struct server_visitor *visitor
 /* A transport calls this once it has zeroed and filled in the exchange, and the client has passed
  * server_gate. It applies the checks that all methods share, and calls `serve`. */
 void etcd_dispatch(struct etcd_exchange *x, struct slice request);
+/* A transport may call this first if the request is still to come, so that a stop ends the call. It has set
+ * the follower. */
+void etcd_await_request(struct etcd_exchange *x);
 /* A transport calls this when the client of a call that is not ETCD_UNARY has gone. It calls the
  * follower's `left` unless that has been done, so the exchange may be freed when it returns. */
 void etcd_left(struct etcd_exchange *x);

@@ -658,7 +658,9 @@ void gateway_call(struct etcd_api *api, const struct etcd_method *method, struct
     g->calling = true;
     if (gateway_wants_socket(r) && !socket_open(g))
         etcd_fail(&g->x, GRPC_CANCELLED, "context canceled");
-    else if (!g->x.follower)
+    else if (g->x.follower)
+        etcd_await_request(&g->x);
+    else
         etcd_dispatch(&g->x, request);
     attend(g);
 }

@@ -212,7 +212,9 @@ def tokens(pid):
         ws = Socket(headers=headers).send(create("k"), create("other"))
         assert "canceled" not in ws.result() and "permission denied" in ws.result()["cancel_reason"], headers
     assert ws.headers[protocol] == "Bearer"
+    silent = Socket("election/observe")
     os.kill(int(pid), signal.SIGTERM)
+    assert silent.message()["error"]["code"] == 14 and silent.ending() == 1000
     while "error" not in (last := ws.message()):
         assert "events" not in last["result"]
     assert last["error"]["code"] == 14 and ws.ending() == 1000
