@@ -3,6 +3,10 @@
 load helper
 load etcd
 load dropin
+load tls
+
+setup_file() { :; }
+setup() { cd "$BATS_TEST_TMPDIR" || return; }
 
 at() { etcd_ctl_at "$@"; }
 eventually() { wait_until "$E2E_WAIT_SECONDS" "$@"; }
@@ -45,6 +49,12 @@ join() {
     starts m2 --initial-cluster="$(initial_cluster m1 m2)" --initial-cluster-state=existing
 }
 
+takes_lead() { # NAME OTHER
+    (($(member_metric "$1" etcd_server_is_leader) == 1)) && return
+    call "$2" maintenance/transfer-leadership "{\"targetID\": \"$(call "$1" maintenance/status '{}' | field .header.member_id)\"}"
+    return 1
+}
+
 @test "a new cluster demands a login for its members, status and alarms, unless a setting opens them" {
     starts m1 --bcrypt-cost=4
     shows m1 3
@@ -76,7 +86,13 @@ join() {
     add_users
     stop_node m1
     starts m1
+    token=$(login root) run ! call m1 auth/user/get '{"name": "none"}'
+    assert_output --partial 'error: 412'
+    run as_root m1 doctor
+    assert_output --partial 'HTTP statuses'
     as_root m1 upgrade --yes
+    token=$(login root) run ! call m1 auth/user/get '{"name": "none"}'
+    assert_output --partial 'error: 400'
     shows m1 3
     run as_root m1 doctor
     assert_output --partial RAFTKV_OPEN_STATUS=off
@@ -93,6 +109,7 @@ join() {
     local etcd subject
     etcd=$(command -v etcd) || skip 'needs etcd'
     MEMBER_PROGRAM=$etcd starts m1 --initial-cluster="$(initial_cluster m1)" --bcrypt-cost=4
+    at m1 role add root
     add_users
     stop_node m1 || true
     RAFTKV_OPEN_STATUS=off run -0 "$RAFTKV_BIN/raftkv-etcd" check --temp-dir "$BATS_TEST_TMPDIR" "$(data_dir_of m1)"
@@ -105,6 +122,29 @@ join() {
     done < <(sed -n 's/^differs *\([^:]*\):.*/\1/p' <<<"$output")
     starts m1 --enable-v2
     shows m1 3
+    run -1 at m1 --user root:secret role add root
+    assert_output --partial 'role name already exists'
+}
+
+@test "a founder that waits for the others shows its status" {
+    start_member m1 --initial-cluster="$(initial_cluster m1 m2 m3)"
+    eventually member_get m1 /version
+    call m1 maintenance/status '{}'
+    call m1 maintenance/alarm '{}'
+}
+
+@test "in format 5, a member of the last release can compact and defragment under a leader of this one" {
+    local revision
+    build_release "$LAST_RELEASE"
+    MEMBER_PROGRAM=${old_node%/*}/raftkv-etcd start_members 2
+    stop_node m1
+    starts m1
+    eventually takes_lead m1 m2
+    head -c 300000 /dev/urandom | at m1 put large
+    revision=$(at m1 -w json del large | field .header.revision)
+    at m2 get large
+    at m2 compact "$revision" --physical
+    eventually at m2 defrag
 }
 
 @test "any user may hold a lease and ask for the time of another, but not see or delete its keys" {
@@ -147,7 +187,7 @@ lists() { call "$1" cluster/member/list '{}' | jq -e '[.members[].name] | sort =
     eventually lists m1 m:1 "$long"
 }
 
-has_key() { [ "$(at "$1" get --consistency=s --print-value-only key)" = value ]; }
+has_key() { [ "$(at "$1" get --consistency=s --print-value-only key)" = "${2:-value}" ]; } # NAME [VALUE]
 counts_keys() { [ "$(member_metric "$1" etcd_debugging_mvcc_keys_total)" = "$2" ]; }
 
 @test "a mirror starts at the client URLs, and the metric counts the keys" {
@@ -158,4 +198,57 @@ counts_keys() { [ "$(member_metric "$1" etcd_debugging_mvcc_keys_total)" = "$2" 
     eventually counts_keys m1 1
     "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of m1)" mirror start --to "$(url_of s1)" --wait "${E2E_WAIT_SECONDS}s"
     eventually has_key s1
+}
+
+mirror() { "$RAFTKV_BIN/raftkv-ctl" --endpoints "$1" --timeout "${E2E_WAIT_SECONDS}s" mirror "${@:2}"; } # URLS ARGUMENT…
+switches() { mirror "$(url_of m1),$(url_of s1)" switch; }
+
+@test "a mirror works between peer URLs with TLS, admits only members there, and refuses a partner without TLS" {
+    local name stranger exchange
+    authority ca
+    authority other
+    issue peer ca "$server,clientAuth" "$here"
+    issue alice ca "$client" "$here"
+    issue stranger other "$server,clientAuth" "$here"
+    for name in m1 s1; do
+        PEER_SCHEME=https start_member $name --peer-{cert-file=peer.crt,key-file=peer.key,trusted-ca-file=ca.crt,client-cert-auth}
+    done
+    start_member plain
+    wait_healthy m1 s1 plain
+    run -4 mirror "$(url_of plain)" start --to "$(url_of s1)"
+    assert_output --partial 'the standby: this cluster uses TLS at its peer URLs'
+    run -4 mirror "$(url_of m1)" start --to "$(url_of plain)"
+    assert_output --partial 'the standby: this cluster does not use TLS at its peer URLs'
+    at plain put key writable
+
+    at m1 put key value
+    mirror "$(url_of m1)" start --to "$(url_of s1)" --wait "${E2E_WAIT_SECONDS}s"
+    eventually has_key s1
+    exchange=(curl -sS --max-time "$E2E_WAIT_SECONDS" --cacert ca.crt -d '' "$(PEER_SCHEME=https peer_url_of m1)/raft/mirror")
+    for stranger in '' alice stranger; do
+        run "${exchange[@]}" ${stranger:+--cert "$stranger.crt" --key "$stranger.key"}
+        assert_output --partial certificate
+    done
+    run ! member_get m1 /raft/mirror -d ''
+    assert_output --partial 'only a peer URL'
+
+    eventually switches
+    eventually at s1 put key switched
+    eventually has_key m1 switched
+    kill_node s1
+    eventually mirror "$(url_of m1)" promote --yes
+    eventually at m1 put key promoted
+}
+
+@test "the start of a mirror warns if the standby will not have the primary's open status" {
+    RAFTKV_OPEN_STATUS=on start_member m1 --bcrypt-cost=4
+    start_member s1
+    wait_healthy m1 s1
+    add_users
+    run -0 as_root m1 mirror start --to "$(url_of s1)" --wait "${E2E_WAIT_SECONDS}s"
+    assert_output --partial RAFTKV_OPEN_STATUS=on
+    stop_node s1
+    RAFTKV_OPEN_STATUS=on start_member s1
+    run -0 as_root m1 --timeout "${E2E_WAIT_SECONDS}s" mirror start --to "$(url_of s1)" --wait "${E2E_WAIT_SECONDS}s"
+    refute_output --partial RAFTKV_OPEN_STATUS
 }
