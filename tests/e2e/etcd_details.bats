@@ -54,7 +54,7 @@ has_risen() { (($(member_metric "$1" "etcd_$2") > ${3:-0})); }
     run -1 one role get root
     assert_output --partial 'role name not found'
     one role add root
-    one role get root
+    call auth/role/get '{"role": "root"}' | jq -e '.perm == [{permType: "READWRITE", range_end: "AA=="}]'
     one role delete root
     assert_equal "$(one role list)" ''
     one role add root

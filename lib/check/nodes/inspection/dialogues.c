@@ -253,7 +253,7 @@ static const struct exchange etcd_requests[] = {
     {"POST /v3/auth/user/get {'name':'none'}", 412, .parts = ETCD_ERROR("user name not found")},
     {"POST /v3/auth/user/get {}", 412, .parts = ETCD_ERROR("user name not found")},
     {"POST /v3/auth/role/get {}", 412, .parts = ETCD_ERROR("role name not found")},
-    {"POST /v3/auth/role/get {'role':'root'}", 200, .parts = "'READWRITE'|'range_end':'AA=='"},
+    {"POST /v3/auth/role/get {'role':'monitor'}", 200, .parts = "!'perm'"},
     {"POST /v3/auth/user/add {}", 400, .parts = ETCD_ERROR("user name is empty")},
     {"POST /v3/auth/user/delete {}", 412, .parts = ETCD_ERROR("user name not found")},
     {"POST /v3/auth/user/grant {'user':'none'}", 412, .parts = ETCD_ERROR("role name not found")},
