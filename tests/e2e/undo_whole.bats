@@ -75,8 +75,17 @@ parts_are_refused() {
     local large input
     one_node
     large=$(head -c 900000 /dev/zero | tr '\0' x)
-    { lines_of small/ 100 && printf '{"key":"%s","value":"%s"}\n' z "$large" y "$large" x "$large" && lines_of a/ 3; } >sizes
-    { lines_of b/ 700 && lines_of b/ 1 again && lines_of c/ 1349 && lines_of a/ 1; } >repeated
+    {
+        lines_of small/ 100
+        printf '{"key":"%s","value":"%s"}\n' z "$large" y "$large" x "$large"
+        lines_of a/ 3
+    } >sizes
+    {
+        lines_of b/ 700
+        lines_of b/ 1 again
+        lines_of c/ 1349
+        lines_of a/ 1
+    } >repeated
     for input in sizes repeated; do
         undoable load "$input"
         for version in $(seq "${range%..*}" "${range#*..}"); do
@@ -152,7 +161,10 @@ parts_are_refused() {
 @test "load names the line of a value that is refused, and counts no line that this has replaced" {
     start_cluster 1
     RAFTKV_ENDPOINTS=$(url_of node1)
-    { lines_of k/ 10 && printf '{"key":"k/000006","value":"%s"}\n' "$(head -c 1100000 /dev/zero | tr '\0' x)"; } >input
+    {
+        lines_of k/ 10
+        printf '{"key":"k/000006","value":"%s"}\n' "$(head -c 1100000 /dev/zero | tr '\0' x)"
+    } >input
     run -7 raftkv-ctl load input
     assert_output --partial 'lines 11 to 11'
     assert_output --partial 'the first 5 lines'
