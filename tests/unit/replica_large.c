@@ -145,11 +145,27 @@ static void long_write(void)
     rig_free(r);
 }
 
+static void long_fills_buffer(void)
+{
+    const uint64_t bytes =
+        rig_options().write_buffer_bytes_max + UINT64_C(2) * LIMIT_LONG_ENTRY_BYTES;
+    struct rig *r = held();
+    struct replica *leader = rig_replica(r, 1);
+    r->nodes[1].hold.machine = false;
+    upgrade_to(r, STATE_FORMAT_6);
+    replica_write_buffer_size(leader, bytes, r->now_us);
+    CHECK(!replica_write_buffer_full(leader));
+    replica_write_buffer_size(leader, 2 * bytes, r->now_us);
+    CHECK(replica_write_buffer_full(leader));
+    rig_free(r);
+}
+
 static const struct test_case cases[] = {
     {"large writes take turns, with a rest between them", turns},
     {"a long computation ends neither a term nor a lease", long_wait},
     {"one bulk delete leaves a leader room for renewals", full_buffer},
     {"a leader refuses a long transaction before format 6", long_needs_format},
     {"a disk has more time for a long entry, but not for ever", long_write},
+    {"one long transaction leaves a leader room for renewals", long_fills_buffer},
 };
 CASES_MAIN(cases)
