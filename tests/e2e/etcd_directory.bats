@@ -110,6 +110,8 @@ unseal() {
     refuses 'empty placeholder' m1
     refuses 'empty placeholder' m1
     rm "$data/member/snap/db"
+    ETCDCTL_API=3 etcdctl defrag --data-dir "$data" # this leaves a blank database of its own
+    [ -s "$data/member/snap/db" ]
     starts m1
 }
 

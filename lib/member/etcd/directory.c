@@ -11,7 +11,7 @@
 #include <unistd.h>
 
 #include "lib/base/mem.h"
-#include "lib/etcd_files/bolt_read.h"
+#include "lib/etcd_files/bolt_write.h"
 #include "lib/etcd_files/dir_file.h"
 #include "lib/member/etcd/dropin_internal.h"
 #include "lib/store/sectors.h"
@@ -127,16 +127,34 @@ static bool ends_at(const char *data_dir, const char *wal_dir, struct log_tip ti
 
 /* ---- the judgement ---- */
 
-static bool has_blank_database(const char *data_dir)
+static void add_no_buckets(struct bolt_writer *w, void *argument)
+{
+    (void)w, (void)argument;
+}
+
+void directory_placeholder(struct buf *out)
+{
+    buf_init(out, (size_t)16 * BOLT_WRITE_PAGE_BYTES);
+    bolt_write(add_no_buckets, NULL, out);
+}
+
+/* Only the very bytes count, because an offline defragmentation leaves another blank database in a new directory. */
+static bool has_placeholder(const char *data_dir)
 {
     char folder[PATH_MAX];
     struct dir_file file = {0};
+    struct buf own;
     struct err ignored;
-    bool blank =
+    directory_placeholder(&own);
+    uint8_t *found = mem_alloc(own.len);
+    const bool is_same =
         dir_file_open(&file, directory_path(data_dir, SNAP_FOLDER, folder), "db", &ignored) == 0 &&
-        bolt_read_is_blank(&file);
+        file.size == own.len && dir_file_read(&file, 0, found, own.len, &ignored) == 0 &&
+        memcmp(found, own.data, own.len) == 0;
     dir_file_close(&file);
-    return blank;
+    mem_free(found);
+    buf_release(&own);
+    return is_same;
 }
 
 /* The remedy that loses nothing comes first. */
@@ -231,7 +249,7 @@ int directory_examine(const char *data_dir, const char *wal_dir, bool has_cluste
     if (!has_cluster) {
         out->kind = out->fingerprint != 0 ? DIRECTORY_ETCD : DIRECTORY_EMPTY;
         out->placeholder =
-            out->fingerprint == 0 && seal == 0 && !fenced && has_blank_database(data_dir);
+            out->fingerprint == 0 && seal == 0 && !fenced && has_placeholder(data_dir);
         out->lost = out->fingerprint == 0
                         ? origin.opened || (seal != 0 && !fenced) || out->placeholder
                         : origin.opened && (seal != 0 || out->fingerprint == origin.fingerprint);

@@ -18,7 +18,6 @@
 #include "lib/base/hash.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
-#include "lib/etcd_files/bolt_write.h"
 #include "lib/etcd_files/dir_file.h"
 #include "lib/member/etcd/dropin_internal.h"
 #include "lib/store/sectors.h"
@@ -29,7 +28,7 @@
 #define RETIRED  ".converted"
 #define DATABASE SNAP_FOLDER "/db"
 
-enum { RECORD_BYTES = 256, BLANK_DATABASE_BYTES = 16 * BOLT_WRITE_PAGE_BYTES };
+enum { RECORD_BYTES = 256 };
 
 static const char *path_of(const struct dropin *d, const char *name, char out[PATH_MAX])
 {
@@ -166,11 +165,6 @@ static int retire_all(const char *folder, const char *suffix, struct err *err)
     return code || count == 0 ? code : sync_folder(folder, err);
 }
 
-static void add_no_buckets(struct bolt_writer *w, void *argument)
-{
-    (void)w, (void)argument;
-}
-
 /* `etcdutl defrag` fails without a database. All releases of raftkv-etcd take one without buckets for none. */
 static int put_blank_database(const struct dropin *d, struct err *err)
 {
@@ -178,8 +172,7 @@ static int put_blank_database(const struct dropin *d, struct err *err)
     struct buf file;
     if (access(path_of(d, DATABASE, path), F_OK) == 0)
         return 0;
-    buf_init(&file, BLANK_DATABASE_BYTES);
-    bolt_write(add_no_buckets, NULL, &file);
+    directory_placeholder(&file);
     int code = replace_file(d, DATABASE, slice_of(file.data, file.len), err);
     buf_release(&file);
     return code;
