@@ -2,13 +2,16 @@
 #include "lib/api_etcd/handlers_internal.h"
 #include "lib/api_etcd/screen_internal.h"
 
-/* The elements have not been counted, so the refusal names a limit that suffices for any number of them. */
+/* The request has not been decoded. It is therefore refused only if even the cheapest one of its size would be, and the
+ * refusal names a limit that suffices for the most costly. */
 int etcd_screen_txn(const struct etcd_api *api, size_t bytes, struct err *err)
 {
     const uint64_t steps = (TXN_PARTS - TXN_IF) * (uint64_t)api->settings.txn_ops + 1;
-    if (bytes <= TXN_BYTES_MAX || server_check_txn_size(api->server, bytes, 0, err) == 0)
+    const struct txn_size cheapest = {.bytes = bytes};
+    const struct txn_size most_costly = {bytes + steps * TXN_STEP_OVERHEAD_BYTES, steps, true};
+    if (bytes <= TXN_BYTES_MAX || server_check_txn_size(api->server, cheapest, err) == 0)
         return 0;
-    return server_check_txn_size(api->server, bytes + steps * TXN_STEP_OVERHEAD_BYTES, steps, err);
+    return server_check_txn_size(api->server, most_costly, err);
 }
 
 /* A stranger gets the error that a small request would get, on which clients log in again. */

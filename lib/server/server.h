@@ -107,8 +107,12 @@ struct api_site *server_site(struct server *s);
 uint64_t server_value_bytes_max(const struct server *s);
 size_t server_message_bytes_max(const struct server *s); /* of a peer's message */
 size_t server_command_bytes_max(const struct server *s); /* of one that a follower forwards */
+struct txn_size {
+    uint64_t bytes, steps;
+    bool writes;
+};
 /* Returns ERR_TOO_LARGE, and names the setting to raise, unless the memory limit allows a long transaction of this size. */
-int server_check_txn_size(const struct server *s, uint64_t bytes, uint64_t steps, struct err *err);
+int server_check_txn_size(const struct server *s, struct txn_size size, struct err *err);
 bool server_auth_enabled(const struct server *s); /* as far as this node knows */
 /* Returns whether this node cannot tell yet if authentication is enabled. */
 bool server_users_unknown(const struct server *s);

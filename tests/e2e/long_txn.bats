@@ -101,6 +101,7 @@ passes_everywhere() {
     await client refused m1 'give all members the same --max-txn-ops'
     size=(40 1000000)
     await client refused m1 'the memory limit of 512MiB at m2'
+    client compared m1
 }
 
 # bats test_tags=full

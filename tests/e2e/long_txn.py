@@ -72,6 +72,12 @@ def refused(c, text):
     assert c.call("Range", **ALL, count_only=True).count == 0
 
 
+def compared(c):
+    """The transaction is as large as that of the puts, but only reads."""
+    compare = [{"key": key, "target": "VALUE", "result": "EQUAL", "value": c.value(key)} for key in c.keys]
+    assert not c.call("Txn", compare=compare).succeeded
+
+
 def compressed(c, token=None):
     """Prints the outcome of puts whose values are zeros."""
     puts = [{"request_put": {"key": key, "value": bytes(c.value_bytes)}} for key in c.keys]

@@ -16,18 +16,20 @@ enum {
     LIMIT_PERCENT = 40, /* caches and buffers take as much, and the rest is kept for other calls */
 };
 
-static uint64_t peak_bytes(const struct server *s, uint64_t bytes, uint64_t steps)
+static uint64_t peak_bytes(const struct server *s, struct txn_size size)
 {
     const struct replica *replica = member_replica(s->member);
-    const uint32_t members = replica ? replica_membership(replica)->configuration.count : 1;
-    return (COPIES - 1 + members) * bytes + STEP_BYTES * steps;
+    const uint32_t members =
+        replica && size.writes ? replica_membership(replica)->configuration.count : 1;
+    return (COPIES - 1 + members) * size.bytes + STEP_BYTES * size.steps;
 }
 
-int server_check_txn_size(const struct server *s, uint64_t bytes, uint64_t steps, struct err *err)
+/* One that only reads stays on this node. */
+int server_check_txn_size(const struct server *s, struct txn_size size, struct err *err)
 {
-    const uint64_t needed = peak_bytes(s, bytes, steps) * 100 / LIMIT_PERCENT;
-    const char *name;
-    const uint64_t limit = member_least_memory(s->member, &name);
+    const uint64_t needed = peak_bytes(s, size) * 100 / LIMIT_PERCENT;
+    const char *name = NULL;
+    const uint64_t limit = size.writes ? member_least_memory(s->member, &name) : budget_limit();
     if (limit == 0 || needed <= limit)
         return 0;
     return err_set(err, ERR_TOO_LARGE,
@@ -55,13 +57,12 @@ static int judge(const struct server *s, struct slice steps, struct err *err)
 {
     if (!s->options.long_transactions)
         return txn_check(steps, err);
-    if (!format_has(server_format(s), FEATURE_LONG_TRANSACTIONS) && !txn_only_reads(steps))
+    const struct txn_size size = {steps.len, txn_step_count(steps), !txn_only_reads(steps)};
+    if (!format_has(server_format(s), FEATURE_LONG_TRANSACTIONS) && size.writes)
         return err_set(err, ERR_UPGRADE_PENDING, TXN_LONG_ADVICE);
-    const uint32_t count = txn_step_count(steps);
-    int code = server_check_txn_size(s, steps.len, count, err);
+    int code = server_check_txn_size(s, size, err);
     /* The request and the steps exist already. */
-    if (code == 0 &&
-        !budget_allows(BUDGET_ORDINARY, peak_bytes(s, steps.len, count) - 2 * steps.len))
+    if (code == 0 && !budget_allows(BUDGET_ORDINARY, peak_bytes(s, size) - 2 * steps.len))
         code = err_set(err, ERR_OVERLOADED, "this node is near its memory limit; try again later");
     return code;
 }
