@@ -240,6 +240,19 @@ switches() { mirror "$(url_of m1),$(url_of s1)" switch; }
     eventually at m1 put key promoted
 }
 
+# bats test_tags=full
+@test "a mirror between two authorities names the flag of raftkv-etcd that is to blame" {
+    local name
+    for name in m1 s1; do
+        authority ca-$name
+        issue $name ca-$name "$server,clientAuth" "$here"
+        PEER_SCHEME=https start_member $name --peer-{cert-file=$name.crt,key-file=$name.key,trusted-ca-file=ca-$name.crt}
+    done
+    wait_healthy m1 s1
+    run ! mirror "$(url_of m1)" start --to "$(url_of s1)" --wait 5s
+    assert_output --partial 'name the authority that issued it with --peer-trusted-ca-file'
+}
+
 @test "the start of a mirror warns if the standby will not have the primary's open status" {
     RAFTKV_OPEN_STATUS=on start_member m1 --bcrypt-cost=4
     start_member s1

@@ -21,6 +21,7 @@
 #include "lib/net/http/client_internal.h"
 #include "lib/net/http/curl_tls.h"
 #include "lib/net/net_internal.h"
+#include "lib/net/tls/tls.h"
 
 /* ---- time ---- */
 
@@ -261,6 +262,8 @@ void call_finish(struct http_pending *call, CURLcode code)
     struct http_client *c = call->client;
     long status = 0;
     enum curl_tls_failure tls = curl_tls_explain(call->request.easy, code, call->detail);
+    if (tls != CURL_TLS_NONE)
+        tls_rename_options(curl_setup_tls_of(NULL), call->detail, sizeof(call->detail));
     if (tls == CURL_TLS_REFUSED && call->sendings == 1)
         call->sendings = 0;
     const char *detail = call->detail[0] ? call->detail : curl_easy_strerror(code);

@@ -75,6 +75,9 @@ void tls_peer_free(struct tls_peer *p); /* `p` may be NULL */
  * and authorities. Returns false if OpenSSL fails. */
 bool tls_connect(struct tls *t, struct ssl_ctx_st *context);
 
+/* Replaces options such as --tls-ca in a message by those that have given this program its files. `t` may be NULL. */
+void tls_rename_options(const struct tls *t, char *text, size_t size);
+
 bool tls_verifies_servers(const struct tls *t); /* `t` may be NULL */
 
 /* ---- the identity of peers ---- */

@@ -2,6 +2,7 @@
 #include <openssl/err.h>
 #include <openssl/pem.h>
 #include <openssl/x509v3.h>
+#include <stdio.h>
 #include <string.h>
 #include <time.h>
 
@@ -18,6 +19,19 @@ const char *tls_option(const struct tls *t, enum tls_file file)
                                                    [TLS_CLIENT_CA] = "--tls-client-ca",
                                                    [TLS_KEY] = "--tls-key"};
     return (t && t->rules.options ? t->rules.options : options)[file];
+}
+
+void tls_rename_options(const struct tls *t, char *text, size_t size)
+{
+    for (enum tls_file file = 0; file < TLS_FILES; file++) {
+        const char *usual = tls_option(NULL, file);
+        char *found = strstr(text, usual);
+        if (!found)
+            continue;
+        char *rest = mem_strdup(found + strlen(usual));
+        snprintf(found, size - (size_t)(found - text), "%s%s", tls_option(t, file), rest);
+        mem_free(rest);
+    }
 }
 
 static int refuse(const struct tls *t, enum tls_file file, const char *why, struct err *err)
