@@ -63,6 +63,8 @@ part_unit-san = $(sanitized_units)
 part_fuzz = $(again) fuzz
 # Its power losses are simulated, so a real disk would only add the time of its syncs.
 part_points = TMPDIR=$$(TMPDIR= tests/scratch.sh) RAFTKV_POINTS=10000 $(BUILD)/san/tests/unit/store_points
+# This part simulates the power losses of real nodes, and keeps its files in memory for the same reason.
+part_power = TMPDIR= RAFTKV_BIN=$(BUILD)/bin tests/power/power.py
 part_sim-long = $(checker) sim --seeds 1..10000 --coverage --jobs $(JOBS)
 part_nodes-long = $(checker) nodes --time 10m --coverage --jobs $(JOBS)
 part_conversions = $(checker) nodes --layout conversion --seeds 1..100 --coverage --jobs $(JOBS) && \
@@ -121,7 +123,7 @@ museum_shares := 1 2 3 4
 $(foreach n,$(museum_shares),$(eval part_museum-$(n) = \
 	$$(again) museum BUGS="$$$$(basename -s .patch tests/museum/*.patch | sed -n $(n)~$(words $(museum_shares))p | xargs)"))
 
-all_parts := manual clang flags lint unit-san fuzz points sim-long nodes-long conversions nodes-space nodes-healing nodes-archive \
+all_parts := manual clang flags lint unit-san fuzz points power sim-long nodes-long conversions nodes-space nodes-healing nodes-archive \
 	nodes-narrow nodes-signals nodes-san explore-long mirror-long hand-over shards-long moves histories odd e2e-release long kills memory join join-busy run-1 run-2 gray owners \
 	etcd etcd34 etcd35 etcd-testing dropin buckets drill chart $(museum_shares:%=museum-%) debian13 package e2e-san-1 e2e-san-2 unit-tsan \
 	e2e-tsan-1 e2e-tsan-2 e2e-tsan-3 soak
