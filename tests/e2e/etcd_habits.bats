@@ -109,7 +109,6 @@ takes_lead() { # NAME OTHER
     local etcd subject
     etcd=$(command -v etcd) || skip 'needs etcd'
     MEMBER_PROGRAM=$etcd starts m1 --initial-cluster="$(initial_cluster m1)" --bcrypt-cost=4
-    at m1 role add root
     add_users
     stop_node m1 || true
     RAFTKV_OPEN_STATUS=off run -0 "$RAFTKV_BIN/raftkv-etcd" check --temp-dir "$BATS_TEST_TMPDIR" "$(data_dir_of m1)"
