@@ -65,6 +65,7 @@ install-files: $(man_pages)
 	$(foreach file,$(call files_below,$(chart),*),$(if $(wildcard $(file)/.),,$(call place,$(file),$(to)/share/raftkv/chart/$(file:$(chart)/%=%))))
 	$(Q)install -D -t '$(doc)/examples' $(filter-out %/demo.sh,$(wildcard examples/*.sh))
 	$(Q)install -m 644 -t '$(doc)/examples' examples/*.c
+	$(Q)install -m 644 -t '$(doc)' CHANGELOG.md
 	$(Q)install -D -m 644 -t '$(doc)/scenarios' tests/scenarios/*.txt tests/scenarios/README.md
 	$(Q)install -d '$(DESTDIR)$(UNITDIR)'
 	$(call place_unit,raftkv,$(node_unit),RaftKV member,--config /etc/raftkv/node.json)

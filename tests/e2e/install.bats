@@ -46,6 +46,7 @@ teardown() {
     assert_equal "$(ls "$root")" opt
     run "$root/opt/raftkv/bin/raftkv-check" scenario "$root/opt/raftkv/share/doc/raftkv/scenarios/learner-stands.txt"
     assert_success
+    cmp "$REPO/CHANGELOG.md" "$root/opt/raftkv/share/doc/raftkv/CHANGELOG.md"
     cmp "$REPO/tests/scenarios/README.md" "$root/opt/raftkv/share/doc/raftkv/scenarios/README.md"
     "$root/opt/raftkv/bin/raftkv-check" nodes --seeds 1..2
     assert_equal "$(ls "$root/opt/raftkv")" $'bin\ninclude\nlib\nshare'

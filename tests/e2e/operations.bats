@@ -14,6 +14,15 @@ sections() { # PAGE PATTERN
     awk -v pattern="$2" '/^##/ { on = $0 ~ pattern } on' "$REPO/man/$1.md"
 }
 
+# Prints the restore of an open cluster as the page says to make it in a secured one, without the final clean-up.
+secured_restore() {
+    local options
+    options=$(sections raftkv-operations.7 '^### Restoring a backup in a secured' | grep '^--tls' | sed 's/ \\$//' | paste -sd ' ')
+    sections raftkv-operations.7 '^## (BACKUPS|RESTORING A BACKUP)$' |
+        sed -E -e "/^\\$ raftkv-node --node-id/{ s|\$| $options|; :name s/(--node-id (n[0-9]) .*)NAME/\\1\\2/; t name" -e 's/ & (.*)/ \1 \&/ }' \
+            -e 's|http://|https://|; s|get color|get payroll/alice|; s/^blue$/5200/; /^Restart each node later/,$d'
+}
+
 # Runs the sections on standard input as one page.
 run_sections() { # NUMBER: they have more commands than that
     mkdir "$BATS_TEST_TMPDIR/man"
@@ -22,14 +31,15 @@ run_sections() { # NUMBER: they have more commands than that
 }
 
 @test "raftkv-operations(7): a member of an open cluster is replaced, and a backup is restored" {
-    run_sections 25 < <(sections raftkv-operations.7 '^## ')
+    run_sections 24 < <(sections raftkv-operations.7 '^## ')
     [ ! -e practice ]
 }
 
 @test "raftkv-operations(7): the same in the secured cluster of raftkv-security(7)" {
-    run_sections 30 < <(
+    run_sections 28 < <(
         sections raftkv-security.7 '^### [1-3][.] '
-        sections raftkv-operations.7 'in a secured cluster$'
+        sections raftkv-operations.7 'Replacing a member in a secured cluster$'
+        secured_restore
         sections raftkv-security.7 'Cleaning up$'
     )
     [ ! -e secure ]

@@ -51,7 +51,8 @@ for program in "$@"; do
         continue
     fi
     text=$(plain "$page")
-    [ "$page" != man/raftkv-check.1.md ] || text+=$(plain lib/check/commands.md) # the simulators and searches
+    [ "$page" != man/raftkv-check.1.md ] || text+=$(plain lib/check/commands.md) # the commands that test RaftKV
+    [ "$name" != raftkv-ctl ] || text+=$(for guide in man/*.7.md; do plain <(sed -n '/^## COMMANDS$/,/^## /p' "$guide"); done)
     help=$("$program" --help) || complain "$name --help fails"
     all=$help
     while read -r command; do
