@@ -230,7 +230,7 @@ starts_with_all() {
     head -c 1000000 /dev/urandom >"$BATS_TEST_TMPDIR/large"
     puts() { curl -sf -X PUT --data-binary "@$BATS_TEST_TMPDIR/large" "$(url_of node1)/kv/large/$1" >/dev/null; }
     flushes() { [ "$(stat -c %s "$wal")" -gt 500000 ]; }
-    disk node1 'kv.1.db-wal write stall after=300'
+    disk node1 'kv.1.db-wal write stall after=6' # of about 120 KiB each
     puts 1
     wait_until "$E2E_WAIT_SECONDS" flushes
     puts '[18-20]'

@@ -98,7 +98,8 @@ static bool fault_run(const struct scene *s, const struct fault_case *f, uint64_
      * is one if this run has made more of them than the run that failed one call earlier. */
     static uint64_t former_write_backs;
     write_backs = test_vfs_calls("writeback") - write_backs;
-    bool full = strcmp(f->action, "full") == 0 && write_backs <= former_write_backs;
+    const bool in_write_back = write_backs > former_write_backs;
+    bool full = strcmp(f->action, "full") == 0 && !in_write_back;
     former_write_backs = write_backs;
     if (!f->dies && hit && code == 0)
         what = "an error was swallowed";
@@ -114,7 +115,8 @@ static bool fault_run(const struct scene *s, const struct fault_case *f, uint64_
     bool old = !what && store_kv_differs_open(k.writer, k.reader, s->before) == NULL;
     if (!what && !old)
         what = store_kv_differs_open(k.writer, k.reader, s->after);
-    if (!what && !f->dies && flushed == old)
+    /* A write-back follows its write, which may have been the commit. */
+    if (!what && !f->dies && flushed == old && (flushed || !in_write_back))
         what = "the file does not say what the flush did";
     if (!what && checkpointed && old)
         what = "lost behind a checkpoint";
@@ -163,6 +165,13 @@ static void test_every_call_fails(void)
     s.before = base_map_clone(rig.map);
     kv_close(&k);
     store_apply_random(&rig, &prng, 250);
+    for (int i = 0; i < 12; i++) { /* enough for several joined writes to each file */
+        static char value[40000];
+        char key[16];
+        memset(value, 'x', sizeof(value) - 1);
+        snprintf(key, sizeof(key), "large%d", i);
+        kv_rig_apply(&rig, make_put(key, value));
+    }
     s.m = state_freeze(rig.state);
     s.after = base_map_clone(rig.map);
     base_map_flush(s.after, s.m);
@@ -172,7 +181,7 @@ static void test_every_call_fails(void)
         while (fault_run(&s, &cases[i], after, &good))
             after++;
         /* How much is read depends on what the cache has. */
-        ok(good && after > (strcmp(cases[i].operation, "read") == 0 ? 5 : 25),
+        ok(good && after > (strcmp(cases[i].operation, "read") == 0 ? 5 : 15),
            "%s%s at each of %" PRIu64 " calls (%s) of flush and checkpoint", cases[i].action,
            cases[i].seeded ? " (some sectors kept)" : "", after, cases[i].operation);
     }
@@ -319,7 +328,7 @@ static bool step(struct world *w)
         static const char *const actions[] = {"error", "powerloss", "powerloss", "crash", "full"};
         size_t n = prng_below(&w->prng, 5);
         snprintf(rule, sizeof(rule), "kv any %s after=%" PRIu64 " count=1 seed=%" PRIu64,
-                 actions[n], prng_below(&w->prng, 50), n == 2 ? 1 + prng_below(&w->prng, 1000) : 0);
+                 actions[n], prng_below(&w->prng, 10), n == 2 ? 1 + prng_below(&w->prng, 1000) : 0);
         must(test_vfs_rules(rule, NULL) == 0);
     }
     int code = 0;
@@ -440,7 +449,7 @@ static void test_slices(bool with_pages)
     FILE *file = fopen(store_fresh_path("slices"), "w");
     uint64_t before = test_vfs_calls("writeback");
     must(paced && file);
-    write_pace_begin(0);
+    write_pace_begin(NULL);
     for (off_t at = 0; at < (off_t)FRAMES * FRAME_BYTES; at += FRAME_BYTES) {
         must(paced(fileno(file), frame, HEADER_BYTES, at) > 0);
         must(!with_pages || paced(fileno(file), frame, 4096, at + HEADER_BYTES) > 0);

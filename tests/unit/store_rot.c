@@ -154,7 +154,7 @@ static unsigned percent_in_use(const char *dir)
 }
 
 /* Leaves two flushes in the WAL of an open file: one up to the early state, and one up to the late. */
-static void flush_twice(struct store_file *f, struct right *r)
+static void flush_twice(struct store_file *f, struct right *r, unsigned more)
 {
     struct state_options options = kv_rig_options();
     struct prng p, same;
@@ -172,7 +172,7 @@ static void flush_twice(struct store_file *f, struct right *r)
     store_apply_random(&r->late, &p, 2);
     flush_to(NULL, &r->early);
     flush_to(f->writer, &r->late);
-    store_apply_random(&r->late, &p, MORE);
+    store_apply_random(&r->late, &p, more);
     flush_to(f->writer, &r->late);
 }
 
@@ -188,7 +188,7 @@ static void test_flip_in_open_wal(void)
     struct err err = {0};
     raft_index checkpointed;
     const char *what = "", *copy = store_fresh_path("after");
-    flush_twice(&f, &r);
+    flush_twice(&f, &r, 20 * MORE); /* more pages than one joined write takes */
     const uint64_t bit = (newest_frame_end(&f) - 100) * 8;
     store_flip_bit(f.path, "kv.1.db-wal", bit);
     is_i64(kv_writer_checkpoint(f.writer, &checkpointed, &err), ERR_CORRUPT,
@@ -209,7 +209,7 @@ static void test_cut_after_checkpoint(void)
     static struct right r;
     struct store_file f = {0};
     const char *what = "", *copy = store_fresh_path("cut");
-    flush_twice(&f, &r);
+    flush_twice(&f, &r, MORE);
     uint64_t end = newest_frame_end(&f);
     store_file_checkpoint(&f);
     for (uint64_t lost = 1; lost <= FRAME_BYTES; lost += FRAME_BYTES - 1) {
@@ -228,7 +228,7 @@ static void flush_into_empty_wal(struct store_file *f, struct right *r)
 {
     struct prng p;
     prng_seed(&p, test_seed() + 2);
-    flush_twice(f, r);
+    flush_twice(f, r, MORE);
     store_file_reopen(f);
     store_apply_random(&r->late, &p, MORE);
     flush_to(f->writer, &r->late);

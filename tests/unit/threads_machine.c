@@ -588,13 +588,13 @@ static void tidying_while_idle(void)
     end(1, f.posted);
 }
 
-/* The flush makes five writes, to the WAL. That its checkpoint finds no room is an alarm by itself,
+/* The flush makes two writes, to the WAL. That its checkpoint finds no room is an alarm by itself,
  * and it is tried again though nothing new is to be flushed. */
 static void checkpoints_that_fail(void)
 {
     begin(1);
     f.disk_fails = true;
-    REQUIRE(test_vfs_rules("kv write full after=5", NULL) == 0);
+    REQUIRE(test_vfs_rules("kv write full after=2", NULL) == 0);
     apply(1, 2);
     machine_hand_over(f.machine);
     loop_run(f.loop);

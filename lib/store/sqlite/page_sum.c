@@ -11,6 +11,7 @@
 #include "lib/base/hash.h"
 #include "lib/base/mem.h"
 #include "lib/store/sectors.h"
+#include "lib/store/sqlite/joined_io.h"
 #include "lib/store/sqlite/vfs_wrap.h"
 #include "lib/store/sqlite/wal_sums.h"
 
@@ -98,6 +99,9 @@ void page_sum_creating_tables(bool on)
 struct summed_file {
     struct wrapped_file file;
     struct sum_list *list;
+    bool sole_writer; /* see page_sum_sole_writer */
+    bool joins;       /* the pages of the present checkpoint may wait in `unwritten` */
+    struct joined_range unwritten;
 };
 
 static struct summed_file *of(sqlite3_file *file)
@@ -167,6 +171,19 @@ static int sum_read(sqlite3_file *file, void *out, int len, sqlite3_int64 offset
     return code;
 }
 
+/* A write that fails may have stored any of its pages, so their sums become unknown. */
+static int write_pages(sqlite3_file *file)
+{
+    const struct joined_range pages = of(file)->unwritten;
+    const int code = joined_range_write(&of(file)->unwritten, real(file));
+    for (int at = 0; at < pages.len; at += PAGE_BYTES) {
+        const uint64_t number = number_at(pages.offset + at);
+        sum_list_set(of(file)->list, number - 1,
+                     code == SQLITE_OK ? list_entry(pages.bytes + at, number) : SUM_UNKNOWN);
+    }
+    return code;
+}
+
 static int sum_write(sqlite3_file *file, const void *data, int len, sqlite3_int64 offset)
 {
     uint8_t page[PAGE_BYTES];
@@ -178,20 +195,40 @@ static int sum_write(sqlite3_file *file, const void *data, int len, sqlite3_int6
     /* The page must have reserved space, or the checksum would overwrite data. */
     ASSERT(offset > 0 || page[AT_RESERVED] == PAGE_SUM_BYTES);
     page_sum_set(page, number_at(offset));
-    int code = real(file)->pMethods->xWrite(real(file), page, len, offset);
-    if (code == SQLITE_OK)
-        sum_list_set(of(file)->list, number_at(offset) - 1, list_entry(page, number_at(offset)));
-    return code;
+    if (!joined_range_takes(&of(file)->unwritten, len, offset)) {
+        const int code = write_pages(file);
+        if (code != SQLITE_OK)
+            return code;
+    }
+    joined_range_append(&of(file)->unwritten, page, len, offset);
+    return of(file)->joins ? SQLITE_OK : write_pages(file);
+}
+
+/* SQLite ignores the result of these two operations, so the last pages are left to the truncation that follows. If a
+ * checkpoint fails before that, the next one copies its pages again. */
+static int sum_control(sqlite3_file *file, int operation, void *argument)
+{
+    struct summed_file *f = of(file);
+    if (operation == SQLITE_FCNTL_CKPT_START) {
+        f->unwritten.len = 0;
+        f->joins = f->sole_writer && joined_checkpoint_is_whole(real(file));
+    } else if (operation == SQLITE_FCNTL_CKPT_DONE) {
+        f->joins = false;
+    }
+    return wrapped_methods.xFileControl(file, operation, argument);
 }
 
 static int sum_sync(sqlite3_file *file, int flags)
 {
-    int code = wrapped_methods.xSync(file, flags);
+    int code = write_pages(file);
+    if (code == SQLITE_OK)
+        code = wrapped_methods.xSync(file, flags);
     return code == SQLITE_OK ? sum_list_save(of(file)->list) : code;
 }
 
 static int sum_close(sqlite3_file *file)
 {
+    joined_range_release(&of(file)->unwritten);
     sum_list_release(of(file)->list);
     return wrapped_methods.xClose(file);
 }
@@ -200,7 +237,9 @@ static int sum_close(sqlite3_file *file)
 static int sum_truncate(sqlite3_file *file, sqlite3_int64 bytes)
 {
     sqlite3_int64 size = 0;
-    int code = real(file)->pMethods->xFileSize(real(file), &size);
+    int code = write_pages(file);
+    if (code == SQLITE_OK)
+        code = real(file)->pMethods->xFileSize(real(file), &size);
     while (code == SQLITE_OK && size - bytes > TRUNCATE_STEP_BYTES)
         code = real(file)->pMethods->xTruncate(real(file), size -= TRUNCATE_STEP_BYTES);
     return code == SQLITE_OK ? real(file)->pMethods->xTruncate(real(file), bytes) : code;
@@ -247,6 +286,7 @@ void page_sum_register(const char *shared)
     methods.xTruncate = sum_truncate;
     methods.xSync = sum_sync;
     methods.xClose = sum_close;
+    methods.xFileControl = sum_control;
     methods.xDeviceCharacteristics = sum_device;
     for (int i = ALONE; i <= SHARED; i++) {
         bool there = vfs_wrap(&wrappers[i], names[i], i == SHARED ? shared : NULL, file_bytes);
@@ -286,6 +326,11 @@ static sqlite3_file *file_of(sqlite3 *db)
 bool page_sum_is_current(sqlite3 *db, const uint8_t page[PAGE_BYTES], uint64_t number)
 {
     return is_current(file_of(db), page, number);
+}
+
+void page_sum_sole_writer(sqlite3 *db)
+{
+    of(file_of(db))->sole_writer = true;
 }
 
 struct sum_list *page_sum_list(sqlite3 *db)

@@ -47,6 +47,10 @@ const char *page_sum_vfs(bool shared);
 bool page_sum_is_current(sqlite3 *db, const uint8_t page[PAGE_BYTES], uint64_t number);
 struct sum_list *page_sum_list(sqlite3 *db); /* valid until `db` is closed */
 
+/* Declares that no other connection writes while this one makes a checkpoint, which may then join its writes (joined_io.h).
+ * The connection must be in WAL mode, with a shared index. */
+void page_sum_sole_writer(sqlite3 *db);
+
 /* Calls `wrong` for each page of the database file that has a wrong checksum; the WAL is not
  * checked. `db` must use one of the two VFSes. Returns ERR_IO if the file cannot be read. */
 int page_sum_scan(sqlite3 *db, void (*wrong)(void *self, uint64_t number), void *self,

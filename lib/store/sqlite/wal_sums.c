@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "lib/base/hash.h"
+#include "lib/store/sqlite/joined_io.h"
 #include "lib/store/sqlite/page_sum.h"
 #include "lib/store/sqlite/vfs_wrap.h"
 #include "lib/store/sqlite/wal_seal.h"
@@ -13,6 +14,7 @@ struct summed_file {
     struct wrapped_file file;
     sqlite3_io_methods methods;
     struct sum_list *sums;
+    struct joined_wal joined;
 };
 
 static _Thread_local bool recovering, met_unreadable;
@@ -55,7 +57,7 @@ static bool ends_with_page(int len, sqlite3_int64 offset)
 static int summed_read(sqlite3_file *file, void *out, int len, sqlite3_int64 offset)
 {
     struct summed_file *f = of(file);
-    int code = wrapped_methods.xRead(file, out, len, offset);
+    int code = joined_wal_read(&f->joined, f->file.real, out, len, offset);
     if (code == SQLITE_IOERR_CORRUPTFS && recovering && (offset == 0 || len == FRAME_BYTES)) {
         memset(out, 0, (size_t)len);
         met_unreadable = true;
@@ -73,7 +75,7 @@ static int summed_read(sqlite3_file *file, void *out, int len, sqlite3_int64 off
 /* A page is written in two parts if SQLite syncs between them. */
 static int summed_write(sqlite3_file *file, const void *data, int len, sqlite3_int64 offset)
 {
-    int code = wrapped_methods.xWrite(file, data, len, offset);
+    int code = joined_wal_write(&of(file)->joined, of(file)->file.real, data, len, offset);
     bool is_header = offset == 0 || (len == WAL_FRAME_HEADER_BYTES &&
                                      (offset - WAL_HEADER_BYTES) % FRAME_BYTES == 0);
     if (!is_header)
@@ -82,8 +84,28 @@ static int summed_write(sqlite3_file *file, const void *data, int len, sqlite3_i
     return code;
 }
 
+static int summed_sync(sqlite3_file *file, int flags)
+{
+    const int code = joined_wal_flush(&of(file)->joined, of(file)->file.real);
+    return code != SQLITE_OK ? code : wrapped_methods.xSync(file, flags);
+}
+
+static int summed_size(sqlite3_file *file, sqlite3_int64 *bytes)
+{
+    const int code = joined_wal_flush(&of(file)->joined, of(file)->file.real);
+    return code != SQLITE_OK ? code : wrapped_methods.xFileSize(file, bytes);
+}
+
+static int summed_truncate(sqlite3_file *file, sqlite3_int64 bytes)
+{
+    const int code = joined_wal_flush(&of(file)->joined, of(file)->file.real);
+    return code != SQLITE_OK ? code : wrapped_methods.xTruncate(file, bytes);
+}
+
+/* Frames that still wait belong to a transaction that was rolled back. */
 static int summed_close(sqlite3_file *file)
 {
+    joined_wal_release(&of(file)->joined);
     sum_list_release(of(file)->sums);
     return wrapped_methods.xClose(file);
 }
@@ -96,6 +118,9 @@ int wal_sums_open(sqlite3_vfs *under, const char *path, sqlite3_file *file, int 
                               .methods = wrapped_methods};
     f->methods.xRead = summed_read;
     f->methods.xWrite = summed_write;
+    f->methods.xSync = summed_sync;
+    f->methods.xFileSize = summed_size;
+    f->methods.xTruncate = summed_truncate;
     f->methods.xClose = summed_close;
     int code = under->xOpen(under, path, f->file.real, flags, out_flags);
     if (code == SQLITE_OK) {

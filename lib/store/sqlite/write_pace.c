@@ -9,7 +9,12 @@
 
 #include "lib/store/store_internal.h"
 
-enum { SLICE_PAGES = 64, KERNEL_PAGE_BYTES = 4096 };
+enum {
+    SLICE_PAGES = 64,
+    KERNEL_PAGE_BYTES = 4096,
+    /* All members flush at the same index. With pauses as long as a few commits of the log, most requests meet no slice. */
+    PAUSE_NS = 4000000,
+};
 
 typedef ssize_t (*pwrite_call)(int fd, const void *data, size_t len, off_t offset);
 
@@ -19,7 +24,7 @@ static pwrite_call real_pwrite;
 static _Thread_local struct {
     bool on;
     int fd;
-    uint64_t pause_us;
+    const atomic_bool *throttled;
     size_t pages;
     off_t first, end;
     off_t last_page; /* the kernel page in which the last write ended */
@@ -39,11 +44,10 @@ int write_back(int fd, off_t first, off_t bytes)
 
 static int slice_out(void)
 {
-    const struct timespec pause = {.tv_sec = (time_t)(pace.pause_us / 1000000),
-                                   .tv_nsec = (long)(pace.pause_us % 1000000) * 1000};
+    const struct timespec pause = {.tv_nsec = PAUSE_NS};
     int errnum = write_back(pace.fd, pace.first, pace.end - pace.first);
     pace.pages = 0;
-    if (errnum == 0 && pace.pause_us > 0)
+    if (errnum == 0 && pace.throttled && atomic_load(pace.throttled))
         nanosleep(&pause, NULL);
     return errnum;
 }
@@ -109,11 +113,11 @@ void write_pace_install(void)
     }
 }
 
-void write_pace_begin(uint64_t pause_us)
+void write_pace_begin(const atomic_bool *throttled)
 {
     pace.on = true;
     pace.pages = 0;
-    pace.pause_us = pause_us;
+    pace.throttled = throttled;
 }
 
 void write_pace_end(void)

@@ -14,6 +14,7 @@
 #ifndef RAFTKV_STORE_WRITE_PACE_H
 #define RAFTKV_STORE_WRITE_PACE_H
 
+#include <stdatomic.h>
 #include <stdint.h>
 #include <sys/types.h>
 
@@ -30,8 +31,9 @@ enum { WRITE_BACK_BYTES = 1 << 20, WRITE_BACKS_A_SYNC = 16 };
 void write_pace_install(void);
 
 /* Between these two calls the calling thread's writes are paced: after each slice, the thread
- * waits until the slice is on the device, and then for another `pause_us`. */
-void write_pace_begin(uint64_t pause_us);
+ * waits until the slice is on the device, and then pauses if `*throttled` is true at that
+ * moment. With NULL it never pauses. */
+void write_pace_begin(const atomic_bool *throttled);
 void write_pace_end(void);
 
 #endif

@@ -16,8 +16,7 @@
 #include "lib/store/sqlite/write_pace.h"
 
 enum {
-    PACE_RESTS = 2,       /* a pause lasts this many times as long as the work before it */
-    PACE_SLICE_US = 1000, /* the pause after each slice that is written to disk */
+    PACE_RESTS = 2, /* a pause lasts this many times as long as the work before it */
     /* A step of a long checkpoint copies this many further pages for each one just flushed. */
     LONG_STEP_GAIN = 3,
 };
@@ -45,11 +44,6 @@ static void rest(void *writer)
                                    .tv_nsec = (long)(ns % 1000000000)};
     nanosleep(&pause, NULL);
     w->rested_ns = clock_now_ns();
-}
-
-uint64_t writer_slice_pause_us(const struct kv_writer *w)
-{
-    return atomic_load(&w->calm) ? PACE_SLICE_US : 0;
 }
 
 int writer_usable(void *writer, struct err *err)
@@ -202,8 +196,10 @@ static int writer_open(struct kv_writer *w, const struct digest *cluster_id, str
         code = sq_use_wal(w->db, err);
     if (code == 0)
         code = data_dir_sync(w->dir, err);
-    if (code == 0)
+    if (code == 0) {
         sqlite3_wal_hook(w->db, count_frames, w);
+        page_sum_sole_writer(w->db);
+    }
     mem_free(path);
     return code;
 }
@@ -292,7 +288,7 @@ void kv_writer_settle(struct kv_writer *w)
     struct err err = {0};
     int frames, moved;
     if (w->backlog && !w->failed &&
-        long_checkpoint_step(&w->backlog, UINT64_MAX, 0, &moved, &err) == ERR_IO)
+        long_checkpoint_step(&w->backlog, UINT64_MAX, NULL, &moved, &err) == ERR_IO)
         closing_failed(w, &err);
     if (!w->settled && !w->failed && !atomic_load(&w->given_up) &&
         sq_checkpoint(w->db, SQLITE_CHECKPOINT_TRUNCATE, &frames, &moved, &err) == ERR_IO)
@@ -454,7 +450,7 @@ static int checkpoint_at_once(struct kv_writer *w, raft_index *checkpointed, str
 {
     int frames, moved;
     writer_give_wal(w);
-    write_pace_begin(writer_slice_pause_us(w));
+    write_pace_begin(&w->calm);
     int code = sq_checkpoint(w->db, SQLITE_CHECKPOINT_PASSIVE, &frames, &moved, err);
     write_pace_end();
     if (code)
@@ -491,8 +487,7 @@ int kv_writer_checkpoint(struct kv_writer *w, raft_index *checkpointed, struct e
         w->backlog = long_checkpoint_new(sqlite3_db_filename(w->db, "main"), &w->given_up);
     bool unfinished = w->backlog != NULL;
     if (unfinished) {
-        code = long_checkpoint_step(&w->backlog, (uint64_t)pages, writer_slice_pause_us(w),
-                                    &w->moved_frames, err);
+        code = long_checkpoint_step(&w->backlog, (uint64_t)pages, &w->calm, &w->moved_frames, err);
         unfinished = w->backlog || w->wal_frames - w->moved_frames > pages;
     }
     if (code == 0 && !unfinished)

@@ -89,7 +89,7 @@ int writer_begin_flush(struct kv_writer *w, struct err *err)
     snprintf(sql, sizeof(sql), "PRAGMA journal_size_limit=%" PRIu64 "; BEGIN IMMEDIATE",
              kv_writer_wal_oversized(w) ? atomic_load(&w->wal_space) - WAL_STEP_BYTES
                                         : wal_kept_bytes(w));
-    write_pace_begin(writer_slice_pause_us(w));
+    write_pace_begin(&w->calm);
     w->rested_ns = clock_now_ns();
     return sq_exec(w->db, sql, err);
 }

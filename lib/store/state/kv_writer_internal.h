@@ -89,7 +89,6 @@ int writer_failed(struct kv_writer *w, int code, struct err *err);
 /* Commits the transaction if `code` is 0, and otherwise rolls it back. */
 int writer_finish(struct kv_writer *w, int code, struct err *err);
 void writer_show(struct kv_writer *w); /* updates the sizes and flags that other threads read */
-uint64_t writer_slice_pause_us(const struct kv_writer *w);
 void writer_give_wal(struct kv_writer *w);
 void writer_keep_sums(struct kv_writer *w); /* call it before a new format is checkpointed */
 /* Connects to the file that has replaced the present one. The WAL must be empty. */

@@ -384,7 +384,7 @@ static void copy(struct kv_writer *w)
 {
     struct kv_shrink *s = &w->shrink;
     struct err why = {0};
-    write_pace_begin(writer_slice_pause_us(w));
+    write_pace_begin(&w->calm);
     int code = kv_repack_step(s->copy, s->step_bytes, &why);
     write_pace_end();
     if (code)
@@ -406,7 +406,7 @@ static int sums_result(const struct kv_writer *w, int result, struct err *err)
 static int put_in_place(struct kv_writer *w, struct err *err)
 {
     struct kv_shrink *s = &w->shrink;
-    write_pace_begin(writer_slice_pause_us(w));
+    write_pace_begin(&w->calm);
     int code = kv_repack_finish(s->copy, &w->head, err);
     write_pace_end();
     if (code == 0 && s->old.fd < 0)

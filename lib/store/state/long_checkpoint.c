@@ -15,7 +15,8 @@ struct long_checkpoint {
     pthread_t thread;
     sem_t resumed, paused; /* pass the turn, and with it the fields below, between the threads */
     const atomic_bool *cancelled;
-    uint64_t pages, pause_us; /* of the current step */
+    const atomic_bool *throttled; /* these two belong to the current step */
+    uint64_t pages;
     bool abandoned, ended;
     int code, moved;
     struct err err;
@@ -30,7 +31,7 @@ static void await_turn(sem_t *turn)
 static void await_step(struct long_checkpoint *c)
 {
     await_turn(&c->resumed);
-    write_pace_begin(c->pause_us);
+    write_pace_begin(c->throttled);
 }
 
 static bool may_write(void *checkpoint)
@@ -88,12 +89,12 @@ struct long_checkpoint *long_checkpoint_new(const char *path, const atomic_bool 
     return NULL;
 }
 
-int long_checkpoint_step(struct long_checkpoint **checkpoint, uint64_t pages, uint64_t pause_us,
-                         int *moved, struct err *err)
+int long_checkpoint_step(struct long_checkpoint **checkpoint, uint64_t pages,
+                         const atomic_bool *throttled, int *moved, struct err *err)
 {
     struct long_checkpoint *c = *checkpoint;
     c->pages = pages;
-    c->pause_us = pause_us;
+    c->throttled = throttled;
     sem_post(&c->resumed);
     await_turn(&c->paused);
     if (!c->ended)
@@ -115,5 +116,5 @@ void long_checkpoint_abandon(struct long_checkpoint *checkpoint)
     if (!checkpoint)
         return;
     checkpoint->abandoned = true;
-    long_checkpoint_step(&checkpoint, UINT64_MAX, 0, &moved, NULL);
+    long_checkpoint_step(&checkpoint, UINT64_MAX, NULL, &moved, NULL);
 }

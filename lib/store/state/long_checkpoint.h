@@ -20,11 +20,11 @@ struct long_checkpoint;
  * Once any thread has set `cancelled`, a step fails before its next write. */
 struct long_checkpoint *long_checkpoint_new(const char *path, const atomic_bool *cancelled);
 
-/* Writes up to `pages` pages, paced with `pause_us` (write_pace.h). If the checkpoint ends or
+/* Writes up to `pages` pages, paced with `throttled` (write_pace.h). If the checkpoint ends or
  * fails, it is freed and `*checkpoint` becomes NULL. `*moved` is set only when it ends, to the
  * number of frames of the WAL that are now in the file. They need not be synced yet. */
-int long_checkpoint_step(struct long_checkpoint **checkpoint, uint64_t pages, uint64_t pause_us,
-                         int *moved, struct err *err);
+int long_checkpoint_step(struct long_checkpoint **checkpoint, uint64_t pages,
+                         const atomic_bool *throttled, int *moved, struct err *err);
 
 /* Frees the checkpoint without another write. The WAL still has all its frames. Accepts NULL. */
 void long_checkpoint_abandon(struct long_checkpoint *checkpoint);
