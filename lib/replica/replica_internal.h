@@ -294,7 +294,8 @@ struct replica {
     uint64_t write_batch_bytes;
     raft_index
         proposals[2]; /* the last entries of the latest proposal of writes, and of the one before */
-    uint64_t proposed_us;                       /* the time of the latest */
+    uint32_t pending_peaks[2]; /* the most writes that were pending after each of the two */
+    uint64_t proposed_us;      /* the time of the latest */
     struct replica_list read_lists[READ_LISTS]; /* reads in REPLICA_BATCHED */
     uint64_t later_us;                          /* when the reads in READS_LATER are retried */
     struct replica_read_batches read_batches;

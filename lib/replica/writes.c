@@ -14,6 +14,7 @@
  */
 #include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "lib/base/check.h"
 #include "lib/kv/mirror/mirror.h"
@@ -21,7 +22,10 @@
 #include "lib/kv/txn/txn.h"
 #include "lib/replica/replica_internal.h"
 
-enum { REPLICA_GATHER_ENTRIES = 8 }; /* with fewer uncommitted ones, too few writes would gather */
+enum {
+    REPLICA_GATHER_ENTRIES = 8, /* with fewer uncommitted ones, too few writes would gather */
+    REPLICA_GATHER_PEAK = 32,   /* a moderate steady load stays below this many pending writes */
+};
 
 static enum replica_route refuse(struct replica *replica, struct replica_answer *a, int code,
                                  const char *message)
@@ -296,6 +300,7 @@ void replica_write_request(struct replica *replica, struct replica_request *r,
     r->state = REPLICA_BATCHED;
     replica_ticks_note(replica, command);
     replica->pending_writes++;
+    replica->pending_peaks[0] = MAX(replica->pending_peaks[0], replica->pending_writes);
     replica->pending_bytes += r->entry->size;
     replica->pending_footprint += entry_footprint(command_weight(r->entry));
     if (command_need(command) != COMMAND_RENEWS)
@@ -384,16 +389,31 @@ static void propose(struct replica *replica, uint64_t now_us)
     }
 }
 
+/* Two uncommitted proposals keep the members busy. */
+static bool pipeline_is_full(const struct replica *replica)
+{
+    const raft_index commit = raft_commit_index(replica->raft);
+    return commit < replica->proposals[1] &&
+           commit + REPLICA_GATHER_ENTRIES <= replica->proposals[0];
+}
+
+/* Clients that were answered together return within a moment. If the first of them got a proposal of their own, the batches
+ * would split into ever smaller ones. Two halves suffice to keep both the event loop and the disks busy. */
+static bool more_writes_are_expected(const struct replica *replica)
+{
+    const uint32_t peak = MAX(replica->pending_peaks[0], replica->pending_peaks[1]);
+    return peak >= REPLICA_GATHER_PEAK && replica->write_batch_count < peak / 2;
+}
+
 /* Returns the time until which writes gather, which may have passed. Each proposal costs every member a message and a
- * sync, however few writes it has, and two that are uncommitted keep the members busy. */
+ * sync, however few writes it has. */
 static uint64_t gathers_until(const struct replica *replica)
 {
-    raft_index commit = raft_commit_index(replica->raft);
-    bool busy = commit < replica->proposals[1] &&
-                commit + REPLICA_GATHER_ENTRIES <= replica->proposals[0] &&
-                raft_state(replica->raft) == RAFT_LEADER && !raft_handing_over(replica->raft) &&
-                !replica->shutting_down;
-    return busy ? replica->proposed_us + replica->options.batch_delay_us : 0;
+    const bool proposes = raft_state(replica->raft) == RAFT_LEADER &&
+                          !raft_handing_over(replica->raft) && !replica->shutting_down;
+    return proposes && (pipeline_is_full(replica) || more_writes_are_expected(replica))
+               ? replica->proposed_us + replica->options.batch_delay_us
+               : 0;
 }
 
 uint64_t replica_writes_wake_us(const struct replica *replica)
@@ -410,6 +430,8 @@ void replica_writes_propose(struct replica *replica, uint64_t now_us)
     replica->proposals[1] = replica->proposals[0];
     replica->proposals[0] = raft_last_index(replica->raft);
     replica->proposed_us = now_us;
+    replica->pending_peaks[1] = replica->pending_peaks[0];
+    replica->pending_peaks[0] = replica->pending_writes;
 }
 
 /* Answers the plain puts up to `up_to`, which are committed: a majority has them on disk, though

@@ -48,12 +48,35 @@ static void writes_gather(void)
     rig_sleep(r, 1);
     CHECK_EQ(proposes(r, 0), 4);
     rig_settle(r);
-    CHECK_EQ(proposes(r, 20), 20);
-    CHECK_EQ(proposes(r, 20), 20);
+    CHECK_EQ(proposes(r, 10), 10);
+    CHECK_EQ(proposes(r, 10), 10);
     CHECK_EQ(proposes(r, 1), 0);
     raft_index held = raft_last_index(rig_core(r, 1)) + 1;
     rig_settle(r); /* a commit ends the wait, although no time passes */
     CHECK_EQ(raft_commit_index(rig_core(r, 1)), held);
+    rig_free(r);
+}
+
+static void writes_gather_after_a_peak(void)
+{
+    struct replica_options options = rig_options();
+    options.batch_delay_us = 3000;
+    struct rig *r = rig_new((struct rig_plan){.options = &options});
+    rig_elect(r, 1);
+    CHECK_EQ(proposes(r, 31), 31);
+    rig_settle(r);
+    CHECK_EQ(proposes(r, 1), 1);
+    rig_settle(r);
+    CHECK_EQ(proposes(r, 40), 40);
+    rig_settle(r);
+    CHECK_EQ(proposes(r, 19), 0);
+    CHECK_EQ(proposes(r, 1), 20);
+    rig_settle(r);
+    CHECK_EQ(proposes(r, 1), 0);
+    rig_sleep(r, 3000);
+    CHECK_EQ(proposes(r, 0), 1);
+    rig_settle(r);
+    CHECK_EQ(proposes(r, 1), 1); /* the peak is forgotten after two proposals */
     rig_free(r);
 }
 
@@ -1245,6 +1268,8 @@ static void who_is_told(void)
 
 static const struct test_case cases[] = {
     {"out: writes gather while two proposals are uncommitted", writes_gather},
+    {"out: after 32 pending writes, half as many gather, but not for long",
+     writes_gather_after_a_peak},
     {"out: slices by bytes", slices_by_bytes},
     {"out: slices by configurations", slices_by_configurations},
     {"out: one entry always fits", one_entry_always_fits},
