@@ -22,6 +22,14 @@ teardown() {
     assert_equal "$(curl -sf "$(url_of node1)/kv?count" | field .count)" 100000
 }
 
+@test "bench-load writes batches to etcd's API, and the large store's keys with values that vary" {
+    start_etcd_cluster 1
+    run -0 bench_load --large "$(etcd_port_of node1)" etcd batch 1 1 2
+    run -0 curl -sf "$(url_of node1)/kv?limit=100"
+    jq -e '.items | length == 100 and (map(.value) | unique | length > 90) and
+        all(.key | test("^[0-9a-f]{16}$")) and all(.value | length == 100)' <<<"$output"
+}
+
 @test "the limit answers after it has synced a batch on two members" {
     local port
     free_port port

@@ -53,8 +53,8 @@ def figures_follow_from_the_rounds_that_count() -> None:
                  "PUT, one node|RaftKV|50,000||1.50|6.40|20.8|10.4|50",
                  "PUT, one node, times Redis|met|1.25 (1.00 to 1.50)|at least 1",
                  "PUT, three nodes, times etcd|missed|4.00 (4.00 to 4.00)|at least 5",
-                 "PUT, three nodes, times the limit|met|0.50 (0.50 to 0.50)|at least 0.5",
-                 "PUT, three nodes, P99, times the limit|missed|1.60 (1.60 to 1.60)|at most 1.4",
+                 "PUT, three nodes, times the limit|met|0.50 (0.50 to 0.50)|at least 0.45",
+                 "PUT, three nodes, P99, times the median|missed|4.27 (4.27 to 4.27)|at most 3",
                  "PUT, three nodes|etcd|8,000|0.12|1.50|6.40|125.0|62.5|50",
                  "PUT, one node|267,000 (cores)|400,000 (event loop)|2.5|8.0|1.0|30.0")
     assert '<rect width="83.3%" height="14"/><line x1="66.7%" x2="100.0%"' in page

@@ -23,8 +23,8 @@ timed() { # COMMAND...: its output goes to $dir/output, and its CPU time, as a s
 
 # ---- load generators
 
-bench_load() { # STORE OPERATION CONNECTIONS SECONDS
-    "$tools/bench-load" "${url##*:}" "$@" 2>"$dir/output" || fail "the load '$*' failed:" "$dir/output"
+bench_load() { # STORE OPERATION CONNECTIONS SECONDS [RATE]
+    "$tools/bench-load" "${load_options[@]}" "${url##*:}" "$@" 2>"$dir/output" || fail "the load '$*' failed:" "$dir/output"
 }
 
 h2load_answers() {

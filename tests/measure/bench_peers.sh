@@ -2,10 +2,12 @@
 # Runs the same work on RaftKV, on etcd, on Redis (appendfsync always) and on the limit (tests/tools/limit.c), in turn and for
 # several rounds. The results are JSON lines, from which bench_peers_page.py prints a summary and writes a page. The page
 # describes the method.
-# After the rounds, three members of RaftKV and of etcd take the load of Kubernetes once (kubeload/main.go).
+# Then three members of RaftKV and of etcd are filled with 2,000,000 keys, and take turns for as many rounds. Finally each takes
+# the load of Kubernetes once (kubeload/main.go).
 # Usage: tests/measure/bench_peers.sh [SECONDS [DIRECTORY]]: the length of a measurement of writes (20, so that it includes
 # the flushes), and where the stores keep data. Reads are measured for a quarter of that time.
 #   ROUNDS      the number of rounds (3)
+#   LARGE=no    omits the store of 2,000,000 keys, for which it needs 6 GB of memory and 6 GB of disk
 #   PODS        the pods in the load of Kubernetes (150000, for which it needs 10 GB of memory and 8 GB of disk); 0 omits it
 #   RESULTS     the file for the results (build/bench/peers.jsonl). The page has the same name with .html.
 #   WORK=grpc   compares RaftKV's gRPC with its HTTP and with etcd, all loaded by h2load with one key. It records no
@@ -18,7 +20,9 @@ export LC_ALL=C
 
 seconds=${1:-20} rounds=${ROUNDS:-3} work=${WORK:-all} streams=1 keys=100000 pods=${PODS:-150000}
 results=${RESULTS:-build/bench/peers.jsonl}
-[ "$work" != grpc ] || streams=${STREAMS:-1} pods=0
+large=${LARGE:-yes} large_keys=2000000
+offered_rate=2000 # a second, which etcd sustains too
+[ "$work" != grpc ] || streams=${STREAMS:-1} pods=0 large=no
 here=$(dirname "$0")
 # shellcheck source=tests/measure/nodes.bash
 . "$here/nodes.bash"
@@ -26,6 +30,8 @@ here=$(dirname "$0")
 . "$here/bench_peers.bash"
 redis_port=$((base + 25)) limit_port=$((base + 26)) tools=$bin/../tests/tools
 value=$(printf 'x%.0s' {1..100})
+load_options=() idle_pids=() # the servers that run but are not being measured
+trap 'pids+=("${idle_pids[@]}"); cleanup' EXIT
 
 check_setup() {
     local number program programs=(etcd python3) missing=''
@@ -33,6 +39,7 @@ check_setup() {
         [[ $number =~ ^[1-9][0-9]*$ ]] || fail "SECONDS, ROUNDS and STREAMS must be positive integers, not '$number'"
     done
     [[ $work =~ ^(all|grpc)$ ]] || fail "WORK must be all or grpc, not '$work'"
+    [[ $large =~ ^(yes|no)$ ]] || fail "LARGE must be yes or no, not '$large'"
     [[ $pods =~ ^(0|[1-9][0-9]*)$ ]] || fail "PODS must be a number, not '$pods'"
     if [ "$work" = grpc ]; then programs+=(h2load); else programs+=(redis-server); fi
     ((pods == 0)) || programs+=(go ss)
@@ -67,7 +74,7 @@ keys_flushed() {
 }
 
 # A node that has lost the leadership would forward the load.
-measure_raftkv() { # WORK SYSTEM OPERATION CONNECTIONS SECONDS
+measure_raftkv() { # WORK SYSTEM OPERATION CONNECTIONS SECONDS [RATE]
     local before
     before=$(curl -sf "$url/status" | jq -ce '{leader, term}')
     measure "$1" "$2" bench_load raftkv "${@:3}"
@@ -90,6 +97,7 @@ run_raftkv() { # NODES
     measure_raftkv "get $1x64" raftkv get 64 "$read_seconds"
     [ "$1" -eq 1 ] || measure_raftkv "lease get $1x64" raftkv lease-get 64 "$read_seconds"
     measure_raftkv "put $1x1" raftkv put 1 "$seconds"
+    [ "$1" -eq 1 ] || measure_raftkv "paced put $1x64" raftkv put 64 "$seconds" $offered_rate
     measure_raftkv "put $1x64" raftkv put 64 "$seconds"
     if [ "$1" -eq 1 ]; then
         measure_raftkv "batches of 100 $1x64" raftkv batch 64 "$seconds"
@@ -180,6 +188,7 @@ measure_store() { # STORE MEMBERS
     bench_load "$1" get 64 2 >"$dir/answer"
     measure "get $2x64" "$1" bench_load "$1" get 64 "$read_seconds"
     measure "put $2x1" "$1" bench_load "$1" put 1 "$seconds"
+    [ "$2" -eq 1 ] || measure "paced put $2x64" "$1" bench_load "$1" put 64 "$seconds" $offered_rate
     measure "put $2x64" "$1" bench_load "$1" put 64 "$seconds"
     discard_servers
 }
@@ -201,6 +210,38 @@ run_redis() {
     await grep -q 'Ready to accept connections' "$dir/redis.log"
     measure_store redis 1
     rm "$dir/redis.log"
+}
+
+# ---- the large store
+
+all_flushed() {
+    local i
+    for i in 1 2 3; do
+        (($(metric_of $i overlay_rows) < 100)) || return
+    done
+}
+
+# Both clusters are filled once, and each is idle while the other is measured. RaftKV is measured for three times as long as
+# usual, because it flushes a large store less often.
+run_large() {
+    local load_options=(--large) keys=$large_keys raftkv_url raftkv_pids
+    start_nodes 3
+    bench_load raftkv batch 2 0 >"$dir/answer"
+    await keys_flushed
+    raftkv_url=$url raftkv_pids=("${pids[@]}") idle_pids=("${pids[@]}")
+    start_etcd 3
+    await find_etcd_leader 3
+    bench_load etcd batch 8 0 >"$dir/answer"
+    for ((round = 1; round <= rounds; round++)); do
+        echo "round $round of $rounds with $large_keys keys"
+        measure 'large put 3x64' etcd bench_load etcd put 64 "$seconds"
+        idle_pids=("${pids[@]}") pids=("${raftkv_pids[@]}")
+        url=$raftkv_url measure_raftkv 'large put 3x64' raftkv put 64 $((3 * seconds))
+        await all_flushed
+        pids=("${idle_pids[@]}") idle_pids=("${raftkv_pids[@]}")
+    done
+    pids+=("${idle_pids[@]}") idle_pids=()
+    discard_servers
 }
 
 # ---- the load of Kubernetes
@@ -237,6 +278,7 @@ for ((round = 1; round <= rounds; round++)); do
         run_raftkv_threads 3
     fi
 done
+[ "$large" = no ] || run_large
 ((pods == 0)) || run_kubernetes
 echo '{"kind":"end"}' >>"$results"
 "$here/bench_peers_page.py" "$results" "$page"

@@ -57,7 +57,9 @@ METHOD = [
 METHOD_OF_MODE = {
     "all": "One load generator (tests/tools/bench-load.c) gives all stores the same 100,000 keys of 16 bytes in the "
            "same shuffled order, with values of 100 bytes. It fills and reads a store before it measures, and measures "
-           "reads before writes. A latency counts once, however long it is. The limit (tests/tools/limit.c) is a "
+           "reads before writes. The large store has 2,000,000 random keys, which are written at random with "
+           "varying values. A latency counts once, however long it is. At a fixed rate, it begins when the request "
+           "is due. The limit (tests/tools/limit.c) is a "
            "server that parses nothing and has one reply. For a PUT, it first syncs a batch on a majority of its "
            "members. It varies like any measurement, so a store can exceed it.",
     "grpc": "All load comes from h2load, with one key of 16 bytes and a value of 100 bytes. RaftKV and etcd are "
@@ -69,8 +71,8 @@ UNEQUAL = [
     "RaftKV and etcd keep a history, and Redis does not. Nothing compacts etcd's.",
     "Redis holds all data in memory and is not replicated here. The memory of a child that rewrites its log is not "
     "counted. etcd's memory includes its mapped database file, while RaftKV's leaves out the kernel's page cache.",
-    "A short measurement can miss work that a store defers: RaftKV flushes its state after 65,536 writes, and Redis "
-    "rewrites its log when that has doubled.",
+    "A short measurement can miss work that a store defers: RaftKV flushes its state after 65,536 writes or more, "
+    "and Redis rewrites its log when that has doubled.",
     "All members share one disk, and there is no network delay between them.",
 ]
 

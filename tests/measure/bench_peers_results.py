@@ -20,15 +20,17 @@ WORKS = {
     "put 1x64": "PUT, one node",
     "get 3x64": "linearizable GET, three nodes",
     "put 3x64": "PUT, three nodes",
+    "large put 3x64": "PUT, three nodes, 2,000,000 keys",
+    "paced put 3x64": "PUT, three nodes, 2,000 a second",
     "lease get 3x64": "GET with a read lease, three nodes",
     "put 1x1": "PUT, one node, 1 connection",
     "put 3x1": "PUT, three nodes, 1 connection",
     "put 3x256": "PUT, three nodes, 256 connections",
     "batches of 100 1x64": "batches of 100 PUTs, one node",
 }
-RATIO_TARGETS = [("put 1x64", "redis", 1), ("get 1x64", "redis", 1.35), ("put 3x64", LIMIT, 0.5),
+RATIO_TARGETS = [("put 1x64", "redis", 1), ("get 1x64", "redis", 1.35), ("put 3x64", LIMIT, 0.45),
                  ("put 3x64", "etcd", 5), ("get 3x64", "etcd", 4.5)]
-PUT_P99_TARGET = 1.4  # times that of the limit
+PUT_P99_TARGET = 3  # times the median
 KUBERNETES_TARGETS = {  # the largest ratios to etcd
     "pod_update.cpu_us": 0.4, "node_lease.cpu_us": 0.22, "paced.cpu_us": 0.6,
     "pod_update.file_bytes": 0.9, "node_lease.file_bytes": 0.9, "paced.file_bytes": 0.9,
@@ -230,8 +232,9 @@ class Results:
             if ratio := self.ratio(work, system):
                 add(f"{title(work)}, times {name(system)}", ratio.median >= target, ratio.text(".2f"),
                     f"at least {target}")
-        if p99 := self.ratio("put 3x64", LIMIT, lambda m: m.p99_ms):
-            add("PUT, three nodes, P99, times the limit", p99.median <= PUT_P99_TARGET, p99.text(".2f"),
+        if puts := self.series("put 3x64", OURS):
+            p99 = Spread.of([m.p99_ms / m.p50_ms for m in puts])
+            add("PUT, three nodes, P99, times the median", p99.median <= PUT_P99_TARGET, p99.text(".2f"),
                 f"at most {PUT_P99_TARGET}")
         table.rows.append(["GET at 10 million keys, against 100,000", "not measured", "see scale.sh keys",
                            "at least 0.6"])

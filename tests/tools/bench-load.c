@@ -2,13 +2,17 @@
  * The load generator of `make bench-peers`. It gives RaftKV, etcd and Redis the same keys in the same order, and measures
  * all of them in the same way.
  *
- *     bench-load PORT STORE OPERATION CONNECTIONS SECONDS [RATE]
+ *     bench-load [--large] PORT STORE OPERATION CONNECTIONS SECONDS [RATE]
  *
  * `workloads` lists the stores and their operations. There are 100,000 keys of 16 bytes in a shuffled order, with values of
- * 100 bytes. Each connection to 127.0.0.1:PORT sends its next request when it has the last reply, but all of them together
- * send at most RATE a second. If SECONDS is 0, each key is used once.
+ * 100 equal bytes. Each connection to 127.0.0.1:PORT sends its next request when it has the last reply, but all of them
+ * together send at most RATE a second. If SECONDS is 0, each key is used once.
  *
- * A latency lasts from the sending of a request to the end of its reply, and each request counts once. The result is a line
+ * With --large, there are 2,000,000 random keys, and the values that are written are random text. Each request draws its key
+ * anew. If SECONDS is 0, the keys are used in ascending order instead, which fills a store fastest.
+ *
+ * A latency lasts from the sending of a request to the end of its reply, and each request counts once. With RATE it begins when
+ * the request is due, so that it includes the wait for a connection. The result is a line
  * of JSON. A failed request ends the program with status 1.
  */
 #include <arpa/inet.h>
@@ -26,6 +30,7 @@
 
 #include "lib/base/buf.h"
 #include "lib/base/clock.h"
+#include "lib/base/hash.h"
 #include "lib/base/hist.h"
 #include "lib/base/opt.h"
 #include "lib/base/prng.h"
@@ -40,6 +45,9 @@
 
 enum {
     KEYS = 100000,
+    LARGE_KEYS = 2000000,
+    VALUE_BYTES = sizeof(VALUE) - 1,
+    TEXT_BYTES = 1 << 24, /* random values are cut from a text of this length */
     KEY_BYTES = 16,
     CONNECTIONS_MAX = 1024,
     MESSAGE_BYTES = 1 << 16,
@@ -73,6 +81,8 @@ static const struct workload {
     {"etcd", "get", TEXT("\0\0\0\0\x12\x0a\x10"), TEXT(""), .method = "/etcdserverpb.KV/Range"},
     {"etcd", "put", TEXT("\0\0\0\0\x78\x0a\x10"), TEXT("\x12\x64" VALUE),
      .method = "/etcdserverpb.KV/Put"},
+    {"etcd", "batch", TEXT("\0\0\0\x30\x70\x12\x7a\x12\x78\x0a\x10"), TEXT("\x12\x64" VALUE),
+     "/etcdserverpb.KV/Txn", 99, TEXT("\x12\x64" VALUE "\x12\x7a\x12\x78\x0a\x10")},
     {"redis", "get", TEXT("*2\r\n$3\r\nGET\r\n$16\r\n"), .tail = TEXT("\r\n")},
     {"redis", "put", TEXT("*3\r\n$3\r\nSET\r\n$16\r\n"), .tail = TEXT("\r\n$100\r\n" VALUE "\r\n")},
 };
@@ -80,6 +90,11 @@ static const struct workload {
 static const struct workload *workload;
 static char keys[KEYS][KEY_BYTES + 1];
 static uint64_t keys_sent;
+static struct {
+    bool on, ascending;
+    struct prng prng;
+    char text[TEXT_BYTES];
+} large;
 
 static void require(bool succeeded, const char *what)
 {
@@ -238,7 +253,7 @@ static bool receive(struct connection *c)
     bool complete = c->session                      ? grpc_reply(c, data, (size_t)len)
                     : workload->head.data[0] == '*' ? redis_reply(c)
                                                     : http_reply(c);
-    if (complete && strstr(workload->operation, "get"))
+    if (complete && !large.on && strstr(workload->operation, "get"))
         require_reply(c, find(&c->reply, VALUE) != NULL);
     return complete;
 }
@@ -253,6 +268,36 @@ static void shuffle_keys(void)
         uint64_t other = prng_below(&p, i + 1);
         memmove(keys[i], keys[other], KEY_BYTES);
         snprintf(keys[other], sizeof(keys[other]), "key:%012u", i);
+    }
+}
+
+static void large_begin(bool ascending)
+{
+    static const char letters[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
+    large.ascending = ascending;
+    prng_seed(&large.prng, 1);
+    for (size_t i = 0; i < TEXT_BYTES; i++)
+        large.text[i] = letters[prng_below(&large.prng, sizeof(letters) - 1)];
+}
+
+/* The nth large key is a random number from the nth of equal ranges. */
+static const char *next_key(void)
+{
+    static char key[KEY_BYTES + 1];
+    const uint64_t sent = keys_sent++, range = UINT64_MAX / LARGE_KEYS;
+    if (!large.on)
+        return keys[sent % KEYS];
+    const uint64_t n = large.ascending ? sent : prng_below(&large.prng, LARGE_KEYS);
+    snprintf(key, sizeof(key), "%016" PRIx64, n * range + hash64(&n, sizeof(n), 0) % range);
+    return key;
+}
+
+static void vary_values(const struct buf *request)
+{
+    uint8_t *at = request->data, *end = request->data + request->len;
+    while ((at = memmem(at, (size_t)(end - at), VALUE, VALUE_BYTES)) != NULL) {
+        memcpy(at, large.text + prng_below(&large.prng, TEXT_BYTES - VALUE_BYTES), VALUE_BYTES);
+        at += VALUE_BYTES;
     }
 }
 
@@ -273,7 +318,7 @@ static void connect_to(struct connection *c, uint16_t port, int epoll)
         grpc_begin(c);
 }
 
-static void send_request(struct connection *c)
+static void send_request(struct connection *c, uint64_t due_us)
 {
     int code = 0;
     buf_clear(&c->request);
@@ -281,11 +326,13 @@ static void send_request(struct connection *c)
     for (unsigned i = 0; i <= workload->further_keys; i++) {
         const struct slice before = i == 0 ? workload->head : workload->joint;
         code |= buf_append(&c->request, before.data, before.len);
-        code |= buf_append(&c->request, keys[keys_sent++ % KEYS], KEY_BYTES);
+        code |= buf_append(&c->request, next_key(), KEY_BYTES);
     }
     code |= buf_append(&c->request, workload->tail.data, workload->tail.len);
     require(code == 0, "a request is too long");
-    c->sent_us = clock_now_us();
+    if (large.on)
+        vary_values(&c->request);
+    c->sent_us = due_us > 0 ? due_us : clock_now_us();
     if (c->session)
         grpc_call(c);
     else
@@ -301,7 +348,8 @@ struct run {
 /* Returns UINT64_MAX if no further request is to be sent. */
 static uint64_t next_due_us(const struct run *r, uint64_t now_us)
 {
-    if (r->seconds > 0 ? now_us >= r->began_us + r->seconds * 1000000 : keys_sent >= KEYS)
+    const uint64_t key_count = large.on ? LARGE_KEYS : KEYS;
+    if (r->seconds > 0 ? now_us >= r->began_us + r->seconds * 1000000 : keys_sent >= key_count)
         return UINT64_MAX;
     return r->began_us + (r->rate > 0 ? r->sent * 1000000 / r->rate : 0);
 }
@@ -321,7 +369,7 @@ static void run_load(struct run *r)
         uint64_t now_us = clock_now_us(), due_us = next_due_us(r, now_us);
         uint64_t in_flight = r->sent - r->latencies.count;
         if (in_flight < width && due_us <= now_us) {
-            send_request(idle[r->sent++ % width]);
+            send_request(idle[r->sent++ % width], r->rate > 0 ? due_us : 0);
         } else if (next < count) {
             struct connection *c = events[next++].data.ptr;
             if (!receive(c))
@@ -346,6 +394,11 @@ static void run_load(struct run *r)
 int main(int argc, char **argv)
 {
     static struct run r;
+    large.on = argc > 1 && strcmp(argv[1], "--large") == 0;
+    if (large.on) {
+        argc--;
+        argv++;
+    }
     for (size_t i = 0; argc >= 6 && i < sizeof(workloads) / sizeof(workloads[0]); i++)
         if (strcmp(argv[2], workloads[i].store) == 0 &&
             strcmp(argv[3], workloads[i].operation) == 0)
@@ -354,10 +407,14 @@ int main(int argc, char **argv)
         opt_parse_uint(argv[4], &r.connections) != 0 || r.connections == 0 ||
         r.connections > CONNECTIONS_MAX || opt_parse_uint(argv[5], &r.seconds) != 0 ||
         (argc == 7 && opt_parse_uint(argv[6], &r.rate) != 0)) {
-        fprintf(stderr, "usage: bench-load PORT STORE OPERATION CONNECTIONS SECONDS [RATE]\n");
+        fprintf(stderr,
+                "usage: bench-load [--large] PORT STORE OPERATION CONNECTIONS SECONDS [RATE]\n");
         return 2;
     }
-    shuffle_keys();
+    if (large.on)
+        large_begin(r.seconds == 0);
+    else
+        shuffle_keys();
     clock_t cpu_before = clock();
     run_load(&r);
     printf("{\"requests\":%" PRIu64
