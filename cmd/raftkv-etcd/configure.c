@@ -32,6 +32,7 @@ static int choose_memory(struct node_options *node, struct memory_options *memor
                        (int)(BUDGET_MIN_BYTES >> 20));
     node->server.read_cache_bytes = memory->read_cache;
     node->member.write_buffer_bytes = memory->write_buffer;
+    node->member.write_buffer_ceiling = memory->write_buffer_ceiling;
     return 0;
 }
 

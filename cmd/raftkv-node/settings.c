@@ -293,6 +293,7 @@ int settings_convert(struct settings *set, struct node_options *o, struct err *e
     o->member.trailing_entries = set->trailing_entries;
     o->server.read_cache_bytes = set->memory.read_cache;
     o->member.write_buffer_bytes = set->memory.write_buffer;
+    o->member.write_buffer_ceiling = set->memory.write_buffer_ceiling;
     o->member.history_ms = set->history_ms;
     /* etcd's clients expect a revision to last until they compact it. */
     o->member.history_bytes = set->history_bytes <= HISTORY_BYTES_MAX ? set->history_bytes

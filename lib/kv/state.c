@@ -121,7 +121,7 @@ struct state *state_new(const struct state_options *options, const struct state_
     ASSERT(options->memtable_rows_max > 0 && options->memtable_bytes_max > 0);
     ASSERT(options->sessions_max > 0);
     struct state *s = mem_zalloc(sizeof(*s));
-    s->options = *options;
+    s->options = s->usual = *options;
     s->base = base;
     draft_init(&s->draft, s);
     s->auth.copy = auth_new();
@@ -213,7 +213,10 @@ static void freeze_if_full(struct state *s)
 void state_memtable_rows(struct state *s, uint32_t max)
 {
     ASSERT(max > 0);
+    const uint32_t growth = max > s->usual.memtable_rows_max ? max / s->usual.memtable_rows_max : 1;
     s->options.memtable_rows_max = max;
+    s->options.memtable_bytes_max = growth * s->usual.memtable_bytes_max;
+    s->options.index_stride = growth * s->usual.index_stride;
 }
 
 void state_end_at(struct state *s, raft_index index)

@@ -378,7 +378,7 @@ void state_free(struct state *s);
  * read. Otherwise it returns 0. Members may differ in this, so it is only advice, and no entry depends on it. */
 kv_version state_large_compaction(struct state *s, bool *unreadable);
 /* Sets the row limit of memtables, from the next entry on. A flush with fewer rows needs less
- * disk space. */
+ * disk space. A multiple of the limit in the options multiplies their bytes and their index stride too. */
 void state_memtable_rows(struct state *s, uint32_t max);
 
 /* Verifies an entry's CRC and applies it. Entries must be passed in order, without gaps.

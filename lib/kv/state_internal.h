@@ -34,7 +34,7 @@
 TAILQ_HEAD(memtable_queue, memtable);
 
 struct state {
-    struct state_options options;
+    struct state_options options, usual; /* the latter without state_memtable_rows */
     const struct state_base *base;
 
     raft_index applied;

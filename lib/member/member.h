@@ -82,6 +82,7 @@ struct member_options {
     uint64_t election_timeout_ms, heartbeat_interval_ms;
     uint64_t trailing_entries;
     uint64_t write_buffer_bytes;        /* limit on changes that are applied but not yet in kv.db */
+    uint64_t write_buffer_ceiling;      /* the most to which a large store may raise that limit */
     uint64_t history_ms, history_bytes; /* the history of keys that it keeps as leader */
     uint64_t standby_bytes;             /* and the most that it keeps for a standby */
     uint64_t data_format;               /* the format of a cluster that it founds */

@@ -13,6 +13,7 @@
 #include "lib/base/log.h"
 #include "lib/member/archives.h"
 #include "lib/member/snapshots_internal.h"
+#include "lib/policy/memtable_size.h"
 #include "lib/store/state/kv_link.h"
 
 enum {
@@ -21,7 +22,6 @@ enum {
     SPACE_PAGE = 4096,
     SPACE_FORMER_BYTES = 450, /* the largest former row in an event */
     SPACE_EVENT_BYTES = LIMIT_KEY_BYTES + SPACE_FORMER_BYTES, /* the rest of an event, at most */
-    SPACE_FLUSH_ROWS = 65536,   /* most rows in a memtable; the WAL is reset after each flush */
     SPACE_FLUSH_SHARE = 6,      /* a memtable may have a row for this many free pages */
     SPACE_FLUSH_ROWS_MIN = 128, /* lower bound of the row limit on a small disk */
     /* No entry may use this space. It remains for terms, votes and a step of trimming. */
@@ -240,12 +240,24 @@ static int free_for_state(const struct member *me, uint64_t *bytes)
 void space_memtables(struct member *me)
 {
     struct machine_stats m;
-    uint64_t free_bytes, rows = SPACE_FLUSH_ROWS;
+    uint64_t free_bytes;
     machine_stats(me->machine, &m);
-    uint64_t splits = split_bytes(&m, m.write_buffer_rows);
-    if (free_for_state(me, &free_bytes) == 0)
-        rows = min_u64(rows, above(free_bytes, splits) / (SPACE_FLUSH_SHARE * SPACE_PAGE));
-    machine_rows(me->machine, rows > SPACE_FLUSH_ROWS_MIN ? (uint32_t)rows : SPACE_FLUSH_ROWS_MIN);
+    const struct state_options *usual = machine_state_options(me->machine);
+    struct memtable_facts facts = {.usual_rows = usual->memtable_rows_max,
+                                   .usual_bytes = usual->memtable_bytes_max,
+                                   .keys = m.keys,
+                                   .disk_rows = usual->memtable_rows_max,
+                                   .write_buffer_ceiling = me->options.write_buffer_ceiling};
+    if (free_for_state(me, &free_bytes) == 0) {
+        const uint64_t space = above(free_bytes, split_bytes(&m, m.write_buffer_rows));
+        facts.disk_rows = max_u64(space / (SPACE_FLUSH_SHARE * SPACE_PAGE), SPACE_FLUSH_ROWS_MIN);
+    }
+    const struct memtable_size size = memtable_size_for(&facts);
+    machine_rows(me->machine, size.rows);
+    me->options.write_buffer_bytes =
+        max_u64(me->options.write_buffer_bytes, size.write_buffer_bytes);
+    if (me->replica)
+        replica_grow_write_buffer(me->replica, me->options.write_buffer_bytes, clock_now_us());
 }
 
 void space_start(struct member *me)

@@ -15,6 +15,7 @@ enum {
     WRITE_BUFFER_BYTES = 192 << 20,
     READ_CACHE_BYTES = 32 << 20,
     BUFFERS_PART = 3, /* those two may take a third of the limit */
+    CEILING_PART = 5, /* a write buffer that grows by itself may take a fifth */
     VALUE_PART = 32,  /* JSON can make a value six times as long, and it is copied on its way */
 };
 
@@ -105,6 +106,7 @@ int memory_choose(struct memory_options *o, uint64_t value_bytes_max, struct err
     o->room = limit;
     o->limit = limit > needed ? limit : needed;
     budget_set(o->limit);
+    o->write_buffer_ceiling = or_else(o->write_buffer, o->limit / CEILING_PART);
     o->write_buffer = or_else(o->write_buffer, budget_scaled(WRITE_BUFFER_BYTES));
     o->read_cache = or_else(o->read_cache, budget_scaled(READ_CACHE_BYTES));
     return 0;

@@ -443,6 +443,16 @@ void replica_write_buffer_size(struct replica *replica, uint64_t bytes, uint64_t
         replica_apply_committed(replica, now_us);
 }
 
+void replica_grow_write_buffer(struct replica *replica, uint64_t bytes, uint64_t now_us)
+{
+    if (bytes <= replica->options.write_buffer_bytes_max)
+        return;
+    const bool was_full = replica_write_buffer_full(replica);
+    replica->options.write_buffer_bytes_max = bytes;
+    if (was_full && !replica_write_buffer_full(replica) && replica->install == INSTALL_NONE)
+        replica_apply_committed(replica, now_us);
+}
+
 /* ---- time ---- */
 
 uint64_t replica_wake_us(const struct replica *replica)

@@ -396,6 +396,8 @@ void replica_set_trailing_bytes(struct replica *replica, uint64_t bytes, uint64_
 /* Reports the size of the write buffer. While it exceeds options.write_buffer_bytes_max, no entries
  * are handed to the state machine. */
 void replica_write_buffer_size(struct replica *replica, uint64_t bytes, uint64_t now_us);
+/* Raises options.write_buffer_bytes_max to `bytes`. It never falls, because the buffer may be full. */
+void replica_grow_write_buffer(struct replica *replica, uint64_t bytes, uint64_t now_us);
 /* Reports that the state machine is computing, so that a long apply does not count as a stall yet. */
 void replica_apply_busy(struct replica *replica, uint64_t now_us);
 /* Reports whether a flush is running or waiting to run. To be called about once a second. */

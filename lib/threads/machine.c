@@ -105,10 +105,14 @@ void machine_end_at(struct machine *m, raft_index index)
 
 void machine_rows(struct machine *m, uint32_t max)
 {
-    uint32_t usual = m->options.state.memtable_rows_max;
-    __atomic_store_n(&m->rows_max, max < usual ? max : usual, __ATOMIC_RELAXED);
+    __atomic_store_n(&m->rows_max, max, __ATOMIC_RELAXED);
     if (m->open)
-        kv_writer_scarce(m->writer, max < usual);
+        kv_writer_scarce(m->writer, max < m->options.state.memtable_rows_max);
+}
+
+const struct state_options *machine_state_options(const struct machine *m)
+{
+    return &m->options.state;
 }
 
 bool machine_digest_at(const struct machine *m, raft_index index, struct machine_digest *out)

@@ -173,8 +173,10 @@ bool machine_digest_at(const struct machine *m, raft_index index, struct machine
 void machine_end_at(struct machine *m, raft_index index);
 /* Limits memtables to `max` rows from now on, because in the worst case a flush needs one WAL
  * page for each row. If the limit is below the usual one, the space of the WAL file is also
- * returned to the file system. Event loop only. */
+ * returned to the file system. For a higher one, see state_memtable_rows. Event loop only. */
 void machine_rows(struct machine *m, uint32_t max);
+const struct state_options *machine_state_options(
+    const struct machine *m); /* with the usual limits */
 /* Passes the posted work to the state machine thread. Call it once in each loop iteration. */
 void machine_hand_over(struct machine *m);
 

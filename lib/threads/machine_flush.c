@@ -371,7 +371,7 @@ void machine_flush_due(void *argument)
     bool steady = stats.applied >= m->paced_index + m->options.steady_entries;
     m->paced_index = stats.applied;
     if (m->stage == FLUSH_IDLE && m->open && steady && m->stats.flushed >= m->urgent &&
-        stats.frozen == 0 && m->rows_max == m->options.state.memtable_rows_max &&
+        stats.frozen == 0 && m->rows_max >= m->options.state.memtable_rows_max &&
         !needs_checkpoint(m) && !kv_writer_wal_oversized(m->writer) &&
         ++m->skipped_periods < m->options.steady_periods)
         flush_end(m, (uint64_t)m->options.pace_ms * 1000);

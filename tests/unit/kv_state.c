@@ -527,6 +527,39 @@ static void test_unsorted_is_bounded(void)
     }
 }
 
+static uint32_t frozen_after(struct state_options options, uint32_t rows_max, int puts)
+{
+    struct kv_rig rig;
+    struct state_limits limits;
+    kv_rig_init(&rig, &options);
+    state_memtable_rows(rig.state, 2 * options.memtable_rows_max);
+    state_memtable_rows(rig.state, rows_max);
+    for (int i = 0; i < puts; i++) {
+        char key[16];
+        (void)snprintf(key, sizeof(key), "k%d", i);
+        (void)kv_rig_apply(&rig, make_put(key, "v"));
+    }
+    state_limits(rig.state, &limits);
+    kv_rig_release(&rig);
+    return limits.frozen;
+}
+
+static void test_larger_memtables(void)
+{
+    struct state_options options = kv_rig_options();
+    options.memtable_rows_max = 100;
+    options.memtable_bytes_max = 1 << 20;
+    options.index_stride = 4;
+    is_u64(frozen_after(options, 400, 32), 2,
+           "four times the rows make the stride four times as long");
+    is_u64(frozen_after(options, 99, 32), 8, "fewer rows leave it as it is");
+    options.index_stride = 0;
+    options.memtable_bytes_max = 4096;
+    const uint32_t usual = frozen_after(options, 100, 400),
+                   larger = frozen_after(options, 400, 400);
+    ok(larger > 0 && 3 * larger < usual, "the bytes grow with the rows");
+}
+
 static void test_freeze_by_itself(void)
 {
     struct kv_rig rig;
@@ -829,6 +862,7 @@ int main(void)
     test_order();
     test_unsorted_is_bounded();
     test_freeze_by_itself();
+    test_larger_memtables();
     test_freeze_where_asked();
     test_many_memtables();
     test_references();

@@ -52,6 +52,17 @@ static void default_is_raised(void)
     CHECK_EQ(o.read_cache, MIB(32));
 }
 
+static void write_buffer_ceiling(void)
+{
+    struct memory_options o = {
+        .limit = MIB(2000), .write_buffer = MEMORY_UNSET, .read_cache = MEMORY_UNSET};
+    CHECK_EQ(memory_choose(&o, MIB(1), NULL), 0);
+    CHECK_EQ(o.write_buffer_ceiling, MIB(400));
+    o.write_buffer = MIB(100);
+    CHECK_EQ(memory_choose(&o, MIB(1), NULL), 0);
+    CHECK_EQ(o.write_buffer_ceiling, MIB(100));
+}
+
 /* Setting the limit again discards the last measurement. */
 static void levels(void)
 {
@@ -73,6 +84,8 @@ static void levels(void)
 static const struct test_case cases[] = {
     {"the lowest limit of the cgroup and its ancestors counts", cgroups},
     {"the default makes room for the buffers that were asked for", default_is_raised},
+    {"only a write buffer that was not given may grow, to a fifth of the limit",
+     write_buffer_ceiling},
     {"each level leaves a reserve, and freed memory counts at once", levels},
 };
 
