@@ -112,6 +112,7 @@
     X(RESTORED, "a backup is restored")                                                            \
     X(DIVERGED, "a node whose state has diverged is quarantined")                                  \
     X(HEALED, "a snapshot repairs a node that had diverged")                                       \
+    X(PEAK_AWAITED, "a leader holds a proposal, because many writes were pending lately")          \
     X(PAGE_FULL, "a scan fills its page before the end of its range")
 
 /* Only whole nodes reach these. */
@@ -131,6 +132,7 @@
     X(WAL_CORRECTED, "a start replaces a WAL of the log that has a flipped bit")                   \
     X(RESULT_SETTLED, "a result names a version that its entry then gives back")                   \
     X(TALLY_TRIMMED, "the history no longer has the events that would correct a tally")            \
+    X(MEMTABLE_GROWN, "a member enlarges its memtables for a large store")                         \
     X(SHARD_REPLY_LOST, "a write gets no reply from another shard")
 
 #define MARK_TABLE(X) SIM_MARK_TABLE(X) NODES_MARK_TABLE(X)

@@ -11,6 +11,8 @@ const struct tuning tuning_default = {
     .pass_bytes = 8 << 20,
     .tally_events = 1024,
     .compaction_entries = 64,
+    /* A page holds about 30 small rows, so a flush then has about seven rows for each page. */
+    .memtable_keys_per_row = 4,
     .log_run_bytes = 128 << 10,
     /* Each checkpoint pauses the log, and frequent short pauses are better than rare long ones. */
     .log_checkpoint_frames = 250,

@@ -20,6 +20,10 @@ struct tuning {
     /* lib/replica */
     uint32_t compaction_entries; /* the fewest that are worth a compaction of the log */
 
+    /* lib/policy */
+    uint32_t
+        memtable_keys_per_row; /* a memtable grows if the store has this many keys for each of its rows */
+
     /* lib/store/log */
     uint32_t log_run_bytes; /* a reader decodes a whole run to get one of its entries */
     uint32_t log_checkpoint_frames;

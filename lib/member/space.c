@@ -11,6 +11,7 @@
 
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
+#include "lib/base/mark.h"
 #include "lib/member/archives.h"
 #include "lib/member/snapshots_internal.h"
 #include "lib/policy/memtable_size.h"
@@ -253,6 +254,8 @@ void space_memtables(struct member *me)
         facts.disk_rows = max_u64(space / (SPACE_FLUSH_SHARE * SPACE_PAGE), SPACE_FLUSH_ROWS_MIN);
     }
     const struct memtable_size size = memtable_size_for(&facts);
+    if (size.rows > facts.usual_rows)
+        MARK(MEMTABLE_GROWN);
     machine_rows(me->machine, size.rows);
     me->options.write_buffer_bytes =
         max_u64(me->options.write_buffer_bytes, size.write_buffer_bytes);

@@ -30,7 +30,8 @@ enum {
     /* Time that backpressure bridges; longer than a flush on a busy disk. */
     MEMBER_BRAKE_US = 4000000,
     MEMBER_GATHER_US = 3000,
-    MEMBER_LAZY_US = 20000, /* how long, and by how many entries, an idle member may lag */
+    MEMBER_GATHER_PEAK = 32, /* a moderate steady load has fewer pending writes */
+    MEMBER_LAZY_US = 20000,  /* how long, and by how many entries, an idle member may lag */
     MEMBER_LAZY_ENTRIES = 512,
     MEMBER_IDLE_US = 1000000,
     MEMBER_FLUSH_TIMEOUT_US = 2 * MEMBER_BRAKE_US,
@@ -103,6 +104,7 @@ static void replica_limits(const struct member *me, struct replica_options *o)
         .write_buffer_bytes_max = me->options.write_buffer_bytes,
         .backpressure_us = MEMBER_BRAKE_US,
         .batch_delay_us = MEMBER_GATHER_US,
+        .gather_peak = MEMBER_GATHER_PEAK,
         .idle_after_us = MEMBER_IDLE_US,
         .flush_timeout_us = MEMBER_FLUSH_TIMEOUT_US,
         .probe_idle_us = MEMBER_PROBE_IDLE_US,

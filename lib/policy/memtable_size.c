@@ -1,9 +1,8 @@
 #include "lib/policy/memtable_size.h"
 
+#include "lib/base/tuning.h"
+
 enum {
-    /* A page holds about 30 small rows, so with this many keys for each row of a memtable, a flush has about seven rows for
-     * each page. */
-    KEYS_PER_ROW = 4,
     GROWTH_MAX = 4, /* a start after a crash replays up to two memtables */
     /* One is flushed while the next is filled, and backpressure must not begin before both are full. */
     BUFFERED_MEMTABLES = 3,
@@ -17,8 +16,8 @@ struct memtable_size memtable_size_for(const struct memtable_facts *f)
     for (uint32_t growth = 2; growth <= GROWTH_MAX; growth *= 2) {
         const struct memtable_size larger = {growth * f->usual_rows,
                                              growth * f->usual_bytes * BUFFERED_MEMTABLES};
-        if (larger.rows > f->keys / KEYS_PER_ROW || larger.rows > f->disk_rows ||
-            larger.write_buffer_bytes > f->write_buffer_ceiling)
+        if (f->keys < (uint64_t)larger.rows * tuning_default.memtable_keys_per_row ||
+            larger.rows > f->disk_rows || larger.write_buffer_bytes > f->write_buffer_ceiling)
             break;
         size = larger;
     }

@@ -202,6 +202,9 @@ struct replica_options {
     /* While two proposals and eight entries are uncommitted, the next proposal waits until this
      * long after the latest, so that it collects more writes. 0 disables the delay. */
     uint64_t batch_delay_us;
+    /* If at least this many writes were pending lately, a proposal also waits that long for half of their number. 0
+     * disables that. */
+    uint32_t gather_peak;
     uint64_t
         idle_after_us; /* the time after a client's demand until this member is idle; see demand.c */
     /* A flush counts as hung if that quarter has been in use this long and no flush has ended. */

@@ -22,10 +22,7 @@
 #include "lib/kv/txn/txn.h"
 #include "lib/replica/replica_internal.h"
 
-enum {
-    REPLICA_GATHER_ENTRIES = 8, /* with fewer uncommitted ones, too few writes would gather */
-    REPLICA_GATHER_PEAK = 32,   /* a moderate steady load stays below this many pending writes */
-};
+enum { REPLICA_GATHER_ENTRIES = 8 }; /* with fewer uncommitted ones, too few writes would gather */
 
 static enum replica_route refuse(struct replica *replica, struct replica_answer *a, int code,
                                  const char *message)
@@ -402,7 +399,8 @@ static bool pipeline_is_full(const struct replica *replica)
 static bool more_writes_are_expected(const struct replica *replica)
 {
     const uint32_t peak = MAX(replica->pending_peaks[0], replica->pending_peaks[1]);
-    return peak >= REPLICA_GATHER_PEAK && replica->write_batch_count < peak / 2;
+    return replica->options.gather_peak > 0 && peak >= replica->options.gather_peak &&
+           replica->write_batch_count < peak / 2;
 }
 
 /* Returns the time until which writes gather, which may have passed. Each proposal costs every member a message and a
@@ -423,8 +421,11 @@ uint64_t replica_writes_wake_us(const struct replica *replica)
 
 void replica_writes_propose(struct replica *replica, uint64_t now_us)
 {
-    if (now_us < replica_writes_wake_us(replica))
+    if (now_us < replica_writes_wake_us(replica)) {
+        if (replica->write_batch_count > 0 && !pipeline_is_full(replica))
+            MARK(PEAK_AWAITED);
         return;
+    }
     while (replica->write_batch_count > 0)
         propose(replica, now_us);
     replica->proposals[1] = replica->proposals[0];

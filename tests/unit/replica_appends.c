@@ -48,8 +48,8 @@ static void writes_gather(void)
     rig_sleep(r, 1);
     CHECK_EQ(proposes(r, 0), 4);
     rig_settle(r);
-    CHECK_EQ(proposes(r, 10), 10);
-    CHECK_EQ(proposes(r, 10), 10);
+    CHECK_EQ(proposes(r, 20), 20);
+    CHECK_EQ(proposes(r, 20), 20);
     CHECK_EQ(proposes(r, 1), 0);
     raft_index held = raft_last_index(rig_core(r, 1)) + 1;
     rig_settle(r); /* a commit ends the wait, although no time passes */
@@ -61,6 +61,7 @@ static void writes_gather_after_a_peak(void)
 {
     struct replica_options options = rig_options();
     options.batch_delay_us = 3000;
+    options.gather_peak = 32;
     struct rig *r = rig_new((struct rig_plan){.options = &options});
     rig_elect(r, 1);
     CHECK_EQ(proposes(r, 31), 31);

@@ -84,6 +84,7 @@ static const struct limit {
     {REPLICA(burst_bytes_max), 2, {100, 2000}, ""},
     {REPLICA(apply_ahead_bytes), 2, {128, 4096}, ""},
     {REPLICA(pending_writes_max), 3, {4, 8}, ""},
+    {REPLICA(gather_peak), 3, {4, 6}, ""},
     {REPLICA(pending_reads_max), 3, {4, 8}, ""},
     {REPLICA(flush_timeout_us), 1, {300 * OS_MS, OS_S}, ""},
     {REPLICA(probe_idle_us), 2, {300 * OS_MS, OS_S}, ""},
@@ -93,6 +94,7 @@ static const struct limit {
     /* memtables and kv.db */
     {STATE(memtable_rows_max), 1, {8, 64}, ""},
     {STATE(memtable_bytes_max), 3, {4096, 32768}, ""},
+    {TUNING(memtable_keys_per_row), 3, {1, 0}, ""},
     {STATE(index_stride), 1, {16, 64}, ""},
     {MEMBER(write_buffer_bytes), 3, {64 << 10, 256 << 10}, ""},
     {MACHINE(pace_ms), 1, {200, 1000}, ""},

@@ -37,7 +37,12 @@ void sim_calm_answered(struct sim *s, const struct sim_op *op)
              op->answer.code == 0 || op->answer.code == ERR_OVERLOADED ||
                  op->answer.code == ERR_UPGRADE_PENDING,
              "refuses a request in the calm phase");
-    SIM_MUST(n, s->now_us - op->called_us <= SIM_PROMPT_US + may_wait * 2 * s->plan.heartbeat_us,
+    /* After a peak, a write may await others that never come. Runs with few clients have no such rule. */
+    const uint64_t gather_us =
+        r->write && n->options.gather_peak > 0 ? n->options.batch_delay_us : 0;
+    SIM_MUST(n,
+             s->now_us - op->called_us <=
+                 SIM_PROMPT_US + gather_us + may_wait * 2 * s->plan.heartbeat_us,
              "lets a request wait for a timer in the calm phase");
 }
 

@@ -238,6 +238,7 @@ static struct replica_options replica_limits(const struct sim_node *n)
         .write_buffer_bytes_max = p->write_buffer_bytes,
         .backpressure_us = sim_has(n->sim, SIM_WITH_BURSTS) ? 80 * p->heartbeat_us : 0,
         .batch_delay_us = sim_has(n->sim, SIM_WITH_BURSTS) ? p->heartbeat_us / 16 : 0,
+        .gather_peak = p->clients >= 8 ? 6 : 0,
         .idle_after_us = p->heartbeat_us / 8,
         .flush_timeout_us = SIM_FLUSH_TIMEOUTS * p->election_us,
         .probe_idle_us = SIM_SECOND_US,
