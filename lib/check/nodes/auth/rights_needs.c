@@ -52,6 +52,7 @@ const struct need needs[] = {
     {"health", .rule = NEEDS_MONITOR},
     {"metrics", .rule = NEEDS_MONITOR},
     {"mirror", .rule = NEEDS_MONITOR},
+    {"writers", .rule = NEEDS_MONITOR},
     {"debug", .rule = NEEDS_ADMIN},
     {"monitoring", .rule = NEEDS_MONITOR},
     {"administration", .rule = NEEDS_ADMIN},
@@ -345,6 +346,22 @@ static void demand_lease(struct inquiry *q, unsigned access, uint64_t lease, uns
     demand(q, v.allowed ? v.allowed : PERHAPS, v.ground | where);
 }
 
+static bool key_has_lease(struct commit *x, void *key)
+{
+    const struct change *row = present(x->after->rows[*(int *)key]);
+    return row && row->lease;
+}
+
+/* An addition that keeps a lease needs the right to that lease. A refused one may have found any that its key has had. */
+static void demand_kept_lease(struct inquiry *q, int key)
+{
+    const struct change *row = q->applied ? present(q->applied->before->rows[key]) : NULL;
+    if (row && row->lease)
+        demand_lease(q, WRITE, row->lease, 0);
+    else if (!q->applied && judge_each_moment(q->call, key_has_lease, &key))
+        demand(q, PERHAPS, TO_USE_LEASE);
+}
+
 unsigned needs_see_lease(const struct users *f, const struct call *call, const struct commit *x,
                          uint64_t id)
 {
@@ -387,6 +404,8 @@ static void demand_operation(struct inquiry *q, const struct need *need, const j
     for (unsigned access = READ; lease && access <= WRITE; access++)
         if (need->lease & access)
             demand_lease(q, access, lease, where);
+    if (has(part, "keep_lease"))
+        demand_kept_lease(q, key_number(string_of(part, "key")));
 }
 
 /* Both branches count, at every depth. */

@@ -95,6 +95,9 @@ static json_t *operate(struct sketch *d, const char *op, const json_t *o)
             return sketch_refuse(d, "overflow");
         value = text("%" PRId64, sum);
     }
+    const bool keeps_lease = row && has(o, "keep_lease");
+    if (keeps_lease)
+        lease = row->lease;
     bool ended = lease && !snapshot_lease(d->state, lease);
     EACH_KEY(k,
              lease && strcmp(string_of(d->reply, "error"), "lease_unknown") == 0 ? d->changed : 0)
@@ -110,10 +113,11 @@ static json_t *operate(struct sketch *d, const char *op, const json_t *o)
                            (json_int_t)d->commit->version, "timestamp",
                            (json_int_t)d->commit->timestamp);
     } else {
-        result = item_of(
-            sketch_put(d, key, value,
-                       has(o, "ttl_ms") ? sketch_own_lease(d, key, number_of(o, "ttl_ms")) : lease),
-            op[0] == 'A');
+        result = item_of(sketch_put(d, key, value,
+                                    has(o, "ttl_ms") && !keeps_lease
+                                        ? sketch_own_lease(d, key, number_of(o, "ttl_ms"))
+                                        : lease),
+                         op[0] == 'A');
     }
     if (strcmp(op, "PUT") == 0) {
         json_object_del(result, "created");
@@ -221,7 +225,10 @@ static void without_timeout(json_t *fields)
 
 static bool draw_add(struct client *c, struct call *call)
 {
-    return draw_single(c, call, "ADD");
+    draw_single(c, call, "ADD");
+    if (!has(call->request, "lease") && one_in(&c->prng, 3))
+        set_flag(call->request, "keep_lease", true);
+    return true;
 }
 
 json_t *model_single(struct sketch *d)

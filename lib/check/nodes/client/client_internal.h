@@ -195,6 +195,7 @@ void call_attempt(struct client *c, struct call *call); /* one attempt, which wa
 void call_record(struct client *c, struct call *call);  /* one that a stream has answered */
 /* Makes a call and attempts it, for a request on one key. */
 struct call *call_simply(struct client *c, const char *kind, json_t *request, bool writes);
+bool call_allows_session(const struct call *call);
 /* Attempts a write in the client's session, perhaps several times, and returns the last attempt. */
 struct call *call_in_session(struct client *c, struct call *call);
 const char *call_shown(const struct call *call);

@@ -480,6 +480,16 @@ static void check_debug(const struct call *call)
 
 /* ---- the table ---- */
 
+static void check_writers(const struct call *call)
+{
+    claim(call, "the id of the cluster", string_of(call->reply, "cluster"));
+    EACH_IN(writer, call->reply, "by_bytes")
+        require(call,
+                is_one_of(string_of(writer, "kind"), " key prefix user client forwarder ") &&
+                    number_of(writer, "bytes") <= number_of(call->reply, "bytes"),
+                "a writer is of no known kind, or has written more than all together");
+}
+
 static bool draw_report(struct client *c, struct call *call)
 {
     (void)c;
@@ -526,6 +536,8 @@ const struct kind report_kinds[] = {
      .from_http = shards_from_http},
     {"mirror", 1, BY_NATIVE, NATIVE("GetMirrorStatus"), "GET /mirror", draw_report,
      REPORT(check_mirror)},
+    {"writers", 1, 1 << API_BY_GRPC, NATIVE("GetWriters"), NULL, draw_report,
+     REPORT(check_writers)},
     {"debug", 1, BY_HTTP, NULL, "GET /debug/{page}", draw_debug, REPORT(check_debug),
      .from_http = debug_from_http},
     {.name = NULL},
