@@ -319,9 +319,16 @@ static void write_notes(const struct doctor *d)
         buf_append_str(d->report, i > 0 ? "," : ",\"notes\":[");
         json_quote(slice_str(notes->list[i].text), d->report);
     }
-    for (size_t i = 0; i < notes->count; i++)
-        buf_printf(d->report, "%s{\"cause\":\"%s\"}", i > 0 ? "," : "],\"note_causes\":[",
-                   cause_name(notes->list[i].cause));
+    for (size_t i = 0; i < notes->count; i++) {
+        const struct problem *note = &notes->list[i];
+        buf_printf(d->report, "%s{\"cause\":\"%s\"", i > 0 ? "," : "],\"note_causes\":[",
+                   cause_name(note->cause));
+        if (note->member[0]) {
+            buf_append_str(d->report, ",\"member\":");
+            json_quote(slice_str(note->member), d->report);
+        }
+        buf_append_str(d->report, "}");
+    }
     buf_append_str(d->report, notes->count > 0 ? "]}" : "}");
 }
 
@@ -407,9 +414,11 @@ static bool examine(struct doctor *d)
     note_repairs(d);
     if (d->replacements.text[0])
         doctor_note(d, CAUSE_MEMBERS_REPLACED, d->replacements.text);
-    for (size_t i = 0; i < d->health.problems.count; i++)
-        if (d->health.problems.list[i].kind == PROBLEM_WARNING)
-            doctor_note(d, d->health.problems.list[i].cause, d->health.problems.list[i].text);
+    for (size_t i = 0; i < d->health.problems.count; i++) {
+        const struct problem *p = &d->health.problems.list[i];
+        if (p->kind == PROBLEM_WARNING)
+            problems_add(&d->notes, p->kind, p->cause, p->member, "%s", p->text);
+    }
     if (d->version >= JUMP_LONG_VERSION)
         doctor_note(d, CAUSE_LONG_VERSIONS, long_note);
     doctor_note_zones(d);

@@ -77,7 +77,9 @@ static int take_field(void *report, const char *path, struct slice value)
                (p = problem_at(&h->problems, PROBLEM_WARNING, path, "warning_causes[",
                                "].cause"))) {
         p->cause = cause_by_name(word);
-    } else if ((p = problem_at(&h->problems, PROBLEM_FAILURE, path, "causes[", "].member"))) {
+    } else if ((p = problem_at(&h->problems, PROBLEM_FAILURE, path, "causes[", "].member")) ||
+               (p = problem_at(&h->problems, PROBLEM_WARNING, path, "warning_causes[",
+                               "].member"))) {
         memcpy(p->member, word, sizeof(p->member));
     }
     return 0;

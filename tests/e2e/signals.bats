@@ -124,6 +124,8 @@ slow_down_links() { # NODE
     await other_leads "$LEADER"
     run -0 ctl doctor --wait 30s
     assert_line --regexp "^note: the network of $LEADER is slow: .* takes 1.. ms, against "
+    run -0 ctl -o json doctor --wait 30s
+    jq -e --arg m "$LEADER" 'any(.note_causes[]; . == {cause: "member_links_slow", member: $m})' <<<"$output"
     assert_equal "$(term_of "$FOLLOWER")" $((term + 1))
     assert_equal "$(metric_of "$LEADER" raftkv_slow_hand_overs_total)" 1
     grep 'leadership handed over.*a commit takes 1.. ms' "$(log_of "$LEADER")"
