@@ -170,11 +170,11 @@ struct member {
     /* Free bytes for the data directory, and the lesser of that and the free bytes for raft.db,
      * which may be a link to another disk. */
     uint64_t disk_free, least_free;
-    uint64_t bulk_limit;     /* see replica_bulk_limit */
-    uint64_t flusher_cpu_us; /* at the last space_poll() */
-    raft_index commit_noted; /* as last given to the disk thread */
-    uint64_t space_polled;   /* replica_written() at the last space_poll() */
-    uint64_t space_added;    /* about how much the entries applied since then add to kv.db */
+    uint64_t bulk_limit;                         /* see replica_bulk_limit */
+    uint64_t flusher_cpu_us, flusher_sampled_us; /* at the last space_poll() */
+    raft_index commit_noted;                     /* as last given to the disk thread */
+    uint64_t space_polled;                       /* replica_written() at the last space_poll() */
+    uint64_t space_added; /* about how much the entries applied since then add to kv.db */
     /* One past the index of the last flush that space.c requested. */
     raft_index flush_asked;
     kv_version large_compaction; /* see state_large_compaction */

@@ -14,6 +14,7 @@
 #include "lib/base/mark.h"
 #include "lib/member/archives.h"
 #include "lib/member/snapshots_internal.h"
+#include "lib/policy/flush_progress.h"
 #include "lib/policy/memtable_size.h"
 #include "lib/store/state/kv_link.h"
 
@@ -84,16 +85,25 @@ static uint64_t bulk_needs(struct member *me, const struct machine_stats *m)
 
 /* What a flush needs stays reserved while its WAL grows, so the limit allows for both. Otherwise a
  * leader would find itself without space in the middle of the flush. */
-static void report_bulk(struct member *me, const struct machine_stats *m, uint64_t space,
-                        uint64_t now_us)
+static void report_bulk(struct member *me, const struct machine_stats *m, uint64_t space)
 {
     bool ample =
         space + bulk_needs(me, m) > (SPACE_BULK_STATES + SPACE_BULK_WAL_STATES) * state_bytes(m);
     me->bulk_limit = ample ? 0 : space / 2 / SPACE_BULK_FACTOR + 1;
     replica_bulk_limit(me->replica, raft_self(replica_raft(me->replica)), me->bulk_limit);
-    if (m->flusher_cpu_us > me->flusher_cpu_us)
+}
+
+static void report_flush(struct member *me, const struct machine_stats *m, uint64_t now_us)
+{
+    const struct flush_sample sample = {.elapsed_us = now_us - me->flusher_sampled_us,
+                                        .cpu_us = above(m->flusher_cpu_us, me->flusher_cpu_us),
+                                        .bulk = m->bulk_size > 0,
+                                        .throttled = m->flush_throttled};
+    if (me->flusher_cpu_us > 0 && flush_is_busy(&sample))
         replica_flush_busy(me->replica, now_us);
     me->flusher_cpu_us = m->flusher_cpu_us;
+    me->flusher_sampled_us = now_us;
+    replica_flush_pending(me->replica, m->frozen > 0, now_us);
 }
 
 /* Returns the space that the next flush needs. Buffered rows need it twice, in the WAL and in
@@ -334,8 +344,8 @@ void space_poll(struct member *me, uint64_t now_us)
                                  .logins = SPACE_LOGIN_MARGIN});
     /* A copy of kv.db counts as free space, and is deleted before less than this is really left. */
     machine_room(me->machine, (int64_t)me->disk_free - (int64_t)(needed + MEMBER_DISK_RESERVE / 2));
-    report_bulk(me, &m, space, now_us);
-    replica_flush_pending(me->replica, m.frozen > 0, now_us);
+    report_bulk(me, &m, space);
+    report_flush(me, &m, now_us);
     if (space > 0)
         me->space_seen_us = now_us;
     /* A transfer would refuse the writes that wait, and the next leader would be as short of space. */

@@ -422,8 +422,7 @@ void replica_state_bytes(struct replica *replica, uint64_t bytes);
 /* Reports the largest memtable_bulk_size that the disk of this member, or of another, can flush. 0 means
  * that it could delete its whole state. */
 void replica_bulk_limit(struct replica *replica, raft_id id, uint64_t bytes);
-/* Reports that the flusher is busy with a bulk delete. That takes as long on every member, so the flush
- * does not count as hung. */
+/* Reports that the flush is busy with work that takes as long on every member, so that it does not count as hung. */
 void replica_flush_busy(struct replica *replica, uint64_t now_us);
 /* Returns the disk space that this member reports to its peers. */
 enum peer_space replica_space(const struct replica *replica);

@@ -284,12 +284,13 @@ void machine_stats(struct machine *m, struct machine_stats *out)
                    m->limits.flushed < m->memtable_last;
     uint64_t buffered_data = m->limits.data_bytes;
     pthread_mutex_unlock(&m->mutex);
-    if (out->bulk_size > 0 && !m->stopped && m->failures == 0)
+    if (out->frozen > 0 && !m->stopped && m->failures == 0)
         out->flusher_cpu_us = worker_cpu_us(m->flusher);
     if (m->open) { /* otherwise only the flusher may touch the writer */
         out->kv_bytes = kv_writer_file_bytes(m->writer);
         out->data = in_both ? m->data_before : kv_writer_data_size(m->writer);
         out->data.bytes += buffered_data;
+        out->flush_throttled = kv_writer_is_calm(m->writer);
         out->catching_up = kv_writer_catching_up(m->writer);
         struct kv_shrink_stats shrink;
         kv_writer_shrink_stats(m->writer, &shrink);

@@ -91,7 +91,8 @@ struct machine_digest { /* the digest of a state */
 
 struct machine_stats {
     raft_index applied, flushed, checkpointed;
-    uint64_t flusher_cpu_us; /* 0 unless a bulk delete waits for its flush */
+    uint64_t flusher_cpu_us; /* 0 unless a memtable waits for its flush, and none has failed */
+    bool flush_throttled;
     uint64_t write_buffer_bytes, write_buffer_rows, overflow_bytes, bulk_size, sessions, keys;
     uint32_t frozen, memtable_rows; /* memtable_rows is that of the largest memtable */
     struct machine_digest digest;   /* the digest of the state at `flushed` */

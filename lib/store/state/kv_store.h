@@ -143,6 +143,7 @@ int kv_writer_set_cluster(struct kv_writer *w, struct digest cluster_id, struct 
  * them, to leave the CPU core and the disk to other threads. Throttling is off at first. Any
  * thread may call this. */
 void kv_writer_calm(struct kv_writer *w, bool calm);
+bool kv_writer_is_calm(const struct kv_writer *w);
 /*
  * Writes a frozen memtable in key order, in one transaction, and sets `digest` and `keys` to
  * their new values. A failed flush has no visible effect: the transaction is rolled back, unless

@@ -324,6 +324,11 @@ void kv_writer_calm(struct kv_writer *w, bool calm)
     atomic_store(&w->calm, calm);
 }
 
+bool kv_writer_is_calm(const struct kv_writer *w)
+{
+    return atomic_load(&w->calm);
+}
+
 void kv_writer_scarce(struct kv_writer *w, bool scarce)
 {
     atomic_store(&w->scarce, scarce);
