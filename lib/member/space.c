@@ -12,6 +12,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mark.h"
+#include "lib/base/tuning.h"
 #include "lib/member/archives.h"
 #include "lib/member/snapshots_internal.h"
 #include "lib/policy/flush_progress.h"
@@ -256,6 +257,7 @@ void space_memtables(struct member *me)
     const struct state_options *usual = machine_state_options(me->machine);
     struct memtable_facts facts = {.usual_rows = usual->memtable_rows_max,
                                    .usual_bytes = usual->memtable_bytes_max,
+                                   .keys_per_row = tuning_default.memtable_keys_per_row,
                                    .keys = m.keys,
                                    .disk_rows = usual->memtable_rows_max,
                                    .write_buffer_ceiling = me->options.write_buffer_ceiling};

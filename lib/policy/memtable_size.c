@@ -1,7 +1,5 @@
 #include "lib/policy/memtable_size.h"
 
-#include "lib/base/tuning.h"
-
 enum {
     GROWTH_MAX = 4, /* a start after a crash replays up to two memtables */
     /* One is flushed while the next is filled, and backpressure must not begin before both are full. */
@@ -16,8 +14,8 @@ struct memtable_size memtable_size_for(const struct memtable_facts *f)
     for (uint32_t growth = 2; growth <= GROWTH_MAX; growth *= 2) {
         const struct memtable_size larger = {growth * f->usual_rows,
                                              growth * f->usual_bytes * BUFFERED_MEMTABLES};
-        if (f->keys < (uint64_t)larger.rows * tuning_default.memtable_keys_per_row ||
-            larger.rows > f->disk_rows || larger.write_buffer_bytes > f->write_buffer_ceiling)
+        if (f->keys < (uint64_t)larger.rows * f->keys_per_row || larger.rows > f->disk_rows ||
+            larger.write_buffer_bytes > f->write_buffer_ceiling)
             break;
         size = larger;
     }

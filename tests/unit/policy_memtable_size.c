@@ -6,6 +6,7 @@ enum { ROWS = 1000, BYTES = 50000 };
 
 static const struct memtable_facts ample = {.usual_rows = ROWS,
                                             .usual_bytes = BYTES,
+                                            .keys_per_row = 4,
                                             .keys = UINT64_MAX,
                                             .disk_rows = UINT64_MAX,
                                             .write_buffer_ceiling = UINT64_MAX};
