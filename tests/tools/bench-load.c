@@ -280,14 +280,16 @@ static void large_begin(bool ascending)
         large.text[i] = letters[prng_below(&large.prng, sizeof(letters) - 1)];
 }
 
-/* The nth large key is a random number from the nth of equal ranges. */
-static const char *next_key(void)
+/* The nth large key is a random number from the nth of equal ranges. Each position in a batch has its own share of the
+ * keys, so that none occurs twice. */
+static const char *next_key(unsigned position)
 {
     static char key[KEY_BYTES + 1];
     const uint64_t sent = keys_sent++, range = UINT64_MAX / LARGE_KEYS;
     if (!large.on)
         return keys[sent % KEYS];
-    const uint64_t n = large.ascending ? sent : prng_below(&large.prng, LARGE_KEYS);
+    const uint64_t share = LARGE_KEYS / (workload->further_keys + 1);
+    const uint64_t n = large.ascending ? sent : position * share + prng_below(&large.prng, share);
     snprintf(key, sizeof(key), "%016" PRIx64, n * range + hash64(&n, sizeof(n), 0) % range);
     return key;
 }
@@ -326,7 +328,7 @@ static void send_request(struct connection *c, uint64_t due_us)
     for (unsigned i = 0; i <= workload->further_keys; i++) {
         const struct slice before = i == 0 ? workload->head : workload->joint;
         code |= buf_append(&c->request, before.data, before.len);
-        code |= buf_append(&c->request, next_key(), KEY_BYTES);
+        code |= buf_append(&c->request, next_key(i), KEY_BYTES);
     }
     code |= buf_append(&c->request, workload->tail.data, workload->tail.len);
     require(code == 0, "a request is too long");
