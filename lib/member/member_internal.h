@@ -177,6 +177,7 @@ struct member {
     uint64_t space_added; /* about how much the entries applied since then add to kv.db */
     /* One past the index of the last flush that space.c requested. */
     raft_index flush_asked;
+    bool memtables_grown;        /* they are larger than in a small store */
     kv_version large_compaction; /* see state_large_compaction */
     struct ballast ballast;
     uint64_t log_excess;               /* what the next compaction may free */

@@ -181,7 +181,10 @@ static void bound_log(struct member *me, const struct log_store_stats *log, uint
         shed = stored_by_all(me, log->oldest_end);
     replica_drop_trailing(me->replica, shed);
     replica_set_trailing_bytes(me->replica, keep, now_us);
-    if (replica_log_ahead(me->replica) > keep / 2 || (pinned && share == least))
+    /* A flush that is asked for cuts a memtable short, so a write buffer that has grown must not cause one. */
+    const uint64_t ahead_max =
+        me->memtables_grown ? max_u64(keep / 2, 2 * me->options.write_buffer_bytes) : keep / 2;
+    if (replica_log_ahead(me->replica) > ahead_max || (pinned && share == least))
         ask_flush(me);
 }
 
@@ -266,7 +269,8 @@ void space_memtables(struct member *me)
         facts.disk_rows = max_u64(space / (SPACE_FLUSH_SHARE * SPACE_PAGE), SPACE_FLUSH_ROWS_MIN);
     }
     const struct memtable_size size = memtable_size_for(&facts);
-    if (size.rows > facts.usual_rows)
+    me->memtables_grown = size.rows > facts.usual_rows;
+    if (me->memtables_grown)
         MARK(MEMTABLE_GROWN);
     machine_rows(me->machine, size.rows);
     me->options.write_buffer_bytes =
