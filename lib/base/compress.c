@@ -7,13 +7,7 @@
 #include "lib/base/mem.h"
 
 enum {
-    /* The fast level leaves out the Huffman coding of literals. Its frames are a quarter to a third longer, and are decoded in
-     * three fifths of the time. */
-    LEVEL_FAST = -1,
-    LEVEL_SMALL = 1,
-    FAST_BYTES_MIN =
-        1024, /* shorter values are written often, as leases are, and cost a list little */
-    FAST_SAVED_SHARE = 3, /* base64 and other text with few repetitions need the Huffman coding */
+    LEVEL = 1,
     SAVED_SHARE = 8,
     /* A sample has this many runs of bytes. If they are random, 162 of the 256 possible bytes occur, give or take 5. */
     SAMPLE_RUNS = 16,
@@ -72,13 +66,7 @@ uint8_t *compress_value(struct slice value, size_t *frame_len)
     ZSTD_CCtx *context = context_take(&compressors);
     if (!context && (context = ZSTD_createCCtx()) == NULL)
         mem_exhausted();
-    const bool tries_fast = value.len >= FAST_BYTES_MIN;
-    size_t result = 0;
-    if (tries_fast)
-        result = ZSTD_compressCCtx(context, frame, value.len - value.len / FAST_SAVED_SHARE,
-                                   value.data, value.len, LEVEL_FAST);
-    if (!tries_fast || ZSTD_isError(result))
-        result = ZSTD_compressCCtx(context, frame, most, value.data, value.len, LEVEL_SMALL);
+    const size_t result = ZSTD_compressCCtx(context, frame, most, value.data, value.len, LEVEL);
     ZSTD_freeCCtx(context_keep(&compressors, context));
     if (ZSTD_isError(result)) {
         mem_free(frame);

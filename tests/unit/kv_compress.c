@@ -92,27 +92,6 @@ static void check_command(struct command c, bool shrinks, const char *what)
     entry_unref(e);
 }
 
-static size_t frame_bytes(const uint8_t *data, size_t len)
-{
-    size_t frame_len = 0;
-    mem_free(compress_value(slice_of(data, len), &frame_len));
-    return frame_len;
-}
-
-/* Random hexadecimal digits shrink only by the Huffman coding, to a half. */
-static void test_levels(void)
-{
-    uint8_t value[4000];
-    for (size_t i = 0; i < sizeof(value); i++)
-        value[i] = (uint8_t) "0123456789abcdef"[noise[i] % 16];
-    const size_t plain_digits = frame_bytes(value, sizeof(value));
-    ok(plain_digits > 0 && plain_digits < 2400, "a value without repetitions gets that coding");
-    memset(value + 400, ' ', sizeof(value) - 400);
-    ok(frame_bytes(value, 1023) < 300, "so does a short value");
-    ok(frame_bytes(value, 1024) > 400 && frame_bytes(value, sizeof(value)) < 500,
-       "a long one with repetitions does without it");
-}
-
 static void test_commands(void)
 {
     const struct slice key = slice_str("k"), value = slice_of(text, VALUE_BYTES);
@@ -188,7 +167,6 @@ int main(void)
     for (size_t i = 0; i < sizeof(text); i++)
         text[i] = (uint8_t)('a' + noise[i % sizeof(noise)] % 4);
     test_values();
-    test_levels();
     test_commands();
     test_damage();
     test_limits();
