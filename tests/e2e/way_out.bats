@@ -86,9 +86,9 @@ no_flush_failed() {
     for name in m1 m2 m3; do
         wait_until "$E2E_WAIT_SECONDS" is_full "$name" 4
     done
-    for name in m1 m2 m3; do # what the member has freed meanwhile
-        leave_free "$name" 4
-    done
+    # A member may have logged that during the flush already, and may have freed space since.
+    refuses_puts() { leave_free m1 4 && leave_free m2 4 && leave_free m3 4 && ! as_root put k v; }
+    wait_until "$E2E_WAIT_SECONDS" refuses_puts
     run -1 as_root put k v
     assert_output --partial 'database space exceeded'
     as_root get small/000001
@@ -141,6 +141,8 @@ no_flush_failed() {
     load_keys b/ 24000 400
     space_returned m1
     wait_until "$E2E_WAIT_SECONDS" is_full m1 4
+    refuses_puts() { leave_free m1 4 && ! etcd_ctl put k v; }
+    wait_until "$E2E_WAIT_SECONDS" refuses_puts
     ctl backup "$BATS_TEST_TMPDIR/backup.db"
     run -0 etcd_ctl del --prefix a/
     assert_output 12000
