@@ -50,6 +50,15 @@ is_full() { # NAME MIB
     leave_free "$@" && grep -q 'disk nearly full' "$(log_of "$1")"
 }
 
+# A member may have logged that it is full during a flush already, and may have freed space since.
+refuses_puts() { # CLIENT NAME…
+    local name
+    for name in "${@:2}"; do
+        leave_free "$name" 4 || return
+    done
+    ! "$1" put k v
+}
+
 # The values are random, so that they take their size on disk.
 rows() { # PREFIX COUNT VALUE_BYTES
     seq -f "$1%06g" "$2" | jq -Rc --rawfile value <(head -c "$3" /dev/urandom | base64 -w0) '{key: ., value_base64: $value}'
@@ -86,9 +95,7 @@ no_flush_failed() {
     for name in m1 m2 m3; do
         wait_until "$E2E_WAIT_SECONDS" is_full "$name" 4
     done
-    # A member may have logged that during the flush already, and may have freed space since.
-    refuses_puts() { leave_free m1 4 && leave_free m2 4 && leave_free m3 4 && ! as_root put k v; }
-    wait_until "$E2E_WAIT_SECONDS" refuses_puts
+    wait_until "$E2E_WAIT_SECONDS" refuses_puts as_root m1 m2 m3
     run -1 as_root put k v
     assert_output --partial 'database space exceeded'
     as_root get small/000001
@@ -141,8 +148,7 @@ no_flush_failed() {
     load_keys b/ 24000 400
     space_returned m1
     wait_until "$E2E_WAIT_SECONDS" is_full m1 4
-    refuses_puts() { leave_free m1 4 && ! etcd_ctl put k v; }
-    wait_until "$E2E_WAIT_SECONDS" refuses_puts
+    wait_until "$E2E_WAIT_SECONDS" refuses_puts etcd_ctl m1
     ctl backup "$BATS_TEST_TMPDIR/backup.db"
     run -0 etcd_ctl del --prefix a/
     assert_output 12000
