@@ -18,6 +18,7 @@
 
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
+#include "lib/store/sqlite/joined_io.h"
 #include "lib/store/sqlite/page_sum.h"
 #include "lib/store/sqlite/wal_seal.h"
 #include "lib/store/state/kv_file_internal.h"
@@ -153,8 +154,19 @@ static unsigned percent_in_use(const char *dir)
     return 100 - 100 * ntohl(header[9]) / ntohl(header[7]);
 }
 
+/* The flush has more pages than one joined write takes, so its checkpoint writes some before it reads the last. */
+static void flush_more(struct store_file *f, struct right *r, struct prng *p)
+{
+    static char key[16], value[2 * JOINED_BYTES];
+    memset(value, 'x', sizeof(value) - 1);
+    snprintf(key, sizeof(key), "large%u", (unsigned)r->late.index);
+    store_apply_random(&r->late, p, MORE);
+    kv_rig_apply(&r->late, make_put(key, value));
+    flush_to(f->writer, &r->late);
+}
+
 /* Leaves two flushes in the WAL of an open file: one up to the early state, and one up to the late. */
-static void flush_twice(struct store_file *f, struct right *r, unsigned more)
+static void flush_twice(struct store_file *f, struct right *r)
 {
     struct state_options options = kv_rig_options();
     struct prng p, same;
@@ -172,8 +184,7 @@ static void flush_twice(struct store_file *f, struct right *r, unsigned more)
     store_apply_random(&r->late, &p, 2);
     flush_to(NULL, &r->early);
     flush_to(f->writer, &r->late);
-    store_apply_random(&r->late, &p, more);
-    flush_to(f->writer, &r->late);
+    flush_more(f, r, &p);
 }
 
 static uint64_t newest_frame_end(struct store_file *f)
@@ -188,7 +199,7 @@ static void test_flip_in_open_wal(void)
     struct err err = {0};
     raft_index checkpointed;
     const char *what = "", *copy = store_fresh_path("after");
-    flush_twice(&f, &r, 20 * MORE); /* more pages than one joined write takes */
+    flush_twice(&f, &r);
     const uint64_t bit = (newest_frame_end(&f) - 100) * 8;
     store_flip_bit(f.path, "kv.1.db-wal", bit);
     is_i64(kv_writer_checkpoint(f.writer, &checkpointed, &err), ERR_CORRUPT,
@@ -209,7 +220,7 @@ static void test_cut_after_checkpoint(void)
     static struct right r;
     struct store_file f = {0};
     const char *what = "", *copy = store_fresh_path("cut");
-    flush_twice(&f, &r, MORE);
+    flush_twice(&f, &r);
     uint64_t end = newest_frame_end(&f);
     store_file_checkpoint(&f);
     for (uint64_t lost = 1; lost <= FRAME_BYTES; lost += FRAME_BYTES - 1) {
@@ -228,10 +239,9 @@ static void flush_into_empty_wal(struct store_file *f, struct right *r)
 {
     struct prng p;
     prng_seed(&p, test_seed() + 2);
-    flush_twice(f, r, MORE);
+    flush_twice(f, r);
     store_file_reopen(f);
-    store_apply_random(&r->late, &p, MORE);
-    flush_to(f->writer, &r->late);
+    flush_more(f, r, &p);
 }
 
 static int open_writer(const char *path)
