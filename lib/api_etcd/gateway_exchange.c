@@ -422,7 +422,7 @@ static void left_before_first(struct etcd_exchange *x)
     etcd_reply(x, NULL);
 }
 
-/* It stands in for the handler until a WebSocket has brought the only request of its method. */
+/* For a method that takes one request, these callbacks await it on a WebSocket, and then start the handler. */
 static const struct etcd_follower first_request = {.request = dispatch_first,
                                                    .left = left_before_first};
 

@@ -181,7 +181,7 @@ static void bound_log(struct member *me, const struct log_store_stats *log, uint
         shed = stored_by_all(me, log->oldest_end);
     replica_drop_trailing(me->replica, shed);
     replica_set_trailing_bytes(me->replica, keep, now_us);
-    /* A flush that is asked for cuts a memtable short, so a write buffer that has grown must not cause one. */
+    /* ask_flush ends the memtable early. With large memtables, the log of a full write buffer must stay below this limit. */
     const uint64_t ahead_max =
         me->memtables_grown ? max_u64(keep / 2, 2 * me->options.write_buffer_bytes) : keep / 2;
     if (replica_log_ahead(me->replica) > ahead_max || (pinned && share == least))

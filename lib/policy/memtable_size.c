@@ -1,7 +1,7 @@
 #include "lib/policy/memtable_size.h"
 
 enum {
-    GROWTH_MAX = 4, /* a start after a crash replays the whole write buffer */
+    GROWTH_MAX = 4, /* more would lengthen the replay of the log after a crash */
     /* One is flushed while the next is filled, and backpressure must not begin before both are full. */
     BUFFERED_MEMTABLES = 3,
 };

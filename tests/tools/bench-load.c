@@ -8,8 +8,8 @@
  * 100 equal bytes. Each connection to 127.0.0.1:PORT sends its next request when it has the last reply, but all of them
  * together send at most RATE a second. If SECONDS is 0, each key is used once.
  *
- * With --large, there are 2,000,000 random keys, and the values that are written are random text. Each request draws its key
- * anew. If SECONDS is 0, the keys are used in ascending order instead, which fills a store fastest.
+ * With --large, there are 2,000,000 random keys, and the values that are written are random text. Each request chooses a key
+ * at random. If SECONDS is 0, the keys are used in ascending order instead, which fills a store fastest.
  *
  * A latency lasts from the sending of a request to the end of its reply, and each request counts once. With RATE it begins when
  * the request is due, so that it includes the wait for a connection. The result is a line
