@@ -4,8 +4,8 @@ import sys
 
 from selenium.webdriver.common.keys import Keys
 
-from visitor import (agree, back, complaints, enter, find, js, late, open_view, pictures, press, refuse, reload, script,
-                     sees, shown, texts, until)
+from visitor import (agree, back, complaints, enter, errors, find, js, late, open_view, pictures, press, refuse, reload,
+                     script, sees, shown, texts, until)
 
 ROWS = "#keys .pick"
 
@@ -158,6 +158,7 @@ def administration():
 
 
 def reader(token):
+    assert not errors()  # This also discards the requests that have failed because an earlier login had ended.
     log_in(token=token)
     sees("#crumbs", "^Keys › app/$")
     sees("#covered", "^You may read the keys that begin with app/")
@@ -172,7 +173,8 @@ def reader(token):
     press("Account")
     sees("#tokens", "this tab")
     pictures("account")
-    assert complaints() == []  # Not one request has failed.
+    failed = [line for line in complaints() if "status of 401" not in line["message"]]  # Those may be logged late.
+    assert not failed, failed
     press("Revoke", "#tokens")
     agree()
     sees("#login-note", "The login has ended")

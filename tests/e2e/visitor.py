@@ -27,13 +27,18 @@ def run(visit):
     global browser
     with chromium.page(url) as browser:
         visit()
-        errors = [line for line in complaints() if line["source"] != "network"]
-        assert not errors, errors
+        found = errors()
+        assert not found, found
         assert all(name.startswith(url) for name in js("performance.getEntriesByType('resource').map(r => r.name)"))
 
 
 def complaints():
     return browser.get_log("browser")
+
+
+def errors():
+    """Returns the complaints since the last call, except those about failed requests."""
+    return [line for line in complaints() if line["source"] != "network"]
 
 
 def script(text, *arguments):
