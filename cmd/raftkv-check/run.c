@@ -28,7 +28,8 @@ static const char *const workload_words[] = {"register", "append", "set",   "ban
 static const char *const protocol_words[] = {"http", "grpc", "etcd",
                                              NULL}; /* enum client_protocol */
 
-static const char *program_text, *endpoints_text, *seed_text, *report_dir, *json_path;
+static const char *program_text, *former_program, *endpoints_text, *seed_text, *report_dir,
+    *json_path;
 static const char *faults_text; /* NULL: the default faults */
 static int workload_word, consistency_word, protocol_word;
 static uint64_t nodes = 3, clients = 10, keys;
@@ -150,13 +151,20 @@ static const struct opt options[] = {
         .help = "data format in which the nodes start",
         .min = STATE_FORMAT_2,
         .max = STATE_FORMAT_LATEST,
-        .fallback = "that of the nodes; 2 with --upgrade",
+        .fallback = "that of the nodes; with --upgrade, the one before the latest",
     },
     {
         .name = "upgrade",
         .type = OPT_FLAG,
         .value = &upgrade,
-        .help = "start in data format 2, and upgrade after a third of the time",
+        .help = "switch to the latest data format during the run",
+    },
+    {
+        .name = "upgrade-from",
+        .type = OPT_STRING,
+        .value = &former_program,
+        .argument = "FILE",
+        .help = "the same, but begin with this node executable, and first restart each node",
     },
     {
         .name = "mirror",
@@ -334,6 +342,36 @@ static int check_protocol(const struct run_options *o)
     return 0;
 }
 
+/* Returns 0 for a program that has no formats to choose from. */
+static uint32_t latest_format_of(const char *program)
+{
+    uint32_t format = STATE_FORMAT_LATEST;
+    while (format >= STATE_FORMAT_3 && !program_has_format(program, format))
+        format--;
+    return format >= STATE_FORMAT_3 ? format : 0;
+}
+
+/* Sets the formats in which an upgrade begins and ends. check_format refuses the nodes that cannot be upgraded. */
+static int choose_upgrade(struct run_options *o)
+{
+    const uint32_t latest = upgrade && !endpoints_text ? latest_format_of(program_path) : 0;
+    if (latest == 0)
+        return 0;
+    if (o->hand_overs > 0)
+        return command_usage(&run_command, "--upgrade cannot be used with --moves or --switches");
+    const uint32_t former = former_program ? latest_format_of(former_program) : latest;
+    if (former == 0)
+        return command_usage(&run_command,
+                             "--upgrade-from: %s is not a raftkv-node of 0.2.0 or later",
+                             former_program);
+    o->upgrade_format = latest;
+    o->data_format = data_format ? o->data_format : former < latest ? former : latest - 1;
+    if (o->data_format >= latest || o->data_format > former)
+        return command_usage(&run_command, "--upgrade cannot be used with --data-format %u",
+                             o->data_format);
+    return 0;
+}
+
 static int check_format(const struct run_options *o)
 {
     const char *option = upgrade ? "--upgrade" : "--data-format";
@@ -343,10 +381,9 @@ static int check_format(const struct run_options *o)
                              "used with --endpoints",
                              option);
     if (o->runs_etcd)
-        return data_format ? command_usage(&run_command, "%s cannot be used with etcd", option) : 0;
-    if (upgrade && data_format > 2)
-        return command_usage(&run_command, "--upgrade cannot be used with --data-format %u",
-                             (unsigned)data_format);
+        return upgrade || data_format
+                   ? command_usage(&run_command, "%s cannot be used with etcd", option)
+                   : 0;
     if (o->workload->watchers > 0 && o->data_format == 2 && !upgrade)
         return command_usage(&run_command, "the %s workload needs data format 3; add --upgrade",
                              o->workload->name);
@@ -465,6 +502,7 @@ static int parse(struct run_options *o)
     enum client_protocol protocol = (enum client_protocol)protocol_word;
     const struct workload *workload = workload_find(workload_words[workload_word], protocol);
     bool expressible = workload != NULL;
+    upgrade |= former_program != NULL;
     if (!expressible)
         workload = workload_find(workload_words[workload_word], CLIENT_HTTP);
     *o = (struct run_options){.nodes = (uint32_t)nodes,
@@ -478,8 +516,8 @@ static int parse(struct run_options *o)
                               .rate = (uint32_t)rate,
                               .consistency = consistency_words[consistency_word],
                               .protocol = protocol,
-                              .data_format = upgrade ? 2 : (uint32_t)data_format,
-                              .upgrade = upgrade,
+                              .data_format = (uint32_t)data_format,
+                              .former_program = former_program,
                               .mirror = mirror,
                               .promote = promote,
                               .shards = (uint32_t)shards,
@@ -510,6 +548,8 @@ static int parse(struct run_options *o)
     int status = endpoints_text ? 0 : find_program();
     if (status == 0)
         status = start_security();
+    if (status == 0)
+        status = choose_upgrade(o);
     if (status == 0)
         status = check_sites(o);
     if (status == 0)

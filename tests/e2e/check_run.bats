@@ -90,9 +90,9 @@ nothing_left() {
 }
 
 @test "run: locks and watches across the upgrade and a killed node; a history that was tampered with is found" {
-    run check run --time 6s --seed 21 --faults kill --workload lock --upgrade --rate 300 --report "$PWD/report"
+    run check run --time 6s --seed 21 --faults kill --workload lock --upgrade --data-format 2 --rate 300 --report "$PWD/report"
     assert_success
-    assert_line --regexp '^upgrade +the cluster was in data format 3 from '
+    assert_line --regexp '^upgrade +the cluster was in data format 6 from '
     assert_line --regexp '^history +consistent: [0-9]+ records; transactions [1-9][0-9]*, locks [1-9].* events [1-9]'
     run check history --json - report/history.jsonl
     assert_success
@@ -397,14 +397,14 @@ run_went_wrong() { # WHAT: fails with the run's output, and with the logs that i
 --protocol grpc --workload lock|lock workload cannot be used
 --workload txn --data-format 2|txn workload needs data format 3
 --workload txn --node-program /bin/true|/bin/true does not
---upgrade --data-format 3|--upgrade cannot be used
+--upgrade-from /bin/true|/bin/true is not a raftkv-node
 --upgrade --endpoints http://a|cannot be used with --endpoints
 --upgrade --data-format 6|--upgrade cannot be used
 --data-format 7|data-format
 --promote|--promote needs --mirror
 --faults partition-sites|partition-sites needs --mirror
 --mirror --endpoints http://a|cannot be used with --endpoints
---mirror --upgrade|--mirror needs data format 3
+--mirror --upgrade --data-format 2|--mirror needs data format 3
 --mirror --protocol etcd|cannot be used with --protocol etcd
 --mirror --node-program /bin/true|/bin/true does not
 --faults narrow+far-leader|two gray faults cannot be combined
@@ -431,7 +431,7 @@ run_went_wrong() { # WHAT: fails with the run's output, and with the logs that i
 --moves 1 --nodes 2|--moves needs at least 3 nodes
 --moves 1 --nodes 7|at most 16 nodes
 --switches 1 --endpoints http://a|--switches needs nodes that this command starts
---moves 1 --upgrade|--moves needs data format 3
+--moves 1 --upgrade|--upgrade cannot be used with --moves
 1|unexpected argument "1"
 END
     nothing_left

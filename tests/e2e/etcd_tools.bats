@@ -147,7 +147,7 @@ bench_agrees_with_store() { # ADDRESSES
     done <<END
 check|--endpoints 127.0.0.1:$port --faults transfer|transfer needs nodes that this command starts
 check|--consistency lease|no lease reads
-check|--upgrade|needs data format 3 from the start
+check|--upgrade --data-format 2|needs data format 3 from the start
 check|--node-program /bin/true|--etcd-port, and /bin/true does not
 bench|--local 1 -w counter|no additions
 bench|--local 1 --consistency lease|no lease reads

@@ -59,6 +59,16 @@ upgrade_from() { # COMMIT FORMAT
     upgrade_from "$LAST_RELEASE" 5
 }
 
+@test "raftkv-check run rehearses the upgrade from the last release" {
+    build_release "$LAST_RELEASE"
+    run -0 "$RAFTKV_BIN/raftkv-check" run --upgrade-from "$old_node" --time 3s --faults kill --workload txn --rate 100 \
+        --report "$BATS_TEST_TMPDIR/report"
+    assert_line --regexp '^upgrade +the cluster was in data format 6 from '
+    for log in "$BATS_TEST_TMPDIR"/report/node?.log; do
+        assert_equal "$(grep -o ' started .* version=[0-9.]*' "$log" | sed 's/.*=//' | uniq | xargs)" '0.4.0 0.5.0'
+    done
+}
+
 # bats test_tags=full
 @test "a rolling upgrade from the last release in format 2 under load" {
     upgrade_from "$LAST_RELEASE" 2

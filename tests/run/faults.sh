@@ -56,8 +56,18 @@ for workload in "${workloads[@]}"; do
     one 3 kill,partition "$workload" --data-format 2
 done
 for workload in "${workloads[@]}" "${versioned[@]}"; do
-    one 3 "${faults[number++ * 7 % ${#faults[@]}]}" "$workload" --upgrade
+    one 3 "${faults[number++ * 7 % ${#faults[@]}]}" "$workload" --upgrade --data-format 2
 done
+# The last release is built from the history of the repository, which a source archive lacks.
+root=$(dirname "$0")/../..
+upgrade=(--upgrade)
+former=$("$root/tests/compat/release.sh" "$(<"$root/tests/compat/last-release")" "$root/build/releases") &&
+    upgrade=(--upgrade-from "$former/raftkv-node")
+for workload in "${workloads[@]}" "${versioned[@]}"; do
+    one 3 "${faults[number++ * 7 % ${#faults[@]}]}" "$workload" "${upgrade[@]}"
+done
+one 3 kill,partition txn --mirror "${upgrade[@]}"
+one 3 kill,partition txn --shards 2 "${upgrade[@]}"
 workloads+=("${versioned[@]}")
 for fault in "${faults[@]}" partition-sites partition-sites+kill crash-mirror+lossy; do
     one 3 "$fault" "${workloads[number++ % ${#workloads[@]}]}" --mirror --promote

@@ -77,9 +77,15 @@ int admin_transfer(struct fleet *c, unsigned site, const char *to, struct err *e
     return change(c, site, CLIENT_POST, "/leader", slice_str(body), err);
 }
 
-int admin_upgrade(struct fleet *c, struct err *err)
+int admin_upgrade(struct fleet *c, uint32_t format, struct err *err)
 {
-    return change(c, 0, CLIENT_POST, "/upgrade", slice_str("{}"), err);
+    char path[PATH_BYTES] = "/upgrade"; /* 0.2.0 knows only format 3, and not the parameter */
+    int code = 0;
+    if (format > STATE_FORMAT_3)
+        snprintf(path, sizeof(path), "/upgrade?format=%" PRIu32, format);
+    for (unsigned site = 0; site < c->sites && code == 0; site++)
+        code = change(c, site, CLIENT_POST, path, slice_str("{}"), err);
+    return code;
 }
 
 static int ask(struct fleet *c, unsigned site, const char *path, struct api_status *status,

@@ -191,7 +191,7 @@ static void make_arguments(const struct fleet *c, const struct fleet_member *m, 
     char dir[FLEET_PATH_BYTES];
     fleet_data_dir(c, m, dir);
     a->count = 0;
-    add_argument(a, "%s", c->program);
+    add_argument(a, "%s", m->outdated ? c->former_program : c->program);
     add_argument(a, "--node-id");
     add_argument(a, "%s", m->name);
     add_argument(a, "--port");
@@ -310,6 +310,7 @@ int fleet_member_start(struct fleet *c, struct fleet_member *m, struct err *err)
     char log[ARGUMENT_BYTES];
     ASSERT(c->program && m->pid == 0);
     snprintf(log, sizeof(log), "%s/%s.log", c->dir, m->name);
+    m->outdated = c->former_program != NULL;
     (c->runs_etcd ? make_etcd_arguments : make_arguments)(c, m, &a);
     m->may_end = m->crashed = false;
     int code = open_port(c, m, true, err);

@@ -76,16 +76,18 @@ struct fleet_member {
     unsigned site;
     enum member_state state;
     enum member_start start;
-    bool votes;   /* a voter, according to the last known configuration */
-    bool may_end; /* an injected fault may make the process exit */
-    bool crashed; /* it has exited by itself, and has not been started again */
-    int status;   /* from waitpid, if it has crashed */
+    bool votes;    /* a voter, according to the last known configuration */
+    bool may_end;  /* an injected fault may make the process exit */
+    bool crashed;  /* it has exited by itself, and has not been started again */
+    bool outdated; /* its last start was from the fleet's former program */
+    int status;    /* from waitpid, if it has crashed */
     pid_t pid;
     int pidfd;
 };
 
 struct fleet {
     const char *program;           /* path of raftkv-node; NULL for an external cluster */
+    const char *former_program;    /* unless it is NULL, nodes are started from this file instead */
     bool runs_etcd;                /* that program is etcd instead */
     const char *dir;               /* directory for data and logs */
     bool faults;                   /* start nodes with --enable-faults */

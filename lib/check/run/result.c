@@ -159,8 +159,8 @@ static void print_repairs(FILE *out, const struct fleet_repairs *r)
 static void print_found(FILE *out, const struct run_options *o, const struct run_report *r)
 {
     if (r->upgraded_us > 0)
-        fprintf(out, "upgrade        the cluster was in data format 3 from %.1f s\n",
-                (double)r->upgraded_us / 1e6);
+        fprintf(out, "upgrade        the cluster was in data format %" PRIu32 " from %.1f s\n",
+                o->upgrade_format, (double)r->upgraded_us / 1e6);
     if (r->repairs.faults > 0)
         print_repairs(out, &r->repairs);
     if (r->history[0])

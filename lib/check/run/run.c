@@ -79,6 +79,7 @@ static int start_nodes(struct run *r, struct err *err)
     c->sites = c->sharded ? r->options->shards : r->options->mirror ? FLEET_MIRROR_SITES : 1;
     c->runs_etcd = r->options->runs_etcd;
     c->data_format = r->options->data_format;
+    c->former_program = r->options->former_program;
     /* a limit that the fault can fill, but that is enough for the clients */
     if (needs & FAULT_OF_CLIENTS)
         c->connections = 256 + 2 * r->options->clients;
@@ -205,7 +206,7 @@ static bool load_and_faults(struct run *r, struct err *err)
                       "the workload's initial keys could not be written");
         return false;
     }
-    if (r->load.in_format_2 && !r->options->upgrade) {
+    if (r->load.in_format_2 && r->options->upgrade_format == 0) {
         run_judge(r->report, RUN_INCONCLUSIVE,
                   "the workload needs data format 3, and the cluster is in format 2");
         return false;

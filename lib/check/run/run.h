@@ -47,7 +47,8 @@ struct run_options {
     const char *consistency;       /* read consistency, such as "linearizable" */
     enum client_protocol protocol; /* CLIENT_GRPC cannot be used with `endpoints` */
     uint32_t data_format;          /* in which the run's own nodes start; 0: their default */
-    bool upgrade;                  /* they are upgraded after a third of the time */
+    uint32_t upgrade_format;       /* to which they are switched during the run; 0: none */
+    const char *former_program;    /* unless it is NULL, they run it until that upgrade begins */
     bool mirror;     /* two clusters of `nodes` each form a mirror, and switch repeatedly */
     bool promote;    /* at the end, the standby is cut off and promoted */
     uint32_t shards; /* 0, or the number of clusters of `nodes` each, between which ranges move */

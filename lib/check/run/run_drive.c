@@ -13,7 +13,6 @@ enum {
     HEALED_MS = 20000,   /* time allowed for all nodes to become ready */
     PROGRESS_MS = 15000, /* time allowed until a client gets an answer */
     STEP_MS = 20,
-    UPGRADE_AGAIN_MS = 300,
 };
 
 /* ---- waiting and progress ---- */
@@ -53,15 +52,6 @@ static void show(struct run *r)
     r->options->show(r->options->argument, &p);
 }
 
-/* The upgrade is refused while a member cannot be reached, so it is tried until it succeeds. */
-static int try_upgrade(struct run *r, struct err *err)
-{
-    int code = admin_upgrade(&r->fleet, err);
-    r->upgrade_us = code == 0 ? 0 : clock_now_us() + UPGRADE_AGAIN_MS * 1000;
-    r->report->upgraded_us = code == 0 ? recorder_now_us(&r->recorder) : 0;
-    return code;
-}
-
 bool run_wait(struct run *r, uint64_t until_us, struct fault_run *faults, unsigned count)
 {
     uint64_t tick_us = clock_now_us() + FAULT_TICK_MS * 1000;
@@ -73,8 +63,7 @@ bool run_wait(struct run *r, uint64_t until_us, struct fault_run *faults, unsign
         if (!fleet_wait(&r->fleet, next > now ? (uint32_t)((next - now) / 1000 + 1) : 0))
             return false;
         show(r);
-        if (r->upgrade_us > 0 && clock_now_us() >= r->upgrade_us)
-            try_upgrade(r, NULL);
+        run_upgrade_poll(r);
         if (clock_now_us() < tick_us)
             continue;
         tick_us += FAULT_TICK_MS * 1000;
@@ -210,7 +199,7 @@ void run_drive(struct run *r)
     r->report->events = mem_calloc(r->schedule.count + 1, sizeof(r->report->events[0]));
     r->began_us = clock_now_us();
     uint64_t end = r->began_us + (uint64_t)r->options->time_ms * 1000;
-    r->upgrade_us = r->options->upgrade ? r->began_us + (end - r->began_us) / 3 : 0;
+    r->upgrade_us = r->options->upgrade_format ? r->began_us + (end - r->began_us) / 3 : 0;
     for (uint32_t i = 0; goes_on && i < r->schedule.count; i++) {
         const struct schedule_entry *entry = &r->schedule.entries[i];
         uint64_t at = r->began_us + (uint64_t)entry->at_ms * 1000;
@@ -280,23 +269,6 @@ static void settle_members(struct run *r, unsigned site)
     }
 }
 
-static bool finish_upgrade(struct run *r)
-{
-    uint64_t until = clock_now_us() + (uint64_t)HEALED_MS * 1000;
-    struct err err;
-    while (r->upgrade_us > 0 && try_upgrade(r, &err) != 0) {
-        if (!fleet_wait(&r->fleet, UPGRADE_AGAIN_MS))
-            return false;
-        if (clock_now_us() < until)
-            continue;
-        run_judge(r->report, RUN_VIOLATED,
-                  "the upgrade still fails %d s after all nodes became ready: %s", HEALED_MS / 1000,
-                  err.text);
-        return false;
-    }
-    return true;
-}
-
 bool run_heal(struct run *r)
 {
     uint64_t unknown, from = clock_now_us(), before = run_answered(r, &unknown);
@@ -321,5 +293,5 @@ bool run_heal(struct run *r)
     }
     for (unsigned site = 0; site < r->fleet.sites; site++)
         settle_members(r, site);
-    return all_ready(r) && finish_upgrade(r);
+    return all_ready(r) && run_upgrade_finish(r, HEALED_MS);
 }

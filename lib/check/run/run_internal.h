@@ -58,6 +58,10 @@ uint64_t run_answered(struct run *r, uint64_t *unknown);
  * waits for the cluster to recover. */
 void run_drive(struct run *r);
 bool run_heal(struct run *r);
+/* run_upgrade.c: run_upgrade_poll takes the step of the upgrade that is due, if any. After healing, run_upgrade_finish
+ * takes the remaining ones, and returns false if they fail. */
+void run_upgrade_poll(struct run *r);
+bool run_upgrade_finish(struct run *r, uint32_t patience_ms);
 /* run_compare.c: compares the state of all members at one index. */
 void run_compare(struct run *r);
 /*
