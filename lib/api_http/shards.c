@@ -63,12 +63,23 @@ static int decode_cancel(struct http_exchange *x, struct slice argument, struct 
     return decode_options(x, FORCE, err);
 }
 
+static int decode_empty_step(struct http_exchange *x, enum shard_step_kind kind, struct err *err)
+{
+    x->call.request.shard_change.kind = kind;
+    int code = decode_options(x, IF_REVISION, err);
+    return code ? code : api_empty_request_decode(x->http->body, err);
+}
+
 static int decode_retire(struct http_exchange *x, struct slice argument, struct err *err)
 {
     (void)argument;
-    x->call.request.shard_change.kind = SHARD_RETIRE;
-    int code = decode_options(x, IF_REVISION, err);
-    return code ? code : api_empty_request_decode(x->http->body, err);
+    return decode_empty_step(x, SHARD_RETIRE, err);
+}
+
+static int decode_disable(struct http_exchange *x, struct slice argument, struct err *err)
+{
+    (void)argument;
+    return decode_empty_step(x, SHARD_DISABLE, err);
 }
 
 static int decode_adopt(struct http_exchange *x, struct slice argument, struct err *err)
@@ -104,6 +115,7 @@ const struct operation_route shard_routes[] = {
     {API_SHARD_EXCHANGE, HTTP_POST, "/raft/shard", BODY_COMMAND, decode_exchange, encode_exchange},
     {API_SHARDS, HTTP_GET, "/shards", BODY_NONE, decode_nothing, encode_shards},
     {API_SHARD_CHANGE, HTTP_POST, "/shards/retire", BODY_SMALL, decode_retire, encode_shards},
+    {API_SHARD_CHANGE, HTTP_POST, "/shards/disable", BODY_SMALL, decode_disable, encode_shards},
     {API_SHARD_CHANGE, HTTP_POST, "/shards/adopt", BODY_BATCH, decode_adopt, encode_shards},
     {API_SHARD_CHANGE, HTTP_POST, "/moves", BODY_SMALL, decode_move, encode_shards},
     {API_SHARD_CHANGE, HTTP_DELETE, "/moves/{id}", BODY_NONE, decode_cancel, encode_shards},

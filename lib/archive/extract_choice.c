@@ -215,6 +215,13 @@ int extract_refuse_several(struct extraction *x, struct err *err)
                    sharded ? "; all shards of a store need a time, and with get a directory" : "");
 }
 
+/* The versions of shards are not comparable. A line that replaces that of `s` begins later in the history of `s`. */
+static bool may_be_former_shard(const struct line *l, const struct extracted *s)
+{
+    const struct state_header *h = &s->facts.header;
+    return h->ended_shard_revision > 0 && l->bases.at->version < h->history_start;
+}
+
 int extract_refuse_regression(struct extraction *x, uint64_t at, struct err *err)
 {
     const struct extracted *s = x->states;
@@ -222,7 +229,8 @@ int extract_refuse_regression(struct extraction *x, uint64_t at, struct err *err
     for (size_t i = 0; i < x->inventory.line_count; i++) {
         const struct line *l = &x->inventory.lines[i];
         const struct window *w = window_before(l, at);
-        if (w && !lines_share_branch(l, s->line) && w->last_version > s->version)
+        if (w && !lines_share_branch(l, s->line) && w->last_version > s->version &&
+            !may_be_former_shard(l, s))
             return err_set(err, ERR_USAGE,
                            "line %s has %" PRIu64 " keys in version %" PRIu64
                            " at that time, but line %s had already reached %s; choose with --line",
@@ -251,6 +259,26 @@ static void choose_earlier(struct extraction *x, uint64_t at)
         if (w && !(x->skips_replaced && is_replaced(&x->inventory, l)))
             x->states[x->count++] = end_of(l, w);
     }
+}
+
+/* The lines of the other shards stay in the archive when the last one becomes an ordinary cluster. */
+static int drop_former_shards(struct extraction *x, struct err *err)
+{
+    bool sharding_has_ended = false;
+    for (struct extracted *s = x->states; s < x->states + x->count; s++) {
+        const int code = extract_build(x->archive, s, err);
+        workspace_close(&s->workspace);
+        if (code != 0)
+            return code == ERR_COMPACTED ? 0 : code; /* extract_refuse_several reports that */
+        if (s->facts.header.ended_shard_revision > 0 && s->map->revision == 0)
+            sharding_has_ended = true;
+    }
+    for (size_t i = x->count; sharding_has_ended && i-- > 0;) {
+        const struct shard_map *map = x->states[i].map;
+        if (map->revision > 0 && !shard_is_owner(map, map->self))
+            extract_remove(x, i);
+    }
+    return 0;
 }
 
 int extract_choose(struct extraction *x, const struct extract_request *request, struct err *err)
@@ -283,6 +311,8 @@ int extract_choose(struct extraction *x, const struct extract_request *request, 
             return refuse_lost(&v->lines[i], request->at, err);
     if (x->count == 0)
         return refuse_absent(v, request->at, err);
+    if (x->count > 1 && !request->shards && drop_former_shards(x, err) != 0)
+        return err->code;
     for (const struct extracted *s = x->states + 1; s < x->states + x->count; s++)
         if (!request->shards || state_of(x, s->line->cluster) != s)
             return extract_refuse_several(x, err);

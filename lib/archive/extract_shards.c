@@ -19,11 +19,14 @@ static bool is_shard(const struct extracted *s)
     return s->map->revision > 0;
 }
 
-/* Until its first move, the first cluster of a store has no map, and owns all keys. */
+/* The first cluster of a store owns all keys without a map until its first move. So does the last one after it has
+ * deleted its map, and its history then begins no earlier than any epoch. */
 static kv_version claimed_epoch(const struct extracted *s, struct digest store, struct slice key)
 {
+    if (!is_shard(s) && s->facts.header.ended_shard_revision > 0)
+        return s->facts.header.history_start;
     if (!is_shard(s))
-        return digest_equal(s->line->cluster, store);
+        return digest_equal(s->line->cluster, store) ? STATE_FIRST_VERSION : 0;
     const struct shard_row *row = shard_row_of(s->map, key);
     return !s->map->detached && shard_owns_row(s->map, row) ? row->epoch : 0;
 }
@@ -101,8 +104,10 @@ static int reconcile_once(struct extraction *x, struct digest store, bool *agree
     for (struct piece p = {0}; next_piece(x, &p);) {
         size_t claims = 0, last_owners = 0;
         for (size_t i = 0; i < x->count; i++) {
-            claims += needed[i] && claimed_epoch(&x->states[i], store, p.range.low) > 0;
-            last_owners += is_last_owner(&x->states[i], store, &p);
+            if (needed[i] && claimed_epoch(&x->states[i], store, p.range.low) > 0)
+                claims++;
+            if (is_last_owner(&x->states[i], store, &p))
+                last_owners++;
         }
         if (last_owners > 1)
             return extract_refuse_several(x, err);

@@ -120,6 +120,7 @@
     X(LEADER_LACKS_COMMITTED, "a member keeps committed entries that its leader lacks")            \
     X(HEARTBEAT_LACKS_COMMITTED, "such a member learns that from the terms in a heartbeat")        \
     X(SNAPSHOT_LACKS_COMMITTED, "such a member refuses a snapshot")                                \
+    X(SHARDING_ENDS, "the last shard deletes its map")                                             \
     X(FOUNDING_FORBIDDEN, "an empty node founds no cluster, because a member calls it")            \
     X(FOUNDING_WITHDRAWN, "a node gives up a cluster that it has founded just before such a call") \
     X(VOLUME_RETURNED, "a data directory comes back after its member was replaced")                \

@@ -103,7 +103,8 @@ static void replay(struct draft *d, struct live_session *known, struct apply_res
 static int judge(struct draft *d, const struct command *c, const struct live_session *known,
                  uint64_t fingerprint)
 {
-    bool is_future = d->header.shard_revision > 0 && c->since >= d->version;
+    const bool has_been_shard = d->header.shard_revision > 0 || d->header.ended_shard_revision > 0;
+    const bool is_future = has_been_shard && c->since >= d->version;
     if (!known && c->has_since && (c->since < d->header.session_floor || is_future))
         return ERR_SESSION_UNKNOWN;
     int verdict = session_judge(known, c->seq, fingerprint);

@@ -87,7 +87,9 @@ enum {
     /* Under raftkv-etcd, a user needs no right to a key in order to hold a lease. */              \
     X(LEASES_FOR_READERS, 6)                                                                       \
     /* A transaction may have more steps and bytes; see txn_is_long. */                            \
-    X(LONG_TRANSACTIONS, 6)
+    X(LONG_TRANSACTIONS, 6)                                                                        \
+    /* The last shard of a store can become an ordinary cluster; see SHARD_DISABLE. */             \
+    X(SHARDING_ENDS, 6)
 
 enum format_feature {
 #define FEATURE_ENUM_(id, format) FEATURE_##id,

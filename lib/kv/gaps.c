@@ -261,6 +261,15 @@ void draft_gaps(struct draft *d, struct buf *list)
     buf_release(&stored);
 }
 
+void gaps_settle(struct draft *d)
+{
+    struct buf list;
+    draft_gaps(d, &list);
+    store(d, all_of(&list));
+    buf_release(&list);
+    d->header.imported_sessions_version = d->version; /* see has_restored_keys */
+}
+
 int state_gaps(struct state *s, struct buf *list, struct err *err)
 {
     struct draft *d = draft_begin(s, state_version(s), err);

@@ -56,6 +56,8 @@ void draft_gaps(struct draft *d, struct buf *list); /* as state_gaps */
 /* Stores the gap in the header, which may then be replaced, and those of a page. */
 void gaps_record(struct draft *d, struct slice more);
 void gaps_forget(struct draft *d);
+/* Stores the gaps that follow from the map of the shards and from a restore, so that the map is no longer needed. */
+void gaps_settle(struct draft *d);
 /* Records what an adoption or a take-over has lost. `map` is the map after that step, and `at` the
  * position before it. */
 void gaps_adopt(struct draft *d, const struct shard_map *map, const struct shard_position *at);

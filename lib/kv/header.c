@@ -69,6 +69,7 @@ static const struct {
     FIELD(timeline_last_ms),
     FIELD(unversioned),
     FIELD(closed_status),
+    FIELD(ended_shard_revision),
 };
 enum { FIELDS = sizeof(fields) / sizeof(fields[0]) };
 
@@ -161,9 +162,7 @@ void state_header_restore(struct state_header *h, raft_index begins, uint64_t no
     h->frozen_version = h->unversioned = 0;
     h->detached = h->shard_revision > 0; /* other clusters may have taken over its ranges */
     h->is_move_source = h->over_quota = 0;
-    h->floor = h->session_floor = begins + h->shift;
-    h->floor_bytes = h->open_group_start_bytes = h->history_bytes;
-    h->open_group_version = 0;
+    h->session_floor = begins + h->shift;
     h->leases_renewed_ms = now_ms > 0 ? now_ms : 1;
-    state_history_begins(h);
+    state_history_discard(h, begins + h->shift);
 }

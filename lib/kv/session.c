@@ -86,7 +86,7 @@ static void note(struct memtable *m, struct live_session *live)
     live->table = m->number;
 }
 
-static void remove_session(struct session_table *t, struct memtable *m, struct live_session *live)
+void sessions_remove(struct session_table *t, struct memtable *m, struct live_session *live)
 {
     ASSERT(!live->gone);
     TAILQ_REMOVE(&t->used, live, uses);
@@ -132,7 +132,7 @@ void sessions_put(struct session_table *t, struct memtable *m, struct live_sessi
     } else {
         while (t->count >= t->max) {
             MARK(SESSION_PUSHED_OUT);
-            remove_session(t, m, TAILQ_FIRST(&t->used));
+            sessions_remove(t, m, TAILQ_FIRST(&t->used));
         }
         known = add_session(t, next->client);
     }
@@ -145,7 +145,7 @@ void sessions_put(struct session_table *t, struct memtable *m, struct live_sessi
 void sessions_clear(struct session_table *t, struct memtable *m)
 {
     while (t->count > 0)
-        remove_session(t, m, TAILQ_FIRST(&t->used));
+        sessions_remove(t, m, TAILQ_FIRST(&t->used));
 }
 
 bool session_expired(const struct session_table *t, const struct session *session, uint64_t now_ms)
@@ -159,7 +159,7 @@ void sessions_expire(struct session_table *t, struct memtable *m, struct slice c
     struct live_session *live = sessions_find(t, client);
     if (live && session_expired(t, &live->session, now_ms)) {
         MARK(SESSION_EXPIRES);
-        remove_session(t, m, live);
+        sessions_remove(t, m, live);
     }
 }
 

@@ -61,6 +61,7 @@ void sessions_put(struct session_table *t, struct memtable *m, struct live_sessi
 /* Removes the client's session if it has expired at `now_ms`. */
 void sessions_expire(struct session_table *t, struct memtable *m, struct slice client,
                      uint64_t now_ms);
+void sessions_remove(struct session_table *t, struct memtable *m, struct live_session *live);
 void sessions_clear(struct session_table *t, struct memtable *m); /* removes all */
 bool session_expired(const struct session_table *t, const struct session *session, uint64_t now_ms);
 /* Called when the active memtable is frozen. Updates the digest and frees the removed sessions. */

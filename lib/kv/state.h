@@ -145,6 +145,7 @@ struct state_header {
 
     /* Format 6: 1 if etcd's member list, status and alarms need a login. The opening decides that. */
     uint64_t closed_status;
+    uint64_t ended_shard_revision; /* shard_revision when the cluster last ceased to be a shard */
 };
 
 enum { STATE_FIRST_VERSION = 1 };
@@ -163,6 +164,15 @@ static inline void state_history_begins(struct state_header *h)
 {
     h->history_start = state_has(h, FEATURE_HISTORY_START) ? h->floor : 0;
     h->timeline_start_ms = h->timeline_last_ms = 0;
+}
+
+/* Gives up all events at once. Later ticks delete the rows of their groups. */
+static inline void state_history_discard(struct state_header *h, kv_version present)
+{
+    h->floor = present;
+    h->floor_bytes = h->open_group_start_bytes = h->history_bytes;
+    h->open_group_version = 0;
+    state_history_begins(h);
 }
 
 /* Returns whether only the entries that change keys take a version, as in etcd; see README.md. */

@@ -229,6 +229,31 @@ archives_through() { # COMMIT
     at a diff --all --from-backup latest/
 }
 
+@test "the archive of a store goes on when its last shard becomes an ordinary cluster" {
+    local sharded ordinary
+    two_clusters
+    use_archive
+    archived_endpoints=$(site_urls a)
+    start_archiver
+    move b --start m
+    await_bases 2
+    sharded=$(moment)
+    move a --start m
+    at b shard retire --wait "${E2E_WAIT_SECONDS}s"
+    await at a shard disable
+    at a put yam 3
+    ordinary=$(moment)
+    await_archive "any(.lines[].windows[]; .until_ms > $(date +%s%3N))"
+    raftkv-ctl archive get --at "$sharded" sharded/
+    raftkv-ctl archive get --at "$ordinary" state.db
+    at a diff --all --from-backup state.db
+    run -2 raftkv-ctl archive get latest/
+    assert_output --partial 'the store was not sharded at that moment'
+    raftkv-ctl archive get latest.db
+    at a diff --all --from-backup latest.db
+    raftkv-ctl archive verify
+}
+
 @test "in a secured cluster the archiver needs the role admin, and log names the user" {
     local token
     start_secure_cluster 1

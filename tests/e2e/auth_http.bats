@@ -68,6 +68,7 @@ DELETE|/mirror
 POST|/moves|{"role":"source","partner":"5f0c1d7e9a3b48c2a6e1f4b7d8092c3e","urls":["https://127.0.0.1:1"],"start":"m"}
 DELETE|/moves/1
 POST|/shards/retire|{}
+POST|/shards/disable|{}
 GET|/debug/shards/5f0c1d7e9a3b48c2a6e1f4b7d8092c3e/shards
 GET|/debug/shards/5f0c1d7e9a3b48c2a6e1f4b7d8092c3e/debug/cluster
 GET|/mirror/lost

@@ -28,6 +28,56 @@ load shard
     run -4 move b --start m
 }
 
+@test "the last shard becomes an ordinary cluster, gets a standby, and can be split again" {
+    local before
+    two_clusters
+    start_site c 1
+    start_site d 1
+    at a index create n --all --path '' --type number
+    move b --start m
+    before=$(at a put --ttl 1h quince 3)
+    run -4 at a shard disable
+    assert_output --partial 'another shard owns the keys from "m" on'
+    move b --start ''
+    run -4 at b shard disable
+    assert_output --partial 'first run raftkv-ctl shard retire'
+    at a shard retire --wait "${E2E_WAIT_SECONDS}s"
+    wait_ready c1 d1
+    run -4 at b mirror start --to "$(site_urls c)"
+    assert_output --partial 'raftkv-ctl shard disable'
+    await at b shard disable
+    at b shard disable
+    shard_is b '.revision == 0'
+    run -9 at b watch --from "$before" apple
+    at b backup one.db
+    "$RAFTKV_BIN/raftkv-check" backup one.db
+    at b mirror start --to "$(site_urls c)" --wait "${E2E_WAIT_SECONDS}s"
+    same_keys b c
+    at bc mirror switch
+    [ "$(at c find n | wc -l)" = 3 ]
+    [ "$(at c lease list | grep -c '^[0-9]')" = 1 ]
+    at bc mirror switch
+    at bc mirror stop
+    at b shard move --start m --to "$(site_urls d)" --wait "${E2E_WAIT_SECONDS}s"
+    [ "$(at b get quince)" = 3 ]
+    at b doctor
+    stop_node b1
+    "$RAFTKV_BIN/raftkv-check" data "$(data_dir_of b1)"
+}
+
+@test "shard disable needs data format 6" {
+    start_site a 1 --data-format 5
+    start_site b 1
+    wait_ready a1 b1
+    move b --start m
+    move a --start m
+    at b shard retire --wait "${E2E_WAIT_SECONDS}s"
+    run -4 at a shard disable
+    assert_output --partial 'raftkv-ctl upgrade'
+    at a upgrade
+    at a shard disable
+}
+
 @test "the backup of a sharded store has a file for each shard, and their copies form a store" {
     two_clusters
     move b --start m

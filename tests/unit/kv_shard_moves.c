@@ -1,5 +1,5 @@
 /* What keys, sessions, waiters and leases keep when ranges move between two states, and the steps that are checked
- * again when they are applied. Each case also runs in format 3, whose results are those of version 0.2.0 for good. */
+ * again when they are applied. Each case of a move also runs in format 3, whose results are those of version 0.2.0 for good. */
 #include <stdio.h>
 
 #include "lib/kv/index/index.h"
@@ -396,6 +396,86 @@ static void test_home_moves(void)
        "and the target keeps no copy of it");
 }
 
+/* ---- the last shard ---- */
+
+static enum shard_refusal disable(struct kv_rig *rig)
+{
+    return take(rig, (struct shard_step){.kind = SHARD_DISABLE});
+}
+
+static void test_disable_refused(void)
+{
+    is_u64(disable(&a), SHARD_NOT_SHARDED, "a cluster without a map has none to delete");
+    offer(&a, "m", "");
+    is_u64(disable(&a), SHARD_BUSY, "the source of a move keeps its map");
+    must(finish(&a) == MOVE_DONE);
+    ok(disable(&a) == SHARD_NOT_LAST && disable(&b) == SHARD_NOT_LAST,
+       "so does a shard while another owns keys");
+    must(move(&b, "m", "") == MOVE_DONE);
+    for (uint32_t i = 0; i <= kv_rig_options().index_rows_step; i++) {
+        char text[32];
+        snprintf(text, sizeof(text), "put key%u 1", i);
+        must(run(&a, text) == 0);
+    }
+    must(run(&a, "index n - - number") == 0);
+    is_u64(disable(&a), SHARD_UNFINISHED, "and one that builds an index");
+    while (state_header(a.state)->indexes_building > 0)
+        run(&a, "step");
+    is_u64(take(&a, (struct shard_step){SHARD_DISABLE, .revision = 1}), SHARD_OUTDATED,
+           "the step can demand a revision");
+    is_u64(disable(&a), SHARD_TAKEN, "the last shard deletes its map");
+}
+
+static void test_disable_history(void)
+{
+    must(run(&a, "put pear 1") == 0);
+    offer(&a, "m", "");
+    must(take(&a, (struct shard_step){SHARD_CANCEL, MOVE_CANCELLED, .id = move_of(&a)->id}) == 0);
+    decide(&b);
+    const kv_version floor = state_header(a.state)->floor;
+    ok(disable(&a) == SHARD_TAKEN && state_header(a.state)->floor == floor,
+       "a cluster whose keys have never left keeps its history");
+    const uint64_t ended = state_header(a.state)->ended_shard_revision;
+    must(move(&a, "m", "") == MOVE_DONE && run(&b, "put pear 2") == 0);
+    ok(ended > 0 && side_of(&a).map->revision > ended + 3,
+       "it can be split again, and the revisions of its map go on");
+    must(move(&b, "m", "") == MOVE_DONE && disable(&a) == SHARD_TAKEN);
+    kv_rig_settle(&a, KV_RESTARTED);
+    const struct state_header *h = state_header(a.state);
+    ok(h->shard_revision == 0 && h->floor == state_version(a.state) &&
+           h->history_start == h->floor && has(&a, "pear"),
+       "a history that lacks the events of a range is discarded");
+}
+
+static void test_disable_sessions(void)
+{
+    must(run(&a, "client=c seq=1 set apple 1") == 0 && move(&a, "m", "") == MOVE_DONE);
+    must(run(&b, "client=c seq=2 add z 1") == 0);
+    forget_sessions_of_b();
+    put_a_ahead();
+    must(run(&a, "client=d seq=1 set apple 2") == 0);
+    must(move(&b, "m", "") == MOVE_DONE && disable(&a) == SHARD_TAKEN);
+    is_i64(run(&a, "client=c seq=2 add z 1"), ERR_SESSION_UNKNOWN,
+           "a write that the other shard has applied and forgotten is not applied again");
+    ok(kv_pair_write(&a, "client=d seq=1 set apple 2").replayed, "a later session goes on");
+}
+
+static void run_case(void (*test)(void), uint8_t format)
+{
+    const struct command upgrade = {COMMAND_UPGRADE, .format = frozen ? 0 : format};
+    struct state_options options = kv_rig_options();
+    options.sessions_max = SESSIONS;
+    diag("format %d", frozen ? STATE_FORMAT_3 : format);
+    kv_rig_init(&a, &options);
+    kv_rig_init(&b, &options);
+    must(run(&a, "unset none") == 0); /* `session_floor` is then not 0, as in a real cluster */
+    kv_rig_apply(&a, upgrade);
+    kv_rig_apply(&b, upgrade);
+    test();
+    kv_rig_release(&a);
+    kv_rig_release(&b);
+}
+
 int main(void)
 {
     static void (*const cases[])(void) = {test_imported_rows,    test_late_catalog,
@@ -407,20 +487,13 @@ int main(void)
                                           test_many_graces,      test_deadline,
                                           test_lease_id_taken,   test_home_stays,
                                           test_home_moves};
-    struct state_options options = kv_rig_options();
-    options.sessions_max = SESSIONS;
     for (size_t i = 0; i < 2 * (sizeof(cases) / sizeof(cases[0])); i++) {
         frozen = i % 2;
-        diag("format %d", frozen ? STATE_FORMAT_3 : STATE_FORMAT_4);
-        const struct command upgrade = {COMMAND_UPGRADE, .format = frozen ? 0 : STATE_FORMAT_4};
-        kv_rig_init(&a, &options);
-        kv_rig_init(&b, &options);
-        must(run(&a, "unset none") == 0); /* `session_floor` is then not 0, as in a real cluster */
-        kv_rig_apply(&a, upgrade);
-        kv_rig_apply(&b, upgrade);
-        cases[i / 2]();
-        kv_rig_release(&a);
-        kv_rig_release(&b);
+        run_case(cases[i / 2], STATE_FORMAT_4);
     }
+    frozen = false;
+    run_case(test_disable_refused, STATE_FORMAT_6);
+    run_case(test_disable_history, STATE_FORMAT_6);
+    run_case(test_disable_sessions, STATE_FORMAT_6);
     return done();
 }

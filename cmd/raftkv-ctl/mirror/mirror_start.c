@@ -113,7 +113,8 @@ static int check_source(const struct start *s, struct err *err)
         return err_reword(err, why.code, &why, "the primary: %s", why.text);
     if (sharded)
         return err_set(err, ERR_CONFLICT,
-                       "the primary is or has been a shard, and cannot have a standby");
+                       "the primary is a shard, and cannot have a standby; if it owns all keys, "
+                       "first run raftkv-ctl shard disable");
     if (side->role == MIRROR_NONE ||
         (side->role != MIRROR_PROMOTED && digest_equal(side->partner, s->standby.cluster)))
         return 0;

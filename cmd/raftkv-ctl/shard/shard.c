@@ -241,11 +241,8 @@ static int retire(struct survey *v, struct err *err)
 static const struct verb {
     const char *name;
     int (*run)(struct survey *v, struct err *err);
-} verbs[] = {{"list", shard_list},
-             {"move", shard_move},
-             {"cancel", cancel},
-             {"retire", retire},
-             {"adopt", shard_adopt}};
+} verbs[] = {{"list", shard_list}, {"move", shard_move},   {"cancel", cancel},
+             {"retire", retire},   {"adopt", shard_adopt}, {"disable", shard_disable_store}};
 
 static const char *flaw_of(const struct verb *verb)
 {
@@ -260,7 +257,7 @@ static const char *flaw_of(const struct verb *verb)
         return "--start can be used only with move, cancel and adopt";
     if (!moves && verb->run != retire && o->wait_ms != SHARD_WAIT_FOREVER)
         return "--wait can be used only with move and retire";
-    if ((verb->run == shard_list || verb->run == retire) && o->force)
+    if (!moves && verb->run != cancel && verb->run != shard_adopt && o->force)
         return "--force can be used only with move, cancel and adopt";
     if (verb->run != retire && verb->run != shard_adopt && o->ignore_silent)
         return "--ignore-silent can be used only with retire and adopt";
@@ -307,14 +304,15 @@ static int run_shard(struct ctl *c, int argc, const char *const *argv)
         if (strcmp(argv[0], verbs[i].name) == 0)
             return run_verb(c, &verbs[i]);
     return command_usage(
-        c->command, "unknown subcommand '%.64s'; use list, move, cancel, retire or adopt", argv[0]);
+        c->command, "unknown subcommand '%.64s'; use list, move, cancel, retire, adopt or disable",
+        argv[0]);
 }
 
 const struct ctl_command shard_command = {
     .command =
         {
             .name = "shard",
-            .usage = "[options] list | move | cancel | retire | adopt",
+            .usage = "[options] list | move | cancel | retire | adopt | disable",
             .summary = "spread the keys over several clusters",
             .footer =
                 "move gives a range of keys to another cluster while the store serves. retire "
@@ -322,8 +320,9 @@ const struct ctl_command shard_command = {
                 "concern the clusters at the endpoints: one that owns nothing leaves the "
                 "store, and restored\n"
                 "ones return to it. raftkv-shards(7) has the procedures.\n\n"
-                "After its first move, a cluster can never have a standby.\n"
-                "That move, retire, adopt and cancel --force" CONFIRM_HELP "\n"
+                "A shard cannot have a standby. disable makes the last shard an ordinary cluster "
+                "again.\n"
+                "The first move, retire, adopt, disable and cancel --force" CONFIRM_HELP "\n"
                 "  raftkv-ctl --endpoints a1,a2,a3 shard move --start m --to b1,b2,b3\n",
             .options = options,
             .option_count = sizeof(options) / sizeof(options[0]),

@@ -5,6 +5,7 @@
  *   shard_survey.c    starts a survey of the shards, and changes one of them
  *   shard_move.c      the subcommand move
  *   shard_adopt.h     the subcommand adopt
+ *   shard_disable.c   the subcommand disable
  *   shard_print.c     the subcommand list, and the table of status
  *   backup_shards.c   the backup of a sharded store
  */
@@ -50,6 +51,7 @@ int shard_members(struct shard *s, struct buf *urls, struct err *err);
 
 int shard_move(struct survey *v, struct err *err);
 int shard_adopt(struct survey *v, struct err *err);
+int shard_disable_store(struct survey *v, struct err *err);
 int shard_list(struct survey *v, struct err *err);
 
 /* ---- shard.c ---- */

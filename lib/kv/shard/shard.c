@@ -16,8 +16,8 @@ const char *const move_outcome_texts[MOVE_OUTCOMES] = {
     "the source could not keep the changes that the target still lacked; start the move again",
 };
 const char *const shard_step_names[SHARD_STEPS] = {
-    "",     "offer",   "expect", "adopt", "retire",  "cancel", "seal",    "thaw", "give",
-    "open", "release", "drop",   "learn", "address", "import", "catalog", "purge"};
+    "",     "offer",   "expect", "adopt", "retire",  "cancel", "seal",    "thaw",  "give",
+    "open", "release", "drop",   "learn", "address", "import", "catalog", "purge", "disable"};
 const char *const shard_refusal_texts[SHARD_REFUSALS] = {
     [SHARD_TAKEN] = "",
     [SHARD_LATE] = "there is no such move, or it has ended",
@@ -41,6 +41,9 @@ const char *const shard_refusal_texts[SHARD_REFUSALS] = {
     [SHARD_BAD_DATA] = "the data does not fit this cluster",
     [SHARD_LEASE_TAKEN] = "this cluster has another lease with the same id",
     [SHARD_OUTDATED] = "the map has changed since it was read",
+    [SHARD_NOT_SHARDED] = "this cluster is not a shard",
+    [SHARD_NOT_LAST] = "this cluster does not own all keys",
+    [SHARD_UNFINISHED] = "an adoption is unfinished, or a secondary index is being built",
 };
 
 /* ---- what follows from two sides ---- */

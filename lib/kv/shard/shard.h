@@ -148,6 +148,8 @@ const struct shard_cluster *shard_cluster_of(const struct shard_map *map,
                                              struct digest id); /* or NULL */
 
 bool shard_is_owner(const struct shard_map *map, struct digest id); /* of any row */
+/* Returns the version at which keys have last come to this cluster without their history, or STATE_FIRST_VERSION. */
+kv_version shard_last_arrival(const struct shard_map *map);
 bool shard_owns_row(const struct shard_map *map, const struct shard_row *row);
 /* These two accept any map. The first holds for all keys if the store is not sharded. The second says that
  * the cluster also takes writes of the key. */
@@ -220,6 +222,8 @@ enum shard_step_kind {
     SHARD_IMPORT = 14,  /* id, partner, data: a page */
     SHARD_CATALOG = 15, /* data: the changes of the catalog */
     SHARD_PURGE = 16,
+    /* In format 6, an operator can ask a cluster that owns all keys to delete its map. */
+    SHARD_DISABLE = 17,
     SHARD_STEPS
 };
 extern const char *const shard_step_names[SHARD_STEPS];
@@ -265,6 +269,9 @@ enum shard_refusal {
     SHARD_BAD_DATA = 13,
     SHARD_LEASE_TAKEN = 14,
     SHARD_OUTDATED = 15,
+    SHARD_NOT_SHARDED = 16,
+    SHARD_NOT_LAST = 17,
+    SHARD_UNFINISHED = 18,
     SHARD_REFUSALS
 };
 extern const char *const shard_refusal_texts[SHARD_REFUSALS];
@@ -283,6 +290,7 @@ struct shard_step shard_next(const struct shard_side *mine, const struct shard_s
  * Takes a step in an entry that has the version `*version`, or refuses it and changes nothing. GIVE, OPEN and ADOPT raise
  * that version above those of the other owner. `sealed` is as in the cluster's own side. IMPORT, CATALOG and
  * PURGE are only checked. The state machine adds their effects, and calls shard_purged after the last PURGE.
+ * DISABLE is not passed to this function.
  */
 enum shard_refusal shard_take(struct shard_map *map, const struct shard_step *step,
                               kv_version sealed, kv_version *version);

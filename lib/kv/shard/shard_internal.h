@@ -5,6 +5,7 @@
  *   shard_wire.c     the encoding of maps, steps, positions, pages and messages
  *   shard_run.c      applying a step, and purging
  *   shard_adopt.c    the conditions of steps, and the record of an unfinished adoption
+ *   shard_disable.c  making an ordinary cluster of the last shard
  *   shard_admit.c    whether a command belongs to this shard
  *   shard_session.c  whether it may continue its session here
  *   shard_grace.c    the ranges whose leases may not end yet
@@ -60,6 +61,12 @@ void shard_position_load(struct draft *d, struct shard_position *at);
 /* Makes the entry's version higher than this one. */
 void shard_raise_above(struct draft *d, kv_version version);
 enum shard_refusal shard_run(struct draft *d, struct slice step, raft_index index);
+
+/* ---- shard_disable.c ---- */
+
+enum shard_refusal shard_disable(struct draft *d, const struct shard_step *step);
+/* Adapts a map that has just been founded to the one that the cluster has had before, if any. */
+void shard_continue_former_map(const struct state_header *h, struct shard_map *map);
 
 /* ---- shard_admit.c ---- */
 

@@ -5,6 +5,7 @@
 #include "lib/base/mem.h"
 #include "lib/kv/mirror/mirror.h"
 #include "lib/kv/shard/shard_map_internal.h"
+#include "lib/kv/state.h"
 
 bool key_range_has(struct key_range range, struct slice key)
 {
@@ -98,6 +99,15 @@ bool shard_is_owner(const struct shard_map *map, struct digest id)
 bool shard_owns_row(const struct shard_map *map, const struct shard_row *row)
 {
     return !map->detached && digest_equal(row->owner, map->self);
+}
+
+kv_version shard_last_arrival(const struct shard_map *map)
+{
+    kv_version epoch = STATE_FIRST_VERSION;
+    for (uint32_t i = 0; i < map->row_count; i++)
+        if (shard_owns_row(map, &map->rows[i]) && epoch < map->rows[i].epoch)
+            epoch = map->rows[i].epoch;
+    return epoch;
 }
 
 bool shard_owns(const struct shard_map *map, struct slice key)

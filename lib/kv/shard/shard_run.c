@@ -299,6 +299,8 @@ static enum shard_refusal run_step(struct draft *d, struct shard_map *map,
         return SHARD_TAKEN;
     }
     shard_raise_above(d, version - 1);
+    if (founds)
+        shard_continue_former_map(&d->header, map);
     if (founds && step->kind == SHARD_OFFER)
         d->header.catalog_version = d->version;
     if (step->kind == SHARD_ADOPT) {
@@ -315,31 +317,23 @@ static enum shard_refusal run_step(struct draft *d, struct shard_map *map,
     return SHARD_TAKEN;
 }
 
-/* Returns the version at which keys have last come to this cluster without their history. */
-static kv_version last_arrival(const struct shard_map *map)
-{
-    kv_version epoch = STATE_FIRST_VERSION;
-    for (uint32_t i = 0; i < map->row_count; i++)
-        if (shard_owns_row(map, &map->rows[i]) && epoch < map->rows[i].epoch)
-            epoch = map->rows[i].epoch;
-    return epoch;
-}
-
 enum shard_refusal shard_run(struct draft *d, struct slice encoded, raft_index index)
 {
-    struct shard_map *map = shard_map_new();
     struct shard_position at;
     struct shard_step step;
     kv_version version = d->version;
     bool valid = shard_step_decode(encoded, &step);
     ASSERT(valid);
+    if (step.kind == SHARD_DISABLE)
+        return shard_disable(d, &step);
+    struct shard_map *map = shard_map_new();
     shard_map_copy(map, draft_shards(d));
     shard_position_load(d, &at);
-    kv_version arrival = last_arrival(map);
+    kv_version arrival = shard_last_arrival(map);
     enum shard_refusal refusal = d->code == 0 ? run_step(d, map, &at, &step, index) : SHARD_LATE;
     if (refusal == SHARD_TAKEN) {
         position_store(d, &at);
-        if (last_arrival(map) > arrival)
+        if (shard_last_arrival(map) > arrival)
             d->header.timeline_start_ms = 0;
     } else {
         draft_discard(d);

@@ -101,7 +101,8 @@ void shards_take_map(struct shards *h, const struct shard_map *map)
     const struct shard_move before = h->map->move, *move = &map->move;
     uint64_t now_us = clock_now_us();
     char partner[HEX128_BYTES];
-    if (map->revision <= h->map->revision)
+    if (map->revision <= h->map->revision ||
+        map->revision <= shards_header(h)->ended_shard_revision)
         return;
     if (map->detached && !h->map->detached)
         log_warn("shard detached", "what=\"%s\"", shard_refusal_texts[SHARD_DETACHED]);
@@ -117,6 +118,18 @@ void shards_take_map(struct shards *h, const struct shard_map *map)
     log_info("move", "id=%" PRIu64 " role=%s state=%s outcome=%s partner=%s", move->id,
              move->gives ? "source" : "target", move_state_names[move->state],
              move_outcome_names[move->outcome], hex128(move->partner, partner));
+}
+
+/* The cluster has ceased to be a shard. Requests that are on their way still need the rows of the copy. */
+static void drop_map(struct shards *h)
+{
+    h->term = 0;
+    if (h->map->revision == 0 || h->map->revision > shards_header(h)->ended_shard_revision ||
+        h->trip_count > 0)
+        return;
+    log_info("sharding disabled", "revision=%" PRIu64, h->map->revision);
+    memset(h->map, 0, sizeof(*h->map));
+    member_shards(h->server->member, h->map);
 }
 
 int side_copy_read(struct side_copy *copy, struct state *state, struct err *err)
@@ -356,8 +369,10 @@ void shards_turn(struct server *s, uint64_t now_us)
 {
     struct shards *h = s->shards;
     const struct state_header *header = shards_header(h);
-    if (header->shard_revision == 0)
+    if (header->shard_revision == 0) {
+        drop_map(h);
         return;
+    }
     const struct raft *raft = replica_raft(member_replica(s->member));
     raft_term term = raft_state(raft) == RAFT_LEADER && !member_stopping(s->member)
                          ? raft_term_current(raft)

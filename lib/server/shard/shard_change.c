@@ -121,7 +121,7 @@ static void taken(struct shards *h, enum shard_refusal refusal, const struct api
         refusal = SHARD_NOT_DETACHED;
     api_error_set(&refused, ERR_CONFLICT, call->refused_outcome, "%s",
                   shard_refusal_texts[refusal]);
-    refused.retryable = refusal == SHARD_BUSY;
+    refused.retryable = refusal == SHARD_BUSY || refusal == SHARD_UNFINISHED;
     refused.cause = refusal == SHARD_OUTDATED ? CAUSE_MAP_OUTDATED : CAUSE_NONE;
     if (e || refusal != SHARD_TAKEN)
         api_finish_error(call, e ? e : &refused);
@@ -133,7 +133,7 @@ static const char *flaw_of(const struct shard_step *step, struct digest named)
 {
     if (step->kind == SHARD_ADOPT && !digest_equal(named, step->self))
         return "'cluster' must be the present id of this cluster; see GET /status";
-    if (shard_step_valid(step) && step->kind <= SHARD_CANCEL)
+    if (shard_step_valid(step) && (step->kind <= SHARD_CANCEL || step->kind == SHARD_DISABLE))
         return NULL;
     if (digest_equal(step->self, step->partner))
         return "the source and the target are the same cluster";
@@ -182,6 +182,9 @@ void shard_change_serve(struct server *s, struct api_call *call)
     const char *flaw = flaw_of(&step, call->request.shard_change.self);
     if (flaw)
         api_refuse(call, ERR_BAD_REQUEST, "%s", flaw);
+    else if (step.kind == SHARD_DISABLE &&
+             !state_has(shards_header(s->shards), FEATURE_SHARDING_ENDS))
+        api_refuse(call, ERR_UPGRADE_PENDING, "this needs data format 6; run 'raftkv-ctl upgrade'");
     else if (!current)
         taken(s->shards, SHARD_OUTDATED, NULL, call);
     else if (judge_tls(s, &step, &err) != 0)

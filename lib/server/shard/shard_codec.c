@@ -162,7 +162,7 @@ static void auth_arguments(struct codec *c, struct api_request *q)
 
 static void step_arguments(struct codec *c, struct shard_step *step)
 {
-    FIELD(c, step->kind, SHARD_CANCEL);
+    FIELD(c, step->kind, SHARD_DISABLE);
     FIELD(c, step->outcome, MOVE_CANCELLED);
     FLAG(c, step->forced);
     NUMBER(c, step->id);

@@ -350,8 +350,8 @@ static void attempt(struct trip *t, uint64_t now_us)
         fail(t, ERR_SHUTTING_DOWN, "this node is shutting down");
     } else if (now_us >= t->deadline_us || guard_unwanted(t->outer)) {
         fail(t, ERR_MOVING, t->delay[0] ? t->delay : SHARD_MOVING);
-    } else if (t->plan.here ||
-               (t->plan.to_leader && (!leader || leader->id == member_id(member)))) {
+    } else if (t->plan.here || (t->plan.to_leader ? !leader || leader->id == member_id(member)
+                                                  : shards_header(h)->shard_revision == 0)) {
         t->target = h->map->self;
         serve_here(t, now_us);
     } else if (t->plan.to_leader) {

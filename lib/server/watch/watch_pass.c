@@ -320,7 +320,8 @@ void watch_pass_evaluate(struct replica_request *handle, struct state *state)
     p->compacted_by_request = state_header(state)->compacted;
     p->upgraded = state_upgraded(state_header(state));
     p->live_code = p->tree ? pass_report(p, read_live(p, state, seen)) : 0;
-    if (state_header(state)->shard_revision == 0 || read_shards(p, state)) {
+    const bool unsharded = state_header(state)->shard_revision == 0 && p->shard_revision == 0;
+    if (unsharded || read_shards(p, state)) {
         scan_read(p, state);
         read_others(p, state);
     }

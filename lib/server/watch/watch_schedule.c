@@ -88,6 +88,10 @@ static void take_shards(struct watches *ws)
     ws->shards = p->shards;
     p->shards = NULL;
     p->shard_revision = ws->shards->revision;
+    if (p->shard_revision == 0) {
+        mem_free(ws->shards);
+        ws->shards = NULL;
+    }
     watch_shards_changed(ws);
 }
 

@@ -171,7 +171,10 @@ void watch_shards_changed(struct watches *ws)
     struct holders h;
     TAILQ_FOREACH(w, &ws->all, all_link)
     {
-        if (w->list == &ws->starting || (w->until != WATCH_ENDLESS && !ws->shards->detached))
+        if (!ws->shards) /* any limit lies before the history of a cluster that is no longer a shard */
+            w->until = WATCH_ENDLESS;
+        if (!ws->shards || w->list == &ws->starting ||
+            (w->until != WATCH_ENDLESS && !ws->shards->detached))
             continue;
         server_watch_refresh(w->call->request.watch);
         judge(w, &h);

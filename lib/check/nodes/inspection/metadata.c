@@ -185,7 +185,7 @@ void metadata_read(struct commit *x, struct state *s, struct snapshot *now)
         f->members = members_of(m);
     f->configuration = m->configuration.index;
     if (f->header.shard_revision != before->header.shard_revision)
-        f->map = map_of(state_shards(s, &err));
+        f->map = f->header.shard_revision > 0 ? map_of(state_shards(s, &err)) : NULL;
     if (!f->indexes || f->header.indexes > 0 || before->header.indexes > 0) {
         f->indexes = json_array();
         f->definitions = json_object();

@@ -125,6 +125,28 @@ static bool move(struct prng *p)
     return false;
 }
 
+/* Any of the commands may fail, and the last one must then refuse. A new cluster lets the store be split again. */
+static bool merge_all(struct prng *p)
+{
+    const struct cluster *last = truth_sharded() ? cluster_among(p, true) : NULL;
+    if (!last || last->moving)
+        return false;
+    for (int start = 0; start < KEYS; start += BORDER_KEYS)
+        EACH_CLUSTER(source)
+            if (source != last && (owned_by(source) & KEY(start)))
+                ctl(cluster_urls(source), "shard move --start=%s --to %s --force --wait 10s",
+                    border(start), cluster_urls(last));
+    EACH_CLUSTER(other)
+        if (other != last && other->in_store && !other->stopped && !last->moving &&
+            owned_by(last) == ALL_KEYS &&
+            ctl(cluster_urls(other), "shard retire --yes --wait 10s") == EXIT_DONE)
+            cluster_stop(other);
+    if (ctl(cluster_urls(last), "shard disable --yes") == EXIT_DONE &&
+        room_for(1, world.plan.members))
+        cluster_found(world.plan.members);
+    return true;
+}
+
 /* ---- restores ---- */
 
 static struct cluster *backed_up; /* the cluster of the latest backup */
@@ -227,6 +249,7 @@ const struct act cluster_acts[] = {
     {"a mirror is switched", 6, LAYOUT_MIRROR, switch_mirror},
     {"a standby is promoted", 2, LAYOUT_MIRROR, promote},
     {"a range is moved", 12, LAYOUT_SHARDS, move},
+    {"all shards are merged", 3, LAYOUT_SHARDS, merge_all},
     {"a backup is made", 1, LAYOUT_ANY, back_up},
     {.name = NULL},
 };
