@@ -313,7 +313,8 @@ static int take_item(struct load *l, struct slice text, struct err *err)
         return err_prefix(err, "line %" PRIu64, l->stream.item_line);
     ttl_ms = ttl_ms == 0 && item.lease > 0 ? leased_ttl_ms : ttl_ms;
     const bool is_skipped = item.lease > 0 && ttl_ms == 0;
-    l->leased += is_skipped;
+    if (is_skipped)
+        l->leased++;
     l->has_values |= item.has_value;
     int code = is_skipped ? 0 : add_write(l, &item, ttl_ms, err);
     reply_item_release(&item);

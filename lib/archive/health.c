@@ -115,7 +115,8 @@ uint64_t border_count_days(const struct inventory *v, const struct object *borde
         if (o->kind != OBJECT_BASE || !object_is_in_branch(o, border->cluster, border->line) ||
             !precedes(o, border) || o->unusable || (kept && !kept[i]))
             continue;
-        days += o->latest_ms / DAY_MS != last_day;
+        if (o->latest_ms / DAY_MS != last_day)
+            days++;
         last_day = o->latest_ms / DAY_MS;
     }
     return days;

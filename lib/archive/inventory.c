@@ -155,7 +155,8 @@ static size_t count_unusable(struct object_list list)
 {
     size_t count = 0;
     for (size_t i = 0; i < list.count; i++)
-        count += list.at[i].unusable != FLAW_NONE;
+        if (list.at[i].unusable != FLAW_NONE)
+            count++;
     return count;
 }
 

@@ -182,8 +182,10 @@ struct retention_plan retention_decide(const struct inventory *v, const struct r
     struct retention_plan plan = {.kept = p.kept, .border = next_border(&p)};
     for (size_t i = 0; i < v->objects.count; i++) {
         const struct object *o = &v->objects.at[i];
-        plan.bases += !p.kept[i] && o->kind == OBJECT_BASE;
-        plan.logs += !p.kept[i] && o->kind == OBJECT_LOG;
+        if (!p.kept[i] && o->kind == OBJECT_BASE)
+            plan.bases++;
+        if (!p.kept[i] && o->kind == OBJECT_LOG)
+            plan.logs++;
         plan.bytes += !p.kept[i] && o->kind < OBJECT_TERM ? o->bytes : 0;
     }
     mem_free(p.bases);

@@ -30,7 +30,8 @@ static bool lacks_majority(const struct doctor *d, const char *side)
         const char *role = d->status.members[i].role;
         if (strcmp(role, "voter") == 0 || strcmp(role, side) == 0) {
             voters++;
-            lost += has_lost_data(d, i);
+            if (has_lost_data(d, i))
+                lost++;
         }
     }
     return lost > 0 && voters - lost <= voters / 2;

@@ -153,8 +153,8 @@ struct member {
     struct etcd_urls *etcd_urls;
     struct former_timeout *former_timeout; /* NULL in a run that only repairs */
     /* Members that only other members' answers have named so far; see tls_names.c. */
-    struct member_address hearsay[RAFT_MEMBERS_MAX];
-    uint32_t hearsay_count;
+    struct member_address reported_members[RAFT_MEMBERS_MAX];
+    uint32_t reported_count;
     char partner_urls[MIRROR_URLS_BYTES]; /* see member_partner */
     char *shard_urls; /* see member_shards; separated by commas, and may be NULL */
     bool names_due;   /* a member was found at another address */

@@ -231,9 +231,11 @@ static void written(struct work *w)
         r->stage = RECEIVE_IDLE;
         r->request = NULL;
         r->answered_us = clock_now_us();
-        if (r->chunk_len > 0 &&
-            ((r->credit_us += CREDIT_A_PIECE_US) > CREDIT_MAX_US || r->next > r->info.bytes / 2))
-            r->credit_us = CREDIT_MAX_US;
+        if (r->chunk_len > 0) {
+            r->credit_us += CREDIT_A_PIECE_US;
+            if (r->credit_us > CREDIT_MAX_US || r->next > r->info.bytes / 2)
+                r->credit_us = CREDIT_MAX_US;
+        }
         reply_progress(s->member, request, "more", r->next);
     } else if (s->helper) { /* otherwise the node is stopping, and the HTTP server answers */
         r->stage = RECEIVE_VERIFYING;

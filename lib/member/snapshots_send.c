@@ -86,7 +86,8 @@ static void send_end(struct snapshot_send *send, bool ok, const char *why)
 static void copy_spoilt(struct snapshot_send *send, const char *why)
 {
     send->snapshots->spoilt = true;
-    send->failed += send->failed < SNAPSHOT_FAILED_MAX;
+    if (send->failed < SNAPSHOT_FAILED_MAX)
+        send->failed++;
     send_end(send, false, why);
     snapshots_source_failed(send->snapshots, &(struct err){.code = ERR_IO});
 }
@@ -97,7 +98,8 @@ static void no_space(struct snapshot_send *send, uint64_t bytes)
 {
     send->no_space = true;
     send->refused_bytes = bytes;
-    send->failed += send->failed < SNAPSHOT_FAILED_MAX;
+    if (send->failed < SNAPSHOT_FAILED_MAX)
+        send->failed++;
     send_end(send, false, "the receiver lacks the disk space for it");
 }
 
@@ -105,7 +107,8 @@ static void no_space(struct snapshot_send *send, uint64_t bytes)
 static void source_lost(struct snapshot_send *send)
 {
     send->no_hold = send->snapshots->hold_given_up;
-    send->failed += send->failed < SNAPSHOT_UNHELD_MAX;
+    if (send->failed < SNAPSHOT_UNHELD_MAX)
+        send->failed++;
     send_end(send, false,
              send->no_hold ? "this node lacks the disk space for the writes during the transfer"
                            : "the file that was being sent is no longer available");

@@ -152,7 +152,7 @@ void snapshots_source_failed(struct snapshots *s, const struct err *err)
         return;
     if (err->code == ERR_IO && damaged_state_bytes(me->dir, me->kv_generation) == 0)
         heal_state_damaged(me, "kv.db is missing");
-    if (damage_is_meant(err)) {
+    if (error_is_damage(err)) {
         kv_store_outlives(me->dir, err);
         heal_state_damaged(me, err->text);
     }

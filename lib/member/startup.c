@@ -279,7 +279,7 @@ static int open_log_files(struct member *me, struct log_store_state *s, struct e
 static bool may_repair_log(struct member *me, const struct err *err)
 {
     return !me->log_store && me->options.heal != MEMBER_HEAL_OFF && !heal_has_conflict(me) &&
-           (damage_is_meant(err) || damaged_log_header(me->dir, err));
+           (error_is_damage(err) || damaged_log_header(me->dir, err));
 }
 
 static int correct_log(struct member *me, struct err *outcome)

@@ -285,8 +285,9 @@ const struct member_stats *member_stats(struct member *me)
     for (uint32_t i = 0; c && i < c->count; i++) {
         if (c->members[i].flags & RAFT_VOTER) {
             s->voters++;
-            s->voters_up += member_leader(me) && availability_counts(me, c->members[i].id) &&
-                            !health_trails(&me->availability.health, c->members[i].id);
+            if (member_leader(me) && availability_counts(me, c->members[i].id) &&
+                !health_trails(&me->availability.health, c->members[i].id))
+                s->voters_up++;
         }
     }
     s->fault_tolerance = availability_judge(me, false).fault_tolerance;

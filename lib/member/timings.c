@@ -133,7 +133,8 @@ static uint64_t tested_rate(struct timings *t, uint64_t now_us)
         EACH_PEER(other, t)
             if (other->id != 0 && votes(t, other->id)) {
                 voters++;
-                carrying += rate_test_passed(&other->test, now_us) >= rate;
+                if (rate_test_passed(&other->test, now_us) >= rate)
+                    carrying++;
             }
         highest = carrying > voters / 2 ? rate : highest;
     }

@@ -137,7 +137,8 @@ static bool all_links_are(const struct member *me, raft_id id, enum link_state s
     const struct raft_configuration *c = members(me);
     uint32_t count = 0;
     for (uint32_t i = 0; i < c->count; i++)
-        count += timing_link_of(replica_timings(me->replica), id, c->members[i].id).state == state;
+        if (timing_link_of(replica_timings(me->replica), id, c->members[i].id).state == state)
+            count++;
     return count > 1 && count == c->count - 1;
 }
 

@@ -6,7 +6,7 @@
 #include "lib/member/member_internal.h"
 #include "lib/net/tls/tls.h"
 
-/* This node, --join, --cluster, two addresses of each member, the hearsay, the partner's members, and those of
+/* This node, --join, --cluster, two addresses of each member, the reported_members, the partner's members, and those of
  * other shards. */
 enum {
     NAMES_MAX = 1 + MEMBER_JOIN_MAX + 5 * RAFT_MEMBERS_MAX + SHARD_CLUSTERS_MAX * RAFT_MEMBERS_MAX
@@ -65,8 +65,8 @@ void tls_names_update(struct member *me, const struct membership *m)
         if (current)
             add_host(h, current->url);
     }
-    for (uint32_t i = 0; i < me->hearsay_count; i++)
-        add_host(h, me->hearsay[i].url);
+    for (uint32_t i = 0; i < me->reported_count; i++)
+        add_host(h, me->reported_members[i].url);
     add_hosts(h, me->partner_urls);
     add_hosts(h, me->shard_urls ? me->shard_urls : "");
     tls_member_names(o->tls, h->list, h->count, false);
@@ -104,15 +104,15 @@ void tls_names_heard(struct member *me, const struct hello *h)
     const struct membership *m = me->replica ? replica_membership(me->replica) : NULL;
     if (m && leader_is_listed(me))
         return;
-    uint32_t before = me->hearsay_count;
+    uint32_t before = me->reported_count;
     for (uint32_t i = 0; i < h->count; i++) {
         bool known = m && membership_by_id(m, h->list[i].id) != NULL;
-        for (uint32_t k = 0; k < me->hearsay_count; k++)
-            known |= me->hearsay[k].id == h->list[i].id;
-        if (!known && me->hearsay_count < RAFT_MEMBERS_MAX)
-            me->hearsay[me->hearsay_count++] = h->list[i];
+        for (uint32_t k = 0; k < me->reported_count; k++)
+            known |= me->reported_members[k].id == h->list[i].id;
+        if (!known && me->reported_count < RAFT_MEMBERS_MAX)
+            me->reported_members[me->reported_count++] = h->list[i];
     }
-    if (me->hearsay_count > before)
+    if (me->reported_count > before)
         tls_names_update(me, m);
 }
 
@@ -120,8 +120,8 @@ void tls_names_poll(struct member *me)
 {
     if (!me->replica)
         return;
-    if (me->hearsay_count > 0 && leader_is_listed(me)) {
-        me->hearsay_count = 0;
+    if (me->reported_count > 0 && leader_is_listed(me)) {
+        me->reported_count = 0;
         me->names_due = true;
     }
     if (me->names_due)

@@ -292,7 +292,8 @@ static void on_done(void *argument, const struct http_result *result)
     struct peer_transport *t = s->transport;
     struct peer_refusal refusal;
     --*inflight(s->peer, s->asked.type);
-    s->peer->read_indexes -= s->asked.type == RAFT_READ_INDEX;
+    if (s->asked.type == RAFT_READ_INDEX)
+        s->peer->read_indexes--;
     if (s->asked.type == RAFT_APPEND && result->status == 200)
         overtake_earlier(s);
     if (s->asked.type == RAFT_APPEND)
@@ -458,7 +459,8 @@ void peer_transport_send(struct peer_transport *t, const struct peer_message *m)
                           .cluster = t->cluster,
                           .self = t->self};
     ++*sent;
-    p->read_indexes += raft->type == RAFT_READ_INDEX;
+    if (raft->type == RAFT_READ_INDEX)
+        p->read_indexes++;
     if (raft->type == RAFT_APPEND)
         LIST_INSERT_HEAD(&p->sendings, s, link);
     if (raft->type == RAFT_APPEND && m->seq == 1)

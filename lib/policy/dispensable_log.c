@@ -22,8 +22,10 @@ const char *dispensable_log_obstacle(const struct api_status *s, const char *nam
         return "a change of members is in progress";
     for (const struct api_member *m = s->members; m < s->members + s->member_count; m++) {
         const bool votes = strcmp(m->role, "voter") == 0;
-        voters += votes;
-        complete += votes && m->reachable && m->match >= needed && needed > 0;
+        if (votes)
+            voters++;
+        if (votes && m->reachable && m->match >= needed && needed > 0)
+            complete++;
     }
     return complete > voters / 2 ? NULL : "no majority of the other members has all entries";
 }

@@ -252,8 +252,10 @@ static int fault_tolerance(const struct health_view *h, const struct health_fact
     uint32_t able = 0;
     for (uint32_t i = 0; i < c->count; i++) {
         const bool flawed = peer_trouble_of(&h->troubles, c->members[i].id) == PEER_FLAWED;
-        damaged += flawed;
-        sound += !flawed && health_counts(h, c->members[i].id);
+        if (flawed)
+            damaged++;
+        if (!flawed && health_counts(h, c->members[i].id))
+            sound++;
         const bool counts = has_views
                                 ? counts_now(h, facts, &views[i], now_us)
                                 : raft_leader(raft) != 0 && health_counts(h, c->members[i].id);

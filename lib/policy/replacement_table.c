@@ -49,7 +49,8 @@ uint32_t replacement_table_today(const struct replacement_table *t, const char *
     for (const struct replacement_record *r = t->list; r < t->list + t->count; r++) {
         const uint64_t apart_ms =
             wall_ms > r->wall_ms ? wall_ms - r->wall_ms : r->wall_ms - wall_ms;
-        count += r->automatic && apart_ms < DAY_MS && (!name || strcmp(r->name, name) == 0);
+        if (r->automatic && apart_ms < DAY_MS && (!name || strcmp(r->name, name) == 0))
+            count++;
     }
     return count;
 }

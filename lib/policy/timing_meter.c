@@ -23,7 +23,8 @@ static uint64_t ranked(const uint64_t *samples, unsigned count, unsigned rank)
     for (unsigned i = 0; i < count; i++) {
         unsigned not_below = 0;
         for (unsigned k = 0; k < count; k++)
-            not_below += samples[k] >= samples[i];
+            if (samples[k] >= samples[i])
+                not_below++;
         if (not_below >= rank)
             found = MAX(found, samples[i]);
     }
@@ -111,7 +112,8 @@ static uint64_t note_failure(struct link_meter *m, const struct probe_result *r)
         return PROBE_PAUSE_MAX_US;
     }
     if (r->outcome == PROBE_SILENT && !m->probes_small) {
-        m->large_failures += m->large_failures < LARGE_FAILURES;
+        if (m->large_failures < LARGE_FAILURES)
+            m->large_failures++;
     } else {
         m->state = LINK_DOWN;
         memset(m->samples_us, 0, sizeof(m->samples_us));

@@ -145,14 +145,16 @@ static size_t collect(const struct top_writers *t, unsigned group, enum writer_m
         out[count] = set->rows[way];
         for (enum writer_measure each = 0; twin < TOP_WAYS && each < WRITER_MEASURES; each++)
             out[count].amounts[each] += other->rows[twin].amounts[each];
-        count += out[count].amounts[m] * LEAST_SHARE >= total;
+        if (out[count].amounts[m] * LEAST_SHARE >= total)
+            count++;
     }
     return count;
 }
 
 static bool is_below(const struct api_writer *row, const struct api_writer *prefix)
 {
-    return row->name_len >= prefix->name_len + (row->kind != WRITER_KEY) &&
+    const bool is_key_itself = row->kind == WRITER_KEY && row->name_len == prefix->name_len;
+    return (row->name_len > prefix->name_len || is_key_itself) &&
            memcmp(row->name, prefix->name, prefix->name_len) == 0;
 }
 
@@ -185,7 +187,8 @@ static void rank(const struct api_writer *rows, size_t count, enum writer_measur
             at--;
         if (at == WRITER_GROUP_ROWS || is_explained(&rows[i], m, rows, count))
             continue;
-        kept += kept < WRITER_GROUP_ROWS;
+        if (kept < WRITER_GROUP_ROWS)
+            kept++;
         memmove(best + at + 1, best + at, (kept - 1 - at) * sizeof(*best));
         best[at] = rows[i];
     }

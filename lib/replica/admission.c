@@ -65,7 +65,8 @@ static void add_flight(struct replica *replica, raft_index last, uint64_t bytes,
     const struct flow_flight flight =
         flow_window_begin(&a->window, log_rules(replica), bytes, now_us);
     const bool merges = a->count == REPLICA_PROPOSALS;
-    a->count += !merges;
+    if (!merges)
+        a->count++;
     struct replica_proposal *p = &a->proposals[(a->first + a->count - 1) % REPLICA_PROPOSALS];
     if (merges)
         p->flight.bytes += bytes;

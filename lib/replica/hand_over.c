@@ -121,7 +121,8 @@ static void begin_rest(struct replica *replica, uint64_t now_us)
         h->rests = 0;
     h->rested_term = term;
     h->rests_until_us = now_us + (REST_US << h->rests);
-    h->rests += h->rests < REST_DOUBLINGS_MAX;
+    if (h->rests < REST_DOUBLINGS_MAX)
+        h->rests++;
     replica->stats.slow_hand_overs++;
 }
 

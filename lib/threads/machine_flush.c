@@ -206,7 +206,7 @@ static void flush_failed(struct machine *m)
         log_warn("flush failed", "tries=%u code=%s what=\"%s\"", m->failures,
                  err_name(m->flush_code), m->flush_err.text);
     }
-    m->stats.unwritable = m->flush_code == ERR_CORRUPT && damage_is_meant(&m->flush_err);
+    m->stats.unwritable = m->flush_code == ERR_CORRUPT && error_is_damage(&m->flush_err);
     if (m->flush_code != ERR_DISK_FULL && !m->stats.unwritable)
         m->options.fatal(m->options.argument, &m->flush_err);
     if (m->failures == MACHINE_FAILING_AFTER) {

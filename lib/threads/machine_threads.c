@@ -106,7 +106,7 @@ static bool apply_one(struct machine *m, struct machine_apply *a, size_t i)
         return false;
     err.cause = CAUSE_NONE;
     err.code = state_apply(m->state, e, &a->results[i].result, &err);
-    if (err.code != 0 && !damage_is_meant(&err))
+    if (err.code != 0 && !error_is_damage(&err))
         m->options.fatal(m->options.argument, &err);
     if (err.code != 0) {
         a->damage = mem_dup(&err, sizeof(err));
@@ -130,7 +130,8 @@ static void run_apply(struct machine *m, struct machine_apply *a)
     a->results = mem_calloc(a->count, sizeof(*a->results));
     size_t applied = 0;
     for (size_t i = 0; i < a->count; i++) {
-        applied += !leaves_the_rest(m) && apply_one(m, a, i);
+        if (!leaves_the_rest(m) && apply_one(m, a, i))
+            applied++;
         entry_unref(a->entries[i]);
     }
     a->count = applied;

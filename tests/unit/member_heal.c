@@ -798,7 +798,7 @@ static const struct test_case cases[] = {
     {"a leader's nonce outlasts a restart", nonce_outlasts_restart},
     {"the base of the log counts without a stored history", base_of_log_is_recalled},
     {"the history comes with a snapshot", history_comes_with_snapshot},
-    {"a state is fetched only on sufficient testimony", sources},
+    {"a state is fetched only on sufficient agreement of the digests", sources},
     {"a state is fetched only if the log continues it", source_must_reach_the_log},
     {"a state is fetched only with permission", repair_needs_permission},
     {"a state is fetched only for damage", repair_needs_damage},

@@ -40,7 +40,7 @@ static void test_record(void)
          repair_record_read(dir, &read, NULL) == 0);
     ok(read.need == REPAIR_DIVERGED && read.member_id == 11 && read.generation == 12 && read.due &&
            read.repairs == 14 && read.day_began_ms == 15 && read.day_repairs == 16 &&
-           read.disputants[0] == 18 && read.disputants[1] == 19,
+           read.differing_members[0] == 18 && read.differing_members[1] == 19,
        "its numbers are read back");
     ok(strcmp(read.cause, written.cause) == 0 && strcmp(read.urls, written.urls) == 0,
        "and so are its texts");
@@ -150,7 +150,7 @@ static void test_misfits(void)
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         store_flip_bit(path, "raft.db", cases[i].byte * 8);
         const struct err err = log_refusal(dir, "n");
-        ok(err.cause == cases[i].cause && damage_is_meant(&err) == (err.cause == CAUSE_DAMAGED),
+        ok(err.cause == cases[i].cause && error_is_damage(&err) == (err.cause == CAUSE_DAMAGED),
            "%s", cases[i].what);
         store_flip_bit(path, "raft.db", cases[i].byte * 8);
     }

@@ -108,9 +108,9 @@ static raft_index log_start(const char *path)
     int code = log_store_open(dir, "n", &log, &found, &err);
     log_store_close(log, NULL);
     data_dir_close(dir);
-    if (code != 0 && !damage_is_meant(&err))
+    if (code != 0 && !error_is_damage(&err))
         diag("%s", err.text);
-    return code == 0 ? found.last_index : damage_is_meant(&err) ? 0 : UINT64_MAX;
+    return code == 0 ? found.last_index : error_is_damage(&err) ? 0 : UINT64_MAX;
 }
 
 static void test_log(void)
@@ -207,7 +207,7 @@ static raft_index state_start(const char *path)
     mem_free(image.sessions);
     kv_writer_close(w);
     data_dir_close(dir);
-    return code == 0 ? image.image.applied : damage_is_meant(&err) ? 0 : UINT64_MAX;
+    return code == 0 ? image.image.applied : error_is_damage(&err) ? 0 : UINT64_MAX;
 }
 
 static void test_state(void)

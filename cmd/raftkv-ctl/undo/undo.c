@@ -78,7 +78,8 @@ static bool take_undone(void *undoing, const struct reply_events *version)
     }
     if (u->writes == 0)
         u->time_ms = version->events->item.timestamp_ms;
-    u->writes += version->events->item.version != u->version;
+    if (version->events->item.version != u->version)
+        u->writes++;
     u->version = version->events->item.version;
     return true;
 }

@@ -136,7 +136,8 @@ static void note_stored(struct copier *c, const struct log_writer *w, bool writt
     c->is_trusted &= w->end.nonce == 0;
     archiver_lock(a);
     a->has_succeeded |= written;
-    f->doubts += is_doubtful;
+    if (is_doubtful)
+        f->doubts++;
     if (f->view.base_ms == 0 && f->complete_ms == 0 && f->base_failure.count == 0)
         a->line_lacks_base = true;
     f->archived = w->end.index;

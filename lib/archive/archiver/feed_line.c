@@ -33,7 +33,8 @@ void feed_enter_line(struct copier *c, const struct inventory *v, uint64_t numbe
     if (number != c->line) {
         c->idle_until_us = f->complete_ms = f->requested_us = 0;
         const struct line *l = inventory_line(v, f->cluster, number);
-        f->doubts += l && l->terms.count == 0; /* 0.4.0 may have continued it with another log */
+        if (l && l->terms.count == 0) /* 0.4.0 may have continued it with another log */
+            f->doubts++;
         f->has_taken_base = false;
         f->view.number = number;
         c->archiver->may_have_former = true;

@@ -39,9 +39,10 @@ static void add_member(struct healing *h, const struct member_address *a)
     for (uint32_t i = 0; a->id != me->id && i < link_url_count(urls); i++)
         add_url(h, link_url_at(urls, i, url));
     if (h->contact_count > before) {
-        if (me->hearsay_count == RAFT_MEMBERS_MAX)
-            memmove(me->hearsay, me->hearsay + 1, --me->hearsay_count * sizeof(me->hearsay[0]));
-        me->hearsay[me->hearsay_count++] = *a;
+        if (me->reported_count == RAFT_MEMBERS_MAX)
+            memmove(me->reported_members, me->reported_members + 1,
+                    --me->reported_count * sizeof(me->reported_members[0]));
+        me->reported_members[me->reported_count++] = *a;
         tls_names_update(me, NULL);
     }
 }

@@ -36,7 +36,7 @@ void findings_forget(struct healing *h)
     struct repair_record r = h->record;
     r.need = REPAIR_NOTHING;
     r.due = false;
-    r.disputants[0] = r.disputants[1] = 0;
+    r.differing_members[0] = r.differing_members[1] = 0;
     h->read_failed = false;
     if (h->recorded && heal_record(h, &r, NULL) == 0)
         return;
@@ -61,7 +61,7 @@ void heal_state_damaged(struct member *me, const char *cause)
 int heal_read_failed(struct member *me, struct err *err)
 {
     struct healing *h = me->healing;
-    if (!damage_is_meant(err))
+    if (!error_is_damage(err))
         return err->code;
     pthread_mutex_lock(&h->mutex);
     if (!h->read_failed) {
@@ -244,8 +244,10 @@ void findings_poll(struct healing *h, uint64_t now_us)
     const struct damage_verdict v = findings_judge(h);
     replica_set_damaged(me->replica, h->record.need == REPAIR_DAMAGED || h->log_damaged_to > 0,
                         v.holds_log && heal_log_shed(me) == 0);
-    if ((v.step == STEP_REPAIR) != (h->task == TASK_REPAIR))
-        (v.step == STEP_REPAIR ? repair_begin : repair_end)(h);
+    if (v.step == STEP_REPAIR && h->task != TASK_REPAIR)
+        repair_begin(h);
+    else if (v.step != STEP_REPAIR && h->task == TASK_REPAIR)
+        repair_end(h);
     if (v.step == STEP_HAND_OVER)
         replica_yield(me->replica, now_us);
     if (v.step == STEP_EXIT) {
@@ -269,7 +271,7 @@ static void restart(const char *what, const struct err *err)
 void heal_state_failed(struct member *me, const struct err *err)
 {
     struct healing *h = me->healing;
-    if (!damage_is_meant(err))
+    if (!error_is_damage(err))
         return;
     pthread_mutex_lock(&h->mutex);
     struct repair_record r = h->record; /* the loop reads the original without the mutex */
@@ -288,7 +290,7 @@ void heal_state_failed(struct member *me, const struct err *err)
 void heal_log_failed(struct member *me, const struct err *err)
 {
     struct healing *h = me->healing;
-    if (me->options.heal == MEMBER_HEAL_OFF || !h->possible || !damage_is_meant(err))
+    if (me->options.heal == MEMBER_HEAL_OFF || !h->possible || !error_is_damage(err))
         return;
     pthread_mutex_lock(&h->mutex);
     if (!heal_has_conflict(me) && heal_within_limit(h))

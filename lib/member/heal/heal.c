@@ -258,7 +258,7 @@ int heal_resume(struct member *me, struct err *err)
 int heal_take_log_error(struct member *me, struct err *err)
 {
     struct healing *h = me->healing;
-    const bool damaged = damage_is_meant(err) || damaged_log_header(me->dir, err);
+    const bool damaged = error_is_damage(err) || damaged_log_header(me->dir, err);
     if (damaged && heal_has_conflict(me))
         return err_prefix(err, UNREPAIRED);
     if (me->options.heal != MEMBER_HEAL_ALL || !damaged || damaged_log_is_linked(me->dir) ||
@@ -270,7 +270,7 @@ int heal_take_log_error(struct member *me, struct err *err)
 int heal_take_state_error(struct member *me, struct err *err)
 {
     struct healing *h = me->healing;
-    if (!damage_is_meant(err) &&
+    if (!error_is_damage(err) &&
         !(err->code == ERR_CORRUPT && damaged_state_header(me->dir, me->kv_generation)))
         return err->code;
     heal_state_unusable(me, EXTENT_ABSENT, err);

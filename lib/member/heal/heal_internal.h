@@ -36,8 +36,8 @@ enum {
 
 enum heal_task { TASK_NONE, TASK_REPAIR, TASK_LOST_LOG };
 
-/* What a node knows of its digest at the chosen index. */
-enum testimony { TESTIMONY_UNASKED, TESTIMONY_AWAITED, TESTIMONY_GIVEN, TESTIMONY_MISSED };
+/* Whether a contact has given its digest at the chosen index. It has missed the index if it was past it when asked. */
+enum digest_status { DIGEST_UNASKED, DIGEST_AWAITED, DIGEST_KNOWN, DIGEST_MISSED };
 
 struct contact {
     struct healing *healing;
@@ -54,7 +54,7 @@ struct contact {
     bool tried, answers;
     bool quarantined; /* it has refused its state for that reason, and has not been silent since */
     struct api_node node; /* valid if it `answers` */
-    enum testimony testimony;
+    enum digest_status digest_status;
     struct machine_digest digest;
     uint64_t avoided_until_us; /* as a source */
     bool sends_no_repair;      /* it runs release 0.4.0, or an earlier one */
@@ -64,7 +64,7 @@ struct source {
     struct contact *contact; /* NULL while none is chosen */
     raft_index index, lead;  /* `lead` is added to the applied index of a cluster that writes */
     uint64_t choices;
-    uint64_t chosen_us, given_us; /* the second is when its digest became known */
+    uint64_t chosen_us, known_us; /* the second is when its digest became known */
     raft_index applied;           /* as last reported, */
     uint64_t applied_us;          /* and since when */
     uint64_t choose_us;           /* no choice is made before this time */
@@ -228,7 +228,7 @@ void spare_poll(struct healing *h, uint64_t now_us);
 
 /* ---- reports.c ---- */
 /* Sets `doing`. Unless it only tells of `progress`, it is logged if it has changed. */
-void heal_say(struct healing *h, bool progress, const char *fmt, ...)
+void heal_report(struct healing *h, bool progress, const char *fmt, ...)
     __attribute__((format(printf, 3, 4)));
 void heal_log(enum log_level level, const char *event, const char *what, const char *cause);
 

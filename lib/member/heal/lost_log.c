@@ -35,7 +35,7 @@ bool lost_log_begin(struct healing *h, const struct err *err)
     heal_log(LOG_ERROR, "log damaged",
              "this node has its member replaced if a leader confirms a majority without it",
              err->text);
-    heal_say(h, true, "no leader has answered yet");
+    heal_report(h, true, "no leader has answered yet");
     return true;
 }
 
@@ -76,7 +76,7 @@ static void status_came(void *contact, const struct http_result *result)
         (!me->has_cluster || digest_equal(s->cluster, me->cluster_id))) {
         const char *obstacle = dispensable_log_obstacle(s, me->options.name, me->options.advertise);
         if (obstacle)
-            heal_say(h, true, "%s", obstacle);
+            heal_report(h, true, "%s", obstacle);
         else
             give_up_log(h, s);
     }

@@ -17,7 +17,7 @@ void heal_log(enum log_level level, const char *event, const char *what, const c
               cause ? log_quote(cause, quoted_cause, sizeof(quoted_cause)) : "");
 }
 
-void heal_say(struct healing *h, bool progress, const char *fmt, ...)
+void heal_report(struct healing *h, bool progress, const char *fmt, ...)
 {
     va_list ap;
     va_start(ap, fmt);

@@ -16,10 +16,9 @@
 #include "lib/member/heal/heal_internal.h"
 
 enum {
-    SOURCE_SURVEY_US = 500000, /* the first choice waits this long for the members' answers */
-    SOURCE_STALL_US = 200000,  /* an index is given up if the source gets no closer for so long */
-    SOURCE_WITNESS_US =
-        2000000, /* the others may take this much longer than it for their digests */
+    SOURCE_SURVEY_US = 500000,  /* the first choice waits this long for the members' answers */
+    SOURCE_STALL_US = 200000,   /* an index is given up if the source gets no closer for so long */
+    SOURCE_OTHERS_US = 2000000, /* the others may take this much longer than it for their digests */
     SOURCE_READY_US = 60000000,
     SOURCE_AVOID_US = 1000000,
     SOURCE_LEADER_TIMEOUTS = 8, /* the election timeouts for which a sound leader is awaited */
@@ -27,24 +26,24 @@ enum {
 
 enum verdict {
     VERDICT_AWAITED,
-    VERDICT_CONFIRMED,    /* a majority of the voters has the source's digest */
-    VERDICT_UNOPPOSED,    /* nobody has another, and no majority is to be expected */
-    VERDICT_UNCONFIRMED,  /* nobody has another, but that does not suffice */
-    VERDICT_CONTRADICTED, /* a member that is not known to have diverged has or had another */
-    VERDICT_MISSED,       /* a member had passed the index */
+    VERDICT_CONFIRMED,      /* a majority of the voters has the source's digest */
+    VERDICT_UNCONTRADICTED, /* nobody has another, and no majority is to be expected */
+    VERDICT_UNCONFIRMED,    /* nobody has another, but that does not suffice */
+    VERDICT_CONTRADICTED,   /* a member that is not known to have diverged has or had another */
+    VERDICT_MISSED,         /* a member had passed the index */
 };
 
 /* ---- the members' answers ---- */
 
-static void take_testimony(struct contact *c, raft_index index)
+static void note_digest(struct contact *c, raft_index index)
 {
     const struct api_node *n = &c->node;
-    if (c->testimony >= TESTIMONY_GIVEN)
+    if (c->digest_status == DIGEST_KNOWN || c->digest_status == DIGEST_MISSED)
         return;
-    const bool passed = (c->testimony == TESTIMONY_UNASKED ? n->applied : n->digest_index) > index;
-    c->testimony = n->digest_index == index ? TESTIMONY_GIVEN
-                   : passed                 ? TESTIMONY_MISSED
-                                            : TESTIMONY_AWAITED;
+    const bool passed = (c->digest_status == DIGEST_UNASKED ? n->applied : n->digest_index) > index;
+    c->digest_status = n->digest_index == index ? DIGEST_KNOWN
+                       : passed                 ? DIGEST_MISSED
+                                                : DIGEST_AWAITED;
     c->digest = (struct machine_digest){n->digest, n->sessions_digest};
 }
 
@@ -58,7 +57,7 @@ static void node_came(void *contact, const struct link_reply *reply)
     c->quarantined &= c->answers && !c->node.ready;
     c->node.diverged |= c->quarantined;
     if (c->answers && s->contact && c->choice == s->choices)
-        take_testimony(c, s->index);
+        note_digest(c, s->index);
     contact_answered(c, c->answers && s->contact);
 }
 
@@ -114,11 +113,16 @@ bool source_sees_earlier_repair(const struct healing *h)
 
 /* ---- the verdict ---- */
 
+/* What the members that the source lists say of its digest. */
 struct tally {
-    uint32_t voters, agreeing, unheard;
-    bool awaited, missed;
-    raft_id opponent; /* a member that has another digest, or 0 */
-    bool disputed;    /* a disputant of the record has another, or has given none */
+    uint32_t voters;
+    uint32_t agreeing;  /* the voters that have the same digest */
+    uint32_t undecided; /* the voters that have given none yet, but may */
+    bool some_awaited;  /* a member that answers has not reached the index yet */
+    bool some_missed;   /* a member had passed the index when it was asked */
+    raft_id differing;  /* a member that has another digest, or 0 */
+    bool
+        difference_persists; /* a member of the recorded difference has another digest, or has given none */
 };
 
 static bool is_same(const struct contact *a, const struct contact *b)
@@ -136,48 +140,57 @@ static void count_member(const struct healing *h, raft_id id, struct tally *t)
         raft_configuration_find(&replica_membership(h->member->replica)->configuration, id);
     const bool votes = !known || (known->flags & RAFT_VOTER);
     const struct contact *c = contact_of(h, id);
-    const bool disputant = id == h->record.disputants[0] || id == h->record.disputants[1];
-    t->voters += votes;
+    const bool has_differed =
+        id == h->record.differing_members[0] || id == h->record.differing_members[1];
+    if (votes)
+        t->voters++;
     if (id == h->member->id || (c && !has_state(c)))
         return;
-    if (c && c->testimony == TESTIMONY_GIVEN) {
-        const bool same = is_same(c, h->source.contact);
-        t->agreeing += votes && same;
-        t->disputed |= disputant && !same;
-        t->opponent = same ? t->opponent : id;
+    const bool has_digest = c && c->digest_status == DIGEST_KNOWN;
+    if (has_digest && is_same(c, h->source.contact)) {
+        if (votes)
+            t->agreeing++;
         return;
     }
-    t->disputed |= disputant;
-    t->unheard += votes && !(c && c->node.damaged);
-    t->missed |= c && c->testimony == TESTIMONY_MISSED;
-    t->awaited |= c && c->testimony != TESTIMONY_MISSED;
+    if (has_differed)
+        t->difference_persists = true;
+    if (has_digest) {
+        t->differing = id;
+        return;
+    }
+    if (votes && !(c && c->node.damaged))
+        t->undecided++;
+    if (c && c->digest_status == DIGEST_MISSED)
+        t->some_missed = true;
+    else if (c)
+        t->some_awaited = true;
 }
 
-/* A contradiction must outlast the silence of the member that is right, and a restart of this one. */
-static void record_dispute(struct healing *h, raft_id opponent)
+/* A contradiction must be remembered while the member that is right is silent, and after a restart of this one. */
+static void record_difference(struct healing *h, raft_id other)
 {
     const raft_id source = h->source.contact->node.id;
     pthread_mutex_lock(&h->mutex);
-    h->record.disputants[0] = source;
-    h->record.disputants[1] = opponent;
+    h->record.differing_members[0] = source;
+    h->record.differing_members[1] = other;
     pthread_mutex_unlock(&h->mutex);
     heal_record(h, &h->record, NULL);
 }
 
-static void report_dispute(struct healing *h)
+static void report_difference(struct healing *h)
 {
     char ids[2][HEX64_BYTES];
     const char *names[2];
     bool silent = false;
     for (size_t i = 0; i < 2; i++) {
-        const raft_id id = h->record.disputants[i];
+        const raft_id id = h->record.differing_members[i];
         const struct member_address *known =
             membership_by_id(replica_membership(h->member->replica), id);
         names[i] = known ? known->name : hex64(id, ids[i]);
         silent |= !contact_of(h, id);
     }
-    heal_say(h, false, "the states of %s and %s differ, and no majority says which is right%s",
-             names[0], names[1], silent ? "; one of them is silent" : "");
+    heal_report(h, false, "the states of %s and %s differ, and no majority says which is right%s",
+                names[0], names[1], silent ? "; one of them is silent" : "");
     h->doing_cause = CAUSE_STATES_DISPUTED;
 }
 
@@ -185,28 +198,30 @@ static enum verdict judge(struct healing *h, uint64_t now_us)
 {
     struct source *s = &h->source;
     const struct contact *c = s->contact;
-    const bool lenient = now_us >= h->began_us + HEAL_PATIENCE_US;
+    const bool has_waited_for_silent = now_us >= h->began_us + HEAL_PATIENCE_US;
     struct tally t = {0};
-    if (c->testimony != TESTIMONY_GIVEN)
-        return c->testimony == TESTIMONY_MISSED ? VERDICT_MISSED : VERDICT_AWAITED;
-    s->given_us = s->given_us ? s->given_us : now_us;
+    if (c->digest_status != DIGEST_KNOWN)
+        return c->digest_status == DIGEST_MISSED ? VERDICT_MISSED : VERDICT_AWAITED;
+    s->known_us = s->known_us ? s->known_us : now_us;
     for (uint32_t i = 0; i < c->listed_count; i++)
         count_member(h, c->listed[i], &t);
     if (t.agreeing > t.voters / 2)
         return VERDICT_CONFIRMED;
-    if (t.opponent != 0 && !t.disputed)
-        record_dispute(h, t.opponent);
-    if (t.awaited && now_us - s->given_us < s->given_us - s->chosen_us + SOURCE_WITNESS_US)
+    if (t.differing != 0 && !t.difference_persists)
+        record_difference(h, t.differing);
+    const uint64_t source_took_us = s->known_us - s->chosen_us;
+    if (t.some_awaited && now_us - s->known_us < source_took_us + SOURCE_OTHERS_US)
         return VERDICT_AWAITED;
-    if (t.opponent != 0)
+    if (t.differing != 0)
         return VERDICT_CONTRADICTED;
-    if (t.missed && c->node.leader[0] && (!lenient || t.disputed))
+    if (t.some_missed && c->node.leader[0] && (!has_waited_for_silent || t.difference_persists))
         return VERDICT_MISSED;
-    if (t.disputed)
+    if (t.difference_persists)
         return VERDICT_CONTRADICTED;
-    const bool hopeless = t.agreeing + t.unheard <= t.voters / 2;
-    const bool suffices = h->record.need != REPAIR_DIVERGED && (hopeless || lenient);
-    return suffices ? VERDICT_UNOPPOSED : VERDICT_UNCONFIRMED;
+    const bool majority_is_impossible = t.agreeing + t.undecided <= t.voters / 2;
+    const bool suffices =
+        h->record.need != REPAIR_DIVERGED && (majority_is_impossible || has_waited_for_silent);
+    return suffices ? VERDICT_UNCONTRADICTED : VERDICT_UNCONFIRMED;
 }
 
 /* ---- the source's copy ---- */
@@ -275,7 +290,7 @@ static void stage_came(void *healing, const struct link_reply *reply)
         return;
     }
     s->contact->quarantined = e.cause == CAUSE_DIVERGED;
-    heal_say(h, false, "%s cannot supply its state now: %s", s->contact->node.name, e.message);
+    heal_report(h, false, "%s cannot supply its state now: %s", s->contact->node.name, e.message);
     source_drop(h, e.code == ERR_OVERLOADED ? SOURCE_STALL_US : SOURCE_AVOID_US);
 }
 
@@ -312,7 +327,9 @@ void source_await_leader(struct healing *h)
 /* A leader has too much other work to hold its state for a backup. */
 static int rank_of(const struct contact *c)
 {
-    return sends_snapshot(c) ? 2 : c->node.ready && !leads(c);
+    if (sends_snapshot(c))
+        return 2;
+    return c->node.ready && !leads(c) ? 1 : 0;
 }
 
 static bool is_better(const struct contact *a, const struct contact *b)
@@ -328,14 +345,15 @@ static void choose(struct healing *h, uint64_t now_us)
     for (struct contact *c = h->contacts; c < h->contacts + h->contact_count; c++) {
         if (!c->tried && now_us < h->began_us + SOURCE_SURVEY_US)
             return;
-        c->testimony = TESTIMONY_UNASKED;
+        c->digest_status = DIGEST_UNASKED;
         any |= is_eligible(h, c);
         if (is_eligible(h, c) && now_us >= c->avoided_until_us &&
             (sends_snapshot(c) || now_us >= s->backups_us) && (!best || is_better(c, best)))
             best = c;
     }
     if (!any)
-        heal_say(h, false, "no other member offers a state from which this node's log continues");
+        heal_report(h, false,
+                    "no other member offers a state from which this node's log continues");
     if (!best || now_us < s->choose_us)
         return;
     *s = (struct source){.contact = best,
@@ -381,9 +399,9 @@ static bool follow_choice(struct healing *h, uint64_t now_us)
         drop_as_missed(h);
     } else if (verdict == VERDICT_CONTRADICTED || verdict == VERDICT_UNCONFIRMED) {
         if (verdict == VERDICT_CONTRADICTED)
-            report_dispute(h);
+            report_difference(h);
         else
-            heal_say(h, true, "no majority has confirmed the state of %s", name);
+            heal_report(h, true, "no majority has confirmed the state of %s", name);
         s->choose_us = now_us + SOURCE_AVOID_US;
         source_drop(h, verdict == VERDICT_CONTRADICTED ? 2 * SOURCE_AVOID_US : 0);
     }

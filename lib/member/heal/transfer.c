@@ -37,7 +37,7 @@ static void fail(struct healing *h, const char *why)
     struct transfer *t = &h->transfer;
     const uint64_t pause_us = (uint64_t)TRANSFER_PAUSE_US << MIN(t->failures, TRANSFER_DOUBLINGS);
     struct contact *source = t->from;
-    heal_say(h, false, "the state of %s could not be fetched: %s", source->node.name, why);
+    heal_report(h, false, "the state of %s could not be fetched: %s", source->node.name, why);
     end_attempt(h);
     t->failures++;
     h->source.choose_us = clock_now_us() + pause_us;
@@ -57,7 +57,8 @@ static void request_answered(void *healing, const struct link_reply *reply)
     const char *ahead =
         reply->verdict == LINK_ANSWERED ? link_reply_header(reply, REPAIR_AHEAD_HEADER) : NULL;
     if (ahead)
-        heal_say(h, true, "it waits until %s has sent its state to %s", t->from->node.name, ahead);
+        heal_report(h, true, "it waits until %s has sent its state to %s", t->from->node.name,
+                    ahead);
     if (link_served(reply, &e) || snapshots_receiving(h->member) || clock_now_us() < t->quiet_us) {
         source_await_leader(h);
     } else if (reply->verdict == LINK_ANSWERED && reply->status == 404) {
@@ -120,8 +121,8 @@ void heal_snapshot_progressed(struct member *me, raft_id sender, uint64_t offset
     struct transfer *t = &h->transfer;
     if (!is_source(h, sender))
         return;
-    heal_say(h, true, "it has fetched %" PRIu64 " of the %" PRIu64 " bytes of the state of %s",
-             offset, bytes, t->from->node.name);
+    heal_report(h, true, "it has fetched %" PRIu64 " of the %" PRIu64 " bytes of the state of %s",
+                offset, bytes, t->from->node.name);
     t->offset = offset;
     t->quiet_us = offset > 0 ? clock_now_us() + TRANSFER_QUIET_US : 0;
     if (!t->is_snapshot && offset < bytes && !t->call.pending)
@@ -172,7 +173,7 @@ static void begin_attempt(struct healing *h)
                                     .crc = (uint32_t)random_id()}};
     findings_store(h);
     heal_discard_kept(h);
-    heal_say(h, true, "it has asked %s for its state", t->from->node.name);
+    heal_report(h, true, "it has asked %s for its state", t->from->node.name);
     replica_expect_repair(h->member->replica, s->index);
     (t->is_snapshot ? request_snapshot : request_piece)(h);
 }
@@ -211,7 +212,7 @@ void repair_begin(struct healing *h)
     heal_log(LOG_WARN, "repairing",
              "this node fetches the state of another member, and keeps voting and storing entries",
              h->record.cause);
-    heal_say(h, true, "it is asking the other members");
+    heal_report(h, true, "it is asking the other members");
     loop_timer_at(h->timer, 0);
 }
 

@@ -196,7 +196,8 @@ static const char *flaw_of(const struct api_request *q, struct slice steps, size
     if (steps.len + fence_count * GUARD_BYTES_MAX > TXN_BYTES_MAX)
         return "the transaction is too large for 'keep_lease'";
     while (txn_step_next(&steps, &step))
-        fence_count += step.part == TXN_FENCE;
+        if (step.part == TXN_FENCE)
+            fence_count++;
     return fence_count > TXN_FENCES_MAX
                ? "a write may have at most 16 fences, and each 'keep_lease' counts as two"
                : NULL;

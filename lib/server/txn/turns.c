@@ -193,7 +193,8 @@ static struct turn dismiss(struct turns *t, struct waiter *w)
     RB_REMOVE(waiters, &t->by_time, w);
     t->stats.writes--;
     t->stats.bytes -= w->item.cost - WRITE_COST;
-    t->forwarded -= is_large_forward(&turn);
+    if (is_large_forward(&turn))
+        t->forwarded--;
     ASSERT((t->stats.writes == 0) == RB_EMPTY(&t->by_time) && t->forwarded <= t->stats.writes);
     mem_free(w);
     return turn;
@@ -310,7 +311,8 @@ static void enqueue(struct turns *t, const struct turn *turn, uint64_t bytes, ui
                          .number = ++t->arrivals};
     fair_queue_add(t->queue, &w->item);
     RB_INSERT(waiters, &t->by_time, w);
-    t->forwarded += is_large_forward(turn);
+    if (is_large_forward(turn))
+        t->forwarded++;
     t->stats.bytes += bytes;
     if (t->stats.writes++ == 0)
         loop_timer_at(t->timer, now_us + POLL_US);
@@ -442,13 +444,15 @@ void turns_scan_answered(struct turns *t, raft_index index)
     const struct replica *replica = member_replica(t->server->member);
     bool is_abandoned = replica && index > replica_applied_index(replica);
     bool is_wanted = fair_queue_classes(t->queue) & 1U << CLASS_SCAN;
-    t->abandoned += is_abandoned;
+    if (is_abandoned)
+        t->abandoned++;
     if (is_abandoned && index > t->abandoned_index)
         t->abandoned_index = index;
-    if (is_wanted && !is_abandoned && index > 0 && was_quick(t->server, index))
-        t->scan_window += t->scan_window < SCAN_WINDOW_MAX;
-    else
-        t->scan_window -= t->scan_window > SCAN_WINDOW_MIN;
+    const bool kept_up = is_wanted && !is_abandoned && index > 0 && was_quick(t->server, index);
+    if (kept_up && t->scan_window < SCAN_WINDOW_MAX)
+        t->scan_window++;
+    else if (!kept_up && t->scan_window > SCAN_WINDOW_MIN)
+        t->scan_window--;
     turns_scan_ends(t);
 }
 

@@ -17,7 +17,7 @@
 
 /* ---- what the files show ---- */
 
-bool damage_is_meant(const struct err *err)
+bool error_is_damage(const struct err *err)
 {
     return err->code == ERR_CORRUPT && !cause_is_misfit(err->cause);
 }

@@ -10,8 +10,8 @@
 
 #define DAMAGED_FOLDER "damaged"
 
-/* ERR_CORRUPT also stands for files that are intact, but belong elsewhere or to another release. */
-bool damage_is_meant(const struct err *err);
+/* Returns true for ERR_CORRUPT, unless the file is intact but belongs elsewhere or to another release. */
+bool error_is_damage(const struct err *err);
 /* Returns true if `err` calls a file of the log another program's, although the end mark shows that a node has written
  * the log. Its header has no checksum. */
 bool damaged_log_header(struct data_dir *dir, const struct err *err);

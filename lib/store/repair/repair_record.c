@@ -17,8 +17,8 @@ enum {
     REPAIRS,
     DAY_BEGAN,
     DAY_REPAIRS,
-    DISPUTANT,
-    OTHER_DISPUTANT,
+    FIRST_DIFFERING,
+    SECOND_DIFFERING,
     NUMBERS
 };
 enum {
@@ -44,7 +44,7 @@ static void decode(const uint8_t *bytes, struct repair_record *out)
                                   .repairs = n[REPAIRS],
                                   .day_began_ms = n[DAY_BEGAN],
                                   .day_repairs = n[DAY_REPAIRS],
-                                  .disputants = {n[DISPUTANT], n[OTHER_DISPUTANT]}};
+                                  .differing_members = {n[FIRST_DIFFERING], n[SECOND_DIFFERING]}};
     memcpy(out->cause, bytes + AT_CAUSE, sizeof(out->cause) - 1);
     memcpy(out->urls, bytes + AT_URLS, sizeof(out->urls) - 1);
 }
@@ -60,8 +60,8 @@ static void encode(const struct repair_record *r, uint8_t out[RECORD_BYTES])
                                  [REPAIRS] = r->repairs,
                                  [DAY_BEGAN] = r->day_began_ms,
                                  [DAY_REPAIRS] = r->day_repairs,
-                                 [DISPUTANT] = r->disputants[0],
-                                 [OTHER_DISPUTANT] = r->disputants[1]};
+                                 [FIRST_DIFFERING] = r->differing_members[0],
+                                 [SECOND_DIFFERING] = r->differing_members[1]};
     memset(out, 0, RECORD_BYTES);
     for (size_t i = 0; i < NUMBERS; i++)
         le64enc(out + i * 8, n[i]);

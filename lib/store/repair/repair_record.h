@@ -3,7 +3,7 @@
  * It exists only on a node that has needed a repair, and is replaced atomically.
  *
  *     need | member id | generation | due | two unused numbers | repairs | day began | day's repairs   (8 bytes each)
- *     two disputants (8 bytes each) | cause (512 bytes) | URLs (4,096 bytes) | XXH3 of all that (8 bytes)   (little-endian)
+ *     two differing_members (8 bytes each) | cause (512 bytes) | URLs (4,096 bytes) | XXH3 of all that (8 bytes)   (little-endian)
  *
  * Texts are padded with zeros. A file of another size, or with a wrong checksum, counts as absent.
  */
@@ -40,8 +40,8 @@ struct repair_record {
     uint64_t day_began_ms, day_repairs; /* those within 24 hours of this time */
     char cause[ERR_TEXT_BYTES];         /* of `need`, or else of the last repair */
     char urls[REPAIR_URLS_BYTES];       /* of the other members, separated by commas */
-    raft_id
-        disputants[2]; /* two other members whose states differed during this repair; or zeros */
+    raft_id differing_members
+        [2]; /* two other members whose states differed during this repair; or zeros */
 };
 
 /* `out` is all zeros if there is no record. Returns 0 or ERR_IO. */

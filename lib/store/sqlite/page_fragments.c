@@ -100,7 +100,8 @@ static bool fragments_count(struct page *p, uint8_t *count)
         return false;
     for (size_t at = p->content; at < p->bytes; at++) {
         gap = p->used[at] ? 0 : gap + 1;
-        total += !p->used[at];
+        if (!p->used[at])
+            total++;
         if (gap >= CELL_BYTES_MIN)
             return false;
     }

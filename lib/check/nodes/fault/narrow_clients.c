@@ -82,10 +82,10 @@ static void run_writer(void *writers)
     if (w->until == 0)
         write_once(&s, w, key);
     while (os_now() < w->until) {
-        if (put_value(&s, w, key, "5s") == STATUS_OK)
-            w->successes += os_now() <= w->until;
-        else
+        if (put_value(&s, w, key, "5s") != STATUS_OK)
             os_sleep(RETRY_US);
+        else if (os_now() <= w->until)
+            w->successes++;
     }
     stream_close(&s);
     w->running--;

@@ -137,7 +137,8 @@ static void restart_and_compare(struct prng *p, struct node *n)
     for (unsigned answers = 0, i = 0; answers < 3 && i < CALLS_AFTER_START; i++) {
         os_sleep(POLL_US / 2);
         const uint64_t after = shown_revision(p, n, &call);
-        answers += after > 0;
+        if (after > 0)
+            answers++;
         if (after > 0 && after < before)
             violated(PROMISE_LINEARIZABILITY, ALL_KEYS,
                      "%s has shown the revision %" PRIu64 ", but after a restart %s has %" PRIu64,

@@ -42,7 +42,8 @@ static bool is_full(const uint8_t *page)
 {
     size_t zeros = 0;
     for (size_t i = 0; i < PAGE_BYTES; i++)
-        zeros += page[i] == 0;
+        if (page[i] == 0)
+            zeros++;
     return zeros < PAGE_BYTES / 16;
 }
 
