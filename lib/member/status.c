@@ -124,7 +124,7 @@ void member_status(const struct member *me, struct api_status *s)
     snprintf(s->leader, sizeof(s->leader), "%s", member_name_of(me, raft_leader(raft)));
     s->term = raft_term_current(raft);
     s->commit = raft_commit_index(raft);
-    s->applied = replica_applied_index(me->replica);
+    s->applied = heal_lacks_state(me) ? 0 : replica_applied_index(me->replica);
     s->format = state_format(replica_header(me->replica));
     snprintf(s->preferred_zone, sizeof(s->preferred_zone), "%s",
              replica_preferred_zone(me->replica));
