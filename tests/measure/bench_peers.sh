@@ -3,7 +3,7 @@
 # several rounds. The results are JSON lines, from which bench_peers_page.py prints a summary and writes a page. The page
 # describes the method.
 # Then three members of RaftKV and of etcd are filled with 2,000,000 keys, and take turns for as many rounds. Finally each takes
-# the load of Kubernetes once (kubeload/main.go).
+# the load of Kubernetes (kubeload/main.go), again in each round.
 # Usage: tests/measure/bench_peers.sh [SECONDS [DIRECTORY]]: the length of a measurement of writes (20, so that it includes
 # the flushes), and where the stores keep data. Reads are measured for a quarter of that time.
 #   ROUNDS      the number of rounds (3)
@@ -246,10 +246,18 @@ run_large() {
 
 # ---- the load of Kubernetes
 
+# Records the median of each figure of each store.
 run_kubernetes() {
-    "$dir/kubeload" "$bin/raftkv-node" etcd "$pods" "$dir" >"$dir/answer" || fail 'the load of Kubernetes failed'
-    jq -Rc --argjson pods "$pods" 'capture("(?<name>.+) raftkv=(?<raftkv>.+) etcd=(?<etcd>[^ ]+)") |
-        {kind: "kubernetes", $pods} + . | (.raftkv, .etcd) |= tonumber' "$dir/answer" >>"$results"
+    local round
+    for ((round = 1; round <= rounds; round++)); do
+        "$dir/kubeload" "$bin/raftkv-node" etcd "$pods" "$dir" || fail 'the load of Kubernetes failed'
+    done >"$dir/answer"
+    jq -Rnc --argjson pods "$pods" --argjson rounds "$rounds" '
+        def median: map(tonumber) | sort | (.[(length - 1) / 2 | floor] + .[length / 2 | floor]) / 2;
+        [inputs | capture("(?<name>.+) raftkv=(?<raftkv>.+) etcd=(?<etcd>[^ ]+)")] | . as $all |
+        .[:length / $rounds][].name as $name | $all | map(select(.name == $name)) |
+        {kind: "kubernetes", $pods, $name, raftkv: map(.raftkv) | median, etcd: map(.etcd) | median}' \
+        "$dir/answer" >>"$results"
 }
 
 check_setup

@@ -36,7 +36,8 @@ MARKS = {"met": "good", "counts": "good", "missed": "bad", "does not count": "ba
 TARGETS = "The targets are set for two cores and 64 connections. The median of the rounds decides."
 RATIOS = ("RaftKV's throughput as a multiple of the other system's in the same round. etcd has no read lease, so its "
           "linearizable reads stand in for those.")
-KUBERNETES = ("Three members of each store take the same calls of etcd's API once. CPU time and bytes are sums over "
+KUBERNETES = ("Three members of each store take the same calls of etcd's API in each round. Each figure is a median, "
+              "and each ratio is that of two medians. CPU time and bytes are sums over "
               "the members for one operation, and sizes are those of the largest member. Lower is better, except for "
               "per_s. Rates and times need an idle machine, which is not checked here. tests/measure/kubeload "
               "defines the phases.")
