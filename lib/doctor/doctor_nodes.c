@@ -41,8 +41,9 @@ static void report_silent(struct doctor *d, uint32_t member, const struct err *w
                  "new URLs in --cluster; no member can be replaced until there is a leader; if a "
                  "majority is permanently lost, run: raftkv-check recover";
     else if (m->reachable)
-        advice = "the cluster can reach this member, but this machine cannot; run doctor from a "
-                 "machine that can reach its address";
+        advice =
+            "if it has only just stopped, start it again; otherwise the cluster can reach this "
+            "member, but this machine cannot, so run doctor from a machine that can";
     d->told[member] |= TOPIC_ABSENT;
     report_unanswered(d, &d->members[member], m->name, why, advice);
 }
