@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Any
 
 sys.dont_write_bytecode = True  # no __pycache__ is left here
-from make_data import ETCD_PORTS, fill, fill_format_3, put  # noqa: E402
+from make_data import ETCD_PORTS, fill, fill_format_3, fill_format_6, put  # noqa: E402
 from nodes import PATIENCE_S, Node, ending, environment, prepare, wait_for  # noqa: E402
 
 HERE = Path(__file__).resolve().parent
@@ -74,7 +74,7 @@ def moment(ctl: Ctl, node: Node) -> Results:
 
 
 def make(programs: Path, scratch: Path, folder: Path) -> None:
-    """The bases have the formats 3, 4 and 5, the log has both switches, and the key changes after the second base."""
+    """The bases have the formats 3 to 6, the log has each switch, and the key changes after the second base."""
     node = Node(programs, "n1", 21000, scratch / "n1")
     keys = folder / "test.keys"
     ctl = Ctl(programs, scratch, keys, "--endpoints", node.url)
@@ -97,12 +97,18 @@ def make(programs: Path, scratch: Path, folder: Path) -> None:
             results |= moment(ctl, node)
         ctl.take_base()
         with ctl.archiving("366d"):
+            ctl("upgrade --yes --data-format 6")
+            fill_format_6(node)
+            results |= moment(ctl, node)
+        ctl.take_base()
+        with ctl.archiving("366d"):
             ctl("delete --prefix batch/ --yes")
             results |= moment(ctl, node)
             end_ms = time.time() * 1000 + 1000
             wait_for("an object without entries",
                      lambda: ctl("archive status")[0]["lines"][0]["windows"][0]["until_ms"] > end_ms)
     results |= {command: ctl(command) for command in ("archive status", "archive verify", "archive log")}
+    del results["archive status"][0]["age_ms"]
     [line] = results["archive status"][0]["lines"]
     assert len(line["keys"]) == 2 and results["archive verify"][0]["compared"] >= 2, line
     subprocess.run(["tar", "-czf", folder / "objects.tar.gz", "--owner=0", "--group=0", "--mtime=@0", "--sort=name",
