@@ -364,6 +364,9 @@ static int choose_upgrade(struct run_options *o)
         return command_usage(&run_command,
                              "--upgrade-from: %s is not a raftkv-node of 0.2.0 or later",
                              former_program);
+    if (former > latest)
+        return command_usage(&run_command, "--upgrade-from: %s is of a later release than %s",
+                             former_program, program_path);
     o->upgrade_format = latest;
     o->data_format = data_format ? o->data_format : former < latest ? former : latest - 1;
     if (o->data_format >= latest || o->data_format > former)

@@ -261,23 +261,16 @@ static void choose_earlier(struct extraction *x, uint64_t at)
     }
 }
 
-/* The lines of the other shards stay in the archive when the last one becomes an ordinary cluster. */
+/* Only a replay shows which of several lines belong to former shards. */
 static int drop_former_shards(struct extraction *x, struct err *err)
 {
-    bool sharding_has_ended = false;
     for (struct extracted *s = x->states; s < x->states + x->count; s++) {
         const int code = extract_build(x->archive, s, err);
         workspace_close(&s->workspace);
         if (code != 0)
             return code == ERR_COMPACTED ? 0 : code; /* extract_refuse_several reports that */
-        if (s->facts.header.ended_shard_revision > 0 && s->map->revision == 0)
-            sharding_has_ended = true;
     }
-    for (size_t i = x->count; sharding_has_ended && i-- > 0;) {
-        const struct shard_map *map = x->states[i].map;
-        if (map->revision > 0 && !shard_is_owner(map, map->self))
-            extract_remove(x, i);
-    }
+    extract_drop_former_shards(x);
     return 0;
 }
 

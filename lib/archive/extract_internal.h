@@ -23,5 +23,7 @@ int extract_build(struct archive *a, struct extracted *s, struct err *err);
 void extract_remove(struct extraction *x, size_t i);
 
 int extract_reconcile_shards(struct extraction *x, struct err *err);
+/* Removes the built states of the shards that own nothing in a store whose last shard has become an ordinary cluster. */
+void extract_drop_former_shards(struct extraction *x);
 
 #endif

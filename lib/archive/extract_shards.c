@@ -125,8 +125,27 @@ static int reconcile_once(struct extraction *x, struct digest store, bool *agree
     return 0;
 }
 
+static bool is_former_shard(const struct extraction *x, const struct extracted *s)
+{
+    if (!is_shard(s) || shard_is_owner(s->map, s->map->self))
+        return false;
+    for (const struct extracted *last = x->states; last < x->states + x->count; last++)
+        if (last->facts.header.ended_shard_revision > 0 &&
+            (!is_shard(last) || !digest_equal(last->map->store, s->map->store)))
+            return true;
+    return false;
+}
+
+void extract_drop_former_shards(struct extraction *x)
+{
+    for (size_t i = x->count; i-- > 0;)
+        if (is_former_shard(x, &x->states[i]))
+            extract_remove(x, i);
+}
+
 int extract_reconcile_shards(struct extraction *x, struct err *err)
 {
+    extract_drop_former_shards(x);
     int code = x->count > SURVEY_MAX ? extract_refuse_several(x, err) : 0;
     for (bool agreed = false; code == 0 && !agreed;) {
         const struct shard_map *any = NULL;

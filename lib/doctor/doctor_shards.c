@@ -121,6 +121,15 @@ static void find_other_store(struct doctor *d, const struct shard *s)
                 "them with one command");
 }
 
+static void find_ended_store(struct doctor *d, const struct shard *s)
+{
+    struct err what;
+    err_set(&what, 0, "the cluster at %s is a shard of a store that is no longer sharded",
+            shard_url(s));
+    doctor_find(d, CAUSE_OTHER_STORE, "shards", what.text,
+                "with the endpoints of that cluster, run: raftkv-ctl shard retire");
+}
+
 /* ---- ranges that no shard claims ---- */
 
 /* Returns the source that still has the keys which it has given to the row's owner, or NULL. */
@@ -238,6 +247,8 @@ static void examine_shard(struct doctor *d, struct shard *s, uint64_t deadline_u
                                          : "remove it from the endpoints, and stop its nodes");
     else if (s->map->revision > 0 && !survey_has_store_of(v, s))
         find_other_store(d, s);
+    else if (s->map->revision > 0 && survey_former_owner(v, s->map))
+        find_ended_store(d, s);
     else if (special)
         examine_move(d, s, what.text);
     else if (first && first->answers && !first->map->detached)

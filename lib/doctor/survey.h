@@ -71,6 +71,8 @@ struct survey *survey_of_store(const struct client_options *how, struct client *
 bool survey_has_store_of(const struct survey *v, const struct shard *s); /* as the first cluster */
 /* Fails if the maps together have more ranges than one can hold. */
 int survey_check_view(const struct survey *v, struct err *err);
+/* Returns an owner in `map` that serves outside its store, as the last shard does after `shard disable`, or NULL. */
+const struct shard *survey_former_owner(const struct survey *v, const struct shard_map *map);
 struct shard *survey_find(const struct survey *v, struct digest id); /* or NULL */
 struct shard *survey_owner(const struct survey *v, struct slice key);
 /* Returns whether a row of the view names a target that has been given the range, but has not opened it. */

@@ -70,6 +70,8 @@ static const struct {
     FIELD(unversioned),
     FIELD(closed_status),
     FIELD(ended_shard_revision),
+    FIELD(ended_store.hi),
+    FIELD(ended_store.lo),
 };
 enum { FIELDS = sizeof(fields) / sizeof(fields[0]) };
 

@@ -146,6 +146,7 @@ struct state_header {
     /* Format 6: 1 if etcd's member list, status and alarms need a login. The opening decides that. */
     uint64_t closed_status;
     uint64_t ended_shard_revision; /* shard_revision when the cluster last ceased to be a shard */
+    struct digest ended_store;     /* the id of that store, unless it was the cluster's own */
 };
 
 enum { STATE_FIRST_VERSION = 1 };

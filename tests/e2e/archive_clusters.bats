@@ -254,6 +254,23 @@ archives_through() { # COMMIT
     raftkv-ctl archive verify
 }
 
+@test "an archiver at a retired shard finds the shards of a later split" {
+    two_clusters
+    start_site c 1
+    wait_ready c1
+    use_archive
+    archived_endpoints=$(site_urls a)
+    start_archiver
+    move b --start ''
+    await_bases 2
+    at a shard retire --wait "${E2E_WAIT_SECONDS}s"
+    at b shard disable
+    at b shard move --start m --to "$(site_urls c)" --wait "${E2E_WAIT_SECONDS}s"
+    await_bases 3
+    await eval 'rm -rf latest; raftkv-ctl archive get latest/ && [ -e latest/shard2.db ]'
+    at b diff --all --from-backup latest/
+}
+
 @test "in a secured cluster the archiver needs the role admin, and log names the user" {
     local token
     start_secure_cluster 1

@@ -65,6 +65,41 @@ load shard
     "$RAFTKV_BIN/raftkv-check" data "$(data_dir_of b1)"
 }
 
+@test "a follower relays shard disable, and a replaced shard or an old backup does not become a second owner" {
+    local follower
+    start_site a 3
+    start_site b 1
+    wait_ready a1 a2 a3 b1
+    at a put pear 2
+    move b --start m
+    at b backup --shard b.db
+    await shard_is a '.move.state == "idle"'
+    kill_node b1
+    at a shard adopt --start m --force
+    follower=$(at a -o json status | jq -r 'first(.members[] | select(.state == "follower")).url')
+    await eval "curl -sf $follower/shards | jq -e '.cluster as \$own | all(.ranges[]; .owner == \$own)'"
+    "$RAFTKV_BIN/raftkv-ctl" --endpoints "$follower" shard disable
+    restart_node b1
+    await shard_is b .detached
+    stop_node b1
+    restore c b.db
+    run -4 at c shard adopt --force
+    assert_output --partial 'would have two owners'
+}
+
+@test "the target of a cancelled move drops its copy after its source has ceased to be a shard" {
+    two_clusters
+    hold_move
+    kill_node b1
+    at a shard cancel
+    at a shard disable
+    restart_node b1
+    await shard_is b '.move.state == "idle"'
+    run -4 at b doctor
+    assert_output --partial 'raftkv-ctl shard retire'
+    at b shard retire --wait "${E2E_WAIT_SECONDS}s"
+}
+
 @test "shard disable needs data format 6" {
     start_site a 1 --data-format 5
     start_site b 1

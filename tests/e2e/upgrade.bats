@@ -64,9 +64,12 @@ upgrade_from() { # COMMIT FORMAT
     run -0 "$RAFTKV_BIN/raftkv-check" run --upgrade-from "$old_node" --time 3s --faults kill --workload txn --rate 100 \
         --report "$BATS_TEST_TMPDIR/report"
     assert_line --regexp '^upgrade +the cluster was in data format 6 from '
+    assert_line --regexp '^restarts +3 nodes began with .* in data format 5,'
     for log in "$BATS_TEST_TMPDIR"/report/node?.log; do
         assert_equal "$(grep -o ' started .* version=[0-9.]*' "$log" | sed 's/.*=//' | uniq | xargs)" '0.4.0 0.5.0'
     done
+    run -2 "$RAFTKV_BIN/raftkv-check" run --upgrade-from "$RAFTKV_BIN/raftkv-node" --node-program "$old_node"
+    assert_output --partial 'is of a later release'
 }
 
 # bats test_tags=full

@@ -68,10 +68,25 @@ static int check_store(const struct survey *v, const struct shard *s, struct err
                    shard_url(s));
 }
 
+/* No map would tell such a cluster that the restored one has taken its keys. */
+static int check_store_lasts(const struct survey *v, const struct shard *restored, struct err *err)
+{
+    const struct shard *last = survey_former_owner(v, restored->map);
+    if (!last)
+        return 0;
+    return err_set(
+        err, ERR_CONFLICT,
+        "the cluster at %s has left the store of the backup at %s with all its keys, which "
+        "would have two owners; to get the backup's keys, use raftkv-ctl revert --from-backup",
+        shard_url(last), shard_url(restored));
+}
+
 static int check_clusters(const struct survey *v, struct err *err)
 {
     for (size_t i = 0; i < v->count; i++) {
         const struct shard *s = v->list[i];
+        if (shard_is_restored(s) && check_store_lasts(v, s, err) != 0)
+            return err->code;
         if (s->given && check_store(v, s, err) != 0)
             return err->code;
         if (!shard_is_restored(s))

@@ -4,7 +4,7 @@
 #include "cmd/raftkv-ctl/confirm.h"
 #include "cmd/raftkv-ctl/shard/shard.h"
 
-/* A silent cluster is no obstacle. It owns nothing, and takes no range back from a cluster without a map. */
+/* A silent cluster is no obstacle. If it returns, it learns that the last shard owns all keys. */
 static int check_others(const struct survey *v, const struct shard *last, struct err *err)
 {
     const struct shard_map *map = last->map;

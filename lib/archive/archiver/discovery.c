@@ -104,9 +104,11 @@ static int survey_from(struct archiver *a, struct discovery *d, const char *clus
         return err_set(err, ERR_INTERNAL, "a node has sent an invalid cluster id");
     err->code = connect_to(d, cluster, endpoints, &client, err);
     struct survey *store = err->code ? NULL : survey_of_store(&d->how, client, err);
-    d->sharded = store != NULL;
+    /* The map of a store that has ended still leads to its last shard, but not to those of a later split. */
+    const bool has_ended = store && survey_former_owner(store, store->list[0]->map);
+    d->sharded = store && !has_ended;
     archiver_lock(a);
-    if (err->code == 0 && retires)
+    if (err->code == 0 && retires && !has_ended)
         archiver_retire_feeds(a, store);
     int code = err->code ? err->code : archiver_assign_feeds(a, first, endpoints, store, err);
     archiver_unlock(a);

@@ -310,7 +310,6 @@ int fleet_member_start(struct fleet *c, struct fleet_member *m, struct err *err)
     char log[ARGUMENT_BYTES];
     ASSERT(c->program && m->pid == 0);
     snprintf(log, sizeof(log), "%s/%s.log", c->dir, m->name);
-    m->outdated = c->former_program != NULL;
     (c->runs_etcd ? make_etcd_arguments : make_arguments)(c, m, &a);
     m->may_end = m->crashed = false;
     int code = open_port(c, m, true, err);
@@ -329,6 +328,7 @@ static int make_member(struct fleet *c, unsigned site, enum member_start start, 
     *m = (struct fleet_member){.site = site,
                                .start = start,
                                .votes = start == START_FOUNDER,
+                               .outdated = c->former_program && !c->upgrading,
                                .pidfd = -1,
                                .state = MEMBER_DOWN};
     m->port = free_port();

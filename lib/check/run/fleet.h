@@ -79,7 +79,7 @@ struct fleet_member {
     bool votes;    /* a voter, according to the last known configuration */
     bool may_end;  /* an injected fault may make the process exit */
     bool crashed;  /* it has exited by itself, and has not been started again */
-    bool outdated; /* its last start was from the fleet's former program */
+    bool outdated; /* it runs the fleet's former program */
     int status;    /* from waitpid, if it has crashed */
     pid_t pid;
     int pidfd;
@@ -87,7 +87,8 @@ struct fleet_member {
 
 struct fleet {
     const char *program;           /* path of raftkv-node; NULL for an external cluster */
-    const char *former_program;    /* unless it is NULL, nodes are started from this file instead */
+    const char *former_program;    /* unless it is NULL, nodes run it until they are upgraded */
+    bool upgrading;                /* new nodes no longer get that one */
     bool runs_etcd;                /* that program is etcd instead */
     const char *dir;               /* directory for data and logs */
     bool faults;                   /* start nodes with --enable-faults */

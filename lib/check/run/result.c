@@ -158,6 +158,11 @@ static void print_repairs(FILE *out, const struct fleet_repairs *r)
 
 static void print_found(FILE *out, const struct run_options *o, const struct run_report *r)
 {
+    if (r->upgraded_nodes > 0)
+        fprintf(out,
+                "restarts       %" PRIu32 " nodes began with %s in data format %" PRIu32
+                ", and were restarted one by one\n",
+                r->upgraded_nodes, o->former_program, o->data_format);
     if (r->upgraded_us > 0)
         fprintf(out, "upgrade        the cluster was in data format %" PRIu32 " from %.1f s\n",
                 o->upgrade_format, (double)r->upgraded_us / 1e6);
@@ -347,7 +352,8 @@ void run_print_json(FILE *out, const struct run_options *o, const struct run_rep
             stats_availability(&r->stats, r->measured_us),
             stats_longest_gap_us(&r->stats, 0, UINT64_MAX) / 1000, r->recovery_us / 1000);
     if (r->upgraded_us > 0)
-        fprintf(out, "\"upgraded_ms\":%" PRIu64 ",", r->upgraded_us / 1000);
+        fprintf(out, "\"upgraded_ms\":%" PRIu64 ",\"upgraded_nodes\":%" PRIu32 ",",
+                r->upgraded_us / 1000, r->upgraded_nodes);
     if (r->repairs.faults > 0)
         put_repairs(out, &r->repairs);
     put_text(out, "history", r->history);

@@ -133,9 +133,10 @@ struct run_report {
     struct run_move_counts moves;
     struct run_hand_over_counts hand_overs;
     struct fleet_repairs repairs;
-    unsigned crashed_steps; /* as in struct fleet */
-    uint64_t recovery_us;   /* time from removing all faults to the next answer */
-    uint64_t upgraded_us;   /* when the upgrade was acknowledged; 0 if there was none */
+    unsigned crashed_steps;  /* as in struct fleet */
+    uint64_t recovery_us;    /* time from removing all faults to the next answer */
+    uint32_t upgraded_nodes; /* those that were restarted with the new program */
+    uint64_t upgraded_us;    /* when the upgrade was acknowledged; 0 if there was none */
     bool proxied;
     struct proxy_stats proxy;
     uint64_t terms; /* the highest term in which a leader was seen */

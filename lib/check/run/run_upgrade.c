@@ -22,6 +22,8 @@ static void restart(struct run *r, struct fleet_member *m)
     struct err err;
     load_set_calm(&r->load, false);
     fleet_member_end(c, m, SIGTERM, RESTART_MS);
+    m->outdated = false;
+    r->report->upgraded_nodes++;
     if (fleet_member_start(c, m, &err) != 0)
         fleet_fail(c, "%s cannot be restarted: %s", m->name, err.text);
     else if (m->votes)
@@ -38,12 +40,12 @@ static int try_switch(struct run *r, struct err *err)
 }
 
 /* The restarts are spread over a third of the run, so that both programs meet the faults together. A fault owns the
- * processes while it lasts, but a node that it restarts gets the new program too. */
+ * processes while it lasts. */
 void run_upgrade_poll(struct run *r)
 {
     if (r->upgrade_us == 0 || clock_now_us() < r->upgrade_us)
         return;
-    r->fleet.former_program = NULL;
+    r->fleet.upgrading = true;
     struct fleet_member *m = outdated_member(&r->fleet);
     if (!m) {
         try_switch(r, NULL);
@@ -57,7 +59,6 @@ bool run_upgrade_finish(struct run *r, uint32_t patience_ms)
 {
     struct fleet *c = &r->fleet;
     struct err err;
-    c->former_program = NULL;
     for (struct fleet_member *m; !c->failed && (m = outdated_member(c)) != NULL;)
         restart(r, m);
     const uint64_t until_us = clock_now_us() + (uint64_t)patience_ms * 1000;

@@ -178,6 +178,8 @@ bool shard_map_learn(struct shard_map *map, const struct shard_map *theirs);
 /* Appends at most SHARD_MAP_BYTES_MAX. Decoding is safe on any input, and accepts only a consistent map. */
 int shard_map_append(struct buf *out, const struct shard_map *map);
 bool shard_map_decode(struct slice in, struct shard_map *map);
+/* Also accepts the map without a revision by which GET /shards describes an ordinary cluster. */
+bool shard_map_decode_report(struct slice in, struct shard_map *map);
 bool shard_map_valid(const struct shard_map *map);
 bool shard_urls_valid(struct slice urls); /* as mirror_urls_valid, and below SHARD_URLS_BYTES */
 struct slice shard_urls_cut(struct slice urls); /* returns as many of the first ones as fit */

@@ -1,4 +1,6 @@
 /* Turns the last shard of a store into an ordinary cluster, which has no map. */
+#include "lib/kv/shard/shard_disable.h"
+
 #include "lib/base/mark.h"
 #include "lib/kv/gaps.h"
 #include "lib/kv/shard/shard_internal.h"
@@ -69,6 +71,8 @@ enum shard_refusal shard_disable(struct draft *d, const struct shard_step *step)
     if (h->lease_grace_ms < h->move_grace_ms)
         h->lease_grace_ms = h->move_grace_ms;
     h->ended_shard_revision = h->shard_revision;
+    if (!digest_equal(map->store, map->self))
+        h->ended_store = map->store;
     h->shard_revision = h->cross_border_writes = h->move_grace_ms = 0;
     h->catalog_version = h->catalog_users_version = 0;
     if (d->code == 0) /* the sessions are not part of the draft, and cannot be rolled back */
@@ -84,4 +88,21 @@ void shard_continue_former_map(const struct state_header *h, struct shard_map *m
     map->revision += h->ended_shard_revision;
     if (map->move.gives && map->rows[0].epoch < h->history_start)
         map->rows[0].epoch = h->history_start;
+}
+
+/* The history begins no earlier than the last arrival of a range, so that version is a valid epoch for all of them. */
+bool shard_final_map(const struct state_header *h, const struct shard_map *present,
+                     struct digest self, struct slice own_urls, struct digest store,
+                     struct shard_map *out)
+{
+    const bool is_present = present->revision > 0 && digest_equal(store, present->store);
+    const bool was_own = digest_equal(store, h->ended_store) || digest_equal(store, self);
+    if (h->ended_shard_revision == 0 || is_present || !was_own)
+        return false;
+    out->revision = h->ended_shard_revision;
+    out->store = store;
+    out->self = self;
+    out->row_count = 1;
+    out->rows[0] = (struct shard_row){.owner = self, .epoch = h->history_start};
+    return shard_map_address(out, self, 0, own_urls);
 }

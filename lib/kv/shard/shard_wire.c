@@ -142,7 +142,7 @@ int shard_map_append(struct buf *out, const struct shard_map *map)
     return w.code;
 }
 
-bool shard_map_decode(struct slice in, struct shard_map *map)
+static bool get_map(struct slice in, struct shard_map *map)
 {
     struct reader r = reader_of(in);
     map->revision = get_version(&r);
@@ -166,7 +166,23 @@ bool shard_map_decode(struct slice in, struct shard_map *map)
         c->urls[len] = '\0';
         r.failed |= strlen(c->urls) != len;
     }
-    return !r.failed && r.left == 0 && shard_map_valid(map);
+    return !r.failed && r.left == 0;
+}
+
+bool shard_map_decode(struct slice in, struct shard_map *map)
+{
+    return get_map(in, map) && shard_map_valid(map);
+}
+
+bool shard_map_decode_report(struct slice in, struct shard_map *map)
+{
+    if (!get_map(in, map))
+        return false;
+    const uint64_t revision = map->revision;
+    map->revision = 1;
+    const bool valid = shard_map_valid(map);
+    map->revision = revision;
+    return valid;
 }
 
 /* ---- steps ---- */

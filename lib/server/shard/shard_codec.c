@@ -430,7 +430,7 @@ static void shards(struct codec *c, struct api_response *r)
     string(c, &map, SHARD_MAP_BYTES_MAX);
     if (!c->out) {
         s->map = c->storage->map = shard_map_new();
-        c->failed |= !shard_map_decode(map, c->storage->map);
+        c->failed |= !shard_map_decode_report(map, c->storage->map);
     }
     buf_release(&encoded);
     NUMBER(c, s->version);

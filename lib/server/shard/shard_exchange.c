@@ -8,6 +8,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
+#include "lib/kv/shard/shard_disable.h"
 #include "lib/net/transfer.h"
 #include "lib/server/shard/shard_internal.h"
 
@@ -31,7 +32,8 @@ struct exchange {
     struct shard_page_limits limits;
     uint64_t asked_us;
     struct link_call link_call;
-    char url[LIMIT_URL_BYTES + 1]; /* of the member that is asked */
+    char url[LIMIT_URL_BYTES + 1];   /* of the member that is asked */
+    char own_urls[SHARD_URLS_BYTES]; /* used only when this node answers */
 };
 
 static struct exchange *exchange_new(void)
@@ -143,6 +145,21 @@ static int append_data(struct exchange *x, struct state *state, struct buf *out,
     return state_shard_export(state, &x->theirs.position, &x->limits, out, &x->failure, err);
 }
 
+/* Returns false, and appends nothing, unless the caller belongs to a store that has ended in this cluster. */
+static bool append_final_map(struct exchange *x, const struct state *state, struct buf *out)
+{
+    struct shard_map *map = shard_map_new();
+    const bool has_ended = x->their_map->revision > 0 &&
+                           shard_final_map(state_header(state), x->mine.map, x->reply.cluster,
+                                           slice_str(x->own_urls), x->their_map->store, map);
+    struct shard_message reply = x->reply;
+    reply.side = (struct shard_side){map, x->mine.side.version, .catalog = x->theirs.side.catalog};
+    if (has_ended)
+        shard_message_append(out, &reply);
+    mem_free(map);
+    return has_ended;
+}
+
 /* The data is the end of the message, so it is made in place. The target of a move gets a page after each catalog,
  * so that frequent logins do not hold the move up. */
 static int evaluate(struct kv_read *r, struct state *state, struct err *err)
@@ -150,7 +167,7 @@ static int evaluate(struct kv_read *r, struct state *state, struct err *err)
     struct exchange *x = r->query;
     const struct shard_side *mine = &x->mine.side, *theirs = &x->theirs.side;
     int code = side_copy_read(&x->mine, state, err);
-    if (code != 0)
+    if (code != 0 || append_final_map(x, state, &r->body))
         return code;
     bool lags = is_same_store(mine->map, &x->theirs) && theirs->catalog < mine->catalog;
     bool feeds = shard_feeds(mine, theirs) && !(lags && x->theirs.kind != SHARD_CATALOG);
@@ -192,6 +209,9 @@ void shard_exchange_serve(struct server *s, struct api_call *call)
         x->theirs.data.len > 0) {
         api_refuse(call, ERR_BAD_REQUEST, "the body is not a request of a shard");
     } else if (x->reply.leads) {
+        char space[MIRROR_URLS_BYTES];
+        const struct slice urls = shards_own_urls(s->shards, space);
+        memcpy(x->own_urls, urls.data, urls.len);
         call->request.read.consistency = API_LINEARIZABLE;
         kv_read_submit(s, call, &kind, x);
         return;
