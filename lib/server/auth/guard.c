@@ -536,6 +536,13 @@ bool guard_takes_back(struct server *s, struct api_call *call, const struct api_
                 call); /* this finds the same refusal, unless the credentials have become valid */
         return true;
     }
+    /* Without TLS, a member that lacks its state relays a report without the caller's identity. */
+    if (e && e->code == ERR_UNAUTHENTICATED && !call->request.caller.member &&
+        was_admitted_early(&call->request.caller) && member_data_format(s->member) == 0) {
+        api_refuse(call, ERR_NO_LEADER,
+                   "this node does not know the users before it has a state; use another node");
+        return true;
+    }
     /* The node that has the client tries again, and not the leader to which it has forwarded. */
     return e && guard_is_refusal(e->code) && e->outcome != OUTCOME_UNKNOWN &&
            !call->request.caller.member && catch_up(s, call);
