@@ -54,6 +54,15 @@ static bool ends_replay(const struct period *p, const struct commit *x, const st
     return false;
 }
 
+/* With a short period, a base that was taken since the commit was chosen may have replaced it already. */
+static bool has_expired(const struct period *p, const struct commit *x, uint64_t kept_ms)
+{
+    for (size_t i = 0; i < p->count; i++)
+        if (p->bases[i].version > x->version && p->bases[i].latest_ms <= kept_ms)
+            return true;
+    return false;
+}
+
 /* Returns a promised commit that the copy cannot restore, or NULL. A replay passes all states since its base, so it suffices to ask for
  * the first commit, the last one before each base, and `last`. */
 static const struct commit *find_loss(struct reader *copy, const struct cluster *c,
@@ -71,7 +80,7 @@ static const struct commit *find_loss(struct reader *copy, const struct cluster 
             !archive_restores(copy, x))
             return x;
     }
-    return archive_restores(copy, last) ? NULL : last;
+    return has_expired(p, last, kept_ms) || archive_restores(copy, last) ? NULL : last;
 }
 
 void archive_require_periods(struct reader *r)

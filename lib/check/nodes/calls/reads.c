@@ -374,11 +374,12 @@ static json_t *model_scan(struct sketch *d)
         return reply;
     if (has(scan, "digest"))
         return model_digest(d, keys);
-    /* A page of the past ends after a number of slices, however few keys they had. */
+    /* A page of the past ends after a number of slices, however few keys they had. A folder ends a slice. */
     uint64_t items = json_array_size(json_object_get(d->reply, "items"));
     if ((d->call->past || has(scan, "at_now")) && has(d->reply, "next") && items < limit &&
         limit_is_small("page_slices") &&
-        (limit_is_small("read_slice_rows") || limit_is_small("scan_steps_back")))
+        (limit_is_small("read_slice_rows") || limit_is_small("scan_steps_back") ||
+         has(scan, "delimiter")))
         limit = items;
     reply = model_page(d, scan, keys, limit);
     /* An earlier page may have passed the rest of its shard, so this one may begin at a border. */

@@ -11,6 +11,7 @@ enum {
     READ_S = 3,
     PAUSE_S = 2, /* writes may pause for so long, and for an election */
     PAUSE_TIMEOUTS = 3,
+    STUCK_S = 5, /* after so long, a leader whose entries reach no majority gives up its office */
     PROOF_S = 6, /* a member may still be ready by a read index of this age */
     BACKLOG_S = 20,
     BACKLOG_VALUES = 40,
@@ -76,10 +77,23 @@ static void bring_back(const struct node *n)
         os_sleep(OS_MS);
 }
 
+/* Votes pass a link that drops large packets, so a member can win an election and then fail to commit. */
+static bool drops_large_packets(const struct node *n)
+{
+    bool drops = false;
+    EACH_NODE(other)
+        drops |= n->host->large_cut_until[other->host->number] > os_now();
+    return drops;
+}
+
 /* To be called when doctor has just succeeded. */
 static void do_without(struct prng *p, struct node *n)
 {
-    const uint64_t pause_ms = PAUSE_S * 1000 + PAUSE_TIMEOUTS * world.plan.election_ms;
+    const uint64_t election_ms = PAUSE_TIMEOUTS * world.plan.election_ms;
+    uint64_t pause_ms = PAUSE_S * 1000 + election_ms;
+    EACH_NODE(other)
+        if (drops_large_packets(other))
+            pause_ms = (PAUSE_S + STUCK_S) * 1000 + 2 * election_ms;
     take_down(n, one_in(p, 2));
     if (!signals_await_write(os_now() + pause_ms * OS_MS))
         violated(PROMISE_PROGRESS, ALL_KEYS,

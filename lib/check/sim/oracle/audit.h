@@ -51,6 +51,8 @@ struct ledger_peer {
     bool refuses;
     uint64_t pause_end_us;
     bool was_held; /* before its last reply, its condition or a refusal could hold entries back */
+    uint64_t
+        replied_us; /* the end of a snapshot is no reply, because it does not report the space */
     uint64_t starves_us; /* since when it has replied, but lacked disk space and accepted nothing */
 
     struct peer_digest digest;

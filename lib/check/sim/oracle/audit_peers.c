@@ -92,9 +92,10 @@ void audit_settled(struct sim_node *n, const struct sim_exchange *x, bool replie
     if (replied) {
         const struct witness_peer *w = &n->witness.peers[x->to];
         uint64_t now_us = sim_clock(n);
-        if (p->space == PEER_SPACE || !w->answered || now_us > w->heard_us + n->election_us / 2 ||
+        if (p->space == PEER_SPACE || !w->answered || now_us > p->replied_us + n->election_us / 2 ||
             w->acknowledged == raft_last_index(n->before))
             p->starves_us = now_us;
+        p->replied_us = now_us;
         p->was_held = may_be_held(p);
         p->refuses &= x->type != RAFT_APPEND || !x->reply.accepted;
         p->space = x->space;

@@ -6,6 +6,7 @@
  * of them earlier, so the sum is an upper bound.
  */
 #include "lib/check/sim/sim_internal.h"
+#include "lib/kv/growth.h"
 
 enum {
     AUDIT_KEPT_VALUES = 4, /* the most for which one transaction reserves space */
@@ -38,7 +39,16 @@ static uint64_t reservation_of(const struct sim_node *n, const struct command *c
 void audit_reservation_add(struct ledger_reservation *sum, struct ledger_reservation more)
 {
     sum->bytes += more.bytes;
-    sum->until = more.bytes > 0 ? sim_max(sum->until, more.until) : sum->until;
+    sum->until = sim_max(sum->until, more.until);
+}
+
+/* The replica also reserves space for deletes, and releases that together with the reservations before them. */
+static struct ledger_reservation reservation_at(const struct sim_node *n, const struct command *c,
+                                                raft_index index)
+{
+    const uint64_t bytes = reservation_of(n, c);
+    const bool deletes = command_need(c) == COMMAND_FREES || growth_of_command(c, 0).sweeps > 0;
+    return (struct ledger_reservation){bytes, bytes > 0 || deletes ? index : 0};
 }
 
 struct ledger_reservation audit_reservation_of_append(const struct sim_node *n,
@@ -51,8 +61,7 @@ struct ledger_reservation audit_reservation_of_append(const struct sim_node *n,
         const struct entry *e = m->entries[i];
         if (e->kind == RAFT_NORMAL && raft_term_at(replica_raft(n->replica), e->index) != e->term &&
             command_decode(slice_of(e->data, e->size), &c, NULL) == 0)
-            audit_reservation_add(&sum,
-                                  (struct ledger_reservation){reservation_of(n, &c), e->index});
+            audit_reservation_add(&sum, reservation_at(n, &c, e->index));
     }
     return sum;
 }
@@ -87,7 +96,7 @@ void audit_reservation_of_write(struct sim_node *n, const struct command *c, boo
     }
     SIM_MUST(n, AUDIT_COPIES * reservation_of_kept(n, c) <= l->space,
              "admits a put although its disk has no space for the value that it keeps");
-    audit_reservation_add(&l->reservation,
-                          (struct ledger_reservation){
-                              own, raft_last_index(replica_raft(n->replica)) + l->writes + 1});
+    audit_reservation_add(
+        &l->reservation,
+        reservation_at(n, c, raft_last_index(replica_raft(n->replica)) + l->writes + 1));
 }
