@@ -442,7 +442,7 @@ static void test_disable_history(void)
     must(move(&b, "m", "") == MOVE_DONE && disable(&a) == SHARD_TAKEN);
     kv_rig_settle(&a, KV_RESTARTED);
     const struct state_header *h = state_header(a.state);
-    ok(h->shard_revision == 0 && h->floor == state_version(a.state) &&
+    ok(h->shard_revision == 0 && h->floor == state_version(a.state) - 1 &&
            h->history_start == h->floor && has(&a, "pear"),
        "a history that lacks the events of a range is discarded");
 }

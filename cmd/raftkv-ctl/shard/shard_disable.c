@@ -36,7 +36,7 @@ static int disable(struct survey *v, struct shard *s, struct err *err)
     if (code == 0 && shard_last_arrival(s->map) > STATE_FIRST_VERSION)
         code = confirm(err,
                        "if the history at %s reaches back to its last move, all of it is "
-                       "discarded, and watches must begin again",
+                       "discarded, and a watch that lags must begin again",
                        shard_url(s));
     return code ? code
                 : shard_change_as_read(survey_ctl(v), s, CLIENT_POST, "/shards/disable",

@@ -35,7 +35,7 @@ static void drop_partial_history(struct draft *d, kv_version arrival)
     if (arrival == STATE_FIRST_VERSION)
         return;
     if (h->floor <= arrival)
-        state_history_discard(h, d->version);
+        state_history_discard(h, d->version - 1); /* a watch that has seen all events goes on */
     else if (h->history_start < arrival)
         h->history_start = arrival;
 }
