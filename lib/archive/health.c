@@ -99,7 +99,7 @@ static bool precedes(const struct object *o, const struct object *border)
     return o->index != border->index ? o->index < border->index : o->latest_ms < border->latest_ms;
 }
 
-bool border_promises(const struct object *o, const struct object *border)
+bool object_is_retained(const struct object *o, const struct object *border)
 {
     if (o->kind != OBJECT_LOG || o->line != border->line)
         return !precedes(o, border);
@@ -191,7 +191,7 @@ static int judge_objects(const struct inventory *v, struct branch b, const struc
                            " on, so that part cannot be restored",
                            o->index);
         if (o->unusable && (o->kind == OBJECT_BASE || o->kind == OBJECT_LOG) &&
-            border_promises(o, border))
+            object_is_retained(o, border))
             return object_describe_flaw(o, err);
     }
     return 0;

@@ -34,7 +34,7 @@ void faults_mark(struct inventory *v,
 struct object branch_border(const struct inventory *v, struct branch b, const struct object *known);
 struct object border_at(const struct object *base);
 /* Returns whether a base or a log object belongs to the promised period. */
-bool border_promises(const struct object *o, const struct object *border);
+bool object_is_retained(const struct object *o, const struct object *border);
 /* Counts the days of the bases before the border: those that are usable, or else those that `kept` selects among the objects. */
 uint64_t border_count_days(const struct inventory *v, const struct object *border,
                            const bool *kept);

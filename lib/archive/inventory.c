@@ -313,7 +313,8 @@ void inventory_finish(struct inventory *v)
     if (!v->accepts_disproved)
         omit_forked_logs(&v->objects);
     for (size_t i = 1; i < v->objects.count; i++) {
-        lines += !in_one_line(&all[count - 1], &all[i]);
+        if (!in_one_line(&all[count - 1], &all[i]))
+            lines++;
         if (object_compare(&all[count - 1], &all[i]) != 0)
             all[count++] = all[i];
     }

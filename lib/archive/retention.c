@@ -111,7 +111,7 @@ static void keep_period(struct planner *p, const struct line *l, const struct da
     for (const struct dated_base *base = anchor ? anchor : first; base < end; base++)
         keep_base(p, base);
     for (const struct object *o = l->logs.at; o < l->logs.at + l->logs.count; o++)
-        *kept_flag(p, o) = !anchor || border_promises(o, anchor->object);
+        *kept_flag(p, o) = !anchor || object_is_retained(o, anchor->object);
     for (size_t i = 0; i < l->terms.count; i++)
         *kept_flag(p, &l->terms.at[i]) =
             !anchor || i + 1 == l->terms.count || l->terms.at[i + 1].index >= anchor->object->index;
@@ -159,7 +159,7 @@ static struct object next_border(const struct planner *p)
     const struct object *former = &p->request->border;
     const uint64_t found = border_count_days(p->inventory, former, NULL);
     struct object border =
-        p->anchor && border_promises(p->anchor, former) ? border_at(p->anchor) : *former;
+        p->anchor && object_is_retained(p->anchor, former) ? border_at(p->anchor) : *former;
     border.id = former->id + 1;
     border.days =
         border_count_days(p->inventory, &border, p->kept) + former->days - MIN(found, former->days);
@@ -186,7 +186,9 @@ struct retention_plan retention_decide(const struct inventory *v, const struct r
             plan.bases++;
         if (!p.kept[i] && o->kind == OBJECT_LOG)
             plan.logs++;
-        plan.bytes += !p.kept[i] && o->kind < OBJECT_TERM ? o->bytes : 0;
+        const bool holds_data = o->kind < OBJECT_TERM; /* the others are small records */
+        if (!p.kept[i] && holds_data)
+            plan.bytes += o->bytes;
     }
     mem_free(p.bases);
     return plan;

@@ -40,7 +40,8 @@ static int read_base(struct verifier *v, struct object *base, struct err *err)
     struct base_manifest manifest;
     int code = base_read_manifest(v->archive, base, &manifest, err);
     code = code ? code : base_prove(v->archive, base, &manifest, err);
-    v->result->bases += code == 0;
+    if (code == 0)
+        v->result->bases++;
     return code;
 }
 
@@ -120,7 +121,8 @@ static int replay_window(struct verifier *v, const struct window *w, struct err 
             continue;
         code = base_read_manifest(v->archive, base, &manifest, err);
         code = code ? code : rebuild_compare(&r, base, manifest.digest, err);
-        v->result->compared += code == 0;
+        if (code == 0)
+            v->result->compared++;
     }
     code = code ? code : rebuild_advance(&r, w->last, err);
     code = code || !is_present ? code : require_shards(v, &r, err);

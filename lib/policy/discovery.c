@@ -51,8 +51,7 @@ static void usable_url(const struct discovery *d, const char *url, char out[LIMI
     memcpy(out, url, len + 1);
     if (d->options.tls_only && strncmp(url, "http:", 5) == 0) {
         out[4] = 's';
-        memcpy(out + 5, url + 4, len - 3 - (len == LIMIT_URL_BYTES));
-        out[LIMIT_URL_BYTES] = '\0';
+        snprintf(out + 5, LIMIT_URL_BYTES + 1 - 5, "%.*s", LIMIT_URL_BYTES - 5, url + 4);
     }
 }
 
@@ -342,7 +341,8 @@ static bool majority_reaches(struct discovery *d)
         const struct raft_member *m = &latest(d)->members[i];
         if (m->flags & RAFT_VOTER) {
             voters++;
-            reach += m->id == d->options.id || whereabouts(d, m->id)->reached_there;
+            if (m->id == d->options.id || whereabouts(d, m->id)->reached_there)
+                reach++;
         }
     }
     return reach > voters / 2;
@@ -434,7 +434,8 @@ static void say_loopback(struct discovery *d)
     const struct membership *m = replica_membership(d->replica);
     uint32_t loopback = 0;
     for (uint32_t i = 0; i < m->configuration.count; i++)
-        loopback += is_loopback(discovery_address(d, m->addresses[i].id)->url);
+        if (is_loopback(discovery_address(d, m->addresses[i].id)->url))
+            loopback++;
     for (uint32_t i = 0; i < m->configuration.count && loopback < m->configuration.count; i++) {
         const struct member_address *a = discovery_address(d, m->addresses[i].id);
         struct whereabouts *w = whereabouts(d, a->id);

@@ -79,7 +79,8 @@ static void release(struct forwarder *f, const struct forward_item *item)
 {
     struct lane *lane = lane_of(f, item);
     lane->count--;
-    f->query_count -= item->kind == FORWARD_QUERY;
+    if (item->kind == FORWARD_QUERY)
+        f->query_count--;
     lane->bytes -= item->bytes;
 }
 
@@ -161,7 +162,8 @@ int forwarder_submit(struct forwarder *f, struct forward_item *item,
         return err_set(err, ERR_OVERLOADED,
                        "too many requests are being forwarded to the leader; try again later");
     lane->count++;
-    f->query_count += item->kind == FORWARD_QUERY;
+    if (item->kind == FORWARD_QUERY)
+        f->query_count++;
     lane->bytes += item->bytes;
     /* Queries overtake writes, so that an operator can inspect a cluster under load. Only a few
      * do, so that many queries cannot starve the writes. */

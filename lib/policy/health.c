@@ -62,7 +62,8 @@ static bool majority_full(const struct health_view *h)
     for (uint32_t i = 0; i < c->count; i++) {
         if (c->members[i].flags & RAFT_VOTER) {
             voters++;
-            with_space += replica_space_of(h->replica, c->members[i].id) == PEER_SPACE;
+            if (replica_space_of(h->replica, c->members[i].id) == PEER_SPACE)
+                with_space++;
         }
     }
     return with_space <= voters / 2;
@@ -125,7 +126,8 @@ static void report_blocked(struct health_view *h)
         at++;
     if (at == RAFT_MEMBERS_MAX)
         return;
-    t->count += at == t->count;
+    if (at == t->count)
+        t->count++;
     t->of[at].id = h->id;
     t->of[at].what = PEER_BLOCKED;
 }

@@ -91,7 +91,7 @@ static bool is_new(const struct check *k, const struct line *l, const struct obj
     if (o->kind != OBJECT_LOG || l->number != k->branch.line ||
         !digest_equal(l->cluster, k->branch.cluster))
         return false;
-    return k->read_until.line == l->number ? border_promises(o, &k->read_until)
+    return k->read_until.line == l->number ? object_is_retained(o, &k->read_until)
                                            : l->terms.at - o <= FIRST_OBJECTS;
 }
 

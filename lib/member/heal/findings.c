@@ -102,19 +102,19 @@ void heal_log_damaged(struct member *me, struct log_damage damage, const char *c
 {
     struct healing *h = me->healing;
     const bool sheds = damage.separable && me->options.heal != MEMBER_HEAL_OFF;
-    if (h->log_damaged_to == 0 || sheds != h->log_sheds)
+    if (h->log_damaged_to == 0 || sheds != h->drops_damaged_entries)
         heal_log(LOG_ERROR, "log damaged",
                  sheds ? "that part of the log is dropped as soon as kv.db has its entries"
                        : "only a start can drop that part, and not with --heal off",
                  cause);
     h->log_damaged_to = damage.last > h->log_damaged_to ? damage.last : h->log_damaged_to;
-    h->log_sheds = sheds;
+    h->drops_damaged_entries = sheds;
     snprintf(h->log_cause, sizeof(h->log_cause), "%s", cause);
 }
 
 raft_index heal_log_shed(const struct member *me)
 {
-    return me->healing->log_sheds ? me->healing->log_damaged_to : 0;
+    return me->healing->drops_damaged_entries ? me->healing->log_damaged_to : 0;
 }
 
 /* A quarantine must survive a restart in every mode, or the member would serve its state and could lose it. */
@@ -184,7 +184,7 @@ static enum damage_finding finding_of(const struct repair_record *r)
 
 static enum damage_permission permission_of(struct healing *h)
 {
-    if (!h->possible)
+    if (!h->has_other_members)
         return h->alone ? REPAIRS_ALONE : REPAIRS_IMPOSSIBLE;
     if (h->member->options.heal == MEMBER_HEAL_OFF)
         return REPAIRS_OFF;
@@ -290,7 +290,7 @@ void heal_state_failed(struct member *me, const struct err *err)
 void heal_log_failed(struct member *me, const struct err *err)
 {
     struct healing *h = me->healing;
-    if (me->options.heal == MEMBER_HEAL_OFF || !h->possible || !error_is_damage(err))
+    if (me->options.heal == MEMBER_HEAL_OFF || !h->has_other_members || !error_is_damage(err))
         return;
     pthread_mutex_lock(&h->mutex);
     if (!heal_has_conflict(me) && heal_within_limit(h))

@@ -48,14 +48,14 @@ bool heal_within_limit(struct healing *h)
     const uint64_t today = repair_record_today(&h->record, clock_wall_ms());
     char what[2 * ERR_TEXT_BYTES], device[DAMAGED_DEVICE_BYTES];
     const bool within = today < me->options.heal_limit;
-    if (!within && !h->limit_said) {
+    if (!within && !h->limit_logged) {
         snprintf(what, sizeof(what),
                  "this node has been repaired %" PRIu64
                  " times within a day, and makes no further repair; replace the disk of %s (%s)",
                  today, data_dir_path(me->dir), damaged_device(me->dir, device));
         heal_log(LOG_ERROR, "repairs stopped", what, NULL);
     }
-    h->limit_said = !within;
+    h->limit_logged = !within;
     return within;
 }
 
@@ -119,7 +119,7 @@ void heal_follow_members(struct healing *h, const struct membership *m)
 {
     const struct member *me = h->member;
     h->alone = !h->removed && !has_others(me, m);
-    h->possible = !h->removed && !h->alone && (!me->dropin || dropin_has_opened(me));
+    h->has_other_members = !h->removed && !h->alone && (!me->dropin || dropin_has_opened(me));
 }
 
 /* ---- the end of a repair ---- */

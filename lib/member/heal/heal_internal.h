@@ -62,13 +62,14 @@ struct contact {
 
 struct source {
     struct contact *contact; /* NULL while none is chosen */
-    raft_index index, lead;  /* `lead` is added to the applied index of a cluster that writes */
+    raft_index index,
+        index_margin; /* the margin is added to the applied index of a cluster that writes */
     uint64_t choices;
-    uint64_t chosen_us, known_us; /* the second is when its digest became known */
-    raft_index applied;           /* as last reported, */
-    uint64_t applied_us;          /* and since when */
-    uint64_t choose_us;           /* no choice is made before this time */
-    uint64_t backups_us;          /* until then, only a leader that sends snapshots is chosen */
+    uint64_t chosen_us, known_us;     /* the second is when its digest became known */
+    raft_index applied;               /* as last reported, */
+    uint64_t applied_us;              /* and since when */
+    uint64_t choose_us;               /* no choice is made before this time */
+    uint64_t leader_awaited_until_us; /* until then, only a leader that sends snapshots is chosen */
     bool sends_snapshot;
     struct link_call call;
     bool ready; /* it can supply the state, */
@@ -83,7 +84,7 @@ struct transfer {
     struct link_call call;
     struct snapshot_info info; /* of a snapshot, only the least index is known */
     uint64_t offset;
-    uint64_t quiet_us; /* until then, further chunks are expected */
+    uint64_t chunks_due_until_us; /* until then, further chunks are expected */
 };
 
 struct scrub {
@@ -119,8 +120,8 @@ struct healing {
     bool stopped;
     struct loop_timer *timer; /* of the task */
     uint64_t began_us;
-    char doing[2 * ERR_TEXT_BYTES], said[2 * ERR_TEXT_BYTES];
-    int doing_cause; /* with which /readyz reports `doing` */
+    char activity[2 * ERR_TEXT_BYTES], logged_activity[2 * ERR_TEXT_BYTES];
+    int activity_cause; /* with which /readyz reports the activity */
 
     /* The loop changes the record only under the mutex, because a thread that fails copies it. */
     pthread_mutex_t mutex;
@@ -129,20 +130,20 @@ struct healing {
     bool write_failed; /* the last write of it has failed, and that has been logged */
     uint64_t noted_us; /* when that was found; 0: in an earlier run */
     enum damage_extent extent;
-    bool unwritable;          /* see struct damage_facts */
-    bool hidden;              /* likewise */
-    struct err failure;       /* why the state is not usable */
-    bool removed;             /* it knows that it is no member, or a leader has not listed it */
-    atomic_bool possible;     /* it has other members, from which it could take a state */
-    atomic_bool alone;        /* it is the only member */
-    atomic_bool serves_alone; /* it is the only voter, and no learner could serve a read */
-    atomic_bool read_failed;  /* a client has needed the damaged data */
+    bool unwritable;    /* see struct damage_facts */
+    bool hidden;        /* likewise: its file may be on a disk that is not mounted */
+    struct err failure; /* why the state is not usable */
+    bool removed;       /* it knows that it is no member, or a leader has not listed it */
+    atomic_bool has_other_members;   /* it could take a state from them */
+    atomic_bool alone;               /* it is the only member */
+    atomic_bool serves_alone;        /* it is the only voter, and no learner could serve a read */
+    atomic_bool read_failed;         /* a client has needed the damaged data */
     char read_cause[ERR_TEXT_BYTES]; /* written under the mutex, before `read_failed` is set */
-    atomic_bool limit_said;
+    atomic_bool limit_logged;
     bool files_kept;        /* damaged/ may have files */
     uint64_t damages_ended; /* of kv_damage_stats.found */
     raft_index log_damaged_to;
-    bool log_sheds; /* the log gives up its entries up to there */
+    bool drops_damaged_entries; /* the log gives up its entries up to there */
     char log_cause[ERR_TEXT_BYTES];
     struct term_history terms;
     struct members_file *terms_file;
@@ -170,7 +171,7 @@ bool heal_within_limit(struct healing *h);
 void heal_restart_with(struct healing *h, const struct repair_record *r);
 void heal_discard_kept(struct healing *h); /* the files in damaged/ */
 void heal_follow_members(struct healing *h,
-                         const struct membership *m);            /* sets `possible` and `alone` */
+                         const struct membership *m); /* sets `has_other_members` and `alone` */
 int heal_explain_exit(const struct healing *h, struct err *err); /* adds why it is not repaired */
 bool heal_needs_state(const struct repair_record *r);
 
@@ -213,7 +214,7 @@ void source_follow_others(struct healing *h, uint64_t now_us); /* only asks for 
 void source_drop(struct healing *h, uint64_t avoid_us);
 bool source_says_removed(const struct healing *h);
 bool source_sees_earlier_repair(const struct healing *h); /* see damage_facts.awaits_its_turn */
-void source_await_leader(struct healing *h);              /* postpones `backups_us` */
+void source_await_leader(struct healing *h);              /* postpones `leader_awaited_until_us` */
 
 /* ---- transfer.c and lost_log.c: the tasks; the timer calls the functions named *_due ---- */
 void repair_begin(struct healing *h);
@@ -227,7 +228,7 @@ int lost_log_resume(struct healing *h, struct err *err); /* before the log is op
 void spare_poll(struct healing *h, uint64_t now_us);
 
 /* ---- reports.c ---- */
-/* Sets `doing`. Unless it only tells of `progress`, it is logged if it has changed. */
+/* Sets the activity. Unless it only tells of `progress`, it is logged if it has changed. */
 void heal_report(struct healing *h, bool progress, const char *fmt, ...)
     __attribute__((format(printf, 3, 4)));
 void heal_log(enum log_level level, const char *event, const char *what, const char *cause);

@@ -98,7 +98,7 @@ static void ask_status(struct contact *c)
 void lost_log_due(struct healing *h, uint64_t now_us)
 {
     if (now_us >= h->began_us + HEAL_PATIENCE_US) {
-        heal_log(LOG_ERROR, "not replaced", h->doing, NULL);
+        heal_log(LOG_ERROR, "not replaced", h->activity, NULL);
         member_give_up(h->member, &h->log_error);
         return;
     }

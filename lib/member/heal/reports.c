@@ -21,12 +21,12 @@ void heal_report(struct healing *h, bool progress, const char *fmt, ...)
 {
     va_list ap;
     va_start(ap, fmt);
-    vsnprintf(h->doing, sizeof(h->doing), fmt, ap);
+    vsnprintf(h->activity, sizeof(h->activity), fmt, ap);
     va_end(ap);
-    h->doing_cause = CAUSE_NONE;
-    if (!progress && strcmp(h->doing, h->said) != 0) {
-        memcpy(h->said, h->doing, sizeof(h->said));
-        heal_log(LOG_WARN, "repair waits", h->doing, NULL);
+    h->activity_cause = CAUSE_NONE;
+    if (!progress && strcmp(h->activity, h->logged_activity) != 0) {
+        memcpy(h->logged_activity, h->activity, sizeof(h->logged_activity));
+        heal_log(LOG_WARN, "repair waits", h->activity, NULL);
     }
 }
 
@@ -34,7 +34,7 @@ int heal_describe_task(const struct member *me, struct buf *out)
 {
     const struct healing *h = me->healing;
     const char *doing =
-        h->task != TASK_NONE ? h->doing : "it applies the entries after the new state";
+        h->task != TASK_NONE ? h->activity : "it applies the entries after the new state";
     if (heal_is_unrepaired(me)) {
         buf_printf(out, "%s: %s",
                    heal_has_halted_alone(me) ? MEMBER_HALTED_ALONE : MEMBER_UNREPAIRED,
@@ -42,7 +42,8 @@ int heal_describe_task(const struct member *me, struct buf *out)
         return CAUSE_STATE_WITHOUT_SOURCE;
     }
     buf_printf(out, "this node is repairing its %s: %s", heal_holds(me) ? "log" : "state", doing);
-    return h->task != TASK_NONE && h->doing_cause != CAUSE_NONE ? h->doing_cause : CAUSE_REPAIRING;
+    return h->task != TASK_NONE && h->activity_cause != CAUSE_NONE ? h->activity_cause
+                                                                   : CAUSE_REPAIRING;
 }
 
 bool heal_is_unrepaired(const struct member *me)
@@ -89,8 +90,8 @@ void heal_describe(const struct member *me, struct problems *checks)
     replaced_describe(h, checks);
     if (h->task == TASK_REPAIR && !heal_refuses_clients(me))
         problems_add_check(checks, PROBLEM_WARNING,
-                           h->doing_cause != CAUSE_NONE ? h->doing_cause : CAUSE_REPAIRING,
-                           "repair", "this node is repairing its state: %s", h->doing);
+                           h->activity_cause != CAUSE_NONE ? h->activity_cause : CAUSE_REPAIRING,
+                           "repair", "this node is repairing its state: %s", h->activity);
     if (h->log_damaged_to > 0)
         problems_add_check(checks, PROBLEM_WARNING, CAUSE_LOG_DAMAGED, "damage",
                            "its log is damaged (%s)", h->log_cause);

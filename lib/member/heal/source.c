@@ -54,8 +54,10 @@ static void node_came(void *contact, const struct link_reply *reply)
     c->tried = true;
     c->answers = reply->verdict == LINK_ANSWERED && reply->status == 200 &&
                  api_node_decode(reply->body, &c->node, NULL) == 0;
-    c->quarantined &= c->answers && !c->node.ready;
-    c->node.diverged |= c->quarantined;
+    if (!c->answers || c->node.ready)
+        c->quarantined = false;
+    if (c->quarantined)
+        c->node.diverged = true;
     if (c->answers && s->contact && c->choice == s->choices)
         note_digest(c, s->index);
     contact_answered(c, c->answers && s->contact);
@@ -104,10 +106,12 @@ bool source_says_removed(const struct healing *h)
 
 bool source_sees_earlier_repair(const struct healing *h)
 {
-    for (const struct contact *c = h->contacts; c < h->contacts + h->contact_count; c++)
-        if (c->answers && c->node.damaged && c->node.applied == 0 &&
-            (h->extent != EXTENT_ABSENT || c->node.id < h->member->id))
+    for (const struct contact *c = h->contacts; c < h->contacts + h->contact_count; c++) {
+        const bool lacks_state = c->answers && c->node.damaged && c->node.applied == 0;
+        const bool goes_first = h->extent != EXTENT_ABSENT || c->node.id < h->member->id;
+        if (lacks_state && goes_first)
             return true;
+    }
     return false;
 }
 
@@ -191,7 +195,7 @@ static void report_difference(struct healing *h)
     }
     heal_report(h, false, "the states of %s and %s differ, and no majority says which is right%s",
                 names[0], names[1], silent ? "; one of them is silent" : "");
-    h->doing_cause = CAUSE_STATES_DISPUTED;
+    h->activity_cause = CAUSE_STATES_DISPUTED;
 }
 
 static enum verdict judge(struct healing *h, uint64_t now_us)
@@ -273,7 +277,7 @@ static void drop_as_missed(struct healing *h)
 {
     struct source *s = &h->source;
     const raft_index applied = highest_applied(h);
-    s->lead += 1 + 2 * (applied > s->index ? applied - s->index : 0);
+    s->index_margin += 1 + 2 * (applied > s->index ? applied - s->index : 0);
     source_drop(h, 0);
 }
 
@@ -321,7 +325,8 @@ void source_await_leader(struct healing *h)
 {
     const struct member *me = h->member;
     const uint64_t wait_us = SOURCE_LEADER_TIMEOUTS * me->options.election_timeout_ms * 1000;
-    h->source.backups_us = replica_single_voter(me->replica) ? 0 : clock_now_us() + wait_us;
+    h->source.leader_awaited_until_us =
+        replica_single_voter(me->replica) ? 0 : clock_now_us() + wait_us;
 }
 
 /* A leader has too much other work to hold its state for a backup. */
@@ -348,7 +353,8 @@ static void choose(struct healing *h, uint64_t now_us)
         c->digest_status = DIGEST_UNASKED;
         any |= is_eligible(h, c);
         if (is_eligible(h, c) && now_us >= c->avoided_until_us &&
-            (sends_snapshot(c) || now_us >= s->backups_us) && (!best || is_better(c, best)))
+            (sends_snapshot(c) || now_us >= s->leader_awaited_until_us) &&
+            (!best || is_better(c, best)))
             best = c;
     }
     if (!any)
@@ -357,12 +363,12 @@ static void choose(struct healing *h, uint64_t now_us)
     if (!best || now_us < s->choose_us)
         return;
     *s = (struct source){.contact = best,
-                         .index = best->node.leader[0] ? highest_applied(h) + s->lead
+                         .index = best->node.leader[0] ? highest_applied(h) + s->index_margin
                                                        : best->node.applied,
-                         .lead = s->lead,
+                         .index_margin = s->index_margin,
                          .sends_snapshot = sends_snapshot(best),
                          .ready = sends_snapshot(best),
-                         .backups_us = s->backups_us,
+                         .leader_awaited_until_us = s->leader_awaited_until_us,
                          .choices = s->choices + 1,
                          .chosen_us = now_us,
                          .applied_us = now_us};
@@ -388,9 +394,9 @@ static bool follow_choice(struct healing *h, uint64_t now_us)
         return false;
     }
     if (is_stalled(s, now_us)) {
-        const bool lags = s->lead == 0;
-        s->lead = 0;
-        source_drop(h, lags ? SOURCE_AVOID_US : 0);
+        const bool source_lags = s->index_margin == 0; /* otherwise the margin was too large */
+        s->index_margin = 0;
+        source_drop(h, source_lags ? SOURCE_AVOID_US : 0);
         return false;
     }
     const enum verdict verdict = judge(h, now_us);

@@ -59,11 +59,12 @@ static void request_answered(void *healing, const struct link_reply *reply)
     if (ahead)
         heal_report(h, true, "it waits until %s has sent its state to %s", t->from->node.name,
                     ahead);
-    if (link_served(reply, &e) || snapshots_receiving(h->member) || clock_now_us() < t->quiet_us) {
+    if (link_served(reply, &e) || snapshots_receiving(h->member) ||
+        clock_now_us() < t->chunks_due_until_us) {
         source_await_leader(h);
     } else if (reply->verdict == LINK_ANSWERED && reply->status == 404) {
         t->from->sends_no_repair = true;
-        h->source.backups_us = 0;
+        h->source.leader_awaited_until_us = 0;
         end_attempt(h);
     } else {
         fail(h, e.message);
@@ -124,7 +125,7 @@ void heal_snapshot_progressed(struct member *me, raft_id sender, uint64_t offset
     heal_report(h, true, "it has fetched %" PRIu64 " of the %" PRIu64 " bytes of the state of %s",
                 offset, bytes, t->from->node.name);
     t->offset = offset;
-    t->quiet_us = offset > 0 ? clock_now_us() + TRANSFER_QUIET_US : 0;
+    t->chunks_due_until_us = offset > 0 ? clock_now_us() + TRANSFER_QUIET_US : 0;
     if (!t->is_snapshot && offset < bytes && !t->call.pending)
         request_piece(h);
     else if (!t->is_snapshot && h->source.contact)
@@ -138,7 +139,7 @@ void heal_snapshot_refused(struct member *me, raft_id sender, const struct err *
         return;
     fail(h, err->text);
     if (err->code == ERR_DISK_FULL)
-        h->doing_cause = CAUSE_NO_SPACE_FOR_SNAPSHOT;
+        h->activity_cause = CAUSE_NO_SPACE_FOR_SNAPSHOT;
 }
 
 /* Equal digests say nothing about the source's disk. Only a leader has read all pages before it sends the first. */
@@ -206,7 +207,7 @@ void repair_begin(struct healing *h)
     h->began_us = clock_now_us();
     h->transfer.failures = 0;
     h->source.choose_us = 0;
-    h->said[0] = '\0';
+    h->logged_activity[0] = '\0';
     contacts_begin(h, replica_membership(h->member->replica));
     source_await_leader(h);
     heal_log(LOG_WARN, "repairing",

@@ -22,9 +22,10 @@ struct keeping {
     struct row found[KEYS_MAX]; /* only the version and the lease of each key */
 };
 
-static bool keeps(const struct txn_step *step)
+static bool keeps_lease(const struct txn_step *step)
 {
-    return step->kind == TXN_ADD && step->lease - API_LEASE_KEPT <= LEASE_TTL_MAX_MS;
+    return step->kind == TXN_ADD && step->lease >= API_LEASE_KEPT &&
+           step->lease <= API_LEASE_KEPT + LEASE_TTL_MAX_MS;
 }
 
 static struct slice bytes_of(const struct buf *b)
@@ -102,7 +103,7 @@ static void build_write(struct keeping *k, struct slice results)
     }
     const struct row *row = k->found;
     for (struct slice rest = bytes_of(&k->asked); txn_step_next(&rest, &step);) {
-        if (keeps(&step)) {
+        if (keeps_lease(&step)) {
             step.ttl_ms = row->version > 0 ? 0 : step.lease - API_LEASE_KEPT;
             step.lease = row->lease;
             row++;
@@ -130,7 +131,7 @@ static bool kept_lease_ended(const struct keeping *k, const struct apply_result 
         return false;
     for (size_t position = k->guard_count; txn_step_next(&rest, &step); position++)
         if (position == txn_refused_step(result))
-            return keeps(&step);
+            return keeps_lease(&step);
     return false;
 }
 
@@ -173,7 +174,7 @@ static void read_keys(struct server *s, struct keeping *k)
     struct txn_step step;
     buf_clear(&k->steps);
     for (struct slice rest = bytes_of(&k->asked); txn_step_next(&rest, &step);)
-        if (keeps(&step))
+        if (keeps_lease(&step))
             append(k, &(struct txn_step){TXN_THEN, TXN_GET, .key = step.key});
     if (begin_call(s, k, keys_read)) {
         k->inner.call.request.command.counted_as = API_COMMAND;
@@ -208,7 +209,8 @@ bool kept_lease_takes(struct server *s, struct api_call *call, struct slice step
     struct txn_step step;
     size_t key_count = 0;
     for (struct slice rest = steps; txn_step_next(&rest, &step);)
-        key_count += keeps(&step);
+        if (keeps_lease(&step))
+            key_count++;
     if (key_count == 0)
         return false;
     const char *flaw = flaw_of(&call->request, steps, key_count);

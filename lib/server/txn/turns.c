@@ -41,7 +41,7 @@ struct waiter {
     struct fair_item item; /* must be the first field */
     RB_ENTRY(waiter) link;
     struct turn turn;
-    uint64_t last_us; /* a later turn would leave it too little time */
+    uint64_t latest_turn_us; /* a later turn would leave it too little time */
     uint64_t number;
 };
 
@@ -58,7 +58,7 @@ struct turns {
     struct flow_window
         forwards[CLASS_PLAIN + 1]; /* the writes that are on their way to the leader */
     /* A version that the leader has given to a forwarded write, and when this node learned of it. */
-    kv_version awaited;
+    kv_version awaited_version;
     uint64_t awaited_us;
     unsigned scan_window, scans;
     /* Scans that have timed out stay in the log, and count until the last of them is applied. */
@@ -71,8 +71,8 @@ static const struct flow_rules forward_rules = {FLOW_WINDOW_MIN_BYTES, FORWARD_F
 
 static int compare_waiters(const struct waiter *a, const struct waiter *b)
 {
-    if (a->last_us != b->last_us)
-        return a->last_us < b->last_us ? -1 : 1;
+    if (a->latest_turn_us != b->latest_turn_us)
+        return a->latest_turn_us < b->latest_turn_us ? -1 : 1;
     return a->number < b->number ? -1 : a->number > b->number;
 }
 
@@ -113,7 +113,7 @@ static bool takes_scan(struct turns *t, const struct replica *replica)
 
 static bool has_applied_awaited(const struct turns *t)
 {
-    return t->server->site->applied(t->server->site) >= t->awaited;
+    return t->server->site->applied(t->server->site) >= t->awaited_version;
 }
 
 /* Forwarded writes come back as appends, beside their replies. A follower whose link is as narrow as the others' would
@@ -227,7 +227,8 @@ static void grant(struct turns *t, struct waiter *w, uint64_t now_us)
 
 static void end_overdue(struct turns *t, uint64_t now_us)
 {
-    for (struct waiter *w; (w = RB_MIN(waiters, &t->by_time)) != NULL && w->last_us <= now_us;) {
+    for (struct waiter *w;
+         (w = RB_MIN(waiters, &t->by_time)) != NULL && w->latest_turn_us <= now_us;) {
         const unsigned open = open_classes(t, true, now_us), own = 1U << w->item.path[FAIR_CLASS];
         fair_queue_remove(&w->item);
         const char *why =
@@ -307,7 +308,7 @@ static void enqueue(struct turns *t, const struct turn *turn, uint64_t bytes, ui
     struct waiter *w = mem_alloc(sizeof(*w));
     *w = (struct waiter){.item = item,
                          .turn = *turn,
-                         .last_us = now_us / 4 + turn->deadline_us / 4 * 3,
+                         .latest_turn_us = now_us / 4 + turn->deadline_us / 4 * 3,
                          .number = ++t->arrivals};
     fair_queue_add(t->queue, &w->item);
     RB_INSERT(waiters, &t->by_time, w);
@@ -375,7 +376,7 @@ void turns_forward_ends(struct turns *t, const struct flow_flight *flight,
         return;
     flow_window_end(forward_window_of(t, flight->bytes), forward_rules, flight, served, now_us);
     if (served && member_replica(t->server->member) && has_applied_awaited(t)) {
-        t->awaited = response->index;
+        t->awaited_version = response->index;
         t->awaited_us = now_us;
     }
 }
