@@ -32,7 +32,8 @@ static uint64_t least_remaining(const struct sketch *d, const struct lease *l)
             c->commit->number > d->commit->number || number_of(c->reply, "lease") != l->id ||
             !(has(c->reply, "ttl_ms") || has(c->request, "ttl_ms")))
             continue;
-        if (c->commit->applied_at < c->first->sent_at) /* it only repeats an earlier call */
+        if (has(c->request, "keep_lease") &&
+            number_of(c->reply, "writes") > 1) /* its TTL was not used */
             continue;
         uint64_t passed_us = 2 * d->call->ended_at - d->call->sent_at - c->first->sent_at,
                  passed_ms = passed_us * (100 + DRIFT_PERCENT) / 100 / OS_MS + ROUNDING_MS;
