@@ -251,12 +251,14 @@ bool append_row(struct shard_map *map, struct slice key, const struct shard_row 
     return true;
 }
 
+/* A member without a leader may never have heard of the first move. */
 const struct shard *survey_former_owner(const struct survey *v, const struct shard_map *map)
 {
     for (size_t i = 0; i < v->count; i++) {
         const struct shard *s = v->list[i];
         const bool is_outside = s->map->revision == 0 || !digest_equal(s->map->store, map->store);
-        if (s->answers && !s->map->detached && is_outside && shard_is_owner(map, s->id))
+        if (s->answers && s->has_leader && !s->map->detached && is_outside &&
+            shard_is_owner(map, s->id))
             return s;
     }
     return NULL;
