@@ -350,7 +350,6 @@ static int start_machine(struct member *me, const struct log_store_state *s, str
     struct machine_options machine = {
         .dir = me->dir,
         .generation = s->kv_generation,
-        .was_damaged = heal_state_is_damaged(me),
         .closed = heal_lacks_state(me),
         .cluster_id = s->has_cluster ? &s->cluster_id : NULL,
         .done = me->done,

@@ -1,6 +1,5 @@
 #include "lib/threads/machine.h"
 
-#include "lib/base/cause.h"
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
@@ -163,23 +162,10 @@ void machine_set_cluster(struct machine *m, struct digest cluster_id)
 
 /* ---- starting, inspection and stopping ---- */
 
-/* Only the sum list shows a lost write, and it may have been lost since. A page that still fails its check does no harm,
- * because no read gets its contents. */
-static int verify_again(struct machine *m, struct err *err)
-{
-    struct err why = {0};
-    log_info("verifying kv.db",
-             "what=\"an earlier run has found damage, so the whole state is read\"");
-    const int code = kv_writer_verify(m->writer, &why);
-    return code == 0 || why.cause == CAUSE_WRONG_CHECKSUM ? 0 : err_copy(err, code, &why);
-}
-
 static int open_files(struct machine *m, struct err *err)
 {
     int code =
         kv_writer_open(m->options.dir, m->generation, m->options.cluster_id, &m->writer, err);
-    if (code == 0 && m->options.was_damaged)
-        code = verify_again(m, err);
     if (code == 0) {
         kv_writer_watch_damage(m->writer);
         code = kv_writer_image(m->writer, &m->image, err);

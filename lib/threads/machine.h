@@ -111,8 +111,7 @@ struct machine_stats {
 struct machine_options {
     struct data_dir *dir;
     uint64_t generation;
-    bool was_damaged; /* an earlier run has found that, so the whole file is verified first */
-    bool closed;      /* it opens no file, and starts as machine_close leaves it */
+    bool closed;                     /* it opens no file, and starts as machine_close leaves it */
     const struct digest *cluster_id; /* NULL if not known yet */
     struct state_options state;
     /* What is unflushed is flushed this often. While at least `steady_entries` are applied in each such period,

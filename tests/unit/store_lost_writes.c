@@ -242,6 +242,35 @@ static void test_damaged_list(void)
     mem_free(before.data);
 }
 
+static void test_start_with_damaged_list(void)
+{
+    struct store_file f;
+    struct err err = {0};
+    uint64_t repaired;
+    struct contents before = prepare(&f, STATE_FORMAT_5);
+    store_file_stop(&f);
+    struct contents now = contents_of(&f);
+    size_t at = before.len / 2 / PAGE_BYTES * PAGE_BYTES;
+    while (memcmp(before.data + at, now.data + at, PAGE_BYTES) == 0)
+        at += PAGE_BYTES;
+    store_flip_bit(f.path, LIST, 0);
+    put_page(&f, &before, at);
+    ok(kv_store_repair_checksums(f.dir, 1, &repaired, &err) == ERR_CORRUPT &&
+           strstr(err.text, "the disk has lost a write"),
+       "a start with a damaged list finds a lost write (%s)", err.text);
+    put_page(&f, &now, at);
+    store_flip_bit(f.path, STATE, at * 8 + 999);
+    ok(kv_store_repair_checksums(f.dir, 1, &repaired, &err) == 0 && first_wrong(&f) > 0,
+       "it leaves a page with a wrong checksum to the reads that need it");
+    put_page(&f, &now, at);
+    ok(kv_store_repair_checksums(f.dir, 1, &repaired, &err) == 0 &&
+           access(path_of(&f, LIST), F_OK) != 0,
+       "and deletes the list of an intact file");
+    store_file_close(&f);
+    mem_free(before.data);
+    mem_free(now.data);
+}
+
 static void test_full_disk(void)
 {
     struct store_file f;
@@ -267,6 +296,7 @@ int main(void)
     test_start_with_wal();
     test_link();
     test_damaged_list();
+    test_start_with_damaged_list();
     test_full_disk();
     return done();
 }

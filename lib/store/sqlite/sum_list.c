@@ -31,6 +31,7 @@ struct sum_list {
     char *name; /* of the list's file; empty if the list has been replaced */
     unsigned users;
     bool is_kept, has_file, has_warned;
+    bool was_damaged; /* a sector of its file could not be read, or had a wrong hash */
     struct block **blocks;
     size_t count;
 };
@@ -78,6 +79,11 @@ uint32_t sum_list_get(const struct sum_list *l, size_t at)
     return sum;
 }
 
+bool sum_list_was_damaged(const struct sum_list *l)
+{
+    return l->was_damaged;
+}
+
 /* ---- the file ---- */
 
 static void block_encode(const struct block *b, size_t number, uint8_t out[BLOCK_BYTES])
@@ -89,13 +95,17 @@ static void block_encode(const struct block *b, size_t number, uint8_t out[BLOCK
     }
 }
 
-static void block_decode(struct block *b, size_t number, const uint8_t in[BLOCK_BYTES])
+/* Returns whether all sectors are whole. */
+static bool block_decode(struct block *b, size_t number, const uint8_t in[BLOCK_BYTES])
 {
+    bool all_whole = true;
     for (size_t s = 0; s < BLOCK_SECTORS; s++, in += SECTOR_BYTES) {
         bool whole = le64dec(in + AT_HASH) == hash64(in, AT_HASH, number * BLOCK_SECTORS + s);
         for (size_t i = 0; whole && i < SECTOR_SUMS; i++)
             b->sums[s * SECTOR_SUMS + i] = le32dec(in + i * SUM_BYTES);
+        all_whole = all_whole && whole;
     }
+    return all_whole;
 }
 
 /* SQLite gives a new journal the owner and the mode of its database, and syncs the directory with it. */
@@ -130,8 +140,11 @@ static void load(struct sum_list *l, size_t entries)
     int code = file_open(l, SQLITE_OPEN_READONLY, &file);
     for (size_t i = 0; code == SQLITE_OK && i * BLOCK_SUMS < entries; i++) {
         int result = file->pMethods->xRead(file, bytes, BLOCK_BYTES, (int64_t)i * BLOCK_BYTES);
-        if (result == SQLITE_OK || result == SQLITE_IOERR_SHORT_READ)
-            block_decode(block_at(l, i), i, bytes);
+        const bool has_ended = result == SQLITE_IOERR_SHORT_READ;
+        const bool is_whole =
+            (result == SQLITE_OK || has_ended) && block_decode(block_at(l, i), i, bytes);
+        if (!is_whole && !has_ended)
+            l->was_damaged = true;
     }
     file_close(file);
 }

@@ -28,6 +28,7 @@ struct sum_list;
 struct sum_list *sum_list_acquire(const char *path, size_t stored);
 void sum_list_release(struct sum_list *l);
 uint32_t sum_list_get(const struct sum_list *l, size_t at);
+bool sum_list_was_damaged(const struct sum_list *l); /* when it was read */
 /* Shortens a checksum to an entry, which is never SUM_UNKNOWN. */
 uint32_t sum_list_entry(uint64_t checksum);
 

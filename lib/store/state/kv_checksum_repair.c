@@ -15,6 +15,7 @@
  * A stored sum list (sum_list.h) is deleted once the contents have been verified. That is also done
  * if table meta differs only from the list, as it does when a copy of the file has been put back.
  * If the copy came with a WAL, the sign is a page that differs from the list and is not in that WAL.
+ * A damaged list causes the same verification, because nothing else would show a lost write of its pages.
  *
  * The repair invalidates the checksum of page 1 first and restores it last, so that the next
  * startup sees a sign again if the process crashes in between.
@@ -27,6 +28,7 @@
 #include <sys/stat.h>
 
 #include "lib/base/cause.h"
+#include "lib/base/log.h"
 #include "lib/base/mem.h"
 #include "lib/store/sqlite/wal_seal.h"
 #include "lib/store/state/kv_file_internal.h"
@@ -278,19 +280,47 @@ static bool list_looks_stale(struct data_dir *dir, const char *name, const char 
     return any;
 }
 
-/* Verifies the file together with its WAL. The connection shares an empty list, and so does not read the stored one. */
-static bool is_whole_without_list(const char *path)
+/* Verifies the file together with its WAL. The connection shares an empty list, and so does not read the stored one. After
+ * ERR_CORRUPT, `wrong_page` is set to the first page with a wrong checksum or to 0, unless it is NULL. */
+static int verify_without_list(const char *path, uint64_t *wrong_page, struct err *err)
 {
     sqlite3 *db = NULL;
     struct kv_head *head = mem_zalloc(sizeof(*head));
     struct sum_list *empty = sum_list_acquire(path, 0);
-    struct err why;
-    bool whole = sq_open(path, SQ_WRITE | SQ_SHARED | SQ_SUMS, &db, &why) == 0 &&
-                 kv_file_verify(db, head, &why) == 0;
+    int code = sq_open(path, SQ_WRITE | SQ_SHARED | SQ_SUMS, &db, err);
+    code = code ? code : kv_file_verify(db, head, err);
+    if (code == ERR_CORRUPT && db && wrong_page)
+        (void)page_sum_first_wrong(db, wrong_page, NULL);
     sq_close(db);
     sum_list_release(empty);
     mem_free(head);
-    return whole;
+    return code;
+}
+
+/* ---- a damaged list ---- */
+
+static bool list_is_damaged(struct data_dir *dir, const char *name, const char *path)
+{
+    struct sum_list *l = sum_list_acquire(path, data_dir_file_bytes(dir, name) / PAGE_BYTES);
+    const bool damaged = sum_list_was_damaged(l);
+    sum_list_release(l);
+    return damaged;
+}
+
+/* A page with a wrong checksum ends the verification, but leaves the other keys usable, as it does without this check. */
+static int replace_damaged_list(const struct reseal *r, struct data_dir *dir, const char *name,
+                                const char *path, struct err *err)
+{
+    struct err why = {0};
+    uint64_t wrong_page = 0;
+    log_info("verifying kv.db",
+             "what=\"%s" SUM_LIST_SUFFIX " is damaged, so the whole state is read\"", name);
+    const int code = verify_without_list(path, &wrong_page, &why);
+    if (code == 0)
+        return delete_list(dir, name, err);
+    if (code != ERR_CORRUPT)
+        return err_copy(err, code, &why);
+    return wrong_page > 0 ? 0 : not_whole(r, &why, err);
 }
 
 /* ---- the whole repair ---- */
@@ -320,8 +350,10 @@ int kv_store_repair_checksums(struct data_dir *dir, uint64_t generation, uint64_
     if (code == 0)
         code = prepare_list(dir, name, r.has_list, err);
     if (code == 0 && r.has_list && r.has_frames && list_looks_stale(dir, name, path) &&
-        is_whole_without_list(path))
+        verify_without_list(path, NULL, &why) == 0)
         code = delete_list(dir, name, err);
+    if (code == 0 && r.has_list && !suspicious && list_is_damaged(dir, name, path))
+        code = replace_damaged_list(&r, dir, name, path, err);
     if (code == 0 && suspicious)
         code = each_wrong(&r, count, err);
     if (code || !suspicious || (r.wrong == 0 && !r.lacks_wal && !r.has_list))

@@ -89,8 +89,6 @@ bool kv_file_is_left_over(const char *name);
  * that SQLite's recovery has ended at an unreadable sector. */
 int kv_file_check_wal(struct data_dir *dir, sqlite3 *db, raft_index applied, bool cut,
                       struct err *err);
-int kv_file_verify_in_use(sqlite3 *db,
-                          struct err *err); /* kv_file_verify on the writer's connection */
 
 /* ---- kv_writer.c ---- */
 

@@ -118,8 +118,6 @@ struct kv_writer;
  */
 int kv_writer_open(struct data_dir *dir, uint64_t generation, const struct digest *cluster_id,
                    struct kv_writer **out, struct err *err);
-/* Reads the whole state of a writer that has just been opened, and compares it with its digest. */
-int kv_writer_verify(struct kv_writer *w, struct err *err);
 /* Checkpoints the WAL and closes the file, which other programs can then read without modifying
  * it. The checkpoint is skipped after kv_writer_give_up. */
 void kv_writer_close(struct kv_writer *w);

@@ -85,15 +85,14 @@ static int look_for_signs(struct data_dir *dir, sqlite3 *db, raft_index applied,
 }
 
 /* The verification makes the cache small, and the writer needs its own size back. SQLite shows KiB as negative. */
-int kv_file_verify_in_use(sqlite3 *db, struct err *err)
+static int verify(sqlite3 *db, struct err *err)
 {
     struct kv_head *head = mem_zalloc(sizeof(*head));
     int64_t cache = 0;
     int code = sq_integer(db, "PRAGMA cache_size", &cache, err);
     code = code ? code : kv_file_verify(db, head, err);
     mem_free(head);
-    const int restored = cache != 0 ? kv_cache_set(db, (int)-cache, code ? NULL : err) : 0;
-    return code ? code : restored;
+    return code ? code : kv_cache_set(db, (int)-cache, err);
 }
 
 int kv_file_check_wal(struct data_dir *dir, sqlite3 *db, raft_index applied, bool cut,
@@ -106,7 +105,7 @@ int kv_file_check_wal(struct data_dir *dir, sqlite3 *db, raft_index applied, boo
         return code;
     log_info("verifying kv.db",
              "what=\"%s-wal may have lost a transaction, so the whole state is read\"", path);
-    code = kv_file_verify_in_use(db, err);
+    code = verify(db, err);
     if (code == ERR_CORRUPT && err)
         err_prefix(err,
                    "%s or its -wal file is damaged. Replace this member; if it is the only one, "

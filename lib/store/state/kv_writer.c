@@ -266,11 +266,6 @@ const struct kv_head *kv_writer_head(const struct kv_writer *w)
     return &w->head;
 }
 
-int kv_writer_verify(struct kv_writer *w, struct err *err)
-{
-    return kv_file_verify_in_use(w->db, err);
-}
-
 int kv_writer_prove(struct kv_writer *w, struct err *err)
 {
     struct kv_head *head = mem_zalloc(sizeof(*head));
