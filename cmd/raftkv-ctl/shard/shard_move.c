@@ -263,7 +263,9 @@ static int confirm_first_move(struct move *m, struct err *err)
 {
     if (m->source->map->revision > 0 || m->source->mirrored)
         return 0;
-    int code = confirm(err, "both clusters become shards, and a standby then needs a merge, which costs the history");
+    int code = confirm(
+        err,
+        "both clusters become shards, and a standby then needs a merge, which costs the history");
     m->deadline_us = shard_deadline_us();
     m->settled_us = clock_now_us() + SETTLE_US;
     return code;
