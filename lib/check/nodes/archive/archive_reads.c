@@ -277,9 +277,11 @@ static bool get_shards(struct reader *r, uint64_t time_ms)
 {
     static unsigned count;
     const uint64_t at = HISTORY_POINT_TIME | time_ms;
-    const int status = run(r, text("get %s %s/shards%u/", at_option(at), r->directory, ++count));
+    int status = run(r, text("get %s %s/shards%u/", at_option(at), r->directory, ++count));
     bool damaged = false;
     uint32_t owned = 0;
+    if (strstr(r->errors, "was not sharded at that moment"))
+        status = run(r, text("get %s %s/store%u.db", at_option(at), r->directory, count));
     EACH_LINE(l)
     damaged |= l->damaged;
     ARCHIVE_REQUIRE(status != EXIT_INTERNAL || damaged || has_raced(r), "'%s' fails:%s", r->command,
