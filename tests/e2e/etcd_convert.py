@@ -333,8 +333,9 @@ def check_floor(port, floor):
 
 
 def files_of(directory):
+    """A converted file sorts after the empty database that has taken its name, and so stands for that name."""
     return {str(path).removesuffix(".converted"): hashlib.sha256(path.read_bytes()).digest()
-            for top in ("data/member", "wal") for path in (directory / top).rglob("*")
+            for top in ("data/member", "wal") for path in sorted((directory / top).rglob("*"))
             if path.is_file() and not path.name.startswith("raftkv-seal")}
 
 
