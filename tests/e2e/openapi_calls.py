@@ -314,6 +314,8 @@ def shards(call):
     move("node6", call.node)
     retired = call("POST /shards/retire", {}, node="node6")
     call("POST /shards/adopt", retired, node="node6")
+    call("POST /shards/disable", {}, "upgrade_pending")
+    call("POST /upgrade?format=6", {})
     call("POST /shards/disable", {})
     call("POST /shards/disable", {}, "conflict")
 
