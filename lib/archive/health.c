@@ -122,9 +122,19 @@ uint64_t border_count_days(const struct inventory *v, const struct object *borde
     return days;
 }
 
+/* Only 0.4.0, which recorded no terms, deletes objects without a border. Any later line therefore still counts. */
+static const struct line *first_promised_line(const struct inventory *v, struct branch b)
+{
+    for (const struct line *l = v->lines; l < v->lines + v->line_count; l++)
+        if (l->number < b.line && l->bases.count > 0 && l->terms.count > 0 &&
+            object_is_in_branch(l->bases.at, b.cluster, b.line))
+            return l;
+    return inventory_line(v, b.cluster, b.line);
+}
+
 static struct object assume_border(const struct inventory *v, struct branch b)
 {
-    const struct line *l = inventory_line(v, b.cluster, b.line);
+    const struct line *l = first_promised_line(v, b);
     if (!l || l->bases.count == 0)
         return (struct object){0};
     const struct object *base = l->bases.at;
