@@ -182,6 +182,28 @@ static void test_losses(void)
     is_i64(judge(), 0, "until it has left the period");
 }
 
+static void test_gaps(void)
+{
+    const struct retention policy = {DAY_MS, 0};
+    begin();
+    add((struct object){.kind = OBJECT_TERM, .index = 1});
+    world.line++;
+    world.index += 100;
+    world.now_ms += 2 * DAY_MS;
+    add_base(true);
+    is_i64(judge(), ERR_COMPACTED, "a gap is found although no border has been written");
+    add_log(HOUR_MS, 10);
+    add_base(true);
+    expire(policy, UINT64_MAX);
+    is_i64(judge(), ERR_COMPACTED, "it stays a gap while the period begins in it");
+    for (unsigned i = 0; i < 3; i++) {
+        add_log(12 * HOUR_MS, 10);
+        add_base(true);
+        expire(policy, UINT64_MAX);
+    }
+    ok(judge() == 0 && inventory.line_count == 1, "and the line before it expires afterwards");
+}
+
 static void test_clocks(void)
 {
     begin();
@@ -261,6 +283,7 @@ int main(void)
     prng_seed(&random, test_seed());
     test_defaults();
     test_losses();
+    test_gaps();
     test_clocks();
     test_clock_behind();
     test_archive_without_policy();
