@@ -345,10 +345,10 @@ static int check_protocol(const struct run_options *o)
 /* Returns 0 for a program that has no formats to choose from. */
 static uint32_t latest_format_of(const char *program)
 {
-    uint32_t format = STATE_FORMAT_LATEST;
-    while (format >= STATE_FORMAT_3 && !program_has_format(program, format))
-        format--;
-    return format >= STATE_FORMAT_3 ? format : 0;
+    for (uint32_t format = STATE_FORMAT_LATEST; format_has(format, FEATURE_SYSTEM_TABLE); format--)
+        if (program_has_format(program, format))
+            return format;
+    return 0;
 }
 
 /* Sets the formats in which an upgrade begins and ends. check_format refuses the nodes that cannot be upgraded. */

@@ -186,7 +186,7 @@ static void test_gaps(void)
 {
     const struct retention policy = {DAY_MS, 0};
     begin();
-    add((struct object){.kind = OBJECT_TERM, .index = 1});
+    add((struct object){.kind = OBJECT_TERM, .index = 1, .term = 1});
     world.line++;
     world.index += 100;
     world.now_ms += 2 * DAY_MS;
