@@ -81,9 +81,20 @@ void judge_presence(const struct call *call, uint32_t *always, uint32_t *ever)
     *ever = p.ever;
 }
 
+/* After a promotion, both clusters of a mirror may serve the same keys, and neither knows the other's leases. */
+static bool is_rival(const struct cluster *c, const struct call *call)
+{
+    const struct commit *own = cluster_at(call->node->cluster, call->ended_at),
+                        *other = cluster_at(c, call->ended_at);
+    return c != call->node->cluster && !truth_sharded() && own && other &&
+           (own->after->owned & other->after->owned) != 0;
+}
+
 bool judge_lease_lasts(const struct call *call, uint64_t id)
 {
     EACH_CLUSTER(c) {
+        if (is_rival(c, call))
+            continue;
         long i = last_known(c, earliest_of(call)), last = last_known(c, call->ended_at + 1);
         while (i >= 0 && i <= last && snapshot_lease(c->commits[i]->after, id) &&
                c->commits[i]->after->owned == c->commits[last]->after->owned)

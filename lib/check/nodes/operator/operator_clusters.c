@@ -138,9 +138,8 @@ static bool merge_all(struct prng *p)
                     border(start), cluster_urls(last));
     EACH_CLUSTER(other)
         if (other != last && other->in_store && !other->stopped && !last->moving &&
-            owned_by(last) == ALL_KEYS &&
-            ctl(cluster_urls(other), "shard retire --yes --wait 10s") == EXIT_DONE)
-            cluster_stop(other);
+            owned_by(last) == ALL_KEYS)
+            retire_cluster(other, " --wait 10s");
     if (ctl(cluster_urls(last), "shard disable --yes") == EXIT_DONE &&
         room_for(1, world.plan.members))
         cluster_found(world.plan.members);

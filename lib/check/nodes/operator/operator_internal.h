@@ -43,7 +43,12 @@ void versions_read_lost(void); /* versions.c; of a cluster that has been deposed
 
 bool etcd_maintenance_meets_damage(const struct call *call); /* etcd_maintenance.c */
 
+/* Runs `shard retire`, and stops the cluster if that succeeds. */
+void retire_cluster(struct cluster *c, const char *options); /* operator_reports.c */
+
 /* ---- ctl.c ---- */
+
+enum { EXIT_UNKNOWN = 5, EXIT_DENIED = 6 }; /* see raftkv-ctl(1) */
 
 /* The text is split at spaces. These return the exit status, or OS_KILLED if the command has taken too long. */
 int ctl(const char *endpoints, const char *format, ...) __attribute__((format(printf, 2, 3)));

@@ -23,23 +23,31 @@ static bool look(struct prng *p)
 
 /* ---- shards ---- */
 
-/* A cluster that owns keys must refuse. */
-static bool retire(struct prng *p)
+/* A cluster that owns keys must refuse. An unknown outcome is settled, because clients must stop using a retired cluster. */
+void retire_cluster(struct cluster *c, const char *options)
 {
-    struct cluster *c = truth_sharded() ? cluster_among(p, true) : NULL;
-    if (!c || c->moving || (cluster_latest(c)->after->owned && !one_in(p, 4)))
-        return false;
-    uint32_t owned = cluster_latest(c)->after->owned;
-    EACH_CLUSTER(source)
-        if (source->moving && !source->stopped)
-            return false; /* it may not have reached its target yet */
-    if (ctl(cluster_urls(c), "shard retire --yes") != EXIT_DONE)
-        return true;
+    const uint32_t owned = cluster_latest(c)->after->owned;
+    const int status = ctl(cluster_urls(c), "shard retire --yes%s", options);
+    if (!owned && (status == EXIT_UNKNOWN || status == OS_KILLED))
+        ctl_insist(EXIT_DONE, cluster_urls(c), "shard retire --yes%s", options);
+    else if (status != EXIT_DONE)
+        return;
     if (owned & cluster_latest(c)->after->owned ||
         !cluster_latest(c)->after->facts->header.detached)
         violated(PROMISE_LINEARIZABILITY, ALL_KEYS,
                  "cluster %c counts as retired, but still serves", c->name);
     cluster_stop(c);
+}
+
+static bool retire(struct prng *p)
+{
+    struct cluster *c = truth_sharded() ? cluster_among(p, true) : NULL;
+    if (!c || c->moving || (cluster_latest(c)->after->owned && !one_in(p, 4)))
+        return false;
+    EACH_CLUSTER(source)
+        if (source->moving && !source->stopped)
+            return false; /* it may not have reached its target yet */
+    retire_cluster(c, "");
     return true;
 }
 

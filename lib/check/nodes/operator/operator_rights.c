@@ -16,7 +16,6 @@ enum {
     TOKEN_TTL_MS = 3600000,
     SHORT_TTL_MS = 5000
 };
-enum { EXIT_UNKNOWN = 5, EXIT_DENIED = 6 }; /* see raftkv-ctl(1) */
 enum { HAS_USER = 1, HAS_ROLE = 2, HAS_RIGHT = 4 };
 
 static const struct form {
