@@ -335,11 +335,20 @@ static bool hits_log(enum damage_kind kind, const char *path)
     return kind == DAMAGE_WIPE || is_log_file(path);
 }
 
+/* While a snapshot is being installed, the loss of the former state makes the log look like an older copy. */
+static bool discredits_log(const struct node *n, enum damage_kind kind, const char *path)
+{
+    if ((kind != DAMAGE_DELETED && kind != DAMAGE_CUT) || !is_state_file(path))
+        return false;
+    const uint64_t generation = strtoull(strrchr(path, '/') + strlen("/kv."), NULL, 10);
+    return access(text("%s/kv.%" PRIu64 ".db", node_directory(n), generation + 1), F_OK) == 0;
+}
+
 /* A node takes a damaged lock file for a user's, and leaves it to the operator. Without its repair record, it forgets
  * its quarantine. */
 static bool can_heal(const struct node *n, enum damage_kind kind, const char *path)
 {
-    if (kind != DAMAGE_WIPE && strstr(path, "/lock"))
+    if ((kind != DAMAGE_WIPE && strstr(path, "/lock")) || discredits_log(n, kind, path))
         return false;
     return hits_log(kind, path) ? strcmp(world.plan.heal, "all") == 0 && healing_allows(n, true)
                                 : !damage_of(n)->diverges || !strstr(path, REPAIR_RECORD_NAME);
