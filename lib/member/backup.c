@@ -80,6 +80,8 @@ static void opened(struct work *w)
     struct backup *b = of_work(w, offsetof(struct backup, held.work));
     int code = b->held.code;
     b->stage = BACKUP_READY;
+    if (code != 0 && !b->discard && snapshots_source_is_missing(b->snapshots, &b->held.err))
+        code = err_caused(&b->held.err, ERR_CORRUPT, CAUSE_DAMAGED, SOURCE_IS_MISSING);
     if (code == ERR_CORRUPT && !b->discard) /* this node's own kv.db is corrupt */
         member_read_damaged(b->snapshots->member, &b->held.err);
     if (b->discard || code == ERR_AGAIN || (code == 0 && b->held.index != b->index))

@@ -262,6 +262,9 @@ void snapshots_source_used(struct snapshots *s);     /* a transfer has stopped r
 void snapshots_source_replaced(struct snapshots *s); /* another state is being installed */
 /* The source could not be prepared or sent. Reports the damage if this node's state is to blame. */
 void snapshots_source_failed(struct snapshots *s, const struct err *err);
+#define SOURCE_IS_MISSING "kv.db is missing"
+/* Returns whether `err` comes from a state file that has been deleted or emptied while the node runs. */
+bool snapshots_source_is_missing(const struct snapshots *s, const struct err *err);
 void snapshots_source_poll(struct snapshots *s, uint64_t now_us); /* once a second */
 /* Estimated size of a copy made now. */
 uint64_t snapshots_expected(const struct snapshots *s);

@@ -145,13 +145,25 @@ void snapshots_run_take(struct snapshots *s)
                                        &s->stop.set, &s->taken, &s->take_err);
 }
 
+static bool state_is_in_use(const struct member *me)
+{
+    return me->replica && !me->failed && !replica_installing(me->replica);
+}
+
+bool snapshots_source_is_missing(const struct snapshots *s, const struct err *err)
+{
+    const struct member *me = s->member;
+    return err->code == ERR_IO && state_is_in_use(me) &&
+           damaged_state_bytes(me->dir, me->kv_generation) == 0;
+}
+
 void snapshots_source_failed(struct snapshots *s, const struct err *err)
 {
     struct member *me = s->member;
-    if (!me->replica || me->failed || replica_installing(me->replica))
+    if (!state_is_in_use(me))
         return;
-    if (err->code == ERR_IO && damaged_state_bytes(me->dir, me->kv_generation) == 0)
-        heal_state_damaged(me, "kv.db is missing");
+    if (snapshots_source_is_missing(s, err))
+        heal_state_damaged(me, SOURCE_IS_MISSING);
     if (error_is_damage(err)) {
         kv_store_outlives(me->dir, err);
         heal_state_damaged(me, err->text);

@@ -89,6 +89,16 @@ write_needing_cold() { # NODE
     ask node1 '/readyz?verbose' | grep 'kv.db is missing'
 }
 
+@test "a backup goes on at another member if the state of the first is deleted" {
+    start_cluster 3 --heal off --scrub-interval 0
+    ctl put a 1
+    flushed node1 node2 node3
+    rm "$(data_dir_of node1)/kv.1.db"
+    ctl --endpoints "$(url_of node1),$(url_of node2),$(url_of node3)" backup "$BATS_TEST_TMPDIR/backup.db"
+    "$RAFTKV_BIN/raftkv-check" backup "$BATS_TEST_TMPDIR/backup.db"
+    ask node1 '/readyz?verbose' | grep 'kv.db is missing'
+}
+
 @test "a leader that knows of a flipped bit keeps serving when a member needs a snapshot" {
     snapshot_needed --heal off --scrub-interval 2s
     cooled node1
