@@ -230,11 +230,12 @@ archives_through() { # COMMIT
 }
 
 @test "the archive of a store goes on when its last shard becomes an ordinary cluster" {
-    local sharded ordinary
+    local sharded ordinary line
     two_clusters
     use_archive
     archived_endpoints=$(site_urls a)
     start_archiver
+    line=$(raftkv-ctl -o json archive status | field '.lines[0].line')
     move b --start m
     await_bases 2
     sharded=$(moment)
@@ -243,7 +244,7 @@ archives_through() { # COMMIT
     await at a shard disable
     at a put yam 3
     ordinary=$(moment)
-    await_archive "any(.lines[].windows[]; .until_ms > $(date +%s%3N))"
+    await_archive "any(.lines[] | select(.line == \"$line\").windows[]; .until_ms > $(date +%s%3N))"
     raftkv-ctl archive get --at "$sharded" sharded/
     raftkv-ctl archive get --at "$ordinary" state.db
     at a diff --all --from-backup state.db
