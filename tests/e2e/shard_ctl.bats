@@ -215,3 +215,15 @@ load shard
     move b --start m --force
     [ "$(curl -sf "$(url_of b1)/kv/pear" | jq '.value // (.value_base64 | @base64d) | length')" = 1000000 ]
 }
+
+@test "disable does not take the word of a node without a leader that it is no shard" {
+    start_cluster 2
+    run -0 ctl shard disable --yes
+    assert_output --partial 'is not a shard'
+    stop_node node1
+    stop_node node2
+    restart_node node1
+    await ask node1 /shards
+    run -4 raftkv-ctl --endpoints "$(url_of node1)" shard disable --yes
+    assert_output --partial 'may still be a shard'
+}

@@ -54,6 +54,10 @@ int shard_disable_store(struct survey *v, struct err *err)
                        "all keys",
                        v->count);
     struct shard *s = v->list[0];
+    if (s->map->revision == 0 && !s->has_leader) /* it may never have heard of the first move */
+        return err_set(err, ERR_NO_LEADER,
+                       "the node at %s knows no leader, so its cluster may still be a shard",
+                       shard_url(s));
     code = s->map->revision > 0 ? disable(v, s, err) : 0;
     if (code == 0 && survey_ctl(v)->output == OUTPUT_JSON)
         shard_print_json(s);
