@@ -6,7 +6,7 @@
 #include "lib/member/member_internal.h"
 #include "lib/net/tls/tls.h"
 
-/* This node, --join, --cluster, two addresses of each member, the reported_members, the partner's members, and those of
+/* This node, --join, --cluster, two addresses of each member, the reported members, the partner's members, and those of
  * other shards. */
 enum {
     NAMES_MAX = 1 + MEMBER_JOIN_MAX + 5 * RAFT_MEMBERS_MAX + SHARD_CLUSTERS_MAX * RAFT_MEMBERS_MAX

@@ -3,7 +3,7 @@
  * It exists only on a node that has needed a repair, and is replaced atomically.
  *
  *     need | member id | generation | due | two unused numbers | repairs | day began | day's repairs   (8 bytes each)
- *     two differing_members (8 bytes each) | cause (512 bytes) | URLs (4,096 bytes) | XXH3 of all that (8 bytes)   (little-endian)
+ *     two differing members (8 bytes each) | cause (512 bytes) | URLs (4,096 bytes) | XXH3 of all that (8 bytes)   (little-endian)
  *
  * Texts are padded with zeros. A file of another size, or with a wrong checksum, counts as absent.
  */
