@@ -124,10 +124,15 @@ void replica_admission_committed(struct replica *replica, uint64_t now_us)
 
 /* ---- the pace ---- */
 
+static bool nearly_fills_write_buffer(const struct replica *replica, uint64_t bytes)
+{
+    const uint64_t max = replica->options.write_buffer_bytes_max;
+    return bytes > max - max / PACE_BUFFER_SHARE;
+}
+
 bool replica_write_buffer_nearly_full(const struct replica *replica)
 {
-    uint64_t max = replica->options.write_buffer_bytes_max;
-    return replica->write_buffer_bytes > max - max / PACE_BUFFER_SHARE;
+    return nearly_fills_write_buffer(replica, replica->write_buffer_bytes);
 }
 
 /* Returns the footprint that may be proposed in options.backpressure_us, or 0 if there is no limit. The write buffer shrinks
@@ -135,12 +140,13 @@ bool replica_write_buffer_nearly_full(const struct replica *replica)
  * refused for that long. Its last part is therefore filled slowly, and more slowly the less is left. */
 static uint64_t allowance(const struct replica *replica)
 {
-    const uint64_t used = replica->write_buffer_bytes + replica->pending_footprint,
+    const uint64_t answered = replica->write_buffer_bytes + replica->answered_footprint,
+                   used = answered + replica->pending_footprint,
                    max = replica->options.write_buffer_bytes_max;
     const uint64_t left = used < max ? max - used : 1, for_join = replica->join.allowance;
     if (replica->options.backpressure_us == 0)
         return 0;
-    if (!replica_write_buffer_nearly_full(replica))
+    if (!nearly_fills_write_buffer(replica, answered))
         return for_join;
     return for_join > 0 ? MIN(for_join, left) : left;
 }

@@ -282,6 +282,7 @@ void replica_installed(struct replica *replica, bool kept_tail, uint64_t now_us)
         replica_note_fitness(replica, now_us);
     replica_note_members(replica);
     replica->io.membership(replica->io.self, &replica->membership);
+    replica->answered_footprint = 0; /* this node will never apply the entries of the snapshot */
     replica_check_stall(replica, now_us);
 }
 

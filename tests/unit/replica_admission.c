@@ -214,6 +214,19 @@ static void writes_are_spread(void)
     case_row_done();
 }
 
+/* Plain puts are answered at their commit, so their clients go on while the state machine is behind. */
+static void answered_writes_count(void)
+{
+    struct rig *r = leading();
+    replica_write_buffer_size(rig_replica(r, 1), WRITE_BUFFER - QUARTER - SMALL / 2, r->now_us);
+    r->nodes[1].hold.machine = true;
+    const struct rig_request *first = put(r, SMALL);
+    CHECK(first->answers == 1 && first->answer.code == 0 && !admission(r).paused);
+    put(r, LARGE);
+    CHECK(admission(r).paused);
+    rig_free(r);
+}
+
 static void flush_ends(struct rig *r)
 {
     replica_write_buffer_size(rig_replica(r, 1), 0, r->now_us);
@@ -259,6 +272,7 @@ static const struct test_case cases[] = {
     {"a long queue on the leader's link postpones elections", long_queue_postpones_elections},
     {"a lost heartbeat does not restart appends in flight", lost_heartbeat_restarts_nothing},
     {"the last of the write buffer is given out slowly", writes_are_spread},
+    {"writes that are answered but not applied count as part of it", answered_writes_count},
     {"what ends the backpressure", backpressure_ends},
 };
 CASES_MAIN(cases)
