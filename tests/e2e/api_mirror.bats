@@ -254,3 +254,19 @@ watch_far() { # KEY VERSION
     start_mirror
     visit standby "$FOLLOWER" "$(url_of near)"
 }
+
+# Its client would otherwise resume at the source after that revision, and miss the source's first writes.
+@test "an etcd watch that ends because its cluster begins to copy is told no revision of the former history" {
+    local seen=$BATS_TEST_TMPDIR/seen
+    start_member near
+    start_member far
+    wait_ready
+    curl -sN --max-time "$E2E_WAIT_SECONDS" "$(etcd_url_of far)/v3/watch" \
+        -d '{"create_request":{"key":"YQ==","start_revision":1}}' >"$seen" 3>&- &
+    client=$!
+    wait_until "$E2E_WAIT_SECONDS" grep -qs '"created":true' "$seen"
+    post far /mirror/follow "{\"cluster\":\"$(cluster_of near)\",\"urls\":[\"$(url_of near)\"]}"
+    replied 200
+    wait "$client"
+    assert_equal "$(jq -cs 'map(.error.code // .result.created)' "$seen")" '[true,14]'
+}

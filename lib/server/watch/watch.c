@@ -276,6 +276,12 @@ kv_version server_watch_floor(const struct server *s)
     return replica ? replica_header(replica)->floor : 0;
 }
 
+bool server_watch_history_replaced(const struct server *s)
+{
+    const struct replica *replica = member_replica(s->member);
+    return replica && replica_header(replica)->mirror_role == MIRROR_COPYING;
+}
+
 /* ---- life cycle ---- */
 
 static void woken(void *watches)
