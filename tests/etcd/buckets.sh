@@ -73,7 +73,7 @@ write_until_paged() {
 lists_in_pages() {
     stop "$archiver" KILL
     directly start_archiver --base-interval 366d --interval 10ms && within 300 write_until_paged && stop "$archiver" &&
-        archive_is ".lines[0].objects == $(stored_names | grep -v ^settings/ | grep -c /)" &&
+        archive_is ".lines[0].objects == $(stored_names | grep -cE '/(base|part|log)-')" &&
         logged proxy continuation-token && archive verify
 }
 
