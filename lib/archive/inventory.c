@@ -307,8 +307,12 @@ void inventory_finish(struct inventory *v)
 {
     struct object *all = v->objects.at;
     size_t count = 1, lines = 1;
-    if (v->objects.count == 0)
+    if (v->objects.count ==
+        0) { /* loops add the counts to these pointers, which is undefined for NULL */
+        v->objects.at = mem_realloc(all, sizeof(*all));
+        v->lines = mem_zalloc(sizeof(*v->lines));
         return;
+    }
     qsort(all, v->objects.count, sizeof(*all), object_compare);
     if (!v->accepts_disproved)
         omit_forked_logs(&v->objects);
