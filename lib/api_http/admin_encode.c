@@ -106,7 +106,7 @@ void encode_ready(const struct http_exchange *x, const struct api_response *resp
     } else {
         const struct problem *failed = problems_first(r->checks, PROBLEM_FAILURE);
         struct api_error e;
-        api_error_set(&e, r->code, OUTCOME_NONE, "not ready: %s %s", failed->check, failed->text);
+        api_error_set(&e, r->code, OUTCOME_NONE, "not ready: %s: %s", failed->check, failed->text);
         reply->status = err_http_status(e.code);
         if (api_error_encode(&e, reply->body) == 0)
             reply->body->len--; /* reopens the outer object */
