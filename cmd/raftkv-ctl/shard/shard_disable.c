@@ -43,6 +43,21 @@ static int disable(struct survey *v, struct shard *s, struct err *err)
                                        slice_str("{}"), err);
 }
 
+/* A follower that lags may never have heard of the first move, so only the leader can say that there is no map. */
+static int ask_leader(struct survey *v, struct shard *s, struct err *err)
+{
+    struct buf urls;
+    buf_init(&urls, (size_t)LIMIT_ENDPOINTS * (LIMIT_URL_BYTES + 1));
+    if (!s->leads && shard_connect(s) == 0 && shard_members(s, &urls, NULL) == 0)
+        survey_add(v, s->id, (const char *)urls.data);
+    buf_release(&urls);
+    if (shard_ask(s) && s->leads)
+        return 0;
+    return err_set(err, ERR_NO_LEADER,
+                   "no leader of the cluster at %s answers, so it may still be a shard",
+                   shard_url(s));
+}
+
 int shard_disable_store(struct survey *v, struct err *err)
 {
     int code = survey_add_all(v, err);
@@ -54,10 +69,8 @@ int shard_disable_store(struct survey *v, struct err *err)
                        "all keys",
                        v->count);
     struct shard *s = v->list[0];
-    if (s->map->revision == 0 && !s->has_leader) /* it may never have heard of the first move */
-        return err_set(err, ERR_NO_LEADER,
-                       "the node at %s knows no leader, so its cluster may still be a shard",
-                       shard_url(s));
+    if (s->map->revision == 0 && ask_leader(v, s, err) != 0)
+        return err->code;
     code = s->map->revision > 0 ? disable(v, s, err) : 0;
     if (code == 0 && survey_ctl(v)->output == OUTPUT_JSON)
         shard_print_json(s);
