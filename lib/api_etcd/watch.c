@@ -266,9 +266,8 @@ static enum api_watch_demand flush(struct api_call *call, enum api_watch_flush w
  * a response without events anyway, namely the cancellation, so an unrequested notification is safe. */
 static void part_with(struct etcd_watcher *w)
 {
-    const struct server *server = w->stream->all->api->server;
-    bool helps = w->notifies || w->told <= server_watch_floor(server);
-    if (w->created && helps && !server_watch_history_replaced(server) && sent_up_to(w) > w->told)
+    bool helps = w->notifies || w->told <= server_watch_floor(w->stream->all->api->server);
+    if (w->created && helps && sent_up_to(w) > w->told)
         notify(w);
 }
 

@@ -255,8 +255,8 @@ watch_far() { # KEY VERSION
     visit standby "$FOLLOWER" "$(url_of near)"
 }
 
-# Its client would otherwise resume at the source after that revision, and miss the source's first writes.
-@test "an etcd watch that ends because its cluster begins to copy is told no revision of the former history" {
+# Its client would otherwise resume at the source from a revision of the empty cluster, and miss the source's first writes.
+@test "an etcd watch counts as compacted when its empty cluster begins to copy" {
     local seen=$BATS_TEST_TMPDIR/seen
     start_member near
     start_member far
@@ -268,5 +268,5 @@ watch_far() { # KEY VERSION
     post far /mirror/follow "{\"cluster\":\"$(cluster_of near)\",\"urls\":[\"$(url_of near)\"]}"
     replied 200
     wait "$client"
-    assert_equal "$(jq -cs 'map(.error.code // .result.created)' "$seen")" '[true,14]'
+    jq -es 'length == 2 and (.[1].result | .canceled and has("compact_revision"))' "$seen"
 }

@@ -227,3 +227,24 @@ load shard
     run -4 raftkv-ctl --endpoints "$(url_of node1)" shard disable --yes
     assert_output --partial 'may still be a shard'
 }
+
+@test "disable does not take the word of a follower that has not applied the first move" {
+    start_site a 3 --enable-faults
+    start_site b 1
+    wait_ready a1 a2 a3 b1
+    at a leader transfer a1
+    raftkv-ctl --endpoints "$(url_of a3)" fault add disk-stall
+    raftkv-ctl --endpoints "$(url_of a1)" shard move --start m --to "$(url_of b1)" --wait "${E2E_WAIT_SECONDS}s"
+    run -4 raftkv-ctl --endpoints "$(url_of a3)" shard disable --yes
+    assert_output --partial 'another shard owns'
+}
+
+# Its position means nothing at the source, where the client would miss the first writes.
+@test "a watch counts as compacted when its empty cluster becomes a shard" {
+    two_clusters
+    in_background watched curl -sN -H 'Accept: application/x-ndjson' "$(url_of b1)/watch?from=0"
+    await grep -qs '"next"' watched
+    move b --start m
+    wait "$job"
+    jq -es '.[-1].error.code == "compacted"' watched
+}

@@ -1,5 +1,6 @@
 /* The beginning and the end of watches; see watch_feed_internal.h. */
 #include <inttypes.h>
+#include <sys/param.h>
 
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
@@ -75,9 +76,32 @@ static void end_all(struct watches *ws, int code, const char *why)
         watcher_fail(TAILQ_FIRST(&ws->all), code, why);
 }
 
+static bool has_joined_another(const struct watches *ws, const struct replica *replica)
+{
+    return !mirror_owns(replica_header(replica)->mirror_role) ||
+           (ws->shards && !digest_equal(ws->shards->store, ws->shards->self));
+}
+
+/* A client that resumed at the other cluster, from a position of this one, would miss that one's first events. */
+static void end_former_history(struct watches *ws)
+{
+    for (struct watcher *w = TAILQ_FIRST(&ws->all); w;) {
+        if (w->list == &ws->starting) {
+            w = TAILQ_NEXT(w, all_link);
+            continue;
+        }
+        watcher_end_compacted(w, w->at.version,
+                              MAX(w->at.version, server_watch_floor(ws->server)) + 1,
+                              "that is from before this cluster joined another, so ");
+        w = TAILQ_FIRST(&ws->all); /* ending one watch can end others of its stream */
+    }
+}
+
 void watches_end_if_unfit(struct watches *ws)
 {
     const struct replica *replica = member_replica(ws->server->member);
+    if (replica && ws->is_empty && has_joined_another(ws, replica))
+        end_former_history(ws);
     if (replica && replica_removed(replica)) {
         end_all(ws, ERR_REMOVED, "this node was removed from the cluster");
     } else if (replica && replica_refuses_clients(replica)) {
@@ -274,12 +298,6 @@ kv_version server_watch_floor(const struct server *s)
 {
     const struct replica *replica = member_replica(s->member);
     return replica ? replica_header(replica)->floor : 0;
-}
-
-bool server_watch_history_replaced(const struct server *s)
-{
-    const struct replica *replica = member_replica(s->member);
-    return replica && replica_header(replica)->mirror_role == MIRROR_COPYING;
 }
 
 /* ---- life cycle ---- */

@@ -28,8 +28,5 @@ void server_watch_confirm(struct api_watch *watch, server_watch_confirmed *confi
 size_t server_watch_share(const struct api_watch *watch);
 /* Returns the version up to which the history has been trimmed. It needs no watch. */
 kv_version server_watch_floor(const struct server *s);
-/* Returns true if this cluster has begun to copy another. The positions of its watches then belong to a history
- * that no longer exists. */
-bool server_watch_history_replaced(const struct server *s);
 
 #endif

@@ -159,6 +159,7 @@ struct watch_pass {
     kv_version compacted,
         compacted_by_request; /* floor_first_watchable, and the last TXN_COMPACT */
     bool upgraded;
+    bool is_empty; /* the cluster has had no event, and is neither part of a mirror nor a shard */
     /* A copy of the map if it has changed. No slice is read then, because the limits may be out of date. */
     struct shard_map *shards;
     bool expecting; /* the cluster is the target of a move, and may have been given the range */
@@ -190,6 +191,7 @@ struct watches {
     kv_version version;         /* the state's version in the last pass */
     struct event_position live; /* the shared feeds have all events before it */
     struct shard_map *shards;   /* as of the last pass; NULL unless the store is sharded */
+    bool is_empty;              /* as of the last pass */
     struct watch_feed *tree;
     SLIST_HEAD(, watch_feed) unused; /* shared feeds without members, which are still in the tree */
 

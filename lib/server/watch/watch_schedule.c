@@ -141,9 +141,10 @@ static void passed(struct work *work)
     ws->passing = false;
     if (p->work.skipped)
         watches_stop(ws);
-    watches_end_if_unfit(ws);
     if (p->shards)
         take_shards(ws);
+    watches_end_if_unfit(ws);
+    ws->is_empty = p->is_empty;
     ws->version = p->version;
     if (p->cut > 0) {
         ws->cut = p->cut;
