@@ -19,8 +19,10 @@ caught_up() { # NODE
     ask "$1" /node 2 | jq -e '.index | .applied == .last' >/dev/null
 }
 
+# The follower lags by 250 MiB. An idle node (19), the caches of the log (32) and of kv.db's writer (64), the write buffer (8),
+# and two batches of entries to apply (32) add up to 155 MiB. The rest of the bound is for the allocator.
 behind_a_slow_disk() { # FILE DELAY_MS
-    local victim peak count=4000
+    local victim peak count=4000 most=176
     ! is_sanitized || count=600 # the memory is not judged then, and this still fills the write buffer four times
     start_cluster 3 --enable-faults --write-buffer 8MiB --read-cache 0
     victim=$(followers | head -n 1)
@@ -30,14 +32,14 @@ behind_a_slow_disk() { # FILE DELAY_MS
         --key-order sequential --value-size 65536 -c 8 -n $count >/dev/null
     peak=$(peak_mib "$victim")
     echo "peak: $peak MiB"
-    is_sanitized || [ "$peak" -lt 160 ]
+    is_sanitized || [ "$peak" -lt $most ]
     kill_node "$victim"
     restart_node "$victim"
     wait_ready "$victim"
     wait_until "$E2E_WAIT_SECONDS" caught_up "$victim"
     peak=$(peak_mib "$victim")
     echo "peak: $peak MiB"
-    is_sanitized || [ "$peak" -lt 160 ]
+    is_sanitized || [ "$peak" -lt $most ]
     same_everywhere
 }
 
