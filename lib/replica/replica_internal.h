@@ -106,6 +106,7 @@ struct replica_peer {
     /* The index of the snapshot that is being sent to it; 0 if there is none. */
     raft_index sending;
     uint64_t sending_from; /* marks.bytes when sending began */
+    bool sending_ended;    /* the core does not know that yet, because it was paused */
     struct replica_digests digests;
     enum peer_space space;
     enum peer_condition condition;

@@ -168,10 +168,22 @@ static void sending_over(struct replica *replica, raft_id peer, bool ok, raft_in
                                .ok = ok,
                                .snapshot = &snapshot};
     struct replica_peer *p = replica_peer(replica, peer, false);
-    if (p)
-        p->sending = 0;
-    if (replica->install != INSTALL_SWITCHING)
+    const bool core_is_paused = replica->install == INSTALL_SWITCHING;
+    if (p) {
+        p->sending = core_is_paused ? p->sending : 0;
+        p->sending_ended = core_is_paused;
+    }
+    if (!core_is_paused)
         replica_step(replica, &event, NULL, 0);
+}
+
+/* A leader that repairs its state keeps leading, and its core sends a peer nothing until that peer's transfer has ended.
+ * After a failure it probes the peer, so a success need not be remembered. */
+static void report_ended_sendings(struct replica *replica, uint64_t now_us)
+{
+    for (uint32_t i = 0; i < replica->peer_count; i++)
+        if (replica->peers[i].sending_ended)
+            sending_over(replica, replica->peers[i].id, false, 0, now_us);
 }
 
 void replica_snapshot_sent(struct replica *replica, raft_id peer, bool ok, raft_index index,
@@ -283,6 +295,7 @@ void replica_installed(struct replica *replica, bool kept_tail, uint64_t now_us)
     replica_note_members(replica);
     replica->io.membership(replica->io.self, &replica->membership);
     replica->answered_footprint = 0; /* this node will never apply the entries of the snapshot */
+    report_ended_sendings(replica, now_us);
     replica_check_stall(replica, now_us);
 }
 

@@ -108,6 +108,32 @@ static void only_voter_takes_older_state(void)
     takes_older_state(led_by_first((struct rig_plan){.voters = 1}), 1);
 }
 
+/* The core is paused then, and would wait for the end of that transfer for as long as it leads. */
+static void transfer_ends_during_repair(void)
+{
+    struct rig *r = led_by_first((struct rig_plan){0});
+    struct rig_node *n = &r->nodes[1];
+    rig_cut(r, 3, true);
+    put_many(r, 1, 100);
+    rig_checkpoint(r, 1);
+    put_many(r, 1, 1);
+    n->hold.snapshots = n->hold.install = true;
+    rig_cut(r, 3, false);
+    rig_run(r, 4 * RIG_HEARTBEAT);
+    REQUIRE(n->snapshots_asked == 1);
+    struct rig_snapshot *s = rig_snapshot_take(r, 1);
+    replica_expect_repair(n->replica, s->cut.index);
+    CHECK_EQ(rig_snapshot_give(r, 1, s), 0);
+    REQUIRE(replica_installing(n->replica));
+    replica_snapshot_sent(n->replica, 3, false, 0, r->now_us);
+    n->sending_count = 0;
+    n->hold.snapshots = n->hold.install = false;
+    rig_run(r, 4 * RIG_HEARTBEAT);
+    CHECK(rig_leader(r) == 1 && n->installs == 1);
+    CHECK_EQ(r->nodes[3].installs, 1);
+    rig_free(r);
+}
+
 static void state_of_another_history(void)
 {
     struct rig *r = led_by_first((struct rig_plan){0});
@@ -162,6 +188,8 @@ static const struct test_case cases[] = {
     {"a halted leader answers its writes at once", halted_leader_answers_at_once},
     {"a follower takes an older state", follower_takes_older_state},
     {"the only voter takes an older state", only_voter_takes_older_state},
+    {"a snapshot that fails while the leader replaces its state is sent again",
+     transfer_ends_during_repair},
     {"a transfer passes over a damaged member", transfer_passes_over_damaged_member},
     {"a state of another history is refused", state_of_another_history},
     {"the log is held while it fits or a state is on its way, and must continue the state",
