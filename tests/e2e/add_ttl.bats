@@ -20,7 +20,7 @@ add_by_http() { # NODE KEY COUNT
 add_by_ctl() { # KEY COUNT TTL
     local i
     for ((i = 0; i < $2; i++)); do
-        ctl --timeout "${E2E_WAIT_SECONDS}s" -o json add --ttl "$3" "$1" 1 || return
+        ctl --timeout 1m -o json add --ttl "$3" "$1" 1 || return
     done | jq -r '"\(.lease) \(.value)"'
 }
 

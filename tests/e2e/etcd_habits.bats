@@ -199,7 +199,7 @@ counts_keys() { [ "$(member_metric "$1" etcd_debugging_mvcc_keys_total)" = "$2" 
     eventually has_key s1
 }
 
-mirror() { "$RAFTKV_BIN/raftkv-ctl" --endpoints "$1" --timeout "${E2E_WAIT_SECONDS}s" mirror "${@:2}"; } # URLS ARGUMENT…
+mirror() { "$RAFTKV_BIN/raftkv-ctl" --endpoints "$1" --timeout 1m mirror "${@:2}"; } # URLS ARGUMENT…
 switches() { mirror "$(url_of m1),$(url_of s1)" switch; }
 
 @test "a mirror works between peer URLs with TLS, admits only members there, and refuses a partner without TLS" {
@@ -261,6 +261,6 @@ switches() { mirror "$(url_of m1),$(url_of s1)" switch; }
     assert_output --partial RAFTKV_OPEN_STATUS=on
     stop_node s1
     RAFTKV_OPEN_STATUS=on start_member s1
-    run -0 as_root m1 --timeout "${E2E_WAIT_SECONDS}s" mirror start --to "$(url_of s1)" --wait "${E2E_WAIT_SECONDS}s"
+    run -0 as_root m1 --timeout 1m mirror start --to "$(url_of s1)" --wait "${E2E_WAIT_SECONDS}s"
     refute_output --partial RAFTKV_OPEN_STATUS
 }

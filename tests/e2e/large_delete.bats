@@ -74,7 +74,7 @@ has_sound_data() { # NODE
     at a index create n --prefix dir/ --path '' --type number
     lease=$(at a lease grant 1h)
     fill ",\"lease\":\"$lease\""
-    at a --timeout "${E2E_WAIT_SECONDS}s" lease revoke "$lease"
+    at a --timeout 1m lease revoke "$lease"
     await went_at_once a1
     same_keys a b
     await has_keys b1 "$KEYS" "$before"
