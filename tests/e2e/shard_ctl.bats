@@ -1,5 +1,6 @@
 #!/usr/bin/env bats
 # Moves and backups of a sharded store with raftkv-ctl.
+# shellcheck disable=SC2154 # set by the helpers
 
 load helper
 load backup
