@@ -38,7 +38,7 @@ passes_everywhere() {
     local revision term
     start_pair
     use_archive
-    start_archiver
+    start_archiver --timeout 1m # under a sanitizer, the leader reads 100 MiB for longer than the default
     prepare_node b1
     start_etcd_node b1 --cluster "b1=$(site_urls b)" --memory-limit 3GiB --history-size 1GiB
     wait_ready b1
