@@ -97,8 +97,7 @@ int decode_write_headers(struct http_exchange *x, struct err *err)
 
 /* ---- parameters ---- */
 
-static int parse_consistency(const struct query_parameter *p, enum api_consistency *mode,
-                             struct err *err)
+int parse_consistency(const struct query_parameter *p, enum api_consistency *mode, struct err *err)
 {
     static const char *const words[] = {"linearizable", "lease", "stale"};
     if (!p->seen)

@@ -26,6 +26,7 @@ enum {
 /* ---- decode.c ---- */
 
 int decode_common(struct api_request *q, const struct query_parameter *p, struct err *err);
+int parse_consistency(const struct query_parameter *p, enum api_consistency *mode, struct err *err);
 int decode_read_options(struct api_request *q, const struct query_parameter *p, struct err *err);
 /* For a write that has no parameters of its own. */
 int decode_write_parameters(struct http_exchange *x, struct err *err);

@@ -38,6 +38,16 @@ static int decode_options(struct http_exchange *x, enum parameter last, struct e
     return code;
 }
 
+static int decode_map_read(struct http_exchange *x, struct slice argument, struct err *err)
+{
+    struct query_parameter p = {.name = "consistency"};
+    (void)argument;
+    int code = query_parse(x->http->query, &p, 1, err);
+    code = code ? code : parse_consistency(&p, &x->call.request.read.consistency, err);
+    query_release(&p, 1);
+    return code;
+}
+
 static int decode_move(struct http_exchange *x, struct slice argument, struct err *err)
 {
     struct shard_step *step = &x->call.request.shard_change;
@@ -113,7 +123,7 @@ static void encode_shards(const struct http_exchange *x, const struct api_respon
 const struct operation_route shard_routes[] = {
     {API_SHARD_CALL, HTTP_POST, "/forward/shard", BODY_COMMAND, decode_exchange, encode_exchange},
     {API_SHARD_EXCHANGE, HTTP_POST, "/raft/shard", BODY_COMMAND, decode_exchange, encode_exchange},
-    {API_SHARDS, HTTP_GET, "/shards", BODY_NONE, decode_nothing, encode_shards},
+    {API_SHARDS, HTTP_GET, "/shards", BODY_NONE, decode_map_read, encode_shards},
     {API_SHARD_CHANGE, HTTP_POST, "/shards/retire", BODY_SMALL, decode_retire, encode_shards},
     {API_SHARD_CHANGE, HTTP_POST, "/shards/disable", BODY_SMALL, decode_disable, encode_shards},
     {API_SHARD_CHANGE, HTTP_POST, "/shards/adopt", BODY_BATCH, decode_adopt, encode_shards},

@@ -214,13 +214,27 @@ int survey_add_answer(struct survey *v, int code, const struct client_reply *rep
     return shard_take_report(*out, reply, err);
 }
 
+/* A node of 0.4.0 refuses the parameter, and can only give its own copy. */
+static int read_map(const struct survey *v, struct client *endpoints, struct client_reply *reply,
+                    struct err *err)
+{
+    char path[sizeof("/shards?consistency=linearizable")];
+    struct err why;
+    if (v->how.consistency) {
+        snprintf(path, sizeof(path), "/shards?consistency=%s", v->how.consistency);
+        const int code = client_read(endpoints, path, reply, &why);
+        if (code != ERR_BAD_REQUEST)
+            return code == 0 ? 0 : err_copy(err, code, &why);
+    }
+    return client_read(endpoints, "/shards", reply, err);
+}
+
 int survey_add_first(struct survey *v, struct client *endpoints, struct shard **out,
                      struct err *err)
 {
     struct client_reply reply;
     client_reply_init(&reply);
-    int code =
-        survey_add_answer(v, client_read(endpoints, "/shards", &reply, err), &reply, out, err);
+    int code = survey_add_answer(v, read_map(v, endpoints, &reply, err), &reply, out, err);
     client_reply_release(&reply);
     return code;
 }

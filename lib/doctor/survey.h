@@ -49,7 +49,7 @@ struct survey {
 struct survey *survey_create(const struct client_options *how);
 void survey_free(struct survey *v);
 /* Adds the cluster of the first of these endpoints that answers. Fails with ERR_UPGRADE_PENDING at a
- * node of an earlier release. */
+ * node of a release without shards. The map is the node's own copy, unless `how` has a consistency. */
 int survey_add_first(struct survey *v, struct client *endpoints, struct shard **out,
                      struct err *err);
 /* The same for a reply to GET /shards, unless `code` is an error already. */

@@ -225,19 +225,23 @@ load shard
     stop_node node2
     restart_node node1
     await ask node1 /shards
-    run -4 raftkv-ctl --endpoints "$(url_of node1)" shard disable --yes
+    run -4 raftkv-ctl --endpoints "$(url_of node1)" --timeout 2s shard disable --yes
     assert_output --partial 'may still be a shard'
 }
 
-@test "disable does not take the word of a follower that has not applied the first move" {
+@test "disable and archive withdraw do not take the word of a follower that has not applied the first move" {
     start_site a 3 --enable-faults
     start_site b 1
     wait_ready a1 a2 a3 b1
     at a leader transfer a1
     raftkv-ctl --endpoints "$(url_of a3)" fault add disk-stall
     raftkv-ctl --endpoints "$(url_of a1)" shard move --start m --to "$(url_of b1)" --wait "${E2E_WAIT_SECONDS}s"
-    run -4 raftkv-ctl --endpoints "$(url_of a3)" shard disable --yes
-    assert_output --partial 'another shard owns'
+    assert_equal "$(ask a3 /shards | jq .revision)" 0
+    run -4 raftkv-ctl --endpoints "$(url_of a3)" --timeout 2s shard disable --yes
+    assert_output --partial 'may still be a shard'
+    run -4 raftkv-ctl --endpoints "$(url_of a3)" --timeout 2s archive withdraw 0123456789abcdef
+    assert_output --partial 'cannot tell whether the store is sharded'
+    ask a2 '/shards?consistency=linearizable' | jq -e '.revision > 0'
 }
 
 # Its position means nothing at the source, where the client would miss the first writes.

@@ -55,6 +55,7 @@ static int withdraw_at_other_shards(const struct client_options *how, struct cli
 int archive_withdraw(struct archive_access *a, struct err *err)
 {
     const struct client_options how = {.endpoints = a->ctl->endpoints,
+                                       .consistency = "linearizable",
                                        .timeout_ms = (uint32_t)a->ctl->timeout_ms};
     struct client *client = NULL;
     struct client_reply reply;

@@ -43,19 +43,18 @@ static int disable(struct survey *v, struct shard *s, struct err *err)
                                        slice_str("{}"), err);
 }
 
-/* A follower that lags may never have heard of the first move, so only the leader can say that there is no map. */
-static int ask_leader(struct survey *v, struct shard *s, struct err *err)
+/* A member that lags, or is replaying its log, may not have applied the first move. */
+static int confirm_map(struct survey *v, struct shard *s, struct err *err)
 {
-    struct buf urls;
-    buf_init(&urls, (size_t)LIMIT_ENDPOINTS * (LIMIT_URL_BYTES + 1));
-    if (!s->leads && shard_connect(s) == 0 && shard_members(s, &urls, NULL) == 0)
-        survey_add(v, s->id, (const char *)urls.data);
-    buf_release(&urls);
-    if (shard_ask(s) && s->leads)
+    struct err why;
+    v->how.consistency = "linearizable";
+    int code = survey_add_first(v, survey_ctl(v)->client, &s, &why);
+    if (code == 0 && !s->has_leader) /* a node of 0.4.0 answers nevertheless */
+        code = err_set(&why, ERR_NO_LEADER, "the node knows no leader");
+    if (code == 0)
         return 0;
-    return err_set(err, ERR_NO_LEADER,
-                   "no leader of the cluster at %s answers, so it may still be a shard",
-                   shard_url(s));
+    return err_reword(err, code, &why, "the cluster at %s may still be a shard: %s", shard_url(s),
+                      why.text);
 }
 
 int shard_disable_store(struct survey *v, struct err *err)
@@ -69,7 +68,7 @@ int shard_disable_store(struct survey *v, struct err *err)
                        "all keys",
                        v->count);
     struct shard *s = v->list[0];
-    if (s->map->revision == 0 && ask_leader(v, s, err) != 0)
+    if (s->map->revision == 0 && confirm_map(v, s, err) != 0)
         return err->code;
     code = s->map->revision > 0 ? disable(v, s, err) : 0;
     if (code == 0 && survey_ctl(v)->output == OUTPUT_JSON)

@@ -42,10 +42,11 @@ static void respond(struct kv_read *r, struct api_response *response)
 
 void shards_serve(struct server *s, struct api_call *call)
 {
+    const enum api_consistency asked = call->request.read.consistency;
     if (replica_membership(member_replica(s->member))->configuration.count == 0)
         api_refuse(call, ERR_NO_LEADER, "this new member has not received the cluster's state yet");
     else
-        shards_read(s, call, API_STALE, respond);
+        shards_read(s, call, asked == API_CONSISTENCY_DEFAULT ? API_STALE : asked, respond);
 }
 
 /* ---- TLS ---- */
