@@ -236,7 +236,7 @@ load shard
     at a leader transfer a1
     raftkv-ctl --endpoints "$(url_of a3)" fault add disk-stall
     raftkv-ctl --endpoints "$(url_of a1)" shard move --start m --to "$(url_of b1)" --wait "${E2E_WAIT_SECONDS}s"
-    assert_equal "$(ask a3 /shards | jq .revision)" 0
+    assert_equal "$(ask a3 /shards | field .revision)" 0
     run -4 raftkv-ctl --endpoints "$(url_of a3)" --timeout 2s shard disable --yes
     assert_output --partial 'may still be a shard'
     run -4 raftkv-ctl --endpoints "$(url_of a3)" --timeout 2s archive withdraw 0123456789abcdef
