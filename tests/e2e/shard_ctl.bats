@@ -229,7 +229,10 @@ load shard
     assert_output --partial 'may still be a shard'
 }
 
+has_pending_read() { ask "$1" /metrics | grep '^raftkv_pending_reads [1-9]'; }
+
 @test "disable and archive withdraw do not take the word of a follower that has not applied the first move" {
+    local code=0
     start_site a 3 --enable-faults
     start_site b 1
     wait_ready a1 a2 a3 b1
@@ -237,9 +240,15 @@ load shard
     raftkv-ctl --endpoints "$(url_of a3)" fault add disk-stall
     raftkv-ctl --endpoints "$(url_of a1)" shard move --start m --to "$(url_of b1)" --wait "${E2E_WAIT_SECONDS}s"
     assert_equal "$(ask a3 /shards | field .revision)" 0
-    run -4 raftkv-ctl --endpoints "$(url_of a3)" --timeout 2s shard disable --yes
-    assert_output --partial 'may still be a shard'
-    run -4 raftkv-ctl --endpoints "$(url_of a3)" --timeout 2s archive withdraw 0123456789abcdef
+    # The other shard returns while the command waits, and must not answer in the follower's place.
+    stop_node b1
+    in_background disabled raftkv-ctl --endpoints "$(url_of a3),$(url_of b1)" --timeout 3s shard disable --yes
+    await has_pending_read a3
+    restart_node b1
+    wait "$job" || code=$?
+    assert_equal "$code" 4
+    grep 'may still be a shard' disabled
+    run -4 raftkv-ctl --endpoints "$(url_of a3)" --timeout 1s archive withdraw 0123456789abcdef
     assert_output --partial 'cannot tell whether the store is sharded'
     ask a2 '/shards?consistency=linearizable' | jq -e '.revision > 0'
 }

@@ -48,7 +48,9 @@ static int confirm_map(struct survey *v, struct shard *s, struct err *err)
 {
     struct err why;
     v->how.consistency = "linearizable";
-    int code = survey_add_first(v, survey_ctl(v)->client, &s, &why);
+    /* The command's own client could go on to another cluster that was silent until now. */
+    int code =
+        shard_connect(s) == 0 ? survey_add_first(v, s->client, &s, &why) : shard_silent(s, &why);
     if (code == 0 && !s->has_leader) /* a node of 0.4.0 answers nevertheless */
         code = err_set(&why, ERR_NO_LEADER, "the node knows no leader");
     if (code == 0)
