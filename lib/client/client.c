@@ -418,8 +418,8 @@ static bool settled(struct retry *t)
                    ? !session_forgotten(t)
                    : t->call->pinned || (!t->owner && t->unanswered >= t->c->endpoint_count);
     case VERDICT_RETRY:
-        return t->call->pinned ||
-               (t->standby_refusals >= client_node_count(t->c) && !t->maybe_applied);
+        t->reply->only_standby = t->standby_refusals >= client_node_count(t->c);
+        return t->call->pinned || (t->reply->only_standby && !t->maybe_applied);
     case VERDICT_LOST: return t->call->kind == CALL_CHANGE || t->call->pinned;
     case VERDICT_UNREACHABLE:
         return t->call->pinned ||

@@ -133,6 +133,7 @@ struct client_reply {
     unsigned sends;       /* number of requests actually sent */
     /* TLS failed, or the node refused with 400 to 403. A retry at that endpoint cannot succeed. */
     bool shut_out;
+    bool only_standby; /* every endpoint has led to the same standby */
 };
 void client_reply_init(struct client_reply *r);
 void client_reply_release(struct client_reply *r);

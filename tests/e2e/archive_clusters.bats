@@ -136,6 +136,22 @@ archives_through() { # COMMIT
     same_as_archived expected.db --at "$after"
 }
 
+@test "withdraw goes to the primary of a mirror, unless every endpoint leads to the standby" {
+    local id=0123456789abcdef name
+    start_mirror
+    for name in a1 b1; do
+        curl -sSf -o /dev/null "$(url_of "$name")/log?archive=$id"
+    done
+    run -1 knows_no_archive a1
+    at ba archive withdraw "$id"
+    await knows_no_archive a1
+    stop_node a1
+    run -4 at ba --timeout 500ms archive withdraw "$id"
+    run -1 knows_no_archive b1
+    at b archive withdraw "$id"
+    await knows_no_archive b1
+}
+
 @test "an outage of the archived cluster does not lead to one with lower versions" {
     two_clusters
     use_archive

@@ -32,6 +32,18 @@ static int parse_id(const char *text, uint64_t *id, struct err *err)
                    shown_key(text, shown));
 }
 
+/* Like the archiver, the command prefers the primary of a mirror, unless every endpoint leads to the standby. Only the
+ * primary serves a read of keys, and the client then keeps to that cluster. */
+static int choose_cluster(struct client *client, struct client_reply *reply, struct err *err)
+{
+    const struct client_range range = {.prefix = slice_str("raftkv-probe")};
+    struct err why;
+    int code = client_read(client, "/status", reply, &why);
+    if (code == 0 && reply->partner[0])
+        code = client_count(client, &range, 0, reply, &why);
+    return code == 0 || reply->only_standby ? 0 : err_copy(err, code, &why);
+}
+
 /* Each shard keeps its own record. */
 static int withdraw_at_other_shards(const struct client_options *how, struct client *first,
                                     uint64_t id, struct client_reply *reply, struct err *err)
@@ -64,6 +76,7 @@ int archive_withdraw(struct archive_access *a, struct err *err)
     int code =
         reading_options.path ? parse_id(reading_options.path, &id, err) : find_id(a, &id, err);
     code = code ? code : client_new(&how, &client, err);
+    code = code ? code : choose_cluster(client, &reply, err);
     code = code ? code : withdraw_at_other_shards(&how, client, id, &reply, err);
     code = code ? code : client_archive_withdraw(client, id, &reply, err);
     if (code == 0)
