@@ -87,6 +87,7 @@ static bool fault_run(const struct scene *s, const struct fault_case *f, uint64_
     snprintf(rule, sizeof(rule), "kv %s %s after=%" PRIu64 " count=1 seed=%" PRIu64, f->operation,
              f->action, after, f->seeded ? after + 1 : 0);
     uint64_t calls = test_vfs_calls(f->operation), write_backs = test_vfs_calls("writeback");
+    uint64_t syncs = test_vfs_calls("sync");
     must(test_vfs_rules(rule, NULL) == 0);
     int code = flush(&k, s->m, &err);
     bool flushed = code == 0;
@@ -94,13 +95,15 @@ static bool fault_run(const struct scene *s, const struct fault_case *f, uint64_
         code = kv_writer_checkpoint(k.writer, &checkpointed, &err);
     bool hit = test_vfs_calls(f->operation) - calls > after;
     test_vfs_rules("", NULL);
-    /* A failed write-back has lost pages, so it is an I/O error even on a full disk. The failing call
+    /* A failed write-back or sync has lost pages, so it is an I/O error even on a full disk. The failing call
      * is one if this run has made more of them than the run that failed one call earlier. */
-    static uint64_t former_write_backs;
+    static uint64_t former_write_backs, former_syncs;
     write_backs = test_vfs_calls("writeback") - write_backs;
-    const bool in_write_back = write_backs > former_write_backs;
-    bool full = strcmp(f->action, "full") == 0 && !in_write_back;
+    syncs = test_vfs_calls("sync") - syncs;
+    const bool in_write_back = write_backs > former_write_backs, in_sync = syncs > former_syncs;
+    bool full = strcmp(f->action, "full") == 0 && !in_write_back && !in_sync;
     former_write_backs = write_backs;
+    former_syncs = syncs;
     if (!f->dies && hit && code == 0)
         what = "an error was swallowed";
     else if (!f->dies && hit && code != (full ? ERR_DISK_FULL : ERR_IO))

@@ -53,11 +53,12 @@ static struct fault_file *of(sqlite3_file *file)
 }
 
 /* Applies the rules, and returns SQLITE_OK, SQLITE_FULL or `on_error`. Unnamed temporary files
- * are exempt from the rules. */
+ * are exempt from the rules. SQLite's own VFS reports every failed sync as an I/O error, even ENOSPC. */
 static int begin(const struct fault_file *f, enum fault_operation operation, int on_error)
 {
     int errnum = f->path ? fault_rules_begin(f->path, operation) : 0;
-    return errnum == 0 ? SQLITE_OK : errnum == ENOSPC ? SQLITE_FULL : on_error;
+    const bool is_full = errnum == ENOSPC && operation != FAULT_SYNC;
+    return errnum == 0 ? SQLITE_OK : is_full ? SQLITE_FULL : on_error;
 }
 
 static void end(const struct fault_file *f)
