@@ -95,6 +95,7 @@ static void files_verified(struct dropin *d)
 {
     const struct etcd_dir_facts *f = etcd_dir_facts(d->reading.dir);
     struct err err;
+    d->origin.fingerprint = d->reading.fingerprint;
     int code = judge_files(d, &err);
     if (code != 0) {
         give_up(d, code == ERR_REMOVED ? ERR_USAGE : code, "%s", err.text);

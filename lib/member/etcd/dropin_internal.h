@@ -104,6 +104,7 @@ struct reading {
     /* The results. */
     int code;
     struct err err;
+    uint64_t fingerprint; /* of the locked files, once an image of the whole log was built */
     struct buf page;
     bool done;
     unsigned copied; /* from 0 to 1000 */

@@ -15,8 +15,8 @@ static int build_image(struct dropin *d, struct reading *r)
     int code =
         r->dir ? 0 : etcd_dir_open(d->options->data_dir, d->options->wal_dir, &r->dir, &r->err);
     if (code == 0 && r->index == 0) /* etcd may have written until the files were locked */
-        code = etcd_dir_fingerprint(d->options->data_dir, d->options->wal_dir,
-                                    &d->origin.fingerprint, &r->err);
+        code = etcd_dir_fingerprint(d->options->data_dir, d->options->wal_dir, &r->fingerprint,
+                                    &r->err);
     if (code != 0)
         return code;
     if (r->index == 0)
