@@ -333,10 +333,12 @@ def check_floor(port, floor):
 
 
 def files_of(directory):
-    """A converted file sorts after the empty database that has taken its name, and so stands for that name."""
+    """A converted file sorts after the empty database that has taken its name, and so stands for that name.
+
+    A kill can leave that database under its temporary name."""
     return {str(path).removesuffix(".converted"): hashlib.sha256(path.read_bytes()).digest()
             for top in ("data/member", "wal") for path in sorted((directory / top).rglob("*"))
-            if path.is_file() and not path.name.startswith("raftkv-seal")}
+            if path.is_file() and not path.name.startswith("raftkv-seal") and path.name != "db.new"}
 
 
 def settle(server, etcd, program, directory, flags):
@@ -382,7 +384,8 @@ def compare(server, etcd, program, seed):
     for name in expected | found:
         assert found.get(name) == expected.get(name), \
             f"{name}: etcd has {str(expected.get(name))[:2000]}, but RaftKV {str(found.get(name))[:2000]}"
-    assert files_of(original) == files, "etcd's files have changed"
+    changed = {name for name, _ in files_of(original).items() ^ files.items()}
+    assert not changed, f"etcd's files have changed: {sorted(changed)}"
 
 
 def main(etcd, program, directory, client_port, peer_port, first_seed, count):
