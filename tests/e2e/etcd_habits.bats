@@ -261,6 +261,7 @@ switches() { mirror "$(url_of m1),$(url_of s1)" switch; }
     assert_output --partial RAFTKV_OPEN_STATUS=on
     stop_node s1
     RAFTKV_OPEN_STATUS=on start_member s1
+    eventually curl -sf "$(url_of s1)/livez"
     run -0 as_root m1 --timeout 1m mirror start --to "$(url_of s1)" --wait "${E2E_WAIT_SECONDS}s"
     refute_output --partial RAFTKV_OPEN_STATUS
 }
