@@ -160,6 +160,7 @@ passes_everywhere() {
 # bats test_tags=full
 @test "so do 100 MiB" {
     local size=(1000 104000)
+    needs_speed "reading an entry of 100 MiB from the log within a minute"
     passes_everywhere
 }
 
