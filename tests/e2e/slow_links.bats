@@ -74,6 +74,25 @@ quiet_beside_noise() { # NOISY_NODE QUIET_NODE SECONDS TIMEOUT
     quiet_beside_noise "$(wait_leader)" "$(wait_leader)" 1 20s
 }
 
+queues_at_least() { [ "$(metric_of "$1" raftkv_queued_writes)" -ge "$2" ]; }
+
+# bats test_tags=full
+@test "a small write overtakes the queued writes of a noisy client" {
+    start_narrow_site a 3 --election-timeout 2s
+    local leader quiet
+    leader=$(wait_leader)
+    limit_rate 200000
+    head -c 100000 /dev/urandom >noise
+    in_background noise.out curl -sSf --parallel --parallel-immediate -X PUT --data-binary @noise \
+        "$(url_of "$leader")/kv/noise/[1-24]?timeout=60s"
+    await queues_at_least "$leader" 18
+    quiet=$(raftkv-ctl --endpoints "$(url_of "$leader")" --timeout 60s put quiet x)
+    rm rate
+    wait "$job"
+    # At most six of the noisy writes can have arrived after the small one.
+    assert [ "$(grep -o '"version":[0-9]*' noise.out | awk -F: -v quiet="$quiet" '$2 > quiet' | wc -l)" -gt 6 ]
+}
+
 # bats test_tags=full
 @test "a noisy client at the leader or at a follower costs no other its lock" {
     start_narrow_site a 3 --election-timeout 2s
