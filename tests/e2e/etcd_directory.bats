@@ -90,7 +90,7 @@ unseal() {
     ETCDCTL_API=3 etcdctl defrag --data-dir "$data"
     MEMBER_PROGRAM=$(command -v etcd) start_member m1 "${flags[@]}"
     run -1 wait_exit m1
-    grep -q 'both member and proxy' "$(log_of m1)"
+    grep -qi 'both member and proxy' "$(log_of m1)" # etcd 3.4 has a capital letter
     serves new
     assert_equal "$(live_files "$data/member")" ''
     unseal
