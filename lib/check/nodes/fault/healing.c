@@ -29,6 +29,7 @@ enum { WAITING_S = 70 }; /* a node waits a minute for members that do not answer
 
 static struct {
     uint64_t removed_id;
+    bool displaced; /* a spare has replaced its member before its empty directory could */
     uint64_t index; /* of the last digest that it has compared with the others' */
     struct digest digest;
     struct digest extra_event; /* that its flush adds, */
@@ -66,7 +67,9 @@ static bool votes(const struct node *n)
 
 static bool is_removed(const struct node *n)
 {
-    return raft_states_id(n) != 0 && facts[n - world.nodes].removed_id == raft_states_id(n);
+    if (raft_states_id(n) == 0)
+        return facts[n - world.nodes].displaced;
+    return facts[n - world.nodes].removed_id == raft_states_id(n);
 }
 
 static bool lacks_log(const struct node *n)
@@ -98,9 +101,13 @@ void healing_follow(const struct commit *x)
     if (voters < world.plan.members)
         violated(PROMISE_HEALING, ALL_KEYS, "entry %" PRIu64 " leaves cluster %c only %u voters",
                  x->index, x->cluster->name, voters);
-    EACH(n, x->cluster)
+    EACH(n, x->cluster) {
         if (membership_by_id(x->before->members, raft_states_id(n)) && !member_of(n))
             facts[n - world.nodes].removed_id = raft_states_id(n);
+        else if (membership_by_name(x->before->members, n->host->name) &&
+                 !membership_by_name(x->after->members, n->host->name))
+            facts[n - world.nodes].displaced = true;
+    }
 }
 
 /* ---- the faults ---- */
