@@ -151,13 +151,14 @@ static int status_of(struct ctl *c, int code, struct err *err)
 
 /* Returns false unless a directory was given for a sharded store. With --keep, a shard that owns all keys is
  * treated like any cluster. */
-static bool run_for_shards(struct ctl *c, const struct backup_options *how, int *status)
+static bool run_for_shards(struct ctl *c, const struct backup_options *how, const char *consistency,
+                           int *status)
 {
     const size_t len = strlen(how->path);
     struct err err = {0};
     if (one_shard || len == 0 || (keep == 0 && how->path[len - 1] != '/'))
         return false;
-    struct survey *v = survey_if_sharded(c, c->client, &err);
+    struct survey *v = survey_if_sharded(c, c->client, consistency, &err);
     if (err.code != 0) {
         *status = status_of(c, err.code, &err);
         return true;
@@ -195,7 +196,7 @@ static int run_backup(struct ctl *c, int argc, const char *const *argv)
                                  .self = &shown};
     int status;
     startup_await(c, without_majority ? NEEDS_ALL_RUNNING : NEEDS_ONE_READY);
-    if (run_for_shards(c, &how, &status))
+    if (run_for_shards(c, &how, NULL, &status))
         return status;
     bool to_stdout = backup_goes_to_stdout(how.path);
     shown.quiet = to_stdout && backup_goes_to_stdout("/dev/stderr");
@@ -205,6 +206,10 @@ static int run_backup(struct ctl *c, int argc, const char *const *argv)
     clear(&shown);
     if (interruption_pending(NULL))
         interruption_resume();
+    /* The node that gave its map above may not have applied the first move yet. A new directory is then a usage error. */
+    const bool may_be_sharded = code == ERR_CROSS_SHARD || code == ERR_USAGE;
+    if (may_be_sharded && !without_majority && run_for_shards(c, &how, "linearizable", &status))
+        return status;
     if (code == 0 && !shown.quiet)
         print_result(to_stdout ? stderr : stdout, c, &result);
     if (code == 0 && compact && !shown.quiet &&

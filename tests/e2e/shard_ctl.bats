@@ -229,9 +229,18 @@ load shard
     assert_output --partial 'may still be a shard'
 }
 
+# bats test_tags=full
+@test "disable relies on the own map of a node of 0.4.0, which cannot confirm it" {
+    build_release f6da041d
+    NODE_PROGRAM=$old_node start_cluster 1
+    run -22 curl -sf "$(url_of node1)/shards?consistency=linearizable"
+    run -0 ctl shard disable --yes
+    assert_output --partial 'is not a shard'
+}
+
 has_pending_read() { ask "$1" /metrics | grep '^raftkv_pending_reads [1-9]'; }
 
-@test "disable and archive withdraw do not take the word of a follower that has not applied the first move" {
+@test "commands do not take the word of a follower that has not applied the first move" {
     local code=0
     start_site a 3 --enable-faults
     start_site b 1
@@ -250,6 +259,13 @@ has_pending_read() { ask "$1" /metrics | grep '^raftkv_pending_reads [1-9]'; }
     grep 'may still be a shard' disabled
     run -4 raftkv-ctl --endpoints "$(url_of a3)" --timeout 1s archive withdraw 0123456789abcdef
     assert_output --partial 'cannot tell whether the store is sharded'
+    run -4 raftkv-ctl --endpoints "$(url_of a3)" --timeout 1s backup set/
+    assert_output --partial 'cannot tell whether the store is sharded'
+    start_site c 1
+    wait_ready c1
+    run -4 raftkv-ctl --endpoints "$(url_of a3)" --timeout 1s mirror start --to "$(url_of c1)" --yes
+    assert_output --partial 'cannot tell whether the store is sharded'
+    assert_equal "$(ask c1 /mirror | field .role)" none
     ask a2 '/shards?consistency=linearizable' | jq -e '.revision > 0'
 }
 

@@ -105,7 +105,7 @@ static int check_source(const struct start *s, struct err *err)
 {
     const struct mirror_side *side = &s->source->mirror.side;
     struct err why = {0};
-    struct survey *shards = survey_if_sharded(s->c, s->source->client, &why);
+    struct survey *shards = survey_if_sharded(s->c, s->source->client, "linearizable", &why);
     const bool sharded = shards != NULL;
     char id[HEX128_BYTES];
     survey_free(shards);

@@ -35,8 +35,9 @@ static inline struct ctl *survey_ctl(const struct survey *v)
 int survey_add_all(struct survey *v, struct err *err);
 /* Fails if one of those endpoints has not answered, and belongs to no cluster of the survey. */
 int survey_check_endpoints(const struct survey *v, struct err *err);
-/* Calls survey_of_store with the command's timeout. */
-struct survey *survey_if_sharded(struct ctl *c, struct client *endpoints, struct err *err);
+/* Calls survey_of_store with the command's timeout. Without a consistency, it relies on a node's own map. */
+struct survey *survey_if_sharded(struct ctl *c, struct client *endpoints, const char *consistency,
+                                 struct err *err);
 /* Requests a change, and takes the response as the cluster's last answer. */
 int shard_change(struct ctl *c, struct shard *s, enum client_change how, const char *path,
                  struct slice body, struct err *err);

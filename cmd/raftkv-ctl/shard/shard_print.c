@@ -249,7 +249,7 @@ int shard_list(struct survey *v, struct err *err)
 int print_shards(struct ctl *c)
 {
     struct err err = {0};
-    struct survey *v = survey_if_sharded(c, c->client, &err);
+    struct survey *v = survey_if_sharded(c, c->client, NULL, &err);
     if (!v)
         return err.code == 0 ? EXIT_DONE : ctl_failed(c, err.code, &err, NULL);
     putchar('\n');

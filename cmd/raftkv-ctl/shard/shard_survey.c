@@ -15,10 +15,12 @@ struct survey *survey_new(struct ctl *c)
     return v;
 }
 
-struct survey *survey_if_sharded(struct ctl *c, struct client *endpoints, struct err *err)
+struct survey *survey_if_sharded(struct ctl *c, struct client *endpoints, const char *consistency,
+                                 struct err *err)
 {
-    struct survey *v = survey_of_store(
-        &(struct client_options){.timeout_ms = (uint32_t)c->timeout_ms}, endpoints, err);
+    const struct client_options how = {.timeout_ms = (uint32_t)c->timeout_ms,
+                                       .consistency = consistency};
+    struct survey *v = survey_of_store(&how, endpoints, err);
     if (v)
         v->context = c;
     return v;
