@@ -90,6 +90,13 @@ static unsigned idle_spares(const struct cluster *c)
     return count;
 }
 
+static bool has_voter(const struct membership *members, const char *name)
+{
+    const struct member_address *named = membership_by_name(members, name);
+    return named && (raft_configuration_find(&members->configuration, named->id)->flags &
+                     (RAFT_VOTER | RAFT_VOTER_OLD));
+}
+
 void healing_follow(const struct commit *x)
 {
     const struct raft_configuration *c = &x->after->members->configuration;
@@ -104,7 +111,7 @@ void healing_follow(const struct commit *x)
     EACH(n, x->cluster) {
         if (membership_by_id(x->before->members, raft_states_id(n)) && !member_of(n))
             facts[n - world.nodes].removed_id = raft_states_id(n);
-        else if (membership_by_name(x->before->members, n->host->name) &&
+        else if (has_voter(x->before->members, n->host->name) &&
                  !membership_by_name(x->after->members, n->host->name))
             facts[n - world.nodes].displaced = true;
     }

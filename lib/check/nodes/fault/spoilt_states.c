@@ -106,6 +106,16 @@ static const char *large_value(struct prng *p)
     return value;
 }
 
+/* A member that lags behind the other's compacted log would need a snapshot, which a damaged state cannot give. */
+static void await_log(const struct node *n, const struct node *stopped)
+{
+    const uint64_t began = os_now();
+    for (; raft_states_last(n, CORE_DURABLE) < raft_states_last(stopped, CORE_APPLIED);
+         os_sleep(ROUND_US))
+        if (os_now() > patience_from(began))
+            violated(PROMISE_HEALING, ALL_KEYS, "%s does not catch up", n->host->name);
+}
+
 static void read_damaged_value(struct prng *p, struct node *first)
 {
     static const struct exchange fails = {"GET /kv/large?consistency=stale", 503, .waits = true};
@@ -118,6 +128,7 @@ static void read_damaged_value(struct prng *p, struct node *first)
     stop(damaged);
     if (!spoil_pages(damaged, is_full))
         return;
+    await_log(first, damaged);
     stop(absent);
     node_release(damaged);
     rollback_insist(first, &put_other, "takes no write, although a majority has intact logs");
