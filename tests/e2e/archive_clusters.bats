@@ -136,7 +136,7 @@ archives_through() { # COMMIT
     same_as_archived expected.db --at "$after"
 }
 
-@test "withdraw goes to the primary of a mirror, unless every endpoint leads to the standby" {
+@test "withdraw goes to each site of a mirror, and fails while the primary is silent" {
     local id=0123456789abcdef name
     start_mirror
     for name in a1 b1; do
@@ -145,6 +145,9 @@ archives_through() { # COMMIT
     run -1 knows_no_archive a1
     at ba archive withdraw "$id"
     await knows_no_archive a1
+    await knows_no_archive b1
+    run -1 at ab archive withdraw 0123456789abcde0
+    curl -sSf -o /dev/null "$(url_of b1)/log?archive=$id"
     stop_node a1
     run -4 at ba --timeout 500ms archive withdraw "$id"
     run -1 knows_no_archive b1

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "cmd/raftkv-ctl/archive/subcommands.h"
+#include "cmd/raftkv-ctl/mirror/mirror.h"
 #include "lib/archive/settings.h"
 #include "lib/client/log_read.h"
 #include "lib/doctor/survey.h"
@@ -32,16 +33,33 @@ static int parse_id(const char *text, uint64_t *id, struct err *err)
                    shown_key(text, shown));
 }
 
-/* Like the archiver, the command prefers the primary of a mirror, unless every endpoint leads to the standby. Only the
- * primary serves a read of keys, and the client then keeps to that cluster. */
-static int choose_cluster(struct client *client, struct client_reply *reply, struct err *err)
+static bool is_primary(const struct site *s)
 {
-    const struct client_range range = {.prefix = slice_str("raftkv-probe")};
-    struct err why;
-    int code = client_read(client, "/status", reply, &why);
-    if (code == 0 && reply->partner[0])
-        code = client_count(client, &range, 0, reply, &why);
-    return code == 0 || reply->only_standby ? 0 : err_copy(err, code, &why);
+    return s->mirror.side.role == MIRROR_SOURCE || s->mirror.side.role == MIRROR_PROMOTED;
+}
+
+/* Each site of a mirror keeps its own record, also after a switch. A standby that answers alone does not suffice if a silent
+ * endpoint may be that of its primary. */
+static int withdraw_at_sites(const struct ctl *c, uint64_t id, struct client_reply *reply,
+                             struct err *err)
+{
+    struct sites sites;
+    bool withdrawn = false;
+    int code = sites_find(c, &sites, err);
+    if (code == 0 && sites.count == 1 && sites.trouble.code != 0 && !is_primary(sites.list))
+        code = err_reword(err, sites.trouble.code, &sites.trouble, "the primary: %s",
+                          sites.trouble.text);
+    for (size_t i = 0; (code == 0 || code == ERR_NOT_FOUND) && i < sites.count; i++) {
+        code = client_archive_withdraw(sites.list[i].client, id, reply, err);
+        withdrawn |= code == 0;
+    }
+    code = code == ERR_NOT_FOUND && withdrawn ? 0 : code;
+    if (code == 0 && sites.count == 1 && sites.trouble.code != 0)
+        ctl_note(
+            "archive: repeat this for the other site if the following endpoint belongs to it: %s",
+            sites.trouble.text);
+    sites_release(&sites);
+    return code;
 }
 
 /* Each shard keeps its own record. */
@@ -76,9 +94,13 @@ int archive_withdraw(struct archive_access *a, struct err *err)
     int code =
         reading_options.path ? parse_id(reading_options.path, &id, err) : find_id(a, &id, err);
     code = code ? code : client_new(&how, &client, err);
-    code = code ? code : choose_cluster(client, &reply, err);
-    code = code ? code : withdraw_at_other_shards(&how, client, id, &reply, err);
-    code = code ? code : client_archive_withdraw(client, id, &reply, err);
+    code = code ? code : client_read(client, "/status", &reply, err);
+    if (code == 0 && reply.partner[0]) {
+        code = withdraw_at_sites(a->ctl, id, &reply, err);
+    } else if (code == 0) {
+        code = withdraw_at_other_shards(&how, client, id, &reply, err);
+        code = code ? code : client_archive_withdraw(client, id, &reply, err);
+    }
     if (code == 0)
         printf(a->ctl->output == OUTPUT_JSON ? "{\"id\":\"%016" PRIx64 "\",\"withdrawn\":true}\n"
                                              : "archive %016" PRIx64

@@ -44,7 +44,7 @@ struct sites {
 
 /* Asks all endpoints at once, so that a site that is gone costs only one timeout. Fails if none answers.
  * The caller releases `s` in any case. */
-int sites_find(struct ctl *c, struct sites *s, struct err *err);
+int sites_find(const struct ctl *c, struct sites *s, struct err *err);
 void sites_release(struct sites *s);
 /* Selects the one site whose role is in the set `roles`. `what` names that role in a message. */
 int sites_choose(struct sites *s, unsigned roles, const char *what, struct site **out,

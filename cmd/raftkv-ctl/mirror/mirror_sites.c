@@ -61,7 +61,7 @@ static int inquire_all(const struct ctl *c, struct inquiry *all, size_t count, s
     return 0;
 }
 
-int sites_find(struct ctl *c, struct sites *s, struct err *err)
+int sites_find(const struct ctl *c, struct sites *s, struct err *err)
 {
     size_t count = client_endpoint_count(c->client);
     struct inquiry *all = mem_calloc(count, sizeof(*all));
