@@ -207,7 +207,7 @@ static int run_backup(struct ctl *c, int argc, const char *const *argv)
     if (interruption_pending(NULL))
         interruption_resume();
     /* The node that gave its map above may not have applied the first move yet. A new directory is then a usage error. */
-    const bool may_be_sharded = code == ERR_CROSS_SHARD || code == ERR_USAGE;
+    const bool may_be_sharded = code == ERR_CROSS_SHARD || (code == ERR_USAGE && keep == 0);
     if (may_be_sharded && !without_majority && run_for_shards(c, &how, "linearizable", &status))
         return status;
     if (code == 0 && !shown.quiet)

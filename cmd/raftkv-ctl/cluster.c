@@ -9,6 +9,7 @@
 #include <time.h>
 
 #include "cmd/raftkv-ctl/confirm.h"
+#include "cmd/raftkv-ctl/mirror/mirror.h"
 #include "cmd/raftkv-ctl/shard/shard.h"
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
@@ -142,14 +143,33 @@ static const struct opt upgrade_options[] = {
      .fallback = "6"},
 };
 
+/* Otherwise the cluster that answers first would switch, and a second run would seem to upgrade the other. The switch itself
+ * reports endpoints that do not answer. */
+static int require_one_cluster(const struct ctl *c, struct err *err)
+{
+    struct sites sites = {0};
+    struct err ignored;
+    if (client_endpoint_count(c->client) > 1)
+        sites_find(c, &sites, &ignored);
+    sites_release(&sites);
+    if (sites.count <= 1)
+        return 0;
+    return err_set(err, ERR_USAGE,
+                   "the endpoints lead to different clusters, %s and %s; run the command once "
+                   "for each, with only its endpoints",
+                   sites.list[0].id, sites.list[1].id);
+}
+
 static int run_upgrade(struct ctl *c, int argc, const char *const *argv)
 {
     (void)argc;
     (void)argv;
     uint64_t format;
     struct err err;
-    int code = confirm(&err, "no member can return to a release that lacks data format %" PRIu64,
-                       new_format);
+    int code = require_one_cluster(c, &err);
+    code = code ? code
+                : confirm(&err, "no member can return to a release that lacks data format %" PRIu64,
+                          new_format);
     code = code ? code : client_upgrade(c->client, new_format, &c->reply, &err);
     if (code == 0 && reply_format_decode(ctl_body(c), &format, &err) != 0)
         code = ERR_INTERNAL;

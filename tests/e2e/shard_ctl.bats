@@ -101,11 +101,13 @@ load shard
     at b shard retire --wait "${E2E_WAIT_SECONDS}s"
 }
 
-@test "shard disable needs data format 6" {
+@test "shard disable needs data format 6, and upgrade takes one shard at a time" {
     start_site a 1 --data-format 5
     start_site b 1
     wait_ready a1 b1
     move b --start m
+    run -2 at ba upgrade
+    assert_output --partial 'lead to different clusters'
     move a --start m
     at b shard retire --wait "${E2E_WAIT_SECONDS}s"
     run -4 at a shard disable
@@ -235,6 +237,23 @@ load shard
     NODE_PROGRAM=$old_node start_cluster 1
     run -22 curl -sf "$(url_of node1)/shards?consistency=linearizable"
     run -0 ctl shard disable --yes
+    assert_output --partial 'is not a shard'
+}
+
+# bats test_tags=full
+@test "disable can be repeated at a follower that has not applied it" {
+    start_site a 3 --enable-faults
+    start_site b 1
+    wait_ready a1 a2 a3 b1
+    at a leader transfer a1
+    move b --start m
+    move a --start m
+    at b shard retire --wait "${E2E_WAIT_SECONDS}s"
+    ask a3 '/shards?consistency=linearizable' | jq -e '.revision > 0'
+    raftkv-ctl --endpoints "$(url_of a3)" fault add disk-stall
+    raftkv-ctl --endpoints "$(url_of a1)" shard disable --yes
+    ask a3 /shards | jq -e '.revision > 0'
+    run -0 raftkv-ctl --endpoints "$(url_of a3)" shard disable --yes
     assert_output --partial 'is not a shard'
 }
 

@@ -27,11 +27,17 @@ static int check_others(const struct survey *v, const struct shard *last, struct
     return 0;
 }
 
-static int disable(struct survey *v, struct shard *s, struct err *err)
+/* This also replaces a follower's map by that of its leader. */
+static void survey_named(struct survey *v, const struct shard *s)
 {
     for (uint32_t i = 0; i < s->map->cluster_count; i++)
         survey_add_named(v, s->map->clusters[i].id);
     survey_complete(v);
+}
+
+static int disable(struct survey *v, struct shard *s, struct err *err)
+{
+    survey_named(v, s); /* a confirmed map may name further clusters */
     int code = check_others(v, s, err);
     if (code == 0 && shard_last_arrival(s->map) > STATE_FIRST_VERSION)
         code = confirm(err,
@@ -70,6 +76,8 @@ int shard_disable_store(struct survey *v, struct err *err)
                        "all keys",
                        v->count);
     struct shard *s = v->list[0];
+    if (s->map->revision > 0)
+        survey_named(v, s);
     if (s->map->revision == 0 && confirm_map(v, s, err) != 0)
         return err->code;
     code = s->map->revision > 0 ? disable(v, s, err) : 0;
