@@ -224,17 +224,19 @@ deleted_values() { # NODE COUNT
     wait_until "$E2E_WAIT_SECONDS" large_put_answers 200
 }
 
+# A copy of kv.db would drop the segment too, so the keys differ and the new format keeps the layout of the file.
 @test "the log that an upgrade leaves in one segment gives way when others fill the disk" {
-    small_disk 400
-    start_node node1 --data-dir "$small/data" --data-format 3 --history-size 1MiB
+    small_disk 500
+    start_node node1 --data-dir "$small/data" --data-format 3
     wait_ready
-    "$RAFTKV_BIN/raftkv-bench" --endpoints "$(url_of node1)" -w put --keys 1 --value-size 500000 -c 1 -n 140 --warmup 0s \
-        --timeout 30s >/dev/null
-    "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of node1)" upgrade
+    "$RAFTKV_BIN/raftkv-bench" --endpoints "$(url_of node1)" -w put --keys 1000000 --value-size 500000 -c 1 -n 140 \
+        --warmup 0s --timeout 30s >/dev/null
+    "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of node1)" upgrade --data-format 4
     rolled() { put_done node1 && [ -e "$small/data/raft.db-segment-1" ]; }
     wait_until "$E2E_WAIT_SECONDS" rolled
     flushed --to-wal node1
     filled() { fallocate -l "$(($(free_mib) - 20))M" "$small/others"; } # a checkpoint may take space meanwhile
+    [ -e "$small/data/raft.db-segment-1" ]
     wait_until "$E2E_WAIT_SECONDS" filled
     wait_until "$E2E_WAIT_SECONDS" test ! -e "$small/data/raft.db-segment-1"
     wait_until "$E2E_WAIT_SECONDS" put_done node1
