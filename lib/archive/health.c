@@ -4,6 +4,14 @@
 
 #include "lib/base/history_point.h"
 
+/* The retention adds one to the id of a border, and the acceptance of a loss raises it to the next multiple of this. */
+enum { BORDER_IDS_PER_ACCEPTANCE = 1 << 24 };
+
+static uint64_t acceptances(uint64_t border_id)
+{
+    return border_id / BORDER_IDS_PER_ACCEPTANCE;
+}
+
 /* ---- faults ---- */
 
 int faults_record(struct archive *a, const struct object *o, struct err *err)
@@ -195,7 +203,7 @@ static int judge_objects(const struct inventory *v, struct branch b, const struc
     for (const struct object *o = v->objects.at; o < v->objects.at + v->objects.count; o++) {
         if (!object_is_in_branch(o, b.cluster, b.line))
             continue;
-        if (o->kind == OBJECT_FORK && o->id >= border->id)
+        if (o->kind == OBJECT_FORK && acceptances(o->id) >= acceptances(border->id))
             return err_set(err, ERR_CORRUPT,
                            "two clusters with one id have written the log from entry %" PRIu64
                            " on, so that part cannot be restored",
@@ -287,7 +295,7 @@ bool branch_next_border(const struct inventory *v, struct branch b, struct objec
     const struct window *w = last_window(inventory_line(v, b.cluster, b.line));
     for (size_t i = 0; w && i < w->bases.count; i++) {
         struct object next = border_at(&w->bases.at[i]);
-        next.id = border->id + 1;
+        next.id = (acceptances(border->id) + 1) * BORDER_IDS_PER_ACCEPTANCE;
         next.days = border_count_days(v, &next, NULL);
         if (!precedes(&next, border) && branch_judge(v, b, &next, &(struct err){0}) == 0) {
             *border = next;

@@ -23,7 +23,7 @@ struct branch {
 int faults_read_inventory(struct inventory *v, struct archive *a, const struct digest *cluster,
                           const struct archive_keys *keys, struct err *err);
 int faults_record(struct archive *a, const struct object *o, struct err *err);
-/* Records that two clusters have written the line from that entry on. This counts as a loss until the border is written again. */
+/* Records that two clusters have written the line from that entry on. This counts as a loss until an operator accepts it. */
 int faults_record_fork(struct archive *a, const struct inventory *v, const struct line *l,
                        raft_index index, struct err *err);
 void faults_mark(struct inventory *v,

@@ -182,6 +182,23 @@ static void test_losses(void)
     is_i64(judge(), 0, "until it has left the period");
 }
 
+static void test_forks(void)
+{
+    begin();
+    run_days(1);
+    struct object border = branch_border(&inventory, branch(), NULL);
+    add((struct object){.kind = OBJECT_FORK, .index = world.index + 1, .id = border.id});
+    border.id++;
+    add(border);
+    is_i64(judge(), ERR_CORRUPT,
+           "the other cluster's archiver does not hide a fork with its border");
+    must(branch_next_border(&inventory, branch(), &border));
+    add(border);
+    is_i64(judge(), 0, "an operator can accept the fork");
+    add((struct object){.kind = OBJECT_FORK, .index = world.index + 2, .id = border.id});
+    is_i64(judge(), ERR_CORRUPT, "and a later one is reported again");
+}
+
 static void test_gaps(void)
 {
     const struct retention policy = {DAY_MS, 0};
@@ -283,6 +300,7 @@ int main(void)
     prng_seed(&random, test_seed());
     test_defaults();
     test_losses();
+    test_forks();
     test_gaps();
     test_clocks();
     test_clock_behind();
