@@ -92,7 +92,7 @@ is_renewed() { # LOCK: it has more time than at the last call
     export E2E_WAIT_SECONDS=90
     build_release "$LAST_RELEASE"
     NODE_PROGRAM=$old_node start_store 3
-    RAFTKV_TIMEOUT=15s # an outage lasts longer than this, and a lock of 60 seconds survives only half its time
+    export RAFTKV_TIMEOUT=15s # an outage lasts longer than this, and a lock of 60 seconds survives only half its time
     plan_addresses
     start_programs
     rotate
