@@ -135,6 +135,16 @@ static void keep_unfinished(struct planner *p, const struct line *l)
     }
 }
 
+/* Without its record, a fork would no longer be reported, and the log after it could be restored. */
+static void keep_forks(struct planner *p, const struct line *l)
+{
+    bool keeps_base = false;
+    for (size_t i = 0; i < l->bases.count; i++)
+        keeps_base = keeps_base || *kept_flag(p, &l->bases.at[i]);
+    for (size_t i = 0; i < l->forks.count; i++)
+        *kept_flag(p, &l->forks.at[i]) = keeps_base;
+}
+
 static void keep_line(struct planner *p, const struct line *l, const struct dated_base *end)
 {
     const struct retention *policy = &p->request->policy;
@@ -145,6 +155,7 @@ static void keep_line(struct planner *p, const struct line *l, const struct date
             p->now_ms)
         keep_period(p, l, end);
     keep_unfinished(p, l);
+    keep_forks(p, l);
     for (const struct object *fault = l->faults.at; fault < l->faults.at + l->faults.count;
          fault++) {
         const struct object *o = line_find_faulty(l, fault);

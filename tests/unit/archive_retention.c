@@ -199,6 +199,22 @@ static void test_forks(void)
     is_i64(judge(), ERR_CORRUPT, "and a later one is reported again");
 }
 
+static void test_fork_before_gap(void)
+{
+    begin();
+    run_days(1);
+    const struct object border = branch_border(&inventory, branch(), NULL);
+    add((struct object){.kind = OBJECT_FORK, .index = world.index + 1, .id = border.id});
+    world.line++;
+    world.index += 100;
+    add_base(true);
+    run_days(5);
+    is_u64(inventory.lines->forks.count, 1, "the record of a fork stays while its line has a base");
+    is_i64(judge(), ERR_CORRUPT, "so the fork is still reported");
+    run_days(30);
+    is_u64(inventory.lines->number, 2, "and the record expires with the line");
+}
+
 static void test_gaps(void)
 {
     const struct retention policy = {DAY_MS, 0};
@@ -301,6 +317,7 @@ int main(void)
     test_defaults();
     test_losses();
     test_forks();
+    test_fork_before_gap();
     test_gaps();
     test_clocks();
     test_clock_behind();
