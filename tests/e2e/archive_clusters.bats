@@ -136,7 +136,7 @@ archives_through() { # COMMIT
     same_as_archived expected.db --at "$after"
 }
 
-@test "withdraw goes to each site of a mirror, and fails while the primary is silent" {
+@test "withdraw goes to each site of a mirror, and fails while either site is silent" {
     local id=0123456789abcdef name
     start_mirror
     for name in a1 b1; do
@@ -147,6 +147,15 @@ archives_through() { # COMMIT
     await knows_no_archive a1
     await knows_no_archive b1
     run -1 at ab archive withdraw 0123456789abcde0
+    for name in a1 b1; do
+        curl -sSf -o /dev/null "$(url_of "$name")/log?archive=$id"
+    done
+    stop_node b1
+    run -4 at ab --timeout 500ms archive withdraw "$id"
+    assert_output --partial 'nothing was withdrawn'
+    run -1 knows_no_archive a1
+    restart_node b1
+    wait_ready b1
     curl -sSf -o /dev/null "$(url_of b1)/log?archive=$id"
     stop_node a1
     run -4 at ba --timeout 500ms archive withdraw "$id"

@@ -33,31 +33,24 @@ static int parse_id(const char *text, uint64_t *id, struct err *err)
                    shown_key(text, shown));
 }
 
-static bool is_primary(const struct site *s)
-{
-    return s->mirror.side.role == MIRROR_SOURCE || s->mirror.side.role == MIRROR_PROMOTED;
-}
-
-/* Each site of a mirror keeps its own record, also after a switch. A standby that answers alone does not suffice if a silent
- * endpoint may be that of its primary. */
+/* Each site of a mirror keeps its own record, also after a switch. If only one site answers, a silent endpoint may belong to the
+ * other. */
 static int withdraw_at_sites(const struct ctl *c, uint64_t id, struct client_reply *reply,
                              struct err *err)
 {
     struct sites sites;
     bool withdrawn = false;
     int code = sites_find(c, &sites, err);
-    if (code == 0 && sites.count == 1 && sites.trouble.code != 0 && !is_primary(sites.list))
-        code = err_reword(err, sites.trouble.code, &sites.trouble, "the primary: %s",
+    if (code == 0 && sites.count == 1 && sites.trouble.code != 0)
+        code = err_reword(err, sites.trouble.code, &sites.trouble,
+                          "%s; this endpoint may belong to the mirror's other site, so nothing was "
+                          "withdrawn; omit it to withdraw at one site only",
                           sites.trouble.text);
     for (size_t i = 0; (code == 0 || code == ERR_NOT_FOUND) && i < sites.count; i++) {
         code = client_archive_withdraw(sites.list[i].client, id, reply, err);
         withdrawn |= code == 0;
     }
     code = code == ERR_NOT_FOUND && withdrawn ? 0 : code;
-    if (code == 0 && sites.count == 1 && sites.trouble.code != 0)
-        ctl_note(
-            "archive: repeat this for the other site if the following endpoint belongs to it: %s",
-            sites.trouble.text);
     sites_release(&sites);
     return code;
 }
