@@ -143,14 +143,14 @@ static const struct opt upgrade_options[] = {
      .fallback = "6"},
 };
 
-/* Otherwise the cluster that answers first would switch, and a second run would seem to upgrade the other. The switch itself
- * reports endpoints that do not answer. */
-static int require_one_cluster(const struct ctl *c, struct err *err)
+/* Otherwise the cluster that answers first would switch, and a second run would seem to upgrade the other. Sets `unanswered`
+ * to the error of an endpoint whose cluster is unknown, if there is one. */
+static int require_one_cluster(const struct ctl *c, struct err *unanswered, struct err *err)
 {
     struct sites sites = {0};
-    struct err ignored;
     if (client_endpoint_count(c->client) > 1)
-        sites_find(c, &sites, &ignored);
+        sites_find(c, &sites, err); /* if no endpoint answers, the switch reports that */
+    *unanswered = sites.trouble;
     sites_release(&sites);
     if (sites.count <= 1)
         return 0;
@@ -165,8 +165,8 @@ static int run_upgrade(struct ctl *c, int argc, const char *const *argv)
     (void)argc;
     (void)argv;
     uint64_t format;
-    struct err err;
-    int code = require_one_cluster(c, &err);
+    struct err err, unanswered;
+    int code = require_one_cluster(c, &unanswered, &err);
     code = code ? code
                 : confirm(&err, "no member can return to a release that lacks data format %" PRIu64,
                           new_format);
@@ -175,6 +175,10 @@ static int run_upgrade(struct ctl *c, int argc, const char *const *argv)
         code = ERR_INTERNAL;
     if (code != 0)
         return ctl_failed(c, code, &err, NULL);
+    if (unanswered.code != 0)
+        ctl_note("upgrade: if the following endpoint belongs to another cluster, that cluster "
+                 "was not upgraded: %s",
+                 unanswered.text);
     if (c->output == OUTPUT_JSON)
         ctl_print_body(c);
     else
