@@ -9,6 +9,7 @@ setup() {
 
 check() { "$RAFTKV_BIN/raftkv-check" "$@"; }
 backup_from() { "$RAFTKV_BIN/raftkv-ctl" --endpoints "$1" backup "${@:2}"; } # URL…
+leaderless() { http GET "$1" /node && holds '.leader == null'; }
 
 rows() { # FILE
     local rest='hex(sha3(value))'

@@ -167,8 +167,6 @@ node4_for_node1() { # which does not hear of it
     wait_until "$E2E_WAIT_SECONDS" role_is node4 voter
 }
 
-leaderless() { http GET "$1" /node && holds '.leader == null'; }
-
 @test "backup: without a leader, the first endpoint says who the members are" {
     node4_for_node1
     ctl put k w

@@ -42,6 +42,14 @@ load backup
     assert_equal "$(<b.db.raftkv-part)" mine
 }
 
+@test "backup --keep: a directory that cannot be made is a usage error without a leader too" {
+    start_cluster 2
+    stop_node node2
+    wait_until "$E2E_WAIT_SECONDS" leaderless node1
+    run -2 backup_from "$(url_of node1)" --timeout 1s --keep 1 nowhere/share
+    assert_output --partial nowhere
+}
+
 @test "backup --keep: makes its directory, and works where directories cannot be synced or files locked" {
     local command
     one_node
