@@ -369,7 +369,7 @@ CASES
     assert_equal "$(awk '/pwrite64/ { sum += $NF } END { print int(sum / 2^20) }' ../calls) MiB; $(ls)" '16 MiB; '
 }
 
-@test "backup: a node with a full disk sends one, but gives it up if it keeps room from writes" {
+@test "backup: a node with a full disk gives it up if it keeps room from writes" {
     one_node --enable-faults --history-time 1s
     three_pieces
     held_backup offset=32768 node1
@@ -387,9 +387,17 @@ CASES
     assert_equal "$(ls)" ''
     ctl fault clear
     ctl backup b.db
+}
+
+# No history expires here. Its removal in the background would need a checkpoint, which the fault fails although the ballast would
+# admit it.
+@test "backup: a node with a full disk sends one" {
+    one_node --enable-faults
+    three_pieces
+    ctl backup b.db
     ctl fault add disk-full
+    wait_until "$E2E_WAIT_SECONDS" grep -q 'disk nearly full' "$(log_of node1)"
     ctl backup full.db
-    # The files may differ in their free pages, because the node removes the trimmed history in the background.
     check backup full.db
     assert_equal "$(rows full.db)" "$(rows b.db)"
 }
