@@ -143,21 +143,16 @@ static const struct opt upgrade_options[] = {
      .fallback = "6"},
 };
 
-/* Otherwise the cluster that answers first would switch, and a second run would seem to upgrade the other. Sets `unanswered`
- * to the error of an endpoint whose cluster is unknown, if there is one. */
-static int require_one_cluster(const struct ctl *c, struct err *unanswered, struct err *err)
+/* Without this, the cluster that answers first would switch, and a second run would seem to upgrade the other. */
+static int find_one_cluster(const struct ctl *c, struct sites *sites, struct err *err)
 {
-    struct sites sites = {0};
-    if (client_endpoint_count(c->client) > 1)
-        sites_find(c, &sites, err); /* if no endpoint answers, the switch reports that */
-    *unanswered = sites.trouble;
-    sites_release(&sites);
-    if (sites.count <= 1)
-        return 0;
+    const int code = sites_find(c, sites, err);
+    if (sites->count <= 1)
+        return code;
     return err_set(err, ERR_USAGE,
                    "the endpoints lead to different clusters, %s and %s; run the command once "
                    "for each, with only its endpoints",
-                   sites.list[0].id, sites.list[1].id);
+                   sites->list[0].id, sites->list[1].id);
 }
 
 static int run_upgrade(struct ctl *c, int argc, const char *const *argv)
@@ -165,20 +160,23 @@ static int run_upgrade(struct ctl *c, int argc, const char *const *argv)
     (void)argc;
     (void)argv;
     uint64_t format;
-    struct err err, unanswered;
-    int code = require_one_cluster(c, &unanswered, &err);
+    struct err err;
+    struct sites sites = {0};
+    int code = client_endpoint_count(c->client) > 1 ? find_one_cluster(c, &sites, &err) : 0;
+    struct client *client = sites.count > 0 ? sites.list[0].client : c->client;
     code = code ? code
                 : confirm(&err, "no member can return to a release that lacks data format %" PRIu64,
                           new_format);
-    code = code ? code : client_upgrade(c->client, new_format, &c->reply, &err);
+    code = code ? code : client_upgrade(client, new_format, &c->reply, &err);
+    sites_release(&sites);
     if (code == 0 && reply_format_decode(ctl_body(c), &format, &err) != 0)
         code = ERR_INTERNAL;
     if (code != 0)
         return ctl_failed(c, code, &err, NULL);
-    if (unanswered.code != 0)
+    if (sites.trouble.code != 0)
         ctl_note("upgrade: if the following endpoint belongs to another cluster, that cluster "
                  "was not upgraded: %s",
-                 unanswered.text);
+                 sites.trouble.text);
     if (c->output == OUTPUT_JSON)
         ctl_print_body(c);
     else

@@ -112,8 +112,8 @@ load shard
     at b shard retire --wait "${E2E_WAIT_SECONDS}s"
     run -4 at a shard disable
     assert_output --partial 'raftkv-ctl upgrade'
-    stop_node b1
-    run -0 at ab upgrade
+    pause_node b1
+    run -0 at ba --timeout 2s upgrade
     assert_output --regexp "was not upgraded: .*$(url_of b1)"
     at a shard disable
 }
