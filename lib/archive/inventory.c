@@ -225,6 +225,13 @@ static bool in_one_line(const struct object *a, const struct object *b)
     return a->line == b->line && digest_equal(a->cluster, b->cluster);
 }
 
+/* A base after a fork is the state of either cluster. It stays among the objects, so that the line is still listed. */
+static void omit_forked_bases(struct line *l)
+{
+    while (l->bases.count > 0 && line_last_base(l)->index >= l->forks.at->index)
+        l->bases.count--;
+}
+
 /* Adds the line of an object unless it has only records, and returns the first object of the next line. */
 static struct object *add_line(struct inventory *v, struct object *first)
 {
@@ -245,10 +252,13 @@ static struct object *add_line(struct inventory *v, struct object *first)
     }
     if (first->kind >= OBJECT_TERM)
         return o;
-    for (const struct object *data = first; data < l->terms.at; data++) {
-        l->last = MAX(l->last, data->kind == OBJECT_BASE ? data->index : data->last);
+    if (l->forks.count > 0 && !v->accepts_disproved)
+        omit_forked_bases(l);
+    l->last = l->bases.count > 0 ? line_last_base(l)->index : 0;
+    for (size_t i = 0; i < l->logs.count; i++)
+        l->last = MAX(l->last, l->logs.at[i].last);
+    for (const struct object *data = first; data < l->terms.at; data++)
         l->latest_ms = MAX(l->latest_ms, data->latest_ms);
-    }
     check_objects(l, v->accepts_disproved);
     check_log(l);
     l->windows = mem_calloc(l->bases.count + 1, sizeof(*l->windows));

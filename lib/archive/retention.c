@@ -135,14 +135,11 @@ static void keep_unfinished(struct planner *p, const struct line *l)
     }
 }
 
-/* Without its record, a fork would no longer be reported, and the log after it could be restored. */
-static void keep_forks(struct planner *p, const struct line *l)
+/* The line may be the only copy of the other cluster, and without its record the fork would no longer be reported. */
+static void keep_forked_line(struct planner *p, const struct line *l)
 {
-    bool keeps_base = false;
-    for (size_t i = 0; i < l->bases.count; i++)
-        keeps_base = keeps_base || *kept_flag(p, &l->bases.at[i]);
-    for (size_t i = 0; i < l->forks.count; i++)
-        *kept_flag(p, &l->forks.at[i]) = keeps_base;
+    for (const struct object *o = l->bases.at; o < l->forks.at + l->forks.count; o++)
+        *kept_flag(p, o) = true;
 }
 
 static void keep_line(struct planner *p, const struct line *l, const struct dated_base *end)
@@ -155,12 +152,13 @@ static void keep_line(struct planner *p, const struct line *l, const struct date
             p->now_ms)
         keep_period(p, l, end);
     keep_unfinished(p, l);
-    keep_forks(p, l);
     for (const struct object *fault = l->faults.at; fault < l->faults.at + l->faults.count;
          fault++) {
         const struct object *o = line_find_faulty(l, fault);
         *kept_flag(p, fault) = o && *kept_flag(p, o);
     }
+    if (l->forks.count > 0)
+        keep_forked_line(p, l);
 }
 
 /* ---- plans ---- */

@@ -46,8 +46,9 @@ archives_through() { # COMMIT
     archives_through "$LAST_RELEASE"
 }
 
-@test "two clusters of the last release that have written one line leave it, and report the loss" {
-    local original name
+# Sets original and archiver to the archivers of two clusters with one id, which have written different entries and are paused.
+fork_cluster() {
+    local name
     build_release "$LAST_RELEASE"
     NODE_PROGRAM=$old_node start_cluster 1
     use_archive
@@ -62,6 +63,10 @@ archives_through() { # COMMIT
     # Both have read the line's end by now, and neither knows of the other.
     kill -STOP "$archiver" "$original"
     for name in node1 copy; do raftkv-ctl --endpoints "$(url_of "$name")" put key "$name"; done
+}
+
+@test "two clusters of the last release that have written one line leave it, and report the loss" {
+    fork_cluster
     kill -CONT "$archiver" "$original"
     await_bases 3
     run -70 raftkv-ctl archive status
@@ -71,6 +76,23 @@ archives_through() { # COMMIT
     raftkv-ctl archive accept-loss
     raftkv-ctl archive status
     raftkv-ctl archive verify
+    run -2 raftkv-ctl archive get state.db
+    assert_output --partial '3 lines match'
+}
+
+@test "an archiver that finds a fork as it stops fails, and get refuses the line's end" {
+    local line
+    fork_cluster
+    kill -CONT "$archiver"
+    await_version "$(raftkv-ctl --endpoints "$(url_of copy)" put key last)"
+    stop_archiver
+    line=$(raftkv-ctl -o json archive status | field '.lines[0].line')
+    kill "$original"
+    kill -CONT "$original"
+    ends_with 4 "$original"
+    run -70 raftkv-ctl archive get --line "$line" state.db
+    assert_output --partial 'two clusters with one id'
+    raftkv-ctl archive get --line "$line" --or-earlier state.db
 }
 
 # bats test_tags=full
@@ -160,7 +182,8 @@ archives_through() { # COMMIT
     stop_node a1
     run -4 at ba --timeout 500ms archive withdraw "$id"
     run -1 knows_no_archive b1
-    at b archive withdraw "$id"
+    run -0 at b archive withdraw "$id"
+    assert_output --partial "repeat this at $(url_of a1)"
     await knows_no_archive b1
 }
 

@@ -205,14 +205,24 @@ static void test_fork_before_gap(void)
     run_days(1);
     const struct object border = branch_border(&inventory, branch(), NULL);
     add((struct object){.kind = OBJECT_FORK, .index = world.index + 1, .id = border.id});
+    const raft_index common = world.index;
+    add_log(HOUR_MS, 0);
+    world.index++;
+    add((struct object){.index = world.index,
+                        .version = world.index,
+                        .latest_ms = world.now_ms,
+                        .id = world.now_ms * BASE_IDS_PER_MS,
+                        .parts = 1});
+    list();
+    is_u64(inventory.lines->last, common, "a base after a fork is not part of its line");
+    const ptrdiff_t count = inventory.lines->terms.at - inventory.lines->bases.at;
     world.line++;
     world.index += 100;
     add_base(true);
-    run_days(5);
-    is_u64(inventory.lines->forks.count, 1, "the record of a fork stays while its line has a base");
-    is_i64(judge(), ERR_CORRUPT, "so the fork is still reported");
-    run_days(30);
-    is_u64(inventory.lines->number, 2, "and the record expires with the line");
+    run_days(40);
+    is_i64(inventory.lines->terms.at - inventory.lines->bases.at, count,
+           "no object of a line with a fork expires");
+    is_i64(judge(), ERR_CORRUPT, "and the fork is still reported");
 }
 
 static void test_gaps(void)

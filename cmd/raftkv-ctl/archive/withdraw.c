@@ -42,15 +42,19 @@ static int withdraw_at_sites(const struct ctl *c, uint64_t id, struct client_rep
     bool withdrawn = false;
     int code = sites_find(c, &sites, err);
     if (code == 0 && sites.count == 1 && sites.trouble.code != 0)
-        code = err_reword(err, sites.trouble.code, &sites.trouble,
-                          "%s; this endpoint may belong to the mirror's other site, so nothing was "
-                          "withdrawn; omit it to withdraw at one site only",
-                          sites.trouble.text);
+        code = err_reword(
+            err, sites.trouble.code, &sites.trouble,
+            "nothing was withdrawn, because a silent endpoint may belong to the mirror's other "
+            "site; to withdraw at one site only, give only the endpoints that answer (%.200s): %s",
+            (const char *)sites.list[0].endpoints.data, sites.trouble.text);
     for (size_t i = 0; (code == 0 || code == ERR_NOT_FOUND) && i < sites.count; i++) {
         code = client_archive_withdraw(sites.list[i].client, id, reply, err);
         withdrawn |= code == 0;
     }
     code = code == ERR_NOT_FOUND && withdrawn ? 0 : code;
+    if (code == 0 && sites.count == 1)
+        ctl_note("archive: the mirror's other site keeps its own record; repeat this at %.200s",
+                 sites.list[0].mirror.urls);
     sites_release(&sites);
     return code;
 }

@@ -80,14 +80,14 @@ void archiver_adopt_view(struct feed *f, const struct line_view *view)
     const struct err *before = &f->view.fault, *now = &view->fault;
     if (view->number != f->view.number)
         return;
-    if (now->code != 0 && !view->ended &&
+    if (now->code != 0 && !view->has_later_line &&
         (before->code == 0 || strcmp(before->text, now->text) != 0))
         archiver_log(LOG_ERROR, "archive incomplete", f, now->text);
     else if (now->code == 0 && before->code != 0 && !view->ended)
         log_info("archive complete", "cluster=%s", f->name);
     const struct err kept = *before;
     f->view = *view;
-    if (view->ended) /* the later line has the border */
+    if (view->has_later_line) /* that line has the border */
         f->view.fault = kept;
     f->view_count++;
     f->line_doubted |= view->ended;

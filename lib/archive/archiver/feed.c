@@ -227,7 +227,7 @@ static int confirm(struct copier *c, struct err *err)
         feed_request(c, c->archived.index, true, &(struct log_page){0}, err);
     if (view.restorable)
         return 0;
-    if (view.ended)
+    if (view.has_later_line || (view.ended && view.fault.code == 0))
         return err_set(err, ERR_CORRUPT, "its line has ended");
     return err_set(err, ERR_CORRUPT, "%s",
                    view.base_ms == 0 && view.fault.code != ERR_CORRUPT ? "its line has no base yet"

@@ -52,14 +52,16 @@ struct line_view line_view_of(const struct inventory *v, struct branch b,
     const struct line *l = inventory_line(v, b.cluster, b.line),
                       *end = inventory_branch_end(v, b.cluster, b.line);
     const struct object *base = l ? latest_base(l, wall_ms) : NULL;
+    const bool has_later_line = end && end->number > b.line;
     struct line_view view = {.number = b.line,
-                             .ended = is_disproved(l) || (end && end->number > b.line),
+                             .has_later_line = has_later_line,
+                             .ended = is_disproved(l) || has_later_line,
                              .border = branch_border(v, b, known)};
     view.fault.code = judge(v, b, &view.border, &view.fault);
     if (!base)
         return view;
     view.base_ms = base->latest_ms;
-    view.restorable = l->windows[l->window_count - 1].last == l->last;
+    view.restorable = l->forks.count == 0 && l->windows[l->window_count - 1].last == l->last;
     view.verified = base->verdict == BASE_VERIFIED;
     view.unverified = view.fault.code != 0 && !view.verified;
     for (size_t i = 0; i < l->parts.count; i++)

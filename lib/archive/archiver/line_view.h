@@ -11,7 +11,8 @@ struct line_view {
     bool restorable;                /* its last state is */
     bool verified;                  /* a replay has reproduced that base */
     bool unverified;                /* there is a fault, and no replay has succeeded since */
-    bool ended; /* it was disproved or has a fork, or its branch has a later line */
+    bool has_later_line;            /* in its branch */
+    bool ended;                     /* it was disproved, or has a fork or a later line */
     struct object border;
     struct err fault; /* as from branch_judge; its code is 0 if there is none, or no base yet */
 };
