@@ -55,7 +55,7 @@ start_copy() { # NAME DIRECTORY
 }
 
 @test "a running cluster leaves its line to a copy that has continued it, before it writes there" {
-    local original
+    local original version
     start_cluster 1
     use_archive
     ctl put key 1
@@ -70,6 +70,10 @@ start_copy() { # NAME DIRECTORY
     await_version "$(raftkv-ctl --endpoints "$(url_of copy)" put key copy)"
     raftkv-ctl --endpoints "$(url_of node1)" put key original
     await_archive '[.lines[].windows[]] | length == 2'
+    # The copy still continues its line, although the archive has a later one with its id.
+    version=$(raftkv-ctl --endpoints "$(url_of copy)" put key last)
+    await_version "$version"
+    raftkv-ctl --endpoints "$(url_of copy)" revert --all --dry-run --from-archive "$version"
     stop_archiver
     archiver=$original stop_archiver
     raftkv-ctl archive verify

@@ -86,7 +86,7 @@ int backup_rows_open(struct ctl *c, const char *path, const struct selection *ke
 }
 
 /* Only raftkv-etcd keeps its id through a fork, of which no archiver may know yet. The logs are compared at the end of the
- * archive, because the members keep their log from there. */
+ * archive, because the members keep their log from there. `differ` is unchanged if nothing is proved. */
 static int compare_logs(struct ctl *c, const struct extraction *x, bool *differ, struct err *err)
 {
     const struct line *l = x->states->line;
@@ -109,8 +109,11 @@ static int compare_logs(struct ctl *c, const struct extraction *x, bool *differ,
     code = client_log_read(client, &(struct log_query){.after = end.index}, &reply, &page, err);
     client_reply_release(&reply);
     client_free(client);
-    *differ = code == ERR_FUTURE_VERSION ||
-              (code == 0 && log_positions_relate(page.after, end) == LOG_DIFFERS);
+    if (code == ERR_FUTURE_VERSION ||
+        (code == 0 && log_positions_relate(page.after, end) == LOG_DIFFERS))
+        *differ = true;
+    else if (code == 0 && log_positions_relate(page.after, end) == LOG_PROVED)
+        *differ = false; /* a later branch is then that of another cluster with this id */
     return *differ ? 0 : code;
 }
 
@@ -158,7 +161,7 @@ int backup_rows_open_archive(struct ctl *c, uint64_t at, const struct selection 
     code = code ? code : archive_open(&access.archive, &access.options, err);
     code = code ? code : archive_extract(&access.archive, &request, &x, err);
     (*out)->forked = code == 0 && x.states->line->forked;
-    if (code == 0 && !(*out)->forked && x.states->facts.header.stage == STAGE_OPEN)
+    if (code == 0 && ((*out)->forked || x.states->facts.header.stage == STAGE_OPEN))
         (*out)->uncompared.code = compare_logs(c, &x, &(*out)->forked, &(*out)->uncompared);
     if (code == 0 && !lines && history_point_is_version(at))
         code = check_version(*out, x.states, err);
