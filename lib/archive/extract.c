@@ -121,27 +121,12 @@ void extract_remove(struct extraction *x, size_t i)
     memmove(&x->states[i], &x->states[i + 1], (x->count - i) * sizeof(*x->states));
 }
 
-/* The last state before a fork is not the last state of either cluster. */
-static int refuse_forked_ends(const struct extraction *x, struct err *err)
-{
-    for (const struct extracted *s = x->states; s < x->states + x->count; s++)
-        if (s->line->forks.count > 0 && !x->inventory.accepts_disproved)
-            return err_set(err, ERR_CORRUPT,
-                           "two clusters with one id have written line %s from entry %" PRIu64
-                           " on; --or-earlier takes the last state before that, and "
-                           "--accept-disproved a later state of either cluster",
-                           s->line->name, s->line->forks.at->index);
-    return 0;
-}
-
 static int try_extraction(struct extraction *x, const struct extract_request *request,
                           struct err *err)
 {
     while (x->count > 0)
         extract_remove(x, x->count - 1);
     int code = extract_choose(x, request, err);
-    if (code == 0 && request->at == 0 && !request->or_earlier)
-        code = refuse_forked_ends(x, err);
     for (size_t i = 0; code == 0 && i < x->count; i++)
         code = extract_build(x->archive, &x->states[i], err);
     if (code == 0 && request->shards)

@@ -148,6 +148,24 @@ static int refuse_lost(const struct line *l, uint64_t at, struct err *err)
                       l->damage.text, describe_point(w->last_version, w->until_ms, point));
 }
 
+static int refuse_fork(const struct line *l, struct err *err)
+{
+    return err_set(err, ERR_CORRUPT,
+                   "two clusters with one id have written line %s from entry %" PRIu64
+                   " on; %s--accept-disproved takes a later state of either cluster",
+                   l->name, l->forks.at->index,
+                   l->window_count > 0 ? "--or-earlier takes the last state before that, and "
+                                       : "");
+}
+
+/* Returns whether the point may lie in the part of the line that the listing omits because of a fork. */
+static bool is_after_fork(const struct inventory *v, const struct line *l, uint64_t at)
+{
+    return l->forks.count > 0 && !v->accepts_disproved &&
+           (l->window_count == 0 || window_before(l, at) == &l->windows[l->window_count - 1]) &&
+           (!history_point_is_time(at) || history_point_ms(at) <= l->latest_ms);
+}
+
 /* ---- all lines ---- */
 
 static int refuse_absent(const struct inventory *v, uint64_t at, struct err *err)
@@ -302,6 +320,9 @@ int extract_choose(struct extraction *x, const struct extract_request *request, 
     for (size_t i = 0; x->count == 0 && i < v->line_count; i++)
         if (has_lost(v, &v->lines[i], request->at))
             return refuse_lost(&v->lines[i], request->at, err);
+    for (size_t i = 0; x->count == 0 && i < v->line_count; i++)
+        if (is_after_fork(v, &v->lines[i], request->at))
+            return refuse_fork(&v->lines[i], err);
     if (x->count == 0)
         return refuse_absent(v, request->at, err);
     if (x->count > 1 && !request->shards && drop_former_shards(x, err) != 0)
@@ -309,5 +330,9 @@ int extract_choose(struct extraction *x, const struct extract_request *request, 
     for (const struct extracted *s = x->states + 1; s < x->states + x->count; s++)
         if (!request->shards || state_of(x, s->line->cluster) != s)
             return extract_refuse_several(x, err);
+    /* The last state before a fork is not the last state of either cluster. */
+    for (size_t i = 0; request->at == 0 && !request->or_earlier && i < x->count; i++)
+        if (is_after_fork(v, x->states[i].line, 0))
+            return refuse_fork(x->states[i].line, err);
     return 0;
 }

@@ -197,17 +197,31 @@ static const char *time_text(uint64_t time_ms, char out[HISTORY_POINT_TEXT_BYTES
     return history_point_text(HISTORY_POINT_TIME | time_ms, out);
 }
 
+static int judge_forks(const struct inventory *v, struct branch b, const struct object *border,
+                       struct err *err)
+{
+    for (const struct object *o = v->objects.at; o < v->objects.at + v->objects.count; o++)
+        if (o->kind == OBJECT_FORK && object_is_in_branch(o, b.cluster, b.line) &&
+            acceptances(o->id) >= acceptances(border->id))
+            return err_set(err, ERR_CORRUPT,
+                           "two clusters with one id have written the log from entry %" PRIu64
+                           " on, so that part cannot be restored",
+                           o->index);
+    return 0;
+}
+
+bool border_follows_fork(const struct object *border, const struct line *l)
+{
+    return l && l->forks.count > 0 && border->line == l->number &&
+           border->index >= l->forks.at->index;
+}
+
 static int judge_objects(const struct inventory *v, struct branch b, const struct object *border,
                          struct err *err)
 {
     for (const struct object *o = v->objects.at; o < v->objects.at + v->objects.count; o++) {
         if (!object_is_in_branch(o, b.cluster, b.line))
             continue;
-        if (o->kind == OBJECT_FORK && acceptances(o->id) >= acceptances(border->id))
-            return err_set(err, ERR_CORRUPT,
-                           "two clusters with one id have written the log from entry %" PRIu64
-                           " on, so that part cannot be restored",
-                           o->index);
         if (o->unusable && (o->kind == OBJECT_BASE || o->kind == OBJECT_LOG) &&
             object_is_retained(o, border))
             return object_describe_flaw(o, err);
@@ -240,9 +254,12 @@ int branch_judge(const struct inventory *v, struct branch b, const struct object
                  struct err *err)
 {
     char time[HISTORY_POINT_TEXT_BYTES];
+    int code = judge_forks(v, b, border, err);
+    if (code != 0 || border_follows_fork(border, inventory_line(v, b.cluster, b.line)))
+        return code;
     if (border->index == 0)
         return err_set(err, ERR_NOT_FOUND, "there is no base yet");
-    int code = judge_objects(v, b, border, err);
+    code = judge_objects(v, b, border, err);
     code = code ? code : judge_period(v, b, border, err);
     if (code != 0)
         return code;
@@ -292,15 +309,25 @@ bool line_is_current(const struct inventory *v, const struct line *l)
 
 bool branch_next_border(const struct inventory *v, struct branch b, struct object *border)
 {
-    const struct window *w = last_window(inventory_line(v, b.cluster, b.line));
+    const struct line *l = inventory_line(v, b.cluster, b.line);
+    const struct window *w = last_window(l);
+    const uint64_t id = (acceptances(border->id) + 1) * BORDER_IDS_PER_ACCEPTANCE;
     for (size_t i = 0; w && i < w->bases.count; i++) {
         struct object next = border_at(&w->bases.at[i]);
-        next.id = (acceptances(border->id) + 1) * BORDER_IDS_PER_ACCEPTANCE;
+        next.id = id;
         next.days = border_count_days(v, &next, NULL);
         if (!precedes(&next, border) && branch_judge(v, b, &next, &(struct err){0}) == 0) {
             *border = next;
             return true;
         }
     }
-    return false;
+    if (!l || l->forks.count == 0)
+        return false;
+    /* A line with a fork gets no further base, so its border moves to its end. */
+    const raft_index index = border_follows_fork(border, l) ? border->index : l->forks.at->index;
+    const uint64_t latest_ms = border->latest_ms > l->latest_ms ? border->latest_ms : l->latest_ms;
+    *border = border_at(&(struct object){
+        .cluster = l->cluster, .line = l->number, .index = index, .latest_ms = latest_ms});
+    border->id = id;
+    return true;
 }

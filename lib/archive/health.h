@@ -49,7 +49,10 @@ int line_judge(const struct inventory *v, const struct line *l, struct err *err)
 bool line_damage_is_past(const struct inventory *v, const struct line *l);
 /* Returns whether the line should still grow: its archiver has not left it, and no other one has begun since its end. */
 bool line_is_current(const struct inventory *v, const struct line *l);
-/* Finds the earliest border with which the branch is healthy. Returns false if its last state cannot be restored. */
+/* Returns whether the border has passed the line's fork, so that the line promises nothing. */
+bool border_follows_fork(const struct object *border, const struct line *l);
+/* Finds the earliest border with which the branch is healthy. Returns false if its last state cannot be restored, although it
+ * could get another base. */
 bool branch_next_border(const struct inventory *v, struct branch b, struct object *border);
 
 #endif

@@ -54,7 +54,7 @@ fork_cluster() {
     use_archive
     ctl put key 1
     archived_endpoints=$(url_of node1) start_archiver --interval 20ms
-    original=$archiver
+    original=$archiver original_log=$archiver_log
     prepare_node copy
     cp -a "$(data_dir_of node1)" "$(data_dir_of copy)"
     NODE_PROGRAM=$old_node start_node copy --node-id node1
@@ -90,6 +90,10 @@ fork_cluster() {
     kill "$original"
     kill -CONT "$original"
     ends_with 4 "$original"
+    grep 'two clusters with one id' "$original_log"
+    run -1 grep 'are missing' "$original_log"
+    run -70 raftkv-ctl archive get --line "$line" --at 7 state.db
+    assert_output --partial 'accept-disproved'
     run -70 raftkv-ctl archive get --line "$line" state.db
     assert_output --partial 'two clusters with one id'
     raftkv-ctl archive get --line "$line" --or-earlier state.db

@@ -68,7 +68,7 @@ static void list(void)
         must(inventory_add(&inventory, object_name(&world.objects[i], name), world.objects[i].bytes,
                            NULL) == 0);
     inventory_finish(&inventory);
-    must(inventory.objects.count == world.count);
+    must(inventory.objects.count == world.count || inventory.lines->forks.count > 0);
 }
 
 static void delete_object(const struct object *o)
@@ -199,6 +199,20 @@ static void test_forks(void)
     is_i64(judge(), ERR_CORRUPT, "and a later one is reported again");
 }
 
+static void test_fork_before_border(void)
+{
+    for (raft_index index = 1; index <= 2; index++) { /* without and with a base before the fork */
+        begin();
+        run_days(4);
+        struct object border = branch_border(&inventory, branch(), NULL);
+        add((struct object){.kind = OBJECT_FORK, .index = index, .id = border.id});
+        is_i64(judge(), ERR_CORRUPT, "a fork before the border is reported");
+        must(branch_next_border(&inventory, branch(), &border));
+        add(border);
+        is_i64(judge(), 0, "and can be accepted");
+    }
+}
+
 static void test_fork_before_gap(void)
 {
     begin();
@@ -327,6 +341,7 @@ int main(void)
     test_defaults();
     test_losses();
     test_forks();
+    test_fork_before_border();
     test_fork_before_gap();
     test_gaps();
     test_clocks();

@@ -68,7 +68,10 @@ static void print_text(const struct line_report *r, const struct archive_keys *k
         else
             printf("  restores  version %" PRIu64 ", a base of %s\n", w->last_version, from);
     }
-    if (l->window_count == 0)
+    if (l->forks.count > 0)
+        printf("  fork      at entry %" PRIu64 "; later states need get --accept-disproved\n",
+               l->forks.at->index);
+    else if (l->window_count == 0)
         puts("  restores  nothing, because it has no complete base");
     if (r->judged)
         printf("  verified  %s%s\n", r->judged->verdict >= BASE_FAILED ? "FAILED at " : "",
@@ -77,7 +80,8 @@ static void print_text(const struct line_report *r, const struct archive_keys *k
         puts("  verified  not yet by a replay");
     if (l->damage.code != 0)
         printf("  %s%s\n", r->is_past ? "past loss " : "damage    ", l->damage.text);
-    if (r->problem.code != 0 && l->window_count > 0 && strcmp(r->problem.text, l->damage.text) != 0)
+    if (r->problem.code != 0 && (l->window_count > 0 || l->forks.count > 0) &&
+        strcmp(r->problem.text, l->damage.text) != 0)
         printf("  problem   %s\n", r->problem.text);
     printf("  keys      %s", r->key_count == 0 ? "none; it is not encrypted" : "");
     for (size_t i = 0; i < r->key_count; i++)
@@ -173,6 +177,7 @@ int archive_status(struct archive_access *a, struct inventory *v, struct err *er
     const uint64_t now_ms = clock_wall_ms(), until_ms = newest_ms(v, now_ms),
                    age_ms = now_ms - MIN(until_ms, now_ms);
     const struct window *previous = NULL;
+    bool has_fork = false;
     struct line_report report;
     char time[HISTORY_POINT_TEXT_BYTES];
     err->code = 0;
@@ -187,10 +192,11 @@ int archive_status(struct archive_access *a, struct inventory *v, struct err *er
         else
             print_text(&report, &a->keys);
         note_failure(v, &report, err);
+        has_fork = has_fork || l->forks.count > 0;
         previous = l->window_count > 0 ? &l->windows[l->window_count - 1] : previous;
     }
     print_settings(v, json, age_ms);
-    if (!previous && err->code != ERR_UNAUTHENTICATED)
+    if (!previous && err->code != ERR_UNAUTHENTICATED && !(has_fork && err->code != 0))
         return err_set(err, ERR_NOT_FOUND, "nothing can be restored");
     if (err->code == 0 && reading_options.max_age_ms > 0 && age_ms > reading_options.max_age_ms)
         return err_set(err, ERR_TOO_STALE, "the archive ends at %s, which is %" PRIu64 " s ago",

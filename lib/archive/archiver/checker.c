@@ -273,7 +273,8 @@ static struct line_view view_of(const struct check *k)
 {
     const struct line *l = inventory_line(&k->inventory, k->branch.cluster, k->branch.line);
     struct line_view view = line_view_of(&k->inventory, k->branch, &k->border, clock_wall_ms());
-    if (k->archived > (l ? l->last : 0)) {
+    const bool has_fork = l && l->forks.count > 0; /* the listing omits the objects after it */
+    if (!has_fork && k->archived > (l ? l->last : 0)) {
         view.restorable = false;
         err_set(&view.fault, ERR_CORRUPT, "the last objects that were written are missing");
     }
