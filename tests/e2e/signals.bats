@@ -120,7 +120,9 @@ slow_down_links() { # NODE
     term=$(term_of "$LEADER")
     slow_down_links "$LEADER"
     await health_says "$FOLLOWER" '.warning_causes == [{cause: "member_links_slow", member: $m}]' --arg m "$LEADER"
-    assert_equal "$(metric_of "$LEADER" 'raftkv_slow{resource="links"}')" 1
+    # Each member judges from the measurements that have reached it, so the leader may do so later.
+    knows_its_links_are_slow() { [ "$(metric_of "$1" 'raftkv_slow{resource="links"}')" = 1 ]; }
+    await knows_its_links_are_slow "$LEADER"
     await other_leads "$LEADER"
     run -0 ctl doctor --wait 30s
     assert_line --regexp "^note: the network of $LEADER is slow: .* takes 1.. ms, against "
