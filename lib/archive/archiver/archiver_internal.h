@@ -70,6 +70,7 @@ struct feed {
     uint64_t check_due_us, scrubbed_us;
     struct object
         read_until; /* the log objects that a border there would promise have not been read back */
+    raft_index checked; /* this archiver's own objects up to this entry have been read back */
     struct failure check_failure;
 
     bool taking_base, has_taken_base;

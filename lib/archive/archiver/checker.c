@@ -26,7 +26,7 @@ struct check {
     bool has_changed_records;
     /* As in the feed when the check began. */
     struct branch branch;
-    raft_index archived;
+    raft_index archived, checked;
     struct object term, border, read_until;
     uint64_t view_count;
     uint64_t scrub_from_ms, scrub_ms; /* the part of the scrub's interval that is due */
@@ -91,6 +91,9 @@ static bool is_new(const struct check *k, const struct line *l, const struct obj
     if (o->kind != OBJECT_LOG || l->number != k->branch.line ||
         !digest_equal(l->cluster, k->branch.cluster))
         return false;
+    /* If another archiver is ahead, this one's own objects lie before the end that was read. */
+    if (o->last > k->checked && o->index < k->archived)
+        return true;
     return k->read_until.line == l->number ? object_is_retained(o, &k->read_until)
                                            : l->terms.at - o <= FIRST_OBJECTS;
 }
@@ -242,6 +245,7 @@ static struct check check_of(struct feed *f, struct archive *archive, bool is_la
                           f->archiver->may_have_former && f == first_copying_feed(f->archiver, f),
                           .branch = {f->cluster, f->view.number},
                           .archived = f->archived,
+                          .checked = f->checked,
                           .term = f->term,
                           .border = f->view.border,
                           .read_until = f->read_until,
@@ -257,6 +261,8 @@ static void conclude(struct check *k, const struct line_view *view, uint64_t beg
     const struct line *l = inventory_line(&k->inventory, k->branch.cluster, k->branch.line);
     if (k->faults < FAULTS_MAX) {
         f->read_until = k->read_until;
+        if (k->branch.line == f->view.number)
+            f->checked = MAX(f->checked, k->archived);
         f->scrubbed_us = began_us;
     }
     if (k->covers_former)

@@ -36,6 +36,7 @@ void feed_enter_line(struct copier *c, const struct inventory *v, uint64_t numbe
         if (l && l->terms.count == 0) /* 0.4.0 may have continued it with another log */
             f->doubts++;
         f->has_taken_base = false;
+        f->checked = end.index;
         f->view.number = number;
         c->archiver->may_have_former = true;
         archiver_adopt_view(f, &view);
