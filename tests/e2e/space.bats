@@ -239,6 +239,7 @@ deleted_values() { # NODE COUNT
     [ -e "$small/data/raft.db-segment-1" ]
     wait_until "$E2E_WAIT_SECONDS" filled
     wait_until "$E2E_WAIT_SECONDS" test ! -e "$small/data/raft.db-segment-1"
+    rm -f "$small"/data/.lost-* # a test build keeps deleted files until the directory is synced
     wait_until "$E2E_WAIT_SECONDS" put_done node1
 }
 
