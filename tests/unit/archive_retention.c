@@ -60,6 +60,23 @@ static void begin(void)
     add_base(true);
 }
 
+static bool follows_fork(const struct object *log)
+{
+    for (const struct object *o = world.objects; o < world.objects + world.count; o++)
+        if (o->kind == OBJECT_FORK && o->line == log->line && o->index <= log->last)
+            return true;
+    return false;
+}
+
+static size_t count_logs_after_forks(void)
+{
+    size_t count = 0;
+    for (const struct object *o = world.objects; o < world.objects + world.count; o++)
+        if (o->kind == OBJECT_LOG && follows_fork(o))
+            count++;
+    return count;
+}
+
 static void list(void)
 {
     char name[BUCKET_NAME_BYTES];
@@ -68,7 +85,7 @@ static void list(void)
         must(inventory_add(&inventory, object_name(&world.objects[i], name), world.objects[i].bytes,
                            NULL) == 0);
     inventory_finish(&inventory);
-    must(inventory.objects.count == world.count || inventory.lines->forks.count > 0);
+    must(inventory.objects.count == world.count - count_logs_after_forks());
 }
 
 static void delete_object(const struct object *o)
