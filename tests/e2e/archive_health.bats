@@ -74,6 +74,12 @@ start_copy() { # NAME DIRECTORY
     version=$(raftkv-ctl --endpoints "$(url_of copy)" put key last)
     await_version "$version"
     raftkv-ctl --endpoints "$(url_of copy)" revert --all --dry-run --from-archive "$version"
+    # Only the original's line has the next version.
+    put_many node1 key 1 10
+    version=$(raftkv-ctl --endpoints "$(url_of node1)" put key last)
+    await_version "$version"
+    run -2 raftkv-ctl --endpoints "$(url_of copy)" revert --all --dry-run --from-archive "$version"
+    assert_output --partial 'which the cluster has not continued'
     stop_archiver
     archiver=$original stop_archiver
     raftkv-ctl archive verify

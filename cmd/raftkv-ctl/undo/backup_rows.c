@@ -85,7 +85,15 @@ int backup_rows_open(struct ctl *c, const char *path, const struct selection *ke
     return code == ERR_NOT_FOUND ? (err->code = ERR_USAGE) : code;
 }
 
-/* Only raftkv-etcd keeps its id through a fork, of which no archiver may know yet. The logs are compared at the end of the
+/* The archive knows of a fork if the cluster has several branches. raftkv-etcd also keeps its id through a fork of which no
+ * archiver may know yet. */
+static bool may_be_of_other_log(const struct extracted *s)
+{
+    return s->line->forked || s->line->number > LINES_PER_BRANCH ||
+           s->facts.header.stage == STAGE_OPEN;
+}
+
+/* The logs are compared at the end of the
  * archive, because the members keep their log from there. `differ` is unchanged if nothing is proved. */
 static int compare_logs(struct ctl *c, const struct extraction *x, bool *differ, struct err *err)
 {
@@ -161,7 +169,7 @@ int backup_rows_open_archive(struct ctl *c, uint64_t at, const struct selection 
     code = code ? code : archive_open(&access.archive, &access.options, err);
     code = code ? code : archive_extract(&access.archive, &request, &x, err);
     (*out)->forked = code == 0 && x.states->line->forked;
-    if (code == 0 && ((*out)->forked || x.states->facts.header.stage == STAGE_OPEN))
+    if (code == 0 && may_be_of_other_log(x.states))
         (*out)->uncompared.code = compare_logs(c, &x, &(*out)->forked, &(*out)->uncompared);
     if (code == 0 && !lines && history_point_is_version(at))
         code = check_version(*out, x.states, err);
