@@ -152,7 +152,7 @@ static int refuse_fork(const struct line *l, struct err *err)
 {
     return err_set(err, ERR_CORRUPT,
                    "two clusters with one id have written line %s from entry %" PRIu64
-                   " on; %s--accept-disproved takes a later state of either cluster",
+                   " on; %s'archive get --accept-disproved' takes a later state of either cluster",
                    l->name, l->forks.at->index,
                    l->window_count > 0 ? "--or-earlier takes the last state before that, and "
                                        : "");
