@@ -1,6 +1,7 @@
 #include "lib/archive/health.h"
 
 #include <inttypes.h>
+#include <sys/param.h>
 
 #include "lib/base/history_point.h"
 
@@ -25,13 +26,28 @@ int faults_record(struct archive *a, const struct object *o, struct err *err)
     return archive_write_record(a, &fault, err);
 }
 
+raft_index line_first_late_entry(const struct inventory *v, const struct line *l, raft_index fork)
+{
+    const struct object border = branch_border(v, (struct branch){l->cluster, l->number}, NULL);
+    if (border.line != l->number)
+        return 0;
+    for (const struct object *o = l->logs.at;
+         o < l->logs.at + l->logs.count && o->index < MIN(border.index, fork); o++) {
+        const bool is_late = o->last > o->index && o->latest_ms > border.latest_ms;
+        if (is_late && (o->last < border.index || o->last >= fork))
+            return o->index + 1;
+    }
+    return 0;
+}
+
 int faults_record_fork(struct archive *a, const struct inventory *v, const struct line *l,
                        raft_index index, struct err *err)
 {
+    const raft_index late = line_first_late_entry(v, l, index);
     struct object fork = {.cluster = l->cluster,
                           .line = l->number,
                           .kind = OBJECT_FORK,
-                          .index = index,
+                          .index = late != 0 ? late : index,
                           .id = branch_border(v, (struct branch){l->cluster, l->number}, NULL).id};
     return archive_write_record(a, &fork, err);
 }

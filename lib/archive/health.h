@@ -23,7 +23,8 @@ struct branch {
 int faults_read_inventory(struct inventory *v, struct archive *a, const struct digest *cluster,
                           const struct archive_keys *keys, struct err *err);
 int faults_record(struct archive *a, const struct object *o, struct err *err);
-/* Records that two clusters have written the line from that entry on. This counts as a loss until an operator accepts it. */
+/* Records that two clusters have written the line from that entry on, or from the result of line_first_late_entry. This counts as
+ * a loss until an operator accepts it. */
 int faults_record_fork(struct archive *a, const struct inventory *v, const struct line *l,
                        raft_index index, struct err *err);
 void faults_mark(struct inventory *v,
@@ -47,6 +48,9 @@ int branch_judge(const struct inventory *v, struct branch b, const struct object
 int line_judge(const struct inventory *v, const struct line *l, struct err *err);
 /* Returns whether all damage that is known of the line lies before its branch's stored border. */
 bool line_damage_is_past(const struct inventory *v, const struct line *l);
+/* Returns the first entry that was uploaded after the border had passed it, or 0. The retention has deleted the objects with which it
+ * could be compared. An object that spans the border counts only if it has the entry `fork`. */
+raft_index line_first_late_entry(const struct inventory *v, const struct line *l, raft_index fork);
 /* Returns whether the line should still grow: its archiver has not left it, and no other one has begun since its end. */
 bool line_is_current(const struct inventory *v, const struct line *l);
 /* Returns whether the border has passed the line's fork, so that the line promises nothing. */

@@ -99,6 +99,72 @@ fork_cluster() {
     raftkv-ctl archive get --line "$line" --or-earlier state.db
 }
 
+# As fork_cluster, but only the original is paused, and the copy's retention has deleted the log that follows the original's.
+outrun_original() { # OPTION… of the original
+    build_release "$LAST_RELEASE"
+    NODE_PROGRAM=$old_node start_cluster 1
+    use_archive
+    ctl put key 1
+    archived_endpoints=$(url_of node1) start_archiver "$@"
+    original=$archiver original_log=$archiver_log
+    await compgen -G 'archive/*/1/border-*' >/dev/null
+    line=$(raftkv-ctl -o json archive status | field '.lines[0].line')
+    kill -STOP "$original"
+    cp -a archive archive.before
+    prepare_node copy
+    cp -a "$(data_dir_of node1)" "$(data_dir_of copy)"
+    NODE_PROGRAM=$old_node start_node copy --node-id node1
+    wait_ready copy
+    put_many copy other 1 8
+    archived_endpoints=$(url_of copy) start_archiver --base-interval 100ms --keep 0 --keep-daily 0
+    await_archive '.lines[0].windows[0].first_version > 10'
+    stop_archiver
+    archiver=$original archiver_log=$original_log
+}
+
+@test "an archiver leaves a line that has entries which its cluster lacks" {
+    outrun_original --interval 10ms
+    kill -CONT "$original"
+    await_bases 2
+    stop_archiver
+    raftkv-ctl archive status
+    run -2 raftkv-ctl archive get state.db
+    assert_line --regexp "line $line has 9 keys"
+    assert_line --regexp 'has 1 keys'
+}
+
+@test "a fork is reported although the retention has deleted the log that differs" {
+    outrun_original --interval 5s
+    raftkv-ctl --endpoints "$(url_of node1)" put key 2
+    kill "$original"
+    kill -CONT "$original"
+    ends_with 4 "$original"
+    grep 'two clusters with one id' "$original_log"
+    run -70 raftkv-ctl archive status
+    assert_output --partial 'two clusters with one id'
+    run -70 raftkv-ctl archive get state.db
+    run -70 raftkv-ctl archive log
+    assert_output --partial 'two clusters with one id'
+    raftkv-ctl archive get --accept-disproved --or-earlier state.db
+    raftkv-ctl archive accept-loss
+    archive_is '.lines[0].fork_entry > 0'
+}
+
+@test "the entries that a killed archiver has added to the line of another cluster are a fork" {
+    outrun_original
+    kill -KILL "$original"
+    archived_endpoints=$(url_of node1)
+    # This makes the objects that the original would have uploaded before its next check.
+    raftkv-ctl --endpoints "$archived_endpoints" put key 2
+    RAFTKV_ARCHIVE=archive.before start_archiver
+    stop_archiver
+    cp "archive.before/$line"/log-* "archive/$line"
+    start_archiver
+    await_event 'line begun'
+    run -70 raftkv-ctl archive status
+    assert_output --partial 'two clusters with one id'
+}
+
 # bats test_tags=full
 @test "a follower of 0.3.0 may be the first endpoint" {
     archives_through e07e91d6

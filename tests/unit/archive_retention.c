@@ -256,6 +256,39 @@ static void test_fork_before_gap(void)
     is_i64(judge(), ERR_CORRUPT, "and the fork is still reported");
 }
 
+static raft_index first_late_entry(raft_index fork)
+{
+    list();
+    return line_first_late_entry(&inventory, inventory.lines, fork);
+}
+
+static void test_late_entries(void)
+{
+    begin();
+    run_days(4);
+    list();
+    const struct object border = branch_border(&inventory, branch(), NULL);
+    struct object log = {.kind = OBJECT_LOG,
+                         .index = border.index - 4,
+                         .last = border.index - 2,
+                         .earliest_ms = border.latest_ms - 1,
+                         .latest_ms = border.latest_ms - 1};
+    add(log);
+    is_u64(first_late_entry(UINT64_MAX), 0, "an expired object that is still there is not late");
+    log.latest_ms = world.now_ms;
+    log.last = border.index + 2;
+    add(log);
+    is_u64(first_late_entry(log.last + 1), 0,
+           "nor is one that agrees with the log after the border");
+    is_u64(first_late_entry(log.last), log.index + 1, "a fork within it moves to its first entry");
+    log.last = --log.index;
+    add(log);
+    is_u64(first_late_entry(UINT64_MAX), 0, "an empty object has no late entry");
+    log.last++;
+    add(log);
+    is_u64(first_late_entry(UINT64_MAX), log.last, "one that ends before the border has");
+}
+
 static void test_gaps(void)
 {
     const struct retention policy = {DAY_MS, 0};
@@ -360,6 +393,7 @@ int main(void)
     test_forks();
     test_fork_before_border();
     test_fork_before_gap();
+    test_late_entries();
     test_gaps();
     test_clocks();
     test_clock_behind();

@@ -70,7 +70,9 @@ struct feed {
     uint64_t check_due_us, scrubbed_us;
     struct object
         read_until; /* the log objects that a border there would promise have not been read back */
-    raft_index checked; /* this archiver's own objects up to this entry have been read back */
+    /* This archiver's own objects up to this entry have been read back, and compared with those of any other. */
+    raft_index checked;
+    raft_index line_end; /* as of the last check; the cluster's log must reach it */
     struct failure check_failure;
 
     bool taking_base, has_taken_base;

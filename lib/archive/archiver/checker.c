@@ -88,14 +88,16 @@ static int read_object(struct check *k, struct log_overlap *overlap, struct obje
 
 static bool is_new(const struct check *k, const struct line *l, const struct object *o)
 {
-    if (o->kind != OBJECT_LOG || l->number != k->branch.line ||
-        !digest_equal(l->cluster, k->branch.cluster))
+    const bool is_own_line = l->number == k->branch.line;
+    if (o->kind != OBJECT_LOG || !digest_equal(l->cluster, k->branch.cluster))
         return false;
     /* If another archiver is ahead, this one's own objects lie before the end that was read. */
-    if (o->last > k->checked && o->index < k->archived)
+    if (is_own_line && o->last > k->checked && o->index < k->archived)
         return true;
-    return k->read_until.line == l->number ? object_is_retained(o, &k->read_until)
-                                           : l->terms.at - o <= FIRST_OBJECTS;
+    if (k->read_until.line !=
+        k->branch.line) /* the first check also covers the lines that were left */
+        return l->terms.at - o <= FIRST_OBJECTS;
+    return is_own_line && object_is_retained(o, &k->read_until);
 }
 
 /* An object's name gives it a place in the interval, so a restart of the archiver does not begin the scrub again. */
@@ -259,12 +261,18 @@ static void conclude(struct check *k, const struct line_view *view, uint64_t beg
 {
     struct feed *f = k->feed;
     const struct line *l = inventory_line(&k->inventory, k->branch.cluster, k->branch.line);
+    const bool is_same_line = k->branch.line == f->view.number;
+    /* Before the border, the objects of another archiver are gone. */
+    const bool was_compared =
+        view->border.line != k->branch.line || k->archived >= view->border.index;
     if (k->faults < FAULTS_MAX) {
         f->read_until = k->read_until;
-        if (k->branch.line == f->view.number)
+        if (is_same_line && was_compared)
             f->checked = MAX(f->checked, k->archived);
         f->scrubbed_us = began_us;
     }
+    if (is_same_line && l)
+        f->line_end = l->last;
     if (k->covers_former)
         judge_former(k);
     if (k->view_count != f->view_count) {

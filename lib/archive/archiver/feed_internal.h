@@ -54,6 +54,9 @@ void feed_enter_line(struct copier *c, const struct inventory *v, uint64_t numbe
                      struct log_position end);
 /* Precedes each upload, and records its term if that is new. Returns LINE_LOST if another cluster writes to the line. */
 int feed_claim_line(struct copier *c, struct log_position first, struct err *err);
+/* For a line that goes beyond the end of the cluster's log. Records a fork if this archiver has uploaded entries that could not be
+ * compared with the other cluster's, and then returns LINE_LOST. */
+int feed_leave_line(struct copier *c, struct err *err);
 
 /* ---- feed_proof.c ---- */
 

@@ -42,7 +42,7 @@ void feed_enter_line(struct copier *c, const struct inventory *v, uint64_t numbe
         archiver_adopt_view(f, &view);
     }
     f->line_doubted = false;
-    f->archived = 0;
+    f->archived = f->line_end = 0;
     f->term = (struct object){0};
     f->check_due_us = clock_now_us() + archiver_interval_us(c->archiver);
     pthread_cond_broadcast(&c->archiver->changed);
@@ -121,6 +121,43 @@ int feed_claim_line(struct copier *c, struct log_position first, struct err *err
     return code;
 }
 
+/* ---- leaving a line to another cluster ---- */
+
+int feed_leave_line(struct copier *c, struct err *err)
+{
+    struct inventory v = {0};
+    archiver_lock(c->archiver);
+    const raft_index checked = c->feed->checked;
+    archiver_unlock(c->archiver);
+    int code = inventory_read(&v, &c->archive, &c->feed->cluster, err);
+    const struct line *l = inventory_line(&v, c->feed->cluster, c->line);
+    if (code == 0 && l && l->forks.count == 0 && checked < c->archived.index)
+        code = faults_record_fork(&c->archive, &v, l, checked + 1, err);
+    inventory_release(&v);
+    return code ? code
+                : err_set(err, LINE_LOST,
+                          "two clusters with one id have written line %" PRIu64
+                          ", which has entries that this one lacks",
+                          c->line);
+}
+
+static bool log_leads_to_end(const struct line *l, raft_index from)
+{
+    for (size_t i = 0; i < l->logs.count && l->logs.at[i].index <= from; i++)
+        from = MAX(from, l->logs.at[i].last);
+    return from == l->last;
+}
+
+/* An archiver that was killed may have uploaded entries that no check has seen. Those of the line's own cluster look late too if its
+ * clock was ahead, but the log goes on after them. */
+static int record_late_entries(struct copier *c, const struct inventory *v, const struct line *l,
+                               struct err *err)
+{
+    const raft_index late = line_first_late_entry(v, l, UINT64_MAX);
+    const bool is_fork = late != 0 && !log_leads_to_end(l, late) && l->forks.count == 0;
+    return is_fork ? faults_record_fork(&c->archive, v, l, late, err) : 0;
+}
+
 /* ---- continuing a line ---- */
 
 /* 0.4.0 stored no records, and one verdict for damage and for a wrong state. A lifecycle rule deletes the terms long before the border. */
@@ -160,6 +197,7 @@ static int examine(struct copier *c, const struct inventory *v, const struct log
         code ? log_page_relate(log_end, x->end) : log_positions_relate(page.after, x->end);
     if (code == ERR_FUTURE_VERSION || relation == LOG_DIFFERS) {
         err_set(&x->why, 0, "the cluster's log differs at entry %" PRIu64, x->end.index);
+        return record_late_entries(c, v, x->line, err);
     } else if (code != 0) {
         x->standing = relation == LOG_PROVED ? GAP : UNRELATED_GAP;
         err_set(&x->why, 0, "the cluster no longer has entry %" PRIu64 "%s", x->end.index + 1,
