@@ -150,12 +150,13 @@ static int refuse_lost(const struct line *l, uint64_t at, struct err *err)
 
 static int refuse_fork(const struct line *l, struct err *err)
 {
-    return err_set(err, ERR_CORRUPT,
-                   "two clusters with one id have written line %s from entry %" PRIu64
-                   " on; %s'archive get --accept-disproved' takes a later state of either cluster",
-                   l->name, l->forks.at->index,
-                   l->window_count > 0 ? "--or-earlier takes the last state before that, and "
-                                       : "");
+    return err_set(
+        err, ERR_CORRUPT,
+        "two clusters with one id have written line %s from entry %" PRIu64
+        " on; %s'archive get --accept-disproved --or-earlier' takes a later state, which "
+        "may have writes of both",
+        l->name, l->forks.at->index,
+        l->window_count > 0 ? "--or-earlier takes the last state before that, and " : "");
 }
 
 /* Returns whether the point may lie in the part of the line that the listing omits because of a fork. */

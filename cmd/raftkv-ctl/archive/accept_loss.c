@@ -23,7 +23,8 @@ static int accept_loss(struct archive_access *a, const struct inventory *v, cons
         printf("{\"line\":\"%s\",\"loss\":\"%s\",\"from_ms\":%llu}\n", l->name, loss->text,
                (unsigned long long)border.latest_ms);
     else if (code == 0 && border_follows_fork(&border, l))
-        printf("line %s: %s; it now promises nothing\n", l->name, loss->text);
+        printf("line %s: %s; this no longer raises the alert, and the line is kept\n", l->name,
+               loss->text);
     else if (code == 0)
         printf("line %s: %s; it now promises every moment from %s on\n", l->name, loss->text,
                shown_time(border.latest_ms, time));

@@ -4,6 +4,7 @@
 
 #include "cmd/raftkv-ctl/archive/subcommands.h"
 #include "lib/archive/changes.h"
+#include "lib/archive/health.h"
 #include "lib/base/clock.h"
 
 struct printer {
@@ -54,6 +55,39 @@ static int print_line(struct printer *p, const struct changes_request *request, 
     return code;
 }
 
+/* Returns whether the request goes beyond the entry at which a fork ends the line. */
+static bool passes_fork(const struct inventory *v, const struct line *l, uint64_t to)
+{
+    if (l->forks.count == 0 || v->accepts_disproved)
+        return false;
+    if (to == 0 || l->window_count == 0)
+        return true;
+    const struct window *w = &l->windows[l->window_count - 1];
+    return history_point_is_time(to) ? history_point_ms(to) > w->until_ms : to > w->last_version;
+}
+
+/* Sets `omission` if the line lacks changes of the period. A fork that an operator has accepted gets only a note. */
+static void find_omission(const struct printer *p, const struct inventory *v,
+                          const struct changes_request *request, struct err *omission)
+{
+    const struct line *l = p->line;
+    struct err fork;
+    if (history_point_is_time(request->from) && history_point_ms(request->from) > l->latest_ms)
+        return;
+    if (l->damage.code != 0)
+        *omission = l->damage;
+    if (!passes_fork(v, l, request->to))
+        return;
+    err_set(&fork, ERR_CORRUPT,
+            "two clusters with one id have written line %s from entry %" PRIu64
+            " on, so that part is left out",
+            l->name, l->forks.at->index);
+    if (line_damage_is_past(v, l))
+        archive_note(&p->access->archive, "%s", fork.text);
+    else
+        *omission = fork;
+}
+
 int archive_log(struct archive_access *a, struct inventory *v, struct err *err)
 {
     const uint64_t now_ms = clock_wall_ms();
@@ -64,7 +98,7 @@ int archive_log(struct archive_access *a, struct inventory *v, struct err *err)
         .prefix = slice_str(reading_options.prefix ? reading_options.prefix : ""),
         .visit = print_change,
         .self = &p};
-    const struct err *damage = NULL;
+    struct err omission = {0};
     size_t windows = 0;
     int code = 0;
     if (request.to > 0 && request.from > request.to &&
@@ -73,13 +107,12 @@ int archive_log(struct archive_access *a, struct inventory *v, struct err *err)
     buf_init(&p.json, ITEM_JSON_BYTES);
     for (p.line = v->lines; code == 0 && p.line < v->lines + v->line_count; p.line++) {
         code = print_line(&p, &request, &windows, err);
-        if (p.line->damage.code != 0 && (!history_point_is_time(request.from) ||
-                                         history_point_ms(request.from) <= p.line->latest_ms))
-            damage = &p.line->damage;
+        find_omission(&p, v, &request, &omission);
     }
     buf_release(&p.json);
-    if (code == 0 && damage)
-        return err_reword(err, damage->code, damage, "changes may be missing: %s", damage->text);
+    if (code == 0 && omission.code != 0)
+        return err_reword(err, omission.code, &omission, "changes may be missing: %s",
+                          omission.text);
     if (code == 0 && windows == 0)
         return err_set(err, ERR_COMPACTED,
                        "the archive has no log of that period; see 'raftkv-ctl archive status'");

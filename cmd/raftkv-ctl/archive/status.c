@@ -39,9 +39,10 @@ static void report_init(struct line_report *r, const struct inventory *v, const 
     for (const struct object *o = l->bases.at; o < l->logs.at + l->logs.count; o++) {
         r->objects++;
         r->bytes += o->bytes;
-        r->judged = o->verdict != BASE_FIRST ? o : r->judged;
         add_key(r, o->key);
     }
+    for (const struct object *o = l->bases.at; o < l->bases.at + l->bases.count; o++)
+        r->judged = o->verdict != BASE_FIRST ? o : r->judged;
     if (previous && l->window_count > 0 && digest_equal(previous->bases.at->cluster, l->cluster) &&
         previous->until_ms < l->windows->bases.at->latest_ms)
         r->gap_after = previous;
@@ -106,6 +107,8 @@ static void print_json(const struct line_report *r)
     printf("],\"objects\":%" PRIu64 ",\"bytes\":%" PRIu64, r->objects, r->bytes);
     if (r->gap_after)
         printf(",\"gap_from_ms\":%" PRIu64, r->gap_after->until_ms);
+    if (l->forks.count > 0)
+        printf(",\"fork_entry\":%" PRIu64, l->forks.at->index);
     if (r->judged)
         printf(",\"%s\":%" PRIu64, r->judged->verdict >= BASE_FAILED ? "failed_ms" : "verified_ms",
                r->judged->latest_ms);
