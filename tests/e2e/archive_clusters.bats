@@ -122,6 +122,7 @@ outrun_original() { # OPTION… of the original
     archiver=$original archiver_log=$original_log
 }
 
+# bats test_tags=full
 @test "an archiver leaves a line that has entries which its cluster lacks" {
     outrun_original --interval 10ms
     kill -CONT "$original"
@@ -150,6 +151,7 @@ outrun_original() { # OPTION… of the original
     archive_is '.lines[0].fork_entry > 0'
 }
 
+# bats test_tags=full
 @test "the entries that a killed archiver has added to the line of another cluster are a fork" {
     outrun_original
     kill -KILL "$original"
