@@ -403,6 +403,8 @@ void *feed_main(void *feed)
         const struct feed_step step = feed_step(&facts);
         if (step.state == FEED_ENDED && f->retired)
             record_end(&c);
+        if (step.state != f->state) /* a base that awaits the log must learn that none follows */
+            pthread_cond_broadcast(&a->changed);
         f->state = step.state;
         pause_for(&c, step.pause, began_us);
     }
