@@ -61,6 +61,7 @@ struct feed {
     /* Requests to that thread. */
     bool object_wanted; /* even an empty one, at once */
     bool line_doubted;
+    raft_index line_end; /* that a check has found; the cluster's log must reach it */
 
     /* From whichever thread has listed the archive last; see archiver_adopt_view. */
     struct line_view view;
@@ -70,9 +71,7 @@ struct feed {
     uint64_t check_due_us, scrubbed_us;
     struct object
         read_until; /* the log objects that a border there would promise have not been read back */
-    /* This archiver's own objects up to this entry have been read back, and compared with those of any other. */
-    raft_index checked;
-    raft_index line_end; /* as of the last check; the cluster's log must reach it */
+    raft_index checked; /* this archiver's own objects up to this entry have been read back */
     struct failure check_failure;
 
     bool taking_base, has_taken_base;

@@ -261,17 +261,13 @@ static void conclude(struct check *k, const struct line_view *view, uint64_t beg
 {
     struct feed *f = k->feed;
     const struct line *l = inventory_line(&k->inventory, k->branch.cluster, k->branch.line);
-    const bool is_same_line = k->branch.line == f->view.number;
-    /* Before the border, the objects of another archiver are gone. */
-    const bool was_compared =
-        view->border.line != k->branch.line || k->archived >= view->border.index;
     if (k->faults < FAULTS_MAX) {
         f->read_until = k->read_until;
-        if (is_same_line && was_compared)
+        if (k->branch.line == f->view.number)
             f->checked = MAX(f->checked, k->archived);
         f->scrubbed_us = began_us;
     }
-    if (is_same_line && l)
+    if (l && l->number == f->view.number)
         f->line_end = l->last;
     if (k->covers_former)
         judge_former(k);

@@ -133,6 +133,7 @@ static void note_stored(struct copier *c, const struct log_writer *w, bool writt
         c->was_idle && c->archived.nonce == 0 && !c->archived.timed && w->end.timed;
     c->was_idle = w->end.index == c->archived.index;
     c->archived = w->end;
+    c->copied_us = clock_now_us();
     c->is_trusted &= w->end.nonce == 0;
     archiver_lock(a);
     a->has_succeeded |= written;
@@ -158,7 +159,9 @@ static int store_object(struct copier *c, struct log_writer *w, struct log_posit
                         uint64_t requested_us, struct err *err)
 {
     const bool needed = w->end.index > c->archived.index || requested_us >= c->idle_until_us;
-    int code = needed ? feed_claim_line(c, term, err) : 0;
+    int code = feed_require_line(c, w->end, err);
+    if (code == 0 && needed)
+        code = feed_claim_line(c, term, err);
     if (code == 0 && needed)
         code = archive_write(&c->archive, &w->object, slice_of(w->contents.data, w->contents.len),
                              err);
@@ -175,9 +178,6 @@ static int copy_object(struct copier *c, bool *complete, struct err *err)
     struct log_position term = {0};
     uint64_t requested_us;
     int code;
-    archiver_lock(c->archiver);
-    const raft_index line_end = c->feed->line_end;
-    archiver_unlock(c->archiver);
     log_writer_init(&w, c->feed->cluster, c->line, c->archived);
     do {
         requested_us = clock_now_us();
@@ -186,10 +186,6 @@ static int copy_object(struct copier *c, bool *complete, struct err *err)
         term = code ? term : log_page_term(&page, w.end.index);
     } while (code == 0 && w.complete_ms == 0 && w.contents.len < log_object_bytes_default);
     *complete = w.complete_ms > 0;
-    if (*complete && w.end.index < line_end) {
-        buf_release(&w.contents);
-        return feed_leave_line(c, err);
-    }
     const bool has_news = code == 0 || w.end.index > c->archived.index;
     const int stored = has_news ? store_object(c, &w, term, requested_us, err) : 0;
     buf_release(&w.contents);
@@ -197,45 +193,29 @@ static int copy_object(struct copier *c, bool *complete, struct err *err)
     return stored ? stored : code;
 }
 
-static int copy_to_end(struct copier *c, struct err *err)
-{
-    int code = 0;
-    for (bool complete = false; code == 0 && !complete;)
-        code = is_overdue(c) ? err_set(err, ERR_TIMEOUT, "the archiver is stopping")
-                             : copy_object(c, &complete, err);
-    return code;
-}
-
 static int copy_log(struct copier *c, struct err *err)
 {
     archiver_lock(c->archiver);
     const bool is_doubted = c->feed->line_doubted;
     archiver_unlock(c->archiver);
-    const int code =
-        is_doubted ? err_set(err, LINE_LOST, "its line has ended") : copy_to_end(c, err);
+    int code = is_doubted ? err_set(err, LINE_LOST, "its line has ended") : 0;
+    for (bool complete = false; code == 0 && !complete;)
+        code = is_overdue(c) ? err_set(err, ERR_TIMEOUT, "the archiver is stopping")
+                             : copy_object(c, &complete, err);
     return code ? code : withdraw_former_ids(c, err);
 }
 
 /* ---- the end ---- */
 
-static int check_objects(struct copier *c, struct err *err)
-{
-    const int code = checker_check(c->feed, &c->archive, true, err);
-    return code ? err_prefix(err, "its objects could not be checked") : 0;
-}
-
-/* If another archiver is ahead, one more copy shows whether it archives the same cluster. */
 static int check_last_objects(struct copier *c, struct err *err)
 {
     const struct feed *f = c->feed;
-    int code = check_objects(c, err);
+    if (checker_check(c->feed, &c->archive, true, err) != 0)
+        return err_prefix(err, "its objects could not be checked");
     archiver_lock(c->archiver);
-    const bool is_behind = !f->view.ended && c->archived.index < f->line_end;
+    const bool is_ahead = f->line_end > c->archived.index && !f->view.ended;
     archiver_unlock(c->archiver);
-    if (code != 0 || !is_behind)
-        return code;
-    code = copy_to_end(c, err);
-    return code ? code : check_objects(c, err);
+    return is_ahead ? feed_compare_line(c, err) : 0;
 }
 
 /* A base that is being stored counts. The last request carries the alert, which then outlasts this process. */

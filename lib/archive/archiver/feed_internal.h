@@ -27,6 +27,7 @@ struct copier {
     bool is_trusted;
     struct object term;     /* as in struct feed */
     uint64_t idle_until_us; /* no empty object is needed before this time */
+    uint64_t copied_us;     /* when the last copy ended, with or without an object */
     bool was_idle;          /* the last copy has found no new entries */
     _Atomic uint64_t
         listing_until_us; /* a listing that precedes an upload is given up then; otherwise 0 */
@@ -54,9 +55,10 @@ void feed_enter_line(struct copier *c, const struct inventory *v, uint64_t numbe
                      struct log_position end);
 /* Precedes each upload, and records its term if that is new. Returns LINE_LOST if another cluster writes to the line. */
 int feed_claim_line(struct copier *c, struct log_position first, struct err *err);
-/* For a line that goes beyond the end of the cluster's log. Records a fork if this archiver has uploaded entries that could not be
- * compared with the other cluster's, and then returns LINE_LOST. */
-int feed_leave_line(struct copier *c, struct err *err);
+/* Lists the line, and returns LINE_LOST if another archiver has continued it with entries that the cluster lacks. */
+int feed_compare_line(struct copier *c, struct err *err);
+/* Precedes each upload, which ends at `end`. Calls feed_compare_line if there is a reason, and ignores its failure. */
+int feed_require_line(struct copier *c, struct log_position end, struct err *err);
 
 /* ---- feed_proof.c ---- */
 

@@ -50,6 +50,7 @@ void feed_enter_line(struct copier *c, const struct inventory *v, uint64_t numbe
     c->term = c->term.line == number && number != c->line ? c->term : (struct object){0};
     c->line = number;
     c->archived = end;
+    c->copied_us = clock_now_us();
     c->proof_failed = false;
 }
 
@@ -123,24 +124,6 @@ int feed_claim_line(struct copier *c, struct log_position first, struct err *err
 
 /* ---- leaving a line to another cluster ---- */
 
-int feed_leave_line(struct copier *c, struct err *err)
-{
-    struct inventory v = {0};
-    archiver_lock(c->archiver);
-    const raft_index checked = c->feed->checked;
-    archiver_unlock(c->archiver);
-    int code = inventory_read(&v, &c->archive, &c->feed->cluster, err);
-    const struct line *l = inventory_line(&v, c->feed->cluster, c->line);
-    if (code == 0 && l && l->forks.count == 0 && checked < c->archived.index)
-        code = faults_record_fork(&c->archive, &v, l, checked + 1, err);
-    inventory_release(&v);
-    return code ? code
-                : err_set(err, LINE_LOST,
-                          "two clusters with one id have written line %" PRIu64
-                          ", which has entries that this one lacks",
-                          c->line);
-}
-
 static bool log_leads_to_end(const struct line *l, raft_index from)
 {
     for (size_t i = 0; i < l->logs.count && l->logs.at[i].index <= from; i++)
@@ -156,6 +139,57 @@ static int record_late_entries(struct copier *c, const struct inventory *v, cons
     const raft_index late = line_first_late_entry(v, l, UINT64_MAX);
     const bool is_fork = late != 0 && !log_leads_to_end(l, late) && l->forks.count == 0;
     return is_fork ? faults_record_fork(&c->archive, v, l, late, err) : 0;
+}
+
+/* The index alone shows a difference if the line's last object cannot be read. */
+static int compare_end(struct copier *c, const struct line *l, struct err *err)
+{
+    struct log_page page = {0};
+    struct log_position end;
+    const int unread = log_read_end(&c->archive, l, &end, err);
+    c->listing_until_us = 0;
+    const int code = feed_request(c, end.index, false, &page, err);
+    if (code == ERR_FUTURE_VERSION ||
+        (code == 0 && !unread && log_positions_relate(page.after, end) == LOG_DIFFERS))
+        return err_set(err, LINE_LOST,
+                       "two clusters with one id have written line %s, and this one lacks its "
+                       "entry %" PRIu64,
+                       l->name, end.index);
+    return c->cluster_failed ? code : 0;
+}
+
+int feed_compare_line(struct copier *c, struct err *err)
+{
+    struct inventory v = {0};
+    int code = inventory_read(&v, &c->archive, &c->feed->cluster, err);
+    const struct line *l = code ? NULL : inventory_line(&v, c->feed->cluster, c->line);
+    if (l && l->last > c->archived.index && (code = compare_end(c, l, err)) == LINE_LOST)
+        record_late_entries(c, &v, l, &(struct err){0}); /* the next resolution repeats that */
+    inventory_release(&v);
+    return code;
+}
+
+/* A restored cluster has a new term, and much can happen to a line while its archiver is interrupted. A failure must not stop the
+ * uploads. The last check of a line compares this archiver's objects with the others. */
+int feed_require_line(struct copier *c, struct log_position end, struct err *err)
+{
+    struct err why;
+    const uint64_t pause_us = clock_now_us() - c->copied_us;
+    archiver_lock(c->archiver);
+    const bool is_ahead = c->feed->line_end > end.index;
+    c->feed->line_end = 0;
+    archiver_unlock(c->archiver);
+    const bool may_be_ahead = end.term != c->archived.term ||
+                              pause_us > IDLE_INTERVALS * archiver_interval_us(c->archiver);
+    if (c->cluster_failed || !(is_ahead || may_be_ahead))
+        return 0;
+    c->listing_until_us = is_ahead ? 0 : clock_now_us() + CLAIM_US;
+    const int code = feed_compare_line(c, &why);
+    c->listing_until_us = 0;
+    if (code != LINE_LOST)
+        return 0;
+    checker_check(c->feed, &c->archive, true, err);
+    return err_copy(err, LINE_LOST, &why);
 }
 
 /* ---- continuing a line ---- */
