@@ -3,6 +3,7 @@
 
 #include "lib/archive/base.h"
 #include "lib/archive/extract_internal.h"
+#include "lib/archive/log_overlap.h"
 #include "lib/archive/rebuild.h"
 #include "lib/base/clock.h"
 #include "lib/base/history_point.h"
@@ -182,6 +183,7 @@ int archive_extract(struct archive *a, const struct extract_request *request,
         .archive = a, .or_earlier = request->or_earlier, .skips_replaced = request->at == 0};
     int code = inventory_read(&out->inventory, a, NULL, err);
     code = code ? code : inventory_select(&out->inventory, a, request->lines, err);
+    code = code ? code : log_overlap_resolve_forks(a, &out->inventory, err);
     if (code != 0)
         return code;
     out->states = mem_calloc(out->inventory.line_count, sizeof(*out->states));

@@ -150,13 +150,13 @@ static int refuse_lost(const struct line *l, uint64_t at, struct err *err)
 
 static int refuse_fork(const struct line *l, struct err *err)
 {
-    return err_set(
-        err, ERR_CORRUPT,
-        "two clusters with one id have written line %s from entry %" PRIu64
-        " on; %s'archive get --accept-disproved --or-earlier' takes a later state, which "
-        "may have writes of both",
-        l->name, l->forks.at->index,
-        l->window_count > 0 ? "--or-earlier takes the last state before that, and " : "");
+    return err_set(err, ERR_CORRUPT,
+                   "two clusters with one id have written line %s from entry %" PRIu64
+                   " on; %s'archive get --accept-disproved' takes a later state, which "
+                   "may have writes of both",
+                   l->name, l->forks.at->index,
+                   l->window_count > 0 ? "--or-earlier takes the last state before that, and "
+                                       : "");
 }
 
 /* Returns whether the point may lie in the part of the line that the listing omits because of a fork. */
@@ -293,6 +293,32 @@ static int drop_former_shards(struct extraction *x, struct err *err)
     return 0;
 }
 
+static bool is_chosen(const struct extraction *x, const struct line *l)
+{
+    for (size_t i = 0; i < x->count; i++)
+        if (x->states[i].line == l)
+            return true;
+    return false;
+}
+
+/* Notes each other line that may have the point after its fork, and returns their number. */
+static size_t note_forked_lines(const struct extraction *x, uint64_t at)
+{
+    const struct inventory *v = &x->inventory;
+    size_t count = 0;
+    for (const struct line *l = v->lines; l < v->lines + v->line_count; l++) {
+        if (!is_after_fork(v, l, at) || (at != 0 && is_chosen(x, l)) ||
+            (x->skips_replaced && is_replaced(v, l)))
+            continue;
+        archive_note(x->archive,
+                     "line %s has a fork at entry %" PRIu64
+                     ", and its states after that need 'archive get --accept-disproved'",
+                     l->name, l->forks.at->index);
+        count += is_chosen(x, l) ? 0 : 1;
+    }
+    return count;
+}
+
 int extract_choose(struct extraction *x, const struct extract_request *request, struct err *err)
 {
     const struct inventory *v = &x->inventory;
@@ -326,6 +352,7 @@ int extract_choose(struct extraction *x, const struct extract_request *request, 
             return refuse_fork(&v->lines[i], err);
     if (x->count == 0)
         return refuse_absent(v, request->at, err);
+    const size_t other_forks = note_forked_lines(x, request->at);
     if (x->count > 1 && !request->shards && drop_former_shards(x, err) != 0)
         return err->code;
     for (const struct extracted *s = x->states + 1; s < x->states + x->count; s++)
@@ -335,5 +362,10 @@ int extract_choose(struct extraction *x, const struct extract_request *request, 
     for (size_t i = 0; request->at == 0 && !request->or_earlier && i < x->count; i++)
         if (is_after_fork(v, x->states[i].line, 0))
             return refuse_fork(x->states[i].line, err);
+    if (request->at == 0 && !request->or_earlier && other_forks > 0)
+        return err_set(err, ERR_USAGE,
+                       "the latest state is that of line %s, or of a line with a fork; choose with "
+                       "--line",
+                       x->states->line->name);
     return 0;
 }

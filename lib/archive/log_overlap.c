@@ -1,6 +1,8 @@
 #include "lib/archive/log_overlap.h"
 
+#include <inttypes.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "lib/base/mem.h"
 
@@ -36,11 +38,16 @@ static void compare_entry(struct log_overlap *x, struct log_position *known,
         *known = found;
 }
 
+static struct log_position *find_end(const struct log_overlap *x, raft_index index)
+{
+    return bsearch(&(struct log_position){.index = index}, x->ends, x->count, sizeof(*x->ends),
+                   compare_indexes);
+}
+
 int log_overlap_read(struct log_overlap *x, struct archive *a, struct object *o, struct err *err)
 {
     struct log_reader reader = {0};
-    struct log_position *end = bsearch(&(struct log_position){.index = o->index}, x->ends, x->count,
-                                       sizeof(*end), compare_indexes);
+    struct log_position *end = find_end(x, o->index);
     int code = log_reader_open(&reader, a, o, err);
     for (; code == 0 && end < x->ends + x->count && end->index <= o->last; end++)
         if ((code = log_reader_skip(&reader, end->index, err)) == 0)
@@ -52,4 +59,78 @@ int log_overlap_read(struct log_overlap *x, struct archive *a, struct object *o,
 void log_overlap_release(struct log_overlap *x)
 {
     mem_free(x->ends);
+}
+
+/* ---- choosing one cluster's log after a fork ---- */
+
+static int compare_last_descending(const void *one, const void *other)
+{
+    const struct object *a = *(struct object *const *)one, *b = *(struct object *const *)other;
+    return a->last != b->last ? (a->last < b->last) - (a->last > b->last) : object_compare(b, a);
+}
+
+/* An object that differs from those read so far becomes unusable, and leaves `x` unchanged. */
+static int read_if_equal(struct log_overlap *x, struct archive *a, struct object *o,
+                         struct err *err)
+{
+    struct log_position *first = find_end(x, o->index);
+    const size_t count = (size_t)(find_end(x, o->last) - first) + 1;
+    struct log_overlap trial = {.ends = mem_dup(first, count * sizeof(*first)), .count = count};
+    const int code = log_overlap_read(&trial, a, o, err);
+    if (code == 0 && trial.fork == 0)
+        memcpy(first, trial.ends, count * sizeof(*first));
+    else if (code == 0)
+        o->unusable = FLAW_DISPROVED;
+    log_overlap_release(&trial);
+    return code == ERR_CORRUPT ? 0 : code;
+}
+
+static int keep_longest_log(struct archive *a, struct line *l, struct err *err)
+{
+    struct object **list = mem_calloc(l->logs.count + 1, sizeof(struct object *));
+    struct log_overlap x;
+    size_t count = 0;
+    int code = 0;
+    for (struct object *o = l->logs.at; o < l->logs.at + l->logs.count; o++)
+        if (!o->unusable && o->last >= l->forks.at->index)
+            list[count++] = o;
+    qsort(list, count, sizeof(struct object *), compare_last_descending);
+    log_overlap_init(&x, list, count);
+    archive_prefetch(a, list, count);
+    for (size_t i = 0; code == 0 && i < count; i++) {
+        code = archive_progress(a, "comparing the log", i, count, err);
+        code = code ? code : read_if_equal(&x, a, list[i], err);
+    }
+    archive_prefetch(a, NULL, 0);
+    log_overlap_release(&x);
+    return code;
+}
+
+/* A base does not show which of the two clusters it is of. */
+static void drop_replaceable_bases(struct line *l)
+{
+    for (const struct window *w = l->windows; w < l->windows + l->window_count; w++)
+        for (struct object *base = w->bases.at + 1; base < w->bases.at + w->bases.count; base++)
+            if (base->index >= l->forks.at->index)
+                base->unusable = FLAW_DISPROVED;
+}
+
+int log_overlap_resolve_forks(struct archive *a, struct inventory *v, struct err *err)
+{
+    for (struct line *l = v->lines; v->accepts_disproved && l < v->lines + v->line_count; l++) {
+        if (l->forks.count == 0)
+            continue;
+        const int code = keep_longest_log(a, l, err);
+        if (code != 0)
+            return code;
+        struct err why;
+        err_set(&why, ERR_CORRUPT,
+                "two clusters with one id have written line %s from entry %" PRIu64
+                " on, so only the longer log is used",
+                l->name, l->forks.at->index);
+        line_drop_unusable(l, &why);
+        drop_replaceable_bases(l);
+        line_drop_unusable(l, &why);
+    }
+    return 0;
 }

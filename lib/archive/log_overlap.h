@@ -20,4 +20,8 @@ void log_overlap_init(struct log_overlap *x, struct object *const *objects, size
 int log_overlap_read(struct log_overlap *x, struct archive *a, struct object *o, struct err *err);
 void log_overlap_release(struct log_overlap *x);
 
+/* For an inventory that accepts what is disproved. In each line with a fork, it keeps only the log that leads to the line's end, and
+ * only the bases without which that cannot be replayed. */
+int log_overlap_resolve_forks(struct archive *a, struct inventory *v, struct err *err);
+
 #endif

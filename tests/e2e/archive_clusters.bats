@@ -46,28 +46,56 @@ archives_through() { # COMMIT
     archives_through "$LAST_RELEASE"
 }
 
-# Sets original and archiver to the archivers of two clusters with one id, which have written different entries and are paused.
-fork_cluster() {
-    local name
+# Starts an archiver of node1, which runs the last release, and sets original, original_log and line. The node "copy" then gets a copy
+# of its data directory, and archive.copy is a copy of the archive.
+fork_cluster() { # OPTION… of the archiver
     build_release "$LAST_RELEASE"
     NODE_PROGRAM=$old_node start_cluster 1
     use_archive
     ctl put key 1
-    archived_endpoints=$(url_of node1) start_archiver --interval 20ms
+    archived_endpoints=$(url_of node1) start_archiver "$@"
     original=$archiver original_log=$archiver_log
+    await compgen -G 'archive/*/1/border-*' >/dev/null
+    line=$(raftkv-ctl -o json archive status | field '.lines[0].line')
+    kill -STOP "$original"
+    cp -a archive archive.copy
     prepare_node copy
     cp -a "$(data_dir_of node1)" "$(data_dir_of copy)"
     NODE_PROGRAM=$old_node start_node copy --node-id node1
     wait_ready copy
-    archived_endpoints=$(url_of copy) start_archiver --interval 20ms
-    # Both have read the line's end by now, and neither knows of the other.
-    kill -STOP "$archiver" "$original"
-    for name in node1 copy; do raftkv-ctl --endpoints "$(url_of "$name")" put key "$name"; done
+}
+
+put_at() { raftkv-ctl --endpoints "$(url_of "$1")" put "$2" "$1"; }
+
+# Adds the node's log to the line, as an archiver would that has not yet seen the other cluster's entries.
+upload_unchecked() { # NODE
+    local object
+    RAFTKV_ARCHIVE=archive.copy archived_endpoints=$(url_of "$1") start_archiver
+    stop_archiver
+    for object in "archive.copy/$line"/log-*; do ln -f "$object" "archive/$line"; done
+}
+
+# The copy continues the line, and its retention deletes the log that follows the original's last entry.
+outrun_original() {
+    put_many copy other 1 8
+    archived_endpoints=$(url_of copy) start_archiver --base-interval 100ms --keep 0 --keep-daily 0
+    await_archive '.lines[0].windows[0].first_version > 10'
+    stop_archiver
+}
+
+resume_original() {
+    archiver=$original archiver_log=$original_log
+    kill -CONT "$original"
 }
 
 @test "two clusters of the last release that have written one line leave it, and report the loss" {
-    fork_cluster
-    kill -CONT "$archiver" "$original"
+    fork_cluster --interval 10ms
+    resume_original
+    await_version "$(put_at node1 key)"
+    put_at copy key
+    upload_unchecked copy
+    await_bases 2
+    archived_endpoints=$(url_of copy) start_archiver
     await_bases 3
     run -70 raftkv-ctl archive status
     assert_output --partial 'two clusters with one id have written the log'
@@ -78,54 +106,40 @@ fork_cluster() {
     raftkv-ctl archive verify
     run -2 raftkv-ctl archive get state.db
     assert_output --partial '3 lines match'
+    assert_output --partial "line $line has a fork"
 }
 
 @test "an archiver that finds a fork as it stops fails, and get refuses the line's end" {
-    local line
-    fork_cluster
-    kill -CONT "$archiver"
-    await_version "$(raftkv-ctl --endpoints "$(url_of copy)" put key last)"
+    local version
+    fork_cluster --interval 1m
+    archived_endpoints=$(url_of copy) start_archiver
+    put_at copy key
+    put_at copy second
+    version=$(put_at copy third)
     stop_archiver
-    line=$(raftkv-ctl -o json archive status | field '.lines[0].line')
+    put_at node1 key
     kill "$original"
-    kill -CONT "$original"
+    resume_original
     ends_with 4 "$original"
     grep 'two clusters with one id' "$original_log"
     run -1 grep 'are missing' "$original_log"
-    run -70 raftkv-ctl archive get --line "$line" --at 7 state.db
+    run -70 raftkv-ctl archive get --at "$version" state.db
     assert_output --partial 'accept-disproved'
-    run -70 raftkv-ctl archive get --line "$line" state.db
+    run -70 raftkv-ctl archive get state.db
     assert_output --partial 'two clusters with one id'
-    raftkv-ctl archive get --line "$line" --or-earlier state.db
-}
-
-# As fork_cluster, but only the original is paused, and the copy's retention has deleted the log that follows the original's.
-outrun_original() { # OPTION… of the original
-    build_release "$LAST_RELEASE"
-    NODE_PROGRAM=$old_node start_cluster 1
-    use_archive
-    ctl put key 1
-    archived_endpoints=$(url_of node1) start_archiver "$@"
-    original=$archiver original_log=$archiver_log
-    await compgen -G 'archive/*/1/border-*' >/dev/null
-    line=$(raftkv-ctl -o json archive status | field '.lines[0].line')
-    kill -STOP "$original"
-    cp -a archive archive.before
-    prepare_node copy
-    cp -a "$(data_dir_of node1)" "$(data_dir_of copy)"
-    NODE_PROGRAM=$old_node start_node copy --node-id node1
-    wait_ready copy
-    put_many copy other 1 8
-    archived_endpoints=$(url_of copy) start_archiver --base-interval 100ms --keep 0 --keep-daily 0
-    await_archive '.lines[0].windows[0].first_version > 10'
-    stop_archiver
-    archiver=$original archiver_log=$original_log
+    raftkv-ctl archive get --or-earlier state.db
+    run -70 raftkv-ctl archive log
+    assert_output --partial 'two clusters with one id'
+    raftkv-ctl --endpoints "$(url_of copy)" backup expected.db
+    same_as_archived expected.db --accept-disproved --at "$version"
 }
 
 # bats test_tags=full
 @test "an archiver leaves a line that has entries which its cluster lacks" {
-    outrun_original --interval 10ms
-    kill -CONT "$original"
+    fork_cluster --interval 10ms
+    outrun_original
+    put_at node1 key
+    resume_original
     await_bases 2
     stop_archiver
     raftkv-ctl archive status
@@ -134,37 +148,79 @@ outrun_original() { # OPTION… of the original
     assert_line --regexp 'has 1 keys'
 }
 
+# bats test_tags=full
+@test "the check of an idle cluster's line finds that a copy has continued it" {
+    fork_cluster --interval 10ms
+    resume_original
+    put_at copy other
+    upload_unchecked copy
+    await_bases 2
+    archiver=$original stop_archiver
+    raftkv-ctl archive status
+}
+
 @test "a fork is reported although the retention has deleted the log that differs" {
-    outrun_original --interval 5s
-    raftkv-ctl --endpoints "$(url_of node1)" put key 2
+    fork_cluster --interval 1m
+    outrun_original
+    put_at node1 key
     kill "$original"
-    kill -CONT "$original"
+    resume_original
     ends_with 4 "$original"
     grep 'two clusters with one id' "$original_log"
     run -70 raftkv-ctl archive status
     assert_output --partial 'two clusters with one id'
     run -70 raftkv-ctl archive get state.db
-    run -70 raftkv-ctl archive log
-    assert_output --partial 'two clusters with one id'
-    raftkv-ctl archive get --accept-disproved --or-earlier state.db
+    run -0 raftkv-ctl archive get --accept-disproved state.db
+    assert_output --partial '9 keys'
     raftkv-ctl archive accept-loss
     archive_is '.lines[0].fork_entry > 0'
 }
 
 # bats test_tags=full
 @test "the entries that a killed archiver has added to the line of another cluster are a fork" {
-    outrun_original
+    fork_cluster
     kill -KILL "$original"
-    archived_endpoints=$(url_of node1)
-    # This makes the objects that the original would have uploaded before its next check.
-    raftkv-ctl --endpoints "$archived_endpoints" put key 2
-    RAFTKV_ARCHIVE=archive.before start_archiver
-    stop_archiver
-    cp "archive.before/$line"/log-* "archive/$line"
-    start_archiver
-    await_event 'line begun'
+    outrun_original
+    put_at node1 key
+    upload_unchecked node1
+    archived_endpoints=$(url_of node1) start_archiver
+    await_bases 1
     run -70 raftkv-ctl archive status
     assert_output --partial 'two clusters with one id'
+    run -2 raftkv-ctl archive get state.db
+    assert_output --partial "line $line has a fork"
+}
+
+# bats test_tags=full
+@test "a second archiver adds nothing to the line of a cluster whose directory was put back" {
+    local version
+    start_cluster 1
+    use_archive
+    start_archiver --interval 1m
+    original=$archiver original_log=$archiver_log
+    kill -STOP "$original"
+    ctl put key 1
+    cp -a "$(data_dir_of node1)" earlier
+    start_archiver
+    put_many node1 lost 1 9
+    version=$(ctl put lost 1)
+    stop_archiver
+    stop_node node1
+    rm -r "$(data_dir_of node1)"
+    mv earlier "$(data_dir_of node1)"
+    restart_node node1
+    wait_ready
+    run -2 ctl revert --all --yes --from-archive "$version"
+    assert_output --partial 'which the cluster has not continued'
+    start_archiver
+    await_bases 2
+    stop_archiver
+    kill "$original"
+    resume_original
+    ends_with 0 "$original"
+    raftkv-ctl archive status
+    run -0 raftkv-ctl archive get --at "$version" state.db
+    assert_output --partial '11 keys'
 }
 
 # bats test_tags=full

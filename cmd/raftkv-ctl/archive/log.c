@@ -5,6 +5,7 @@
 #include "cmd/raftkv-ctl/archive/subcommands.h"
 #include "lib/archive/changes.h"
 #include "lib/archive/health.h"
+#include "lib/archive/log_overlap.h"
 #include "lib/base/clock.h"
 
 struct printer {
@@ -100,10 +101,10 @@ int archive_log(struct archive_access *a, struct inventory *v, struct err *err)
         .self = &p};
     struct err omission = {0};
     size_t windows = 0;
-    int code = 0;
     if (request.to > 0 && request.from > request.to &&
         history_point_is_time(request.from) == history_point_is_time(request.to))
         return err_set(err, ERR_USAGE, "--from is later than --to");
+    int code = log_overlap_resolve_forks(&a->archive, v, err);
     buf_init(&p.json, ITEM_JSON_BYTES);
     for (p.line = v->lines; code == 0 && p.line < v->lines + v->line_count; p.line++) {
         code = print_line(&p, &request, &windows, err);
