@@ -103,3 +103,22 @@ compact_beyond() { # INDEX
     start_archiver
     await ctl doctor
 }
+
+# bats test_tags=full
+@test "revert tells the log of a former directory from the cluster's after a compaction" {
+    local version
+    start_cluster 1 --trailing-entries 10
+    use_archive
+    cp -a "$(data_dir_of node1)" earlier
+    start_archiver
+    version=$(ctl put lost 1)
+    stop_archiver
+    stop_node node1
+    rm -r "$(data_dir_of node1)"
+    mv earlier "$(data_dir_of node1)"
+    restart_node node1
+    wait_ready
+    compact_beyond 50
+    run -2 ctl revert lost --yes --from-archive "$version"
+    assert_output --partial 'which the cluster has not continued'
+}

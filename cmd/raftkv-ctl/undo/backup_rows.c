@@ -85,16 +85,35 @@ int backup_rows_open(struct ctl *c, const char *path, const struct selection *ke
     return code == ERR_NOT_FOUND ? (err->code = ERR_USAGE) : code;
 }
 
-/* The archive knows of a fork if the cluster has several branches. raftkv-etcd also keeps its id through a fork of which no
- * archiver may know yet. */
+/* Returns whether it matters that the logs cannot be compared, as for a user who is no administrator. The archive knows of a fork if
+ * the cluster has several branches. raftkv-etcd also keeps its id through a wipe. */
 static bool may_be_of_other_log(const struct extracted *s)
 {
     return s->line->forked || s->line->number > LINES_PER_BRANCH ||
            s->facts.header.stage == STAGE_OPEN;
 }
 
-/* The logs are compared at the end of the
- * archive, because the members keep their log from there. `differ` is unchanged if nothing is proved. */
+/* The terms outlast the log. */
+static int relate_log(struct client *client, struct log_position end, enum log_relation *relation,
+                      struct err *err)
+{
+    struct client_reply reply;
+    struct log_page page = {0};
+    struct err why;
+    client_reply_init(&reply);
+    int code = client_log_read(client, &(struct log_query){.after = end.index}, &reply, &page, err);
+    *relation = code == 0 ? log_positions_relate(page.after, end) : LOG_UNPROVED;
+    if (code == ERR_FUTURE_VERSION)
+        *relation = LOG_DIFFERS;
+    else if (code == ERR_COMPACTED &&
+             client_log_read(client, &(struct log_query){0}, &reply, &page, &why) == 0)
+        *relation = log_page_relate(&page, end);
+    client_reply_release(&reply);
+    return *relation == LOG_UNPROVED ? code : 0;
+}
+
+/* The logs are compared at the end of the archive, because the members keep their log from there. `differ` is unchanged if nothing is
+ * proved. If they are proved equal, a later branch is that of another cluster with this id. */
 static int compare_logs(struct ctl *c, const struct extraction *x, bool *differ, struct err *err)
 {
     const struct line *l = x->states->line;
@@ -105,23 +124,17 @@ static int compare_logs(struct ctl *c, const struct extraction *x, bool *differ,
                                        .cluster = hex128(l->cluster, id)};
     struct log_position end;
     struct client *client;
-    struct client_reply reply;
-    struct log_page page = {0};
+    enum log_relation relation;
     while (l + 1 < x->inventory.lines + x->inventory.line_count && lines_share_branch(l + 1, l))
         l++;
     int code = log_read_end(x->archive, l, &end, err);
     code = code ? code : client_new(&how, &client, err);
     if (code != 0)
         return code;
-    client_reply_init(&reply);
-    code = client_log_read(client, &(struct log_query){.after = end.index}, &reply, &page, err);
-    client_reply_release(&reply);
+    code = relate_log(client, end, &relation, err);
     client_free(client);
-    if (code == ERR_FUTURE_VERSION ||
-        (code == 0 && log_positions_relate(page.after, end) == LOG_DIFFERS))
-        *differ = true;
-    else if (code == 0 && log_positions_relate(page.after, end) == LOG_PROVED)
-        *differ = false; /* a later branch is then that of another cluster with this id */
+    if (relation != LOG_UNPROVED)
+        *differ = relation == LOG_DIFFERS;
     return *differ ? 0 : code;
 }
 
@@ -169,8 +182,10 @@ int backup_rows_open_archive(struct ctl *c, uint64_t at, const struct selection 
     code = code ? code : archive_open(&access.archive, &access.options, err);
     code = code ? code : archive_extract(&access.archive, &request, &x, err);
     (*out)->forked = code == 0 && x.states->line->forked;
-    if (code == 0 && may_be_of_other_log(x.states))
-        (*out)->uncompared.code = compare_logs(c, &x, &(*out)->forked, &(*out)->uncompared);
+    if (code == 0) {
+        const int compared = compare_logs(c, &x, &(*out)->forked, &(*out)->uncompared);
+        (*out)->uncompared.code = may_be_of_other_log(x.states) ? compared : 0;
+    }
     if (code == 0 && !lines && history_point_is_version(at))
         code = check_version(*out, x.states, err);
     code = code ? code : open_extracted(*out, &x, err);
