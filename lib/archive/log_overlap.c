@@ -96,13 +96,14 @@ static int keep_longest_log(struct archive *a, struct line *l, struct err *err)
             list[count++] = o;
     qsort(list, count, sizeof(struct object *), compare_last_descending);
     log_overlap_init(&x, list, count);
-    archive_prefetch(a, list, count);
+    archive_prefetch(a, mem_dup(list, (count + 1) * sizeof(struct object *)), count);
     for (size_t i = 0; code == 0 && i < count; i++) {
         code = archive_progress(a, "comparing the log", i, count, err);
         code = code ? code : read_if_equal(&x, a, list[i], err);
     }
     archive_prefetch(a, NULL, 0);
     log_overlap_release(&x);
+    mem_free(list);
     return code;
 }
 
