@@ -132,6 +132,9 @@ resume_original() {
     assert_output --partial 'two clusters with one id'
     raftkv-ctl --endpoints "$(url_of copy)" backup expected.db
     same_as_archived expected.db --accept-disproved --at "$version"
+    # Only the original's last object is left of the fork.
+    find "archive/$line" -name 'log-*' -not -name 'log-*4-4-*' -printf '%T@ %p\n' | sort -n | head -n -1 | cut -d ' ' -f 2 | xargs rm
+    raftkv-ctl archive get --accept-disproved --or-earlier state.db
 }
 
 # bats test_tags=full
@@ -406,6 +409,33 @@ resume_original() {
     at a diff --all --from-backup torn/
     raftkv-ctl archive get latest/
     at a diff --all --from-backup latest/
+}
+
+# bats test_tags=full
+@test "revert compares the archive with the log of a shard that is not at the endpoints" {
+    local version time
+    two_clusters
+    use_archive
+    archived_endpoints=$(site_urls a)
+    move b --start m
+    start_archiver
+    await_bases 2
+    await shard_is a '.move.state == "idle"'
+    cp -a "$(data_dir_of b1)" earlier
+    put_many b1 pear 1 40
+    version=$(at a put pear lost)
+    time=$(moment)
+    stop_archiver
+    at a revert pear --from-archive "$version"
+    stop_node b1
+    rm -r "$(data_dir_of b1)"
+    mv earlier "$(data_dir_of b1)"
+    revive b
+    run -2 at a revert pear --yes --from-archive "$version"
+    assert_output --partial 'which the cluster has not continued'
+    run -2 at a revert --all --from-archive "$time"
+    assert_output --partial 'emptied or forced'
+    at a revert apple --from-archive "$time"
 }
 
 @test "the archive of a store goes on when its last shard becomes an ordinary cluster" {

@@ -94,14 +94,18 @@ static bool may_be_of_other_log(const struct extracted *s)
 }
 
 /* The terms outlast the log. */
-static int relate_log(struct client *client, struct log_position end, enum log_relation *relation,
-                      struct err *err)
+static int relate_log(const struct client_options *how, struct log_position end,
+                      enum log_relation *relation, struct err *err)
 {
+    struct client *client;
     struct client_reply reply;
     struct log_page page = {0};
     struct err why;
+    int code = client_new(how, &client, err);
+    if (code != 0)
+        return code;
     client_reply_init(&reply);
-    int code = client_log_read(client, &(struct log_query){.after = end.index}, &reply, &page, err);
+    code = client_log_read(client, &(struct log_query){.after = end.index}, &reply, &page, err);
     *relation = code == 0 ? log_positions_relate(page.after, end) : LOG_UNPROVED;
     if (code == ERR_FUTURE_VERSION)
         *relation = LOG_DIFFERS;
@@ -109,41 +113,68 @@ static int relate_log(struct client *client, struct log_position end, enum log_r
              client_log_read(client, &(struct log_query){0}, &reply, &page, &why) == 0)
         *relation = log_page_relate(&page, end);
     client_reply_release(&reply);
+    client_free(client);
     return *relation == LOG_UNPROVED ? code : 0;
 }
 
-/* The logs are compared at the end of the archive, because the members keep their log from there. `differ` is unchanged if nothing is
- * proved. If they are proved equal, a later branch is that of another cluster with this id. */
-static int compare_logs(struct ctl *c, const struct extraction *x, bool *differ, struct err *err)
+/* Asks the cluster at the endpoints, or else the shard that their map names. */
+static int relate_shard_log(struct ctl *c, struct digest cluster, struct log_position end,
+                            enum log_relation *relation, struct err *err)
 {
-    const struct line *l = x->states->line;
     char id[HEX128_BYTES];
-    const struct client_options how = {.endpoints = c->endpoints,
-                                       .timeout_ms = (uint32_t)c->timeout_ms,
-                                       .follows_progress = true,
-                                       .cluster = hex128(l->cluster, id)};
+    struct client_options how = {.endpoints = c->endpoints,
+                                 .timeout_ms = (uint32_t)c->timeout_ms,
+                                 .follows_progress = true,
+                                 .cluster = hex128(cluster, id)};
+    int code = relate_log(&how, end, relation, err);
+    if (code != ERR_WRONG_CLUSTER)
+        return code;
+    struct survey *v = survey_new(c);
+    struct shard *first;
+    if (survey_add_first(v, c->client, &first, &(struct err){0}) == 0)
+        survey_add_named(v, cluster);
+    const struct shard *s = survey_find(v, cluster);
+    if (s && s->endpoint_count > 0) {
+        how.endpoints = (const char *)s->endpoints.data;
+        code = relate_log(&how, end, relation, err);
+    }
+    survey_free(v);
+    return code;
+}
+
+/* The logs are compared at the end of the archive, because the members keep their log from there. If they are proved equal, a later
+ * branch is that of another cluster with this id. */
+static void compare_logs(struct backup_rows *b, const struct extraction *x,
+                         const struct extracted *s)
+{
+    const struct line *l = s->line;
     struct log_position end;
-    struct client *client;
-    enum log_relation relation;
+    enum log_relation relation = LOG_UNPROVED;
+    struct err why;
     while (l + 1 < x->inventory.lines + x->inventory.line_count && lines_share_branch(l + 1, l))
         l++;
-    int code = log_read_end(x->archive, l, &end, err);
-    code = code ? code : client_new(&how, &client, err);
-    if (code != 0)
-        return code;
-    code = relate_log(client, end, &relation, err);
-    client_free(client);
-    if (relation != LOG_UNPROVED)
-        *differ = relation == LOG_DIFFERS;
-    return *differ ? 0 : code;
+    int code = log_read_end(x->archive, l, &end, &why);
+    code = code ? code : relate_shard_log(b->c, l->cluster, end, &relation, &why);
+    if (relation == LOG_DIFFERS || (relation == LOG_UNPROVED && s->line->forked))
+        b->forked = true;
+    else if (code != 0 && may_be_of_other_log(s))
+        err_copy(&b->uncompared, code, &why);
+}
+
+static struct shard_reach reach_of(const struct backup_rows *b, const struct extracted *s)
+{
+    struct shard_reach reach = {.map = s->map};
+    if (s->map->revision > 0)
+        shard_reach_range(&reach, (struct key_range){b->start, b->end});
+    else
+        reach.own = true;
+    return reach;
 }
 
 /* A version is only a number, which another shard or a former cluster may happen to have. */
 static int check_version(const struct backup_rows *b, const struct extracted *s, struct err *err)
 {
-    struct shard_reach reach = {.map = s->map};
-    if (s->map->revision > 0)
-        shard_reach_range(&reach, (struct key_range){b->start, b->end});
+    const struct shard_reach reach = reach_of(b, s);
     if (!reach.foreign && !b->forked)
         return 0;
     return err_set(err, ERR_USAGE, "that version is in line %s, %s; give a time, or --line",
@@ -181,11 +212,9 @@ int backup_rows_open_archive(struct ctl *c, uint64_t at, const struct selection 
     int code = access_begin(&access, c, err);
     code = code ? code : archive_open(&access.archive, &access.options, err);
     code = code ? code : archive_extract(&access.archive, &request, &x, err);
-    (*out)->forked = code == 0 && x.states->line->forked;
-    if (code == 0) {
-        const int compared = compare_logs(c, &x, &(*out)->forked, &(*out)->uncompared);
-        (*out)->uncompared.code = may_be_of_other_log(x.states) ? compared : 0;
-    }
+    for (size_t i = 0; code == 0 && i < x.count; i++)
+        if (reach_of(*out, &x.states[i]).own)
+            compare_logs(*out, &x, &x.states[i]);
     if (code == 0 && !lines && history_point_is_version(at))
         code = check_version(*out, x.states, err);
     code = code ? code : open_extracted(*out, &x, err);
