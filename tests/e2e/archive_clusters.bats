@@ -431,7 +431,8 @@ resume_original() {
     rm -r "$(data_dir_of b1)"
     mv earlier "$(data_dir_of b1)"
     revive b
-    run -2 at a revert pear --yes --from-archive "$version"
+    prepare_node down
+    run -2 raftkv-ctl --endpoints "$(site_urls a),$(url_of down)" revert pear --yes --from-archive "$version"
     assert_output --partial 'which the cluster has not continued'
     run -2 at a revert --all --from-archive "$time"
     assert_output --partial 'emptied or forced'

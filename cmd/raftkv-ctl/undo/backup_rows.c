@@ -117,7 +117,8 @@ static int relate_log(const struct client_options *how, struct log_position end,
     return *relation == LOG_UNPROVED ? code : 0;
 }
 
-/* Asks the cluster at the endpoints, or else the shard that their map names. */
+/* Asks the cluster at the endpoints, or else the shard that their map names. The first error is that of the last endpoint, which may
+ * merely be down, so it does not tell whether they lead to another shard. */
 static int relate_shard_log(struct ctl *c, struct digest cluster, struct log_position end,
                             enum log_relation *relation, struct err *err)
 {
@@ -127,14 +128,14 @@ static int relate_shard_log(struct ctl *c, struct digest cluster, struct log_pos
                                  .follows_progress = true,
                                  .cluster = hex128(cluster, id)};
     int code = relate_log(&how, end, relation, err);
-    if (code != ERR_WRONG_CLUSTER)
-        return code;
+    if (code == 0)
+        return 0;
     struct survey *v = survey_new(c);
-    struct shard *first;
+    struct shard *first = NULL;
     if (survey_add_first(v, c->client, &first, &(struct err){0}) == 0)
         survey_add_named(v, cluster);
     const struct shard *s = survey_find(v, cluster);
-    if (s && s->endpoint_count > 0) {
+    if (s && s != first && s->endpoint_count > 0) {
         how.endpoints = (const char *)s->endpoints.data;
         code = relate_log(&how, end, relation, err);
     }
