@@ -97,9 +97,7 @@ static int ask(struct fleet *c, unsigned site, const char *path, struct api_stat
     if (code != 0)
         return code;
     client_reply_init(&reply);
-    code = client_read(client, path, &reply, err);
-    if (code == 0)
-        code = api_status_decode(slice_of(reply.body.data, reply.body.len), status, err);
+    code = client_status(client, path, CLIENT_CLUSTER, &reply, status, err);
     client_reply_release(&reply);
     client_free(client);
     return code;
@@ -107,7 +105,10 @@ static int ask(struct fleet *c, unsigned site, const char *path, struct api_stat
 
 int admin_members(struct fleet *c, unsigned site, struct api_status *status, struct err *err)
 {
-    return ask(c, site, "/members", status, err);
+    const int code = ask(c, site, "/members", status, err);
+    if (code == 0 && status->member_count == 0)
+        return err_set(err, ERR_AGAIN, "no node that answers knows the members");
+    return code;
 }
 
 int admin_status(struct fleet *c, unsigned site, struct api_status *status, struct err *err)
