@@ -94,8 +94,8 @@ static bool is_new(const struct check *k, const struct line *l, const struct obj
     /* If another archiver is ahead, this one's own objects lie before the end that was read. */
     if (is_own_line && o->last > k->checked && o->index < k->archived)
         return true;
-    if (k->read_until.line !=
-        k->branch.line) /* the first check also covers the lines that were left */
+    /* The first check also covers the lines that were left. */
+    if (k->read_until.line != k->branch.line)
         return l->terms.at - o <= FIRST_OBJECTS;
     return is_own_line && object_is_retained(o, &k->read_until);
 }
