@@ -12,6 +12,7 @@
 #   moment                      prints a time after all earlier writes and before all later ones
 #   same_as_archived BACKUP [OPTION…]   requires that `archive get` with these options gives the backup's keys
 #   state_of BACKUP             prints its keys, versions and values
+#   put_back NODE DIRECTORY     stops the node, and replaces its data directory with that earlier copy
 # shellcheck disable=SC2154 # set by ctl_jobs.bash
 
 # shellcheck disable=SC2120 # the argument is optional
@@ -53,6 +54,12 @@ await_verified() { await_archive ".lines[-1].verified_ms > $(date +%s%3N)"; }
 moment() {
     date -u +%FT%T.%3NZ
     sleep 0.002
+}
+
+put_back() {
+    stop_node "$1"
+    rm -r "$(data_dir_of "$1")"
+    mv "$2" "$(data_dir_of "$1")"
 }
 
 state_of() { kv_select "$1" 'SELECT hex(key), version, hex(value), lease FROM kv ORDER BY key'; }

@@ -208,9 +208,7 @@ resume_original() {
     put_many node1 lost 1 9
     version=$(ctl put lost 1)
     stop_archiver
-    stop_node node1
-    rm -r "$(data_dir_of node1)"
-    mv earlier "$(data_dir_of node1)"
+    put_back node1 earlier
     restart_node node1
     wait_ready
     run -2 ctl revert --all --yes --from-archive "$version"
@@ -427,9 +425,7 @@ resume_original() {
     time=$(moment)
     stop_archiver
     at a revert pear --from-archive "$version"
-    stop_node b1
-    rm -r "$(data_dir_of b1)"
-    mv earlier "$(data_dir_of b1)"
+    put_back b1 earlier
     revive b
     prepare_node down
     run -2 raftkv-ctl --endpoints "$(site_urls a),$(url_of down)" revert pear --yes --from-archive "$version"
@@ -509,9 +505,7 @@ resume_original() {
     etcd_ctl del a
     stop_archiver
 
-    stop_node m1
-    rm -r "$(data_dir_of m1)"
-    mv lagging "$(data_dir_of m1)"
+    put_back m1 lagging
     restart_node m1 --force-new-cluster
     wait_healthy m1
     for key in b c d e f g; do etcd_ctl put $key 1; done

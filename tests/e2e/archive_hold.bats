@@ -113,9 +113,7 @@ compact_beyond() { # INDEX
     start_archiver
     version=$(ctl put lost 1)
     stop_archiver
-    stop_node node1
-    rm -r "$(data_dir_of node1)"
-    mv earlier "$(data_dir_of node1)"
+    put_back node1 earlier
     restart_node node1
     wait_ready
     compact_beyond 50
