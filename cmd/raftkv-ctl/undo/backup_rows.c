@@ -93,7 +93,7 @@ static bool may_be_of_other_log(const struct extracted *s)
            s->facts.header.stage == STAGE_OPEN;
 }
 
-/* The terms outlast the log. */
+/* If the cluster has compacted the entry, its term history may still show the relation. */
 static int relate_log(const struct client_options *how, struct log_position end,
                       enum log_relation *relation, struct err *err)
 {
@@ -117,8 +117,8 @@ static int relate_log(const struct client_options *how, struct log_position end,
     return *relation == LOG_UNPROVED ? code : 0;
 }
 
-/* Asks the cluster at the endpoints, or else the shard that their map names. The first error is that of the last endpoint, which may
- * merely be down, so it does not tell whether they lead to another shard. */
+/* Asks the cluster at the endpoints, or else the shard that their map names. The map is read after any failure, because an endpoint
+ * that is down hides the refusal of the others. */
 static int relate_shard_log(struct ctl *c, struct digest cluster, struct log_position end,
                             enum log_relation *relation, struct err *err)
 {
