@@ -433,6 +433,10 @@ resume_original() {
     run -2 at a revert --all --from-archive "$time"
     assert_output --partial 'emptied or forced'
     at a revert apple --from-archive "$time"
+    move a --start m
+    stop_node b1
+    run -2 at a --timeout 1s revert pear --from-archive "$version"
+    assert_output --regexp 'cannot tell whether.*--yes'
 }
 
 @test "the archive of a store goes on when its last shard becomes an ordinary cluster" {

@@ -85,7 +85,14 @@ int backup_rows_open(struct ctl *c, const char *path, const struct selection *ke
     return code == ERR_NOT_FOUND ? (err->code = ERR_USAGE) : code;
 }
 
-/* Returns whether it matters that the logs cannot be compared, as for a user who is no administrator. The archive knows of a fork if
+/* Returns whether a failure to compare the logs would recur in every attempt, as for a user who is no administrator. */
+static bool is_lasting_failure(int code)
+{
+    return client_denied(code) || archive_is_at_fault(code) || code == ERR_WRONG_CLUSTER ||
+           code == ERR_UPGRADE_PENDING || code == ERR_COMPACTED;
+}
+
+/* Returns whether even a lasting failure matters. The archive knows of a fork if
  * the cluster has several branches. raftkv-etcd also keeps its id through a wipe. */
 static bool may_be_of_other_log(const struct extracted *s)
 {
@@ -158,7 +165,7 @@ static void compare_logs(struct backup_rows *b, const struct extraction *x,
     code = code ? code : relate_shard_log(b->c, l->cluster, end, &relation, &why);
     if (relation == LOG_DIFFERS || (relation == LOG_UNPROVED && s->line->forked))
         b->forked = true;
-    else if (code != 0 && may_be_of_other_log(s))
+    else if (code != 0 && (!is_lasting_failure(code) || may_be_of_other_log(s)))
         err_copy(&b->uncompared, code, &why);
 }
 
