@@ -69,7 +69,7 @@ async function call(method, path, body, headers, timeoutMs = 8000) {
     let error = {message: 'the node did not answer', outcome: 'unknown'};
     try {
         const response = await fetch(API_ROOT + path, {method, signal: abort.signal, cache: 'no-store',
-            body: body instanceof Uint8Array ? body : JSON.stringify(body),
+            body: body instanceof Uint8Array ? /** @type {Uint8Array<ArrayBuffer>} */ (body) : JSON.stringify(body),
             headers: {...pageHeaders(), ...headers, ...json && {'Content-Type': 'application/json'}}});
         error.message = `HTTP status ${response.status}`;
         partnered = response.headers.has('RaftKV-Partner');
