@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Builds the container image, and with it the Debian packages, in a bare Debian 12. Then lintian looks at the packages, and
-# machines.bats runs the server. Needs root and Debian's package mirror, but no daemon; installs nothing on this machine.
+# machines.bats runs the server. Needs root, Debian's package mirror and micromamba, but no daemon and no registry of images.
+# It installs nothing on this machine.
 #
 #     package.sh [BUILD]    the package is left in BUILD/package
 set -euo pipefail
@@ -8,6 +9,10 @@ cd "$(dirname "$0")/../.."
 if [ "$(id -u)" -ne 0 ]; then
     echo "package.sh: all its tests (throw-away machines need root)" | tee -a "${SKIPPED:-/dev/null}"
     exit 0
+fi
+if ! micromamba=$(command -v micromamba); then
+    echo "package.sh: micromamba is not on PATH; the image gets GCC 16 through it" >&2
+    exit 1
 fi
 ROOM=$(realpath -m "${1:-build}/package")
 export ROOM
@@ -23,20 +28,27 @@ debian() { # DIRECTORY [OPTION…]; it is kept for the next run
     mv "$1.new" "$1"
 }
 
+build_image() { # TAG [OPTION…]
+    buildah build --layers --isolation chroot --pull-never --build-arg BASE=localhost/base \
+        --build-arg MICROMAMBA=localhost/micromamba -f examples/deploy/container/Containerfile -t "$@" .
+}
+
 build() {
-    local container
+    local container certificates=/etc/ssl/certs/ca-certificates.crt
     debian "$ROOM/base"
     container=$(buildah from scratch)
     buildah add --quiet "$container" "$ROOM/base" /
     buildah config --env PATH=/usr/sbin:/usr/bin:/sbin:/bin "$container"
-    buildah commit --quiet --rm "$container" base
-    buildah build --layers --isolation chroot --pull-never --build-arg BASE=localhost/base \
-        -f examples/deploy/container/Containerfile -t raftkv .
+    buildah commit --quiet "$container" base
+    # This machine's micromamba and certificates stand in for micromamba's image.
+    buildah add --quiet "$container" "$micromamba" /usr/bin/micromamba
+    buildah add --quiet "$container" "$certificates" "$certificates"
+    buildah commit --quiet --rm "$container" micromamba
+    build_image raftkv
     buildah inspect --type image raftkv | jq .OCIv1.config >"$ROOM/image.json"
     mv "$(buildah mount "$(buildah from --pull-never raftkv)")" "$ROOM/image"
     cp "$ROOM"/image/usr/src/*raftkv*.deb "$ROOM"
-    buildah build --layers --isolation chroot --pull-never --build-arg BASE=localhost/base \
-        -f examples/deploy/container/Containerfile --target etcd -t raftkv-etcd .
+    build_image raftkv-etcd --target etcd
     mv "$(buildah mount "$(buildah from --pull-never raftkv-etcd)")" "$ROOM/etcd-image"
     rm -r "$ROOM"/{storage,run}
 }

@@ -54,6 +54,22 @@ teardown() {
     assert_equal "$(find "$root" ! -type d)" ''
 }
 
+@test "make install: the programs and the library need nothing from the compiler's folder" {
+    local root=$BATS_TEST_TMPDIR/root file
+    [ "$RAFTKV_BIN" = "$REPO/build/bin" ] || skip "another build is under test"
+    env -u MAKEFLAGS -u MAKELEVEL -u VARIANT make -s -C "$REPO" install PREFIX="$root"
+    for file in "$root"/bin/* "$root/lib/libraftkv.so"; do
+        run -0 readelf -d "$file"
+        assert_line --partial '[libc.so.6]'
+        refute_line --regexp '\((RPATH|RUNPATH)\)|\[lib(gcc_s|atomic|gomp|stdc\+\+)\.so'
+        # The loader's cache may list that folder. Without it, the system's own folders must have every library and symbol.
+        run -0 env -i LD_TRACE_LOADED_OBJECTS=1 LD_WARN=1 LD_BIND_NOW=1 \
+            "$(readelf -l /bin/sh | grep -oP 'interpreter: \K[^]]+')" --inhibit-cache "$file"
+        assert_line --partial 'libc.so.6 => /'
+        refute_line --regexp 'not found|undefined symbol'
+    done
+}
+
 @test "the chart is installed whole, and has no link that a copy would break" {
     diff -r "$REPO/examples/deploy/chart" "$INSTALLED/share/raftkv/chart"
     assert_equal "$(find "$REPO/examples/deploy/chart" -type l)" ''

@@ -45,10 +45,17 @@ suite() {
     assert_success
 }
 
+@test "library: its header compiles alone as strict C99 and C++11" {
+    local flags=(-Wall -Wextra -Werror -pedantic-errors -fsyntax-only "-I$PREFIX/include")
+    install_library
+    cc -std=c99 "${flags[@]}" -x c - <<<'#include <raftkv.h>'
+    c++ -std=c++11 "${flags[@]}" -x c++ - <<<'#include <raftkv.h>'
+}
+
 @test "library: the examples compile as C99 and as C++ through pkg-config, and run" {
     local flags
     install_library
-    read -ra flags <<<"-Wall -Wextra -Werror -pedantic $(pkg-config --cflags --libs raftkv)"
+    read -ra flags <<<"-Wall -Wextra -Werror -pedantic-errors $(pkg-config --cflags --libs raftkv)"
     assert_equal "$(pkg-config --modversion raftkv)" "$("$RAFTKV_BIN/raftkv-ctl" --version | cut -d' ' -f2)"
     cp "$PREFIX/share/doc/raftkv/examples/hello.c" .
     cc -std=c99 hello.c -o hello "${flags[@]}"
