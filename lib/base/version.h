@@ -2,7 +2,7 @@
 #ifndef RAFTKV_BASE_VERSION_H
 #define RAFTKV_BASE_VERSION_H
 
-#define RAFTKV_VERSION "0.5.0"
+#define RAFTKV_VERSION "0.6.0"
 
 /* The release of etcd whose behaviour clients may expect. */
 #define ETCD_SERVER_VERSION  "3.7.1"

@@ -17,7 +17,7 @@ if [ ! "$room/done" -nt "${BASH_SOURCE[0]}" ]; then
     rm -rf "$room"
     mkdir "$room"
     git -C "$top" archive "$commit" | tar -x -C "$room"
-    programs=(build/bin/raftkv-node)
+    programs=(build/bin/raftkv-{node,ctl})
     [ ! -d "$room/cmd/raftkv-etcd" ] || programs+=(build/bin/raftkv-etcd)
     env -u MAKEFLAGS -u MAKELEVEL -u MFLAGS make -C "$room" -s -j2 BUILD=build CFLAGS="$level -w" LTO= \
         "${programs[@]}" >"$room.log" 2>&1 || {

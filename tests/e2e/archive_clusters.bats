@@ -10,6 +10,7 @@ load dropin
 load mirror
 load shard
 load archive
+load former
 
 knows_no_archive() { ask "$1" /metrics | grep -x 'raftkv_archives 0'; }
 await_bases() { await_archive "[.lines[] | select(.windows != [])] | length == $1"; }
@@ -30,8 +31,8 @@ await_bases() { await_archive "[.lines[] | select(.windows != [])] | length == $
     archive_is '.lines | length == 1'
 }
 
-archives_through() { # COMMIT
-    build_release "$1"
+@test "a follower of the last release may be the first endpoint" {
+    build_release "$LAST_RELEASE"
     NODE_PROGRAM=$old_node start_cluster 2
     upgrade_node node2
     wait_ready
@@ -42,18 +43,24 @@ archives_through() { # COMMIT
     await_version "$(ctl put key 1)"
 }
 
-@test "a follower of the last release may be the first endpoint" {
-    archives_through "$LAST_RELEASE"
+# An archiver that gets no terms cannot see at once that a copy of its cluster writes the same line.
+hide_terms() { # NODE
+    local port
+    free_port port
+    disguise "$1" no-terms "$port" "$(port_of "$1")"
+    echo "http://127.0.0.1:$port" >"$1.url"
 }
 
-# Starts an archiver of node1, which runs the last release, and sets original, original_log and line. The node "copy" then gets a copy
+without_terms() { cat "$1.url"; } # NODE
+
+# Starts an archiver of node1 that gets no terms, and sets original, original_log and line. The node "copy" then gets a copy
 # of its data directory, and archive.copy is a copy of the archive.
 fork_cluster() { # OPTION… of the archiver
-    build_release "$LAST_RELEASE"
-    NODE_PROGRAM=$old_node start_cluster 1
+    start_cluster 1
+    hide_terms node1
     use_archive
     ctl put key 1
-    archived_endpoints=$(url_of node1) start_archiver "$@"
+    archived_endpoints=$(without_terms node1) start_archiver "$@"
     original=$archiver original_log=$archiver_log
     await compgen -G 'archive/*/1/border-*' >/dev/null
     line=$(raftkv-ctl -o json archive status | field '.lines[0].line')
@@ -61,8 +68,9 @@ fork_cluster() { # OPTION… of the archiver
     cp -a archive archive.copy
     prepare_node copy
     cp -a "$(data_dir_of node1)" "$(data_dir_of copy)"
-    NODE_PROGRAM=$old_node start_node copy --node-id node1
+    start_node copy --node-id node1
     wait_ready copy
+    hide_terms copy
 }
 
 put_at() { raftkv-ctl --endpoints "$(url_of "$1")" put "$2" "$1"; }
@@ -70,7 +78,7 @@ put_at() { raftkv-ctl --endpoints "$(url_of "$1")" put "$2" "$1"; }
 # Adds the node's log to the line, as an archiver would that has not yet seen the other cluster's entries.
 upload_unchecked() { # NODE
     local object
-    RAFTKV_ARCHIVE=archive.copy archived_endpoints=$(url_of "$1") start_archiver
+    RAFTKV_ARCHIVE=archive.copy archived_endpoints=$(without_terms "$1") start_archiver
     stop_archiver
     for object in "archive.copy/$line"/log-*; do ln -f "$object" "archive/$line"; done
 }
@@ -78,7 +86,7 @@ upload_unchecked() { # NODE
 # The copy continues the line, and its retention deletes the log that follows the original's last entry.
 outrun_original() {
     put_many copy other 1 8
-    archived_endpoints=$(url_of copy) start_archiver --base-interval 100ms --keep 0 --keep-daily 0
+    archived_endpoints=$(without_terms copy) start_archiver --base-interval 100ms --keep 0 --keep-daily 0
     await_archive '.lines[0].windows[0].first_version > 10'
     stop_archiver
 }
@@ -88,14 +96,14 @@ resume_original() {
     kill -CONT "$original"
 }
 
-@test "two clusters of the last release that have written one line leave it, and report the loss" {
+@test "two clusters without terms that have written one line leave it, and report the loss" {
     fork_cluster --interval 10ms
     resume_original
     await_version "$(put_at node1 key)"
     put_at copy key
     upload_unchecked copy
     await_bases 2
-    archived_endpoints=$(url_of copy) start_archiver
+    archived_endpoints=$(without_terms copy) start_archiver
     await_bases 3
     run -70 raftkv-ctl archive status
     assert_output --partial 'two clusters with one id have written the log'
@@ -112,7 +120,7 @@ resume_original() {
 @test "an archiver that finds a fork as it stops fails, and get refuses the line's end" {
     local version
     fork_cluster --interval 1m
-    archived_endpoints=$(url_of copy) start_archiver
+    archived_endpoints=$(without_terms copy) start_archiver
     put_at copy key
     put_at copy second
     version=$(put_at copy third)
@@ -186,7 +194,7 @@ resume_original() {
     outrun_original
     put_at node1 key
     upload_unchecked node1
-    archived_endpoints=$(url_of node1) start_archiver
+    archived_endpoints=$(without_terms node1) start_archiver
     await_bases 1
     run -70 raftkv-ctl archive status
     assert_output --partial 'two clusters with one id'
@@ -222,11 +230,6 @@ resume_original() {
     raftkv-ctl archive status
     run -0 raftkv-ctl archive get --at "$version" state.db
     assert_output --partial '11 keys'
-}
-
-# bats test_tags=full
-@test "a follower of 0.3.0 may be the first endpoint" {
-    archives_through e07e91d6
 }
 
 @test "a wiped cluster is not taken for the lost one, and its restore is archived" {

@@ -8,6 +8,8 @@ HOW: refuse-conditions      each conditional write is refused, and no node is as
      break:TEXT             the first answer to a request with TEXT breaks off in its middle; says each request
      hold:TEXT:FILE         a request with TEXT waits until FILE is there; says "asked" when one comes, and each request
      replace:OLD:NEW        in answers, the regular expression OLD becomes NEW, filled up with blanks
+     format:N               the node seems to read the data formats only up to N
+     no-terms               pages of the log lack the flag that announces their terms
 """
 import asyncio
 import json
@@ -46,6 +48,12 @@ def answer(head):
     return None
 
 
+def without_terms(said):
+    """lib/api/log_page.c has the layout of a page."""
+    flags_at, flag_terms = said.index(b'\r\n\r\n') + 4 + 52, 2
+    return said[:flags_at] + bytes([said[flags_at] & ~flag_terms]) + said[flags_at + 1:]
+
+
 async def serve(reader, writer, port):
     node = None
     try:
@@ -71,6 +79,10 @@ async def serve(reader, writer, port):
                 break
             if how[0] == 'replace':
                 said = re.sub(how[1].encode(), lambda m: m.expand(how[2].encode()).ljust(len(m[0])), said)
+            if how[0] == 'format':
+                said = re.sub(rb'(?i)(?<=\r\nRaftKV-Format: )\d(?=\r\n)', how[1].encode(), said)
+            if how[0] == 'no-terms' and head.startswith(b'GET /log?') and said.startswith(b'HTTP/1.1 200'):
+                said = without_terms(said)
             writer.write(said)
             await writer.drain()
     except (asyncio.IncompleteReadError, ConnectionError):

@@ -3,6 +3,7 @@
 load helper
 load etcd
 load dropin
+load former
 load tls
 
 setup_file() { :; }
@@ -80,9 +81,15 @@ takes_lead() { # NAME OTHER
     shows m1 0
 }
 
-@test "a cluster of the last release keeps its status open, and doctor says how to close it" {
-    build_release "$LAST_RELEASE"
-    MEMBER_PROGRAM=${old_node%/*}/raftkv-etcd starts m1 --bcrypt-cost=4
+@test "a cluster that began in format 5 keeps its status open, and doctor says how to close it" {
+    local id
+    found_in_format 5
+    start_members 2 --bcrypt-cost=4
+    eventually takes_lead m1 m2
+    id=$(at m1 member list | awk -F ', ' '$3 == "m2" { print $1 }')
+    eventually at m1 member remove "$id"
+    wait_exit m2 || true
+    rm -r "$(data_dir_of m2)"
     add_users
     stop_node m1
     starts m1
@@ -135,6 +142,7 @@ takes_lead() { # NAME OTHER
 @test "in format 5, a member of the last release can compact and defragment under a leader of this one" {
     local revision
     build_release "$LAST_RELEASE"
+    found_in_format 5
     MEMBER_PROGRAM=${old_node%/*}/raftkv-etcd start_members 2
     stop_node m1
     starts m1

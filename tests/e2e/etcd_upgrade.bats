@@ -1,8 +1,9 @@
-# Members of earlier releases of raftkv-etcd beside ours, and the switch of their cluster to the latest data format.
+# Members of the last release of raftkv-etcd beside ours, and the switch of their cluster to the latest data format.
 # shellcheck disable=SC2030,SC2031,SC2154,SC2317
 load helper
 load etcd
 load dropin
+load former
 
 at() { etcd_ctl_at "$@"; }
 value() { at "$1" get --print-value-only "${@:2}"; }
@@ -20,7 +21,7 @@ start_old() { MEMBER_PROGRAM=${old_node%/*}/raftkv-etcd start_member "$@"; }
     wait_healthy m1 m2
     eventually ctl leader transfer m2
     revision=$(at m1 put -w json key first | field .header.revision)
-    has_format m1 5
+    has_format m1 6
     eventually ctl leader transfer m1
     at m2 put key second
 
@@ -32,11 +33,10 @@ start_old() { MEMBER_PROGRAM=${old_node%/*}/raftkv-etcd start_member "$@"; }
 }
 
 # bats test_tags=full
-@test "a cluster with a founder of 0.3.0 keeps format 4 until that is replaced, and then keeps its history" {
+@test "a cluster keeps format 4 until a founder that reads no later one is upgraded, and then keeps its history" {
     local cluster revision latest
-    build_release e07e91d6
     cluster=--initial-cluster=$(initial_cluster m1 m2)
-    start_old m2 "$cluster" --election-timeout=5000 # so that ours chooses the format
+    start_limited 4 m2 "$cluster" --election-timeout=5000 # so that m1 chooses the format
     start_member m1 "$cluster"
     wait_healthy m1 m2
     revision=$(at m1 put -w json key first | field .header.revision)
@@ -45,7 +45,7 @@ start_old() { MEMBER_PROGRAM=${old_node%/*}/raftkv-etcd start_member "$@"; }
     run -4 upgrade
     assert_output --partial 'm2 runs an earlier release'
 
-    stop_node m2
+    stop_limited m2
     start_member m2 "$cluster"
     wait_healthy m1 m2
     eventually upgrade
@@ -59,20 +59,19 @@ start_old() { MEMBER_PROGRAM=${old_node%/*}/raftkv-etcd start_member "$@"; }
 }
 
 # bats test_tags=full
-@test "a node of 0.3.0 gets no vote in a cluster of format 6, and joins with our program" {
+@test "a node that cannot read the cluster's format gets no vote, and joins once it is upgraded" {
     local flags
-    build_release e07e91d6
     start_members 1
     at m1 put key 1
     has_format m1 6
     eventually at m1 member add m2 --peer-urls="$(peer_url_of m2)"
     flags=(--initial-cluster="$(initial_cluster m1 m2)" --initial-cluster-state=existing)
-    start_old m2 "${flags[@]}"
+    start_limited 5 m2 "${flags[@]}"
     eventually grep -q '"earlier release"' "$(log_of m1)"
     at m1 put key 2
     at m1 member list | grep ', unstarted, '
 
-    stop_node m2
+    stop_limited m2
     start_member m2 "${flags[@]}"
     wait_healthy m2
     assert_equal "$(value m2 key)" 2

@@ -179,18 +179,6 @@ replaced() {
     wait_until "$E2E_WAIT_SECONDS" roster_is node2 'node2:voter node3:voter spare:voter'
 }
 
-# bats test_tags=full
-@test "a leader of 0.3.0 replaces nobody, and the node says why" {
-    build_release e07e91d6
-    NODE_PROGRAM=$old_node start_cluster 3
-    upgrade_node node3
-    stop_node node3
-    rm -r "$(data_dir_of node3)"
-    restart_node node3 --heal all
-    awaited node3 'replacement refused .*earlier release'
-    roster_is node1 "$THREE"
-}
-
 @test "--spare needs --join, and --heal takes three words" {
     run -2 "$NODE_PROGRAM" --spare 1m
     assert_output --partial '--spare requires --join'

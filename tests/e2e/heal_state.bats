@@ -601,8 +601,8 @@ only_voter_damaged() { # [LEARNER]
     metric_is node2 raftkv_repairs_total 0
 }
 
-fetches_from() { # COMMIT
-    build_release "$1"
+@test "a state is fetched from members of the last release" {
+    build_release "$LAST_RELEASE"
     NODE_PROGRAM=$old_node start_cluster 3
     fill node1
     upgrade_node node3
@@ -613,15 +613,6 @@ fetches_from() { # COMMIT
     repaired node3
     has_cold node3
     same_everywhere
-}
-
-@test "a state is fetched from members of the last release" {
-    fetches_from "$LAST_RELEASE"
-}
-
-# bats test_tags=full
-@test "a state is fetched from members of 0.3.0" {
-    fetches_from e07e91d6
 }
 
 @test "a roll leaves a log with a damaged header behind" {
@@ -645,25 +636,4 @@ fetches_from() { # COMMIT
     wait_ready
     assert_equal "$(id_of node2)" "$id"
     has_cold node2
-}
-
-# bats test_tags=full
-@test "under a leader of 0.3.0, damaged members report that themselves, and are repaired" {
-    build_release e07e91d6
-    NODE_PROGRAM=$old_node start_cluster 3
-    fill node1
-    local name
-    for name in node2 node3; do
-        upgrade_node "$name"
-        flushed "$name"
-        stop_node "$name"
-        restart_node "$name" --scrub-interval 1s
-        wait_ready
-    done
-    wait_until "$E2E_WAIT_SECONDS" handed_over node1 '{"to":"node1"}'
-    damage_cold node2
-    damage_cold node3
-    wait_until "$E2E_WAIT_SECONDS" eval 'ask node2 /health | grep -q "degraded.*files of node2 are damaged"'
-    repaired node2
-    repaired node3
 }

@@ -224,22 +224,6 @@ churn() {
     ctl put key after
 }
 
-# bats test_tags=full
-@test "hold: a member of 0.3.0 follows and leads beside it" {
-    build_release e07e91d6
-    NODE_PROGRAM=$old_node start_cluster 2 --trailing-entries 10
-    upgrade_node node1
-    wait_ready
-    ctl leader transfer node1
-    archive_all node1
-    churn
-    ctl leader transfer node2
-    await log_refuses node1 after=0 upgrade_pending
-    churn
-    ctl leader transfer node1
-    await read_log node1 "after=$position"
-}
-
 # ---- reports ----
 
 health_is() { ask "$1" /health | jq -e "$2" >/dev/null; }

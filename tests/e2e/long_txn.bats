@@ -4,6 +4,7 @@ load helper
 load ctl_jobs
 load etcd
 load dropin
+load former
 load archive
 load mirror
 
@@ -135,16 +136,10 @@ passes_everywhere() {
 
 # bats test_tags=full
 @test "a long transaction needs format 6" {
-    local cluster revision size=(2000 4)
-    build_release "$LAST_RELEASE"
-    cluster=--initial-cluster=$(initial_cluster m1 m2)
-    MEMBER_PROGRAM=${old_node%/*}/raftkv-etcd start_member m2 "$cluster" "$PATIENT"
-    start_member m1 "$cluster" "${MOST[@]}"
-    wait_healthy m1 m2
+    local revision size=(2000 4)
+    found_in_format 5
+    start_members 2 "${MOST[@]}"
     client refused m1 "FAILED_PRECONDITION: a transaction of more than 1,024 operations or 16 MiB needs data format 6"
-    stop_node m2
-    start_member m2 "$cluster" "${MOST[@]}"
-    wait_healthy m1 m2
     await ctl upgrade --yes
     await etcd_ctl_at m1 get k
     revision=$(client put m1)
@@ -207,12 +202,12 @@ passes_everywhere() {
 }
 
 # bats test_tags=full
-@test "a standby of the last release copies a long transaction" {
+@test "a standby of the last release in format 5 copies a long transaction" {
     local revision size=(131072 200)
     build_release "$LAST_RELEASE"
     start_members 1 "${MOST[@]}"
     prepare_node b1
-    NODE_PROGRAM=$old_node start_etcd_node b1 --cluster "b1=$(site_urls b)"
+    NODE_PROGRAM=$old_node start_etcd_node b1 --cluster "b1=$(site_urls b)" --data-format 5
     wait_ready b1
     await grep -q 'data format.*format=5' "$(log_of b1)"
     raftkv-ctl --endpoints "$(client_url_of m1)" mirror start --to "$(site_urls b)" --wait "${E2E_WAIT_SECONDS}s"

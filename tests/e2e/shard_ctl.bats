@@ -234,15 +234,6 @@ load shard
 }
 
 # bats test_tags=full
-@test "disable relies on the own map of a node of 0.4.0, which cannot confirm it" {
-    build_release f6da041d
-    NODE_PROGRAM=$old_node start_cluster 1
-    run -22 curl -sf "$(url_of node1)/shards?consistency=linearizable"
-    run -0 ctl shard disable --yes
-    assert_output --partial 'is not a shard'
-}
-
-# bats test_tags=full
 @test "disable can be repeated at a follower that has not applied it" {
     start_site a 3 --enable-faults
     start_site b 1

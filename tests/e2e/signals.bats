@@ -154,6 +154,6 @@ slow_down_links() { # NODE
     http DELETE "$FOLLOWER" /faults
     run -0 ctl doctor --wait 30s
     await ctl leader transfer "$FOLLOWER"
-    await health_says "$FOLLOWER" '.status == "ok" and .fault_tolerance == 1 and (.timings.members | length) == 1 and
-        [.timings.links[] | .round_trip_us > 0] == [true, true]'
+    await health_says "$FOLLOWER" '.status == "ok" and .fault_tolerance == 1 and (.timings.members | length) == 3 and
+        [.timings.links[] | .round_trip_us > 0] == [true, true, true]'
 }

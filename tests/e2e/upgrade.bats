@@ -4,6 +4,7 @@ load helper
 load cluster
 load api
 load disk
+load former
 
 compat=$BATS_TEST_DIRNAME/../compat
 
@@ -13,14 +14,6 @@ compat=$BATS_TEST_DIRNAME/../compat
 
 @test "commands, options, routes, fields, metrics and exit codes of earlier releases are there" {
     /usr/bin/python3 "$compat/surface.py" "$RAFTKV_BIN"
-}
-
-upgrade_is_refused_for() { # NAME
-    run -4 "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of "$1")" upgrade
-    assert_output --partial 'earlier release'
-    post node1 '/upgrade?format=6' '{}'
-    refused 409 conflict not_applied
-    holds '.error.message | contains($name + " runs an earlier release")' --arg name "$1"
 }
 
 # Replaced one by one under load: no write fails, and what clients saw was linearizable.
@@ -36,7 +29,6 @@ upgrade_from() { # COMMIT FORMAT
     check=$!
     for name in node1 node2 node3; do
         await_acks 300
-        [ "$name" != node3 ] || upgrade_is_refused_for node3
         upgrade_node "$name"
         await_acks 300
     done
@@ -55,8 +47,8 @@ upgrade_from() { # COMMIT FORMAT
     same_everywhere
 }
 
-@test "a rolling upgrade from 0.4.0, the last release, under load" {
-    upgrade_from "$LAST_RELEASE" 5
+@test "a rolling upgrade from 0.5.0, the last release, under load" {
+    upgrade_from "$LAST_RELEASE" 6
 }
 
 @test "raftkv-check run rehearses the upgrade from the last release" {
@@ -66,9 +58,15 @@ upgrade_from() { # COMMIT FORMAT
     assert_line --regexp '^upgrade +the cluster was in data format 6 from '
     assert_line --regexp '^restarts +3 nodes began with .* in data format 5,'
     for log in "$BATS_TEST_TMPDIR"/report/node?.log; do
-        assert_equal "$(grep -o ' started .* version=[0-9.]*' "$log" | sed 's/.*=//' | uniq | xargs)" '0.4.0 0.5.0'
+        assert_equal "$(grep -o ' started .* version=[0-9.]*' "$log" | sed 's/.*=//' | uniq | xargs)" '0.5.0 0.6.0'
     done
-    run -2 "$RAFTKV_BIN/raftkv-check" run --upgrade-from "$RAFTKV_BIN/raftkv-node" --node-program "$old_node"
+}
+
+@test "raftkv-check run refuses an upgrade to a program that lacks the former one's format" {
+    local program=$BATS_TEST_TMPDIR/node
+    printf '%s\n' '#!/bin/bash' '[[ $* != *--data-format=6* ]] || exit 2' 'exec "$RAFTKV_BIN/raftkv-node" "$@"' >"$program"
+    chmod +x "$program"
+    run -2 "$RAFTKV_BIN/raftkv-check" run --upgrade-from "$RAFTKV_BIN/raftkv-node" --node-program "$program"
     assert_output --partial 'is of a later release'
 }
 
@@ -83,13 +81,13 @@ upgrade_from() { # COMMIT FORMAT
 }
 
 # bats test_tags=full
-@test "a rolling upgrade from 0.3.0 under load" {
-    upgrade_from e07e91d6 4
+@test "a rolling upgrade from the last release in format 5 under load" {
+    upgrade_from "$LAST_RELEASE" 5
 }
 
-found_with() { # COMMIT FORMAT
+@test "a node of the last release founds a cluster with ours, and joins one" {
     local list
-    build_release "$1"
+    build_release "$LAST_RELEASE"
     prepare_node node1
     prepare_node node2
     list=node1=$(url_of node1),node2=$(url_of node2)
@@ -98,31 +96,47 @@ found_with() { # COMMIT FORMAT
     wait_ready node1 node2
     ctl put a 1
     applied node1
-    [ "$(metric_of node1 raftkv_data_format)" = "$2" ]
+    [ "$(metric_of node1 raftkv_data_format)" = 6 ]
     http GET node1 '/kv/a?at=now'
     replied 200
-}
 
-# Asks a new cluster of ours to add a node of the earlier release.
-add_old_node() { # [OPTION…]
-    start_node alone "$@"
+    start_node alone
     wait_ready alone
     put alone b 2
     NODE_PROGRAM=$old_node start_standby late
     post alone /members "{\"name\":\"late\",\"url\":\"$(url_of late)\"}"
-}
-
-@test "a node of the last release founds a cluster of format 5 with ours, and joins one" {
-    found_with "$LAST_RELEASE" 5
-    add_old_node --data-format 5
     replied 200
     same_everywhere alone late
 }
 
-# bats test_tags=full
-@test "a cluster with a founder of 0.3.0 stays in format 4, and a later one refuses such a node" {
-    found_with e07e91d6 4
-    add_old_node
+@test "the members go back to the last release one by one, with their data" {
+    local name
+    build_release "$LAST_RELEASE"
+    start_cluster 3
+    put_many node1 a/ 1 100
+    flushed
+    for name in node1 node2 node3; do
+        ctl put "before/$name" 1
+        stop_node "$name"
+        sed -zi "1s|.*|$old_node|" "$(node_dir "$name")/command"
+        restart_node "$name"
+        wait_ready
+        http GET "$name" "/kv/before/$name"
+        holds '.value == "1"'
+    done
+    http GET node1 /kv/a/000100
+    holds '.value == "value-100"'
+    same_everywhere
+}
+
+@test "a cluster refuses a node that cannot read its format" {
+    local port
+    start_cluster 1
+    ctl put a 1
+    free_port port
+    start_standby late --advertise "http://127.0.0.1:$port"
+    disguise late format:5 "$port" "$(port_of late)"
+    post node1 /members "{\"name\":\"late\",\"url\":\"http://127.0.0.1:$port\"}"
     refused 409 conflict not_applied
     holds '.error.message | contains("runs an earlier release")'
 }

@@ -1,5 +1,5 @@
 #!/usr/bin/env bats
-# Members, shards and standbys of earlier releases serve together with ours.
+# Members, shards and standbys of the last release serve together with ours.
 # shellcheck disable=SC2016,SC2030,SC2031,SC2154
 
 load helper
@@ -7,10 +7,10 @@ load ctl_jobs
 load mirror
 load shard
 
-# Site a has two members of an earlier release and one of ours. Site b uses the latest format.
-mixed_sites() { # COMMIT
-    build_release "$1"
-    NODE_PROGRAM=$old_node start_site a 3
+# Site a has two members of the last release and one of ours. Site b uses the latest format.
+mixed_sites() { # FORMAT of site a
+    build_release "$LAST_RELEASE"
+    NODE_PROGRAM=$old_node start_site a 3 --data-format "$1"
     start_site b 1
     wait_ready a1 a2 a3 b1
     upgrade_node a1
@@ -54,24 +54,24 @@ mirror_switches() {
     members_agree
 }
 
-@test "ranges move to and from a shard with members of 0.4.0, whichever release leads it" {
-    mixed_sites "$LAST_RELEASE"
+@test "ranges move to and from a shard with members of 0.5.0, whichever release leads it" {
+    mixed_sites 6
     ranges_move
 }
 
-@test "a mirror switches to and from a site with members of 0.4.0, whichever release leads it" {
-    mixed_sites "$LAST_RELEASE"
+@test "a mirror switches to and from a site with members of 0.5.0, whichever release leads it" {
+    mixed_sites 6
     mirror_switches
 }
 
 # bats test_tags=full
-@test "ranges move to and from a shard with members of 0.3.0, whichever release leads it" {
-    mixed_sites e07e91d6
+@test "ranges move to and from a shard in format 4 with members of 0.5.0, whichever release leads it" {
+    mixed_sites 4
     ranges_move
 }
 
 # bats test_tags=full
-@test "a mirror switches to and from a site with members of 0.3.0, whichever release leads it" {
-    mixed_sites e07e91d6
+@test "a mirror switches to and from a site in format 4 with members of 0.5.0, whichever release leads it" {
+    mixed_sites 4
     mirror_switches
 }

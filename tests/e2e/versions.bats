@@ -326,14 +326,12 @@ moves_after_restore() { # FORMAT_OF_SOURCE FORMAT_OF_TARGET
 }
 
 # bats test_tags=full
-@test "a backup from before a restore by 0.2.0 gets a warning, whose bound keeps the versions ascending" {
+@test "a backup from before a jump to versions of 16 digits gets a warning, whose bound keeps the versions ascending" {
     local last
-    build_release ceb4eeb6
     new_site a --data-format 3
     at a backup a.db
-    prepare_node b1
-    "$old_node" restore --data-dir "$(data_dir_of b1)" a.db
-    new_site b
+    restore_site b a.db
+    advance b $((EPOCHSECONDS * 1000000)) # as a restore by 0.2.0 did
     last=$(at b put key 1)
     run at b doctor
     assert_output --partial "--above-version $SHORT"

@@ -164,14 +164,3 @@ flood() { # NODE KEY [CURL_ARGUMENT…]
     assert_line --regexp '^key +100% +4 B +1 +"a/b"$'
     assert_line --regexp '^client +100% .*"127.0.0.1"$'
 }
-
-@test "top says that a node or a leader of the last release does not count, and doctor passes" {
-    build_release "$LAST_RELEASE"
-    NODE_PROGRAM=$old_node three_nodes
-    run -4 ctl top
-    assert_output --partial 'runs an earlier release, which does not count who writes most'
-    upgrade_node "$FOLLOWER"
-    run -4 "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of "$FOLLOWER")" top
-    assert_output --regexp 'the leader node. runs an earlier release'
-    await ctl doctor
-}

@@ -79,7 +79,7 @@ spec:
             matchLabels: {app: raftkv}
       initContainers:
         - name: set-aside
-          image: "raftkv:0.5.0"
+          image: "raftkv:0.6.0"
           workingDir: /var/lib/raftkv
           resources:
             limits:
@@ -113,7 +113,7 @@ spec:
             - {name: data, mountPath: /var/lib/raftkv}
       containers:
         - name: raftkv
-          image: "raftkv:0.5.0"
+          image: "raftkv:0.6.0"
           workingDir: /var/lib/raftkv
           resources:
             limits:
