@@ -1,6 +1,6 @@
 # The three tiers of tests. A tier is a list of parts, and the variable part_NAME has the command of each.
 # tests/README.md explains the tags that assign the end-to-end tests to the tiers.
-.PHONY: test test-ci test-all test-changed test-subject list-parts
+.PHONY: test test-ci test-all test-changed test-selected list-parts
 
 # The arguments are the command that builds, and the parts.
 run_parts = PARTS='$(PARTS)' tests/runner/parts.py build '$(1)' $(foreach part,$(2),$(part) '$(part_$(part))')
@@ -30,12 +30,11 @@ test:
 heavy_units := $(patsubst %,tests/unit/%.c,explore_search history_model kv_model sim_run verify_data \
 	$(addprefix store_,crash errors kv log points restore shrink space wal))
 light_units = $(call unit_programs,$(BUILD)/san,$(filter-out $(heavy_units),$(unit_files)))
-last_release := $(file <tests/compat/last-release)
 part_unit-light = $(call run_units,$(light_units))
 part_nodes-healing-san = $(BUILD)/san/bin/raftkv-check nodes --layout healing --seeds 1..6 --jobs $(JOBS)
 part_nodes-archive-san = $(BUILD)/san/bin/raftkv-check nodes --layout archive --seeds 1..4 --jobs $(JOBS)
 part_races = $(submake) VARIANT=tsan $(BUILD)/tsan/races && $(BUILD)/tsan/races 3 >/dev/null
-part_e2e = $(call run_e2e,E2E_RELEASES=$(last_release) $(call programs_in,$(BUILD),$(BUILD)/san,$(BUILD)),!quick$(comma)!full$(comma)!long,$(E2E_JOBS))
+part_e2e = $(call run_e2e,$(call programs_in,$(BUILD),$(BUILD)/san,$(BUILD)),!quick$(comma)!full$(comma)!long,$(E2E_JOBS))
 
 ci_parts = $(if $(light_units),unit-light) $(call of_subject,nodes-healing-san nodes-archive-san races) $(if $(e2e_files),e2e)
 ci_build = $(submake) all tools && $(submake) VARIANT=san CHECKERS=release all tools $(light_units)
@@ -43,17 +42,34 @@ test-ci:
 	$(call require_parts,$(ci_parts),test)
 	+@REPORT=$(BUILD)/reports/test-ci.txt $(call run_parts,$(ci_build),$(ci_parts))
 
-# --- make test-changed: both of these tiers, for the subjects of the files that differ from the commit SINCE
-test-changed:
-	+@words=$$(tests/runner/subjects.py $(SINCE)) && case $$words in \
-		'') echo 'test-changed: no test concerns the changed files' ;; \
-		ALL) $(again) test-subject ;; \
-		*) $(again) test-subject SUBJECT="$$words" ;; esac
-test-subject:
-	+@$(call run_parts,$(test_build) && $(ci_build),$(test_parts) $(ci_parts))
+# --- make test-changed: what runner/subjects.tsv selects for the files that differ from the commit SINCE
+part_few-sim = $(checker) sim --seeds 1..50 --jobs $(JOBS)
+part_few-nodes = $(checker) nodes --seeds 1..6 --jobs $(JOBS)
+part_few-healing = $(checker) nodes --layout healing --seeds 1..2 --jobs $(JOBS)
+part_few-archive = $(checker) nodes --layout archive --seeds 1..2 --jobs $(JOBS)
+part_few-explore = tests/sim/explore.sh 10000 $(checker) --jobs $(JOBS)
+part_few-mirror = $(checker) mirror --seeds 1..2
+part_few-shards = $(checker) shards --seeds 1..2
+selection = $(BUILD)/selection.tsv
+# Only a test that names RAFTKV_TEST_BIN needs the test VFS, and with it the build with sanitizers.
+selected_variant = $(if $(call containing,RAFTKV_TEST_BIN,$(e2e_files)),/san)
+part_e2e-selected = $(call run_e2e,TITLES=$(selection) $(call \
+	programs_in,$(BUILD),$(BUILD)$(selected_variant),$(BUILD)),!full$(comma)!long,$(E2E_JOBS))
 
-# --- make test-all. Each part needs only the part "build" before it, and runner/inputs.tsv says what it depends on.
-part_clang = $(submake) BUILD=$(BUILD)/clang CC=clang all units tools && \
+few_parts := $(addprefix few-,sim nodes healing archive explore mirror shards)
+changed_parts := $(few_parts) e2e-selected
+selected_parts = $(strip $(if $(unit_files),unit) $(filter $(subst *,%,$(SELECTED)),$(few_parts)) $(if $(e2e_files),e2e-selected))
+selected_build = $(test_build) $(if $(selected_variant),&& $(submake) VARIANT=san CHECKERS=release all tools)
+test-changed:
+	@mkdir -p $(BUILD) && tests/runner/subjects.py $(SINCE) >$(selection)
+	+@$(again) test-selected SELECTED="$$(cut -f1 $(selection) | uniq | xargs)"
+test-selected: unit_files := $(filter $(SELECTED),$(unit_files))
+test-selected: e2e_files := $(filter $(SELECTED),$(e2e_files))
+test-selected:
+	+@$(if $(selected_parts),$(call run_parts,$(selected_build),$(selected_parts)),echo 'test-changed: no test concerns the changed files')
+
+# --- make test-all. Each part needs only the part "build" before it, and runner/subjects.tsv says which files outdate it.
+part_clang = $(submake) BUILD=$(BUILD)/clang CC=clang-22 all units tools && \
 	tests/sim/same.sh 20 $(checker) $(BUILD)/clang/bin/raftkv-check && $(BUILD)/clang/bin/raftkv-check nodes --seeds 1..20
 part_flags = tests/compat/flags.sh $(BUILD)/flags-test $(JOBS)
 part_lint = $(submake) lint-all
@@ -135,6 +151,6 @@ test-all:
 	+@RECORD=$(BUILD)/record BUDGET='$(BUDGET)' $(call run_parts,$(submake) all tools && $(submake) VARIANT=san all tools units,$(all_parts))
 
 # For tests/lint/tiers.py: the tier, name and command of each part.
-tier_of = $(firstword $(foreach tier,test ci all,$(if $(filter $(1),$($(tier)_parts)),$(tier))) none)
+tier_of = $(firstword $(foreach tier,test ci changed all,$(if $(filter $(1),$($(tier)_parts)),$(tier))) none)
 list-parts:
 	@:$(foreach part,$(patsubst part_%,%,$(filter part_%,$(.VARIABLES))),$(info $(call tier_of,$(part)) $(part) $(part_$(part))))

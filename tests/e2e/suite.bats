@@ -4,16 +4,16 @@
 load helper
 
 setup() {
-    unset SKIPPED COSTS REPEATS TITLES PARTS BUDGET MAKEFLAGS MAKELEVEL VARIANT WERROR SUBJECT
+    unset SKIPPED COSTS REPEATS TITLES PARTS BUDGET MAKEFLAGS MAKELEVEL VARIANT WERROR SUBJECT SINCE SELECTED
     mkdir -p "$BATS_TEST_TMPDIR"/tree/{build,man,tests/{e2e,lint,unit},lib/{base,raft,net}}
     cd "$BATS_TEST_TMPDIR/tree" || return
     cp -r "$REPO"/tests/{files.sh,runner} tests
     cp "$REPO"/tests/lint/{words.sh,tiers.py} tests/lint
-    printf 'one\tlib/raft\nthree\tman/*.md\n' >tests/runner/inputs.tsv
-    printf 'lib/raft\traft_\n*.md\n' >tests/runner/subjects.tsv
-    touch lib/base/buf.h lib/net/loop.c man/page.md tests/unit/raft_vote.c
-    echo '#include "lib/base/buf.h"' >lib/raft/raft.h
-    printf '%s\n' '#include "lib/raft/raft.h"' 'EMBED(a, "lib/raft/a.css");' "char *b = \"$(seq -s '' 200)\";" >lib/raft/step.c
+    printf '%b\n' 'man\t\tthree' '*.md' 'lib/raft\traft_*\tone two' 'lib/base\t\to*' 'lib/net\t\ttwo' \
+        'tests .gitignore' >tests/runner/subjects.tsv
+    touch lib/base/buf.h lib/net/loop.c lib/raft/README.md man/page.md tests/unit/raft_vote.c
+    echo build >.gitignore
+    printf '%s\n' '#embed "a.css"' "char *b = \"$(seq -s '' 200)\";" >lib/raft/step.c
 }
 
 three_parts() {
@@ -34,20 +34,36 @@ took() { # PART SECONDS: in the record
 }
 
 commit_all() {
-    echo build >.gitignore
     git init -q
     git add .
     git -c user.name=test -c user.email=test@example.invalid commit -qm all
 }
 
-@test "a pass stays valid until a file that the part depends on changes" {
+@test "a pass stays valid until a file changes whose subject has the part, or that has no subject" {
     run -1 three_parts
     touch build/fixed
     after_editing build/other 'build two'
     after_editing lib/raft/README.md ''
     after_editing man/page.md 'build three'
     after_editing lib/net/loop.c 'build two'
-    after_editing lib/base/buf.h 'build one two'
+    after_editing lib/base/buf.h 'build one'
+    after_editing lib/raft/step.c 'build two one'
+    after_editing lib/unknown.c 'build three two one'
+}
+
+@test "the summary names the commit at which each part that did not run has passed" {
+    local first
+    touch build/fixed
+    commit_all
+    first=$(git rev-parse --short=12 HEAD)
+    run -0 three_parts
+    echo >>lib/net/loop.c
+    commit_all
+    after_editing man/page.md 'build two three'
+    assert_line --regexp "^one +ok .* passed at commit $first\$"
+    assert_line --regexp '^two +ok +[0-9]+ s$'
+    after_editing build/other ''
+    assert_line --regexp "^two +ok .* passed at commit $(git rev-parse --short=12 HEAD) with local changes\$"
 }
 
 @test "a budget runs failed parts first, then the outdated ones that fit, and says that parts remain" {
@@ -169,21 +185,59 @@ END
     assert_line --index $((${#lines[@]} - 10)) --regexp '^ +0\.[5-9] s  a.bats: test 12 \(one\)$'
 }
 
-@test "a change selects the subjects of its files, and every test if a file has none" {
-    echo 'load shared' >tests/e2e/a.bats
-    echo 'python3 calls.py' >tests/e2e/shared.bash
-    touch tests/e2e/{b.bats,calls.py}
+@test "a change selects the subjects of its files and the tests that it touches, and each file needs a subject" {
+    printf '%s\n' '@test "a" { true; }' '@test "b" { python3 calls.py; }' | tee tests/e2e/{other,raft_whole}.bats
+    touch tests/e2e/calls.py
     commit_all
-    echo >>man/page.md
+    echo >>lib/raft/README.md
     run -0 tests/runner/subjects.py
     assert_output ''
-    echo | tee -a lib/raft/step.c tests/e2e/calls.py tests/unit/new.c
+    echo pass | tee -a lib/raft/step.c tests/e2e/calls.py tests/unit/new.c
+    rm man/page.md
     run -0 tests/runner/subjects.py
-    assert_output 'a.bats new.c raft_'
-    rm lib/net/loop.c
-    run -0 tests/runner/subjects.py
-    assert_output ALL
+    assert_output "$(printf '%b\n' one tests/e2e/raft_whole.bats tests/unit/{new,raft_vote}.c three two 'tests/e2e/other.bats\tb')"
+    touch lib/unknown.c
+    run -2 tests/runner/subjects.py
+    assert_output 'tests/runner/subjects.tsv has no row for lib/unknown.c'
     run -2 tests/runner/subjects.py no-such-commit
+}
+
+@test "make test-changed runs only the selection, and builds with sanitizers only for a test that needs them" {
+    cp "$REPO"/tests/{suite.mk,tiers.mk,scratch.sh} tests
+    PATH=${PATH//"$BATS_LIBEXEC:"/} # the bats in that folder needs a function that make's shell does not pass on
+    printf '%s\n' 'BUILD = build' 'JOBS = 1' 'submake = echo >>build/made' 'include tests/suite.mk tests/tiers.mk' \
+        'checker = echo >>build/ran' >Makefile
+    printf '%b\n' 'lib/raft\twhole\tfew-s* sim-long' 'lib/net\tvfs' '*' >tests/runner/subjects.tsv
+    printf '@test "%s" { echo $BATS_TEST_DESCRIPTION >>build/ran; }\n' a b | tee tests/e2e/{whole,other}.bats
+    echo '@test "vfs" { echo "${RAFTKV_TEST_BIN#"$(pwd -P)"/}" >build/ran; }' >tests/e2e/vfs.bats
+    commit_all
+    run -0 make test-changed
+    assert_line 'test-changed: no test concerns the changed files'
+    echo >>lib/raft/step.c
+    sed -i '/"b"/s/echo/echo touched/' tests/e2e/other.bats
+    run -0 make test-changed E2E_JOBS=1
+    assert_equal "$(cut -d' ' -f1 build/ran | xargs)" 'sim shards touched a b'
+    assert_equal "$(<build/made)" 'all tools'
+    commit_all
+    echo >>lib/net/loop.c
+    run -0 make test-changed
+    ran build/san/bin
+    grep -q VARIANT=san build/made
+}
+
+@test "lint requires a subject for each file, and a table that names what exists" {
+    printf 'list-parts:\n\t@echo all one build/tests/unit/raft_vote; echo all two true; echo all three true\n' >Makefile
+    printf '%b\n' 'lib/raft\traft_* gone\tone four' 'lib/raft/step.c lib/base\t\tt*o' 'man tests .gitignore Makefile\t\t*' \
+        >tests/runner/subjects.tsv
+    run -1 tests/lint/tiers.py
+    assert_output "$(printf 'tiers: tests/runner/subjects.tsv: %s\n' 'no row matches lib/net/loop.c' \
+        'no file has its row through lib/raft/step.c' 'no test matches gone' 'no part matches four' 'no row names the part three')"
+}
+
+@test "a C file depends on the files that it includes or embeds" {
+    printf '%s\n' '#include "lib/base/buf.h"' '#embed "../base/page.css"' '#embed <codemirror/a.js>' >>lib/raft/step.c
+    PYTHONPATH=tests/runner run -0 python3 -B -c 'import tree; print(*sorted(tree.included_by("lib/raft/step.c")))'
+    assert_output 'lib/base/buf.h lib/base/page.css lib/raft/a.css'
 }
 
 @test "lint names a test, a script and a part that belong to no tier" {
@@ -191,6 +245,7 @@ END
     printf '%s\n' 'test one build/tests/unit/raft_vote' 'ci three bats tests/e2e/a.bats' >build/parts
     printf '%s\n' '# bats test_tags=full' '@test "a" {' 'python3 used.py # comment' '# unused.py' '}' >tests/e2e/a.bats
     touch tests/e2e/used.py
+    echo '*' >tests/runner/subjects.tsv
     tests/lint/tiers.py
     echo 'none two tests/two.sh' >>build/parts
     sed -i s/=full/=slow/ tests/e2e/a.bats

@@ -1,17 +1,18 @@
 #!/usr/bin/python3 -B
-"""Checks that every test belongs to a tier, and that the tables of tests/runner name what exists.
+"""Checks that every test belongs to a tier, and every file to a subject.
 
 - Each part of tests/tiers.mk is in the list of a tier.
 - Each script and program below tests/ is named by the command of a part, or by a file that is.
 - The tags of each end-to-end test are known, and lead to one tier.
+- tests/runner/subjects.tsv has a row for each file, names only what exists, and names each part that it can select.
 """
 import os
 import re
 import sys
-from fnmatch import fnmatchcase
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "runner"))
+import subjects  # noqa: E402
 import tree  # noqa: E402
 
 PROGRAMS = (".bats", ".bash", ".sh", ".py", ".c", ".go")
@@ -49,16 +50,18 @@ def tag_problems(name: str) -> list[str]:
     return problems
 
 
-def table_problems(parts: list[str], files: list[str]) -> list[str]:
-    inputs, subjects = tree.table("tests/runner/inputs.tsv"), tree.table("tests/runner/subjects.tsv")
-    paths = {path for _, row in inputs for path in row} | {path for row, _ in subjects for path in row}
-    names = parts + [Path(name).name for name in files if name.startswith(("tests/unit/", "tests/e2e/"))]
-    return ([f"tests/runner: no file matches {path}" for path in sorted(paths)
-             if not any(tree.matches(name, path) for name in files)]
-            + [f"tests/runner/inputs.tsv: no part matches {pattern}" for row, _ in inputs for pattern in row
-               if not any(fnmatchcase(part, pattern) for part in [*parts, "ALL"])]
-            + [f"tests/runner/subjects.tsv: no test has '{word}' in its name" for _, row in subjects for word in row
-               if not any(word in name for name in names)])
+def table_problems(tiers: dict[str, str], files: list[str]) -> list[str]:
+    rows = subjects.table()
+    selectable = [part for part, tier in tiers.items() if tier == "all" or part.startswith("few-")]
+    patterns = sorted({pattern for row in rows for pattern in row.parts} - {"*"})
+    return ([f"no row matches {name}" for name in files if not subjects.subject_of(name)]
+            + [f"no file has its row through {path}" for row in rows for path in row.paths
+               if not any(subjects.subject_of(name) is row and tree.matches(name, path) for name in files)]
+            + [f"no test matches {pattern}" for pattern in sorted({pattern for row in rows for pattern in row.tests})
+               if not subjects.tests_named([pattern], files)]
+            + [f"no part matches {pattern}" for pattern in patterns
+               if pattern.count("*") > 1 or not any(subjects.is_named(part, [pattern]) for part in selectable)]
+            + [f"no row names the part {part}" for part in selectable if not subjects.is_named(part, patterns)])
 
 
 def main() -> int:
@@ -70,7 +73,8 @@ def main() -> int:
     commands = "\n".join(command for tier, _, command in parts if tier != "none")
     problems += [f"{name} belongs to no tier" for name in sorted(unreached(commands, files))]
     problems += [problem for name in files if name.endswith(".bats") for problem in tag_problems(name)]
-    problems += table_problems([name for _, name, _ in parts], files)
+    tiers = {name: tier for tier, name, _ in parts}
+    problems += [f"{subjects.TABLE}: {problem}" for problem in table_problems(tiers, files)]
     for problem in problems:
         print(f"tiers: {problem}", file=sys.stderr)
     return 1 if problems else 0

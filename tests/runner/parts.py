@@ -5,7 +5,7 @@ It ends with the skipped and failed tests, the time of each part, and the ten co
 not stop the others, unless it is "build", which runs before any other part. These variables apply:
 
     PARTS="unit e2e-*"   runs only the parts that match, whether or not they have passed before
-    RECORD=DIRECTORY     runs the parts that failed first, then those whose inputs have changed since they passed
+    RECORD=DIRECTORY     runs the parts that failed first, then those whose subject has changed since they passed
     RECORD_SETTINGS=TEXT settings that count as an input of every part
     BUDGET=60m           starts no part whose last duration exceeds the rest of this time, except for the first
     REPORT=FILE          writes the summary there too, with the commit
@@ -25,6 +25,7 @@ from pathlib import Path
 from typing import NoReturn
 
 import record
+import tree
 
 UNIT_SECONDS = {"s": 1, "m": 60, "h": 3600}
 
@@ -99,7 +100,7 @@ def choose(parts: list[Part], wanted: list[str], records: str) -> list[Part]:
     for part in others if records else []:
         part.digest, part.last = record.digest_of(part.name), record.load(Path(records), part.name)
         if not wanted and part.last and part.last.passed and part.last.digest == part.digest:
-            part.state, part.remark, part.skipped = "ok", "in an earlier run with the same inputs", part.last.skipped
+            part.state, part.remark, part.skipped = "ok", f"passed at {part.last.commit}", part.last.skipped
     if others and all(part.state == "ok" for part in others):
         return others
     return build + sorted(others, key=Part.urgency)
@@ -111,6 +112,7 @@ def run_all(parts: list[Part], deadline: float, records: str) -> None:
         if not first and time.monotonic() + (part.last.seconds if part.last else 0) > deadline:
             part.remark = "it does not fit into the budget"
             continue
+        commit = tree.present_commit() if records else ""
         run(part)
         if part.name == "build":
             if part.state != "ok":
@@ -120,7 +122,7 @@ def run_all(parts: list[Part], deadline: float, records: str) -> None:
         if records:
             # A part that fails may stop early, and a pass would take at least as long as the last run.
             seconds = part.seconds if part.state == "ok" or not part.last else max(part.seconds, part.last.seconds)
-            result = record.Result(part.state == "ok", part.digest, seconds, time.time(), part.skipped)
+            result = record.Result(part.state == "ok", commit, part.digest, seconds, time.time(), part.skipped)
             record.store(Path(records), part.name, result)
 
 
@@ -151,11 +153,7 @@ def summary(parts: list[Part], total: Part) -> list[str]:
 
 
 def write_report(path: Path, lines: list[str]) -> None:
-    def git(*arguments: str) -> str:
-        return subprocess.getoutput(f"git {' '.join(arguments)} 2>/dev/null")
-
-    changes = " with local changes" if git("status", "--porcelain") else ""
-    head = [f"commit {git('rev-parse', 'HEAD') or 'unknown'}{changes}", time.strftime("date   %FT%TZ", time.gmtime())]
+    head = [tree.present_commit(), time.strftime("date   %FT%TZ", time.gmtime())]
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text("\n".join(head + lines) + "\n", encoding="utf-8")
 

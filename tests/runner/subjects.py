@@ -1,62 +1,70 @@
 #!/usr/bin/python3 -B
-"""Prints the words for SUBJECT that a change concerns, or ALL: subjects.py [COMMIT]
+"""Prints what subjects.tsv selects for a change: subjects.py [COMMIT]
 
-The change is all that differs from the commit. By default that is the last one that the branch shares with its
-upstream, or with main if it has none.
+Each line has the path of a file of tests, a pattern of parts, or a line of touched.py for a single end-to-end test. The
+change is all that differs from the commit, whose default is that of tree.default_commit.
 """
-import subprocess
 import sys
+from fnmatch import fnmatchcase
+from functools import cache
 from pathlib import Path
+from typing import NamedTuple
 
+import touched
 import tree
 
 TABLE = "tests/runner/subjects.tsv"
 
 
-def is_test(name: str) -> bool:
-    return tree.matches(name, "tests/unit/*.c") or tree.matches(name, "tests/e2e/*.bats")
+class Subject(NamedTuple):
+    paths: list[str]
+    tests: list[str]
+    parts: list[str]
 
 
-def users_of(name: str, files: list[str]) -> set[str]:
-    """Returns the end-to-end tests that use a file beside them, directly or through others."""
-    code = {other: tree.code_of(other) for other in files if other.startswith("tests/e2e/")}
-    users, added = set(), {name}
-    while added:
-        users |= added
-        added = {other for other in code.keys() - users if tree.named_by(code[other], added)}
-    return {Path(user).name for user in users if is_test(user)}
+@cache
+def table() -> list[Subject]:
+    rows = (line + "\t\t" for line in tree.text_of(TABLE).splitlines() if line and not line.startswith("#"))
+    return [Subject(*(column.split() for column in row.split("\t")[:3])) for row in rows]
 
 
-def words_for(name: str, files: list[str]) -> set[str]:
-    if is_test(name):
-        return {Path(name).name} if name in files else set()
-    if name.startswith("tests/e2e/"):
-        return users_of(name, files)
-    for patterns, words in tree.table(TABLE):
-        if any(tree.matches(name, pattern) for pattern in patterns):
-            return set(words)
-    return {"ALL"}
+@cache
+def subject_of(name: str) -> Subject | None:
+    return next((row for row in table() if any(tree.matches(name, pattern) for pattern in row.paths)), None)
 
 
-def default_commit() -> str:
-    for branch in "@{upstream}", "main":
-        try:
-            return tree.output_of("git", "merge-base", "HEAD", branch).strip()
-        except (subprocess.CalledProcessError, FileNotFoundError):
-            continue
-    return "HEAD"
+def is_named(name: str, patterns: list[str]) -> bool:
+    return any(fnmatchcase(name, pattern) for pattern in patterns)
+
+
+def tests_named(patterns: list[str], files: list[str]) -> set[str]:
+    return {name for name in files
+            if is_named(name, ["tests/unit/*.c", "tests/e2e/*.bats"]) and is_named(Path(name).stem, patterns)}
+
+
+def selection(changed: set[str], files: list[str]) -> set[str]:
+    """Returns the files of tests and the patterns of parts."""
+    rows = [row for name in changed if (row := subject_of(name))]
+    own = {name for name in changed.intersection(files) if fnmatchcase(name, "tests/unit/*.c")}
+    tests = tests_named([pattern for row in rows for pattern in row.tests], files)
+    return own | tests | {pattern for row in rows for pattern in row.parts}
 
 
 def main() -> int:
-    commit = sys.argv[1] if len(sys.argv) > 1 else default_commit()
+    commit = sys.argv[1] if len(sys.argv) > 1 else tree.default_commit()
     try:
         changed = tree.changed_since(commit)
     except LookupError as error:
         print(f"cannot tell which files have changed: {error}", file=sys.stderr)
         return 2
     files = tree.files()
-    words = set().union(*(words_for(name, files) for name in changed))
-    print("ALL" if "ALL" in words else " ".join(sorted(words)))
+    if unknown := [name for name in files if name in changed and not subject_of(name)]:
+        print(f"{TABLE} has no row for {', '.join(unknown)}", file=sys.stderr)
+        return 2
+    selected = selection(changed, files)
+    single = [f"{name}\t{title}" for name, title in touched.tests(changed, commit) if name not in selected]
+    for line in sorted(selected) + single:
+        print(line)
     return 0
 
 

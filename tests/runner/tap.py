@@ -5,7 +5,7 @@ Its skipped tests are appended to the file $SKIPPED, and its CPU time to the fil
 file, and that of the whole program otherwise. A unit test that passes leaves its output in FILE.tap for
 `make lint-conformance`. Standard error is shown only after a failure, because many tests provoke errors on purpose.
 
-If $TITLES names a file with the output of touched.py, only the tests in it run.
+If $TITLES names a file with lines of touched.py for FILE, only the tests in those lines run.
 
 If $REPEATS names a file, each test that has failed runs five more times, and the count of those failures is appended
 to it. That tells a race from a lasting fault, and does not change the result. All programs that share the file have
@@ -57,8 +57,9 @@ def chosen(command: list[str]) -> list[str]:
     if not os.environ.get("TITLES"):
         return command
     with open(os.environ["TITLES"], encoding="utf-8") as file:
-        rows = [line.rstrip("\n").split("\t") for line in file]
-    return with_filter(command, [title for path, title in rows if path == command[-1]])
+        rows = [line.rstrip("\n").partition("\t") for line in file]
+    titles = [title for path, _, title in rows if path == command[-1] and title]
+    return with_filter(command, titles) if titles else command
 
 
 def seconds_for_repeats() -> float:

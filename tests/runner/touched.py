@@ -2,7 +2,7 @@
 """Prints the file and title of each end-to-end test that a change has touched, with a tab between: touched.py [COMMIT]
 
 A test is touched if its code has changed, or that of a function or script in tests/e2e that it uses, directly or
-through others. The commit is the same as for subjects.py.
+through others. The default of the commit is that of tree.default_commit.
 """
 import re
 import subprocess
@@ -10,7 +10,6 @@ import sys
 from functools import cache
 from pathlib import Path
 
-import subjects
 import tree
 
 # A test or a function, of one line or up to the next brace that begins a line.
@@ -65,19 +64,22 @@ def touched_in(test_file: str, files: frozenset[str], changes: dict[str, set[str
             if key.startswith("@test") and (key in touched or touched & COMMON)]
 
 
+def tests(changed: set[str], commit: str) -> list[tuple[str, str]]:
+    files = frozenset(name for name in tree.files() if name.startswith("tests/e2e/"))
+    changes = {name: changed_definitions(name, commit) for name in changed & files}
+    test_files = {name for name in files if name.endswith(".bats")}
+    return [(name, title) for name in sorted(test_files) for title in touched_in(name, files - test_files, changes)]
+
+
 def main() -> int:
-    commit = sys.argv[1] if len(sys.argv) > 1 else subjects.default_commit()
+    commit = sys.argv[1] if len(sys.argv) > 1 else tree.default_commit()
     try:
         changed = tree.changed_since(commit)
     except LookupError as error:
         print(f"cannot tell which files have changed: {error}", file=sys.stderr)
         return 2
-    files = frozenset(name for name in tree.files() if name.startswith("tests/e2e/"))
-    changes = {name: changed_definitions(name, commit) for name in changed & files}
-    test_files = {name for name in files if name.endswith(".bats")}
-    for test_file in sorted(test_files):
-        for title in touched_in(test_file, files - test_files, changes):
-            print(test_file, title, sep="\t")
+    for test_file, title in tests(changed, commit):
+        print(test_file, title, sep="\t")
     return 0
 
 

@@ -1,4 +1,4 @@
-"""The files of the source tree, which of them have changed, and the tables that name them."""
+"""The files of the source tree, and which of them have changed."""
 import os
 import re
 import subprocess
@@ -6,7 +6,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 
 TOP = Path(__file__).resolve().parents[2]
-INCLUDE = re.compile(r'^#include "([^"]+)"|^EMBED\([^"\n]*"([^"\n]+)"', re.M)
+INCLUDE = re.compile(r'^#(?:include|embed) "([^"]+)"', re.M)
 
 
 def output_of(*command: str) -> str:
@@ -25,10 +25,29 @@ def included_by(name: str) -> set[str]:
     """Returns the files that a C file includes or embeds directly."""
     if not name.endswith((".c", ".h")):
         return set()
-    paths = {header or embedded for header, embedded in INCLUDE.findall(text_of(name))}
+    paths = set(INCLUDE.findall(text_of(name)))
     if re.search(r"^#include <raftkv\.h>", text_of(name), re.M):
         paths.add("lib/public/raftkv.h")
     return {path if (TOP / path).exists() else os.path.normpath(os.path.join(name, "..", path)) for path in paths}
+
+
+def default_commit() -> str:
+    """Returns the last commit that the branch shares with its upstream, or with main if it has none."""
+    for branch in "@{upstream}", "main":
+        try:
+            return output_of("git", "merge-base", "HEAD", branch).strip()
+        except (subprocess.CalledProcessError, FileNotFoundError):
+            continue
+    return "HEAD"
+
+
+def present_commit() -> str:
+    """Returns the commit of the tree in words, which also say whether any file differs from it."""
+    try:
+        changes = " with local changes" if changed_since("HEAD") else ""
+    except LookupError:
+        return "an unknown commit"
+    return f"commit {output_of('git', 'rev-parse', '--short=12', 'HEAD').strip()}{changes}"
 
 
 def changed_since(commit: str) -> set[str]:
@@ -49,12 +68,6 @@ def changed_since(commit: str) -> set[str]:
 def matches(name: str, pattern: str) -> bool:
     """A pattern is that of the shell, and also matches everything below a folder."""
     return fnmatchcase(name, pattern) or fnmatchcase(name, pattern + "/*")
-
-
-def table(name: str) -> list[tuple[list[str], list[str]]]:
-    """Returns the rows of a file with two columns of words, which tabs separate."""
-    rows = (line.partition("\t") for line in text_of(name).splitlines() if line and not line.startswith("#"))
-    return [(left.split(), right.split()) for left, _, right in rows]
 
 
 def named_by(text: str, candidates: set[str]) -> set[str]:
