@@ -80,7 +80,7 @@ cflags_variant := $(if $(sanitizer),$(cflags_variant_sanitize),$(cflags_variant_
 DEFINES := -D_GNU_SOURCE -I.
 PKG_CFLAGS := $(shell pkg-config --cflags $(modules) 2>/dev/null)
 PKG_LIBS := $(shell pkg-config --libs $(modules) 2>/dev/null)
-ALL_CFLAGS = -std=c11 $(DEFINES) $(WARNINGS) -fPIE -fstack-protector-strong $(PKG_CFLAGS) \
+ALL_CFLAGS = -std=c23 $(DEFINES) $(WARNINGS) -fPIE -fstack-protector-strong $(PKG_CFLAGS) \
 	$(CPPFLAGS) $(CFLAGS) $(cflags_variant) $(EXTRA_CFLAGS)
 # gold links the many test programs in half the time. Not every binutils has it, and clang keeps its default.
 fast_linker := $(if $(filter gcc,$(notdir $(CC))),$(if $(shell command -v ld.gold),-fuse-ld=gold))
@@ -216,7 +216,7 @@ $(OUT)/tests/unit/member_heal: private LIBS += $(patsubst %,-Xlinker --wrap=%,$(
 # The end-to-end tests start this client thousands of times, so no variant adds its instrumentation or libraries.
 $(OUT)/tests/tools/http-send: tests/tools/http-send.c $(OUT)/flags
 	$(link)
-	$(Q)$(CC) -std=c11 $(DEFINES) $(WARNINGS) -O2 -o $@ $<
+	$(Q)$(CC) -std=c23 $(DEFINES) $(WARNINGS) -O2 -o $@ $<
 
 # The HTTP server's test with only the layers that it needs, for a short run under ThreadSanitizer.
 $(OUT)/races: $(call objects,tests/unit/net_server.c tests/support/http.c tests/support/tap.c \

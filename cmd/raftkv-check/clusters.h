@@ -26,15 +26,14 @@ struct clusters_options {
          NULL,       NULL},                                                                        \
         {"search", 0, OPT_FLAG, &(o).search, NULL, "search all states of the protocol instead",    \
          0,        0, NULL,     NULL},                                                             \
-    {                                                                                              \
-        "states", 0, OPT_UINT, &(states_max), "N", "maximum distinct states of the search", 1,     \
-            UINT32_MAX / 4, NULL, "20000000"                                                       \
-    }
+        {"states", 0,                                                                              \
+         OPT_UINT, &(states_max),                                                                  \
+         "N",      "maximum distinct states of the search",                                        \
+         1,        UINT32_MAX / 4,                                                                 \
+         NULL,     "20000000"}
 #define CLUSTERS_STATES_MAX 20000000
 #define CLUSTERS_BUDGET(name, budget, text, shown)                                                 \
-    {                                                                                              \
-        name, 0, OPT_UINT, &(budget), "N", text, 0, MIRROR_SEARCH_BUDGET_MAX, NULL, shown          \
-    }
+    {name, 0, OPT_UINT, &(budget), "N", text, 0, MIRROR_SEARCH_BUDGET_MAX, NULL, shown}
 #define CLUSTERS_FOOTER                                                                            \
     "Exit codes: 0 no violation, 9 a violation was found, 10 the search reached --states, or\n"    \
     "--coverage found a situation that was not reached.\n"

@@ -25,9 +25,7 @@ static const char *const switch_words[] = {"on", "off", NULL};
 static int disk_word, symmetry_word, followers_word;
 
 #define BUDGET(name, which, text, shown)                                                           \
-    {                                                                                              \
-        name, 0, OPT_UINT, &settings.budgets[which], "N", text, 0, EXPLORE_BUDGET_MAX, NULL, shown \
-    }
+    {name, 0, OPT_UINT, &settings.budgets[which], "N", text, 0, EXPLORE_BUDGET_MAX, NULL, shown}
 
 static const struct opt options[] = {
     {"nodes", 0, OPT_UINT, &settings.nodes, "N", "number of initial voters", 1, EXPLORE_NODES_MAX,

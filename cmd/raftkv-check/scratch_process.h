@@ -20,10 +20,10 @@ int scratch_process_run(const struct program_command *command, const char *paren
                         scratch_process_work *work, int operand_count, const char *const *operands);
 
 #define SCRATCH_PROCESS_OPTION(variable)                                                           \
-    {                                                                                              \
-        "temp-dir", 0, OPT_STRING, &(variable), "DIR",                                             \
-            "put temporary copies here instead of in TMPDIR", 0, 0, NULL, "/tmp"                   \
-    }
+    {"temp-dir",  0,     OPT_STRING,                                                               \
+     &(variable), "DIR", "put temporary copies here instead of in TMPDIR",                         \
+     0,           0,     NULL,                                                                     \
+     "/tmp"}
 #define SCRATCH_PROCESS_EXIT_CODES                                                                 \
     "Exit codes: 0 nothing is wrong, 2 usage, 9 something is wrong, 10 the check is incomplete\n"  \
     "(a node is using the directory, permission was denied, or there is no space for a copy).\n"

@@ -60,10 +60,11 @@ extern const struct ctl_command put_command, get_command, delete_command, batch_
 /* For a command whose operand is PREFIX. If that is its only operand, it gets the option's value as one. */
 extern const char *ctl_prefix;
 #define PREFIX_OPTION                                                                              \
-    {                                                                                              \
-        .name = "prefix", .type = OPT_STRING, .value = &ctl_prefix, .argument = "PREFIX",          \
-        .help = "the same as the argument PREFIX"                                                  \
-    }
+    {.name = "prefix",                                                                             \
+     .type = OPT_STRING,                                                                           \
+     .value = &ctl_prefix,                                                                         \
+     .argument = "PREFIX",                                                                         \
+     .help = "the same as the argument PREFIX"}
 
 static inline struct slice ctl_body(const struct ctl *c)
 {

@@ -86,8 +86,8 @@ static void list_misses(const struct api_error *e, enum api_op op, char *out)
 
 static void answer_error(struct grpc_call *call, enum api_op op, const struct api_error *e)
 {
-    static const char *const outcomes[] = {
-        [OUTCOME_NOT_APPLIED] = "not_applied", [OUTCOME_UNKNOWN] = "unknown"};
+    static const char *const outcomes[] = {[OUTCOME_NOT_APPLIED] = "not_applied",
+                                           [OUTCOME_UNKNOWN] = "unknown"};
     struct grpc_trailer trailers[8] = {{"raftkv-error", err_name(e->code)}};
     struct grpc_answer a = {
         .status = status_of(e), .message = e->message, .trailers = trailers, .trailer_count = 1};

@@ -108,8 +108,8 @@ static void ask(struct http_api *api, struct http_request *r, const struct route
                 struct slice argument, const struct api_caller *caller)
 {
     static const struct api_responder responder = {.done = decided, .gone = gone};
-    static const unsigned needs[ROUTE_NEEDS] = {
-        [ROUTE_MONITOR] = AUTH_MONITOR, [ROUTE_ADMIN] = AUTH_ADMIN};
+    static const unsigned needs[ROUTE_NEEDS] = {[ROUTE_MONITOR] = AUTH_MONITOR,
+                                                [ROUTE_ADMIN] = AUTH_ADMIN};
     struct admission *a = mem_alloc(sizeof(*a));
     *a = (struct admission){.call = {.request = {.op = API_ADMIT,
                                                  .received_us = r->received_us,

@@ -145,13 +145,9 @@ static void encode_change(const struct http_exchange *x, const struct api_respon
 /* ---- the table ---- */
 
 #define READ(path, what)                                                                           \
-    {                                                                                              \
-        {API_AUTH_READ, HTTP_GET, path, BODY_NONE, decode_read, encode_read}, .subject = (what)    \
-    }
+    {{API_AUTH_READ, HTTP_GET, path, BODY_NONE, decode_read, encode_read}, .subject = (what)}
 #define CHANGE(method, path, body, what)                                                           \
-    {                                                                                              \
-        {API_AUTH_CHANGE, method, path, body, decode_change, encode_change}, .action = (what)      \
-    }
+    {{API_AUTH_CHANGE, method, path, body, decode_change, encode_change}, .action = (what)}
 
 const struct auth_route auth_routes[] = {
     READ("/auth", API_AUTH_STATUS),

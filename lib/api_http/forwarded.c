@@ -22,8 +22,8 @@ static const char binary[] = "application/octet-stream";
 int decode_command(struct http_exchange *x, struct slice argument, struct err *err)
 {
     enum { C_ETCD_LIMITS = P_WRITE_COUNT, C_COUNT };
-    struct query_parameter p[C_COUNT] = {
-        WRITE_PARAMETERS, [C_ETCD_LIMITS] = {.name = "etcd_limits"}};
+    struct query_parameter p[C_COUNT] = {WRITE_PARAMETERS,
+                                         [C_ETCD_LIMITS] = {.name = "etcd_limits"}};
     struct api_request *q = &x->call.request;
     struct command *c = x->arguments = mem_zalloc(sizeof(*c));
     (void)argument;

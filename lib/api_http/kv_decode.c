@@ -193,8 +193,8 @@ static int decode_get_parameters(struct http_exchange *x, bool *raw, struct err 
     if (!x->http->query.data)
         return 0;
     enum { P_RAW = P_READ_COUNT, P_AT, P_GET_COUNT };
-    struct query_parameter p[P_GET_COUNT] = {
-        READ_PARAMETERS, [P_RAW] = {.name = "raw"}, [P_AT] = {.name = "at"}};
+    struct query_parameter p[P_GET_COUNT] = {READ_PARAMETERS, [P_RAW] = {.name = "raw"},
+                                             [P_AT] = {.name = "at"}};
     int code = query_parse(x->http->query, p, P_GET_COUNT, err);
     code = code ? code : decode_read_options(&x->call.request, p, err);
     code = code ? code : query_flag(&p[P_RAW], raw, err);

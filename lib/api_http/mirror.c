@@ -93,9 +93,7 @@ static void encode_lost(const struct http_exchange *x, const struct api_response
 }
 
 #define CHANGE(method, path, body)                                                                 \
-    {                                                                                              \
-        API_MIRROR_CHANGE, method, path, body, decode_change, encode_mirror                        \
-    }
+    {API_MIRROR_CHANGE, method, path, body, decode_change, encode_mirror}
 
 const struct mirror_route mirror_routes[] = {
     {{API_MIRROR_STATUS, HTTP_GET, "/mirror", BODY_NONE, decode_nothing, encode_mirror},

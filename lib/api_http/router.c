@@ -223,9 +223,9 @@ static bool turned_away(struct http_api *api, struct http_request *r, const stru
 
 static const char *method_name(enum http_method method)
 {
-    static const char *const names[] = {
-        [HTTP_GET] = "GET",   [HTTP_HEAD] = "HEAD",     [HTTP_PUT] = "PUT",
-        [HTTP_POST] = "POST", [HTTP_DELETE] = "DELETE", [HTTP_OTHER] = "this method"};
+    static const char *const names[] = {[HTTP_GET] = "GET",       [HTTP_HEAD] = "HEAD",
+                                        [HTTP_PUT] = "PUT",       [HTTP_POST] = "POST",
+                                        [HTTP_DELETE] = "DELETE", [HTTP_OTHER] = "this method"};
     return names[method];
 }
 

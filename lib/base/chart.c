@@ -78,8 +78,8 @@ static void fit(struct plot *p)
 
 static void put_y_axis(const struct plot *p)
 {
-    static const char *const units[][3] = {
-        [CHART_RATE] = {"/s", "k/s", "M/s"}, [CHART_MICROSECONDS] = {" µs", " ms", " s"}};
+    static const char *const units[][3] = {[CHART_RATE] = {"/s", "k/s", "M/s"},
+                                           [CHART_MICROSECONDS] = {" µs", " ms", " s"}};
     for (int i = 0; i <= p->steps; i++) {
         double y = p->chart->y == CHART_RATE ? i * p->step : pow(10, p->low + i);
         int thousands = (y >= 1e3) + (y >= 1e6);

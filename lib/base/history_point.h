@@ -12,7 +12,7 @@
 
 #define HISTORY_POINT_NUMBER_MAX ((UINT64_C(1) << 53) - 1)
 #define HISTORY_POINT_TIME       (UINT64_C(1) << 62) /* since 1970 */
-#define HISTORY_POINT_AGO        (UINT64_C(1) << 61) /* before the moment at which a node receives it */
+#define HISTORY_POINT_AGO (UINT64_C(1) << 61) /* before the moment at which a node receives it */
 
 #define HISTORY_POINT_FORMS                                                                        \
     "a version, a time ago such as 10m, or a time such as 2026-05-01T09:30:00Z"

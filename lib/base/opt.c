@@ -107,7 +107,7 @@ int opt_parse_bytes(const char *text, uint64_t *value)
 static struct kept {
     struct kept *next;
     char *text;
-} * kept_strings;
+} *kept_strings;
 
 static const char *keep(const char *text)
 {

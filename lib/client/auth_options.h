@@ -17,7 +17,10 @@ extern struct auth_options auth_options;
 
 #define AUTH_OPTION(option, field, what, text)                                                     \
     {                                                                                              \
-        .name = (option), .type = OPT_STRING, .value = &auth_options.field, .argument = (what),    \
+        .name = (option),                                                                          \
+        .type = OPT_STRING,                                                                        \
+        .value = &auth_options.field,                                                              \
+        .argument = (what),                                                                        \
         .help = (text),                                                                            \
     }
 #define AUTH_OPTIONS                                                                               \

@@ -17,7 +17,10 @@
 extern const char *context_option;
 #define CONTEXT_OPTION                                                                             \
     {                                                                                              \
-        .name = "context", .type = OPT_STRING, .value = &context_option, .argument = "CONTEXT",    \
+        .name = "context",                                                                         \
+        .type = OPT_STRING,                                                                        \
+        .value = &context_option,                                                                  \
+        .argument = "CONTEXT",                                                                     \
         .help = "take endpoints and credentials from this context",                                \
     }
 

@@ -14,8 +14,11 @@ extern struct tls_files tls_options_files;
 
 #define TLS_OPTION(option, field, text)                                                            \
     {                                                                                              \
-        .name = (option), .type = OPT_STRING, .value = &tls_options_files.field,                   \
-        .argument = "FILE", .help = (text),                                                        \
+        .name = (option),                                                                          \
+        .type = OPT_STRING,                                                                        \
+        .value = &tls_options_files.field,                                                         \
+        .argument = "FILE",                                                                        \
+        .help = (text),                                                                            \
     }
 #define TLS_OPTIONS                                                                                \
     TLS_OPTION("tls-ca", ca, "trust the authorities in this file instead of the system's"),        \

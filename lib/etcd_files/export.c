@@ -60,8 +60,7 @@ struct item {
 enum { AT_NUMBER = 1, AT_STEP = 9, AT_ORDER = 11, AT_SOURCE = 19, AT_FOUND = 20, AT_BYTES = 28 };
 enum { AT_KEY = 32 };
 
-struct export
-{
+struct export {
     struct kv_view *view;
     struct auth *auth;
     bool closed_status;

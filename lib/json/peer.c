@@ -35,10 +35,12 @@ struct field {
 #define TO_LEADER   (BIT(APPEND_REPLY) | BIT(HEARTBEAT_REPLY))
 #define DIGEST      (BIT(HEARTBEAT) | BIT(HEARTBEAT_REPLY))
 #define FIELD(member, is_bool, types)                                                              \
-    {                                                                                              \
-#member, ",\"" #member "\":", sizeof(",\"" #member "\":") - 1,                             \
-            offsetof(struct raft_message, member), (is_bool), (types)                              \
-    }
+    {#member,                                                                                      \
+     ",\"" #member "\":",                                                                          \
+     sizeof(",\"" #member "\":") - 1,                                                              \
+     offsetof(struct raft_message, member),                                                        \
+     (is_bool),                                                                                    \
+     (types)}
 _Static_assert(RAFT_MESSAGE_TYPES <= 32, "types fit into the bits");
 
 static const struct field fields[] = {

@@ -9,10 +9,7 @@
 #include "lib/kv/zone.h"
 
 #define OFFSET(name) offsetof(struct state_header, name)
-#define FIELD(name)                                                                                \
-    {                                                                                              \
-        OFFSET(name), #name                                                                        \
-    }
+#define FIELD(name)  {OFFSET(name), #name}
 static const struct {
     size_t offset;
     const char *name;

@@ -265,7 +265,7 @@ static int replace_member(struct raft *r, struct raft_configuration *c,
         return ERR_BAD_REQUEST;
     /* If the new member is already due to replace another one, accepting this change would
      * silently cancel that removal. */
-    if (new && ((new->flags &RAFT_VOTER) || (new->replaces != 0 && new->replaces != change->id)))
+    if (new && ((new->flags & RAFT_VOTER) || (new->replaces != 0 && new->replaces != change->id)))
         return ERR_CONFLICT;
     for (uint32_t i = 0; i < c->count; i++) {
         if (c->members[i].replaces != change->id)

@@ -24,10 +24,11 @@ struct salvage_options {
          .type = OPT_FLAG,                                                                         \
          .value = &(o).without_auth,                                                               \
          .help = "with --salvage: leave authentication disabled if its setting is lost"},          \
-    {                                                                                              \
-        .name = "json", .type = OPT_STRING, .value = &(o).json, .argument = "FILE",                \
-        .help = "with --salvage: write that list as a JSON object too"                             \
-    }
+        {.name = "json",                                                                           \
+         .type = OPT_STRING,                                                                       \
+         .value = &(o).json,                                                                       \
+         .argument = "FILE",                                                                       \
+         .help = "with --salvage: write that list as a JSON object too"}
 int salvage_options_check(const struct salvage_options *o, struct err *err); /* 0 or ERR_USAGE */
 
 struct salvaged {

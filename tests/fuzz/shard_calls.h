@@ -8,10 +8,7 @@
 #include "lib/server/shard/shard_codec.h"
 #include "tests/fuzz/fuzz.h"
 
-#define BYTES(text)                                                                                \
-    {                                                                                              \
-        (const uint8_t *)(text), sizeof(text) - 1                                                  \
-    }
+#define BYTES(text) {(const uint8_t *)(text), sizeof(text) - 1}
 
 /* ---- requests ---- */
 

@@ -5,7 +5,7 @@
 LINT_SAMPLE ?= 20
 # With "keep", a pass does not write the record.
 LINT_RECORD ?= write
-lint_cflags = -std=c11 $(DEFINES) -DRAFTKV_TEST_VFS $(filter-out -Werror,$(WARNINGS)) -Werror $(PKG_CFLAGS) -idirafter lib/public
+lint_cflags = -std=c23 $(DEFINES) -DRAFTKV_TEST_VFS $(filter-out -Werror,$(WARNINGS)) -Werror $(PKG_CFLAGS) -idirafter lib/public
 verdicts = LINT_CFLAGS='$(lint_cflags)' LINT_OUT=$(BUILD)/lint LINT_SAMPLE=$(LINT_SAMPLE) JOBS=$(JOBS) tests/lint/verdicts.py
 
 linters := $(addprefix lint-,layers pure words links conformance man museum tiers)

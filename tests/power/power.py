@@ -53,7 +53,7 @@ class Report:
 def build_library(place: Path) -> Path:
     """The library gets none of the build's flags, because a fortified libc defines some of its functions inline."""
     library = place / "journal.so"
-    subprocess.run([*shlex.split(os.environ.get("CC") or "cc"), "-std=c11", "-D_GNU_SOURCE", "-U_FORTIFY_SOURCE", "-I.",
+    subprocess.run([*shlex.split(os.environ.get("CC") or "cc"), "-std=c23", "-D_GNU_SOURCE", "-U_FORTIFY_SOURCE", "-I.",
                     "-O2", "-shared", "-fPIC", "-pthread", "-o", library, "tests/power/journal.c",
                     "tests/power/intercept.c"], cwd=TOP, check=True)
     return library

@@ -35,13 +35,10 @@
 #include "lib/base/opt.h"
 #include "lib/base/prng.h"
 
-#define TEN   "xxxxxxxxxx"
-#define VALUE TEN TEN TEN TEN TEN TEN TEN TEN TEN TEN
-#define HTTP  " HTTP/1.1\r\nHost: 127.0.0.1\r\n"
-#define TEXT(literal)                                                                              \
-    {                                                                                              \
-        (const uint8_t *)(literal), sizeof(literal) - 1                                            \
-    }
+#define TEN           "xxxxxxxxxx"
+#define VALUE         TEN TEN TEN TEN TEN TEN TEN TEN TEN TEN
+#define HTTP          " HTTP/1.1\r\nHost: 127.0.0.1\r\n"
+#define TEXT(literal) {(const uint8_t *)(literal), sizeof(literal) - 1}
 
 enum {
     KEYS = 100000,

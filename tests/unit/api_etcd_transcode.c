@@ -109,10 +109,7 @@ static void test_errors(void)
     }
 }
 
-#define BYTES(literal)                                                                             \
-    {                                                                                              \
-        (const uint8_t *)(literal), sizeof(literal) - 1                                            \
-    }
+#define BYTES(literal) {(const uint8_t *)(literal), sizeof(literal) - 1}
 
 /* Forms that the transcoder itself never writes. */
 static void test_wire(void)

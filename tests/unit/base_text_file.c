@@ -16,10 +16,7 @@ struct row {
     uint64_t cr_lf;
 };
 
-#define ROW(bytes, want, cr_lf)                                                                    \
-    {                                                                                              \
-        bytes, sizeof(bytes) - 1, want, cr_lf                                                      \
-    }
+#define ROW(bytes, want, cr_lf) {bytes, sizeof(bytes) - 1, want, cr_lf}
 
 static int read_in_pieces(const struct row *row, size_t piece, struct buf *out, struct text_file *f,
                           struct err *err)

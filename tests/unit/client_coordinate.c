@@ -15,13 +15,10 @@
 #define ERROR(code, outcome)                                                                       \
     "{\"error\":{\"code\":\"" code "\",\"message\":\"m\",\"outcome\":\"" outcome                   \
     "\",\"oldest\":20}}"
-#define STEP(act, status, index, body)                                                             \
-    {                                                                                              \
-        act, status, "RaftKV-Index: " #index "\r\n", body                                          \
-    }
-#define OK(index, body) STEP(FAKE_REPLY, 200, index, body)
-#define LOST            STEP(FAKE_RESET, 0, 0, NULL)
-#define FORGOTTEN       STEP(FAKE_REPLY, 409, 90, ERROR("session_unknown", "unknown"))
+#define STEP(act, status, index, body) {act, status, "RaftKV-Index: " #index "\r\n", body}
+#define OK(index, body)                STEP(FAKE_REPLY, 200, index, body)
+#define LOST                           STEP(FAKE_RESET, 0, 0, NULL)
+#define FORGOTTEN STEP(FAKE_REPLY, 409, 90, ERROR("session_unknown", "unknown"))
 
 enum { STEPS_MAX = 6 };
 

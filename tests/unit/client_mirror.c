@@ -16,23 +16,12 @@
 #define ERROR(code, more)                                                                          \
     "{\"error\":{\"code\":\"" code "\",\"message\":\"no\",\"outcome\":\"not_applied\"" more "}}"
 
-#define WRITTEN(of)                                                                                \
-    {                                                                                              \
-        FAKE_REPLY, 200, of, "{\"key\":\"k\",\"version\":42,\"timestamp\":1}"                      \
-    }
-#define WRONG(of)                                                                                  \
-    {                                                                                              \
-        FAKE_REPLY, 412, of, ERROR("wrong_cluster", "")                                            \
-    }
-#define MOVING(of)                                                                                 \
-    {                                                                                              \
-        FAKE_REPLY, 503, of, ERROR("moving", ",\"retryable\":true")                                \
-    }
+#define WRITTEN(of) {FAKE_REPLY, 200, of, "{\"key\":\"k\",\"version\":42,\"timestamp\":1}"}
+#define WRONG(of)   {FAKE_REPLY, 412, of, ERROR("wrong_cluster", "")}
+#define MOVING(of)  {FAKE_REPLY, 503, of, ERROR("moving", ",\"retryable\":true")}
 #define STANDBY(of)                                                                                \
-    {                                                                                              \
-        FAKE_REPLY, 421, of,                                                                       \
-            ERROR("standby", ",\"retryable\":true,\"primary\":[\"http://p.invalid:1\"]")           \
-    }
+    {FAKE_REPLY, 421, of,                                                                          \
+     ERROR("standby", ",\"retryable\":true,\"primary\":[\"http://p.invalid:1\"]")}
 
 static struct fake_node *nodes[2];
 static struct client *client;

@@ -17,25 +17,13 @@
 #define UNKNOWN     ",\"outcome\":\"unknown\""
 #define ITEM        "{\"key\":\"k\",\"value\":\"v\",\"version\":42,\"timestamp\":1}"
 
-#define REPLY(body)                                                                                \
-    {                                                                                              \
-        FAKE_REPLY, 200, "ETag: \"42\"\r\n", body                                                  \
-    }
-#define REFUSE(status, body)                                                                       \
-    {                                                                                              \
-        FAKE_REPLY, status, NULL, body                                                             \
-    }
-#define STRANGER(status, body)                                                                     \
-    {                                                                                              \
-        FAKE_STRANGER, status, "ETag: \"42\"\r\n", body                                            \
-    }
-#define ACT(act)                                                                                   \
-    {                                                                                              \
-        act, 0, NULL, NULL                                                                         \
-    }
-#define NO_LEADER       REFUSE(503, ERROR("no_leader", NOT_APPLIED, "true"))
-#define LEADERSHIP_LOST REFUSE(503, ERROR("no_leader", UNKNOWN, "true"))
-#define DONE            REPLY(ITEM)
+#define REPLY(body)            {FAKE_REPLY, 200, "ETag: \"42\"\r\n", body}
+#define REFUSE(status, body)   {FAKE_REPLY, status, NULL, body}
+#define STRANGER(status, body) {FAKE_STRANGER, status, "ETag: \"42\"\r\n", body}
+#define ACT(act)               {act, 0, NULL, NULL}
+#define NO_LEADER              REFUSE(503, ERROR("no_leader", NOT_APPLIED, "true"))
+#define LEADERSHIP_LOST        REFUSE(503, ERROR("no_leader", UNKNOWN, "true"))
+#define DONE                   REPLY(ITEM)
 
 /* Of a call that goes on until its time is over; of one that would end as unknown if its last reply
  * did not come in time, on a busy machine; and of one that ends by itself. */
@@ -50,22 +38,10 @@ struct end {
     enum outcome outcome;
 };
 enum { MANY = 99 };
-#define FINE(sends)                                                                                \
-    {                                                                                              \
-        0, sends, OUTCOME_NONE                                                                     \
-    }
-#define FAILED(exit, sends)                                                                        \
-    {                                                                                              \
-        exit, sends, OUTCOME_NONE                                                                  \
-    }
-#define SURELY(exit, sends)                                                                        \
-    {                                                                                              \
-        exit, sends, OUTCOME_NOT_APPLIED                                                           \
-    }
-#define PERHAPS(sends)                                                                             \
-    {                                                                                              \
-        5, sends, OUTCOME_UNKNOWN                                                                  \
-    }
+#define FINE(sends)         {0, sends, OUTCOME_NONE}
+#define FAILED(exit, sends) {exit, sends, OUTCOME_NONE}
+#define SURELY(exit, sends) {exit, sends, OUTCOME_NOT_APPLIED}
+#define PERHAPS(sends)      {5, sends, OUTCOME_UNKNOWN}
 
 struct expected {
     const char *name;

@@ -26,10 +26,7 @@
 #define OVERLOADED                                                                                 \
     "{\"error\":{\"code\":\"overloaded\",\"message\":\"m\",\"outcome\":\"not_applied\","           \
     "\"retryable\":true}}"
-#define DONE                                                                                       \
-    {                                                                                              \
-        FAKE_REPLY, 200, "ETag: \"42\"\r\nRaftKV-Leader: node7\r\n", ITEM                          \
-    }
+#define DONE {FAKE_REPLY, 200, "ETag: \"42\"\r\nRaftKV-Leader: node7\r\n", ITEM}
 
 static struct fake_node *node;
 static struct client *client;

@@ -453,7 +453,7 @@ static void test_mutations(struct prng *p)
             switch (prng_below(p, 4)) {
             case 0: text.data[at] = (uint8_t)prng_next(p); break;
             case 1: text.data[at] ^= (uint8_t)(1 << prng_below(p, 8)); break;
-            case 2: text.data[at] = (uint8_t) "\"{}[]:,\\0919.-e"[prng_below(p, 15)]; break;
+            case 2: text.data[at] = (uint8_t)"\"{}[]:,\\0919.-e"[prng_below(p, 15)]; break;
             default: text.len = at + 1; break;
             }
         }

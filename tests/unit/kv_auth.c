@@ -8,10 +8,7 @@
 #include "tests/support/kv_maker.h"
 #include "tests/unit/tap.h"
 
-#define TEXT(text)                                                                                 \
-    {                                                                                              \
-        (const uint8_t *)(text), sizeof(text) - 1                                                  \
-    }
+#define TEXT(text) {(const uint8_t *)(text), sizeof(text) - 1}
 #define HASH       TEXT("0123456789abcdef0123456789abcdef")
 #define USER(name) .user = TEXT(name)
 #define ROLE(name) .role = TEXT(name)

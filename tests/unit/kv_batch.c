@@ -8,21 +8,9 @@
 #include "tests/support/kv_maker.h"
 #include "tests/unit/tap.h"
 
-#define KEY(text)                                                                                  \
-    {                                                                                              \
-        (const uint8_t *)(text), sizeof(text) - 1                                                  \
-    }
-#define PUT(key, value)                                                                            \
-    {                                                                                              \
-        COMMAND_PUT, KEY(key), KEY(value)                                                          \
-    }
-#define DELETE(key)                                                                                \
-    {                                                                                              \
-        COMMAND_DELETE, KEY(key),                                                                  \
-        {                                                                                          \
-            NULL, 0                                                                                \
-        }                                                                                          \
-    }
+#define KEY(text)       {(const uint8_t *)(text), sizeof(text) - 1}
+#define PUT(key, value) {COMMAND_PUT, KEY(key), KEY(value)}
+#define DELETE(key)     {COMMAND_DELETE, KEY(key), {NULL, 0}}
 
 static struct buf space;
 
@@ -136,7 +124,7 @@ static void test_memory(void)
 static void test_most(void)
 {
     struct command_write *writes = mem_calloc(LIMIT_BATCH_WRITES, sizeof(*writes));
-    char(*keys)[16] = mem_calloc(LIMIT_BATCH_WRITES, sizeof(*keys));
+    char (*keys)[16] = mem_calloc(LIMIT_BATCH_WRITES, sizeof(*keys));
     struct kv_rig rig;
     rig_default(&rig);
     for (int i = 0; i < LIMIT_BATCH_WRITES; i++) {

@@ -4,10 +4,7 @@
 #include "tests/support/command_text.h"
 #include "tests/unit/tap.h"
 
-#define BYTES(text)                                                                                \
-    {                                                                                              \
-        (const uint8_t *)(text), sizeof(text) - 1                                                  \
-    }
+#define BYTES(text) {(const uint8_t *)(text), sizeof(text) - 1}
 
 static const struct row rows[] = {
     {BYTES("a"), BYTES("z"), .version = 9, .created = 2, .writes = 3},

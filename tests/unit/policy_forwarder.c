@@ -117,26 +117,11 @@ static void finish(struct request *r, struct forward_result result)
     forwarder_done(rig.forwarder, &r->item, &result, &rig.view);
 }
 
-#define UNSENT                                                                                     \
-    {                                                                                              \
-        .responder = FORWARD_NO_REPLY                                                              \
-    }
-#define SILENCE                                                                                    \
-    {                                                                                              \
-        .responder = FORWARD_NO_REPLY, .sent = true                                                \
-    }
-#define FOREIGN                                                                                    \
-    {                                                                                              \
-        .responder = FORWARD_BY_FOREIGN, .sent = true                                              \
-    }
-#define UNREAD                                                                                     \
-    {                                                                                              \
-        .responder = FORWARD_BY_FOREIGN, .sent = true, .refused_unread = true                      \
-    }
-#define REPLY(error)                                                                               \
-    {                                                                                              \
-        .responder = FORWARD_BY_MEMBER, .sent = true, .code = (error)                              \
-    }
+#define UNSENT       {.responder = FORWARD_NO_REPLY}
+#define SILENCE      {.responder = FORWARD_NO_REPLY, .sent = true}
+#define FOREIGN      {.responder = FORWARD_BY_FOREIGN, .sent = true}
+#define UNREAD       {.responder = FORWARD_BY_FOREIGN, .sent = true, .refused_unread = true}
+#define REPLY(error) {.responder = FORWARD_BY_MEMBER, .sent = true, .code = (error)}
 static const struct forward_result silence = SILENCE, success = REPLY(0);
 
 /* Shuts down, and checks that every request has ended exactly once. */

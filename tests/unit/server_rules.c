@@ -180,9 +180,9 @@ static unsigned admitted(const struct authority *a, enum api_op op)
 
 static void check_joining(const struct auth *none)
 {
-    static const bool answered[API_OPS] = {
-        [API_STATUS] = true, [API_MEMBERS] = true, [API_NODE] = true,
-        [API_LEADER] = true, [API_HEALTH] = true,  [API_METRICS] = true};
+    static const bool answered[API_OPS] = {[API_STATUS] = true, [API_MEMBERS] = true,
+                                           [API_NODE] = true,   [API_LEADER] = true,
+                                           [API_HEALTH] = true, [API_METRICS] = true};
     const struct authority joining = {none, .joining = true, .has_log = true},
                            standby = {none, .joining = true};
     for (enum api_op op = 0; op < API_OPS; op++) {

@@ -4,11 +4,8 @@
 #include "lib/store/state/kv_digest.h"
 #include "tests/unit/tap.h"
 
-#define BYTES(text)                                                                                \
-    {                                                                                              \
-        (const uint8_t *)(text), sizeof(text) - 1                                                  \
-    }
-#define HASH "0123456789abcdef"
+#define BYTES(text) {(const uint8_t *)(text), sizeof(text) - 1}
+#define HASH        "0123456789abcdef"
 /* At version 5 and time 3, "ab" is created with the value "v". */
 #define CREATE "\5\6\0\2ab\0\0\1\0\1v"
 /* An event that writes "abcdefgh" over a row of the version before, whose value is abridged. */

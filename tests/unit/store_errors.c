@@ -36,7 +36,7 @@ static void install_quota(void)
     sqlite3_vfs *vfs = sqlite3_vfs_find("unix");
     sqlite3_syscall_ptr own = vfs->xGetSystemCall(vfs, "pwrite64");
     must(own);
-    system_pwrite = (ssize_t(*)(int, const void *, size_t, off_t))own;
+    system_pwrite = (ssize_t (*)(int, const void *, size_t, off_t))own;
     must(vfs->xSetSystemCall(vfs, "pwrite64", (sqlite3_syscall_ptr)quota_pwrite) == SQLITE_OK);
 }
 

@@ -448,7 +448,7 @@ static void test_slices(bool with_pages)
     static const uint8_t frame[FRAME_BYTES];
     sqlite3_vfs *vfs = sqlite3_vfs_find("unix");
     ssize_t (*paced)(int, const void *, size_t, off_t) =
-        (ssize_t(*)(int, const void *, size_t, off_t))vfs->xGetSystemCall(vfs, "pwrite64");
+        (ssize_t (*)(int, const void *, size_t, off_t))vfs->xGetSystemCall(vfs, "pwrite64");
     FILE *file = fopen(store_fresh_path("slices"), "w");
     uint64_t before = test_vfs_calls("writeback");
     must(paced && file);

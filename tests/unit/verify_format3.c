@@ -13,10 +13,7 @@
 enum { UPGRADE = 20, LEASE = 21, RANGE = 33, EXPIRY = 36, REVOKE = 38, TRIM = 40, LAST = 44 };
 enum { HOUR_MS = 3600000 };
 
-#define TEXT(text)                                                                                 \
-    {                                                                                              \
-        (const uint8_t *)(text), sizeof(text) - 1                                                  \
-    }
+#define TEXT(text)  {(const uint8_t *)(text), sizeof(text) - 1}
 #define TEN(text)   text text text text text text text text text text
 #define LARGE(text) TEXT(TEN(TEN(text)))
 

@@ -426,10 +426,7 @@ const struct ctl_command user_command = {
 };
 
 #define BOUND_OPTION(option, variable, text)                                                       \
-    {                                                                                              \
-        .name = (option), .type = OPT_STRING, .value = &(variable), .argument = "KEY",             \
-        .help = (text)                                                                             \
-    }
+    {.name = (option), .type = OPT_STRING, .value = &(variable), .argument = "KEY", .help = (text)}
 static const struct opt role_options[] = {
     BOUND_OPTION("key", right_key, "one key instead of a prefix"),
     BOUND_OPTION("start", right_start, "the keys from this one on, instead of a prefix"),

@@ -32,7 +32,10 @@ static struct auth_login source_login = {.lead = "source-",
 
 #define SOURCE_FILE(option, field, text)                                                           \
     {                                                                                              \
-        .name = (option), .type = OPT_STRING, .value = &source_files.field, .argument = "FILE",    \
+        .name = (option),                                                                          \
+        .type = OPT_STRING,                                                                        \
+        .value = &source_files.field,                                                              \
+        .argument = "FILE",                                                                        \
         .help = (text),                                                                            \
     }
 

@@ -8,7 +8,7 @@
 struct number_map {
     struct number_pair {
         uint64_t key, value;
-    } * slots;
+    } *slots;
     size_t space, count;
 };
 

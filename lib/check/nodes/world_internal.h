@@ -19,7 +19,7 @@ enum { BORDER_KEYS = 4 }; /* shards are divided only before every fourth key */
 #define KEY(k)   (UINT32_C(1) << (k))
 #define EACH_KEY(k, of)                                                                            \
     for (int k = 0; k < KEYS; k++)                                                                 \
-        if ((of)&KEY(k))
+        if ((of) & KEY(k))
 
 const char *key_name(int key);
 int key_number(const char *name);                          /* -1 if it is none of them */

@@ -256,7 +256,7 @@ static const struct {
     enum shard_search_budget budget; /* SHARD_SEARCH_BUDGETS: none */
 } kinds[KINDS] = {
     {"acknowledges a write", KEYS, SHARD_SEARCH_WRITES},
-    {"offers a range", CLUSTERS *RANGES, SHARD_SEARCH_OFFERS},
+    {"offers a range", CLUSTERS * RANGES, SHARD_SEARCH_OFFERS},
     {"thaws", 1, SHARD_SEARCH_TIMEOUTS},
     {"is told to cancel", 1, SHARD_SEARCH_CANCELS},
     {"is forced to drop its copy", 1, SHARD_SEARCH_CANCELS},

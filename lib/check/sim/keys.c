@@ -8,10 +8,7 @@
 
 /* The keys, in ascending order. Some are prefixes of others, some share long prefixes, and some
  * contain the bytes 0x00 and 0xff. */
-#define KEY(text)                                                                                  \
-    {                                                                                              \
-        (const uint8_t *)(text), sizeof(text) - 1                                                  \
-    }
+#define KEY(text) {(const uint8_t *)(text), sizeof(text) - 1}
 static const struct slice keys[SIM_KEYS_MAX] = {
     KEY("\0"),
     KEY("a"),

@@ -46,7 +46,7 @@ struct sim_disk {
         uint64_t id;
         raft_index first, last;
         uint64_t bytes_max;
-    } * reads;
+    } *reads;
     size_t read_count, read_space;
 };
 

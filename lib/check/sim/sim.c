@@ -59,7 +59,7 @@ void sim_note(struct sim *s, raft_id id, const char *fmt, ...)
 
 static const char *node_name(void *names, raft_id id)
 {
-    char(*name)[8] = names;
+    char (*name)[8] = names;
     *name[0] = '\0';
     snprintf(*name, sizeof(*name), "n%" PRIu64, id);
     return *name;

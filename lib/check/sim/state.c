@@ -207,7 +207,7 @@ static void evaluate(struct sim_node *n, struct sim_work *w)
     if (w->entries) {
         apply(n, w);
     } else if (w->expired) {
-        char(*ids)[COMMAND_CLIENT_BYTES + 1] = mem_alloc(COMMAND_EXPIRE_MAX * sizeof(*ids));
+        char (*ids)[COMMAND_CLIENT_BYTES + 1] = mem_alloc(COMMAND_EXPIRE_MAX * sizeof(*ids));
         w->count = state_sessions_expired(n->state, w->expired_ms, ids);
         w->ids = ids;
         sim_model_expired(n, w->expired_ms, w->count);

@@ -25,8 +25,7 @@ struct fill {
     uint32_t count, work;
 };
 
-struct export
-{
+struct export {
     struct draft *draft;
     const struct mirror_position *at;
     const struct mirror_page_limits *limits;

@@ -15,8 +15,7 @@ static const struct state_scan auth_rows = {
 
 /* ---- the sender ---- */
 
-struct export
-{
+struct export {
     struct buf *out;
     size_t end; /* the most that `out` may hold */
     kv_version since;

@@ -15,8 +15,7 @@ enum {
 const struct shard_page_limits shard_page_limits_default = {
     .bytes = 1 << 20, .items = 2048, .events = 32768, .sessions = 1024};
 
-struct export
-{
+struct export {
     struct draft *draft;
     struct key_range range;
     const struct shard_position *at;

@@ -54,7 +54,7 @@ void grpc_backlog_trim(struct grpc_server *server)
     const size_t count = list.len / sizeof(*all);
     if (count > 0)
         qsort(all, count, sizeof(*all), heavier_first);
-    for (size_t i = 0; i<count && * used> most - most / FREED_PART; i++)
+    for (size_t i = 0; i < count && *used > most - most / FREED_PART; i++)
         grpc_duplex_shed(all[i].stream);
     buf_release(&list);
 }

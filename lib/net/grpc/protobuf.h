@@ -77,13 +77,8 @@ struct protobuf_message {
 /* Examples: PROTOBUF_FIELD(1, BYTES, put_request, key) and PROTOBUF_MESSAGE(put_request_fields). */
 #define PROTOBUF_FIELD(n, k, type, member) PROTOBUF_FIELD_WITH(n, k, type, member, .name = #member)
 #define PROTOBUF_FIELD_WITH(n, k, type, member, ...)                                               \
-    {                                                                                              \
-        .number = (n), .kind = PROTOBUF_##k, .offset = offsetof(struct type, member), __VA_ARGS__  \
-    }
-#define PROTOBUF_MESSAGE(fields)                                                                   \
-    {                                                                                              \
-        fields, sizeof(fields) / sizeof((fields)[0])                                               \
-    }
+    {.number = (n), .kind = PROTOBUF_##k, .offset = offsetof(struct type, member), __VA_ARGS__}
+#define PROTOBUF_MESSAGE(fields) {fields, sizeof(fields) / sizeof((fields)[0])}
 
 /* ---- reading ---- */
 

@@ -7,8 +7,8 @@
 enum { LANE_EXTENSION = 0xff52 }; /* in the range for private use (RFC 8446 §11) */
 
 /* No host name or protocol name contains these, so the server finds them without parsing. */
-static const char *const marks[TLS_LANES] = {
-    [TLS_LANE_MEMBER] = "raftkv lane: member", [TLS_LANE_CONSENSUS] = "raftkv lane: consensus"};
+static const char *const marks[TLS_LANES] = {[TLS_LANE_MEMBER] = "raftkv lane: member",
+                                             [TLS_LANE_CONSENSUS] = "raftkv lane: consensus"};
 
 static int add_mark(SSL *ssl, unsigned type, const unsigned char **out, size_t *len, int *alert,
                     void *mark)

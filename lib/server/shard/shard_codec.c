@@ -85,7 +85,7 @@ static void id(struct codec *c, struct digest *d)
 
 static void status(struct codec *c, int *code)
 {
-    *code = -(int)number(c, (uint64_t) - *code, -ERR_FIRST_ - 1);
+    *code = -(int)number(c, (uint64_t)-*code, -ERR_FIRST_ - 1);
     c->failed |= *code != 0 && *code > ERR_AGAIN;
 }
 

@@ -35,9 +35,6 @@ bool stage_meta(struct salvage_stage *s, struct trees *t, size_t which);
 /* Returns an integer of that table, or 0 if it is lost. */
 uint64_t stage_number(struct salvage_stage *s, const char *name);
 
-#define STAGE_META_TREE                                                                            \
-    {                                                                                              \
-        "meta", {"tii", "tti", "tbi"}, .order = 1, .checked = true                                 \
-    }
+#define STAGE_META_TREE {"meta", {"tii", "tti", "tbi"}, .order = 1, .checked = true}
 
 #endif

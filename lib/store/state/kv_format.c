@@ -49,8 +49,9 @@ enum { APPLICATION_ID = 0x524b564b }; /* "RKVK" */
     "CREATE TABLE blocks(id INTEGER PRIMARY KEY, rows BLOB NOT NULL);\n"
 
 #define UPGRADED_TABLES(guard, more_in_large)                                                      \
-    HISTORY_TABLES KV_SQL_TABLE(guard, ADDED_COLUMNS(AS_LISTED)) LANDMARKS_TABLE LARGE_TABLE(      \
-        more_in_large) SQ_META_SCHEMA ";\n" SESSIONS_TABLE SYSTEM_TABLE
+    HISTORY_TABLES KV_SQL_TABLE(guard, ADDED_COLUMNS(AS_LISTED))                                   \
+        LANDMARKS_TABLE LARGE_TABLE(more_in_large) SQ_META_SCHEMA                                  \
+        ";\n" SESSIONS_TABLE SYSTEM_TABLE
 
 static const char upgraded_schema[] = UPGRADED_TABLES("", "");
 

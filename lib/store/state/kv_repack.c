@@ -91,8 +91,8 @@ static void system_row_replaced(void *sums, const struct kv_stored *old)
 static int row_write(struct kv_repack *c, enum kv_table table, const struct kv_stored *s,
                      bool deleted, struct err *err)
 {
-    static kv_rows_replaced *const replaced[KV_TABLES] = {
-        [KV_TABLE_KEYS] = key_replaced, [KV_TABLE_SYSTEM] = system_row_replaced};
+    static kv_rows_replaced *const replaced[KV_TABLES] = {[KV_TABLE_KEYS] = key_replaced,
+                                                          [KV_TABLE_SYSTEM] = system_row_replaced};
     if (!deleted || !replaced[table])
         kv_repack_count_row(&c->sums, table, s, deleted);
     return deleted ? kv_rows_delete(c->rows, table, &s->row, replaced[table], &c->sums, err)

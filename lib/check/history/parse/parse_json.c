@@ -201,10 +201,7 @@ enum member {
 
 /* Each of up to millions of lines looks up about seven names here. Comparing lengths first rules
  * out most rows. */
-#define MEMBER(name, member, base64)                                                               \
-    {                                                                                              \
-        name, sizeof(name) - 1, member, base64                                                     \
-    }
+#define MEMBER(name, member, base64) {name, sizeof(name) - 1, member, base64}
 static const struct member_row {
     const char *name;
     size_t len;

@@ -29,7 +29,7 @@ static struct stored {
     const char *name, *path;
     uint64_t written_at;
     int read_error; /* of each read, also of a copy, until the object is written again */
-} * newest;
+} *newest;
 
 #define EACH_STORED(s) for (struct stored *s = newest; s; s = s->former)
 

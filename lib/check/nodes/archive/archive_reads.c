@@ -41,7 +41,7 @@ static struct timed_state {
     struct timed_state *former;
     const struct line_model *line;
     uint64_t index, time_ms;
-} * timed_states;
+} *timed_states;
 
 static struct os_host *host;
 static const char *last_errors = "";

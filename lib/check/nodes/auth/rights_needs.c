@@ -221,7 +221,7 @@ static void demand_keys(struct inquiry *q, unsigned access, const json_t *part, 
 static struct grant {
     uint64_t lease;
     const struct call *call;
-} * grants;
+} *grants;
 static size_t grant_count;
 
 void needs_hear_grant(const struct call *call)

@@ -29,7 +29,7 @@ uint64_t users_settled_at = OS_NEVER;
 static struct step {
     uint64_t at;
     struct users facts;
-} * steps;
+} *steps;
 static size_t step_count, settled;
 static struct users before_edit;
 static unsigned losses, losses_before_edit;

@@ -4,11 +4,8 @@
 #include "lib/check/nodes/auth/rights_internal.h"
 #include "lib/check/nodes/etcd/etcd_internal.h"
 
-#define AUTH(method) "/raftkv.v1.AuthService/" method
-#define ETCD_KIND(method)                                                                          \
-    {                                                                                              \
-        "etcd " method, 0, BY_ETCD, ETCD("Auth/" method), .route = NULL                            \
-    }
+#define AUTH(method)      "/raftkv.v1.AuthService/" method
+#define ETCD_KIND(method) {"etcd " method, 0, BY_ETCD, ETCD("Auth/" method), .route = NULL}
 
 static void login_for_http(json_t *fields)
 {

@@ -56,7 +56,7 @@ static struct {
 
 #define EACH_SHORT_NODE(n)                                                                         \
     EACH_NODE(n)                                                                                   \
-        if (shortage.is_short[(n)-world.nodes])
+        if (shortage.is_short[(n) - world.nodes])
 
 static const char *situation(enum cause cause, enum share share)
 {

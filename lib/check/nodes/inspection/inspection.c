@@ -11,10 +11,7 @@
 enum { POLL_US = 200000, DIALOGUE_ODDS = 4, REQUEST_ODDS = 4, OUTAGE_ODDS = 2 };
 enum { NEWCOMER_ODDS = 4, MEMBERS_MAX = 4 };
 
-#define REPORT(request, status, ...)                                                               \
-    {                                                                                              \
-        request, status, text(__VA_ARGS__), .waits = true                                          \
-    }
+#define REPORT(request, status, ...) {request, status, text(__VA_ARGS__), .waits = true}
 
 static uint64_t began_at = OS_NEVER;
 

@@ -12,7 +12,7 @@ static struct acknowledgement {
     uint64_t at, commit;
     enum api_op op;
     const char *member; /* its name, id or URL */
-} * all;
+} *all;
 static size_t count;
 
 void changes_register(void)

@@ -165,8 +165,8 @@ WRAP(int, raft_step, struct raft *r, const struct raft_event *event, struct raft
 
 /* Iterates over the node's moments up to the end of the call, from the latest one back. */
 #define EACH_MOMENT(m, n, call)                                                                    \
-    for (size_t i_ = cores[(n)-world.nodes].count; i_-- > 0;)                                      \
-        for (const struct moment *(m) = &cores[(n)-world.nodes].moments[i_];                       \
+    for (size_t i_ = cores[(n) - world.nodes].count; i_-- > 0;)                                    \
+        for (const struct moment *(m) = &cores[(n) - world.nodes].moments[i_];                     \
              (m) && (m)->at <= (call)->ended_at; (m) = NULL)
 
 /* A node that has no cluster yet, or has lost its log, has no core, and reports zeros. One without a state has applied

@@ -322,9 +322,7 @@ static void tick_damage(struct fault_run *f)
 }
 
 #define DAMAGE(name, summary, begin)                                                               \
-    {                                                                                              \
-        name, summary, FAULT_OF_PROCESS | FAULT_OF_HEALING, begin, tick_damage, NULL               \
-    }
+    {name, summary, FAULT_OF_PROCESS | FAULT_OF_HEALING, begin, tick_damage, NULL}
 
 const struct fault fault_bit_flip =
     DAMAGE("bit-flip", "flip a bit in a member's state or log", begin_bit);
