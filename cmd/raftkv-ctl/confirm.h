@@ -2,8 +2,6 @@
 #ifndef RAFTKV_CMD_CTL_CONFIRM_H
 #define RAFTKV_CMD_CTL_CONFIRM_H
 
-#include <stdbool.h>
-
 #include "lib/base/err.h"
 
 /* Ends the sentence of a command's --help that names its irreversible forms. */

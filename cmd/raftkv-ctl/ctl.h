@@ -6,7 +6,6 @@
 #ifndef RAFTKV_CMD_CTL_H
 #define RAFTKV_CMD_CTL_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -11,7 +11,6 @@
 #ifndef RAFTKV_CMD_CTL_GUARD_H
 #define RAFTKV_CMD_CTL_GUARD_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 #include <time.h>

@@ -2,8 +2,6 @@
 #ifndef RAFTKV_CMD_CTL_INTERRUPTION_H
 #define RAFTKV_CMD_CTL_INTERRUPTION_H
 
-#include <stdbool.h>
-
 /* Also ignores SIGPIPE. A second signal ends the program at once, and one that was ignored (nohup) stays so. */
 void interruption_defer(void);
 /* Any thread may call this. It has the form of the `stop` callbacks. */

@@ -22,7 +22,7 @@ static int compare_names(const void *a, const void *b)
 /* A node that the list does not name never bootstraps. */
 static int join_founders(struct member_options *m, struct err *err)
 {
-    _Static_assert((int)MEMBER_JOIN_MAX >= (int)RAFT_MEMBERS_MAX, "all founders fit");
+    static_assert((int)MEMBER_JOIN_MAX >= (int)RAFT_MEMBERS_MAX, "all founders fit");
     if (m->cluster_count > 0 && m->heal != MEMBER_HEAL_ALL)
         return err_set(err, ERR_USAGE,
                        "--cluster does not name this node, %s; add it to the list, or correct "

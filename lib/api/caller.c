@@ -8,7 +8,7 @@
 #include "lib/base/hash.h"
 #include "lib/base/secret.h"
 
-_Static_assert((int)AUTH_TOKEN_BYTES == (int)SECRET_HASH_BYTES, "the state stores a token's hash");
+static_assert((int)AUTH_TOKEN_BYTES == (int)SECRET_HASH_BYTES, "the state stores a token's hash");
 
 enum { BASIC_GROUPS_MAX = (AUTH_NAME_BYTES + 1 + API_PASSWORD_BYTES + 2) / 3 };
 

@@ -50,9 +50,9 @@ enum {
     LOOKUP_HEAD_BYTES = 2,
     LOOKUP_RAW_MAX = LOOKUP_HEAD_BYTES + INDEX_CURSOR_BYTES + CURSOR_CRC_BYTES,
 };
-_Static_assert(LOOKUP_RAW_MAX <= CURSOR_RAW_MAX, "the cursor of a lookup fits too");
-_Static_assert(LIMIT_KEY_BYTES <= UINT16_MAX, "lengths have two bytes");
-_Static_assert((CURSOR_RAW_MAX + 2) / 3 * 4 <= LIMIT_CURSOR_BYTES, "the longest cursor fits");
+static_assert(LOOKUP_RAW_MAX <= CURSOR_RAW_MAX, "the cursor of a lookup fits too");
+static_assert(LIMIT_KEY_BYTES <= UINT16_MAX, "lengths have two bytes");
+static_assert((CURSOR_RAW_MAX + 2) / 3 * 4 <= LIMIT_CURSOR_BYTES, "the longest cursor fits");
 
 static const char bad[] = "parameter 'cursor' is not valid";
 

@@ -2,7 +2,6 @@
 #ifndef RAFTKV_API_TYPES_H
 #define RAFTKV_API_TYPES_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "lib/base/buf.h"

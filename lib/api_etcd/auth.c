@@ -151,9 +151,9 @@ static int by_key(const void *one, const void *other)
     return order != 0 ? order : slice_compare(a->range_end, b->range_end);
 }
 
-_Static_assert(ETCD_PERMIT_READ + 1 == AUTH_READ && ETCD_PERMIT_WRITE + 1 == AUTH_WRITE &&
-                   ETCD_PERMIT_READWRITE + 1 == (AUTH_READ | AUTH_WRITE),
-               "a type of permission is an access less one");
+static_assert(ETCD_PERMIT_READ + 1 == AUTH_READ && ETCD_PERMIT_WRITE + 1 == AUTH_WRITE &&
+                  ETCD_PERMIT_READWRITE + 1 == (AUTH_READ | AUTH_WRITE),
+              "a type of permission is an access less one");
 
 static void list_permissions(const struct auth_role *role, struct buf *out)
 {

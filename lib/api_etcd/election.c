@@ -75,7 +75,7 @@ void etcd_resign(struct etcd_exchange *x, struct slice request)
 
 /* ---- Leader ---- */
 
-_Static_assert((int)ETCD_RANGE_KVS == (int)ETCD_LEADER_KV, "a range's row is a LeaderResponse");
+static_assert((int)ETCD_RANGE_KVS == (int)ETCD_LEADER_KV, "a range's row is a LeaderResponse");
 
 struct inquiry {
     struct etcd_task task;

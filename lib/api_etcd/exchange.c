@@ -15,7 +15,7 @@ enum {
     ANSWER_MS = 100, /* at most this much of a deadline is reserved for delivering the response */
 };
 
-_Static_assert(ETCD_METHODS_MAX *GRPC_STATUSES <= SERVER_ETCD_CALLS_MAX, "all counts are reported");
+static_assert(ETCD_METHODS_MAX * GRPC_STATUSES <= SERVER_ETCD_CALLS_MAX, "all counts are reported");
 
 /* ---- counts ---- */
 

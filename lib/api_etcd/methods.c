@@ -114,8 +114,8 @@ const struct etcd_method etcd_methods[] = {
 };
 
 const size_t etcd_method_count = sizeof(etcd_methods) / sizeof(etcd_methods[0]);
-_Static_assert(sizeof(etcd_methods) / sizeof(etcd_methods[0]) < ETCD_METHODS_MAX,
-               "each method has a row of counts, and unknown ones share another");
+static_assert(sizeof(etcd_methods) / sizeof(etcd_methods[0]) < ETCD_METHODS_MAX,
+              "each method has a row of counts, and unknown ones share another");
 
 const struct etcd_method *etcd_method_named(const char *name)
 {

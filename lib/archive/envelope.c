@@ -15,9 +15,9 @@ enum direction { DECRYPT = 0, ENCRYPT = 1 }; /* as EVP_CipherInit_ex numbers the
 
 static const uint8_t magic[LENGTH_AT] = {'R', 'K', 'V', 'A'};
 
-_Static_assert(HEADER_BYTES + ZSTD_COMPRESSBOUND(ENVELOPE_CONTENTS_MAX) + TAG_BYTES <=
-                   ENVELOPE_BYTES_MAX,
-               "contents that do not compress must fit");
+static_assert(HEADER_BYTES + ZSTD_COMPRESSBOUND(ENVELOPE_CONTENTS_MAX) + TAG_BYTES <=
+                  ENVELOPE_BYTES_MAX,
+              "contents that do not compress must fit");
 
 static void derive_key(const struct archive_key *key, const uint8_t *salt,
                        uint8_t out[SECRET_KEY_BYTES])

@@ -8,8 +8,8 @@
 
 enum { CRC_AT = 8, COMPLETE_AT = 12, HEAD_BYTES = 20, LENGTH_BYTES = 4 };
 
-_Static_assert(LOG_OBJECT_BYTES + LOG_PAGE_BYTES + LIMIT_LONG_ENTRY_BYTES < ENVELOPE_CONTENTS_MAX,
-               "the largest page must fit into an object that is almost full");
+static_assert(LOG_OBJECT_BYTES + LOG_PAGE_BYTES + LIMIT_LONG_ENTRY_BYTES < ENVELOPE_CONTENTS_MAX,
+              "the largest page must fit into an object that is almost full");
 
 const uint32_t log_object_bytes_default = LOG_OBJECT_BYTES;
 

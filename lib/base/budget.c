@@ -23,7 +23,7 @@ size_t sanitizer_allocated(void) __asm__("__sanitizer_get_current_allocated_byte
 
 static uint64_t limit;
 static int statm = -1; /* it stays open, because clients may use up all descriptors */
-static _Thread_local struct {
+static thread_local struct {
     uint64_t at_us, bytes;
     bool exact;
 } last;

@@ -8,7 +8,6 @@
 #ifndef RAFTKV_BASE_BUDGET_H
 #define RAFTKV_BASE_BUDGET_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -6,7 +6,6 @@
 #ifndef RAFTKV_BASE_BUF_H
 #define RAFTKV_BASE_BUF_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

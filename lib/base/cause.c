@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-_Static_assert(CAUSES <= UINT8_MAX, "a list holds each cause in one byte");
+static_assert(CAUSES <= UINT8_MAX, "a list holds each cause in one byte");
 
 static const char *const cause_names[CAUSES] = {
 #define CAUSE_NAME_(id, name) [CAUSE_##id] = (name),

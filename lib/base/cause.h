@@ -7,7 +7,6 @@
 #ifndef RAFTKV_BASE_CAUSE_H
 #define RAFTKV_BASE_CAUSE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -6,8 +6,6 @@
 #ifndef RAFTKV_BASE_CHART_H
 #define RAFTKV_BASE_CHART_H
 
-#include <stdbool.h>
-
 #include "lib/base/html.h"
 
 enum { CHART_LINES = HTML_COLOURS };

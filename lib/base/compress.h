@@ -5,8 +5,6 @@
 #ifndef RAFTKV_BASE_COMPRESS_H
 #define RAFTKV_BASE_COMPRESS_H
 
-#include <stdbool.h>
-
 #include "lib/base/buf.h"
 
 /* Shorter values gain too little, and longer ones would delay the event loop. Frames are stored, so the upper limit

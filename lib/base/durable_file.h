@@ -13,7 +13,6 @@
 #ifndef RAFTKV_BASE_DURABLE_FILE_H
 #define RAFTKV_BASE_DURABLE_FILE_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 #include "lib/base/buf.h"

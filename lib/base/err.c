@@ -19,7 +19,7 @@ static const struct row rows[] = {
 };
 
 enum { ROW_COUNT = sizeof(rows) / sizeof(rows[0]) };
-_Static_assert(ERR_FIRST_ + 1 + ROW_COUNT <= 0, "every code is negative");
+static_assert(ERR_FIRST_ + 1 + ROW_COUNT <= 0, "every code is negative");
 
 static const struct row *row_of(int code)
 {

@@ -5,7 +5,6 @@
 #ifndef RAFTKV_BASE_HASH_H
 #define RAFTKV_BASE_HASH_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

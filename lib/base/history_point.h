@@ -5,7 +5,6 @@
 #ifndef RAFTKV_BASE_HISTORY_POINT_H
 #define RAFTKV_BASE_HISTORY_POINT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "lib/base/buf.h"

@@ -7,7 +7,6 @@
 #ifndef RAFTKV_BASE_JSON_TEXT_H
 #define RAFTKV_BASE_JSON_TEXT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "lib/base/buf.h"

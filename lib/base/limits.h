@@ -118,30 +118,29 @@ enum {
     LIMIT_PEER_CONNECTIONS = 1024, /* to one peer, for forwarding and snapshots */
 };
 
-_Static_assert(LIMIT_KEY_BYTES >= 1, "a key has at least one byte");
-_Static_assert(LIMIT_VALUE_BYTES_DEFAULT <= LIMIT_VALUE_BYTES_CEILING,
-               "default within the ceiling");
-_Static_assert(LIMIT_VALUE_BYTES_CEILING + LIMIT_KEY_BYTES + 4096 <= LIMIT_ENTRY_BYTES,
-               "an entry holds the largest key and value");
-_Static_assert(LIMIT_BATCH_BYTES + LIMIT_BATCH_WRITES * 16 + 4096 <= LIMIT_ENTRY_BYTES,
-               "an entry holds the largest batch");
-_Static_assert(LIMIT_LOG_LINE_BYTES * 16 <= LIMIT_LOG_QUEUE_BYTES, "the queue holds many lines");
-_Static_assert(LIMIT_CLIENT_REPLY_BYTES / 6 > LIMIT_VALUE_BYTES_CEILING + LIMIT_KEY_BYTES + 4096,
-               "a page of the largest item fits, a byte escaped as six");
-_Static_assert(LIMIT_COMPACT_ROWS_MIN <= LIMIT_COMPACT_ROWS_MAX, "bounds in order");
-_Static_assert(3 * LIMIT_KEY_BYTES + 8192 <= LIMIT_HTTP_HEAD_BYTES,
-               "the longest key, with each byte escaped, must leave space for headers");
-_Static_assert(LIMIT_QUERY_BYTES + 6144 <= LIMIT_HTTP_HEAD_BYTES,
-               "the longest query must leave space for headers");
-_Static_assert(LIMIT_PEER_MESSAGE_BYTES *LIMIT_PEER_APPENDS <= LIMIT_HTTP_BODIES_BYTES,
-               "a leader's appends in flight must fit the limit on request bodies");
-_Static_assert(LIMIT_CURSOR_BYTES + 512 <= LIMIT_QUERY_BYTES,
-               "the longest cursor fits into a query, with limit, consistency and timeout");
-_Static_assert(2 * 3 * LIMIT_KEY_BYTES + 512 <= LIMIT_QUERY_BYTES,
-               "the two bounds of a scan, with each byte escaped, fit into a query");
-_Static_assert(LIMIT_ENTRY_BYTES / 3 * 4 + LIMIT_PEER_HEAD_BYTES < LIMIT_PEER_MESSAGE_BYTES,
-               "an append holds the largest entry");
-_Static_assert(LIMIT_PEER_APPENDS < LIMIT_PEER_INFLIGHT, "heartbeats find a connection");
-_Static_assert(LIMIT_PEER_CONNECTIONS < LIMIT_HTTP_CLIENT_KEPT, "those to the leader are kept");
+static_assert(LIMIT_KEY_BYTES >= 1, "a key has at least one byte");
+static_assert(LIMIT_VALUE_BYTES_DEFAULT <= LIMIT_VALUE_BYTES_CEILING, "default within the ceiling");
+static_assert(LIMIT_VALUE_BYTES_CEILING + LIMIT_KEY_BYTES + 4096 <= LIMIT_ENTRY_BYTES,
+              "an entry holds the largest key and value");
+static_assert(LIMIT_BATCH_BYTES + LIMIT_BATCH_WRITES * 16 + 4096 <= LIMIT_ENTRY_BYTES,
+              "an entry holds the largest batch");
+static_assert(LIMIT_LOG_LINE_BYTES * 16 <= LIMIT_LOG_QUEUE_BYTES, "the queue holds many lines");
+static_assert(LIMIT_CLIENT_REPLY_BYTES / 6 > LIMIT_VALUE_BYTES_CEILING + LIMIT_KEY_BYTES + 4096,
+              "a page of the largest item fits, a byte escaped as six");
+static_assert(LIMIT_COMPACT_ROWS_MIN <= LIMIT_COMPACT_ROWS_MAX, "bounds in order");
+static_assert(3 * LIMIT_KEY_BYTES + 8192 <= LIMIT_HTTP_HEAD_BYTES,
+              "the longest key, with each byte escaped, must leave space for headers");
+static_assert(LIMIT_QUERY_BYTES + 6144 <= LIMIT_HTTP_HEAD_BYTES,
+              "the longest query must leave space for headers");
+static_assert(LIMIT_PEER_MESSAGE_BYTES * LIMIT_PEER_APPENDS <= LIMIT_HTTP_BODIES_BYTES,
+              "a leader's appends in flight must fit the limit on request bodies");
+static_assert(LIMIT_CURSOR_BYTES + 512 <= LIMIT_QUERY_BYTES,
+              "the longest cursor fits into a query, with limit, consistency and timeout");
+static_assert(2 * 3 * LIMIT_KEY_BYTES + 512 <= LIMIT_QUERY_BYTES,
+              "the two bounds of a scan, with each byte escaped, fit into a query");
+static_assert(LIMIT_ENTRY_BYTES / 3 * 4 + LIMIT_PEER_HEAD_BYTES < LIMIT_PEER_MESSAGE_BYTES,
+              "an append holds the largest entry");
+static_assert(LIMIT_PEER_APPENDS < LIMIT_PEER_INFLIGHT, "heartbeats find a connection");
+static_assert(LIMIT_PEER_CONNECTIONS < LIMIT_HTTP_CLIENT_KEPT, "those to the leader are kept");
 
 #endif

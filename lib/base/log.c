@@ -31,7 +31,7 @@ enum {
 };
 
 /* poll() guarantees space for only PIPE_BUF bytes in a pipe. */
-_Static_assert(LIMIT_LOG_LINE_BYTES <= PIPE_BUF, "a line goes out in one write");
+static_assert(LIMIT_LOG_LINE_BYTES <= PIPE_BUF, "a line goes out in one write");
 
 struct lines {
     char bytes[LIMIT_LOG_QUEUE_BYTES];

@@ -12,7 +12,6 @@
 #define RAFTKV_BASE_LOG_H
 
 #include <stdarg.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 enum log_level { LOG_DEBUG, LOG_INFO, LOG_WARN, LOG_ERROR };

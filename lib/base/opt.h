@@ -10,7 +10,6 @@
 #ifndef RAFTKV_BASE_OPT_H
 #define RAFTKV_BASE_OPT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

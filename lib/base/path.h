@@ -3,7 +3,6 @@
 #define RAFTKV_BASE_PATH_H
 
 #include <limits.h>
-#include <stdbool.h>
 
 enum { PATH_LINKS_MAX = 40 }; /* as in Linux */
 

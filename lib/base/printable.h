@@ -2,8 +2,6 @@
 #ifndef RAFTKV_BASE_PRINTABLE_H
 #define RAFTKV_BASE_PRINTABLE_H
 
-#include <stdbool.h>
-
 #include "lib/base/buf.h"
 
 /* Whether the key is valid UTF-8 and has none of the control characters U+0080 to U+009F, which

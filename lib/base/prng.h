@@ -6,7 +6,6 @@
 #ifndef RAFTKV_BASE_PRNG_H
 #define RAFTKV_BASE_PRNG_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

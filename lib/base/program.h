@@ -9,7 +9,6 @@
 #ifndef RAFTKV_BASE_PROGRAM_H
 #define RAFTKV_BASE_PROGRAM_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "lib/base/err.h"

@@ -2,8 +2,6 @@
 #ifndef RAFTKV_BASE_RESTART_H
 #define RAFTKV_BASE_RESTART_H
 
-#include <stdbool.h>
-
 /* `argv` is that of main. */
 void restart_allow(char **argv);
 void restart_forbid(void); /* the process has been asked to stop */

@@ -7,7 +7,6 @@
 #ifndef RAFTKV_BASE_SECRET_H
 #define RAFTKV_BASE_SECRET_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -9,7 +9,6 @@
 #ifndef RAFTKV_BASE_TEXT_FILE_H
 #define RAFTKV_BASE_TEXT_FILE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

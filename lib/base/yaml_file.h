@@ -2,8 +2,6 @@
 #ifndef RAFTKV_BASE_YAML_FILE_H
 #define RAFTKV_BASE_YAML_FILE_H
 
-#include <stdbool.h>
-
 #include "lib/base/buf.h"
 #include "lib/base/err.h"
 

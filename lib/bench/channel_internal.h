@@ -14,7 +14,6 @@
 #ifndef RAFTKV_BENCH_CHANNEL_INTERNAL_H
 #define RAFTKV_BENCH_CHANNEL_INTERNAL_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "lib/base/buf.h"

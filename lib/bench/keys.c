@@ -17,7 +17,7 @@ static const double YCSB_EXPONENT = 0.99;
  * keys, therefore maps them one-to-one onto key numbers. */
 static const uint64_t SPREAD = 2654435761;
 
-_Static_assert(KEYS_COUNT_MAX < 2654435761, "ranks are spread one to one");
+static_assert(KEYS_COUNT_MAX < 2654435761, "ranks are spread one to one");
 
 /* ---- key files ---- */
 

@@ -10,8 +10,7 @@
 enum { NINES = 5, STEPS_A_NINE = 20, PERCENTILE_POINTS = NINES * STEPS_A_NINE + 1 };
 enum curve { ANSWERED, FAILED, P50, P95, P99, SLOWEST, CURVES };
 
-_Static_assert((int)BENCH_MIXED_OPS <= (int)CHART_LINES,
-               "each operation of a workload has a curve");
+static_assert((int)BENCH_MIXED_OPS <= (int)CHART_LINES, "each operation of a workload has a curve");
 
 static void put_chart(FILE *out, const struct chart *c)
 {

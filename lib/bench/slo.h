@@ -16,8 +16,6 @@
 #ifndef RAFTKV_BENCH_SLO_H
 #define RAFTKV_BENCH_SLO_H
 
-#include <stdbool.h>
-
 #include "lib/base/err.h"
 #include "lib/bench/stats.h"
 

@@ -5,7 +5,6 @@
 #ifndef RAFTKV_BENCH_STATS_H
 #define RAFTKV_BENCH_STATS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "lib/base/err.h"

@@ -5,8 +5,6 @@
 #ifndef RAFTKV_BENCH_WORKLOAD_H
 #define RAFTKV_BENCH_WORKLOAD_H
 
-#include <stdbool.h>
-
 #include "lib/base/err.h"
 #include "lib/base/prng.h"
 #include "lib/bench/keys.h"

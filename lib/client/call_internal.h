@@ -2,7 +2,6 @@
 #ifndef RAFTKV_CLIENT_CALL_INTERNAL_H
 #define RAFTKV_CLIENT_CALL_INTERNAL_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "lib/client/client.h"

@@ -57,7 +57,6 @@
 #ifndef RAFTKV_CLIENT_CLIENT_H
 #define RAFTKV_CLIENT_CLIENT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -5,7 +5,6 @@
 #ifndef RAFTKV_CLIENT_VERDICT_INTERNAL_H
 #define RAFTKV_CLIENT_VERDICT_INTERNAL_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "lib/base/buf.h"

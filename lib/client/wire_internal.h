@@ -17,7 +17,6 @@
 #ifndef RAFTKV_CLIENT_WIRE_INTERNAL_H
 #define RAFTKV_CLIENT_WIRE_INTERNAL_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -14,8 +14,6 @@
 #ifndef RAFTKV_ETCD_FILES_BOLT_READ_H
 #define RAFTKV_ETCD_FILES_BOLT_READ_H
 
-#include <stdbool.h>
-
 #include "lib/etcd_files/dir_file.h"
 
 struct bolt_row {

@@ -9,8 +9,6 @@
 #ifndef RAFTKV_ETCD_FILES_BOLT_WRITE_H
 #define RAFTKV_ETCD_FILES_BOLT_WRITE_H
 
-#include <stdbool.h>
-
 #include "lib/base/buf.h"
 
 enum { BOLT_WRITE_PAGE_BYTES = 4096 };

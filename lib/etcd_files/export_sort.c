@@ -5,7 +5,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -19,7 +18,7 @@
 enum { LENGTH_BYTES = 2, WINDOW_BYTES = 2 * EXPORT_SORT_RECORD_BYTES };
 /* Runs stay in memory, up to KEPT_BYTES, if they would leave less than SPARED_BYTES of the disk. */
 enum { KEPT_BYTES = 256 << 20, SPARED_BYTES = 64 << 20 };
-_Static_assert(EXPORT_SORT_RECORD_BYTES <= UINT16_MAX, "a length fits");
+static_assert(EXPORT_SORT_RECORD_BYTES <= UINT16_MAX, "a length fits");
 
 struct run {
     uint64_t begin, end; /* in the file; both are 0 if the run is in memory */

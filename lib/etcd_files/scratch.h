@@ -8,8 +8,6 @@
 #ifndef RAFTKV_ETCD_FILES_SCRATCH_H
 #define RAFTKV_ETCD_FILES_SCRATCH_H
 
-#include <stdbool.h>
-
 #include "lib/base/buf.h"
 #include "lib/base/err.h"
 

@@ -14,7 +14,6 @@
 #ifndef RAFTKV_JSON_API_H
 #define RAFTKV_JSON_API_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "lib/api/cursor.h"

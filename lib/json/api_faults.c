@@ -48,8 +48,8 @@ static const char *const steps[] = {
     "shard-retire", "shard-cancel",  "shard-seal",  "shard-thaw",    "shard-give",
     "shard-open",   "shard-release", "shard-drop",  "shard-learn",   "shard-address",
     "shard-import", "shard-catalog", "shard-purge", "shard-disable", NULL};
-_Static_assert(sizeof(steps) / sizeof(steps[0]) == MIRROR_STEPS + SHARD_STEPS - 1,
-               "each step of a mirror or a shard has a word");
+static_assert(sizeof(steps) / sizeof(steps[0]) == MIRROR_STEPS + SHARD_STEPS - 1,
+              "each step of a mirror or a shard has a word");
 
 static const struct {
     const char *name;

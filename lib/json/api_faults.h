@@ -6,7 +6,6 @@
 #ifndef RAFTKV_JSON_API_FAULTS_H
 #define RAFTKV_JSON_API_FAULTS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

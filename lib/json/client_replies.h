@@ -5,7 +5,6 @@
 #ifndef RAFTKV_JSON_CLIENT_REPLIES_H
 #define RAFTKV_JSON_CLIENT_REPLIES_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -2,8 +2,6 @@
 #ifndef RAFTKV_JSON_CONFIG_H
 #define RAFTKV_JSON_CONFIG_H
 
-#include <stdbool.h>
-
 #include "lib/base/buf.h"
 #include "lib/base/err.h"
 

@@ -13,7 +13,6 @@
 #define RAFTKV_JSON_JSON_INTERNAL_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -41,7 +41,7 @@ struct field {
      offsetof(struct raft_message, member),                                                        \
      (is_bool),                                                                                    \
      (types)}
-_Static_assert(RAFT_MESSAGE_TYPES <= 32, "types fit into the bits");
+static_assert(RAFT_MESSAGE_TYPES <= 32, "types fit into the bits");
 
 static const struct field fields[] = {
     FIELD(last_index, false, CANDIDATE),

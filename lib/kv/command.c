@@ -51,24 +51,24 @@ enum {
     TICK_BYTES = 4 * 8,
 };
 
-_Static_assert(LIMIT_KEY_BYTES <= UINT16_MAX, "key_len is a u16");
-_Static_assert(COMMAND_CLIENT_BYTES <= UINT8_MAX, "client_len is a u8");
-_Static_assert(COMMAND_EXPIRE_MAX <= UINT8_MAX, "count is a u8");
-_Static_assert(COMMON_BYTES + WRITE_BYTES + 16 + COMMAND_CLIENT_BYTES + LIMIT_KEY_BYTES +
-                       LIMIT_VALUE_BYTES_CEILING <=
-                   LIMIT_ENTRY_BYTES,
-               "a command fits into an entry");
-_Static_assert(LIMIT_BATCH_WRITES <= UINT16_MAX, "count is a u16");
-_Static_assert(COMMON_BYTES + BATCH_BYTES + 8 + COMMAND_CLIENT_BYTES +
-                       LIMIT_BATCH_WRITES * BATCHED_BYTES + LIMIT_BATCH_BYTES <=
-                   LIMIT_ENTRY_BYTES,
-               "a batch fits into an entry");
-_Static_assert(COMMON_BYTES + TXN_BYTES + 4 * 8 + IDENTITY_BYTES + COMMAND_CLIENT_BYTES +
-                       TXN_BYTES_MAX <=
-                   LIMIT_ENTRY_BYTES,
-               "a transaction fits into an entry");
-_Static_assert(LIMIT_LONG_ENTRY_BYTES - TXN_LONG_BYTES_MAX >= LIMIT_ENTRY_BYTES - TXN_BYTES_MAX,
-               "so does a long one");
+static_assert(LIMIT_KEY_BYTES <= UINT16_MAX, "key_len is a u16");
+static_assert(COMMAND_CLIENT_BYTES <= UINT8_MAX, "client_len is a u8");
+static_assert(COMMAND_EXPIRE_MAX <= UINT8_MAX, "count is a u8");
+static_assert(COMMON_BYTES + WRITE_BYTES + 16 + COMMAND_CLIENT_BYTES + LIMIT_KEY_BYTES +
+                      LIMIT_VALUE_BYTES_CEILING <=
+                  LIMIT_ENTRY_BYTES,
+              "a command fits into an entry");
+static_assert(LIMIT_BATCH_WRITES <= UINT16_MAX, "count is a u16");
+static_assert(COMMON_BYTES + BATCH_BYTES + 8 + COMMAND_CLIENT_BYTES +
+                      LIMIT_BATCH_WRITES * BATCHED_BYTES + LIMIT_BATCH_BYTES <=
+                  LIMIT_ENTRY_BYTES,
+              "a batch fits into an entry");
+static_assert(COMMON_BYTES + TXN_BYTES + 4 * 8 + IDENTITY_BYTES + COMMAND_CLIENT_BYTES +
+                      TXN_BYTES_MAX <=
+                  LIMIT_ENTRY_BYTES,
+              "a transaction fits into an entry");
+static_assert(LIMIT_LONG_ENTRY_BYTES - TXN_LONG_BYTES_MAX >= LIMIT_ENTRY_BYTES - TXN_BYTES_MAX,
+              "so does a long one");
 
 bool client_id_valid(const void *id, size_t len)
 {

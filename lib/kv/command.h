@@ -7,7 +7,6 @@
 #ifndef RAFTKV_KV_COMMAND_H
 #define RAFTKV_KV_COMMAND_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

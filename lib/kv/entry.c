@@ -24,8 +24,8 @@ enum { ENTRY_HEAD_BYTES = 8 + 8 + 1 + 4 + 4, WITH_FRAME = 128 };
 /* In memory, a frame follows the data, with the same head as in a run. */
 enum { FRAME_AT_OFFSET = 0, FRAME_AT_LENGTH = 4, FRAME_AT_BYTES = 8, FRAME_HEAD_BYTES = 12 };
 
-_Static_assert(RAFT_NORMAL == 0 && RAFT_NOOP == 1 && RAFT_CONFIGURATION == 2,
-               "the values of entry kinds are stored and sent, and must not change");
+static_assert(RAFT_NORMAL == 0 && RAFT_NOOP == 1 && RAFT_CONFIGURATION == 2,
+              "the values of entry kinds are stored and sent, and must not change");
 
 struct entry *entry_alloc(enum raft_entry_kind kind, size_t size)
 {

@@ -14,7 +14,6 @@
 #define RAFTKV_KV_ENTRY_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

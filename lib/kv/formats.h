@@ -7,7 +7,6 @@
 #ifndef RAFTKV_KV_FORMATS_H
 #define RAFTKV_KV_FORMATS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

@@ -72,7 +72,7 @@ static const struct {
 };
 enum { FIELDS = sizeof(fields) / sizeof(fields[0]) };
 
-_Static_assert(FIELDS * sizeof(uint64_t) == STATE_HEADER_BYTES, "the table has every field");
+static_assert(FIELDS * sizeof(uint64_t) == STATE_HEADER_BYTES, "the table has every field");
 
 bool state_feeds(const struct state_header *h)
 {

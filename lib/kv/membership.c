@@ -23,11 +23,11 @@ enum {
     FLAGS_ALL = RAFT_VOTER | RAFT_VOTER_OLD | RAFT_AUTO_PROMOTE,
 };
 
-_Static_assert(RAFT_MEMBERS_MAX <= UINT8_MAX && LIMIT_NAME_BYTES <= UINT8_MAX &&
-                   LIMIT_URL_BYTES <= UINT8_MAX && FLAGS_ALL <= UINT8_MAX,
-               "counts, lengths and flags each fit into one byte");
-_Static_assert((int)MEMBERSHIP_BYTES_MAX <= (int)LIMIT_ENTRY_BYTES,
-               "a membership fits into an entry");
+static_assert(RAFT_MEMBERS_MAX <= UINT8_MAX && LIMIT_NAME_BYTES <= UINT8_MAX &&
+                  LIMIT_URL_BYTES <= UINT8_MAX && FLAGS_ALL <= UINT8_MAX,
+              "counts, lengths and flags each fit into one byte");
+static_assert((int)MEMBERSHIP_BYTES_MAX <= (int)LIMIT_ENTRY_BYTES,
+              "a membership fits into an entry");
 
 bool member_name_valid(const char *name, size_t len)
 {

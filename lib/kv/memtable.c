@@ -9,7 +9,7 @@
 #include "lib/kv/growth.h"
 #include "lib/kv/memtable_internal.h"
 
-_Static_assert(offsetof(struct memrow, link) == 0, "the link is the first field of a row");
+static_assert(offsetof(struct memrow, link) == 0, "the link is the first field of a row");
 
 static int memrow_compare(const struct memrow *a, const struct memrow *b)
 {
@@ -146,8 +146,8 @@ static void insert(struct memrows *rows, struct memrow *row)
     ASSERT(!there);
 }
 
-_Static_assert(sizeof(struct memrow) + sizeof(struct entry) <= COMMAND_ROW_BYTES,
-               "COMMAND_ROW_BYTES covers the memory of a row");
+static_assert(sizeof(struct memrow) + sizeof(struct entry) <= COMMAND_ROW_BYTES,
+              "COMMAND_ROW_BYTES covers the memory of a row");
 
 /* A row keeps the whole entry in memory. */
 static uint64_t memrow_bytes(const struct entry *e)

@@ -13,7 +13,6 @@
 
 #include <bsd/sys/queue.h>
 #include <bsd/sys/tree.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -18,7 +18,7 @@ enum {
     PACKED_HEAD_BYTES = 6,
     PACKED_EXPIRED = 1 << 15,
 };
-_Static_assert((int)SYSTEM_KEY_BYTES < (int)PACKED_EXPIRED, "a length leaves the highest bit free");
+static_assert((int)SYSTEM_KEY_BYTES < (int)PACKED_EXPIRED, "a length leaves the highest bit free");
 
 struct packed_block {
     uint32_t count, len;

@@ -164,8 +164,8 @@ static int by_query(const void *one, const void *other, void *query)
     return order != 0 ? order : slice_compare(a->key, b->key);
 }
 
-_Static_assert(sizeof(struct range_kept) + sizeof(struct entry) <= LIMIT_RETURNED_ROW_BYTES,
-               "what a transaction may return can also be sorted");
+static_assert(sizeof(struct range_kept) + sizeof(struct entry) <= LIMIT_RETURNED_ROW_BYTES,
+              "what a transaction may return can also be sorted");
 
 static uint64_t kept_bytes(const struct row *row)
 {

@@ -11,8 +11,7 @@
 
 enum { SESSIONS_EXPECTED = 256 };
 
-_Static_assert(offsetof(struct live_session, link) == 0,
-               "the link is the first field of a session");
+static_assert(offsetof(struct live_session, link) == 0, "the link is the first field of a session");
 
 void sessions_init(struct session_table *t, size_t max, uint64_t ttl_ms)
 {
@@ -171,7 +170,7 @@ struct digest session_digest(const struct session *s)
     const uint64_t numbers[] = {
         s->seq,     s->fingerprint, (uint64_t)s->status, s->existed, s->version, s->timestamp_ms,
         s->used_ms, s->used_index,  client.hi,           client.lo,  batch.hi,   batch.lo};
-    _Static_assert(sizeof(all) == sizeof(numbers), "the buffer holds all fields");
+    static_assert(sizeof(all) == sizeof(numbers), "the buffer holds all fields");
     for (size_t i = 0; i < sizeof(numbers) / sizeof(numbers[0]); i++)
         le64enc(all + 8 * i, numbers[i]);
     return digest_bytes(all, sizeof(all), 2);

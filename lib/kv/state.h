@@ -17,7 +17,6 @@
 #ifndef RAFTKV_KV_STATE_H
 #define RAFTKV_KV_STATE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

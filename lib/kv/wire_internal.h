@@ -7,7 +7,6 @@
 #define RAFTKV_KV_WIRE_INTERNAL_H
 
 #include <bsd/sys/endian.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -10,8 +10,8 @@
 #include "lib/member/member_internal.h"
 #include "lib/member/peer_urls.h"
 
-_Static_assert(RAFT_MEMBERS_MAX + MEMBER_JOIN_MAX <= DISCOVERY_SEEDS_MAX,
-               "every URL of --cluster and --join is a seed");
+static_assert(RAFT_MEMBERS_MAX + MEMBER_JOIN_MAX <= DISCOVERY_SEEDS_MAX,
+              "every URL of --cluster and --join is a seed");
 
 static const char by_header[] = "RaftKV-From", at_header[] = "RaftKV-Advertise",
                   reached_header[] = "RaftKV-Reached";

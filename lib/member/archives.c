@@ -16,7 +16,7 @@
 
 enum { HOLD_BYTES_MAX = 1 << 30, ENDED_QUIET_US = 600000000 };
 
-_Static_assert((int)ARCHIVE_TABLE_BYTES <= (int)PEER_ARCHIVES_BYTES, "the header holds a table");
+static_assert((int)ARCHIVE_TABLE_BYTES <= (int)PEER_ARCHIVES_BYTES, "the header holds a table");
 
 struct archives {
     struct member *member;

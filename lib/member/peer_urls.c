@@ -11,7 +11,7 @@
 #define PEER_URLS_HEADER "RaftKV-Peer-URLs"
 #define PEER_URLS_FILE   "raft.peers"
 
-_Static_assert(URL_GROUPS_MAX > 2 * RAFT_MEMBERS_MAX, "the flags cannot displace a member's URLs");
+static_assert(URL_GROUPS_MAX > 2 * RAFT_MEMBERS_MAX, "the flags cannot displace a member's URLs");
 
 struct peer_urls {
     struct url_groups groups;

@@ -9,7 +9,7 @@
 #include "lib/member/timings.h"
 #include "lib/replica/hand_over.h"
 
-_Static_assert((int)API_RESOURCES == (int)TIMING_RESOURCES, "the API shows each resource");
+static_assert((int)API_RESOURCES == (int)TIMING_RESOURCES, "the API shows each resource");
 
 enum { TIME_BYTES = 24 };
 

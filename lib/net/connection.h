@@ -9,8 +9,6 @@
 #ifndef RAFTKV_NET_CONNECTION_H
 #define RAFTKV_NET_CONNECTION_H
 
-#include <stdbool.h>
-
 #include "lib/base/buf.h"
 #include "lib/net/io_threads.h"
 #include "lib/net/tls/tls_lane.h"

@@ -2,7 +2,6 @@
 #ifndef RAFTKV_NET_DECODE_BUDGET_H
 #define RAFTKV_NET_DECODE_BUDGET_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

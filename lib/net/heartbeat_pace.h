@@ -7,7 +7,6 @@
 #ifndef RAFTKV_NET_HEARTBEAT_PACE_H
 #define RAFTKV_NET_HEARTBEAT_PACE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* It begins as zeros. */

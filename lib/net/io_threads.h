@@ -6,8 +6,6 @@
 #ifndef RAFTKV_NET_IO_THREADS_H
 #define RAFTKV_NET_IO_THREADS_H
 
-#include <stdbool.h>
-
 #include "lib/net/loop.h"
 
 enum { IO_THREADS_MAX = 64 };

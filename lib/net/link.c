@@ -10,10 +10,10 @@
 #include "lib/json/api.h"
 #include "lib/net/http/http_client.h"
 
-_Static_assert(LINK_GET == (int)HTTP_GET && LINK_HEAD == (int)HTTP_HEAD &&
-                   LINK_PUT == (int)HTTP_PUT && LINK_POST == (int)HTTP_POST &&
-                   LINK_DELETE == (int)HTTP_DELETE,
-               "a cast converts a method");
+static_assert(LINK_GET == (int)HTTP_GET && LINK_HEAD == (int)HTTP_HEAD &&
+                  LINK_PUT == (int)HTTP_PUT && LINK_POST == (int)HTTP_POST &&
+                  LINK_DELETE == (int)HTTP_DELETE,
+              "a cast converts a method");
 
 int link_open(struct link *link, struct loop *loop, unsigned connections,
               unsigned connect_timeout_ms, enum tls_lane lane, struct err *err)

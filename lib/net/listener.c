@@ -165,7 +165,7 @@ static bool is_abandoned(const struct sockaddr_un *a)
 static int open_unix_socket(struct listener *l, struct err *err)
 {
     struct sockaddr_un a = {.sun_family = AF_UNIX};
-    _Static_assert(sizeof(a.sun_path) == PORT_HOST_BYTES, "every path fits");
+    static_assert(sizeof(a.sun_path) == PORT_HOST_BYTES, "every path fits");
     memcpy(a.sun_path, l->options.rules->host, sizeof(a.sun_path));
     if (is_abandoned(&a) && unlink(a.sun_path) != 0)
         return err_errno(err, ERR_IO, errno, "cannot delete the unused socket %s", a.sun_path);

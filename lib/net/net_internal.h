@@ -5,8 +5,6 @@
 #ifndef RAFTKV_NET_NET_INTERNAL_H
 #define RAFTKV_NET_NET_INTERNAL_H
 
-#include <stdbool.h>
-
 #include "lib/net/loop.h"
 
 enum { POLL_READ = 1, POLL_WRITE = 2, POLL_ERROR = 4 };

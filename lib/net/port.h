@@ -5,7 +5,6 @@
 #ifndef RAFTKV_NET_PORT_H
 #define RAFTKV_NET_PORT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct tls;

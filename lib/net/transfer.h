@@ -8,7 +8,6 @@
 #ifndef RAFTKV_NET_TRANSFER_H
 #define RAFTKV_NET_TRANSFER_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -5,7 +5,6 @@
 #ifndef RAFTKV_NET_URL_H
 #define RAFTKV_NET_URL_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "lib/base/err.h"

@@ -323,7 +323,7 @@ static void distribute_tls(struct node *n)
 {
     const struct node_etcd *e = n->options.etcd;
     struct tls **sets = n->certificates.sets;
-    _Static_assert((int)NODE_TLS_SETS <= (int)SERVER_TLS_MAX, "the server reports on all files");
+    static_assert((int)NODE_TLS_SETS <= (int)SERVER_TLS_MAX, "the server reports on all files");
     n->options.member.tls = n->certificates.tls;
     for (int i = 0, count = 0; i < NODE_TLS_SETS; i++)
         if (sets[i])

@@ -8,7 +8,6 @@
 #ifndef RAFTKV_NODE_SYSTEMD_H
 #define RAFTKV_NODE_SYSTEMD_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct member;

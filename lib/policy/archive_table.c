@@ -5,9 +5,9 @@
 
 enum { FIELDS = 8, ID_DIGITS = 16, NUMBER_DIGITS = 14, CLOCK_DRIFT_MS = 10000 };
 
-_Static_assert((ID_DIGITS + (FIELDS - 1) * NUMBER_DIGITS + FIELDS + 1) * ARCHIVES_MAX <
-                   ARCHIVE_TABLE_BYTES,
-               "a full table fits into its text");
+static_assert((ID_DIGITS + (FIELDS - 1) * NUMBER_DIGITS + FIELDS + 1) * ARCHIVES_MAX <
+                  ARCHIVE_TABLE_BYTES,
+              "a full table fits into its text");
 
 static uint64_t since(uint64_t then_ms, uint64_t now_ms)
 {

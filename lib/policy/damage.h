@@ -5,8 +5,6 @@
 #ifndef RAFTKV_POLICY_DAMAGE_H
 #define RAFTKV_POLICY_DAMAGE_H
 
-#include <stdbool.h>
-
 /* What is known to be wrong with the state. */
 enum damage_finding {
     FINDING_NONE,

@@ -9,7 +9,6 @@
 #ifndef RAFTKV_POLICY_FAIR_QUEUE_H
 #define RAFTKV_POLICY_FAIR_QUEUE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/queue.h>
 

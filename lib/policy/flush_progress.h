@@ -2,7 +2,6 @@
 #ifndef RAFTKV_POLICY_FLUSH_PROGRESS_H
 #define RAFTKV_POLICY_FLUSH_PROGRESS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct flush_sample {

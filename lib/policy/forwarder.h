@@ -17,7 +17,6 @@
 #define RAFTKV_POLICY_FORWARDER_H
 
 #include <bsd/sys/queue.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "lib/base/err.h"

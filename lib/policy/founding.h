@@ -5,7 +5,6 @@
 #ifndef RAFTKV_POLICY_FOUNDING_H
 #define RAFTKV_POLICY_FOUNDING_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define FOUNDING_NEVER UINT64_MAX

@@ -8,7 +8,6 @@
 #ifndef RAFTKV_POLICY_RATE_TEST_H
 #define RAFTKV_POLICY_RATE_TEST_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum { RATE_TEST_PIECE_MAX = 1 << 20 };

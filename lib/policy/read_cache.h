@@ -17,7 +17,6 @@
 #ifndef RAFTKV_POLICY_READ_CACHE_H
 #define RAFTKV_POLICY_READ_CACHE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

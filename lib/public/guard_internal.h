@@ -15,7 +15,6 @@
 #define RAFTKV_PUBLIC_GUARD_INTERNAL_H
 
 #include <setjmp.h>
-#include <stdbool.h>
 
 #include "lib/base/err.h"
 

@@ -13,7 +13,7 @@
 
 enum { TIMEOUT_DEFAULT_MS = 5000, TIMEOUT_MAX_MS = 60000 };
 
-_Static_assert(ATOMIC_BOOL_LOCK_FREE == 2, "a signal handler sets the flag of an interrupt");
+static_assert(ATOMIC_BOOL_LOCK_FREE == 2, "a signal handler sets the flag of an interrupt");
 
 /* The copies of a handle share its certificates, and so do its watches and locks. */
 struct shared_tls {

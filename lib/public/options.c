@@ -78,7 +78,7 @@ static const struct rule {
     RULE(ORIGIN, BYTES, 0, LIMIT_QUERY_BYTES),
 #undef RULE
 };
-_Static_assert(OPTIONS <= 32, "each option has a bit");
+static_assert(OPTIONS <= 32, "each option has a bit");
 
 static const int exclusive[][2] = {{RAFTKV_OPT_TTL_MS, RAFTKV_OPT_LEASE},
                                    {RAFTKV_OPT_AT, RAFTKV_OPT_SNAPSHOT}};

@@ -34,7 +34,6 @@
 #ifndef RAFTKV_RAFT_RAFT_H
 #define RAFTKV_RAFT_RAFT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -36,12 +36,12 @@ enum {
 
 /* In the worst case, one step ends all reads, releases all deferred replies, and sends a round
  * of heartbeats to every follower. */
-_Static_assert(RAFT_REPLIES_MAX + RAFT_READS_REMOTE_MAX + 3 * RAFT_PROGRESS_MAX + 8 <=
-                   RAFT_MESSAGES_MAX,
-               "messages of a step that loses leadership");
-_Static_assert(RAFT_STEP_APPENDS_MAX + RAFT_READS_REMOTE_MAX + 3 * RAFT_PROGRESS_MAX + 8 <=
-                   RAFT_MESSAGES_MAX,
-               "messages of a leader's step");
+static_assert(RAFT_REPLIES_MAX + RAFT_READS_REMOTE_MAX + 3 * RAFT_PROGRESS_MAX + 8 <=
+                  RAFT_MESSAGES_MAX,
+              "messages of a step that loses leadership");
+static_assert(RAFT_STEP_APPENDS_MAX + RAFT_READS_REMOTE_MAX + 3 * RAFT_PROGRESS_MAX + 8 <=
+                  RAFT_MESSAGES_MAX,
+              "messages of a leader's step");
 
 /* A message with a higher term than this cannot come from this cluster. */
 #define RAFT_TERM_MAX ((raft_term)1 << 62)

@@ -297,7 +297,7 @@ const char *raft_message_name(enum raft_message_type type)
         "read_index_reply", "timeout_now_reply",
         "send_snapshot",
     };
-    _Static_assert(sizeof(names) / sizeof(names[0]) == RAFT_MESSAGE_TYPES,
-                   "every message type has a name");
+    static_assert(sizeof(names) / sizeof(names[0]) == RAFT_MESSAGE_TYPES,
+                  "every message type has a name");
     return (uint32_t)type < RAFT_MESSAGE_TYPES ? names[type] : "unknown";
 }

@@ -8,7 +8,6 @@
 #ifndef RAFTKV_REPLICA_FLOW_WINDOW_H
 #define RAFTKV_REPLICA_FLOW_WINDOW_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum { FLOW_WINDOW_MIN_BYTES = 8 << 10 }; /* of a real node */

@@ -6,7 +6,6 @@
 #ifndef RAFTKV_REPLICA_LOG_CACHE_H
 #define RAFTKV_REPLICA_LOG_CACHE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

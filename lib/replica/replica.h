@@ -27,7 +27,6 @@
 #define RAFTKV_REPLICA_REPLICA_H
 
 #include <bsd/sys/tree.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/queue.h>

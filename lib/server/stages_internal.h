@@ -19,7 +19,6 @@
 #ifndef RAFTKV_SERVER_STAGES_INTERNAL_H
 #define RAFTKV_SERVER_STAGES_INTERNAL_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "lib/api/types.h"

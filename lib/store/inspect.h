@@ -10,7 +10,6 @@
 #ifndef RAFTKV_STORE_INSPECT_H
 #define RAFTKV_STORE_INSPECT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

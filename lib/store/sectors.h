@@ -5,7 +5,6 @@
 #ifndef RAFTKV_STORE_SECTORS_H
 #define RAFTKV_STORE_SECTORS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>

@@ -6,7 +6,6 @@
 #define RAFTKV_STORE_STORE_INTERNAL_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/stat.h>

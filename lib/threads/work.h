@@ -16,7 +16,6 @@
 #ifndef RAFTKV_THREADS_WORK_H
 #define RAFTKV_THREADS_WORK_H
 
-#include <stdbool.h>
 #include <sys/queue.h>
 
 #include "lib/base/err.h"

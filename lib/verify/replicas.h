@@ -19,7 +19,6 @@
 #ifndef RAFTKV_VERIFY_REPLICAS_H
 #define RAFTKV_VERIFY_REPLICAS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "lib/base/err.h"

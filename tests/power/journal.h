@@ -14,7 +14,6 @@
 #define RAFTKV_TESTS_POWER_JOURNAL_H
 
 #include <limits.h>
-#include <stdbool.h>
 #include <sys/types.h>
 
 /* journal.py has the same list. */

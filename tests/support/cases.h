@@ -6,7 +6,6 @@
 #ifndef RAFTKV_TESTS_SUPPORT_CASES_H
 #define RAFTKV_TESTS_SUPPORT_CASES_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -9,7 +9,6 @@
 #ifndef RAFTKV_TESTS_SUPPORT_FAKE_NODE_H
 #define RAFTKV_TESTS_SUPPORT_FAKE_NODE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -6,7 +6,6 @@
 #ifndef RAFTKV_TESTS_SUPPORT_HISTORY_MAKER_H
 #define RAFTKV_TESTS_SUPPORT_HISTORY_MAKER_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "lib/check/history/history.h"

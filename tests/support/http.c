@@ -113,7 +113,7 @@ static size_t read_body(int fd, char *out, size_t len)
 
 static const char *find_header(const char *head, const char *name)
 {
-    static _Thread_local char value[1024];
+    static thread_local char value[1024];
     size_t len = strlen(name);
     value[0] = '\0';
     for (const char *line = head; line; line = strstr(line, "\r\n")) {

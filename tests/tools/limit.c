@@ -19,7 +19,6 @@
 #include <pthread.h>
 #include <semaphore.h>
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -44,7 +43,7 @@ struct log {
     uint64_t sector_bytes;
 };
 
-static _Alignas(PAGE_BYTES) char filler[BATCH_BYTES];
+static alignas(PAGE_BYTES) char filler[BATCH_BYTES];
 static char reply[MESSAGE_BYTES];
 static size_t reply_len;
 static unsigned members;

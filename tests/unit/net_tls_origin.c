@@ -44,8 +44,8 @@ int res_query(const char *dname, int class, int type, unsigned char *answer, int
 int getaddrinfo(const char *name, const char *service, const struct addrinfo *req,
                 struct addrinfo **pai)
 {
-    static _Thread_local struct sockaddr_in address;
-    static _Thread_local struct addrinfo entry;
+    static thread_local struct sockaddr_in address;
+    static thread_local struct addrinfo entry;
     if (service || req->ai_family != AF_INET || strcmp(name, "forward.test") != 0)
         return EAI_NONAME;
     inet_pton(AF_INET, "192.0.2.2", &address.sin_addr);

@@ -2,7 +2,6 @@
 #ifndef RAFTKV_TESTS_UNIT_STORE_H
 #define RAFTKV_TESTS_UNIT_STORE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -5,7 +5,6 @@
 #ifndef RAFTKV_TESTS_UNIT_TAP_H
 #define RAFTKV_TESTS_UNIT_TAP_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -30,7 +30,7 @@ static const char *const texts[LAST - TEXTS + 1] = {
 #define ROWS_S       "780000000000000010"
 #define ROWS_D       "780000000000000012"
 #define ROWS_N       "780000000000000015"
-_Static_assert(TEXTS + 1 == 0x10, "the id of s");
+static_assert(TEXTS + 1 == 0x10, "the id of s");
 
 static bool with_largest;
 

@@ -22,7 +22,7 @@ enum { NAMED_MAX = 20 };
 
 static const char *misfit(const struct etcd_key_value *kv)
 {
-    _Static_assert(LIMIT_KEY_BYTES == 4096 && IMPORT_ITEM_BYTES == 1572608, "see the messages");
+    static_assert(LIMIT_KEY_BYTES == 4096 && IMPORT_ITEM_BYTES == 1572608, "see the messages");
     if (kv->key.len > LIMIT_KEY_BYTES)
         return "has more than 4096 bytes";
     if (kv->key.len + kv->value.len > IMPORT_ITEM_BYTES)

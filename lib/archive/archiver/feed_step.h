@@ -12,8 +12,6 @@
 #ifndef RAFTKV_ARCHIVE_ARCHIVER_FEED_STEP_H
 #define RAFTKV_ARCHIVE_ARCHIVER_FEED_STEP_H
 
-#include <stdbool.h>
-
 enum feed_state {
     FEED_RESOLVING,   /* finds the line that the cluster's log continues, or begins one */
     FEED_PROVING,     /* replays a line, because nothing else shows whether it is that one */

@@ -16,7 +16,6 @@
 #ifndef RAFTKV_EXPLORE_EXPLORE_H
 #define RAFTKV_EXPLORE_EXPLORE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -530,7 +530,7 @@ static void load(struct scratch *s, uint32_t node)
 
 /* A failed assertion in the core counts as a violation. The hook jumps back to the start of the
  * step. */
-static _Thread_local jmp_buf *landing;
+static thread_local jmp_buf *landing;
 
 void step_assertion_failed(void *argument, const char *text)
 {

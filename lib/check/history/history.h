@@ -9,7 +9,6 @@
 #ifndef RAFTKV_HISTORY_HISTORY_H
 #define RAFTKV_HISTORY_HISTORY_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "lib/base/err.h"

@@ -48,7 +48,7 @@ enum {
     ITEM_SCRIPTS = 350,
     ITEM_REQUESTS = 400,
 };
-_Static_assert(ITEM_REQUESTS + CLIENTS_MAX * REQUESTS_MAX <= NODES_ITEMS, "each item has a number");
+static_assert(ITEM_REQUESTS + CLIENTS_MAX * REQUESTS_MAX <= NODES_ITEMS, "each item has a number");
 
 enum { WALL_SHIFT_MS = 3000 }; /* the most by which the wall clocks of hosts differ */
 enum { PORT_HTTP = 5001, PORT_GRPC = 5002, PORT_ETCD = 2379, PORT_ETCD_PEERS = 2380 };

@@ -15,7 +15,7 @@ ssize_t __recv_chk(int fd, void *out, size_t size, size_t space, int flags);
 int __poll_chk(struct pollfd *fds, nfds_t count, int timeout_ms, size_t space);
 // NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp,readability-redundant-declaration)
 
-extern __typeof__(recv) replace_recv __asm__("recv");
+extern typeof(recv) replace_recv __asm__("recv");
 
 REPLACE(ssize_t, read, int fd, void *out, size_t size)
 {

@@ -11,8 +11,8 @@
 #define RAFTKV_CHECK_OS_INTERPOSE_H
 
 #define WRAP(type, name, ...)                                                                      \
-    extern __typeof__(name) real_##name __asm__("__real_" #name);                                  \
-    extern __typeof__(name) wrap_##name __asm__("__wrap_" #name);                                  \
+    extern typeof(name) real_##name __asm__("__real_" #name);                                      \
+    extern typeof(name) wrap_##name __asm__("__wrap_" #name);                                      \
     type wrap_##name(__VA_ARGS__)
 
 #define WRAP_VARIABLE(type, name)                                                                  \
@@ -20,7 +20,7 @@
     type wrap_##name __asm__("__wrap_" #name)
 
 #define REPLACE(type, name, ...)                                                                   \
-    extern __typeof__(name) replace_##name __asm__(#name);                                         \
+    extern typeof(name) replace_##name __asm__(#name);                                             \
     type replace_##name(__VA_ARGS__)
 
 #define UNUSED __attribute__((unused))

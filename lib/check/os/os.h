@@ -8,7 +8,6 @@
 #ifndef RAFTKV_OS_OS_H
 #define RAFTKV_OS_OS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -29,7 +29,7 @@ enum {
     LOOK_MS = 100, /* interval for checking for a signal, which another thread may have consumed */
 };
 
-_Static_assert((int)FLEET_NODES_MAX <= (int)SYNC_DELAY_PLACES, "each node has a place");
+static_assert((int)FLEET_NODES_MAX <= (int)SYNC_DELAY_PLACES, "each node has a place");
 
 const char *const fleet_remedy_texts[REMEDIES] = {
     [REMEDY_FETCHED] = "state fetched",    [REMEDY_COPIED] = "live data copied",

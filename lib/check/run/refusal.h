@@ -7,7 +7,6 @@
 #ifndef RAFTKV_RUN_REFUSAL_H
 #define RAFTKV_RUN_REFUSAL_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum { REFUSAL_WHY_BYTES = 160 };

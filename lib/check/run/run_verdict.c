@@ -11,7 +11,7 @@
 #include "lib/check/run/run_internal.h"
 
 enum { READ_BYTES = 1 << 20, TIME_MS = 120000, MEMORY_MIB = 4096 };
-_Static_assert((int)RUN_TEXT_BYTES >= (int)LEDGER_TEXT_BYTES, "the report holds a summary");
+static_assert((int)RUN_TEXT_BYTES >= (int)LEDGER_TEXT_BYTES, "the report holds a summary");
 
 struct time_left {
     struct fleet *fleet; /* polled for an interruption */

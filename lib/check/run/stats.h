@@ -8,7 +8,6 @@
 #ifndef RAFTKV_RUN_STATS_H
 #define RAFTKV_RUN_STATS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

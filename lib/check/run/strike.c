@@ -20,8 +20,8 @@ enum {
     HOLD_SYNC_MS = 10,  /* keeps a leader at a step until the trigger's exit has been noticed */
     LATE_SYNC_MS = 50,
 };
-_Static_assert(2 * (HOLD_SYNC_MS + LATE_SYNC_MS) < STRIKE_ELECTION_TIMEOUT_MS,
-               "a slow disk does not count as stalled");
+static_assert(2 * (HOLD_SYNC_MS + LATE_SYNC_MS) < STRIKE_ELECTION_TIMEOUT_MS,
+              "a slow disk does not count as stalled");
 
 /* ---- nodes ---- */
 

@@ -6,7 +6,6 @@
 #ifndef RAFTKV_RUN_STRIKE_PLAN_H
 #define RAFTKV_RUN_STRIKE_PLAN_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

@@ -41,7 +41,7 @@ static int split(struct slice text, struct scenario_command *c)
 }
 
 static const char name_rest[] = "lower-case letters and digits, 15 characters at most";
-_Static_assert(CLUSTER_NAME_BYTES == 16, "name_rest states this limit");
+static_assert(CLUSTER_NAME_BYTES == 16, "name_rest states this limit");
 
 /* Whether the word is a valid name for a node or a value. */
 static bool is_name(const char *word)

@@ -20,7 +20,6 @@
 #ifndef RAFTKV_SCENARIO_SCENARIO_H
 #define RAFTKV_SCENARIO_SCENARIO_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

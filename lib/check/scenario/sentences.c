@@ -20,7 +20,7 @@
 
 #include "lib/raft/trace_table.h"
 
-_Static_assert(RAFT_PRE_CANDIDATE == 1, "VOTE_COUNTED compares with this number");
+static_assert(RAFT_PRE_CANDIDATE == 1, "VOTE_COUNTED compares with this number");
 
 static const char *const sentences[TRACE_DECISIONS] = {
     [TRACE_STARTS] = "{n} starts as a follower. Its disk remembers term {t} and {?b:the log up to "

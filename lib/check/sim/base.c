@@ -19,7 +19,7 @@ static bool fails(struct sim_base *b, struct err *err)
     return true;
 }
 
-_Static_assert((int)SIM_VALUE_BYTES <= (int)SIM_ROW_BYTES, "a copy has space for any value");
+static_assert((int)SIM_VALUE_BYTES <= (int)SIM_ROW_BYTES, "a copy has space for any value");
 
 static struct slice copy(struct slice from, uint8_t *to, size_t room)
 {

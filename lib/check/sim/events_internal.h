@@ -22,7 +22,7 @@ enum {
     SIM_LEAF_BITS = 4,
     SIM_LEAVES = 1 << SIM_LEAF_BITS, /* all node ids are less than this */
 };
-_Static_assert((int)SIM_NODES_MAX < (int)SIM_LEAVES, "each node has a leaf");
+static_assert((int)SIM_NODES_MAX < (int)SIM_LEAVES, "each node has a leaf");
 
 enum sim_event_kind {
     SIM_REQUEST, /* a request arrives; index names an exchange */

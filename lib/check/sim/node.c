@@ -71,8 +71,8 @@ static void unsettle(struct sim_node *n)
     n->sim->unsettled |= UINT32_C(1) << n->id;
 }
 
-_Static_assert((int)SIM_DUES <= (int)SIM_LEAVES,
-               "a job's kind must fit in the low bits of a time, like a node id");
+static_assert((int)SIM_DUES <= (int)SIM_LEAVES,
+              "a job's kind must fit in the low bits of a time, like a node id");
 
 static void settle(struct sim_node *n)
 {

@@ -24,7 +24,6 @@
 #ifndef RAFTKV_SIM_SIM_H
 #define RAFTKV_SIM_SIM_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

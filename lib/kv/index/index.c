@@ -10,7 +10,7 @@ enum {
     ROW_HEAD_BYTES = 1 + 8 + 8 + 1 + 2,
     ROW_BYTES = ROW_HEAD_BYTES + INDEX_NAME_BYTES + DEFINITION_BYTES + SYSTEM_KEY_BYTES,
 };
-_Static_assert((int)INDEX_NAME_BYTES == (int)LIMIT_NAME_BYTES, "names follow the rule for members");
+static_assert((int)INDEX_NAME_BYTES == (int)LIMIT_NAME_BYTES, "names follow the rule for members");
 
 const char *const index_type_names[INDEX_TYPES] = {"string", "number"};
 const char *const index_state_names[INDEX_STATES] = {"building", "ready", "dropping"};

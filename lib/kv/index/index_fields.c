@@ -20,7 +20,7 @@ enum {
     LEN_BYTES = 2,
     LIST_BYTES = 1 + INDEX_ELEMENTS_MAX * (LEN_BYTES + INDEX_FIELD_BYTES),
 };
-_Static_assert(1 + 2 + INDEX_DIGITS_MAX + 1 <= INDEX_FIELD_BYTES, "a number fits");
+static_assert(1 + 2 + INDEX_DIGITS_MAX + 1 <= INDEX_FIELD_BYTES, "a number fits");
 
 /* ---- one field ---- */
 
@@ -180,7 +180,7 @@ struct index_search {
     struct slice found[INDEX_ELEMENTS_MAX]; /* in ascending order; they point into `fields` */
 };
 
-_Static_assert(INDEXES_MAX <= 32, "a set of searches is a uint32_t");
+static_assert(INDEXES_MAX <= 32, "a set of searches is a uint32_t");
 
 /* How a JSON value relates to the pointers. For a search in neither set, it is only checked. */
 struct place {

@@ -33,8 +33,8 @@ enum {
     INDEX_HEAD_BYTES = 1 + 8 + 1, /* of the name of an entry or a list */
     INDEX_ENTRY_VALUE_BYTES = 2 + 1,
 };
-_Static_assert(INDEX_HEAD_BYTES + INDEX_FIELD_BYTES + LIMIT_KEY_BYTES <= SYSTEM_KEY_BYTES,
-               "an entry's name fits");
+static_assert(INDEX_HEAD_BYTES + INDEX_FIELD_BYTES + LIMIT_KEY_BYTES <= SYSTEM_KEY_BYTES,
+              "an entry's name fits");
 
 enum index_part { INDEX_ENTRIES = 'e', INDEX_LISTS = 'k' };
 

@@ -18,8 +18,8 @@
 #include "lib/kv/wire_internal.h"
 
 enum { CURSOR_HEAD_BYTES = 8 + 2 + 2, PLACE_BYTES = INDEX_FIELD_BYTES + LIMIT_KEY_BYTES };
-_Static_assert(CURSOR_HEAD_BYTES + 2 * INDEX_FIELD_BYTES + PLACE_BYTES <= INDEX_CURSOR_BYTES,
-               "a cursor fits");
+static_assert(CURSOR_HEAD_BYTES + 2 * INDEX_FIELD_BYTES + PLACE_BYTES <= INDEX_CURSOR_BYTES,
+              "a cursor fits");
 
 const char *const index_bound_names[INDEX_BOUNDS] = {"eq", "gt", "gte", "lt", "lte"};
 

@@ -86,8 +86,7 @@ struct stored {
     uint64_t numbers[LEASE_NUMBERS];
     struct system_bytes home;
 };
-_Static_assert(LEASE_NUMBERS * sizeof(uint64_t) == LEASE_HEAD_BYTES,
-               "the home follows the numbers");
+static_assert(LEASE_NUMBERS * sizeof(uint64_t) == LEASE_HEAD_BYTES, "the home follows the numbers");
 
 static struct slice home_of(const struct stored *lease)
 {

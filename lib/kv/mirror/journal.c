@@ -7,7 +7,7 @@
 #include "lib/kv/wire_internal.h"
 
 enum { JOURNAL_FULL_BYTES = 32 << 10 };
-_Static_assert(
+static_assert(
     JOURNAL_FULL_BYTES + 64 + SYSTEM_KEY_BYTES + INDEX_ELEMENTS_MAX * (2 + INDEX_FIELD_BYTES) <=
         JOURNAL_ROW_BYTES,
     "the largest system row, which is a list of fields, fits into a row that is not full");

@@ -185,8 +185,7 @@ bool page_session_next(struct slice *rest, struct session *s)
 /* ---- pages ---- */
 
 enum { PAGE_NUMBERS = offsetof(struct page, items) / sizeof(uint64_t) };
-_Static_assert((PAGE_NUMBERS + 1) * sizeof(uint64_t) == PAGE_HEAD_BYTES,
-               "the head has each number");
+static_assert((PAGE_NUMBERS + 1) * sizeof(uint64_t) == PAGE_HEAD_BYTES, "the head has each number");
 
 void page_head_encode(const struct page *p, uint8_t out[PAGE_HEAD_BYTES])
 {

@@ -20,11 +20,11 @@
 enum { STEP_BYTES = 4 + 2 + 2 + 4 + 3 * 8, RANGE_NUMBERS = 5, RANGE_BYTES = TXN_RANGE_BYTES };
 enum { RANGE_DESCENDING = 1, RANGE_KEYS_ONLY = 2, RANGE_COUNT_ONLY = 4, RANGE_SWITCHES = 7 };
 
-_Static_assert(STEP_BYTES + RANGE_BYTES == TXN_STEP_OVERHEAD_BYTES, "a range has the most");
-_Static_assert(LIMIT_LONG_REQUEST_BYTES +
-                       (LIMIT_LONG_STEPS + 1) * (STEP_BYTES + 2 * TXN_STEP_OVERHEAD_BYTES) <=
-                   TXN_LONG_BYTES_MAX,
-               "the largest request fits into a long transaction");
+static_assert(STEP_BYTES + RANGE_BYTES == TXN_STEP_OVERHEAD_BYTES, "a range has the most");
+static_assert(LIMIT_LONG_REQUEST_BYTES +
+                      (LIMIT_LONG_STEPS + 1) * (STEP_BYTES + 2 * TXN_STEP_OVERHEAD_BYTES) <=
+                  TXN_LONG_BYTES_MAX,
+              "the largest request fits into a long transaction");
 
 const struct txn_traits txn_traits[TXN_KINDS] = {
     [TXN_VERSION] = {.has = CONDITION | NEEDS_KEY | HAS_NUMBER},

@@ -16,7 +16,7 @@
 
 /* Bounds the time of a check. A key may lie in the spans of 16 deletes, which is all that etcd's API admits. */
 enum { PAIRS_MAX = 16 * LIMIT_LONG_STEPS };
-_Static_assert(TXN_STEPS_MAX *TXN_STEPS_MAX <= PAIRS_MAX, "only a long transaction can have more");
+static_assert(TXN_STEPS_MAX * TXN_STEPS_MAX <= PAIRS_MAX, "only a long transaction can have more");
 
 struct written {
     struct span span;

@@ -2,8 +2,6 @@
 #ifndef RAFTKV_MEMBER_ETCD_BOOTSTRAP_H
 #define RAFTKV_MEMBER_ETCD_BOOTSTRAP_H
 
-#include <stdbool.h>
-
 struct member;
 
 /* Returns whether the member waits for the other founders of an empty cluster, which has no users. */

@@ -7,7 +7,7 @@
 #include "lib/net/url_list.h"
 
 enum { TEXT_BYTES = (GIVEN_NAME_BYTES + 2) / 3 * 4 };
-_Static_assert(1 + TEXT_BYTES / 2 <= LIMIT_URL_BYTES, "a half fits into an item");
+static_assert(1 + TEXT_BYTES / 2 <= LIMIT_URL_BYTES, "a half fits into an item");
 
 bool given_name_valid(const char *name)
 {

@@ -5,8 +5,6 @@
 #ifndef RAFTKV_MEMBER_ETCD_GIVEN_NAME_H
 #define RAFTKV_MEMBER_ETCD_GIVEN_NAME_H
 
-#include <stdbool.h>
-
 #include "lib/base/buf.h"
 
 enum { GIVEN_NAME_BYTES = 255 };

@@ -20,7 +20,7 @@ void dropin_hello_header(const struct member *me, struct reply *reply)
     bool leads = me->replica && raft_leader_ready(replica_raft(me->replica));
     const uint64_t numbers[STATEMENT_NUMBERS] = {cluster.hi, cluster.lo, d->origin.tip.term,
                                                  d->origin.tip.index, leads};
-    _Static_assert(STATEMENT_NUMBERS * HEX64_BYTES < sizeof(d->statement), "the text fits");
+    static_assert(STATEMENT_NUMBERS * HEX64_BYTES < sizeof(d->statement), "the text fits");
     for (size_t i = 0; i < STATEMENT_NUMBERS; i++)
         hex64(numbers[i], d->statement + i * HEX64_BYTES)[HEX64_BYTES - 1] = '.';
     reply_header(reply, STATEMENT_HEADER, d->statement);

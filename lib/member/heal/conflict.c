@@ -11,7 +11,7 @@
 #include "lib/member/heal/heal_internal.h"
 
 enum { HEARTBEAT_RUNS = 4 }; /* heartbeats are frequent, so they carry only the last terms */
-_Static_assert((3 * HEARTBEAT_RUNS + 2) * 17 < PEER_TERMS_BYTES, "the header holds those runs");
+static_assert((3 * HEARTBEAT_RUNS + 2) * 17 < PEER_TERMS_BYTES, "the header holds those runs");
 
 /* ---- the term history ---- */
 

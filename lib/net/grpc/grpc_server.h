@@ -23,7 +23,6 @@
 #ifndef RAFTKV_NET_GRPC_SERVER_H
 #define RAFTKV_NET_GRPC_SERVER_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "lib/base/buf.h"

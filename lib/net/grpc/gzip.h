@@ -5,8 +5,6 @@
 #ifndef RAFTKV_NET_GZIP_H
 #define RAFTKV_NET_GZIP_H
 
-#include <stdbool.h>
-
 #include "lib/base/buf.h"
 #include "lib/base/err.h"
 

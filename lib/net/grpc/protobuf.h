@@ -13,7 +13,6 @@
 #ifndef RAFTKV_NET_PROTOBUF_H
 #define RAFTKV_NET_PROTOBUF_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -9,7 +9,6 @@
 #define RAFTKV_NET_CURL_REQUEST_H
 
 #include <curl/curl.h>
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "lib/net/http/curl_setup.h"

@@ -11,7 +11,6 @@
 #define RAFTKV_NET_HTTP_CURL_SETUP_H
 
 #include <curl/curl.h>
-#include <stdbool.h>
 
 #include "lib/base/err.h"
 #include "lib/net/tls/tls_lane.h"

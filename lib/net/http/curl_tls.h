@@ -7,7 +7,6 @@
 #define RAFTKV_NET_CURL_TLS_H
 
 #include <curl/curl.h>
-#include <stdbool.h>
 
 /* The CURLOPT_SSL_CTX_FUNCTION of every handle. `tls` is a struct tls, or NULL if the process has
  * no TLS files. The server's certificate must have the URL's host as a subject alternative name.

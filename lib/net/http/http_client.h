@@ -14,7 +14,6 @@
 #ifndef RAFTKV_NET_HTTP_CLIENT_H
 #define RAFTKV_NET_HTTP_CLIENT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

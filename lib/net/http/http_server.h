@@ -17,7 +17,6 @@
 #ifndef RAFTKV_NET_HTTP_SERVER_H
 #define RAFTKV_NET_HTTP_SERVER_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

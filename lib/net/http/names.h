@@ -11,7 +11,6 @@
 #ifndef RAFTKV_NET_NAMES_H
 #define RAFTKV_NET_NAMES_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "lib/net/loop.h"

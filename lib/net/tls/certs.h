@@ -10,7 +10,6 @@
 #ifndef RAFTKV_NET_CERTS_H
 #define RAFTKV_NET_CERTS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -12,7 +12,6 @@
 #ifndef RAFTKV_NET_TLS_H
 #define RAFTKV_NET_TLS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

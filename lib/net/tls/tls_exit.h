@@ -5,8 +5,6 @@
 #ifndef RAFTKV_NET_TLS_EXIT_H
 #define RAFTKV_NET_TLS_EXIT_H
 
-#include <stdbool.h>
-
 /* Keeps OpenSSL from registering its handler, unless the process has used OpenSSL already. A handler
  * that is registered after this call therefore always runs while OpenSSL is usable. */
 void tls_outlast_exit(void);

@@ -3,7 +3,6 @@
 #define RAFTKV_NET_TLS_INPUTS_H
 
 #include <openssl/asn1.h>
-#include <stdbool.h>
 
 #include "lib/base/buf.h"
 

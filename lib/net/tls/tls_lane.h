@@ -8,8 +8,6 @@
 #ifndef RAFTKV_NET_TLS_LANE_H
 #define RAFTKV_NET_TLS_LANE_H
 
-#include <stdbool.h>
-
 #include "lib/base/buf.h"
 
 struct ssl_ctx_st;

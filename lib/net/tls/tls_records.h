@@ -9,7 +9,6 @@
 #ifndef RAFTKV_NET_TLS_RECORDS_H
 #define RAFTKV_NET_TLS_RECORDS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct ssl_st;

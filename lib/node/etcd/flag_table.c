@@ -245,4 +245,4 @@ const struct flag flag_table[] = {
 };
 
 const size_t flag_count = sizeof(flag_table) / sizeof(flag_table[0]);
-_Static_assert(sizeof(flag_table) / sizeof(flag_table[0]) <= FLAGS_MAX, "each flag has a value");
+static_assert(sizeof(flag_table) / sizeof(flag_table[0]) <= FLAGS_MAX, "each flag has a value");

@@ -5,8 +5,6 @@
 #ifndef RAFTKV_NODE_ETCD_FLAGS_H
 #define RAFTKV_NODE_ETCD_FLAGS_H
 
-#include <stdbool.h>
-
 #include "lib/base/buf.h"
 #include "lib/base/err.h"
 

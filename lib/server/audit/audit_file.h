@@ -8,8 +8,6 @@
 #ifndef RAFTKV_SERVER_AUDIT_FILE_H
 #define RAFTKV_SERVER_AUDIT_FILE_H
 
-#include <stdbool.h>
-
 #include "lib/base/buf.h"
 #include "lib/base/err.h"
 

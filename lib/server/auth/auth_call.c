@@ -43,9 +43,9 @@ static const char *limit_reached(enum auth_action action)
     default: return "a role may have at most 1024 rights";
     }
 }
-_Static_assert(AUTH_USERS_MAX == 10000 && AUTH_ROLES_MAX == 10000 && AUTH_USER_ROLES_MAX == 64 &&
-                   AUTH_USER_TOKENS_MAX == 256 && AUTH_ROLE_RIGHTS_MAX == 1024,
-               "the messages above state these limits");
+static_assert(AUTH_USERS_MAX == 10000 && AUTH_ROLES_MAX == 10000 && AUTH_USER_ROLES_MAX == 64 &&
+                  AUTH_USER_TOKENS_MAX == 256 && AUTH_ROLE_RIGHTS_MAX == 1024,
+              "the messages above state these limits");
 
 #define NAME(slice) (int)(slice).len, (const char *)(slice).data
 

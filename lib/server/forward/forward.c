@@ -16,8 +16,8 @@
 /* After this time, a node answers a query from its own knowledge. */
 enum { FORWARD_QUERY_MS = 1000 };
 
-_Static_assert(MEMBER_PENDING_WRITES / FORWARD_WINDOW_RATE < API_TIMEOUT_DEFAULT_MS / 1000,
-               "a full queue can be forwarded within the default timeout");
+static_assert(MEMBER_PENDING_WRITES / FORWARD_WINDOW_RATE < API_TIMEOUT_DEFAULT_MS / 1000,
+              "a full queue can be forwarded within the default timeout");
 
 struct forward {
     struct forward_item item; /* must be the first field */

@@ -46,7 +46,7 @@ static uint64_t number(struct codec *c, uint64_t value, uint64_t most)
     return c->failed ? 0 : value;
 }
 
-#define FIELD(c, field, most) ((field) = (__typeof__(field))number(c, (uint64_t)(field), most))
+#define FIELD(c, field, most) ((field) = (typeof(field))number(c, (uint64_t)(field), most))
 #define NUMBER(c, field)      FIELD(c, field, UINT64_MAX)
 #define FLAG(c, field)        FIELD(c, field, 1)
 

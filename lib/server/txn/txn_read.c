@@ -52,7 +52,7 @@ static struct buf *results_of(struct kv_read *r)
 /* A large one occupies the state machine's thread, which is then left to other work for as long. */
 static int evaluate_txn(struct kv_read *r, struct state *state, struct err *err)
 {
-    static _Thread_local uint64_t rest_until_us;
+    static thread_local uint64_t rest_until_us;
     struct txn_query *query = r->query;
     const struct slice steps = slice_of(query->steps.data, query->steps.len);
     int code = txn_read_trial(state, steps, &query->result, results_of(r), err);

@@ -2,7 +2,6 @@
 #ifndef RAFTKV_SERVER_WATCH_INTERNAL_H
 #define RAFTKV_SERVER_WATCH_INTERNAL_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct api_call;

@@ -8,7 +8,6 @@
 #ifndef RAFTKV_STORE_BACKUP_H
 #define RAFTKV_STORE_BACKUP_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "lib/base/err.h"

@@ -28,7 +28,7 @@ static struct {
 #endif
 };
 
-static _Thread_local unsigned held;
+static thread_local unsigned held;
 
 void fault_rules_lock(void)
 {

@@ -14,7 +14,6 @@
 #ifndef RAFTKV_STORE_FAULT_VFS_H
 #define RAFTKV_STORE_FAULT_VFS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum fault_operation {

@@ -30,7 +30,6 @@
 #ifndef RAFTKV_STORE_TEST_VFS_H
 #define RAFTKV_STORE_TEST_VFS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "lib/base/err.h"

@@ -9,7 +9,6 @@
 #define RAFTKV_STORE_JOINED_IO_H
 
 #include <sqlite3.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 enum { JOINED_BYTES = 124 << 10 }; /* SQLite's unixWrite accepts less than 128 KiB */

@@ -23,7 +23,7 @@ struct cache {
 };
 
 static sqlite3_pcache_methods2 real;
-static _Thread_local bool selective;
+static thread_local bool selective;
 
 void page_cache_selective(bool on)
 {

@@ -9,8 +9,6 @@
 #ifndef RAFTKV_STORE_PAGE_CACHE_H
 #define RAFTKV_STORE_PAGE_CACHE_H
 
-#include <stdbool.h>
-
 /* Wraps SQLite's own page cache for all connections. Call it once, before SQLite is initialized;
  * afterwards it does nothing. */
 void page_cache_install(void);

@@ -27,9 +27,9 @@ enum {
     SCAN_BYTES = 64 * PAGE_BYTES,
 };
 
-static _Thread_local uint64_t wrong_page;
-static _Thread_local bool wrong_page_unreadable, creating_tables;
-static _Thread_local struct {
+static thread_local uint64_t wrong_page;
+static thread_local bool wrong_page_unreadable, creating_tables;
+static thread_local struct {
     bool (*allows)(void *self);
     void *self;
 } write_guard;

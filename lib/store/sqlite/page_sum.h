@@ -17,7 +17,6 @@
 #define RAFTKV_STORE_PAGE_SUM_H
 
 #include <sqlite3.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

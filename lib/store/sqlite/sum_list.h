@@ -14,7 +14,6 @@
 #ifndef RAFTKV_STORE_SUM_LIST_H
 #define RAFTKV_STORE_SUM_LIST_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

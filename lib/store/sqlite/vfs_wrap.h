@@ -6,7 +6,6 @@
 #define RAFTKV_STORE_VFS_WRAP_H
 
 #include <sqlite3.h>
-#include <stdbool.h>
 #include <stddef.h>
 
 /* The first field of a wrapper's own file structure. */

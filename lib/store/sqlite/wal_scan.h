@@ -24,7 +24,6 @@
 #ifndef RAFTKV_STORE_WAL_SCAN_H
 #define RAFTKV_STORE_WAL_SCAN_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -6,7 +6,6 @@
 #include "lib/store/sqlite/wal_seal.h"
 
 #include <sqlite3.h>
-#include <stdbool.h>
 #include <string.h>
 
 #include "lib/base/buf.h"

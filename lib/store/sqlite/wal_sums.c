@@ -17,7 +17,7 @@ struct summed_file {
     struct joined_wal joined;
 };
 
-static _Thread_local bool recovering, met_unreadable;
+static thread_local bool recovering, met_unreadable;
 
 void wal_sums_recovery_begin(void)
 {

@@ -13,7 +13,6 @@
 #define RAFTKV_STORE_WAL_SUMS_H
 
 #include <sqlite3.h>
-#include <stdbool.h>
 #include <stddef.h>
 
 /* An extended code that SQLite neither returns nor translates. */

@@ -3,7 +3,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <sqlite3.h>
-#include <stdbool.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -21,7 +20,7 @@ typedef ssize_t (*pwrite_call)(int fd, const void *data, size_t len, off_t offse
 static pwrite_call real_pwrite;
 
 /* The range that this thread has written to one file since its last write-back. */
-static _Thread_local struct {
+static thread_local struct {
     bool on;
     int fd;
     const atomic_bool *throttled;
@@ -102,7 +101,7 @@ void write_pace_install(void)
         return;
     /* off_t has 64 bits here, so both names refer to the same function. */
     static const char *const names[] = {"pwrite64", "pwrite"};
-    _Static_assert(sizeof(off_t) == 8, "pwrite is pwrite64");
+    static_assert(sizeof(off_t) == 8, "pwrite is pwrite64");
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
         sqlite3_syscall_ptr own = unix_vfs->xGetSystemCall(unix_vfs, names[i]);
         if (!own)

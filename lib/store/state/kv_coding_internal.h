@@ -2,7 +2,6 @@
 #ifndef RAFTKV_STORE_KV_CODING_INTERNAL_H
 #define RAFTKV_STORE_KV_CODING_INTERNAL_H
 
-#include <stdbool.h>
 #include <string.h>
 
 #include "lib/base/buf.h"

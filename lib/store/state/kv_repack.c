@@ -263,7 +263,7 @@ static void set_last_columns(struct kv_repack *c, sqlite3_value **columns, int c
 static const char *parameters(int count)
 {
     static const char all[] = "?,?,?,?,?,?,?,?,?,?,?";
-    _Static_assert(sizeof(all) / 2 == COLUMNS_MAX, "one for each column");
+    static_assert(sizeof(all) / 2 == COLUMNS_MAX, "one for each column");
     return all + 2 * (size_t)(COLUMNS_MAX - count);
 }
 

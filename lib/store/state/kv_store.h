@@ -56,7 +56,6 @@
 #define RAFTKV_STORE_KV_STORE_H
 
 #include <pthread.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -352,7 +352,7 @@ static void check_vacuum(struct walker *w, struct slice header)
 }
 
 /* With pages of this size, the map never falls on the lock page. */
-_Static_assert((LOCK_PAGE - 2) % MAP_STRIDE != 0, "the map is evenly spaced");
+static_assert((LOCK_PAGE - 2) % MAP_STRIDE != 0, "the map is evenly spaced");
 
 static void walk_map(struct walker *w)
 {

@@ -11,7 +11,6 @@
 #ifndef RAFTKV_STORE_KV_WALK_H
 #define RAFTKV_STORE_KV_WALK_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

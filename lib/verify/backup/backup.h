@@ -13,7 +13,6 @@
 #ifndef RAFTKV_VERIFY_BACKUP_H
 #define RAFTKV_VERIFY_BACKUP_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

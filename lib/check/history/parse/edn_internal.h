@@ -6,7 +6,6 @@
 #ifndef RAFTKV_HISTORY_EDN_INTERNAL_H
 #define RAFTKV_HISTORY_EDN_INTERNAL_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "lib/base/buf.h"

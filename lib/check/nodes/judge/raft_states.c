@@ -26,7 +26,7 @@ static struct {
 
 static void add(const struct node *n, struct moment now)
 {
-    __typeof__(*cores) *core = &cores[n - world.nodes];
+    typeof(*cores) *core = &cores[n - world.nodes];
     os_unbilled_begin();
     if (!core->moments || (core->count & (core->count + 1)) == 0)
         core->moments = mem_realloc(core->moments, (2 * core->count + 1) * sizeof(now));
@@ -54,7 +54,7 @@ void raft_states_roll_back(const struct node *n)
 
 uint64_t raft_states_last(const struct node *n, int field)
 {
-    const __typeof__(*cores) *core = &cores[n - world.nodes];
+    const typeof(*cores) *core = &cores[n - world.nodes];
     return core->count > 0 ? core->moments[core->count - 1].fields[field] : 0;
 }
 
@@ -63,7 +63,7 @@ static void note(const struct raft *r)
     struct node *n = node_current();
     if (!n)
         return;
-    __typeof__(*cores) *core = &cores[n - world.nodes];
+    typeof(*cores) *core = &cores[n - world.nodes];
     const struct moment *last = core->count > 0 ? &core->moments[core->count - 1] : NULL;
     if (core->applied < raft_snapshot_index(r))
         core->applied = n->applied = raft_snapshot_index(r);
@@ -88,7 +88,7 @@ static void note(const struct raft *r)
  * continue it, and so must stay. */
 static void check_start(const struct node *n, const struct raft_start *start)
 {
-    const __typeof__(*cores) *core = &cores[n - world.nodes];
+    const typeof(*cores) *core = &cores[n - world.nodes];
     const uint64_t *last = core->moments[core->count - 1].fields;
     if (start->last_index < last[CORE_DURABLE] && (start->snapshot.index <= last[CORE_SNAPSHOT] ||
                                                    start->snapshot.term == core->durable_term))
@@ -110,7 +110,7 @@ WRAP(int, raft_init, struct raft *r, const struct raft_options *options,
     int code = real_raft_init(r, options, start);
     if (code != 0 || !n)
         return code;
-    __typeof__(*cores) *core = &cores[n - world.nodes];
+    typeof(*cores) *core = &cores[n - world.nodes];
     if (options->id == core->lost_id && !world.plan.etcd)
         violated(PROMISE_LINEARIZABILITY, ALL_KEYS,
                  "%s has lost its log and its vote, but may vote again under the same id",

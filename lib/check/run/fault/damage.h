@@ -6,7 +6,6 @@
 #define RAFTKV_RUN_DAMAGE_H
 
 #include <limits.h>
-#include <stdbool.h>
 
 #include "lib/base/err.h"
 #include "lib/base/prng.h"

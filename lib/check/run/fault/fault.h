@@ -11,7 +11,6 @@
 #ifndef RAFTKV_RUN_FAULT_H
 #define RAFTKV_RUN_FAULT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "lib/base/err.h"

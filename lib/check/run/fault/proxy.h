@@ -18,7 +18,6 @@
 #ifndef RAFTKV_RUN_PROXY_H
 #define RAFTKV_RUN_PROXY_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "lib/base/err.h"

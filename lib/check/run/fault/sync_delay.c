@@ -43,7 +43,7 @@ struct envelope {
     struct msghdr message;
     struct iovec part;
     unsigned place;
-    _Alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof(int))];
+    alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof(int))];
 };
 
 static void envelope_init(struct envelope *e, unsigned place)

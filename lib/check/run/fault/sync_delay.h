@@ -9,7 +9,6 @@
 #ifndef RAFTKV_RUN_SYNC_DELAY_H
 #define RAFTKV_RUN_SYNC_DELAY_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "lib/base/err.h"
