@@ -27,15 +27,15 @@ enum {
     SCAN_DEFAULT = 100,
 };
 
-static const char *const consistency_words[] = {"linearizable", "lease", "stale", NULL};
-static const char *const order_words[] = {"uniform", "zipfian", "sequential", "latest", NULL};
-static const char *const target_words[] = {"all", "leader", NULL};
-static const char *const arrivals_words[] = {"even", "poisson", NULL};
-static const char *const output_words[] = {"text", "json", NULL};
+static const char *const consistency_words[] = {"linearizable", "lease", "stale", nullptr};
+static const char *const order_words[] = {"uniform", "zipfian", "sequential", "latest", nullptr};
+static const char *const target_words[] = {"all", "leader", nullptr};
+static const char *const arrivals_words[] = {"even", "poisson", nullptr};
+static const char *const output_words[] = {"text", "json", nullptr};
 static const char *const workload_words[] = {
-    "put", "get", "delete", "scan", "conditional", "mixed", "a",    "b", "c",
-    "d",   "e",   "f",      "txn",  "counter",     "watch", "lock", NULL};
-static const char *const protocol_words[] = {"http", "etcd", NULL};
+    "put", "get", "delete", "scan", "conditional", "mixed", "a",    "b",    "c",
+    "d",   "e",   "f",      "txn",  "counter",     "watch", "lock", nullptr};
+static const char *const protocol_words[] = {"http", "etcd", nullptr};
 
 static const char *endpoints_text, *program_text, *ratio_text, *prefix_text, *keys_file;
 static const char *value_text = "100", *seed_text, *slo_text, *history_path;
@@ -396,7 +396,7 @@ static int parse_coordination(struct bench_options *o)
     const char *unfit = history_path                 ? "history"
                         : keys_file                  ? "key-file"
                         : preload && (locks || adds) ? "preload"
-                                                     : NULL;
+                                                     : nullptr;
     o->watchers = !w->watched ? 0 : watchers ? (uint32_t)watchers : 1;
     if (unfit && bench_workload_coordinates(w))
         return command_usage(&load_command, "--%s cannot be used with workload %s", unfit, w->name);
@@ -420,7 +420,7 @@ static int parse_protocol(struct bench_options *o)
                         : lease_reads                ? "--consistency lease: it has no lease reads"
                         : o->leader_only ? "--target leader: its responses name no leader"
                         : connections    ? "--connections: each client has its own connection"
-                                         : NULL;
+                                         : nullptr;
     o->etcd = protocol_word == 1;
     if (!o->etcd)
         return 0;
@@ -492,7 +492,7 @@ static int parse_cluster(struct bench_options *o)
 {
     struct err err;
     o->leader_only = target_word == 1;
-    o->consistency = consistency_word >= 0 ? consistency_words[consistency_word] : NULL;
+    o->consistency = consistency_word >= 0 ? consistency_words[consistency_word] : nullptr;
     if (local && (endpoints_text || context_option))
         return command_usage(&load_command, "use either --%s or --local, not both",
                              endpoints_text ? "endpoints" : "context");
@@ -501,7 +501,7 @@ static int parse_cluster(struct bench_options *o)
     o->local = (uint32_t)local;
     o->node_program = program_path;
     if (!local) {
-        if (context_apply(&endpoints_text, NULL, &err) != 0)
+        if (context_apply(&endpoints_text, nullptr, &err) != 0)
             return command_usage(&load_command, "%s", err.text);
         o->endpoints = endpoints_text ? endpoints_text : URL_LOCAL;
         return 0;

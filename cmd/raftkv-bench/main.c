@@ -4,7 +4,7 @@
  */
 #include "cmd/raftkv-bench/command.h"
 
-static const struct program_command *const commands[] = {&compare_command, NULL};
+static const struct program_command *const commands[] = {&compare_command, nullptr};
 
 static const char footer[] =
     "Workloads: put, get, delete, scan, conditional, mixed, YCSB's workloads a to f, txn,\n"

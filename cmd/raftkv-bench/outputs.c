@@ -19,7 +19,7 @@ static int check_file(const char *option, const char *path)
 {
     if (path && text_file_is_pipe(path) && access(path, W_OK) == 0)
         return 0; /* opening and closing the pipe would give its reader an end of file */
-    FILE *file = path ? fopen(path, "ae") : NULL;
+    FILE *file = path ? fopen(path, "ae") : nullptr;
     if (path && !file)
         return command_usage(&load_command, "--%s: %s: %s", option, path, strerror(errno));
     if (file)
@@ -120,7 +120,7 @@ static FILE *open_report(const char *path)
     sigset_t none;
     sigemptyset(&none);
     if (text_file_is_pipe(path))
-        pthread_sigmask(SIG_SETMASK, &none, NULL);
+        pthread_sigmask(SIG_SETMASK, &none, nullptr);
     return fopen(path, "we");
 }
 
@@ -128,7 +128,7 @@ typedef void print(FILE *out, const struct bench_result *r);
 
 static int write_file(const char *path, print *what, const struct bench_result *r)
 {
-    FILE *file = path ? open_report(path) : NULL;
+    FILE *file = path ? open_report(path) : nullptr;
     if (!path)
         return EXIT_DONE;
     if (!file)

@@ -101,7 +101,7 @@ static int run(int operand_count, const char *const *operands)
     if (unpacks)
         return scratch_process_run(&backup_command, temp_dir, check_all, operand_count, operands);
     findings_init(&findings);
-    check_all(operands, (size_t)operand_count, NULL, &findings.sink, NULL);
+    check_all(operands, (size_t)operand_count, nullptr, &findings.sink, nullptr);
     return findings_result(&findings);
 }
 

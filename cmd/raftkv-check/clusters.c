@@ -40,7 +40,11 @@ static int run_seeds(const struct program_command *command, const struct cluster
         snprintf(seeds, sizeof(seeds), "--seed=%" PRIu64, first);
     else
         snprintf(seeds, sizeof(seeds), "--seeds=%" PRIu64 "..%" PRIu64, first, last);
-    char *const options[] = {layout, seeds, traces ? trace : o->coverage ? coverage : NULL, NULL};
+    char *const options[] = {layout, seeds,
+                             traces        ? trace
+                             : o->coverage ? coverage
+                                           : nullptr,
+                             nullptr};
     return nodes_execute(command, options);
 }
 
@@ -48,7 +52,7 @@ int clusters_run(const struct program_command *command, clusters_search *search,
                  const struct clusters_options *o)
 {
     uint64_t first = o->seed > 0 ? o->seed : 1, last = o->seed > 0 ? o->seed : 100;
-    if ((o->seed > 0) + (o->seeds != NULL) + o->search > 1)
+    if ((o->seed > 0) + (o->seeds != nullptr) + o->search > 1)
         return command_usage(command, "use only one of --seed, --seeds and --search");
     if (o->seeds && !seeds_parse(o->seeds, &first, &last))
         return command_usage(command, "--seeds: '%s' is not a range like 1..100", o->seeds);

@@ -13,27 +13,27 @@ struct clusters_options {
 
 #define CLUSTERS_OPTIONS(o, states_max)                                                            \
     {"seeds", 0, OPT_STRING, &(o).seeds, "A..B", "simulate the seeds from A to B",                 \
-     0,       0, NULL,       "1..100"},                                                            \
+     0,       0, nullptr,    "1..100"},                                                            \
         {"seed",   0,                                                                              \
          OPT_UINT, &(o).seed,                                                                      \
          "N",      "simulate this seed, and print each log entry",                                 \
          1,        UINT64_MAX - 1,                                                                 \
-         NULL,     NULL},                                                                          \
+         nullptr,  nullptr},                                                                       \
         {"coverage", 0,                                                                            \
          OPT_FLAG,   &(o).coverage,                                                                \
-         NULL,       "be inconclusive unless the operator performed each act of the layout",       \
+         nullptr,    "be inconclusive unless the operator performed each act of the layout",       \
          0,          0,                                                                            \
-         NULL,       NULL},                                                                        \
-        {"search", 0, OPT_FLAG, &(o).search, NULL, "search all states of the protocol instead",    \
-         0,        0, NULL,     NULL},                                                             \
+         nullptr,    nullptr},                                                                     \
+        {"search", 0, OPT_FLAG, &(o).search, nullptr, "search all states of the protocol instead", \
+         0,        0, nullptr,  nullptr},                                                          \
         {"states", 0,                                                                              \
          OPT_UINT, &(states_max),                                                                  \
          "N",      "maximum distinct states of the search",                                        \
          1,        UINT32_MAX / 4,                                                                 \
-         NULL,     "20000000"}
+         nullptr,  "20000000"}
 #define CLUSTERS_STATES_MAX 20000000
 #define CLUSTERS_BUDGET(name, budget, text, shown)                                                 \
-    {name, 0, OPT_UINT, &(budget), "N", text, 0, MIRROR_SEARCH_BUDGET_MAX, NULL, shown}
+    {name, 0, OPT_UINT, &(budget), "N", text, 0, MIRROR_SEARCH_BUDGET_MAX, nullptr, shown}
 #define CLUSTERS_FOOTER                                                                            \
     "Exit codes: 0 no violation, 9 a violation was found, 10 the search reached --states, or\n"    \
     "--coverage found a situation that was not reached.\n"

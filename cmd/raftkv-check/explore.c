@@ -19,27 +19,27 @@ static struct explore_options settings = {
     .memory_bytes = UINT64_C(2) << 30,
 };
 
-static const char *const disk_words[] = {"quick", "slow", NULL};
-static const char *const followers_words[] = {"eager", "lazy", NULL};
-static const char *const switch_words[] = {"on", "off", NULL};
+static const char *const disk_words[] = {"quick", "slow", nullptr};
+static const char *const followers_words[] = {"eager", "lazy", nullptr};
+static const char *const switch_words[] = {"on", "off", nullptr};
 static int disk_word, symmetry_word, followers_word;
 
 #define BUDGET(name, which, text, shown)                                                           \
-    {name, 0, OPT_UINT, &settings.budgets[which], "N", text, 0, EXPLORE_BUDGET_MAX, NULL, shown}
+    {name, 0, OPT_UINT, &settings.budgets[which], "N", text, 0, EXPLORE_BUDGET_MAX, nullptr, shown}
 
 static const struct opt options[] = {
     {"nodes", 0, OPT_UINT, &settings.nodes, "N", "number of initial voters", 1, EXPLORE_NODES_MAX,
-     NULL, "3"},
+     nullptr, "3"},
     {"spares", 0, OPT_UINT, &settings.spares, "N", "number of waiting nodes that can be added", 0,
-     EXPLORE_NODES_MAX - 1, NULL, "0"},
+     EXPLORE_NODES_MAX - 1, nullptr, "0"},
     BUDGET("timeouts", EXPLORE_TIMEOUTS,
            "maximum election timeouts, including leaders losing their quorum", "3"),
     BUDGET("heartbeats", EXPLORE_HEARTBEATS, "maximum heartbeat rounds", "0"),
     BUDGET("crashes", EXPLORE_CRASHES, "maximum crashes, each followed by a restart", "0"),
     {"messages", 0, OPT_UINT, &settings.messages, "N",
-     "maximum messages in flight; any excess is lost", 1, EXPLORE_IN_FLIGHT_MAX, NULL, "3"},
+     "maximum messages in flight; any excess is lost", 1, EXPLORE_IN_FLIGHT_MAX, nullptr, "3"},
     {"batch", 0, OPT_UINT, &settings.batch, "N", "maximum entries in one append message", 1,
-     EXPLORE_LOG_MAX, NULL, "1"},
+     EXPLORE_LOG_MAX, nullptr, "1"},
     BUDGET("losses", EXPLORE_LOSSES, "maximum additional lost messages", "0"),
     BUDGET("duplicates", EXPLORE_DUPLICATES, "maximum duplicated messages", "0"),
     BUDGET("proposals", EXPLORE_PROPOSALS, "maximum proposed entries", "1"),
@@ -55,15 +55,15 @@ static const struct opt options[] = {
     {"symmetry", 0, OPT_WORD, &symmetry_word, "on|off",
      "merge states that differ only in node names", 0, 0, switch_words, "on"},
     {"depth", 0, OPT_UINT, &settings.depth, "N",
-     "maximum steps from the initial state; 0 means no limit", 0, UINT32_MAX, NULL, "0"},
+     "maximum steps from the initial state; 0 means no limit", 0, UINT32_MAX, nullptr, "0"},
     {"states", 0, OPT_UINT, &settings.states, "N", "maximum distinct states; 0 means no limit", 0,
-     UINT32_MAX / 2, NULL, "0"},
+     UINT32_MAX / 2, nullptr, "0"},
     {"memory", 0, OPT_BYTES, &settings.memory_bytes, "SIZE", "memory limit", UINT64_C(16) << 20,
-     UINT64_C(1) << 40, NULL, "2GiB"},
+     UINT64_C(1) << 40, nullptr, "2GiB"},
     {"time", 0, OPT_DURATION, &settings.time_ms, "DUR", "time limit; 0 means no limit", 0,
-     UINT64_MAX / 2, NULL, "0"},
+     UINT64_MAX / 2, nullptr, "0"},
     {"jobs", 0, OPT_UINT, &settings.jobs, "N", "number of threads; 0 means one per processor", 0,
-     EXPLORE_JOBS_MAX, NULL, "0"},
+     EXPLORE_JOBS_MAX, nullptr, "0"},
 };
 
 /* ---- progress ---- */

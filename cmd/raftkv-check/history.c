@@ -20,8 +20,8 @@
 
 enum { READ_BYTES = 1 << 20, PAGE_BYTES = 64 << 20, TEXT_BYTES = 1 << 16, SHOWN_MAX = 40 };
 
-static const char *const format_words[] = {"auto", "json", "jepsen", "edn", NULL};
-static const char *const method_words[] = {"auto", "index", "zones", "search", NULL};
+static const char *const format_words[] = {"auto", "json", "jepsen", "edn", nullptr};
+static const char *const method_words[] = {"auto", "index", "zones", "search", nullptr};
 
 static int format_word, method_word;
 static uint64_t time_ms, shorten_ms = 10000, memory_bytes = UINT64_C(2) << 30;
@@ -183,7 +183,7 @@ static enum read_end read_on(struct reading *r, struct err *err)
             expect_operations(r, seen);
         if (!r->peeks && history_bytes(r->parser.history) + r->bytes.cap > memory_bytes)
             return READ_MEMORY;
-        if (time_is_up(NULL))
+        if (time_is_up(nullptr))
             return READ_TIME;
     }
 }
@@ -352,8 +352,8 @@ static int write_page(const struct checked *c, struct err *err)
     for (uint32_t i = 1; !violated && i < c->parts.count; i++)
         if (c->parts.parts[i].count > c->parts.parts[shown].count)
             shown = i;
-    int code = history_page(c->parts.count > 0 ? &c->parts.parts[shown] : NULL, &c->report,
-                            violated ? &c->proof : NULL, c->path, &page);
+    int code = history_page(c->parts.count > 0 ? &c->parts.parts[shown] : nullptr, &c->report,
+                            violated ? &c->proof : nullptr, c->path, &page);
     if (code != 0) {
         err_set(err, code, "cannot write the page: it would be larger than %d bytes", PAGE_BYTES);
     } else {
@@ -435,7 +435,7 @@ static void shorten(struct checked *c)
     fflush(stdout);
     history_prove(&c->parts.parts[c->report.violated], c->report.method, &c->limits, &c->proof);
     if (!c->proof.smallest || c->proof.breaks == HISTORY_NO_ID)
-        c->shortening_ended_by = time_is_up(NULL) ? time_limit : "--memory";
+        c->shortening_ended_by = time_is_up(nullptr) ? time_limit : "--memory";
     if (json_file != stdout)
         print_proof(c);
     fflush(stdout);
@@ -514,7 +514,7 @@ static int check_file(const char *path)
         c.report.verdict = VERDICT_OPEN;
         c.ended_by = end == READ_TIME ? "--time" : "--memory";
         if (end == READ_WHOLE) {
-            c.ended_by = NULL;
+            c.ended_by = nullptr;
             judge(&c);
         }
         status = say(&c);

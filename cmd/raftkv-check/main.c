@@ -11,13 +11,9 @@ extern const char *malloc_conf;
 const char *malloc_conf = "dirty_decay_ms:-1,muzzy_decay_ms:-1,thp:always";
 
 static const struct program_command *const commands[] = {
-    &sim_command,      &nodes_command,
-    &scenario_command, &explore_command,
-    &mirror_command,   &shards_command,
-    &history_command,  &run_command,
-    &replicas_command, &data_command,
-    &replay_command,   &recover_command,
-    &backup_command,   NULL,
+    &sim_command,    &nodes_command,   &scenario_command, &explore_command,  &mirror_command,
+    &shards_command, &history_command, &run_command,      &replicas_command, &data_command,
+    &replay_command, &recover_command, &backup_command,   nullptr,
 };
 
 static const char footer[] =

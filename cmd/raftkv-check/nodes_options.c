@@ -10,7 +10,7 @@ struct nodes_options nodes_options = {.reduce_ms = 60000};
 
 static const char *const layouts[] = {"any",    "cluster",    "mirror", "shards",  "quiet",
                                       "etcd",   "conversion", "space",  "healing", "archive",
-                                      "narrow", "signals",    NULL};
+                                      "narrow", "signals",    nullptr};
 
 static const struct opt options[] = {
     {.name = "seed",

@@ -14,7 +14,7 @@ static struct salvage_options salvage;
 
 static const struct opt options[] = {
     {"write", 0, OPT_STRING, &to, "NEWDIR",
-     "create the first member of a new cluster from the newest directory", 0, 0, NULL, NULL},
+     "create the first member of a new cluster from the newest directory", 0, 0, nullptr, nullptr},
     {.name = "above-version",
      .type = OPT_UINT,
      .value = &above_version,

@@ -9,7 +9,7 @@ static const char *temp_dir, *from;
 
 static const struct opt options[] = {
     {"from", 0, OPT_STRING, &from, "FILE", "start from this snapshot or older kv.*.db file", 0, 0,
-     NULL, NULL},
+     nullptr, nullptr},
     SCRATCH_PROCESS_OPTION(temp_dir),
 };
 

@@ -51,7 +51,7 @@ static int run(int operand_count, const char *const *operands)
     struct err err = {0};
     (void)operand_count;
     (void)operands;
-    if (context_apply(&endpoints, NULL, &err) != 0)
+    if (context_apply(&endpoints, nullptr, &err) != 0)
         return command_usage(&replicas_command, "%s", err.text);
     if (!endpoints || !*endpoints)
         return command_usage(&replicas_command,
@@ -61,7 +61,7 @@ static int run(int operand_count, const char *const *operands)
     struct replicas_options how = {
         .endpoints = endpoints, .timeout_ms = (uint32_t)timeout_ms, .rows = rows};
     findings_init(&findings);
-    setvbuf(stdout, NULL, _IOLBF, 0);
+    setvbuf(stdout, nullptr, _IOLBF, 0);
     if (verify_replicas(&how, &findings.sink, &err) != 0)
         return command_usage(&replicas_command, "%s", err.text);
     return findings_result(&findings);

@@ -21,12 +21,12 @@ enum { PATH_BYTES = 4096, SEED_MAX = 1000000000, HAND_OVERS_MAX = 5000, USUAL_TI
 #define ETCD_FAULTS  "kill,pause,partition,slow"
 #define USUAL_FAULTS ETCD_FAULTS ",transfer"
 
-static const char *const consistency_words[] = {"linearizable", "lease", "stale", NULL};
+static const char *const consistency_words[] = {"linearizable", "lease", "stale", nullptr};
 static const char *const workload_words[] = {"register", "append", "set",   "bank", "scan",
-                                             "batch",    "txn",    "watch", "lock", NULL};
+                                             "batch",    "txn",    "watch", "lock", nullptr};
 
 static const char *const protocol_words[] = {"http", "grpc", "etcd",
-                                             NULL}; /* enum client_protocol */
+                                             nullptr}; /* enum client_protocol */
 
 static const char *program_text, *former_program, *endpoints_text, *seed_text, *report_dir,
     *json_path;
@@ -480,7 +480,7 @@ static int check_report(void)
     bool empty = true;
     if (!dir)
         return command_usage(&run_command, "--report: %s: %s", report_dir, strerror(errno));
-    while ((entry = readdir(dir)) != NULL)
+    while ((entry = readdir(dir)) != nullptr)
         empty = empty && (strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0);
     closedir(dir);
     return empty ? 0
@@ -504,8 +504,8 @@ static int parse(struct run_options *o)
     struct err err;
     enum client_protocol protocol = (enum client_protocol)protocol_word;
     const struct workload *workload = workload_find(workload_words[workload_word], protocol);
-    bool expressible = workload != NULL;
-    upgrade |= former_program != NULL;
+    bool expressible = workload != nullptr;
+    upgrade |= former_program != nullptr;
     if (!expressible)
         workload = workload_find(workload_words[workload_word], CLIENT_HTTP);
     *o = (struct run_options){.nodes = (uint32_t)nodes,
@@ -587,7 +587,7 @@ static int run_run(int operand_count, const char *const *operands)
     (void)operand_count;
     (void)operands;
     /* This command writes, and injects faults, so only the command line can aim it at a cluster. */
-    if (context_option && context_apply(&endpoints_text, NULL, &err) != 0)
+    if (context_option && context_apply(&endpoints_text, nullptr, &err) != 0)
         return command_usage(&run_command, "%s", err.text);
     int status = moves || switches ? check_hand_overs() : 0;
     if (status != 0)

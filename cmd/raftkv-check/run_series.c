@@ -146,7 +146,7 @@ static int execute_next(struct series *s)
     }
     if (!s->quiet)
         print_beginning(o);
-    o->show = isatty(STDERR_FILENO) ? show : NULL;
+    o->show = isatty(STDERR_FILENO) ? show : nullptr;
     o->argument = o;
     s->begun++;
     int code = run_execute(o, report, &err);

@@ -204,7 +204,7 @@ static const char *on_ask(void *argument, struct slice next, const char *complai
         return "";
     a->typed[strcspn(a->typed, "\r\n")] = '\0';
     a->runs_on = strcmp(a->typed, "c") == 0;
-    return a->runs_on ? "" : strcmp(a->typed, "q") == 0 ? NULL : a->typed;
+    return a->runs_on ? "" : strcmp(a->typed, "q") == 0 ? nullptr : a->typed;
 }
 
 /* Writes the page. Frees `page` and closes `fd`. */
@@ -230,8 +230,8 @@ static int perform(const char *path, struct slice text, struct scenario_result *
     int fd = page_path ? open(page_path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0666) : -1;
     if (page_path && fd < 0)
         return err_errno(err, ERR_USAGE, errno, "cannot write %s", page_path);
-    struct audience a = {.page = page_path ? scenario_page_new(path) : NULL};
-    struct scenario_viewer viewer = {on_prose, on_step, play ? on_ask : NULL, &a};
+    struct audience a = {.page = page_path ? scenario_page_new(path) : nullptr};
+    struct scenario_viewer viewer = {on_prose, on_step, play ? on_ask : nullptr, &a};
     buf_init(&a.state, SCENARIO_FILE_BYTES);
     if (play && isatty(STDIN_FILENO))
         fputs(
@@ -276,7 +276,7 @@ static int show_script(const char *path)
  * `--html *.txt`, which the shell turns into the option's value. */
 static bool holds_no_page(const char *path)
 {
-    FILE *file = text_file_filled(path) ? fopen(path, "re") : NULL;
+    FILE *file = text_file_filled(path) ? fopen(path, "re") : nullptr;
     if (!file)
         return false;
     int first = fgetc(file);

@@ -40,7 +40,7 @@ static int look(const struct job *job, const char *scratch)
 static _Noreturn void child(const struct job *job, const char *scratch, const sigset_t *before)
 {
     prctl(PR_SET_PDEATHSIG, SIGKILL);
-    sigprocmask(SIG_SETMASK, before, NULL);
+    sigprocmask(SIG_SETMASK, before, nullptr);
     int status = look(job, scratch);
     if (fflush(stdout) != 0 || ferror(stdout)) {
         fprintf(stderr, "raftkv-check: cannot write the output: %s\n", strerror(errno));
@@ -57,7 +57,7 @@ static int await(pid_t pid, const sigset_t *waited, int *status)
 {
     int ending = 0;
     for (;;) {
-        int signal = sigwaitinfo(waited, NULL);
+        int signal = sigwaitinfo(waited, nullptr);
         if (signal > 0 && signal != SIGCHLD) {
             ending = signal;
             kill(pid, SIGKILL);
@@ -95,7 +95,7 @@ int scratch_process_run(const struct program_command *command, const char *paren
         command_failed(command, &err);
         return EXIT_INCONCLUSIVE;
     }
-    fflush(NULL);
+    fflush(nullptr);
     pid_t pid = fork();
     if (pid == 0)
         child(&job, scratch, &before);
@@ -103,12 +103,12 @@ int scratch_process_run(const struct program_command *command, const char *paren
         ending = await(pid, &waited, &status);
     else
         err_errno(&err, ERR_IO, errno, "cannot start the checking process");
-    if (temp_dir_erase(scratch, pid > 0 ? &err : NULL) != 0 || pid < 0)
+    if (temp_dir_erase(scratch, pid > 0 ? &err : nullptr) != 0 || pid < 0)
         command_failed(command, &err);
     if (ending) {
         signal(ending, SIG_DFL);
         raise(ending);
     }
-    sigprocmask(SIG_SETMASK, &before, NULL); /* delivers the signal raised above */
+    sigprocmask(SIG_SETMASK, &before, nullptr); /* delivers the signal raised above */
     return pid > 0 ? exit_status_of(command, status) : EXIT_INTERNAL;
 }

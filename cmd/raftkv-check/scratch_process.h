@@ -22,7 +22,7 @@ int scratch_process_run(const struct program_command *command, const char *paren
 #define SCRATCH_PROCESS_OPTION(variable)                                                           \
     {"temp-dir",  0,     OPT_STRING,                                                               \
      &(variable), "DIR", "put temporary copies here instead of in TMPDIR",                         \
-     0,           0,     NULL,                                                                     \
+     0,           0,     nullptr,                                                                  \
      "/tmp"}
 #define SCRATCH_PROCESS_EXIT_CODES                                                                 \
     "Exit codes: 0 nothing is wrong, 2 usage, 9 something is wrong, 10 the check is incomplete\n"  \

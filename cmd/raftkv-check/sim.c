@@ -296,7 +296,7 @@ static int run_seed(struct sim_setup *s)
     struct sim_totals t = {0};
     struct err err;
     bool to_stdout = trace_file && strcmp(trace_file, "-") == 0;
-    FILE *trace = to_stdout ? stdout : NULL;
+    FILE *trace = to_stdout ? stdout : nullptr;
     uint64_t began_us = clock_now_us();
     sim_describe(s, description, sizeof(description));
     printf("seed %" PRIu64 ": %s", s->seed, description);
@@ -305,10 +305,10 @@ static int run_seed(struct sim_setup *s)
     if (trace_file && !to_stdout && !(trace = fopen(trace_file, "w")))
         return command_failed(&sim_command,
                               (err_errno(&err, ERR_IO, errno, "%s", trace_file), &err));
-    s->trace = trace ? sim_trace_to_file : NULL;
+    s->trace = trace ? sim_trace_to_file : nullptr;
     s->trace_argument = trace;
     int code = sim_run_in_subprocess(s, &result, &err);
-    s->trace = NULL;
+    s->trace = nullptr;
     if (trace && !to_stdout)
         fclose(trace); /* the child process that wrote the trace has already flushed it */
     if (code != 0)

@@ -158,7 +158,8 @@ int sim_jobs_many(const struct sim_setup *setup, const struct sim_jobs *jobs, ui
     uint64_t began_ms = clock_now_us() / 1000, job_count = jobs->count;
     int fds[2];
     *seed = 0;
-    shared = mmap(NULL, sizeof(*shared), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    shared =
+        mmap(nullptr, sizeof(*shared), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     if (shared == MAP_FAILED)
         return err_errno(err, ERR_IO, errno, "cannot allocate shared memory");
     if (pipe(fds) != 0)

@@ -93,7 +93,7 @@ static void clear(struct shown *s)
 {
     if (s->what)
         fputs("\r\033[K", stderr);
-    s->what = NULL;
+    s->what = nullptr;
 }
 
 static void note(void *self, const struct err *what)
@@ -146,7 +146,7 @@ static int status_of(struct ctl *c, int code, struct err *err)
     /* The refusal concerns the first step, and would suggest that a lesser right is enough. */
     if (code == ERR_FORBIDDEN && err->cause == CAUSE_LACKS_RIGHT)
         err_caused(err, code, CAUSE_LACKS_RIGHT, "a backup needs the role admin");
-    return code ? ctl_failed(c, code, err, NULL) : EXIT_DONE;
+    return code ? ctl_failed(c, code, err, nullptr) : EXIT_DONE;
 }
 
 /* Returns false unless a directory was given for a sharded store. With --keep, a shard that owns all keys is
@@ -190,13 +190,13 @@ static int run_backup(struct ctl *c, int argc, const char *const *argv)
                                  .alone = without_majority,
                                  .whole_store = !one_shard,
                                  .expands = !compact,
-                                 .progress = isatty(STDERR_FILENO) ? show : NULL,
+                                 .progress = isatty(STDERR_FILENO) ? show : nullptr,
                                  .note = note,
                                  .stop = interruption_pending,
                                  .self = &shown};
     int status;
     startup_await(c, without_majority ? NEEDS_ALL_RUNNING : NEEDS_ONE_READY);
-    if (run_for_shards(c, &how, NULL, &status))
+    if (run_for_shards(c, &how, nullptr, &status))
         return status;
     bool to_stdout = backup_goes_to_stdout(how.path);
     shown.quiet = to_stdout && backup_goes_to_stdout("/dev/stderr");
@@ -204,7 +204,7 @@ static int run_backup(struct ctl *c, int argc, const char *const *argv)
         interruption_defer();
     int code = backup_fetch(&how, &result, &err);
     clear(&shown);
-    if (interruption_pending(NULL))
+    if (interruption_pending(nullptr))
         interruption_resume();
     /* The node that gave its map above may not have applied the first move yet. A new directory is then a usage error. */
     const bool may_be_sharded = code == ERR_CROSS_SHARD || (code == ERR_USAGE && keep == 0);

@@ -70,7 +70,7 @@ static int fetch_file(struct set *set, const struct shard *s, struct err *err)
 static int check_cover(const struct set *set, struct err *err)
 {
     const struct shard_map *const *maps = (const struct shard_map *const *)set->maps;
-    struct key_range piece = {{NULL, 0}, {NULL, 0}};
+    struct key_range piece = {{nullptr, 0}, {nullptr, 0}};
     char range[SHOWN_RANGE_BYTES];
     do {
         kv_version owned = 0, newest = 0;

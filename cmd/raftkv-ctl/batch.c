@@ -220,13 +220,13 @@ static int batch(struct ctl *c, struct slice body, struct slice writes)
     struct err err;
     int code = client_batch(c->client, body, &c->reply, &err);
     if (code != 0)
-        return ctl_failed(c, code, &err, NULL);
+        return ctl_failed(c, code, &err, nullptr);
     if (c->output == OUTPUT_JSON)
         ctl_print_body(c);
     else
         printf("%" PRIu64 "\n", c->reply.version);
     lost_leases_find_in_batch(&lost, writes);
-    lost_leases_report(&lost, NULL);
+    lost_leases_report(&lost, nullptr);
     return EXIT_DONE;
 }
 
@@ -246,7 +246,7 @@ static int run_batch(struct ctl *c, int argc, const char *const *argv)
     code = code ? code : compact(&body, &writes, &err);
     int status = code == 0
                      ? batch(c, slice_of(body.data, body.len), slice_of(writes.data, writes.len))
-                     : ctl_failed(c, code, &err, NULL);
+                     : ctl_failed(c, code, &err, nullptr);
     buf_release(&text);
     buf_release(&body);
     buf_release(&writes);

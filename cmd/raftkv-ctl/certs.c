@@ -145,7 +145,7 @@ static int run(struct ctl *c, int argc, const char *const *argv)
     if (replace &&
         confirm(&err, "existing keys and certificates of these names in %s are overwritten", dir) !=
             0)
-        return ctl_failed(c, ERR_USAGE, &err, NULL);
+        return ctl_failed(c, ERR_USAGE, &err, nullptr);
     for (; count < nodes.count; count++) {
         char *hosts = copies[count] = mem_strdup(nodes.values[count]);
         subjects[count].name = strsep(&hosts, "=");

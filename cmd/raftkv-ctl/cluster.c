@@ -24,7 +24,7 @@ int read_status(struct ctl *c, const char *path, struct api_status *s)
 {
     struct err err;
     int code = client_status(c->client, path, CLIENT_LEADER, &c->reply, s, &err);
-    return code == 0 ? EXIT_DONE : ctl_failed(c, code, &err, NULL);
+    return code == 0 ? EXIT_DONE : ctl_failed(c, code, &err, nullptr);
 }
 
 /* ---- status ---- */
@@ -172,7 +172,7 @@ static int run_upgrade(struct ctl *c, int argc, const char *const *argv)
     if (code == 0 && reply_format_decode(ctl_body(c), &format, &err) != 0)
         code = ERR_INTERNAL;
     if (code != 0)
-        return ctl_failed(c, code, &err, NULL);
+        return ctl_failed(c, code, &err, nullptr);
     if (sites.trouble.code != 0)
         ctl_note("upgrade: if the following endpoint belongs to another cluster, that cluster "
                  "was not upgraded: %s",
@@ -217,7 +217,7 @@ static int await_leader(struct ctl *c, struct api_status *s)
             continue;
         if (code == 0)
             code = err_set(&err, ERR_NO_LEADER, "no leader is known (%s)", c->reply.endpoint);
-        return ctl_failed(c, code, &err, NULL);
+        return ctl_failed(c, code, &err, nullptr);
     }
 }
 
@@ -338,14 +338,14 @@ static int run_leader(struct ctl *c, int argc, const char *const *argv)
 {
     struct api_status s;
     if (argc > 0 && strcmp(argv[0], "prefer") == 0)
-        return prefer(c, argc > 1 ? argv[1] : NULL);
+        return prefer(c, argc > 1 ? argv[1] : nullptr);
     if (argc > 0 && strcmp(argv[0], "transfer") != 0)
         return command_usage(c->command, "unknown subcommand '%.64s'; use transfer or prefer",
                              argv[0]);
     if (clear || force)
         return command_usage(c->command, "--clear and --force apply only to prefer");
     if (argc > 0)
-        return transfer(c, argc > 1 ? argv[1] : NULL);
+        return transfer(c, argc > 1 ? argv[1] : nullptr);
     int status = await_leader(c, &s);
     return status == EXIT_DONE ? print_leader(c, &s) : status;
 }
@@ -396,7 +396,7 @@ static int visit_nodes(struct ctl *c,
         for (size_t k = 0; k < addresses.count; k++) {
             const char *address = addresses.items[k];
             struct target target = {
-                .endpoint = i, .address = address[0] ? address : NULL, .first = i + k == 0};
+                .endpoint = i, .address = address[0] ? address : nullptr, .first = i + k == 0};
             snprintf(target.name, sizeof(target.name), "%s%s%s", client_endpoint(c->client, i),
                      address[0] ? " at " : "", address);
             endpoints_pin(c->client, address);
@@ -435,7 +435,7 @@ static int run_node(struct ctl *c, int argc, const char *const *argv)
 {
     (void)argc;
     (void)argv;
-    return visit_nodes(c, show_node, NULL);
+    return visit_nodes(c, show_node, nullptr);
 }
 
 const struct ctl_command node_command = {

@@ -24,8 +24,8 @@ static bool offer_page(struct ctl *c, struct completion *to, const struct client
     if (client_scan(c->client, scan, &c->reply, &page, &err) != 0)
         return false;
     for (size_t i = 0; i < page.count; i++)
-        complete_offer(to, slice_of(page.items[i].key.data, page.items[i].key.len), NULL);
-    bool more = page.next != NULL;
+        complete_offer(to, slice_of(page.items[i].key.data, page.items[i].key.len), nullptr);
+    bool more = page.next != nullptr;
     api_page_release(&page);
     return more;
 }
@@ -45,21 +45,21 @@ static void offer_leases(struct ctl *c, struct completion *to)
 {
     struct reply_leases page;
     char id[DECIMAL_BYTES];
-    if (client_leases(c->client, 0, NULL, &c->reply, &page, NULL) != 0)
+    if (client_leases(c->client, 0, nullptr, &c->reply, &page, nullptr) != 0)
         return;
     for (size_t i = 0; i < page.count; i++)
-        complete_offer(to, slice_of(id, decimal(page.leases[i].id, id)), NULL);
+        complete_offer(to, slice_of(id, decimal(page.leases[i].id, id)), nullptr);
     reply_leases_release(&page);
 }
 
 static void offer_indexes(struct ctl *c, struct completion *to)
 {
     struct reply_indexes all;
-    if (client_indexes(c->client, NULL, &c->reply, &all, NULL) != 0)
+    if (client_indexes(c->client, nullptr, &c->reply, &all, nullptr) != 0)
         return;
     for (size_t i = 0; i < all.count; i++)
         if (all.list[i].state != INDEX_DROPPING)
-            complete_offer(to, slice_str(all.list[i].name), NULL);
+            complete_offer(to, slice_str(all.list[i].name), nullptr);
     reply_indexes_release(&all);
 }
 
@@ -67,11 +67,11 @@ static void offer_subjects(struct ctl *c, struct completion *to, enum reply_auth
 {
     struct reply_auth all;
     char id[DECIMAL_BYTES];
-    if (client_auth_read(c->client, kind, NULL, &c->reply, &all, NULL) != 0)
+    if (client_auth_read(c->client, kind, nullptr, &c->reply, &all, nullptr) != 0)
         return;
     for (size_t i = 0; i < all.count; i++) {
         const struct reply_subject *s = &all.subjects[i];
-        complete_offer(to, s->id ? slice_of(id, decimal(s->id, id)) : slice_str(s->name), NULL);
+        complete_offer(to, s->id ? slice_of(id, decimal(s->id, id)) : slice_str(s->name), nullptr);
     }
     reply_auth_release(&all);
 }
@@ -95,7 +95,7 @@ static void offer_accesses(struct ctl *c, struct completion *to)
 {
     (void)c;
     for (const char *const *word = ctl_accesses; *word; word++)
-        complete_offer(to, slice_str(*word), NULL);
+        complete_offer(to, slice_str(*word), nullptr);
 }
 
 static void offer_files(struct ctl *c, struct completion *to)
@@ -111,14 +111,14 @@ static void offer_members(struct ctl *c, struct completion *to)
     if (client_status(c->client, "/members", CLIENT_LEADER, &c->reply, &s, &err) != 0)
         return;
     for (uint32_t i = 0; i < s.member_count; i++)
-        complete_offer(to, slice_str(s.members[i].name), NULL);
+        complete_offer(to, slice_str(s.members[i].name), nullptr);
 }
 
 static void offer_kinds(struct ctl *c, struct completion *to)
 {
     (void)c;
     for (int kind = 0; kind < API_FAULT_KINDS; kind++)
-        complete_offer(to, slice_str(api_fault_kind_name((enum api_fault_kind)kind)), NULL);
+        complete_offer(to, slice_str(api_fault_kind_name((enum api_fault_kind)kind)), nullptr);
 }
 
 static void offer_settings(struct ctl *c, struct completion *to)
@@ -135,14 +135,14 @@ static void offer_settings(struct ctl *c, struct completion *to)
             continue;
         snprintf(begins, sizeof(begins), "%s=", name);
         if (strncmp(to->word, begins, strlen(begins)) != 0) {
-            complete_offer(to, slice_str(begins), NULL);
+            complete_offer(to, slice_str(begins), nullptr);
             continue;
         }
         complete_behind(to, "=");
         if (field == API_FAULT_PEER)
             offer_members(c, to);
         for (; words && *words; words++)
-            complete_offer(to, slice_str(*words), NULL);
+            complete_offer(to, slice_str(*words), nullptr);
         return;
     }
 }
@@ -168,21 +168,14 @@ static const struct {
     const struct ctl_command *of; /* NULL matches any command */
     void (*offer)(struct ctl *c, struct completion *to);
 } offers[] = {
-    {"KIND", &fault_command, offer_kinds},
-    {"NAME=VALUE", &fault_command, offer_settings},
-    {"ID", &fault_command, offer_faults},
-    {"ID", &token_command, offer_tokens},
-    {"ID", NULL, offer_members},
-    {"NAME", &lock_command, offer_keys},
-    {"LEASE", NULL, offer_leases},
-    {"INDEX", NULL, offer_indexes},
-    {"USER", NULL, offer_users},
-    {"ROLE", NULL, offer_roles},
-    {"ACCESS", NULL, offer_accesses},
-    {"CONTEXT", NULL, context_offer},
-    {"CMD", NULL, offer_files},
-    {"KEY", NULL, offer_keys},
-    {"PREFIX", NULL, offer_keys},
+    {"KIND", &fault_command, offer_kinds}, {"NAME=VALUE", &fault_command, offer_settings},
+    {"ID", &fault_command, offer_faults},  {"ID", &token_command, offer_tokens},
+    {"ID", nullptr, offer_members},        {"NAME", &lock_command, offer_keys},
+    {"LEASE", nullptr, offer_leases},      {"INDEX", nullptr, offer_indexes},
+    {"USER", nullptr, offer_users},        {"ROLE", nullptr, offer_roles},
+    {"ACCESS", nullptr, offer_accesses},   {"CONTEXT", nullptr, context_offer},
+    {"CMD", nullptr, offer_files},         {"KEY", nullptr, offer_keys},
+    {"PREFIX", nullptr, offer_keys},
 };
 
 void ctl_complete(struct ctl *c, struct completion *to, const char *what)

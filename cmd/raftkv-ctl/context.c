@@ -25,11 +25,11 @@ const char *endpoints_option;
 void context_offer(struct ctl *c, struct completion *to)
 {
     char path[PATH_MAX];
-    DIR *dir = context_path("", "", path, NULL) == 0 ? opendir(path) : NULL;
+    DIR *dir = context_path("", "", path, nullptr) == 0 ? opendir(path) : nullptr;
     (void)c;
-    for (struct dirent *entry; dir && (entry = readdir(dir)) != NULL;)
+    for (struct dirent *entry; dir && (entry = readdir(dir)) != nullptr;)
         if (context_cut_suffix(entry->d_name))
-            complete_offer(to, slice_str(entry->d_name), NULL);
+            complete_offer(to, slice_str(entry->d_name), nullptr);
     if (dir)
         closedir(dir);
 }
@@ -50,7 +50,7 @@ static int put_fields(const struct context *x, struct buf *out, struct err *err)
 
 static int take_options(struct context *x, struct err *err)
 {
-    struct client *client = NULL;
+    struct client *client = nullptr;
     char path[PATH_MAX];
     if (!endpoints_option)
         return err_set(err, ERR_USAGE, "--endpoints is required");
@@ -175,10 +175,10 @@ static int list_one(const struct ctl *c, const char *name, struct table *t, stru
 static int list(const struct ctl *c, const char *unused, struct err *err)
 {
     char path[PATH_MAX];
-    struct dirent **entries = NULL;
+    struct dirent **entries = nullptr;
     (void)unused;
     int code = context_path("", "", path, err),
-        count = code ? 0 : scandir(path, &entries, NULL, alphasort);
+        count = code ? 0 : scandir(path, &entries, nullptr, alphasort);
     if (count < 0)
         return errno == ENOENT ? 0 : err_errno(err, ERR_USAGE, errno, "cannot read %s", path);
     struct table *t = table_new(3);

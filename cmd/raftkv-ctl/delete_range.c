@@ -74,7 +74,7 @@ int delete_range_run(struct ctl *c, const char *prefix, bool must_exist)
     uint64_t deleted = 0;
     snprintf(keys, sizeof(keys), "that begin with %s", shown_key(prefix, shown));
     if (!confirm_yes && confirm_delete(&err, *prefix ? keys : "of the store") != 0)
-        return ctl_failed(c, ERR_USAGE, &err, NULL);
+        return ctl_failed(c, ERR_USAGE, &err, nullptr);
     receipt_init(&receipt);
     const int code = delete_all(c, prefix, &receipt, &deleted, &err);
     const int status =
@@ -98,7 +98,7 @@ int delete_range_dry_run(struct ctl *c, const char *prefix, bool must_exist)
     struct rows rows = {
         .c = c, .keys.name = slice_str(prefix), .at = CLIENT_NOW, .keys_only = true};
     char shown[SHOWN_KEY_BYTES];
-    const struct row *row = NULL;
+    const struct row *row = nullptr;
     struct err err;
     int code = rows_next(&rows, &row, &err);
     while (code == 0 && row) {

@@ -23,15 +23,15 @@ static bool read_process(pid_t pid, struct process *out)
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0)
         return false;
-    char *at = read(fd, text, sizeof(text) - 1) > 0 ? strrchr(text, ')') : NULL;
+    char *at = read(fd, text, sizeof(text) - 1) > 0 ? strrchr(text, ')') : nullptr;
     close(fd);
     if (!at || strlen(at) < 4)
         return false;
     *out = (struct process){.pid = pid,
                             .is_zombie = at[2] == 'Z',
-                            .is_guard = strstr(text, "(" GUARD_NAME ")") != NULL};
+                            .is_guard = strstr(text, "(" GUARD_NAME ")") != nullptr};
     out->parent = (pid_t)strtol(at + 3, &at, 10);
-    out->group = (pid_t)strtol(at, NULL, 10);
+    out->group = (pid_t)strtol(at, nullptr, 10);
     return true;
 }
 
@@ -39,18 +39,19 @@ static bool read_process(pid_t pid, struct process *out)
 static bool proc_is_ours(void)
 {
     char self[16] = "";
-    return readlink("/proc/self", self, sizeof(self) - 1) > 0 && strtol(self, NULL, 10) == getpid();
+    return readlink("/proc/self", self, sizeof(self) - 1) > 0 &&
+           strtol(self, nullptr, 10) == getpid();
 }
 
 static size_t list_processes(struct process **out)
 {
     size_t count = 0, space = 256;
-    DIR *proc = proc_is_ours() ? opendir("/proc") : NULL;
+    DIR *proc = proc_is_ours() ? opendir("/proc") : nullptr;
     *out = mem_calloc(space, sizeof(**out));
     if (!proc)
         return 0;
-    for (const struct dirent *entry; (entry = readdir(proc)) != NULL;) {
-        pid_t pid = (pid_t)strtol(entry->d_name, NULL, 10);
+    for (const struct dirent *entry; (entry = readdir(proc)) != nullptr;) {
+        pid_t pid = (pid_t)strtol(entry->d_name, nullptr, 10);
         if (pid > 0 && read_process(pid, &(*out)[count]) && ++count == space) {
             space *= 2;
             *out = mem_realloc(*out, space * sizeof(**out));

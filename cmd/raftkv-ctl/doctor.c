@@ -56,7 +56,7 @@ static int run_doctor(struct ctl *c, int argc, const char *const *argv)
         printf("%s%s", (const char *)report.data, options.json ? "\n" : "");
     buf_release(&report);
     if (code != 0)
-        return ctl_failed(c, code, &err, NULL);
+        return ctl_failed(c, code, &err, nullptr);
     if (wait_ms == NO_WAIT)
         return verdict.findings > 0 ? EXIT_UNAVAILABLE : EXIT_DONE;
     if (verdict.member_may_stop)

@@ -30,12 +30,12 @@ static int run_dump(struct ctl *c, int argc, const char *const *argv)
     struct key_progress progress = {.on = isatty(STDERR_FILENO) && !isatty(STDOUT_FILENO)};
     struct reply_events page;
     struct err err;
-    char *cursor = NULL, shown[SHOWN_KEY_BYTES];
+    char *cursor = nullptr, shown[SHOWN_KEY_BYTES];
     uint64_t version = 0;
     int code;
     do {
         scan.cursor = cursor;
-        code = client_scan(c->client, &scan, &c->reply, NULL, &err);
+        code = client_scan(c->client, &scan, &c->reply, nullptr, &err);
         mem_free(cursor);
         if (code == 0 && reply_page_decode(ctl_body(c), &page, &cursor, &err) != 0)
             code = ERR_INTERNAL;
@@ -50,7 +50,7 @@ static int run_dump(struct ctl *c, int argc, const char *const *argv)
     if (code != 0) {
         if (progress.keys > 0)
             err_prefix(&err, "the output is incomplete, with %" PRIu64 " keys", progress.keys);
-        return ctl_failed(c, code, &err, NULL);
+        return ctl_failed(c, code, &err, nullptr);
     }
     mem_free(cursor);
     if (progress.keys == 0 && scan.prefix.len > 0)

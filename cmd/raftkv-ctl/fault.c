@@ -105,7 +105,7 @@ static int clear(struct ctl *c, int argc, const char *const *argv)
     if (argc > 0)
         snprintf(path, sizeof(path), "/faults/%" PRIu64, id);
     int code =
-        client_change_at(c->client, 0, CLIENT_DELETE, path, slice_of(NULL, 0), &c->reply, &err);
+        client_change_at(c->client, 0, CLIENT_DELETE, path, slice_of(nullptr, 0), &c->reply, &err);
     if (code != 0)
         return ctl_failed(c, code, &err, "clear");
     if (c->output == OUTPUT_JSON)

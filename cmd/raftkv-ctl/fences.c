@@ -47,7 +47,7 @@ static int add_item(struct ctl *c, const char *item, const char *source, struct 
     int code;
     buf_init(&key, LIMIT_KEY_BYTES);
     if (!equals || opt_parse_uint(equals + 1, &version) != 0 || version > API_NUMBER_MAX ||
-        target_decode(slice_of(item, (size_t)(equals - item)), false, &key, NULL) != 0 ||
+        target_decode(slice_of(item, (size_t)(equals - item)), false, &key, nullptr) != 0 ||
         key.len == 0)
         code =
             err_set(err, ERR_USAGE,
@@ -64,7 +64,7 @@ static int add_list(struct ctl *c, const char *list, const char *source, struct 
 {
     char *copy = mem_strdup(list), *rest = copy;
     int code = 0;
-    for (const char *item; code == 0 && (item = strsep(&rest, ",")) != NULL;)
+    for (const char *item; code == 0 && (item = strsep(&rest, ",")) != nullptr;)
         code = add_item(c, item, source, err);
     mem_free(copy);
     return code;

@@ -91,7 +91,7 @@ static void await_news(struct duty *d, uint64_t until_us)
     struct pollfd inputs[] = {{.fd = d->deadlines, .events = POLLIN},
                               {.fd = d->signals, .events = POLLIN}};
     const struct timespec timeout = guard_step_until(until_us);
-    ppoll(inputs, 2, &timeout, NULL);
+    ppoll(inputs, 2, &timeout, nullptr);
     forward_signals(d);
     while (d->deadlines >= 0 && poll(inputs, 1, 0) > 0)
         take_deadline(d);
@@ -120,7 +120,7 @@ static void become_guard(struct duty *d)
     d->signals = signalfd(-1, &all, SFD_CLOEXEC | SFD_NONBLOCK);
     d->command = d->signals < 0 ? -1 : fork();
     if (d->command == 0) {
-        sigprocmask(SIG_SETMASK, &before, NULL);
+        sigprocmask(SIG_SETMASK, &before, nullptr);
         return;
     }
     int result = d->command < 0 ? -errno : d->command;
@@ -185,7 +185,7 @@ void guard_dismiss(struct guard *g)
 {
     if (g->pid > 0) {
         kill(g->pid, SIGKILL);
-        waitpid(g->pid, NULL, 0);
+        waitpid(g->pid, nullptr, 0);
     }
     close(g->deadlines);
     close(g->reports);

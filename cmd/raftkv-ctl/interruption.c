@@ -22,8 +22,8 @@ void interruption_defer(void)
     const struct sigaction ignored = {.sa_handler = SIG_IGN};
     deferring = true;
     for (size_t i = 0; i < SIGNALS; i++)
-        if (sigaction(signals[i], NULL, &former[i]) == 0 && former[i].sa_handler != SIG_IGN)
-            sigaction(signals[i], signals[i] == SIGPIPE ? &ignored : &deferred, NULL);
+        if (sigaction(signals[i], nullptr, &former[i]) == 0 && former[i].sa_handler != SIG_IGN)
+            sigaction(signals[i], signals[i] == SIGPIPE ? &ignored : &deferred, nullptr);
 }
 
 bool interruption_pending(void *unused)
@@ -35,7 +35,7 @@ bool interruption_pending(void *unused)
 void interruption_resume(void)
 {
     for (size_t i = 0; deferring && i < SIGNALS; i++)
-        sigaction(signals[i], &former[i], NULL);
+        sigaction(signals[i], &former[i], nullptr);
     deferring = false;
     if (received != 0)
         raise(received);

@@ -77,7 +77,7 @@ int job_start(struct job *j, const char *const *argv, uint64_t kill_us, struct e
         close(gate[1]);
         if (read(gate[0], &byte, 1) != 1)
             _exit(EXIT_INTERNAL);
-        sigprocmask(SIG_SETMASK, &j->signals_before, NULL);
+        sigprocmask(SIG_SETMASK, &j->signals_before, nullptr);
         child_exec(argv, j->guard.pid, SIGKILL);
     }
     int why = j->pid < 0 ? errno : 0;
@@ -149,7 +149,7 @@ static void reap(struct job *j)
 void job_wait(struct job *j, uint64_t until_us)
 {
     struct timespec timeout = guard_step_until(until_us);
-    int number = sigtimedwait(&j->signals, NULL, &timeout);
+    int number = sigtimedwait(&j->signals, nullptr, &timeout);
     for (size_t i = 0; i < PASSED_ON; i++) {
         if (passed_on[i].number == number && passed_on[i].ends)
             ask_to_end(j, number);

@@ -139,7 +139,7 @@ static int run_put(struct ctl *c, int argc, const char *const *argv)
         ctl_note("put: standard input is empty, so the value will be empty");
     int status = code == 0
                      ? put(c, argv[0], slice_of(value.data ? value.data : (uint8_t *)"", value.len))
-                     : ctl_failed(c, code, &err, NULL);
+                     : ctl_failed(c, code, &err, nullptr);
     buf_release(&value);
     return status;
 }
@@ -312,7 +312,7 @@ static int delete_keys(struct ctl *c, int argc, const char *const *argv)
 
 static int run_delete(struct ctl *c, int argc, const char *const *argv)
 {
-    int ways = (argc > 0) + (delete_prefix != NULL) + delete_all;
+    int ways = (argc > 0) + (delete_prefix != nullptr) + delete_all;
     if (ways == 0)
         return command_usage(c->command, "too few arguments; expected %s", c->command->usage);
     if (ways > 1)

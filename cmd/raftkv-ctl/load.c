@@ -26,7 +26,7 @@ struct waiting_write {
 };
 
 static const char *const formats[] = {
-    [ITEM_OF_DUMP] = "dump", [ITEM_OF_ETCD] = "etcd", [ITEM_OF_CONSUL] = "consul", NULL};
+    [ITEM_OF_DUMP] = "dump", [ITEM_OF_ETCD] = "etcd", [ITEM_OF_CONSUL] = "consul", nullptr};
 static int format = -1;
 static uint64_t leased_ttl_ms;
 static bool strict, empty_values;
@@ -374,7 +374,7 @@ static int report(struct load *l, const char *name, int code, const struct err *
     const bool is_empty = code == 0 && l->progress.keys + l->leased == 0;
     if (is_empty)
         ctl_note("load: %s has no keys", name);
-    lost_leases_report(&l->lost, NULL);
+    lost_leases_report(&l->lost, nullptr);
     receipt_print(l->c, &l->receipt);
     return code == 0 && strict && (is_empty || l->leased > 0 || l->stream.is_partial)
                ? EXIT_INCOMPLETE
@@ -390,7 +390,7 @@ static int run_load(struct ctl *c, int argc, const char *const *argv)
     struct err err, last;
     int code = text_file_open(&file, argv[0], &err);
     if (code != 0)
-        return ctl_failed(c, code, &err, NULL);
+        return ctl_failed(c, code, &err, nullptr);
     receipt_init(&l.receipt);
     buf_init(&l.writes, 3 * (size_t)LIMIT_ENTRY_BYTES);
     code = take_file(&l, &file, &err);

@@ -57,11 +57,11 @@ static const struct program_command *const commands[] = {
     &token_command.command,
     &context_command.command,
     &fault_command.command,
-    NULL,
+    nullptr,
 };
 
-static const char *const outputs[] = {"text", "json", NULL};
-static const char *const modes[] = {"linearizable", "lease", "stale", NULL};
+static const char *const outputs[] = {"text", "json", nullptr};
+static const char *const modes[] = {"linearizable", "lease", "stale", nullptr};
 
 const char *ctl_prefix;
 
@@ -152,7 +152,7 @@ static const char *const meant[] = {
     "--cacert", "use --tls-ca",
     "--cert", "use --tls-cert and --tls-key",
     "--command-timeout", "use --timeout",
-    NULL};
+    nullptr};
 /* clang-format on */
 
 static int choose_cluster(struct err *err)
@@ -175,7 +175,7 @@ static int run(const struct program_command *command, int argc, const char *cons
 {
     const struct ctl_command *of_ctl = (const struct ctl_command *)command;
     struct err err;
-    const char *const prefix[] = {ctl_prefix, NULL};
+    const char *const prefix[] = {ctl_prefix, nullptr};
     if (ctl_prefix && command->operands_max == 1) {
         if (argc > 0)
             return command_usage(command, "PREFIX and --prefix cannot be combined");
@@ -198,7 +198,7 @@ static int run(const struct program_command *command, int argc, const char *cons
                                      .timeout_ms = (uint32_t)c.timeout_ms,
                                      .follows_progress = timeout_ms == 0,
                                      .consistency = of_ctl->reads_latest ? modes[0]
-                                                    : consistency < 0    ? NULL
+                                                    : consistency < 0    ? nullptr
                                                                          : modes[consistency]};
     if (code == 0 && !of_ctl->stores_options && (online || of_ctl->offline))
         code = start_options(of_ctl->offline, &err);

@@ -60,7 +60,7 @@ struct goal {
  * data is being replaced under the same name. */
 static const struct api_member *by_name(const struct api_status *s, const char *name)
 {
-    const struct api_member *found = NULL;
+    const struct api_member *found = nullptr;
     for (uint32_t i = 0; i < s->member_count; i++) {
         if (strcmp(s->members[i].name, name) != 0)
             continue;
@@ -76,7 +76,7 @@ static const struct api_member *by_id(const struct api_status *s, raft_id id)
     for (uint32_t i = 0; i < s->member_count; i++)
         if (s->members[i].id == id)
             return &s->members[i];
-    return NULL;
+    return nullptr;
 }
 
 static const struct api_member *by_text(const struct api_status *s, const char *text)
@@ -98,7 +98,7 @@ static const struct api_member *comer(const struct goal *g, const struct api_sta
             (!g->url || strcmp(m->url, g->url) == 0))
             return m;
     }
-    return NULL;
+    return nullptr;
 }
 
 /* The members are those of the latest configuration. Until that is committed, the cluster may still
@@ -224,14 +224,14 @@ static int change_refused(struct ctl *c, const struct goal *g, int code, const s
     struct api_status s;
     done.goes = 0;
     if (strcmp(g->verb, "replace") != 0 || (!itself && code != ERR_NOT_FOUND) ||
-        client_status(c->client, "/status", CLIENT_LEADER, &c->reply, &s, NULL) != 0)
+        client_status(c->client, "/status", CLIENT_LEADER, &c->reply, &s, nullptr) != 0)
         return ctl_failed(c, code, err, g->verb);
     const struct api_member *m = comer(&done, &s);
     if (!m || (done.role && strcmp(m->role, done.role) != 0))
         return ctl_failed(c, code, err, g->verb);
     ctl_note("member replace: nothing was changed, because %s is already a member at %s: %s",
              m->name, m->url, err->text);
-    return wait_ms == 0 ? print_result(c, &done, &s) : await_goal(c, &done, NULL);
+    return wait_ms == 0 ? print_result(c, &done, &s) : await_goal(c, &done, nullptr);
 }
 
 static int change(struct ctl *c, struct goal *g, enum client_change verb, const char *path,
@@ -255,8 +255,8 @@ static int change(struct ctl *c, struct goal *g, enum client_change verb, const 
             ctl_print_body(c);
         return EXIT_DONE;
     }
-    g->url = NULL; /* the node accepted the URL, and may list it in another form */
-    return await_goal(c, g, NULL);
+    g->url = nullptr; /* the node accepted the URL, and may list it in another form */
+    return await_goal(c, g, nullptr);
 }
 
 /* Builds the path "/members/ID" + `what` and reads the status. The member must be looked up
@@ -303,7 +303,7 @@ static int request_body(struct ctl *c, const char *name, const char *url, bool w
 static const char *whole_url(const char *text)
 {
     static char url[LIMIT_URL_BYTES + 1];
-    return url_complete(text, URL_PORT, url, NULL) == 0 ? url : text;
+    return url_complete(text, URL_PORT, url, nullptr) == 0 ? url : text;
 }
 
 static int add(struct ctl *c, const char *const *argv, struct buf *path, struct buf *body)
@@ -330,7 +330,7 @@ static int remove_member(struct ctl *c, const char *const *argv, struct buf *pat
     if (status != EXIT_DONE)
         return status;
     set_goes(&g, by_text(&s, argv[0]));
-    return change(c, &g, CLIENT_DELETE, (const char *)path->data, slice_of(NULL, 0));
+    return change(c, &g, CLIENT_DELETE, (const char *)path->data, slice_of(nullptr, 0));
 }
 
 static int promote(struct ctl *c, const char *const *argv, struct buf *path, struct buf *body)
@@ -357,7 +357,7 @@ static int replace(struct ctl *c, const char *const *argv, struct buf *path, str
     const struct api_member *goes = by_text(&s, argv[0]);
     set_goes(&g, goes);
     if (goes && strcmp(goes->role, "learner") == 0)
-        g.role = NULL; /* replacing a learner need not produce a voter */
+        g.role = nullptr; /* replacing a learner need not produce a voter */
     if (!set_name(&g, argv[1]))
         return command_usage(
             c->command,

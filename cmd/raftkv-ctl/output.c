@@ -18,7 +18,7 @@ static void describe_failed_condition(const struct ctl *c, struct err *err)
 {
     struct reply_found found;
     char key[SHOWN_KEY_BYTES];
-    if (reply_found_decode(ctl_body(c), &found, NULL) != 0)
+    if (reply_found_decode(ctl_body(c), &found, nullptr) != 0)
         return;
     for (size_t i = 0; i < found.count; i++) {
         const struct reply_condition *f = &found.conditions[i];

@@ -83,7 +83,7 @@ static int scan_failed(const struct ctl *c, const struct client_scan *scan, int 
                        const struct err *err)
 {
     char shown[SHOWN_KEY_BYTES];
-    return ctl_failed(c, code, err, scan->index ? shown_key(scan->index, shown) : NULL);
+    return ctl_failed(c, code, err, scan->index ? shown_key(scan->index, shown) : nullptr);
 }
 
 static int count_keys(struct ctl *c, const struct client_scan *scan)
@@ -107,7 +107,7 @@ static int print_keys(struct ctl *c, struct client_scan scan)
 {
     struct err err;
     uint64_t left = scan_limit;
-    char *cursor = NULL;
+    char *cursor = nullptr;
     scan.reverse = scan_reverse;
     scan.keys_only = scan_keys_only;
     if (scan_count)
@@ -129,7 +129,7 @@ static int print_keys(struct ctl *c, struct client_scan scan)
         bool enough = scan_limit > 0 && page.count >= left;
         left -= scan_limit > 0 && !enough ? page.count : 0;
         mem_free(cursor);
-        cursor = page.next ? mem_strdup(page.next) : NULL;
+        cursor = page.next ? mem_strdup(page.next) : nullptr;
         scan.cursor = cursor;
         api_page_release(&page);
         if (enough || !cursor || ferror(stdout))
@@ -141,7 +141,7 @@ static int print_keys(struct ctl *c, struct client_scan scan)
 
 static struct slice if_given(const char *text)
 {
-    return text ? slice_str(text) : slice_of(NULL, 0);
+    return text ? slice_str(text) : slice_of(nullptr, 0);
 }
 
 static int run_scan(struct ctl *c, int argc, const char *const *argv)
@@ -152,7 +152,7 @@ static int run_scan(struct ctl *c, int argc, const char *const *argv)
     struct err err;
     int code = when_resolve(c, &keys, WHEN_TO_READ, &scan_at, &err);
     if (code != 0)
-        return ctl_failed(c, code, &err, NULL);
+        return ctl_failed(c, code, &err, nullptr);
     return print_keys(c, (struct client_scan){keys.name, keys.start, keys.end, .at = scan_at});
 }
 
@@ -167,7 +167,7 @@ static int run_find(struct ctl *c, int argc, const char *const *argv)
     if (lower > 1 || upper > 1)
         return command_usage(c->command, "%s cannot be combined",
                              lower > 1 ? "--gt and --gte" : "--lt and --lte");
-    find_bounds[INDEX_EQ] = argc > 1 ? argv[1] : NULL;
+    find_bounds[INDEX_EQ] = argc > 1 ? argv[1] : nullptr;
     for (size_t i = 0; i < INDEX_BOUNDS; i++)
         lookup.bounds[i] = if_given(find_bounds[i]);
     return print_keys(c, lookup);

@@ -35,8 +35,8 @@ void terminal_protect(void)
     if (!isatty(STDOUT_FILENO))
         return;
     terminal = stdout;
-    FILE *filter = fopencookie(NULL, "w", (cookie_io_functions_t){.write = write_escaped});
-    if (filter && setvbuf(filter, NULL, _IOLBF, BUFSIZ) == 0)
+    FILE *filter = fopencookie(nullptr, "w", (cookie_io_functions_t){.write = write_escaped});
+    if (filter && setvbuf(filter, nullptr, _IOLBF, BUFSIZ) == 0)
         stdout = filter;
 }
 

@@ -4,7 +4,8 @@
 
 #include "cmd/raftkv-ctl/ctl.h"
 
-static const char *const measures[] = {[WRITER_BYTES] = "bytes", [WRITER_WRITES] = "writes", NULL};
+static const char *const measures[] = {
+    [WRITER_BYTES] = "bytes", [WRITER_WRITES] = "writes", nullptr};
 static int measure = WRITER_BYTES;
 
 static const struct opt options[] = {
@@ -65,7 +66,7 @@ static int run_top(struct ctl *c, int argc, const char *const *argv)
     int code = client_read(c->client, "/writers", &c->reply, &err);
     code = writers_decode(code, &c->reply, &w, &err);
     if (code != 0)
-        return ctl_failed(c, code, &err, NULL);
+        return ctl_failed(c, code, &err, nullptr);
     if (c->output == OUTPUT_JSON) {
         ctl_print_body(c);
         return EXIT_DONE;

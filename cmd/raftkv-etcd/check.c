@@ -68,7 +68,7 @@ static int examine_once(const char *data_dir, const char *scratch, struct findin
                         struct err *err)
 {
     struct etcd_dir *dir;
-    struct etcd_image *image = NULL;
+    struct etcd_image *image = nullptr;
     int code = etcd_dir_open(data_dir, wal_dir, &dir, err);
     f->running = code == ERR_LOCKED;
     if (f->running)
@@ -102,7 +102,7 @@ static int examine(const char *data_dir, struct findings *f, struct err *err)
     code = examine_once(data_dir, scratch, f, err);
     for (int attempt = 1; attempt < LIVE_ATTEMPTS && may_be_overwritten(f, code); attempt++)
         code = examine_once(data_dir, scratch, f, err);
-    temp_dir_erase(scratch, NULL);
+    temp_dir_erase(scratch, nullptr);
     if (!may_be_overwritten(f, code))
         return code;
     err_prefix(err, "etcd is running, and may have overwritten what was being read; check again "
@@ -204,7 +204,7 @@ static int test_tls(const struct node_etcd *etcd, struct err *err)
 {
     int code = 0;
     for (int i = 0; code == 0 && i < NODE_TLS_SETS; i++) {
-        struct tls *tls = NULL;
+        struct tls *tls = nullptr;
         if (etcd->tls[i].rules.options && !is_self_signed(etcd, etcd->tls[i].cert))
             code = tls_new(&etcd->tls[i], &tls, err);
         tls_free(tls);
@@ -231,7 +231,7 @@ static int read_settings(struct flags *flags, const char *dir, struct etcd_setti
         flags->text[FLAG_DATA_DIR] = mem_strdup(dir);
     }
     int code = configure(flags, s, &memory, err);
-    code = code ? code : configure_outputs(flags, NULL, err);
+    code = code ? code : configure_outputs(flags, nullptr, err);
     code = code ? code : test_tls(&s->etcd, err);
     if (code != 0)
         return code;
@@ -322,7 +322,7 @@ int check_main(int argc, char **argv)
     struct err err;
     int count = 0, their_count = split_arguments(&argc, argv, theirs);
     bool help = false;
-    int code = opt_parse(&command, argc, argv, false, operands, &count, &help, NULL, &err);
+    int code = opt_parse(&command, argc, argv, false, operands, &count, &help, nullptr, &err);
     if (code == 0 && help) {
         char *text = opt_help(&command);
         fputs(text, stdout);

@@ -49,7 +49,7 @@ int check_converted(const char *data_dir, const char *temp_dir, struct err *err)
 {
     char path[PATH_MAX + sizeof(MEMBER_ETCD_FOLDER)];
     struct latest_state latest;
-    struct kv_view *view = NULL;
+    struct kv_view *view = nullptr;
     snprintf(path, sizeof(path), "%s/" MEMBER_ETCD_FOLDER, data_dir);
     int code = state_copy_open(path, temp_dir, &latest, &view, err);
     if (code == ERR_LOCKED)

@@ -25,7 +25,7 @@ static int choose_memory(struct node_options *node, struct memory_options *memor
     if (limit && *limit && opt_parse_bytes(limit, &memory->limit) != 0)
         return err_set(err, ERR_USAGE, MEMORY_VARIABLE ": '%s' is not a size such as 512MiB",
                        limit);
-    if (memory_choose(memory, node->server.value_bytes_max, NULL) != 0)
+    if (memory_choose(memory, node->server.value_bytes_max, nullptr) != 0)
         return err_set(err, ERR_USAGE,
                        MEMORY_VARIABLE " must be at least %dMiB, and 32 times --max-request-bytes "
                                        "or 512MiB, whichever is less",
@@ -46,8 +46,8 @@ static const char *variable(const char *name, const char *fallback)
 static int choose_healing(struct member_options *member, struct err *err)
 {
     const char *heal = variable("RAFTKV_HEAL", "state");
-    const char *limit = variable("RAFTKV_HEAL_LIMIT", NULL);
-    const char *interval = variable("RAFTKV_SCRUB_INTERVAL", NULL);
+    const char *limit = variable("RAFTKV_HEAL_LIMIT", nullptr);
+    const char *interval = variable("RAFTKV_SCRUB_INTERVAL", nullptr);
     member->heal = strcasecmp(heal, "off") == 0 ? MEMBER_HEAL_OFF : MEMBER_HEAL_STATE;
     member->heal_limit = MEMBER_HEAL_LIMIT;
     member->scrub_interval_ms = MEMBER_SCRUB_INTERVAL_MS;
@@ -74,7 +74,7 @@ static int choose_hand_over(struct member_options *member, struct err *err)
 
 static int choose_status_access(struct member_etcd *member, struct err *err)
 {
-    const char *mode = variable("RAFTKV_OPEN_STATUS", NULL);
+    const char *mode = variable("RAFTKV_OPEN_STATUS", nullptr);
     if (!mode)
         return 0;
     member->status_access = strcasecmp(mode, "on") == 0 ? MEMBER_STATUS_OPEN : MEMBER_STATUS_CLOSED;

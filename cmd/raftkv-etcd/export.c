@@ -116,7 +116,7 @@ static int open_copy(const char *path, struct kv_view **view, struct err *err)
     struct latest_state latest;
     int code = state_copy_open(path, temp_dir, &latest, view, err);
     if (latest.removed)
-        warn(NULL, "this member was removed from its cluster, and lacks all later writes");
+        warn(nullptr, "this member was removed from its cluster, and lacks all later writes");
     note_loss(&latest);
     return code;
 }
@@ -130,7 +130,7 @@ static int open_directory(const char *given, struct kv_view **view, struct err *
     const char *path = is_directory(ours) ? ours : given;
     int code = data_dir_recognise(path, err);
     enum directory_kind kind;
-    if (code == ERR_NOT_FOUND && directory_classify(given, NULL, &kind, err) == ERR_LOCKED)
+    if (code == ERR_NOT_FOUND && directory_classify(given, nullptr, &kind, err) == ERR_LOCKED)
         return ERR_LOCKED;
     if (code == ERR_NOT_FOUND && is_directory(etcds))
         return err_set(err, ERR_CONFLICT,
@@ -158,7 +158,7 @@ static int open_state(const char *path, struct kv_view **view, struct err *err)
     int code = backup_open(&backup, path, err);
     if (code == 0) {
         *view = backup.parts->view;
-        backup.parts->view = NULL;
+        backup.parts->view = nullptr;
     }
     backup_close(&backup);
     return code;
@@ -195,7 +195,7 @@ static int write_file(struct export *e, const char *file, struct err *err)
         return write_failed(file, err);
     int code = write_all(e, fd, file, err);
     if (code == 0)
-        return durable_publish(fd, slice_of(NULL, 0), part, file) ? 0 : write_failed(file, err);
+        return durable_publish(fd, slice_of(nullptr, 0), part, file) ? 0 : write_failed(file, err);
     close(fd);
     unlink(part);
     return code;
@@ -225,10 +225,10 @@ static int run(const char *source, const char *file, struct err *err)
 {
     bool piped = strcmp(file, "-") == 0;
     char *copy = mem_strdup(file);
-    struct kv_view *view = NULL;
-    struct export *e = NULL;
+    struct kv_view *view = nullptr;
+    struct export *e = nullptr;
     if (!temp_dir)
-        temp_dir = piped ? temp_dir_parent(NULL) : dirname(copy);
+        temp_dir = piped ? temp_dir_parent(nullptr) : dirname(copy);
     int code = salvage_options_check(&salvage, err);
     if (code == 0)
         code = refuse_output(file, err);
@@ -238,7 +238,7 @@ static int run(const char *source, const char *file, struct err *err)
         code = export_new(view, &(struct export_options){.scratch = temp_dir}, &e, err);
     if (code == 0) {
         say_position(view->state);
-        export_losses(e, warn, NULL);
+        export_losses(e, warn, nullptr);
         code =
             piped ? write_all(e, STDOUT_FILENO, "standard output", err) : write_file(e, file, err);
     }
@@ -256,7 +256,7 @@ int export_main(int argc, char **argv)
     struct err err = {0};
     bool help = false;
     int count = 0;
-    int code = opt_parse(&option_set, argc, argv, false, operands, &count, &help, NULL, &err);
+    int code = opt_parse(&option_set, argc, argv, false, operands, &count, &help, nullptr, &err);
     if (code == 0 && help) {
         char *text = opt_help(&option_set);
         code = fputs(text, stdout) >= 0 && fflush(stdout) == 0

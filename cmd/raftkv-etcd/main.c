@@ -54,7 +54,7 @@ static int print_help(void)
 
 static void log_notes(struct buf *notes)
 {
-    char quoted[2 * ERR_TEXT_BYTES], *rest = notes->len > 0 ? (char *)notes->data : NULL;
+    char quoted[2 * ERR_TEXT_BYTES], *rest = notes->len > 0 ? (char *)notes->data : nullptr;
     while (rest && *rest) {
         const char *note = strsep(&rest, "\n");
         log_warn("setting", "what=%s", log_quote(note, quoted, sizeof(quoted)));

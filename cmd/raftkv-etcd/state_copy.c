@@ -29,9 +29,9 @@ static int scratch_end(struct scratch *s, int code, char *file, struct kv_view *
 {
     if (code == 0)
         code = kv_view_open_file(file, true, view, err);
-    if (s->path[0] && temp_dir_erase(s->path, code ? NULL : err) != 0 && code == 0)
+    if (s->path[0] && temp_dir_erase(s->path, code ? nullptr : err) != 0 && code == 0)
         code = ERR_IO;
-    sigprocmask(SIG_SETMASK, &s->before, NULL);
+    sigprocmask(SIG_SETMASK, &s->before, nullptr);
     mem_free(file);
     return code;
 }
@@ -45,7 +45,7 @@ int state_copy_open(const char *path, const char *temp_dir, struct latest_state 
     if (code == 0)
         code = verify_latest_state(path, s.path, latest, err);
     code = scratch_end(&s, code, latest->file, view, err);
-    latest->file = NULL;
+    latest->file = nullptr;
     return code;
 }
 

@@ -58,7 +58,7 @@ static bool advise_on_entries(const char *data_dir, const struct err *failure, s
     DIR *dir = opendir(data_dir);
     if (!dir)
         return false;
-    for (const struct dirent *entry; !found && (entry = readdir(dir)) != NULL;) {
+    for (const struct dirent *entry; !found && (entry = readdir(dir)) != nullptr;) {
         snprintf(path, sizeof(path), "%s/%s", data_dir, entry->d_name);
         found = entry->d_name[0] != '.' && strstr(failure->text, entry->d_name) &&
                 advise(path, data_dir, advice);
@@ -76,7 +76,7 @@ bool access_advise(const struct opt_set *set, const char *data_dir, const struct
         if (o->type != OPT_STRING || strcmp(o->argument, "FILE") != 0)
             continue;
         const char *path = *(const char **)o->value;
-        if (path && strstr(failure->text, path) && advise(path, NULL, advice))
+        if (path && strstr(failure->text, path) && advise(path, nullptr, advice))
             return true;
     }
     /* SQLite has other words for a file that it can read but not write. */

@@ -35,7 +35,7 @@ static bool completed(int argc, char **argv)
 {
     const struct program_command serve = {.options = options_of_node.options,
                                           .option_count = options_of_node.option_count};
-    const struct program_command restore = restore_command(), *commands[] = {&restore, NULL};
+    const struct program_command restore = restore_command(), *commands[] = {&restore, nullptr};
     return complete_main(&(struct program){.commands = commands, .otherwise = &serve}, argc, argv);
 }
 
@@ -67,14 +67,14 @@ int main(int argc, char **argv)
     }
     code = code ? code : options_read(argc, argv, &set, &help, &err);
     if (code == 0 && (help || set->version)) {
-        char *text = help ? opt_help(&options_of_node) : NULL;
+        char *text = help ? opt_help(&options_of_node) : nullptr;
         fputs(text ? text : "raftkv-node " RAFTKV_VERSION "\n", stdout);
         mem_free(text);
         return flush_output();
     }
     code = code ? code : settings_convert(set, &node, &err);
     if (code != 0)
-        return failed(code, &err, NULL);
+        return failed(code, &err, nullptr);
     struct log_options log = (struct log_options){.level = (enum log_level)set->log_level,
                                                   .format = (enum log_format)set->log_format,
                                                   .fd = 2,

@@ -41,11 +41,11 @@ static struct settings set = {
     .log_level = LOG_INFO,
 };
 
-static const char *const read_modes[] = {"linearizable", "lease", "stale", NULL};
-static const char *const hand_over_modes[] = {"on", "off", NULL};
-static const char *const heal_modes[] = {"off", "state", "all", NULL};
-static const char *const log_levels[] = {"debug", "info", "warn", "error", NULL};
-static const char *const log_formats[] = {"text", "json", NULL};
+static const char *const read_modes[] = {"linearizable", "lease", "stale", nullptr};
+static const char *const hand_over_modes[] = {"on", "off", nullptr};
+static const char *const heal_modes[] = {"off", "state", "all", nullptr};
+static const char *const log_levels[] = {"debug", "info", "warn", "error", nullptr};
+static const char *const log_formats[] = {"text", "json", nullptr};
 
 static const struct opt options[] = {
     {.name = "node-id",

@@ -56,7 +56,7 @@ static int parse(int argc, char **argv, const char **file, bool *help, struct er
 {
     const char **operands = mem_calloc((size_t)argc + 1, sizeof(*operands));
     int count = 0;
-    int code = opt_parse(&command, argc, argv, false, operands, &count, help, NULL, err);
+    int code = opt_parse(&command, argc, argv, false, operands, &count, help, nullptr, err);
     *file = operands[0];
     mem_free(operands);
     if (code || *help)
@@ -101,7 +101,7 @@ int restore_main(int argc, char **argv)
 {
     struct restored restored;
     struct err err = {0};
-    const char *file = NULL;
+    const char *file = nullptr;
     bool help = false;
     int code = parse(argc, argv, &file, &help, &err);
     if (code == 0 && help) {

@@ -35,11 +35,11 @@ static int join_founders(struct member_options *m, struct err *err)
 
 static int parse_cluster(const struct settings *set, struct node_options *o, struct err *err)
 {
-    char *list = set->cluster ? mem_strdup(set->cluster) : NULL;
+    char *list = set->cluster ? mem_strdup(set->cluster) : nullptr;
     char *rest = list;
     bool self = false;
     int code = 0;
-    for (char *item; code == 0 && (item = strsep(&rest, ",")) != NULL;) {
+    for (char *item; code == 0 && (item = strsep(&rest, ",")) != nullptr;) {
         char *url = strchr(item, '=');
         struct member_address *a = &o->member.cluster[o->member.cluster_count];
         struct err detail = {0};
@@ -78,10 +78,10 @@ static int parse_cluster(const struct settings *set, struct node_options *o, str
 static int parse_list(const char *option, const char *text, const char **out, uint32_t max,
                       uint32_t *count, bool urls, struct err *err)
 {
-    char *list = text ? mem_strdup(text) : NULL, *rest = list;
+    char *list = text ? mem_strdup(text) : nullptr, *rest = list;
     int code = 0;
-    for (char *item; code == 0 && (item = strsep(&rest, ",")) != NULL;) {
-        char *url = urls ? mem_alloc(LIMIT_URL_BYTES + 1) : NULL;
+    for (char *item; code == 0 && (item = strsep(&rest, ",")) != nullptr;) {
+        char *url = urls ? mem_alloc(LIMIT_URL_BYTES + 1) : nullptr;
         struct err detail = {0};
         if (*item == '\0') {
             code = err_set(err, ERR_USAGE, "--%s: the list has an empty item", option);
@@ -91,7 +91,7 @@ static int parse_list(const char *option, const char *text, const char **out, ui
             code = err_set(err, ERR_USAGE, "--%s: %s", option, detail.text);
         } else {
             out[(*count)++] = urls ? url : item;
-            url = NULL;
+            url = nullptr;
         }
         mem_free(url);
     }
@@ -207,7 +207,7 @@ static int name_and_place(struct settings *set, struct node_options *o, struct e
     }
     if (set->grpc_port == set->port)
         return err_set(err, ERR_USAGE, "--grpc-port must differ from --port");
-    if ((set->cluster != NULL) + (set->join != NULL) + set->standby > 1)
+    if ((set->cluster != nullptr) + (set->join != nullptr) + set->standby > 1)
         return err_set(err, ERR_USAGE, "--cluster, --join and --waiting cannot be combined");
     o->member.name = set->node_id;
     o->host = set->host;
@@ -274,9 +274,9 @@ int settings_convert(struct settings *set, struct node_options *o, struct err *e
     o->tls = set->tls;
     o->tls.serves = true;
     o->tls.rules.revocations_option = "--tls-crl";
-    o->member.tls_members = set->tls.ca != NULL;
+    o->member.tls_members = set->tls.ca != nullptr;
     o->member.tls_transition = set->tls_transition;
-    o->server.client_certificates = set->tls.client_ca != NULL;
+    o->server.client_certificates = set->tls.client_ca != nullptr;
     o->server.open_health = set->open_health;
     o->audit_log = set->audit_log;
     o->member.standby = set->standby;
@@ -303,7 +303,7 @@ int settings_convert(struct settings *set, struct node_options *o, struct err *e
     o->member.data_format = set->data_format;
     o->server.connections_max = set->connections_max;
     o->io_threads = set->io_threads <= IO_THREADS_MAX ? (unsigned)set->io_threads
-                                                      : io_threads_usual(o->tls.cert != NULL);
+                                                      : io_threads_usual(o->tls.cert != nullptr);
     o->grpc_port = (uint16_t)set->grpc_port;
     o->member.faults = set->enable_faults;
     code = code ? code : place_etcd_port(set, o, err);

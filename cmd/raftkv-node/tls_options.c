@@ -10,21 +10,22 @@
 static int check_needs(const struct node_options *o, struct err *err)
 {
     const struct member_options *m = &o->member;
-    const bool tls = o->tls.cert != NULL, may_have_peers = !tls || o->tls.ca;
+    const bool tls = o->tls.cert != nullptr, may_have_peers = !tls || o->tls.ca;
     const struct {
         const char *option, *needs;
         bool given, met;
     } rules[] = {
-        {"--tls-cert", "--tls-key", tls, o->tls.key != NULL},
-        {"--tls-key", "--tls-cert", o->tls.key != NULL, tls},
-        {"--tls-ca", "--tls-cert and --tls-key", o->tls.ca != NULL, tls},
-        {"--tls-client-ca", "--tls-cert and --tls-key", o->tls.client_ca != NULL, tls},
-        {"--tls-crl", "--tls-ca or --tls-client-ca", o->tls.rules.revocations != NULL,
+        {"--tls-cert", "--tls-key", tls, o->tls.key != nullptr},
+        {"--tls-key", "--tls-cert", o->tls.key != nullptr, tls},
+        {"--tls-ca", "--tls-cert and --tls-key", o->tls.ca != nullptr, tls},
+        {"--tls-client-ca", "--tls-cert and --tls-key", o->tls.client_ca != nullptr, tls},
+        {"--tls-crl", "--tls-ca or --tls-client-ca", o->tls.rules.revocations != nullptr,
          o->tls.ca || o->tls.client_ca},
         {"--tls-transition", "--tls-cert and --tls-key", m->tls_transition, tls},
-        {"--tls-member-subjects", "--tls-ca", o->tls.member_subjects != NULL, o->tls.ca != NULL},
-        {"--tls-member-names", "--tls-ca", m->member_name_count > 0, o->tls.ca != NULL},
-        {"--open-health", "--tls-client-ca", o->server.open_health, o->tls.client_ca != NULL},
+        {"--tls-member-subjects", "--tls-ca", o->tls.member_subjects != nullptr,
+         o->tls.ca != nullptr},
+        {"--tls-member-names", "--tls-ca", m->member_name_count > 0, o->tls.ca != nullptr},
+        {"--open-health", "--tls-client-ca", o->server.open_health, o->tls.client_ca != nullptr},
         {"--cluster with TLS", "--tls-ca, the members' authority", m->cluster_count > 1,
          may_have_peers},
         {"--join with TLS", "--tls-ca, the members' authority", m->join_count > 0, may_have_peers},

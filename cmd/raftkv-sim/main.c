@@ -104,7 +104,7 @@ static int print_coverage(const struct nodes_totals *t)
     unsigned missed = 0;
     bool required;
     const char *name;
-    for (size_t i = 0; (name = nodes_situation(i, setup.layout, &required)) != NULL; i++) {
+    for (size_t i = 0; (name = nodes_situation(i, setup.layout, &required)) != nullptr; i++) {
         if (required || t->situations[i] > 0)
             printf("%8" PRIu64 "  %s\n", t->situations[i], name);
         missed += required && t->situations[i] == 0;
@@ -147,7 +147,7 @@ static int run_many(struct nodes_series *series, int *status, struct err *err)
     series->jobs = nodes_options.jobs ? nodes_options.jobs
                    : processors > 0   ? (uint64_t)processors
                                       : 1;
-    series->goes_on = nodes_options.keep_going ? print_violation : NULL;
+    series->goes_on = nodes_options.keep_going ? print_violation : nullptr;
     int code = nodes_run_series(series, &setup, &result, &totals, err);
     if (code != 0)
         return code;
@@ -187,7 +187,7 @@ static int run(int operand_count, const char *const *operands)
 
 int main(int argc, char **argv)
 {
-    static const struct program_command *const none[] = {NULL};
+    static const struct program_command *const none[] = {nullptr};
     static const struct program program = {
         .name = "raftkv-sim",
         .summary = "Simulates whole nodes; raftkv-check nodes starts it.",

@@ -36,7 +36,7 @@ int api_error_set(struct api_error *e, int code, enum outcome outcome, const cha
 
 void api_error_take_cause(struct api_error *e, const char *header)
 {
-    e->cause = last_release_cause(cause_by_name(header), e->code, e->message, NULL);
+    e->cause = last_release_cause(cause_by_name(header), e->code, e->message, nullptr);
 }
 
 int api_error_too_large(struct api_error *e, enum outcome outcome, uint64_t limit, uint64_t actual,

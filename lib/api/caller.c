@@ -27,7 +27,7 @@ void api_credentials_password(struct slice user, struct slice password, struct a
 static void parse_basic(struct slice text, struct api_credentials *out)
 {
     uint8_t plain[BASIC_GROUPS_MAX * 3];
-    const uint8_t *colon = NULL;
+    const uint8_t *colon = nullptr;
     size_t len = 0;
     if (text.len <= (size_t)BASIC_GROUPS_MAX * 4 &&
         base64_decode(plain, &len, (const char *)text.data, text.len) == 0)

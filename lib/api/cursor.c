@@ -305,7 +305,7 @@ int event_cursor_decode(struct slice text, kv_version parted, struct event_posit
     uint8_t raw[CURSOR_DECODED_MAX];
     uint64_t version;
     size_t len;
-    if (unseal(text, parted, EVENT_HEAD_BYTES, raw, &len, NULL) != 0 || raw[0] != CURSOR_EVENT ||
+    if (unseal(text, parted, EVENT_HEAD_BYTES, raw, &len, nullptr) != 0 || raw[0] != CURSOR_EVENT ||
         len > EVENT_HEAD_BYTES + LIMIT_KEY_BYTES)
         return err_set(err, ERR_BAD_REQUEST, "%s: it is not from this list of lost writes", bad);
     memcpy(&version, raw + 1, sizeof(version));

@@ -25,7 +25,7 @@ __attribute__((format(printf, 4, 0))) static struct problem *append(struct probl
 {
     va_list again;
     va_copy(again, ap);
-    const int len = vsnprintf(NULL, 0, fmt, again);
+    const int len = vsnprintf(nullptr, 0, fmt, again);
     va_end(again);
     const size_t bytes = len > 0 ? (size_t)len + 1 : 1;
     p->list = mem_realloc(p->list, (p->count + 1) * sizeof(*p->list));
@@ -33,7 +33,7 @@ __attribute__((format(printf, 4, 0))) static struct problem *append(struct probl
     *added = (struct problem){.kind = kind, .cause = cause, .text = mem_zalloc(bytes)};
     vsnprintf(added->text, bytes, fmt, ap);
     /* A line break in a quoted text would give each later line the cause of another. */
-    for (char *at = added->text; (at = strpbrk(at, "\r\n")) != NULL;)
+    for (char *at = added->text; (at = strpbrk(at, "\r\n")) != nullptr;)
         *at = ' ';
     return added;
 }
@@ -65,7 +65,7 @@ const struct problem *problems_first(const struct problems *p, enum problem_kind
     for (size_t i = 0; i < p->count; i++)
         if (p->list[i].kind == kind)
             return &p->list[i];
-    return NULL;
+    return nullptr;
 }
 
 void problems_write_lines(const struct problems *p, struct buf *out)
@@ -93,13 +93,13 @@ static bool is_problem(const char *line)
 
 void problems_read_lines(struct problems *p, const char *lines, const uint8_t *causes, size_t count)
 {
-    char *copy = mem_strdup(lines), *rest = NULL;
+    char *copy = mem_strdup(lines), *rest = nullptr;
     size_t at = 0;
-    for (char *line = strtok_r(copy, "\n", &rest); line; line = strtok_r(NULL, "\n", &rest)) {
+    for (char *line = strtok_r(copy, "\n", &rest); line; line = strtok_r(nullptr, "\n", &rest)) {
         if (!is_problem(line))
             continue;
         const int sent = at < count ? causes[at++] : CAUSE_NONE;
-        const int cause = last_release_cause(sent, TEXT_OF_READYZ, line, NULL);
+        const int cause = last_release_cause(sent, TEXT_OF_READYZ, line, nullptr);
         char *check = line + MARK_BYTES, *end = check + strcspn(check, " ");
         const char *text = end + strspn(end, " ");
         *end = '\0';

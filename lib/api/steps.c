@@ -54,7 +54,7 @@ static const char *flaw_of(const struct builder *b, const struct txn_step *step)
     if (has_key && step->key.len == 0)
         return "the key is empty";
     if (b->etcd_limits) /* there, an id that no lease can have is merely not found */
-        return NULL;
+        return nullptr;
     if (step->kind == TXN_GRANT && step->lease > INT64_MAX)
         return "the id of a lease must be positive";
     if (step->lease != 0 && step->ttl_ms != 0 && !keeps_lease(step))
@@ -66,7 +66,7 @@ static const char *flaw_of(const struct builder *b, const struct txn_step *step)
         return "'ttl' must be from 1s to 30 days (720h)";
     if (step->kind == TXN_VERSION && step->number > API_NUMBER_MAX)
         return "'version' must be below 2^53";
-    return NULL;
+    return nullptr;
 }
 
 static int add(struct builder *b, const struct txn_step *step)

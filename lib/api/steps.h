@@ -13,7 +13,7 @@ static inline const char *api_keep_lease(uint64_t *lease)
     if (*lease != 0)
         return "cannot be combined with 'lease'";
     *lease = API_LEASE_KEPT;
-    return NULL;
+    return nullptr;
 }
 
 /* Returns whether a put, delete or batch needs a transaction, because it has a lease or a fence. */

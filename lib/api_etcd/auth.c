@@ -111,7 +111,7 @@ static bool has_role(const struct auth_user *u, uint64_t role)
 
 static bool is_granted(const struct auth *a, uint64_t role)
 {
-    for (const struct auth_user *u = NULL; (u = auth_next_user(a, u)) != NULL;)
+    for (const struct auth_user *u = nullptr; (u = auth_next_user(a, u)) != nullptr;)
         if (has_role(u, role))
             return true;
     return false;
@@ -131,11 +131,11 @@ static void list_roles(const struct auth *a, const struct auth_user *u, bool as_
                        struct buf *out)
 {
     size_t count = 0;
-    for (const struct auth_role *r = NULL; (r = auth_next_role(a, r)) != NULL;)
+    for (const struct auth_role *r = nullptr; (r = auth_next_role(a, r)) != nullptr;)
         count++;
     struct slice *names = mem_calloc(count + 1, sizeof(*names));
     count = 0;
-    for (const struct auth_role *r = NULL; (r = auth_next_role(a, r)) != NULL;)
+    for (const struct auth_role *r = nullptr; (r = auth_next_role(a, r)) != nullptr;)
         if (u ? has_role(u, r->id) : !as_etcd || exists_in_etcd(a, r))
             names[count++] = exchanged(slice_str(r->name));
     qsort(names, count, sizeof(*names), by_name);
@@ -162,8 +162,8 @@ static void list_permissions(const struct auth_role *role, struct buf *out)
     if (role->id == AUTH_ROLE_ADMIN) /* as etcd 3.5 shows it */
         list[count++] =
             (struct etcd_permission){ETCD_PERMIT_READWRITE, .range_end = slice_of("", 1)};
-    for (const struct auth_right *r = NULL;
-         count <= AUTH_ROLE_RIGHTS_MAX && (r = auth_next_right(role, r)) != NULL;)
+    for (const struct auth_right *r = nullptr;
+         count <= AUTH_ROLE_RIGHTS_MAX && (r = auth_next_right(role, r)) != nullptr;)
         list[count++] = (struct etcd_permission){(int64_t)r->access - 1, r->span.key, r->span.end};
     qsort(list, count, sizeof(*list), by_key);
     for (size_t i = 0; i < count; i++)
@@ -179,11 +179,11 @@ static void show(const struct server *server, const struct api_request *q, const
     switch (q->auth_read.subject) {
     case API_AUTH_STATUS: protobuf_encode(&etcd_auth_status_response_message, &status, out); break;
     case API_AUTH_USERS:
-        for (const struct auth_user *u = NULL; (u = auth_next_user(a, u)) != NULL;)
+        for (const struct auth_user *u = nullptr; (u = auth_next_user(a, u)) != nullptr;)
             protobuf_nest(ETCD_AUTH_LIST, slice_str(u->name), out);
         break;
     case API_AUTH_USER: list_roles(a, auth_user_named(a, q->auth_read.name), false, out); break;
-    case API_AUTH_ROLES: list_roles(a, NULL, server_replaces_etcd(server), out); break;
+    case API_AUTH_ROLES: list_roles(a, nullptr, server_replaces_etcd(server), out); break;
     case API_AUTH_ROLE: list_permissions(auth_role_named(a, q->auth_read.name), out); break;
     case API_AUTH_TOKENS: break;
     }
@@ -343,7 +343,7 @@ void etcd_auth_change(struct etcd_exchange *x, struct slice request)
         return;
     struct change *c = etcd_task_new(x, sizeof(*c));
     c->change = (struct auth_change){.action = action, .user = r.user, .role = exchanged(r.role)};
-    c->has_permission = r.perm.data != NULL;
+    c->has_permission = r.perm.data != nullptr;
     if ((action == AUTH_USER_ADD && !options.no_password) || action == AUTH_USER_PASSWORD)
         c->password = r.password.data ? r.password : slice_str("");
     if (c->password.data && c->password.len == 0 && server_replaces_etcd(x->api->server))

@@ -151,8 +151,8 @@ static struct slice key_of(struct slice event)
 {
     struct etcd_leader_response response = {0};
     struct etcd_key_value kv = {0};
-    protobuf_decode(event, &etcd_leader_response_message, &response, NULL);
-    protobuf_decode(response.kv, &etcd_key_value_message, &kv, NULL);
+    protobuf_decode(event, &etcd_leader_response_message, &response, nullptr);
+    protobuf_decode(response.kv, &etcd_key_value_message, &kv, nullptr);
     return kv.key;
 }
 

@@ -62,7 +62,7 @@ static void unlist(struct etcd_exchange *x)
         LIST_REMOVE(x, link);
     x->listed = false;
     loop_timer_free(x->again);
-    x->again = NULL;
+    x->again = nullptr;
 }
 
 /* A call is counted when it ends for its client, which may be before its handler ends it. */
@@ -80,13 +80,13 @@ static void retire(struct etcd_exchange *x, enum grpc_status status)
 void etcd_reply(struct etcd_exchange *x, struct buf *response)
 {
     retire(x, GRPC_OK);
-    x->transport->end(x, GRPC_OK, NULL, response);
+    x->transport->end(x, GRPC_OK, nullptr, response);
 }
 
 void etcd_fail(struct etcd_exchange *x, enum grpc_status status, const char *text)
 {
     retire(x, status);
-    x->transport->end(x, status, text, NULL);
+    x->transport->end(x, status, text, nullptr);
 }
 
 void etcd_abort(struct etcd_exchange *x)
@@ -113,7 +113,7 @@ void etcd_left(struct etcd_exchange *x)
 static void cut_all(struct etcd_exchanges *list, enum etcd_error error)
 {
     struct etcd_exchange *x;
-    while ((x = LIST_FIRST(list)) != NULL) {
+    while ((x = LIST_FIRST(list)) != nullptr) {
         x->transport->cut(x, etcd_errors[error].status, etcd_errors[error].text);
         leave(x, etcd_errors[error].status);
     }

@@ -41,9 +41,9 @@ static bool is_of_gateway(struct slice path, struct slice *rest)
 static bool expects_native(const struct http_request *r)
 {
     static const char ours[] = "raftkv/";
-    const char *agent = http_request_header(r, "User-Agent", NULL);
+    const char *agent = http_request_header(r, "User-Agent", nullptr);
     return (agent && strncmp(agent, ours, strlen(ours)) == 0) ||
-           http_request_header(r, "RaftKV-Page", NULL);
+           http_request_header(r, "RaftKV-Page", nullptr);
 }
 
 static struct route route_of(const struct etcd_api *api, const struct http_request *r)
@@ -55,7 +55,7 @@ static struct route route_of(const struct etcd_api *api, const struct http_reque
     if (port && !port->http)
         return (struct route){.native = data && expects_native(r)};
     if (is_of_gateway(r->path, &rest))
-        return (struct route){.method = data ? etcd_method_at(rest) : NULL};
+        return (struct route){.method = data ? etcd_method_at(rest) : nullptr};
     const struct probe *probe = probe_at(r);
     if (port && data && (!probe || (probe->also_native && expects_native(r))))
         return (struct route){.native = true};
@@ -88,12 +88,12 @@ static bool is_type(const char *header, const char *type)
  * the braces in such a form. It does not in text/plain, which is therefore refused. */
 static bool has_json(const struct http_request *r)
 {
-    const char *type = http_request_header(r, "Content-Type", NULL);
+    const char *type = http_request_header(r, "Content-Type", nullptr);
     if (!type || is_type(type, "application/json"))
         return true;
     return is_type(type, "application/x-www-form-urlencoded") &&
-           !http_request_header(r, "Origin", NULL) &&
-           !http_request_header(r, "Sec-Fetch-Site", NULL);
+           !http_request_header(r, "Origin", nullptr) &&
+           !http_request_header(r, "Sec-Fetch-Site", nullptr);
 }
 
 static void refuse(struct etcd_api *api, struct http_request *r, struct route route,
@@ -166,7 +166,7 @@ static size_t body_max(void *self, const struct http_request *head, struct http_
     const struct server_visitor visitor = visitor_of(head, route);
     if (route.native)
         return api->native.body_max(api->native.self, head, refusal);
-    if (server_gate(api->server, &visitor, NULL) != 0)
+    if (server_gate(api->server, &visitor, nullptr) != 0)
         return 0;
     if (http_request_throttled(head))
         server_verify_early(api->server, &visitor,
@@ -187,7 +187,7 @@ static bool from_stranger(void *self, const struct http_request *head)
 
 static bool is_probe(void *api, const struct http_request *head)
 {
-    return route_of(api, head).probe != NULL;
+    return route_of(api, head).probe != nullptr;
 }
 
 static bool is_vital(void *self, const struct http_request *head)
@@ -216,8 +216,8 @@ static void handle(void *self, struct http_request *r)
 /* If a body finds no room and never will, refuses it with the reason, and then returns true. */
 static bool screened_out(struct etcd_api *api, struct http_request *r, struct route route)
 {
-    const char *length = route.method ? http_request_header(r, "Content-Length", NULL) : NULL;
-    const size_t bytes = length ? strtoull(length, NULL, 10) / 4 * 3 : 0; /* without base64 */
+    const char *length = route.method ? http_request_header(r, "Content-Length", nullptr) : nullptr;
+    const size_t bytes = length ? strtoull(length, nullptr, 10) / 4 * 3 : 0; /* without base64 */
     if (bytes <= ETCD_UNSCREENED_BYTES)
         return false;
     struct gateway_proof space = {{0}};
@@ -261,7 +261,7 @@ void etcd_gateway_callbacks(struct etcd_api *api, struct http_server_options *op
 {
     options->body_max = body_max;
     options->stranger = from_stranger;
-    options->probe = options->ports ? is_probe : NULL;
+    options->probe = options->ports ? is_probe : nullptr;
     options->vital = is_vital;
     options->handle = handle;
     options->refusal = listener_refuses;

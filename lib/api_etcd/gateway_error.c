@@ -70,7 +70,7 @@ void gateway_error_reply(const struct etcd_api *api, struct http_request *r,
                &(struct http_reply){.status = e->http_status ? e->http_status
                                                              : http_status_of(api, e->status).code,
                                     .headers = &e->header,
-                                    .header_count = e->header.name != NULL,
+                                    .header_count = e->header.name != nullptr,
                                     .body = body.data,
                                     .body_len = body.len,
                                     .close = e->close});

@@ -80,7 +80,7 @@ static void exchange_free(struct gateway_exchange *g)
 static struct http_request *take_http(struct gateway_exchange *g)
 {
     struct http_request *r = g->http;
-    g->http = NULL;
+    g->http = nullptr;
     return r;
 }
 
@@ -241,7 +241,7 @@ static void stream_ready(void *exchange)
 static void stream_gone(void *exchange)
 {
     struct gateway_exchange *g = exchange;
-    g->http = NULL;
+    g->http = nullptr;
     g->lost = true;
     etcd_left(&g->x);
 }
@@ -254,16 +254,16 @@ static bool stream_begin(struct gateway_exchange *g)
     static const struct http_reply head = {.status = 200, .content_type = "application/json"};
     const struct http_stream stream = {.ready = stream_ready,
                                        .gone = stream_gone,
-                                       .input = g->socket ? socket_input : NULL,
+                                       .input = g->socket ? socket_input : nullptr,
                                        .self = g};
     if (g->http && !g->streaming) {
         g->streaming = g->socket ? gateway_upgrade(g->http, &stream)
                                  : http_stream_begin(g->http, &head, &stream);
         g->lost = !g->streaming;
         if (g->lost)
-            g->http = NULL;
+            g->http = nullptr;
     }
-    return g->http != NULL;
+    return g->http != nullptr;
 }
 
 static void queue_lines(struct gateway_exchange *g, struct buf *lines)
@@ -315,7 +315,7 @@ static void transport_end(struct etcd_exchange *x, enum grpc_status status, cons
     else if (g->http && !has_stream(g))
         reply(g, response);
     else if (stream_begin(g))
-        stream_close(g, NULL);
+        stream_close(g, nullptr);
     if (response)
         buf_release(response);
     g->ended = true;
@@ -413,13 +413,13 @@ static void deliver(struct gateway_exchange *g)
 static void dispatch_first(struct etcd_exchange *x, struct slice request)
 {
     gateway_of(x)->half_closed = true;
-    x->follower = NULL;
+    x->follower = nullptr;
     etcd_dispatch(x, request);
 }
 
 static void left_before_first(struct etcd_exchange *x)
 {
-    etcd_reply(x, NULL);
+    etcd_reply(x, nullptr);
 }
 
 /* For a method that takes one request, these callbacks await it on a WebSocket, and then start the handler. */
@@ -528,7 +528,7 @@ static int read_one(struct gateway_exchange *g, struct slice body, struct err *e
 
 static int read_timeout(struct gateway_exchange *g, struct err *err)
 {
-    const char *text = http_request_header(g->http, "Grpc-Timeout", NULL);
+    const char *text = http_request_header(g->http, "Grpc-Timeout", nullptr);
     if (!text || !text[0])
         return 0;
     g->x.timeout_ms = (grpc_timeout_us(text, strlen(text)) + 999) / 1000;
@@ -605,7 +605,7 @@ static void socket_input(void *exchange, struct slice *input)
     buf_init(&frames, GATEWAY_RESPONSE_BYTES);
     g->unreadable = &err;
     websocket_read(g->socket, input, &frames);
-    g->unreadable = NULL;
+    g->unreadable = nullptr;
     http_stream_queue(g->http, slice_of(frames.data, frames.len));
     buf_release(&frames);
     if (websocket_closed(g->socket))
@@ -630,7 +630,7 @@ static bool socket_open(struct gateway_exchange *g)
 
 void gateway_call(struct etcd_api *api, const struct etcd_method *method, struct http_request *r)
 {
-    const char *leader = http_request_header(r, "Grpc-Metadata-Hasleader", NULL);
+    const char *leader = http_request_header(r, "Grpc-Metadata-Hasleader", nullptr);
     struct gateway_exchange *g = mem_zalloc(sizeof(*g));
     g->x = (struct etcd_exchange){.api = api,
                                   .method = method,

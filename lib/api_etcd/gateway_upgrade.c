@@ -9,10 +9,10 @@
 static const char *socket_proof(const struct http_request *r, struct gateway_proof *space)
 {
     const struct slice token =
-        websocket_token(http_request_header(r, "Sec-WebSocket-Protocol", NULL),
-                        http_request_header(r, "Cookie", NULL));
+        websocket_token(http_request_header(r, "Sec-WebSocket-Protocol", nullptr),
+                        http_request_header(r, "Cookie", nullptr));
     if (!token.data)
-        return NULL;
+        return nullptr;
     size_t len = token.len < sizeof(space->text) ? token.len : 0;
     memcpy(space->text, token.data, len);
     space->text[len] = '\0';
@@ -67,7 +67,8 @@ bool gateway_upgrade(struct http_request *r, const struct http_stream *stream)
                                           {"Sec-WebSocket-Accept", accept},
                                           {"Sec-WebSocket-Protocol", WEBSOCKET_BEARER}};
     bool bearer =
-        websocket_token(http_request_header(r, "Sec-WebSocket-Protocol", NULL), NULL).data != NULL;
+        websocket_token(http_request_header(r, "Sec-WebSocket-Protocol", nullptr), nullptr).data !=
+        nullptr;
     accept_key(r, accept);
     return http_stream_begin(
         r, &(struct http_reply){.status = 101, .headers = headers, .header_count = 2U + bearer},

@@ -135,7 +135,7 @@ static struct server_visitor visitor_of(const struct grpc_call *call, const stru
 static bool turned_away(struct etcd_api *api, struct grpc_call *call, const struct etcd_method *m)
 {
     const struct server_visitor visitor = visitor_of(call, m);
-    struct grpc_answer answer = {.body = NULL};
+    struct grpc_answer answer = {.body = nullptr};
     struct api_error e;
     struct err err;
     if (server_gate(api->server, &visitor, &err) == 0)
@@ -198,14 +198,14 @@ static bool streams(const char *name)
 static bool from_stranger(void *self, const struct grpc_call *call)
 {
     const struct etcd_api *api = self;
-    const struct server_visitor visitor = visitor_of(call, NULL);
+    const struct server_visitor visitor = visitor_of(call, nullptr);
     return server_stranger(api->server, &visitor, call->token ? call->token : call->authorization);
 }
 
 static void verify(void *self, const struct grpc_call *call)
 {
     const struct etcd_api *api = self;
-    const struct server_visitor visitor = visitor_of(call, NULL);
+    const struct server_visitor visitor = visitor_of(call, nullptr);
     server_verify_early(api->server, &visitor, call->token ? call->token : call->authorization);
 }
 
@@ -213,7 +213,7 @@ static enum grpc_status screen(void *api, const struct grpc_call *call, size_t b
                                struct err *err)
 {
     const struct etcd_arrival arrival = {.method = etcd_method_named(call->method),
-                                         .visitor = visitor_of(call, NULL),
+                                         .visitor = visitor_of(call, nullptr),
                                          .proof = call->token ? call->token : call->authorization,
                                          .bytes = bytes};
     return etcd_screen(api, &arrival, err);

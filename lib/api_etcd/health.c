@@ -47,7 +47,7 @@ void etcd_health_check(struct etcd_exchange *x, struct slice request)
 
 static void watch_left(struct etcd_exchange *x)
 {
-    etcd_reply(x, NULL);
+    etcd_reply(x, nullptr);
 }
 
 void etcd_health_watch(struct etcd_exchange *x, struct slice request)

@@ -64,7 +64,7 @@ static void end(struct keeper *k)
     if (k->failure.code != 0)
         etcd_fail_error(k->x, &k->failure);
     else
-        etcd_reply(k->x, NULL);
+        etcd_reply(k->x, nullptr);
     loop_timer_free(k->timer);
     mem_free(k);
 }
@@ -84,7 +84,7 @@ static void regulate(struct keeper *k)
 static void settle(struct keeper *k)
 {
     const struct renewal *r;
-    while ((r = STAILQ_FIRST(&k->renewals)) != NULL && r->state == RENEWAL_ANSWERED) {
+    while ((r = STAILQ_FIRST(&k->renewals)) != nullptr && r->state == RENEWAL_ANSWERED) {
         struct buf out;
         buf_init(&out, RESPONSE_BYTES);
         etcd_header(k->x->api, r->revision, &out);

@@ -230,7 +230,7 @@ static int by_bytes(const void *one, const void *other)
 static int check_overlap(struct slice steps, struct err *err)
 {
     enum { OVERLAP_MAX = 16 };
-    struct slice *starts = NULL, *ends = NULL;
+    struct slice *starts = nullptr, *ends = nullptr;
     size_t count = 0, bounded = 0, ended = 0, i = 0;
     struct txn_step s;
     for (struct txn_walk walk = {.rest = {steps}}; txn_walk_next(&walk, &s);) {

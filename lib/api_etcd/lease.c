@@ -33,7 +33,7 @@ static struct slice own_key(const struct server *server, struct buf *space)
     while (row < end && !shard_owns_row(map, row))
         row++;
     if (row == end || row->start.len == 0)
-        return slice_of(NULL, 0);
+        return slice_of(nullptr, 0);
     buf_append(space, row->start.data, row->start.len);
     return slice_of(space->data, space->len);
 }
@@ -119,7 +119,7 @@ static void page_read(struct etcd_task *t, const struct api_response *response)
     struct listing *l = (struct listing *)t;
     const struct api_leases *page = response->leases;
     if (response->error && response->error->code == ERR_LEASE_UNKNOWN) {
-        reply_lease(l, NULL, response->index);
+        reply_lease(l, nullptr, response->index);
     } else if (response->error) {
         etcd_task_fail_error(t, response->error);
     } else if (!budget_allows_message(t->reply.len, t->reply.len)) {
@@ -171,7 +171,7 @@ void etcd_lease_time_to_live(struct etcd_exchange *x, struct slice request)
     if (r.id != 0)
         read_page(&l->task);
     else
-        reply_lease(l, NULL, site->applied(site));
+        reply_lease(l, nullptr, site->applied(site));
 }
 
 void etcd_lease_leases(struct etcd_exchange *x, struct slice request)

@@ -42,7 +42,7 @@ static int start_port(struct etcd_api *api, const struct etcd_api_options *o, st
     const struct shared_port_options port = {.threads = o->threads,
                                              .ports = o->ports,
                                              .port_count = o->port_count,
-                                             .held = o->ports != NULL,
+                                             .held = o->ports != nullptr,
                                              .tls = o->tls,
                                              .host = o->host,
                                              .port = o->port,
@@ -88,7 +88,7 @@ unsigned etcd_api_connections(const struct etcd_api *api)
 void etcd_api_quiesce(struct etcd_api *api)
 {
     shared_port_free(api->port);
-    api->port = NULL;
+    api->port = nullptr;
     grpc_server_quiesce(api->grpc);
     http_server_quiesce(api->gateway);
     etcd_quiesce(api);

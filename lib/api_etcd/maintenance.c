@@ -72,7 +72,7 @@ static void snapshot_ended(struct etcd_task *t, const struct api_response *respo
     if (e)
         etcd_task_fail_error(t, e);
     else
-        etcd_task_fail(t, GRPC_OK, NULL); /* a stream ends without a response */
+        etcd_task_fail(t, GRPC_OK, nullptr); /* a stream ends without a response */
 }
 
 static void snapshot_begin(struct etcd_task *t)

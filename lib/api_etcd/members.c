@@ -47,7 +47,7 @@ static void append_member(struct etcd_task *t, uint32_t field, const struct api_
     protobuf_open(field, &mark, &t->reply);
     protobuf_encode(&etcd_member_message, &member, &t->reply);
     append_urls(t, ETCD_MEMBER_PEER_URLS, server_peer_urls(t->x->api->server, m->url));
-    append_urls(t, ETCD_MEMBER_CLIENT_URLS, m->unclaimed ? NULL : m->etcd_url);
+    append_urls(t, ETCD_MEMBER_CLIENT_URLS, m->unclaimed ? nullptr : m->etcd_url);
     protobuf_close(mark, &t->reply);
 }
 
@@ -110,7 +110,7 @@ static const struct api_member *member_at(const struct api_status *status, const
     for (uint32_t i = 0; i < status->member_count; i++)
         if (strcmp(status->members[i].url, url) == 0)
             return &status->members[i];
-    return NULL;
+    return nullptr;
 }
 
 static void change_failed(struct change *c, const struct api_error *e)
@@ -170,7 +170,7 @@ static bool shares_url(const struct change *c, const struct api_member *m)
 /* Returns ETCD_ERRORS if nothing in the list speaks against the change. */
 static enum etcd_error obstacle(const struct change *c, const struct api_status *status)
 {
-    const struct api_member *subject = NULL;
+    const struct api_member *subject = nullptr;
     bool other_voter = false;
     for (uint32_t i = 0; i < status->member_count; i++) {
         if (status->members[i].id == c->id)
@@ -241,11 +241,12 @@ static bool read_urls(struct slice request, uint32_t field, struct change *c)
             return false;
         memcpy(text, given.data, given.len);
         text[given.len] = '\0';
-        bool completed = url_scheme_bytes(text) > 0 && url_complete(text, URL_PORT, url, NULL) == 0;
+        bool completed =
+            url_scheme_bytes(text) > 0 && url_complete(text, URL_PORT, url, nullptr) == 0;
         if (!url_group_add(c->urls, completed ? url : text))
             return false;
     }
-    return url_group_next(&(const char *){c->urls}, c->node.url) && url_valid(c->node.url, NULL);
+    return url_group_next(&(const char *){c->urls}, c->node.url) && url_valid(c->node.url, nullptr);
 }
 
 /* `urls_field` is 0 if the request has no URLs. */

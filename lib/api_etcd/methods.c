@@ -122,7 +122,7 @@ const struct etcd_method *etcd_method_named(const char *name)
     for (const struct etcd_method *m = etcd_methods; m < etcd_methods + etcd_method_count; m++)
         if (strcmp(m->name, name) == 0)
             return m;
-    return NULL;
+    return nullptr;
 }
 
 const struct etcd_method *etcd_method_at(struct slice path)
@@ -131,7 +131,7 @@ const struct etcd_method *etcd_method_at(struct slice path)
         for (size_t i = 0; i < 2 && m->paths[i]; i++)
             if (slice_compare(slice_str(m->paths[i]), path) == 0)
                 return m;
-    return NULL;
+    return nullptr;
 }
 
 bool etcd_method_vital(const struct etcd_method *m)

@@ -26,7 +26,7 @@ static void reply_health(struct http_request *r, struct slice reason)
     buf_printf(&body, "{\"health\":\"%s\",\"reason\":", reason.len == 0 ? "true" : "false");
     transcode_quote(reason, &body);
     buf_append_str(&body, "}");
-    reply_with(r, reason.len == 0, NULL, slice_of(body.data, body.len));
+    reply_with(r, reason.len == 0, nullptr, slice_of(body.data, body.len));
     buf_release(&body);
 }
 
@@ -88,7 +88,7 @@ static void serve_livez(struct etcd_api *api, struct http_request *r)
 static void serve_version(struct etcd_api *api, struct http_request *r)
 {
     (void)api;
-    reply_with(r, true, NULL,
+    reply_with(r, true, nullptr,
                slice_str("{\"etcdserver\":\"" ETCD_SERVER_VERSION
                          "\",\"etcdcluster\":\"" ETCD_CLUSTER_VERSION
                          "\",\"storage\":\"" ETCD_CLUSTER_VERSION "\"}"));
@@ -103,7 +103,7 @@ static bool has_parameter(const struct http_request *r, const char *name, const 
     for (struct slice rest = r->query; rest.len > 0;) {
         const uint8_t *end = memchr(rest.data, '&', rest.len);
         const struct slice item = slice_of(rest.data, end ? (size_t)(end - rest.data) : rest.len);
-        size_t taken = item.len + (end != NULL);
+        size_t taken = item.len + (end != nullptr);
         rest = slice_of(rest.data + taken, rest.len - taken);
         if (item.len < len || memcmp(item.data, name, len) != 0 ||
             (item.len > len && item.data[len] != '='))
@@ -198,7 +198,7 @@ static void serve_checks(struct etcd_api *api, struct http_request *r)
             buf_printf(&lines, "[+]%s ok\n", name);
         good &= why.len == 0;
     }
-    if (good && !has_parameter(r, "verbose", NULL))
+    if (good && !has_parameter(r, "verbose", nullptr))
         buf_clear(&lines);
     buf_append_str(&lines, good ? "ok\n" : "");
     reply_with(r, good, PLAIN, slice_of(lines.data, lines.len));
@@ -258,7 +258,7 @@ const struct probe *probe_at(const struct http_request *r)
         {"/livez", API_OPEN_HEALTH, .serve = serve_livez},
         {"/readyz", API_OPEN_HEALTH, .serve = serve_readyz},
         {"/version", API_READS, .serve = serve_version},
-        {.path = NULL},
+        {.path = nullptr},
     };
     static const struct probe of_etcd[] = {
         {"/health", API_OPEN_HEALTH, .serve = serve_health_with_alarms, .also_native = true},
@@ -266,7 +266,7 @@ const struct probe *probe_at(const struct http_request *r)
         {"/readyz", API_OPEN_HEALTH, .serve = serve_checks, .also_native = true},
         {"/metrics", API_OPEN_HEALTH, .serve = serve_metrics},
         {"/version", API_READS, .serve = serve_version},
-        {.path = NULL},
+        {.path = nullptr},
     };
     static const struct probe single = {.access = API_OPEN_HEALTH, .serve = serve_checks};
     for (const struct probe *p = r->port ? of_etcd : of_node; p->path; p++)
@@ -275,5 +275,5 @@ const struct probe *probe_at(const struct http_request *r)
     for (size_t i = 0; r->port && i < CHECK_COUNT; i++)
         if (slice_compare(r->path, slice_str(checks_of_etcd[i].path)) == 0)
             return &single;
-    return NULL;
+    return nullptr;
 }

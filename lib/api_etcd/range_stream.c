@@ -57,7 +57,7 @@ static void finish(struct range_stream *s, struct slice keys, uint64_t left)
                                              .more = left > 0 && s->count > 0};
     s->task.x->api->operations[TXN_RANGE]++;
     send_keys(s, keys, &last);
-    etcd_task_fail(&s->task, GRPC_OK, NULL); /* a stream ends without a response */
+    etcd_task_fail(&s->task, GRPC_OK, nullptr); /* a stream ends without a response */
 }
 
 /* Counts the keys and moves the start of the span past them. Sends those that fill a chunk, and returns the rest. */
@@ -69,11 +69,11 @@ static struct slice pass_keys(struct range_stream *s, struct slice keys)
         s->count++;
         if ((size_t)(at - keys.data) < tuning_default.range_chunk_bytes)
             continue;
-        send_keys(s, slice_of(keys.data, (size_t)(at - keys.data)), NULL);
+        send_keys(s, slice_of(keys.data, (size_t)(at - keys.data)), nullptr);
         keys = slice_of(at, keys.len - (size_t)(at - keys.data));
     }
     struct etcd_key_value kv = {0};
-    if (last.data && protobuf_decode(last, &etcd_key_value_message, &kv, NULL) == 0) {
+    if (last.data && protobuf_decode(last, &etcd_key_value_message, &kv, nullptr) == 0) {
         buf_clear(&s->start);
         buf_append(&s->start, kv.key.data, kv.key.len);
         buf_append_byte(&s->start, 0);
@@ -125,7 +125,7 @@ static void chunk_read(struct etcd_task *t, const struct api_response *response)
     if (has_limit_reached(s))
         buf_append(&t->reply, keys.data, keys.len);
     else
-        send_keys(s, keys, NULL);
+        send_keys(s, keys, nullptr);
     etcd_task_continue(t, read_next);
 }
 
@@ -184,7 +184,7 @@ static void release(struct etcd_task *t)
 static bool has_sort_order(struct slice request)
 {
     struct etcd_range_request r = {0};
-    return protobuf_decode(request, &etcd_range_request_message, &r, NULL) == 0 &&
+    return protobuf_decode(request, &etcd_range_request_message, &r, nullptr) == 0 &&
            r.sort_order != 0;
 }
 
@@ -194,7 +194,7 @@ static const char *unsupported(const struct range_query *q)
         return "RangeStream does not support custom sort orders";
     if ((q->min_version | q->max_version | q->min_created | q->max_created) != 0)
         return "RangeStream does not support revision filters";
-    return NULL;
+    return nullptr;
 }
 
 void etcd_range_stream(struct etcd_exchange *x, struct slice request)

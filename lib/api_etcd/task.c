@@ -104,7 +104,7 @@ static void step_due(void *task)
     struct etcd_task *t = task;
     etcd_task_step *next = t->next;
     LIST_REMOVE(t, link);
-    t->next = NULL;
+    t->next = nullptr;
     next(t);
 }
 

@@ -57,7 +57,7 @@ static bool read_integer(struct json_text *t, bool has_sign, uint64_t *out)
         struct slice digits;
         if (!json_text_string(t, &digits))
             return false;
-        json_text_init(&inner, digits, NULL);
+        json_text_init(&inner, digits, nullptr);
         good = read_bare(&inner, has_sign, max, out) && inner.at == inner.end;
     } else {
         good = read_bare(t, has_sign, max, out);
@@ -192,7 +192,7 @@ static const struct protobuf_field *field_named(const struct protobuf_message *m
             (slice_compare(name, slice_str(own)) == 0 || is_camel_case_of(name, own)))
             return &m->fields[i];
     }
-    return NULL;
+    return nullptr;
 }
 
 static bool read_field(struct object *o, struct json_text *t)

@@ -150,7 +150,7 @@ static bool is_default(const struct protobuf_value *v)
 static int find_fields(struct slice in, const struct protobuf_message *m, struct found *found,
                        struct err *err)
 {
-    struct found *chosen = NULL;
+    struct found *chosen = nullptr;
     for (size_t i = 0; i < m->field_count; i++)
         found[i] = (struct found){.span = {0}};
     while (in.len > 0) {
@@ -164,7 +164,7 @@ static int find_fields(struct slice in, const struct protobuf_message *m, struct
         struct found *f = &found[v.field - m->fields];
         if (v.field->oneof) {
             if (chosen)
-                chosen->last.field = NULL;
+                chosen->last.field = nullptr;
             chosen = f;
         }
         from = f->span.data ? f->span.data : from;

@@ -154,11 +154,11 @@ static void submit_step(struct etcd_exchange *x, const struct txn_step *step)
     bool put = step->kind == TXN_PUT;
     struct write_call *c;
     if (is_plain(x->api->server, step)) {
-        c = call_new(x, put ? API_PUT : API_DELETE, put ? NULL : deleted_body);
+        c = call_new(x, put ? API_PUT : API_DELETE, put ? nullptr : deleted_body);
         c->call.request.key = step->key;
         c->call.request.value = step->value;
     } else {
-        c = call_new(x, API_TXN, put && !(step->flags & TXN_FORMER) ? NULL : op_body);
+        c = call_new(x, API_TXN, put && !(step->flags & TXN_FORMER) ? nullptr : op_body);
         txn_step_append(&c->steps, step);
         c->call.request.txn.encoded = steps_of(c);
     }
@@ -316,7 +316,7 @@ void etcd_compact(struct etcd_exchange *x, struct slice request)
         etcd_refuse(x, ETCD_COMPACTED);
         return;
     }
-    struct write_call *c = call_new(x, API_COMPACT, NULL);
+    struct write_call *c = call_new(x, API_COMPACT, nullptr);
     c->call.request.version = (kv_version)r.revision;
     if (r.physical)
         c->call.responder = &physical;

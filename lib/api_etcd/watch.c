@@ -50,7 +50,7 @@ static void free_if_unused(struct etcd_stream *s)
     mem_free(s);
     if (!LIST_EMPTY(&all->streams))
         return;
-    all->api->watches = NULL;
+    all->api->watches = nullptr;
     loop_timer_free(all->progress_timer);
     loop_timer_free(all->timer);
     etcd_watches_release_output(all);
@@ -61,7 +61,7 @@ static void free_if_unused(struct etcd_stream *s)
  * client is gone. */
 static void abandon(struct etcd_stream *s)
 {
-    s->x = NULL;
+    s->x = nullptr;
     etcd_stream_count_queue(s);
 }
 
@@ -92,7 +92,7 @@ static size_t place_of(const struct etcd_stream *s, int64_t id)
 static struct etcd_watcher *find(const struct etcd_stream *s, int64_t id)
 {
     size_t at = place_of(s, id);
-    return at < s->count && s->watchers[at]->id == id ? s->watchers[at] : NULL;
+    return at < s->count && s->watchers[at]->id == id ? s->watchers[at] : nullptr;
 }
 
 static void insert(struct etcd_stream *s, struct etcd_watcher *w)
@@ -119,7 +119,7 @@ static void take_out(struct etcd_stream *s, const struct etcd_watcher *w)
 static void close_if_spent(struct etcd_stream *s)
 {
     if (s->x && s->x->transport->json && s->half_closed && s->has_lost && s->count == 0) {
-        etcd_reply(s->x, NULL);
+        etcd_reply(s->x, nullptr);
         abandon(s);
     }
 }
@@ -194,7 +194,7 @@ static void check_progress(struct etcd_stream *s)
     if (s->reached < s->count)
         return;
     tell_progress(s, s->goal);
-    s->confirmer = NULL;
+    s->confirmer = nullptr;
     set_task(s, ETCD_STREAM_IDLE);
     etcd_stream_resume(s);
 }
@@ -211,19 +211,19 @@ static bool confirmed(struct api_call *call, kv_version version)
         set_task(s, ETCD_STREAM_REACHING);
         for (size_t i = 0; i < s->count && s->confirmer; i++) {
             if (s->watchers[i]->watch.from > version + 1) {
-                s->confirmer = NULL;
+                s->confirmer = nullptr;
                 set_task(s, ETCD_STREAM_IDLE);
             }
         }
     }
     check_progress(s);
-    return s->confirmer == NULL;
+    return s->confirmer == nullptr;
 }
 
 static void request_progress(struct etcd_stream *s)
 {
     if (s->count == 0) {
-        s->confirmer = NULL;
+        s->confirmer = nullptr;
         tell_progress(s, present(s));
         set_task(s, ETCD_STREAM_IDLE);
         return;
@@ -391,7 +391,7 @@ static const char *refusal(const struct etcd_stream *s, const struct etcd_watch_
         return "mvcc: duplicate watch ID provided on the WatchStream";
     if (q->watch_id == ETCD_WATCH_ID_NONE)
         return "the watch ID -1 is reserved for responses that concern no single watch";
-    return NULL;
+    return nullptr;
 }
 
 /* Bounds that are equal once they are cut select no key, and neither does the first of them alone. */
@@ -461,7 +461,7 @@ static int serve_cancel(struct etcd_stream *s, struct slice message, struct err 
 {
     struct etcd_watch_cancel_request q = {0};
     int code = protobuf_decode(message, &etcd_watch_cancel_request_message, &q, err);
-    struct etcd_watcher *w = code == 0 ? find(s, q.watch_id) : NULL;
+    struct etcd_watcher *w = code == 0 ? find(s, q.watch_id) : nullptr;
     if (w)
         server_watch_cancel(&w->watch);
     return code;
@@ -506,7 +506,7 @@ static void drained(struct etcd_exchange *x)
 static void left(struct etcd_exchange *x)
 {
     struct etcd_stream *s = x->handler;
-    etcd_reply(x, NULL);
+    etcd_reply(x, nullptr);
     etcd_stream_close(s);
 }
 

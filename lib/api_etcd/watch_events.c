@@ -57,7 +57,7 @@ static void unpause(struct etcd_watcher *w)
 {
     if (w->paused)
         TAILQ_REMOVE(w->paused, w, link);
-    w->paused = NULL;
+    w->paused = nullptr;
 }
 
 static void pause_in(struct etcd_watcher *w, struct etcd_watch_list *list)
@@ -73,7 +73,7 @@ static void resume_all(struct etcd_watch_list *list)
     struct etcd_watcher *w = TAILQ_FIRST(list);
     if (w)
         pause_in(w, list);
-    while ((w = TAILQ_FIRST(list)) != NULL) {
+    while ((w = TAILQ_FIRST(list)) != nullptr) {
         unpause(w);
         server_watch_resume(&w->watch);
     }
@@ -103,7 +103,7 @@ void etcd_stream_count_queue(struct etcd_stream *s)
     if (queued > 0)
         return;
     if (all->debtor == s)
-        all->debtor = NULL;
+        all->debtor = nullptr;
     memory_freed(all);
 }
 
@@ -307,7 +307,7 @@ static void add_to_batch(struct etcd_watcher *w, size_t share)
     forget_revision(w);
     all->batch_revision = w->revision;
     if (all->borrower == w) {
-        all->borrower = NULL;
+        all->borrower = nullptr;
         all->debtor = w->stream;
     }
     if (all->batch.len > share || all->debtor == w->stream || w->revision > w->began)
@@ -405,6 +405,6 @@ void etcd_events_release(struct etcd_watcher *w)
     unpause(w);
     forget_revision(w);
     if (all->borrower == w)
-        all->borrower = NULL;
+        all->borrower = nullptr;
     memory_freed(all);
 }

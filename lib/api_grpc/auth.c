@@ -191,7 +191,8 @@ static int put_role(const struct auth_role *role, struct buf *out)
 {
     size_t mark;
     int code = open_named(READ_ROLES, role->name, role->id <= AUTH_ROLE_MONITOR, &mark, out);
-    for (const struct auth_right *r = NULL; code == 0 && (r = auth_next_right(role, r)) != NULL;) {
+    for (const struct auth_right *r = nullptr;
+         code == 0 && (r = auth_next_right(role, r)) != nullptr;) {
         const struct right m = right_of(r);
         code = protobuf_put(ROLE_RIGHTS, &right_message, &m, out);
     }
@@ -203,7 +204,8 @@ static int put_role(const struct auth_role *role, struct buf *out)
 static int put_tokens(const struct auth_user *u, struct buf *out)
 {
     int code = 0;
-    for (const struct auth_token *t = NULL; code == 0 && (t = auth_next_token(u, t)) != NULL;) {
+    for (const struct auth_token *t = nullptr;
+         code == 0 && (t = auth_next_token(u, t)) != nullptr;) {
         const struct token m = {t->id, t->created_ms, t->expires_ms, slice_str(u->name), t->login};
         code = protobuf_put(READ_TOKENS, &token_message, &m, out);
     }
@@ -228,8 +230,8 @@ int grpc_encode_auth_read(const struct grpc_exchange *x, const struct api_respon
     const struct slice name = q->auth_read.name;
     const struct response m = {.enabled = auth_enabled(a),
                                .member = q->caller.who.user == AUTH_MEMBER};
-    const struct auth_user *u = NULL;
-    const struct auth_role *role = NULL;
+    const struct auth_user *u = nullptr;
+    const struct auth_role *role = nullptr;
     int code = protobuf_encode(&read_response, &m, out);
     if (code != 0)
         return code;
@@ -240,17 +242,17 @@ int grpc_encode_auth_read(const struct grpc_exchange *x, const struct api_respon
     case API_AUTH_USER: return put_user(a, auth_user_named(a, name), out);
     case API_AUTH_ROLE: return put_role(auth_role_named(a, name), out);
     case API_AUTH_USERS:
-        while (code == 0 && (u = auth_next_user(a, u)) != NULL)
+        while (code == 0 && (u = auth_next_user(a, u)) != nullptr)
             code = put_user(a, u, out);
         break;
     case API_AUTH_ROLES:
-        while (code == 0 && (role = auth_next_role(a, role)) != NULL)
+        while (code == 0 && (role = auth_next_role(a, role)) != nullptr)
             code = put_role(role, out);
         break;
     case API_AUTH_TOKENS:
         if (name.len > 0)
             return put_tokens(auth_user_named(a, name), out);
-        while (code == 0 && (u = auth_next_user(a, u)) != NULL)
+        while (code == 0 && (u = auth_next_user(a, u)) != nullptr)
             code = put_tokens(u, out);
         break;
     }

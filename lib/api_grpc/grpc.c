@@ -314,7 +314,7 @@ static bool is_vital(const char *name)
 
 static bool has(const char *method)
 {
-    return grpc_method_find(method) != NULL || grpc_reflection_has(method);
+    return grpc_method_find(method) != nullptr || grpc_reflection_has(method);
 }
 
 int grpc_api_listen(struct loop *loop, struct server *server,

@@ -81,7 +81,7 @@ static uint64_t sum_of(struct slice value)
     char digits[24] = "";
     if (value.len > 0 && value.len < sizeof(digits))
         memcpy(digits, value.data, value.len);
-    return (uint64_t)strtoll(digits, NULL, 10);
+    return (uint64_t)strtoll(digits, nullptr, 10);
 }
 
 static int encode_written(const struct grpc_exchange *x, const struct api_response *response,
@@ -344,5 +344,5 @@ const struct grpc_method *grpc_method_find(const char *name)
     for (size_t i = 0; i < grpc_method_count; i++)
         if (strcmp(grpc_methods[i].name, name) == 0)
             return &grpc_methods[i];
-    return NULL;
+    return nullptr;
 }

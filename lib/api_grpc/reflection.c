@@ -40,7 +40,7 @@ static const struct descriptor_symbol *symbol_named(struct slice name, bool file
     for (const struct descriptor_symbol *s = descriptor_symbols(); s->name; s++)
         if ((s->kind == DESCRIPTOR_FILE) == file && slice_compare(slice_str(s->name), name) == 0)
             return s;
-    return NULL;
+    return nullptr;
 }
 
 /* Appends, as field `number`, a message whose field 1 is `value`. */
@@ -150,7 +150,7 @@ static void on_drained(struct grpc_call *call)
 
 static void on_ended(struct grpc_call *call)
 {
-    end(call, GRPC_OK, NULL);
+    end(call, GRPC_OK, nullptr);
 }
 
 bool grpc_reflection_has(const char *method)

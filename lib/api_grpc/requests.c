@@ -126,7 +126,7 @@ static struct slice if_given(struct slice bytes)
 /* Put and Add. */
 static int take_keep_lease(bool keep, uint64_t *lease, struct err *err)
 {
-    const char *flaw = keep ? api_keep_lease(lease) : NULL;
+    const char *flaw = keep ? api_keep_lease(lease) : nullptr;
     return flaw ? err_set(err, ERR_BAD_REQUEST, "keep_lease %s", flaw) : 0;
 }
 
@@ -235,7 +235,7 @@ static int take_test(struct slice message, struct txn_step *step, struct err *er
     int code = protobuf_decode(message, &proto_condition, &m, err);
     if (code != 0)
         return code;
-    if (m.version.has + m.absent.has + m.present.has + (m.value.data != NULL) != 1)
+    if (m.version.has + m.absent.has + m.present.has + (m.value.data != nullptr) != 1)
         return err_set(err, ERR_BAD_REQUEST,
                        "set exactly one of version, absent, present and value");
     bool present = m.present.value != 0 || (m.absent.has && m.absent.value == 0);

@@ -57,7 +57,7 @@ static void add_all(void)
 {
     for (struct slice rest = descriptor_set, file; protobuf_next(&rest, SET_FILE, &file);)
         add_tree(file, file, DESCRIPTOR_FILE, slice_str(""));
-    append((struct descriptor_symbol){.name = NULL});
+    append((struct descriptor_symbol){.name = nullptr});
 }
 
 const struct descriptor_symbol *descriptor_symbols(void)

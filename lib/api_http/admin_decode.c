@@ -9,7 +9,7 @@
 int decode_nothing(struct http_exchange *x, struct slice argument, struct err *err)
 {
     (void)argument;
-    return query_parse(x->http->query, NULL, 0, err);
+    return query_parse(x->http->query, nullptr, 0, err);
 }
 
 int decode_node(struct http_exchange *x, struct slice argument, struct err *err)

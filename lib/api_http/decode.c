@@ -67,7 +67,7 @@ static int decode_fences(struct http_exchange *x, struct err *err)
     const char *list;
     size_t bytes = 0, used = 0;
     unsigned count = 0;
-    while ((list = http_request_nth_header(x->http, "RaftKV-If", count)) != NULL) {
+    while ((list = http_request_nth_header(x->http, "RaftKV-If", count)) != nullptr) {
         bytes += strlen(list);
         count++;
     }

@@ -18,7 +18,7 @@ static struct slice next_element(const char **at)
 {
     const char *from = *at + strspn(*at, " \t");
     size_t len = strcspn(from, ",");
-    *at = from[len] ? from + len + 1 : NULL;
+    *at = from[len] ? from + len + 1 : nullptr;
     while (len > 0 && (from[len - 1] == ' ' || from[len - 1] == '\t'))
         len--;
     return slice_of(from, len);

@@ -73,7 +73,7 @@ void encode_clock(const struct http_exchange *x, const struct api_response *resp
 
 int decode_exchange(struct http_exchange *x, struct slice argument, struct err *err)
 {
-    const char *format = http_request_header(x->http, API_DATA_FORMAT_HEADER, NULL);
+    const char *format = http_request_header(x->http, API_DATA_FORMAT_HEADER, nullptr);
     if (format && opt_parse_uint(format, &x->call.request.partner_format) != 0)
         return err_set(err, ERR_BAD_REQUEST, API_DATA_FORMAT_HEADER " must be a number");
     x->call.request.value = x->http->body;

@@ -39,11 +39,11 @@ static const char *take_tag(const char *at, uint64_t version, bool *has)
     const char *from = strncmp(at, "W/", 2) == 0 ? at + 2 : at;
     const char *end = from + 1;
     if (*from != '"')
-        return NULL;
+        return nullptr;
     while ((unsigned char)*end > ' ' && *end != '"' && *end != 0x7f)
         end++;
     if (*end != '"')
-        return NULL;
+        return nullptr;
     end++;
     *has = *has || ((size_t)(end - from) == len && memcmp(from, own, len) == 0);
     return end;
@@ -61,14 +61,15 @@ static bool tags_have(const char *list, uint64_t version, bool *has)
         at = take_tag(at, version, has);
         if (at && *at && strcspn(at, ",") != strspn(at, " \t"))
             return false; /* there is other text between the tag and the comma */
-        at = at ? at + strspn(at, " \t,") : NULL;
+        at = at ? at + strspn(at, " \t,") : nullptr;
     }
     return at && at > first;
 }
 
 bool client_has_version(const struct http_exchange *x, uint64_t version)
 {
-    const char *tags = x->if_changed ? http_request_header(x->http, "If-None-Match", NULL) : NULL;
+    const char *tags =
+        x->if_changed ? http_request_header(x->http, "If-None-Match", nullptr) : nullptr;
     bool has = false;
     return tags && tags_have(tags, version, &has) && has;
 }
@@ -118,7 +119,7 @@ int decode_conditions(struct http_exchange *x, struct err *err)
  * accepted. */
 static int check_whole(const struct http_request *r, struct err *err)
 {
-    const char *range = http_request_header(r, "Content-Range", NULL);
+    const char *range = http_request_header(r, "Content-Range", nullptr);
     size_t len = r->body.len;
     char whole[64];
     if (!range)
@@ -156,7 +157,7 @@ static int decode_wait(struct api_request *q, const struct query_parameter *p, s
     q->op = API_LOCK;
     const char *flaw =
         "must be a whole number with one unit (ms, s, m or h) up to 10m, such as 90s";
-    return parameter_flaw(p, good ? NULL : flaw, err);
+    return parameter_flaw(p, good ? nullptr : flaw, err);
 }
 
 /* Besides `ttl` and `lease`, a PUT has `wait`, and a POST has `add` and `keep_lease`. */
@@ -228,7 +229,7 @@ static bool accepts_bytes(const char *accept)
 
 int decode_get(struct http_exchange *x, struct slice argument, struct err *err)
 {
-    bool raw = accepts_bytes(http_request_header(x->http, "Accept", NULL));
+    bool raw = accepts_bytes(http_request_header(x->http, "Accept", nullptr));
     x->by_accept = true;
     int code = decode_key(x, argument, err);
     code = code ? code : decode_get_parameters(x, &raw, err);

@@ -26,7 +26,7 @@ const struct api_row_encoder rows_as_json = {.item = json_item,
                                              .page_begin = api_page_begin,
                                              .page_row = api_page_row,
                                              .page_end = json_page_end};
-const struct api_row_encoder rows_as_bytes = {.item = NULL};
+const struct api_row_encoder rows_as_bytes = {.item = nullptr};
 const struct api_row_encoder rows_as_digest = {.page_end = digest_page_end};
 
 /* ---- responses ---- */

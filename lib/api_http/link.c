@@ -51,7 +51,7 @@ static void decode_timings(const char *text, struct api_timings *out)
         const char *at = strstr(text, lead);
         if (at) {
             uint64_t ms = strtoull(at + len, &end, 10);
-            api_timing_set(out, i, ms * 1000 + (*end == '.' ? strtoull(end + 1, NULL, 10) : 0));
+            api_timing_set(out, i, ms * 1000 + (*end == '.' ? strtoull(end + 1, nullptr, 10) : 0));
         }
     }
 }
@@ -104,9 +104,9 @@ static int decode_response(const struct server_attempt *attempt, const struct li
     const struct api_request *q = attempt->request;
     const char *index = link_reply_header(reply, "RaftKV-Index");
     const char *causes = link_reply_header(reply, CAUSE_HEADER);
-    const char *timings = q->timings ? link_reply_header(reply, "Server-Timing") : NULL;
+    const char *timings = q->timings ? link_reply_header(reply, "Server-Timing") : nullptr;
     struct err err;
-    d->response = (struct api_response){.index = index ? strtoull(index, NULL, 10) : 0,
+    d->response = (struct api_response){.index = index ? strtoull(index, nullptr, 10) : 0,
                                         .replayed = q->session.seq > 0 &&
                                                     link_reply_header(reply, "RaftKV-Replayed")};
     if (timings) {
@@ -137,8 +137,8 @@ static int decode_response(const struct server_attempt *attempt, const struct li
         d->response.mirror = &d->mirror;
         int code = api_mirror_decode(reply->body, &d->mirror, &err);
         if (code == 0)
-            d->mirror.cause =
-                last_release_cause(cause_by_name(causes), TEXT_OF_MIRROR, d->mirror.problem, NULL);
+            d->mirror.cause = last_release_cause(cause_by_name(causes), TEXT_OF_MIRROR,
+                                                 d->mirror.problem, nullptr);
         return code;
     }
     if (q->op == API_COMMAND || q->op == API_BUNDLE || q->op == API_CLOCK)
@@ -159,7 +159,7 @@ static const struct api_response *response_of(const struct server_attempt *attem
     if (decode_response(attempt, reply, d) == 0)
         return &d->response;
     if (!(server_access(attempt->request->op) & API_WRITES))
-        return NULL;
+        return nullptr;
     api_error_set(&d->error, ERR_INTERNAL, OUTCOME_UNKNOWN,
                   "the reply of the leader %s, with HTTP status %d, cannot be decoded",
                   attempt->call.member, reply->status);
@@ -173,7 +173,8 @@ static void call_ended(void *argument, const struct link_reply *reply)
     struct decoded decoded;
     buf_init(&decoded.page, LINK_BYTES_MAX);
     attempt->ended(attempt, reply,
-                   reply->verdict == LINK_ANSWERED ? response_of(attempt, reply, &decoded) : NULL);
+                   reply->verdict == LINK_ANSWERED ? response_of(attempt, reply, &decoded)
+                                                   : nullptr);
     buf_release(&decoded.page);
 }
 

@@ -11,7 +11,7 @@ int complete_urls(char *list, struct buf *out, struct err *err)
 {
     char url[LIMIT_URL_BYTES + 1];
     buf_init(out, MIRROR_URLS_BYTES);
-    for (const char *text; (text = strsep(&list, ",")) != NULL;) {
+    for (const char *text; (text = strsep(&list, ",")) != nullptr;) {
         if (url_complete(text, URL_PORT, url, err) != 0)
             return ERR_BAD_REQUEST;
         buf_printf(out, "%s%s", out->len > 0 ? "," : "", url);
@@ -111,7 +111,7 @@ const size_t mirror_route_count = sizeof(mirror_routes) / sizeof(mirror_routes[0
 const struct operation_route *mirror_route_of(const struct api_request *q)
 {
     enum mirror_step_kind kind = q->op == API_MIRROR_CHANGE ? q->mirror.kind : MIRROR_NO_STEP;
-    const struct operation_route *route = NULL;
+    const struct operation_route *route = nullptr;
     for (size_t i = 0; i < mirror_route_count && !route; i++)
         if (mirror_routes[i].route.op == q->op && mirror_routes[i].kind == kind)
             route = &mirror_routes[i].route;

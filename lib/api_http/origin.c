@@ -93,9 +93,9 @@ static bool host_allowed(const struct http_api *api, const char *host)
  * after a CORS preflight request, which a node never grants. */
 static bool is_same_origin(const struct http_request *r)
 {
-    const char *site = http_request_header(r, "Sec-Fetch-Site", NULL);
+    const char *site = http_request_header(r, "Sec-Fetch-Site", nullptr);
     return site ? strcmp(site, "same-origin") == 0
-                : http_request_header(r, "RaftKV-Page", NULL) != NULL;
+                : http_request_header(r, "RaftKV-Page", nullptr) != nullptr;
 }
 
 static bool origin_allowed(const struct http_api *api, const struct http_request *r,
@@ -110,7 +110,7 @@ static bool origin_allowed(const struct http_api *api, const struct http_request
 
 static bool is_cross_site_write(const struct http_request *r)
 {
-    const char *site = http_request_header(r, "Sec-Fetch-Site", NULL);
+    const char *site = http_request_header(r, "Sec-Fetch-Site", nullptr);
     return r->method != HTTP_GET && r->method != HTTP_HEAD && site &&
            strcmp(site, "cross-site") == 0;
 }
@@ -118,7 +118,7 @@ static bool is_cross_site_write(const struct http_request *r)
 int origin_check(const struct http_api *api, const struct http_request *r, struct err *err)
 {
     unsigned origins;
-    const char *host = http_request_header(r, "Host", NULL);
+    const char *host = http_request_header(r, "Host", nullptr);
     const char *origin = http_request_header(r, "Origin", &origins);
     bool checked = !r->port || (r->port->role == PORT_CLIENTS && !r->encrypted);
     if (host && checked &&

@@ -65,7 +65,7 @@ static const struct router_entry *find(const struct http_api *api, const struct 
         if (e->route.method == method && entry_matches(e, r, argument))
             return e;
     }
-    return NULL;
+    return nullptr;
 }
 
 static const struct router_entry *entry_of(const struct http_api *api, const struct http_request *r)
@@ -83,7 +83,7 @@ static bool has_peer_path(const struct http_request *head)
 
 static bool forwarded(const struct http_request *r)
 {
-    return http_request_header(r, "RaftKV-Forwarded", NULL) != NULL;
+    return http_request_header(r, "RaftKV-Forwarded", nullptr) != nullptr;
 }
 
 static struct server_visitor visitor_of(const struct http_request *r, const struct router_entry *e)
@@ -103,12 +103,12 @@ static bool let_in(const struct http_api *api, const struct http_request *r,
                    const struct router_entry *e)
 {
     const struct server_visitor visitor = visitor_of(r, e);
-    return server_gate(api->server, &visitor, NULL) == 0;
+    return server_gate(api->server, &visitor, nullptr) == 0;
 }
 
 static bool from_peer(void *api, const struct http_request *head)
 {
-    return has_peer_path(head) && let_in(api, head, NULL);
+    return has_peer_path(head) && let_in(api, head, nullptr);
 }
 
 /* A probe is a read that asks about this node alone. */
@@ -122,8 +122,9 @@ static bool is_probe(void *api, const struct http_request *head)
 static bool from_stranger(void *self, const struct http_request *head)
 {
     const struct http_api *api = self;
-    const struct server_visitor visitor = visitor_of(head, NULL);
-    return server_stranger(api->server, &visitor, http_request_header(head, "Authorization", NULL));
+    const struct server_visitor visitor = visitor_of(head, nullptr);
+    return server_stranger(api->server, &visitor,
+                           http_request_header(head, "Authorization", nullptr));
 }
 
 static bool is_vital(void *api, const struct http_request *head)
@@ -142,9 +143,9 @@ static size_t body_max(void *self, const struct http_request *head, struct http_
     if (!let_in(api, head, e))
         return 0; /* listener_refuses gives the reason */
     if (http_request_throttled(head)) {
-        const struct server_visitor visitor = visitor_of(head, NULL);
+        const struct server_visitor visitor = visitor_of(head, nullptr);
         server_verify_early(api->server, &visitor,
-                            http_request_header(head, "Authorization", NULL));
+                            http_request_header(head, "Authorization", nullptr));
     }
     switch (e ? e->route.body : BODY_SMALL) {
     case BODY_VALUE: return server_value_bytes_max(api->server);
@@ -162,7 +163,7 @@ static size_t body_max(void *self, const struct http_request *head, struct http_
 /* Only an append is larger than a message without entries. */
 static bool is_append(const struct http_request *head)
 {
-    const char *length = http_request_header(head, "Content-Length", NULL);
+    const char *length = http_request_header(head, "Content-Length", nullptr);
     uint64_t bytes;
     return length && opt_parse_uint(length, &bytes) == 0 && bytes > LIMIT_PEER_HEAD_BYTES;
 }
@@ -206,7 +207,7 @@ static bool turned_away(struct http_api *api, struct http_request *r, const stru
     struct api_error error;
     struct err err;
     const struct server_visitor visitor = visitor_of(r, e);
-    if (http_request_header(r, "X-Etcd-Cluster-ID", NULL)) {
+    if (http_request_header(r, "X-Etcd-Cluster-ID", nullptr)) {
         /* A member of etcd takes the status 403 or 410 for the news of its removal, and exits. */
         reply_failure(api->site, r, ERR_NOT_FOUND,
                       "this is RaftKV, which cannot serve together with etcd");
@@ -364,7 +365,7 @@ static bool admit_encoding(struct http_api *api, struct http_request *r,
 static int check_headers(const struct http_request *r, const struct http_route *route,
                          struct api_caller *caller, struct err *err)
 {
-    bool for_keys = strstr(route->path, "/kv") != NULL; /* their decoders check conditions */
+    bool for_keys = strstr(route->path, "/kv") != nullptr; /* their decoders check conditions */
     unsigned count = 0;
     *caller = (struct api_caller){.member = has_peer_path(r) || forwarded(r)};
     if (route->body != BODY_PEER &&
@@ -372,12 +373,13 @@ static int check_headers(const struct http_request *r, const struct http_route *
         caller->cluster = http_request_header(r, "RaftKV-Cluster", &count);
     if (count > 1)
         return err_set(err, ERR_BAD_REQUEST, "RaftKV-Cluster is given %u times", count);
-    const char *direct = http_request_header(r, "RaftKV-Direct", NULL);
-    caller->direct = direct != NULL;
+    const char *direct = http_request_header(r, "RaftKV-Direct", nullptr);
+    caller->direct = direct != nullptr;
     if (direct && strcmp(direct, "1") != 0)
         return err_set(err, ERR_BAD_REQUEST, "RaftKV-Direct must be 1");
     if (!for_keys && route->body != BODY_PEER &&
-        (http_request_header(r, "If-Match", NULL) || http_request_header(r, "If-None-Match", NULL)))
+        (http_request_header(r, "If-Match", nullptr) ||
+         http_request_header(r, "If-None-Match", nullptr)))
         return err_set(err, ERR_BAD_REQUEST, "If-Match and If-None-Match are not supported here");
     if ((route->body == BODY_SMALL || route->body == BODY_BATCH) &&
         (!content_is_json(http_request_header(r, "Content-Type", &count)) || count > 1))
@@ -444,7 +446,7 @@ static void add_operation(struct http_api *api, const struct operation_route *o)
     const struct http_route route = {
         o->method, o->path,
         o->body,   server_access(o->op),
-        NULL,      server_administers(o->op) ? ROUTE_ADMIN : ROUTE_USER};
+        nullptr,   server_administers(o->op) ? ROUTE_ADMIN : ROUTE_USER};
     add_entry(api, &(struct router_entry){.route = route, .operation = o});
 }
 

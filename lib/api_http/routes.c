@@ -135,7 +135,7 @@ static bool send_response(const struct http_exchange *x, const struct api_respon
         reply.status = 200;
         reply.body = &body;
         encode_success(x, response, &reply);
-        if (http_request_header(x->http, "RaftKV-Forwarded", NULL))
+        if (http_request_header(x->http, "RaftKV-Forwarded", nullptr))
             reply_header(&reply, COMMIT_HEADER, commit_header_write(x->api->server, commit));
     }
     if (response->error)
@@ -190,7 +190,7 @@ static void reject(struct http_exchange *x, const struct err *err)
 static int check_unfenced(const struct http_exchange *x, struct err *err)
 {
     unsigned access = server_access(x->route->op) & (API_WRITES | API_FENCED);
-    if (access == API_WRITES && http_request_header(x->http, "RaftKV-If", NULL))
+    if (access == API_WRITES && http_request_header(x->http, "RaftKV-If", nullptr))
         return err_set(err, ERR_BAD_REQUEST, "RaftKV-If applies only to writes of keys and leases");
     return 0;
 }

@@ -155,7 +155,7 @@ static void stream_ready(void *watch)
 static void stream_gone(void *watch)
 {
     struct http_watch *h = watch;
-    h->http = NULL;
+    h->http = nullptr;
     server_watch_cancel(&h->watch);
 }
 
@@ -173,7 +173,7 @@ static enum api_watch_demand send_run(struct http_watch *h)
         reply_header(&reply, "X-Accel-Buffering", "no"); /* keeps nginx from holding lines back */
         h->streaming = true;
         if (!reply_stream_begin(h->site, h->http, &reply, &stream)) {
-            h->http = NULL;
+            h->http = nullptr;
             return API_WATCH_END;
         }
     }
@@ -232,7 +232,7 @@ static void end_stream(struct http_watch *h, const struct api_error *e)
  * down. Returns false if that would lead a client from https to http. */
 static bool locate(const struct http_watch *h, const struct api_owner *owner, struct buf *out)
 {
-    struct slice chosen = {NULL, 0};
+    struct slice chosen = {nullptr, 0};
     uint64_t count = 0;
     for (size_t at = 0, len; at < owner->urls.len; at += len + 1) {
         const uint8_t *url = owner->urls.data + at, *comma = memchr(url, ',', owner->urls.len - at);
@@ -391,7 +391,7 @@ void serve_watch(void *self, struct http_request *r, struct slice none)
     h->site = api->site;
     h->http = r;
     h->direct = r->caller->direct;
-    h->form = form_of(http_request_header(r, "Accept", NULL));
+    h->form = form_of(http_request_header(r, "Accept", nullptr));
     buf_init(&h->out, OUT_BYTES_MAX);
     h->watch.encoder = api_watch_event_encode;
     h->watch.sink = &sink;

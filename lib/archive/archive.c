@@ -32,7 +32,7 @@ static bool is_stopped(const struct archive *a)
 static bool pause_for(const struct archive *a, uint64_t time_us)
 {
     for (uint64_t slept_us = 0; slept_us < time_us && !is_stopped(a); slept_us += STOP_POLL_US)
-        nanosleep(&(struct timespec){.tv_nsec = STOP_POLL_US * 1000L}, NULL);
+        nanosleep(&(struct timespec){.tv_nsec = STOP_POLL_US * 1000L}, nullptr);
     return !is_stopped(a);
 }
 
@@ -104,9 +104,9 @@ int archive_open(struct archive *a, const struct archive_options *options, struc
 
 void archive_close(struct archive *a)
 {
-    archive_prefetch(a, NULL, 0);
+    archive_prefetch(a, nullptr, 0);
     bucket_close(a->bucket);
-    a->bucket = NULL;
+    a->bucket = nullptr;
 }
 
 void archive_prefetch(struct archive *a, struct object **list, size_t count)

@@ -147,7 +147,7 @@ static int download_parts(struct archive *a, struct object *base, uint64_t bytes
         buf_release(&contents);
         code = code ? code : archive_progress(a, "downloading a base", offset, bytes, err);
     }
-    archive_prefetch(a, NULL, 0);
+    archive_prefetch(a, nullptr, 0);
     mem_free(parts);
     if (code == 0 && !durable_sync_file(fd))
         code = file_failed(path, "sync", errno, err);

@@ -43,7 +43,7 @@ static void report(struct lister *l, const char *op, struct slice key)
 static void report_command(struct lister *l, const struct command *c,
                            const struct apply_result *result)
 {
-    struct slice rest = c->op == COMMAND_BATCH ? c->writes : slice_of(NULL, 0);
+    struct slice rest = c->op == COMMAND_BATCH ? c->writes : slice_of(nullptr, 0);
     struct command_write w;
     if (result->status != 0 || result->replayed)
         return;
@@ -93,7 +93,7 @@ static int list_entry(void *lister, struct state *state, const struct entry *e,
     struct lister *l = lister;
     struct command c;
     int code = 0;
-    if (e->kind != RAFT_NORMAL || command_decode(slice_of(e->data, e->size), &c, NULL) != 0 ||
+    if (e->kind != RAFT_NORMAL || command_decode(slice_of(e->data, e->size), &c, nullptr) != 0 ||
         c.op == COMMAND_SHARD)
         return 0;
     l->change = (struct archived_change){result->present, c.wall_ms, .user = ""};

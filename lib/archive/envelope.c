@@ -24,7 +24,7 @@ static void derive_key(const struct archive_key *key, const uint8_t *salt,
 {
     static const uint8_t info[] = "raftkv archive object";
     size_t len = SECRET_KEY_BYTES;
-    EVP_PKEY_CTX *hkdf = EVP_PKEY_CTX_new_id(EVP_PKEY_HKDF, NULL);
+    EVP_PKEY_CTX *hkdf = EVP_PKEY_CTX_new_id(EVP_PKEY_HKDF, nullptr);
     ASSERT(hkdf && EVP_PKEY_derive_init(hkdf) > 0 &&
            EVP_PKEY_CTX_set_hkdf_md(hkdf, EVP_sha256()) > 0 &&
            EVP_PKEY_CTX_set1_hkdf_salt(hkdf, salt, SALT_BYTES) > 0 &&
@@ -45,9 +45,10 @@ static bool run_cipher(const struct archive_key *key, const char *name, struct b
     EVP_CIPHER_CTX *gcm = EVP_CIPHER_CTX_new();
     int len;
     derive_key(key, envelope->data + SALT_AT, secret);
-    ASSERT(gcm && EVP_CipherInit_ex(gcm, EVP_aes_256_gcm(), NULL, secret, nonce, (int)direction) &&
-           EVP_CipherUpdate(gcm, NULL, &len, envelope->data, HEADER_BYTES) &&
-           EVP_CipherUpdate(gcm, NULL, &len, (const uint8_t *)name, (int)strlen(name)) &&
+    ASSERT(gcm &&
+           EVP_CipherInit_ex(gcm, EVP_aes_256_gcm(), nullptr, secret, nonce, (int)direction) &&
+           EVP_CipherUpdate(gcm, nullptr, &len, envelope->data, HEADER_BYTES) &&
+           EVP_CipherUpdate(gcm, nullptr, &len, (const uint8_t *)name, (int)strlen(name)) &&
            EVP_CipherUpdate(gcm, frame, &len, frame, (int)(tag - frame)));
     if (direction == DECRYPT)
         ASSERT(EVP_CIPHER_CTX_ctrl(gcm, EVP_CTRL_GCM_SET_TAG, TAG_BYTES, tag) > 0);

@@ -181,7 +181,7 @@ int archive_extract(struct archive *a, const struct extract_request *request,
     anchored.at = history_point_anchor(request->at, clock_wall_ms());
     *out = (struct extraction){
         .archive = a, .or_earlier = request->or_earlier, .skips_replaced = request->at == 0};
-    int code = inventory_read(&out->inventory, a, NULL, err);
+    int code = inventory_read(&out->inventory, a, nullptr, err);
     code = code ? code : inventory_select(&out->inventory, a, request->lines, err);
     code = code ? code : log_overlap_resolve_forks(a, &out->inventory, err);
     if (code != 0)

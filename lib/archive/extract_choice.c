@@ -23,7 +23,7 @@ struct object *extract_base(const struct extracted *s)
     for (size_t i = 0; i < s->line->window_count; i++)
         if (s->index <= s->line->windows[i].last)
             return window_base(&s->line->windows[i], s->index, s->wanted ? s->wanted : UINT64_MAX);
-    return NULL;
+    return nullptr;
 }
 
 /* ---- one line ---- */
@@ -41,7 +41,7 @@ static const struct window *window_before(const struct line *l, uint64_t at)
     for (size_t i = l->window_count; i-- > 0;)
         if (!begins_after(&l->windows[i], at))
             return &l->windows[i];
-    return NULL;
+    return nullptr;
 }
 
 static struct extracted end_of(struct line *l, const struct window *w)
@@ -171,7 +171,7 @@ static bool is_after_fork(const struct inventory *v, const struct line *l, uint6
 
 static int refuse_absent(const struct inventory *v, uint64_t at, struct err *err)
 {
-    const struct window *before = NULL, *after = NULL;
+    const struct window *before = nullptr, *after = nullptr;
     char asked[HISTORY_POINT_TEXT_BYTES], end[POINT_BYTES], start[POINT_BYTES];
     const char *noun = history_point_is_version(at) ? "version " : "";
     for (const struct line *l = v->lines; l < v->lines + v->line_count; l++) {
@@ -264,7 +264,7 @@ static const struct extracted *state_of(const struct extraction *x, struct diges
     for (size_t i = 0; i < x->count; i++)
         if (digest_equal(x->states[i].line->cluster, cluster))
             return &x->states[i];
-    return NULL;
+    return nullptr;
 }
 
 /* Adds each line's last state before the point, unless its branch has a later one. */
@@ -274,7 +274,7 @@ static void choose_earlier(struct extraction *x, uint64_t at)
         struct line *l = &x->inventory.lines[i];
         const struct window *w = window_before(l, at);
         for (size_t k = 0; k < x->count; k++)
-            w = lines_share_branch(x->states[k].line, l) ? NULL : w;
+            w = lines_share_branch(x->states[k].line, l) ? nullptr : w;
         if (w && !(x->skips_replaced && is_replaced(&x->inventory, l)))
             x->states[x->count++] = end_of(l, w);
     }

@@ -48,7 +48,7 @@ static bool next_piece(const struct extraction *x, struct piece *p)
             p->newest = row;
     }
     p->range.high = next_border(maps, count, p->range.low);
-    return p->newest != NULL;
+    return p->newest != nullptr;
 }
 
 static bool is_last_owner(const struct extracted *s, struct digest store, const struct piece *p)
@@ -148,7 +148,7 @@ int extract_reconcile_shards(struct extraction *x, struct err *err)
     extract_drop_former_shards(x);
     int code = x->count > SURVEY_MAX ? extract_refuse_several(x, err) : 0;
     for (bool agreed = false; code == 0 && !agreed;) {
-        const struct shard_map *any = NULL;
+        const struct shard_map *any = nullptr;
         for (const struct extracted *s = x->states; s < x->states + x->count; s++) {
             if (is_shard(s) && any && !digest_equal(any->store, s->map->store))
                 return extract_refuse_several(x, err);

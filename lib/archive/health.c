@@ -28,7 +28,7 @@ int faults_record(struct archive *a, const struct object *o, struct err *err)
 
 raft_index line_first_late_entry(const struct inventory *v, const struct line *l, raft_index fork)
 {
-    const struct object border = branch_border(v, (struct branch){l->cluster, l->number}, NULL);
+    const struct object border = branch_border(v, (struct branch){l->cluster, l->number}, nullptr);
     if (border.line != l->number)
         return 0;
     for (const struct object *o = l->logs.at;
@@ -48,7 +48,8 @@ int faults_record_fork(struct archive *a, const struct inventory *v, const struc
                           .line = l->number,
                           .kind = OBJECT_FORK,
                           .index = late != 0 ? late : index,
-                          .id = branch_border(v, (struct branch){l->cluster, l->number}, NULL).id};
+                          .id =
+                              branch_border(v, (struct branch){l->cluster, l->number}, nullptr).id};
     return archive_write_record(a, &fork, err);
 }
 
@@ -70,7 +71,7 @@ void faults_mark(struct inventory *v, const struct archive_keys *keys)
         struct err first = {0};
         struct object *o;
         for (size_t i = 0; i < l->faults.count; i++)
-            if ((o = line_find_faulty(l, &l->faults.at[i])) != NULL)
+            if ((o = line_find_faulty(l, &l->faults.at[i])) != nullptr)
                 mark(l, o, FLAW_UNREADABLE, &first);
         for (o = l->bases.at; keys && o < l->terms.at; o++)
             if (o->kind != OBJECT_PART && !archive_keys_find(keys, o->key))
@@ -85,7 +86,7 @@ static bool has_unexplained_loss(const struct inventory *v)
         const struct branch b = {l->cluster, l->number};
         if (l->damage.code != 0 || inventory_branch_end(v, b.cluster, b.line) != l)
             continue;
-        const struct object border = branch_border(v, b, NULL);
+        const struct object border = branch_border(v, b, nullptr);
         if (branch_judge(v, b, &border, &(struct err){0}) == ERR_CORRUPT)
             return true;
     }
@@ -165,7 +166,7 @@ static struct object assume_border(const struct inventory *v, struct branch b)
     while (base < line_last_base(l) && (l->logs.count == 0 || base->index < l->logs.at->index))
         base++;
     struct object border = border_at(base);
-    border.days = border_count_days(v, &border, NULL);
+    border.days = border_count_days(v, &border, nullptr);
     return border;
 }
 
@@ -193,14 +194,14 @@ struct object branch_border(const struct inventory *v, struct branch b, const st
 
 static const struct window *last_window(const struct line *l)
 {
-    return l && l->window_count > 0 ? &l->windows[l->window_count - 1] : NULL;
+    return l && l->window_count > 0 ? &l->windows[l->window_count - 1] : nullptr;
 }
 
 /* A line may have ended before it got a base. */
 static const struct window *window_before_line(const struct inventory *v, struct branch b,
                                                const struct object *border)
 {
-    const struct window *w = NULL;
+    const struct window *w = nullptr;
     for (const struct line *l = v->lines; l < v->lines + v->line_count; l++)
         if (l->number >= border->line && l->number < b.line && l->window_count > 0 &&
             object_is_in_branch(l->bases.at, b.cluster, b.line))
@@ -259,7 +260,7 @@ static int judge_period(const struct inventory *v, struct branch b, const struct
     if (before && (!l || l->window_count <= 1) && (!w || w->last == l->last))
         return err_set(err, ERR_COMPACTED, "there is a gap from %s to %s",
                        time_text(before->until_ms, from), to);
-    before = w && w->last < l->last ? w : w && w > l->windows ? w - 1 : NULL;
+    before = w && w->last < l->last ? w : w && w > l->windows ? w - 1 : nullptr;
     const bool follows_border = before && before->until_ms > border->latest_ms;
     return err_set(err, ERR_CORRUPT,
                    "objects are missing, so the moments from %s to %s cannot be restored",
@@ -283,7 +284,7 @@ int branch_judge(const struct inventory *v, struct branch b, const struct object
     if (last->verdict >= BASE_FAILED && precedes(border, last))
         return err_set(err, ERR_CORRUPT, "the verification of %s has failed",
                        time_text(last->latest_ms, time));
-    const uint64_t days = border_count_days(v, border, NULL);
+    const uint64_t days = border_count_days(v, border, nullptr);
     if (days < border->days)
         return err_set(err, ERR_CORRUPT,
                        "%" PRIu64 " of the %" PRIu64
@@ -297,14 +298,14 @@ int line_judge(const struct inventory *v, const struct line *l, struct err *err)
     const struct branch b = {l->cluster, l->number};
     if (inventory_branch_end(v, b.cluster, b.line) != l)
         return 0;
-    const struct object border = branch_border(v, b, NULL);
+    const struct object border = branch_border(v, b, nullptr);
     return branch_judge(v, b, &border, err);
 }
 
 bool line_damage_is_past(const struct inventory *v, const struct line *l)
 {
     const struct branch b = {l->cluster, inventory_branch_end(v, l->cluster, l->number)->number};
-    const struct object border = branch_border(v, b, NULL);
+    const struct object border = branch_border(v, b, nullptr);
     return border.id > 0 && branch_judge(v, b, &border, &(struct err){0}) == 0;
 }
 
@@ -331,7 +332,7 @@ bool branch_next_border(const struct inventory *v, struct branch b, struct objec
     for (size_t i = 0; w && i < w->bases.count; i++) {
         struct object next = border_at(&w->bases.at[i]);
         next.id = id;
-        next.days = border_count_days(v, &next, NULL);
+        next.days = border_count_days(v, &next, nullptr);
         if (!precedes(&next, border) && branch_judge(v, b, &next, &(struct err){0}) == 0) {
             *border = next;
             return true;

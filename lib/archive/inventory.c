@@ -59,7 +59,7 @@ static void date_window(struct line *l, struct window *w)
 
 static void find_windows(struct line *l)
 {
-    struct window *w = NULL;
+    struct window *w = nullptr;
     size_t next_log = 0;
     l->window_count = 0;
     for (struct object *base = l->bases.at; base < l->bases.at + l->bases.count; base++) {
@@ -85,7 +85,7 @@ struct object *window_base(const struct window *w, raft_index index, kv_version 
         if (!base->unusable && base->index <= index && base->version <= version)
             return base;
     }
-    return NULL;
+    return nullptr;
 }
 
 /* ---- lines ---- */
@@ -107,7 +107,7 @@ struct line *inventory_line(const struct inventory *v, struct digest cluster, ui
     for (size_t i = 0; i < v->line_count; i++)
         if (v->lines[i].number == number && digest_equal(v->lines[i].cluster, cluster))
             return &v->lines[i];
-    return NULL;
+    return nullptr;
 }
 
 struct line *inventory_branch_end(const struct inventory *v, struct digest cluster, uint64_t number)
@@ -115,7 +115,7 @@ struct line *inventory_branch_end(const struct inventory *v, struct digest clust
     for (size_t i = v->line_count; i-- > 0;)
         if (lines_share_branch(&v->lines[i], &(struct line){.cluster = cluster, .number = number}))
             return &v->lines[i];
-    return NULL;
+    return nullptr;
 }
 
 struct object *line_find_faulty(const struct line *l, const struct object *fault)
@@ -126,12 +126,12 @@ struct object *line_find_faulty(const struct line *l, const struct object *fault
     for (struct object *o = list->at; o < list->at + list->count; o++)
         if (o->index == fault->index && object_hash(o) == fault->id)
             return o;
-    return NULL;
+    return nullptr;
 }
 
 void line_disprove(struct line *l, const struct object *base)
 {
-    const struct object *before = base > l->bases.at ? base - 1 : NULL;
+    const struct object *before = base > l->bases.at ? base - 1 : nullptr;
     for (struct object *o = l->logs.at; before && o < l->logs.at + l->logs.count; o++) {
         const bool follows = o->last > before->index ||
                              (o->last == before->index && o->latest_ms > before->latest_ms + 1);
@@ -142,7 +142,7 @@ void line_disprove(struct line *l, const struct object *base)
 
 struct object *line_last_base(const struct line *l)
 {
-    return l->bases.count > 0 ? &l->bases.at[l->bases.count - 1] : NULL;
+    return l->bases.count > 0 ? &l->bases.at[l->bases.count - 1] : nullptr;
 }
 
 struct object *line_find_part(const struct line *l, const struct object *base, uint64_t number)
@@ -393,7 +393,7 @@ const struct line *inventory_unrestorable_end(const struct inventory *v)
     const struct line *last = v->lines;
     for (size_t i = 1; i < v->line_count; i++)
         last = v->lines[i].latest_ms > last->latest_ms ? &v->lines[i] : last;
-    return last && last->bases.count == 0 ? last : NULL;
+    return last && last->bases.count == 0 ? last : nullptr;
 }
 
 static bool item_names(const char *item, const struct line *l)
@@ -407,7 +407,7 @@ static bool item_names(const char *item, const struct line *l)
 static const char *next_item(const char *item)
 {
     const char *comma = strchr(item, ',');
-    return comma ? comma + 1 : NULL;
+    return comma ? comma + 1 : nullptr;
 }
 
 int inventory_select(struct inventory *v, const struct archive *a, const char *names,

@@ -115,5 +115,5 @@ const struct archive_key *archive_keys_find(const struct archive_keys *keys, uin
     for (size_t i = 0; i < keys->count; i++)
         if (keys->list[i].id == id)
             return &keys->list[i];
-    return NULL;
+    return nullptr;
 }

@@ -16,7 +16,7 @@ const uint32_t log_object_bytes_default = LOG_OBJECT_BYTES;
 uint64_t log_entry_time_ms(const struct entry *e)
 {
     struct command c;
-    if (e->kind != RAFT_NORMAL || command_decode(slice_of(e->data, e->size), &c, NULL) != 0)
+    if (e->kind != RAFT_NORMAL || command_decode(slice_of(e->data, e->size), &c, nullptr) != 0)
         return 0;
     return c.wall_ms;
 }
@@ -71,7 +71,7 @@ int log_reader_open(struct log_reader *r, struct archive *a, struct object *o, s
 static int read_batch(struct log_reader *r, struct err *err)
 {
     free_batch(r->batch, r->count);
-    r->batch = NULL;
+    r->batch = nullptr;
     r->count = r->taken = 0;
     const size_t len = r->rest.len < LENGTH_BYTES ? 0 : le32dec(r->rest.data);
     if (len == 0 || len > r->rest.len - LENGTH_BYTES)
@@ -88,7 +88,7 @@ static int read_batch(struct log_reader *r, struct err *err)
 
 int log_reader_next(struct log_reader *r, struct entry **out, struct err *err)
 {
-    *out = NULL;
+    *out = nullptr;
     if (!r->object || r->position.index == r->object->last)
         return 0;
     int code = r->taken == r->count ? read_batch(r, err) : 0;
@@ -122,8 +122,8 @@ static int read_last_entry(struct archive *a, const struct line *l, struct log_p
                            struct err *err)
 {
     struct log_reader reader = {0};
-    struct object *last = NULL;
-    struct entry *e = NULL;
+    struct object *last = nullptr;
+    struct entry *e = nullptr;
     for (struct object *o = l->logs.at; o < l->logs.at + l->logs.count; o++)
         if (o->last == l->last && !o->unusable && (!last || o->index < o->last))
             last = o;

@@ -101,7 +101,7 @@ static int keep_longest_log(struct archive *a, struct line *l, struct err *err)
         code = archive_progress(a, "comparing the log", i, count, err);
         code = code ? code : read_if_equal(&x, a, list[i], err);
     }
-    archive_prefetch(a, NULL, 0);
+    archive_prefetch(a, nullptr, 0);
     log_overlap_release(&x);
     mem_free(list);
     return code;

@@ -81,7 +81,7 @@ bool object_parse(const char *name, struct object *out)
         const uint64_t value = strtoull(at + 1, &at, 10);
         memcpy((char *)out + *field, &value, sizeof(value));
     }
-    out->key = *at ? (uint32_t)strtoul(at + 1, NULL, 16) : 0;
+    out->key = *at ? (uint32_t)strtoul(at + 1, nullptr, 16) : 0;
     return is_plausible(out) && strcmp(object_name(out, canonical), name) == 0;
 }
 

@@ -60,7 +60,7 @@ static bool fetch(struct prefetch *p, struct bucket **bucket, const struct objec
 static void *fetch_objects(void *prefetch)
 {
     struct prefetch *p = prefetch;
-    struct bucket *bucket = NULL;
+    struct bucket *bucket = nullptr;
     pthread_mutex_lock(&p->mutex);
     while (!p->closing && p->begun < p->count) {
         if (!may_begin(p)) {
@@ -79,7 +79,7 @@ static void *fetch_objects(void *prefetch)
     }
     pthread_mutex_unlock(&p->mutex);
     bucket_close(bucket);
-    return NULL;
+    return nullptr;
 }
 
 struct prefetch *prefetch_new(const struct bucket_options *options, unsigned threads,
@@ -88,22 +88,22 @@ struct prefetch *prefetch_new(const struct bucket_options *options, unsigned thr
     sigset_t all, before;
     if (count < 2 || threads == 0) {
         mem_free(list);
-        return NULL;
+        return nullptr;
     }
     struct prefetch *p = mem_zalloc(sizeof(*p));
     p->options = *options;
     p->list = list;
     p->count = count;
     p->bytes_max = (uint64_t)threads * AHEAD_BYTES_A_THREAD;
-    pthread_mutex_init(&p->mutex, NULL);
-    pthread_cond_init(&p->has_room, NULL);
-    pthread_cond_init(&p->has_ended, NULL);
+    pthread_mutex_init(&p->mutex, nullptr);
+    pthread_cond_init(&p->has_room, nullptr);
+    pthread_cond_init(&p->has_ended, nullptr);
     sigfillset(&all);
     pthread_sigmask(SIG_SETMASK, &all, &before);
     while (p->thread_count < MIN(MIN(threads, PREFETCH_THREADS_MAX), count) &&
-           pthread_create(&p->threads[p->thread_count], NULL, fetch_objects, p) == 0)
+           pthread_create(&p->threads[p->thread_count], nullptr, fetch_objects, p) == 0)
         p->thread_count++;
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    pthread_sigmask(SIG_SETMASK, &before, nullptr);
     return p;
 }
 
@@ -134,7 +134,7 @@ void prefetch_free(struct prefetch *p)
     pthread_cond_broadcast(&p->has_room);
     pthread_mutex_unlock(&p->mutex);
     for (unsigned i = 0; i < p->thread_count; i++)
-        pthread_join(p->threads[i], NULL);
+        pthread_join(p->threads[i], nullptr);
     for (size_t i = 0; i < AHEAD_OBJECTS; i++)
         buf_release(&p->slots[i].sealed);
     pthread_cond_destroy(&p->has_room);

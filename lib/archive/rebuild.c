@@ -29,7 +29,7 @@ static struct object *find_object(const struct object_list *logs, size_t *next, 
 {
     while (*next < logs->count && (logs->at[*next].unusable || logs->at[*next].last <= index))
         ++*next;
-    return *next < logs->count && logs->at[*next].index <= index ? &logs->at[*next] : NULL;
+    return *next < logs->count && logs->at[*next].index <= index ? &logs->at[*next] : nullptr;
 }
 
 static void announce_objects(struct rebuild *r)
@@ -38,7 +38,7 @@ static void announce_objects(struct rebuild *r)
     struct object **list = mem_calloc(logs->count + 1, sizeof(struct object *)), *o;
     raft_index index = r->reader.object ? r->reader.object->last : r->position.index;
     size_t next = r->next_log, count = 0;
-    for (; index < r->goal && (o = find_object(logs, &next, index)) != NULL; index = o->last)
+    for (; index < r->goal && (o = find_object(logs, &next, index)) != nullptr; index = o->last)
         list[count++] = o;
     archive_prefetch(r->archive, list, count);
 }
@@ -90,7 +90,7 @@ int rebuild_advance(struct rebuild *r, raft_index to, struct err *err)
     r->goal = to;
     announce_objects(r);
     const int code = replay_side_apply(&r->side, &source, to, err);
-    archive_prefetch(r->archive, NULL, 0);
+    archive_prefetch(r->archive, nullptr, 0);
     return code;
 }
 
@@ -118,7 +118,7 @@ int rebuild_take(struct rebuild *r, struct workspace *out, struct err *err)
         return code;
     replay_side_close(&r->side);
     *out = r->workspace;
-    r->workspace.dir = NULL;
+    r->workspace.dir = nullptr;
     return 0;
 }
 

@@ -83,7 +83,7 @@ static void keep_base(struct planner *p, const struct dated_base *base)
 /* A base that is unusable does not count, but stays for as long as the others, because it may become readable again. */
 static void keep_daily(struct planner *p)
 {
-    const struct dated_base *first = NULL;
+    const struct dated_base *first = nullptr;
     uint64_t days = 0;
     for (size_t i = p->count; i-- > 0;) {
         const struct dated_base *base = &p->bases[i];
@@ -104,7 +104,7 @@ static void keep_daily(struct planner *p)
 /* Keeps the last base of the line before the period, and everything after it. `end` follows the line's bases. */
 static void keep_period(struct planner *p, const struct line *l, const struct dated_base *end)
 {
-    const struct dated_base *first = end - l->bases.count, *anchor = NULL;
+    const struct dated_base *first = end - l->bases.count, *anchor = nullptr;
     for (const struct dated_base *base = first;
          base < end && base->time_ms + p->request->policy.keep_ms <= p->now_ms; base++)
         anchor = base->object->unusable ? anchor : base;
@@ -167,7 +167,7 @@ static void keep_line(struct planner *p, const struct line *l, const struct date
 static struct object next_border(const struct planner *p)
 {
     const struct object *former = &p->request->border;
-    const uint64_t found = border_count_days(p->inventory, former, NULL);
+    const uint64_t found = border_count_days(p->inventory, former, nullptr);
     struct object border =
         p->anchor && object_is_retained(p->anchor, former) ? border_at(p->anchor) : *former;
     border.id = former->id + 1;
@@ -212,7 +212,8 @@ struct retention_plan retention_preview(const struct inventory *v, struct retent
         const struct branch b = {l->cluster, l->number};
         if (l->forked || l->bases.count == 0 || inventory_branch_end(v, b.cluster, b.line) != l)
             continue;
-        const struct retention_request q = {b, policy, branch_border(v, b, NULL), wall_ms, wall_ms};
+        const struct retention_request q = {b, policy, branch_border(v, b, nullptr), wall_ms,
+                                            wall_ms};
         const struct retention_plan plan = retention_decide(v, &q);
         sum.bases += plan.bases;
         sum.logs += plan.logs;
@@ -231,7 +232,7 @@ static uint64_t days_with_bases(const struct inventory *v)
             most,
             border_count_days(
                 v, &(struct object){.cluster = l->cluster, .line = l->number, .index = UINT64_MAX},
-                NULL));
+                nullptr));
     return most;
 }
 

@@ -13,7 +13,7 @@ enum { LOCATION_HASHES = 1 << 20 };
 /* Of records with one number, all archivers take the last one in the inventory's order. */
 static struct object *valid_record(const struct inventory *v)
 {
-    struct object *valid = NULL;
+    struct object *valid = nullptr;
     for (size_t i = 0; i < v->objects.count && v->objects.at[i].kind == OBJECT_SETTINGS; i++)
         valid = &v->objects.at[i];
     return valid;
@@ -124,7 +124,7 @@ void settings_describe_expiry(const struct inventory *v, struct retention r, str
 
 uint64_t settings_former_id(const char *location)
 {
-    char *path = bucket_is_remote(location) ? NULL : realpath(location, NULL);
+    char *path = bucket_is_remote(location) ? nullptr : realpath(location, nullptr);
     struct slice name = slice_str(path ? path : location);
     while (name.len > 0 && name.data[name.len - 1] == '/')
         name.len--;

@@ -66,7 +66,7 @@ static int read_logs(struct verifier *v, struct err *err)
     archive_prefetch(v->archive, list, logs->count);
     for (size_t i = 0; code == 0 && i < logs->count; i++)
         code = count_object(v, read_log(v, &overlap, &logs->at[i], err), err);
-    archive_prefetch(v->archive, NULL, 0);
+    archive_prefetch(v->archive, nullptr, 0);
     if (code == 0 && overlap.fork != 0) {
         faults_record_fork(v->archive, v->inventory, v->line, overlap.fork, &(struct err){0});
         err_set(err, ERR_CORRUPT, "line %s has two different entries %" PRIu64, v->line->name,

@@ -44,7 +44,7 @@ int workspace_open(struct workspace *w, const char *parent, struct err *err)
 {
     char path[PATH_MAX - NAME_MAX];
     struct err why;
-    w->dir = NULL;
+    w->dir = nullptr;
     delete_abandoned(parent);
     if (temp_dir_make(parent, WORKSPACE_PREFIX, path, sizeof(path), &why) != 0)
         return err_copy(
@@ -52,14 +52,14 @@ int workspace_open(struct workspace *w, const char *parent, struct err *err)
     snprintf(w->state, sizeof(w->state), "%s/kv.%d.db", path, WORKSPACE_GENERATION);
     int code = data_dir_open(path, &w->dir, err);
     if (code != 0)
-        temp_dir_erase(path, NULL);
+        temp_dir_erase(path, nullptr);
     return code;
 }
 
 void workspace_close(struct workspace *w)
 {
     if (w->dir)
-        temp_dir_erase(data_dir_path(w->dir), NULL);
+        temp_dir_erase(data_dir_path(w->dir), nullptr);
     data_dir_close(w->dir);
-    w->dir = NULL;
+    w->dir = nullptr;
 }

@@ -52,9 +52,9 @@ uint64_t budget_scaled(uint64_t full_bytes)
 static uint64_t resident(void)
 {
     char text[128] = "";
-    const char *pages = pread(statm, text, sizeof(text) - 1, 0) > 0 ? strchr(text, ' ') : NULL;
+    const char *pages = pread(statm, text, sizeof(text) - 1, 0) > 0 ? strchr(text, ' ') : nullptr;
     uint64_t page_bytes = (uint64_t)getpagesize();
-    return pages ? strtoull(pages, NULL, 10) * page_bytes : limit;
+    return pages ? strtoull(pages, nullptr, 10) * page_bytes : limit;
 }
 
 static uint64_t allocated(void)
@@ -63,8 +63,8 @@ static uint64_t allocated(void)
     size_t bytes = limit, len = sizeof(bytes);
     if (sanitizer_allocated)
         return sanitizer_allocated();
-    if (mallctl && mallctl("epoch", NULL, NULL, &epoch, sizeof(epoch)) == 0)
-        mallctl("stats.allocated", &bytes, &len, NULL, 0);
+    if (mallctl && mallctl("epoch", nullptr, nullptr, &epoch, sizeof(epoch)) == 0)
+        mallctl("stats.allocated", &bytes, &len, nullptr, 0);
     return bytes;
 }
 
@@ -90,7 +90,7 @@ bool budget_allows(enum budget_level level, uint64_t more)
     }
     if (last.bytes + more > most && !last.exact) {
         if (mallctl) /* returns the free pages of all arenas to the system */
-            mallctl("arena.4096.purge", NULL, NULL, NULL, 0);
+            mallctl("arena.4096.purge", nullptr, nullptr, nullptr, 0);
         last.bytes = budget_used();
         last.at_us = clock_now_us();
         last.exact = true;

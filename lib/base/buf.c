@@ -51,7 +51,7 @@ static inline int reserve(struct buf *b, size_t more)
         cap *= 2;
     if (cap > b->max)
         cap = b->max;
-    uint8_t *data = realloc(b->cap ? b->data : NULL, cap + 1);
+    uint8_t *data = realloc(b->cap ? b->data : nullptr, cap + 1);
     if (!data)
         return ERR_AGAIN;
     b->data = data;
@@ -102,7 +102,7 @@ int buf_printf(struct buf *b, const char *fmt, ...)
     va_start(ap, fmt);
     /* The NUL has its own byte after cap, so a text of exactly cap - len bytes fits. */
     size_t space = b->cap - b->len;
-    int n = vsnprintf(b->cap ? (char *)b->data + b->len : NULL, b->cap ? space + 1 : 0, fmt, ap);
+    int n = vsnprintf(b->cap ? (char *)b->data + b->len : nullptr, b->cap ? space + 1 : 0, fmt, ap);
     va_end(ap);
     ASSERT(n >= 0);
     size_t len = (size_t)n;

@@ -28,8 +28,8 @@ int cause_by_name(const char *names)
 void cause_read_list(const char *names, uint8_t *causes, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
-        const char *comma = names ? strchr(names, ',') : NULL;
+        const char *comma = names ? strchr(names, ',') : nullptr;
         causes[i] = (uint8_t)cause_by_name(names);
-        names = comma ? comma + 1 : NULL;
+        names = comma ? comma + 1 : nullptr;
     }
 }

@@ -42,7 +42,7 @@ void complete_offer(struct completion *c, struct slice text, const char *meaning
 
 void complete_behind(struct completion *c, const char *separators)
 {
-    for (const char *at; (at = strpbrk(c->part, separators)) != NULL;)
+    for (const char *at; (at = strpbrk(c->part, separators)) != nullptr;)
         c->part = at + 1;
 }
 
@@ -50,7 +50,7 @@ void complete_behind(struct completion *c, const char *separators)
 static void offer_for(struct line *l, const char *what)
 {
     if (islower((unsigned char)what[0]))
-        complete_offer(&l->c, slice_str(what), NULL);
+        complete_offer(&l->c, slice_str(what), nullptr);
     else if (strstr(what, "FILE") || strstr(what, ".json"))
         l->c.kind = "files";
     else if (strstr(what, "DIR"))
@@ -68,7 +68,7 @@ static const struct opt *option_at(const struct line *l, size_t i)
     size_t own = command ? command->option_count : 0;
     if (command && i < own)
         return &command->options[i];
-    return i - own < l->program->option_count ? &l->program->options[i - own] : NULL;
+    return i - own < l->program->option_count ? &l->program->options[i - own] : nullptr;
 }
 
 /* Finds the option that takes a value in a word such as "--name", "--name=value", "-o" or
@@ -79,18 +79,18 @@ static const struct opt *option_in(const struct line *l, const char *word, const
     for (const char *at = word + 1 + by_name; *at; at++) {
         size_t len = by_name ? strcspn(at, "=") : 1;
         const struct opt *o;
-        for (size_t i = 0; (o = option_at(l, i)) != NULL; i++) {
+        for (size_t i = 0; (o = option_at(l, i)) != nullptr; i++) {
             bool same = by_name ? slice_compare(slice_of(at, len), slice_str(o->name)) == 0
                                 : o->letter == *at;
             if (same && opt_takes_value(o)) {
-                *value = at[len] ? at + len + by_name : NULL;
+                *value = at[len] ? at + len + by_name : nullptr;
                 return o;
             }
         }
         if (by_name)
             break;
     }
-    return NULL;
+    return nullptr;
 }
 
 static void offer_value(struct line *l)
@@ -98,7 +98,7 @@ static void offer_value(struct line *l)
     const struct opt *o = l->c.option;
     l->c.dashes = true;
     for (const char *const *word = o->words; word && *word; word++)
-        complete_offer(&l->c, slice_str(*word), NULL);
+        complete_offer(&l->c, slice_str(*word), nullptr);
     if (!o->words && o->argument)
         offer_for(l, o->argument);
 }
@@ -108,7 +108,7 @@ static void offer_options(struct line *l)
     const struct opt *o;
     char name[128];
     l->c.dashes = true;
-    for (size_t i = 0; (o = option_at(l, i)) != NULL; i++) {
+    for (size_t i = 0; (o = option_at(l, i)) != nullptr; i++) {
         snprintf(name, sizeof(name), "--%s", o->name);
         if (o->type != OPT_ASK)
             complete_offer(&l->c, slice_str(name), o->help);
@@ -125,7 +125,7 @@ static void offer_options(struct line *l)
 static const char *next_in_form(const struct completion *c, char *form)
 {
     int at = 0;
-    for (char *what; (what = strtok_r(form, " []", &form)) != NULL;) {
+    for (char *what; (what = strtok_r(form, " []", &form)) != nullptr;) {
         char *repeats = strstr(what, "…");
         if (strncmp(what, "--", 2) == 0 && what[2])
             strtok_r(form, " []", &form);
@@ -139,7 +139,7 @@ static const char *next_in_form(const struct completion *c, char *form)
             break;
         at++;
     }
-    return NULL;
+    return nullptr;
 }
 
 static void offer_operand(struct line *l)
@@ -147,7 +147,7 @@ static void offer_operand(struct line *l)
     char *usage = mem_strdup(l->c.command->usage), *rest = usage;
     const char *offered = "";
     l->c.dashes = l->ended;
-    for (char *form; !l->c.kind && (form = strsep(&rest, "|")) != NULL;) {
+    for (char *form; !l->c.kind && (form = strsep(&rest, "|")) != nullptr;) {
         const char *what = next_in_form(&l->c, form);
         if (what && strcmp(what, offered) != 0) {
             offer_for(l, what);
@@ -166,14 +166,14 @@ static void take_value(struct line *l, const struct opt *o, const char *value)
         repeated = repeated || l->given[i] == o;
     if (!repeated && l->given_count < OPT_OPTIONS_MAX)
         l->given[l->given_count++] = o;
-    opt_give(o, value, repeated, "", NULL);
+    opt_give(o, value, repeated, "", nullptr);
 }
 
 /* Processes a word that precedes the one being typed. Returns false if nothing can follow it. */
 static bool take_word(struct line *l, const char *word)
 {
     struct completion *c = &l->c;
-    const char *value = NULL;
+    const char *value = nullptr;
     if (c->option) {
         value = word;
     } else if (!l->ended && strcmp(word, "--") == 0) {
@@ -185,11 +185,11 @@ static bool take_word(struct line *l, const char *word)
     } else {
         c->command = program_find(l->program, word);
         l->ended = false;
-        return c->command != NULL;
+        return c->command != nullptr;
     }
     if (c->option && value) {
         take_value(l, c->option, value);
-        c->option = NULL;
+        c->option = nullptr;
     }
     return true;
 }
@@ -198,8 +198,8 @@ static void offer(struct line *l)
 {
     struct completion *c = &l->c;
     bool dashed = !c->option && !l->ended && c->word[0] == '-';
-    const char *value = NULL;
-    const struct opt *o = dashed ? option_in(l, c->word, &value) : NULL;
+    const char *value = nullptr;
+    const struct opt *o = dashed ? option_in(l, c->word, &value) : nullptr;
     if (value) {
         c->option = o;
         c->part = value;
@@ -226,7 +226,7 @@ char *complete_answer(const struct program *program, int count, char **words)
                               .option_count = program->option_count};
     bool *seen = mem_calloc(program->option_count + 1, sizeof(*seen)), known = true;
     struct buf answer;
-    opt_environment(&globals, seen, NULL);
+    opt_environment(&globals, seen, nullptr);
     mem_free(seen);
     l.c.word = l.c.part = count > 0 ? words[count - 1] : "";
     l.c.operands = mem_calloc((size_t)count + 1, sizeof(*l.c.operands));
@@ -240,7 +240,7 @@ char *complete_answer(const struct program *program, int count, char **words)
     buf_append(&answer, l.c.offers.data, l.c.offers.len);
     buf_release(&l.c.offers);
     mem_free(l.c.operands);
-    return (char *)buf_take(&answer, NULL);
+    return (char *)buf_take(&answer, nullptr);
 }
 
 bool complete_main(const struct program *program, int argc, char **argv)

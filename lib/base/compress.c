@@ -27,9 +27,9 @@ static struct contexts compressors, decompressors;
 
 static void *context_take(struct contexts *c)
 {
-    void *context = NULL;
+    void *context = nullptr;
     for (size_t i = 0; i < KEPT_CONTEXTS && !context; i++)
-        context = atomic_exchange(&c->idle[i], NULL);
+        context = atomic_exchange(&c->idle[i], nullptr);
     return context;
 }
 
@@ -60,17 +60,17 @@ static bool looks_random(struct slice value)
 uint8_t *compress_value(struct slice value, size_t *frame_len)
 {
     if (value.len < COMPRESS_BYTES_MIN || value.len > COMPRESS_BYTES_MAX || looks_random(value))
-        return NULL;
+        return nullptr;
     const size_t most = value.len - value.len / SAVED_SHARE;
     uint8_t *frame = mem_alloc(most);
     ZSTD_CCtx *context = context_take(&compressors);
-    if (!context && (context = ZSTD_createCCtx()) == NULL)
+    if (!context && (context = ZSTD_createCCtx()) == nullptr)
         mem_exhausted();
     const size_t result = ZSTD_compressCCtx(context, frame, most, value.data, value.len, LEVEL);
     ZSTD_freeCCtx(context_keep(&compressors, context));
     if (ZSTD_isError(result)) {
         mem_free(frame);
-        return NULL;
+        return nullptr;
     }
     *frame_len = result;
     return frame;
@@ -88,7 +88,7 @@ bool decompress_value(struct slice frame, uint8_t *out, size_t len)
     if (!is_one_current_frame(frame))
         return false;
     ZSTD_DCtx *context = context_take(&decompressors);
-    if (!context && (context = ZSTD_createDCtx()) == NULL)
+    if (!context && (context = ZSTD_createDCtx()) == nullptr)
         mem_exhausted();
     const size_t result = ZSTD_decompressDCtx(context, out, len, frame.data, frame.len);
     ZSTD_freeDCtx(context_keep(&decompressors, context));

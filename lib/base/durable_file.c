@@ -32,7 +32,7 @@ static const char *parent_of(const char *path, char space[PATH_MAX])
     if (snprintf(space, PATH_MAX, "%s", path) < PATH_MAX)
         return dirname(space);
     errno = ENAMETOOLONG;
-    return NULL;
+    return nullptr;
 }
 
 bool durable_sync_file(int fd)

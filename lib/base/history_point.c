@@ -30,7 +30,7 @@ static bool take_offset(const char *at, int64_t *offset_ms)
     if (*at == 'Z' || *at == 'z')
         return at[1] == '\0';
     if (!*at || !strchr("+- ", *at++) || !take_field(&at, 2, 23, ":", &hours) ||
-        !take_field(&at, 2, 59, NULL, &minutes))
+        !take_field(&at, 2, 59, nullptr, &minutes))
         return false;
     *offset_ms = (int64_t)sign * (hours * 60 + minutes) * MINUTE_MS;
     return *at == '\0';
@@ -44,7 +44,7 @@ static bool parse_time(const char *at, uint64_t *wall_ms)
     int64_t ms = 0, offset_ms;
     if (!take_field(&at, 4, 9999, "-", &year) || !take_field(&at, 2, 12, "-", &month) ||
         !take_field(&at, 2, 31, "Tt ", &day) || !take_field(&at, 2, 23, ":", &t.tm_hour) ||
-        !take_field(&at, 2, 59, ":", &t.tm_min) || !take_field(&at, 2, 60, NULL, &second))
+        !take_field(&at, 2, 59, ":", &t.tm_min) || !take_field(&at, 2, 60, nullptr, &second))
         return false;
     if (at[0] == '.' && isdigit((unsigned char)at[1]))
         for (int64_t worth = 100; isdigit((unsigned char)*++at); worth /= 10)

@@ -131,7 +131,7 @@ static bool escape(struct json_text *t)
     uint8_t c = *t->at++;
     if (c == 'u')
         return unicode_escape(t);
-    const char *found = c ? strchr(from, c) : NULL;
+    const char *found = c ? strchr(from, c) : nullptr;
     if (!found)
         return json_text_fail(t, "invalid escape sequence");
     ASSERT(buf_append_byte(t->scratch, (uint8_t)to[found - from]) == 0);

@@ -133,7 +133,7 @@ static bool matches(const char *form, const char *text, const char **name)
 int last_release_cause(int sent, int source, const char *text, char member[LIMIT_NAME_BYTES + 1])
 {
     for (size_t i = 0; sent == CAUSE_NONE && i < sizeof(rows) / sizeof(rows[0]); i++) {
-        const char *name = NULL;
+        const char *name = nullptr;
         if (rows[i].source != source || !matches(rows[i].form, text, &name))
             continue;
         const size_t len = name ? strcspn(name, " :") : 0;

@@ -417,7 +417,7 @@ static void *writer(void *unused)
         pthread_mutex_lock(&queue.mutex);
     }
     pthread_mutex_unlock(&queue.mutex);
-    return NULL;
+    return nullptr;
 }
 
 /* ---- interface ---- */
@@ -439,8 +439,8 @@ void log_start(const struct log_options *options)
     sigset_t all, old;
     sigfillset(&all);
     pthread_sigmask(SIG_SETMASK, &all, &old);
-    int code = pthread_create(&queue.thread, NULL, writer, NULL);
-    pthread_sigmask(SIG_SETMASK, &old, NULL);
+    int code = pthread_create(&queue.thread, nullptr, writer, nullptr);
+    pthread_sigmask(SIG_SETMASK, &old, nullptr);
     ASSERT(code == 0);
     pthread_mutex_lock(&queue.mutex);
     queue.running = true;
@@ -470,7 +470,7 @@ void log_stop_within(unsigned ms)
     int64_t ns = limit.tv_nsec + 2 * (int64_t)ms * 1000000;
     limit.tv_sec += ns / 1000000000;
     limit.tv_nsec = ns % 1000000000;
-    if (pthread_timedjoin_np(queue.thread, NULL, &limit) != 0) {
+    if (pthread_timedjoin_np(queue.thread, nullptr, &limit) != 0) {
         queue.stuck = true;
         pthread_detach(queue.thread);
     }

@@ -49,7 +49,7 @@ static bool parse_ago(const char *at, uint64_t *past)
         len = strspn(unit, LETTERS);
         if (unit_ms(unit, len) == 0)
             return false;
-        ms += strtod(at, NULL) * unit_ms(unit, len);
+        ms += strtod(at, nullptr) * unit_ms(unit, len);
         at = unit + len + strspn(unit + len, " ");
     } while (*at && strcmp(at, "ago") != 0);
     if (ms > (double)HISTORY_POINT_NUMBER_MAX)

@@ -160,12 +160,12 @@ static bool list_has(const char *list, const char *item)
 static int extend_list(const struct opt *o, const char *text, struct err *err)
 {
     const char **list = o->value;
-    char *more = mem_strdup(keep_list(text)), *rest = *more ? more : NULL;
+    char *more = mem_strdup(keep_list(text)), *rest = *more ? more : nullptr;
     size_t items = 1;
     struct buf all;
     buf_init(&all, strlen(*list) + 1 + strlen(more));
     ASSERT(buf_append_str(&all, *list) == 0);
-    for (const char *item; (item = strsep(&rest, ",")) != NULL;)
+    for (const char *item; (item = strsep(&rest, ",")) != nullptr;)
         if (!list_has(*list, item))
             ASSERT(buf_printf(&all, ",%s", item) == 0);
     for (size_t i = 0; i < all.len; i++)
@@ -359,7 +359,7 @@ const struct opt *opt_find(const struct opt_set *set, const char *name)
     for (size_t i = 0; i < set->option_count; i++)
         if (strcmp(set->options[i].name, name) == 0)
             return &set->options[i];
-    return NULL;
+    return nullptr;
 }
 
 int opt_assign(const struct opt_set *set, const char *name, const char *text, const char *where,
@@ -405,7 +405,7 @@ int opt_environment(const struct opt_set *set, bool *seen, struct err *err)
         if (set->options[i].type == OPT_ASK)
             continue; /* other tools often set RAFTKV_VERSION */
         environment_name(set, &set->options[i], name);
-        const char *text = seen[i] ? NULL : getenv(name);
+        const char *text = seen[i] ? nullptr : getenv(name);
         /* An environment file saved on Windows leaves a CR after each value, which is removed.
          * Empty values are ignored, because templates such as VARIABLE=${SETTING:-} produce
          * them. */
@@ -461,7 +461,7 @@ static int take_long(struct parser *p, const char *arg, bool *help)
 {
     char name[LIMIT_OPT_NAME_BYTES], as[LIMIT_OPT_NAME_BYTES + 2], text[SHOWN_BYTES + 8];
     size_t len = strcspn(arg + 2, "=");
-    const struct opt *o = NULL;
+    const struct opt *o = nullptr;
     if (len < sizeof(name)) {
         memcpy(name, arg + 2, len);
         name[len] = '\0';
@@ -483,7 +483,7 @@ static int take_long(struct parser *p, const char *arg, bool *help)
                           "unknown option '%s' (see %s --help)", shown(arg, text), p->set->program);
     memcpy(as, "--", 2);
     memcpy(as + 2, name, len + 1);
-    return take_option(p, o, arg[2 + len] == '=' ? arg + 2 + len + 1 : NULL, as);
+    return take_option(p, o, arg[2 + len] == '=' ? arg + 2 + len + 1 : nullptr, as);
 }
 
 const struct opt *opt_find_letter(const struct opt_set *set, char letter)
@@ -491,7 +491,7 @@ const struct opt *opt_find_letter(const struct opt_set *set, char letter)
     for (size_t i = 0; i < set->option_count; i++)
         if (set->options[i].letter == letter)
             return &set->options[i];
-    return NULL;
+    return nullptr;
 }
 
 /* Handles short options: -a, -ab (two flags), -o value, and -ovalue. */
@@ -515,8 +515,8 @@ static int take_letters(struct parser *p, const char *arg, bool *help)
                               at == arg + 1 && at[1] ? shown(arg, text) : as, p->set->program);
         }
         if (opt_takes_value(o))
-            return take_option(p, o, at[1] ? at + 1 : NULL, as);
-        int code = take_option(p, o, NULL, as);
+            return take_option(p, o, at[1] ? at + 1 : nullptr, as);
+        int code = take_option(p, o, nullptr, as);
         if (code < 0)
             return code;
     }

@@ -43,18 +43,18 @@ char *opt_help(const struct opt_set *set)
             put_words(&words, o);
             argument = (const char *)words.data;
         }
-        put_option(&b, o->letter, o->name, opt_takes_value(o) ? argument : NULL);
+        put_option(&b, o->letter, o->name, opt_takes_value(o) ? argument : nullptr);
         buf_append_str(&b, o->help);
         if (o->fallback)
             buf_printf(&b, " (default: %s)", o->fallback);
         buf_append_byte(&b, '\n');
         buf_release(&words);
     }
-    put_option(&b, opt_find_letter(set, 'h') ? 0 : 'h', "help", NULL);
+    put_option(&b, opt_find_letter(set, 'h') ? 0 : 'h', "help", nullptr);
     buf_append_str(&b, "show this help\n");
     if (set->footer)
         buf_printf(&b, "\n%s", set->footer);
     if (b.data[b.len - 1] != '\n')
         buf_append_byte(&b, '\n');
-    return (char *)buf_take(&b, NULL);
+    return (char *)buf_take(&b, nullptr);
 }

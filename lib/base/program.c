@@ -24,8 +24,8 @@ static bool given_before[OPT_OPTIONS_MAX]; /* the global options that precede th
 static const char *given[2 * OPT_OPTIONS_MAX]; /* the names of all options on the command line */
 static size_t given_count;
 
-static const struct opt version_option = {"version",          0, OPT_ASK, &show_version, NULL,
-                                          "show the version", 0, 0,       NULL,          NULL};
+static const struct opt version_option = {"version",          0, OPT_ASK, &show_version, nullptr,
+                                          "show the version", 0, 0,       nullptr,       nullptr};
 
 bool program_beside(const char *name, char *out, size_t bytes)
 {
@@ -108,14 +108,14 @@ static const char *meant_by(const char *name, size_t len)
     for (const char *const *m = running->meant; m && *m; m += 2)
         if (strlen(m[0]) == len && memcmp(m[0], name, len) == 0)
             return m[1];
-    return NULL;
+    return nullptr;
 }
 
 static int complain(const struct err *err)
 {
     /* Such a message quotes the option before anything else. */
-    const char *quote = err->cause == CAUSE_UNKNOWN_OPTION ? strchr(err->text, '\'') : NULL;
-    const char *advice = quote ? meant_by(quote + 1, strcspn(quote + 1, "='")) : NULL;
+    const char *quote = err->cause == CAUSE_UNKNOWN_OPTION ? strchr(err->text, '\'') : nullptr;
+    const char *advice = quote ? meant_by(quote + 1, strcspn(quote + 1, "='")) : nullptr;
     fprintf(stderr, "%s: %s%s%s\n", running->name, err->text, advice ? "; " : "",
             advice ? advice : "");
     return err_exit_status(err->code);
@@ -170,7 +170,7 @@ const struct program_command *program_find(const struct program *program, const 
     for (const struct program_command *const *c = program->commands; *c; c++)
         if (strcmp((*c)->name, name) == 0)
             return *c;
-    return NULL;
+    return nullptr;
 }
 
 static int run(const struct program_command *command, int argc, const char *const *argv)
@@ -229,7 +229,7 @@ static int parse_and_run(const struct program_command *command, int argc, char *
 
 static int unknown_command(const char *name)
 {
-    const char *meant = name[0] == '-' ? NULL : meant_by(name, strlen(name));
+    const char *meant = name[0] == '-' ? nullptr : meant_by(name, strlen(name));
     if (meant)
         fprintf(stderr, "%s: there is no command '%s': did you mean '%s %s'?\n", running->name,
                 name, running->name, meant);
@@ -277,7 +277,7 @@ int program_main(const struct program *program, int argc, char **argv)
         join_options(options, program->options, program->option_count, &version_option, 1);
     if (program->otherwise) {
         struct opt own[OPT_OPTIONS_MAX];
-        size_t own_count = join_options(own, options, set.option_count, NULL, 0);
+        size_t own_count = join_options(own, options, set.option_count, nullptr, 0);
         set.option_count = join_options(options, program->otherwise->options,
                                         program->otherwise->option_count, own, own_count);
         set.usage = "[options] | COMMAND …";
@@ -291,7 +291,7 @@ int program_main(const struct program *program, int argc, char **argv)
         return finish(EXIT_DONE);
     }
     if (rest == 0 && program->otherwise)
-        return run(program->otherwise, 0, NULL);
+        return run(program->otherwise, 0, nullptr);
     if (rest == 0) {
         fprintf(stderr, "%s: a command is missing (see %s --help)\n", program->name, program->name);
         return EXIT_USAGE;

@@ -23,7 +23,7 @@ void restart_allow(char **argv)
 
 void restart_forbid(void)
 {
-    arguments = NULL;
+    arguments = nullptr;
 }
 
 bool restart_process(void)
@@ -32,7 +32,7 @@ bool restart_process(void)
     sigset_t blocked;
     if (arguments && ran_us < RESTART_PERIOD_US)
         nanosleep(&(struct timespec){.tv_nsec = (long)(RESTART_PERIOD_US - 1 - ran_us) * 1000},
-                  NULL);
+                  nullptr);
     char **argv = arguments;
     if (!argv)
         return false;
@@ -40,7 +40,7 @@ bool restart_process(void)
     sigaddset(&blocked, SIGTERM);
     sigaddset(&blocked, SIGINT);
     sigaddset(&blocked, SIGHUP);
-    pthread_sigmask(SIG_SETMASK, &blocked, NULL);
+    pthread_sigmask(SIG_SETMASK, &blocked, nullptr);
     /* The path by which the program was started keeps the name of the process. The link still works if that file
      * has been deleted. */
     execv((const char *)getauxval(AT_EXECFN), argv);

@@ -36,9 +36,9 @@ int temp_dir_erase(const char *path, struct err *err)
     char inner[PATH_MAX];
     struct stat st;
     const bool is_directory = lstat(path, &st) == 0 && S_ISDIR(st.st_mode);
-    DIR *dir = is_directory ? opendir(path) : NULL;
+    DIR *dir = is_directory ? opendir(path) : nullptr;
     int code = 0;
-    for (const struct dirent *e; dir && (e = readdir(dir)) != NULL;)
+    for (const struct dirent *e; dir && (e = readdir(dir)) != nullptr;)
         if (strcmp(e->d_name, ".") != 0 && strcmp(e->d_name, "..") != 0 &&
             snprintf(inner, sizeof(inner), "%s/%s", path, e->d_name) < PATH_MAX &&
             temp_dir_erase(inner, err) != 0)

@@ -19,9 +19,9 @@ static const struct {
 } marks[] = {
     {{0xff, 0xfe, 0, 0}, 4, TEXT_NOT_KNOWN_YET, "UTF-32"}, /* must precede UTF-16LE, its prefix */
     {{0, 0, 0xfe, 0xff}, 4, TEXT_NOT_KNOWN_YET, "UTF-32"},
-    {{0xef, 0xbb, 0xbf}, 3, TEXT_UTF8, NULL},
-    {{0xff, 0xfe}, 2, TEXT_UTF16_LE, NULL},
-    {{0xfe, 0xff}, 2, TEXT_UTF16_BE, NULL},
+    {{0xef, 0xbb, 0xbf}, 3, TEXT_UTF8, nullptr},
+    {{0xff, 0xfe}, 2, TEXT_UTF16_LE, nullptr},
+    {{0xfe, 0xff}, 2, TEXT_UTF16_BE, nullptr},
 };
 
 static int refuse(const struct text_file *f, const char *encoding, struct err *err)
@@ -120,7 +120,7 @@ static int convert(const struct text_file *f, const uint8_t *at, size_t len, str
 /* Replaces each CR LF with LF, and returns the new length. */
 static size_t join_line_ends(struct text_file *f, uint8_t *text, size_t len)
 {
-    uint8_t *from = len > 0 ? memchr(text, '\r', len) : NULL, *end = text + len;
+    uint8_t *from = len > 0 ? memchr(text, '\r', len) : nullptr, *end = text + len;
     if (!from)
         return len;
     uint8_t *to = from;

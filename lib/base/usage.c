@@ -17,7 +17,7 @@ static double stat_field(const char *line, int number)
     const char *at = strrchr(line, ')'); /* the process name may contain spaces */
     for (int i = STAT_NAME; at && i < number; i++)
         at = strchr(at + 1, ' ');
-    return at ? strtod(at, NULL) : NAN;
+    return at ? strtod(at, nullptr) : NAN;
 }
 
 static double seconds_of(clockid_t clock)

@@ -46,7 +46,7 @@ static const char *anchor_of(const yaml_event_t *e)
     case YAML_SCALAR_EVENT: return (const char *)e->data.scalar.anchor;
     case YAML_SEQUENCE_START_EVENT: return (const char *)e->data.sequence_start.anchor;
     case YAML_MAPPING_START_EVENT: return (const char *)e->data.mapping_start.anchor;
-    default: return NULL;
+    default: return nullptr;
     }
 }
 
@@ -106,9 +106,9 @@ static const struct node *node_at(const struct reader *r, size_t at)
 static const char *text_of(const struct node *node)
 {
     if (node->event.type != YAML_SCALAR_EVENT)
-        return NULL;
+        return nullptr;
     const char *text = (const char *)node->event.data.scalar.value;
-    return strlen(text) == node->event.data.scalar.length ? text : NULL;
+    return strlen(text) == node->event.data.scalar.length ? text : nullptr;
 }
 
 static bool is_null(const struct node *node)
@@ -127,12 +127,12 @@ static const char *append(struct reader *r, const struct node *node, const char 
     const char *text = text_of(node);
     if (!text)
         return "a value must be a text, a number or a list of those";
-    return buf_printf(&r->value, "%s%s", before, text) == 0 ? NULL : "the value is too long";
+    return buf_printf(&r->value, "%s%s", before, text) == 0 ? nullptr : "the value is too long";
 }
 
 static const char *read_value(struct reader *r, const struct node *node)
 {
-    const char *flaw = NULL;
+    const char *flaw = nullptr;
     buf_clear(&r->value);
     if (node->event.type != YAML_SEQUENCE_START_EVENT)
         return append(r, node, "");
@@ -215,7 +215,7 @@ static int read_document(struct reader *r, struct err *err)
         return 0;
     if (r->nodes->event.type != YAML_MAPPING_START_EVENT)
         return refuse(r->nodes, "the file must consist of lines of the form KEY: VALUE", err);
-    return read_mapping(r, NULL, r->nodes, err);
+    return read_mapping(r, nullptr, r->nodes, err);
 }
 
 int yaml_file_read(struct slice text, yaml_file_setting *each, void *self, struct err *err)

@@ -180,7 +180,7 @@ static uint64_t number_in(const char *value)
 {
     while (*value == ' ' || *value == '"')
         value++;
-    return strtoull(value, NULL, 10);
+    return strtoull(value, nullptr, 10);
 }
 
 static struct slice trimmed(const char *value, size_t len)
@@ -305,7 +305,7 @@ static bool has_body(enum channel_method method)
 static struct curl_slist *usual_headers(const struct channel *c, const char *cluster, bool body,
                                         bool relayed)
 {
-    struct curl_slist *list = curl_setup_append(NULL, "Accept:");
+    struct curl_slist *list = curl_setup_append(nullptr, "Accept:");
     char line[sizeof("RaftKV-Cluster: ") + HEX128_BYTES];
     if (cluster[0]) {
         snprintf(line, sizeof(line), "RaftKV-Cluster: %s", cluster);
@@ -343,11 +343,11 @@ static void set_method(struct channel_call *call, enum channel_method method)
     curl_easy_setopt(e, CURLOPT_HTTPHEADER, call->channel->headers[has_body(method)]);
     if (has_body(method)) {
         curl_easy_setopt(e, CURLOPT_POST, 1L); /* POST mode takes the body from memory */
-        curl_easy_setopt(e, CURLOPT_CUSTOMREQUEST, method == CHANNEL_PUT ? "PUT" : NULL);
+        curl_easy_setopt(e, CURLOPT_CUSTOMREQUEST, method == CHANNEL_PUT ? "PUT" : nullptr);
         return;
     }
     curl_easy_setopt(e, CURLOPT_HTTPGET, 1L);
-    curl_easy_setopt(e, CURLOPT_CUSTOMREQUEST, method == CHANNEL_DELETE ? "DELETE" : NULL);
+    curl_easy_setopt(e, CURLOPT_CUSTOMREQUEST, method == CHANNEL_DELETE ? "DELETE" : nullptr);
 }
 
 static void set_headers(struct channel_call *call, const struct channel_request *request)
@@ -361,7 +361,7 @@ static void set_headers(struct channel_call *call, const struct channel_request 
     bool body = has_body(call->method);
     call->headers =
         own ? usual_headers(c, request->cluster ? request->cluster : c->cluster, body, relayed)
-            : NULL;
+            : nullptr;
     if (request->condition)
         call->headers = curl_setup_append(call->headers, request->condition);
     curl_easy_setopt(call->easy, CURLOPT_HTTPHEADER, own ? call->headers : c->headers[body]);
@@ -444,7 +444,7 @@ static void finish(struct channel_call *call, CURLcode code)
     struct channel_reply *r = &call->reply;
     long status = 0;
     enum curl_tls_failure tls = curl_tls_explain(call->easy, code, call->detail);
-    r->tls_failure = tls == CURL_TLS_NONE ? NULL : call->detail;
+    r->tls_failure = tls == CURL_TLS_NONE ? nullptr : call->detail;
     r->sent = call->sendings > 0 && tls != CURL_TLS_REFUSED;
     if (code == CURLE_OK) {
         curl_easy_getinfo(call->easy, CURLINFO_RESPONSE_CODE, &status);
@@ -489,7 +489,7 @@ static int wait_events(struct channel *c, struct epoll_event *events, uint64_t u
         left_us = 1000000;
     if (c->fine_waits) {
         struct timespec left = {(time_t)(left_us / 1000000), (long)(left_us % 1000000) * 1000};
-        int count = epoll_pwait2(c->epoll, events, EVENTS, &left, NULL);
+        int count = epoll_pwait2(c->epoll, events, EVENTS, &left, nullptr);
         if (count >= 0 || errno != ENOSYS)
             return count;
         c->fine_waits = false;

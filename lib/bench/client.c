@@ -98,7 +98,7 @@ static void record_return(struct bench_client *c, const struct bench_stats_end *
         return;
     struct record_call call = call_of(c);
     result->unmet = end->unmet;
-    result->value = end->absent ? slice_of(NULL, 0) : of_buf(&c->read);
+    result->value = end->absent ? slice_of(nullptr, 0) : of_buf(&c->read);
     recorder_return(r, c->process, &call, how, result);
     c->open = false;
     if (how == RECORD_INFO)
@@ -122,7 +122,7 @@ void bench_client_make_value(struct bench_client *c)
 void bench_client_send(struct bench_client *c, enum step step)
 {
     const struct phase *p = c->worker->phase;
-    struct channel_request request = {.condition = NULL};
+    struct channel_request request = {.condition = nullptr};
     if (p->targets->leader_only)
         c->target = atomic_load_explicit(&p->targets->leader, memory_order_relaxed);
     c->step = step;
@@ -130,7 +130,7 @@ void bench_client_send(struct bench_client *c, enum step step)
     buf_clear(&c->body);
     p->dialect->ask(c, &request);
     request.node = p->targets->list[c->target].url;
-    request.cluster = targets_is_partner(p->targets, c->target) ? p->targets->partner : NULL;
+    request.cluster = targets_is_partner(p->targets, c->target) ? p->targets->partner : nullptr;
     bench_shards_aim(c, &request);
     record_invoke(c);
     channel_send(c->call, &request);

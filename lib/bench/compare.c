@@ -38,7 +38,7 @@ static double number_of(struct slice text)
     size_t len = text.len < sizeof(copy) - 1 ? text.len : sizeof(copy) - 1;
     memcpy(copy, text.data, len);
     copy[len] = '\0';
-    return strtod(copy, NULL);
+    return strtod(copy, nullptr);
 }
 
 static void take_figure(struct compare_side *s, const char *path, struct slice text)

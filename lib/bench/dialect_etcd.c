@@ -104,12 +104,12 @@ static bool read_lock(struct bench_client *c, struct slice message)
     struct etcd_lease_grant_response lease = {.id = 0};
     struct etcd_lock_response lock = {.key = {0}};
     if (c->step == STEP_GRANT) {
-        int code = protobuf_decode(message, &etcd_lease_grant_response_message, &lease, NULL);
+        int code = protobuf_decode(message, &etcd_lease_grant_response_message, &lease, nullptr);
         c->lease = code == 0 ? (uint64_t)lease.id : 0;
         return c->lease != 0;
     }
     buf_clear(&c->own_key);
-    return protobuf_decode(message, &etcd_lock_response_message, &lock, NULL) == 0 &&
+    return protobuf_decode(message, &etcd_lock_response_message, &lock, nullptr) == 0 &&
            buf_append(&c->own_key, lock.key.data, lock.key.len) == 0;
 }
 

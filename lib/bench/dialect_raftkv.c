@@ -124,7 +124,7 @@ static bool txn_member(void *reply, struct json_text *t, struct slice name)
 static void read_deleted(struct slice body, struct record_result *told)
 {
     struct api_item item;
-    if (api_item_decode(body, &item, NULL) != 0)
+    if (api_item_decode(body, &item, nullptr) != 0)
         return;
     told->has_deleted = item.has_deleted;
     told->deleted = item.deleted;

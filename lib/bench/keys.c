@@ -61,7 +61,7 @@ static int split(struct keys *k, size_t bytes, uint64_t *newlines, struct err *e
             if (is_blank(k->text[at + len - 1]))
                 note(k, "the blank at the end of line %" PRIu64 " is part of the key", line);
         }
-        *newlines += end != NULL;
+        *newlines += end != nullptr;
         at += len + 1;
     }
     if (count == 0 || count > KEYS_COUNT_MAX)
@@ -86,7 +86,7 @@ static bool is_json_array(struct slice text)
     struct buf scratch;
     buf_init(&scratch, text.len);
     json_text_init(&t, text, &scratch);
-    bool array = json_text_array(&t, is_string, NULL) && json_text_end(&t);
+    bool array = json_text_array(&t, is_string, nullptr) && json_text_end(&t);
     buf_release(&scratch);
     return array;
 }

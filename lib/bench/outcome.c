@@ -23,7 +23,7 @@ void outcome_of(enum bench_op op, bool writing, const struct channel_reply *repl
         end->unknown = false;
         return;
     }
-    if (!reply->from_node || api_error_decode(reply->body, &error, NULL) != 0) {
+    if (!reply->from_node || api_error_decode(reply->body, &error, nullptr) != 0) {
         end->code = ERR_CORRUPT; /* this is not a node's response */
         return;
     }

@@ -45,7 +45,7 @@ static void put_over_time(FILE *out, const struct bench_result *r, const char *t
                       .x_to = 0.01,
                       .spans = &before,
                       .span_count = 1,
-                      .shade = before.to > 0 ? "ramp and warm-up, not counted" : NULL};
+                      .shade = before.to > 0 ? "ramp and warm-up, not counted" : nullptr};
     for (enum curve curve = first; curve <= last; curve++) {
         struct chart_point *line = points + curve * b->row_count;
         for (size_t i = 0; i < b->row_count; i++) {
@@ -124,7 +124,7 @@ static void put_head(FILE *out, const struct bench_result *r)
     snprintf(title, sizeof(title), "Benchmark of workload %s", r->options->workload.name);
     snprintf(verdict, sizeof(verdict), "SLO %s", slo_verdict_word(worst));
     html_begin(out, &(struct html_page){.title = title,
-                                        .verdict = r->slo->count > 0 ? verdict : NULL,
+                                        .verdict = r->slo->count > 0 ? verdict : nullptr,
                                         .tone = tones[worst],
                                         .style = chart_style()});
 }

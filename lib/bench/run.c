@@ -42,7 +42,7 @@ struct bench {
 static int start_nodes(struct bench *b, struct err *err)
 {
     int code = fleet_start(&b->fleet, b->options->local, err);
-    if (code != 0 || fleet_await_ready(&b->fleet, NULL, FORM_MS))
+    if (code != 0 || fleet_await_ready(&b->fleet, nullptr, FORM_MS))
         return code;
     if (b->fleet.interrupted)
         return err_set(err, ERR_UNREACHABLE, "interrupted");
@@ -94,7 +94,7 @@ static int begin(struct bench *b, struct err *err)
     if (code == 0 && o->history && text_file_is_pipe(o->history))
         code = open_history(b, err);
     if (code == 0 && !o->endpoints)
-        code = temp_dir_make(NULL, "raftkv-bench-", b->dir, sizeof(b->dir), err);
+        code = temp_dir_make(nullptr, "raftkv-bench-", b->dir, sizeof(b->dir), err);
     if (code != 0)
         return code;
     code = fleet_init(&b->fleet, o->node_program, b->dir, o->endpoints,
@@ -184,7 +184,7 @@ static int run_phase(struct bench *b, struct phase *p, struct phase_sum *sum, st
     p->options = b->options;
     p->targets = &b->targets;
     p->keys = &b->keys;
-    p->recorder = b->recording ? &b->recorder : NULL;
+    p->recorder = b->recording ? &b->recorder : nullptr;
     p->watched = p->workload->watched;
     p->mark = (uint32_t)random_id();
     p->dialect = b->options->etcd ? &dialect_etcd : &dialect_raftkv;
@@ -310,7 +310,7 @@ int bench_execute(const struct bench_options *options, struct bench_report *repo
     memcpy(report->tls_note, b->targets.tls_note, sizeof(report->tls_note));
     snprintf(report->why, sizeof(report->why), "%s",
              b->fleet.interrupted ? "interrupted" : b->fleet.why);
-    if (b->recording && recorder_close(&b->recorder, begun && code == 0 ? err : NULL) != 0 &&
+    if (b->recording && recorder_close(&b->recorder, begun && code == 0 ? err : nullptr) != 0 &&
         code == 0)
         code = ERR_IO;
     stats_release(&b->recorder.stats);
@@ -319,7 +319,7 @@ int bench_execute(const struct bench_options *options, struct bench_report *repo
         fleet_release(&b->fleet);
     }
     if (b->dir[0])
-        temp_dir_erase(b->dir, NULL);
+        temp_dir_erase(b->dir, nullptr);
     keys_release(&b->keys);
     mem_free(b);
     signal(SIGPIPE, on_pipe);

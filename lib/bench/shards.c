@@ -44,9 +44,9 @@ static const struct hint *hint_for(const struct bench_client *c)
 void bench_shards_aim(struct bench_client *c, struct channel_request *request)
 {
     struct bench_shards *s = c->worker->shards;
-    const struct hint *h = s && !c->relayed ? hint_for(c) : NULL;
-    struct bench_owner *o = h ? h->owner : NULL;
-    c->owner = NULL;
+    const struct hint *h = s && !c->relayed ? hint_for(c) : nullptr;
+    struct bench_owner *o = h ? h->owner : nullptr;
+    c->owner = nullptr;
     if (o && o->lost_us > 0 && clock_now_us() - o->lost_us >= RELAY_US) {
         hints_forget(&s->hints, o); /* the next refusal tells its present URLs */
     } else if (o && o->lost_us > 0) {
@@ -76,11 +76,11 @@ static struct bench_owner *take_owner(struct worker *w, const char id[HEX128_BYT
 {
     struct bench_shards *s = w->shards;
     unsigned at = 0;
-    char *rest = NULL;
+    char *rest = nullptr;
     while (at < s->owner_count && strcmp(s->owners[at]->cluster, id) != 0)
         at++;
     if (at == SHARD_CLUSTERS_MAX)
-        return NULL;
+        return nullptr;
     if (at == s->owner_count) {
         s->owners[s->owner_count++] = mem_alloc(sizeof(struct bench_owner));
         channel_set_clusters(w->channel, s->owner_count + 1);
@@ -88,8 +88,8 @@ static struct bench_owner *take_owner(struct worker *w, const char id[HEX128_BYT
     struct bench_owner *o = memset(s->owners[at], 0, sizeof(*o));
     memcpy(o->cluster, id, sizeof(o->cluster));
     for (const char *url = strtok_r(urls, ",", &rest); url && o->url_count < RAFT_MEMBERS_MAX;
-         url = strtok_r(NULL, ",", &rest))
-        if (url_valid(url, NULL) && (url_is_tls(url) || !requires_tls(w->phase->targets)))
+         url = strtok_r(nullptr, ",", &rest))
+        if (url_valid(url, nullptr) && (url_is_tls(url) || !requires_tls(w->phase->targets)))
             snprintf(o->urls[o->url_count++], sizeof(o->urls[0]), "%s", url);
     o->lost_us = o->url_count > 0 ? 0 : clock_now_us();
     return o;

@@ -35,7 +35,7 @@ static void take_members(struct targets *t, const struct api_status *status)
 static void set_partner_apart(struct targets *t, struct client *c, struct client_reply *reply)
 {
     for (unsigned i = t->count; i-- > 0 && t->partner_count + 1 < t->count;) {
-        if (client_text_from(c, i, "/livez", reply, NULL) != 0 ||
+        if (client_text_from(c, i, "/livez", reply, nullptr) != 0 ||
             strcmp(reply->cluster, t->partner) != 0)
             continue;
         const struct target found = t->list[i];
@@ -61,7 +61,7 @@ static void seek_primary(struct client *c, const struct keys *keys, struct clien
     struct buf key;
     buf_init(&key, LIMIT_KEY_BYTES);
     keys_text(keys, 0, &key);
-    client_get(c, slice_of(key.data, key.len), true, reply, NULL);
+    client_get(c, slice_of(key.data, key.len), true, reply, nullptr);
     buf_release(&key);
 }
 

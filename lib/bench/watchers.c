@@ -46,10 +46,10 @@ static void take_stamp(struct bench_watcher *watcher)
 {
     struct bench_stats_end end = {.op = BENCH_WATCH, .begun = true};
     char *time = watcher->stamp + 1 + MARK_DIGITS;
-    uint64_t begun_us = strtoull(time, NULL, 16);
+    uint64_t begun_us = strtoull(time, nullptr, 16);
     *time = '\0';
     watcher->stamp_len = 0;
-    if (strtoul(watcher->stamp + 1, NULL, 16) != watcher->worker->phase->mark)
+    if (strtoul(watcher->stamp + 1, nullptr, 16) != watcher->worker->phase->mark)
         return;
     worker_count(watcher->worker, begun_us, &end);
     watcher->received += !end.early;
@@ -79,7 +79,7 @@ static void on_end(void *owner, const struct channel_reply *reply)
         return;
     if (reply->grpc_status > 0)
         etcd_rpc_error(reply->grpc_status, reply->grpc_message, &e);
-    else if (api_error_decode(reply->body, &e, NULL) != 0)
+    else if (api_error_decode(reply->body, &e, nullptr) != 0)
         snprintf(e.message, sizeof(e.message), "%s",
                  reply->sent ? "there was no valid response"
                              : "cannot connect; check the endpoints, and ulimit -n");
@@ -91,7 +91,7 @@ static void on_end(void *owner, const struct channel_reply *reply)
 int watchers_start(struct worker *w, unsigned count, struct err *err)
 {
     const struct phase *p = w->phase;
-    struct channel_request request = {.condition = NULL};
+    struct channel_request request = {.condition = nullptr};
     struct err failure = {0};
     struct buf space;
     if (count == 0)
@@ -111,7 +111,7 @@ int watchers_start(struct worker *w, unsigned count, struct err *err)
             channel_turn(w->channel, clock_now_us() + LOOK_US);
         if (!watcher->begun && !watcher->ended)
             err_set(&failure, ERR_UNREACHABLE, "%s: a watch did not begin in time", request.node);
-        watcher->failure = NULL;
+        watcher->failure = nullptr;
     }
     buf_release(&space);
     return failure.code ? err_copy(err, failure.code, &failure) : 0;

@@ -36,7 +36,7 @@ static struct thread_time own_time(void)
             (uint64_t)(u.ru_utime.tv_usec + u.ru_stime.tv_usec);
     FILE *file = fopen("/proc/thread-self/schedstat", "re");
     if (file && fgets(line, sizeof(line), file))
-        t.waited = strtoull(line + strcspn(line, " "), NULL, 10) / 1000;
+        t.waited = strtoull(line + strcspn(line, " "), nullptr, 10) / 1000;
     if (file)
         fclose(file);
     return t;
@@ -95,7 +95,7 @@ static struct bench_client *take_free(struct worker *w)
 static void rest(struct worker *w, struct bench_client *c, uint64_t until_us)
 {
     c->paused_until_us = until_us;
-    c->next_paused = NULL;
+    c->next_paused = nullptr;
     *w->paused_end = c;
     w->paused_end = &c->next_paused;
 }
@@ -303,7 +303,7 @@ static void *run_worker(void *argument)
     while (last_us < now_us && !atomic_compare_exchange_weak(&p->last_us, &last_us, now_us))
         continue;
     atomic_fetch_sub(&p->threads_running, 1);
-    return NULL;
+    return nullptr;
 }
 
 /* ---- all threads ---- */
@@ -329,7 +329,7 @@ static int worker_start(struct worker *w, struct phase *p, unsigned number, uint
     w->phase = p;
     w->number = number;
     w->paused_end = &w->paused;
-    pthread_mutex_init(&w->lock, NULL);
+    pthread_mutex_init(&w->lock, nullptr);
     prng_seed(&w->prng, o->seed + number * WEYL);
     keys_chooser_init(&w->chooser, p->keys, p->order);
     if (p->rate > 0)
@@ -378,7 +378,7 @@ int phase_start(struct phase *p, struct err *err)
      * second. */
     set_times(p);
     for (unsigned i = 0; code == 0 && i < threads; i++) {
-        int rc = pthread_create(&p->workers[i].thread, NULL, run_worker, &p->workers[i]);
+        int rc = pthread_create(&p->workers[i].thread, nullptr, run_worker, &p->workers[i]);
         if (rc == 0) {
             atomic_fetch_add(&p->threads_running, 1);
             continue;
@@ -386,13 +386,13 @@ int phase_start(struct phase *p, struct err *err)
         code = err_errno(err, ERR_IO, rc, "cannot start a thread");
         atomic_store(&p->stop, true);
         for (unsigned j = 0; j < i; j++)
-            pthread_join(p->workers[j].thread, NULL);
+            pthread_join(p->workers[j].thread, nullptr);
     }
     if (code != 0) {
         for (unsigned i = 0; i < made; i++)
             worker_release(&p->workers[i]);
         mem_free(p->workers);
-        p->workers = NULL;
+        p->workers = nullptr;
     }
     return code;
 }
@@ -428,7 +428,7 @@ void phase_end(struct phase *p, struct phase_sum *sum)
     memset(sum, 0, sizeof(*sum));
     for (unsigned i = 0; i < p->options->threads; i++) {
         struct worker *w = &p->workers[i];
-        pthread_join(w->thread, NULL);
+        pthread_join(w->thread, nullptr);
         bench_stats_merge(&sum->stats, &w->stats);
         sum->excluded += w->excluded;
         sum->due += w->due;
@@ -438,5 +438,5 @@ void phase_end(struct phase *p, struct phase_sum *sum)
         worker_release(w);
     }
     mem_free(p->workers);
-    p->workers = NULL;
+    p->workers = nullptr;
 }

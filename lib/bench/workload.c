@@ -67,7 +67,7 @@ bool bench_workload_coordinates(const struct bench_workload *w)
 
 const struct bench_workload *bench_workload_at(unsigned i)
 {
-    return i < sizeof(workloads) / sizeof(workloads[0]) ? &workloads[i] : NULL;
+    return i < sizeof(workloads) / sizeof(workloads[0]) ? &workloads[i] : nullptr;
 }
 
 const struct bench_workload *bench_workload_find(const char *name)
@@ -75,7 +75,7 @@ const struct bench_workload *bench_workload_find(const char *name)
     for (unsigned i = 0; bench_workload_at(i); i++)
         if (strcmp(workloads[i].name, name) == 0)
             return &workloads[i];
-    return NULL;
+    return nullptr;
 }
 
 /* Returns the address of the named operation's weight, or NULL if there is no such operation. */
@@ -86,7 +86,7 @@ static unsigned *parts_of(struct bench_workload *w, const char *name)
     for (int op = 0; op < BENCH_MIXED_OPS; op++)
         if (strcmp(name, op_names[op]) == 0)
             return &w->ratio[op];
-    return NULL;
+    return nullptr;
 }
 
 static unsigned sum_of(const struct bench_workload *w)

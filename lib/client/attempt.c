@@ -194,7 +194,7 @@ static bool waiting_ends(void *retry)
     if (client_is_stopped(c))
         return true;
     if (clock_now_us() - t->checked_us < (uint64_t)CHECK_EVERY_MS * 1000 ||
-        (!c->side_wire && wire_new(c->tls, &c->side_wire, NULL) != 0))
+        (!c->side_wire && wire_new(c->tls, &c->side_wire, nullptr) != 0))
         return false;
     struct wire_name name = retry_endpoint(t)->name;
     struct wire_request like = {.timeout_ms = t->silence_ms,
@@ -268,7 +268,7 @@ static void fill_grpc(struct retry *t, struct wire_request *request)
 {
     struct client *c = t->c;
     const struct client_session *s = t->session;
-    const char *path = grpc_ask(t->call, c->consistency, s ? s->id : NULL, s ? s->seq : 0,
+    const char *path = grpc_ask(t->call, c->consistency, s ? s->id : nullptr, s ? s->seq : 0,
                                 sends_since(t) ? t->since : 0, &t->message);
     make_grpc(request, slice_of(t->message.data, t->message.len));
     ASSERT(buf_printf(&t->url, "%s%s", retry_endpoint(t)->url, path) == 0);
@@ -298,7 +298,7 @@ static void fill_request(struct retry *t, struct wire_request *request)
     request->authorization = c->authorization;
     request->name = !t->call->pinned     ? &retry_endpoint(t)->name
                     : t->c->pin.known[0] ? &t->c->pin
-                                         : NULL;
+                                         : nullptr;
     /* If libcurl resent a write, we would not learn that the first copy may have been applied. */
     request->send_again = t->call->kind == CALL_READ;
     buf_clear(&t->url);

@@ -48,7 +48,7 @@ int client_auth_read(struct client *c, enum reply_auth_kind kind, const char *na
 static int accept_change(const struct call *call, struct client_reply *reply, struct err *err)
 {
     return call->result ? reply_token_decode(reply_body(reply), call->result, err)
-                        : json_walk(reply_body(reply), NULL, NULL, err);
+                        : json_walk(reply_body(reply), nullptr, nullptr, err);
 }
 
 int client_auth_change(struct client *c, const struct client_auth_change *change,

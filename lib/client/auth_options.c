@@ -26,10 +26,10 @@ static void merge_variables(bool explicit[OPTIONS])
             .env_prefix = "RAFTKV_", .options = &options[i], .option_count = 1};
         const char **value = options[i].value, *given = *value;
         bool seen = false;
-        opt_environment(&set, &seen, NULL); /* any text is a valid value */
+        opt_environment(&set, &seen, nullptr); /* any text is a valid value */
         explicit[i] = given && *given && (!seen || strcmp(given, *value) != 0);
         if (given)
-            *value = *given ? given : NULL;
+            *value = *given ? given : nullptr;
     }
 }
 
@@ -37,7 +37,7 @@ static void merge_variables(bool explicit[OPTIONS])
 static const char *variable(const char *name)
 {
     const char *text = getenv(name);
-    return text && text[strspn(text, "\r")] ? text : NULL;
+    return text && text[strspn(text, "\r")] ? text : nullptr;
 }
 
 static int read_secret(enum secret_kind kind, const char *path, const char *name,
@@ -89,15 +89,15 @@ static int start(bool prompt, struct err *err)
     if (explicit[PASSWORD_FILE] && !o->user)
         return err_set(err, ERR_USAGE, "--password-file needs --user");
     if (explicit[TOKEN_FILE] || !o->user) {
-        o->user = o->password_file = NULL;
+        o->user = o->password_file = nullptr;
         return read_secret(SECRET_TOKEN, o->token_file, "RAFTKV_TOKEN", &credentials_usual, err);
     }
     if (!as_user && (o->token_file || variable("RAFTKV_TOKEN")))
         return err_set(err, ERR_USAGE, "both RAFTKV_USER and %s are set; unset one of them",
                        o->token_file ? "RAFTKV_TOKEN_FILE" : "RAFTKV_TOKEN");
-    o->token_file = NULL;
+    o->token_file = nullptr;
     const struct auth_login login = {o->user, o->password_file, "", "RAFTKV_PASSWORD",
-                                     prompt ? "Password of" : NULL};
+                                     prompt ? "Password of" : nullptr};
     return auth_options_login(&login, &credentials_usual, err);
 }
 
@@ -144,7 +144,7 @@ void auth_options_warn(const struct credentials *credentials, const char *endpoi
         size_t len = strcspn(at, ",");
         snprintf(item, sizeof(item), "%.*s", (int)len, at);
         at += len + (at[len] == ',');
-        warned = url_complete(item, URL_PORT, url, NULL) == 0 && !url_is_tls(url) &&
+        warned = url_complete(item, URL_PORT, url, nullptr) == 0 && !url_is_tls(url) &&
                  url_host(url, host) && !is_loopback(host);
         if (warned)
             fprintf(
@@ -158,7 +158,7 @@ void auth_options_advise(int code, struct err *err)
 {
     const struct credentials *c = &credentials_usual;
     const struct err told = *err;
-    const char *advice = NULL;
+    const char *advice = nullptr;
     if (code == ERR_FORBIDDEN && told.cause == CAUSE_LACKS_RIGHT)
         advice = "'raftkv-ctl auth status' shows your rights, and an administrator can grant more";
     else if (code != ERR_UNAUTHENTICATED || told.cause == CAUSE_CREDENTIALS_TOO_NEW ||

@@ -123,7 +123,7 @@ static int accept_raw(const struct call *call, struct client_reply *reply, struc
 static int accept_object(const struct call *call, struct client_reply *reply, struct err *err)
 {
     (void)call;
-    return json_walk(reply_body(reply), NULL, NULL, err);
+    return json_walk(reply_body(reply), nullptr, nullptr, err);
 }
 
 static int accept_page(const struct call *call, struct client_reply *reply, struct err *err)
@@ -233,7 +233,7 @@ static int count_keys(struct client *c, const struct client_range *range,
 int client_count(struct client *c, const struct client_range *range, uint64_t at,
                  struct client_reply *reply, struct err *err)
 {
-    return count_keys(c, range, NULL, at, reply, err);
+    return count_keys(c, range, nullptr, at, reply, err);
 }
 
 int client_lookup_count(struct client *c, const struct client_scan *lookup,
@@ -257,7 +257,7 @@ static int scan_bounds(const struct client_scan *scan, struct buf *b, struct err
 struct slice client_key_end(struct slice key, uint8_t space[LIMIT_KEY_BYTES])
 {
     if (!key.data || key.len >= LIMIT_KEY_BYTES)
-        return slice_of(NULL, 0);
+        return slice_of(nullptr, 0);
     memcpy(space, key.data, key.len);
     space[key.len] = 0;
     return slice_of(space, key.len + 1);

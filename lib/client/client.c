@@ -78,7 +78,7 @@ int client_new(const struct client_options *options, struct client **out, struct
     struct client *c = mem_zalloc(sizeof(*c));
     c->timeout_ms = options->timeout_ms;
     c->follows_progress = options->follows_progress;
-    c->consistency = options->consistency ? mem_strdup(options->consistency) : NULL;
+    c->consistency = options->consistency ? mem_strdup(options->consistency) : nullptr;
     c->protocol = options->protocol;
     c->etcd_cluster = options->etcd_cluster;
     c->tls = options->tls;
@@ -547,7 +547,7 @@ int client_retry(struct client *c, const struct call *call, uint64_t start_us,
                       .start_us = start_us,
                       .deadline_us = start_us + ((uint64_t)c->timeout_ms + call->wait_ms) * 1000,
                       .begun = call->continues,
-                      .session = call->resumes ? c->last_session : NULL,
+                      .session = call->resumes ? c->last_session : nullptr,
                       .since = call->resumes ? c->last_session->seen : 0,
                       .backoff_ms = LIMIT_CLIENT_BACKOFF_MIN_MS,
                       .silence_ms = SILENCE_MS};

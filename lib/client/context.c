@@ -25,7 +25,7 @@ enum group { AUTHORITY = 1 << 0, CERTIFICATE = 1 << 1, IDENTITY = 1 << 2, PASSWO
 enum { ALL_GROUPS = AUTHORITY | CERTIFICATE | IDENTITY | PASSWORD };
 
 const struct context_field context_fields[CONTEXT_FIELDS] = {
-    {"endpoints", "RAFTKV_ENDPOINTS", NULL, 0, 0, false},
+    {"endpoints", "RAFTKV_ENDPOINTS", nullptr, 0, 0, false},
     {"tls-ca", "RAFTKV_TLS_CA", &tls_options_files.ca, AUTHORITY, AUTHORITY, true},
     {"tls-cert", "RAFTKV_TLS_CERT", &tls_options_files.cert, CERTIFICATE, CERTIFICATE, true},
     {"tls-key", "RAFTKV_TLS_KEY", &tls_options_files.key, CERTIFICATE, CERTIFICATE, true},
@@ -91,7 +91,7 @@ const char *context_current(void)
 {
     static char name[PATH_MAX];
     char path[PATH_MAX];
-    ssize_t len = context_path(CONTEXT_CURRENT, "", path, NULL) == 0
+    ssize_t len = context_path(CONTEXT_CURRENT, "", path, nullptr) == 0
                       ? readlink(path, name, sizeof(name) - 1)
                       : -1;
     if (len <= 0)
@@ -140,7 +140,7 @@ static const char *variable_value(const char *name, char out[CONTEXT_VALUE_BYTES
     const char *text = getenv(name);
     snprintf(out, CONTEXT_VALUE_BYTES, "%.*s", text ? (int)strcspn(text, "\r") : 0,
              text ? text : "");
-    return *out ? out : NULL;
+    return *out ? out : nullptr;
 }
 
 static unsigned groups_given(bool with_environment)
@@ -163,7 +163,7 @@ static void drop_environment(unsigned groups)
         if (!(groups & f->gives))
             continue;
         unsetenv(f->variable);
-        *f->option = program_option_given(f->name) ? *f->option : NULL;
+        *f->option = program_option_given(f->name) ? *f->option : nullptr;
     }
     for (size_t i = 0; i < sizeof(secrets) / sizeof(secrets[0]); i++)
         if (groups & secrets[i].group)
@@ -216,7 +216,7 @@ int context_apply(const char **endpoints, const char **name, struct err *err)
         context_option ? context_option : variable_value("RAFTKV_CONTEXT", of_context);
     chosen = chosen ? chosen : *endpoints ? CONTEXT_NONE : context_current();
     if (name)
-        *name = NULL;
+        *name = nullptr;
     if (strcmp(chosen, CONTEXT_NONE) == 0)
         return 0;
     int code = context_load(chosen, &x, err);

@@ -225,7 +225,7 @@ int client_put_leased(struct client *c, struct slice key, struct slice value,
 static bool came_and_went(struct client_life life, const struct client_reply *reply)
 {
     struct api_error e;
-    return life.ttl_ms > 0 && api_error_decode(reply_body(reply), &e, NULL) == 0 &&
+    return life.ttl_ms > 0 && api_error_decode(reply_body(reply), &e, nullptr) == 0 &&
            e.code == ERR_LEASE_UNKNOWN;
 }
 
@@ -302,7 +302,7 @@ int client_lease_grant_for(struct client *c, struct slice key, uint64_t ttl_ms,
 int client_lease_grant(struct client *c, uint64_t ttl_ms, struct client_reply *reply,
                        struct err *err)
 {
-    return client_lease_grant_for(c, slice_of(NULL, 0), ttl_ms, reply, err);
+    return client_lease_grant_for(c, slice_of(nullptr, 0), ttl_ms, reply, err);
 }
 
 int client_lease_renew(struct client *c, uint64_t lease, struct client_reply *reply,
@@ -310,7 +310,7 @@ int client_lease_renew(struct client *c, uint64_t lease, struct client_reply *re
 {
     char path[PATH_BYTES];
     snprintf(path, sizeof(path), "/leases/%" PRIu64 "/renew", lease);
-    return post_lease(c, CALL_RENEW, path, slice_str(""), slice_of(NULL, 0), reply, err);
+    return post_lease(c, CALL_RENEW, path, slice_str(""), slice_of(nullptr, 0), reply, err);
 }
 
 int client_lease_revoke(struct client *c, uint64_t lease, struct client_reply *reply,

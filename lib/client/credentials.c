@@ -103,7 +103,7 @@ bool credentials_refresh(struct credentials *c, uint64_t age_us)
     enum secret_kind kind = c->user[0] ? SECRET_PASSWORD : SECRET_TOKEN;
     c->read_us = clock_now_us();
     bool changed = text_file_filled(c->file) &&
-                   secret_from_file(kind, c->file, secret, NULL) == 0 &&
+                   secret_from_file(kind, c->file, secret, nullptr) == 0 &&
                    strcmp(secret, c->secret) != 0;
     if (changed)
         memcpy(c->secret, secret, sizeof(secret));
@@ -161,7 +161,7 @@ static ssize_t read_unseen(int fd, const char *prompt, char *line, size_t space)
     tcsetattr(fd, TCSAFLUSH, &usual); /* this also discards the rest of a long line */
     dprintf(fd, "\n");
     for (size_t i = 0; i < SIGNALS; i++)
-        sigaction(signals[i], &before[i], NULL);
+        sigaction(signals[i], &before[i], nullptr);
     if (caught)
         raise(caught);
     errno = why;

@@ -25,9 +25,10 @@ void endpoints_look_up(struct client *c, size_t endpoint, struct endpoints_addre
                                          .name = &name};
     *out = (struct endpoints_addresses){0};
     const bool several = wire_look_up(c->wire, &request, &reply) && wire_name_nodes(&name) > 1;
-    for (char *rest = several ? name.known : NULL; rest && out->count < ENDPOINTS_ADDRESSES_MAX;) {
+    for (char *rest = several ? name.known : nullptr;
+         rest && out->count < ENDPOINTS_ADDRESSES_MAX;) {
         const char *address = strsep(&rest, ",");
-        if ((strchr(address, ':') != NULL) == (name.ipv6 > name.ipv4))
+        if ((strchr(address, ':') != nullptr) == (name.ipv6 > name.ipv4))
             snprintf(out->items[out->count++], ENDPOINTS_ADDRESS_BYTES, "%s", address);
     }
     if (out->count == 0)

@@ -28,7 +28,7 @@ static struct slice cursor_key(const char *cursor, uint8_t space[LIMIT_KEY_BYTES
     const char *at = strchr(cursor, ':');
     ASSERT(at);
     for (at++; at[0] && at[1] && len < LIMIT_KEY_BYTES; at += 2)
-        space[len++] = (uint8_t)strtoul((const char[]){at[0], at[1], '\0'}, NULL, 16);
+        space[len++] = (uint8_t)strtoul((const char[]){at[0], at[1], '\0'}, nullptr, 16);
     space[len] = 0;
     return slice_of(space, len + 1);
 }
@@ -36,7 +36,7 @@ static struct slice cursor_key(const char *cursor, uint8_t space[LIMIT_KEY_BYTES
 /* Returns 0 for the present. */
 static uint64_t scan_revision(const struct client_scan *s)
 {
-    return s->cursor ? strtoull(s->cursor, NULL, 10) : s->at == CLIENT_NOW ? 0 : s->at;
+    return s->cursor ? strtoull(s->cursor, nullptr, 10) : s->at == CLIENT_NOW ? 0 : s->at;
 }
 
 /* ---- requests ---- */
@@ -119,7 +119,7 @@ static bool tell_page(const struct client_scan *s, struct slice message, struct 
     char cursor[CURSOR_BYTES];
     if (scan_revision(s) > 0)
         reply->index = scan_revision(s);
-    bool good = protobuf_decode(message, &etcd_range_response_message, &range, NULL) == 0 &&
+    bool good = protobuf_decode(message, &etcd_range_response_message, &range, nullptr) == 0 &&
                 api_page_begin(json) == 0;
     for (bool first = true; good && protobuf_next(&message, ETCD_RANGE_KVS, &one); first = false) {
         good = etcd_rpc_key_value(one, &kv);
@@ -130,7 +130,7 @@ static bool tell_page(const struct client_scan *s, struct slice message, struct 
         return false;
     if (range.more)
         cursor_write(reply->index, kv.key, cursor);
-    return api_page_end(json, range.more ? cursor : NULL, reply->index) == 0;
+    return api_page_end(json, range.more ? cursor : nullptr, reply->index) == 0;
 }
 
 static bool tell_item(const struct call *call, struct slice message, struct wire_reply *reply,
@@ -194,7 +194,7 @@ void etcd_told(const struct call *call, uint64_t cluster, struct wire_reply *rep
     struct exchange *x = &reply->exchange;
     struct etcd_rpc_reply told;
     struct api_error e;
-    const char *wrong = NULL;
+    const char *wrong = nullptr;
     buf_clear(json);
     if (x->end != EXCHANGE_REPLIED)
         return;

@@ -79,5 +79,5 @@ int client_call_etcd(struct client *c, const struct call *call, uint64_t start_u
 
 const char *client_etcd_authorization(const struct client *c)
 {
-    return c->authorization[0] ? c->authorization : NULL;
+    return c->authorization[0] ? c->authorization : nullptr;
 }

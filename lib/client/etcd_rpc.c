@@ -112,14 +112,14 @@ bool etcd_rpc_open(struct slice body, struct etcd_rpc_reply *reply)
         return false;
     struct slice rest = reply->message;
     return protobuf_next(&rest, ETCD_HEADER, &header) &&
-           protobuf_decode(header, &etcd_response_header_message, &reply->header, NULL) == 0 &&
+           protobuf_decode(header, &etcd_response_header_message, &reply->header, nullptr) == 0 &&
            reply->header.revision >= 0;
 }
 
 bool etcd_rpc_key_value(struct slice message, struct etcd_key_value *kv)
 {
     *kv = (struct etcd_key_value){.value = slice_str("")};
-    return protobuf_decode(message, &etcd_key_value_message, kv, NULL) == 0 && kv->key.len > 0 &&
+    return protobuf_decode(message, &etcd_key_value_message, kv, nullptr) == 0 && kv->key.len > 0 &&
            kv->mod_revision > 0 && kv->lease >= 0;
 }
 
@@ -130,13 +130,13 @@ bool etcd_rpc_result(uint32_t op, struct slice message, struct etcd_rpc_result *
     struct slice first;
     *result = (struct etcd_rpc_result){.op = op};
     if (op == ETCD_OP_DELETE_RANGE) {
-        int code = protobuf_decode(message, &etcd_delete_range_response_message, &gone, NULL);
+        int code = protobuf_decode(message, &etcd_delete_range_response_message, &gone, nullptr);
         result->existed = gone.deleted > 0;
         return code == 0;
     }
     if (op != ETCD_OP_RANGE)
         return op == ETCD_OP_PUT;
-    if (protobuf_decode(message, &etcd_range_response_message, &range, NULL) != 0)
+    if (protobuf_decode(message, &etcd_range_response_message, &range, nullptr) != 0)
         return false;
     result->existed = protobuf_next(&message, ETCD_RANGE_KVS, &first);
     return !result->existed || etcd_rpc_key_value(first, &result->kv);
@@ -147,7 +147,7 @@ bool etcd_rpc_next_result(struct slice *rest, struct etcd_rpc_result *result)
     struct etcd_response_op r = {.which = 0};
     struct slice one;
     return protobuf_next(rest, ETCD_TXN_RESPONSES, &one) &&
-           protobuf_decode(one, &etcd_response_op_message, &r, NULL) == 0 &&
+           protobuf_decode(one, &etcd_response_op_message, &r, nullptr) == 0 &&
            etcd_rpc_result(r.which,
                            r.which == ETCD_OP_RANGE ? r.response_range : r.response_delete_range,
                            result);
@@ -158,7 +158,7 @@ bool etcd_rpc_swapped(const struct etcd_rpc_reply *reply, bool *succeeded, uint6
     struct etcd_txn_response txn = {.succeeded = false};
     struct etcd_rpc_result first;
     struct slice rest = reply->message;
-    if (protobuf_decode(rest, &etcd_txn_response_message, &txn, NULL) != 0 ||
+    if (protobuf_decode(rest, &etcd_txn_response_message, &txn, nullptr) != 0 ||
         !etcd_rpc_next_result(&rest, &first))
         return false;
     *succeeded = txn.succeeded;
@@ -195,12 +195,12 @@ static const struct error_row {
     {"etcdserver: user name is empty", 0, ERR_UNAUTHENTICATED, true, false},
     {"etcdserver: authentication failed", 0, ERR_UNAUTHENTICATED, true, false},
     {"etcdserver: revision of auth store is old", 0, ERR_UNAUTHENTICATED, true, false},
-    {NULL, STATUS_INVALID_ARGUMENT, ERR_BAD_REQUEST, true, false},
-    {NULL, STATUS_UNIMPLEMENTED, ERR_BAD_REQUEST, true, false},
-    {NULL, STATUS_UNAUTHENTICATED, ERR_UNAUTHENTICATED, true, false},
-    {NULL, STATUS_PERMISSION_DENIED, ERR_FORBIDDEN, true, false},
-    {NULL, STATUS_DEADLINE_EXCEEDED, ERR_TIMEOUT, false, true},
-    {NULL, STATUS_FAILED_PRECONDITION, ERR_CONFLICT, false, false},
+    {nullptr, STATUS_INVALID_ARGUMENT, ERR_BAD_REQUEST, true, false},
+    {nullptr, STATUS_UNIMPLEMENTED, ERR_BAD_REQUEST, true, false},
+    {nullptr, STATUS_UNAUTHENTICATED, ERR_UNAUTHENTICATED, true, false},
+    {nullptr, STATUS_PERMISSION_DENIED, ERR_FORBIDDEN, true, false},
+    {nullptr, STATUS_DEADLINE_EXCEEDED, ERR_TIMEOUT, false, true},
+    {nullptr, STATUS_FAILED_PRECONDITION, ERR_CONFLICT, false, false},
 };
 
 void etcd_rpc_error(int status, const char *text, struct api_error *e)

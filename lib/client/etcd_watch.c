@@ -36,7 +36,7 @@ static bool take_item(struct slice message, bool has_value, struct reply_item *i
 static bool take_event(struct slice message, struct reply_event *out)
 {
     struct etcd_event e = {.type = ETCD_EVENT_PUT};
-    if (protobuf_decode(message, &etcd_event_message, &e, NULL) != 0)
+    if (protobuf_decode(message, &etcd_event_message, &e, nullptr) != 0)
         return false;
     out->deleted = e.type == ETCD_EVENT_DELETE;
     out->has_before = e.prev_kv.len > 0;
@@ -88,7 +88,7 @@ int etcd_told_events(struct slice frame, uint64_t next, struct reply_events *eve
     struct slice one;
     *events = (struct reply_events){.next = next};
     if (!etcd_rpc_open(frame, &told) ||
-        protobuf_decode(told.message, &etcd_watch_response_message, &r, NULL) != 0)
+        protobuf_decode(told.message, &etcd_watch_response_message, &r, nullptr) != 0)
         return err_set(err, ERR_BAD_REQUEST, "it is not a WatchResponse");
     if (r.canceled) {
         events->ended = true;

@@ -67,7 +67,7 @@ static int explain_release(struct client *c, const char *url, int code, struct e
         return code;
     client_reply_init(&reply);
     /* The refusal has left the client at that endpoint. */
-    if (ask_format(c, true, clock_now_us(), &format, &reply, NULL) == 0 && format == 0)
+    if (ask_format(c, true, clock_now_us(), &format, &reply, nullptr) == 0 && format == 0)
         code = earlier_release(url, err);
     c->format3 = format_has(format, FEATURE_SYSTEM_TABLE);
     client_reply_release(&reply);

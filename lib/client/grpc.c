@@ -155,7 +155,7 @@ static int tell_page(struct slice message, struct buf *json, struct err *err)
         return code;
     memcpy(next, end.next.data ? (const char *)end.next.data : "", end.next.len);
     next[end.next.len] = '\0';
-    return api_page_end(json, end.next.len ? next : NULL, end.index);
+    return api_page_end(json, end.next.len ? next : nullptr, end.index);
 }
 
 /* gRPC reports a missing key as a success, so convert that to the HTTP API's not_found error. */
@@ -188,7 +188,7 @@ static int tell_written(const struct call *call, struct slice message, struct wi
                         struct buf *json, struct err *err)
 {
     struct proto_written w = {.version = 0};
-    bool put = call->body.data != NULL;
+    bool put = call->body.data != nullptr;
     int code =
         protobuf_decode(message, put ? &proto_put_response : &proto_delete_response, &w, err);
     if (code != 0)
@@ -256,7 +256,7 @@ void grpc_told_index(struct wire_reply *reply)
     struct proto_node_info info = {.index = 0};
     reply->has_index = reply->grpc.status == STATUS_OK && body.len >= FRAME_BYTES &&
                        protobuf_decode(slice_of(body.data + FRAME_BYTES, body.len - FRAME_BYTES),
-                                       &proto_node_info, &info, NULL) == 0;
+                                       &proto_node_info, &info, nullptr) == 0;
     reply->index = info.index;
 }
 

@@ -7,7 +7,7 @@ bool hint_has(const struct hint *h, struct slice key)
 
 const struct hint *hints_find(const struct hints *all, struct slice key)
 {
-    const struct hint *best = NULL;
+    const struct hint *best = nullptr;
     for (const struct hint *h = all->list; h < all->list + all->count; h++)
         if (hint_has(h, key) && (!best || h->epoch > best->epoch))
             best = h;

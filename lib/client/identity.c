@@ -43,7 +43,7 @@ static bool refresh_tls(struct client *c, uint64_t age_us)
     if (reloaded_us == c->tls_reloaded_us || !wire_disconnect(c->wire))
         return false;
     wire_free(c->side_wire);
-    c->side_wire = NULL;
+    c->side_wire = nullptr;
     c->tls_reloaded_us = reloaded_us;
     return true;
 }

@@ -34,7 +34,7 @@ static int await_grant(struct lock_holder *h, struct client *c, struct slice val
     int code = client_lock(c, h->key, value, life, wait_ms, reply, err);
     if (code == ERR_UNKNOWN && client_is_stopped(c)) {
         bool (*stop)(void *argument) = c->stop;
-        c->stop = NULL;
+        c->stop = nullptr;
         code = client_lock_settle(c, h->key, value, life, reply, err);
         c->stop = stop;
         if (code != 0 && code != ERR_PRECONDITION_FAILED && code != ERR_LEASE_UNKNOWN)
@@ -74,7 +74,7 @@ int lock_holder_acquire(struct lock_holder *h, struct client *c, struct slice va
     int code = await_grant(h, c, value, wait_ms, reply, err);
     while (code == 0 && clock_now_us() - h->renewed_us >= h->ttl_ms * 1000 / 3 &&
            left_ms(c, start_us, wait_ms) > 0) {
-        int renewal = renew(h, c, reply, NULL);
+        int renewal = renew(h, c, reply, nullptr);
         if (renewal == ERR_LEASE_UNKNOWN || renewal == ERR_PRECONDITION_FAILED)
             code = await_grant(h, c, value, left_ms(c, start_us, wait_ms), reply, err);
         else if (renewal == ERR_UNKNOWN || client_is_outage(renewal, reply))
@@ -167,7 +167,7 @@ void lock_holder_keep_watching(struct lock_holder *h, struct client *c, struct c
     for (uint64_t at_us = clock_now_us() + WATCH_AFTER_US;
          !h->taken && lock_holder_sleep_until(h, at_us);) {
         struct reply_events events;
-        int code = client_watch_next(watch, reply, &events, NULL);
+        int code = client_watch_next(watch, reply, &events, nullptr);
         if (code == 0 && events.count > 0) {
             h->taken = true;
             h->changed(h->argument);

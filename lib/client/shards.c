@@ -58,7 +58,7 @@ static char *keep_url(struct client_shards *s, const char *url)
     for (size_t i = 0; i < s->url_count; i++)
         if (strcmp(s->urls[i], url) == 0)
             return s->urls[i];
-    return s->url_count < URLS_MAX ? s->urls[s->url_count++] = mem_strdup(url) : NULL;
+    return s->url_count < URLS_MAX ? s->urls[s->url_count++] = mem_strdup(url) : nullptr;
 }
 
 static bool requires_tls(const struct client *c)
@@ -72,12 +72,12 @@ static bool requires_tls(const struct client *c)
 /* This destroys `urls`. */
 static void set_endpoints(const struct client *c, struct owner *o, char *urls)
 {
-    char *rest = NULL;
+    char *rest = nullptr;
     o->endpoint_count = 0;
     for (const char *url = strtok_r(urls, ",", &rest); url && o->endpoint_count < LIMIT_ENDPOINTS;
-         url = strtok_r(NULL, ",", &rest)) {
-        bool usable = url_valid(url, NULL) && (url_is_tls(url) || !requires_tls(c));
-        char *kept = usable ? keep_url(c->shards, url) : NULL;
+         url = strtok_r(nullptr, ",", &rest)) {
+        bool usable = url_valid(url, nullptr) && (url_is_tls(url) || !requires_tls(c));
+        char *kept = usable ? keep_url(c->shards, url) : nullptr;
         if (kept)
             o->endpoints[o->endpoint_count++] = (struct endpoint){.url = kept};
     }
@@ -91,7 +91,7 @@ static struct owner *owner_of(struct client_shards *s, const char id[HEX128_BYTE
         if (strcmp(s->owners[i]->cluster, id) == 0)
             return s->owners[i];
     if (s->owner_count == SHARD_CLUSTERS_MAX)
-        return NULL;
+        return nullptr;
     struct owner *o = s->owners[s->owner_count++] = mem_zalloc(sizeof(*o));
     memcpy(o->cluster, id, sizeof(o->cluster));
     o->session.broken = true;
@@ -148,10 +148,10 @@ static void change_session(struct retry *t, struct client_session *next, kv_vers
 static bool aim(struct retry *t)
 {
     const struct hint *h = hints_find(&t->c->shards->hints, shard_key(&t->key));
-    struct owner *o = h ? h->owner : NULL, *former = t->owner;
+    struct owner *o = h ? h->owner : nullptr, *former = t->owner;
     bool was_direct = t->direct;
     t->direct = !o || (o->lost_us == 0 && o->endpoint_count > 0);
-    t->owner = t->direct ? o : NULL;
+    t->owner = t->direct ? o : nullptr;
     change_session(t, o ? &o->session : &t->c->session, h ? h->epoch : 0);
     if (t->owner == former && t->direct == was_direct)
         return false;
@@ -234,7 +234,7 @@ void retry_end_round(struct retry *t)
     if (!s || !t->has_key || t->direct || t->unanswered < retry_node_count(t))
         return;
     const struct hint *h = hints_find(&s->hints, shard_key(&t->key));
-    struct owner *o = h ? h->owner : NULL;
+    struct owner *o = h ? h->owner : nullptr;
     if (o) {
         uint32_t backoff_ms = t->backoff_ms;
         o->lost_us = 0;

@@ -23,17 +23,17 @@ static const char *merge_variables(void)
 {
     const struct opt_set set = {
         .env_prefix = "RAFTKV_", .options = options, .option_count = OPTIONS};
-    const char *given[OPTIONS], *explicit = NULL;
+    const char *given[OPTIONS], *explicit = nullptr;
     bool seen[OPTIONS] = {false};
     for (size_t i = 0; i < OPTIONS; i++)
         given[i] = *path_of(i);
-    opt_environment(&set, seen, NULL); /* any text is a valid value */
+    opt_environment(&set, seen, nullptr); /* any text is a valid value */
     for (size_t i = 0; i < OPTIONS; i++) {
         if (!given[i])
             continue;
         if (!explicit && *given[i] && (!seen[i] || strcmp(given[i], *path_of(i)) != 0))
             explicit = options[i].name;
-        *path_of(i) = *given[i] ? given[i] : NULL;
+        *path_of(i) = *given[i] ? given[i] : nullptr;
     }
     return explicit;
 }

@@ -122,7 +122,7 @@ static void of_error(const struct exchange *x, const struct api_error *e, bool w
 {
     v->answered = true;
     v->code = e->code;
-    v->cause = last_release_cause(x->cause, e->code, e->message, NULL);
+    v->cause = last_release_cause(x->cause, e->code, e->message, nullptr);
     v->evaluated = is_evaluated(e);
     v->oldest = e->oldest;
     v->has_version = e->has_version;
@@ -167,7 +167,7 @@ void verdict_of(const struct exchange *x, bool write, struct verdict *v)
         return;
     }
     struct api_error e;
-    bool decoded = api_error_decode(x->body, &e, NULL) == 0;
+    bool decoded = api_error_decode(x->body, &e, nullptr) == 0;
     bool refers = decoded && e.code == ERR_WRONG_SHARD && x->status == 307;
     if (refers) /* a watch follows this by itself */
         e.retryable = false;

@@ -133,7 +133,7 @@ static int client_like(const struct client *c, const char *endpoints, const char
     const struct client_options options = {.endpoints = endpoints,
                                            .timeout_ms = c->timeout_ms,
                                            .consistency = c->consistency,
-                                           .cluster = cluster[0] ? cluster : NULL,
+                                           .cluster = cluster[0] ? cluster : nullptr,
                                            .credentials = &c->credentials,
                                            .tls = c->tls,
                                            .stop = c->stop,
@@ -149,13 +149,13 @@ static bool is_https(const char *url)
 /* Turns to the shard that a refusal names. `urls` is overwritten. */
 static int turn_to_owner(struct client_watch *w, struct digest id, char *urls, struct err *err)
 {
-    char usable[MIRROR_URLS_BYTES] = "", hex[HEX128_BYTES], *rest = NULL;
-    struct client *owner = NULL;
+    char usable[MIRROR_URLS_BYTES] = "", hex[HEX128_BYTES], *rest = nullptr;
+    struct client *owner = nullptr;
     bool secure = false;
     size_t len = 0;
     for (size_t i = 0; i < w->home->endpoint_count; i++)
         secure |= is_https(w->home->endpoints[i].url);
-    for (char *url = strtok_r(urls, ",", &rest); url; url = strtok_r(NULL, ",", &rest)) {
+    for (char *url = strtok_r(urls, ",", &rest); url; url = strtok_r(nullptr, ",", &rest)) {
         if (!secure || is_https(url))
             len +=
                 (size_t)snprintf(usable + len, sizeof(usable) - len, "%s%s", len ? "," : "", url);
@@ -181,20 +181,20 @@ struct client_watch *client_watch_split(struct client_watch *w, struct slice bor
                                         struct err *err)
 {
     char endpoints[LIMIT_ENDPOINTS * (LIMIT_URL_BYTES + 1) + 1] = "";
-    struct client *home = NULL;
+    struct client *home = nullptr;
     size_t len = 0;
     for (size_t i = 0; i < w->home->endpoint_count; i++)
         len += (size_t)snprintf(endpoints + len, sizeof(endpoints) - len, "%s%s", i ? "," : "",
                                 w->home->endpoints[i].url);
     if (client_like(w->home, endpoints, client_cluster(w->home), &home, err) != 0)
-        return NULL;
+        return nullptr;
     struct client_watch *upper = client_watch_new(home, &w->options);
     upper->owns_home = true;
     upper->next = from;
     upper->origin = w->origin;
     upper->owner_related = w->owner_related;
     memcpy(upper->home_id, w->home_id, sizeof(w->home_id));
-    if (w->owner && client_like(home, w->owner_urls, w->owner_id, &upper->owner, NULL) == 0) {
+    if (w->owner && client_like(home, w->owner_urls, w->owner_id, &upper->owner, nullptr) == 0) {
         memcpy(upper->owner_urls, w->owner_urls, sizeof(w->owner_urls));
         memcpy(upper->owner_id, w->owner_id, sizeof(w->owner_id));
         upper->c = upper->owner;
@@ -252,7 +252,7 @@ static int read_state(struct client_watch *w, struct client_reply *reply,
                                .keys_only = o->no_values};
     struct err why;
     char *cursor;
-    int code = client_scan(w->c, &scan, reply, NULL, err);
+    int code = client_scan(w->c, &scan, reply, nullptr, err);
     if (code != 0)
         return code;
     if (reply_page_decode(reply_body(reply), events, &cursor, &why) != 0)
@@ -359,7 +359,7 @@ static int open_at_holder(struct client_watch *w, struct client_reply *reply, st
         bool named = (code == ERR_WRONG_SHARD || code == ERR_CROSS_SHARD) &&
                      api_error_owner_decode(reply_body(reply), &owner, &storage);
         bool lost = code != 0 && !reply->status;
-        shard_border_set(&w->border, named ? owner.start : slice_of(NULL, 0));
+        shard_border_set(&w->border, named ? owner.start : slice_of(nullptr, 0));
         if (named && code == ERR_WRONG_SHARD && hops < HOPS_MAX) {
             if (w->c == w->home)
                 memcpy(w->home_id, reply->cluster, sizeof(w->home_id));

@@ -220,7 +220,7 @@ void wire_free(struct wire *w)
 bool wire_disconnect(struct wire *w)
 {
     CURLM *multi;
-    if (curl_setup_multi(&pool, &multi, NULL) != 0)
+    if (curl_setup_multi(&pool, &multi, nullptr) != 0)
         return false;
     wire_stream_close(w);
     curl_multi_cleanup(w->multi);
@@ -295,8 +295,8 @@ static void use_known(struct wire *w, const char *url, const struct wire_name *n
         return;
     const char *port = url + url_scheme_bytes(url) + strlen(host);
     snprintf(line, sizeof(line), "+%s:%lu:%s", host,
-             *port == ':' ? strtoul(port + 1, NULL, 10) : url_scheme_port(url), name->known);
-    struct curl_slist *list = curl_setup_append(NULL, line);
+             *port == ':' ? strtoul(port + 1, nullptr, 10) : url_scheme_port(url), name->known);
+    struct curl_slist *list = curl_setup_append(nullptr, line);
     curl_slist_free_all(w->known);
     w->known = list;
     SET(CURLOPT_RESOLVE, w->known);
@@ -479,7 +479,7 @@ static CURLcode perform(struct wire *w)
         /* libcurl 7.88 ends an HTTP/2 stream from a timer, which it loses if another one has just expired. */
         if ((waiting > 0 || w->request->stop || w->request->grpc) && wait_ms > LOOK_MS)
             wait_ms = LOOK_MS;
-        curl_multi_poll(w->multi, NULL, 0, (int)wait_ms, NULL);
+        curl_multi_poll(w->multi, nullptr, 0, (int)wait_ms, nullptr);
     }
 }
 
@@ -562,7 +562,7 @@ static bool count_addresses(struct wire *w, const struct wire_request *request,
                             struct wire_reply *reply)
 {
     begin(w, request, reply);
-    set_up(w, request, NULL);
+    set_up(w, request, nullptr);
     SET(CURLOPT_FRESH_CONNECT, 1L);
     SET(CURLOPT_OPENSOCKETFUNCTION, count_address);
     CURLcode code = run(w);
@@ -595,7 +595,7 @@ static void note_not_sent(struct wire *w, CURLcode code)
 
 void wire_exchange(struct wire *w, const struct wire_request *request, struct wire_reply *reply)
 {
-    struct curl_slist *headers = curl_setup_append(NULL, "Expect:");
+    struct curl_slist *headers = curl_setup_append(nullptr, "Expect:");
     for (unsigned i = 0; i < request->header_count; i++)
         headers = curl_setup_append(headers, request->headers[i]);
     if (request->authorization && request->authorization[0])
@@ -667,9 +667,9 @@ void wire_stream_close(struct wire *w)
     if (w->stream.id != 0)
         curl_multi_remove_handle(w->multi, w->curl);
     curl_slist_free_all(w->stream.headers);
-    w->stream.headers = NULL;
+    w->stream.headers = nullptr;
     w->stream.id = 0;
     w->stream.read = w->stream.seen = 0;
-    w->request = NULL;
-    w->reply = NULL;
+    w->request = nullptr;
+    w->reply = nullptr;
 }

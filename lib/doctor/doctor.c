@@ -100,7 +100,7 @@ static bool examine_writes(struct doctor *d)
 static void examine_change(struct doctor *d, bool commits)
 {
     const struct api_change *change = &d->status.change;
-    const struct api_member *m = NULL;
+    const struct api_member *m = nullptr;
     struct err what, advice;
     for (uint32_t i = 0; i < d->status.member_count; i++)
         if (d->status.members[i].id == change->id)
@@ -135,8 +135,8 @@ static bool authenticates(struct doctor *d)
     struct reply_auth caller;
     if (d->options.inside)
         return d->options.inside->auth_enabled;
-    if (!d->options.has_credentials ||
-        client_auth_read(d->options.endpoints, REPLY_CALLER, NULL, &d->reply, &caller, NULL) != 0)
+    if (!d->options.has_credentials || client_auth_read(d->options.endpoints, REPLY_CALLER, nullptr,
+                                                        &d->reply, &caller, nullptr) != 0)
         return false;
     bool enabled = caller.subjects->enabled;
     reply_auth_release(&caller);
@@ -304,7 +304,7 @@ static const char write_note[] =
 
 void doctor_note(struct doctor *d, int cause, const char *text)
 {
-    problems_add(&d->notes, PROBLEM_WARNING, cause, NULL, "%s", text);
+    problems_add(&d->notes, PROBLEM_WARNING, cause, nullptr, "%s", text);
 }
 
 static void write_notes(const struct doctor *d)
@@ -338,8 +338,8 @@ static void note_indexes(struct doctor *d)
     struct reply_indexes all;
     struct err text;
     if (doctor_ask(d, d->leader, client_fetch_from, "/indexes", &text) != 0 ||
-        reply_indexes_decode(slice_of(d->reply.body.data, d->reply.body.len), false, &all, NULL) !=
-            0)
+        reply_indexes_decode(slice_of(d->reply.body.data, d->reply.body.len), false, &all,
+                             nullptr) != 0)
         return;
     for (size_t i = 0; i < all.count; i++) {
         const struct reply_index *index = &all.list[i];

@@ -35,12 +35,12 @@ static struct problem *problem_at(const struct problems *p, enum problem_kind ki
 {
     char *end;
     if (strncmp(path, array, strlen(array)) != 0)
-        return NULL;
+        return nullptr;
     unsigned long position = strtoul(path + strlen(array), &end, 10);
     for (size_t i = 0; strcmp(end, field) == 0 && i < p->count; i++)
         if (p->list[i].kind == kind && position-- == 0)
             return &p->list[i];
-    return NULL;
+    return nullptr;
 }
 
 /* A link's state precedes its round trip. */
@@ -66,13 +66,13 @@ static int take_field(void *report, const char *path, struct slice value)
     } else if (strcmp(path, "writable") == 0) {
         h->unwritable = strcmp(word, "true") != 0;
     } else if (strcmp(path, "fault_tolerance") == 0) {
-        h->fault_tolerance = (int)strtol(word, NULL, 10);
+        h->fault_tolerance = (int)strtol(word, nullptr, 10);
     } else if (strncmp(path, "timings.links[", strlen("timings.links[")) == 0) {
         take_link_field(h, strrchr(path, '.'), word);
     } else if (is_failure || strncmp(path, "warnings[", strlen("warnings[")) == 0) {
         if (h->problems.count < DOCTOR_PROBLEMS_MAX)
             problems_add(&h->problems, is_failure ? PROBLEM_FAILURE : PROBLEM_WARNING, CAUSE_NONE,
-                         NULL, "%.*s", (int)value.len, (const char *)value.data);
+                         nullptr, "%.*s", (int)value.len, (const char *)value.data);
     } else if ((p = problem_at(&h->problems, PROBLEM_FAILURE, path, "causes[", "].cause")) ||
                (p = problem_at(&h->problems, PROBLEM_WARNING, path, "warning_causes[",
                                "].cause"))) {
@@ -110,7 +110,7 @@ bool doctor_read_health(struct doctor *d, const struct client_reply *reply, cons
         }
         out->lacks_archive |= p->kind == PROBLEM_FAILURE;
         if (d->archives.count < DOCTOR_ARCHIVE_LINES)
-            problems_add(&d->archives, p->kind, cause, NULL, "%s%s%s", p->text,
+            problems_add(&d->archives, p->kind, cause, nullptr, "%s%s%s", p->text,
                          shard_url ? "; this concerns the shard at " : "",
                          shard_url ? shard_url : "");
     }
@@ -133,7 +133,7 @@ void doctor_ask_leader(struct doctor *d)
                         "health report cannot be read",
                         "run doctor with an endpoint that leads to @");
         else if (doctor_ask(d, s, client_read_from, "/health", &err) == 0 &&
-                 doctor_read_health(d, &d->reply, NULL, &d->health))
+                 doctor_read_health(d, &d->reply, nullptr, &d->health))
             d->leader = s;
     }
     d->version = d->leader ? d->reply.index : 0;

@@ -54,7 +54,7 @@ void doctor_note_history(struct doctor *d)
 {
     struct err err;
     if (d->leader)
-        note_history(d, doctor_ask(d, d->leader, client_fetch_from, "/writers", &err), NULL);
+        note_history(d, doctor_ask(d, d->leader, client_fetch_from, "/writers", &err), nullptr);
     for (size_t i = 1; d->shards && i < d->shards->count; i++) {
         const struct shard *s = d->shards->list[i];
         if (shard_is_serving(s) && s->leads)

@@ -27,7 +27,7 @@ void doctor_survey_mirror(struct doctor *d)
 static bool lists(const char *urls, const char *url)
 {
     size_t len = strlen(url);
-    for (const char *at = urls; (at = strstr(at, url)) != NULL; at++)
+    for (const char *at = urls; (at = strstr(at, url)) != nullptr; at++)
         if ((at == urls || at[-1] == ',') && (at[len] == ',' || at[len] == '\0'))
             return true;
     return false;

@@ -161,7 +161,7 @@ const struct problem *doctor_failure_of(const struct problems *checks, const cha
     for (size_t i = 0; i < checks->count; i++)
         if (checks->list[i].kind == PROBLEM_FAILURE && strcmp(checks->list[i].check, check) == 0)
             return &checks->list[i];
-    return NULL;
+    return nullptr;
 }
 
 bool doctor_needs_help(const struct doctor *d, const char *name)
@@ -193,7 +193,7 @@ static bool is_consequence(const struct doctor *d, const char *name, int cause,
                doctor_failure_of(checks, "leader") ||
                doctor_leader_says(d, name, CAUSE_MEMBER_AWAITS_SNAPSHOT);
     case CAUSE_NO_LEADER:
-    case CAUSE_LEADER_UNREACHABLE: return doctor_failure_of(checks, "member") != NULL;
+    case CAUSE_LEADER_UNREACHABLE: return doctor_failure_of(checks, "member") != nullptr;
     case CAUSE_AWAITS_PROMOTION:
     case CAUSE_NO_SPACE_FOR_SNAPSHOT:
     case CAUSE_DISK_FULL: return doctor_needs_help(d, name);

@@ -37,8 +37,8 @@ bool doctor_is_other_shard(const struct doctor *d, const struct sighting *s)
 
 static const struct shard_map *own_map(const struct doctor *d)
 {
-    const struct shard *s = d->shards ? survey_find(d->shards, d->status.cluster) : NULL;
-    return s && s->answers ? s->map : NULL;
+    const struct shard *s = d->shards ? survey_find(d->shards, d->status.cluster) : nullptr;
+    return s && s->answers ? s->map : nullptr;
 }
 
 bool doctor_is_detached(const struct doctor *d)
@@ -139,7 +139,7 @@ static const struct shard *giver_of(const struct survey *v, const struct shard_r
     return s && shard_is_serving(s) && s->map->move.state == MOVE_GIVEN &&
                    key_range_has(shard_move_range(&s->map->move), shard_key(&row->start))
                ? s
-               : NULL;
+               : nullptr;
 }
 
 /* A later epoch shows that the range has moved on since the survey. */
@@ -224,7 +224,7 @@ static void examine_ranges(struct doctor *d)
 static void examine_shard(struct doctor *d, struct shard *s, uint64_t deadline_us)
 {
     const struct survey *v = d->shards;
-    struct shard *first = survey_owner(v, slice_of(NULL, 0));
+    struct shard *first = survey_owner(v, slice_of(nullptr, 0));
     const bool is_own = strcmp(s->name, d->cluster) == 0;
     struct err what;
     if (!s->asked || (!s->has_leader && is_own) || (is_absent(s) && shard_is_owner(v->view, s->id)))
@@ -267,7 +267,7 @@ static bool ask_archived(struct shard *s, bool *archived)
         return false;
     const char *line = strstr((const char *)s->reply.body.data, name);
     *archived = line && line[sizeof(name) - 1] != '0';
-    return line != NULL;
+    return line != nullptr;
 }
 
 static void examine_archives(struct doctor *d)
@@ -285,7 +285,7 @@ static void examine_archives(struct doctor *d)
     for (size_t i = 0; any && i < v->count; i++) {
         if (lacks[i])
             problems_add(
-                &d->archives, PROBLEM_FAILURE, CAUSE_ARCHIVE_MISSING, NULL,
+                &d->archives, PROBLEM_FAILURE, CAUSE_ARCHIVE_MISSING, nullptr,
                 "the archive lacks the shard at %s, which owns keys; check that the endpoints of "
                 "raftkv-ctl archive run lead to a shard that serves, and read its log",
                 shard_url(v->list[i]));

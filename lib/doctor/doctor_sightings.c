@@ -125,7 +125,7 @@ const struct sighting *doctor_endpoint_at(const struct doctor *d, const char *ur
     for (size_t i = 0; i < d->endpoint_count; i++)
         if (strcmp(doctor_url_of(&d->endpoints[i]), url) == 0)
             return &d->endpoints[i];
-    return NULL;
+    return nullptr;
 }
 
 /* Looks for a member that does not answer at its own URL. From outside the cluster's network, it
@@ -224,7 +224,7 @@ int doctor_survey(struct doctor *d, struct err *err)
     if (code != 0 || !take_newer_status(d))
         return code;
     client_free(d->member_client);
-    d->member_client = NULL;
+    d->member_client = nullptr;
     memset(d->members, 0, sizeof(d->members));
     return survey_members(d, err);
 }
@@ -247,5 +247,5 @@ const struct sighting *doctor_locate(const struct doctor *d, uint32_t member)
     for (size_t i = 0; i < d->endpoint_count; i++)
         if (doctor_is_member(d, &d->endpoints[i], member))
             return &d->endpoints[i];
-    return NULL;
+    return nullptr;
 }

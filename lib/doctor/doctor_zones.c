@@ -15,7 +15,7 @@ static unsigned voters_in(const struct api_status *s, const char *zone)
 
 static unsigned majority_of(const struct api_status *s)
 {
-    return voters_in(s, NULL) / 2 + 1;
+    return voters_in(s, nullptr) / 2 + 1;
 }
 
 static bool is_first_in_zone(const struct api_status *s, uint32_t member)
@@ -31,7 +31,7 @@ static bool is_first_in_zone(const struct api_status *s, uint32_t member)
 void doctor_examine_zones(struct doctor *d)
 {
     const struct api_status *s = &d->status;
-    const unsigned all = voters_in(s, NULL);
+    const unsigned all = voters_in(s, nullptr);
     struct err what;
     for (uint32_t i = 0; i < s->member_count; i++) {
         const char *zone = s->members[i].zone;
@@ -58,7 +58,7 @@ void doctor_note_zones(struct doctor *d)
 {
     const struct api_status *s = &d->status;
     const struct api_member *leader = status_leader(s);
-    const unsigned all = voters_in(s, NULL), unknown = voters_in(s, "");
+    const unsigned all = voters_in(s, nullptr), unknown = voters_in(s, "");
     struct err text;
     if (!leader || unknown == all)
         return;

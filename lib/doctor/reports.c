@@ -15,7 +15,7 @@ bool poll_wait(uint64_t deadline_us)
     struct timespec pause = {.tv_nsec = POLL_MS * 1000000L};
     if (clock_now_us() + POLL_MS * UINT64_C(1000) >= deadline_us)
         return false;
-    nanosleep(&pause, NULL);
+    nanosleep(&pause, nullptr);
     return true;
 }
 
@@ -24,7 +24,7 @@ const struct api_member *status_leader(const struct api_status *s)
     for (uint32_t i = 0; i < s->member_count; i++)
         if (strcmp(s->members[i].state, "leader") == 0)
             return &s->members[i];
-    return NULL;
+    return nullptr;
 }
 
 bool leader_is_outside_zone(const struct api_status *s)
@@ -49,7 +49,7 @@ int mirror_decode(int code, const struct client_reply *reply, struct api_mirror 
     if (code != 0)
         return code;
     if (api_mirror_decode(slice_of(reply->body.data, reply->body.len), m, err) == 0) {
-        m->cause = last_release_cause(reply->causes[0], TEXT_OF_MIRROR, m->problem, NULL);
+        m->cause = last_release_cause(reply->causes[0], TEXT_OF_MIRROR, m->problem, nullptr);
         return 0;
     }
     return invalid_reply(reply, err);

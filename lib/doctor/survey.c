@@ -134,7 +134,7 @@ struct shard *survey_find(const struct survey *v, struct digest id)
     for (size_t i = 0; i < v->count; i++)
         if (digest_equal(v->list[i]->id, id))
             return v->list[i];
-    return NULL;
+    return nullptr;
 }
 
 struct shard *survey_restored_from(const struct survey *v, struct digest id)
@@ -142,7 +142,7 @@ struct shard *survey_restored_from(const struct survey *v, struct digest id)
     for (size_t i = 0; i < v->count; i++)
         if (shard_is_restored(v->list[i]) && digest_equal(v->list[i]->map->self, id))
             return v->list[i];
-    return NULL;
+    return nullptr;
 }
 
 struct shard *survey_owner(const struct survey *v, struct slice key)
@@ -167,7 +167,7 @@ static void add_endpoint(struct shard *s, const char *url, size_t len)
         return;
     buf_printf(&s->endpoints, "%s%.*s", s->endpoint_count++ ? "," : "", (int)len, url);
     client_free(s->client);
-    s->client = NULL;
+    s->client = nullptr;
     s->asked = false;
 }
 
@@ -175,7 +175,7 @@ struct shard *survey_add(struct survey *v, struct digest id, const char *urls)
 {
     struct shard *s = survey_find(v, id);
     if (!s && v->count == SURVEY_MAX)
-        return NULL;
+        return nullptr;
     if (!s) {
         s = v->list[v->count++] = mem_zalloc(sizeof(*s));
         s->id = id;
@@ -243,7 +243,7 @@ int survey_add_first(struct survey *v, struct client *endpoints, struct shard **
 
 struct slice next_border(const struct shard_map *const *maps, size_t count, struct slice key)
 {
-    struct slice next = slice_of(NULL, 0);
+    struct slice next = slice_of(nullptr, 0);
     for (size_t i = 0; i < count; i++) {
         const struct slice end = shard_row_range(maps[i], shard_row_of(maps[i], key)).high;
         if (end.len > 0 && (next.len == 0 || slice_compare(end, next) < 0))
@@ -254,7 +254,7 @@ struct slice next_border(const struct shard_map *const *maps, size_t count, stru
 
 bool append_row(struct shard_map *map, struct slice key, const struct shard_row *row)
 {
-    const struct shard_row *last = map->row_count > 0 ? &map->rows[map->row_count - 1] : NULL;
+    const struct shard_row *last = map->row_count > 0 ? &map->rows[map->row_count - 1] : nullptr;
     if (last && last->epoch == row->epoch && digest_equal(last->owner, row->owner) &&
         last->former_epoch == row->former_epoch && digest_equal(last->former, row->former))
         return true;
@@ -275,7 +275,7 @@ const struct shard *survey_former_owner(const struct survey *v, const struct sha
             shard_is_owner(map, s->id))
             return s;
     }
-    return NULL;
+    return nullptr;
 }
 
 bool survey_has_store_of(const struct survey *v, const struct shard *s)
@@ -286,7 +286,7 @@ bool survey_has_store_of(const struct survey *v, const struct shard *s)
 static void merge_maps(struct survey *v)
 {
     const struct shard_map *maps[SURVEY_MAX] = {v->list[0]->map};
-    struct slice key = slice_of(NULL, 0);
+    struct slice key = slice_of(nullptr, 0);
     size_t count = 1;
     for (size_t i = 1; i < v->count; i++)
         if (survey_has_store_of(v, v->list[i]))
@@ -350,7 +350,7 @@ static void follow_maps(struct survey *v)
 static void *ask_in_thread(void *shard)
 {
     shard_ask(shard);
-    return NULL;
+    return nullptr;
 }
 
 /* Asks all at once, so that the clusters that are gone do not add up their timeouts. */
@@ -366,13 +366,13 @@ static size_t ask_new(struct survey *v)
             due[count++] = s;
     }
     for (size_t i = 0; i < count; i++) {
-        if (pthread_create(&threads[started], NULL, ask_in_thread, due[i]) == 0)
+        if (pthread_create(&threads[started], nullptr, ask_in_thread, due[i]) == 0)
             started++;
         else
             shard_ask(due[i]);
     }
     while (started > 0)
-        pthread_join(threads[--started], NULL);
+        pthread_join(threads[--started], nullptr);
     return count;
 }
 
@@ -401,7 +401,7 @@ struct survey *survey_of_store(const struct client_options *how, struct client *
         err_reword(err, code, &why, "cannot tell whether the store is sharded: %s", why.text);
     if (code != 0 || v->list[0]->map->revision == 0) {
         survey_free(v);
-        return NULL;
+        return nullptr;
     }
     survey_complete(v);
     return v;

@@ -90,7 +90,7 @@ struct account *accounts_find(const struct account_list *list, struct slice name
 {
     size_t i = position_of(list, name);
     return i < list->count && slice_compare(list->items[i].name, name) == 0 ? &list->items[i]
-                                                                            : NULL;
+                                                                            : nullptr;
 }
 
 static struct account *add_account(struct account_list *list, struct slice name)
@@ -117,7 +117,7 @@ static void release_list(struct account_list *list)
     while (list->count > 0)
         drop_account(list, &list->items[list->count - 1]);
     mem_free(list->items);
-    list->items = NULL;
+    list->items = nullptr;
 }
 
 void accounts_release(struct accounts *a)
@@ -177,7 +177,7 @@ static int load_user(void *load, const struct bolt_row *row, struct err *err)
     int code = charge(l, row->value.len, err);
     for (struct slice rest = row->value, role;
          code == 0 && protobuf_next(&rest, DISK_USER_ROLES, &role); code = charge(l, 0, err))
-        add_grant(user, role, slice_of(NULL, 0), 0);
+        add_grant(user, role, slice_of(nullptr, 0), 0);
     return code;
 }
 
@@ -239,7 +239,7 @@ static bool is_open(struct slice end)
 static bool passes(const struct account_grant *g, struct slice key, struct slice *next)
 {
     *next = g->end.len == 0   ? slice_of(g->key.data, g->key.len + 1)
-            : is_open(g->end) ? slice_of(NULL, 0)
+            : is_open(g->end) ? slice_of(nullptr, 0)
                               : g->end;
     return g->key.len > 0 && slice_compare(g->key, key) <= 0 &&
            (next->len == 0 || slice_compare(key, *next) < 0);
@@ -293,7 +293,7 @@ static struct slice hashed(struct change *c, struct slice password)
     char text[BCRYPT_PASSWORD_BYTES + 1] = {0}, setting[CRYPT_GENSALT_OUTPUT_SIZE];
     size_t len = password.len < BCRYPT_PASSWORD_BYTES ? password.len : BCRYPT_PASSWORD_BYTES;
     struct crypt_data *work = mem_zalloc(sizeof(*work));
-    const char *hash = NULL;
+    const char *hash = nullptr;
     memcpy(text, password.data, len);
     if (strlen(text) == len && crypt_gensalt_rn("$2b$", BCRYPT_COST, (const char *)&salt,
                                                 sizeof(salt), setting, sizeof(setting)))
@@ -320,7 +320,7 @@ static struct slice password_of(struct change *c, struct slice password, struct 
     if (encoded.len == 0 || base64_decode(hash, &len, (const char *)encoded.data, encoded.len) == 0)
         return slice_of(hash, len);
     mem_free(hash);
-    return (struct slice){NULL, 0};
+    return (struct slice){nullptr, 0};
 }
 
 static bool enable(struct change *c)
@@ -344,7 +344,7 @@ static bool guards_root(const struct change *c)
 static bool user_add(struct change *c)
 {
     struct etcd_user_options options = {0};
-    struct slice password = {NULL, 0};
+    struct slice password = {nullptr, 0};
     if (c->user || c->request.name.len == 0 ||
         !disk_decode(c->request.third, &etcd_user_options_message, &options))
         return false;
@@ -370,7 +370,7 @@ static bool user_delete(struct change *c)
 static bool user_password(struct change *c)
 {
     if (!c->user || c->user->no_password)
-        return c->user != NULL;
+        return c->user != nullptr;
     const struct slice password = password_of(c, c->request.second, c->request.third);
     if (!password.data)
         return false;
@@ -385,14 +385,14 @@ static bool user_grant(struct change *c)
     if (!c->user || has_role(c->user, role) ||
         (!disk_is(role, ACCOUNTS_ROOT) && !accounts_find(&c->accounts->roles, role)))
         return false;
-    add_grant(c->user, role, slice_of(NULL, 0), 0);
+    add_grant(c->user, role, slice_of(nullptr, 0), 0);
     return true;
 }
 
 static bool user_revoke(struct change *c)
 {
     return c->user && !(guards_root(c) && disk_is(c->request.second, ACCOUNTS_ROOT)) &&
-           drop_grants(c->user, c->request.second, slice_of(NULL, 0));
+           drop_grants(c->user, c->request.second, slice_of(nullptr, 0));
 }
 
 static bool role_add(struct change *c)
@@ -409,7 +409,7 @@ static bool role_delete(struct change *c)
         return false;
     drop_account(&c->accounts->roles, c->role);
     for (size_t i = 0; i < c->accounts->users.count; i++)
-        drop_grants(&c->accounts->users.items[i], c->request.name, slice_of(NULL, 0));
+        drop_grants(&c->accounts->users.items[i], c->request.name, slice_of(nullptr, 0));
     return true;
 }
 

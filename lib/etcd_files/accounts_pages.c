@@ -144,7 +144,7 @@ bool accounts_compose(const struct accounts *a, struct mirror_composer *c)
 {
     bool fits = (!a->enabled && accounts_last_id(a) == 0) || mirror_compose_switch(c, a->enabled);
     /* A snapshot by release 0.4.0 has the record of the role root as an ordinary role. */
-    const bool recorded = accounts_find(&a->roles, slice_str(AUTH_ROOT_RECORD_NAME)) != NULL;
+    const bool recorded = accounts_find(&a->roles, slice_str(AUTH_ROOT_RECORD_NAME)) != nullptr;
     for (size_t i = 0; i < a->roles.count && fits; i++)
         if (!recorded || !disk_is(a->roles.items[i].name, ACCOUNTS_ROOT))
             fits = compose_role(&a->roles.items[i], FIRST_ID + i, c);

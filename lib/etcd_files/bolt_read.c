@@ -301,7 +301,7 @@ static int take_bucket(void *reader, const struct bolt_row *row, struct err *err
 int bolt_read_open(const struct dir_file *file, struct bolt_reader **out, struct err *err)
 {
     struct meta meta = {0};
-    *out = NULL;
+    *out = nullptr;
     int code = choose_meta(file, &meta, err);
     if (code != 0)
         return code;
@@ -314,7 +314,7 @@ int bolt_read_open(const struct dir_file *file, struct bolt_reader **out, struct
         buf_init(&b->path[i].bytes, LEAF_BYTES_MAX);
         buf_init(&b->held[i].bytes, LEAF_BYTES_MAX);
     }
-    begin_walk(b, NULL, take_bucket, b);
+    begin_walk(b, nullptr, take_bucket, b);
     code = walk_tree(b, meta.root, 0, err);
     if (code != 0)
         bolt_read_close(b);
@@ -325,8 +325,8 @@ int bolt_read_open(const struct dir_file *file, struct bolt_reader **out, struct
 
 bool bolt_read_is_blank(const struct dir_file *file)
 {
-    struct bolt_reader *b = NULL;
-    bool blank = bolt_read_open(file, &b, NULL) == 0 && b && !b->unknown.text[0];
+    struct bolt_reader *b = nullptr;
+    bool blank = bolt_read_open(file, &b, nullptr) == 0 && b && !b->unknown.text[0];
     for (size_t i = 0; blank && i < BUCKETS; i++)
         blank = !b->buckets[i].found;
     bolt_read_close(b);

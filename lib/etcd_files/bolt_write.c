@@ -68,7 +68,7 @@ static uint8_t *page_begin(struct bolt_writer *w, uint16_t type, size_t count, s
     uint64_t id = w->next_page;
     w->next_page += pages;
     if (!w->out)
-        return NULL;
+        return nullptr;
     int code = buf_reserve(w->out, pages * PAGE);
     ASSERT(code == 0 && count < UINT16_MAX);
     uint8_t *page = memset(w->out->data + w->out->len, 0, pages * PAGE + 1);
@@ -199,7 +199,7 @@ static void branch_add(struct bolt_writer *w, struct tree *t, size_t level, stru
         n->count = 1;
         n->bytes = element_bytes(&last);
     }
-    node_append(n, key, slice_of(NULL, 0), child);
+    node_append(n, key, slice_of(nullptr, 0), child);
 }
 
 static void tree_add(struct bolt_writer *w, struct tree *t, struct slice key, struct slice value)
@@ -211,7 +211,7 @@ static void tree_add(struct bolt_writer *w, struct tree *t, struct slice key, st
         node_pass_up(w, t, 0, n->count, n->bytes);
         node_clear(n);
     }
-    node_append(n, key, (struct slice){w->out ? value.data : NULL, value.len}, 0);
+    node_append(n, key, (struct slice){w->out ? value.data : nullptr, value.len}, 0);
 }
 
 /* Writes what remains, leaves the tree empty, and returns its root page. */
@@ -264,7 +264,7 @@ static void bucket_end(struct bolt_writer *w)
     le64enc(value, tree_finish(w, &w->rows));
     tree_add(w, &w->buckets, slice_str(w->bucket), slice_of(value, sizeof(value)));
     mem_free(w->bucket);
-    w->bucket = NULL;
+    w->bucket = nullptr;
 }
 
 void bolt_writer_bucket(struct bolt_writer *w, const char *name)

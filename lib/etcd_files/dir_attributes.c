@@ -30,7 +30,7 @@ static struct note *find(const struct dir_attributes *a, uint64_t id)
     for (size_t i = 0; i < a->notes.len / sizeof(*notes); i++)
         if (notes[i].member.id == id)
             return &notes[i];
-    return NULL;
+    return nullptr;
 }
 
 /* A member that has been added but has not yet run has at most a name. */
@@ -133,7 +133,7 @@ static void note_publication(struct dir_attributes *a, uint64_t index, struct sl
         return;
     struct note note = {index, {.id = p.member}};
     for (struct protobuf_value v; p.attributes.len > 0;) {
-        if (protobuf_take(&p.attributes, &message, &v, NULL) != 0)
+        if (protobuf_take(&p.attributes, &message, &v, nullptr) != 0)
             return;
         if (v.field && v.field->number == DISK_ATTRIBUTES_NAME)
             set_name(&note.member, v.bytes);
@@ -172,7 +172,7 @@ static int take_row(void *walk, const struct bolt_row *row, struct err *err)
 void dir_attributes_note_database(struct dir_attributes *a, uint64_t index,
                                   struct bolt_reader *database)
 {
-    bolt_read_walk(database, "members", take_row, &(struct walk){a, index}, NULL);
+    bolt_read_walk(database, "members", take_row, &(struct walk){a, index}, nullptr);
 }
 
 void dir_attributes_report(const struct dir_attributes *a, struct etcd_dir_facts *facts)

@@ -113,7 +113,7 @@ static int by_text(const void *one, const void *other)
 int dir_file_list(const char *directory, const char *suffix, struct dir_name **names, size_t *count,
                   struct err *err)
 {
-    *names = NULL;
+    *names = nullptr;
     *count = 0;
     DIR *dir = opendir(directory);
     if (!dir)

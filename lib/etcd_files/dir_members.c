@@ -34,14 +34,14 @@ static struct dir_member *find(struct dir_members *m, uint64_t id)
     for (size_t i = 0; i < m->count; i++)
         if (m->list[i].id == id)
             return &m->list[i];
-    return NULL;
+    return nullptr;
 }
 
 static const char *next_url(const struct dir_member *m, const char *url)
 {
     const char *first = (const char *)m->urls.data;
     size_t at = url ? (size_t)(url - first) + strlen(url) + 1 : 0;
-    return at < m->urls.len ? first + at : NULL;
+    return at < m->urls.len ? first + at : nullptr;
 }
 
 /* ---- one member as JSON ---- */
@@ -193,9 +193,9 @@ static bool take_roles(struct dir_members *m, struct slice configuration)
         {.number = DISK_CONFIGURATION_LEARNERS, .kind = PROTOBUF_UINT}};
     static const struct protobuf_message message = PROTOBUF_MESSAGE(fields);
     for (struct protobuf_value v; configuration.len > 0;) {
-        if (protobuf_take(&configuration, &message, &v, NULL) != 0)
+        if (protobuf_take(&configuration, &message, &v, nullptr) != 0)
             return false;
-        struct dir_member *member = v.field ? find(m, v.number) : NULL;
+        struct dir_member *member = v.field ? find(m, v.number) : nullptr;
         if (member)
             member->learner = v.field->number == DISK_CONFIGURATION_LEARNERS;
     }
@@ -290,8 +290,8 @@ static bool was_removed(const struct dir_members *m, uint64_t id)
 static bool url_is_taken(const struct dir_members *m, const struct dir_member *by)
 {
     for (const struct dir_member *other = m->list; other < m->list + m->count; other++)
-        for (const char *a = NULL; other->id != by->id && (a = next_url(other, a)) != NULL;)
-            for (const char *b = NULL; (b = next_url(by, b)) != NULL;)
+        for (const char *a = nullptr; other->id != by->id && (a = next_url(other, a)) != nullptr;)
+            for (const char *b = nullptr; (b = next_url(by, b)) != nullptr;)
                 if (strcmp(a, b) == 0)
                     return true;
     return false;
@@ -350,9 +350,9 @@ static int report_urls(const struct dir_members *m, const struct dir_member *mem
 {
     struct url_etcd parts;
     bool several = member->urls.len > strlen(lowest) + 1;
-    bool usable = m->count == 1 || url_valid(lowest, NULL) || !url_etcd_parse(lowest, &parts);
+    bool usable = m->count == 1 || url_valid(lowest, nullptr) || !url_etcd_parse(lowest, &parts);
     snprintf(out, URL_GROUP_BYTES, "%s", several ? "" : lowest);
-    for (const char *url = NULL; usable && several && (url = next_url(member, url)) != NULL;)
+    for (const char *url = nullptr; usable && several && (url = next_url(member, url)) != nullptr;)
         usable = url_group_add(out, url);
     if (usable)
         return 0;
@@ -371,10 +371,10 @@ int dir_members_report(const struct dir_members *m, struct etcd_dir_facts *facts
                        m->count, RAFT_MEMBERS_MAX);
     for (size_t i = 0; i < m->count; i++) {
         const struct dir_member *member = &m->list[i];
-        const char *lowest = next_url(member, NULL);
+        const char *lowest = next_url(member, nullptr);
         if (!lowest)
             return err_set(err, ERR_CORRUPT, "the member %" PRIx64 " has no peer URL", member->id);
-        for (const char *url = lowest; (url = next_url(member, url)) != NULL;)
+        for (const char *url = lowest; (url = next_url(member, url)) != nullptr;)
             lowest = strcmp(url, lowest) < 0 ? url : lowest;
         if (strlen(lowest) > LIMIT_URL_BYTES)
             return err_set(err, ERR_TOO_LARGE,

@@ -67,13 +67,13 @@ static bool is_v2_method(struct slice text)
 
 bool disk_request_decode(struct slice entry, struct disk_request *out)
 {
-    static const struct protobuf_message any = {NULL, 0};
+    static const struct protobuf_message any = {nullptr, 0};
     *out = (struct disk_request){0};
     for (struct slice rest = entry; rest.len > 0;) {
         struct slice head = rest;
         struct protobuf_value v;
         uint64_t tag;
-        if (!protobuf_take_varint(&head, &tag) || protobuf_take(&rest, &any, &v, NULL) != 0)
+        if (!protobuf_take_varint(&head, &tag) || protobuf_take(&rest, &any, &v, nullptr) != 0)
             return false;
         uint32_t field = (uint32_t)(tag >> 3);
         if (field == DISK_V2 && is_v2_method(v.bytes)) {

@@ -10,7 +10,7 @@
 
 static inline bool disk_decode(struct slice in, const struct protobuf_message *m, void *out)
 {
-    return protobuf_decode(in, m, out, NULL) == 0;
+    return protobuf_decode(in, m, out, nullptr) == 0;
 }
 
 static inline bool disk_is(struct slice bytes, const char *text)

@@ -48,7 +48,7 @@ static int check_one_wal(const struct etcd_dir *d, const char *data_dir, struct 
 {
     char *usual = joined(data_dir, "/member/wal");
     struct stat one, other;
-    struct dir_name *names = NULL;
+    struct dir_name *names = nullptr;
     size_t count = 0;
     bool same = stat(usual, &one) == 0 && stat(d->wal_dir, &other) == 0 &&
                 one.st_dev == other.st_dev && one.st_ino == other.st_ino;
@@ -209,7 +209,7 @@ static bool database_knows(void *dir, uint64_t id)
     struct etcd_dir *d = dir;
     char name[HEX64_BYTES];
     snprintf(name, sizeof(name), "%" PRIx64, id);
-    return bolt_read_walk(d->bolt, "members", match_name, name, NULL) == FOUND;
+    return bolt_read_walk(d->bolt, "members", match_name, name, nullptr) == FOUND;
 }
 
 static int find_members(struct etcd_dir *d, struct dir_members *members, struct err *err)
@@ -304,8 +304,8 @@ static int any_row(void *argument, const struct bolt_row *row, struct err *err)
 static bool is_unused(struct etcd_dir *d)
 {
     return !d->db.path || bolt_read_is_blank(&d->db) ||
-           (use_database(d, &d->db, NULL) == 0 && d->applied.index == 0 &&
-            bolt_read_walk(d->bolt, "key", any_row, NULL, NULL) == 0);
+           (use_database(d, &d->db, nullptr) == 0 && d->applied.index == 0 &&
+            bolt_read_walk(d->bolt, "key", any_row, nullptr, nullptr) == 0);
 }
 
 /* Replaces the report of a damaged WAL if the database names an unknown release. */
@@ -338,7 +338,7 @@ static int open_dir(const char *data_dir, const char *wal_dir, bool lock, struct
     code = code ? code : read_dir(d, err);
     if (code != 0)
         etcd_dir_close(d);
-    *out = code == 0 ? d : NULL;
+    *out = code == 0 ? d : nullptr;
     return code;
 }
 
@@ -380,7 +380,7 @@ static int hash_wal(const struct etcd_dir *d, const char *name, uint64_t *hash, 
 /* Each transaction changes a meta page. Two restored databases may agree in those, so more is sampled. */
 static int hash_db(struct etcd_dir *d, uint64_t *hash, struct err *err)
 {
-    uint64_t size = use_database(d, &d->db, NULL) == 0 ? bolt_read_size(d->bolt) : d->db.size;
+    uint64_t size = use_database(d, &d->db, nullptr) == 0 ? bolt_read_size(d->bolt) : d->db.size;
     size_t len = size < SAMPLE_BYTES ? size : SAMPLE_BYTES;
     struct buf sample;
     int code = 0;
@@ -397,7 +397,7 @@ int etcd_dir_fingerprint(const char *data_dir, const char *wal_dir, uint64_t *pr
                          struct err *err)
 {
     struct etcd_dir *d = dir_new(data_dir, wal_dir);
-    struct dir_name *names = NULL;
+    struct dir_name *names = nullptr;
     size_t count = 0;
     uint64_t hash = 0;
     int code = check_links(d, err);

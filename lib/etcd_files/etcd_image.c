@@ -39,7 +39,7 @@ int image_value(struct etcd_image *i, struct scratch_value where, struct slice *
                 struct err *err)
 {
     const struct etcd_dir *d = i->dir;
-    *out = slice_of(NULL, 0);
+    *out = slice_of(nullptr, 0);
     if (where.len == 0)
         return 0;
     if (where.file > d->log.segment_count || where.len > IMAGE_VALUE_BYTES)
@@ -197,7 +197,7 @@ static bool survey_row(void *survey, const struct scratch_row *row)
 {
     struct survey *s = survey;
     bool same = slice_compare(row->key, s->last.key) == 0;
-    s->code = leave_version(s, same ? row : NULL);
+    s->code = leave_version(s, same ? row : nullptr);
     if (!same) {
         s->last = (struct scratch_row){0};
         image_size_next_key(&s->size);
@@ -217,7 +217,7 @@ static int check_keys(struct etcd_image *i, struct err *err)
     struct survey s = {.image = i, .total = i->ticks, .err = err};
     buf_init(&s.key, IMAGE_VALUE_BYTES);
     scratch_versions(i->scratch, survey_row, &s);
-    s.code = s.code ? s.code : leave_version(&s, NULL);
+    s.code = s.code ? s.code : leave_version(&s, nullptr);
     buf_release(&s.key);
     image_size_add_records(&s.size, i->facts.leases + i->facts.users + i->facts.roles);
     i->facts.scratch_bytes = scratch_disk_bytes(i->scratch);
@@ -291,7 +291,7 @@ int etcd_image_build(struct etcd_dir *d, const struct etcd_image_options *o,
                      struct etcd_image **out, struct err *err)
 {
     ASSERT(o->index <= d->facts.last_index);
-    *out = NULL;
+    *out = nullptr;
     if (o->index < d->applied.index)
         return err_set(err, ERR_CONFLICT,
                        "%s has entry %" PRIu64

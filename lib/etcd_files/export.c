@@ -268,7 +268,7 @@ static int put_key(struct export *e, const struct item *item, struct err *err)
     e->sub = item->number == e->number ? e->sub + 1 : 0;
     e->number = item->number;
     bolt_writer_put(e->writer, revision_of(e->number, e->sub, item->source == FROM_DELETE, name),
-                    (struct slice){writes ? e->message.data : NULL, item->bytes});
+                    (struct slice){writes ? e->message.data : nullptr, item->bytes});
     return 0;
 }
 

@@ -66,8 +66,8 @@ static void role_encode(const struct auth_role *role, struct buf *out)
 {
     struct etcd_permission *list = mem_calloc(AUTH_ROLE_RIGHTS_MAX, sizeof(*list));
     size_t count = 0;
-    for (const struct auth_right *r = NULL;
-         count < AUTH_ROLE_RIGHTS_MAX && (r = auth_next_right(role, r)) != NULL;) {
+    for (const struct auth_right *r = nullptr;
+         count < AUTH_ROLE_RIGHTS_MAX && (r = auth_next_right(role, r)) != nullptr;) {
         int64_t type = r->access == AUTH_READ    ? ETCD_PERMIT_READ
                        : r->access == AUTH_WRITE ? ETCD_PERMIT_WRITE
                                                  : ETCD_PERMIT_READWRITE;
@@ -87,7 +87,7 @@ static bool is_exported(const struct auth *a, const struct auth_role *r)
         return r->id != AUTH_ROLE_MONITOR && strcmp(r->name, AUTH_ROOT_RECORD_NAME) != 0;
     if (auth_role_named(a, slice_str(AUTH_ROOT_RECORD_NAME)))
         return true;
-    for (const struct auth_user *u = NULL; (u = auth_next_user(a, u)) != NULL;)
+    for (const struct auth_user *u = nullptr; (u = auth_next_user(a, u)) != nullptr;)
         if (has_role(u, AUTH_ROLE_ADMIN))
             return true;
     return false;
@@ -96,11 +96,11 @@ static bool is_exported(const struct auth *a, const struct auth_role *r)
 static void roles_write(const struct auth *a, struct bolt_writer *w, struct buf *message)
 {
     size_t count = 0;
-    for (const struct auth_role *r = NULL; (r = auth_next_role(a, r)) != NULL;)
+    for (const struct auth_role *r = nullptr; (r = auth_next_role(a, r)) != nullptr;)
         count++;
     const struct auth_role **roles = mem_calloc(count + 1, sizeof(const struct auth_role *));
     count = 0;
-    for (const struct auth_role *r = NULL; (r = auth_next_role(a, r)) != NULL;)
+    for (const struct auth_role *r = nullptr; (r = auth_next_role(a, r)) != nullptr;)
         if (is_exported(a, r))
             roles[count++] = r;
     qsort(roles, count, sizeof(const struct auth_role *), by_etcd_name);
@@ -145,7 +145,7 @@ void export_auth_write(const struct auth *a, struct bolt_writer *w)
     bolt_writer_bucket(w, "authRoles");
     roles_write(a, w, &message);
     bolt_writer_bucket(w, "authUsers");
-    for (const struct auth_user *u = NULL; (u = auth_next_user(a, u)) != NULL;) {
+    for (const struct auth_user *u = nullptr; (u = auth_next_user(a, u)) != nullptr;) {
         user_encode(a, u, &message);
         put_message(w, u->name, &message);
     }
@@ -162,7 +162,7 @@ static bool loses_password(const struct auth_user *u)
 /* A login is not counted, because etcd's own logins end with a restart too. */
 static bool loses_token(const struct auth_user *u)
 {
-    for (const struct auth_token *t = NULL; (t = auth_next_token(u, t)) != NULL;)
+    for (const struct auth_token *t = nullptr; (t = auth_next_token(u, t)) != nullptr;)
         if (!t->login)
             return true;
     return false;
@@ -186,10 +186,10 @@ void export_auth_losses(const struct auth *a, void (*tell)(void *self, const cha
     };
     const struct auth_user *root = auth_user_named(a, slice_str(ROOT));
     for (size_t i = 0; i < sizeof(losses) / sizeof(losses[0]); i++) {
-        const struct auth_user *first = NULL;
+        const struct auth_user *first = nullptr;
         char text[ERR_TEXT_BYTES], others[48] = "";
         size_t count = 0;
-        for (const struct auth_user *u = NULL; (u = auth_next_user(a, u)) != NULL;)
+        for (const struct auth_user *u = nullptr; (u = auth_next_user(a, u)) != nullptr;)
             if (losses[i].concerns(u) && count++ == 0)
                 first = u;
         if (!first)

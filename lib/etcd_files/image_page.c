@@ -71,7 +71,7 @@ static void add_lease_keys(struct paging *p)
     if (p->lease != 0)
         scratch_lease_keys(p->image->scratch, p->lease, p->place.key, add_lease_key, p);
     while (goes_on(p) && next_lease(p, &ttl))
-        scratch_lease_keys(p->image->scratch, p->lease, slice_of(NULL, 0), add_lease_key, p);
+        scratch_lease_keys(p->image->scratch, p->lease, slice_of(nullptr, 0), add_lease_key, p);
 }
 
 static bool take_first_key(void *paging, const struct scratch_row *row)
@@ -86,7 +86,7 @@ static void add_leases(struct paging *p)
     p->lease = p->place.stage == MIRROR_STAGE_LEASES ? (int64_t)p->place.lease : 0;
     while (goes_on(p) && next_lease(p, &ttl)) {
         p->key_len = 0;
-        scratch_lease_keys(p->image->scratch, p->lease, slice_of(NULL, 0), take_first_key, p);
+        scratch_lease_keys(p->image->scratch, p->lease, slice_of(nullptr, 0), take_first_key, p);
         mirror_compose_lease(&p->composer, (uint64_t)p->lease, (uint64_t)ttl * 1000,
                              slice_of(p->key, p->key_len));
     }
@@ -101,12 +101,12 @@ static bool add_key(void *paging, const struct scratch_row *stored)
 
 static void add_keys(struct paging *p)
 {
-    struct slice low = {NULL, 0};
+    struct slice low = {nullptr, 0};
     if (p->place.stage == MIRROR_STAGE_KEYS) {
         low = keep_key(p, p->place.key);
         p->key[low.len++] = 0;
     }
-    scratch_keys(p->image->scratch, low, slice_of(NULL, 0), p->image->origin.floor, add_key, p);
+    scratch_keys(p->image->scratch, low, slice_of(nullptr, 0), p->image->origin.floor, add_key, p);
 }
 
 static void add_copy(struct paging *p)

@@ -64,7 +64,7 @@ static bool tick(struct replay *r)
 /* Returns false if the entry is certainly refused. */
 static bool require(struct replay *r, unsigned rules, bool holds)
 {
-    const char *disputed = holds ? NULL : release_dispute(r->version, rules);
+    const char *disputed = holds ? nullptr : release_dispute(r->version, rules);
     if (!r->disputed)
         r->disputed = disputed;
     return holds || disputed;
@@ -84,7 +84,7 @@ static bool allow(struct replay *r, unsigned rules, unsigned access, struct slic
 
 static bool allow_key(struct replay *r, unsigned rules, unsigned access, struct slice key)
 {
-    return allow(r, rules, access, key, slice_of(NULL, 0));
+    return allow(r, rules, access, key, slice_of(nullptr, 0));
 }
 
 static bool lacks_alarm(struct replay *r, unsigned rules, enum etcd_alarm_type type)
@@ -161,7 +161,7 @@ static bool check_lease_key(void *check, const struct scratch_row *row)
 {
     struct lease_check *c = check;
     c->allowed = accounts_allow(&c->replay->image->accounts, &c->replay->request.header, AUTH_WRITE,
-                                row->key, slice_of(NULL, 0));
+                                row->key, slice_of(nullptr, 0));
     return c->allowed;
 }
 
@@ -173,7 +173,7 @@ static bool may_use_lease(struct replay *r, unsigned rules, int64_t id)
     struct lease_check c = {r, true};
     bool admin = accounts_is_admin(a, &r->request.header);
     if (id != 0 && a->enabled && (!admin || r->request.header.auth_revision < a->revision))
-        scratch_lease_keys(r->scratch, id, slice_of(NULL, 0), check_lease_key, &c);
+        scratch_lease_keys(r->scratch, id, slice_of(nullptr, 0), check_lease_key, &c);
     if (!admin)
         return require_right(r, rules, c.allowed);
     require(r, RULE_FRESH_ROOT, c.allowed);
@@ -196,7 +196,7 @@ static void apply_revoke(struct replay *r)
     struct etcd_lease_revoke_request v = {0};
     if (decode(r, r->request.body, &etcd_lease_revoke_request_message, &v) &&
         scratch_has_lease(r->scratch, v.id) && may_use_lease(r, 0, v.id)) {
-        scratch_lease_keys(r->scratch, v.id, slice_of(NULL, 0), delete_key, r);
+        scratch_lease_keys(r->scratch, v.id, slice_of(nullptr, 0), delete_key, r);
         scratch_revoke(r->scratch, v.id);
         r->changed_other = true;
     }
@@ -459,18 +459,18 @@ static const struct {
     {DISK_LEASE_REVOKE, apply_revoke, false},
     {DISK_ALARM, apply_alarm, true},
     {DISK_V2, apply_version, true},
-    {DISK_RANGE, NULL, false},
-    {DISK_LEASE_CHECKPOINT, NULL, false},
-    {DISK_AUTHENTICATE, NULL, false},
-    {DISK_AUTH_STATUS, NULL, false},
-    {DISK_USER_GET, NULL, false},
-    {DISK_USER_LIST, NULL, false},
-    {DISK_ROLE_GET, NULL, false},
-    {DISK_ROLE_LIST, NULL, false},
+    {DISK_RANGE, nullptr, false},
+    {DISK_LEASE_CHECKPOINT, nullptr, false},
+    {DISK_AUTHENTICATE, nullptr, false},
+    {DISK_AUTH_STATUS, nullptr, false},
+    {DISK_USER_GET, nullptr, false},
+    {DISK_USER_LIST, nullptr, false},
+    {DISK_ROLE_GET, nullptr, false},
+    {DISK_ROLE_LIST, nullptr, false},
     {DISK_CLUSTER_VERSION, apply_version, true},
-    {DISK_MEMBER_ATTRIBUTES, NULL, false},
-    {DISK_DOWNGRADE, NULL, false},
-    {DISK_DOWNGRADE_TEST, NULL, false},
+    {DISK_MEMBER_ATTRIBUTES, nullptr, false},
+    {DISK_DOWNGRADE, nullptr, false},
+    {DISK_DOWNGRADE_TEST, nullptr, false},
 };
 
 static void apply_request(struct replay *r)
@@ -508,7 +508,7 @@ static int apply_entry(void *replay, const struct wal_entry *e, struct err *err)
     r->entry = e;
     r->err = err;
     r->changed = r->changed_other = false;
-    r->disputed = NULL;
+    r->disputed = nullptr;
     if (e->normal && e->data.len > 0) {
         if (disk_request_decode(e->data, &r->request))
             apply_request(r);

@@ -51,7 +51,7 @@ struct slice release_announced(const struct disk_request *request)
     if (request->field == DISK_CLUSTER_VERSION &&
         disk_decode(request->body, &disk_cluster_version_message, &v3))
         return v3.version;
-    return slice_of(NULL, 0);
+    return slice_of(nullptr, 0);
 }
 
 /* ---- rules ---- */
@@ -89,5 +89,5 @@ const char *release_dispute(unsigned version, unsigned rules)
     for (size_t i = 0; i < sizeof(disputes) / sizeof(disputes[0]); i++)
         if ((rules & disputes[i].rule) && version < disputes[i].certain_from)
             return disputes[i].entry;
-    return NULL;
+    return nullptr;
 }

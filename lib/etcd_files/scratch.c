@@ -106,13 +106,13 @@ int scratch_open(const char *directory, uint64_t compacted, struct scratch **out
                    ? sq_open(s->path, SQ_CREATE, &s->db, err)
                    : err_errno(err, ERR_IO, errno, "%s: cannot delete", s->path);
     if (code == 0) /* the defensive mode insists on a journal */
-        sqlite3_db_config(s->db, SQLITE_DBCONFIG_DEFENSIVE, 0, NULL);
+        sqlite3_db_config(s->db, SQLITE_DBCONFIG_DEFENSIVE, 0, nullptr);
     code = code ? code : sq_exec(s->db, schema, err);
     for (size_t i = 0; i < STATEMENTS && code == 0; i++)
         code = sq_prepare(s->db, statements[i], &s->statements[i], err);
     if (code != 0)
         scratch_close(s);
-    *out = code == 0 ? s : NULL;
+    *out = code == 0 ? s : nullptr;
     return code;
 }
 
@@ -313,14 +313,14 @@ void scratch_keys(struct scratch *s, struct slice low, struct slice high, uint64
     sq_bind_bytes(st, 1, low);
     for (bool more = true; more;) {
         more = next(s, st);
-        const struct slice found = more ? sq_column_bytes(st, 0) : slice_of(NULL, 0);
+        const struct slice found = more ? sq_column_bytes(st, 0) : slice_of(nullptr, 0);
         bool same = more && slice_compare(found, row.key) == 0;
         more = more && (high.len == 0 || slice_compare(found, high) < 0);
         const struct scratch_row following = more ? row_of(st, found) : (struct scratch_row){0};
         if (!same) {
             if (row.writes > 0 && (s->err.code != 0 || !visit(argument, &row)))
                 break;
-            assign(&key, more ? sq_column_bytes(st, 0) : slice_of(NULL, 0));
+            assign(&key, more ? sq_column_bytes(st, 0) : slice_of(nullptr, 0));
             row.writes = 0;
         }
         if (following.revision <= revision)
@@ -334,7 +334,7 @@ void scratch_keys(struct scratch *s, struct slice low, struct slice high, uint64
 void scratch_versions(struct scratch *s, scratch_visitor *visit, void *argument)
 {
     sqlite3_stmt *st = s->statements[KEYS];
-    sq_bind_bytes(st, 1, slice_of(NULL, 0));
+    sq_bind_bytes(st, 1, slice_of(nullptr, 0));
     while (next(s, st)) {
         const struct scratch_row row = row_of(st, sq_column_bytes(st, 0));
         if (!visit(argument, &row))

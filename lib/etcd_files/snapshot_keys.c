@@ -60,14 +60,14 @@ static int open_scratch(struct snapshot_keys *s, const char *temp_dir, struct er
     if (code != 0)
         return code;
     code = scratch_open(directory, LAST_REVISION, &s->scratch, err);
-    temp_dir_erase(directory, NULL);
+    temp_dir_erase(directory, nullptr);
     return code;
 }
 
 /* Without `temp_dir`, the keys are not kept. */
 static int load(struct snapshot_keys *s, const char *path, const char *temp_dir, struct err *err)
 {
-    struct bolt_reader *bolt = NULL;
+    struct bolt_reader *bolt = nullptr;
     const char *slash = strrchr(path, '/');
     char directory[PATH_MAX];
     snprintf(directory, sizeof(directory), "%.*s", slash ? (int)(slash - path) : 1,
@@ -90,7 +90,7 @@ static int load(struct snapshot_keys *s, const char *path, const char *temp_dir,
 int snapshot_keys_verify(const char *path, bool *summed, struct err *err)
 {
     struct snapshot_keys *s = mem_zalloc(sizeof(*s));
-    int code = load(s, path, NULL, err);
+    int code = load(s, path, nullptr, err);
     *summed = s->file.size % SECTOR_BYTES != 0;
     snapshot_keys_close(s);
     return code;

@@ -18,13 +18,13 @@ enum { LIST_BYTES_MAX = 16 << 20 };
 static struct wal_run *last_run(const struct wal_log *l)
 {
     size_t count = COUNT(struct wal_run, l->runs);
-    return count > 0 ? BEGIN(struct wal_run, l->runs) + count - 1 : NULL;
+    return count > 0 ? BEGIN(struct wal_run, l->runs) + count - 1 : nullptr;
 }
 
 static void truncate_from(struct wal_log *l, uint64_t index)
 {
     struct wal_run *run;
-    while ((run = last_run(l)) != NULL && run->first >= index)
+    while ((run = last_run(l)) != nullptr && run->first >= index)
         l->runs.len -= sizeof(*run);
     if (run && run->last >= index)
         run->last = index - 1;

@@ -166,7 +166,7 @@ int wal_read_next(struct wal_reader *r, struct wal_record *out, struct err *err)
                        "%s: the record at offset %" PRIu64 " has %" PRIu64
                        " bytes, but at most %d are supported",
                        f->path, r->at.offset, len, RECORD_BYTES_MAX);
-    struct slice body = {NULL, 0};
+    struct slice body = {nullptr, 0};
     code = look_at(r, r->at.offset + LENGTH_BYTES, len + padding, &body, err);
     if (code == 0)
         code = take_record(r, body, len, out, err);

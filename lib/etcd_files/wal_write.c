@@ -94,7 +94,7 @@ static void write_wal(struct writer *w, const char *directory)
         char name[48];
         snprintf(name, sizeof(name), "%016zx-%016" PRIx64 ".wal", segment,
                  next > 0 ? d->entries[next - 1].index + 1 : 0);
-        add_record(w, DISK_CRC, NULL, NULL);
+        add_record(w, DISK_CRC, nullptr, nullptr);
         add_record(w, DISK_IDS, &disk_ids_message, &(struct disk_ids){d->member_id, d->cluster_id});
         if (segment == 0)
             add_record(w, DISK_MARKER, &disk_marker_message, &d->snapshot);

@@ -124,17 +124,17 @@ static const struct {
     [AUTH_USER_ADD] = {read_new_user, "the field 'name', and optionally 'password'"},
     [AUTH_USER_PASSWORD] = {read_new_password, "only the field 'password'"},
     [AUTH_LOGIN] = {read_login, "the fields 'user' and 'password', or none"},
-    [AUTH_ROLE_ADD] = {read_new_role, NULL},
-    [AUTH_ROLE_GRANT] = {read_right, NULL},
-    [AUTH_ROLE_REVOKE] = {read_right, NULL},
-    [AUTH_TOKEN_ADD] = {read_new_token, NULL},
+    [AUTH_ROLE_ADD] = {read_new_role, nullptr},
+    [AUTH_ROLE_GRANT] = {read_right, nullptr},
+    [AUTH_ROLE_REVOKE] = {read_right, nullptr},
+    [AUTH_TOKEN_ADD] = {read_new_token, nullptr},
 };
 
 int api_auth_request_decode(enum auth_action action, struct slice body,
                             struct api_auth_request *out, struct err *err)
 {
     struct json_reader r = {.code = 0};
-    json_t *root = NULL;
+    json_t *root = nullptr;
     memset(out, 0, sizeof(*out));
     out->change.action = action;
     if (body.len == 0 && (!bodies[action].read || action == AUTH_LOGIN))

@@ -47,7 +47,8 @@ int api_right_encode(const struct auth_right *right, struct buf *out)
 static int put_rights(const struct auth_role *role, struct buf *out)
 {
     int code = 0;
-    for (const struct auth_right *r = NULL; code == 0 && (r = auth_next_right(role, r)) != NULL;) {
+    for (const struct auth_right *r = nullptr;
+         code == 0 && (r = auth_next_right(role, r)) != nullptr;) {
         code = separate(out);
         code = code ? code : api_right_encode(r, out);
     }
@@ -67,7 +68,7 @@ static int put_role(const struct auth_role *role, struct buf *out)
 static int put_roles(const struct auth *a, struct buf *out)
 {
     int code = buf_append_str(out, "{\"roles\":[");
-    for (const struct auth_role *r = NULL; code == 0 && (r = auth_next_role(a, r)) != NULL;) {
+    for (const struct auth_role *r = nullptr; code == 0 && (r = auth_next_role(a, r)) != nullptr;) {
         code = separate(out);
         code = code ? code : put_role(r, out);
     }
@@ -106,7 +107,7 @@ static int put_user(const struct auth *a, const struct auth_user *u, struct buf 
 static int put_users(const struct auth *a, struct buf *out)
 {
     int code = buf_append_str(out, "{\"users\":[");
-    for (const struct auth_user *u = NULL; code == 0 && (u = auth_next_user(a, u)) != NULL;) {
+    for (const struct auth_user *u = nullptr; code == 0 && (u = auth_next_user(a, u)) != nullptr;) {
         code = separate(out);
         code = code ? code : put_user(a, u, out);
     }
@@ -146,10 +147,12 @@ static int put_token(const struct auth_user *u, const struct auth_token *t, stru
 
 static int put_tokens(const struct auth *a, struct slice name, struct buf *out)
 {
-    const struct auth_user *u = name.len > 0 ? auth_user_named(a, name) : auth_next_user(a, NULL);
+    const struct auth_user *u =
+        name.len > 0 ? auth_user_named(a, name) : auth_next_user(a, nullptr);
     int code = buf_append_str(out, "{\"tokens\":[");
-    for (; code == 0 && u; u = name.len > 0 ? NULL : auth_next_user(a, u)) {
-        for (const struct auth_token *t = NULL; code == 0 && (t = auth_next_token(u, t)) != NULL;)
+    for (; code == 0 && u; u = name.len > 0 ? nullptr : auth_next_user(a, u)) {
+        for (const struct auth_token *t = nullptr;
+             code == 0 && (t = auth_next_token(u, t)) != nullptr;)
             code = put_token(u, t, out);
     }
     return code ? code : buf_append_str(out, "]}");

@@ -102,7 +102,7 @@ static bool take_string(struct op *op, struct json_text *t, int member, struct s
     const uint8_t *from = t->at;
     if (json_text_string(t, out))
         return true;
-    bool opened = memchr(from, '"', (size_t)(t->at - from)) != NULL;
+    bool opened = memchr(from, '"', (size_t)(t->at - from)) != nullptr;
     if (!opened && t->at < t->end)
         return op_fail(op, ERR_BAD_REQUEST, "field '%s' must be a string", member_names[member]);
     return op_fail(op, ERR_BAD_REQUEST, "field '%s': %s", member_names[member], t->why);

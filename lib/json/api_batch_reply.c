@@ -38,7 +38,7 @@ int api_batch_reply_encode(struct slice writes, const struct apply_result *resul
 
 int api_batch_reply_decode(struct slice body, struct api_batch_reply *reply, struct err *err)
 {
-    json_t *root = NULL;
+    json_t *root = nullptr;
     int code = json_parse_object(body, LIMIT_JSON_DEPTH, &root, err);
     if (code < 0)
         return code;
@@ -68,7 +68,7 @@ int api_batch_reply_decode(struct slice body, struct api_batch_reply *reply, str
 int api_batch_result_decode(struct slice body, struct slice writes, struct apply_result *result,
                             struct err *err)
 {
-    json_t *root = NULL;
+    json_t *root = nullptr;
     int code = json_parse_object(body, LIMIT_JSON_DEPTH, &root, err);
     if (code < 0)
         return code;

@@ -110,7 +110,7 @@ static void read_error(struct json_reader *r, struct api_error *e)
 
 int api_error_decode(struct slice body, struct api_error *e, struct err *err)
 {
-    json_t *root = NULL;
+    json_t *root = nullptr;
     int code = json_parse_object(body, LIMIT_JSON_DEPTH, &root, err);
     if (code < 0)
         return code;

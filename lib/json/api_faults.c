@@ -37,17 +37,17 @@ static const struct {
     [API_FAULT_PAUSE] = {"pause", 0, 0},
 };
 
-static const char *const files[] = {"raft.db", "kv.db", NULL};
+static const char *const files[] = {"raft.db", "kv.db", nullptr};
 static const char *const points[] = {"before-persist",    "after-persist",    "before-apply",
                                      "after-apply",       "before-install",   "after-install",
-                                     "before-compaction", "after-compaction", NULL};
+                                     "before-compaction", "after-compaction", nullptr};
 static const char *const steps[] = {
     "follow",       "offer",         "seal",        "promote",       "stop",
     "thaw",         "give",          "open",        "depose",        "release",
     "address",      "import",        "shard-offer", "shard-expect",  "shard-adopt",
     "shard-retire", "shard-cancel",  "shard-seal",  "shard-thaw",    "shard-give",
     "shard-open",   "shard-release", "shard-drop",  "shard-learn",   "shard-address",
-    "shard-import", "shard-catalog", "shard-purge", "shard-disable", NULL};
+    "shard-import", "shard-catalog", "shard-purge", "shard-disable", nullptr};
 static_assert(sizeof(steps) / sizeof(steps[0]) == MIRROR_STEPS + SHARD_STEPS - 1,
               "each step of a mirror or a shard has a word");
 
@@ -56,14 +56,14 @@ static const struct {
     const char *const *words; /* the allowed values; NULL for a number or the peer */
     int64_t min, max, fallback;
 } fields[API_FAULT_FIELDS] = {
-    [API_FAULT_PEER] = {"peer", NULL, 0, 0, 0},
-    [API_FAULT_PER_MILLE] = {"per_mille", NULL, 1, 1000, 1000},
-    [API_FAULT_DELAY_MS] = {"delay_ms", NULL, 1, HOUR_MS, 0},
+    [API_FAULT_PEER] = {"peer", nullptr, 0, 0, 0},
+    [API_FAULT_PER_MILLE] = {"per_mille", nullptr, 1, 1000, 1000},
+    [API_FAULT_DELAY_MS] = {"delay_ms", nullptr, 1, HOUR_MS, 0},
     [API_FAULT_FILE] = {"file", files, 0, 0, 0},
-    [API_FAULT_OFFSET_MS] = {"offset_ms", NULL, -DECADE_MS, DECADE_MS, 0},
-    [API_FAULT_PPM] = {"ppm", NULL, -500000, 500000, 0},
+    [API_FAULT_OFFSET_MS] = {"offset_ms", nullptr, -DECADE_MS, DECADE_MS, 0},
+    [API_FAULT_PPM] = {"ppm", nullptr, -500000, 500000, 0},
     [API_FAULT_POINT] = {"point", points, 0, 0, 0},
-    [API_FAULT_AFTER] = {"after", NULL, 1, 1000000000, 1},
+    [API_FAULT_AFTER] = {"after", nullptr, 1, 1000000000, 1},
     [API_FAULT_STEP] = {"step", steps, 0, 0, 0},
 };
 
@@ -76,7 +76,7 @@ const char *api_fault_field_name(enum api_fault_kind kind, enum api_fault_field 
                                  const char *const **words)
 {
     *words = fields[field].words;
-    return (kinds[kind].needs | kinds[kind].may) & 1U << field ? fields[field].name : NULL;
+    return (kinds[kind].needs | kinds[kind].may) & 1U << field ? fields[field].name : nullptr;
 }
 
 bool api_fault_has(const struct api_fault *f, enum api_fault_field field)
@@ -283,7 +283,7 @@ static int read_fault(json_t *object, bool with_id, struct api_fault *f, struct 
 
 static int decode(struct slice body, bool with_id, struct api_fault *f, struct err *err)
 {
-    json_t *root = NULL;
+    json_t *root = nullptr;
     int code = json_parse_object(body, LIMIT_JSON_DEPTH, &root, err);
     if (code < 0)
         return code;
@@ -306,7 +306,7 @@ int api_fault_reply_decode(struct slice body, struct api_fault *f, struct err *e
 
 int api_faults_decode(struct slice body, struct api_fault *faults, size_t *count, struct err *err)
 {
-    json_t *root = NULL;
+    json_t *root = nullptr;
     int code = json_parse_object(body, LIMIT_JSON_DEPTH, &root, err);
     if (code < 0)
         return code;
@@ -336,7 +336,7 @@ static int put_i64(struct buf *out, int64_t v)
 static int put_field(struct buf *out, const struct api_fault *f, int field, bool json)
 {
     const char *const *words = fields[field].words;
-    const char *text = field == API_FAULT_PEER ? f->peer : words ? words[f->value[field]] : NULL;
+    const char *text = field == API_FAULT_PEER ? f->peer : words ? words[f->value[field]] : nullptr;
     int code = buf_printf(out, json ? ",\"%s\":" : " %s=", fields[field].name);
     if (code < 0)
         return code;

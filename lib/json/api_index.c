@@ -21,7 +21,7 @@ static enum index_type read_type(struct json_reader *r)
 int api_index_decode(struct slice body, struct index_definition *definition, struct buf *bytes,
                      struct err *err)
 {
-    json_t *root = NULL;
+    json_t *root = nullptr;
     struct json_reader r;
     struct buf prefix;
     struct slice path;

@@ -144,7 +144,7 @@ static void read_item(struct json_reader *r, struct api_item *i)
 
 int api_item_decode(struct slice body, struct api_item *i, struct err *err)
 {
-    json_t *root = NULL;
+    json_t *root = nullptr;
     int code = json_parse_object(body, LIMIT_JSON_DEPTH, &root, err);
     if (code < 0)
         return code;
@@ -189,7 +189,7 @@ static void read_page(struct json_reader *r, struct api_page *p)
         json_reader_fail(r, "items", "has more than %d elements", LIMIT_PAGE_ITEMS);
         return;
     }
-    p->items = count ? mem_calloc(count, sizeof(*p->items)) : NULL;
+    p->items = count ? mem_calloc(count, sizeof(*p->items)) : nullptr;
     for (; p->count < count; p->count++) {
         struct json_reader inner;
         if (!json_read_element(r, "items", items, p->count, &inner))
@@ -203,7 +203,7 @@ static void read_page(struct json_reader *r, struct api_page *p)
 
 int api_page_decode(struct slice body, struct api_page *p, struct err *err)
 {
-    json_t *root = NULL;
+    json_t *root = nullptr;
     int code = json_parse_object(body, LIMIT_JSON_DEPTH, &root, err);
     if (code < 0)
         return code;
@@ -228,7 +228,7 @@ void api_page_sum_release(struct api_page_sum *p)
 
 int api_page_sum_decode(struct slice body, struct api_page_sum *p, struct err *err)
 {
-    json_t *root = NULL;
+    json_t *root = nullptr;
     int code = json_parse_object(body, LIMIT_JSON_DEPTH, &root, err);
     if (code < 0)
         return code;

@@ -6,11 +6,11 @@
 #include "lib/raft/raft.h"
 
 /* The values that the decoder knows. It reports any other, from a newer node, as "unknown". */
-static const char *const roles[] = {"voter", "learner", "incoming", "outgoing", NULL};
+static const char *const roles[] = {"voter", "learner", "incoming", "outgoing", nullptr};
 static const char *const states[] = {"leader",  "follower", "candidate", "pre_candidate",
-                                     "learner", "removed",  "forming",   NULL};
-static const char *const kinds[] = {"add", "promote", "remove", "replace", NULL};
-static const char *const phases[] = {"catching_up", "joint", "final", NULL};
+                                     "learner", "removed",  "forming",   nullptr};
+static const char *const kinds[] = {"add", "promote", "remove", "replace", nullptr};
+static const char *const phases[] = {"catching_up", "joint", "final", nullptr};
 
 /* ---- writing ---- */
 
@@ -272,7 +272,7 @@ static void read_status(struct json_reader *r, struct api_status *s)
 
 int api_status_decode(struct slice body, struct api_status *s, struct err *err)
 {
-    json_t *root = NULL;
+    json_t *root = nullptr;
     int code = json_parse_object(body, LIMIT_JSON_DEPTH, &root, err);
     if (code < 0)
         return code;
@@ -317,7 +317,7 @@ static void read_node_parts(struct json_reader *r, struct api_node *n)
 
 int api_node_decode(struct slice body, struct api_node *n, struct err *err)
 {
-    json_t *root = NULL;
+    json_t *root = nullptr;
     int code = json_parse_object(body, LIMIT_JSON_DEPTH, &root, err);
     if (code < 0)
         return code;

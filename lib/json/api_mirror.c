@@ -90,7 +90,7 @@ int api_lost_end(const struct api_lost *page, struct buf *out)
 {
     int code = json_put_u64_after(out, "],\"parted\":", page->parted);
     code = code ? code : json_put_bool_after(out, ",\"complete\":", page->complete);
-    code = code ? code : put_text_after(out, ",\"next\":", page->next != NULL, page->next);
+    code = code ? code : put_text_after(out, ",\"next\":", page->next != nullptr, page->next);
     return code ? code : buf_append_byte(out, '}');
 }
 
@@ -173,7 +173,7 @@ static void read_mirror(struct json_reader *r, struct api_mirror *m)
 
 int api_mirror_decode(struct slice body, struct api_mirror *m, struct err *err)
 {
-    json_t *root = NULL;
+    json_t *root = nullptr;
     int code = json_parse_object(body, LIMIT_JSON_DEPTH, &root, err);
     if (code < 0)
         return code;
@@ -191,7 +191,7 @@ int api_mirror_decode(struct slice body, struct api_mirror *m, struct err *err)
 int api_mirror_partner_decode(struct slice body, struct mirror_step *step,
                               char urls[MIRROR_URLS_BYTES], struct err *err)
 {
-    json_t *root = NULL;
+    json_t *root = nullptr;
     int code = json_parse_object(body, LIMIT_JSON_DEPTH, &root, err);
     if (code < 0)
         return code;
@@ -218,7 +218,7 @@ int api_mirror_promotion_encode(kv_version above, struct buf *out)
 
 int api_mirror_promotion_decode(struct slice body, kv_version *above, struct err *err)
 {
-    json_t *root = NULL;
+    json_t *root = nullptr;
     *above = 0;
     int code =
         json_parse_object(body.len > 0 ? body : slice_str("{}"), LIMIT_JSON_DEPTH, &root, err);
@@ -236,11 +236,11 @@ int api_mirror_promotion_decode(struct slice body, kv_version *above, struct err
 
 bool api_error_primary_decode(struct slice body, char urls[MIRROR_URLS_BYTES])
 {
-    json_t *root = NULL;
+    json_t *root = nullptr;
     struct json_reader r, inner;
-    if (json_parse_object(body, LIMIT_JSON_DEPTH, &root, NULL) < 0)
+    if (json_parse_object(body, LIMIT_JSON_DEPTH, &root, nullptr) < 0)
         return false;
-    json_reader_init(&r, root, NULL);
+    json_reader_init(&r, root, nullptr);
     bool found = json_read_object(&r, "error", true, &inner) &&
                  json_read_urls(&inner, "primary", urls) > 0 && inner.code == 0;
     json_decref(root);

@@ -18,7 +18,7 @@ int api_member_request_encode(const struct api_member_request *r, bool with_auto
 int api_member_request_decode(struct slice body, bool with_auto_promote,
                               struct api_member_request *request, struct err *err)
 {
-    json_t *root = NULL;
+    json_t *root = nullptr;
     int code = json_parse_object(body, LIMIT_JSON_DEPTH, &root, err);
     if (code < 0)
         return code;
@@ -40,7 +40,7 @@ int api_member_request_decode(struct slice body, bool with_auto_promote,
 
 int api_empty_request_decode(struct slice body, struct err *err)
 {
-    json_t *root = NULL;
+    json_t *root = nullptr;
     if (body.len == 0)
         return 0;
     int code = json_parse_object(body, LIMIT_JSON_DEPTH, &root, err);
@@ -57,7 +57,7 @@ int api_leader_request_decode(struct slice body, struct api_leader_request *requ
                               struct err *err)
 {
     struct api_leader_request found = {0};
-    json_t *root = NULL;
+    json_t *root = nullptr;
     if (body.len == 0) { /* no target is given, so the leader chooses the best follower */
         *request = found;
         return 0;
@@ -84,7 +84,7 @@ int api_prefer_request_encode(struct slice zone, struct buf *out)
 
 int api_prefer_request_decode(struct slice body, char zone[LIMIT_ZONE_BYTES + 1], struct err *err)
 {
-    json_t *root = NULL;
+    json_t *root = nullptr;
     int code = json_parse_object(body, LIMIT_JSON_DEPTH, &root, err);
     if (code < 0)
         return code;

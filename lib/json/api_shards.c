@@ -282,11 +282,11 @@ int api_move_decode(struct slice body, struct shard_step *step, struct api_move_
 bool api_error_owner_decode(struct slice body, struct api_owner *owner,
                             struct api_move_storage *storage)
 {
-    json_t *root = NULL;
+    json_t *root = nullptr;
     struct json_reader r, error, in;
-    if (json_parse_object(body, LIMIT_JSON_DEPTH, &root, NULL) != 0)
+    if (json_parse_object(body, LIMIT_JSON_DEPTH, &root, nullptr) != 0)
         return false;
-    json_reader_init(&r, root, NULL);
+    json_reader_init(&r, root, nullptr);
     bool found =
         json_read_object(&r, "error", true, &error) && json_read_object(&error, "owner", true, &in);
     if (found) {

@@ -33,7 +33,7 @@ const char *api_ttl_parse(struct slice text, uint64_t *ttl_ms)
     char word[WORD_BYTES];
     if (opt_parse_duration(word_of(text, word), ttl_ms) != 0 || *ttl_ms == 0)
         return "must be a whole number with one unit (ms, s, m or h) from 1s to 720h, such as 90m";
-    return NULL;
+    return nullptr;
 }
 
 const char *api_lease_parse(struct slice text, uint64_t *id)
@@ -41,7 +41,7 @@ const char *api_lease_parse(struct slice text, uint64_t *id)
     char word[WORD_BYTES];
     if (opt_parse_uint(word_of(text, word), id) != 0 || *id == 0)
         return "must be the id of a lease";
-    return NULL;
+    return nullptr;
 }
 
 const char *api_addend_parse(struct slice text, int64_t *addend)
@@ -53,7 +53,7 @@ const char *api_addend_parse(struct slice text, int64_t *addend)
     if (opt_parse_uint(digits + negative, &size) != 0 || size > (uint64_t)INT64_MAX + negative)
         return "must be a signed 64-bit integer";
     *addend = negative && size > 0 ? -(int64_t)(size - 1) - 1 : (int64_t)size;
-    return NULL;
+    return nullptr;
 }
 
 /* ---- one condition or operation ---- */
@@ -158,7 +158,7 @@ static const char *take_string(struct json_text *t, struct slice *out)
 {
     const uint8_t *from = t->at;
     if (json_text_string(t, out))
-        return NULL;
+        return nullptr;
     return t->at > from && memchr(from, '"', (size_t)(t->at - from)) ? t->why : "must be a string";
 }
 
@@ -170,7 +170,7 @@ static const char *take_bytes(struct parser *p, struct json_text *t, bool base64
         return flaw;
     *out = text;
     if (text.len == 0 || (!base64 && text.data != t->scratch->data))
-        return NULL; /* the text is in the body */
+        return nullptr; /* the text is in the body */
     uint8_t *to = space(p);
     size_t len = text.len;
     if (!base64)
@@ -179,7 +179,7 @@ static const char *take_bytes(struct parser *p, struct json_text *t, bool base64
         return "must be base64 with padding";
     p->txn->bytes.len += len;
     *out = slice_of(to, len);
-    return NULL;
+    return nullptr;
 }
 
 /* Returns the text of a number, or of a string, in which some languages must send 64 bits. */
@@ -199,11 +199,11 @@ static const char *take_version(struct json_text *t, uint64_t *version)
     const uint8_t *from = t->at;
     char word[WORD_BYTES];
     if (json_text_u64(t, API_NUMBER_MAX, version))
-        return NULL;
+        return nullptr;
     t->at = from;
     if (opt_parse_uint(word_of(take_digits(t), word), version) != 0 || *version > API_NUMBER_MAX)
         return "must be a version, or 0";
-    return NULL;
+    return nullptr;
 }
 
 static const char *take_op(struct parser *p, struct json_text *t)
@@ -233,7 +233,7 @@ static const char *take_field(struct parser *p, struct json_text *t, enum field 
         if (!json_text_bool(t, &yes))
             return "must be true or false";
         step->kind = yes == (field == F_PRESENT) ? TXN_PRESENT : TXN_VERSION;
-        return NULL;
+        return nullptr;
     case F_BY:
         flaw = api_addend_parse(take_digits(t), &addend);
         step->number = (uint64_t)addend;
@@ -242,7 +242,7 @@ static const char *take_field(struct parser *p, struct json_text *t, enum field 
         flaw = take_string(t, &text);
         return flaw ? flaw : api_ttl_parse(text, &step->ttl_ms);
     case F_LEASE: return api_lease_parse(take_digits(t), &step->lease);
-    case F_KEEP_LEASE: return json_text_bool(t, &p->keep_lease) ? NULL : "must be true or false";
+    case F_KEEP_LEASE: return json_text_bool(t, &p->keep_lease) ? nullptr : "must be true or false";
     default: step->kind = TXN_VALUE; return take_bytes(p, t, field == F_VALUE_BASE64, &step->value);
     }
 }
@@ -292,7 +292,7 @@ static bool judge_step(struct parser *p)
     p->step.kind = p->shape->kind;
     if (!judge_fields(p, 1 << F_OP | 1 << F_KEY | p->shape->required, p->shape->optional))
         return false;
-    const char *flaw = p->keep_lease ? api_keep_lease(&p->step.lease) : NULL;
+    const char *flaw = p->keep_lease ? api_keep_lease(&p->step.lease) : nullptr;
     return !flaw || field_fails(p, field_names[F_KEEP_LEASE], flaw);
 }
 
@@ -315,7 +315,7 @@ static bool element(void *parser, struct json_text *t)
     struct parser *p = parser;
     p->step = (struct txn_step){.part = p->step.part};
     p->seen = 0;
-    p->shape = NULL;
+    p->shape = nullptr;
     p->keep_lease = false;
     if (!json_text_object(t, step_member, p) || !judge_step(p))
         return false;
@@ -371,7 +371,7 @@ void api_txn_release(struct api_txn *txn)
 
 int api_advance_decode(struct slice body, kv_version *version, struct err *err)
 {
-    json_t *root = NULL;
+    json_t *root = nullptr;
     int code = json_parse_object(body, LIMIT_JSON_DEPTH, &root, err);
     if (code < 0)
         return code;
@@ -394,7 +394,7 @@ int api_grant_encode(uint64_t ttl_ms, struct slice key, struct buf *out)
 
 int api_grant_decode(struct slice body, uint64_t *ttl_ms, struct buf *key, struct err *err)
 {
-    json_t *root = NULL;
+    json_t *root = nullptr;
     int code = json_parse_object(body, LIMIT_JSON_DEPTH, &root, err);
     if (code < 0)
         return code;
@@ -402,7 +402,7 @@ int api_grant_decode(struct slice body, uint64_t *ttl_ms, struct buf *key, struc
     struct slice text;
     json_reader_init(&r, root, err);
     const char *flaw =
-        json_read_string(&r, "ttl", true, &text) ? api_ttl_parse(text, ttl_ms) : NULL;
+        json_read_string(&r, "ttl", true, &text) ? api_ttl_parse(text, ttl_ms) : nullptr;
     if (flaw)
         json_reader_fail(&r, "ttl", "%s", flaw);
     json_read_bytes(&r, "key", "key_base64", false, LIMIT_KEY_BYTES, key);

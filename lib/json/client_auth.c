@@ -42,7 +42,7 @@ static void read_roles(struct json_reader *r, struct reply_subject *s)
         json_reader_fail(r, "roles", "has more than %d elements", AUTH_USER_ROLES_MAX);
         return;
     }
-    s->roles = count > 0 ? mem_calloc(count, sizeof(*s->roles)) : NULL;
+    s->roles = count > 0 ? mem_calloc(count, sizeof(*s->roles)) : nullptr;
     for (; s->role_count < count; s->role_count++) {
         const json_t *name = json_array_get(array, s->role_count);
         const struct slice text = {(const uint8_t *)json_string_value(name),
@@ -99,9 +99,9 @@ static const struct form {
     const char *list; /* the field that has the subjects; NULL: the reply is one subject */
     object_reader *read;
 } forms[] = {
-    [REPLY_CALLER] = {NULL, read_caller}, [REPLY_USER] = {NULL, read_user},
-    [REPLY_ROLE] = {NULL, read_role},     [REPLY_USERS] = {"users", read_user},
-    [REPLY_ROLES] = {"roles", read_role}, [REPLY_TOKENS] = {"tokens", read_token},
+    [REPLY_CALLER] = {nullptr, read_caller}, [REPLY_USER] = {nullptr, read_user},
+    [REPLY_ROLE] = {nullptr, read_role},     [REPLY_USERS] = {"users", read_user},
+    [REPLY_ROLES] = {"roles", read_role},    [REPLY_TOKENS] = {"tokens", read_token},
 };
 
 struct reading {

@@ -15,7 +15,7 @@ const char *const reply_op_names[] = {
 
 int reply_decode(struct slice body, object_reader *read, void *out, struct err *err)
 {
-    json_t *root = NULL;
+    json_t *root = nullptr;
     struct json_reader r;
     int code = json_parse_object(body, LIMIT_JSON_DEPTH, &root, err);
     if (code != 0)
@@ -42,7 +42,7 @@ void *reply_read_list(struct json_reader *r, const char *name, bool required, ob
 {
     const json_t *array = json_read_array(r, name, required);
     size_t total = array ? json_array_size(array) : 0;
-    char *list = NULL;
+    char *list = nullptr;
     struct json_reader inner;
     *count = 0;
     /* The memory grows with the valid elements, which are far longer in JSON than invalid ones. */
@@ -73,7 +73,7 @@ static char *read_cursor(struct json_reader *r)
         return mem_strdup(json_string_value(next));
     if (next && !json_is_null(next))
         json_reader_fail(r, "next", "must be a cursor or null");
-    return NULL;
+    return nullptr;
 }
 
 /* ---- items and numbers ---- */
@@ -291,8 +291,8 @@ static bool branch_writes(const json_t *branch)
 
 bool request_txn_writes(struct slice body)
 {
-    json_t *root = NULL;
-    if (json_parse_object(body, LIMIT_JSON_DEPTH, &root, NULL) != 0)
+    json_t *root = nullptr;
+    if (json_parse_object(body, LIMIT_JSON_DEPTH, &root, nullptr) != 0)
         return true;
     bool writes = branch_writes(json_object_get(root, "then")) ||
                   branch_writes(json_object_get(root, "else"));
@@ -310,8 +310,8 @@ static bool branch_keeps_lease(const json_t *branch)
 
 bool request_txn_keeps_lease(struct slice body)
 {
-    json_t *root = NULL;
-    if (json_parse_object(body, LIMIT_JSON_DEPTH, &root, NULL) != 0)
+    json_t *root = nullptr;
+    if (json_parse_object(body, LIMIT_JSON_DEPTH, &root, nullptr) != 0)
         return false;
     const bool keeps = branch_keeps_lease(json_object_get(root, "then")) ||
                        branch_keeps_lease(json_object_get(root, "else"));
@@ -321,9 +321,9 @@ bool request_txn_keeps_lease(struct slice body)
 
 bool request_first_key(struct slice body, struct buf *key)
 {
-    json_t *root = NULL;
+    json_t *root = nullptr;
     bool found = false;
-    if (json_parse_object(body, LIMIT_JSON_DEPTH, &root, NULL) != 0)
+    if (json_parse_object(body, LIMIT_JSON_DEPTH, &root, nullptr) != 0)
         return false;
     for (void *at = json_object_iter(root); at && !found; at = json_object_iter_next(root, at)) {
         json_t *first = json_array_get(json_object_iter_value(at), 0);
@@ -331,7 +331,7 @@ bool request_first_key(struct slice body, struct buf *key)
         if (!json_is_object(first))
             continue;
         buf_release(key);
-        json_reader_init(&r, first, NULL);
+        json_reader_init(&r, first, nullptr);
         found = json_read_bytes(&r, "key", "key_base64", false, LIMIT_KEY_BYTES, key);
     }
     json_decref(root);
@@ -380,7 +380,7 @@ bool reply_fence_failed(struct slice body)
 {
     struct reply_found found;
     bool failed = false;
-    if (reply_found_decode(body, &found, NULL) != 0)
+    if (reply_found_decode(body, &found, nullptr) != 0)
         return false;
     for (size_t i = 0; i < found.count; i++)
         failed |= found.conditions[i].fence && !found.conditions[i].held;
@@ -462,7 +462,7 @@ static void read_events(struct json_reader *r, void *out)
 {
     struct reply_events *line = out;
     uint64_t version, timestamp_ms;
-    line->ended = json_read(r, "error", false) != NULL;
+    line->ended = json_read(r, "error", false) != nullptr;
     line->events =
         reply_read_list(r, "events", false, read_event, sizeof(*line->events), &line->count);
     json_read_u64(r, "version", line->count > 0, &version);
@@ -519,7 +519,7 @@ int reply_page_decode(struct slice body, struct reply_events *events, char **cur
                       struct err *err)
 {
     *events = (struct reply_events){.initial = true};
-    struct page page = {events, NULL};
+    struct page page = {events, nullptr};
     int code = reply_decode(body, read_page, &page, err);
     if (code != 0) {
         reply_events_release(events);

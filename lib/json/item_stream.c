@@ -213,7 +213,7 @@ static void take_plain(struct item_stream *s, struct slice *rest)
 
 int item_stream_next(struct item_stream *s, struct slice *rest, struct slice *item, struct err *err)
 {
-    *item = slice_of(NULL, 0);
+    *item = slice_of(nullptr, 0);
     while (rest->len > 0) {
         if (s->in_string && !s->escaped)
             take_plain(s, rest);
@@ -253,7 +253,7 @@ int item_stream_end(struct item_stream *s, struct err *err)
 enum item_origin item_stream_origin(struct slice text)
 {
     struct fields f;
-    if (read_fields(text, &f, NULL) != 0)
+    if (read_fields(text, &f, nullptr) != 0)
         return ITEM_OF_DUMP;
     if ((f.present & ~(unsigned)(OF_CONSUL | OF_TTL)) == 0 && f.text[FLAGS].len > 0)
         return ITEM_OF_CONSUL;

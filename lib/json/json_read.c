@@ -58,12 +58,12 @@ static struct slice member_before(struct slice text, size_t end)
     while (i > 0 && text.data[i - 1] != ':' && text.data[i - 1] != '"')
         i--;
     if (i == 0 || text.data[i - 1] != ':')
-        return slice_of(NULL, 0);
+        return slice_of(nullptr, 0);
     i--;
     while (i > 0 && is_blank(text.data[i - 1]))
         i--;
     if (i == 0 || text.data[i - 1] != '"')
-        return slice_of(NULL, 0);
+        return slice_of(nullptr, 0);
     size_t name_end = --i;
     while (i > 0 && text.data[i - 1] != '"')
         i--;
@@ -177,7 +177,7 @@ const json_t *json_read(struct json_reader *r, const char *name, bool required)
     ASSERT(r->read_count < JSON_MEMBERS_MAX);
     r->read[r->read_count++] = name;
     if (r->code)
-        return NULL;
+        return nullptr;
     const json_t *value = json_object_get(r->object, name);
     if (!value && required)
         json_reader_fail(r, name, "is missing");
@@ -367,7 +367,7 @@ const json_t *json_read_array(struct json_reader *r, const char *name, bool requ
     const json_t *value = json_read(r, name, required);
     if (value && !json_is_array(value)) {
         json_reader_fail(r, name, "must be an array");
-        return NULL;
+        return nullptr;
     }
     return value;
 }
@@ -456,7 +456,7 @@ static int list_member(const char *name, const json_t *array, size_t bytes_max,
             ASSERT(buf_printf(&list, "%s%s", i > 0 ? "," : "", text) == 0);
     }
     if (code == 0)
-        code = each(argument, name, list.len > 0 ? (const char *)list.data : NULL, err);
+        code = each(argument, name, list.len > 0 ? (const char *)list.data : nullptr, err);
     buf_release(&list);
     return code;
 }
@@ -465,14 +465,14 @@ int json_flat_object(struct slice body,
                      int (*each)(void *, const char *name, const char *text, struct err *err),
                      void *argument, struct err *err)
 {
-    return json_config_object(body, NULL, each, argument, err);
+    return json_config_object(body, nullptr, each, argument, err);
 }
 
 int json_config_object(struct slice body, bool (*is_list)(const char *name),
                        int (*each)(void *, const char *name, const char *text, struct err *err),
                        void *argument, struct err *err)
 {
-    json_t *root = NULL;
+    json_t *root = nullptr;
     int code = parse_object(body, LIMIT_JSON_DEPTH, true, &root, err);
     if (code < 0)
         return code;

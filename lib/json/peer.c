@@ -406,7 +406,7 @@ static int split_entries(struct slice body, struct split *s, struct err *err)
     static const char opening[] = "\"entries\":\"";
     const size_t opening_len = sizeof(opening) - 1;
     s->head_len = 0;
-    s->entries = slice_of(NULL, 0);
+    s->entries = slice_of(nullptr, 0);
     struct slice head = body;
     if (body.len >= opening_len + 2 && memcmp(body.data + body.len - 2, "\"}", 2) == 0) {
         size_t end = body.len - 2;
@@ -530,7 +530,7 @@ static int read_run(struct slice run, struct peer_message *m, struct err *err)
         for (size_t i = 0; i < count; i++)
             entry_unref(m->entries[i]);
         mem_free(m->entries);
-        m->entries = NULL;
+        m->entries = nullptr;
     }
     if (code < 0)
         return err_set(err, ERR_BAD_REQUEST, "field 'entries': %s", detail.text);
@@ -556,7 +556,7 @@ static int parse_message(struct slice body, struct peer_message *m, struct slice
                          struct err *err)
 {
     struct split split;
-    json_t *root = NULL;
+    json_t *root = nullptr;
     int code = split_entries(body, &split, err);
     if (code == 0)
         code = json_parse_object(slice_of(split.head, split.head_len), 1, &root, err);
@@ -574,7 +574,7 @@ static int parse_message(struct slice body, struct peer_message *m, struct slice
 int peer_message_decode(struct slice body, struct peer_message *m, struct err *err)
 {
     struct peer_message found = {0};
-    struct slice entries = slice_of(NULL, 0), run = entries;
+    struct slice entries = slice_of(nullptr, 0), run = entries;
     int code = 0;
     if (!take_message(body, &found, &entries, &run)) {
         found = (struct peer_message){0};

@@ -102,7 +102,7 @@ int hello_decode(struct slice body, struct hello *h, struct err *err)
 {
     if (body.len > LIMIT_PEER_HELLO_BYTES)
         return err_set(err, ERR_BAD_REQUEST, "hello: more than %d bytes", LIMIT_PEER_HELLO_BYTES);
-    json_t *root = NULL;
+    json_t *root = nullptr;
     int code = json_parse_object(body, LIMIT_JSON_DEPTH, &root, err);
     if (code < 0)
         return code;

@@ -41,7 +41,7 @@ static bool read_number(const char **text, uint64_t most, uint64_t *out)
     const size_t digits = **text == ' ' ? strspn(*text + 1, "0123456789") : 0;
     if (digits == 0)
         return false;
-    *out = strtoull(*text + 1, NULL, 10);
+    *out = strtoull(*text + 1, nullptr, 10);
     *text += 1 + digits;
     return *out <= most;
 }

@@ -65,7 +65,7 @@ static int descend(struct walk *w, const json_t *value) // NOLINT(misc-no-recurs
 
 int json_walk(struct slice text, json_walk_each *each, void *argument, struct err *err)
 {
-    json_t *root = NULL;
+    json_t *root = nullptr;
     int code = json_parse_object(text, LIMIT_JSON_DEPTH, &root, err);
     if (code < 0)
         return code;

@@ -74,7 +74,7 @@ static void remember(struct draft *d, const struct command *c, struct slice sess
     };
     memcpy(next.client, session.data, session.len);
     memcpy(next.batch_existed, result->batch_existed, sizeof(next.batch_existed));
-    shard_session_follow(d, c, known ? &known->session : NULL, &next);
+    shard_session_follow(d, c, known ? &known->session : nullptr, &next);
     sessions_put(&d->state->sessions, state_active(d->state), known, &next);
 }
 
@@ -116,7 +116,7 @@ static int judge(struct draft *d, const struct command *c, const struct live_ses
 static void apply_write(struct draft *d, struct entry *e, const struct command *c,
                         struct apply_result *result)
 {
-    struct live_session *known = NULL;
+    struct live_session *known = nullptr;
     uint64_t fingerprint = 0;
     char space[COMMAND_CLIENT_BYTES + 1];
     const struct slice session = command_session(c, space);

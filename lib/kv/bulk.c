@@ -103,7 +103,7 @@ int memtable_bulk_visit(const struct memtable *m, bool system, memtable_visitor 
     int code = 0;
     if (!m->bulk)
         return 0;
-    packed_seek(&c, &m->bulk->rows[system ? TABLE_SYSTEM : TABLE_KEYS], slice_of(NULL, 0));
+    packed_seek(&c, &m->bulk->rows[system ? TABLE_SYSTEM : TABLE_KEYS], slice_of(nullptr, 0));
     for (; code == 0 && c.at.key.len > 0; packed_step(&c)) {
         const struct row row = {
             .key = c.at.key, .version = m->bulk->version, .timestamp_ms = m->bulk->timestamp_ms};

@@ -89,7 +89,7 @@ static const char *session_flaw(const struct command *c)
         return "client id is not 1 to 64 printable characters";
     if ((c->client.len > 0) != (c->seq > 0))
         return "client id without a sequence number, or the reverse";
-    return NULL;
+    return nullptr;
 }
 
 static const char *pair_flaw(enum command_op op, struct slice key, struct slice value)
@@ -100,7 +100,7 @@ static const char *pair_flaw(enum command_op op, struct slice key, struct slice 
         return "value too long";
     if (op == COMMAND_DELETE && value.len > 0)
         return "delete with a value";
-    return NULL;
+    return nullptr;
 }
 
 static const char *write_flaw(const struct command *c)
@@ -111,12 +111,12 @@ static const char *write_flaw(const struct command *c)
     if (flaw)
         return flaw;
     switch (c->condition) {
-    case CONDITION_NONE: return c->expected == 0 ? NULL : "expected version without a condition";
-    case CONDITION_VERSION: return c->expected > 0 ? NULL : "expected version is 0";
+    case CONDITION_NONE: return c->expected == 0 ? nullptr : "expected version without a condition";
+    case CONDITION_VERSION: return c->expected > 0 ? nullptr : "expected version is 0";
     case CONDITION_ABSENT:
         if (c->op != COMMAND_PUT)
             return "only a put can require that the key is absent";
-        return c->expected == 0 ? NULL : "expected version without a condition";
+        return c->expected == 0 ? nullptr : "expected version without a condition";
     }
     return "unknown condition";
 }
@@ -156,7 +156,7 @@ static const char *batch_flaw(const struct command *c)
 
 static const char *txn_flaw(const struct command *c)
 {
-    if (txn_check_long(c->steps, NULL) != 0)
+    if (txn_check_long(c->steps, nullptr) != 0)
         return "invalid steps of a transaction";
     if (c->queue > QUEUE_LEAVE || (c->queue != QUEUE_NONE) != (c->waiter > 0) ||
         c->waiter > INT64_MAX)
@@ -186,32 +186,32 @@ const char *command_flaw(const struct command *c)
     switch (c->op) {
     case COMMAND_UPGRADE:
         return c->format == 0 || (c->format >= STATE_FORMAT_4 && c->format <= STATE_FORMAT_LATEST)
-                   ? NULL
+                   ? nullptr
                    : "unknown data format";
     case COMMAND_INDEX_STEP:
-    case COMMAND_TICK: return NULL;
+    case COMMAND_TICK: return nullptr;
     case COMMAND_MIRROR:
-        return mirror_step_decode(c->mirror, &(struct mirror_step){0}) ? NULL
+        return mirror_step_decode(c->mirror, &(struct mirror_step){0}) ? nullptr
                                                                        : "invalid step of a mirror";
     case COMMAND_SHARD:
-        return shard_step_decode(c->shard, &(struct shard_step){0}) ? NULL
+        return shard_step_decode(c->shard, &(struct shard_step){0}) ? nullptr
                                                                     : "invalid step of a shard";
     case COMMAND_STAGE:
         return c->stage == STAGE_OPEN || (c->stage == STAGE_ABANDONED && !c->closes_status)
-                   ? NULL
+                   ? nullptr
                    : "unknown stage";
     case COMMAND_TXN: return txn_flaw(c);
     case COMMAND_PUT:
     case COMMAND_DELETE: return write_flaw(c);
     case COMMAND_BATCH: return batch_flaw(c);
-    case COMMAND_PREFER: return c->zone.len == 0 || zone_valid(c->zone) ? NULL : "invalid zone";
+    case COMMAND_PREFER: return c->zone.len == 0 || zone_valid(c->zone) ? nullptr : "invalid zone";
     case COMMAND_EXPIRE_SESSIONS:
         if (c->expire_count < 1 || c->expire_count > COMMAND_EXPIRE_MAX)
             return "number of sessions to expire out of range";
         for (uint32_t i = 0; i < c->expire_count; i++)
             if (!client_id_valid(c->expire[i].data, c->expire[i].len))
                 return "client id is not 1 to 64 printable characters";
-        return NULL;
+        return nullptr;
     }
     return "unknown operation";
 }
@@ -311,7 +311,7 @@ static uint8_t *put_expire(uint8_t *out, const struct command *c)
 
 void command_encode(const struct command *c, uint8_t *out)
 {
-    ASSERT(command_flaw(c) == NULL);
+    ASSERT(command_flaw(c) == nullptr);
     uint8_t *const begin = out;
     *out++ =
         (uint8_t)(COMMAND_FORMAT + (c->has_since ? WITH_SINCE : 0) +
@@ -365,7 +365,7 @@ size_t command_write_bytes(const struct command_write *w)
 
 int command_write_append(struct buf *out, const struct command_write *w)
 {
-    ASSERT(pair_flaw(w->op, w->key, w->value) == NULL);
+    ASSERT(pair_flaw(w->op, w->key, w->value) == nullptr);
     size_t bytes = command_write_bytes(w);
     int code = buf_reserve(out, bytes);
     if (code != 0)
@@ -527,7 +527,7 @@ int command_decode_quickly(const struct entry *e, struct command *c)
         if (txn_is_long(c->steps))
             return 0;
     }
-    return command_decode(in, c, NULL);
+    return command_decode(in, c, nullptr);
 }
 
 bool command_is_put(const struct entry *e)

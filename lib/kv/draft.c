@@ -49,10 +49,10 @@ void draft_discard(struct draft *d)
     for (size_t i = 0; i < d->count; i++)
         row_free(d, d->rows[i]);
     bulk_free(d->bulk);
-    d->bulk = NULL;
+    d->bulk = nullptr;
     d->deletes = d->loose_size = 0;
     d->count = d->step = 0;
-    d->unsorted_puts = NULL;
+    d->unsorted_puts = nullptr;
     RB_INIT(&d->puts);
     d->step_changes = false;
     d->header = d->state->header;
@@ -63,7 +63,7 @@ struct draft *draft_begin(struct state *s, kv_version version, struct err *err)
 {
     struct draft *d = &s->draft;
     draft_discard(d);
-    d->entry = NULL;
+    d->entry = nullptr;
     d->version = version;
     d->now_ms = s->cluster_time_ms;
     d->wall_ms = d->delete_limit = 0;
@@ -93,7 +93,7 @@ static struct draft_row *find(const struct draft *d, enum table table, struct sl
             slice_compare(r->write.row.key, key) == 0)
             return r;
     }
-    return NULL;
+    return nullptr;
 }
 
 struct row draft_lookup(struct draft *d, const struct lookup *l)
@@ -106,8 +106,9 @@ struct row draft_lookup(struct draft *d, const struct lookup *l)
 
 struct row draft_get(struct draft *d, enum table table, struct slice key, unsigned parts)
 {
-    const struct draft_row *own =
-        d->count > 0 && d->code == 0 ? find(d, table, key, hash_index_hash(&d->index, key)) : NULL;
+    const struct draft_row *own = d->count > 0 && d->code == 0
+                                      ? find(d, table, key, hash_index_hash(&d->index, key))
+                                      : nullptr;
     if (own && own->write.deleted)
         return (struct row){0};
     if (own)
@@ -115,7 +116,7 @@ struct row draft_get(struct draft *d, enum table table, struct slice key, unsign
     if (d->bulk && bulk_has_collected(d->bulk, table, key))
         return (struct row){0};
     return draft_lookup(
-        d, &(struct lookup){table, key, state_newest(d->state, table, key), 0, parts, NULL});
+        d, &(struct lookup){table, key, state_newest(d->state, table, key), 0, parts, nullptr});
 }
 
 static struct entry *row_copy_framed(struct row *row, struct slice frame)
@@ -360,7 +361,7 @@ void draft_pack(struct draft *d)
 static bool is_written_again(void *draft, struct slice name)
 {
     const struct draft *d = draft;
-    return find(d, TABLE_SYSTEM, name, hash_index_hash(&d->index, name)) != NULL;
+    return find(d, TABLE_SYSTEM, name, hash_index_hash(&d->index, name)) != nullptr;
 }
 
 static void write_bulk(struct draft *d)
@@ -368,7 +369,7 @@ static void write_bulk(struct draft *d)
     struct memtable *m = state_active(d->state);
     ASSERT(!m->bulk);
     m->bulk = d->bulk;
-    d->bulk = NULL;
+    d->bulk = nullptr;
     bulk_finish(m->bulk);
     packed_remove(&m->bulk->rows[TABLE_SYSTEM], is_written_again, d);
     m->bytes += m->bulk->bytes;
@@ -410,7 +411,7 @@ static void keep_for_standby(struct draft *d)
     struct journal j = {.draft = d};
     for (size_t i = 0, count = d->count; i < count; i++)
         journal_add(&j, &d->rows[i]->write);
-    memtable_bulk_visit(state_active(d->state), true, keep_delete, &j, NULL);
+    memtable_bulk_visit(state_active(d->state), true, keep_delete, &j, nullptr);
     d->event_bytes += journal_end(&j);
 }
 

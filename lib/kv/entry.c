@@ -184,14 +184,14 @@ static struct entry *verified(struct entry *e, raft_index index, raft_term term,
                "entry %" PRIu64 ": checksum mismatch: computed %08" PRIx32 ", stored %08" PRIx32,
                index, e->crc, crc);
     entry_unref(e);
-    return NULL;
+    return nullptr;
 }
 
 struct entry *entry_restore(enum raft_entry_kind kind, raft_index index, raft_term term,
                             uint32_t crc, const void *data, size_t size, struct err *err)
 {
     if (!head_valid(kind, index, term, size, err))
-        return NULL;
+        return nullptr;
     struct entry *e = entry_alloc(kind, size);
     if (size > 0)
         memcpy(e->data, data, size);
@@ -208,10 +208,10 @@ static struct entry *restore_framed(enum raft_entry_kind kind, raft_index index,
     const struct slice frame = reader_bytes(&r, reader_u32(&r));
     if (r.failed || at > r.left || len > *allowance || !compress_lengths_valid(len, frame.len)) {
         err_set(err, ERR_CORRUPT, "entry %" PRIu64 ": its compressed part is out of range", index);
-        return NULL;
+        return nullptr;
     }
     if (!head_valid(kind, index, term, r.left + len, err))
-        return NULL;
+        return nullptr;
     *allowance -= len;
     struct entry *e = entry_alloc_framed(kind, r.left + len, at, len, frame);
     memcpy(e->data, r.at, at);
@@ -221,7 +221,7 @@ static struct entry *restore_framed(enum raft_entry_kind kind, raft_index index,
     err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED, "entry %" PRIu64 ": its compressed part is damaged",
                index);
     entry_unref(e);
-    return NULL;
+    return nullptr;
 }
 
 size_t entry_stored_bytes(const struct entry *e)
@@ -296,7 +296,7 @@ int entries_decode(struct slice in, raft_index first, struct entry ***entries, s
     if (want == 0 && in.len > 0)
         return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED,
                           "encoded entries from index %" PRIu64 " are truncated", first);
-    struct entry **found = want > 0 ? mem_calloc(want, sizeof(*found)) : NULL;
+    struct entry **found = want > 0 ? mem_calloc(want, sizeof(*found)) : nullptr;
     size_t done = 0, allowance = LIMIT_ENTRY_BYTES;
     int code = 0;
     struct reader r = reader_of(in);
@@ -329,7 +329,7 @@ int entries_decode(struct slice in, raft_index first, struct entry ***entries, s
     }
     *entries = found;
     *count = done;
-    found = NULL;
+    found = nullptr;
 out:
     if (found) {
         for (size_t i = 0; i < done; i++)

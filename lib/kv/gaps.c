@@ -180,7 +180,7 @@ void gaps_record(struct draft *d, struct slice more)
 
 void gaps_forget(struct draft *d)
 {
-    store(d, slice_of(NULL, 0));
+    store(d, slice_of(nullptr, 0));
 }
 
 /* ---- restores and adoptions ---- */

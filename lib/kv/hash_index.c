@@ -21,7 +21,7 @@ void hash_index_init(struct hash_index *h, size_t expected)
 void hash_index_release(struct hash_index *h)
 {
     mem_free(h->buckets);
-    h->buckets = NULL;
+    h->buckets = nullptr;
     h->bucket_count = 0;
     h->count = 0;
 }
@@ -65,7 +65,7 @@ static struct hash_link **place_of(struct hash_index *h, const struct hash_link 
 {
     struct hash_link **place = &h->buckets[link->hash & (h->bucket_count - 1)];
     while (*place != link) {
-        ASSERT(*place != NULL);
+        ASSERT(*place != nullptr);
         place = &(*place)->next;
     }
     return place;
@@ -74,7 +74,7 @@ static struct hash_link **place_of(struct hash_index *h, const struct hash_link 
 void hash_index_remove(struct hash_index *h, struct hash_link *link)
 {
     *place_of(h, link) = link->next;
-    link->next = NULL;
+    link->next = nullptr;
     h->count--;
 }
 
@@ -83,5 +83,5 @@ void hash_index_replace(struct hash_index *h, struct hash_link *old, struct hash
     ASSERT(old->hash == link->hash);
     *place_of(h, old) = link;
     link->next = old->next;
-    old->next = NULL;
+    old->next = nullptr;
 }

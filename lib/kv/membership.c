@@ -90,12 +90,12 @@ static const char *membership_flaw(const struct membership *m)
             return "invalid member URL";
         before = member->id;
     }
-    return NULL;
+    return nullptr;
 }
 
 static size_t encode(const struct membership *m, uint8_t out[MEMBERSHIP_BYTES_MAX])
 {
-    ASSERT(membership_flaw(m) == NULL);
+    ASSERT(membership_flaw(m) == nullptr);
     const struct raft_configuration *c = &m->configuration;
     uint8_t *at = out;
     *at++ = MEMBERSHIP_FORMAT;
@@ -179,14 +179,14 @@ const struct member_address *membership_by_id(const struct membership *m, raft_i
     for (uint32_t i = 0; i < m->configuration.count; i++)
         if (m->addresses[i].id == id)
             return &m->addresses[i];
-    return NULL;
+    return nullptr;
 }
 
 /* A node whose data directory was wiped returns under its old name. While the old member is
  * being replaced, the name appears twice and refers to the voter. */
 const struct member_address *membership_by_name(const struct membership *m, const char *name)
 {
-    const struct member_address *found = NULL;
+    const struct member_address *found = nullptr;
     for (uint32_t i = 0; i < m->configuration.count; i++) {
         if (strcmp(m->addresses[i].name, name) != 0)
             continue;

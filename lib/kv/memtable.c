@@ -62,7 +62,7 @@ static void row_hash_forget(struct hash_index *row_hash, struct memrow *row)
 {
     ASSERT(!row->older);
     if (row->newer)
-        row->newer->older = NULL;
+        row->newer->older = nullptr;
     else
         hash_index_remove(row_hash, &row->link);
 }
@@ -114,7 +114,7 @@ struct memrow *row_hash_find(const struct hash_index *row_hash, struct slice key
         if (slice_compare(row->row.key, key) == 0)
             return row;
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Rows are never freed individually, so they are allocated in chunks. The first chunk is small,
@@ -342,7 +342,7 @@ struct memrow *memtable_seek(struct memtable *m, enum table table, struct slice 
 
 struct memrow *memtable_step(struct memrow *row, bool reverse)
 {
-    return reverse ? RB_PREV(memrow_tree, NULL, row) : RB_NEXT(memrow_tree, NULL, row);
+    return reverse ? RB_PREV(memrow_tree, nullptr, row) : RB_NEXT(memrow_tree, nullptr, row);
 }
 
 /* ---- events ---- */
@@ -358,7 +358,7 @@ struct memevent memtable_event_seek(struct memtable *m, kv_version version, stru
     struct memrow_chunk *chunk = TAILQ_LAST(&m->rows[TABLE_KEYS].chunks[true], memrow_chunks),
                         *earlier;
     if (!chunk)
-        return (struct memevent){NULL, 0};
+        return (struct memevent){nullptr, 0};
     while (!event_before(&chunk->rows[0], version, key) &&
            (earlier = TAILQ_PREV(chunk, memrow_chunks, chunks)))
         chunk = earlier;

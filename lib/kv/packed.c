@@ -156,7 +156,7 @@ static void consume(struct packed_cursor *c, struct packed *p)
 {
     if (c->offset == 0) {
         mem_free(p->blocks[c->block - 1]);
-        p->blocks[c->block - 1] = NULL;
+        p->blocks[c->block - 1] = nullptr;
     }
     packed_step(c);
 }
@@ -167,7 +167,7 @@ void packed_merge(struct packed *p, struct packed *from)
     struct packed_cursor a, b;
     if (from->count == 0)
         return;
-    packed_seek(&b, from, slice_of(NULL, 0));
+    packed_seek(&b, from, slice_of(nullptr, 0));
     packed_seek(&a, p, b.at.key);
     if (a.at.key.len == 0) { /* the one follows the other, as the parts of a range do */
         for (uint32_t i = 0; i < from->block_count; i++)
@@ -176,7 +176,7 @@ void packed_merge(struct packed *p, struct packed *from)
         packed_release(from);
         return;
     }
-    packed_seek(&a, p, slice_of(NULL, 0));
+    packed_seek(&a, p, slice_of(nullptr, 0));
     while (a.at.key.len > 0 || b.at.key.len > 0) {
         int order = a.at.key.len == 0   ? 1
                     : b.at.key.len == 0 ? -1
@@ -196,7 +196,7 @@ void packed_remove(struct packed *p, bool (*unwanted)(void *, struct slice key),
 {
     struct packed kept = {0};
     struct packed_cursor c;
-    for (packed_seek(&c, p, slice_of(NULL, 0)); c.at.key.len > 0; consume(&c, p))
+    for (packed_seek(&c, p, slice_of(nullptr, 0)); c.at.key.len > 0; consume(&c, p))
         if (!unwanted(argument, c.at.key))
             packed_append(&kept, &c.at);
     packed_release(p);

@@ -77,7 +77,7 @@ static const struct first_event *find(const struct pass *p, struct slice key, ui
         if (link->hash == hash && slice_compare(e->former.key, key) == 0)
             return e;
     }
-    return NULL;
+    return nullptr;
 }
 
 static const struct first_event *keep(struct pass *p, const struct event *e, uint64_t hash)
@@ -153,7 +153,7 @@ static void pass_drop(struct pass **place)
     buf_release(&p->low);
     buf_release(&p->high);
     mem_free(p);
-    *place = NULL;
+    *place = nullptr;
 }
 
 void passes_init(struct passes *all)
@@ -195,7 +195,7 @@ static struct pass *pass_of(struct state *s, const struct lookup *l)
             (s->past_effort_max == 0 || p->operation == s->passes.operation) && covers(p, l->key))
             return use(&s->passes, i);
     }
-    return NULL;
+    return nullptr;
 }
 
 static struct pass *pass_begin(struct state *s, const struct lookup *l)
@@ -230,7 +230,7 @@ static void earn(struct pass *p, uint32_t steps)
 const struct first_event *pass_find(struct state *s, const struct lookup *l)
 {
     struct pass *p = pass_of(s, l);
-    const struct first_event *e = p ? find(p, l->key, hash_index_hash(&p->index, l->key)) : NULL;
+    const struct first_event *e = p ? find(p, l->key, hash_index_hash(&p->index, l->key)) : nullptr;
     if (e)
         earn(p, p->walk_steps);
     return e;
@@ -278,7 +278,7 @@ int pass_advance(struct state *s, const struct lookup *l, const struct first_eve
     struct event e;
     struct err detail;
     uint64_t cost = COST_OF_STEP;
-    *found = p ? find(p, l->key, hash_index_hash(&p->index, l->key)) : NULL;
+    *found = p ? find(p, l->key, hash_index_hash(&p->index, l->key)) : nullptr;
     if (!p || *found || p->credit < cost_min || p->next.version > s->base_version)
         return 0;
     int code = history->seek(history->self, p->next.version, slice_of(p->next.key, p->next.key_len),

@@ -60,7 +60,7 @@ struct slice key_folder(struct slice key, size_t prefix_len, uint8_t delimiter)
 {
     const uint8_t *end = delimiter && key.len > prefix_len
                              ? memchr(key.data + prefix_len, delimiter, key.len - prefix_len)
-                             : NULL;
+                             : nullptr;
     return slice_of(key.data, end ? (size_t)(end - key.data) + 1 : 0);
 }
 
@@ -151,7 +151,7 @@ bool range_returns(const struct range_query *q, const struct row *row)
 static int emit_row(const struct range_selection *s, struct row row)
 {
     if (s->query.keys_only)
-        row.value = (struct slice){NULL, 0};
+        row.value = (struct slice){nullptr, 0};
     return s->emit(s->argument, &row);
 }
 
@@ -185,9 +185,9 @@ static void keep_only(struct range_selection *s, size_t count)
  * heap is sorted and cut whenever it has twice that many rows; a sorted array is a heap too. */
 static int keep(struct range_selection *s, const struct row *row)
 {
-    struct range_kept k = {*row, NULL};
+    struct range_kept k = {*row, nullptr};
     if (!range_needs_values(s))
-        k.row.value = (struct slice){NULL, 0};
+        k.row.value = (struct slice){nullptr, 0};
     if (s->query.limit > 0 && s->kept_count / 2 >= s->query.limit) {
         qsort_r(s->kept, s->kept_count, sizeof(*s->kept), by_query, &s->query);
         keep_only(s, s->query.limit);
@@ -258,6 +258,6 @@ void range_release(struct range_selection *s)
 {
     keep_only(s, 0);
     mem_free(s->kept);
-    s->kept = NULL;
+    s->kept = nullptr;
     s->kept_space = 0;
 }

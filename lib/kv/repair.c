@@ -15,7 +15,7 @@ enum {
     AT_INDEX_TRUNCATED = 1 + 8, /* in the row of an index; see index_internal.h */
 };
 
-static const struct slice nothing = {NULL, 0};
+static const struct slice nothing = {nullptr, 0};
 
 struct repair {
     struct repair_plan plan;

@@ -162,7 +162,7 @@ static bool has_counts(const struct memrow *r)
 static void follow(const struct state *s, struct memrow *r, const struct row *former)
 {
     bool is_new = former->version == 0 || bulk_hides(s, TABLE_KEYS, r->row.key, 0, r->older, r);
-    row_follow(&r->row, is_new ? NULL : former);
+    row_follow(&r->row, is_new ? nullptr : former);
 }
 
 /* Fills in the counts of a row that the base does not have yet, and of those that lead to it. */
@@ -193,7 +193,7 @@ int state_lookup(struct state *s, const struct lookup *l, struct row *row, struc
     bool ready = r && (!(l->parts & ROW_COUNTS) || has_counts(r));
     int code = ready ? 0 : state_view(s, err);
     *row = (struct row){0};
-    if (code != 0 || bulk_hides(s, l->table, l->key, l->at, r, NULL))
+    if (code != 0 || bulk_hides(s, l->table, l->key, l->at, r, nullptr))
         return code;
     if (ready || (r && r->row.version > s->base_version)) {
         code = ready ? 0 : derive_counts(s, r, err);
@@ -226,7 +226,7 @@ int state_check_past(const struct state *s, kv_version at, struct err *err)
 static int get(struct state *s, struct slice key, kv_version at, struct row *row, struct err *err)
 {
     const struct lookup l = {
-        TABLE_KEYS, key, state_newest(s, TABLE_KEYS, key), at, ROW_VALUE | ROW_COUNTS, NULL};
+        TABLE_KEYS, key, state_newest(s, TABLE_KEYS, key), at, ROW_VALUE | ROW_COUNTS, nullptr};
     state_begin(s);
     int code = state_lookup(s, &l, row, err);
     return code == 0 && row->version == 0 ? err_set(err, ERR_NOT_FOUND, "no such key") : code;

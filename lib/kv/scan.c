@@ -58,7 +58,7 @@ struct slice prefix_end(struct slice prefix, uint8_t *out)
     while (len > 0 && prefix.data[len - 1] == 0xff)
         len--;
     if (len == 0)
-        return (struct slice){NULL, 0};
+        return (struct slice){nullptr, 0};
     memcpy(out, prefix.data, len);
     out[len - 1]++;
     return slice_of(out, len);
@@ -147,7 +147,7 @@ static bool has_newer(const void *merge, struct slice key, kv_version version)
     const struct merge *m = merge;
     const struct memrow *newest = state_newest(m->state, TABLE_KEYS, key);
     return (newest && newest->row.version > version) ||
-           bulk_hides(m->state, TABLE_KEYS, key, m->at, NULL, NULL);
+           bulk_hides(m->state, TABLE_KEYS, key, m->at, nullptr, nullptr);
 }
 
 static int add_base(struct merge *m, struct slice from, struct err *err)
@@ -247,7 +247,7 @@ static int merge_row(const struct merge *m, struct row *row, struct err *err)
         const struct lookup l = {m->table, top->key, top->at, m->at, m->parts, &m->range};
         return state_lookup(m->state, &l, row, err);
     }
-    bool deleted = bulk_hides(m->state, m->table, top->key, m->at, NULL, NULL);
+    bool deleted = bulk_hides(m->state, m->table, top->key, m->at, nullptr, nullptr);
     *row = m->base_row;
     if (deleted)
         *row = (struct row){0};
@@ -268,7 +268,7 @@ static int merge_run(struct merge *m, const struct state_scan *scan,
         if (code != 0)
             return code;
         if (!(m->parts & ROW_VALUE))
-            row.value = (struct slice){NULL, 0};
+            row.value = (struct slice){nullptr, 0};
         if (row.version > 0 || scan->visited) {
             uint64_t size = row.key.len + row.value.len;
             *more =

@@ -55,13 +55,13 @@ static struct live_session *find_any(const struct session_table *t, struct slice
         if (slice_compare(slice_str(live->session.client), client) == 0)
             return live;
     }
-    return NULL;
+    return nullptr;
 }
 
 struct live_session *sessions_find(const struct session_table *t, struct slice client)
 {
     struct live_session *live = find_any(t, client, hash_index_hash(&t->index, client));
-    return live && !live->gone ? live : NULL;
+    return live && !live->gone ? live : nullptr;
 }
 
 int session_judge(const struct live_session *known, uint64_t seq, uint64_t fingerprint)

@@ -100,16 +100,16 @@ static void unload(struct state *s)
     struct memtable *m;
     while ((m = TAILQ_FIRST(&s->tables))) {
         TAILQ_REMOVE(&s->tables, m, tables);
-        memtable_free(m, NULL);
+        memtable_free(m, nullptr);
     }
     if (s->retired)
-        memtable_free(s->retired, NULL);
-    s->retired = NULL;
+        memtable_free(s->retired, nullptr);
+    s->retired = nullptr;
     shared_membership_unref(s->membership);
     index_catalog_forget(&s->indexes);
     passes_release(&s->passes);
     mem_free(s->shards);
-    s->shards = NULL;
+    s->shards = nullptr;
     for (int table = 0; table < TABLES; table++)
         hash_index_release(&s->row_hash[table]);
     sessions_release(&s->sessions);
@@ -160,7 +160,7 @@ static void drop_retired(struct state *s, uint32_t rows)
     if (!s->retired || memtable_drop(s->retired, s->row_hash, rows))
         return;
     memtable_free(s->retired, s->row_hash);
-    s->retired = NULL;
+    s->retired = nullptr;
 }
 
 static void freeze(struct state *s)
@@ -245,7 +245,7 @@ const struct memtable *state_freeze(struct state *s)
 
 const struct memtable *state_oldest_frozen(const struct state *s)
 {
-    return s->frozen > 0 ? TAILQ_LAST(&s->tables, memtable_queue) : NULL;
+    return s->frozen > 0 ? TAILQ_LAST(&s->tables, memtable_queue) : nullptr;
 }
 
 void state_flushed(struct state *s, const struct memtable *m)

@@ -182,7 +182,7 @@ static bool covers(const struct tally *t, const struct counter *c)
 
 static struct tally *nearest(const struct counter *c, const struct state *s)
 {
-    struct tally *best = NULL;
+    struct tally *best = nullptr;
     for (size_t i = 0; i < c->all->count; i++) {
         struct tally *t = c->all->kept[i];
         if ((!best || distance(t->version, c->version) < distance(best->version, c->version)) &&
@@ -293,8 +293,8 @@ int counter_prepare(struct counter *c, struct state *s, struct err *err)
         return ERR_AGAIN;
     struct tally *t = c->draft;
     mem_free(c->at);
-    c->at = NULL;
-    c->draft = NULL;
+    c->at = nullptr;
+    c->draft = nullptr;
     if (done && covers(t, c)) {
         t->version = c->version;
         keep(c->all, t);
@@ -337,7 +337,7 @@ void counter_end(struct counter *c)
     c->known = true;
     if (c->draft && block_count(c->draft) > 1) {
         keep(c->all, c->draft);
-        c->draft = NULL;
+        c->draft = nullptr;
     }
 }
 

@@ -27,7 +27,7 @@ static inline struct slice reader_bytes(struct reader *r, size_t len)
 {
     if (r->failed || len > r->left) {
         r->failed = true;
-        return (struct slice){NULL, 0};
+        return (struct slice){nullptr, 0};
     }
     struct slice bytes = {.data = r->at, .len = len};
     if (len > 0)

@@ -51,9 +51,10 @@ static void take_answer(struct member *me, const struct discovery_question *q,
 {
     struct hello h;
     struct discovery_hello heard;
-    const struct discovery_hello *answer = NULL;
-    if (result->code == 0 && result->status == 200 && hello_decode(result->body, &h, NULL) == 0 &&
-        h.has_cluster && digest_equal(h.cluster, me->cluster_id)) {
+    const struct discovery_hello *answer = nullptr;
+    if (result->code == 0 && result->status == 200 &&
+        hello_decode(result->body, &h, nullptr) == 0 && h.has_cluster &&
+        digest_equal(h.cluster, me->cluster_id)) {
         heard =
             (struct discovery_hello){.id = h.id,
                                      .url = h.url,
@@ -100,7 +101,7 @@ static void ask(void *self, const struct discovery_question *asked)
     /* The reply to a claim waits for up to two probes in the other direction. */
     const uint32_t delay_ms =
         (asked->request ? 1 : 3) * peer_transport_delay_ms(me->transport, asked->to);
-    peers_send_hello(me, asked->url, asked->request ? NULL : claim, asked->timeout_ms + delay_ms,
+    peers_send_hello(me, asked->url, asked->request ? nullptr : claim, asked->timeout_ms + delay_ms,
                      answered, q);
 }
 
@@ -108,21 +109,21 @@ static void ask(void *self, const struct discovery_question *asked)
 
 bool addresses_told(struct member *me, struct http_request *r)
 {
-    const char *by = http_request_header(r, by_header, NULL);
-    const char *url = http_request_header(r, at_header, NULL);
-    const char *of = http_request_header(r, "RaftKV-Cluster", NULL);
+    const char *by = http_request_header(r, by_header, nullptr);
+    const char *url = http_request_header(r, at_header, nullptr);
+    const char *of = http_request_header(r, "RaftKV-Cluster", nullptr);
     struct digest cluster;
     raft_id id;
     if (heal_holds(me) && url && of)
         heal_called_from(me, url);
-    if (!by || !url || !of || hex64_parse(by, strlen(by), &id) != 0 || !url_valid(url, NULL))
+    if (!by || !url || !of || hex64_parse(by, strlen(by), &id) != 0 || !url_valid(url, nullptr))
         return false;
-    if (!me->replica && !http_request_header(r, guess_header, NULL) &&
+    if (!me->replica && !http_request_header(r, guess_header, nullptr) &&
         hex128_parse(of, strlen(of), &cluster) == 0 && !forming_expects(me, cluster))
         calls_note(me, r, id, url);
     if (!is_active(me))
         return false;
-    heal_replacements_told(me, http_request_header(r, REPLACEMENTS_HEADER, NULL));
+    heal_replacements_told(me, http_request_header(r, REPLACEMENTS_HEADER, nullptr));
     heal_greeted_by(me, url);
     return discovery_claimed(&me->discovery, id, url, r);
 }
@@ -183,7 +184,7 @@ void addresses_start(struct member *me)
     struct discovery_options o = {.id = me->id,
                                   .advertise = me->options.advertise,
                                   .tls_only = member_tls_only(me),
-                                  .log_fixed = me->dropin != NULL,
+                                  .log_fixed = me->dropin != nullptr,
                                   .election_timeout_us = me->options.election_timeout_ms * 1000};
     for (uint32_t i = 0; i < me->options.cluster_count; i++)
         o.seeds[o.seed_count++] = me->options.cluster[i].url;

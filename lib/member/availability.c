@@ -68,7 +68,7 @@ void availability_told(struct member *me, const char *troubles)
         peer_troubles_read(troubles, &told);
     else /* a heartbeat without the header must not be logged as the members' recovery */
         me->availability.said.count = 0;
-    health_told(&me->availability.health, troubles ? &told : NULL);
+    health_told(&me->availability.health, troubles ? &told : nullptr);
 }
 
 bool availability_answers(const struct member *me, raft_id id)
@@ -313,7 +313,7 @@ static void say_alone(struct member *me, uint64_t now_us)
 
 void availability_poll(struct member *me, uint64_t now_us)
 {
-    const struct raft *raft = me->replica ? replica_raft(me->replica) : NULL;
+    const struct raft *raft = me->replica ? replica_raft(me->replica) : nullptr;
     if (!raft || me->phase == MEMBER_STOPPING || replica_removed(me->replica))
         return;
     if (health_poll(&me->availability.health, now_us))

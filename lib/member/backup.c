@@ -65,7 +65,7 @@ void backup_drop(struct snapshots *s)
     if (b->discard)
         return;
     backup_source_close(b->held.source);
-    b->held.source = NULL;
+    b->held.source = nullptr;
     b->stage = BACKUP_NONE;
 }
 
@@ -145,7 +145,7 @@ void backup_leave(struct snapshots *s)
     backup_drop(s);
     if (s->backup.piece.call)
         api_refuse(s->backup.piece.call, ERR_SHUTTING_DOWN, "this node is shutting down");
-    s->backup.piece.call = NULL;
+    s->backup.piece.call = nullptr;
 }
 
 /* ---- requests ---- */
@@ -208,7 +208,7 @@ static void piece_read(struct work *w)
     struct backup *b = of_work(w, offsetof(struct backup, piece.work));
     struct backup_piece *p = &b->piece;
     struct api_call *call = p->call;
-    p->call = NULL;
+    p->call = nullptr;
     p->reading = false;
     b->used_us = clock_now_us();
     if (call && p->code == 0)
@@ -286,5 +286,5 @@ void member_backup_end(struct member *me, struct api_call *call)
 {
     if (me->snapshots->backup.index == call->request.backup.index)
         backup_drop(me->snapshots);
-    api_finish(call, &(struct api_response){.error = NULL});
+    api_finish(call, &(struct api_response){.error = nullptr});
 }

@@ -66,7 +66,7 @@ void calls_begin(struct member *me)
 /* A request that was meant for another host can arrive here while a name still has that host's former address. */
 static bool is_meant_for(const struct member *me, struct http_request *r)
 {
-    const char *host = http_request_header(r, "Host", NULL);
+    const char *host = http_request_header(r, "Host", nullptr);
     const char *own = strstr(me->options.advertise, "://");
     return host && own && strcasecmp(host, own + strlen("://")) == 0;
 }

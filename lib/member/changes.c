@@ -88,11 +88,11 @@ static const char *hopeless(const struct member *me, struct waiter *w, enum outc
     if (w->kind != WAIT_LEADER) {
         return raft_state(raft) != RAFT_LEADER
                    ? "leadership was lost; check GET /members to see whether the change took effect"
-                   : NULL;
+                   : nullptr;
     }
     w->told |= replica_timeout_now_sent(me->replica);
     if (raft_state(raft) != RAFT_LEADER || raft_transfer_target(raft) != 0)
-        return NULL;
+        return nullptr;
     *outcome = w->told ? OUTCOME_UNKNOWN : OUTCOME_NOT_APPLIED;
     return "no other member took over leadership within an election timeout";
 }
@@ -103,7 +103,7 @@ void changes_turn(struct member *me, uint64_t now_us)
     while (*link) {
         struct waiter *w = *link;
         enum outcome outcome = OUTCOME_UNKNOWN;
-        const char *why = NULL;
+        const char *why = nullptr;
         struct api_error e = {.code = ERR_NO_LEADER};
         if (!reached(me, w)) {
             why = hopeless(me, w, &outcome);
@@ -132,7 +132,7 @@ void changes_turn(struct member *me, uint64_t now_us)
 void changes_stop(struct member *me)
 {
     struct waiter *w;
-    while ((w = me->waiters) != NULL) {
+    while ((w = me->waiters) != nullptr) {
         struct api_error e = {.code = ERR_SHUTTING_DOWN, .outcome = OUTCOME_UNKNOWN};
         me->waiters = w->next;
         snprintf(e.message, sizeof(e.message),
@@ -158,14 +158,14 @@ static const struct member_address *find_leaving(const struct member *me, const 
         if (is_called(a, name, len, id))
             return a;
     }
-    return NULL;
+    return nullptr;
 }
 
 int member_find(const struct member *me, struct slice name, bool leaving, raft_id *id,
                 struct err *err)
 {
     const struct membership *m = replica_membership(me->replica);
-    const struct member_address *a = NULL;
+    const struct member_address *a = nullptr;
     char text[LIMIT_NAME_BYTES + 1];
     raft_id number = 0;
     if (member_name_valid((const char *)name.data, name.len)) { /* an id is a valid name too */
@@ -214,7 +214,7 @@ static void await_change(struct member *me, const struct change_order *o)
 
 static void apply_change(struct member *me, const struct change_order *o)
 {
-    const struct member_address *address = o->address.id != 0 ? &o->address : NULL;
+    const struct member_address *address = o->address.id != 0 ? &o->address : nullptr;
     struct err err = {0};
     if (!under_way(me, &o->change) &&
         replica_change(me->replica, &o->change, address, clock_now_us(), &err) != 0) {
@@ -392,7 +392,7 @@ static void newcomer_answered(void *argument, const struct http_result *result)
     if (result->code != 0) {
         for_good = result->trouble == HTTP_TLS;
         code = err_set(&err, ERR_NO_LEADER, "%s does not answer: %s", a->node.url, result->detail);
-    } else if (result->status != 200 && api_error_decode(result->body, &said, NULL) == 0) {
+    } else if (result->status != 200 && api_error_decode(result->body, &said, nullptr) == 0) {
         for_good = said.code == ERR_FORBIDDEN || said.code == ERR_UNAUTHENTICATED;
         code =
             err_set(&err, ERR_NO_LEADER, "%s refused the request: %s", a->node.url, said.message);
@@ -471,8 +471,8 @@ static void ask_newcomer(struct member *me, struct api_call *call, raft_id repla
                          .replaced = replaced,
                          .deadline_us = deadline_of(call),
                          .force = q->force};
-    peers_send_hello(me, a->node.url, NULL, (uint32_t)call->request.timeout_ms, newcomer_answered,
-                     a);
+    peers_send_hello(me, a->node.url, nullptr, (uint32_t)call->request.timeout_ms,
+                     newcomer_answered, a);
 }
 
 /* ---- operations ---- */

@@ -84,7 +84,7 @@ static const char trim_header[] = "RaftKV-Trim";
 
 void defragment_told(struct member *me, const struct http_request *hello)
 {
-    const char *text = http_request_header(hello, trim_header, NULL);
+    const char *text = http_request_header(hello, trim_header, nullptr);
     kv_version version;
     if (text && me->replica && hex64_parse(text, strlen(text), &version) == 0 &&
         version == replica_header(me->replica)->compacted)
@@ -101,12 +101,13 @@ static void ask_to_trim(struct member *me, struct defragment_call *c, uint64_t n
 {
     const struct member_address *leader = member_leader(me);
     char text[HEX64_BYTES];
-    const struct http_header headers[] = {{trim_header, hex64(c->compaction, text)}, {NULL, NULL}};
+    const struct http_header headers[] = {{trim_header, hex64(c->compaction, text)},
+                                          {nullptr, nullptr}};
     replica_complete_compaction(me->replica);
     if (!leader || leader->id == me->id || now_us < c->ask_us)
         return;
     c->ask_us = now_us + DEFRAGMENT_ASK_MS * UINT64_C(1000);
-    peers_send_hello(me, leader->url, headers, DEFRAGMENT_ASK_MS, ignore_reply, NULL);
+    peers_send_hello(me, leader->url, headers, DEFRAGMENT_ASK_MS, ignore_reply, nullptr);
 }
 
 /* ---- calls ---- */
@@ -168,13 +169,13 @@ static const char *obstacle(struct member *me, const struct defragment_call *c, 
     if (now_us >= c->deadline_us)
         return "the call's time has run out; the work continues in the background";
     if (now_us < c->progress_us + DEFRAGMENT_STALL_US)
-        return NULL;
+        return nullptr;
     machine_stats(me->machine, &m);
     if (m.flush_failing ||
         (c->stage == DEFRAGMENT_TRIMMING && replica_space(me->replica) == PEER_SPACE_NONE))
         return "this member's disk is full; free some space on it";
     if (c->stage != DEFRAGMENT_TRIMMING || replica_applied_index(me->replica) < c->index)
-        return NULL;
+        return nullptr;
     if (!member_leader(me))
         return "the cluster has no leader to trim the history; try again when it has one";
     if (state_feeds(replica_header(me->replica)))
@@ -183,18 +184,19 @@ static const char *obstacle(struct member *me, const struct defragment_call *c, 
     if (now_us >= c->progress_us + DEFRAGMENT_UNEXPLAINED_US)
         return "the leader does not trim the history; check that it runs raftkv-etcd, and that a "
                "majority has free disk space";
-    return NULL;
+    return nullptr;
 }
 
 void defragment_turn(struct member *me, uint64_t now_us)
 {
     if (!me->snapshots || replica_installing(me->replica))
         return;
-    for (struct defragment_call **at = &me->snapshots->defragment.calls, *c; (c = *at) != NULL;) {
+    for (struct defragment_call **at = &me->snapshots->defragment.calls, *c;
+         (c = *at) != nullptr;) {
         struct err err;
         bool gone = c->call->responder->gone(c->call);
         int code = gone ? 0 : advance(me, c, now_us, &err);
-        const char *why = code == ERR_AGAIN ? obstacle(me, c, now_us) : code ? err.text : NULL;
+        const char *why = code == ERR_AGAIN ? obstacle(me, c, now_us) : code ? err.text : nullptr;
         if (code == ERR_AGAIN && !why) {
             at = &c->next;
             continue;
@@ -206,7 +208,7 @@ void defragment_turn(struct member *me, uint64_t now_us)
         else if (why)
             api_refuse(c->call, ERR_CONFLICT, "the space has not been freed, because %s", why);
         else
-            api_finish(c->call, &(struct api_response){.error = NULL});
+            api_finish(c->call, &(struct api_response){.error = nullptr});
         mem_free(c);
     }
 }
@@ -222,7 +224,7 @@ void defragment_restart(struct snapshots *s)
 void defragment_drop(struct snapshots *s, int code, const char *why)
 {
     struct defragment_call *c;
-    while ((c = s->defragment.calls) != NULL) {
+    while ((c = s->defragment.calls) != nullptr) {
         s->defragment.calls = c->next;
         api_refuse(c->call, code, "%s", why);
         mem_free(c);
@@ -264,7 +266,7 @@ void member_await_compaction(struct member *me, struct api_call *call)
     const struct api_request *q = &call->request;
     uint64_t deadline_us = q->timeout_ms ? q->received_us + q->timeout_ms * 1000 : UINT64_MAX;
     if (me->replica && !floor_follows_compaction(me))
-        api_finish(call, &(struct api_response){.error = NULL});
+        api_finish(call, &(struct api_response){.error = nullptr});
     else
         enlist(me, (struct defragment_call){
                        .call = call, .compaction = q->version, .deadline_us = deadline_us});

@@ -70,7 +70,7 @@ static const struct raft_configuration *members(const struct member *me)
 /* A new member takes a free entry, or else that of a former member. Returns NULL if there is neither. */
 static struct etcd_urls_entry *entry_for(const struct member *me, raft_id id)
 {
-    struct etcd_urls_entry *unused = NULL;
+    struct etcd_urls_entry *unused = nullptr;
     for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++) {
         struct etcd_urls_entry *e = &me->etcd_urls->entries[i];
         if (e->id == id)
@@ -89,7 +89,7 @@ static struct etcd_urls_entry *entry_for(const struct member *me, raft_id id)
 static struct etcd_urls_entry *entry_of(const struct member *me, raft_id id)
 {
     bool listed = !me->replica || raft_configuration_find(members(me), id);
-    return id != 0 && id != me->id && listed ? entry_for(me, id) : NULL;
+    return id != 0 && id != me->id && listed ? entry_for(me, id) : nullptr;
 }
 
 /* Copies the first URL of a list, and returns the rest. */
@@ -113,7 +113,7 @@ static void append_urls(struct buf *text, raft_id id, const char *urls)
 /* The order of the entries is arbitrary, and a restart would reverse it. The ids of the list therefore ascend. */
 static const struct etcd_urls_entry *entry_after(const struct etcd_urls *r, raft_id id)
 {
-    const struct etcd_urls_entry *next = NULL;
+    const struct etcd_urls_entry *next = nullptr;
     for (const struct etcd_urls_entry *e = r->entries; e < r->entries + RAFT_MEMBERS_MAX; e++)
         if (e->id > id && (!next || e->id < next->id))
             next = e;
@@ -134,10 +134,11 @@ static void append_others(const struct etcd_urls *r, struct buf *text)
 /* Returns NULL unless the log has another name for this member than it was given. */
 static const char *own_given_name(const struct member *me)
 {
-    const struct member_address *listed = me->replica ? replica_address(me->replica, me->id) : NULL;
-    const char *given = me->options.etcd ? me->options.etcd->name : NULL;
+    const struct member_address *listed =
+        me->replica ? replica_address(me->replica, me->id) : nullptr;
+    const char *given = me->options.etcd ? me->options.etcd->name : nullptr;
     const char *logged = listed && !membership_unclaimed(listed) ? listed->name : me->options.name;
-    return given && given_name_valid(given) && strcmp(given, logged) != 0 ? given : NULL;
+    return given && given_name_valid(given) && strcmp(given, logged) != 0 ? given : nullptr;
 }
 
 void etcd_urls_hello_header(const struct member *me, struct reply *reply, struct buf *text)
@@ -156,7 +157,7 @@ static struct etcd_urls_entry *entry_open_to(const struct member *me, raft_id id
                                              const struct etcd_urls_entry *from)
 {
     struct etcd_urls_entry *e = entry_of(me, id);
-    return e && (e == from || e->heard_us == 0) ? e : NULL;
+    return e && (e == from || e->heard_us == 0) ? e : nullptr;
 }
 
 /* `from` is NULL if the list comes from a file. */
@@ -207,7 +208,7 @@ static void store(const struct member *me)
 void etcd_urls_recall(struct member *me)
 {
     if (me->options.etcd_url)
-        take_list(me, NULL, members_file_read(me->etcd_urls->file));
+        take_list(me, nullptr, members_file_read(me->etcd_urls->file));
 }
 
 void etcd_urls_inherit(struct member *me, raft_id id, const char *name, const char *urls)
@@ -221,7 +222,7 @@ void etcd_urls_inherit(struct member *me, raft_id id, const char *name, const ch
     url_list_append(&list, id, plain);
     if (strcmp(name, plain) != 0)
         given_name_append(&list, id, name);
-    take_list(me, NULL, (const char *)list.data);
+    take_list(me, nullptr, (const char *)list.data);
     buf_release(&list);
     store(me);
 }
@@ -238,12 +239,14 @@ static bool is_local(const char *url)
 /* Members often advertise a loopback address beside the one that is of use to others. */
 void etcd_urls_url_for_clients(const struct member *me, raft_id id, char url[LIMIT_URL_BYTES + 1])
 {
-    const struct etcd_urls_entry *e = me->options.etcd ? entry_of(me, id) : NULL;
-    const char *urls = e ? e->url : id == me->id && me->options.etcd ? me->options.etcd_url : NULL;
+    const struct etcd_urls_entry *e = me->options.etcd ? entry_of(me, id) : nullptr;
+    const char *urls = e                                  ? e->url
+                       : id == me->id && me->options.etcd ? me->options.etcd_url
+                                                          : nullptr;
     char next[LIMIT_URL_BYTES + 1];
     for (bool found = false; urls && *urls && (!found || is_local(url));) {
         urls = next_url(urls, next);
-        if (!url_valid(next, NULL)) /* a Unix socket, or port 0 */
+        if (!url_valid(next, nullptr)) /* a Unix socket, or port 0 */
             continue;
         snprintf(url, LIMIT_URL_BYTES + 1, "%s", next);
         found = true;
@@ -333,7 +336,7 @@ static void answered(void *argument, const struct http_result *result)
 {
     struct etcd_urls_question *q = argument;
     struct member *me = q->member;
-    struct etcd_urls_entry *e = me->etcd_urls->stopped ? NULL : entry_of(me, q->id);
+    struct etcd_urls_entry *e = me->etcd_urls->stopped ? nullptr : entry_of(me, q->id);
     struct hello h;
     mem_free(q);
     if (!e)
@@ -343,8 +346,8 @@ static void answered(void *argument, const struct http_result *result)
         hist_record(e->round_trips, clock_now_us() - e->asked_us);
     }
     e->asked_us = 0;
-    if (result->code == 0 && result->status == 200 && hello_decode(result->body, &h, NULL) == 0 &&
-        h.id == e->id) {
+    if (result->code == 0 && result->status == 200 &&
+        hello_decode(result->body, &h, nullptr) == 0 && h.id == e->id) {
         take_answer(me, e, http_result_header(result, ETCD_HEADER));
         peer_urls_heard(me, &h, result);
     }
@@ -368,7 +371,7 @@ static void ask(struct member *me, uint64_t age_us, uint64_t now_us)
         struct etcd_urls_question *q = mem_alloc(sizeof(*q));
         *q = (struct etcd_urls_question){me, id};
         e->asked_us = now_us;
-        peers_send_hello(me, address->url, NULL, ETCD_URLS_ASK_MS, answered, q);
+        peers_send_hello(me, address->url, nullptr, ETCD_URLS_ASK_MS, answered, q);
     }
 }
 

@@ -71,7 +71,7 @@ static int open_state(struct export_call *x)
     if (code == 0)
         code = export_new(x->view, &options, &x->export, &x->err);
     if (code == 0)
-        export_losses(x->export, log_loss, NULL);
+        export_losses(x->export, log_loss, nullptr);
     return code;
 }
 
@@ -95,7 +95,7 @@ static void closed(struct work *w)
     struct export_call *x = (struct export_call *)w;
     for (size_t i = 0; i < EXPORTS_MAX; i++)
         if (x->snapshots->exports[i] == x)
-            x->snapshots->exports[i] = NULL;
+            x->snapshots->exports[i] = nullptr;
     mem_free(x);
 }
 
@@ -119,7 +119,7 @@ static kv_version version_of(const struct export_call *x)
 static void end(struct export_call *x, const struct err *failure)
 {
     struct api_call *call = x->call;
-    x->call = NULL;
+    x->call = nullptr;
     *call->request.flow = (struct api_flow){0};
     loop_timer_free(x->timer);
     if (failure) {
@@ -219,7 +219,7 @@ static bool authorize_again(struct export_call *x)
         end(x, &err);
         return false;
     }
-    x->authorize = NULL;
+    x->authorize = nullptr;
     return true;
 }
 
@@ -246,7 +246,7 @@ static void advance(void *export_call)
         !(x->stage == EXPORT_FLUSHING ? flushed(me) >= x->index : offer(x)))
         return;
     if (x->export && export_left(x->export) == 0) {
-        end(x, NULL);
+        end(x, nullptr);
     } else if (clock_now_us() < x->rested_us) {
         loop_timer_at(x->timer, x->rested_us);
     } else {

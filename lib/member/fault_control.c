@@ -11,16 +11,17 @@ static const char *match(const struct member_address *a, const char *url, const 
 {
     size_t len = strlen(a->url);
     if (name)
-        return strcmp(a->name, name) == 0 ? a->name : NULL;
-    return strncmp(a->url, url, len) == 0 && (url[len] == '/' || url[len] == '\0') ? a->name : NULL;
+        return strcmp(a->name, name) == 0 ? a->name : nullptr;
+    return strncmp(a->url, url, len) == 0 && (url[len] == '/' || url[len] == '\0') ? a->name
+                                                                                   : nullptr;
 }
 
 /* Returns the name of the peer with this name or, if `name` is NULL, this URL. Peers are the
  * other members or, before the cluster exists, the other nodes of --cluster. */
 static const char *find_peer(const struct member *me, const char *url, const char *name)
 {
-    const struct membership *m = me->replica ? replica_membership(me->replica) : NULL;
-    const char *found = NULL;
+    const struct membership *m = me->replica ? replica_membership(me->replica) : nullptr;
+    const char *found = nullptr;
     for (uint32_t i = 0; m && !found && i < m->configuration.count; i++)
         if (m->addresses[i].id != me->id)
             found = match(member_address_of(me, m->addresses[i].id), url, name);
@@ -32,12 +33,12 @@ static const char *find_peer(const struct member *me, const char *url, const cha
 
 const char *member_peer_at(void *member, const char *url)
 {
-    return find_peer(member, url, NULL);
+    return find_peer(member, url, nullptr);
 }
 
 static void peer_names(const struct member *me, struct buf *out)
 {
-    const struct membership *m = me->replica ? replica_membership(me->replica) : NULL;
+    const struct membership *m = me->replica ? replica_membership(me->replica) : nullptr;
     const struct member_address *list = m ? m->addresses : me->options.cluster;
     uint32_t count = m ? m->configuration.count : me->options.cluster_count;
     for (uint32_t i = 0; i < count; i++)
@@ -60,7 +61,7 @@ static int check_peer(const struct member *me, const struct api_fault *f, struct
     struct buf names;
     int code = 0;
     if (!api_fault_has(f, API_FAULT_PEER) || strcmp(f->peer, "*") == 0 ||
-        find_peer(me, NULL, f->peer))
+        find_peer(me, nullptr, f->peer))
         return 0;
     buf_init(&names, FAULTS_NAMES_BYTES);
     peer_names(me, &names);

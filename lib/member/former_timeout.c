@@ -31,7 +31,7 @@ struct former_timeout *former_timeout_open(struct member *me, bool has_promised)
 {
     struct former_timeout *t = mem_zalloc(sizeof(*t));
     const uint64_t present_ms = me->options.election_timeout_ms;
-    t->file = members_file_new(me, "raft.timeout", NULL);
+    t->file = members_file_new(me, "raft.timeout", nullptr);
     t->former_ms = read_stored(t->file);
     t->lower_at_us = UINT64_MAX;
     snprintf(t->present, sizeof(t->present), "%" PRIu64, present_ms);

@@ -136,11 +136,11 @@ static void cluster_written(struct work *w)
     f->calls--;
     log_info(f->adopting ? "cluster entered" : "cluster formed", "cluster=%s members=%u",
              hex128(c->write.cluster_id, id), f->first.configuration.count);
-    me->forming = NULL;
+    me->forming = nullptr;
     me->calls = (struct calls){.founded_us = f->adopting ? 0 : clock_now_us()};
     me->founding_format = founding_format(f);
     me->founding_until_us = me->founding_format > STATE_FORMAT_2 ? UINT64_MAX : 0;
-    member_enter_cluster(me, c->write.cluster_id, f->adopting ? NULL : &f->first);
+    member_enter_cluster(me, c->write.cluster_id, f->adopting ? nullptr : &f->first);
     loop_timer_free(f->timer);
     f->stopped = true;
     forming_free(f);
@@ -180,7 +180,7 @@ static void write_cluster(struct forming *f, struct digest cluster_id)
     loop_timer_at(f->timer, UINT64_MAX);
     c->work.done = cluster_written;
     c->owner = f;
-    forming_write(f->member, c, cluster_id, f->adopting ? NULL : &f->first);
+    forming_write(f->member, c, cluster_id, f->adopting ? nullptr : &f->first);
 }
 
 bool forming_adopt(struct member *me, struct digest cluster_id)
@@ -203,8 +203,8 @@ static bool same_list(const struct forming *f, const struct hello *h, char *why,
 {
     const struct member_options *o = &f->member->options;
     for (uint32_t i = 0; i < o->cluster_count || i < h->count; i++) {
-        const struct member_address *ours = i < o->cluster_count ? &o->cluster[i] : NULL;
-        const struct member_address *theirs = i < h->count ? &h->list[i] : NULL;
+        const struct member_address *ours = i < o->cluster_count ? &o->cluster[i] : nullptr;
+        const struct member_address *theirs = i < h->count ? &h->list[i] : nullptr;
         if (!ours || !theirs || strcmp(ours->name, theirs->name) != 0 ||
             strcmp(ours->url, theirs->url) != 0) {
             snprintf(why, why_bytes,
@@ -222,7 +222,7 @@ static bool same_list(const struct forming *f, const struct hello *h, char *why,
  * address. */
 static const struct member_address *our_place(const struct member *me, const struct hello *h)
 {
-    const struct member_address *place = NULL;
+    const struct member_address *place = nullptr;
     for (uint32_t i = 0; i < h->count; i++) {
         if (strcmp(h->list[i].name, me->options.name) == 0)
             return &h->list[i];
@@ -397,7 +397,7 @@ static void hello_came(void *argument, const struct http_result *result)
     if (result->code != 0) {
         p->good = false;
         snprintf(p->why, sizeof(p->why), "does not answer (%.120s)", result->detail);
-    } else if (result->status != 200 && api_error_decode(result->body, &said, NULL) == 0) {
+    } else if (result->status != 200 && api_error_decode(result->body, &said, nullptr) == 0) {
         p->good = false;
         snprintf(p->why, sizeof(p->why), "refused the request: %.700s", said.message);
     } else if (result->status != 200 || hello_decode(result->body, &h, &err) != 0) {
@@ -417,7 +417,7 @@ static void ask_peers(struct forming *f)
         if (!p->asked) {
             p->asked = true;
             f->calls++;
-            peers_send_hello(f->member, p->address.url, NULL, FORMING_ASK_TIMEOUT_MS, hello_came,
+            peers_send_hello(f->member, p->address.url, nullptr, FORMING_ASK_TIMEOUT_MS, hello_came,
                              p);
         }
     }
@@ -451,7 +451,7 @@ static void caller_answered(void *forming, const struct http_result *result)
         return;
     }
     const bool answers = result->code == 0 && result->status == 200 &&
-                         hello_decode(result->body, &h, NULL) == 0 && h.has_cluster;
+                         hello_decode(result->body, &h, nullptr) == 0 && h.has_cluster;
     if (answers && url_is_tls(me->calls.caller.url))
         tls_names_heard(me, &h);
     if (!answers || lists_id(&h, me->id) || !forming_stand_by(me, me->calls.caller.url, &h))
@@ -476,7 +476,7 @@ static void ask_caller(struct forming *f, uint64_t now_us)
     f->asks_caller = true;
     f->caller_due_us = now_us + FORMING_JOIN_US / 2;
     f->calls++;
-    peers_send_hello(me, me->calls.caller.url, NULL, FORMING_ASK_TIMEOUT_MS, caller_answered, f);
+    peers_send_hello(me, me->calls.caller.url, nullptr, FORMING_ASK_TIMEOUT_MS, caller_answered, f);
 }
 
 static void note_verdict(struct forming *f)
@@ -614,7 +614,7 @@ void forming_stop(struct member *me)
     struct forming *f = me->forming;
     if (!f)
         return;
-    me->forming = NULL;
+    me->forming = nullptr;
     loop_timer_free(f->timer);
     f->stopped = true;
     forming_free(f); /* if calls are in flight, the last one frees it */

@@ -90,7 +90,7 @@ struct failure {
 
 static struct failure failure_if(bool fails, int cause, const char *text)
 {
-    return fails ? (struct failure){cause, text} : (struct failure){CAUSE_NONE, NULL};
+    return fails ? (struct failure){cause, text} : (struct failure){CAUSE_NONE, nullptr};
 }
 
 /* Returns why this node serves no clients yet. A node without a cluster has its own checks. */
@@ -119,7 +119,7 @@ static bool awaits_promotion(const struct member *me)
     const struct raft_member *self =
         me->replica && !me->dropin
             ? raft_configuration_find(raft_configuration_latest(replica_raft(me->replica)), me->id)
-            : NULL;
+            : nullptr;
     return self && (self->flags & (RAFT_VOTER | RAFT_AUTO_PROMOTE)) == RAFT_AUTO_PROMOTE;
 }
 
@@ -148,7 +148,7 @@ static const char *leader_missing(const struct member *me, const struct health_v
         return out;
     }
     if (!v->fails[HEALTH_NO_LEADER])
-        return NULL;
+        return nullptr;
 
     if (replica_not_yet_member(me->replica)) {
         return "no leader is known, and this node is in no committed configuration that it knows "
@@ -183,7 +183,7 @@ static struct failure first_failure(const struct health_verdict *v, int first, i
     for (int i = first; i <= last; i++)
         if (v->fails[i])
             return failures[i];
-    return (struct failure){CAUSE_NONE, NULL};
+    return (struct failure){CAUSE_NONE, nullptr};
 }
 
 static void describe_checks(struct member *me, const struct health_verdict *v, struct problems *out)
@@ -211,7 +211,7 @@ static void describe_checks(struct member *me, const struct health_verdict *v, s
                                "this node is a learner that awaits its promotion"));
     add_check(
         out, "leader",
-        failure_if(no_leader != NULL,
+        failure_if(no_leader != nullptr,
                    v->fails[HEALTH_LEADER_MISSED] ? CAUSE_LEADER_UNREACHABLE : CAUSE_NO_LEADER,
                    no_leader));
     add_check(out, "state",
@@ -258,11 +258,11 @@ void member_health(struct member *me, struct api_health *out, struct problems *p
     availability_poll(me, clock_now_us());
     struct health_verdict v = availability_judge(me, peer_errors_describe(me, problems));
     if (v.fails[HEALTH_LAGS])
-        problems_add(problems, PROBLEM_FAILURE, CAUSE_CATCHING_UP, NULL, MEMBER_CATCHING_UP);
+        problems_add(problems, PROBLEM_FAILURE, CAUSE_CATCHING_UP, nullptr, MEMBER_CATCHING_UP);
     const struct failure closed = not_open(me);
     if (closed.cause != CAUSE_NONE) {
         v.status = HEALTH_UNAVAILABLE;
-        problems_add(problems, PROBLEM_FAILURE, closed.cause, NULL, "%s", closed.text);
+        problems_add(problems, PROBLEM_FAILURE, closed.cause, nullptr, "%s", closed.text);
     }
     v.writable &=
         closed.cause == CAUSE_NONE && !(me->replica && replica_header(me->replica)->over_quota);
@@ -277,7 +277,7 @@ void member_health(struct member *me, struct api_health *out, struct problems *p
             out->status = statuses[HEALTH_DEGRADED];
         snapshots_describe(me, v.writable, problems);
         if (availability_majority_missing(me, why, sizeof(why)))
-            problems_add(problems, PROBLEM_FAILURE, CAUSE_NO_MAJORITY, NULL, "%s", why);
+            problems_add(problems, PROBLEM_FAILURE, CAUSE_NO_MAJORITY, nullptr, "%s", why);
         snprintf(out->leader, sizeof(out->leader), "%s",
                  member_name_of(me, raft_leader(replica_raft(me->replica))));
         out->member_count = replica_membership(me->replica)->configuration.count;

@@ -33,7 +33,7 @@ static bool take_hello(struct member *me, const struct http_result *result, stru
 {
     me->joining.asked = false;
     if (me->replica || me->phase == MEMBER_STOPPING || !forming_waits(me) || result->code != 0 ||
-        result->status != 200 || hello_decode(result->body, h, NULL) != 0)
+        result->status != 200 || hello_decode(result->body, h, nullptr) != 0)
         return false;
     if (h->has_cluster && url_is_tls(asked_last(me)))
         tls_names_heard(me, h);
@@ -62,7 +62,7 @@ static void judged(void *member, const struct http_result *result)
 static void ask_hello(struct member *me, http_done *done)
 {
     me->joining.asked = true;
-    peers_send_hello(me, asked_last(me), NULL, JOINING_TIMEOUT_MS, done, me);
+    peers_send_hello(me, asked_last(me), nullptr, JOINING_TIMEOUT_MS, done, me);
 }
 
 /* A node without a cluster may quote this node's last reason in its own. And a node cannot follow the advice for
@@ -206,7 +206,7 @@ bool joining_lacks_users(const struct member *me)
     if (!me->options.tls && !me->options.etcd)
         return false;
     if (!me->replica || heal_refuses_clients(me))
-        return me->forming != NULL || heal_refuses_clients(me);
+        return me->forming != nullptr || heal_refuses_clients(me);
     raft_index applied = replica_applied_index(me->replica),
                removed = raft_removed_index(replica_raft(me->replica));
     return applied < me->joining.listed && (removed == 0 || applied < removed);

@@ -93,7 +93,7 @@ static void fill(struct page_read *r)
 {
     struct member *me = r->member;
     struct entry *e;
-    while (wants_more(r) && (e = replica_log_entry(me->replica, r->wanted)) != NULL)
+    while (wants_more(r) && (e = replica_log_entry(me->replica, r->wanted)) != nullptr)
         add_entry(r, e);
     if (!wants_more(r))
         return;
@@ -195,14 +195,14 @@ static void finish(struct page_read *r)
         log_page_encode_head(&r->page, r->body.data);
         api_finish(r->call, &(struct api_response){.page = &r->body});
     }
-    r->call = NULL;
+    r->call = nullptr;
     if (r->stage != READING)
         read_free(r);
 }
 
 void log_reads_turn(struct member *me, uint64_t now_us)
 {
-    for (struct page_read **at = &me->page_reads, *r; (r = *at) != NULL;) {
+    for (struct page_read **at = &me->page_reads, *r; (r = *at) != nullptr;) {
         if (advance(r, now_us)) {
             *at = r->next;
             finish(r);
@@ -214,7 +214,7 @@ void log_reads_turn(struct member *me, uint64_t now_us)
 
 void log_reads_stop(struct member *me)
 {
-    for (struct page_read *r; (r = me->page_reads) != NULL;) {
+    for (struct page_read *r; (r = me->page_reads) != nullptr;) {
         me->page_reads = r->next;
         err_set(&r->failure, ERR_SHUTTING_DOWN, "this node is shutting down");
         finish(r);
@@ -231,7 +231,7 @@ bool log_reads_answered(struct member *me, const struct replica_request *request
         err_set(&r->failure, refusal->code, "%s", refusal->message);
     else if (r)
         r->stage = CONFIRMED;
-    return r != NULL;
+    return r != nullptr;
 }
 
 void member_log_read(struct member *me, struct api_call *call)

@@ -25,7 +25,7 @@ const char *member_damage_advice(const struct err *err)
 {
     if (err->code != ERR_CORRUPT ||
         (err->cause != CAUSE_DAMAGED && err->cause != CAUSE_WRONG_CHECKSUM))
-        return NULL;
+        return nullptr;
     return "if no other member has the data, 'raftkv-check recover --salvage' or "
            "'raftkv-etcd export --salvage' saves all that is readable";
 }
@@ -72,13 +72,13 @@ void member_give_up(struct member *me, const struct err *err)
 const struct member_address *member_leader(const struct member *me)
 {
     raft_id leader = me->replica ? raft_leader(replica_raft(me->replica)) : 0;
-    return leader != 0 ? member_address_of(me, leader) : NULL;
+    return leader != 0 ? member_address_of(me, leader) : nullptr;
 }
 
 const char *member_name_of(const struct member *me, raft_id id)
 {
     const struct member_address *a =
-        id != 0 && me->replica ? replica_address(me->replica, id) : NULL;
+        id != 0 && me->replica ? replica_address(me->replica, id) : nullptr;
     return a ? a->name : "";
 }
 
@@ -197,7 +197,7 @@ static kv_version site_applied(const struct api_site *site)
 {
     const struct member *me =
         (const struct member *)((const char *)site - offsetof(struct member, site));
-    const struct state_header *h = me->replica ? replica_header(me->replica) : NULL;
+    const struct state_header *h = me->replica ? replica_header(me->replica) : nullptr;
     /* The version of an incomplete copy may be its own, which says nothing about the source. That of a cluster
      * which is not open yet may fall. */
     return h && h->mirror_role != MIRROR_COPYING && !dropin_closed(me) && !heal_refuses_clients(me)
@@ -220,7 +220,7 @@ struct member *member_new(struct loop *loop, const struct member_options *option
     me->healing = heal_new(me);
     me->archives = archives_new(me);
     me->timings = timings_new(me);
-    me->dropin = options->etcd ? dropin_new(me) : NULL;
+    me->dropin = options->etcd ? dropin_new(me) : nullptr;
     if (options->faults) {
         me->faults = faults_new(member_peer_at, me);
         log_warn("faults enabled",
@@ -247,7 +247,7 @@ void member_shutdown(struct member *me)
     replica_shutdown(me->replica);
     if (raft_state(replica_raft(me->replica)) == RAFT_LEADER)
         /* This fails if there is no other voter. */
-        replica_transfer(me->replica, 0, clock_now_us(), NULL);
+        replica_transfer(me->replica, 0, clock_now_us(), nullptr);
 }
 
 bool member_transferring(const struct member *me)
@@ -266,7 +266,7 @@ void member_leave(struct member *me)
     dropin_leave(me->dropin);
     etcd_urls_stop(me);
     replica_free(me->replica);
-    me->replica = NULL;
+    me->replica = nullptr;
     log_reads_stop(me);
     snapshots_leave(me);
     if (me->done)
@@ -288,9 +288,9 @@ void member_close(struct member *me)
     archives_close(me->archives);
     snapshots_stop(me);
     machine_stop(me->machine);
-    me->machine = NULL;
+    me->machine = nullptr;
     disk_stop(me->disk);
-    me->disk = NULL;
+    me->disk = nullptr;
     worker_stop(me->ballast.worker);
     if (me->done)
         done_run(me->done);
@@ -323,7 +323,7 @@ void member_free(struct member *me)
 
 const struct err *member_failure(const struct member *me)
 {
-    return me->failed ? &me->fatal : NULL;
+    return me->failed ? &me->fatal : nullptr;
 }
 
 bool member_leads_damaged(const struct member *me)

@@ -87,7 +87,7 @@ static void io_apply(void *self, struct entry **entries, size_t count)
 static void io_read(void *self, struct replica_request *r)
 {
     struct member *me = self;
-    if (!log_reads_answered(me, r, NULL))
+    if (!log_reads_answered(me, r, nullptr))
         me->clients.read(me->clients.self, r);
 }
 

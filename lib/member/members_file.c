@@ -128,7 +128,7 @@ void members_file_store(struct members_file *f, const char *text)
 
 bool members_file_busy(const struct members_file *f)
 {
-    return f->worker != NULL;
+    return f->worker != nullptr;
 }
 
 struct members_file *members_file_new(struct member *me, const char *name,
@@ -144,7 +144,7 @@ struct members_file *members_file_new(struct member *me, const char *name,
 void members_file_close(struct members_file *f)
 {
     worker_stop(f->worker);
-    f->worker = NULL;
+    f->worker = nullptr;
 }
 
 void members_file_free(struct members_file *f)

@@ -55,7 +55,7 @@ static struct refusal *find(struct refusal table[RAFT_MEMBERS_MAX], raft_id by)
     for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++)
         if (table[i].by == by)
             return &table[i];
-    return NULL;
+    return nullptr;
 }
 
 /* The table has a slot for every member, since a new member takes a free slot or that of a
@@ -83,7 +83,7 @@ void peer_errors_heard(struct member *me, raft_id by, int code, const struct pee
     struct refusal *f;
     if (only_for_now(code) || raft_state(raft) != RAFT_LEADER ||
         !raft_configuration_find(raft_configuration_latest(raft), by) ||
-        (f = find_or_make(me, me->refusals, by)) == NULL)
+        (f = find_or_make(me, me->refusals, by)) == nullptr)
         return;
     f->lasts = true;
     f->cause =
@@ -114,10 +114,10 @@ void peer_errors_tls(struct member *me, raft_id to, const char *url,
     struct api_error said;
     struct refusal *f;
     if (!raft_configuration_find(raft_configuration_latest(replica_raft(me->replica)), to) ||
-        (f = find_or_make(me, me->tls_failures, to)) == NULL)
+        (f = find_or_make(me, me->tls_failures, to)) == nullptr)
         return;
     bool refused = result->code == 0 && result->status != 200 &&
-                   api_error_decode(result->body, &said, NULL) == 0 &&
+                   api_error_decode(result->body, &said, nullptr) == 0 &&
                    (said.code == ERR_UNAUTHENTICATED || said.code == ERR_BAD_REQUEST ||
                     (said.code == ERR_FORBIDDEN && url_is_tls(url)));
     f->lasts = refused || result->trouble == HTTP_TLS;
@@ -202,7 +202,7 @@ void peer_errors_answered(struct member *me, const struct raft_message *reply)
         look_for_contradiction(me, reply);
     }
     if (reply->type != RAFT_APPEND_REPLY || !reply->accepted ||
-        (f = find(me->refusals, reply->from)) == NULL || !f->lasts ||
+        (f = find(me->refusals, reply->from)) == nullptr || !f->lasts ||
         raft_match_index(replica_raft(me->replica), reply->from) < f->needed)
         return;
     f->lasts = false;
@@ -269,7 +269,7 @@ void peer_errors_turn(struct member *me)
 bool peer_errors_describe(const struct member *me, struct problems *problems)
 {
     const struct refusal *own = &me->refused_here;
-    const struct raft *raft = me->replica ? replica_raft(me->replica) : NULL;
+    const struct raft *raft = me->replica ? replica_raft(me->replica) : nullptr;
     bool any = me->older_here > 0;
     for (size_t i = 0; raft && raft_state(raft) == RAFT_LEADER && i < RAFT_MEMBERS_MAX; i++) {
         const struct refusal *f = &me->refusals[i];
@@ -298,7 +298,7 @@ bool peer_errors_describe(const struct member *me, struct problems *problems)
         problems_add(problems, PROBLEM_FAILURE, CAUSE_MEMBER_ROLLED_BACK, me->options.name,
                      "this node: %s", older_words);
     if (own->last_us > 0 && clock_now_us() - own->last_us < PEER_ERRORS_AGAIN_US) {
-        problems_add(problems, PROBLEM_FAILURE, own->cause, NULL, "%s", own->what);
+        problems_add(problems, PROBLEM_FAILURE, own->cause, nullptr, "%s", own->what);
         /* One bad message does not degrade the health status, but two clusters that claim the
          * same node do. */
         any |= me->stranger_us > 0 && clock_now_us() - me->stranger_us < PEER_ERRORS_AGAIN_US;

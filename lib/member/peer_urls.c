@@ -23,7 +23,7 @@ struct peer_urls {
 /* The groups of former members are left out, so that they do not accumulate. */
 static bool is_listed(const struct member *me, const struct url_group *group)
 {
-    const struct membership *m = me->replica ? replica_membership(me->replica) : NULL;
+    const struct membership *m = me->replica ? replica_membership(me->replica) : nullptr;
     for (uint32_t i = 0; m && i < m->configuration.count; i++)
         if (url_groups_find(&me->peer_urls->groups, m->addresses[i].url) == group)
             return true;
@@ -45,7 +45,7 @@ static void publish(struct member *me)
 const char *peer_urls_of(const struct member *me, const char *logged)
 {
     const struct url_group *g =
-        me->peer_urls ? url_groups_find(&me->peer_urls->groups, logged) : NULL;
+        me->peer_urls ? url_groups_find(&me->peer_urls->groups, logged) : nullptr;
     return g ? g->urls : logged;
 }
 
@@ -69,7 +69,7 @@ void peer_urls_hello_header(const struct member *me, struct reply *reply)
 
 void peer_urls_heard(struct member *me, const struct hello *h, const struct http_result *result)
 {
-    const char *text = me->peer_urls ? http_result_header(result, PEER_URLS_HEADER) : NULL;
+    const char *text = me->peer_urls ? http_result_header(result, PEER_URLS_HEADER) : nullptr;
     if (!text || !h->has_cluster || !digest_equal(h->cluster, me->cluster_id))
         return;
     url_groups_merge(&me->peer_urls->groups, text);
@@ -87,7 +87,7 @@ void peer_urls_poll(struct member *me)
         const char *urls = peer_urls_of(me, a->url);
         bool several = strchr(urls, ',');
         while (several && url_group_next(&urls, url))
-            if (url_valid(url, NULL))
+            if (url_valid(url, nullptr))
                 discovery_offer(&me->discovery, a->id, url);
     }
     publish(me);

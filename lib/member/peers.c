@@ -93,8 +93,8 @@ static void refuse(struct member *me, struct http_request *r, int code,
 static void refuse_stranger(struct member *me, struct http_request *r, const struct peer_message *m)
 {
     char cluster[HEX128_BYTES], id[HEX64_BYTES], what[ERR_TEXT_BYTES];
-    const char *agent = http_request_header(r, "User-Agent", NULL);
-    const char *name = agent ? strchr(agent, '(') : NULL;
+    const char *agent = http_request_header(r, "User-Agent", nullptr);
+    const char *name = agent ? strchr(agent, '(') : nullptr;
     int len = name ? (int)strcspn(name + 1, ")") : 0;
     hex128(m->cluster, cluster);
     snprintf(what, sizeof(what),
@@ -126,12 +126,12 @@ static bool verify(struct member *me, struct http_request *r, const struct peer_
 {
     char b[HEX64_BYTES], own[HEX64_BYTES];
     if (me->replica && !digest_equal(m->cluster, me->cluster_id)) {
-        calls_note(me, r, m->message.from, NULL);
+        calls_note(me, r, m->message.from, nullptr);
         refuse_stranger(me, r, m);
         return false;
     }
     if (!me->replica && m->message.to != me->id)
-        calls_note(me, r, m->message.from, NULL);
+        calls_note(me, r, m->message.from, nullptr);
     if (!me->replica && me->dropin) {
         refuse(me, r, ERR_NO_LEADER, 0, "this node has not entered the cluster yet");
         return false;
@@ -162,9 +162,9 @@ static bool verify(struct member *me, struct http_request *r, const struct peer_
 static bool read_index(struct member *me, struct http_request *r, const char *header,
                        raft_index *out)
 {
-    const char *text = http_request_header(r, header, NULL);
+    const char *text = http_request_header(r, header, nullptr);
     size_t digits = text ? strspn(text, "0123456789") : 0;
-    *out = digits > 0 && digits <= 16 && text[digits] == '\0' ? strtoull(text, NULL, 10) : 0;
+    *out = digits > 0 && digits <= 16 && text[digits] == '\0' ? strtoull(text, nullptr, 10) : 0;
     if (!text || (*out > 0 && *out >> 53 == 0))
         return true;
     refuse(me, r, ERR_BAD_REQUEST, 0, "the header %s is not a valid log index", header);
@@ -205,19 +205,19 @@ static void serve_message(void *member, struct http_request *r, struct slice non
     if (m.message.type == RAFT_HEARTBEAT) {
         leader = m.message.from;
         snprintf(troubles, sizeof(troubles), "%s", header ? header : "");
-        tells = header != NULL;
-        header = http_request_header(r, PEER_ZONES_HEADER, NULL);
+        tells = header != nullptr;
+        header = http_request_header(r, PEER_ZONES_HEADER, nullptr);
         snprintf(zones, sizeof(zones), "%s", header ? header : "");
-        header = http_request_header(r, PEER_ARCHIVES_HEADER, NULL);
+        header = http_request_header(r, PEER_ARCHIVES_HEADER, nullptr);
         snprintf(archives, sizeof(archives), "%s", header ? header : "");
-        header = http_request_header(r, PEER_TERMS_HEADER, NULL);
+        header = http_request_header(r, PEER_TERMS_HEADER, nullptr);
         snprintf(terms, sizeof(terms), "%s", header ? header : "");
     }
     code = replica_peer_request(me->replica, &m, (uint64_t)(uintptr_t)r, clock_now_us(),
                                 &configuration_index);
     if (code == 0) { /* accepted; peers_reply() may have run already, so `r` must not be used */
         if (leader != 0 && leader == raft_leader(replica_raft(me->replica))) {
-            availability_told(me, tells ? troubles : NULL);
+            availability_told(me, tells ? troubles : nullptr);
             zones_told(me, zones);
             archives_told(me->archives, archives);
             heal_terms_told(me, leader, terms);
@@ -314,7 +314,7 @@ static void serve_hello(void *member, struct http_request *r, struct slice none)
     (void)none;
     defragment_told(me, r);
     if (!addresses_told(me, r) && !is_absent(me, r) && !timings_answer(me->timings, r))
-        reply_hello(me, r, NULL);
+        reply_hello(me, r, nullptr);
 }
 
 static void serve_snapshot(void *member, struct http_request *r, struct slice none)

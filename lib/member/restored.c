@@ -29,7 +29,7 @@ static const char *contradicting_option(const struct member_options *o)
             return "--join";
     if (o->standby)
         return "--waiting";
-    return o->cluster_count > 1 ? "--cluster" : NULL;
+    return o->cluster_count > 1 ? "--cluster" : nullptr;
 }
 
 static void log_step(const char *step)

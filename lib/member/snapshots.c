@@ -31,7 +31,7 @@ static bool helper_batch(void *self, struct work_list *list)
 {
     struct snapshots *s = self;
     struct work *w;
-    while ((w = STAILQ_FIRST(list)) != NULL) {
+    while ((w = STAILQ_FIRST(list)) != nullptr) {
         STAILQ_REMOVE_HEAD(list, link);
         switch ((enum helper_kind)w->kind) {
         case HELPER_TAKE: snapshots_run_take(s); break;
@@ -117,7 +117,7 @@ void snapshots_leave(struct member *me)
     if (s) {
         __atomic_store_n(&s->cancelled, true, __ATOMIC_RELAXED);
         snapshot_cancel(&s->stop);
-        s->receive.request = NULL; /* the HTTP server answers it when it stops */
+        s->receive.request = nullptr; /* the HTTP server answers it when it stops */
         backup_leave(s);
         exports_drop(s, ERR_SHUTTING_DOWN, "this node is shutting down");
         defragment_drop(s, ERR_SHUTTING_DOWN, "this node is shutting down");
@@ -133,21 +133,21 @@ void snapshots_stop(struct member *me)
         snapshot_cancel(&s->stop);
     } while (!worker_finish(s->helper, SNAPSHOT_STOP_US));
     worker_stop(s->helper);
-    s->helper = NULL;
+    s->helper = nullptr;
     snapshot_cancel_release(&s->stop);
     loop_timer_free(s->again);
-    s->again = NULL;
+    s->again = nullptr;
     if (s->receiver) {
         /* Keep the file; there is no time to delete it. */
         snapshot_receive_close(s->receiver, true);
-        s->receiver = NULL;
+        s->receiver = nullptr;
     }
     for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++) {
         mem_free(s->sends[i].chunk);
-        s->sends[i].chunk = NULL;
+        s->sends[i].chunk = nullptr;
     }
     backup_source_close(s->held);
-    s->held = NULL;
+    s->held = nullptr;
     if (s->have)
         /* A large copy is left to the next start. */
         snapshot_delete(me->dir, s->info.index, &s->stop.set);

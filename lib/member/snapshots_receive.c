@@ -27,7 +27,7 @@ static bool same_snapshot(const struct snapshot_info *a, const struct snapshot_i
 void snapshots_run_abandon(struct snapshots *s)
 {
     snapshot_receive_close(s->receiver, false);
-    s->receiver = NULL;
+    s->receiver = nullptr;
 }
 
 void snapshots_run_receive(struct snapshots *s, struct snapshot_receive *r)
@@ -38,7 +38,7 @@ void snapshots_run_receive(struct snapshots *s, struct snapshot_receive *r)
         r->code =
             snapshot_receive_open(s->member->dir, &r->info, &s->stop.set, &s->receiver, &r->err);
         if (r->code != 0) {
-            s->receiver = NULL;
+            s->receiver = nullptr;
             return;
         }
         s->receiver_info = r->info;
@@ -55,7 +55,7 @@ void snapshots_run_verify(struct snapshots *s, struct snapshot_receive *r)
 {
     r->code = snapshot_receive_finish(s->receiver, r->generation, &s->stop, &r->verified, &r->err);
     snapshot_receive_close(s->receiver, r->code == ERR_AGAIN); /* if cancelled, keep the file */
-    s->receiver = NULL;
+    s->receiver = nullptr;
 }
 
 /* ---- receiving ---- */
@@ -85,7 +85,7 @@ static void received(struct snapshots *s, const char *state)
     struct snapshot_receive *r = &s->receive;
     struct http_request *request = r->request;
     r->stage = RECEIVE_IDLE;
-    r->request = NULL;
+    r->request = nullptr;
     reply_progress(s->member, request, state, r->info.bytes);
 }
 
@@ -108,7 +108,7 @@ static void refused(struct snapshots *s, bool repeated)
     if (!repeated)
         log_warn("snapshot refused", "what=\"%s\"", r->err.text);
     r->stage = RECEIVE_IDLE;
-    r->request = NULL;
+    r->request = nullptr;
     if (request)
         reply_refusal(s->member, request, r->code, &r->err);
     else
@@ -176,8 +176,8 @@ static void clear(struct snapshots *s)
     MARK(DAMAGED_STATE_DELETED);
     log_warn("damaged files deleted", "what=\"the disk has no space for two states\"");
     s->receive.stage = RECEIVE_CLEARING;
-    s->receive.request = NULL;
-    heal_state_unusable(me, EXTENT_ABSENT, NULL);
+    s->receive.request = nullptr;
+    heal_state_unusable(me, EXTENT_ABSENT, nullptr);
     machine_close(me->machine, cleared, s);
     if (request)
         reply_failure(&me->site, request, ERR_NO_LEADER, "this node is making room for it");
@@ -187,7 +187,7 @@ static void clear(struct snapshots *s)
  * deleted. */
 static uint64_t bytes_lacking(struct member *me, uint64_t bytes)
 {
-    data_dir_free_bytes(me->dir, &me->disk_free, NULL);
+    data_dir_free_bytes(me->dir, &me->disk_free, nullptr);
     const uint64_t free_bytes = kv_link_free_bytes(me->dir, me->kv_generation);
     return bytes == 0 || free_bytes >= bytes + SNAPSHOT_RESERVE
                ? 0
@@ -209,7 +209,7 @@ static void written(struct work *w)
     struct snapshot_receive *r = &s->receive;
     struct http_request *request = r->request;
     mem_free(r->chunk);
-    r->chunk = NULL;
+    r->chunk = nullptr;
     const uint64_t lacking = r->code == 0 ? bytes_lacking(s->member, r->info.bytes - r->next) : 0;
     if (lacking > 0 && lacking > heal_expendable_bytes(s->member, r->from)) {
         r->code =
@@ -229,7 +229,7 @@ static void written(struct work *w)
     }
     if (r->next < r->info.bytes) {
         r->stage = RECEIVE_IDLE;
-        r->request = NULL;
+        r->request = nullptr;
         r->answered_us = clock_now_us();
         if (r->chunk_len > 0) {
             r->credit_us += CREDIT_A_PIECE_US;
@@ -241,7 +241,7 @@ static void written(struct work *w)
         r->stage = RECEIVE_VERIFYING;
         r->in_part = false;
         if (r->patient) {
-            r->request = NULL;
+            r->request = nullptr;
             reply_progress(s->member, request, "verifying", r->next);
         }
         snapshots_help(s, &r->work, HELPER_VERIFY, verified);
@@ -267,7 +267,7 @@ void snapshots_receive_poll(struct snapshots *s)
 
 bool snapshots_space_lacking(const struct member *me)
 {
-    const struct snapshot_receive *r = me->snapshots ? &me->snapshots->receive : NULL;
+    const struct snapshot_receive *r = me->snapshots ? &me->snapshots->receive : nullptr;
     return r && r->no_space && r->info.index > raft_commit_index(replica_raft(me->replica));
 }
 
@@ -275,11 +275,11 @@ bool snapshots_space_lacking(const struct member *me)
  * it has refused the request. */
 static bool verify_sender(struct member *me, struct http_request *r, raft_id *from, raft_term *term)
 {
-    const char *cluster = http_request_header(r, "RaftKV-Cluster", NULL);
-    const char *from_text = http_request_header(r, "RaftKV-From", NULL);
-    const char *to_text = http_request_header(r, "RaftKV-To", NULL);
-    const char *term_text = http_request_header(r, "RaftKV-Term", NULL);
-    const char *protocol = http_request_header(r, "RaftKV-Protocol", NULL);
+    const char *cluster = http_request_header(r, "RaftKV-Cluster", nullptr);
+    const char *from_text = http_request_header(r, "RaftKV-From", nullptr);
+    const char *to_text = http_request_header(r, "RaftKV-To", nullptr);
+    const char *term_text = http_request_header(r, "RaftKV-Term", nullptr);
+    const char *protocol = http_request_header(r, "RaftKV-Protocol", nullptr);
     struct digest id;
     raft_id to;
     if (!cluster || !from_text || !to_text || !term_text || !protocol ||
@@ -384,7 +384,7 @@ static void receive_begin(struct member *me, struct http_request *request, raft_
 void snapshots_receive_chunk(struct member *me, struct http_request *r)
 {
     const struct snapshot_receive *receive = &me->snapshots->receive;
-    const char *prefer = http_request_header(r, "Prefer", NULL);
+    const char *prefer = http_request_header(r, "Prefer", nullptr);
     bool patient = prefer && strcmp(prefer, "respond-async") == 0;
     struct snapshot_info info;
     struct err err = {0};
@@ -401,7 +401,7 @@ void snapshots_receive_chunk(struct member *me, struct http_request *r)
     snapshots_receive_poll(me->snapshots);
     code = replica_snapshot_wanted(me->replica, from, term, info.index);
     struct term_history terms;
-    term_history_decode(http_request_header(r, PEER_TERMS_HEADER, NULL), from, &terms);
+    term_history_decode(http_request_header(r, PEER_TERMS_HEADER, nullptr), from, &terms);
     bool goes_on = (receive->in_part || receive->stage > RECEIVE_WRITING) &&
                    receive->from == from && same_snapshot(&receive->info, &info);
     bool reserved = receive->from != from && credit_left(receive) > 0;
@@ -436,7 +436,7 @@ bool snapshots_receive_piece(struct member *me, raft_id from, const struct snaps
     if (r->stage != RECEIVE_IDLE || (!goes_on && (offset > 0 || credit_left(r) > 0)))
         return false;
     r->terms = (struct term_history){0};
-    receive_begin(me, NULL, from, false, info, offset, piece);
+    receive_begin(me, nullptr, from, false, info, offset, piece);
     return true;
 }
 

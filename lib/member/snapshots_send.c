@@ -57,7 +57,7 @@ static const char *given_up(const struct snapshot_send *send)
         (!replica || send->offset == 0 || replica_diverged(replica) || replica_halted(replica)))
         return "leadership was lost";
     return raft_configuration_find(raft_configuration_latest(replica_raft(replica)), send->peer)
-               ? NULL
+               ? nullptr
                : "the receiver is no longer a member";
 }
 
@@ -70,7 +70,7 @@ static void send_end(struct snapshot_send *send, bool ok, const char *why)
     log_info(ok ? "snapshot sent" : "snapshot not sent", "to=%s index=%llu what=\"%s\"",
              member_name_of(me, peer), (unsigned long long)s->info.index, why);
     mem_free(send->chunk);
-    send->chunk = NULL;
+    send->chunk = nullptr;
     send->stage = SEND_FREE;
     send->not_before = ok ? 0 : clock_now_us() + ((uint64_t)SNAPSHOT_AGAIN_US << send->failed);
     snapshots_source_used(s);
@@ -180,12 +180,12 @@ static void chunk_answered(void *argument, const struct http_result *result)
 {
     struct snapshot_send *send = argument;
     struct snapshots *s = send->snapshots;
-    const char *state = result->code == 0 ? http_result_header(result, "RaftKV-Snapshot") : NULL;
+    const char *state = result->code == 0 ? http_result_header(result, "RaftKV-Snapshot") : nullptr;
     const char *offset =
-        result->code == 0 ? http_result_header(result, "RaftKV-Snapshot-Offset") : NULL;
+        result->code == 0 ? http_result_header(result, "RaftKV-Snapshot-Offset") : nullptr;
     uint64_t next;
     mem_free(send->chunk);
-    send->chunk = NULL;
+    send->chunk = nullptr;
     if (result->code != 0) {
         held_up(send, result->detail);
     } else if (result->status == err_http_status(ERR_NO_LEADER)) {
@@ -361,7 +361,7 @@ static void offered(void *argument, const struct http_result *result)
 {
     struct snapshot_send *send = argument;
     int status = result->code == 0 ? result->status : 0;
-    const char *state = status == 200 ? http_result_header(result, "RaftKV-Snapshot") : NULL;
+    const char *state = status == 200 ? http_result_header(result, "RaftKV-Snapshot") : nullptr;
     if (status != 0 && leads_still(send) &&
         cause_by_name(http_result_header(result, CAUSE_HEADER)) == CAUSE_COMMIT_CONFLICT)
         peer_errors_conflict(send->snapshots->member, send->peer);
@@ -401,7 +401,7 @@ static void too_early(struct work *w)
 /* Returns the slot of the peer's current or last transfer, or else a free slot, or NULL. */
 static struct snapshot_send *send_of(struct snapshots *s, raft_id peer)
 {
-    struct snapshot_send *found = NULL;
+    struct snapshot_send *found = nullptr;
     for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++) {
         struct snapshot_send *send = &s->sends[i];
         if (send->peer == peer)

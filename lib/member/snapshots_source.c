@@ -100,7 +100,7 @@ static void drop(struct snapshots *s)
     } else if (s->have) {
         snapshots_delete(s, DELETE_COPY, s->info.index);
     }
-    s->held = NULL;
+    s->held = nullptr;
     s->have = false;
 }
 
@@ -175,7 +175,7 @@ static void taken(struct work *w)
     struct snapshots *s = (struct snapshots *)((char *)w - offsetof(struct snapshots, take));
     s->taking = false;
     s->copy_too_large |= s->take_code == ERR_DISK_FULL && !s->opened.source;
-    s->opened.source = NULL;
+    s->opened.source = nullptr;
     if (s->discard) {
         s->discard = false;
         s->take_code = err_set(&s->take_err, ERR_AGAIN, "the state was replaced");
@@ -186,7 +186,7 @@ static void taken(struct work *w)
     } else {
         drop(s);
     }
-    snapshots_source_ready(s, s->take_code != 0 ? &s->take_err : NULL);
+    snapshots_source_ready(s, s->take_code != 0 ? &s->take_err : nullptr);
     snapshots_source_used(s);
     if (s->take_code != 0)
         snapshots_source_failed(s, &s->take_err);
@@ -214,9 +214,9 @@ static void opened(struct work *w)
         return;
     }
     backup_source_close(s->opened.source);
-    s->opened.source = NULL;
+    s->opened.source = nullptr;
     s->taking = s->discard = false;
-    snapshots_source_ready(s, code == 0 || code == ERR_AGAIN ? NULL : &s->opened.err);
+    snapshots_source_ready(s, code == 0 || code == ERR_AGAIN ? nullptr : &s->opened.err);
     if (code != 0)
         snapshots_source_failed(s, &s->opened.err);
 }

@@ -243,7 +243,7 @@ static void say_small(struct member *me)
 /* A linked state may lie on a fuller disk than the data directory. */
 static int free_for_state(const struct member *me, uint64_t *bytes)
 {
-    const int code = data_dir_free_bytes(me->dir, bytes, NULL);
+    const int code = data_dir_free_bytes(me->dir, bytes, nullptr);
     if (code == 0)
         *bytes = min_u64(*bytes, kv_link_free_bytes(me->dir, me->kv_generation));
     return code;
@@ -283,7 +283,7 @@ void space_start(struct member *me)
 {
     uint64_t free_bytes;
     data_dir_ask_quota(me->dir);
-    if (data_dir_free_bytes(me->dir, &free_bytes, NULL) != 0)
+    if (data_dir_free_bytes(me->dir, &free_bytes, nullptr) != 0)
         return;
     free_bytes = min_u64(free_bytes, data_dir_log_free_bytes(me->dir));
     if (free_bytes < MEMBER_BALLAST && data_dir_ballast_drop(me->dir)) {

@@ -112,7 +112,7 @@ static void replica_limits(const struct member *me, struct replica_options *o)
         .trailing_bytes = MEMBER_TRAILING_BYTES,
         .sending_bytes_max = MEMBER_SENDING_BYTES,
         .history_ms = me->options.history_ms,
-        .follows_compaction = me->options.etcd != NULL,
+        .follows_compaction = me->options.etcd != nullptr,
         .history_bytes = me->options.history_bytes,
         .standby_bytes = me->options.standby_bytes,
         .history_min_ms = state_options_default.history_min_ms,
@@ -333,7 +333,7 @@ static int open_log(struct member *me, struct log_store_state *s, struct err *er
     if (code == 0 && s->unnamed)
         code = restore_check_start(me->dir, s, err);
     if (code == 0) /* before a restored directory is given its name */
-        code = restored_check_options(&me->options, s, NULL, err);
+        code = restored_check_options(&me->options, s, nullptr, err);
     if (code != 0)
         return code;
     if (s->wal_bits_restored > 0)
@@ -351,7 +351,7 @@ static int start_machine(struct member *me, const struct log_store_state *s, str
         .dir = me->dir,
         .generation = s->kv_generation,
         .closed = heal_lacks_state(me),
-        .cluster_id = s->has_cluster ? &s->cluster_id : NULL,
+        .cluster_id = s->has_cluster ? &s->cluster_id : nullptr,
         .done = me->done,
         .loop = me->loop,
         .pace_ms = MEMBER_PACE_MS,
@@ -398,8 +398,8 @@ static int open_state(struct member *me, struct log_store_state *s, bool *log_is
 
 static int take_log_error(struct member *me, struct err *err)
 {
-    log_store_close(me->log_store, NULL);
-    me->log_store = NULL;
+    log_store_close(me->log_store, nullptr);
+    me->log_store = nullptr;
     me->stored = (struct log_store_state){0};
     me->id = 0;
     return heal_take_log_error(me, err);
@@ -418,7 +418,7 @@ static int open_stores(struct member *me, struct log_store_state *s, struct err 
     if ((err->code = code ? code : open_state(me, s, &log_is_older, err)) == 0)
         return 0;
     machine_stop(me->machine);
-    me->machine = NULL;
+    me->machine = nullptr;
     if (log_is_older)
         return take_log_error(me, err);
     code = heal_take_state_error(me, err);
@@ -469,7 +469,7 @@ int member_open(struct member *me, struct err *err)
 int member_start(struct member *me, struct err *err)
 {
     peer_urls_start(me);
-    tls_names_update(me, NULL);
+    tls_names_update(me, nullptr);
     if (heal_holds(me)) {
         heal_start(me);
         return 0;

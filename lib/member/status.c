@@ -151,7 +151,7 @@ void member_report_status(struct member *me, struct api_call *call)
     struct api_status status;
     member_status(me, &status);
     for (struct api_member *m = status.members; m < status.members + status.member_count; m++) {
-        if (me->dropin && url_valid(m->url, NULL))
+        if (me->dropin && url_valid(m->url, nullptr))
             memcpy(m->peer_url, m->url, sizeof(m->peer_url));
         etcd_urls_url_for_clients(me, m->id, m->url);
     }
@@ -274,7 +274,7 @@ void member_describe(struct member *me, raft_index digest_at, struct api_node *d
 const struct member_stats *member_stats(struct member *me)
 {
     const struct raft_configuration *c =
-        me->replica ? raft_configuration_latest(replica_raft(me->replica)) : NULL;
+        me->replica ? raft_configuration_latest(replica_raft(me->replica)) : nullptr;
     struct member_stats *s = &me->stats;
     s->peer_bytes_sent = peer_transport_bytes_sent(me->transport);
     s->snapshot_bytes = snapshots_bytes(me);

@@ -85,7 +85,7 @@ static struct probed_peer *find_peer(struct timings *t, raft_id id)
     EACH_PEER(p, t)
         if (p->id == id && (id != 0 || (!p->in_flight && p->piece_bytes == 0)))
             return p;
-    return NULL;
+    return nullptr;
 }
 
 static void follow_members(struct timings *t)
@@ -97,7 +97,7 @@ static void follow_members(struct timings *t)
             p->id = 0;
     for (uint32_t i = 0; i < c->count && raft_configuration_find(c, me->id); i++) {
         const raft_id id = c->members[i].id;
-        struct probed_peer *p = id != me->id && !find_peer(t, id) ? find_peer(t, 0) : NULL;
+        struct probed_peer *p = id != me->id && !find_peer(t, id) ? find_peer(t, 0) : nullptr;
         if (p)
             *p = (struct probed_peer){.id = id, .timings = t};
     }
@@ -189,13 +189,13 @@ static void write_report(const struct timings *t, char out[REPORT_BYTES])
 static uint64_t memory_limit_in(const char *report)
 {
     const char *mark = strstr(report, MEMORY_MARK);
-    return mark ? strtoull(mark + strlen(MEMORY_MARK), NULL, 10) : 0;
+    return mark ? strtoull(mark + strlen(MEMORY_MARK), nullptr, 10) : 0;
 }
 
 uint64_t member_least_memory(const struct member *me, const char **name)
 {
     uint64_t least = budget_limit();
-    *name = NULL;
+    *name = nullptr;
     if (!me->replica)
         return least;
     EACH_PEER(p, me->timings)
@@ -289,14 +289,15 @@ static void probe(struct timings *t, struct probed_peer *p, uint64_t now_us)
 bool timings_answer(struct timings *t, struct http_request *r)
 {
     struct member *me = t->member;
-    const char *text = http_request_header(r, PEER_TIMINGS_HEADER, NULL);
+    const char *text = http_request_header(r, PEER_TIMINGS_HEADER, nullptr);
     const uint64_t now_us = clock_now_us();
     char own[REPORT_BYTES];
     struct timing_row row;
     if (!text || !is_active(me))
         return false;
-    struct probed_peer *p =
-        peer_timings_read(text, me->cluster_id, &row) && row.id != 0 ? find_peer(t, row.id) : NULL;
+    struct probed_peer *p = peer_timings_read(text, me->cluster_id, &row) && row.id != 0
+                                ? find_peer(t, row.id)
+                                : nullptr;
     if (p) {
         /* It has returned, or it has just found that its link to this member works again. */
         p->hastened |= p->meter.state == LINK_DOWN && (p->row.id == 0 || is_news(&p->row, &row));

@@ -148,7 +148,7 @@ static bool describe_link(const struct member *me, raft_id from, raft_id to,
     const enum link_state state = timing_link_of(replica_timings(me->replica), from, to).state;
     const struct timing_comparison c = compare_link(me, from, to);
     const char *a = member_name_of(me, from), *b = member_name_of(me, to);
-    const char *culprit = all_links_are(me, from, state) == all_links_are(me, to, state) ? NULL
+    const char *culprit = all_links_are(me, from, state) == all_links_are(me, to, state) ? nullptr
                           : all_links_are(me, from, state)                               ? a
                                                                                          : b;
     const bool too_slow = c.own_us > me->options.election_timeout_ms * 1000;
@@ -161,12 +161,12 @@ static bool describe_link(const struct member *me, raft_id from, raft_id to,
                      "the link between %s and %s carries small messages, but drops large ones", a,
                      b);
     else if (too_slow)
-        problems_add(problems, PROBLEM_FAILURE, CAUSE_LINK_SLOW, NULL,
+        problems_add(problems, PROBLEM_FAILURE, CAUSE_LINK_SLOW, nullptr,
                      "the link between %s and %s is too slow for an election: a round trip takes "
                      "%s, which exceeds the election timeout",
                      a, b, shown_time(c.own_us, own));
     else if (c.slow && !slows_its_links(me, from) && !slows_its_links(me, to))
-        problems_add(problems, PROBLEM_WARNING, CAUSE_LINK_SLOW, NULL,
+        problems_add(problems, PROBLEM_WARNING, CAUSE_LINK_SLOW, nullptr,
                      "the link between %s and %s is slow: a round trip takes %s, against %s on the "
                      "quickest link",
                      a, b, shown_time(c.own_us, own), shown_time(c.peers_us, peers));

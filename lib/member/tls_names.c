@@ -40,7 +40,7 @@ static void add_hosts(struct hosts *h, const char *urls)
 static bool leader_is_listed(const struct member *me)
 {
     const struct raft *raft = replica_raft(me->replica);
-    return raft_configuration_find(raft_configuration_latest(raft), raft_leader(raft)) != NULL;
+    return raft_configuration_find(raft_configuration_latest(raft), raft_leader(raft)) != nullptr;
 }
 
 void tls_names_update(struct member *me, const struct membership *m)
@@ -101,12 +101,12 @@ void member_shards(struct member *me, const struct shard_map *map)
  * never receive the entry that names it. So would a node that has lost its data. */
 void tls_names_heard(struct member *me, const struct hello *h)
 {
-    const struct membership *m = me->replica ? replica_membership(me->replica) : NULL;
+    const struct membership *m = me->replica ? replica_membership(me->replica) : nullptr;
     if (m && leader_is_listed(me))
         return;
     uint32_t before = me->reported_count;
     for (uint32_t i = 0; i < h->count; i++) {
-        bool known = m && membership_by_id(m, h->list[i].id) != NULL;
+        bool known = m && membership_by_id(m, h->list[i].id) != nullptr;
         for (uint32_t k = 0; k < me->reported_count; k++)
             known |= me->reported_members[k].id == h->list[i].id;
         if (!known && me->reported_count < RAFT_MEMBERS_MAX)

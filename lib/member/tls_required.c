@@ -26,7 +26,7 @@ static const struct {
     [LEVEL_NONE] = {"none", "runs without TLS"},
     [LEVEL_TRANSITION] = {"transition", "runs with --tls-transition"},
     [LEVEL_NO_CA] = {"clients", "runs without --tls-ca"},
-    [LEVEL_MEMBERS] = {"members", NULL},
+    [LEVEL_MEMBERS] = {"members", nullptr},
 };
 
 struct tls_question {
@@ -67,7 +67,7 @@ void tls_required_hello_header(const struct member *me, struct reply *reply)
 
 static const char *address_flaw(const char *url)
 {
-    return url_is_tls(url) ? NULL : "has an http:// address";
+    return url_is_tls(url) ? nullptr : "has an http:// address";
 }
 
 static const char *hello_flaw(const struct http_result *hello, const char *url)
@@ -106,7 +106,7 @@ static void decide(struct tls_check *c)
         err_set(&c->obstacle, ERR_CONFLICT,
                 "not enabled: the members are being changed; try again when that has ended");
     }
-    c->done(c->argument, c->obstacle.code != 0 ? &c->obstacle : NULL);
+    c->done(c->argument, c->obstacle.code != 0 ? &c->obstacle : nullptr);
     mem_free(c);
 }
 
@@ -115,8 +115,8 @@ static void member_answered(void *argument, const struct http_result *result)
     const struct tls_question *q = argument;
     struct tls_check *c = q->check;
     struct hello h;
-    if (result->code == 0 && result->status == 200 && hello_decode(result->body, &h, NULL) == 0 &&
-        h.id == q->member.id) {
+    if (result->code == 0 && result->status == 200 &&
+        hello_decode(result->body, &h, nullptr) == 0 && h.id == q->member.id) {
         note_flaw(c, q->member.name, hello_flaw(result, q->member.url));
     } else if (c->obstacle.code == 0) {
         err_set(&c->obstacle, ERR_CONFLICT,
@@ -134,7 +134,7 @@ void member_check_tls(struct member *me, uint64_t timeout_ms, member_checked *do
     uint32_t ask_ms =
         (uint32_t)(timeout_ms / 2 < TLS_REQUIRED_ASK_MS ? timeout_ms / 2 + 1 : TLS_REQUIRED_ASK_MS);
     if (me->options.etcd) {
-        done(argument, NULL);
+        done(argument, nullptr);
         return;
     }
     struct tls_check *c = mem_alloc(sizeof(*c));
@@ -148,7 +148,7 @@ void member_check_tls(struct member *me, uint64_t timeout_ms, member_checked *do
         if (members->members[i].id == me->id)
             continue;
         c->unanswered++;
-        peers_send_hello(me, c->questions[i].member.url, NULL, ask_ms, member_answered,
+        peers_send_hello(me, c->questions[i].member.url, nullptr, ask_ms, member_answered,
                          &c->questions[i]);
     }
     if (c->unanswered == 0)

@@ -60,7 +60,7 @@ void upgrade_hello_headers(const struct member *me, struct reply *reply)
 static uint64_t format_in(const struct http_result *hello, const char *header)
 {
     const char *text = http_result_header(hello, header);
-    return text ? strtoull(text, NULL, 10) : STATE_FORMAT_2;
+    return text ? strtoull(text, nullptr, 10) : STATE_FORMAT_2;
 }
 
 uint64_t upgrade_known_format(const struct http_result *hello)
@@ -95,7 +95,7 @@ int upgrade_judge_newcomer(const struct member *me, const struct http_result *he
 static void finish(struct upgrade *u, const struct api_error *e)
 {
     struct member *me = u->member;
-    me->upgrade = NULL;
+    me->upgrade = nullptr;
     if (u->call && e)
         api_finish_error(u->call, e);
     else if (u->call)
@@ -148,7 +148,7 @@ bool upgrade_answered(struct member *me, struct replica_request *r, const struct
     if (a->code != 0)
         fail(me->upgrade, a);
     else
-        finish(me->upgrade, NULL);
+        finish(me->upgrade, nullptr);
     return true;
 }
 
@@ -185,7 +185,7 @@ static void member_answered(void *argument, const struct http_result *result)
 {
     const struct upgrade_question *q = argument;
     struct upgrade *u = q->upgrade;
-    struct err *obstacle = u->obstacle.code == 0 ? &u->obstacle : NULL;
+    struct err *obstacle = u->obstacle.code == 0 ? &u->obstacle : nullptr;
     struct hello h;
     if (!u->call) {
         uint64_t known = upgrade_known_format(result);
@@ -193,7 +193,7 @@ static void member_answered(void *argument, const struct http_result *result)
             known < u->format) /* no release of raftkv-etcd has less */
             u->format = known;
     } else if (result->code != 0 || result->status != 200 ||
-               hello_decode(result->body, &h, NULL) != 0 || h.id != q->member.id) {
+               hello_decode(result->body, &h, nullptr) != 0 || h.id != q->member.id) {
         err_set(obstacle, ERR_CONFLICT,
                 "not upgraded: %s does not answer at %s, so its release is unknown; start that "
                 "member, or remove it",
@@ -229,7 +229,7 @@ static void ask_members(struct upgrade *u, uint32_t ask_ms)
             continue;
         u->questions[i] = (struct upgrade_question){u, *member_address_of(me, c->members[i].id)};
         u->unanswered++;
-        peers_send_hello(me, u->questions[i].member.url, NULL, ask_ms, member_answered,
+        peers_send_hello(me, u->questions[i].member.url, nullptr, ask_ms, member_answered,
                          &u->questions[i]);
     }
     if (u->unanswered == 0)
@@ -276,9 +276,9 @@ void upgrade_turn(struct member *me, uint64_t now_us)
             now_us + UPGRADE_FOUNDING_TIMEOUTS * me->options.election_timeout_ms * 1000;
     }
     if (!me->upgrade && raft_state(raft) == RAFT_LEADER && upgrade_awaited(me))
-        propose(begin(me, NULL, me->founding_format, API_TIMEOUT_MAX_MS));
+        propose(begin(me, nullptr, me->founding_format, API_TIMEOUT_MAX_MS));
     if (!me->upgrade && raft_leader_ready(raft) && me->dropin &&
         !format_has(me->format_said, FEATURE_STAGES))
-        ask_members(begin(me, NULL, me->options.data_format, API_TIMEOUT_MAX_MS),
+        ask_members(begin(me, nullptr, me->options.data_format, API_TIMEOUT_MAX_MS),
                     (uint32_t)me->options.election_timeout_ms);
 }

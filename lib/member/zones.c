@@ -118,7 +118,7 @@ bool zones_answered(struct member *me, struct replica_request *r, const struct r
         return false;
     struct api_call *call = me->preference->call;
     mem_free(me->preference);
-    me->preference = NULL;
+    me->preference = nullptr;
     if (a->code != 0)
         fail(call, a);
     else

@@ -60,7 +60,7 @@ void cert_recheck_due(void *threads)
     struct io_threads *t = threads;
     uint64_t now_us = loop_now_us(t->home.loop), end_us = clock_now_us() + TURN_US;
     struct connection *c;
-    while ((c = TAILQ_FIRST(&t->reviewed)) != NULL && c->review.due_us <= now_us &&
+    while ((c = TAILQ_FIRST(&t->reviewed)) != nullptr && c->review.due_us <= now_us &&
            clock_now_us() < end_us) {
         cert_recheck_leave(c);
         schedule(c);

@@ -114,7 +114,7 @@ void connection_bring_home(struct connection *c)
     c->urgent = true;
     if (c->at && c->at != &c->threads->home) {
         command(c, IO_DETACH, 0);
-        c->at = NULL;
+        c->at = nullptr;
     }
 }
 
@@ -148,7 +148,7 @@ void connection_commit(struct connection *c, size_t len)
 {
     c->draft->len = len;
     queue(c, c->draft);
-    c->draft = NULL;
+    c->draft = nullptr;
 }
 
 void connection_write(struct connection *c, const void *data, size_t len)
@@ -212,7 +212,7 @@ static void on_detached(struct connection *c)
     struct io_message *m;
     c->at = &c->threads->home;
     command(c, IO_ATTACH, 0);
-    while ((m = STAILQ_FIRST(&c->held)) != NULL) {
+    while ((m = STAILQ_FIRST(&c->held)) != nullptr) {
         STAILQ_REMOVE_HEAD(&c->held, link);
         post(c, m);
     }
@@ -292,5 +292,5 @@ bool connection_encrypted(const struct connection *c)
 
 struct tls_peer *connection_peer(const struct connection *c)
 {
-    return c->spoken ? c->peer : NULL;
+    return c->spoken ? c->peer : nullptr;
 }

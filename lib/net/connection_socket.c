@@ -68,7 +68,7 @@ static void fail(struct connection *c)
     if (c->socket.state == SOCKET_BROKEN)
         return;
     c->socket.state = SOCKET_BROKEN;
-    report(c, IO_BROKEN, NULL, 0);
+    report(c, IO_BROKEN, nullptr, 0);
 }
 
 static ssize_t plain_result(ssize_t n)
@@ -120,7 +120,8 @@ static char *address_of(int fd)
     socklen_t len = sizeof(address);
     char host[NI_MAXHOST] = "unknown";
     if (getpeername(fd, (struct sockaddr *)&address, &len) == 0)
-        getnameinfo((struct sockaddr *)&address, len, host, sizeof(host), NULL, 0, NI_NUMERICHOST);
+        getnameinfo((struct sockaddr *)&address, len, host, sizeof(host), nullptr, 0,
+                    NI_NUMERICHOST);
     return mem_strdup(host);
 }
 
@@ -157,9 +158,9 @@ static void renew_poll(struct connection *c)
 {
     struct socket *s = &c->socket;
     loop_poll_free(s->poll);
-    s->poll = NULL;
+    s->poll = nullptr;
     loop_poll_new(s->io->loop, s->state == SOCKET_LOCATING ? s->lookup_fd : c->fd, on_ready, c,
-                  &s->poll, NULL);
+                  &s->poll, nullptr);
 }
 
 /* No input is read before the certificate's address is judged, so no protocol has to wait for that. */
@@ -228,7 +229,7 @@ static struct connection *take_handshake(struct io_loop *io)
             return c;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 void socket_handshakes(struct io_loop *io)
@@ -285,7 +286,7 @@ static void read_input(struct connection *c)
         report(c, IO_INPUT, to, (size_t)n);
     } else if (n == 0) {
         s->ended = true;
-        report(c, IO_ENDED, NULL, 0);
+        report(c, IO_ENDED, nullptr, 0);
     } else if (n == TRANSFER_FAILED) {
         fail(c);
     } else if (s->buffered) {
@@ -321,7 +322,7 @@ void socket_read_postponed(void *io_loop)
 {
     struct io_loop *io = io_loop;
     struct connection *c;
-    while ((c = TAILQ_FIRST(&io->postponed)) != NULL && io_may_read(io)) {
+    while ((c = TAILQ_FIRST(&io->postponed)) != nullptr && io_may_read(io)) {
         TAILQ_REMOVE(&io->postponed, c, socket.postponed_link);
         c->socket.postponed = false;
         read_input(c);
@@ -361,7 +362,7 @@ static void forget_sent(struct socket *s, size_t bytes)
 {
     struct io_message *m;
     s->out_at += bytes;
-    while ((m = STAILQ_FIRST(&s->out)) != NULL && s->out_at >= m->len) {
+    while ((m = STAILQ_FIRST(&s->out)) != nullptr && s->out_at >= m->len) {
         s->out_at -= m->len;
         STAILQ_REMOVE_HEAD(&s->out, link);
         io_message_free(m);
@@ -403,7 +404,7 @@ static void write_output(struct connection *c)
     if (drained || sent >= REPORT_BYTES) {
         s->drain &= !drained;
         s->unreported = 0;
-        report(c, drained ? IO_DRAINED : IO_SENT, NULL, sent);
+        report(c, drained ? IO_DRAINED : IO_SENT, nullptr, sent);
     }
 }
 
@@ -445,7 +446,7 @@ static void leave_loop(struct connection *c)
         TAILQ_REMOVE(&s->io->postponed, c, socket.postponed_link);
     s->due = s->queued = s->postponed = false;
     loop_poll_free(s->poll);
-    s->poll = NULL;
+    s->poll = nullptr;
 }
 
 /* Unread input is discarded first, because it would turn the close into a reset, and the client could
@@ -470,7 +471,7 @@ static void close_socket(struct connection *c)
         close(s->lookup_fd);
     close(c->fd);
     atomic_fetch_sub(&c->threads->closing, 1);
-    report(c, IO_CLOSED, NULL, 0);
+    report(c, IO_CLOSED, nullptr, 0);
 }
 
 /* A socket that becomes due again meanwhile waits for the next iteration, so that a fast client of an
@@ -478,7 +479,7 @@ static void close_socket(struct connection *c)
 void socket_serve_due(struct io_loop *io)
 {
     const struct connection *last = TAILQ_LAST(&io->due, connections);
-    for (bool more = last != NULL; more;) {
+    for (bool more = last != nullptr; more;) {
         struct connection *c = TAILQ_FIRST(&io->due);
         struct socket *s = &c->socket;
         more = c != last;
@@ -517,7 +518,7 @@ void socket_command(struct io_loop *io, struct connection *c, enum io_kind kind,
         break;
     case IO_DETACH:
         leave_loop(c);
-        report(c, IO_DETACHED, NULL, 0);
+        report(c, IO_DETACHED, nullptr, 0);
         return;
     case IO_WINDOW: s->window += len; break;
     case IO_DRAIN: s->drain = true; break;

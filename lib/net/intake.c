@@ -136,7 +136,7 @@ static void forget_guest(struct connection *c)
 void intake_leave(struct connection *c)
 {
     stop_waiting(c);
-    move_to(c, NULL);
+    move_to(c, nullptr);
     if (c->visit.guest)
         forget_guest(c);
 }
@@ -157,7 +157,7 @@ static struct connection *guest_to_displace(const struct io_threads *t)
             return c;
         unknown += !c->visit.known;
     }
-    return unknown < UNKNOWN_GUESTS && connection_age_us(oldest) >= SILENT_US ? oldest : NULL;
+    return unknown < UNKNOWN_GUESTS && connection_age_us(oldest) >= SILENT_US ? oldest : nullptr;
 }
 
 void intake_settle_guests(const struct io_threads *t)
@@ -168,7 +168,7 @@ void intake_settle_guests(const struct io_threads *t)
 
 bool intake_make_guest_place(const struct io_threads *t)
 {
-    struct connection *c = t->guests.count == GUESTS ? guest_to_displace(t) : NULL;
+    struct connection *c = t->guests.count == GUESTS ? guest_to_displace(t) : nullptr;
     if (c)
         displace(c);
     return t->guests.count < GUESTS && budget_allows(BUDGET_VITAL, 0);
@@ -205,7 +205,7 @@ static void recognise(struct connection *c)
         connection_grant(c, c->visit.wanted);
     c->visit.known = true;
     stop_waiting(c);
-    move_to(c, NULL);
+    move_to(c, nullptr);
 }
 
 /* Returns false if the connection has turned out to be a user's. */
@@ -253,5 +253,5 @@ bool intake_evict(struct intake *in)
         if (!c || connection_age_us(c) < SILENT_US)
             c = TAILQ_FIRST(&in->strangers.list);
     } while (c && !dismiss(c));
-    return c != NULL;
+    return c != nullptr;
 }

@@ -91,7 +91,7 @@ static void turn_begins(void *io_loop)
     bool home = io == &io->threads->home;
     struct io_message *m;
     size_t bytes = 0;
-    for (size_t count = 0; (m = STAILQ_FIRST(&io->received)) != NULL; count++) {
+    for (size_t count = 0; (m = STAILQ_FIRST(&io->received)) != nullptr; count++) {
         if (home &&
             (count == TURN_MESSAGES || bytes >= TURN_BYTES || (count > 0 && !io_may_read(io)))) {
             loop_again(io->loop);
@@ -135,7 +135,7 @@ static int io_loop_init(struct io_loop *io, struct io_threads *t, struct loop *l
     io->threads = t;
     io->loop = loop;
     io->buffer = mem_alloc(IO_READ_BYTES);
-    pthread_mutex_init(&io->lock, NULL);
+    pthread_mutex_init(&io->lock, nullptr);
     STAILQ_INIT(&io->inbox);
     STAILQ_INIT(&io->received);
     STAILQ_INIT(&io->reports);
@@ -167,12 +167,12 @@ static void io_loop_release(struct io_loop *io)
 static void *thread_main(void *io_loop)
 {
     loop_run(((struct io_loop *)io_loop)->loop);
-    return NULL;
+    return nullptr;
 }
 
 static int start_thread(struct io_threads *t, struct io_loop *io, struct err *err)
 {
-    struct loop *loop = NULL;
+    struct loop *loop = nullptr;
     sigset_t all, before;
     int code = loop_new(&loop, err);
     code = code ? code : io_loop_init(io, t, loop, err);
@@ -182,8 +182,8 @@ static int start_thread(struct io_threads *t, struct io_loop *io, struct err *er
     }
     sigfillset(&all); /* only the home loop handles signals */
     pthread_sigmask(SIG_SETMASK, &all, &before);
-    int failed = pthread_create(&io->thread, NULL, thread_main, io);
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    int failed = pthread_create(&io->thread, nullptr, thread_main, io);
+    pthread_sigmask(SIG_SETMASK, &before, nullptr);
     if (failed) {
         io_loop_release(io);
         loop_free(loop);
@@ -253,12 +253,12 @@ void io_threads_free(struct io_threads *t)
     if (!t)
         return;
     for (unsigned i = 0; i < t->count; i++) {
-        struct io_message *stop = io_message_new(NULL, IO_STOP, 0, 0);
+        struct io_message *stop = io_message_new(nullptr, IO_STOP, 0, 0);
         STAILQ_INSERT_TAIL(&t->others[i].commands, stop, link);
     }
     turn_ends(&t->home);
     for (unsigned i = 0; i < t->count; i++) {
-        pthread_join(t->others[i].thread, NULL);
+        pthread_join(t->others[i].thread, nullptr);
         io_loop_release(&t->others[i]);
         loop_free(t->others[i].loop);
     }

@@ -27,7 +27,7 @@ int link_open(struct link *link, struct loop *loop, unsigned connections,
 void link_close(struct link *link)
 {
     http_client_free(link->client);
-    link->client = NULL;
+    link->client = nullptr;
 }
 
 /* ---- the verdict ---- */
@@ -43,7 +43,7 @@ static bool refused_unread(const struct link_call *call, const struct http_resul
     if (result->body.len == 0)
         return call->member[0] && !http_result_header(result, "Date") &&
                !http_result_header(result, "Server");
-    return api_error_decode(result->body, &e, NULL) == 0 && e.code == ERR_OVERLOADED &&
+    return api_error_decode(result->body, &e, nullptr) == 0 && e.code == ERR_OVERLOADED &&
            e.outcome == OUTCOME_NOT_APPLIED;
 }
 
@@ -51,7 +51,7 @@ static bool refused_unread(const struct link_call *call, const struct http_resul
 static bool refused_by_other_cluster(const struct http_result *result)
 {
     struct api_error e;
-    return result->status != 200 && api_error_decode(result->body, &e, NULL) == 0 &&
+    return result->status != 200 && api_error_decode(result->body, &e, nullptr) == 0 &&
            (e.code == ERR_WRONG_CLUSTER || e.outcome == OUTCOME_NOT_APPLIED);
 }
 
@@ -83,7 +83,7 @@ static int check_responder(const struct link_call *call, const struct http_resul
         !http_result_header(result, "WWW-Authenticate")) {
         *refused = true;
         return err_set(err, ERR_UNREACHABLE, "%s",
-                       api_error_decode(result->body, &e, NULL) == 0
+                       api_error_decode(result->body, &e, nullptr) == 0
                            ? e.message
                            : "it does not accept this node's certificate");
     }
@@ -121,7 +121,7 @@ const char *link_reply_header(const struct link_reply *reply, const char *name)
 
 bool link_error_decode(const struct http_result *result, struct api_error *e)
 {
-    if (api_error_decode(result->body, e, NULL) != 0)
+    if (api_error_decode(result->body, e, nullptr) != 0)
         return false;
     api_error_take_cause(e, http_result_header(result, CAUSE_HEADER));
     return true;
@@ -150,7 +150,7 @@ static void call_ended(void *argument, const struct http_result *result)
     struct link_call *call = argument;
     struct err err;
     const struct link_reply reply = judge(call, result, &err);
-    call->pending = NULL;
+    call->pending = nullptr;
     call->ended(call->argument, &reply);
 }
 
@@ -254,7 +254,7 @@ static void use_tls(char url[LIMIT_URL_BYTES + 1])
 {
     char secure[LIMIT_URL_BYTES + 1];
     if (!url_is_tls(url) &&
-        url_complete_tls(url + url_scheme_bytes(url), url_scheme_port(url), secure, NULL) == 0)
+        url_complete_tls(url + url_scheme_bytes(url), url_scheme_port(url), secure, nullptr) == 0)
         memcpy(url, secure, strlen(secure) + 1);
 }
 

@@ -55,7 +55,7 @@ static void refuse_one(struct listener *l)
     char waste[4096];
     close(l->spare_fd);
     l->spare_fd = -1;
-    int fd = accept4(l->fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
+    int fd = accept4(l->fd, nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC);
     if (fd >= 0) {
         if (l->options.refused)
             l->options.refused(l->options.self, fd);
@@ -77,7 +77,7 @@ static void on_ready(void *listener, int events)
             pause_for(l, CLOSING_PAUSE_US);
             return;
         }
-        int fd = accept4(l->fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
+        int fd = accept4(l->fd, nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC);
         if (fd >= 0) {
             l->options.accepted(l->options.self, fd, l->options.rules);
         } else if (errno == EAGAIN) {

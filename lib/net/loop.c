@@ -175,9 +175,9 @@ void loop_free(struct loop *l)
         next = s->next;
         uv_close((uv_handle_t *)&s->uv, free_handle);
     }
-    uv_close((uv_handle_t *)&l->prepare, NULL);
-    uv_close((uv_handle_t *)&l->check, NULL);
-    uv_close((uv_handle_t *)&l->idle, NULL);
+    uv_close((uv_handle_t *)&l->prepare, nullptr);
+    uv_close((uv_handle_t *)&l->check, nullptr);
+    uv_close((uv_handle_t *)&l->idle, nullptr);
     uv_run(&l->uv, UV_RUN_NOWAIT); /* libuv finishes closing handles only in an iteration */
     int code = uv_loop_close(&l->uv);
     ASSERT(code == 0); /* fails if something created on the loop was not freed */
@@ -321,7 +321,7 @@ void loop_hook_remove(struct loop *l, enum loop_stage stage, void (*fn)(void *),
     for (size_t i = 0; i < l->hook_slots[stage]; i++) {
         struct hook *h = &l->hooks[stage][i];
         if (h->fn == fn && h->argument == argument)
-            *h = (struct hook){NULL, NULL};
+            *h = (struct hook){nullptr, nullptr};
     }
 }
 

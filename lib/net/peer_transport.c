@@ -100,7 +100,7 @@ static struct peer *find_peer(struct peer_transport *t, raft_id id)
     for (int i = 0; i < PEERS_MAX; i++)
         if (t->peers[i] && t->peers[i]->id == id)
             return t->peers[i];
-    return NULL;
+    return nullptr;
 }
 
 /* Frees a forgotten peer once it has no messages in flight. */
@@ -164,7 +164,7 @@ static void prolong_appends(struct peer *p, uint64_t until_us)
 
 static void overtake_earlier(struct sending *s)
 {
-    while ((s = LIST_NEXT(s, link)) != NULL)
+    while ((s = LIST_NEXT(s, link)) != nullptr)
         s->overtaken = true;
 }
 
@@ -180,7 +180,7 @@ void peer_transport_note_transfer(struct peer_transport *t, raft_id peer, uint64
 
 static void examine_appends(struct peer_transport *t, struct peer *p)
 {
-    const struct sending *s, *oldest = NULL;
+    const struct sending *s, *oldest = nullptr;
     uint64_t until_us = 0;
     LIST_FOREACH(s, &p->sendings, link)
     {
@@ -239,7 +239,7 @@ static void note_heartbeat_reply(const struct sending *s, const struct http_resu
                               t->election_us, now_us);
     if (p->pace.delay_us != delay_before_us)
         follow_delays(t);
-    p->reads_binary = http_result_header(result, PEER_BINARY_HEADER) != NULL;
+    p->reads_binary = http_result_header(result, PEER_BINARY_HEADER) != nullptr;
     if (http_result_header(result, PEER_ARRIVING_HEADER)) {
         prolong_appends(p, now_us + t->timeout_ms * UINT64_C(1000));
         t->moved_us = now_us;
@@ -255,9 +255,9 @@ static void on_reply(struct sending *s, const struct http_result *result)
 {
     struct peer_transport *t = s->transport;
     struct peer_message m = {.stream = 0};
-    int code = peer_message_decode(result->body, &m, NULL);
+    int code = peer_message_decode(result->body, &m, nullptr);
     if (code < 0) {
-        report(t, &s->asked, ERR_BAD_REQUEST, NULL);
+        report(t, &s->asked, ERR_BAD_REQUEST, nullptr);
         return;
     }
     m.space = peer_space_of(http_result_header(result, PEER_SPACE_HEADER));
@@ -269,13 +269,13 @@ static void on_reply(struct sending *s, const struct http_result *result)
     const char *deletes = http_result_header(result, PEER_FREE_DELETES_HEADER);
     m.free.known = writes && deletes && opt_parse_uint(writes, &m.free.writes) == 0 &&
                    opt_parse_uint(deletes, &m.free.deletes) == 0;
-    m.message.may_lag = http_result_header(result, PEER_IDLE_HEADER) != NULL;
+    m.message.may_lag = http_result_header(result, PEER_IDLE_HEADER) != nullptr;
     m.zone = http_result_header(result, PEER_ZONE_HEADER);
     if (!digest_equal(m.cluster, s->cluster)) {
-        report(t, &s->asked, ERR_WRONG_CLUSTER, NULL);
+        report(t, &s->asked, ERR_WRONG_CLUSTER, nullptr);
     } else if (m.message.from != s->asked.to || m.message.to != s->self ||
                m.message.type != reply_type(s->asked.type)) {
-        report(t, &s->asked, ERR_BAD_REQUEST, NULL);
+        report(t, &s->asked, ERR_BAD_REQUEST, nullptr);
     } else {
         if (s->asked.type == RAFT_HEARTBEAT)
             note_heartbeat_reply(s, result);
@@ -307,17 +307,17 @@ static void on_done(void *argument, const struct http_result *result)
     bool known = s->peer->id == s->asked.to && !t->finishing; /* otherwise it is not reported */
     s->peer->reporting = true;
     if (known && result->code < 0)
-        report(t, &s->asked, result->code, NULL);
+        report(t, &s->asked, result->code, nullptr);
     else if (known && result->status == 200)
         on_reply(s, result);
-    else if (known && peer_refusal_decode(result->body, &refusal, NULL) == 0) {
+    else if (known && peer_refusal_decode(result->body, &refusal, nullptr) == 0) {
         if (refusal.code == ERR_WRONG_CLUSTER ||
             (refusal.code == ERR_FORBIDDEN && refusal.configuration_index == 0))
             http_result_misdirected(result);
-        refusal.repairing = http_result_header(result, PEER_REPAIRING_HEADER) != NULL;
+        refusal.repairing = http_result_header(result, PEER_REPAIRING_HEADER) != nullptr;
         report(t, &s->asked, refusal.code, &refusal);
     } else if (known)
-        report(t, &s->asked, ERR_BAD_REQUEST, NULL);
+        report(t, &s->asked, ERR_BAD_REQUEST, nullptr);
     s->peer->reporting = false;
     drop_peer(s->peer);
     mem_free(s);
@@ -329,7 +329,7 @@ static void report_refused(void *transport)
     /* failures added by the callbacks wait for the next iteration */
     unsigned count = t->refused_count;
     for (unsigned i = 0; i < count; i++)
-        report(t, &t->refused[i].asked, t->refused[i].code, NULL);
+        report(t, &t->refused[i].asked, t->refused[i].code, nullptr);
     t->refused_count -= count;
     memmove(t->refused, t->refused + count, t->refused_count * sizeof(t->refused[0]));
     if (t->refused_count)
@@ -484,7 +484,7 @@ static bool call_peer(struct peer_transport *t, raft_id peer, const char *path,
     call.timeout_ms = t->timeout_ms + (uint32_t)(p->pace.delay_us / 1000);
     call.reply_max = LIMIT_PEER_HELLO_BYTES;
     call.idempotent = call.body_take = true;
-    call.body = call.body_len > 0 ? mem_zalloc(call.body_len) : NULL;
+    call.body = call.body_len > 0 ? mem_zalloc(call.body_len) : nullptr;
     http_client_call(call.body_len > 0 ? t->large_appends : t->messages, &call, done, argument);
     return true;
 }
@@ -573,7 +573,7 @@ static void forget_peer(struct peer_transport *t, int at)
 {
     t->peers[at]->id = 0;
     drop_peer(t->peers[at]);
-    t->peers[at] = NULL;
+    t->peers[at] = nullptr;
 }
 
 /* Returns a free index in `peers`, forgetting the least recently updated peer if necessary. That

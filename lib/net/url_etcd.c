@@ -18,7 +18,7 @@ static bool parse_socket(const char *rest, struct url_etcd *out)
         if (ch == '%') {
             if (strspn(rest + 1, "0123456789abcdefABCDEF") < 2)
                 return false;
-            ch = (char)strtoul((const char[]){rest[1], rest[2], '\0'}, NULL, 16);
+            ch = (char)strtoul((const char[]){rest[1], rest[2], '\0'}, nullptr, 16);
             rest += 2;
         }
         out->place[len++] = ch;
@@ -32,11 +32,11 @@ static bool parse_address(const char *url, struct url_etcd *out)
     const char *colon = strrchr(url + url_scheme_bytes(url), ':');
     if (!colon || colon[1] == '\0' || colon[1 + strspn(colon + 1, "0123456789")] != '\0')
         return false;
-    unsigned long port = strtoul(colon + 1, NULL, 10);
+    unsigned long port = strtoul(colon + 1, nullptr, 10);
     snprintf(without_port, sizeof(without_port), "%.*s", (int)(colon - url), url);
     out->port = (uint16_t)port;
     /* What precedes the port must end with the host. */
-    return url_valid(port == 0 ? without_port : url, NULL) && url_host(url, out->place) &&
+    return url_valid(port == 0 ? without_port : url, nullptr) && url_host(url, out->place) &&
            (colon[-1] == ']' || strchr(url + url_scheme_bytes(url), ':') == colon);
 }
 
@@ -63,12 +63,13 @@ static bool resolve(const char *url, char out[NI_MAXHOST])
     char host[LIMIT_URL_BYTES + 1];
     struct addrinfo *found;
     if (!url_host(url, host) ||
-        getaddrinfo(host, NULL, &(struct addrinfo){.ai_socktype = SOCK_STREAM}, &found) != 0)
+        getaddrinfo(host, nullptr, &(struct addrinfo){.ai_socktype = SOCK_STREAM}, &found) != 0)
         return false;
     int code = -1;
     for (const struct addrinfo *a = found; a; a = a->ai_next) {
         if (a == found || a->ai_family == AF_INET)
-            code = getnameinfo(a->ai_addr, a->ai_addrlen, out, NI_MAXHOST, NULL, 0, NI_NUMERICHOST);
+            code =
+                getnameinfo(a->ai_addr, a->ai_addrlen, out, NI_MAXHOST, nullptr, 0, NI_NUMERICHOST);
         if (a->ai_family == AF_INET)
             break;
     }

@@ -29,7 +29,7 @@ bool url_group_add(char urls[URL_GROUP_BYTES], const char *url)
     char own[LIMIT_URL_BYTES + 1], longer[URL_GROUP_BYTES];
     struct url_etcd parts;
     const char *after = urls;
-    if (!url_valid(url, NULL) && !url_etcd_parse(url, &parts))
+    if (!url_valid(url, nullptr) && !url_etcd_parse(url, &parts))
         return false;
     if (url_group_has(urls, url))
         return true;
@@ -51,7 +51,7 @@ const struct url_group *url_groups_find(const struct url_groups *all, const char
     for (const struct url_group *g = all->list; len > 0 && g < all->list + URL_GROUPS_MAX; g++)
         if (strcspn(g->urls, ",") == len && memcmp(g->urls, urls, len) == 0)
             return g;
-    return NULL;
+    return nullptr;
 }
 
 void url_groups_put(struct url_groups *all, const struct url_group *group)

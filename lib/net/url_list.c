@@ -31,7 +31,7 @@ bool url_list_next(const char **rest, uint64_t *id, char url[LIMIT_URL_BYTES + 1
 {
     struct url_etcd parts;
     while (url_list_next_text(rest, id, url))
-        if (url_etcd_parse(url, &parts) || url_valid(url, NULL))
+        if (url_etcd_parse(url, &parts) || url_valid(url, nullptr))
             return true;
     return false;
 }

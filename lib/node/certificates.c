@@ -20,7 +20,7 @@ static bool reload(void *self, struct work_list *asked)
     for (int i = 0; i < NODE_TLS_SETS; i++)
         if (sets[i])
             tls_reload(sets[i], !STAILQ_EMPTY(asked));
-    for (struct work *w; (w = STAILQ_FIRST(asked)) != NULL; mem_free(w))
+    for (struct work *w; (w = STAILQ_FIRST(asked)) != nullptr; mem_free(w))
         STAILQ_REMOVE_HEAD(asked, link);
     return false;
 }
@@ -66,7 +66,7 @@ void certificates_stop(struct certificates *c)
     if (c->reloader && !worker_finish(c->reloader, CERTIFICATES_STOP_US))
         return; /* it waits for a file, and ends with the process */
     worker_stop(c->reloader);
-    curl_setup_tls(NULL);
+    curl_setup_tls(nullptr);
     for (int i = 0; i < NODE_TLS_SETS; i++)
         tls_free(c->sets[i]);
     mem_free(c->sets);

@@ -141,7 +141,7 @@ static uint64_t stop_left_us(const struct node *n)
  * limit applies. */
 static struct worker *limit_stop(const struct node *n)
 {
-    struct worker *limit = NULL;
+    struct worker *limit = nullptr;
     struct err err;
     struct worker_options options = {
         .name = "raftkv-stop", .batch = cut_short, .idle_us = stop_left_us(n) + 1};
@@ -341,10 +341,10 @@ static void distribute_tls(struct node *n)
 static void assemble(struct node *n)
 {
     const struct node_options *o = &n->options;
-    const struct http_api_options http = {.ports = o->etcd ? n->ports : NULL,
+    const struct http_api_options http = {.ports = o->etcd ? n->ports : nullptr,
                                           .port_count = n->port_count,
                                           .host_whitelist =
-                                              o->etcd ? o->etcd->host_whitelist : NULL,
+                                              o->etcd ? o->etcd->host_whitelist : nullptr,
                                           .tls = n->certificates.tls,
                                           .threads = n->threads,
                                           .host = o->host,
@@ -383,8 +383,8 @@ static int start_listeners(struct node *n, struct err *err)
                                           .port = n->options.grpc_port,
                                           .connections_max =
                                               (unsigned)n->options.server.connections_max};
-    const struct etcd_api_options etcd = {.settings = own ? &own->api : NULL,
-                                          .ports = own ? n->ports : NULL,
+    const struct etcd_api_options etcd = {.settings = own ? &own->api : nullptr,
+                                          .ports = own ? n->ports : nullptr,
                                           .port_count = n->port_count,
                                           .tls = grpc.tls,
                                           .threads = n->threads,
@@ -422,7 +422,7 @@ static void mask_signals(int how)
     sigaddset(&set, SIGTERM);
     sigaddset(&set, SIGINT);
     sigaddset(&set, SIGHUP);
-    pthread_sigmask(how, &set, NULL);
+    pthread_sigmask(how, &set, nullptr);
 }
 
 /* Returns ERR_AGAIN if the node is to run again. */

@@ -51,8 +51,8 @@ static bool start_teller(void)
     sigset_t all, before;
     sigfillset(&all); /* only the event loop's thread handles signals */
     pthread_sigmask(SIG_SETMASK, &all, &before);
-    bool started = pthread_create(&thread, NULL, tell, NULL) == 0;
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    bool started = pthread_create(&thread, nullptr, tell, nullptr) == 0;
+    pthread_sigmask(SIG_SETMASK, &before, nullptr);
     if (started) {
         pthread_setname_np(thread, "service");
         pthread_detach(thread);

@@ -106,7 +106,7 @@ static struct summary summary_of(const struct command *c)
 static void put_command(const struct entry *e, struct buf *out)
 {
     struct command c;
-    if (command_decode(slice_of(e->data, e->size), &c, NULL) != 0)
+    if (command_decode(slice_of(e->data, e->size), &c, nullptr) != 0)
         return;
     struct summary s = summary_of(&c);
     if (s.op)
@@ -181,7 +181,7 @@ static void put_terms(const struct raft *raft, struct buf *out)
 static const char *name_of(void *member, raft_id id)
 {
     const char *name = member_name_of(member, id);
-    return *name ? name : NULL;
+    return *name ? name : nullptr;
 }
 
 static void put_decision(struct live_page *page, const struct raft_trace *t, struct buf *out)

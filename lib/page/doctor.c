@@ -117,14 +117,14 @@ static void poll_stopping(void *self)
 static const char *own_url(const struct page_doctor *p)
 {
     const struct member_address *self =
-        member_replica(p->member) ? member_address_of(p->member, member_id(p->member)) : NULL;
+        member_replica(p->member) ? member_address_of(p->member, member_id(p->member)) : nullptr;
     return self ? self->url : member_options(p->member)->advertise;
 }
 
 static void list_members(struct page_doctor *p)
 {
     const struct replica *replica = member_replica(p->member);
-    const struct membership *m = replica ? replica_membership(replica) : NULL;
+    const struct membership *m = replica ? replica_membership(replica) : nullptr;
     struct examination *e = &p->examination;
     buf_append_str(&e->endpoints, own_url(p));
     for (uint32_t i = 0; m && i < m->configuration.count; i++) {
@@ -149,7 +149,7 @@ static void name_viewer(struct page_doctor *p, const struct http_request *r)
     struct examination *e = &p->examination;
     char id[HEX64_BYTES], user[ROUTE_USER_BYTES];
     if (e->inside.auth_enabled && !server_replaces_etcd(p->server) && !url_is_tls(own_url(p))) {
-        const char *credentials = http_request_header(r, "Authorization", NULL);
+        const char *credentials = http_request_header(r, "Authorization", nullptr);
         add_header(&e->headers, "Authorization", credentials ? credentials : "None");
         return;
     }

@@ -78,7 +78,7 @@ static struct respondent *respondent_for(struct round *o, raft_id id)
 {
     const struct raft_configuration *c =
         &replica_membership(member_replica(o->page->member))->configuration;
-    struct respondent *spare = NULL;
+    struct respondent *spare = nullptr;
     for (struct respondent *p = o->respondents; p < o->respondents + RAFT_MEMBERS_MAX; p++) {
         if (p->id == id)
             return p;
@@ -129,7 +129,7 @@ static void make_answer(struct round *o)
     const struct raft_configuration *c =
         member_replica(page->member)
             ? &replica_membership(member_replica(page->member))->configuration
-            : NULL;
+            : nullptr;
     char id[HEX64_BYTES];
     buf_clear(&o->answer);
     buf_printf(&o->answer, "{\"self\":\"%s\",\"cluster\":\"%s\",\"members\":[",
@@ -144,7 +144,7 @@ static void make_answer(struct round *o)
         snprintf(self.name, sizeof(self.name), "%s", member_options(page->member)->name);
         snprintf(self.url, sizeof(self.url), "%s", member_options(page->member)->advertise);
         buf_append_str(&o->answer, c && c->count > 0 ? "," : "");
-        put_member(o, &self, "none", NULL);
+        put_member(o, &self, "none", nullptr);
     }
     o->ended_us = clock_now_us();
     buf_printf(&o->answer, "],\"now_us\":%" PRIu64 "}", o->ended_us);
@@ -217,7 +217,7 @@ static struct link_request view_request(const struct live_page *page, const char
         .url = url,
         .path = path,
         .cluster = cluster,
-        .headers = {{"Authorization", server_auth_enabled(page->server) ? NULL : anonymous}},
+        .headers = {{"Authorization", server_auth_enabled(page->server) ? nullptr : anonymous}},
         .timeout_ms = SURVEY_TIMEOUT_MS,
         .reply_max = reply_max,
         .idempotent = true};
@@ -244,7 +244,7 @@ static void round_begin(struct round *o)
 {
     const struct live_page *page = o->page;
     const struct membership *m =
-        member_replica(page->member) ? replica_membership(member_replica(page->member)) : NULL;
+        member_replica(page->member) ? replica_membership(member_replica(page->member)) : nullptr;
     o->begun_us = clock_now_us();
     loop_timer_at(o->patience, o->begun_us + SURVEY_PATIENCE_US);
     for (uint32_t i = 0; m && i < m->configuration.count; i++) {
@@ -301,7 +301,7 @@ void page_stop(struct live_page *page)
             buf_release(&o->respondents[i].view);
     }
     mem_free(page->survey);
-    page->survey = NULL;
+    page->survey = nullptr;
 }
 
 /* ---- requests ---- */
@@ -339,7 +339,7 @@ void serve_survey_trace(void *page, struct http_request *r, struct slice none)
 static int check_relay(const struct live_page *page, const struct http_request *r,
                        unsigned relays_max, struct err *err)
 {
-    if (http_request_header(r, "RaftKV-Client", NULL))
+    if (http_request_header(r, "RaftKV-Client", nullptr))
         return err_set(err, ERR_BAD_REQUEST, "RaftKV-Client is not supported here");
     if (r->caller->credentials.proof == API_CERTIFICATE && server_auth_enabled(page->server))
         return err_set(err, ERR_FORBIDDEN,
@@ -355,21 +355,21 @@ static void relay(struct live_page *page, struct http_request *r, const struct m
                   const char *cluster, struct slice id)
 {
     const uint8_t *rest = id.data + id.len;
-    const char *credentials = http_request_header(r, "Authorization", NULL);
+    const char *credentials = http_request_header(r, "Authorization", nullptr);
     if (!credentials || !server_auth_enabled(page->server))
-        credentials = r->caller->credentials.proof == API_MEMBER_CERTIFICATE ? NULL : anonymous;
+        credentials = r->caller->credentials.proof == API_MEMBER_CERTIFICATE ? nullptr : anonymous;
     const struct link_request request = {
         .cluster = cluster,
         .headers = {{"Authorization", credentials},
-                    {"Accept", cluster ? http_request_header(r, "Accept", NULL) : NULL},
-                    {"RaftKV-Direct", cluster ? "1" : NULL},
-                    {"If-Match", http_request_header(r, "If-Match", NULL)},
-                    {"If-None-Match", http_request_header(r, "If-None-Match", NULL)}},
+                    {"Accept", cluster ? http_request_header(r, "Accept", nullptr) : nullptr},
+                    {"RaftKV-Direct", cluster ? "1" : nullptr},
+                    {"If-Match", http_request_header(r, "If-Match", nullptr)},
+                    {"If-None-Match", http_request_header(r, "If-None-Match", nullptr)}},
         .content_type = "application/json",
         .body = r->body,
         .timeout_ms = API_TIMEOUT_DEFAULT_MS + SURVEY_TIMEOUT_MS,
         .reply_max = LIMIT_PEER_MESSAGE_BYTES,
-        .budgeted = cluster != NULL,
+        .budgeted = cluster != nullptr,
         .idempotent = !http_request_writes(r)};
     route_relay(page->site, r, page->survey->link, to,
                 slice_of(rest, (size_t)(r->path.data + r->path.len - rest)), request,
@@ -388,7 +388,7 @@ void serve_survey_relay(void *self, struct http_request *r, struct slice member)
         check_relay(page, r, SURVEY_RELAYS, &err) != 0)
         reply_failure(page->site, r, err.code, "%s", err.text);
     else
-        relay(page, r, member_address_of(page->member, id), NULL, member);
+        relay(page, r, member_address_of(page->member, id), nullptr, member);
 }
 
 /* ---- other shards ---- */
@@ -417,7 +417,7 @@ static int locate_shard(const struct live_page *page, struct slice cluster, uint
                         char url[LIMIT_URL_BYTES + 1], struct err *err)
 {
     const struct shard_map *map = server_shards(page->server);
-    const struct shard_cluster *c = NULL;
+    const struct shard_cluster *c = nullptr;
     struct digest id;
     if (map->revision > 0 && hex128_parse((const char *)cluster.data, cluster.len, &id) == 0)
         c = shard_cluster_of(map, id);

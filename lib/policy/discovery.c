@@ -77,7 +77,7 @@ static bool is_other_member(const struct discovery *d, raft_id id)
  * former one. */
 static struct whereabouts *whereabouts(struct discovery *d, raft_id id)
 {
-    struct whereabouts *unused = NULL;
+    struct whereabouts *unused = nullptr;
     for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++) {
         struct whereabouts *w = &d->whereabouts[i];
         if (w->today.id == id)
@@ -152,7 +152,7 @@ void discovery_membership(struct discovery *d, const struct membership *m)
 bool discovery_met(struct discovery *d, const struct member_address *node, const char *url)
 {
     const struct member_address *a =
-        is_other_member(d, node->id) ? discovery_address(d, node->id) : NULL;
+        is_other_member(d, node->id) ? discovery_address(d, node->id) : nullptr;
     if (!a || strcmp(a->name, node->name) != 0 || strcmp(node->url, url) != 0)
         return false;
     found(d, node->id, url, true);
@@ -384,8 +384,8 @@ static const char *to_be_written(struct discovery *d, const struct member_addres
     bool is_self = logged->id == d->options.id;
     const char *url = is_self ? d->options.advertise : discovery_address(d, logged->id)->url;
     if (strcmp(url, logged->url) == 0 || !(is_self ? majority_reaches(d) : w->own_word))
-        return NULL;
-    return adds_tls(url, logged->url) && !all_have_tls(d) ? NULL : url;
+        return nullptr;
+    return adds_tls(url, logged->url) && !all_have_tls(d) ? nullptr : url;
 }
 
 /* Writes at most one address, because only one membership change can run at a time. Returns true
@@ -404,7 +404,7 @@ static bool write_addresses(struct discovery *d, uint64_t now_us)
         if (!raft_leader_ready(raft) || raft_change_pending(raft) || raft_handing_over(raft))
             return true;
         snprintf(a.url, sizeof(a.url), "%s", url);
-        if (replica_change(d->replica, &change, &a, now_us, NULL) == 0) {
+        if (replica_change(d->replica, &change, &a, now_us, nullptr) == 0) {
             w->written_us = now_us;
             d->io.report(d->io.self, DISCOVERY_MOVE_WRITTEN, &a, a.url);
         }

@@ -5,7 +5,7 @@
 /* The leader may yet commit an entry that it has counted for this member, so the others must have those too. */
 const char *dispensable_log_obstacle(const struct api_status *s, const char *name, const char *url)
 {
-    const struct api_member *self = NULL;
+    const struct api_member *self = nullptr;
     uint32_t voters = 0, complete = 0;
     raft_index needed = s->commit;
     for (const struct api_member *m = s->members; m < s->members + s->member_count; m++) {
@@ -27,5 +27,5 @@ const char *dispensable_log_obstacle(const struct api_status *s, const char *nam
         if (votes && m->reachable && m->match >= needed && needed > 0)
             complete++;
     }
-    return complete > voters / 2 ? NULL : "no majority of the other members has all entries";
+    return complete > voters / 2 ? nullptr : "no majority of the other members has all entries";
 }

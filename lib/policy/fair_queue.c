@@ -63,7 +63,7 @@ static struct fair_item *first_item(struct fair_group *g)
  * that has had its turn, or 0. A group that has been passed over for its class does not catch up afterwards. */
 static void update_tags(struct fair_group *g, uint64_t served)
 {
-    for (struct fair_group *parent; (parent = g->parent) != NULL; g = parent) {
+    for (struct fair_group *parent; (parent = g->parent) != nullptr; g = parent) {
         const struct fair_item *first = first_item(g);
         RB_REMOVE(fair_tags, &parent->by_tag, g);
         if (served > 0) {
@@ -109,7 +109,7 @@ static void unlink_item(struct fair_item *item, uint64_t served)
 {
     TAILQ_REMOVE(&item->group->items, item, link);
     update_tags(item->group, served);
-    item->group = NULL;
+    item->group = nullptr;
 }
 
 struct fair_item *fair_queue_take(struct fair_queue *q, unsigned classes)
@@ -117,7 +117,7 @@ struct fair_item *fair_queue_take(struct fair_queue *q, unsigned classes)
     struct fair_group *g = RB_MIN(fair_tags, &q->root.by_tag);
     while (g && !(classes >> g->id & 1))
         g = RB_NEXT(fair_tags, &q->root.by_tag, g);
-    struct fair_item *item = g ? first_item(g) : NULL;
+    struct fair_item *item = g ? first_item(g) : nullptr;
     if (item)
         unlink_item(item, item->cost);
     return item;
@@ -145,7 +145,7 @@ bool fair_queue_has(struct fair_queue *q, const uint64_t path[FAIR_LEVELS], unsi
     struct fair_group *g = &q->root;
     for (unsigned i = 0; g && i <= level; i++)
         g = child_of(g, path[i]);
-    return g != NULL;
+    return g != nullptr;
 }
 
 struct fair_queue *fair_queue_new(void)

@@ -133,7 +133,7 @@ static void send_waiting(struct forwarder *f, const struct forward_view *view)
 {
     struct forward_item *item;
     for (struct lane *lane = f->lanes; lane < f->lanes + LANES; lane++) {
-        while (view->leader != 0 && (item = TAILQ_FIRST(&lane->waiting)) != NULL &&
+        while (view->leader != 0 && (item = TAILQ_FIRST(&lane->waiting)) != nullptr &&
                lane->in_flight_count < in_flight_max(f, view->members)) {
             TAILQ_REMOVE(&lane->waiting, item, link);
             if (f->io.abandoned(f->io.self, item) || view->now_us >= item->deadline_us)
@@ -287,7 +287,7 @@ void forwarder_free(struct forwarder *f, uint64_t now_us)
         return;
     ASSERT(TAILQ_EMPTY(&f->in_flight));
     for (struct lane *lane = f->lanes; lane < f->lanes + LANES; lane++) {
-        while ((item = TAILQ_FIRST(&lane->waiting)) != NULL) {
+        while ((item = TAILQ_FIRST(&lane->waiting)) != nullptr) {
             TAILQ_REMOVE(&lane->waiting, item, link);
             fail_unanswered(f, item, false, now_us);
         }

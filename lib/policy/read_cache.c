@@ -73,7 +73,7 @@ static void drop(struct read_cache *c, struct set *s, int way)
         s->items[way] = s->items[way + 1];
         s->tags[way] = s->tags[way + 1];
     }
-    s->items[WAYS - 1] = NULL;
+    s->items[WAYS - 1] = nullptr;
 }
 
 static void put_first(struct set *s, struct item *i, uint32_t tag, int from)
@@ -101,7 +101,7 @@ struct read_cache *read_cache_new(size_t bytes_max)
     while (sets * SET_SHARE < bytes_max)
         sets *= 2;
     c->mask = sets - 1;
-    c->sets = bytes_max > 0 ? mem_calloc(sets, sizeof(*c->sets)) : NULL;
+    c->sets = bytes_max > 0 ? mem_calloc(sets, sizeof(*c->sets)) : nullptr;
     return c;
 }
 

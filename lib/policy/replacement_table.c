@@ -25,7 +25,7 @@ const struct replacement_record *replacement_table_find(const struct replacement
     for (uint32_t i = 0; i < t->count; i++)
         if (t->list[i].former == former)
             return &t->list[i];
-    return NULL;
+    return nullptr;
 }
 
 void replacement_table_add(struct replacement_table *t, const struct replacement_record *r)
@@ -95,7 +95,7 @@ static bool read_record(const char *text, size_t len, struct replacement_record 
 
 void replacement_table_merge(struct replacement_table *t, const char *text, struct digest cluster)
 {
-    const char *last = text ? strrchr(text, ',') : NULL;
+    const char *last = text ? strrchr(text, ',') : nullptr;
     struct replacement_record r;
     uint64_t sum;
     if (!last || hex64_parse(last + 1, strlen(last + 1), &sum) != 0 ||

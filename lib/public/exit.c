@@ -28,7 +28,7 @@ static void unlock_threads(void)
 /* A child has none of its parent's threads. */
 static void forget_threads(void)
 {
-    threads = NULL;
+    threads = nullptr;
     unlock_threads();
 }
 

@@ -42,9 +42,9 @@ static int client_of(raftkv *kv, const struct settings *s, struct client **out)
                                      .timeout_ms = s->timeout_ms,
                                      .follows_progress = !s->timeout_given,
                                      .consistency = s->consistency,
-                                     .cluster = s->cluster[0] ? s->cluster : NULL,
+                                     .cluster = s->cluster[0] ? s->cluster : nullptr,
                                      .credentials = &s->credentials,
-                                     .tls = s->tls ? s->tls->tls : NULL,
+                                     .tls = s->tls ? s->tls->tls : nullptr,
                                      .stop = is_interrupted,
                                      .argument = kv};
     struct client *c;
@@ -77,8 +77,8 @@ static int refuse_tls(raftkv *kv)
 static int disconnect(raftkv *kv)
 {
     struct client *c = kv->client;
-    kv->client = NULL;
-    kv->reply.endpoint = NULL;
+    kv->client = nullptr;
+    kv->reply.endpoint = nullptr;
     /* Closing a connection of the parent would end its TLS session. */
     if (c && kv->process == getpid() && !handle_is_stranded(kv))
         client_free(c);
@@ -174,7 +174,7 @@ raftkv *raftkv_new(void)
     exit_prepare();
     raftkv *kv = calloc(1, sizeof(*kv));
     if (!kv)
-        return NULL;
+        return nullptr;
     kv->settings.timeout_ms = TIMEOUT_DEFAULT_MS;
     kv->interrupt = &kv->interrupted;
     client_reply_init(&kv->reply);
@@ -183,9 +183,9 @@ raftkv *raftkv_new(void)
 
 raftkv *raftkv_copy(const raftkv *kv)
 {
-    raftkv *copy = kv ? raftkv_new() : NULL;
+    raftkv *copy = kv ? raftkv_new() : nullptr;
     if (!copy)
-        return NULL;
+        return nullptr;
     copy->settings = kv->settings;
     if (copy->settings.tls)
         atomic_fetch_add(&copy->settings.tls->references, 1);
@@ -213,7 +213,7 @@ void raftkv_free(raftkv *kv)
 /* Checks the endpoints by making a client with them, which the next call then makes again. */
 static int adopt(raftkv *kv, struct settings *wanted)
 {
-    struct client *trial = NULL;
+    struct client *trial = nullptr;
     int code = wanted->endpoints[0] ? client_of(kv, wanted, &trial) : 0;
     client_free(trial);
     if (code == 0) {
@@ -351,7 +351,7 @@ int raftkv_set_timeout(raftkv *kv, uint32_t timeout_ms)
 static int set_consistency(raftkv *kv, const char *consistency)
 {
     static const char *const modes[] = {"linearizable", "lease", "stale"};
-    const char *found = NULL;
+    const char *found = nullptr;
     for (size_t i = 0; consistency && i < sizeof(modes) / sizeof(modes[0]); i++)
         if (strcmp(consistency, modes[i]) == 0)
             found = modes[i];

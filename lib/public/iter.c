@@ -23,7 +23,7 @@ static int fetch(raftkv_iter *iter, struct client_scan *scan)
 {
     raftkv *kv = iter->kv;
     struct api_page page;
-    scan->index = iter->index[0] ? iter->index : NULL;
+    scan->index = iter->index[0] ? iter->index : nullptr;
     scan->limit = iter->left < iter->page_size ? (uint32_t)iter->left : iter->page_size;
     int code = handle_connect(kv);
     code = code ? code : client_scan(kv->client, scan, &kv->reply, &page, &kv->err);
@@ -74,7 +74,7 @@ static int scan(raftkv *kv, const void *prefix, size_t len, const raftkv_options
 int raftkv_scan(raftkv *kv, const void *prefix, size_t prefix_len, const raftkv_options *options,
                 raftkv_iter **iter)
 {
-    OUTPUT(iter, NULL);
+    OUTPUT(iter, nullptr);
     RETURN_CALL(kv, scan(kv, prefix, prefix_len, options, iter));
 }
 
@@ -97,7 +97,7 @@ static int lookup(raftkv *kv, const char *index, const raftkv_options *o, raftkv
 
 int raftkv_lookup(raftkv *kv, const char *index, const raftkv_options *options, raftkv_iter **iter)
 {
-    OUTPUT(iter, NULL);
+    OUTPUT(iter, nullptr);
     RETURN_CALL(kv, lookup(kv, index, options, iter));
 }
 
@@ -108,7 +108,7 @@ static int next_page(raftkv_iter *iter)
 
 int raftkv_iter_next(raftkv_iter *iter, const raftkv_item **item)
 {
-    OUTPUT(item, NULL);
+    OUTPUT(item, nullptr);
     if (!iter)
         return RAFTKV_INVALID;
     /* A page of a lookup may be empty although more follow. */

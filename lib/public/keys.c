@@ -7,17 +7,17 @@
 static const char *bytes_of(const struct buf *b, size_t *len)
 {
     OUTPUT(len, b ? b->len : 0);
-    return b ? (const char *)b->data : NULL;
+    return b ? (const char *)b->data : nullptr;
 }
 
 const char *raftkv_item_key(const raftkv_item *item, size_t *len)
 {
-    return bytes_of(item ? &item->row.key : NULL, len);
+    return bytes_of(item ? &item->row.key : nullptr, len);
 }
 
 const char *raftkv_item_value(const raftkv_item *item, size_t *len)
 {
-    return bytes_of(item && item->row.has_value ? &item->row.value : NULL, len);
+    return bytes_of(item && item->row.has_value ? &item->row.value : nullptr, len);
 }
 
 uint64_t raftkv_item_version(const raftkv_item *item)
@@ -75,7 +75,7 @@ static int get(raftkv *kv, struct slice key, const raftkv_options *o, raftkv_ite
 int raftkv_get(raftkv *kv, const void *key, size_t key_len, const raftkv_options *options,
                raftkv_item **item)
 {
-    OUTPUT(item, NULL);
+    OUTPUT(item, nullptr);
     RETURN_CALL(kv, get(kv, slice_of(key, key_len), options, item));
 }
 
@@ -170,9 +170,9 @@ static int grant(raftkv *kv, const struct slice *key, uint64_t ttl_ms, uint64_t 
     int code = check_ttl(ttl_ms, &kv->err);
     if (code == 0 && key)
         code = check_key(key->data, key->len, &kv->err);
-    code = code ? code : handle_connect_to_write(kv, NULL);
+    code = code ? code : handle_connect_to_write(kv, nullptr);
     code = code ? code
-                : client_lease_grant_for(kv->client, key ? *key : slice_of(NULL, 0), ttl_ms,
+                : client_lease_grant_for(kv->client, key ? *key : slice_of(nullptr, 0), ttl_ms,
                                          &kv->reply, &kv->err);
     if (code == 0)
         OUTPUT(lease, kv->reply.lease);
@@ -182,7 +182,7 @@ static int grant(raftkv *kv, const struct slice *key, uint64_t ttl_ms, uint64_t 
 int raftkv_lease_grant(raftkv *kv, uint64_t ttl_ms, uint64_t *lease)
 {
     OUTPUT(lease, 0);
-    RETURN_CALL(kv, grant(kv, NULL, ttl_ms, lease));
+    RETURN_CALL(kv, grant(kv, nullptr, ttl_ms, lease));
 }
 
 int raftkv_lease_grant_for(raftkv *kv, const void *key, size_t key_len, uint64_t ttl_ms,
@@ -199,7 +199,7 @@ static int change_lease(raftkv *kv, uint64_t lease,
 {
     if (lease == 0)
         return err_set(&kv->err, RAFTKV_INVALID, "0 is not the id of a lease");
-    int code = handle_connect_to_write(kv, NULL);
+    int code = handle_connect_to_write(kv, nullptr);
     return code ? code : change(kv->client, lease, &kv->reply, &kv->err);
 }
 

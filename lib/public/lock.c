@@ -42,7 +42,7 @@ static void set_timer(raftkv_lock *l, uint64_t at_us)
 {
     const struct itimerspec when = {.it_value = {.tv_sec = (time_t)(at_us / 1000000),
                                                  .tv_nsec = (long)(at_us % 1000000) * 1000}};
-    timerfd_settime(l->timer, TFD_TIMER_ABSTIME, &when, NULL);
+    timerfd_settime(l->timer, TFD_TIMER_ABSTIME, &when, nullptr);
     l->deadline_us = at_us;
 }
 
@@ -101,7 +101,7 @@ int raftkv_lock_fd(const raftkv_lock *lock)
 const char *raftkv_lock_message(raftkv_lock *lock)
 {
     if (!lock)
-        return raftkv_message(NULL);
+        return raftkv_message(nullptr);
     pthread_mutex_lock(&lock->mutex);
     const char *message = lock->message;
     pthread_mutex_unlock(&lock->mutex);
@@ -128,12 +128,12 @@ static void *run_keeper(void *keeper)
     struct keeper *k = keeper;
     struct exit_thread self = {.hold = k->hold};
     if (!exit_admit(&self))
-        return NULL;
+        return nullptr;
     while (keep_guarded(k) != RAFTKV_OK &&
            lock_holder_sleep_until(k->hold, clock_now_us() + RESTART_US))
         continue;
     exit_dismiss(&self);
-    return NULL;
+    return nullptr;
 }
 
 /* The threads block all signals, so the host's handlers run only on its own threads. */
@@ -144,10 +144,10 @@ static int start_keepers(raftkv_lock *l, struct err *err)
     sigfillset(&all);
     pthread_sigmask(SIG_SETMASK, &all, &before);
     for (struct keeper *k = l->keepers; failure == 0 && k < l->keepers + KEEPERS; k++) {
-        failure = pthread_create(&k->thread, NULL, run_keeper, k);
+        failure = pthread_create(&k->thread, nullptr, run_keeper, k);
         k->runs = failure == 0;
     }
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    pthread_sigmask(SIG_SETMASK, &before, nullptr);
     return failure ? err_errno(err, RAFTKV_NO_RESOURCES, failure, "cannot start a thread") : 0;
 }
 
@@ -155,7 +155,7 @@ static void join_keepers(raftkv_lock *l)
 {
     for (struct keeper *k = l->keepers; k < l->keepers + KEEPERS; k++) {
         if (k->runs)
-            pthread_join(k->thread, NULL);
+            pthread_join(k->thread, nullptr);
         k->runs = false;
     }
 }
@@ -167,7 +167,7 @@ static int delete_key(raftkv_lock *l, bool held)
     raftkv *kv = l->releaser;
     if (!held && kv->settings.timeout_ms > RELEASE_LOST_MS)
         kv->settings.timeout_ms = RELEASE_LOST_MS;
-    int code = handle_connect_to_write(kv, NULL);
+    int code = handle_connect_to_write(kv, nullptr);
     code = code ? code
                 : client_delete(kv->client, l->hold.key, CONDITION_VERSION, l->hold.version,
                                 &kv->reply, &kv->err);
@@ -263,7 +263,7 @@ static int acquire(raftkv *kv, raftkv_lock *l, struct slice key, struct slice va
     code = code ? code : check_value(value.data, value.len, &kv->err);
     code = code ? code : check_ttl(ttl_ms, &kv->err);
     code = code ? code : prepare(kv, l, key, ttl_ms);
-    code = code ? code : handle_connect_to_write(kv, NULL);
+    code = code ? code : handle_connect_to_write(kv, nullptr);
     code = code ? code
                 : lock_holder_acquire(&l->hold, kv->client, value, wait_ms, &kv->reply, &kv->err);
     if ((code == ERR_PRECONDITION_FAILED || code == ERR_LEASE_UNKNOWN) && *kv->interrupt)
@@ -290,7 +290,7 @@ static int acquire_guarded(raftkv *kv, raftkv_lock *l, struct slice key, struct 
 int raftkv_lock_acquire(raftkv *kv, const void *key, size_t key_len, const void *value,
                         size_t value_len, uint64_t ttl_ms, uint64_t wait_ms, raftkv_lock **lock)
 {
-    OUTPUT(lock, NULL);
+    OUTPUT(lock, nullptr);
     if (!kv)
         return RAFTKV_INVALID;
     if (!lock)

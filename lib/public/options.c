@@ -220,7 +220,7 @@ uint64_t options_number(const raftkv_options *o, int option)
 
 struct slice options_bytes(const raftkv_options *o, int option)
 {
-    return o ? slice_of(o->settings[option].data, o->settings[option].len) : slice_of(NULL, 0);
+    return o ? slice_of(o->settings[option].data, o->settings[option].len) : slice_of(nullptr, 0);
 }
 
 int options_add_fences(const raftkv_options *o, struct client *c, struct err *err)

@@ -26,7 +26,7 @@ raftkv_txn *raftkv_txn_new(void)
 {
     raftkv_txn *txn = calloc(1, sizeof(*txn));
     if (!txn)
-        return NULL;
+        return nullptr;
     for (size_t i = 0; i < PARTS; i++)
         buf_init(&txn->parts[i], LIMIT_CLIENT_REPLY_BYTES);
     txn->branch = PART_THEN;
@@ -86,12 +86,12 @@ int raftkv_txn_if_version(raftkv_txn *txn, const void *key, size_t key_len, uint
 {
     char fields[FIELDS_BYTES];
     snprintf(fields, sizeof(fields), "\"version\":\"%" PRIu64 "\",", version);
-    return append(txn, true, fields, slice_of(key, key_len), NULL);
+    return append(txn, true, fields, slice_of(key, key_len), nullptr);
 }
 
 int raftkv_txn_if_present(raftkv_txn *txn, const void *key, size_t key_len)
 {
-    return append(txn, true, "\"present\":true,", slice_of(key, key_len), NULL);
+    return append(txn, true, "\"present\":true,", slice_of(key, key_len), nullptr);
 }
 
 int raftkv_txn_if_value(raftkv_txn *txn, const void *key, size_t key_len, const void *value,
@@ -118,19 +118,19 @@ int raftkv_txn_put(raftkv_txn *txn, const void *key, size_t key_len, const void 
 
 int raftkv_txn_delete(raftkv_txn *txn, const void *key, size_t key_len)
 {
-    return append_write(txn, "\"op\":\"delete\",", slice_of(key, key_len), NULL);
+    return append_write(txn, "\"op\":\"delete\",", slice_of(key, key_len), nullptr);
 }
 
 int raftkv_txn_add(raftkv_txn *txn, const void *key, size_t key_len, int64_t amount)
 {
     char fields[FIELDS_BYTES];
     snprintf(fields, sizeof(fields), "\"op\":\"add\",\"by\":\"%" PRId64 "\",", amount);
-    return append_write(txn, fields, slice_of(key, key_len), NULL);
+    return append_write(txn, fields, slice_of(key, key_len), nullptr);
 }
 
 int raftkv_txn_get(raftkv_txn *txn, const void *key, size_t key_len)
 {
-    return append(txn, false, "\"op\":\"get\",", slice_of(key, key_len), NULL);
+    return append(txn, false, "\"op\":\"get\",", slice_of(key, key_len), nullptr);
 }
 
 int raftkv_txn_else(raftkv_txn *txn)
@@ -174,7 +174,7 @@ static int commit(raftkv *kv, const raftkv_txn *txn, const raftkv_options *o,
     code = txn->writes ? handle_connect_to_write(kv, o) : handle_connect(kv);
     code = code ? code
                 : client_txn(kv->client, slice_of(body.data, body.len), &kv->reply,
-                             result ? &found.reply : NULL, &kv->err);
+                             result ? &found.reply : nullptr, &kv->err);
     buf_release(&body);
     if (code == 0)
         OUTPUT(result, mem_dup(&found, sizeof(found)));
@@ -184,7 +184,7 @@ static int commit(raftkv *kv, const raftkv_txn *txn, const raftkv_options *o,
 int raftkv_txn_commit(raftkv *kv, const raftkv_txn *txn, const raftkv_options *options,
                       raftkv_result **result)
 {
-    OUTPUT(result, NULL);
+    OUTPUT(result, nullptr);
     RETURN_CALL(kv, commit(kv, txn, options, result));
 }
 
@@ -202,7 +202,7 @@ uint64_t raftkv_result_version(const raftkv_result *result)
 
 int raftkv_result_item(const raftkv_result *result, size_t position, const raftkv_item **item)
 {
-    OUTPUT(item, NULL);
+    OUTPUT(item, nullptr);
     if (result && result->reply.results_gone)
         return RAFTKV_COMPACTED;
     if (!result || position >= result->reply.count)

@@ -72,7 +72,7 @@ static int forget_source(raftkv_watch *w)
 {
     if (!handle_is_stranded(w->kv))
         client_watch_free(w->source);
-    w->source = NULL;
+    w->source = nullptr;
     return 0;
 }
 
@@ -89,7 +89,7 @@ static struct slice keep(struct buf *copy, struct slice bytes)
 {
     buf_init(copy, bytes.len);
     buf_append(copy, bytes.data, bytes.len);
-    return slice_of(bytes.data ? copy->data : NULL, copy->len);
+    return slice_of(bytes.data ? copy->data : nullptr, copy->len);
 }
 
 static int begin(raftkv_watch *w, struct slice key, const raftkv_options *o)
@@ -125,7 +125,7 @@ static int begin_guarded(raftkv_watch *w, struct slice key, const raftkv_options
 int raftkv_watch_open(raftkv *kv, const void *key, size_t key_len, const raftkv_options *options,
                       raftkv_watch **watch)
 {
-    OUTPUT(watch, NULL);
+    OUTPUT(watch, nullptr);
     if (!kv)
         return RAFTKV_INVALID;
     if (!watch)
@@ -202,7 +202,7 @@ static raftkv_event take_event(raftkv_watch *w)
 {
     if (w->at == w->events.count) {
         w->state_ends = false;
-        return (raftkv_event){RAFTKV_EVENT_STATE_END, NULL};
+        return (raftkv_event){RAFTKV_EVENT_STATE_END, nullptr};
     }
     const struct reply_event *e = &w->events.events[w->at++];
     int type = w->events.initial ? RAFTKV_EVENT_STATE
@@ -214,7 +214,7 @@ static raftkv_event take_event(raftkv_watch *w)
 
 int raftkv_watch_next(raftkv_watch *watch, uint64_t wait_ms, const raftkv_event **event)
 {
-    OUTPUT(event, NULL);
+    OUTPUT(event, nullptr);
     if (!watch)
         return RAFTKV_INVALID;
     handle_begin(watch->kv);
@@ -236,7 +236,7 @@ void raftkv_watch_interrupt(raftkv_watch *watch)
 
 const char *raftkv_watch_message(const raftkv_watch *watch)
 {
-    return raftkv_message(watch ? watch->kv : NULL);
+    return raftkv_message(watch ? watch->kv : nullptr);
 }
 
 int raftkv_event_type(const raftkv_event *event)
@@ -246,11 +246,11 @@ int raftkv_event_type(const raftkv_event *event)
 
 const raftkv_item *raftkv_event_item(const raftkv_event *event)
 {
-    return event && event->source ? item_of(&event->source->item) : NULL;
+    return event && event->source ? item_of(&event->source->item) : nullptr;
 }
 
 const raftkv_item *raftkv_event_previous(const raftkv_event *event)
 {
     return event && event->source && event->source->has_before ? item_of(&event->source->before)
-                                                               : NULL;
+                                                               : nullptr;
 }

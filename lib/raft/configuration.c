@@ -19,13 +19,13 @@ static uint32_t position_of(const struct raft_configuration *c, raft_id id)
 struct raft_member *raft_configuration_member(struct raft_configuration *c, raft_id id)
 {
     uint32_t at = position_of(c, id);
-    return at < c->count ? &c->members[at] : NULL;
+    return at < c->count ? &c->members[at] : nullptr;
 }
 
 const struct raft_member *raft_configuration_find(const struct raft_configuration *c, raft_id id)
 {
     uint32_t at = position_of(c, id);
-    return at < c->count ? &c->members[at] : NULL;
+    return at < c->count ? &c->members[at] : nullptr;
 }
 
 bool raft_configuration_is_voter(const struct raft_configuration *c, raft_id id)

@@ -20,7 +20,7 @@ static const char *check_runs(const struct raft_terms *t)
         REQUIRE(t->runs[i].first > t->runs[i - 1].first, "runs of terms are in order");
         REQUIRE(t->runs[i].term > t->runs[i - 1].term, "terms in the log do not go down");
     }
-    return NULL;
+    return nullptr;
 }
 
 static const char *check_log(const struct raft *r)
@@ -38,7 +38,7 @@ static const char *check_log(const struct raft *r)
     REQUIRE(raft_terms_last(t) <= r->term, "terms in the log <= current term");
     REQUIRE(t->run_count == 0 || t->runs[0].term >= t->snapshot_term,
             "terms in the log >= snapshot term");
-    return NULL;
+    return nullptr;
 }
 
 static const char *check_each_configuration(const struct raft_configurations *all)
@@ -49,7 +49,7 @@ static const char *check_each_configuration(const struct raft_configurations *al
         REQUIRE(c->count == 0 || raft_configuration_valid(c), "configurations are valid");
         REQUIRE(i == 0 || c->index > all->items[i - 1].index, "configurations are in order");
     }
-    return NULL;
+    return nullptr;
 }
 
 /* The configurations are known to be in order, so checking the second and the last covers them
@@ -62,7 +62,7 @@ static const char *check_configurations(const struct raft *r)
     REQUIRE(raft_latest(r)->index <= r->terms.last, "configurations are in the log");
     REQUIRE(all->count <= 2 || all->items[1].index > r->terms.snapshot_index,
             "at most one configuration is at or before the snapshot");
-    return NULL;
+    return nullptr;
 }
 
 static const char *check_persist(const struct raft *r)
@@ -82,7 +82,7 @@ static const char *check_persist(const struct raft *r)
     for (uint32_t i = 0; i < r->deferred_count; i++)
         REQUIRE(r->deferred[i].match <= r->terms.last,
                 "deferred replies acknowledge only entries in the log");
-    return NULL;
+    return nullptr;
 }
 
 static const char *check_reads(const struct raft *r)
@@ -100,7 +100,7 @@ static const char *check_reads(const struct raft *r)
     REQUIRE(remote == r->read_remote_count, "followers' reads are counted");
     REQUIRE(r->state == RAFT_LEADER || remote == 0, "only a leader has followers' reads");
     REQUIRE(r->leader != 0 || r->read_count == 0, "no reads without a leader");
-    return NULL;
+    return nullptr;
 }
 
 static const char *check_follower(const struct raft *r, uint32_t position)
@@ -114,7 +114,7 @@ static const char *check_follower(const struct raft *r, uint32_t position)
         REQUIRE(f->leaving_index != 0 && !raft_configuration_find(c, f->id),
                 "followers that are not members are being removed");
     if (raft_id_is_self(r, f->id))
-        return NULL;
+        return nullptr;
     REQUIRE(f->match <= r->terms.last, "match index <= last index");
     REQUIRE(f->next > f->match, "next index > match index");
     REQUIRE(f->next <= r->terms.last + 1, "next index <= last index + 1");
@@ -130,7 +130,7 @@ static const char *check_follower(const struct raft *r, uint32_t position)
         before = last;
     }
     REQUIRE(f->state != RAFT_PIPELINE || before + 1 == f->next, "a pipeline has no gap");
-    return NULL;
+    return nullptr;
 }
 
 /* This counts voters, whereas the core sorts them, so that the check is independent. */
@@ -216,7 +216,7 @@ static const char *check_leader(const struct raft *r)
             "only a stalled or diverged leader is due to step down");
     REQUIRE(r->transfer_to == 0 || raft_configuration_is_voter(raft_latest(r), r->transfer_to),
             "leadership goes to a voter");
-    return NULL;
+    return nullptr;
 }
 
 static const char *check_state(const struct raft *r)
@@ -237,7 +237,7 @@ static const char *check_state(const struct raft *r)
             "the known leader is the leader of the current term");
     REQUIRE(r->verified >= r->commit && r->verified <= r->terms.last,
             "commit index <= verified index <= last index");
-    return NULL;
+    return nullptr;
 }
 
 /* Checks everything except the internal consistency of the runs and of the configurations. */
@@ -344,7 +344,7 @@ static const char *check_same_term(const struct raft *before, const struct raft 
                 after->terms.snapshot_index > before->terms.snapshot_index,
             "the verified index does not go back within the term");
     if (before->state != RAFT_LEADER || after->state != RAFT_LEADER)
-        return NULL;
+        return nullptr;
     REQUIRE(before->terms.last <= after->terms.last &&
                 agree_up_to(&before->terms, &after->terms, before->terms.last, same_log),
             "a leader only appends");
@@ -353,7 +353,7 @@ static const char *check_same_term(const struct raft *before, const struct raft 
         const struct raft_follower *old = &before->followers[i];
         REQUIRE(match_of(after, old->id, i) >= old->match, "match index does not go back");
     }
-    return NULL;
+    return nullptr;
 }
 
 void raft_invariant_save_scalars(struct raft *past, const struct raft *r)
@@ -396,7 +396,7 @@ static const char *check_step(const struct raft *before, const struct raft *afte
     REQUIRE(after->state == before->state || after->state != RAFT_LEADER ||
                 before->state == RAFT_CANDIDATE,
             "only a candidate becomes leader");
-    return before->term == after->term ? check_same_term(before, after, same_log) : NULL;
+    return before->term == after->term ? check_same_term(before, after, same_log) : nullptr;
 }
 
 const char *raft_invariant_step(const struct raft *before, const struct raft *after)
@@ -410,7 +410,7 @@ const char *raft_invariant_step(const struct raft *before, const struct raft *af
 const char *raft_invariant_next(const struct raft *before, const struct raft *after)
 {
     bool same_log = same_runs(&before->terms, &after->terms);
-    const char *broken = same_log ? NULL : check_runs(&after->terms);
+    const char *broken = same_log ? nullptr : check_runs(&after->terms);
     if (!broken && !same_configurations(&before->configurations, &after->configurations))
         broken = check_each_configuration(&after->configurations);
     broken = broken ? broken : check_relations(after);

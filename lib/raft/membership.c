@@ -101,7 +101,7 @@ const struct raft_configuration *raft_configuration_at(const struct raft *r, raf
     for (uint32_t i = r->configurations.count; i > 0; i--)
         if (r->configurations.items[i - 1].index <= index)
             return &r->configurations.items[i - 1];
-    return NULL;
+    return nullptr;
 }
 
 /* After a restart, the commit index may be lower than the index of every retained configuration.
@@ -166,7 +166,8 @@ int raft_membership_removal_reported(struct raft *r, raft_index index)
     const struct raft_configuration *latest = raft_latest(r);
     if (index == 0 || index >> 62 != 0)
         return ERR_BAD_REQUEST;
-    bool is_ours = latest->index == index && raft_configuration_find(latest, r->options.id) != NULL;
+    bool is_ours =
+        latest->index == index && raft_configuration_find(latest, r->options.id) != nullptr;
     if (r->was_member && latest->index <= index && !is_ours && index > r->removed)
         set_removed(r, index, true);
     return 0;
@@ -330,7 +331,7 @@ int raft_membership_change(struct raft *r, const struct raft_change *change)
  * is committed. It then transfers leadership to the best voter (§4.2.2). */
 static void retire(struct raft *r)
 {
-    bool learner = raft_configuration_find(raft_latest(r), r->options.id) != NULL;
+    bool learner = raft_configuration_find(raft_latest(r), r->options.id) != nullptr;
     raft_trace_add(r, TRACE_RETIRES, 0, raft_latest(r)->index, r->commit, learner, 0);
     for (uint32_t i = 0; i < r->follower_count; i++)
         if (!raft_id_is_self(r, r->followers[i].id))

@@ -21,7 +21,7 @@ struct raft_follower *raft_progress_find(struct raft *r, raft_id id)
     for (uint32_t i = 0; i < r->follower_count; i++)
         if (r->followers[i].id == id)
             return &r->followers[i];
-    return NULL;
+    return nullptr;
 }
 
 static void clear_inflight(struct raft_follower *f)

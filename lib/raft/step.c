@@ -209,7 +209,7 @@ static void commit_reported(struct raft *r, raft_index index, raft_term term)
  * appends have arrived, but withholding a vote is always safe. */
 static void note_contact(struct raft *r, raft_id peer)
 {
-    struct raft_follower *f = r->state == RAFT_LEADER ? raft_progress_find(r, peer) : NULL;
+    struct raft_follower *f = r->state == RAFT_LEADER ? raft_progress_find(r, peer) : nullptr;
     if (f)
         f->contact_us = r->now_us;
     else if (r->state == RAFT_FOLLOWER && r->leader != 0)

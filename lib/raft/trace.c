@@ -101,7 +101,7 @@ static void put_number(struct text *t, uint64_t v, unsigned base, unsigned digit
 
 static void put_member(struct text *t, raft_id id)
 {
-    const char *name = t->name && id != 0 ? t->name(t->name_argument, id) : NULL;
+    const char *name = t->name && id != 0 ? t->name(t->name_argument, id) : nullptr;
     if (id == 0)
         put_string(t, "nobody");
     else if (name)

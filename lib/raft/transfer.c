@@ -8,7 +8,7 @@
 struct raft_follower *raft_transfer_best_target(struct raft *r)
 {
     const struct raft_configuration *c = raft_latest(r);
-    struct raft_follower *best = NULL;
+    struct raft_follower *best = nullptr;
     for (uint32_t i = 0; i < c->count; i++) {
         struct raft_follower *f = &r->followers[i];
         if (!(c->members[i].flags & RAFT_VOTER) || raft_id_is_self(r, f->id) ||

@@ -70,7 +70,7 @@ size_t replica_take_entries(struct replica *replica, struct entry **batch, size_
     }
     if (replica->read_count > 0 &&
         replica->read[replica->read_count - 1]->index <= replica->applying)
-        replica_keep_read(replica, NULL, 0);
+        replica_keep_read(replica, nullptr, 0);
     return n;
 }
 

@@ -22,7 +22,7 @@ static void step_contact(struct replica *replica, raft_id peer, uint64_t now_us)
     struct raft_event event = {.type = RAFT_CONTACT, .now_us = now_us, .peer = peer};
     if (replica->install != INSTALL_SWITCHING &&
         replica->seen_state == (peer != 0 ? RAFT_LEADER : RAFT_FOLLOWER))
-        replica_step(replica, &event, NULL, 0);
+        replica_step(replica, &event, nullptr, 0);
 }
 
 void replica_append_delivers(struct replica *replica, raft_id peer, uint64_t age_us,

@@ -29,7 +29,7 @@ static const struct peer_digest *history_at(const struct replica_digests *h, raf
     for (uint32_t i = 0; i < REPLICA_DIGESTS; i++)
         if (h->ring[i].index == index && index > 0)
             return &h->ring[i];
-    return NULL;
+    return nullptr;
 }
 
 static const struct peer_digest *digest_of(const struct replica *replica, raft_id id,
@@ -40,7 +40,7 @@ static const struct peer_digest *digest_of(const struct replica *replica, raft_i
     for (uint32_t i = 0; i < replica->peer_count; i++)
         if (replica->peers[i].id == id)
             return history_at(&replica->peers[i].digests, index);
-    return NULL;
+    return nullptr;
 }
 
 /* Returns true if a majority of the voters with `voter_flag` has digest `d`. Adds to *missing
@@ -74,7 +74,7 @@ static void compare(struct replica *replica, const struct peer_digest *verdict)
  * because a node that always flushes later than the majority would then never reach any verdict. */
 static void verdict_await(struct replica *replica, const struct peer_digest *d)
 {
-    struct peer_digest *place = NULL;
+    struct peer_digest *place = nullptr;
     for (uint32_t i = 0; i < REPLICA_MAJORITY_DIGESTS; i++) {
         if (replica->future_majority_digests[i].index == d->index)
             return;

@@ -140,7 +140,7 @@ static void carry_out(struct replica *replica, const struct leadership_decision 
         begin_rest(replica, now_us);
     }
     if (d->successor != 0) {
-        replica_transfer(replica, d->successor, now_us, NULL);
+        replica_transfer(replica, d->successor, now_us, nullptr);
     } else {
         h->abstained_for = d->reason;
         h->abstained_term = raft_term_current(replica->raft);

@@ -136,7 +136,7 @@ void replica_probe_disk(struct replica *replica, uint64_t now_us)
         replica->space > 0 &&
         now_us >= replica->persist_since_us + replica->options.probe_idle_us) {
         replica->persist_probe = replica->persist_issued + 1;
-        replica_step(replica, &event, NULL, 0);
+        replica_step(replica, &event, nullptr, 0);
     }
 }
 

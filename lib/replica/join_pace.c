@@ -31,7 +31,7 @@ static uint64_t work_until(const struct replica *replica, raft_index index)
 static raft_id find_joiner(const struct raft *raft)
 {
     struct raft_progress_view views[RAFT_MEMBERS_MAX];
-    const struct raft_progress_view *best = NULL;
+    const struct raft_progress_view *best = nullptr;
     uint32_t count = raft_progress(raft, views);
     for (const struct raft_progress_view *v = views; v < views + count; v++)
         if (v->flags & RAFT_AUTO_PROMOTE && v->state == RAFT_PIPELINE &&

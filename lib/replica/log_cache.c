@@ -19,7 +19,7 @@ void log_cache_release(struct log_cache *c)
 {
     log_cache_reset(c, c->next);
     mem_free(c->ring);
-    c->ring = NULL;
+    c->ring = nullptr;
 }
 
 static void grow(struct log_cache *c)
@@ -48,7 +48,7 @@ static void drop(struct log_cache *c, raft_index index)
     struct entry *e = c->ring[index & c->mask];
     c->bytes -= entry_held_bytes(e);
     ASSERT(c->first < c->next || c->bytes == 0);
-    c->ring[index & c->mask] = NULL;
+    c->ring[index & c->mask] = nullptr;
     entry_unref(e);
 }
 
@@ -80,5 +80,5 @@ void log_cache_reset(struct log_cache *c, raft_index next)
 
 struct entry *log_cache_get(const struct log_cache *c, raft_index index)
 {
-    return index >= c->first && index < c->next ? c->ring[index & c->mask] : NULL;
+    return index >= c->first && index < c->next ? c->ring[index & c->mask] : nullptr;
 }

@@ -26,7 +26,7 @@ void log_marks_init(struct log_marks *m, const struct entry_mark *marks, size_t 
 void log_marks_release(struct log_marks *m)
 {
     mem_free(m->marks);
-    m->marks = NULL;
+    m->marks = nullptr;
 }
 
 void log_marks_add(struct log_marks *m, raft_index index, uint64_t bytes)

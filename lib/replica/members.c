@@ -15,7 +15,7 @@ static struct membership *known_at(struct replica *replica, raft_index index)
     for (uint32_t i = 0; i < replica->known_count; i++)
         if (replica->known[i].configuration.index == index)
             return &replica->known[i];
-    return NULL;
+    return nullptr;
 }
 
 static bool core_has(const struct replica *replica, raft_index index)
@@ -80,7 +80,7 @@ void replica_members_written(struct replica *replica, const struct raft_update *
         const struct entry *e = attached[i];
         if (e->kind == RAFT_CONFIGURATION && e->index >= u->write_first &&
             e->index <= u->write_last &&
-            membership_decode(slice_of(e->data, e->size), e->index, &m, NULL) == 0)
+            membership_decode(slice_of(e->data, e->size), e->index, &m, nullptr) == 0)
             replica_members_record(replica, &m);
     }
     for (uint32_t i = 0; i < u->internal_count; i++)
@@ -100,7 +100,7 @@ static bool supersedes(const struct replica *replica, raft_index index, raft_ind
 const struct member_address *replica_address(const struct replica *replica, raft_id id)
 {
     const struct member_address *a = membership_by_id(&replica->membership, id);
-    const struct membership *last = NULL;
+    const struct membership *last = nullptr;
     for (uint32_t i = 0; !a && i < replica->known_count; i++) {
         const struct membership *m = &replica->known[i];
         if (membership_by_id(m, id) &&
@@ -154,7 +154,7 @@ void replica_removal_reported(struct replica *replica, raft_index configuration_
     struct raft_event event = {
         .type = RAFT_REMOVED, .now_us = now_us, .index = configuration_index};
     if (replica->install != INSTALL_SWITCHING)
-        replica_step(replica, &event, NULL, 0);
+        replica_step(replica, &event, nullptr, 0);
 }
 
 void replica_commit_reported(struct replica *replica, raft_index index, raft_term term,
@@ -163,7 +163,7 @@ void replica_commit_reported(struct replica *replica, raft_index index, raft_ter
     struct raft_event event = {
         .type = RAFT_COMMITTED, .now_us = now_us, .index = index, .term = term};
     if (replica->install == INSTALL_NONE)
-        replica_step(replica, &event, NULL, 0);
+        replica_step(replica, &event, nullptr, 0);
 }
 
 /* ---- changes ---- */
@@ -219,8 +219,8 @@ int replica_change(struct replica *replica, const struct raft_change *change,
             return 0; /* adding the same member again is idempotent */
     }
     replica->change_address = address;
-    code = replica_step(replica, &event, NULL, 0);
-    replica->change_address = NULL;
+    code = replica_step(replica, &event, nullptr, 0);
+    replica->change_address = nullptr;
     switch (code) {
     case 0: return 0;
     case ERR_CONFLICT:
@@ -257,7 +257,7 @@ int replica_transfer(struct replica *replica, raft_id to, uint64_t now_us, struc
     if (to == 0 && has_unfit_peer(replica))
         event.peer = replica_successor(replica);
     int code = replica->install == INSTALL_SWITCHING ? ERR_NO_LEADER
-                                                     : replica_step(replica, &event, NULL, 0);
+                                                     : replica_step(replica, &event, nullptr, 0);
     switch (code) {
     case 0: return 0;
     case ERR_NOT_FOUND:

@@ -28,6 +28,6 @@ void peer_message_release(struct peer_message *m)
     for (uint32_t i = 0; m->entries && i < m->message.entry_count; i++)
         entry_unref(m->entries[i]);
     mem_free(m->entries);
-    m->entries = NULL;
+    m->entries = nullptr;
     m->message.entry_count = 0;
 }

@@ -33,7 +33,7 @@ static void slice_drop(struct replica_peer *p)
     for (size_t i = 0; i < p->slice_count; i++)
         entry_unref(p->slice[i]);
     mem_free(p->slice);
-    p->slice = NULL;
+    p->slice = nullptr;
     p->slice_count = 0;
 }
 
@@ -51,7 +51,7 @@ static int dispensable(const struct replica *replica, const struct replica_peer 
 
 struct replica_peer *replica_peer(struct replica *replica, raft_id id, bool make)
 {
-    struct replica_peer *taken = NULL;
+    struct replica_peer *taken = nullptr;
     int best = 0;
     uint32_t at = replica->peer_count;
     /* Scan without an early exit, which is faster for so few ids (see lib/raft/configuration.c). */
@@ -60,7 +60,7 @@ struct replica_peer *replica_peer(struct replica *replica, raft_id id, bool make
     if (at < replica->peer_count)
         return &replica->peers[at];
     if (!make)
-        return NULL;
+        return nullptr;
     for (uint32_t i = 0; i < replica->peer_count && best < 2; i++) {
         struct replica_peer *p = &replica->peers[i];
         if (dispensable(replica, p) > best) {
@@ -73,7 +73,7 @@ struct replica_peer *replica_peer(struct replica *replica, raft_id id, bool make
     else if (taken)
         slice_drop(taken);
     else
-        return NULL;
+        return nullptr;
     memset(taken, 0, offsetof(struct replica_peer, outbox));
     taken->id = replica->peer_ids[taken - replica->peers] = id;
     return taken;
@@ -306,7 +306,7 @@ bool replica_peer_log_read(struct replica *replica, uint64_t id, int code, struc
             struct raft_event event = {.type = RAFT_UNREACHABLE, .now_us = now_us, .peer = p->id};
 
             outbox_clear(p);
-            replica_step(replica, &event, NULL, 0);
+            replica_step(replica, &event, nullptr, 0);
             return false;
         }
         ASSERT(p->slice_count == 0);
@@ -384,7 +384,7 @@ void replica_peer_reply(struct replica *replica, const struct peer_request_info 
     m.append_in_flight = p && (p->stream_inflight > 0 || p->outbox_count > 0);
     if (replica->install == INSTALL_SWITCHING)
         return;
-    replica_step(replica, &event, NULL, 0);
+    replica_step(replica, &event, nullptr, 0);
     if (p)
         replica_outbox_send(replica, p, now_us);
 }
@@ -407,7 +407,7 @@ void replica_peer_failed(struct replica *replica, const struct peer_request_info
     if (replica->install == INSTALL_SWITCHING)
         return;
     if (is_news)
-        replica_step(replica, &event, NULL, 0);
+        replica_step(replica, &event, nullptr, 0);
     if (p)
         replica_outbox_send(replica, p, now_us);
 }
@@ -439,7 +439,7 @@ static void deliver(struct replica *replica, struct peer_message *m, uint64_t co
         if (e->kind == RAFT_CONFIGURATION) {
             struct membership membership;
             if (configuration_count == configurations_max ||
-                membership_decode(slice_of(e->data, e->size), e->index, &membership, NULL) != 0)
+                membership_decode(slice_of(e->data, e->size), e->index, &membership, nullptr) != 0)
                 break;
             configurations[configuration_count++] = membership.configuration;
         }
@@ -467,7 +467,7 @@ static void deliver(struct replica *replica, struct peer_message *m, uint64_t co
 static void release_held(struct replica *replica, struct replica_peer *p, bool all, uint64_t now_us)
 {
     while (p->held_count > 0) {
-        struct replica_held *lowest = NULL;
+        struct replica_held *lowest = nullptr;
         for (uint32_t i = 0; i < REPLICA_HELD; i++)
             if (p->held_used[i] && (!lowest || p->held[i].message.seq < lowest->message.seq))
                 lowest = &p->held[i];

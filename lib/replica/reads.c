@@ -126,7 +126,7 @@ static void dispatch_read(struct replica *replica, struct replica_request *r, ui
 static void note_versions(struct replica *replica)
 {
     struct replica_request first = {.index = AWAITS_VERSION}, *r;
-    while ((r = RB_NFIND(replica_index_tree, &replica->reads, &first)) != NULL &&
+    while ((r = RB_NFIND(replica_index_tree, &replica->reads, &first)) != nullptr &&
            r->min_version <= replica->version) {
         RB_REMOVE(replica_index_tree, &replica->reads, r);
         r->index = index_awaited(replica, r);
@@ -142,7 +142,7 @@ void replica_reads_ready(struct replica *replica, uint64_t now_us)
     note_handed(replica);
     if (!RB_EMPTY(&replica->reads))
         note_versions(replica);
-    while ((r = RB_MIN(replica_index_tree, &replica->reads)) != NULL &&
+    while ((r = RB_MIN(replica_index_tree, &replica->reads)) != nullptr &&
            r->index <= replica->applying) {
         RB_REMOVE(replica_index_tree, &replica->reads, r);
         dispatch_read(replica, r, now_us);
@@ -154,7 +154,7 @@ void replica_reads_follow_shift(struct replica *replica)
     struct replica_index_tree waiting = replica->reads;
     struct replica_request *r;
     RB_INIT(&replica->reads);
-    while ((r = RB_MIN(replica_index_tree, &waiting)) != NULL) {
+    while ((r = RB_MIN(replica_index_tree, &waiting)) != nullptr) {
         RB_REMOVE(replica_index_tree, &waiting, r);
         r->index = index_awaited(replica, r);
         RB_INSERT(replica_index_tree, &replica->reads, r);
@@ -167,7 +167,7 @@ void replica_read_request(struct replica *replica, struct replica_request *r, ui
     ASSERT(r->state == REPLICA_IDLE && !r->write);
     replica_note_demand(replica, now_us);
     r->number = ++replica->requests;
-    r->entry = NULL;
+    r->entry = nullptr;
     r->term = 0;
     r->read_index = 0;
     r->index = index_awaited(replica, r);
@@ -199,7 +199,7 @@ bool replica_reads_cancel(struct replica *replica, bool (*unwanted)(struct repli
         if (unwanted(r))
             TAILQ_INSERT_TAIL(&cancelled, r, link);
     }
-    while ((r = TAILQ_FIRST(&cancelled)) != NULL) {
+    while ((r = TAILQ_FIRST(&cancelled)) != nullptr) {
         TAILQ_REMOVE(&cancelled, r, link);
         RB_REMOVE(replica_index_tree, &replica->reads, r);
         replica_answer_error(replica, r, ERR_TIMEOUT, OUTCOME_NONE, "the read was cancelled");
@@ -215,7 +215,7 @@ static struct replica_read_batch *find_batch(struct replica *replica, uint64_t i
         if (b->id == id)
             return b;
     }
-    return NULL;
+    return nullptr;
 }
 
 struct replica_read_troubles replica_read_troubles(const struct replica *replica)
@@ -248,7 +248,7 @@ void replica_reads_fail(struct replica *replica, struct replica_list *reads, int
     case ERR_SHUTTING_DOWN: why = "this node is shutting down"; break;
     default: code = ERR_NO_LEADER;
     }
-    while ((r = TAILQ_FIRST(reads)) != NULL) {
+    while ((r = TAILQ_FIRST(reads)) != nullptr) {
         TAILQ_REMOVE(reads, r, link);
         replica_read_fail(replica, r, code, why);
     }
@@ -275,7 +275,7 @@ void replica_reads_request_index(struct replica *replica, enum replica_read_list
         r->batch = b;
     }
     TAILQ_INSERT_TAIL(&replica->read_batches, b, link);
-    int code = replica_step(replica, &event, NULL, 0);
+    int code = replica_step(replica, &event, nullptr, 0);
     b = find_batch(replica, id); /* the step often completes and frees the batch */
     if (!b)
         return;
@@ -315,9 +315,9 @@ void replica_read_result(struct replica *replica, const struct raft_read_result 
     TAILQ_REMOVE(&replica->read_batches, b, link);
     if (result->status == 0)
         note_fresh(replica, b->asked_us, result->index);
-    while ((r = TAILQ_FIRST(&b->reads)) != NULL) {
+    while ((r = TAILQ_FIRST(&b->reads)) != nullptr) {
         TAILQ_REMOVE(&b->reads, r, link);
-        r->batch = NULL;
+        r->batch = nullptr;
         if (result->status == 0) {
             replica->read_troubles.slow += now_us > b->asked_us + SLOW_READ_INDEX_US;
             r->read_index = result->index;

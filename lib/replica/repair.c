@@ -15,7 +15,7 @@ void replica_note_fitness(struct replica *replica, uint64_t now_us)
 {
     struct raft_event event = {
         .type = RAFT_DIVERGED, .now_us = now_us, .ok = replica->diverged || replica->halted};
-    replica_step(replica, &event, NULL, 0);
+    replica_step(replica, &event, nullptr, 0);
     replica->io.state_changed(replica->io.self);
 }
 

@@ -311,7 +311,7 @@ void replica_log_read(struct replica *replica, uint64_t id, int code, struct ent
         paced |= command_has_delete_limit(entries[i]);
     if (follows && paced) {
         replica_keep_read(replica, entries, count);
-        entries = NULL;
+        entries = nullptr;
     } else if (follows) {
         for (size_t i = 0; i < count; i++)
             replica->applying_bytes += command_weight(entries[i]);
@@ -356,7 +356,7 @@ void replica_persisted(struct replica *replica, uint64_t persist, uint64_t now_u
     replica_note_write(replica, now_us);
     start_write_clock(replica, now_us);
     /* First, because this step may start the installation of a snapshot. */
-    replica_step(replica, &event, NULL, 0);
+    replica_step(replica, &event, nullptr, 0);
     replica_check_stall(replica, now_us);
 }
 
@@ -407,7 +407,7 @@ void replica_check_stall(struct replica *replica, uint64_t now_us)
     event.ok = stalled || abstains(replica, now_us);
     if (event.ok != replica->core_stalled) {
         replica->core_stalled = event.ok;
-        replica_step(replica, &event, NULL, 0);
+        replica_step(replica, &event, nullptr, 0);
     }
 }
 
@@ -482,7 +482,7 @@ void replica_tick(struct replica *replica, uint64_t now_us, uint64_t wall_ms)
     replica_check_stall(replica, now_us);
     if (replica->install != INSTALL_SWITCHING) {
         replica_contact_tick(replica, now_us);
-        replica_step(replica, &event, NULL, 0);
+        replica_step(replica, &event, nullptr, 0);
         replica_peers_tick(replica, now_us);
     }
     replica_requests_expire(replica, now_us);
@@ -611,7 +611,7 @@ void replica_free(struct replica *replica)
         return;
     replica_requests_free(replica);
     replica_peers_free(replica);
-    replica_keep_read(replica, NULL, 0);
+    replica_keep_read(replica, nullptr, 0);
     log_cache_release(&replica->cache);
     log_marks_release(&replica->marks);
     mem_free(replica->raft);

@@ -57,7 +57,7 @@ void replica_request_finish(struct replica *replica, struct replica_request *r,
             r->term == raft_term_current(replica->raft))
             replica->answered_footprint += footprint;
         entry_unref(r->entry);
-        r->entry = NULL;
+        r->entry = nullptr;
     } else {
         ASSERT(replica->pending_reads > 0);
         replica->pending_reads--;
@@ -115,13 +115,13 @@ void replica_requests_halt(struct replica *replica)
 {
     struct replica_request *r;
     refuse_batch(replica);
-    while ((r = RB_MIN(replica_index_tree, &replica->writes)) != NULL) {
+    while ((r = RB_MIN(replica_index_tree, &replica->writes)) != nullptr) {
         RB_REMOVE(replica_index_tree, &replica->writes, r);
         replica_answer_error(replica, r, ERR_NO_LEADER, OUTCOME_UNKNOWN,
                              "this node's state is damaged, so it cannot tell the outcome of the "
                              "write; it may still take effect");
     }
-    while ((r = RB_MIN(replica_index_tree, &replica->reads)) != NULL) {
+    while ((r = RB_MIN(replica_index_tree, &replica->reads)) != nullptr) {
         RB_REMOVE(replica_index_tree, &replica->reads, r);
         replica_answer_error(replica, r, ERR_NO_LEADER, OUTCOME_NONE, REPLICA_UNUSABLE);
     }
@@ -183,14 +183,14 @@ static void take_out(struct replica *replica, struct replica_request *r)
             TAILQ_REMOVE(&replica->read_batches, r->batch, link);
             mem_free(r->batch);
         }
-        r->batch = NULL;
+        r->batch = nullptr;
     }
 }
 
 void replica_requests_expire(struct replica *replica, uint64_t now_us)
 {
     struct replica_request *r;
-    while ((r = RB_MIN(replica_deadline_tree, &replica->deadlines)) != NULL &&
+    while ((r = RB_MIN(replica_deadline_tree, &replica->deadlines)) != nullptr &&
            r->deadline_us <= now_us) {
         take_out(replica, r);
         replica->stats.timeouts++;
@@ -212,18 +212,18 @@ void replica_requests_free(struct replica *replica)
     replica_writes_refuse(replica, &replica->write_batch, ERR_SHUTTING_DOWN);
     for (int i = 0; i < READ_LISTS; i++)
         replica_reads_fail(replica, &replica->read_lists[i], ERR_SHUTTING_DOWN);
-    while ((b = TAILQ_FIRST(&replica->read_batches)) != NULL) {
+    while ((b = TAILQ_FIRST(&replica->read_batches)) != nullptr) {
         TAILQ_REMOVE(&replica->read_batches, b, link);
         replica_reads_fail(replica, &b->reads, ERR_SHUTTING_DOWN);
         mem_free(b);
     }
-    while ((r = RB_MIN(replica_index_tree, &replica->writes)) != NULL) {
+    while ((r = RB_MIN(replica_index_tree, &replica->writes)) != nullptr) {
         RB_REMOVE(replica_index_tree, &replica->writes, r);
         replica_answer_error(
             replica, r, ERR_SHUTTING_DOWN, OUTCOME_UNKNOWN,
             "this node stopped before the write's outcome was known; it may still take effect");
     }
-    while ((r = RB_MIN(replica_index_tree, &replica->reads)) != NULL) {
+    while ((r = RB_MIN(replica_index_tree, &replica->reads)) != nullptr) {
         RB_REMOVE(replica_index_tree, &replica->reads, r);
         replica_answer_error(replica, r, ERR_SHUTTING_DOWN, OUTCOME_NONE,
                              "this node is shutting down");

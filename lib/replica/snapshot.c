@@ -92,7 +92,7 @@ static void cut(struct replica *replica, uint64_t now_us)
     replica_membership_of(replica, configuration, &m);
     replica->io.compact(replica->io.self, index, snapshot.term, &m);
     log_marks_cut(&replica->marks, index);
-    replica_step(replica, &event, NULL, 0);
+    replica_step(replica, &event, nullptr, 0);
 }
 
 void replica_checkpointed(struct replica *replica, raft_index index, uint64_t now_us)
@@ -174,7 +174,7 @@ static void sending_over(struct replica *replica, raft_id peer, bool ok, raft_in
         p->sending_ended = core_is_paused;
     }
     if (!core_is_paused)
-        replica_step(replica, &event, NULL, 0);
+        replica_step(replica, &event, nullptr, 0);
 }
 
 /* A leader that repairs its state keeps leading, and its core sends a peer nothing until that peer's transfer has ended.
@@ -288,7 +288,7 @@ void replica_installed(struct replica *replica, bool kept_tail, uint64_t now_us)
     replica->install = INSTALL_NONE;
     replica->stats.snapshots_installed++;
     replica_writes_superseded(replica, snapshot.index);
-    replica_step(replica, &event, NULL, 0);
+    replica_step(replica, &event, nullptr, 0);
     replica_digests_forget(replica);
     if (was_unfit)
         replica_note_fitness(replica, now_us);

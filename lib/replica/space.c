@@ -58,7 +58,7 @@ static const struct replica_peer *peer_of(const struct replica *replica, raft_id
     for (uint32_t i = 0; i < replica->peer_count; i++)
         if (replica->peer_ids[i] == id)
             return &replica->peers[i];
-    return NULL;
+    return nullptr;
 }
 
 /* A member that reports no figure is taken to have as much as this one, unless that is nothing. */
@@ -417,7 +417,7 @@ static raft_id best_with_space(const struct replica *replica, enum peer_space sp
 static bool hand_over(struct replica *replica, raft_id to, uint64_t now_us)
 {
     if (to == 0 || now_us < replica->disk_transfer_due_us ||
-        replica_transfer(replica, to, now_us, NULL) != 0)
+        replica_transfer(replica, to, now_us, nullptr) != 0)
         return false;
     replica->disk_transfer_due_us =
         now_us + REPLICA_DISK_TRANSFER_TIMEOUTS * replica->options.raft.election_timeout_us;

@@ -16,7 +16,7 @@ const struct timing_row *timing_row_of(const struct timing_table *t, raft_id id)
     for (uint32_t i = 0; i < t->count; i++)
         if (t->rows[i].id == id)
             return &t->rows[i];
-    return NULL;
+    return nullptr;
 }
 
 static const struct timing_link *link_in_row(const struct timing_table *t, raft_id from, raft_id to)
@@ -25,7 +25,7 @@ static const struct timing_link *link_in_row(const struct timing_table *t, raft_
     for (uint32_t i = 0; row && i < row->link_count; i++)
         if (row->links[i].to == to)
             return &row->links[i];
-    return NULL;
+    return nullptr;
 }
 
 /* Returns the link with the shorter of the round trips that its ends have measured, and stores the longer. */
@@ -69,7 +69,7 @@ struct timing_suspect timing_suspect_of(const struct timing_table *t,
     uint64_t tested_rate = 0;
     for (uint32_t i = 0; i < c->count; i++) {
         const struct raft_member *a = &c->members[i];
-        const struct timing_row *other = a->id != leader ? timing_row_of(t, a->id) : NULL;
+        const struct timing_row *other = a->id != leader ? timing_row_of(t, a->id) : nullptr;
         tested_rate = MAX(tested_rate, other ? other->tested_rate : 0);
         for (const struct raft_member *b = a + 1; b < c->members + c->count; b++) {
             const struct timing_link link = timing_link_measured(t, a->id, b->id);

@@ -322,7 +322,7 @@ void replica_writes_refuse(struct replica *replica, struct replica_list *batch, 
     case ERR_AGAIN: why = "leadership is being transferred"; /* fall through */
     default: code = ERR_NO_LEADER;
     }
-    while ((r = TAILQ_FIRST(batch)) != NULL) {
+    while ((r = TAILQ_FIRST(batch)) != nullptr) {
         TAILQ_REMOVE(batch, r, link);
         replica_answer_error(replica, r, code, OUTCOME_NOT_APPLIED, why);
     }
@@ -346,7 +346,7 @@ static void propose(struct replica *replica, uint64_t now_us)
     struct replica_request *r;
     uint32_t n = 0;
     uint64_t footprint = 0;
-    while (n < REPLICA_BATCH_MAX && (r = TAILQ_FIRST(&replica->write_batch)) != NULL) {
+    while (n < REPLICA_BATCH_MAX && (r = TAILQ_FIRST(&replica->write_batch)) != nullptr) {
         TAILQ_REMOVE(&replica->write_batch, r, link);
         TAILQ_INSERT_TAIL(&batch, r, link);
         entries[n++] = r->entry;
@@ -371,7 +371,7 @@ static void propose(struct replica *replica, uint64_t now_us)
     replica->join.proposed += footprint;
     /* The step that proposes the writes never commits them, so it is safe to index them
      * afterwards. */
-    while ((r = TAILQ_FIRST(&batch)) != NULL) {
+    while ((r = TAILQ_FIRST(&batch)) != nullptr) {
         TAILQ_REMOVE(&batch, r, link);
         r->index = r->entry->index;
         r->term = r->entry->term;
@@ -455,7 +455,7 @@ void replica_writes_committed(struct replica *replica, raft_index up_to)
             TAILQ_INSERT_TAIL(&settled, r, link);
         }
     }
-    while ((r = TAILQ_FIRST(&settled)) != NULL) {
+    while ((r = TAILQ_FIRST(&settled)) != nullptr) {
         struct replica_answer a = {
             .result = {.index = r->index,
                        .version = replica->version + (r->index - replica->applied),
@@ -471,7 +471,7 @@ void replica_writes_resolve(struct replica *replica, const struct replica_applie
     struct replica_request key = {.index = e->result.index};
     struct replica_request *r;
     bool awaited = false;
-    while ((r = RB_NFIND(replica_index_tree, &replica->writes, &key)) != NULL &&
+    while ((r = RB_NFIND(replica_index_tree, &replica->writes, &key)) != nullptr &&
            r->index == e->result.index) {
         RB_REMOVE(replica_index_tree, &replica->writes, r);
         if (r->term == e->term) {
@@ -497,7 +497,7 @@ void replica_writes_resolve(struct replica *replica, const struct replica_applie
 void replica_writes_superseded(struct replica *replica, raft_index up_to)
 {
     struct replica_request *r;
-    while ((r = RB_MIN(replica_index_tree, &replica->writes)) != NULL && r->index <= up_to) {
+    while ((r = RB_MIN(replica_index_tree, &replica->writes)) != nullptr && r->index <= up_to) {
         RB_REMOVE(replica_index_tree, &replica->writes, r);
         MARK(SUPERSEDED);
         replica_answer_error(replica, r, ERR_TIMEOUT, OUTCOME_UNKNOWN,

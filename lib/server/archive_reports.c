@@ -48,7 +48,7 @@ static void add_trouble(const struct archive_record *r, struct problems *problem
         text = "gets no new base, because none can be taken; see the archiver's log";
         cause = CAUSE_ARCHIVE_BASE_FAILS;
     }
-    problems_add(problems, PROBLEM_WARNING, cause, NULL, THE_ARCHIVE "%s", r->id, text);
+    problems_add(problems, PROBLEM_WARNING, cause, nullptr, THE_ARCHIVE "%s", r->id, text);
 }
 
 bool archive_reports_health(const struct server *s, struct problems *problems)
@@ -62,14 +62,14 @@ bool archive_reports_health(const struct server *s, struct problems *problems)
             buf_init(&text, API_REPORT_BYTES);
             describe_age(r, v.expectation.now_ms, &text);
             problems_add(problems, overdue ? PROBLEM_FAILURE : PROBLEM_WARNING,
-                         CAUSE_ARCHIVE_BEHIND, NULL, "%s", (const char *)text.data);
+                         CAUSE_ARCHIVE_BEHIND, nullptr, "%s", (const char *)text.data);
             buf_release(&text);
         }
         if (r->trouble != ARCHIVE_WELL)
             add_trouble(r, problems);
     }
     if (overdue && v.table.count == 0)
-        problems_add(problems, PROBLEM_FAILURE, CAUSE_ARCHIVE_MISSING, NULL,
+        problems_add(problems, PROBLEM_FAILURE, CAUSE_ARCHIVE_MISSING, nullptr,
                      "the archive that this node expects is missing; start raftkv-ctl archive run, "
                      "or read its log");
     return overdue;

@@ -233,12 +233,12 @@ static bool has_plain_port(const struct server *s, enum port_role role)
 static const char *unsecured(const struct server *s)
 {
     if (!auth_enabled(member_auth(s->member)))
-        return NULL;
+        return nullptr;
     if (!server_replaces_etcd(s))
         return member_tls_flaw(s->member);
     if (!s->options.member_certificates)
         return "admits members without a certificate";
-    return has_plain_port(s, PORT_CLIENTS) ? "serves clients without TLS" : NULL;
+    return has_plain_port(s, PORT_CLIENTS) ? "serves clients without TLS" : nullptr;
 }
 
 static const char *consequence(const struct server *s)
@@ -259,7 +259,7 @@ void gate_turn(struct server *s)
     const char *flaw = unsecured(s);
     if (flaw && !s->gate_unsecured)
         log_warn("not secured", "what=\"" UNSECURED "; %s\"", flaw, consequence(s));
-    s->gate_unsecured = flaw != NULL;
+    s->gate_unsecured = flaw != nullptr;
 }
 
 /* ---- this node's certificates ---- */
@@ -267,7 +267,7 @@ void gate_turn(struct server *s)
 bool gate_expires_soon(const struct tls_validity *v)
 {
     int64_t third_s = (v->until_s - v->from_s) / 3;
-    return v->until_s - time(NULL) <=
+    return v->until_s - time(nullptr) <=
            (third_s < GATE_EXPIRY_WARNING_S ? third_s : GATE_EXPIRY_WARNING_S);
 }
 
@@ -275,7 +275,7 @@ static void describe_files(struct tls *tls, bool transition, struct problems *ch
 {
     struct tls_status status;
     char when[TLS_TIME_BYTES];
-    int64_t now_s = time(NULL);
+    int64_t now_s = time(nullptr);
     tls_status(tls, &status);
     for (enum tls_file file = 0; file < (enum tls_file)TLS_CERTIFICATE_FILES; file++) {
         const struct tls_validity *v = &status.validity[file];

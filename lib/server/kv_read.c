@@ -192,7 +192,7 @@ void kv_read_ready(void *server, struct replica_request *request)
 void kv_read_turn(struct server *s)
 {
     struct work *w;
-    while ((w = STAILQ_FIRST(&s->cache_hits)) != NULL) {
+    while ((w = STAILQ_FIRST(&s->cache_hits)) != nullptr) {
         STAILQ_REMOVE_HEAD(&s->cache_hits, link);
         w->done(w);
     }
@@ -229,7 +229,7 @@ void kv_read_abandon(struct kv_read *r, int code, const char *why)
     struct api_error e = {.code = code, .retryable = true};
     snprintf(e.message, sizeof(e.message), "%s", why);
     server_fail_here(r->request.server, r->request.call, &e);
-    r->request.call = NULL;
+    r->request.call = nullptr;
     __atomic_store_n(&r->work.late, true, __ATOMIC_RELAXED);
 }
 
@@ -314,7 +314,7 @@ void kv_read_reject(struct server *s, struct api_call *call, const struct err *e
 static bool turn_away(struct server *s, struct api_call *call)
 {
     const struct api_request *q = &call->request;
-    const struct member_address *leader = q->redirect ? member_leader(s->member) : NULL;
+    const struct member_address *leader = q->redirect ? member_leader(s->member) : nullptr;
     struct err err;
     if (check_options(s, q, &err) != 0)
         kv_read_reject(s, call, &err);
@@ -391,7 +391,7 @@ void kv_read_barrier(struct server *s, struct api_call *call)
 {
     static const struct read_kind barrier = {read_nothing, respond_nothing, .any_role = true};
     call->request.read = (struct api_read_options){.consistency = server_strong_consistency(s)};
-    kv_read_submit(s, call, &barrier, NULL);
+    kv_read_submit(s, call, &barrier, nullptr);
 }
 
 /* ---- get, scan and count ---- */
@@ -434,7 +434,7 @@ void kv_get(struct server *s, struct api_call *call)
 {
     static const struct read_kind get = {read_get, respond_item, .keyed = true, .cached = true,
                                          .touches = get_touches};
-    kv_read_submit(s, call, &get, NULL);
+    kv_read_submit(s, call, &get, nullptr);
 }
 
 void kv_scan(struct server *s, struct api_call *call)

@@ -192,7 +192,7 @@ void kv_write_submit(struct server *s, struct api_call *call, enum turn_kind kin
 {
     const struct turn turn = {call, kind, deadline_us, false};
     if (!write_probe_takes(s, &turn))
-        kv_write_in_turn(s, &turn, NULL);
+        kv_write_in_turn(s, &turn, nullptr);
 }
 
 void kv_write(struct server *s, struct api_call *call)

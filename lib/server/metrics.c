@@ -161,7 +161,7 @@ static void consensus(const struct server *s, const struct replica *replica, str
         {"raftkv_raft_term", "gauge", "current Raft term", (double)raft_term_current(raft)},
         {"raftkv_raft_is_leader", "gauge", "1 if this node is the leader",
          raft_state(raft) == RAFT_LEADER},
-        {"raftkv_raft_has_leader", "gauge", "1 if this node knows a leader", leader != NULL},
+        {"raftkv_raft_has_leader", "gauge", "1 if this node knows a leader", leader != nullptr},
         {"raftkv_raft_commit_index", "gauge", "highest log index known to be committed",
          (double)raft_commit_index(raft)},
         {"raftkv_raft_applied_index", "gauge", "highest log index applied to the state machine",
@@ -463,7 +463,7 @@ static void certificates(const struct server *s, struct samples *out)
 static void health(struct server *s, const struct member_stats *member, struct samples *out)
 {
     const struct metric table[] = {
-        {"raftkv_ready", "gauge", "1 if /readyz answers 200", server_ready(s, NULL)},
+        {"raftkv_ready", "gauge", "1 if /readyz answers 200", server_ready(s, nullptr)},
         {"raftkv_voters", "gauge", "voting members of the cluster", member->voters},
         {"raftkv_voters_up", "gauge", "voters that can confirm writes; 0 without a leader",
          member->voters_up},

@@ -105,9 +105,9 @@ static void disk(const struct server *s, const struct member_stats *member, stru
                                 "time to write and fsync one batch of the Raft log", 0};
     const struct metric commit = {"etcd_disk_backend_commit_duration_seconds", "histogram",
                                   "time to commit one flush to kv.db", 0};
-    metrics_add_doubling(out, &sync, &member->persist, DISK_EDGE_US, DISK_EDGES, NULL, NULL);
+    metrics_add_doubling(out, &sync, &member->persist, DISK_EDGE_US, DISK_EDGES, nullptr, nullptr);
     metrics_add_doubling(out, &commit, machine_commit_times(member_machine(s->member)),
-                         DISK_EDGE_US, DISK_EDGES, NULL, NULL);
+                         DISK_EDGE_US, DISK_EDGES, nullptr, nullptr);
 }
 
 static void network(const struct server *s, struct samples *out)

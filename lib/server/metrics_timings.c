@@ -32,7 +32,7 @@ static void add_member(const struct api_member_timings *m, struct samples *out)
 
 static const char *other_end(const struct api_link_timings *link, const char *self)
 {
-    return link->ends[0] == self ? link->ends[1] : link->ends[1] == self ? link->ends[0] : NULL;
+    return link->ends[0] == self ? link->ends[1] : link->ends[1] == self ? link->ends[0] : nullptr;
 }
 
 static void add_links(const struct api_timing_table *t, const char *self, struct samples *out)

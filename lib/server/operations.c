@@ -344,6 +344,6 @@ enum api_op operation_of(const struct api_request *q)
         return q->op;
     bool looks_up = q->scan.index.data || cursor_is_lookup(q->scan.cursor);
     for (enum index_bound b = 0; b < INDEX_BOUNDS; b++)
-        looks_up |= q->scan.bounds[b].data != NULL;
+        looks_up |= q->scan.bounds[b].data != nullptr;
     return looks_up ? API_LOOKUP : q->op;
 }

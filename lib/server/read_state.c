@@ -128,7 +128,7 @@ static int page_end(struct kv_read *r, bool more)
     struct buf cursor;
     buf_init(&cursor, LIMIT_CURSOR_BYTES);
     int code = encode_cursor(r, more, &cursor);
-    end.next = cursor.len > 0 ? (const char *)cursor.data : NULL;
+    end.next = cursor.len > 0 ? (const char *)cursor.data : nullptr;
     code = code ? code : r->encoder->page_end(&end, &r->body);
     buf_release(&cursor);
     return code;
@@ -299,5 +299,5 @@ void read_evaluate(struct replica_request *request, struct state *state)
         r->code = member_read_damaged(r->request.server->member, &err);
     mem_free(r->err);
     bool missing_key = r->code == ERR_NOT_FOUND && r->key_len > 0;
-    r->err = r->code != 0 && !missing_key ? mem_dup(&err, sizeof(err)) : NULL;
+    r->err = r->code != 0 && !missing_key ? mem_dup(&err, sizeof(err)) : nullptr;
 }

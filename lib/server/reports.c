@@ -24,7 +24,7 @@ void report_node(struct server *s, struct api_call *call)
 {
     struct api_node node;
     member_describe(s->member, call->request.digest_at, &node);
-    node.ready = server_ready(s, NULL);
+    node.ready = server_ready(s, nullptr);
     api_finish(call, &(struct api_response){.node = &node});
 }
 
@@ -97,21 +97,21 @@ static void finish_health(struct server *s, struct api_call *call, const struct 
     const size_t of_member = problems.count;
     health.writable &= mirror_takes_writes(role_of(s)) && cause == CAUSE_NONE;
     if (cause != CAUSE_NONE)
-        problems_add(&problems, PROBLEM_FAILURE, cause, NULL, "%s", shard_text(cause));
+        problems_add(&problems, PROBLEM_FAILURE, cause, nullptr, "%s", shard_text(cause));
     if (mirror && mirror->problem[0])
-        problems_add(&problems, PROBLEM_FAILURE, mirror_cause(mirror), NULL, "the mirror %s: %s",
+        problems_add(&problems, PROBLEM_FAILURE, mirror_cause(mirror), nullptr, "the mirror %s: %s",
                      mirror->broken ? "is broken" : "does not advance", mirror->problem);
     if (shards_have_orphan(s)) {
-        problems_add(&problems, PROBLEM_FAILURE, CAUSE_RANGE_UNOWNED, NULL, SHARD_ORPHAN);
+        problems_add(&problems, PROBLEM_FAILURE, CAUSE_RANGE_UNOWNED, nullptr, SHARD_ORPHAN);
         health.status = "unavailable";
         health.serves = false;
     } else if (shards_miss_owner(s)) {
-        problems_add(&problems, PROBLEM_FAILURE, CAUSE_RANGE_OWNER_SILENT, NULL,
+        problems_add(&problems, PROBLEM_FAILURE, CAUSE_RANGE_OWNER_SILENT, nullptr,
                      SHARD_OWNER_SILENT);
     }
     const bool degraded = problems.count > of_member;
     if (server_versions_ahead_ms(s) > CLOCK_SKEW_MS)
-        problems_add(&problems, PROBLEM_WARNING, CAUSE_VERSIONS_AHEAD, NULL,
+        problems_add(&problems, PROBLEM_WARNING, CAUSE_VERSIONS_AHEAD, nullptr,
                      "the versions are ahead of this node's version clock, so a recovery needs "
                      "--above-version; see VERSIONS AFTER A RECOVERY in raftkv-operations(7)");
     if ((archive_reports_health(s, &problems) || degraded) && health.serves)
@@ -139,7 +139,7 @@ static void mirror_known(void *server, struct api_call *call, struct api_respons
 void report_health(struct server *s, struct api_call *call)
 {
     if (role_of(s) == MIRROR_NONE) {
-        finish_health(s, call, NULL);
+        finish_health(s, call, nullptr);
         return;
     }
     struct inner_call *inner = mem_alloc(sizeof(*inner));
@@ -178,7 +178,7 @@ void report_ready(struct server *s, struct api_call *call)
     struct buf causes;
     buf_init(&causes, API_REPORT_BYTES);
     problems_write_causes(&checks, &causes);
-    readiness.causes = causes.len > 0 ? (const char *)causes.data : NULL;
+    readiness.causes = causes.len > 0 ? (const char *)causes.data : nullptr;
     api_finish(call, &(struct api_response){.readiness = &readiness});
     buf_release(&causes);
     problems_release(&checks);
@@ -194,7 +194,7 @@ struct ready_watch {
 /* An event that the client is too slow to take is offered again at the next poll. */
 static void deliver(const struct server *s, struct ready_watch *w, struct api_readiness readiness)
 {
-    readiness.ready &= !w->call->request.primary || server_primary(s, NULL);
+    readiness.ready &= !w->call->request.primary || server_primary(s, nullptr);
     enum api_choice now = readiness.ready ? API_YES : API_NO;
     if (now != w->delivered &&
         w->call->responder->event(w->call, &(struct api_response){.readiness = &readiness}))

@@ -102,7 +102,7 @@ static int check_count(const struct api_scan *q, struct err *err)
                        : q->max_bytes      ? "max_bytes"
                        : q->digest         ? "digest"
                        : q->delimiter.data ? "delimiter"
-                                           : NULL;
+                                           : nullptr;
     if (!name)
         return 0;
     return err_set(err, ERR_BAD_REQUEST,
@@ -171,7 +171,7 @@ int scan_new(struct api_request *q, raft_index restored, struct scan **out, stru
         .prefix = bytes_of(&c->prefix),
         .start = bytes_of(c->inclusive ? &c->after : &c->start),
         .end = bytes_of(&c->end),
-        .after = c->inclusive ? slice_of(NULL, 0) : bytes_of(&c->after),
+        .after = c->inclusive ? slice_of(nullptr, 0) : bytes_of(&c->after),
         .reverse = c->reverse,
         .keys_only = c->keys_only || q->op == API_COUNT,
         .limit = page.limit,

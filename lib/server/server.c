@@ -19,7 +19,7 @@ static struct operation_meters *client_meters(const struct server *s, const stru
 {
     bool forwarded =
         (q->caller.member || q->caller.shard) && (operations[q->op].access & API_WRITES);
-    return forwarded ? NULL : s->meters[operation_of(q)];
+    return forwarded ? nullptr : s->meters[operation_of(q)];
 }
 
 static void finish(void *server, struct api_call *call, struct api_response *response)
@@ -329,8 +329,8 @@ const char *server_logged_url(const struct server *s)
 {
     const struct replica *replica = member_replica(s->member);
     const struct member_address *self =
-        replica ? replica_address(replica, member_id(s->member)) : NULL;
-    return self ? self->url : NULL;
+        replica ? replica_address(replica, member_id(s->member)) : nullptr;
+    return self ? self->url : nullptr;
 }
 
 int server_find_member(const struct server *s, struct slice name, struct member_address *out,
@@ -347,7 +347,7 @@ int server_find_member(const struct server *s, struct slice name, struct member_
 
 const struct hist *server_client_waits(const struct server *s, enum api_op op)
 {
-    return s->meters[op] ? &s->meters[op]->client : NULL;
+    return s->meters[op] ? &s->meters[op]->client : nullptr;
 }
 
 /* ---- callbacks of the member ---- */
@@ -432,7 +432,7 @@ struct server *server_new(struct loop *loop, struct member *member,
     STAILQ_INIT(&s->cache_hits);
     s->ranges = ranges_new();
     for (int op = 0; op < API_OPS; op++)
-        s->meters[op] = operations[op].measured ? mem_zalloc(sizeof(*s->meters[op])) : NULL;
+        s->meters[op] = operations[op].measured ? mem_zalloc(sizeof(*s->meters[op])) : nullptr;
     watchdog_start(s);
     s->watches = watches_new(s);
     s->locks = locks_new(s);

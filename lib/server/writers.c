@@ -72,7 +72,7 @@ static struct top_writers *top_of(const struct server *s, uint64_t now_us)
     struct writers *w = s->writers;
     if (!replica || raft_state(replica_raft(replica)) != RAFT_LEADER) {
         top_writers_free(w->top);
-        w->top = NULL;
+        w->top = nullptr;
     } else if (w->top) {
         top_writers_advance(w->top, now_us / 1000);
     } else {

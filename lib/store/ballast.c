@@ -20,9 +20,9 @@ static char *beside_log(const struct data_dir *d)
 {
     struct stat st;
     bool linked = fstatat(d->fd, "raft.db", &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISLNK(st.st_mode);
-    char *path = NULL;
+    char *path = nullptr;
     if (linked)
-        data_dir_resolve(d, "raft.db", "-ballast", &path, NULL);
+        data_dir_resolve(d, "raft.db", "-ballast", &path, nullptr);
     return path;
 }
 

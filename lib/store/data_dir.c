@@ -98,7 +98,7 @@ int data_dir_open(const char *path, struct data_dir **out, struct err *err)
         code = err_errno(err, ERR_IO, errno, "%s: cannot use as data directory", path);
         goto out;
     }
-    char *absolute = realpath(path, NULL);
+    char *absolute = realpath(path, nullptr);
     if (!absolute) {
         code = err_errno(err, ERR_IO, errno, "%s: cannot use as data directory", path);
         goto out;
@@ -267,13 +267,13 @@ static char *link_follow_take(char *path)
 int data_dir_resolve(const struct data_dir *d, const char *name, const char *suffix, char **out,
                      struct err *err)
 {
-    char *path = data_dir_join(d, name), *real = realpath(path, NULL);
+    char *path = data_dir_join(d, name), *real = realpath(path, nullptr);
     int code =
         real || errno == ENOENT ? 0 : err_errno(err, ERR_IO, errno, "%s: cannot resolve", path);
     if (!real)
         path = link_follow_take(path);
     size_t len = strlen(real ? real : path) + strlen(suffix) + 1;
-    *out = code == 0 ? mem_alloc(len) : NULL;
+    *out = code == 0 ? mem_alloc(len) : nullptr;
     if (*out)
         snprintf(*out, len, "%s%s", real ? real : path, suffix);
     free(real);
@@ -416,7 +416,7 @@ bool data_dir_name_is(const char *name, const char *pattern)
     for (; *pattern; pattern++) {
         const char *digits = *pattern == '#'   ? "0123456789"
                              : *pattern == '@' ? "0123456789abcdef"
-                                               : NULL;
+                                               : nullptr;
         size_t len = digits ? strspn(name, digits) : *name == *pattern;
         if (len == 0)
             return false;
@@ -522,7 +522,7 @@ int plain_sync(struct plain_file *f, struct err *err)
 void plain_write_back(struct plain_file *f)
 {
     if (++f->write_backs % WRITE_BACKS_A_SYNC == 0)
-        plain_sync(f, NULL);
+        plain_sync(f, nullptr);
     else if (!f->lost)
         f->lost = write_back(f->fd, 0, 0);
 }

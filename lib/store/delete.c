@@ -23,7 +23,7 @@ static void rest(uint64_t since_us)
     uint64_t us = clock_now_us() - since_us;
     const struct timespec pause = {.tv_sec = (time_t)(us / 1000000),
                                    .tv_nsec = (long)(us % 1000000) * 1000};
-    nanosleep(&pause, NULL);
+    nanosleep(&pause, nullptr);
 }
 
 int store_empty(struct plain_file *f, const volatile bool *cancelled, struct err *err)

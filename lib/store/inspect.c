@@ -111,7 +111,7 @@ int data_dir_recognise(const char *path, struct err *err)
     struct data_dir d;
     int code = source_open(path, &d, err);
     if (code == 0) {
-        code = data_dir_each(&d, stop_at_database, NULL, err);
+        code = data_dir_each(&d, stop_at_database, nullptr, err);
         if (code == 0)
             code = err_set(err, ERR_NOT_FOUND,
                            "%s: not a data directory: there is neither raft.db nor kv.*.db", path);
@@ -345,7 +345,7 @@ void inspect_tell(const struct inspection *in, enum finding kind, const char *fi
 
 void inspect_name_original(struct err *err, const char *copy, const char *shown)
 {
-    const char *rest = err ? strstr(err->text, copy) : NULL;
+    const char *rest = err ? strstr(err->text, copy) : nullptr;
     if (rest)
         err_reword(err, err->code, err, "%.*s%s%s", (int)(rest - err->text), err->text, shown,
                    rest + strlen(copy));
@@ -369,7 +369,7 @@ bool inspect_pages(const struct inspection *in, sqlite3 *db)
 {
     const char *path = sqlite3_db_filename(db, "main");
     const char *file = path + strlen(data_dir_path(in->copy)) + 1;
-    sqlite3_stmt *st = NULL;
+    sqlite3_stmt *st = nullptr;
     struct err err = {0};
     unsigned told = 0;
     char sql[64];
@@ -395,7 +395,7 @@ bool inspect_pages(const struct inspection *in, sqlite3 *db)
 void inspect_meta_names(const struct inspection *in, sqlite3 *db, const char *file,
                         const char *const *names)
 {
-    sqlite3_stmt *st = NULL;
+    sqlite3_stmt *st = nullptr;
     struct err err = {0};
     int code = sq_prepare(db, "SELECT name FROM meta", &st, &err);
     while (code == 0 && (code = sq_row(st, &err)) == 0) {

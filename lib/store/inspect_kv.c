@@ -73,7 +73,7 @@ static const char *const meta_names[] = {
     "tombstones", "header",           "events_ever",     "events_trimmed",
     "unmoved",    "cluster_id",       "applied_index",   "applied_term",
     "membership", "membership_index", "cluster_time_ms", "digest",
-    "keys",       "restored_after",   "restored_begins", NULL};
+    "keys",       "restored_after",   "restored_begins", nullptr};
 
 static bool told_ok(struct look *l, int code, const struct err *err)
 {
@@ -308,7 +308,7 @@ static void session_check(struct look *l, const struct session *s)
 
 static void sessions_read(struct look *l)
 {
-    sqlite3_stmt *st = NULL;
+    sqlite3_stmt *st = nullptr;
     struct err err = {0};
     struct session session;
     unsigned told = 0;
@@ -362,11 +362,11 @@ static void wrong_record(void *self, struct slice key, const char *what)
 static void system_check(struct look *l)
 {
     const struct state_header *header = &l->facts->header;
-    struct kv_reader *reader = NULL;
+    struct kv_reader *reader = nullptr;
     struct state_base base;
     struct err err = {0};
     int code = kv_reader_adopt(l->in->copy, l->db, &reader, &err);
-    l->db = NULL;
+    l->db = nullptr;
     if (code == 0) {
         kv_reader_base(reader, &base);
         code = mirror_verify(&base, header, wrong_record, l, &err);

@@ -45,7 +45,7 @@ static const char *const meta_names[] = {"member_id",
                                          "snapshot_membership",
                                          "snapshot_membership_index",
                                          "segments",
-                                         NULL};
+                                         nullptr};
 
 static bool told_ok(struct look *l, int code, const struct err *err)
 {
@@ -298,7 +298,7 @@ static void segments_read(struct look *l)
 static void log_read(struct look *l)
 {
     struct log_facts *f = l->facts;
-    sqlite3_stmt *st = NULL;
+    sqlite3_stmt *st = nullptr;
     struct err err = {0};
     f->whole = true;
     f->last = f->base;
@@ -389,7 +389,7 @@ static bool file_open(const struct inspection *in, struct log_dir *home, sqlite3
     bool empty = false;
     struct err err = {0};
     char *path = data_dir_join(in->copy, FILE_NAME);
-    *db = NULL;
+    *db = nullptr;
     int code = log_dir_open(in->copy, home, &err);
     if (code == 0)
         code = log_dir_settle(home, &err);

@@ -47,7 +47,7 @@ static bool find(const char *dir, const char *place, const char *names, bool clo
         pattern[len++] = *dir;
     }
     snprintf(pattern + len, sizeof(pattern) - len, "/%s%s", place, names);
-    if (glob(pattern, GLOB_BRACE, NULL, &matches) == GLOB_NOSPACE)
+    if (glob(pattern, GLOB_BRACE, nullptr, &matches) == GLOB_NOSPACE)
         mem_exhausted();
     for (size_t i = 0; i < matches.gl_pathc && !found; i++) {
         struct stat st;

@@ -57,7 +57,7 @@ struct disk {
 static void pause_ms(unsigned ms)
 {
     struct timespec t = {.tv_sec = ms / 1000, .tv_nsec = (long)(ms % 1000) * 1000000};
-    nanosleep(&t, NULL);
+    nanosleep(&t, nullptr);
 }
 
 static void set_full(struct disk *d, bool full)
@@ -192,7 +192,7 @@ static void run_writes(struct disk *d, struct work_list *list)
     struct work *w;
     uint64_t start_us = clock_now_us(), entries = 0, end_us;
     size_t n = 0;
-    while (n < DISK_GROUP_MAX && (w = STAILQ_FIRST(list)) != NULL && w->kind == DISK_WRITE) {
+    while (n < DISK_GROUP_MAX && (w = STAILQ_FIRST(list)) != nullptr && w->kind == DISK_WRITE) {
         const struct replica_write *c = ((struct disk_write *)w)->write;
         writes[n++] = (struct log_write){
             .hard_state = c->hard_state,
@@ -215,7 +215,7 @@ static void run_writes(struct disk *d, struct work_list *list)
     {
         struct disk_write *dw = (struct disk_write *)w;
         write_release(dw->write);
-        dw->write = NULL;
+        dw->write = nullptr;
         dw->batch_us = end_us - start_us;
     }
     pthread_mutex_lock(&d->mutex);
@@ -312,7 +312,7 @@ static void writes_first(struct work_list *list)
         if (w->kind == DISK_INSTALL || w->kind == DISK_CLUSTER)
             return;
     }
-    while ((w = STAILQ_FIRST(list)) != NULL) {
+    while ((w = STAILQ_FIRST(list)) != nullptr) {
         STAILQ_REMOVE_HEAD(list, link);
         if (w->kind == DISK_WRITE)
             STAILQ_INSERT_TAIL(&rest, w, link);
@@ -377,7 +377,7 @@ static bool disk_batch(void *self, struct work_list *list)
     bool idle = STAILQ_EMPTY(list);
     int code = 0;
     writes_first(list);
-    while ((w = STAILQ_FIRST(list)) != NULL) {
+    while ((w = STAILQ_FIRST(list)) != nullptr) {
         if (w->kind == DISK_WRITE) {
             run_writes(d, list);
             d->written = true;
@@ -424,7 +424,7 @@ int disk_start(struct log_store *store, struct done_queue *done,
     d->fatal = fatal;
     d->argument = argument;
     d->faults = faults;
-    pthread_mutex_init(&d->mutex, NULL);
+    pthread_mutex_init(&d->mutex, nullptr);
     log_store_stats(store, &d->stats.log);
     int code = worker_start(&options, &d->worker, err);
     if (code != 0) {

@@ -127,7 +127,7 @@ struct faults *faults_new(fault_peer_at *peer_at, void *argument)
     f->peer_at = peer_at;
     f->argument = argument;
     prng_seed(&f->prng, random_id());
-    pthread_mutex_init(&f->mutex, NULL);
+    pthread_mutex_init(&f->mutex, nullptr);
     fault_vfs_enable();
     clock_skew_enable();
     names_faults_enable();
@@ -273,7 +273,7 @@ unsigned fault_steps(struct faults *f, struct entry *const *entries, size_t coun
         return 0;
     for (size_t i = 0; i < count; i++)
         if (entries[i]->kind == RAFT_NORMAL &&
-            command_decode(slice_of(entries[i]->data, entries[i]->size), &command, NULL) == 0)
+            command_decode(slice_of(entries[i]->data, entries[i]->size), &command, nullptr) == 0)
             steps |= step_bit(&command);
     return steps;
 }

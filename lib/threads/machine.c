@@ -212,7 +212,7 @@ int machine_start(const struct machine_options *options, struct machine **out, s
         m->cluster_id = *options->cluster_id;
     STAILQ_INIT(&m->reads);
     STAILQ_INIT(&m->bulky_reads);
-    pthread_mutex_init(&m->mutex, NULL);
+    pthread_mutex_init(&m->mutex, nullptr);
     int code = options->closed ? 0 : open_state(m, err);
     if (code != 0)
         goto out;
@@ -334,7 +334,7 @@ void machine_halt(struct machine *m)
         loop_timer_at(m->pace, UINT64_MAX);
     machine_flush_hurry(m);
     worker_stop(m->machine);
-    m->machine = NULL;
+    m->machine = nullptr;
     skip_reads(m);
     done_run(m->options.done);
 }

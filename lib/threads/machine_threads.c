@@ -51,7 +51,7 @@ static int with_space(struct machine *m, int (*act)(struct machine *, struct err
             log_error("disk full",
                       "what=\"%s; the write is tried again until there is disk space\"", err.text);
         full = true;
-        nanosleep(&pause, NULL);
+        nanosleep(&pause, nullptr);
     }
     if (code != 0 && code != ERR_DISK_FULL)
         m->options.fatal(m->options.argument, &err);
@@ -69,14 +69,14 @@ static int open_writer(struct machine *m, struct err *err)
 {
     int code = kv_writer_open(m->options.dir, m->generation, &m->cluster_id, &m->writer, err);
     if (code != 0) {
-        m->writer = NULL;
+        m->writer = nullptr;
         return code;
     }
     kv_writer_watch_damage(m->writer);
     code = kv_writer_image(m->writer, &m->image, err);
     if (code != 0) {
         kv_writer_close(m->writer);
-        m->writer = NULL;
+        m->writer = nullptr;
     }
     return code;
 }
@@ -142,7 +142,7 @@ static void run_apply(struct machine *m, struct machine_apply *a)
         m->options.fatal(m->options.argument, &err);
     fault_point(m->options.faults, API_FAULT_AFTER_APPLY, steps);
     mem_free(a->entries);
-    a->entries = NULL;
+    a->entries = nullptr;
     state_limits(m->state, &limits);
     a->write_buffer_bytes = limits.write_buffer_bytes;
     a->added_rows = limits.write_buffer_rows - before.write_buffer_rows;
@@ -203,12 +203,12 @@ static void run_machine_work(struct machine *m, struct work *w)
         break;
     case MACHINE_REFRESH:
         kv_reader_refresh(m->reader);
-        m->more_frozen = state_oldest_frozen(m->state) != NULL;
+        m->more_frozen = state_oldest_frozen(m->state) != nullptr;
         break;
     case MACHINE_CLOSE:
         if (m->reader)
             kv_reader_close(m->reader);
-        m->reader = NULL;
+        m->reader = nullptr;
         break;
     case MACHINE_OPEN:
         if (with_space(m, open_reader) == 0) {
@@ -268,7 +268,7 @@ bool machine_state_batch(void *self, struct work_list *list)
     struct work_list finished = STAILQ_HEAD_INITIALIZER(finished);
     uint64_t start_us = clock_now_us();
     struct work *w;
-    while ((w = STAILQ_FIRST(list)) != NULL) {
+    while ((w = STAILQ_FIRST(list)) != nullptr) {
         if (w->kind == MACHINE_READ) {
             queue_read(m, list);
             continue;
@@ -296,8 +296,8 @@ bool machine_state_batch(void *self, struct work_list *list)
 void machine_sessions_forget(struct machine *m)
 {
     mem_free(m->image.sessions);
-    m->image.sessions = NULL;
-    m->image.image.sessions = NULL;
+    m->image.sessions = nullptr;
+    m->image.image.sessions = nullptr;
     m->image.image.session_count = 0;
 }
 
@@ -336,7 +336,7 @@ bool machine_flusher_batch(void *self, struct work_list *list)
 {
     struct machine *m = self;
     struct work *w;
-    while ((w = STAILQ_FIRST(list)) != NULL) {
+    while ((w = STAILQ_FIRST(list)) != nullptr) {
         STAILQ_REMOVE_HEAD(list, link);
         switch ((enum flusher_kind)w->kind) {
         case FLUSHER_FLUSH:
@@ -366,7 +366,7 @@ bool machine_flusher_batch(void *self, struct work_list *list)
                 kv_writer_give_up(m->writer); /* another file replaces this one */
                 kv_writer_close(m->writer);
             }
-            m->writer = NULL;
+            m->writer = nullptr;
             break;
         case FLUSHER_OPEN: with_space(m, open_writer); break;
         case FLUSHER_LAST: run_last(m); break;

@@ -22,7 +22,7 @@ void done_run(struct done_queue *q)
     pthread_mutex_lock(&q->mutex);
     STAILQ_CONCAT(&list, &q->list);
     pthread_mutex_unlock(&q->mutex);
-    while ((w = STAILQ_FIRST(&list)) != NULL) {
+    while ((w = STAILQ_FIRST(&list)) != nullptr) {
         STAILQ_REMOVE_HEAD(&list, link);
         w->done(w);
     }
@@ -36,7 +36,7 @@ static void done_woken(void *argument)
 int done_queue_new(struct loop *l, struct done_queue **out, struct err *err)
 {
     struct done_queue *q = mem_zalloc(sizeof(*q));
-    pthread_mutex_init(&q->mutex, NULL);
+    pthread_mutex_init(&q->mutex, nullptr);
     STAILQ_INIT(&q->list);
     q->wake = loop_wake_new(l, done_woken, q);
     if (!q->wake) {
@@ -131,7 +131,7 @@ static void *worker_main(void *argument)
     w->ended = true;
     pthread_mutex_unlock(&w->mutex);
     pthread_cond_signal(&w->end);
-    return NULL;
+    return nullptr;
 }
 
 int worker_start(const struct worker_options *options, struct worker **out, struct err *err)
@@ -140,7 +140,7 @@ int worker_start(const struct worker_options *options, struct worker **out, stru
     pthread_condattr_t monotonic;
     sigset_t all, before;
     w->options = *options;
-    pthread_mutex_init(&w->mutex, NULL);
+    pthread_mutex_init(&w->mutex, nullptr);
     pthread_condattr_init(&monotonic);
     pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
     pthread_cond_init(&w->more, &monotonic);
@@ -150,8 +150,8 @@ int worker_start(const struct worker_options *options, struct worker **out, stru
     STAILQ_INIT(&w->posted);
     sigfillset(&all); /* only the event loop handles signals */
     pthread_sigmask(SIG_SETMASK, &all, &before);
-    int failed = pthread_create(&w->thread, NULL, worker_main, w);
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    int failed = pthread_create(&w->thread, nullptr, worker_main, w);
+    pthread_sigmask(SIG_SETMASK, &before, nullptr);
     if (failed) {
         mem_free(w);
         return err_errno(err, ERR_INTERNAL, failed, "thread %s could not be started",
@@ -212,7 +212,7 @@ void worker_stop(struct worker *w)
     if (!w)
         return;
     ask_to_end(w);
-    pthread_join(w->thread, NULL);
+    pthread_join(w->thread, nullptr);
     pthread_mutex_destroy(&w->mutex);
     pthread_cond_destroy(&w->more);
     pthread_cond_destroy(&w->end);

@@ -36,7 +36,7 @@ static void membership_note(struct data_directory *d, raft_index index, const st
     d->memberships[d->membership_count++] = (struct data_membership){
         .index = index,
         .value = membership_cluster_id(m),
-        .has_self = membership_by_id(m, d->log.member_id) != NULL,
+        .has_self = membership_by_id(m, d->log.member_id) != nullptr,
         .unclaimed = m->configuration.count > 0 && membership_unclaimed(&m->addresses[0]),
     };
 }
@@ -47,7 +47,7 @@ static void entry_seen(void *self, const struct entry *e)
     struct membership m;
     data_line_add(d, e);
     if (e->kind == RAFT_CONFIGURATION &&
-        membership_decode(slice_of(e->data, e->size), e->index, &m, NULL) == 0) {
+        membership_decode(slice_of(e->data, e->size), e->index, &m, nullptr) == 0) {
         membership_note(d, e->index, &m);
         d->latest = m;
     }
@@ -56,7 +56,7 @@ static void entry_seen(void *self, const struct entry *e)
 /* Returns the configuration in effect at `index`, or NULL if none is known. */
 static const struct data_membership *membership_at(const struct data_directory *d, raft_index index)
 {
-    const struct data_membership *found = NULL;
+    const struct data_membership *found = nullptr;
     for (size_t i = 0; i < d->membership_count; i++)
         if (d->memberships[i].index <= index)
             found = &d->memberships[i];
@@ -192,7 +192,7 @@ static void part_key_seen(void *parts, const struct row *row, bool deleted)
 static void system_row_seen(void *self, const struct row *row)
 {
     const struct rows_look *l = self;
-    mirror_part_changes(row, &(struct mirror_changes){part_key_seen, NULL, &l->state->parts});
+    mirror_part_changes(row, &(struct mirror_changes){part_key_seen, nullptr, &l->state->parts});
 }
 
 static void cluster_judge(const struct data_directory *d, const struct data_state *s)
@@ -409,7 +409,7 @@ void data_directory_look(struct data_directory *d, const char *path, const char 
     } else {
         copy_look(d);
         data_dir_close(d->in.copy);
-        d->in.copy = NULL;
+        d->in.copy = nullptr;
     }
     if (temp_dir_erase(to, &err) != 0)
         sink->tell(sink->self, FINDING_NOTE, err.text);

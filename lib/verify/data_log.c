@@ -19,9 +19,9 @@ enum { LINES_GAP_MAX = 1 << 20 };
 const struct data_line *data_line_at(const struct data_directory *d, raft_index index)
 {
     if (index <= d->log.base || index - d->log.base > d->line_count)
-        return NULL;
+        return nullptr;
     const struct data_line *line = &d->lines[index - d->log.base - 1];
-    return line->term ? line : NULL;
+    return line->term ? line : nullptr;
 }
 
 raft_term data_term_at(const struct data_directory *d, raft_index index)
@@ -288,7 +288,7 @@ void data_line_add(struct data_directory *d, const struct entry *e)
         .names_at = d->name_count,
         .shifted = d->shifted,
         .is_command =
-            e->kind == RAFT_NORMAL && command_decode(slice_of(e->data, e->size), &c, NULL) == 0,
+            e->kind == RAFT_NORMAL && command_decode(slice_of(e->data, e->size), &c, nullptr) == 0,
     };
     if (d->lines[at].is_command)
         command_note(d, &d->lines[at], &c);

@@ -52,7 +52,7 @@ static bool any_has(const struct data_directory *all, size_t count, raft_term te
 bool data_tell_owed(const struct data_directory *all, size_t count, enum finding kind,
                     const struct finding_sink *sink)
 {
-    const struct log_facts *most = NULL;
+    const struct log_facts *most = nullptr;
     for (size_t i = 0; i < count; i++) {
         const struct log_facts *f = &all[i].log;
         if (f->hard.lost_index > (most ? most->hard.lost_index : 0) &&
@@ -78,11 +78,11 @@ bool data_tell_owed(const struct data_directory *all, size_t count, enum finding
 /* The directory was unlocked since it was inspected, so its node may have run meanwhile. */
 static int forget_lost_entries(const struct data_directory *d, struct err *err)
 {
-    struct data_dir *dir = NULL;
-    struct log_store *log = NULL;
+    struct data_dir *dir = nullptr;
+    struct log_store *log = nullptr;
     struct log_store_state state;
     int code = data_dir_open(d->in.shown, &dir, err);
-    code = code ? code : log_store_open(dir, NULL, &log, &state, err);
+    code = code ? code : log_store_open(dir, nullptr, &log, &state, err);
     if (code == 0 && (state.hard.lost_term != d->log.hard.lost_term ||
                       state.hard.lost_index != d->log.hard.lost_index))
         code = err_set(err, ERR_CONFLICT, "its node has run meanwhile; run this again");
@@ -92,7 +92,7 @@ static int forget_lost_entries(const struct data_directory *d, struct err *err)
         code = log_store_write(log, &write, 1, err);
     }
     if (log) {
-        const int closed = log_store_close(log, code ? NULL : err);
+        const int closed = log_store_close(log, code ? nullptr : err);
         code = code ? code : closed;
     }
     if (dir)

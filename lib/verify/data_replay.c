@@ -58,7 +58,7 @@ static const struct data_directory *find_log(const struct step *s)
     for (const struct data_directory *d = s->all; d < s->end; d++)
         if (has_entries(s, d))
             return d;
-    return NULL;
+    return nullptr;
 }
 
 static bool changes_anything(const struct step *s, const struct data_directory *log)
@@ -90,7 +90,7 @@ static void replay(struct step *s, const struct data_directory *log, const char 
     const struct finding_sink sink = {.tell = tell, .self = s};
     struct replay_inputs inputs = {.path = log->in.shown};
     struct err err = {0};
-    char *from = s->from ? path_join(s->from->in.shown, s->from->states[0].file) : NULL;
+    char *from = s->from ? path_join(s->from->in.shown, s->from->states[0].file) : nullptr;
     inputs.from = from;
     if (log != s->to) {
         inputs.found_path = s->to->in.shown;

@@ -43,7 +43,7 @@ static const struct data_directory *log_between(const struct state_pair *p)
         if (at == p->s->facts.applied)
             return logs[i];
     }
-    return NULL;
+    return nullptr;
 }
 
 static int by_value(const void *a, const void *b)
@@ -75,7 +75,7 @@ static void changed_gather(struct state_pair *p, const struct data_directory *lo
 static bool is_changed(const struct state_pair *p, uint64_t name)
 {
     return p->changed_count > 0 &&
-           bsearch(&name, p->changed, p->changed_count, sizeof(name), by_value) != NULL;
+           bsearch(&name, p->changed, p->changed_count, sizeof(name), by_value) != nullptr;
 }
 
 static bool may_be_deleted(enum data_deletes deletes, const struct data_item *row)
@@ -110,13 +110,13 @@ static uint64_t items_compare(const struct state_pair *p, const char *table,
 {
     uint64_t differing = 0;
     for (size_t i = 0, j = 0; i < s->count || j < t->count;) {
-        const struct data_item *x = i < s->count ? &s->list[i] : NULL;
-        const struct data_item *y = j < t->count ? &t->list[j] : NULL;
+        const struct data_item *x = i < s->count ? &s->list[i] : nullptr;
+        const struct data_item *y = j < t->count ? &t->list[j] : nullptr;
         if (x && y && x->name != y->name)
-            *(x->name < y->name ? &y : &x) = NULL;
+            *(x->name < y->name ? &y : &x) = nullptr;
         ASSERT(x || y);
-        i += x != NULL;
-        j += y != NULL;
+        i += x != nullptr;
+        j += y != nullptr;
         const struct data_item *either = x ? x : y;
         if ((x && y && x->content == y->content) || is_changed(p, either->name) ||
             (!y && may_be_deleted(deletes, x)))

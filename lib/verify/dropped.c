@@ -107,7 +107,7 @@ int dropped_list_open(struct dropped_list *l, struct err *err)
     if (!path)
         return 0;
     int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-    l->json = fd >= 0 ? fdopen(fd, "w") : NULL;
+    l->json = fd >= 0 ? fdopen(fd, "w") : nullptr;
     if (!l->json)
         return err_errno(err, ERR_USAGE, errno, "--json: cannot create %s", path);
     fputs("{\"dropped\": [", l->json);

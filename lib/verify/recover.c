@@ -279,10 +279,10 @@ static void tell_uncommitted(const struct recovery *r, const struct data_directo
 static int apply_log(struct data_dir *copy, struct log_store_state *start, raft_index *lost,
                      struct err *err)
 {
-    struct log_store *log = NULL;
+    struct log_store *log = nullptr;
     struct replay_side side = {0};
     uint64_t repaired;
-    int code = log_store_open(copy, NULL, &log, start, err);
+    int code = log_store_open(copy, nullptr, &log, start, err);
     if (code)
         return code;
     *lost =
@@ -297,7 +297,7 @@ static int apply_log(struct data_dir *copy, struct log_store_state *start, raft_
     if (code == 0)
         code = replay_side_advance(&side, log, start->last_index, err);
     replay_side_close(&side);
-    log_store_close(log, NULL);
+    log_store_close(log, nullptr);
     return code;
 }
 
@@ -305,7 +305,7 @@ int verify_latest_state(const char *path, const char *scratch, struct latest_sta
                         struct err *err)
 {
     char *to = scratch_path(scratch, SCRATCH_COPY), name[64];
-    struct data_dir *copy = NULL;
+    struct data_dir *copy = nullptr;
     struct log_store_state start;
     struct log_facts facts = {0};
     raft_index lost = 0;
@@ -335,7 +335,7 @@ static int copy_and_found(const char *from, const char *to, kv_version above, co
     int code = verify_latest_state(from, scratch, &latest, err);
     if (code == 0)
         code = restore_state_above(latest.file, to, above, restored, err);
-    if (temp_dir_erase(path, code ? NULL : err) != 0 && code == 0)
+    if (temp_dir_erase(path, code ? nullptr : err) != 0 && code == 0)
         code = ERR_IO;
     mem_free(latest.file);
     mem_free(path);
@@ -432,7 +432,7 @@ int verify_accept_loss(const char *const *paths, size_t count, const char *scrat
                        const struct finding_sink *sink, struct err *err)
 {
     const struct recovery r = {.sink = sink, .count = count, .accepts_loss = true};
-    return recover(r, paths, NULL, scratch, err);
+    return recover(r, paths, nullptr, scratch, err);
 }
 
 int verify_recover_salvaging(const char *path, const char *to, uint64_t above,

@@ -150,7 +150,7 @@ static int open_found(struct replay *p, struct err *err)
     if (inputs->found_path) {
         char *path = path_join(inputs->found_path, inputs->found_file);
         snprintf(p->file, sizeof(p->file), "%s", inputs->found_file);
-        code = kv_store_clean(p->in.copy, ++generation, NULL, err);
+        code = kv_store_clean(p->in.copy, ++generation, nullptr, err);
         code = code ? code : take_state(path, p->in.copy, generation, err);
         mem_free(path);
     } else { /* as at startup, in case sqlite3 has opened the file */
@@ -162,7 +162,7 @@ static int open_found(struct replay *p, struct err *err)
 
 static int run(struct replay *p, struct err *err)
 {
-    int code = log_store_open(p->in.copy, NULL, &p->log, &p->start, err);
+    int code = log_store_open(p->in.copy, nullptr, &p->log, &p->start, err);
     if (code)
         return code;
     code = open_found(p, err);
@@ -184,7 +184,7 @@ static void release(struct replay *p)
 {
     replay_side_close(&p->found);
     replay_side_close(&p->built);
-    log_store_close(p->log, NULL);
+    log_store_close(p->log, nullptr);
     data_dir_close(p->in.copy);
     data_dir_close(p->scratch);
 }

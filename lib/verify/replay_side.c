@@ -90,7 +90,7 @@ int replay_side_apply(struct replay_side *s, const struct replay_source *source,
     options.memtable_bytes_max = budget_scaled(options.memtable_bytes_max);
     a.state = state_new(&options, &s->base, &s->image.image);
     while (code == 0 && !a.enough && state_applied(a.state) < to) {
-        struct entry *e = NULL;
+        struct entry *e = nullptr;
         code = source->next(source->self, state_applied(a.state) + 1, &e, err);
         if (code == 0)
             code = apply(&a, e, err);

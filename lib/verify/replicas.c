@@ -40,7 +40,7 @@ bool replicas_time_left(const struct replicas *r)
 void replicas_pause(void)
 {
     const struct timespec pause = {.tv_nsec = PAUSE_MS * 1000000L};
-    nanosleep(&pause, NULL);
+    nanosleep(&pause, nullptr);
 }
 
 /* ---- identifying the nodes ---- */
@@ -150,7 +150,7 @@ static bool ask_or_spare(struct replicas *r, struct replica *x, uint64_t digest_
 {
     if (x->silent || replicas_ask(r, x, digest_at) == 0)
         return true;
-    x->silent = r->suffice != NULL;
+    x->silent = r->suffice != nullptr;
     return x->silent;
 }
 

@@ -48,8 +48,8 @@ static int send_once(struct replicas *r, const struct replica *to, enum replicas
 static bool cannot_relay(const struct replicas *r)
 {
     struct api_error said = {0};
-    return r->reply.status == 404 && api_error_decode(body_of(r), &said, NULL) == 0 &&
-           last_release_cause(r->reply.causes[0], said.code, said.message, NULL) ==
+    return r->reply.status == 404 && api_error_decode(body_of(r), &said, nullptr) == 0 &&
+           last_release_cause(r->reply.causes[0], said.code, said.message, nullptr) ==
                CAUSE_UNKNOWN_ROUTE;
 }
 
@@ -110,11 +110,11 @@ int replicas_get(struct replicas *r, const struct replica *from, const char *tar
     int code = replicas_send(r, from, REPLICAS_GET, target, err);
     if (code || r->reply.status == 200)
         return code;
-    if (api_error_decode(body_of(r), &said, NULL) != 0)
+    if (api_error_decode(body_of(r), &said, nullptr) != 0)
         return err_set(err, ERR_UNREACHABLE, "%s: unexpected HTTP status %d", from->url,
                        r->reply.status);
     return err_caused(err, said.code ? said.code : ERR_UNREACHABLE,
-                      last_release_cause(r->reply.causes[0], said.code, said.message, NULL),
+                      last_release_cause(r->reply.causes[0], said.code, said.message, nullptr),
                       "%s: %s", from->url, said.message);
 }
 

@@ -49,7 +49,7 @@ const char *replicas_difference(const struct row *a, const struct row *b)
         return "the versions that created it";
     if (x.writes != y.writes)
         return "the numbers of writes";
-    return x.lease != y.lease ? "the leases" : NULL;
+    return x.lease != y.lease ? "the leases" : nullptr;
 }
 
 enum replica_verdict replicas_judge(const struct replica_view *a, const struct replica_view *b,

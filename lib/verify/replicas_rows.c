@@ -169,7 +169,7 @@ static void differs(struct walk *w, struct slice key, const struct replica_view 
     describe(b, w->b, &text);
     const char *part = a->there && b->there && a->row.version == b->row.version
                            ? replicas_difference(&a->row, &b->row)
-                           : NULL;
+                           : nullptr;
     if (part)
         (void)buf_printf(&text, ": %s differ", part);
     replicas_tell(w->r, FINDING_WRONG, "%s", (const char *)text.data);
@@ -192,7 +192,7 @@ static int key_compare(struct walk *w, struct slice key, struct replica_view a,
         if (code)
             break;
         bool there = page->count > 0 && slice_compare(key_of(&page->items[0]), key) == 0;
-        *(first ? &a : &b) = view_of(page, there ? &page->items[0] : NULL);
+        *(first ? &a : &b) = view_of(page, there ? &page->items[0] : nullptr);
         v = replicas_judge(&a, &b, &min_index);
     }
     if (code == 0 && v == REPLICAS_DIFFER)
@@ -211,7 +211,7 @@ static void go_on(struct walk *w, char **next)
 {
     mem_free(w->behind);
     w->behind = *next;
-    *next = NULL;
+    *next = nullptr;
     w->done = !w->behind;
 }
 
@@ -252,7 +252,7 @@ static struct api_page *first_to_end(struct api_page *a, struct api_page *b)
     bool a_ends = page_end(a, &end_a), b_ends = page_end(b, &end_b);
     if (a_ends && b_ends)
         return slice_compare(end_a, end_b) <= 0 ? a : b;
-    return a_ends ? a : b_ends ? b : NULL;
+    return a_ends ? a : b_ends ? b : nullptr;
 }
 
 /* Returns the row at `i` if both pages cover its key, and NULL otherwise. */
@@ -262,7 +262,7 @@ static const struct api_item *item_at(const struct api_page *p, size_t i,
     struct slice end;
     if (i == p->count ||
         (ends && page_end(ends, &end) && slice_compare(key_of(&p->items[i]), end) > 0))
-        return NULL;
+        return nullptr;
     return &p->items[i];
 }
 
@@ -276,8 +276,8 @@ static int pages_compare(struct walk *w, const struct api_page *page_a,
         if (!a && !b)
             break;
         int order = !a ? 1 : !b ? -1 : slice_compare(key_of(a), key_of(b));
-        code = key_compare(w, key_of(order <= 0 ? a : b), view_of(page_a, order <= 0 ? a : NULL),
-                           view_of(page_b, order >= 0 ? b : NULL));
+        code = key_compare(w, key_of(order <= 0 ? a : b), view_of(page_a, order <= 0 ? a : nullptr),
+                           view_of(page_b, order >= 0 ? b : nullptr));
         w->keys++;
         i += order <= 0;
         j += order >= 0;
@@ -293,7 +293,7 @@ static int rows_compare(struct walk *w)
         code = read_rows(w, w->b, a.index, &b);
     if (code == 0) {
         struct api_page *ends = first_to_end(&a, &b);
-        char *none = NULL;
+        char *none = nullptr;
         code = pages_compare(w, &a, &b, ends);
         go_on(w, ends ? &ends->next : &none);
         w->size = 2 * READ_ROWS;

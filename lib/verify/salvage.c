@@ -159,7 +159,7 @@ static int next_entry(void *self, raft_index index, struct entry **out, struct e
 {
     struct salvage *s = self;
     for (raft_index from = index; index > s->gap_end; from++) {
-        struct entry *e = NULL;
+        struct entry *e = nullptr;
         int code = salvage_log_entry(&s->log, from, &e, err);
         if (code != 0 && code != ERR_NOT_FOUND)
             return code;
@@ -248,7 +248,7 @@ int verify_salvage(const char *path, const char *scratch, const struct salvage_o
     struct salvage s = {.options = options, .list = {.options = options, .sink = sink}};
     struct verdict result = {0};
     char *to = scratch_path(scratch, SCRATCH_COPY), name[NAME_BYTES];
-    s.sink = (struct salvage_sink){dropped_list_add, &s.list, {NULL, path, {pass_on, &s}}};
+    s.sink = (struct salvage_sink){dropped_list_add, &s.list, {nullptr, path, {pass_on, &s}}};
     int code = dropped_list_open(&s.list, err);
     if (code == 0)
         code = copy(&s, path, to, err);

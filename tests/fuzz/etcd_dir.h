@@ -53,7 +53,7 @@ static inline void fuzz_dir_convert(void)
     struct kv_rig rig;
     struct buf users;
     uint64_t print;
-    FUZZ_CHECK(etcd_dir_fingerprint(fuzz_dir, NULL, &print, &err) == 0 && print != 0);
+    FUZZ_CHECK(etcd_dir_fingerprint(fuzz_dir, nullptr, &print, &err) == 0 && print != 0);
     etcd_maker_standby(&rig);
     buf_init(&users, 64 << 20);
     int code = etcd_maker_convert(fuzz_dir, &rig, &facts, &err);

@@ -150,12 +150,12 @@ static void fuzz_mirror(struct slice body)
     char urls[MIRROR_URLS_BYTES];
     struct buf text;
     buf_init(&text, TEXT_MAX);
-    if (api_mirror_decode(body, &m, NULL) == 0) {
+    if (api_mirror_decode(body, &m, nullptr) == 0) {
         FUZZ_CHECK(api_mirror_encode(&m, &text) == 0);
-        FUZZ_CHECK(api_mirror_decode(slice_of_buf(&text), &m, NULL) == 0);
-    } else if (api_mirror_partner_decode(body, &step, urls, NULL) == 0) {
+        FUZZ_CHECK(api_mirror_decode(slice_of_buf(&text), &m, nullptr) == 0);
+    } else if (api_mirror_partner_decode(body, &step, urls, nullptr) == 0) {
         FUZZ_CHECK(mirror_urls_valid(step.urls) && api_mirror_partner_encode(&step, &text) == 0);
-        FUZZ_CHECK(api_mirror_partner_decode(slice_of_buf(&text), &step, urls, NULL) == 0);
+        FUZZ_CHECK(api_mirror_partner_decode(slice_of_buf(&text), &step, urls, nullptr) == 0);
     } else if (api_error_primary_decode(body, urls)) {
         FUZZ_CHECK(mirror_urls_valid(slice_str(urls)));
     }
@@ -240,7 +240,7 @@ static void fuzz_cursor(struct slice text)
     struct scan_cursor c;
     struct err err = {0};
     struct event_position at;
-    FUZZ_CHECK(event_cursor_decode(text, 0, &at, NULL) != 0 || at.key_len <= LIMIT_KEY_BYTES);
+    FUZZ_CHECK(event_cursor_decode(text, 0, &at, nullptr) != 0 || at.key_len <= LIMIT_KEY_BYTES);
     fuzz_lookup_cursor(text);
     int code = scan_cursor_decode(text, 0, &c, &err);
     if (code != 0) {
@@ -320,10 +320,10 @@ static void fuzz_batch(struct slice body)
     mem_free(bytes);
     buf_init(&text, TEXT_MAX);
     FUZZ_CHECK(api_batch_reply_encode(slice_of_buf(&writes), &result, &text) == 0);
-    FUZZ_CHECK(api_batch_reply_decode(slice_of_buf(&text), &reply, NULL) == 0);
+    FUZZ_CHECK(api_batch_reply_decode(slice_of_buf(&text), &reply, nullptr) == 0);
     FUZZ_CHECK(reply.puts + reply.deletes == count && reply.deleted == 0);
-    FUZZ_CHECK(api_batch_result_decode(slice_of_buf(&text), c.writes, &result, NULL) == 0);
-    api_batch_result_decode(body, c.writes, &result, NULL); /* any text is a possible reply */
+    FUZZ_CHECK(api_batch_result_decode(slice_of_buf(&text), c.writes, &result, nullptr) == 0);
+    api_batch_result_decode(body, c.writes, &result, nullptr); /* any text is a possible reply */
 
     struct buf forwarded;
     buf_clear(&text);
@@ -344,10 +344,10 @@ static void check_right(const struct auth_change *c)
     struct auth_change named = *c;
     struct buf text;
     named.role = slice_str("role");
-    FUZZ_CHECK(auth_change_flaw(&named) == NULL);
+    FUZZ_CHECK(auth_change_flaw(&named) == nullptr);
     buf_init(&text, TEXT_MAX);
     FUZZ_CHECK(api_right_encode(&(struct auth_right){c->span, c->access}, &text) == 0);
-    FUZZ_CHECK(api_auth_request_decode(c->action, slice_of_buf(&text), &again, NULL) == 0);
+    FUZZ_CHECK(api_auth_request_decode(c->action, slice_of_buf(&text), &again, nullptr) == 0);
     FUZZ_CHECK(again.change.access == c->access &&
                slice_compare(again.change.span.key, c->span.key) == 0 &&
                slice_compare(again.change.span.end, c->span.end) == 0);

@@ -47,7 +47,7 @@ static void check_log(struct slice in)
 static void check_branch(const struct inventory *v, const struct line *l)
 {
     const struct branch b = {l->cluster, l->number};
-    struct retention_request q = {b, {10, 1}, branch_border(v, b, NULL), 100, 50};
+    struct retention_request q = {b, {10, 1}, branch_border(v, b, nullptr), 100, 50};
     struct err err;
     const struct retention_plan plan = retention_decide(v, &q);
     const struct object *last = line_last_base(l);
@@ -64,9 +64,9 @@ static void check_listing(struct slice in)
     buf_init(&names, in.len + 1);
     buf_append(&names, in.data, in.len);
     for (char *rest = (char *)names.data, *name; (name = strsep(&rest, "\n"));)
-        inventory_add(&v, name, ENVELOPE_BYTES_MAX, NULL);
+        inventory_add(&v, name, ENVELOPE_BYTES_MAX, nullptr);
     inventory_finish(&v);
-    faults_mark(&v, NULL);
+    faults_mark(&v, nullptr);
     for (size_t i = 0; i < v.line_count; i++)
         for (size_t k = 0; k < v.lines[i].window_count; k++)
             FUZZ_CHECK(window_base(&v.lines[i].windows[k], v.lines[i].last, UINT64_MAX));
@@ -88,6 +88,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     else if (choice == 3)
         check_listing(in);
     else
-        FUZZ_CHECK(archive_keys_parse(in, &keys, NULL) != 0 || keys.list[0].id != 0);
+        FUZZ_CHECK(archive_keys_parse(in, &keys, nullptr) != 0 || keys.list[0].id != 0);
     return 0;
 }

@@ -49,7 +49,7 @@ static void read_line(struct slice text)
     bool is_command = s3_process_split(line, &command);
     for (char **word = command.words; is_command && *word; word++)
         FUZZ_CHECK((size_t)(*word - command.text) + strlen(*word) <= strlen(line));
-    int code = s3_headers_parse((const char *[]){line, NULL}, &headers, &err);
+    int code = s3_headers_parse((const char *[]){line, nullptr}, &headers, &err);
     if (code)
         fuzz_check_error(code, ERR_USAGE, &err);
     check_printable(headers.list[0].name);

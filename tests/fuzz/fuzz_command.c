@@ -13,7 +13,7 @@ static void apply(struct state *s, const struct command *c, struct apply_result 
     command_encode(c, e->data);
     entry_seal(e);
     entry_place(e, state_applied(s) + 1, 1);
-    FUZZ_CHECK(command_weight(e) >= e->size && state_apply(s, e, result, NULL) == 0);
+    FUZZ_CHECK(command_weight(e) >= e->size && state_apply(s, e, result, nullptr) == 0);
     entry_unref(e);
 }
 
@@ -54,7 +54,7 @@ static void add_index(struct state *s)
         apply(s, &put, &result);
     }
     buf_init(&steps, TXN_BYTES_MAX);
-    FUZZ_CHECK(index_create_append(&steps, &numbers, NULL) == 0);
+    FUZZ_CHECK(index_create_append(&steps, &numbers, nullptr) == 0);
     apply(s, &(struct command){.op = COMMAND_TXN, .who = put.who, .steps = {steps.data, steps.len}},
           &result);
     FUZZ_CHECK(result.status == 0 && state_header(s)->indexes_building == 1);
@@ -71,7 +71,7 @@ static void follow(struct state *s, struct auth *copy)
 {
     struct buf changes;
     buf_init(&changes, 1 << 20);
-    FUZZ_CHECK(state_auth_changes(s, &changes, NULL) == 0);
+    FUZZ_CHECK(state_auth_changes(s, &changes, nullptr) == 0);
     auth_update(copy, slice_of(changes.data, changes.len));
     buf_release(&changes);
 }
@@ -97,10 +97,10 @@ static void reload(struct state *s, struct base_map *map, struct auth *copy)
     struct state_image image;
     kv_version before = auth_version(copy);
     state_freeze(s);
-    for (const struct memtable *m; (m = state_oldest_frozen(s)) != NULL; state_flushed(s, m))
+    for (const struct memtable *m; (m = state_oldest_frozen(s)) != nullptr; state_flushed(s, m))
         base_map_flush(map, m);
     base_map_image(map, &image);
-    FUZZ_CHECK(index_verify(base_map_base(map), &image.header, no_fault, NULL, NULL) == 0);
+    FUZZ_CHECK(index_verify(base_map_base(map), &image.header, no_fault, nullptr, nullptr) == 0);
     state_reset(s, &image);
     follow(s, copy);
     FUZZ_CHECK(auth_version(copy) == before);
@@ -131,7 +131,7 @@ static void fuzz_apply(const struct command *c)
     apply_checked(s, copy, c, &result);
     buf_init(&results, TXN_RESULTS_BYTES_MAX);
     if (c->op == COMMAND_TXN) {
-        FUZZ_CHECK(txn_results(s, c->steps, &result, &results, NULL) == 0);
+        FUZZ_CHECK(txn_results(s, c->steps, &result, &results, nullptr) == 0);
         FUZZ_CHECK(txn_results_fit(c->steps, &result, slice_of(results.data, results.len)));
     }
     buf_release(&results);

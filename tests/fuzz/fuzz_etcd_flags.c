@@ -33,7 +33,7 @@ static void check_settings(const struct etcd_settings *s)
     const struct member_options *m = &s->node.member;
     struct url_etcd parts;
     FUZZ_CHECK(member_name_valid(m->name, strlen(m->name)) && url_etcd_parse(m->advertise, &parts));
-    FUZZ_CHECK((m->cluster_count == 0) == (s->member.cluster_flaw != NULL));
+    FUZZ_CHECK((m->cluster_count == 0) == (s->member.cluster_flaw != nullptr));
     FUZZ_CHECK(s->member.retain_ms == 0 || s->member.retain_revisions == 0);
     FUZZ_CHECK(3 * m->heartbeat_interval_ms <= m->election_timeout_ms);
     for (uint32_t i = 1; i < m->cluster_count; i++)
@@ -58,7 +58,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     flags_init(&f);
     int code = source == 0
                    ? flags_read_yaml(&f, slice_of(text.data, text.len), &err)
-                   : read_words(&f, source == 1, text.len > 0 ? (char *)text.data : NULL, &err);
+                   : read_words(&f, source == 1, text.len > 0 ? (char *)text.data : nullptr, &err);
     code = code ? code : etcd_settings_convert(&f, &settings, &err);
     if (code != 0)
         fuzz_check_error(code, ERR_USAGE, &err);

@@ -13,17 +13,17 @@ static void check_response(struct slice request, struct slice response)
 {
     struct etcd_txn_response txn = {0};
     struct slice asked, answered;
-    FUZZ_CHECK(protobuf_decode(response, &etcd_txn_response_message, &txn, NULL) == 0);
+    FUZZ_CHECK(protobuf_decode(response, &etcd_txn_response_message, &txn, nullptr) == 0);
     while (protobuf_next(&request, txn.succeeded ? ETCD_TXN_SUCCESS : ETCD_TXN_FAILURE, &asked)) {
         struct etcd_request_op op = {0};
         struct etcd_response_op result = {0};
         struct etcd_range_response range = {0};
         FUZZ_CHECK(protobuf_next(&response, ETCD_TXN_RESPONSES, &answered));
-        FUZZ_CHECK(protobuf_decode(asked, &etcd_request_op_message, &op, NULL) == 0);
-        FUZZ_CHECK(protobuf_decode(answered, &etcd_response_op_message, &result, NULL) == 0);
+        FUZZ_CHECK(protobuf_decode(asked, &etcd_request_op_message, &op, nullptr) == 0);
+        FUZZ_CHECK(protobuf_decode(answered, &etcd_response_op_message, &result, nullptr) == 0);
         FUZZ_CHECK(op.which == result.which);
         FUZZ_CHECK(
-            !protobuf_decode(result.response_range, &etcd_range_response_message, &range, NULL));
+            !protobuf_decode(result.response_range, &etcd_range_response_message, &range, nullptr));
         FUZZ_CHECK(range.kvs + range.more <= (uint64_t)range.count);
         if (op.which == ETCD_OP_TXN)
             check_response(op.request_txn, result.response_txn);
@@ -38,7 +38,7 @@ static struct apply_result apply(struct state *s, const struct command *c)
     command_encode(c, e->data);
     entry_seal(e);
     entry_place(e, state_applied(s) + 1, 1);
-    FUZZ_CHECK(state_apply(s, e, &result, NULL) == 0);
+    FUZZ_CHECK(state_apply(s, e, &result, nullptr) == 0);
     entry_unref(e);
     return result;
 }
@@ -50,10 +50,10 @@ static void run_once(struct state *s, struct slice request, struct slice steps)
     buf_init(&results, TXN_RESULTS_BYTES_MAX);
     buf_init(&response, TXN_RESULTS_BYTES_MAX);
     if (txn_only_reads(steps)) {
-        FUZZ_CHECK(txn_read(s, steps, &result, &results, NULL) == 0);
+        FUZZ_CHECK(txn_read(s, steps, &result, &results, nullptr) == 0);
     } else {
         result = apply(s, &(struct command){.op = COMMAND_TXN, .steps = steps});
-        FUZZ_CHECK(result.status != 0 || txn_results(s, steps, &result, &results, NULL) == 0);
+        FUZZ_CHECK(result.status != 0 || txn_results(s, steps, &result, &results, nullptr) == 0);
     }
     FUZZ_CHECK(result.status != ERR_PRECONDITION_FAILED);
     if (result.status == 0) {

@@ -65,12 +65,12 @@ static void translate_in_steps(struct slice in, const struct protobuf_message *m
         if (m->fields[i].kind == PROTOBUF_REPEATED)
             s.bulk = &m->fields[i];
     if (!s.bulk) {
-        FUZZ_CHECK(transcode_to_json(in, m, json, NULL) == 0);
+        FUZZ_CHECK(transcode_to_json(in, m, json, nullptr) == 0);
         return;
     }
     buf_init(&s.others, in.len);
     do
-        FUZZ_CHECK(transcode_step(&s, 1 + in.len % 8, json, NULL) == 0);
+        FUZZ_CHECK(transcode_step(&s, 1 + in.len % 8, json, nullptr) == 0);
     while (s.rest.len > 0);
     buf_release(&s.others);
 }

@@ -23,7 +23,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     const struct slice frame = slice_of(body.data, body.len);
     if (etcd_rpc_open(frame, &reply) && etcd_rpc_swapped(&reply, &succeeded, &version))
         FUZZ_CHECK(reply.message.len == size && version <= INT64_MAX);
-    if (etcd_told_events(frame, 1, &events, NULL) == 0) {
+    if (etcd_told_events(frame, 1, &events, nullptr) == 0) {
         FUZZ_CHECK(events.next == events.index + 1);
         reply_events_release(&events);
     }

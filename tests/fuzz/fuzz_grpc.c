@@ -54,7 +54,7 @@ static bool streams(const char *method)
 /* `user` is set while the call is held. */
 static void hold(struct grpc_call *call, bool on)
 {
-    call->user = on ? call : NULL;
+    call->user = on ? call : nullptr;
     grpc_hold(call, on);
 }
 
@@ -153,10 +153,10 @@ static void start(void)
                                           .streams = streams,
                                           .has = has,
                                           .handle = handle};
-    FUZZ_CHECK(loop_new(&loop, NULL) == 0);
-    FUZZ_CHECK(grpc_server_start(loop, &options, &server, NULL) == 0);
-    FUZZ_CHECK((again = loop_wake_new(loop, ignore, NULL)) != NULL);
-    loop_every_turn(loop, look, NULL);
+    FUZZ_CHECK(loop_new(&loop, nullptr) == 0);
+    FUZZ_CHECK(grpc_server_start(loop, &options, &server, nullptr) == 0);
+    FUZZ_CHECK((again = loop_wake_new(loop, ignore, nullptr)) != nullptr);
+    loop_every_turn(loop, look, nullptr);
 }
 
 static void say(int fd, const void *bytes, size_t len)

@@ -48,11 +48,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         KV "LeaseRevoke", KV "LeaseList",   KV "LeaseShow", AUTH "Login",    AUTH "Read",
         AUTH "Change",    KV "IndexCreate", KV "IndexDrop", KV "IndexList"};
     struct grpc_exchange *x = mem_zalloc(sizeof(*x));
-    struct grpc_call call = {.method = NULL};
+    struct grpc_call call = {.method = nullptr};
     struct api_watch watch = {.from = 0};
     struct err err = {0};
     const char *name = names[fuzz_choose(&data, &size) % (sizeof(names) / sizeof(names[0]))];
-    grpc_exchange_init(x, NULL, &call, grpc_method_find(name));
+    grpc_exchange_init(x, nullptr, &call, grpc_method_find(name));
     if (x->method->op == API_WATCH)
         x->call.request.watch = &watch;
     int code = x->method->decode(x, slice_of(data, size), &err);

@@ -76,7 +76,7 @@ static bool read_request(struct slice *input, size_t step, struct buf *result)
 static void read_reply(struct slice input, size_t step, struct buf *result)
 {
     struct reply_reader reader = {0};
-    const char *malformed = NULL;
+    const char *malformed = nullptr;
     reply_reader_begin(&reader, HTTP_GET);
     while (input.len > 0 && !malformed && !reader.complete) {
         struct slice piece = slice_of(input.data, smaller(step, input.len)), body;

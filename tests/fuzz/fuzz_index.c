@@ -22,7 +22,7 @@ static void apply(struct world *w, const struct command *c)
     command_encode(c, e->data);
     entry_seal(e);
     entry_place(e, state_applied(w->state) + 1, 1);
-    FUZZ_CHECK(state_apply(w->state, e, &result, NULL) == 0 && result.status == 0);
+    FUZZ_CHECK(state_apply(w->state, e, &result, nullptr) == 0 && result.status == 0);
     entry_unref(e);
 }
 
@@ -71,8 +71,8 @@ static void world_verify_and_free(struct world *w)
     state_freeze(w->state);
     for (const struct memtable *m; (m = state_oldest_frozen(w->state)); state_flushed(w->state, m))
         base_map_flush(w->map, m);
-    FUZZ_CHECK(index_verify(base_map_base(w->map), state_header(w->state), no_fault, NULL, NULL) ==
-               0);
+    FUZZ_CHECK(index_verify(base_map_base(w->map), state_header(w->state), no_fault, nullptr,
+                            nullptr) == 0);
     state_free(w->state);
     base_map_free(w->map);
 }
@@ -110,7 +110,8 @@ static struct slice take_line(struct slice *rest)
 {
     const uint8_t *end = memchr(rest->data, '\n', rest->len);
     const struct slice line = slice_of(rest->data, end ? (size_t)(end - rest->data) : rest->len);
-    *rest = slice_of(line.data + line.len + (end != NULL), rest->len - line.len - (end != NULL));
+    *rest =
+        slice_of(line.data + line.len + (end != nullptr), rest->len - line.len - (end != nullptr));
     return line;
 }
 
@@ -126,8 +127,9 @@ static json_t *follow(json_t *value, struct slice path)
                 (char)(path.data[at] != '~' ? path.data[at] : "~/"[path.data[++at] - '0']);
         bool is_place =
             len > 0 && strspn(name, "0123456789") == len && (len == 1 || name[0] != '0');
-        value = json_is_array(value) && is_place ? json_array_get(value, strtoull(name, NULL, 10))
-                                                 : json_object_getn(value, name, len);
+        value = json_is_array(value) && is_place
+                    ? json_array_get(value, strtoull(name, nullptr, 10))
+                    : json_object_getn(value, name, len);
     }
     return value;
 }
@@ -157,8 +159,8 @@ static void compare_with_jansson(struct world *w, struct slice path, struct slic
                   json_error_code(&error) == json_error_null_byte_in_key))
         return;
     bool valid = root && depth_of(root) <= INDEX_DEPTH_MAX && !memchr(value.data, 0, value.len);
-    json_t *named = valid ? follow(root, path) : NULL;
-    size_t count = json_is_array(named) ? json_array_size(named) : named != NULL;
+    json_t *named = valid ? follow(root, path) : nullptr;
+    size_t count = json_is_array(named) ? json_array_size(named) : named != nullptr;
     unsigned strings = 0, numbers = 0;
     for (size_t i = 0; i < count; i++) {
         const json_t *field = json_is_array(named) ? json_array_get(named, i) : named;
@@ -201,10 +203,10 @@ static void fuzz_definition(struct slice input)
     buf_init(&given, TXN_BYTES_MAX);
     buf_init(&again, TXN_BYTES_MAX);
     FUZZ_CHECK(txn_step_append(&given, &step) == 0);
-    FUZZ_CHECK((input.len > 0 ? index_create_append(&again, &definition, NULL)
-                              : index_drop_append(&again, definition.name, NULL)) == 0);
+    FUZZ_CHECK((input.len > 0 ? index_create_append(&again, &definition, nullptr)
+                              : index_drop_append(&again, definition.name, nullptr)) == 0);
     fuzz_check_same(&given, &again);
-    FUZZ_CHECK(txn_check(slice_of(given.data, given.len), NULL) == 0);
+    FUZZ_CHECK(txn_check(slice_of(given.data, given.len), nullptr) == 0);
     buf_release(&given);
     buf_release(&again);
 }
@@ -232,7 +234,7 @@ static void fuzz_lookup(const uint8_t *data, size_t size)
             q.bounds[b] = take_line(&q.cursor);
     unsigned keys = find(&w, q);
     count = (struct index_count){0};
-    if (q.cursor.len == 0 && state_index_count(w.state, &q, &count, NULL) == 0)
+    if (q.cursor.len == 0 && state_index_count(w.state, &q, &count, nullptr) == 0)
         FUZZ_CHECK(count.complete && count.keys == (uint64_t)__builtin_popcount(keys));
     world_verify_and_free(&w);
 }

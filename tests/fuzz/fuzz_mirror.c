@@ -66,7 +66,7 @@ static void restart(struct cluster *c)
     for (const struct memtable *m; c->state && (m = state_freeze(c->state));) {
         uint8_t header[STATE_HEADER_BYTES];
         size_t header_len = state_header_encode(memtable_header(m), header);
-        FUZZ_CHECK(state_header_decode(slice_of(header, header_len), &image.header, NULL) == 0);
+        FUZZ_CHECK(state_header_decode(slice_of(header, header_len), &image.header, nullptr) == 0);
         base_map_flush(c->map, m);
         state_flushed(c->state, m);
     }
@@ -102,9 +102,9 @@ static void read_keys(struct cluster *c)
     kv_version version = state_version(c->state), floor = state_header(c->state)->floor;
     struct state_scan scan = {.limit = 100, .bytes_max = UINT64_MAX};
     bool more;
-    FUZZ_CHECK(state_scan(c->state, &scan, accept_row, &version, &more, NULL) == 0);
+    FUZZ_CHECK(state_scan(c->state, &scan, accept_row, &version, &more, nullptr) == 0);
     scan.at = floor;
-    FUZZ_CHECK(state_scan(c->state, &scan, accept_row, &floor, &more, NULL) == 0);
+    FUZZ_CHECK(state_scan(c->state, &scan, accept_row, &floor, &more, nullptr) == 0);
 }
 
 /* The keys are those of the seeds. */
@@ -124,7 +124,7 @@ static void fuzz_pages(struct slice in, struct buf *space)
         const struct slice page = slice_of(in.data + 2, le16dec(in.data));
         const struct state_header before = *state_header(c.state);
         in = slice_of(page.data + page.len, in.len - 2 - page.len);
-        if (!mirror_page_check(page, NULL))
+        if (!mirror_page_check(page, nullptr))
             break;
         int status = take(
             &c, (struct mirror_step){MIRROR_IMPORT, before.mirror_revision, .page = page}, space);

@@ -16,7 +16,7 @@ enum {
     BYTES_MAX = 1 << 24
 };
 
-static const char *const modes[] = {"lease", "stale", NULL};
+static const char *const modes[] = {"lease", "stale", nullptr};
 
 static struct {
     bool flag, ask;
@@ -26,14 +26,15 @@ static struct {
 } v;
 
 static const struct opt options[] = {
-    {"flag", 'f', OPT_FLAG, &v.flag, NULL, "", 0, 0, NULL, NULL},
-    {"port", 'p', OPT_UINT, &v.port, "N", "", 1, PORT_MAX, NULL, NULL},
-    {"duration", 'd', OPT_DURATION, &v.duration, "DUR", "", DURATION_MIN, DURATION_MAX, NULL, NULL},
-    {"size", 's', OPT_BYTES, &v.size, "SIZE", "", 1, BYTES_MAX, NULL, NULL},
-    {"mode", 'm', OPT_WORD, &v.mode, NULL, "", 0, 0, modes, NULL},
-    {"version", 'V', OPT_ASK, &v.ask, NULL, "", 0, 0, NULL, NULL},
+    {"flag", 'f', OPT_FLAG, &v.flag, nullptr, "", 0, 0, nullptr, nullptr},
+    {"port", 'p', OPT_UINT, &v.port, "N", "", 1, PORT_MAX, nullptr, nullptr},
+    {"duration", 'd', OPT_DURATION, &v.duration, "DUR", "", DURATION_MIN, DURATION_MAX, nullptr,
+     nullptr},
+    {"size", 's', OPT_BYTES, &v.size, "SIZE", "", 1, BYTES_MAX, nullptr, nullptr},
+    {"mode", 'm', OPT_WORD, &v.mode, nullptr, "", 0, 0, modes, nullptr},
+    {"version", 'V', OPT_ASK, &v.ask, nullptr, "", 0, 0, nullptr, nullptr},
     /* Not from a file: such texts are kept as long as the process lives. */
-    {"text", 't', OPT_STRING, &v.text, "TEXT", "", 0, 0, NULL, NULL},
+    {"text", 't', OPT_STRING, &v.text, "TEXT", "", 0, 0, nullptr, nullptr},
 };
 
 enum { COUNT = sizeof(options) / sizeof(options[0]) };
@@ -56,7 +57,7 @@ static void check_completion(int count, char **words)
 {
     static const struct program_command key = {
         .name = "key", .usage = "[options] a ID | b [DIR…] | KEY --port N FILE"};
-    static const struct program_command *const commands[] = {&key, NULL};
+    static const struct program_command *const commands[] = {&key, nullptr};
     static const struct program program = {
         .options = options, .option_count = COUNT - 1, .commands = commands};
     char *answer = complete_answer(&program, count, words);
@@ -96,7 +97,7 @@ static int assign(void *argument, const char *name, const char *text, struct err
 static void fuzz_file(struct slice text)
 {
     struct err err = {0};
-    int code = json_flat_object(text, assign, NULL, &err);
+    int code = json_flat_object(text, assign, nullptr, &err);
     if (code != 0)
         fuzz_check_error(code, code == ERR_USAGE ? code : ERR_BAD_REQUEST, &err);
 }

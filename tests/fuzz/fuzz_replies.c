@@ -23,7 +23,7 @@ static void check_round_trip(struct reply_item *item)
     buf_init(&text, 8 << 20);
     FUZZ_CHECK(buf_append_byte(&text, '{') == 0 && reply_item_encode(item, &text) == 0 &&
                buf_append_byte(&text, '}') == 0);
-    FUZZ_CHECK(dump_line_decode(slice_of(text.data, text.len), &again, NULL) == 0);
+    FUZZ_CHECK(dump_line_decode(slice_of(text.data, text.len), &again, nullptr) == 0);
     fuzz_check_same(&item->key, &again.key);
     fuzz_check_same(&item->value, &again.value);
     FUZZ_CHECK(item->version == again.version && item->lease == again.lease);
@@ -71,7 +71,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     accepted(reply_index_change_decode(text, &version, &created, &err));
     accepted(reply_token_decode(text, token, &err));
     request_txn_writes(text);
-    reply_txn_version(text, &(uint64_t){0}, NULL);
+    reply_txn_version(text, &(uint64_t){0}, nullptr);
     reply_integer(text, &number);
     return 0;
 }

@@ -17,7 +17,7 @@ static void on_step(void *page, const struct scenario_step *step)
 
 static int run_drawn(struct slice text, struct scenario_result *result, struct err *err)
 {
-    struct scenario_viewer viewer = {on_prose, on_step, NULL, scenario_page_new("x")};
+    struct scenario_viewer viewer = {on_prose, on_step, nullptr, scenario_page_new("x")};
     struct buf page;
     buf_init(&page, SCENARIO_PAGE_BYTES);
     int code = scenario_play("x", text, &viewer, result, err);

@@ -68,8 +68,8 @@ static void fuzz_url(struct slice raw)
     struct url_etcd parts;
     uint64_t id;
     for (const char *rest = url; url_list_next(&rest, &id, item);)
-        FUZZ_CHECK((url_valid(item, NULL) || url_etcd_parse(item, &parts)) && strstr(url, item) &&
-                   !strpbrk(item, ", \r\n"));
+        FUZZ_CHECK((url_valid(item, nullptr) || url_etcd_parse(item, &parts)) &&
+                   strstr(url, item) && !strpbrk(item, ", \r\n"));
     char name[GIVEN_NAME_BYTES + 1], again[GIVEN_NAME_BYTES + 1];
     for (const char *rest = url; given_name_next(&rest, &id, name);)
         FUZZ_CHECK(given_name_valid(name));

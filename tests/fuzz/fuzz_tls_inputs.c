@@ -14,7 +14,7 @@ static bool check_name(const void *unused, const char *name)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     if (fuzz_choose(&data, &size) % 2 == 0)
-        FUZZ_CHECK(!tls_origin_any_pointer(slice_of(data, size), check_name, NULL));
+        FUZZ_CHECK(!tls_origin_any_pointer(slice_of(data, size), check_name, nullptr));
     else
         tls_revoked_free(tls_revoked_parse(slice_of(data, size)));
     return 0;

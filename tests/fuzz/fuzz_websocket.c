@@ -44,7 +44,7 @@ static void read_header(const char *text)
         FUZZ_CHECK(strlen(accept) == WEBSOCKET_ACCEPT_BYTES - 1);
     for (int as_cookie = 0; as_cookie < 2; as_cookie++) {
         const struct slice token =
-            websocket_token(as_cookie ? NULL : text, as_cookie ? text : NULL);
+            websocket_token(as_cookie ? nullptr : text, as_cookie ? text : nullptr);
         FUZZ_CHECK(!token.data || (memmem(text, strlen(text), token.data, token.len) &&
                                    !memchr(token.data, ' ', token.len)));
     }

@@ -210,7 +210,7 @@ static void txn_seeds(struct buf *b)
     buf_init(&condition, TXN_BYTES_MAX);
     buf_init(&results, TXN_RESULTS_BYTES_MAX);
     txn_step_append(&condition, &(struct txn_step){TXN_IF, TXN_PRESENT, .key = slice_str("k")});
-    txn_results(NULL, slice_of(condition.data, condition.len), &refused, &results, NULL);
+    txn_results(nullptr, slice_of(condition.data, condition.len), &refused, &results, nullptr);
     command_reply_encode(
         &(struct api_response){.written = &refused, .results = {results.data, results.len}}, b);
     seed_buf('r', b);
@@ -372,7 +372,7 @@ static void command_seeds(struct buf *b)
     command_seed(&c);
     const struct command_write writes[] = {
         {COMMAND_PUT, slice_str("a"), slice_str("1")},
-        {COMMAND_DELETE, slice_str("b"), slice_of(NULL, 0)},
+        {COMMAND_DELETE, slice_str("b"), slice_of(nullptr, 0)},
     };
     buf_clear(b);
     for (size_t i = 0; i < 2; i++)

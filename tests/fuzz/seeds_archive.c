@@ -16,7 +16,7 @@ static void log_seed(struct buf *b)
         entry_place(e, index, 1);
         entries_encode(b, &e, 1);
         const struct log_page page = {.entries = slice_of(b->data, b->len)};
-        seeds_failed |= log_writer_add(&w, &page, NULL) != 0;
+        seeds_failed |= log_writer_add(&w, &page, nullptr) != 0;
         entry_unref(e);
         buf_clear(b);
     }

@@ -35,7 +35,7 @@ static void etcd_message_seeds(struct buf *b)
     for (size_t i = 0; i < sizeof(seeds) / sizeof(seeds[0]); i++) {
         struct slice text = slice_str(seeds[i].json);
         seed_text((char)(0x80 | i), seeds[i].json);
-        seeds_failed |= transcode_from_json(&text, seeds[i].message, b, NULL) != 0;
+        seeds_failed |= transcode_from_json(&text, seeds[i].message, b, nullptr) != 0;
         seed_buf((char)i, b);
     }
 }
@@ -86,7 +86,7 @@ static void add_etcd_attributes(struct etcd_maker *m)
                                   slice_str("{\"name\":\"a\",\"clientURLs\":[\"http://a\"]}")},
         etcd_maker_entry(m));
     wal_write_request(
-        etcd_maker_entry(m), NULL, DISK_MEMBER_ATTRIBUTES, &disk_publication_message,
+        etcd_maker_entry(m), nullptr, DISK_MEMBER_ATTRIBUTES, &disk_publication_message,
         &(struct disk_publication){MAKER_MEMBER, slice_str("\n\001b\022\010http://b")});
 }
 

@@ -190,7 +190,7 @@ static inline bool shard_sample_make(size_t number, struct shard_sample *s)
         sample_batch(s);
     memcpy(&s->response, fails && call->result != &sample_written ? &sample_empty : call->result,
            sizeof(s->response));
-    s->response.error = fails ? &sample_error : NULL;
+    s->response.error = fails ? &sample_error : nullptr;
     s->response.index = 15;
     s->response.replayed = true;
     s->response.segment_end = slice_str("border");

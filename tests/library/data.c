@@ -11,8 +11,8 @@ static void test_bytes(raftkv *kv)
     size_t len;
     for (size_t i = 0; i < sizeof(bytes); i++)
         bytes[i] = (char)i;
-    gives(raftkv_put(kv, bytes, 256, bytes, 200, NULL, &version), OK);
-    gives(raftkv_get(kv, bytes, 256, NULL, &item), OK);
+    gives(raftkv_put(kv, bytes, 256, bytes, 200, nullptr, &version), OK);
+    gives(raftkv_get(kv, bytes, 256, nullptr, &item), OK);
     const char *got = raftkv_item_key(item, &len);
     is_mem(got, len, bytes, 256, "a key may have any byte");
     got = raftkv_item_value(item, &len);
@@ -21,8 +21,8 @@ static void test_bytes(raftkv *kv)
            raftkv_item_timestamp_ms(item) > 0,
        "the item has its numbers");
     raftkv_item_free(item);
-    gives(raftkv_put(kv, TEXT(".."), NULL, 0, NULL, NULL), OK);
-    gives(raftkv_get(kv, TEXT(".."), NULL, &item), OK);
+    gives(raftkv_put(kv, TEXT(".."), nullptr, 0, nullptr, nullptr), OK);
+    gives(raftkv_get(kv, TEXT(".."), nullptr, &item), OK);
     is_str(value_of(item), "", "an empty value is not NULL");
     raftkv_item_free(item);
 }
@@ -33,35 +33,36 @@ static void test_keys(raftkv *kv)
     uint64_t first, second;
     int64_t sum;
     int existed;
-    gives(raftkv_get(kv, TEXT("k"), NULL, &item), NOT_FOUND);
+    gives(raftkv_get(kv, TEXT("k"), nullptr, &item), NOT_FOUND);
     ok(!item && raftkv_message(kv)[0], "a failure gives a message and no item");
     gives(raftkv_put(kv, TEXT("k"), TEXT("one"), only(RAFTKV_OPT_IF_VERSION, 0), &first), OK);
     is_str(raftkv_message(kv), "", "a success clears the message");
-    gives(raftkv_put(kv, TEXT("k"), TEXT("x"), only(RAFTKV_OPT_IF_VERSION, 0), NULL),
+    gives(raftkv_put(kv, TEXT("k"), TEXT("x"), only(RAFTKV_OPT_IF_VERSION, 0), nullptr),
           CONDITION_FAILED);
     gives(raftkv_put(kv, TEXT("k"), TEXT("two"), only(RAFTKV_OPT_IF_VERSION, first), &second), OK);
     gives(raftkv_get(kv, TEXT("k"), only(RAFTKV_OPT_AT, first), &item), OK);
     is_str(value_of(item), "one", "the past can be read");
     raftkv_item_free(item);
-    gives(raftkv_add(kv, TEXT("k"), 1, NULL, &sum), NOT_A_NUMBER);
-    gives(raftkv_delete(kv, TEXT("k"), only(RAFTKV_OPT_IF_VERSION, first), NULL), CONDITION_FAILED);
-    gives(raftkv_delete(kv, TEXT("k"), only(RAFTKV_OPT_IF_VERSION, 0), NULL), INVALID);
+    gives(raftkv_add(kv, TEXT("k"), 1, nullptr, &sum), NOT_A_NUMBER);
+    gives(raftkv_delete(kv, TEXT("k"), only(RAFTKV_OPT_IF_VERSION, first), nullptr),
+          CONDITION_FAILED);
+    gives(raftkv_delete(kv, TEXT("k"), only(RAFTKV_OPT_IF_VERSION, 0), nullptr), INVALID);
     gives(raftkv_delete(kv, TEXT("k"), only(RAFTKV_OPT_IF_VERSION, second), &existed), OK);
     is_i64(existed, 1, "the key existed");
-    gives(raftkv_delete(kv, TEXT("k"), NULL, &existed), OK);
+    gives(raftkv_delete(kv, TEXT("k"), nullptr, &existed), OK);
     is_i64(existed, 0, "now it did not");
-    gives(raftkv_add(kv, TEXT("n"), INT64_MIN, NULL, &sum), OK);
+    gives(raftkv_add(kv, TEXT("n"), INT64_MIN, nullptr, &sum), OK);
     is_i64(sum, INT64_MIN, "a sum has 64 bits");
-    gives(raftkv_add(kv, TEXT("n"), -1, NULL, &sum), OVERFLOW);
+    gives(raftkv_add(kv, TEXT("n"), -1, nullptr, &sum), OVERFLOW);
     uint64_t leases[2];
     for (size_t i = 0; i < 2; i++) {
         gives(raftkv_add(kv, TEXT("calls"), 1, only(RAFTKV_OPT_TTL_MS, 60000), &sum), OK);
-        gives(raftkv_get(kv, TEXT("calls"), NULL, &item), OK);
+        gives(raftkv_get(kv, TEXT("calls"), nullptr, &item), OK);
         leases[i] = raftkv_item_lease(item);
         raftkv_item_free(item);
     }
     ok(sum == 2 && leases[0] != 0 && leases[1] == leases[0], "a counter keeps its first lease");
-    gives(raftkv_delete(kv, TEXT("calls"), NULL, NULL), OK);
+    gives(raftkv_delete(kv, TEXT("calls"), nullptr, nullptr), OK);
 }
 
 static void test_leases(raftkv *kv)
@@ -71,13 +72,13 @@ static void test_leases(raftkv *kv)
     gives(raftkv_lease_grant_for(kv, TEXT("leased"), 600000, &lease), OK);
     gives(raftkv_lease_revoke(kv, lease), OK);
     gives(raftkv_lease_grant(kv, 600000, &lease), OK);
-    gives(raftkv_put(kv, TEXT("leased"), TEXT("v"), only(RAFTKV_OPT_LEASE, lease), NULL), OK);
-    gives(raftkv_get(kv, TEXT("leased"), NULL, &item), OK);
+    gives(raftkv_put(kv, TEXT("leased"), TEXT("v"), only(RAFTKV_OPT_LEASE, lease), nullptr), OK);
+    gives(raftkv_get(kv, TEXT("leased"), nullptr, &item), OK);
     is_u64(raftkv_item_lease(item), lease, "the key has the lease");
     raftkv_item_free(item);
     gives(raftkv_lease_renew(kv, lease), OK);
     gives(raftkv_lease_revoke(kv, lease), OK);
-    gives(raftkv_get(kv, TEXT("leased"), NULL, &item), NOT_FOUND);
+    gives(raftkv_get(kv, TEXT("leased"), nullptr, &item), NOT_FOUND);
     gives(raftkv_lease_renew(kv, lease), LEASE_UNKNOWN);
 }
 
@@ -106,13 +107,13 @@ static void test_scans(raftkv *kv)
     for (int i = 1; i <= 5; i++) {
         snprintf(key, sizeof(key), "s/%d", i);
         snprintf(value, sizeof(value), "{\"n\":%d}", 60 - 10 * i);
-        must(raftkv_put(kv, TEXT(key), TEXT(value), NULL, &last) == RAFTKV_OK);
+        must(raftkv_put(kv, TEXT(key), TEXT(value), nullptr, &last) == RAFTKV_OK);
     }
     raftkv_options *o = only(RAFTKV_OPT_PAGE_SIZE, 2);
     raftkv_options_set(o, RAFTKV_OPT_SNAPSHOT, 1);
     gives(raftkv_scan(kv, TEXT("s/"), o, &iter), OK);
     ok(raftkv_iter_version(iter) >= last, "a page has a version");
-    gives(raftkv_delete(kv, TEXT("s/5"), NULL, NULL), OK);
+    gives(raftkv_delete(kv, TEXT("s/5"), nullptr, nullptr), OK);
     is_str(rest_of(iter), "12345", "all pages of a snapshot show one moment");
 
     o = only(RAFTKV_OPT_PAGE_SIZE, 1);
@@ -136,7 +137,7 @@ static void test_scans(raftkv *kv)
     raftkv_options_set_bytes(o, RAFTKV_OPT_EQ, TEXT("40"));
     gives(raftkv_lookup(kv, "by-n", o, &iter), OK);
     is_str(rest_of(iter), "2", "a lookup of one value");
-    gives(raftkv_lookup(kv, "absent", NULL, &iter), NOT_FOUND);
+    gives(raftkv_lookup(kv, "absent", nullptr, &iter), NOT_FOUND);
 }
 
 static void test_transactions(raftkv *kv)
@@ -149,8 +150,8 @@ static void test_transactions(raftkv *kv)
     raftkv_txn_add(txn, TEXT("t/n"), -7);
     raftkv_txn_delete(txn, TEXT("t/absent"));
     raftkv_txn_if_present(txn, TEXT("n"));
-    raftkv_txn_if_value(txn, TEXT(".."), NULL, 0);
-    gives(raftkv_txn_commit(kv, txn, NULL, &result), OK);
+    raftkv_txn_if_value(txn, TEXT(".."), nullptr, 0);
+    gives(raftkv_txn_commit(kv, txn, nullptr, &result), OK);
     gives(raftkv_result_item(result, 0, &item), OK);
     ok(raftkv_result_succeeded(result) && raftkv_item_lease(item) > 0 &&
            raftkv_item_version(item) == raftkv_result_version(result),
@@ -161,27 +162,27 @@ static void test_transactions(raftkv *kv)
     gives(raftkv_result_item(result, 3, &item), INVALID);
     raftkv_result_free(result);
 
-    gives(raftkv_txn_commit(kv, txn, NULL, NULL), CONDITION_FAILED);
+    gives(raftkv_txn_commit(kv, txn, nullptr, nullptr), CONDITION_FAILED);
     raftkv_txn_else(txn);
     raftkv_txn_get(txn, TEXT("t/\xff"));
-    gives(raftkv_txn_commit(kv, txn, NULL, &result), OK);
+    gives(raftkv_txn_commit(kv, txn, nullptr, &result), OK);
     gives(raftkv_result_item(result, 0, &item), OK);
     ok(!raftkv_result_succeeded(result), "the else branch ran");
     is_str(value_of(item), "\"\\\n", "and read the value");
     raftkv_result_free(result);
     gives(raftkv_txn_put(txn, TEXT("t/x"), TEXT("v"), only(RAFTKV_OPT_IF_VERSION, 0)), INVALID);
-    gives(raftkv_txn_commit(kv, txn, NULL, NULL), INVALID);
+    gives(raftkv_txn_commit(kv, txn, nullptr, nullptr), INVALID);
     has_str(raftkv_message(kv), "RAFTKV_OPT_IF_VERSION", "the commit reports what failed before");
     raftkv_txn_free(txn);
 
     txn = raftkv_txn_new();
     raftkv_txn_get(txn, TEXT("t/n"));
-    gives(raftkv_txn_commit(kv, txn, NULL, NULL), OK);
+    gives(raftkv_txn_commit(kv, txn, nullptr, nullptr), OK);
     raftkv_options *fenced = only(RAFTKV_OPT_REVERSE, 0);
     raftkv_options_fence(fenced, TEXT("t/n"), 0);
-    gives(raftkv_txn_commit(kv, txn, fenced, NULL), INVALID); /* a read would ignore the fence */
+    gives(raftkv_txn_commit(kv, txn, fenced, nullptr), INVALID); /* a read would ignore the fence */
     raftkv_txn_delete(txn, TEXT("t/n"));
-    gives(raftkv_txn_commit(kv, txn, fenced, NULL), FENCED);
+    gives(raftkv_txn_commit(kv, txn, fenced, nullptr), FENCED);
     raftkv_txn_free(txn);
 }
 

@@ -22,7 +22,8 @@ static void require(bool held, const char *what)
 
 static void use_and_free(void)
 {
-    require(raftkv_put(kv, TEXT("exit/k"), NULL, 0, NULL, NULL) == expected, "a put ends well");
+    require(raftkv_put(kv, TEXT("exit/k"), nullptr, 0, nullptr, nullptr) == expected,
+            "a put ends well");
     require(raftkv_lock_release(lasting) == expected, "a release ends well");
     require(is_readable(raftkv_lock_fd(brief), PATIENCE_MS), "the renewals have ended");
     raftkv_lock_free(brief);
@@ -35,9 +36,9 @@ static void leave_open(void)
 {
     const pid_t names[] = {getpid(), -getpid()};
     kv = connected();
-    gives(raftkv_watch_open(kv, TEXT("exit/k"), NULL, &watch), OK);
-    gives(raftkv_lock_acquire(kv, &names[0], sizeof(pid_t), NULL, 0, 60000, 0, &lasting), OK);
-    gives(raftkv_lock_acquire(kv, &names[1], sizeof(pid_t), NULL, 0, 1000, 0, &brief), OK);
+    gives(raftkv_watch_open(kv, TEXT("exit/k"), nullptr, &watch), OK);
+    gives(raftkv_lock_acquire(kv, &names[0], sizeof(pid_t), nullptr, 0, 60000, 0, &lasting), OK);
+    gives(raftkv_lock_acquire(kv, &names[1], sizeof(pid_t), nullptr, 0, 1000, 0, &brief), OK);
 }
 
 void test_exit(void)
@@ -50,7 +51,7 @@ void test_exit(void)
 void test_exit_after_openssl(void)
 {
     must(atexit(use_and_free) == 0);
-    must(OPENSSL_init_ssl(0, NULL) == 1);
+    must(OPENSSL_init_ssl(0, nullptr) == 1);
     expected = RAFTKV_TLS_FAILED;
     leave_open();
 }

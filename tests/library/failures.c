@@ -12,14 +12,14 @@
 static int use_get(raftkv *kv)
 {
     raftkv_item *item;
-    int status = raftkv_get(kv, TEXT("m/k"), NULL, &item);
+    int status = raftkv_get(kv, TEXT("m/k"), nullptr, &item);
     raftkv_item_free(item);
     return status;
 }
 
 static int use_put(raftkv *kv)
 {
-    return raftkv_put(kv, TEXT("m/k"), TEXT("v"), NULL, NULL);
+    return raftkv_put(kv, TEXT("m/k"), TEXT("v"), nullptr, nullptr);
 }
 
 static int use_scan(raftkv *kv)
@@ -27,7 +27,7 @@ static int use_scan(raftkv *kv)
     raftkv_iter *iter;
     int status = raftkv_scan(kv, TEXT("m/"), only(RAFTKV_OPT_PAGE_SIZE, 1), &iter);
     while (status == RAFTKV_OK)
-        status = raftkv_iter_next(iter, NULL);
+        status = raftkv_iter_next(iter, nullptr);
     raftkv_iter_free(iter);
     return status == RAFTKV_END ? RAFTKV_OK : status;
 }
@@ -39,7 +39,7 @@ static int use_txn(raftkv *kv)
     if (!txn)
         return RAFTKV_NO_RESOURCES;
     raftkv_txn_add(txn, TEXT("m/n"), 1);
-    int status = raftkv_txn_commit(kv, txn, NULL, &result);
+    int status = raftkv_txn_commit(kv, txn, nullptr, &result);
     raftkv_result_free(result);
     raftkv_txn_free(txn);
     return status;
@@ -62,7 +62,7 @@ static int use_lock(raftkv *kv)
     static unsigned name;
     raftkv_lock *lock;
     name++;
-    int status = raftkv_lock_acquire(kv, &name, sizeof(name), NULL, 0, 600000, 0, &lock);
+    int status = raftkv_lock_acquire(kv, &name, sizeof(name), nullptr, 0, 600000, 0, &lock);
     raftkv_lock_free(lock);
     return status;
 }
@@ -85,33 +85,33 @@ static void test_arguments(raftkv *kv)
     raftkv_item *item;
     raftkv_iter *iter;
     for (size_t i = 0; i < USES; i++)
-        is_i64(uses[i].run(NULL), RAFTKV_INVALID, "%s without a handle", uses[i].name);
-    gives(raftkv_get(kv, TEXT(""), NULL, &item), INVALID);
-    gives(raftkv_get(kv, NULL, 1, NULL, &item), INVALID);
-    gives(raftkv_get(kv, TEXT("k"), NULL, NULL), INVALID);
-    gives(raftkv_get(kv, large, 4097, NULL, &item), TOO_LARGE);
-    gives(raftkv_put(kv, TEXT("k"), NULL, 1, NULL, NULL), INVALID);
-    gives(raftkv_put(kv, TEXT("k"), large, SIZE_MAX, NULL, NULL), TOO_LARGE);
-    gives(raftkv_put(kv, TEXT("k"), large, sizeof(large), NULL, NULL), TOO_LARGE);
-    gives(raftkv_put(kv, TEXT("k"), TEXT("v"), only(RAFTKV_OPT_LIMIT, 1), NULL), INVALID);
-    gives(raftkv_put(kv, TEXT("k"), TEXT("v"), only(RAFTKV_OPT_TTL_MS, 0), NULL), INVALID);
+        is_i64(uses[i].run(nullptr), RAFTKV_INVALID, "%s without a handle", uses[i].name);
+    gives(raftkv_get(kv, TEXT(""), nullptr, &item), INVALID);
+    gives(raftkv_get(kv, nullptr, 1, nullptr, &item), INVALID);
+    gives(raftkv_get(kv, TEXT("k"), nullptr, nullptr), INVALID);
+    gives(raftkv_get(kv, large, 4097, nullptr, &item), TOO_LARGE);
+    gives(raftkv_put(kv, TEXT("k"), nullptr, 1, nullptr, nullptr), INVALID);
+    gives(raftkv_put(kv, TEXT("k"), large, SIZE_MAX, nullptr, nullptr), TOO_LARGE);
+    gives(raftkv_put(kv, TEXT("k"), large, sizeof(large), nullptr, nullptr), TOO_LARGE);
+    gives(raftkv_put(kv, TEXT("k"), TEXT("v"), only(RAFTKV_OPT_LIMIT, 1), nullptr), INVALID);
+    gives(raftkv_put(kv, TEXT("k"), TEXT("v"), only(RAFTKV_OPT_TTL_MS, 0), nullptr), INVALID);
     has_str(raftkv_message(kv), "RAFTKV_OPT_TTL_MS", "a setter's failure is not lost");
-    gives(raftkv_put(kv, TEXT("k"), TEXT("v"), only(1000, 1), NULL), INVALID);
+    gives(raftkv_put(kv, TEXT("k"), TEXT("v"), only(1000, 1), nullptr), INVALID);
     raftkv_options *both = only(RAFTKV_OPT_TTL_MS, 1000);
     raftkv_options_set(both, RAFTKV_OPT_LEASE, 1);
-    gives(raftkv_put(kv, TEXT("k"), TEXT("v"), both, NULL), INVALID);
-    gives(raftkv_scan(kv, NULL, 0, only(RAFTKV_OPT_START, 1), &iter), INVALID);
-    gives(raftkv_lookup(kv, NULL, NULL, &iter), INVALID);
-    gives(raftkv_watch_open(kv, NULL, 0, NULL, &watch), INVALID);
-    gives(raftkv_lock_acquire(kv, TEXT("k"), NULL, 0, 0, 0, &lock), INVALID);
+    gives(raftkv_put(kv, TEXT("k"), TEXT("v"), both, nullptr), INVALID);
+    gives(raftkv_scan(kv, nullptr, 0, only(RAFTKV_OPT_START, 1), &iter), INVALID);
+    gives(raftkv_lookup(kv, nullptr, nullptr, &iter), INVALID);
+    gives(raftkv_watch_open(kv, nullptr, 0, nullptr, &watch), INVALID);
+    gives(raftkv_lock_acquire(kv, TEXT("k"), nullptr, 0, 0, 0, &lock), INVALID);
     gives(raftkv_set_timeout(kv, 0), INVALID);
     gives(raftkv_set_consistency(kv, "eventual"), INVALID);
     gives(raftkv_set_token(kv, "a\r\nHeader: b"), INVALID);
     gives(raftkv_set_password(kv, "a:b", "c"), INVALID);
     gives(raftkv_set_endpoints(kv, "127.0.0.1:99999"), INVALID);
     gives(raftkv_set_endpoints(kv, fake_refusing_url()), INVALID); /* it is not https */
-    gives(raftkv_set_tls(kv, "absent.crt", NULL, NULL), INVALID);
-    gives(raftkv_set_tls(kv, "-", NULL, NULL), INVALID);
+    gives(raftkv_set_tls(kv, "absent.crt", nullptr, nullptr), INVALID);
+    gives(raftkv_set_tls(kv, "-", nullptr, nullptr), INVALID);
     gives(use_put(kv), OK); /* the failed setters have changed nothing */
     for (int status = 0; status <= RAFTKV_CROSS_SHARD; status++)
         must(raftkv_strerror(status) != raftkv_strerror(-1) && raftkv_strerror(status)[0]);
@@ -123,16 +123,16 @@ static void test_handles_differ(raftkv *kv)
     gives(use_get(other), INVALID);
     raftkv_free(other);
     other = raftkv_copy(kv);
-    gives(raftkv_set_token(other, NULL), OK);
+    gives(raftkv_set_token(other, nullptr), OK);
     gives(use_get(other), UNAUTHENTICATED);
     gives(raftkv_set_password(other, "reader", "reader-password"), OK);
     gives(raftkv_set_consistency(other, "lease"), OK);
     gives(use_get(other), OK);
     gives(use_put(other), FORBIDDEN);
-    gives(raftkv_set_token(other, NULL), OK);
+    gives(raftkv_set_token(other, nullptr), OK);
     gives(raftkv_set_tls(other, variable("CA"), variable("OWN_CRT"), variable("OWN_KEY")), OK);
     gives(use_put(other), OK);
-    gives(raftkv_set_tls(other, variable("OTHER_CA"), NULL, NULL), OK);
+    gives(raftkv_set_tls(other, variable("OTHER_CA"), nullptr, nullptr), OK);
     gives(use_put(other), TLS_FAILED);
     raftkv_free(other);
     other = raftkv_copy(kv);
@@ -146,7 +146,7 @@ static void test_host(raftkv *kv)
     int wait_status;
     allocation_raises = true;
     gives(use_get(kv), OK);
-    sigprocmask(SIG_BLOCK, NULL, &blocked);
+    sigprocmask(SIG_BLOCK, nullptr, &blocked);
     ok(!allocation_raises && !sigismember(&blocked, SIGPIPE) && signal(SIGPIPE, SIG_DFL) == SIG_DFL,
        "SIGPIPE inside a call is discarded, and its handling is unchanged");
     pid_t child = fork();
@@ -222,7 +222,7 @@ static void test_stuck_cursor(void)
     raftkv_watch *watch;
     raftkv_options_set(o, RAFTKV_OPT_PREFIX, 1);
     must(raftkv_set_endpoints(kv, fake_node_url(node)) == RAFTKV_OK);
-    must(raftkv_watch_open(kv, NULL, 0, o, &watch) == RAFTKV_OK);
+    must(raftkv_watch_open(kv, nullptr, 0, o, &watch) == RAFTKV_OK);
     gives(raftkv_watch_next(watch, 0, &event), INTERNAL);
     has_str(raftkv_watch_message(watch), "does not advance", "a watch does not repeat a page");
     raftkv_watch_free(watch);
@@ -250,13 +250,13 @@ void test_replies(void)
 static int64_t counter(raftkv *kv)
 {
     int64_t sum;
-    must(raftkv_add(kv, TEXT("m/n"), 0, NULL, &sum) == RAFTKV_OK);
+    must(raftkv_add(kv, TEXT("m/n"), 0, nullptr, &sum) == RAFTKV_OK);
     return sum;
 }
 
 static int use_settings(raftkv *kv)
 {
-    int status = raftkv_set_tls(kv, variable("CA"), NULL, NULL);
+    int status = raftkv_set_tls(kv, variable("CA"), nullptr, nullptr);
     return status ? status : use_get(kv);
 }
 

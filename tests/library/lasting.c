@@ -27,11 +27,11 @@ static void *copy_events(void *watch)
     const raftkv_event *event;
     while (raftkv_watch_next(watch, RAFTKV_FOREVER, &event) == RAFTKV_OK) {
         if (raftkv_event_type(event) == RAFTKV_EVENT_DELETE)
-            return NULL;
+            return nullptr;
         append("library.events", value_of(raftkv_event_item(event)));
     }
     append("library.events", raftkv_watch_message(watch));
-    return NULL;
+    return nullptr;
 }
 
 static void note_turn(raftkv_lock *lock)
@@ -47,13 +47,13 @@ static void note_turn(raftkv_lock *lock)
 static void take_turn(raftkv *kv)
 {
     raftkv_lock *lock;
-    if (raftkv_lock_acquire(kv, TEXT("turn"), NULL, 0, TURN_TTL_MS, RAFTKV_FOREVER, &lock) !=
+    if (raftkv_lock_acquire(kv, TEXT("turn"), nullptr, 0, TURN_TTL_MS, RAFTKV_FOREVER, &lock) !=
         RAFTKV_OK)
         return;
     raftkv_options *fence = raftkv_options_new();
     raftkv_options_fence(fence, TEXT("turn"), raftkv_lock_token(lock));
     note_turn(lock);
-    raftkv_add(kv, TEXT("count"), 1, fence, NULL);
+    raftkv_add(kv, TEXT("count"), 1, fence, nullptr);
     usleep(TURN_US);
     note_turn(lock);
     raftkv_options_free(fence);
@@ -80,20 +80,21 @@ void test_lasting(void)
     gives(raftkv_set_timeout(kv, PATIENCE_MS), OK);
     gives(raftkv_set_tls(kv, "live/ca.crt", "live/app.crt", "live/app.key"), OK);
     gives(raftkv_set_password_file(kv, "app", "live/token"), OK);
-    gives(raftkv_add(kv, TEXT("count"), 1, NULL, NULL), UNAUTHENTICATED);
+    gives(raftkv_add(kv, TEXT("count"), 1, nullptr, nullptr), UNAUTHENTICATED);
     gives(raftkv_set_token_file(kv, "live/token"), OK);
     gives(raftkv_set_token_file(kv, "live/absent"), INVALID);
     gives(raftkv_set_token_file(kv, "-"), INVALID);
     directory = open(".", O_RDONLY | O_DIRECTORY);
     must(directory >= 0 && chdir("/") == 0); /* as a daemon does */
 
-    must(raftkv_watch_open(kv, TEXT("count"), NULL, &watch) == RAFTKV_OK);
-    must(raftkv_lock_acquire(kv, TEXT("library"), NULL, 0, LASTING_TTL_MS, 0, &lock) == RAFTKV_OK);
-    must(pthread_create(&copier, NULL, copy_events, watch) == 0);
+    must(raftkv_watch_open(kv, TEXT("count"), nullptr, &watch) == RAFTKV_OK);
+    must(raftkv_lock_acquire(kv, TEXT("library"), nullptr, 0, LASTING_TTL_MS, 0, &lock) ==
+         RAFTKV_OK);
+    must(pthread_create(&copier, nullptr, copy_events, watch) == 0);
     for (; faccessat(directory, "stop", F_OK, 0) != 0; usleep(TURN_US))
         take_turn(kv);
     gives(raftkv_lock_release(lock), OK);
-    pthread_join(copier, NULL);
+    pthread_join(copier, nullptr);
 
     gives(resume(kv, watch, raftkv_watch_origin(watch)), OK);
     gives(resume(kv, watch, "0123456789abcdef0123456789abcdef"), WRONG_CLUSTER);

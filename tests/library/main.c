@@ -22,17 +22,17 @@ void *__real_realloc(void *old, size_t size), *__wrap_realloc(void *old, size_t 
 
 void *__wrap_malloc(size_t size)
 {
-    return may_allocate() ? __real_malloc(size) : NULL;
+    return may_allocate() ? __real_malloc(size) : nullptr;
 }
 
 void *__wrap_calloc(size_t n, size_t size)
 {
-    return may_allocate() ? __real_calloc(n, size) : NULL;
+    return may_allocate() ? __real_calloc(n, size) : nullptr;
 }
 
 void *__wrap_realloc(void *old, size_t size)
 {
-    return may_allocate() ? __real_realloc(old, size) : NULL;
+    return may_allocate() ? __real_realloc(old, size) : nullptr;
 }
 
 const char *variable(const char *name)
@@ -46,7 +46,7 @@ raftkv *connected(void)
 {
     raftkv *kv = raftkv_new();
     must(raftkv_set_endpoints(kv, variable("ENDPOINTS")) == RAFTKV_OK);
-    must(raftkv_set_tls(kv, variable("CA"), NULL, NULL) == RAFTKV_OK);
+    must(raftkv_set_tls(kv, variable("CA"), nullptr, nullptr) == RAFTKV_OK);
     must(raftkv_set_token(kv, variable("TOKEN")) == RAFTKV_OK);
     must(raftkv_set_timeout(kv, PATIENCE_MS) == RAFTKV_OK);
     return kv;
@@ -63,7 +63,7 @@ raftkv_options *only(int option, uint64_t number)
 
 const char *value_of(const raftkv_item *item)
 {
-    const char *value = raftkv_item_value(item, NULL);
+    const char *value = raftkv_item_value(item, nullptr);
     return value ? value : "(none)";
 }
 
@@ -82,7 +82,7 @@ int main(int argc, char **argv)
                   {"memory", test_memory},     {"failover", test_failover},
                   {"exit", test_exit},         {"exit-after-openssl", test_exit_after_openssl},
                   {"lasting", test_lasting}};
-    setvbuf(stdout, NULL, _IOLBF, 0);
+    setvbuf(stdout, nullptr, _IOLBF, 0);
     signal(SIGPIPE, SIG_DFL);
     for (size_t i = 0; argc == 2 && i < sizeof(suites) / sizeof(suites[0]); i++) {
         if (strcmp(argv[1], suites[i].name) == 0) {

@@ -66,10 +66,10 @@ int fsync(int fd)
     struct journal_file file;
     if (!journal_find_open(fd, &file))
         return 0;
-    nanosleep(&(struct timespec){.tv_nsec = SYNC_NS}, NULL);
+    nanosleep(&(struct timespec){.tv_nsec = SYNC_NS}, nullptr);
     const enum journal_kind kind = strcmp(file.name, ".") == 0 ? JOURNAL_SYNC_NAMES : JOURNAL_SYNC;
     journal_begin(kind, &file, 0);
-    journal_note_names(kind, fd, &file, NULL);
+    journal_note_names(kind, fd, &file, nullptr);
     return (int)journal_end(0);
 }
 
@@ -95,7 +95,7 @@ static int open_file(int dir, const char *path, int flags, va_list rest)
     journal_begin(JOURNAL_CREATE, &file, 0);
     const int fd = (int)syscall(SYS_openat, dir, path, flags, mode);
     if (fd >= 0)
-        journal_note_names(JOURNAL_CREATE, fd, &file, NULL);
+        journal_note_names(JOURNAL_CREATE, fd, &file, nullptr);
     return (int)journal_end(fd);
 }
 
@@ -128,7 +128,7 @@ int unlinkat(int dir, const char *path, int flags)
     journal_keep(&file);
     const long result = syscall(SYS_unlinkat, dir, path, flags);
     if (result == 0)
-        journal_note_names(JOURNAL_UNLINK, -1, &file, NULL);
+        journal_note_names(JOURNAL_UNLINK, -1, &file, nullptr);
     return (int)journal_end(result);
 }
 

@@ -74,10 +74,10 @@ __attribute__((constructor)) static void journal_init(void)
     /* The node must not outlive a test that is killed. */
     prctl(PR_SET_PDEATHSIG, SIGKILL);
     const int fd = open_directly(setting("POWER_SWITCH"), O_RDWR);
-    power = mmap(NULL, sizeof(*power), PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+    power = mmap(nullptr, sizeof(*power), PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
     require(power != MAP_FAILED, "map the switch");
     close(fd);
-    own_bit = INT64_C(1) << strtol(setting("POWER_NODE"), NULL, 10);
+    own_bit = INT64_C(1) << strtol(setting("POWER_NODE"), nullptr, 10);
     journal_fd = open_directly(setting("POWER_JOURNAL"), O_WRONLY | O_APPEND | O_CREAT);
     kept_fd = open_directly(setting("POWER_KEPT"), O_PATH);
     directory_fd = open_directly(setting("POWER_DIRECTORY"), O_PATH);
@@ -175,7 +175,7 @@ void journal_note_contents(enum journal_kind kind, int fd, off_t offset, off_t b
                        .former_size = st.st_size,
                        .data_bytes = bytes < behind ? bytes : behind};
     void *former = malloc((size_t)r.data_bytes + 1);
-    require(former != NULL, "allocate a record");
+    require(former != nullptr, "allocate a record");
     read_former(fd, former, (size_t)r.data_bytes, offset);
     append(&r, former);
     free(former);

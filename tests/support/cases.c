@@ -88,7 +88,7 @@ static bool run_one(void (*run)(void))
     row[0] = '\0';
     if (setjmp(abandon) == 0)
         run();
-    case_set_hook(NULL, NULL);
+    case_set_hook(nullptr, nullptr);
     return failures == 0;
 }
 

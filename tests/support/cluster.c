@@ -31,7 +31,7 @@ static void show_traces(void *argument)
              raft_first_index(r), raft_last_index(r), raft_durable_index(r), raft_commit_index(r));
         for (uint32_t i = count > SHOWN ? count - SHOWN : 0; i < count; i++) {
             char text[200];
-            raft_trace_format(&lines[i], text, sizeof(text), NULL, NULL);
+            raft_trace_format(&lines[i], text, sizeof(text), nullptr, nullptr);
             diag("    %" PRIu64 " %s", lines[i].now_us, text);
         }
     }
@@ -47,7 +47,7 @@ struct cluster *cluster_new(struct cluster_plan plan)
 
 void cluster_free(struct cluster *c)
 {
-    case_set_hook(NULL, NULL);
+    case_set_hook(nullptr, nullptr);
     cluster_stop(c);
 }
 
@@ -85,7 +85,7 @@ static const struct raft_message *feed_packet(struct cluster *c, raft_id id,
 
 const struct raft_message *cluster_replied(const struct cluster *c)
 {
-    return c->replied ? &c->reply : NULL;
+    return c->replied ? &c->reply : nullptr;
 }
 
 const struct raft_message *cluster_feed(struct cluster *c, raft_id id, struct raft_message m)

@@ -33,7 +33,7 @@ static int position_in(const char *const *names, int count, const char *word)
 
 static uint64_t number_in(const char *word)
 {
-    return word ? (uint64_t)strtoll(word, NULL, 10) : 0;
+    return word ? (uint64_t)strtoll(word, nullptr, 10) : 0;
 }
 
 static struct slice bytes_in(const char *word)
@@ -44,7 +44,7 @@ static struct slice bytes_in(const char *word)
 /* "a..c" is a span, and "a.." one without a bound. */
 static struct span span_in(const char *word)
 {
-    const char *dots = word ? strstr(word, "..") : NULL;
+    const char *dots = word ? strstr(word, "..") : nullptr;
     if (!dots)
         return (struct span){.key = bytes_in(word)};
     return (struct span){slice_of(word, (size_t)(dots - word)),
@@ -106,7 +106,7 @@ static void append_step(struct parsed *p, struct buf *out)
     struct txn_step *s = &p->step;
     s->kind = (enum txn_kind)position_in(kinds, TXN_KINDS, p->words[0]);
     bool keyless = s->kind == TXN_COMPACT || s->kind == TXN_ADVANCE;
-    p->query.span = span_in(keyless ? NULL : p->words[1]);
+    p->query.span = span_in(keyless ? nullptr : p->words[1]);
     s->key = p->query.span.key;
     s->end = p->query.span.end;
     if (keyless || s->kind == TXN_VERSION || s->kind == TXN_ADD ||
@@ -124,8 +124,8 @@ static void append_index(const struct parsed *p, struct buf *out)
     const struct index_definition d = {
         bytes_in(p->words[1]), bytes_in(p->words[2]), bytes_in(p->words[3]),
         (enum index_type)position_in(index_type_names, INDEX_TYPES, p->words[4])};
-    int code =
-        p->words[2] ? index_create_append(out, &d, NULL) : index_drop_append(out, d.name, NULL);
+    int code = p->words[2] ? index_create_append(out, &d, nullptr)
+                           : index_drop_append(out, d.name, nullptr);
     ASSERT(code == 0);
 }
 

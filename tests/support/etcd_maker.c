@@ -65,8 +65,8 @@ static const struct maker_row *row_at(const struct etcd_maker *m, size_t rows, u
 {
     while (rows-- > 0)
         if (m->rows[rows].key == key && m->rows[rows].revision <= revision)
-            return m->rows[rows].writes > 0 ? &m->rows[rows] : NULL;
-    return NULL;
+            return m->rows[rows].writes > 0 ? &m->rows[rows] : nullptr;
+    return nullptr;
 }
 
 const struct maker_row *etcd_maker_row(const struct etcd_maker *m, unsigned key, int64_t revision)
@@ -80,7 +80,7 @@ static const struct maker_row *change(struct etcd_maker *m, unsigned key, bool p
     const struct maker_row *former = etcd_maker_row(m, key, INT64_MAX);
     struct maker_state *before = &m->states[m->count - 1], *now = before + 1;
     if (!put && !former)
-        return NULL;
+        return nullptr;
     now->revision = before->revision + 1;
     m->rows[now->rows] = (struct maker_row){key,
                                             now->revision,
@@ -139,10 +139,10 @@ void etcd_maker_random(struct etcd_maker *m, struct prng *p)
                                        .lease = kind < 3 ? lease : 0};
         if (put.lease == 0 || now->leases[lease])
             put.value = etcd_maker_value(change(m, k, true, put.lease), &value);
-        wal_write_request(out, NULL, DISK_PUT, &etcd_put_request_message, &put);
+        wal_write_request(out, nullptr, DISK_PUT, &etcd_put_request_message, &put);
     } else if (kind < 9) {
         change(m, k, false, 0);
-        wal_write_request(out, NULL, DISK_DELETE_RANGE, &etcd_delete_range_request_message,
+        wal_write_request(out, nullptr, DISK_DELETE_RANGE, &etcd_delete_range_request_message,
                           &(struct etcd_delete_range_request){.key = etcd_maker_key(k, &key)});
     } else if (kind < 14) {
         protobuf_open(DISK_TXN, &mark, out);
@@ -150,7 +150,7 @@ void etcd_maker_random(struct etcd_maker *m, struct prng *p)
         protobuf_close(mark, out);
     } else if (kind < 17) {
         now->leases[lease] = true;
-        wal_write_request(out, NULL, DISK_LEASE_GRANT, &etcd_lease_grant_request_message,
+        wal_write_request(out, nullptr, DISK_LEASE_GRANT, &etcd_lease_grant_request_message,
                           &(struct etcd_lease_grant_request){.ttl = 100 * lease, .id = lease});
     } else if (kind == 17) {
         for (unsigned i = 0; i < MAKER_KEYS; i++) {
@@ -159,12 +159,12 @@ void etcd_maker_random(struct etcd_maker *m, struct prng *p)
                 change(m, i, false, 0);
         }
         now->leases[lease] = false;
-        wal_write_request(out, NULL, DISK_LEASE_REVOKE, &etcd_lease_revoke_request_message,
+        wal_write_request(out, nullptr, DISK_LEASE_REVOKE, &etcd_lease_revoke_request_message,
                           &(struct etcd_lease_revoke_request){lease});
     } else if (kind == 18) {
         int64_t at = 1 + (int64_t)prng_below(p, (uint64_t)now->revision + 1);
         now->compacted = at > now->compacted && at <= now->revision ? at : now->compacted;
-        wal_write_request(out, NULL, DISK_COMPACTION, &etcd_compaction_request_message,
+        wal_write_request(out, nullptr, DISK_COMPACTION, &etcd_compaction_request_message,
                           &(struct etcd_compaction_request){.revision = at});
     }
 }
@@ -259,8 +259,8 @@ void etcd_maker_load(const char *directory, const char *name, struct buf *out)
 {
     struct dir_file f;
     buf_init(out, BYTES_MAX);
-    ASSERT(dir_file_open(&f, directory, name, NULL) == 0);
-    ASSERT(dir_file_load(&f, 0, f.size, out, NULL) == 0);
+    ASSERT(dir_file_open(&f, directory, name, nullptr) == 0);
+    ASSERT(dir_file_load(&f, 0, f.size, out, nullptr) == 0);
     dir_file_close(&f);
 }
 
@@ -295,7 +295,7 @@ void etcd_maker_write(struct etcd_maker *m, const char *path, size_t flushed, bo
                                        .entry_count = m->count,
                                        .segment_entries = 64};
     etcd_maker_remove(path);
-    ASSERT(wal_write(path, NULL, &what, NULL) == 0);
+    ASSERT(wal_write(path, nullptr, &what, nullptr) == 0);
     buf_init(&d.value, BYTES_MAX);
     buf_init(&file, BYTES_MAX);
     bolt_write(fill, &d, &file);
@@ -333,8 +333,8 @@ bool etcd_maker_feed(struct kv_rig *rig, struct etcd_image *image, struct buf *p
     unsigned share;
     bool done;
     buf_clear(page);
-    ASSERT(state_mirror(rig->state, &at, NULL) == 0);
-    ASSERT(etcd_image_page(image, &at.side, &at.position, page, &done, &share, NULL) == 0);
+    ASSERT(state_mirror(rig->state, &at, nullptr) == 0);
+    ASSERT(etcd_image_page(image, &at.side, &at.position, page, &done, &share, nullptr) == 0);
     ASSERT(done == (share == 1000) && share <= 1000 && done == (page->len == 0));
     if (done)
         return false;
@@ -350,9 +350,9 @@ int etcd_maker_convert(const char *path, struct kv_rig *rig, struct etcd_image_f
 {
     static const struct mirror_page_limits limits = {.bytes = 4096, .items = 8};
     struct etcd_dir *dir;
-    struct etcd_image *image = NULL;
+    struct etcd_image *image = nullptr;
     struct buf page;
-    int code = etcd_dir_open(path, NULL, &dir, err);
+    int code = etcd_dir_open(path, nullptr, &dir, err);
     if (code != 0)
         return code;
     const struct etcd_image_options o = {

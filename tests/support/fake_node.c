@@ -158,13 +158,13 @@ static const char *find_header(const char *head, const char *name)
         if (strncasecmp(line, name, len) == 0 && line[len] == ':')
             return line + len + 1 + strspn(line + len + 1, " ");
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Takes one whole request out of the input; false if there is none yet. */
 static bool take_request(struct fake_node *n, struct connection *c)
 {
-    char *end = c->len > 0 ? memmem(c->input, c->len, "\r\n\r\n", 4) : NULL;
+    char *end = c->len > 0 ? memmem(c->input, c->len, "\r\n\r\n", 4) : nullptr;
     if (!end)
         return false;
     size_t head_len = (size_t)(end - c->input) + 4;
@@ -172,7 +172,7 @@ static bool take_request(struct fake_node *n, struct connection *c)
     memcpy(head, c->input, head_len);
     head[head_len] = '\0';
     const char *length = find_header(head, "Content-Length");
-    size_t body_len = length ? strtoul(length, NULL, 10) : 0;
+    size_t body_len = length ? strtoul(length, nullptr, 10) : 0;
     if (c->len < head_len + body_len) {
         mem_free(head);
         return false;
@@ -214,7 +214,7 @@ static void read_from(struct fake_node *n, struct connection *c)
 
 static void accept_one(struct fake_node *n)
 {
-    int fd = accept4(n->listen_fd, NULL, NULL, SOCK_CLOEXEC);
+    int fd = accept4(n->listen_fd, nullptr, nullptr, SOCK_CLOEXEC);
     if (fd < 0)
         return;
     for (size_t i = 0; i < CONNECTIONS_MAX; i++) {
@@ -244,7 +244,7 @@ static void *serve(void *argument)
             fds[i + 2] = (struct pollfd){.fd = n->connections[i].fd, .events = POLLIN};
         must(poll(fds, CONNECTIONS_MAX + 2, -1) > 0);
         if (fds[0].revents)
-            return NULL;
+            return nullptr;
         for (size_t i = 0; i < CONNECTIONS_MAX; i++)
             if (fds[i + 2].revents && n->connections[i].fd >= 0)
                 read_from(n, &n->connections[i]);
@@ -267,8 +267,8 @@ struct fake_node *fake_node_start_at(const char *address, unsigned port,
     must(n->stop_fd >= 0);
     snprintf(n->url, sizeof(n->url), strchr(address, ':') ? "http://[%s]:%u" : "http://%s:%u",
              address, (unsigned)n->port);
-    must(pthread_mutex_init(&n->lock, NULL) == 0);
-    must(pthread_create(&n->thread, NULL, serve, n) == 0);
+    must(pthread_mutex_init(&n->lock, nullptr) == 0);
+    must(pthread_create(&n->thread, nullptr, serve, n) == 0);
     return n;
 }
 
@@ -286,7 +286,7 @@ void fake_node_stop(struct fake_node *n)
 {
     uint64_t one = 1;
     must(write(n->stop_fd, &one, sizeof(one)) == (ssize_t)sizeof(one));
-    must(pthread_join(n->thread, NULL) == 0);
+    must(pthread_join(n->thread, nullptr) == 0);
     for (size_t i = 0; i < CONNECTIONS_MAX; i++)
         if (n->connections[i].fd >= 0)
             end_connection(&n->connections[i], false);

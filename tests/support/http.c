@@ -51,7 +51,7 @@ int http_listen(uint16_t *port)
 
 int http_accept(int listening)
 {
-    return readable(listening) ? accept(listening, NULL, NULL) : -1;
+    return readable(listening) ? accept(listening, nullptr, nullptr) : -1;
 }
 
 bool http_say_bytes(int fd, const void *data, size_t len)
@@ -143,12 +143,12 @@ struct http_heard http_hear(int fd, bool bodyless)
         return h;
     }
     if (strncmp(h.head, "HTTP/1.", 7) == 0)
-        h.status = (int)strtol(h.head + 9, NULL, 10);
+        h.status = (int)strtol(h.head + 9, nullptr, 10);
     size_t len = bodyless || h.status == 100 || h.status == 304
                      ? 0
-                     : strtoul(http_heard_header(&h, "Content-Length"), NULL, 10);
+                     : strtoul(http_heard_header(&h, "Content-Length"), nullptr, 10);
     h.body = calloc(1, len + 1);
-    must(h.body != NULL);
+    must(h.body != nullptr);
     h.body_len = read_body(fd, h.body, len);
     return h;
 }
@@ -156,7 +156,7 @@ struct http_heard http_hear(int fd, bool bodyless)
 void http_forget(struct http_heard *h)
 {
     free(h->body);
-    h->body = NULL;
+    h->body = nullptr;
 }
 
 bool http_closed(int fd)
@@ -176,7 +176,7 @@ bool http_take_request(int fd, char *out, size_t out_bytes)
 {
     if (read_head(fd, out, out_bytes) != 1)
         return false;
-    size_t head = strlen(out), body = strtoul(find_header(out, "Content-Length"), NULL, 10);
+    size_t head = strlen(out), body = strtoul(find_header(out, "Content-Length"), nullptr, 10);
     must(head + body < out_bytes);
     size_t have = read_body(fd, out + head, body);
     out[head + have] = '\0';

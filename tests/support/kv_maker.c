@@ -154,7 +154,7 @@ struct entry *make_entry(const struct command *c, raft_index index, raft_term te
 
 struct entry *make_noop(raft_index index, raft_term term)
 {
-    struct entry *e = entry_new(RAFT_NOOP, NULL, 0);
+    struct entry *e = entry_new(RAFT_NOOP, nullptr, 0);
     entry_place(e, index, term);
     return e;
 }
@@ -227,7 +227,7 @@ static int trap_seek(void *self, struct slice from, bool reverse, bool with_valu
 {
     struct base_trap *t = self;
     t->has = t->has_next;
-    t->has_next = NULL;
+    t->has_next = nullptr;
     return trap_fails(t, err) ? ERR_IO
                               : t->real->seek(t->real->self, from, reverse, with_value, err);
 }
@@ -422,13 +422,13 @@ int kv_rig_scan(struct kv_rig *rig, const struct state_scan *scan, bool *more, c
 {
     struct scan_text t = {.space = space, .space_bytes = space_bytes};
     space[0] = '\0';
-    return state_scan(rig->state, scan, emit_text, &t, more, NULL);
+    return state_scan(rig->state, scan, emit_text, &t, more, nullptr);
 }
 
 uint64_t kv_rig_version(struct kv_rig *rig, const char *key)
 {
     struct row row;
-    int code = state_get(rig->state, slice_str(key), &row, NULL);
+    int code = state_get(rig->state, slice_str(key), &row, nullptr);
     ASSERT(code == 0 || code == ERR_NOT_FOUND);
     return code == 0 ? row.version : 0;
 }

@@ -31,7 +31,7 @@ static void io_answer(void *self, struct replica_request *request, const struct 
 
 void rig_check(struct rig_node *n)
 {
-    const char *broken = n->replica ? raft_invariant(replica_raft(n->replica)) : NULL;
+    const char *broken = n->replica ? raft_invariant(replica_raft(n->replica)) : nullptr;
 
     if (broken) {
         case_fail("node %d: %s", (int)n->id, broken);
@@ -368,7 +368,7 @@ static void read_log(const struct rig_node *n, struct raft_run *runs,
         }
         if (e->kind == RAFT_CONFIGURATION) {
             ASSERT(membership_decode(slice_of(e->data, e->size), e->index,
-                                     &memberships[start->membership_count++], NULL) == 0);
+                                     &memberships[start->membership_count++], nullptr) == 0);
         }
     }
     start->runs = runs;
@@ -415,7 +415,7 @@ void rig_start(struct rig *r, raft_id id)
     options.raft.seed = 1000 + id + r->now_us;
     n->persist_last = 0;
     rig_store_io(&io);
-    if (replica_new(&options, &io, &start, &n->replica, NULL) != 0) {
+    if (replica_new(&options, &io, &start, &n->replica, nullptr) != 0) {
         case_fail("node %d does not start", (int)id);
         case_abandon();
     }
@@ -431,11 +431,11 @@ void rig_stop(struct rig *r, raft_id id)
     struct rig_node *n = &r->nodes[id];
 
     replica_free(n->replica);
-    n->replica = NULL;
+    n->replica = nullptr;
     rig_store_lose(n);
     n->installing = false;
     state_free(n->state);
-    n->state = NULL;
+    n->state = nullptr;
     rig_net_gone(r, id);
 }
 
@@ -518,7 +518,7 @@ void rig_free(struct rig *r)
         free_node(r, &r->nodes[id]);
     }
     rig_forget_all(r);
-    while ((q = r->requests) != NULL) {
+    while ((q = r->requests) != nullptr) {
         r->requests = q->next;
         CHECK_EQ(q->answers, 1);
         mem_free(q);

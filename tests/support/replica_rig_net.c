@@ -53,7 +53,7 @@ static struct rig_waiting *find_waiting(struct rig_node *n, uint64_t context)
             return &n->waiting[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static void end_waiting(struct rig_node *n, struct rig_waiting *w)
@@ -156,7 +156,7 @@ struct rig_packet *rig_find(struct rig *r, enum raft_message_type type, raft_id 
             return r->packets[i - 1];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 struct rig_packet *rig_nth(struct rig *r, enum raft_message_type type, raft_id from, raft_id to,
@@ -167,7 +167,7 @@ struct rig_packet *rig_nth(struct rig *r, enum raft_message_type type, raft_id f
             return r->packets[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 size_t rig_count(struct rig *r, enum raft_message_type type, raft_id from, raft_id to)
@@ -390,7 +390,7 @@ void rig_beat(struct rig *r)
 {
     struct rig_packet *p;
 
-    while ((p = rig_nth(r, RAFT_HEARTBEAT, 1, 0, 0)) != NULL) {
+    while ((p = rig_nth(r, RAFT_HEARTBEAT, 1, 0, 0)) != nullptr) {
         grant(r, p);
     }
     rig_settle(r);
@@ -404,12 +404,12 @@ void rig_lead(struct rig *r)
         rig_sleep(r, RIG_HEARTBEAT);
         rig_tick(r, 1);
         rig_settle(r);
-        while ((p = rig_nth(r, RAFT_PRE_VOTE, 1, 0, 0)) != NULL ||
-               (p = rig_nth(r, RAFT_VOTE, 1, 0, 0)) != NULL) {
+        while ((p = rig_nth(r, RAFT_PRE_VOTE, 1, 0, 0)) != nullptr ||
+               (p = rig_nth(r, RAFT_VOTE, 1, 0, 0)) != nullptr) {
             grant(r, p);
             rig_settle(r);
         }
-        while ((p = rig_nth(r, RAFT_APPEND, 1, 0, 0)) != NULL) {
+        while ((p = rig_nth(r, RAFT_APPEND, 1, 0, 0)) != nullptr) {
             rig_accept(r, p);
             rig_settle(r);
         }

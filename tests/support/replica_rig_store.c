@@ -17,7 +17,7 @@ const struct entry *rig_disk_entry(const struct rig_node *n, raft_index index)
 {
     return index > n->disk.base.index && index <= rig_disk_last(n)
                ? n->disk.log[index - n->disk.base.index - 1]
-               : NULL;
+               : nullptr;
 }
 
 void rig_disk_truncate(struct rig_node *n, raft_index from)
@@ -132,7 +132,7 @@ bool rig_log_read_one(struct rig *r, raft_id id, int code)
 {
     struct rig_node *n = &r->nodes[id];
     struct rig_log_read read;
-    struct entry **entries = NULL;
+    struct entry **entries = nullptr;
     size_t count = 0;
 
     if (n->log_read_count == 0) {
@@ -221,7 +221,7 @@ static void evaluate_read(struct rig_node *n, struct rig_request *q)
 
     q->evaluations++;
     q->at = state_applied(n->state);
-    q->code = state_get(n->state, slice_str(q->key), &row, NULL);
+    q->code = state_get(n->state, slice_str(q->key), &row, nullptr);
     q->version = q->code == 0 ? row.version : 0;
     snprintf(q->value, sizeof q->value, "%.*s", q->code == 0 ? (int)row.value.len : 0,
              q->code == 0 ? (const char *)row.value.data : "");
@@ -233,7 +233,7 @@ static void evaluate_apply(struct rig_node *n, struct rig_work *w)
     for (size_t i = 0; i < w->count; i++) {
         struct entry *e = w->entries[i];
 
-        if (state_apply(n->state, e, &w->results[i].result, NULL) != 0) {
+        if (state_apply(n->state, e, &w->results[i].result, nullptr) != 0) {
             case_fail("node %d: entry %llu is not applied", (int)n->id,
                       (unsigned long long)e->index);
         }
@@ -243,7 +243,7 @@ static void evaluate_apply(struct rig_node *n, struct rig_work *w)
         entry_unref(e);
     }
     mem_free(w->entries);
-    w->entries = NULL;
+    w->entries = nullptr;
 }
 
 bool rig_evaluate_one(struct rig *r, raft_id id)
@@ -294,7 +294,7 @@ static void flush(struct rig_node *n)
 {
     const struct memtable *m;
 
-    while ((m = state_freeze(n->state)) != NULL) {
+    while ((m = state_freeze(n->state)) != nullptr) {
         base_map_flush(n->map, m);
         state_flushed(n->state, m);
     }

@@ -43,7 +43,7 @@ static void remove_name(const char *dir, const char *name, void *argument)
 
 void store_remove_dir(const char *path)
 {
-    visit(path, remove_name, NULL);
+    visit(path, remove_name, nullptr);
     rmdir(path);
 }
 

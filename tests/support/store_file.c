@@ -15,8 +15,8 @@ static void succeeds(int code, const struct err *err)
 void store_file_open(struct store_file *f)
 {
     *f = (struct store_file){.path = store_fresh_path("state")};
-    must(data_dir_open(f->path, &f->dir, NULL) == 0);
-    must(kv_store_prepare(f->dir, 1, true, NULL) == 0);
+    must(data_dir_open(f->path, &f->dir, nullptr) == 0);
+    must(kv_store_prepare(f->dir, 1, true, nullptr) == 0);
     store_file_reopen(f);
 }
 
@@ -24,8 +24,8 @@ void store_file_stop(struct store_file *f)
 {
     kv_reader_close(f->reader);
     kv_writer_close(f->writer);
-    f->reader = NULL;
-    f->writer = NULL;
+    f->reader = nullptr;
+    f->writer = nullptr;
 }
 
 void store_file_reopen(struct store_file *f)
@@ -86,7 +86,7 @@ bool store_file_tidy(struct store_file *f)
 int64_t store_file_number(struct store_file *f, const char *sql)
 {
     struct err err = {0};
-    sqlite3 *db = NULL;
+    sqlite3 *db = nullptr;
     int64_t number = 0;
     char path[4096];
     snprintf(path, sizeof(path), "%s/kv.1.db", data_dir_path(f->dir));

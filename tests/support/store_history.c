@@ -129,31 +129,31 @@ bool store_same_row(const struct row *a, const struct row *b)
 
 static int next_whole(const struct history_base *h, struct event *e)
 {
-    int code = h->next(h->self, e, NULL);
-    return code ? code : h->values(h->self, EVENT_VALUE | EVENT_FORMER, e, NULL);
+    int code = h->next(h->self, e, nullptr);
+    return code ? code : h->values(h->self, EVENT_VALUE | EVENT_FORMER, e, nullptr);
 }
 
 /* Compares up to `count` events from a position on, and the landmark before each. */
 static const char *events_differ(const struct history_base *a, const struct history_base *b,
                                  kv_version version, struct slice key, uint64_t count)
 {
-    if (a->seek(a->self, version, key, NULL) || b->seek(b->self, version, key, NULL))
+    if (a->seek(a->self, version, key, nullptr) || b->seek(b->self, version, key, nullptr))
         return "seeking an event";
     for (; count > 0; count--) {
         struct event x, y;
         kv_version mark_x = 0, mark_y = 0;
         int left = next_whole(a, &x), right = next_whole(b, &y);
         if (left || right)
-            return left == ERR_NOT_FOUND && right == left ? NULL : "number of events";
-        left = a->landmark(a->self, y.row.key, y.row.version - 1, &mark_x, NULL);
-        right = b->landmark(b->self, y.row.key, y.row.version - 1, &mark_y, NULL);
+            return left == ERR_NOT_FOUND && right == left ? nullptr : "number of events";
+        left = a->landmark(a->self, y.row.key, y.row.version - 1, &mark_x, nullptr);
+        right = b->landmark(b->self, y.row.key, y.row.version - 1, &mark_y, nullptr);
         if (left != right || (left == 0 && mark_x != mark_y))
             return "a landmark";
         if (!store_same_row(&x.row, &y.row) || !store_same_row(&x.former, &y.former) ||
             x.deleted != y.deleted || x.expired != y.expired || x.step != y.step)
             return "an event";
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Advances `*key` to the next key that has a landmark after the floor. */
@@ -165,12 +165,13 @@ static int next_marked(const struct history_base *h, kv_version floor, bool reve
         kv_version version;
         if (!reverse && key->len > 0)
             must(buf_append_byte(key, 0) == 0);
-        int code = h->landmark_key(h->self, slice_of(key->data, key->len), reverse, &found, NULL);
+        int code =
+            h->landmark_key(h->self, slice_of(key->data, key->len), reverse, &found, nullptr);
         if (code)
             return code;
         buf_clear(key);
         must(buf_append(key, found.data, found.len) == 0);
-        code = h->landmark(h->self, found, floor, &version, NULL);
+        code = h->landmark(h->self, found, floor, &version, nullptr);
         if (code != ERR_NOT_FOUND)
             return code;
     }
@@ -189,7 +190,7 @@ static const char *marked_keys_differ(const struct history_base *a, const struct
     } while (!left && !right && !slice_compare(slice_of(x.data, x.len), slice_of(y.data, y.len)));
     buf_release(&x);
     buf_release(&y);
-    return left == ERR_NOT_FOUND && right == left ? NULL : "the keys that have landmarks";
+    return left == ERR_NOT_FOUND && right == left ? nullptr : "the keys that have landmarks";
 }
 
 const char *store_history_differs(const struct history_base *a, const struct history_base *b,

@@ -62,7 +62,7 @@ void store_apply_random(struct kv_rig *rig, struct prng *p, unsigned count)
     for (unsigned i = 0; i < count; i++) {
         struct entry *e = store_random_entry(p, rig->index + 1, rig->term);
         struct apply_result result;
-        must(state_apply(rig->state, e, &result, NULL) == 0);
+        must(state_apply(rig->state, e, &result, nullptr) == 0);
         entry_unref(e);
         rig->index++;
     }
@@ -102,7 +102,7 @@ static const char *seeks_differ(const struct state_base *a, struct slice key, bo
         return "reading";
     if (!reverse && code == 0 && slice_compare(after.key, here) <= 0)
         return "a key behind is not behind";
-    return NULL;
+    return nullptr;
 }
 
 static const char *rows_differ(const struct state_base *a, const struct state_base *b, bool reverse,
@@ -137,11 +137,11 @@ static const char *rows_differ(const struct state_base *a, const struct state_ba
         code = a->get(a->self, y.key, false, &found, &err);
         if (code || found.value.len || found.version != y.version)
             return failed_or(code, "a row by key, without value");
-        const char *what = number++ % 16 == 0 ? seeks_differ(a, y.key, reverse) : NULL;
+        const char *what = number++ % 16 == 0 ? seeks_differ(a, y.key, reverse) : nullptr;
         if (what)
             return what;
     }
-    return NULL;
+    return nullptr;
 }
 
 static int by_client(const void *a, const void *b)
@@ -163,7 +163,7 @@ static const char *images_differ(struct kv_image *file, const struct state_image
     if (got->session_count != want->session_count)
         return "number of sessions";
     if (!got->session_count)
-        return NULL;
+        return nullptr;
     struct session *sorted = mem_dup(want->sessions, sizeof(*sorted) * want->session_count);
     qsort(sorted, want->session_count, sizeof(*sorted), by_client);
     qsort(file->sessions, got->session_count, sizeof(*sorted), by_client);
@@ -171,7 +171,7 @@ static const char *images_differ(struct kv_image *file, const struct state_image
     for (size_t i = 0; i < got->session_count; i++)
         same = same && session_equal(&file->sessions[i], &sorted[i]);
     mem_free(sorted);
-    return same ? NULL : "a session";
+    return same ? nullptr : "a session";
 }
 
 static struct digest table_digest(const struct state_base *b,
@@ -179,8 +179,8 @@ static struct digest table_digest(const struct state_base *b,
 {
     struct digest sum = {0};
     struct row row;
-    must(b->seek(b->self, (struct slice){0}, false, true, NULL) == 0);
-    while (b->next(b->self, &row, NULL) == 0)
+    must(b->seek(b->self, (struct slice){0}, false, true, nullptr) == 0);
+    while (b->next(b->self, &row, nullptr) == 0)
         sum = digest_add(sum, of(&row));
     return sum;
 }
@@ -202,7 +202,7 @@ const char *store_kv_differs_open(struct kv_writer *w, struct kv_reader *r, stru
     struct state_base base;
     struct digest digest;
     uint64_t keys;
-    if (kv_writer_image(w, &file, NULL))
+    if (kv_writer_image(w, &file, nullptr))
         return "reading the image";
     base_map_image(map, &want);
     const char *what = images_differ(&file, &want);
@@ -210,7 +210,7 @@ const char *store_kv_differs_open(struct kv_writer *w, struct kv_reader *r, stru
     kv_reader_base(r, &base);
     const struct state_base *model = base_map_base(map);
     raft_index applied = 0;
-    if (!what && (base.view(base.self, &applied, NULL) != 0 || applied != want.applied))
+    if (!what && (base.view(base.self, &applied, nullptr) != 0 || applied != want.applied))
         what = "the index of the view";
     for (int reverse = 0; reverse < 2 && !what; reverse++) {
         what = rows_differ(&base, model, reverse, &digest, &keys);
@@ -229,7 +229,7 @@ const char *store_kv_differs(struct data_dir *dir, uint64_t generation, struct b
     struct kv_writer *w;
     struct kv_reader *r;
     struct err err = {0};
-    if (kv_writer_open(dir, generation, NULL, &w, &err)) {
+    if (kv_writer_open(dir, generation, nullptr, &w, &err)) {
         diag("%s", err.text);
         return "opening";
     }

@@ -49,7 +49,7 @@ static void know(struct world *w, raft_index until)
                 ? store_upgrade_entry(w->format_5_at, w->rig.term, STATE_FORMAT_5)
                 : store_history_entry(&w->prng, w->rig.state, w->upgrade_at, w->rig.term);
         w->known++;
-        must(state_apply(w->rig.state, e, &w->answers[w->known], NULL) == 0);
+        must(state_apply(w->rig.state, e, &w->answers[w->known], nullptr) == 0);
         w->entries[w->known] = e;
         w->rig.index = w->known;
     }
@@ -61,7 +61,7 @@ static struct membership membership_at(const struct world *w, raft_index index)
     for (; index > 0; index--) {
         const struct entry *e = w->entries[index];
         if (e->kind == RAFT_CONFIGURATION) {
-            must(membership_decode(slice_of(e->data, e->size), index, &m, NULL) == 0);
+            must(membership_decode(slice_of(e->data, e->size), index, &m, nullptr) == 0);
             break;
         }
     }
@@ -76,10 +76,10 @@ static void settle(struct world *w)
     raft_index checkpointed = 0;
     for (const struct memtable *m = state_freeze(w->rig.state); m;
          m = state_oldest_frozen(w->rig.state)) {
-        must(kv_writer_flush(w->source_writer, m, &w->source_digest, &keys, NULL) == 0);
+        must(kv_writer_flush(w->source_writer, m, &w->source_digest, &keys, nullptr) == 0);
         kv_rig_flush_oldest(&w->rig);
     }
-    must(kv_writer_checkpoint(w->source_writer, &checkpointed, NULL) == 0);
+    must(kv_writer_checkpoint(w->source_writer, &checkpointed, nullptr) == 0);
     must(checkpointed == w->known);
 }
 
@@ -88,7 +88,7 @@ void world_make_snapshot(struct world *w)
     struct err err = {0};
     know(w, w->acked + world_pick(w, AHEAD_MAX));
     settle(w);
-    must(snapshot_take(w->source, 1, NULL, NULL, &w->snapshot, &err) == 0);
+    must(snapshot_take(w->source, 1, nullptr, nullptr, &w->snapshot, &err) == 0);
     must(w->snapshot.index == w->known);
     w->snapshot_bytes = mem_alloc(w->snapshot.bytes);
     size_t len;
@@ -98,13 +98,13 @@ void world_make_snapshot(struct world *w)
                  0 &&
              len > 0);
     }
-    snapshot_delete(w->source, w->snapshot.index, NULL);
+    snapshot_delete(w->source, w->snapshot.index, nullptr);
 }
 
 void world_drop_snapshot(struct world *w)
 {
     mem_free(w->snapshot_bytes);
-    w->snapshot_bytes = NULL;
+    w->snapshot_bytes = nullptr;
 }
 
 /* ---- a start ---- */
@@ -128,7 +128,7 @@ static int apply(struct world *w, struct entry *e, struct err *err)
     struct apply_result r;
     int code = state_apply(w->state, e, &r, err);
     if (code == 0 && !same_answer(&r, &w->answers[e->index]))
-        world_fail(w, "an answer differs", NULL);
+        world_fail(w, "an answer differs", nullptr);
     return code;
 }
 
@@ -144,7 +144,7 @@ static int replay(struct world *w, struct err *err)
             return code;
         for (size_t i = 0; i < count; i++) {
             if (!same_entry(e[i], w->entries[at + i]))
-                world_fail(w, "an entry differs", NULL);
+                world_fail(w, "an entry differs", nullptr);
             if (code == 0 && at + i > state_applied(w->state))
                 code = apply(w, e[i], err);
             entry_unref(e[i]);
@@ -163,7 +163,7 @@ static int open_state(struct world *w, bool reset, struct err *err)
     if (code == 0)
         code = kv_store_repair_checksums(w->dir, w->generation, &resealed, err);
     if (code == 0)
-        code = kv_writer_open(w->dir, w->generation, NULL, &w->writer, err);
+        code = kv_writer_open(w->dir, w->generation, nullptr, &w->writer, err);
     if (code == 0)
         code = kv_reader_open(w->dir, w->generation, &w->reader, err);
     if (code == 0)
@@ -191,16 +191,16 @@ static void check_log(struct world *w, const struct log_store_state *s)
         w->sum->installs++;
     }
     if (s->kv_generation != w->generation)
-        world_fail(w, "another generation", NULL);
+        world_fail(w, "another generation", nullptr);
     if (s->last_index != w->acked && s->last_index != w->attempted)
-        world_fail(w, "the end of the log", NULL);
+        world_fail(w, "the end of the log", nullptr);
     if (installed && s->snapshot_index != w->snapshot.index)
-        world_fail(w, "the snapshot is not where the log begins", NULL);
+        world_fail(w, "the snapshot is not where the log begins", nullptr);
     struct membership m = membership_at(w, s->snapshot_index);
     if (!membership_equal(&s->snapshot_membership, &m))
-        world_fail(w, "the membership where the log begins", NULL);
+        world_fail(w, "the membership where the log begins", nullptr);
     if (s->snapshot_index && s->snapshot_term != w->entries[s->snapshot_index]->term)
-        world_fail(w, "the term where the log begins", NULL);
+        world_fail(w, "the term where the log begins", nullptr);
     w->installing = false;
     w->log_base = s->snapshot_index;
     w->acked = w->attempted = s->last_index;
@@ -213,7 +213,7 @@ int world_try_start(struct world *w, struct err *err)
     w->sum->starts++;
     int code = log_store_open(w->dir, "node1", &w->log, &s, err);
     if (code) {
-        w->log = NULL;
+        w->log = nullptr;
         return code;
     }
     check_log(w, &s);
@@ -225,9 +225,9 @@ int world_try_start(struct world *w, struct err *err)
         return code;
     raft_index applied = state_applied(w->state);
     if (applied < w->log_base || applied > w->acked)
-        world_fail(w, "the log does not go on where the state ends", NULL);
+        world_fail(w, "the log does not go on where the state ends", nullptr);
     if (applied < w->checkpointed)
-        world_fail(w, "lost behind a checkpoint", NULL);
+        world_fail(w, "lost behind a checkpoint", nullptr);
     w->checkpointed = applied;
     return w->failure ? 0 : replay(w, err);
 }
@@ -248,13 +248,13 @@ void world_stop(struct world *w)
     if (w->writer)
         kv_writer_close(w->writer);
     if (w->log)
-        log_store_close(w->log, NULL);
+        log_store_close(w->log, nullptr);
     data_dir_close(w->dir);
-    w->state = NULL;
-    w->reader = NULL;
-    w->writer = NULL;
-    w->log = NULL;
-    w->dir = NULL;
+    w->state = nullptr;
+    w->reader = nullptr;
+    w->writer = nullptr;
+    w->log = nullptr;
+    w->dir = nullptr;
 }
 
 /* ---- steps: 0, or the code with which a process would end ---- */
@@ -350,20 +350,20 @@ static void take(struct world *w, struct err *err)
 {
     struct snapshot_info info;
     struct kv_image image;
-    if (snapshot_take(w->dir, w->generation, NULL, NULL, &info, err) != 0) {
+    if (snapshot_take(w->dir, w->generation, nullptr, nullptr, &info, err) != 0) {
         note(w, "snapshot", err);
         return;
     }
     w->sum->taken++;
     struct membership m = membership_at(w, info.index);
     if (!membership_equal(&info.membership, &m))
-        world_fail(w, "the membership in a snapshot", NULL);
-    if (kv_writer_image(w->writer, &image, NULL) == 0) {
+        world_fail(w, "the membership in a snapshot", nullptr);
+    if (kv_writer_image(w->writer, &image, nullptr) == 0) {
         if (info.index != image.image.applied || !digest_equal(info.state_digest, image.digest))
-            world_fail(w, "what a snapshot says", NULL);
+            world_fail(w, "what a snapshot says", nullptr);
         mem_free(image.sessions);
     }
-    snapshot_delete(w->dir, info.index, NULL);
+    snapshot_delete(w->dir, info.index, nullptr);
 }
 
 static int receive(struct world *w, struct err *err)
@@ -371,7 +371,7 @@ static int receive(struct world *w, struct err *err)
     enum { CHUNK = 30000 };
     struct snapshot_receiver *r;
     struct snapshot_info info;
-    int code = snapshot_receive_open(w->dir, &w->snapshot, NULL, &r, err);
+    int code = snapshot_receive_open(w->dir, &w->snapshot, nullptr, &r, err);
     if (code)
         return code;
     for (uint64_t at; code == 0 && (at = snapshot_receive_offset(r)) < w->snapshot.bytes;) {
@@ -380,7 +380,7 @@ static int receive(struct world *w, struct err *err)
             snapshot_receive_chunk(r, at, w->snapshot_bytes + at, left < CHUNK ? left : CHUNK, err);
     }
     if (code == 0)
-        code = snapshot_receive_finish(r, w->generation + 1, NULL, &info, err);
+        code = snapshot_receive_finish(r, w->generation + 1, nullptr, &info, err);
     snapshot_receive_close(r, false);
     return code;
 }
@@ -395,8 +395,8 @@ int world_install(struct world *w, struct err *err)
     bool keep = w->acked >= index, kept = !keep;
     kv_reader_close(w->reader);
     kv_writer_close(w->writer);
-    w->reader = NULL;
-    w->writer = NULL;
+    w->reader = nullptr;
+    w->writer = nullptr;
     w->installing = true;
     w->attempted = keep ? w->acked : index;
     int code = log_store_install(w->log, w->generation + 1, index, w->snapshot.term,
@@ -404,7 +404,7 @@ int world_install(struct world *w, struct err *err)
     if (code)
         return code;
     if (kept != keep)
-        world_fail(w, "the log's tail", NULL);
+        world_fail(w, "the log's tail", nullptr);
     w->sum->installs++;
     w->sum->tails += keep && w->acked > index;
     w->installing = false;
@@ -453,7 +453,7 @@ int world_shrink(struct world *w, struct err *err)
     enum { STEPS_MAX = 200, FLUSHES = 3 };
     uint64_t request = kv_writer_shrink(w->writer);
     int code = 0;
-    for (int i = 0; code == 0 && kv_writer_shrunk(w->writer, request, NULL) == ERR_AGAIN; i++) {
+    for (int i = 0; code == 0 && kv_writer_shrunk(w->writer, request, nullptr) == ERR_AGAIN; i++) {
         must(i < STEPS_MAX);
         code = clean_up(w, err);
         if (code == 0 && i < FLUSHES) {
@@ -462,7 +462,7 @@ int world_shrink(struct world *w, struct err *err)
             code = code ? code : flush(w, err);
         }
     }
-    w->sum->copies += kv_writer_shrunk(w->writer, request, NULL) == 0;
+    w->sum->copies += kv_writer_shrunk(w->writer, request, nullptr) == 0;
     return code ? code : world_advance(w, err);
 }
 
@@ -489,12 +489,12 @@ void world_catch_up(struct world *w)
         return;
     const char *what = store_kv_differs_open(w->writer, w->reader, w->rig.map);
     if (what)
-        world_fail(w, what, NULL);
+        world_fail(w, what, nullptr);
     struct kv_image image;
-    must(kv_writer_image(w->writer, &image, NULL) == 0);
+    must(kv_writer_image(w->writer, &image, nullptr) == 0);
     mem_free(image.sessions);
     if (!digest_equal(image.digest, w->source_digest))
-        world_fail(w, "the digest differs from that of a member without faults", NULL);
+        world_fail(w, "the digest differs from that of a member without faults", nullptr);
 }
 
 /* ---- life ---- */
@@ -515,7 +515,7 @@ struct world *world_new(uint64_t seed, raft_index upgrade_at, struct totals *sum
     kv_rig_init(&w->rig, &options);
     must(data_dir_open(w->source_path, &w->source, &err) == 0);
     must(kv_store_prepare(w->source, 1, true, &err) == 0);
-    must(kv_writer_open(w->source, 1, NULL, &w->source_writer, &err) == 0);
+    must(kv_writer_open(w->source, 1, nullptr, &w->source_writer, &err) == 0);
     return w;
 }
 

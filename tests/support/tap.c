@@ -158,7 +158,7 @@ uint64_t test_seed(void)
     static bool known;
     if (!known) {
         const char *text = getenv("RAFTKV_SEED");
-        seed = text ? strtoull(text, NULL, 0) : 20260101;
+        seed = text ? strtoull(text, nullptr, 0) : 20260101;
         known = true;
         printf("# RAFTKV_SEED=%" PRIu64 "\n", seed);
     }

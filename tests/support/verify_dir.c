@@ -46,7 +46,7 @@ static struct entry *entry_at(struct maker *m, raft_index index)
         return make_configuration(&m->first, 1, 1);
     if (index == 2)
         return make_noop(2, term);
-    struct entry *scripted = m->plan->script ? m->plan->script(index, term) : NULL;
+    struct entry *scripted = m->plan->script ? m->plan->script(index, term) : nullptr;
     return scripted ? scripted : store_random_entry(other ? &m->other : &m->prng, index, term);
 }
 
@@ -58,20 +58,20 @@ static void begin(struct maker *m, const char *path, const struct dir_plan *plan
     prng_seed(&m->prng, plan->seed);
     prng_seed(&m->other, plan->seed + 1000);
     cluster = membership_cluster_id(&m->first);
-    must(data_dir_open(path, &m->dir, NULL) == 0);
-    must(log_store_open(m->dir, "node1", &m->log, &state, NULL) == 0);
+    must(data_dir_open(path, &m->dir, nullptr) == 0);
+    must(log_store_open(m->dir, "node1", &m->log, &state, nullptr) == 0);
     log_store_forget_start(m->log);
     struct log_write w = {.hard_state = true,
                           .hard.term = term_at(m, plan->last) + 1,
                           .hard.vote = 0x702,
                           .set_cluster = true,
                           .cluster_id = cluster};
-    must(log_store_write(m->log, &w, 1, NULL) == 0);
-    must(kv_store_prepare(m->dir, 1, true, NULL) == 0);
-    must(kv_writer_open(m->dir, 1, NULL, &m->writer, NULL) == 0);
-    must(kv_writer_set_cluster(m->writer, cluster, NULL) == 0);
-    must(kv_writer_image(m->writer, &m->image, NULL) == 0);
-    must(kv_reader_open(m->dir, 1, &m->reader, NULL) == 0);
+    must(log_store_write(m->log, &w, 1, nullptr) == 0);
+    must(kv_store_prepare(m->dir, 1, true, nullptr) == 0);
+    must(kv_writer_open(m->dir, 1, nullptr, &m->writer, nullptr) == 0);
+    must(kv_writer_set_cluster(m->writer, cluster, nullptr) == 0);
+    must(kv_writer_image(m->writer, &m->image, nullptr) == 0);
+    must(kv_reader_open(m->dir, 1, &m->reader, nullptr) == 0);
     kv_reader_base(m->reader, &m->base);
     m->state = state_new(&state_options_default, &m->base, &m->image.image);
 }
@@ -82,7 +82,7 @@ static void flush(struct maker *m)
     uint64_t keys;
     const struct memtable *t;
     while ((t = state_oldest_frozen(m->state)) || (t = state_freeze(m->state))) {
-        must(kv_writer_flush(m->writer, t, &digest, &keys, NULL) == 0);
+        must(kv_writer_flush(m->writer, t, &digest, &keys, nullptr) == 0);
         kv_reader_refresh(m->reader);
         state_flushed(m->state, t);
     }
@@ -97,19 +97,20 @@ static void at_index(struct maker *m, raft_index index)
         index % FLUSH_EVERY == 0)
         flush(m);
     if (index == p->snapshot)
-        must(snapshot_take(m->dir, 1, NULL, NULL, &info, NULL) == 0 && info.index == index);
+        must(snapshot_take(m->dir, 1, nullptr, nullptr, &info, nullptr) == 0 &&
+             info.index == index);
     if (index == p->compacted) { /* not before the state is in its file */
-        must(kv_writer_checkpoint(m->writer, &checkpointed, NULL) == 0 && checkpointed == index);
+        must(kv_writer_checkpoint(m->writer, &checkpointed, nullptr) == 0 && checkpointed == index);
         must(log_store_compact(m->log, index, term_at(m, index), state_membership(m->state),
-                               NULL) == 0);
+                               nullptr) == 0);
         while (log_store_compacting(m->log))
-            must(log_store_compact_slice(m->log, NULL) == 0);
+            must(log_store_compact_slice(m->log, nullptr) == 0);
     }
     /* Half of the way is in the files, the rest in the WALs. */
     if (index == p->applied / 2) {
         bool done;
-        must(kv_writer_checkpoint(m->writer, &checkpointed, NULL) == 0);
-        must(log_store_checkpoint(m->log, &done, NULL) == 0);
+        must(kv_writer_checkpoint(m->writer, &checkpointed, nullptr) == 0);
+        must(log_store_checkpoint(m->log, &done, nullptr) == 0);
     }
 }
 
@@ -119,14 +120,14 @@ static void end(struct maker *m)
     mem_free(m->image.sessions);
     kv_reader_close(m->reader);
     kv_writer_close(m->writer);
-    must(log_store_close(m->log, NULL) == 0);
+    must(log_store_close(m->log, nullptr) == 0);
     data_dir_close(m->dir);
 }
 
 const char *verify_make_dir(const char *name, const struct dir_plan *plan)
 {
     struct maker m;
-    const char *path = store_fresh_path(name), *taken = NULL;
+    const char *path = store_fresh_path(name), *taken = nullptr;
     begin(&m, path, plan);
     for (raft_index i = 1; i <= plan->last;) {
         struct entry *e[ENTRIES_A_WRITE];
@@ -134,11 +135,11 @@ const char *verify_make_dir(const char *name, const struct dir_plan *plan)
         for (; count < ENTRIES_A_WRITE && i + count <= plan->last; count++)
             e[count] = entry_at(&m, i + count);
         struct log_write w = {.entries = e, .entry_count = count};
-        must(log_store_write(m.log, &w, 1, NULL) == 0);
+        must(log_store_write(m.log, &w, 1, nullptr) == 0);
         for (size_t k = 0; k < count; k++, i++) {
             struct apply_result result;
             if (i <= plan->applied) {
-                must(state_apply(m.state, e[k], &result, NULL) == 0);
+                must(state_apply(m.state, e[k], &result, nullptr) == 0);
                 at_index(&m, i);
             }
             entry_unref(e[k]);
@@ -160,8 +161,8 @@ static sqlite3 *file_open(const char *dir, const char *file)
     sqlite3 *db;
     snprintf(path, sizeof(path), "%s/%s", dir, file);
     int sums = strcmp(file, "raft.db") == 0 ? 0 : SQ_SUMS;
-    must(sq_open(path, SQ_WRITE | sums, &db, NULL) == 0);
-    must(sq_exec(db, "PRAGMA locking_mode=EXCLUSIVE", NULL) == 0);
+    must(sq_open(path, SQ_WRITE | sums, &db, nullptr) == 0);
+    must(sq_exec(db, "PRAGMA locking_mode=EXCLUSIVE", nullptr) == 0);
     return db;
 }
 
@@ -169,9 +170,9 @@ static void file_close(sqlite3 *db)
 {
     int frames, moved;
     char mode[16];
-    must(sq_text(db, "PRAGMA journal_mode", mode, sizeof(mode), NULL) == 0);
+    must(sq_text(db, "PRAGMA journal_mode", mode, sizeof(mode), nullptr) == 0);
     if (strcmp(mode, "wal") == 0)
-        must(sq_checkpoint(db, SQLITE_CHECKPOINT_TRUNCATE, &frames, &moved, NULL) == 0);
+        must(sq_checkpoint(db, SQLITE_CHECKPOINT_TRUNCATE, &frames, &moved, nullptr) == 0);
     sq_close(db);
 }
 
@@ -179,7 +180,7 @@ void verify_sql(const char *dir, const char *file, const char *sql)
 {
     sqlite3 *db = file_open(dir, file);
     struct err err = {0};
-    sqlite3_db_config(db, SQLITE_DBCONFIG_DEFENSIVE, 0, NULL);
+    sqlite3_db_config(db, SQLITE_DBCONFIG_DEFENSIVE, 0, nullptr);
     if (sq_exec(db, sql, &err) != 0) {
         diag("%s: %s", sql, err.text);
         must(false);
@@ -191,8 +192,8 @@ void verify_set_u64(const char *dir, const char *file, const char *name, uint64_
 {
     sqlite3 *db = file_open(dir, file);
     struct sq_meta meta;
-    must(sq_meta_open(&meta, db, NULL) == 0);
-    must(sq_meta_set_u64(&meta, name, value, NULL) == 0);
+    must(sq_meta_open(&meta, db, nullptr) == 0);
+    must(sq_meta_set_u64(&meta, name, value, nullptr) == 0);
     sq_meta_close(&meta);
     file_close(db);
 }
@@ -201,8 +202,8 @@ void verify_set_digest(const char *dir, const char *file, const char *name, stru
 {
     sqlite3 *db = file_open(dir, file);
     struct sq_meta meta;
-    must(sq_meta_open(&meta, db, NULL) == 0);
-    must(sq_meta_set_digest(&meta, name, value, NULL) == 0);
+    must(sq_meta_open(&meta, db, nullptr) == 0);
+    must(sq_meta_set_digest(&meta, name, value, nullptr) == 0);
     sq_meta_close(&meta);
     file_close(db);
 }
@@ -215,8 +216,8 @@ void verify_set_membership(const char *dir, const char *file, const char *name,
     struct buf b;
     buf_init(&b, LIMIT_MEMBERSHIP_BYTES);
     must(membership_encode(m, &b) > 0);
-    must(sq_meta_open(&meta, db, NULL) == 0);
-    must(sq_meta_set_bytes(&meta, name, slice_of(b.data, b.len), NULL) == 0);
+    must(sq_meta_open(&meta, db, nullptr) == 0);
+    must(sq_meta_set_bytes(&meta, name, slice_of(b.data, b.len), nullptr) == 0);
     sq_meta_close(&meta);
     buf_release(&b);
     file_close(db);
@@ -229,13 +230,13 @@ void verify_set_entry(const char *dir, const struct entry *e)
     must(sq_prepare(db,
                     "INSERT OR REPLACE INTO log(idx, term, kind, crc, data) "
                     "VALUES(?1, ?2, ?3, ?4, ?5)",
-                    &st, NULL) == 0);
+                    &st, nullptr) == 0);
     sq_bind_u64(st, 1, e->index);
     sq_bind_u64(st, 2, e->term);
     sq_bind_u64(st, 3, e->kind);
     sq_bind_u64(st, 4, e->crc);
     sq_bind_bytes(st, 5, slice_of(e->data, e->size));
-    must(sq_done(st, NULL) == 0);
+    must(sq_done(st, nullptr) == 0);
     sqlite3_finalize(st);
     file_close(db);
 }
@@ -388,7 +389,7 @@ static void picture_file(const char *dir, const char *name, struct buf *out)
     snprintf(path, sizeof(path), "%s/%s", dir, name);
     must(stat(path, &st) == 0);
     uint8_t *bytes = mem_alloc((size_t)st.st_size + 1);
-    FILE *f = S_ISREG(st.st_mode) ? fopen(path, "re") : NULL;
+    FILE *f = S_ISREG(st.st_mode) ? fopen(path, "re") : nullptr;
     size_t len = f ? fread(bytes, 1, (size_t)st.st_size, f) : 0;
     if (f)
         fclose(f);

@@ -73,7 +73,7 @@ static const struct workload {
     {"raftkv", "batch",
      TEXT("POST /batch" HTTP "Content-Type: application/json\r\nContent-Length: 14909\r\n\r\n"
           "{\"ops\":[{\"op\":\"put\",\"key\":\""),
-     TEXT("\",\"value\":\"" VALUE "\"}]}"), NULL, 99,
+     TEXT("\",\"value\":\"" VALUE "\"}]}"), nullptr, 99,
      TEXT("\",\"value\":\"" VALUE "\"},{\"op\":\"put\",\"key\":\"")},
     {"etcd", "get", TEXT("\0\0\0\0\x12\x0a\x10"), TEXT(""), .method = "/etcdserverpb.KV/Range"},
     {"etcd", "put", TEXT("\0\0\0\0\x78\x0a\x10"), TEXT("\x12\x64" VALUE),
@@ -108,7 +108,7 @@ static void send_all(const struct connection *c, const void *data, size_t len)
 
 static const char *find(const struct buf *in, const char *text)
 {
-    return in->len > 0 ? memmem(in->data, in->len, text, strlen(text)) : NULL;
+    return in->len > 0 ? memmem(in->data, in->len, text, strlen(text)) : nullptr;
 }
 
 static void require_reply(const struct connection *c, bool succeeded)
@@ -161,13 +161,13 @@ static int end_call(nghttp2_session *session, int32_t stream, uint32_t error, vo
 
 static void grpc_begin(struct connection *c)
 {
-    nghttp2_session_callbacks *callbacks = NULL;
+    nghttp2_session_callbacks *callbacks = nullptr;
     require(nghttp2_session_callbacks_new(&callbacks) == 0, "no memory");
     nghttp2_session_callbacks_set_on_header_callback(callbacks, take_header);
     nghttp2_session_callbacks_set_on_data_chunk_recv_callback(callbacks, take_data);
     nghttp2_session_callbacks_set_on_stream_close_callback(callbacks, end_call);
     require(nghttp2_session_client_new(&c->session, callbacks, c) == 0 &&
-                nghttp2_submit_settings(c->session, NGHTTP2_FLAG_NONE, NULL, 0) == 0,
+                nghttp2_submit_settings(c->session, NGHTTP2_FLAG_NONE, nullptr, 0) == 0,
             "no memory");
     nghttp2_session_callbacks_del(callbacks);
 }
@@ -202,7 +202,7 @@ static void grpc_call(struct connection *c)
             (nghttp2_nv){(uint8_t *)(uintptr_t)fields[i][0], (uint8_t *)(uintptr_t)fields[i][1],
                          strlen(fields[i][0]), strlen(fields[i][1]), NGHTTP2_NV_FLAG_NONE};
     c->ended = c->succeeded = false;
-    require(nghttp2_submit_request(c->session, NULL, headers, FIELDS, &body, NULL) > 0,
+    require(nghttp2_submit_request(c->session, nullptr, headers, FIELDS, &body, nullptr) > 0,
             "the server takes no more calls");
     grpc_flush(c);
 }
@@ -230,7 +230,7 @@ static bool http_reply(const struct connection *c)
     const char *length = find(&c->reply, field);
     require_reply(c, strncmp(start, success, strlen(success)) == 0 && length && length < end);
     return length &&
-           c->reply.len >= (size_t)(end + 4 - start) + strtoul(length + strlen(field), NULL, 10);
+           c->reply.len >= (size_t)(end + 4 - start) + strtoul(length + strlen(field), nullptr, 10);
 }
 
 static bool redis_reply(const struct connection *c)
@@ -251,7 +251,7 @@ static bool receive(struct connection *c)
                     : workload->head.data[0] == '*' ? redis_reply(c)
                                                     : http_reply(c);
     if (complete && !large.on && strstr(workload->operation, "get"))
-        require_reply(c, find(&c->reply, VALUE) != NULL);
+        require_reply(c, find(&c->reply, VALUE) != nullptr);
     return complete;
 }
 
@@ -294,7 +294,7 @@ static const char *next_key(unsigned position)
 static void vary_values(const struct buf *request)
 {
     uint8_t *at = request->data, *end = request->data + request->len;
-    while ((at = memmem(at, (size_t)(end - at), VALUE, VALUE_BYTES)) != NULL) {
+    while ((at = memmem(at, (size_t)(end - at), VALUE, VALUE_BYTES)) != nullptr) {
         memcpy(at, large.text + prng_below(&large.prng, TEXT_BYTES - VALUE_BYTES), VALUE_BYTES);
         at += VALUE_BYTES;
     }
@@ -380,7 +380,7 @@ static void run_load(struct run *r)
             uint64_t wait_us = paced ? due_us - now_us : SILENCE_MAX_S * UINT64_C(1000000);
             const struct timespec wait = {(time_t)(wait_us / 1000000),
                                           (long)(wait_us % 1000000) * 1000};
-            count = epoll_pwait2(epoll, events, CONNECTIONS_MAX, &wait, NULL);
+            count = epoll_pwait2(epoll, events, CONNECTIONS_MAX, &wait, nullptr);
             require(count > 0 || (count == 0 ? paced : errno == EINTR),
                     "the server does not answer");
             next = 0;

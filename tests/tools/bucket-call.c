@@ -48,7 +48,7 @@ static int call(struct bucket *b, const char *verb, const char *name, struct buf
                 struct err *err)
 {
     if (strcmp(verb, "list") == 0)
-        return bucket_list(b, name, print_object, NULL, err);
+        return bucket_list(b, name, print_object, nullptr, err);
     if (strcmp(verb, "delete") == 0)
         return bucket_delete(b, name, err);
     if (strcmp(verb, "put") == 0) {
@@ -66,7 +66,7 @@ static int call(struct bucket *b, const char *verb, const char *name, struct buf
 static unsigned number_in(const char *variable)
 {
     const char *text = getenv(variable);
-    return text ? (unsigned)strtoul(text, NULL, 10) : 0;
+    return text ? (unsigned)strtoul(text, nullptr, 10) : 0;
 }
 
 static bool repeats_page(void *owner, unsigned failures, const struct err *why)
@@ -92,14 +92,14 @@ static void *open_and_call(void *arguments)
                                            .stall_ms = number_in("STALL_MS"),
                                            .upload_headers = argv + 4,
                                            .repeats_page =
-                                               getenv("PAGE_REPEATS") ? repeats_page : NULL};
+                                               getenv("PAGE_REPEATS") ? repeats_page : nullptr};
     struct bucket *b;
     struct buf data;
     struct err err;
     char line[16];
     report(bucket_open(&options, &b, &err), &err);
     if (!b)
-        return NULL;
+        return nullptr;
     buf_init(&data, OBJECT_BYTES_MAX);
     if (!getenv("PACED"))
         report(call(b, argv[2], argv[3], &data, &err), &err);
@@ -113,7 +113,7 @@ static void *open_and_call(void *arguments)
         fprintf(stderr, "repetitions: %" PRIu64 "\n", bucket_repetitions(b));
     bucket_close(b);
     buf_release(&data);
-    return NULL;
+    return nullptr;
 }
 
 int main(int argc, char **argv)
@@ -124,9 +124,9 @@ int main(int argc, char **argv)
     signal(SIGTERM, on_signal);
     signal(SIGPIPE, SIG_IGN);
     for (unsigned i = 1; i < count; i++)
-        ASSERT(pthread_create(&threads[i], NULL, open_and_call, argv) == 0);
+        ASSERT(pthread_create(&threads[i], nullptr, open_and_call, argv) == 0);
     open_and_call(argv);
     for (unsigned i = 1; i < count; i++)
-        pthread_join(threads[i], NULL);
+        pthread_join(threads[i], nullptr);
     return failed;
 }

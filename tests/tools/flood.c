@@ -163,12 +163,12 @@ int main(int argc, char **argv)
 
     while ((c = getopt(argc, argv, "n:sr:w:")) != -1) {
         switch (c) {
-        case 'n': f.count = (unsigned)strtoul(optarg, NULL, 10); break;
+        case 'n': f.count = (unsigned)strtoul(optarg, nullptr, 10); break;
         case 's': slow = true; break;
         case 'r':
             snprintf(request, sizeof request, "GET %s HTTP/1.1\r\nHost: localhost\r\n\r\n", optarg);
             break;
-        case 'w': seconds = strtoull(optarg, NULL, 10); break;
+        case 'w': seconds = strtoull(optarg, nullptr, 10); break;
         default: return 2;
         }
     }
@@ -176,8 +176,8 @@ int main(int argc, char **argv)
         fprintf(stderr, "usage: flood [-n COUNT] [-s] [-r PATH] [-w SECONDS] ADDRESS PORT\n");
         return 2;
     }
-    address.sin_port = htons((uint16_t)strtoul(argv[optind + 1], NULL, 10));
-    sigaction(SIGTERM, &action, NULL);
+    address.sin_port = htons((uint16_t)strtoul(argv[optind + 1], nullptr, 10));
+    sigaction(SIGTERM, &action, nullptr);
     f.count = f.count < allowed ? f.count : allowed;
     f.fds = mem_calloc(f.count, sizeof *f.fds);
     f.answered = mem_calloc(f.count, sizeof *f.answered);

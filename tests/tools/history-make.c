@@ -94,7 +94,7 @@ struct spoiler {
 
 static int64_t value_number(const struct maker_value *v)
 {
-    return v->present ? strtoll(v->text + 1, NULL, 10) : 0;
+    return v->present ? strtoll(v->text + 1, nullptr, 10) : 0;
 }
 
 /* The maker numbers values in the order of the calls that bring them up: what a cas expects is newer
@@ -386,7 +386,7 @@ static const struct mix *find_mix(const char *name)
 
 static const struct form *find_form(const char *name, const struct mix *mix)
 {
-    const struct form *form = NULL;
+    const struct form *form = nullptr;
     for (size_t i = 0; i < sizeof(forms) / sizeof(forms[0]); i++)
         if (strcmp(forms[i].name, name) == 0)
             form = &forms[i];

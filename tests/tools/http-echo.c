@@ -16,7 +16,7 @@ static size_t body_max(void *self, const struct http_request *head, struct http_
 
 static void echo(void *self, struct http_request *r)
 {
-    const char *header = http_request_header(r, "X-Test", NULL);
+    const char *header = http_request_header(r, "X-Test", nullptr);
     struct http_reply reply = {.status = 200, .body_take = true};
     struct buf text;
     (void)self;

@@ -40,14 +40,14 @@ int main(int argc, char **argv)
     for (int i = 0; i < STEPS; i++) {
         char **from = argv + 1 + (i < count ? i : count - 1) * 3;
         steps[i].act = act_of(from[0]);
-        steps[i].status = (int)strtol(from[1], NULL, 10);
+        steps[i].status = (int)strtol(from[1], nullptr, 10);
         steps[i].headers = "ETag: \"42\"\r\nRaftKV-Index: 10\r\n";
         steps[i].body = from[2];
     }
     sigemptyset(&signals);
     sigaddset(&signals, SIGTERM);
     sigaddset(&signals, SIGINT);
-    pthread_sigmask(SIG_BLOCK, &signals, NULL);
+    pthread_sigmask(SIG_BLOCK, &signals, nullptr);
     struct fake_node *node = fake_node_start(steps, STEPS);
     puts(fake_node_url(node));
     fflush(stdout);

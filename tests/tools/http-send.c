@@ -100,7 +100,7 @@ static bool copy_chunks(FILE *in, FILE *out)
 {
     char line[64];
     while (fgets(line, sizeof(line), in) && isxdigit((unsigned char)line[0])) {
-        long long count = strtoll(line, NULL, 16);
+        long long count = strtoll(line, nullptr, 16);
         if (!copy_bytes(in, out, count) || !fgets(line, sizeof(line), in) || line[0] != '\r')
             return false;
         if (count == 0)
@@ -117,7 +117,7 @@ static long reply_copy(FILE *in, FILE *headers, FILE *body, bool is_head)
     bool chunked = false;
     if (!fgets(line, sizeof(line), in) || strncmp(line, "HTTP/1.1 ", 9) != 0)
         return 0;
-    long status = strtol(line + 9, NULL, 10);
+    long status = strtol(line + 9, nullptr, 10);
     while (fputs(line, headers) >= 0 && strcmp(line, "\r\n") != 0) {
         if (!fgets(line, sizeof(line), in))
             return 0;

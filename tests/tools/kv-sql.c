@@ -15,7 +15,7 @@ static int run(sqlite3 *db, const char *option, const char *sql, struct err *err
 {
     int64_t blocks = 0;
     if (strcmp(option, "--blocks") == 0 ||
-        sq_integer(db, "SELECT count(*) FROM blocks", &blocks, NULL) != 0 || blocks == 0)
+        sq_integer(db, "SELECT count(*) FROM blocks", &blocks, nullptr) != 0 || blocks == 0)
         return sq_exec(db, sql, err);
     int code = sq_exec(db, "BEGIN", err);
     code = code ? code : kv_rows_convert(db, false, err);
@@ -27,7 +27,7 @@ static int run(sqlite3 *db, const char *option, const char *sql, struct err *err
 
 int main(int argc, char **argv)
 {
-    sqlite3 *db = NULL;
+    sqlite3 *db = nullptr;
     struct err err = {0};
     int frames, moved;
     if (argc != 3 && argc != 4) {

@@ -100,7 +100,7 @@ static void *sync_proposals(void *log)
         synced = end;
         require(eventfd_write(synced_fd, 1) == 0, "eventfd");
     }
-    return NULL;
+    return nullptr;
 }
 
 static void *follow(void *log)
@@ -112,7 +112,7 @@ static void *follow(void *log)
         bytes += (uint64_t)len;
         require(send(to_leader, &bytes, sizeof(bytes), 0) == sizeof(bytes), "send");
     }
-    return NULL;
+    return nullptr;
 }
 
 /* ---- the leader ---- */
@@ -153,7 +153,7 @@ static void start_members(int epoll, const char *directory)
     synced_fd = eventfd(0, EFD_CLOEXEC);
     watch(epoll, synced_fd, EPOLLET);
     require(sem_init(&proposals, 0, 0) == 0 &&
-                pthread_create(&thread, NULL, sync_proposals, &leader) == 0,
+                pthread_create(&thread, nullptr, sync_proposals, &leader) == 0,
             "thread");
     if (members == 1)
         return;
@@ -161,10 +161,10 @@ static void start_members(int epoll, const char *directory)
     int listener = listen_at(&address, 0);
     to_leader = without_delay(socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
     require(connect(to_leader, (struct sockaddr *)&address, sizeof(address)) == 0, "connect");
-    to_follower = without_delay(accept(listener, NULL, NULL));
+    to_follower = without_delay(accept(listener, nullptr, nullptr));
     close(listener);
     watch(epoll, to_follower, 0);
-    require(pthread_create(&thread, NULL, follow, &follower) == 0, "thread");
+    require(pthread_create(&thread, nullptr, follow, &follower) == 0, "thread");
 }
 
 static void take_request(int fd)
@@ -217,7 +217,7 @@ int main(int argc, char **argv)
 {
     struct epoll_event events[EVENTS];
     struct sockaddr_in address;
-    members = argc == 5 ? (unsigned)strtoul(argv[3], NULL, 10) : 0;
+    members = argc == 5 ? (unsigned)strtoul(argv[3], nullptr, 10) : 0;
     if (argc != 3 && members != 1 && members != 3) {
         fprintf(stderr, "usage: limit PORT FILE [1|3 DIRECTORY]\n");
         return 2;
@@ -228,7 +228,7 @@ int main(int argc, char **argv)
     int epoll = epoll_create1(EPOLL_CLOEXEC);
     if (members > 0)
         start_members(epoll, argv[4]);
-    int listener = listen_at(&address, (uint16_t)strtoul(argv[1], NULL, 10));
+    int listener = listen_at(&address, (uint16_t)strtoul(argv[1], nullptr, 10));
     watch(epoll, listener, 0);
     for (;;) {
         int count = epoll_wait(epoll, events, EVENTS, -1);
@@ -236,7 +236,7 @@ int main(int argc, char **argv)
         for (int i = 0; i < count; i++) {
             int fd = events[i].data.fd;
             if (fd == listener)
-                watch(epoll, without_delay(accept(listener, NULL, NULL)), 0);
+                watch(epoll, without_delay(accept(listener, nullptr, nullptr)), 0);
             else if (fd == to_follower)
                 take_acknowledgement();
             else if (fd != synced_fd)

@@ -76,7 +76,7 @@ static void rest(unsigned ms)
 {
     struct timespec t = {.tv_sec = ms / 1000, .tv_nsec = (long)(ms % 1000) * 1000000};
 
-    nanosleep(&t, NULL);
+    nanosleep(&t, nullptr);
 }
 
 /* ---- one request ---- */
@@ -170,7 +170,7 @@ static bool says_not_applied(const struct connection *c)
     struct api_error e;
     struct slice body = slice_of(c->reply.data, c->reply.len);
 
-    return api_error_decode(body, &e, NULL) == 0 && e.outcome == OUTCOME_NOT_APPLIED;
+    return api_error_decode(body, &e, nullptr) == 0 && e.outcome == OUTCOME_NOT_APPLIED;
 }
 
 static uint64_t version_of(const struct connection *c)
@@ -178,7 +178,7 @@ static uint64_t version_of(const struct connection *c)
     struct api_item item = {0};
     uint64_t version = 0;
 
-    if (api_item_decode(slice_of(c->reply.data, c->reply.len), &item, NULL) == 0) {
+    if (api_item_decode(slice_of(c->reply.data, c->reply.len), &item, nullptr) == 0) {
         version = item.version;
     }
     api_item_release(&item);
@@ -225,11 +225,11 @@ static void report(const char *what, const char *key, uint64_t version)
 
 static struct curl_slist *session_headers(const struct connection *c)
 {
-    struct curl_slist *headers = NULL;
+    struct curl_slist *headers = nullptr;
     char line[160];
 
     if (!set.sessions) {
-        return NULL;
+        return nullptr;
     }
     snprintf(line, sizeof line, "RaftKV-Client: %s%u", set.prefix, c->number);
     headers = curl_slist_append(headers, line);
@@ -300,7 +300,7 @@ static void *writer(void *argument)
         write_key(c, key, value);
     }
     mem_free(value);
-    return NULL;
+    return nullptr;
 }
 
 /* Threads of `run` for as long as was asked. */
@@ -313,7 +313,7 @@ static void run_threads(unsigned count, void *(*run)(void *))
     last_ack_us = began_us = clock_now_us();
     for (unsigned i = 0; i < count; i++) {
         connection_init(&connections[i], i);
-        pthread_create(&threads[i], NULL, run, &connections[i]);
+        pthread_create(&threads[i], nullptr, run, &connections[i]);
     }
     while (!atomic_load(&stop) && (set.seconds || set.keys) &&
            (!set.seconds || clock_now_us() < end_us) &&
@@ -330,7 +330,7 @@ static void run_threads(unsigned count, void *(*run)(void *))
     note_gap(clock_now_us()); /* writes may have stopped for good */
     pthread_mutex_unlock(&lock);
     for (unsigned i = 0; i < count; i++) {
-        pthread_join(threads[i], NULL);
+        pthread_join(threads[i], nullptr);
         connection_release(&connections[i]);
     }
 }
@@ -383,7 +383,7 @@ static void found_add(struct found_list *list, const struct api_item *item)
 /* 0, or -1 when the cluster cannot be read. */
 static int scan_all(struct connection *c, struct found_list *list)
 {
-    char *next = NULL;
+    char *next = nullptr;
 
     do {
         struct api_page page = {0};
@@ -393,7 +393,8 @@ static int scan_all(struct connection *c, struct found_list *list)
         buf_init(&path, 1 << 16);
         buf_printf(&path, "/kv?prefix=%s&limit=10000&timeout=2s%s%s", set.prefix,
                    next ? "&cursor=" : "", next ? next : "");
-        if (request(c, (const char *)path.data, NULL, 0, NULL) != ANSWERED || c->status != 200 ||
+        if (request(c, (const char *)path.data, nullptr, 0, nullptr) != ANSWERED ||
+            c->status != 200 ||
             api_page_decode(slice_of(c->reply.data, c->reply.len), &page, &err) != 0) {
             fprintf(stderr, "load: no page: status %ld, %.*s\n", c->status,
                     c->reply.len < 200 ? (int)c->reply.len : 200, (const char *)c->reply.data);
@@ -404,7 +405,7 @@ static int scan_all(struct connection *c, struct found_list *list)
             found_add(list, &page.items[i]);
         }
         mem_free(next);
-        next = page.next ? mem_strdup(page.next) : NULL;
+        next = page.next ? mem_strdup(page.next) : nullptr;
         api_page_release(&page);
         buf_release(&path);
     } while (next);
@@ -421,31 +422,31 @@ static void violated(const char *what, const char *key)
 /* "WHAT KEY VERSION" */
 static bool log_line(char **line, size_t *space, const char **what, char **key, uint64_t *version)
 {
-    char *rest = NULL, *number;
+    char *rest = nullptr, *number;
 
     if (getline(line, space, set.log) < 0) {
         return false;
     }
     *what = strtok_r(*line, " \n", &rest);
-    *key = strtok_r(NULL, " \n", &rest);
-    number = strtok_r(NULL, " \n", &rest);
+    *key = strtok_r(nullptr, " \n", &rest);
+    number = strtok_r(nullptr, " \n", &rest);
     return *what && *key && number && opt_parse_uint(number, version) == 0;
 }
 
 static void compare(const struct found_list *list)
 {
     const char *what;
-    char *line = NULL, *key;
+    char *line = nullptr, *key;
     uint64_t version;
     size_t seen = 0, space = 0;
 
     while (log_line(&line, &space, &what, &key, &version)) {
         struct found wanted = {.key = key};
-        struct found *f = list->count == 0 ? NULL
+        struct found *f = list->count == 0 ? nullptr
                                            : bsearch(&wanted, list->items, list->count,
                                                      sizeof *list->items, by_key);
 
-        seen += f != NULL;
+        seen += f != nullptr;
         acknowledged += *what == 'o';
         if (*what == 'o' && !f) {
             violated("acknowledged and lost", key);
@@ -507,7 +508,7 @@ static bool read_number(struct connection *c, const char *mode, uint64_t *number
     bool ok = false;
 
     snprintf(path, sizeof path, "/kv/%s?timeout=2s&consistency=%s", set.key, mode);
-    if (request(c, path, NULL, 0, NULL) != ANSWERED) {
+    if (request(c, path, nullptr, 0, nullptr) != ANSWERED) {
         return false;
     }
     if (c->status == 404) {
@@ -515,10 +516,10 @@ static bool read_number(struct connection *c, const char *mode, uint64_t *number
         return true;
     }
     if (c->status == 200 &&
-        api_item_decode(slice_of(c->reply.data, c->reply.len), &item, NULL) == 0 &&
+        api_item_decode(slice_of(c->reply.data, c->reply.len), &item, nullptr) == 0 &&
         item.value.len < sizeof digits) {
         memcpy(digits, item.value.data, item.value.len);
-        *number = strtoull(digits, NULL, 10);
+        *number = strtoull(digits, nullptr, 10);
         *version = item.version;
         ok = true;
     }
@@ -549,8 +550,9 @@ static void count_up(struct connection *c)
         } else {
             snprintf(line, sizeof line, "If-None-Match: *");
         }
-        known = request(c, path, value, strlen(value), curl_slist_append(NULL, line)) == ANSWERED &&
-                c->status == 200 && (version = version_of(c)) != 0;
+        known =
+            request(c, path, value, strlen(value), curl_slist_append(nullptr, line)) == ANSWERED &&
+            c->status == 200 && (version = version_of(c)) != 0;
         if (known) {
             number++;
             raise_floor(number);
@@ -566,7 +568,7 @@ static void *count_or_read(void *argument)
 
     if (c->number == 0) {
         count_up(c);
-        return NULL;
+        return nullptr;
     }
     while (!atomic_load(&stop)) {
         await_turn(&due_us);
@@ -587,7 +589,7 @@ static void *count_or_read(void *argument)
         }
         c->url = (c->url + 1) % set.url_count;
     }
-    return NULL;
+    return nullptr;
 }
 
 static int run_register(void)
@@ -614,16 +616,16 @@ static bool parse(int argc, char **argv)
     set.mode = "linearizable";
     while ((c = getopt(argc, argv, "c:r:R:t:n:p:v:m:s")) != -1) {
         switch (c) {
-        case 'c': set.connections = (unsigned)strtoul(optarg, NULL, 10); break;
+        case 'c': set.connections = (unsigned)strtoul(optarg, nullptr, 10); break;
         case 'r':
         case 'R':
-            set.rate = strtoull(optarg, NULL, 10);
+            set.rate = strtoull(optarg, nullptr, 10);
             set.makes_up = c == 'R';
             break;
-        case 't': set.seconds = strtoull(optarg, NULL, 10); break;
-        case 'n': set.keys = strtoull(optarg, NULL, 10); break;
+        case 't': set.seconds = strtoull(optarg, nullptr, 10); break;
+        case 'n': set.keys = strtoull(optarg, nullptr, 10); break;
         case 'p': set.prefix = optarg; break;
-        case 'v': set.value_bytes = strtoul(optarg, NULL, 10); break;
+        case 'v': set.value_bytes = strtoul(optarg, nullptr, 10); break;
         case 'm': set.mode = optarg; break;
         case 's': set.sessions = true; break;
         default: return false;
@@ -649,14 +651,14 @@ int main(int argc, char **argv)
         return 70;
     }
     argv++;
-    set.key = is_register ? *argv++ : NULL;
+    set.key = is_register ? *argv++ : nullptr;
     set.urls = argv;
     while (*argv) {
         argv++;
         set.url_count++;
     }
-    sigaction(SIGTERM, &action, NULL);
-    sigaction(SIGINT, &action, NULL);
+    sigaction(SIGTERM, &action, nullptr);
+    sigaction(SIGINT, &action, nullptr);
     curl_global_init(CURL_GLOBAL_DEFAULT);
     status = verify ? run_verify() : is_register ? run_register() : run_write();
     curl_global_cleanup();

@@ -50,7 +50,7 @@ static void apply(struct store *s, struct command c)
     struct apply_result result;
     c = with_time(c, 1700000000000, 1);
     struct entry *e = make_entry(&c, state_applied(s->state) + 1, 1);
-    must(state_apply(s->state, e, &result, NULL) == 0 && result.status == 0);
+    must(state_apply(s->state, e, &result, nullptr) == 0 && result.status == 0);
     entry_unref(e);
 }
 
@@ -80,7 +80,7 @@ static void store_fill(struct store *s, uint8_t format)
 {
     struct kv_image image;
     store_file_open(&s->file);
-    must(kv_writer_image(s->file.writer, &image, NULL) == 0);
+    must(kv_writer_image(s->file.writer, &image, nullptr) == 0);
     s->state = state_new(&state_options_default, &s->file.base, &image.image);
     apply(s, (struct command){.op = COMMAND_UPGRADE});
     apply(s, (struct command){.op = COMMAND_UPGRADE, .format = format});
@@ -105,13 +105,13 @@ static void round_run(struct store *s, uint64_t round)
     for (int figure = GET_RANDOM; figure <= GET_ORDERED; figure++) {
         const uint64_t began_ns = cpu_ns(), stride = figure == GET_RANDOM ? 1000000007 : 1;
         for (uint64_t i = 0; i < READS; i++)
-            must(b->view(b->self, &applied, NULL) == 0 &&
-                 b->get(b->self, key_of(i * stride % keys), true, &row, NULL) == 0);
+            must(b->view(b->self, &applied, nullptr) == 0 &&
+                 b->get(b->self, key_of(i * stride % keys), true, &row, nullptr) == 0);
         record(s, figure, began_ns, READS);
     }
     const uint64_t began_ns = cpu_ns();
-    must(b->seek(b->self, slice_str(""), false, true, NULL) == 0);
-    while (b->next(b->self, &row, NULL) == 0)
+    must(b->seek(b->self, slice_str(""), false, true, nullptr) == 0);
+    while (b->next(b->self, &row, nullptr) == 0)
         continue;
     record(s, SCAN, began_ns, keys);
 }
@@ -120,13 +120,13 @@ int main(int argc, char **argv)
 {
     static struct store stores[FORMATS_MAX];
     const int count = argc - 2;
-    keys = argc > 1 ? strtoull(argv[1], NULL, 10) : 0;
+    keys = argc > 1 ? strtoull(argv[1], nullptr, 10) : 0;
     if (count < 1 || count > FORMATS_MAX || keys < DENSE_ROWS || keys > 10000000) {
         fputs("usage: row-costs KEYS FORMAT..., with 30000 to 10000000 keys\n", stderr);
         return 2;
     }
     for (int i = 0; i < count; i++)
-        store_fill(&stores[i], (uint8_t)strtoul(argv[2 + i], NULL, 10));
+        store_fill(&stores[i], (uint8_t)strtoul(argv[2 + i], nullptr, 10));
     for (uint64_t round = 0; round < ROUNDS; round++)
         for (int i = 0; i < count; i++)
             round_run(&stores[i], round);

@@ -56,16 +56,16 @@ static void test_spellings(void)
         {RANGE, "{'Key':'YQ==','':1,'retry':{'x':[1.5,null]},'k\\u0065y':'Yg=='}",
          "{'key':'Yg=='}"},
         {RANGE, "{'limit':-1,'revision':7.0}", "{'limit':'-1','revision':'7'}"},
-        {RANGE, "{'limit':'-9223372036854775808','revision':'9223372036854775807'}", NULL},
+        {RANGE, "{'limit':'-9223372036854775808','revision':'9223372036854775807'}", nullptr},
         {RANGE, "{'sort_order':2,'sort_target':-7}", "{'sort_order':'DESCEND','sort_target':-7}"},
         {RANGE, "{'key':'-_8','range_end':'YW\\r\\nJj\\nYR=='}",
          "{'key':'+/8=','range_end':'YWJjYQ=='}"},
-        {COMPARE, "{'target':'MOD','mod_revision':'0','range_end':'AA=='}", NULL},
+        {COMPARE, "{'target':'MOD','mod_revision':'0','range_end':'AA=='}", nullptr},
         {COMPARE, "{'version':null,'value':''}", "{'value':''}"},
         {TXN, "{'compare':[],'success':[{},{'requestTxn':{}}]}",
          "{'success':[{},{'request_txn':{}}]}"},
         {CREATE, "{'filters':[0,'NODELETE',9]}", "{'filters':['NOPUT','NODELETE',9]}"},
-        {MEMBER, "{'ID':'18446744073709551615','name':'\\n\xc3\xa9','peerURLs':['','b']}", NULL},
+        {MEMBER, "{'ID':'18446744073709551615','name':'\\n\xc3\xa9','peerURLs':['','b']}", nullptr},
     };
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         buf_append_str(&text, cases[i].in);

@@ -15,7 +15,7 @@ static int decode(struct log_page page, size_t len)
 {
     uint8_t bytes[PAGE_BYTES + 1] = {0};
     log_page_encode_head(&page, bytes);
-    return log_page_decode(slice_of(bytes, len), &page, NULL);
+    return log_page_decode(slice_of(bytes, len), &page, nullptr);
 }
 
 static void test_positions(void)
@@ -46,7 +46,7 @@ static void test_terms(void)
     log_page_encode_head(&p, bytes);
     log_page_encode_term((struct log_position){3, 1, .nonce = 11}, terms);
     log_page_encode_term((struct log_position){6, 2, .nonce = 22}, terms + LOG_PAGE_TERM_BYTES);
-    must(log_page_decode(slice_of(bytes, sizeof(bytes)), &p, NULL) == 0);
+    must(log_page_decode(slice_of(bytes, sizeof(bytes)), &p, nullptr) == 0);
     is_u64(p.after.nonce, 22, "the page's start has the nonce of its term");
     is_i64(log_page_relate(&p, (struct log_position){5, 1, .nonce = 11}), LOG_PROVED,
            "the terms prove an entry that the log has dropped");
@@ -57,7 +57,7 @@ static void test_terms(void)
     is_i64(log_page_relate(&p, (struct log_position){2, 1, .nonce = 11}), LOG_UNPROVED,
            "nothing is known before the first term");
     bytes[LOG_PAGE_HEAD_BYTES - 4]++;
-    is_i64(log_page_decode(slice_of(bytes, sizeof(bytes)), &p, NULL), ERR_CORRUPT,
+    is_i64(log_page_decode(slice_of(bytes, sizeof(bytes)), &p, nullptr), ERR_CORRUPT,
            "terms beyond the head are refused");
 }
 
@@ -68,7 +68,7 @@ int main(void)
     unsigned accepted = 0;
     log_page_encode_head(&sample, bytes);
     bytes[0] += 8;
-    must(log_page_decode(slice_of(bytes, sizeof(bytes)), &p, NULL) == 0);
+    must(log_page_decode(slice_of(bytes, sizeof(bytes)), &p, nullptr) == 0);
     ok(p.after.index == 7 && p.after.term == 2 && p.after.crc == 99 && p.complete_ms == 1000 &&
            p.version == 5 && p.shard_revision == 4 && p.serves,
        "a page keeps its fields");

@@ -47,7 +47,7 @@ static int collect(void *self, const char *name, uint64_t bytes, struct err *e)
 static const char *list(struct bucket *b, const char *folder)
 {
     listed[0] = '\0';
-    int code = bucket_list(b, folder, collect, NULL, &err);
+    int code = bucket_list(b, folder, collect, nullptr, &err);
     return code ? err_name(code) : listed;
 }
 
@@ -144,7 +144,7 @@ static int configure(struct s3_config *c, const char *location, const char *assi
     static char text[256];
     must(clearenv() == 0);
     snprintf(text, sizeof(text), "%s", assignments);
-    for (char *rest, *word = strtok_r(text, " ", &rest); word; word = strtok_r(NULL, " ", &rest))
+    for (char *rest, *word = strtok_r(text, " ", &rest); word; word = strtok_r(nullptr, " ", &rest))
         must(putenv(word) == 0);
     must(setenv("HOME", ".", 0) == 0);
     return s3_config_init(c, location, &err);
@@ -335,21 +335,22 @@ static void test_program_output(void)
 static void test_upload_headers(void)
 {
     static const char *const refused[][3] = {
-        {"hidden", NULL, "must have the form"},
-        {"Authorization: hidden", NULL, "must begin with"},
-        {SSE "-Customer-Key: hidden", NULL, "not supported"},
-        {SSE ": hidden\r\nHost: h", NULL, "printable"},
-        {SSE ":  ", NULL, "no value"},
+        {"hidden", nullptr, "must have the form"},
+        {"Authorization: hidden", nullptr, "must begin with"},
+        {SSE "-Customer-Key: hidden", nullptr, "not supported"},
+        {SSE ": hidden\r\nHost: h", nullptr, "printable"},
+        {SSE ":  ", nullptr, "no value"},
         {SSE ": a", "x-amz-server-side-encryption: b", "twice"},
     };
     struct s3_headers h;
     struct bucket *b;
     for (size_t i = 0; i < COUNT_OF(refused); i++) {
-        int code = s3_headers_parse((const char *[]){refused[i][0], refused[i][1], NULL}, &h, &err);
+        int code =
+            s3_headers_parse((const char *[]){refused[i][0], refused[i][1], nullptr}, &h, &err);
         has_str(code == ERR_USAGE && !strstr(err.text, "hidden") ? err.text : "", refused[i][2],
                 "header %zu is refused without showing its value", i);
     }
-    const char *const lines[] = {SSE "-Context:  a   b ", SSE ":AES256", NULL};
+    const char *const lines[] = {SSE "-Context:  a   b ", SSE ":AES256", nullptr};
     must(s3_headers_parse(lines, &h, &err) == 0);
     is_str(h.list[0].name, "x-amz-server-side-encryption", "names are sorted in lower case");
     is_str(h.list[1].value, "a b", "needless spaces are removed");
@@ -389,13 +390,13 @@ static void test_replies(void)
     };
     struct s3_xml_page page;
     for (size_t i = 0; i < COUNT_OF(refused); i++)
-        is_i64(s3_xml_page(slice_str(refused[i]), collect, NULL, &page, &err), ERR_UNREACHABLE,
+        is_i64(s3_xml_page(slice_str(refused[i]), collect, nullptr, &page, &err), ERR_UNREACHABLE,
                "\"%s\" is no listing", refused[i]);
     struct slice text = slice_str(PAGE(
         "<Contents> <Size>7</Size> <Key>a%2Fb%00%</Key> <Owner><Key>x</Key></Owner> </Contents>"
         "<NextContinuationToken>%2F&amp;</NextContinuationToken><IsTruncated>true</IsTruncated>"));
     listed[0] = '\0';
-    must(s3_xml_page(text, collect, NULL, &page, &err) == 0);
+    must(s3_xml_page(text, collect, nullptr, &page, &err) == 0);
     is_str(listed, "a/b%00%=7;", "keys are decoded");
     is_str(page.next, "%2F&", "a token is opaque");
     is_i64(s3_xml_page(text, collect, &page, &page, &err), ERR_CONFLICT,

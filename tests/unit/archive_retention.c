@@ -83,7 +83,7 @@ static void list(void)
     inventory_release(&inventory);
     for (size_t i = 0; i < world.count; i++)
         must(inventory_add(&inventory, object_name(&world.objects[i], name), world.objects[i].bytes,
-                           NULL) == 0);
+                           nullptr) == 0);
     inventory_finish(&inventory);
     must(inventory.objects.count == world.count - count_logs_after_forks());
 }
@@ -103,7 +103,7 @@ static struct branch branch(void)
 static int judge(void)
 {
     list();
-    const struct object border = branch_border(&inventory, branch(), NULL);
+    const struct object border = branch_border(&inventory, branch(), nullptr);
     return branch_judge(&inventory, branch(), &border, &(struct err){0});
 }
 
@@ -111,7 +111,8 @@ static int judge(void)
 static void expire(struct retention policy, uint64_t deletions)
 {
     list();
-    const struct retention_request q = {branch(), policy, branch_border(&inventory, branch(), NULL),
+    const struct retention_request q = {branch(), policy,
+                                        branch_border(&inventory, branch(), nullptr),
                                         world.now_ms - 1, 12 * HOUR_MS};
     const struct retention_plan plan = retention_decide(&inventory, &q);
     add(plan.border);
@@ -186,7 +187,7 @@ static void test_losses(void)
     is_i64(judge(), ERR_CORRUPT, "so is a missing daily base");
     run_days(3);
     is_i64(judge(), ERR_CORRUPT, "and the retention does not hide that");
-    struct object border = branch_border(&inventory, branch(), NULL);
+    struct object border = branch_border(&inventory, branch(), nullptr);
     must(branch_next_border(&inventory, branch(), &border));
     add(border);
     is_i64(judge(), 0, "until the loss is accepted");
@@ -203,7 +204,7 @@ static void test_forks(void)
 {
     begin();
     run_days(1);
-    struct object border = branch_border(&inventory, branch(), NULL);
+    struct object border = branch_border(&inventory, branch(), nullptr);
     add((struct object){.kind = OBJECT_FORK, .index = world.index + 1, .id = border.id});
     border.id++;
     add(border);
@@ -221,7 +222,7 @@ static void test_fork_before_border(void)
     for (raft_index index = 1; index <= 2; index++) { /* without and with a base before the fork */
         begin();
         run_days(4);
-        struct object border = branch_border(&inventory, branch(), NULL);
+        struct object border = branch_border(&inventory, branch(), nullptr);
         add((struct object){.kind = OBJECT_FORK, .index = index, .id = border.id});
         is_i64(judge(), ERR_CORRUPT, "a fork before the border is reported");
         must(branch_next_border(&inventory, branch(), &border));
@@ -234,7 +235,7 @@ static void test_fork_before_gap(void)
 {
     begin();
     run_days(1);
-    const struct object border = branch_border(&inventory, branch(), NULL);
+    const struct object border = branch_border(&inventory, branch(), nullptr);
     add((struct object){.kind = OBJECT_FORK, .index = world.index + 1, .id = border.id});
     const raft_index common = world.index;
     add_log(HOUR_MS, 0);
@@ -267,7 +268,7 @@ static void test_late_entries(void)
     begin();
     run_days(4);
     list();
-    const struct object border = branch_border(&inventory, branch(), NULL);
+    const struct object border = branch_border(&inventory, branch(), nullptr);
     struct object log = {.kind = OBJECT_LOG,
                          .index = border.index - 4,
                          .last = border.index - 2,

@@ -111,8 +111,8 @@ static void test_slices(void)
     is_i64(slice_compare(slice_str("a"), slice_str("ab")), -1, "shorter first");
     is_i64(slice_compare(slice_str("ab"), slice_str("a")), 1, "longer later");
     is_i64(slice_compare(slice_str("ab"), slice_str("ab")), 0, "equal");
-    is_i64(slice_compare(slice_of(NULL, 0), slice_str("")), 0, "empty ones are equal");
-    is_i64(slice_compare(slice_of(NULL, 0), slice_str("a")), -1, "empty first");
+    is_i64(slice_compare(slice_of(nullptr, 0), slice_str("")), 0, "empty ones are equal");
+    is_i64(slice_compare(slice_of(nullptr, 0), slice_str("a")), -1, "empty first");
     is_i64(slice_compare(slice_of("\xff", 1), slice_of("\x01", 1)), 1, "bytes are unsigned");
     is_i64(slice_compare(slice_of("a\0b", 3), slice_of("a\0a", 3)), 1, "NUL ends nothing");
 }

@@ -52,7 +52,7 @@ static void test_names(void)
     ok(read[0] == CAUSE_NONE && read[1] == CAUSE_NONE && read[2] == CAUSE_NONE &&
            read[3] == CAUSE_STOPPING,
        "an unknown name keeps its place in a list");
-    is_i64(cause_by_name(NULL), CAUSE_NONE, "a missing header has no cause");
+    is_i64(cause_by_name(nullptr), CAUSE_NONE, "a missing header has no cause");
     is_str(cause_name(CAUSE_NONE), "unknown", "a problem without a cause still has a name");
 }
 
@@ -123,8 +123,9 @@ static void test_last_release(void)
         ok(cause == released[i].cause && strcmp(member, released[i].member) == 0,
            "'%s' has the cause %s", released[i].text, cause_name(released[i].cause));
     }
-    is_i64(last_release_cause(CAUSE_STOPPING, TEXT_OF_READYZ, "[-]leader no leader is known", NULL),
-           CAUSE_STOPPING, "the text does not count if a cause was sent");
+    is_i64(
+        last_release_cause(CAUSE_STOPPING, TEXT_OF_READYZ, "[-]leader no leader is known", nullptr),
+        CAUSE_STOPPING, "the text does not count if a cause was sent");
 }
 
 static void test_lines(void)

@@ -97,8 +97,8 @@ int main(void)
     copy = mem_realloc(copy, 100);
     is_str(copy, "abc", "mem_realloc keeps the bytes");
     mem_free(copy);
-    mem_free(NULL);
-    mem_free(mem_dup(NULL, 0));
+    mem_free(nullptr);
+    mem_free(mem_dup(nullptr, 0));
     uint8_t *zeros = mem_calloc(10, 10);
     uint8_t sum = 0;
     for (int i = 0; i < 100; i++)

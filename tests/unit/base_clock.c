@@ -56,7 +56,7 @@ static void *watch(void *argument)
         while (seen < now && !atomic_compare_exchange_weak(&latest, &seen, now))
             continue;
     }
-    return NULL;
+    return nullptr;
 }
 
 static void test_never_back(void)
@@ -65,7 +65,7 @@ static void test_never_back(void)
     struct prng p;
     prng_seed(&p, test_seed());
     for (int i = 0; i < THREADS; i++)
-        must(pthread_create(&threads[i], NULL, watch, NULL) == 0);
+        must(pthread_create(&threads[i], nullptr, watch, nullptr) == 0);
     for (int i = 0; i < CHANGES; i++) {
         uint64_t until = real_us() + prng_below(&p, 200);
         clock_skew_set(0, (int64_t)prng_below(&p, 1000001) - 500000);
@@ -74,7 +74,7 @@ static void test_never_back(void)
     }
     atomic_store(&over, true);
     for (int i = 0; i < THREADS; i++)
-        pthread_join(threads[i], NULL);
+        pthread_join(threads[i], nullptr);
     is_u64(atomic_load(&backwards), 0, "no thread sees it go back while its rate changes");
 }
 

@@ -70,11 +70,12 @@ int main(void)
 {
     char top[PATH_MAX];
     const int start = open(".", O_PATH);
-    must(temp_dir_make(NULL, "raftkv-durable-", top, sizeof(top), NULL) == 0 && chdir(top) == 0);
+    must(temp_dir_make(nullptr, "raftkv-durable-", top, sizeof(top), nullptr) == 0 &&
+         chdir(top) == 0);
     test_files();
     test_directories();
     test_temporary();
-    must(fchdir(start) == 0 && temp_dir_erase(top, NULL) == 0);
+    must(fchdir(start) == 0 && temp_dir_erase(top, nullptr) == 0);
     close(start);
     return done();
 }

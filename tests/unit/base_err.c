@@ -42,7 +42,7 @@ static void test_table(void)
 static void test_text(void)
 {
     struct err e = {.code = 77, .text = "before"};
-    is_i64(err_set(NULL, ERR_IO, "nobody listens %d", 1), ERR_IO,
+    is_i64(err_set(nullptr, ERR_IO, "nobody listens %d", 1), ERR_IO,
            "err_set without a place to write");
     is_i64(err_set(&e, ERR_IO, "cannot read %s", "x"), ERR_IO, "err_set returns the code");
     is_i64(e.code, ERR_IO, "code stored");
@@ -66,7 +66,7 @@ static void test_text(void)
     ok(strncmp(e.text, "prefix: aaa", 11) == 0, "prefix kept when cut");
     err_errno(&e, ERR_IO, EIO, "%s", longer);
     is_u64(strlen(e.text), ERR_TEXT_BYTES - 1, "reason cut off when there is no room");
-    is_i64(err_prefix(NULL, "x"), ERR_INTERNAL, "prefix without an error");
+    is_i64(err_prefix(nullptr, "x"), ERR_INTERNAL, "prefix without an error");
 }
 
 static void test_cause(void)

@@ -25,7 +25,7 @@ static void test_crc32c(struct prng *p)
 {
     uint8_t bytes[32];
     is_u64(crc32c(0, "123456789", 9), 0xe3069283, "CRC32C check value");
-    is_u64(crc32c(0, NULL, 0), 0, "CRC32C of nothing");
+    is_u64(crc32c(0, nullptr, 0), 0, "CRC32C of nothing");
     memset(bytes, 0, sizeof(bytes));
     is_u64(crc32c(0, bytes, sizeof(bytes)), 0x8a9136aa, "RFC 3720 B.4: zeroes");
     memset(bytes, 0xff, sizeof(bytes));
@@ -57,7 +57,7 @@ static void test_crc32c(struct prng *p)
 static int digit_of(char c)
 {
     static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    const char *at = c ? strchr(digits, c) : NULL;
+    const char *at = c ? strchr(digits, c) : nullptr;
     return at ? (int)(at - digits) : -1;
 }
 
@@ -266,7 +266,7 @@ static void test_digest(struct prng *p)
     struct digest d;
     static const char *const numbers[] = {"0", "9", "10", "18446744073709551615"};
     for (size_t i = 0; i < sizeof(numbers) / sizeof(numbers[0]); i++) {
-        is_u64(decimal(strtoull(numbers[i], NULL, 10), text), strlen(numbers[i]),
+        is_u64(decimal(strtoull(numbers[i], nullptr, 10), text), strlen(numbers[i]),
                "decimal: length");
         is_str(text, numbers[i], "decimal");
     }

@@ -13,7 +13,7 @@ static bool read_alike(struct slice text, struct buf *scratch)
     struct slice ours;
     json_text_init(&t, text, scratch);
     bool taken = json_text_string(&t, &ours) && json_text_end(&t);
-    json_t *theirs = json_loadb((const char *)text.data, text.len, JSON_DECODE_ANY, NULL);
+    json_t *theirs = json_loadb((const char *)text.data, text.len, JSON_DECODE_ANY, nullptr);
     bool alike =
         theirs ? taken && slice_compare(ours, slice_str(json_string_value(theirs))) == 0 : !taken;
     json_decref(theirs);

@@ -44,7 +44,7 @@ static bool matches(const char *text, const char *pattern)
 {
     regex_t regex;
     must(regcomp(&regex, pattern, REG_EXTENDED | REG_NOSUB) == 0);
-    bool found = regexec(&regex, text, 0, NULL, 0) == 0;
+    bool found = regexec(&regex, text, 0, nullptr, 0) == 0;
     regfree(&regex);
     if (!found)
         diag("%s", text);
@@ -60,18 +60,18 @@ static void test_text(void)
     log_info("elected", "term=%d name=%s", 3, log_quote("a b", quoted, sizeof(quoted)));
     ok(matches(end(), "^" TIME " info elected node=n1 term=3 name=\"a b\"\n$"), "a line of text");
 
-    begin(LOG_INFO, LOG_TEXT, NULL);
+    begin(LOG_INFO, LOG_TEXT, nullptr);
     log_error("stopped", "");
     ok(matches(end(), "^" TIME " error stopped\n$"), "no node, no fields");
 
-    begin(LOG_WARN, LOG_TEXT, NULL);
+    begin(LOG_WARN, LOG_TEXT, nullptr);
     ok(!log_enabled(LOG_INFO) && log_enabled(LOG_WARN), "level");
     log_info("quiet", "");
     log_write(LOG_DEBUG, "quiet", "%s", "");
     log_warn("loud", "");
     ok(matches(end(), "^" TIME " warn loud\n$"), "below the level nothing is written");
 
-    begin(LOG_DEBUG, LOG_TEXT, NULL);
+    begin(LOG_DEBUG, LOG_TEXT, nullptr);
     log_debug("bytes", "raw=%s", "a\nb\x01\xff\xe2\x82\xac");
     ok(matches(end(), "debug bytes raw=a b \\?\xe2\x82\xac\n$"), "a line stays a line");
 }
@@ -88,7 +88,7 @@ static void test_json(void)
                       "\"neg\":-5,\"zero\":\"007\"\\}\n$"),
        "a line of JSON");
 
-    begin(LOG_INFO, LOG_JSON, NULL);
+    begin(LOG_INFO, LOG_JSON, nullptr);
     log_info("odd", "alone =x bad=\"a\\q\" open=\"never closed empty=");
     ok(matches(end(), "\"alone\":\"\",\"\":\"x\",\"bad\":\"\\\\\"a\\\\\\\\q\\\\\"\","
                       "\"open\":\"\\\\\"never closed empty=\"\\}\n$"),
@@ -135,14 +135,14 @@ static uint64_t sum_of_gaps(const char *text)
     uint64_t sum = 0;
     for (const char *at = text; (at = strstr(at, mark)); at++)
         if (strchr(at, '\n'))
-            sum += strtoull(at + sizeof(mark) - 1, NULL, 10);
+            sum += strtoull(at + sizeof(mark) - 1, nullptr, 10);
     return sum;
 }
 
 static void test_stopped_pipe(void)
 {
     uint64_t before = log_dropped(), began = clock_now_us(), slowest = 0;
-    begin(LOG_INFO, LOG_TEXT, NULL);
+    begin(LOG_INFO, LOG_TEXT, nullptr);
     for (int i = 0; i < MORE_THAN_FITS; i++) {
         uint64_t start = clock_now_us();
         log_info("flood", "number=%d filler=%0100d", i, 0);
@@ -177,7 +177,7 @@ static void test_stopped_pipe(void)
 
 static void test_stop_with_stopped_pipe(void)
 {
-    begin(LOG_INFO, LOG_TEXT, NULL);
+    begin(LOG_INFO, LOG_TEXT, nullptr);
     for (int i = 0; i < 2000; i++)
         log_info("flood", "number=%d filler=%0100d", i, 0);
     uint64_t began = clock_now_us(), before = log_dropped();
@@ -194,7 +194,7 @@ static void test_stop_with_stopped_pipe(void)
 
 static void test_broken_pipe(void)
 {
-    begin(LOG_INFO, LOG_TEXT, NULL);
+    begin(LOG_INFO, LOG_TEXT, nullptr);
     close(fds[0]);
     uint64_t before = log_dropped();
     log_info("unheard", "");
@@ -210,7 +210,7 @@ static void *write_many(void *argument)
     int who = *(int *)argument;
     for (int i = 0; i < LINES; i++)
         log_info("many", "writer=%d line=%d", who, i);
-    return NULL;
+    return nullptr;
 }
 
 static void *read_all(void *argument)
@@ -220,7 +220,7 @@ static void *read_all(void *argument)
     while ((n = read(fds[0], output + *len, sizeof(output) - 1 - *len)) > 0)
         *len += (size_t)n;
     output[*len] = '\0';
-    return NULL;
+    return nullptr;
 }
 
 static void test_threads(void)
@@ -229,24 +229,25 @@ static void test_threads(void)
     int numbers[WRITERS];
     size_t len = 0;
     uint64_t before = log_dropped();
-    begin(LOG_INFO, LOG_TEXT, NULL);
-    must(pthread_create(&reader, NULL, read_all, &len) == 0);
+    begin(LOG_INFO, LOG_TEXT, nullptr);
+    must(pthread_create(&reader, nullptr, read_all, &len) == 0);
     for (int i = 0; i < WRITERS; i++) {
         numbers[i] = i;
-        must(pthread_create(&writers[i], NULL, write_many, &numbers[i]) == 0);
+        must(pthread_create(&writers[i], nullptr, write_many, &numbers[i]) == 0);
     }
     for (int i = 0; i < WRITERS; i++)
-        pthread_join(writers[i], NULL);
+        pthread_join(writers[i], nullptr);
     log_stop();
     close(fds[1]);
-    pthread_join(reader, NULL);
+    pthread_join(reader, nullptr);
     close(fds[0]);
 
     int next[WRITERS] = {0};
     bool ordered = true;
     unsigned lines = 0;
-    char *state = NULL;
-    for (char *line = strtok_r(output, "\n", &state); line; line = strtok_r(NULL, "\n", &state)) {
+    char *state = nullptr;
+    for (char *line = strtok_r(output, "\n", &state); line;
+         line = strtok_r(nullptr, "\n", &state)) {
         const char *at = strstr(line, "writer=");
         int who, number;
         if (!at ||

@@ -8,7 +8,7 @@
 #include "lib/base/mem.h"
 #include "tests/unit/tap.h"
 
-static const char *const modes[] = {"linearizable", "lease", "stale", NULL};
+static const char *const modes[] = {"linearizable", "lease", "stale", nullptr};
 
 static struct {
     bool verbose, quiet, version;
@@ -18,17 +18,17 @@ static struct {
 } v;
 
 static const struct opt options[] = {
-    {"verbose", 'v', OPT_FLAG, &v.verbose, NULL, "say more", 0, 0, NULL, NULL},
-    {"quiet", 'q', OPT_FLAG, &v.quiet, NULL, "say less", 0, 0, NULL, NULL},
-    {"host", 0, OPT_STRING, &v.host, "ADDR", "listen address", 0, 0, NULL, "127.0.0.1"},
-    {"port", 'p', OPT_UINT, &v.port, "N", "port to listen on", 1, 65535, NULL, "5001"},
+    {"verbose", 'v', OPT_FLAG, &v.verbose, nullptr, "say more", 0, 0, nullptr, nullptr},
+    {"quiet", 'q', OPT_FLAG, &v.quiet, nullptr, "say less", 0, 0, nullptr, nullptr},
+    {"host", 0, OPT_STRING, &v.host, "ADDR", "listen address", 0, 0, nullptr, "127.0.0.1"},
+    {"port", 'p', OPT_UINT, &v.port, "N", "port to listen on", 1, 65535, nullptr, "5001"},
     {"election-timeout", 0, OPT_DURATION, &v.election_ms, "DUR",
-     "time without a leader before an election", 10, 60000, NULL, "500ms"},
-    {"max-size", 0, OPT_BYTES, &v.max_bytes, "SIZE", "largest value", 1, 16 << 20, NULL, "1MiB"},
-    {"anything", 0, OPT_UINT, &v.anything, "N", "no limit", 0, 0, NULL, NULL},
-    {"read-mode", 'm', OPT_WORD, &v.mode, NULL, "mode of reads", 0, 0, modes, "linearizable"},
-    {"version", 'V', OPT_ASK, &v.version, NULL, "show the version", 0, 0, NULL, NULL},
-    {"urls", 0, OPT_STRING, &v.urls, "URL,URL", "nodes to ask", 0, 0, NULL, NULL},
+     "time without a leader before an election", 10, 60000, nullptr, "500ms"},
+    {"max-size", 0, OPT_BYTES, &v.max_bytes, "SIZE", "largest value", 1, 16 << 20, nullptr, "1MiB"},
+    {"anything", 0, OPT_UINT, &v.anything, "N", "no limit", 0, 0, nullptr, nullptr},
+    {"read-mode", 'm', OPT_WORD, &v.mode, nullptr, "mode of reads", 0, 0, modes, "linearizable"},
+    {"version", 'V', OPT_ASK, &v.version, nullptr, "show the version", 0, 0, nullptr, nullptr},
+    {"urls", 0, OPT_STRING, &v.urls, "URL,URL", "nodes to ask", 0, 0, nullptr, nullptr},
 };
 
 enum { COUNT = sizeof(options) / sizeof(options[0]), ARGS = 16 };
@@ -65,11 +65,11 @@ static int parse(const char *line, bool stop)
     static char text[512];
     char *argv[ARGS];
     int argc = 0;
-    char *state = NULL;
+    char *state = nullptr;
     must(strlen(line) < sizeof(text));
     memcpy(text, line, strlen(line) + 1);
     argv[argc++] = text + strlen(line);
-    for (char *word = strtok_r(text, " ", &state); word; word = strtok_r(NULL, " ", &state)) {
+    for (char *word = strtok_r(text, " ", &state); word; word = strtok_r(nullptr, " ", &state)) {
         must(argc < ARGS);
         argv[argc++] = word;
     }
@@ -305,12 +305,12 @@ static void test_sources(void)
     is_str(err.text, "RAFTKV_TEST_PORT: 'none' is not a whole number from 1 to 65535",
            "… naming the variable");
     setenv("RAFTKV_TEST_PORT", "", 1);
-    is_i64(all_sources("", NULL), 0, "an empty variable");
+    is_i64(all_sources("", nullptr), 0, "an empty variable");
     is_u64(v.port, 5001, "is none");
     unsetenv("RAFTKV_TEST_PORT");
 
     setenv("RAFTKV_TEST_VERSION", "1.2.3", 1);
-    is_i64(all_sources("", NULL), 0, "what asks for something stands on the command line alone");
+    is_i64(all_sources("", nullptr), 0, "what asks for something stands on the command line alone");
     ok(!v.version, "… so a variable of its name means something else");
     unsetenv("RAFTKV_TEST_VERSION");
     is_i64(opt_assign(&set, "version", "true", "node.json", &err), ERR_USAGE,
@@ -324,11 +324,11 @@ static void test_sources(void)
     setenv("RAFTKV_TEST_VERBOSE", "true", 1);
     setenv("RAFTKV_TEST_QUIET", "0", 1);
     setenv("RAFTKV_TEST_PORT", "tcp://10.0.0.7:5001", 1);
-    is_i64(all_sources("", NULL), 0, "a variable of a container platform");
+    is_i64(all_sources("", nullptr), 0, "a variable of a container platform");
     is_u64(v.port, 5001, "is not ours");
     unsetenv("RAFTKV_TEST_PORT");
     setenv("RAFTKV_TEST_HOST", "from-environment", 1);
-    is_i64(all_sources("", NULL), 0, "dashes are underscores");
+    is_i64(all_sources("", nullptr), 0, "dashes are underscores");
     is_i64(v.mode, 1, "word from the environment");
     ok(v.verbose && !v.quiet, "flags from the environment");
     setenv("RAFTKV_TEST_HOST", "changed", 1);
@@ -336,10 +336,10 @@ static void test_sources(void)
     ok(seen[0] && seen[1] && seen[2] && seen[7], "seen");
     setenv("RAFTKV_TEST_HOST", "h\r", 1);
     setenv("RAFTKV_TEST_READ_MODE", "lease\r", 1);
-    is_i64(all_sources("", NULL), 0, "a file of variables with Windows' line ends");
+    is_i64(all_sources("", nullptr), 0, "a file of variables with Windows' line ends");
     is_str(v.host, "h", "… leaves no CR");
     setenv("RAFTKV_TEST_VERBOSE", "perhaps", 1);
-    is_i64(all_sources("", NULL), ERR_USAGE, "a flag is true or false");
+    is_i64(all_sources("", nullptr), ERR_USAGE, "a flag is true or false");
     is_str(err.text, "RAFTKV_TEST_VERBOSE: 'perhaps' is neither true nor false", "… says so");
     unsetenv("RAFTKV_TEST_VERBOSE");
     unsetenv("RAFTKV_TEST_QUIET");
@@ -355,7 +355,8 @@ static void test_sources(void)
     is_str(err.text, "node.json: unknown option 'colour'", "… says where");
     is_i64(opt_assign(&set, "port", "x", "node.json", &err), ERR_USAGE, "a bad value");
     is_str(err.text, "node.json: port: 'x' is not a whole number from 1 to 65535", "… says where");
-    is_i64(opt_assign(&set, "port", "x", "node.json", NULL), ERR_USAGE, "nobody asks for the text");
+    is_i64(opt_assign(&set, "port", "x", "node.json", nullptr), ERR_USAGE,
+           "nobody asks for the text");
 }
 
 static void test_help(void)

@@ -108,14 +108,14 @@ static void files_have_a_limit(void)
     CHECK(strcmp((const char *)out.data, "12345\n") == 0);
     buf_release(&out);
     CHECK_EQ(text_file_whole(path, 5, &out, &err), ERR_TOO_LARGE);
-    CHECK(strstr(err.text, "has more than 5 bytes") != NULL);
+    CHECK(strstr(err.text, "has more than 5 bytes") != nullptr);
     buf_release(&out);
     unlink(path);
     CHECK_EQ(text_file_whole(path, 6, &out, &err), ERR_USAGE);
-    CHECK(strstr(err.text, "cannot open /tmp/base_text_file-") != NULL);
+    CHECK(strstr(err.text, "cannot open /tmp/base_text_file-") != nullptr);
     buf_release(&out);
     CHECK_EQ(text_file_whole("/", 6, &out, &err), ERR_USAGE);
-    CHECK(strstr(err.text, "cannot read /: Is a directory") != NULL);
+    CHECK(strstr(err.text, "cannot read /: Is a directory") != nullptr);
     buf_release(&out);
 }
 

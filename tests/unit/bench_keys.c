@@ -25,7 +25,7 @@ static struct keys *make(enum keys_order order, uint64_t count)
 {
     struct keys *k = mem_alloc(sizeof(*k));
     struct keys_options options = {.order = order, .count = count, .prefix = "k-"};
-    must(keys_init(k, &options, NULL) == 0);
+    must(keys_init(k, &options, nullptr) == 0);
     return k;
 }
 
@@ -197,10 +197,10 @@ static void keys_of_a_file_are_its_lines(void)
     static char long_key[LIMIT_KEY_BYTES + 3] = "a\n";
     memset(long_key + 2, 'x', LIMIT_KEY_BYTES + 1);
     CHECK_EQ(load_file(long_key, sizeof(long_key), &k, &err), ERR_USAGE);
-    CHECK(strstr(err.text, "line 2: the key is longer than the limit of 4096 bytes") != NULL);
+    CHECK(strstr(err.text, "line 2: the key is longer than the limit of 4096 bytes") != nullptr);
     keys_release(&k);
     CHECK_EQ(load_file("", 0, &k, &err), ERR_USAGE);
-    CHECK(strstr(err.text, "contains no keys") != NULL);
+    CHECK(strstr(err.text, "contains no keys") != nullptr);
     keys_release(&k);
     struct keys_options options = {.file = "/nonexistent/keys"};
     CHECK_EQ(keys_init(&k, &options, &err), ERR_USAGE);
@@ -236,7 +236,7 @@ static void keys_of_a_file_are_read_as_it_was_saved(void)
             CHECK_EQ(k.options.count, 2);
             check_text(&k, 0, rows[i].first);
             check_text(&k, 1, rows[i].last);
-            CHECK(rows[i].note[0] ? strstr(k.note, rows[i].note) != NULL : !k.note[0]);
+            CHECK(rows[i].note[0] ? strstr(k.note, rows[i].note) != nullptr : !k.note[0]);
         }
         keys_release(&k);
     }
@@ -246,10 +246,11 @@ static void keys_of_a_file_are_read_as_it_was_saved(void)
     CHECK_EQ(load_file("[\n  \"a\",\n  \"b\"\n]\n", 17, &k, &err), ERR_USAGE);
     CHECK(strstr(err.text,
                  "is a JSON array, but must have one key per line; convert it with jq -r '.[]'") !=
-          NULL);
+          nullptr);
     keys_release(&k);
     CHECK_EQ(load_file("a\rb", 3, &k, &err), ERR_USAGE);
-    CHECK(strstr(err.text, "with CR instead of newlines; convert it with tr '\\r' '\\n'") != NULL);
+    CHECK(strstr(err.text, "with CR instead of newlines; convert it with tr '\\r' '\\n'") !=
+          nullptr);
     keys_release(&k);
     CHECK_EQ(load_file("a\rb\n", 4, &k, &err), ERR_USAGE);
     keys_release(&k);

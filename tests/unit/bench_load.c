@@ -38,7 +38,7 @@ struct stub {
 static void sleep_ms(unsigned ms)
 {
     struct timespec t = {.tv_sec = ms / 1000, .tv_nsec = (long)(ms % 1000) * 1000000};
-    nanosleep(&t, NULL);
+    nanosleep(&t, nullptr);
 }
 
 static bool say(int fd, int status, bool node, const char *body)
@@ -95,7 +95,7 @@ static void *serve(void *argument)
             continue;
         close(fd);
     }
-    return NULL;
+    return nullptr;
 }
 
 static void make_status(struct stub *s)
@@ -126,13 +126,13 @@ static void stub_start(struct stub *s)
     s->listening = http_listen(&port);
     snprintf(s->url, sizeof(s->url), "http://127.0.0.1:%u", port);
     make_status(s);
-    must(pthread_create(&s->thread, NULL, serve, s) == 0);
+    must(pthread_create(&s->thread, nullptr, serve, s) == 0);
 }
 
 static void stub_stop(struct stub *s)
 {
     atomic_store(&s->stop, true);
-    pthread_join(s->thread, NULL);
+    pthread_join(s->thread, nullptr);
     close(s->listening);
 }
 
@@ -331,7 +331,7 @@ static void requests_are_what_a_node_takes(void)
         case_row("%s", rows[i].workload);
         run(&o, &s);
         CHECK(strncmp(s.last, rows[i].line, strlen(rows[i].line)) == 0);
-        CHECK((strstr(s.last, "If-Match: \"7\"\r\n") != NULL) ==
+        CHECK((strstr(s.last, "If-Match: \"7\"\r\n") != nullptr) ==
               (strcmp(rows[i].workload, "conditional") == 0));
         CHECK(strstr(s.last, "\r\nRaftKV-Cluster: 00000000000000c1000000000000002b\r\n"));
         CHECK_EQ(puts_.latency.count, 1);

@@ -49,17 +49,17 @@ static void fill(unsigned factor)
     report.measured_us = 2000000;
     report.rows = rows;
     report.row_count = sizeof(rows) / sizeof(rows[0]);
-    must(slo_parse(&slo, "put.p99<10s,scan.p99<1s", NULL) == 0);
+    must(slo_parse(&slo, "put.p99<10s,scan.p99<1s", nullptr) == 0);
     slo_judge(&slo, &report.stats, report.measured_us);
 }
 
 static char *text_of(void (*print)(FILE *, const struct bench_result *))
 {
-    char *text = NULL;
+    char *text = nullptr;
     size_t bytes;
     struct bench_result r = {&options, &report, &slo};
     FILE *memory = open_memstream(&text, &bytes);
-    must(memory != NULL);
+    must(memory != nullptr);
     print(memory, &r);
     must(fclose(memory) == 0);
     return text;
@@ -91,7 +91,7 @@ static void json_is_read_back_by_compare(void)
     static struct compare_side side;
     fill(1);
     char *text = text_of(report_json);
-    REQUIRE(compare_read(&side, slice_str(text), NULL) == 0);
+    REQUIRE(compare_read(&side, slice_str(text), nullptr) == 0);
     CHECK(side.value[BENCH_PUT][COMPARE_RATE] == 495);
     double p99 = side.value[BENCH_PUT][COMPARE_P99];
     CHECK(p99 >= 990 && p99 <= 990 * 1.008);
@@ -101,9 +101,9 @@ static void json_is_read_back_by_compare(void)
     CHECK(!side.has[BENCH_GET][COMPARE_P99]);
     CHECK(!side.has[BENCH_SCAN][COMPARE_RATE]);
     CHECK(side.value[BENCH_STATS_ALL][COMPARE_ERRORS] == 2);
-    CHECK(strstr(text, "\"unknown_kinds\":{\"no_reply\":4}") != NULL);
-    CHECK(strstr(text, "\"error_kinds\":{\"not_begun\":2}") != NULL);
-    CHECK(strstr(text, "{\"objective\":\"scan.p99<1s\",\"verdict\":\"inconclusive\"}") != NULL);
+    CHECK(strstr(text, "\"unknown_kinds\":{\"no_reply\":4}") != nullptr);
+    CHECK(strstr(text, "\"error_kinds\":{\"not_begun\":2}") != nullptr);
+    CHECK(strstr(text, "{\"objective\":\"scan.p99<1s\",\"verdict\":\"inconclusive\"}") != nullptr);
     free(text);
 }
 
@@ -113,13 +113,13 @@ static void compare_says_what_is_worse(void)
     char where[64], *text;
     fill(1);
     text = text_of(report_json);
-    REQUIRE(compare_read(&a, slice_str(text), NULL) == 0);
+    REQUIRE(compare_read(&a, slice_str(text), nullptr) == 0);
     free(text);
     fill(2);
     options.clients = 9;
     report.measured_us = 1000000;
     text = text_of(report_json);
-    REQUIRE(compare_read(&b, slice_str(text), NULL) == 0);
+    REQUIRE(compare_read(&b, slice_str(text), nullptr) == 0);
     free(text);
     double worst = compare_worst(&a, &b, where, sizeof(where));
     CHECK(worst > 98 && worst < 102);
@@ -131,11 +131,11 @@ static void compare_says_what_is_worse(void)
     CHECK(where[0] == '\0');
     size_t bytes;
     FILE *memory = open_memstream(&text, &bytes);
-    must(memory != NULL);
+    must(memory != nullptr);
     compare_print(memory, &a, &b);
     must(fclose(memory) == 0);
-    CHECK(strstr(text, "differs      clients: 3, 9\n") != NULL);
-    CHECK(strstr(text, "put          rate            495/s        990/s   +100.0 %\n") != NULL);
+    CHECK(strstr(text, "differs      clients: 3, 9\n") != nullptr);
+    CHECK(strstr(text, "put          rate            495/s        990/s   +100.0 %\n") != nullptr);
     free(text);
 }
 
@@ -147,13 +147,13 @@ static void compare_judges_what_was_not_answered(void)
     char where[64], *text;
     fill(2);
     text = text_of(report_json);
-    REQUIRE(compare_read(&a, slice_str(text), NULL) == 0);
+    REQUIRE(compare_read(&a, slice_str(text), nullptr) == 0);
     free(text);
     fill(1);
     for (int i = 0; i < 20; i++)
         bench_stats_add(&report.stats, &lost);
     text = text_of(report_json);
-    REQUIRE(compare_read(&b, slice_str(text), NULL) == 0);
+    REQUIRE(compare_read(&b, slice_str(text), nullptr) == 0);
     free(text);
     CHECK(isinf(compare_worst(&a, &b, where, sizeof(where))));
     CHECK(strcmp(where, "put P99") == 0);
@@ -165,7 +165,7 @@ static void what_is_no_result_is_refused(void)
     static struct compare_side side;
     struct err err;
     CHECK_EQ(compare_read(&side, slice_str("{}"), &err), ERR_BAD_REQUEST);
-    CHECK(strstr(err.text, "not a result of raftkv-bench") != NULL);
+    CHECK(strstr(err.text, "not a result of raftkv-bench") != nullptr);
     CHECK_EQ(compare_read(&side, slice_str("{\"tool\":\"wrk\"}"), &err), ERR_BAD_REQUEST);
     CHECK_EQ(compare_read(&side, slice_str("{\"tool\":"), &err), ERR_BAD_REQUEST);
 }
@@ -190,13 +190,13 @@ static void hdr_rises_to_the_maximum(void)
     double last_value = 0, last_percentile = -1;
     unsigned long long last_count = 0;
     unsigned lines = 0;
-    for (; (end = strchr(line, '\n')) != NULL && *line != '#'; line = end + 1) {
+    for (; (end = strchr(line, '\n')) != nullptr && *line != '#'; line = end + 1) {
         char *at;
         double value = strtod(line, &at);
         if (*line == '\n' || at == line)
             continue;
         double percentile = strtod(at, &at);
-        unsigned long long count = strtoull(at, NULL, 10);
+        unsigned long long count = strtoull(at, nullptr, 10);
         CHECK(value >= last_value && percentile > last_percentile && count >= last_count);
         CHECK((double)count + 1e-6 >= percentile * 1000);
         last_value = value;
@@ -207,7 +207,7 @@ static void hdr_rises_to_the_maximum(void)
     CHECK(lines > 20);
     CHECK(last_value == 1.0 && last_percentile == 1.0);
     CHECK_EQ(last_count, 1000);
-    CHECK(strstr(text, "Total count    =         1000]") != NULL);
+    CHECK(strstr(text, "Total count    =         1000]") != nullptr);
     free(text);
 }
 
@@ -231,12 +231,12 @@ static void text_and_page_say_the_same(void)
     };
     for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++) {
         case_row("%s", parts[i]);
-        CHECK(strstr(text, parts[i]) != NULL);
-        CHECK(strstr(page, parts[i]) != NULL);
+        CHECK(strstr(text, parts[i]) != nullptr);
+        CHECK(strstr(page, parts[i]) != nullptr);
     }
     case_row_done();
-    CHECK(strstr(page, "<script>") == NULL && strstr(page, "&lt;script&gt;") != NULL);
-    CHECK(strstr(page, "nan") == NULL && strstr(page, "inf,") == NULL);
+    CHECK(strstr(page, "<script>") == nullptr && strstr(page, "&lt;script&gt;") != nullptr);
+    CHECK(strstr(page, "nan") == nullptr && strstr(page, "inf,") == nullptr);
     free(text);
     free(page);
 }
@@ -266,8 +266,8 @@ static void it_is_the_limit_only_if_it_held_the_load_back(void)
         report.rate_missed = loads[i].rate_missed;
         report.limited_by_us = bench_is_limit(&report, loads[i].open_loop);
         char *text = text_of(report_text);
-        CHECK((strstr(text, "itself is the limit") != NULL) == loads[i].limit);
-        CHECK(strstr(text, loads[i].ending) != NULL);
+        CHECK((strstr(text, "itself is the limit") != nullptr) == loads[i].limit);
+        CHECK(strstr(text, loads[i].ending) != nullptr);
         free(text);
     }
     case_row_done();
@@ -283,7 +283,7 @@ static void nothing_measured_is_printed_too(void)
         char *text = text_of(prints[i]);
         case_row("form %zu", i);
         CHECK(strlen(text) > 0);
-        CHECK(strstr(text, "nan") == NULL && strstr(text, "inf,") == NULL);
+        CHECK(strstr(text, "nan") == nullptr && strstr(text, "inf,") == nullptr);
         free(text);
     }
     case_row_done();

@@ -27,7 +27,7 @@ static void objectives_are_understood(void)
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         struct slo_set set;
         case_row("%s", rows[i].text);
-        REQUIRE(slo_parse(&set, rows[i].text, NULL) == 0);
+        REQUIRE(slo_parse(&set, rows[i].text, nullptr) == 0);
         const struct slo *s = &set.list[0];
         CHECK_EQ(set.count, 1);
         CHECK_EQ(s->op, rows[i].op);
@@ -67,7 +67,7 @@ static void what_is_no_objective_is_named(void)
         struct err err = {.text = ""};
         case_row("%s", rows[i].text);
         CHECK_EQ(slo_parse(&set, rows[i].text, &err), ERR_USAGE);
-        CHECK(strstr(err.text, rows[i].says) != NULL);
+        CHECK(strstr(err.text, rows[i].says) != nullptr);
     }
     case_row_done();
 }
@@ -112,7 +112,7 @@ static void objectives_are_judged(void)
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         struct slo_set set;
         case_row("%s", rows[i].text);
-        REQUIRE(slo_parse(&set, rows[i].text, NULL) == 0);
+        REQUIRE(slo_parse(&set, rows[i].text, nullptr) == 0);
         CHECK_EQ(slo_judge(&set, f, 10000000), rows[i].verdict);
         CHECK_EQ(set.list[0].verdict, rows[i].verdict);
     }
@@ -124,9 +124,9 @@ static void the_worst_verdict_counts(void)
 {
     struct bench_stats *f = sample();
     struct slo_set set;
-    REQUIRE(slo_parse(&set, "errors<50%,get.p99<1s", NULL) == 0);
+    REQUIRE(slo_parse(&set, "errors<50%,get.p99<1s", nullptr) == 0);
     CHECK_EQ(slo_judge(&set, f, 10000000), SLO_INCONCLUSIVE);
-    REQUIRE(slo_parse(&set, "put.p50<1ms,get.p99<1s,errors<50%", NULL) == 0);
+    REQUIRE(slo_parse(&set, "put.p50<1ms,get.p99<1s,errors<50%", nullptr) == 0);
     CHECK_EQ(slo_judge(&set, f, 10000000), SLO_VIOLATED);
     mem_free(f);
 }
@@ -137,7 +137,7 @@ static void nothing_answered_has_no_latency_but_errors(void)
     struct bench_stats_end end = {.op = BENCH_GET, .begun = false};
     struct slo_set set;
     bench_stats_add(f, &end);
-    REQUIRE(slo_parse(&set, "get.p99<1s,errors<50%", NULL) == 0);
+    REQUIRE(slo_parse(&set, "get.p99<1s,errors<50%", nullptr) == 0);
     CHECK_EQ(slo_judge(&set, f, 1000000), SLO_VIOLATED);
     CHECK_EQ(set.list[0].verdict, SLO_INCONCLUSIVE);
     CHECK_EQ(set.list[1].verdict, SLO_VIOLATED);

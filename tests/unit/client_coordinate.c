@@ -17,7 +17,7 @@
     "\",\"oldest\":20}}"
 #define STEP(act, status, index, body) {act, status, "RaftKV-Index: " #index "\r\n", body}
 #define OK(index, body)                STEP(FAKE_REPLY, 200, index, body)
-#define LOST                           STEP(FAKE_RESET, 0, 0, NULL)
+#define LOST                           STEP(FAKE_RESET, 0, 0, nullptr)
 #define FORGOTTEN STEP(FAKE_REPLY, 409, 90, ERROR("session_unknown", "unknown"))
 
 enum { STEPS_MAX = 6 };
@@ -27,18 +27,19 @@ static struct client_reply reply;
 
 static int put(void)
 {
-    return client_put(client, slice_str("k"), slice_str("v"), CONDITION_NONE, 0, &reply, NULL);
+    return client_put(client, slice_str("k"), slice_str("v"), CONDITION_NONE, 0, &reply, nullptr);
 }
 
 static int fenced_put(void)
 {
-    must(client_fence_add(client, slice_str("a,="), 3, NULL) == 0);
+    must(client_fence_add(client, slice_str("a,="), 3, nullptr) == 0);
     return put();
 }
 
 static int read_then_put(void)
 {
-    int code = client_txn(client, slice_str("{\"then\":[{\"op\":\"get\"}]}"), &reply, NULL, NULL);
+    int code =
+        client_txn(client, slice_str("{\"then\":[{\"op\":\"get\"}]}"), &reply, nullptr, nullptr);
     return code ? code : put();
 }
 
@@ -51,7 +52,7 @@ static int put_while_token_changes(void)
     FILE *file = tmpfile();
     must(file && fputs("new", file) >= 0 && fflush(file) == 0);
     snprintf(credentials.file, sizeof(credentials.file), "/proc/self/fd/%d", fileno(file));
-    must(client_new(&options, &client, NULL) == 0);
+    must(client_new(&options, &client, nullptr) == 0);
     client_free(former);
     int code = put();
     fclose(file);
@@ -61,13 +62,13 @@ static int put_while_token_changes(void)
 static int add(void)
 {
     int64_t sum;
-    return client_add(client, slice_str("k"), -1, &reply, &sum, NULL);
+    return client_add(client, slice_str("k"), -1, &reply, &sum, nullptr);
 }
 
 static int lock(void)
 {
     return client_lock(client, slice_str("k"), slice_str("v"), (struct client_life){.ttl_ms = 1000},
-                       60000, &reply, NULL);
+                       60000, &reply, nullptr);
 }
 
 /* Returns the error that ends the watch, which must have reported exactly one event before. */
@@ -78,7 +79,7 @@ static int watch_from(uint64_t from)
     struct reply_events events;
     size_t count = 0;
     int code;
-    while ((code = client_watch_next(w, &reply, &events, NULL)) == 0) {
+    while ((code = client_watch_next(w, &reply, &events, nullptr)) == 0) {
         count += events.count;
         reply_events_release(&events);
     }
@@ -188,7 +189,7 @@ static void check_requests(const struct script *row, struct fake_node *node)
     REQUIRE(fake_node_request_count(node) == count);
     for (unsigned i = 0; i < count; i++) {
         const struct fake_request *request = fake_node_request(node, i);
-        CHECK(strstr(request->headers, row->requests[i]) != NULL);
+        CHECK(strstr(request->headers, row->requests[i]) != nullptr);
         fake_request_header(request, "RaftKV-Client", session);
         if (before[0] && session[0])
             CHECK_EQ(strcmp(before, session) != 0, i == row->new_session);
@@ -202,7 +203,7 @@ static void scripts(void)
         struct fake_node *node = fake_node_start(rows[i].steps, STEPS_MAX);
         struct client_options options = {.endpoints = fake_node_url(node), .timeout_ms = 20000};
         case_row("%s", rows[i].name);
-        must(client_new(&options, &client, NULL) == 0);
+        must(client_new(&options, &client, nullptr) == 0);
         client_reply_init(&reply);
         CHECK_EQ((uint64_t)-rows[i].call(), (uint64_t)-rows[i].code);
         check_requests(&rows[i], node);

@@ -27,7 +27,7 @@ static const struct fake_step answers[] = {
     {FAKE_REPLY, 200, "ETag: \"42\"\r\n", ITEM},
     {FAKE_REPLY, 200, "ETag: \"42\"\r\n", ITEM},
 };
-static const struct fake_step silent[] = {{FAKE_SILENT, 0, NULL, NULL}};
+static const struct fake_step silent[] = {{FAKE_SILENT, 0, nullptr, nullptr}};
 
 static struct client *client;
 static struct client_reply reply;
@@ -36,7 +36,7 @@ static struct err err;
 static void begin(const char *endpoints, uint32_t timeout_ms)
 {
     struct client_options options = {.endpoints = endpoints, .timeout_ms = timeout_ms, .seen = 1};
-    must(client_new(&options, &client, NULL) == 0);
+    must(client_new(&options, &client, nullptr) == 0);
     client_reply_init(&reply);
     memset(&err, 0, sizeof(err));
 }
@@ -91,9 +91,9 @@ int getaddrinfo(const char *name, const char *service, const struct addrinfo *hi
     struct addrinfo **last = out;
     if (!name || strcmp(name, "nodes.test") != 0)
         return EAI_NONAME;
-    *out = NULL;
+    *out = nullptr;
     for (size_t i = 0; i < ADDRESSES_MAX && addresses[i]; i++) {
-        bool is_six = strchr(addresses[i], ':') != NULL;
+        bool is_six = strchr(addresses[i], ':') != nullptr;
         size_t len = is_six ? sizeof(struct sockaddr_in6) : sizeof(struct sockaddr_in);
         struct addrinfo *one = calloc(1, sizeof(*one) + sizeof(struct sockaddr_in6));
         must(one);
@@ -104,7 +104,7 @@ int getaddrinfo(const char *name, const char *service, const struct addrinfo *hi
         one->ai_addrlen = (socklen_t)len;
         one->ai_addr = (struct sockaddr *)(one + 1);
         one->ai_addr->sa_family = (sa_family_t)one->ai_family;
-        four->sin_port = htons((uint16_t)(service ? strtoul(service, NULL, 10) : 0));
+        four->sin_port = htons((uint16_t)(service ? strtoul(service, nullptr, 10) : 0));
         must(inet_pton(one->ai_family, addresses[i],
                        is_six ? (void *)&six->sin6_addr : (void *)&four->sin_addr) == 1);
         *last = one;
@@ -163,7 +163,7 @@ static void a_stalled_handshake_leads_to_the_next_address(void)
     CHECK_EQ(put(slice_str("v")), ERR_UNREACHABLE);
     CHECK_EQ(reply.outcome, OUTCOME_NOT_APPLIED);
     for (unsigned i = 0; i < COUNT(listening); i++) {
-        int fd = accept(listening[i], NULL, NULL);
+        int fd = accept(listening[i], nullptr, nullptr);
         CHECK(fd >= 0 && close(fd) == 0);
         close(listening[i]);
     }
@@ -199,12 +199,12 @@ static void the_next_address_is_asked(void)
 /* Also behind one that answers, and is of no use. */
 static void the_next_address_has_a_leader(void)
 {
-    static const struct fake_step refusals[] = {{FAKE_REPLY, 503, NULL, NO_LEADER},
-                                                {FAKE_REPLY, 503, NULL, NO_LEADER}};
+    static const struct fake_step refusals[] = {{FAKE_REPLY, 503, nullptr, NO_LEADER},
+                                                {FAKE_REPLY, 503, nullptr, NO_LEADER}};
     char endpoint[64];
     addresses[0] = own_address(0);
     addresses[1] = own_address(1);
-    addresses[2] = NULL;
+    addresses[2] = nullptr;
     struct fake_node *first = fake_node_start_at(addresses[0], 0, refusals, COUNT(refusals));
     struct fake_node *second =
         fake_node_start_at(addresses[1], fake_node_port(first), answers, COUNT(answers));
@@ -225,7 +225,7 @@ static void two_families_are_no_two_nodes(void)
     char endpoint[64];
     addresses[0] = "::1";
     addresses[1] = own_address(0);
-    addresses[2] = NULL;
+    addresses[2] = nullptr;
     struct fake_node *six = fake_node_start_at(addresses[0], 0, silent, 1);
     struct fake_node *four = fake_node_start_at(addresses[1], fake_node_port(six), silent, 1);
     snprintf(endpoint, sizeof(endpoint), "http://nodes.test:%u", fake_node_port(six));
@@ -244,7 +244,7 @@ static void several_nodes_of_both_families(void)
     addresses[0] = "::1";
     addresses[1] = own_address(0);
     addresses[2] = own_address(1);
-    addresses[3] = NULL;
+    addresses[3] = nullptr;
     struct fake_node *six = fake_node_start_at(addresses[0], 0, silent, 1);
     struct fake_node *four = fake_node_start_at(addresses[1], fake_node_port(six), answers, 1);
     struct fake_node *other = fake_node_start_at(addresses[2], fake_node_port(six), answers, 1);
@@ -312,10 +312,10 @@ static void a_cluster_without_a_leader_is_left(void)
 /* As an HTTP parser's refusal it would end the call; from all of them, it does. */
 static void a_web_server_is_left(void)
 {
-    static const struct fake_step refuses[] = {{FAKE_STRANGER, 400, NULL, "<html>"},
-                                               {FAKE_STRANGER, 413, NULL, "<html>"},
-                                               {FAKE_STRANGER, 400, NULL, "<html>"},
-                                               {FAKE_STRANGER, 400, NULL, "<html>"}};
+    static const struct fake_step refuses[] = {{FAKE_STRANGER, 400, nullptr, "<html>"},
+                                               {FAKE_STRANGER, 413, nullptr, "<html>"},
+                                               {FAKE_STRANGER, 400, nullptr, "<html>"},
+                                               {FAKE_STRANGER, 400, nullptr, "<html>"}};
     struct fake_node *first = fake_node_start(refuses, COUNT(refuses));
     struct fake_node *other = fake_node_start(living, COUNT(living));
     begin_with_two(first, fake_node_url(other), 10000);
@@ -339,7 +339,7 @@ static void a_web_server_is_left(void)
 static void an_answer_is_told_alone(void)
 {
     static const struct fake_step none[] = {
-        {FAKE_REPLY, 404, NULL,
+        {FAKE_REPLY, 404, nullptr,
          "{\"error\":{\"code\":\"not_found\",\"message\":\"no such key\",\"retryable\":false}}"}};
     struct fake_node *first = fake_node_start(none, 1);
     char endpoints[256];

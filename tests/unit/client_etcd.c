@@ -60,7 +60,7 @@ static bool tell_page(const struct call *call, uint64_t cluster, int64_t revisio
     struct wire_reply r = {
         .exchange = {.end = EXCHANGE_REPLIED, .status = 200, .body = {body.data, body.len}}};
     etcd_told(call, CLUSTER, &r, &json);
-    bool good = r.exchange.from_node && api_page_decode(r.exchange.body, page, NULL) == 0;
+    bool good = r.exchange.from_node && api_page_decode(r.exchange.body, page, nullptr) == 0;
     buf_release(&body);
     buf_release(&json);
     return good;
@@ -79,7 +79,7 @@ static void pages(void)
     buf_init(&body, BYTES);
     CHECK_EQ(etcd_ask(&call, false, &body), ETCD_RPC_RANGE);
     REQUIRE(protobuf_decode(slice_of(body.data + 5, body.len - 5), &etcd_range_request_message, &q,
-                            NULL) == 0);
+                            nullptr) == 0);
     CHECK(slice_compare(q.key, slice_of("p\xfe", 3)) == 0 && q.revision == 7 &&
           slice_compare(q.range_end, slice_str("q")) == 0);
     REQUIRE(tell_page(&call, CLUSTER, 9, &second));

@@ -31,18 +31,20 @@ static void asks(void)
     struct call page = {.kind = CALL_READ, .scan = &scan};
     struct buf b;
     buf_init(&b, BYTES);
-    CHECK(strcmp(grpc_ask(&put, NULL, "me", 9, 41, &b), "/raftkv.v1.RaftKVService/Put") == 0);
+    CHECK(strcmp(grpc_ask(&put, nullptr, "me", 9, 41, &b), "/raftkv.v1.RaftKVService/Put") == 0);
     struct proto_guards guards = {.fences = 0};
-    CHECK(protobuf_decode(framed(&b), &proto_guards, &guards, NULL) == 0 &&
+    CHECK(protobuf_decode(framed(&b), &proto_guards, &guards, nullptr) == 0 &&
           guards.since.value == 41);
-    REQUIRE(protobuf_decode(framed(&b), &proto_put_request, &q, NULL) == 0);
+    REQUIRE(protobuf_decode(framed(&b), &proto_put_request, &q, nullptr) == 0);
     CHECK(slice_compare(q.key, slice_str("k")) == 0 && slice_compare(q.value, slice_str("v")) == 0);
     CHECK(q.if_version.has && q.if_version.value == 7 && !q.if_absent && q.seq == 9);
     CHECK(slice_compare(q.client, slice_str("me")) == 0);
-    CHECK(strcmp(grpc_ask(&get, "stale", NULL, 0, 0, &b), "/raftkv.v1.RaftKVService/Get") == 0);
-    CHECK(strcmp(grpc_ask(&delete, NULL, "me", 1, 0, &b), "/raftkv.v1.RaftKVService/Delete") == 0);
-    CHECK(strcmp(grpc_ask(&page, "lease", NULL, 0, 0, &b), "/raftkv.v1.RaftKVService/Scan") == 0);
-    REQUIRE(protobuf_decode(framed(&b), &proto_scan_request, &scanned, NULL) == 0);
+    CHECK(strcmp(grpc_ask(&get, "stale", nullptr, 0, 0, &b), "/raftkv.v1.RaftKVService/Get") == 0);
+    CHECK(strcmp(grpc_ask(&delete, nullptr, "me", 1, 0, &b), "/raftkv.v1.RaftKVService/Delete") ==
+          0);
+    CHECK(strcmp(grpc_ask(&page, "lease", nullptr, 0, 0, &b), "/raftkv.v1.RaftKVService/Scan") ==
+          0);
+    REQUIRE(protobuf_decode(framed(&b), &proto_scan_request, &scanned, nullptr) == 0);
     CHECK(scanned.consistency == 2 && scanned.limit == 3 && scanned.prefix.len == 0);
     CHECK(slice_compare(scanned.cursor, slice_str("c")) == 0);
     buf_release(&b);
@@ -76,11 +78,11 @@ static void is_told_items(void)
     struct wire_reply r = told(&get, 0, "", "", slice_of(message.data, message.len), &json);
     CHECK(r.exchange.from_node && r.exchange.status == 200 && r.has_version && r.version == 4);
     CHECK(r.has_index && r.index == 8);
-    REQUIRE(api_item_decode(r.exchange.body, &got, NULL) == 0);
+    REQUIRE(api_item_decode(r.exchange.body, &got, nullptr) == 0);
     CHECK(got.value.len == 1 && got.value.data[0] == 'v' && got.key.data[0] == 'k');
     api_item_release(&got);
     buf_release(&json);
-    r = told(&get, 0, "", "", slice_of(NULL, 0), &json);
+    r = told(&get, 0, "", "", slice_of(nullptr, 0), &json);
     CHECK_EQ(r.exchange.status, 404); /* not found */
     buf_release(&json);
     buf_release(&message);
@@ -108,7 +110,7 @@ static void is_told_errors(void)
         struct verdict v;
         struct buf json;
         struct wire_reply r =
-            told(&put, rows[i].status, rows[i].error, rows[i].outcome, slice_of(NULL, 0), &json);
+            told(&put, rows[i].status, rows[i].error, rows[i].outcome, slice_of(nullptr, 0), &json);
         case_row("status %d, %s", rows[i].status, rows[i].error);
         verdict_of(&r.exchange, true, &v);
         CHECK_EQ(v.kind, rows[i].put);

@@ -39,7 +39,7 @@ static void begin(const struct fake_step *first, size_t firsts, const struct fak
              fake_node_url(nodes[1]));
     struct client_options options = {
         .endpoints = endpoints, .timeout_ms = 30000, .cluster = A, .seen = 1};
-    must(client_new(&options, &client, NULL) == 0);
+    must(client_new(&options, &client, nullptr) == 0);
     client_reply_init(&reply);
 }
 #define BEGIN(first, second) begin(first, COUNT(first), second, COUNT(second))
@@ -126,7 +126,7 @@ static void one_round_of_a_standby_ends_the_call(void)
 
 static void an_unknown_attempt_stays_unknown(void)
 {
-    static const struct fake_step first[] = {{FAKE_CLOSE, 0, NULL, NULL}, STANDBY(OF_A)};
+    static const struct fake_step first[] = {{FAKE_CLOSE, 0, nullptr, nullptr}, STANDBY(OF_A)};
     static const struct fake_step second[] = {
         STANDBY(OF_A), {FAKE_REPLY, 409, OF_A, ERROR("session_unknown", "")}};
     BEGIN(first, second);

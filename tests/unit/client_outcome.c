@@ -18,9 +18,9 @@
 #define ITEM        "{\"key\":\"k\",\"value\":\"v\",\"version\":42,\"timestamp\":1}"
 
 #define REPLY(body)            {FAKE_REPLY, 200, "ETag: \"42\"\r\n", body}
-#define REFUSE(status, body)   {FAKE_REPLY, status, NULL, body}
+#define REFUSE(status, body)   {FAKE_REPLY, status, nullptr, body}
 #define STRANGER(status, body) {FAKE_STRANGER, status, "ETag: \"42\"\r\n", body}
-#define ACT(act)               {act, 0, NULL, NULL}
+#define ACT(act)               {act, 0, nullptr, nullptr}
 #define NO_LEADER              REFUSE(503, ERROR("no_leader", NOT_APPLIED, "true"))
 #define LEADERSHIP_LOST        REFUSE(503, ERROR("no_leader", UNKNOWN, "true"))
 #define DONE                   REPLY(ITEM)
@@ -60,10 +60,10 @@ static const struct expected rows[] = {
      {{FAKE_CUT, 200, "ETag: \"42\"\r\n", ITEM}, DONE},
      {FINE(2), FINE(2), PERHAPS(1)}},
     {"refusal cut off",
-     {{FAKE_CUT, 412, NULL, ERROR("precondition_failed", NOT_APPLIED, "false")}, DONE},
+     {{FAKE_CUT, 412, nullptr, ERROR("precondition_failed", NOT_APPLIED, "false")}, DONE},
      {FINE(2), FINE(2), PERHAPS(1)}},
     {"silent", {ACT(FAKE_SILENT)}, {FAILED(4, 1), PERHAPS(1), PERHAPS(1)}},
-    {"no HTTP", {{FAKE_GARBAGE, 0, NULL, "SSH-2.0\r\n"}, DONE}, {FINE(2), FINE(2), PERHAPS(1)}},
+    {"no HTTP", {{FAKE_GARBAGE, 0, nullptr, "SSH-2.0\r\n"}, DONE}, {FINE(2), FINE(2), PERHAPS(1)}},
     /* certainly not applied */
     {"no leader, then done", {NO_LEADER, NO_LEADER, DONE}, {FINE(3), FINE(3), FINE(3)}},
     {"no leader", {NO_LEADER}, {FAILED(4, MANY), SURELY(4, MANY), SURELY(4, MANY)}},
@@ -152,7 +152,7 @@ static struct client *connect_to(const char *endpoints, uint32_t timeout_ms)
 {
     struct client *c;
     struct client_options options = {.endpoints = endpoints, .timeout_ms = timeout_ms, .seen = 1};
-    must(client_new(&options, &c, NULL) == 0);
+    must(client_new(&options, &c, nullptr) == 0);
     return c;
 }
 
@@ -205,8 +205,9 @@ static void check_end(const struct expected *row, enum call which)
     if (code == 0)
         CHECK(which == CHANGE || (reply.has_version && reply.version == 42));
     else
-        CHECK(strstr(err.text, fake_node_url(node)) != NULL);
-    CHECK((end->outcome == OUTCOME_UNKNOWN) == (strstr(err.text, "may have been applied") != NULL));
+        CHECK(strstr(err.text, fake_node_url(node)) != nullptr);
+    CHECK((end->outcome == OUTCOME_UNKNOWN) ==
+          (strstr(err.text, "may have been applied") != nullptr));
     client_reply_release(&reply);
     client_free(c);
     fake_node_stop(node);
@@ -247,7 +248,7 @@ static void nobody_there(void)
         CHECK_EQ(client_exit_status(code, &reply), 4);
         CHECK_EQ(reply.outcome, which == READ ? OUTCOME_NONE : OUTCOME_NOT_APPLIED);
         CHECK_EQ(reply.sends, 0);
-        CHECK(strstr(err.text, fake_refusing_url()) != NULL);
+        CHECK(strstr(err.text, fake_refusing_url()) != nullptr);
         client_free(c);
     }
     client_reply_release(&reply);

@@ -36,7 +36,7 @@ static struct err err;
 static void begin_with(const char *endpoints, uint32_t timeout_ms)
 {
     struct client_options options = {.endpoints = endpoints, .timeout_ms = timeout_ms, .seen = 1};
-    must(client_new(&options, &client, NULL) == 0);
+    must(client_new(&options, &client, nullptr) == 0);
     client_reply_init(&reply);
     memset(&err, 0, sizeof(err));
 }
@@ -53,7 +53,7 @@ static void end(void)
     client_reply_release(&reply);
     if (node)
         fake_node_stop(node);
-    node = NULL;
+    node = nullptr;
 }
 
 static int put(const char *key)
@@ -93,7 +93,7 @@ static bool target_begins(unsigned request, const char *text)
 static void a_retry_keeps_id_and_number(void)
 {
     static const struct fake_step steps[] = {
-        {FAKE_RESET, 0, NULL, NULL}, {FAKE_REPLY, 503, NULL, NO_LEADER}, DONE, DONE};
+        {FAKE_RESET, 0, nullptr, nullptr}, {FAKE_REPLY, 503, nullptr, NO_LEADER}, DONE, DONE};
     begin(steps, COUNT(steps));
     CHECK_EQ(put("k"), 0);
     REQUIRE(fake_node_request_count(node) == 3);
@@ -112,7 +112,7 @@ static void a_retry_keeps_id_and_number(void)
 static void a_failed_condition_keeps_the_session(void)
 {
     static const struct fake_step steps[] = {
-        {FAKE_REPLY, 412, NULL,
+        {FAKE_REPLY, 412, nullptr,
          "{\"error\":{\"code\":\"precondition_failed\",\"message\":\"m\",\"outcome\":"
          "\"not_applied\",\"retryable\":false,\"version\":5}}"},
         DONE};
@@ -129,7 +129,7 @@ static void a_failed_condition_keeps_the_session(void)
 static void a_refused_write_ends_the_session(void)
 {
     static const struct fake_step steps[] = {
-        {FAKE_REPLY, 413, NULL,
+        {FAKE_REPLY, 413, nullptr,
          "{\"error\":{\"code\":\"too_large\",\"message\":\"m\",\"outcome\":\"not_applied\","
          "\"retryable\":false}}"},
         DONE};
@@ -148,7 +148,8 @@ static void a_refused_write_ends_the_session(void)
 /* Unused for a day, or pushed out by others: a client that lives long must not fail for that. */
 static void a_forgotten_session_begins_anew(void)
 {
-    static const struct fake_step steps[] = {DONE, {FAKE_REPLY, 409, NULL, SESSION_UNKNOWN}, DONE};
+    static const struct fake_step steps[] = {
+        DONE, {FAKE_REPLY, 409, nullptr, SESSION_UNKNOWN}, DONE};
     begin(steps, COUNT(steps));
     CHECK_EQ(put("k"), 0);
     CHECK_EQ(put("k"), 0);
@@ -163,7 +164,7 @@ static void a_forgotten_session_begins_anew(void)
 static void a_session_forgotten_behind_a_lost_write_stays_unknown(void)
 {
     static const struct fake_step steps[] = {
-        DONE, {FAKE_RESET, 0, NULL, NULL}, {FAKE_REPLY, 409, NULL, SESSION_UNKNOWN}, DONE};
+        DONE, {FAKE_RESET, 0, nullptr, nullptr}, {FAKE_REPLY, 409, nullptr, SESSION_UNKNOWN}, DONE};
     begin(steps, COUNT(steps));
     CHECK_EQ(put("k"), 0);
     CHECK_EQ((uint64_t)-put("k"), (uint64_t)-ERR_UNKNOWN);
@@ -175,7 +176,7 @@ static void a_session_forgotten_behind_a_lost_write_stays_unknown(void)
 /* Without a later index for RaftKV-Since, a new session would be refused again. */
 static void a_first_number_refused_without_an_index_is_not_repeated(void)
 {
-    static const struct fake_step steps[] = {{FAKE_REPLY, 409, NULL, SESSION_UNKNOWN}, DONE};
+    static const struct fake_step steps[] = {{FAKE_REPLY, 409, nullptr, SESSION_UNKNOWN}, DONE};
     begin(steps, COUNT(steps));
     CHECK_EQ((uint64_t)-put("k"), (uint64_t)-ERR_SESSION_UNKNOWN);
     CHECK_EQ(reply.outcome, OUTCOME_NOT_APPLIED);
@@ -197,7 +198,7 @@ static void reads_and_changes_have_no_session(void)
 static void a_replayed_answer_is_told(void)
 {
     static const struct fake_step steps[] = {
-        {FAKE_CLOSE, 0, NULL, NULL},
+        {FAKE_CLOSE, 0, nullptr, nullptr},
         {FAKE_REPLY, 200, "RaftKV-Replayed: 1\r\nRaftKV-Index: 77\r\n", ITEM}};
     begin(steps, COUNT(steps));
     CHECK_EQ(put("k"), 0);
@@ -209,13 +210,13 @@ static void a_replayed_answer_is_told(void)
 
 /* ---- libcurl's own second sending ---- */
 
-static const struct fake_step dying[] = {DONE, {FAKE_CLOSE, 0, NULL, NULL}, DONE};
+static const struct fake_step dying[] = {DONE, {FAKE_CLOSE, 0, nullptr, nullptr}, DONE};
 
 static void a_kept_connection_dies_under_a_change(void)
 {
     begin(dying, COUNT(dying));
     CHECK_EQ(client_read(client, "/status", &reply, &err), 0);
-    CHECK_EQ((uint64_t)-client_change(client, CLIENT_DELETE, "/members/a", slice_of(NULL, 0),
+    CHECK_EQ((uint64_t)-client_change(client, CLIENT_DELETE, "/members/a", slice_of(nullptr, 0),
                                       &reply, &err),
              (uint64_t)-ERR_UNKNOWN);
     CHECK_EQ(reply.outcome, OUTCOME_UNKNOWN);
@@ -243,8 +244,8 @@ static void a_kept_connection_dies_and_the_next_is_refused(void)
 {
     static const struct fake_step steps[] = {
         DONE,
-        {FAKE_CLOSE, 0, NULL, NULL},
-        {FAKE_REPLY, 503, NULL,
+        {FAKE_CLOSE, 0, nullptr, nullptr},
+        {FAKE_REPLY, 503, nullptr,
          "{\"error\":{\"code\":\"no_leader\",\"message\":\"m\",\"outcome\":\"not_applied\","
          "\"retryable\":true,\"retry_after_ms\":60000}}"}};
     begin(steps, COUNT(steps));
@@ -305,8 +306,9 @@ static void headers_of_a_write(void)
     CHECK(header_is(1, "If-Match", "\"4503599627370496\""));
     CHECK(header_is(1, "If-None-Match", "") && header_is(1, "Content-Type", ""));
     CHECK(reply.deleted);
-    CHECK_EQ(client_put(client, slice_str("k"), slice_of(NULL, 0), CONDITION_NONE, 0, &reply, &err),
-             0);
+    CHECK_EQ(
+        client_put(client, slice_str("k"), slice_of(nullptr, 0), CONDITION_NONE, 0, &reply, &err),
+        0);
     CHECK_EQ(fake_node_request(node, 2)->body_len, 0);
     CHECK(header_is(2, "Content-Length", "0"));
     end();
@@ -316,14 +318,14 @@ static void headers_of_a_write(void)
 static void reads_ask_for_what_they_want(void)
 {
     static const struct fake_step steps[] = {
-        DONE, DONE, {FAKE_REPLY, 200, NULL, PAGE}, {FAKE_REPLY, 200, NULL, PAGE}};
+        DONE, DONE, {FAKE_REPLY, 200, nullptr, PAGE}, {FAKE_REPLY, 200, nullptr, PAGE}};
     node = fake_node_start(steps, COUNT(steps));
     /* With a second node, the timeout of a request does not depend on the time that has passed. */
     char endpoints[256];
     snprintf(endpoints, sizeof(endpoints), "%s,%s", fake_node_url(node), fake_refusing_url());
     struct client_options options = {
         .endpoints = endpoints, .timeout_ms = 30000, .consistency = "stale"};
-    must(client_new(&options, &client, NULL) == 0);
+    must(client_new(&options, &client, nullptr) == 0);
     client_reply_init(&reply);
     CHECK_EQ(client_get(client, slice_str("k"), true, &reply, &err), 0);
     CHECK(header_is(0, "Accept", "application/octet-stream"));
@@ -342,7 +344,7 @@ static void reads_ask_for_what_they_want(void)
     CHECK_EQ(page.index, 9);
     api_page_release(&page);
     scan = (struct client_scan){.prefix = slice_str(""), .end = slice_str("y"), .cursor = "c_-="};
-    CHECK_EQ(client_scan(client, &scan, &reply, NULL, &err), 0);
+    CHECK_EQ(client_scan(client, &scan, &reply, nullptr, &err), 0);
     CHECK(target_begins(3, "/kv?cursor=c_-%3D&consistency=stale&timeout="));
     end();
 }
@@ -350,7 +352,7 @@ static void reads_ask_for_what_they_want(void)
 /* A stranger answers everything with 200: a value is one of ours only if it has a version. */
 static void a_value_has_a_version(void)
 {
-    static const struct fake_step steps[] = {{FAKE_REPLY, 200, NULL, "<html>"},
+    static const struct fake_step steps[] = {{FAKE_REPLY, 200, nullptr, "<html>"},
                                              {FAKE_REPLY, 200, "ETag: \"x\"\r\n", "<html>"},
                                              {FAKE_REPLY, 200, "ETag: W/\"42\"\r\n", "v"}};
     begin(steps, COUNT(steps));
@@ -451,7 +453,7 @@ static void another_cluster_is_left(void)
 static void a_removed_node_is_left(void)
 {
     static const struct fake_step removed[] = {
-        {FAKE_REPLY, 503, NULL,
+        {FAKE_REPLY, 503, nullptr,
          "{\"error\":{\"code\":\"removed\",\"message\":\"m\",\"outcome\":\"not_applied\","
          "\"retryable\":false}}"}};
     static const struct fake_step steps[] = {DONE};
@@ -460,7 +462,7 @@ static void a_removed_node_is_left(void)
     node = fake_node_start(steps, COUNT(steps));
     snprintf(endpoints, sizeof(endpoints), "%s,%s", fake_node_url(first), fake_node_url(node));
     begin_with(endpoints, 3000);
-    CHECK_EQ(client_change(client, CLIENT_DELETE, "/members/a", slice_of(NULL, 0), &reply, &err),
+    CHECK_EQ(client_change(client, CLIENT_DELETE, "/members/a", slice_of(nullptr, 0), &reply, &err),
              0);
     CHECK_EQ(reply.sends, 2);
     end();
@@ -470,7 +472,7 @@ static void a_removed_node_is_left(void)
 /* However much time there is: two seconds, then another is asked. */
 static void a_silent_endpoint_is_left_soon(void)
 {
-    static const struct fake_step silent[] = {{FAKE_SILENT, 0, NULL, NULL}};
+    static const struct fake_step silent[] = {{FAKE_SILENT, 0, nullptr, nullptr}};
     static const struct fake_step steps[] = {DONE};
     char endpoints[256];
     struct fake_node *first = fake_node_start(silent, 1);
@@ -486,7 +488,7 @@ static void a_silent_endpoint_is_left_soon(void)
 
 static void a_silent_endpoint_leaves_time_for_another(void)
 {
-    static const struct fake_step silent[] = {{FAKE_SILENT, 0, NULL, NULL}};
+    static const struct fake_step silent[] = {{FAKE_SILENT, 0, nullptr, nullptr}};
     static const struct fake_step steps[] = {DONE};
     char endpoints[256];
     struct fake_node *first = fake_node_start(silent, 1);
@@ -511,14 +513,14 @@ static bool stop_at_third(void *argument)
 
 static void a_caller_can_end_a_call(void)
 {
-    static const struct fake_step silent[] = {{FAKE_SILENT, 0, NULL, NULL}};
+    static const struct fake_step silent[] = {{FAKE_SILENT, 0, nullptr, nullptr}};
     unsigned asked = 0;
     node = fake_node_start(silent, 1);
     struct client_options options = {.endpoints = fake_node_url(node),
                                      .timeout_ms = 3600000,
                                      .stop = stop_at_third,
                                      .argument = &asked};
-    must(client_new(&options, &client, NULL) == 0);
+    must(client_new(&options, &client, nullptr) == 0);
     client_reply_init(&reply);
     CHECK(put("k") != 0);
     CHECK(asked >= 3);
@@ -527,7 +529,7 @@ static void a_caller_can_end_a_call(void)
 
 static void a_change_waits_for_a_silent_endpoint(void)
 {
-    static const struct fake_step silent[] = {{FAKE_SILENT, 0, NULL, NULL}};
+    static const struct fake_step silent[] = {{FAKE_SILENT, 0, nullptr, nullptr}};
     char endpoints[256];
     node = fake_node_start(silent, 1);
     snprintf(endpoints, sizeof(endpoints), "%s,%s", fake_node_url(node), fake_refusing_url());
@@ -568,10 +570,10 @@ static void a_longer_retry_after_ends_the_call(void)
 static void a_try_without_time_is_not_begun(void)
 {
     static const struct fake_step steps[] = {
-        {FAKE_REPLY, 429, NULL,
+        {FAKE_REPLY, 429, nullptr,
          "{\"error\":{\"code\":\"overloaded\",\"message\":\"m\",\"outcome\":\"not_applied\","
          "\"retryable\":true,\"retry_after_ms\":2900}}"},
-        {FAKE_SILENT, 0, NULL, NULL}};
+        {FAKE_SILENT, 0, nullptr, nullptr}};
     begin(steps, COUNT(steps));
     int code = put("k");
     CHECK_EQ(client_exit_status(code, &reply), 4);
@@ -631,8 +633,8 @@ static void a_name_server_that_is_silent_is_not_waited_for(void)
 
 static void one_endpoint_is_asked_once(void)
 {
-    static const struct fake_step steps[] = {{FAKE_REPLY_CLOSE, 503, NULL, NO_LEADER},
-                                             {FAKE_RESET, 0, NULL, NULL}};
+    static const struct fake_step steps[] = {{FAKE_REPLY_CLOSE, 503, nullptr, NO_LEADER},
+                                             {FAKE_RESET, 0, nullptr, nullptr}};
     begin(steps, COUNT(steps));
     CHECK_EQ(client_read_from(client, 0, "/readyz", &reply, &err), 0);
     CHECK_EQ(reply.status, 503);
@@ -646,10 +648,11 @@ static void one_endpoint_is_asked_once(void)
 /* … and of the replies that are taken as they come too: another program's are none. */
 static void a_stranger_is_told_from_a_node(void)
 {
-    static const struct fake_step steps[] = {{FAKE_STRANGER, 200, NULL, "{\"status\":\"green\"}"},
-                                             {FAKE_STRANGER, 503, NULL, "{\"status\":\"red\"}"},
-                                             {FAKE_STRANGER, 200, "ETag: \"42\"\r\n", "v"},
-                                             DONE};
+    static const struct fake_step steps[] = {
+        {FAKE_STRANGER, 200, nullptr, "{\"status\":\"green\"}"},
+        {FAKE_STRANGER, 503, nullptr, "{\"status\":\"red\"}"},
+        {FAKE_STRANGER, 200, "ETag: \"42\"\r\n", "v"},
+        DONE};
     begin(steps, COUNT(steps));
     for (int i = 0; i < 2; i++) {
         int code = client_read_from(client, 0, "/health", &reply, &err);
@@ -672,7 +675,7 @@ static void bad_endpoints_are_named(void)
         struct err why = {0};
         case_row("\"%s\"", bad[i]);
         CHECK_EQ((uint64_t)-client_new(&options, &c, &why), (uint64_t)-ERR_USAGE);
-        CHECK(strstr(why.text, "endpoint") != NULL);
+        CHECK(strstr(why.text, "endpoint") != nullptr);
     }
 }
 

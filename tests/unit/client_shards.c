@@ -41,7 +41,7 @@ static void begin(const struct fake_step *of_a, size_t a_count, const struct fak
     a = fake_node_start(of_a, a_count);
     snprintf(endpoints, sizeof(endpoints), "%s%s", fake_node_url(a), more);
     struct client_options options = {.endpoints = endpoints, .timeout_ms = 30000, .seen = 7};
-    must(client_new(&options, &client, NULL) == 0);
+    must(client_new(&options, &client, nullptr) == 0);
     client_reply_init(&reply);
 }
 #define BEGIN(of_a, of_b) begin(of_a, COUNT(of_a), of_b, COUNT(of_b), "")
@@ -121,7 +121,7 @@ static void an_older_epoch_means_waiting_for_the_owner(void)
 static void the_endpoints_forward_to_an_unreachable_owner(void)
 {
     const struct fake_step of_a[] = {a_refuses, a_writes, a_writes, a_writes};
-    begin(of_a, COUNT(of_a), NULL, 0, "");
+    begin(of_a, COUNT(of_a), nullptr, 0, "");
     CHECK(put("x") == 0 && put("y") == 0 && put("c") == 0);
     CHECK(sent(a, 1, "RaftKV-Direct", "") && sent(a, 2, "RaftKV-Direct", ""));
     CHECK(sent(a, 3, "RaftKV-Direct", "1"));
@@ -147,7 +147,7 @@ static void a_forwarded_write_opens_a_session_in_the_other_shard(void)
         {FAKE_REPLY, 409, OF(A, "9"), NO_SESSION},
         silence,
         {FAKE_REPLY, 200, OF(A, "9"), "{\"deleted\":1,\"more\":false,\"version\":90}"}};
-    begin(of_a, COUNT(of_a), NULL, 0, "");
+    begin(of_a, COUNT(of_a), nullptr, 0, "");
     CHECK_EQ(client_lease_revoke(client, 5, &reply, &err), 0);
     CHECK(sent(a, 0, "RaftKV-Direct", "") && sent(a, 2, "RaftKV-Since", ""));
     CHECK(same_session(a, 2, a, 3) && sent(a, 3, "RaftKV-Since", "1"));

@@ -164,7 +164,7 @@ static void take_details(void)
     verdict_garbled("no JSON", &v);
     CHECK_EQ(v.kind, VERDICT_LOST);
     CHECK(!v.answered && !v.evaluated);
-    CHECK(strstr(v.text, "no JSON") != NULL);
+    CHECK(strstr(v.text, "no JSON") != nullptr);
 }
 
 static const struct test_case cases[] = {

@@ -42,7 +42,7 @@ static int read_facts(struct etcd_dir_facts *facts)
 {
     struct etcd_dir *d;
     *facts = (struct etcd_dir_facts){0};
-    int code = etcd_dir_open(path, NULL, &d, &err);
+    int code = etcd_dir_open(path, nullptr, &d, &err);
     if (code == 0)
         *facts = *etcd_dir_facts(d);
     etcd_dir_close(d);
@@ -60,7 +60,8 @@ static uint64_t last_index(void)
 static void refused(const char *file, const char *cause)
 {
     err = (struct err){0};
-    is_i64(etcd_maker_convert(path, NULL, NULL, &err), ERR_CORRUPT, "damage is refused: %s", cause);
+    is_i64(etcd_maker_convert(path, nullptr, nullptr, &err), ERR_CORRUPT, "damage is refused: %s",
+           cause);
     has_str(err.text, file, "the file is named");
     has_str(err.text, cause, "the cause is named");
     etcd_maker_write(maker, path, 100, false);
@@ -109,7 +110,7 @@ static void test_members(void)
     }
     struct wal_write_dir what = {0xc1,    1,       members, 3,
                                  {10, 1}, entries, COUNT,   .segment_entries = 3};
-    must(wal_write(path, NULL, &what, &err) == 0 && read_facts(&facts) == 0);
+    must(wal_write(path, nullptr, &what, &err) == 0 && read_facts(&facts) == 0);
     buf_init(&text, 1024);
     for (const struct etcd_dir_member *m = facts.members; m < facts.members + facts.member_count;
          m++)
@@ -119,10 +120,10 @@ static void test_members(void)
     ok(facts.cluster_id == 0xc1 && facts.member_id == 1 && facts.last_term == 4 &&
            facts.last_index == 18,
        "the ids and the end of the log are found");
-    is_i64(etcd_maker_convert(path, NULL, NULL, &err), 0, "the minimal database is valid");
+    is_i64(etcd_maker_convert(path, nullptr, nullptr, &err), 0, "the minimal database is valid");
 
     what.hard_state.commit = 19;
-    must(wal_write(path, NULL, &what, &err) == 0);
+    must(wal_write(path, nullptr, &what, &err) == 0);
     refused("member/wal", "entry 19 was committed, but the log ends at 18");
     for (size_t i = 0; i < COUNT; i++)
         buf_release(&data[i]);
@@ -138,7 +139,7 @@ static void put_v2(struct buf *b, const char *key, const char *json)
 
 static void publish(struct buf *b, uint64_t id, const char *attributes)
 {
-    wal_write_request(b, NULL, DISK_MEMBER_ATTRIBUTES, &disk_publication_message,
+    wal_write_request(b, nullptr, DISK_MEMBER_ATTRIBUTES, &disk_publication_message,
                       &(struct disk_publication){id, slice_str(attributes)});
 }
 
@@ -172,7 +173,7 @@ static void test_attributes(void)
     const struct wal_write_dir what = {
         0xc1, 1, members, 5, {SNAPSHOT, 1}, entries, .entry_count = COUNT};
     etcd_maker_remove(path);
-    must(wal_write(path, NULL, &what, &err) == 0 && read_facts(&facts) == 0);
+    must(wal_write(path, nullptr, &what, &err) == 0 && read_facts(&facts) == 0);
     buf_init(&text, 1024);
     for (uint32_t i = 0; i < facts.member_count; i++)
         buf_printf(&text, "%s=%s ", facts.members[i].name, facts.members[i].client_urls);
@@ -200,7 +201,7 @@ static void test_databases(void)
     must(index);
     be64enc(index + 16, MAKER_SNAPSHOT - 1);
     save(DB, &db);
-    ok(etcd_maker_convert(path, NULL, &facts, &err) == 0 && facts.replayed == ENTRIES,
+    ok(etcd_maker_convert(path, nullptr, &facts, &err) == 0 && facts.replayed == ENTRIES,
        "a received database replaces one that is older than the snapshot");
     must(unlink(full("member/snap/0000000000000003.snap.db")) == 0);
     refused(DB, "there is no 0000000000000003.snap.db");
@@ -298,7 +299,7 @@ static void test_damaged_wal(void)
 static void test_damaged_database(void)
 {
     flip(DB, 40, 1);
-    is_i64(etcd_maker_convert(path, NULL, NULL, &err), 0, "one meta page may be torn");
+    is_i64(etcd_maker_convert(path, nullptr, nullptr, &err), 0, "one meta page may be torn");
     flip(DB, PAGE + 40, 1);
     refused(DB, "neither of its meta pages is valid");
     must(truncate(full(DB), (off_t)3 * PAGE) == 0);
@@ -331,7 +332,7 @@ static void test_random_damage(void)
         struct kv_rig rig;
         flip(DB, offset, (uint8_t)(1 << prng_below(&prng, 8)));
         etcd_maker_standby(&rig);
-        if (etcd_maker_convert(path, &rig, NULL, &err) != 0) {
+        if (etcd_maker_convert(path, &rig, nullptr, &err) != 0) {
             named &= (err.code == ERR_CORRUPT || err.code == ERR_TOO_LARGE) && strstr(err.text, DB);
             refusals++;
         }
@@ -350,7 +351,7 @@ static void test_locks(void)
     struct etcd_dir_facts facts;
     struct etcd_dir *d;
     int db = open(full(DB), O_RDWR), wal = open(full(LAST), O_RDWR);
-    must(db >= 0 && wal >= 0 && etcd_dir_open(path, NULL, &d, &err) == 0);
+    must(db >= 0 && wal >= 0 && etcd_dir_open(path, nullptr, &d, &err) == 0);
     ok(flock(db, LOCK_EX | LOCK_NB) != 0 && fcntl(wal, F_OFD_SETLK, &lock) != 0,
        "etcd gets neither of its locks while the directory is open");
     etcd_dir_close(d);
@@ -359,7 +360,7 @@ static void test_locks(void)
     close(db);
     must(fcntl(wal, F_OFD_SETLK, &lock) == 0);
     is_i64(read_facts(&facts), ERR_LOCKED, "and that of the WAL");
-    is_i64(etcd_dir_open_unlocked(path, NULL, &d, &err), 0, "but not by a check");
+    is_i64(etcd_dir_open_unlocked(path, nullptr, &d, &err), 0, "but not by a check");
     close(wal);
 
     const bool cancelled = true;
@@ -375,7 +376,7 @@ static void test_locks(void)
 static uint64_t fingerprint(void)
 {
     uint64_t print;
-    must(etcd_dir_fingerprint(path, NULL, &print, &err) == 0);
+    must(etcd_dir_fingerprint(path, nullptr, &print, &err) == 0);
     return print;
 }
 

@@ -70,7 +70,7 @@ static struct slice value_of(const struct bucket *b, struct slice key)
     for (size_t i = 0; i < b->count; i++)
         if (slice_compare(b->keys[i], key) == 0)
             return b->values[i];
-    return slice_of(NULL, 0);
+    return slice_of(nullptr, 0);
 }
 
 /* ---- the writer and the sort ---- */
@@ -112,14 +112,14 @@ static void test_sort(size_t run_bytes, uint32_t count)
     for (uint32_t i = 0; i < count; i++) {
         uint32_t number = (uint32_t)((uint64_t)i * 7919 % count);
         be32enc(record, number);
-        must(export_sort_add(s, slice_of(record, number % 9 ? 4 : sizeof(record)), NULL) == 0);
+        must(export_sort_add(s, slice_of(record, number % 9 ? 4 : sizeof(record)), nullptr) == 0);
     }
     for (int pass = 0; pass < 2; pass++) {
-        must(export_sort_rewind(s, NULL) == 0);
+        must(export_sort_rewind(s, nullptr) == 0);
         for (uint32_t i = 0; i < count; i++)
-            ordered &= export_sort_next(s, &got, NULL) == 0 && be32dec(got.data) == i &&
+            ordered &= export_sort_next(s, &got, nullptr) == 0 && be32dec(got.data) == i &&
                        got.len == (i % 9 ? 4 : sizeof(record));
-        ordered &= export_sort_next(s, &got, NULL) == ERR_NOT_FOUND;
+        ordered &= export_sort_next(s, &got, nullptr) == ERR_NOT_FOUND;
     }
     ok(ordered && store_count_files(store_scratch(), "export") == 0,
        "%u records are sorted in runs of %zu bytes, and can be read twice", count, run_bytes);
@@ -151,7 +151,7 @@ static void rig_close(struct rig *r)
 
 static void rig_flush(struct rig *r)
 {
-    for (const struct memtable *m; (m = state_freeze(r->state)) != NULL;) {
+    for (const struct memtable *m; (m = state_freeze(r->state)) != nullptr;) {
         store_file_flush(&r->file, m);
         kv_reader_refresh(r->file.reader);
         state_flushed(r->state, m);
@@ -161,7 +161,7 @@ static void rig_flush(struct rig *r)
 static int rig_apply(struct rig *r, struct entry *e)
 {
     struct apply_result result;
-    must(state_apply(r->state, e, &result, NULL) == 0);
+    must(state_apply(r->state, e, &result, nullptr) == 0);
     entry_unref(e);
     return result.status;
 }
@@ -182,18 +182,18 @@ static void note_loss(void *losses, const char *text)
 static void rig_export(struct rig *r, size_t sort_bytes, struct prng *p, struct buf *out)
 {
     const struct export_options options = {store_scratch(), sort_bytes};
-    struct kv_view *view = NULL;
-    struct export *e = NULL;
+    struct kv_view *view = nullptr;
+    struct export *e = nullptr;
     uint8_t sum[SECRET_HASH_BYTES];
     buf_init(out, LARGE);
-    must(kv_view_open(r->file.dir, 1, &view, NULL) == 0);
-    must(export_new(view, &options, &e, NULL) == 0);
+    must(kv_view_open(r->file.dir, 1, &view, nullptr) == 0);
+    must(export_new(view, &options, &e, nullptr) == 0);
     export_losses(e, note_loss, &r->losses);
     while (export_left(e) > 0) {
         struct slice piece;
         if (p)
             rig_play(r, p, 10, 1);
-        must(export_step(e, &piece, NULL) == 0);
+        must(export_step(e, &piece, nullptr) == 0);
         buf_append(out, piece.data, piece.len);
     }
     export_free(e);
@@ -241,7 +241,7 @@ static bool has_all_versions(struct state *state, const struct bucket *rows, kv_
         bool more;
         for (; next < rows->count && be64dec(rows->keys[next].data) <= at; next++) {
             must(protobuf_decode(rows->values[next], &etcd_key_value_message, &c.decoded[next],
-                                 NULL) == 0);
+                                 nullptr) == 0);
             for (size_t i = 0; i < next; i++) {
                 bool replaced =
                     c.live[i] && slice_compare(c.decoded[i].key, c.decoded[next].key) == 0;
@@ -252,7 +252,7 @@ static bool has_all_versions(struct state *state, const struct bucket *rows, kv_
         }
         scan.at = state_upgraded(state_header(state)) ? at : 0;
         c.unmatched = live;
-        must(state_scan(state, &scan, compare_row, &c, &more, NULL) == 0);
+        must(state_scan(state, &scan, compare_row, &c, &more, nullptr) == 0);
         c.same &= c.unmatched == 0;
     }
     mem_free(c.decoded);
@@ -273,7 +273,7 @@ static void find_lease(void *leases, const struct lease *lease)
     uint8_t id[8];
     be64enc(id, lease->id);
     protobuf_decode(value_of(l->bucket, slice_of(id, 8)), &etcd_lease_grant_request_message,
-                    &fields, NULL);
+                    &fields, nullptr);
     l->all &=
         fields.ttl == (int64_t)lease->id && fields.id == (int64_t)(lease->ttl_ms + 999) / 1000;
 }
@@ -286,7 +286,7 @@ static bool is_export_of(const struct buf *file, struct state *state)
     struct leases leases = {bucket_read(file, "lease"), true};
     bool more;
     if (state_upgraded(h))
-        must(state_leases(state, 0, ROWS_MAX, find_lease, &leases, &more, NULL) == 0);
+        must(state_leases(state, 0, ROWS_MAX, find_lease, &leases, &more, nullptr) == 0);
     return leases.all &&
            compacted == (state_upgraded(h) ? floor_first_watchable(h) : state_version(state)) &&
            has_all_versions(state, bucket_read(file, "key"), compacted);
@@ -302,9 +302,9 @@ static void test_states(raft_index upgrade_at)
     for (int round = 0; round < 8; round++) {
         struct buf file, again;
         rig_play(&r, &p, 80, upgrade_at);
-        rig_export(&r, 0, NULL, &file);
+        rig_export(&r, 0, nullptr, &file);
         right &= is_export_of(&file, r.state);
-        rig_export(&r, 512, state_upgraded(state_header(r.state)) ? &p : NULL, &again);
+        rig_export(&r, 512, state_upgraded(state_header(r.state)) ? &p : nullptr, &again);
         same &= file.len == again.len && memcmp(file.data, again.data, file.len) == 0;
         buf_release(&file);
         buf_release(&again);
@@ -355,7 +355,7 @@ static void test_users(void)
     change(&r, AUTH_USER_GRANT, "c", "monitor", "");
     change(&r, AUTH_ENABLE, "", "", "");
     rig_flush(&r);
-    rig_export(&r, 0, NULL, &file);
+    rig_export(&r, 0, nullptr, &file);
     const struct bucket *b = bucket_read(&file, "authUsers");
     is_message(b, "a", "\n\1a\32\5admin\42\0",
                "an Argon2 hash is lost, and the role root is admin");

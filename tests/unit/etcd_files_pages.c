@@ -34,13 +34,13 @@ static bool past_agrees(const struct etcd_maker *m, struct state *s, int64_t flo
     for (int64_t at = floor; at <= m->states[m->count].revision; at++) {
         for (unsigned k = 0; k < MAKER_KEYS; k++) {
             const struct maker_row *want = etcd_maker_row(m, k, at);
-            int code = state_get_at(s, etcd_maker_key(k, &key), (uint64_t)at, &got, NULL);
+            int code = state_get_at(s, etcd_maker_key(k, &key), (uint64_t)at, &got, nullptr);
             if (want ? code != 0 || !row_is(&got, want) : code != ERR_NOT_FOUND)
                 return false;
         }
     }
     return floor == 1 ||
-           state_get_at(s, slice_str("a"), (uint64_t)floor - 1, &got, NULL) == ERR_COMPACTED;
+           state_get_at(s, slice_str("a"), (uint64_t)floor - 1, &got, nullptr) == ERR_COMPACTED;
 }
 
 struct events {
@@ -77,7 +77,7 @@ static bool events_agree(const struct etcd_maker *m, struct state *s, int64_t fl
     struct event_position at = {.version = (uint64_t)floor + 1};
     size_t expected = 0;
     x = (struct events){.maker = m, .agree = true};
-    must(state_events(s, &at, &reader, NULL) == 0);
+    must(state_events(s, &at, &reader, nullptr) == 0);
     for (size_t i = 0; i < m->states[m->count].rows; i++) {
         expected += m->rows[i].revision > floor;
         if (m->rows[i].revision > floor && m->rows[i].sub > 0)
@@ -100,11 +100,12 @@ static bool leases_agree(const struct etcd_maker *m, struct state *s)
     for (uint64_t id = 1; id <= MAKER_LEASES; id++) {
         struct lease lease;
         int keys = 0;
-        bool found = state_lease(s, id, &lease, NULL) == 0;
+        bool found = state_lease(s, id, &lease, nullptr) == 0;
         agree &= found == m->states[m->count].leases[id];
         if (!found)
             continue;
-        must(state_lease_keys(s, id, slice_of(NULL, 0), 1000, count_key, &keys, &next, NULL) == 0);
+        must(state_lease_keys(s, id, slice_of(nullptr, 0), 1000, count_key, &keys, &next,
+                              nullptr) == 0);
         for (unsigned k = 0; k < MAKER_KEYS; k++) {
             const struct maker_row *row = etcd_maker_row(m, k, INT64_MAX);
             keys -= row && row->lease == (int64_t)id;
@@ -120,7 +121,7 @@ static void open_source(struct source *s, const char *path, uint64_t index,
 {
     struct err err = {0};
     const struct etcd_image_options o = {.scratch_dir = path, .index = index, .limits = limits};
-    if (etcd_dir_open(path, NULL, &s->dir, &err) != 0 ||
+    if (etcd_dir_open(path, nullptr, &s->dir, &err) != 0 ||
         etcd_image_build(s->dir, &o, &s->image, &err) != 0)
         diag("%s", err.text);
     must(err.code == 0);
@@ -145,11 +146,11 @@ static bool take_turns(struct source sources[2], struct kv_rig *rig, struct prng
         bool both = prng_chance(p, 1, 3), done;
         struct mirror at;
         unsigned share;
-        must(state_mirror(rig->state, &at, NULL) == 0);
+        must(state_mirror(rig->state, &at, nullptr) == 0);
         *parts += at.parts > 0;
         buf_clear(&other->page);
         must(!both || etcd_image_page(other->image, &at.side, &at.position, &other->page, &done,
-                                      &share, NULL) == 0);
+                                      &share, nullptr) == 0);
         more = etcd_maker_feed(rig, s->image, &s->page);
         same &= !both || slice_compare(slice_of(s->page.data, s->page.len),
                                        slice_of(other->page.data, other->page.len)) == 0;
@@ -192,7 +193,7 @@ static const char *run_round(struct prng *p, const char *const paths[2], uint64_
         : !past_agrees(m, rig.state, floor)                              ? "a read differs"
         : !events_agree(m, rig.state, floor, f->events)                  ? "the events differ"
         : !leases_agree(m, rig.state)                                    ? "the leases differ"
-                                                                         : NULL;
+                                                                         : nullptr;
     kv_rig_release(&rig);
     close_source(&sources[0]);
     close_source(&sources[1]);
@@ -204,7 +205,7 @@ static const char *run_round(struct prng *p, const char *const paths[2], uint64_
 int main(void)
 {
     const char *const paths[2] = {store_fresh_path("one"), store_fresh_path("two")};
-    const char *fault = NULL;
+    const char *fault = nullptr;
     uint64_t parts = 0;
     struct prng p;
     prng_seed(&p, test_seed());

@@ -187,7 +187,7 @@ static void expect(const char *keys, const char *name)
         buf_append_str(&text, err.text);
     else
         must(state_scan(rig.state, &(struct state_scan){.limit = 100, .bytes_max = 4096}, describe,
-                        &text, &more, NULL) == 0);
+                        &text, &more, nullptr) == 0);
     is_str(text.len > 0 ? (const char *)text.data : "", keys, "%s", name);
     buf_release(&text);
 }
@@ -316,10 +316,10 @@ static void check_users(void)
     struct auth *a = auth_new();
     struct buf changes;
     buf_init(&changes, 1 << 20);
-    must(state_auth_changes(rig.state, &changes, NULL) == 0);
+    must(state_auth_changes(rig.state, &changes, nullptr) == 0);
     auth_update(a, slice_of(changes.data, changes.len));
-    ok(auth_enabled(a) && may(a, "root", AUTH_ADMIN, NULL) == 0, "the role root administers");
-    ok(may(a, "app", AUTH_MONITOR, NULL) == ERR_FORBIDDEN && auth_role_named(a, S("root")),
+    ok(auth_enabled(a) && may(a, "root", AUTH_ADMIN, nullptr) == 0, "the role root administers");
+    ok(may(a, "app", AUTH_MONITOR, nullptr) == ERR_FORBIDDEN && auth_role_named(a, S("root")),
        "the roles admin and monitor of etcd are ordinary ones");
     ok(may(a, "app", AUTH_WRITE, "b1") == 0 && may(a, "app", AUTH_READ, "b1") == ERR_FORBIDDEN,
        "and keep their permissions");
@@ -512,7 +512,7 @@ static void test_disputes(void)
         {foreign_lease, "3.6.0", "the prev_kv or the lease", "3.7.0", unchanged},
         {forbidden_read, "3.6.0", "has a range that is forbidden", "3.7.0", unchanged},
         {future_read, "3.6.0", "or in the future", "3.7.0", unchanged},
-        {nested_put_in_alarm, "3.7.0", "during the alarm NOSPACE", NULL, NULL},
+        {nested_put_in_alarm, "3.7.0", "during the alarm NOSPACE", nullptr, nullptr},
         {forbidden_delete_in_alarm, "3.5.0", "a right during an alarm", "3.6.0", unchanged},
         {forbidden_grant_in_alarm, "3.5.0", "a right during an alarm", "3.6.0", unchanged},
         {put_after_two_alarms, "3.5.0", "overlapped with another", "3.6.0", unchanged},

@@ -96,13 +96,13 @@ static struct twin first, second;
 static void look_round_trip(const struct cluster_node *n)
 {
     struct raft *r = mem_zalloc(raft_size());
-    pack(&first, n->raft, NULL);
+    pack(&first, n->raft, nullptr);
     unpack(r, n, &first);
-    CHECK(raft_invariant(r) == NULL);
+    CHECK(raft_invariant(r) == nullptr);
     CHECK_EQ(raft_self(r), n->id);
     CHECK_EQ(raft_term_current(r), raft_term_current(n->raft));
     CHECK_EQ(raft_last_index(r), raft_last_index(n->raft));
-    pack(&second, r, NULL);
+    pack(&second, r, nullptr);
     CHECK(same(&first, &second));
     /* Into one that holds another state. */
     unpack(r, n, &second);
@@ -123,9 +123,9 @@ static void look_after_start(const struct cluster_node *n)
 {
     struct raft *r = memset(mem_alloc(raft_size()), 1, raft_size());
     REQUIRE(raft_init(r, &n->options, &(struct raft_start){0}) == 0);
-    pack(&first, n->raft, NULL);
+    pack(&first, n->raft, nullptr);
     unpack(r, n, &first);
-    pack(&second, r, NULL);
+    pack(&second, r, nullptr);
     CHECK(same(&first, &second));
     mem_free(r);
 }
@@ -145,9 +145,9 @@ static void look_renamed(const struct cluster_node *n)
     pack(&first, n->raft, there);
     unpack(r, n, &first);
     CHECK_EQ(raft_self(r), there[n->id]);
-    CHECK(raft_invariant(r) == NULL);
+    CHECK(raft_invariant(r) == nullptr);
     pack(&second, r, back);
-    pack(&first, n->raft, NULL);
+    pack(&first, n->raft, nullptr);
     CHECK(same(&first, &second));
     mem_free(r);
 }
@@ -163,7 +163,7 @@ static void compare(const struct cluster_node *n, struct raft_event event)
     struct raft *own = mem_zalloc(raft_size()), *unpacked = mem_zalloc(raft_size());
     struct raft_update a, b;
     memcpy(own, n->raft, raft_state_size());
-    pack(&first, own, NULL);
+    pack(&first, own, nullptr);
     unpack(unpacked, n, &first);
     CHECK_EQ(raft_step(own, &event, &a), raft_step(unpacked, &event, &b));
     CHECK_EQ(a.message_count, b.message_count);
@@ -171,8 +171,8 @@ static void compare(const struct cluster_node *n, struct raft_event event)
     CHECK_EQ(a.write_first, b.write_first);
     CHECK_EQ(a.truncate_from, b.truncate_from);
     CHECK_EQ(a.hard.vote, b.hard.vote);
-    pack(&first, own, NULL);
-    pack(&second, unpacked, NULL);
+    pack(&first, own, nullptr);
+    pack(&second, unpacked, nullptr);
     CHECK(same(&first, &second));
     mem_free(own);
     mem_free(unpacked);
@@ -219,9 +219,9 @@ static void test_no_room(void)
     cluster_run(c, 10 * ELECTION_TIMEOUT);
     const struct cluster_node *n = &c->nodes[1];
     struct raft *r = mem_zalloc(raft_size());
-    pack(&first, n->raft, NULL);
+    pack(&first, n->raft, nullptr);
     for (size_t len = 0; len < first.len; len++) {
-        CHECK_EQ(raft_pack(n->raft, NULL, second.bytes, len), 0);
+        CHECK_EQ(raft_pack(n->raft, nullptr, second.bytes, len), 0);
         CHECK(raft_unpack(r, &n->options, 1, first.bytes, len) != 0);
     }
     mem_free(r);
@@ -293,7 +293,7 @@ static uint32_t fill(struct expansion *x, struct seen *seen, char *states, uint3
             to->slot = slot;
             struct fingerprint f = expand_fingerprint(x, to);
             CHECK(f.hi == c->fingerprint.hi && f.lo == c->fingerprint.lo);
-            CHECK(check_state(x, to, c->action.node) == NULL);
+            CHECK(check_state(x, to, c->action.node) == nullptr);
             depths[count++] = depths[i] + 1;
         }
     }
@@ -327,7 +327,7 @@ static void test_ways(void)
     CHECK_EQ(count, WALKED);
     struct state *at = mem_zalloc(state_bytes(&o));
     for (uint32_t i = 0; i < count; i += 97) {
-        struct explore_report r = {.violation = NULL};
+        struct explore_report r = {.violation = nullptr};
         path_walk(x, &seen, state_of(&o, states, i)->slot, &r, at);
         CHECK_EQ(r.step_count, depths[i]);
         CHECK(seen_is(&seen, state_of(&o, states, i)->slot, expand_fingerprint(x, at)));
@@ -365,7 +365,7 @@ static struct explore_report search(const struct explore_options *o, enum explor
     int code = explore_run(o, &r, &err);
     REQUIRE(code == 0);
     CHECK_EQ(r.end, end);
-    CHECK(r.violation == NULL);
+    CHECK(r.violation == nullptr);
     CHECK(r.memory_bytes <=
           o->memory_bytes + o->memory_bytes / 8); /* as threads look now and then */
     uint64_t states = 0, transitions = 0;

@@ -300,7 +300,7 @@ static void time_ends_long_passes(void)
 static void search_goes_on_where_it_was(void)
 {
     set_up("1cas:k>-=a 2cas:k>a=b 3cas:k>b=c 4cas:k>c=d 1ok 2ok 3ok 4ok 1get:k 1ok=d");
-    const struct history_part *p = NULL;
+    const struct history_part *p = nullptr;
     for (uint32_t i = 0; i < parts.count; i++)
         if (parts.parts[i].count > 0)
             p = &parts.parts[i];

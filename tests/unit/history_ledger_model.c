@@ -184,7 +184,7 @@ static void judge(uint64_t seed, enum variant variant, struct ledger_report *rep
         step(&m);
     history_init(&h);
     history_parser_init(&parser, &h, "model", HISTORY_AUTO);
-    must(history_parse(&parser, slice_of(m.out.data, m.out.len), true, &used, NULL) == 0);
+    must(history_parse(&parser, slice_of(m.out.data, m.out.len), true, &used, nullptr) == 0);
     ledger_judge(&h, &(struct history_limits){0}, report);
     history_parser_release(&parser);
     history_release(&h);

@@ -317,7 +317,7 @@ static const char *flaw_of(const struct history_proof *proof, struct history_par
             return "an operation can be left out of the set";
         blamed = blamed || p.ops[i] == changed;
     }
-    return blamed ? NULL : "the set has right replies only";
+    return blamed ? nullptr : "the set has right replies only";
 }
 
 static const char *prove(const struct history_part *p, enum history_method method, uint32_t changed)
@@ -357,7 +357,8 @@ static void judge_part(const struct history_part *p, const struct mix *mix, uint
             disagree(t, p, seed, mix->name, history_method_name((enum history_method)m));
         if (v == VERDICT_VIOLATED && changed == HISTORY_NO_ID)
             disagree(t, p, seed, mix->name, "what a linearizable store did is violated");
-        const char *flaw = v == VERDICT_VIOLATED ? prove(p, (enum history_method)m, changed) : NULL;
+        const char *flaw =
+            v == VERDICT_VIOLATED ? prove(p, (enum history_method)m, changed) : nullptr;
         if (flaw)
             disagree(t, p, seed, mix->name, flaw);
         if (v == VERDICT_OPEN)

@@ -43,7 +43,7 @@ static void record(struct store *s, struct history_event *e)
     e->ns = s->ns;
     e->has_ns = true;
     e->line = (uint32_t)s->h.event_count + 1;
-    must(history_add(&s->h, e, NULL) == 0);
+    must(history_add(&s->h, e, nullptr) == 0);
 }
 
 static void call(struct store *s, struct history_event *e, uint32_t process)
@@ -169,7 +169,7 @@ static const char *flaw_of_proof(const struct store *s, struct history_part p,
 {
     const struct history_limits limits = {0};
     struct history_proof proof;
-    const char *flaw = NULL;
+    const char *flaw = nullptr;
     history_prove(&p, method, &limits, &proof);
     p.until = proof.until - 1;
     if (!proof.smallest || proof.breaks == HISTORY_NO_ID)
@@ -198,9 +198,9 @@ static const char *flaw_of(const struct store *s, const struct history_part *p,
 {
     char why[HISTORY_WHY_BYTES];
     switch (history_judge_part(p, method, SEARCH_STEPS, UINT64_MAX, why)) {
-    case VERDICT_UNFIT: return strstr(why, "did not confirm") ? "a wrong order was found" : NULL;
+    case VERDICT_UNFIT: return strstr(why, "did not confirm") ? "a wrong order was found" : nullptr;
     case VERDICT_OPEN: return "undecided";
-    case VERDICT_LINEARIZABLE: return allowed ? NULL : "a violation passes";
+    case VERDICT_LINEARIZABLE: return allowed ? nullptr : "a violation passes";
     case VERDICT_VIOLATED: break;
     }
     if (s->liar >= s->h.count || (allowed && method != METHOD_INDEX))

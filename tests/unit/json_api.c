@@ -41,11 +41,11 @@ static void test_quote(void)
         {"a\0b", 3, "\"a\\u0000b\""},
         {"\x01\x1f\x7f", 3, "\"\\u0001\\u001f\x7f\""},
         {"\xc3\xa9\xe2\x82\xac\xf0\x9f\x98\x80", 9, "\"é€😀\""},
-        {"\xff", 1, NULL},
-        {"\xc0\x80", 2, NULL},         /* overlong NUL */
-        {"\xed\xa0\x80", 3, NULL},     /* a surrogate */
-        {"\xf4\x90\x80\x80", 4, NULL}, /* above U+10FFFF */
-        {"ab\xe2\x82", 4, NULL},       /* cut */
+        {"\xff", 1, nullptr},
+        {"\xc0\x80", 2, nullptr},         /* overlong NUL */
+        {"\xed\xa0\x80", 3, nullptr},     /* a surrogate */
+        {"\xf4\x90\x80\x80", 4, nullptr}, /* above U+10FFFF */
+        {"ab\xe2\x82", 4, nullptr},       /* cut */
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         int code = json_quote(slice_of(rows[i].bytes, rows[i].len), fresh());
@@ -54,7 +54,7 @@ static void test_quote(void)
     }
     must(json_bytes_member("value", slice_of("\xff\x00", 2), fresh()) == 0);
     is_text("\"value_base64\":\"/wA=\"", "bytes that are no text");
-    must(json_bytes_member("value", slice_of(NULL, 0), fresh()) == 0);
+    must(json_bytes_member("value", slice_of(nullptr, 0), fresh()) == 0);
     is_text("\"value\":\"\"", "no bytes are text");
 
     struct buf small;
@@ -133,7 +133,7 @@ static void test_error_codes(void)
     for (int code = ERR_BAD_REQUEST; code <= ERR_AGAIN; code++) {
         struct api_error e = {.code = code}, back;
         must(api_error_encode(&e, fresh()) == 0);
-        must(api_error_decode(written(), &back, NULL) == 0);
+        must(api_error_decode(written(), &back, nullptr) == 0);
         status = status && err_http_status(back.code) == err_http_status(code);
         round = round && (back.code == code || code >= ERR_USAGE) && back.code < ERR_USAGE;
     }
@@ -143,7 +143,7 @@ static void test_error_codes(void)
     struct api_error back;
     must(api_error_decode(slice_str("{\"more\":[],\"error\":{\"code\":\"brand_new\",\"message\":"
                                     "\"m\",\"outcome\":\"maybe\",\"new\":{\"x\":1}}}"),
-                          &back, NULL) == 0);
+                          &back, nullptr) == 0);
     is_i64(back.code, ERR_INTERNAL, "a code of a newer node");
     is_i64(back.outcome, OUTCOME_UNKNOWN, "an outcome of a newer node promises nothing");
     static const struct {
@@ -317,8 +317,8 @@ static void test_depth(void)
 static void test_page(void)
 {
     struct row a = {slice_str("a"), slice_str("1"), .version = 1, .timestamp_ms = 2};
-    struct row b = {slice_of("\xff", 1), slice_of(NULL, 0), .version = 3, .timestamp_ms = 4};
-    must(api_page_begin(fresh()) == 0 && api_page_end(&text, NULL, 9) == 0);
+    struct row b = {slice_of("\xff", 1), slice_of(nullptr, 0), .version = 3, .timestamp_ms = 4};
+    must(api_page_begin(fresh()) == 0 && api_page_end(&text, nullptr, 9) == 0);
     is_text("{\"items\":[],\"next\":null,\"index\":9}", "an empty page");
     must(api_page_begin(fresh()) == 0 && api_page_row(&text, &a, false, true) == 0 &&
          api_page_row(&text, &b, false, false) == 0 && api_page_end(&text, "AQ-_", 9) == 0);
@@ -336,7 +336,7 @@ static void test_page(void)
     is_u64(page.index, 9, "… and index");
     api_page_release(&page);
     must(api_page_begin(fresh()) == 0 && api_page_row(&text, &a, true, true) == 0 &&
-         api_page_end(&text, NULL, 9) == 0);
+         api_page_end(&text, nullptr, 9) == 0);
     is_text("{\"items\":[{\"key\":\"a\",\"version\":1,\"timestamp\":2}],\"next\":null,\"index\":9}",
             "keys only");
     must(api_page_decode(written(), &page, &err) == 0);
@@ -377,7 +377,7 @@ static void test_page_sum(void)
     ok(digest_equal(read.digest, sum.digest) && read.keys == 10000 && read.index == 9, "read back");
     is_str(read.next, "AQ-_", "… with its cursor");
     api_page_sum_release(&read);
-    sum.next = NULL;
+    sum.next = nullptr;
     must(api_page_sum_encode(&sum, fresh()) == 0);
     must(api_page_sum_decode(written(), &read, &err) == 0);
     ok(!read.next, "… that of the last page has none");
@@ -553,7 +553,7 @@ static void test_node(void)
     struct api_node back;
     struct err err = {0};
     must(api_node_decode(written(), &back, &err) == 0);
-    ok(back.version == NULL && strcmp(back.name, n.name) == 0 && back.id == n.id &&
+    ok(back.version == nullptr && strcmp(back.name, n.name) == 0 && back.id == n.id &&
            strcmp(back.state, n.state) == 0 && strcmp(back.leader, n.leader) == 0 &&
            back.term == n.term && back.ready && back.uptime_ms == n.uptime_ms &&
            back.last == n.last && back.commit == n.commit && back.applied == n.applied &&

@@ -174,11 +174,11 @@ static void test_reply(void)
         "{\"version\":7,\"timestamp\":8,\"puts\":1,\"deletes\":[{\"key\":\"b\",\"deleted\":false},"
         "{\"key\":\"c\",\"deleted\":true}]}",
         "its text");
-    is_i64(api_batch_reply_decode(slice_of(out.data, out.len), &reply, NULL), 0, "is read");
+    is_i64(api_batch_reply_decode(slice_of(out.data, out.len), &reply, nullptr), 0, "is read");
     ok(reply.version == 7 && reply.timestamp_ms == 8 && reply.puts == 1 && reply.deletes == 2 &&
            reply.deleted == 1,
        "as it was written");
-    is_i64(api_batch_reply_decode(slice_str("{\"version\":7}"), &reply, NULL), ERR_BAD_REQUEST,
+    is_i64(api_batch_reply_decode(slice_str("{\"version\":7}"), &reply, nullptr), ERR_BAD_REQUEST,
            "less is refused");
     buf_release(&writes);
     buf_release(&out);
@@ -245,13 +245,13 @@ static void test_forwarding(void)
 
     buf_clear(&text);
     must(api_batch_reply_encode(original, &sent, &text) == 0);
-    is_i64(api_batch_result_decode(slice_of(text.data, text.len), original, &received, NULL), 0,
+    is_i64(api_batch_result_decode(slice_of(text.data, text.len), original, &received, nullptr), 0,
            "the reply is decoded");
     ok(received.version == 7 && received.timestamp_ms == 9 &&
            memcmp(received.batch_existed, sent.batch_existed, sizeof(sent.batch_existed)) == 0,
        "it says which deleted keys existed");
     is_i64(api_batch_result_decode(slice_str("{\"version\":7,\"timestamp\":9,\"deletes\":[]}"),
-                                   original, &received, NULL),
+                                   original, &received, nullptr),
            ERR_BAD_REQUEST, "a reply that lacks a delete is refused");
     buf_release(&writes);
     buf_release(&again);

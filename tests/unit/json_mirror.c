@@ -23,7 +23,7 @@ static void status(void)
             "\"partner\":null,\"urls\":[],\"epoch\":0,\"version\":0,\"copied\":0,\"parted\":null,"
             "\"partner_role\":null,\"partner_version\":null,",
             "what is not known is null");
-    must(api_mirror_decode(written(), &back, NULL) == 0);
+    must(api_mirror_decode(written(), &back, nullptr) == 0);
     ok(back.side.role == MIRROR_NONE && !back.partner_heard && !back.urls[0] && !back.problem[0],
        "and is decoded as absent");
 
@@ -41,7 +41,7 @@ static void status(void)
                             .problem = "a \"quoted\" cause"};
     buf_clear(&out);
     must(api_mirror_encode(&m, &out) == 0);
-    must(api_mirror_decode(written(), &back, NULL) == 0);
+    must(api_mirror_decode(written(), &back, nullptr) == 0);
     struct buf again;
     buf_init(&again, out.len);
     must(api_mirror_encode(&back, &again) == 0);
@@ -88,7 +88,7 @@ static void partner(void)
     struct err err;
     buf_clear(&out);
     must(api_mirror_partner_encode(&step, &out) == 0);
-    must(api_mirror_partner_decode(written(), &back, urls, NULL) == 0);
+    must(api_mirror_partner_decode(written(), &back, urls, nullptr) == 0);
     ok(digest_equal(back.partner, step.partner) && slice_compare(back.urls, step.urls) == 0 &&
            back.fixed,
        "a partner survives a relay");
@@ -123,14 +123,15 @@ static void cursor(void)
     memset(at.key, 0xff, sizeof(at.key));
     buf_clear(&out);
     must(event_cursor_encode(&at, 7, &out) == 0);
-    must(event_cursor_decode(written(), 7, &back, NULL) == 0);
+    must(event_cursor_decode(written(), 7, &back, nullptr) == 0);
     is_u64(back.version, at.version, "a cursor keeps its version");
     is_mem(back.key, back.key_len, at.key, at.key_len, "and the longest key");
-    is_i64(event_cursor_decode(written(), 8, &back, NULL), ERR_BAD_REQUEST,
+    is_i64(event_cursor_decode(written(), 8, &back, nullptr), ERR_BAD_REQUEST,
            "that of another promotion is refused");
     buf_clear(&out);
     must(scan_cursor_encode(&(struct state_scan){0}, 7, slice_str("key"), &out) == 0);
-    is_i64(event_cursor_decode(written(), 7, &back, NULL), ERR_BAD_REQUEST, "as is that of a scan");
+    is_i64(event_cursor_decode(written(), 7, &back, nullptr), ERR_BAD_REQUEST,
+           "as is that of a scan");
 }
 
 int main(void)

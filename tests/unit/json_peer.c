@@ -40,7 +40,7 @@ static struct peer_message sample(struct prng *p, enum raft_message_type type, u
     case RAFT_APPEND:
         r->prev_index = 1002, r->prev_term = 88, r->commit = 1003, r->round = 1004;
         r->sent_us = integer_max, m.stream = 1005, m.seq = 1006, r->entry_count = count;
-        m.entries = count ? make_entries(p, 1003, 89, count, 130) : NULL;
+        m.entries = count ? make_entries(p, 1003, 89, count, 130) : nullptr;
         break;
     case RAFT_HEARTBEAT:
         r->commit = 1007, r->round = 1008, r->sent_us = 1009;
@@ -249,7 +249,8 @@ static void test_members(struct prng *p)
         size_t count = split_members(whole, parts);
         bool missing = count >= 6, wrong = true, twice = true;
         for (size_t i = 0; i < count; i++) {
-            missing = refused_and_named(replace(whole, &parts[i], NULL), parts[i].name) && missing;
+            missing =
+                refused_and_named(replace(whole, &parts[i], nullptr), parts[i].name) && missing;
             char first = whole[parts[i].value];
             const char *const *values = first == '"' ? strings : first <= '9' ? numbers : flags;
             size_t value_count = first == '"'   ? sizeof(strings) / sizeof(strings[0])
@@ -379,7 +380,7 @@ static void test_binary(struct prng *p)
     buf_init(&text, 1 << 20);
     buf_init(&again, 1 << 20);
     must(peer_append_encode_binary(&m, &binary) == 0 && peer_message_encode(&m, &text) == 0);
-    must(peer_message_decode(slice_of(binary.data, binary.len), &back, NULL) == 0);
+    must(peer_message_decode(slice_of(binary.data, binary.len), &back, nullptr) == 0);
     must(peer_message_encode(&back, &again) == 0);
     ok(again.len == text.len && memcmp(again.data, text.data, text.len) == 0,
        "the binary form of an append is the same message");
@@ -387,13 +388,13 @@ static void test_binary(struct prng *p)
     peer_message_release(&back);
     for (size_t at = (size_t)(newline - binary.data); at < binary.len; at++) {
         binary.data[at] ^= 0x40;
-        refused &=
-            peer_message_decode(slice_of(binary.data, binary.len), &back, NULL) == ERR_BAD_REQUEST;
+        refused &= peer_message_decode(slice_of(binary.data, binary.len), &back, nullptr) ==
+                   ERR_BAD_REQUEST;
         binary.data[at] ^= 0x40;
     }
     ok(refused, "a flipped bit in any of its entries is refused");
     must(buf_append(&text, newline, binary.len - (size_t)(newline - binary.data)) == 0);
-    is_i64(peer_message_decode(slice_of(text.data, text.len), &back, NULL), ERR_BAD_REQUEST,
+    is_i64(peer_message_decode(slice_of(text.data, text.len), &back, nullptr), ERR_BAD_REQUEST,
            "so are entries in both forms");
     peer_message_release(&m);
     buf_release(&binary);

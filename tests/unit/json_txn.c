@@ -104,7 +104,7 @@ static void forwarded_reply(void)
     const struct slice asked = slice_of(steps.data, steps.len);
     buf_init(&results, TXN_RESULTS_BYTES_MAX);
     buf_init(&reply, TXN_RESULTS_BYTES_MAX + 512);
-    REQUIRE(txn_results(NULL, asked, &result, &results, NULL) == 0);
+    REQUIRE(txn_results(nullptr, asked, &result, &results, nullptr) == 0);
     response = (struct api_response){.written = &result, .results = {results.data, results.len}};
     REQUIRE(command_reply_encode(&response, &reply) == 0 && buf_append_byte(&reply, 0) == 0);
     for (size_t len = reply.len; len > 0; len--) {

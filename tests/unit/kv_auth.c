@@ -27,7 +27,7 @@ static bool follow(void)
 {
     struct buf changes;
     buf_init(&changes, 1 << 30);
-    must(state_auth_changes(rig.state, &changes, NULL) == 0);
+    must(state_auth_changes(rig.state, &changes, nullptr) == 0);
     bool lost = auth_update(copy, slice_of(changes.data, changes.len));
     buf_release(&changes);
     return lost;
@@ -262,7 +262,7 @@ static void test_limits(void)
     follow();
     const struct auth_user *u = auth_user_named(copy, slice_str(name));
     ok(u && u->role_count == AUTH_USER_ROLES_MAX && strlen(u->password) == sizeof(hash) &&
-           auth_next_token(u, NULL)->expires_ms == wall_ms + 5,
+           auth_next_token(u, nullptr)->expires_ms == wall_ms + 5,
        "the largest user is loaded from the base");
     make((struct auth_change){AUTH_ROLE_REMOVE, .role = slice_str(name)});
     is_i64(change_as(member,
@@ -353,7 +353,7 @@ static bool in_scan(const struct state_scan *q, struct slice key)
 static void rights_make(unsigned allowed[KEYS])
 {
     static const struct slice roles[] = {TEXT("r"), TEXT("s")};
-    struct slice last = {NULL, 0};
+    struct slice last = {nullptr, 0};
     for (size_t i = 0; i < COUNT(roles); i++) {
         change_as(member, (struct auth_change){AUTH_ROLE_REMOVE, .role = roles[i]});
         make((struct auth_change){AUTH_ROLE_ADD, .role = roles[i]});
@@ -453,14 +453,15 @@ static void test_catalog(void)
     uint64_t ann = make((struct auth_change){AUTH_USER_ADD, USER("ann"), .secret = TEXT("hash")});
     ok(fill_catalog('r') > 6000, "a sharded store refuses rights beyond its limit");
     buf_init(&catalog, SHARD_CATALOG_BYTES_MAX);
-    ok(state_shard_catalog(rig.state, 0, &catalog, NULL) == 0, "and can still copy its catalog");
+    ok(state_shard_catalog(rig.state, 0, &catalog, nullptr) == 0, "and can still copy its catalog");
     ok(catalog.len / 4096 == (7 << 20) / 4096, "which has 7 MiB");
     buf_release(&catalog);
     for (int i = 0; i < 100; i++)
         must(change_as((struct identity){ann, ann},
                        (struct auth_change){AUTH_LOGIN, .secret = HASH}) == 0);
     follow();
-    for (const struct auth_token *t = NULL; (t = auth_next_token(auth_user(copy, ann), t)) != NULL;)
+    for (const struct auth_token *t = nullptr;
+         (t = auth_next_token(auth_user(copy, ann), t)) != nullptr;)
         logins++;
     is_u64(logins, 1, "a login then replaces an earlier one");
     make((struct auth_change){AUTH_ROLE_REMOVE, ROLE("r1")});
@@ -480,7 +481,7 @@ static void test_rows_in_pages(void)
     make((struct auth_change){AUTH_USER_GRANT, USER("ann"), ROLE("r")});
     make((struct auth_change){AUTH_ENABLE, .secret = HASH});
     buf_init(&changes, 1 << 30);
-    must(state_auth_changes(rig.state, &changes, NULL) == 0);
+    must(state_auth_changes(rig.state, &changes, nullptr) == 0);
     int code = ERR_FORBIDDEN;
     for (struct slice rest = slice_of(changes.data, changes.len), page = rest;
          row_next(&rest, &row); page = rest) {

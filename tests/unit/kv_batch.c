@@ -10,7 +10,7 @@
 
 #define KEY(text)       {(const uint8_t *)(text), sizeof(text) - 1}
 #define PUT(key, value) {COMMAND_PUT, KEY(key), KEY(value)}
-#define DELETE(key)     {COMMAND_DELETE, KEY(key), {NULL, 0}}
+#define DELETE(key)     {COMMAND_DELETE, KEY(key), {nullptr, 0}}
 
 static struct buf space;
 
@@ -85,7 +85,7 @@ static void test_failing_base(void)
         struct apply_result r;
         rig.trap.calls = 0;
         rig.trap.fail_at = at;
-        ok(state_apply(rig.state, e, &r, NULL) != 0, "the disk fails at read %u", at);
+        ok(state_apply(rig.state, e, &r, nullptr) != 0, "the disk fails at read %u", at);
         rig.trap.fail_at = 0;
         is_u64(state_applied(rig.state), 2, "not applied");
         ok(kv_rig_version(&rig, "a") == 0 && kv_rig_version(&rig, "b") == 1, "none of it is");
@@ -134,7 +134,7 @@ static void test_most(void)
     (void)kv_rig_apply(&rig, make_batch(&space, writes, LIMIT_BATCH_WRITES));
     for (int i = 0; i < LIMIT_BATCH_WRITES; i++) {
         writes[i].op = COMMAND_DELETE;
-        writes[i].value = slice_of(NULL, 0);
+        writes[i].value = slice_of(nullptr, 0);
     }
     struct apply_result r = kv_rig_apply(&rig, make_batch(&space, writes, LIMIT_BATCH_WRITES));
     bool all = true;
@@ -165,7 +165,7 @@ static bool refused(const struct command_write *writes, uint32_t count, const ch
         memcpy(bytes + fixed, c.writes.data, c.writes.len);
     struct err err = {0};
     int code = command_decode(slice_of(bytes, len), &c, &err);
-    bool told = code == ERR_CORRUPT && strstr(err.text, want) != NULL;
+    bool told = code == ERR_CORRUPT && strstr(err.text, want) != nullptr;
     if (!told)
         diag("%s", err.text);
     buf_release(&one);

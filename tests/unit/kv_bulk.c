@@ -70,11 +70,11 @@ static uint64_t picture(struct state *s, kv_version since)
     for (int past = 0; past < 2; past++) {
         const struct state_scan scan = {
             .limit = 2 * KEYS, .bytes_max = out.max, .reverse = past, .at = past ? since : 0};
-        must(state_scan(s, &scan, take_row, &out, &more, NULL) == 0);
+        must(state_scan(s, &scan, take_row, &out, &more, nullptr) == 0);
     }
     while (at.version <= state_version(s))
-        must(state_events(s, &at, &(struct event_reader){&out, wants_all, take_event, 9}, NULL) ==
-             0);
+        must(state_events(s, &at, &(struct event_reader){&out, wants_all, take_event, 9},
+                          nullptr) == 0);
     buf_append(&out, state_header(s), sizeof(struct state_header));
     uint64_t hash = hash64(out.data, out.len, 0);
     buf_release(&out);

@@ -52,8 +52,8 @@ static struct command samples(size_t i, bool *last)
     static const char *const clients[] = {"a", "client-2", "x y z"};
     static const struct command_write writes[] = {
         {COMMAND_PUT, {(const uint8_t *)"a", 1}, {(const uint8_t *)"1", 1}},
-        {COMMAND_DELETE, {(const uint8_t *)"ab", 2}, {NULL, 0}},
-        {COMMAND_PUT, {(const uint8_t *)"b", 1}, {NULL, 0}},
+        {COMMAND_DELETE, {(const uint8_t *)"ab", 2}, {nullptr, 0}},
+        {COMMAND_PUT, {(const uint8_t *)"b", 1}, {nullptr, 0}},
     };
     static struct buf space;
     buf_init(&space, sizeof(batch_bytes));
@@ -90,7 +90,7 @@ static void test_samples(void)
         size_t len = command_encoded_bytes(&c);
         must(len < sizeof(bytes));
         command_encode(&c, bytes);
-        ok(command_decode(slice_of(bytes, len), &back, NULL) == 0 && command_equal(&c, &back),
+        ok(command_decode(slice_of(bytes, len), &back, nullptr) == 0 && command_equal(&c, &back),
            "sample %zu comes back", i);
         bool accepted, refused = true, all_strict = true;
         for (size_t cut = 0; cut < len; cut++) {
@@ -195,7 +195,7 @@ static void test_limits(void)
     uint8_t *bytes = mem_zalloc(len + 1);
     command_encode(&c, bytes);
     struct command back;
-    ok(command_decode(slice_of(bytes, len), &back, NULL) == 0 && command_equal(&c, &back),
+    ok(command_decode(slice_of(bytes, len), &back, nullptr) == 0 && command_equal(&c, &back),
        "the largest key and value");
     bytes[20] = (key_len + 1) & 0xff; /* a byte moves from the value to the key */
     bytes[22] = 0xff;
@@ -224,7 +224,7 @@ static void test_fuzz(void)
         size_t len = command_encoded_bytes(&c);
         must(len <= (size_t)2 * SPACE);
         command_encode(&c, bytes);
-        round_trip = round_trip && command_decode(slice_of(bytes, len), &back, NULL) == 0 &&
+        round_trip = round_trip && command_decode(slice_of(bytes, len), &back, nullptr) == 0 &&
                      command_equal(&c, &back) &&
                      command_fingerprint(&c) == command_fingerprint(&back);
         for (uint64_t n = 1 + prng_below(&p, 4); n > 0;
@@ -315,7 +315,7 @@ static void test_membership(void)
     buf_init(&b, 1 << 16);
     size_t len = membership_encode(&m, &b);
     is_u64(len, b.len, "the length is returned");
-    must(membership_decode(slice_of(b.data, b.len), 17, &back, NULL) == 0);
+    must(membership_decode(slice_of(b.data, b.len), 17, &back, nullptr) == 0);
     m.configuration.index = 17;
     ok(membership_equal(&m, &back), "a membership comes back, with the index given");
 
@@ -363,7 +363,7 @@ static void test_membership(void)
     }
     buf_init(&b, 1 << 16);
     must(membership_encode(&most, &b) > 0);
-    ok(membership_decode(slice_of(b.data, b.len), 0, &back, NULL) == 0 &&
+    ok(membership_decode(slice_of(b.data, b.len), 0, &back, nullptr) == 0 &&
            membership_equal(&most, &back),
        "the largest one");
     buf_release(&b);
@@ -429,7 +429,7 @@ static void test_membership_flaws(void)
         right = right && member_name_valid(&name, 1) ==
                              (c && strchr("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
                                           "0123456789._-",
-                                          (int)c) != NULL);
+                                          (int)c) != nullptr);
     }
     ok(right, "the characters of a name");
 }
@@ -439,9 +439,9 @@ static void test_membership_lookup(void)
     struct membership m = joint_membership();
     const struct member_address *a = membership_by_id(&m, m.addresses[2].id);
     ok(a == &m.addresses[2], "by id");
-    ok(membership_by_id(&m, 12345) == NULL, "an unknown id");
+    ok(membership_by_id(&m, 12345) == nullptr, "an unknown id");
     ok(membership_by_name(&m, "node1") == &m.addresses[0], "by name");
-    ok(membership_by_name(&m, "node") == NULL, "an unknown name");
+    ok(membership_by_name(&m, "node") == nullptr, "an unknown name");
     ok(membership_by_name(&m, "node2") == &m.addresses[1],
        "a name that is there twice: one of them");
     m.configuration.members[3].flags = RAFT_VOTER;

@@ -17,7 +17,7 @@ static bool compresses(const uint8_t *data, size_t len)
     size_t frame_len = 0;
     uint8_t *frame = compress_value(slice_of(data, len), &frame_len), *back = mem_alloc(len + 1);
     const struct slice framed = slice_of(frame, frame_len);
-    const bool done = frame != NULL;
+    const bool done = frame != nullptr;
     if (done) {
         must(frame_len <= len - len / 8 && compress_lengths_valid(len, frame_len));
         must(!decompress_value(framed, back, len - 1) && !decompress_value(framed, back, len + 1));
@@ -83,7 +83,7 @@ static void check_command(struct command c, bool shrinks, const char *what)
     struct entry *plain = make_entry(&c, 1, 1), *e = compressed_entry(&c, 1);
     struct buf run = {.max = LIMIT_ENTRY_BYTES};
     must(entries_encode(&run, &e, 1) == 0 && run.len == entry_encoded_bytes(e));
-    ok(e->size == plain->size && e->crc == plain->crc && decode(&run, &e, NULL) == 0 &&
+    ok(e->size == plain->size && e->crc == plain->crc && decode(&run, &e, nullptr) == 0 &&
            (shrinks ? run.len < plain->size * 2 / 3 : run.len == entry_encoded_bytes(plain)),
        "%s %s, and keeps its size and checksum", what, shrinks ? "shrinks" : "stays plain");
     ok(command_weight(e) >= command_weight(plain) + e->frame_bytes, "its weight has both forms");
@@ -124,7 +124,7 @@ static void test_damage(void)
     must(entries_encode(&run, &e, 1) == 0);
     for (size_t bit = 0; bit < run.len * 8; bit++) {
         run.data[bit / 8] ^= (uint8_t)(1U << bit % 8);
-        refused += decode(&run, &e, NULL) == ERR_CORRUPT;
+        refused += decode(&run, &e, nullptr) == ERR_CORRUPT;
         run.data[bit / 8] ^= (uint8_t)(1U << bit % 8);
     }
     ok(refused > run.len * 8 * 99 / 100, "flipped bits are refused: %zu", refused);
@@ -142,7 +142,7 @@ static void test_limits(void)
     for (size_t i = 0; i <= FITTING; i++)
         entries[i] = compressed_put(COMPRESS_BYTES_MAX, 1 + i);
     must(entries_encode(&run, entries, FITTING) == 0 && run.len < 4096);
-    is_i64(decode(&run, entries, NULL), 0, "a run may expand to the size of the largest entry");
+    is_i64(decode(&run, entries, nullptr), 0, "a run may expand to the size of the largest entry");
     must(entries_encode(&run, entries + FITTING, 1) == 0);
     ok(decode(&run, entries, &err) == ERR_CORRUPT && strstr(err.text, "out of range"),
        "but no further");

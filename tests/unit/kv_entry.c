@@ -48,7 +48,7 @@ static void test_checksum(void)
     entry_place(filled, 5, 2);
     is_u64(filled->crc, 0x97014e10, "filled in place: the same");
     entry_unref(filled);
-    entry_unref(NULL);
+    entry_unref(nullptr);
 }
 
 static void test_restore(void)
@@ -62,18 +62,18 @@ static void test_restore(void)
     ok(!entry_restore(e->kind, 6, 2, e->crc, e->data, e->size, &err), "another index is refused");
     is_i64(err.code, ERR_CORRUPT, "as corrupt");
     has_str(err.text, "entry 6", "and named");
-    ok(!entry_restore(e->kind, 5, 3, e->crc, e->data, e->size, NULL), "another term");
-    ok(!entry_restore(RAFT_NOOP, 5, 2, e->crc, e->data, e->size, NULL), "another kind");
-    ok(!entry_restore((enum raft_entry_kind)9, 5, 2, e->crc, e->data, e->size, NULL), "no kind");
-    ok(!entry_restore(e->kind, 5, 2, e->crc + 1, e->data, e->size, NULL), "another checksum");
-    ok(!entry_restore(e->kind, 5, 2, e->crc, "paxload", e->size, NULL), "another payload");
-    ok(!entry_restore(e->kind, 5, 2, e->crc, e->data, e->size - 1, NULL), "a shorter one");
-    ok(!entry_restore(e->kind, 0, 2, e->crc, e->data, e->size, NULL), "index 0");
-    ok(!entry_restore(e->kind, 5, 2, e->crc, e->data, (size_t)LIMIT_LONG_ENTRY_BYTES + 1, NULL),
+    ok(!entry_restore(e->kind, 5, 3, e->crc, e->data, e->size, nullptr), "another term");
+    ok(!entry_restore(RAFT_NOOP, 5, 2, e->crc, e->data, e->size, nullptr), "another kind");
+    ok(!entry_restore((enum raft_entry_kind)9, 5, 2, e->crc, e->data, e->size, nullptr), "no kind");
+    ok(!entry_restore(e->kind, 5, 2, e->crc + 1, e->data, e->size, nullptr), "another checksum");
+    ok(!entry_restore(e->kind, 5, 2, e->crc, "paxload", e->size, nullptr), "another payload");
+    ok(!entry_restore(e->kind, 5, 2, e->crc, e->data, e->size - 1, nullptr), "a shorter one");
+    ok(!entry_restore(e->kind, 0, 2, e->crc, e->data, e->size, nullptr), "index 0");
+    ok(!entry_restore(e->kind, 5, 2, e->crc, e->data, (size_t)LIMIT_LONG_ENTRY_BYTES + 1, nullptr),
        "a size over the limit, without looking at it");
     entry_unref(e);
     struct entry *empty = make_noop(1, 1);
-    struct entry *empty_back = entry_restore(RAFT_NOOP, 1, 1, empty->crc, NULL, 0, NULL);
+    struct entry *empty_back = entry_restore(RAFT_NOOP, 1, 1, empty->crc, nullptr, 0, nullptr);
     ok(empty_back && entry_intact(empty_back), "an empty payload");
     entry_unref(empty);
     entry_unref(empty_back);
@@ -93,16 +93,16 @@ static uint32_t crc_of(uint8_t kind, uint8_t index, uint8_t term, const void *da
 /* A right checksum is not enough. */
 static void test_restore_range(void)
 {
-    struct entry *e = entry_restore(RAFT_NORMAL, 5, 2, crc_of(0, 5, 2, "x", 1), "x", 1, NULL);
-    ok(e != NULL, "an entry by its checksum");
+    struct entry *e = entry_restore(RAFT_NORMAL, 5, 2, crc_of(0, 5, 2, "x", 1), "x", 1, nullptr);
+    ok(e != nullptr, "an entry by its checksum");
     entry_unref(e);
-    ok(!entry_restore((enum raft_entry_kind)3, 5, 2, crc_of(3, 5, 2, "x", 1), "x", 1, NULL),
+    ok(!entry_restore((enum raft_entry_kind)3, 5, 2, crc_of(3, 5, 2, "x", 1), "x", 1, nullptr),
        "no kind of entry");
-    ok(!entry_restore(RAFT_NORMAL, 0, 2, crc_of(0, 0, 2, "x", 1), "x", 1, NULL), "no index");
-    ok(!entry_restore(RAFT_NORMAL, 5, 0, crc_of(0, 5, 0, "x", 1), "x", 1, NULL), "no term");
+    ok(!entry_restore(RAFT_NORMAL, 0, 2, crc_of(0, 0, 2, "x", 1), "x", 1, nullptr), "no index");
+    ok(!entry_restore(RAFT_NORMAL, 5, 0, crc_of(0, 5, 0, "x", 1), "x", 1, nullptr), "no term");
     uint8_t *most = mem_zalloc(LIMIT_ENTRY_BYTES);
     e = entry_restore(RAFT_NORMAL, 5, 2, crc_of(0, 5, 2, most, LIMIT_ENTRY_BYTES), most,
-                      LIMIT_ENTRY_BYTES, NULL);
+                      LIMIT_ENTRY_BYTES, nullptr);
     ok(e && e->size == LIMIT_ENTRY_BYTES, "the largest one");
     entry_unref(e);
     mem_free(most);
@@ -116,7 +116,7 @@ static void *borrow(void *argument)
         entry_unref(e);
     }
     entry_unref(e);
-    return NULL;
+    return nullptr;
 }
 
 static void test_references(void)
@@ -125,10 +125,10 @@ static void test_references(void)
     pthread_t threads[2];
     for (int i = 0; i < 2; i++) {
         entry_ref(e);
-        must(pthread_create(&threads[i], NULL, borrow, e) == 0);
+        must(pthread_create(&threads[i], nullptr, borrow, e) == 0);
     }
     for (int i = 0; i < 2; i++)
-        must(pthread_join(threads[i], NULL) == 0);
+        must(pthread_join(threads[i], nullptr) == 0);
     is_u64(atomic_load(&e->refs), 1, "references are counted across threads");
     entry_unref(e);
 }
@@ -161,7 +161,7 @@ static void test_run(void)
     for (size_t i = 0; i < RUN; i++)
         total += entry_encoded_bytes(run[i]);
     is_u64(b.len, total, "a run has the bytes that its entries say");
-    must(entries_decode(slice_of(b.data, b.len), 7, &back, &count, NULL) == 0);
+    must(entries_decode(slice_of(b.data, b.len), 7, &back, &count, nullptr) == 0);
     bool equal = count == RUN;
     for (size_t i = 0; equal && i < RUN; i++)
         equal = back[i]->index == run[i]->index && back[i]->term == run[i]->term &&
@@ -178,7 +178,7 @@ static void test_run(void)
     has_str(err.text, "index 8", "and says where it should");
     size_t taken = 0;
     for (size_t len = 0; len < b.len; len++) { /* a cut between entries is a shorter run */
-        if (entries_decode(slice_of(b.data, len), 7, &back, &count, NULL) != 0)
+        if (entries_decode(slice_of(b.data, len), 7, &back, &count, nullptr) != 0)
             continue;
         free_run(back, count);
         mem_free(back);
@@ -189,15 +189,15 @@ static void test_run(void)
     for (size_t i = 0; i < b.len; i++)
         for (unsigned flip = 1; flip < 256; flip++) {
             b.data[i] ^= (uint8_t)flip;
-            accepted += entries_decode(slice_of(b.data, b.len), 7, &back, &count, NULL) == 0;
+            accepted += entries_decode(slice_of(b.data, b.len), 7, &back, &count, nullptr) == 0;
             b.data[i] ^= (uint8_t)flip;
         }
     is_u64(accepted, 0, "any byte changed in any way, it is refused");
     must(buf_append_byte(&b, 0) == 0);
-    is_i64(entries_decode(slice_of(b.data, b.len), 7, &back, &count, NULL), ERR_CORRUPT,
+    is_i64(entries_decode(slice_of(b.data, b.len), 7, &back, &count, nullptr), ERR_CORRUPT,
            "so is a byte behind the end");
-    is_i64(entries_decode(slice_of(NULL, 0), 7, &back, &count, NULL), 0, "no entries");
-    ok(count == 0 && back == NULL, "are no entries");
+    is_i64(entries_decode(slice_of(nullptr, 0), 7, &back, &count, nullptr), 0, "no entries");
+    ok(count == 0 && back == nullptr, "are no entries");
     free_run(run, RUN);
     buf_release(&b);
 }
@@ -210,11 +210,11 @@ static void test_run_order(void)
     struct entry *gap = sample("c", 3, 4);
     size_t count;
     must(entries_encode(&b, (struct entry *[]){first, older}, 2) == 0);
-    is_i64(entries_decode(slice_of(b.data, b.len), 1, &back, &count, NULL), ERR_CORRUPT,
+    is_i64(entries_decode(slice_of(b.data, b.len), 1, &back, &count, nullptr), ERR_CORRUPT,
            "terms do not go back");
     buf_clear(&b);
     must(entries_encode(&b, &first, 1) == 0 && entries_encode(&b, &gap, 1) == 0);
-    is_i64(entries_decode(slice_of(b.data, b.len), 1, &back, &count, NULL), ERR_CORRUPT,
+    is_i64(entries_decode(slice_of(b.data, b.len), 1, &back, &count, nullptr), ERR_CORRUPT,
            "indexes have no gap");
     buf_release(&b);
 
@@ -247,7 +247,7 @@ static void test_run_fuzz(void)
             size_t from = prng_below(&p, b.len), some = prng_below(&p, b.len - from);
             memcpy(bytes, b.data + from, some < len ? some : len);
         }
-        if (len > 0 && entries_decode(slice_of(bytes, len), 7, &back, &count, NULL) == 0) {
+        if (len > 0 && entries_decode(slice_of(bytes, len), 7, &back, &count, nullptr) == 0) {
             accepted += count;
             free_run(back, count);
             mem_free(back);

@@ -78,7 +78,7 @@ static void flush_something(struct world *w)
         return;
     if (w->ahead && kind < 34) {
         state_flushed(w->rig.state, w->ahead);
-        w->ahead = NULL;
+        w->ahead = nullptr;
     } else if (!w->ahead && (w->ahead = state_oldest_frozen(w->rig.state))) {
         base_map_flush(w->rig.map, w->ahead);
     }
@@ -105,7 +105,7 @@ static void check_reads(struct world *w, kv_version at)
     uint64_t key = below(w, KEYS);
     struct buf visited, after;
     struct row row = {0};
-    state_get_at(w->rig.state, slice_str(keys[key]), at, &row, NULL);
+    state_get_at(w->rig.state, slice_str(keys[key]), at, &row, nullptr);
     add_row(&w->got, &row);
     add_row(&w->wanted, &w->rows[at][key]);
     compare(w, "get at", at);
@@ -118,7 +118,7 @@ static void check_reads(struct world *w, kv_version at)
                               .at = at,
                               .visited = &visited};
     for (bool more = true; more; scan.after = slice_of(after.data, after.len)) {
-        must(state_scan(w->rig.state, &scan, add_row, &w->got, &more, NULL) == 0);
+        must(state_scan(w->rig.state, &scan, add_row, &w->got, &more, nullptr) == 0);
         buf_clear(&after);
         buf_append(&after, visited.data, visited.len);
     }
@@ -148,7 +148,7 @@ static void check_events(struct world *w, kv_version from)
     static struct event_position at;
     const struct event_reader reader = {&w->got, wants, take, 1 + (uint32_t)below(w, 9)};
     for (at = (struct event_position){.version = from}; at.version <= w->rig.index;)
-        must(state_events(w->rig.state, &at, &reader, NULL) == 0);
+        must(state_events(w->rig.state, &at, &reader, nullptr) == 0);
     for (kv_version v = from; v <= w->rig.index; v++) {
         for (int i = 0; i < KEYS; i++) {
             struct event e = {w->rows[v][i], w->rows[v][i].version == 0, .step = w->steps[v][i],
@@ -172,7 +172,7 @@ static void one_round(uint64_t seed)
     buf_init(&w->got, TEXT_BYTES);
     buf_init(&w->wanted, TEXT_BYTES);
     struct state *s = w->rig.state;
-    is_i64(state_get_at(s, slice_str("a"), 1, &row, NULL), ERR_UPGRADE_PENDING,
+    is_i64(state_get_at(s, slice_str("a"), 1, &row, nullptr), ERR_UPGRADE_PENDING,
            "format 2 has no past");
     for (kv_version v = 1; v <= VERSIONS; v++) {
         write_something(w, v);
@@ -190,10 +190,10 @@ static void one_round(uint64_t seed)
     is_u64(w->differences, 0, "the past and its events are those of the table");
     ok(floor > VERSIONS / 4 && floor <= VERSIONS - 300, "30 s of history are kept: %" PRIu64,
        floor);
-    is_i64(state_get_at(s, slice_str("a"), floor - 1, &row, NULL), ERR_COMPACTED, "but no more");
+    is_i64(state_get_at(s, slice_str("a"), floor - 1, &row, nullptr), ERR_COMPACTED, "but no more");
     at.version = floor;
-    is_i64(state_events(s, &at, &(struct event_reader){NULL, wants, take, 1}, NULL), ERR_COMPACTED,
-           "and the events of the floor are gone");
+    is_i64(state_events(s, &at, &(struct event_reader){nullptr, wants, take, 1}, nullptr),
+           ERR_COMPACTED, "and the events of the floor are gone");
     buf_release(&w->got);
     buf_release(&w->wanted);
     kv_rig_release(&w->rig);
@@ -218,7 +218,7 @@ static void deep_scan_is_sliced(void)
     buf_init(&visited, LIMIT_KEY_BYTES);
     buf_init(&rows, TEXT_BYTES);
     const struct state_scan scan = {.limit = 100, .bytes_max = 1000, .at = 27, .visited = &visited};
-    must(state_scan(rig.state, &scan, add_row, &rows, &more, NULL) == 0 && more);
+    must(state_scan(rig.state, &scan, add_row, &rows, &more, nullptr) == 0 && more);
     is_str((const char *)visited.data, "a", "a scan of the deep past pauses early");
     buf_release(&visited);
     buf_release(&rows);

@@ -191,7 +191,8 @@ static bool end(struct kv_rig *rig)
 {
     unsigned faults = 0;
     kv_rig_flush(rig);
-    must(index_verify(&rig->trap.base, state_header(rig->state), print_fault, &faults, NULL) == 0);
+    must(index_verify(&rig->trap.base, state_header(rig->state), print_fault, &faults, nullptr) ==
+         0);
     kv_rig_release(rig);
     return faults == 0;
 }
@@ -215,7 +216,7 @@ static int page(struct kv_rig *rig, struct index_query q, struct buf *keys, stru
 {
     q.limit = 100;
     q.bytes_max = 1000;
-    return state_index_page(rig->state, &q, note_key, keys, next, NULL);
+    return state_index_page(rig->state, &q, note_key, keys, next, nullptr);
 }
 
 /* ---- scripts ---- */
@@ -253,7 +254,7 @@ static void list_indexes(struct kv_rig *rig, struct buf *out)
 {
     buf_init(out, 1000);
     buf_append_str(out, " |");
-    must(state_indexes(rig->state, (struct identity){0}, note_index, out, NULL) == 0);
+    must(state_indexes(rig->state, (struct identity){0}, note_index, out, nullptr) == 0);
 }
 
 /* The result is shown for a transaction that has only one. */
@@ -264,7 +265,7 @@ static void note_result(const struct command *c, const struct apply_result *resu
     if (c->op != COMMAND_TXN || result->status != 0)
         return;
     buf_init(&results, TXN_RESULTS_BYTES_MAX);
-    must(txn_results(NULL, c->steps, result, &results, NULL) == 0);
+    must(txn_results(nullptr, c->steps, result, &results, nullptr) == 0);
     struct slice rest = slice_of(results.data, results.len);
     must(txn_results_fit(c->steps, result, rest));
     if (txn_result_next(&rest, &r) && rest.len == 0)
@@ -361,8 +362,8 @@ static void definitions(void)
         ok(code == ERR_BAD_REQUEST && strstr(err.text, cases[i].flaw), "%s is refused",
            cases[i].flaw);
     }
-    must(index_drop_append(&steps, n, NULL) == 0 && index_drop_append(&steps, n, NULL) == 0);
-    is_i64(txn_check(slice_of(steps.data, steps.len), NULL), ERR_BAD_REQUEST,
+    must(index_drop_append(&steps, n, nullptr) == 0 && index_drop_append(&steps, n, nullptr) == 0);
+    is_i64(txn_check(slice_of(steps.data, steps.len), nullptr), ERR_BAD_REQUEST,
            "a change to an index must be the only step");
     buf_release(&steps);
 }
@@ -456,7 +457,7 @@ static void truncated_values(void)
             buf_printf(&value, "%s%d%s", k > 0 ? "," : "[", k, k + 1 < elements ? "" : "]");
         kv_rig_apply(&rig, elements ? make_put(key, (const char *)value.data) : make_delete(key));
         must(run(&rig, "index n - - number") == 0);
-        must(state_indexes(rig.state, (struct identity){0}, note_truncated, &count, NULL) == 0);
+        must(state_indexes(rig.state, (struct identity){0}, note_truncated, &count, nullptr) == 0);
         is_u64(count, i > 0 ? writes[i - 1].truncated : 1, "truncated values after write %zu", i);
     }
     ok(end(&rig), "the entries of truncated values");
@@ -522,10 +523,10 @@ static void lookup_errors(void)
         is_i64(page(&rig, cases[i].query, &keys, &next), cases[i].code, "a lookup with %s",
                cases[i].what);
 
-    must(state_index_count(rig.state, &query, &count, NULL) == 0 && !count.complete);
+    must(state_index_count(rig.state, &query, &count, nullptr) == 0 && !count.complete);
     run(&rig, "set a 0");
     run(&rig, "at=5000 tick 1000 1000");
-    is_i64(state_index_count(rig.state, &query, &count, NULL), ERR_COMPACTED,
+    is_i64(state_index_count(rig.state, &query, &count, nullptr), ERR_COMPACTED,
            "a count fails if the events that it needs are gone");
     run(&rig, "index n");
     run(&rig, "index n - - number");

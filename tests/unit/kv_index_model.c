@@ -65,7 +65,7 @@ static unsigned mask_of(struct slice value, enum index_type type)
 {
     char digits[3] = {0};
     memcpy(digits, value.data + value.len - (type == INDEX_STRING ? 6 : 4), 2);
-    return (unsigned)strtoul(digits, NULL, 16);
+    return (unsigned)strtoul(digits, nullptr, 16);
 }
 
 static void apply(struct command c)
@@ -215,7 +215,7 @@ static struct answer scan(const struct lookup *l, kv_version version)
     buf_init(&a.rows, 1 << 20);
     for (uint32_t i = 0; i < RANKS; i++) {
         a.rank = l->query.reverse ? RANKS - 1 - i : i;
-        must(state_scan(rig.state, &all, filter_row, &a, &more, NULL) == 0 && !more);
+        must(state_scan(rig.state, &all, filter_row, &a, &more, nullptr) == 0 && !more);
     }
     return a;
 }
@@ -243,7 +243,7 @@ static int read_page(const struct index_query *q, struct answer *a, struct buf *
         a->rows.len = before;
         a->count = a->bytes = 0;
         arm_trap();
-        code = state_index_page(rig.state, q, take_row, a, next, NULL);
+        code = state_index_page(rig.state, q, take_row, a, next, nullptr);
     } while (trapped(code));
     must(a->count <= q->limit && (a->count <= 1 || a->bytes <= q->bytes_max));
     return code;
@@ -256,7 +256,7 @@ static void keep_current(struct buf *rows)
     struct row row, now;
     buf_init(&kept, rows->max);
     for (struct slice rest = slice_of(rows->data, rows->len); row_next(&rest, &row);)
-        if (state_get(rig.state, row.key, &now, NULL) == 0 && now.version == row.version)
+        if (state_get(rig.state, row.key, &now, nullptr) == 0 && now.version == row.version)
             row_append(&kept, &row);
     buf_release(rows);
     *rows = kept;
@@ -306,7 +306,7 @@ static bool count_agrees(const struct lookup *l)
             seen.corrected++;
         }
         arm_trap();
-        code = state_index_count(rig.state, &l->query, &count, NULL);
+        code = state_index_count(rig.state, &l->query, &count, nullptr);
         if (trapped(code))
             return true;
     }
@@ -333,7 +333,7 @@ static bool rows_agree(void)
     seen.verified_building += header->indexes_building > 0;
     seen.verified_dropping += header->indexes_dropping > 0;
     arm_trap();
-    int code = index_verify(&rig.trap.base, header, print_fault, &faults, NULL);
+    int code = index_verify(&rig.trap.base, header, print_fault, &faults, nullptr);
     return (trapped(code) || code == 0) && faults == 0;
 }
 
@@ -345,12 +345,12 @@ static const char *one_round(void)
     if (below(6) == 0)
         create_or_drop();
     switch (below(8)) {
-    case 0: return pages_agree(&l, false) ? NULL : "a lookup";
-    case 1: return pages_agree(&l, true) ? NULL : "a lookup amid writes";
+    case 0: return pages_agree(&l, false) ? nullptr : "a lookup";
+    case 1: return pages_agree(&l, true) ? nullptr : "a lookup amid writes";
     case 2:
-    case 3: return count_agrees(&l) ? NULL : "a count";
-    case 4: return below(3) > 0 || rows_agree() ? NULL : "the stored rows";
-    default: return NULL;
+    case 3: return count_agrees(&l) ? nullptr : "a count";
+    case 4: return below(3) > 0 || rows_agree() ? nullptr : "the stored rows";
+    default: return nullptr;
     }
 }
 
@@ -364,7 +364,7 @@ int main(void)
     prng_seed(&prng, test_seed());
     for (int run = 0; run < RUNS; run++) {
         struct state_options options = kv_rig_options();
-        const char *wrong = NULL;
+        const char *wrong = nullptr;
         options.memtable_rows_max = 20 + below(200);
         options.tick_rows_max = 2 + below(8);
         options.index_visits_max = 1 + (uint32_t)run / 2;

@@ -34,7 +34,7 @@ static void the_rule(void)
     for (size_t i = 0; i < sizeof(table) / sizeof(table[0]); i++) {
         kv_version chosen = 0;
         CHECK_EQ(
-            version_jump_choose(table[i].wall_ms, table[i].known, table[i].above, &chosen, NULL),
+            version_jump_choose(table[i].wall_ms, table[i].known, table[i].above, &chosen, nullptr),
             table[i].code);
         CHECK_EQ(chosen, table[i].chosen);
     }
@@ -70,7 +70,7 @@ static void promotions_follow_the_rule(void)
         uint64_t wall_ms = NOW_MS;
         struct kv_pair p;
         start_pair(&p, format);
-        CHECK_EQ(mirror_plan_promotion(&step, format, 5, &wall_ms, NULL), 0);
+        CHECK_EQ(mirror_plan_promotion(&step, format, 5, &wall_ms, nullptr), 0);
         CHECK_EQ(promote(&p, format == STATE_FORMAT_3 ? CLOCK : 1, wall_ms), ERR_CONFLICT);
         CHECK_EQ(promote(&p, step.above, wall_ms), 0);
         CHECK_EQ(state_version(p.standby.state), CLOCK);
@@ -96,7 +96,7 @@ static void restores_return_to_the_clock(void)
     kv_version last = h.gap_before, chosen = 0;
     for (uint64_t ms = NOW_MS + 60000; ms <= NOW_MS + DAY_MS; ms += 60000, last = chosen) {
         REQUIRE(version_jump_choose(ms, h.gap_before, mirror_promotion_bound(&h, ms), &chosen,
-                                    NULL) == 0);
+                                    nullptr) == 0);
         REQUIRE(chosen >= last + 60000 * JUMP_VERSIONS_PER_MS / 2);
     }
     CHECK_EQ(last, version_jump_clock(NOW_MS + DAY_MS, 0));
@@ -115,9 +115,9 @@ static void a_restore_renews_leases(void)
     state_header_restore(&image.header, image.applied, image.cluster_time_ms);
     state_reset(p.source.state, &image);
     kv_pair_write(&p.source, "tick at=18999");
-    CHECK_EQ(state_lease(p.source.state, 7, &lease, NULL), 0);
+    CHECK_EQ(state_lease(p.source.state, 7, &lease, nullptr), 0);
     kv_pair_write(&p.source, "tick at=20000");
-    CHECK_EQ(state_lease(p.source.state, 7, &lease, NULL), ERR_LEASE_UNKNOWN);
+    CHECK_EQ(state_lease(p.source.state, 7, &lease, nullptr), ERR_LEASE_UNKNOWN);
     kv_pair_release(&p);
 }
 

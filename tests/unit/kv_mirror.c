@@ -38,7 +38,7 @@ static uint64_t digest_of(const struct kv_rig *rig)
     const struct state_scan all = {.limit = UINT32_MAX, .bytes_max = UINT64_MAX};
     uint64_t digest = state_version(rig->state) + state_header(rig->state)->leases;
     bool more;
-    REQUIRE(state_scan(rig->state, &all, add_to_digest, &digest, &more, NULL) == 0);
+    REQUIRE(state_scan(rig->state, &all, add_to_digest, &digest, &more, nullptr) == 0);
     return digest;
 }
 
@@ -52,7 +52,7 @@ static void check_equal(const struct kv_pair *p)
 static uint64_t parts_of(const struct kv_rig *rig)
 {
     struct mirror m;
-    REQUIRE(state_mirror(rig->state, &m, NULL) == 0);
+    REQUIRE(state_mirror(rig->state, &m, nullptr) == 0);
     return m.parts;
 }
 
@@ -259,7 +259,7 @@ static void truncated_pages_are_malformed(void)
     REQUIRE(kv_pair_export(&p) == 0);
     buf_append_byte(&p.page, 0);
     for (size_t len = 0; len <= p.page.len; len++)
-        CHECK_EQ(mirror_page_check(slice_of(p.page.data, len), NULL), len + 1 == p.page.len);
+        CHECK_EQ(mirror_page_check(slice_of(p.page.data, len), nullptr), len + 1 == p.page.len);
     kv_pair_release(&p);
 }
 

@@ -68,7 +68,7 @@ static void counts_outlast_a_flush(void)
     run(source, "put a 2");
     start();
     kv_rig_settle(standby, KV_RESTARTED);
-    REQUIRE(state_get(standby->state, slice_str("a"), &row, NULL) == 0);
+    REQUIRE(state_get(standby->state, slice_str("a"), &row, nullptr) == 0);
     CHECK_EQ(row.created, created);
     CHECK_EQ(row.writes, 2);
     kv_pair_release(&p);
@@ -95,7 +95,7 @@ static void users_are_replaced(void)
     add_user(standby, "eve");
     start();
     buf_init(&changes, TXN_BYTES_MAX);
-    REQUIRE(state_auth_changes(standby->state, &changes, NULL) == 0);
+    REQUIRE(state_auth_changes(standby->state, &changes, nullptr) == 0);
     auth_update(users, slice_of(changes.data, changes.len));
     CHECK(auth_user_named(users, slice_str("ann")));
     CHECK(!auth_user_named(users, slice_str("bob")) && !auth_user_named(users, slice_str("eve")));

@@ -44,7 +44,7 @@ static struct model_row *model_find(struct model *m, struct slice key)
     for (size_t i = 0; i < m->row_count; i++)
         if (slice_compare(slice_of(m->rows[i].key, m->rows[i].key_len), key) == 0)
             return &m->rows[i];
-    return NULL;
+    return nullptr;
 }
 
 static struct session *model_session(struct model *m, struct slice client)
@@ -52,7 +52,7 @@ static struct session *model_session(struct model *m, struct slice client)
     for (size_t i = 0; i < m->session_count; i++)
         if (slice_compare(slice_str(m->sessions[i].client), client) == 0)
             return &m->sessions[i];
-    return NULL;
+    return nullptr;
 }
 
 static void model_drop_session(struct model *m, const struct session *s)
@@ -73,7 +73,7 @@ static void model_single(struct model *m, const struct command *c, struct apply_
     r->version = r->index;
     r->timestamp_ms = c->wall_ms;
     if (c->op == COMMAND_DELETE) {
-        r->existed = row != NULL;
+        r->existed = row != nullptr;
         if (row)
             *row = m->rows[--m->row_count];
         return;
@@ -164,7 +164,7 @@ static struct apply_result model_apply(struct model *m, const struct entry *e)
     if (e->kind != RAFT_NORMAL)
         return r;
     struct command c;
-    must(command_decode(slice_of(e->data, e->size), &c, NULL) == 0);
+    must(command_decode(slice_of(e->data, e->size), &c, nullptr) == 0);
     if (c.cluster_time_ms > m->now_ms)
         m->now_ms = c.cluster_time_ms;
     if (c.op == COMMAND_EXPIRE_SESSIONS) {
@@ -231,7 +231,7 @@ static struct command random_batch(struct world *w, const char *value, struct bu
         writes[i] = (struct command_write){
             .op = deletes ? COMMAND_DELETE : COMMAND_PUT,
             .key = random_key(w, keys[i], false),
-            .value = deletes ? slice_of(NULL, 0) : slice_str(value),
+            .value = deletes ? slice_of(nullptr, 0) : slice_str(value),
         };
     }
     qsort(writes, wanted, sizeof(writes[0]), by_key);
@@ -264,7 +264,7 @@ static struct entry *random_write(struct world *w, raft_index index)
     c = with_time(c, w->wall_ms, cluster_ms);
     if (!batch)
         c.key = random_key(w, key, false);
-    const struct model_row *row = batch ? NULL : model_find(&w->model, c.key);
+    const struct model_row *row = batch ? nullptr : model_find(&w->model, c.key);
     if (!batch && below(w, 4) == 0)
         c = with_version(c, row && below(w, 2) ? row->version : 1 + below(w, index));
     else if (c.op == COMMAND_PUT && below(w, 5) == 0) /* batches have no conditions */
@@ -322,13 +322,13 @@ static void step_apply(struct world *w)
     if (below(w, 10) == 0) {
         w->rig.trap.calls = 0;
         w->rig.trap.fail_at = 1;
-        int code = state_apply(w->rig.state, e, &r, NULL);
+        int code = state_apply(w->rig.state, e, &r, nullptr);
         w->rig.trap.fail_at = 0;
         if (code != 0 && (code != ERR_IO || state_applied(w->rig.state) != w->rig.index))
             differ(w, "a failed apply");
-        if (code != 0 && state_apply(w->rig.state, e, &r, NULL) != 0)
+        if (code != 0 && state_apply(w->rig.state, e, &r, nullptr) != 0)
             differ(w, "an apply tried again");
-    } else if (state_apply(w->rig.state, e, &r, NULL) != 0) {
+    } else if (state_apply(w->rig.state, e, &r, nullptr) != 0) {
         differ(w, "an apply failed");
     }
     w->rig.index++;
@@ -343,7 +343,7 @@ static void apply_again(struct world *w)
 {
     for (raft_index i = state_applied(w->rig.state) + 1; i <= w->rig.index; i++) {
         struct apply_result r;
-        if (state_apply(w->rig.state, w->log[i], &r, NULL) != 0)
+        if (state_apply(w->rig.state, w->log[i], &r, nullptr) != 0)
             differ(w, "an apply after a restart failed");
         if (!answer_equal(&r, &w->answers[i]))
             differ(w, "an answer after a restart");
@@ -369,7 +369,7 @@ static void check_get(struct world *w)
     struct slice key = random_key(w, space, false);
     const struct model_row *want = model_find(&w->model, key);
     struct row row;
-    int code = state_get(w->rig.state, key, &row, NULL);
+    int code = state_get(w->rig.state, key, &row, nullptr);
     bool equal = want ? code == 0 && slice_compare(row.key, key) == 0 &&
                             slice_compare(row.value, slice_str(want->value)) == 0 &&
                             row.version == want->version && row.timestamp_ms == want->timestamp_ms
@@ -451,7 +451,7 @@ static void check_scan(struct world *w)
         }
     }
     bool more;
-    int code = state_scan(w->rig.state, &s, emit, &page, &more, NULL);
+    int code = state_scan(w->rig.state, &s, emit, &page, &more, nullptr);
     if (code != 0 || !page.equal || page.at != page.count || more != want_more)
         differ(w, "a scan");
 }
@@ -546,7 +546,7 @@ static void run_seed(struct world *w, uint64_t seed)
     raft_index reached = w->rig.index;
     if (!w->failure)
         check_base(w);
-    if (!ok(w->failure == NULL, "seed %" PRIu64, seed))
+    if (!ok(w->failure == nullptr, "seed %" PRIu64, seed))
         diag("%s differs at index %" PRIu64, w->failure, reached);
     for (raft_index i = 1; i <= w->rig.index; i++)
         entry_unref(w->log[i]);

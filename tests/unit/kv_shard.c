@@ -95,7 +95,7 @@ static struct shard_side side_now(void)
 {
     struct shard_position at;
     struct shard_side side;
-    must(state_shard_side(rig.state, &side, &at, NULL) == 0);
+    must(state_shard_side(rig.state, &side, &at, nullptr) == 0);
     return side;
 }
 

@@ -37,7 +37,7 @@ static enum shard_refusal tell(struct shard_map *map, enum shard_step_kind kind,
     told->move = (struct shard_move){0};
     told->rows[0].owner = target;
     told->rows[0].epoch = 0;
-    shard_map_assign(told, (struct key_range){slice_str(start), {NULL, 0}},
+    shard_map_assign(told, (struct key_range){slice_str(start), {nullptr, 0}},
                      &(struct shard_row){.owner = owner, .epoch = epoch});
     must(shard_map_address(told, owner, 0, slice_str("http://owner.example")));
     buf_init(&data, SHARD_MAP_BYTES_MAX);

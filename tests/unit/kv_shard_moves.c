@@ -30,7 +30,7 @@ static struct shard_side side_of(struct kv_rig *rig)
 {
     struct shard_position at;
     struct shard_side side;
-    must(state_shard_side(rig->state, &side, &at, NULL) == 0);
+    must(state_shard_side(rig->state, &side, &at, nullptr) == 0);
     return side;
 }
 
@@ -75,7 +75,7 @@ static void offer(struct kv_rig *from, const char *start, const char *end)
     step.id = move_of(from)->id;
     must(take(to, step) == SHARD_TAKEN);
     buf_init(&data, SHARD_CATALOG_BYTES_MAX);
-    must(state_shard_catalog(from->state, 0, &data, NULL) == 0);
+    must(state_shard_catalog(from->state, 0, &data, nullptr) == 0);
     take(to, (struct shard_step){SHARD_CATALOG, .data = slice_of(data.data, data.len)});
     buf_release(&data);
 }
@@ -89,9 +89,9 @@ static enum shard_refusal feed(struct kv_rig *from, struct digest sender)
     struct shard_side side;
     struct buf page;
     buf_init(&page, SHARD_PAGE_BYTES_MAX);
-    must(state_shard_side(to->state, &side, &at, NULL) == 0);
-    must(state_shard_export(from->state, &at, &shard_page_limits_default, &page, &failure, NULL) ==
-         0);
+    must(state_shard_side(to->state, &side, &at, nullptr) == 0);
+    must(state_shard_export(from->state, &at, &shard_page_limits_default, &page, &failure,
+                            nullptr) == 0);
     const struct shard_step import = {SHARD_IMPORT, .id = move_of(to)->id, .partner = sender,
                                       .data = slice_of(page.data, page.len)};
     enum shard_refusal refusal = failure.outcome == MOVE_OPEN
@@ -156,13 +156,13 @@ static void test_imported_rows(void)
     is_u64(events, 0, "an imported row is no event");
     for (int i = 0; i < 4; i++)
         run(&b, "step");
-    must(state_index_count(b.state, &all, &count, NULL) == 0);
+    must(state_index_count(b.state, &all, &count, nullptr) == 0);
     is_u64(count.keys, 1, "it is added to the target's indexes");
     offer(&b, "p", "");
     must(feed(&b, id_of(&b)) == SHARD_TAKEN && run(&b, "put plum 2") == 0);
     must(finish(&b) == MOVE_DONE);
     count = (struct index_count){0};
-    must(state_index_count(a.state, &all, &count, NULL) == 0);
+    must(state_index_count(a.state, &all, &count, nullptr) == 0);
     is_u64(count.keys, 2, "also to those that are built already");
 }
 

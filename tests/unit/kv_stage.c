@@ -116,7 +116,7 @@ static void tick(kv_version floor)
 static int read_at(kv_version at)
 {
     struct row row;
-    return state_get_at(rig.state, slice_str("a"), at, &row, NULL);
+    return state_get_at(rig.state, slice_str("a"), at, &row, nullptr);
 }
 
 /* Each group has three writes, so the floor comes to lie at each place of a group, and beyond what one tick passes. */

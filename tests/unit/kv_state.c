@@ -76,14 +76,14 @@ static void test_item(void)
         is_u64(r.timestamp_ms, 4711, "%s: the answer has the leader's clock", kv_modes[mode]);
         kv_rig_settle(&rig, mode);
         struct row row;
-        is_i64(state_get(rig.state, slice_str("k"), &row, NULL), 0, "%s: there", kv_modes[mode]);
+        is_i64(state_get(rig.state, slice_str("k"), &row, nullptr), 0, "%s: there", kv_modes[mode]);
         is_mem(row.key.data, row.key.len, "k", 1, "%s: key", kv_modes[mode]);
         is_mem(row.value.data, row.value.len, "value", 5, "%s: value", kv_modes[mode]);
         is_u64(row.version, 2, "%s: version", kv_modes[mode]);
         is_u64(row.timestamp_ms, 4711, "%s: timestamp", kv_modes[mode]);
         (void)kv_rig_apply(&rig, make_put("k", ""));
         kv_rig_settle(&rig, mode);
-        ok(state_get(rig.state, slice_str("k"), &row, NULL) == 0 && row.value.len == 0,
+        ok(state_get(rig.state, slice_str("k"), &row, nullptr) == 0 && row.value.len == 0,
            "%s: an empty value is a value", kv_modes[mode]);
         kv_rig_release(&rig);
     }
@@ -98,7 +98,7 @@ static void test_other_kinds(void)
     (void)kv_rig_apply(&rig, with_time(make_put("k", "v"), 0, 50));
     struct apply_result r;
     struct entry *e = make_noop(2, 3);
-    is_i64(state_apply(rig.state, e, &r, NULL), 0, "a no-op");
+    is_i64(state_apply(rig.state, e, &r, nullptr), 0, "a no-op");
     entry_unref(e);
     ok(state_applied(rig.state) == 2 && state_applied_term(rig.state) == 3 && r.status == 0 &&
            r.index == 2,
@@ -109,14 +109,14 @@ static void test_other_kinds(void)
 
     struct membership m = make_membership(3, 7);
     e = make_configuration(&m, 3, 3);
-    is_i64(state_apply(rig.state, e, &r, NULL), 0, "a configuration");
+    is_i64(state_apply(rig.state, e, &r, nullptr), 0, "a configuration");
     entry_unref(e);
     m.configuration.index = 3;
     ok(membership_equal(state_membership(rig.state), &m), "becomes the membership, with its index");
     const struct memtable *frozen = state_freeze(rig.state);
     struct membership other = make_membership(1, 8);
     e = make_configuration(&other, 4, 3);
-    is_i64(state_apply(rig.state, e, &r, NULL), 0, "another one");
+    is_i64(state_apply(rig.state, e, &r, nullptr), 0, "another one");
     entry_unref(e);
     ok(membership_equal(memtable_membership(frozen), &m),
        "a frozen memtable keeps that of its end");
@@ -216,7 +216,7 @@ static void test_failing_apply(void)
                state_cluster_time_ms(rig.state) == 10 && state_session_count(rig.state) == 0 &&
                limits.write_buffer_rows == 0 && kv_rig_version(&rig, "k") == 1,
            "command %zu: nothing happened", i);
-        is_i64(state_apply(rig.state, e, &r, NULL), 0, "command %zu: tried again", i);
+        is_i64(state_apply(rig.state, e, &r, nullptr), 0, "command %zu: tried again", i);
         ok(r.status == (i == 3 ? ERR_PRECONDITION_FAILED : 0) &&
                state_session_count(rig.state) == 1,
            "command %zu: it is applied", i);
@@ -245,8 +245,9 @@ static void test_failing_read(void)
     struct row row;
     rig.trap.calls = 0;
     rig.trap.fail_at = 1;
-    is_i64(state_get(rig.state, slice_str("c"), &row, NULL), 0, "the write buffer needs no base");
-    is_i64(state_get(rig.state, slice_str("a"), &row, NULL), ERR_IO, "a read that fails");
+    is_i64(state_get(rig.state, slice_str("c"), &row, nullptr), 0,
+           "the write buffer needs no base");
+    is_i64(state_get(rig.state, slice_str("a"), &row, nullptr), ERR_IO, "a read that fails");
     struct state_scan scan = {.limit = 10, .bytes_max = 1000};
     char text[256];
     bool more;
@@ -384,7 +385,7 @@ static void test_scan_stop(void)
     struct state_scan scan = {.limit = 10, .bytes_max = 1000};
     int calls = 0;
     bool more = false;
-    is_i64(state_scan(rig.state, &scan, stop_at_b, &calls, &more, NULL), 77, "emit ends a scan");
+    is_i64(state_scan(rig.state, &scan, stop_at_b, &calls, &more, nullptr), 77, "emit ends a scan");
     ok(calls == 2 && more, "at once");
     kv_rig_release(&rig);
 }
@@ -423,10 +424,10 @@ static void test_freeze(void)
 {
     struct kv_rig rig;
     rig_default(&rig);
-    ok(state_freeze(rig.state) == NULL, "nothing applied, nothing frozen");
+    ok(state_freeze(rig.state) == nullptr, "nothing applied, nothing frozen");
     struct entry *e = make_noop(1, 2);
     struct apply_result r;
-    must(state_apply(rig.state, e, &r, NULL) == 0);
+    must(state_apply(rig.state, e, &r, nullptr) == 0);
     entry_unref(e);
     rig.index = 1;
     rig.term = 2;
@@ -451,7 +452,7 @@ static void test_freeze(void)
     ok(second && memtable_first_index(second) == 2 && memtable_last_index(second) == 5 &&
            memtable_row_count(second) == 2,
        "then the next, which goes on where it ended");
-    struct memtable_change *changes = memtable_changes(second, NULL, NULL);
+    struct memtable_change *changes = memtable_changes(second, nullptr, nullptr);
     ok(changes[0].deleted && changes[0].row->version == 5 && changes[0].row->value.len == 0 &&
            changes[0].row->key.data[0] == 'a',
        "its first change is a delete");
@@ -464,7 +465,7 @@ static void test_freeze(void)
     ok(limits.frozen == 0 && limits.write_buffer_rows == 0 && limits.write_buffer_bytes == 0 &&
            limits.applied == 5 && limits.flushed == 5,
        "flushed, nothing is left");
-    ok(state_oldest_frozen(rig.state) == NULL, "and nothing frozen");
+    ok(state_oldest_frozen(rig.state) == nullptr, "and nothing frozen");
     kv_rig_release(&rig);
 }
 
@@ -586,7 +587,7 @@ static void test_freeze_by_itself(void)
         (void)kv_rig_apply(&rig, make_put("k", value));
     ok(!state_oldest_frozen(rig.state), "bytes of rows that were replaced do not count");
     (void)kv_rig_apply(&rig, make_put("l", value));
-    ok(state_oldest_frozen(rig.state) != NULL, "bytes fill it");
+    ok(state_oldest_frozen(rig.state) != nullptr, "bytes fill it");
     kv_rig_release(&rig);
 
     options = kv_rig_options();
@@ -597,9 +598,9 @@ static void test_freeze_by_itself(void)
         (void)snprintf(client, sizeof(client), "c%d", i);
         (void)kv_rig_apply(&rig, with_client(same, client, 1));
         if (i == 9)
-            ok(state_oldest_frozen(rig.state) == NULL, "ten sessions do not");
+            ok(state_oldest_frozen(rig.state) == nullptr, "ten sessions do not");
     }
-    ok(state_oldest_frozen(rig.state) != NULL, "sessions fill it too");
+    ok(state_oldest_frozen(rig.state) != nullptr, "sessions fill it too");
     kv_rig_release(&rig);
 
     options = kv_rig_options();
@@ -708,7 +709,7 @@ static void test_references(void)
     for (unsigned i = 0; i < COUNT; i++) {
         struct apply_result r;
         entries[i] = make_entry(&keys[i % 4], i + 1, 1);
-        must(state_apply(rig.state, entries[i], &r, NULL) == 0);
+        must(state_apply(rig.state, entries[i], &r, nullptr) == 0);
         if (i % 7 == 6)
             (void)state_freeze(rig.state);
     }
@@ -776,7 +777,7 @@ static uint64_t memtable_sum(const struct memtable *m)
 {
     uint64_t sum = memtable_last_index(m) + memtable_cluster_time_ms(m) + memtable_row_count(m) +
                    memtable_membership(m)->configuration.index;
-    struct memtable_change *changes = memtable_changes(m, NULL, NULL);
+    struct memtable_change *changes = memtable_changes(m, nullptr, nullptr);
     for (uint32_t i = 0; i < memtable_row_count(m); i++) {
         const struct row *row = changes[i].row;
         sum = hash64(row->key.data, row->key.len, sum);
@@ -797,7 +798,7 @@ static void *watch(void *argument)
     struct watcher *w = argument;
     for (unsigned i = 0; i < w->rounds; i++)
         w->differing += memtable_sum(w->memtable) != w->first;
-    return NULL;
+    return nullptr;
 }
 
 static void write_random(struct kv_rig *rig, struct prng *p)
@@ -829,16 +830,16 @@ static void test_threads(void)
         struct watcher w = {.memtable = state_freeze(rig.state), .rounds = 30};
         w.first = memtable_sum(w.memtable);
         pthread_t thread;
-        must(pthread_create(&thread, NULL, watch, &w) == 0);
+        must(pthread_create(&thread, nullptr, watch, &w) == 0);
         for (int i = 0; i < 2000; i++) {
             write_random(&rig, &p);
             (void)kv_rig_version(&rig, "k1");
             if (i % 500 == 499)
                 (void)state_freeze(rig.state);
             if (i % 500 == 250)
-                must(state_scan(rig.state, &scan, count_rows, &rows, &more, NULL) == 0);
+                must(state_scan(rig.state, &scan, count_rows, &rows, &more, nullptr) == 0);
         }
-        must(pthread_join(thread, NULL) == 0);
+        must(pthread_join(thread, nullptr) == 0);
         differing += w.differing;
         kv_rig_flush(&rig);
     }

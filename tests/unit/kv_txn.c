@@ -245,15 +245,15 @@ static void describe(struct state *s, const struct command *c, const struct appl
         txn_step_at(c->steps, txn_refused_step(r), name);
         buf_printf(out, " %s", name);
     } else if (is_txn) {
-        int code = txn_results(txn_results_need_state(c->steps, r) ? s : NULL, c->steps, r,
-                               &results, NULL);
+        int code = txn_results(txn_results_need_state(c->steps, r) ? s : nullptr, c->steps, r,
+                               &results, nullptr);
         buf_printf(out, "%s%s", code ? " " : "", code ? err_name(code) : "");
         describe_results(out, slice_of(results.data, results.len));
         must(code != 0 || txn_results_fit(c->steps, r, slice_of(results.data, results.len)));
     }
     at = (struct event_position){.version = state_version(s)};
     if (at.version > state_header(s)->floor)
-        must(state_events(s, &at, &(struct event_reader){out, wants_all, take, 100}, NULL) == 0);
+        must(state_events(s, &at, &(struct event_reader){out, wants_all, take, 100}, nullptr) == 0);
     if (r->turn != 0)
         buf_printf(out, ", turn %" PRIu64, r->turn);
     buf_release(&results);
@@ -314,7 +314,7 @@ static void many_results(void)
     kv_rig_apply(&rig, c);
     struct apply_result second = kv_rig_apply(&rig, c);
     kv_rig_apply(&rig, c);
-    must(txn_results(rig.state, c.steps, &second, &results, NULL) == 0);
+    must(txn_results(rig.state, c.steps, &second, &results, nullptr) == 0);
     for (struct slice rest = slice_of(results.data, results.len); txn_result_next(&rest, &r);)
         right += slice_compare(r.row.value, slice_str("14")) == 0 && r.row.writes == 2;
     is_i64(right, KEYS, "all sums of a large transaction are reported after later writes");

@@ -85,7 +85,7 @@ static int check_size(unsigned depth, unsigned gets)
         txn_step_append(&levels[1 - i % 2],
                         &(struct txn_step){TXN_THEN, TXN_NESTED, .value = inner});
     }
-    int code = txn_check(slice_of(levels[depth % 2].data, levels[depth % 2].len), NULL);
+    int code = txn_check(slice_of(levels[depth % 2].data, levels[depth % 2].len), nullptr);
     buf_release(&levels[0]);
     buf_release(&levels[1]);
     return code;
@@ -182,7 +182,7 @@ static void test_repeats(void)
         make_level(&m, (struct write){0}, &steps);
         int want = writes_twice(&m) ? ERR_CONFLICT : 0;
         refused += want != 0;
-        wrong += txn_check(slice_of(steps.data, steps.len), NULL) != want;
+        wrong += txn_check(slice_of(steps.data, steps.len), nullptr) != want;
     }
     is_i64(wrong, 0, "random transactions are refused exactly if they can write a key twice");
     ok(refused > ROUNDS / 5 && refused < ROUNDS * 4 / 5, "%d of %d were refused", refused, ROUNDS);
@@ -216,7 +216,7 @@ static void test_results_fit(void)
     kv_rig_apply(&rig, make_put("a", "1"));
     command_text_parse(&t, cases[0].steps);
     const struct apply_result applied = kv_rig_apply(&rig, t.command);
-    must(txn_results(rig.state, t.command.steps, &applied, &out, NULL) == 0);
+    must(txn_results(rig.state, t.command.steps, &applied, &out, nullptr) == 0);
     const struct slice results = slice_of(out.data, out.len);
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         struct command_text other;

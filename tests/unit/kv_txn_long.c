@@ -69,18 +69,18 @@ static void test_bounds(void)
     const size_t nested = begin_nested();
     add_each(TXN_ELSE, TXN_PUT, TXN_STEPS_MAX - 1);
     txn_nested_close(&steps, nested);
-    ok(!txn_is_long(all_steps()) && txn_check(all_steps(), NULL) == 0,
+    ok(!txn_is_long(all_steps()) && txn_check(all_steps(), nullptr) == 0,
        "full parts do not make a transaction long");
     add(TXN_THEN, TXN_GET, 0, NO_END);
-    ok(txn_is_long(all_steps()) && txn_check(all_steps(), NULL) == ERR_TOO_LARGE,
+    ok(txn_is_long(all_steps()) && txn_check(all_steps(), nullptr) == ERR_TOO_LARGE,
        "a further step does, and nested ones count");
-    is_i64(txn_check_long(all_steps(), NULL), 0, "it is valid as a long one");
+    is_i64(txn_check_long(all_steps(), nullptr), 0, "it is valid as a long one");
 
     buf_clear(&steps);
     add_each(TXN_THEN, TXN_PUT, LIMIT_LONG_STEPS);
-    is_i64(txn_check_long(all_steps(), NULL), 0, "the most steps");
+    is_i64(txn_check_long(all_steps(), nullptr), 0, "the most steps");
     add(TXN_THEN, TXN_GET, 0, NO_END);
-    is_i64(txn_check_long(all_steps(), NULL), ERR_TOO_LARGE, "a step too many");
+    is_i64(txn_check_long(all_steps(), nullptr), ERR_TOO_LARGE, "a step too many");
 }
 
 static void test_nested_bytes(void)
@@ -94,9 +94,10 @@ static void test_nested_bytes(void)
     put.key = slice_str("b");
     txn_step_append(&steps, &put);
     txn_nested_close(&steps, nested);
-    ok(steps.len < TXN_BYTES_MAX && txn_check(all_steps(), NULL) != 0 && txn_is_long(all_steps()),
+    ok(steps.len < TXN_BYTES_MAX && txn_check(all_steps(), nullptr) != 0 &&
+           txn_is_long(all_steps()),
        "a nested transaction that is larger than a value is long");
-    is_i64(txn_check_long(all_steps(), NULL), 0, "and valid as such");
+    is_i64(txn_check_long(all_steps(), nullptr), 0, "and valid as such");
     mem_free(zeros);
 }
 
@@ -113,7 +114,7 @@ static void test_repeats(void)
     add_each(TXN_THEN, TXN_DELETE, 2000);
     for (int i = 0; i < 2000; i++)
         add(TXN_THEN, TXN_CLEAR, 0, 2000);
-    is_i64(txn_check_long(all_steps(), NULL), ERR_TOO_LARGE, "the time of the check is bounded");
+    is_i64(txn_check_long(all_steps(), nullptr), ERR_TOO_LARGE, "the time of the check is bounded");
 }
 
 /* ---- results ---- */
@@ -140,7 +141,7 @@ static void test_results(int mode)
     const struct apply_result result = apply(&rig);
     kv_rig_settle(&rig, mode);
     buf_init(&out, TXN_LONG_RESULTS_BYTES_MAX);
-    must(result.status == 0 && txn_results(rig.state, all_steps(), &result, &out, NULL) == 0);
+    must(result.status == 0 && txn_results(rig.state, all_steps(), &result, &out, nullptr) == 0);
     for (struct slice rest = slice_of(out.data, out.len); txn_result_next(&rest, &r); count++) {
         struct row row;
         wrong += r.kind == TXN_CLEAR && r.number != 1;
@@ -167,7 +168,7 @@ static bool note_step(void *steps_of_keys, const struct event *e)
 {
     char name[NAME_BYTES];
     snprintf(name, sizeof(name), "%.*s", (int)e->row.key.len, (const char *)e->row.key.data);
-    ((uint16_t *)steps_of_keys)[strtoul(name, NULL, 10)] = e->step;
+    ((uint16_t *)steps_of_keys)[strtoul(name, nullptr, 10)] = e->step;
     return true;
 }
 
@@ -182,7 +183,7 @@ static uint32_t events_in_order(uint32_t count, uint64_t stride)
         add(TXN_THEN, TXN_PUT, (uint32_t)(n * stride % count), NO_END);
     struct event_position from = {.version = apply(&rig).version};
     const struct event_reader reader = {step_of, wants_key, note_step, UINT32_MAX};
-    must(state_events(rig.state, &from, &reader, NULL) == 0);
+    must(state_events(rig.state, &from, &reader, nullptr) == 0);
     for (; i < count; i++) {
         const uint64_t a = (i - 1) * stride % count, b = i * stride % count;
         if (step_of[a] * (uint64_t)count + a > step_of[b] * (uint64_t)count + b)

@@ -30,7 +30,7 @@ static bool passes_check(struct slice steps, size_t flipped_bit)
     uint8_t *copy = mem_dup(steps.data, steps.len);
     if (flipped_bit < 8 * steps.len)
         copy[flipped_bit / 8] ^= (uint8_t)(1U << flipped_bit % 8);
-    bool passes = txn_check(slice_of(copy, steps.len), NULL) == 0;
+    bool passes = txn_check(slice_of(copy, steps.len), nullptr) == 0;
     mem_free(copy);
     return passes;
 }
@@ -54,7 +54,7 @@ static void test_kinds(void)
         struct api_error e;
         struct buf packed;
         command_text_parse(&t, texts[i]);
-        must(txn_check(t.command.steps, NULL) == 0);
+        must(txn_check(t.command.steps, nullptr) == 0);
         txn_pack(t.command.steps, &packed);
         ok(packed.len < t.command.steps.len && passes_check(contents(&packed), SIZE_MAX) &&
                unpacks_to(contents(&packed), t.command.steps),

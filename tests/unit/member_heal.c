@@ -14,7 +14,7 @@ static const struct err damage = {.code = ERR_CORRUPT, .cause = CAUSE_DAMAGED, .
 static enum repair_need stored_need(void)
 {
     struct repair_record r;
-    REQUIRE(repair_record_read(w.me.dir, &r, NULL) == 0);
+    REQUIRE(repair_record_read(w.me.dir, &r, nullptr) == 0);
     return r.need;
 }
 
@@ -138,9 +138,9 @@ static void history_follows_the_log(void)
     const raft_term first = term_now();
     commit_entries(3);
     const raft_index last_of_first = applied_index();
-    REQUIRE(replica_transfer(rig_replica(w.rig, LEADER), 3, w.rig->now_us, NULL) == 0);
+    REQUIRE(replica_transfer(rig_replica(w.rig, LEADER), 3, w.rig->now_us, nullptr) == 0);
     rig_run(w.rig, RIG_ELECTION);
-    REQUIRE(replica_transfer(rig_replica(w.rig, 3), LEADER, w.rig->now_us, NULL) == 0);
+    REQUIRE(replica_transfer(rig_replica(w.rig, 3), LEADER, w.rig->now_us, nullptr) == 0);
     rig_run(w.rig, RIG_ELECTION);
     commit_entries(100);
     struct term_history h = {0};
@@ -390,7 +390,7 @@ static void dispute_lasts(void)
 static bool makes_room(raft_id sender, uint32_t crc, uint64_t free_bytes)
 {
     w.free_bytes = free_bytes;
-    w.closed = NULL;
+    w.closed = nullptr;
     receive(sender, term_now(), crc, false);
     CHECK_EQ(w.deleted[DELETE_DAMAGED], 0); /* not while the state is open */
     if (w.closed)
@@ -486,7 +486,7 @@ static void hide_state(void)
     struct member *me = begin(3);
     struct err err = damage;
     REQUIRE(unlink(path_of("kv.1.db")) == 0 && symlink("mounted", path_of("kv.1.db")) == 0);
-    me->replica = NULL;
+    me->replica = nullptr;
     REQUIRE(heal_resume(me, &err) == 0 && heal_take_state_error(me, &err) == 0);
     me->replica = rig_replica(w.rig, SELF);
     heal_replica_started(me);
@@ -503,7 +503,7 @@ static void hidden_state_is_kept(void)
     CHECK(count_files("kv.1.db") == 0 && count_files("mounted") == 1);
     finish();
     hide_state();
-    CHECK_EQ(heal_snapshot_committed(&w.me, NULL), 0);
+    CHECK_EQ(heal_snapshot_committed(&w.me, nullptr), 0);
     CHECK(access(path_of(DAMAGED_FOLDER "/kv.1.db"), F_OK) != 0 && count_files("mounted") == 1);
     finish();
 }
@@ -632,7 +632,7 @@ static void damaged_log_is_kept(void)
             err.cause = CAUSE_OTHER_RELEASE;
         if (reason == FOLDER_IS_USERS)
             write_file(DAMAGED_FOLDER);
-        w.me.replica = NULL;
+        w.me.replica = nullptr;
         if (heal_take_log_error(&w.me, &err) == 0) {
             heal_start(&w.me);
             run(1);
@@ -698,7 +698,7 @@ static void replacement_needs_silence(void)
 {
     struct member *me = begin(3);
     heal_ask_replacement(me, "http://n1", &w.rig->first.addresses[2]);
-    CHECK(strstr(w.replacement, "\"if_silent\":true") != NULL);
+    CHECK(strstr(w.replacement, "\"if_silent\":true") != nullptr);
     finish();
 }
 
@@ -707,11 +707,11 @@ static void replacement_needs_silence(void)
 static void called_node_founds_nothing(void)
 {
     struct member *me = begin(3);
-    me->replica = NULL;
+    me->replica = nullptr;
     calls_begin(me);
     rig_sleep(w.rig, 5 * SECOND);
     CHECK_EQ(calls_judge(me), FOUNDING_ALLOWED);
-    calls_note(me, NULL, LEADER, "http://n1");
+    calls_note(me, nullptr, LEADER, "http://n1");
     CHECK_EQ(calls_judge(me), FOUNDING_FORBIDDEN);
     finish();
 }
@@ -719,7 +719,7 @@ static void called_node_founds_nothing(void)
 static bool withdraws(void)
 {
     w.me.calls.founded_us = w.rig->now_us;
-    calls_note(&w.me, NULL, 9, "http://n9");
+    calls_note(&w.me, nullptr, 9, "http://n9");
     return stored_need() == REPAIR_RETIRING;
 }
 
@@ -731,7 +731,7 @@ static void late_call(void)
     w.host = "n2";
     CHECK(withdraws());
     restart();
-    me->replica = NULL;
+    me->replica = nullptr;
     me->calls = (struct calls){0};
     calls_begin(me);
     CHECK_EQ(calls_judge(me), FOUNDING_FORBIDDEN);
@@ -749,7 +749,8 @@ static void add_learner(void)
 {
     const struct raft_change add = {.kind = RAFT_ADD_LEARNER, .id = 4};
     const struct member_address address = {.id = 4, .name = "n4", .url = "http://n4"};
-    REQUIRE(replica_change(rig_replica(w.rig, LEADER), &add, &address, w.rig->now_us, NULL) == 0);
+    REQUIRE(replica_change(rig_replica(w.rig, LEADER), &add, &address, w.rig->now_us, nullptr) ==
+            0);
     commit_entries(0);
 }
 

@@ -74,7 +74,7 @@ WRAP(struct loop_timer *, loop_timer_new, struct loop *l UNUSED, void (*fn)(void
      void *argument UNUSED)
 {
     w.timer = fn;
-    return NULL;
+    return nullptr;
 }
 
 WRAP(void, heal_log, enum log_level level UNUSED, const char *event UNUSED, const char *what UNUSED,
@@ -144,7 +144,7 @@ WRAP(const struct member_address *, member_address_of, const struct member *me, 
 
 WRAP(struct worker *, disk_worker, struct disk *d UNUSED)
 {
-    return NULL;
+    return nullptr;
 }
 
 WRAP(void, machine_stats, struct machine *m UNUSED, struct machine_stats *out)
@@ -247,7 +247,7 @@ WRAP(struct http_pending *, http_client_call, struct http_client *c UNUSED,
                  (const char *)call->body);
     else
         w.status = (struct request){.done = done, .argument = argument};
-    return NULL;
+    return nullptr;
 }
 
 static raft_index applied_index(void)
@@ -301,7 +301,7 @@ static void answer_call(const struct request *q, struct buf *body)
         describe_node(q->to, body);
     else
         buf_printf(body, "{\"state\":\"ready\",\"bytes\":%d}", STATE_BYTES);
-    q->call->pending = NULL;
+    q->call->pending = nullptr;
     q->call->ended(q->call->argument,
                    &(struct link_reply){.verdict = silent ? LINK_NOT_APPLIED : LINK_ANSWERED,
                                         .code = silent ? ERR_UNREACHABLE : 0,
@@ -328,7 +328,7 @@ static void answer_status(const struct api_status *s)
     struct buf body;
     if (!q.done)
         return;
-    w.status.done = NULL;
+    w.status.done = nullptr;
     buf_init(&body, HEAL_REPLY_BYTES);
     REQUIRE(api_status_encode(s, &body) >= 0);
     q.done(q.argument, &(struct http_result){.status = 200, .body = slice_of(body.data, body.len)});
@@ -355,7 +355,7 @@ static void start(void)
 {
     struct member *me = &w.me;
     struct err err = {0};
-    me->replica = NULL;
+    me->replica = nullptr;
     me->healing = heal_new(me);
     me->stored.kv_generation = me->kv_generation;
     REQUIRE(heal_prepare(me, &err) == 0 && heal_resume(me, &err) == 0);
@@ -426,7 +426,7 @@ static struct member *begin(raft_id voters)
     me->snapshots = &w.snapshots;
     me->machine = (struct machine *)&w; /* only the functions above receive it */
     me->auth = auth_new();
-    REQUIRE(data_dir_open(store_fresh_path("member"), &me->dir, NULL) == 0);
+    REQUIRE(data_dir_open(store_fresh_path("member"), &me->dir, nullptr) == 0);
     write_file("kv.1.db");
     write_file("raft.db");
     start();

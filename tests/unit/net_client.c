@@ -70,7 +70,7 @@ static void on_done(void *argument, const struct http_result *r)
     o->body_len = r->body.len;
     if (r->body.len < sizeof(o->body))
         memcpy(o->body, r->body.data, r->body.len);
-    const char *header = r->code == 0 ? http_result_header(r, "x-echo") : NULL;
+    const char *header = r->code == 0 ? http_result_header(r, "x-echo") : nullptr;
     snprintf(o->header, sizeof(o->header), "%s", header ? header : "-");
     for (uint64_t until_us = clock_now_us() + f.busy_us; clock_now_us() < until_us;)
         continue;
@@ -109,8 +109,8 @@ static void begin(void)
     struct http_client_options options = {
         .connections_per_host = 8, .connect_timeout_ms = 2000, .direct = direct};
     f = (struct fixture){.listening = -1};
-    must(loop_new(&f.loop, NULL) == 0);
-    must(http_client_new(f.loop, &options, &f.client, NULL) == 0);
+    must(loop_new(&f.loop, nullptr) == 0);
+    must(http_client_new(f.loop, &options, &f.client, nullptr) == 0);
 }
 
 static void end(void)
@@ -128,7 +128,7 @@ static void *run_script(void *argument)
 {
     (void)argument;
     f.script();
-    return NULL;
+    return nullptr;
 }
 
 static pthread_t script_thread;
@@ -137,12 +137,12 @@ static void script_start(void (*script)(void))
 {
     f.listening = http_listen(&f.port);
     f.script = script;
-    must(pthread_create(&script_thread, NULL, run_script, NULL) == 0);
+    must(pthread_create(&script_thread, nullptr, run_script, nullptr) == 0);
 }
 
 static void script_end(void)
 {
-    pthread_join(script_thread, NULL);
+    pthread_join(script_thread, nullptr);
 }
 
 static bool take(int fd)
@@ -228,7 +228,7 @@ static void test_closed_idle(void)
     begin();
     script_start(script_close_idle);
     is_i64(call(put_call("/a", "x"))->code, 0, "first request");
-    struct loop_timer *wait = loop_timer_new(f.loop, on_stop, NULL);
+    struct loop_timer *wait = loop_timer_new(f.loop, on_stop, nullptr);
     loop_timer_at(wait, clock_now_us() + 50000); /* the end of the stream arrives meanwhile */
     loop_run(f.loop);
     struct result *o = call(put_call("/a", "y"));
@@ -607,7 +607,7 @@ static void with_server(void)
         .body_max = body_max,
         .handle = handle,
     };
-    must(http_server_start(f.loop, &options, &f.server, NULL) == 0);
+    must(http_server_start(f.loop, &options, &f.server, nullptr) == 0);
     f.port = http_server_port(f.server);
 }
 
@@ -702,7 +702,7 @@ static void test_until(void)
     begin();
     f.listening = http_listen(&f.port); /* connects, and nobody answers */
     struct http_call c = put_call("/kv/a", "x");
-    struct loop_timer *wait = loop_timer_new(f.loop, on_stop, NULL);
+    struct loop_timer *wait = loop_timer_new(f.loop, on_stop, nullptr);
     outcomes[0] = outcomes[1] = (struct result){.done = false};
     struct http_pending *first = http_client_call(f.client, &c, on_done, &outcomes[0]);
     ok(!http_client_sent(first), "not sent before the loop turns");
@@ -728,7 +728,7 @@ static void test_free_pending(void)
     begin();
     f.listening = http_listen(&f.port); /* connects, and nobody answers */
     struct http_call c = put_call("/kv/a", "x");
-    struct loop_timer *wait = loop_timer_new(f.loop, on_stop, NULL);
+    struct loop_timer *wait = loop_timer_new(f.loop, on_stop, nullptr);
     f.left = 5;
     for (int i = 0; i < 3; i++) {
         outcomes[i] = (struct result){.done = false};
@@ -739,7 +739,7 @@ static void test_free_pending(void)
     outcomes[3] = (struct result){.done = false};
     http_client_call(f.client, &c, on_done, &outcomes[3]);
     http_client_free(f.client);
-    f.client = NULL;
+    f.client = nullptr;
     for (int i = 0; i < 3; i++)
         ok(outcomes[i].done && outcomes[i].code == ERR_UNKNOWN && outcomes[i].sent,
            "what was sent has an unknown outcome");
@@ -807,7 +807,7 @@ static void test_fates(void)
     c = put_call("/kv/a", "x");
     http_client_call(f.client, &c, on_done, &outcomes[0]);
     http_client_free(f.client);
-    f.client = NULL;
+    f.client = nullptr;
     ok(outcomes[0].done && outcomes[0].code == ERR_UNREACHABLE && !outcomes[0].sent,
        "given up before it was sent");
     end();

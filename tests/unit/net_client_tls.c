@@ -35,14 +35,14 @@ static void make_tls(void)
     char cert[PATH_BYTES], key[PATH_BYTES], ca[PATH_BYTES];
     const struct certs_subject node = {.name = "n", .hosts = "127.0.0.1"};
     struct certs_result made;
-    CHECK_EQ(temp_dir_make(NULL, "raftkv-tls-", f.dir, sizeof(f.dir), NULL), 0);
+    CHECK_EQ(temp_dir_make(nullptr, "raftkv-tls-", f.dir, sizeof(f.dir), nullptr), 0);
     const struct certs_options options = {
         .dir = f.dir, .subjects = &node, .subject_count = 1, .days = 1};
-    CHECK_EQ(certs_write(&options, &made, NULL), 0);
+    CHECK_EQ(certs_write(&options, &made, nullptr), 0);
     snprintf(cert, sizeof(cert), "%s/n.crt", f.dir);
     snprintf(key, sizeof(key), "%s/n.key", f.dir);
     snprintf(ca, sizeof(ca), "%s/ca.crt", f.dir);
-    CHECK_EQ(tls_new(&(struct tls_files){.cert = cert, .key = key, .ca = ca}, &f.tls, NULL), 0);
+    CHECK_EQ(tls_new(&(struct tls_files){.cert = cert, .key = key, .ca = ca}, &f.tls, nullptr), 0);
 }
 
 /* Answers one request. When `go` is closed, it ends the connection with TLS's own alert. */
@@ -50,7 +50,7 @@ static void *serve(void *unused)
 {
     static const char reply[] = "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n";
     char request[16 << 10];
-    int fd = accept(f.listening, NULL, NULL);
+    int fd = accept(f.listening, nullptr, nullptr);
     SSL *ssl = tls_accept(f.tls, "http/1.1");
     close(f.listening);
     SSL_set_fd(ssl, fd);
@@ -71,20 +71,20 @@ static void begin(bool trusting, bool direct)
         .connections_per_host = 1, .connect_timeout_ms = 30000, .direct = direct};
     signal(SIGPIPE, SIG_IGN);
     make_tls();
-    curl_setup_tls(trusting ? f.tls : NULL);
+    curl_setup_tls(trusting ? f.tls : nullptr);
     f.listening = socket(AF_INET, SOCK_STREAM, 0);
     CHECK(bind(f.listening, (struct sockaddr *)&address, len) == 0 && listen(f.listening, 1) == 0 &&
           getsockname(f.listening, (struct sockaddr *)&address, &len) == 0 && pipe(f.go) == 0);
     snprintf(f.url, sizeof(f.url), "https://127.0.0.1:%u/", (unsigned)ntohs(address.sin_port));
-    CHECK_EQ(pthread_create(&f.server, NULL, serve, NULL), 0);
-    CHECK_EQ(loop_new(&f.loop, NULL), 0);
-    CHECK_EQ(http_client_new(f.loop, &options, &f.client, NULL), 0);
+    CHECK_EQ(pthread_create(&f.server, nullptr, serve, nullptr), 0);
+    CHECK_EQ(loop_new(&f.loop, nullptr), 0);
+    CHECK_EQ(http_client_new(f.loop, &options, &f.client, nullptr), 0);
 }
 
 static void stop_server(void)
 {
     close(f.go[1]);
-    pthread_join(f.server, NULL);
+    pthread_join(f.server, nullptr);
     close(f.go[0]);
 }
 
@@ -92,9 +92,9 @@ static void end(void)
 {
     http_client_free(f.client);
     loop_free(f.loop);
-    curl_setup_tls(NULL);
+    curl_setup_tls(nullptr);
     tls_free(f.tls);
-    temp_dir_erase(f.dir, NULL);
+    temp_dir_erase(f.dir, nullptr);
 }
 
 static void on_done(void *unused, const struct http_result *result)
@@ -109,7 +109,7 @@ static void post(void)
 {
     const struct http_call call = {
         .method = HTTP_POST, .url = f.url, .timeout_ms = 30000, .reply_max = 1};
-    http_client_call(f.client, &call, on_done, NULL);
+    http_client_call(f.client, &call, on_done, nullptr);
     loop_run(f.loop);
 }
 
@@ -120,7 +120,7 @@ static void wrong_authority(void)
         post();
         stop_server();
         CHECK(f.result.code == ERR_UNREACHABLE && !f.result.sent && f.result.trouble == HTTP_TLS);
-        CHECK(strstr(f.detail, "not from a trusted authority") != NULL);
+        CHECK(strstr(f.detail, "not from a trusted authority") != nullptr);
         end();
     }
 }
@@ -159,7 +159,7 @@ static void first_record_is_small(void)
                                    .timeout_ms = 30000,
                                    .reply_max = 1};
     begin(true, true);
-    http_client_call(f.client, &call, on_done, NULL);
+    http_client_call(f.client, &call, on_done, nullptr);
     loop_run(f.loop);
     stop_server();
     CHECK(f.result.status == 200 && f.first_record_bytes <= 1400);

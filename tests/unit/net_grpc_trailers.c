@@ -79,8 +79,8 @@ static void *call_once(void *trial)
     nghttp2_session_callbacks_set_on_header_callback(callbacks, on_header);
     nghttp2_session_callbacks_set_on_stream_close_callback(callbacks, on_close);
     nghttp2_session_client_new(&session, callbacks, t);
-    nghttp2_submit_settings(session, NGHTTP2_FLAG_NONE, NULL, 0);
-    nghttp2_submit_request(session, NULL, head, FIELDS, NULL, NULL);
+    nghttp2_submit_settings(session, NGHTTP2_FLAG_NONE, nullptr, 0);
+    nghttp2_submit_request(session, nullptr, head, FIELDS, nullptr, nullptr);
     struct sockaddr_in to = {
         .sin_family = AF_INET, .sin_port = htons(t->port), .sin_addr = {htonl(INADDR_LOOPBACK)}};
     int fd = socket(AF_INET, SOCK_STREAM, 0);
@@ -92,7 +92,7 @@ static void *call_once(void *trial)
     nghttp2_session_del(session);
     nghttp2_session_callbacks_del(callbacks);
     loop_wake_send(t->done);
-    return NULL;
+    return nullptr;
 }
 
 /* ---- the server ---- */
@@ -129,14 +129,14 @@ static struct trial fail_call(const char *message, const char *detail)
     struct loop *loop;
     struct grpc_server *server;
     pthread_t client;
-    REQUIRE(loop_new(&loop, NULL) == 0);
-    REQUIRE(grpc_server_start(loop, &options, &server, NULL) == 0);
+    REQUIRE(loop_new(&loop, nullptr) == 0);
+    REQUIRE(grpc_server_start(loop, &options, &server, nullptr) == 0);
     t.port = grpc_server_port(server);
     t.done = loop_wake_new(loop, stop, loop);
     REQUIRE(t.done);
-    REQUIRE(pthread_create(&client, NULL, call_once, &t) == 0);
+    REQUIRE(pthread_create(&client, nullptr, call_once, &t) == 0);
     loop_run(loop);
-    pthread_join(client, NULL);
+    pthread_join(client, nullptr);
     grpc_server_stop(server);
     loop_wake_free(t.done);
     loop_free(loop);

@@ -47,8 +47,8 @@ static void ended(void *argument, const struct link_reply *reply)
 static struct link_request begin(const struct fake_step *steps, size_t count)
 {
     memset(&rig, 0, sizeof(rig));
-    REQUIRE(loop_new(&rig.loop, NULL) == 0);
-    REQUIRE(link_open(&rig.link, rig.loop, 1, 10000, TLS_LANE_MEMBER, NULL) == 0);
+    REQUIRE(loop_new(&rig.loop, nullptr) == 0);
+    REQUIRE(link_open(&rig.link, rig.loop, 1, 10000, TLS_LANE_MEMBER, nullptr) == 0);
     rig.node = fake_node_start(steps, count);
     return (struct link_request){.method = LINK_POST,
                                  .url = fake_node_url(rig.node),
@@ -64,7 +64,7 @@ static void ask(const struct link_request *request)
 {
     rig.ends = 0;
     link_send(rig.link, &rig.call, request, ended, &rig);
-    rig.running = rig.call.pending != NULL;
+    rig.running = rig.call.pending != nullptr;
     if (rig.running)
         loop_run(rig.loop);
     rig.running = false;
@@ -101,7 +101,7 @@ static void a_request_names_its_cluster_and_its_sender(void)
     q.body_take = &body;
     q.forwarded_by = 0xab;
     q.data_format = 4;
-    q.headers[0] = (struct link_header){"Absent", NULL};
+    q.headers[0] = (struct link_header){"Absent", nullptr};
     q.headers[1] = (struct link_header){"Present", "1"};
     ask(&q);
     CHECK(sent_header(1, "RaftKV-Forwarded", "00000000000000ab"));
@@ -165,20 +165,20 @@ static const struct {
     {LEADER_A, {SAYS(200, FROM("a", THEIRS), "")}, UNKNOWN, true},
     {ANY_MEMBER, {SAYS(503, FROM("a", THEIRS), ERROR("shutting_down", "unknown"))}, UNKNOWN, true},
     /* no node */
-    {LEADER_A, {SAYS(200, NULL, "{}")}, UNKNOWN, true},
-    {LEADER_A, {SAYS(401, NULL, "")}, UNKNOWN, true},
-    {LEADER_A, {SAYS(503, NULL, "<html>")}, UNKNOWN, true},
+    {LEADER_A, {SAYS(200, nullptr, "{}")}, UNKNOWN, true},
+    {LEADER_A, {SAYS(401, nullptr, "")}, UNKNOWN, true},
+    {LEADER_A, {SAYS(503, nullptr, "<html>")}, UNKNOWN, true},
     {LEADER_A, {SAYS(503, "Server: proxy\r\n", "")}, UNKNOWN, true},
     {LEADER_A, {SAYS(429, "Date: today\r\n", "")}, UNKNOWN, true},
-    {ANY_MEMBER, {SAYS(503, NULL, ERROR("no_leader", "not_applied"))}, UNKNOWN, true},
-    {ANY_MEMBER, {SAYS(503, NULL, "")}, UNKNOWN, true},
+    {ANY_MEMBER, {SAYS(503, nullptr, ERROR("no_leader", "not_applied"))}, UNKNOWN, true},
+    {ANY_MEMBER, {SAYS(503, nullptr, "")}, UNKNOWN, true},
     /* a node without free connections */
-    {LEADER_A, {SAYS(503, NULL, "")}, NOT_APPLIED, true},
-    {ANY_MEMBER, {SAYS(429, NULL, ERROR("overloaded", "not_applied"))}, NOT_APPLIED, true},
+    {LEADER_A, {SAYS(503, nullptr, "")}, NOT_APPLIED, true},
+    {ANY_MEMBER, {SAYS(429, nullptr, ERROR("overloaded", "not_applied"))}, NOT_APPLIED, true},
     /* no complete reply */
     {LEADER_A, {.act = FAKE_CLOSE}, UNKNOWN, true},
     {LEADER_A, {.act = FAKE_RESET}, UNKNOWN, true},
-    {LEADER_A, {FAKE_CUT, 503, NULL, ERROR("overloaded", "not_applied")}, UNKNOWN, true},
+    {LEADER_A, {FAKE_CUT, 503, nullptr, ERROR("overloaded", "not_applied")}, UNKNOWN, true},
 };
 
 static void each_reply_has_its_verdict(void)
@@ -187,7 +187,7 @@ static void each_reply_has_its_verdict(void)
         const struct fake_step steps[] = {replies[i].step, {SAYS(200, FROM("a", OURS), "")}};
         struct link_request q = begin(steps, 2);
         case_row("row %zu", i);
-        q.member = replies[i].receiver == ANY_MEMBER ? NULL : q.member;
+        q.member = replies[i].receiver == ANY_MEMBER ? nullptr : q.member;
         q.to_leader = replies[i].receiver == LEADER_A;
         ask(&q);
         CHECK_EQ(rig.verdict, replies[i].verdict);
@@ -204,7 +204,7 @@ static void a_refusal_says_nothing_of_an_earlier_transmission(void)
     static const struct fake_step refusals[] = {
         {SAYS(401, FROM("a", OURS), "")},
         {SAYS(412, FROM("a", THEIRS), ERROR("wrong_cluster", "not_applied"))},
-        {SAYS(503, NULL, "")},
+        {SAYS(503, nullptr, "")},
         {SAYS(503, FROM("a", OURS), ERROR("no_leader", "not_applied"))},
     };
     for (size_t i = 0; i < sizeof(refusals) / sizeof(refusals[0]); i++) {
@@ -225,14 +225,14 @@ static void a_refusal_says_nothing_of_an_earlier_transmission(void)
 static void what_was_never_sent_is_not_applied(void)
 {
     char with_path[LIMIT_URL_BYTES + 1];
-    struct link_request q = begin(NULL, 0);
+    struct link_request q = begin(nullptr, 0);
     link_send(rig.link, &rig.call, &q, ended, &rig);
     CHECK(!link_sent(&rig.call));
     link_close(&rig.link);
     CHECK(rig.ends == 1 && rig.verdict == LINK_NOT_APPLIED);
     end();
 
-    q = begin(NULL, 0);
+    q = begin(nullptr, 0);
     q.url = fake_refusing_url();
     ask(&q);
     CHECK(rig.verdict == LINK_NOT_APPLIED && rig.code == ERR_UNREACHABLE);
@@ -255,7 +255,7 @@ static void silence_is_unknown(void)
 {
     static const struct fake_step silence = {.act = FAKE_SILENT};
     struct link_request q = begin(&silence, 1);
-    loop_every_turn(rig.loop, shorten_once_sent, NULL);
+    loop_every_turn(rig.loop, shorten_once_sent, nullptr);
     ask(&q);
     CHECK(rig.verdict == LINK_UNKNOWN && rig.code == ERR_TIMEOUT);
     end();

@@ -25,7 +25,7 @@ static struct fixture f;
 static void begin(void)
 {
     f = (struct fixture){.order_kept = true};
-    must(loop_new(&f.loop, NULL) == 0);
+    must(loop_new(&f.loop, nullptr) == 0);
 }
 
 static void stop(void *argument)
@@ -79,8 +79,8 @@ static void test_timer_off(void)
 {
     begin();
     uint64_t now_us = clock_now_us();
-    struct loop_timer *off = loop_timer_new(f.loop, on_never, NULL);
-    struct loop_timer *end = loop_timer_new(f.loop, stop, NULL);
+    struct loop_timer *off = loop_timer_new(f.loop, on_never, nullptr);
+    struct loop_timer *end = loop_timer_new(f.loop, stop, nullptr);
     loop_timer_at(off, now_us + 1000);
     loop_timer_at(off, UINT64_MAX);
     loop_timer_at(end, now_us + 20000);
@@ -116,9 +116,9 @@ static void on_count_turn(void *argument)
 static void test_hook_after_timer(void)
 {
     begin();
-    loop_every_turn(f.loop, on_count_turn, NULL);
-    struct loop_timer *first = loop_timer_new(f.loop, on_never, NULL);
-    struct loop_timer *late = loop_timer_new(f.loop, stop, NULL);
+    loop_every_turn(f.loop, on_count_turn, nullptr);
+    struct loop_timer *first = loop_timer_new(f.loop, on_never, nullptr);
+    struct loop_timer *late = loop_timer_new(f.loop, stop, nullptr);
     uint64_t now_us = clock_now_us();
     loop_timer_at(first, now_us + 5000);
     loop_timer_at(late, now_us + 5000000);
@@ -151,8 +151,8 @@ static void test_hook_order(void)
     loop_hook_add(f.loop, LOOP_LAST, on_stage, &stages[2]);
     loop_hook_add(f.loop, LOOP_FIRST, on_stage, &stages[0]);
     loop_every_turn(f.loop, on_stage, &stages[1]);
-    loop_hook_add(f.loop, LOOP_FIRST, on_never, NULL);
-    loop_hook_remove(f.loop, LOOP_FIRST, on_never, NULL);
+    loop_hook_add(f.loop, LOOP_FIRST, on_never, nullptr);
+    loop_hook_remove(f.loop, LOOP_FIRST, on_never, nullptr);
     loop_again(f.loop);
     loop_run(f.loop);
     ok(f.order_kept, "first, turn, last");
@@ -175,7 +175,7 @@ static void add_next_hook(void *unused)
 static void test_many_hooks(void)
 {
     begin();
-    loop_hook_add(f.loop, LOOP_LAST, add_next_hook, NULL);
+    loop_hook_add(f.loop, LOOP_LAST, add_next_hook, nullptr);
     loop_again(f.loop);
     loop_run(f.loop);
     is_u64(f.turns, MANY_HOOKS, "a stage takes any number of hooks, also while it runs");
@@ -206,20 +206,20 @@ static void *waker(void *argument)
         w->sent++;
         loop_wake_send(w->wake);
     }
-    return NULL;
+    return nullptr;
 }
 
 static void test_wake(void)
 {
     begin();
-    struct wakers w = {.wake = NULL};
+    struct wakers w = {.wake = nullptr};
     pthread_t threads[WAKERS];
     w.wake = loop_wake_new(f.loop, on_wake, &w);
     for (int i = 0; i < WAKERS; i++)
-        must(pthread_create(&threads[i], NULL, waker, &w) == 0);
+        must(pthread_create(&threads[i], nullptr, waker, &w) == 0);
     loop_run(f.loop);
     for (int i = 0; i < WAKERS; i++)
-        pthread_join(threads[i], NULL);
+        pthread_join(threads[i], nullptr);
     is_u64(w.seen, WAKERS * SENDS, "no wake-up is lost");
     ok(w.calls <= WAKERS * SENDS, "several sends may be one call (%u)", w.calls);
     loop_wake_free(w.wake);
@@ -238,8 +238,8 @@ static void test_signal(void)
 {
     begin();
     int seen = 0;
-    must(loop_on_signal(f.loop, SIGTERM, on_signal, &seen, NULL) == 0);
-    must(loop_on_signal(f.loop, SIGINT, on_signal, &seen, NULL) == 0);
+    must(loop_on_signal(f.loop, SIGTERM, on_signal, &seen, nullptr) == 0);
+    must(loop_on_signal(f.loop, SIGINT, on_signal, &seen, nullptr) == 0);
     raise(SIGTERM);
     loop_run(f.loop);
     is_i64(seen, SIGTERM, "SIGTERM arrives");
@@ -264,8 +264,8 @@ static void test_poll(void)
     int fds[2], seen = 0;
     must(pipe(fds) == 0);
     struct loop_poll *p, *second;
-    must(loop_poll_new(f.loop, fds[0], on_poll, &seen, &p, NULL) == 0);
-    is_i64(loop_poll_new(f.loop, -1, on_poll, &seen, &second, NULL), ERR_IO, "no descriptor");
+    must(loop_poll_new(f.loop, fds[0], on_poll, &seen, &p, nullptr) == 0);
+    is_i64(loop_poll_new(f.loop, -1, on_poll, &seen, &second, nullptr), ERR_IO, "no descriptor");
     loop_poll_set(p, POLL_READ);
     loop_poll_set(p, POLL_READ);
     must(write(fds[1], "x", 1) == 1);
@@ -274,7 +274,7 @@ static void test_poll(void)
     loop_poll_set(p, 0);
     is_i64(loop_poll_events(p), 0, "watched no more");
     seen = 0;
-    struct loop_timer *end = loop_timer_new(f.loop, stop, NULL);
+    struct loop_timer *end = loop_timer_new(f.loop, stop, nullptr);
     loop_timer_at(end, clock_now_us() + 10000);
     loop_run(f.loop);
     is_i64(seen, 0, "nothing reported");

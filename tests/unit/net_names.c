@@ -109,7 +109,7 @@ static uint64_t calls_ms(const char *name, unsigned count, uint32_t timeout_ms)
     good = unsent = nameless = 0;
     left = count;
     for (unsigned i = 0; i < count; i++)
-        http_client_call(client, &c, on_done, NULL);
+        http_client_call(client, &c, on_done, nullptr);
     loop_run(loop);
     return (clock_now_us() - from_us) / 1000;
 }
@@ -130,9 +130,9 @@ static void begin(void)
                                                  .body_timeout_ms = 10000,
                                                  .idle_timeout_ms = 10000,
                                                  .handle = handle};
-    must(loop_new(&loop, NULL) == 0);
-    must(http_client_new(loop, &options, &client, NULL) == 0);
-    must(http_server_start(loop, &server_options, &server, NULL) == 0);
+    must(loop_new(&loop, nullptr) == 0);
+    must(http_client_new(loop, &options, &client, nullptr) == 0);
+    must(http_server_start(loop, &server_options, &server, nullptr) == 0);
 }
 
 static void end(void)
@@ -151,7 +151,7 @@ static void known_and_silent(void)
     calls_ms("one.test", CALLS, 10000);
     is_u64(good, CALLS, "a name that is found");
     is_u64(resolver_asked(), 1, "is looked up once for all");
-    resolver_says(NULL, true);
+    resolver_says(nullptr, true);
     calls_ms("one.test", CALLS, 10000);
     is_u64(good, CALLS, "who was found is reached while the resolver is silent");
     unsigned before = resolver_asked();
@@ -161,7 +161,7 @@ static void known_and_silent(void)
     calls_ms("one.test", 1, 10000);
     is_u64(good, 1, "others are not held up");
     end(); /* does not wait for the resolver */
-    resolver_says(NULL, false);
+    resolver_says(nullptr, false);
 }
 
 static void looked_up_ahead(void)
@@ -174,11 +174,11 @@ static void looked_up_ahead(void)
     http_client_look_up(client, url);
     while (resolver_asked() == before)
         sched_yield();
-    resolver_says(NULL, true); /* it has answered */
+    resolver_says(nullptr, true); /* it has answered */
     calls_ms("ahead.test", 1, 10000);
     is_u64(good, 1, "who was looked up ahead is reached while the resolver is silent");
     end();
-    resolver_says(NULL, false);
+    resolver_says(nullptr, false);
 }
 
 static void moved(void)
@@ -198,7 +198,7 @@ static void moved(void)
 static void unknown(void)
 {
     begin();
-    resolver_says(NULL, false);
+    resolver_says(nullptr, false);
     calls_ms("nobody.test", CALLS, 10000);
     is_u64(nameless, CALLS, "a name that nobody has");
     calls_ms("nobody.test", 1, 10000);

@@ -29,16 +29,16 @@ static void chunks(void)
         size_t data;
         const char *refusal;
     } rows[] = {
-        {"", "0", 100, "1\r\nx\r\n000000000000000000000\r\n\r\n", 1, NULL},
+        {"", "0", 100, "1\r\nx\r\n000000000000000000000\r\n\r\n", 1, nullptr},
         {"", "0", LINE, "1\r\nx\r\n0\r\n\r\n", 0, "too long"},
         {"1", "0", 15, "1\r\nx\r\n0\r\n\r\n", 0, "malformed"},
-        {"", "1;signature=0123456789abcdef\r\nx\r\n", 5000, "0\r\n\r\n", 5000, NULL},
-        {"1", " \t", 2, ";a=b\r\nx\r\n0\r\n\r\n", 1, NULL},
+        {"", "1;signature=0123456789abcdef\r\nx\r\n", 5000, "0\r\n\r\n", 5000, nullptr},
+        {"1", " \t", 2, ";a=b\r\nx\r\n0\r\n\r\n", 1, nullptr},
         {"1", " ", 1, "1\r\nx\r\n0\r\n\r\n", 0, "malformed"},
         {"1", " ", LINE, ";a\r\nx\r\n0\r\n\r\n", 0, "too long"},
         {"0\r\n", "A: 1\r\n", 1, "Transfer-Encoding: x\r\n\r\n", 0, "malformed"},
         {"0\r\n", "A: 1\r\n", 1, "content-LENGTH: 1\r\n\r\n", 0, "malformed"},
-        {"0\r\n", "Transfer-Encoding", 2, ": x\r\n\r\n", 0, NULL},
+        {"0\r\n", "Transfer-Encoding", 2, ": x\r\n\r\n", 0, nullptr},
         {"1;", "a", LINE, "\r\nx\r\n0\r\n\r\n", 0, "too long"},
         {"", padded, LIMIT_HTTP_DRAIN_BYTES / (LINE - 100), "0\r\n\r\n", 0, "too long"},
         {"0\r\n", "Name: value\r\n", LINE / 8, "\r\n", 0, "too long"},
@@ -84,14 +84,14 @@ static void targets_and_hosts(void)
         {"HTTP://b:1/a?c", "a", "/a", "b:1"},
         {"https://b?c", "a", "/", "b"},
         {"http://b", "a", "/", "b"},
-        {"http:///a", "a", NULL, NULL},
-        {"http://a@b/", "a", NULL, NULL},
-        {"/a#b", "a", NULL, NULL},
-        {"/a?b#c", "a", NULL, NULL},
-        {"/a", "a:b", NULL, NULL},
-        {"/a", "a b", NULL, NULL},
-        {"/a", "[::1", NULL, NULL},
-        {"/a", "a\r\nA[b]: 1", NULL, NULL},
+        {"http:///a", "a", nullptr, nullptr},
+        {"http://a@b/", "a", nullptr, nullptr},
+        {"/a#b", "a", nullptr, nullptr},
+        {"/a?b#c", "a", nullptr, nullptr},
+        {"/a", "a:b", nullptr, nullptr},
+        {"/a", "a b", nullptr, nullptr},
+        {"/a", "[::1", nullptr, nullptr},
+        {"/a", "a\r\nA[b]: 1", nullptr, nullptr},
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         char text[100];

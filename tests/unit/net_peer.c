@@ -77,7 +77,7 @@ static void answer(struct http_request *r, enum manner manner)
     peer_message_release(&f.seen);
     f.seen = m;
     snprintf(f.path, sizeof(f.path), "%.*s", (int)r->path.len, (const char *)r->path.data);
-    const char *user_agent = http_request_header(r, "User-Agent", NULL);
+    const char *user_agent = http_request_header(r, "User-Agent", nullptr);
     snprintf(f.user_agent, sizeof(f.user_agent), "%s", user_agent ? user_agent : "");
     struct peer_message a = {.cluster = manner == WRONG_CLUSTER ? other_cluster : cluster};
     a.message = (struct raft_message){
@@ -175,7 +175,7 @@ static void on_failed(void *self, const struct peer_request_info *asked, int cod
     f.failure = (struct failure){asked->to,
                                  asked->type,
                                  code,
-                                 refusal != NULL,
+                                 refusal != nullptr,
                                  refusal ? refusal->configuration_index : 0,
                                  refusal && refusal->repairing};
     count();
@@ -195,9 +195,9 @@ static void begin(uint32_t timeout_ms)
         .handle = handle,
     };
     char url[64];
-    must(loop_new(&f.loop, NULL) == 0);
-    must(http_server_start(f.loop, &options, &f.server, NULL) == 0);
-    must(peer_transport_new(f.loop, &events, timeout_ms, &f.transport, NULL) == 0);
+    must(loop_new(&f.loop, nullptr) == 0);
+    must(http_server_start(f.loop, &options, &f.server, nullptr) == 0);
+    must(peer_transport_new(f.loop, &events, timeout_ms, &f.transport, nullptr) == 0);
     peer_transport_identity(f.transport, cluster, SELF);
     snprintf(url, sizeof(url), "http://127.0.0.1:%u", http_server_port(f.server));
     peer_transport_address(f.transport, PEER, url);
@@ -455,7 +455,7 @@ static void test_arriving(void)
     while (f.failed_appends < 2)
         exchange_heartbeat(GOOD);
     is_i64(f.failure.code, ERR_TIMEOUT, "it fails once nothing arrives");
-    on_late(NULL);
+    on_late(nullptr);
     end();
 }
 
@@ -502,8 +502,8 @@ static void test_forget(void)
     loop_run(f.loop);
     char url[64];
     snprintf(url, sizeof(url), "http://127.0.0.1:%u", http_server_port(f.server));
-    peer_transport_address(f.transport, PEER, NULL);
-    peer_transport_address(f.transport, PEER, NULL);
+    peer_transport_address(f.transport, PEER, nullptr);
+    peer_transport_address(f.transport, PEER, nullptr);
     answer(f.held[0], GOOD);
     peer_transport_address(f.transport, PEER, url);
     f.manner = GOOD;
@@ -512,7 +512,7 @@ static void test_forget(void)
     is_i64(f.reply.type, RAFT_VOTE_REPLY, "the reply to a forgotten peer is dropped");
     for (raft_id id = 100; id < 200; id++) { /* many come and go */
         peer_transport_address(f.transport, id, url);
-        peer_transport_address(f.transport, id, NULL);
+        peer_transport_address(f.transport, id, nullptr);
     }
     for (raft_id id = 300; id < 400; id++) { /* and nobody says that they went */
         peer_transport_address(f.transport, id, url);

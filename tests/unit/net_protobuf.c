@@ -48,7 +48,7 @@ static int decode_nested_groups(size_t depth)
     struct sample s = {0};
     memset(bytes, 0x23, depth);
     memset(bytes + depth, 0x24, depth);
-    return protobuf_decode(slice_of(bytes, 2 * depth), &message, &s, NULL);
+    return protobuf_decode(slice_of(bytes, 2 * depth), &message, &s, nullptr);
 }
 
 static void test_group_depth(void)
@@ -120,7 +120,7 @@ static void test_round_trips(void)
         prng_fill(&p, bytes, sizeof(bytes));
         buf_init(&b, 1 << 16);
         must(protobuf_encode(&message, &in, &b) == 0);
-        same = protobuf_decode(slice_of(b.data, b.len), &message, &out, NULL) == 0 &&
+        same = protobuf_decode(slice_of(b.data, b.len), &message, &out, nullptr) == 0 &&
                in.number == out.number && in.flag == out.flag &&
                in.optional.has == out.optional.has &&
                (!in.optional.has || in.optional.value == out.optional.value) &&
@@ -139,7 +139,7 @@ static void test_repeated(void)
     ok(protobuf_next(&rest, 7, &one) && one.len == 0, "an empty one");
     ok(protobuf_next(&rest, 7, &one) && slice_compare(one, slice_str("zz")) == 0, "the last");
     ok(!protobuf_next(&rest, 7, &one), "none where one is cut off");
-    rest = slice_of(NULL, 0);
+    rest = slice_of(nullptr, 0);
     ok(!protobuf_next(&rest, 7, &one), "none in nothing");
 }
 
@@ -148,7 +148,8 @@ static void test_oneof(void)
     struct etcd_compare c = {0};
     struct buf out;
     buf_init(&out, 100);
-    must(protobuf_decode(slice_of("\x3a\1v\x30\7\x20\0", 7), &etcd_compare_message, &c, NULL) == 0);
+    must(protobuf_decode(slice_of("\x3a\1v\x30\7\x20\0", 7), &etcd_compare_message, &c, nullptr) ==
+         0);
     ok(c.which == 4 && !c.value.data && c.mod_revision == 0, "a oneof keeps only its last member");
     c.lease = 9;
     c.result = -1;
@@ -164,11 +165,11 @@ static void test_enum_set(void)
     struct etcd_watch_create_request w = {0};
     struct buf out;
     buf_init(&out, 100);
-    must(protobuf_decode(slice_of("\x2a\2\3\x40\x28\0", 6), m, &w, NULL) == 0);
+    must(protobuf_decode(slice_of("\x2a\2\3\x40\x28\0", 6), m, &w, nullptr) == 0);
     is_u64(w.filters, 9, "packed and unpacked enums form a set, without those above 63");
     must(protobuf_encode(m, &w, &out) == 0);
     is_mem(out.data, out.len, "\x2a\2\0\3", 4, "which is written packed");
-    is_i64(protobuf_decode(slice_of("\x2a\1\x80", 3), m, &w, NULL), ERR_BAD_REQUEST,
+    is_i64(protobuf_decode(slice_of("\x2a\1\x80", 3), m, &w, nullptr), ERR_BAD_REQUEST,
            "a truncated element");
     buf_release(&out);
 }

@@ -32,7 +32,7 @@ static const struct example {
 static bool is_read(struct reply_reader *reader, const struct example *e, size_t step)
 {
     struct slice input = slice_str(e->text);
-    const char *malformed = NULL;
+    const char *malformed = nullptr;
     char body[64] = "";
     reply_reader_begin(reader, HTTP_POST);
     while (input.len > 0 && !malformed && !reader->complete) {

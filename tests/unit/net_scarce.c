@@ -61,7 +61,7 @@ static unsigned served(void)
     good = 0;
     left = CALLS;
     for (unsigned i = 0; i < CALLS; i++)
-        http_client_call(client, &c, on_done, NULL);
+        http_client_call(client, &c, on_done, nullptr);
     loop_run(loop);
     return good;
 }
@@ -82,9 +82,9 @@ int main(void)
                                                  .body_timeout_ms = 10000,
                                                  .idle_timeout_ms = 10000,
                                                  .handle = handle};
-    must(loop_new(&loop, NULL) == 0);
-    must(http_client_new(loop, &options, &client, NULL) == 0);
-    must(http_server_start(loop, &server_options, &server, NULL) == 0);
+    must(loop_new(&loop, nullptr) == 0);
+    must(http_client_new(loop, &options, &client, nullptr) == 0);
+    must(http_server_start(loop, &server_options, &server, nullptr) == 0);
     is_u64(served(), CALLS, "all is well");
     no_watch = true;
     is_u64(served(), 0, "a socket that cannot be watched serves nobody");

@@ -92,7 +92,7 @@ static void echo(struct http_request *r)
 static void varied(struct http_request *r)
 {
     char number[16], body[32];
-    unsigned n = (unsigned)strtoul((const char *)r->query.data, NULL, 10);
+    unsigned n = (unsigned)strtoul((const char *)r->query.data, nullptr, 10);
     snprintf(number, sizeof(number), "%u", n);
     struct http_header headers[] = {
         {"X-Always", "same"}, {"X-Number", number}, {"X-Third", number}};
@@ -135,13 +135,13 @@ static void stream_gone(void *self)
 static void stream(struct http_request *r)
 {
     pthread_mutex_lock(&f.lock);
-    f.stream_goal = strtoull((const char *)r->query.data, NULL, 10) * STREAM_PIECE;
+    f.stream_goal = strtoull((const char *)r->query.data, nullptr, 10) * STREAM_PIECE;
     f.streamed = f.stream_pauses = 0;
     pthread_mutex_unlock(&f.lock);
     f.stream = r;
     if (http_stream_begin(r, &(struct http_reply){.status = 200, .content_type = "text/plain"},
                           &(struct http_stream){.ready = stream_on, .gone = stream_gone}))
-        stream_on(NULL);
+        stream_on(nullptr);
 }
 
 static void handle(void *self, struct http_request *r)
@@ -286,12 +286,12 @@ static void *run_client(void *argument)
     (void)argument;
     f.client();
     loop_wake_send(f.finished);
-    return NULL;
+    return nullptr;
 }
 
 static void begin(void)
 {
-    must(loop_new(&f.loop, NULL) == 0);
+    must(loop_new(&f.loop, nullptr) == 0);
     f.options = (struct http_server_options){
         .host = "127.0.0.1",
         .connections_max = 4096,
@@ -305,12 +305,12 @@ static void begin(void)
         .handle = handle,
         .refusal = refusal,
     };
-    must(io_threads_new(f.loop, f.thread_count, &f.options.threads, NULL) == 0);
-    f.server = NULL;
+    must(io_threads_new(f.loop, f.thread_count, &f.options.threads, nullptr) == 0);
+    f.server = nullptr;
     f.streams_gone = f.held_count = f.delayed_count = f.handled = f.held_seen = f.parts = 0;
-    f.later = loop_timer_new(f.loop, on_later, NULL);
-    f.finished = loop_wake_new(f.loop, on_finished, NULL);
-    f.release_wake = loop_wake_new(f.loop, on_release, NULL);
+    f.later = loop_timer_new(f.loop, on_later, nullptr);
+    f.finished = loop_wake_new(f.loop, on_finished, nullptr);
+    f.release_wake = loop_wake_new(f.loop, on_release, nullptr);
 }
 
 static void serve(void (*client)(void))
@@ -323,9 +323,9 @@ static void serve(void (*client)(void))
     }
     f.port = http_server_port(f.server);
     f.client = client;
-    must(pthread_create(&thread, NULL, run_client, NULL) == 0);
+    must(pthread_create(&thread, nullptr, run_client, nullptr) == 0);
     loop_run(f.loop);
-    pthread_join(thread, NULL);
+    pthread_join(thread, nullptr);
 }
 
 static void end(void)
@@ -377,7 +377,7 @@ static void client_echo(void)
     is_str(h.body, "0|/kv/a%00b%2F../c+d|?|x=%2F&y|one/1|", "path and query arrive as sent");
     is_str(http_heard_header(&h, "Content-Type"), "text/plain", "content type");
     is_str(http_heard_header(&h, "X-Echo"), "yes", "header of the reply");
-    ok(strstr(http_heard_header(&h, "Date"), " GMT") != NULL, "Date");
+    ok(strstr(http_heard_header(&h, "Date"), " GMT") != nullptr, "Date");
     http_forget(&h);
     http_say(fd, "HEAD /kv/a HTTP/1.1\r\nHost: a\r\n\r\n");
     h = http_hear(fd, true);
@@ -433,7 +433,7 @@ static void client_sizes(void)
     http_forget(&h);
     snprintf(text, sizeof(text), "GET /kv?cursor=%0*d HTTP/1.1\r\nHost: a\r\n\r\n",
              LIMIT_QUERY_BYTES - 7, 1);
-    asked(text, 200, NULL, "the longest query");
+    asked(text, 200, nullptr, "the longest query");
     snprintf(text, sizeof(text), "GET /kv/%040000d HTTP/1.1\r\nHost: a\r\n\r\n", 1);
     h = ask(text);
     is_i64(h.status, 414, "a longer target is refused");
@@ -497,11 +497,12 @@ static void client_later(void)
 
 static void client_refusals(void)
 {
-    asked("GET / HTTP/1.1\r\n\r\n", 400, NULL, "no Host");
+    asked("GET / HTTP/1.1\r\n\r\n", 400, nullptr, "no Host");
     asked("GET / HTTP/1.0\r\n\r\n", 200, "0|/|", "no Host in HTTP/1.0: who only looks may");
     asked("PUT / HTTP/1.0\r\nContent-Length: 1\r\n\r\nx", 400, "no Host", "who writes may not");
-    asked("GET / HTTP/1.1\r\nHost: a\r\nX-Test:\r\n folded\r\n\r\n", 400, NULL, "a folded header");
-    asked("GET / HTTP/1.1\r\nX-Test: a\r\n\tb\r\nHost: a\r\n\r\n", 400, NULL,
+    asked("GET / HTTP/1.1\r\nHost: a\r\nX-Test:\r\n folded\r\n\r\n", 400, nullptr,
+          "a folded header");
+    asked("GET / HTTP/1.1\r\nX-Test: a\r\n\tb\r\nHost: a\r\n\r\n", 400, nullptr,
           "a header folded in its value");
     asked("GET / HTTP/1.1\r\nHost:a \t \r\nX-Test:\t one \t\r\n\r\n", 200, "|one/1|",
           "blanks around a value");
@@ -519,18 +520,19 @@ static void client_refusals(void)
     asked("PUT / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n"
           "Transfer-Encoding: chunked\r\n\r\n0\r\n\r\n",
           400, "chunked", "two encodings");
-    asked("PUT / HTTP/1.0\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n", 400, NULL,
+    asked("PUT / HTTP/1.0\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n", 400, nullptr,
           "chunks in HTTP/1.0");
-    asked("PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: 5x\r\n\r\nhello", 400, NULL, "bad length");
-    asked("PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: -5\r\n\r\nhello", 400, NULL,
+    asked("PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: 5x\r\n\r\nhello", 400, nullptr,
+          "bad length");
+    asked("PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: -5\r\n\r\nhello", 400, nullptr,
           "negative length");
-    asked("PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: 99999999999999999999999\r\n\r\n", 413, NULL,
-          "length beyond 64 bits");
-    asked("PUT / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n", 400, NULL,
+    asked("PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: 99999999999999999999999\r\n\r\n", 413,
+          nullptr, "length beyond 64 bits");
+    asked("PUT / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n", 400, nullptr,
           "bad chunk");
-    asked("PUT / HTTP/1.1\r\nHost : a\r\nContent-Length: 1\r\n\r\nx", 400, NULL,
+    asked("PUT / HTTP/1.1\r\nHost : a\r\nContent-Length: 1\r\n\r\nx", 400, nullptr,
           "blank before the colon");
-    asked("GET / HTTP/1.1\r\nHost: a\r\nno colon\r\n\r\n", 400, NULL, "header without a colon");
+    asked("GET / HTTP/1.1\r\nHost: a\r\nno colon\r\n\r\n", 400, nullptr, "header without a colon");
     asked("GET / HTTP/1.1\r\nHost: a\r\nX Y: 1\r\n\r\n", 400, "header name", "blank in a name");
     asked("BREW / HTTP/1.1\r\nHost: a\r\n\r\n", 405, "unknown method", "unknown method");
     struct http_heard h = ask("BREW /elsewhere HTTP/1.1\r\nHost: a\r\n\r\n");
@@ -538,13 +540,13 @@ static void client_refusals(void)
     is_str(http_heard_header(&h, "X-Path"), "/elsewhere", "and knows what is refused");
     is_str(http_heard_header(&h, "Connection"), "close", "the connection is closed all the same");
     http_forget(&h);
-    asked("get / HTTP/1.1\r\nHost: a\r\n\r\n", 405, NULL, "methods are case-sensitive");
+    asked("get / HTTP/1.1\r\nHost: a\r\n\r\n", 405, nullptr, "methods are case-sensitive");
     asked("OPTIONS * HTTP/1.1\r\nHost: a\r\n\r\n", 400, "slash", "no slash");
     asked("GET http://a/x HTTP/1.1\r\nHost: a\r\n\r\n", 200, "0|/x|", "absolute target");
     asked("GET http://a HTTP/1.1\r\nHost: a\r\n\r\n", 200, "0|/|",
           "absolute target without a path");
     asked("GET /a\tb HTTP/1.1\r\nHost: a\r\n\r\n", 400, "control", "control character");
-    asked("GET / HTTP/2.0\r\nHost: a\r\n\r\n", 505, NULL, "another version");
+    asked("GET / HTTP/2.0\r\nHost: a\r\n\r\n", 505, nullptr, "another version");
     asked("GET /a b HTTP/1.1\r\nHost: a\r\n\r\n", 400, "%20", "blank in the target");
     asked("\x16\x03\x01\x02garbage\r\n\r\n", 400, "does not use TLS", "a TLS handshake");
     asked("\x01", 400, "not an HTTP request", "garbage is refused at its first byte");
@@ -616,7 +618,7 @@ static void client_too_large(void)
 
     asked("PUT /nobody HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\n\r\nx", 413, "\"limit\":0",
           "no body is allowed here");
-    asked("PUT /nobody HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n\r\n", 200, NULL,
+    asked("PUT /nobody HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n\r\n", 200, nullptr,
           "an empty one is none");
     asked("PUT /refused HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\n\r\nx", 404, "{\"no\":1}",
           "a refusal of the user's own");
@@ -667,7 +669,8 @@ static void client_fuzz(void)
             shutdown(fd, SHUT_WR);
         close(fd);
         if (round % 100 == 99)
-            asked("GET / HTTP/1.1\r\nHost: a\r\n\r\n", 200, NULL, "served after broken requests");
+            asked("GET / HTTP/1.1\r\nHost: a\r\n\r\n", 200, nullptr,
+                  "served after broken requests");
     }
 }
 
@@ -720,7 +723,7 @@ static void client_steady(void)
             open = n > 0;
             got += (size_t)n;
         }
-        poll(NULL, 0, 100);
+        poll(nullptr, 0, 100);
     }
     ok(open, "so has a large reply");
     close(fd);
@@ -800,14 +803,14 @@ static void client_gone(void)
         close(fd);
     }
     release_held();
-    asked("GET / HTTP/1.1\r\nHost: a\r\n\r\n", 200, NULL, "served after replies to nobody");
+    asked("GET / HTTP/1.1\r\nHost: a\r\n\r\n", 200, nullptr, "served after replies to nobody");
     int fd = http_dial(f.port);
     http_say(fd, "PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: 3\r\n\r\na");
     close(fd);
     fd = http_dial(f.port);
     http_say(fd, "PUT / HT");
     close(fd);
-    asked("GET / HTTP/1.1\r\nHost: a\r\n\r\n", 200, NULL, "served after half requests");
+    asked("GET / HTTP/1.1\r\nHost: a\r\n\r\n", 200, nullptr, "served after half requests");
 }
 
 static void went(int fd, bool reset)
@@ -839,13 +842,13 @@ static void client_gone_at_once(void)
         wait_held(GONE_COMPANY + i + 1);
         went(fd, i % 2 == 0);
     }
-    asked("GET / HTTP/1.1\r\nHost: a\r\n\r\n", 200, NULL, "served beside requests of nobody");
+    asked("GET / HTTP/1.1\r\nHost: a\r\n\r\n", 200, nullptr, "served beside requests of nobody");
 }
 
 static void client_released(void)
 {
     release_held();
-    asked("GET / HTTP/1.1\r\nHost: a\r\n\r\n", 200, NULL, "served after replies to nobody");
+    asked("GET / HTTP/1.1\r\nHost: a\r\n\r\n", 200, nullptr, "served after replies to nobody");
 }
 
 static void test_gone_at_once(void)
@@ -856,7 +859,7 @@ static void test_gone_at_once(void)
            "what nobody waits for is still with the handler");
     const struct http_request *first = f.held[GONE_COMPANY];
     ok(http_request_gone(first), "which learns of a reset");
-    is_str(http_request_header(first, "Host", NULL), "a", "its headers are there");
+    is_str(http_request_header(first, "Host", nullptr), "a", "its headers are there");
     is_u64(first->body.len, 3, "its body is there");
     f.held_count -= GONE / 2; /* the others are left to the server's end */
     serve(client_released);
@@ -1003,7 +1006,7 @@ static void client_limit(void)
     }
     asked("GET / HTTP/1.1\r\nHost: a\r\n\r\n", 429, "too many connections",
           "who was served a moment ago is not idle");
-    asked("GET /probe HTTP/1.1\r\nHost: a\r\n\r\n", 200, NULL, "who only looks is answered");
+    asked("GET /probe HTTP/1.1\r\nHost: a\r\n\r\n", 200, nullptr, "who only looks is answered");
     int next = http_dial(f.port);
     for (uint64_t until = clock_now_us() + 10000000;
          !served(next, "/") && clock_now_us() < until;) {
@@ -1136,7 +1139,7 @@ static void client_ends(void)
         struct http_heard h = http_hear(fd, false);
         alone = strcmp(h.body, "1") == 0;
         http_forget(&h);
-        poll(NULL, 0, alone ? 0 : 20);
+        poll(nullptr, 0, alone ? 0 : 20);
     }
     ok(alone, "clients that have gone are noticed (%d ms)",
        (int)((clock_now_us() - from_us) / 1000));
@@ -1188,7 +1191,7 @@ static void client_bodies(void)
         http_forget(&h);
         close(fds[i]);
     }
-    asked("PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\n\r\nx", 200, NULL,
+    asked("PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\n\r\nx", 200, nullptr,
           "and there is room again");
 }
 
@@ -1209,7 +1212,7 @@ static void client_descriptors(void)
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     must(fd >= 0);
     int second = http_dial(f.port);
-    asked("GET / HTTP/1.1\r\nHost: a\r\n\r\n", 200, NULL, "before");
+    asked("GET / HTTP/1.1\r\nHost: a\r\n\r\n", 200, nullptr, "before");
     none = old;
     int lowest = dup(0);
     close(lowest);
@@ -1223,7 +1226,7 @@ static void client_descriptors(void)
     ok(h.status == 429 || h.status == 0, "refused without a descriptor (%d)", h.status);
     http_forget(&h);
     must(setrlimit(RLIMIT_NOFILE, &old) == 0);
-    asked("GET / HTTP/1.1\r\nHost: a\r\n\r\n", 200, NULL, "and afterwards all is well");
+    asked("GET / HTTP/1.1\r\nHost: a\r\n\r\n", 200, nullptr, "and afterwards all is well");
     close(second);
     close(fd);
     close(spare);
@@ -1268,7 +1271,7 @@ static void client_streams(void)
     struct buf all;
     unsigned line = 0;
     const char *at = read_stream(open_stream("GET", LINES, "1.1"), &all);
-    for (; strncmp(at, "3e8\r\n", 5) == 0 && strtoul(at + 5, NULL, 10) == line; line++)
+    for (; strncmp(at, "3e8\r\n", 5) == 0 && strtoul(at + 5, nullptr, 10) == line; line++)
         at += 5 + STREAM_PIECE + 2;
     is_u64(line, LINES, "a stream arrives whole and in order, in chunks");
     is_str(at, "0\r\n\r\n", "and ends with the last chunk");
@@ -1360,7 +1363,7 @@ static void test_stop(void)
 static void test_start(void)
 {
     begin();
-    struct http_server *second = NULL;
+    struct http_server *second = nullptr;
     struct err err = {.code = 0};
     must(http_server_start(f.loop, &f.options, &f.server, &err) == 0);
     f.options.port = http_server_port(f.server);
@@ -1386,7 +1389,7 @@ static void test_start(void)
     } else {
         skip("IPv6", "there is none here");
     }
-    http_server_stop(NULL);
+    http_server_stop(nullptr);
     end();
 }
 
@@ -1431,6 +1434,6 @@ int main(int argc, char **argv)
     setrlimit(RLIMIT_NOFILE, &files);
     if (argc == 1)
         test_with_threads(0, files.rlim_max);
-    test_with_threads(argc > 1 ? (unsigned)strtoul(argv[1], NULL, 10) : 1, files.rlim_max);
+    test_with_threads(argc > 1 ? (unsigned)strtoul(argv[1], nullptr, 10) : 1, files.rlim_max);
     return done();
 }

@@ -70,13 +70,13 @@ static void make_tls(void)
     const struct certs_options options = {
         .dir = f.dir, .subjects = &node, .subject_count = 1, .days = 1};
     struct certs_result made;
-    REQUIRE(temp_dir_make(NULL, "raftkv-tls-", f.dir, sizeof(f.dir), NULL) == 0);
-    REQUIRE(certs_write(&options, &made, NULL) == 0);
+    REQUIRE(temp_dir_make(nullptr, "raftkv-tls-", f.dir, sizeof(f.dir), nullptr) == 0);
+    REQUIRE(certs_write(&options, &made, nullptr) == 0);
     snprintf(cert, sizeof(cert), "%s/n.crt", f.dir);
     snprintf(key, sizeof(key), "%s/n.key", f.dir);
     snprintf(ca, sizeof(ca), "%s/ca.crt", f.dir);
-    CHECK_EQ(tls_new(&(struct tls_files){.cert = cert, .key = key, .ca = ca}, &f.tls, NULL), 0);
-    temp_dir_erase(f.dir, NULL);
+    CHECK_EQ(tls_new(&(struct tls_files){.cert = cert, .key = key, .ca = ca}, &f.tls, nullptr), 0);
+    temp_dir_erase(f.dir, nullptr);
 }
 
 static void begin(unsigned threads, unsigned connections_max)
@@ -86,7 +86,8 @@ static void begin(unsigned threads, unsigned connections_max)
     make_tls();
     f.handled = 0;
     f.clients = SSL_CTX_new(TLS_client_method());
-    REQUIRE(loop_new(&f.loop, NULL) == 0 && io_threads_new(f.loop, threads, &f.threads, NULL) == 0);
+    REQUIRE(loop_new(&f.loop, nullptr) == 0 &&
+            io_threads_new(f.loop, threads, &f.threads, nullptr) == 0);
     const struct http_server_options options = {.host = "127.0.0.1",
                                                 .tls = f.tls,
                                                 .threads = f.threads,
@@ -96,8 +97,8 @@ static void begin(unsigned threads, unsigned connections_max)
                                                 .idle_timeout_ms = 600000,
                                                 .member = is_member,
                                                 .handle = handle};
-    REQUIRE(http_server_start(f.loop, &options, &f.server, NULL) == 0);
-    loop_hook_add(f.loop, LOOP_LAST, turn_ends, NULL);
+    REQUIRE(http_server_start(f.loop, &options, &f.server, nullptr) == 0);
+    loop_hook_add(f.loop, LOOP_LAST, turn_ends, nullptr);
 }
 
 static void end(void)
@@ -280,21 +281,21 @@ static void members_pass_the_queue(void)
     begin(0, 2 * CROWD);
     curl_setup_tls(f.tls);
     REQUIRE(peer_transport_new(f.loop, &(struct peer_transport_events){0}, 60000, &transport,
-                               NULL) == 0);
+                               nullptr) == 0);
     gather(crowd);
     url_format_tls("127.0.0.1", http_server_port(f.server), url, sizeof(url));
     peer_transport_address(transport, 1, url);
-    CHECK(peer_transport_probe(transport, 1, (struct http_header){"Probe", "1"}, ignore, NULL));
+    CHECK(peer_transport_probe(transport, 1, (struct http_header){"Probe", "1"}, ignore, nullptr));
     while (f.handled < 1)
         turn();
     CHECK(strcmp(f.path, "/raft/hello") == 0);
     const struct http_call call = {.url = url, .timeout_ms = 60000, .reply_max = 1};
-    http_client_call(peer_transport_client(transport), &call, ignore, NULL);
+    http_client_call(peer_transport_client(transport), &call, ignore, nullptr);
     while (f.handled < 2)
         turn();
     CHECK(poll(crowd, CROWD, 0) < CROWD / 2);
     peer_transport_free(transport);
-    curl_setup_tls(NULL);
+    curl_setup_tls(nullptr);
     disperse(crowd);
     end();
 }
@@ -303,7 +304,7 @@ static int descriptors(void)
 {
     int count = 0;
     DIR *all = opendir("/proc/self/fd");
-    REQUIRE(all != NULL);
+    REQUIRE(all != nullptr);
     while (readdir(all))
         count++;
     closedir(all);

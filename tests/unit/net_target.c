@@ -99,7 +99,8 @@ static void test_encode(void)
         buf_init(&text, 1024);
         buf_init(&back, 1024);
         target_encode(slice_of(bytes, len), round & 1, &text);
-        same = same && target_decode(slice_of(text.data, text.len), round & 2, &back, NULL) == 0 &&
+        same = same &&
+               target_decode(slice_of(text.data, text.len), round & 2, &back, nullptr) == 0 &&
                back.len == len && memcmp(back.data, bytes, len) == 0;
         buf_release(&text);
         buf_release(&back);
@@ -131,7 +132,7 @@ static void test_query(void)
     query_release(table, 3);
     is_i64(parse("", &err), 0, "nothing at all");
     query_release(table, 3);
-    is_i64(query_parse((struct slice){NULL, 0}, table, 3, &err), 0, "no query");
+    is_i64(query_parse((struct slice){nullptr, 0}, table, 3, &err), 0, "no query");
     query_release(table, 3);
     is_i64(parse("&prefix=a&&", &err), 0, "surplus separators");
     query_release(table, 3);
@@ -177,10 +178,10 @@ static void test_url(void)
     memset(longer, 'a', sizeof(longer) - 1);
     memcpy(longer, "http://", 7);
     longer[LIMIT_URL_BYTES] = '\0';
-    ok(url_valid(longer, NULL), "as long as it may be");
+    ok(url_valid(longer, nullptr), "as long as it may be");
     longer[LIMIT_URL_BYTES] = 'a';
     longer[LIMIT_URL_BYTES + 1] = '\0';
-    ok(!url_valid(longer, NULL), "one byte too long");
+    ok(!url_valid(longer, nullptr), "one byte too long");
 }
 
 static void test_url_groups(void)

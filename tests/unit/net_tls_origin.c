@@ -17,12 +17,12 @@ static sem_t answers; /* each lookup waits for one */
 int gethostbyaddr_r(const void *addr, socklen_t len, int type, struct hostent *result_buf,
                     char *buf, size_t buflen, struct hostent **result, int *h_errnop)
 {
-    static char first[] = "first.service.test", *none[] = {NULL};
+    static char first[] = "first.service.test", *none[] = {nullptr};
     (void)type;
     memset(buf, 0, buflen);
     sem_wait(&answers);
     *result_buf = (struct hostent){.h_name = first, .h_aliases = none};
-    *result = len == 4 && memcmp(addr, "\xc0\0\2\1", 4) == 0 ? result_buf : NULL;
+    *result = len == 4 && memcmp(addr, "\xc0\0\2\1", 4) == 0 ? result_buf : nullptr;
     *h_errnop = HOST_NOT_FOUND;
     return 0;
 }
@@ -56,7 +56,7 @@ int getaddrinfo(const char *name, const char *service, const struct addrinfo *re
 
 void freeaddrinfo(struct addrinfo *ai)
 {
-    ai->ai_addr = NULL;
+    ai->ai_addr = nullptr;
 }
 
 static struct tls *begin(const char *hosts, struct certs_pair *pair)
@@ -64,8 +64,8 @@ static struct tls *begin(const char *hosts, struct certs_pair *pair)
     const struct certs_subject subject = {.name = "n", .hosts = hosts};
     struct tls *t;
     sem_init(&answers, 0, 0);
-    REQUIRE(certs_issue(pair, &subject, time(NULL) + 60, pair, NULL) == 0);
-    REQUIRE(tls_new(&(struct tls_files){.serves = true}, &t, NULL) == 0);
+    REQUIRE(certs_issue(pair, &subject, time(nullptr) + 60, pair, nullptr) == 0);
+    REQUIRE(tls_new(&(struct tls_files){.serves = true}, &t, nullptr) == 0);
     return t;
 }
 

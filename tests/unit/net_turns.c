@@ -84,7 +84,8 @@ static void play(const struct scene *scene)
     struct http_server *server;
     int fds[BODIES];
     unsigned served = 0, refused = 0;
-    must(loop_new(&s.loop, NULL) == 0 && http_server_start(s.loop, &options, &server, NULL) == 0);
+    must(loop_new(&s.loop, nullptr) == 0 &&
+         http_server_start(s.loop, &options, &server, nullptr) == 0);
     loop_hook_add(s.loop, LOOP_LAST, turn_ends, &s); /* after the server's */
     for (int i = 0; i < BODIES; i++)
         fds[i] = send_body(http_server_port(server), scene->bytes);

@@ -12,23 +12,23 @@ static const struct {
     {"node1:5001/", "http://node1:5001"},
     {"http://node1", "http://node1"},
     {"node1", "http://node1:5001"},
-    {"[:::]:1", NULL},
+    {"[:::]:1", nullptr},
     {"[::1]/", "http://[::1]:5001"},
     {" node1:1\r", "http://node1:1"},
-    {" ", NULL},
-    {"::1", NULL},
+    {" ", nullptr},
+    {"::1", nullptr},
     {"[::1]:5001", "http://[::1]:5001"},
     {"https://node1:5001", "https://node1:5001"},
     {"https://node1/", "https://node1"},
-    {"https://", NULL},
-    {"ftp://node1:5001", NULL},
-    {"http://node1:5001/x", NULL},
-    {"http://", NULL},
-    {"/", NULL},
-    {"", NULL},
-    {"node1:0", NULL},
-    {"a b:1", NULL},
-    {"user@node1:1", NULL},
+    {"https://", nullptr},
+    {"ftp://node1:5001", nullptr},
+    {"http://node1:5001/x", nullptr},
+    {"http://", nullptr},
+    {"/", nullptr},
+    {"", nullptr},
+    {"node1:0", nullptr},
+    {"a b:1", nullptr},
+    {"user@node1:1", nullptr},
 };
 
 static void as_written(void)
@@ -36,9 +36,9 @@ static void as_written(void)
     char out[LIMIT_URL_BYTES + 1];
 
     for (size_t i = 0; i < sizeof table / sizeof table[0]; i++) {
-        int code = url_complete(table[i].text, URL_PORT, out, NULL);
+        int code = url_complete(table[i].text, URL_PORT, out, nullptr);
 
-        CHECK_EQ(code == 0, table[i].url != NULL);
+        CHECK_EQ(code == 0, table[i].url != nullptr);
         CHECK(code != 0 || strcmp(out, table[i].url) == 0);
     }
 }
@@ -50,7 +50,7 @@ static void too_long(void)
     for (size_t len = 1; len < sizeof text; len++) {
         memset(text, 'x', len);
         text[len] = '\0';
-        CHECK_EQ(url_complete(text, URL_PORT, out, NULL) == 0,
+        CHECK_EQ(url_complete(text, URL_PORT, out, nullptr) == 0,
                  len + strlen("http://:5001") <= LIMIT_URL_BYTES);
     }
 }
@@ -68,10 +68,10 @@ static void default_scheme(void)
 {
     char url[LIMIT_URL_BYTES + 1];
     url_default_tls(true);
-    CHECK(url_complete("a", URL_PORT, url, NULL) == 0 && strcmp(url, "https://a:5001") == 0);
-    CHECK(url_complete("http://a", URL_PORT, url, NULL) == 0 && strcmp(url, "http://a") == 0);
+    CHECK(url_complete("a", URL_PORT, url, nullptr) == 0 && strcmp(url, "https://a:5001") == 0);
+    CHECK(url_complete("http://a", URL_PORT, url, nullptr) == 0 && strcmp(url, "http://a") == 0);
     url_default_tls(false);
-    CHECK(url_complete("a", URL_PORT, url, NULL) == 0 && strcmp(url, "http://a:5001") == 0);
+    CHECK(url_complete("a", URL_PORT, url, nullptr) == 0 && strcmp(url, "http://a:5001") == 0);
 }
 
 static void host(void)

@@ -42,7 +42,7 @@ static void look(void *argument)
     if (stats.full) {
         f.was_full = true;
         CHECK_EQ(f.done, 0);
-        REQUIRE(test_vfs_rules("", NULL) == 0);
+        REQUIRE(test_vfs_rules("", nullptr) == 0);
     }
     loop_timer_at(f.look, clock_now_us() + LOOK_US);
 }
@@ -58,13 +58,13 @@ static void told(struct work *w)
 static void begin(const char *rules)
 {
     f = (struct fixture){0};
-    REQUIRE(loop_new(&f.loop, NULL) == 0);
-    REQUIRE(done_queue_new(f.loop, &f.queue, NULL) == 0);
-    REQUIRE(data_dir_open(store_fresh_path("disk"), &f.dir, NULL) == 0);
-    REQUIRE(log_store_open(f.dir, "node1", &f.store, &f.state, NULL) == 0);
-    REQUIRE(disk_start(f.store, f.queue, fatal, NULL, NULL, &f.disk, NULL) == 0);
-    f.look = loop_timer_new(f.loop, look, NULL);
-    REQUIRE(test_vfs_rules(rules, NULL) == 0);
+    REQUIRE(loop_new(&f.loop, nullptr) == 0);
+    REQUIRE(done_queue_new(f.loop, &f.queue, nullptr) == 0);
+    REQUIRE(data_dir_open(store_fresh_path("disk"), &f.dir, nullptr) == 0);
+    REQUIRE(log_store_open(f.dir, "node1", &f.store, &f.state, nullptr) == 0);
+    REQUIRE(disk_start(f.store, f.queue, fatal, nullptr, nullptr, &f.disk, nullptr) == 0);
+    f.look = loop_timer_new(f.loop, look, nullptr);
+    REQUIRE(test_vfs_rules(rules, nullptr) == 0);
 }
 
 static void run(unsigned works)
@@ -82,13 +82,13 @@ static void restart(void)
     loop_timer_free(f.look);
     done_queue_free(f.queue);
     loop_free(f.loop);
-    REQUIRE(log_store_close(f.store, NULL) == 0);
-    REQUIRE(log_store_open(f.dir, "node1", &f.store, &f.state, NULL) == 0);
+    REQUIRE(log_store_close(f.store, nullptr) == 0);
+    REQUIRE(log_store_open(f.dir, "node1", &f.store, &f.state, nullptr) == 0);
 }
 
 static void end(void)
 {
-    REQUIRE(log_store_close(f.store, NULL) == 0);
+    REQUIRE(log_store_close(f.store, nullptr) == 0);
     data_dir_close(f.dir);
 }
 
@@ -199,7 +199,7 @@ static void slow_reads(void)
         whole += read_entries(&quick, 5) == 5;
     }
     CHECK(whole > 0); /* a busy machine may hold up some */
-    REQUIRE(test_vfs_rules("raft.db read delay ms=11", NULL) == 0);
+    REQUIRE(test_vfs_rules("raft.db read delay ms=11", nullptr) == 0);
     CHECK_EQ(read_entries(&one, 100), 1);
     CHECK_EQ(read_entries(&other, 100), 1);
     write_entries(&end_at, 2);
@@ -209,7 +209,7 @@ static void slow_reads(void)
     CHECK_EQ(read_entries(&one, 2), 2);
     CHECK_EQ(read_entries(&one, 100), 4); /* the rest of six */
     CHECK_EQ(read_entries(&one, 100), 1);
-    REQUIRE(test_vfs_rules("", NULL) == 0);
+    REQUIRE(test_vfs_rules("", nullptr) == 0);
     restart();
     end();
 }

@@ -17,10 +17,10 @@ static struct err err;
 static int split(char *text, char **words)
 {
     int count = 0;
-    for (char *word; (word = strsep(&text, " ")) != NULL;)
+    for (char *word; (word = strsep(&text, " ")) != nullptr;)
         if (*word)
             words[count++] = word;
-    words[count] = NULL;
+    words[count] = nullptr;
     return count;
 }
 

@@ -47,7 +47,7 @@ static void default_is_raised(void)
 {
     struct memory_options o = {
         .limit = MEMORY_UNSET, .write_buffer = MIB(1 << 24), .read_cache = MEMORY_UNSET};
-    CHECK_EQ(memory_choose(&o, MIB(1), NULL), 0);
+    CHECK_EQ(memory_choose(&o, MIB(1), nullptr), 0);
     CHECK_EQ(o.limit, 3 * o.write_buffer);
     CHECK_EQ(o.read_cache, MIB(32));
 }
@@ -56,10 +56,10 @@ static void write_buffer_ceiling(void)
 {
     struct memory_options o = {
         .limit = MIB(2000), .write_buffer = MEMORY_UNSET, .read_cache = MEMORY_UNSET};
-    CHECK_EQ(memory_choose(&o, MIB(1), NULL), 0);
+    CHECK_EQ(memory_choose(&o, MIB(1), nullptr), 0);
     CHECK_EQ(o.write_buffer_ceiling, MIB(400));
     o.write_buffer = MIB(100);
-    CHECK_EQ(memory_choose(&o, MIB(1), NULL), 0);
+    CHECK_EQ(memory_choose(&o, MIB(1), nullptr), 0);
     CHECK_EQ(o.write_buffer_ceiling, MIB(100));
 }
 

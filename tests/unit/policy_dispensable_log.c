@@ -18,17 +18,17 @@ static const struct {
     bool dispensable;
     const char *situation;
 } cases[] = {
-    {"sVV", NULL, true, "both other voters have all entries"},
-    {"sVb", NULL, false, "one of two is behind"},
-    {"sVs", NULL, false, "one of two is silent"},
-    {"sVbl", NULL, false, "a learner does not count"},
-    {"sV", NULL, false, "one of two voters is no majority"},
-    {"sVVb", NULL, false, "nor are two of four"},
-    {"sVVbb", NULL, false, "nor two of five"},
-    {"sVVVb", NULL, true, "three of five are"},
-    {"aAV", NULL, false, "the leader has counted a later entry for the member"},
-    {"aAA", NULL, true, "the others have that entry too"},
-    {"VVV", NULL, false, "the member still answers"},
+    {"sVV", nullptr, true, "both other voters have all entries"},
+    {"sVb", nullptr, false, "one of two is behind"},
+    {"sVs", nullptr, false, "one of two is silent"},
+    {"sVbl", nullptr, false, "a learner does not count"},
+    {"sV", nullptr, false, "one of two voters is no majority"},
+    {"sVVb", nullptr, false, "nor are two of four"},
+    {"sVVbb", nullptr, false, "nor two of five"},
+    {"sVVVb", nullptr, true, "three of five are"},
+    {"aAV", nullptr, false, "the leader has counted a later entry for the member"},
+    {"aAA", nullptr, true, "the others have that entry too"},
+    {"VVV", nullptr, false, "the member still answers"},
     {"sVV", "joint", false, "the configuration is joint"},
     {"sVVl", "catching_up", true, "a learner catches up"},
 };
@@ -42,7 +42,7 @@ static void describe(struct api_status *s, const char *members, const char *phas
         snprintf(m->url, sizeof(m->url), "http://n%d", (int)(c - members));
         m->role = *c == 'l' ? "learner" : "voter";
         m->reachable = !strchr("sa", *c);
-        m->match = COMMIT + (uint64_t)(strchr("aA", *c) != NULL) - (uint64_t)(*c == 'b');
+        m->match = COMMIT + (uint64_t)(strchr("aA", *c) != nullptr) - (uint64_t)(*c == 'b');
     }
 }
 
@@ -54,7 +54,7 @@ int main(void)
         ok(!dispensable_log_obstacle(&s, "n0", "http://n0") == cases[i].dispensable, "%s: %s",
            cases[i].dispensable ? "given up" : "kept", cases[i].situation);
     }
-    describe(&s, "sVV", NULL);
+    describe(&s, "sVV", nullptr);
     ok(dispensable_log_obstacle(&s, "n0", "http://other"), "kept: the member has another URL");
     ok(dispensable_log_obstacle(&s, "other", "http://n0"), "kept: it has another name");
     s.commit = s.members[0].match = 0;

@@ -105,7 +105,7 @@ static struct request *submit(enum forward_kind kind)
 {
     struct request *r = &rig.requests[rig.count++];
     struct forward_request request = {.kind = kind, .bytes = 10, .timeout_ms = TIMEOUT_MS};
-    REQUIRE(forwarder_submit(rig.forwarder, &r->item, &request, &rig.view, NULL) == 0);
+    REQUIRE(forwarder_submit(rig.forwarder, &r->item, &request, &rig.view, nullptr) == 0);
     return r;
 }
 
@@ -259,10 +259,10 @@ static void limits(void)
     struct forward_request empty = {.timeout_ms = TIMEOUT_MS};
     begin(64);
     rig.view.members = 5;
-    CHECK_EQ(forwarder_submit(rig.forwarder, &item, &large, &rig.view, NULL), ERR_OVERLOADED);
+    CHECK_EQ(forwarder_submit(rig.forwarder, &item, &large, &rig.view, nullptr), ERR_OVERLOADED);
     while (rig.count < REQUESTS)
         submit(FORWARD_WRITE);
-    CHECK_EQ(forwarder_submit(rig.forwarder, &item, &empty, &rig.view, NULL), ERR_OVERLOADED);
+    CHECK_EQ(forwarder_submit(rig.forwarder, &item, &empty, &rig.view, nullptr), ERR_OVERLOADED);
     CHECK_EQ(rig.sends, 4);
     end();
     check_end(&rig.requests[0], ERR_TIMEOUT);
@@ -275,7 +275,7 @@ static void renewals(void)
     begin(ONE_SLOT);
     submit(FORWARD_WRITE);
     struct request *waiting = &rig.requests[rig.count++];
-    REQUIRE(forwarder_submit(rig.forwarder, &waiting->item, &filler, &rig.view, NULL) == 0);
+    REQUIRE(forwarder_submit(rig.forwarder, &waiting->item, &filler, &rig.view, nullptr) == 0);
     struct request *renewal = submit(FORWARD_RENEWAL);
     CHECK(renewal->attempts == 1 && waiting->attempts == 0);
     elect(2);
@@ -292,7 +292,7 @@ static void scans(void)
     begin(ONE_SLOT);
     for (int i = 0; i < 2; i++) {
         struct request *r = &rig.requests[rig.count++];
-        REQUIRE(forwarder_submit(rig.forwarder, &r->item, &scan, &rig.view, NULL) == 0);
+        REQUIRE(forwarder_submit(rig.forwarder, &r->item, &scan, &rig.view, nullptr) == 0);
         CHECK_EQ(r->attempts, i == 0);
     }
     CHECK_EQ(submit(FORWARD_WRITE)->attempts, 1);

@@ -18,7 +18,7 @@ static void counts(void)
     replacement_table_add(&t, &(struct replacement_record){3, 4000, true, true, "n2"});
     replacement_table_add(&t, &(struct replacement_record){4, 5000, false, false, "n3"});
     is_u64(replacement_table_today(&t, "n1", 6000), 2, "a repeated request counts once");
-    is_u64(replacement_table_today(&t, NULL, 6000), 3, "an operator's does not count");
+    is_u64(replacement_table_today(&t, nullptr, 6000), 3, "an operator's does not count");
     is_u64(replacement_table_today(&t, "n1", 2000 + DAY_MS), 1, "each counts for a day");
     is_u64(replacement_table_today(&t, "n1", 0), 2, "also on a clock that is behind");
     ok(replacement_table_displaced(&t, "n2"), "a name is displaced by another");
@@ -62,7 +62,7 @@ static void text(void)
     replacement_table_encode(&t, cluster, out);
     is_str(out, "00000000000000ab:0000000000001000:3:n1,9e7aee4fc1cb67f3",
            "the text is that of the release");
-    replacement_table_merge(&read, NULL, cluster);
+    replacement_table_merge(&read, nullptr, cluster);
     replacement_table_merge(&read, "", cluster);
     replacement_table_merge(&read, out, (struct digest){.hi = 1, .lo = 3});
     for (size_t i = 0; out[i]; i++) {

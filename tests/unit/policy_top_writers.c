@@ -27,7 +27,7 @@ static const char *ranked(const struct top_writers *t, top_writers_filter *admit
 {
     static char text[8192];
     size_t len = 0;
-    top_writers_report(t, admits, NULL, &report);
+    top_writers_report(t, admits, nullptr, &report);
     text[0] = '\0';
     for (size_t i = 0; i < report.by[m].count; i++) {
         const struct api_writer *row = &report.by[m].rows[i];
@@ -85,7 +85,7 @@ static void hot_keys(void)
            "the start of a range is not taken for a key");
     memset(long_key, 'k', sizeof(long_key));
     top_writers_add_key(t, slice_of(long_key, sizeof(long_key)), false, 20000);
-    top_writers_report(t, admit_all, NULL, &report);
+    top_writers_report(t, admit_all, nullptr, &report);
     const struct api_writer *first = &report.by[WRITER_BYTES].rows[0];
     ok(first->kind == WRITER_PREFIX && first->name_len == WRITER_NAME_BYTES &&
            first->amounts[WRITER_BYTES] == 20000,
@@ -141,7 +141,7 @@ static void error_bound(void)
         struct top_writers *t = top_writers_new(seed, 0);
         memset(truth, 0, sizeof(truth));
         write_at_random(t, &p, run, truth);
-        top_writers_report(t, admit_all, NULL, &report);
+        top_writers_report(t, admit_all, nullptr, &report);
         for (enum writer_measure m = 0; m < WRITER_MEASURES; m++) {
             const struct api_writer *rows = report.by[m].rows;
             uint64_t given[TOP_SETS] = {0}, user;

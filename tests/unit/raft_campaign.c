@@ -10,7 +10,7 @@ static uint64_t drawn_timeout(uint64_t seed, enum raft_state state)
     struct cluster *c = cluster_new((struct cluster_plan){.alone = true, .seed = seed});
     cluster_become(c, 1, state);
     if (state == RAFT_FOLLOWER)
-        cluster_append(c, 1, APPEND(2, 1, 1, 1, NULL, 1));
+        cluster_append(c, 1, APPEND(2, 1, 1, 1, nullptr, 1));
     cluster_forget(c);
     uint64_t begin = c->now_us;
     while (cluster_count(c, RAFT_PRE_VOTE, 1, 0) == 0 && c->now_us < begin + 5 * ELECTION_TIMEOUT) {
@@ -101,11 +101,11 @@ static void timeout_probability(void)
 static void timeout_starts_anew(void)
 {
     struct cluster *c = cluster_new((struct cluster_plan){.alone = true});
-    cluster_append(c, 1, APPEND(2, 1, 1, 1, NULL, 1));
+    cluster_append(c, 1, APPEND(2, 1, 1, 1, nullptr, 1));
     for (int i = 0; i < 100; i++) { /* a leader's message puts it off, each time */
         cluster_sleep(c, ELECTION_TIMEOUT * 9 / 10);
         cluster_tick(c, 1);
-        cluster_append(c, 1, APPEND(2, 1, 1, 1, NULL, 1));
+        cluster_append(c, 1, APPEND(2, 1, 1, 1, nullptr, 1));
     }
     CHECK_EQ(raft_state(cluster_core(c, 1)), RAFT_FOLLOWER);
     CHECK_EQ(c->packet_count, 0);

@@ -92,7 +92,7 @@ static void votes_refused_while_a_leader_is_heard(void)
 {
     struct cluster *c = cluster_new((struct cluster_plan){.alone = true});
     struct raft *r = cluster_core(c, 1);
-    cluster_append(c, 1, APPEND(2, 1, 1, 1, NULL, 1));
+    cluster_append(c, 1, APPEND(2, 1, 1, 1, nullptr, 1));
     for (int i = 0; i < 4; i++) {
         const struct raft_message *reply = cluster_feed(c, 1, vote_from(3, 7));
         REQUIRE(reply);
@@ -114,7 +114,7 @@ static void votes_refused_while_a_leader_is_heard(void)
 static void transfer_is_not_refused(void)
 {
     struct cluster *c = cluster_new((struct cluster_plan){.alone = true});
-    cluster_append(c, 1, APPEND(2, 1, 1, 1, NULL, 1));
+    cluster_append(c, 1, APPEND(2, 1, 1, 1, nullptr, 1));
     struct raft_message m = vote_from(3, 2);
     m.transfer = true;
     const struct raft_message *reply = cluster_feed(c, 1, m);

@@ -350,9 +350,9 @@ static void commit_never_goes_back(void)
     CHECK_EQ(raft_commit_index(r), 3);
     cluster_append(c, 1, APPEND(2, 2, 3, 2, TERMS(2), 2)); /* an older one, overtaken */
     CHECK_EQ(raft_commit_index(r), 3);
-    cluster_append(c, 1, APPEND(2, 2, 4, 2, NULL, 9)); /* beyond its end: up to what it has */
+    cluster_append(c, 1, APPEND(2, 2, 4, 2, nullptr, 9)); /* beyond its end: up to what it has */
     CHECK_EQ(raft_commit_index(r), 4);
-    cluster_append(c, 1, APPEND(2, 2, 9, 2, NULL, 9)); /* refused: nothing */
+    cluster_append(c, 1, APPEND(2, 2, 9, 2, nullptr, 9)); /* refused: nothing */
     CHECK_EQ(raft_commit_index(r), 4);
     cluster_restart(c, 1);
     CHECK_EQ(raft_commit_index(cluster_core(c, 1)), 4); /* what was applied */

@@ -261,8 +261,8 @@ static void allowed_transitions(void)
             m.type = RAFT_VOTE_REPLY;
             cluster_feed(c, 1, m);
             break;
-        case LEADER_SAME_TERM: cluster_append(c, 1, APPEND(2, term, 1, 1, NULL, 1)); break;
-        case HIGHER_TERM: cluster_append(c, 1, APPEND(2, term + 1, 1, 1, NULL, 1)); break;
+        case LEADER_SAME_TERM: cluster_append(c, 1, APPEND(2, term, 1, 1, nullptr, 1)); break;
+        case HIGHER_TERM: cluster_append(c, 1, APPEND(2, term + 1, 1, 1, nullptr, 1)); break;
         }
         CHECK_EQ(raft_state(r), table[i].to);
         cluster_free(c);

@@ -358,7 +358,7 @@ static void full_runs(void)
     f->now_us += 3 * ELECTION_US;
     step(f, (struct raft_event){.type = RAFT_TICK});
     is_i64(raft_state(f->core), RAFT_FOLLOWER, "no candidacy without room");
-    append(f, ENTRIES + 5, RAFT_RUNS_MAX, RAFT_RUNS_MAX, NULL, 0, 0); /* commits */
+    append(f, ENTRIES + 5, RAFT_RUNS_MAX, RAFT_RUNS_MAX, nullptr, 0, 0); /* commits */
     step(f, (struct raft_event){.type = RAFT_PERSISTED, .persist = f->persist});
     struct raft_snapshot s = {.index = 4000, .term = 4000};
     s.configuration = *raft_configuration_at(f->core, 4000);
@@ -376,7 +376,7 @@ static void full_runs(void)
 static void full_reads(void)
 {
     struct fuzz *f = fuzz_new(1, true);
-    append(f, 2, 1, 1, NULL, 0, 0);
+    append(f, 2, 1, 1, nullptr, 0, 0);
     for (uint64_t i = 1; i <= RAFT_READS_MAX; i++)
         must(step(f, (struct raft_event){.type = RAFT_READ, .read = {.id = i}}) == 0);
     is_i64(step(f, (struct raft_event){.type = RAFT_READ, .read = {.id = 9999}}), ERR_OVERLOADED,

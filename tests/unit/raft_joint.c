@@ -293,7 +293,7 @@ static void rolled_back_with_its_entry(void)
     append_with(c, APPEND(2, 2, 1, 1, TERMS(2, 2, 2), 1), &four);
     CHECK_EQ(latest(c, 1)->count, 4);
     CHECK_EQ(raft_configuration_committed(cluster_core(c, 1))->count, 3);
-    append_with(c, APPEND(3, 3, 1, 1, TERMS(3), 1), NULL);
+    append_with(c, APPEND(3, 3, 1, 1, TERMS(3), 1), nullptr);
     CHECK_EQ(latest(c, 1)->count, 3);
     CHECK_EQ(latest(c, 1)->index, 1);
     CHECK(!raft_change_pending(cluster_core(c, 1)));
@@ -306,7 +306,7 @@ static void rolled_back_with_its_entry(void)
     append_with(c, APPEND(2, 2, 1, 1, TERMS(2, 2), 1), &four);
     append_with(c, APPEND(2, 2, 3, 2, TERMS(2, 2), 3), &joint);
     CHECK(latest(c, 1)->joint);
-    append_with(c, APPEND(3, 3, 4, 2, TERMS(3), 3), NULL);
+    append_with(c, APPEND(3, 3, 4, 2, TERMS(3), 3), nullptr);
     CHECK_EQ(latest(c, 1)->count, 4);
     CHECK_EQ(latest(c, 1)->index, 3);
     CHECK(!latest(c, 1)->joint);
@@ -320,7 +320,7 @@ static void rolled_back_with_its_entry(void)
     cluster_compact(c, 1, 4);
     append_with(c, APPEND(2, 2, 4, 2, TERMS(2), 4), &five);
     CHECK_EQ(latest(c, 1)->count, 5);
-    append_with(c, APPEND(3, 3, 4, 2, TERMS(3), 4), NULL);
+    append_with(c, APPEND(3, 3, 4, 2, TERMS(3), 4), nullptr);
     CHECK_EQ(latest(c, 1)->count, 4);
     CHECK_EQ(latest(c, 1)->index, 3);
     cluster_restart(c, 1);
@@ -552,7 +552,7 @@ static void dropped_one_is_needed(void)
         struct cluster *c = cluster_new((struct cluster_plan){.alone = true});
         struct raft *r = cluster_core(c, 1);
         append_with(c, APPEND(2, 2, 1, 1, TERMS(2), 1), &joint);
-        append_with(c, APPEND(2, 2, 2, 2, NULL, 2), NULL);
+        append_with(c, APPEND(2, 2, 2, 2, nullptr, 2), nullptr);
         CHECK(raft_change_pending(r)); /* C_old,new is committed: C_new is to come */
         append_with(c, APPEND(2, 2, 2, 2, TERMS(2), commit), &new);
         for (int i = 0; i < 25; i++) {

@@ -169,7 +169,7 @@ static void given_up_before_a_transfer(void)
     promise(c, 3, c->now_us, ELECTION_TIMEOUT);
     CHECK_EQ(raft_read_lease_until_us(cluster_core(c, 1)), 0);
     /* In another term there may be one again. */
-    cluster_append(c, 1, APPEND(2, 3, 2, 2, NULL, 2));
+    cluster_append(c, 1, APPEND(2, 3, 2, 2, nullptr, 2));
     cluster_become_ready(c, 1);
     cluster_feed(c, 1,
                  (struct raft_message){.type = RAFT_HEARTBEAT_REPLY,
@@ -322,10 +322,10 @@ static void follower_takes_a_round(void)
 static void followers_promise(void)
 {
     struct cluster *c = cluster_new((struct cluster_plan){.alone = true});
-    const struct raft_message *reply = cluster_append(c, 1, APPEND(2, 2, 1, 1, NULL, 1));
+    const struct raft_message *reply = cluster_append(c, 1, APPEND(2, 2, 1, 1, nullptr, 1));
     REQUIRE(reply && reply->accepted);
     CHECK_EQ(reply->promise_us, ELECTION_TIMEOUT);
-    reply = cluster_append(c, 1, APPEND(2, 2, 9, 2, NULL, 1));
+    reply = cluster_append(c, 1, APPEND(2, 2, 9, 2, nullptr, 1));
     REQUIRE(reply && !reply->accepted);
     CHECK_EQ(reply->promise_us, ELECTION_TIMEOUT);
     reply = cluster_feed(

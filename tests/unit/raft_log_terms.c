@@ -282,7 +282,7 @@ static void full_table(void)
         cluster_tick(c, 1);
     }
     CHECK_EQ(raft_state(r), RAFT_FOLLOWER);
-    cluster_append(c, 1, APPEND(2, next + 5, last + 4, next + 2, NULL, last));
+    cluster_append(c, 1, APPEND(2, next + 5, last + 4, next + 2, nullptr, last));
     cluster_compact(c, 1, 1000); /* room again */
     CHECK_EQ(raft_runs_left(r), 1000);
     CHECK(cluster_append(c, 1,

@@ -27,7 +27,7 @@ static const struct raft_configuration *latest(struct cluster *c, raft_id id)
 
 static bool is_member(struct cluster *c, raft_id of, raft_id id)
 {
-    return raft_configuration_find(latest(c, of), id) != NULL;
+    return raft_configuration_find(latest(c, of), id) != nullptr;
 }
 
 static bool is_voter(struct cluster *c, raft_id of, raft_id id)
@@ -558,7 +558,7 @@ static bool is_sent_heartbeats(struct cluster *c, raft_id id)
     cluster_sleep(c, HEARTBEAT);
     cluster_tick(c, 1);
     cluster_beat_reply(c, 1, 2, 0);
-    return cluster_sent(c, RAFT_HEARTBEAT, 1, id) != NULL;
+    return cluster_sent(c, RAFT_HEARTBEAT, 1, id) != nullptr;
 }
 
 /* A lone leader that has removed 3, which has got only what was before. */

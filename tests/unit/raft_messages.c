@@ -60,7 +60,7 @@ static void every_request_is_answered(void)
                 if (type == RAFT_READ_INDEX && states[s] == RAFT_LEADER && term == 3) {
                     CHECK(!reply); /* of its own term: waits to be confirmed, and is answered when
                                       that fails */
-                    cluster_append(c, 1, APPEND(2, 9, 1, 1, NULL, 1));
+                    cluster_append(c, 1, APPEND(2, 9, 1, 1, nullptr, 1));
                     CHECK_EQ(cluster_count(c, RAFT_READ_INDEX_REPLY, 1, 2), 1);
                 } else {
                     REQUIRE(reply);

@@ -12,7 +12,7 @@ static void append_reply_waits(void)
 {
     struct cluster *c = cluster_new((struct cluster_plan){.alone = true});
     struct raft *r = cluster_core(c, 1);
-    cluster_append(c, 1, APPEND(2, 2, 1, 1, NULL, 1));
+    cluster_append(c, 1, APPEND(2, 2, 1, 1, nullptr, 1));
     cluster_disk_hold(c, 1);
     CHECK(!cluster_append(c, 1, APPEND(2, 2, 1, 1, TERMS(2, 2), 3)));
     CHECK_EQ(c->packet_count, 0);
@@ -20,7 +20,7 @@ static void append_reply_waits(void)
     CHECK_EQ(raft_durable_index(r), 1);
     CHECK_EQ(raft_commit_index(r), 3); /* known, but … */
     CHECK_EQ(c->nodes[1].applied, 1);  /* … not applied before it is durable here */
-    CHECK(cluster_append(c, 1, APPEND(2, 2, 1, 1, NULL, 3))); /* promises nothing new */
+    CHECK(cluster_append(c, 1, APPEND(2, 2, 1, 1, nullptr, 3))); /* promises nothing new */
     CHECK(cluster_disk_step(c, 1));
     CHECK_EQ(raft_durable_index(r), 3);
     CHECK_EQ(c->nodes[1].applied, 3);
@@ -35,7 +35,7 @@ static void append_reply_waits(void)
 static void writes_complete_one_by_one(void)
 {
     struct cluster *c = cluster_new((struct cluster_plan){.alone = true});
-    cluster_append(c, 1, APPEND(2, 2, 1, 1, NULL, 1));
+    cluster_append(c, 1, APPEND(2, 2, 1, 1, nullptr, 1));
     cluster_disk_hold(c, 1);
     for (raft_index i = 2; i <= 6; i++)
         CHECK(!cluster_append(c, 1, APPEND(2, 2, i - 1, i == 2 ? 1 : 2, TERMS(2), 1)));
@@ -58,7 +58,7 @@ static void writes_complete_one_by_one(void)
 static void completions_are_cumulative(void)
 {
     struct cluster *c = cluster_new((struct cluster_plan){.alone = true});
-    cluster_append(c, 1, APPEND(2, 2, 1, 1, NULL, 1));
+    cluster_append(c, 1, APPEND(2, 2, 1, 1, nullptr, 1));
     cluster_disk_hold(c, 1);
     for (raft_index i = 2; i <= 6; i++)
         cluster_append(c, 1, APPEND(2, 2, i - 1, i == 2 ? 1 : 2, TERMS(2), 1));
@@ -124,7 +124,7 @@ static void entry_that_came_back(void)
         for (int i = 0; i < completed; i++)
             CHECK(cluster_disk_step(c, 1));
         CHECK_EQ(raft_durable_index(cluster_core(c, 1)), completed == 3 ? 4 : 1);
-        CHECK_EQ(cluster_replied(c) != NULL, completed == 3);
+        CHECK_EQ(cluster_replied(c) != nullptr, completed == 3);
         cluster_crash(c, 1);
         cluster_restart(c, 1);
         CHECK(cluster_log_is(c, 1, 1,
@@ -142,7 +142,7 @@ static void many_replies_wait(void)
 {
     enum { APPENDS = RAFT_REPLIES_MAX + 60 };
     struct cluster *c = cluster_new((struct cluster_plan){.alone = true});
-    cluster_append(c, 1, APPEND(2, 2, 1, 1, NULL, 1));
+    cluster_append(c, 1, APPEND(2, 2, 1, 1, nullptr, 1));
     cluster_disk_hold(c, 1);
     uint32_t answered = 0;
     for (raft_index i = 2; i < 2 + APPENDS; i++) {
@@ -150,7 +150,7 @@ static void many_replies_wait(void)
             cluster_disk_step(c, 1); /* the fixture's disk takes no more */
         const struct raft_message *reply =
             cluster_append(c, 1, APPEND(2, 2, i - 1, i == 2 ? 1 : 2, TERMS(2), 1));
-        answered += reply != NULL;
+        answered += reply != nullptr;
         CHECK(!reply || !reply->accepted ||
               reply->match_index <= raft_durable_index(cluster_core(c, 1)));
     }
@@ -158,7 +158,7 @@ static void many_replies_wait(void)
          answered++)
         CHECK(packet.m.match_index <= raft_durable_index(cluster_core(c, 1)));
     cluster_disk_release(c, 1);
-    answered += cluster_count(c, RAFT_APPEND_REPLY, 1, 2) + (cluster_replied(c) != NULL);
+    answered += cluster_count(c, RAFT_APPEND_REPLY, 1, 2) + (cluster_replied(c) != nullptr);
     CHECK(answered >= APPENDS);
     CHECK_EQ(c->nodes[1].waiting_count, 0);
     CHECK_EQ(raft_durable_index(cluster_core(c, 1)), 1 + APPENDS);
@@ -437,10 +437,10 @@ static void impossible_starts(void)
  * entries, nor, while the term is not there, a vote or what a later life may take back. */
 static void no_room_for_replies(void)
 {
-    const struct raft_message *reply = NULL;
+    const struct raft_message *reply = nullptr;
     case_row("entries");
     struct cluster *c = cluster_new((struct cluster_plan){.alone = true});
-    cluster_append(c, 1, APPEND(2, 2, 1, 1, NULL, 1));
+    cluster_append(c, 1, APPEND(2, 2, 1, 1, nullptr, 1));
     cluster_disk_hold(c, 1);
     for (int i = 0; i < RAFT_REPLIES_MAX; i++)
         CHECK(!cluster_append(c, 1, APPEND(2, 2, 1, 1, TERMS(2), 1)));
@@ -455,8 +455,8 @@ static void no_room_for_replies(void)
     c = cluster_new((struct cluster_plan){.alone = true});
     cluster_disk_hold(c, 1);
     for (int i = 0; i < RAFT_REPLIES_MAX; i++)
-        CHECK(!cluster_append(c, 1, APPEND(2, 2, 1, 1, NULL, 1)));
-    reply = cluster_append(c, 1, APPEND(2, 2, 1, 1, NULL, 1));
+        CHECK(!cluster_append(c, 1, APPEND(2, 2, 1, 1, nullptr, 1)));
+    reply = cluster_append(c, 1, APPEND(2, 2, 1, 1, nullptr, 1));
     REQUIRE(reply && reply->accepted);
     CHECK_EQ(reply->match_index, 0);
     cluster_disk_release(c, 1);

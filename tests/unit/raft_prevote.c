@@ -122,7 +122,7 @@ static void stale_pre_votes_do_not_start(void)
     struct cluster *c = cluster_new((struct cluster_plan){.alone = true, .voters = 5});
     struct raft *r = cluster_core(c, 1);
     cluster_become(c, 1, RAFT_PRE_CANDIDATE); /* for term 2 */
-    cluster_append(c, 1, APPEND(2, 4, 1, 1, NULL, 1));
+    cluster_append(c, 1, APPEND(2, 4, 1, 1, nullptr, 1));
     cluster_become(c, 1, RAFT_PRE_CANDIDATE); /* for term 5 */
     for (raft_id from = 2; from <= 5; from++)
         cluster_feed(c, 1,
@@ -176,7 +176,7 @@ static void stale_log_gets_none(void)
 static void refused_while_a_leader_is_heard(void)
 {
     struct cluster *c = cluster_new((struct cluster_plan){.alone = true});
-    cluster_append(c, 1, APPEND(2, 1, 1, 1, NULL, 1));
+    cluster_append(c, 1, APPEND(2, 1, 1, 1, nullptr, 1));
     const struct raft_message *reply;
     for (int i = 0; i < 4; i++) {
         reply = cluster_feed(c, 1, pre_vote(3, 2, 9, 1));
@@ -333,7 +333,7 @@ static void for_the_term_we_are_in(void)
     }
     case_row("a leader known, no promise left");
     struct cluster *c = cluster_new((struct cluster_plan){.alone = true});
-    cluster_append(c, 1, APPEND(3, 5, 1, 1, NULL, 1));
+    cluster_append(c, 1, APPEND(3, 5, 1, 1, nullptr, 1));
     cluster_sleep(c, ELECTION_TIMEOUT);
     CHECK_EQ(raft_leader(cluster_core(c, 1)), 3);
     for (raft_term term = 5; term <= 6; term++) {
@@ -348,7 +348,7 @@ static void for_the_term_we_are_in(void)
 static void not_in_a_leaders_name(void)
 {
     struct cluster *c = cluster_new((struct cluster_plan){.alone = true});
-    cluster_append(c, 1, APPEND(3, 2, 1, 1, NULL, 1));
+    cluster_append(c, 1, APPEND(3, 2, 1, 1, nullptr, 1));
     struct raft_message m = pre_vote(2, 3, 9, 9);
     m.transfer = true;
     const struct raft_message *reply = cluster_feed(c, 1, m);

@@ -333,8 +333,8 @@ static int defined_vote(const char *voters, const char *granted, const char *ref
 {
     size_t yes = 0, no = 0, all = strlen(voters);
     for (const char *v = voters; *v; v++) {
-        yes += strchr(granted, *v) != NULL;
-        no += strchr(refused, *v) != NULL;
+        yes += strchr(granted, *v) != nullptr;
+        no += strchr(refused, *v) != nullptr;
     }
     return 2 * yes > all ? WON : 2 * (all - no) > all ? PENDING : LOST;
 }

@@ -245,7 +245,7 @@ static void dropped_with_leadership(void)
     cluster_read(c, 1, 1);
     cluster_read(c, 1, 2);
     uint64_t round = round_sent(c);
-    cluster_append(c, 1, APPEND(2, 3, 2, 2, NULL, 2));
+    cluster_append(c, 1, APPEND(2, 3, 2, 2, nullptr, 2));
     for (uint64_t id = 1; id <= 2; id++) {
         const struct raft_read_result *read = cluster_read_result(c, 1, id);
         REQUIRE(read);
@@ -280,7 +280,7 @@ static void rounds_belong_to_a_term(void)
     struct cluster *c = leader_of(3);
     cluster_read(c, 1, 1);
     uint64_t round = round_sent(c);
-    cluster_append(c, 1, APPEND(2, 3, 2, 2, NULL, 2));
+    cluster_append(c, 1, APPEND(2, 3, 2, 2, nullptr, 2));
     cluster_forget(c);
     cluster_become(c, 1, RAFT_LEADER);
     raft_term term = raft_term_current(cluster_core(c, 1));
@@ -365,7 +365,7 @@ static void question_confirms_itself(void)
                                    .term = raft_term_current(cluster_core(c, 1)),
                                    .read_id = 70};
         const struct raft_message *reply = cluster_feed(c, 1, ask);
-        CHECK_EQ(reply != NULL, rows[i].at_once);
+        CHECK_EQ(reply != nullptr, rows[i].at_once);
         CHECK(!reply || (reply->granted && reply->read_id == 70 &&
                          reply->read_index == raft_commit_index(cluster_core(c, 1))));
         CHECK(!cluster_read_result(c, 1, 9));
@@ -474,7 +474,7 @@ static void answer_to_an_earlier_life(void)
     REQUIRE(cluster_take(c, RAFT_READ_INDEX, 1, 2, &before));
     cluster_restart(c, 1);
     cluster_sleep(c, 1000);
-    cluster_append(c, 1, APPEND(2, 2, 2, 2, NULL, 1));
+    cluster_append(c, 1, APPEND(2, 2, 2, 2, nullptr, 1));
     CHECK_EQ(cluster_read(c, 1, 1), 0);
     struct raft_message reply = {.type = RAFT_READ_INDEX_REPLY,
                                  .from = 2,
@@ -534,7 +534,7 @@ static void repeated_under_a_new_number(void)
 static void reply_commits_what_is_verified(void)
 {
     struct cluster *c = cluster_new((struct cluster_plan){.alone = true, .log = TERMS(1, 1, 1)});
-    cluster_append(c, 1, APPEND(2, 2, 1, 1, NULL, 1));
+    cluster_append(c, 1, APPEND(2, 2, 1, 1, nullptr, 1));
     CHECK_EQ(cluster_read(c, 1, 1), 0);
     struct cluster_packet asked;
     REQUIRE(cluster_take(c, RAFT_READ_INDEX, 1, 2, &asked));

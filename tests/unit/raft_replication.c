@@ -126,7 +126,7 @@ static void consistency_check(void)
         struct cluster *c =
             cluster_new((struct cluster_plan){.alone = true, .log = TERMS(1, 2), .term = 3});
         const struct raft_message *reply =
-            cluster_append(c, 1, APPEND(2, 3, table[i].prev_index, table[i].prev_term, NULL, 0));
+            cluster_append(c, 1, APPEND(2, 3, table[i].prev_index, table[i].prev_term, nullptr, 0));
         REQUIRE(reply);
         CHECK_EQ(reply->accepted, table[i].accepted);
         CHECK_EQ(reply->term, 3);
@@ -157,16 +157,16 @@ static void conflicts_are_replaced(void)
         {TERMS(1, 2), 1, 1, TERMS(3, 4), TERMS(1, 3, 4), 2, 0, 1},
         {TERMS(1, 2), 0, 0, TERMS(1), TERMS(1, 2), 0, 0, 1}, /* has it: no write, nothing cut off */
         {TERMS(1, 2, 2), 1, 1, TERMS(2), TERMS(1, 2, 2), 0, 0, 1}, /* an old append, overtaken */
-        {TERMS(1, 2, 2), 1, 1, NULL, TERMS(1, 2, 2), 0, 3, 1},     /* … and the empty one */
+        {TERMS(1, 2, 2), 1, 1, nullptr, TERMS(1, 2, 2), 0, 3, 1},  /* … and the empty one */
         {TERMS(1, 2, 2), 1, 1, TERMS(2, 2, 4), TERMS(1, 2, 2, 4), 4, 0, 1},
         {TERMS(1, 2, 2), 1, 1, TERMS(2, 3), TERMS(1, 2, 3), 3, 0, 1},
         {TERMS(1, 2, 2, 2), 2, 2, TERMS(4), TERMS(1, 2, 4), 3, 0, 1},
         /* commit = min(leader's, last new entry) */
         {TERMS(1, 2), 2, 2, TERMS(2, 2), TERMS(1, 2, 2, 2), 3, 3, 3},
         {TERMS(1, 2), 2, 2, TERMS(2), TERMS(1, 2, 2), 3, 9, 3},
-        {TERMS(1, 2, 2, 2), 2, 2, NULL, TERMS(1, 2, 2, 2), 0, 9, 2},
+        {TERMS(1, 2, 2, 2), 2, 2, nullptr, TERMS(1, 2, 2, 2), 0, 9, 2},
         {TERMS(1, 2, 2, 2), 1, 1, TERMS(2), TERMS(1, 2, 2, 2), 0, 9, 2},
-        {TERMS(1, 2, 2, 2), 0, 0, NULL, TERMS(1, 2, 2, 2), 0, 4, 1},
+        {TERMS(1, 2, 2, 2), 0, 0, nullptr, TERMS(1, 2, 2, 2), 0, 4, 1},
     };
     for (size_t i = 0; i < sizeof(table) / sizeof(table[0]); i++) {
         case_row("row %zu", i);
@@ -271,7 +271,7 @@ static void no_success_after_a_new_term(void)
     cluster_disk_hold(c, 1);
     cluster_append(c, 1, APPEND(2, 2, 1, 1, TERMS(2, 2), 1));
     uint64_t context = c->last_context;
-    cluster_append(c, 1, APPEND(3, 3, 1, 1, NULL, 1));
+    cluster_append(c, 1, APPEND(3, 3, 1, 1, nullptr, 1));
     cluster_disk_release(c, 1);
     struct cluster_packet packet;
     bool answered = cluster_take(c, RAFT_APPEND_REPLY, 1, 2, &packet);
@@ -309,7 +309,7 @@ static void append_behind_a_snapshot(void)
     CHECK(reply->accepted);
     CHECK_EQ(reply->match_index, 5);
     CHECK(cluster_log_is(c, 1, 4, TERMS(2, 3)));
-    reply = cluster_append(c, 1, APPEND(2, 3, 3, 2, NULL, 0)); /* at its very end */
+    reply = cluster_append(c, 1, APPEND(2, 3, 3, 2, nullptr, 0)); /* at its very end */
     REQUIRE(reply);
     CHECK(reply->accepted);
     reply = cluster_append(c, 1, APPEND(2, 3, 1, 1, TERMS(1), 0)); /* all of it below */
@@ -319,7 +319,7 @@ static void append_behind_a_snapshot(void)
     reply = cluster_append(c, 1, APPEND(2, 4, 1, 1, TERMS(4), 0));
     REQUIRE(reply);
     CHECK(!reply->accepted);
-    reply = cluster_append(c, 1, APPEND(2, 4, 2, 4, NULL, 0));
+    reply = cluster_append(c, 1, APPEND(2, 4, 2, 4, nullptr, 0));
     REQUIRE(reply);
     CHECK(!reply->accepted);
     CHECK(cluster_log_is(c, 1, 4, TERMS(2, 3)));
@@ -407,7 +407,7 @@ static void fast_back_up(void)
         struct cluster *f =
             cluster_new((struct cluster_plan){.alone = true, .log = table[i].follower, .term = 9});
         const struct raft_message *reply = cluster_append(
-            f, 1, APPEND(2, first->term, first->prev_index, first->prev_term, NULL, 0));
+            f, 1, APPEND(2, first->term, first->prev_index, first->prev_term, nullptr, 0));
         REQUIRE(reply);
         CHECK_EQ(reply->accepted, table[i].hint == 0);
         if (table[i].hint) {

@@ -206,7 +206,7 @@ static void compaction_rules(void)
     struct cluster *c =
         cluster_new((struct cluster_plan){.alone = true, .log = TERMS(1, 1, 2, 2, 3, 3, 3)});
     struct raft *r = cluster_core(c, 1);
-    cluster_append(c, 1, APPEND(2, 3, 7, 3, NULL, 5));
+    cluster_append(c, 1, APPEND(2, 3, 7, 3, nullptr, 5));
     CHECK_EQ(raft_commit_index(r), 5);
     struct raft_snapshot s = {
         .index = 6, .term = 3, .configuration = cluster_configuration(1, 3, 0)};
@@ -249,7 +249,7 @@ static void installing_replaces_everything(void)
 {
     struct cluster *c = cluster_new((struct cluster_plan){.alone = true, .log = TERMS(1, 1, 1)});
     struct raft *r = cluster_core(c, 1);
-    cluster_append(c, 1, APPEND(2, 2, 3, 1, NULL, 1));
+    cluster_append(c, 1, APPEND(2, 2, 3, 1, nullptr, 1));
     struct raft_snapshot s = snapshot_at(11, 2, 2, 1);
     cluster_install(c, 1, &s);
     CHECK_EQ(raft_last_index(r), 11);
@@ -424,7 +424,7 @@ static void installed_beside_writes(void)
         case_row("conflicting %d", conflicting);
         struct cluster *c = cluster_new((struct cluster_plan){.alone = true});
         struct raft *r = cluster_core(c, 1);
-        cluster_append(c, 1, APPEND(2, 2, 1, 1, NULL, 1));
+        cluster_append(c, 1, APPEND(2, 2, 1, 1, nullptr, 1));
         cluster_disk_hold(c, 1);
         cluster_append(c, 1, APPEND(2, 2, 1, 1, TERMS(2, 2, 2), 1)); /* 2, 3, 4 */
         struct raft_snapshot s = conflicting ? snapshot_at(3, 3, 3, 0) : snapshot_at(3, 2, 3, 0);
@@ -465,7 +465,7 @@ static void late_completion(void)
     cluster_install(c, 1, &s);
     cluster_disk_release(c, 1);
     CHECK_EQ(raft_last_index(n->raft), 3);
-    cluster_append(c, 1, APPEND(3, 4, 3, 3, NULL, 3));
+    cluster_append(c, 1, APPEND(3, 4, 3, 3, nullptr, 3));
     cluster_disk_hold(c, 1);
     cluster_append(c, 1, APPEND(3, 4, 3, 3, TERMS(4, 4), 3));
     CHECK_EQ(cluster_step(c, 1, (struct raft_event){.type = RAFT_PERSISTED, .persist = persist}),

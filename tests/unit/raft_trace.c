@@ -38,9 +38,9 @@ static void sentences(void)
     const char *want = "leads in term 2: no-op at 2, commit 1";
     char text[100], cut[8];
 
-    CHECK_EQ(raft_trace_format(&leads, text, sizeof(text), NULL, NULL), strlen(want));
+    CHECK_EQ(raft_trace_format(&leads, text, sizeof(text), nullptr, nullptr), strlen(want));
     CHECK(strcmp(text, want) == 0);
-    CHECK_EQ(raft_trace_format(&leads, cut, sizeof(cut), NULL, NULL), strlen(want));
+    CHECK_EQ(raft_trace_format(&leads, cut, sizeof(cut), nullptr, nullptr), strlen(want));
     CHECK(strcmp(cut, "leads i") == 0);
 }
 

@@ -200,7 +200,7 @@ static void former_candidate_votes_once(void)
     struct cluster *c = cluster_new((struct cluster_plan){.alone = true});
     struct raft *r = cluster_core(c, 1);
     cluster_become(c, 1, RAFT_CANDIDATE);
-    cluster_append(c, 1, APPEND(3, 2, 1, 1, NULL, 1));
+    cluster_append(c, 1, APPEND(3, 2, 1, 1, nullptr, 1));
     CHECK_EQ(raft_state(r), RAFT_FOLLOWER);
     CHECK_EQ(raft_vote(r), 1);
     cluster_sleep(c, 3 * ELECTION_TIMEOUT);
@@ -230,7 +230,7 @@ static void granting_puts_off_the_timeout(void)
 {
     for (int granted = 0; granted <= 1; granted++) {
         struct cluster *c = cluster_new((struct cluster_plan){.alone = true});
-        cluster_append(c, 1, APPEND(2, 1, 1, 1, NULL, 1));
+        cluster_append(c, 1, APPEND(2, 1, 1, 1, nullptr, 1));
         uint64_t wake = c->nodes[1].wake_us;
         cluster_sleep(c, ELECTION_TIMEOUT);
         const struct raft_message *reply =

@@ -240,7 +240,7 @@ static void stop(struct rig *r)
 static void hand_over(struct rig *r)
 {
     r->nodes[2].paused = true;
-    CHECK_EQ(replica_transfer(rig_replica(r, 1), 2, r->now_us, NULL), 0);
+    CHECK_EQ(replica_transfer(rig_replica(r, 1), 2, r->now_us, nullptr), 0);
 }
 
 static void depose(struct rig *r)

@@ -167,7 +167,7 @@ static void slices_by_configurations(void)
         const struct raft_change move = {.kind = RAFT_MOVE, .id = 2};
 
         snprintf(a.url, sizeof(a.url), "http://moved:%d", 5000 + i);
-        REQUIRE(replica_change(rig_replica(r, 1), &move, &a, r->now_us, NULL) == 0);
+        REQUIRE(replica_change(rig_replica(r, 1), &move, &a, r->now_us, nullptr) == 0);
         rig_settle(r);
     }
     rig_start(r, 3);
@@ -296,7 +296,7 @@ static void add_learner(struct rig *r, raft_id id)
     r->nodes[id].played = true;
     snprintf(a.name, sizeof a.name, "n%d", (int)id);
     snprintf(a.url, sizeof a.url, "http://n%d", (int)id);
-    CHECK_EQ(replica_change(rig_replica(r, 1), &add, &a, r->now_us, NULL), 0);
+    CHECK_EQ(replica_change(rig_replica(r, 1), &add, &a, r->now_us, nullptr), 0);
     rig_settle(r);
 }
 
@@ -630,7 +630,7 @@ static void wire_over_a_change_of_leadership(void)
     CHECK_EQ(rig_count(r, RAFT_APPEND, 1, 3), 2);
     rig_feed(r, (struct raft_message){.type = RAFT_HEARTBEAT, .from = 2, .to = 1, .term = 9}, 0, 0,
              0);
-    while ((p = rig_find(r, RAFT_APPEND, 1, 0)) != NULL) { /* nothing more of what waited */
+    while ((p = rig_find(r, RAFT_APPEND, 1, 0)) != nullptr) { /* nothing more of what waited */
         CHECK(p->m.message.prev_index < 4);
         rig_lose(r, p);
     }
@@ -646,7 +646,7 @@ static void forget_those_to(struct rig *r, raft_id id)
 {
     struct rig_packet *p;
 
-    while (id != 0 && (p = rig_find(r, RAFT_MESSAGE_TYPES, 1, id)) != NULL) {
+    while (id != 0 && (p = rig_find(r, RAFT_MESSAGE_TYPES, 1, id)) != nullptr) {
         rig_forget(r, p);
     }
 }
@@ -660,7 +660,7 @@ static void answer_all(struct rig *r, raft_id silent)
     for (int beat = 0; beat < 5; beat++) {
         rig_settle(r);
         forget_those_to(r, silent);
-        while ((p = rig_nth(r, RAFT_APPEND, 1, 0, 0)) != NULL) {
+        while ((p = rig_nth(r, RAFT_APPEND, 1, 0, 0)) != nullptr) {
             rig_accept(r, p);
             rig_settle(r);
             forget_those_to(r, silent);
@@ -694,7 +694,7 @@ static void members_come_and_go(void)
             CHECK(rig_find(r, RAFT_APPEND, 1, id));
             answer_all(r, silent ? id : 0);
             CHECK_EQ(raft_configuration_latest(rig_core(r, 1))->count, 4);
-            CHECK_EQ(replica_change(rig_replica(r, 1), &remove, NULL, r->now_us, NULL), 0);
+            CHECK_EQ(replica_change(rig_replica(r, 1), &remove, nullptr, r->now_us, nullptr), 0);
             answer_all(r, silent ? id : 0);
             CHECK_EQ(raft_configuration_latest(rig_core(r, 1))->count, 3);
             CHECK_EQ(raft_commit_index(rig_core(r, 1)), raft_last_index(rig_core(r, 1)));
@@ -1230,7 +1230,7 @@ static void who_is_told(void)
     append.commit = 1; /* of the configuration, too */
     case_row("a leader");
     rig_lead(r);
-    CHECK_EQ(replica_change(rig_replica(r, 1), &remove, NULL, r->now_us, NULL), 0);
+    CHECK_EQ(replica_change(rig_replica(r, 1), &remove, nullptr, r->now_us, nullptr), 0);
     rig_settle(r);
     CHECK_EQ(rig_feed(r, asks, 0, 0, 0), 0);
     rig_accept(r, rig_find(r, RAFT_APPEND, 1, 2)); /* C_old,new is committed, C_new appended */

@@ -98,7 +98,7 @@ static void check_addresses(struct garbage *g)
         for (uint32_t i = 0; i < c->count; i++) {
             REQUIRE(replica_address(rig_replica(g->r, 1), c->members[i].id));
         }
-        c = c->index > 0 ? raft_configuration_at(core, c->index - 1) : NULL;
+        c = c->index > 0 ? raft_configuration_at(core, c->index - 1) : nullptr;
     }
 }
 

@@ -70,7 +70,7 @@ static void timed_out_writes_count(void)
 
 static void hung_log_takes_nothing(void)
 {
-    struct rig *r = without_commits(NULL);
+    struct rig *r = without_commits(nullptr);
     hasty_put(r);
     raft_index last = raft_last_index(rig_core(r, 2));
     rig_sleep(r, RIG_ELECTION / 2);
@@ -277,7 +277,7 @@ static void slow_sync(struct rig *r)
 
 static void slow_disk_is_called_slow(void)
 {
-    struct rig *r = without_commits(NULL);
+    struct rig *r = without_commits(nullptr);
     for (int i = 0; i < 2; i++) {
         hasty_put(r);
         hasty_put(r);
@@ -404,7 +404,7 @@ static void abstention_ends_with_later_commit(void)
     REQUIRE(successor > 1);
     rig_put_now(r, successor, "k", "later");
     rig_run(r, 2 * RIG_HEARTBEAT);
-    CHECK_EQ(replica_transfer(rig_replica(r, successor), 1, r->now_us, NULL), 0);
+    CHECK_EQ(replica_transfer(rig_replica(r, successor), 1, r->now_us, nullptr), 0);
     rig_run(r, RIG_ELECTION);
     CHECK_EQ(rig_leader(r), 1);
     CHECK(r->now_us < began_us + 12 * RIG_ELECTION); /* so the abstention has not merely run out */
@@ -471,7 +471,7 @@ static void hung_flush_withholds_snapshot(void)
 
 static void obstacles_are_named(void)
 {
-    struct rig *r = without_commits(NULL);
+    struct rig *r = without_commits(nullptr);
     rig_run(r, 4 * RIG_ELECTION);
     CHECK_EQ(obstacle(r, 1), REPLICA_NO_OBSTACLE); /* nothing waits */
     hasty_put(r);
@@ -537,7 +537,7 @@ static void stalled_only_voter_is_blocked(void)
     struct health_view h;
     rig_elect(r, 1);
     rig_start(r, 2);
-    REQUIRE(replica_change(rig_replica(r, 1), &change, &learner, r->now_us, NULL) == 0);
+    REQUIRE(replica_change(rig_replica(r, 1), &change, &learner, r->now_us, nullptr) == 0);
     rig_run(r, 2 * RIG_ELECTION);
     health_init(&h, rig_replica(r, 1), 1, RIG_ELECTION);
     CHECK(follower_is_writable(r, &h));
@@ -564,12 +564,12 @@ static void outdated_member_is_not_writable(void)
     struct health_view leader, learner;
     rig_elect(r, 1);
     rig_start(r, 4);
-    REQUIRE(replica_change(rig_replica(r, 1), &addition, &address, r->now_us, NULL) == 0);
+    REQUIRE(replica_change(rig_replica(r, 1), &addition, &address, r->now_us, nullptr) == 0);
     rig_run(r, 2 * RIG_ELECTION);
     health_init(&leader, rig_replica(r, 1), 1, RIG_ELECTION);
     health_init(&learner, rig_replica(r, 4), 4, RIG_ELECTION);
     r->held[1][4] = true;
-    REQUIRE(replica_change(rig_replica(r, 1), &removal, NULL, r->now_us, NULL) == 0);
+    REQUIRE(replica_change(rig_replica(r, 1), &removal, nullptr, r->now_us, nullptr) == 0);
     rig_run(r, RIG_HEARTBEAT);
     replica_peer_space(rig_replica(r, 1), 2, PEER_SPACE_NONE);
     CHECK_EQ(hasty_put(r), ERR_DISK_FULL);
@@ -599,7 +599,7 @@ static void former_leader_is_not_blocked(void)
     health_told(&h, &told);
     health_poll(&h, r->now_us);
     CHECK_EQ(peer_trouble_of(&h.troubles, 1), PEER_BLOCKED);
-    CHECK_EQ(replica_transfer(rig_replica(r, 1), 2, r->now_us, NULL), 0);
+    CHECK_EQ(replica_transfer(rig_replica(r, 1), 2, r->now_us, nullptr), 0);
     rig_run(r, RIG_ELECTION);
     health_poll(&h, r->now_us);
     CHECK_EQ(peer_trouble_of(&h.troubles, 1), PEER_WELL);
@@ -617,9 +617,9 @@ static void unknown_leader_is_no_leader(void)
     rig_run(r, 2 * RIG_HEARTBEAT);
     rig_cut(r, 3, true);
     rig_start(r, 4);
-    REQUIRE(replica_change(rig_replica(r, 1), &change, &added, r->now_us, NULL) == 0);
+    REQUIRE(replica_change(rig_replica(r, 1), &change, &added, r->now_us, nullptr) == 0);
     rig_run(r, 2 * RIG_ELECTION);
-    REQUIRE(replica_transfer(rig_replica(r, 1), 4, r->now_us, NULL) == 0);
+    REQUIRE(replica_transfer(rig_replica(r, 1), 4, r->now_us, nullptr) == 0);
     rig_run(r, RIG_ELECTION);
     rig_cut(r, 3, false);
     r->held[4][3] = true;

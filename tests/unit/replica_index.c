@@ -61,7 +61,7 @@ static unsigned steps_in_log(struct rig *r, raft_id id)
     for (raft_index i = 1; i <= rig_disk_last(&r->nodes[id]); i++) {
         const struct entry *e = rig_disk_entry(&r->nodes[id], i);
         count += e->kind == RAFT_NORMAL &&
-                 command_decode(slice_of(e->data, e->size), &c, NULL) == 0 &&
+                 command_decode(slice_of(e->data, e->size), &c, nullptr) == 0 &&
                  c.op == COMMAND_INDEX_STEP;
     }
     return count;

@@ -110,7 +110,7 @@ static void transfer_does_not_wait(void)
 {
     struct rig *r = begin();
     put(r);
-    CHECK_EQ(replica_transfer(rig_replica(r, 1), 3, r->now_us, NULL), 0);
+    CHECK_EQ(replica_transfer(rig_replica(r, 1), 3, r->now_us, nullptr), 0);
     rig_settle(r);
     CHECK_EQ(rig_leader(r), 3);
     rig_free(r);

@@ -15,7 +15,7 @@ static int move(struct rig *r, raft_id leader, raft_id id, const char *url)
 
     snprintf(a.name, sizeof a.name, "n%d", (int)id);
     snprintf(a.url, sizeof a.url, "%s", url);
-    return replica_change(rig_replica(r, leader), &change, &a, r->now_us, NULL);
+    return replica_change(rig_replica(r, leader), &change, &a, r->now_us, nullptr);
 }
 
 static const char *url_at(struct rig *r, raft_id node, raft_id id, raft_index index)
@@ -116,7 +116,7 @@ static void removed_after_moving(void)
     rig_elect(r, 1);
     CHECK_EQ(move(r, 1, 3, "http://elsewhere"), 0);
     rig_run(r, 2 * RIG_HEARTBEAT);
-    CHECK_EQ(replica_change(rig_replica(r, 1), &remove, NULL, r->now_us, NULL), 0);
+    CHECK_EQ(replica_change(rig_replica(r, 1), &remove, nullptr, r->now_us, nullptr), 0);
     rig_run(r, 2 * RIG_HEARTBEAT);
     for (raft_id id = 1; id <= 2; id++) {
         CHECK(!membership_by_id(replica_membership(rig_replica(r, id)), 3));

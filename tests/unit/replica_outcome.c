@@ -9,7 +9,7 @@ static void check_refused(const struct rig_request *q, int code, const char *mes
     CHECK_EQ(q->answer.code, code);
     CHECK_EQ(q->answer.outcome, OUTCOME_NOT_APPLIED);
     CHECK_EQ(q->answer.retryable, code != ERR_REMOVED);
-    CHECK(strstr(q->answer.message, message) != NULL);
+    CHECK(strstr(q->answer.message, message) != nullptr);
 }
 
 static void check_unknown(const struct rig_request *q, int code)
@@ -75,7 +75,7 @@ static void leadership_is_handed_over(void)
     struct rig *r = rig_new((struct rig_plan){0});
 
     rig_elect(r, 1);
-    CHECK_EQ(replica_transfer(rig_replica(r, 1), 2, r->now_us, NULL), 0);
+    CHECK_EQ(replica_transfer(rig_replica(r, 1), 2, r->now_us, nullptr), 0);
     refused_now(r, 1, false, ERR_NO_LEADER, "being transferred");
     rig_run(r, RIG_ELECTION);
     CHECK_EQ(rig_leader(r), 2);
@@ -91,16 +91,16 @@ static void a_transfer_that_was_told(void)
     CHECK(!replica_timeout_now_sent(rig_replica(r, 1)));
     r->held[1][2] = true;
     rig_put_now(r, 1, "k", "v");
-    CHECK_EQ(replica_transfer(rig_replica(r, 1), 2, r->now_us, NULL), 0);
+    CHECK_EQ(replica_transfer(rig_replica(r, 1), 2, r->now_us, nullptr), 0);
     rig_run(r, RIG_ELECTION + 1); /* it lacks an entry */
     CHECK_EQ(raft_transfer_target(rig_core(r, 1)), 0);
     CHECK(!replica_timeout_now_sent(rig_replica(r, 1)));
     r->held[1][2] = false;
     rig_run(r, RIG_ELECTION);
     r->held[1][2] = true;
-    CHECK_EQ(replica_transfer(rig_replica(r, 1), 2, r->now_us, NULL), 0);
+    CHECK_EQ(replica_transfer(rig_replica(r, 1), 2, r->now_us, nullptr), 0);
     CHECK(replica_timeout_now_sent(rig_replica(r, 1)));
-    CHECK(replica_transfer(rig_replica(r, 1), 3, r->now_us, NULL) != 0); /* one is under way */
+    CHECK(replica_transfer(rig_replica(r, 1), 3, r->now_us, nullptr) != 0); /* one is under way */
     CHECK(replica_timeout_now_sent(rig_replica(r, 1)));
     rig_run(r, RIG_ELECTION + 1);
     CHECK_EQ(raft_transfer_target(rig_core(r, 1)), 0);
@@ -211,7 +211,7 @@ static void removed(void)
     struct rig_request *read;
 
     rig_elect(r, 1);
-    CHECK_EQ(replica_change(rig_replica(r, 1), &change, NULL, r->now_us, NULL), 0);
+    CHECK_EQ(replica_change(rig_replica(r, 1), &change, nullptr, r->now_us, nullptr), 0);
     rig_run(r, RIG_ELECTION);
     REQUIRE(replica_removed(rig_replica(r, 3)));
     refused_now(r, 3, false, ERR_REMOVED, "removed");
@@ -234,7 +234,7 @@ static void told_that_it_is_removed(void)
 
     rig_elect(r, 1);
     rig_cut(r, 3, true);
-    CHECK_EQ(replica_change(rig_replica(r, 1), &change, NULL, r->now_us, NULL), 0);
+    CHECK_EQ(replica_change(rig_replica(r, 1), &change, nullptr, r->now_us, nullptr), 0);
     rig_run(r, 10 * RIG_ELECTION);
     CHECK(!replica_removed(rig_replica(r, 3)));
     rig_cut(r, 3, false);
@@ -255,9 +255,9 @@ static void told_by_a_follower(void)
     rig_elect(r, 1);
     rig_cut(r, 3, true);
     rig_start(r, 4);
-    CHECK_EQ(replica_change(rig_replica(r, 1), &change, &newcomer, r->now_us, NULL), 0);
+    CHECK_EQ(replica_change(rig_replica(r, 1), &change, &newcomer, r->now_us, nullptr), 0);
     rig_run(r, 10 * RIG_ELECTION);
-    CHECK_EQ(replica_transfer(rig_replica(r, 1), 4, r->now_us, NULL), 0);
+    CHECK_EQ(replica_transfer(rig_replica(r, 1), 4, r->now_us, nullptr), 0);
     rig_run(r, RIG_ELECTION);
     REQUIRE(raft_state(rig_core(r, 4)) == RAFT_LEADER);
     CHECK(!replica_removed(rig_replica(r, 3)));
@@ -305,7 +305,7 @@ static void handed_over_before_the_turn(void)
 
     rig_lead(r);
     q = rig_put(r, 1, "k", "v");
-    CHECK_EQ(replica_transfer(rig_replica(r, 1), 2, r->now_us, NULL), 0);
+    CHECK_EQ(replica_transfer(rig_replica(r, 1), 2, r->now_us, nullptr), 0);
     rig_turn(r, 1);
     check_refused(q, ERR_NO_LEADER, "being transferred");
     rig_free(r);
@@ -393,7 +393,7 @@ static void the_leaders_disk_is_slow(void)
 static void the_leaders_disk_stands_still(void)
 {
     struct rig *r = rig_new((struct rig_plan){0});
-    struct rig_request *q = NULL;
+    struct rig_request *q = nullptr;
 
     rig_elect(r, 1);
     r->nodes[1].hold.disk = true;

@@ -273,7 +273,7 @@ static void applies_and_reads_in_order(void)
 static void random_reads_and_writes(void)
 {
     struct rig *r = rig_new((struct rig_plan){0});
-    struct rig_request *write = NULL, *reads[400];
+    struct rig_request *write = nullptr, *reads[400];
     raft_index answered = 0, least[400];
     size_t count = 0;
     struct prng p;
@@ -394,7 +394,7 @@ static void transfer_ends_the_lease(void)
     r->nodes[1].hold.results = true;
     rig_settle(r);
     CHECK_EQ(q->evaluations, 1);
-    CHECK_EQ(replica_transfer(rig_replica(r, 1), 2, r->now_us, NULL), 0);
+    CHECK_EQ(replica_transfer(rig_replica(r, 1), 2, r->now_us, nullptr), 0);
     rig_result_one(r, 1);
     CHECK_EQ(q->answers, 0);
     rig_feed(r, (struct raft_message){.type = RAFT_HEARTBEAT, .from = 2, .to = 1, .term = 9}, 0, 0,
@@ -419,7 +419,7 @@ static void lease_of_an_earlier_term(void)
     rig_settle(r);
     CHECK_EQ(q->evaluations, 1);
     CHECK(q->replica.read_lease_until_us > r->now_us + RIG_ELECTION / 2);
-    CHECK_EQ(replica_transfer(rig_replica(r, 1), 2, r->now_us, NULL), 0);
+    CHECK_EQ(replica_transfer(rig_replica(r, 1), 2, r->now_us, nullptr), 0);
     rig_run(r, 1);
     REQUIRE(rig_leader(r) == 2);
     rig_settle(r);
@@ -427,7 +427,7 @@ static void lease_of_an_earlier_term(void)
     rig_settle(r);
     CHECK_EQ(write->answer.code, 0);
     CHECK_EQ(write->answers, 1);
-    CHECK_EQ(replica_transfer(rig_replica(r, 2), 1, r->now_us, NULL), 0);
+    CHECK_EQ(replica_transfer(rig_replica(r, 2), 1, r->now_us, nullptr), 0);
     rig_run(r, 1);
     REQUIRE(rig_leader(r) == 1);
     rig_run(r, RIG_HEARTBEAT);

@@ -173,10 +173,10 @@ static void transfer_passes_over_damaged_member(void)
     for (raft_id damaged = 2; damaged <= 3; damaged++) {
         replica_peer_condition(rig_replica(r, 1), damaged, PEER_DAMAGED);
         replica_peer_condition(rig_replica(r, 1), 5 - damaged, PEER_SOUND);
-        CHECK_EQ(replica_transfer(rig_replica(r, 1), 0, r->now_us, NULL), 0);
+        CHECK_EQ(replica_transfer(rig_replica(r, 1), 0, r->now_us, nullptr), 0);
         CHECK_EQ(raft_transfer_target(rig_core(r, 1)), 5 - damaged);
         rig_run(r, RIG_ELECTION);
-        CHECK_EQ(replica_transfer(rig_replica(r, 5 - damaged), 1, r->now_us, NULL), 0);
+        CHECK_EQ(replica_transfer(rig_replica(r, 5 - damaged), 1, r->now_us, nullptr), 0);
         rig_run(r, RIG_ELECTION);
     }
     rig_free(r);

@@ -643,7 +643,7 @@ static void requests_while_switching(void)
         CHECK_EQ(late[i]->answers, 1);
         CHECK_EQ(late[i]->answer.code, ERR_TIMEOUT);
     }
-    CHECK_EQ(replica_transfer(rig_replica(r, 3), 1, r->now_us, NULL), ERR_NO_LEADER);
+    CHECK_EQ(replica_transfer(rig_replica(r, 3), 1, r->now_us, nullptr), ERR_NO_LEADER);
     for (int i = 0; i < 4; i++) {
         CHECK_EQ(q[i]->answers, 0);
     }
@@ -913,7 +913,7 @@ static void low_disk_hands_over(void)
     rig_put_now(r, leader, "k", "v");
     /* It gets leadership back: away with it again, when it may. */
     rig_run(r, RIG_ELECTION);
-    CHECK_EQ(replica_transfer(rig_replica(r, leader), 1, r->now_us, NULL), 0);
+    CHECK_EQ(replica_transfer(rig_replica(r, leader), 1, r->now_us, nullptr), 0);
     rig_run(r, RIG_ELECTION);
     REQUIRE(rig_leader(r) == 1);
     replica_disk_space(rig_replica(r, 1), 0, deletes, r->now_us);

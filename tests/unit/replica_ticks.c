@@ -132,7 +132,7 @@ static void short_terms_add_up(void)
     run(r, 1, "grant ttl=60000");
     for (raft_id term = 0; term < 20; term++) {
         rig_run(r, 4 * SECOND + SECOND / 2);
-        REQUIRE(replica_transfer(rig_replica(r, rig_leader(r)), 0, r->now_us, NULL) == 0);
+        REQUIRE(replica_transfer(rig_replica(r, rig_leader(r)), 0, r->now_us, nullptr) == 0);
         rig_settle(r);
     }
     CHECK_EQ(header_of(r, 1)->leases, 0);
@@ -243,7 +243,7 @@ static void history_gives_way(void)
         const char *name, *command;
         size_t value_bytes;
     } rows[] = {
-        {"a large value", NULL, 1000000},
+        {"a large value", nullptr, 1000000},
         {"the charge of a revocation", "revoke lease=9", 0},
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
@@ -274,7 +274,7 @@ static void renewal_passes_overload(void)
     struct replica_options options = rig_options();
     options.pending_writes_max = 10;
     struct rig *r = upgraded(options);
-    const struct rig_request *held = NULL, *q;
+    const struct rig_request *held = nullptr, *q;
     run(r, 1, "grant ttl=1000");
     replica_write_buffer_size(rig_replica(r, 1), options.write_buffer_bytes_max - 10000, r->now_us);
     while ((q = rig_put(r, 1, "k", "v"))->answers == 0)
@@ -292,7 +292,7 @@ static void tick_overtakes_gathering_writes(void)
     struct replica_options options = rig_options();
     options.batch_delay_us = 4 * SECOND;
     struct rig *r = upgraded(options);
-    const struct rig_request *held = NULL;
+    const struct rig_request *held = nullptr;
     run(r, 1, "grant ttl=1000");
     rig_run(r, 9 * SECOND / 10);
     r->nodes[2].hold.disk = r->nodes[3].hold.disk = true;
@@ -309,7 +309,7 @@ static void tick_overtakes_gathering_writes(void)
     for (raft_index i = 4; i < held->answer.result.index; i++) {
         const struct entry *e = rig_disk_entry(&r->nodes[1], i);
         struct command c;
-        REQUIRE(command_decode(slice_of(e->data, e->size), &c, NULL) == 0);
+        REQUIRE(command_decode(slice_of(e->data, e->size), &c, nullptr) == 0);
         CHECK(c.wall_ms <= held->answer.result.timestamp_ms);
     }
     rig_free(r);

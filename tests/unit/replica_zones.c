@@ -18,7 +18,7 @@ static void prefer(struct rig *r, const char *zone)
 /* Node 1 leads, and node 3 is the only one in the zone "east", which is preferred. */
 static struct rig *zoned(void)
 {
-    static const char *const zones[] = {NULL, "west", NULL, "east"};
+    static const char *const zones[] = {nullptr, "west", nullptr, "east"};
     const struct command upgrade = {.op = COMMAND_UPGRADE};
     struct rig *r = rig_new((struct rig_plan){.spares = 1});
     for (raft_id id = 1; id <= 3; id++) {
@@ -63,7 +63,7 @@ static bool waits(struct rig *r, unsigned timeouts)
 static void gives_up(struct rig *r, raft_id to)
 {
     CHECK_EQ(rig_leader(r), 3);
-    CHECK_EQ(replica_transfer(rig_replica(r, 3), to, r->now_us, NULL), 0);
+    CHECK_EQ(replica_transfer(rig_replica(r, 3), to, r->now_us, nullptr), 0);
     rig_run(r, RIG_HEARTBEAT);
     CHECK_EQ(rig_leader(r), to);
 }
@@ -124,7 +124,7 @@ static void learner_is_passed_over(void)
     struct rig *r = zoned();
     r->nodes[4].zone = "south";
     rig_start(r, 4);
-    CHECK_EQ(replica_change(rig_replica(r, 1), &add, &address, r->now_us, NULL), 0);
+    CHECK_EQ(replica_change(rig_replica(r, 1), &add, &address, r->now_us, nullptr), 0);
     prefer(r, "south");
     CHECK_EQ(next_attempt(r, LONG), LONG);
     CHECK(strcmp(replica_zone_of(rig_replica(r, 1), 4), "south") == 0);
@@ -231,12 +231,12 @@ static void command_is_strict(void)
     uint8_t bytes[64] = {0};
     size_t len = command_encoded_bytes(&c);
     command_encode(&c, bytes);
-    CHECK_EQ(command_decode(slice_of(bytes, len), &back, NULL), 0);
+    CHECK_EQ(command_decode(slice_of(bytes, len), &back, nullptr), 0);
     CHECK(back.op == COMMAND_PREFER && slice_compare(back.zone, c.zone) == 0);
-    CHECK_EQ(command_decode(slice_of(bytes, len - 1), &back, NULL), ERR_CORRUPT);
-    CHECK_EQ(command_decode(slice_of(bytes, len + 1), &back, NULL), ERR_CORRUPT);
+    CHECK_EQ(command_decode(slice_of(bytes, len - 1), &back, nullptr), ERR_CORRUPT);
+    CHECK_EQ(command_decode(slice_of(bytes, len + 1), &back, nullptr), ERR_CORRUPT);
     bytes[len - 1] = '"';
-    CHECK_EQ(command_decode(slice_of(bytes, len), &back, NULL), ERR_CORRUPT);
+    CHECK_EQ(command_decode(slice_of(bytes, len), &back, nullptr), ERR_CORRUPT);
     CHECK(!zone_valid(slice_str("0123456789.0123456789-0123456789_")));
 }
 

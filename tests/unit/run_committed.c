@@ -23,13 +23,13 @@ static const struct example {
     uint64_t version;
     int code;
 } examples[] = {
-    {"before all writes", 9, 0, NULL, NULL, 0, 0},
+    {"before all writes", 9, 0, nullptr, nullptr, 0, 0},
     {"at a write", 20, 3, "k", "b", 20, 0},
-    {"after a delete", 30, 9, NULL, NULL, 0, 0},
+    {"after a delete", 30, 9, nullptr, nullptr, 0, 0},
     {"a write of unknown outcome", 25, 0, "k", "unknown", 22, 0},
     {"… that was overwritten", 25, 0, "k", "unknown", 15, ERR_CORRUPT},
     {"… or came later", 25, 0, "k", "unknown", 26, ERR_CORRUPT},
-    {"a row is missing", 25, 0, NULL, NULL, 0, ERR_CORRUPT},
+    {"a row is missing", 25, 0, nullptr, nullptr, 0, ERR_CORRUPT},
     {"an older row", 20, 0, "k", "a", 10, ERR_CORRUPT},
     {"a later row", 19, 0, "k", "b", 20, ERR_CORRUPT},
     {"another value", 20, 0, "k", "a", 20, ERR_CORRUPT},
@@ -52,7 +52,7 @@ static int next(void *example, struct row *row, struct err *err)
         return err_set(err, ERR_NOT_FOUND, "no more rows");
     *row =
         (struct row){.key = slice_str(e->key), .value = slice_str(e->value), .version = e->version};
-    e->key = NULL;
+    e->key = nullptr;
     return 0;
 }
 
@@ -64,11 +64,11 @@ int main(void)
     history_init(&h);
     history_parser_init(&parser, &h, "calls", HISTORY_JSON);
     for (size_t i = 0; i < sizeof(calls) / sizeof(calls[0]); i++)
-        must(history_parse(&parser, slice_str(calls[i]), false, &used, NULL) == 0);
+        must(history_parse(&parser, slice_str(calls[i]), false, &used, nullptr) == 0);
     for (size_t i = 0; i < sizeof(examples) / sizeof(examples[0]); i++) {
         struct example e = examples[i];
         const struct state_base rows = {.self = &e, .seek = seek, .next = next};
-        is_i64(committed_judge(&h, e.index, e.asked_ns, &rows, NULL), e.code, "%s", e.what);
+        is_i64(committed_judge(&h, e.index, e.asked_ns, &rows, nullptr), e.code, "%s", e.what);
     }
     history_parser_release(&parser);
     history_release(&h);

@@ -32,9 +32,9 @@ static void set_up(void)
 {
     uint16_t target;
     f.listening = http_listen(&target);
-    REQUIRE(f.listening >= 0 && proxy_new(5, &f.proxy, NULL) == 0);
-    REQUIRE(proxy_add(f.proxy, "n1", 1, &f.one, &f.port_of_one, NULL) == 0);
-    REQUIRE(proxy_add(f.proxy, "n2", target, &f.two, &f.port, NULL) == 0);
+    REQUIRE(f.listening >= 0 && proxy_new(5, &f.proxy, nullptr) == 0);
+    REQUIRE(proxy_add(f.proxy, "n1", 1, &f.one, &f.port_of_one, nullptr) == 0);
+    REQUIRE(proxy_add(f.proxy, "n2", target, &f.two, &f.port, nullptr) == 0);
     f.client = http_dial(f.port);
     REQUIRE(f.client >= 0);
     f.server = http_accept(f.listening);
@@ -242,9 +242,9 @@ static void connections_share_a_narrow_link_that_has_a_window(void)
 static void a_closed_port_refuses(void)
 {
     set_up();
-    CHECK_EQ(proxy_open(f.proxy, f.two, false, NULL), 0);
+    CHECK_EQ(proxy_open(f.proxy, f.two, false, nullptr), 0);
     CHECK(http_dial(f.port) < 0);
-    CHECK_EQ(proxy_open(f.proxy, f.two, true, NULL), 0);
+    CHECK_EQ(proxy_open(f.proxy, f.two, true, nullptr), 0);
     int again = http_dial(f.port);
     CHECK(again >= 0);
     close(again);
@@ -257,7 +257,7 @@ static void a_node_that_does_not_listen_closes(void)
     set_up();
     uint16_t port;
     unsigned place;
-    REQUIRE(proxy_add(f.proxy, "n3", free_port(), &place, &port, NULL) == 0);
+    REQUIRE(proxy_add(f.proxy, "n3", free_port(), &place, &port, nullptr) == 0);
     int fd = http_dial(port);
     CHECK(fd >= 0 && http_closed(fd));
     close(fd);
@@ -286,8 +286,8 @@ static void a_child_holds_copies_of_the_sockets(void)
     flow_close(f.proxy, f.proxy->connections, true);
     pthread_mutex_unlock(&f.proxy->lock);
     CHECK(http_say(f.server, "late"));
-    CHECK_EQ(proxy_open(f.proxy, f.two, false, NULL), 0);
-    CHECK_EQ(proxy_open(f.proxy, f.two, true, NULL), 0);
+    CHECK_EQ(proxy_open(f.proxy, f.two, false, nullptr), 0);
+    CHECK_EQ(proxy_open(f.proxy, f.two, true, nullptr), 0);
     close(f.client);
     close(f.server);
     f.client = http_dial(f.port);
@@ -298,7 +298,7 @@ static void a_child_holds_copies_of_the_sockets(void)
     CHECK_EQ(stats.connections, 2);
     close(ends[0]);
     close(ends[1]);
-    waitpid(child, NULL, 0);
+    waitpid(child, nullptr, 0);
     tear_down();
 }
 

@@ -58,7 +58,7 @@ static void open_recorder(struct recorder *r)
     int fd = mkstemp(path);
     REQUIRE(fd >= 0);
     close(fd);
-    REQUIRE(recorder_open(r, path, NULL) == 0);
+    REQUIRE(recorder_open(r, path, nullptr) == 0);
 }
 
 /* The next line without its time; times must not decrease. */
@@ -66,9 +66,9 @@ static void check_line(FILE *f, const char *want)
 {
     static unsigned long long last;
     char line[512] = "", *time, *end;
-    CHECK(fgets(line, sizeof(line), f) != NULL);
+    CHECK(fgets(line, sizeof(line), f) != nullptr);
     time = strstr(line, ",\"time\":");
-    REQUIRE(time != NULL);
+    REQUIRE(time != nullptr);
     unsigned long long now = strtoull(time + strlen(",\"time\":"), &end, 10);
     CHECK(strcmp(end, "}\n") == 0 && now >= last);
     last = now;
@@ -80,7 +80,7 @@ static void check_line(FILE *f, const char *want)
 static void lines_are_those_of_the_manual(void)
 {
     struct recorder r;
-    struct slice key = slice_str("k"), none = slice_of(NULL, 0);
+    struct slice key = slice_str("k"), none = slice_of(nullptr, 0);
     struct record_call cas = {RECORD_CAS, key, slice_str("v"), none};
     struct record_call get = {RECORD_GET, key, none, none};
     struct record_call put = {RECORD_PUT, key, slice_of("\xff", 1), none};
@@ -106,9 +106,9 @@ static void lines_are_those_of_the_manual(void)
     CHECK_EQ(r.stats.totals[STATS_OK], 3);
     CHECK_EQ(r.stats.totals[STATS_UNKNOWN], 1);
     stats_release(&r.stats);
-    CHECK_EQ(recorder_close(&r, NULL), 0);
+    CHECK_EQ(recorder_close(&r, nullptr), 0);
     FILE *f = fopen(path, "re");
-    REQUIRE(f != NULL);
+    REQUIRE(f != nullptr);
     check_line(f, "{\"process\":0,\"type\":\"invoke\",\"op\":\"cas\",\"key\":\"k\",\"expect\":null,"
                   "\"value\":\"v\"");
     check_line(f, "{\"process\":1,\"type\":\"invoke\",\"op\":\"get\",\"key\":\"k\"");
@@ -142,7 +142,7 @@ static void a_condition_that_did_not_hold_is_an_answer(void)
     CHECK_EQ(r.stats.totals[STATS_UNMET], 1);
     CHECK_EQ(r.stats.totals[STATS_FAILED], 1);
     stats_release(&r.stats);
-    CHECK_EQ(recorder_close(&r, NULL), 0);
+    CHECK_EQ(recorder_close(&r, nullptr), 0);
     unlink(path);
 }
 
@@ -158,7 +158,7 @@ static void the_time_before_the_beginning_is_no_gap(void)
     recorder_return(&r, 0, &put, RECORD_OK, &done);
     CHECK(r.stats.last_write_us < 3600 * UINT64_C(1000000));
     stats_release(&r.stats);
-    CHECK_EQ(recorder_close(&r, NULL), 0);
+    CHECK_EQ(recorder_close(&r, nullptr), 0);
     unlink(path);
 }
 
@@ -208,14 +208,14 @@ static void a_refusal_fits_what_was_read(void)
         int expected, named, after;
         const char *why; /* NULL: it fits */
     } rows[] = {
-        {5, 7, 7, NULL},
-        {5, 7, 9, NULL},
-        {5, 7, 0, NULL},
-        {5, 0, 0, NULL},
-        {5, 0, 8, NULL},
-        {0, 7, 7, NULL},
-        {0, 7, 0, NULL},
-        {5, 7, NONE, NULL},
+        {5, 7, 7, nullptr},
+        {5, 7, 9, nullptr},
+        {5, 7, 0, nullptr},
+        {5, 0, 0, nullptr},
+        {5, 0, 8, nullptr},
+        {0, 7, 7, nullptr},
+        {0, 7, 0, nullptr},
+        {5, 7, NONE, nullptr},
         {5, NONE, 7, "did not name the key's version"},
         {0, NONE, NONE, "did not name the key's version"},
         {5, 5, 5, "that same version, 5"},
@@ -235,8 +235,8 @@ static void a_refusal_fits_what_was_read(void)
                             .after = (uint64_t)rows[i].after};
         case_row("%d, then %d, then %d", rows[i].expected, rows[i].named, rows[i].after);
         bool fits = refusal_fits(&r, why);
-        CHECK_EQ(fits, rows[i].why == NULL);
-        CHECK(fits || (rows[i].why && strstr(why, rows[i].why) != NULL));
+        CHECK_EQ(fits, rows[i].why == nullptr);
+        CHECK(fits || (rows[i].why && strstr(why, rows[i].why) != nullptr));
     }
     case_row_done();
 }
@@ -259,7 +259,7 @@ static void judge_elements(const char *list, bool good, const char *why)
     set_check_told(&t, 3, RECORD_OK);
     set_check_seen_list(&t, 3, slice_str(list));
     CHECK_EQ(set_check_judge(&t), good);
-    CHECK(strstr(t.why, why) != NULL);
+    CHECK(strstr(t.why, why) != nullptr);
     CHECK_EQ(t.acknowledged, 2);
     CHECK_EQ(t.unknown, 1);
     set_check_release(&t);
@@ -308,20 +308,20 @@ static void the_page_escapes_what_it_shows(void)
                            .events = &event,
                            .event_count = 1,
                            .measured_us = 2000000};
-    char *text = NULL;
+    char *text = nullptr;
     size_t bytes = 0;
     stats_init(&r.stats);
     stats_add(&r.stats, 100000, STATS_OK, true);
     stats_end(&r.stats, 2000000);
     FILE *f = open_memstream(&text, &bytes);
-    REQUIRE(f != NULL);
+    REQUIRE(f != nullptr);
     run_print_page(f, &o, &r);
     fclose(f);
-    CHECK(strstr(text, "&lt;script&gt;&quot;&amp;&#39;") != NULL);
-    CHECK(strstr(text, "<script") == NULL && strstr(text, "<b>bad") == NULL);
-    CHECK(strstr(text, "&lt;b&gt;bad&lt;/b&gt;") != NULL);
-    CHECK(strstr(text, "http:") == NULL && strstr(text, "src=") == NULL);
-    CHECK(strstr(text, "class=\"band\"") != NULL && strstr(text, "</html>") != NULL);
+    CHECK(strstr(text, "&lt;script&gt;&quot;&amp;&#39;") != nullptr);
+    CHECK(strstr(text, "<script") == nullptr && strstr(text, "<b>bad") == nullptr);
+    CHECK(strstr(text, "&lt;b&gt;bad&lt;/b&gt;") != nullptr);
+    CHECK(strstr(text, "http:") == nullptr && strstr(text, "src=") == nullptr);
+    CHECK(strstr(text, "class=\"band\"") != nullptr && strstr(text, "</html>") != nullptr);
     free(text);
     stats_release(&r.stats);
 }

@@ -39,7 +39,7 @@ static void *serve(void *argument)
         }
         close(fd);
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Waits until a fault would describe the first node with this text. */
@@ -65,9 +65,9 @@ static void a_node_is_called_leader_only_while_it_leads(void)
     char url[64];
     stub.listening = http_listen(&port);
     snprintf(url, sizeof(url), "http://127.0.0.1:%u", port);
-    must(fleet_init(&fleet, NULL, NULL, url, CLIENT_HTTP, NULL) == 0);
-    must(pthread_create(&thread, NULL, serve, &stub) == 0);
-    must(observer_new(&fleet, 0, &observer, NULL) == 0);
+    must(fleet_init(&fleet, nullptr, nullptr, url, CLIENT_HTTP, nullptr) == 0);
+    must(pthread_create(&thread, nullptr, serve, &stub) == 0);
+    must(observer_new(&fleet, 0, &observer, nullptr) == 0);
 
     CHECK(comes_to_be_called(&fleet, observer, "endpoint1 (leader)"));
     atomic_store(&stub.leads, false);
@@ -75,7 +75,7 @@ static void a_node_is_called_leader_only_while_it_leads(void)
     atomic_store(&stub.leads, true);
     CHECK(comes_to_be_called(&fleet, observer, "endpoint1 (leader)"));
     atomic_store(&stub.stop, true);
-    pthread_join(thread, NULL);
+    pthread_join(thread, nullptr);
     close(stub.listening);
     CHECK(comes_to_be_called(&fleet, observer, "endpoint1"));
 
@@ -85,10 +85,10 @@ static void a_node_is_called_leader_only_while_it_leads(void)
 
 static char *text_of(const struct run_report *report)
 {
-    char *text = NULL;
+    char *text = nullptr;
     size_t bytes;
     FILE *memory = open_memstream(&text, &bytes);
-    must(memory != NULL);
+    must(memory != nullptr);
     run_print_text(memory, &(struct run_options){0}, report);
     must(fclose(memory) == 0);
     return text;
@@ -112,7 +112,7 @@ static void an_election_is_timed_only_if_the_fault_hit_the_leader(void)
         run_event_note_leader(&e, rows[i].after_us);
         CHECK_EQ(e.leader_us, rows[i].leader_us);
         char *text = text_of(&(struct run_report){.events = &e, .event_count = 1});
-        CHECK(strstr(text, rows[i].text) != NULL);
+        CHECK(strstr(text, rows[i].text) != nullptr);
         free(text);
     }
     case_row_done();
@@ -133,9 +133,9 @@ static void a_gray_fault_has_a_row_with_its_latency_and_culprit(void)
     };
     char *text = text_of(&(struct run_report){.events = events, .event_count = 3});
     CHECK(strstr(text, "900 ms         2.5 ms   210 ms           -           7  "
-                       "named after 6.1 s (member_links_slow)\n  mtu-leader") != NULL);
-    CHECK(strstr(text, "not named\n  narrow") != NULL);
-    CHECK(strstr(text, "no member is at fault\n") != NULL);
+                       "named after 6.1 s (member_links_slow)\n  mtu-leader") != nullptr);
+    CHECK(strstr(text, "not named\n  narrow") != nullptr);
+    CHECK(strstr(text, "no member is at fault\n") != nullptr);
     free(text);
 }
 
@@ -147,9 +147,9 @@ static void outages_are_listed_with_their_times(void)
         if (slot < 9 || slot >= 20)
             stats_add(&report.stats, slot * 100000, STATS_OK, true);
     char *text = text_of(&report);
-    CHECK(strstr(text, "availability   86.0 % (") != NULL);
-    CHECK(strstr(text, "no answers from 0.9 to 2.0 s, from 9.7 to 10.0 s\n") != NULL);
-    CHECK(strstr(text, "without a successful write was 1200 ms\n") != NULL);
+    CHECK(strstr(text, "availability   86.0 % (") != nullptr);
+    CHECK(strstr(text, "no answers from 0.9 to 2.0 s, from 9.7 to 10.0 s\n") != nullptr);
+    CHECK(strstr(text, "without a successful write was 1200 ms\n") != nullptr);
     free(text);
     run_report_release(&report);
 }
@@ -161,7 +161,7 @@ static void a_long_list_of_outages_is_abbreviated(void)
     for (uint64_t slot = 0; slot < 100; slot += 2)
         stats_add(&report.stats, slot * 100000, STATS_OK, false);
     char *text = text_of(&report);
-    CHECK(strstr(text, "from 3.9 to 4.0 s, and 30 more times\n") != NULL);
+    CHECK(strstr(text, "from 3.9 to 4.0 s, and 30 more times\n") != nullptr);
     free(text);
     run_report_release(&report);
 }

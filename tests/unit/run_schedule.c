@@ -103,9 +103,9 @@ static void words_name_faults_and_several_at_once(void)
 {
     struct fault_set sets[FAULT_SETS_MAX];
     unsigned count = 9;
-    CHECK_EQ(fault_sets_parse("none", sets, &count, NULL), 0);
+    CHECK_EQ(fault_sets_parse("none", sets, &count, nullptr), 0);
     CHECK_EQ(count, 0);
-    CHECK_EQ(fault_sets_parse("kill,kill+partition,disk-full", sets, &count, NULL), 0);
+    CHECK_EQ(fault_sets_parse("kill,kill+partition,disk-full", sets, &count, nullptr), 0);
     REQUIRE(count == 3);
     CHECK_EQ(sets[0].count, 1);
     CHECK_EQ(sets[1].count, 2);
@@ -141,7 +141,7 @@ static void other_words_are_refused_by_name(void)
         struct err err = {0};
         case_row("\"%s\"", rows[i].text);
         CHECK_EQ(fault_sets_parse(rows[i].text, sets, &count, &err), ERR_USAGE);
-        CHECK(strstr(err.text, rows[i].says) != NULL);
+        CHECK(strstr(err.text, rows[i].says) != nullptr);
     }
     case_row_done();
 }

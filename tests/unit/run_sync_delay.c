@@ -31,7 +31,7 @@ static bool succeeds(pid_t pid)
 static void each_sync_is_delayed_and_then_succeeds(void)
 {
     struct sync_delay *d;
-    REQUIRE(sync_delay_new(&d, NULL) == 0);
+    REQUIRE(sync_delay_new(&d, nullptr) == 0);
     sync_delay_set(d, 0, DELAY_MS);
     uint64_t from_us = clock_now_us();
     CHECK(succeeds(start_child(d, 0)));
@@ -42,7 +42,7 @@ static void each_sync_is_delayed_and_then_succeeds(void)
 static void a_waiting_child_delays_neither_another_nor_its_successor(void)
 {
     struct sync_delay *d;
-    REQUIRE(sync_delay_new(&d, NULL) == 0);
+    REQUIRE(sync_delay_new(&d, nullptr) == 0);
     sync_delay_set(d, 1, HOUR_MS);
     pid_t waiting = start_child(d, 1);
     REQUIRE(waiting > 0);

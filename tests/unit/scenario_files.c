@@ -346,7 +346,7 @@ static void every_decision_has_a_sentence(void)
                                    .c = i / 9 % 3,
                                    .d = i / 27};
             char text[SCENARIO_LINE_BYTES / 2];
-            scenario_sentence(&t, 1, text, sizeof(text), longest_name, NULL);
+            scenario_sentence(&t, 1, text, sizeof(text), longest_name, nullptr);
             if (strncmp(text, "self", 4) != 0 || text[strlen(text) - 1] != '.' ||
                 strpbrk(text, "{|}") || strstr(text, "  ") || strstr(text, ".."))
                 case_fail("%s: \"%s\"", raft_trace_kind(&t), text);
@@ -358,7 +358,7 @@ static void sentences_are_truncated(void)
 {
     struct raft_trace t = {.decision = TRACE_FOLLOWS};
     char text[6];
-    scenario_sentence(&t, 1, text, sizeof(text), longest_name, NULL);
+    scenario_sentence(&t, 1, text, sizeof(text), longest_name, nullptr);
     CHECK(strcmp(text, "selfs") == 0);
 }
 
@@ -391,7 +391,7 @@ static void viewer_gets_sentences(void)
         " also need a majority of the 3 old voters.\n",
     };
     struct buf said;
-    struct scenario_viewer viewer = {ignore_prose, collect_step, NULL, &said};
+    struct scenario_viewer viewer = {ignore_prose, collect_step, nullptr, &said};
     struct scenario_result played;
     struct err err;
     buf_init(&said, SCENARIO_OUTPUT_BYTES);

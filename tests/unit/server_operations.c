@@ -70,7 +70,7 @@ static const char *unset_column(const struct operation *row)
         const char *name;
         bool set;
     } columns[] = {
-        {"name", row->name != NULL},
+        {"name", row->name != nullptr},
         {"rule", row->rule != 0},
         {"route", row->route != 0},
         {"serve", row->serve || row->serve_member},

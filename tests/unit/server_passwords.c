@@ -143,14 +143,14 @@ static int await(const struct result *r)
     awaited = r;
     if (r->code == ERR_AGAIN)
         loop_run(loop);
-    awaited = NULL;
+    awaited = nullptr;
     return r->code;
 }
 
 static int submit(struct result *r, unsigned host, const char *name, const char *password)
 {
     const struct api_caller c = caller_of(host, name, password);
-    const struct auth_user *user = strcmp(name, "alice") == 0 ? &alice : NULL;
+    const struct auth_user *user = strcmp(name, "alice") == 0 ? &alice : nullptr;
     return r->code = passwords_verify(passwords, &c, user, ended, r);
 }
 
@@ -249,7 +249,7 @@ static void test_bcrypt(void)
 int main(void)
 {
     test_limits();
-    must(loop_new(&loop, NULL) == 0);
+    must(loop_new(&loop, nullptr) == 0);
     passwords = passwords_new(loop);
     test_verdicts();
     test_flood();

@@ -111,7 +111,7 @@ static struct auth *users_make(void)
     make((struct auth_change){AUTH_USER_REMOVE, .user = slice_str(caller_names[REMOVED])});
     make((struct auth_change){.action = AUTH_ENABLE});
     buf_init(&changes, 1 << 20);
-    must(state_auth_changes(rig.state, &changes, NULL) == 0);
+    must(state_auth_changes(rig.state, &changes, nullptr) == 0);
     auth_update(auth, slice_of(changes.data, changes.len));
     buf_release(&changes);
     kv_rig_release(&rig);
@@ -189,15 +189,15 @@ static void check_joining(const struct auth *none)
         struct api_request q = request_for(op);
         q.needs = AUTH_ADMIN;
         bool open = answered[op] || operations[op].rule == RULE_OPEN || op == API_ETCD_URLS;
-        int stranger = authorize(&joining, &q, NULL);
+        int stranger = authorize(&joining, &q, nullptr);
         q.caller.credentials.proof = API_MEMBER_CERTIFICATE;
-        ok(stranger == (open ? 0 : ERR_NO_LEADER) && authorize(&joining, &q, NULL) == 0,
+        ok(stranger == (open ? 0 : ERR_NO_LEADER) && authorize(&joining, &q, nullptr) == 0,
            "a joining node admits %s %s", operations[op].name,
            open ? "for anybody" : "only with a member's certificate");
         q = (struct api_request){.op = op, .needs = AUTH_ADMIN, .key = slice_str("/members")};
-        ok((authorize(&standby, &q, NULL) == 0) == open, "and so does one without a log");
+        ok((authorize(&standby, &q, nullptr) == 0) == open, "and so does one without a log");
         q.key = slice_str("/debug/log");
-        ok((authorize(&standby, &q, NULL) == 0) == (open || op == API_ADMIT),
+        ok((authorize(&standby, &q, nullptr) == 0) == (open || op == API_ADMIT),
            "which also shows its empty pages");
     }
 }
@@ -213,7 +213,7 @@ int main(void)
     for (enum api_op op = 0; op < API_OPS; op++) {
         const char *name = operations[op].name;
         unsigned want = allowed[op] | 1 << ADMIN;
-        must(name != NULL);
+        must(name != nullptr);
         is_u64(admitted(&closed, op), want, "%s admits only the listed callers", name);
         ok(admitted(&with_open_health, op) == (op == API_METRICS ? want | ALL : want) &&
                admitted(&open, op) == (ALL | 1 << ADMIN),

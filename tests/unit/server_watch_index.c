@@ -37,7 +37,7 @@ static bool visits_agree(struct watch_feed *tree, struct watch_feed **feeds, str
 
 int main(void)
 {
-    struct watch_feed *feeds[FEEDS], *tree = NULL;
+    struct watch_feed *feeds[FEEDS], *tree = nullptr;
     unsigned wrong_visits = 0, wrong_finds = 0, visits = 0;
     prng_seed(&prng, test_seed());
     for (unsigned i = 0; i < FEEDS; i++)
@@ -46,12 +46,12 @@ int main(void)
         unsigned i = (unsigned)prng_below(&prng, FEEDS);
         struct watch_feed *f = feeds[i];
         if (!f->shared) {
-            f->selection = (struct watch_selection){some_key(), some_key(), NULL, i};
+            f->selection = (struct watch_selection){some_key(), some_key(), nullptr, i};
             f->priority = prng_next(&prng);
         }
         tree = f->shared ? watch_index_remove(tree, f) : watch_index_insert(tree, f);
         f->shared = !f->shared;
-        wrong_finds += watch_index_find(tree, &f->selection) != (f->shared ? f : NULL);
+        wrong_finds += watch_index_find(tree, &f->selection) != (f->shared ? f : nullptr);
         wrong_visits += !visits_agree(tree, feeds, some_key(), &visits);
     }
     is_u64(wrong_finds, 0, "a feed is found exactly while it is in the tree");

@@ -34,7 +34,7 @@ static void apply(struct command c)
 {
     struct apply_result result;
     struct entry *e = make_entry(&c, state_applied(state) + 1, 1);
-    must(state_apply(state, e, &result, NULL) == 0 && result.status == 0);
+    must(state_apply(state, e, &result, nullptr) == 0 && result.status == 0);
     entry_unref(e);
 }
 
@@ -54,7 +54,7 @@ static void fill(void)
     const struct state_options options = store_options();
     struct kv_image image;
     store_file_open(&file);
-    must(kv_writer_image(file.writer, &image, NULL) == 0);
+    must(kv_writer_image(file.writer, &image, nullptr) == 0);
     counting = *file.base.history;
     counting.next = count_next;
     base = file.base;
@@ -66,7 +66,7 @@ static void fill(void)
         snprintf(names[i], NAME_BYTES, "k%03d", i);
     for (int i = 0; i < 2 * FEEDS + OTHERS; i++)
         put(i < FEEDS ? names[i] : i < FEEDS + OTHERS ? "other" : names[i - FEEDS - OTHERS]);
-    for (const struct memtable *m; (m = state_freeze(state)) != NULL; state_flushed(state, m))
+    for (const struct memtable *m; (m = state_freeze(state)) != nullptr; state_flushed(state, m))
         store_file_flush(&file, m);
 }
 
@@ -92,7 +92,7 @@ static struct watch_feed *feed_from(int key, kv_version version)
 static unsigned take(struct watch_feed *f)
 {
     unsigned count = 0;
-    for (struct watch_link *link; (link = f->fresh) != NULL; count++) {
+    for (struct watch_link *link; (link = f->fresh) != nullptr; count++) {
         f->fresh = link->next;
         if (--link->note->links == 0) {
             mem_free(link->note->text);

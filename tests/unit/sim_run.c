@@ -208,8 +208,8 @@ static void fewer_nodes_and_requests(void)
 {
     static struct sim_result result;
     struct sim_setup setup = {.seed = test_seed(), .voters = 7};
-    run_needy(NULL, &setup, &result);
-    sim_minimise(&setup, &result, run_needy, NULL);
+    run_needy(nullptr, &setup, &result);
+    sim_minimise(&setup, &result, run_needy, nullptr);
     CHECK_EQ(setup.voters, 3);
     CHECK_EQ(setup.requests, 8);
     CHECK(setup.from_us > 3000000 && setup.from_us <= 4000000);
@@ -258,7 +258,7 @@ static void setup_as_options(void)
         sim_setup_write(&from, &text);
         char *rest = (char *)text.data;
         for (const char *option; (option = strtok_r(rest, " ", &rest));)
-            CHECK_EQ(sim_setup_read(&to, option, strtok_r(rest, " ", &rest), NULL), 0);
+            CHECK_EQ(sim_setup_read(&to, option, strtok_r(rest, " ", &rest), nullptr), 0);
         CHECK(memcmp(&from, &to, offsetof(struct sim_setup, fewer_faults)) == 0);
         CHECK_EQ(to.fewer_faults, from.fewer_faults);
         buf_release(&text);

@@ -32,7 +32,7 @@ static void flush_values(struct world *w, unsigned count)
 
 static int checkpoint(struct world *w)
 {
-    return kv_writer_checkpoint(w->file.writer, &w->checkpointed, NULL);
+    return kv_writer_checkpoint(w->file.writer, &w->checkpointed, nullptr);
 }
 
 /* Ends after the first step. */
@@ -45,7 +45,7 @@ static void begin(struct world *w)
     kv_rig_init(&w->rig, &options);
     store_file_open(&w->file);
     flush_values(w, 1);
-    must(backup_source_open(w->file.dir, 1, w->file.writer, &source, &index, NULL) == 0);
+    must(backup_source_open(w->file.dir, 1, w->file.writer, &source, &index, nullptr) == 0);
     flush_values(w, BACKLOG_VALUES);
     for (int i = 0; i < 2; i++)
         must(checkpoint(w) == 0 && !kv_writer_catching_up(w->file.writer));
@@ -79,7 +79,7 @@ static void test_steps(void)
     }
     is_u64(w.checkpointed, w.rig.index, "the steps overtake the flushes");
     ok(most <= STEP_WRITES_MAX, "no step writes more than %" PRIu64 " pages", most);
-    must(test_vfs_rules("kv any powerloss", NULL) == 0);
+    must(test_vfs_rules("kv any powerloss", nullptr) == 0);
     end(&w, "in a power loss after the last step");
 }
 
@@ -87,9 +87,9 @@ static void test_scarce(void)
 {
     struct world w;
     begin(&w);
-    must(test_vfs_rules("kv write full after=10", NULL) == 0);
+    must(test_vfs_rules("kv write full after=10", nullptr) == 0);
     is_i64(checkpoint(&w), ERR_DISK_FULL, "a step reports a full disk");
-    must(test_vfs_rules("", NULL) == 0 && checkpoint(&w) == 0 && w.checkpointed == 0);
+    must(test_vfs_rules("", nullptr) == 0 && checkpoint(&w) == 0 && w.checkpointed == 0);
     kv_writer_scarce(w.file.writer, true);
     ok(checkpoint(&w) == 0 && w.checkpointed == w.rig.index, "a lack of space allows no pause");
     end(&w, "on a full disk");
@@ -99,7 +99,7 @@ static void test_failure(const char *rule)
 {
     struct world w;
     begin(&w);
-    must(test_vfs_rules(rule, NULL) == 0);
+    must(test_vfs_rules(rule, nullptr) == 0);
     is_i64(checkpoint(&w), ERR_IO, "a step fails after '%s'", rule);
     is_i64(checkpoint(&w), ERR_IO, "and is not tried again");
     end(&w, "by a failed step");

@@ -41,9 +41,9 @@ static void flush_some(struct world *w, unsigned deletes_of_4)
         value[len] = '\0';
         kv_rig_apply(&w->rig, i % 4 < deletes_of_4 ? make_delete(key) : make_put(key, value));
     }
-    must(kv_writer_flush(w->writer, state_freeze(w->rig.state), &w->digest, &keys, NULL) == 0);
+    must(kv_writer_flush(w->writer, state_freeze(w->rig.state), &w->digest, &keys, nullptr) == 0);
     kv_rig_flush(&w->rig);
-    must(kv_writer_checkpoint(w->writer, &moved, NULL) == 0);
+    must(kv_writer_checkpoint(w->writer, &moved, nullptr) == 0);
 }
 
 static void save(const struct world *w, struct image image)
@@ -58,12 +58,12 @@ static void judge(const struct world *w, bool *quickly, bool *by_sqlite)
     struct sq_meta meta = {0};
     sqlite3 *db;
     *quickly = *by_sqlite = false;
-    if (sq_open_immutable(w->path, &db, NULL) != 0)
+    if (sq_open_immutable(w->path, &db, nullptr) != 0)
         return;
-    *quickly = kv_file_check(db, NULL) == 0 && sq_meta_open(&meta, db, NULL) == 0 &&
-               kv_head_read(&meta, &head, NULL) == 0 && kv_file_is_whole(db, &head);
+    *quickly = kv_file_check(db, nullptr) == 0 && sq_meta_open(&meta, db, nullptr) == 0 &&
+               kv_head_read(&meta, &head, nullptr) == 0 && kv_file_is_whole(db, &head);
     sq_meta_close(&meta);
-    *by_sqlite = kv_file_verify(db, &head, NULL) == 0;
+    *by_sqlite = kv_file_verify(db, &head, nullptr) == 0;
     sq_close(db);
 }
 
@@ -75,16 +75,16 @@ static struct image test_held(struct world *w, unsigned deletes_of_4)
     struct digest then = w->digest;
     raft_index index, later;
     bool quickly, by_sqlite;
-    must(backup_source_open(w->dir, 1, w->writer, &source, &index, NULL) == 0);
+    must(backup_source_open(w->dir, 1, w->writer, &source, &index, nullptr) == 0);
     flush_some(w, deletes_of_4);
-    is_i64(backup_source_open(w->dir, 1, w->writer, &second, &later, NULL), ERR_AGAIN,
+    is_i64(backup_source_open(w->dir, 1, w->writer, &second, &later, nullptr), ERR_AGAIN,
            "no source while the file is behind");
     struct image image = {mem_alloc(backup_source_bytes(source)), backup_source_bytes(source)};
-    must(backup_source_read(source, 0, image.bytes, ODD, NULL) == 0);
-    must(backup_source_read(source, ODD, image.bytes + ODD, image.len - ODD, NULL) == 0);
+    must(backup_source_read(source, 0, image.bytes, ODD, nullptr) == 0);
+    must(backup_source_read(source, ODD, image.bytes + ODD, image.len - ODD, nullptr) == 0);
     backup_source_close(source);
     save(w, image);
-    ok(backup_prove(w->path, &facts, NULL) == 0 && facts.index == index &&
+    ok(backup_prove(w->path, &facts, nullptr) == 0 && facts.index == index &&
            digest_equal(facts.digest, then),
        "the state as it was when the source was opened");
     judge(w, &quickly, &by_sqlite);
@@ -139,14 +139,14 @@ static void test_format(uint64_t format, unsigned rounds)
     struct world w;
     prng_seed(&w.prng, 1);
     kv_rig_init(&w.rig, &options);
-    must(data_dir_open(store_fresh_path("source"), &w.dir, NULL) == 0);
+    must(data_dir_open(store_fresh_path("source"), &w.dir, nullptr) == 0);
     snprintf(w.path, sizeof(w.path), "%s/backup", data_dir_path(w.dir));
-    must(kv_store_prepare(w.dir, 1, true, NULL) == 0);
-    must(kv_writer_open(w.dir, 1, &(struct digest){.lo = 1}, &w.writer, NULL) == 0);
+    must(kv_store_prepare(w.dir, 1, true, nullptr) == 0);
+    must(kv_writer_open(w.dir, 1, &(struct digest){.lo = 1}, &w.writer, nullptr) == 0);
     if (format == STATE_FORMAT_3) {
         uint64_t keys;
         kv_rig_apply(&w.rig, (struct command){.op = COMMAND_UPGRADE});
-        must(kv_writer_flush(w.writer, state_freeze(w.rig.state), &w.digest, &keys, NULL) == 0);
+        must(kv_writer_flush(w.writer, state_freeze(w.rig.state), &w.digest, &keys, nullptr) == 0);
         kv_rig_flush(&w.rig);
     }
     flush_some(&w, 0);

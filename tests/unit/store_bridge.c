@@ -55,7 +55,7 @@ static void apply(struct run *r, struct command c)
     raft_index index = state_applied(r->state) + 1;
     c.cluster_time_ms = index * 200;
     struct entry *e = make_entry(&c, index, 1);
-    must(state_apply(r->state, e, &result, NULL) == 0 && result.status == 0);
+    must(state_apply(r->state, e, &result, nullptr) == 0 && result.status == 0);
     entry_unref(e);
 }
 
@@ -88,7 +88,7 @@ static bool flush_step(struct run *r)
     const struct memtable *before = r->written;
     if (before)
         state_flushed(r->state, before);
-    r->written = before ? NULL : state_freeze(r->state);
+    r->written = before ? nullptr : state_freeze(r->state);
     if (r->written)
         store_file_flush(&r->file, r->written);
     return before || r->written;
@@ -103,7 +103,7 @@ static void restart(struct run *r)
     if (r->state)
         state_free(r->state);
     store_file_reopen(&r->file);
-    must(kv_writer_image(r->file.writer, &image, NULL) == 0);
+    must(kv_writer_image(r->file.writer, &image, nullptr) == 0);
     r->state = state_new(&options, &r->file.base, &image.image);
     mem_free(image.sessions);
 }
@@ -142,7 +142,7 @@ static void step(struct run *r, struct watch *w)
     struct bridge_end end;
     if (!w->bridge)
         begin(r, w, floor);
-    int code = bridge_step(w->bridge, r->state, &end, NULL);
+    int code = bridge_step(w->bridge, r->state, &end, nullptr);
     if (code == ERR_AGAIN)
         return;
     uint32_t first = q->takes_row && !q->ignores_puts ? r->puts[q->from] & w->keys : 0;
@@ -161,7 +161,7 @@ static void step(struct run *r, struct watch *w)
         seen.refused++;
     }
     bridge_free(w->bridge);
-    w->bridge = NULL;
+    w->bridge = nullptr;
 }
 
 static void run_seed(uint64_t seed)
@@ -285,7 +285,7 @@ static void beginnings(void)
 int main(void)
 {
     const char *seeds = getenv("RAFTKV_SEEDS");
-    uint64_t first = test_seed(), count = seeds ? strtoull(seeds, NULL, 10) : SEEDS;
+    uint64_t first = test_seed(), count = seeds ? strtoull(seeds, nullptr, 10) : SEEDS;
     for (uint64_t seed = first; seed < first + count; seed++)
         run_seed(seed);
     ok(seen.resumed > 100 && seen.rows > 0 && seen.refused > 100,

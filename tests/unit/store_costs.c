@@ -22,7 +22,7 @@ static uint64_t bytes_written(void)
     FILE *f = fopen("/proc/thread-self/io", "re");
     while (f && fgets(line, sizeof(line), f))
         if (strncmp(line, "wchar: ", 7) == 0)
-            bytes = strtoull(line + 7, NULL, 10);
+            bytes = strtoull(line + 7, nullptr, 10);
     if (f)
         fclose(f);
     return bytes;
@@ -41,14 +41,14 @@ static struct log log_open(void)
 {
     struct log l = {.path = store_fresh_path("log")};
     struct log_store_state state;
-    must(data_dir_open(l.path, &l.dir, NULL) == 0);
-    must(log_store_open(l.dir, "n", &l.store, &state, NULL) == 0);
+    must(data_dir_open(l.path, &l.dir, nullptr) == 0);
+    must(log_store_open(l.dir, "n", &l.store, &state, nullptr) == 0);
     return l;
 }
 
 static void log_close(struct log *l)
 {
-    must(log_store_close(l->store, NULL) == 0);
+    must(log_store_close(l->store, nullptr) == 0);
     data_dir_close(l->dir);
 }
 
@@ -62,8 +62,8 @@ static void append(struct log *l, uint32_t entry_bytes)
                                 .entries = entries,
                                 .entry_count = APPEND,
                                 .format = STATE_FORMAT_LATEST};
-    must(log_store_write(l->store, &w, 1, NULL) == 0);
-    must(log_store_tidy(l->store, log_segment_bytes_default, false, NULL) == 0);
+    must(log_store_write(l->store, &w, 1, nullptr) == 0);
+    must(log_store_tidy(l->store, log_segment_bytes_default, false, nullptr) == 0);
     for (size_t i = 0; i < APPEND; i++)
         entry_unref(entries[i]);
 }
@@ -78,8 +78,8 @@ static void test_log_rows(void)
         append(&l, 100);
     log_close(&l);
     snprintf(file, sizeof(file), "%s/raft.db", l.path);
-    must(sq_open(file, SQ_READ, &db, NULL) == 0);
-    must(sq_integer(db, "SELECT count(*) FROM log", &rows, NULL) == 0);
+    must(sq_open(file, SQ_READ, &db, nullptr) == 0);
+    must(sq_integer(db, "SELECT count(*) FROM log", &rows, nullptr) == 0);
     sq_close(db);
     is_i64(rows, 10, "each append is one row");
 }
@@ -96,7 +96,7 @@ static void test_log_bytes(uint32_t entry_bytes, uint64_t most)
     while (l.last < 2 * kept) {
         append(&l, entry_bytes);
         if (l.last > kept && l.last % 1024 == 0)
-            must(log_store_compact(l.store, l.last - kept, 1, &members, NULL) == 0);
+            must(log_store_compact(l.store, l.last - kept, 1, &members, nullptr) == 0);
     }
     uint64_t each = (bytes_written() - before) / l.last;
     ok(each <= most, "the log writes %" PRIu64 " bytes for an entry of %u", each, entry_bytes);
@@ -128,8 +128,8 @@ static void test_lone_writes(uint32_t entry_bytes, bool compressed, uint64_t mos
                                     .entries = &e,
                                     .entry_count = 1,
                                     .format = STATE_FORMAT_5};
-        must(log_store_write(l.store, &w, 1, NULL) == 0);
-        must(log_store_tidy(l.store, log_segment_bytes_default, false, NULL) == 0);
+        must(log_store_write(l.store, &w, 1, nullptr) == 0);
+        must(log_store_tidy(l.store, log_segment_bytes_default, false, nullptr) == 0);
         entry_unref(e);
         before = l.last == WARM ? bytes_written() : before;
     }
@@ -145,14 +145,14 @@ static void apply(struct state *s, struct command c)
 {
     struct apply_result result;
     struct entry *e = make_entry(&c, state_applied(s) + 1, 1);
-    must(state_apply(s, e, &result, NULL) == 0 && result.status == 0);
+    must(state_apply(s, e, &result, nullptr) == 0 && result.status == 0);
     entry_unref(e);
 }
 
 static void flush(struct store_file *file, struct state *s)
 {
     state_freeze(s);
-    for (const struct memtable *m; (m = state_oldest_frozen(s)) != NULL; state_flushed(s, m))
+    for (const struct memtable *m; (m = state_oldest_frozen(s)) != nullptr; state_flushed(s, m))
         store_file_flush(file, m);
     store_file_checkpoint(file);
 }
@@ -169,7 +169,7 @@ static void test_state_bytes(uint8_t format, size_t value_bytes, size_t changed,
     struct prng p;
     prng_seed(&p, 1);
     store_file_open(&file);
-    must(kv_writer_image(file.writer, &image, NULL) == 0);
+    must(kv_writer_image(file.writer, &image, nullptr) == 0);
     struct state *s = state_new(&options, &file.base, &image.image);
     apply(s, (struct command){.op = COMMAND_UPGRADE, .format = format});
     for (int round = 0; round < 2; round++) {

@@ -33,7 +33,7 @@ static void set_fault(struct world *w)
     uint64_t seed = n > 0 ? 1 + world_pick(w, 1000000) : 0; /* 0: all that was not synced is lost */
     snprintf(rule, sizeof(rule), "* %s after=%" PRIu64 " seed=%" PRIu64, faults[n],
              world_pick(w, world_pick(w, 2) ? 40 : 400), seed);
-    must(test_vfs_rules(rule, NULL) == 0);
+    must(test_vfs_rules(rule, nullptr) == 0);
     if (w->verbose)
         diag("%s", rule);
 }
@@ -44,7 +44,7 @@ static void restart(struct world *w)
     if (test_vfs_dead())
         w->sum->power_losses++;
     else if (world_pick(w, 2)) {
-        must(test_vfs_rules("* any crash", NULL) == 0);
+        must(test_vfs_rules("* any crash", nullptr) == 0);
         w->sum->crashes++;
     }
     world_stop(w);
@@ -71,7 +71,7 @@ static void run_round(struct world *w)
             world_fail(w, "an error without a fault", &err);
     }
     w->sum->errors += code && !test_vfs_dead();
-    test_vfs_rules("", NULL);
+    test_vfs_rules("", nullptr);
     world_drop_snapshot(w);
     if (!w->failure && (code || test_vfs_dead() || world_pick(w, 4) == 0))
         restart(w);

@@ -84,7 +84,7 @@ static int judge(const char *path, raft_id member_id, struct err *err)
         while (same && log_store_compacting(s))
             same = log_store_compact_slice(s, err) == 0;
         verdict = same && count == ENTRIES - BASE;
-        log_store_close(s, NULL);
+        log_store_close(s, nullptr);
     }
     data_dir_close(dir);
     return verdict;
@@ -103,7 +103,7 @@ static void test_every_region(void)
     must(data_dir_open(whole, &dir, &err) == 0);
     must(log_store_open(dir, "n", &s, &state, &err) == 0);
     raft_id id = state.member_id;
-    log_store_close(s, NULL);
+    log_store_close(s, nullptr);
     data_dir_close(dir);
     uint64_t bytes = store_file_bytes(whole, "raft.db");
     unsigned refused = 0, harmless = 0;
@@ -161,11 +161,12 @@ static void change(const char *path, const char *name, const char *sql)
     sqlite3 *db;
     snprintf(file, sizeof(file), "%s/%s", path, name);
     must(sqlite3_open_v2(file, &db, SQLITE_OPEN_READWRITE, "unix") == SQLITE_OK);
-    if (sqlite3_exec(db, sql, NULL, NULL, NULL) != SQLITE_OK) {
+    if (sqlite3_exec(db, sql, nullptr, nullptr, nullptr) != SQLITE_OK) {
         diag("%s: %s", sql, sqlite3_errmsg(db));
         must(false);
     }
-    must(sqlite3_exec(db, "PRAGMA wal_checkpoint(TRUNCATE)", NULL, NULL, NULL) == SQLITE_OK);
+    must(sqlite3_exec(db, "PRAGMA wal_checkpoint(TRUNCATE)", nullptr, nullptr, nullptr) ==
+         SQLITE_OK);
     sqlite3_close(db);
 }
 
@@ -211,7 +212,7 @@ static void test_rows(void)
     must(data_dir_open(path, &dir, &err) == 0);
     is_i64(log_store_open(dir, "n", &s, &state, &err), 0,
            "a row that is not needed may be missing");
-    log_store_close(s, NULL);
+    log_store_close(s, nullptr);
     data_dir_close(dir);
 }
 
@@ -283,7 +284,7 @@ static void test_rot_behind_start(void)
            "others are read");
     entry_unref(got[0]);
     mem_free(got);
-    log_store_close(s, NULL);
+    log_store_close(s, nullptr);
     data_dir_close(dir);
     for (raft_index i = 0; i < N; i++)
         entry_unref(e[i]);
@@ -345,7 +346,7 @@ static void test_sessions(void)
     kv_rig_init(&rig, &options);
     must(data_dir_open(whole, &dir, &err) == 0);
     must(kv_store_prepare(dir, 1, true, &err) == 0);
-    must(kv_writer_open(dir, 1, NULL, &w, &err) == 0);
+    must(kv_writer_open(dir, 1, nullptr, &w, &err) == 0);
     store_apply_random(&rig, &prng, 300);
     must(kv_writer_flush(w, state_freeze(rig.state), &digest, &keys, &err) == 0);
     must(kv_writer_image(w, &image, &err) == 0 && image.image.session_count > 3);
@@ -360,7 +361,7 @@ static void test_sessions(void)
                  changes[i]);
         verify_sql(path, "kv.1.db", sql);
         must(data_dir_open(path, &dir, &err) == 0);
-        must(kv_writer_open(dir, 1, NULL, &w, &err) == 0);
+        must(kv_writer_open(dir, 1, nullptr, &w, &err) == 0);
         is_i64(kv_writer_image(w, &image, &err), ERR_CORRUPT, "a session with %s", changes[i]);
         has_str(err.text, "session", "is told to be one");
         kv_writer_close(w);
@@ -392,22 +393,23 @@ static void test_foreign(void)
     struct kv_writer *w;
     must(data_dir_open(path, &dir, &err) == 0);
     store_write_file(path, "kv.1.db", garbage, sizeof(garbage));
-    is_i64(kv_writer_open(dir, 1, NULL, &w, &err), ERR_CORRUPT, "a garbage kv.db");
+    is_i64(kv_writer_open(dir, 1, nullptr, &w, &err), ERR_CORRUPT, "a garbage kv.db");
     has_str(err.text, "kv.1.db: not a database", "is named");
     store_write_file(path, "kv.1.db", "", 0);
-    is_i64(kv_writer_open(dir, 1, NULL, &w, &err), ERR_CORRUPT, "an empty kv.db");
-    is_i64(kv_writer_open(dir, 2, NULL, &w, &err), ERR_CORRUPT, "a missing kv.db");
+    is_i64(kv_writer_open(dir, 1, nullptr, &w, &err), ERR_CORRUPT, "an empty kv.db");
+    is_i64(kv_writer_open(dir, 2, nullptr, &w, &err), ERR_CORRUPT, "a missing kv.db");
     verify_sql(path, "kv.1.db", "CREATE TABLE t(x); DROP TABLE t");
-    is_i64(kv_writer_open(dir, 1, NULL, &w, &err), ERR_CORRUPT, "a kv.db with nothing in it");
+    is_i64(kv_writer_open(dir, 1, nullptr, &w, &err), ERR_CORRUPT, "a kv.db with nothing in it");
     has_str(err.text, "kv.1.db: the database is empty", "is told to be one");
     must(kv_store_prepare(dir, 5, true, &err) == 0);
     verify_sql(path, "kv.5.db", "PRAGMA user_version=7");
-    is_i64(kv_writer_open(dir, 5, NULL, &w, &err), ERR_CORRUPT, "a newer kv.db");
+    is_i64(kv_writer_open(dir, 5, nullptr, &w, &err), ERR_CORRUPT, "a newer kv.db");
     has_str(err.text, "newer", "is told to be newer");
     verify_sql(path, "kv.5.db",
                "PRAGMA user_version=2; UPDATE meta SET value=9 WHERE "
                "name='applied_index'");
-    is_i64(kv_writer_open(dir, 5, NULL, &w, &err), ERR_CORRUPT, "a kv.db with a rotten meta row");
+    is_i64(kv_writer_open(dir, 5, nullptr, &w, &err), ERR_CORRUPT,
+           "a kv.db with a rotten meta row");
     has_str(err.text, "'applied_index'", "names the row");
     data_dir_close(dir);
 }
@@ -485,7 +487,7 @@ static void test_lock_of_killed(void)
     must(pipe(ready) == 0);
     pid_t child = fork();
     if (child == 0) {
-        char c = data_dir_open(path, &dir, NULL) == 0 ? 'y' : 'n';
+        char c = data_dir_open(path, &dir, nullptr) == 0 ? 'y' : 'n';
         if (write(ready[1], &c, 1) == 1)
             pause();
         _exit(1);
@@ -495,7 +497,7 @@ static void test_lock_of_killed(void)
     is_i64(data_dir_open(path, &dir, &err), ERR_LOCKED, "locked by another process");
     snprintf(pid, sizeof(pid), "process %ld ", (long)child);
     has_str(err.text, pid, "which is named");
-    must(kill(child, SIGKILL) == 0 && waitpid(child, NULL, 0) == child);
+    must(kill(child, SIGKILL) == 0 && waitpid(child, nullptr, 0) == child);
     is_i64(data_dir_open(path, &dir, &err), 0, "free when that one was killed");
     data_dir_close(dir);
     close(ready[0]);
@@ -517,7 +519,7 @@ static void test_lost_vote(void)
     w.hard.vote = 5;
     must(log_store_write(s, &w, 1, &err) == 0);
     store_copy_dir(path, copy);
-    log_store_close(s, NULL);
+    log_store_close(s, nullptr);
     data_dir_close(dir);
     store_cut_file(copy, "raft.db-wal", bytes);
     must(data_dir_open(copy, &dir, &err) == 0);
@@ -536,25 +538,26 @@ static void test_mark_after_stop(void)
     const struct log_write named = {.member_id = 7}, vote = {.hard_state = true,
                                                              .hard = {.term = 9, .vote = 5},
                                                              .marks_end = true};
-    must(data_dir_open(path, &dir, NULL) == 0 && log_store_open(dir, "n", &s, &state, NULL) == 0);
-    must(log_store_write(s, &named, 1, NULL) == 0 && log_store_close(s, NULL) == 0);
+    must(data_dir_open(path, &dir, nullptr) == 0 &&
+         log_store_open(dir, "n", &s, &state, nullptr) == 0);
+    must(log_store_write(s, &named, 1, nullptr) == 0 && log_store_close(s, nullptr) == 0);
     store_copy_dir(path, older);
-    must(log_store_open(dir, "n", &s, &state, NULL) == 0);
-    must(log_store_write(s, &vote, 1, NULL) == 0 && log_store_close(s, NULL) == 0);
+    must(log_store_open(dir, "n", &s, &state, nullptr) == 0);
+    must(log_store_write(s, &vote, 1, nullptr) == 0 && log_store_close(s, nullptr) == 0);
 
     char from[4096], file[4096];
     snprintf(from, sizeof(from), "%s/raft.db", older);
     snprintf(file, sizeof(file), "%s/raft.db", path);
     must(rename(from, file) == 0);
-    is_i64(log_store_open(dir, "n", &s, &state, NULL), ERR_CORRUPT,
+    is_i64(log_store_open(dir, "n", &s, &state, nullptr), ERR_CORRUPT,
            "writes that raft.db has lost are noticed after a clean stop too");
 
     must(unlink(file) == 0);
-    must(log_store_open(dir, "n", &s, &state, NULL) == 0);
-    must(log_store_write(s, &named, 1, NULL) == 0 && log_store_close(s, NULL) == 0);
-    s = NULL;
-    is_i64(log_store_open(dir, "n", &s, &state, NULL), 0, "a new log does not inherit the mark");
-    log_store_close(s, NULL);
+    must(log_store_open(dir, "n", &s, &state, nullptr) == 0);
+    must(log_store_write(s, &named, 1, nullptr) == 0 && log_store_close(s, nullptr) == 0);
+    s = nullptr;
+    is_i64(log_store_open(dir, "n", &s, &state, nullptr), 0, "a new log does not inherit the mark");
+    log_store_close(s, nullptr);
     data_dir_close(dir);
 }
 
@@ -568,17 +571,18 @@ static void test_lost_wal_after_new_id(void)
     const struct log_write named = {.member_id = 7}, vote = {.hard_state = true,
                                                              .hard = {.term = 9, .vote = 5},
                                                              .marks_end = true};
-    must(data_dir_open(path, &dir, NULL) == 0 && log_store_open(dir, "n", &s, &state, NULL) == 0);
-    must(log_store_write(s, &named, 1, NULL) == 0 && log_store_write(s, &vote, 1, NULL) == 0);
+    must(data_dir_open(path, &dir, nullptr) == 0 &&
+         log_store_open(dir, "n", &s, &state, nullptr) == 0);
+    must(log_store_write(s, &named, 1, nullptr) == 0 && log_store_write(s, &vote, 1, nullptr) == 0);
     store_copy_dir(path, copy);
-    log_store_close(s, NULL);
+    log_store_close(s, nullptr);
     data_dir_close(dir);
     store_cut_file(copy, "raft.db-wal", 0);
-    s = NULL;
-    must(data_dir_open(copy, &dir, NULL) == 0);
-    is_i64(log_store_open(dir, "n", &s, &state, NULL), ERR_CORRUPT,
+    s = nullptr;
+    must(data_dir_open(copy, &dir, nullptr) == 0);
+    is_i64(log_store_open(dir, "n", &s, &state, nullptr), ERR_CORRUPT,
            "the loss of the first WAL is noticed after the id was replaced");
-    log_store_close(s, NULL);
+    log_store_close(s, nullptr);
     data_dir_close(dir);
 }
 

@@ -45,9 +45,10 @@ static uint64_t model_bytes(struct state *s)
     kv_version floor = state_header(s)->floor;
     const struct state_scan scan = {.limit = UINT32_MAX, .bytes_max = UINT64_MAX, .at = floor};
     const struct event_reader reader = {&sum, wants_value, add_event, UINT32_MAX};
-    must(state_scan(s, &scan, add_row, &sum, &more, NULL) == 0);
+    must(state_scan(s, &scan, add_row, &sum, &more, nullptr) == 0);
     if (state_upgraded(state_header(s)))
-        must(state_events(s, &(struct event_position){.version = floor + 1}, &reader, NULL) == 0);
+        must(state_events(s, &(struct event_position){.version = floor + 1}, &reader, nullptr) ==
+             0);
     return sum;
 }
 
@@ -79,7 +80,7 @@ static void step(struct run *r, raft_index upgrade_at)
 {
     struct entry *e = store_history_entry(&r->prng, r->rig.state, upgrade_at, 1);
     struct apply_result result;
-    must(state_apply(r->rig.state, e, &result, NULL) == 0);
+    must(state_apply(r->rig.state, e, &result, nullptr) == 0);
     entry_unref(e);
     r->rig.index++;
     r->file.writer->tables.data_size.step_rows = 1 + (uint32_t)prng_below(&r->prng, 24);

@@ -57,7 +57,7 @@ static int try_start(struct member *m, const char *path, struct err *err)
     if (code == 0)
         code = kv_store_prepare(m->dir, 1, true, err);
     if (code == 0)
-        code = kv_writer_open(m->dir, 1, NULL, &m->kv, err);
+        code = kv_writer_open(m->dir, 1, nullptr, &m->kv, err);
     return code;
 }
 
@@ -73,7 +73,7 @@ static void start(struct member *m, const char *path)
 static void stop(struct member *m)
 {
     kv_writer_close(m->kv);
-    log_store_close(m->log, NULL);
+    log_store_close(m->log, nullptr);
     data_dir_close(m->dir);
     *m = (struct member){0};
 }
@@ -157,7 +157,7 @@ static void test_state(const char *operation)
         const char *what =
             checkpointed == rig.index ? store_kv_differs(m.dir, 1, rig.map) : "not checkpointed";
         data_dir_close(m.dir);
-        good = code == 0 ? what == NULL : image.image.applied >= checkpointed;
+        good = code == 0 ? what == nullptr : image.image.applied >= checkpointed;
         good = good && (!hit || code == ERR_IO);
 
         if (!good)
@@ -182,7 +182,7 @@ static bool stop_says(struct member *m, const char *word)
     close(ends[1]);
     must(read(ends[0], text, sizeof(text) - 1) >= 0);
     close(ends[0]);
-    return strstr(text, word) != NULL;
+    return strstr(text, word) != nullptr;
 }
 
 /* A second sync would succeed, and the WAL be moved and deleted on its word. */
@@ -197,10 +197,10 @@ static void test_stop(void)
     kv_rig_init(&rig, &options);
     start(&m, path);
     kv_rig_apply(&rig, make_put("key", "value"));
-    must(kv_writer_flush(m.kv, state_freeze(rig.state), &digest, &keys, NULL) == 0);
-    must(test_vfs_rules("kv sync error count=1", NULL) == 0);
+    must(kv_writer_flush(m.kv, state_freeze(rig.state), &digest, &keys, nullptr) == 0);
+    must(test_vfs_rules("kv sync error count=1", nullptr) == 0);
     ok(stop_says(&m, "kv.1.db"), "a sync that fails at a stop is logged");
-    must(test_vfs_rules("", NULL) == 0);
+    must(test_vfs_rules("", nullptr) == 0);
     ok(store_file_bytes(path, "kv.1.db-wal") > 0, "a sync that fails at a stop is not tried again");
     kv_rig_release(&rig);
 }
@@ -216,28 +216,28 @@ static void fail_wal_sync(const char *path, const char *file, struct kv_rig *rig
     start(&m, path);
     struct entry *e = store_entry(1, 1, 3000);
     struct log_write w = {.hard_state = true, .hard.term = 1, .entries = &e, .entry_count = 1};
-    must(log_store_write(m.log, &w, 1, NULL) == 0);
+    must(log_store_write(m.log, &w, 1, nullptr) == 0);
     entry_unref(e);
     stop(&m);
     start(&m, path);
     w.hard.term = 2; /* the WAL's header has a sync of its own */
     w.entry_count = 0;
-    must(log_store_write(m.log, &w, 1, NULL) == 0);
+    must(log_store_write(m.log, &w, 1, nullptr) == 0);
     kv_rig_apply(rig, (struct command){.op = COMMAND_PUT,
                                        .key = slice_str("key"),
                                        .value = slice_of(data, sizeof(data))});
-    must(kv_writer_flush(m.kv, state_freeze(rig->state), &digest, &keys, NULL) == 0);
+    must(kv_writer_flush(m.kv, state_freeze(rig->state), &digest, &keys, nullptr) == 0);
     kv_rig_flush(rig);
     snprintf(rule, sizeof(rule), "%s-wal sync error count=1", file);
-    must(test_vfs_rules(rule, NULL) == 0);
+    must(test_vfs_rules(rule, nullptr) == 0);
     raft_index index;
     if (strcmp(file, "raft.db") == 0) {
         e = store_entry(2, 2, sizeof(data));
         w.entry_count = 1;
-        must(log_store_write(m.log, &w, 1, NULL) == ERR_IO);
+        must(log_store_write(m.log, &w, 1, nullptr) == ERR_IO);
         entry_unref(e);
     } else {
-        must(kv_writer_checkpoint(m.kv, &index, NULL) == ERR_IO);
+        must(kv_writer_checkpoint(m.kv, &index, nullptr) == ERR_IO);
     }
     stop(&m);
 }
@@ -247,7 +247,7 @@ static void test_cached_wal(const char *file)
 {
     struct state_options options = kv_rig_options();
     struct err err = {0};
-    const char *what = NULL;
+    const char *what = nullptr;
     for (int seed = 1; seed <= 8 && !what; seed++) {
         struct member m = {0};
         struct kv_rig rig;
@@ -257,13 +257,13 @@ static void test_cached_wal(const char *file)
         fail_wal_sync(path, file, &rig);
         snprintf(rule, sizeof(rule), "%s sync powerloss after=%d seed=%d", file, 1 + seed % 2,
                  seed);
-        must(test_vfs_rules(rule, NULL) == 0);
+        must(test_vfs_rules(rule, nullptr) == 0);
         must(try_start(&m, path, &err) != 0 && test_vfs_dead());
         stop(&m);
         test_vfs_restart();
-        what = try_start(&m, path, &err) ? err.text : NULL;
+        what = try_start(&m, path, &err) ? err.text : nullptr;
         kv_writer_close(m.kv);
-        m.kv = NULL;
+        m.kv = nullptr;
         if (!what)
             what = store_kv_differs(m.dir, 1, rig.map);
         stop(&m);
@@ -336,7 +336,7 @@ static void look_from_outside(const char *dir)
     sqlite3 *db;
     snprintf(file, sizeof(file), "%s/kv.1.db", dir);
     must(sqlite3_open_v2(file, &db, SQLITE_OPEN_READWRITE, "unix") == SQLITE_OK);
-    must(sqlite3_exec(db, "SELECT count(*) FROM kv", NULL, NULL, NULL) == SQLITE_OK);
+    must(sqlite3_exec(db, "SELECT count(*) FROM kv", nullptr, nullptr, nullptr) == SQLITE_OK);
     must(sqlite3_close(db) == SQLITE_OK);
     must(store_file_bytes(dir, "kv.1.db-wal") == 0);
 }
@@ -351,7 +351,7 @@ static void test_reseal(const char *fault, bool hidden)
     struct member m;
     raft_index checkpointed = 0;
     uint64_t after = 0, pages = 0;
-    const char *before = store_fresh_path("looked-at"), *what = NULL;
+    const char *before = store_fresh_path("looked-at"), *what = nullptr;
     char rule[64];
     options.memtable_bytes_max = 1 << 30;
     kv_rig_init(&rig, &options);
@@ -427,7 +427,7 @@ static void test_lost_wal(void)
         must(unlink(wal) == 0);
         must(data_dir_open(path, &m.dir, &err) == 0);
         bool whole = kv_store_repair_checksums(m.dir, 1, &pages, &err) == 0;
-        bool is_old = whole && store_kv_differs(m.dir, 1, rig.map) == NULL;
+        bool is_old = whole && store_kv_differs(m.dir, 1, rig.map) == nullptr;
         data_dir_close(m.dir);
         refused += !whole;
         old += is_old;
@@ -439,7 +439,7 @@ static void test_lost_wal(void)
     kv_rig_flush(&rig);
     for (unsigned i = 0; i < count; i++) {
         must(data_dir_open(kept[i], &m.dir, &err) == 0);
-        wrong += store_kv_differs(m.dir, 1, rig.map) != NULL;
+        wrong += store_kv_differs(m.dir, 1, rig.map) != nullptr;
         data_dir_close(m.dir);
         store_remove_dir(kept[i]);
         mem_free(kept[i]);

@@ -116,25 +116,25 @@ static void test_switch(void)
     flush();
     is_i64(store_file_number(&file, "PRAGMA user_version"), 2, "a new file has format 2");
     store_file_checkpoint(&file);
-    must(b->view(b->self, &before, NULL) == 0 &&
-         b->seek(b->self, slice_str("key"), false, true, NULL) == 0);
+    must(b->view(b->self, &before, nullptr) == 0 &&
+         b->seek(b->self, slice_str("key"), false, true, nullptr) == 0);
     upgrade();
     ok(kv_writer_wal_bytes(file.writer) < 20 * PAGE_BYTES, "the switch rewrites no rows");
     write_keys(1, 1000);
     flush();
-    ok(b->get(b->self, slice_str("key00000"), true, &row, NULL) == 0 && row.version == 1 &&
-           b->next(b->self, &row, NULL) == 0 && row.version == 1 &&
-           b->system->get(b->system->self, row.key, true, &row, NULL) == ERR_NOT_FOUND &&
-           b->history->seek(b->history->self, 1, slice_str(""), NULL) == 0 &&
-           b->history->next(b->history->self, &event, NULL) == ERR_NOT_FOUND,
+    ok(b->get(b->self, slice_str("key00000"), true, &row, nullptr) == 0 && row.version == 1 &&
+           b->next(b->self, &row, nullptr) == 0 && row.version == 1 &&
+           b->system->get(b->system->self, row.key, true, &row, nullptr) == ERR_NOT_FOUND &&
+           b->history->seek(b->history->self, 1, slice_str(""), nullptr) == 0 &&
+           b->history->next(b->history->self, &event, nullptr) == ERR_NOT_FOUND,
        "a view from before the switch does not change");
-    ok(b->view(b->self, &after, NULL) == 0 && before == 3000 && after == 3002 &&
-           b->get(b->self, slice_str("key00000"), true, &row, NULL) == 0 && row.created == 1 &&
+    ok(b->view(b->self, &after, nullptr) == 0 && before == 3000 && after == 3002 &&
+           b->get(b->self, slice_str("key00000"), true, &row, nullptr) == 0 && row.created == 1 &&
            row.writes == 2 && row.value.len == 1000,
        "the next view shows format 3, and an old row counts as its key's first write");
     is_whole("the switched file is whole");
     store_file_stop(&file);
-    former_release.newer = NULL;
+    former_release.newer = nullptr;
     char *path = data_dir_join(file.dir, "kv.1.db");
     sq_format_probe(path, &former_release, &empty, &err);
     has_str(err.text, "format 3 is newer", "a program of format 2 refuses it");
@@ -237,7 +237,8 @@ static void test_trimming(void)
     apply(make_delete("missing"));
     flush();
     uint64_t wal_bytes = kv_writer_wal_bytes(file.writer);
-    ok(kv_writer_cleanup(file.writer, NULL) == 0 && kv_writer_wal_bytes(file.writer) == wal_bytes,
+    ok(kv_writer_cleanup(file.writer, nullptr) == 0 &&
+           kv_writer_wal_bytes(file.writer) == wal_bytes,
        "tidying waits for a checkpoint");
     unsigned steps = tidy_up();
     ok(steps > 4 && file.wal_most < WAL_SCARCE, "trimming takes %u steps and a WAL of %" PRIu64,
@@ -252,9 +253,9 @@ static void test_trimming(void)
     struct snapshot_info info;
     struct backup_facts facts;
     char path[4096];
-    must(snapshot_take(file.dir, 1, NULL, NULL, &info, NULL) == 0);
+    must(snapshot_take(file.dir, 1, nullptr, nullptr, &info, nullptr) == 0);
     snprintf(path, sizeof(path), "%s/snapshot.%" PRIu64 ".db", file.path, info.index);
-    ok(info.bytes < 5 * LARGE && backup_prove(path, &facts, NULL) == 0 &&
+    ok(info.bytes < 5 * LARGE && backup_prove(path, &facts, nullptr) == 0 &&
            digest_equal(facts.digest, file.digest),
        "a snapshot omits its free pages, and is whole");
     end();
@@ -277,12 +278,12 @@ static uint64_t pages_read(bool with_value, bool hidden)
     store_file_reopen(&file);
     uint64_t before = test_vfs_calls("read");
     if (hidden)
-        b->hide(b->self, hide_all, NULL);
-    must(b->seek(b->self, slice_str(""), false, with_value, NULL) == 0);
-    while (b->next(b->self, &row, NULL) == 0)
-        must(b->get(b->self, row.key, false, &event.row, NULL) == 0);
-    must(b->history->seek(b->history->self, 1, slice_str(""), NULL) == 0);
-    while (b->history->next(b->history->self, &event, NULL) == 0)
+        b->hide(b->self, hide_all, nullptr);
+    must(b->seek(b->self, slice_str(""), false, with_value, nullptr) == 0);
+    while (b->next(b->self, &row, nullptr) == 0)
+        must(b->get(b->self, row.key, false, &event.row, nullptr) == 0);
+    must(b->history->seek(b->history->self, 1, slice_str(""), nullptr) == 0);
+    while (b->history->next(b->history->self, &event, nullptr) == 0)
         continue;
     return test_vfs_calls("read") - before;
 }
@@ -307,47 +308,47 @@ struct damage {
 
 /* The keys lie in the blocks 1 to 3. */
 static const struct damage block_damages[] = {
-    {"UPDATE blocks SET rows=substr(rows, 2) WHERE id=2", "block 2 cannot be decoded", NULL},
-    {"UPDATE blocks SET rows=7 WHERE id=2", "block 2 is missing or has the wrong type", NULL},
-    {"DELETE FROM blocks WHERE id=2", "block 2 is missing", NULL},
-    {"UPDATE block_starts SET block=5-block WHERE block IN (2, 3)", "is misplaced", NULL},
-    {"UPDATE block_starts SET key=x'00' WHERE block=2", "block 2 overlaps", NULL},
-    {"UPDATE block_starts SET key=x'ff' WHERE block=3", "block 3 is misplaced", NULL},
-    {"UPDATE block_starts SET block=1 WHERE tab=1", "block 1 is misplaced", NULL},
-    {"UPDATE block_starts SET key=x'00' WHERE block=1", "table block_starts", NULL},
-    {"DELETE FROM block_starts WHERE block=2", "table block_starts", NULL},
-    {"INSERT INTO blocks(rows) SELECT rows FROM blocks WHERE id=1", "table block_starts", NULL},
+    {"UPDATE blocks SET rows=substr(rows, 2) WHERE id=2", "block 2 cannot be decoded", nullptr},
+    {"UPDATE blocks SET rows=7 WHERE id=2", "block 2 is missing or has the wrong type", nullptr},
+    {"DELETE FROM blocks WHERE id=2", "block 2 is missing", nullptr},
+    {"UPDATE block_starts SET block=5-block WHERE block IN (2, 3)", "is misplaced", nullptr},
+    {"UPDATE block_starts SET key=x'00' WHERE block=2", "block 2 overlaps", nullptr},
+    {"UPDATE block_starts SET key=x'ff' WHERE block=3", "block 3 is misplaced", nullptr},
+    {"UPDATE block_starts SET block=1 WHERE tab=1", "block 1 is misplaced", nullptr},
+    {"UPDATE block_starts SET key=x'00' WHERE block=1", "table block_starts", nullptr},
+    {"DELETE FROM block_starts WHERE block=2", "table block_starts", nullptr},
+    {"INSERT INTO blocks(rows) SELECT rows FROM blocks WHERE id=1", "table block_starts", nullptr},
     {"DELETE FROM blocks WHERE id=2; DELETE FROM block_starts WHERE block=2", "stored digest",
      "row 'keys'"},
-    {"INSERT INTO system VALUES(x'6b', 1, x'')", "outside of its blocks", NULL},
-    {"UPDATE history_starts SET key=x'ff'", "table history_starts", NULL},
-    {"UPDATE history_starts SET version=version-1", "table history_starts", NULL},
-    {"PRAGMA user_version=4", "does not match format 4", NULL},
+    {"INSERT INTO system VALUES(x'6b', 1, x'')", "outside of its blocks", nullptr},
+    {"UPDATE history_starts SET key=x'ff'", "table history_starts", nullptr},
+    {"UPDATE history_starts SET version=version-1", "table history_starts", nullptr},
+    {"PRAGMA user_version=4", "does not match format 4", nullptr},
 };
 
 static const struct damage damages[] = {
     {"UPDATE kv SET created=created-1 WHERE writes>1", "stored digest", "the digest of the rows"},
     {"UPDATE kv SET lease=0", "stored digest", "the digest of the rows"},
-    {"UPDATE kv SET value_hash=x'00' WHERE value_id", "reference to a large value", NULL},
+    {"UPDATE kv SET value_hash=x'00' WHERE value_id", "reference to a large value", nullptr},
     {"UPDATE kv SET value_id=value_id+1000 WHERE value_id", "table large", "missing or damaged"},
-    {"UPDATE large SET value=zeroblob(500) WHERE id=1", "table large", NULL},
-    {"UPDATE large SET value=zeroblob(500) WHERE id=4", "does not match its hash", NULL},
-    {"DELETE FROM large WHERE id=4", "value 4 is missing", NULL},
-    {"INSERT INTO large(value) VALUES(zeroblob(500))", "table large", NULL},
+    {"UPDATE large SET value=zeroblob(500) WHERE id=1", "table large", nullptr},
+    {"UPDATE large SET value=zeroblob(500) WHERE id=4", "does not match its hash", nullptr},
+    {"DELETE FROM large WHERE id=4", "value 4 is missing", nullptr},
+    {"INSERT INTO large(value) VALUES(zeroblob(500))", "table large", nullptr},
     {"UPDATE system SET version=1", "stored digest", "the digest of the rows"},
     {"DELETE FROM system", "stored digest", "the digest of the rows"},
-    {"UPDATE system SET value=1", "table system", NULL},
-    {"DELETE FROM history WHERE id=2", "do not match the sums", NULL},
-    {"UPDATE history SET events=substr(events, 1, 3)", "cannot be decoded", NULL},
-    {"UPDATE history SET id=100 WHERE id=1", "events are not in order", NULL},
-    {"UPDATE history_starts SET block=1", "table history_starts", NULL},
-    {"DELETE FROM history_starts WHERE block=2", "table history_starts", NULL},
-    {"DELETE FROM landmarks", "table landmarks", NULL},
-    {"INSERT INTO landmarks VALUES(x'6b', 9)", "table landmarks", NULL},
-    {"UPDATE meta SET value=zeroblob(120) WHERE name='header'", "row 'header'", NULL},
-    {"DELETE FROM meta WHERE name='events_trimmed'", "row 'events_trimmed'", NULL},
-    {"PRAGMA user_version=2", "does not match format 2", NULL},
-    {"PRAGMA user_version=7", "format 7 is newer", NULL},
+    {"UPDATE system SET value=1", "table system", nullptr},
+    {"DELETE FROM history WHERE id=2", "do not match the sums", nullptr},
+    {"UPDATE history SET events=substr(events, 1, 3)", "cannot be decoded", nullptr},
+    {"UPDATE history SET id=100 WHERE id=1", "events are not in order", nullptr},
+    {"UPDATE history_starts SET block=1", "table history_starts", nullptr},
+    {"DELETE FROM history_starts WHERE block=2", "table history_starts", nullptr},
+    {"DELETE FROM landmarks", "table landmarks", nullptr},
+    {"INSERT INTO landmarks VALUES(x'6b', 9)", "table landmarks", nullptr},
+    {"UPDATE meta SET value=zeroblob(120) WHERE name='header'", "row 'header'", nullptr},
+    {"DELETE FROM meta WHERE name='events_trimmed'", "row 'events_trimmed'", nullptr},
+    {"PRAGMA user_version=2", "does not match format 2", nullptr},
+    {"PRAGMA user_version=7", "format 7 is newer", nullptr},
 };
 
 static void note_wrong(void *findings, enum finding kind, const char *text)
@@ -377,9 +378,9 @@ static int judge(const char *sql, struct err *err, struct buf *findings, struct 
     const char *copy = store_fresh_path("damaged");
     sqlite3 *db;
     store_copy_dir(file.path, copy);
-    must(data_dir_open(copy, &in.copy, NULL) == 0);
+    must(data_dir_open(copy, &in.copy, nullptr) == 0);
     char *path = data_dir_join(in.copy, "kv.1.db");
-    must(sq_open(path, SQ_WRITE | SQ_SUMS, &db, NULL) == 0 && sq_exec(db, sql, NULL) == 0);
+    must(sq_open(path, SQ_WRITE | SQ_SUMS, &db, nullptr) == 0 && sq_exec(db, sql, nullptr) == 0);
     sq_close(db);
     int code = backup_prove(path, &backup, err);
     buf_clear(findings);
@@ -418,17 +419,17 @@ static void test_restore(uint64_t format)
     struct restored r;
     struct backup_facts facts;
     char *path = data_dir_join(file.dir, "kv.1.db");
-    must(restore_state(path, restored.path, &r, NULL) == 0);
+    must(restore_state(path, restored.path, &r, nullptr) == 0);
     mem_free(path);
-    must(data_dir_open(restored.path, &restored.dir, NULL) == 0);
+    must(data_dir_open(restored.path, &restored.dir, nullptr) == 0);
     path = data_dir_join(restored.dir, "kv.2.db");
-    ok(backup_prove(path, &facts, NULL) == 0 && facts.header.format == format &&
+    ok(backup_prove(path, &facts, nullptr) == 0 && facts.header.format == format &&
            facts.header.leases == 1 && facts.header.floor == r.begins && facts.keys == 100,
        "a restored file keeps its format and leases, and its history begins anew");
     mem_free(path);
-    must(data_dir_rename(restored.dir, "kv.2.db", "kv.1.db", NULL) == 0);
-    must(kv_writer_open(restored.dir, 1, NULL, &restored.writer, NULL) == 0);
-    must(kv_reader_open(restored.dir, 1, &restored.reader, NULL) == 0);
+    must(data_dir_rename(restored.dir, "kv.2.db", "kv.1.db", nullptr) == 0);
+    must(kv_writer_open(restored.dir, 1, nullptr, &restored.writer, nullptr) == 0);
+    must(kv_reader_open(restored.dir, 1, &restored.reader, nullptr) == 0);
     while (store_file_tidy(&restored))
         continue;
     ok(store_file_number(&restored, "SELECT count(*) FROM history") == 0 &&
@@ -461,11 +462,12 @@ static void fill_all_tables(uint64_t format)
 /* An orderly stop interrupts the writer's connection, which may be in the middle of a query. */
 static void test_rollback_after_interrupt(void)
 {
-    sqlite3 *db = NULL;
-    sqlite3_stmt *st = NULL;
-    bool begun = sqlite3_open(":memory:", &db) == SQLITE_OK &&
-                 sq_exec(db, "BEGIN; CREATE TABLE t(a); INSERT INTO t VALUES(1), (2)", NULL) == 0 &&
-                 sq_prepare(db, "SELECT a FROM t", &st, NULL) == 0 && sq_row(st, NULL) == 0;
+    sqlite3 *db = nullptr;
+    sqlite3_stmt *st = nullptr;
+    bool begun =
+        sqlite3_open(":memory:", &db) == SQLITE_OK &&
+        sq_exec(db, "BEGIN; CREATE TABLE t(a); INSERT INTO t VALUES(1), (2)", nullptr) == 0 &&
+        sq_prepare(db, "SELECT a FROM t", &st, nullptr) == 0 && sq_row(st, nullptr) == 0;
     sqlite3_interrupt(db);
     sq_rollback(db);
     ok(begun && sqlite3_get_autocommit(db), "a transaction is rolled back despite an interrupt");

@@ -64,14 +64,14 @@ static void apply(struct run *r, raft_index upgrade_at, raft_index format_5_at)
                           ? store_upgrade_entry(format_5_at, 1, STATE_FORMAT_5)
                           : store_history_entry(&r->prng, r->rig.state, upgrade_at, 1);
     struct apply_result want, got;
-    must(state_apply(r->rig.state, e, &want, NULL) == 0);
-    must(state_apply(r->state, e, &got, NULL) == 0);
+    must(state_apply(r->rig.state, e, &want, nullptr) == 0);
+    must(state_apply(r->state, e, &got, nullptr) == 0);
     entry_unref(e);
     expect(r, got.status == want.status && got.version == want.version, "an answer");
     struct event_position position = {.version = ++r->rig.index};
     /* A tick may move the floor, but never past its own events. */
     if (r->rig.index > upgrade_at && r->rig.index != format_5_at)
-        must(state_events(r->rig.state, &position, &reader, NULL) == 0);
+        must(state_events(r->rig.state, &position, &reader, nullptr) == 0);
 }
 
 /* Takes the next step of a flush, and returns false if there is nothing to flush. */
@@ -79,13 +79,13 @@ static bool flush_step(struct run *r)
 {
     if (r->written) {
         state_flushed(r->state, r->written);
-        r->written = NULL;
+        r->written = nullptr;
         return true;
     }
     r->written = state_freeze(r->state);
     if (r->written)
         store_file_flush(&r->file, r->written);
-    return r->written != NULL;
+    return r->written != nullptr;
 }
 
 /* The sum depends on the order of the rows. */
@@ -108,11 +108,11 @@ static void compare_past(struct run *r)
     scan.keys_only = prng_chance(&r->prng, 1, 4);
     for (int i = 0; i < 2; i++) {
         bool more;
-        expect(r, state_scan(states[i], &scan, add_row, &sums[i], &more, NULL) == 0, "scanning");
+        expect(r, state_scan(states[i], &scan, add_row, &sums[i], &more, nullptr) == 0, "scanning");
     }
     expect(r, digest_equal(sums[0], sums[1]), "a scan of the past");
     seen.past_reads += scan.at != 0;
-    seen.ahead += r->written != NULL;
+    seen.ahead += r->written != nullptr;
 }
 
 static void flush_other(struct run *r)
@@ -143,7 +143,7 @@ static void restart(struct run *r)
         state_free(r->state);
     store_file_reopen(&r->file);
     kv_writer_watch_damage(r->file.writer);
-    must(kv_writer_image(r->file.writer, &image, NULL) == 0);
+    must(kv_writer_image(r->file.writer, &image, nullptr) == 0);
     r->state = state_new(&options, &r->file.base, &image.image);
     mem_free(image.sessions);
 }
@@ -214,7 +214,7 @@ static bool run_seed(uint64_t seed)
 int main(void)
 {
     const char *seeds = getenv("RAFTKV_SEEDS");
-    uint64_t first = test_seed(), count = seeds ? strtoull(seeds, NULL, 10) : SEEDS;
+    uint64_t first = test_seed(), count = seeds ? strtoull(seeds, nullptr, 10) : SEEDS;
     for (uint64_t seed = first; seed < first + count; seed++)
         ok(run_seed(seed), "seed %" PRIu64, seed);
     ok(seen.large > 100 && seen.expired > 10 && seen.stepped > 100 && seen.landmarks > 4 &&

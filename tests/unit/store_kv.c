@@ -35,7 +35,7 @@ static int kv_open(struct kv *k, const char *path, struct err *err)
     if (code == 0)
         code = kv_store_repair_checksums(k->dir, 1, &resealed, err);
     if (code == 0)
-        code = kv_writer_open(k->dir, 1, NULL, &k->writer, err);
+        code = kv_writer_open(k->dir, 1, nullptr, &k->writer, err);
     if (code == 0)
         code = kv_reader_open(k->dir, 1, &k->reader, err);
     return code;
@@ -80,7 +80,7 @@ static bool fault_run(const struct scene *s, const struct fault_case *f, uint64_
     struct kv k;
     struct err err = {0};
     char rule[96];
-    const char *path = store_fresh_path("fault"), *what = NULL;
+    const char *path = store_fresh_path("fault"), *what = nullptr;
     raft_index checkpointed = 0;
     store_copy_dir(s->before_path, path);
     must(kv_open(&k, path, &err) == 0);
@@ -88,13 +88,13 @@ static bool fault_run(const struct scene *s, const struct fault_case *f, uint64_
              f->action, after, f->seeded ? after + 1 : 0);
     uint64_t calls = test_vfs_calls(f->operation), write_backs = test_vfs_calls("writeback");
     uint64_t syncs = test_vfs_calls("sync");
-    must(test_vfs_rules(rule, NULL) == 0);
+    must(test_vfs_rules(rule, nullptr) == 0);
     int code = flush(&k, s->m, &err);
     bool flushed = code == 0;
     if (code == 0)
         code = kv_writer_checkpoint(k.writer, &checkpointed, &err);
     bool hit = test_vfs_calls(f->operation) - calls > after;
-    test_vfs_rules("", NULL);
+    test_vfs_rules("", nullptr);
     /* A failed write-back or sync has lost pages, so it is an I/O error even on a full disk. The failing call
      * is one if this run has made more of them than the run that failed one call earlier. */
     static uint64_t former_write_backs, former_syncs;
@@ -108,14 +108,15 @@ static bool fault_run(const struct scene *s, const struct fault_case *f, uint64_
         what = "an error was swallowed";
     else if (!f->dies && hit && code != (full ? ERR_DISK_FULL : ERR_IO))
         what = "another error than expected";
-    else if (!f->dies && hit && !full && kv_writer_checkpoint(k.writer, &checkpointed, NULL) == 0)
+    else if (!f->dies && hit && !full &&
+             kv_writer_checkpoint(k.writer, &checkpointed, nullptr) == 0)
         what = "tried again behind an error";
     if (f->dies || (hit && !full)) { /* both end the process */
         kv_close(&k);
         test_vfs_restart();
         must(kv_open(&k, path, &err) == 0);
     }
-    bool old = !what && store_kv_differs_open(k.writer, k.reader, s->before) == NULL;
+    bool old = !what && store_kv_differs_open(k.writer, k.reader, s->before) == nullptr;
     if (!what && !old)
         what = store_kv_differs_open(k.writer, k.reader, s->after);
     /* A write-back follows its write, which may have been the commit. */
@@ -223,12 +224,12 @@ static void test_opening_fails(void)
         must(data_dir_open(path, &k.dir, &err) == 0);
         snprintf(rule, sizeof(rule), "* any error after=%" PRIu64 " count=1", after);
         uint64_t calls = test_vfs_calls("any");
-        must(test_vfs_rules(rule, NULL) == 0);
-        int code = kv_writer_open(k.dir, 1, NULL, &k.writer, &err);
+        must(test_vfs_rules(rule, nullptr) == 0);
+        int code = kv_writer_open(k.dir, 1, nullptr, &k.writer, &err);
         if (code == 0)
             code = kv_reader_open(k.dir, 1, &k.reader, &err);
         hit = test_vfs_calls("any") - calls > after;
-        test_vfs_rules("", NULL);
+        test_vfs_rules("", nullptr);
         good = code == 0 || (hit && code == ERR_IO);
         if (code == 0) {
             kv_reader_base(k.reader, &base);
@@ -332,7 +333,7 @@ static bool step(struct world *w)
         size_t n = prng_below(&w->prng, 5);
         snprintf(rule, sizeof(rule), "kv any %s after=%" PRIu64 " count=1 seed=%" PRIu64,
                  actions[n], prng_below(&w->prng, 10), n == 2 ? 1 + prng_below(&w->prng, 1000) : 0);
-        must(test_vfs_rules(rule, NULL) == 0);
+        must(test_vfs_rules(rule, nullptr) == 0);
     }
     int code = 0;
     kv_writer_calm(w->kv.writer, prng_chance(&w->prng, 1, 4));
@@ -362,7 +363,7 @@ static bool step(struct world *w)
         if (what)
             return false;
     }
-    test_vfs_rules("", NULL);
+    test_vfs_rules("", nullptr);
     if (ended || test_vfs_dead() || prng_chance(&w->prng, 1, 10)) {
         w->crashes += test_vfs_dead();
         return recover(w);
@@ -452,7 +453,7 @@ static void test_slices(bool with_pages)
     FILE *file = fopen(store_fresh_path("slices"), "w");
     uint64_t before = test_vfs_calls("writeback");
     must(paced && file);
-    write_pace_begin(NULL);
+    write_pace_begin(nullptr);
     for (off_t at = 0; at < (off_t)FRAMES * FRAME_BYTES; at += FRAME_BYTES) {
         must(paced(fileno(file), frame, HEADER_BYTES, at) > 0);
         must(!with_pages || paced(fileno(file), frame, 4096, at + HEADER_BYTES) > 0);
@@ -475,9 +476,9 @@ static void *give_up_amid(void *argument)
 {
     struct giver *g = argument;
     while (!g->ended && test_vfs_calls("write") < g->calls + 3)
-        nanosleep(&(struct timespec){.tv_nsec = 1000000}, NULL);
+        nanosleep(&(struct timespec){.tv_nsec = 1000000}, nullptr);
     kv_writer_give_up(g->writer);
-    return NULL;
+    return nullptr;
 }
 
 /* The process ends, and a disk that needs seconds for the rest is not waited for. */
@@ -497,18 +498,18 @@ static void test_given_up(void)
     put_many(&rig, PAGES, 4096);
     must(flush(&k, state_freeze(rig.state), &err) == 0);
     kv_rig_flush(&rig);
-    must(test_vfs_rules("kv write delay ms=10", NULL) == 0);
+    must(test_vfs_rules("kv write delay ms=10", nullptr) == 0);
     giver = (struct giver){.writer = k.writer, .calls = test_vfs_calls("write")};
-    must(pthread_create(&thread, NULL, give_up_amid, &giver) == 0);
+    must(pthread_create(&thread, nullptr, give_up_amid, &giver) == 0);
     is_i64(kv_writer_checkpoint(k.writer, &checkpointed, &err), ERR_AGAIN, "a checkpoint given up");
     giver.ended = true;
-    pthread_join(thread, NULL);
+    pthread_join(thread, nullptr);
     is_u64(checkpointed, 0, "vouches for nothing");
     ok(test_vfs_calls("write") - giver.calls < PAGES / 2, "and leaves the rest");
     put_many(&rig, 10, 100);
     is_i64(flush(&k, state_freeze(rig.state), &err), ERR_AGAIN, "nothing is begun any more");
     kv_close(&k);
-    must(test_vfs_rules("", NULL) == 0);
+    must(test_vfs_rules("", nullptr) == 0);
     must(kv_open(&k, path, &err) == 0);
     const char *what = store_kv_differs_open(k.writer, k.reader, rig.map);
     ok(!what, "the next start has what was flushed: %s", what ? what : "same");
@@ -523,8 +524,8 @@ static void read_a_key(const struct state_base *base)
 {
     raft_index applied;
     struct row row;
-    must(base->view(base->self, &applied, NULL) == 0);
-    must(base->get(base->self, slice_str("key"), true, &row, NULL) == ERR_NOT_FOUND);
+    must(base->view(base->self, &applied, nullptr) == 0);
+    must(base->get(base->self, slice_str("key"), true, &row, nullptr) == ERR_NOT_FOUND);
 }
 
 /* Under reads and flushes the WAL begins anew each time, so it stays small. */
@@ -633,8 +634,8 @@ struct checkpointer {
 static void *checkpoint_in_thread(void *argument)
 {
     struct checkpointer *c = argument;
-    c->code = sq_checkpoint(c->db, SQLITE_CHECKPOINT_PASSIVE, &c->frames, &c->moved, NULL);
-    return NULL;
+    c->code = sq_checkpoint(c->db, SQLITE_CHECKPOINT_PASSIVE, &c->frames, &c->moved, nullptr);
+    return nullptr;
 }
 
 /* Beside another connection's checkpoint nothing is moved, and SQLite says no numbers. */
@@ -652,12 +653,12 @@ static void test_checkpoint_beside_another(void)
     must(sq_exec(other.db, "SELECT * FROM t", &err) == 0);
     must(test_vfs_rules("beside sync stall", &err) == 0);
     uint64_t syncs = test_vfs_calls("sync");
-    must(pthread_create(&thread, NULL, checkpoint_in_thread, &one) == 0);
+    must(pthread_create(&thread, nullptr, checkpoint_in_thread, &one) == 0);
     while (test_vfs_calls("sync") == syncs)
         ; /* the call that stalls has been made */
     checkpoint_in_thread(&other);
     must(test_vfs_rules("", &err) == 0);
-    pthread_join(thread, NULL);
+    pthread_join(thread, nullptr);
     ok(one.code == 0 && one.frames > 0 && one.moved == one.frames, "one moves all frames");
     ok(other.code == 0 && other.moved != other.frames, "the other one does not say so");
     sq_close(other.db);
@@ -689,13 +690,13 @@ static void test_reads_fail(void)
         must(kv_open(&k, path, &err) == 0);
         kv_reader_base(k.reader, &base);
         snprintf(rule, sizeof(rule), "kv read error after=%" PRIu64 " count=1", after);
-        must(test_vfs_rules(rule, NULL) == 0);
+        must(test_vfs_rules(rule, nullptr) == 0);
         int code = base.seek(base.self, (struct slice){0}, false, true, &err);
         while (code == 0)
             code = base.next(base.self, &row, &err);
         if (code == ERR_NOT_FOUND)
             code = base.get(base.self, slice_str("key"), true, &row, &err);
-        test_vfs_rules("", NULL);
+        test_vfs_rules("", nullptr);
         failed += code == ERR_IO;
         const char *what = store_kv_differs_open(k.writer, k.reader, rig.map);
         good = !what && (code == ERR_IO || code == ERR_NOT_FOUND);
@@ -782,10 +783,10 @@ static void test_creation_crash(void)
             must(data_dir_open(path, &k.dir, &err) == 0);
             snprintf(rule, sizeof(rule), "* any powerloss after=%" PRIu64 " seed=%" PRIu64, after,
                      seed * (after + 1));
-            must(test_vfs_rules(rule, NULL) == 0);
+            must(test_vfs_rules(rule, nullptr) == 0);
             bool made = kv_store_prepare(k.dir, 1, true, &err) == 0;
             /* Something later, at which the power may be lost as well. */
-            int code = kv_writer_open(k.dir, 1, NULL, &k.writer, &err);
+            int code = kv_writer_open(k.dir, 1, nullptr, &k.writer, &err);
             hit = hit || test_vfs_dead();
             kv_close(&k);
             test_vfs_restart();
@@ -793,7 +794,7 @@ static void test_creation_crash(void)
             uint64_t resealed;
             good = kv_store_prepare(k.dir, 1, !made, &err) == 0 &&
                    kv_store_repair_checksums(k.dir, 1, &resealed, &err) == 0 &&
-                   kv_writer_open(k.dir, 1, NULL, &k.writer, &err) == 0;
+                   kv_writer_open(k.dir, 1, nullptr, &k.writer, &err) == 0;
             if (!good)
                 diag("after=%" PRIu64 " seed=%" PRIu64 ": %s, then %d: %s", after, seed,
                      made ? "made" : "not made", code, err.text);
@@ -831,7 +832,7 @@ static void test_cluster(void)
     is_i64(kv_writer_open(k.dir, 1, &a, &w, &err), 0, "opened, and it knows no cluster");
     kv_writer_close(w);
     is_i64(kv_writer_open(k.dir, 1, &none, &w, &err), 0, "opened by who knows none");
-    must(snapshot_take(k.dir, 1, NULL, NULL, &info, &err) == 0);
+    must(snapshot_take(k.dir, 1, nullptr, nullptr, &info, &err) == 0);
     ok(digest_equal(info.cluster_id, a), "it took the one that it was opened for, for good");
     kv_writer_close(w);
     data_dir_close(k.dir);
@@ -886,17 +887,17 @@ static void test_wal_shrinks_in_steps(void)
     raft_index checkpointed;
     prng_seed(&prng, 7);
     kv_rig_init(&rig, &options);
-    must(kv_open(&k, path, NULL) == 0);
+    must(kv_open(&k, path, nullptr) == 0);
     for (size_t i = 0; i <= sizeof(left_mib) / sizeof(left_mib[0]); i++) {
         store_apply_random(&rig, &prng, 10);
-        must(flush(&k, state_freeze(rig.state), NULL) == 0);
+        must(flush(&k, state_freeze(rig.state), nullptr) == 0);
         kv_rig_flush(&rig);
         if (i == 0)
             store_cut_file(path, "kv.1.db-wal", 84 << 20);
         else
             is_u64(store_file_bytes(path, "kv.1.db-wal") >> 20, left_mib[i - 1],
                    "a large WAL shrinks by a step");
-        must(kv_writer_checkpoint(k.writer, &checkpointed, NULL) == 0);
+        must(kv_writer_checkpoint(k.writer, &checkpointed, nullptr) == 0);
         ok(kv_writer_wal_oversized(k.writer) == (i < 2), "and is oversized until its last steps");
     }
     kv_close(&k);
@@ -913,12 +914,12 @@ static void test_wal_goes_when_space_is_scarce(void)
     raft_index checkpointed;
     prng_seed(&prng, 7);
     kv_rig_init(&rig, &options);
-    must(kv_open(&k, path, NULL) == 0);
+    must(kv_open(&k, path, nullptr) == 0);
     store_apply_random(&rig, &prng, 10);
-    must(flush(&k, state_freeze(rig.state), NULL) == 0);
+    must(flush(&k, state_freeze(rig.state), nullptr) == 0);
     for (int scarce = 0; scarce <= 1; scarce++) {
         kv_writer_scarce(k.writer, scarce);
-        must(kv_writer_checkpoint(k.writer, &checkpointed, NULL) == 0);
+        must(kv_writer_checkpoint(k.writer, &checkpointed, nullptr) == 0);
         kv_reader_refresh(k.reader);
         ok((store_file_bytes(path, "kv.1.db-wal") == 0) == scarce, "the WAL %s",
            scarce ? "goes when room is scarce" : "keeps its room");
@@ -937,17 +938,17 @@ static void test_wal_keeps_what_flushes_take(void)
     struct kv k;
     raft_index checkpointed;
     kv_rig_init(&rig, &options);
-    must(kv_open(&k, path, NULL) == 0);
+    must(kv_open(&k, path, nullptr) == 0);
     for (int i = 0; i < VALUES; i++) {
         snprintf(key, sizeof(key), "key%d", i);
         kv_rig_apply(&rig, make_put(key, value));
     }
-    must(flush(&k, state_freeze(rig.state), NULL) == 0);
+    must(flush(&k, state_freeze(rig.state), nullptr) == 0);
     kv_rig_flush(&rig);
     store_cut_file(path, "kv.1.db-wal", 70 << 20);
-    must(kv_writer_checkpoint(k.writer, &checkpointed, NULL) == 0);
+    must(kv_writer_checkpoint(k.writer, &checkpointed, nullptr) == 0);
     kv_rig_apply(&rig, make_put("next", "flush"));
-    must(flush(&k, state_freeze(rig.state), NULL) == 0);
+    must(flush(&k, state_freeze(rig.state), nullptr) == 0);
     is_u64(store_file_bytes(path, "kv.1.db-wal") >> 20, 70, "after a large flush it is not cut");
     kv_close(&k);
     kv_rig_release(&rig);

@@ -24,10 +24,10 @@ static void apply(struct rig *r, struct entry *e)
     struct apply_result result;
     entry_seal(e);
     entry_place(e, state_applied(r->state) + 1, 1);
-    must(state_apply(r->state, e, &result, NULL) == 0 && result.status == 0);
+    must(state_apply(r->state, e, &result, nullptr) == 0 && result.status == 0);
     entry_unref(e);
     state_freeze(r->state);
-    for (const struct memtable *m; (m = state_oldest_frozen(r->state)) != NULL;
+    for (const struct memtable *m; (m = state_oldest_frozen(r->state)) != nullptr;
          state_flushed(r->state, m))
         store_file_flush(&r->file, m);
     store_file_checkpoint(&r->file);
@@ -54,7 +54,7 @@ static void rig_open(struct rig *r, uint8_t format)
 {
     const struct state_options options = state_options_default;
     store_file_open(&r->file);
-    must(kv_writer_image(r->file.writer, &r->image, NULL) == 0);
+    must(kv_writer_image(r->file.writer, &r->image, nullptr) == 0);
     r->state = state_new(&options, &r->file.base, &r->image.image);
     upgrade(r, format);
 }
@@ -70,14 +70,14 @@ static int read_key(struct rig *r, const char *key, struct row *row, struct err 
 {
     const struct state_base *b = &r->file.base;
     raft_index applied;
-    must(b->view(b->self, &applied, NULL) == 0);
+    must(b->view(b->self, &applied, nullptr) == 0);
     return b->get(b->self, slice_str(key), true, row, err);
 }
 
 static bool reads(struct rig *r, const char *key, struct slice value)
 {
     struct row row;
-    return read_key(r, key, &row, NULL) == 0 && slice_compare(row.value, value) == 0;
+    return read_key(r, key, &row, nullptr) == 0 && slice_compare(row.value, value) == 0;
 }
 
 static int64_t frames(struct rig *r)
@@ -108,13 +108,13 @@ static void test_switch(void)
         ok(reads(&r, "old frame", frame) && reads(&r, "new frame", frame),
            "a client's own frame is not expanded");
         kv_reader_measure(r.file.reader, true);
-        ok(read_key(&r, "new", &row, NULL) == 0 && row.value.len == value.len,
+        ok(read_key(&r, "new", &row, nullptr) == 0 && row.value.len == value.len,
            "the measured length is the plain one");
         kv_reader_measure(r.file.reader, false);
         const uint64_t request = kv_writer_shrink(r.file.writer);
         while (store_file_tidy(&r.file))
             ;
-        ok(kv_writer_shrunk(r.file.writer, request, NULL) == 0 && frames(&r) == 1,
+        ok(kv_writer_shrunk(r.file.writer, request, nullptr) == 0 && frames(&r) == 1,
            "a copy of the file keeps them");
     }
     rig_close(&r);
@@ -176,9 +176,10 @@ static void check_damage(const char *change)
     store_file_stop(&r.file);
     snprintf(path, sizeof(path), "%s/kv.1.db", r.file.path);
     snprintf(sql, sizeof(sql), "UPDATE large SET %s", change);
-    must(sq_open(path, SQ_WRITE | SQ_SUMS, &db, NULL) == 0 && kv_file_verify(db, &head, NULL) == 0);
-    must(sq_exec(db, sql, NULL) == 0);
-    const int verdict = kv_file_verify(db, &head, NULL);
+    must(sq_open(path, SQ_WRITE | SQ_SUMS, &db, nullptr) == 0 &&
+         kv_file_verify(db, &head, nullptr) == 0);
+    must(sq_exec(db, sql, nullptr) == 0);
+    const int verdict = kv_file_verify(db, &head, nullptr);
     sq_close(db);
     store_file_reopen(&r.file);
     ok(verdict == ERR_CORRUPT && read_key(&r, "key", &row, &err) == ERR_CORRUPT &&

@@ -68,11 +68,12 @@ static bool same_membership(const struct membership *a, const struct membership 
 
 static const char *log_differs(const struct model *m, struct log_store *s)
 {
-    const char *what = NULL;
+    const char *what = nullptr;
     for (raft_index at = m->base + 1; at <= m->last && !what;) {
         struct entry **entries;
         size_t count;
-        if (log_store_read(s, log_range(at, m->last, 4096), &entries, &count, NULL) || count == 0)
+        if (log_store_read(s, log_range(at, m->last, 4096), &entries, &count, nullptr) ||
+            count == 0)
             return "reading";
         for (size_t i = 0; i < count; i++) {
             struct entry *want = model_entry(m, at + i);
@@ -86,11 +87,11 @@ static const char *log_differs(const struct model *m, struct log_store *s)
     }
     struct entry **entries;
     size_t count;
-    if (log_store_read(s, log_range(m->last + 1, m->last + 1, 1), &entries, &count, NULL) !=
+    if (log_store_read(s, log_range(m->last + 1, m->last + 1, 1), &entries, &count, nullptr) !=
         ERR_AGAIN)
         return "something behind the end";
-    if (m->base &&
-        log_store_read(s, log_range(m->base, m->last, 1), &entries, &count, NULL) != ERR_NOT_FOUND)
+    if (m->base && log_store_read(s, log_range(m->base, m->last, 1), &entries, &count, nullptr) !=
+                       ERR_NOT_FOUND)
         return "something before the beginning";
     return what;
 }
@@ -164,7 +165,7 @@ static bool start(struct world *w)
         return false;
     }
     const char *now = model_differs(&w->now, w->store, &state);
-    const char *then = now ? model_differs(&w->then, w->store, &state) : NULL;
+    const char *then = now ? model_differs(&w->then, w->store, &state) : nullptr;
     if (now && !then) {
         w->unknown++;
         w->now = w->then;
@@ -178,7 +179,7 @@ static bool start(struct world *w)
 
 static void stop(struct world *w)
 {
-    log_store_close(w->store, NULL);
+    log_store_close(w->store, nullptr);
     data_dir_close(w->dir);
 }
 
@@ -234,7 +235,7 @@ static int do_write(struct world *w, struct err *err)
         struct model kept = w->then;
         if (pick(w, 3) == 0) /* nothing had changed: go on from what was before, crashed */
             goto out;
-        test_vfs_rules("", NULL);
+        test_vfs_rules("", nullptr);
         code = log_store_write(w->store, writes, count, err);
         w->then = kept;
     }
@@ -324,7 +325,7 @@ static void set_fault(struct world *w)
     int len = snprintf(rule, sizeof(rule), "%s after=%" PRIu64, faults[n], pick(w, 60));
     if (n == 1)
         snprintf(rule + len, sizeof(rule) - (size_t)len, " seed=%" PRIu64, 1 + pick(w, 1000000));
-    must(test_vfs_rules(rule, NULL) == 0);
+    must(test_vfs_rules(rule, nullptr) == 0);
 }
 
 static bool round_of(struct world *w)
@@ -354,7 +355,7 @@ static bool round_of(struct world *w)
         }
         w->now = w->then;
     }
-    test_vfs_rules("", NULL);
+    test_vfs_rules("", nullptr);
     stop(w);
     test_vfs_restart();
     return start(w);
@@ -468,8 +469,8 @@ static int64_t count_rows(const char *path)
     sqlite3 *db;
     int64_t rows = -1;
     snprintf(name, sizeof(name), "%s/raft.db", path);
-    must(sq_open(name, SQ_WRITE, &db, NULL) == 0);
-    must(sq_integer(db, "SELECT count(*) FROM log", &rows, NULL) == 0);
+    must(sq_open(name, SQ_WRITE, &db, nullptr) == 0);
+    must(sq_integer(db, "SELECT count(*) FROM log", &rows, nullptr) == 0);
     sq_close(db);
     return rows;
 }
@@ -611,19 +612,19 @@ static void test_creation_crash(void)
             snprintf(rule, sizeof(rule), "* any powerloss after=%" PRIu64 " seed=%" PRIu64, after,
                      seed * (after + 1));
             must(data_dir_open(path, &dir, &err) == 0);
-            must(test_vfs_rules(rule, NULL) == 0);
+            must(test_vfs_rules(rule, nullptr) == 0);
             bool opened = log_store_open(dir, "n", &s, &state, &err) == 0;
             raft_id id = state.member_id;
             bool dead = test_vfs_dead();
             if (opened) {
-                test_vfs_rules("", NULL);
-                log_store_close(s, NULL);
+                test_vfs_rules("", nullptr);
+                log_store_close(s, nullptr);
             }
             test_vfs_restart();
             good = log_store_open(dir, "n", &s, &state, &err) == 0 && state.last_index == 0 &&
                    (!opened || state.member_id == id);
             if (good)
-                log_store_close(s, NULL);
+                log_store_close(s, nullptr);
             else
                 diag("after=%" PRIu64 ": %s", after, err.text);
             data_dir_close(dir);
@@ -647,18 +648,18 @@ static void test_error_is_final(void)
     must(log_store_open(dir, "n", &s, &state, &err) == 0);
     struct log_write w = {.hard_state = true, .hard.term = 1};
     must(log_store_write(s, &w, 1, &err) == 0);
-    must(test_vfs_rules("raft.db sync error count=1", NULL) == 0);
+    must(test_vfs_rules("raft.db sync error count=1", nullptr) == 0);
     w.hard.term = 2;
     is_i64(log_store_write(s, &w, 1, &err), ERR_IO, "a failed sync is an error");
     has_str(err.text, "raft.db", "which names the file");
     uint64_t calls = test_vfs_calls("any");
     is_i64(log_store_write(s, &w, 1, &err), ERR_IO, "the next write fails");
     is_i64(log_store_checkpoint(s, &done, &err), ERR_IO, "and a checkpoint");
-    log_store_close(s, NULL);
+    log_store_close(s, nullptr);
     is_u64(test_vfs_calls("any"), calls, "without a write or a sync, at closing neither");
     must(log_store_open(dir, "n", &s, &state, &err) == 0);
     ok(state.hard.term == 1 || state.hard.term == 2, "a start finds the one or the other");
-    log_store_close(s, NULL);
+    log_store_close(s, nullptr);
     data_dir_close(dir);
 }
 
@@ -673,9 +674,9 @@ static void test_checkpoint(void)
     must(data_dir_open(store_fresh_path("checkpoint"), &dir, &err) == 0);
     must(log_store_open(dir, "n", &s, &state, &err) == 0);
     write_at(s, 1, 100);
-    must(test_vfs_rules("raft.db write full", NULL) == 0);
+    must(test_vfs_rules("raft.db write full", nullptr) == 0);
     is_i64(log_store_checkpoint(s, &done, &err), ERR_DISK_FULL, "a checkpoint on a full disk");
-    must(test_vfs_rules("", NULL) == 0);
+    must(test_vfs_rules("", nullptr) == 0);
     write_at(s, 101, 100);
     log_store_stats(s, &f);
     ok(!done && f.last == 200 && f.wal_pages > 0, "is no end: writes go on");
@@ -683,16 +684,16 @@ static void test_checkpoint(void)
     log_store_stats(s, &f);
     ok(done && f.wal_pages == 0, "nothing waits for it any more");
     write_at(s, 201, 1);
-    must(test_vfs_rules("raft.db sync error count=1", NULL) == 0);
+    must(test_vfs_rules("raft.db sync error count=1", nullptr) == 0);
     is_i64(log_store_checkpoint(s, &done, &err), ERR_IO, "one that cannot sync");
     uint64_t calls = test_vfs_calls("any");
     struct log_write w = {.hard_state = true, .hard.term = 2};
     is_i64(log_store_write(s, &w, 1, &err), ERR_IO, "is the end");
-    log_store_close(s, NULL);
+    log_store_close(s, nullptr);
     is_u64(test_vfs_calls("any"), calls, "nothing is written or synced any more");
     must(log_store_open(dir, "n", &s, &state, &err) == 0);
     ok(state.hard.term == 1 && state.last_index == 201, "a start finds all");
-    log_store_close(s, NULL);
+    log_store_close(s, nullptr);
     data_dir_close(dir);
 }
 
@@ -708,22 +709,22 @@ static void test_found_is_kept(void)
     must(log_store_open(dir, "n", &s, &state, &err) == 0);
     struct log_write w = {.hard_state = true, .hard.term = 1};
     must(log_store_write(s, &w, 1, &err) == 0);
-    must(test_vfs_rules("raft.db sync error count=1", NULL) == 0);
+    must(test_vfs_rules("raft.db sync error count=1", nullptr) == 0);
     w.hard.term = 2;
     w.hard.vote = 7;
     must(log_store_write(s, &w, 1, &err) == ERR_IO);
-    log_store_close(s, NULL);
+    log_store_close(s, nullptr);
     must(log_store_open(dir, "n", &s, &state, &err) == 0);
     raft_term found = state.hard.term;
     must(found == 2); /* or nothing is tried here */
-    must(test_vfs_rules("raft.db any powerloss", NULL) == 0);
+    must(test_vfs_rules("raft.db any powerloss", nullptr) == 0);
     w.hard.term = found + 1;
     must(log_store_write(s, &w, 1, &err) != 0);
-    log_store_close(s, NULL);
+    log_store_close(s, nullptr);
     test_vfs_restart();
     must(log_store_open(dir, "n", &s, &state, &err) == 0);
     is_u64(state.hard.term, found, "what a start has found outlives a power loss");
-    log_store_close(s, NULL);
+    log_store_close(s, nullptr);
     data_dir_close(dir);
 }
 
@@ -732,10 +733,10 @@ static void test_new_directory(void)
     struct data_dir *dir;
     struct err err = {0};
     const char *path = store_fresh_path("new");
-    must(test_vfs_rules("dir sync error count=1", NULL) == 0);
+    must(test_vfs_rules("dir sync error count=1", nullptr) == 0);
     is_i64(data_dir_open(path, &dir, &err), ERR_IO, "a new directory whose name cannot be synced");
     has_str(err.text, "cannot sync the directory", "is said to be one");
-    must(test_vfs_rules("", NULL) == 0);
+    must(test_vfs_rules("", nullptr) == 0);
     is_i64(data_dir_open(path, &dir, &err), 0, "the next try");
     data_dir_close(dir);
 }
@@ -751,21 +752,21 @@ static void test_full_disk(void)
     must(log_store_open(dir, "n", &s, &state, &err) == 0);
     struct entry *e = store_entry(1, 1, 200000);
     struct log_write w = {.hard_state = true, .hard.term = 1, .entries = &e, .entry_count = 1};
-    must(test_vfs_rules("raft.db write full after=3", NULL) == 0);
+    must(test_vfs_rules("raft.db write full after=3", nullptr) == 0);
     for (int i = 0; i < 3; i++)
         is_i64(log_store_write(s, &w, 1, &err), ERR_DISK_FULL, "disk full, try %d", i + 1);
     must(data_dir_free_bytes(dir, &bytes, &err) == 0);
     is_u64(bytes, 0, "no bytes are free");
-    test_vfs_rules("", NULL);
+    test_vfs_rules("", nullptr);
     must(data_dir_free_bytes(dir, &bytes, &err) == 0);
     ok(bytes > 0, "bytes are free");
     is_i64(log_store_write(s, &w, 1, &err), 0, "the same batch, when there is room");
-    must(test_vfs_rules("raft.db any crash", NULL) == 0);
-    log_store_close(s, NULL);
+    must(test_vfs_rules("raft.db any crash", nullptr) == 0);
+    log_store_close(s, nullptr);
     test_vfs_restart();
     must(log_store_open(dir, "n", &s, &state, &err) == 0);
     ok(state.last_index == 1 && state.hard.term == 1, "is there after a crash");
-    log_store_close(s, NULL);
+    log_store_close(s, nullptr);
     data_dir_close(dir);
     entry_unref(e);
 }
@@ -796,13 +797,13 @@ static void write_too_much(struct data_dir *dir, struct log_store **s, enum plac
     struct log_store_state state;
     struct err err = {0};
     if (place != WAL_LEFT) {
-        must(test_vfs_rules("raft.db write full after=3", NULL) == 0);
+        must(test_vfs_rules("raft.db write full after=3", nullptr) == 0);
         must(write_some(*s, last + 1, 32, 8000, &err) == ERR_DISK_FULL);
         return;
     }
-    must(test_vfs_rules("raft.db write crash after=3", NULL) == 0);
+    must(test_vfs_rules("raft.db write crash after=3", nullptr) == 0);
     must(write_some(*s, last + 1, 32, 8000, &err) == ERR_IO);
-    log_store_close(*s, NULL);
+    log_store_close(*s, nullptr);
     test_vfs_restart();
     must(log_store_open(dir, "n", s, &state, &err) == 0 && state.last_index == last);
 }
@@ -829,10 +830,10 @@ static bool torn_behind(const char *before, enum place place, uint64_t after, ui
     write_too_much(dir, &s, place, last);
     snprintf(rule, sizeof(rule), "raft.db any powerloss after=%" PRIu64 " seed=%" PRIu64, after,
              seed);
-    must(test_vfs_rules(rule, NULL) == 0);
+    must(test_vfs_rules(rule, nullptr) == 0);
     bool written = write_some(s, last + 1, 6, 2000, &err) == 0, hit = test_vfs_dead();
-    test_vfs_rules("", NULL);
-    log_store_close(s, NULL);
+    test_vfs_rules("", nullptr);
+    log_store_close(s, nullptr);
     test_vfs_restart();
     int code = log_store_open(dir, "n", &s, &state, &err);
     *good = code == 0 && (state.last_index == last + 6 || (!written && state.last_index == last));
@@ -840,7 +841,7 @@ static bool torn_behind(const char *before, enum place place, uint64_t after, ui
         diag("place %d, after=%" PRIu64 " seed=%" PRIu64 ": last %" PRIu64 " (%s)", (int)place,
              after, seed, state.last_index, err.text);
     if (code == 0)
-        log_store_close(s, NULL);
+        log_store_close(s, nullptr);
     data_dir_close(dir);
     store_remove_dir(path);
     return hit;

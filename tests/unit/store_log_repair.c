@@ -39,7 +39,7 @@ static void state_make(struct store_file *f, const struct shape *shape)
         kv_rig_apply(&rig, (struct command){.op = COMMAND_PUT,
                                             .key = slice_str("key"),
                                             .value = slice_str("STATE-VALUE")});
-    must(kv_store_prepare(f->dir, 1, true, NULL) == 0);
+    must(kv_store_prepare(f->dir, 1, true, nullptr) == 0);
     store_file_reopen(f);
     store_file_flush(f, state_freeze(rig.state));
     store_file_stop(f);
@@ -51,8 +51,8 @@ static const char *make(struct shape shape)
     struct store_file f = {.path = store_fresh_path("member")};
     struct log_store *log;
     struct log_store_state found;
-    must(data_dir_open(f.path, &f.dir, NULL) == 0);
-    must(log_store_open(f.dir, "n", &log, &found, NULL) == 0);
+    must(data_dir_open(f.path, &f.dir, nullptr) == 0);
+    must(log_store_open(f.dir, "n", &log, &found, nullptr) == 0);
     for (raft_index last = 0; last < shape.last;) {
         struct entry *entries[APPEND];
         for (size_t i = 0; i < APPEND; i++)
@@ -64,17 +64,17 @@ static const char *make(struct shape shape)
                                     .entries = entries,
                                     .entry_count = APPEND,
                                     .format = shape.format};
-        must(log_store_write(log, &w, 1, NULL) == 0);
+        must(log_store_write(log, &w, 1, nullptr) == 0);
         for (size_t i = 0; i < APPEND; i++)
             entry_unref(entries[i]);
         if (last == shape.segments[0] || last == shape.segments[1])
-            must(log_store_tidy(log, 1, false, NULL) == 0);
+            must(log_store_tidy(log, 1, false, nullptr) == 0);
     }
     state_make(&f, &shape);
     const char *path = shape.killed ? store_fresh_path("killed") : f.path;
     if (shape.killed)
         store_copy_dir(f.path, path);
-    must(log_store_close(log, NULL) == 0);
+    must(log_store_close(log, nullptr) == 0);
     data_dir_close(f.dir);
     return path;
 }
@@ -158,8 +158,8 @@ static bool serves(struct log_store *log, const struct log_store_state *found,
     bool done = false;
     int code = 0;
     while (code == 0 && log_store_compacting(log))
-        code = log_store_compact_slice(log, NULL);
-    return code == 0 && log_store_checkpoint(log, &done, NULL) == 0 &&
+        code = log_store_compact_slice(log, nullptr);
+    return code == 0 && log_store_checkpoint(log, &done, nullptr) == 0 &&
            found->snapshot_index == shape->applied && found->snapshot_term == TERM &&
            found->last_index == shape->last && found->hard.term == TERM && found->hard.vote == VOTE;
 }
@@ -167,12 +167,12 @@ static bool serves(struct log_store *log, const struct log_store_state *found,
 static enum result start(const char *path, const struct shape *shape)
 {
     struct data_dir *dir;
-    struct log_store *log = NULL;
+    struct log_store *log = nullptr;
     struct log_store_state found;
     struct err err = {0};
     raft_index base = 0;
     enum result outcome = WHOLE;
-    must(data_dir_open(path, &dir, NULL) == 0);
+    must(data_dir_open(path, &dir, nullptr) == 0);
     int code = log_store_open(dir, "n", &log, &found, &err);
     if (code == ERR_CORRUPT && (code = log_correct_wals(dir, &err)) == 0)
         code = log_store_open(dir, "n", &log, &found, &err);
@@ -184,7 +184,7 @@ static enum result start(const char *path, const struct shape *shape)
         outcome = serves(log, &found, shape) ? DROPPED : WRONG;
     else if (found.last_index != shape->last || found.hard.vote != VOTE)
         outcome = WRONG;
-    log_store_close(log, NULL);
+    log_store_close(log, nullptr);
     data_dir_close(dir);
     return outcome;
 }
@@ -238,8 +238,8 @@ static uint8_t byte_at(const char *dir, const char *name, uint64_t offset)
 static bool corrects(const char *path)
 {
     struct data_dir *dir;
-    must(data_dir_open(path, &dir, NULL) == 0);
-    const int code = log_correct_wals(dir, NULL);
+    must(data_dir_open(path, &dir, nullptr) == 0);
+    const int code = log_correct_wals(dir, nullptr);
     data_dir_close(dir);
     return code == 0;
 }
@@ -372,12 +372,12 @@ static bool keeps_last_size(const char *member)
     bool good = true;
     size_t len;
     snprintf(path, sizeof(path), "%s/%s", member, wal);
-    must(wal_scan(path, PAGE, &scan, NULL) == 0);
+    must(wal_scan(path, PAGE, &scan, nullptr) == 0);
     uint64_t frames;
     do {
         frames = scan.committed - 1;
         must(truncate(path, (off_t)frame_at(frames)) == 0 &&
-             wal_scan(path, PAGE, &scan, NULL) == 0);
+             wal_scan(path, PAGE, &scan, nullptr) == 0);
     } while (scan.committed == frames);
     const uint64_t size_at = frame_at(scan.committed - 1) + 4;
     uint8_t *before = contents(member, wal, &len);
@@ -417,7 +417,7 @@ static void test_corrected_copy(void)
 
     store_flip_bit(dir = copy_of(member), wal, bit);
     snprintf(path, sizeof(path), "%s/%s", dir, wal);
-    is_i64(wal_correct(path, PAGE, spoil_first_frame, (void *)&dir, NULL), ERR_NOT_FOUND,
+    is_i64(wal_correct(path, PAGE, spoil_first_frame, (void *)&dir, nullptr), ERR_NOT_FOUND,
            "damage that appears during the copy gets no valid checksums");
 
     store_flip_bit(dir = copy_of(member), wal, bit);
@@ -428,8 +428,8 @@ static void test_corrected_copy(void)
 
     struct data_dir *d;
     store_flip_bit(dir = copy_of(member), wal, bit);
-    must(data_dir_open(dir, &d, NULL) == 0 && log_correct_wals(d, NULL) == 0);
-    must(test_vfs_rules("* any powerloss", NULL) == 0 && data_dir_sync(d, NULL) != 0);
+    must(data_dir_open(dir, &d, nullptr) == 0 && log_correct_wals(d, nullptr) == 0);
+    must(test_vfs_rules("* any powerloss", nullptr) == 0 && data_dir_sync(d, nullptr) != 0);
     data_dir_close(d);
     test_vfs_restart();
     ok(!corrects(dir) && start(dir, &killed) == WHOLE, "the copy outlasts a power loss");
@@ -440,8 +440,8 @@ static int drop_again(const char *path)
 {
     struct data_dir *dir;
     raft_index base;
-    must(data_dir_open(path, &dir, NULL) == 0);
-    const int code = log_drop_damage(dir, "n", &base, NULL);
+    must(data_dir_open(path, &dir, nullptr) == 0);
+    const int code = log_drop_damage(dir, "n", &base, nullptr);
     data_dir_close(dir);
     return code;
 }
@@ -480,9 +480,9 @@ static void test_name_of_wal(void)
         raft_index base;
         char rule[64];
         snprintf(rule, sizeof(rule), "dir sync error after=%u", after);
-        must(data_dir_open(path, &dir, NULL) == 0 && test_vfs_rules(rule, NULL) == 0);
-        const int code = log_drop_damage(dir, "n", &base, NULL);
-        must(test_vfs_rules("* any powerloss", NULL) == 0 && data_dir_sync(dir, NULL) != 0);
+        must(data_dir_open(path, &dir, nullptr) == 0 && test_vfs_rules(rule, nullptr) == 0);
+        const int code = log_drop_damage(dir, "n", &base, nullptr);
+        must(test_vfs_rules("* any powerloss", nullptr) == 0 && data_dir_sync(dir, nullptr) != 0);
         data_dir_close(dir);
         test_vfs_restart();
         good &= code != 0 || drop_again(path) == ERR_CORRUPT;
@@ -495,7 +495,7 @@ static void run_sql(const char *dir, const char *sql)
     char path[PATH_BYTES];
     sqlite3 *db;
     snprintf(path, sizeof(path), "%s/raft.db", dir);
-    must(sq_open(path, SQ_WRITE, &db, NULL) == 0 && sq_exec(db, sql, NULL) == 0);
+    must(sq_open(path, SQ_WRITE, &db, nullptr) == 0 && sq_exec(db, sql, nullptr) == 0);
     sq_close(db);
 }
 
@@ -514,8 +514,9 @@ static raft_id id_of(const char *path)
     struct data_dir *dir;
     struct log_store *log;
     struct log_store_state found;
-    must(data_dir_open(path, &dir, NULL) == 0 && log_store_open(dir, "n", &log, &found, NULL) == 0);
-    log_store_close(log, NULL);
+    must(data_dir_open(path, &dir, nullptr) == 0 &&
+         log_store_open(dir, "n", &log, &found, nullptr) == 0);
+    log_store_close(log, nullptr);
     data_dir_close(dir);
     return found.member_id;
 }
@@ -551,7 +552,7 @@ static void test_hidden_end(void)
     struct data_dir *d;
     int fd = -1;
     const raft_id id = id_of(dir = make(single));
-    must(data_dir_open(dir, &d, NULL) == 0);
+    must(data_dir_open(dir, &d, nullptr) == 0);
     log_end_note(d, &fd, (struct log_end){id, TERM, single.last + 1});
     close(fd);
     data_dir_close(d);
@@ -609,9 +610,9 @@ static void test_interruptions(const char *member, enum result expected, const c
         raft_index base;
         char rule[64];
         snprintf(rule, sizeof(rule), "* any powerloss after=%u seed=%u", after, after % 2 * after);
-        must(data_dir_open(path, &dir, NULL) == 0 && test_vfs_rules(rule, NULL) == 0);
-        if (log_correct_wals(dir, NULL) == ERR_CORRUPT)
-            (void)log_drop_damage(dir, "n", &base, NULL);
+        must(data_dir_open(path, &dir, nullptr) == 0 && test_vfs_rules(rule, nullptr) == 0);
+        if (log_correct_wals(dir, nullptr) == ERR_CORRUPT)
+            (void)log_drop_damage(dir, "n", &base, nullptr);
         data_dir_close(dir);
         struck = test_vfs_dead();
         test_vfs_restart();

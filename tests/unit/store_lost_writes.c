@@ -28,14 +28,14 @@ static void write_keys(struct store_file *f, uint8_t format, char letter)
     struct kv_image image;
     char key[16], value[VALUE_BYTES + 1] = "";
     memset(value, letter, VALUE_BYTES);
-    must(kv_writer_image(f->writer, &image, NULL) == 0);
+    must(kv_writer_image(f->writer, &image, nullptr) == 0);
     struct state *s = state_new(&options, &f->base, &image.image);
     for (unsigned i = 0; i < KEYS; i++) {
         snprintf(key, sizeof(key), "%06u", i);
         const struct command c = make_put(key, value);
         struct entry *e = i == 0 && format ? store_upgrade_entry(state_applied(s) + 1, 1, format)
                                            : make_entry(&c, state_applied(s) + 1, 1);
-        must(state_apply(s, e, &result, NULL) == 0);
+        must(state_apply(s, e, &result, nullptr) == 0);
         entry_unref(e);
         for (const struct memtable *m; (i == 0 || i == KEYS - 1) && (m = state_freeze(s));
              state_flushed(s, m))
@@ -72,10 +72,10 @@ static void put_page(const struct store_file *f, const struct contents *c, size_
 /* The connection is the only one if the writer is closed, and then has only the stored list. */
 static uint64_t first_wrong(const struct store_file *f)
 {
-    sqlite3 *db = NULL;
+    sqlite3 *db = nullptr;
     uint64_t number = 0;
-    must(sq_open_immutable(path_of(f, STATE), &db, NULL) == 0);
-    must(page_sum_first_wrong(db, &number, NULL) == 0);
+    must(sq_open_immutable(path_of(f, STATE), &db, nullptr) == 0);
+    must(page_sum_first_wrong(db, &number, nullptr) == 0);
     sq_close(db);
     return number;
 }
@@ -119,7 +119,7 @@ static void test_lost_pages(void)
     uint64_t request = kv_writer_shrink(f.writer);
     while (store_file_tidy(&f))
         continue;
-    must(kv_writer_shrunk(f.writer, request, NULL) == 0);
+    must(kv_writer_shrunk(f.writer, request, nullptr) == 0);
     store_file_stop(&f);
     check_each_lost_page(&f, &before, "after a copy has replaced the file");
     store_file_close(&f);
@@ -159,16 +159,17 @@ static void test_start(void)
 static void copy_file(const struct store_file *f, const char *from, const char *to)
 {
     struct plain_file in;
-    must(data_dir_unlink(f->dir, to, NULL) == 0 && plain_open(&in, f->dir, from, false, NULL) == 0);
-    must(plain_copy(&in, f->dir, to, NULL) == 0);
+    must(data_dir_unlink(f->dir, to, nullptr) == 0 &&
+         plain_open(&in, f->dir, from, false, nullptr) == 0);
+    must(plain_copy(&in, f->dir, to, nullptr) == 0);
 }
 
 /* Leaves the files as a kill would, after a last checkpoint that has changed only table meta. */
 static void kill_after_small_change(struct store_file *f)
 {
     copy_file(f, LIST, "list before checkpoint");
-    must(sq_take_wal_in(f->writer->db, NULL) == 0);
-    must(sq_meta_set_u64(&f->writer->meta, "cluster_time_ms", 1, NULL) == 0);
+    must(sq_take_wal_in(f->writer->db, nullptr) == 0);
+    must(sq_meta_set_u64(&f->writer->meta, "cluster_time_ms", 1, nullptr) == 0);
     store_file_checkpoint(f);
     kv_writer_give_up(f->writer);
     store_file_stop(f);
@@ -178,7 +179,7 @@ static void kill_after_small_change(struct store_file *f)
 static bool start_keeps_list(const struct store_file *f)
 {
     uint64_t repaired;
-    must(kv_store_repair_checksums(f->dir, 1, &repaired, NULL) == 0);
+    must(kv_store_repair_checksums(f->dir, 1, &repaired, nullptr) == 0);
     return access(path_of(f, LIST), F_OK) == 0;
 }
 
@@ -208,15 +209,15 @@ static void test_start_with_wal(void)
 static void test_link(void)
 {
     struct store_file f;
-    struct data_dir *copy = NULL;
-    char *to = NULL;
+    struct data_dir *copy = nullptr;
+    char *to = nullptr;
     mem_free(prepare(&f, STATE_FORMAT_5).data);
     store_file_stop(&f);
-    must(data_dir_rename(f.dir, STATE, "moved", NULL) == 0);
+    must(data_dir_rename(f.dir, STATE, "moved", nullptr) == 0);
     must(symlink("moved", path_of(&f, STATE)) == 0);
     must(unlink(path_of(&f, "lock")) == 0); /* so that the directory counts as unused */
     to = mem_strdup(path_of(&f, "copy"));
-    must(data_dir_copy(f.path, to, &copy, NULL) == 0);
+    must(data_dir_copy(f.path, to, &copy, nullptr) == 0);
     ok(data_dir_file_bytes(copy, STATE) > 0 && data_dir_file_bytes(copy, LIST) == 0,
        "a check ignores a list that was left beside a symbolic link");
     ok(!start_keeps_list(&f), "a start deletes it");
@@ -275,11 +276,11 @@ static void test_full_disk(void)
 {
     struct store_file f;
     store_file_open(&f);
-    must(test_vfs_rules(LIST " write full", NULL) == 0);
+    must(test_vfs_rules(LIST " write full", nullptr) == 0);
     write_keys(&f, STATE_FORMAT_5, 'a');
     is_u64(store_file_bytes(f.path, LIST), 0,
            "a checkpoint succeeds although the list cannot grow");
-    must(test_vfs_rules("", NULL) == 0);
+    must(test_vfs_rules("", nullptr) == 0);
     struct contents before = contents_of(&f);
     write_keys(&f, 0, 'b');
     store_file_stop(&f);

@@ -14,10 +14,10 @@ static sqlite3 *open_sized(const char *path, bool selective)
 {
     sqlite3 *db;
     char sql[40];
-    must(sq_open(path, SQ_CREATE, &db, NULL) == 0);
+    must(sq_open(path, SQ_CREATE, &db, nullptr) == 0);
     snprintf(sql, sizeof(sql), "PRAGMA cache_size=%d", CACHE_PAGES);
     page_cache_selective(selective);
-    must(sq_exec(db, sql, NULL) == 0);
+    must(sq_exec(db, sql, nullptr) == 0);
     page_cache_selective(false);
     return db;
 }
@@ -29,11 +29,11 @@ static int misses_of(sqlite3 *db, unsigned stride)
     struct prng p;
     int misses, ignored;
     prng_seed(&p, 1);
-    must(sq_prepare(db, "SELECT twice FROM t WHERE k=?1", &st, NULL) == 0);
+    must(sq_prepare(db, "SELECT twice FROM t WHERE k=?1", &st, nullptr) == 0);
     for (int i = 0; i < READS; i++) {
         uint64_t key = 1 + prng_below(&p, ROWS / stride) * stride;
         sq_bind_u64(st, 1, key);
-        must(sq_row(st, NULL) == 0 && sq_column_u64(st, 0) == 2 * key);
+        must(sq_row(st, nullptr) == 0 && sq_column_u64(st, 0) == 2 * key);
         sqlite3_reset(st);
     }
     sqlite3_finalize(st);
@@ -51,8 +51,8 @@ int main(void)
              "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<%d) "
              "INSERT INTO t SELECT i, 2*i, zeroblob(700) FROM n",
              ROWS);
-    must(sq_exec(plain, sql, NULL) == 0);
-    must(sq_exec(plain, "BEGIN", NULL) == 0 && sq_exec(selective, "BEGIN", NULL) == 0);
+    must(sq_exec(plain, sql, nullptr) == 0);
+    must(sq_exec(plain, "BEGIN", nullptr) == 0 && sq_exec(selective, "BEGIN", nullptr) == 0);
     int without = misses_of(plain, 1), with = misses_of(selective, 1);
     ok(with < without * 4 / 5, "random reads miss fewer pages: %d against %d", with, without);
     misses_of(selective, ROWS / HOT_ROWS);

@@ -26,7 +26,7 @@ static void apply(struct world *w, struct command c)
 {
     struct apply_result result;
     struct entry *e = make_entry(&c, state_applied(w->state) + 1, 1);
-    must(state_apply(w->state, e, &result, NULL) == 0 && result.status == 0);
+    must(state_apply(w->state, e, &result, nullptr) == 0 && result.status == 0);
     entry_unref(e);
 }
 
@@ -93,7 +93,7 @@ static bool scan_slice(struct world *w, struct scan *s, uint32_t limit)
     s->query.after = slice_of(s->after.data, s->after.len);
     s->query.limit = limit;
     s->query.visited = &visited;
-    must(state_scan(w->state, &s->query, add_row, s, &more, NULL) == 0);
+    must(state_scan(w->state, &s->query, add_row, s, &more, nullptr) == 0);
     uint64_t steps = w->state->steps_back + w->state->passes.steps;
     s->steps += steps;
     s->slice_steps_most = steps > s->slice_steps_most ? steps : s->slice_steps_most;
@@ -223,7 +223,7 @@ static uint64_t steps_of_transaction(struct world *w, kv_version at)
     buf_init(&out, TXN_BYTES_MAX);
     const struct range_query range = {.span = {slice_str("0"), slice_str("1")}, .at = at};
     txn_range_append(&steps, TXN_THEN, &range);
-    must(txn_read(w->state, slice_of(steps.data, steps.len), &result, &out, NULL) == 0 &&
+    must(txn_read(w->state, slice_of(steps.data, steps.len), &result, &out, nullptr) == 0 &&
          result.status == 0);
     buf_release(&steps);
     buf_release(&out);

@@ -65,7 +65,7 @@ static struct world *prepare(uint64_t seed, struct totals *sum)
     }
     if (seed % 2)
         world_make_snapshot(w);
-    must(test_vfs_rules("* any crash", NULL) == 0);
+    must(test_vfs_rules("* any crash", nullptr) == 0);
     world_stop(w);
     test_vfs_restart();
     return w;
@@ -113,7 +113,7 @@ static bool run_point(uint64_t seed, int kind, uint64_t point, bool *hit, struct
         return world_free(w);
     snprintf(rule, sizeof(rule), "* %s after=%" PRIu64 " seed=%" PRIu64, kinds[kind].rule, point,
              kinds[kind].torn ? seed * 1000003 + point + 1 : 0);
-    must(test_vfs_rules(rule, NULL) == 0);
+    must(test_vfs_rules(rule, nullptr) == 0);
     int code = live(w, &err);
     *hit = test_vfs_calls(kinds[kind].calls) - calls > point;
     bool dead = test_vfs_dead();
@@ -123,7 +123,7 @@ static bool run_point(uint64_t seed, int kind, uint64_t point, bool *hit, struct
         world_fail(w, "an error before the fault", &err);
     /* As by kill -9, also where the run went on to its end. */
     if (!dead)
-        must(test_vfs_rules("* any crash", NULL) == 0);
+        must(test_vfs_rules("* any crash", nullptr) == 0);
     world_stop(w);
     test_vfs_restart();
     if (!w->failure)
@@ -174,7 +174,7 @@ static int run_one(uint64_t seed, const char *text)
     for (int k = 0; k < KINDS; k++)
         if (strncmp(kinds[k].name, text, (size_t)(comma - text)) == 0 &&
             kinds[k].name[comma - text] == '\0')
-            ok(run_point(seed, k, strtoull(comma + 1, NULL, 10), &hit, &sum) && hit, "%s", text);
+            ok(run_point(seed, k, strtoull(comma + 1, nullptr, 10), &hit, &sum) && hit, "%s", text);
     return done();
 }
 
@@ -182,8 +182,8 @@ int main(void)
 {
     const char *points = getenv("RAFTKV_POINTS"), *seeds = getenv("RAFTKV_SEEDS"),
                *point = getenv("RAFTKV_POINT");
-    uint64_t seed = seeds ? strtoull(seeds, NULL, 10) : test_seed();
-    uint64_t wanted = points ? strtoull(points, NULL, 10) : POINTS;
+    uint64_t seed = seeds ? strtoull(seeds, nullptr, 10) : test_seed();
+    uint64_t wanted = points ? strtoull(points, nullptr, 10) : POINTS;
     struct totals sum = {0};
     uint64_t all = 0;
     if (point)

@@ -10,8 +10,8 @@ static inline const char *store_file_unproved(struct store_file *f)
 {
     static struct err err;
     static struct kv_head head;
-    const char *what = NULL;
-    sqlite3 *db = NULL;
+    const char *what = nullptr;
+    sqlite3 *db = nullptr;
     store_file_checkpoint(f);
     if (kv_file_view(f->dir, 1, &db, &err) != 0 || kv_file_verify(db, &head, &err) != 0)
         what = err.text;

@@ -49,9 +49,9 @@ static uint64_t free_bytes(int type, uint64_t limit, uint64_t used)
     answers = type;
     quota_limit = limit;
     quota_used = used;
-    REQUIRE(data_dir_open(store_fresh_path("quota"), &dir, NULL) == 0);
+    REQUIRE(data_dir_open(store_fresh_path("quota"), &dir, nullptr) == 0);
     data_dir_ask_quota(dir);
-    CHECK_EQ(data_dir_free_bytes(dir, &bytes, NULL), 0);
+    CHECK_EQ(data_dir_free_bytes(dir, &bytes, nullptr), 0);
     data_dir_close(dir);
     return bytes;
 }
@@ -69,7 +69,7 @@ static void bounds(void)
 static bool comes_to(struct data_dir *dir, uint64_t expected)
 {
     uint64_t bytes = 0, until_us = clock_now_us() + 20000000;
-    while (data_dir_free_bytes(dir, &bytes, NULL) == 0 && bytes != expected &&
+    while (data_dir_free_bytes(dir, &bytes, nullptr) == 0 && bytes != expected &&
            clock_now_us() < until_us)
         usleep(1000);
     return bytes == expected;
@@ -85,16 +85,16 @@ static void raised(void)
     answers = USRQUOTA;
     quota_limit = 4 * MIB;
     quota_used = 3 * MIB;
-    REQUIRE(data_dir_open(store_fresh_path("raised"), &dir, NULL) == 0);
-    REQUIRE(log_store_open(dir, "node1", &store, &state, NULL) == 0);
+    REQUIRE(data_dir_open(store_fresh_path("raised"), &dir, nullptr) == 0);
+    REQUIRE(log_store_open(dir, "node1", &store, &state, nullptr) == 0);
     data_dir_ask_quota(dir);
     CHECK(comes_to(dir, MIB));
     CHECK_EQ(data_dir_log_free_bytes(dir), MIB); /* it may be a link to another disk */
-    REQUIRE(disk_start(store, NULL, NULL, NULL, NULL, &disk, NULL) == 0);
+    REQUIRE(disk_start(store, nullptr, nullptr, nullptr, nullptr, &disk, nullptr) == 0);
     quota_limit = 10 * MIB;
     CHECK(comes_to(dir, 7 * MIB));
     disk_stop(disk);
-    CHECK_EQ(log_store_close(store, NULL), 0);
+    CHECK_EQ(log_store_close(store, nullptr), 0);
     data_dir_close(dir);
 }
 
@@ -113,7 +113,7 @@ static void under_a_filter(unsigned deadly_call, bool sees_quota)
     answers = sees_quota ? USRQUOTA : PASSED_ON;
     quota_limit = 4 * MIB;
     quota_used = 3 * MIB;
-    REQUIRE(data_dir_open(store_fresh_path("filter"), &dir, NULL) == 0);
+    REQUIRE(data_dir_open(store_fresh_path("filter"), &dir, nullptr) == 0);
     pid_t child = fork();
     if (child == 0) {
         bool filtered = prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) == 0 &&
@@ -121,7 +121,8 @@ static void under_a_filter(unsigned deadly_call, bool sees_quota)
         if (filtered)
             data_dir_ask_quota(dir);
         uint64_t bytes = 0;
-        _exit(!filtered || data_dir_free_bytes(dir, &bytes, NULL) || (bytes == MIB) != sees_quota);
+        _exit(!filtered || data_dir_free_bytes(dir, &bytes, nullptr) ||
+              (bytes == MIB) != sees_quota);
     }
     REQUIRE(waitpid(child, &status, 0) == child);
     CHECK(WIFEXITED(status) && WEXITSTATUS(status) == 0);

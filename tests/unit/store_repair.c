@@ -20,7 +20,8 @@ static uint64_t hash_of_file(struct data_dir *dir, const char *name)
     uint8_t bytes[2 * RECORD_BYTES];
     size_t len = sizeof(bytes);
     struct plain_file f;
-    must(plain_open(&f, dir, name, false, NULL) == 0 && plain_read(&f, 0, bytes, &len, NULL) == 0);
+    must(plain_open(&f, dir, name, false, nullptr) == 0 &&
+         plain_read(&f, 0, bytes, &len, nullptr) == 0);
     plain_close(&f);
     return hash64(bytes, len, 0);
 }
@@ -34,10 +35,11 @@ static void test_record(void)
     struct repair_record read;
     struct data_dir *dir;
     unsigned believed = 0;
-    must(data_dir_open(path, &dir, NULL) == 0);
-    ok(repair_record_read(dir, &read, NULL) == 0 && read.need == REPAIR_NOTHING, "there is none");
-    must(repair_record_write(dir, &written, NULL) == 0 &&
-         repair_record_read(dir, &read, NULL) == 0);
+    must(data_dir_open(path, &dir, nullptr) == 0);
+    ok(repair_record_read(dir, &read, nullptr) == 0 && read.need == REPAIR_NOTHING,
+       "there is none");
+    must(repair_record_write(dir, &written, nullptr) == 0 &&
+         repair_record_read(dir, &read, nullptr) == 0);
     ok(read.need == REPAIR_DIVERGED && read.member_id == 11 && read.generation == 12 && read.due &&
            read.repairs == 14 && read.day_began_ms == 15 && read.day_repairs == 16 &&
            read.differing_members[0] == 18 && read.differing_members[1] == 19,
@@ -48,12 +50,12 @@ static void test_record(void)
            "its bytes are those of 0.4.0");
     for (uint64_t bit = 0; bit < RECORD_BYTES * 8; bit += 101) {
         store_flip_bit(path, REPAIR_RECORD_NAME, bit);
-        believed += repair_record_read(dir, &read, NULL) != 0 || read.member_id != 0;
+        believed += repair_record_read(dir, &read, nullptr) != 0 || read.member_id != 0;
         store_flip_bit(path, REPAIR_RECORD_NAME, bit);
     }
     is_u64(believed, 0, "a damaged record counts as absent");
     store_cut_file(path, REPAIR_RECORD_NAME, 100);
-    ok(repair_record_read(dir, &read, NULL) == 0 && read.member_id == 0,
+    ok(repair_record_read(dir, &read, nullptr) == 0 && read.member_id == 0,
        "a short record counts as absent");
     data_dir_close(dir);
 }
@@ -77,18 +79,18 @@ static void test_folder(void)
         "raft.db-end", "raft.db-segment-3", "raft.notes",   "snapshot.7.db", "snapshot.tmp"};
     const char *path = store_fresh_path("folder");
     struct data_dir *dir;
-    must(data_dir_open(path, &dir, NULL) == 0);
+    must(data_dir_open(path, &dir, nullptr) == 0);
     char *folder = data_dir_join(dir, DAMAGED_FOLDER);
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
         store_write_file(path, names[i], "x", 1);
     ok(!damaged_state_superseded(dir, 1), "a state that exists is not superseded");
-    must(damaged_keep_state(dir, 1, NULL) == 0 && damaged_keep_state(dir, 1, NULL) == 0);
+    must(damaged_keep_state(dir, 1, nullptr) == 0 && damaged_keep_state(dir, 1, nullptr) == 0);
     ok(store_count_files(folder, "kv.1.") == 3 && store_count_files(path, "kv.") == 1,
        "one state is moved, with its other files");
     ok(store_count_files(path, "raft.db") == 3, "and without the log");
     ok(damaged_state_superseded(dir, 1) && !damaged_state_superseded(dir, 3),
        "a missing state is superseded only by a later one");
-    must(damaged_keep_all(dir, NULL) == 0);
+    must(damaged_keep_all(dir, nullptr) == 0);
     ok(store_count_files(folder, "raft.") == 3 && store_count_files(path, "kv.") == 0 &&
            store_count_files(path, "raft.") == 1,
        "all files are moved but the user's");
@@ -99,22 +101,22 @@ static void test_folder(void)
     store_write_file(path, "kv.3.db-wal", "x", 1);
     store_write_file(path, "kv.4.db", "x", 1);
     char kept[DIVERGED_NAME_BYTES];
-    must(damaged_keep_diverged(dir, 0xa1, 3, kept, NULL) == 0);
+    must(damaged_keep_diverged(dir, 0xa1, 3, kept, nullptr) == 0);
     is_str(kept, "diverged.00000000000000a1.kv.3.db", "a diverged state gets another name");
     is_u64(store_count_files(path, "kv.4.db"), 1, "and its successor keeps its own");
-    must(kv_store_clean(dir, 4, NULL, NULL) == 0 && damaged_keep_all(dir, NULL) == 0);
-    must(damaged_discard(dir, NULL, NULL) == 0);
+    must(kv_store_clean(dir, 4, nullptr, nullptr) == 0 && damaged_keep_all(dir, nullptr) == 0);
+    must(damaged_discard(dir, nullptr, nullptr) == 0);
     is_u64(store_count_files(path, kept), 2, "under which nothing deletes it or its WAL");
     ok(store_count_files(folder, "kv.") == 1 && store_count_files(folder, "raft.") == 0 &&
            store_count_files(folder, "snapshot.") == 0,
        "all are deleted but the user's");
-    must(data_dir_unlink(dir, DAMAGED_FOLDER "/" DAMAGED_MARK, NULL) == 0);
+    must(data_dir_unlink(dir, DAMAGED_FOLDER "/" DAMAGED_MARK, nullptr) == 0);
     store_write_file(folder, "kv.1.db", "x", 1);
-    ok(damaged_keep_all(dir, NULL) == ERR_USAGE && damaged_discard(dir, NULL, NULL) == 0 &&
+    ok(damaged_keep_all(dir, nullptr) == ERR_USAGE && damaged_discard(dir, nullptr, nullptr) == 0 &&
            store_count_files(folder, "kv.") == 2 && !damaged_has_files(dir),
        "a user's folder is left alone");
     store_remove_dir(folder);
-    is_i64(damaged_discard(dir, NULL, NULL), 0, "the folder may be gone");
+    is_i64(damaged_discard(dir, nullptr, nullptr), 0, "the folder may be gone");
     mem_free(folder);
     data_dir_close(dir);
 }
@@ -141,11 +143,11 @@ static void test_misfits(void)
     struct log_store_state state;
     struct data_dir *dir;
     struct log_store *s;
-    must(data_dir_open(path, &dir, NULL) == 0);
+    must(data_dir_open(path, &dir, nullptr) == 0);
     store_write_file(path, "snapshot.7.db", "x", 1);
     is_i64(log_refusal(dir, "n").cause, CAUSE_MISPLACED, "a user's file is no damage");
-    must(data_dir_unlink(dir, "snapshot.7.db", NULL) == 0);
-    must(log_store_open(dir, "n", &s, &state, NULL) == 0 && log_store_close(s, NULL) == 0);
+    must(data_dir_unlink(dir, "snapshot.7.db", nullptr) == 0);
+    must(log_store_open(dir, "n", &s, &state, nullptr) == 0 && log_store_close(s, nullptr) == 0);
     is_i64(log_refusal(dir, "other").cause, CAUSE_MISPLACED, "nor is another node's directory");
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         store_flip_bit(path, "raft.db", cases[i].byte * 8);
@@ -203,9 +205,9 @@ static void test_state_scrub(void)
            page);
         store_flip_bit(f.path, "kv.1.db", (at + 2000) * 8);
     }
-    must(data_dir_rename(f.dir, "kv.1.db", "away", NULL) == 0);
+    must(data_dir_rename(f.dir, "kv.1.db", "away", nullptr) == 0);
     is_i64(scrub_state(f.writer, &bytes, &err), ERR_CORRUPT, "a deleted state is noticed");
-    must(data_dir_rename(f.dir, "away", "kv.1.db", NULL) == 0);
+    must(data_dir_rename(f.dir, "away", "kv.1.db", nullptr) == 0);
     store_file_close(&f);
 }
 
@@ -215,11 +217,11 @@ static void test_unreadable_state(void)
     struct scrub_step step = {0};
     store_file_open(&f);
     store_file_checkpoint(&f);
-    must(data_dir_rename(f.dir, "kv.1.db", "away", NULL) == 0 &&
+    must(data_dir_rename(f.dir, "kv.1.db", "away", nullptr) == 0 &&
          symlinkat(".", f.dir->fd, "kv.1.db") == 0);
-    ok(kv_writer_scrub(f.writer, &step, NULL) == ERR_IO && step.next == 0,
+    ok(kv_writer_scrub(f.writer, &step, nullptr) == ERR_IO && step.next == 0,
        "a failed read is reported, and its step remains to be done");
-    must(data_dir_rename(f.dir, "away", "kv.1.db", NULL) == 0);
+    must(data_dir_rename(f.dir, "away", "kv.1.db", nullptr) == 0);
     store_file_close(&f);
 }
 
@@ -232,8 +234,8 @@ static void log_fill(struct log_store *s, uint64_t segment_bytes)
                                     .entries = &e,
                                     .entry_count = 1,
                                     .format = STATE_FORMAT_5};
-        must(log_store_write(s, &w, 1, NULL) == 0 &&
-             log_store_tidy(s, segment_bytes, false, NULL) == 0);
+        must(log_store_write(s, &w, 1, nullptr) == 0 &&
+             log_store_tidy(s, segment_bytes, false, nullptr) == 0);
         entry_unref(e);
     }
 }
@@ -247,7 +249,7 @@ static raft_index scrub_log(struct log_store *s, uint64_t *bytes, uint64_t segme
     do {
         int code = log_store_scrub(s, &step, &(struct err){0});
         must((code == 0 || code == ERR_CORRUPT) &&
-             log_store_tidy(s, segment_bytes, false, NULL) == 0);
+             log_store_tidy(s, segment_bytes, false, nullptr) == 0);
         damaged = code ? step.next - 1 : damaged;
         *bytes += step.bytes;
     } while (step.next < step.end);
@@ -264,7 +266,8 @@ static void test_log_scrub(void)
     struct log_store *s;
     uint64_t bytes;
     bool kept = false;
-    must(data_dir_open(path, &dir, NULL) == 0 && log_store_open(dir, "n", &s, &state, NULL) == 0);
+    must(data_dir_open(path, &dir, nullptr) == 0 &&
+         log_store_open(dir, "n", &s, &state, nullptr) == 0);
     log_fill(s, SEGMENT_BYTES);
     ok(scrub_log(s, &bytes, SEGMENT_BYTES) == 0 && bytes == ENTRIES * 4000,
        "a pass reads the whole log");
@@ -272,13 +275,13 @@ static void test_log_scrub(void)
     const raft_index damaged = scrub_log(s, &bytes, SEGMENT_BYTES);
     log_store_stats(s, &stats);
     is_u64(damaged, stats.oldest_end, "damage in a segment that was open is found");
-    must(log_store_compact(s, damaged, 1, &m, NULL) == 0);
+    must(log_store_compact(s, damaged, 1, &m, nullptr) == 0);
     is_u64(scrub_log(s, &bytes, SEGMENT_BYTES), 0, "a compaction ends it");
-    must(log_store_install(s, 2, damaged, 1, &m, &kept, NULL) == 0);
-    must(log_store_close(s, NULL) == 0 && log_store_open(dir, "n", &s, &state, NULL) == 0);
+    must(log_store_install(s, 2, damaged, 1, &m, &kept, nullptr) == 0);
+    must(log_store_close(s, nullptr) == 0 && log_store_open(dir, "n", &s, &state, nullptr) == 0);
     ok(kept && state.last_index == ENTRIES && state.hard.vote == 7 && state.kv_generation == 2,
        "a state at the log's base leaves the entries and the vote");
-    must(log_store_close(s, NULL) == 0);
+    must(log_store_close(s, nullptr) == 0);
     data_dir_close(dir);
 }
 
@@ -291,20 +294,21 @@ static void test_damaged_roll(void)
     struct log_store *s;
     struct plain_file f;
     uint64_t bytes;
-    must(data_dir_open(path, &dir, NULL) == 0 && log_store_open(dir, "n", &s, &state, NULL) == 0);
+    must(data_dir_open(path, &dir, nullptr) == 0 &&
+         log_store_open(dir, "n", &s, &state, nullptr) == 0);
     log_fill(s, 8 << 20);
-    must(log_store_close(s, NULL) == 0 && log_store_open(dir, "n", &s, &state, NULL) == 0);
+    must(log_store_close(s, nullptr) == 0 && log_store_open(dir, "n", &s, &state, nullptr) == 0);
     sqlite3_db_release_memory(s->db);
-    must(plain_open(&f, dir, "raft.db", true, NULL) == 0);
-    must(plain_write(&f, 300 << 10, (uint8_t[16 << 10]){0}, 16 << 10, NULL) == 0);
+    must(plain_open(&f, dir, "raft.db", true, nullptr) == 0);
+    must(plain_write(&f, 300 << 10, (uint8_t[16 << 10]){0}, 16 << 10, nullptr) == 0);
     is_u64(scrub_log(s, &bytes, 8 << 20), ENTRIES, "a roll leaves damaged pages in a segment");
-    must(log_store_compact(s, ENTRIES, 1, &m, NULL) == 0);
+    must(log_store_compact(s, ENTRIES, 1, &m, nullptr) == 0);
     while (log_store_compacting(s))
-        must(log_store_compact_slice(s, NULL) == 0);
-    must(log_store_close(s, NULL) == 0);
+        must(log_store_compact_slice(s, nullptr) == 0);
+    must(log_store_close(s, nullptr) == 0);
     plain_close(&f);
-    is_i64(log_store_open(dir, "n", &s, &state, NULL), 0, "and the log opens without it");
-    must(log_store_close(s, NULL) == 0);
+    is_i64(log_store_open(dir, "n", &s, &state, nullptr), 0, "and the log opens without it");
+    must(log_store_close(s, nullptr) == 0);
     data_dir_close(dir);
 }
 

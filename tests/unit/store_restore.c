@@ -33,10 +33,10 @@ static void backup_make(struct backup *b, unsigned entries)
     struct digest digest;
     prng_seed(&prng, entries);
     kv_rig_init(&rig, &options);
-    must(data_dir_open(store_fresh_path("source"), &dir, NULL) == 0);
-    must(kv_store_prepare(dir, 1, true, NULL) == 0);
-    must(kv_writer_open(dir, 1, NULL, &writer, NULL) == 0);
-    must(kv_writer_set_cluster(writer, cluster, NULL) == 0);
+    must(data_dir_open(store_fresh_path("source"), &dir, nullptr) == 0);
+    must(kv_store_prepare(dir, 1, true, nullptr) == 0);
+    must(kv_writer_open(dir, 1, nullptr, &writer, nullptr) == 0);
+    must(kv_writer_set_cluster(writer, cluster, nullptr) == 0);
     for (unsigned i = 0; i < entries; i++) {
         struct apply_result result;
         char key[24];
@@ -45,11 +45,11 @@ static void backup_make(struct backup *b, unsigned entries)
         if (i % 7 == 0)
             c.client = slice_str("a client"), c.seq = i / 7 + 1;
         struct entry *e = make_entry(&c, ++rig.index, rig.term);
-        must(state_apply(rig.state, e, &result, NULL) == 0);
+        must(state_apply(rig.state, e, &result, nullptr) == 0);
         entry_unref(e);
     }
-    must(kv_writer_flush(writer, state_freeze(rig.state), &digest, &b->keys, NULL) == 0);
-    must(snapshot_take(dir, 1, NULL, NULL, &b->info, NULL) == 0);
+    must(kv_writer_flush(writer, state_freeze(rig.state), &digest, &b->keys, nullptr) == 0);
+    must(snapshot_take(dir, 1, nullptr, nullptr, &b->info, nullptr) == 0);
     snprintf(b->path, sizeof(b->path), "%s/snapshot.%" PRIu64 ".db", data_dir_path(dir),
              b->info.index);
     kv_writer_close(writer);
@@ -60,13 +60,13 @@ static void backup_make(struct backup *b, unsigned entries)
 /* As a node starts. NULL, or what is not as it must be. */
 static const char *start(const char *path, const struct backup *b, struct err *err)
 {
-    struct data_dir *dir = NULL;
-    struct log_store *log = NULL;
+    struct data_dir *dir = nullptr;
+    struct log_store *log = nullptr;
     struct log_store_state s = {0};
-    struct kv_writer *w = NULL;
+    struct kv_writer *w = nullptr;
     struct kv_image image = {0};
     uint64_t resealed;
-    const char *what = NULL;
+    const char *what = nullptr;
     int code = data_dir_open(path, &dir, err);
     if (code == 0)
         code = log_store_open(dir, "node9", &log, &s, err);
@@ -101,7 +101,7 @@ static const char *start(const char *path, const struct backup *b, struct err *e
         what = "the membership";
     mem_free(image.sessions);
     kv_writer_close(w);
-    log_store_close(log, NULL);
+    log_store_close(log, nullptr);
     data_dir_close(dir);
     return what;
 }
@@ -169,7 +169,7 @@ static void test_every_byte(void)
     const char *path = store_fresh_path("never");
     FILE *f = fopen(b.path, "r+e");
     must(f);
-    setbuf(f, NULL);
+    setbuf(f, nullptr);
     for (uint64_t at = 0; at < b.info.bytes; at++) {
         uint8_t byte, wrong;
         must(fseek(f, (long)at, SEEK_SET) == 0 && fread(&byte, 1, 1, f) == 1);
@@ -198,11 +198,11 @@ static bool with_fault(const char *fault, uint64_t after, int (*work)(void *), v
     char rule[96];
     uint64_t calls = test_vfs_calls("any");
     snprintf(rule, sizeof(rule), "* any %s after=%" PRIu64, fault, after);
-    must(test_vfs_rules(rule, NULL) == 0);
+    must(test_vfs_rules(rule, nullptr) == 0);
     *code = work(argument);
     bool hit = test_vfs_calls("any") - calls > after;
     if (strstr(fault, "count"))
-        test_vfs_rules("", NULL);
+        test_vfs_rules("", nullptr);
     test_vfs_restart();
     return hit;
 }
@@ -216,13 +216,13 @@ static int restore_one(void *argument)
 {
     const struct attempt *a = argument;
     struct restored r;
-    return restore_state(a->backup->path, a->path, &r, NULL);
+    return restore_state(a->backup->path, a->path, &r, nullptr);
 }
 
 static int start_one(void *argument)
 {
     const struct attempt *a = argument;
-    return start(a->path, a->backup, NULL) ? -1 : 0;
+    return start(a->path, a->backup, nullptr) ? -1 : 0;
 }
 
 static void test_restore_fails(void)
@@ -258,7 +258,7 @@ static void test_first_start_fails(void)
     struct restored r;
     backup_make(&b, 60);
     const char *before = store_fresh_path("before");
-    must(restore_state(b.path, before, &r, NULL) == 0);
+    must(restore_state(b.path, before, &r, nullptr) == 0);
     for (size_t f = 0; f < sizeof(faults) / sizeof(faults[0]); f++) {
         uint64_t after = 0;
         bool good = true, hit = true;

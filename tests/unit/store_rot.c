@@ -41,7 +41,7 @@ static void flush_to(struct kv_writer *w, struct kv_rig *rig)
     struct digest digest;
     uint64_t keys;
     struct err err = {0};
-    for (const struct memtable *m; (m = state_freeze(rig->state)) != NULL;) {
+    for (const struct memtable *m; (m = state_freeze(rig->state)) != nullptr;) {
         if (w)
             must(kv_writer_flush(w, m, &digest, &keys, &err) == 0);
         kv_rig_flush_oldest(rig);
@@ -65,10 +65,10 @@ static void make(const char *crashed, const char *closed, struct right *r)
     kv_rig_init(&r->late, &options);
     must(data_dir_open(path, &dir, &err) == 0);
     must(kv_store_prepare(dir, 1, true, &err) == 0);
-    must(kv_writer_open(dir, 1, NULL, &w, &err) == 0);
+    must(kv_writer_open(dir, 1, nullptr, &w, &err) == 0);
     store_apply_random(&r->early, &same, ENTRIES);
     store_apply_random(&r->late, &p, ENTRIES);
-    flush_to(NULL, &r->early);
+    flush_to(nullptr, &r->early);
     flush_to(w, &r->late);
     must(kv_writer_checkpoint(w, &checkpointed, &err) == 0 && checkpointed == ENTRIES);
     store_apply_random(&r->late, &p, MORE);
@@ -97,14 +97,14 @@ static enum verdict judge_open(struct kv_writer *w, struct kv_reader *reader, st
 static enum verdict judge(const char *path, struct right *r, const char **what)
 {
     struct data_dir *dir;
-    struct kv_writer *w = NULL;
-    struct kv_reader *reader = NULL;
+    struct kv_writer *w = nullptr;
+    struct kv_reader *reader = nullptr;
     struct err err = {0};
     enum verdict verdict = REFUSED;
     must(data_dir_open(path, &dir, &err) == 0);
     int code = kv_store_prepare(dir, 1, false, &err);
     if (code == 0)
-        code = kv_writer_open(dir, 1, NULL, &w, &err);
+        code = kv_writer_open(dir, 1, nullptr, &w, &err);
     if (code == 0)
         code = kv_reader_open(dir, 1, &reader, &err);
     if (code == 0) {
@@ -177,12 +177,12 @@ static void flush_twice(struct store_file *f, struct right *r)
     store_file_open(f);
     store_apply_random(&r->early, &same, ENTRIES);
     store_apply_random(&r->late, &p, ENTRIES);
-    flush_to(NULL, &r->early);
+    flush_to(nullptr, &r->early);
     flush_to(f->writer, &r->late);
     store_file_checkpoint(f);
     store_apply_random(&r->early, &same, 2);
     store_apply_random(&r->late, &p, 2);
-    flush_to(NULL, &r->early);
+    flush_to(nullptr, &r->early);
     flush_to(f->writer, &r->late);
     flush_more(f, r, &p);
 }
@@ -247,9 +247,9 @@ static void flush_into_empty_wal(struct store_file *f, struct right *r)
 static int open_writer(const char *path)
 {
     struct data_dir *dir;
-    struct kv_writer *w = NULL;
-    must(data_dir_open(path, &dir, NULL) == 0);
-    int code = kv_writer_open(dir, 1, NULL, &w, NULL);
+    struct kv_writer *w = nullptr;
+    must(data_dir_open(path, &dir, nullptr) == 0);
+    int code = kv_writer_open(dir, 1, nullptr, &w, nullptr);
     kv_writer_close(w);
     data_dir_close(dir);
     return code;
@@ -287,7 +287,7 @@ static void test_cut_in_checkpoint(void)
     const char *copy = store_fresh_path("half");
     flush_into_empty_wal(&f, &r);
     store_cut_file(f.path, "kv.1.db-wal", newest_frame_end(&f) - FRAME_BYTES);
-    is_i64(kv_writer_checkpoint(f.writer, &checkpointed, NULL), ERR_CORRUPT,
+    is_i64(kv_writer_checkpoint(f.writer, &checkpointed, nullptr), ERR_CORRUPT,
            "a checkpoint misses the last frame");
     store_copy_dir(f.path, copy);
     is_i64(open_writer(copy), ERR_CORRUPT, "the next start does not take that for a kill");
@@ -300,7 +300,7 @@ int main(void)
 {
     const char *text = getenv("RAFTKV_FLIPS"), *what = "", *crashed = store_fresh_path("crashed"),
                *closed = store_fresh_path("closed");
-    unsigned flips = text ? (unsigned)strtoul(text, NULL, 10) : FLIPS;
+    unsigned flips = text ? (unsigned)strtoul(text, nullptr, 10) : FLIPS;
     unsigned file[WRONG + 1] = {0}, wal[WRONG + 1] = {0};
     static struct right r;
     make(crashed, closed, &r);

@@ -23,13 +23,14 @@ static void file_create(uint64_t format)
 {
     struct data_dir *d;
     char path[4096];
-    must(data_dir_open(dir = store_fresh_path("rows"), &d, NULL) == 0);
-    must(kv_store_prepare(d, 1, true, NULL) == 0);
+    must(data_dir_open(dir = store_fresh_path("rows"), &d, nullptr) == 0);
+    must(kv_store_prepare(d, 1, true, nullptr) == 0);
     data_dir_close(d);
     snprintf(path, sizeof(path), "%s/kv.1.db", dir);
-    must(sq_open(path, SQ_WRITE | SQ_SUMS, &db, NULL) == 0);
-    must(sq_exec(db, "PRAGMA synchronous=OFF; BEGIN", NULL) == 0);
-    must(kv_file_switch(db, STATE_FORMAT_2, format, NULL) == 0 && sq_exec(db, "COMMIT", NULL) == 0);
+    must(sq_open(path, SQ_WRITE | SQ_SUMS, &db, nullptr) == 0);
+    must(sq_exec(db, "PRAGMA synchronous=OFF; BEGIN", nullptr) == 0);
+    must(kv_file_switch(db, STATE_FORMAT_2, format, nullptr) == 0 &&
+         sq_exec(db, "COMMIT", nullptr) == 0);
 }
 
 static void file_remove(void)
@@ -41,7 +42,7 @@ static void file_remove(void)
 static int64_t number(const char *sql)
 {
     int64_t n = 0;
-    must(sq_integer(db, sql, &n, NULL) == 0);
+    must(sq_integer(db, sql, &n, nullptr) == 0);
     return n;
 }
 
@@ -130,19 +131,19 @@ static void replaced(void *run, const struct kv_stored *old)
 {
     struct run *r = run;
     expect(r, r->expected && same(old, &r->expected->s), "the replaced row");
-    r->expected = NULL;
+    r->expected = nullptr;
 }
 
 static void change(struct run *r, struct slot *slot, bool deletes)
 {
     const struct slot before = *slot;
-    r->expected = before.present && r->table != KV_TABLE_LANDMARKS ? &before : NULL;
+    r->expected = before.present && r->table != KV_TABLE_LANDMARKS ? &before : nullptr;
     slot->present = !deletes;
     slot_fill(r, &slot->s);
-    int code = deletes ? kv_rows_delete(r->writer, r->table, &slot->s.row, replaced, r, NULL)
-                       : kv_rows_put(r->writer, r->table, &slot->s, replaced, r, NULL);
+    int code = deletes ? kv_rows_delete(r->writer, r->table, &slot->s.row, replaced, r, nullptr)
+                       : kv_rows_put(r->writer, r->table, &slot->s, replaced, r, nullptr);
     expect(r, code == 0 && !r->expected, "a change");
-    r->expected = NULL;
+    r->expected = nullptr;
 }
 
 /* Changes a range, densely or sparsely, in either direction or in no order. */
@@ -155,15 +156,15 @@ static void round_write(struct run *r)
     const uint64_t order = prng_below(p, 6), deletes = prng_below(p, 4);
     const uint32_t sparse = prng_chance(p, 1, 2) ? 1 : 1 + (uint32_t)prng_below(p, 30);
     memcpy(saved, r->slots, sizeof(saved));
-    must(sq_exec(db, "BEGIN", NULL) == 0);
+    must(sq_exec(db, "BEGIN", nullptr) == 0);
     for (size_t i = 0; i < count; i++) {
         size_t at = order == 0 ? count - 1 - i : order == 1 ? prng_below(p, count) : i;
         if (prng_chance(p, 1, sparse))
             change(r, &r->slots[low + at], prng_below(p, 3) < deletes);
     }
     const int code = prng_chance(p, 1, 10) ? ERR_AGAIN : 0;
-    expect(r, kv_rows_finish(r->writer, code, NULL) == code, "finishing");
-    must(sq_exec(db, code ? "ROLLBACK" : "COMMIT", NULL) == 0);
+    expect(r, kv_rows_finish(r->writer, code, nullptr) == code, "finishing");
+    must(sq_exec(db, code ? "ROLLBACK" : "COMMIT", nullptr) == 0);
     if (code)
         memcpy(r->slots, saved, sizeof(saved));
 }
@@ -175,9 +176,9 @@ static void scan_check(struct run *r, size_t at, bool reverse, size_t most)
     for (; most > 0 && at != (reverse ? 0 : r->count); at = reverse ? at - 1 : at + 1) {
         const struct slot *slot = &r->slots[reverse ? at - 1 : at];
         if (slot->present && most--)
-            expect(r, kv_rows_next(r->cursor, &s, NULL) == 0 && same(&s, &slot->s), "a scan");
+            expect(r, kv_rows_next(r->cursor, &s, nullptr) == 0 && same(&s, &slot->s), "a scan");
     }
-    expect(r, most == 0 || kv_rows_next(r->cursor, &s, NULL) == ERR_NOT_FOUND, "a scan's end");
+    expect(r, most == 0 || kv_rows_next(r->cursor, &s, nullptr) == ERR_NOT_FOUND, "a scan's end");
 }
 
 static void round_read(struct run *r, uint64_t format)
@@ -194,7 +195,7 @@ static void round_read(struct run *r, uint64_t format)
             kv_rows_seek_landmark(r->cursor, slot->s.row.key, slot->s.row.version);
             scan_check(r, at, false, 2);
         } else {
-            int code = kv_rows_get(r->cursor, slot->s.row.key, KV_PARTS_VALUE, &s, NULL);
+            int code = kv_rows_get(r->cursor, slot->s.row.key, KV_PARTS_VALUE, &s, nullptr);
             s.hash = slot->s.hash;
             expect(r, slot->present ? code == 0 && same(&s, &slot->s) : code == ERR_NOT_FOUND,
                    "a point read");
@@ -206,7 +207,7 @@ static void round_read(struct run *r, uint64_t format)
         scan_check(r, at, i % 2, 3);
     }
     kv_rows_reset(r->cursor);
-    expect(r, format < STATE_FORMAT_5 || kv_rows_audit(db, NULL) == 0, "the audit");
+    expect(r, format < STATE_FORMAT_5 || kv_rows_audit(db, nullptr) == 0, "the audit");
 }
 
 static void test_model(uint64_t seed, enum kv_table table)
@@ -251,13 +252,13 @@ static void numbered_write(unsigned count, unsigned step, unsigned first, const 
                            bool deletes)
 {
     struct kv_rows_writer *w = kv_rows_writer_new(db);
-    must(sq_exec(db, "BEGIN", NULL) == 0);
+    must(sq_exec(db, "BEGIN", nullptr) == 0);
     for (unsigned n = first; n < count; n += step) {
         const struct kv_stored s = numbered(n, shape[0], shape[1], shape[2]);
-        must((deletes ? kv_rows_delete(w, KV_TABLE_KEYS, &s.row, NULL, NULL, NULL)
-                      : kv_rows_put(w, KV_TABLE_KEYS, &s, NULL, NULL, NULL)) == 0);
+        must((deletes ? kv_rows_delete(w, KV_TABLE_KEYS, &s.row, nullptr, nullptr, nullptr)
+                      : kv_rows_put(w, KV_TABLE_KEYS, &s, nullptr, nullptr, nullptr)) == 0);
     }
-    must(kv_rows_finish(w, 0, NULL) == 0 && sq_exec(db, "COMMIT", NULL) == 0);
+    must(kv_rows_finish(w, 0, nullptr) == 0 && sq_exec(db, "COMMIT", nullptr) == 0);
     kv_rows_writer_free(w);
 }
 
@@ -330,10 +331,10 @@ static void test_both_layouts_damaged(void)
     store_flip_bit(dir, "kv.1.db", used);
     store_flip_bit(dir, "kv.1.db", unused);
     snprintf(path, sizeof(path), "%s/kv.1.db", dir);
-    must(sq_open(path, SQ_WRITE | SQ_SUMS, &db, NULL) == 0);
+    must(sq_open(path, SQ_WRITE | SQ_SUMS, &db, nullptr) == 0);
     struct kv_rows *c = kv_rows_new(db, KV_TABLE_KEYS);
     const struct kv_stored written = numbered(0, shape[0], shape[1], shape[2]);
-    is_i64(kv_rows_get(c, written.row.key, KV_PARTS_VALUE, &found, NULL), ERR_CORRUPT,
+    is_i64(kv_rows_get(c, written.row.key, KV_PARTS_VALUE, &found, nullptr), ERR_CORRUPT,
            "damage to both layouts does not make a row absent");
     kv_rows_free(c);
     file_remove();
@@ -342,7 +343,7 @@ static void test_both_layouts_damaged(void)
 int main(void)
 {
     const char *seeds = getenv("RAFTKV_SEEDS");
-    const uint64_t first = test_seed(), count = seeds ? strtoull(seeds, NULL, 10) : SEEDS;
+    const uint64_t first = test_seed(), count = seeds ? strtoull(seeds, nullptr, 10) : SEEDS;
     struct prng p;
     prng_seed(&p, 1);
     prng_fill(&p, noise, sizeof(noise));

@@ -39,15 +39,15 @@ static bool has(const char *directory, const char *name)
 
 static void stop(struct rig *r)
 {
-    log_store_close(r->store, NULL);
+    log_store_close(r->store, nullptr);
     data_dir_close(r->dir);
-    r->store = NULL;
+    r->store = nullptr;
 }
 
 static int start(struct rig *r)
 {
     struct log_store_state state;
-    must(data_dir_open(r->path, &r->dir, NULL) == 0);
+    must(data_dir_open(r->path, &r->dir, nullptr) == 0);
     int code = log_store_open(r->dir, "n", &r->store, &state, &r->err);
     if (code)
         stop(r);
@@ -66,7 +66,7 @@ static void append(struct rig *r, uint32_t entry_bytes)
                                 .entries = entries,
                                 .entry_count = APPEND,
                                 .format = r->format ? r->format : STATE_FORMAT_4};
-    must(log_store_write(r->store, &w, 1, NULL) == 0);
+    must(log_store_write(r->store, &w, 1, nullptr) == 0);
     for (size_t i = 0; i < APPEND; i++)
         entry_unref(entries[i]);
 }
@@ -76,7 +76,7 @@ static void fill_segment(struct rig *r)
 {
     for (int i = 0; i < 4; i++)
         append(r, 4000);
-    must(log_store_tidy(r->store, SMALL_SEGMENT, false, NULL) == 0);
+    must(log_store_tidy(r->store, SMALL_SEGMENT, false, nullptr) == 0);
 }
 
 static struct rig with_three_segments(const char *name)
@@ -104,10 +104,10 @@ static struct log_facts inspect(const char *path)
     unsigned wrong = 0;
     struct inspection copy = {.shown = path, .sink = {count_wrong, &wrong}};
     struct log_facts facts;
-    must(data_dir_copy(path, scratch, &copy.copy, NULL) == 0);
-    log_inspect(&copy, NULL, NULL, &facts);
+    must(data_dir_copy(path, scratch, &copy.copy, nullptr) == 0);
+    log_inspect(&copy, nullptr, nullptr, &facts);
     data_dir_close(copy.copy);
-    must(temp_dir_erase(scratch, NULL) == 0);
+    must(temp_dir_erase(scratch, nullptr) == 0);
     return facts;
 }
 
@@ -165,9 +165,9 @@ static bool interrupt_roll(const char *action, unsigned after, bool *good)
     for (int i = 0; i < 4; i++)
         append(&r, 4000);
     snprintf(rule, sizeof(rule), "* any %s after=%u", action, after);
-    must(test_vfs_rules(rule, NULL) == 0);
-    int code = log_store_tidy(r.store, SMALL_SEGMENT, false, NULL);
-    must(test_vfs_rules("", NULL) == 0);
+    must(test_vfs_rules(rule, nullptr) == 0);
+    int code = log_store_tidy(r.store, SMALL_SEGMENT, false, nullptr);
+    must(test_vfs_rules("", nullptr) == 0);
     if (code == ERR_DISK_FULL)
         append(&r, 10);
     const raft_index acknowledged = r.last;
@@ -215,14 +215,14 @@ static bool fail_directory_sync(unsigned after, bool restarts, bool *good)
     if (restarts)
         stop(&r);
     snprintf(rule, sizeof(rule), "dir sync error after=%u count=1", after);
-    must(test_vfs_rules(rule, NULL) == 0);
-    const int code = restarts ? start(&r) : log_store_tidy(r.store, SMALL_SEGMENT, false, NULL);
+    must(test_vfs_rules(rule, nullptr) == 0);
+    const int code = restarts ? start(&r) : log_store_tidy(r.store, SMALL_SEGMENT, false, nullptr);
     if (code == 0) {
         append(&r, 10);
         acknowledged = r.last;
     }
-    must(test_vfs_rules("* any powerloss", NULL) == 0);
-    must(data_dir_open(store_fresh_path("trigger"), &(struct data_dir *){0}, NULL) != 0);
+    must(test_vfs_rules("* any powerloss", nullptr) == 0);
+    must(data_dir_open(store_fresh_path("trigger"), &(struct data_dir *){0}, nullptr) != 0);
     if (r.store)
         stop(&r);
     test_vfs_restart();
@@ -250,8 +250,8 @@ static void test_reordered_renames(void)
     must(start(&r) == 0);
     for (int i = 0; i < 4; i++)
         append(&r, 4000);
-    must(test_vfs_rules("* rename crash", NULL) == 0);
-    must(log_store_tidy(r.store, SMALL_SEGMENT, false, NULL) != 0);
+    must(test_vfs_rules("* rename crash", nullptr) == 0);
+    must(log_store_tidy(r.store, SMALL_SEGMENT, false, nullptr) != 0);
     stop(&r);
     test_vfs_restart();
     must(rename(in(r.path, "raft.db-wal"), in(r.path, "raft.db-segment-1-wal")) == 0);
@@ -275,15 +275,15 @@ static void fill_with_small_appends(struct rig *r)
 
 static void tidy(struct rig *r, bool scarce)
 {
-    must(log_store_tidy(r->store, SMALL_SEGMENT, scarce, NULL) == 0);
+    must(log_store_tidy(r->store, SMALL_SEGMENT, scarce, nullptr) == 0);
 }
 
 static void compact(struct rig *r)
 {
     const struct membership members = store_membership(1, 3);
-    must(log_store_compact(r->store, r->last, 1, &members, NULL) == 0);
+    must(log_store_compact(r->store, r->last, 1, &members, nullptr) == 0);
     while (log_store_compacting(r->store))
-        must(log_store_compact_slice(r->store, NULL) == 0);
+        must(log_store_compact_slice(r->store, nullptr) == 0);
 }
 
 static struct rig with_spares(const char *name, int segments)
@@ -332,21 +332,21 @@ static bool interrupt_reuse(bool copies, const char *action, unsigned after, boo
     for (int i = 0; i < (copies ? 4 : 1); i++)
         fill_with_small_appends(&r);
     if (copies) /* few entries remain, because each page is a call */
-        must(log_store_compact(r.store, r.last - 5, 1, &members, NULL) == 0);
+        must(log_store_compact(r.store, r.last - 5, 1, &members, nullptr) == 0);
     const raft_index acknowledged = r.last;
     struct entry *e = store_entry(acknowledged + 1, 1, 3000);
     snprintf(rule, sizeof(rule), "* any %s after=%u", action, after);
-    must(test_vfs_rules(rule, NULL) == 0);
+    must(test_vfs_rules(rule, nullptr) == 0);
     int code =
-        log_store_tidy(r.store, copies ? log_segment_bytes_default : SMALL_SEGMENT, false, NULL);
+        log_store_tidy(r.store, copies ? log_segment_bytes_default : SMALL_SEGMENT, false, nullptr);
     if (code == 0)
-        code =
-            log_store_write(r.store, &(struct log_write){.entries = &e, .entry_count = 1}, 1, NULL);
+        code = log_store_write(r.store, &(struct log_write){.entries = &e, .entry_count = 1}, 1,
+                               nullptr);
     entry_unref(e);
-    must(test_vfs_rules("* any crash", NULL) == 0);
+    must(test_vfs_rules("* any crash", nullptr) == 0);
     stop(&r);
     test_vfs_restart();
-    must(test_vfs_rules("", NULL) == 0);
+    must(test_vfs_rules("", nullptr) == 0);
     if (start(&r) != 0 || r.last < acknowledged + (code == 0) || r.last > acknowledged + 1) {
         diag("%s: %s", rule, r.err.text);
         *good = false;
@@ -383,12 +383,12 @@ static raft_index salvaged_last(const struct rig *r)
     unsigned wrong = 0;
     struct salvage_sink sink = {.in = {.shown = r->path, .sink = {count_wrong, &wrong}}};
     struct salvaged_log log;
-    must(data_dir_copy(r->path, scratch, &sink.in.copy, NULL) == 0);
-    must(salvage_log_read(&sink, &log, NULL) == 0);
+    must(data_dir_copy(r->path, scratch, &sink.in.copy, nullptr) == 0);
+    must(salvage_log_read(&sink, &log, nullptr) == 0);
     raft_index last = log.last;
     for (raft_index i = log.base + 1; i <= last; i++) {
-        struct entry *e = NULL;
-        last = salvage_log_entry(&log, i, &e, NULL) == 0 && e->index == i ? last : 0;
+        struct entry *e = nullptr;
+        last = salvage_log_entry(&log, i, &e, nullptr) == 0 && e->index == i ? last : 0;
         entry_unref(e);
     }
     salvage_log_release(&log);
@@ -404,10 +404,10 @@ static void test_salvage_of_reused_wal(void)
     tidy(&r, false);
     fill_with_small_appends(&r);
     tidy(&r, false);
-    must(test_vfs_rules("* any crash", NULL) == 0);
+    must(test_vfs_rules("* any crash", nullptr) == 0);
     stop(&r);
     test_vfs_restart();
-    must(test_vfs_rules("", NULL) == 0);
+    must(test_vfs_rules("", nullptr) == 0);
     must(store_file_bytes(r.path, "raft.db-wal") > SMALL_SEGMENT / 2);
     store_flip_bit(r.path, "raft.db-wal", 3);
     ok(start(&r) == ERR_CORRUPT && salvaged_last(&r) == r.last,
@@ -420,7 +420,7 @@ static void test_page_sizes(void)
     must(start(&r) == 0);
     while (!has(r.path, "raft.db-segment-1")) {
         append(&r, 10);
-        must(log_store_tidy(r.store, log_segment_bytes_default, false, NULL) == 0);
+        must(log_store_tidy(r.store, log_segment_bytes_default, false, nullptr) == 0);
     }
     tidy(&r, true);
     ok(r.last < 250 * (raft_index)APPEND && store_count_files(r.path, "raft.db-segment-") == 0,

@@ -23,7 +23,7 @@ static void change_some(struct store_file *f, unsigned from, unsigned to, unsign
     struct kv_image image;
     memset(value, 'v', value_bytes);
     value[value_bytes] = '\0';
-    must(kv_writer_image(f->writer, &image, NULL) == 0);
+    must(kv_writer_image(f->writer, &image, nullptr) == 0);
     struct state *s = state_new(&options, &f->base, &image.image);
     for (unsigned i = from; i < to; i += stride) {
         struct apply_result result;
@@ -31,10 +31,10 @@ static void change_some(struct store_file *f, unsigned from, unsigned to, unsign
         snprintf(key, sizeof(key), "%06u", i);
         const struct command c = value_bytes == 0 ? make_delete(key) : make_put(key, value);
         struct entry *e = make_entry(&c, state_applied(s) + 1, 1);
-        must(state_apply(s, e, &result, NULL) == 0);
+        must(state_apply(s, e, &result, nullptr) == 0);
         entry_unref(e);
     }
-    for (const struct memtable *m; (m = state_freeze(s)) != NULL; state_flushed(s, m))
+    for (const struct memtable *m; (m = state_freeze(s)) != nullptr; state_flushed(s, m))
         store_file_flush(f, m);
     state_free(s);
     mem_free(image.sessions);
@@ -57,10 +57,10 @@ static char *file_of(const struct store_file *f)
 /* Makes the file as the releases up to 0.2.0 do. */
 static void drop_map(struct store_file *f)
 {
-    sqlite3 *db = NULL;
+    sqlite3 *db = nullptr;
     store_file_stop(f);
-    must(sq_open(file_of(f), SQ_WRITE | SQ_SUMS, &db, NULL) == 0);
-    must(sq_exec(db, "PRAGMA auto_vacuum=NONE; VACUUM", NULL) == 0 && !kv_file_has_map(db));
+    must(sq_open(file_of(f), SQ_WRITE | SQ_SUMS, &db, nullptr) == 0);
+    must(sq_exec(db, "PRAGMA auto_vacuum=NONE; VACUUM", nullptr) == 0 && !kv_file_has_map(db));
     sq_close(db);
     store_file_reopen(f);
 }
@@ -87,9 +87,9 @@ static bool walks(const char *path)
 {
     struct kv_head *head = mem_zalloc(sizeof(*head));
     struct sq_meta meta = {0};
-    sqlite3 *db = NULL;
-    must(sq_open_immutable(path, &db, NULL) == 0 && sq_meta_open(&meta, db, NULL) == 0);
-    bool whole = kv_head_read(&meta, head, NULL) == 0 && kv_file_is_whole(db, head);
+    sqlite3 *db = nullptr;
+    must(sq_open_immutable(path, &db, nullptr) == 0 && sq_meta_open(&meta, db, nullptr) == 0);
+    bool whole = kv_head_read(&meta, head, nullptr) == 0 && kv_file_is_whole(db, head);
     sq_meta_close(&meta);
     sq_close(db);
     mem_free(head);
@@ -101,7 +101,7 @@ static bool is_intact(struct store_file *f)
 {
     struct backup_facts facts;
     store_file_stop(f);
-    bool intact = backup_prove(file_of(f), &facts, NULL) == 0 && walks(file_of(f)) &&
+    bool intact = backup_prove(file_of(f), &facts, nullptr) == 0 && walks(file_of(f)) &&
                   digest_equal(facts.digest, f->digest);
     store_file_reopen(f);
     return intact;
@@ -120,7 +120,7 @@ static void test_when(void)
     change_keys(&f, 24, 25, true);
     uint64_t request = kv_writer_shrink(f.writer);
     is_u64(mib_after_tidying(&f), 15, "when asked, it returns even a few");
-    ok(kv_writer_shrunk(f.writer, request, NULL) == 0 && is_intact(&f),
+    ok(kv_writer_shrunk(f.writer, request, nullptr) == 0 && is_intact(&f),
        "the keys and the checksums are intact");
     store_file_close(&f);
 }
@@ -158,7 +158,7 @@ static void test_without_room(void)
     prepare(&f, true, 10, 8);
     kv_writer_room(f.writer, -4 * (int64_t)MIB);
     request = kv_writer_shrink(f.writer);
-    ok(mib_after_tidying(&f) == 2 && kv_writer_shrunk(f.writer, request, NULL) == 0,
+    ok(mib_after_tidying(&f) == 2 && kv_writer_shrunk(f.writer, request, nullptr) == 0,
        "with fewer free pages, a request makes room for its copy");
     kv_writer_room(f.writer, MIB);
     request = kv_writer_shrink(f.writer);
@@ -201,13 +201,13 @@ static void test_keeping_ahead(void)
     prepare(&f, true, mib, 0);
     f.writer->shrink.step_bytes = MIB / 4;
     uint64_t request = kv_writer_shrink(f.writer);
-    for (; mib < 20 && kv_writer_shrunk(f.writer, request, NULL) == ERR_AGAIN; mib++) {
+    for (; mib < 20 && kv_writer_shrunk(f.writer, request, nullptr) == ERR_AGAIN; mib++) {
         change_keys(&f, mib - 2, mib - 1, true);
         change_keys(&f, mib, mib + 1, false);
         while (kv_writer_cleanup_first(f.writer))
             store_file_tidy(&f);
     }
-    ok(kv_writer_shrunk(f.writer, request, NULL) == 0 && is_intact(&f),
+    ok(kv_writer_shrunk(f.writer, request, nullptr) == 0 && is_intact(&f),
        "a copy overtakes the writes");
     store_file_close(&f);
 }
@@ -216,17 +216,18 @@ static void test_views(void)
 {
     struct store_file f;
     struct row row;
-    sqlite3 *view = NULL;
+    sqlite3 *view = nullptr;
     raft_index applied;
     char linked[4200];
     prepare(&f, true, 6, 5);
     snprintf(linked, sizeof(linked), "%s/linked", f.path);
-    must(link(file_of(&f), linked) == 0 && kv_file_view(f.dir, 1, &view, NULL) == 0);
+    must(link(file_of(&f), linked) == 0 && kv_file_view(f.dir, 1, &view, nullptr) == 0);
     kv_writer_shrink(f.writer);
     ok(mib_after_tidying(&f) == 6 && has_copy(&f), "a complete copy waits for a view of the file");
     sq_close(view);
-    must(f.base.view(f.base.self, &applied, NULL) == 0 && kv_writer_cleanup(f.writer, NULL) == 0);
-    ok(!has_copy(&f) && f.base.get(f.base.self, slice_str("000090"), true, &row, NULL) == 0,
+    must(f.base.view(f.base.self, &applied, nullptr) == 0 &&
+         kv_writer_cleanup(f.writer, nullptr) == 0);
+    ok(!has_copy(&f) && f.base.get(f.base.self, slice_str("000090"), true, &row, nullptr) == 0,
        "but not for the reader, which goes on with the old file");
     ok(mib_after_tidying(&f) == 1 && store_file_bytes(f.path, "linked") / MIB == 6,
        "another link to the old file is left intact");
@@ -253,16 +254,16 @@ static void test_symbolic_link(void)
 static void test_damaged_row(void)
 {
     struct store_file f;
-    sqlite3 *db = NULL;
+    sqlite3 *db = nullptr;
     prepare(&f, true, 3, 1);
     store_file_stop(&f);
-    must(sq_open(file_of(&f), SQ_WRITE | SQ_SUMS, &db, NULL) == 0);
-    must(sq_exec(db, "UPDATE kv SET value=x'00' WHERE key=CAST('000020' AS BLOB)", NULL) == 0);
+    must(sq_open(file_of(&f), SQ_WRITE | SQ_SUMS, &db, nullptr) == 0);
+    must(sq_exec(db, "UPDATE kv SET value=x'00' WHERE key=CAST('000020' AS BLOB)", nullptr) == 0);
     sq_close(db);
     store_file_reopen(&f);
     kv_writer_room(f.writer, 20 * (int64_t)MIB);
     uint64_t request = kv_writer_shrink(f.writer);
-    ok(mib_after_tidying(&f) == 3 && kv_writer_shrunk(f.writer, request, NULL) == ERR_CORRUPT &&
+    ok(mib_after_tidying(&f) == 3 && kv_writer_shrunk(f.writer, request, nullptr) == ERR_CORRUPT &&
            !has_copy(&f),
        "the copy of a wrong row is dropped, and not repeated");
     store_file_close(&f);
@@ -273,12 +274,12 @@ static void test_without_map(void)
     struct store_file f;
     struct snapshot_info info;
     char path[4200];
-    sqlite3 *db = NULL;
+    sqlite3 *db = nullptr;
     const volatile bool never = false;
     prepare(&f, false, 6, 2);
-    must(snapshot_take(f.dir, 1, &never, &never, &info, NULL) == 0);
+    must(snapshot_take(f.dir, 1, &never, &never, &info, nullptr) == 0);
     snprintf(path, sizeof(path), "%s/snapshot.%u.db", f.path, (unsigned)info.index);
-    must(sq_open_immutable(path, &db, NULL) == 0);
+    must(sq_open_immutable(path, &db, nullptr) == 0);
     ok(kv_file_has_map(db) && walks(path), "the snapshot of a file without a map has one");
     sq_close(db);
     kv_writer_shrink(f.writer);
@@ -300,7 +301,7 @@ static void test_damaged_map(void)
     page_sum_set(page, 2);
     must(fseek(file, PAGE_BYTES, SEEK_SET) == 0 && fwrite(page, sizeof(page), 1, file) == 1);
     must(fclose(file) == 0);
-    is_i64(backup_prove(file_of(&f), &facts, NULL), ERR_CORRUPT,
+    is_i64(backup_prove(file_of(&f), &facts, nullptr), ERR_CORRUPT,
            "a wrong parent in the map is found");
     store_file_close(&f);
 }
@@ -313,19 +314,19 @@ static bool shrink_into(struct store_file *f, const char *fault, unsigned after)
     int code = 0;
     snprintf(rule, sizeof(rule), "* %s after=%u seed=%u", fault, after, after + 1);
     uint64_t request = kv_writer_shrink(f->writer);
-    must(test_vfs_rules(rule, NULL) == 0);
-    while (code == 0 && kv_writer_shrunk(f->writer, request, NULL) == ERR_AGAIN) {
-        code = kv_writer_cleanup(f->writer, NULL);
+    must(test_vfs_rules(rule, nullptr) == 0);
+    while (code == 0 && kv_writer_shrunk(f->writer, request, nullptr) == ERR_AGAIN) {
+        code = kv_writer_cleanup(f->writer, nullptr);
         kv_reader_refresh(f->reader);
-        code = code ? code : kv_writer_checkpoint(f->writer, &index, NULL);
+        code = code ? code : kv_writer_checkpoint(f->writer, &index, nullptr);
     }
-    code = code ? code : kv_writer_shrunk(f->writer, request, NULL);
+    code = code ? code : kv_writer_shrunk(f->writer, request, nullptr);
     if (code != ERR_DISK_FULL)
         store_file_stop(f);
     test_vfs_restart();
     if (code != ERR_DISK_FULL) { /* as a node starts, because closing may have torn page 1 */
         uint64_t resealed;
-        must(kv_store_repair_checksums(f->dir, 1, &resealed, NULL) == 0 && resealed <= 1);
+        must(kv_store_repair_checksums(f->dir, 1, &resealed, nullptr) == 0 && resealed <= 1);
         store_file_reopen(f);
     }
     return code != 0;

@@ -67,7 +67,7 @@ static void sender_init(struct sender *s, const char *name, uint64_t seed, unsig
     kv_rig_init(&s->rig, &options);
     must(data_dir_open(store_fresh_path(name), &s->dir, &err) == 0);
     must(kv_store_prepare(s->dir, 1, true, &err) == 0);
-    must(kv_writer_open(s->dir, 1, NULL, &s->writer, &err) == 0);
+    must(kv_writer_open(s->dir, 1, nullptr, &s->writer, &err) == 0);
     must(kv_writer_set_cluster(s->writer, cluster, &err) == 0);
     store_apply_random(&s->rig, &prng, entries);
     struct membership m = make_membership(3, seed);
@@ -77,7 +77,7 @@ static void sender_init(struct sender *s, const char *name, uint64_t seed, unsig
     s->rig.index++;
     entry_unref(e);
     sender_flush(s);
-    if (snapshot_take(s->dir, 1, NULL, NULL, &s->info, &err)) {
+    if (snapshot_take(s->dir, 1, nullptr, nullptr, &s->info, &err)) {
         diag("%s", err.text);
         must(false);
     }
@@ -100,7 +100,7 @@ static int receive(struct data_dir *dir, const struct snapshot_info *announced,
     enum { CHUNK = 10000 };
     struct snapshot_receiver *r;
     struct snapshot_info got;
-    int code = snapshot_receive_open(dir, announced, NULL, &r, err);
+    int code = snapshot_receive_open(dir, announced, nullptr, &r, err);
     if (code)
         return code;
     while (code == 0 && snapshot_receive_offset(r) < announced->bytes) {
@@ -108,7 +108,7 @@ static int receive(struct data_dir *dir, const struct snapshot_info *announced,
         code = snapshot_receive_chunk(r, at, bytes + at, left < CHUNK ? left : CHUNK, err);
     }
     if (code == 0)
-        code = snapshot_receive_finish(r, generation, NULL, &got, err);
+        code = snapshot_receive_finish(r, generation, nullptr, &got, err);
     /* Also what was not announced. */
     if (code == 0 && (got.index != announced->index || got.bytes != announced->bytes ||
                       got.membership.configuration.count == 0 ||
@@ -142,7 +142,7 @@ static void test_round_trip(void)
     must(kv_store_prepare(dir, 7, false, &err) == 0);
     const char *what = store_kv_differs(dir, 7, s.rig.map);
     ok(!what, "the same state (%s)", what ? what : "equal");
-    snapshot_delete(s.dir, s.info.index, NULL);
+    snapshot_delete(s.dir, s.info.index, nullptr);
     size_t len = 1;
     uint8_t byte;
     is_i64(snapshot_read(s.dir, s.info.index, 0, &byte, &len, &err), ERR_NOT_FOUND,
@@ -181,7 +181,7 @@ static void test_rows_only(void)
         }
         sender_flush(&s);
     }
-    must(snapshot_take(s.dir, 1, NULL, NULL, &s.info, &err) == 0);
+    must(snapshot_take(s.dir, 1, nullptr, nullptr, &s.info, &err) == 0);
     ok(kv_writer_file_bytes(s.writer) > KEYS * VALUE, "the file keeps its size");
     ok(s.info.bytes < 2 * before, "and a snapshot has only the rows");
     mem_free(s.bytes);
@@ -192,7 +192,7 @@ static void test_rows_only(void)
     const char *what = store_kv_differs(dir, 2, s.rig.map);
     ok(!what, "the same state (%s)", what ? what : "equal");
     volatile bool cancelled = true;
-    is_i64(snapshot_take(s.dir, 1, &cancelled, NULL, &s.info, &err), ERR_AGAIN, "cancelled");
+    is_i64(snapshot_take(s.dir, 1, &cancelled, nullptr, &s.info, &err), ERR_AGAIN, "cancelled");
     data_dir_close(dir);
     sender_release(&s);
 }
@@ -206,20 +206,21 @@ static void test_resume(void)
     struct err err = {0};
     sender_init(&s, "sender", 2, 300);
     must(data_dir_open(store_fresh_path("receiver"), &dir, &err) == 0);
-    must(snapshot_receive_open(dir, &s.info, NULL, &r, &err) == 0);
+    must(snapshot_receive_open(dir, &s.info, nullptr, &r, &err) == 0);
     is_i64(snapshot_receive_chunk(r, 0, s.bytes, 5000, &err), 0, "a chunk");
     is_i64(snapshot_receive_chunk(r, 0, s.bytes, 5000, &err), ERR_BAD_REQUEST, "the same again");
     is_i64(snapshot_receive_chunk(r, 6000, s.bytes, 10, &err), ERR_BAD_REQUEST, "one too far");
     is_i64(snapshot_receive_chunk(r, 5000, s.bytes, s.info.bytes, &err), ERR_BAD_REQUEST,
            "one over the end");
-    is_i64(snapshot_receive_finish(r, 2, NULL, &got, &err), ERR_BAD_REQUEST, "finished too early");
+    is_i64(snapshot_receive_finish(r, 2, nullptr, &got, &err), ERR_BAD_REQUEST,
+           "finished too early");
     snapshot_receive_close(r, true);
-    must(snapshot_receive_open(dir, &s.info, NULL, &r, &err) == 0);
+    must(snapshot_receive_open(dir, &s.info, nullptr, &r, &err) == 0);
     is_u64(snapshot_receive_offset(r), 5000, "resumed");
     snapshot_receive_close(r, true);
     struct snapshot_info other = s.info;
     other.crc++;
-    must(snapshot_receive_open(dir, &other, NULL, &r, &err) == 0);
+    must(snapshot_receive_open(dir, &other, nullptr, &r, &err) == 0);
     is_u64(snapshot_receive_offset(r), 0, "another one begins anew");
     is_u64(store_count_files(data_dir_path(dir), "incoming."), 1, "and the first is gone");
     snapshot_receive_close(r, false);
@@ -230,7 +231,7 @@ static void test_resume(void)
     uint8_t *longer = mem_zalloc(s.info.bytes + 1);
     store_write_file(data_dir_path(dir), name, longer, s.info.bytes + 1);
     mem_free(longer);
-    must(snapshot_receive_open(dir, &s.info, NULL, &r, &err) == 0);
+    must(snapshot_receive_open(dir, &s.info, nullptr, &r, &err) == 0);
     is_u64(snapshot_receive_offset(r), 0, "a longer file under its name is none of it");
     snapshot_receive_close(r, true);
     struct snapshot_info little = s.info;
@@ -251,14 +252,14 @@ static void test_again(void)
     struct err err = {0};
     sender_init(&s, "sender", 10, 100);
     must(data_dir_open(store_fresh_path("receiver"), &dir, &err) == 0);
-    must(snapshot_receive_open(dir, &s.info, NULL, &r, &err) == 0);
+    must(snapshot_receive_open(dir, &s.info, nullptr, &r, &err) == 0);
     s.bytes[77] ^= 4;
     must(snapshot_receive_chunk(r, 0, s.bytes, s.info.bytes, &err) == 0);
-    is_i64(snapshot_receive_finish(r, 2, NULL, &got, &err), ERR_CORRUPT, "damaged on its way");
+    is_i64(snapshot_receive_finish(r, 2, nullptr, &got, &err), ERR_CORRUPT, "damaged on its way");
     is_u64(snapshot_receive_offset(r), 0, "it begins anew");
     s.bytes[77] ^= 4;
     must(snapshot_receive_chunk(r, 0, s.bytes, s.info.bytes, &err) == 0);
-    is_i64(snapshot_receive_finish(r, 2, NULL, &got, &err), 0, "and is received");
+    is_i64(snapshot_receive_finish(r, 2, nullptr, &got, &err), 0, "and is received");
     ok(membership_equal(&got.membership, &s.info.membership) &&
            digest_equal(got.state_digest, s.info.state_digest),
        "with what is inside");
@@ -280,9 +281,9 @@ static void *cancel_amid(void *argument)
     while (!__atomic_load_n(&c->over, __ATOMIC_RELAXED)) {
         if (test_vfs_calls("read") >= c->reads)
             snapshot_cancel(&c->cancel);
-        nanosleep(&pause, NULL);
+        nanosleep(&pause, nullptr);
     }
-    return NULL;
+    return nullptr;
 }
 
 /* A node that is to stop does not wait for the look at gigabytes; what came is kept. */
@@ -295,27 +296,27 @@ static void test_cancelled(void)
     struct err err = {0};
     sender_init(&s, "sender", 12, 2000);
     must(data_dir_open(store_fresh_path("receiver"), &dir, &err) == 0);
-    must(snapshot_receive_open(dir, &s.info, NULL, &r, &err) == 0);
+    must(snapshot_receive_open(dir, &s.info, nullptr, &r, &err) == 0);
     must(snapshot_receive_chunk(r, 0, s.bytes, s.info.bytes, &err) == 0);
-    must(test_vfs_rules("incoming read delay ms=2", NULL) == 0);
+    must(test_vfs_rules("incoming read delay ms=2", nullptr) == 0);
     /* While its CRC is made, and while SQLite looks at all pages. */
     uint64_t pages = s.info.bytes / PAGE_BYTES;
     for (uint64_t after = 0; after < pages; after += pages / 4 + 1) {
         struct canceller c = {.reads = test_vfs_calls("read") + after};
         pthread_t thread;
         snapshot_cancel_init(&c.cancel);
-        must(pthread_create(&thread, NULL, cancel_amid, &c) == 0);
+        must(pthread_create(&thread, nullptr, cancel_amid, &c) == 0);
         is_i64(snapshot_receive_finish(r, 2, &c.cancel, &got, &err), ERR_AGAIN,
                "cancelled behind %" PRIu64 " reads of %" PRIu64, after, pages);
         __atomic_store_n(&c.over, true, __ATOMIC_RELAXED);
-        pthread_join(thread, NULL);
+        pthread_join(thread, nullptr);
         snapshot_cancel_release(&c.cancel);
     }
-    must(test_vfs_rules("", NULL) == 0);
+    must(test_vfs_rules("", nullptr) == 0);
     snapshot_receive_close(r, true);
-    must(snapshot_receive_open(dir, &s.info, NULL, &r, &err) == 0);
+    must(snapshot_receive_open(dir, &s.info, nullptr, &r, &err) == 0);
     is_u64(snapshot_receive_offset(r), s.info.bytes, "all of it is still there");
-    is_i64(snapshot_receive_finish(r, 2, NULL, &got, &err), 0, "and whole");
+    is_i64(snapshot_receive_finish(r, 2, nullptr, &got, &err), 0, "and whole");
     snapshot_receive_close(r, false);
     data_dir_close(dir);
     sender_release(&s);
@@ -337,7 +338,8 @@ static struct linked linked_open(void)
     snprintf(l.disk, sizeof(l.disk), "%s/disk", top);
     snprintf(path, sizeof(path), "%s/data", top);
     must(mkdir(top, 0700) == 0 && mkdir(l.disk, 0700) == 0);
-    must(data_dir_open(path, &l.dir, NULL) == 0 && kv_store_prepare(l.dir, 1, true, NULL) == 0);
+    must(data_dir_open(path, &l.dir, nullptr) == 0 &&
+         kv_store_prepare(l.dir, 1, true, nullptr) == 0);
     snprintf(path, sizeof(path), "%s/data/kv.1.db", top);
     snprintf(moved, sizeof(moved), "%s/own", l.disk);
     must(rename(path, moved) == 0 && symlink("../disk/own", path) == 0);
@@ -359,54 +361,58 @@ static void test_linked(void)
     char path[700];
     sender_init(&s, "sender", 1, 50);
     struct linked l = linked_open();
-    must(snapshot_receive_open(l.dir, &s.info, NULL, &r, NULL) == 0);
-    must(snapshot_receive_chunk(r, 0, s.bytes, 100, NULL) == 0);
+    must(snapshot_receive_open(l.dir, &s.info, nullptr, &r, nullptr) == 0);
+    must(snapshot_receive_chunk(r, 0, s.bytes, 100, nullptr) == 0);
     snapshot_receive_close(r, true);
     is_u64(store_count_files(l.disk, "own-state-"), 1, "a snapshot is received beside the target");
-    ok(kv_store_clean(l.dir, 1, NULL, NULL) == 0 && lies_there(&l, "kv.1.db", 2),
+    ok(kv_store_clean(l.dir, 1, nullptr, nullptr) == 0 && lies_there(&l, "kv.1.db", 2),
        "a start deletes its remains there");
     for (int i = 0; i < 2; i++)
-        must(receive(l.dir, &s.info, s.bytes, 2, NULL) == 0);
+        must(receive(l.dir, &s.info, s.bytes, 2, nullptr) == 0);
     ok(lies_there(&l, "kv.2.db", 3), "the new state is a link too");
-    ok(kv_store_clean(l.dir, 2, NULL, NULL) == 0 && lies_there(&l, "kv.2.db", 1),
+    ok(kv_store_clean(l.dir, 2, nullptr, nullptr) == 0 && lies_there(&l, "kv.2.db", 1),
        "the former one is deleted with its WAL");
     ok(!store_kv_differs(l.dir, 2, s.rig.map), "and the new one has the data");
-    must(damaged_delete_state(l.dir, 2, NULL) == 0 && kv_store_clean(l.dir, 2, NULL, NULL) == 0);
+    must(damaged_delete_state(l.dir, 2, nullptr) == 0 &&
+         kv_store_clean(l.dir, 2, nullptr, nullptr) == 0);
     ok(kv_link_dangles(l.dir, "kv.2.db"), "a repair that needs the space frees it there");
-    must(damaged_delete_state(l.dir, 2, NULL) == 0);
-    must(receive(l.dir, &s.info, s.bytes, 3, NULL) == 0 && damaged_keep_state(l.dir, 2, NULL) == 0);
+    must(damaged_delete_state(l.dir, 2, nullptr) == 0);
+    must(receive(l.dir, &s.info, s.bytes, 3, nullptr) == 0 &&
+         damaged_keep_state(l.dir, 2, nullptr) == 0);
     ok(lies_there(&l, "kv.3.db", 1), "and still knows the disk");
     data_dir_close(l.dir);
 
     l = linked_open();
-    must(receive(l.dir, &s.info, s.bytes, 2, NULL) == 0 && damaged_keep_state(l.dir, 1, NULL) == 0);
-    ok(kv_store_clean(l.dir, 2, NULL, NULL) == 0 && lies_there(&l, DAMAGED_FOLDER "/kv.1.db", 3),
+    must(receive(l.dir, &s.info, s.bytes, 2, nullptr) == 0 &&
+         damaged_keep_state(l.dir, 1, nullptr) == 0);
+    ok(kv_store_clean(l.dir, 2, nullptr, nullptr) == 0 &&
+           lies_there(&l, DAMAGED_FOLDER "/kv.1.db", 3),
        "a damaged state is kept on its disk");
-    ok(damaged_discard(l.dir, NULL, NULL) == 0 && lies_there(&l, "kv.2.db", 1),
+    ok(damaged_discard(l.dir, nullptr, nullptr) == 0 && lies_there(&l, "kv.2.db", 1),
        "and is discarded there");
-    must(damaged_keep_all(l.dir, NULL) == 0);
-    ok(kv_store_prepare(l.dir, 1, true, NULL) == 0 && lies_there(&l, "kv.1.db", 2),
+    must(damaged_keep_all(l.dir, nullptr) == 0);
+    ok(kv_store_prepare(l.dir, 1, true, nullptr) == 0 && lies_there(&l, "kv.1.db", 2),
        "a member that has given up its log keeps the disk");
     data_dir_close(l.dir);
 
     l = linked_open();
     char former[FORMER_NAME_BYTES];
-    must(damaged_keep_former(l.dir, 1, 1, former, NULL) == 0);
+    must(damaged_keep_former(l.dir, 1, 1, former, nullptr) == 0);
     snprintf(path, sizeof(path), "%s/kv.1.db", former);
-    ok(kv_store_prepare(l.dir, 1, true, NULL) == 0 && lies_there(&l, "kv.1.db", 3) &&
+    ok(kv_store_prepare(l.dir, 1, true, nullptr) == 0 && lies_there(&l, "kv.1.db", 3) &&
            lies_there(&l, path, 3),
        "so does one that has been replaced, and its former state stays there");
     data_dir_close(l.dir);
 
     l = linked_open();
     snprintf(path, sizeof(path), "%s/kv.9.db", data_dir_path(l.dir));
-    must(receive(l.dir, &s.info, s.bytes, 2, NULL) == 0 && symlink("kv.1.db", path) == 0);
-    must(kv_store_delete(l.dir, 9, NULL, NULL) == 0);
+    must(receive(l.dir, &s.info, s.bytes, 2, nullptr) == 0 && symlink("kv.1.db", path) == 0);
+    must(kv_store_delete(l.dir, 9, nullptr, nullptr) == 0);
     ok(lies_there(&l, "kv.1.db", 3), "a target stays while another link leads to it");
     data_dir_close(l.dir);
 
     l = linked_open();
-    ok(kv_store_delete(l.dir, 1, NULL, NULL) == 0 && store_count_files(l.disk, "own") == 2,
+    ok(kv_store_delete(l.dir, 1, nullptr, nullptr) == 0 && store_count_files(l.disk, "own") == 2,
        "so does the operator's own file, until a later state lies beside it");
     data_dir_close(l.dir);
     sender_release(&s);
@@ -420,24 +426,26 @@ static void test_linked_unmounted(void)
     sender_init(&s, "sender", 1, 50);
     struct linked l = linked_open();
     snprintf(away, sizeof(away), "%s.away", l.disk);
-    must(receive(l.dir, &s.info, s.bytes, 2, NULL) == 0 &&
-         kv_store_clean(l.dir, 2, NULL, NULL) == 0);
+    must(receive(l.dir, &s.info, s.bytes, 2, nullptr) == 0 &&
+         kv_store_clean(l.dir, 2, nullptr, nullptr) == 0);
     must(rename(l.disk, away) == 0 && mkdir(l.disk, 0700) == 0);
     ok(kv_store_ready(l.dir, 2, false, &err) == ERR_CORRUPT && strstr(err.text, "/disk/own-state-"),
        "the error for a missing state names the link's target");
-    must(damaged_delete_state(l.dir, 2, NULL) == 0);
-    must(receive(l.dir, &s.info, s.bytes, 3, NULL) == 0 && damaged_keep_state(l.dir, 2, NULL) == 0);
+    must(damaged_delete_state(l.dir, 2, nullptr) == 0);
+    must(receive(l.dir, &s.info, s.bytes, 3, nullptr) == 0 &&
+         damaged_keep_state(l.dir, 2, nullptr) == 0);
     ok(!kv_link_exists(l.dir, "kv.3.db") && store_count_files(l.disk, "own") == 0,
        "a repair puts nothing below an empty mount point");
     must(rename(away, l.disk) == 0);
-    must(damaged_discard(l.dir, NULL, NULL) == 0 && kv_store_clean(l.dir, 3, NULL, NULL) == 0);
+    must(damaged_discard(l.dir, nullptr, nullptr) == 0 &&
+         kv_store_clean(l.dir, 3, nullptr, nullptr) == 0);
     is_u64(store_count_files(l.disk, "own"), 1, "the hidden state stays when its disk is back");
     data_dir_close(l.dir);
 
     l = linked_open();
     snprintf(away, sizeof(away), "%s.away", l.disk);
     must(rename(l.disk, away) == 0 && mkdir(l.disk, 0700) == 0);
-    ok(kv_store_prepare(l.dir, 1, true, NULL) == 0 && !kv_link_exists(l.dir, "kv.1.db") &&
+    ok(kv_store_prepare(l.dir, 1, true, nullptr) == 0 && !kv_link_exists(l.dir, "kv.1.db") &&
            store_count_files(l.disk, "own") == 0,
        "a state that is rebuilt from the log goes into the data directory too");
     data_dir_close(l.dir);
@@ -457,7 +465,7 @@ static void test_cannot_be_looked_at(void)
     snprintf(link, sizeof(link), "%s/kv.1.db", path);
     must(symlink("kv.1.db", link) == 0);
     store_write_file(path, "kv.1.db-wal", "x", 1);
-    is_i64(kv_store_clean(dir, 1, NULL, &err), ERR_IO, "a state that cannot be looked at");
+    is_i64(kv_store_clean(dir, 1, nullptr, &err), ERR_IO, "a state that cannot be looked at");
     is_i64(kv_store_ready(dir, 1, true, &err), ERR_IO, "is not made anew");
     is_u64(store_count_files(path, "kv.1.db"), 2, "and nothing of it is deleted");
     data_dir_close(dir);
@@ -486,7 +494,7 @@ static void test_large_files(void)
     store_write_file(path, "kv.1.db-wal", "x", 1);
     is_i64(kv_store_clean(dir, 2, &cancelled, &err), ERR_AGAIN, "no time to delete");
     uint64_t before = test_vfs_calls("truncate");
-    is_i64(kv_store_clean(dir, 2, NULL, &err), 0, "deleted");
+    is_i64(kv_store_clean(dir, 2, nullptr, &err), 0, "deleted");
     ok(test_vfs_calls("truncate") - before >= 3 * 3, "in steps: %" PRIu64,
        test_vfs_calls("truncate") - before);
     is_u64(store_count_files(path, "kv.1") + store_count_files(path, "snapshot.") +
@@ -497,7 +505,7 @@ static void test_large_files(void)
     make_sparse(path, "kv.1.db", 33);
     must(test_vfs_rules("snapshot truncate delay ms=50", &err) == 0);
     uint64_t began_us = clock_now_us();
-    must(kv_store_clean(dir, 2, NULL, &err) == 0);
+    must(kv_store_clean(dir, 2, nullptr, &err) == 0);
     ok(clock_now_us() - began_us >= 900000, "each of nine steps is followed by a rest as long");
     must(test_vfs_rules("", &err) == 0);
     data_dir_close(dir);
@@ -587,7 +595,7 @@ static void test_inside(void)
          "do not match its stored digest"},
         {"meta", "UPDATE meta SET value=value+1 WHERE name='keys'", "row 'keys' of table meta"},
         {"a table", "CREATE TABLE more(x)", "its schema does not match"},
-        {"free pages that are not", NULL, "reelist"},
+        {"free pages that are not", nullptr, "reelist"},
     };
     struct sender s = {0};
     struct data_dir *dir;
@@ -683,10 +691,10 @@ static void *take_many(void *argument)
     struct taker *t = argument;
     struct snapshot_info info;
     do {
-        t->code = snapshot_take(t->dir, 1, &t->cancelled, NULL, &info, NULL);
+        t->code = snapshot_take(t->dir, 1, &t->cancelled, nullptr, &info, nullptr);
         t->taken += t->code == 0;
     } while (t->code == 0 && !taker_stops(t));
-    return NULL;
+    return nullptr;
 }
 
 static void test_beside_flushes(void)
@@ -702,7 +710,7 @@ static void test_beside_flushes(void)
     sender_init(&s, "sender", 5, 100);
     mem_free(s.bytes);
     t.dir = s.dir;
-    must(pthread_create(&thread, NULL, take_many, &t) == 0);
+    must(pthread_create(&thread, nullptr, take_many, &t) == 0);
     for (unsigned i = 0; i < 20; i++) {
         store_apply_random(&s.rig, &prng, 200);
         sender_flush(&s);
@@ -711,7 +719,7 @@ static void test_beside_flushes(void)
     pthread_mutex_lock(&t.mutex);
     t.stop = true;
     pthread_mutex_unlock(&t.mutex);
-    pthread_join(thread, NULL);
+    pthread_join(thread, nullptr);
     is_i64(t.code, 0, "%u snapshots taken beside flushes", t.taken);
     must(data_dir_open(store_fresh_path("receiver"), &dir, &err) == 0);
     unsigned compared = 0;
@@ -720,7 +728,7 @@ static void test_beside_flushes(void)
         size_t len = 1;
         uint8_t byte;
         raft_index index = base_map_applied(maps[i]);
-        if (good && snapshot_read(s.dir, index, 0, &byte, &len, NULL) == 0) {
+        if (good && snapshot_read(s.dir, index, 0, &byte, &len, nullptr) == 0) {
             char name[64];
             snprintf(name, sizeof(name), "snapshot.%" PRIu64 ".db", index);
             const char *path = store_fresh_path("compare");
@@ -743,10 +751,10 @@ static void test_beside_flushes(void)
     }
     ok(good && compared > 0, "each is the state at its index (%u compared)", compared);
     t.cancelled = true;
-    is_i64(snapshot_take(s.dir, 1, &t.cancelled, NULL, &s.info, &err), ERR_AGAIN,
+    is_i64(snapshot_take(s.dir, 1, &t.cancelled, nullptr, &s.info, &err), ERR_AGAIN,
            "one is cancelled");
     is_u64(store_count_files(data_dir_path(s.dir), "snapshot.tmp"), 0, "and leaves nothing");
-    s.bytes = NULL;
+    s.bytes = nullptr;
     data_dir_close(dir);
     sender_release(&s);
 }
@@ -759,7 +767,7 @@ static void test_take_fails(void)
     struct sender s = {0};
     struct err err = {0};
     sender_init(&s, "sender", 7, 100);
-    snapshot_delete(s.dir, s.info.index, NULL);
+    snapshot_delete(s.dir, s.info.index, nullptr);
     for (size_t a = 0; a < 2; a++) {
         uint64_t after = 0;
         bool good = true, hit = true;
@@ -767,16 +775,16 @@ static void test_take_fails(void)
             char rule[64];
             snprintf(rule, sizeof(rule), "* any %s after=%" PRIu64 " count=1", actions[a], after);
             uint64_t calls = test_vfs_calls("any");
-            must(test_vfs_rules(rule, NULL) == 0);
-            int code = snapshot_take(s.dir, 1, NULL, NULL, &s.info, &err);
+            must(test_vfs_rules(rule, nullptr) == 0);
+            int code = snapshot_take(s.dir, 1, nullptr, nullptr, &s.info, &err);
             hit = test_vfs_calls("any") - calls > after;
-            test_vfs_rules("", NULL);
+            test_vfs_rules("", nullptr);
             good = !hit || code == 0 || code == ERR_IO || (a == 1 && code == ERR_DISK_FULL);
             if (code == 0)
-                snapshot_delete(s.dir, s.info.index, NULL);
+                snapshot_delete(s.dir, s.info.index, nullptr);
             size_t files = store_count_files(data_dir_path(s.dir), "snapshot.");
-            int again = snapshot_take(s.dir, 1, NULL, NULL, &s.info, &err);
-            snapshot_delete(s.dir, s.info.index, NULL);
+            int again = snapshot_take(s.dir, 1, nullptr, nullptr, &s.info, &err);
+            snapshot_delete(s.dir, s.info.index, nullptr);
             good = good && (code ? files <= 1 : files == 0) && again == 0;
             if (!good)
                 diag("%s after=%" PRIu64 ": %d, %zu files, then %d: %s", actions[a], after, code,
@@ -800,18 +808,19 @@ static void test_write_back_fails(void)
     sender_init(&s, "sender", 7, 50);
     sender_apply(&s, &large);
     sender_flush(&s);
-    must(snapshot_take(s.dir, 1, NULL, NULL, &s.info, &err) == 0);
+    must(snapshot_take(s.dir, 1, nullptr, nullptr, &s.info, &err) == 0);
     mem_free(s.bytes);
     mem_free(value);
     sender_read(&s);
     must(data_dir_open(store_fresh_path("receiver"), &dir, &err) == 0);
-    must(test_vfs_rules("snapshot writeback error count=1", NULL) == 0);
-    is_i64(snapshot_take(s.dir, 1, NULL, NULL, &info, &err), ERR_IO, "a copy that lost pages");
-    must(test_vfs_rules("incoming writeback error count=1", NULL) == 0);
+    must(test_vfs_rules("snapshot writeback error count=1", nullptr) == 0);
+    is_i64(snapshot_take(s.dir, 1, nullptr, nullptr, &info, &err), ERR_IO,
+           "a copy that lost pages");
+    must(test_vfs_rules("incoming writeback error count=1", nullptr) == 0);
     is_i64(receive(dir, &s.info, s.bytes, 2, &err), ERR_IO, "a snapshot that lost pages");
     is_u64(store_count_files(data_dir_path(dir), "kv."), 0, "is not put in place");
     is_i64(receive(dir, &s.info, s.bytes, 2, &err), 0, "and can come again");
-    must(test_vfs_rules("", NULL) == 0);
+    must(test_vfs_rules("", nullptr) == 0);
     data_dir_close(dir);
     sender_release(&s);
 }
@@ -845,7 +854,7 @@ static int receiver_open(struct receiver *r, const char *path, struct err *err)
 static void receiver_close(struct receiver *r)
 {
     kv_writer_close(r->writer);
-    log_store_close(r->log, NULL);
+    log_store_close(r->log, nullptr);
     data_dir_close(r->dir);
     *r = (struct receiver){0};
 }
@@ -858,7 +867,7 @@ static int install(struct receiver *r, const struct sender *s, struct err *err)
     if (code)
         return code;
     kv_writer_close(r->writer);
-    r->writer = NULL;
+    r->writer = nullptr;
     code = log_store_install(r->log, r->state.kv_generation + 1, s->info.index, s->info.term + 1,
                              &s->info.membership, &kept, err);
     if (code == 0)
@@ -901,7 +910,7 @@ static const char *start_differs(const char *path, const struct sender *s, struc
         data_dir_close(r.dir);
         return "the start";
     }
-    const char *what = NULL;
+    const char *what = nullptr;
     bool new = r.state.kv_generation == 2;
     if (must_be_new && !new)
         what = "the installation is lost";
@@ -914,7 +923,7 @@ static const char *start_differs(const char *path, const struct sender *s, struc
              store_count_files(path, "incoming.") > 0)
         what = "files are left";
     kv_writer_close(r.writer);
-    r.writer = NULL;
+    r.writer = nullptr;
     if (!what)
         what = store_kv_differs(r.dir, new ? 2 : 1, new ? s->rig.map : old->map);
     receiver_close(&r);
@@ -950,11 +959,11 @@ static void test_install_crash(void)
                 len += snprintf(rule + len, sizeof(rule) - (size_t)len, "%" PRIu64, after + 1);
             snprintf(rule + len, sizeof(rule) - (size_t)len, " after=%" PRIu64, after);
             uint64_t calls = test_vfs_calls("any");
-            must(test_vfs_rules(rule, NULL) == 0);
+            must(test_vfs_rules(rule, nullptr) == 0);
             bool installed = install(&r, &s, &err) == 0;
             hit = test_vfs_calls("any") - calls > after;
             if (f == 3)
-                test_vfs_rules("", NULL);
+                test_vfs_rules("", nullptr);
             receiver_close(&r);
             test_vfs_restart();
             const char *what = start_differs(path, &s, &old, installed);

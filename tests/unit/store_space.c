@@ -59,7 +59,7 @@ static void open_store(struct fixture *f)
 
 static void close_store(struct fixture *f)
 {
-    REQUIRE(log_store_close(f->store, NULL) == 0);
+    REQUIRE(log_store_close(f->store, nullptr) == 0);
 }
 
 static void write_entries(struct fixture *f, unsigned count, size_t bytes)
@@ -69,9 +69,9 @@ static void write_entries(struct fixture *f, unsigned count, size_t bytes)
         struct log_write w = {.hard_state = true, .hard.term = 1, .entries = &e, .entry_count = 1};
         bool done;
 
-        REQUIRE(log_store_write(f->store, &w, 1, NULL) == 0);
+        REQUIRE(log_store_write(f->store, &w, 1, nullptr) == 0);
         if (i % 10 == 0) {
-            REQUIRE(log_store_checkpoint(f->store, &done, NULL) == 0);
+            REQUIRE(log_store_checkpoint(f->store, &done, nullptr) == 0);
         }
         entry_unref(e);
     }
@@ -80,10 +80,10 @@ static void write_entries(struct fixture *f, unsigned count, size_t bytes)
 static void idle(struct fixture *f)
 {
     while (log_store_compacting(f->store)) {
-        REQUIRE(log_store_compact_slice(f->store, NULL) == 0);
+        REQUIRE(log_store_compact_slice(f->store, nullptr) == 0);
     }
     for (unsigned slices = 0; log_store_has_space(f->store); slices++) {
-        REQUIRE(log_store_give_space(f->store, NULL) == 0);
+        REQUIRE(log_store_give_space(f->store, nullptr) == 0);
         REQUIRE(slices < 1000);
     }
 }
@@ -102,7 +102,7 @@ static void cut(struct fixture *f, raft_index index)
 {
     struct membership m = store_membership(1, 1);
 
-    REQUIRE(log_store_compact(f->store, index, 1, &m, NULL) == 0);
+    REQUIRE(log_store_compact(f->store, index, 1, &m, nullptr) == 0);
 }
 
 static void gives_back(void)
@@ -111,7 +111,7 @@ static void gives_back(void)
     struct log_store_stats stats;
     uint64_t before;
 
-    REQUIRE(data_dir_open(store_fresh_path("room"), &f.dir, NULL) == 0);
+    REQUIRE(data_dir_open(store_fresh_path("room"), &f.dir, nullptr) == 0);
     open_store(&f);
     write_entries(&f, ENTRIES, LARGE);
     idle(&f);
@@ -145,16 +145,16 @@ static void slow_holes(void)
 {
     struct fixture f = {0};
 
-    REQUIRE(data_dir_open(store_fresh_path("slow"), &f.dir, NULL) == 0);
+    REQUIRE(data_dir_open(store_fresh_path("slow"), &f.dir, nullptr) == 0);
     open_store(&f);
     write_entries(&f, 60, LARGE);
     cut(&f, f.last - 1);
     while (log_store_compacting(f.store))
-        REQUIRE(log_store_compact_slice(f.store, NULL) == 0);
+        REQUIRE(log_store_compact_slice(f.store, nullptr) == 0);
     hole_us = 25000;
     for (unsigned slices = 0; log_store_has_space(f.store); slices++) {
         holes = 0;
-        REQUIRE(log_store_give_space(f.store, NULL) == 0);
+        REQUIRE(log_store_give_space(f.store, nullptr) == 0);
         CHECK(holes <= 1);
         REQUIRE(slices < 1000);
         write_entries(&f, 1, 10000);
@@ -172,7 +172,7 @@ static void failed_hole(void)
     struct fixture f = {0};
     struct log_store_stats stats;
 
-    REQUIRE(data_dir_open(store_fresh_path("failed"), &f.dir, NULL) == 0);
+    REQUIRE(data_dir_open(store_fresh_path("failed"), &f.dir, nullptr) == 0);
     open_store(&f);
     write_entries(&f, 60, LARGE);
     cut(&f, f.last - 1);
@@ -200,8 +200,8 @@ static void write_together(struct fixture *f, unsigned count, size_t bytes)
 
     for (unsigned i = 0; i < count; i++)
         entries[i] = store_entry(++f->last, 1, bytes);
-    REQUIRE(log_store_write(f->store, &w, 1, NULL) == 0);
-    REQUIRE(log_store_checkpoint(f->store, &done, NULL) == 0);
+    REQUIRE(log_store_write(f->store, &w, 1, nullptr) == 0);
+    REQUIRE(log_store_checkpoint(f->store, &done, nullptr) == 0);
     for (unsigned i = 0; i < count; i++)
         entry_unref(entries[i]);
     mem_free(entries);
@@ -222,7 +222,7 @@ static void deletes_keep_up(void)
     for (size_t i = 0; i < sizeof(loads) / sizeof(loads[0]); i++) {
         struct fixture f = {0};
 
-        REQUIRE(data_dir_open(store_fresh_path(loads[i].name), &f.dir, NULL) == 0);
+        REQUIRE(data_dir_open(store_fresh_path(loads[i].name), &f.dir, nullptr) == 0);
         open_store(&f);
         write_together(&f, loads[i].old_count, loads[i].old_bytes);
         cut(&f, f.last);
@@ -239,13 +239,13 @@ static void deletes_in_proportion(void)
 {
     struct fixture f = {0};
 
-    REQUIRE(data_dir_open(store_fresh_path("share"), &f.dir, NULL) == 0);
+    REQUIRE(data_dir_open(store_fresh_path("share"), &f.dir, nullptr) == 0);
     open_store(&f);
     write_entries(&f, 300, 60000);
     cut(&f, f.last - 1);
     uint64_t reads = test_vfs_calls("read");
     write_entries(&f, 1, 100);
-    REQUIRE(log_store_compact_slice(f.store, NULL) == 0);
+    REQUIRE(log_store_compact_slice(f.store, nullptr) == 0);
     CHECK(test_vfs_calls("read") - reads < 330);
     write_entries(&f, 5, 2 * LARGE); /* large writes still delete more than they add */
     CHECK(!log_store_compacting(f.store));
@@ -266,26 +266,26 @@ static void full_disk_hurries(void)
     struct done_queue *queue;
     struct disk *disk;
 
-    REQUIRE(data_dir_open(store_fresh_path("hurry"), &f.dir, NULL) == 0);
+    REQUIRE(data_dir_open(store_fresh_path("hurry"), &f.dir, nullptr) == 0);
     open_store(&f);
     write_entries(&f, 51, LARGE);
     cut(&f, f.last);
-    REQUIRE(loop_new(&loop, NULL) == 0);
-    REQUIRE(done_queue_new(loop, &queue, NULL) == 0);
+    REQUIRE(loop_new(&loop, nullptr) == 0);
+    REQUIRE(done_queue_new(loop, &queue, nullptr) == 0);
     for (int i = 0; i < 30; i++)
-        REQUIRE(log_store_compact_slice(f.store, NULL) == 0);
+        REQUIRE(log_store_compact_slice(f.store, nullptr) == 0);
     struct disk_cluster write = {.work = {.kind = DISK_CLUSTER, .done = written},
                                  .owner = loop,
                                  .entry = store_entry(f.last + 1, 1, 100)};
     holes = 0;
     watched = f.store;
-    REQUIRE(test_vfs_rules("raft.db write full count=1", NULL) == 0);
-    REQUIRE(disk_start(f.store, queue, NULL, NULL, NULL, &disk, NULL) == 0);
+    REQUIRE(test_vfs_rules("raft.db write full count=1", nullptr) == 0);
+    REQUIRE(disk_start(f.store, queue, nullptr, nullptr, nullptr, &disk, nullptr) == 0);
     worker_post(disk_worker(disk), &write.work);
     worker_flush(disk_worker(disk));
     loop_run(loop);
     disk_stop(disk);
-    watched = NULL;
+    watched = nullptr;
     CHECK_EQ(at_first_hole.last, f.last); /* before the second try */
     entry_unref(write.entry);
     done_queue_free(queue);
@@ -296,8 +296,8 @@ static void full_disk_hurries(void)
 
 static void end_by(struct fixture *f, const char *rule)
 {
-    REQUIRE(test_vfs_rules(rule, NULL) == 0);
-    log_store_close(f->store, NULL);
+    REQUIRE(test_vfs_rules(rule, nullptr) == 0);
+    log_store_close(f->store, nullptr);
     test_vfs_restart();
 }
 
@@ -310,7 +310,7 @@ static void fill_disk(const struct fixture *f)
     REQUIRE(bytes > 0);
     snprintf(rule, sizeof(rule), "raft.db write full after=%u count=1",
              (unsigned)((bytes - 1) / (256 << 10) + 1));
-    REQUIRE(test_vfs_rules(rule, NULL) == 0);
+    REQUIRE(test_vfs_rules(rule, nullptr) == 0);
 }
 
 /* What the WAL has finds no room in the file: it stays there, and is as good for the next start. */
@@ -318,7 +318,7 @@ static void starts_without_room(void)
 {
     struct fixture f = {0};
 
-    REQUIRE(data_dir_open(store_fresh_path("full"), &f.dir, NULL) == 0);
+    REQUIRE(data_dir_open(store_fresh_path("full"), &f.dir, nullptr) == 0);
     open_store(&f);
     write_entries(&f, 9, 100000);
     end_by(&f, "raft.db any crash");

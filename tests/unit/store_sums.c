@@ -151,7 +151,7 @@ static void test_parts(void)
     int frames, moved;
     char *path = mem_strdup(store_fresh_path("parts.db"));
     sqlite3 *db = fill(path);
-    sqlite3_file *file = NULL;
+    sqlite3_file *file = nullptr;
     uint8_t page[PAGE_BYTES], part[LEN];
     must(sq_checkpoint(db, SQLITE_CHECKPOINT_TRUNCATE, &frames, &moved, &err) == 0);
     must(sqlite3_file_control(db, "main", SQLITE_FCNTL_FILE_POINTER, &file) == SQLITE_OK);
@@ -192,7 +192,7 @@ static void test_stranger(void)
 static void test_format_before(void)
 {
     struct data_dir *dir;
-    struct kv_writer *w = NULL;
+    struct kv_writer *w = nullptr;
     struct err err = {0};
     sqlite3 *db;
     char name[600];
@@ -203,7 +203,7 @@ static void test_format_before(void)
     must(sq_open(name, SQ_WRITE, &db, &err) == 0);
     must(sq_exec(db, "PRAGMA user_version=1", &err) == 0);
     sq_close(db);
-    is_i64(kv_writer_open(dir, 1, NULL, &w, &err), ERR_CORRUPT, "a file of format 1 is refused");
+    is_i64(kv_writer_open(dir, 1, nullptr, &w, &err), ERR_CORRUPT, "a file of format 1 is refused");
     ok(strstr(err.text, "kv.1.db: its format 1 is older than this program's format 2"),
        "by name (%s)", err.text);
     data_dir_close(dir);

@@ -42,7 +42,7 @@ static struct slice name_of(unsigned key)
 {
     static char names[KEYS][NAME_BYTES];
     if (key == KEYS)
-        return slice_of(NULL, 0);
+        return slice_of(nullptr, 0);
     snprintf(names[key], NAME_BYTES, "%02u", key % KEYS);
     return slice_str(names[key]);
 }
@@ -53,7 +53,7 @@ static void apply(struct state *s, struct command c)
     raft_index index = state_applied(s) + 1;
     c.cluster_time_ms = index * 200;
     struct entry *e = make_entry(&c, index, 1);
-    must(state_apply(s, e, &result, NULL) == 0 && result.status == 0);
+    must(state_apply(s, e, &result, nullptr) == 0 && result.status == 0);
     entry_unref(e);
 }
 
@@ -83,7 +83,7 @@ static void write_something(struct run *r, kv_version v)
 
 static void flush(struct run *r)
 {
-    for (const struct memtable *m; (m = state_freeze(r->state)) != NULL;) {
+    for (const struct memtable *m; (m = state_freeze(r->state)) != nullptr;) {
         store_file_flush(&r->file, m);
         state_flushed(r->state, m);
     }
@@ -124,7 +124,7 @@ static void step(struct run *r, struct count *c)
 {
     if (!c->runs)
         begin(r, c);
-    else if (counter_prepare(&c->counter, r->state, NULL) != ERR_AGAIN)
+    else if (counter_prepare(&c->counter, r->state, nullptr) != ERR_AGAIN)
         finish(r, c);
 }
 
@@ -136,7 +136,7 @@ static struct run *run_new(uint64_t seed, uint32_t stride)
     options.tally_stride = stride;
     prng_seed(&r->prng, seed);
     store_file_open(&r->file);
-    must(kv_writer_image(r->file.writer, &image, NULL) == 0);
+    must(kv_writer_image(r->file.writer, &image, nullptr) == 0);
     r->state = state_new(&options, &r->file.base, &image.image);
     mem_free(image.sessions);
     r->tallies = tallies_new();
@@ -204,7 +204,7 @@ static void large_range(void)
 int main(void)
 {
     const char *seeds = getenv("RAFTKV_SEEDS");
-    uint64_t first = test_seed(), count = seeds ? strtoull(seeds, NULL, 10) : SEEDS;
+    uint64_t first = test_seed(), count = seeds ? strtoull(seeds, nullptr, 10) : SEEDS;
     for (uint64_t seed = first; seed < first + count; seed++)
         run_seed(seed);
     large_range();

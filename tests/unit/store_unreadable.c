@@ -79,7 +79,8 @@ static const char *killed_log(void)
     struct data_dir *dir;
     struct log_store *log;
     struct log_store_state found;
-    must(data_dir_open(path, &dir, NULL) == 0 && log_store_open(dir, "n", &log, &found, NULL) == 0);
+    must(data_dir_open(path, &dir, nullptr) == 0 &&
+         log_store_open(dir, "n", &log, &found, nullptr) == 0);
     for (raft_index i = 1; i <= ENTRIES; i++) {
         struct entry *e = store_entry(i, 1, 1500);
         const struct log_write w = {.hard_state = i == 1,
@@ -87,12 +88,12 @@ static const char *killed_log(void)
                                     .entries = &e,
                                     .entry_count = 1,
                                     .format = STATE_FORMAT_5};
-        must(log_store_write(log, &w, 1, NULL) == 0);
+        must(log_store_write(log, &w, 1, nullptr) == 0);
         entry_unref(e);
-        must(i != ENTRIES / 2 || log_store_tidy(log, 1, false, NULL) == 0);
+        must(i != ENTRIES / 2 || log_store_tidy(log, 1, false, nullptr) == 0);
     }
     const char *killed = copy_of(path);
-    log_store_close(log, NULL);
+    log_store_close(log, nullptr);
     data_dir_close(dir);
     return killed;
 }
@@ -101,12 +102,12 @@ static const char *killed_log(void)
 static raft_index log_start(const char *path)
 {
     struct data_dir *dir;
-    struct log_store *log = NULL;
+    struct log_store *log = nullptr;
     struct log_store_state found;
     struct err err = {0};
-    must(data_dir_open(path, &dir, NULL) == 0);
+    must(data_dir_open(path, &dir, nullptr) == 0);
     int code = log_store_open(dir, "n", &log, &found, &err);
-    log_store_close(log, NULL);
+    log_store_close(log, nullptr);
     data_dir_close(dir);
     if (code != 0 && !error_is_damage(&err))
         diag("%s", err.text);
@@ -145,7 +146,7 @@ static void test_scan(void)
     bool good = true;
     for (uint64_t at = 0; at + 1024 < bytes; at += SECTOR) {
         spoil(killed, "raft.db-wal", at);
-        good &= wal_scan(in(killed, "raft.db-wal"), 1024, &scan, NULL) == ERR_CORRUPT;
+        good &= wal_scan(in(killed, "raft.db-wal"), 1024, &scan, nullptr) == ERR_CORRUPT;
     }
     ok(good, "no unreadable sector of a WAL passes for a torn tail");
     const uint64_t behind = (bytes / SECTOR + 2) * SECTOR;
@@ -162,17 +163,17 @@ static void test_scan_of_zeros(void)
     struct wal_scan scan;
     store_write_file(dir, "wal", bytes, WAL_HEADER_BYTES);
     spoil(dir, "wal", 0);
-    is_i64(wal_scan(in(dir, "wal"), SECTOR, &scan, NULL), ERR_CORRUPT, "an unreadable header");
+    is_i64(wal_scan(in(dir, "wal"), SECTOR, &scan, nullptr), ERR_CORRUPT, "an unreadable header");
     store_write_file(dir, "wal", bytes, sizeof(bytes));
     spoil(dir, "wal", SECTOR);
-    is_i64(wal_scan(in(dir, "wal"), SECTOR, &scan, NULL), ERR_CORRUPT,
+    is_i64(wal_scan(in(dir, "wal"), SECTOR, &scan, nullptr), ERR_CORRUPT,
            "an unreadable frame after a header of zeros");
 
     dir = killed_log();
-    must(wal_scan(in(dir, "raft.db-wal"), 1024, &scan, NULL) == 0);
+    must(wal_scan(in(dir, "raft.db-wal"), 1024, &scan, nullptr) == 0);
     spoil(dir, "raft.db-wal",
           WAL_HEADER_BYTES + (scan.committed - 1) * (WAL_FRAME_HEADER_BYTES + 1024));
-    is_i64(wal_scan(in(dir, "raft.db-wal"), 1024, &scan, NULL), ERR_CORRUPT,
+    is_i64(wal_scan(in(dir, "raft.db-wal"), 1024, &scan, nullptr), ERR_CORRUPT,
            "a last frame that is unreadable as a whole");
 }
 
@@ -196,13 +197,13 @@ static void flush_some(struct store_file *f, struct kv_rig *rig)
 static raft_index state_start(const char *path)
 {
     struct data_dir *dir;
-    struct kv_writer *w = NULL;
+    struct kv_writer *w = nullptr;
     struct kv_image image = {0};
     struct err err = {0};
     uint64_t pages;
-    must(data_dir_open(path, &dir, NULL) == 0);
+    must(data_dir_open(path, &dir, nullptr) == 0);
     int code = kv_store_repair_checksums(dir, 1, &pages, &err);
-    code = code ? code : kv_writer_open(dir, 1, NULL, &w, &err);
+    code = code ? code : kv_writer_open(dir, 1, nullptr, &w, &err);
     code = code ? code : kv_writer_image(w, &image, &err);
     mem_free(image.sessions);
     kv_writer_close(w);
@@ -239,7 +240,7 @@ static void test_state(void)
        "a scrub names an unreadable page, as it names a wrong one");
     struct snapshot_info info;
     err = (struct err){0};
-    ok(snapshot_take(f.dir, 1, NULL, NULL, &info, &err) == ERR_CORRUPT &&
+    ok(snapshot_take(f.dir, 1, nullptr, nullptr, &info, &err) == ERR_CORRUPT &&
            err.cause == CAUSE_WRONG_CHECKSUM && err.page == 5,
        "and so does a read by SQLite");
     has_str(err.text, "the disk cannot read it", "the message tells the two apart");
@@ -253,9 +254,9 @@ static void test_record(void)
     const char *path = store_fresh_path("record");
     struct data_dir *dir;
     struct repair_record r = {.repairs = 1};
-    must(data_dir_open(path, &dir, NULL) == 0 && repair_record_write(dir, &r, NULL) == 0);
+    must(data_dir_open(path, &dir, nullptr) == 0 && repair_record_write(dir, &r, nullptr) == 0);
     spoil(path, REPAIR_RECORD_NAME, 0);
-    ok(repair_record_read(dir, &r, NULL) == 0 && r.repairs == 0,
+    ok(repair_record_read(dir, &r, nullptr) == 0 && r.repairs == 0,
        "an unreadable repair record counts as a damaged one");
     data_dir_close(dir);
 }

@@ -34,15 +34,15 @@ static _Noreturn void program(const char *path, const char *control, int out)
     struct log_store_state state;
     bool done;
     setenv("RAFTKV_TEST_VFS_CONTROL", control, 1);
-    if (data_dir_open(path, &dir, NULL) || log_store_open(dir, "n", &s, &state, NULL))
+    if (data_dir_open(path, &dir, nullptr) || log_store_open(dir, "n", &s, &state, nullptr))
         _exit(3);
     struct log_write w = {.hard_state = true, .hard.term = 1};
-    if (state.hard.term == 0 && log_store_write(s, &w, 1, NULL))
+    if (state.hard.term == 0 && log_store_write(s, &w, 1, nullptr))
         _exit(4);
     for (raft_index i = state.last_index + 1;; i++) {
-        if (append_one(s, i, NULL))
+        if (append_one(s, i, nullptr))
             _exit(5);
-        if (i % 50 == 0 && log_store_checkpoint(s, &done, NULL))
+        if (i % 50 == 0 && log_store_checkpoint(s, &done, nullptr))
             _exit(6);
         if (write(out, &i, sizeof(i)) != sizeof(i))
             _exit(7);
@@ -112,9 +112,9 @@ struct writer {
 static void *write_in_thread(void *argument)
 {
     struct writer *w = argument;
-    w->code = append_one(w->store, 1, NULL);
+    w->code = append_one(w->store, 1, nullptr);
     atomic_store(&w->done, true);
-    return NULL;
+    return nullptr;
 }
 
 static void test_stall(void)
@@ -130,7 +130,7 @@ static void test_stall(void)
     must(log_store_write(w.store, &term, 1, &err) == 0);
     must(test_vfs_rules("raft.db sync stall", &err) == 0);
     uint64_t syncs = test_vfs_calls("sync");
-    must(pthread_create(&thread, NULL, write_in_thread, &w) == 0);
+    must(pthread_create(&thread, nullptr, write_in_thread, &w) == 0);
     while (test_vfs_calls("sync") == syncs)
         ; /* the call that stalls has been made */
     ok(!atomic_load(&w.done), "a write waits for its sync");
@@ -138,9 +138,9 @@ static void test_stall(void)
     log_store_stats(w.store, &f);
     is_u64(f.last, 0, "the figures do not wait");
     must(test_vfs_rules("kv any stall", &err) == 0);
-    pthread_join(thread, NULL);
+    pthread_join(thread, nullptr);
     is_i64(w.code, 0, "and goes on when the rules change");
-    log_store_close(w.store, NULL);
+    log_store_close(w.store, nullptr);
     data_dir_close(dir);
     must(test_vfs_rules("", &err) == 0);
 }
@@ -206,7 +206,7 @@ static void test_owners(void)
         space++;
     is_u64(space, FAULT_RULES_MAX, "there is a limit");
     fault_rules_remove(8);
-    log_store_close(store, NULL);
+    log_store_close(store, nullptr);
     data_dir_close(dir);
     test_vfs_restart();
 }

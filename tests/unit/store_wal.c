@@ -62,8 +62,8 @@ static void make_crashed(void)
         commit_at[i] = f.wal_pages;
         last_at[i] = last;
     }
-    must(test_vfs_rules("* any crash", NULL) == 0);
-    log_store_close(s, NULL);
+    must(test_vfs_rules("* any crash", nullptr) == 0);
+    log_store_close(s, nullptr);
     data_dir_close(dir);
     test_vfs_restart();
 }
@@ -79,7 +79,7 @@ static raft_index start(const char *path, struct err *err)
     raft_index last = 0;
     if (log_store_open(dir, "n", &s, &state, err) == 0) {
         last = state.last_index;
-        log_store_close(s, NULL);
+        log_store_close(s, nullptr);
     }
     data_dir_close(dir);
     return last;

@@ -87,17 +87,17 @@ static void begin_with(uint32_t pace_ms, uint32_t rows_max, uint64_t file_bytes)
     };
 
     f = (struct fixture){0};
-    REQUIRE(loop_new(&f.loop, NULL) == 0);
-    REQUIRE(done_queue_new(f.loop, &f.done, NULL) == 0);
-    REQUIRE(data_dir_open(store_fresh_path("machine"), &f.dir, NULL) == 0);
-    REQUIRE(kv_store_prepare(f.dir, 1, true, NULL) == 0);
+    REQUIRE(loop_new(&f.loop, nullptr) == 0);
+    REQUIRE(done_queue_new(f.loop, &f.done, nullptr) == 0);
+    REQUIRE(data_dir_open(store_fresh_path("machine"), &f.dir, nullptr) == 0);
+    REQUIRE(kv_store_prepare(f.dir, 1, true, nullptr) == 0);
     if (file_bytes > 0) {
         store_cut_file(data_dir_path(f.dir), "kv.1.db", file_bytes);
     }
     options.dir = f.dir;
     options.loop = f.loop;
     options.done = f.done;
-    REQUIRE(machine_start(&options, &f.machine, NULL) == 0);
+    REQUIRE(machine_start(&options, &f.machine, nullptr) == 0);
 }
 
 static void begin(uint32_t pace_ms)
@@ -114,8 +114,8 @@ static void end(uint64_t generation, raft_index applied)
     machine_stop(f.machine);
     done_queue_free(f.done);
     loop_free(f.loop);
-    REQUIRE(kv_writer_open(f.dir, generation, NULL, &writer, NULL) == 0);
-    REQUIRE(kv_writer_image(writer, &image, NULL) == 0);
+    REQUIRE(kv_writer_open(f.dir, generation, nullptr, &writer, nullptr) == 0);
+    REQUIRE(kv_writer_image(writer, &image, nullptr) == 0);
     CHECK_EQ(image.image.applied, applied);
     mem_free(image.sessions);
     kv_writer_close(writer);
@@ -148,7 +148,7 @@ static void apply(raft_index first, size_t count)
         c = make_put(key, "value");
         entries[i] = make_entry(&c, first + i, 1);
     }
-    machine_post_apply(f.machine, entries, count, NULL, applied);
+    machine_post_apply(f.machine, entries, count, nullptr, applied);
 }
 
 static void switched(void *argument)
@@ -184,7 +184,7 @@ static void apply_distinct(raft_index rows)
         snprintf(key, sizeof key, "key%llu", (unsigned long long)i);
         struct command c = make_put(key, "value");
         struct entry *e = make_entry(&c, i, 1);
-        machine_post_apply(f.machine, &e, 1, NULL, applied);
+        machine_post_apply(f.machine, &e, 1, nullptr, applied);
     }
     f.awaited = rows;
     machine_hand_over(f.machine);
@@ -302,7 +302,7 @@ static void applies_go_before_reads(void)
     }
     apply(1, 2);
     machine_hand_over(f.machine);
-    machine_close(f.machine, switched, NULL); /* behind all of them */
+    machine_close(f.machine, switched, nullptr); /* behind all of them */
     loop_run(f.loop);
     CHECK_EQ(skipped, 1); /* nobody waits for it any more */
     REQUIRE(evaluated == 2);
@@ -389,7 +389,7 @@ static void closing(void)
     begin(NEVER_MS);
     apply(1, 2);
     machine_hand_over(f.machine);
-    machine_close(f.machine, switched, NULL);
+    machine_close(f.machine, switched, nullptr);
     machine_stop(f.machine);
     CHECK_EQ(f.applied, 2);
     CHECK_EQ(f.switched, 0);
@@ -401,11 +401,11 @@ static void closing(void)
 static void opening(void)
 {
     begin(NEVER_MS);
-    machine_close(f.machine, switched, NULL);
+    machine_close(f.machine, switched, nullptr);
     loop_run(f.loop);
     REQUIRE(f.switched == 1);
-    REQUIRE(kv_store_prepare(f.dir, 2, true, NULL) == 0);
-    machine_open(f.machine, 2, switched, NULL);
+    REQUIRE(kv_store_prepare(f.dir, 2, true, nullptr) == 0);
+    machine_open(f.machine, 2, switched, nullptr);
     end(2, 0);
     CHECK_EQ(f.switched, 1);
 }
@@ -416,15 +416,15 @@ static struct work named;
 static void named_done(struct work *w)
 {
     (void)w;
-    machine_open(f.machine, 2, switched, NULL);
+    machine_open(f.machine, 2, switched, nullptr);
 }
 
 static void asked_to_open_at_the_end(void)
 {
     begin(NEVER_MS);
-    machine_close(f.machine, switched, NULL);
+    machine_close(f.machine, switched, nullptr);
     loop_run(f.loop);
-    REQUIRE(kv_store_prepare(f.dir, 2, true, NULL) == 0);
+    REQUIRE(kv_store_prepare(f.dir, 2, true, nullptr) == 0);
     named.done = named_done;
     done_post_one(f.done, &named);
     end(2, 0);
@@ -436,10 +436,10 @@ static void another_generation(void)
     begin(NEVER_MS);
     apply(1, 3);
     machine_hand_over(f.machine);
-    machine_close(f.machine, switched, NULL);
+    machine_close(f.machine, switched, nullptr);
     loop_run(f.loop);
-    REQUIRE(kv_store_prepare(f.dir, 2, true, NULL) == 0);
-    machine_open(f.machine, 2, switched, NULL);
+    REQUIRE(kv_store_prepare(f.dir, 2, true, nullptr) == 0);
+    machine_open(f.machine, 2, switched, nullptr);
     loop_run(f.loop);
     CHECK_EQ(f.switched, 2);
     f.applied = 0; /* the new file is empty */
@@ -463,7 +463,7 @@ static void room_behind_a_flush(void)
     begin(1);
     apply(1, 2);
     machine_hand_over(f.machine);
-    f.look = loop_timer_new(f.loop, stop_when_dropped, NULL);
+    f.look = loop_timer_new(f.loop, stop_when_dropped, nullptr);
     loop_timer_at(f.look, clock_now_us() + 1000);
     loop_run(f.loop);
     CHECK_EQ(f.write_buffer_bytes, 0);
@@ -493,7 +493,7 @@ static void digest_where_asked(void)
     machine_end_at(f.machine, 2);
     apply(1, 3);
     machine_hand_over(f.machine);
-    f.look = loop_timer_new(f.loop, stop_when_flushed, NULL);
+    f.look = loop_timer_new(f.loop, stop_when_flushed, nullptr);
     loop_timer_at(f.look, clock_now_us() + 1000);
     loop_run(f.loop);
     CHECK_EQ(f.flushed, 1);
@@ -516,7 +516,7 @@ static void digest_asked_too_late(void)
     apply(1, 2);
     machine_end_at(f.machine, 1);
     machine_hand_over(f.machine);
-    f.look = loop_timer_new(f.loop, stop_when_flushed, NULL);
+    f.look = loop_timer_new(f.loop, stop_when_flushed, nullptr);
     loop_timer_at(f.look, clock_now_us() + 1000);
     loop_run(f.loop);
     CHECK_EQ(f.flushed, 1);
@@ -529,7 +529,7 @@ static void post(struct command c)
 {
     c = with_time(c, 1, ++f.posted * 1000);
     struct entry *e = make_entry(&c, f.posted, 1);
-    machine_post_apply(f.machine, &e, 1, NULL, applied);
+    machine_post_apply(f.machine, &e, 1, nullptr, applied);
 }
 
 static void post_keys(unsigned count, struct slice value)
@@ -594,13 +594,13 @@ static void checkpoints_that_fail(void)
 {
     begin(1);
     f.disk_fails = true;
-    REQUIRE(test_vfs_rules("kv write full after=2", NULL) == 0);
+    REQUIRE(test_vfs_rules("kv write full after=2", nullptr) == 0);
     apply(1, 2);
     machine_hand_over(f.machine);
     loop_run(f.loop);
     CHECK(f.failing);
     CHECK_EQ(f.flushed, 1);
-    REQUIRE(test_vfs_rules("", NULL) == 0);
+    REQUIRE(test_vfs_rules("", nullptr) == 0);
     loop_run(f.loop);
     CHECK(!f.failing);
     end(1, 2);
@@ -610,20 +610,20 @@ static void space_again(void *argument)
 {
     (void)argument;
     CHECK_EQ(f.switched, 1);
-    REQUIRE(test_vfs_rules("", NULL) == 0);
+    REQUIRE(test_vfs_rules("", nullptr) == 0);
 }
 
 /* raft.db names the new file, so there is no way back: it waits for room. */
 static void no_space_for_the_other_file(void)
 {
     begin(NEVER_MS);
-    machine_close(f.machine, switched, NULL);
+    machine_close(f.machine, switched, nullptr);
     loop_run(f.loop);
-    REQUIRE(kv_store_prepare(f.dir, 2, true, NULL) == 0);
-    REQUIRE(test_vfs_rules("kv.2 any full", NULL) == 0);
-    f.look = loop_timer_new(f.loop, space_again, NULL);
+    REQUIRE(kv_store_prepare(f.dir, 2, true, nullptr) == 0);
+    REQUIRE(test_vfs_rules("kv.2 any full", nullptr) == 0);
+    f.look = loop_timer_new(f.loop, space_again, nullptr);
     loop_timer_at(f.look, clock_now_us() + 200000);
-    machine_open(f.machine, 2, switched, NULL);
+    machine_open(f.machine, 2, switched, nullptr);
     loop_run(f.loop);
     CHECK_EQ(f.switched, 2);
     loop_timer_free(f.look);
@@ -635,13 +635,13 @@ static void no_space_for_the_other_file(void)
 static void stopped_without_room(void)
 {
     begin(NEVER_MS);
-    machine_close(f.machine, switched, NULL);
+    machine_close(f.machine, switched, nullptr);
     loop_run(f.loop);
-    REQUIRE(kv_store_prepare(f.dir, 2, true, NULL) == 0);
-    REQUIRE(test_vfs_rules("kv.2 any full", NULL) == 0);
-    machine_open(f.machine, 2, switched, NULL);
+    REQUIRE(kv_store_prepare(f.dir, 2, true, nullptr) == 0);
+    REQUIRE(test_vfs_rules("kv.2 any full", nullptr) == 0);
+    machine_open(f.machine, 2, switched, nullptr);
     machine_stop(f.machine);
-    REQUIRE(test_vfs_rules("", NULL) == 0);
+    REQUIRE(test_vfs_rules("", nullptr) == 0);
     CHECK_EQ(f.switched, 1);
     done_queue_free(f.done);
     loop_free(f.loop);

@@ -320,10 +320,10 @@ static void test_removed(void)
     struct data_dir *dir;
     struct log_store *s;
     struct log_store_state state;
-    must(data_dir_open(path, &dir, NULL) == 0);
-    must(log_store_open(dir, NULL, &s, &state, NULL) == 0);
+    must(data_dir_open(path, &dir, nullptr) == 0);
+    must(log_store_open(dir, nullptr, &s, &state, nullptr) == 0);
     raft_id id = state.member_id;
-    must(log_store_close(s, NULL) == 0);
+    must(log_store_close(s, nullptr) == 0);
     data_dir_close(dir);
     /* Entry 4 is a membership of this member alone. */
     struct membership m = make_membership(1, 3);
@@ -501,7 +501,7 @@ static void test_refused(void)
     is_i64(f.code, ERR_NOT_FOUND, "a file instead of a directory");
     found_release(&f);
 
-    must(data_dir_open(path, &dir, NULL) == 0);
+    must(data_dir_open(path, &dir, nullptr) == 0);
     char *before = verify_picture(path);
     find_data_of(path, &f);
     found_unknown(&f, "is using this data directory", "a directory in use");
@@ -558,19 +558,19 @@ static void test_disk(void)
 {
     struct found f;
     const char *path = damaged_copy();
-    must(test_vfs_rules("raft.db write full", NULL) == 0);
+    must(test_vfs_rules("raft.db write full", nullptr) == 0);
     find_data_of(path, &f);
     found_unknown(&f, "not enough disk space for a copy", "no room");
     found_release(&f);
-    must(test_vfs_rules("kv write error after=1", NULL) == 0);
+    must(test_vfs_rules("kv write error after=1", nullptr) == 0);
     find_data_of(path, &f);
     found_unknown(&f, "cannot write", "a copy that cannot be written");
     found_release(&f);
-    must(test_vfs_rules("raft.db read error count=1", NULL) == 0);
+    must(test_vfs_rules("raft.db read error count=1", nullptr) == 0);
     find_data_of(path, &f);
     found_unknown(&f, "raft.db", "a file that cannot be read");
     found_release(&f);
-    must(test_vfs_rules("", NULL) == 0);
+    must(test_vfs_rules("", nullptr) == 0);
     find_data_of(path, &f);
     found_sound(&f, "afterwards");
     found_release(&f);

@@ -46,10 +46,10 @@ static const struct line *lie; /* replaces the line with its index, unless it is
 static struct entry *script(raft_index index, raft_term term)
 {
     if (index < UPGRADE)
-        return NULL;
-    const struct line *line = lie && lie->index == index ? lie : NULL;
+        return nullptr;
+    const struct line *line = lie && lie->index == index ? lie : nullptr;
     for (size_t i = 0; !line && i < sizeof(lines) / sizeof(lines[0]); i++)
-        line = lines[i].index == index ? &lines[i] : NULL;
+        line = lines[i].index == index ? &lines[i] : nullptr;
     struct command c = {.op = index == UPGRADE ? COMMAND_UPGRADE : COMMAND_TICK};
     struct buf steps;
     buf_init(&steps, TXN_BYTES_MAX);
@@ -104,7 +104,7 @@ static void test_sound(void)
     struct found f;
     for (size_t i = 0; i < COUNT; i++) {
         paths[i] = make(cases[i].applied, cases[i].compacted);
-        find_replay(paths[i], NULL, &f);
+        find_replay(paths[i], nullptr, &f);
         found_sound(&f, cases[i].text);
         found_fact(&f, cases[i].text, "replay");
         found_release(&f);
@@ -157,17 +157,18 @@ static void test_liars(const char *honest)
         struct found f;
         lie = &cases[i].lie;
         snprintf(state, sizeof(state), "%s/kv.1.db", make(RANGE - 1, 0));
-        lie = NULL;
+        lie = nullptr;
         store_copy_dir(honest, both[1]);
-        must(data_dir_open(both[1], &dir, NULL) == 0 && kv_store_delete(dir, 1, NULL, NULL) == 0 &&
-             state_file_copy(state, dir, 1, NULL) == 0);
+        must(data_dir_open(both[1], &dir, nullptr) == 0 &&
+             kv_store_delete(dir, 1, nullptr, nullptr) == 0 &&
+             state_file_copy(state, dir, 1, nullptr) == 0);
         data_dir_close(dir);
         find_data_of(both[1], &f);
         found_wrong(&f, cases[i].text, "a liar alone");
         found_release(&f);
         find_data(both, 2, &f);
         found_wrong(&f, "their digests differ", "a liar beside another member");
-        is_i64(strstr(found_text(&f), "the rows of table kv are equal, so") != NULL,
+        is_i64(strstr(found_text(&f), "the rows of table kv are equal, so") != nullptr,
                cases[i].same_rows, "whether only its leases or history differ");
         found_release(&f);
     }
@@ -196,7 +197,7 @@ static void test_damage(const char *honest)
         if (i % 2)
             find_data_of(path, &f);
         else
-            find_replay(path, NULL, &f);
+            find_replay(path, nullptr, &f);
         found_wrong(&f, "kv.1.db: ", cases[i / 2]);
         found_release(&f);
     }

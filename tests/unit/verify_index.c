@@ -79,7 +79,7 @@ static void test_sound(void)
     found_fact(&f, "2 indexes", "the state");
     found_fact(&f, "3 indexes (1 building, 1 dropping)", "the snapshot");
     found_release(&f);
-    find_replay(paths[0], NULL, &f);
+    find_replay(paths[0], nullptr, &f);
     found_sound(&f, "replay");
     found_release(&f);
     find_recover(paths, 1, store_fresh_path("recovered"), &f);

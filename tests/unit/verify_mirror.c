@@ -12,7 +12,7 @@
 static struct mirror mirror_of(struct site *s)
 {
     struct mirror m;
-    must(state_mirror(s->rig.state, &m, NULL) == 0);
+    must(state_mirror(s->rig.state, &m, nullptr) == 0);
     return m;
 }
 
@@ -42,7 +42,7 @@ static bool feed(struct site *from, struct site *to)
     struct mirror_page_facts facts;
     struct buf page;
     buf_init(&page, MIRROR_PAGE_BYTES_MAX);
-    must(state_export(from->rig.state, &m.side, &m.position, &limits, &page, NULL) == 0);
+    must(state_export(from->rig.state, &m.side, &m.position, &limits, &page, nullptr) == 0);
     must(mirror_page_check(slice_of(page.data, page.len), &facts));
     take(to, (struct mirror_step){.kind = MIRROR_IMPORT,
                                   .revision = m.side.revision,
@@ -203,14 +203,14 @@ static void test_restore(const struct site *s, const char *name)
     struct backup_facts facts;
     struct found f;
     snprintf(file, sizeof(file), "%s/kv.1.db", from);
-    must(restore_state(file, to, &r, NULL) == 0);
+    must(restore_state(file, to, &r, nullptr) == 0);
     snprintf(file, sizeof(file), "%s/kv.2.db", to);
-    ok(backup_prove(file, &facts, NULL) == 0 && facts.header.mirror_role == MIRROR_NONE &&
+    ok(backup_prove(file, &facts, nullptr) == 0 && facts.header.mirror_role == MIRROR_NONE &&
            facts.header.floor == r.begins &&
            state_version_at(&facts.header, r.begins) == r.begins && r.version == version &&
            r.begins > version,
        "%s: the restored cluster has no mirror, and higher versions", name);
-    is_i64(restore_mirror_advice(&r) != NULL, m->header.mirror_role != MIRROR_PROMOTED,
+    is_i64(restore_mirror_advice(&r) != nullptr, m->header.mirror_role != MIRROR_PROMOTED,
            "%s: whether the operator is told about the partner", name);
     find_data_of(to, &f);
     found_sound(&f, "the restored directory");
@@ -230,7 +230,7 @@ static void test_incomplete_copy(void)
        "an incomplete copy is not restored: %s", err.text);
     find_recover(&from, 1, store_fresh_path("recovered"), &f);
     found_unknown(&f, BACKUP_COPY_INCOMPLETE, "nor is it recovered");
-    ok(strstr(found_text(&f), "the indexes are not compared with the keys") != NULL,
+    ok(strstr(found_text(&f), "the indexes are not compared with the keys") != nullptr,
        "a note names the check that cannot be made");
     found_release(&f);
 }

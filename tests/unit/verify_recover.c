@@ -24,9 +24,9 @@ static struct digest digest_of(const char *path, uint64_t generation, uint64_t *
     struct data_dir *dir;
     struct kv_writer *w;
     struct kv_image image;
-    must(data_dir_open(path, &dir, NULL) == 0);
-    must(kv_writer_open(dir, generation, NULL, &w, NULL) == 0);
-    must(kv_writer_image(w, &image, NULL) == 0);
+    must(data_dir_open(path, &dir, nullptr) == 0);
+    must(kv_writer_open(dir, generation, nullptr, &w, nullptr) == 0);
+    must(kv_writer_image(w, &image, nullptr) == 0);
     mem_free(image.sessions);
     kv_writer_close(w);
     data_dir_close(dir);
@@ -42,7 +42,7 @@ static void test_newest(void)
     struct found f;
     const char *paths[] = {make_dir("longer", &longer, 0), make_dir("later", &later, 1)};
     char *before = verify_picture(paths[0]), text[600];
-    find_recover(paths, 2, NULL, &f);
+    find_recover(paths, 2, nullptr, &f);
     snprintf(text, sizeof(text), "the newest is %s", paths[1]);
     found_sound(&f, "two directories");
     found_fact(&f, text, "a later term counts more than a longer log");
@@ -51,10 +51,10 @@ static void test_newest(void)
     found_release(&f);
     const struct dir_plan stopped = {.seed = SEED, .last = 90, .applied = 60};
     const char *whole[] = {make_dir("stopped", &stopped, 0), paths[1]};
-    find_recover(whole, 2, NULL, &f);
+    find_recover(whole, 2, nullptr, &f);
     found_fact(&f, "nothing that was acknowledged is lost", "a majority is there");
     found_release(&f);
-    find_recover(paths, 1, NULL, &f);
+    find_recover(paths, 1, nullptr, &f);
     found_fact(
         &f, "a majority of the 3 voters. Any writes that they acknowledged after entry 90 are lost",
         "one of three");
@@ -103,14 +103,14 @@ static void test_interrupted_roll(void)
     struct data_dir *dir;
     struct found f;
     char current[600], next[600];
-    must(data_dir_open(path, &dir, NULL) == 0);
-    must(log_store_open(dir, NULL, &log, &state, NULL) == 0);
+    must(data_dir_open(path, &dir, nullptr) == 0);
+    must(log_store_open(dir, nullptr, &log, &state, nullptr) == 0);
     log_store_forget_start(log);
     const struct log_write w = {
         .hard_state = true, .hard = state.hard, .format = STATE_FORMAT_LATEST};
-    must(log_store_write(log, &w, 1, NULL) == 0);
-    must(log_store_tidy(log, 1, true, NULL) == 0);
-    must(log_store_close(log, NULL) == 0);
+    must(log_store_write(log, &w, 1, nullptr) == 0);
+    must(log_store_tidy(log, 1, true, nullptr) == 0);
+    must(log_store_close(log, nullptr) == 0);
     data_dir_close(dir);
     snprintf(current, sizeof(current), "%s/raft.db", path);
     snprintf(next, sizeof(next), "%s/raft.db-segment-1-next", path);
@@ -155,7 +155,7 @@ static void test_amid_a_change(uint8_t third)
     verify_set_entry(path, e);
     verify_set_u64(path, "raft.db", "term", 100);
     entry_unref(e);
-    find_recover(&path, 1, NULL, &f);
+    find_recover(&path, 1, nullptr, &f);
     found_fact(&f, "after entry 90 are lost", "one side of a change may have gone on alone");
     found_release(&f);
 }
@@ -170,7 +170,7 @@ static void test_owed(void)
     struct found f;
     verify_set_u64(paths[1], "raft.db", "owes_term", 3); /* that of entry 80 */
     verify_set_u64(paths[1], "raft.db", "owes_index", 80);
-    find_recover(paths, 2, NULL, &f);
+    find_recover(paths, 2, nullptr, &f);
     found_fact(&f, "entries up to 80 were acknowledged by", "a majority that lacks them");
     has_str(found_text(&f), "lost: acknowledged writes are missing", "the result says so");
     ok(!strstr(found_text(&f), "nothing that was") && !strstr(found_text(&f), "Start these"),
@@ -179,7 +179,7 @@ static void test_owed(void)
     find_data(paths, 2, &f);
     is_i64(f.losses, 1, "data says so, too");
     found_release(&f);
-    find_recover(paths + 1, 2, NULL, &f);
+    find_recover(paths + 1, 2, nullptr, &f);
     found_fact(&f, "nothing that was acknowledged is lost", "another directory has them");
     is_i64(f.losses, 0, "so nothing is missing");
     found_release(&f);
@@ -205,11 +205,11 @@ static void test_without_wal(void)
     verify_sql(paths[0], "raft.db", "PRAGMA journal_mode=WAL");
     snprintf(wal, sizeof(wal), "%s/raft.db-wal", paths[0]);
     unlink(wal);
-    find_recover(paths, 2, NULL, &f);
+    find_recover(paths, 2, nullptr, &f);
     found_fact(&f, "(only its raft.db-wal)", "that member does not count");
     has_str(found_text(&f), "loss: acknowledged writes may be missing", "the result says so");
     found_release(&f);
-    find_recover(paths, 3, NULL, &f);
+    find_recover(paths, 3, nullptr, &f);
     found_fact(&f, "2 of 3 voters are here, so nothing", "a majority without it");
     ok(!strstr(found_text(&f), "Start these"), "it is not to be started as it is");
     found_release(&f);

@@ -54,7 +54,7 @@ static void test_whole(void)
         struct found f;
         const char *path = verify_make_dir("whole", &cases[i].plan);
         char *before = verify_picture(path);
-        find_replay(path, NULL, &f);
+        find_replay(path, nullptr, &f);
         char *after = verify_picture(path);
         found_sound(&f, cases[i].name);
         has_str(found_text(&f), cases[i].text, "%s: what was done is told", cases[i].name);
@@ -78,7 +78,7 @@ static void test_seeds(void)
                                                                .applied = 690,
                                                                .compacted = 300,
                                                                .snapshot = 350}),
-                    NULL, &f);
+                    nullptr, &f);
         found_sound(&f, what);
         found_release(&f);
     }
@@ -91,7 +91,7 @@ static void test_from(void)
     struct dir_plan nothing = cut, early = plain;
     nothing.snapshot = 0;
     const char *path = verify_make_dir("nothing", &nothing);
-    find_replay(path, NULL, &f);
+    find_replay(path, nullptr, &f);
     found_unknown(&f, "the log begins after entry 100, and the only usable state at or after",
                   "nothing to begin with");
     found_release(&f);
@@ -165,7 +165,7 @@ static void test_differences(void)
         struct found f;
         const char *path = damaged_copy();
         verify_sql(path, "kv.1.db", cases[i].sql);
-        find_replay(path, NULL, &f);
+        find_replay(path, nullptr, &f);
         found_wrong(&f, cases[i].text, cases[i].sql);
         found_release(&f);
     }
@@ -192,7 +192,7 @@ static void test_stats(void)
         struct found f;
         const char *path = damaged_copy();
         verify_set_u64(path, cases[i].file, cases[i].name, cases[i].value);
-        find_replay(path, NULL, &f);
+        find_replay(path, nullptr, &f);
         found_wrong(&f, cases[i].text, cases[i].name);
         found_release(&f);
     }
@@ -200,19 +200,19 @@ static void test_stats(void)
     struct membership m = make_membership(2, 9);
     const char *path = damaged_copy();
     verify_set_membership(path, "kv.1.db", "membership", &m);
-    find_replay(path, NULL, &f);
+    find_replay(path, nullptr, &f);
     found_wrong(&f, "row 'membership' of table meta differs from the result of replaying the log",
                 "membership");
     found_release(&f);
     path = damaged_copy();
     verify_set_digest(path, "kv.1.db", "digest", (struct digest){.lo = 1});
-    find_replay(path, NULL, &f);
+    find_replay(path, nullptr, &f);
     found_wrong(&f, "row 'digest' of table meta is 00000000000000000000000000000001, but replaying",
                 "digest");
     found_release(&f);
     path = damaged_copy();
     verify_set_digest(path, "kv.1.db", "cluster_id", (struct digest){.lo = 1});
-    find_replay(path, NULL, &f);
+    find_replay(path, nullptr, &f);
     found_wrong(&f, "the file belongs to cluster 00000000000000000000000000000001",
                 "another cluster");
     found_release(&f);
@@ -232,7 +232,7 @@ static void test_sessions(void)
              "o.sessions",
              from);
     verify_sql(path, "kv.1.db", sql);
-    find_replay(path, NULL, &f);
+    find_replay(path, nullptr, &f);
     found_wrong(&f, "differs from the result of replaying the log", "a session of another past");
     found_release(&f);
 }
@@ -242,7 +242,7 @@ static void test_log(void)
     struct found f;
     const char *path = damaged_copy();
     verify_sql(path, "raft.db", "DELETE FROM log WHERE idx=77");
-    find_replay(path, NULL, &f);
+    find_replay(path, nullptr, &f);
     found_wrong(&f, "raft.db: row 77 of the log is missing", "an entry that is missing");
     has_str(found_text(&f), path, "the directory is named");
     found_release(&f);
@@ -250,7 +250,7 @@ static void test_log(void)
     struct entry *e = store_entry(77, 2, 30); /* no command */
     verify_set_entry(path, e);
     entry_unref(e);
-    find_replay(path, NULL, &f);
+    find_replay(path, nullptr, &f);
     found_wrong(&f, "entry 77", "an entry that cannot be applied");
     has_str(found_text(&f), path, "the directory is named");
     found_release(&f);
@@ -259,12 +259,12 @@ static void test_log(void)
     e = make_entry(&c, 77, 2);
     verify_set_entry(path, e);
     entry_unref(e);
-    find_replay(path, NULL, &f);
+    find_replay(path, nullptr, &f);
     found_wrong(&f, "key 'fresh': missing, although version 77 puts it", "another entry");
     found_release(&f);
     path = damaged_copy();
     store_cut_file(path, "raft.db", 0);
-    find_replay(path, NULL, &f);
+    find_replay(path, nullptr, &f);
     found_wrong(&f, "raft.db: missing or empty", "an empty raft.db");
     found_release(&f);
 }
@@ -274,25 +274,25 @@ static void test_refused(void)
     struct found f;
     struct data_dir *dir;
     const char *path = damaged_copy(), *missing = store_fresh_path("missing");
-    find_replay(missing, NULL, &f);
+    find_replay(missing, nullptr, &f);
     is_i64(f.code, ERR_NOT_FOUND, "a path that is not there");
     has_str(f.err.text, missing, "is named");
     found_release(&f);
-    must(data_dir_open(path, &dir, NULL) == 0);
-    find_replay(path, NULL, &f);
+    must(data_dir_open(path, &dir, nullptr) == 0);
+    find_replay(path, nullptr, &f);
     found_unknown(&f, "is using this data directory", "a directory in use");
     found_release(&f);
     data_dir_close(dir);
-    must(test_vfs_rules("raft.db write full", NULL) == 0);
-    find_replay(path, NULL, &f);
+    must(test_vfs_rules("raft.db write full", nullptr) == 0);
+    find_replay(path, nullptr, &f);
     found_unknown(&f, "not enough disk space for a copy", "no room");
     found_release(&f);
-    must(test_vfs_rules("kv.1.db write error after=1", NULL) == 0);
-    find_replay(path, NULL, &f);
+    must(test_vfs_rules("kv.1.db write error after=1", nullptr) == 0);
+    find_replay(path, nullptr, &f);
     found_unknown(&f, "kv.1.db", "a disk that fails");
     found_release(&f);
-    must(test_vfs_rules("", NULL) == 0);
-    find_replay(path, NULL, &f);
+    must(test_vfs_rules("", nullptr) == 0);
+    find_replay(path, nullptr, &f);
     found_sound(&f, "afterwards");
     found_release(&f);
 }

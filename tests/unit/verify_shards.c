@@ -12,13 +12,13 @@ static struct shard_side side_of(struct site *s, struct shard_position *at)
 {
     struct shard_position unused;
     struct shard_side side;
-    must(state_shard_side(s->rig.state, &side, at ? at : &unused, NULL) == 0);
+    must(state_shard_side(s->rig.state, &side, at ? at : &unused, nullptr) == 0);
     return side;
 }
 
 static struct shard_move move_of(struct site *s)
 {
-    return side_of(s, NULL).map->move;
+    return side_of(s, nullptr).map->move;
 }
 
 static void take(struct site *s, struct shard_step step)
@@ -32,7 +32,7 @@ static void take(struct site *s, struct shard_step step)
 
 static void decide(struct site *s, struct site *partner, enum shard_step_kind expected)
 {
-    const struct shard_side mine = side_of(s, NULL), theirs = side_of(partner, NULL);
+    const struct shard_side mine = side_of(s, nullptr), theirs = side_of(partner, nullptr);
     const struct shard_step step = shard_next(&mine, &theirs);
     must(step.kind == expected);
     take(s, step);
@@ -42,7 +42,7 @@ static void send_catalog(struct site *from, struct site *to)
 {
     struct buf data;
     buf_init(&data, SHARD_CATALOG_BYTES_MAX);
-    must(state_shard_catalog(from->rig.state, 0, &data, NULL) == 0);
+    must(state_shard_catalog(from->rig.state, 0, &data, nullptr) == 0);
     take(to, (struct shard_step){.kind = SHARD_CATALOG, .data = slice_of(data.data, data.len)});
     buf_release(&data);
 }
@@ -57,7 +57,7 @@ static struct shard_position feed(struct site *from, struct site *to)
     struct buf page;
     buf_init(&page, SHARD_PAGE_BYTES_MAX);
     side_of(to, &at);
-    must(state_shard_export(from->rig.state, &at, &limits, &page, &failure, NULL) == 0);
+    must(state_shard_export(from->rig.state, &at, &limits, &page, &failure, nullptr) == 0);
     must(failure.outcome == MOVE_OPEN);
     take(to, (struct shard_step){.kind = SHARD_IMPORT,
                                  .id = move_of(to).id,
@@ -188,7 +188,7 @@ static void test_recovery(const struct site *s, const char *name)
     struct found f;
     find_recover(&from, 1, to, &f);
     found_sound(&f, name);
-    ok(strstr(found_text(&f), "shard adopt") != NULL, "%s: the next step is named", name);
+    ok(strstr(found_text(&f), "shard adopt") != nullptr, "%s: the next step is named", name);
     found_release(&f);
     find_data_of(to, &f);
     found_sound(&f, "the recovered directory");

@@ -39,7 +39,7 @@ static struct prng prng;
 static int append(struct site *s, struct entry *e)
 {
     struct apply_result result;
-    must(++s->rig.index < ENTRIES_MAX && state_apply(s->rig.state, e, &result, NULL) == 0);
+    must(++s->rig.index < ENTRIES_MAX && state_apply(s->rig.state, e, &result, nullptr) == 0);
     s->log[s->rig.index] = e;
     return result.status;
 }
@@ -91,7 +91,7 @@ static void create_index(struct site *s)
                                                 .type = INDEX_NUMBER};
     struct buf steps;
     buf_init(&steps, TXN_BYTES_MAX);
-    must(index_create_append(&steps, &definition, NULL) == 0);
+    must(index_create_append(&steps, &definition, nullptr) == 0);
     command(s, (struct command){.op = COMMAND_TXN, .steps = slice_of(steps.data, steps.len)});
     buf_release(&steps);
 }
@@ -134,7 +134,7 @@ static void reopen(struct replica *r)
     if (r->state)
         state_free(r->state);
     store_file_reopen(&r->file);
-    must(kv_writer_image(r->file.writer, &image, NULL) == 0);
+    must(kv_writer_image(r->file.writer, &image, nullptr) == 0);
     r->state = state_new(&state_options_default, &r->file.base, &image.image);
     mem_free(image.sessions);
 }
@@ -147,7 +147,7 @@ static void flush(struct replica *r)
 
 static const char *files_differ(struct replica replicas[2], struct kv_rig *rig)
 {
-    const char *what = NULL;
+    const char *what = nullptr;
     kv_rig_flush(rig);
     for (struct replica *r = replicas; r < replicas + 2 && !what; r++) {
         flush(r);
@@ -174,7 +174,7 @@ static void test_files(const struct site *s)
             struct apply_result result;
             rig.index++;
             for (size_t i = 0; i < 3; i++)
-                must(state_apply(states[i], s->log[rig.index], &result, NULL) == 0);
+                must(state_apply(states[i], s->log[rig.index], &result, nullptr) == 0);
             if (prng_chance(&prng, 1, 2))
                 continue;
             flush(&replicas[1]);
@@ -245,7 +245,7 @@ static void test_sound(const struct site *s)
     find_data_of(last, &f);
     found_sound(&f, "the last state, with the whole log");
     found_release(&f);
-    find_replay(last, NULL, &f);
+    find_replay(last, nullptr, &f);
     found_sound(&f, "its replay");
     found_release(&f);
 }

@@ -8,7 +8,7 @@ static int accept_loss(struct archive_access *a, const struct inventory *v, cons
                        const struct err *loss, struct err *err)
 {
     const struct branch b = {l->cluster, l->number};
-    struct object border = branch_border(v, b, NULL);
+    struct object border = branch_border(v, b, nullptr);
     char time[HISTORY_POINT_TEXT_BYTES];
     if (loss->code == ERR_UNAUTHENTICATED)
         return err_reword(err, loss->code, loss, "line %s: %s", l->name, loss->text);

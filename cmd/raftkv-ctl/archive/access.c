@@ -24,7 +24,7 @@ void access_clear(struct archive_access *a)
 {
     if (a->step)
         fputs("\r\033[K", stderr);
-    a->step = NULL;
+    a->step = nullptr;
 }
 
 static void show_progress(void *access, const char *what, uint64_t done, uint64_t total)

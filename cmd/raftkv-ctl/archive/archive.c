@@ -136,7 +136,7 @@ static int preview_retention(struct archive_access *a, struct err *err)
     struct inventory v = {0};
     struct err expiry;
     int code = archive_open(&a->archive, &a->options, err);
-    code = code ? code : inventory_read(&v, &a->archive, NULL, err);
+    code = code ? code : inventory_read(&v, &a->archive, nullptr, err);
     if (code == 0) {
         const struct archive_settings stored = settings_listed(&v);
         settings_describe_expiry(&v, settings_retention(&stored, archiving.retention, &v), &expiry);
@@ -203,9 +203,9 @@ static int read_archive(struct archive_access *a, const struct subcommand *s, st
     struct inventory v = {0};
     int code = archive_open(&a->archive, &a->options, err);
     if (code == 0)
-        code = s->judges ? faults_read_inventory(&v, &a->archive, NULL,
-                                                 a->key_file ? &a->keys : NULL, err)
-                         : inventory_read(&v, &a->archive, NULL, err);
+        code = s->judges ? faults_read_inventory(&v, &a->archive, nullptr,
+                                                 a->key_file ? &a->keys : nullptr, err)
+                         : inventory_read(&v, &a->archive, nullptr, err);
     code = code ? code : inventory_select(&v, &a->archive, access_options.lines, err);
     code = code ? code : s->read(a, &v, err);
     inventory_release(&v);
@@ -220,7 +220,7 @@ static int run_subcommand(struct ctl *c, const struct subcommand *s)
     memcpy(headers, upload_headers.values, upload_headers.count * sizeof(headers[0]));
     int code =
         s->run == archive_withdraw && reading_options.path ? 0 : access_begin(&access, c, &err);
-    access.options.bucket.upload_headers = headers[0] ? headers : NULL;
+    access.options.bucket.upload_headers = headers[0] ? headers : nullptr;
     if (code == 0)
         code = s->run ? s->run(&access, &err) : read_archive(&access, s, &err);
     access_end(&access, s->run != run_archiver && access.options.keys);
@@ -250,7 +250,7 @@ static int run_archive(struct ctl *c, int argc, const char *const *argv)
         return command_usage(c->command, "too few arguments; usage: get FILE");
     if (s->operand == NO_OPERAND && argc > 1)
         return command_usage(c->command, "unexpected argument %s", shown_key(argv[1], word));
-    reading_options.path = argc > 1 ? argv[1] : NULL;
+    reading_options.path = argc > 1 ? argv[1] : nullptr;
     return s->run || s->read ? run_subcommand(c, s) : print_key(c);
 }
 
@@ -273,5 +273,5 @@ const struct ctl_command archive_command = {
          .operands_max = 2},
     .run = run_archive,
     .need = NEEDS_ONE_READY,
-    .online_subcommands = (const char *const[]){"run", "base", "withdraw", NULL},
+    .online_subcommands = (const char *const[]){"run", "base", "withdraw", nullptr},
 };

@@ -59,7 +59,7 @@ static int prepare_file(struct destination *d, const char *path, struct err *err
 static int deliver(const struct extracted *s, const char *path, struct err *err)
 {
     const char *state = s->workspace.state;
-    if (durable_publish(open(state, O_RDONLY | O_CLOEXEC), slice_of(NULL, 0), state, path))
+    if (durable_publish(open(state, O_RDONLY | O_CLOEXEC), slice_of(nullptr, 0), state, path))
         return 0;
     return err_errno(err, ERR_IO, errno, "%s: cannot write", path);
 }

@@ -179,7 +179,7 @@ int archive_status(struct archive_access *a, struct inventory *v, struct err *er
     const bool json = a->ctl->output == OUTPUT_JSON;
     const uint64_t now_ms = clock_wall_ms(), until_ms = newest_ms(v, now_ms),
                    age_ms = now_ms - MIN(until_ms, now_ms);
-    const struct window *previous = NULL;
+    const struct window *previous = nullptr;
     bool has_fork = false;
     struct line_report report;
     char time[HISTORY_POINT_TEXT_BYTES];

@@ -26,7 +26,7 @@ static int parse_id(const char *text, uint64_t *id, struct err *err)
 {
     char shown[SHOWN_KEY_BYTES];
     if (strlen(text) == HEX64_BYTES - 1 && strspn(text, "0123456789abcdefABCDEF") == strlen(text) &&
-        (*id = strtoull(text, NULL, 16)) != 0)
+        (*id = strtoull(text, nullptr, 16)) != 0)
         return 0;
     return err_set(err, ERR_USAGE,
                    "%s is not an archive's id of 16 hexadecimal digits, as doctor shows it",
@@ -84,7 +84,7 @@ int archive_withdraw(struct archive_access *a, struct err *err)
     const struct client_options how = {.endpoints = a->ctl->endpoints,
                                        .consistency = "linearizable",
                                        .timeout_ms = (uint32_t)a->ctl->timeout_ms};
-    struct client *client = NULL;
+    struct client *client = nullptr;
     struct client_reply reply;
     uint64_t id = 0;
     client_reply_init(&reply);

@@ -14,12 +14,12 @@
 
 enum { BODY_BYTES = 16 * AUTH_BOUND_BYTES };
 
-const char *const ctl_accesses[] = {"read", "write", "readwrite", NULL};
+const char *const ctl_accesses[] = {"read", "write", "readwrite", nullptr};
 
 int ctl_check_admin(struct ctl *c, struct client *cluster, bool *enabled, struct err *err)
 {
     struct reply_auth caller;
-    int code = client_auth_read(cluster, REPLY_CALLER, NULL, &c->reply, &caller, err);
+    int code = client_auth_read(cluster, REPLY_CALLER, nullptr, &c->reply, &caller, err);
     if (code != 0)
         return code;
     const struct reply_subject *who = caller.subjects;
@@ -168,25 +168,25 @@ static const struct verb {
     const char *done; /* what is printed; NULL: the new token */
     bool options;     /* it takes the options of its command */
 } verbs[] = {
-#define READS(kind) kind, NULL, NULL, NULL, NULL, false
-    {&auth_command, "enable", "", 0, 0, 0, 0, "POST", "/auth/enable", no_fields, NULL, false},
+#define READS(kind) kind, nullptr, nullptr, nullptr, nullptr, false
+    {&auth_command, "enable", "", 0, 0, 0, 0, "POST", "/auth/enable", no_fields, nullptr, false},
     {&auth_command, "disable", "", 0, 0, 0, 0, "POST", "/auth/disable", no_fields, "disabled",
      false},
     {&auth_command, "status", "", 0, 0, 0, READS(REPLY_CALLER)},
 
     {&user_command, "add", " NAME", 1, 1, 1, 0, "POST", "/users", user_fields, "added", true},
-    {&user_command, "remove", " USER", 1, 1, 1, 0, "DELETE", "/users/*", NULL, "removed", false},
+    {&user_command, "remove", " USER", 1, 1, 1, 0, "DELETE", "/users/*", nullptr, "removed", false},
     {&user_command, "list", "", 0, 0, 0, READS(REPLY_USERS)},
     {&user_command, "show", " USER", 1, 1, 1, READS(REPLY_USER)},
     {&user_command, "password", " USER", 1, 1, 1, 0, "POST", "/users/*/password", password_fields,
      "changed", true},
-    {&user_command, "grant", " USER ROLE", 2, 2, 2, 0, "PUT", "/users/*/roles/*", NULL, "granted",
-     false},
-    {&user_command, "revoke", " USER ROLE", 2, 2, 2, 0, "DELETE", "/users/*/roles/*", NULL,
+    {&user_command, "grant", " USER ROLE", 2, 2, 2, 0, "PUT", "/users/*/roles/*", nullptr,
+     "granted", false},
+    {&user_command, "revoke", " USER ROLE", 2, 2, 2, 0, "DELETE", "/users/*/roles/*", nullptr,
      "revoked", false},
 
     {&role_command, "add", " NAME", 1, 1, 1, 0, "POST", "/roles", role_fields, "added", false},
-    {&role_command, "remove", " ROLE", 1, 1, 1, 0, "DELETE", "/roles/*", NULL, "removed", false},
+    {&role_command, "remove", " ROLE", 1, 1, 1, 0, "DELETE", "/roles/*", nullptr, "removed", false},
     {&role_command, "list", "", 0, 0, 0, READS(REPLY_ROLES)},
     {&role_command, "show", " ROLE", 1, 1, 1, READS(REPLY_ROLE)},
     {&role_command, "grant", " ROLE ACCESS [PREFIX]", 2, 3, 1, 0, "POST", "/roles/*/grant",
@@ -194,9 +194,9 @@ static const struct verb {
     {&role_command, "revoke", " ROLE ACCESS [PREFIX]", 2, 3, 1, 0, "POST", "/roles/*/revoke",
      right_fields, "revoked", true},
 
-    {&token_command, "create", " USER", 1, 1, 1, 0, "POST", "/tokens", token_fields, NULL, true},
+    {&token_command, "create", " USER", 1, 1, 1, 0, "POST", "/tokens", token_fields, nullptr, true},
     {&token_command, "list", " [USER]", 0, 1, 1, READS(REPLY_TOKENS)},
-    {&token_command, "revoke", " ID", 1, 1, 0, 0, "DELETE", "/tokens/*", NULL, "revoked", false},
+    {&token_command, "revoke", " ID", 1, 1, 0, 0, "DELETE", "/tokens/*", nullptr, "revoked", false},
 #undef READS
 };
 
@@ -205,7 +205,7 @@ static const struct verb *verb_of(const struct program_command *command, const c
     for (size_t i = 0; i < sizeof(verbs) / sizeof(verbs[0]); i++)
         if (&verbs[i].of->command == command && strcmp(verbs[i].name, name) == 0)
             return &verbs[i];
-    return NULL;
+    return nullptr;
 }
 
 /* Suggests our subcommand for those of etcdctl, and for those of our other commands. */
@@ -236,17 +236,17 @@ static const struct opt *option_given(const struct program_command *command)
     for (size_t i = 0; i < command->option_count; i++) {
         const struct opt *o = &command->options[i];
         if (o->type == OPT_FLAG     ? *(bool *)o->value
-            : o->type == OPT_STRING ? *(const char **)o->value != NULL
+            : o->type == OPT_STRING ? *(const char **)o->value != nullptr
                                     : *(uint64_t *)o->value > 0)
             return o;
     }
-    return NULL;
+    return nullptr;
 }
 
 /* No message repeats an operand, which may be a secret that was put there by mistake. */
 static int check_operands(const struct verb *v, int argc, const char *const *argv, struct err *err)
 {
-    const struct opt *unused = v->options ? NULL : option_given(&v->of->command);
+    const struct opt *unused = v->options ? nullptr : option_given(&v->of->command);
     uint64_t id;
     if (argc < v->least || argc > v->most)
         return err_set(err, ERR_USAGE, "too %s arguments; usage: %s%s",
@@ -319,7 +319,7 @@ static int change(struct ctl *c, const struct verb *v, const char *const *argv, 
 {
     char token[REPLY_TOKEN_BYTES];
     struct client_auth_change request = {
-        .method = v->method, .path = v->path, .names = argv, .token = v->done ? NULL : token};
+        .method = v->method, .path = v->path, .names = argv, .token = v->done ? nullptr : token};
     struct err err;
     if (v->fields) {
         ASSERT(buf_append_str(body, "{") == 0);
@@ -400,7 +400,7 @@ static void prepare_user(const char *const *argv)
     const struct verb *v = verb_of(&user_command.command, argv[0]);
     if (new_password_file && !(v && v->options)) {
         auth_options.password_file = new_password_file;
-        new_password_file = NULL;
+        new_password_file = nullptr;
     }
 }
 

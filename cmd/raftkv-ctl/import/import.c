@@ -92,11 +92,11 @@ static int new_client(struct import *im, struct import_side *side, const char *a
                                      .protocol = CLIENT_ETCD,
                                      .etcd_cluster = side->cluster,
                                      .credentials = &side->credentials};
-    url_default_tls(side->tls != NULL);
+    url_default_tls(side->tls != nullptr);
     side->timeout_ms = o.timeout_ms;
     side->window = side->window_max = side->writable ? TARGET_CALLS : SOURCE_CALLS;
     client_free(side->client);
-    side->client = NULL;
+    side->client = nullptr;
     return client_new(&o, &side->client, &im->err);
 }
 
@@ -122,7 +122,7 @@ static int connect_both(struct import *im, const char *source)
     int code = client_read(im->c->client, "/status", &im->c->reply, &im->err);
     if (code != 0)
         return err_prefix(&im->err, "the target");
-    curl_setup_tls(NULL); /* a source without TLS files must not get those of the target */
+    curl_setup_tls(nullptr); /* a source without TLS files must not get those of the target */
     code = connect_side(im, &im->target, target_address);
     if (code != 0)
         return code;
@@ -172,7 +172,7 @@ static bool mark_parse(struct slice value, struct mark *mark)
 static int check_unused(struct import *im)
 {
     struct etcd_key_value kv;
-    struct import_lease *leases = NULL;
+    struct import_lease *leases = nullptr;
     size_t count = 0;
     int code = import_first(im, &im->target, import_all_keys(), &kv);
     code = code ? code : import_leases_list(im, &im->target, &leases, &count);
@@ -258,7 +258,7 @@ static int advance(struct import *im, struct mark *mark)
         code = client_change(im->c->client, CLIENT_POST, "/advance", slice_str(body), &im->c->reply,
                              &im->err);
     while (import_retries(im, code, start_us));
-    curl_setup_tls(NULL);
+    curl_setup_tls(nullptr);
     if (code != 0)
         err_prefix(&im->err, "the target");
     return code;
@@ -332,7 +332,7 @@ static int report(const struct import *im, bool changed)
 
 static int check_usage(struct import *im, const char *source)
 {
-    const char *flaw = NULL;
+    const char *flaw = nullptr;
     if (!target_address || strchr(target_address, ','))
         flaw = "--to must name the etcd port of one member of the target";
     else if (!source_files.cert != !source_files.key)
@@ -351,7 +351,7 @@ static int failed(const struct import *im, int code)
 {
     struct err told;
     if (!im->source.denied)
-        return ctl_failed(im->c, code, &im->err, NULL);
+        return ctl_failed(im->c, code, &im->err, nullptr);
     err_reword(&told, code, &im->err,
                "%s; give --source-user or --source-cert for a user with etcd's role root",
                im->err.text);
@@ -364,7 +364,7 @@ static int run_import(struct ctl *c, int argc, const char *const *argv)
     struct import im = {.c = c,
                         .source.name = "source",
                         .target = {.name = "target",
-                                   .tls = curl_setup_tls_of(NULL),
+                                   .tls = curl_setup_tls_of(nullptr),
                                    .credentials = credentials_usual,
                                    .writable = true},
                         .writes.number = random_id(),

@@ -51,7 +51,7 @@ int import_call(struct import *im, struct import_side *side, const struct import
             client_etcd_call(side->client, call->method, false, request, &im->c->reply, &im->err);
     while (import_retries(im, code, start_us));
     buf_release(&message);
-    if (code == 0 && protobuf_decode(ctl_body(im->c), call->tells, call->response, NULL) != 0)
+    if (code == 0 && protobuf_decode(ctl_body(im->c), call->tells, call->response, nullptr) != 0)
         code = import_malformed(&im->err);
     return import_told(side, code, &im->err);
 }
@@ -76,7 +76,7 @@ static int decode_key(struct import *im, const struct import_side *side, struct 
                       struct etcd_key_value *kv)
 {
     *kv = (struct etcd_key_value){.value = slice_str("")};
-    if (protobuf_decode(message, &etcd_key_value_message, kv, NULL) != 0 || kv->key.len == 0)
+    if (protobuf_decode(message, &etcd_key_value_message, kv, nullptr) != 0 || kv->key.len == 0)
         return err_set(&im->err, ERR_INTERNAL, "the %s has sent a malformed key", side->name);
     return 0;
 }

@@ -27,7 +27,7 @@ static const char *misfit(const struct etcd_key_value *kv)
         return "has more than 4096 bytes";
     if (kv->key.len + kv->value.len > IMPORT_ITEM_BYTES)
         return "and its value have more than 1572608 bytes";
-    return NULL;
+    return nullptr;
 }
 
 int import_keys_check(struct import *im)
@@ -111,8 +111,8 @@ static int fetch(struct pass *p, const struct leased_key *key, struct etcd_key_v
     ASSERT(buf_reserve(&p->message, key->bytes) == 0);
     if (fseeko(p->file, key->offset, SEEK_SET) != 0 ||
         fread(p->message.data, key->bytes, 1, p->file) != 1 ||
-        protobuf_decode(slice_of(p->message.data, key->bytes), &etcd_key_value_message, kv, NULL) !=
-            0)
+        protobuf_decode(slice_of(p->message.data, key->bytes), &etcd_key_value_message, kv,
+                        nullptr) != 0)
         return file_failed(p);
     return import_renewer_check(p->im->renewer, &p->im->err);
 }
@@ -142,7 +142,7 @@ static int take_key(struct pass *p, const struct import_cursor *from,
     if (misfit(kv))
         return err_set(&p->im->err, ERR_INTERNAL, "the source's keys differ within one revision");
     if (kv->lease == 0)
-        return same ? 0 : write_key(p, kv, there != NULL);
+        return same ? 0 : write_key(p, kv, there != nullptr);
     if (import_lease_known(p->im, kv->lease))
         return set_aside(p, from, there ? there->create_revision : 0, same);
     p->im->orphans += p->copies;
@@ -162,7 +162,8 @@ static int walk(struct pass *p)
                     : to.kv.key.len == 0 ? -1
                                          : slice_compare(from.kv.key, to.kv.key);
         import_progress(im, p->copies ? "copying keys" : "verifying keys", done, im->keys);
-        code = order > 0 ? drop_key(p, to.kv.key) : take_key(p, &from, order == 0 ? &to.kv : NULL);
+        code =
+            order > 0 ? drop_key(p, to.kv.key) : take_key(p, &from, order == 0 ? &to.kv : nullptr);
         done += order <= 0;
         if (code == 0 && order <= 0)
             code = import_next(im, &from);

@@ -23,7 +23,7 @@ static struct import_lease *find(const struct import *im, int64_t id)
 
 bool import_lease_known(const struct import *im, int64_t id)
 {
-    return find(im, id) != NULL;
+    return find(im, id) != nullptr;
 }
 
 int import_leases_list(struct import *im, struct import_side *side, struct import_lease **list,
@@ -33,7 +33,7 @@ int import_leases_list(struct import *im, struct import_side *side, struct impor
     const struct import_call call = {.method = ETCD_RPC_LEASES,
                                      .tells = &etcd_lease_leases_response_message,
                                      .response = &response};
-    *list = NULL;
+    *list = nullptr;
     *count = 0;
     int code = import_call(im, side, &call);
     if (code != 0)
@@ -45,7 +45,7 @@ int import_leases_list(struct import *im, struct import_side *side, struct impor
     struct slice rest = ctl_body(im->c), one;
     while (*count < response.leases && protobuf_next(&rest, ETCD_LEASE_LEASES, &one)) {
         struct etcd_lease_status lease = {.id = 0};
-        if (protobuf_decode(one, &etcd_lease_status_message, &lease, NULL) != 0)
+        if (protobuf_decode(one, &etcd_lease_status_message, &lease, nullptr) != 0)
             return err_set(&im->err, ERR_INTERNAL, "the %s has sent a malformed lease", side->name);
         (*list)[(*count)++].id = lease.id;
     }
@@ -99,8 +99,8 @@ static int told_ttl(void *batch, size_t i, const struct etcd_rpc_reply *reply, s
 {
     struct batch *b = batch;
     struct etcd_lease_time_to_live_response told = {.granted_ttl = 0};
-    if (protobuf_decode(reply->message, &etcd_lease_time_to_live_response_message, &told, NULL) !=
-        0)
+    if (protobuf_decode(reply->message, &etcd_lease_time_to_live_response_message, &told,
+                        nullptr) != 0)
         return import_malformed(err);
     if (told.granted_ttl > 0) /* otherwise it has just ended */
         b->leases[i]->ttl_s = told.granted_ttl < TTL_LEAST_S ? TTL_LEAST_S : told.granted_ttl;
@@ -113,7 +113,7 @@ int import_leases_read(struct import *im)
         .method = ETCD_RPC_TIME_TO_LIVE, .ask = ask_ttl, .told = told_ttl};
     size_t count;
     int code = import_leases_list(im, &im->source, &im->leases, &count);
-    code = code ? code : call_each(im, "reading leases", ttls, im->leases, count, NULL);
+    code = code ? code : call_each(im, "reading leases", ttls, im->leases, count, nullptr);
     for (size_t i = 0; i < count && code == 0; i++)
         if (im->leases[i].ttl_s > 0)
             im->leases[im->lease_count++] = im->leases[i];
@@ -132,7 +132,7 @@ int import_lease_renewed(const struct import_lease *lease, const struct etcd_rpc
                          struct err *err)
 {
     struct etcd_lease_keep_alive_response told = {.ttl = 0};
-    if (protobuf_decode(reply->message, &etcd_lease_keep_alive_response_message, &told, NULL) !=
+    if (protobuf_decode(reply->message, &etcd_lease_keep_alive_response_message, &told, nullptr) !=
             0 ||
         told.id != lease->id)
         return import_malformed(err);
@@ -163,7 +163,7 @@ static int told_earlier(void *batch, size_t i, const struct etcd_rpc_reply *repl
 {
     struct batch *b = batch;
     struct import_lease *lease = find(b->im, b->leases[i]->id);
-    int code = import_lease_renewed(lease, reply, NULL);
+    int code = import_lease_renewed(lease, reply, nullptr);
     if (code == 0) {
         lease->sent_us = b->leases[i]->sent_us;
         import_renewer_add(b->im->renewer, lease, lease->sent_us);
@@ -247,5 +247,5 @@ int import_leases_finish(struct import *im, bool *changed)
         *changed = now[i].id != im->leases[i].id;
     mem_free(now);
     return code ? code
-                : call_each(im, "renewing leases", renewals, im->leases, im->lease_count, NULL);
+                : call_each(im, "renewing leases", renewals, im->leases, im->lease_count, nullptr);
 }

@@ -105,7 +105,7 @@ static int told_renewal(void *renewer, size_t i, const struct etcd_rpc_reply *re
 static void *keep(void *renewer)
 {
     struct import_renewer *k = renewer;
-    struct import_series series = {ETCD_RPC_RENEW, 0, ask_renewal, told_renewal, k, NULL};
+    struct import_series series = {ETCD_RPC_RENEW, 0, ask_renewal, told_renewal, k, nullptr};
     while (!k->stopping && !k->failed) {
         series.count = choose_round(k);
         if (series.count == 0)
@@ -113,7 +113,7 @@ static void *keep(void *renewer)
         else
             k->failed = import_series(k->side, &series, &k->err) != 0;
     }
-    return NULL;
+    return nullptr;
 }
 
 static void keeper_free(struct import_renewer *k)
@@ -130,8 +130,8 @@ int import_renewer_start(struct import *im)
     k->side = &im->renewing;
     k->waiting.items = mem_calloc(im->lease_count + 1, sizeof(struct timed));
     k->due.items = mem_calloc(im->lease_count + 1, sizeof(struct timed));
-    pthread_mutex_init(&k->mutex, NULL);
-    int errnum = pthread_create(&k->thread, NULL, keep, k);
+    pthread_mutex_init(&k->mutex, nullptr);
+    int errnum = pthread_create(&k->thread, nullptr, keep, k);
     if (errnum != 0) {
         keeper_free(k);
         return err_errno(&im->err, ERR_IO, errnum, "cannot start the thread that renews leases");
@@ -151,9 +151,9 @@ int import_renewer_stop(struct import *im, int code)
     if (!k)
         return code;
     k->stopping = true;
-    pthread_join(k->thread, NULL);
+    pthread_join(k->thread, nullptr);
     code = k->failed ? import_renewer_check(k, &im->err) : code;
     keeper_free(k);
-    im->renewer = NULL;
+    im->renewer = nullptr;
     return code;
 }

@@ -101,7 +101,7 @@ static int take_failure(struct sender *s, size_t i, const struct grpc_answer *an
     if (answer->status == 0)
         return import_malformed(err);
     if (s->series->harmless && strcmp(answer->text, s->series->harmless) == 0)
-        return deliver(s, i, NULL, err);
+        return deliver(s, i, nullptr, err);
     etcd_rpc_error(answer->status, answer->text, &e);
     if (!e.retryable && e.code != ERR_UNAUTHENTICATED)
         return err_caused(err, e.code, e.cause, "%s", e.message);
@@ -145,7 +145,7 @@ static int run_pass(struct sender *s, struct err *err)
     }
     if (code != 0 || s->trouble.code != 0) {
         grpc_channel_free(s->side->channel);
-        s->side->channel = NULL;
+        s->side->channel = nullptr;
     }
     return code;
 }

@@ -72,7 +72,7 @@ static int told_txn(void *import, size_t i, const struct etcd_rpc_reply *reply, 
     struct etcd_txn_response response = {.succeeded = false};
     struct etcd_rpc_result mark = {.kv.mod_revision = reply->header.revision};
     struct slice rest = reply->message;
-    if (protobuf_decode(rest, &etcd_txn_response_message, &response, NULL) != 0 ||
+    if (protobuf_decode(rest, &etcd_txn_response_message, &response, nullptr) != 0 ||
         (!response.succeeded && !etcd_rpc_next_result(&rest, &mark)))
         return import_malformed(err);
     uint64_t applied = response.succeeded ? i + 1 : applied_at(im, &mark.kv);
@@ -94,7 +94,7 @@ int import_flush(struct import *im)
     struct import_writes *w = &im->writes;
     if (w->open_ops > 0)
         queue_txn(w);
-    const struct import_series series = {ETCD_RPC_TXN, w->count, ask_txn, told_txn, im, NULL};
+    const struct import_series series = {ETCD_RPC_TXN, w->count, ask_txn, told_txn, im, nullptr};
     int code = import_series(&im->target, &series, &im->err);
     im->mark_revision = w->revision;
     w->number += w->count;

@@ -11,7 +11,7 @@
 enum { WAIT_MAX_MS = 24 * 60 * 60 * 1000 };
 #define WAIT_NOT_GIVEN UINT64_MAX
 
-static const char *const types[] = {[INDEX_STRING] = "string", [INDEX_NUMBER] = "number", NULL};
+static const char *const types[] = {[INDEX_STRING] = "string", [INDEX_NUMBER] = "number", nullptr};
 
 static const char *prefix, *path;
 static bool all_keys;
@@ -74,7 +74,7 @@ static enum sample sample_keys(struct ctl *c, struct client_scan scan)
     struct api_page page;
     scan.limit = 1;
     scan.keys_only = true;
-    if (client_scan(c->client, &scan, &c->reply, &page, NULL) != 0)
+    if (client_scan(c->client, &scan, &c->reply, &page, nullptr) != 0)
         return SAMPLE_FAILED;
     bool empty = page.count == 0 && !page.next;
     api_page_release(&page);
@@ -118,7 +118,7 @@ static void progress_show(struct ctl *c, struct progress *p, const struct reply_
         fprintf(stderr, " of about %" PRIu64, p->keys);
     fputs(" keys", stderr);
     p->on_screen = true;
-    if (!p->counted && client_count(c->client, &range, 0, &c->reply, NULL) == 0)
+    if (!p->counted && client_count(c->client, &range, 0, &c->reply, nullptr) == 0)
         p->keys = c->reply.count;
     p->counted = true;
 }
@@ -145,14 +145,14 @@ static int confirm_dropped(struct ctl *c, const char *name, const struct index_d
                                        .timeout_ms = (uint32_t)c->timeout_ms,
                                        .consistency = "linearizable"};
     struct reply_indexes found = {0};
-    struct client *client = NULL;
+    struct client *client = nullptr;
     int code = client_new(&how, &client, err);
     code = code ? code : client_indexes(client, name, &c->reply, &found, err);
     if (code == 0 && is_wanted(found.list, wanted))
         code = err_set(err, ERR_AGAIN, "the node lags behind");
     else if (code == 0 || code == ERR_NOT_FOUND)
         code = err_set(err, ERR_NOT_FOUND, "the index was dropped before it was ready");
-    c->reply.endpoint = NULL;
+    c->reply.endpoint = nullptr;
     reply_indexes_release(&found);
     client_free(client);
     return code;
@@ -237,7 +237,7 @@ static const char *create_flaw(void)
     if (prefix && all_keys)
         return "--prefix and --all cannot be combined";
     /* An empty prefix usually comes from a variable that is not set. */
-    return prefix && !prefix[0] ? "the prefix is empty; to index every key, use --all" : NULL;
+    return prefix && !prefix[0] ? "the prefix is empty; to index every key, use --all" : nullptr;
 }
 
 /* ---- the other subcommands ---- */
@@ -315,7 +315,7 @@ static const struct verb {
 
 static int run_verb(struct ctl *c, const struct verb *verb, int argc, const char *const *argv)
 {
-    const char *flaw = verb->run == create ? create_flaw() : NULL;
+    const char *flaw = verb->run == create ? create_flaw() : nullptr;
     char shown[SHOWN_KEY_BYTES];
     struct err err, about;
     if (verb->named && argc == 1)
@@ -328,7 +328,7 @@ static int run_verb(struct ctl *c, const struct verb *verb, int argc, const char
         flaw = "--prefix, --all, --path, --type and --wait can be used only with create";
     if (flaw)
         return command_usage(c->command, "%s", flaw);
-    int code = verb->run(c, verb->named ? argv[1] : NULL, &err);
+    int code = verb->run(c, verb->named ? argv[1] : nullptr, &err);
     if (code == 0)
         return EXIT_DONE;
     if (verb->named)

@@ -96,7 +96,7 @@ static const struct {
     {"renew", &id_operand, renew},
     {"revoke", &id_operand, revoke_lease},
     {"show", &id_operand, show},
-    {"list", NULL, show},
+    {"list", nullptr, show},
 };
 
 static int run_lease(struct ctl *c, int argc, const char *const *argv)

@@ -84,7 +84,7 @@ static void *keep_renewing(void *locker)
 {
     struct locker *h = locker;
     lock_holder_keep_renewing(&h->hold, h->c->client, &h->c->reply);
-    return NULL;
+    return nullptr;
 }
 
 static void *keep_watching(void *locker)
@@ -92,16 +92,16 @@ static void *keep_watching(void *locker)
     struct locker *h = locker;
     struct client_options options = {.endpoints = h->c->endpoints,
                                      .timeout_ms = (uint32_t)h->c->timeout_ms,
-                                     .cluster = h->cluster[0] ? h->cluster : NULL};
+                                     .cluster = h->cluster[0] ? h->cluster : nullptr};
     struct client_reply reply;
     struct client *client;
-    if (client_new(&options, &client, NULL) != 0)
-        return NULL;
+    if (client_new(&options, &client, nullptr) != 0)
+        return nullptr;
     client_reply_init(&reply);
     lock_holder_keep_watching(&h->hold, client, &reply);
     client_reply_release(&reply);
     client_free(client);
-    return NULL;
+    return nullptr;
 }
 
 /* ---- taking and releasing ---- */
@@ -112,15 +112,15 @@ static const int interrupts[] = {SIGHUP, SIGINT, SIGTERM};
 static void block_interrupts(struct locker *h)
 {
     sigset_t blocked;
-    sigprocmask(SIG_BLOCK, NULL, &blocked);
+    sigprocmask(SIG_BLOCK, nullptr, &blocked);
     sigemptyset(&h->interrupts);
     for (size_t i = 0; i < sizeof(interrupts) / sizeof(interrupts[0]); i++) {
         struct sigaction action;
-        sigaction(interrupts[i], NULL, &action);
+        sigaction(interrupts[i], nullptr, &action);
         if (action.sa_handler != SIG_IGN && !sigismember(&blocked, interrupts[i]))
             sigaddset(&h->interrupts, interrupts[i]);
     }
-    sigprocmask(SIG_BLOCK, &h->interrupts, NULL);
+    sigprocmask(SIG_BLOCK, &h->interrupts, nullptr);
 }
 
 static bool is_interrupted(void *locker)
@@ -156,7 +156,7 @@ static int not_acquired(struct locker *h, int code, struct err *err, const char 
     }
     if (code != ERR_PRECONDITION_FAILED || reply_fence_failed(ctl_body(c)))
         return ctl_failed(c, code, err, shown);
-    if (client_get(c->client, h->hold.key, true, &c->reply, NULL) == 0)
+    if (client_get(c->client, h->hold.key, true, &c->reply, nullptr) == 0)
         ctl_note("lock %s: not acquired: it is held by %s", shown,
                  shown_bytes(ctl_body(c), holder));
     else
@@ -173,7 +173,7 @@ static int acquire(struct locker *h, struct err *err)
     struct slice value = slice_str(lock_value ? lock_value : holder);
     client_set_stop(c->client, tend_wait, h);
     int code = lock_holder_acquire(&h->hold, c->client, value, lock_wait_ms, &c->reply, err);
-    client_set_stop(c->client, NULL, NULL);
+    client_set_stop(c->client, nullptr, nullptr);
     if (code != 0)
         return code;
     snprintf(h->cluster, sizeof(h->cluster), "%s", client_cluster(c->client));
@@ -207,7 +207,7 @@ static int release(struct locker *h, uint32_t timeout_ms, struct err *err)
 {
     struct ctl *c = h->c;
     client_fences_clear(c->client);
-    client_set_stop(c->client, NULL, NULL);
+    client_set_stop(c->client, nullptr, nullptr);
     client_set_timeout(c->client, timeout_ms);
     return client_delete(c->client, h->hold.key, CONDITION_VERSION, h->hold.version, &c->reply,
                          err);
@@ -269,7 +269,7 @@ static void pass_interrupt_back(const struct job *job)
 {
     if (!job->signalled && WIFSIGNALED(job->wait_status) && WTERMSIG(job->wait_status) == SIGINT) {
         kill(0, SIGINT);
-        sigprocmask(SIG_SETMASK, &job->signals_before, NULL);
+        sigprocmask(SIG_SETMASK, &job->signals_before, nullptr);
     }
 }
 
@@ -277,15 +277,15 @@ static int run_held(struct locker *h, struct job *job, const char *shown)
 {
     pthread_t renewer, watcher;
     struct err err;
-    ASSERT(pthread_create(&renewer, NULL, keep_renewing, h) == 0);
-    ASSERT(pthread_create(&watcher, NULL, keep_watching, h) == 0);
+    ASSERT(pthread_create(&renewer, nullptr, keep_renewing, h) == 0);
+    ASSERT(pthread_create(&watcher, nullptr, keep_watching, h) == 0);
     bool held = supervise(h, job, shown), had_terminal = job_end(job);
     lock_holder_end(&h->hold);
-    pthread_join(renewer, NULL);
+    pthread_join(renewer, nullptr);
     if (!held && !h->hold.taken && h->hold.trouble.code != 0)
         ctl_note("lock %s: the last renewal failed: %s", shown, h->hold.trouble.text);
     int code = release(h, held ? (uint32_t)h->c->timeout_ms : RELEASE_LOST_MS, &err);
-    pthread_join(watcher, NULL);
+    pthread_join(watcher, nullptr);
     if (held && code == ERR_PRECONDITION_FAILED) {
         ctl_note("lock %s: lost, because the key was deleted or overwritten", shown);
         held = false;
@@ -307,19 +307,19 @@ static int run_lock(struct ctl *c, int argc, const char *const *argv)
         return command_usage(c->command, "expected NAME, then --, and then the command to run");
     shown_key(argv[0], shown);
     h.shown = shown;
-    lock_holder_init(&h.hold, slice_str(argv[0]), lock_ttl_ms, wake, NULL);
+    lock_holder_init(&h.hold, slice_str(argv[0]), lock_ttl_ms, wake, nullptr);
     block_interrupts(&h);
     int acquired = acquire(&h, &err), code = acquired ? acquired : prepare(&h, &err);
     if (is_interrupted(&h))
         withdraw(&h, acquired, &err);
-    sigprocmask(SIG_UNBLOCK, &h.interrupts, NULL); /* an interrupt ends the process here */
+    sigprocmask(SIG_UNBLOCK, &h.interrupts, nullptr); /* an interrupt ends the process here */
     if (acquired != 0)
         return not_acquired(&h, code, &err, shown);
     code = code ? code : job_start(&job, argv + 1, lock_holder_deadline_us(&h.hold), &err);
     if (code == 0)
         return run_held(&h, &job, shown);
     int status = ctl_failed(c, code, &err, shown);
-    release(&h, RELEASE_LOST_MS, NULL);
+    release(&h, RELEASE_LOST_MS, nullptr);
     return status;
 }
 

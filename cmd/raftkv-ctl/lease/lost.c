@@ -65,7 +65,7 @@ void lost_leases_find(struct lost_leases *l, struct slice *keys, size_t count)
     l->knows_caller = true;
     qsort(keys, count, sizeof(*keys), by_key);
     search(l, version, keys, count);
-    client_set_stop(l->c->client, NULL, NULL);
+    client_set_stop(l->c->client, nullptr, nullptr);
 }
 
 void lost_leases_find_in_batch(struct lost_leases *l, struct slice writes)

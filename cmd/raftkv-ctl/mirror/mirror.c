@@ -135,8 +135,8 @@ static int stop(struct ctl *c, struct sites *s, struct err *err)
     int code =
         sites_choose(s, ROLE(SOURCE) | ROLE(SEALED) | ROLE(PROMOTED), "a primary", &source, err);
     code = code ? code : confirm_stop(source, err);
-    code =
-        code ? code : change(c, source, CLIENT_DELETE, "/mirror", slice_of(NULL, 0), &after, err);
+    code = code ? code
+                : change(c, source, CLIENT_DELETE, "/mirror", slice_of(nullptr, 0), &after, err);
     if (code != 0)
         return code;
     hex128(source->mirror.side.partner, id);
@@ -268,7 +268,8 @@ static const char *flaw_of(const struct verb *verb)
         return "--to-password-file needs --to-user";
     if (o->above_version > 0 && verb->run != promote)
         return "--above-version can be used only with promote";
-    return o->batches && verb->run != mirror_lost ? "--batches can be used only with lost" : NULL;
+    return o->batches && verb->run != mirror_lost ? "--batches can be used only with lost"
+                                                  : nullptr;
 }
 
 static int run_verb(struct ctl *c, const struct verb *verb)

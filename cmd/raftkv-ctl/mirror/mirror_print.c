@@ -166,7 +166,7 @@ int mirror_lost(struct ctl *c, struct sites *s, struct err *err)
 {
     struct site *deposed;
     struct batch_line line = {0};
-    char *cursor = NULL;
+    char *cursor = nullptr;
     bool complete = true;
     int code = sites_choose(s, ROLE(DEPOSED), "a deposed cluster", &deposed, err);
     for (bool more = code == 0; more && !ferror(stdout);) {

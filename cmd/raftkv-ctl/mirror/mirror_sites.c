@@ -23,7 +23,7 @@ static void *inquire(void *inquiry)
     if (q->code == 0 && !q->reply.cluster[0])
         q->code = err_set(&q->err, ERR_NO_LEADER, "the node belongs to no cluster yet (%s)",
                           q->reply.endpoint);
-    return NULL;
+    return nullptr;
 }
 
 static int take_answer(struct sites *s, const struct inquiry *q, struct err *err)
@@ -55,9 +55,9 @@ static int inquire_all(const struct ctl *c, struct inquiry *all, size_t count, s
             return code;
     }
     for (size_t i = 0; i < count; i++)
-        ASSERT(pthread_create(&all[i].thread, NULL, inquire, &all[i]) == 0);
+        ASSERT(pthread_create(&all[i].thread, nullptr, inquire, &all[i]) == 0);
     for (size_t i = 0; i < count; i++)
-        pthread_join(all[i].thread, NULL);
+        pthread_join(all[i].thread, nullptr);
     return 0;
 }
 
@@ -121,7 +121,7 @@ static int refuse_choice(const struct sites *s, const char *what, struct err *er
 int sites_choose(struct sites *s, unsigned roles, const char *what, struct site **out,
                  struct err *err)
 {
-    struct site *chosen = NULL;
+    struct site *chosen = nullptr;
     for (struct site *site = s->list; site < s->list + s->count; site++) {
         if (!(roles & 1U << site->mirror.side.role))
             continue;

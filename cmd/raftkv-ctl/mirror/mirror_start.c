@@ -33,10 +33,10 @@ static int connect_target(struct start *s, const struct credentials *credentials
 {
     const struct client_options options = {.endpoints = mirror_options.to,
                                            .timeout_ms = (uint32_t)s->c->timeout_ms,
-                                           .cluster = s->target_id[0] ? s->target_id : NULL,
+                                           .cluster = s->target_id[0] ? s->target_id : nullptr,
                                            .credentials = credentials};
     client_free(s->target);
-    s->target = NULL;
+    s->target = nullptr;
     s->own_credentials = credentials != &credentials_usual;
     auth_options_warn(credentials, mirror_options.to);
     return client_new(&options, &s->target, err);
@@ -106,7 +106,7 @@ static int check_source(const struct start *s, struct err *err)
     const struct mirror_side *side = &s->source->mirror.side;
     struct err why = {0};
     struct survey *shards = survey_if_sharded(s->c, s->source->client, "linearizable", &why);
-    const bool sharded = shards != NULL;
+    const bool sharded = shards != nullptr;
     char id[HEX128_BYTES];
     survey_free(shards);
     if (why.code != 0)
@@ -189,7 +189,7 @@ static int introduce(struct ctl *c, struct client *cluster, const char *option, 
         return code;
     if (!status.leader[0])
         return err_set(err, ERR_NO_LEADER, "no leader is known (%s)", c->reply.endpoint);
-    if (reply_format_decode(ctl_body(c), &format, NULL) != 0 ||
+    if (reply_format_decode(ctl_body(c), &format, nullptr) != 0 ||
         !format_has(format, FEATURE_SYSTEM_TABLE))
         return err_set(err, ERR_UPGRADE_PENDING,
                        "a mirror needs data format 3; run raftkv-ctl upgrade (%s)",
@@ -200,8 +200,9 @@ static int introduce(struct ctl *c, struct client *cluster, const char *option, 
         const struct api_member *m = &status.members[i];
         buf_printf(&urls, "%s%s", i ? "," : "", m->peer_url[0] ? m->peer_url : m->url);
     }
-    const struct mirror_step step = {
-        .partner = status.cluster, .urls = slice_of(urls.data, urls.len), .fixed = fixed != NULL};
+    const struct mirror_step step = {.partner = status.cluster,
+                                     .urls = slice_of(urls.data, urls.len),
+                                     .fixed = fixed != nullptr};
     ASSERT(code != 0 || api_mirror_partner_encode(&step, body) == 0);
     buf_release(&urls);
     return code;
@@ -279,7 +280,7 @@ static bool has_open_status(struct ctl *c, struct client *cluster)
     struct err ignored;
     for (size_t i = 0; i < client_endpoint_count(cluster); i++)
         if (client_text_from(cluster, i, "/readyz?verbose", &c->reply, &ignored) == 0)
-            return memchr(c->reply.causes, CAUSE_OPEN_STATUS, CLIENT_CAUSES_MAX) != NULL;
+            return memchr(c->reply.causes, CAUSE_OPEN_STATUS, CLIENT_CAUSES_MAX) != nullptr;
     return false;
 }
 

@@ -82,7 +82,7 @@ int shard_cancel_at(struct ctl *c, struct shard *s, uint64_t id, bool force, str
     char path[64];
     snprintf(path, sizeof(path), "/moves/%" PRIu64 "%s", id, force ? "?force=true" : "");
     return (s->map->move.gives ? shard_change : shard_change_as_read)(c, s, CLIENT_DELETE, path,
-                                                                      slice_of(NULL, 0), err);
+                                                                      slice_of(nullptr, 0), err);
 }
 
 /* The source decides, so a target stands for its move only while the source does not answer. */
@@ -98,7 +98,7 @@ static bool is_cancellable(const struct survey *v, const struct shard *s)
 
 static int choose_move(const struct survey *v, struct shard **out, struct err *err)
 {
-    *out = NULL;
+    *out = nullptr;
     for (size_t i = 0; i < v->count; i++) {
         if (!is_cancellable(v, v->list[i]))
             continue;
@@ -271,7 +271,7 @@ static const char *flaw_of(const struct verb *verb)
         (o->end && strlen(o->end) > SHARD_BORDER_BYTES))
         return "a border can have at most 256 bytes";
     return o->start && o->end && strcmp(o->start, o->end) >= 0 ? "--end must be above --start"
-                                                               : NULL;
+                                                               : nullptr;
 }
 
 static int run_verb(struct ctl *c, const struct verb *verb)

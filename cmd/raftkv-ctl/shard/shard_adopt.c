@@ -114,7 +114,7 @@ static int rank_as_witness(const struct survey *v, const struct shard *s)
 
 int adopt_announce(struct survey *v, const struct shard_map *map, struct err *err)
 {
-    struct shard *witness = NULL;
+    struct shard *witness = nullptr;
     for (size_t i = 0; i < v->count; i++)
         if (takes_part(v->list[i], map->store) &&
             (!witness || rank_as_witness(v, v->list[i]) > rank_as_witness(v, witness)))

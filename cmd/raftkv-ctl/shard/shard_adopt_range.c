@@ -80,7 +80,7 @@ static int take_over(struct survey *v, struct key_range range, struct shard_map 
     shard_map_copy(map, heir->map);
     map->row_count = 0;
     if (range.low.len > 0)
-        append_row(map, slice_of(NULL, 0), &other);
+        append_row(map, slice_of(nullptr, 0), &other);
     append_row(map, range.low, &own);
     if (range.high.len > 0)
         append_row(map, range.high, &other);

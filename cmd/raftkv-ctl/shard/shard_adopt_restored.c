@@ -230,7 +230,7 @@ static int decide_row(const struct survey *v, const struct adopt_piece *p, kv_ve
 {
     const struct shard *copy = adopt_successor(v, p->row->owner),
                        *owner = survey_find(v, p->row->owner);
-    const struct shard *heir = copy ? p->claimant : NULL;
+    const struct shard *heir = copy ? p->claimant : nullptr;
     char range[SHOWN_RANGE_BYTES];
     *row = *p->row;
     if (owner && shard_is_restored(owner) && row->epoch <= shard_options.above_version)
@@ -316,7 +316,7 @@ static bool founds_store(const struct survey *v, const struct shard_map *map)
 
 static int choose_map(struct survey *v, struct shard_map *map, struct err *err)
 {
-    int code = adopt_check_others(v, NULL, err);
+    int code = adopt_check_others(v, nullptr, err);
     for (size_t i = 0; code == 0 && i < v->count; i++)
         if (shard_is_restored(v->list[i]))
             code = check_replaced(v, v->list[i], err);
@@ -327,7 +327,7 @@ static int choose_map(struct survey *v, struct shard_map *map, struct err *err)
     if (code == 0 && founds_store(v, map))
         ctl_note("shard adopt: the restored clusters own all ranges, so they form a new store, "
                  "separate from any shard of the original that still runs");
-    else if (check_witness(v, code == 0 ? err : NULL) != 0 && code == 0)
+    else if (check_witness(v, code == 0 ? err : nullptr) != 0 && code == 0)
         code = ERR_CONFLICT; /* an earlier error stays, after the note */
     return code;
 }

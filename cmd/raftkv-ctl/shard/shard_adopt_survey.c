@@ -19,7 +19,7 @@ const struct shard *adopt_successor(const struct survey *v, struct digest id)
 
 const struct shard *adopt_claimant(const struct survey *v, struct slice key)
 {
-    const struct shard *best = NULL;
+    const struct shard *best = nullptr;
     for (size_t i = 0; i < v->count; i++) {
         const struct shard *s = v->list[i];
         if (!shard_is_restored(s) || !digest_equal(shard_row_of(s->map, key)->owner, s->map->self))
@@ -75,7 +75,7 @@ static void choose_successors(struct survey *v)
 {
     for (size_t i = 0; i < v->count; i++) {
         struct shard *s = v->list[i];
-        s->successor = adopt_is_lost(s) ? survey_restored_from(v, s->id) : NULL;
+        s->successor = adopt_is_lost(s) ? survey_restored_from(v, s->id) : nullptr;
     }
     for (size_t i = 0; i < v->count; i++)
         if (shard_is_restored(v->list[i]) && !has_place(v, v->list[i]))

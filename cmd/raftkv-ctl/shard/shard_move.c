@@ -61,7 +61,7 @@ static int find_target(struct move *m, struct err *err)
 {
     const struct client_options options = {.endpoints = shard_options.to,
                                            .timeout_ms = (uint32_t)m->c->timeout_ms};
-    struct client *client = NULL;
+    struct client *client = nullptr;
     auth_options_warn(&credentials_usual, shard_options.to);
     int code = client_new(&options, &client, err);
     code = code ? code : survey_add_first(m->v, client, &m->target, err);

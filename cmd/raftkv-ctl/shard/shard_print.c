@@ -56,8 +56,8 @@ double shard_metric(const struct buf *text, const char *name)
 {
     char line[64];
     int len = snprintf(line, sizeof(line), "\nraftkv_%s ", name);
-    const char *at = text->len > 0 ? strstr((const char *)text->data, line) : NULL;
-    return at ? strtod(at + len, NULL) : 0;
+    const char *at = text->len > 0 ? strstr((const char *)text->data, line) : nullptr;
+    return at ? strtod(at + len, nullptr) : 0;
 }
 
 static struct figures measure(struct shard *s)
@@ -249,9 +249,9 @@ int shard_list(struct survey *v, struct err *err)
 int print_shards(struct ctl *c)
 {
     struct err err = {0};
-    struct survey *v = survey_if_sharded(c, c->client, NULL, &err);
+    struct survey *v = survey_if_sharded(c, c->client, nullptr, &err);
     if (!v)
-        return err.code == 0 ? EXIT_DONE : ctl_failed(c, err.code, &err, NULL);
+        return err.code == 0 ? EXIT_DONE : ctl_failed(c, err.code, &err, nullptr);
     putchar('\n');
     print_survey(v, false);
     survey_free(v);

@@ -20,7 +20,7 @@ static void print_results(const struct reply_txn *txn)
         const struct reply_result *r = &txn->results[i];
         bool absent = (r->op == REPLY_GET || r->op == REPLY_DELETE) && !r->existed;
         uint64_t version = absent ? 0 : r->op == REPLY_GET ? r->item.version : txn->version;
-        print_item_line(version, reply_op_names[r->op], &r->item, NULL);
+        print_item_line(version, reply_op_names[r->op], &r->item, nullptr);
     }
 }
 
@@ -34,7 +34,7 @@ static void check_leases(struct ctl *c, const struct reply_txn *txn)
             keys[count++] = slice_of(r->item.key.data, r->item.key.len);
     c->reply.version = txn->version;
     lost_leases_find(&lost, keys, count);
-    lost_leases_report(&lost, NULL);
+    lost_leases_report(&lost, nullptr);
     mem_free(keys);
 }
 
@@ -49,7 +49,7 @@ static int run_txn(struct ctl *c, int argc, const char *const *argv)
         code = client_txn(c->client, slice_of(text.data, text.len), &c->reply, &txn, &err);
     buf_release(&text);
     if (code != 0)
-        return ctl_failed(c, code, &err, NULL);
+        return ctl_failed(c, code, &err, nullptr);
     if (c->output == OUTPUT_JSON)
         ctl_print_body(c);
     else

@@ -138,7 +138,7 @@ static int relate_shard_log(struct ctl *c, struct digest cluster, struct log_pos
     if (code == 0)
         return 0;
     struct survey *v = survey_new(c);
-    struct shard *first = NULL;
+    struct shard *first = nullptr;
     if (survey_add_first(v, c->client, &first, &(struct err){0}) == 0)
         survey_add_named(v, cluster);
     const struct shard *s = survey_find(v, cluster);
@@ -248,7 +248,7 @@ static const struct kv_view *owner_of(const struct backup_rows *b, struct slice 
     for (size_t i = 0; i < b->backup.count; i++)
         if (!b->maps[i] || shard_owns(b->maps[i], key))
             return b->backup.parts[i].view;
-    return NULL;
+    return nullptr;
 }
 
 bool backup_rows_covers(const struct backup_rows *b, struct slice key)
@@ -277,7 +277,7 @@ static void continue_after(struct backup_rows *b, const struct buf *page)
 int backup_rows_read(struct backup_rows *b, struct buf *page, bool *more, struct err *err)
 {
     const struct slice border =
-        b->maps[0] ? next_border(b->maps, b->backup.count, b->start) : slice_of(NULL, 0);
+        b->maps[0] ? next_border(b->maps, b->backup.count, b->start) : slice_of(nullptr, 0);
     const bool ends_at_border =
         border.len > 0 && (b->end.len == 0 || slice_compare(border, b->end) < 0);
     const struct kv_view *view = owner_of(b, b->start);
@@ -327,7 +327,7 @@ int backup_rows_origin(const struct backup_rows *b, enum backup_origin *origin, 
         ctl_note("%s: a snapshot of etcd does not say which cluster it is of", c->command->name);
         return 0;
     }
-    int code = selection_probe(c, &b->keys, CLIENT_NOW, &version, NULL, err);
+    int code = selection_probe(c, &b->keys, CLIENT_NOW, &version, nullptr, err);
     hex128(b->backup.parts[0].view->cluster_id, id);
     bool same = strcmp(id, client_cluster(c->client)) == 0 || strcmp(id, c->reply.partner) == 0;
     code = code || same ? code : compare_stores(b, &same, err);

@@ -78,7 +78,7 @@ static int run_ls(struct ctl *c, int argc, const char *const *argv)
             break;
     }
     api_page_release(&last);
-    return code == 0 ? EXIT_DONE : ctl_failed(c, code, &err, NULL);
+    return code == 0 ? EXIT_DONE : ctl_failed(c, code, &err, nullptr);
 }
 
 const struct ctl_command ls_command = {
@@ -131,7 +131,7 @@ static int run_du(struct ctl *c, int argc, const char *const *argv)
     while (code == 0 && (code = rows_next(&rows, &row, &err)) == 0 && !ferror(stdout)) {
         const struct slice name =
                                row ? key_folder(row->key, rows.keys.name.len, (uint8_t)delimiter[0])
-                                   : slice_of(NULL, 0),
+                                   : slice_of(nullptr, 0),
                            last = slice_of(folder.data, folder.len);
         if (slice_compare(name, last) != 0) {
             if (last.len > 0)
@@ -150,7 +150,7 @@ static int run_du(struct ctl *c, int argc, const char *const *argv)
         print_usage(c, rows.keys.name, total, true);
     buf_release(&folder);
     rows_release(&rows);
-    return code == 0 ? EXIT_DONE : ctl_failed(c, code, &err, NULL);
+    return code == 0 ? EXIT_DONE : ctl_failed(c, code, &err, nullptr);
 }
 
 const struct ctl_command du_command = {

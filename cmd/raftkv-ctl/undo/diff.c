@@ -107,7 +107,7 @@ static int run_diff(struct ctl *c, int argc, const char *const *argv)
     struct rows from = {.c = c, .at = diff_from}, to = {.c = c, .at = diff_to};
     struct diff d = {.c = c};
     struct err err;
-    if (selection_from(c, argc > 0 ? argv[0] : NULL, diff_prefix, diff_all, &from.keys) !=
+    if (selection_from(c, argc > 0 ? argv[0] : nullptr, diff_prefix, diff_all, &from.keys) !=
         EXIT_DONE)
         return EXIT_USAGE;
     if (!!diff_from + !!diff_backup + !!diff_archived != 1)
@@ -127,7 +127,7 @@ static int run_diff(struct ctl *c, int argc, const char *const *argv)
     rows_release(&to);
     if (code == 0)
         return d.differs ? EXIT_DIFFERENT : EXIT_DONE;
-    int status = ctl_failed(c, code, &err, NULL);
+    int status = ctl_failed(c, code, &err, nullptr);
     return status == EXIT_DIFFERENT ? EXIT_USAGE : status;
 }
 

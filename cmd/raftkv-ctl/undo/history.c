@@ -197,8 +197,8 @@ static bool take_write(void *history, const struct reply_events *version)
 static void note_move(struct history *h, const struct selection *keys)
 {
     struct err err;
-    if (h->oldest > 1 &&
-        selection_probe(h->c, keys, h->oldest - 1, &(uint64_t){0}, NULL, &err) == ERR_COMPACTED) {
+    if (h->oldest > 1 && selection_probe(h->c, keys, h->oldest - 1, &(uint64_t){0}, nullptr,
+                                         &err) == ERR_COMPACTED) {
         fflush(stdout);
         ctl_note("history: revert and undo can go back only to version %" PRIu64,
                  h->c->reply.oldest);
@@ -208,7 +208,7 @@ static void note_move(struct history *h, const struct selection *keys)
 /* The keys must belong to one shard. */
 static int print_shard(struct history *h, struct changes *changes, struct err *err)
 {
-    int code = selection_probe(h->c, &changes->keys, CLIENT_NOW, &changes->last, NULL, err);
+    int code = selection_probe(h->c, &changes->keys, CLIENT_NOW, &changes->last, nullptr, err);
     h->oldest = 0;
     changes->first = 1;
     code = code ? code : changes_read_retained(h->c, changes, err);
@@ -241,7 +241,7 @@ static int print_key(struct history *h, struct selection key, struct err *err)
     struct changes changes = {key, .with_values = true, .with_replaced_rows = true,
                               .visit = take_change, .argument = h};
     struct rows present = {.c = h->c, .keys = key, .at = CLIENT_NOW};
-    const struct row *row = NULL;
+    const struct row *row = nullptr;
     int code = rows_next(&present, &row, err);
     code = code ? code : print_shard(h, &changes, err);
     if (code == 0 && row)
@@ -256,7 +256,7 @@ static int run_history(struct ctl *c, int argc, const char *const *argv)
     struct selection keys;
     char shown[SHOWN_KEY_BYTES];
     struct err err;
-    if (selection_from(c, argc > 0 ? argv[0] : NULL, history_prefix, history_all, &keys) !=
+    if (selection_from(c, argc > 0 ? argv[0] : nullptr, history_prefix, history_all, &keys) !=
         EXIT_DONE)
         return EXIT_USAGE;
     buf_init(&h.line.first_key, LIMIT_KEY_BYTES);
@@ -272,7 +272,7 @@ static int run_history(struct ctl *c, int argc, const char *const *argv)
                 : "the history has no change of these keys");
     return code == 0
                ? EXIT_DONE
-               : ctl_failed(c, code, &err, keys.is_key ? shown_bytes(keys.name, shown) : NULL);
+               : ctl_failed(c, code, &err, keys.is_key ? shown_bytes(keys.name, shown) : nullptr);
 }
 
 const struct ctl_command history_command = {

@@ -136,7 +136,7 @@ int plan_finish(struct plan *p, const char *cluster, struct err *err)
 
 int plan_keep(struct plan *p, struct err *err)
 {
-    unkept = NULL;
+    unkept = nullptr;
     kept = p->path;
     catch_signals();
     return durable_sync_file(p->fd) && durable_sync_name(p->path)
@@ -206,6 +206,6 @@ void plan_close(struct plan *p, bool remove)
         unlink(p->path);
     if (p->fd >= 0)
         close(p->fd);
-    unkept = kept = NULL;
+    unkept = kept = nullptr;
     buf_release(&p->chunk);
 }

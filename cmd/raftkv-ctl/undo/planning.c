@@ -35,7 +35,7 @@ static int find_ttl(struct planning *p, uint64_t lease, uint64_t *ttl_ms, struct
     struct reply_leases page;
     *ttl_ms = number_map_get(&p->leases, lease);
     if (*ttl_ms == 0) {
-        int code = client_leases(p->c->client, lease, NULL, &p->c->reply, &page, err);
+        int code = client_leases(p->c->client, lease, nullptr, &p->c->reply, &page, err);
         if (code != 0 && code != ERR_LEASE_UNKNOWN && code != ERR_FORBIDDEN)
             return code;
         *ttl_ms = code == 0 && page.count > 0 ? page.leases->ttl_ms : LEASE_UNUSABLE;
@@ -134,7 +134,7 @@ int planning_restore(void *planning, const struct row *old, const struct row *no
     const enum action action = !old ? ACTION_DELETE : now ? ACTION_OVERWRITE : ACTION_CREATE;
     p->counts[action]++;
     step.version = now ? now->version : 0;
-    step.writes = old != NULL;
+    step.writes = old != nullptr;
     step.created = alive;
     step.timestamp_ms = alive ? 0 : p->ttl_ms;
     return p->plan ? plan_add(p->plan, &step, err)

@@ -73,7 +73,7 @@ static int dry_run(struct ctl *c, const struct reversal *r)
     struct err err;
     int code = compare(r, &p, &err);
     if (code != 0)
-        return ctl_failed(c, code, &err, NULL);
+        return ctl_failed(c, code, &err, nullptr);
     describe(&p, text);
     fflush(stdout);
     ctl_note("%s: nothing was changed; %s", c->command->name, text);
@@ -114,7 +114,7 @@ static int reopen(struct ctl *c, struct plan *plan, struct err *err)
         return code;
     row_next(&(struct slice){plan->chunk.data, plan->chunk.len}, &step);
     const struct client_scan nothing = {.start = step.key, .end = step.key, .keys_only = true};
-    code = client_scan(c->client, &nothing, &c->reply, NULL, err);
+    code = client_scan(c->client, &nothing, &c->reply, nullptr, err);
     if (code == 0 && strcmp(client_cluster(c->client), plan->cluster) != 0 &&
         strcmp(c->reply.partner, plan->cluster) != 0)
         return err_set(err, ERR_USAGE,
@@ -178,7 +178,7 @@ static int finish(struct ctl *c, struct plan *plan, int code, struct err *err)
     const bool refused =
         plan->at.writes == 0 && code != ERR_UNKNOWN && !client_is_outage(code, &c->reply);
     const bool keeps = code != 0 && (o->resume || (began && !refused));
-    int status = code == 0 ? report(c, &plan->at) : ctl_failed(c, code, err, NULL);
+    int status = code == 0 ? report(c, &plan->at) : ctl_failed(c, code, err, nullptr);
     if (keeps && began)
         ctl_note("%s: %" PRIu64 " of %" PRIu64
                  " keys are known to be done; continue with --resume %s, or delete that file",

@@ -77,7 +77,7 @@ static int run_revert(struct ctl *c, int argc, const char *const *argv)
         return command_usage(c->command, ARCHIVE_OPTIONS_UNUSED);
     if (reversal_options.resume)
         return reversal_resume(c, argc > 0 || revert_all);
-    if (selection_from(c, argc > 0 ? argv[0] : NULL, reversal_options.prefix, revert_all,
+    if (selection_from(c, argc > 0 ? argv[0] : nullptr, reversal_options.prefix, revert_all,
                        &r.keys) != EXIT_DONE)
         return EXIT_USAGE;
     if (revert_backup && strcmp(revert_backup, "-") == 0 && isatty(STDERR_FILENO) && !confirm_yes &&

@@ -117,7 +117,7 @@ static int drop_changed(struct writer *w, struct row *steps, size_t *count, stru
     struct reply_found found;
     size_t kept = 0;
     int code = 0;
-    if (reply_found_decode(ctl_body(w->c), &found, NULL) != 0)
+    if (reply_found_decode(ctl_body(w->c), &found, nullptr) != 0)
         return 0;
     if (found.count >= *count) {
         const struct reply_condition *conditions =

@@ -17,7 +17,7 @@ int selection_from(const struct ctl *c, const char *key, const char *prefix, boo
     *out = (struct selection){.name = slice_str(key      ? key
                                                 : prefix ? prefix
                                                          : ""),
-                              .is_key = key != NULL};
+                              .is_key = key != nullptr};
     if (key && !*key)
         return command_usage(c->command, "KEY must not be empty");
     if (out->name.len > LIMIT_KEY_BYTES)
@@ -91,8 +91,8 @@ static int fetch_page(struct rows *r, struct err *err)
                                                i->timestamp_ms, i->created, i->writes, i->lease});
     r->version = page.index;
     mem_free(r->cursor);
-    r->cursor = page.next ? mem_strdup(page.next) : NULL;
-    r->more = page.next != NULL;
+    r->cursor = page.next ? mem_strdup(page.next) : nullptr;
+    r->more = page.next != nullptr;
     api_page_release(&page);
     return code ? err_set(err, code, "a page from %s is too large", r->c->reply.endpoint) : 0;
 }
@@ -109,8 +109,8 @@ int rows_next(struct rows *r, const struct row **row, struct err *err)
         r->begun = true;
         r->rest = slice_of(r->page.data, r->page.len);
     }
-    *row = r->rest.len > 0 ? &r->row : NULL;
-    r->count += *row != NULL;
+    *row = r->rest.len > 0 ? &r->row : nullptr;
+    r->count += *row != nullptr;
     ASSERT(!*row || row_next(&r->rest, &r->row));
     return 0;
 }
@@ -125,13 +125,13 @@ void rows_release(struct rows *r)
 int rows_merge(struct rows *from, struct rows *to, rows_visitor *visit, void *argument,
                struct err *err)
 {
-    const struct row *a = NULL, *b = NULL;
+    const struct row *a = nullptr, *b = nullptr;
     int code = rows_next(from, &a, err);
     code = code ? code : rows_next(to, &b, err);
     while (code == 0 && (a || b)) {
         int order = !a ? 1 : !b ? -1 : slice_compare(a->key, b->key);
         if (!from->backup || backup_rows_covers(from->backup, order <= 0 ? a->key : b->key))
-            code = visit(argument, order <= 0 ? a : NULL, order >= 0 ? b : NULL, err);
+            code = visit(argument, order <= 0 ? a : nullptr, order >= 0 ? b : nullptr, err);
         if (code == 0 && order <= 0)
             code = rows_next(from, &a, err);
         if (code == 0 && order >= 0)

@@ -163,7 +163,8 @@ static int undo_key(void *undoing, const struct row *before, const struct row *a
     }
     while (code == 0 && u->row && slice_compare(u->row->key, either->key) < 0)
         code = rows_next(&u->now, &u->row, err);
-    const struct row *now = u->row && slice_compare(u->row->key, either->key) == 0 ? u->row : NULL;
+    const struct row *now =
+        u->row && slice_compare(u->row->key, either->key) == 0 ? u->row : nullptr;
     if (code != 0 || planning_is_same(before, now) || planning_is_same(before, after))
         return code;
     const bool untouched = after ? now && now->version == after->version
@@ -238,8 +239,8 @@ static int undo_in_parts(struct undoing *u, struct selection keys, struct err *e
 static int examine(struct undoing *u, struct selection keys, struct err *err)
 {
     struct ctl *c = u->planning->c;
-    int code = selection_probe(c, &keys, CLIENT_NOW, &u->present, NULL, err);
-    code = code ? code : selection_probe(c, &keys, u->present, &u->present, NULL, err);
+    int code = selection_probe(c, &keys, CLIENT_NOW, &u->present, nullptr, err);
+    code = code ? code : selection_probe(c, &keys, u->present, &u->present, nullptr, err);
     if (code == ERR_CROSS_SHARD)
         return err_set(err, ERR_USAGE,
                        "these keys belong to several shards, each with its own versions; give a "
@@ -276,7 +277,7 @@ static int compare(const struct reversal *r, struct planning *p, struct err *err
 static bool parse_versions(const char *text)
 {
     char *first = mem_strdup(text), *dots = strstr(first, "..");
-    is_range = dots != NULL;
+    is_range = dots != nullptr;
     if (dots)
         *dots = '\0';
     const bool valid = opt_parse_uint(first, &first_version) == 0 &&
@@ -304,7 +305,7 @@ static int run_undo(struct ctl *c, int argc, const char *const *argv)
         return command_usage(c->command,
                              "a range of versions can have other people's writes, so give either "
                              "--prefix or --all");
-    if (selection_from(c, NULL, prefix, !prefix, &r.keys) != EXIT_DONE)
+    if (selection_from(c, nullptr, prefix, !prefix, &r.keys) != EXIT_DONE)
         return EXIT_USAGE;
     return reversal_run(c, &r);
 }

@@ -18,7 +18,7 @@ static int first_change(struct ctl *c, const struct selection *keys, uint64_t fr
 {
     struct changes changes = {*keys, from, .visit = take_first, .argument = found};
     *found = (struct row){0};
-    int code = selection_probe(c, keys, CLIENT_NOW, &changes.last, NULL, err);
+    int code = selection_probe(c, keys, CLIENT_NOW, &changes.last, nullptr, err);
     return code ? code : changes_read(c, &changes, err);
 }
 
@@ -28,9 +28,10 @@ static int resolve_version(struct ctl *c, const struct selection *keys, enum whe
     char time[HISTORY_POINT_TEXT_BYTES];
     struct row change;
     uint64_t present = 0;
-    int code = selection_probe(c, keys, CLIENT_NOW, &present, NULL, err);
-    code = code ? code
-                : selection_probe(c, keys, at < present ? at : present, &(uint64_t){0}, NULL, err);
+    int code = selection_probe(c, keys, CLIENT_NOW, &present, nullptr, err);
+    code =
+        code ? code
+             : selection_probe(c, keys, at < present ? at : present, &(uint64_t){0}, nullptr, err);
     if (code == 0 && at > present)
         return err_set(err, ERR_USAGE,
                        "the latest version is %" PRIu64 "; write a date as 2026-05-01, and seconds "
@@ -69,9 +70,9 @@ static int check_timestamp(struct ctl *c, const struct selection *keys, const st
 {
     const uint64_t time = HISTORY_POINT_TIME | change->timestamp_ms;
     uint64_t before = 0, after = 0;
-    int code = selection_probe(c, keys, time - 1, &before, NULL, err);
+    int code = selection_probe(c, keys, time - 1, &before, nullptr, err);
     if (code == 0 || selection_lacks_moment(code))
-        code = selection_probe(c, keys, time, &after, NULL, err);
+        code = selection_probe(c, keys, time, &after, nullptr, err);
     return code != 0 || (before < change->version && change->version <= after) ? code
                                                                                : ERR_COMPACTED;
 }
@@ -83,7 +84,7 @@ static int check_before_all_changes(struct ctl *c, const struct selection *keys,
 {
     struct row change = {0};
     struct err why;
-    int code = selection_probe(c, keys, STATE_FIRST_VERSION, &(uint64_t){0}, NULL, &why);
+    int code = selection_probe(c, keys, STATE_FIRST_VERSION, &(uint64_t){0}, nullptr, &why);
     code = code ? code : first_change(c, keys, STATE_FIRST_VERSION + 1, &change, &why);
     if (code == 0 && change.version > 0)
         code = change.timestamp_ms > history_point_ms(time)
@@ -116,12 +117,12 @@ int when_resolve(struct ctl *c, const struct selection *keys, enum when_use use,
         return use == WHEN_TO_READ ? 0 : resolve_version(c, keys, use, *at, err);
     const uint64_t time = history_point_anchor(*at, clock_wall_ms());
     uint64_t version = STATE_FIRST_VERSION;
-    int code = selection_probe(c, keys, *at, &version, NULL, err);
+    int code = selection_probe(c, keys, *at, &version, nullptr, err);
     if (code == ERR_COMPACTED && use != WHEN_TO_REVERT)
         code = check_before_all_changes(c, keys, time, err);
     if (code != 0)
         return code;
-    code = selection_probe(c, keys, version, &version, NULL, err);
+    code = selection_probe(c, keys, version, &version, nullptr, err);
     if (code != 0 && code != ERR_CROSS_SHARD)
         return code;
     when_note(c, time, code == 0 ? version : 0);

@@ -38,7 +38,7 @@ static struct cursor_range *find(const struct cursor *c, const struct cursor_ran
         if (c->ranges[i].position == wanted->position &&
             slice_compare(shard_key(&c->ranges[i].start), shard_key(&wanted->start)) == 0)
             return &c->ranges[i];
-    return NULL;
+    return nullptr;
 }
 
 int cursor_name_beside(const char *path, const char *suffix, char out[PATH_MAX], struct err *err)
@@ -59,7 +59,7 @@ bool cursor_parse_hex(char *text, struct slice *out)
     if (strspn(text, "0123456789abcdef") != 2 * len || text[2 * len])
         return false;
     for (size_t i = 0; i < len; i++)
-        text[i] = (char)strtoul((const char[]){text[2 * i], text[2 * i + 1], 0}, NULL, 16);
+        text[i] = (char)strtoul((const char[]){text[2 * i], text[2 * i + 1], 0}, nullptr, 16);
     *out = slice_of(text, len);
     return true;
 }
@@ -176,7 +176,7 @@ int cursor_read(struct cursor_file *f, struct cursor *c, struct err *err)
         return 0;
     int code = text_file_whole(f->path, FILE_BYTES, &text, err);
     if (code == 0 && text.len > 0 &&
-        parse_cursor((char *)text.data, f->watched->key.data != NULL, c))
+        parse_cursor((char *)text.data, f->watched->key.data != nullptr, c))
         code = read_origins(f, c, err);
     else if (code == 0 || code == ERR_TOO_LARGE)
         code = err_set(err, ERR_USAGE,
@@ -268,5 +268,5 @@ int cursor_write(struct cursor_file *f, const struct cursor *c, struct err *err)
     while (f->recent.count > c->count + FORMER_POSITIONS)
         forget(&f->recent, f->recent.ranges);
     int code = replace(f->path, &f->recent, f->watched, err);
-    return code ? code : replace(f->path, c, NULL, err);
+    return code ? code : replace(f->path, c, nullptr, err);
 }

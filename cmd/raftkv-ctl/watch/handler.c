@@ -35,7 +35,7 @@ void print_event(const struct ctl *c, const struct reply_event *e, bool initial)
     const char *op = reply_op_names[e->deleted ? REPLY_DELETE : REPLY_PUT];
     struct buf fields;
     if (c->output == OUTPUT_TEXT) {
-        print_item_line(e->item.version, op, &e->item, e->expired ? "expired" : NULL);
+        print_item_line(e->item.version, op, &e->item, e->expired ? "expired" : nullptr);
         return;
     }
     buf_init(&fields, ITEM_JSON_BYTES);
@@ -64,7 +64,7 @@ static void set_bytes(struct environment *env, const char *name, struct slice by
                buf_append(entry, bytes.data, bytes.len) == 0);
         env->entries[env->count++] = (char *)entry->data;
     }
-    env->entries[env->count] = NULL;
+    env->entries[env->count] = nullptr;
 }
 
 static void set_number(struct environment *env, const char *name, uint64_t value)

@@ -130,7 +130,7 @@ static void *handle_all(void *relay)
         continue;
     *r->ended = true;
     backlog_close(r->backlog);
-    return NULL;
+    return nullptr;
 }
 
 int relay_start(struct relay *r)
@@ -142,7 +142,7 @@ int relay_start(struct relay *r)
         return command_failed(r->c->command, &err);
     r->mark_due_us = clock_now_us() + MARK_US;
     r->backlog = backlog_new(ctl_temp_dir());
-    int error = pthread_create(&r->thread, NULL, handle_all, r);
+    int error = pthread_create(&r->thread, nullptr, handle_all, r);
     if (error == 0)
         return EXIT_DONE;
     backlog_free(r->backlog);
@@ -153,7 +153,7 @@ int relay_start(struct relay *r)
 int relay_finish(struct relay *r)
 {
     backlog_close(r->backlog);
-    pthread_join(r->thread, NULL);
+    pthread_join(r->thread, nullptr);
     backlog_free(r->backlog);
     return r->status;
 }

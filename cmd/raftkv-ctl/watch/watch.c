@@ -108,13 +108,13 @@ static int position_at_time(const struct follower *f, struct slice start, uint64
     const struct client_options options = {.endpoints = f->c->endpoints,
                                            .timeout_ms = (uint32_t)f->c->timeout_ms,
                                            .consistency = "linearizable"};
-    struct client *client = NULL;
+    struct client *client = nullptr;
     struct api_page page = {0};
     int code = client_new(&options, &client, err);
     if (code == 0 && f->c->timeout_given)
         endpoints_await(client);
     code = code ? code : client_scan(client, &scan, &f->c->reply, &page, err);
-    f->c->reply.endpoint = NULL;
+    f->c->reply.endpoint = nullptr;
     *position = page.index + 1;
     if (code == 0)
         when_note(f->c, f->time, page.index);
@@ -129,7 +129,7 @@ static struct part *part_split(struct part *p, struct slice border, uint64_t pos
 {
     struct client_watch *watch = client_watch_split(p->watch, border, position, err);
     if (!watch)
-        return NULL;
+        return nullptr;
     struct part *upper = mem_zalloc(sizeof(*upper));
     *upper = (struct part){.f = p->f,
                            .next = p->next,
@@ -154,7 +154,7 @@ static int restore_parts(struct follower *f, struct client_watch_options *option
     f->relay.resumes_state = saved.count == 1 && options->from == 0;
     p->timed = saved.count == 0 && f->time > 0;
     if (code == 0 && p->timed)
-        code = position_at_time(f, slice_of(NULL, 0), &options->from, err);
+        code = position_at_time(f, slice_of(nullptr, 0), &options->from, err);
     f->divisible = saved.count > 0 || p->timed || options->from == 0 || options->from == CLIENT_NOW;
     p->range.position = options->from;
     p->watch = client_watch_new(f->c->client, options);
@@ -211,7 +211,7 @@ static int failed(struct part *p, int code, const struct err *err)
     }
     const struct client_reply unused = f->c->reply;
     f->c->reply = p->reply;
-    int status = ctl_failed(f->c, code, err, NULL);
+    int status = ctl_failed(f->c, code, err, nullptr);
     f->c->reply = unused;
     if (code == ERR_COMPACTED)
         ctl_note("watch: any events before the history cannot be reported; %sstart again with "
@@ -252,7 +252,7 @@ static void *follow(void *part);
 
 static int part_start(struct part *p)
 {
-    int error = pthread_create(&p->thread, NULL, follow, p);
+    int error = pthread_create(&p->thread, nullptr, follow, p);
     p->running = error == 0;
     if (error != 0)
         ctl_note("watch: cannot start a thread: %s", strerror(error));
@@ -267,9 +267,9 @@ static int divide(struct part *p, struct err *err)
         return failed(p, ERR_CROSS_SHARD, err);
     uint64_t position = p->range.position;
     int code = p->timed ? position_at_time(p->f, border, &position, err) : 0;
-    struct part *upper = code == 0 ? part_split(p, border, position, err) : NULL;
+    struct part *upper = code == 0 ? part_split(p, border, position, err) : nullptr;
     if (!upper)
-        return ctl_failed(p->f->c, err->code, err, NULL);
+        return ctl_failed(p->f->c, err->code, err, nullptr);
     upper->timed = p->timed;
     return part_start(upper);
 }
@@ -296,7 +296,7 @@ static void *follow(void *part)
         else if (p->interrupted && !f->ended)
             usleep(RETRY_US);
     }
-    return NULL;
+    return nullptr;
 }
 
 static bool has_ended(void *follower)
@@ -321,7 +321,7 @@ static int follow_all(struct follower *f)
     pthread_mutex_unlock(&f->mutex);
     for (struct part *p = f->first.next; p; p = p->next)
         if (p->running)
-            pthread_join(p->thread, NULL);
+            pthread_join(p->thread, nullptr);
     return f->status;
 }
 
@@ -360,7 +360,7 @@ static void release_parts(struct follower *f)
  * only if the prefix ends with a slash, which the name of no program does. */
 static int own_operands(int argc, const char *const *argv)
 {
-    const char *slash = argc == 1 && !watch_key ? strrchr(argv[0], '/') : NULL;
+    const char *slash = argc == 1 && !watch_key ? strrchr(argv[0], '/') : nullptr;
     return slash && !slash[1] ? 1 : child_own_operands(argc, argv);
 }
 
@@ -370,9 +370,9 @@ static int run_watch(struct ctl *c, int argc, const char *const *argv)
     int own = own_operands(argc, argv);
     const char *prefix = own > 0 ? argv[0] : ctl_prefix;
     struct follower f = {
-        .c = c, .command = own < argc ? argv + own : NULL, .mutex = PTHREAD_MUTEX_INITIALIZER};
-    struct client_watch_options options = {.key =
-                                               watch_key ? slice_str(watch_key) : slice_of(NULL, 0),
+        .c = c, .command = own < argc ? argv + own : nullptr, .mutex = PTHREAD_MUTEX_INITIALIZER};
+    struct client_watch_options options = {.key = watch_key ? slice_str(watch_key)
+                                                            : slice_of(nullptr, 0),
                                            .range.prefix = slice_str(prefix ? prefix : ""),
                                            .from = CLIENT_NOW,
                                            .no_values = watch_keys_only};
@@ -403,12 +403,12 @@ static int run_watch(struct ctl *c, int argc, const char *const *argv)
     child_export(c);
     if (!f.command)
         signal(SIGPIPE, SIG_IGN); /* the status must not depend on whether an event came last */
-    int status = code != 0           ? ctl_failed(c, code, &err, NULL)
+    int status = code != 0           ? ctl_failed(c, code, &err, nullptr)
                  : watch_cursor_file ? follow_with_cursor(&f)
                                      : follow_all(&f);
     release_parts(&f);
     mem_free(f.file.recent.ranges);
-    client_set_stop(c->client, NULL, NULL);
+    client_set_stop(c->client, nullptr, nullptr);
     return status == HANDLER_READER_GONE ? EXIT_DONE : status;
 }
 

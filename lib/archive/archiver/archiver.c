@@ -119,8 +119,8 @@ static int start_thread(pthread_t *thread, void *(*run)(void *), void *argument,
     sigset_t all, before;
     sigfillset(&all);
     pthread_sigmask(SIG_SETMASK, &all, &before);
-    const int errnum = pthread_create(thread, NULL, run, argument);
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    const int errnum = pthread_create(thread, nullptr, run, argument);
+    pthread_sigmask(SIG_SETMASK, &before, nullptr);
     return errnum ? err_errno(err, ERR_INTERNAL, errnum, "cannot start a thread") : 0;
 }
 
@@ -161,7 +161,7 @@ static void reap_feeds(struct archiver *a)
         struct feed *f = a->feeds[i];
         if (f->state != FEED_ENDED || f->taking_base || f->checking)
             continue;
-        pthread_join(f->thread, NULL);
+        pthread_join(f->thread, nullptr);
         a->may_have_former = true;
         feed_free(f);
         a->feeds[i] = a->feeds[--a->feed_count];
@@ -227,7 +227,7 @@ static void supervise(struct archiver *a, struct discovery *d)
         if (err.code == 0)
             failure.count = 0;
         else if (!d->how.stop(d->how.argument))
-            archiver_failed(a, &failure, "cluster not found", NULL, &err);
+            archiver_failed(a, &failure, "cluster not found", nullptr, &err);
         earliest_us = clock_now_us() + MIN(interval_us, RETRY_US);
         latest_us = earliest_us + IDLE_INTERVALS * interval_us;
     }
@@ -269,7 +269,7 @@ static int run_threads(struct archiver *a, struct discovery *d, struct err *err)
     stop(a);
     archiver_unlock(a);
     while (count > 0)
-        pthread_join(threads[--count], NULL);
+        pthread_join(threads[--count], nullptr);
     const struct err *failure = a->fatal.code ? &a->fatal : &a->incomplete;
     return code == 0 && failure->code ? err_copy(err, failure->code, failure) : code;
 }
@@ -282,9 +282,9 @@ int archiver_run(const struct archiver_options *options, struct err *err)
                                   .stop = options->archive.bucket.stop,
                                   .argument = options->archive.bucket.self}};
     pthread_condattr_t monotonic;
-    pthread_mutex_init(&a.mutex, NULL);
-    pthread_mutex_init(&a.settings_mutex, NULL);
-    pthread_mutex_init(&a.proof_mutex, NULL);
+    pthread_mutex_init(&a.mutex, nullptr);
+    pthread_mutex_init(&a.settings_mutex, nullptr);
+    pthread_mutex_init(&a.proof_mutex, nullptr);
     pthread_condattr_init(&monotonic);
     pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
     pthread_cond_init(&a.changed, &monotonic);

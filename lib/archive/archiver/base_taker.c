@@ -181,9 +181,9 @@ static enum base_verdict replay(struct attempt *t, struct err *why)
     const struct line *l = inventory_line(&t->inventory, t->base.cluster, t->base.line);
     if (!l || l->bases.count == 0)
         return BASE_FIRST;
-    const struct window *w = l->window_count > 0 ? &l->windows[l->window_count - 1] : NULL;
+    const struct window *w = l->window_count > 0 ? &l->windows[l->window_count - 1] : nullptr;
     struct object *previous =
-        w && w->last >= t->base.index ? window_base(w, t->base.index, UINT64_MAX) : NULL;
+        w && w->last >= t->base.index ? window_base(w, t->base.index, UINT64_MAX) : nullptr;
     struct rebuild r = {.archive = &t->taker->archive, .line = l};
     if (!previous) {
         err_set(why, ERR_CORRUPT, "%s",
@@ -278,7 +278,7 @@ static bool needs_retention(const struct feed *f)
 /* Chooses the feed whose base is the oldest, so that none waits for ever. */
 static struct feed *next_feed(const struct archiver *a)
 {
-    struct feed *next = NULL;
+    struct feed *next = nullptr;
     for (size_t i = 0; i < a->feed_count; i++) {
         struct feed *f = a->feeds[i];
         if ((is_due(f) || needs_retention(f)) && (!next || f->view.base_ms < next->view.base_ms))
@@ -344,5 +344,5 @@ void *base_taker_main(void *archiver)
     }
     archiver_unlock(a);
     archive_close(&taker.archive);
-    return NULL;
+    return nullptr;
 }

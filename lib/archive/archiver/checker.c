@@ -35,7 +35,7 @@ struct check {
 static int list(struct check *k, struct err *err)
 {
     return faults_read_inventory(&k->inventory, k->archive,
-                                 k->covers_former ? NULL : &k->branch.cluster,
+                                 k->covers_former ? nullptr : &k->branch.cluster,
                                  k->archive->options.keys, err);
 }
 
@@ -140,7 +140,7 @@ static int read_line(struct check *k, const struct line *l, struct err *err)
         k->has_changed_records = true;
         code = faults_record(k->archive, list[i], err);
     }
-    archive_prefetch(k->archive, NULL, 0);
+    archive_prefetch(k->archive, nullptr, 0);
     if (code == 0 && overlap.fork != 0) {
         k->has_changed_records = true;
         code = faults_record_fork(k->archive, &k->inventory, l, overlap.fork, err);
@@ -320,7 +320,7 @@ int checker_check(struct feed *f, struct archive *archive, bool is_last, struct 
 
 static struct feed *next_feed(const struct archiver *a)
 {
-    struct feed *next = NULL;
+    struct feed *next = nullptr;
     for (size_t i = 0; i < a->feed_count; i++) {
         struct feed *f = a->feeds[i];
         if (f->state == FEED_COPYING && (!next || f->check_due_us < next->check_due_us))
@@ -360,5 +360,5 @@ void *checker_main(void *archiver)
     }
     archiver_unlock(a);
     archive_close(&archive);
-    return NULL;
+    return nullptr;
 }

@@ -52,7 +52,7 @@ static int connect_to(const struct discovery *d, const char *cluster, const char
 
 static uint64_t ask_rank(struct discovery *d, const char *cluster)
 {
-    struct client *client = NULL;
+    struct client *client = nullptr;
     struct log_page page = {0};
     struct err err;
     int code = connect_to(d, cluster, d->how.endpoints, &client, &err);
@@ -98,12 +98,12 @@ static void choose_cluster(struct archiver *a, struct discovery *d)
 static int survey_from(struct archiver *a, struct discovery *d, const char *cluster,
                        const char *endpoints, bool retires, struct err *err)
 {
-    struct client *client = NULL;
+    struct client *client = nullptr;
     struct digest first;
     if (hex128_parse(cluster, strlen(cluster), &first) != 0)
         return err_set(err, ERR_INTERNAL, "a node has sent an invalid cluster id");
     err->code = connect_to(d, cluster, endpoints, &client, err);
-    struct survey *store = err->code ? NULL : survey_of_store(&d->how, client, err);
+    struct survey *store = err->code ? nullptr : survey_of_store(&d->how, client, err);
     /* The map of a store that has ended still leads to its last shard, but not to those of a later split. */
     const bool has_ended = store && survey_former_owner(store, store->list[0]->map);
     d->sharded = store && !has_ended;

@@ -45,7 +45,7 @@ static int send_query(struct copier *c, const struct log_query *query, struct lo
     code = code ? code : client_log_read(c->client, query, &c->reply, page, err);
     if (code != 0 && code != ERR_COMPACTED && code != ERR_FUTURE_VERSION) {
         client_free(c->client); /* the endpoints may have changed */
-        c->client = NULL;
+        c->client = nullptr;
         c->cluster_failed = true;
         c->is_trusted = false;
     }
@@ -395,5 +395,5 @@ void *feed_main(void *feed)
     client_free(c.client);
     client_reply_release(&c.reply);
     archive_close(&c.archive);
-    return NULL;
+    return nullptr;
 }

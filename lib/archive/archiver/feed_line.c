@@ -162,7 +162,7 @@ int feed_compare_line(struct copier *c, struct err *err)
 {
     struct inventory v = {0};
     int code = inventory_read(&v, &c->archive, &c->feed->cluster, err);
-    const struct line *l = code ? NULL : inventory_line(&v, c->feed->cluster, c->line);
+    const struct line *l = code ? nullptr : inventory_line(&v, c->feed->cluster, c->line);
     if (l && l->last > c->archived.index && (code = compare_end(c, l, err)) == LINE_LOST)
         record_late_entries(c, &v, l, &(struct err){0}); /* the next resolution repeats that */
     inventory_release(&v);
@@ -199,7 +199,8 @@ static bool has_failed(const struct inventory *v, const struct line *l)
 {
     const struct object *last = line_last_base(l);
     const bool has_records =
-        l->terms.count > 0 || branch_border(v, (struct branch){l->cluster, l->number}, NULL).id > 0;
+        l->terms.count > 0 ||
+        branch_border(v, (struct branch){l->cluster, l->number}, nullptr).id > 0;
     return last && last->verdict >= (has_records ? BASE_DISPROVED : BASE_FAILED);
 }
 

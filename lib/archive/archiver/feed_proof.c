@@ -55,7 +55,7 @@ static int replay(struct copier *c, const struct line *l, const struct backup_fa
 {
     struct log_source s = {c, .writer.end = c->archived};
     struct rebuild r = {.archive = &c->archive, .line = l};
-    const struct window *w = l->window_count > 0 ? &l->windows[l->window_count - 1] : NULL;
+    const struct window *w = l->window_count > 0 ? &l->windows[l->window_count - 1] : nullptr;
     if (!w || w->last != l->last || facts->index < l->last)
         return err_set(err, ERR_CORRUPT, "the end of line %s cannot be restored", l->name);
     int code = rebuild_open(&r, window_base(w, l->last, UINT64_MAX), err);

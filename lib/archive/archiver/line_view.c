@@ -14,7 +14,7 @@ enum {
 /* The bases of an idle cluster have one index, and are then in the order of times that may be wrong. */
 static const struct object *latest_base(const struct line *l, uint64_t wall_ms)
 {
-    const struct object *latest = NULL;
+    const struct object *latest = nullptr;
     for (const struct object *o = l->bases.at; o < l->bases.at + l->bases.count; o++)
         if (!o->unusable && (!latest || o->index > latest->index ||
                              (o->id > latest->id && o->id / BASE_IDS_PER_MS <= wall_ms + SKEW_MS)))
@@ -39,7 +39,7 @@ static int judge(const struct inventory *v, struct branch b, const struct object
         const struct branch former = {l->cluster, l->number};
         if (!digest_equal(l->cluster, b.cluster) || l->number >= b.line || !is_disproved(l))
             continue;
-        const struct object its_border = branch_border(v, former, NULL);
+        const struct object its_border = branch_border(v, former, nullptr);
         if (branch_judge(v, former, &its_border, err) != 0)
             return err->code;
     }
@@ -51,7 +51,7 @@ struct line_view line_view_of(const struct inventory *v, struct branch b,
 {
     const struct line *l = inventory_line(v, b.cluster, b.line),
                       *end = inventory_branch_end(v, b.cluster, b.line);
-    const struct object *base = l ? latest_base(l, wall_ms) : NULL;
+    const struct object *base = l ? latest_base(l, wall_ms) : nullptr;
     const bool has_later_line = end && end->number > b.line;
     struct line_view view = {.number = b.line,
                              .has_later_line = has_later_line,

@@ -50,7 +50,7 @@ static int refuse_missing_key(struct err *err)
 /* An archive of 0.4.0 has no settings that would reveal a wrong key, and must not get them with one. */
 static int check_key(struct archive *archive, const struct inventory *v, struct err *err)
 {
-    struct object *newest = NULL;
+    struct object *newest = nullptr;
     struct buf contents;
     for (struct object *o = v->objects.at; o < v->objects.at + v->objects.count; o++)
         newest =
@@ -98,7 +98,7 @@ static int store_first(struct archiver *a, struct archive *archive, struct archi
     const bool is_known = s->number > 0 && !s->damaged;
     struct inventory v = {0};
     int code =
-        is_known && !shortens(s->retention, given) ? 0 : inventory_read(&v, archive, NULL, err);
+        is_known && !shortens(s->retention, given) ? 0 : inventory_read(&v, archive, nullptr, err);
     if (code == 0 && s->number == 0 && v.line_count == 0 && a->options->takes_one_base)
         code = err_set(err, ERR_USAGE,
                        "there is no archive at that location; 'archive run' begins one");

@@ -24,7 +24,7 @@ int bucket_open(const struct bucket_options *options, struct bucket **out, struc
 {
     const char *location = options->location;
     size_t scheme_len = strspn(location, LETTERS_AND_DIGITS "+-");
-    *out = NULL;
+    *out = nullptr;
     if (location[0] == '\0')
         return err_set(err, ERR_USAGE, "the archive's location is empty");
     if (bucket_is_remote(location))

@@ -217,7 +217,7 @@ static bool is_abandoned(const char *file)
 {
     if (!slice_has_prefix(slice_str(file), slice_str(TEMPORARY_PREFIX)))
         return false;
-    uint64_t created_ms = strtoull(file + strlen(TEMPORARY_PREFIX), NULL, 10);
+    uint64_t created_ms = strtoull(file + strlen(TEMPORARY_PREFIX), nullptr, 10);
     uint64_t now_ms = clock_wall_ms();
     return now_ms > created_ms && now_ms - created_ms > TEMPORARY_AGE_MS_MAX;
 }

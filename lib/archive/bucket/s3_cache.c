@@ -77,7 +77,7 @@ static int renew(struct entry *e, struct s3_http *h, struct err *err)
     pthread_mutex_unlock(&mutex);
     int code = e->source.command[0] ? s3_process_fetch(e->source.command, h, &grant, err)
                                     : s3_sts_fetch(&e->source, h, &grant, err);
-    bool is_stopped = code && s3_http_check_stop(h, NULL);
+    bool is_stopped = code && s3_http_check_stop(h, nullptr);
     pthread_mutex_lock(&mutex);
     e->is_fetching = false;
     if (!code)
@@ -96,7 +96,7 @@ static int renew(struct entry *e, struct s3_http *h, struct err *err)
 static int wait_briefly(const struct s3_http *h, struct err *err)
 {
     pthread_mutex_unlock(&mutex);
-    poll(NULL, 0, POLL_MS);
+    poll(nullptr, 0, POLL_MS);
     int code = s3_http_check_stop(h, err);
     pthread_mutex_lock(&mutex);
     return code;
@@ -133,7 +133,7 @@ int s3_cache_get(struct s3_config *c, struct s3_http *h, bool refused, struct er
     struct err why;
     pthread_mutex_lock(&mutex);
     struct entry *e = find_entry(&c->source);
-    int code = make_usable(e, h, refused ? &c->credentials : NULL, &why);
+    int code = make_usable(e, h, refused ? &c->credentials : nullptr, &why);
     if (!code)
         c->credentials = e->credentials;
     pthread_mutex_unlock(&mutex);

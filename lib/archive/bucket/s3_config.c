@@ -290,8 +290,8 @@ static int refuse_settings(const struct s3_config *c, const struct files *f,
 static int choose_source(struct s3_config *c, struct files *f, const struct err *unread,
                          struct err *err)
 {
-    const char *const roles[] = {"source_profile", "credential_source", NULL};
-    const char *const sign_ons[] = {"role_arn", "sso_session", "sso_start_url", NULL};
+    const char *const roles[] = {"source_profile", "credential_source", nullptr};
+    const char *const sign_ons[] = {"role_arn", "sso_session", "sso_start_url", nullptr};
     if (has_keys(&f->credentials)) /* 0.4.0 knew no other source, and ignored all other settings */
         return use_keys(c, &f->credentials, err);
     bool has_token = setting(f, "web_identity_token_file").len > 0;
@@ -305,7 +305,7 @@ static int choose_source(struct s3_config *c, struct files *f, const struct err 
         return use_program(c, f, err);
     if (refuse_settings(c, f, sign_ons, err))
         return ERR_USAGE;
-    if (refuse_settings(c, f, (const char *const[]){"login_session", NULL}, err))
+    if (refuse_settings(c, f, (const char *const[]){"login_session", nullptr}, err))
         return ERR_USAGE;
     if (has_keys(&f->config))
         return use_keys(c, &f->config, err);

@@ -69,7 +69,7 @@ long s3_http_status(const struct s3_http *h)
 const char *s3_http_header(const struct s3_http *h, const char *name)
 {
     struct curl_header *header;
-    return curl_easy_header(h->easy, name, 0, CURLH_HEADER, -1, &header) ? NULL : header->value;
+    return curl_easy_header(h->easy, name, 0, CURLH_HEADER, -1, &header) ? nullptr : header->value;
 }
 
 static size_t on_header(char *data, size_t size, size_t count, void *self)
@@ -169,7 +169,7 @@ static void configure(struct s3_http *h)
     SET(CURLOPT_LOW_SPEED_TIME, h->stall_s);
     if (h->ca_bundle[0]) {
         SET(CURLOPT_CAINFO, h->ca_bundle);
-        SET(CURLOPT_CAPATH, NULL);
+        SET(CURLOPT_CAPATH, nullptr);
         SET(CURLOPT_CA_CACHE_TIMEOUT, 0L); /* the file may be replaced */
     }
     if (h->request.data.data) {
@@ -189,7 +189,8 @@ int s3_http_wait(const struct s3_http *h, uint64_t ms, struct err *err)
 {
     if (s3_http_check_stop(h, err))
         return ERR_UNREACHABLE;
-    CURLMcode code = curl_multi_poll(h->multi, NULL, 0, ms < POLL_MS ? (int)ms : POLL_MS, NULL);
+    CURLMcode code =
+        curl_multi_poll(h->multi, nullptr, 0, ms < POLL_MS ? (int)ms : POLL_MS, nullptr);
     return code ? err_set(err, ERR_IO, "libcurl has failed: %s", curl_multi_strerror(code)) : 0;
 }
 

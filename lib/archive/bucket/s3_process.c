@@ -51,7 +51,7 @@ bool s3_process_split(const char *line, struct s3_process_command *out)
         if (!take_word(&line, &end))
             return false;
     }
-    out->words[count] = NULL;
+    out->words[count] = nullptr;
     return count > 0;
 }
 
@@ -149,7 +149,7 @@ static int collect(pid_t pid, int fd, const struct s3_http *h, struct buf *outpu
             code = s3_http_check_stop(h, err);
     }
     kill(-pid, SIGKILL);
-    while (waitpid(pid, NULL, 0) < 0 && errno == EINTR)
+    while (waitpid(pid, nullptr, 0) < 0 && errno == EINTR)
         continue;
     return code;
 }

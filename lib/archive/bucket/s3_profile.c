@@ -30,7 +30,7 @@ static struct slice split(struct slice *rest, char separator)
 {
     const uint8_t *found = memchr(rest->data, separator, rest->len);
     struct slice first = slice_of(rest->data, found ? (size_t)(found - rest->data) : rest->len);
-    *rest = skip(*rest, first.len + (found != NULL));
+    *rest = skip(*rest, first.len + (found != nullptr));
     return first;
 }
 

@@ -33,7 +33,7 @@ struct s3_client {
 static long long clock_skew_s(const struct s3_client *c)
 {
     const char *date = s3_http_header(&c->http, "Date");
-    time_t theirs = date ? curl_getdate(date, NULL) : -1;
+    time_t theirs = date ? curl_getdate(date, nullptr) : -1;
     return theirs > 0 ? (long long)(clock_wall_ms() / 1000) - theirs : 0;
 }
 

@@ -54,7 +54,7 @@ static void add_content_headers(struct signer *s, struct slice body)
     uint8_t md5[EVP_MAX_MD_SIZE];
     char text[2 * EVP_MAX_MD_SIZE];
     size_t len;
-    if (EVP_Q_digest(NULL, "MD5", "-fips", body.data, body.len, md5, &len)) {
+    if (EVP_Q_digest(nullptr, "MD5", "-fips", body.data, body.len, md5, &len)) {
         base64_encode(text, md5, len);
         add_header(s, "content-md5", slice_of(text, base64_encoded_len(len)));
     }
@@ -80,7 +80,7 @@ static void add_authorization(struct signer *s, const struct s3_config *config)
     enum { STEPS = sizeof(steps) / sizeof(*steps) };
     uint8_t keys[STEPS + 1][SECRET_HASH_BYTES];
     int len = snprintf(text, sizeof(text), "AWS4%s", config->credentials.secret);
-    ASSERT(HMAC(EVP_sha256(), text, len, (const uint8_t *)s->time, DAY_DIGITS, keys[0], NULL));
+    ASSERT(HMAC(EVP_sha256(), text, len, (const uint8_t *)s->time, DAY_DIGITS, keys[0], nullptr));
     secret_wipe(text, sizeof(text));
 
     snprintf(scope, sizeof(scope), "%.*s/%s/s3/aws4_request", DAY_DIGITS, s->time, config->region);

@@ -59,7 +59,7 @@ static void on_end(void *self, const char *name)
     if (r->failed)
         return;
     r->text[fits ? r->text_len : 0] = '\0';
-    if (!r->handle(r->self, r->path, fits ? r->text : NULL))
+    if (!r->handle(r->self, r->path, fits ? r->text : nullptr))
         fail(r);
     *strrchr(r->path, '/') = '\0';
     r->text_len = 0;
@@ -76,7 +76,7 @@ static bool parse(struct slice body, element_handler *handle, void *self)
 {
     if (body.len == 0 || body.len > S3_XML_BYTES_MAX)
         return false;
-    struct reader r = {.parser = XML_ParserCreate(NULL), .handle = handle, .self = self};
+    struct reader r = {.parser = XML_ParserCreate(nullptr), .handle = handle, .self = self};
     if (!r.parser)
         mem_exhausted();
     XML_SetUserData(r.parser, &r);
@@ -161,7 +161,7 @@ static void decode_key(const char *text, char *out)
     while (*text) {
         unsigned long byte = 0;
         if (text[0] == '%' && isxdigit((unsigned char)text[1]) && isxdigit((unsigned char)text[2]))
-            byte = strtoul((char[]){text[1], text[2], '\0'}, NULL, 16);
+            byte = strtoul((char[]){text[1], text[2], '\0'}, nullptr, 16);
         *out++ = byte ? (char)byte : *text;
         text += byte ? 3 : 1;
     }
@@ -190,7 +190,7 @@ static bool on_page_element(void *self, const char *path, const char *text)
         decode_key(text, r->key);
     } else if (strcmp(path, "/ListBucketResult/Contents/Size") == 0) {
         size_t digits = strspn(text, "0123456789");
-        r->bytes = strtoull(text, NULL, 10);
+        r->bytes = strtoull(text, nullptr, 10);
         return digits > 0 && digits < 20 && text[digits] == '\0';
     } else if (strcmp(path, "/ListBucketResult/IsTruncated") == 0) {
         r->is_last = strcmp(text, "false") == 0;

@@ -56,7 +56,7 @@ const char *check_commit(const struct expansion *x, const struct state *s, struc
     if ((after->log ^ s->committed) & up_to(both))
         return "State Machine Safety: committed entries are the same everywhere";
     if (after->commit <= known)
-        return NULL;
+        return nullptr;
     if (before->state != RAFT_LEADER && after->state != RAFT_LEADER)
         return "only a leader commits an entry for the first time";
     unsigned term = term_of(after->log, after->commit);
@@ -71,7 +71,7 @@ const char *check_commit(const struct expansion *x, const struct state *s, struc
     for (uint32_t i = known + 1; i <= after->commit; i++)
         c->committed_in |= (uint64_t)after->term << (4 * (i - 1));
     c->committed_count = after->commit;
-    return NULL;
+    return nullptr;
 }
 
 /* ---- a state ---- */
@@ -141,5 +141,5 @@ const char *check_state(const struct expansion *x, const struct state *s, uint32
         if (!is_matched(x, s, v))
             return "an entry that a leader counts as replicated is on the follower's disk";
     }
-    return is_durable(x, s) ? NULL : "a committed entry stays on a majority's disks";
+    return is_durable(x, s) ? nullptr : "a committed entry stays on a majority's disks";
 }

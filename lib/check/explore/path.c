@@ -79,7 +79,7 @@ static struct explore_step tell_step(const struct expansion *x, const struct sta
     struct buf b;
     buf_init(&b, TEXT_BYTES_MAX);
     char *message =
-        c->action.message != 0 ? step_message_text(x->scratch, c->action.message) : NULL;
+        c->action.message != 0 ? step_message_text(x->scratch, c->action.message) : nullptr;
     (void)buf_printf(&b, "node %d ", c->action.node + 1);
     tell_action(&b, &c->action, message ? message : "");
     if (c->action.event >> EVENT_HEIR_SHIFT & 7)
@@ -88,7 +88,7 @@ static struct explore_step tell_step(const struct expansion *x, const struct sta
     tell_lost(&b, x, c);
     mem_free(message);
     struct explore_step step = {
-        .text = (char *)buf_take(&b, NULL),
+        .text = (char *)buf_take(&b, nullptr),
         .trace = step_trace(x->scratch, s->items[c->action.node], c->action.event),
     };
     return step;
@@ -110,7 +110,7 @@ static const struct child *find_next(struct expansion *x, const struct state *s,
     for (uint32_t i = 0; i < x->count; i++)
         if (!x->children[i].violation && seen_is(seen, slot, x->children[i].fingerprint))
             return &x->children[i];
-    return NULL;
+    return nullptr;
 }
 
 static const struct child *find_violation(struct expansion *x, const struct state *s,
@@ -127,7 +127,7 @@ static const struct child *find_violation(struct expansion *x, const struct stat
         if (*violation)
             return c;
     }
-    return NULL;
+    return nullptr;
 }
 
 void path_walk(struct expansion *x, const struct seen *seen, uint32_t slot,

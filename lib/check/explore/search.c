@@ -91,7 +91,7 @@ static struct state *space(struct worker *w)
     if (!w->found_last || w->found_last->count == BLOCK_STATES) {
         size_t bytes = sizeof(struct block) + BLOCK_STATES * s->state_bytes;
         struct block *b = mem_alloc(bytes);
-        b->next = NULL;
+        b->next = nullptr;
         b->first = b->count = 0;
         if (w->found_last)
             w->found_last->next = b;
@@ -221,7 +221,7 @@ static void *work(void *argument)
             free_block(s, b);
         check_limits(w);
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Expands states of the current depth on all threads. The calling thread is the first worker. */
@@ -231,10 +231,10 @@ static void look_at_some(struct search *s)
     if (threads > 1 && atomic_load(&s->queued) <= BLOCK_STATES)
         threads = 1;
     for (uint64_t i = 1; i < threads; i++)
-        ASSERT(pthread_create(&s->workers[i].thread, NULL, work, &s->workers[i]) == 0);
+        ASSERT(pthread_create(&s->workers[i].thread, nullptr, work, &s->workers[i]) == 0);
     work(&s->workers[0]);
     for (uint64_t i = 1; i < threads; i++)
-        pthread_join(s->workers[i].thread, NULL);
+        pthread_join(s->workers[i].thread, nullptr);
 }
 
 static void move_slots(struct search *s, struct block *blocks, const uint32_t *moved)
@@ -294,7 +294,7 @@ static uint64_t gather(struct search *s)
             w->found_last->next = s->blocks;
             s->blocks = w->found;
         }
-        w->found = w->found_last = NULL;
+        w->found = w->found_last = nullptr;
         found += w->states;
         w->states = 0;
     }
@@ -358,7 +358,7 @@ static void init(struct search *s, const struct explore_options *options)
     s->options = options;
     s->started_ns = clock_now_ns();
     symmetry_init(&s->symmetry, options);
-    pthread_mutex_init(&s->lock, NULL);
+    pthread_mutex_init(&s->lock, nullptr);
     s->store = store_new(&s->symmetry, &s->memory);
     s->state_bytes = state_bytes(options);
     seen_init(&s->seen, slots_for(options));
@@ -447,12 +447,12 @@ int explore_run(const struct explore_options *options, struct explore_report *re
     if (code != 0)
         return code;
     init(&s, options);
-    check_set_hook(step_assertion_failed, NULL);
+    check_set_hook(step_assertion_failed, nullptr);
     run(&s, report);
     report_on(&s, report);
     if (report->end == EXPLORE_VIOLATED)
         path_tell(s.workers[0].expansion, &s.seen, s.violated_from, report);
-    check_set_hook(NULL, NULL);
+    check_set_hook(nullptr, nullptr);
     release(&s);
     return 0;
 }
@@ -464,7 +464,7 @@ void explore_report_release(struct explore_report *report)
         mem_free(report->steps[i].trace);
     }
     mem_free(report->steps);
-    report->steps = NULL;
+    report->steps = nullptr;
     report->step_count = 0;
 }
 

@@ -28,7 +28,7 @@ void seen_init(struct seen *s, uint64_t slots)
     s->count = slots;
     s->used_max = slots - slots / 8;
     size_t bytes = slots * sizeof(s->slots[0]);
-    s->slots = mmap(NULL, bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    s->slots = mmap(nullptr, bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     ASSERT(s->slots != MAP_FAILED);
     (void)madvise(s->slots, bytes, MADV_HUGEPAGE);
 }
@@ -37,7 +37,7 @@ void seen_release(struct seen *s)
 {
     if (s->slots)
         munmap(s->slots, s->count * sizeof(s->slots[0]));
-    s->slots = NULL;
+    s->slots = nullptr;
 }
 
 static uint64_t first_half(struct fingerprint f)

@@ -243,7 +243,7 @@ static const char *name_of(void *argument, raft_id id)
         "nobody", "node 1", "node 2", "node 3", "node 4", "node 5", "node 6",
     };
     (void)argument;
-    return id <= EXPLORE_NODES_MAX ? names[id] : NULL;
+    return id <= EXPLORE_NODES_MAX ? names[id] : nullptr;
 }
 
 /* A retiring leader picks the most up-to-date remaining voter as its successor, and breaks ties
@@ -271,7 +271,7 @@ static void tell(struct scratch *s)
     uint32_t count = raft_trace_read(s->core, s->told, traces, RAFT_TRACE_MAX);
     for (uint32_t i = 0; i < count; i++) {
         char text[TEXT_BYTES];
-        raft_trace_format(&traces[i], text, sizeof(text), name_of, NULL);
+        raft_trace_format(&traces[i], text, sizeof(text), name_of, nullptr);
         (void)buf_printf(s->trace, "%s\n", text);
     }
 }
@@ -315,7 +315,7 @@ static void persist_first(struct scratch *s)
     memmove(&n->writes[0], &n->writes[1], n->write_count * sizeof(n->writes[0]));
     disk_write(&n->disk, &w);
     struct raft_event event = {.type = RAFT_PERSISTED, .now_us = NOW_US, .persist = w.persist};
-    EXPECT(s, step(s, &event, NULL) == 0,
+    EXPECT(s, step(s, &event, nullptr) == 0,
            "the core accepts the completion of a write that it requested");
 }
 
@@ -346,13 +346,13 @@ static void crash(struct scratch *s, uint32_t done)
 static int tick(struct scratch *s, uint64_t after_us)
 {
     struct raft_event event = {.type = RAFT_TICK, .now_us = NOW_US + after_us};
-    return step(s, &event, NULL);
+    return step(s, &event, nullptr);
 }
 
 static int propose(struct scratch *s)
 {
     struct raft_event event = {.type = RAFT_PROPOSE, .now_us = NOW_US, .propose = {.count = 1}};
-    return step(s, &event, NULL);
+    return step(s, &event, nullptr);
 }
 
 static int change(struct scratch *s, uint32_t kind, raft_id id)
@@ -367,13 +367,13 @@ static int change(struct scratch *s, uint32_t kind, raft_id id)
                             .new_id = id >> 4,
                             .auto_promote = kind == CHANGE_ADD_VOTER};
     struct raft_event event = {.type = RAFT_CHANGE, .now_us = NOW_US, .change = &c};
-    return step(s, &event, NULL);
+    return step(s, &event, nullptr);
 }
 
 static int transfer(struct scratch *s, raft_id to)
 {
     struct raft_event event = {.type = RAFT_TRANSFER, .now_us = NOW_US, .peer = to};
-    return step(s, &event, NULL);
+    return step(s, &event, nullptr);
 }
 
 static int ask(struct scratch *s, uint32_t floor)
@@ -390,7 +390,7 @@ static int ask(struct scratch *s, uint32_t floor)
     n->reads[n->read_count].id = id;
     n->reads[n->read_count++].floor = (uint8_t)floor;
     struct raft_event event = {.type = RAFT_READ, .now_us = NOW_US, .read = {.id = id}};
-    return step(s, &event, NULL);
+    return step(s, &event, nullptr);
 }
 
 static int compact(struct scratch *s)
@@ -406,7 +406,7 @@ static int compact(struct scratch *s)
     n->disk.snapshot = (uint8_t)index;
     struct raft_snapshot snapshot = snapshot_of(&n->log, index);
     struct raft_event event = {.type = RAFT_COMPACTED, .now_us = NOW_US, .snapshot = &snapshot};
-    EXPECT(s, step(s, &event, NULL) == 0, "applied entries can be compacted");
+    EXPECT(s, step(s, &event, nullptr) == 0, "applied entries can be compacted");
     return 0;
 }
 
@@ -462,7 +462,7 @@ static int install(struct scratch *s, const struct message *m)
         n->disk.snapshot = (uint8_t)index;
         struct raft_event event = {
             .type = RAFT_SNAPSHOT_INSTALLED, .now_us = NOW_US, .snapshot = &snapshot};
-        EXPECT(s, step(s, &event, NULL) == 0, "a snapshot that was sent can be installed");
+        EXPECT(s, step(s, &event, nullptr) == 0, "a snapshot that was sent can be installed");
     }
     send_result(s, m);
     return 0;
@@ -476,7 +476,7 @@ static int sent(struct scratch *s, raft_id peer, bool success, raft_index index)
                                .peer = peer,
                                .ok = success,
                                .snapshot = &snapshot};
-    EXPECT(s, step(s, &event, NULL) == 0,
+    EXPECT(s, step(s, &event, nullptr) == 0,
            "the core accepts the result of a snapshot that it requested");
     return 0;
 }
@@ -525,7 +525,7 @@ static void load(struct scratch *s, uint32_t node)
     s->sent_count = 0;
     s->heir_chosen = 0;
     s->nothing = s->cut = false;
-    s->violation = NULL;
+    s->violation = nullptr;
 }
 
 /* A failed assertion in the core counts as a violation. The hook jumps back to the start of the
@@ -538,7 +538,7 @@ void step_assertion_failed(void *argument, const char *text)
     (void)text;
     if (!landing)
         return;
-    check_set_hook(step_assertion_failed, NULL);
+    check_set_hook(step_assertion_failed, nullptr);
     longjmp(*landing, 1);
 }
 
@@ -559,7 +559,7 @@ static void run(struct scratch *s, uint32_t node, uint32_t event)
         tell(s);
         memset(s->core, 0, raft_size());
     }
-    landing = NULL;
+    landing = nullptr;
 }
 
 const struct result *step_node(struct scratch *s, uint32_t node, uint32_t event)
@@ -572,7 +572,7 @@ const struct result *step_node(struct scratch *s, uint32_t node, uint32_t event)
     struct result *o = s->outcome;
     o->nothing = s->nothing && !s->violation; /* even a refused event may cause a violation */
     o->cut = s->cut;
-    o->violation = s->cut ? NULL : s->violation;
+    o->violation = s->cut ? nullptr : s->violation;
     o->node = node;
     o->count = 0;
     o->hands_over_to = (uint8_t)s->heir_chosen;
@@ -621,7 +621,7 @@ char *step_trace(struct scratch *s, uint32_t node, uint32_t event)
     buf_init(&b, TRACE_BYTES_MAX);
     s->trace = &b;
     run(s, node, event);
-    s->trace = NULL;
+    s->trace = nullptr;
     return text_of(&b);
 }
 

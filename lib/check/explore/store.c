@@ -132,7 +132,7 @@ struct store *store_new(const struct symmetry *symmetry, atomic_uint_fast64_t *m
     struct store *s = mem_zalloc(sizeof(*s));
     s->symmetry = symmetry;
     s->memory = memory;
-    pthread_mutex_init(&s->lock, NULL);
+    pthread_mutex_init(&s->lock, nullptr);
     add_table(s);
     return s;
 }
@@ -285,7 +285,7 @@ uint32_t store_add_node(struct store *s, const struct node *n, const struct raft
 {
     struct bytes b;
     struct digest hashes[PERMUTATIONS_MAX];
-    node_put(&b, n, core, NULL);
+    node_put(&b, n, core, nullptr);
     hashes[0] = digest_bytes(b.data, b.len, 1);
     pthread_mutex_lock(&s->lock);
     if (4 * (s->nodes.count + 1) > 3 * s->nodes.index_size)
@@ -314,7 +314,7 @@ uint32_t store_add_message(struct store *s, const struct message *m)
 {
     struct bytes b;
     struct digest hashes[PERMUTATIONS_MAX];
-    message_put(&b, m, NULL);
+    message_put(&b, m, nullptr);
     hashes[0] = digest_bytes(b.data, b.len, 2);
     pthread_mutex_lock(&s->lock);
     if (4 * (s->messages.count + 1) > 3 * s->messages.index_size)
@@ -371,7 +371,7 @@ const struct result *store_find_step(const struct store *s, uint64_t key)
         if (found)
             return slot->outcome;
     }
-    return NULL;
+    return nullptr;
 }
 
 const struct result *store_add_step(struct store *s, uint64_t key, const struct result *o)

@@ -236,7 +236,7 @@ static bool turn(struct judge *j, uint32_t k, uint64_t steps, uint64_t *bytes)
         search_why(s, j->report->why);
     *bytes -= search_bytes(s);
     search_free(s);
-    j->searches[k] = NULL;
+    j->searches[k] = nullptr;
     j->searched[k] = UINT32_MAX;
     j->report->parts[METHOD_SEARCH]++;
     if (v == VERDICT_LINEARIZABLE)

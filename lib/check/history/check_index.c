@@ -64,7 +64,7 @@ static const struct index_write *write_at(const struct index_check *c, uint32_t 
                                           uint64_t version)
 {
     uint32_t behind = index_write_behind(c, key, version);
-    return behind > 0 && c->writes[behind - 1].key == key ? &c->writes[behind - 1] : NULL;
+    return behind > 0 && c->writes[behind - 1].key == key ? &c->writes[behind - 1] : nullptr;
 }
 
 /* Returns the place of the key's next write after a version, or UINT64_MAX if there is none. */
@@ -156,7 +156,7 @@ static bool want_before(struct index_check *c, uint32_t i, uint32_t value)
 static bool want_there(struct index_check *c, uint32_t i)
 {
     uint32_t key = c->writes[i].key;
-    const struct index_unknown *first = NULL;
+    const struct index_unknown *first = nullptr;
     for (uint32_t k = 0; k < c->unknown_count && !c->writes[i].explained; k++) {
         const struct index_unknown *u = &c->unknown[k];
         bool writes = u->value != 0 && u->kind != HISTORY_APPEND;
@@ -205,7 +205,7 @@ static const struct history_item *item_of(const struct index_check *c,
     for (uint32_t i = 0; i < op->item_count; i++)
         if (c->part->history->items[op->items + i].key == key)
             return &c->part->history->items[op->items + i];
-    return NULL;
+    return nullptr;
 }
 
 static int index_order(const void *a, const void *b, void *argument)
@@ -296,7 +296,7 @@ static enum history_verdict replay(struct index_check *c)
         if (op->kind == HISTORY_CAS && before != op->expect && want_before(c, i, op->expect))
             continue;
         if (op->kind == HISTORY_CAS && before != op->expect)
-            return contradiction(c, w->key, believed(first ? NULL : w - 1, op->expect), op,
+            return contradiction(c, w->key, believed(first ? nullptr : w - 1, op->expect), op,
                                  "succeeded, but the key had a different value at its log index");
         if (existed == HISTORY_EXISTED && before == 0 && want_there(c, i))
             continue;
@@ -421,7 +421,7 @@ static enum history_verdict place_get(struct index_check *c, const struct histor
 static enum history_verdict check_scan(struct index_check *c, const struct history_operation *op)
 {
     const struct history_part *p = c->part;
-    const struct history_item *items = op->item_count > 0 ? p->history->items + op->items : NULL;
+    const struct history_item *items = op->item_count > 0 ? p->history->items + op->items : nullptr;
     uint32_t from, to, next = 0, found = 0;
     keys_with_prefix(p->history, p->keys, p->key_count, op->key, &from, &to);
     for (uint32_t k = from; k < to; k++) {
@@ -501,7 +501,7 @@ static enum history_verdict sweep(struct index_check *c)
     uint64_t *returns = part_returns(p, &return_count);
     uint64_t low = 0;
     uint64_t *lows =
-        index_spans_shards(p) ? mem_calloc(p->key_count + UINT64_C(1), sizeof(*lows)) : NULL;
+        index_spans_shards(p) ? mem_calloc(p->key_count + UINT64_C(1), sizeof(*lows)) : nullptr;
     enum history_verdict v = VERDICT_LINEARIZABLE;
     for (uint32_t i = 0; i < p->count && v == VERDICT_LINEARIZABLE; i++) {
         if (index_stops(c, i)) {

@@ -179,7 +179,7 @@ static const char *missing_of(const struct history_event *e)
         return "expect";
     if (e->kind == HISTORY_BATCH && !e->has_items)
         return "ops";
-    return NULL;
+    return nullptr;
 }
 
 static int invoke(struct history *h, const struct history_event *e, struct history_process *process,

@@ -277,21 +277,21 @@ static struct index_unknown *writer_of(struct index_check *c, const struct obser
     for (; same_unknown(c, first, o->key, o->value); first++)
         if (!first->placed && first->kind != HISTORY_APPEND)
             return first;
-    return NULL;
+    return nullptr;
 }
 
 /* Returns the first unplaced append that may have produced the observed value, or NULL. */
 static struct index_unknown *appender_of(struct index_check *c, const struct observation *o)
 {
     if (!c->appends_unknown)
-        return NULL;
+        return nullptr;
     for (uint32_t i = 0; i < c->unknown_count; i++) {
         struct index_unknown *u = &c->unknown[i];
         if (u->key == o->key && !u->placed && u->kind == HISTORY_APPEND &&
             value_ends_with(c->part->history, o->value, u->value))
             return u;
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Places unknown writes at the versions that were read. It is called first for the values that
@@ -302,7 +302,7 @@ static enum history_verdict place_unknown(struct index_check *c, const struct ob
     for (uint32_t i = 0; i < o->count; i++) {
         if (index_stops(c, i))
             return VERDICT_OPEN;
-        const struct observation *seen = &o->list[i], *before = i > 0 ? seen - 1 : NULL;
+        const struct observation *seen = &o->list[i], *before = i > 0 ? seen - 1 : nullptr;
         if ((seen->value == 0) != absent || (absent && is_written(c, seen->key, seen->version)))
             continue;
         if (before && before->version == seen->version && before->key == seen->key)

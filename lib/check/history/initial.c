@@ -84,7 +84,7 @@ const struct history_operation *history_initial_witness(const struct history_par
     for (uint32_t i = 0; i < p->count; i++) {
         const struct history_operation *op = &p->history->operations[p->ops[i]];
         if (op->outcome == HISTORY_OK && (op->kind == HISTORY_GET || op->kind == HISTORY_CAS))
-            return needs_initial_value(p, op) ? op : NULL;
+            return needs_initial_value(p, op) ? op : nullptr;
     }
-    return NULL;
+    return nullptr;
 }

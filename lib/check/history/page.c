@@ -84,7 +84,7 @@ static void put_briefly(struct page *g, const struct history_operation *op)
     bool keyless = g->part->key_count == 1 && op->kind != HISTORY_BATCH;
     brief.version = brief.index = 0;
     brief.key = keyless ? 0 : op->key;
-    const char *text = text_of(g, &brief), *key = keyless ? strstr(text, no_key) : NULL;
+    const char *text = text_of(g, &brief), *key = keyless ? strstr(text, no_key) : nullptr;
     fputs("<code>", g->out);
     if (key)
         html_put_slice(g->out, slice_of(text, (size_t)(key - text)));
@@ -144,7 +144,7 @@ static const struct history_operation *find_witness(const struct page *g, const 
             value_after(op) != s->value && later && op->ret < bad->call)
             return op;
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Finds an append that is missing from a get's result, although it had returned and no write can
@@ -155,7 +155,7 @@ static const struct history_operation *find_missed(const struct page *g)
     const struct intern *values = &g->part->history->values;
     uint32_t replaced = 0;
     if (bad->kind != HISTORY_GET)
-        return NULL;
+        return nullptr;
     for (uint32_t i = 0; i < g->part->count; i++) {
         const struct history_operation *op = operation(g, g->part->ops[i]);
         if (op->call < bad->ret && !history_is_read(op) && op->kind != HISTORY_APPEND)
@@ -171,7 +171,7 @@ static const struct history_operation *find_missed(const struct page *g)
         if (!memmem(read.data, read.len, added.data, added.len))
             return op;
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Describes what went wrong with the impossible operation. Sets *witness to the operation that
@@ -192,7 +192,7 @@ static const char *diagnose(const struct page *g, const struct history_operation
 
 static void put_sentence(struct page *g)
 {
-    const struct history_operation *witness = NULL;
+    const struct history_operation *witness = nullptr;
     if (!g->impossible) {
         fputs("No order of these operations explains all their answers", g->out);
         return;
@@ -309,7 +309,7 @@ static void put_bars(struct page *g, const char *name, const uint32_t *ops, uint
     fprintf(g->out,
             "<div class=\"scroll%s\"><div class=\"time %s\" style=\"grid-template-columns:"
             "var(--names) repeat(%" PRIu32 ",auto)%s\">\n",
-            g->proof ? " from-end" : "", name, grid->position_count - (g->impossible != NULL),
+            g->proof ? " from-end" : "", name, grid->position_count - (g->impossible != nullptr),
             g->impossible ? " 1rem" : "");
     for (uint32_t i = 0; i < grid->process_count; i++)
         fprintf(g->out,
@@ -329,7 +329,7 @@ static void put_bars(struct page *g, const char *name, const uint32_t *ops, uint
 static uint32_t put_last(struct page *g, const char *name, const uint32_t *ops, uint32_t count)
 {
     uint32_t chosen[BARS_MAX], first = BARS_MAX;
-    uint32_t space = BARS_MAX - (g->impossible != NULL);
+    uint32_t space = BARS_MAX - (g->impossible != nullptr);
     for (uint32_t i = count; i-- > 0;) {
         const struct history_operation *op = operation(g, ops[i]);
         if (op == g->impossible || (space > 0 && op->call < g->until)) {

@@ -255,7 +255,7 @@ static const char *unsafe(const struct situation *before, const struct situation
             c->side.parted != other->side.parted)
             return "a deposed cluster is wrong about the writes that were lost";
     }
-    return owners > 1 ? "two clusters own the keys without a promotion" : NULL;
+    return owners > 1 ? "two clusters own the keys without a promotion" : nullptr;
 }
 
 /* Lets fresh messages flow until they change nothing. Returns false if that never happens. */
@@ -283,7 +283,7 @@ static const char *stuck(struct situation s)
     for (int i = 0; i < CLUSTERS; i++) {
         const struct cluster *c = &s.clusters[i], *other = &s.clusters[!i];
         if (other->side.revision == 0)
-            return NULL;
+            return nullptr;
         if (c->side.role == MIRROR_SEALED && other->side.bound && !is_broken(c, &other->side))
             return "a switch does not end although messages flow";
         if (c->side.role == MIRROR_PROMOTED)
@@ -294,7 +294,7 @@ static const char *stuck(struct situation s)
     }
     if (owners == 0)
         return "no cluster takes writes although messages flow";
-    return owners > 1 && !independent ? "two owners remain although messages flow" : NULL;
+    return owners > 1 && !independent ? "two owners remain although messages flow" : nullptr;
 }
 
 /* ---- the search ---- */

@@ -52,8 +52,8 @@ static struct arguments etcd_arguments(const struct node *n)
     arguments_add(&a, text("--initial-advertise-peer-urls=%s", peers));
     arguments_add(&a, text("--listen-client-urls=%s,%s", client, n->url));
     arguments_add(&a, text("--advertise-client-urls=%s", client));
-    arguments_add(&a, one_in(&p, 2) ? "--watch-progress-notify-interval=1s" : NULL);
-    arguments_add(&a, one_in(&p, 4) ? "--metrics=extensive" : NULL);
+    arguments_add(&a, one_in(&p, 2) ? "--watch-progress-notify-interval=1s" : nullptr);
+    arguments_add(&a, one_in(&p, 4) ? "--metrics=extensive" : nullptr);
     if (world.plan.retention_ms > 0)
         arguments_add(&a,
                       text("--auto-compaction-retention=%" PRIu64 "ms", world.plan.retention_ms));
@@ -84,25 +84,25 @@ static struct arguments node_arguments(const struct node *n)
     arguments_add(&a, text("--host=10.0.0.%u", n->host->number));
     arguments_add(&a, text("--grpc-port=%d", PORT_GRPC));
     arguments_add(&a, text("--etcd-port=%d", PORT_ETCD));
-    arguments_add(&a, plan->without_zones ? NULL : text("--zone=%s", node_zone(n)));
+    arguments_add(&a, plan->without_zones ? nullptr : text("--zone=%s", node_zone(n)));
     arguments_add(&a, text("--data-format=%u", plan->format));
     arguments_add(&a, text("--election-timeout=%" PRIu64 "ms", plan->election_ms));
     arguments_add(&a, text("--heartbeat-interval=%" PRIu64 "ms", plan->election_ms / 5));
     arguments_add(&a, text("--io-threads=%" PRIu64, ONE_OF(p, 0, 0, 0, 1, 2)));
-    const char *mode = one_in(p, 4) ? "--read-mode=lease" : NULL;
+    const char *mode = one_in(p, 4) ? "--read-mode=lease" : nullptr;
     arguments_add(&a, plan->reads_stale ? "--read-mode=stale" : mode);
     arguments_add(&a, text("--heal=%s", plan->heal));
     arguments_add(&a, text("--heal-limit=%u", world.heal_limit ? world.heal_limit : HEAL_LIMIT));
     if (plan->scrub_ms > 0)
         arguments_add(&a, text("--scrub-interval=%" PRIu64 "ms", plan->scrub_ms));
-    arguments_add(&a, plan->keeps_slow_leader ? "--hand-over=off" : NULL);
-    arguments_add(&a, plan->injects ? "--enable-faults" : NULL);
-    arguments_add(&a, plan->audit ? text("--audit-log=%s.audit", name) : NULL);
+    arguments_add(&a, plan->keeps_slow_leader ? "--hand-over=off" : nullptr);
+    arguments_add(&a, plan->injects ? "--enable-faults" : nullptr);
+    arguments_add(&a, plan->audit ? text("--audit-log=%s.audit", name) : nullptr);
     if (plan->tls) {
         arguments_add(&a, "--tls-cert=tls/node.crt");
         arguments_add(&a, "--tls-key=tls/node.key");
         arguments_add(&a, "--tls-ca=tls/ca.crt");
-        arguments_add(&a, plan->certificates ? "--tls-client-ca=tls/ca.crt" : NULL);
+        arguments_add(&a, plan->certificates ? "--tls-client-ca=tls/ca.crt" : nullptr);
     }
     limits_add_options(&a, p);
     if (plan->layout == LAYOUT_SPACE)

@@ -69,7 +69,7 @@ void coverage_init(void)
 const char *nodes_situation(size_t number, enum layout layout, bool *required)
 {
     if (number >= json_object_size(numbers))
-        return NULL;
+        return nullptr;
     *required =
         layout == LAYOUT_ANY ? situations[number].required : situations[number].layout == layout;
     return situations[number].name;

@@ -18,7 +18,7 @@ enum { RESTART_US = 500000, STARTING_US = 500000, DRIFT_PPM = 4000, ZONES = 3 };
 struct node *node_current(void)
 {
     struct node *n = os_owner();
-    return n >= world.nodes && n < world.nodes + NODES_MAX ? n : NULL;
+    return n >= world.nodes && n < world.nodes + NODES_MAX ? n : nullptr;
 }
 
 bool node_runs(const struct node *n)
@@ -64,7 +64,7 @@ static void on_output(void *node, int fd, const char *line)
         violated(PROMISE_PROGRESS, ALL_KEYS, "a range was left without an owner: %s: %s",
                  n->host->name, after_time);
     if (strstr(line, " state state="))
-        note_leadership(n, strstr(line, " state=leader ") != NULL);
+        note_leadership(n, strstr(line, " state=leader ") != nullptr);
     if (strstr(line, " serving what=")) {
         n->served_start = n->starts;
         n->served_wipes = damage_of(n)->wipes;
@@ -72,7 +72,7 @@ static void on_output(void *node, int fd, const char *line)
     if (world.plan.layout == LAYOUT_CONVERSION)
         conversion_logged(n, line);
     repairs_logged(n, line);
-    n->abandons |= strstr(line, " audit incomplete ") != NULL;
+    n->abandons |= strstr(line, " audit incomplete ") != nullptr;
     last_lines[n - world.nodes] = text("%s", after_time);
     bool notable = strncmp(after_time, "info", 4) == 0
                        ? strstr(after_time, "state=leader") || strstr(after_time, "configuration")
@@ -137,7 +137,7 @@ static void spawn(struct node *n)
 {
     const struct arguments a = node_command_line(n);
     note_start(n);
-    n->running = NULL;
+    n->running = nullptr;
     n->stopping = n->abandons = n->host->sync_fails = n->host->sync_failed = false;
     n->restart_at = 0;
     n->usage = (struct os_usage){0};

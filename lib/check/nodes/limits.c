@@ -47,10 +47,10 @@ enum setting { BY_DEFAULT, BY_OPTION, BY_MEMBER, BY_REPLICA, BY_MACHINE };
 #define MOVE(field)    DEFAULT("move_page." #field, shard_page_limits_default, field)
 #define MIRROR(field)  DEFAULT("mirror_page." #field, mirror_page_limits_default, field)
 #define VARIABLE(name) #name, BY_DEFAULT, &wrap_##name##_default, 0, sizeof(wrap_##name##_default)
-#define MEMBER(field)  #field, BY_MEMBER, NULL, FIELD(struct member_options, field)
-#define REPLICA(field) #field, BY_REPLICA, NULL, FIELD(struct replica_options, field)
-#define MACHINE(field) #field, BY_MACHINE, NULL, FIELD(struct machine_options, field)
-#define OPTION(name)   name, BY_OPTION, NULL, 0, 0
+#define MEMBER(field)  #field, BY_MEMBER, nullptr, FIELD(struct member_options, field)
+#define REPLICA(field) #field, BY_REPLICA, nullptr, FIELD(struct replica_options, field)
+#define MACHINE(field) #field, BY_MACHINE, nullptr, FIELD(struct machine_options, field)
+#define OPTION(name)   name, BY_OPTION, nullptr, 0, 0
 
 static const struct limit {
     const char *name;
@@ -257,7 +257,7 @@ void limits_choose(void)
     wrap_log_page_bytes_default = real_log_page_bytes_default;
     wrap_log_object_bytes_default = real_log_object_bytes_default;
     wrap_base_part_bytes_default = real_base_part_bytes_default;
-    set_fields(BY_DEFAULT, NULL, NULL);
+    set_fields(BY_DEFAULT, nullptr, nullptr);
     os_disk_crowded = enlarge_segments;
     EACH_LIMIT(l) {
         if (!choice_of(l)->small)

@@ -30,7 +30,7 @@ void thread_ends(void)
 static void await_that(enum promise promise, const char *(*obstacle)(void))
 {
     uint64_t began = os_now();
-    for (const char *why; (why = obstacle()) != NULL; os_sleep(POLL_US))
+    for (const char *why; (why = obstacle()) != nullptr; os_sleep(POLL_US))
         if (os_now() > patience_from(began))
             violated(promise, ALL_KEYS, "%d s after the last fault, %s", PATIENCE_S, why);
 }
@@ -57,12 +57,12 @@ static const char *without_leader(void)
     EACH_NODE(n)
         if (!node_has_served(n))
             return text("%s does not serve", n->host->name);
-    return NULL;
+    return nullptr;
 }
 
 static const char *unconverted(void)
 {
-    return *cluster_urls(NULL) ? NULL : "no member has converted etcd's data";
+    return *cluster_urls(nullptr) ? nullptr : "no member has converted etcd's data";
 }
 
 static void start_faults(void)
@@ -70,7 +70,7 @@ static void start_faults(void)
     world.began = os_now();
     world.healed_at = OS_NEVER;
     world.busy++;
-    os_thread(faults_run, NULL);
+    os_thread(faults_run, nullptr);
 }
 
 /* The faults of a conversion begin before it, and the clients as soon as one member serves. */
@@ -95,7 +95,7 @@ static void start_items(void)
     if (plan->layout != LAYOUT_CONVERSION)
         start_faults();
     world.busy += plan->clients + 1;
-    os_thread(operator_run, NULL);
+    os_thread(operator_run, nullptr);
     floods_start();
     scripted_clients_start();
     for (unsigned i = 0; i < plan->clients; i++) {
@@ -114,7 +114,7 @@ static void start_items(void)
 static const char *unsettled(void)
 {
     EACH_CLUSTER(c) {
-        const struct commit *x = c->stopped || c->superseded ? NULL : cluster_latest(c);
+        const struct commit *x = c->stopped || c->superseded ? nullptr : cluster_latest(c);
         if (x && c->moving)
             return text("the move of cluster %c has not ended", c->name);
         if (x && x->after->owned && x->after->lease_count > 0)
@@ -123,7 +123,7 @@ static const char *unsettled(void)
             if (present(x->after->rows[k]) && x->after->rows[k]->lease)
                 return text("%s has outlasted its lease", key_name(k));
     }
-    return NULL;
+    return nullptr;
 }
 
 static const char *member_behind(void)
@@ -139,7 +139,7 @@ static const char *member_behind(void)
             return text("%s has applied only entry %" PRIu64 " of %" PRIu64, n->host->name,
                         n->applied, wanted[c->number]);
     }
-    return NULL;
+    return nullptr;
 }
 
 /* A source that lacks space gives up the history that its standby needs. */
@@ -157,7 +157,7 @@ static const char *standby_behind(void)
             if (truth_head(k) && truth_head(k)->version > cluster_latest(c)->version)
                 return text("the standby %c lacks the last change of %s", c->name, key_name(k));
     }
-    return NULL;
+    return nullptr;
 }
 
 static json_t *lock_request(int key, int ttl_ms, int wait_ms)
@@ -183,7 +183,7 @@ static void recall_writes(void)
         call->keys = KEY(key_number(key));
         call->stale = true;
         call->own_write = write;
-        prober.node = NULL;
+        prober.node = nullptr;
         call_attempt(&prober, call);
         left--;
     }
@@ -249,7 +249,7 @@ static const char *metric_of(const struct node *n, const char *name)
     while (stream_advance(s, os_now() + OS_S))
         continue;
     return s->status == 200 && s->complete ? strstr((const char *)s->body.data, text("\n%s ", name))
-                                           : NULL;
+                                           : nullptr;
 }
 
 static const char *call_outlasts_client(void)
@@ -262,12 +262,12 @@ static const char *call_outlasts_client(void)
         for (size_t i = 0; i < COUNT(gauges); i++) {
             const char *line =
                 strstr((const char *)prober.stream.body.data, text("\n%s ", gauges[i]));
-            if (line && strtod(strchr(line, ' '), NULL) != 0)
+            if (line && strtod(strchr(line, ' '), nullptr) != 0)
                 return text("%s still counts %s, although no client is left", n->host->name,
                             gauges[i]);
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 void nodes_stop(void)
@@ -290,7 +290,7 @@ void run_seed(void)
     client_init(&prober, "prober");
     prober.patient = true;
     operator_prepare();
-    os_thread(budget_watch, NULL);
+    os_thread(budget_watch, nullptr);
     start_clusters();
     versions_advance(&prober);
     operator_set_up();

@@ -61,8 +61,8 @@ int nodes_init(struct nodes_programs *programs, struct err *err)
     const struct sigaction action = {.sa_handler = on_signal};
     if (!parent || !*parent)
         parent = access("/dev/shm", W_OK) == 0 ? "/dev/shm" : "/tmp";
-    jobs = mmap(NULL, JOBS_MAX * sizeof(*jobs), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS,
-                -1, 0);
+    jobs = mmap(nullptr, JOBS_MAX * sizeof(*jobs), PROT_READ | PROT_WRITE,
+                MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     if (jobs == MAP_FAILED)
         return err_errno(err, ERR_IO, errno, "cannot allocate shared memory");
     struct rlimit files;
@@ -70,9 +70,9 @@ int nodes_init(struct nodes_programs *programs, struct err *err)
         return err_set(err, ERR_IO, "a run needs %d open files; raise ulimit -n", DESCRIPTORS);
     if (temp_dir_make(parent, "raftkv-sim.", top, sizeof(top), err) != 0)
         return ERR_IO;
-    sigaction(SIGINT, &action, NULL);
-    sigaction(SIGTERM, &action, NULL);
-    sigaction(SIGHUP, &action, NULL);
+    sigaction(SIGINT, &action, nullptr);
+    sigaction(SIGTERM, &action, nullptr);
+    sigaction(SIGHUP, &action, nullptr);
     world.programs = programs;
     coverage_init();
     return 0;
@@ -80,7 +80,7 @@ int nodes_init(struct nodes_programs *programs, struct err *err)
 
 void nodes_release(void)
 {
-    temp_dir_erase(top, NULL);
+    temp_dir_erase(top, nullptr);
     if (interrupted) {
         signal(interrupted, SIG_DFL);
         raise(interrupted);
@@ -91,7 +91,7 @@ void nodes_release(void)
 
 _Noreturn static void run_child(struct job *j, const struct nodes_setup *setup)
 {
-    static char *no_variables[] = {NULL};
+    static char *no_variables[] = {nullptr};
     struct rlimit files;
     environ = no_variables;
     setenv("RAFTKV_TEST_BRIEF_LISTENING", "1", true); /* so that some calls come late */
@@ -125,7 +125,7 @@ _Noreturn static void run_child(struct job *j, const struct nodes_setup *setup)
 static int start(struct job *j, const struct nodes_setup *setup, struct err *err)
 {
     *j = (struct job){.seed = setup->seed};
-    fflush(NULL);
+    fflush(nullptr);
     pid_t pid = sim_fork();
     if (pid == 0)
         run_child(j, setup);
@@ -153,7 +153,7 @@ static int reap(struct job **out, uint64_t *cpu_us, struct err *err)
     struct statfs disk; /* statvfs is simulated */
     bool lacks_space =
         statfs(top, &disk) == 0 && disk.f_bavail * (uint64_t)disk.f_bsize < FREE_BYTES_MIN;
-    temp_dir_erase(directory_of(j), NULL);
+    temp_dir_erase(directory_of(j), nullptr);
     *cpu_us += (uint64_t)(used.ru_utime.tv_sec + used.ru_stime.tv_sec) * OS_S +
                (uint64_t)(used.ru_utime.tv_usec + used.ru_stime.tv_usec);
     int signum = WIFSIGNALED(status) ? WTERMSIG(status) : 0;
@@ -219,7 +219,7 @@ int nodes_run_series(const struct nodes_series *series, struct nodes_setup *setu
         }
         if (running == 0)
             break;
-        int ended = reap(&j, &totals->cpu_us, code ? NULL : err);
+        int ended = reap(&j, &totals->cpu_us, code ? nullptr : err);
         code = code ? code : ended;
         add_up(totals, &j->result);
         if (j->result.broken && series->goes_on) {

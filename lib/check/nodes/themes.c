@@ -176,7 +176,7 @@ static bool is_known(const char *name)
 {
     const char *situation;
     bool required;
-    for (size_t i = 0; (situation = nodes_situation(i, LAYOUT_ANY, &required)) != NULL; i++) {
+    for (size_t i = 0; (situation = nodes_situation(i, LAYOUT_ANY, &required)) != nullptr; i++) {
         const char *colon = strstr(situation, ": "), *answer = strstr(situation, "answer to ");
         if (colon ? strcmp(colon + strlen(": "), name) == 0
                   : answer && strstr(answer, text(" to %s over ", name)))

@@ -83,7 +83,7 @@ const char *json_shown(const json_t *j)
     json_t *copy = json_deep_copy(j);
     shorten(copy);
     const char *shown =
-        copy ? json_dumps(copy, JSON_COMPACT | JSON_ENCODE_ANY | JSON_SORT_KEYS) : NULL;
+        copy ? json_dumps(copy, JSON_COMPACT | JSON_ENCODE_ANY | JSON_SORT_KEYS) : nullptr;
     json_decref(copy);
     return shown ? shown : "nothing";
 }

@@ -91,7 +91,7 @@ REPLACE(int, nanosleep, const struct timespec *pause, struct timespec *left)
 REPLACE(int, usleep, useconds_t us)
 {
     const struct timespec pause = {.tv_sec = us / MILLION, .tv_nsec = (long)(us % MILLION) * 1000};
-    return replace_nanosleep(&pause, NULL);
+    return replace_nanosleep(&pause, nullptr);
 }
 
 /* ---- chance ---- */
@@ -125,5 +125,5 @@ void clocks_start(void)
     prng_seed(&openssl_prng, os.options.seed);
     RAND_set_rand_method(&method);
     json_object_seed(1);
-    sqlite3_test_control(SQLITE_TESTCTRL_PRNG_SEED, 1, NULL);
+    sqlite3_test_control(SQLITE_TESTCTRL_PRNG_SEED, 1, nullptr);
 }

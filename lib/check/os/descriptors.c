@@ -50,7 +50,7 @@ REPLACE(int, poll, struct pollfd *fds, nfds_t count, int timeout_ms)
 {
     if (!os.current) {
         struct timespec timeout = {timeout_ms / 1000, timeout_ms % 1000 * 1000000L};
-        return (int)syscall(SYS_ppoll, fds, count, timeout_ms < 0 ? NULL : &timeout, NULL, 0);
+        return (int)syscall(SYS_ppoll, fds, count, timeout_ms < 0 ? nullptr : &timeout, nullptr, 0);
     }
     uint64_t until = timeout_ms < 0 ? OS_NEVER : clock_after((uint64_t)timeout_ms * OS_MS);
     for (;;) {

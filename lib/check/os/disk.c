@@ -79,7 +79,7 @@ static void forget(struct dirty *d)
 {
     if (!d)
         return;
-    for (struct undo *u; (u = SLIST_FIRST(&d->undos)) != NULL; free(u))
+    for (struct undo *u; (u = SLIST_FIRST(&d->undos)) != nullptr; free(u))
         SLIST_REMOVE_HEAD(&d->undos, link);
     LIST_REMOVE(d, link);
     close(d->fd);
@@ -319,7 +319,7 @@ int disk_copy(int from, const char *path)
     off_t offset = 0;
     ASSERT(to >= 0);
     while (st.st_blocks > 0 && offset < st.st_size)
-        ASSERT(copy_file_range(from, &offset, to, NULL, (size_t)st.st_size, 0) > 0);
+        ASSERT(copy_file_range(from, &offset, to, nullptr, (size_t)st.st_size, 0) > 0);
     ASSERT(syscall(SYS_ftruncate, to, st.st_size) == 0);
     return to;
 }

@@ -37,7 +37,7 @@ int disk_open(int dir, const char *path, int flags, unsigned mode)
 void disk_walk(const char *directory, disk_visit *visit, void *argument)
 {
     struct dirent **entries;
-    int count = scandir(directory, &entries, NULL, alphasort);
+    int count = scandir(directory, &entries, nullptr, alphasort);
     for (int i = 0; i < count; i++) {
         char path[PATH_MAX];
         struct stat st;
@@ -131,7 +131,7 @@ WRAP(DIR *, opendir, const char *path)
         return dir;
     struct listing *l = os_alloc(sizeof(*l));
     l->dir = dir;
-    l->count = scandir(path, &l->entries, NULL, alphasort);
+    l->count = scandir(path, &l->entries, nullptr, alphasort);
     ASSERT(l->count >= 0);
     LIST_INSERT_HEAD(&listings, l, link);
     return dir;
@@ -140,7 +140,7 @@ WRAP(DIR *, opendir, const char *path)
 WRAP(struct dirent *, readdir, DIR *dir)
 {
     struct listing *l = listing_of(dir);
-    return !l ? real_readdir(dir) : l->next < l->count ? l->entries[l->next++] : NULL;
+    return !l ? real_readdir(dir) : l->next < l->count ? l->entries[l->next++] : nullptr;
 }
 
 WRAP(int, closedir, DIR *dir)
@@ -175,8 +175,8 @@ static void record(int from_dir, const char *from, int to_dir, const char *to, i
     if (!disk_is_recorded())
         return;
     struct name_change *c = os_alloc(sizeof(*c));
-    c->from = from ? absolute(from_dir, from) : NULL;
-    c->to = to ? absolute(to_dir, to) : NULL;
+    c->from = from ? absolute(from_dir, from) : nullptr;
+    c->to = to ? absolute(to_dir, to) : nullptr;
     c->removed = removed;
     LIST_INSERT_HEAD(&changes[os_host()->number], c, link);
     if (is_temporary(to ? c->to : c->from))
@@ -194,7 +194,7 @@ static int open_file(int dir, const char *path, int flags, va_list more)
          empties = existed && flags & O_TRUNC && S_ISREG(st.st_mode);
     int fd = disk_open(dir, path, flags & ~O_TRUNC, mode);
     if (fd >= 0 && !existed)
-        record(0, NULL, dir, path, -1);
+        record(0, nullptr, dir, path, -1);
     if (fd >= 0 && empties)
         ASSERT(ftruncate(fd, 0) == 0);
     return fd;
@@ -226,7 +226,7 @@ WRAP(int, mkdir, const char *path, mode_t mode)
 {
     int code = real_mkdir(path, mode);
     if (code == 0)
-        record(0, NULL, AT_FDCWD, path, -1);
+        record(0, nullptr, AT_FDCWD, path, -1);
     return code;
 }
 
@@ -257,12 +257,12 @@ static int move(int from_dir, const char *from, int to_dir, const char *to)
 
 WRAP(int, unlinkat, int dir, const char *path, int flags)
 {
-    return flags ? real_unlinkat(dir, path, flags) : move(dir, path, 0, NULL);
+    return flags ? real_unlinkat(dir, path, flags) : move(dir, path, 0, nullptr);
 }
 
 REPLACE(int, unlink, const char *path)
 {
-    return move(AT_FDCWD, path, 0, NULL);
+    return move(AT_FDCWD, path, 0, nullptr);
 }
 
 WRAP(int, renameat, int from_dir, const char *from, int to_dir, const char *to)
@@ -283,7 +283,7 @@ const char *disk_names_renamed(const struct os_host *h)
     LIST_FOREACH(c, &changes[h->number], link)
     if (c->from && c->to)
         return strrchr(c->from, '/') + 1;
-    return NULL;
+    return nullptr;
 }
 
 void disk_names_sync(const struct os_host *h, int fd)
@@ -308,7 +308,7 @@ static void delete_entry(void *unused UNUSED, const char *path, const struct sta
 
 void os_disk_erase(const char *path)
 {
-    disk_walk(path, delete_entry, NULL);
+    disk_walk(path, delete_entry, nullptr);
     remove(path);
 }
 

@@ -53,8 +53,8 @@ void disk_sectors_move(const struct os_host *h, ino_t from, const char *path)
 /* Returns the first sector of the calling process's host, unless `fd` is no file. */
 static struct sector *first_for(int fd, struct stat *st)
 {
-    struct sector *s = os.current ? LIST_FIRST(&sectors[os_host()->number]) : NULL;
-    return s && fstat(fd, st) == 0 && S_ISREG(st->st_mode) ? s : NULL;
+    struct sector *s = os.current ? LIST_FIRST(&sectors[os_host()->number]) : nullptr;
+    return s && fstat(fd, st) == 0 && S_ISREG(st->st_mode) ? s : nullptr;
 }
 
 void disk_sectors_replace(int fd, off_t offset, off_t end)

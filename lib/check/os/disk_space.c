@@ -48,7 +48,7 @@ void disk_space_delete(const struct stat *file)
 void disk_space_close(int fd)
 {
     if (fd >= 0 && fd < OS_FIRST_FD)
-        deleted[fd].host = NULL;
+        deleted[fd].host = nullptr;
 }
 
 void disk_space_end(const struct os_host *h)

@@ -27,7 +27,7 @@ static bool hidden(const char *path)
 
 WRAP(FILE *, fopen, const char *path, const char *mode)
 {
-    return hidden(path) ? NULL : real_fopen(path, mode);
+    return hidden(path) ? nullptr : real_fopen(path, mode);
 }
 
 WRAP(int, open, const char *path, int flags, ...)
@@ -113,7 +113,7 @@ WRAP(int, setpriority, __priority_which_t which UNUSED, id_t who UNUSED, int pri
 
 WRAP(int, pthread_sigmask, int how, const sigset_t *set, sigset_t *former)
 {
-    return real_pthread_sigmask(how, os.current ? NULL : set, former);
+    return real_pthread_sigmask(how, os.current ? nullptr : set, former);
 }
 
 WRAP(int, isatty, int fd)

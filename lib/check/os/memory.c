@@ -36,7 +36,7 @@ static struct block *slot_of(const void *address)
 
 static void discharge(const void *address)
 {
-    struct block *b = address && slots ? slot_of(address) : NULL;
+    struct block *b = address && slots ? slot_of(address) : nullptr;
     if (!b || !b->address)
         return;
     b->process->usage.bytes -= b->size;
@@ -48,7 +48,7 @@ static void discharge(const void *address)
             gap = i;
         }
     }
-    slots[gap].address = NULL;
+    slots[gap].address = nullptr;
 }
 
 WRAP(void, free, void *address)
@@ -127,7 +127,7 @@ void os_memory_baseline(void)
 
 size_t os_leak(const struct os_process *p)
 {
-    const struct block *oldest = NULL;
+    const struct block *oldest = nullptr;
     for (const struct block *b = slots; b < slots + slot_count; b++) {
         if (b->address && b->process == p && b->number > p->baseline &&
             (!oldest || b->number < oldest->number))

@@ -88,7 +88,7 @@ static ssize_t stream_write(void *fd, const char *data, size_t len)
 static FILE *stream_new(int *fd)
 {
     FILE *f = fopencookie(fd, "w", (cookie_io_functions_t){.write = stream_write});
-    ASSERT(f && setvbuf(f, NULL, _IONBF, 0) == 0);
+    ASSERT(f && setvbuf(f, nullptr, _IONBF, 0) == 0);
     return f;
 }
 
@@ -205,7 +205,7 @@ WRAP(int, sigaction, int signum, const struct sigaction *action, struct sigactio
         os_process()->on_sigterm = action->sa_handler;
         run_handler(os_process());
     }
-    return real_sigaction(signum, os.current ? NULL : action, former);
+    return real_sigaction(signum, os.current ? nullptr : action, former);
 }
 
 void os_signal(struct os_process *p, int signum)
@@ -244,7 +244,7 @@ int os_wait(struct os_process *p, uint64_t until)
 
 void *os_owner(void)
 {
-    return os.current ? os_process()->command.owner : NULL;
+    return os.current ? os_process()->command.owner : nullptr;
 }
 
 bool os_returned(const struct os_process *p)

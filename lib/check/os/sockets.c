@@ -96,7 +96,7 @@ static struct socket *socket_of(int fd)
 {
     static struct socket none;
     struct socket *s =
-        fd >= OS_FIRST_FD && fd - OS_FIRST_FD < socket_end ? sockets[fd - OS_FIRST_FD] : NULL;
+        fd >= OS_FIRST_FD && fd - OS_FIRST_FD < socket_end ? sockets[fd - OS_FIRST_FD] : nullptr;
     if (s && s->process == os_process())
         return s;
     none =
@@ -136,8 +136,8 @@ static void fail_at(struct socket *s, int error, uint64_t at)
 
 static void note_acknowledgements(struct socket *s, uint64_t until)
 {
-    for (struct flight *f; (f = STAILQ_FIRST(&s->flights)) != NULL && f->acknowledged_at <= until;
-         free(f)) {
+    for (struct flight *f;
+         (f = STAILQ_FIRST(&s->flights)) != nullptr && f->acknowledged_at <= until; free(f)) {
         STAILQ_REMOVE_HEAD(&s->flights, link);
         s->acknowledged += f->len;
         s->acknowledged_at = os_later(s->acknowledged_at, f->acknowledged_at);
@@ -179,7 +179,7 @@ static void deliver(struct socket *s, struct segment *g)
 
 static void drop_output(struct socket *s)
 {
-    for (struct segment *g; (g = STAILQ_FIRST(&s->output)) != NULL; free(g))
+    for (struct segment *g; (g = STAILQ_FIRST(&s->output)) != nullptr; free(g))
         STAILQ_REMOVE_HEAD(&s->output, link);
 }
 
@@ -193,7 +193,7 @@ bool socket_transmit(struct link_sender *sender, struct os_link *link, size_t mo
         drop_output(s);
     if (STAILQ_EMPTY(&s->output))
         return false;
-    for (struct segment *g; most_bytes > 0 && (g = STAILQ_FIRST(&s->output)) != NULL;) {
+    for (struct segment *g; most_bytes > 0 && (g = STAILQ_FIRST(&s->output)) != nullptr;) {
         const size_t len = os_earlier(g->len - g->taken, most_bytes);
         most_bytes -= len;
         link_carry(link, len);
@@ -228,8 +228,8 @@ static void release(struct socket *s)
         drop_output(s);
     note_acknowledgements(s, OS_NEVER);
     s->closed = true;
-    s->waiter = NULL;
-    for (struct segment *g; (g = STAILQ_FIRST(&s->input)) != NULL; free(g))
+    s->waiter = nullptr;
+    for (struct segment *g; (g = STAILQ_FIRST(&s->input)) != nullptr; free(g))
         STAILQ_REMOVE_HEAD(&s->input, link);
 }
 
@@ -243,7 +243,7 @@ static void close_slot(int slot)
     }
     release(s);
     s->process->usage.sockets--;
-    sockets[slot] = NULL;
+    sockets[slot] = nullptr;
 }
 
 REPLACE(int, close, int fd)
@@ -288,7 +288,7 @@ static struct socket *listener_at(const struct os_host *h, uint16_t port)
     for (int i = 0; i < socket_end; i++)
         if (sockets[i] && sockets[i]->listens && sockets[i]->host == h && sockets[i]->port == port)
             return sockets[i];
-    return NULL;
+    return nullptr;
 }
 
 REPLACE(int, bind, int fd, __CONST_SOCKADDR_ARG address, socklen_t len UNUSED)
@@ -335,7 +335,7 @@ REPLACE(int, connect, int fd, __CONST_SOCKADDR_ARG address, socklen_t len UNUSED
 
 static struct socket *first_to_open(const struct socket *listener)
 {
-    struct socket *first = NULL, *s;
+    struct socket *first = nullptr, *s;
     STAILQ_FOREACH(s, &listener->backlog, backlog_link)
     if (!first || s->open_at < first->open_at)
         first = s;
@@ -448,7 +448,7 @@ REPLACE(int, shutdown, int fd, int how)
 uint64_t socket_ready_at(int fd, short events, short *revents, bool wait)
 {
     struct socket *s = socket_of(fd);
-    const struct socket *newcomer = s->listens ? first_to_open(s) : NULL;
+    const struct socket *newcomer = s->listens ? first_to_open(s) : nullptr;
     const struct segment *first = STAILQ_FIRST(&s->input);
     uint64_t in_at =
         newcomer ? newcomer->open_at : os_earlier(first ? first->at : OS_NEVER, s->ended_at);

@@ -98,7 +98,7 @@ static struct os_thread *take_next(void)
 static void switch_to_next(struct os_thread *from, ucontext_t *context)
 {
     int errnum = errno;
-    void *saved = NULL;
+    void *saved = nullptr;
     struct os_thread *to = take_next();
     trace_add(os.now << 16 ^ to->number);
     os.current = to;
@@ -109,17 +109,17 @@ static void switch_to_next(struct os_thread *from, ucontext_t *context)
     os_copy(locals, to->locals, locals_bytes);
     process_enter(to->process);
     if (fiber_leave)
-        fiber_leave(from && from->ended ? NULL : &saved, to->stack, STACK_BYTES);
+        fiber_leave(from && from->ended ? nullptr : &saved, to->stack, STACK_BYTES);
     swapcontext(context, &to->context);
     if (fiber_arrive)
-        fiber_arrive(saved, NULL, NULL);
+        fiber_arrive(saved, nullptr, nullptr);
     errno = errnum;
 }
 
 void thread_block(uint64_t until)
 {
     struct os_thread *t = os.current;
-    os.current = NULL;
+    os.current = nullptr;
     thread_wake(t, until);
     switch_to_next(t, &t->context);
 }
@@ -137,8 +137,8 @@ static void thread_main(void)
 {
     struct os_thread *t = os.current;
     if (fiber_arrive)
-        fiber_arrive(NULL, outside_stack ? NULL : &outside_stack,
-                     outside_stack ? NULL : &outside_bytes);
+        fiber_arrive(nullptr, outside_stack ? nullptr : &outside_stack,
+                     outside_stack ? nullptr : &outside_bytes);
     t->run(t->argument);
     thread_abandon(t);
     os_notify(t);
@@ -156,7 +156,7 @@ struct os_thread *thread_start(struct os_process *p, void *(*run)(void *), void 
     prng_seed(&t->prng, os.current ? prng_next(&os.current->prng) : os.options.seed);
     t->locals = os_alloc(locals_bytes);
     os_copy(t->locals, initial_locals, locals_bytes);
-    t->stack = mmap(NULL, STACK_BYTES, PROT_READ | PROT_WRITE,
+    t->stack = mmap(nullptr, STACK_BYTES, PROT_READ | PROT_WRITE,
                     MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE | MAP_STACK, -1, 0);
     ASSERT(t->stack != MAP_FAILED && mprotect(t->stack, GUARD_BYTES, PROT_NONE) == 0);
     getcontext(&t->context);
@@ -176,7 +176,7 @@ static void *run_start(void *argument)
 {
     const struct start *s = argument;
     s->run(s->argument);
-    return NULL;
+    return nullptr;
 }
 
 void os_thread(void (*run)(void *), void *argument)
@@ -222,7 +222,7 @@ bool os_await(const void *address, uint64_t until)
     while (t->awaited && os.now < until)
         thread_block(until);
     bool notified = !t->awaited;
-    t->awaited = NULL;
+    t->awaited = nullptr;
     return notified;
 }
 
@@ -233,7 +233,7 @@ void thread_notify(const struct os_process *p, const void *address, bool all)
     {
         if (t->awaited != address)
             continue;
-        t->awaited = NULL;
+        t->awaited = nullptr;
         thread_wake(t, os.now);
         if (!all)
             return;
@@ -272,20 +272,20 @@ void os_run(const struct os_options *options, struct os_program *libraries, void
 {
     os.options = *options;
     os.libraries = libraries;
-    dl_iterate_phdr(find_locals, NULL);
+    dl_iterate_phdr(find_locals, nullptr);
     initial_locals = os_alloc(locals_bytes);
     os_copy(initial_locals, locals, locals_bytes);
     clocks_start();
     thread_start(process_supervisor(), run_first, &first);
-    switch_to_next(NULL, &outside);
+    switch_to_next(nullptr, &outside);
 }
 
 void os_halt(void)
 {
     process_enter(process_supervisor());
-    os.current = NULL;
+    os.current = nullptr;
     if (fiber_leave)
-        fiber_leave(NULL, outside_stack, outside_bytes);
+        fiber_leave(nullptr, outside_stack, outside_bytes);
     setcontext(&outside);
     __builtin_unreachable();
 }

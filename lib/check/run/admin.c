@@ -28,7 +28,7 @@ static int open_client(struct fleet *c, unsigned site, enum client_protocol prot
                                      .protocol = protocol,
                                      .stop = fleet_interrupted,
                                      .argument = c,
-                                     .cluster = c->clusters[site][0] ? c->clusters[site] : NULL};
+                                     .cluster = c->clusters[site][0] ? c->clusters[site] : nullptr};
     int code = client_new(&options, client, err);
     buf_release(&urls);
     return code;
@@ -37,7 +37,7 @@ static int open_client(struct fleet *c, unsigned site, enum client_protocol prot
 struct client *admin_client(struct fleet *c, unsigned site, const char *consistency)
 {
     struct client *client;
-    ASSERT(c->program && open_client(c, site, CLIENT_HTTP, consistency, &client, NULL) == 0);
+    ASSERT(c->program && open_client(c, site, CLIENT_HTTP, consistency, &client, nullptr) == 0);
     return client;
 }
 
@@ -46,7 +46,7 @@ static int change(struct fleet *c, unsigned site, enum client_change what, const
 {
     struct client *client;
     struct client_reply reply;
-    int code = open_client(c, site, CLIENT_HTTP, NULL, &client, err);
+    int code = open_client(c, site, CLIENT_HTTP, nullptr, &client, err);
     if (code != 0)
         return code;
     client_reply_init(&reply);
@@ -93,7 +93,7 @@ static int ask(struct fleet *c, unsigned site, const char *path, struct api_stat
 {
     struct client *client;
     struct client_reply reply;
-    int code = open_client(c, site, CLIENT_HTTP, NULL, &client, err);
+    int code = open_client(c, site, CLIENT_HTTP, nullptr, &client, err);
     if (code != 0)
         return code;
     client_reply_init(&reply);
@@ -119,7 +119,7 @@ int admin_status(struct fleet *c, unsigned site, struct api_status *status, stru
 int admin_etcd_cluster(struct fleet *c, uint64_t *cluster, struct err *err)
 {
     struct client *client;
-    int code = open_client(c, 0, CLIENT_ETCD, NULL, &client, err);
+    int code = open_client(c, 0, CLIENT_ETCD, nullptr, &client, err);
     if (code != 0)
         return code;
     code = client_etcd_probe(client, cluster, err);
@@ -164,7 +164,7 @@ int admin_remove(struct fleet *c, unsigned site, const char *name, struct err *e
 {
     char path[PATH_BYTES];
     snprintf(path, sizeof(path), "/members/%s", name);
-    return change_members(c, site, CLIENT_DELETE, path, slice_of(NULL, 0), err);
+    return change_members(c, site, CLIENT_DELETE, path, slice_of(nullptr, 0), err);
 }
 
 int admin_fault(const struct fleet_member *m, const char *json, struct err *err)
@@ -177,7 +177,7 @@ int admin_fault(const struct fleet_member *m, const char *json, struct err *err)
         return code;
     client_reply_init(&reply);
     code = client_change_at(client, 0, json ? CLIENT_POST : CLIENT_DELETE, "/faults",
-                            json ? slice_str(json) : slice_of(NULL, 0), &reply, err);
+                            json ? slice_str(json) : slice_of(nullptr, 0), &reply, err);
     client_reply_release(&reply);
     client_free(client);
     return code;
@@ -217,9 +217,9 @@ int admin_metric(const struct fleet_member *m, const char *name, uint64_t *value
     client_reply_init(&reply);
     int code = read_from(m, "/metrics", false, &reply, err);
     const char *found =
-        code == 0 && reply.body.len > 0 ? strstr((const char *)reply.body.data, line) : NULL;
+        code == 0 && reply.body.len > 0 ? strstr((const char *)reply.body.data, line) : nullptr;
     if (found)
-        *value = strtoull(found + strlen(line), NULL, 10);
+        *value = strtoull(found + strlen(line), nullptr, 10);
     else if (code == 0)
         code = err_set(err, ERR_NOT_FOUND, "%s does not report the metric %s", m->name, name);
     client_reply_release(&reply);
@@ -230,7 +230,7 @@ int admin_metric(const struct fleet_member *m, const char *name, uint64_t *value
 
 int admin_mirror(struct fleet *c, unsigned site, struct api_mirror *mirror, struct err *err)
 {
-    struct client *client = admin_client(c, site, NULL);
+    struct client *client = admin_client(c, site, nullptr);
     struct client_reply reply;
     client_reply_init(&reply);
     int code = client_read(client, "/mirror", &reply, err);
@@ -276,7 +276,7 @@ static int send_step(struct client *client, const struct shard_step *step,
     struct buf body;
     if (step->kind == SHARD_CANCEL) {
         snprintf(path, sizeof(path), "/moves/%" PRIu64, step->id);
-        return client_change(client, CLIENT_DELETE, path, slice_of(NULL, 0), reply, err);
+        return client_change(client, CLIENT_DELETE, path, slice_of(nullptr, 0), reply, err);
     }
     buf_init(&body, BODY_BYTES + SHARD_URLS_BYTES);
     ASSERT(api_move_encode(step, &body) == 0);
@@ -289,7 +289,7 @@ static int send_step(struct client *client, const struct shard_step *step,
 int admin_shards(struct fleet *c, unsigned site, const struct shard_step *step,
                  struct api_shards *shards, struct shard_map *map, struct err *err)
 {
-    struct client *client = admin_client(c, site, NULL);
+    struct client *client = admin_client(c, site, nullptr);
     struct client_reply reply;
     client_reply_init(&reply);
     /* A member that is cut off answers with an old map, so the next request asks another one. */

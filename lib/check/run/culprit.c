@@ -85,7 +85,7 @@ static int read_field(void *reading, const char *path, struct slice text)
 int culprit_named_in(const struct culprit *culprit, const struct fleet *c, struct slice health)
 {
     struct reading r = {.culprit = culprit, .fleet = c};
-    if (json_walk(health, read_field, &r, NULL) != 0)
+    if (json_walk(health, read_field, &r, nullptr) != 0)
         return CAUSE_NONE;
     return r.reports_link && r.marks_link ? CAUSE_LINK_DOWN : r.named;
 }
@@ -116,8 +116,8 @@ static void ask(struct culprit_search *s, unsigned place, struct client_reply *r
                                            .stop = stopped,
                                            .argument = s};
     struct client *client;
-    ASSERT(client_new(&options, &client, NULL) == 0);
-    client_read_from(client, 0, "/health", reply, NULL);
+    ASSERT(client_new(&options, &client, nullptr) == 0);
+    client_read_from(client, 0, "/health", reply, nullptr);
     client_free(client);
 }
 
@@ -143,33 +143,33 @@ static const char *ask_all(struct culprit_search *s)
         return cause_name(cause);
     const bool alone = __builtin_popcount(failing) == 1 && failing & s->culprit.members;
     s->rounds_alone = s->fleet->runs_etcd && alone && !s->stop ? s->rounds_alone + 1 : 0;
-    return s->rounds_alone == ETCD_ROUNDS ? "unhealthy" : NULL;
+    return s->rounds_alone == ETCD_ROUNDS ? "unhealthy" : nullptr;
 }
 
 static void *run_search(void *search)
 {
     const struct timespec pause = {.tv_nsec = PAUSE_MS * 1000000L};
     struct culprit_search *s = search;
-    while (!s->stop && (s->finding.cause = ask_all(s)) == NULL)
-        nanosleep(&pause, NULL);
+    while (!s->stop && (s->finding.cause = ask_all(s)) == nullptr)
+        nanosleep(&pause, nullptr);
     s->finding.after_us = clock_now_us() - s->began_us;
-    return NULL;
+    return nullptr;
 }
 
 struct culprit_search *culprit_search_start(const struct culprit *culprit, struct fleet *c)
 {
     if (culprit->members == 0)
-        return NULL;
+        return nullptr;
     struct culprit_search *s = mem_zalloc(sizeof(*s));
     s->culprit = *culprit;
     s->fleet = c;
     s->asked = fleet_site_members(c, 0);
     s->began_us = clock_now_us();
-    if (pthread_create(&s->thread, NULL, run_search, s) == 0)
+    if (pthread_create(&s->thread, nullptr, run_search, s) == 0)
         return s;
     fleet_fail(c, "cannot start the thread that asks for /health");
     mem_free(s);
-    return NULL;
+    return nullptr;
 }
 
 struct culprit_finding culprit_search_stop(struct culprit_search *s)
@@ -177,7 +177,7 @@ struct culprit_finding culprit_search_stop(struct culprit_search *s)
     if (!s)
         return (struct culprit_finding){0};
     s->stop = true;
-    pthread_join(s->thread, NULL);
+    pthread_join(s->thread, nullptr);
     const struct culprit_finding finding = s->finding;
     mem_free(s);
     return finding;

@@ -189,7 +189,7 @@ static bool take_reply(struct txn *t, const struct client_reply *reply, struct b
     struct slice rest = slice_of(reply->body.data, reply->body.len);
     struct etcd_txn_response r = {.succeeded = false};
     struct etcd_rpc_result result;
-    if (reply->index == 0 || protobuf_decode(rest, &etcd_txn_response_message, &r, NULL) != 0)
+    if (reply->index == 0 || protobuf_decode(rest, &etcd_txn_response_message, &r, nullptr) != 0)
         return false;
     const struct branch *taken = r.succeeded ? &t->then : &t->otherwise;
     t->succeeded = r.succeeded;
@@ -228,7 +228,7 @@ static int exchange_send(struct worker *w, struct exchange *x, enum etcd_rpc met
     worker_schedule(w);
     x->record.sent_us = recorder_now_us(w->load->recorder);
     int code = client_etcd_call(w->client, method, x->record.writes,
-                                slice_of(x->message.data, x->message.len), &w->reply, NULL);
+                                slice_of(x->message.data, x->message.len), &w->reply, nullptr);
     x->record.end =
         code != 0 && !x->record.writes ? RECORD_FAIL : record_end_of(true, code, &w->reply);
     x->record.unmet = code == ERR_LEASE_UNKNOWN;
@@ -273,7 +273,7 @@ static bool call_txn(struct worker *w, struct txn *t)
     const struct branch *taken = t->succeeded ? &t->then : &t->otherwise;
     bool only_read = x.record.end == RECORD_OK && !taken->writes;
     x.record.writes &= !only_read;
-    say_request(t, only_read ? taken : NULL, &x.request);
+    say_request(t, only_read ? taken : nullptr, &x.request);
     return exchange_end(w, &x);
 }
 
@@ -294,7 +294,7 @@ static uint64_t call_lease(struct worker *w, uint64_t lease)
     int code = exchange_send(w, &x, lease ? ETCD_RPC_RENEW : ETCD_RPC_GRANT);
     bool valid = code == 0 &&
                  protobuf_decode(slice_of(w->reply.body.data, w->reply.body.len),
-                                 &etcd_lease_grant_response_message, &r, NULL) == 0 &&
+                                 &etcd_lease_grant_response_message, &r, nullptr) == 0 &&
                  r.id > 0 && r.ttl <= UINT32_MAX / 1000 && (lease || r.ttl > 0);
     if (valid && r.ttl > 0) {
         SAY(&x.reply, "{\"lease\":\"%" PRId64 "\",\"ttl_ms\":%" PRId64 "}", r.id, r.ttl * 1000);

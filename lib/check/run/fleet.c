@@ -66,15 +66,15 @@ int fleet_init(struct fleet *c, const char *program, const char *dir, const char
 {
     sigset_t set;
     memset(c, 0, sizeof(*c));
-    pthread_mutex_init(&c->lock, NULL);
-    c->program = endpoints ? NULL : program;
+    pthread_mutex_init(&c->lock, nullptr);
+    c->program = endpoints ? nullptr : program;
     c->dir = dir;
     c->protocol = protocol;
     c->sites = 1;
     sigemptyset(&set);
     sigaddset(&set, SIGINT);
     sigaddset(&set, SIGTERM);
-    pthread_sigmask(SIG_BLOCK, &set, NULL);
+    pthread_sigmask(SIG_BLOCK, &set, nullptr);
     c->signals = signalfd(-1, &set, SFD_CLOEXEC | SFD_NONBLOCK);
     if (c->signals < 0)
         return err_errno(err, ERR_IO, errno, "signalfd");
@@ -137,7 +137,7 @@ __attribute__((format(printf, 2, 3))) static void add_argument(struct arguments 
     va_end(ap);
     ASSERT(len >= 0 && len < ARGUMENT_BYTES && a->count < ARGUMENTS_MAX);
     a->list[a->count++] = mem_strdup(text);
-    a->list[a->count] = NULL;
+    a->list[a->count] = nullptr;
 }
 
 static void first_members(const struct fleet *c, unsigned site, struct buf *out)
@@ -249,7 +249,7 @@ static void drop_variables(void)
             strncmp(*variable, own, sizeof(own) - 1) != 0 &&
             strncmp(*variable, etcd, sizeof(etcd) - 1) != 0)
             *kept++ = *variable;
-    *kept = NULL;
+    *kept = nullptr;
 }
 
 /* Runs in the child after a fork from a multithreaded process, so it may call only
@@ -258,7 +258,7 @@ _Noreturn static void become(const struct arguments *a, pid_t parent, int in, in
 {
     sigset_t none;
     sigemptyset(&none);
-    pthread_sigmask(SIG_SETMASK, &none, NULL);
+    pthread_sigmask(SIG_SETMASK, &none, nullptr);
     setpgid(0, 0); /* keeps Ctrl-C from the nodes, so that this program can stop them */
     prctl(PR_SET_PDEATHSIG, SIGKILL);
     if (getppid() != parent)
@@ -369,12 +369,12 @@ struct fleet_member *fleet_add(struct fleet *c, unsigned site, enum member_start
     if (c->count == FLEET_NODES_MAX) {
         err_set(err, ERR_OVERLOADED, "cannot add a node: a run can start at most %d",
                 FLEET_NODES_MAX);
-        return NULL;
+        return nullptr;
     }
     if (make_member(c, site, start, err) != 0)
-        return NULL;
+        return nullptr;
     struct fleet_member *m = &c->members[c->count - 1];
-    return fleet_member_start(c, m, err) == 0 ? m : NULL;
+    return fleet_member_start(c, m, err) == 0 ? m : nullptr;
 }
 
 /* A program that rejects the argument `first`, which may be NULL, prints no help. */
@@ -401,15 +401,15 @@ static bool help_has(const char *program, const char *first, const char *option)
     text[len] = '\0';
     close(ends[0]);
     if (pid > 0)
-        waitpid(pid, NULL, 0);
+        waitpid(pid, nullptr, 0);
     for (unsigned i = 0; i < a.count; i++)
         mem_free(a.list[i]);
-    return strstr(text, option) != NULL;
+    return strstr(text, option) != nullptr;
 }
 
 bool program_has_option(const char *program, const char *option)
 {
-    return help_has(program, NULL, option);
+    return help_has(program, nullptr, option);
 }
 
 bool program_has_format(const char *program, uint32_t data_format)
@@ -569,11 +569,11 @@ static bool says_200(const struct fleet *c, const struct fleet_member *m, const 
     struct client_options options = {.endpoints = m->url, .timeout_ms = READY_TRY_MS};
     struct client *client;
     struct client_reply reply;
-    if (client_new(&options, &client, NULL) != 0)
+    if (client_new(&options, &client, nullptr) != 0)
         return false;
     client_reply_init(&reply);
     /* The client refuses a reply that is not RaftKV's, but keeps its status. */
-    bool ready = (client_read_from(client, 0, path, &reply, NULL) == 0 || c->runs_etcd) &&
+    bool ready = (client_read_from(client, 0, path, &reply, nullptr) == 0 || c->runs_etcd) &&
                  reply.status == 200;
     client_reply_release(&reply);
     client_free(client);

@@ -132,7 +132,7 @@ static void on_reply(void *argument, const struct http_result *result)
     asked->waits = false;
     const bool answered =
         result->code == 0 && result->status == 200 &&
-        json_walk(result->body, foreign ? read_etcd_member : read_member, &a, NULL) == 0;
+        json_walk(result->body, foreign ? read_etcd_member : read_member, &a, nullptr) == 0;
     if (c->runs_etcd) /* its status has only an id */
         memcpy(a.name, c->members[asked->place].name, sizeof(a.name));
     if (answered && a.leads)
@@ -172,7 +172,7 @@ static void ask(struct observer *o, unsigned place, const char *base)
                              .url = url,
                              .headers = headers,
                              .header_count = header_count,
-                             .body = foreign ? "{}" : NULL,
+                             .body = foreign ? "{}" : nullptr,
                              .body_len = foreign ? 2 : 0,
                              .timeout_ms = TIMEOUT_MS,
                              .reply_max = REPLY_BYTES_MAX,
@@ -215,7 +215,7 @@ static void *run_observer(void *argument)
     struct observer *o = argument;
     loop_timer_at(o->timer, loop_now_us(o->loop));
     loop_run(o->loop);
-    return NULL;
+    return nullptr;
 }
 
 /* ---- life cycle ---- */
@@ -241,14 +241,14 @@ int observer_new(struct fleet *c, unsigned site, struct observer **out, struct e
     o->fleet = c;
     o->site = site;
     o->view.place = -1;
-    pthread_mutex_init(&o->lock, NULL);
+    pthread_mutex_init(&o->lock, nullptr);
     int code = loop_new(&o->loop, err);
     if (code == 0)
         code = http_client_new(o->loop, &options, &o->client, err);
     if (code == 0) {
         o->timer = loop_timer_new(o->loop, on_turn, o);
         o->wake = loop_wake_new(o->loop, on_wake, o);
-        code = pthread_create(&o->thread, NULL, run_observer, o);
+        code = pthread_create(&o->thread, nullptr, run_observer, o);
         if (code != 0)
             code = err_errno(err, ERR_IO, code, "cannot start a thread");
     }
@@ -266,7 +266,7 @@ void observer_free(struct observer *o)
         return;
     atomic_store(&o->stop, true);
     loop_wake_send(o->wake);
-    pthread_join(o->thread, NULL);
+    pthread_join(o->thread, nullptr);
     release(o);
 }
 

@@ -115,7 +115,7 @@ static void put_whole(FILE *out, struct chart c)
 {
     if (c.x_to > LANES_SECONDS_MAX) {
         c.span_count = 0;
-        c.shade = NULL;
+        c.shade = nullptr;
     }
     chart_put(out, &c);
 }
@@ -156,7 +156,7 @@ static void put_course(FILE *out, const struct run_report *r)
         .line_count = 2,
         .spans = spans,
         .span_count = fill_spans(r, spans, names),
-        .shade = r->event_count > 0 ? "a fault is active" : NULL,
+        .shade = r->event_count > 0 ? "a fault is active" : nullptr,
     };
     html_between(out, "<section><h2>", c.title, "</h2>\n");
     put_whole(out, c);

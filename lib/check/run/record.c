@@ -198,7 +198,7 @@ int recorder_open(struct recorder *r, const char *path, struct err *err)
     fcntl(r->fd, F_SETFL, O_NONBLOCK); /* set after open, which must wait for a pipe's reader */
     r->file = fopencookie(r, "w", (cookie_io_functions_t){.write = write_out});
     ASSERT(r->file);
-    pthread_mutex_init(&r->lock, NULL);
+    pthread_mutex_init(&r->lock, nullptr);
     stats_init(&r->stats);
     r->began_us = clock_now_us();
     return 0;
@@ -211,7 +211,7 @@ int recorder_close(struct recorder *r, struct err *err)
     fclose(r->file);
     if (close(r->fd) != 0 && r->error == 0)
         r->error = errno;
-    r->file = NULL;
+    r->file = nullptr;
     pthread_mutex_destroy(&r->lock);
     return r->error ? err_errno(err, ERR_IO, r->error, "cannot write the client history") : 0;
 }

@@ -47,7 +47,7 @@ void run_report_release(struct run_report *r)
 static int make_directory(struct run *r, struct err *err)
 {
     if (!r->options->report) {
-        int code = temp_dir_make(NULL, "raftkv-run-", r->dir, sizeof(r->dir), err);
+        int code = temp_dir_make(nullptr, "raftkv-run-", r->dir, sizeof(r->dir), err);
         r->temporary = code == 0;
         if (code != 0)
             return code;
@@ -107,7 +107,7 @@ static int identify_cluster(struct fleet *c, unsigned site, struct err *err)
 static bool await_cluster(struct run *r)
 {
     struct err err;
-    if (r->fleet.program && !fleet_await_ready(&r->fleet, NULL, FORM_MS)) {
+    if (r->fleet.program && !fleet_await_ready(&r->fleet, nullptr, FORM_MS)) {
         if (!r->fleet.interrupted && !r->fleet.failed)
             run_judge(r->report, RUN_INCONCLUSIVE, "the nodes did not form a cluster within %d s",
                       FORM_MS / 1000);
@@ -325,7 +325,7 @@ static void judge_all(struct run *r, bool whole)
     r->report->stats = r->recorder.stats;
     stats_init(&r->recorder.stats);
     if (r->options->workload->watchers > 0)
-        run_backups_judge(r, NULL);
+        run_backups_judge(r, nullptr);
     if (recorder_close(&r->recorder, &err) != 0)
         run_judge(r->report, RUN_INCONCLUSIVE, "%s", err.text);
     else if (!fleet_interrupted(&r->fleet))
@@ -341,7 +341,7 @@ static void judge_all(struct run *r, bool whole)
 static void leave_directory(struct run *r)
 {
     if (r->temporary && r->report->verdict != RUN_VIOLATED)
-        temp_dir_erase(r->dir, NULL);
+        temp_dir_erase(r->dir, nullptr);
     else
         snprintf(r->report->dir, sizeof(r->report->dir), "%s", r->dir);
 }
@@ -375,13 +375,13 @@ int run_execute(const struct run_options *options, struct run_report *report, st
             run_promote(r);
         report->crashed_steps = r->fleet.crashed_steps;
         report->repairs = r->fleet.repairs;
-        report->proxied = r->fleet.proxy != NULL;
+        report->proxied = r->fleet.proxy != nullptr;
         if (r->fleet.proxy)
             proxy_stats(r->fleet.proxy, &report->proxy);
         stop_nodes(r, whole && !options->runs_etcd && !fleet_interrupted(&r->fleet));
         judge_all(r, whole);
     } else if (r->recording) {
-        recorder_close(&r->recorder, NULL);
+        recorder_close(&r->recorder, nullptr);
     }
     for (unsigned site = 0; site < FLEET_SITES_MAX; site++)
         observer_free(r->observers[site]);
@@ -391,7 +391,7 @@ int run_execute(const struct run_options *options, struct run_report *report, st
     load_release(&r->load);
     schedule_release(&r->schedule);
     if (code != 0 && r->temporary)
-        temp_dir_erase(r->dir, NULL);
+        temp_dir_erase(r->dir, nullptr);
     else
         leave_directory(r);
     mem_free(r->backups);

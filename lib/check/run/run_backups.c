@@ -92,7 +92,7 @@ static bool await_turn(struct run_backups *b)
     uint64_t ms = b->run->options->time_ms / BACKUPS_MAX;
     uint64_t due_us = clock_now_us() + (ms > APART_MS ? ms : APART_MS) * 1000;
     while (!stopped(b) && clock_now_us() < due_us)
-        nanosleep(&step, NULL);
+        nanosleep(&step, nullptr);
     return !stopped(b);
 }
 
@@ -101,7 +101,7 @@ static void *take_all(void *backups)
     struct run_backups *b = backups;
     while (b->count < BACKUPS_MAX && await_turn(b))
         take(b);
-    return NULL;
+    return nullptr;
 }
 
 void run_backups_start(struct run *r)
@@ -114,11 +114,11 @@ void run_backups_start(struct run *r)
         return;
     r->backups = mem_zalloc(sizeof(*r->backups));
     r->backups->run = r;
-    if (pthread_create(&r->backups->thread, NULL, take_all, r->backups) == 0)
+    if (pthread_create(&r->backups->thread, nullptr, take_all, r->backups) == 0)
         return;
     run_judge(r->report, RUN_INCONCLUSIVE, "cannot start the thread that takes backups");
     mem_free(r->backups);
-    r->backups = NULL;
+    r->backups = nullptr;
 }
 
 void run_backups_stop(struct run *r)
@@ -126,7 +126,7 @@ void run_backups_stop(struct run *r)
     if (!r->backups)
         return;
     atomic_store(&r->backups->stop, true);
-    pthread_join(r->backups->thread, NULL);
+    pthread_join(r->backups->thread, nullptr);
 }
 
 /* ---- checking backups ---- */
@@ -178,9 +178,9 @@ static int restore_and_judge(struct run *r, const struct taken *t, const char *p
                              struct history *h, struct err *err)
 {
     struct restored restored;
-    struct data_dir *dir = NULL;
-    struct kv_writer *writer = NULL;
-    struct kv_reader *reader = NULL;
+    struct data_dir *dir = nullptr;
+    struct kv_writer *writer = nullptr;
+    struct kv_reader *reader = nullptr;
     struct state_base rows;
     int code = restore_state(t->path, path, &restored, err);
     if (code == 0)
@@ -197,7 +197,7 @@ static int restore_and_judge(struct run *r, const struct taken *t, const char *p
     }
     kv_writer_close(writer);
     data_dir_close(dir);
-    temp_dir_erase(path, NULL);
+    temp_dir_erase(path, nullptr);
     return code;
 }
 

@@ -87,7 +87,7 @@ static void describe(struct run_event *e, const struct fault_run *faults, unsign
 static bool await_healing(struct run *r, struct fault_run *f)
 {
     while (f->heals) {
-        if (!run_wait(r, clock_now_us() + FAULT_TICK_MS * 1000, NULL, 0))
+        if (!run_wait(r, clock_now_us() + FAULT_TICK_MS * 1000, nullptr, 0))
             return false;
         fault_tick(f);
     }
@@ -125,10 +125,10 @@ static bool observe_gray(struct run *r, struct run_event *e, uint64_t until_us,
                          struct fault_run *faults, unsigned count)
 {
     struct load_writes all = {0};
-    struct culprit_search *search = NULL;
+    struct culprit_search *search = nullptr;
     for (unsigned i = 0; i < count && !search; i++)
         search = culprit_search_start(&faults[i].culprit, &r->fleet);
-    e->has_culprit = search != NULL;
+    e->has_culprit = search != nullptr;
     bool goes_on = run_wait(r, sample_start_us(until_us), faults, count);
     take_latency(r, &all);
     goes_on = goes_on && run_wait(r, until_us, faults, count);
@@ -152,7 +152,7 @@ static bool run_entry(struct run *r, const struct schedule_entry *entry, uint64_
                             .had_leader = view.leads};
     snprintf(e->name, sizeof(e->name), "%s", set->name);
     e->gray = fault_set_needs(set) & FAULT_OF_TIME;
-    e->before = take_latency(r, NULL);
+    e->before = take_latency(r, nullptr);
     r->fault = set->name;
     load_set_calm(&r->load, false);
     const bool damages = fault_set_needs(set) & FAULT_OF_HEALING;
@@ -172,7 +172,7 @@ static bool run_entry(struct run *r, const struct schedule_entry *entry, uint64_
                    : e->gray ? observe_gray(r, e, until, faults, set->count)
                              : run_wait(r, until, faults, set->count);
     if (!e->gray)
-        e->during = take_latency(r, NULL);
+        e->during = take_latency(r, nullptr);
     r->fleet.damage_turns += damages;
     for (unsigned i = 0; i < set->count && !r->fleet.interrupted; i++)
         fault_end(&faults[entry->seed & 1 ? i : set->count - 1 - i]);
@@ -187,10 +187,10 @@ static bool run_entry(struct run *r, const struct schedule_entry *entry, uint64_
 /* Waits for the start of a fault, and keeps only the latest writes for its `before`. */
 static bool await_entry(struct run *r, uint64_t at_us)
 {
-    if (!run_wait(r, sample_start_us(at_us), NULL, 0))
+    if (!run_wait(r, sample_start_us(at_us), nullptr, 0))
         return false;
-    load_take_writes(&r->load, NULL);
-    return run_wait(r, at_us, NULL, 0);
+    load_take_writes(&r->load, nullptr);
+    return run_wait(r, at_us, nullptr, 0);
 }
 
 void run_drive(struct run *r)
@@ -209,7 +209,7 @@ void run_drive(struct run *r)
         goes_on = await_entry(r, at) && run_entry(r, entry, end);
     }
     if (goes_on)
-        run_wait(r, end, NULL, 0);
+        run_wait(r, end, nullptr, 0);
     r->report->measured_us = recorder_now_us(&r->recorder);
 }
 
@@ -226,7 +226,7 @@ static void end_all_faults(struct run *r)
         struct fleet_member *m = &c->members[i];
         fleet_member_continue(c, m);
         if (c->faults && fleet_member_answers(m))
-            admin_fault(m, NULL, &err);
+            admin_fault(m, nullptr, &err);
         if (m->state == MEMBER_DOWN && fleet_member_start(c, m, &err) != 0)
             fleet_fail(c, "%s cannot be restarted: %s", m->name, err.text);
     }
@@ -257,7 +257,7 @@ static void settle_members(struct run *r, unsigned site)
 {
     struct api_status status;
     if (!r->fleet.program || r->fleet.runs_etcd ||
-        admin_members(&r->fleet, site, &status, NULL) != 0)
+        admin_members(&r->fleet, site, &status, nullptr) != 0)
         return;
     for (unsigned i = 0; i < r->fleet.count; i++) {
         struct fleet_member *m = &r->fleet.members[i];
@@ -288,7 +288,7 @@ bool run_heal(struct run *r)
                       PROGRESS_MS / 1000);
             return false;
         }
-        if (!run_wait(r, now + STEP_MS * 1000, NULL, 0))
+        if (!run_wait(r, now + STEP_MS * 1000, nullptr, 0))
             return false;
     }
     for (unsigned site = 0; site < r->fleet.sites; site++)

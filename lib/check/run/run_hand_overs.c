@@ -31,11 +31,11 @@ static void *drive(void *driver)
     struct driver *d = driver;
     while (!d->kind->advance(d->run)) {
         if (atomic_load(&d->stop))
-            return NULL;
+            return nullptr;
         worker_rest(AGAIN_MS);
     }
     atomic_store(&d->ended, true);
-    return NULL;
+    return nullptr;
 }
 
 /* Ends the thread. Returns whether the hand-over has ended in time. */
@@ -46,10 +46,10 @@ static bool await_end(struct driver *d)
     uint64_t until_us = clock_now_us() + (uint64_t)RUN_REACH_MS * 1000;
     bool goes_on;
     do
-        goes_on = run_wait(r, clock_now_us() + LOOK_US, NULL, 0);
+        goes_on = run_wait(r, clock_now_us() + LOOK_US, nullptr, 0);
     while (goes_on && !atomic_load(&d->ended) && clock_now_us() < until_us);
     atomic_store(&d->stop, true);
-    pthread_join(d->thread, NULL);
+    pthread_join(d->thread, nullptr);
     if (!goes_on || atomic_load(&d->ended))
         return goes_on;
     snprintf(goal, sizeof(goal), "%s %" PRIu64 " is stuck: after all faults were removed, it",
@@ -85,7 +85,7 @@ static bool await_load(struct run *r)
     uint64_t unknown, wanted = run_answered(r, &unknown) + LOAD_ANSWERS;
     uint64_t until_us = clock_now_us() + LOAD_US;
     while (run_answered(r, &unknown) < wanted && clock_now_us() < until_us)
-        if (!run_wait(r, clock_now_us() + LOOK_US, NULL, 0))
+        if (!run_wait(r, clock_now_us() + LOOK_US, nullptr, 0))
             return false;
     return true;
 }
@@ -101,7 +101,7 @@ static bool run_round(struct run *r, const struct run_hand_over *kind, uint32_t 
         return false;
     uint64_t before = kind->completed(r);
     r->site = s.sites[STRIKE_SOURCE];
-    if (pthread_create(&d.thread, NULL, drive, &d) != 0) {
+    if (pthread_create(&d.thread, nullptr, drive, &d) != 0) {
         run_judge(r->report, RUN_INCONCLUSIVE, "cannot start the thread that drives a %s",
                   kind->name);
         return false;
@@ -126,7 +126,7 @@ static bool run_rounds(struct run *r, const struct run_hand_over *kind)
     for (uint32_t number = 0, fruitless = 0; counts->done < r->options->hand_overs; number++) {
         uint64_t before = counts->done;
         bool lull = has_leases && (number + 1) % LULL_EVERY == 0;
-        if (lull && !run_wait(r, clock_now_us() + (uint64_t)RUN_LULL_MS * 1000, NULL, 0))
+        if (lull && !run_wait(r, clock_now_us() + (uint64_t)RUN_LULL_MS * 1000, nullptr, 0))
             return false;
         if (!await_load(r) || !run_round(r, kind, number))
             return false;

@@ -30,7 +30,7 @@ static void give_up(struct run *r, const char *goal, const struct err *last)
     struct api_mirror m[FLEET_MIRROR_SITES];
     char sides[FLEET_MIRROR_SITES][RUN_TEXT_BYTES];
     for (unsigned site = 0; site < FLEET_MIRROR_SITES; site++)
-        if (admin_mirror(&r->fleet, site, &m[site], NULL) != 0)
+        if (admin_mirror(&r->fleet, site, &m[site], nullptr) != 0)
             snprintf(sides[site], RUN_TEXT_BYTES, "does not answer");
         else
             snprintf(sides[site], RUN_TEXT_BYTES, "is %s at version %" PRIu64 "%s%.120s",
@@ -68,7 +68,7 @@ static bool has_taken(struct run *r, unsigned site, enum mirror_step_kind step)
                                                          [MIRROR_PROMOTE] = MIRROR_PROMOTED,
                                                          [MIRROR_DEPOSE] = MIRROR_DEPOSED};
     struct api_mirror m;
-    return admin_mirror(&r->fleet, site, &m, NULL) == 0 && m.side.role == after[step];
+    return admin_mirror(&r->fleet, site, &m, nullptr) == 0 && m.side.role == after[step];
 }
 
 bool run_mirror_step(struct run *r, unsigned site, enum mirror_step_kind step,
@@ -115,20 +115,20 @@ static void *ask_for_switches(void *run)
         for (uint64_t rested = 0; rested <= ms && !atomic_load(&r->switches.stop);
              rested += AGAIN_MS)
             worker_rest(AGAIN_MS);
-        admin_mirror_step(&r->fleet, site, MIRROR_SEAL, NULL);
+        admin_mirror_step(&r->fleet, site, MIRROR_SEAL, nullptr);
     }
-    return NULL;
+    return nullptr;
 }
 
 bool run_mirror_bind(struct run *r)
 {
-    return run_mirror_step(r, 1, MIRROR_FOLLOW, NULL, NULL) &&
-           run_mirror_step(r, 0, MIRROR_OFFER, NULL, NULL);
+    return run_mirror_step(r, 1, MIRROR_FOLLOW, nullptr, nullptr) &&
+           run_mirror_step(r, 0, MIRROR_OFFER, nullptr, nullptr);
 }
 
 bool run_mirror_start(struct run *r)
 {
-    r->switches.started = pthread_create(&r->switches.thread, NULL, ask_for_switches, r) == 0;
+    r->switches.started = pthread_create(&r->switches.thread, nullptr, ask_for_switches, r) == 0;
     if (!r->switches.started)
         run_judge(r->report, RUN_INCONCLUSIVE, "cannot start the thread that asks for switches");
     return r->switches.started;
@@ -138,15 +138,15 @@ void run_mirror_stop(struct run *r)
 {
     atomic_store(&r->switches.stop, true);
     if (r->switches.started)
-        pthread_join(r->switches.thread, NULL);
+        pthread_join(r->switches.thread, nullptr);
 }
 
 /* Returns whether one site is the source and the other its standby, and notes which. */
 static bool is_at_rest(struct run *r)
 {
     struct api_mirror m[FLEET_MIRROR_SITES];
-    if (admin_mirror(&r->fleet, 0, &m[0], NULL) != 0 ||
-        admin_mirror(&r->fleet, 1, &m[1], NULL) != 0)
+    if (admin_mirror(&r->fleet, 0, &m[0], nullptr) != 0 ||
+        admin_mirror(&r->fleet, 1, &m[1], nullptr) != 0)
         return false;
     unsigned source = m[1].side.role == MIRROR_SOURCE;
     r->switches.source = source;
@@ -222,10 +222,10 @@ struct side {
 static int read_page(struct side *s, struct slice start, uint64_t at, struct err *err)
 {
     struct client_scan scan = {.start = start, .at = at, .limit = PAGE_ITEMS};
-    char *cursor = NULL;
+    char *cursor = nullptr;
     reply_events_release(&s->page);
     s->page = (struct reply_events){0};
-    int code = client_scan(s->client, &scan, &s->reply, NULL, err);
+    int code = client_scan(s->client, &scan, &s->reply, nullptr, err);
     if (code == 0)
         code = reply_page_decode(slice_of(s->reply.body.data, s->reply.body.len), &s->page, &cursor,
                                  err);
@@ -287,14 +287,14 @@ static int compare_all(struct side *source, struct side *standby, uint64_t goal,
 /* Sets `goal` once, to a version that includes all writes of the load. */
 static int compare_sites(struct run *r, uint64_t *goal, uint64_t *keys, struct err *err)
 {
-    struct side sides[2] = {{.client = admin_client(&r->fleet, r->switches.source, NULL)},
+    struct side sides[2] = {{.client = admin_client(&r->fleet, r->switches.source, nullptr)},
                             {.client = admin_client(&r->fleet, !r->switches.source, "stale")}};
     int code = 0;
     for (unsigned i = 0; i < 2; i++) {
         client_reply_init(&sides[i].reply);
         buf_init(&sides[i].item, ITEM_BYTES_MAX);
     }
-    if (*goal == 0 && (code = read_page(&sides[0], slice_of(NULL, 0), 0, err)) == 0)
+    if (*goal == 0 && (code = read_page(&sides[0], slice_of(nullptr, 0), 0, err)) == 0)
         *goal = sides[0].reply.index;
     if (code == 0)
         code = compare_all(&sides[0], &sides[1], *goal, keys, err);

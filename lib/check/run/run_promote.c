@@ -62,8 +62,8 @@ static const struct write *write_one(struct promotion *p, struct client *client,
     struct slice key = key_of(p, p->count, text);
     ASSERT(p->count < WRITES_MAX);
     struct write *w = &p->writes[p->count++];
-    int code = plain ? client_put_plain(client, key, key, &p->reply, NULL)
-                     : client_put(client, key, key, CONDITION_NONE, 0, &p->reply, NULL);
+    int code = plain ? client_put_plain(client, key, key, &p->reply, nullptr)
+                     : client_put(client, key, key, CONDITION_NONE, 0, &p->reply, nullptr);
     w->end = record_end_of(true, code, &p->reply);
     w->version = code == 0 ? p->reply.version : 0;
     return w;
@@ -155,7 +155,7 @@ static const char *flaw_of(const struct write *w)
         return "was acknowledged, but is neither in the promoted cluster nor listed as lost";
     if (w->end == RECORD_OK && w->kept + w->lost != w->version)
         return "does not have the version with which it was acknowledged";
-    return NULL;
+    return nullptr;
 }
 
 static void judge_writes(struct promotion *p)
@@ -189,7 +189,7 @@ static void judge_roles(struct promotion *p)
     if (write_one(p, p->old, true)->end == RECORD_OK)
         run_judge(report, RUN_VIOLATED,
                   "the old primary acknowledged a write after it was deposed");
-    int code = client_get(p->old, key_of(p, 0, key), false, &p->reply, NULL);
+    int code = client_get(p->old, key_of(p, 0, key), false, &p->reply, nullptr);
     if (code == 0 || code == ERR_NOT_FOUND)
         run_judge(report, RUN_VIOLATED, "the old primary answered a read after it was deposed");
     for (unsigned i = 0; i < p->count; i++)
@@ -222,8 +222,8 @@ void run_promote(struct run *r)
     struct promotion *p = mem_zalloc(sizeof(*p));
     p->run = r;
     p->old_site = r->switches.source;
-    p->old = admin_client(&r->fleet, p->old_site, NULL);
-    p->promoted = admin_client(&r->fleet, !p->old_site, NULL);
+    p->old = admin_client(&r->fleet, p->old_site, nullptr);
+    p->promoted = admin_client(&r->fleet, !p->old_site, nullptr);
     client_set_timeout(p->old, PUT_MS);
     client_reply_init(&p->reply);
     buf_init(&p->cursor, PATH_BYTES / 2);

@@ -189,7 +189,7 @@ static bool attend_all(struct run_moves *m, enum cancelling cancelling)
 {
     bool rests = true;
     for (unsigned site = 0; site < site_count(m); site++)
-        ask(m, site, NULL);
+        ask(m, site, nullptr);
     for (unsigned site = 0; site < site_count(m); site++) {
         rests &= is_idle(m, site);
         attend(m, site, cancelling);
@@ -259,7 +259,7 @@ static void *move_at_random(void *moves)
         }
         worker_rest(AGAIN_MS);
     }
-    return NULL;
+    return nullptr;
 }
 
 /* ---- goals without faults ---- */
@@ -421,7 +421,7 @@ bool run_shards_join(struct run *r)
 bool run_shards_start(struct run *r)
 {
     struct run_moves *m = r->moves;
-    m->started = pthread_create(&m->thread, NULL, move_at_random, m) == 0;
+    m->started = pthread_create(&m->thread, nullptr, move_at_random, m) == 0;
     if (!m->started)
         run_judge(r->report, RUN_INCONCLUSIVE, "cannot start the thread that moves ranges");
     return m->started;
@@ -432,7 +432,7 @@ void run_shards_stop(struct run *r)
     if (!r->moves || !r->moves->started)
         return;
     atomic_store(&r->moves->stop, true);
-    pthread_join(r->moves->thread, NULL);
+    pthread_join(r->moves->thread, nullptr);
 }
 
 bool run_shards_settle(struct run *r)

@@ -12,7 +12,7 @@ static struct fleet_member *outdated_member(struct fleet *c)
     for (struct fleet_member *m = c->members; m < c->members + c->count; m++)
         if (m->outdated && m->state != MEMBER_GONE)
             return m;
-    return NULL;
+    return nullptr;
 }
 
 /* A member that does not become ready is reported at the end of the run. */
@@ -48,7 +48,7 @@ void run_upgrade_poll(struct run *r)
     r->fleet.upgrading = true;
     struct fleet_member *m = outdated_member(&r->fleet);
     if (!m) {
-        try_switch(r, NULL);
+        try_switch(r, nullptr);
     } else if (!r->fault[0]) {
         r->upgrade_us += (uint64_t)r->options->time_ms * 1000 / 3 / r->fleet.count;
         restart(r, m);
@@ -59,7 +59,7 @@ bool run_upgrade_finish(struct run *r, uint32_t patience_ms)
 {
     struct fleet *c = &r->fleet;
     struct err err;
-    for (struct fleet_member *m; !c->failed && (m = outdated_member(c)) != NULL;)
+    for (struct fleet_member *m; !c->failed && (m = outdated_member(c)) != nullptr;)
         restart(r, m);
     const uint64_t until_us = clock_now_us() + (uint64_t)patience_ms * 1000;
     while (r->upgrade_us > 0 && try_switch(r, &err) != 0) {

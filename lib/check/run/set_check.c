@@ -14,7 +14,7 @@ enum set_check_added { SET_CHECK_UNKNOWN, SET_CHECK_ACKNOWLEDGED, SET_CHECK_FAIL
 void set_check_init(struct set_check *t)
 {
     memset(t, 0, sizeof(*t));
-    pthread_mutex_init(&t->lock, NULL);
+    pthread_mutex_init(&t->lock, nullptr);
 }
 
 void set_check_release(struct set_check *t)
@@ -67,7 +67,7 @@ void set_check_told(struct set_check *t, uint32_t number, enum record_end end)
 void set_check_seen(struct set_check *t, uint32_t group, uint32_t number)
 {
     pthread_mutex_lock(&t->lock);
-    struct set_check_element *e = number < t->count ? &t->elements[number] : NULL;
+    struct set_check_element *e = number < t->count ? &t->elements[number] : nullptr;
     if (!e || e->group != group)
         violated(t, "element %" PRIu32 " was found in a key to which no client added it", number);
     else if (e->seen < 2)

@@ -68,7 +68,7 @@ static void set_fault(struct strike *s, uint32_t nodes, const char *json)
     uint64_t since_us = clock_now_us();
     for (; nodes; nodes &= nodes - 1) {
         const struct fleet_member *m = first_of(s, nodes);
-        while (fleet_member_answers(m) && admin_fault(m, json, NULL) != 0)
+        while (fleet_member_answers(m) && admin_fault(m, json, nullptr) != 0)
             if (!may_wait(s, since_us, RECOVER_MS)) {
                 fail(s, m, "did not accept a request to /faults");
                 return;
@@ -211,7 +211,7 @@ void strike_heal(struct strike *s)
         fleet_member_end(s->fleet, s->trigger, SIGKILL, 0);
     for (uint32_t left = all; left; left &= left - 1)
         fleet_member_continue(s->fleet, first_of(s, left));
-    set_fault(s, s->slowed, NULL);
+    set_fault(s, s->slowed, nullptr);
     restart(s, all);
     for (uint32_t left = all; left; left &= left - 1)
         if (!fleet_await_ready(s->fleet, first_of(s, left), RECOVER_MS))

@@ -19,7 +19,7 @@ struct timestamps {
 struct timestamps *timestamps_new(void)
 {
     struct timestamps *s = mem_zalloc(sizeof(*s));
-    pthread_mutex_init(&s->lock, NULL);
+    pthread_mutex_init(&s->lock, nullptr);
     return s;
 }
 

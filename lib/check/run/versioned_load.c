@@ -110,7 +110,7 @@ static void set_fence(struct worker *w, const struct fence *fence, struct reques
     client_fences_clear(w->client);
     if (!fence)
         return;
-    ASSERT(client_fence_add(w->client, slice_str(fence->key.text), fence->version, NULL) == 0);
+    ASSERT(client_fence_add(w->client, slice_str(fence->key.text), fence->version, nullptr) == 0);
     say(q, ",\"fence\":[{\"key\":\"%s\",\"version\":%" PRIu64 "}]", fence->key.text,
         fence->version);
 }
@@ -123,7 +123,7 @@ static int call_txn(struct worker *w, struct request *q, const struct fence *fen
     say(&body, "{%s}", q->text);
     set_fence(w, fence, q);
     uint64_t sent_us = begin_call(w);
-    int code = client_txn(w->client, slice_str(body.text), &w->reply, result, NULL);
+    int code = client_txn(w->client, slice_str(body.text), &w->reply, result, nullptr);
     return end_call(w, "txn", q, sent_us, request_txn_writes(slice_str(body.text)), code);
 }
 
@@ -146,8 +146,8 @@ static int call_put(struct worker *w, struct name key, struct client_life life,
     set_fence(w, fence, &q);
     uint64_t sent_us = begin_call(w);
     int code = life.ttl_ms || life.lease
-                   ? client_put_leased(w->client, k, v, life, CONDITION_NONE, 0, &w->reply, NULL)
-                   : client_put(w->client, k, v, CONDITION_NONE, 0, &w->reply, NULL);
+                   ? client_put_leased(w->client, k, v, life, CONDITION_NONE, 0, &w->reply, nullptr)
+                   : client_put(w->client, k, v, CONDITION_NONE, 0, &w->reply, nullptr);
     return end_call(w, "put", &q, sent_us, true, code);
 }
 
@@ -159,7 +159,7 @@ static int call_add(struct worker *w, const struct fence *fence)
     say(&q, "\"key\":\"%s\",\"by\":%" PRId64, key.text, by);
     set_fence(w, fence, &q);
     uint64_t sent_us = begin_call(w);
-    int code = client_add(w->client, slice_str(key.text), by, &w->reply, &sum, NULL);
+    int code = client_add(w->client, slice_str(key.text), by, &w->reply, &sum, nullptr);
     return end_call(w, "add", &q, sent_us, true, code);
 }
 
@@ -170,11 +170,11 @@ static void call_delete(struct worker *w, struct name key, uint64_t version)
     say(&q, "\"key\":\"%s\"", key.text);
     if (version)
         say(&q, ",\"if\":[{\"key\":\"%s\",\"version\":%" PRIu64 "}]", key.text, version);
-    set_fence(w, NULL, &q);
+    set_fence(w, nullptr, &q);
     uint64_t sent_us = begin_call(w);
     int code =
         client_delete(w->client, slice_str(key.text), version ? CONDITION_VERSION : CONDITION_NONE,
-                      version, &w->reply, NULL);
+                      version, &w->reply, nullptr);
     end_call(w, "delete", &q, sent_us, true, code);
 }
 
@@ -184,10 +184,10 @@ static int call_lock(struct worker *w, struct name key, struct client_life life)
     struct request q = {0};
     say(&q, "\"key\":\"%s\",\"value\":\"%s\"", key.text, value.text);
     say_life(&q, life);
-    set_fence(w, NULL, &q);
+    set_fence(w, nullptr, &q);
     uint64_t sent_us = begin_call(w);
     int code = client_lock(w->client, slice_str(key.text), slice_str(value.text), life,
-                           draw(w, 4) ? draw(w, WAIT_MAX_MS) : 0, &w->reply, NULL);
+                           draw(w, 4) ? draw(w, WAIT_MAX_MS) : 0, &w->reply, nullptr);
     return end_call(w, "lock", &q, sent_us, true, code);
 }
 
@@ -199,9 +199,9 @@ static int call_lease(struct worker *w, const char *kind,
     struct request q = {0};
     if (call != client_lease_grant)
         say(&q, "\"lease\":\"%" PRIu64 "\"", number);
-    set_fence(w, NULL, &q);
+    set_fence(w, nullptr, &q);
     uint64_t sent_us = begin_call(w);
-    return end_call(w, kind, &q, sent_us, true, call(w->client, number, &w->reply, NULL));
+    return end_call(w, kind, &q, sent_us, true, call(w->client, number, &w->reply, nullptr));
 }
 
 /* ---- txn: read some keys, and write on conditions about them ---- */
@@ -215,7 +215,7 @@ static int read_keys(struct worker *w, uint32_t first, uint32_t count, struct re
         say(&q, "{\"op\":\"get\",\"key\":\"%s\"},",
             key_name(w, "k", (first + i) % w->load->keys).text);
     say(&q, "{\"op\":\"get\",\"key\":\"%s\"}]", key_name(w, "n", draw(w, COUNTERS)).text);
-    return call_txn(w, &q, NULL, result);
+    return call_txn(w, &q, nullptr, result);
 }
 
 static void say_condition(struct worker *w, struct request *q, struct name key,
@@ -273,7 +273,7 @@ static void write_on_conditions(struct worker *w, uint32_t first, const struct r
         say(&q, ",");
         say_branch(w, &q, "else");
     }
-    call_txn(w, &q, what < 3 ? &fence : NULL, NULL);
+    call_txn(w, &q, what < 3 ? &fence : nullptr, nullptr);
 }
 
 void txn_load_step(struct worker *w)
@@ -281,9 +281,9 @@ void txn_load_step(struct worker *w)
     uint32_t first = draw(w, w->load->keys), count = 1 + draw(w, READ_KEYS), what = draw(w, 10);
     struct reply_txn read;
     if (what == 0) {
-        call_add(w, NULL);
+        call_add(w, nullptr);
     } else if (what == 1) {
-        call_put(w, key_name(w, "k", first), (struct client_life){0}, NULL);
+        call_put(w, key_name(w, "k", first), (struct client_life){0}, nullptr);
     } else if (read_keys(w, first, count, &read) == 0) {
         if (what > 3 && read.count == count + 1)
             write_on_conditions(w, first, &read);
@@ -300,17 +300,17 @@ void watch_load_step(struct worker *w)
     uint32_t what = draw(w, 100);
     /* Format 2 has no events, so nothing would show whether an unanswered delete was applied. */
     if (what < 40 || (what < 55 && w->load->in_format_2)) {
-        call_put(w, key, (struct client_life){0}, NULL);
+        call_put(w, key, (struct client_life){0}, nullptr);
     } else if (what < 55) {
         call_delete(w, key, 0);
     } else if (what < 60) { /* These keys are written so rarely that most of them expire. */
         call_put(w, key_name(w, "t", draw(w, 10 * w->load->keys)),
-                 (struct client_life){.ttl_ms = TTL_MS}, NULL);
+                 (struct client_life){.ttl_ms = TTL_MS}, nullptr);
     } else if (what < 70) {
-        call_add(w, NULL);
+        call_add(w, nullptr);
     } else {
         say_branch(w, &q, "then");
-        call_txn(w, &q, NULL, NULL);
+        call_txn(w, &q, nullptr, nullptr);
     }
 }
 
@@ -341,7 +341,7 @@ void lock_load_step(struct worker *w)
         if (call_lease(w, "grant", client_lease_grant, TTL_MS) != 0)
             return;
         life = (struct client_life){.lease = w->reply.lease};
-        call_put(w, key_name(w, "t", w->number), life, NULL); /* a second key of that lease */
+        call_put(w, key_name(w, "t", w->number), life, nullptr); /* a second key of that lease */
     }
     if (call_lock(w, fence.key, life) != 0)
         return;
@@ -369,7 +369,7 @@ void lock_load_step(struct worker *w)
 
 bool versioned_prepare(struct worker *w)
 {
-    int code = read_keys(w, 0, 0, NULL);
+    int code = read_keys(w, 0, 0, nullptr);
     w->load->in_format_2 = code == ERR_UPGRADE_PENDING;
     w->load->audited = code == 0 ? w->reply.version + 1 : 1;
     return code == 0 || code == ERR_UPGRADE_PENDING;
@@ -377,5 +377,5 @@ bool versioned_prepare(struct worker *w)
 
 bool versioned_finish(struct worker *w)
 {
-    return read_keys(w, 0, READ_KEYS, NULL) == 0 && watcher_catch_up(w, w->reply.version);
+    return read_keys(w, 0, READ_KEYS, nullptr) == 0 && watcher_catch_up(w, w->reply.version);
 }

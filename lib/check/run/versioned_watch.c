@@ -63,7 +63,7 @@ static void record_watch(const struct watcher *t, uint64_t sent_us)
     from_text(t, from);
     snprintf(request, sizeof(request), "\"%s\":\"%s\",\"from\":\"%s\"",
              t->one_key ? "key" : "prefix", t->selected, from);
-    record(t, request, slice_of(NULL, 0), sent_us);
+    record(t, request, slice_of(nullptr, 0), sent_us);
 }
 
 static int encode_event(const struct reply_event *e, struct buf *out)
@@ -89,7 +89,7 @@ static void record_line(const struct watcher *t, const struct reply_events *line
                encode_event(&line->events[i], &text) == 0);
     ASSERT(buf_printf(&text, "],\"next\":%" PRIu64 ",\"index\":%" PRIu64 "}", line->next,
                       line->index) == 0);
-    record(t, NULL, slice_of(text.data, text.len), 0);
+    record(t, nullptr, slice_of(text.data, text.len), 0);
     buf_release(&text);
 }
 
@@ -117,7 +117,7 @@ static int stream(struct watcher *t)
     client_set_stop(w->client, stream_ends, t);
     struct client_watch *watch = client_watch_new(w->client, &options);
     uint64_t sent_us = recorder_now_us(w->load->recorder);
-    while ((code = client_watch_next(watch, &w->reply, &line, NULL)) == 0) {
+    while ((code = client_watch_next(watch, &w->reply, &line, nullptr)) == 0) {
         if (!any)
             record_watch(t, sent_us);
         any = true;
@@ -148,7 +148,7 @@ static int long_poll(struct watcher *t, uint32_t wait_ms)
              t->one_key ? "key" : "prefix", t->selected, from, wait_ms,
              t->no_values ? "&values=0" : "", t->before ? "&before=1" : "");
     uint64_t sent_us = recorder_now_us(w->load->recorder), next = 0;
-    int code = client_read(w->client, path, &w->reply, NULL);
+    int code = client_read(w->client, path, &w->reply, nullptr);
     if (code != 0)
         return code;
     struct slice body = slice_of(w->reply.body.data, w->reply.body.len);
@@ -158,7 +158,7 @@ static int long_poll(struct watcher *t, uint32_t wait_ms)
         return ERR_INTERNAL;
     }
     record_watch(t, sent_us);
-    record(t, NULL, body, 0);
+    record(t, nullptr, body, 0);
     t->next = next;
     return 0;
 }

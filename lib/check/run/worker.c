@@ -35,7 +35,7 @@ static void renew_client(struct worker *w)
                                      .argument = l->fleet};
     unsigned first = (unsigned)prng_below(&w->prng, FLEET_NODES_MAX);
     client_free(w->client);
-    w->client = NULL;
+    w->client = nullptr;
     bool alone = w->number % ONE_NODE_OF == 1;
     if (l->fleet->sharded)
         options.cluster = l->fleet->clusters[fleet_shard_urls(
@@ -45,14 +45,14 @@ static void renew_client(struct worker *w)
     else
         fleet_urls(l->fleet, first, true, &w->urls);
     options.endpoints = (const char *)w->urls.data;
-    ASSERT(client_new(&options, &w->client, NULL) == 0);
+    ASSERT(client_new(&options, &w->client, nullptr) == 0);
     w->failures = 0;
 }
 
 void worker_rest(uint32_t ms)
 {
     struct timespec pause = {ms / 1000, (long)(ms % 1000) * 1000000};
-    nanosleep(&pause, NULL);
+    nanosleep(&pause, nullptr);
 }
 
 static void worker_init(struct worker *w, struct load *l, uint32_t number)
@@ -98,7 +98,7 @@ static void judge_stamp(struct worker *w, const struct buf *key, uint64_t versio
 static void judge_stored(struct worker *w)
 {
     struct api_item item;
-    if (api_item_decode(slice_of(w->reply.body.data, w->reply.body.len), &item, NULL) != 0)
+    if (api_item_decode(slice_of(w->reply.body.data, w->reply.body.len), &item, nullptr) != 0)
         return;
     judge_stamp(w, &item.key, item.version, item.timestamp_ms);
     api_item_release(&item);
@@ -108,7 +108,7 @@ static void judge_stored(struct worker *w)
 static void judge_page(struct worker *w, const struct api_page *before, const struct api_page *page)
 {
     const struct buf *last =
-        before && before->count > 0 ? &before->items[before->count - 1].key : NULL;
+        before && before->count > 0 ? &before->items[before->count - 1].key : nullptr;
     for (size_t i = 0; i < page->count; i++) {
         const struct buf *key = &page->items[i].key;
         if (last &&
@@ -197,14 +197,14 @@ struct slice worker_key(const struct worker *w, uint32_t group, char out[WORKLOA
 static enum record_end read_key(struct worker *w, struct slice key)
 {
     struct api_item item;
-    int code = client_get(w->client, key, false, &w->reply, NULL);
+    int code = client_get(w->client, key, false, &w->reply, nullptr);
     enum record_end end = record_end_of(false, code, &w->reply);
     w->present = code == 0;
     w->version = 0;
     buf_clear(&w->value);
     if (code != 0)
         return end;
-    if (api_item_decode(slice_of(w->reply.body.data, w->reply.body.len), &item, NULL) != 0)
+    if (api_item_decode(slice_of(w->reply.body.data, w->reply.body.len), &item, nullptr) != 0)
         return RECORD_FAIL;
     if (buf_append(&w->value, item.value.data, item.value.len) != 0)
         end = RECORD_FAIL;
@@ -217,7 +217,7 @@ static enum record_end read_key(struct worker *w, struct slice key)
 static struct slice value_read(const struct worker *w)
 {
     if (!w->present)
-        return slice_of(NULL, 0);
+        return slice_of(nullptr, 0);
     return slice_of(w->value.data ? w->value.data : (const uint8_t *)"", w->value.len);
 }
 
@@ -245,8 +245,8 @@ static void take_version(const struct worker *w, struct record_result *result)
 static int send_put(struct worker *w, struct slice key, struct slice value)
 {
     if (w->load->fleet->sites > 1 && w->number % 2 == 0)
-        return client_put_plain(w->client, key, value, &w->reply, NULL);
-    return client_put(w->client, key, value, CONDITION_NONE, 0, &w->reply, NULL);
+        return client_put_plain(w->client, key, value, &w->reply, nullptr);
+    return client_put(w->client, key, value, CONDITION_NONE, 0, &w->reply, nullptr);
 }
 
 enum record_end worker_put(struct worker *w, struct slice key, struct slice value)
@@ -266,7 +266,7 @@ enum record_end worker_delete(struct worker *w, struct slice key)
     struct record_call call = {.op = RECORD_DELETE, .key = key};
     struct record_result result = {0};
     invoke(w, &call);
-    int code = client_delete(w->client, key, CONDITION_NONE, 0, &w->reply, NULL);
+    int code = client_delete(w->client, key, CONDITION_NONE, 0, &w->reply, nullptr);
     take_version(w, &result);
     result.has_deleted = code == 0;
     result.deleted = w->reply.deleted;
@@ -289,7 +289,7 @@ static int batch_as_txn(struct worker *w, struct slice body)
         else
             etcd_rpc_then_delete(ETCD_TXN_SUCCESS, write.key, &txn);
     int code = client_etcd_call(w->client, ETCD_RPC_TXN, true, slice_of(txn.data, txn.len),
-                                &w->reply, NULL);
+                                &w->reply, nullptr);
     w->reply.has_version = code == 0;
     w->reply.version = w->reply.index;
     buf_release(&writes);
@@ -308,12 +308,12 @@ enum record_end worker_batch(struct worker *w, struct slice ops)
     invoke(w, &call);
     int code = load_speaks_etcd(w->load)
                    ? batch_as_txn(w, slice_of(body.data, body.len))
-                   : client_batch(w->client, slice_of(body.data, body.len), &w->reply, NULL);
+                   : client_batch(w->client, slice_of(body.data, body.len), &w->reply, nullptr);
     buf_release(&body);
     struct api_batch_reply done;
-    if (code == 0 &&
-        api_batch_reply_decode(slice_of(w->reply.body.data, w->reply.body.len), &done, NULL) == 0)
-        judge_stamp(w, NULL, done.version, done.timestamp_ms);
+    if (code == 0 && api_batch_reply_decode(slice_of(w->reply.body.data, w->reply.body.len), &done,
+                                            nullptr) == 0)
+        judge_stamp(w, nullptr, done.version, done.timestamp_ms);
     take_version(w, &result);
     return end_call(w, &call, record_end_of(true, code, &w->reply), &result);
 }
@@ -337,7 +337,7 @@ static enum record_end write_read(struct worker *w, const struct record_call *ca
     invoke(w, call);
     int code =
         client_put(w->client, call->key, value, w->present ? CONDITION_VERSION : CONDITION_ABSENT,
-                   w->version, &w->reply, NULL);
+                   w->version, &w->reply, nullptr);
     if (code == 0)
         judge_stored(w);
     take_version(w, &result);
@@ -372,9 +372,9 @@ enum record_end worker_scan(struct worker *w, struct slice prefix, struct api_pa
     struct record_result result = {.page = page};
     memset(page, 0, sizeof(*page));
     invoke(w, &call);
-    int code = client_scan(w->client, &scan, &w->reply, page, NULL);
+    int code = client_scan(w->client, &scan, &w->reply, page, nullptr);
     if (code == 0)
-        judge_page(w, NULL, page);
+        judge_page(w, nullptr, page);
     /* Each page is read at its own index, so a scan of several pages is not a snapshot. */
     enum record_end end =
         code == 0 && page->next ? RECORD_FAIL : record_end_of(false, code, &w->reply);
@@ -391,7 +391,7 @@ bool worker_scan_all(struct worker *w, struct slice prefix,
     do {
         struct api_page page = {0};
         scan.cursor = before.next;
-        good = client_scan(w->client, &scan, &w->reply, &page, NULL) == 0;
+        good = client_scan(w->client, &scan, &w->reply, &page, nullptr) == 0;
         if (good)
             judge_page(w, &before, &page);
         for (size_t i = 0; good && i < page.count; i++)
@@ -407,7 +407,7 @@ bool worker_scan_all(struct worker *w, struct slice prefix,
 
 void load_init(struct load *l)
 {
-    pthread_mutex_init(&l->lock, NULL);
+    pthread_mutex_init(&l->lock, nullptr);
     set_check_init(&l->tally);
     l->stamps = timestamps_new();
     l->workers = mem_calloc(l->clients + l->workload->watchers, sizeof(l->workers[0]));
@@ -465,7 +465,7 @@ static bool run_alone(struct load *l, bool (*what)(struct worker *), uint32_t ms
 {
     struct worker *w = mem_alloc(sizeof(*w));
     uint64_t until = clock_now_us() + (uint64_t)ms * 1000;
-    bool done = what == NULL;
+    bool done = what == nullptr;
     worker_init(w, l, l->clients * 3); /* a multiple of ONE_NODE_OF, so that it knows all nodes */
     while (!done && !l->shut_out && clock_now_us() < until && !fleet_interrupted(l->fleet)) {
         done = what(w);
@@ -500,7 +500,7 @@ static void await_turn(struct worker *w)
     for (; w->due_us > now && !atomic_load(&l->stop); now = clock_now_us()) {
         uint64_t left = w->due_us - now < SLICE_US ? w->due_us - now : SLICE_US;
         struct timespec pause = {0, (long)left * 1000};
-        nanosleep(&pause, NULL);
+        nanosleep(&pause, nullptr);
     }
 }
 
@@ -513,7 +513,7 @@ static void *run_worker(void *argument)
             w->load->workload->step(w);
     }
     worker_release(w);
-    return NULL;
+    return nullptr;
 }
 
 /* The first watcher's number is a multiple of ONE_NODE_OF, so that it knows all nodes. */
@@ -527,7 +527,7 @@ static void *run_watcher(void *argument)
     struct worker *w = argument;
     watcher_run(w, w->number - first_watcher(w->load));
     worker_release(w);
-    return NULL;
+    return nullptr;
 }
 
 int load_start(struct load *l, struct err *err)
@@ -536,7 +536,7 @@ int load_start(struct load *l, struct err *err)
         struct worker *w = &l->workers[i];
         bool watches = i >= l->clients;
         worker_init(w, l, watches ? first_watcher(l) + i - l->clients : i);
-        int code = pthread_create(&w->thread, NULL, watches ? run_watcher : run_worker, w);
+        int code = pthread_create(&w->thread, nullptr, watches ? run_watcher : run_worker, w);
         if (code != 0) {
             worker_release(w);
             return err_errno(err, ERR_IO, code, "cannot start a client");
@@ -550,6 +550,6 @@ void load_stop(struct load *l)
 {
     atomic_store(&l->stop, true);
     for (uint32_t i = 0; i < l->started; i++)
-        pthread_join(l->workers[i].thread, NULL);
+        pthread_join(l->workers[i].thread, nullptr);
     l->started = 0;
 }

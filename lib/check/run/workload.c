@@ -306,7 +306,7 @@ static void batch_step(struct worker *w)
     if (what < 45)
         write_bundle(w, group, value);
     else if (what < 55)
-        write_bundle(w, group, NULL);
+        write_bundle(w, group, nullptr);
     else
         scan_bundle(w, group);
 }
@@ -399,16 +399,16 @@ static void beyond_all_keys(struct load *l, struct prng *prng, char out[WORKLOAD
 /* ---- the table ---- */
 
 static const struct workload workloads[] = {
-    {"register", "put, get, compare-and-set, delete", 10, NULL, register_step, register_finish, 0,
-     false, any_group},
-    {"append", "append to lists; no element is lost or duplicated", 8, NULL, append_step,
+    {"register", "put, get, compare-and-set, delete", 10, nullptr, register_step, register_finish,
+     0, false, any_group},
+    {"append", "append to lists; no element is lost or duplicated", 8, nullptr, append_step,
      append_finish, 0, false, any_list},
-    {"set", "add keys; no key is lost", 100, NULL, set_step, set_finish, 0, false, any_element},
+    {"set", "add keys; no key is lost", 100, nullptr, set_step, set_finish, 0, false, any_element},
     {"bank", "transfers by conditional writes; totals never change", 5, bank_prepare, bank_step,
      scan_banks, 0, true, any_group},
-    {"scan", "put, delete, get, and scans of all keys", 20, NULL, scan_step, scan_finish, 0, true,
-     any_group},
-    {"batch", "groups of keys that are written and read atomically", 5, NULL, batch_step,
+    {"scan", "put, delete, get, and scans of all keys", 20, nullptr, scan_step, scan_finish, 0,
+     true, any_group},
+    {"batch", "groups of keys that are written and read atomically", 5, nullptr, batch_step,
      batch_finish, 0, true, any_sheet},
     {"txn", "transactions with conditions, additions and fences", 8, versioned_prepare,
      txn_load_step, versioned_finish, 1, false, beyond_all_keys},
@@ -421,16 +421,16 @@ static const struct workload workloads[] = {
 /* These replace the workloads of the same names in etcd's API. */
 static const struct workload etcd_workloads[] = {
     {"txn", "transactions with comparisons", 8, etcd_load_prepare, etcd_load_txn_step,
-     etcd_load_finish, 1, false, NULL},
+     etcd_load_finish, 1, false, nullptr},
     {"watch", "writes and expiries, followed by several watchers", 10, etcd_load_prepare,
-     etcd_load_watch_step, etcd_load_finish, 5, false, NULL},
+     etcd_load_watch_step, etcd_load_finish, 5, false, nullptr},
     {"lock", "keys with leases as locks, and writes on their condition", 4, etcd_load_prepare,
-     etcd_load_lock_step, etcd_load_finish, 2, false, NULL},
+     etcd_load_lock_step, etcd_load_finish, 2, false, nullptr},
 };
 
 const struct workload *workload_at(unsigned i)
 {
-    return i < sizeof(workloads) / sizeof(workloads[0]) ? &workloads[i] : NULL;
+    return i < sizeof(workloads) / sizeof(workloads[0]) ? &workloads[i] : nullptr;
 }
 
 const struct workload *workload_find(const char *name, enum client_protocol protocol)
@@ -441,7 +441,8 @@ const struct workload *workload_find(const char *name, enum client_protocol prot
     for (unsigned i = 0; workload_at(i); i++) {
         const struct workload *w = workload_at(i);
         if (strcmp(w->name, name) == 0)
-            return protocol == CLIENT_GRPC && (w->watchers > 0 || w->step == batch_step) ? NULL : w;
+            return protocol == CLIENT_GRPC && (w->watchers > 0 || w->step == batch_step) ? nullptr
+                                                                                         : w;
     }
-    return NULL;
+    return nullptr;
 }

@@ -82,8 +82,8 @@ static void node_stop(struct cluster_node *n)
 {
     mem_free(n->raft);
     mem_free(n->before);
-    n->raft = NULL;
-    n->before = NULL;
+    n->raft = nullptr;
+    n->before = nullptr;
 }
 
 static void node_start(struct cluster *c, struct cluster_node *n)
@@ -125,7 +125,7 @@ static void node_start(struct cluster *c, struct cluster_node *n)
         node_stop(n);
         cluster_end(c, "node %s fails to start: %s", c->names[n->id], err_name(status));
     } else if (c->observer.stepped) {
-        c->observer.stepped(c->observer.argument, c, n->id, NULL, 0);
+        c->observer.stepped(c->observer.argument, c, n->id, nullptr, 0);
     }
     mem_free(runs);
     mem_free(configurations);
@@ -324,7 +324,7 @@ static const struct raft_internal_entry *find_made(const struct raft_update *u, 
     for (uint32_t i = 0; i < u->internal_count; i++)
         if (u->internal_entries[i].index == index)
             return &u->internal_entries[i];
-    return NULL;
+    return nullptr;
 }
 
 static void write_entries(struct cluster *c, struct cluster_node *n, const struct raft_event *event,
@@ -446,5 +446,5 @@ int cluster_step_with(struct cluster *c, raft_id id, struct raft_event event,
 
 int cluster_step(struct cluster *c, raft_id id, struct raft_event event)
 {
-    return cluster_step_with(c, id, event, NULL);
+    return cluster_step_with(c, id, event, nullptr);
 }

@@ -199,7 +199,7 @@ const struct raft_message *cluster_sent(const struct cluster *c, enum raft_messa
     for (uint32_t i = 0; i < c->packet_count; i++)
         if (matches(&c->packets[i].m, type, from, to))
             return &c->packets[i].m;
-    return NULL;
+    return nullptr;
 }
 
 bool cluster_take(struct cluster *c, enum raft_message_type type, raft_id from, raft_id to,

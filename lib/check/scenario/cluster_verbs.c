@@ -33,7 +33,7 @@ static bool entries_equal(const struct cluster_entry *a, const struct cluster_en
 
 bool cluster_equal_logs(const struct cluster *c)
 {
-    const struct cluster_node *first = NULL;
+    const struct cluster_node *first = nullptr;
     for (raft_id id = 1; id <= c->node_count; id++) {
         const struct cluster_node *n = &c->nodes[id];
         if (!n->raft)
@@ -56,7 +56,7 @@ const struct raft_read_result *cluster_read_result(const struct cluster *c, raft
                                                    uint64_t read)
 {
     const struct cluster_node *n = &c->nodes[id];
-    const struct raft_read_result *found = NULL;
+    const struct raft_read_result *found = nullptr;
     for (uint32_t i = 0; i < n->read_count; i++) {
         if (n->reads[i].id != read)
             continue;

@@ -37,7 +37,7 @@ void scenario_carried(void *argument, const struct raft_message *m, bool lost)
     if (!step || s->muted)
         return;
     forget_idle(step);
-    s->carried = NULL;
+    s->carried = nullptr;
     if (step->message_count == SCENARIO_MESSAGES_MAX) {
         step->left_out++;
         return;
@@ -54,7 +54,7 @@ void scenario_carried(void *argument, const struct raft_message *m, bool lost)
         .said_to = said->len,
     };
     buf_init(&text, SCENARIO_LINE_BYTES);
-    s->said = NULL;
+    s->said = nullptr;
     swap_out(s, &text);
     scenario_put_fields(s, m);
     swap_out(s, &text);
@@ -73,7 +73,7 @@ void scenario_play_command(struct scenario *s, const struct scenario_command *co
     buf_init(&said, SCENARIO_OUTPUT_BYTES);
     s->said = &said;
     scenario_run_command(s, command);
-    s->said = NULL;
+    s->said = nullptr;
     forget_idle(step);
     buf_init(&state, SCENARIO_FILE_BYTES);
     if (!command->verb->apart) {
@@ -93,8 +93,8 @@ void scenario_play_command(struct scenario *s, const struct scenario_command *co
     buf_release(&said);
     buf_release(&state);
     mem_free(step);
-    s->step = NULL;
-    s->carried = NULL;
+    s->step = nullptr;
+    s->carried = nullptr;
 }
 
 /* Runs a typed command. It gets its own parser, so that the script's parser state is unaffected. */
@@ -120,7 +120,7 @@ void scenario_pause(struct scenario *s, struct slice next)
     struct err err;
     int code = 0;
     while (s->viewer && s->viewer->ask && s->cluster && !s->quit && s->failure.code == 0) {
-        const char *typed = s->viewer->ask(s->viewer->argument, next, code ? err.text : NULL);
+        const char *typed = s->viewer->ask(s->viewer->argument, next, code ? err.text : nullptr);
         struct slice text = scenario_trim(slice_str(typed ? typed : ""));
         s->quit = !typed;
         if (text.len == 0)

@@ -20,7 +20,7 @@ struct reader {
 
 struct slice scenario_first_line(struct slice text)
 {
-    const uint8_t *end = text.len > 0 ? memchr(text.data, '\n', text.len) : NULL;
+    const uint8_t *end = text.len > 0 ? memchr(text.data, '\n', text.len) : nullptr;
     return slice_of(text.data, end ? (size_t)(end - text.data) + 1 : text.len);
 }
 
@@ -207,7 +207,7 @@ void scenario_result_release(struct scenario_result *result)
 int scenario_run(const char *file, struct slice text, struct scenario_result *result,
                  struct err *err)
 {
-    return scenario_play(file, text, NULL, result, err);
+    return scenario_play(file, text, nullptr, result, err);
 }
 
 int scenario_play(const char *file, struct slice text, const struct scenario_viewer *viewer,

@@ -219,7 +219,7 @@ void scenario_sentence(const struct raft_trace *t, raft_id self, char *out, size
                        const char *(*name)(void *, raft_id), void *name_argument)
 {
     struct sentence s = {t, self, name, name_argument, out, out_bytes};
-    const char *at = t->decision < TRACE_DECISIONS ? sentences[t->decision] : NULL;
+    const char *at = t->decision < TRACE_DECISIONS ? sentences[t->decision] : nullptr;
     out[0] = '\0';
     while (at && *at != '\0') {
         if (at[0] == '{' && at[1] == '?') {

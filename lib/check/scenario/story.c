@@ -51,7 +51,7 @@ static void tell_line(struct scenario *s, const char *line)
     if (text.len == 0)
         return;
     snprintf(terse, sizeof(terse), "%.*s", (int)text.len, (const char *)text.data);
-    char *tab = s->said ? strchr(terse, '\t') : NULL;
+    char *tab = s->said ? strchr(terse, '\t') : nullptr;
     if (tab) {
         *tab = '\0';
         int time_len = (int)strcspn(terse, " ");
@@ -105,7 +105,7 @@ void scenario_simulate(struct scenario *s, const struct scenario_command *c)
     struct sim_result *result = mem_alloc(sizeof(*result));
     setup.trace = trace_line;
     setup.trace_argument = trace;
-    setup.explain = s->said ? scenario_sentence : NULL;
+    setup.explain = s->said ? scenario_sentence : nullptr;
     if (sim_run_in_subprocess(&setup, result, &s->failure) == 0) {
         tell(s, trace);
         tell_verdict(s, result);
@@ -118,7 +118,7 @@ static void put_comment(struct buf *out, const char *text)
 {
     while (*text != '\0') {
         size_t len = strcspn(text, "\n");
-        const char *blank = len > COMMENT_COLUMNS ? memrchr(text, ' ', COMMENT_COLUMNS) : NULL;
+        const char *blank = len > COMMENT_COLUMNS ? memrchr(text, ' ', COMMENT_COLUMNS) : nullptr;
         len = blank ? (size_t)(blank - text) : len;
         buf_printf(out, "# %.*s\n", (int)len, text);
         text += len + (text[len] != '\0');

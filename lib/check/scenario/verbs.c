@@ -28,7 +28,7 @@ static bool runs(struct scenario *s, const struct scenario_command *c)
     const struct cluster_node *n = node(s, c, 0);
     if (!n->raft)
         scenario_say(s, "%s is down", name(s, n->id));
-    return n->raft != NULL;
+    return n->raft != nullptr;
 }
 
 /* ---- the cluster ---- */
@@ -383,5 +383,5 @@ const struct scenario_verb scenario_verbs[] = {
      .apart = true,
      .rest = "--seed N [OPTION…]",
      .parse = scenario_parse_simulate},
-    {.usage = NULL},
+    {.usage = nullptr},
 };

@@ -124,7 +124,7 @@ static void tell_refusal(struct scenario *s, raft_id id, enum raft_event_type ty
                        : type == RAFT_READ     ? "the read"
                        : type == RAFT_CHANGE   ? "the change"
                        : type == RAFT_TRANSFER ? "the transfer"
-                                               : NULL;
+                                               : nullptr;
     if (!what)
         return;
     scenario_put(s, "%s", scenario_name(s, id));

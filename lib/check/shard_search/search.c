@@ -345,7 +345,7 @@ static const char *unsafe(struct search *x, const struct situation *s, bool sett
         }
     }
     return settled && owners[0] + owners[1] < KEYS ? "a key has no owner although messages flow"
-                                                   : NULL;
+                                                   : nullptr;
 }
 
 /* Lets fresh messages flow. An operator cancels what is left at a source, as the target does not expect it.
@@ -401,7 +401,7 @@ static const char *expand(struct search *x, uint32_t parent,
                           const struct shard_search_bounds *bounds,
                           struct mirror_search_report *report)
 {
-    const char *violation = NULL;
+    const char *violation = nullptr;
     for (uint32_t event = 0; event < EVENTS && !violation; event++) {
         const enum event_kind kind = event / CLUSTERS % KINDS;
         const enum shard_search_budget budget = kinds[kind].budget;
@@ -423,7 +423,7 @@ void shard_search(const struct shard_search_bounds *bounds, mirror_search_tracer
                   struct mirror_search_report *report)
 {
     struct search x = {.mine = shard_map_new(), .theirs = shard_map_new()};
-    const char *violation = NULL;
+    const char *violation = nullptr;
     uint32_t done = 0, depth_ends = 1;
     *report = (struct mirror_search_report){0};
     buf_init(&x.maps.bytes, SIZE_MAX / 8);

@@ -17,7 +17,7 @@
  * address, but would join again. */
 bool sim_may_change_address(const struct sim_node *n)
 {
-    const struct raft *r = n->discovery ? replica_raft(n->replica) : NULL;
+    const struct raft *r = n->discovery ? replica_raft(n->replica) : nullptr;
     return r && raft_configuration_find(raft_configuration_committed(r), n->id) &&
            raft_configuration_find(raft_configuration_latest(r), n->id);
 }
@@ -46,7 +46,7 @@ static void listed_by(const struct sim_node *n, uint32_t *all, uint32_t *any)
 {
     const struct raft *r = replica_raft(n->replica);
     const struct raft_configuration *c = raft_configuration_latest(r);
-    for (; c && c->count > 0; c = c->index > 0 ? raft_configuration_at(r, c->index - 1) : NULL) {
+    for (; c && c->count > 0; c = c->index > 0 ? raft_configuration_at(r, c->index - 1) : nullptr) {
         uint32_t members = witness_sets_of(c).members;
         *all &= members;
         *any |= members;
@@ -125,7 +125,7 @@ static void unknown_leader(struct sim *s, uint32_t movers)
     kill_all_of(s, movers);
     if (sim_join(s)) {
         struct sim_node *leader = &s->nodes[sim_leader(s)];
-        replica_transfer(leader->replica, s->joiner, sim_clock(leader), NULL);
+        replica_transfer(leader->replica, s->joiner, sim_clock(leader), nullptr);
         sim_node_after(leader);
         sim_run_until(s, s->now_us + 2 * s->plan.election_us, joiner_leads);
     }

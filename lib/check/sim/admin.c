@@ -29,7 +29,7 @@ void sim_admin_job(struct sim *s, const struct raft_change *change, bool until_d
 static bool is_done(struct sim *s, const struct sim_job *job)
 {
     raft_id leader = sim_leader(s);
-    const struct raft *r = leader ? replica_raft(s->nodes[leader].replica) : NULL;
+    const struct raft *r = leader ? replica_raft(s->nodes[leader].replica) : nullptr;
     return r && !sim_is_deposed(s, r) && raft_leader_ready(r) && !raft_change_pending(r) &&
            !raft_configuration_find(raft_configuration_committed(r), job->change.id);
 }
@@ -82,7 +82,7 @@ static void ask_as_another(struct sim_node *n, struct raft_change change,
     const struct raft_member *old = raft_configuration_find(&m->configuration, change.id);
     bool taken = other->id != change.id && !(old && old->replaces == other->id);
     change.configuration_index = UINT64_MAX;
-    int code = replica_change(n->replica, &change, &address, sim_clock(n), NULL);
+    int code = replica_change(n->replica, &change, &address, sim_clock(n), nullptr);
     SIM_MUST(n, (code == ERR_BAD_REQUEST) == taken,
              "misjudges whether a member's name or address is already in use");
 }
@@ -111,7 +111,7 @@ static bool ask(struct sim *s, struct sim_job *job)
     bool moves = job->change.kind == RAFT_MOVE;
     struct member_address address =
         sim_address(added, moves ? (uint32_t)raft_last_index(r) + 1 : s->nodes[added].port);
-    int code = replica_change(n->replica, &job->change, adds || moves ? &address : NULL,
+    int code = replica_change(n->replica, &job->change, adds || moves ? &address : nullptr,
                               sim_clock(n), &err);
     if (code == 0)
         note_taken(s, job, r, before);
@@ -130,7 +130,7 @@ static bool ask(struct sim *s, struct sim_job *job)
 static bool follow_up(struct sim *s, struct sim_job *job)
 {
     raft_id leader = sim_leader(s);
-    const struct raft *r = leader ? replica_raft(s->nodes[leader].replica) : NULL;
+    const struct raft *r = leader ? replica_raft(s->nodes[leader].replica) : nullptr;
     if (sim_check_is_committed(s, job->taken, job->taken_in))
         return true;
     if (!r || !raft_leader_ready(r) || raft_term_current(r) == job->taken_in)
@@ -211,7 +211,7 @@ void sim_admin_end(struct sim *s)
         if (a->change.kind == RAFT_MOVE || !sim_check_is_committed(s, a->index, a->term) ||
             is_superseded(s, a))
             continue;
-        if (leaves == (raft_configuration_find(c, a->change.id) != NULL))
+        if (leaves == (raft_configuration_find(c, a->change.id) != nullptr))
             sim_violated(s,
                          "n%" PRIu64 " is %s member, although the change at index %" PRIu64
                          " to %s it was committed",
@@ -226,7 +226,7 @@ bool sim_admin_transfer(struct sim *s, uint64_t pick)
     if (leader == 0 || !sim_runs(n))
         return false;
     raft_id to = pick % 3 == 0 ? 0 : 1 + pick / 3 % s->node_count;
-    int code = replica_transfer(n->replica, to, sim_clock(n), NULL);
+    int code = replica_transfer(n->replica, to, sim_clock(n), nullptr);
     s->result->transfers += code == 0;
     sim_note(s, leader, "is asked to hand over to n%" PRIu64 ": %s", to,
              code ? err_name(code) : "taken");

@@ -42,9 +42,9 @@ static struct apply_result apply(struct sim_node *n, struct state *state,
     struct entry *e = entry_for(state, &made.command);
     uint64_t at = prng_below(&n->sim->backups, e->size);
     e->data[at] ^= 1;
-    SIM_MUST(n, state_apply(state, e, &result, NULL) == ERR_CORRUPT, "applies a corrupt entry");
+    SIM_MUST(n, state_apply(state, e, &result, nullptr) == ERR_CORRUPT, "applies a corrupt entry");
     e->data[at] ^= 1;
-    SIM_MUST(n, state_apply(state, e, &result, NULL) == 0,
+    SIM_MUST(n, state_apply(state, e, &result, nullptr) == 0,
              "has made a backup that rejects writes after a restore");
     entry_unref(e);
     buf_release(&made.writes);
@@ -74,7 +74,7 @@ static void alter(struct prng *g, struct sim_record *r, uint64_t *record)
         if (!alter_step(&r->txn->steps[prng_below(g, r->txn->count)]))
             r->kind = SIM_PUT;
     } else if (how == 0 && r->value_bytes > 0 && sim_need(r) == COMMAND_ADDS) {
-        r->document = NULL;
+        r->document = nullptr;
         r->value_bytes = (uint32_t)sim_max(r->value_bytes, sizeof(*record));
         ++*record;
     } else if (how == 1 && r->condition == CONDITION_VERSION) {
@@ -140,7 +140,7 @@ static uint32_t write_many(struct state *state, enum command_op op, uint32_t cou
                                            .who.user = AUTH_MEMBER,
                                            .write_count = count,
                                            .writes = slice_of(writes.data, writes.len)});
-    ASSERT(state_apply(state, e, &result, NULL) == 0);
+    ASSERT(state_apply(state, e, &result, nullptr) == 0);
     for (uint32_t i = 0; i < count; i++)
         found += batch_existed(result.batch_existed, i);
     entry_unref(e);
@@ -165,7 +165,7 @@ static void crowd(struct sim_node *n, struct state *state, struct base_map *map)
         SIM_MUST(n, write_many(state, steps[i].op, steps[i].count) == steps[i].found,
                  "loses keys, or finds deleted ones, in a large batch");
         const struct memtable *m = state_freeze(state);
-        for (m = prng_chance(g, 1, 2) ? m : NULL; m; m = state_oldest_frozen(state)) {
+        for (m = prng_chance(g, 1, 2) ? m : nullptr; m; m = state_oldest_frozen(state)) {
             base_map_flush(map, m);
             state_flushed(state, m);
         }
@@ -187,7 +187,7 @@ static bool leases_are_renewed(struct state *state)
 {
     struct renewals r = {state_cluster_time_ms(state), true};
     bool more;
-    return state_leases(state, 0, SIM_LEASES_MAX, note_renewal, &r, &more, NULL) == 0 && r.all;
+    return state_leases(state, 0, SIM_LEASES_MAX, note_renewal, &r, &more, nullptr) == 0 && r.all;
 }
 
 /* Restores as lib/store/backup/restore.c does: the index jumps ahead, and the sessions and history end. */
@@ -209,7 +209,7 @@ static void restore(struct sim *s)
         ask_again(n, state, &image.sessions[image.session_count - 1 - i]);
     kv_version known = sim_max(image.applied, state_version_at(&image.header, image.applied));
     ASSERT(version_jump_choose(JUMP_ORIGIN_MS + RESTORE_AFTER_MS, known, known, &image.applied,
-                               NULL) == 0);
+                               nullptr) == 0);
     image.header.shift = 0;
     image.session_count = 0;
     state_header_restore(&image.header, image.applied, image.cluster_time_ms);

@@ -68,7 +68,7 @@ static int seek(void *self, struct slice from, bool reverse, bool with_value, st
 {
     struct sim_table *t = self;
     t->hides = t->to_hide;
-    t->to_hide = NULL;
+    t->to_hide = nullptr;
     return fails(t->file, err) ? ERR_IO
                                : t->map->seek(t->map->self, from, reverse, with_value, err);
 }

@@ -89,7 +89,7 @@ static struct row view(const struct map_row *r, bool with_value)
 {
     struct row row = r->row;
     if (!with_value)
-        row.value = (struct slice){NULL, 0};
+        row.value = (struct slice){nullptr, 0};
     return row;
 }
 
@@ -121,7 +121,7 @@ static int map_seek(void *self, struct slice from, bool reverse, bool with_value
     (void)err;
     struct map_table *t = self;
     struct map_row probe = {.row.key = from};
-    struct map_row *at = from.len > 0 || !reverse ? RB_NFIND(map_rows, &t->rows, &probe) : NULL;
+    struct map_row *at = from.len > 0 || !reverse ? RB_NFIND(map_rows, &t->rows, &probe) : nullptr;
     if (reverse)
         at = at ? RB_PREV(map_rows, &t->rows, at) : RB_MAX(map_rows, &t->rows);
     t->cursor = at;
@@ -153,7 +153,7 @@ static void note_row(struct map_table *t, struct map_row *added, struct map_row 
 {
     struct base_map *map = t->map;
     if (t == &map->keys)
-        map->head.row_count += (size_t)(added != NULL) - (removed != NULL);
+        map->head.row_count += (size_t)(added != nullptr) - (removed != nullptr);
     if (!map->mark.set) {
         mem_free(removed);
         return;
@@ -218,7 +218,7 @@ static void delete_row(struct map_table *t, struct slice key)
     if (!old)
         return;
     RB_REMOVE(map_rows, &t->rows, old);
-    note_row(t, NULL, old);
+    note_row(t, nullptr, old);
 }
 
 struct map_flush {
@@ -236,7 +236,7 @@ static void write_change(struct map_flush *f, const struct memtable_change *c)
         if (former)
             e.former = former->row;
         if (!e.deleted)
-            row_follow(&e.row, former ? &e.former : NULL);
+            row_follow(&e.row, former ? &e.former : nullptr);
         map_history_set(f->table->map->history, f->events++, &e);
     }
     if (e.deleted)
@@ -267,15 +267,15 @@ static int by_position(const void *one, const void *other)
 static void write_changes(struct base_map *map, const struct memtable *m, bool system)
 {
     struct map_flush f = {.table = system ? &map->system : &map->keys,
-                          .changes =
-                              system ? memtable_system_changes(m) : memtable_changes(m, NULL, NULL),
+                          .changes = system ? memtable_system_changes(m)
+                                            : memtable_changes(m, nullptr, nullptr),
                           .count = system ? memtable_system_count(m) : memtable_row_count(m)};
     qsort(f.changes, f.count, sizeof(*f.changes), by_position);
-    memtable_bulk_visit(m, system, write_bulk_change, &f, NULL);
+    memtable_bulk_visit(m, system, write_bulk_change, &f, nullptr);
     while (f.done < f.count)
         write_change(&f, &f.changes[f.done++]);
     mem_free(f.changes);
-    f.table->cursor = NULL;
+    f.table->cursor = nullptr;
 }
 
 static void put_session(struct base_map *map, const struct session *session, bool gone)
@@ -285,7 +285,7 @@ static void put_session(struct base_map *map, const struct session *session, boo
     if (old && gone) {
         RB_REMOVE(map_sessions, &map->sessions, old);
         map->head.session_count--;
-        note_session(map, NULL, old);
+        note_session(map, nullptr, old);
     } else if (old) {
         if (map->mark.set)
             note_session(map, old, mem_dup(old, sizeof(*old)));
@@ -294,7 +294,7 @@ static void put_session(struct base_map *map, const struct session *session, boo
         struct map_session *added = mem_dup(&probe, sizeof(probe));
         RB_INSERT(map_sessions, &map->sessions, added);
         map->head.session_count++;
-        note_session(map, added, NULL);
+        note_session(map, added, nullptr);
     }
 }
 
@@ -424,7 +424,7 @@ void base_map_return(struct base_map *map)
     map->head = map->mark.head;
     set_membership(&map->membership, &map->mark.membership);
     map_history_return(map->history);
-    map->keys.cursor = map->system.cursor = NULL;
+    map->keys.cursor = map->system.cursor = nullptr;
 }
 
 void base_map_free(struct base_map *map)

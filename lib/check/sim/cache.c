@@ -93,6 +93,6 @@ void sim_cache_open(struct sim_node *n)
 void sim_cache_close(struct sim_node *n)
 {
     read_cache_free(n->cache);
-    n->cache = NULL;
+    n->cache = nullptr;
     buf_release(&n->cached_body);
 }

@@ -91,11 +91,11 @@ static void settle(struct sim *s)
         if (s->now_us > until_us)
             sim_violated(
                 s, "Liveness: a request or snapshot transfer never finishes in the calm phase");
-        sim_run_until(s, s->now_us + p->election_us, NULL);
+        sim_run_until(s, s->now_us + p->election_us, nullptr);
     }
-    sim_run_until(s, s->now_us + 2 * p->election_us, NULL);
+    sim_run_until(s, s->now_us + 2 * p->election_us, nullptr);
     sim_everybody_agrees(s);
-    sim_run_until(s, s->now_us + 2 * p->heartbeat_us, NULL);
+    sim_run_until(s, s->now_us + 2 * p->heartbeat_us, nullptr);
 }
 
 static bool has_asked_enough(struct sim *s)
@@ -142,9 +142,9 @@ static void hand_over(struct sim *s)
     struct sim_node *n = leader_of(s),
                     *to = one_of(s, n->witness.sets.voters & ~witness_bit(n->id));
     sim_note(s, n->id, "is asked to hand over to n%u", (unsigned)to->id);
-    replica_transfer(n->replica, to->id, sim_clock(n), NULL);
+    replica_transfer(n->replica, to->id, sim_clock(n), nullptr);
     sim_node_after(n);
-    sim_run_until(s, s->now_us + SIM_PROMPT_US, NULL);
+    sim_run_until(s, s->now_us + SIM_PROMPT_US, nullptr);
     SIM_MUST(to, raft_leader_ready(replica_raft(to->replica)),
              "does not take over leadership promptly in the calm phase");
 }
@@ -154,9 +154,9 @@ static void remove_one(struct sim *s)
     struct sim_node *n = leader_of(s), *gone = one_of(s, n->witness.sets.members);
     const struct raft_change change = {.kind = RAFT_REMOVE, .id = gone->id};
     sim_note(s, n->id, "is asked to remove n%u", (unsigned)gone->id);
-    replica_change(n->replica, &change, NULL, sim_clock(n), NULL);
+    replica_change(n->replica, &change, nullptr, sim_clock(n), nullptr);
     sim_node_after(n);
-    sim_run_until(s, s->now_us + SIM_PROMPT_US, NULL);
+    sim_run_until(s, s->now_us + SIM_PROMPT_US, nullptr);
     SIM_MUST(gone, replica_removed(gone->replica) && sim_leader(s) != 0,
              "does not leave the cluster promptly in the calm phase");
 }

@@ -33,7 +33,7 @@ struct sim_op *sim_op_new(struct sim *s)
 {
     struct sim_op *op;
     if (s->op_free_count == 0)
-        return NULL;
+        return nullptr;
     if (s->op_free > 0) {
         op = &s->ops[s->op_free - 1];
         s->op_free = op->next_free;
@@ -147,7 +147,7 @@ static void write_here(struct sim_node *n, struct sim_op *op, const struct sim_r
     SIM_MUST(n, command_need(&made.command) == sim_need(r),
              "misjudges whether a write adds, frees or renews");
     bool admitted = replica_admits(n->replica, &made.command, &op->answer);
-    audit_admission(n, r, &made.command, admitted ? NULL : &op->answer);
+    audit_admission(n, r, &made.command, admitted ? nullptr : &op->answer);
     if (admitted) {
         /* This client takes a refusal as final, which that of a trial in a session is not. */
         made.command.delete_limit = r->session == 0 && op->record % 2 ? COMMAND_TRIAL : 0;
@@ -362,7 +362,7 @@ static uint64_t away_us(struct sim *s)
 static bool retries_carelessly(void)
 {
 #ifdef RAFTKV_TEST_VFS
-    return getenv("RAFTKV_TEST_CARELESS_CLIENTS") != NULL;
+    return getenv("RAFTKV_TEST_CARELESS_CLIENTS") != nullptr;
 #else
     return false;
 #endif
@@ -517,7 +517,7 @@ static void client_goes_on(struct sim *s, struct sim_client *c)
 struct sim_op *sim_op_of(struct sim *s, uint32_t index, uint64_t generation)
 {
     struct sim_op *op = &s->ops[index];
-    return op->generation == generation ? op : NULL;
+    return op->generation == generation ? op : nullptr;
 }
 
 void sim_client_event(struct sim *s, const struct sim_event *e)

@@ -19,7 +19,7 @@ const struct entry *sim_disk_entry(const struct sim_node *n, raft_index index)
 {
     return index > n->disk.base.index && index <= sim_disk_last(n)
                ? n->disk.log[index - n->disk.base.index - 1]
-               : NULL;
+               : nullptr;
 }
 
 static void truncate(struct sim_disk *d, raft_index from)
@@ -290,7 +290,7 @@ void sim_disk_read_done(struct sim_node *n)
 {
     struct sim_disk *d = &n->disk;
     struct sim_log_read read = d->reads[0];
-    struct entry **entries = NULL;
+    struct entry **entries = nullptr;
     size_t count = 0;
     int code = 0;
     memmove(&d->reads[0], &d->reads[1], --d->read_count * sizeof(d->reads[0]));

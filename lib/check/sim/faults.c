@@ -23,13 +23,13 @@ static struct sim_node *target(struct sim *s, uint64_t pick)
     for (uint32_t i = 1; i <= s->node_count; i++)
         if (s->nodes[i].replica)
             up[count++] = i;
-    return count > 0 ? &s->nodes[up[pick / 2 % count]] : NULL;
+    return count > 0 ? &s->nodes[up[pick / 2 % count]] : nullptr;
 }
 
 static const struct raft *leading(struct sim *s)
 {
     raft_id leader = sim_leader(s);
-    return leader ? replica_raft(s->nodes[leader].replica) : NULL;
+    return leader ? replica_raft(s->nodes[leader].replica) : nullptr;
 }
 
 static uint32_t voters(const struct raft_configuration *c)
@@ -319,7 +319,7 @@ static void stop(struct sim_node *n)
     n->ledger.stopping = true;
     replica_shutdown(n->replica);
     if (sim_runs(n) && raft_state(replica_raft(n->replica)) == RAFT_LEADER)
-        replica_transfer(n->replica, 0, sim_clock(n), NULL);
+        replica_transfer(n->replica, 0, sim_clock(n), nullptr);
     sim_node_after(n);
 }
 
@@ -484,14 +484,14 @@ static void strike(struct sim *s, uint32_t fault, struct sim_node *n)
 void sim_fault_begin(struct sim *s, uint32_t fault, raft_id victim)
 {
     const struct sim_fault *f = &s->plan.faults[fault];
-    struct sim_node *n = is_of_nobody(f->kind)      ? NULL
+    struct sim_node *n = is_of_nobody(f->kind)      ? nullptr
                          : s->nodes[victim].replica ? &s->nodes[victim]
                                                     : target(s, f->pick);
     bool is_left = s->faults_left >> fault & 1;
     s->faults_left &= ~((uint64_t)1 << fault);
     if (!is_left || s->calm || (!n && !is_of_nobody(f->kind)))
         return;
-    s->result->faults[f->kind] += n != NULL;
+    s->result->faults[f->kind] += n != nullptr;
     strike(s, fault, n);
     if (!n)
         return;

@@ -221,7 +221,7 @@ static void answer(struct sim_node *n, struct sim_op *write, const struct replic
 static void relay(void *self, struct forward_item *item, const struct forward_result *result)
 {
     struct sim_node *n = self;
-    SIM_MUST(n, result->reply != NULL, "relays a reply that is not from a member");
+    SIM_MUST(n, result->reply != nullptr, "relays a reply that is not from a member");
     answer(n, write_of(item), result->reply);
 }
 
@@ -247,7 +247,7 @@ void sim_forward_submit(struct sim_node *n, struct sim_op *write, size_t bytes)
         .timeout_ms = (uint32_t)(write->timeout_us / 1000),
     };
     n->forwarding++;
-    int code = forwarder_submit(n->forwarder, &write->forwarding.item, &request, &view, NULL);
+    int code = forwarder_submit(n->forwarder, &write->forwarding.item, &request, &view, nullptr);
     if (code != 0) {
         struct replica_answer a = {.code = code, .outcome = OUTCOME_NOT_APPLIED, .retryable = true};
         SIM_MUST(n, n->forwarding > 1 || bytes > n->sim->plan.pending_bytes,
@@ -324,6 +324,6 @@ void sim_forward_stop(struct sim_node *n)
     ASSERT(!n->replica);
     end_attempts(n, UINT64_MAX);
     forwarder_free(n->forwarder, sim_clock(n));
-    n->forwarder = NULL;
+    n->forwarder = nullptr;
     SIM_MUST(n, n->forwarding == 0, "exits without answering a forwarded write");
 }

@@ -142,7 +142,7 @@ static const char *misjudgement(const struct sim_node *n, struct witness_sets se
         return has_reason
                    ? "reports ok for a cluster that lacks a member or cannot afford to lose one"
                    : "reports the cluster as degraded without a reason";
-    return NULL;
+    return nullptr;
 }
 
 void sim_health_calm(struct sim *s, struct witness_sets sets, uint32_t wiped)
@@ -151,9 +151,9 @@ void sim_health_calm(struct sim *s, struct witness_sets sets, uint32_t wiped)
         s->now_us + (sim_has(s, SIM_WITH_MOVES) ? SIM_CALM_HEALTH_US : sim_health_bound_us(s));
     for (uint32_t left = sets.members & ~wiped; left != 0;) {
         const struct sim_node *n = &s->nodes[witness_take(&left)];
-        for (const char *wrong; (wrong = misjudgement(n, sets, wiped)) != NULL;) {
+        for (const char *wrong; (wrong = misjudgement(n, sets, wiped)) != nullptr;) {
             SIM_MUST(n, s->now_us < until_us, wrong);
-            sim_run_until(s, s->now_us + s->plan.heartbeat_us, NULL);
+            sim_run_until(s, s->now_us + s->plan.heartbeat_us, nullptr);
         }
     }
 }

@@ -45,12 +45,12 @@ struct member_address sim_address(raft_id id, uint32_t port)
 
 static raft_id host_of(const char *url)
 {
-    return strtoull(url + strlen("http://n"), NULL, 10);
+    return strtoull(url + strlen("http://n"), nullptr, 10);
 }
 
 uint32_t sim_port_of(const char *url)
 {
-    return (uint32_t)strtoul(strrchr(url, ':') + 1, NULL, 10);
+    return (uint32_t)strtoul(strrchr(url, ':') + 1, nullptr, 10);
 }
 
 bool sim_finds(const struct sim *s, raft_id from, raft_id to)
@@ -160,7 +160,7 @@ static void settle(struct sim *s, struct sim_hello *h, enum sim_event_kind kind)
         return;
     }
     if (lives && is_active(n))
-        discovery_answered(n->discovery, &h->question, kind == SIM_HELLO_ANSWER ? &answer : NULL,
+        discovery_answered(n->discovery, &h->question, kind == SIM_HELLO_ANSWER ? &answer : nullptr,
                            sim_clock(n));
     h->settled = true; /* set last, because a new hello could otherwise reuse the slot */
 }
@@ -228,7 +228,7 @@ void sim_discovery_start(struct sim_node *n)
 void sim_discovery_end(struct sim_node *n)
 {
     mem_free(n->discovery);
-    n->discovery = NULL;
+    n->discovery = nullptr;
 }
 
 void sim_discovery_poll(struct sim_node *n)

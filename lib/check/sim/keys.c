@@ -164,7 +164,7 @@ void sim_command_make(const struct sim *s, struct sim_command *out, const struct
         bool deletes = r->deletes >> i & 1;
         struct command_write w = {.op = deletes ? COMMAND_DELETE : COMMAND_PUT,
                                   .key = keys[r->key + i],
-                                  .value = deletes ? slice_of(NULL, 0) : value};
+                                  .value = deletes ? slice_of(nullptr, 0) : value};
         ASSERT(command_write_append(&out->writes, &w) == 0);
     }
     c->op = COMMAND_BATCH;

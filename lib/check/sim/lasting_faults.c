@@ -88,7 +88,7 @@ static void long_tail(struct sim *s)
         s->nodes[witness_take(&left)].disk_stalled_until_us = s->now_us + SIM_NEVER_US;
     s->only_writes = false; /* these clients do not back off */
     s->plan.timeout_us = s->plan.election_us / 2;
-    write_until(s, sim_draw(&s->fault, 0, HARDSHIP_BUILD_US), NULL);
+    write_until(s, sim_draw(&s->fault, 0, HARDSHIP_BUILD_US), nullptr);
     s->plan.timeout_us = timeout_us;
 
     uint64_t space = sim_max(tail_bytes(leader), HARDSHIP_SPACE_BYTES);
@@ -167,7 +167,7 @@ static void no_majority(struct sim *s)
             n->space = n->delete_space = 0;
     }
     s->only_writes = true;
-    write_until(s, 2 * sim_health_bound_us(s), NULL);
+    write_until(s, 2 * sim_health_bound_us(s), nullptr);
 }
 
 /* ---- choosing a lasting fault ---- */

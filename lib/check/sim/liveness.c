@@ -41,13 +41,13 @@ static bool has_its_learners(const struct raft_configuration *c, uint32_t frozen
 static bool can_spare(struct sim *s, uint32_t frozen)
 {
     for (uint32_t i = 1; i <= s->node_count; i++) {
-        const struct raft *r = s->nodes[i].replica ? replica_raft(s->nodes[i].replica) : NULL;
-        const struct raft_configuration *c = r ? raft_configuration_latest(r) : NULL;
+        const struct raft *r = s->nodes[i].replica ? replica_raft(s->nodes[i].replica) : nullptr;
+        const struct raft_configuration *c = r ? raft_configuration_latest(r) : nullptr;
         while (c && c->count > 0) {
             if (!has_majority(s, c, RAFT_VOTER, frozen) ||
                 !has_majority(s, c, RAFT_VOTER_OLD, frozen) || !has_its_learners(c, frozen))
                 return false;
-            c = c->index > 0 ? raft_configuration_at(r, c->index - 1) : NULL;
+            c = c->index > 0 ? raft_configuration_at(r, c->index - 1) : nullptr;
         }
     }
     return true;
@@ -116,7 +116,7 @@ static bool agree(struct sim *s)
     if (s->op_free_count < SIM_OPS || !sim_clients_idle(s))
         return false;
     raft_id leader = sim_leader(s);
-    const struct raft *r = leader ? replica_raft(s->nodes[leader].replica) : NULL;
+    const struct raft *r = leader ? replica_raft(s->nodes[leader].replica) : nullptr;
     if (!r || sim_is_deposed(s, r) || !raft_leader_ready(r) ||
         raft_commit_index(r) < raft_last_index(r))
         return false;
@@ -138,7 +138,7 @@ static void describe_missing(struct sim *s, char *out, size_t bytes)
 {
     struct raft_progress_view views[RAFT_MEMBERS_MAX];
     raft_id leader = sim_leader(s);
-    const struct raft *r = leader ? replica_raft(s->nodes[leader].replica) : NULL;
+    const struct raft *r = leader ? replica_raft(s->nodes[leader].replica) : nullptr;
     snprintf(out, bytes, "%s",
              !r                           ? "there is no leader"
              : !raft_leader_ready(r)      ? "the leader's no-op is not committed"
@@ -213,9 +213,9 @@ static void everybody_serves(struct sim *s, uint32_t frozen)
 static bool joiner_votes(struct sim *s)
 {
     raft_id leader = sim_leader(s);
-    const struct raft *r = leader ? replica_raft(s->nodes[leader].replica) : NULL;
-    const struct raft_configuration *c = r ? raft_configuration_committed(r) : NULL;
-    const struct raft_member *m = c ? raft_configuration_find(c, s->joiner) : NULL;
+    const struct raft *r = leader ? replica_raft(s->nodes[leader].replica) : nullptr;
+    const struct raft_configuration *c = r ? raft_configuration_committed(r) : nullptr;
+    const struct raft_member *m = c ? raft_configuration_find(c, s->joiner) : nullptr;
     return m && !c->joint && m->flags & RAFT_VOTER;
 }
 
@@ -300,7 +300,7 @@ static void write_over_lines(struct sim *s)
     }
     s->quiet = false;
     sim_clients_go_on(s);
-    sim_run_until(s, s->now_us + WRITING_US, NULL);
+    sim_run_until(s, s->now_us + WRITING_US, nullptr);
     s->quiet = true;
     sim_everybody_agrees(s);
     if (sim_leader(s) == leader &&

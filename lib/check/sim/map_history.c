@@ -62,7 +62,7 @@ static int next(void *self, struct event *event, struct err *err)
     if (h->cursor >= h->end)
         return err_set(err, ERR_NOT_FOUND, "no more events");
     *event = h->events[h->cursor++]->event;
-    event->row.value = event->former.value = (struct slice){NULL, 0};
+    event->row.value = event->former.value = (struct slice){nullptr, 0};
     return 0;
 }
 
@@ -96,7 +96,7 @@ static int landmark_key(void *self, struct slice from, bool reverse, struct slic
     struct map_history *h = self;
     struct map_event probe = {.event.row.key = from};
     struct map_event *at =
-        from.len > 0 || !reverse ? RB_NFIND(map_landmarks, &h->landmarks, &probe) : NULL;
+        from.len > 0 || !reverse ? RB_NFIND(map_landmarks, &h->landmarks, &probe) : nullptr;
     if (reverse)
         at = at ? RB_PREV(map_landmarks, &h->landmarks, at) : RB_MAX(map_landmarks, &h->landmarks);
     if (!at)
@@ -197,7 +197,7 @@ void map_history_return(struct map_history *h)
 struct map_history *map_history_new(void)
 {
     struct map_history *h = mem_zalloc(sizeof(*h));
-    h->base = (struct history_base){h, seek, next, values, landmark, landmark_key, NULL};
+    h->base = (struct history_base){h, seek, next, values, landmark, landmark_key, nullptr};
     RB_INIT(&h->landmarks);
     return h;
 }

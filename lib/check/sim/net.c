@@ -117,7 +117,7 @@ static void later(struct sim *s, struct sim_exchange *x, enum sim_event_kind kin
 static void entries_copy(struct peer_message *m)
 {
     if (m->message.entry_count == 0) {
-        m->entries = NULL;
+        m->entries = nullptr;
         return;
     }
     m->entries = mem_dup(m->entries, m->message.entry_count * sizeof(struct entry *));
@@ -324,7 +324,7 @@ static void request(struct sim *s, struct sim_exchange *x)
         later(s, x, SIM_REQUEST, sim_resumes_us(n));
         return;
     }
-    x->request.entries = NULL; /* the replica now owns the entries */
+    x->request.entries = nullptr; /* the replica now owns the entries */
     x->waiting = true;
     x->to_life = n->life;
     x->arrived_us = sim_clock(n);

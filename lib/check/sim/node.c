@@ -266,7 +266,7 @@ static void read_log(const struct sim_node *n, struct raft_run *runs, struct ent
             runs[start->run_count++] = (struct raft_run){.first = e->index, .term = e->term};
         if (e->kind == RAFT_CONFIGURATION)
             ASSERT(membership_decode(slice_of(e->data, e->size), e->index,
-                                     &memberships[start->membership_count++], NULL) == 0);
+                                     &memberships[start->membership_count++], nullptr) == 0);
     }
     start->runs = runs;
     start->marks = marks;
@@ -365,7 +365,7 @@ void sim_node_kill(struct sim_node *n, bool power)
     n->dying = true;
     sim_discovery_end(n);
     replica_free(n->replica);
-    n->replica = NULL;
+    n->replica = nullptr;
     sim_forward_stop(n);
     sim_snapshot_crash(n);
     sim_disk_crash(n);
@@ -402,7 +402,7 @@ static void draw_options(struct sim_node *n)
 struct sim_node *sim_node_new(struct sim *s)
 {
     if (s->node_count == SIM_NODES_MAX)
-        return NULL;
+        return nullptr;
     struct sim_node *n = &s->nodes[++s->node_count];
     n->id = s->node_count;
     n->sim = s;
@@ -476,7 +476,7 @@ raft_id sim_leader(const struct sim *s)
     raft_id leader = 0;
     raft_term term = 0;
     for (uint32_t i = 1; i <= s->node_count; i++) {
-        const struct raft *r = s->nodes[i].replica ? replica_raft(s->nodes[i].replica) : NULL;
+        const struct raft *r = s->nodes[i].replica ? replica_raft(s->nodes[i].replica) : nullptr;
         if (r && raft_state(r) == RAFT_LEADER && raft_term_current(r) > term) {
             leader = i;
             term = raft_term_current(r);

@@ -450,7 +450,7 @@ size_t sim_describe(const struct sim_setup *setup, char *out, size_t bytes)
     for (uint32_t i = 0; i < p.fault_count; i++)
         faults += !setup->fewer_faults || setup->faults_kept >> i & 1;
 #define LINE(...)                                                                                  \
-    len += (size_t)snprintf(len < bytes ? out + len : NULL, len < bytes ? bytes - len : 0,         \
+    len += (size_t)snprintf(len < bytes ? out + len : nullptr, len < bytes ? bytes - len : 0,      \
                             __VA_ARGS__)
     LINE("%u voters, %u clients on %u keys, a fault phase of %" PRIu64 " s with %u faults\n",
          p.voters, p.clients, p.keys, p.chaos_us / 1000000, faults);

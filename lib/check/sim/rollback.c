@@ -40,7 +40,7 @@ static void copy_drop(struct sim_rollback *o)
         entry_unref(o->disk.log[i]);
     mem_free(o->disk.log);
     base_map_free(o->map);
-    o->map = NULL;
+    o->map = nullptr;
     o->disk = (struct sim_disk){0};
 }
 
@@ -77,7 +77,7 @@ static void copy_restore(struct sim *s, struct sim_node *n)
     log_copy(d, &o->disk);
     base_map_free(n->map);
     n->map = o->map;
-    o->map = NULL;
+    o->map = nullptr;
     sim_state_synced(n);
     copy_drop(o);
     o->is_back = true;
@@ -88,7 +88,7 @@ static void copy_restore(struct sim *s, struct sim_node *n)
 static bool nobody_else_stands(const struct sim *s, raft_id leader)
 {
     for (uint32_t i = 1; i <= s->node_count; i++) {
-        const struct raft *r = s->nodes[i].replica ? replica_raft(s->nodes[i].replica) : NULL;
+        const struct raft *r = s->nodes[i].replica ? replica_raft(s->nodes[i].replica) : nullptr;
         if (r && i != leader && (raft_state(r) == RAFT_LEADER || raft_state(r) == RAFT_CANDIDATE))
             return false;
     }
@@ -107,7 +107,7 @@ static raft_index lost_up_to(const struct raft *leader, raft_id peer)
 static bool may_be_set_back(struct sim *s, const struct sim_node *n)
 {
     raft_id leader = sim_leader(s);
-    const struct raft *r = leader ? replica_raft(s->nodes[leader].replica) : NULL;
+    const struct raft *r = leader ? replica_raft(s->nodes[leader].replica) : nullptr;
     return r && leader != n->id && leader != s->older.deposed && n->replica && !n->installing &&
            sim_runs(&s->nodes[leader]) && raft_leader_ready(r) && !sim_is_deposed(s, r) &&
            !raft_change_pending(r) && raft_configuration_latest(r)->index == s->older.members &&

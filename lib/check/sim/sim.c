@@ -201,9 +201,9 @@ static bool step(struct sim *s, uint64_t until_us)
     if (turn_us < at_us)
         at_us = turn_us;
     else
-        first = NULL;
+        first = nullptr;
     if (timeout_us < at_us) {
-        first = NULL;
+        first = nullptr;
         at_us = timeout_us;
     }
     if (at_us > until_us) {
@@ -285,7 +285,7 @@ static void whole_run(struct sim *s)
     sim_rollback_make(s);
     sim_snapshot_stray(s);
     sim_backup_event(s);
-    sim_run_until(s, SIM_START_US + s->plan.chaos_us, NULL);
+    sim_run_until(s, SIM_START_US + s->plan.chaos_us, nullptr);
     if (s->setup.until_us == 0 || s->setup.until_us > s->plan.chaos_us)
         sim_end(s);
 }
@@ -301,12 +301,12 @@ void sim_run(const struct sim_setup *setup, struct sim_result *result)
         result->virtual_us = s->now_us - SIM_START_US;
         sim_note(s, 0, "the run is over, and its nodes are ended");
         sim_nodes_free(s); /* their answers during shutdown are checked too */
-        check_set_hook(NULL, NULL);
+        check_set_hook(nullptr, nullptr);
         dispose(s);
     } else {
         /* The violation interrupted the run at an arbitrary point, so its memory is not freed. */
         result->virtual_us = s->now_us - SIM_START_US;
-        check_set_hook(NULL, NULL);
+        check_set_hook(nullptr, nullptr);
     }
     memcpy(result->marks, mark_counts, sizeof(result->marks));
 }

@@ -55,7 +55,7 @@ static struct sim_transfer *under_way(struct sim *s, const struct sim_node *n, r
         if (t->generation > 0 && t->from == n->id && t->to == peer && t->from_life == n->life)
             return t;
     }
-    return NULL;
+    return nullptr;
 }
 
 static struct sim_transfer *free_transfer(struct sim *s)
@@ -261,7 +261,7 @@ void sim_snapshot_install(void *self, uint64_t generation, const struct snapshot
     n->installing = true;
     n->install_cut = *cut;
     n->install = n->received;
-    n->received = NULL;
+    n->received = nullptr;
     n->due_us[SIM_DUE_FLUSH] = n->due_us[SIM_DUE_CHECKPOINT] = UINT64_MAX;
     sim_node_due(n, SIM_DUE_INSTALL,
                  s->now_us + sim_disk_lag_us(n, SIM_STATE_FILE) +
@@ -283,7 +283,7 @@ static bool commit(struct sim_node *n)
     n->map = base_map_clone(n->install->map);
     sim_state_synced(n);
     sim_copy_release(n->install);
-    n->install = NULL;
+    n->install = nullptr;
     n->installing = false;
     n->sim->result->installs++;
     return kept_tail;
@@ -312,7 +312,7 @@ void sim_snapshot_crash(struct sim_node *n)
     n->installing = false;
     sim_copy_release(n->install);
     sim_copy_release(n->received);
-    n->install = n->received = NULL;
+    n->install = n->received = nullptr;
     n->incoming = 0;
     for (size_t i = 0; i < SIM_TRANSFERS; i++) {
         struct sim_transfer *t = &n->sim->transfers[i];

@@ -144,10 +144,10 @@ static void apply(struct sim_node *n, struct sim_work *w)
         entry_unref(w->entries[i]);
     }
     mem_free(w->entries);
-    w->entries = NULL;
+    w->entries = nullptr;
     w->header = *state_header(n->state);
     buf_init(&w->auth, SIM_AUTH_BYTES);
-    SIM_MUST(n, state_auth_changes(n->state, &w->auth, NULL) == 0,
+    SIM_MUST(n, state_auth_changes(n->state, &w->auth, nullptr) == 0,
              "cannot read its users and roles");
 }
 
@@ -310,7 +310,7 @@ void sim_state_open(struct sim_node *n)
         n->state = state_new(&options, &n->base.keys.base, &image);
     n->handed = image.applied;
     sim_cache_open(n);
-    n->flushing = NULL;
+    n->flushing = nullptr;
     n->backup_at = n->ledger.write_buffer_bytes = 0;
     sim_model_image(n, &image, state_sessions_digest(n->state));
     sim_model_state(n);
@@ -335,7 +335,7 @@ static void flush_ends(struct sim_node *n)
         return;
     raft_index last = memtable_last_index(n->flushing);
     state_flushed(n->state, n->flushing);
-    n->flushing = NULL;
+    n->flushing = nullptr;
     report_write_buffer(n);
     if (last % n->sim->plan.index_stride == 0)
         audit_flushed(n, last);
@@ -353,7 +353,7 @@ static bool flush_one(struct sim_node *n)
     SIM_MUST(n, (memtable_first_index(m) - 1) / stride == (memtable_last_index(m) - 1) / stride,
              "does not end a memtable at the index where all nodes must");
     struct memtable_change *changes =
-        memtable_last_index(m) % stride == 0 ? memtable_changes(m, NULL, NULL) : NULL;
+        memtable_last_index(m) % stride == 0 ? memtable_changes(m, nullptr, nullptr) : nullptr;
     for (uint32_t i = 1; changes && i < memtable_row_count(m); i++) {
         const struct row *a = changes[i - 1].row, *b = changes[i].row;
         int order = slice_compare(a->key, b->key);
@@ -471,9 +471,9 @@ void sim_state_crash(struct sim_node *n, bool power)
     works_drop(n, &n->done);
     sim_cache_close(n);
     state_free(n->state);
-    n->state = NULL;
+    n->state = nullptr;
     auth_free(n->auth);
-    n->auth = NULL;
+    n->auth = nullptr;
     n->flush_failures = 0;
     if (power)
         base_map_return(n->map);

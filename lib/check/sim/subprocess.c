@@ -52,7 +52,7 @@ int sim_await(pid_t pid)
 void sim_run_limited(const struct sim_setup *setup, struct sim_result *result)
 {
     const struct itimerval limit = {.it_value.tv_sec = RUN_LIMIT_S};
-    setitimer(ITIMER_PROF, &limit, NULL);
+    setitimer(ITIMER_PROF, &limit, nullptr);
     sim_run(setup, result);
 }
 
@@ -101,7 +101,7 @@ static int run_into(const struct sim_setup *setup, struct sim_result *shared, st
 int sim_run_in_subprocess(const struct sim_setup *setup, struct sim_result *result, struct err *err)
 {
     struct sim_result *shared =
-        mmap(NULL, sizeof(*shared), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+        mmap(nullptr, sizeof(*shared), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     if (shared == MAP_FAILED)
         return err_errno(err, ERR_IO, errno, "cannot allocate shared memory for the run's result");
     int code = run_into(setup, shared, err);

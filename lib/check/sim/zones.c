@@ -106,7 +106,7 @@ void sim_zones_end(struct sim *s)
         sim_everybody_agrees(s);
     }
     uint64_t elections = s->result->elections;
-    sim_run_until(s, s->now_us + wait_us, NULL);
+    sim_run_until(s, s->now_us + wait_us, nullptr);
     if (s->result->elections != elections)
         sim_violated(s, "leadership flaps in a healthy cluster that has zones");
     sim_everybody_agrees(s);

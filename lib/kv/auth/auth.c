@@ -6,7 +6,7 @@
 #include "lib/kv/auth/auth_internal.h"
 #include "lib/kv/wire_internal.h"
 
-static const struct slice nothing = {NULL, 0};
+static const struct slice nothing = {nullptr, 0};
 
 bool auth_name_valid(struct slice name)
 {
@@ -29,7 +29,7 @@ RB_GENERATE_INTERNAL(auth_tree, auth_link, node, link_compare, static __attribut
 
 static void *owner_of(const struct auth_link *link)
 {
-    return link ? link->owner : NULL;
+    return link ? link->owner : nullptr;
 }
 
 void *auth_index_find(const struct auth_index *index, uint64_t number, struct slice name)
@@ -44,7 +44,7 @@ void *auth_index_find(const struct auth_index *index, uint64_t number, struct sl
 /* Returns the owner of the first link if `after` is NULL. */
 static void *index_next(const struct auth_index *index, const struct auth_link *after)
 {
-    const struct auth_link *at = RB_ROOT(&index->tree), *next = NULL;
+    const struct auth_link *at = RB_ROOT(&index->tree), *next = nullptr;
     while (at) {
         bool later = !after || link_compare(at, after) > 0;
         next = later ? at : next;
@@ -103,7 +103,7 @@ static void token_remove(struct auth *a, struct user *u, struct token *t)
 
 static void user_remove(struct auth *a, struct user *u)
 {
-    for (struct token *t; (t = index_next(&u->tokens, NULL)) != NULL;)
+    for (struct token *t; (t = index_next(&u->tokens, nullptr)) != nullptr;)
         token_remove(a, u, t);
     a->bytes -= user_bytes(&u->public);
     index_remove(&a->users, &u->by_id);
@@ -121,7 +121,7 @@ static void right_remove(struct auth *a, struct role *r, struct right *right)
 
 static void role_remove(struct auth *a, struct role *r)
 {
-    for (struct right *right; (right = index_next(&r->rights, NULL)) != NULL;)
+    for (struct right *right; (right = index_next(&r->rights, nullptr)) != nullptr;)
         right_remove(a, r, right);
     a->bytes -= role_bytes(r);
     index_remove(&a->roles, &r->by_id);
@@ -131,9 +131,9 @@ static void role_remove(struct auth *a, struct role *r)
 
 static void remove_all(struct auth *a)
 {
-    for (struct user *u; (u = index_next(&a->users, NULL)) != NULL;)
+    for (struct user *u; (u = index_next(&a->users, nullptr)) != nullptr;)
         user_remove(a, u);
-    for (struct role *r; (r = index_next(&a->roles, NULL)) != NULL;)
+    for (struct role *r; (r = index_next(&a->roles, nullptr)) != nullptr;)
         role_remove(a, r);
 }
 
@@ -175,7 +175,7 @@ static struct interval interval_of(struct span span)
 static bool take_right(struct auth *a, uint64_t role, struct slice rest, const struct slice *value)
 {
     struct role *r = auth_index_find(&a->roles, role, nothing);
-    struct right *right = r ? auth_index_find(&r->rights, 0, rest) : NULL;
+    struct right *right = r ? auth_index_find(&r->rights, 0, rest) : nullptr;
     if (right)
         right_remove(a, r, right);
     if (!value)
@@ -226,7 +226,7 @@ static bool take_user(struct auth *a, uint64_t id, const struct slice *value)
     if (id <= AUTH_MEMBER || !decode_user(*value, &next) ||
         auth_index_find(&a->user_names, 0, slice_str(next.name)) != u)
         return false;
-    bool known = u != NULL;
+    bool known = u != nullptr;
     u = known ? u : mem_zalloc(sizeof(*u));
     a->bytes -= known ? user_bytes(&u->public) : 0;
     a->bytes += user_bytes(&next);
@@ -242,7 +242,7 @@ static bool take_user(struct auth *a, uint64_t id, const struct slice *value)
 static bool take_token(struct auth *a, uint64_t user, uint16_t slot, const struct slice *value)
 {
     struct user *u = auth_index_find(&a->users, user, nothing);
-    struct token *t = u ? auth_index_find(&u->tokens, slot, nothing) : NULL;
+    struct token *t = u ? auth_index_find(&u->tokens, slot, nothing) : nullptr;
     struct auth_token next = {.user = user, .login = slot < AUTH_USER_LOGINS};
     if (t) {
         token_remove(a, u, t);
@@ -269,7 +269,7 @@ static bool take_token(struct auth *a, uint64_t user, uint16_t slot, const struc
 bool auth_take_row(struct auth *a, const struct row *row)
 {
     enum { HEAD_BYTES = 1 + 8 + 1 };
-    const struct slice *value = row->version > 0 ? &row->value : NULL;
+    const struct slice *value = row->version > 0 ? &row->value : nullptr;
     if (row->key.len < HEAD_BYTES)
         return false;
     uint64_t number = be64dec(row->key.data + 1);
@@ -374,22 +374,22 @@ const struct auth_token *auth_token(const struct auth *a, uint64_t id)
 
 const struct auth_user *auth_next_user(const struct auth *a, const struct auth_user *after)
 {
-    return index_next(&a->user_names, after ? &((const struct user *)after)->by_name : NULL);
+    return index_next(&a->user_names, after ? &((const struct user *)after)->by_name : nullptr);
 }
 
 const struct auth_role *auth_next_role(const struct auth *a, const struct auth_role *after)
 {
-    return index_next(&a->role_names, after ? &((const struct role *)after)->by_name : NULL);
+    return index_next(&a->role_names, after ? &((const struct role *)after)->by_name : nullptr);
 }
 
 const struct auth_right *auth_next_right(const struct auth_role *r, const struct auth_right *after)
 {
     return index_next(&((const struct role *)r)->rights,
-                      after ? &((const struct right *)after)->link : NULL);
+                      after ? &((const struct right *)after)->link : nullptr);
 }
 
 const struct auth_token *auth_next_token(const struct auth_user *u, const struct auth_token *after)
 {
     return index_next(&((const struct user *)u)->tokens,
-                      after ? &((const struct token *)after)->by_slot : NULL);
+                      after ? &((const struct token *)after)->by_slot : nullptr);
 }

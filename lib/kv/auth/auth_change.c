@@ -51,7 +51,7 @@ static const char *right_flaw(const struct auth_change *c)
         return "the bounds of a right may have at most 1024 bytes";
     if (c->span.key.len == 0 || (end.len > 0 && slice_compare(c->span.key, end) >= 0))
         return "the range of the right contains no key";
-    return NULL;
+    return nullptr;
 }
 
 static bool secret_fits(struct slice secret, unsigned has)
@@ -76,7 +76,7 @@ const char *auth_change_flaw(const struct auth_change *c)
         (!(has & (TTL | ID)) && c->number != 0) || !secret_fits(c->secret, has) ||
         (!(has & RIGHT) && (c->access != 0 || c->span.key.len > 0 || c->span.end.len > 0)))
         return "the change has a field that does not fit its action";
-    return has & RIGHT ? right_flaw(c) : NULL;
+    return has & RIGHT ? right_flaw(c) : nullptr;
 }
 
 int auth_change_append(struct buf *steps, const struct auth_change *c)

@@ -10,7 +10,7 @@
 /* No key is empty, so a bound of one zero byte excludes nothing. */
 static struct slice lowest(struct slice low)
 {
-    return low.len == 1 && low.data[0] == 0 ? (struct slice){NULL, 0} : low;
+    return low.len == 1 && low.data[0] == 0 ? (struct slice){nullptr, 0} : low;
 }
 
 static bool reaches(struct slice high, struct slice key)
@@ -31,7 +31,7 @@ static void join_intervals(struct cover *c)
         qsort(c->intervals, c->count, sizeof(*c->intervals), by_low);
     for (size_t i = 0; i < c->count; i++) {
         const struct interval next = c->intervals[i];
-        struct interval *last = count > 0 ? &c->intervals[count - 1] : NULL;
+        struct interval *last = count > 0 ? &c->intervals[count - 1] : nullptr;
         if (!last || !reaches(last->high, next.low))
             c->intervals[count++] = next;
         else if (last->high.len > 0 && reaches(next.high, last->high))
@@ -51,7 +51,7 @@ static void gather(const struct auth *a, const struct auth_user *u, unsigned acc
             continue;
         space += ((const struct role *)role)->rights.count;
         c->intervals = mem_realloc(c->intervals, (space + 1) * sizeof(*c->intervals));
-        for (const struct auth_right *r = NULL; (r = auth_next_right(role, r)) != NULL;) {
+        for (const struct auth_right *r = nullptr; (r = auth_next_right(role, r)) != nullptr;) {
             const struct interval *keys = &((const struct right *)r)->interval;
             if (r->access & access)
                 c->intervals[c->count++] = (struct interval){lowest(keys->low), keys->high};
@@ -93,9 +93,9 @@ static const struct powers *powers_for(const struct auth *a, struct identity who
     const struct auth_user *u = auth_user(a, who.user);
     if (u && who.credential != 0 && who.credential != u->password_version) {
         const struct auth_token *t = auth_token(a, who.credential);
-        u = t && t->user == who.user ? u : NULL;
+        u = t && t->user == who.user ? u : nullptr;
     }
-    return u ? powers_of(a, u) : NULL;
+    return u ? powers_of(a, u) : nullptr;
 }
 
 /* ---- keys ---- */
@@ -110,15 +110,15 @@ static const struct interval *interval_with(const struct cover *c, struct slice 
         else
             high = middle;
     }
-    const struct interval *found = low > 0 ? &c->intervals[low - 1] : NULL;
-    return found && (found->high.len == 0 || slice_compare(key, found->high) < 0) ? found : NULL;
+    const struct interval *found = low > 0 ? &c->intervals[low - 1] : nullptr;
+    return found && (found->high.len == 0 || slice_compare(key, found->high) < 0) ? found : nullptr;
 }
 
 const struct interval *auth_covering(const struct auth *a, struct identity who, unsigned access,
                                      struct slice key)
 {
     const struct powers *p = powers_for(a, who);
-    return p ? interval_with(access == AUTH_READ ? &p->reads : &p->writes, key) : NULL;
+    return p ? interval_with(access == AUTH_READ ? &p->reads : &p->writes, key) : nullptr;
 }
 
 /* A span whose end is not above its key needs the right to that key. */
@@ -126,7 +126,7 @@ static bool covers(const struct cover *c, struct span span)
 {
     const struct interval *found = interval_with(c, span.key);
     if (!found || span.end.len == 0 || found->high.len == 0)
-        return found != NULL;
+        return found != nullptr;
     const struct slice end = span_scan(span).end;
     return end.len > 0 && reaches(found->high, end);
 }
@@ -181,7 +181,8 @@ int auth_check_scan(const struct auth *a, struct identity who, unsigned access,
 
 int auth_check_change(const struct auth *a, struct identity who, const struct auth_change *c)
 {
-    const struct auth_token *t = c->action == AUTH_TOKEN_REVOKE ? auth_token(a, c->number) : NULL;
+    const struct auth_token *t =
+        c->action == AUTH_TOKEN_REVOKE ? auth_token(a, c->number) : nullptr;
     bool own = c->action == AUTH_LOGIN || (t && t->user == who.user);
     return auth_check(a, who, own ? 0 : AUTH_ADMIN);
 }

@@ -6,7 +6,7 @@
 #include "lib/kv/state_internal.h"
 #include "lib/kv/wire_internal.h"
 
-static const struct slice nothing = {NULL, 0};
+static const struct slice nothing = {nullptr, 0};
 
 /* The user and the role are those that the change names, if they exist. */
 struct run {
@@ -87,7 +87,7 @@ struct slice auth_right_rest(struct system_bytes *b, struct span span)
 static void user_put(struct run *r, const struct auth_user *u)
 {
     struct system_bytes value;
-    row_put(r, u->id, ROW_USER, nothing, NULL, 0, auth_user_value(&value, u));
+    row_put(r, u->id, ROW_USER, nothing, nullptr, 0, auth_user_value(&value, u));
 }
 
 /* ---- tokens ---- */
@@ -110,7 +110,7 @@ static void token_delete(struct run *r, const struct auth_token *t)
 
 static void tokens_delete(struct run *r, bool only_logins)
 {
-    for (const struct auth_token *t = NULL; (t = auth_next_token(r->user, t)) != NULL;)
+    for (const struct auth_token *t = nullptr; (t = auth_next_token(r->user, t)) != nullptr;)
         if (t->login || !only_logins)
             token_delete(r, t);
 }
@@ -239,14 +239,14 @@ static enum auth_refusal role_add(struct run *r)
 {
     if (r->role || r->auth->roles.count >= AUTH_ROLES_MAX)
         return r->role ? AUTH_ROLE_EXISTS : AUTH_TOO_MANY;
-    row_put(r, draft_serial(r->draft), ROW_ROLE, nothing, NULL, 0, r->change->role);
+    row_put(r, draft_serial(r->draft), ROW_ROLE, nothing, nullptr, 0, r->change->role);
     return 0;
 }
 
 /* Its users keep its number, which no other role will get. */
 static enum auth_refusal role_remove(struct run *r)
 {
-    for (const struct auth_right *p = NULL; (p = auth_next_right(r->role, p)) != NULL;)
+    for (const struct auth_right *p = nullptr; (p = auth_next_right(r->role, p)) != nullptr;)
         row_delete(r, r->role->id, ROW_RIGHT, ((const struct right *)p)->link.name);
     row_delete(r, r->role->id, ROW_ROLE, nothing);
     return 0;
@@ -278,7 +278,7 @@ static enum auth_refusal change_right(struct run *r)
 
 static bool has_administrator(const struct auth *a)
 {
-    for (const struct auth_user *u = NULL; (u = auth_next_user(a, u)) != NULL;)
+    for (const struct auth_user *u = nullptr; (u = auth_next_user(a, u)) != nullptr;)
         for (uint32_t i = 0; i < u->role_count; i++)
             if (u->roles[i] == AUTH_ROLE_ADMIN)
                 return true;

@@ -71,7 +71,7 @@ int state_auth_changes(struct state *s, struct buf *out, struct err *err)
 static int check_lease(struct draft *d, struct identity who, unsigned access, uint64_t id)
 {
     const struct auth *a = draft_auth(d);
-    struct slice from = {NULL, 0};
+    struct slice from = {nullptr, 0};
     struct system_bytes found;
     uint64_t owner;
     int status = auth_check(a, who, AUTH_ADMIN);

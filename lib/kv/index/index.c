@@ -22,7 +22,7 @@ static const char *name_flaw(struct slice name)
 {
     if (member_name_valid((const char *)name.data, name.len) &&
         slice_compare(name, slice_str(".")) != 0 && slice_compare(name, slice_str("..")) != 0)
-        return NULL;
+        return nullptr;
     return "the name of an index must have 1 to 64 letters, digits, '.', '_' or '-', and must not "
            "be '.' or '..'";
 }
@@ -83,7 +83,7 @@ int index_drop_append(struct buf *out, struct slice name, struct err *err)
     const char *flaw = name_flaw(name);
     if (flaw)
         return err_set(err, ERR_BAD_REQUEST, "%s", flaw);
-    return step_append(out, name, slice_of(NULL, 0), err);
+    return step_append(out, name, slice_of(nullptr, 0), err);
 }
 
 bool index_step_decode(const struct txn_step *step, struct index_definition *definition)
@@ -125,7 +125,7 @@ void index_store(struct draft *d, const struct index *index)
     le16enc(row + 18, (uint16_t)definition.len);
     uint8_t *end = put_slice(row + ROW_HEAD_BYTES, index->definition.name);
     end = put_slice(put_slice(end, definition), index->position);
-    draft_put(d, TABLE_SYSTEM, system_name(&name, SYSTEM_INDEX, index->id, slice_of(NULL, 0)),
+    draft_put(d, TABLE_SYSTEM, system_name(&name, SYSTEM_INDEX, index->id, slice_of(nullptr, 0)),
               slice_of(row, (size_t)(end - row)), 0);
 }
 
@@ -179,5 +179,5 @@ const struct index *draft_index_named(struct draft *d, struct slice name)
     for (uint32_t i = 0; i < count; i++)
         if (all[i].state != INDEX_DROPPING && slice_compare(all[i].definition.name, name) == 0)
             return &all[i];
-    return NULL;
+    return nullptr;
 }

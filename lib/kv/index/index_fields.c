@@ -335,7 +335,7 @@ void index_parser_release(struct index_parser *p)
     for (unsigned i = 0; i < INDEXES_MAX && p->searches[i]; i++) {
         buf_release(&p->searches[i]->fields);
         mem_free(p->searches[i]);
-        p->searches[i] = NULL;
+        p->searches[i] = nullptr;
     }
 }
 
@@ -385,9 +385,9 @@ void index_parse(struct index_parser *p, const struct index_definition *const *d
 
 struct slice index_parsed_list(struct index_parser *p, uint32_t definition)
 {
-    const struct index_search *s = p->valid ? p->searches[p->search_of[definition]] : NULL;
+    const struct index_search *s = p->valid ? p->searches[p->search_of[definition]] : nullptr;
     if (!s || s->count == 0)
-        return slice_of(NULL, 0);
+        return slice_of(nullptr, 0);
     buf_clear(&p->list);
     buf_append_byte(&p->list, s->truncated);
     for (uint32_t i = 0; i < s->count; i++) {

@@ -144,7 +144,7 @@ static int find_index(struct search *x, const struct index_query *q, const struc
     struct draft *d = x->draft;
     uint32_t count;
     const struct index *all = draft_indexes(d, &count);
-    x->index = c ? NULL : draft_index_named(d, q->name);
+    x->index = c ? nullptr : draft_index_named(d, q->name);
     for (uint32_t i = 0; c && i < count; i++)
         if (all[i].id == c->id && all[i].state != INDEX_DROPPING)
             x->index = &all[i];
@@ -174,10 +174,10 @@ static int search_begin(struct search *x, struct state *s, const struct index_qu
     struct cursor c;
     x->draft = draft_for_reading(s, err);
     x->keys = (struct key_range){q->low_key, q->high_key};
-    x->low = x->high = x->after = slice_of(NULL, 0);
+    x->low = x->high = x->after = slice_of(nullptr, 0);
     if (cursor.len > 0 && !cursor_decode(cursor, &c))
         return err_set(err, ERR_BAD_REQUEST, "the cursor is not one of a lookup");
-    int code = find_index(x, q, cursor.len > 0 ? &c : NULL);
+    int code = find_index(x, q, cursor.len > 0 ? &c : nullptr);
     code = code != 0 ? code : set_range(x, q);
     if (code != 0 || cursor.len == 0)
         return code;
@@ -194,7 +194,7 @@ static int search_begin(struct search *x, struct state *s, const struct index_qu
 
 static struct row_list scan_entries(const struct search *x, bool reverse, uint32_t limit)
 {
-    const struct slice ends[] = {{NULL, 0}, x->low, x->high, x->after};
+    const struct slice ends[] = {{nullptr, 0}, x->low, x->high, x->after};
     struct system_bytes space[4];
     struct slice names[4] = {0};
     for (size_t i = 0; i < 4; i++)
@@ -222,8 +222,8 @@ static struct slice first_match(const struct search *x, struct slice bytes)
     while (index_list_next(&list, &field))
         if (slice_compare(field, x->low) >= 0)
             return x->high.len == 0 || slice_compare(field, x->high) < 0 ? field
-                                                                         : slice_of(NULL, 0);
-    return slice_of(NULL, 0);
+                                                                         : slice_of(nullptr, 0);
+    return slice_of(nullptr, 0);
 }
 
 /* Returns the key of an entry, or an empty slice if the lookup leaves it out or lists it at another entry. */
@@ -235,17 +235,17 @@ static struct slice listed_key(const struct search *x, const struct row *entry)
     if (key_len == 0 || key_len > LIMIT_KEY_BYTES || key_len >= place.len ||
         place.len > PLACE_BYTES) {
         system_broken(x->draft, "an entry of an index is malformed");
-        return slice_of(NULL, 0);
+        return slice_of(nullptr, 0);
     }
     const struct slice field = slice_of(place.data, place.len - key_len);
     const struct slice key = slice_of(place.data + field.len, key_len);
     if (!key_range_has(x->keys, key))
-        return slice_of(NULL, 0);
+        return slice_of(nullptr, 0);
     if (entry->value.data[2] != 0 || slice_compare(field, x->low) == 0)
         return key;
     const struct row list = draft_get(
         x->draft, TABLE_SYSTEM, index_row_name(&name, x->index->id, INDEX_LISTS, key), ROW_VALUE);
-    return slice_compare(first_match(x, list.value), field) == 0 ? key : slice_of(NULL, 0);
+    return slice_compare(first_match(x, list.value), field) == 0 ? key : slice_of(nullptr, 0);
 }
 
 /* ---- a page ---- */
@@ -275,7 +275,7 @@ static int emit_rows(const struct search *x, struct page *p, const struct row_li
             break;
         }
         if (q->keys_only)
-            row.value = slice_of(NULL, 0);
+            row.value = slice_of(nullptr, 0);
         if (p->rows > 0 && p->bytes + row.key.len + row.value.len > q->bytes_max)
             break;
         p->bytes += row.key.len + row.value.len;

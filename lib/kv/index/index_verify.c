@@ -9,7 +9,7 @@
 #include "lib/kv/state_internal.h"
 #include "lib/kv/wire_internal.h"
 
-static const struct slice nothing = {NULL, 0};
+static const struct slice nothing = {nullptr, 0};
 
 struct checked {
     struct index index;
@@ -82,9 +82,9 @@ static void take_definition(struct check *c, const struct row *row)
     const uint32_t count = c->definitions.count;
     struct index index;
     if (!index_decode(row, &index) || (index.state == INDEX_READY && index.position.len > 0)) {
-        tell(c, NULL, row->key, "the definition of an index is malformed");
+        tell(c, nullptr, row->key, "the definition of an index is malformed");
     } else if (count == INDEXES_MAX) {
-        tell(c, NULL, row->key, "there are too many indexes");
+        tell(c, nullptr, row->key, "there are too many indexes");
     } else {
         row_list_add(&c->definitions, row);
         index_decode(&c->definitions.rows[count], &c->all[count].index);
@@ -102,10 +102,10 @@ static void check_definitions(struct check *c, const struct state_header *header
                 slice_compare(c->all[k].index.definition.name, index->definition.name) == 0)
                 tell(c, &c->all[i], nothing, "another index has the same name");
     }
-    compare(c, NULL, "the number of indexes", header->indexes, c->definitions.count);
-    compare(c, NULL, "the number of indexes that are being built", header->indexes_building,
+    compare(c, nullptr, "the number of indexes", header->indexes, c->definitions.count);
+    compare(c, nullptr, "the number of indexes that are being built", header->indexes_building,
             in_state[INDEX_BUILDING]);
-    compare(c, NULL, "the number of indexes that are being dropped", header->indexes_dropping,
+    compare(c, nullptr, "the number of indexes that are being dropped", header->indexes_dropping,
             in_state[INDEX_DROPPING]);
 }
 
@@ -173,14 +173,14 @@ static void take_key(struct check *c, const struct row *key)
 
 static void count_row(struct check *c, const struct row *row)
 {
-    struct checked *x = NULL;
+    struct checked *x = nullptr;
     for (uint32_t i = 0; i < c->definitions.count && row->key.len >= INDEX_HEAD_BYTES - 1; i++)
         if (c->all[i].index.id == be64dec(row->key.data + 1))
             x = &c->all[i];
     if (!x)
-        tell(c, NULL, row->key, "the row belongs to no index");
+        tell(c, nullptr, row->key, "the row belongs to no index");
     else if (x->index.state == INDEX_DROPPING && slice_compare(row->key, x->index.position) <= 0)
-        tell(c, NULL, row->key,
+        tell(c, nullptr, row->key,
              "the dropping of its index has passed this row, and left it behind");
     else
         x->stored++;
@@ -205,7 +205,7 @@ static void trace_row(struct check *c, const struct row *row)
     const struct slice key = owner_of(row, &field);
     struct row owner;
     if (key.len == 0) {
-        tell(c, NULL, row->key, "the row of an index is malformed");
+        tell(c, nullptr, row->key, "the row of an index is malformed");
         return;
     }
     if (!get(c, c->base, key, &owner)) {

@@ -9,7 +9,7 @@
 #include "lib/kv/state_internal.h"
 #include "lib/kv/wire_internal.h"
 
-static const struct slice nothing = {NULL, 0};
+static const struct slice nothing = {nullptr, 0};
 
 /* ---- one key ---- */
 

@@ -26,7 +26,7 @@ enum {
     DRIFT_MAX_MS = 1000
 };
 
-static const struct slice nothing = {NULL, 0};
+static const struct slice nothing = {nullptr, 0};
 
 /* The margin covers a leader's clock that runs fast, and the rounding to milliseconds. */
 static uint64_t deadline_after(uint64_t renewed_ms, uint64_t ttl_ms)

@@ -21,7 +21,7 @@ uint64_t lease_id_of(struct draft *d, struct slice name)
 
 static struct slice after(struct slice bytes, size_t len)
 {
-    return bytes.len > len ? slice_of(bytes.data + len, bytes.len - len) : slice_of(NULL, 0);
+    return bytes.len > len ? slice_of(bytes.data + len, bytes.len - len) : slice_of(nullptr, 0);
 }
 
 struct slice lease_key_of(struct slice name)
@@ -71,7 +71,7 @@ static uint64_t stored_deadline(struct slice value)
 void lease_replace(struct draft *d, uint64_t id, struct slice value)
 {
     struct system_bytes bytes;
-    const struct slice name = system_name(&bytes, SYSTEM_LEASE, id, slice_of(NULL, 0));
+    const struct slice name = system_name(&bytes, SYSTEM_LEASE, id, slice_of(nullptr, 0));
     uint64_t from_ms = stored_deadline(draft_get(d, TABLE_SYSTEM, name, ROW_VALUE).value);
     deadline_move(d, SYSTEM_LEASE, id, from_ms, stored_deadline(value));
     if (value.len > 0)
@@ -102,7 +102,7 @@ static bool tidy_list(struct draft *d, uint64_t id, uint32_t *budget)
 {
     struct system_bytes prefix, last;
     struct state_scan scan = {.prefix =
-                                  system_name(&prefix, SYSTEM_LEASE_KEY, id, slice_of(NULL, 0)),
+                                  system_name(&prefix, SYSTEM_LEASE_KEY, id, slice_of(nullptr, 0)),
                               .limit = d->state->options.tick_rows_max};
     for (bool more = true; more && *budget > 0;) {
         struct row_list list = draft_scan(d, TABLE_SYSTEM, ROW_BARE, &scan);
@@ -124,7 +124,7 @@ static bool tidy_list(struct draft *d, uint64_t id, uint32_t *budget)
 static bool rehome(struct draft *d, uint64_t id, struct key_range range, uint32_t *budget)
 {
     struct system_bytes bytes, row, key, other;
-    const struct slice name = system_name(&bytes, SYSTEM_LEASE, id, slice_of(NULL, 0));
+    const struct slice name = system_name(&bytes, SYSTEM_LEASE, id, slice_of(nullptr, 0));
     if (!copy_row(draft_get(d, TABLE_SYSTEM, name, ROW_VALUE).value, &row))
         return true;
     bool moves = key_range_has(range, lease_home_of(slice_of(row.data, row.len)));

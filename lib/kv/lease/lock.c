@@ -10,7 +10,7 @@
 enum { QUEUE_FIRST = 0, QUEUE_END = 1, QUEUE_LENGTH = 2, QUEUE_NUMBERS };
 enum { WAITER_DEADLINE = 0, WAITER_PREVIOUS = 1, WAITER_NEXT = 2, WAITER_NUMBERS };
 
-static const struct slice nothing = {NULL, 0};
+static const struct slice nothing = {nullptr, 0};
 
 struct waiter {
     uint64_t numbers[WAITER_NUMBERS];
@@ -24,7 +24,7 @@ static void queue_load(struct draft *d, struct slice key, uint64_t queue[QUEUE_N
     struct system_bytes name;
     memset(queue, 0, QUEUE_NUMBERS * sizeof(*queue));
     if (d->header.waiters > 0)
-        system_get(d, system_name(&name, SYSTEM_QUEUE, 0, key), queue, QUEUE_NUMBERS, NULL);
+        system_get(d, system_name(&name, SYSTEM_QUEUE, 0, key), queue, QUEUE_NUMBERS, nullptr);
 }
 
 static void queue_store(struct draft *d, struct slice key, const uint64_t queue[QUEUE_NUMBERS])

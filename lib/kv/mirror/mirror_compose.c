@@ -10,7 +10,7 @@
 
 enum { NOW_MS = 1 }; /* the source's cluster time, at which all leases count as renewed */
 
-static const struct slice nothing = {NULL, 0};
+static const struct slice nothing = {nullptr, 0};
 
 /* ---- the standby's place ---- */
 

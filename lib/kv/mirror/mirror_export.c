@@ -224,13 +224,13 @@ static void add_rows(struct export *x)
     if (!whole)
         return;
     x->in_keys = true;
-    whole = add_rows_of(x, slice_of(NULL, 0), 0);
+    whole = add_rows_of(x, slice_of(nullptr, 0), 0);
     /* The next value is too large to share a page with the changes, of which there may always be some. */
     if (!whole && x->rows == 0 && x->draft->code == 0 && x->page.from > 0 &&
         at->journal_rows + at->events == 0) {
         cut_back(x, (struct fill){.end = x->start});
         x->page.version = x->page.from;
-        whole = add_rows_of(x, slice_of(NULL, 0), x->page.from);
+        whole = add_rows_of(x, slice_of(nullptr, 0), x->page.from);
     }
     x->page.flags |= whole ? PAGE_WHOLE : 0U;
 }
@@ -268,7 +268,7 @@ bool page_sessions_append(struct draft *d, raft_index *at, uint32_t limit, size_
         *all = none_older;
     if (!none_older) {
         const struct live_session *earlier = TAILQ_LAST(list, session_list);
-        for (live = NULL; earlier->session.used_index > *at;) {
+        for (live = nullptr; earlier->session.used_index > *at;) {
             live = earlier;
             earlier = TAILQ_PREV(earlier, session_list, uses);
         }

@@ -19,7 +19,7 @@ enum {
     DEADLINE_ROW_BYTES = LEASE_HEAD_BYTES + LIMIT_KEY_BYTES,
 };
 
-static const struct slice nothing = {NULL, 0};
+static const struct slice nothing = {nullptr, 0};
 
 struct import {
     struct draft *draft;

@@ -19,7 +19,7 @@ enum {
 #define TIMED_JUMP_MIN (UINT64_C(1) << 32)
 #define TIMED_JUMP_END (UINT64_C(1) << 52)
 
-static const struct slice nothing = {NULL, 0};
+static const struct slice nothing = {nullptr, 0};
 
 /* ---- the record ---- */
 

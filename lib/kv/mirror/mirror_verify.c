@@ -10,7 +10,7 @@
 
 enum { NAME_BYTES = 1 + 8, JOURNAL_NAME_BYTES = NAME_BYTES + 4 };
 
-static const struct slice nothing = {NULL, 0};
+static const struct slice nothing = {nullptr, 0};
 
 /* ---- the rows of a mirror ---- */
 

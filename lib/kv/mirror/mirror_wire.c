@@ -207,7 +207,7 @@ int mirror_page_append_empty(struct buf *out, kv_version from, kv_version to, ui
 /* Moves the gaps from the end of the sessions to their own field. */
 static bool split_gaps(struct page *p)
 {
-    p->gaps = slice_of(NULL, 0);
+    p->gaps = slice_of(nullptr, 0);
     if (!(p->flags & PAGE_GAPS))
         return true;
     if (p->sessions.len < sizeof(uint32_t))
@@ -309,7 +309,7 @@ bool mirror_step_decode(struct slice in, struct mirror_step *step)
         (kind < MIRROR_THAW && step->revision > 0) || (kind != MIRROR_DEPOSE && step->parted > 0))
         return false;
     if (kind == MIRROR_IMPORT)
-        return mirror_page_check(step->page = tail, NULL);
+        return mirror_page_check(step->page = tail, nullptr);
     return binds || kind == MIRROR_ADDRESS ? mirror_urls_valid(step->urls = tail) : tail.len == 0;
 }
 
@@ -376,5 +376,5 @@ bool mirror_message_decode(struct slice in, struct mirror_message *m)
     memcpy(at->cursor, cursor.data, cursor.len);
     bool placed = cursor.len == 0 || cursor.data[0] == CURSOR_SYSTEM ||
                   (cursor.data[0] == CURSOR_KEYS && cursor.len <= 1 + LIMIT_KEY_BYTES);
-    return placed && (m->page.len == 0 || mirror_page_check(m->page, NULL));
+    return placed && (m->page.len == 0 || mirror_page_check(m->page, nullptr));
 }

@@ -306,7 +306,7 @@ static enum shard_refusal cancel(struct shard_map *map, const struct shard_step 
 
 static enum shard_refusal retire(struct shard_map *map)
 {
-    if (reach_of(map, (struct key_range){{NULL, 0}, {NULL, 0}}).own)
+    if (reach_of(map, (struct key_range){{nullptr, 0}, {nullptr, 0}}).own)
         return SHARD_OWNER;
     map->detached = true;
     return map->move.state == MOVE_IDLE ? SHARD_TAKEN : SHARD_BUSY;

@@ -3,7 +3,7 @@
 #include "lib/kv/state_internal.h"
 #include "lib/kv/txn/txn_internal.h"
 
-static const struct slice nothing = {NULL, 0};
+static const struct slice nothing = {nullptr, 0};
 
 /* ---- what a command touches ---- */
 

@@ -65,7 +65,7 @@ static bool take_users(struct draft *d, struct slice *rest, kv_version version)
 {
     struct row_list own = draft_scan(d, TABLE_SYSTEM, ROW_VALUE, &auth_rows);
     struct auth *whole = auth_new();
-    struct slice next = *rest, last = {NULL, 0};
+    struct slice next = *rest, last = {nullptr, 0};
     uint32_t i = 0;
     bool valid = true;
     for (struct item item; valid && item_next(&next, &item) && item.row.key.data[0] == SYSTEM_AUTH;

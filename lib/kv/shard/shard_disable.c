@@ -16,7 +16,7 @@ static enum shard_refusal judge(const struct state_header *h, const struct shard
         return SHARD_DETACHED;
     if (step->revision > 0 && step->revision != map->revision)
         return SHARD_OUTDATED;
-    shard_reach_range(&all, (struct key_range){{NULL, 0}, {NULL, 0}});
+    shard_reach_range(&all, (struct key_range){{nullptr, 0}, {nullptr, 0}});
     if (all.foreign)
         return SHARD_NOT_LAST;
     if (map->move.state != MOVE_IDLE)
@@ -66,8 +66,8 @@ enum shard_refusal shard_disable(struct draft *d, const struct shard_step *step)
     gaps_settle(d);
     drop_partial_history(d, shard_last_arrival(map));
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++)
-        draft_delete(d, TABLE_SYSTEM, system_name(&name, SYSTEM_SHARD, rows[i], slice_of(NULL, 0)),
-                     false);
+        draft_delete(d, TABLE_SYSTEM,
+                     system_name(&name, SYSTEM_SHARD, rows[i], slice_of(nullptr, 0)), false);
     if (h->lease_grace_ms < h->move_grace_ms)
         h->lease_grace_ms = h->move_grace_ms;
     h->ended_shard_revision = h->shard_revision;

@@ -252,7 +252,7 @@ static void fill(struct export *x)
         all &= parts[(x->at->pages + i) % PARTS](x);
     x->page.items.len = used(x);
     all &= page_sessions_append(x->draft, &next->sessions_at, x->limits.sessions,
-                                SHARD_PAGE_BYTES_MAX - PAGE_TAIL_BYTES - used(x), x->out, NULL);
+                                SHARD_PAGE_BYTES_MAX - PAGE_TAIL_BYTES - used(x), x->out, nullptr);
     x->page.sessions.len = used(x) - x->page.items.len;
     all = all && (!x->limits.with_gaps || add_gaps(x));
     next->pages++;

@@ -17,7 +17,7 @@ struct grace {
 
 static struct slice row_name(struct system_bytes *name)
 {
-    return system_name(name, SYSTEM_SHARD, SHARD_ROW_GRACES, slice_of(NULL, 0));
+    return system_name(name, SYSTEM_SHARD, SHARD_ROW_GRACES, slice_of(nullptr, 0));
 }
 
 /* Returns the number of those that have not run out. Their borders are borrowed from the row. */

@@ -36,7 +36,7 @@ static enum shard_refusal take_lease_row(struct draft *d, struct key_range range
             return SHARD_BAD_DATA;
         lease_replace(d, id, slice_of(value.data, deleted ? 0 : value.len));
     } else if (!deleted) {
-        draft_put(d, TABLE_SYSTEM, name, slice_of(NULL, 0), 0);
+        draft_put(d, TABLE_SYSTEM, name, slice_of(nullptr, 0), 0);
     } else if (draft_get(d, TABLE_SYSTEM, name, ROW_BARE).version > 0) {
         draft_delete(d, TABLE_SYSTEM, name, false);
     }

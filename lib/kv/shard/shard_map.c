@@ -65,7 +65,7 @@ static bool is_last(const struct shard_map *map, const struct shard_row *row)
 struct key_range shard_row_range(const struct shard_map *map, const struct shard_row *row)
 {
     return (struct key_range){shard_key(&row->start),
-                              is_last(map, row) ? slice_of(NULL, 0) : shard_key(&row[1].start)};
+                              is_last(map, row) ? slice_of(nullptr, 0) : shard_key(&row[1].start)};
 }
 
 struct key_range shard_run_of(const struct shard_map *map, const struct shard_row *row)
@@ -83,7 +83,7 @@ const struct shard_cluster *shard_cluster_of(const struct shard_map *map, struct
     for (uint32_t i = 0; i < map->cluster_count; i++)
         if (digest_equal(map->clusters[i].id, id))
             return &map->clusters[i];
-    return NULL;
+    return nullptr;
 }
 
 /* ---- ownership ---- */
@@ -270,7 +270,7 @@ static bool is_same_row(const struct shard_row *a, const struct shard_row *b)
 static bool merge_rows(struct shard_map *out, const struct shard_map *mine,
                        const struct shard_map *theirs)
 {
-    struct slice key = slice_of(NULL, 0);
+    struct slice key = slice_of(nullptr, 0);
     bool news = false;
     out->row_count = 0;
     do {
@@ -333,7 +333,7 @@ bool shard_urls_valid(struct slice urls)
 struct slice shard_urls_cut(struct slice urls)
 {
     const uint8_t *comma =
-        urls.len < SHARD_URLS_BYTES ? NULL : memrchr(urls.data, ',', SHARD_URLS_BYTES);
+        urls.len < SHARD_URLS_BYTES ? nullptr : memrchr(urls.data, ',', SHARD_URLS_BYTES);
     return urls.len < SHARD_URLS_BYTES
                ? urls
                : slice_of(urls.data, comma ? (size_t)(comma - urls.data) : 0);

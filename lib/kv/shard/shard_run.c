@@ -9,7 +9,7 @@
 #include "lib/kv/state_internal.h"
 #include "lib/kv/txn/delete_cost.h"
 
-static const struct slice nothing = {NULL, 0};
+static const struct slice nothing = {nullptr, 0};
 
 /* ---- the rows ---- */
 
@@ -85,7 +85,7 @@ const struct shard_map *state_shards(struct state *s, struct err *err)
     struct draft *d = draft_begin(s, state_version(s), err);
     state_begin(s);
     const struct shard_map *map = draft_shards(d);
-    return d->code == 0 ? map : NULL;
+    return d->code == 0 ? map : nullptr;
 }
 
 int state_shard_side(struct state *s, struct shard_side *side, struct shard_position *at,

@@ -4,7 +4,7 @@
 #include "lib/kv/shard/shard_internal.h"
 #include "lib/kv/state_internal.h"
 
-static const struct slice nothing = {NULL, 0};
+static const struct slice nothing = {nullptr, 0};
 
 /* ---- the state ---- */
 
@@ -71,7 +71,7 @@ static void check_keys(struct check *c, const struct shard_map *map)
     bool strays = false;
     for (const struct shard_row *row = map->rows; row < map->rows + map->row_count; row++)
         strays |= !shard_owns_row(map, row) &&
-                  has_strays(c, shard_row_range(map, row), holds_copy ? &moved : NULL);
+                  has_strays(c, shard_row_range(map, row), holds_copy ? &moved : nullptr);
     need(c, !strays, "the map of the shards gives keys of table kv to another cluster");
 }
 

@@ -55,7 +55,8 @@ static void add_system_row(struct measure *m, uint64_t name_bytes)
 static void add_index_rows(struct measure *m, const struct row *row)
 {
     uint32_t count = 0;
-    const struct index *all = m->draft->header.indexes > 0 ? draft_indexes(m->draft, &count) : NULL;
+    const struct index *all =
+        m->draft->header.indexes > 0 ? draft_indexes(m->draft, &count) : nullptr;
     uint64_t fields = 1, field_bytes = min_u64(row->value.len, INDEX_FIELD_BYTES);
     bool has_array = false;
     for (size_t i = 0; count > 0 && i < row->value.len && fields < INDEX_ELEMENTS_MAX; i++) {
@@ -145,7 +146,7 @@ static void add_lease(struct measure *m, uint64_t id)
 {
     struct system_bytes prefix;
     struct state_scan scan = {.prefix =
-                                  system_name(&prefix, SYSTEM_LEASE_KEY, id, slice_of(NULL, 0)),
+                                  system_name(&prefix, SYSTEM_LEASE_KEY, id, slice_of(nullptr, 0)),
                               .limit = COMMAND_TICK_ROWS};
     struct row_list names = {.more = true};
     struct slice before = {0};

@@ -94,7 +94,7 @@ static const char *step_flaw(const struct txn_step *s, bool is_long)
         return "the change to users or roles is malformed";
     if (s->kind == TXN_INDEX && !index_step_decode(s, &index))
         return "the definition of the secondary index is malformed";
-    return NULL;
+    return nullptr;
 }
 
 static int check_nested(struct part_check *c, struct slice steps, uint32_t scope, unsigned depth);

@@ -29,7 +29,7 @@ int txn_visit(struct draft *d, struct span span, kv_version at, unsigned parts, 
     if (span.end.len == 0) {
         struct memrow *newest = state_newest(d->state, TABLE_KEYS, span.key);
         struct row row =
-            draft_lookup(d, &(struct lookup){TABLE_KEYS, span.key, newest, at, parts, NULL});
+            draft_lookup(d, &(struct lookup){TABLE_KEYS, span.key, newest, at, parts, nullptr});
         row.key = span.key;
         row.value.len = parts & ROW_VALUE ? row.value.len : 0;
         return row.version > 0 ? emit(argument, &row) : 0;

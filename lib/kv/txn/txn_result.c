@@ -252,7 +252,7 @@ static int from_history(struct builder *b, const struct txn_step *s)
     switch (s->kind) {
     case TXN_GET:
     case TXN_RANGE: return 0;
-    case TXN_NESTED: return txn_test_nested(v->draft, s->value, v->before, NULL, &r->flag);
+    case TXN_NESTED: return txn_test_nested(v->draft, s->value, v->before, nullptr, &r->flag);
     case TXN_ADD: return take_row(b, s, v->after);
     case TXN_PUT:
         return txn_visit(v->draft, txn_span_of(s), v->after, ROW_BARE, note_lease, &r->row.lease);
@@ -263,7 +263,7 @@ static int from_history(struct builder *b, const struct txn_step *s)
         r->number = s->kind == TXN_CLEAR ? count : 0;
         return 0;
     default:
-        txn_test(v->draft, s, v->before, NULL, &found);
+        txn_test(v->draft, s, v->before, nullptr, &found);
         r->row.version = found.version;
         r->flag = found.held;
         return 0;
@@ -358,7 +358,7 @@ int txn_results_at(struct draft *d, struct slice steps, const struct apply_resul
 int txn_results(struct state *s, struct slice steps, const struct apply_result *result,
                 struct buf *out, struct err *err)
 {
-    struct draft *d = NULL;
+    struct draft *d = nullptr;
     if (txn_results_need_state(steps, result)) {
         ASSERT(s && result->version <= state_version(s));
         int code = state_check_past(s, version_before(result), err);

@@ -145,7 +145,7 @@ static int run_put(struct run *r, const struct txn_step *s)
 {
     struct draft *d = r->draft;
     struct txn_step put = *s;
-    struct entry *kept = NULL;
+    struct entry *kept = nullptr;
     uint64_t lease;
     if (s->flags != 0) {
         bool with_value = s->flags & (TXN_FORMER | TXN_KEEP_VALUE);

@@ -33,7 +33,7 @@ static struct written_span *covering(struct written_spans *all, struct slice key
     if (w && span_has(w->span, key))
         return w;
     w = w ? RB_PREV(written_spans, all, w) : RB_MAX(written_spans, all);
-    return w && span_has(w->span, key) ? w : NULL;
+    return w && span_has(w->span, key) ? w : nullptr;
 }
 
 static void forget(struct written_spans *all, struct written_span *w)
@@ -48,7 +48,7 @@ static struct span absorb(struct written_spans *all, struct span span)
     struct written_span *w = covering(all, span.key);
     if (w)
         span.key = w->span.key;
-    while ((w = first_from(all, span.key)) != NULL && span_has(span, w->span.key)) {
+    while ((w = first_from(all, span.key)) != nullptr && span_has(span, w->span.key)) {
         if (span_scan(span).end.len > 0 &&
             (span_scan(w->span).end.len == 0 || slice_compare(w->span.end, span.end) > 0))
             span.end = w->span.end;
@@ -113,7 +113,7 @@ int txn_view_visit(struct txn_view *v, struct span span, unsigned parts, range_e
          w = RB_NEXT(written_spans, &v->keys, w))
         txn_visit(v->draft, w->span, v->after, parts, row_list_add, &m.puts);
     int status = txn_visit(v->draft, span, v->before, parts, merge_row, &m);
-    status = status != 0 ? status : emit_puts(&m, NULL);
+    status = status != 0 ? status : emit_puts(&m, nullptr);
     row_list_release(&m.puts);
     return status;
 }

@@ -101,10 +101,10 @@ static int read_memtable(struct walk *w, struct memtable *m, kv_version version,
     if (memtable_bulk_events(m) > 0 && version <= m->bulk->version) {
         gone.row = (struct row){.version = m->bulk->version, .timestamp_ms = m->bulk->timestamp_ms};
         packed_seek(&bulk, &m->bulk->rows[TABLE_KEYS],
-                    version == gone.row.version ? key : slice_of(NULL, 0));
+                    version == gone.row.version ? key : slice_of(nullptr, 0));
     }
     while ((at.chunk || bulk.at.key.len > 0) && code == 0 && !w->ended) {
-        struct memrow *r = at.chunk ? &at.chunk->rows[at.at] : NULL;
+        struct memrow *r = at.chunk ? &at.chunk->rows[at.at] : nullptr;
         gone.row.key = bulk.at.key;
         if (r && (gone.row.key.len == 0 || event_precedes(&r->row, &gone.row))) {
             const struct event e = {
@@ -114,7 +114,7 @@ static int read_memtable(struct walk *w, struct memtable *m, kv_version version,
         } else {
             gone.expired = bulk.at.expired;
             gone.step = bulk.at.step;
-            code = read_event(w, gone, NULL, err);
+            code = read_event(w, gone, nullptr, err);
             packed_step(&bulk);
         }
     }

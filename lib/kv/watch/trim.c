@@ -32,7 +32,7 @@ static bool has_closed_groups(const struct state_header *h)
 static void close_group(struct draft *d)
 {
     struct state_header *h = &d->header;
-    const struct slice nothing = {NULL, 0};
+    const struct slice nothing = {nullptr, 0};
     const uint64_t group[GROUP_NUMBERS] = {h->open_group_last_ms, h->history_bytes};
     struct system_bytes name;
     system_put(d, system_name(&name, SYSTEM_GROUP, h->open_group_version, nothing), group,
@@ -60,12 +60,13 @@ void trim_note(struct draft *d, uint64_t bytes)
 
 void trim_lower_last_group(struct draft *d, kv_version from, kv_version to)
 {
-    const struct slice nothing = {NULL, 0};
+    const struct slice nothing = {nullptr, 0};
     uint64_t group[GROUP_NUMBERS];
     struct system_bytes name;
     if (d->header.open_group_version == from)
         d->header.open_group_version = to;
-    if (!system_get(d, system_name(&name, SYSTEM_GROUP, from, nothing), group, GROUP_NUMBERS, NULL))
+    if (!system_get(d, system_name(&name, SYSTEM_GROUP, from, nothing), group, GROUP_NUMBERS,
+                    nullptr))
         return;
     draft_delete(d, TABLE_SYSTEM, system_name(&name, SYSTEM_GROUP, from, nothing), false);
     system_put(d, system_name(&name, SYSTEM_GROUP, to, nothing), group, GROUP_NUMBERS, nothing);
@@ -133,7 +134,7 @@ void trim_history(struct draft *d, const struct command *tick)
         uint64_t group[GROUP_NUMBERS];
         if (row->key.len != GROUP_NAME_BYTES)
             system_broken(d, "a group of events has the wrong name");
-        if (!system_decode(d, row, group, GROUP_NUMBERS, NULL))
+        if (!system_decode(d, row, group, GROUP_NUMBERS, nullptr))
             break;
         kv_version last = be64dec(row->key.data + 1);
         if (last > h->floor) { /* a restore leaves older groups behind */

@@ -168,7 +168,7 @@ static void cluster_written(struct work *w)
     log_info(d->founds ? "cluster formed" : "cluster entered", "cluster=%s id=%s",
              hex128(d->cluster, cluster), hex64(d->id, id));
     d->doing[0] = '\0';
-    member_enter_cluster(me, d->cluster, d->founds ? &d->founders : NULL);
+    member_enter_cluster(me, d->cluster, d->founds ? &d->founders : nullptr);
     dropin_wake(d);
 }
 
@@ -177,7 +177,7 @@ static void write_cluster(struct dropin *d)
     d->fenced = true;
     d->write =
         (struct disk_cluster){.work.done = cluster_written, .owner = d, .write.member_id = d->id};
-    forming_write(d->member, &d->write, d->cluster, d->founds ? &d->founders : NULL);
+    forming_write(d->member, &d->write, d->cluster, d->founds ? &d->founders : nullptr);
 }
 
 /* etcd is shut out first, because the others will rely on its log as it is now. */
@@ -237,7 +237,7 @@ static const struct member_address *place_in(const struct dropin *d, const struc
                          : url_group_has(own, h->list[i].url) ||
                                strcmp(h->list[i].url, d->member->options.advertise) == 0)
             return &h->list[i];
-    return NULL;
+    return nullptr;
 }
 
 static void refuse_claimed(struct dropin *d, const struct surveyed *s,
@@ -306,7 +306,7 @@ static const char *disagreement(const struct dropin *d, const struct surveyed *s
         return "has another list of members; if this lasts, run etcd again until all members agree";
     if (s->hello.has_cluster && s->hello.count > 0 && !place_in(d, &s->hello))
         return "does not list this node";
-    return NULL;
+    return nullptr;
 }
 
 static void found_if_agreed(struct dropin *d)
@@ -388,12 +388,13 @@ void bootstrap_surveyed(struct dropin *d)
     }
     bool awaited = false; /* a cluster that has been founded has a free place for this node */
     for (const struct surveyed *s = d->surveyed; s < end; s++) {
-        const struct member_address *place = has_our_cluster(d, s) ? place_in(d, &s->hello) : NULL;
+        const struct member_address *place =
+            has_our_cluster(d, s) ? place_in(d, &s->hello) : nullptr;
         if (place && !membership_unclaimed(place)) {
             refuse_claimed(d, s, place);
             return;
         }
-        awaited |= place != NULL;
+        awaited |= place != nullptr;
         if (has_files(d) && s->answered && s->says.cluster.hi == d->cluster.hi &&
             cluster_attempt(s->says.cluster) > d->origin.attempt)
             set_attempt(d, cluster_attempt(s->says.cluster));
@@ -422,5 +423,5 @@ void bootstrap_turn(struct dropin *d)
         dropin_doing(d, "reading etcd's files: %u%%",
                      __atomic_load_n(&d->reading.share, __ATOMIC_RELAXED) / 10);
     else if (!d->entering)
-        survey_begin(d, d->contacts.configuration.count > 0 ? &d->contacts : &d->founders, NULL);
+        survey_begin(d, d->contacts.configuration.count > 0 ? &d->contacts : &d->founders, nullptr);
 }

@@ -41,7 +41,7 @@ static void write_name(struct dropin *d, raft_id id, const char *name)
         snprintf(a.name, sizeof(a.name), "%s", name);
     if (strcmp(a.name, listed->name) != 0 && may_change(d) &&
         replica_change(replica, &(struct raft_change){.kind = RAFT_MOVE, .id = id}, &a,
-                       clock_now_us(), NULL) == 0)
+                       clock_now_us(), nullptr) == 0)
         log_info("membership change", "kind=claim name=%s id=%s", a.name, hex64(id, hex));
 }
 
@@ -73,7 +73,7 @@ void claims_surveyed(struct dropin *d)
 bool dropin_withholds_log(const struct member *me, raft_id id)
 {
     const struct member_address *a =
-        me->dropin && me->replica ? replica_address(me->replica, id) : NULL;
+        me->dropin && me->replica ? replica_address(me->replica, id) : nullptr;
     return a && membership_unclaimed(a) &&
            !raft_configuration_is_voter(raft_configuration_latest(replica_raft(me->replica)), id);
 }
@@ -89,7 +89,7 @@ bool claims_turn(struct dropin *d)
     for (uint32_t i = 0; i < m->configuration.count; i++)
         any |= membership_unclaimed(&m->addresses[i]);
     if (any)
-        survey_begin(d, m, dropin_closed(me) ? NULL : membership_unclaimed);
+        survey_begin(d, m, dropin_closed(me) ? nullptr : membership_unclaimed);
     return any;
 }
 

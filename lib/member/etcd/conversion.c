@@ -142,7 +142,7 @@ static void find_holder(struct dropin *d)
         if (survey_is_member(s) && tip_contains(s->says.tip, chosen(d)) &&
             raft_configuration_is_voter(c, s->asked.id)) {
             d->held_us = now_us;
-            replica_transfer(me->replica, s->asked.id, now_us, NULL);
+            replica_transfer(me->replica, s->asked.id, now_us, nullptr);
             return;
         }
     }
@@ -182,7 +182,7 @@ static void copy(struct dropin *d)
 static void evaluate_record(struct replica_request *request, struct state *state)
 {
     struct dropin *d = (struct dropin *)((char *)request - offsetof(struct dropin, request));
-    d->read_code = state_mirror(state, &d->record, NULL);
+    d->read_code = state_mirror(state, &d->record, nullptr);
 }
 
 static void record_read(struct work *w)
@@ -240,7 +240,7 @@ void conversion_turn(struct dropin *d)
                                      ? header_of(d)->frozen_version
                                      : 0));
     if (attempt > 0)
-        survey_begin(d, replica_membership(me->replica), NULL);
+        survey_begin(d, replica_membership(me->replica), nullptr);
 }
 
 /* A cluster never opens once the others have begun a later attempt, or have a leader in another cluster of the

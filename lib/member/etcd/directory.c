@@ -60,7 +60,7 @@ static int read_seal(const char *data_dir, const char *name, uint64_t *serial, s
         code = err_errno(err, ERR_IO, errno, "%s: cannot read", path);
     if (fd >= 0)
         close(fd);
-    *serial = unreadable ? SERIAL_UNREADABLE : strtoull(text, NULL, 10);
+    *serial = unreadable ? SERIAL_UNREADABLE : strtoull(text, nullptr, 10);
     return code;
 }
 
@@ -135,7 +135,7 @@ static void add_no_buckets(struct bolt_writer *w, void *argument)
 void directory_placeholder(struct buf *out)
 {
     buf_init(out, (size_t)16 * BOLT_WRITE_PAGE_BYTES);
-    bolt_write(add_no_buckets, NULL, out);
+    bolt_write(add_no_buckets, nullptr, out);
 }
 
 /* Only the very bytes count, because an offline defragmentation leaves another blank database in a new directory. */

@@ -68,8 +68,8 @@ int dropin_force(struct member *me, struct err *err)
     log_warn("cluster forced", "what=\"this node is now the only member; writes that it lacks are "
                                "lost, and the other members will exit when they reach it\"");
     int code = append_membership(me, &alone, err);
-    int closed = log_store_close(me->log_store, code ? NULL : err);
-    me->log_store = NULL;
+    int closed = log_store_close(me->log_store, code ? nullptr : err);
+    me->log_store = nullptr;
     code = code ? code : closed;
     return code ? code : log_store_open(me->dir, DROPIN_LOG_NAME, &me->log_store, &me->stored, err);
 }

@@ -247,7 +247,7 @@ static int wipe(struct dropin *d, struct err *err)
     directory_path(path, name, former);
     if (dir && keeps)
         code = make_directory(former, err);
-    for (const struct dirent *e; dir && code == 0 && (e = readdir(dir)) != NULL;) {
+    for (const struct dirent *e; dir && code == 0 && (e = readdir(dir)) != nullptr;) {
         bool ours = strncmp(e->d_name, "raft.", 5) == 0 || strncmp(e->d_name, "kv.", 3) == 0;
         char file[PATH_MAX];
         directory_path(path, e->d_name, file);

@@ -27,7 +27,7 @@ static int build_image(struct dropin *d, struct reading *r)
                                                .progress = note_progress,
                                                .self = r};
     etcd_image_free(r->image);
-    r->image = NULL;
+    r->image = nullptr;
     code = etcd_image_build(r->dir, &options, &r->image, &r->err);
     if (code != 0)
         return code;
@@ -49,8 +49,8 @@ static void release_files(struct reading *r)
     etcd_image_free(r->image);
     etcd_dir_close(r->dir);
     buf_release(&r->page);
-    r->image = NULL;
-    r->dir = NULL;
+    r->image = nullptr;
+    r->dir = nullptr;
 }
 
 static int perform(struct dropin *d, struct reading *r)

@@ -52,7 +52,7 @@ static struct member_address founder_address(const struct surveyed *s,
     if (s->answered)
         return s->asked;
     while (url_group_next(&urls, next.url))
-        if (strcmp(next.url, s->asked.url) > 0 && url_valid(next.url, NULL))
+        if (strcmp(next.url, s->asked.url) > 0 && url_valid(next.url, nullptr))
             return next;
     return *a;
 }
@@ -71,7 +71,7 @@ static void take_answer(struct surveyed *s, const struct http_result *result)
 {
     struct api_error said;
     s->answered = result->code == 0 && result->status == 200 &&
-                  hello_decode(result->body, &s->hello, NULL) == 0 &&
+                  hello_decode(result->body, &s->hello, nullptr) == 0 &&
                   statement_parse(http_result_header(result, STATEMENT_HEADER), &s->says);
     s->format = upgrade_known_format(result);
     if (s->answered && is_other_founder(s)) {
@@ -79,7 +79,7 @@ static void take_answer(struct surveyed *s, const struct http_result *result)
         snprintf(s->why, sizeof(s->why), "leads to another member");
     } else if (result->code != 0)
         snprintf(s->why, sizeof(s->why), "does not answer (%.150s)", result->detail);
-    else if (result->status != 200 && api_error_decode(result->body, &said, NULL) == 0)
+    else if (result->status != 200 && api_error_decode(result->body, &said, nullptr) == 0)
         snprintf(s->why, sizeof(s->why), "refuses this node (%.150s)", said.message);
     else
         snprintf(s->why, sizeof(s->why), "does not run raftkv-etcd");
@@ -109,7 +109,7 @@ void survey_begin(struct dropin *d, const struct membership *members,
         s->dropin = d;
         s->asked = me->replica ? *member_address_of(me, a->id) : founder_address(s, a);
         d->unanswered++;
-        peers_send_hello(me, s->asked.url, NULL, SURVEY_ASK_MS, answered, s);
+        peers_send_hello(me, s->asked.url, nullptr, SURVEY_ASK_MS, answered, s);
     }
     if (d->surveyed_count == 0)
         dropin_surveyed(d);

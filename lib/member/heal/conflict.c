@@ -43,7 +43,7 @@ const struct term_history *heal_terms(struct member *me)
         return &h->terms;
     const struct raft *raft = replica_raft(me->replica);
     term_history_follow(&h->terms, raft);
-    struct term_run *run = h->terms.count > 0 ? &h->terms.runs[h->terms.count - 1] : NULL;
+    struct term_run *run = h->terms.count > 0 ? &h->terms.runs[h->terms.count - 1] : nullptr;
     if (run && run->nonce == 0 && run->term == raft_term_current(raft) &&
         raft_state(raft) == RAFT_LEADER) {
         run->nonce = (uint32_t)random_id() | 1;

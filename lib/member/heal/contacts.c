@@ -19,7 +19,7 @@ static void add_url(struct healing *h, const char *given)
     struct link_choice choice = {0};
     const char *url = link_choose(&choice, slice_str(given), member_tls_only(me));
     if (h->contact_count == HEAL_CONTACTS_MAX || strcmp(url, me->options.advertise) == 0 ||
-        !url_valid(url, NULL))
+        !url_valid(url, nullptr))
         return;
     for (uint32_t i = 0; i < h->contact_count; i++)
         if (strcmp(h->contacts[i].url, url) == 0)
@@ -43,7 +43,7 @@ static void add_member(struct healing *h, const struct member_address *a)
             memmove(me->reported_members, me->reported_members + 1,
                     --me->reported_count * sizeof(me->reported_members[0]));
         me->reported_members[me->reported_count++] = *a;
-        tls_names_update(me, NULL);
+        tls_names_update(me, nullptr);
     }
 }
 
@@ -90,7 +90,7 @@ static void hello_came(void *contact, const struct http_result *result)
     struct hello h;
     contact_answered(c, true);
     if (c->healing->stopped || result->code != 0 || result->status != 200 ||
-        hello_decode(result->body, &h, NULL) != 0 || !h.has_cluster ||
+        hello_decode(result->body, &h, nullptr) != 0 || !h.has_cluster ||
         (me->has_cluster && !digest_equal(h.cluster, me->cluster_id))) {
         c->listed_count = 0;
         return;
@@ -115,7 +115,7 @@ void contacts_poll(struct healing *h, uint64_t now_us, void (*ask)(struct contac
         c->asked = true;
         if (now_us >= c->hello_us) {
             c->hello_us = UINT64_MAX;
-            peers_send_hello(h->member, c->url, NULL, HEAL_ASK_TIMEOUT_MS, hello_came, c);
+            peers_send_hello(h->member, c->url, nullptr, HEAL_ASK_TIMEOUT_MS, hello_came, c);
             continue;
         }
         if (c->hello_us == UINT64_MAX) /* a node that is slow to answer is still asked both */
@@ -139,7 +139,7 @@ void contact_send(struct contact *c, struct link_call *call, struct link_request
     char url[LIMIT_URL_BYTES + 96], user[ROUTE_USER_BYTES];
     snprintf(url, sizeof(url), "%s%s", c->url, request.path);
     request.url = url;
-    request.path = NULL;
+    request.path = nullptr;
     request.cluster = me->site.cluster;
     request.forwarded_by = me->id;
     request.headers[0] = (struct link_header){

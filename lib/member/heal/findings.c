@@ -28,7 +28,7 @@ void findings_note(struct healing *h, enum repair_need need, const char *cause)
 void findings_store(struct healing *h)
 {
     if (h->record.need != REPAIR_NOTHING && !h->recorded)
-        heal_record(h, &h->record, NULL);
+        heal_record(h, &h->record, nullptr);
 }
 
 void findings_forget(struct healing *h)
@@ -38,7 +38,7 @@ void findings_forget(struct healing *h)
     r.due = false;
     r.differing_members[0] = r.differing_members[1] = 0;
     h->read_failed = false;
-    if (h->recorded && heal_record(h, &r, NULL) == 0)
+    if (h->recorded && heal_record(h, &r, nullptr) == 0)
         return;
     pthread_mutex_lock(&h->mutex);
     h->record = r;
@@ -65,7 +65,7 @@ int heal_read_failed(struct member *me, struct err *err)
         return err->code;
     pthread_mutex_lock(&h->mutex);
     if (!h->read_failed) {
-        heal_log(LOG_ERROR, "read found damage", err->text, NULL);
+        heal_log(LOG_ERROR, "read found damage", err->text, nullptr);
         snprintf(h->read_cause, sizeof(h->read_cause), "%s", err->text);
         h->read_failed = true;
     }
@@ -282,7 +282,7 @@ void heal_state_failed(struct member *me, const struct err *err)
     r.member_id = me->id;
     r.generation = me->kv_generation;
     r.due = true;
-    if (findings_go_on_without_state(h, &r) && repair_record_write(me->dir, &r, NULL) == 0)
+    if (findings_go_on_without_state(h, &r) && repair_record_write(me->dir, &r, nullptr) == 0)
         restart("this node starts without its state, and fetches another member's", err);
 }
 

@@ -30,7 +30,7 @@ static bool is_own_place(const struct member *me, const struct api_member *m)
 static void say_kept(struct healing *h, const char *why)
 {
     if (!h->replaced.said)
-        heal_log(LOG_ERROR, "former member stays", why, NULL);
+        heal_log(LOG_ERROR, "former member stays", why, nullptr);
     h->replaced.said = true;
 }
 
@@ -62,7 +62,7 @@ static void retire(struct healing *h, const char *cause, const struct api_status
 void heal_retire(struct member *me, const char *cause)
 {
     if (may_retire(me))
-        retire(me->healing, cause, NULL);
+        retire(me->healing, cause, nullptr);
 }
 
 int former_resume(struct healing *h, struct err *err)
@@ -110,7 +110,7 @@ static void status_came(void *healing, const struct http_result *result)
     struct api_status *s = mem_alloc(sizeof(*s));
     h->replaced.asks = false;
     if (may_retire(h->member) && result->code == 0 && result->status == 200 &&
-        api_status_decode(result->body, s, NULL) == 0 && lists_silent_successor(h->member, s)) {
+        api_status_decode(result->body, s, nullptr) == 0 && lists_silent_successor(h->member, s)) {
         MARK(VOLUME_RETURNED);
         retire(h, "this data directory has come back after its member was replaced", s);
     }

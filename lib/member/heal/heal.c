@@ -53,7 +53,7 @@ bool heal_within_limit(struct healing *h)
                  "this node has been repaired %" PRIu64
                  " times within a day, and makes no further repair; replace the disk of %s (%s)",
                  today, data_dir_path(me->dir), damaged_device(me->dir, device));
-        heal_log(LOG_ERROR, "repairs stopped", what, NULL);
+        heal_log(LOG_ERROR, "repairs stopped", what, nullptr);
     }
     h->limit_logged = !within;
     return within;
@@ -91,7 +91,7 @@ struct healing *heal_new(struct member *me)
     h->state_scrub.healing = h->log_scrub.healing = h;
     h->terms_file = members_file_new(me, LOG_TERMS_NAME, terms_written);
     replaced_init(h);
-    pthread_mutex_init(&h->mutex, NULL);
+    pthread_mutex_init(&h->mutex, nullptr);
     return h;
 }
 
@@ -134,7 +134,7 @@ static int keep_diverged(struct healing *h, struct err *err)
                  "the former state may have writes that no other member has, so it stays in the "
                  "data directory as %s until you delete it",
                  name);
-        heal_log(LOG_WARN, "former state kept", what, NULL);
+        heal_log(LOG_WARN, "former state kept", what, nullptr);
     }
     if (code == 0)
         heal_log(LOG_WARN, "state repaired", "the former files are kept", r->cause);
@@ -170,7 +170,7 @@ static int unlink_hidden(struct healing *h, struct err *err)
 void heal_snapshot_begins(struct member *me)
 {
     findings_follow_quarantine(me->healing);
-    (void)unlink_hidden(me->healing, NULL); /* heal_snapshot_committed reports a failure */
+    (void)unlink_hidden(me->healing, nullptr); /* heal_snapshot_committed reports a failure */
 }
 
 int heal_snapshot_committed(struct member *me, struct err *err)
@@ -249,7 +249,7 @@ int heal_resume(struct member *me, struct err *err)
     if (!r->due)
         return 0;
     h->record.due = false; /* the next start tries the state again */
-    heal_record(h, r, NULL);
+    heal_record(h, r, nullptr);
     if (!findings_go_on_without_state(h, r))
         return 0;
     return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED, "%s", r->cause);
@@ -341,7 +341,7 @@ void heal_poll(struct member *me, uint64_t now_us)
         return;
     if (h->files_kept && (me->disk_free < HEAL_KEEP_FREE_BYTES || snapshots_space_lacking(me))) {
         heal_log(LOG_WARN, "damaged files deleted",
-                 "the disk needs the space of those that the last repair has kept", NULL);
+                 "the disk needs the space of those that the last repair has kept", nullptr);
         heal_discard_kept(h);
     }
     heal_store_terms(me);

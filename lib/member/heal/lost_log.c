@@ -58,7 +58,7 @@ static void give_up_log(struct healing *h, const struct api_status *s)
         if (!is_self(h->member, m) && len + strlen(m->url) + 2 <= sizeof(r.urls))
             len += (size_t)snprintf(r.urls + len, sizeof(r.urls) - len, "%s%s", len ? "," : "",
                                     m->url);
-    if (damaged_discard(h->member->dir, NULL, &err) != 0)
+    if (damaged_discard(h->member->dir, nullptr, &err) != 0)
         member_give_up(h->member, &err);
     else
         heal_restart_with(h, &r);
@@ -72,7 +72,7 @@ static void status_came(void *contact, const struct http_result *result)
     struct api_status *s = mem_alloc(sizeof(*s));
     contact_answered(c, false);
     if (!h->stopped && !member_stopping(me) && result->code == 0 && result->status == 200 &&
-        api_status_decode(result->body, s, NULL) == 0 && s->leader[0] &&
+        api_status_decode(result->body, s, nullptr) == 0 && s->leader[0] &&
         (!me->has_cluster || digest_equal(s->cluster, me->cluster_id))) {
         const char *obstacle = dispensable_log_obstacle(s, me->options.name, me->options.advertise);
         if (obstacle)
@@ -98,7 +98,7 @@ static void ask_status(struct contact *c)
 void lost_log_due(struct healing *h, uint64_t now_us)
 {
     if (now_us >= h->began_us + HEAL_PATIENCE_US) {
-        heal_log(LOG_ERROR, "not replaced", h->activity, NULL);
+        heal_log(LOG_ERROR, "not replaced", h->activity, nullptr);
         member_give_up(h->member, &h->log_error);
         return;
     }

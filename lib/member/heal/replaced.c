@@ -50,7 +50,7 @@ void replaced_recall(struct healing *h)
 
 const char *heal_replacements_text(const struct member *me)
 {
-    return me->healing->replaced.text[0] ? me->healing->replaced.text : NULL;
+    return me->healing->replaced.text[0] ? me->healing->replaced.text : nullptr;
 }
 
 uint32_t replaced_today(const struct healing *h, const char *name)

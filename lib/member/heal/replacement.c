@@ -24,7 +24,7 @@ static void answered(void *healing, const struct http_result *result)
     if (result->code == 0 && result->status == 200) {
         h->member->joining.added = true;
         if (r->accepted != r->replaced)
-            heal_log(LOG_WARN, "replacement accepted", r->subject, NULL);
+            heal_log(LOG_WARN, "replacement accepted", r->subject, nullptr);
         r->accepted = r->replaced;
         return;
     }
@@ -42,7 +42,7 @@ static void answered(void *healing, const struct http_result *result)
 const char *heal_replacements_stopped(const struct member *me)
 {
     const struct replacement *r = &me->healing->replacement;
-    return r->at_limit && !me->replica ? r->refusal : NULL;
+    return r->at_limit && !me->replica ? r->refusal : nullptr;
 }
 
 void heal_ask_replacement(struct member *me, const char *url, const struct member_address *silent)
@@ -134,7 +134,7 @@ static uint32_t zones_survived(const struct member *me, raft_id out, raft_id in)
 const char *heal_zone_objection(const struct member *me, raft_id voter, raft_id spare)
 {
     if (zones_survived(me, voter, spare) >= zones_survived(me, voter, voter))
-        return NULL;
+        return nullptr;
     if (replica_zone_of(me->replica, voter)[0])
         return "with this spare in its place, the cluster would survive the loss of fewer zones";
     return "the zone of that member is unknown, so with this spare in its place the cluster might "

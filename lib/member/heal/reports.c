@@ -26,7 +26,7 @@ void heal_report(struct healing *h, bool progress, const char *fmt, ...)
     h->activity_cause = CAUSE_NONE;
     if (!progress && strcmp(h->activity, h->logged_activity) != 0) {
         memcpy(h->logged_activity, h->activity, sizeof(h->logged_activity));
-        heal_log(LOG_WARN, "repair waits", h->activity, NULL);
+        heal_log(LOG_WARN, "repair waits", h->activity, nullptr);
     }
 }
 
@@ -116,7 +116,7 @@ void heal_stats(const struct member *me, struct member_stats *out)
     out->state_damaged = heal_state_is_damaged(me);
     out->log_damaged = h->log_damaged_to > 0 || h->task == TASK_LOST_LOG;
     out->repairs_stopped = is_at_limit(me) || heal_replacements_stopped(me);
-    out->replacements_today = replaced_today(h, NULL);
+    out->replacements_today = replaced_today(h, nullptr);
     out->repairing = heal_holds(me) || h->record.need == REPAIR_REPLACING || h->transfer.from ||
                      (h->task == TASK_REPAIR && h->extent != EXTENT_USABLE);
 }

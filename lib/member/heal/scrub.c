@@ -39,7 +39,7 @@ static void note_failure(struct scrub *s, const char *store)
     if (failing && !s->failing)
         heal_log(LOG_WARN, "scrub cannot read", store, s->work.err.text);
     else if (!failing && s->failing)
-        heal_log(LOG_INFO, "scrub resumed", store, NULL);
+        heal_log(LOG_INFO, "scrub resumed", store, nullptr);
     s->failing = failing;
 }
 
@@ -59,7 +59,7 @@ static void stepped(struct work *w)
     if (s->work.code != 0 && of_log) {
         heal_log_damaged(h->member, s->work.damage, s->work.err.text);
     } else if (s->work.code != 0 && s->generation == h->member->kv_generation) {
-        heal_log(LOG_ERROR, "scrub found damage", s->work.err.text, NULL);
+        heal_log(LOG_ERROR, "scrub found damage", s->work.err.text, nullptr);
         heal_state_damaged(h->member, s->work.err.text);
     }
     advance(s, now_us);

@@ -53,7 +53,7 @@ static void node_came(void *contact, const struct link_reply *reply)
     const struct source *s = &c->healing->source;
     c->tried = true;
     c->answers = reply->verdict == LINK_ANSWERED && reply->status == 200 &&
-                 api_node_decode(reply->body, &c->node, NULL) == 0;
+                 api_node_decode(reply->body, &c->node, nullptr) == 0;
     if (!c->answers || c->node.ready)
         c->quarantined = false;
     if (c->quarantined)
@@ -89,7 +89,7 @@ static const struct contact *contact_of(const struct healing *h, raft_id id)
     for (const struct contact *c = h->contacts; c < h->contacts + h->contact_count; c++)
         if (c->answers && c->node.id == id)
             return c;
-    return NULL;
+    return nullptr;
 }
 
 /* A leader lists a new member only for a moment before it contacts it, so the member's own log decides who is later. */
@@ -178,7 +178,7 @@ static void record_difference(struct healing *h, raft_id other)
     h->record.differing_members[0] = source;
     h->record.differing_members[1] = other;
     pthread_mutex_unlock(&h->mutex);
-    heal_record(h, &h->record, NULL);
+    heal_record(h, &h->record, nullptr);
 }
 
 static void report_difference(struct healing *h)
@@ -251,7 +251,7 @@ void source_drop(struct healing *h, uint64_t avoid_us)
     if (!s->sends_snapshot)
         release_copy(s);
     s->contact->avoided_until_us = clock_now_us() + avoid_us;
-    s->contact = NULL;
+    s->contact = nullptr;
     s->choices++;
 }
 
@@ -287,7 +287,7 @@ static void stage_came(void *healing, const struct link_reply *reply)
     struct source *s = &h->source;
     struct api_error e = {0};
     if (h->stopped || !s->contact ||
-        (link_served(reply, &e) && json_flat_object(reply->body, take_field, s, NULL) == 0))
+        (link_served(reply, &e) && json_flat_object(reply->body, take_field, s, nullptr) == 0))
         return;
     if (e.code == ERR_CONFLICT) {
         drop_as_missed(h);
@@ -345,7 +345,7 @@ static bool is_better(const struct contact *a, const struct contact *b)
 static void choose(struct healing *h, uint64_t now_us)
 {
     struct source *s = &h->source;
-    struct contact *best = NULL;
+    struct contact *best = nullptr;
     bool any = false;
     for (struct contact *c = h->contacts; c < h->contacts + h->contact_count; c++) {
         if (!c->tried && now_us < h->began_us + SOURCE_SURVEY_US)

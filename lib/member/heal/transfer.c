@@ -28,7 +28,7 @@ static void end_attempt(struct healing *h)
 {
     if (h->source.contact)
         source_drop(h, 0);
-    h->transfer.from = NULL;
+    h->transfer.from = nullptr;
     replica_expect_repair(h->member->replica, 0);
 }
 
@@ -55,7 +55,7 @@ static void request_answered(void *healing, const struct link_reply *reply)
     if (h->stopped || !t->from)
         return;
     const char *ahead =
-        reply->verdict == LINK_ANSWERED ? link_reply_header(reply, REPAIR_AHEAD_HEADER) : NULL;
+        reply->verdict == LINK_ANSWERED ? link_reply_header(reply, REPAIR_AHEAD_HEADER) : nullptr;
     if (ahead)
         heal_report(h, true, "it waits until %s has sent its state to %s", t->from->node.name,
                     ahead);

@@ -16,10 +16,11 @@
 
 /* ---- KV ---- */
 
-static const char *const sort_orders[] = {"NONE", "ASCEND", "DESCEND", NULL};
-static const char *const sort_targets[] = {"KEY", "VERSION", "CREATE", "MOD", "VALUE", NULL};
-static const char *const compare_results[] = {"EQUAL", "GREATER", "LESS", "NOT_EQUAL", NULL};
-static const char *const compare_targets[] = {"VERSION", "CREATE", "MOD", "VALUE", "LEASE", NULL};
+static const char *const sort_orders[] = {"NONE", "ASCEND", "DESCEND", nullptr};
+static const char *const sort_targets[] = {"KEY", "VERSION", "CREATE", "MOD", "VALUE", nullptr};
+static const char *const compare_results[] = {"EQUAL", "GREATER", "LESS", "NOT_EQUAL", nullptr};
+static const char *const compare_targets[] = {"VERSION", "CREATE", "MOD",
+                                              "VALUE",   "LEASE",  nullptr};
 
 MESSAGE(response_header, PLAIN(1, UINT, response_header, cluster_id),
         PLAIN(2, UINT, response_header, member_id), PLAIN(3, INT, response_header, revision),
@@ -61,9 +62,9 @@ MESSAGE(response_op, ONEOF(1, NESTED, response_op, response_range, &etcd_range_r
         ONEOF(4, NESTED, response_op, response_txn, &etcd_txn_response_message));
 MESSAGE(compare, NAMES(1, ENUM, compare, result, compare_results),
         NAMES(2, ENUM, compare, target, compare_targets), PLAIN(3, BYTES, compare, key),
-        ONEOF(4, INT, compare, version, NULL), ONEOF(5, INT, compare, create_revision, NULL),
-        ONEOF(6, INT, compare, mod_revision, NULL), ONEOF(7, BYTES, compare, value, NULL),
-        ONEOF(8, INT, compare, lease, NULL), PLAIN(64, BYTES, compare, range_end));
+        ONEOF(4, INT, compare, version, nullptr), ONEOF(5, INT, compare, create_revision, nullptr),
+        ONEOF(6, INT, compare, mod_revision, nullptr), ONEOF(7, BYTES, compare, value, nullptr),
+        ONEOF(8, INT, compare, lease, nullptr), PLAIN(64, BYTES, compare, range_end));
 MESSAGE(txn_request, INNER(1, REPEATED, txn_request, compare, compare),
         INNER(2, REPEATED, txn_request, success, request_op),
         INNER(3, REPEATED, txn_request, failure, request_op));
@@ -75,8 +76,8 @@ MESSAGE(compaction_response, HEADER(compaction_response));
 
 /* ---- Watch ---- */
 
-static const char *const filter_types[] = {"NOPUT", "NODELETE", NULL};
-static const char *const event_types[] = {"PUT", "DELETE", NULL};
+static const char *const filter_types[] = {"NOPUT", "NODELETE", nullptr};
+static const char *const event_types[] = {"PUT", "DELETE", nullptr};
 
 MESSAGE(watch_request,
         ONEOF(1, NESTED, watch_request, create_request, &etcd_watch_create_request_message),
@@ -91,7 +92,7 @@ MESSAGE(watch_create_request, PLAIN(1, BYTES, watch_create_request, key),
         PLAIN(7, INT, watch_create_request, watch_id),
         PLAIN(8, BOOL, watch_create_request, fragment));
 MESSAGE(watch_cancel_request, PLAIN(1, INT, watch_cancel_request, watch_id));
-const struct protobuf_message etcd_watch_progress_request_message = {NULL, 0};
+const struct protobuf_message etcd_watch_progress_request_message = {nullptr, 0};
 MESSAGE(event, NAMES(1, ENUM, event, type, event_types), INNER(2, NESTED, event, kv, key_value),
         INNER(3, NESTED, event, prev_kv, key_value));
 MESSAGE(watch_response, HEADER(watch_response), PLAIN(2, INT, watch_response, watch_id),
@@ -121,16 +122,16 @@ MESSAGE(lease_time_to_live_response, HEADER(lease_time_to_live_response),
         NAMED(3, INT, lease_time_to_live_response, ttl, "TTL"),
         NAMED(4, INT, lease_time_to_live_response, granted_ttl, "grantedTTL"),
         PLAIN(5, REPEATED_BYTES, lease_time_to_live_response, keys));
-const struct protobuf_message etcd_lease_leases_request_message = {NULL, 0};
+const struct protobuf_message etcd_lease_leases_request_message = {nullptr, 0};
 MESSAGE(lease_status, NAMED(1, INT, lease_status, id, "ID"));
 MESSAGE(lease_leases_response, HEADER(lease_leases_response),
         INNER(2, REPEATED, lease_leases_response, leases, lease_status));
 
 /* ---- Cluster and Maintenance ---- */
 
-static const char *const alarm_actions[] = {"GET", "ACTIVATE", "DEACTIVATE", NULL};
-static const char *const alarm_types[] = {"NONE", "NOSPACE", "CORRUPT", NULL};
-static const char *const no_names[] = {"0", NULL}; /* see struct etcd_hash_response */
+static const char *const alarm_actions[] = {"GET", "ACTIVATE", "DEACTIVATE", nullptr};
+static const char *const alarm_types[] = {"NONE", "NOSPACE", "CORRUPT", nullptr};
+static const char *const no_names[] = {"0", nullptr}; /* see struct etcd_hash_response */
 
 MESSAGE(member, NAMED(1, UINT, member, id, "ID"), PLAIN(2, STRING, member, name),
         NAMED(3, REPEATED_STRING, member, peer_urls, "peerURLs"),
@@ -147,7 +148,7 @@ MESSAGE(member_add_response, HEADER(member_add_response),
 MESSAGE(member_request, NAMED(1, UINT, member_update_request, id, "ID"));
 MESSAGE(member_update_request, NAMED(1, UINT, member_update_request, id, "ID"),
         NAMED(2, REPEATED_STRING, member_update_request, peer_urls, "peerURLs"));
-const struct protobuf_message etcd_status_request_message = {NULL, 0};
+const struct protobuf_message etcd_status_request_message = {nullptr, 0};
 MESSAGE(status_response, HEADER(status_response), PLAIN(2, STRING, status_response, version),
         NAMED(3, INT, status_response, db_size, "dbSize"), PLAIN(4, UINT, status_response, leader),
         NAMED(5, UINT, status_response, raft_index, "raftIndex"),
@@ -169,17 +170,17 @@ MESSAGE(alarm_response, HEADER(alarm_response),
         INNER(2, REPEATED, alarm_response, alarms, alarm_member));
 MESSAGE(move_leader_request, NAMED(1, UINT, move_leader_request, target_id, "targetID"));
 MESSAGE(move_leader_response, HEADER(move_leader_response));
-const struct protobuf_message etcd_snapshot_request_message = {NULL, 0};
+const struct protobuf_message etcd_snapshot_request_message = {nullptr, 0};
 MESSAGE(snapshot_response, HEADER(snapshot_response),
         PLAIN(2, UINT, snapshot_response, remaining_bytes),
         PLAIN(3, BYTES, snapshot_response, blob), PLAIN(4, STRING, snapshot_response, version));
-const struct protobuf_message etcd_hash_request_message = {NULL, 0};
+const struct protobuf_message etcd_hash_request_message = {nullptr, 0};
 MESSAGE(hash_response, HEADER(hash_response), NAMES(2, ENUM, hash_response, hash, no_names));
 MESSAGE(hash_kv_request, PLAIN(1, INT, hash_kv_request, revision));
 MESSAGE(hash_kv_response, HEADER(hash_response), NAMES(2, ENUM, hash_response, hash, no_names),
         PLAIN(3, INT, hash_response, compact_revision),
         PLAIN(4, INT, hash_response, hash_revision));
-const struct protobuf_message etcd_defragment_request_message = {NULL, 0};
+const struct protobuf_message etcd_defragment_request_message = {nullptr, 0};
 MESSAGE(defragment_response, HEADER(hash_response));
 
 /* ---- Lock and Election ---- */
@@ -204,12 +205,12 @@ MESSAGE(resign_response, HEADER(resign_response));
 
 /* ---- Auth ---- */
 
-static const char *const permission_types[] = {"READ", "WRITE", "READWRITE", NULL};
+static const char *const permission_types[] = {"READ", "WRITE", "READWRITE", nullptr};
 
 MESSAGE(user_options, PLAIN(1, BOOL, user_options, no_password));
 MESSAGE(permission, ROW(1, ENUM, permission, type, .name = "permType", .values = permission_types),
         PLAIN(2, BYTES, permission, key), PLAIN(3, BYTES, permission, range_end));
-const struct protobuf_message etcd_auth_empty_request_message = {NULL, 0};
+const struct protobuf_message etcd_auth_empty_request_message = {nullptr, 0};
 MESSAGE(password_request, NAMED(1, STRING, auth_request, user, "name"),
         PLAIN(2, STRING, auth_request, password),
         NAMED(3, STRING, auth_request, hashed_password, "hashedPassword"));

@@ -67,7 +67,7 @@ static int got_header(nghttp2_session *session, const nghttp2_frame *frame, cons
         opt_parse_uint((const char *)value, &status) == 0 && status <= STATUS_MAX)
         call->answer.status = (int)status;
     if (call && strcmp((const char *)name, "grpc-message") == 0) {
-        char *text = curl_easy_unescape(c->easy, (const char *)value, (int)value_len, NULL);
+        char *text = curl_easy_unescape(c->easy, (const char *)value, (int)value_len, nullptr);
         snprintf(call->answer.text, sizeof(call->answer.text), "%s", text ? text : "");
         curl_free(text);
     }
@@ -115,7 +115,7 @@ static int connect_socket(struct grpc_channel *c, struct tls *tls, struct err *e
     curl_setup_check(curl_easy_setopt(c->easy, CURLOPT_SSL_CTX_FUNCTION, curl_tls_prepare_http2));
     curl_multi_add_handle(c->multi, c->easy);
     while (curl_multi_perform(c->multi, &running) == CURLM_OK && running)
-        curl_multi_poll(c->multi, NULL, 0, 100, NULL);
+        curl_multi_poll(c->multi, nullptr, 0, 100, nullptr);
 
     const CURLMsg *done = curl_multi_info_read(c->multi, &left);
     CURLcode code = done ? done->data.result : CURLE_COULDNT_CONNECT;
@@ -149,7 +149,7 @@ int grpc_channel_open(const struct grpc_channel_options *options, struct grpc_ch
 {
     struct grpc_channel *c = mem_zalloc(sizeof(*c));
     c->url = mem_strdup(options->url);
-    c->header = options->header ? mem_strdup(options->header) : NULL;
+    c->header = options->header ? mem_strdup(options->header) : nullptr;
     c->silence_ms = options->silence_ms < INT32_MAX ? options->silence_ms : INT32_MAX;
     c->answer_bytes_max = options->answer_bytes_max;
     TAILQ_INIT(&c->open);
@@ -227,7 +227,7 @@ void grpc_channel_call(struct grpc_channel *c, const char *path, struct slice bo
     call->len = body.len;
     memcpy(call->request, body.data, body.len);
     TAILQ_INSERT_TAIL(&c->open, call, link);
-    int32_t id = nghttp2_submit_request(c->session, NULL, fields, count, &provider, call);
+    int32_t id = nghttp2_submit_request(c->session, nullptr, fields, count, &provider, call);
     if (id < 0)
         c->failure = nghttp2_strerror(id);
 }

@@ -37,7 +37,7 @@ static void dequeue(struct grpc_stream *s)
 
 static void vacate(struct grpc_inflater *f)
 {
-    f->stream = NULL;
+    f->stream = nullptr;
     buf_release(&f->out);
 }
 

@@ -72,8 +72,8 @@ void grpc_stream_leave(struct grpc_stream *s)
     s->connection->answer_bytes -= s->out_counted;
     s->connection->lasting -= s->lasting;
     s->server->lasting -= s->lasting;
-    s->connection = NULL;
-    s->call.peer = NULL;
+    s->connection = nullptr;
+    s->call.peer = nullptr;
     if (s->cut)
         return;
     if (!s->handed || s->answered) {
@@ -172,7 +172,7 @@ static void begin(struct grpc_stream *s)
     if (alone)
         count += trailers_of(s->end, headers + count);
     s->begun = true;
-    nghttp2_submit_response(s->connection->session, s->id, headers, count, alone ? NULL : &data);
+    nghttp2_submit_response(s->connection->session, s->id, headers, count, alone ? nullptr : &data);
 }
 
 static void go_on(struct grpc_stream *s)
@@ -265,7 +265,7 @@ static char *plain(const char *text, char *out, size_t bytes)
 static struct grpc_end *end_of(const struct grpc_answer *answer)
 {
     if (answer->status == GRPC_OK && answer->trailer_count == 0)
-        return NULL;
+        return nullptr;
     enum { NAME_BYTES = 32 };
     char text[3 * MESSAGE_SHOWN + GRPC_TRAILER_BYTES + (2 + TRAILERS_MAX) * (NAME_BYTES + 1)];
     char *at = stpcpy(text, "grpc-status") + 1;
@@ -335,7 +335,7 @@ static void hand_over_again(struct grpc_stream *s)
 void grpc_resume(struct grpc_connection *c)
 {
     struct grpc_stream *s;
-    while ((s = TAILQ_FIRST(&c->deferred)) != NULL) {
+    while ((s = TAILQ_FIRST(&c->deferred)) != nullptr) {
         size_t bytes = s->deferred_bytes;
         bool fits = has_space_for(c, bytes);
         if (!fits && c->stalled_looks <= STALLED_LOOKS)
@@ -405,7 +405,7 @@ void grpc_abort(struct grpc_call *call)
     s->out_at = s->lead_left = 0;
     nghttp2_submit_rst_stream(s->connection->session, NGHTTP2_FLAG_NONE, s->id,
                               NGHTTP2_INTERNAL_ERROR);
-    grpc_cut(call, GRPC_INTERNAL, NULL);
+    grpc_cut(call, GRPC_INTERNAL, nullptr);
 }
 
 void grpc_queue(struct grpc_call *call, struct buf *body)

@@ -320,7 +320,7 @@ void grpc_leave(struct grpc_connection *c)
     c->leaving = true;
     nghttp2_submit_goaway(c->session, NGHTTP2_FLAG_NONE,
                           nghttp2_session_get_last_proc_stream_id(c->session), NGHTTP2_NO_ERROR,
-                          NULL, 0);
+                          nullptr, 0);
     grpc_mark(c);
 }
 
@@ -367,7 +367,7 @@ static int on_close(nghttp2_session *session, int32_t id, uint32_t code, void *u
     struct grpc_stream *s = stream_of(session, id);
     if (!s)
         return 0;
-    nghttp2_session_set_stream_user_data(session, id, NULL);
+    nghttp2_session_set_stream_user_data(session, id, nullptr);
     /* Count streams that end abnormally instead of RST_STREAM frames. Some clients reset every
      * call after it has ended, and nghttp2 itself resets a stream after a client's protocol
      * error. A stream that has lasted a while is normally ended by a reset, and is no flood. */

@@ -37,7 +37,7 @@ static void connection_free(struct grpc_connection *c)
 {
     struct grpc_server *s = c->server;
     struct grpc_stream *stream;
-    while ((stream = TAILQ_FIRST(&c->streams)) != NULL)
+    while ((stream = TAILQ_FIRST(&c->streams)) != nullptr)
         grpc_stream_leave(stream);
     TAILQ_REMOVE(&s->connections, c, link);
     if (c->dirty)
@@ -102,7 +102,7 @@ static void tell_end(struct grpc_connection *c)
 static void flush_all(struct grpc_server *s)
 {
     struct grpc_connection *c;
-    while ((c = TAILQ_FIRST(&s->dirty)) != NULL) {
+    while ((c = TAILQ_FIRST(&s->dirty)) != nullptr) {
         TAILQ_REMOVE(&s->dirty, c, dirty_link);
         c->dirty = false;
         if (c->told_us == 0)
@@ -294,7 +294,7 @@ static struct grpc_connection *longest_idle(struct grpc_server *s)
         TAILQ_INSERT_TAIL(&s->connections, c, link);
         c = TAILQ_FIRST(&s->connections);
     }
-    return c && TAILQ_EMPTY(&c->streams) ? c : NULL;
+    return c && TAILQ_EMPTY(&c->streams) ? c : nullptr;
 }
 
 /* GOAWAY tells the client that any call which it has just begun was not executed. */
@@ -422,7 +422,7 @@ unsigned grpc_server_connections(const struct grpc_server *s)
 static void listen_no_more(struct grpc_server *s)
 {
     listener_free(s->listener);
-    s->listener = NULL;
+    s->listener = nullptr;
 }
 
 void grpc_server_quiesce(struct grpc_server *s)

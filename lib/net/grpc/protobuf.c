@@ -89,7 +89,7 @@ static const struct protobuf_field *field_of(const struct protobuf_message *m, u
     for (size_t i = 0; i < m->field_count; i++)
         if (m->fields[i].number == number)
             return &m->fields[i];
-    return NULL;
+    return nullptr;
 }
 
 static bool is_packed(struct slice in)

@@ -48,7 +48,7 @@ static void disconnect(struct http_pending *call)
     loop_poll_free(d->poll);
     if (d->is_added)
         curl_multi_remove_handle(call->client->multi, call->request.easy);
-    d->poll = NULL;
+    d->poll = nullptr;
     d->quick_until_us = 0;
     d->is_added = d->awaits_reply = false;
 }
@@ -107,7 +107,7 @@ static void compose(struct http_pending *call, const struct http_call *wanted)
     code |= call->body_len > 0 ? buf_append(out, call->body, call->body_len) : 0;
     ASSERT(code == 0);
     mem_free(call->body);
-    call->body = NULL;
+    call->body = nullptr;
 }
 
 void direct_prepare(struct http_pending *call, const struct http_call *wanted)
@@ -192,7 +192,7 @@ static void lose_connection(struct http_pending *call, CURLcode code)
     if (d->may_be_stale && call->idempotent)
         connect_anew(call);
     else if (code != CURLE_OK || d->reply.complete)
-        end(call, code, NULL);
+        end(call, code, nullptr);
     else
         end(call, CURLE_PARTIAL_FILE,
             d->reply.text.len > 0 ? "the connection was closed in the middle of the reply"
@@ -209,10 +209,10 @@ static void take_reply(struct http_pending *call, struct slice input)
         if (malformed) {
             end(call, CURLE_WEIRD_SERVER_REPLY, malformed);
         } else if (body.len > 0 && !call_take_body(call, body)) {
-            end(call, CURLE_WRITE_ERROR, NULL);
+            end(call, CURLE_WRITE_ERROR, nullptr);
         } else if (d->reply.complete) {
             d->is_reusable = input.len == 0 && !d->reply.head.close && d->sent == d->request.len;
-            end(call, CURLE_OK, NULL);
+            end(call, CURLE_OK, nullptr);
         }
     }
 }
@@ -254,7 +254,7 @@ CURLcode direct_connected(struct http_pending *call)
         fd == CURL_SOCKET_BAD)
         return CURLE_COULDNT_CONNECT;
     curl_sockets_give_up(c->sockets, fd);
-    if (loop_poll_new(c->loop, fd, on_event, call, &d->poll, NULL) != 0)
+    if (loop_poll_new(c->loop, fd, on_event, call, &d->poll, nullptr) != 0)
         return CURLE_COULDNT_CONNECT;
     d->fd = fd;
     begin_request(call, false);

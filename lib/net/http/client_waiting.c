@@ -18,7 +18,7 @@
 static struct name *name_of(const struct http_pending *call)
 {
     const char *node = call->request.node_text;
-    return node ? names_find(call->client->names, node) : NULL;
+    return node ? names_find(call->client->names, node) : nullptr;
 }
 
 /* Gives the handle the host's current addresses. Returns false if none is known yet. */
@@ -82,7 +82,7 @@ static void start_nameless(struct http_client *c)
 {
     for (struct http_pending *call = c->running, *next; call && c->nameless > 0; call = next) {
         next = call->next;
-        struct name *name = call->nameless ? name_of(call) : NULL;
+        struct name *name = call->nameless ? name_of(call) : nullptr;
         if (!name || (!name_addresses(name) && name_looked_up(name)))
             continue;
         if (!name_addresses(name)) {
@@ -192,7 +192,7 @@ static bool hold(struct http_pending *call, const char *url)
 
 static struct http_pending *first_due(const struct http_client *c, uint64_t now_us)
 {
-    struct http_pending *due = NULL;
+    struct http_pending *due = nullptr;
     for (struct http_pending *call = c->running; call; call = call->next)
         if (call->held && call->due_us <= now_us && (!due || call->due_us < due->due_us))
             due = call;
@@ -202,7 +202,7 @@ static struct http_pending *first_due(const struct http_client *c, uint64_t now_
 static void release_held(struct http_client *c)
 {
     uint64_t now_us = loop_now_us(c->loop);
-    for (struct http_pending *call; c->held > 0 && (call = first_due(c, now_us)) != NULL;) {
+    for (struct http_pending *call; c->held > 0 && (call = first_due(c, now_us)) != nullptr;) {
         call->held = false;
         c->held--;
         if (call->lost || call->until_us <= now_us) {

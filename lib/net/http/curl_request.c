@@ -36,7 +36,7 @@ static void set_node(struct curl_request *r, const char *url)
     size_t len = url_scheme_bytes(url);
     r->node_len = 0;
     mem_free(r->node_text);
-    r->node_text = NULL;
+    r->node_text = nullptr;
     if (len == 0)
         return;
     len += strcspn(url + len, "/?#");
@@ -53,7 +53,7 @@ static void set_node(struct curl_request *r, const char *url)
 void curl_request_addresses(struct curl_request *r, const char *line)
 {
     struct curl_slist *old = r->addresses;
-    r->addresses = curl_setup_append(NULL, line);
+    r->addresses = curl_setup_append(nullptr, line);
     curl_easy_setopt(r->easy, CURLOPT_RESOLVE, r->addresses);
     curl_slist_free_all(old);
 }
@@ -76,9 +76,9 @@ void curl_request_set_url(struct curl_request *r, const char *url)
         return;
     }
     r->node_len = 0;
-    curl_easy_setopt(r->easy, CURLOPT_CURLU, NULL);
+    curl_easy_setopt(r->easy, CURLOPT_CURLU, nullptr);
     curl_easy_setopt(r->easy, CURLOPT_URL, url);
-    curl_easy_setopt(r->easy, CURLOPT_REQUEST_TARGET, NULL);
+    curl_easy_setopt(r->easy, CURLOPT_REQUEST_TARGET, nullptr);
 }
 
 /* ---- headers ---- */
@@ -105,7 +105,7 @@ static void set_headers(struct curl_request *r, const struct http_call *wanted,
 {
     bool type = false, accept = false;
     struct curl_slist *old = r->headers;
-    r->headers = NULL;
+    r->headers = nullptr;
     r->header_count = wanted->header_count;
     if (user_agent)
         add_header(r, "User-Agent", user_agent);
@@ -160,7 +160,7 @@ static bool has_headers(const struct curl_request *r, const struct http_call *wa
 static void set_method(struct curl_request *r, enum http_method method, bool sends_body)
 {
     static const char *const names[] = {
-        [HTTP_PUT] = "PUT", [HTTP_DELETE] = "DELETE", [HTTP_OTHER] = NULL};
+        [HTTP_PUT] = "PUT", [HTTP_DELETE] = "DELETE", [HTTP_OTHER] = nullptr};
     r->method = method;
     r->sends_body = sends_body;
     curl_easy_setopt(r->easy, CURLOPT_NOBODY, 0L);

@@ -85,7 +85,7 @@ static void unwatch(struct curl_sockets *s, int fd)
         return;
     loop_poll_free(s->watches[at]->poll);
     mem_free(s->watches[at]);
-    s->watches[at] = NULL;
+    s->watches[at] = nullptr;
 }
 
 static curl_socket_t on_open(void *all, curlsocktype purpose, struct curl_sockaddr *address)
@@ -100,9 +100,10 @@ static curl_socket_t on_open(void *all, curlsocktype purpose, struct curl_sockad
     if (w->poll) { /* left from a just closed socket with this number; libcurl may not ask again */
         int events = loop_poll_events(w->poll);
         loop_poll_free(w->poll);
-        w->poll = NULL;
+        w->poll = nullptr;
         w->connected = false;
-        if (w->wanted && loop_poll_new(w->all->loop, fd, on_socket_event, w, &w->poll, NULL) < 0) {
+        if (w->wanted &&
+            loop_poll_new(w->all->loop, fd, on_socket_event, w, &w->poll, nullptr) < 0) {
             unwatch(all, fd);
             close(fd);
             return CURL_SOCKET_BAD;
@@ -140,7 +141,7 @@ static int on_want(CURL *easy, curl_socket_t fd, int what, void *all, void *igno
             unwatch(s, fd);
         return 0;
     }
-    if (!w->poll && loop_poll_new(s->loop, fd, on_socket_event, w, &w->poll, NULL) < 0) {
+    if (!w->poll && loop_poll_new(s->loop, fd, on_socket_event, w, &w->poll, nullptr) < 0) {
         s->events.unwatched(s->events.self, easy);
         return 0;
     }

@@ -15,7 +15,7 @@
 
 static bool host_of(CURL *easy, char host[LIMIT_URL_BYTES + 1])
 {
-    const char *url = NULL;
+    const char *url = nullptr;
     return curl_easy_getinfo(easy, CURLINFO_EFFECTIVE_URL, &url) == CURLE_OK && url &&
            url_host(url, host);
 }
@@ -136,7 +136,7 @@ static const struct reason *reason_in(const char *detail)
     for (size_t i = 0; i < sizeof(reasons) / sizeof(reasons[0]); i++)
         if (strstr(detail, reasons[i].quoted))
             return &reasons[i];
-    return NULL;
+    return nullptr;
 }
 
 enum curl_tls_failure curl_tls_explain(CURL *easy, CURLcode code, char detail[CURL_ERROR_SIZE])
@@ -147,7 +147,7 @@ enum curl_tls_failure curl_tls_explain(CURL *easy, CURLcode code, char detail[CU
     }
     bool in_handshake = code == CURLE_SSL_CONNECT_ERROR || code == CURLE_SSL_CLIENTCERT;
     const struct reason *reason =
-        in_handshake || code == CURLE_RECV_ERROR ? reason_in(detail) : NULL;
+        in_handshake || code == CURLE_RECV_ERROR ? reason_in(detail) : nullptr;
     if (!reason || (!in_handshake && !reason->refusal))
         return CURL_TLS_NONE;
     snprintf(detail, CURL_ERROR_SIZE, "%s", reason->text);

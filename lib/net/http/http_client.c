@@ -53,7 +53,7 @@ static void on_timer(void *client)
 /* libcurl's internal handles have no call. */
 static struct http_pending *call_of(CURL *easy)
 {
-    char *call = NULL;
+    char *call = nullptr;
     curl_easy_getinfo(easy, CURLINFO_PRIVATE, &call);
     return (struct http_pending *)(void *)call;
 }
@@ -112,7 +112,7 @@ static struct http_pending *take_unused(struct http_client *c, const char *url)
         at = &c->unused; /* the pool is full, so reuse any handle */
     struct http_pending *call = *at;
     if (!call)
-        return NULL;
+        return nullptr;
     *at = call->next;
     c->unused_count--;
     call->too_large = call->has_head = call->nameless = call->held = call->lost = false;
@@ -137,7 +137,7 @@ static struct http_pending *call_new(struct http_client *c, const char *url)
         curl_request_init(&call->request, &receiver);
         set_constants(call);
     }
-    call->prev = NULL;
+    call->prev = nullptr;
     call->next = c->running;
     if (call->next)
         call->next->prev = call;
@@ -163,7 +163,7 @@ static void call_recycle(struct http_pending *call)
         call->next->prev = call->prev;
     c->pending--;
     mem_free(call->body);
-    call->body = NULL;
+    call->body = nullptr;
     buf_release(&call->reply);
     if (c->unused_count >= LIMIT_HTTP_CLIENT_UNUSED || c->finishing) {
         call_destroy(call);
@@ -263,7 +263,7 @@ void call_finish(struct http_pending *call, CURLcode code)
     long status = 0;
     enum curl_tls_failure tls = curl_tls_explain(call->request.easy, code, call->detail);
     if (tls != CURL_TLS_NONE)
-        tls_rename_options(curl_setup_tls_of(NULL), call->detail, sizeof(call->detail));
+        tls_rename_options(curl_setup_tls_of(nullptr), call->detail, sizeof(call->detail));
     if (tls == CURL_TLS_REFUSED && call->sendings == 1)
         call->sendings = 0;
     const char *detail = call->detail[0] ? call->detail : curl_easy_strerror(code);
@@ -323,7 +323,7 @@ const char *http_result_header(const struct http_result *r, const char *name)
     if (call->direct)
         return direct_header(call, name);
     if (curl_easy_header(call->request.easy, name, 0, CURLH_HEADER, -1, &header) != CURLHE_OK)
-        return NULL;
+        return nullptr;
     return header->value;
 }
 
@@ -359,7 +359,7 @@ static void hand_out(void *client)
         if (!call->direct || code != CURLE_OK || (code = direct_connected(call)) != CURLE_OK)
             call_finish(call, code);
     }
-    for (struct http_pending *call; (call = STAILQ_FIRST(&c->ended)) != NULL;) {
+    for (struct http_pending *call; (call = STAILQ_FIRST(&c->ended)) != nullptr;) {
         STAILQ_REMOVE_HEAD(&c->ended, ended_link);
         call_finish(call, call->outcome);
     }

@@ -56,8 +56,8 @@ void http_connection_close(struct http_connection *c, bool reset)
     mem_free(c);
     if (!r)
         return;
-    r->connection = NULL;
-    r->pub.peer = NULL;
+    r->connection = nullptr;
+    r->pub.peer = nullptr;
     if (r->state == REQUEST_STREAMED)
         r->stream.gone(r->stream.self);
     if (r->state != REQUEST_HANDED)
@@ -253,10 +253,10 @@ void http_connection_deadlines(void *server)
     struct http_connection *c;
     s->timer_us = 0; /* keeps http_connection_phase from setting the timer, which is set below */
     for (int phase = 0; phase < PHASES_TIMED; phase++)
-        while ((c = TAILQ_FIRST(&s->phases[phase])) != NULL && c->deadline_us <= now_us)
+        while ((c = TAILQ_FIRST(&s->phases[phase])) != nullptr && c->deadline_us <= now_us)
             time_over(c);
     for (int phase = 0; phase < PHASES_TIMED; phase++)
-        if ((c = TAILQ_FIRST(&s->phases[phase])) != NULL && c->deadline_us < next_us)
+        if ((c = TAILQ_FIRST(&s->phases[phase])) != nullptr && c->deadline_us < next_us)
             next_us = c->deadline_us;
     s->timer_us = next_us;
     loop_timer_at(s->timer, next_us);
@@ -290,7 +290,7 @@ static bool push_out(struct http_server *s, enum phase idle)
  * TLS it needs a round trip first, so it is passed over unless its lane exceeds its share. */
 static void make_space_at_door(struct http_server *s)
 {
-    struct http_connection *c, *oldest[TLS_LANES] = {NULL};
+    struct http_connection *c, *oldest[TLS_LANES] = {nullptr};
     unsigned count[TLS_LANES] = {0};
     if (s->taken[SLOT_DOOR] < LIMIT_HTTP_DOOR)
         return;

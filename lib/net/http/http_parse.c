@@ -8,7 +8,7 @@
 
 enum { TLS_HANDSHAKE_BYTE = 0x16 };
 
-static const struct http_refusal accepted = {0, NULL};
+static const struct http_refusal accepted = {0, nullptr};
 static const char bad_request_line[] =
     "the request line must be METHOD TARGET HTTP/1.1; write a space in it as %20";
 

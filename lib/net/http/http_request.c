@@ -39,7 +39,7 @@ static void body_forget(struct request *r)
 void request_free(struct request *r)
 {
     if (r->connection)
-        r->connection->request = NULL;
+        r->connection->request = nullptr;
     body_forget(r);
     buf_release(&r->body);
     mem_free(r);
@@ -136,7 +136,7 @@ static const char *admit(struct request *r)
         return intake_no_memory;
     r->head.close |= vital && r->connection->slot == SLOT_DOOR; /* it does not keep the reserve */
     if (find_slot(r, vital ? BUDGET_VITAL : BUDGET_CONNECTION))
-        return NULL;
+        return nullptr;
     return tight ? intake_no_memory : http_connections_full;
 }
 
@@ -372,7 +372,7 @@ bool http_request_throttled(const struct http_request *request)
 static bool header_has(const struct http_request *r, const char *name, const char *word)
 {
     const char *list;
-    for (unsigned n = 0; (list = http_request_nth_header(r, name, n)) != NULL; n++)
+    for (unsigned n = 0; (list = http_request_nth_header(r, name, n)) != nullptr; n++)
         if (http_parse_list_has(list, word))
             return true;
     return false;
@@ -415,14 +415,14 @@ const char *http_request_nth_header(const struct http_request *request, const ch
     for (size_t i = 0; i < r->head.header_count; i++)
         if (same_name(r->headers[i].name, name) && n-- == 0)
             return r->headers[i].value;
-    return NULL;
+    return nullptr;
 }
 
 const char *http_request_header(const struct http_request *request, const char *name,
                                 unsigned *count)
 {
     const struct request *r = (const struct request *)request;
-    const char *value = NULL;
+    const char *value = nullptr;
     unsigned seen = 0;
     for (size_t i = 0; i < r->head.header_count; i++)
         if (same_name(r->headers[i].name, name)) {

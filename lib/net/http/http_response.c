@@ -64,7 +64,9 @@ static const char *reason_of(int status)
 
 static const char *type_of(const struct http_reply *reply)
 {
-    return reply->content_type ? reply->content_type : reply->body_len ? "application/json" : NULL;
+    return reply->content_type ? reply->content_type
+           : reply->body_len   ? "application/json"
+                               : nullptr;
 }
 
 /* Returns an upper bound on the length of the head. */
@@ -97,7 +99,7 @@ static char *put_header(char *at, const char *name, const char *value)
 static const char *date_line(struct http_server *s)
 {
     struct tm parts;
-    time_t now_s = time(NULL);
+    time_t now_s = time(nullptr);
     if (now_s != s->date_s && gmtime_r(&now_s, &parts) &&
         strftime(s->date, sizeof(s->date), "Date: %a, %d %b %Y %T GMT\r\n", &parts) == 0)
         s->date[0] = '\0';

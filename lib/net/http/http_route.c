@@ -26,7 +26,7 @@ struct slice route_member(struct slice argument, char decoded[LIMIT_NAME_BYTES +
 const char *route_user(struct identity who, char out[ROUTE_USER_BYTES])
 {
     if (who.user == 0)
-        return NULL;
+        return nullptr;
     size_t len = decimal(who.user, out);
     out[len] = ':';
     decimal(who.credential, out + len + 1);
@@ -221,7 +221,7 @@ void route_relay(struct api_site *site, struct http_request *r, struct link link
 bool query_none(struct api_site *site, struct http_request *r)
 {
     struct err err = {0};
-    if (query_parse(r->query, NULL, 0, &err) == 0)
+    if (query_parse(r->query, nullptr, 0, &err) == 0)
         return true;
     reply_failure(site, r, err.code, "%s", err.text);
     return false;

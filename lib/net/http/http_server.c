@@ -14,7 +14,7 @@ static void turn_begins(void *server)
     TAILQ_FOREACH(c, &s->ready, ready_link)
     count++;
     s->decoding = (struct decode_budget){0}; /* those that have waited come first in the new turn */
-    for (; count > 0 && (c = TAILQ_FIRST(&s->ready)) != NULL; count--) {
+    for (; count > 0 && (c = TAILQ_FIRST(&s->ready)) != nullptr; count--) {
         struct connection *connection = c->connection; /* it is not freed within this stage */
         uint64_t began_us = clock_now_us();
         TAILQ_REMOVE(&s->ready, c, ready_link);
@@ -37,7 +37,7 @@ static void refuse_socket(void *server, int fd)
     struct http_server *s = server;
     if (s->options.tls || s->options.ports)
         return;
-    struct request *r = request_new(s, NULL, 0, 0);
+    struct request *r = request_new(s, nullptr, 0, 0);
     r->fd = fd;
     request_refuse(r, 429, http_connections_full, 0, 0);
 }

@@ -108,7 +108,7 @@ static void write_line(struct look_up *l, const struct addrinfo *found)
 static void *look_up_main(void *argument)
 {
     struct look_up *l = argument;
-    struct addrinfo *found = NULL, hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM};
+    struct addrinfo *found = nullptr, hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM};
     await_resolver();
     if (getaddrinfo(l->host, l->port, &hints, &found) == 0) {
         write_line(l, found);
@@ -116,13 +116,13 @@ static void *look_up_main(void *argument)
     }
     pthread_mutex_lock(&l->mutex);
     l->ended = true;
-    bool left = l->wake == NULL;
+    bool left = l->wake == nullptr;
     if (!left)
         loop_wake_send(l->wake);
     pthread_mutex_unlock(&l->mutex);
     if (left)
         look_up_free(l);
-    return NULL;
+    return nullptr;
 }
 
 static bool run(struct look_up *l)
@@ -135,7 +135,7 @@ static bool run(struct look_up *l)
     sigfillset(&all); /* only the loop's thread handles signals */
     pthread_sigmask(SIG_SETMASK, &all, &before);
     int failed = pthread_create(&thread, &detached, look_up_main, l);
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    pthread_sigmask(SIG_SETMASK, &before, nullptr);
     pthread_attr_destroy(&detached);
     return failed == 0;
 }
@@ -150,7 +150,7 @@ void name_look_up(struct name *name)
         return;
     name->looked_up_us = now_us;
     struct look_up *l = mem_zalloc(sizeof(*l));
-    pthread_mutex_init(&l->mutex, NULL);
+    pthread_mutex_init(&l->mutex, nullptr);
     l->wake = n->wake;
     memcpy(l->host, name->host, sizeof(l->host));
     memcpy(l->port, name->port, sizeof(l->port));
@@ -166,7 +166,7 @@ static bool leave(struct look_up *l)
 {
     pthread_mutex_lock(&l->mutex);
     bool ended = l->ended;
-    l->wake = NULL;
+    l->wake = nullptr;
     pthread_mutex_unlock(&l->mutex);
     return ended;
 }
@@ -189,7 +189,7 @@ static void take_ended(void *names)
         struct look_up *l = name->look_up;
         if (!l || !has_ended(l))
             continue;
-        name->look_up = NULL;
+        name->look_up = nullptr;
         if (l->line[0]) {
             mem_free(name->line);
             name->line = mem_strdup(l->line);
@@ -202,7 +202,7 @@ static void take_ended(void *names)
 
 bool name_looked_up(const struct name *name)
 {
-    return name->look_up != NULL;
+    return name->look_up != nullptr;
 }
 
 const char *name_addresses(const struct name *name)
@@ -274,9 +274,9 @@ static struct name **new_place(struct names *n)
 struct name *names_find(struct names *n, const char *url)
 {
     char host[LIMIT_URL_BYTES + 1], port[8];
-    struct name *name = NULL;
+    struct name *name = nullptr;
     if (!split(url, host, port))
-        return NULL;
+        return nullptr;
     for (unsigned i = 0; i < n->count && !name; i++)
         if (strcmp(n->names[i]->port, port) == 0 && strcasecmp(n->names[i]->host, host) == 0)
             name = n->names[i];

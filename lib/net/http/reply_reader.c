@@ -41,7 +41,7 @@ static const char *take_head(struct reply_reader *r, struct slice *input)
         return "the server's answer is not an HTTP reply, or its headers are too large";
     take(input, r->search.seen - before);
     if (!r->search.complete)
-        return NULL;
+        return nullptr;
     struct http_refusal refusal =
         http_parse_reply_head((char *)r->text.data, r->search.seen, &r->head, &status);
     if (refusal.status != 0)
@@ -49,13 +49,13 @@ static const char *take_head(struct reply_reader *r, struct slice *input)
     if (status < STATUS_FINAL) {
         buf_clear(&r->text);
         r->search = (struct http_search){0};
-        return ++r->interim > INTERIM_MAX ? "the server sends too many interim replies" : NULL;
+        return ++r->interim > INTERIM_MAX ? "the server sends too many interim replies" : nullptr;
     }
     r->status = status;
     r->left = r->head.length;
     r->complete = r->bodiless || status == STATUS_NO_CONTENT || status == STATUS_NOT_MODIFIED ||
                   (!r->head.chunked && r->left == 0);
-    return NULL;
+    return nullptr;
 }
 
 const char *reply_reader_take(struct reply_reader *r, struct slice *input, struct slice *body)
@@ -72,7 +72,7 @@ const char *reply_reader_take(struct reply_reader *r, struct slice *input, struc
     *body = take(input, r->left);
     r->left -= body->len;
     r->complete = r->left == 0;
-    return NULL;
+    return nullptr;
 }
 
 void reply_reader_end(struct reply_reader *r)
@@ -86,5 +86,5 @@ const char *reply_reader_header(const struct reply_reader *r, const char *name)
         if ((r->headers[i].name[0] | 0x20) == (name[0] | 0x20) &&
             strcasecmp(r->headers[i].name, name) == 0)
             return r->headers[i].value;
-    return NULL;
+    return nullptr;
 }

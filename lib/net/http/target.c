@@ -78,9 +78,9 @@ int target_encode(struct slice bytes, bool keep_slash, struct buf *out)
 
 static struct slice slice_until(struct slice *rest, uint8_t separator, bool *found)
 {
-    const uint8_t *at = rest->len ? memchr(rest->data, separator, rest->len) : NULL;
+    const uint8_t *at = rest->len ? memchr(rest->data, separator, rest->len) : nullptr;
     struct slice head = {rest->data, at ? (size_t)(at - rest->data) : rest->len};
-    *found = at != NULL;
+    *found = at != nullptr;
     size_t skip = head.len + (at ? 1 : 0);
     if (skip)
         *rest = (struct slice){rest->data + skip, rest->len - skip};
@@ -98,7 +98,7 @@ static int parse_one(struct slice pair, struct query_parameter *table, size_t co
     int code = target_decode(raw_name, true, &name, err);
     if (code == ERR_TOO_LARGE)
         code = err_set(err, ERR_BAD_REQUEST, "unknown parameter '%.32s…'", (const char *)name.data);
-    struct query_parameter *p = NULL;
+    struct query_parameter *p = nullptr;
     for (size_t i = 0; code == 0 && i < count && !p; i++)
         if (strlen(table[i].name) == name.len && memcmp(table[i].name, name.data, name.len) == 0)
             p = &table[i];

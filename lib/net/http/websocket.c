@@ -48,7 +48,7 @@ static const char *item_after(const char *list, const char *separators, const ch
     for (; list && *(list += strspn(list, separators)); list += strcspn(list, separators))
         if (strncmp(list, prefix, strlen(prefix)) == 0)
             return list + strlen(prefix);
-    return NULL;
+    return nullptr;
 }
 
 struct slice websocket_token(const char *protocols, const char *cookies)
@@ -187,7 +187,8 @@ void websocket_send(struct websocket *w, struct slice text, struct buf *out)
 void websocket_close(struct websocket *w, struct buf *out)
 {
     w->out = out;
-    if (wslay_event_queue_close(w->events, WSLAY_CODE_NORMAL_CLOSURE, NULL, 0) == WSLAY_ERR_NOMEM)
+    if (wslay_event_queue_close(w->events, WSLAY_CODE_NORMAL_CLOSURE, nullptr, 0) ==
+        WSLAY_ERR_NOMEM)
         mem_exhausted();
     ASSERT(wslay_event_send(w->events) == 0);
 }

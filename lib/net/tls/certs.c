@@ -57,14 +57,15 @@ static int failed(const struct directory *d, const char *action, const char *fil
 static bool write_part(int dir, const char *file, const struct certs_pair *pair, enum part part)
 {
     int fd = openat(dir, file, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, parts[part].mode);
-    FILE *out = fd < 0 ? NULL : fdopen(fd, "w");
+    FILE *out = fd < 0 ? nullptr : fdopen(fd, "w");
     if (!out) {
         if (fd >= 0)
             close(fd);
         return false;
     }
-    int written = part == PART_KEY ? PEM_write_PrivateKey(out, pair->key, NULL, NULL, 0, NULL, NULL)
-                                   : PEM_write_X509(out, pair->certificate);
+    int written = part == PART_KEY
+                      ? PEM_write_PrivateKey(out, pair->key, nullptr, nullptr, 0, nullptr, nullptr)
+                      : PEM_write_X509(out, pair->certificate);
     bool good = written == 1 && fflush(out) == 0 && durable_sync_file(fd);
     return fclose(out) == 0 && good;
 }
@@ -111,7 +112,7 @@ static int open_authority(const struct directory *d, enum part part, FILE **out,
                        "%s/%s is missing, and an authority needs both ca.crt and ca.key; put it "
                        "back, or use another directory for a new authority",
                        d->path, file);
-    *out = fd < 0 ? NULL : fdopen(fd, "r");
+    *out = fd < 0 ? nullptr : fdopen(fd, "r");
     if (*out)
         return 0;
     int code = failed(d, "read", file, err);
@@ -122,7 +123,7 @@ static int open_authority(const struct directory *d, enum part part, FILE **out,
 
 static int read_authority(const struct directory *d, struct certs_pair *out, struct err *err)
 {
-    FILE *files[PARTS] = {NULL, NULL};
+    FILE *files[PARTS] = {nullptr, nullptr};
     int code = 0;
     for (enum part part = 0; code == 0 && part < PARTS; part++)
         code = open_authority(d, part, &files[part], err);
@@ -279,7 +280,7 @@ int certs_self_sign(const char *dir, const char *hosts, unsigned days, struct er
     if (faccessat(d.fd, CERTS_SELF_KEY, F_OK, 0) != 0 ||
         faccessat(d.fd, CERTS_SELF_CERT, F_OK, 0) != 0) {
         unlinkat(d.fd, CERTS_SELF_CERT, 0); /* a crash must not leave it beside the new key */
-        code = certs_issue(&pair, &subject, time(NULL) + (int64_t)days * 24 * 3600, &pair, err);
+        code = certs_issue(&pair, &subject, time(nullptr) + (int64_t)days * 24 * 3600, &pair, err);
         code = code ? code : write_files(&d, files, &pair, true, err);
         if (code == 0 && !durable_sync_directory(d.path))
             code = failed(&d, "sync", "", err);

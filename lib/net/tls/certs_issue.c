@@ -123,9 +123,9 @@ static bool extend(X509 *certificate, X509 *issuer, const struct extension *list
 {
     X509V3_CTX context = {0};
     bool good = true;
-    X509V3_set_ctx(&context, issuer, certificate, NULL, NULL, 0);
+    X509V3_set_ctx(&context, issuer, certificate, nullptr, nullptr, 0);
     for (; good && list->nid; list++) {
-        X509_EXTENSION *made = X509V3_EXT_conf_nid(NULL, &context, list->nid, list->value);
+        X509_EXTENSION *made = X509V3_EXT_conf_nid(nullptr, &context, list->nid, list->value);
         good = made && X509_add_ext(certificate, made, -1) == 1;
         X509_EXTENSION_free(made);
     }
@@ -146,16 +146,16 @@ static int make(const struct certs_pair *issuer, const char *unit, const char *n
     static const struct extension identifiers[] = {
         {NID_subject_key_identifier, "hash"}, {NID_authority_key_identifier, "keyid,issuer"}, {0}};
     X509 *c = out->certificate = X509_new();
-    out->key = EVP_PKEY_Q_keygen(NULL, NULL, "EC", "P-256");
+    out->key = EVP_PKEY_Q_keygen(nullptr, nullptr, "EC", "P-256");
     if (c && out->key && X509_set_version(c, X509_VERSION_3) == 1 && set_serial(c) &&
         (!unit || add_to_subject(c, NID_organizationalUnitName, unit)) &&
         add_to_subject(c, NID_commonName, name) &&
         X509_set_issuer_name(c, X509_get_subject_name(issuer->certificate)) == 1 &&
-        ASN1_TIME_set(X509_getm_notBefore(c), time(NULL) - BACKDATE_S) &&
+        ASN1_TIME_set(X509_getm_notBefore(c), time(nullptr) - BACKDATE_S) &&
         ASN1_TIME_set(X509_getm_notAfter(c), (time_t)until_s) &&
         X509_set_pubkey(c, out->key) == 1 && extend(c, issuer->certificate, extensions) &&
         extend(c, issuer->certificate, identifiers) &&
-        X509_sign(c, issuer->key, NULL) > 0) /* with the usual hash for the type of key */
+        X509_sign(c, issuer->key, nullptr) > 0) /* with the usual hash for the type of key */
         return 0;
     const char *reason = ERR_reason_error_string(ERR_peek_error());
     ERR_clear_error();
@@ -177,7 +177,7 @@ int certs_issue(const struct certs_pair *authority, const struct certs_subject *
         {0},
     };
     if (code == 0)
-        code = make(authority, subject->hosts ? TLS_MEMBER_UNIT : NULL, subject->name, until_s,
+        code = make(authority, subject->hosts ? TLS_MEMBER_UNIT : nullptr, subject->name, until_s,
                     extensions, out, err);
     buf_release(&names);
     return code;
@@ -195,17 +195,17 @@ int certs_authority_new(struct certs_pair *out, struct err *err)
     };
     char name[CERTS_NAME_BYTES + 1];
     snprintf(name, sizeof(name), "RaftKV authority %08" PRIx32, (uint32_t)random_id());
-    return make(out, TLS_AUTHORITY_UNIT, name, time(NULL) + (int64_t)CERTS_DAYS_MAX * DAY_S,
+    return make(out, TLS_AUTHORITY_UNIT, name, time(nullptr) + (int64_t)CERTS_DAYS_MAX * DAY_S,
                 extensions, out, err);
 }
 
 int certs_authority_read(FILE *certificates, FILE *key, struct certs_pair *out, struct err *err)
 {
     char no_passphrase[] = ""; /* without it, OpenSSL would ask at the terminal */
-    const char *fault = NULL;
-    out->key = PEM_read_PrivateKey(key, NULL, NULL, no_passphrase);
+    const char *fault = nullptr;
+    out->key = PEM_read_PrivateKey(key, nullptr, nullptr, no_passphrase);
     while (out->key &&
-           (out->certificate = PEM_read_X509(certificates, NULL, NULL, no_passphrase)) &&
+           (out->certificate = PEM_read_X509(certificates, nullptr, nullptr, no_passphrase)) &&
            X509_check_private_key(out->certificate, out->key) != 1)
         X509_free(out->certificate);
     if (!out->key)
@@ -214,7 +214,7 @@ int certs_authority_read(FILE *certificates, FILE *key, struct certs_pair *out, 
         fault = "ca.crt has no certificate in PEM format that belongs to ca.key";
     else if (X509_check_ca(out->certificate) == 0)
         fault = "ca.crt is not the certificate of an authority";
-    else if (certs_until(out, 1) <= time(NULL))
+    else if (certs_until(out, 1) <= time(nullptr))
         fault = "ca.crt has expired; create a new authority in another directory";
     ERR_clear_error();
     return fault ? err_set(err, ERR_USAGE, "%s", fault) : 0;
@@ -225,6 +225,6 @@ int64_t certs_until(const struct certs_pair *authority, unsigned days)
     struct tm end;
     if (ASN1_TIME_to_tm(X509_get0_notAfter(authority->certificate), &end) != 1)
         return 0;
-    int64_t wanted_s = time(NULL) + (int64_t)days * DAY_S, end_s = timegm(&end);
+    int64_t wanted_s = time(nullptr) + (int64_t)days * DAY_S, end_s = timegm(&end);
     return wanted_s < end_s ? wanted_s : end_s;
 }

@@ -19,9 +19,10 @@ static const struct method {
     const char *name;
     const char *type; /* in OpenSSL's notation; NULL: the file is a shared secret */
 } methods[] = {
-    {"RS256", "RSA"}, {"RS384", "RSA"}, {"RS512", "RSA"}, {"PS256", "RSA"}, {"PS384", "RSA"},
-    {"PS512", "RSA"}, {"ES256", "EC"},  {"ES384", "EC"},  {"ES512", "EC"},  {"EdDSA", "ED25519"},
-    {"HS256", NULL},  {"HS384", NULL},  {"HS512", NULL},
+    {"RS256", "RSA"},   {"RS384", "RSA"},     {"RS512", "RSA"},   {"PS256", "RSA"},
+    {"PS384", "RSA"},   {"PS512", "RSA"},     {"ES256", "EC"},    {"ES384", "EC"},
+    {"ES512", "EC"},    {"EdDSA", "ED25519"}, {"HS256", nullptr}, {"HS384", nullptr},
+    {"HS512", nullptr},
 };
 
 /* A shared secret need not be text, so the bytes are taken as they are. */
@@ -43,7 +44,7 @@ static int read_file(const char *option, const char *path, struct key_file *out,
 static EVP_PKEY *parse_private(const struct key_file *f)
 {
     BIO *in = BIO_new_mem_buf(f->data, (int)f->len);
-    EVP_PKEY *key = in ? PEM_read_bio_PrivateKey(in, NULL, NULL, (char[]){""}) : NULL;
+    EVP_PKEY *key = in ? PEM_read_bio_PrivateKey(in, nullptr, nullptr, (char[]){""}) : nullptr;
     BIO_free(in);
     return key;
 }
@@ -52,10 +53,10 @@ static EVP_PKEY *parse_private(const struct key_file *f)
 static bool has_public_half(const struct key_file *f, const EVP_PKEY *key)
 {
     BIO *in = BIO_new_mem_buf(f->data, (int)f->len);
-    X509 *certificate = in ? PEM_read_bio_X509(in, NULL, NULL, (char[]){""}) : NULL;
-    EVP_PKEY *half = certificate ? X509_get_pubkey(certificate) : NULL;
+    X509 *certificate = in ? PEM_read_bio_X509(in, nullptr, nullptr, (char[]){""}) : nullptr;
+    EVP_PKEY *half = certificate ? X509_get_pubkey(certificate) : nullptr;
     if (in && !half && BIO_reset(in) == 1)
-        half = PEM_read_bio_PUBKEY(in, NULL, NULL, (char[]){""});
+        half = PEM_read_bio_PUBKEY(in, nullptr, nullptr, (char[]){""});
     bool same = half && EVP_PKEY_eq(half, key) == 1;
     EVP_PKEY_free(half);
     X509_free(certificate);
@@ -67,7 +68,7 @@ static int hash_pair(const struct signing_key *k, const char *type, const struct
                      uint8_t out[SECRET_HASH_BYTES], struct err *err)
 {
     EVP_PKEY *key = parse_private(&files[0]);
-    uint8_t *encoded = NULL;
+    uint8_t *encoded = nullptr;
     int code = 0, len = key && EVP_PKEY_is_a(key, type) ? i2d_PUBKEY(key, &encoded) : 0;
     if (len <= 0)
         code = err_set(err, ERR_USAGE,
@@ -90,7 +91,7 @@ static const struct method *method_named(const char *name)
     for (size_t i = 0; i < sizeof(methods) / sizeof(methods[0]); i++)
         if (strcmp(methods[i].name, name) == 0)
             return &methods[i];
-    return NULL;
+    return nullptr;
 }
 
 int signing_key_digest(const struct signing_key *k, uint8_t out[SECRET_KEY_BYTES], struct err *err)

@@ -48,7 +48,7 @@ static const unsigned char *find_protocol(struct slice offered, struct slice wan
     for (size_t at = 0; at < offered.len && list[at] < offered.len - at; at += 1U + list[at])
         if (slice_compare(slice_of(list + at + 1, list[at]), wanted) == 0)
             return list + at + 1;
-    return NULL;
+    return nullptr;
 }
 
 /* A client that offers only other protocols is refused, as RFC 7301 §3.2 requires. One that
@@ -97,10 +97,10 @@ static int make_server(const struct tls *t, struct tls_set *set, struct err *err
     SSL_CTX_set_options(context, SSL_OP_IGNORE_UNEXPECTED_EOF | SSL_OP_CIPHER_SERVER_PREFERENCE);
     SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_ENABLE_PARTIAL_WRITE |
                                   SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
-    SSL_CTX_set_alpn_select_cb(context, select_protocol, NULL);
+    SSL_CTX_set_alpn_select_cb(context, select_protocol, nullptr);
     if (t->paths[TLS_CA] || t->paths[TLS_CLIENT_CA]) {
-        SSL_CTX_set_verify(context, SSL_VERIFY_PEER, NULL);
-        SSL_CTX_set_cert_verify_callback(context, judge_later, NULL);
+        SSL_CTX_set_verify(context, SSL_VERIFY_PEER, nullptr);
+        SSL_CTX_set_cert_verify_callback(context, judge_later, nullptr);
         SSL_CTX_set_max_cert_list(context, TLS_CHAIN_BYTES_MAX);
     }
     return 0;
@@ -128,18 +128,18 @@ int tls_new(const struct tls_files *files, struct tls **out, struct err *err)
     if (tls_subject_check_list(files->member_subjects, err) != 0)
         return ERR_USAGE;
     struct tls *t = mem_zalloc(sizeof(*t));
-    pthread_mutex_init(&t->mutex, NULL);
+    pthread_mutex_init(&t->mutex, nullptr);
     t->serves = files->serves;
     t->rules = files->rules;
-    t->member_subjects = files->member_subjects ? mem_strdup(files->member_subjects) : NULL;
+    t->member_subjects = files->member_subjects ? mem_strdup(files->member_subjects) : nullptr;
     for (int file = 0; file < TLS_FILES; file++) {
         char lasting[PATH_MAX];
-        t->paths[file] = paths[file] ? mem_strdup(paths[file]) : NULL;
+        t->paths[file] = paths[file] ? mem_strdup(paths[file]) : nullptr;
         if (paths[file] && !t->serves && path_lasting(paths[file], lasting))
             t->lasting_paths[file] = mem_strdup(lasting);
     }
     t->read_us = clock_now_us();
-    int code = tls_set_read(t, NULL, &t->set, err);
+    int code = tls_set_read(t, nullptr, &t->set, err);
     code = code ? code : prepare(t, t->set, err);
     code = code ? code : tls_revoked_read(t, err);
     if (code == 0 && t->serves)
@@ -155,7 +155,7 @@ void tls_free(struct tls *t)
 {
     if (!t)
         return;
-    tls_member_names(t, NULL, 0, false);
+    tls_member_names(t, nullptr, 0, false);
     tls_set_release(t->set);
     tls_revoked_free(t->revoked);
     buf_release(&t->revocations_text);
@@ -201,7 +201,7 @@ static bool differs(const struct tls_set *a, const struct tls_set *b, enum tls_f
 
 static bool valid_now(const struct tls_set *set)
 {
-    int64_t now_s = time(NULL);
+    int64_t now_s = time(nullptr);
     return set->validity[TLS_CERT].from_s <= now_s && now_s < set->validity[TLS_CERT].until_s;
 }
 
@@ -215,7 +215,7 @@ static int check_dates(const struct tls *t, const struct tls_set *old, const str
         return 0;
     return err_set(err, ERR_USAGE, "%s %s: the certificate %s; it is valid from %s until %s",
                    tls_option(t, TLS_CERT), t->paths[TLS_CERT],
-                   time(NULL) < v->from_s ? "is not valid yet" : "has expired",
+                   time(nullptr) < v->from_s ? "is not valid yet" : "has expired",
                    tls_time(v->from_s, from), tls_time(v->until_s, until));
 }
 
@@ -250,7 +250,7 @@ static int read_again(const struct tls *t, const struct tls_set *old, struct tls
     code = code ? code : check_dates(t, old, *fresh, err);
     code = code ? code : check_name(t, old, *fresh, err);
     for (enum tls_file file = 0; code == 0 && file <= TLS_CLIENT_CA; file++)
-        if (tls_self_test_verify(t, old, file, NULL) == 0)
+        if (tls_self_test_verify(t, old, file, nullptr) == 0)
             code = tls_self_test_verify(t, *fresh, file, err);
     return code ? code : tls_self_test_handshake(t, *fresh, err);
 }
@@ -316,7 +316,7 @@ void tls_refresh(struct tls *t, uint64_t age_us)
     t->read_us = now_us;
     struct tls_set *old = tls_current(t), *fresh;
     bool changed;
-    if (read_again(t, old, &fresh, &changed, NULL) == 0 && changed)
+    if (read_again(t, old, &fresh, &changed, nullptr) == 0 && changed)
         install(t, old, fresh);
     tls_set_release(fresh);
     tls_set_release(old);
@@ -337,12 +337,12 @@ uint64_t tls_renamed_us(const struct tls *t)
 struct ssl_st *tls_accept(struct tls *t, const char *protocols)
 {
     struct tls_set *set = tls_current(t);
-    SSL *ssl = set->server ? SSL_new(set->server) : NULL; /* it keeps the context alive */
+    SSL *ssl = set->server ? SSL_new(set->server) : nullptr; /* it keeps the context alive */
     tls_set_release(set);
     if (!ssl || SSL_set_app_data(ssl, (void *)(uintptr_t)protocols) != 1) {
         SSL_free(ssl);
         ERR_clear_error();
-        return NULL;
+        return nullptr;
     }
     SSL_set_accept_state(ssl);
     return ssl;
@@ -370,7 +370,7 @@ static const char *cause_of(int reason)
     for (size_t i = 0; i < sizeof(causes) / sizeof(causes[0]); i++)
         if (causes[i].reason == reason)
             return causes[i].text;
-    return NULL;
+    return nullptr;
 }
 
 /* Each cause is limited separately, so that a frequent one does not hide the others. */

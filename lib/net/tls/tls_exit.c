@@ -5,12 +5,12 @@
 
 void tls_outlast_exit(void)
 {
-    OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, NULL);
+    OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, nullptr);
 }
 
 bool tls_has_ended(void)
 {
-    return OPENSSL_init_crypto(0, NULL) != 1;
+    return OPENSSL_init_crypto(0, nullptr) != 1;
 }
 
 void tls_leave_thread(void)

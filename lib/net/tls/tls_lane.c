@@ -24,8 +24,8 @@ static int add_mark(SSL *ssl, unsigned type, const unsigned char **out, size_t *
 bool tls_lane_announce(struct ssl_ctx_st *context, enum tls_lane lane)
 {
     return !marks[lane] ||
-           SSL_CTX_add_client_custom_ext(context, LANE_EXTENSION, add_mark, NULL,
-                                         (void *)(uintptr_t)marks[lane], NULL, NULL) == 1;
+           SSL_CTX_add_client_custom_ext(context, LANE_EXTENSION, add_mark, nullptr,
+                                         (void *)(uintptr_t)marks[lane], nullptr, nullptr) == 1;
 }
 
 enum tls_lane tls_lane_of(struct slice first)

@@ -131,7 +131,7 @@ static bool named_by_dns(const GENERAL_NAMES *names, struct slice address)
 
 static bool address_has_name(const GENERAL_NAMES *names, struct slice address)
 {
-    struct hostent entry, *found = NULL;
+    struct hostent entry, *found = nullptr;
     char space[ANSWER_BYTES];
     int error;
     gethostbyaddr_r(address.data, (socklen_t)address.len, address.len == 4 ? AF_INET : AF_INET6,
@@ -150,7 +150,7 @@ static bool name_has_address(const char *host, struct slice address)
                                    .ai_socktype = SOCK_STREAM};
     struct addrinfo *found;
     bool has = false;
-    if (getaddrinfo(host, NULL, &hints, &found) != 0)
+    if (getaddrinfo(host, nullptr, &hints, &found) != 0)
         return false;
     for (const struct addrinfo *a = found; a && !has; a = a->ai_next) {
         const void *bytes = address.len == 4
@@ -165,7 +165,7 @@ static bool name_has_address(const char *host, struct slice address)
 static void *look_up(void *origin)
 {
     struct tls_origin *o = origin;
-    GENERAL_NAMES *names = X509_get_ext_d2i(o->certificate, NID_subject_alt_name, NULL, NULL);
+    GENERAL_NAMES *names = X509_get_ext_d2i(o->certificate, NID_subject_alt_name, nullptr, nullptr);
     char host[NS_MAXDNAME];
     bool matched = address_has_name(names, bytes_of(o->address));
     for (int i = 0; !matched && i < sk_GENERAL_NAME_num(names); i++)
@@ -176,7 +176,7 @@ static void *look_up(void *origin)
     o->ended_us = clock_now_us();
     ASSERT(eventfd_write(o->ended_fd, 1) == 0);
     tls_origin_release(o);
-    return NULL;
+    return nullptr;
 }
 
 /* ---- lookups ---- */
@@ -197,7 +197,7 @@ static struct tls_origin *start(X509 *certificate, const uint8_t address[16])
     sigset_t all, before;
     int fd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
     if (fd < 0)
-        return NULL;
+        return nullptr;
     struct tls_origin *o = mem_zalloc(sizeof(*o));
     atomic_init(&o->references, 2); /* the caller's and the thread's */
     X509_up_ref(certificate);
@@ -206,12 +206,12 @@ static struct tls_origin *start(X509 *certificate, const uint8_t address[16])
     memcpy(o->address, address, sizeof(o->address));
     sigfillset(&all); /* only the home loop handles signals */
     pthread_sigmask(SIG_SETMASK, &all, &before);
-    int failed = pthread_create(&thread, NULL, look_up, o);
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    int failed = pthread_create(&thread, nullptr, look_up, o);
+    pthread_sigmask(SIG_SETMASK, &before, nullptr);
     if (failed) {
         o->references = 1;
         tls_origin_release(o);
-        return NULL;
+        return nullptr;
     }
     pthread_detach(thread);
     return o;
@@ -219,13 +219,13 @@ static struct tls_origin *start(X509 *certificate, const uint8_t address[16])
 
 struct tls_origin *tls_origin_find(struct tls *t, X509 *certificate, const uint8_t address[16])
 {
-    struct tls_origin *found = NULL, **vacant = NULL;
+    struct tls_origin *found = nullptr, **vacant = nullptr;
     pthread_mutex_lock(&t->mutex);
     for (struct tls_origin **at = t->origins; !found && at < t->origins + TLS_ORIGINS_MAX; at++) {
         uint64_t ended_us = *at ? (*at)->ended_us : 0;
         if (ended_us != 0 && (!(*at)->matched || clock_now_us() - ended_us > MATCH_KEPT_US)) {
             tls_origin_release(*at);
-            *at = NULL;
+            *at = nullptr;
         }
         if (!*at)
             vacant = at;
@@ -254,7 +254,7 @@ bool tls_origin_matched(const struct tls_origin *o)
 
 enum tls_place tls_origin_place(X509 *certificate, const uint8_t address[16])
 {
-    GENERAL_NAMES *names = X509_get_ext_d2i(certificate, NID_subject_alt_name, NULL, NULL);
+    GENERAL_NAMES *names = X509_get_ext_d2i(certificate, NID_subject_alt_name, nullptr, nullptr);
     const struct slice bytes = bytes_of(address);
     bool has_host = false, has_address = false;
     for (int i = 0; i < sk_GENERAL_NAME_num(names); i++) {

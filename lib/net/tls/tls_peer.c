@@ -87,7 +87,7 @@ static int verify_peer(const struct tls *t, const struct tls_set *set, enum tls_
     if (!set->authorities[file])
         return X509_V_ERR_CERT_UNTRUSTED;
     int result = tls_verify(t, set, file, p->certificate, p->chain, 0, &p->until_s);
-    int64_t soon_s = time(NULL) + 1;
+    int64_t soon_s = time(nullptr) + 1;
     if (result == X509_V_ERR_CERT_NOT_YET_VALID && soon_s < p->until_s)
         p->until_s = soon_s;
     return result;
@@ -133,7 +133,7 @@ bool tls_certificate_has_name(X509 *certificate, const char *name)
     const char *wanted = strncmp(name, "*.", 2) == 0 ? name + 1 : name;
     return name[0] != '.' &&
            X509_check_host(certificate, wanted, url_name_bytes(wanted, strlen(wanted)), flags,
-                           NULL) == 1;
+                           nullptr) == 1;
 }
 
 bool tls_has_name(struct tls *t, const char *host)
@@ -150,7 +150,7 @@ void tls_member_names(struct tls *t, const char *const *names, size_t count, boo
     for (size_t i = 0; i < t->name_count; i++)
         mem_free(t->names[i]);
     mem_free(t->names);
-    t->names = count > 0 ? mem_calloc(count, sizeof(*t->names)) : NULL;
+    t->names = count > 0 ? mem_calloc(count, sizeof(*t->names)) : nullptr;
     for (size_t i = 0; i < count; i++)
         t->names[i] = mem_strdup(names[i]);
     t->name_count = count;
@@ -201,10 +201,10 @@ static char *common_name_of(const X509 *certificate)
 {
     const X509_NAME *subject = X509_get_subject_name(certificate);
     int at = X509_NAME_get_index_by_NID(subject, NID_commonName, -1);
-    unsigned char *text = NULL;
-    char *name = NULL;
+    unsigned char *text = nullptr;
+    char *name = nullptr;
     if (at < 0 || X509_NAME_get_index_by_NID(subject, NID_commonName, at) >= 0)
-        return NULL;
+        return nullptr;
     int len =
         ASN1_STRING_to_UTF8(&text, X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, at)));
     if (len > 0 && !memchr(text, 0, (size_t)len))
@@ -224,10 +224,10 @@ struct tls_peer *tls_peer_new(struct tls *t, struct ssl_st *ssl)
     X509 *certificate = SSL_get1_peer_certificate(ssl);
     STACK_OF(X509) *chain = SSL_get_peer_cert_chain(ssl);
     if (!certificate)
-        return NULL;
+        return nullptr;
     struct tls_peer *p = mem_zalloc(sizeof(*p));
     p->certificate = certificate;
-    p->chain = chain ? X509_chain_up_ref(chain) : NULL;
+    p->chain = chain ? X509_chain_up_ref(chain) : nullptr;
     p->common_name = common_name_of(certificate);
     p->unchecked = true;
     judge_chain(t, p);
@@ -249,7 +249,8 @@ enum tls_verdict tls_peer_member(struct tls *t, struct tls_peer *p)
 {
     if (!p)
         return TLS_NO_CERTIFICATE;
-    if (p->authorities_version != atomic_load(&t->authorities_version) || time(NULL) >= p->until_s)
+    if (p->authorities_version != atomic_load(&t->authorities_version) ||
+        time(nullptr) >= p->until_s)
         judge_chain(t, p);
     if (p->as_member != X509_V_OK)
         return verdict_of(p->as_member);
@@ -329,7 +330,7 @@ static void describe_name(const X509_NAME *name, char out[TLS_TEXT_BYTES])
 
 static void describe_hosts(const X509 *certificate, char out[TLS_TEXT_BYTES])
 {
-    GENERAL_NAMES *names = X509_get_ext_d2i(certificate, NID_subject_alt_name, NULL, NULL);
+    GENERAL_NAMES *names = X509_get_ext_d2i(certificate, NID_subject_alt_name, nullptr, nullptr);
     for (int i = 0; i < sk_GENERAL_NAME_num(names); i++) {
         char text[INET6_ADDRSTRLEN];
         int type;

@@ -27,8 +27,8 @@ static int compare_serials(const ASN1_INTEGER *const *a, const ASN1_INTEGER *con
 static bool add_list(STACK_OF(ASN1_INTEGER) * serials, const uint8_t *der, long len)
 {
     const uint8_t *at = der;
-    X509_CRL *list = d2i_X509_CRL(NULL, &at, len);
-    STACK_OF(X509_REVOKED) *entries = list ? X509_CRL_get_REVOKED(list) : NULL;
+    X509_CRL *list = d2i_X509_CRL(nullptr, &at, len);
+    STACK_OF(X509_REVOKED) *entries = list ? X509_CRL_get_REVOKED(list) : nullptr;
     bool good = list && at == der + len;
     for (int i = 0; good && i < sk_X509_REVOKED_num(entries); i++) {
         ASN1_INTEGER *serial =
@@ -69,7 +69,7 @@ STACK_OF(ASN1_INTEGER) * tls_revoked_parse(struct slice text)
     ERR_clear_error();
     if (!good) {
         tls_revoked_free(serials);
-        return NULL;
+        return nullptr;
     }
     sk_ASN1_INTEGER_sort(serials);
     return serials;

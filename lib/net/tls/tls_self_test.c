@@ -30,7 +30,7 @@ int tls_self_test_handshake(const struct tls *t, const struct tls_set *set, stru
     if (!set->certificate)
         return 0;
     SSL_CTX *context = SSL_CTX_new(TLS_client_method());
-    SSL *client = context && tls_configure(t, context, set) ? SSL_new(context) : NULL;
+    SSL *client = context && tls_configure(t, context, set) ? SSL_new(context) : nullptr;
     SSL *server = SSL_new(set->server);
     ERR_clear_error();
     bool done = client && server && shake_hands(client, server);
@@ -56,7 +56,7 @@ static int verify_alone(const struct tls_set *set)
     int result = X509_V_ERR_OUT_OF_MEM;
     if (trusted && context &&
         (sk_X509_num(trusted) > 0 || sk_X509_push(trusted, set->certificate) > 0) &&
-        X509_STORE_CTX_init(context, NULL, set->certificate, NULL) == 1) {
+        X509_STORE_CTX_init(context, nullptr, set->certificate, nullptr) == 1) {
         X509_STORE_CTX_set0_trusted_stack(context, trusted);
         X509_STORE_CTX_set_flags(context, X509_V_FLAG_PARTIAL_CHAIN);
         result = X509_verify_cert(context) == 1 ? X509_V_OK : X509_STORE_CTX_get_error(context);
@@ -71,7 +71,7 @@ static bool has_valid_authority(X509_STORE *store)
     STACK_OF(X509) *all = X509_STORE_get1_all_certs(store);
     bool found = false;
     for (int i = 0; !found && i < sk_X509_num(all); i++)
-        found = X509_cmp_timeframe(NULL, X509_get0_notBefore(sk_X509_value(all, i)),
+        found = X509_cmp_timeframe(nullptr, X509_get0_notBefore(sk_X509_value(all, i)),
                                    X509_get0_notAfter(sk_X509_value(all, i))) == 0;
     sk_X509_pop_free(all, X509_free);
     return found;

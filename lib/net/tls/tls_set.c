@@ -24,7 +24,7 @@ const char *tls_option(const struct tls *t, enum tls_file file)
 void tls_rename_options(const struct tls *t, char *text, size_t size)
 {
     for (enum tls_file file = 0; file < TLS_FILES; file++) {
-        const char *usual = tls_option(NULL, file);
+        const char *usual = tls_option(nullptr, file);
         char *found = strstr(text, usual);
         if (!found)
             continue;
@@ -149,7 +149,8 @@ static int parse_certificates(const struct tls *t, struct tls_set *set, enum tls
     bool wanted = false;
     *out = sk_X509_new_null();
     ERR_clear_error();
-    for (X509 *c; in && (c = PEM_read_bio_X509_AUX(in, NULL, no_passphrase, &wanted)) != NULL;)
+    for (X509 *c;
+         in && (c = PEM_read_bio_X509_AUX(in, nullptr, no_passphrase, &wanted)) != nullptr;)
         if (sk_X509_push(*out, c) <= 0)
             X509_free(c);
     BIO_free(in);
@@ -197,7 +198,7 @@ static int parse_key(const struct tls *t, struct tls_set *set, struct err *err)
 {
     BIO *in = reader_of(set, TLS_KEY);
     bool encrypted = false;
-    set->key = in ? PEM_read_bio_PrivateKey(in, NULL, no_passphrase, &encrypted) : NULL;
+    set->key = in ? PEM_read_bio_PrivateKey(in, nullptr, no_passphrase, &encrypted) : nullptr;
     BIO_free(in);
     if (!set->key) {
         return refuse(t, TLS_KEY,

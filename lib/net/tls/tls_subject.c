@@ -25,7 +25,7 @@ static struct attribute next_attribute(const char **list)
     };
     const char *item = *list;
     size_t len = strcspn(item, ",");
-    *list = item[len] ? item + len + 1 : NULL;
+    *list = item[len] ? item + len + 1 : nullptr;
     for (size_t i = 0; i < sizeof(types) / sizeof(types[0]); i++) {
         size_t skip = strlen(types[i].prefix);
         if (len > skip && strncmp(item, types[i].prefix, skip) == 0)
@@ -62,7 +62,7 @@ static bool has_attribute(const X509 *certificate, struct attribute wanted)
     bool found = false;
     int count = 0;
     for (int at = -1; (at = X509_NAME_get_index_by_NID(subject, wanted.nid, at)) >= 0; count++) {
-        unsigned char *text = NULL;
+        unsigned char *text = nullptr;
         int len =
             ASN1_STRING_to_UTF8(&text, X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, at)));
         found |= len > 0 && slice_compare(slice_of(text, (size_t)len), wanted.value) == 0;
@@ -101,7 +101,7 @@ bool tls_subject_accepted(const struct tls *t, const STACK_OF(X509) * chain)
 static bool has_host(X509 *certificate, const char *host)
 {
     const unsigned literally = X509_CHECK_FLAG_NEVER_CHECK_SUBJECT | X509_CHECK_FLAG_NO_WILDCARDS;
-    return host[0] == '*' ? X509_check_host(certificate, host, 0, literally, NULL) == 1
+    return host[0] == '*' ? X509_check_host(certificate, host, 0, literally, nullptr) == 1
                           : tls_certificate_has_name(certificate, host);
 }
 

@@ -92,14 +92,14 @@ static const char *parse_term(const char *text, double *ns)
     if (text[len] == '.')
         len += 1 + strspn(text + len + 1, DIGITS);
     if (whole == 0 && len < 2)
-        return NULL;
+        return nullptr;
     for (size_t i = 0; i < sizeof(units) / sizeof(units[0]); i++) {
         if (strncmp(text + len, units[i].name, strlen(units[i].name)) == 0) {
-            *ns += strtod(text, NULL) * units[i].ns;
+            *ns += strtod(text, nullptr) * units[i].ns;
             return text + len + strlen(units[i].name);
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 bool flags_parse_duration(const char *text, int64_t *ns)
@@ -154,7 +154,7 @@ static int assign(struct flags *f, const struct flag *flag, const char *spelling
     f->text[row] = mem_strdup(text);
     if (row == FLAG_NAME)
         printable_quote(slice_str(text), f->shown_name, sizeof(f->shown_name));
-    for (char *c = f->text[row]; (c = strpbrk(c, "\r\n")) != NULL;)
+    for (char *c = f->text[row]; (c = strpbrk(c, "\r\n")) != nullptr;)
         *c = ' '; /* a list in YAML may span lines */
     if (!parse(flag, f->text[row], yaml, &value))
         return err_set(err, ERR_USAGE, "invalid value %s for %s: it must be %s%s",
@@ -244,7 +244,7 @@ static const struct flag *flag_named(const char *name)
     for (const struct flag *flag = flag_table; flag < flag_table + flag_count; flag++)
         if (is_named(flag, name, strcmp))
             return flag;
-    return NULL;
+    return nullptr;
 }
 
 /* ---- the command line ---- */
@@ -297,7 +297,7 @@ static const struct flag *flag_of_variable(const char *variable)
     snprintf(name, sizeof(name), "%s", variable + strlen(VARIABLE));
     for (char *c = name; *c; c++) {
         if (*c == '-' || islower((unsigned char)*c))
-            return NULL;
+            return nullptr;
         *c = (char)(*c == '_' ? '-' : tolower((unsigned char)*c));
     }
     return flag_named(name);
@@ -309,7 +309,7 @@ int flags_read_environment(struct flags *f, char *const *environment, struct err
     bool by_flag[FLAGS_MAX];
     int code = 0;
     for (size_t row = 0; row < FLAGS_MAX; row++)
-        by_flag[row] = f->text[row] != NULL;
+        by_flag[row] = f->text[row] != nullptr;
     for (char *const *e = environment; code == 0 && *e; e++) {
         const char *value = strchr(*e, '=');
         char variable[NAME_BYTES];
@@ -390,7 +390,7 @@ static void discard(struct flags *f, char *const *environment)
         flags_note(f, "--%s is ignored, because the configuration file replaces all flags",
                    flag_table[row].name);
         mem_free(f->text[row]);
-        f->text[row] = NULL;
+        f->text[row] = nullptr;
         f->number[row] = usual_number(&flag_table[row]);
     }
     for (char *const *e = environment; *e; e++) {

@@ -206,10 +206,10 @@ int etcd_settings_convert(struct flags *f, struct etcd_settings *s, struct err *
         return code;
     settings_cluster(f, s);
     choose_limits(f, s);
-    s->member.narrowed = f->narrowed.len > 0 ? (const char *)f->narrowed.data : NULL;
+    s->member.narrowed = f->narrowed.len > 0 ? (const char *)f->narrowed.data : nullptr;
     s->etcd.api.gateway = f->number[FLAG_GATEWAY];
     s->etcd.api.timed_calls = f->number[FLAG_METRICS] == 1;
     s->etcd.host_whitelist = flags_text(f, FLAG_HOST_WHITELIST);
-    s->node.io_threads = io_threads_usual(s->etcd.tls[NODE_TLS_CLIENTS].cert != NULL);
+    s->node.io_threads = io_threads_usual(s->etcd.tls[NODE_TLS_CLIENTS].cert != nullptr);
     return 0;
 }

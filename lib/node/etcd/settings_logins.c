@@ -28,7 +28,7 @@ static int read_options(const char *list, struct token_options *o, struct err *e
         char *text = strcmp(name, "priv-key") == 0      ? o->key->private_path
                      : strcmp(name, "pub-key") == 0     ? o->key->public_path
                      : strcmp(name, "sign-method") == 0 ? o->key->method
-                                                        : NULL;
+                                                        : nullptr;
         if (text)
             snprintf(text, PATH_MAX, "%s", value);
         if (*value && strcmp(name, "ttl") == 0 &&

@@ -79,7 +79,7 @@ static const char *suite_named(struct slice name)
     for (size_t i = 0; i < sizeof(suites) / sizeof(suites[0]); i++)
         if (slice_compare(name, slice_str(suites[i].standard)) == 0)
             return suites[i].openssl;
-    return NULL;
+    return nullptr;
 }
 
 /* As in etcd, the list does not restrict TLS 1.3. If it leaves nothing for TLS 1.2, that version is off. */
@@ -87,7 +87,7 @@ static int choose_protocol(struct flags *f, struct etcd_settings *s, struct tls_
                            struct err *err)
 {
     const char *list = flags_text(f, FLAG_CIPHER_SUITES);
-    bool listed = list != NULL;
+    bool listed = list != nullptr;
     size_t len = 0;
     for (struct slice item; settings_next_item(&list, &item);) {
         const char *suite = suite_named(item);
@@ -105,7 +105,7 @@ static int choose_protocol(struct flags *f, struct etcd_settings *s, struct tls_
         flags_narrow(f,
                      "--cipher-suites has no suite that is offered, so clients need TLS 1.3; add "
                      "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256, or set --tls-min-version=TLS1.3");
-    *out = (struct tls_rules){.ciphers = len > 0 ? s->ciphers : NULL,
+    *out = (struct tls_rules){.ciphers = len > 0 ? s->ciphers : nullptr,
                               .without_1_2 =
                                   f->number[FLAG_TLS_MIN_VERSION] == 1 || (listed && len == 0),
                               .without_1_3 = f->number[FLAG_TLS_MAX_VERSION] == 0};
@@ -223,7 +223,7 @@ static int choose_files(struct flags *f, struct etcd_settings *s, const struct s
     rules.options = side->options;
     rules.allowed_names = flags_text(f, side->names);
     rules.allowed_hosts = flags_text(f, side->hosts);
-    rules.revocations = flags_text(f, side->ca) ? flags_text(f, side->crl) : NULL;
+    rules.revocations = flags_text(f, side->ca) ? flags_text(f, side->crl) : nullptr;
     rules.revocations_option = side->crl_option;
     if (flags_text(f, side->crl) && !rules.revocations)
         flags_note(f, "%s is ignored: without %s, nobody is asked for a certificate",
@@ -243,7 +243,7 @@ int settings_tls(struct flags *f, struct etcd_settings *s, struct err *err)
 {
     struct node_etcd *e = &s->etcd;
     struct tls_rules rules;
-    bool apart = flags_text(f, FLAG_PEER_CLIENT_CERT) != NULL;
+    bool apart = flags_text(f, FLAG_PEER_CLIENT_CERT) != nullptr;
     int code = choose_protocol(f, s, &rules, err);
     code = code ? code : choose_files(f, s, &clients, rules, err);
     code = code ? code : choose_files(f, s, &peers, rules, err);
@@ -254,8 +254,8 @@ int settings_tls(struct flags *f, struct etcd_settings *s, struct err *err)
     /* One authority often issues all certificates, and only this usage then sets those of clients apart. */
     e->tls[NODE_TLS_PEERS].rules.servers_only = !apart;
     s->node.server.certificate_users = f->number[FLAG_CERT_AUTH];
-    s->node.server.client_certificates = e->tls[NODE_TLS_CLIENTS].client_ca != NULL;
-    s->node.server.member_certificates = e->tls[NODE_TLS_PEERS].client_ca != NULL;
+    s->node.server.client_certificates = e->tls[NODE_TLS_CLIENTS].client_ca != nullptr;
+    s->node.server.member_certificates = e->tls[NODE_TLS_PEERS].client_ca != nullptr;
     for (struct port *p = e->ports; p < e->ports + e->port_count; p++) {
         p->locates = p->role != PORT_CLIENTS &&
                      !f->number[p->role == PORT_PEERS ? FLAG_PEER_SKIP_SAN : FLAG_SKIP_SAN];
@@ -271,7 +271,7 @@ int settings_tls(struct flags *f, struct etcd_settings *s, struct err *err)
     /* A member sends the log without being asked, so a revoked one must be refused as a server too. */
     rules.revocations = e->tls[NODE_TLS_PEERS].rules.revocations;
     rules.revocations_option = peers.crl_option;
-    rules.any_server = signs_itself(f, &peers) && check_no_demands(f, &peers, NULL) == 0;
+    rules.any_server = signs_itself(f, &peers) && check_no_demands(f, &peers, nullptr) == 0;
     if (calls_with_tls || rules.any_server || flags_text(f, FLAG_PEER_CA) ||
         flags_text(f, FLAG_PEER_CERT)) {
         e->tls[NODE_TLS_OUTGOING] = (struct tls_files){

@@ -177,7 +177,7 @@ int settings_advertise(struct flags *f, struct etcd_settings *s, struct err *err
     for (size_t i = 0; i < urls.count; i++)
         len += (size_t)snprintf(s->client_urls + len, sizeof(s->client_urls) - len, "%s%s",
                                 i > 0 ? "," : "", urls.list[i]);
-    s->node.member.etcd_url = len > 0 ? s->client_urls : NULL;
+    s->node.member.etcd_url = len > 0 ? s->client_urls : nullptr;
     return 0;
 }
 
@@ -215,10 +215,10 @@ static int add_founder(struct member_options *m, struct url_group *groups, struc
 
 static int check_founders(const struct member_options *m, const char *shown_name, struct err *err)
 {
-    const struct member_address *self = NULL;
+    const struct member_address *self = nullptr;
     for (const struct member_address *a = m->cluster; a < m->cluster + m->cluster_count; a++) {
         self = strcmp(a->name, m->name) == 0 ? a : self;
-        if (m->cluster_count > 1 && !url_valid(a->url, NULL))
+        if (m->cluster_count > 1 && !url_valid(a->url, nullptr))
             return err_set(err, ERR_USAGE,
                            "--initial-cluster: members cannot connect to %s; give %s an http or "
                            "https URL whose port is not 0",

@@ -36,8 +36,8 @@ void audit_keep_name(const struct server *s, struct api_caller *caller)
 /* A name that no user has is left out, because it may be a password that was typed in its place. */
 static void put_claim(const struct auth *auth, struct buf *line, const struct api_credentials *c)
 {
-    const struct auth_token *t = c->proof == API_TOKEN ? auth_token(auth, c->token) : NULL;
-    const struct auth_user *u = t ? auth_user(auth, t->user) : NULL;
+    const struct auth_token *t = c->proof == API_TOKEN ? auth_token(auth, c->token) : nullptr;
+    const struct auth_user *u = t ? auth_user(auth, t->user) : nullptr;
     if (c->proof == API_PASSWORD)
         u = auth_user_named(auth, slice_str(c->name));
     if (u)
@@ -161,7 +161,8 @@ void audit_call(struct server *s, const struct api_call *call, const struct api_
 
 void audit_visitor(const struct server *s, const struct server_visitor *v, const struct err *why)
 {
-    struct buf *line = s->options.audit ? audit_file_begin(s->options.audit, AUDIT_REFUSAL) : NULL;
+    struct buf *line =
+        s->options.audit ? audit_file_begin(s->options.audit, AUDIT_REFUSAL) : nullptr;
     if (!line)
         return;
     buf_append_str(line, ",\"event\":\"refusal\",\"user\":null,\"auth\":\"none\"");

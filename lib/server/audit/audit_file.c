@@ -267,14 +267,14 @@ static bool batch(void *self, struct work_list *list)
     struct audit_file *f = self;
     struct work_list lines = STAILQ_HEAD_INITIALIZER(lines);
     bool last = false;
-    for (struct work *w; (w = STAILQ_FIRST(list)) != NULL;) {
+    for (struct work *w; (w = STAILQ_FIRST(list)) != nullptr;) {
         STAILQ_REMOVE_HEAD(list, link);
         if (w->kind < AUDIT_CLASSES) {
             STAILQ_INSERT_TAIL(&lines, w, link);
             continue;
         }
         if (w->kind == KIND_START)
-            write_notice(f, "start", NULL);
+            write_notice(f, "start", nullptr);
         last |= w->kind == KIND_STOP;
         mem_free(w);
     }
@@ -284,7 +284,7 @@ static bool batch(void *self, struct work_list *list)
         return false;
     write_gap(f);
     if (last)
-        write_notice(f, "stop", NULL);
+        write_notice(f, "stop", nullptr);
     /* A pipe or a device cannot be synced. */
     if (f->unsynced && fdatasync(f->fd) != 0 && errno != EINVAL && errno != EROFS)
         warn("audit sync failed", errno);
@@ -316,7 +316,7 @@ int audit_file_open(const char *path, const char *node, struct audit_file **out,
     f->node = node;
     f->fd = fd;
     f->torn = ends_within_line(path, fd);
-    pthread_mutex_init(&f->mutex, NULL);
+    pthread_mutex_init(&f->mutex, nullptr);
     buf_init(&f->line, LINE_BYTES);
     int code = worker_start(&options, &f->worker, err);
     if (code != 0) {
@@ -342,7 +342,7 @@ struct buf *audit_file_begin(struct audit_file *f, enum audit_class class)
     f->line_ms = clock_wall_ms();
     if (f->stopped || !has_room(f, class)) {
         count_drop(f, (int)class, f->line_ms);
-        return NULL;
+        return nullptr;
     }
     buf_clear(&f->line);
     put_head(f, &f->line, f->line_ms);

@@ -228,7 +228,7 @@ static void put_keys(struct buf *line, const struct api_call *call,
     case KEYS_DELETE_RANGE: list_range(&k, "delete", scan->prefix, scan->start, scan->end); break;
     case KEYS_READ_SPAN: list_span(&k, "read", q->range.span); break;
     case KEYS_BATCH: list_batch(&k, q->batch.writes); break;
-    case KEYS_TXN: list_txn(&k, q, response->error ? NULL : response->written); break;
+    case KEYS_TXN: list_txn(&k, q, response->error ? nullptr : response->written); break;
     case KEYS_WATCH: list_watch(&k, call); break;
     }
     /* A refusal precedes the check of their number, and a front end only counts those beyond the limit. */
@@ -257,7 +257,7 @@ static void put_auth_change(struct buf *line, const struct auth_change *c,
                                                       [AUTH_TOKEN_ADD] = "token_create",
                                                       [AUTH_TOKEN_REVOKE] = "token_revoke",
                                                       [AUTH_LOGIN] = "login"};
-    static const char *const accesses[] = {NULL, "read", "write", "readwrite"};
+    static const char *const accesses[] = {nullptr, "read", "write", "readwrite"};
     const char *access = accesses[c->access & (AUTH_READ | AUTH_WRITE)];
     struct keys k = {.line = line};
     if (c->action < AUTH_ACTIONS && actions[c->action])
@@ -296,7 +296,7 @@ static void put_mirror_change(struct buf *line, const struct mirror_step *step,
                                                       [MIRROR_SEAL] = "switch",
                                                       [MIRROR_PROMOTE] = "promote",
                                                       [MIRROR_STOP] = "stop"};
-    const struct api_mirror *m = response->error ? NULL : response->mirror;
+    const struct api_mirror *m = response->error ? nullptr : response->mirror;
     const struct digest partner = step->urls.len == 0 && m ? m->side.partner : step->partner;
     char id[HEX128_BYTES];
     audit_word(line, "action", actions[step->kind]);
@@ -334,7 +334,7 @@ static void put_fault(struct buf *line, const struct api_fault *fault)
 static void put_write(struct buf *line, const struct api_request *q,
                       const struct api_response *response)
 {
-    const struct txn_result *first = response->error ? NULL : response->first;
+    const struct txn_result *first = response->error ? nullptr : response->first;
     uint64_t lease = first && q->op == API_LEASE_GRANT ? first->row.lease : q->lease;
     if (lease != 0 && !(q->op == API_ADD && lease == API_LEASE_KEPT))
         audit_id(line, "lease", lease);

@@ -200,7 +200,7 @@ static void applied(void *server, struct api_call *inner, struct api_response *o
         describe(c->inner.outer, &c->change, auth_refusal_of(result), &e);
     else if (result->status != 0)
         describe_refusal(&inner->request, result, &e);
-    response.error = result->status != 0 ? &e : NULL;
+    response.error = result->status != 0 ? &e : nullptr;
     response.auth_change.version = result->version;
     if (result->status == 0 && c->makes_token) {
         response.auth_change.token_id = auth_id_of(result);
@@ -299,7 +299,7 @@ static const char *request_flaw(const struct server *s, const struct api_request
         return "a password must have at most 72 bytes and no NUL, because it is hashed with bcrypt";
     if (sets_password && c->secret.len > 0 && !passwords_is_bcrypt(c->secret))
         return "a hashed password must be a hash of bcrypt";
-    return NULL;
+    return nullptr;
 }
 
 void auth_change_serve(struct server *s, struct api_call *call)
@@ -335,7 +335,7 @@ void auth_change_serve(struct server *s, struct api_call *call)
                q->auth_change.password.data) {
         int code = passwords_hash(s->passwords, q->auth_change.password, hashed, c);
         if (code != ERR_AGAIN)
-            hashed(c, code, NULL);
+            hashed(c, code, nullptr);
     } else {
         propose(c);
     }

@@ -20,7 +20,7 @@ static int check_scan(const struct authority *a, const struct api_request *q)
 {
     struct api_request copy = *q;
     struct scan *scan;
-    if (scan_new(&copy, a->restored, &scan, NULL) != 0)
+    if (scan_new(&copy, a->restored, &scan, nullptr) != 0)
         return 0;
     int code = auth_check_scan(a->auth, q->caller.who, AUTH_READ, &scan->range);
     scan_free(scan);

@@ -53,9 +53,9 @@ static struct authority authority_of(const struct server *s)
                               .restored = server_cursor_salt(s),
                               .closed = dropin_closed(s->member),
                               .joining = joining_lacks_users(s->member),
-                              .has_log = replica != NULL,
+                              .has_log = replica != nullptr,
                               .open_status = guard_has_open_status(s),
-                              .header = replica ? replica_header(replica) : NULL};
+                              .header = replica ? replica_header(replica) : nullptr};
 }
 
 bool guard_is_refusal(int code)
@@ -100,16 +100,16 @@ static struct api_call *wait_end(struct inner_call *wait)
     struct api_call *call = wait->outer;
     mem_free(wait);
     if (call)
-        call->guard.wait = NULL;
+        call->guard.wait = nullptr;
     if (call && call->request.op == API_WATCH)
-        call->request.watch->waiting = NULL;
+        call->request.watch->waiting = nullptr;
     return call;
 }
 
 void guard_cancel(struct api_call *call)
 {
-    call->guard.wait->outer = NULL;
-    call->request.watch->waiting = NULL;
+    call->guard.wait->outer = nullptr;
+    call->request.watch->waiting = nullptr;
     api_finish(call, &(struct api_response){0});
 }
 
@@ -191,7 +191,7 @@ static bool ask_first_shard(struct server *s, struct api_call *call)
 
 static bool has_expired(const struct auth *auth, struct identity who)
 {
-    const struct auth_token *t = who.credential ? auth_token(auth, who.credential) : NULL;
+    const struct auth_token *t = who.credential ? auth_token(auth, who.credential) : nullptr;
     return t && t->expires_ms > 0 && t->expires_ms <= clock_wall_ms();
 }
 
@@ -201,7 +201,7 @@ static int by_token(const struct server *s, struct api_caller *caller, struct er
     const struct auth_token *t = auth_token(member_auth(s->member), c->token);
     uint8_t hash[AUTH_TOKEN_BYTES];
     memcpy(hash, c->secret, sizeof(hash));
-    logins_bind(t && t->login ? s->options.login_key : NULL, hash);
+    logins_bind(t && t->login ? s->options.login_key : nullptr, hash);
     if (!t || !secret_equal(t->hash, hash, AUTH_TOKEN_BYTES))
         return err_set(err, ERR_UNAUTHENTICATED, "the token is unknown, or has been revoked");
     if (t->expires_ms > 0 && t->expires_ms <= clock_wall_ms())
@@ -214,7 +214,7 @@ static bool is_past_fixed_ttl(const struct server *s, struct identity who)
 {
     const struct auth_token *t = s->options.login_ttl_fixed && who.credential
                                      ? auth_token(member_auth(s->member), who.credential)
-                                     : NULL;
+                                     : nullptr;
     return t && t->login && t->created_ms + s->options.login_ttl_ms <= clock_wall_ms();
 }
 
@@ -223,8 +223,9 @@ static int by_used_token(struct server *s, struct api_caller *caller, struct err
 {
     const struct auth *auth = member_auth(s->member);
     int code = by_token(s, caller, err);
-    const struct auth_token *t =
-        code == 0 && s->options.login_ttl_ms > 0 ? auth_token(auth, caller->who.credential) : NULL;
+    const struct auth_token *t = code == 0 && s->options.login_ttl_ms > 0
+                                     ? auth_token(auth, caller->who.credential)
+                                     : nullptr;
     if (!t || !t->login ||
         (s->options.login_ttl_fixed
              ? !is_past_fixed_ttl(s, caller->who)
@@ -256,7 +257,7 @@ static int by_password(struct server *s, struct api_call *call, struct err *err)
         call->guard.verified = true;
         call->guard.password_version = version;
         call->guard.verdict =
-            passwords_verify(s->passwords, caller, version > 0 ? u : NULL, verified, wait);
+            passwords_verify(s->passwords, caller, version > 0 ? u : nullptr, verified, wait);
         if (call->guard.verdict != ERR_AGAIN)
             wait_end(wait);
     }
@@ -314,7 +315,7 @@ static bool passes_gate(const struct server *s, const struct server_visitor *v)
 {
     struct server_visitor strict = *v;
     strict.access = 0;
-    return server_gate(s, &strict, NULL) == 0;
+    return server_gate(s, &strict, nullptr) == 0;
 }
 
 /* A password is not examined, because the verdict would allow guesses that no limit counts. */
@@ -322,9 +323,10 @@ static bool is_known(const struct server *s, struct api_caller *caller)
 {
     const struct auth *auth = member_auth(s->member);
     switch (caller->credentials.proof) {
-    case API_TOKEN: return by_token(s, caller, NULL) == 0;
+    case API_TOKEN: return by_token(s, caller, nullptr) == 0;
     case API_PASSWORD: return passwords_familiar(s->passwords, caller);
-    case API_CERTIFICATE: return auth_user_named(auth, slice_str(caller->credentials.name)) != NULL;
+    case API_CERTIFICATE:
+        return auth_user_named(auth, slice_str(caller->credentials.name)) != nullptr;
     default: return caller->credentials.proof == API_MEMBER_CERTIFICATE;
     }
 }
@@ -352,8 +354,8 @@ static int verify_now(const struct server *s, const struct api_caller *caller)
 {
     const struct auth_user *u =
         auth_user_named(member_auth(s->member), slice_str(caller->credentials.name));
-    return passwords_verify(s->passwords, caller, u && u->password_version > 0 ? u : NULL,
-                            verified_early, NULL);
+    return passwords_verify(s->passwords, caller, u && u->password_version > 0 ? u : nullptr,
+                            verified_early, nullptr);
 }
 
 void server_verify_early(const struct server *s, const struct server_visitor *v, const char *proof)
@@ -515,7 +517,7 @@ static int check_lasting(struct api_call *call, struct err *err)
 
 bool guard_unwanted(struct api_call *call)
 {
-    return call->responder->gone(call) || check_lasting(call, NULL) != 0;
+    return call->responder->gone(call) || check_lasting(call, nullptr) != 0;
 }
 
 bool guard_takes_back(struct server *s, struct api_call *call, const struct api_response *response)

@@ -33,7 +33,7 @@ void metrics_security(const struct server *s, struct samples *out)
         {"raftkv_passwords_waiting", "gauge", "requests that wait for the hash of a password",
          (double)passwords->waiting},
         {"raftkv_audit_enabled", "gauge", "1 if this node has an audit log",
-         s->options.audit != NULL},
+         s->options.audit != nullptr},
         {"raftkv_audit_failing", "gauge", "1 while the audit log cannot be written or reopened",
          audit.failing},
         {"raftkv_audit_queue_bytes", "gauge", "size of the lines that wait for the audit log",

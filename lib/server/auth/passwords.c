@@ -150,12 +150,12 @@ static bool run_jobs(void *self, struct work_list *list)
 static void job_end(struct passwords *p, struct job *j, int code)
 {
     struct waiter *w;
-    while ((w = STAILQ_FIRST(&j->waiters)) != NULL) {
+    while ((w = STAILQ_FIRST(&j->waiters)) != nullptr) {
         STAILQ_REMOVE_HEAD(&j->waiters, link);
         p->stats.waiting--;
         p->stats.failed += code == ERR_UNAUTHENTICATED;
         p->stats.overloaded += code == ERR_OVERLOADED;
-        w->done(w->argument, code, code == 0 && !j->verifies ? j->hash : NULL);
+        w->done(w->argument, code, code == 0 && !j->verifies ? j->hash : nullptr);
         mem_free(w);
     }
     secret_wipe(j, sizeof(*j));
@@ -173,7 +173,7 @@ static struct job *job_take(struct passwords *p)
             return (struct job *)w;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static void job_run(struct passwords *p, struct job *j)
@@ -187,14 +187,14 @@ static void job_computed(struct work *w)
 {
     struct job *j = (struct job *)w, *next;
     struct passwords *p = j->passwords;
-    p->running = NULL;
+    p->running = nullptr;
     p->stats.hashed++;
     if (j->verifies && j->code != ERR_OVERLOADED)
         login_remember(p->limit, &j->attempt, j->code == 0);
     if (j->verifies && j->code == 0)
         login_refund(p->limit, &j->attempt);
     job_end(p, j, p->stopped ? ERR_SHUTTING_DOWN : j->code);
-    while (!p->running && (next = job_take(p)) != NULL) {
+    while (!p->running && (next = job_take(p)) != nullptr) {
         if (clock_now_us() - next->queued_us > WAIT_US_MAX)
             job_end(p, next, ERR_OVERLOADED);
         else
@@ -208,14 +208,14 @@ static struct job *job_add(struct passwords *p, struct slice password, const cha
 {
     enum lane lane = !attempt || attempt->familiar ? LANE_TRUSTED : LANE_STRANGERS;
     if (p->queued[lane] == PASSWORDS_QUEUED_MAX || p->stats.waiting == PASSWORDS_WAITING_MAX)
-        return NULL;
+        return nullptr;
     struct job *j = mem_zalloc(sizeof(*j));
     ASSERT(password.len <= sizeof(j->password));
     j->work.done = job_computed;
     j->passwords = p;
     STAILQ_INIT(&j->waiters);
     j->queued_us = clock_now_us();
-    j->verifies = attempt != NULL;
+    j->verifies = attempt != nullptr;
     if (attempt)
         j->attempt = *attempt;
     j->password_len = password.len;
@@ -244,7 +244,7 @@ static struct job *job_find(const struct passwords *p, const struct login_attemp
         STAILQ_FOREACH(w, &p->lanes[lane], link)
     if (job_decides((struct job *)w, attempt))
         return (struct job *)w;
-    return NULL;
+    return nullptr;
 }
 
 /* `j` may be NULL. */
@@ -325,7 +325,7 @@ bool passwords_familiar(const struct passwords *p, const struct api_caller *call
 int passwords_hash(struct passwords *p, struct slice password, passwords_done *done, void *argument)
 {
     int code = prepare(p);
-    return code != 0 ? code : job_await(p, job_add(p, password, "", NULL), done, argument);
+    return code != 0 ? code : job_await(p, job_add(p, password, "", nullptr), done, argument);
 }
 
 const struct passwords_stats *passwords_stats(const struct passwords *p)
@@ -352,12 +352,12 @@ void passwords_use_bcrypt(struct passwords *p, unsigned cost)
 void passwords_stop(struct passwords *p)
 {
     p->stopped = true;
-    for (struct job *j; (j = job_take(p)) != NULL;)
+    for (struct job *j; (j = job_take(p)) != nullptr;)
         job_end(p, j, ERR_SHUTTING_DOWN);
     worker_stop(p->worker);
-    p->worker = NULL;
+    p->worker = nullptr;
     done_queue_free(p->finished);
-    p->finished = NULL;
+    p->finished = nullptr;
 }
 
 void passwords_free(struct passwords *p)

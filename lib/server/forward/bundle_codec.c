@@ -101,7 +101,7 @@ bool bundle_write_next(struct slice *rest, struct api_request *q, struct command
     struct slice after = *rest, encoded;
     unsigned flags;
     if (!item_next(&after, &flags, &encoded) || flags > ETCD_LIMITS ||
-        encoded.len > BUNDLE_WRITE_BYTES || command_decode(encoded, storage, NULL) != 0 ||
+        encoded.len > BUNDLE_WRITE_BYTES || command_decode(encoded, storage, nullptr) != 0 ||
         storage->seq > API_NUMBER_MAX || !bundle_admits(storage) || !request_of(storage, q))
         return false;
     q->etcd_limits = flags == ETCD_LIMITS;
@@ -119,7 +119,7 @@ static bool result_encode(const struct api_response *r, struct buf *out)
     if (r->error) {
         const struct api_response error = {r->error, .index = r->index, .replayed = r->replayed};
         return buf_append_byte(out, FAILED) == 0 &&
-               shard_response_encode(&any_write, &error, slice_of(NULL, 0), out);
+               shard_response_encode(&any_write, &error, slice_of(nullptr, 0), out);
     }
     le64enc(head + 1, r->index);
     return buf_append(out, head, sizeof(head)) == 0 && command_reply_encode(r, out) == 0;
@@ -161,7 +161,8 @@ bool bundle_result_decode(const struct api_request *q, struct slice result,
     memset(out, 0, sizeof(*out));
     if (result.len < WRITTEN_BYTES || result.data[0] != WRITTEN)
         return false;
-    const struct slice steps = q->op == API_COMMAND ? q->command.command->steps : slice_of(NULL, 0);
+    const struct slice steps =
+        q->op == API_COMMAND ? q->command.command->steps : slice_of(nullptr, 0);
     r->index = le64dec(result.data + 1);
     if (command_reply_decode(slice_of(result.data + WRITTEN_BYTES, result.len - WRITTEN_BYTES),
                              steps, &out->written, r) != 0)

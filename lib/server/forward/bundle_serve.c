@@ -33,7 +33,7 @@ static bool done(struct api_call *call, const struct api_response *response)
 {
     struct served_write *w = (struct served_write *)call;
     struct served *b = w->bundle;
-    bundle_result_append(w->position, bundle_excludes(&w->command, response) ? NULL : response,
+    bundle_result_append(w->position, bundle_excludes(&w->command, response) ? nullptr : response,
                          &b->reply);
     mem_free(w);
     release(b);

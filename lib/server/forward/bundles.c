@@ -81,7 +81,7 @@ static void send_all(void *bundles)
     struct bundles *all = bundles;
     struct server *s = all->server;
     struct bundle *b;
-    while ((b = TAILQ_FIRST(&all->unsent)) != NULL) {
+    while ((b = TAILQ_FIRST(&all->unsent)) != nullptr) {
         const struct member_address *leader = member_leader(s->member);
         TAILQ_REMOVE(&all->unsent, b, link);
         all->in_flight++;
@@ -91,7 +91,7 @@ static void send_all(void *bundles)
             s->host.link.send(s->host.link.self, &b->attempt, leader);
             buf_release(&b->body);
         } else {
-            ended(&b->attempt, &withheld, NULL);
+            ended(&b->attempt, &withheld, nullptr);
         }
     }
 }
@@ -148,10 +148,10 @@ struct link_call *bundles_add(struct bundles *all, const struct forward_item *it
                               struct server_attempt *attempt)
 {
     if (!may_share(all->server, item, attempt))
-        return NULL;
+        return nullptr;
     const struct command command = command_of(attempt->request);
     if (!bundle_admits(&command))
-        return NULL;
+        return nullptr;
     struct bundle *b = bundle_for(all, item, attempt, command_need(&command));
     if (attempt->timeout_ms < b->attempt.timeout_ms) {
         b->attempt.timeout_ms = attempt->timeout_ms;

@@ -47,7 +47,7 @@ static void fail(void *server, struct forward_item *item, const struct replica_a
     struct server *s = server;
     struct forward *f = (struct forward *)item;
     struct api_error e;
-    turns_forward_ends(s->turns, &f->flight, NULL);
+    turns_forward_ends(s->turns, &f->flight, nullptr);
     s->forward_failed++;
     s->timeouts += timed_out;
     if (item->kind == FORWARD_QUERY) {
@@ -187,7 +187,7 @@ static void submit(struct server *s, struct api_call *call, const struct forward
     struct err err;
     *f = (struct forward){.server = s, .call = call, .flight = flight};
     if (forwarder_submit(s->forwarder, &f->item, request, &view, &err) != 0) {
-        turns_forward_ends(s->turns, &flight, NULL);
+        turns_forward_ends(s->turns, &flight, nullptr);
         mem_free(f);
         api_refuse_err(call, &err);
         return;
@@ -256,5 +256,5 @@ void forward_stop(struct server *s)
 {
     bundles_stop(s->bundles);
     forwarder_free(s->forwarder, clock_now_us());
-    s->forwarder = NULL;
+    s->forwarder = nullptr;
 }

@@ -61,7 +61,7 @@ static int evaluate_page(struct kv_read *r, struct state *state, struct err *err
     struct lookup_read *l = r->query;
     struct buf next, text, row_cursor;
     buf_init(&row_cursor, INDEX_CURSOR_BYTES);
-    l->query.row_cursor = r->segment ? &row_cursor : NULL;
+    l->query.row_cursor = r->segment ? &row_cursor : nullptr;
     buf_init(&next, INDEX_CURSOR_BYTES);
     buf_init(&text, LIMIT_CURSOR_BYTES);
     l->rows = 0;
@@ -70,10 +70,11 @@ static int evaluate_page(struct kv_read *r, struct state *state, struct err *err
     code = code ? code : state_index_page(state, &l->query, page_row, r, &next, err);
     if (code == 0 && next.len > 0)
         code = lookup_cursor_encode(&l->query, l->restored, slice_of(next.data, next.len), &text);
-    const struct api_page_end end = {
-        .next = text.len > 0 ? (const char *)text.data : NULL, .index = r->seen, .rows = l->rows};
+    const struct api_page_end end = {.next = text.len > 0 ? (const char *)text.data : nullptr,
+                                     .index = r->seen,
+                                     .rows = l->rows};
     code = code ? code : r->encoder->page_end(&end, &r->body);
-    l->query.row_cursor = NULL;
+    l->query.row_cursor = nullptr;
     buf_release(&row_cursor);
     buf_release(&next);
     buf_release(&text);
@@ -115,7 +116,7 @@ static int check_arguments(const struct api_request *q, struct err *err)
                           : a->end.data       ? "end"
                           : a->digest         ? "digest"
                           : a->delimiter.data ? "delimiter"
-                                              : NULL;
+                                              : nullptr;
     if (!a->index.data && !cursor_is_lookup(a->cursor))
         return err_set(err, ERR_BAD_REQUEST, "'eq', 'gt', 'gte', 'lt' and 'lte' need 'index'");
     if (a->index.data && a->index.len == 0)

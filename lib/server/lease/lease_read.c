@@ -142,7 +142,7 @@ static int evaluate(struct kv_read *r, struct state *state, struct err *err)
 static void respond(struct kv_read *r, struct api_response *response)
 {
     struct lease_query *query = r->query;
-    query->page.next = query->cursor.len > 0 ? (const char *)query->cursor.data : NULL;
+    query->page.next = query->cursor.len > 0 ? (const char *)query->cursor.data : nullptr;
     response->leases = &query->page;
 }
 

@@ -129,7 +129,7 @@ static void report_failure(struct waiter *w, const struct api_error *e)
         e = &unknown;
     }
     api_finish_error(w->txn.inner.outer, e);
-    w->txn.inner.outer = NULL;
+    w->txn.inner.outer = nullptr;
 }
 
 static void fail(struct locks *l, struct waiter *w, int code, const char *why)
@@ -184,7 +184,7 @@ static bool client_gone(const struct waiter *w)
 
 static struct slice key_of(const struct waiter *w)
 {
-    struct slice rest = w->txn.command.steps, key = {NULL, 0};
+    struct slice rest = w->txn.command.steps, key = {nullptr, 0};
     for (struct txn_step step; txn_step_next(&rest, &step);)
         key = step.key; /* the last step is the put */
     return key;
@@ -439,7 +439,7 @@ static void make_ready(struct locks *l, struct waiter *w)
 static void start_ready(struct locks *l)
 {
     struct waiter *w;
-    while ((w = TAILQ_FIRST(&l->ready)) != NULL) {
+    while ((w = TAILQ_FIRST(&l->ready)) != nullptr) {
         TAILQ_REMOVE(&l->ready, w, ready_link);
         attempt(l, w);
     }

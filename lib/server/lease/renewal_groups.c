@@ -39,7 +39,7 @@ static void group_free(struct group *g)
 static void propose_each(struct server *s, struct group *g)
 {
     for (unsigned i = 0; i < g->count; i++)
-        kv_write_in_turn(s, &(struct turn){g->calls[i], TURN_NONE, g->earliest_us, false}, NULL);
+        kv_write_in_turn(s, &(struct turn){g->calls[i], TURN_NONE, g->earliest_us, false}, nullptr);
 }
 
 /* Returns whether the group has had no effect, for a reason that need not hold for each of its leases. */
@@ -89,11 +89,11 @@ static void propose(struct server *s, struct group *g)
     g->command =
         (struct command){.op = COMMAND_TXN, .steps = slice_of(g->steps.data, g->steps.len)};
     inner_call_init(&g->inner, s, g->calls[0], API_COMMAND, ended);
-    g->inner.outer = NULL;   /* it does not end with any one client */
-    q->caller.member = true; /* so it is never forwarded or redirected */
+    g->inner.outer = nullptr; /* it does not end with any one client */
+    q->caller.member = true;  /* so it is never forwarded or redirected */
     q->command.command = &g->command;
     q->command.counted_as = API_COMMAND;
-    kv_write_in_turn(s, &(struct turn){&g->inner.call, TURN_NONE, g->earliest_us, false}, NULL);
+    kv_write_in_turn(s, &(struct turn){&g->inner.call, TURN_NONE, g->earliest_us, false}, nullptr);
 }
 
 static void propose_all(void *groups)
@@ -102,7 +102,7 @@ static void propose_all(void *groups)
     struct group *g;
     if (!member_replica(all->server->member))
         renewal_groups_stop(all);
-    while ((g = TAILQ_FIRST(&all->open)) != NULL) {
+    while ((g = TAILQ_FIRST(&all->open)) != nullptr) {
         TAILQ_REMOVE(&all->open, g, link);
         if (g->count > 1) {
             propose(all->server, g);
@@ -177,7 +177,7 @@ struct renewal_groups *renewal_groups_new(struct server *s)
 void renewal_groups_stop(struct renewal_groups *all)
 {
     struct group *g;
-    while ((g = TAILQ_FIRST(&all->open)) != NULL) {
+    while ((g = TAILQ_FIRST(&all->open)) != nullptr) {
         TAILQ_REMOVE(&all->open, g, link);
         for (unsigned i = 0; i < g->count; i++)
             kv_write_refuse(all->server, g->calls[i], ERR_SHUTTING_DOWN,

@@ -116,7 +116,7 @@ static void advance(struct renewals *r, struct renewal_ticket *t)
         take_place(r, level, q, t);
     }
     if (t->queue)
-        move_to(r, t, NULL);
+        move_to(r, t, nullptr);
     kv_write(r->server, t->call);
 }
 
@@ -152,7 +152,7 @@ static void give_back(struct renewals *r, enum level level, struct quota *q)
 void renewals_end(struct renewals *r, struct renewal_ticket *t)
 {
     if (t->queue)
-        move_to(r, t, NULL);
+        move_to(r, t, nullptr);
     for (enum level level = 0; level < LEVELS; level++)
         if (t->held[level])
             give_back(r, level, t->held[level]);

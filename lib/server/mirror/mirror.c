@@ -146,7 +146,7 @@ static void load(struct mover *m, uint64_t now_us)
     }
     const struct api_call call = own_call(m, API_MIRROR_STATUS, loaded);
     m->loading = true;
-    mover_read(m->server, mem_dup(&call, sizeof(call)), NULL);
+    mover_read(m->server, mem_dup(&call, sizeof(call)), nullptr);
     mover_wake(m, 0); /* the replica has had its turn in this iteration */
 }
 
@@ -162,7 +162,7 @@ static void step_ended(void *server, struct api_call *call, struct api_response 
 {
     struct mover *m = ((struct server *)server)->mover;
     struct step_call *c = (struct step_call *)call;
-    const struct api_error *e = response->written ? NULL : response->error;
+    const struct api_error *e = response->written ? nullptr : response->error;
     ASSERT(e || response->written);
     m->steps--;
     if (c->ended)
@@ -263,7 +263,7 @@ void mover_step(struct mover *m, const struct mirror_step *step, mover_step_ende
 {
     static const struct read_kind kind = {evaluate_cost, respond_cost, mem_free, .any_role = true};
     if (!needs_reserve(m, step)) {
-        propose(m, step, 0, NULL, ended, argument);
+        propose(m, step, 0, nullptr, ended, argument);
         return;
     }
     struct page_read *read = mem_alloc(sizeof(*read) + step->page.len);
@@ -285,7 +285,7 @@ int mover_promote(struct mover *m, kv_version above, mover_step_ended *ended, st
     int code =
         mirror_plan_promotion(&step, state_format(h), mine > theirs ? mine : theirs, &wall_ms, err);
     if (code == 0)
-        propose(m, &step, wall_ms, NULL, ended, 0);
+        propose(m, &step, wall_ms, nullptr, ended, 0);
     else
         err_prefix(err, "not promoted");
     return code;
@@ -300,7 +300,7 @@ static void thaw_if_due(struct mover *m, uint64_t now_us)
     if (now_us >= m->thaw_us) {
         m->thaw_us = now_us + THAW_RETRY_US;
         mover_step(m, &(struct mirror_step){MIRROR_THAW, m->record.side.revision, .parted = 0},
-                   NULL, 0);
+                   nullptr, 0);
     }
     mover_wake(m, m->thaw_us);
 }

@@ -42,7 +42,7 @@ static const char *breakage(const struct mover *m)
         return "the keys have changed hands since this cluster last followed them; start the "
                "mirror "
                "again with an empty standby";
-    return NULL;
+    return nullptr;
 }
 
 static void describe_problem(const struct mover *m, struct api_mirror *out)
@@ -51,7 +51,7 @@ static void describe_problem(const struct mover *m, struct api_mirror *out)
     const char *broken = breakage(m);
     bool silent = out->silent_ms >= MIRROR_SILENT_US / 1000;
     bool follows = !mirror_owns(out->side.role);
-    out->broken = broken != NULL;
+    out->broken = broken != nullptr;
     if (broken)
         snprintf(out->problem, sizeof(out->problem), "%s", broken);
     else if (silent)
@@ -175,7 +175,7 @@ static int judge_promotion(const struct mover *m, const struct api_mirror *now, 
 static int judge_schemes(const struct mover *m, struct slice urls, struct err *err)
 {
     const struct member_options *o = member_options(m->server->member);
-    const bool tls = o->etcd ? url_is_tls(o->advertise) : o->tls != NULL;
+    const bool tls = o->etcd ? url_is_tls(o->advertise) : o->tls != nullptr;
     char list[MIRROR_URLS_BYTES];
     if (urls.len == 0 || o->tls_transition)
         return 0;
@@ -214,7 +214,7 @@ static void end_change(struct mover *m, const struct api_error *e)
 {
     struct api_call *call = m->change.call;
     struct api_mirror now;
-    m->change.call = NULL;
+    m->change.call = nullptr;
     mirror_describe(m->server, &now);
     api_finish(call, &(struct api_response){.error = e, .mirror = &now});
 }
@@ -274,7 +274,7 @@ static void await_change(struct mover *m, bool late)
     bool given = mine->epoch > m->change.epoch, current = mover_is_current(m);
     if (current &&
         (!switches || (given && m->watch.heard_us > 0 && mirror_is_source(theirs->role))))
-        end_change(m, NULL);
+        end_change(m, nullptr);
     else if (current && !given && mine->role != MIRROR_SEALED)
         fail(m, ERR_CONFLICT, OUTCOME_NOT_APPLIED,
              mine->role == MIRROR_SOURCE

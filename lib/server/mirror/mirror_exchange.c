@@ -30,7 +30,7 @@ static void introduce(const struct mover *m, struct mirror_message *out,
 {
     const struct member *member = m->server->member;
     const struct membership *all = replica_membership(member_replica(member));
-    const struct member_address *leader = m->term > 0 ? NULL : member_leader(member);
+    const struct member_address *leader = m->term > 0 ? nullptr : member_leader(member);
     size_t len = leader ? (size_t)snprintf(urls, MIRROR_URLS_BYTES, "%s", leader->url) : 0;
     for (uint32_t i = 0; i < all->configuration.count && !leader; i++) {
         const struct member_address *one = member_address_of(member, all->addresses[i].id);
@@ -91,7 +91,7 @@ static void hear(struct mover *m, const struct mirror_message *message)
         slice_compare(message->urls, slice_str(m->record.urls)) != 0)
         step = (struct mirror_step){MIRROR_ADDRESS, mine->revision, .urls = message->urls};
     if (step.kind != MIRROR_NO_STEP && m->steps == 0 && mover_is_current(m))
-        mover_step(m, &step, NULL, 0);
+        mover_step(m, &step, nullptr, 0);
 }
 
 /* ---- answering ---- */
@@ -216,7 +216,7 @@ static void take_page(struct mover *m, const struct mirror_message *reply)
         mover_step(m, &(struct mirror_step){MIRROR_IMPORT, m->asked_revision, .page = reply->page},
                    imported, facts.current ? m->asked_us : 0);
     else
-        imported(m, 0, NULL, facts.current ? m->asked_us : 0);
+        imported(m, 0, nullptr, facts.current ? m->asked_us : 0);
 }
 
 static void answered(void *mover, const struct link_reply *answer)

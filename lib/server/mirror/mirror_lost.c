@@ -81,7 +81,7 @@ static void respond(struct kv_read *r, struct api_response *response)
 {
     struct lost *l = r->query;
     l->page.events = &r->body;
-    l->page.next = l->more ? (const char *)l->next.data : NULL;
+    l->page.next = l->more ? (const char *)l->next.data : nullptr;
     response->lost = &l->page;
 }
 

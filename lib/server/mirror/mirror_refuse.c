@@ -82,7 +82,7 @@ bool mirror_explain(const struct server *s, const struct api_error *e, struct ap
         snprintf(out->message, sizeof(out->message), MIRROR_MOVING);
         return true;
     }
-    out->primary = urls[0] ? urls : NULL;
+    out->primary = urls[0] ? urls : nullptr;
     snprintf(out->message, sizeof(out->message), "%s; use the other cluster%s%.*s",
              role == MIRROR_DEPOSED
                  ? "this cluster has stopped serving, because its standby has been promoted"
@@ -115,7 +115,7 @@ bool mirror_leaves_to_primary(const struct server *s, const struct api_request *
                               const struct api_error *e, struct api_error *out)
 {
     if (!guard_is_refusal(e->code) || q->caller.credentials.proof == API_NO_PROOF ||
-        server_primary(s, NULL) || server_shards(s)->detached || shards_lack_users(s) ||
+        server_primary(s, nullptr) || server_shards(s)->detached || shards_lack_users(s) ||
         !needs_primary(q))
         return false;
     api_error_set(out, ERR_STANDBY, e->outcome,

@@ -60,9 +60,9 @@ struct api_call shards_own_call(struct shards *h, enum api_op op, api_finisher *
 /* A place is taken over only once no message to its former cluster is in flight. */
 struct shard_peer *shards_peer(struct shards *h, struct digest id)
 {
-    struct shard_peer *unused = NULL;
+    struct shard_peer *unused = nullptr;
     if (h->map->revision == 0 || !shard_cluster_of(h->map, id))
-        return NULL;
+        return nullptr;
     for (struct shard_peer *p = h->peers; p < h->peers + SHARD_CLUSTERS_MAX; p++) {
         if (digest_equal(p->id, id))
             return p;
@@ -198,7 +198,7 @@ static void load(struct shards *h, uint64_t now_us)
         return;
     const struct api_call call = shards_own_call(h, API_SHARDS, loaded);
     h->loading = true;
-    shards_read(h->server, mem_dup(&call, sizeof(call)), API_STALE, NULL);
+    shards_read(h->server, mem_dup(&call, sizeof(call)), API_STALE, nullptr);
 }
 
 /* ---- steps ---- */
@@ -221,7 +221,7 @@ static void step_ended(void *server, struct api_call *call, struct api_response 
         h->step_us = clock_now_us() + PAUSE_US;
     if (c->ended)
         c->ended(h, judged ? (enum shard_refusal)result->batch_existed[0] : SHARD_LATE,
-                 judged ? NULL : response->error, c->argument);
+                 judged ? nullptr : response->error, c->argument);
     shards_wake(h, 0);
     mem_free(c);
 }
@@ -275,7 +275,7 @@ static void propose(struct shards *h, const struct shard_step *step, const uint6
 void shards_step(struct shards *h, const struct shard_step *step, shard_step_ended *ended,
                  void *argument)
 {
-    propose(h, step, NULL, ended, argument);
+    propose(h, step, nullptr, ended, argument);
 }
 
 /* ---- purging ---- */
@@ -301,7 +301,7 @@ static void respond_cost(struct kv_read *r, struct api_response *response)
     struct shards *h = r->request.server->shards;
     (void)response;
     if (!h->stopped && h->map->move.state == MOVE_PURGING)
-        propose(h, &(struct shard_step){.kind = SHARD_PURGE}, r->query, purged, NULL);
+        propose(h, &(struct shard_step){.kind = SHARD_PURGE}, r->query, purged, nullptr);
 }
 
 static void measured(void *server, struct api_call *call, struct api_response *response)
@@ -319,7 +319,7 @@ static void purge(struct shards *h)
 {
     static const struct read_kind kind = {evaluate_cost, respond_cost, mem_free, .any_role = true};
     if (!h->watch.measures_purge) {
-        shards_step(h, &(struct shard_step){.kind = SHARD_PURGE}, purged, NULL);
+        shards_step(h, &(struct shard_step){.kind = SHARD_PURGE}, purged, nullptr);
         return;
     }
     struct api_call call = shards_own_call(h, API_SHARDS, measured);
@@ -342,7 +342,7 @@ static void record_addresses(struct shards *h, uint64_t now_us)
     if (now_us < h->step_us)
         shards_wake(h, h->step_us);
     else
-        shards_step(h, &(struct shard_step){SHARD_ADDRESS, .own_urls = urls}, NULL, NULL);
+        shards_step(h, &(struct shard_step){SHARD_ADDRESS, .own_urls = urls}, nullptr, nullptr);
 }
 
 /* The steps of a move that need no word from another cluster. */
@@ -361,7 +361,7 @@ static void take_own_step(struct shards *h, uint64_t now_us)
         h->watch.seal_us = now_us + RESEAL_US;
         h->watch.thawed_pages = h->watch.pages;
         shards_step(h, &(struct shard_step){SHARD_THAW, .id = move->id, .sealed = move->sealed},
-                    NULL, NULL);
+                    nullptr, nullptr);
     }
 }
 

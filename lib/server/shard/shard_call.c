@@ -14,7 +14,7 @@ static bool done(struct api_call *call, const struct api_response *response)
     struct served *c = (struct served *)call;
     const struct server *s = call->server;
     const struct member_address *leader =
-        member_replica(s->member) ? member_leader(s->member) : NULL;
+        member_replica(s->member) ? member_leader(s->member) : nullptr;
     struct api_error e;
     struct buf body;
     buf_init(&body, SHARD_CALL_BYTES_MAX);
@@ -27,7 +27,7 @@ static bool done(struct api_call *call, const struct api_response *response)
             SHARD_CALL_BYTES_MAX >> 20);
         buf_clear(&body);
         shard_response_encode(&call->request, &(struct api_response){.error = &e},
-                              slice_of(NULL, 0), &body);
+                              slice_of(nullptr, 0), &body);
     }
     api_finish(c->outer, &(struct api_response){.page = &body});
     buf_release(&body);

@@ -64,8 +64,8 @@ static bool has_other_scheme(struct slice urls, bool tls, char url[LIMIT_URL_BYT
  * it receives the users of its store, because its members would then refuse each other. */
 static int judge_tls(const struct server *s, const struct shard_step *step, struct err *err)
 {
-    bool tls = member_options(s->member)->tls != NULL;
-    const char *flaw = tls ? member_tls_flaw(s->member) : NULL;
+    bool tls = member_options(s->member)->tls != nullptr;
+    const char *flaw = tls ? member_tls_flaw(s->member) : nullptr;
     char url[LIMIT_URL_BYTES + 1];
     if (step->kind != SHARD_OFFER && step->kind != SHARD_EXPECT)
         return 0;
@@ -135,7 +135,7 @@ static const char *flaw_of(const struct shard_step *step, struct digest named)
     if (step->kind == SHARD_ADOPT && !digest_equal(named, step->self))
         return "'cluster' must be the present id of this cluster; see GET /status";
     if (shard_step_valid(step) && (step->kind <= SHARD_CANCEL || step->kind == SHARD_DISABLE))
-        return NULL;
+        return nullptr;
     if (digest_equal(step->self, step->partner))
         return "the source and the target are the same cluster";
     return "'end' must be above 'start', and 'id' must be that of the source's move";
@@ -187,7 +187,7 @@ void shard_change_serve(struct server *s, struct api_call *call)
              !state_has(shards_header(s->shards), FEATURE_SHARDING_ENDS))
         api_refuse(call, ERR_UPGRADE_PENDING, "this needs data format 6; run 'raftkv-ctl upgrade'");
     else if (!current)
-        taken(s->shards, SHARD_OUTDATED, NULL, call);
+        taken(s->shards, SHARD_OUTDATED, nullptr, call);
     else if (judge_tls(s, &step, &err) != 0)
         refuse_for_good(call, &err);
     else if (leader && leader->id != member_id(s->member) && !call->request.caller.shard)

@@ -26,7 +26,7 @@ static struct slice take(struct codec *c, uint64_t len)
 {
     c->failed |= len > c->in.len;
     if (c->failed)
-        return slice_of(NULL, 0);
+        return slice_of(nullptr, 0);
     c->in = slice_of(c->in.data + len, c->in.len - len);
     return slice_of(c->in.data - len, len);
 }
@@ -54,7 +54,7 @@ static void string(struct codec *c, struct slice *s, size_t most)
 {
     uint64_t given = number(c, s->data ? s->len + 1 : 0, most + 1);
     if (!c->out)
-        *s = given > 0 ? take(c, given - 1) : slice_of(NULL, 0);
+        *s = given > 0 ? take(c, given - 1) : slice_of(nullptr, 0);
     else if (given > 1)
         c->failed |= buf_append(c->out, s->data, s->len) != 0;
 }
@@ -112,7 +112,7 @@ static void scan_arguments(struct codec *c, struct api_scan *scan)
     string(c, &scan->index, LIMIT_KEY_BYTES);
     for (size_t i = 0; i < INDEX_BOUNDS; i++)
         string(c, &scan->bounds[i], LIMIT_VALUE_BYTES_CEILING);
-    if (has_tail(c, scan->delimiter.data != NULL)) {
+    if (has_tail(c, scan->delimiter.data != nullptr)) {
         string(c, &scan->delimiter, LIMIT_KEY_BYTES);
         c->failed |= !scan->delimiter.data;
     }
@@ -195,7 +195,7 @@ static void arguments(struct codec *c, struct api_request *q)
         string(c, &q->batch.writes, LIMIT_ENTRY_BYTES);
         FIELD(c, q->batch.count, LIMIT_BATCH_WRITES);
         c->failed |= command_flaw(&(struct command){COMMAND_BATCH, .write_count = q->batch.count,
-                                                    .writes = q->batch.writes}) != NULL;
+                                                    .writes = q->batch.writes}) != nullptr;
         break;
     case ARGUMENTS_TXN:
         string(c, &q->txn.encoded, TXN_BYTES_MAX);
@@ -295,14 +295,14 @@ static bool optional(struct codec *c, const void *object, void *storage, size_t 
 {
     if (c->out && object)
         memcpy(storage, object, bytes);
-    return number(c, object != NULL, 1);
+    return number(c, object != nullptr, 1);
 }
 
 /* The response's reader may take over the buffer, so that is a copy. */
 static void rows(struct codec *c, struct buf **b)
 {
-    struct slice bytes =
-        *b ? slice_of((*b)->data ? (*b)->data : (const uint8_t *)"", (*b)->len) : slice_of(NULL, 0);
+    struct slice bytes = *b ? slice_of((*b)->data ? (*b)->data : (const uint8_t *)"", (*b)->len)
+                            : slice_of(nullptr, 0);
     string(c, &bytes, SHARD_CALL_BYTES_MAX);
     if (c->out || !bytes.data)
         return;
@@ -337,7 +337,7 @@ static void error(struct codec *c, struct api_error *e)
         FLAG(c, found[i].held);
         FLAG(c, found[i].fence);
     }
-    e->found = e->found_count > 0 ? found : NULL;
+    e->found = e->found_count > 0 ? found : nullptr;
     if (!optional(c, e->owner, owner, sizeof(*owner)))
         return;
     e->owner = owner;

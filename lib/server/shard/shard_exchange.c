@@ -96,7 +96,7 @@ static bool follow_partner(struct shards *h, struct exchange *x)
         step = shard_failure_step(&mine->map->move, &x->failure);
     if (step.kind == SHARD_NO_STEP || (step.kind == SHARD_SEAL && !may_seal(&h->watch, now_us)))
         return x->peer && shards_reclaim(h, mine->map, theirs->map); /* only upon a reply */
-    shards_step(h, &step, NULL, NULL);
+    shards_step(h, &step, nullptr, nullptr);
     return true;
 }
 
@@ -109,7 +109,7 @@ static void learn(struct shards *h, struct exchange *x)
         shard_map_append(&encoded, x->their_map);
         shards_step(h,
                     &(struct shard_step){SHARD_LEARN, .data = slice_of(encoded.data, encoded.len)},
-                    NULL, NULL);
+                    nullptr, nullptr);
         buf_release(&encoded);
     }
 }
@@ -365,7 +365,7 @@ static void send_side(void *server, struct api_call *call, struct api_response *
     struct exchange *x = (struct exchange *)call;
     struct shard_peer *p = x->peer;
     const struct shard_cluster *known =
-        response->error ? NULL : shard_cluster_of(x->mine.map, p->id);
+        response->error ? nullptr : shard_cluster_of(x->mine.map, p->id);
     char cluster[HEX128_BYTES];
     struct buf body;
     if (!known || s->shards->term == 0) {
@@ -405,7 +405,7 @@ void shards_ask(struct shards *h, uint64_t now_us)
 {
     for (uint32_t i = 0; i < h->map->cluster_count; i++) {
         const struct digest id = h->map->clusters[i].id;
-        struct shard_peer *p = digest_equal(id, h->map->self) ? NULL : shards_peer(h, id);
+        struct shard_peer *p = digest_equal(id, h->map->self) ? nullptr : shards_peer(h, id);
         if (!p || p->asking)
             continue;
         if (now_us >= p->ask_us) {

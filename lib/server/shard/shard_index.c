@@ -114,7 +114,7 @@ static void cut_at(struct gathering *g, struct slice cursor)
 static void merge(struct gathering *g, struct slice more)
 {
     struct pairs sides[] = {{.rest = bytes_of(&g->rows)}, {.rest = more}};
-    struct slice last = {NULL, 0};
+    struct slice last = {nullptr, 0};
     struct buf merged;
     uint64_t bytes = 0;
     buf_init(&merged, MERGED_BYTES);
@@ -147,7 +147,7 @@ static int take_page(struct gathering *g, struct slice page)
     if (!shard_page_split(page, &rows, &page_end))
         return ERR_CORRUPT;
     int code = page_end.next
-                   ? lookup_cursor_decode(slice_str(page_end.next), 0, &next, &storage, NULL)
+                   ? lookup_cursor_decode(slice_str(page_end.next), 0, &next, &storage, nullptr)
                    : 0;
     cut_at(g, next.cursor);
     merge(g, rows);
@@ -165,7 +165,7 @@ static int encode_page(struct gathering *g, struct buf *out)
     for (next_pair(&p); p.mark.value.len > 0; next_pair(&p))
         row_append(&rows, &p.row);
     int code = g->cut.len > 0 ? lookup_cursor_encode(&g->query, 0, bytes_of(&g->cut), &text) : 0;
-    const struct api_page_end page_end = {.next = text.len > 0 ? (const char *)text.data : NULL,
+    const struct api_page_end page_end = {.next = text.len > 0 ? (const char *)text.data : nullptr,
                                           .index = s->site->applied(s->site),
                                           .rows = g->count};
     code = code ? code
@@ -186,7 +186,7 @@ static void paged(void *gathering, const struct api_response *response, struct d
     if (response->error || take_page(g, bytes_of(response->page)) != 0)
         end(g, (struct api_response){.error = response->error ? response->error : &malformed});
     else if (!ask_next(g, response))
-        end(g, (struct api_response){.error = encode_page(g, &page) != 0 ? &malformed : NULL,
+        end(g, (struct api_response){.error = encode_page(g, &page) != 0 ? &malformed : nullptr,
                                      .page = &page});
     buf_release(&page);
 }
@@ -198,14 +198,14 @@ void walk_lookup(struct shards *h, struct api_call *call)
     struct gathering *g = gathering_new(h, call, q->op == API_COUNT ? counted : paged);
     struct state_scan limits;
     struct buf storage = {0};
-    scan_limits(q, &limits, NULL);
+    scan_limits(q, &limits, nullptr);
     g->query = (struct index_query){.reverse = q->scan.reverse == API_YES,
                                     .keys_only = q->scan.keys_only == API_YES,
                                     .limit = limits.limit,
                                     .bytes_max = limits.bytes_max};
     if (q->scan.cursor.data)
-        lookup_cursor_decode(q->scan.cursor, 0, &g->query, &storage, NULL);
-    g->query.cursor = slice_of(NULL, 0);
+        lookup_cursor_decode(q->scan.cursor, 0, &g->query, &storage, nullptr);
+    g->query.cursor = slice_of(nullptr, 0);
     buf_release(&storage);
     ask(g);
 }
@@ -238,7 +238,7 @@ static bool is_new_shard(struct gathering *g, struct digest owner)
 static void keep_first(struct gathering *g, const struct api_response *response)
 {
     const struct api_response *kept = &g->decoded.response;
-    shard_response_encode(&g->call->request, response, slice_of(NULL, 0), &g->first);
+    shard_response_encode(&g->call->request, response, slice_of(nullptr, 0), &g->first);
     shard_response_decode(&g->call->request, bytes_of(&g->first), &g->decoded);
     for (; g->count < kept->indexes.count && g->count < INDEXES_MAX; g->count++)
         g->list[g->count] = kept->indexes.list[g->count];

@@ -81,7 +81,7 @@ bool shards_reclaim(struct shards *h, const struct shard_map *mine, const struct
     if (takes) {
         log_warn("range reclaimed", "target=%s what=\"the target has dropped its copy\"",
                  hex128(target->self, id));
-        shards_step(h, &step, NULL, NULL);
+        shards_step(h, &step, nullptr, nullptr);
     }
     buf_release(&data);
     return takes;

@@ -75,7 +75,7 @@ int shard_clip_scan(struct kv_read *r, struct state *state, struct state_scan *r
                                                    : shard_row_of(reach.map, keys->low));
         bool cut = range->reverse ? slice_compare(run.low, keys->low) > 0
                                   : run.high.len > 0 && key_range_has(*keys, run.high);
-        shard_border_set(&scan->border, !cut             ? slice_of(NULL, 0)
+        shard_border_set(&scan->border, !cut             ? slice_of(nullptr, 0)
                                         : range->reverse ? run.low
                                                          : run.high);
     }
@@ -117,7 +117,7 @@ static void respond_sync(struct kv_read *r, struct api_response *response)
 
 static void respond_find(struct kv_read *r, struct api_response *response)
 {
-    response->page = r->row.lease ? &r->body : NULL;
+    response->page = r->row.lease ? &r->body : nullptr;
 }
 
 void shard_sync_serve(struct server *s, struct api_call *call)

@@ -19,7 +19,7 @@ void scan_bounds_set(struct scan_bounds *out, const struct state_scan *scan)
 {
     uint8_t space[LIMIT_KEY_BYTES];
     const struct slice ends[] = {prefix_end(scan->prefix, space), scan->end,
-                                 scan->reverse ? scan->after : slice_of(NULL, 0)};
+                                 scan->reverse ? scan->after : slice_of(nullptr, 0)};
     struct slice low = slice_compare(scan->prefix, scan->start) > 0 ? scan->prefix : scan->start,
                  high = {0};
     bool after = !scan->reverse && scan->after.len > 0 && slice_compare(scan->after, low) >= 0;
@@ -42,7 +42,7 @@ bool shard_bounds_of(const struct server *s, const struct api_request *q, struct
 {
     struct api_request copy = *q;
     struct scan *scan;
-    if (scan_new(&copy, server_cursor_salt(s), &scan, NULL) != 0)
+    if (scan_new(&copy, server_cursor_salt(s), &scan, nullptr) != 0)
         return false;
     scan_bounds_set(out, &scan->range);
     scan_free(scan);
@@ -96,7 +96,7 @@ static enum way route_txn(const struct server *s, const struct api_request *q, s
 {
     struct slice steps = q->txn.encoded;
     struct api_error e;
-    if (steps.data ? txn_check(steps, NULL) != 0
+    if (steps.data ? txn_check(steps, nullptr) != 0
                    : api_steps_build(q, value_limit(s, q), &r->steps, &e) != 0)
         return WAY_HERE;
     steps = steps.data ? steps : slice_of(r->steps.data, r->steps.len);
@@ -127,7 +127,9 @@ static enum way route_of(const struct server *s, const struct api_request *q, st
     case BY_SEGMENT: return q->segment.given ? WAY_KEY : WAY_WALK;
     case BY_LEASE: return q->caller.shard || q->lease == 0 ? WAY_HERE : WAY_WALK;
     case BY_NEW_LEASE: return q->lease == 0 || q->caller.shard ? WAY_KEY : WAY_WALK;
-    case BY_CATALOG: r->plan.key = slice_of(NULL, 0); return q->caller.shard ? WAY_KEY : WAY_WALK;
+    case BY_CATALOG:
+        r->plan.key = slice_of(nullptr, 0);
+        return q->caller.shard ? WAY_KEY : WAY_WALK;
     }
     return WAY_HERE;
 }

@@ -43,7 +43,7 @@ bool shard_page_split(struct slice page, struct slice *rows, struct api_page_end
         return false;
     *rows = slice_of(page.data, page.len - cursor_bytes);
     *end = (struct api_page_end){
-        .next = cursor_bytes > 0 ? (const char *)page.data + rows->len : NULL,
+        .next = cursor_bytes > 0 ? (const char *)page.data + rows->len : nullptr,
         .index = numbers[END_INDEX],
         .digest = {.hi = numbers[END_DIGEST_HI], .lo = numbers[END_DIGEST_LO]},
         .rows = numbers[END_ROWS]};

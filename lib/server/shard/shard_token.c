@@ -35,7 +35,7 @@ static void answered(void *question, const struct api_response *response, struct
 {
     const struct question asked = *(struct question *)question;
     const struct server *s = asked.call->server;
-    const struct buf *page = response->error ? NULL : response->page;
+    const struct buf *page = response->error ? nullptr : response->page;
     (void)owner;
     mem_free(question);
     s->shards->questions--;

@@ -270,7 +270,7 @@ static void post(struct trip *t, const struct api_request *q, struct buf *body, 
 {
     struct shards *h = t->shards;
     const struct member *me = h->server->member;
-    struct shard_peer *peer = t->plan.to_leader ? NULL : shards_peer(h, t->target);
+    struct shard_peer *peer = t->plan.to_leader ? nullptr : shards_peer(h, t->target);
     struct link_choice own = {.next = t->failures};
     char cluster[HEX128_BYTES];
     memcpy(t->url,
@@ -302,8 +302,9 @@ static void send_away(struct trip *t, uint64_t now_us)
 {
     struct api_request q = remainder_of(t, now_us);
     struct shards *h = t->shards;
-    const struct shard_peer *peer =
-        q.op == API_SCAN && !q.scan.digest && !t->plan.to_leader ? shards_peer(h, t->target) : NULL;
+    const struct shard_peer *peer = q.op == API_SCAN && !q.scan.digest && !t->plan.to_leader
+                                        ? shards_peer(h, t->target)
+                                        : nullptr;
     struct buf body;
     struct err err;
     if (peer && peer->page_bytes > 0 &&
@@ -380,7 +381,7 @@ static void look_at(struct trip *t, uint64_t now_us)
 /* The client hears nothing while its page crosses the link between the shards, so the page must fit into its timeout. */
 static void shrink_page(struct trip *t, uint64_t now_us)
 {
-    struct shard_peer *peer = t->plan.to_leader ? NULL : shards_peer(t->shards, t->target);
+    struct shard_peer *peer = t->plan.to_leader ? nullptr : shards_peer(t->shards, t->target);
     const size_t received = link_received(&t->post);
     t->due_us = UINT64_MAX;
     if (!peer || received == 0)

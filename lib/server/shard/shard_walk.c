@@ -153,7 +153,7 @@ static void probed(void *walk, const struct api_response *response, struct diges
     struct walk *w = walk;
     struct trip_plan plan = {.key = position(w)};
     struct api_page_end page;
-    struct slice rows = {NULL, 0};
+    struct slice rows = {nullptr, 0};
     if (response->error) {
         end(w, response, owner);
         return;
@@ -207,7 +207,7 @@ static void asked_shard(void *walk, const struct api_response *response, struct 
     else if (w->error.code != 0)
         end_with(w, (struct api_response){.error = &w->error});
     else
-        w->found(w, NULL);
+        w->found(w, nullptr);
 }
 
 static void asked_here(void *walk, const struct api_response *response, struct digest owner)
@@ -353,7 +353,7 @@ static size_t merge_leases(struct walk *w, const struct api_leases *page)
 {
     uint64_t limit =
         w->call->request.scan.limit ? w->call->request.scan.limit : LEASES_DEFAULT_ROWS;
-    uint64_t reached = page->next ? strtoull(page->next, NULL, 10) : UINT64_MAX;
+    uint64_t reached = page->next ? strtoull(page->next, nullptr, 10) : UINT64_MAX;
     size_t kept = 0;
     w->count = reached < w->count ? reached : w->count;
     if (page->count > 0)
@@ -385,7 +385,7 @@ static void listed_leases(void *walk, const struct api_response *response, struc
     struct api_leases page = {.count = merge_leases(w, response->leases)};
     page.leases = (void *)w->kept.data;
     decimal(w->count, cursor);
-    page.next = w->count < UINT64_MAX ? cursor : NULL;
+    page.next = w->count < UINT64_MAX ? cursor : nullptr;
     if (advance(w, response))
         ask(w, w->call->request, 0, listed_leases);
     else
@@ -451,7 +451,7 @@ static void changed(void *walk, const struct api_response *response, struct dige
     w->count =
         q->op == API_AUTH_CHANGE ? response->auth_change.version : response->written->version;
     w->has_token = q->op == API_AUTH_CHANGE && response->auth_change.token;
-    shard_response_encode(q, response, slice_of(NULL, 0), &w->kept);
+    shard_response_encode(q, response, slice_of(nullptr, 0), &w->kept);
     sync_next(w);
 }
 

@@ -201,7 +201,7 @@ static const char *flaw_of(const struct api_request *q, struct slice steps, size
             fence_count++;
     return fence_count > TXN_FENCES_MAX
                ? "a write may have at most 16 fences, and each 'keep_lease' counts as two"
-               : NULL;
+               : nullptr;
 }
 
 bool kept_lease_takes(struct server *s, struct api_call *call, struct slice steps)

@@ -28,7 +28,7 @@ static uint64_t peak_bytes(const struct server *s, struct txn_size size)
 int server_check_txn_size(const struct server *s, struct txn_size size, struct err *err)
 {
     const uint64_t needed = peak_bytes(s, size) * 100 / LIMIT_PERCENT;
-    const char *name = NULL;
+    const char *name = nullptr;
     const uint64_t limit = size.writes ? member_least_memory(s->member, &name) : budget_limit();
     if (limit == 0 || needed <= limit)
         return 0;

@@ -222,13 +222,13 @@ static void grant(struct turns *t, struct waiter *w, uint64_t now_us)
     else if (!in_time)
         refuse(t, turn.call, LOG_BUSY);
     else
-        kv_write_in_turn(t->server, &turn, NULL);
+        kv_write_in_turn(t->server, &turn, nullptr);
 }
 
 static void end_overdue(struct turns *t, uint64_t now_us)
 {
     for (struct waiter *w;
-         (w = RB_MIN(waiters, &t->by_time)) != NULL && w->latest_turn_us <= now_us;) {
+         (w = RB_MIN(waiters, &t->by_time)) != nullptr && w->latest_turn_us <= now_us;) {
         const unsigned open = open_classes(t, true, now_us), own = 1U << w->item.path[FAIR_CLASS];
         fair_queue_remove(&w->item);
         const char *why =
@@ -252,9 +252,9 @@ void turns_serve(struct turns *t)
     uint64_t now_us;
     struct fair_item *item;
     /* Without a leader, a write that has never left this node waits for the next one. */
-    const bool has_leader = member_leader(t->server->member) != NULL;
+    const bool has_leader = member_leader(t->server->member) != nullptr;
     while ((now_us = clock_now_us()) < until_us && has_leader &&
-           (item = fair_queue_take(t->queue, open_classes(t, false, now_us))) != NULL)
+           (item = fair_queue_take(t->queue, open_classes(t, false, now_us))) != nullptr)
         grant(t, (struct waiter *)item, now_us);
     end_overdue(t, now_us);
     if (t->stats.writes > 0)
@@ -325,7 +325,7 @@ static bool refuses_as_late(struct turns *t, const struct turn *turn, uint64_t b
 {
     const uint64_t takes_us =
         replica_commit_estimate_us(member_replica(t->server->member), bytes, now_us);
-    char why[sizeof(((struct replica_answer *)NULL)->message)];
+    char why[sizeof(((struct replica_answer *)nullptr)->message)];
     if (takes_us == 0 || now_us + takes_us <= turn->deadline_us)
         return false;
     snprintf(why, sizeof(why),
@@ -477,7 +477,7 @@ struct turns *turns_new(struct server *s)
 void turns_stop(struct turns *t)
 {
     t->stopped = true;
-    for (struct fair_item *item; (item = fair_queue_take(t->queue, ALL_CLASSES)) != NULL;)
+    for (struct fair_item *item; (item = fair_queue_take(t->queue, ALL_CLASSES)) != nullptr;)
         kv_write_refuse(t->server, dismiss(t, (struct waiter *)item).call, ERR_SHUTTING_DOWN,
                         "this node is shutting down");
 }

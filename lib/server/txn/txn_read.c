@@ -142,7 +142,7 @@ static void collected(void *server, struct api_call *inner, struct api_response 
     if (c->scans)
         turns_scan_ends(((struct server *)server)->turns);
     c->response.results = read->results;
-    c->response.results_gone = read->error != NULL;
+    c->response.results_gone = read->error != nullptr;
     server_finish_here(server, c->inner.outer, &c->response, clock_now_us());
     mem_free(c);
 }
@@ -185,7 +185,7 @@ void txn_collect(struct server *s, struct api_call *call, struct api_response *r
         return;
     }
     buf_init(&results, TXN_LONG_RESULTS_BYTES_MAX);
-    if (has_results && txn_results(NULL, steps, result, &results, NULL) != 0)
+    if (has_results && txn_results(nullptr, steps, result, &results, nullptr) != 0)
         response->results_gone = true;
     else
         response->results = slice_of(results.data, results.len);

@@ -167,7 +167,7 @@ static void refuse(struct api_call *call, struct slice steps, const struct api_r
     const struct apply_result *result = applied->written;
     struct api_response response = *applied;
     struct api_error e = {.code = result->status, .outcome = OUTCOME_NOT_APPLIED};
-    struct api_found *found = NULL;
+    struct api_found *found = nullptr;
     if (result->status == ERR_PRECONDITION_FAILED)
         found = describe_misses(&call->request, steps, applied, &e);
     else if (!describe_step(&call->request, steps, result, &e))

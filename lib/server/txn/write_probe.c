@@ -63,7 +63,7 @@ static int read_span(struct state *state, struct span span, struct err *err)
     struct state_scan scan = span_scan(span);
     scan.limit = PROBE_ROWS;
     scan.bytes_max = PROBE_BYTES;
-    return state_scan(state, &scan, skip_row, NULL, &more, err);
+    return state_scan(state, &scan, skip_row, nullptr, &more, err);
 }
 
 static int evaluate(struct kv_read *r, struct state *state, struct err *err)
@@ -99,7 +99,7 @@ static void probed(void *server, struct api_call *inner, struct api_response *re
     else if (e.code == ERR_CORRUPT || e.code == ERR_NO_LEADER || e.code == ERR_TIMEOUT)
         server_fail_here(s, p->turn.call, &e);
     else
-        kv_write_in_turn(s, &p->turn, NULL);
+        kv_write_in_turn(s, &p->turn, nullptr);
     mem_free(p);
 }
 

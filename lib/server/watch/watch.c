@@ -20,7 +20,7 @@ void watcher_end(struct watcher *w, const struct api_error *e)
     struct watches *ws = w->watches;
     struct api_call *call = w->call;
     watcher_detach(w);
-    watcher_move(w, NULL);
+    watcher_move(w, nullptr);
     watch_probe_forget(w);
     TAILQ_REMOVE(&ws->all, w, all_link);
     ws->open--;
@@ -28,7 +28,7 @@ void watcher_end(struct watcher *w, const struct api_error *e)
     ASSERT(TAILQ_EMPTY(&ws->all) == (ws->open == 0) && ws->etcd_open <= ws->open);
     buf_release(&w->at.key);
     mem_free(w);
-    call->request.watch->watcher = NULL;
+    call->request.watch->watcher = nullptr;
     api_finish(call, &(struct api_response){.error = e,
                                             .index = e ? 0 : call->request.watch->position.index});
 }
@@ -129,11 +129,11 @@ static bool end_refused(struct watches *ws)
     struct err err;
     TAILQ_FOREACH(w, &ws->all, all_link)
     {
-        if (guard_check_again(ws->server, w->call, NULL) != 0)
+        if (guard_check_again(ws->server, w->call, nullptr) != 0)
             watcher_move(w, &refused);
     }
     bool any = !TAILQ_EMPTY(&refused);
-    while ((w = TAILQ_FIRST(&refused)) != NULL) {
+    while ((w = TAILQ_FIRST(&refused)) != nullptr) {
         err_set(&err, ERR_UNAUTHENTICATED, "the token has expired");
         guard_check_again(ws->server, w->call, &err);
         watcher_fail(w, err.code, err.text);
@@ -229,13 +229,13 @@ static void sweep_watcher(struct watcher *w, uint64_t now_us)
             watcher_fail(w, ERR_TIMEOUT,
                          "this node could not confirm in time that it is up to date");
         else if (patient && w->call->responder->gone(w->call))
-            watcher_end(w, NULL);
+            watcher_end(w, nullptr);
     } else if (!patient && watch_probe_overdue(ws, now_us)) {
         watcher_fail(
             w, ERR_NO_LEADER,
             "this node cannot confirm with a leader that it is up to date; use another node");
     } else if (w->why != API_WATCH_BEGIN && w->call->responder->gone(w->call)) {
-        watcher_end(w, NULL);
+        watcher_end(w, nullptr);
     } else if (watcher_holds_too_much(w, now_us)) {
         watcher_fall_behind(w);
     } else if (now_us >= w->progress_us && w->why != API_WATCH_BEGIN) {
@@ -283,7 +283,7 @@ void server_watch_cancel(struct api_watch *watch)
     if (watch->waiting)
         guard_cancel(watch->waiting);
     else
-        watcher_end(watch->watcher, NULL);
+        watcher_end(watch->watcher, nullptr);
 }
 
 size_t server_watch_share(const struct api_watch *watch)

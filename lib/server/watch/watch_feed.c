@@ -41,12 +41,12 @@ static void link_free(struct watches *ws, struct watch_feed *f, struct watch_lin
     struct watch_note *n = link->note;
     size_t bytes = sizeof(*link);
     if (f->last == link)
-        f->last = NULL;
+        f->last = nullptr;
     mem_free(link);
     if (--n->links == 0) {
         bytes += n->bytes;
         if (ws->largest == n)
-            ws->largest = NULL;
+            ws->largest = nullptr;
         mem_free(n->text);
         mem_free(n);
     }
@@ -69,7 +69,7 @@ static void count_link(struct watches *ws, struct watch_feed *f, struct watch_li
 
 void watch_feed_publish(struct watches *ws, struct watch_feed *f, bool keep, uint64_t now_us)
 {
-    struct watch_link *first = keep && f->members > 0 ? f->fresh : NULL, *next;
+    struct watch_link *first = keep && f->members > 0 ? f->fresh : nullptr, *next;
     struct watcher *w;
     for (struct watch_link *link = f->fresh; link; link = next) {
         next = link->next;
@@ -79,7 +79,7 @@ void watch_feed_publish(struct watches *ws, struct watch_feed *f, bool keep, uin
         if (!first)
             link_free(ws, f, link);
     }
-    f->fresh = NULL;
+    f->fresh = nullptr;
     if (first && f->last)
         f->last->next = first;
     if (first)
@@ -178,8 +178,8 @@ static void leave(struct watcher *w)
     struct watch_feed *f = w->feed;
     while (w->head)
         pass_link(w);
-    w->feed = NULL;
-    f->owner = NULL;
+    w->feed = nullptr;
+    f->owner = nullptr;
     f->members--;
     if (f->shared) {
         TAILQ_REMOVE(&f->idle, w, idle_link);
@@ -201,7 +201,7 @@ void watcher_detach(struct watcher *w)
 void watch_feeds_prune(struct watches *ws)
 {
     struct watch_feed *f;
-    while ((f = SLIST_FIRST(&ws->unused)) != NULL) {
+    while ((f = SLIST_FIRST(&ws->unused)) != nullptr) {
         SLIST_REMOVE_HEAD(&ws->unused, unused_link);
         if (f->touched)
             LIST_REMOVE(f, touched_link);
@@ -316,7 +316,7 @@ void watcher_deliver(struct watcher *w, uint64_t now_us)
     show_position(w);
     enum api_watch_demand demand = w->call->request.watch->sink->flush(w->call, why);
     if (demand == API_WATCH_END || wait_is_over(w, now_us)) {
-        watcher_end(w, NULL);
+        watcher_end(w, nullptr);
         return;
     }
     if (w->at.version > w->until && !w->head && watch_shard_leave(w))
@@ -324,7 +324,7 @@ void watcher_deliver(struct watcher *w, uint64_t now_us)
     w->delivered_us = now_us;
     w->paused = demand == API_WATCH_PAUSE;
     if (w->paused || (w->feed->shared && !w->head))
-        watcher_move(w, NULL);
+        watcher_move(w, nullptr);
     else
         watcher_move(w, w->head ? &ws->ready : w->feed->needs_space ? &ws->large : &ws->behind);
 }

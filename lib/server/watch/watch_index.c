@@ -57,7 +57,7 @@ static void split(struct watch_feed *tree, const struct watch_selection *at,
                   struct watch_feed **before, struct watch_feed **after)
 {
     if (!tree) {
-        *before = *after = NULL;
+        *before = *after = nullptr;
     } else if (compare(&tree->selection, at) < 0) {
         split(tree->right, at, &tree->right, after);
         *before = updated(tree);
@@ -91,7 +91,7 @@ struct watch_feed *watch_index_insert(struct watch_feed *tree, struct watch_feed
 {
     struct watch_feed *before, *after;
     split(tree, &f->selection, &before, &after);
-    f->left = f->right = NULL;
+    f->left = f->right = nullptr;
     return join(join(before, updated(f)), after);
 }
 

@@ -58,7 +58,7 @@ static struct watch_note *note_new(struct reading *r, const struct watch_selecti
         r->code = err_set(&r->pass->err, ERR_INTERNAL, "an event could not be encoded: %s",
                           err_name(code));
         buf_release(&text);
-        return NULL;
+        return nullptr;
     }
     struct watch_note *n = mem_zalloc(sizeof(*n));
     n->text = buf_take(&text, &len);
@@ -176,7 +176,7 @@ bool pass_slice_add(struct reading *r, struct watch_feed *f)
     if (!f->end.initial && e->row.version > f->end.version)
         watch_cursor_set(&f->end, e->row.version, slice_str(""));
     f->needs_space = !r->pass->has_space && bytes > LARGE_BYTES;
-    struct watch_note *n = f->needs_space ? NULL : note_for(r, &f->selection, f->end.initial);
+    struct watch_note *n = f->needs_space ? nullptr : note_for(r, &f->selection, f->end.initial);
     if (!n)
         return false;
     append(r, f, n);
@@ -193,7 +193,7 @@ static int take_row(void *reading, const struct row *row)
     const struct event e = {.row = *row};
     reading_next_event(r, &e);
     bool taken = pass_slice_add(r, r->feed);
-    r->event = NULL;
+    r->event = nullptr;
     return taken ? 0 : ERR_AGAIN;
 }
 
@@ -230,7 +230,7 @@ static int read_trimmed(struct reading *r)
     if (!owed || take_row(r, &end.row) == 0)
         watch_cursor_set(&f->end, end.next, slice_str(""));
     bridge_free(f->bridge);
-    f->bridge = NULL;
+    f->bridge = nullptr;
     return 0;
 }
 
@@ -270,7 +270,7 @@ static int read_state(struct reading *r)
 
 static void read_others(struct watch_pass *p, struct state *state)
 {
-    struct reading r = reading_of(p, state, NULL);
+    struct reading r = reading_of(p, state, nullptr);
     for (uint32_t i = 0; i < p->slice_count; i++) {
         struct watch_feed *f = p->slices[i];
         if (f->was_read || scan_concerns(p, f))

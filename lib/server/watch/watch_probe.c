@@ -106,7 +106,7 @@ void watch_probe_forget(struct watcher *w)
 {
     if (w->confirmed)
         TAILQ_REMOVE(&w->watches->confirming, w, confirm_link);
-    w->confirmed = NULL;
+    w->confirmed = nullptr;
 }
 
 void server_watch_confirm(struct api_watch *watch, server_watch_confirmed *confirmed)

@@ -110,7 +110,7 @@ void scan_read(struct watch_pass *p, struct state *state)
     struct event_position at;
     struct reading r = reading_of(p, state, &at);
     r.feeds = feeds;
-    struct watch_feed *oldest = NULL;
+    struct watch_feed *oldest = nullptr;
     for (uint32_t i = 0; i < p->slice_count; i++) {
         if (!scan_concerns(p, p->slices[i]))
             continue;

@@ -38,7 +38,7 @@ static void publish_live(struct watches *ws, bool read, uint64_t now_us)
         if (!f->touched)
             LIST_REMOVE(f, touched_link);
     }
-    for (struct watcher *w = good ? NULL : TAILQ_FIRST(&ws->all); w; w = TAILQ_NEXT(w, all_link))
+    for (struct watcher *w = good ? nullptr : TAILQ_FIRST(&ws->all); w; w = TAILQ_NEXT(w, all_link))
         if (w->feed->shared)
             watcher_fall_behind(w);
     watch_feeds_prune(ws);
@@ -50,7 +50,7 @@ static void publish_live(struct watches *ws, bool read, uint64_t now_us)
 
 static void put_first(struct watcher *w)
 {
-    watcher_move(w, NULL);
+    watcher_move(w, nullptr);
     w->list = &w->watches->behind;
     TAILQ_INSERT_HEAD(w->list, w, link);
 }
@@ -86,11 +86,11 @@ static void take_shards(struct watches *ws)
     struct watch_pass *p = &ws->pass;
     mem_free(ws->shards);
     ws->shards = p->shards;
-    p->shards = NULL;
+    p->shards = nullptr;
     p->shard_revision = ws->shards->revision;
     if (p->shard_revision == 0) {
         mem_free(ws->shards);
-        ws->shards = NULL;
+        ws->shards = nullptr;
     }
     watch_shards_changed(ws);
 }
@@ -126,7 +126,7 @@ static void begin_local(struct watches *ws, uint64_t now_us)
             watcher_move(w, &chosen);
         w->local = false;
     }
-    while ((w = TAILQ_FIRST(&chosen)) != NULL)
+    while ((w = TAILQ_FIRST(&chosen)) != nullptr)
         watcher_begin(w, now_us);
 }
 
@@ -154,7 +154,7 @@ static void passed(struct work *work)
     publish_slices(ws, now_us);
     watch_feeds_shed(ws, now_us);
     watch_probe_passed(ws, now_us);
-    while ((w = TAILQ_FIRST(&ws->starting)) != NULL && w->round <= ws->served)
+    while ((w = TAILQ_FIRST(&ws->starting)) != nullptr && w->round <= ws->served)
         watcher_begin(w, now_us);
     if (p->local)
         begin_local(ws, now_us);
@@ -186,8 +186,8 @@ static void choose_slices(struct watches *ws, uint64_t now_us)
     p->has_space = ws->private_bytes <= budget_scaled(WATCH_PRIVATE_BYTES);
     if (p->has_space && !TAILQ_EMPTY(&ws->large))
         put_first(TAILQ_FIRST(&ws->large));
-    while (p->slice_count < WATCH_PASS_SLICES && (w = TAILQ_FIRST(&ws->behind)) != NULL) {
-        watcher_move(w, NULL);
+    while (p->slice_count < WATCH_PASS_SLICES && (w = TAILQ_FIRST(&ws->behind)) != nullptr) {
+        watcher_move(w, nullptr);
         if (w->until == WATCH_ENDLESS && w->at.version > p->floor && watcher_share(w))
             continue;
         if (w->at.version <= paused && now_us < w->began_us + PATIENCE_US) {
@@ -244,7 +244,7 @@ void watches_turn(struct watches *ws, uint64_t now_us)
         return;
     replica_note_demand(replica, now_us);
     watch_probe_turn(ws, replica, now_us);
-    for (int n = 0; (w = TAILQ_FIRST(&ws->ready)) != NULL; n++) {
+    for (int n = 0; (w = TAILQ_FIRST(&ws->ready)) != nullptr; n++) {
         if (n == TURN_DELIVERIES || (n > 0 && clock_now_us() > now_us + TURN_US)) {
             loop_wake_send(ws->wake);
             break;

@@ -33,7 +33,7 @@ static const struct shard_cluster *former_of(const struct shard_map *map,
                                              const struct shard_row *row)
 {
     bool withdrawn = map->detached && digest_equal(row->former, map->self);
-    return withdrawn ? NULL : shard_cluster_of(map, row->former);
+    return withdrawn ? nullptr : shard_cluster_of(map, row->former);
 }
 
 /* Returns NULL if no cluster has the row's events from this version on. */
@@ -42,7 +42,7 @@ static const struct shard_cluster *holder_of(const struct shard_map *map,
 {
     if (version >= first_after(row->epoch))
         return shard_cluster_of(map, row->owner);
-    return version >= first_after(row->former_epoch) ? former_of(map, row) : NULL;
+    return version >= first_after(row->former_epoch) ? former_of(map, row) : nullptr;
 }
 
 static struct holders holders_of(const struct watcher *w, kv_version version)
@@ -105,7 +105,7 @@ static void refer(struct watcher *w, const struct holders *h, kv_version version
                       "(%.300s)",
                       (const char *)owner.urls.data);
     }
-    e.owner = unowned ? NULL : &owner;
+    e.owner = unowned ? nullptr : &owner;
     watcher_end(w, &e);
 }
 
@@ -192,5 +192,5 @@ bool watch_shard_leave(struct watcher *w)
         send_away(w, &h, version);
     else
         w->until = h.until;
-    return h.foreign != NULL;
+    return h.foreign != nullptr;
 }

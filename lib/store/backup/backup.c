@@ -117,7 +117,7 @@ int backup_prove_open(sqlite3 *db, const char *path, struct kv_head *head, struc
 static int look(const char *path, bool all, struct backup_facts *out, struct err *err)
 {
     struct kv_head *head = mem_zalloc(sizeof(*head));
-    sqlite3 *db = NULL;
+    sqlite3 *db = nullptr;
     int code = file_open(path, out, &db, err);
     if (code == 0)
         code = !all               ? head_read(db, head, err)
@@ -146,7 +146,7 @@ int backup_read_shards(const char *path, struct shard_map *map, struct err *err)
     static const uint8_t key[9] = {'s'};
     struct backup_facts facts;
     struct kv_stored s;
-    sqlite3 *db = NULL;
+    sqlite3 *db = nullptr;
     int code = backup_read(path, &facts, err);
     code = code ? code : file_open(path, &facts, &db, err);
     struct kv_rows *c = kv_rows_new(db, KV_TABLE_SYSTEM);

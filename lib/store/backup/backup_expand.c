@@ -15,7 +15,7 @@ static void plain_value(sqlite3_context *call, int count, sqlite3_value **column
 {
     struct kv_large stored;
     struct slice value;
-    uint8_t *memory = NULL;
+    uint8_t *memory = nullptr;
     (void)count;
     if (kv_large_of_columns(columns, &stored) && kv_large_expand(stored, &value, &memory))
         sqlite3_result_blob64(call, value.data, value.len, SQLITE_TRANSIENT);
@@ -30,7 +30,7 @@ static void plain_value(sqlite3_context *call, int count, sqlite3_value **column
 static int convert(sqlite3 *db, struct err *err)
 {
     const int rc = sqlite3_create_function(db, "plain_value", 3, SQLITE_UTF8 | SQLITE_DIRECTONLY,
-                                           NULL, plain_value, NULL, NULL);
+                                           nullptr, plain_value, nullptr, nullptr);
     int code = rc == SQLITE_OK ? 0 : sq_fail(db, rc, err);
     code =
         code ? code : sq_exec(db, "PRAGMA secure_delete=ON; PRAGMA synchronous=FULL; BEGIN", err);
@@ -59,7 +59,7 @@ static int sync_file(const char *path, struct err *err)
 int backup_expand(const char *path, struct backup_facts *facts, struct err *err)
 {
     const struct digest digest = facts->digest;
-    sqlite3 *db = NULL;
+    sqlite3 *db = nullptr;
     if (!format_has(facts->header.format, FEATURE_ROW_BLOCKS))
         return 0;
     int code = sq_open_disposable(path, &db, err);

@@ -59,7 +59,7 @@ static int open_file(const struct backup *b, struct backup_part *p, struct err *
 static int open_stream(struct backup *b, struct backup_part *p, const char *path, struct err *err)
 {
     char scratch[PATH_MAX], file[PATH_MAX + sizeof("/" UNPACKED)];
-    struct data_dir *dir = NULL;
+    struct data_dir *dir = nullptr;
     int code = backup_stream_open(path, &b->stream, err);
     if (code != 0 || !b->temp_dir)
         return code;
@@ -71,7 +71,7 @@ static int open_stream(struct backup *b, struct backup_part *p, const char *path
     code = code ? code : backup_stream_unpack(b->stream, dir, UNPACKED, &p->facts, err);
     code = code ? code : view_open(b, p, file, err);
     data_dir_close(dir);
-    temp_dir_erase(scratch, NULL);
+    temp_dir_erase(scratch, nullptr);
     return code;
 }
 
@@ -110,7 +110,7 @@ static int open_shards(struct backup *b, const char *directory, struct err *err)
                               ? open_stream(b, p, path, &p->failure)
                               : open_file(b, p, &p->failure);
         backup_stream_close(b->stream);
-        b->stream = NULL;
+        b->stream = nullptr;
         if (p->failure.code == 0 && (p->facts.header.shard_revision == 0 ||
                                      !digest_equal(p->facts.cluster_id, file->cluster) ||
                                      !digest_equal(p->facts.digest, file->digest)))

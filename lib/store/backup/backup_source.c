@@ -21,7 +21,7 @@ struct backup_source {
 int backup_source_open(struct data_dir *dir, uint64_t generation, struct kv_writer *w,
                        struct backup_source **out, raft_index *index, struct err *err)
 {
-    sqlite3 *db = NULL;
+    sqlite3 *db = nullptr;
     int64_t pages = 0;
     *index = 0;
     int code = kv_writer_checkpoint(w, index, err);

@@ -56,12 +56,12 @@ static const struct compression *compression_of(const uint8_t *bytes, size_t len
         if (len >= strlen(magic) && memcmp(bytes, magic, strlen(magic)) == 0)
             return &compressions[i];
     }
-    return NULL;
+    return nullptr;
 }
 
 bool backup_is_compressed(struct slice beginning)
 {
-    return compression_of(beginning.data, beginning.len) != NULL;
+    return compression_of(beginning.data, beginning.len) != nullptr;
 }
 
 const char *backup_input_name(const char *path)
@@ -215,7 +215,7 @@ int backup_stream_unpack(struct backup_stream *s, struct data_dir *dir, const ch
     if (code == 0 && (code = backup_prove(path, out, err)) != 0)
         inspect_name_original(err, path, s->name);
     if (code)
-        data_dir_unlink(dir, name, NULL);
+        data_dir_unlink(dir, name, nullptr);
     mem_free(path);
     return code;
 }

@@ -44,7 +44,7 @@ static int prove(struct proved *file, struct err *err)
     if (stat(file->path, &file->before) != 0)
         file->before = (struct stat){0}; /* backup_open reports the error */
     int code = backup_open(&file->backup, file->path, err);
-    file->facts = code ? NULL : &file->backup.parts->facts;
+    file->facts = code ? nullptr : &file->backup.parts->facts;
     return code;
 }
 
@@ -77,7 +77,7 @@ static int owner_read(const char *dir, char name[LIMIT_NAME_BYTES + 1], bool *un
     struct sq_meta meta = {0};
     struct slice stored = {0};
     struct digest cluster = {0};
-    sqlite3 *db = NULL;
+    sqlite3 *db = nullptr;
     bool empty = false;
     size_t space = strlen(dir) + sizeof("/raft.db");
     char *path = mem_alloc(space);
@@ -124,7 +124,7 @@ static bool is_blank_state(const char *path, const struct stat *st)
 {
     enum { BLANK_BYTES = 4 * PAGE_BYTES };
     struct backup_facts facts;
-    return st->st_size == BLANK_BYTES && backup_read(path, &facts, NULL) == ERR_CORRUPT;
+    return st->st_size == BLANK_BYTES && backup_read(path, &facts, nullptr) == ERR_CORRUPT;
 }
 
 /* Whether the restore, or later the node, would delete or overwrite this file. Files left by an
@@ -183,7 +183,7 @@ int restore_refuse_data(const char *dir, struct err *err)
         return refuse_files(dir, false, err);
     if (code)
         return err_copy(err, code, &why);
-    if (owner_read(dir, name, &unfinished, NULL) != 0)
+    if (owner_read(dir, name, &unfinished, nullptr) != 0)
         return has_data(dir, "a node", err);
     if (strcmp(name, LOG_STORE_UNNAMED) == 0)
         return has_data(dir, RESTORED_NODE, err);
@@ -260,7 +260,8 @@ static int gaps_store(sqlite3 *db, struct kv_head *head, const struct restored *
         const struct row row = {slice_str(GAPS_ROW), slice_of(list.data, list.len),
                                 .version = r->begins};
         head->digest = digest_add(head->digest, kv_system_digest(&row));
-        code = kv_rows_put(w, KV_TABLE_SYSTEM, &(struct kv_stored){.row = row}, NULL, NULL, err);
+        code =
+            kv_rows_put(w, KV_TABLE_SYSTEM, &(struct kv_stored){.row = row}, nullptr, nullptr, err);
     }
     code = kv_rows_finish(w, code, err);
     kv_rows_writer_free(w);
@@ -316,7 +317,7 @@ static int kv_change(struct data_dir *dir, uint64_t generation, struct restored 
 {
     char name[KV_NAME_BYTES];
     struct sq_meta meta = {0};
-    sqlite3 *db = NULL;
+    sqlite3 *db = nullptr;
     kv_file_name(generation, name);
     char *path = data_dir_join(dir, name);
     int code = sq_open(path, SQ_WRITE | SQ_SUMS, &db, err);
@@ -342,7 +343,7 @@ static int kv_fetch(struct proved *file, struct data_dir *dir, struct err *err)
     char name[KV_NAME_BYTES];
     struct plain_file f = {.fd = -1};
     kv_file_name(GENERATION, name);
-    int code = kv_store_clean(dir, 1, NULL, err);
+    int code = kv_store_clean(dir, 1, nullptr, err);
     if (code == 0 && file->backup.stream)
         return backup_stream_unpack(file->backup.stream, dir, name, file->facts, err);
     if (code == 0)
@@ -427,7 +428,7 @@ static int fill(struct proved *file, struct data_dir *dir, struct log_store *log
         code = data_dir_sync(dir, err);
     if (code == 0)
         return log_store_found(log, r->cluster_id, GENERATION, r->begins, term, &m, err);
-    kv_store_delete(dir, GENERATION, NULL, NULL);
+    kv_store_delete(dir, GENERATION, nullptr, nullptr);
     return code;
 }
 
@@ -443,7 +444,7 @@ static void hand_over(struct data_dir *dir, bool is_new)
 {
     if (is_new)
         owner_inherit(dir->fd, ".");
-    (void)data_dir_each(dir, hand_over_file, dir, NULL);
+    (void)data_dir_each(dir, hand_over_file, dir, nullptr);
 }
 
 int restore_state_above(const char *file, const char *dir, kv_version above, struct restored *out,
@@ -451,8 +452,8 @@ int restore_state_above(const char *file, const char *dir, kv_version above, str
 {
     struct proved proved = {.path = file, .above = above};
     struct log_store_state state = {0};
-    struct log_store *log = NULL;
-    struct data_dir *d = NULL;
+    struct log_store *log = nullptr;
+    struct data_dir *d = nullptr;
     const bool is_new = access(dir, F_OK) != 0;
     *out = (struct restored){0};
     int code = restore_refuse_data(dir, err);
@@ -472,7 +473,7 @@ int restore_state_above(const char *file, const char *dir, kv_version above, str
         code = has_data(dir, RESTORED_NODE, err);
     if (code == 0)
         code = fill(&proved, d, log, state.member_id, out, err);
-    int closed = log_store_close(log, code ? NULL : err);
+    int closed = log_store_close(log, code ? nullptr : err);
     if (d)
         hand_over(d, is_new);
     data_dir_close(d);
@@ -489,13 +490,13 @@ const char *restore_mirror_advice(const struct restored *r)
     if (!mirror_owns(r->from_role))
         return "The former cluster was not the primary of its mirror, so its partner may have "
                "later writes. The new cluster has no mirror, and accepts writes of its own.";
-    return NULL;
+    return nullptr;
 }
 
 const char *restore_version_advice(const struct restored *r, kv_version above)
 {
     if (above > 0 || state_has(&r->header, FEATURE_GAPS) || r->begins >= JUMP_LONG_VERSION)
-        return NULL;
+        return nullptr;
     return "If the store has been recovered since this backup, by version 0.2.0 or earlier or by a "
            "promotion in data format 3, fencing tokens can go back. In that case do not start this "
            "node, but repeat the "
@@ -521,7 +522,7 @@ int restore_settle(struct log_store *log, struct log_store_state *state, const c
     ASSERT(state->has_cluster);
     state->snapshot_membership =
         first_membership(state->member_id, state->snapshot_index, name, url);
-    int code = kv_change(dir, state->kv_generation, NULL, 0, &state->snapshot_membership, err);
+    int code = kv_change(dir, state->kv_generation, nullptr, 0, &state->snapshot_membership, err);
     if (code == 0)
         code = log_store_name(log, name, &state->snapshot_membership, err);
     return code;

@@ -102,7 +102,7 @@ static int copy_rows(sqlite3 *from, struct plain_file *file, const char *path,
                      const volatile bool *cancelled, struct err *err)
 {
     struct rows_copy c = {.file = file, .cancelled = cancelled};
-    sqlite3_stmt *st = NULL;
+    sqlite3_stmt *st = nullptr;
     int code = sq_exec(from, "COMMIT", err);
     if (code == 0 && !kv_file_has_map(from)) /* otherwise the pragma would begin to write */
         code = sq_exec(from, "PRAGMA auto_vacuum=INCREMENTAL", err);
@@ -112,7 +112,7 @@ static int copy_rows(sqlite3 *from, struct plain_file *file, const char *path,
         sqlite3_bind_text(st, 1, path, -1, SQLITE_STATIC);
         sqlite3_progress_handler(from, STEPS_OF_SQLITE, rows_go_on, &c);
         code = sq_done(st, err);
-        sqlite3_progress_handler(from, 0, NULL, NULL);
+        sqlite3_progress_handler(from, 0, nullptr, nullptr);
     }
     sqlite3_finalize(st);
     return code != 0 && snapshot_is_set(cancelled) ? snapshot_cancelled(err) : code;
@@ -127,7 +127,7 @@ uint64_t snapshot_bytes(uint64_t file_bytes, uint64_t free_bytes)
 static int copy_state(sqlite3 *from, struct plain_file *file, const char *path,
                       const volatile bool *cancelled, struct err *err)
 {
-    sqlite3 *to = NULL;
+    sqlite3 *to = nullptr;
     int64_t pages = 0, free_pages = 0;
     int code = sq_integer(from, "PRAGMA page_count", &pages, err);
     if (code == 0)
@@ -188,7 +188,7 @@ int snapshot_info_read(sqlite3 *db, struct snapshot_info *info, struct err *err)
 
 static int copy_read(const char *path, struct snapshot_info *info, struct err *err)
 {
-    sqlite3 *db = NULL;
+    sqlite3 *db = nullptr;
     int code = sq_open_immutable(path, &db, err);
     if (code == 0)
         code = snapshot_info_read(db, info, err);
@@ -230,7 +230,7 @@ int snapshot_take(struct data_dir *dir, uint64_t generation, const volatile bool
     char *path = data_dir_join(dir, SNAPSHOT_TEMPORARY), name[KV_NAME_BYTES];
     struct plain_file f = {.fd = -1};
     struct snapshot_info *taken = mem_zalloc(sizeof(*taken));
-    sqlite3 *from = NULL;
+    sqlite3 *from = nullptr;
     int code = store_delete(dir, SNAPSHOT_TEMPORARY, cancelled, err);
     if (code == 0)
         code = kv_file_view(dir, generation, &from, err);
@@ -256,7 +256,7 @@ int snapshot_take(struct data_dir *dir, uint64_t generation, const volatile bool
     if (code == 0)
         *info = *taken;
     else
-        store_delete(dir, SNAPSHOT_TEMPORARY, hurried, NULL);
+        store_delete(dir, SNAPSHOT_TEMPORARY, hurried, nullptr);
     mem_free(taken);
     mem_free(path);
     return code;
@@ -283,5 +283,5 @@ void snapshot_delete(struct data_dir *dir, raft_index index, const volatile bool
 {
     char name[KV_NAME_BYTES];
     snapshot_name(index, name);
-    store_delete(dir, name, cancelled, NULL);
+    store_delete(dir, name, cancelled, nullptr);
 }

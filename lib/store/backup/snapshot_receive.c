@@ -108,7 +108,7 @@ int snapshot_receive_chunk(struct snapshot_receiver *r, uint64_t offset, const u
 void snapshot_cancel_init(struct snapshot_cancel *c)
 {
     *c = (struct snapshot_cancel){0};
-    pthread_mutex_init(&c->mutex, NULL);
+    pthread_mutex_init(&c->mutex, nullptr);
 }
 
 void snapshot_cancel_release(struct snapshot_cancel *c)
@@ -184,7 +184,7 @@ static int verify_head(struct snapshot_receiver *r, const struct kv_head *head, 
 static int verify_database(struct snapshot_receiver *r, struct snapshot_cancel *cancel,
                            struct kv_head *head, struct err *err)
 {
-    sqlite3 *db = NULL;
+    sqlite3 *db = nullptr;
     bool empty = false;
     int code = sq_format_probe(r->file.path, &kv_format, &empty, err);
     if (code == 0 && empty)
@@ -197,7 +197,7 @@ static int verify_database(struct snapshot_receiver *r, struct snapshot_cancel *
                             : kv_file_verify(db, head, err);
     if (code == 0)
         code = verify_head(r, head, err);
-    can_be_cancelled(cancel, NULL);
+    can_be_cancelled(cancel, nullptr);
     sq_close(db);
     return code;
 }
@@ -205,7 +205,7 @@ static int verify_database(struct snapshot_receiver *r, struct snapshot_cancel *
 static int verify(struct snapshot_receiver *r, struct snapshot_cancel *cancel, struct kv_head *head,
                   struct err *err)
 {
-    const volatile bool *cancelled = cancel ? &cancel->set : NULL;
+    const volatile bool *cancelled = cancel ? &cancel->set : nullptr;
     uint64_t bytes = r->expected.bytes;
     uint32_t crc = r->expected.crc;
     int code = is_backup(r) ? 0 : snapshot_checksum(&r->file, cancelled, &bytes, &crc, err);
@@ -230,7 +230,7 @@ static int put_in_place(struct snapshot_receiver *r, uint64_t generation, struct
     int code = plain_sync(&r->file, err);
     code = code ? code : kv_link_sync(r->dir, r->name, err);
     if (code == 0 && kv_link_exists(r->dir, name)) /* an earlier one that was not installed */
-        code = store_delete(r->dir, name, NULL, err);
+        code = store_delete(r->dir, name, nullptr, err);
     for (size_t i = 0; i < sizeof(leftovers) / sizeof(leftovers[0]) && code == 0; i++) {
         snprintf(beside, sizeof(beside), "%s%s", name, leftovers[i]);
         code = data_dir_unlink(r->dir, beside, err);
@@ -260,7 +260,7 @@ int snapshot_receive_finish(struct snapshot_receiver *r, uint64_t generation,
         code = put_in_place(r, generation, err);
     if (code == ERR_CORRUPT || code == ERR_WRONG_CLUSTER || r->file.lost) {
         /* Discard the data, because resuming the transfer would fail in the same way. */
-        if (store_empty(&r->file, cancel ? &cancel->set : NULL, NULL) == 0)
+        if (store_empty(&r->file, cancel ? &cancel->set : nullptr, nullptr) == 0)
             r->offset = r->written_back = 0;
     }
     if (code == 0) {
@@ -280,6 +280,6 @@ void snapshot_receive_close(struct snapshot_receiver *r, bool keep_file)
     bool lost = r->file.lost;
     plain_close(&r->file);
     if ((!keep_file || lost) && !r->finished)
-        store_delete(r->dir, r->name, r->hurried, NULL);
+        store_delete(r->dir, r->name, r->hurried, nullptr);
     mem_free(r);
 }

@@ -54,7 +54,7 @@ static int adopt(sqlite3 *db, int code, struct kv_view **out, struct err *err)
 
 int kv_view_open(struct data_dir *dir, uint64_t generation, struct kv_view **out, struct err *err)
 {
-    sqlite3 *db = NULL;
+    sqlite3 *db = nullptr;
     int code = kv_file_view(dir, generation, &db, err);
     if (code == 0) /* the reader begins its own transaction */
         code = sq_exec(db, "COMMIT", err);
@@ -63,7 +63,7 @@ int kv_view_open(struct data_dir *dir, uint64_t generation, struct kv_view **out
 
 int kv_view_open_file(const char *path, bool summed, struct kv_view **out, struct err *err)
 {
-    sqlite3 *db = NULL;
+    sqlite3 *db = nullptr;
     int code = summed ? sq_open_immutable(path, &db, err) : sq_open_unsummed(path, &db, err);
     if (code == 0)
         code = kv_cache_set(db, LIMIT_HELPER_CACHE_KIB, err);

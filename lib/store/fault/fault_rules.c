@@ -184,7 +184,7 @@ static uint64_t delay_of(const char *name, enum fault_operation operation)
 
 static const struct fault_rule *hit_of(const char *name, enum fault_operation operation)
 {
-    const struct fault_rule *hit = NULL;
+    const struct fault_rule *hit = nullptr;
     for (size_t i = 0; i < rules.count; i++) {
         struct fault_rule *rule = &rules.list[i];
         if (rule->action == FAULT_DELAY || !matches(rule, name, operation))
@@ -222,7 +222,7 @@ static int decide(const char *name, enum fault_operation operation)
     rules.calls[operation]++;
     delay(name, operation);
     while ((hit = hit_of(name, operation)) && hit->action == FAULT_STALL)
-        wait_for_change(NULL);
+        wait_for_change(nullptr);
     if (!hit)
         return 0;
     switch (hit->action) {

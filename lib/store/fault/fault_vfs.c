@@ -72,7 +72,7 @@ static int file_close(sqlite3_file *file)
     struct fault_file *f = of(file);
     int code = f->file.real->pMethods->xClose(f->file.real);
     mem_free(f->path);
-    f->path = NULL;
+    f->path = nullptr;
     return code;
 }
 
@@ -153,7 +153,7 @@ static int vfs_open(sqlite3_vfs *v, const char *path, sqlite3_file *file, int fl
     struct fault_file *f = of(file);
     memset(f, 0, sizeof(*f));
     f->file.real = (sqlite3_file *)(void *)(f + 1);
-    f->path = path ? mem_strdup(path) : NULL;
+    f->path = path ? mem_strdup(path) : nullptr;
     f->syncs_dir = flags & (SQLITE_OPEN_MAIN_JOURNAL | SQLITE_OPEN_WAL);
     const struct fault_memory *memory = fault_memory();
     int code = begin(f, FAULT_OPEN, SQLITE_CANTOPEN);

@@ -119,7 +119,7 @@ static struct tracked **find_place(const char *path)
 void test_undo_not_written(const char *path)
 {
     struct tracked *f = *find_place(path);
-    for (struct change *c = f ? f->newest : NULL; c; c = c->older)
+    for (struct change *c = f ? f->newest : nullptr; c; c = c->older)
         c->lost = !c->truncates;
 }
 
@@ -195,8 +195,10 @@ void test_undo_forget(const char *path)
 static struct name_change *name_change(enum name_change_kind kind, const char *path, const char *to)
 {
     struct name_change *n = mem_zalloc(sizeof(*n));
-    *n = (struct name_change){
-        .older = names, .kind = kind, .path = mem_strdup(path), .to = to ? mem_strdup(to) : NULL};
+    *n = (struct name_change){.older = names,
+                              .kind = kind,
+                              .path = mem_strdup(path),
+                              .to = to ? mem_strdup(to) : nullptr};
     names = n;
     return n;
 }
@@ -231,12 +233,12 @@ static void goes_by(const char *path, const char *now)
 
 void test_undo_create(const char *path)
 {
-    name_change(NAME_CREATED, path, NULL);
+    name_change(NAME_CREATED, path, nullptr);
 }
 
 int test_undo_rename(const char *from, const char *to)
 {
-    char *aside = NULL;
+    char *aside = nullptr;
     if (access(from, F_OK) != 0)
         return errno;
     if (access(to, F_OK) == 0) {
@@ -253,12 +255,12 @@ int test_undo_rename(const char *from, const char *to)
 
 int test_undo_unlink(const char *path)
 {
-    char *aside = NULL;
+    char *aside = nullptr;
     int errnum = put_aside(path, &aside);
     if (errnum)
         return errnum;
     goes_by(path, aside);
-    name_change(NAME_UNLINKED, path, NULL)->aside = aside;
+    name_change(NAME_UNLINKED, path, nullptr)->aside = aside;
     return 0;
 }
 
@@ -364,7 +366,7 @@ void test_undo_power_loss(uint64_t seed)
     struct prng prng;
     prng_seed(&prng, seed);
     while (files) {
-        file_back(files, seed ? &prng : NULL);
+        file_back(files, seed ? &prng : nullptr);
         untrack(&files);
     }
     while (names) {

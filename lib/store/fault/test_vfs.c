@@ -61,10 +61,10 @@ static bool number_after(const char *word, const char *name, uint64_t *value)
 
 static int rule_parse(char *line, struct fault_rule *rule, struct err *err)
 {
-    char *save = NULL;
+    char *save = nullptr;
     char *file = strtok_r(line, " \t\r", &save);
-    char *operation = strtok_r(NULL, " \t\r", &save);
-    char *action = strtok_r(NULL, " \t\r", &save);
+    char *operation = strtok_r(nullptr, " \t\r", &save);
+    char *action = strtok_r(nullptr, " \t\r", &save);
     if (!file || !operation || !action || strlen(file) >= sizeof(rule->file))
         return err_set(err, ERR_BAD_REQUEST, "rule: expected FILE OPERATION ACTION");
     *rule = (struct fault_rule){.count = UINT64_MAX};
@@ -77,7 +77,7 @@ static int rule_parse(char *line, struct fault_rule *rule, struct err *err)
         return err_set(err, ERR_BAD_REQUEST, "rule: unknown action '%s'", action);
     rule->operations = o == ANY ? ~(1U << FAULT_READ) : 1U << o;
     rule->action = (enum fault_action)a;
-    for (char *word; (word = strtok_r(NULL, " \t\r", &save));) {
+    for (char *word; (word = strtok_r(nullptr, " \t\r", &save));) {
         if (!number_after(word, "after=", &rule->after) &&
             !number_after(word, "count=", &rule->count) &&
             !number_after(word, "seed=", &rule->seed) &&
@@ -92,9 +92,9 @@ static int rules_set(const char *text, struct err *err)
     struct fault_rule rules[RULES_MAX];
     size_t count = 0;
     int code = 0;
-    char *copy = mem_strdup(text), *save = NULL;
+    char *copy = mem_strdup(text), *save = nullptr;
     for (char *line = strtok_r(copy, "\n", &save); line && code == 0;
-         line = strtok_r(NULL, "\n", &save)) {
+         line = strtok_r(nullptr, "\n", &save)) {
         if (line[strspn(line, " \t\r")] == '\0' || *line == '#')
             continue;
         if (count == RULES_MAX)
@@ -198,7 +198,7 @@ void test_vfs_restart(void)
 {
     fault_rules_lock();
     vfs.dead = false;
-    fault_rules_replace(0, NULL, 0, NULL);
+    fault_rules_replace(0, nullptr, 0, nullptr);
     fault_rules_unlock();
 }
 

@@ -34,7 +34,7 @@ static int correct(struct correction *c, const char *database)
     code = code ? code : plain_sync(&c->copy, c->err);
     code = code ? code : data_dir_rename(dir, c->name, wal, c->err);
     if (code != 0 && c->copy.fd >= 0)
-        (void)data_dir_unlink(dir, c->name, NULL);
+        (void)data_dir_unlink(dir, c->name, nullptr);
     plain_close(&c->copy);
     mem_free(path);
     if (code != 0)

@@ -56,7 +56,7 @@ uint64_t log_segment_parse(const char *base, const char *name, const char **suff
     if (*digits == '0' || *suffix - digits > DIGITS_MAX ||
         (**suffix && strcmp(*suffix, "-wal") != 0 && strcmp(*suffix, "-next") != 0))
         return 0;
-    return *suffix > digits ? strtoull(digits, NULL, 10) : 0;
+    return *suffix > digits ? strtoull(digits, nullptr, 10) : 0;
 }
 
 /* ---- page sizes ---- */

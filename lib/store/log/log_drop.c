@@ -160,7 +160,7 @@ int log_drop_damage(struct data_dir *dir, const char *name, raft_index *base, st
         *base = d->state->applied;
     kv_writer_close(d->writer);
     d->store->failed = true; /* the next start checkpoints the WAL, after it has scanned it */
-    log_store_close(d->store, NULL);
+    log_store_close(d->store, nullptr);
     mem_free(d);
     return code;
 }

@@ -11,7 +11,7 @@ void log_meta_release(struct log_store *s)
         for (int k = 0; k < LOG_META_COLUMNS; k++)
             sqlite3_value_free(s->meta_rows[i].values[k]);
     mem_free(s->meta_rows);
-    s->meta_rows = NULL;
+    s->meta_rows = nullptr;
     s->meta_count = 0;
 }
 
@@ -37,7 +37,7 @@ int log_meta_refresh(struct log_store *s, struct err *err)
     const bool changed = sqlite3_stmt_status(s->meta.set, SQLITE_STMTSTATUS_RUN, true) != 0;
     if (s->meta_count > 0 && !changed)
         return 0;
-    sqlite3_stmt *rows = NULL;
+    sqlite3_stmt *rows = nullptr;
     log_meta_release(s);
     int code = sq_prepare(s->db, "SELECT name, value, crc FROM meta", &rows, err);
     while (code == 0 && (code = sq_row(rows, err)) == 0)

@@ -63,7 +63,7 @@ static int file_create(struct log_store *s, const char *name, struct err *err)
 /* The rows keep their CRCs, so no damage is hidden. */
 static int rows_copy(sqlite3 *from, const char *select, sqlite3_stmt *insert, struct err *err)
 {
-    sqlite3_stmt *rows = NULL;
+    sqlite3_stmt *rows = nullptr;
     int code = sq_prepare(from, select, &rows, err);
     while (code == 0 && (code = sq_row(rows, err)) == 0) {
         for (int i = 0; i < sqlite3_column_count(rows); i++) {
@@ -79,7 +79,7 @@ static int rows_copy(sqlite3 *from, const char *select, sqlite3_stmt *insert, st
 static int entries_copy(struct log_store *s, sqlite3 *to, struct err *err)
 {
     char select[64];
-    sqlite3_stmt *insert = NULL;
+    sqlite3_stmt *insert = nullptr;
     snprintf(select, sizeof(select), "SELECT * FROM log WHERE idx>%" PRIu64, s->base);
     int code = sq_prepare(to, LOG_ROW_INSERT, &insert, err);
     if (code == 0)
@@ -94,7 +94,7 @@ static int cookie_set(sqlite3 *db, uint64_t id, struct err *err)
     enum { UNSET_COOKIE = 2 }; /* one for each table */
     char sql[64];
     snprintf(sql, sizeof(sql), "PRAGMA schema_version=%" PRIu64, (UNSET_COOKIE + id) & INT32_MAX);
-    sqlite3_db_config(db, SQLITE_DBCONFIG_DEFENSIVE, 0, NULL); /* that mode ignores the pragma */
+    sqlite3_db_config(db, SQLITE_DBCONFIG_DEFENSIVE, 0, nullptr); /* that mode ignores the pragma */
     return sq_exec(db, sql, err);
 }
 
@@ -110,7 +110,7 @@ static int next_fill(struct log_store *s, const char *name, const struct new_bas
 {
     char *path = data_dir_join(&s->home.dir, name);
     struct sq_meta meta = {0};
-    sqlite3 *db = NULL;
+    sqlite3 *db = nullptr;
     char sql[128];
     snprintf(sql, sizeof(sql),
              "PRAGMA page_size=%" PRIu32
@@ -200,7 +200,7 @@ static int roll(struct log_store *s, uint64_t segment_bytes, bool scarce, struct
     s->successor = successor_of(s, segment_bytes);
     int code = file_create(s, next, err);
     if (code == 0)
-        code = next_fill(s, next, NULL, err);
+        code = next_fill(s, next, nullptr, err);
     /* The damage may lie in entries that nobody will read. If they stay behind in a segment, a scrub reports it. */
     const bool again = code == ERR_CORRUPT && s->successor.first <= s->last;
     if ((code == ERR_DISK_FULL || again) && data_dir_unlink(&s->home.dir, next, err) != 0)

@@ -54,19 +54,19 @@ void log_row_release(struct log_row *row)
     while (row->count > 0)
         entry_unref(row->entries[--row->count]);
     mem_free(row->entries);
-    row->entries = NULL;
+    row->entries = nullptr;
 }
 
 int log_rows_last(sqlite3 *db, raft_index *last, struct err *err)
 {
-    sqlite3_stmt *st = NULL;
+    sqlite3_stmt *st = nullptr;
     struct log_row row = {0};
     int code = sq_prepare(db, "SELECT idx, data FROM log ORDER BY idx DESC LIMIT 1", &st, err);
     code = code ? code : sq_row(st, err);
     *last = code == 0 ? sq_column_u64(st, 0) : 0;
     const struct slice data = code == 0 ? sq_column_bytes(st, 1) : (struct slice){0};
     const raft_index first = run_first(data);
-    if (first > 0 && entries_decode(data, first, &row.entries, &row.count, NULL) == 0 &&
+    if (first > 0 && entries_decode(data, first, &row.entries, &row.count, nullptr) == 0 &&
         first + row.count - 1 > *last)
         *last = first + row.count - 1;
     log_row_release(&row);

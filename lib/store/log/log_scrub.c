@@ -52,7 +52,7 @@ struct log_damage log_store_isolate(struct log_store *s)
 
 int log_store_scrub(struct log_store *s, struct scrub_step *step, struct err *err)
 {
-    struct entry **entries = NULL;
+    struct entry **entries = nullptr;
     size_t count = 0;
     step->bytes = 0;
     if (step->end == 0) {

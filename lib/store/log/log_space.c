@@ -49,7 +49,7 @@ static int compare_pages(const void *a, const void *b)
 void log_space_poll(struct log_store *s)
 {
     struct log_space *r = &s->space;
-    if (r->pages < tuning_default.log_kept_pages || sq_row(s->free_pages, NULL))
+    if (r->pages < tuning_default.log_kept_pages || sq_row(s->free_pages, nullptr))
         return;
     r->free = (uint32_t)sq_column_u64(s->free_pages, 0);
     sqlite3_reset(s->free_pages);

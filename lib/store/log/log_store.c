@@ -45,7 +45,7 @@ int log_store_open(struct data_dir *dir, const char *name, struct log_store **ou
     int code = log_store_start(s, name, state, err);
     if (code) {
         s->failed = true;
-        log_store_close(s, NULL);
+        log_store_close(s, nullptr);
         return code;
     }
     log_store_watch_wal(s);
@@ -59,9 +59,9 @@ void log_store_forget_start(struct log_store *s)
     mem_free(s->runs);
     mem_free(s->memberships);
     mem_free(s->marks);
-    s->runs = NULL;
-    s->marks = NULL;
-    s->memberships = NULL;
+    s->runs = nullptr;
+    s->marks = nullptr;
+    s->memberships = nullptr;
 }
 
 static void finalize_statements(struct log_store *s)
@@ -70,7 +70,7 @@ static void finalize_statements(struct log_store *s)
                                   &s->first, &s->range,  &s->free_pages, &s->sizes};
     for (size_t i = 0; i < sizeof(all) / sizeof(all[0]); i++) {
         sqlite3_finalize(*all[i]);
-        *all[i] = NULL;
+        *all[i] = nullptr;
     }
     sq_meta_close(&s->meta);
     log_meta_release(s);
@@ -81,7 +81,7 @@ void log_store_close_file(struct log_store *s)
     finalize_statements(s);
     sq_close(s->db);
     log_space_close(s);
-    s->db = NULL;
+    s->db = nullptr;
     s->wal_frames = 0;
     s->wal_entry_bytes = s->file_writes = s->file_entry_bytes = 0;
     s->garbage = 0;
@@ -251,7 +251,7 @@ static int end(struct log_store *s, const struct change *c, int code, struct err
     atomic_store(&s->shown_first, s->base + 1);
     atomic_store(&s->shown_last, s->last);
     log_space_poll(s);
-    (void)log_meta_refresh(s, NULL);
+    (void)log_meta_refresh(s, nullptr);
     return 0;
 }
 

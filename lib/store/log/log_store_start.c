@@ -30,10 +30,10 @@ static const char schema[] =
     "CREATE TABLE log(idx INTEGER PRIMARY KEY, term INTEGER NOT NULL, "
     "kind INTEGER NOT NULL, crc INTEGER NOT NULL, data BLOB NOT NULL);\n" SQ_META_SCHEMA ";\n";
 
-const struct sq_format log_format = {APPLICATION_ID, 1, schema, NULL, &log_format_segmented};
-const struct sq_format log_format_segmented = {APPLICATION_ID, 2, schema, NULL,
+const struct sq_format log_format = {APPLICATION_ID, 1, schema, nullptr, &log_format_segmented};
+const struct sq_format log_format_segmented = {APPLICATION_ID, 2, schema, nullptr,
                                                &log_format_compressed};
-const struct sq_format log_format_compressed = {APPLICATION_ID, 3, schema, NULL, NULL};
+const struct sq_format log_format_compressed = {APPLICATION_ID, 3, schema, nullptr, nullptr};
 
 /* ---- creating ---- */
 
@@ -494,7 +494,7 @@ int log_store_attach(struct log_store *s, const char *name, struct log_store_sta
     int code = log_dir_open(s->dir, &s->home, err);
     code = code ? code : log_dir_settle(&s->home, err);
     code = code ? code : open_database(s, name, state, err);
-    code = code ? code : structure_judge(s, name != NULL, well_formed, err);
+    code = code ? code : structure_judge(s, name != nullptr, well_formed, err);
     code = code ? code : prepare_statements(s, err);
     code = code ? code : meta_read(s, name, state, err);
     s->member_id = state->member_id;
@@ -507,7 +507,7 @@ int log_store_attach(struct log_store *s, const char *name, struct log_store_sta
 int log_store_start(struct log_store *s, const char *name, struct log_store_state *state,
                     struct err *err)
 {
-    int code = log_store_attach(s, name, state, NULL, err);
+    int code = log_store_attach(s, name, state, nullptr, err);
     if (code == 0)
         code = log_entries_check(s, state, err);
     if (code == 0 && name) /* tools that work on a copy save what remains */
@@ -525,7 +525,7 @@ int log_store_start(struct log_store *s, const char *name, struct log_store_stat
     /* SQLite creates the WAL only when it is used, and a crash before that would look like its loss. A
      * disk that is too full for it must not prevent the start. */
     if (code == 0)
-        (void)log_store_create_wal(s, NULL);
+        (void)log_store_create_wal(s, nullptr);
     if (code == 0) /* SQLite syncs the WAL's name too, but ignores a failure */
         code = data_dir_sync(&s->home.dir, err);
     /* This comes last, so that a failed startup leaves the file's journal mode unchanged. */

@@ -35,8 +35,8 @@ bool damaged_state_header(struct data_dir *dir, uint64_t generation)
     size_t len = sizeof(page);
     struct plain_file f;
     kv_file_name(generation, name);
-    int code = plain_open(&f, dir, name, false, NULL);
-    code = code ? code : plain_read(&f, 0, page, &len, NULL);
+    int code = plain_open(&f, dir, name, false, nullptr);
+    code = code ? code : plain_read(&f, 0, page, &len, nullptr);
     plain_close(&f);
     return code == 0 && (len < sizeof(page) || !page_sum_is_right(page, 1));
 }
@@ -56,7 +56,7 @@ bool damaged_state_superseded(struct data_dir *dir, uint64_t generation)
 bool damaged_read_members(struct data_dir *dir, struct snapshot_info *out)
 {
     char name[KV_NAME_BYTES];
-    sqlite3 *db = NULL;
+    sqlite3 *db = nullptr;
     struct err ignored;
     kv_file_name(kv_file_latest(dir), name);
     char *path = data_dir_join(dir, name);
@@ -70,7 +70,7 @@ bool damaged_read_members(struct data_dir *dir, struct snapshot_info *out)
 bool damaged_log_is_linked(struct data_dir *dir)
 {
     struct stat st;
-    return file_stat(dir->fd, "raft.db", AT_SYMLINK_NOFOLLOW, &st, NULL) != 0 ||
+    return file_stat(dir->fd, "raft.db", AT_SYMLINK_NOFOLLOW, &st, nullptr) != 0 ||
            S_ISLNK(st.st_mode);
 }
 
@@ -117,7 +117,7 @@ static int move_one(void *selection, const char *name)
     char moved[sizeof(DAMAGED_FOLDER "/") + NAME_MAX];
     snprintf(moved, sizeof(moved), DAMAGED_FOLDER "/%s", name);
     if (is_selected(s, name) && kv_link_dangles(s->dir, name))
-        return store_delete(s->dir, name, NULL, s->err);
+        return store_delete(s->dir, name, nullptr, s->err);
     return move_to(s, name, moved);
 }
 
@@ -158,8 +158,9 @@ bool damaged_may_keep(struct data_dir *dir)
     struct stat st;
     const bool ours =
         folder.fd < 0
-            ? file_stat(dir->fd, DAMAGED_FOLDER, AT_SYMLINK_NOFOLLOW, &st, NULL) == 0 && !st.st_mode
-            : is_marked(&folder) || data_dir_each(&folder, stop_at_file, NULL, NULL) == 0;
+            ? file_stat(dir->fd, DAMAGED_FOLDER, AT_SYMLINK_NOFOLLOW, &st, nullptr) == 0 &&
+                  !st.st_mode
+            : is_marked(&folder) || data_dir_each(&folder, stop_at_file, nullptr, nullptr) == 0;
     folder_close(&folder);
     return ours;
 }
@@ -168,7 +169,7 @@ bool damaged_has_files(struct data_dir *dir)
 {
     struct data_dir folder = folder_open(dir);
     const bool has = is_marked(&folder) &&
-                     data_dir_each(&folder, stop_at_selected, &(struct selection){0}, NULL) > 0;
+                     data_dir_each(&folder, stop_at_selected, &(struct selection){0}, nullptr) > 0;
     folder_close(&folder);
     return has;
 }
@@ -192,9 +193,9 @@ static int keep(struct data_dir *dir, uint64_t generation, struct err *err)
     struct data_dir folder = folder_open(dir);
     code = code ? code : plain_create(&folder, DAMAGED_MARK, err);
     code = code ? code : data_dir_sync(&folder, err);
-    code = code
-               ? code
-               : data_dir_each(dir, move_one, &(struct selection){dir, generation, NULL, err}, err);
+    code = code ? code
+                : data_dir_each(dir, move_one, &(struct selection){dir, generation, nullptr, err},
+                                err);
     code = code ? code : data_dir_sync(&folder, err);
     folder_close(&folder);
     return code ? code : data_dir_sync(dir, err);
@@ -224,10 +225,10 @@ int damaged_delete_state(struct data_dir *dir, uint64_t generation, struct err *
     kv_file_name(generation, name);
     if (kv_link_exists(dir, name))
         return kv_link_delete_target(dir, name, true, err);
-    int code = kv_store_delete(dir, generation, NULL, err);
+    int code = kv_store_delete(dir, generation, nullptr, err);
     code = code ? code : data_dir_sync(dir, err);
     return code ? code
-                : data_dir_each(dir, delete_one, &(struct selection){dir, generation, NULL, err},
+                : data_dir_each(dir, delete_one, &(struct selection){dir, generation, nullptr, err},
                                 err);
 }
 
@@ -278,7 +279,7 @@ static int rename_diverged(void *diverged, const char *name)
 int damaged_keep_diverged(struct data_dir *dir, raft_id member, uint64_t generation,
                           char name[DIVERGED_NAME_BYTES], struct err *err)
 {
-    struct diverged d = {{dir, generation, NULL, err}, member, name};
+    struct diverged d = {{dir, generation, nullptr, err}, member, name};
     name[0] = '\0';
     int code = data_dir_each(dir, rename_diverged, &d, err);
     return code ? code : data_dir_sync(dir, err);
@@ -313,8 +314,9 @@ int damaged_keep_former(struct data_dir *dir, raft_id member, uint64_t seconds,
         code = err_errno(err, errno == ENOSPC ? ERR_DISK_FULL : ERR_IO, errno,
                          "%s: cannot create the directory", folder.path);
     code = code ? code : data_dir_sync(dir, err);
-    code = code ? code
-                : data_dir_each(dir, move_former, &(struct former){{dir, 0, NULL, err}, name}, err);
+    code =
+        code ? code
+             : data_dir_each(dir, move_former, &(struct former){{dir, 0, nullptr, err}, name}, err);
     code = code ? code : data_dir_sync(&folder, err);
     folder_close(&folder);
     return code ? code : data_dir_sync(dir, err);

@@ -217,9 +217,9 @@ static void rows_gather(struct collection *c)
 {
     struct block_survey blocks = {.stage = c->stage, .whole = true}, starts = blocks;
     trees_walk(c->trees, TREE_BLOCKS,
-               &(struct tree_visitor){note_block, lose_block, NULL, &blocks});
+               &(struct tree_visitor){note_block, lose_block, nullptr, &blocks});
     trees_walk(c->trees, TREE_STARTS,
-               &(struct tree_visitor){note_start, lose_block, NULL, &starts});
+               &(struct tree_visitor){note_start, lose_block, nullptr, &starts});
     for (enum kv_table table = 0; table <= KV_TABLE_SYSTEM; table++) {
         struct gathering g = {.collection = c, .table = table};
         if (blocks.found || starts.found) {
@@ -274,7 +274,7 @@ int collection_open(struct collection *c, struct data_dir *dir, const char *name
     c->trees = trees_new(&c->pages, trees);
     c->meta_whole = stage_meta(c->stage, c->trees, TREE_META);
     trees_walk(c->trees, TREE_SESSIONS,
-               &(struct tree_visitor){take_session, lose_session, NULL, c});
+               &(struct tree_visitor){take_session, lose_session, nullptr, c});
     trees_walk(c->trees, TREE_LARGE, &(struct tree_visitor){.record = take_value, .self = c});
     rows_gather(c);
     return stage_result(c->stage, c->pages.code, err);
@@ -351,6 +351,6 @@ void collection_visit(struct collection *c, enum kv_table table, const struct co
         buf_append(&last, key.data, key.len);
     }
     if (v->hole && c->holed[table] && (open || last.len == 0))
-        v->hole(v->self, slice_of(last.data, last.len), slice_of(NULL, 0));
+        v->hole(v->self, slice_of(last.data, last.len), slice_of(nullptr, 0));
     buf_release(&last);
 }

@@ -142,7 +142,7 @@ void pages_close(struct pages *p)
     plain_close(&p->file);
     plain_close(&p->wal);
     mem_free(p->in_wal);
-    p->in_wal = NULL;
+    p->in_wal = nullptr;
 }
 
 bool pages_read(struct pages *p, uint64_t number, uint8_t out[PAGE_BYTES])

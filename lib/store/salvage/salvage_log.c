@@ -97,9 +97,9 @@ static void meta_read(struct reading *r, struct trees *t)
     log->base = stage_number(s, "snapshot_index");
     log->removed = stage_number(s, "removed") > 0;
     log->acknowledged = stage_number(s, "owes_index");
-    if (s->code == 0 && sq_meta_digest(&s->meta, "cluster_id", &log->cluster_id, NULL) != 0)
+    if (s->code == 0 && sq_meta_digest(&s->meta, "cluster_id", &log->cluster_id, nullptr) != 0)
         log->cluster_id = (struct digest){0};
-    if (s->code == 0 && sq_meta_bytes(&s->meta, "segments", &list, NULL) == 0)
+    if (s->code == 0 && sq_meta_bytes(&s->meta, "segments", &list, nullptr) == 0)
         buf_append(&r->segments, list.data, list.len - list.len % SEGMENT_BYTES);
 }
 
@@ -122,7 +122,7 @@ static int file_read(struct reading *r, const char *name, uint64_t id)
 {
     struct pages pages;
     int code = pages_open(&pages, r->sink->in.copy, name, false, WAL_ALL, r->err);
-    struct trees *t = code == 0 ? trees_new(&pages, trees) : NULL;
+    struct trees *t = code == 0 ? trees_new(&pages, trees) : nullptr;
     if (t && id == 0)
         meta_read(r, t);
     range_find(r, id);
@@ -186,10 +186,10 @@ int salvage_log_read(const struct salvage_sink *sink, struct salvaged_log *log, 
                            "CREATE TABLE log(idx INTEGER PRIMARY KEY, term, kind, crc, data)")};
     buf_init(&r.segments, LIMIT_VALUE_BYTES_CEILING);
     /* If one of these fails because of damage, the reading of the files shows that. */
-    if (log_dir_open(dir, &r.home, NULL) == 0)
-        log_dir_settle(&r.home, NULL);
-    log_inspect_wal_presence(dir, &facts, NULL);
-    log_wal_restore(dir, &scan, &restored, NULL);
+    if (log_dir_open(dir, &r.home, nullptr) == 0)
+        log_dir_settle(&r.home, nullptr);
+    log_inspect_wal_presence(dir, &facts, nullptr);
+    log_wal_restore(dir, &scan, &restored, nullptr);
     int code = file_read(&r, LOG_FILE, 0);
     if (code == 0)
         code = data_dir_each(dir, segment_read, &r, err);
@@ -221,5 +221,5 @@ int salvage_log_entry(struct salvaged_log *log, raft_index index, struct entry *
 void salvage_log_release(struct salvaged_log *log)
 {
     stage_free(log->stage);
-    log->stage = NULL;
+    log->stage = nullptr;
 }

@@ -92,8 +92,8 @@ static void drop_other(void *self, const char *what)
 static bool header_read(struct salvage_stage *s, struct state_header *header)
 {
     struct slice bytes;
-    if (sq_meta_bytes(&s->meta, "header", &bytes, NULL) == 0 &&
-        state_header_decode(bytes, header, NULL) == 0)
+    if (sq_meta_bytes(&s->meta, "header", &bytes, nullptr) == 0 &&
+        state_header_decode(bytes, header, nullptr) == 0)
         return true;
     *header = (struct state_header){0};
     return false;
@@ -104,8 +104,8 @@ static void membership_read(struct rebuild *b)
     struct salvage_stage *s = b->found.stage;
     const uint64_t index = stage_number(s, "membership_index");
     struct slice bytes;
-    if (sq_meta_bytes(&s->meta, "membership", &bytes, NULL) != 0 ||
-        membership_decode(bytes, index, &b->head.membership, NULL) != 0)
+    if (sq_meta_bytes(&s->meta, "membership", &bytes, nullptr) != 0 ||
+        membership_decode(bytes, index, &b->head.membership, nullptr) != 0)
         b->head.membership = (struct membership){0};
 }
 
@@ -158,7 +158,7 @@ static int head_read(struct rebuild *b)
     h->restored.begins = stage_number(s, "restored_begins");
     if (h->restored.after == 0 || h->restored.begins == 0)
         h->restored = (struct kv_restored){0};
-    if (sq_meta_digest(&s->meta, "cluster_id", &h->cluster_id, NULL) != 0)
+    if (sq_meta_digest(&s->meta, "cluster_id", &h->cluster_id, nullptr) != 0)
         h->cluster_id = b->plan->log->cluster_id;
     if (digest_equal(h->cluster_id, (struct digest){0}))
         h->cluster_id = (struct digest){.hi = random_id(), .lo = random_id()};
@@ -216,13 +216,13 @@ static int head_write(struct rebuild *b)
 static void sessions_write(struct rebuild *b)
 {
     struct salvage_stage *stage = b->found.stage;
-    sqlite3_stmt *from = stage_statement(stage, KV_SESSIONS_SELECT), *to = NULL;
+    sqlite3_stmt *from = stage_statement(stage, KV_SESSIONS_SELECT), *to = nullptr;
     struct session s;
     b->plan->lacks_rows |= !b->found.sessions_whole;
     b->code = sq_prepare(b->db, "INSERT INTO sessions VALUES(?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", &to,
                          b->err);
     while (b->code == 0 && stage_step(stage, from)) {
-        if (kv_session_read(from, &s, NULL) != 0 || s.used_index > b->head.applied) {
+        if (kv_session_read(from, &s, nullptr) != 0 || s.used_index > b->head.applied) {
             b->plan->lacks_rows = true;
             continue;
         }
@@ -261,7 +261,7 @@ static void system_write(struct rebuild *b)
         const struct kv_stored s = {.row = {sq_column_bytes(st, 0), sq_column_bytes(st, 1),
                                             .version = sq_column_u64(st, 2)}};
         b->head.digest = digest_add(b->head.digest, kv_system_digest(&s.row));
-        b->code = kv_rows_put(b->rows, KV_TABLE_SYSTEM, &s, NULL, NULL, b->err);
+        b->code = kv_rows_put(b->rows, KV_TABLE_SYSTEM, &s, nullptr, nullptr, b->err);
     }
 }
 
@@ -295,7 +295,7 @@ static int key_put(struct rebuild *b, struct kv_stored s)
     b->read = digest_add(b->read, kv_stored_digest(&s));
     b->head.digest = digest_add(b->head.digest, kv_stored_digest(&s));
     b->head.keys++;
-    return kv_rows_put(b->rows, KV_TABLE_KEYS, &s, NULL, NULL, b->err);
+    return kv_rows_put(b->rows, KV_TABLE_KEYS, &s, nullptr, nullptr, b->err);
 }
 
 /* A row after the state's version comes from a checkpoint whose WAL is lost, and the log writes it again. */
@@ -326,7 +326,7 @@ static void keys_write(struct rebuild *b)
     collection_visit(&b->found, KV_TABLE_KEYS,
                      &(struct collection_visitor){.row = key_take, .self = b});
     const uint64_t known = b->head.keys + b->named;
-    const bool counted = sq_meta_u64(&b->found.stage->meta, "keys", &stored, NULL) == 0;
+    const bool counted = sq_meta_u64(&b->found.stage->meta, "keys", &stored, nullptr) == 0;
     if (counted && stored == known)
         return;
     collection_visit(&b->found, KV_TABLE_KEYS,
@@ -342,9 +342,9 @@ static void digest_compare(struct rebuild *b)
     struct digest stored, events = {0};
     struct state_header header;
     if (b->named > 0 || (b->plan->lacks_rows && b->found.holed[KV_TABLE_KEYS]) ||
-        b->found.holed[KV_TABLE_SYSTEM] || sq_meta_digest(meta, "digest", &stored, NULL) != 0 ||
+        b->found.holed[KV_TABLE_SYSTEM] || sq_meta_digest(meta, "digest", &stored, nullptr) != 0 ||
         header_read(b->found.stage, &header) != state_upgraded(&b->head.header) ||
-        (state_upgraded(&header) && sq_meta_digest(meta, "events_ever", &events, NULL) != 0))
+        (state_upgraded(&header) && sq_meta_digest(meta, "events_ever", &events, nullptr) != 0))
         return;
     if (!digest_equal(stored, digest_add(digest_add(b->read, events), kv_header_digest(&header))))
         drop_other(b, "changes that cannot be named: the rows do not match their digest, so some "

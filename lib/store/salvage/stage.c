@@ -47,7 +47,7 @@ sqlite3_stmt *stage_statement(struct salvage_stage *s, const char *sql)
     if (s->code == 0 && !s->prepared[i].st)
         s->code = sq_prepare(s->db, s->prepared[i].sql = sql, &s->prepared[i].st, &s->err);
     sqlite3_reset(s->prepared[i].st);
-    return s->code == 0 ? s->prepared[i].st : NULL;
+    return s->code == 0 ? s->prepared[i].st : nullptr;
 }
 
 bool stage_step(struct salvage_stage *s, sqlite3_stmt *st)
@@ -81,12 +81,12 @@ static void meta_take(void *self, const struct record *r)
 bool stage_meta(struct salvage_stage *s, struct trees *t, size_t which)
 {
     struct meta_copy c = {.stage = s, .whole = true};
-    trees_walk(t, which, &(struct tree_visitor){meta_take, meta_hole, NULL, &c});
+    trees_walk(t, which, &(struct tree_visitor){meta_take, meta_hole, nullptr, &c});
     return c.whole;
 }
 
 uint64_t stage_number(struct salvage_stage *s, const char *name)
 {
     uint64_t number = 0;
-    return s->code == 0 && sq_meta_u64(&s->meta, name, &number, NULL) == 0 ? number : 0;
+    return s->code == 0 && sq_meta_u64(&s->meta, name, &number, nullptr) == 0 ? number : 0;
 }

@@ -189,7 +189,7 @@ static bool record_read(struct trees *t, const struct node *n, size_t i, const s
             return false;
     }
     r->whole = t->payload.len == c->len && body.data && body.len == 0;
-    return types.data != NULL;
+    return types.data != nullptr;
 }
 
 bool trees_record_at(struct trees *t, uint64_t place, struct record *r)
@@ -474,7 +474,8 @@ struct trees *trees_new(struct pages *p, const struct tree *list)
     t->version = has_first ? be32dec(first + AT_VERSION) : 0;
     t->mapped = has_first && p->summed && be32dec(first + AT_VACUUM) != 0;
     if (has_first && p->summed)
-        walk(&(struct walk){.trees = t, .visitor = {take_schema_row, lose_roots, NULL, t}}, 1, 1);
+        walk(&(struct walk){.trees = t, .visitor = {take_schema_row, lose_roots, nullptr, t}}, 1,
+             1);
     else
         roots_guess(t);
     forget_seen(t);

@@ -67,7 +67,7 @@ void joined_range_release(struct joined_range *r)
 
 bool joined_checkpoint_is_whole(sqlite3_file *file)
 {
-    volatile void *region = NULL;
+    volatile void *region = nullptr;
     if (file->pMethods->xShmMap(file, 0, INDEX_REGION_BYTES, false, &region) != SQLITE_OK ||
         !region)
         return false;

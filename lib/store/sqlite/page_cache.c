@@ -38,7 +38,7 @@ static struct cache *of(sqlite3_pcache *handle)
 static sqlite3_pcache *cache_create(int page_bytes, int extra_bytes, int purgeable)
 {
     sqlite3_pcache *made = real.xCreate(page_bytes, extra_bytes, purgeable);
-    return made ? mem_dup(&(struct cache){.real = made}, sizeof(struct cache)) : NULL;
+    return made ? mem_dup(&(struct cache){.real = made}, sizeof(struct cache)) : nullptr;
 }
 
 static void cache_size(sqlite3_pcache *handle, int pages)
@@ -77,7 +77,7 @@ static void cache_unpin(sqlite3_pcache *handle, sqlite3_pcache_page *page, int d
 {
     struct cache *c = of(handle);
     if (page == c->fresh) {
-        c->fresh = NULL;
+        c->fresh = nullptr;
         discard = discard || turns_away(c, page);
     }
     real.xUnpin(c->real, page, discard);
@@ -91,7 +91,7 @@ static void cache_rekey(sqlite3_pcache *handle, sqlite3_pcache_page *page, unsig
 
 static void cache_truncate(sqlite3_pcache *handle, unsigned limit)
 {
-    of(handle)->fresh = NULL;
+    of(handle)->fresh = nullptr;
     real.xTruncate(of(handle)->real, limit);
 }
 

@@ -113,7 +113,7 @@ static bool fragments_count(struct page *p, uint8_t *count)
 int page_fragments_correct(sqlite3 *db, unsigned *pages, struct err *err)
 {
     struct page p;
-    sqlite3_file *f = NULL;
+    sqlite3_file *f = nullptr;
     sqlite3_int64 end = 0;
     int64_t bytes = 0;
     *pages = 0;

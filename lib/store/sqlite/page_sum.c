@@ -289,7 +289,7 @@ void page_sum_register(const char *shared)
     methods.xFileControl = sum_control;
     methods.xDeviceCharacteristics = sum_device;
     for (int i = ALONE; i <= SHARED; i++) {
-        bool there = vfs_wrap(&wrappers[i], names[i], i == SHARED ? shared : NULL, file_bytes);
+        bool there = vfs_wrap(&wrappers[i], names[i], i == SHARED ? shared : nullptr, file_bytes);
         ASSERT(there);
         wrappers[i].xOpen = sum_open;
         int code = sqlite3_vfs_register(&wrappers[i], false);
@@ -317,7 +317,7 @@ static void look_at_block(sqlite3_file *file, const uint8_t *block, sqlite3_int6
 
 static sqlite3_file *file_of(sqlite3 *db)
 {
-    sqlite3_file *file = NULL;
+    sqlite3_file *file = nullptr;
     int code = sqlite3_file_control(db, "main", SQLITE_FCNTL_FILE_POINTER, &file);
     ASSERT(code == SQLITE_OK && file && file->pMethods == &methods);
     return file;

@@ -27,7 +27,7 @@ static void start_once(void)
     write_pace_install();
     sectors_install();
     if (fault_vfs_on())
-        ASSERT(fault_vfs_register(NULL) == 0);
+        ASSERT(fault_vfs_register(nullptr) == 0);
     code = sqlite3_initialize();
     ASSERT(code == SQLITE_OK);
     page_sum_register(store_vfs_shared());
@@ -47,7 +47,7 @@ int sq_fail(sqlite3 *db, int rc, struct err *err)
     case SQLITE_LOCKED: code = ERR_LOCKED; break;
     default: code = ERR_IO; break;
     }
-    const char *path = db ? sqlite3_db_filename(db, "main") : NULL;
+    const char *path = db ? sqlite3_db_filename(db, "main") : nullptr;
     if (rc == SQLITE_IOERR_DATA)
         return page_sum_fail_read(path ? path : "database", err);
     if (rc == SQLITE_IOERR_CORRUPTFS) /* a statement that runs gets SQLITE_CORRUPT instead */
@@ -57,7 +57,7 @@ int sq_fail(sqlite3 *db, int rc, struct err *err)
     if (rc == WAL_SUMS_WRONG)
         return err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED, "%s-wal: a frame is damaged",
                           path ? path : "database");
-    const char *text = db && sqlite3_errcode(db) != SQLITE_OK ? sqlite3_errmsg(db) : NULL;
+    const char *text = db && sqlite3_errcode(db) != SQLITE_OK ? sqlite3_errmsg(db) : nullptr;
     int errnum = db ? sqlite3_system_errno(db) : 0;
     if ((rc & 0xff) == SQLITE_IOERR && errnum)
         return err_errno(err, code, errnum, "%s: %s (%d)", path ? path : "database",
@@ -77,16 +77,17 @@ static int open_with(const char *name, const char *path, int flags, const char *
 {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
     pthread_once(&once, start_once);
-    *db = NULL;
+    *db = nullptr;
     int rc = sqlite3_open_v2(name, db, flags | SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_EXRESCODE, vfs);
     if (rc == SQLITE_OK)
-        rc = sqlite3_db_config(*db, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, NULL);
+        rc = sqlite3_db_config(*db, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, nullptr);
     if (rc == SQLITE_OK)
-        rc = sqlite3_db_config(*db, SQLITE_DBCONFIG_DEFENSIVE, 1, NULL);
+        rc = sqlite3_db_config(*db, SQLITE_DBCONFIG_DEFENSIVE, 1, nullptr);
     if (rc == SQLITE_OK)
-        rc = sqlite3_db_config(*db, SQLITE_DBCONFIG_TRUSTED_SCHEMA, 0, NULL);
+        rc = sqlite3_db_config(*db, SQLITE_DBCONFIG_TRUSTED_SCHEMA, 0, nullptr);
     if (rc == SQLITE_OK)
-        rc = sqlite3_create_collation(*db, SQ_PRIVATE_COLLATION, SQLITE_UTF8, NULL, compare_text);
+        rc =
+            sqlite3_create_collation(*db, SQ_PRIVATE_COLLATION, SQLITE_UTF8, nullptr, compare_text);
     if (rc == SQLITE_OK)
         rc = sqlite3_wal_autocheckpoint(*db, 0);
     if (rc == SQLITE_OK)
@@ -95,7 +96,7 @@ static int open_with(const char *name, const char *path, int flags, const char *
     if (code == ERR_IO)
         code = err_set(err, code, "%s: cannot open: %s", path, sqlite3_errstr(rc));
     sq_close(*db);
-    *db = NULL;
+    *db = nullptr;
     return code;
 }
 
@@ -107,7 +108,7 @@ static const char *vfs_of(int flags)
         return page_sum_vfs(flags & SQ_SHARED);
     if (flags & SQ_SEALS)
         return wal_seal_vfs();
-    return flags & SQ_SHARED ? store_vfs_shared() : NULL;
+    return flags & SQ_SHARED ? store_vfs_shared() : nullptr;
 }
 
 /* Reserves space for the checksum in each page. This affects only an empty file, since an
@@ -139,7 +140,7 @@ int sq_open(const char *path, int flags, sqlite3 **db, struct err *err)
     if (code == 0 && !(flags & SQLITE_OPEN_READONLY) && sqlite3_db_readonly(*db, "main")) {
         code = err_set(err, ERR_IO, "%s: cannot be written", path);
         sq_close(*db);
-        *db = NULL;
+        *db = nullptr;
     }
     return code;
 }
@@ -174,20 +175,20 @@ int sq_open_disposable(const char *path, sqlite3 **db, struct err *err)
     int code = open_private(path, SQLITE_OPEN_READWRITE, page_sum_vfs(false), db, err);
     if (code != 0)
         return code;
-    sqlite3_db_config(*db, SQLITE_DBCONFIG_DEFENSIVE, 0, NULL); /* which ignores this mode */
+    sqlite3_db_config(*db, SQLITE_DBCONFIG_DEFENSIVE, 0, nullptr); /* which ignores this mode */
     code = sq_exec(*db, "PRAGMA journal_mode=OFF", err);
-    sqlite3_db_config(*db, SQLITE_DBCONFIG_DEFENSIVE, 1, NULL);
+    sqlite3_db_config(*db, SQLITE_DBCONFIG_DEFENSIVE, 1, nullptr);
     return code;
 }
 
 int sq_open_unsummed(const char *path, sqlite3 **db, struct err *err)
 {
-    return open_private(path, SQLITE_OPEN_READONLY, NULL, db, err);
+    return open_private(path, SQLITE_OPEN_READONLY, nullptr, db, err);
 }
 
 int sq_open_image(uint8_t *image, size_t bytes, sqlite3 **db, struct err *err)
 {
-    int code = open_with(":memory:", "an image in memory", SQ_WRITE, NULL, db, err);
+    int code = open_with(":memory:", "an image in memory", SQ_WRITE, nullptr, db, err);
     if (code != 0)
         return code;
     const int rc = sqlite3_deserialize(*db, "main", image, (sqlite3_int64)bytes,
@@ -195,7 +196,7 @@ int sq_open_image(uint8_t *image, size_t bytes, sqlite3 **db, struct err *err)
     if (rc == SQLITE_OK)
         return 0;
     sq_close(*db);
-    *db = NULL;
+    *db = nullptr;
     return err_set(err, ERR_IO, "an image in memory: cannot open: %s", sqlite3_errstr(rc));
 }
 
@@ -207,13 +208,13 @@ void sq_close(sqlite3 *db)
 
 int sq_exec(sqlite3 *db, const char *sql, struct err *err)
 {
-    int code = sqlite3_exec(db, sql, NULL, NULL, NULL);
+    int code = sqlite3_exec(db, sql, nullptr, nullptr, nullptr);
     return code == SQLITE_OK ? 0 : sq_fail(db, code, err);
 }
 
 int sq_prepare(sqlite3 *db, const char *sql, sqlite3_stmt **out, struct err *err)
 {
-    int code = sqlite3_prepare_v3(db, sql, -1, SQLITE_PREPARE_PERSISTENT, out, NULL);
+    int code = sqlite3_prepare_v3(db, sql, -1, SQLITE_PREPARE_PERSISTENT, out, nullptr);
     return code == SQLITE_OK ? 0 : sq_fail(db, code, err);
 }
 
@@ -283,8 +284,8 @@ void sq_rollback(sqlite3 *db)
 {
     /* An interrupt also stops a ROLLBACK, and stays in effect while any statement is running. */
     while (!sqlite3_get_autocommit(db) &&
-           sqlite3_exec(db, "ROLLBACK", NULL, NULL, NULL) == SQLITE_INTERRUPT)
-        for (sqlite3_stmt *st = NULL; (st = sqlite3_next_stmt(db, st)) != NULL;)
+           sqlite3_exec(db, "ROLLBACK", nullptr, nullptr, nullptr) == SQLITE_INTERRUPT)
+        for (sqlite3_stmt *st = nullptr; (st = sqlite3_next_stmt(db, st)) != nullptr;)
             sqlite3_reset(st);
     /* Otherwise a ROLLBACK fails only when there is nothing to roll back. */
     ASSERT(sqlite3_get_autocommit(db));
@@ -310,7 +311,7 @@ int sq_checkpoint(sqlite3 *db, int mode, int *frames, int *moved, struct err *er
 
 int sq_take_wal_in(sqlite3 *db, struct err *err)
 {
-    sqlite3_file *wal = NULL;
+    sqlite3_file *wal = nullptr;
     int frames, moved;
     int code = sq_checkpoint(db, SQLITE_CHECKPOINT_TRUNCATE, &frames, &moved, err);
     if (code)

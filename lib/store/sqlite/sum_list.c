@@ -111,13 +111,13 @@ static bool block_decode(struct block *b, size_t number, const uint8_t in[BLOCK_
 /* SQLite gives a new journal the owner and the mode of its database, and syncs the directory with it. */
 static int file_open(const struct sum_list *l, int access, sqlite3_file **file)
 {
-    sqlite3_vfs *vfs = sqlite3_vfs_find(NULL);
+    sqlite3_vfs *vfs = sqlite3_vfs_find(nullptr);
     *file = mem_zalloc((size_t)vfs->szOsFile);
-    int code = vfs->xOpen(vfs, l->name, *file, access | SQLITE_OPEN_SUPER_JOURNAL, NULL);
+    int code = vfs->xOpen(vfs, l->name, *file, access | SQLITE_OPEN_SUPER_JOURNAL, nullptr);
     if (code == SQLITE_OK || access == SQLITE_OPEN_READONLY)
         return code;
     return vfs->xOpen(vfs, l->name, *file, access | SQLITE_OPEN_MAIN_JOURNAL | SQLITE_OPEN_CREATE,
-                      NULL);
+                      nullptr);
 }
 
 static void file_close(sqlite3_file *file)
@@ -130,7 +130,7 @@ static void file_close(sqlite3_file *file)
 /* A block that cannot be read stays unknown. A save replaces whole blocks, so the file stays right. */
 static void load(struct sum_list *l, size_t entries)
 {
-    sqlite3_vfs *vfs = sqlite3_vfs_find(NULL);
+    sqlite3_vfs *vfs = sqlite3_vfs_find(nullptr);
     sqlite3_file *file;
     uint8_t bytes[BLOCK_BYTES];
     int exists = 0;
@@ -208,7 +208,7 @@ int sum_list_save(struct sum_list *l)
 
 int sum_list_delete(struct sum_list *l)
 {
-    sqlite3_vfs *vfs = sqlite3_vfs_find(NULL);
+    sqlite3_vfs *vfs = sqlite3_vfs_find(nullptr);
     int code = l->has_file ? vfs->xDelete(vfs, l->name, true) : SQLITE_OK;
     l->has_file = code == SQLITE_IOERR_DELETE;
     return code == SQLITE_IOERR_DELETE_NOENT ? SQLITE_OK : code;

@@ -105,11 +105,11 @@ bool vfs_wrap(sqlite3_vfs *vfs, const char *name, const char *over, size_t file_
     /* The other methods can be copied: the system's implementations ignore their VFS argument,
      * and an underlying wrapper replaces only xOpen and xDelete. */
     *vfs = *under;
-    vfs->pNext = NULL;
+    vfs->pNext = nullptr;
     vfs->zName = name;
     vfs->szOsFile = (int)file_bytes + under->szOsFile;
     vfs->pAppData = under;
-    vfs->xOpen = NULL;
+    vfs->xOpen = nullptr;
     vfs->xDelete = wrapped_delete;
     return true;
 }

@@ -69,10 +69,11 @@ static int image_check(struct trial *t, uint32_t page)
     if (bytes > IMAGE_BYTES_MAX)
         return ERR_TOO_LARGE;
     uint8_t *image = mem_zalloc(bytes);
-    sqlite3 *db = NULL;
+    sqlite3 *db = nullptr;
     char result[256];
-    int code = image_fill(t, page, image, bytes) ? sq_open_image(image, bytes, &db, NULL) : ERR_IO;
-    code = code ? code : sq_text(db, "PRAGMA quick_check(1)", result, sizeof(result), NULL);
+    int code =
+        image_fill(t, page, image, bytes) ? sq_open_image(image, bytes, &db, nullptr) : ERR_IO;
+    code = code ? code : sq_text(db, "PRAGMA quick_check(1)", result, sizeof(result), nullptr);
     if (code == 0 && strcmp(result, "ok") != 0)
         code = ERR_CORRUPT;
     sq_close(db);

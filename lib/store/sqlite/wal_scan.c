@@ -422,7 +422,7 @@ static bool header_undo(struct scan *s, uint32_t page_bytes)
         bool usable;
         t.header[bit / 8] ^= mask;
         const uint32_t sum[2] = {be32(t.header + AT_SUM), be32(t.header + AT_SUM + 4)};
-        if (header_is_whole(&t) && header_check(&t, page_bytes, &usable, NULL) == 0 &&
+        if (header_is_whole(&t) && header_check(&t, page_bytes, &usable, nullptr) == 0 &&
             frame_good(&t, sum)) {
             s->header[bit / 8] ^= mask;
             return true;
@@ -561,10 +561,10 @@ int wal_correct(const char *path, uint32_t page_bytes,
     struct scan s = {.path = path, .guesses = true};
     struct wal_scan found;
     /* A torn tail needs no guess. */
-    if (wal_scan(path, page_bytes, &found, NULL) != ERR_CORRUPT && !found.rotten_bit)
+    if (wal_scan(path, page_bytes, &found, nullptr) != ERR_CORRUPT && !found.rotten_bit)
         return ERR_NOT_FOUND;
     /* A second bit would pass for a torn tail if it lay in the last commit. */
-    const bool corrects = scan_file(&s, page_bytes, &found, NULL) == 0 && found.rotten_bit &&
+    const bool corrects = scan_file(&s, page_bytes, &found, nullptr) == 0 && found.rotten_bit &&
                           !found.torn_commit && doubt_settle(&s, page_bytes, &found);
     uint32_t stored[2] = {be32(s.header + AT_SUM), be32(s.header + AT_SUM + 4)};
     memcpy(s.sum, stored, sizeof(s.sum));

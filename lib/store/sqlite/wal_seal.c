@@ -164,7 +164,7 @@ void wal_seal_register(void)
     methods.xTruncate = seal_truncate;
     methods.xSync = seal_sync;
     methods.xFileSize = seal_size;
-    bool there = vfs_wrap(&wrapper, name, NULL, sizeof(struct sealed_file));
+    bool there = vfs_wrap(&wrapper, name, nullptr, sizeof(struct sealed_file));
     ASSERT(there);
     wrapper.xOpen = seal_open;
     int code = sqlite3_vfs_register(&wrapper, false);

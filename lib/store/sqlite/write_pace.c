@@ -47,7 +47,7 @@ static int slice_out(void)
     int errnum = write_back(pace.fd, pace.first, pace.end - pace.first);
     pace.pages = 0;
     if (errnum == 0 && pace.throttled && atomic_load(pace.throttled))
-        nanosleep(&pause, NULL);
+        nanosleep(&pause, nullptr);
     return errnum;
 }
 

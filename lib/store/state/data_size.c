@@ -52,7 +52,7 @@ static uint64_t event_bytes(const struct event *e)
 
 static int step_begin(struct step *s)
 {
-    sqlite3 *db = NULL;
+    sqlite3 *db = nullptr;
     int code = sq_open(sqlite3_db_filename(s->writer->db, "main"), SQ_READ | SQ_SHARED | SQ_SUMS,
                        &db, &s->err);
     if (code) {
@@ -175,7 +175,7 @@ static void correct_rows(struct kv_writer *w)
     int code = step_begin(&s);
     const struct history_base *h = s.base.history;
     if (code == 0)
-        code = h->seek(h->self, d->last + 1, slice_of(NULL, 0), &s.err);
+        code = h->seek(h->self, d->last + 1, slice_of(nullptr, 0), &s.err);
     while (code == 0 && (code = h->next(h->self, &e, &s.err)) == 0) {
         if (slice_compare(e.row.key, passed_key(d)) > 0)
             continue;

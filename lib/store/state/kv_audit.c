@@ -143,7 +143,7 @@ static int event_audit(struct kv_audit *a, struct history_audit *h, const struct
  * which it has, if it separates the block from the one before. */
 static struct slice start_key(struct history_audit *h, const struct row *first)
 {
-    if (!h->starts || sq_row(h->starts, NULL) != 0)
+    if (!h->starts || sq_row(h->starts, nullptr) != 0)
         return first->key;
     const struct slice key = sq_column_bytes(h->starts, 0);
     const struct slice last = slice_of(h->last.key, h->last.key_len);
@@ -203,7 +203,7 @@ static int index_judge(struct kv_audit *a, const char *table, int code, struct d
 
 static int starts_audit(struct kv_audit *a, struct err *err)
 {
-    sqlite3_stmt *st = NULL;
+    sqlite3_stmt *st = nullptr;
     struct order last = {0};
     struct digest sum = {0};
     int code = sq_prepare(a->db, STARTS_SELECT, &st, err);
@@ -236,7 +236,7 @@ static int landmarks_audit(struct kv_audit *a, struct err *err)
 
 static int large_count(struct kv_audit *a, struct err *err)
 {
-    sqlite3_stmt *st = NULL;
+    sqlite3_stmt *st = nullptr;
     int code = sq_prepare(a->db, "SELECT * FROM large", &st, err);
     while (code == 0 && (code = sq_row(st, err)) == 0) {
         struct kv_large stored;

@@ -68,7 +68,7 @@ static int bytes_beside(const char *path, const char *suffix, int64_t *bytes, st
  * that. */
 static int roll_back(const char *path, struct err *err)
 {
-    sqlite3 *db = NULL;
+    sqlite3 *db = nullptr;
     int64_t objects, bytes;
     int code = bytes_beside(path, "-journal", &bytes, err);
     if (bytes <= 0)
@@ -82,7 +82,7 @@ static int roll_back(const char *path, struct err *err)
 
 static int look_at_meta(const char *path, bool *damaged, struct err *err)
 {
-    sqlite3 *db = NULL;
+    sqlite3 *db = nullptr;
     int64_t rows;
     struct err why = {0};
     int code = sq_open_immutable(path, &db, &why);
@@ -167,7 +167,7 @@ static int unseal_first(struct reseal *r, struct err *err)
 /* Verifies the contents without relying on page checksums. */
 static int prove(const char *path, struct err *err)
 {
-    sqlite3 *db = NULL;
+    sqlite3 *db = nullptr;
     struct kv_head *head = mem_zalloc(sizeof(*head));
     int code = sq_open_unsummed(path, &db, err);
     if (code == 0)
@@ -219,7 +219,7 @@ static int delete_list(struct data_dir *dir, const char *name, struct err *err)
  * is opened only so that a failure names it, which a checkpoint cannot do. */
 static int prepare_list(struct data_dir *dir, const char *name, bool exists, struct err *err)
 {
-    char beside[KV_NAME_BYTES + sizeof(SUM_LIST_SUFFIX)], *path = NULL;
+    char beside[KV_NAME_BYTES + sizeof(SUM_LIST_SUFFIX)], *path = nullptr;
     struct plain_file f = {.fd = -1};
     struct stat st;
     snprintf(beside, sizeof(beside), "%s" SUM_LIST_SUFFIX, name);
@@ -243,12 +243,12 @@ static int excuse_wal_pages(struct data_dir *dir, const char *name, bool *differ
     struct plain_file f = {.fd = -1};
     size_t len = sizeof(header);
     char *path;
-    int code = data_dir_resolve(dir, name, "-wal", &path, NULL);
-    code = code ? code : plain_open(&f, dir, path, false, NULL);
-    code = code ? code : plain_read_lossy(&f, 0, header, &len, NULL);
+    int code = data_dir_resolve(dir, name, "-wal", &path, nullptr);
+    code = code ? code : plain_open(&f, dir, path, false, nullptr);
+    code = code ? code : plain_read_lossy(&f, 0, header, &len, nullptr);
     for (uint64_t at = sizeof(header); code == 0; at += sizeof(frame) + PAGE_BYTES) {
         len = sizeof(frame);
-        code = plain_read_lossy(&f, at, frame, &len, NULL);
+        code = plain_read_lossy(&f, at, frame, &len, nullptr);
         if (code || len < sizeof(frame) ||
             memcmp(frame + AT_FRAME_SALTS, header + AT_SALTS, SALTS_BYTES) != 0)
             break;
@@ -264,12 +264,12 @@ static int excuse_wal_pages(struct data_dir *dir, const char *name, bool *differ
 static bool list_looks_stale(struct data_dir *dir, const char *name, const char *path)
 {
     uint8_t page[PAGE_BYTES];
-    sqlite3 *db = NULL;
+    sqlite3 *db = nullptr;
     bool *differs = mem_zalloc((COMPARED_PAGES + 1) * sizeof(*differs)), any = false;
     uint64_t pages = data_dir_file_bytes(dir, name) / PAGE_BYTES;
-    int code = sq_open_immutable(path, &db, NULL);
+    int code = sq_open_immutable(path, &db, nullptr);
     for (uint64_t n = 1; code == 0 && n <= pages && n <= (any ? COMPARED_PAGES : ROOT_PAGES); n++) {
-        code = page_sum_read_raw(db, (n - 1) * PAGE_BYTES, page, sizeof(page), NULL);
+        code = page_sum_read_raw(db, (n - 1) * PAGE_BYTES, page, sizeof(page), nullptr);
         differs[n] = code == 0 && !page_sum_is_current(db, page, n) && page_sum_is_right(page, n);
         any |= differs[n];
     }
@@ -284,13 +284,13 @@ static bool list_looks_stale(struct data_dir *dir, const char *name, const char 
  * ERR_CORRUPT, `wrong_page` is set to the first page with a wrong checksum or to 0, unless it is NULL. */
 static int verify_without_list(const char *path, uint64_t *wrong_page, struct err *err)
 {
-    sqlite3 *db = NULL;
+    sqlite3 *db = nullptr;
     struct kv_head *head = mem_zalloc(sizeof(*head));
     struct sum_list *empty = sum_list_acquire(path, 0);
     int code = sq_open(path, SQ_WRITE | SQ_SHARED | SQ_SUMS, &db, err);
     code = code ? code : kv_file_verify(db, head, err);
     if (code == ERR_CORRUPT && db && wrong_page)
-        (void)page_sum_first_wrong(db, wrong_page, NULL);
+        (void)page_sum_first_wrong(db, wrong_page, nullptr);
     sq_close(db);
     sum_list_release(empty);
     mem_free(head);
@@ -350,7 +350,7 @@ int kv_store_repair_checksums(struct data_dir *dir, uint64_t generation, uint64_
     if (code == 0)
         code = prepare_list(dir, name, r.has_list, err);
     if (code == 0 && r.has_list && r.has_frames && list_looks_stale(dir, name, path) &&
-        verify_without_list(path, NULL, &why) == 0)
+        verify_without_list(path, nullptr, &why) == 0)
         code = delete_list(dir, name, err);
     if (code == 0 && r.has_list && !suspicious && list_is_damaged(dir, name, path))
         code = replace_damaged_list(&r, dir, name, path, err);

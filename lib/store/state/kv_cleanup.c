@@ -43,7 +43,7 @@ static int tombstone_add(struct kv_tables *t, const struct row *deleted, uint64_
     if (!t->tombstones) {
         struct slice encoded = {0};
         int code = kv_tombstones_read(t->meta, &encoded, err);
-        t->tombstones = code == 0 ? tombstones_new(encoded) : NULL;
+        t->tombstones = code == 0 ? tombstones_new(encoded) : nullptr;
         sqlite3_reset(t->meta->get);
         if (code)
             return code;
@@ -61,7 +61,7 @@ static int event_remove(struct kv_tables *t, struct kv_head *head, const struct 
     head->events_trimmed = digest_add(head->events_trimmed, kv_stored_event_digest(e));
     if (code == 0 && event_is_landmark(&plain)) {
         spend(budget, PAGE_BYTES);
-        code = kv_rows_delete(t->rows, KV_TABLE_LANDMARKS, &plain.row, NULL, NULL, err);
+        code = kv_rows_delete(t->rows, KV_TABLE_LANDMARKS, &plain.row, nullptr, nullptr, err);
     }
     if (code == 0 && plain.deleted && state_has(&head->header, FEATURE_TOMBSTONES))
         code = tombstone_add(t, &plain.row, budget, err);
@@ -132,7 +132,7 @@ int kv_tables_trim(struct kv_tables *t, struct kv_head *head, uint64_t budget, s
     if ((code == 0 || code == ERR_NOT_FOUND) && t->tombstones)
         code = sq_meta_set_bytes(t->meta, "tombstones", tombstones_encode(t->tombstones), err);
     tombstones_free(t->tombstones);
-    t->tombstones = NULL;
+    t->tombstones = nullptr;
     return kv_rows_finish(t->rows, code == ERR_NOT_FOUND ? 0 : code, err);
 }
 
@@ -154,7 +154,7 @@ static int value_move(struct kv_tables *t, struct kv_rows *c, struct slice key, 
     s.row.key = key;
     kv_rows_end(c);
     if (code == 0)
-        code = kv_rows_put(t->rows, KV_TABLE_KEYS, &s, NULL, NULL, err);
+        code = kv_rows_put(t->rows, KV_TABLE_KEYS, &s, nullptr, nullptr, err);
     code = kv_rows_finish(t->rows, code, err);
     return code ? code : kv_tables_pace(t, bytes, err);
 }

@@ -80,8 +80,8 @@ int kv_session_read(sqlite3_stmt *st, struct session *s, struct err *err)
 
 int kv_sessions_read(sqlite3 *db, struct session **out, size_t *out_count, struct err *err)
 {
-    sqlite3_stmt *st = NULL;
-    struct session *sessions = NULL;
+    sqlite3_stmt *st = nullptr;
+    struct session *sessions = nullptr;
     size_t count = 0, space = 0;
     int code = sq_prepare(db, KV_SESSIONS_SELECT, &st, err);
     while (code == 0 && (code = sq_row(st, err)) == 0) {
@@ -116,7 +116,7 @@ static int note_latest(void *latest, const char *name)
 uint64_t kv_file_latest(struct data_dir *dir)
 {
     uint64_t latest = 0;
-    data_dir_each(dir, note_latest, &latest, NULL);
+    data_dir_each(dir, note_latest, &latest, nullptr);
     return latest;
 }
 
@@ -149,7 +149,7 @@ int kv_head_read_format(struct sq_meta *meta, struct kv_head *out, struct err *e
         return code;
     code = sq_meta_bytes(meta, "header", &bytes, err);
     if (code == 0 &&
-        (state_header_decode(bytes, &out->header, NULL) != 0 || out->header.format != format))
+        (state_header_decode(bytes, &out->header, nullptr) != 0 || out->header.format != format))
         code = kv_damaged(meta->db, "meta", "row 'header' cannot be decoded", err);
     if (code == 0)
         code = sq_meta_digest(meta, "events_ever", &out->events_ever, err);
@@ -306,7 +306,7 @@ static int fill_new(sqlite3 *db, struct err *err)
 int kv_file_create(struct data_dir *dir, const char *name, struct err *err)
 {
     char *path = data_dir_join(dir, "kv.new");
-    sqlite3 *db = NULL;
+    sqlite3 *db = nullptr;
     int code = kv_link_prepare(dir, "kv.new", err);
     if (code == 0)
         code = plain_create(dir, "kv.new", err);
@@ -363,7 +363,7 @@ int kv_store_ready(struct data_dir *dir, uint64_t generation, bool may_create, s
     if (!may_create)
         return kv_link_report_missing(dir, name, err);
     /* A leftover WAL must be deleted first, or SQLite would apply it to the new file. */
-    code = kv_store_clean(dir, generation, NULL, err);
+    code = kv_store_clean(dir, generation, nullptr, err);
     if (code == 0)
         code = kv_file_create(dir, name, err);
     return code ? code : data_dir_sync(dir, err);
@@ -372,5 +372,5 @@ int kv_store_ready(struct data_dir *dir, uint64_t generation, bool may_create, s
 int kv_store_prepare(struct data_dir *dir, uint64_t generation, bool may_create, struct err *err)
 {
     int code = kv_store_ready(dir, generation, may_create, err);
-    return code ? code : kv_store_clean(dir, generation, NULL, err);
+    return code ? code : kv_store_clean(dir, generation, nullptr, err);
 }

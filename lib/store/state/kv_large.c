@@ -18,7 +18,7 @@ size_t kv_large_work_bytes(struct kv_large stored)
 
 bool kv_large_expand(struct kv_large stored, struct slice *value, uint8_t **memory)
 {
-    *memory = NULL;
+    *memory = nullptr;
     *value = stored.bytes;
     if (stored.plain_len == 0)
         return true;
@@ -71,7 +71,7 @@ void kv_large_reset(struct kv_large_reader *r)
 {
     sqlite3_reset(r->select);
     mem_free(r->memory);
-    r->memory = NULL;
+    r->memory = nullptr;
 }
 
 void kv_large_close(struct kv_large_reader *r)
@@ -104,7 +104,7 @@ int kv_large_insert(sqlite3_stmt *st, struct slice value, struct slice frame, ui
                     struct err *err)
 {
     const bool takes_frames = sqlite3_bind_parameter_count(st) == AT_FRAME;
-    uint8_t *made = NULL;
+    uint8_t *made = nullptr;
     if (takes_frames && frame.len == 0)
         frame.data = made = compress_value(value, &frame.len);
     sqlite3_clear_bindings(st);

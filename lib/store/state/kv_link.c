@@ -34,9 +34,9 @@ bool kv_link_dangles(const struct data_dir *dir, const char *name)
 
 int kv_link_report_missing(const struct data_dir *dir, const char *name, struct err *err)
 {
-    char *target = NULL;
+    char *target = nullptr;
     if (kv_link_exists(dir, name))
-        data_dir_resolve(dir, name, "", &target, NULL);
+        data_dir_resolve(dir, name, "", &target, nullptr);
     int code = err_caused(err, ERR_CORRUPT, CAUSE_DAMAGED, "%s/%s: the state file is missing%s%s",
                           dir->path, name, target ? ": it is a symbolic link to " : "",
                           target ? target : "");
@@ -95,19 +95,19 @@ static int latest_target(struct data_dir *dir, char **target, struct err *err)
     struct kept_link link = {.dir = dir};
     const uint64_t own = kv_file_latest(dir);
     kv_file_name(own, link.name);
-    *target = NULL;
+    *target = nullptr;
     const bool linked = own > 0 ? kv_link_exists(dir, link.name)
-                                : data_dir_each(dir, stop_at_kept_link, &link, NULL) > 0;
+                                : data_dir_each(dir, stop_at_kept_link, &link, nullptr) > 0;
     return linked ? data_dir_resolve(dir, link.name, "", target, err) : 0;
 }
 
 /* Returns NULL for a state in the data directory. */
 static char *target_of(const struct data_dir *dir, uint64_t generation)
 {
-    char name[KV_NAME_BYTES], *target = NULL;
+    char name[KV_NAME_BYTES], *target = nullptr;
     kv_file_name(generation, name);
     if (kv_link_exists(dir, name))
-        data_dir_resolve(dir, name, "", &target, NULL);
+        data_dir_resolve(dir, name, "", &target, nullptr);
     return target;
 }
 
@@ -124,11 +124,11 @@ uint64_t kv_link_free_bytes(const struct data_dir *dir, uint64_t generation)
     char *target = target_of(dir, generation);
     struct statvfs v;
     uint64_t bytes = 0;
-    char *parent = target && disk_is_there(target) ? parent_of(target) : NULL;
+    char *parent = target && disk_is_there(target) ? parent_of(target) : nullptr;
     if (parent && statvfs(parent, &v) == 0)
         bytes = (uint64_t)v.f_bavail * v.f_frsize;
     else
-        data_dir_free_bytes(dir, &bytes, NULL);
+        data_dir_free_bytes(dir, &bytes, nullptr);
     mem_free(parent);
     mem_free(target);
     return bytes;
@@ -148,7 +148,7 @@ static int link_make(struct data_dir *dir, const char *target, const char *name,
 /* The link is durable before its target exists, so no crash leaves a file there that nothing would delete. */
 int kv_link_prepare(struct data_dir *dir, const char *name, struct err *err)
 {
-    char *target = NULL, next[PATH_MAX + ADDED_BYTES], random[HEX64_BYTES];
+    char *target = nullptr, next[PATH_MAX + ADDED_BYTES], random[HEX64_BYTES];
     struct stat st;
     int code = kv_link_dangles(dir, name) ? data_dir_unlink(dir, name, err) : 0;
     code = code ? code : file_stat(dir->fd, name, AT_SYMLINK_NOFOLLOW, &st, err);
@@ -176,7 +176,7 @@ int kv_link_prepare(struct data_dir *dir, const char *name, struct err *err)
 
 int kv_link_sync(struct data_dir *dir, const char *name, struct err *err)
 {
-    char *target = NULL;
+    char *target = nullptr;
     int code = kv_link_exists(dir, name) ? data_dir_resolve(dir, name, "", &target, err) : 0;
     if (target)
         code = data_dir_sync_beside(target, err);
@@ -187,7 +187,7 @@ int kv_link_sync(struct data_dir *dir, const char *name, struct err *err)
 /* A relative link would lead elsewhere from another directory, so a new one is made. */
 int kv_link_move(struct data_dir *dir, const char *from, const char *to, struct err *err)
 {
-    char *target = NULL;
+    char *target = nullptr;
     int code = data_dir_resolve(dir, from, "", &target, err);
     code = code ? code : data_dir_unlink(dir, to, err);
     code = code ? code : link_make(dir, target, to, err);
@@ -221,8 +221,9 @@ static int stop_at_successor(void *stem, const char *name)
 static bool is_ours(char *target)
 {
     struct data_dir there = {.path = parent_of(target)};
-    const bool ours = target[stem_length(target)] ||
-                      data_dir_each(&there, stop_at_successor, strrchr(target, '/') + 1, NULL) > 0;
+    const bool ours =
+        target[stem_length(target)] ||
+        data_dir_each(&there, stop_at_successor, strrchr(target, '/') + 1, nullptr) > 0;
     mem_free(there.path);
     return ours;
 }
@@ -236,9 +237,9 @@ struct sharing {
 static int stop_at_other_link(void *sharing, const char *name)
 {
     const struct sharing *s = sharing;
-    char *target = NULL;
+    char *target = nullptr;
     const bool same = strcmp(name, s->name) != 0 && kv_link_exists(s->dir, name) &&
-                      data_dir_resolve(s->dir, name, "", &target, NULL) == 0 &&
+                      data_dir_resolve(s->dir, name, "", &target, nullptr) == 0 &&
                       strcmp(target, s->target) == 0;
     mem_free(target);
     return same;
@@ -249,13 +250,13 @@ int kv_link_delete_target(struct data_dir *dir, const char *name, bool forced, s
 {
     static const char *const suffixes[] = {
         "", "-wal", "-shm", "-journal", SUM_LIST_SUFFIX, KV_REPACK_SUFFIX, DELETED_SUFFIX};
-    char *target = NULL, path[PATH_MAX + sizeof(DELETED_SUFFIX) + 1];
-    if (data_dir_resolve(dir, name, "", &target, NULL) != 0)
+    char *target = nullptr, path[PATH_MAX + sizeof(DELETED_SUFFIX) + 1];
+    if (data_dir_resolve(dir, name, "", &target, nullptr) != 0)
         return 0; /* the link leads nowhere */
     char *parent = parent_of(target);
     struct sharing sharing = {dir, name, target};
     const bool deletes = access(parent, F_OK) == 0 && (forced || is_ours(target)) &&
-                         data_dir_each(dir, stop_at_other_link, &sharing, NULL) == 0;
+                         data_dir_each(dir, stop_at_other_link, &sharing, nullptr) == 0;
     const bool marks = deletes && forced && disk_is_there(target);
     int code = 0;
     for (size_t i = 0; deletes && code == 0 && i < sizeof(suffixes) / sizeof(suffixes[0]); i++) {

@@ -93,7 +93,7 @@ static int prepare_format_3(struct kv_reader *r, struct err *err)
 static void finalize(sqlite3_stmt **st)
 {
     sqlite3_finalize(*st);
-    *st = NULL;
+    *st = nullptr;
 }
 
 static void finalize_all(struct kv_reader *r)
@@ -202,13 +202,13 @@ static void detach(struct kv_reader *r)
     finalize(&r->begin);
     finalize(&r->commit);
     sq_close(r->db);
-    r->db = NULL;
+    r->db = nullptr;
 }
 
 /* Connects to the present state file, unless the reader is connected to it already. */
 static int follow_file(struct kv_reader *r, struct err *err)
 {
-    sqlite3 *db = NULL;
+    sqlite3 *db = nullptr;
     if (r->db && (r->generation == 0 || r->replacements == atomic_load(&r->dir->kv_replacements)))
         return 0;
     detach(r);
@@ -237,7 +237,7 @@ static int follow_file(struct kv_reader *r, struct err *err)
 void kv_reader_refresh(struct kv_reader *r)
 {
     end_transaction(r);
-    follow_file(r, NULL);
+    follow_file(r, nullptr);
 }
 
 /* After an error, the next read starts a new transaction. */
@@ -324,7 +324,7 @@ static int large_read(struct kv_reader *r, struct kv_large_reader *large, uint64
     int code = sq_row(r->length, err);
     if (code)
         return code == ERR_NOT_FOUND ? kv_value_missing(r->db, id, err) : code;
-    *value = (struct slice){NULL, (size_t)sq_column_u64(r->length, 0)};
+    *value = (struct slice){nullptr, (size_t)sq_column_u64(r->length, 0)};
     sqlite3_reset(r->length);
     return 0;
 }
@@ -429,7 +429,7 @@ static int history_seek(void *self, kv_version version, struct slice key, struct
     struct events *e = &r->events;
     uint8_t copy[LIMIT_KEY_BYTES + 1]; /* the key may be that of the cursor's event */
     key.len = key.len < sizeof(copy) ? key.len : sizeof(copy); /* this keeps its place */
-    key.data = key.len ? memcpy(copy, key.data, key.len) : NULL;
+    key.data = key.len ? memcpy(copy, key.data, key.len) : nullptr;
     events_close(e);
     int code = ensure_transaction(r, err);
     if (code || !format_has(r->format, FEATURE_SYSTEM_TABLE))

@@ -32,8 +32,8 @@ static const struct verbatim {
     {"large", "id", 1, true, kv_repack_count_large},
     {"history", "id", 1, true, kv_repack_count_block},
     {"history_starts", "version, key", 2, true, kv_repack_count_start},
-    {"sessions", "client", 1, false, NULL},
-    {"meta", "name", 1, false, NULL},
+    {"sessions", "client", 1, false, nullptr},
+    {"meta", "name", 1, false, nullptr},
 };
 enum { LARGE, HISTORY, STARTS }; /* their places in that list */
 enum { VERBATIM = sizeof(verbatim) / sizeof(verbatim[0]), TABLES = KV_TABLES + VERBATIM };
@@ -247,7 +247,7 @@ static void clear_last_columns(struct kv_repack *c)
 {
     for (int i = 0; i < KEY_COLUMNS_MAX; i++) {
         sqlite3_value_free(c->last_columns[i]);
-        c->last_columns[i] = NULL;
+        c->last_columns[i] = nullptr;
     }
 }
 
@@ -281,7 +281,7 @@ static int verbatim_copy(struct kv_repack *c, uint64_t *budget, struct err *err)
     size_t which = c->table - KV_TABLES;
     const struct verbatim *t = &verbatim[which];
     sqlite3_value *columns[COLUMNS_MAX] = {0};
-    sqlite3_stmt *st = NULL;
+    sqlite3_stmt *st = nullptr;
     if (c->live && which <= STARTS)
         return which == HISTORY ? kv_live_history(c->live, budget, err) : ERR_NOT_FOUND;
     if (!c->st[which].insert)
@@ -332,13 +332,13 @@ static int trigger_create(struct kv_repack *c, size_t which, int event, struct e
 /* A trigger that cannot be dropped does nothing, and makes the next copy fail. */
 static void stop_following(struct kv_repack *c)
 {
-    c->source->repack = NULL;
-    kv_rows_writer_observe(c->source->rows, NULL, NULL);
+    c->source->repack = nullptr;
+    kv_rows_writer_observe(c->source->rows, nullptr, nullptr);
     for (size_t i = 0; i < (size_t)VERBATIM * TRIGGER_EVENTS; i++) {
         char sql[96];
         sqlite3_snprintf(sizeof(sql), sql, "DROP TRIGGER IF EXISTS temp.repack_%s_%s",
                          verbatim[i / TRIGGER_EVENTS].name, trigger_events[i % TRIGGER_EVENTS]);
-        sq_exec(c->source->db, sql, NULL);
+        sq_exec(c->source->db, sql, nullptr);
     }
 }
 
@@ -367,7 +367,7 @@ static int follow(struct kv_repack *c, bool upgraded, struct err *err)
 {
     sqlite3 *db = c->source->db;
     int rc = sqlite3_create_function(db, "repack_follow", -1, SQLITE_UTF8 | SQLITE_DIRECTONLY,
-                                     &c->source->repack, columns_changed, NULL, NULL);
+                                     &c->source->repack, columns_changed, nullptr, nullptr);
     int code = rc == SQLITE_OK ? 0 : sq_fail(db, rc, err);
     for (size_t i = 0; code == 0 && i < VERBATIM; i++)
         if (upgraded || !verbatim[i].upgraded)
@@ -437,7 +437,7 @@ static void disconnect(struct kv_repack *c)
         sqlite3_finalize(c->st[i].remove);
     }
     sq_close(c->db);
-    c->db = NULL;
+    c->db = nullptr;
 }
 
 void kv_repack_free(struct kv_repack *c)
@@ -447,7 +447,7 @@ void kv_repack_free(struct kv_repack *c)
     if (c->db)
         disconnect(c);
     plain_close(&c->file);
-    data_dir_unlink(c->dir, c->path, NULL);
+    data_dir_unlink(c->dir, c->path, nullptr);
     clear_last_columns(c);
     mem_free(c->path);
     mem_free(c);

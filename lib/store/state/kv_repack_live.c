@@ -121,7 +121,7 @@ static int event_copy(struct kv_live *l, uint64_t block, const struct kv_event *
     if (code != 0 || !event_is_landmark(&plain))
         return code;
     kv_repack_count_row(l->copy.sums, KV_TABLE_LANDMARKS, &landmark, false);
-    return kv_rows_put(l->copy.rows, KV_TABLE_LANDMARKS, &landmark, NULL, NULL, err);
+    return kv_rows_put(l->copy.rows, KV_TABLE_LANDMARKS, &landmark, nullptr, nullptr, err);
 }
 
 /* The events that remain of a block fit into one; see block_trim. */

@@ -86,5 +86,5 @@ const char *kv_repack_sums_fault(const struct kv_repack_sums *s, const struct kv
         return "its large values do not match those that rows and events refer to";
     if (!digest_equal(s->landmarks, zero) || !digest_equal(s->blocks, zero))
         return "the indexes of its history do not match the events";
-    return NULL;
+    return nullptr;
 }

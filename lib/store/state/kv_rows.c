@@ -60,7 +60,7 @@ void kv_rows_end(struct kv_rows *c)
 {
     if (c->open)
         sqlite3_reset(c->open);
-    c->open = NULL;
+    c->open = nullptr;
     c->scan = SCAN_ENDED;
 }
 
@@ -256,7 +256,7 @@ static int first_row(struct kv_rows *c, struct kv_stored *s, struct err *err)
 int kv_rows_next(struct kv_rows *c, struct kv_stored *s, struct err *err)
 {
     int code;
-    c->flaw = NULL;
+    c->flaw = nullptr;
     if (c->scan == SCAN_ENDED)
         return ERR_NOT_FOUND;
     if (c->scan == SCAN_SOUGHT)
@@ -276,7 +276,7 @@ int kv_rows_get(struct kv_rows *c, struct slice key, enum kv_parts parts, struct
 {
     ASSERT(c->table != KV_TABLE_LANDMARKS);
     kv_rows_end(c);
-    c->flaw = NULL;
+    c->flaw = nullptr;
     c->parts = parts;
     int code = layout_know(c, err);
     if (code == 0 && c->layout == KV_LAYOUT_BLOCKS) {

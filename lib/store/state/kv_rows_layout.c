@@ -18,7 +18,7 @@ const char *const kv_table_names[KV_TABLES] = {"kv", "system", "landmarks"};
 /* Returns 0 if the query has a row. */
 static int probe(sqlite3 *db, const char *sql, struct err *err)
 {
-    sqlite3_stmt *st = NULL;
+    sqlite3_stmt *st = nullptr;
     int code = sq_prepare(db, sql, &st, err);
     if (code == 0)
         code = sq_row(st, err);
@@ -70,8 +70,8 @@ bool kv_rows_want_blocks(sqlite3 *db)
 {
     enum kv_layout layout = KV_LAYOUT_UNKNOWN;
     uint64_t format = 0;
-    return kv_file_format(db, &format, NULL) == 0 && format_has(format, FEATURE_ROW_BLOCKS) &&
-           kv_layout_find(db, &layout, NULL) == 0 && layout == KV_LAYOUT_TABLES;
+    return kv_file_format(db, &format, nullptr) == 0 && format_has(format, FEATURE_ROW_BLOCKS) &&
+           kv_layout_find(db, &layout, nullptr) == 0 && layout == KV_LAYOUT_TABLES;
 }
 
 int kv_rows_audit(sqlite3 *db, struct err *err)
@@ -97,7 +97,7 @@ int kv_rows_convert(sqlite3 *db, bool to_blocks, struct err *err)
         kv_rows_assume(c, to_blocks ? KV_LAYOUT_TABLES : KV_LAYOUT_BLOCKS);
         kv_rows_seek(c, (struct slice){0}, false, KV_PARTS_ALL);
         while (code == 0 && (code = kv_rows_next(c, &s, err)) == 0)
-            code = kv_rows_put(w, table, &s, NULL, NULL, err);
+            code = kv_rows_put(w, table, &s, nullptr, nullptr, err);
         code = code == ERR_NOT_FOUND ? 0 : code;
         kv_rows_free(c);
     }
@@ -146,15 +146,15 @@ bool kv_stored_from(sqlite3_value **columns, int count, struct kv_stored *s)
 int kv_rows_define(sqlite3 *db, const char *name,
                    void (*call)(sqlite3_context *, int, sqlite3_value **), struct err *err)
 {
-    int rc = sqlite3_create_function(db, name, -1, SQLITE_UTF8 | SQLITE_DIRECTONLY, NULL, call,
-                                     NULL, NULL);
+    int rc = sqlite3_create_function(db, name, -1, SQLITE_UTF8 | SQLITE_DIRECTONLY, nullptr, call,
+                                     nullptr, nullptr);
     return rc == SQLITE_OK || rc == SQLITE_BUSY ? 0 : sq_fail(db, rc, err);
 }
 
 void kv_rows_bind_self(sqlite3_stmt *st, void *self)
 {
     int parameter = sqlite3_bind_parameter_index(st, ":self");
-    int rc = parameter ? sqlite3_bind_pointer(st, parameter, self, self_type, NULL) : SQLITE_OK;
+    int rc = parameter ? sqlite3_bind_pointer(st, parameter, self, self_type, nullptr) : SQLITE_OK;
     ASSERT(rc == SQLITE_OK);
 }
 

@@ -149,7 +149,7 @@ static int table_change(struct kv_rows_writer *w, const struct change *c, struct
     w->change = c;
     w->malformed = false;
     code = sq_done(st, err);
-    w->change = NULL;
+    w->change = nullptr;
     return code == 0 && w->malformed ? kv_damaged(w->db, "kv", KV_REFERENCE_WRONG, err) : code;
 }
 
@@ -170,7 +170,7 @@ static int block_change(struct kv_rows_writer *w, const struct change *c, struct
         w->sorted[c->table] = kv_sorted_writer_new(w->db, (uint8_t)c->table);
     int code = kv_sorted_remove(w->sorted[c->table], key, &payload, err);
     if (code == 0 && c->replaced && c->table != KV_TABLE_LANDMARKS) {
-        if (!kv_payload_decode(c->table, key, payload, NULL, &old))
+        if (!kv_payload_decode(c->table, key, payload, nullptr, &old))
             return kv_damaged(w->db, "blocks", "a row is malformed", err);
         c->replaced(c->self, &old);
     }

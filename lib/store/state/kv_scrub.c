@@ -82,7 +82,7 @@ int kv_writer_scrub(struct kv_writer *w, struct scrub_step *step, struct err *er
 {
     step->bytes = 0;
     if (w->wal_frames > 0 || w->backlog || w->shrink.stage != SHRINK_IDLE || writer_is_damaged(w) ||
-        writer_usable(w, NULL) != 0)
+        writer_usable(w, nullptr) != 0)
         return err_set(err, ERR_AGAIN, "%s is being written", w->name);
     const char *path = sqlite3_db_filename(w->db, "main");
     step->end = w->pages;

@@ -40,7 +40,7 @@ int kv_tables_vacuum(struct kv_tables *t, uint64_t *pages, uint64_t budget, stru
 bool kv_file_has_map(sqlite3 *db)
 {
     int64_t mode = 0;
-    return sq_integer(db, "PRAGMA auto_vacuum", &mode, NULL) == 0 && mode != 0;
+    return sq_integer(db, "PRAGMA auto_vacuum", &mode, nullptr) == 0 && mode != 0;
 }
 
 /* See https://www.sqlite.org/fileformat2.html#b_tree_pages. The page may be damaged. */
@@ -65,10 +65,11 @@ uint32_t kv_file_slack(sqlite3 *db, uint64_t pages)
         uint64_t entry = place % MAP_SPAN, map = 1 + place - entry; /* counted from 0 */
         uint8_t kind = MAP_FREE;
         if (entry > 0)
-            page_sum_read_raw(db, map * PAGE_BYTES + (entry - 1) * MAP_ENTRY_BYTES, &kind, 1, NULL);
+            page_sum_read_raw(db, map * PAGE_BYTES + (entry - 1) * MAP_ENTRY_BYTES, &kind, 1,
+                              nullptr);
         used += kind != MAP_FREE;
         if (kind == MAP_TREE &&
-            page_sum_read_raw(db, (map + entry) * PAGE_BYTES, page, sizeof(page), NULL) == 0)
+            page_sum_read_raw(db, (map + entry) * PAGE_BYTES, page, sizeof(page), nullptr) == 0)
             unused += unused_bytes(page);
     }
     return used > 0 ? (uint32_t)(unused / used) : 0;

@@ -29,16 +29,16 @@ int kv_sorted_damaged(sqlite3 *db, uint64_t block, const char *what, struct err 
 void kv_sorted_reset(struct kv_sorted *c)
 {
     sqlite3_reset(c->open);
-    c->open = NULL;
+    c->open = nullptr;
 }
 
 void kv_sorted_release(struct kv_sorted *c)
 {
     for (size_t i = 0; i < KV_SORTED_QUERIES; i++) {
         sqlite3_finalize(c->queries[i]);
-        c->queries[i] = NULL;
+        c->queries[i] = nullptr;
     }
-    c->open = NULL;
+    c->open = nullptr;
 }
 
 static int prepare(struct kv_sorted *c, enum kv_sorted_query query, struct err *err)
@@ -67,7 +67,7 @@ static int block_read(struct kv_sorted *c, struct err *err)
 {
     int code = sq_row(c->open, err);
     if (code) {
-        c->open = NULL;
+        c->open = nullptr;
         return code;
     }
     c->changes = sqlite3_total_changes(c->db);
@@ -193,7 +193,7 @@ int kv_sorted_next_start(struct kv_sorted *c, struct buf *key, struct err *err)
 
 int kv_sorted_audit(sqlite3 *db, unsigned maps, struct err *err)
 {
-    sqlite3_stmt *st = NULL;
+    sqlite3_stmt *st = nullptr;
     int code = sq_prepare(db,
                           "SELECT (SELECT count(*) FROM blocks)=count(*) AND "
                           "total(typeof(tab)='integer' AND tab>=0 AND tab<?1)=count(*) AND "

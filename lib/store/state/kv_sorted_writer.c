@@ -284,7 +284,7 @@ static int spread(struct kv_sorted_writer *w, struct err *err)
     for (size_t i = 0, at = 0; i < count && code == 0; at = ends[i++]) {
         code = input_begin(w, slice_of(w->input.data + at, ends[i] - at), err);
         if (code == 0)
-            code = input_copy(w, NULL, err);
+            code = input_copy(w, nullptr, err);
     }
     return code;
 }
@@ -293,7 +293,7 @@ static int spread(struct kv_sorted_writer *w, struct err *err)
 static int leave(struct kv_sorted_writer *w, struct err *err)
 {
     struct rewrite *r = &w->now;
-    int code = r->changed ? input_copy(w, NULL, err) : 0;
+    int code = r->changed ? input_copy(w, nullptr, err) : 0;
     if (code == 0)
         code = successor_take(w, err);
     if (code != ERR_NOT_FOUND)

@@ -73,7 +73,7 @@ static void follow_all(struct kv_flush *f)
         struct row row = {0};
         if (!c->deleted) {
             row = *c->row;
-            row_follow(&row, before.version ? &before : NULL);
+            row_follow(&row, before.version ? &before : nullptr);
         }
         before = row;
     }
@@ -137,7 +137,7 @@ void kv_tables_close(struct kv_tables *t)
     for (size_t i = 0; i < SQL_STATEMENTS; i++)
         sqlite3_finalize(t->st[i]);
     memset(t->st, 0, sizeof(t->st));
-    t->frame_put = NULL;
+    t->frame_put = nullptr;
 }
 
 int kv_tables_pace(struct kv_tables *t, size_t bytes, struct err *err)
@@ -173,7 +173,7 @@ static int value_store(sqlite3_stmt *put, struct kv_stored *s, const struct entr
 
 int kv_tables_store_value(struct kv_tables *t, struct kv_stored *s, struct err *err)
 {
-    return value_store(t->st[SQL_LARGE_PUT], s, NULL, err);
+    return value_store(t->st[SQL_LARGE_PUT], s, nullptr, err);
 }
 
 int kv_tables_delete_value(struct kv_tables *t, uint64_t id, struct err *err)
@@ -265,7 +265,7 @@ static int event_note(struct kv_flush *f, const struct memtable_change *c,
     const struct event plain = kv_event_plain(&e);
     if (!event_is_landmark(&plain))
         return 0;
-    return kv_rows_put(f->tables->rows, KV_TABLE_LANDMARKS, now, NULL, NULL, err);
+    return kv_rows_put(f->tables->rows, KV_TABLE_LANDMARKS, now, nullptr, nullptr, err);
 }
 
 static int change_flush(struct kv_flush *f, const struct memtable_change *c, struct err *err)
@@ -278,7 +278,7 @@ static int change_flush(struct kv_flush *f, const struct memtable_change *c, str
                                          .timestamp_ms = c->row->timestamp_ms}};
     } else if (c != f->last) {
         now = (struct kv_stored){.row = *c->row};
-        row_follow(&now.row, f->former.row.version ? &f->former.row : NULL);
+        row_follow(&now.row, f->former.row.version ? &f->former.row : nullptr);
         code = value_store(f->large_put, &now, c->entry, err);
     }
     struct digest digest = kv_stored_digest(&now);
@@ -377,7 +377,7 @@ static int events_flush(struct kv_flush *f, const struct memtable *m, struct err
     kv_packer_clear(&f->tables->packer);
     int code = memtable_bulk_visit(m, false, bulk_key_flush, f, err);
     if (code == 0)
-        code = events_pack(f, NULL, err);
+        code = events_pack(f, nullptr, err);
     if (code == 0 && f->events + memtable_bulk_events(m) > 0)
         code = kv_tables_store_block(f->tables, 0, err);
     return code;

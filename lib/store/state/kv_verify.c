@@ -58,7 +58,7 @@ static int kv_rows_verify(sqlite3 *db, const struct kv_head *head, struct err *e
 int kv_file_verify(sqlite3 *db, struct kv_head *head, struct err *err)
 {
     struct sq_meta meta = {0};
-    struct session *sessions = NULL;
+    struct session *sessions = nullptr;
     size_t count;
     char result[256];
     int code = kv_cache_set(db, LIMIT_HELPER_CACHE_KIB, err);
@@ -84,29 +84,29 @@ int kv_file_verify(sqlite3 *db, struct kv_head *head, struct err *err)
 
 static bool read_pages(void *db, uint64_t offset, void *out, size_t len)
 {
-    return page_sum_read_raw(db, offset, out, len, NULL) == 0;
+    return page_sum_read_raw(db, offset, out, len, nullptr) == 0;
 }
 
 static uint32_t number_or_0(sqlite3 *db, const char *sql)
 {
     int64_t number = 0;
-    return sq_integer(db, sql, &number, NULL) == 0 ? (uint32_t)number : 0;
+    return sq_integer(db, sql, &number, nullptr) == 0 ? (uint32_t)number : 0;
 }
 
 static bool says_ok(sqlite3 *db, const char *sql)
 {
     char result[8];
-    return sq_text(db, sql, result, sizeof(result), NULL) == 0 && strcmp(result, "ok") == 0;
+    return sq_text(db, sql, result, sizeof(result), nullptr) == 0 && strcmp(result, "ok") == 0;
 }
 
 static bool small_tables_are_whole(sqlite3 *db)
 {
-    struct session *sessions = NULL;
+    struct session *sessions = nullptr;
     size_t count;
     bool whole = says_ok(db, "PRAGMA integrity_check(sqlite_schema)") &&
                  says_ok(db, "PRAGMA integrity_check(meta)") &&
                  says_ok(db, "PRAGMA integrity_check(sessions)") &&
-                 kv_sessions_read(db, &sessions, &count, NULL) == 0;
+                 kv_sessions_read(db, &sessions, &count, nullptr) == 0;
     mem_free(sessions);
     return whole;
 }
@@ -141,7 +141,7 @@ bool kv_file_is_whole(sqlite3 *db, const struct kv_head *head)
                              .rows = file.digest,
                              .values = file.values,
                              .values_counted = true};
-    if (file.has_blocks && file.keys == 0 && rows_audit(&audit, NULL) != 0)
+    if (file.has_blocks && file.keys == 0 && rows_audit(&audit, nullptr) != 0)
         return false;
-    return audit_finish(&audit, NULL) == 0 && small_tables_are_whole(db);
+    return audit_finish(&audit, nullptr) == 0 && small_tables_are_whole(db);
 }

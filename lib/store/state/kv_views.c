@@ -16,7 +16,7 @@ static void enter(struct data_dir *dir)
     int views = 0;
     while (!atomic_compare_exchange_weak(&dir->kv_views, &views, views + 1)) {
         if (views == EXCLUDED) {
-            nanosleep(&(struct timespec){.tv_nsec = PAUSE_NS}, NULL);
+            nanosleep(&(struct timespec){.tv_nsec = PAUSE_NS}, nullptr);
             views = 0;
         }
     }
@@ -47,14 +47,14 @@ int kv_file_connect(struct data_dir *dir, uint64_t generation, sqlite3 **db, str
         leave(dir);
         return code;
     }
-    int rc =
-        sqlite3_create_function_v2(*db, tie, 0, SQLITE_UTF8, dir, do_nothing, NULL, NULL, leave);
+    int rc = sqlite3_create_function_v2(*db, tie, 0, SQLITE_UTF8, dir, do_nothing, nullptr, nullptr,
+                                        leave);
     return rc == SQLITE_OK ? 0 : sq_fail(*db, rc, err);
 }
 
 int kv_file_end_view(sqlite3 *db, struct err *err)
 {
-    int rc = sqlite3_create_function(db, tie, 0, SQLITE_UTF8, NULL, NULL, NULL, NULL);
+    int rc = sqlite3_create_function(db, tie, 0, SQLITE_UTF8, nullptr, nullptr, nullptr, nullptr);
     return rc == SQLITE_OK ? 0 : sq_fail(db, rc, err);
 }
 

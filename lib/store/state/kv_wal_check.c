@@ -27,12 +27,12 @@ static bool ends_within_frame(const struct wal_scan *scan, uint64_t bytes)
 /* The file may be unreadable by itself, if a checkpoint was interrupted. */
 static bool file_is_ahead(const char *path, raft_index applied)
 {
-    sqlite3 *alone = NULL;
+    sqlite3 *alone = nullptr;
     struct sq_meta meta = {0};
     uint64_t in_file = 0;
-    bool ahead = sq_open_unsummed(path, &alone, NULL) == 0 &&
-                 sq_meta_open(&meta, alone, NULL) == 0 &&
-                 sq_meta_u64(&meta, "applied_index", &in_file, NULL) == 0 && in_file > applied;
+    bool ahead = sq_open_unsummed(path, &alone, nullptr) == 0 &&
+                 sq_meta_open(&meta, alone, nullptr) == 0 &&
+                 sq_meta_u64(&meta, "applied_index", &in_file, nullptr) == 0 && in_file > applied;
     sq_meta_close(&meta);
     sq_close(alone);
     return ahead;

@@ -42,7 +42,7 @@ static void rest(void *writer)
     uint64_t ns = (clock_now_ns() - w->rested_ns) * PACE_RESTS;
     const struct timespec pause = {.tv_sec = (time_t)(ns / 1000000000),
                                    .tv_nsec = (long)(ns % 1000000000)};
-    nanosleep(&pause, NULL);
+    nanosleep(&pause, nullptr);
     w->rested_ns = clock_now_ns();
 }
 
@@ -104,7 +104,7 @@ void writer_show(struct kv_writer *w)
     uint64_t file_bytes = data_dir_file_bytes(w->dir, w->name);
     atomic_store(&w->file_bytes, file_bytes);
     int64_t pages = 0, free_pages = 0;
-    if (sq_integer(w->db, "PRAGMA page_count", &pages, NULL) == 0) {
+    if (sq_integer(w->db, "PRAGMA page_count", &pages, nullptr) == 0) {
         uint64_t whole = (uint64_t)pages * PAGE_BYTES;
         w->pages = (uint64_t)pages;
         atomic_store(&w->owed_bytes, whole > file_bytes ? whole - file_bytes : 0);
@@ -112,12 +112,12 @@ void writer_show(struct kv_writer *w)
     char wal[KV_NAME_BYTES + sizeof("-wal")];
     snprintf(wal, sizeof(wal), "%s-wal", w->name);
     atomic_store(&w->wal_space, data_dir_file_bytes(w->dir, wal));
-    if (sq_integer(w->db, "PRAGMA freelist_count", &free_pages, NULL) == 0)
+    if (sq_integer(w->db, "PRAGMA freelist_count", &free_pages, nullptr) == 0)
         atomic_store(&w->free_bytes, (uint64_t)free_pages * PAGE_BYTES);
     atomic_store(&w->wal_bytes, frames ? WAL_HEADER + frames * (FRAME_HEADER + PAGE_BYTES) : 0);
     int64_t oldest = 0;
     if (state_upgraded(&w->head.header) && !w->failed)
-        sq_integer(w->db, "SELECT min(version) FROM history_starts", &oldest, NULL);
+        sq_integer(w->db, "SELECT min(version) FROM history_starts", &oldest, nullptr);
     atomic_store(&w->untrimmed,
                  (kv_version)oldest <= w->head.header.floor ? (kv_version)oldest : 0);
     atomic_store(&w->tables.data_size.trimmed,
@@ -211,8 +211,8 @@ static void finalize_all(struct kv_writer *w)
     sqlite3_finalize(w->session_put);
     sqlite3_finalize(w->session_delete);
     w->meta = (struct sq_meta){0};
-    w->tables.rows = NULL;
-    w->session_put = w->session_delete = NULL;
+    w->tables.rows = nullptr;
+    w->session_put = w->session_delete = nullptr;
 }
 
 /* Either this sees `given_up`, or kv_writer_give_up sees `reopening` and leaves the connection alone. */
@@ -224,9 +224,9 @@ int writer_reopen(struct kv_writer *w, struct err *err)
         finalize_all(w);
         sq_close(w->db);
         writer_scrub_close(w);
-        w->db = NULL;
+        w->db = nullptr;
         w->settled = false;
-        code = writer_open(w, NULL, err);
+        code = writer_open(w, nullptr, err);
     }
     atomic_store(&w->reopening, false);
     return code;
@@ -288,7 +288,7 @@ void kv_writer_settle(struct kv_writer *w)
     struct err err = {0};
     int frames, moved;
     if (w->backlog && !w->failed &&
-        long_checkpoint_step(&w->backlog, UINT64_MAX, NULL, &moved, &err) == ERR_IO)
+        long_checkpoint_step(&w->backlog, UINT64_MAX, nullptr, &moved, &err) == ERR_IO)
         closing_failed(w, &err);
     if (!w->settled && !w->failed && !atomic_load(&w->given_up) &&
         sq_checkpoint(w->db, SQLITE_CHECKPOINT_TRUNCATE, &frames, &moved, &err) == ERR_IO)
@@ -447,7 +447,7 @@ void writer_give_wal(struct kv_writer *w)
 {
     int frames, moved;
     if (atomic_load(&w->scarce) && w->wal_frames == 0 && atomic_load(&w->wal_space) > 0 &&
-        sq_checkpoint(w->db, SQLITE_CHECKPOINT_TRUNCATE, &frames, &moved, NULL) == 0)
+        sq_checkpoint(w->db, SQLITE_CHECKPOINT_TRUNCATE, &frames, &moved, nullptr) == 0)
         writer_show(w);
 }
 
@@ -490,7 +490,7 @@ int kv_writer_checkpoint(struct kv_writer *w, raft_index *checkpointed, struct e
     writer_shrink_give_way(w);
     if (!w->backlog && w->wal_frames - w->moved_frames > pages)
         w->backlog = long_checkpoint_new(sqlite3_db_filename(w->db, "main"), &w->given_up);
-    bool unfinished = w->backlog != NULL;
+    bool unfinished = w->backlog != nullptr;
     if (unfinished) {
         code = long_checkpoint_step(&w->backlog, (uint64_t)pages, &w->calm, &w->moved_frames, err);
         unfinished = w->backlog || w->wal_frames - w->moved_frames > pages;

@@ -226,14 +226,14 @@ static void set_copy_bytes(struct kv_writer *w, uint64_t bytes)
 static void drop_copy(struct kv_writer *w)
 {
     kv_repack_free(w->shrink.copy);
-    w->shrink.copy = NULL;
+    w->shrink.copy = nullptr;
     set_copy_bytes(w, 0);
     atomic_store(&w->shrink.stage, SHRINK_IDLE);
 }
 
 void writer_shrink_init(struct kv_writer *w)
 {
-    pthread_mutex_init(&w->shrink.mutex, NULL);
+    pthread_mutex_init(&w->shrink.mutex, nullptr);
     w->shrink.old.fd = -1;
     w->shrink.step_bytes = kv_repack_step_bytes_default;
     w->shrink.room_bytes = INT64_MAX / 2;
@@ -255,8 +255,8 @@ int writer_shrink_open(struct kv_writer *w, struct err *err)
     size_t bytes = strlen(s->path) + sizeof(KV_REPACK_SUFFIX);
     s->copy_path = mem_alloc(bytes);
     snprintf(s->copy_path, bytes, "%s" KV_REPACK_SUFFIX, s->path);
-    if (file_stat(w->dir->fd, s->copy_path, 0, &st, NULL) == 0 && st.st_mode != 0)
-        data_dir_unlink(w->dir, s->copy_path, NULL);
+    if (file_stat(w->dir->fd, s->copy_path, 0, &st, nullptr) == 0 && st.st_mode != 0)
+        data_dir_unlink(w->dir, s->copy_path, nullptr);
     return 0;
 }
 
@@ -359,8 +359,8 @@ static void begin(struct kv_writer *w)
     s->vacuumed = stage == SHRINK_VACUUMING && !vacuumed;
     if (stage == SHRINK_COPYING) {
         s->is_live = writer_is_damaged(w);
-        if (kv_repack_new(&w->tables, w->dir, s->copy_path, s->is_live ? &w->head : NULL, &s->copy,
-                          &why) != 0)
+        if (kv_repack_new(&w->tables, w->dir, s->copy_path, s->is_live ? &w->head : nullptr,
+                          &s->copy, &why) != 0)
             abandon(w, &why);
         else
             atomic_store(&s->stage, stage);

@@ -54,7 +54,7 @@ static void *run(void *checkpoint)
     c->code = sq_checkpoint(c->db, SQLITE_CHECKPOINT_PASSIVE, &frames, &c->moved, &c->err);
     c->ended = true;
     sem_post(&c->paused);
-    return NULL;
+    return nullptr;
 }
 
 static void destroy(struct long_checkpoint *c)
@@ -78,7 +78,7 @@ struct long_checkpoint *long_checkpoint_new(const char *path, const atomic_bool 
     if (code == 0)
         code = sq_exec(c->db, "PRAGMA synchronous=NORMAL", &err);
     if (code == 0) {
-        int errnum = pthread_create(&c->thread, NULL, run, c);
+        int errnum = pthread_create(&c->thread, nullptr, run, c);
         if (errnum == 0)
             return c;
         err_errno(&err, ERR_INTERNAL, errnum, "a thread could not be started");
@@ -86,7 +86,7 @@ struct long_checkpoint *long_checkpoint_new(const char *path, const atomic_bool 
     log_warn("checkpoint not divided", "what=\"%s; flushes wait until the checkpoint has ended\"",
              err.text);
     destroy(c);
-    return NULL;
+    return nullptr;
 }
 
 int long_checkpoint_step(struct long_checkpoint **checkpoint, uint64_t pages,
@@ -99,14 +99,14 @@ int long_checkpoint_step(struct long_checkpoint **checkpoint, uint64_t pages,
     await_turn(&c->paused);
     if (!c->ended)
         return 0;
-    pthread_join(c->thread, NULL);
+    pthread_join(c->thread, nullptr);
     int code = c->code;
     if (code == 0)
         *moved = c->moved;
     else if (err)
         *err = c->err;
     destroy(c);
-    *checkpoint = NULL;
+    *checkpoint = nullptr;
     return code;
 }
 
@@ -116,5 +116,5 @@ void long_checkpoint_abandon(struct long_checkpoint *checkpoint)
     if (!checkpoint)
         return;
     checkpoint->abandoned = true;
-    long_checkpoint_step(&checkpoint, UINT64_MAX, NULL, &moved, NULL);
+    long_checkpoint_step(&checkpoint, UINT64_MAX, nullptr, &moved, nullptr);
 }

@@ -93,7 +93,7 @@ static int ask_acknowledged(struct fetch *f, struct err *err)
     struct replicas *r = &f->members.replicas;
     f->committed = UINT64_MAX;
     for (int i = 0; i < PROBES && f->committed == UINT64_MAX; i++) {
-        if (client_scan(r->client, &f->probe, &r->reply, NULL, err) != 0)
+        if (client_scan(r->client, &f->probe, &r->reply, nullptr, err) != 0)
             return err_prefix(err, "no majority confirms which writes were acknowledged (use "
                                    "--without-majority to back up anyway)");
         f->acknowledged = r->reply.index;
@@ -113,7 +113,7 @@ static void try_acknowledged(struct fetch *f)
     struct client_reply *reply = &f->members.replicas.reply;
     struct err ignored;
     if (!f->members.status.leader[0] ||
-        client_scan(f->members.impatient, &f->probe, reply, NULL, &ignored) != 0)
+        client_scan(f->members.impatient, &f->probe, reply, nullptr, &ignored) != 0)
         return;
     f->acknowledged = reply->index;
     ask_committed(f);
@@ -165,7 +165,7 @@ static int ask_shards(struct fetch *f, struct err *err)
     for (uint32_t i = 0; f->probe.limit == 0 && i < f->map->row_count; i++) {
         const struct key_range range = shard_row_range(f->map, &f->map->rows[i]);
         f->probe.limit = shard_owns_row(f->map, &f->map->rows[i]);
-        f->probe.start = range.low.len > 0 ? range.low : slice_of(NULL, 0);
+        f->probe.start = range.low.len > 0 ? range.low : slice_of(nullptr, 0);
         f->probe.end = range.high;
     }
     return check_whole(f, err);
@@ -192,7 +192,7 @@ static void give_back(struct fetch *f)
     if (f->asked == 0)
         return;
     snprintf(target, sizeof(target), "/backup?index=%" PRIu64, f->asked);
-    replicas_send(&f->members.replicas, f->source, REPLICAS_DELETE, target, NULL);
+    replicas_send(&f->members.replicas, f->source, REPLICAS_DELETE, target, nullptr);
     f->asked = 0;
 }
 

@@ -227,7 +227,7 @@ int backup_file_open(struct backup_file *f, const struct backup_options *options
 static int end_writer(struct backup_file *f, struct err *err)
 {
     errno = write_behind_end(f->writer);
-    f->writer = NULL;
+    f->writer = nullptr;
     return errno == 0 ? 0 : fail(f, "write", err);
 }
 
@@ -269,7 +269,7 @@ static bool is_taken(const char *path, const struct backup_facts *ours)
     struct backup_facts theirs;
     struct stat st;
     return lstat(path, &st) == 0 &&
-           (!S_ISREG(st.st_mode) || backup_read(path, &theirs, NULL) != 0 ||
+           (!S_ISREG(st.st_mode) || backup_read(path, &theirs, nullptr) != 0 ||
             !digest_equal(theirs.cluster_id, ours->cluster_id) || theirs.index != ours->index);
 }
 
@@ -295,7 +295,7 @@ int backup_file_finish(struct backup_file *f, const struct backup_facts *facts, 
     if (to_stream ? unlink(f->path) != 0 : !durable_rename(AT_FDCWD, f->path, f->final, true))
         return fail(f, to_stream ? "delete" : "rename", err);
     mem_free(f->path);
-    f->path = NULL;
+    f->path = nullptr;
     f->made_directory = false;
     if (to_stream)
         return backup_output_copy(f, err);

@@ -59,11 +59,11 @@ static int list(const char *directory, struct kept **out, size_t *count, struct 
     size_t space = 0;
     struct dirent *entry;
     DIR *d = opendir(directory);
-    *out = NULL;
+    *out = nullptr;
     *count = 0;
     if (!d)
         return err_errno(err, ERR_IO, errno, "%s", directory);
-    while ((entry = readdir(d)) != NULL) {
+    while ((entry = readdir(d)) != nullptr) {
         struct kept k;
         struct stat st;
         if (strlen(entry->d_name) >= sizeof(k.name) || !backup_name_index(entry->d_name, &k.index))

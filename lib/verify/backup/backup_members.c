@@ -39,7 +39,7 @@ static const struct api_member *member_of(const struct api_status *s, raft_id id
     for (uint32_t i = 0; i < s->member_count; i++)
         if (s->members[i].id == id)
             return &s->members[i];
-    return NULL;
+    return nullptr;
 }
 
 static bool votes(const struct api_member *member)
@@ -68,7 +68,7 @@ static int status_of_member(struct client *client, enum client_wanted wanted,
 
 static int ask_status(struct backup_members *m, enum client_wanted wanted, struct err *err)
 {
-    struct client *client = NULL;
+    struct client *client = nullptr;
     struct api_status status;
     int code = connect_to(m, m->options->endpoints, UINT32_MAX, &client, err);
     if (code == 0) {
@@ -121,7 +121,7 @@ static struct replica *replica_by_id(struct replicas *r, raft_id id)
     for (size_t i = 0; i < r->count; i++)
         if (r->all[i].node.id == id)
             return &r->all[i];
-    return NULL;
+    return nullptr;
 }
 
 /* Whether this endpoint repeats an earlier one that the user named, and so was already tried. */

@@ -61,7 +61,7 @@ static bool write_pieces(void *self, struct work_list *list)
 {
     struct write_behind *w = self;
     struct work *work;
-    while ((work = STAILQ_FIRST(list)) != NULL) {
+    while ((work = STAILQ_FIRST(list)) != nullptr) {
         STAILQ_REMOVE_HEAD(list, link);
         if (w->errnum == 0)
             w->errnum = write_piece(w, &((struct piece *)work)->bytes);

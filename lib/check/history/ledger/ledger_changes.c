@@ -92,13 +92,13 @@ static uint32_t place_after(const struct judge *j, uint32_t key, uint64_t at)
 struct change *change_at(const struct judge *j, uint32_t key, uint64_t at)
 {
     uint32_t place = place_after(j, key, at);
-    return place > j->key_first[key] ? &j->changes[j->by_key[place - 1]] : NULL;
+    return place > j->key_first[key] ? &j->changes[j->by_key[place - 1]] : nullptr;
 }
 
 const struct change *change_after(const struct judge *j, uint32_t key, uint64_t at)
 {
     uint32_t place = place_after(j, key, at);
-    return place < j->key_first[key + 1] ? &j->changes[j->by_key[place]] : NULL;
+    return place < j->key_first[key + 1] ? &j->changes[j->by_key[place]] : nullptr;
 }
 
 uint32_t changes_from(const struct judge *j, uint64_t version)

@@ -200,13 +200,13 @@ static void claim_text(const struct judge *j, const struct claim *claim, const s
 static void check_claim(struct judge *j, const struct claim *claim)
 {
     const struct change *c = change_at(j, claim->key, claim->at);
-    const struct lease_facts *lease = NULL;
+    const struct lease_facts *lease = nullptr;
     enum answer holds = claim_holds(j, claim, c);
     char text[LEDGER_WHY_BYTES];
     if (holds == ANSWER_YES)
         return;
     /* The key may have expired where no stream was looking. */
-    if (change_may_expire(c) && claim_holds(j, claim, NULL) == ANSWER_YES &&
+    if (change_may_expire(c) && claim_holds(j, claim, nullptr) == ANSWER_YES &&
         !change_lasts(j, claim->key, c, claim->at, true)) {
         lease = lease_outlasts(j, c, claim->at);
         if (!lease)

@@ -267,7 +267,7 @@ static const char *wrong_with_step(const struct ledger_item *step)
         return "'op' is missing in an operation";
     if (step->key == 0)
         return "'key' is missing in the request";
-    return step->op == ITEM_PUT && step->value == 0 ? "'value' is missing in a put" : NULL;
+    return step->op == ITEM_PUT && step->value == 0 ? "'value' is missing in a put" : nullptr;
 }
 
 static bool read_element(void *list, struct json_text *t)
@@ -373,7 +373,7 @@ static bool read_field(void *object, struct json_text *t, struct slice name)
             return json_text_fail(t, "'%s' is given twice", row->name);
         o->seen |= UINT64_C(1) << f;
         o->tests += f == F_VERSION || f == F_VALUE || f == F_ABSENT || f == F_PRESENT;
-        return read_value(o, t, f, strstr(row->name, "_base64") != NULL);
+        return read_value(o, t, f, strstr(row->name, "_base64") != nullptr);
     }
     return json_text_skip(t);
 }
@@ -414,12 +414,12 @@ static const char *finish_call(struct reading *r)
     if (!record_is_txn(record) && record->lease == 0 && (ok || record->kind != LEDGER_GRANT))
         return "'lease' is missing";
     if (record->kind == LEDGER_GRANT || record->kind == LEDGER_RENEW)
-        return ok && record->ttl_ms == 0 ? "'ttl_ms' is missing in the reply" : NULL;
+        return ok && record->ttl_ms == 0 ? "'ttl_ms' is missing in the reply" : nullptr;
     if (ok && record->version == 0)
         return "'version' is missing in the reply";
     if (record->kind == LEDGER_TXN)
-        return ok && !r->has_succeeded ? "'succeeded' is missing in the reply" : NULL;
-    return record->kind == LEDGER_REVOKE ? NULL : finish_single(r);
+        return ok && !r->has_succeeded ? "'succeeded' is missing in the reply" : nullptr;
+    return record->kind == LEDGER_REVOKE ? nullptr : finish_single(r);
 }
 
 static const char *finish_watch(struct reading *r, uint32_t known_watchers)
@@ -435,7 +435,7 @@ static const char *finish_watch(struct reading *r, uint32_t known_watchers)
     l->streams[l->stream_count++] = s;
     return s.key && (s.prefix || s.start || s.end)
                ? "'key' cannot be combined with prefix, start and end"
-               : NULL;
+               : nullptr;
 }
 
 static const char *finish_events(struct reading *r, uint32_t known_watchers)
@@ -460,7 +460,7 @@ static const char *finish_events(struct reading *r, uint32_t known_watchers)
     record->stream = l->last_stream[r->stream.watcher - 1];
     l->records[l->streams[record->stream].last].following = l->count;
     l->streams[record->stream].last = l->count;
-    return NULL;
+    return nullptr;
 }
 
 static const char *finish(struct reading *r, uint32_t known_watchers)
@@ -480,7 +480,7 @@ static const char *finish(struct reading *r, uint32_t known_watchers)
     case LEDGER_ABOUT:
         l->complete = r->complete;
         l->drift_percent = r->drift_percent;
-        return l->count > 0 ? "an about record must be the first one" : NULL;
+        return l->count > 0 ? "an about record must be the first one" : nullptr;
     case LEDGER_WATCH: return finish_watch(r, known_watchers);
     case LEDGER_EVENTS: return finish_events(r, known_watchers);
     default: return finish_call(r);

@@ -9,7 +9,7 @@ enum { SHOWN_ITEMS = 8, QUOTED_BYTES = 512 };
 
 const char *const ledger_kind_names[LEDGER_KINDS] = {
     "about", "txn", "put", "delete", "add", "lock", "grant", "renew", "revoke", "watch", "events"};
-const char *const item_op_names[ITEM_GET + 1] = {NULL, "put", "delete", "add", "get"};
+const char *const item_op_names[ITEM_GET + 1] = {nullptr, "put", "delete", "add", "get"};
 
 /* ---- parts of messages ---- */
 

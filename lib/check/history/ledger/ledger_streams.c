@@ -126,7 +126,7 @@ static void take_state(struct judge *j, struct follower *f, uint32_t record)
         take_event(j, f, record, item_at(j->l, r, PART_REPLY, i));
     f->covered->last_line = record;
     if (r->next > 0) {
-        f->last = NULL;
+        f->last = nullptr;
         begin_at(j, f, record, r->next);
     }
 }
@@ -156,7 +156,7 @@ static void follow(struct judge *j, uint32_t stream)
 {
     const struct ledger_stream *s = &j->l->streams[stream];
     struct follower f = {.s = s, .covered = &j->covered[stream]};
-    const struct coverage *before = s->resumes != HISTORY_NO_ID ? &j->covered[s->resumes] : NULL;
+    const struct coverage *before = s->resumes != HISTORY_NO_ID ? &j->covered[s->resumes] : nullptr;
     uint64_t from = s->from == LEDGER_NEVER ? 0 : s->from;
     *f.covered = (struct coverage){from, from, stream, HISTORY_NO_ID, s->first};
     if (before && before->next > 0 && s->from != 0 && s->from != before->next)

@@ -194,13 +194,13 @@ const struct lease_facts *lease_facts(const struct judge *j, uint64_t id)
     const struct lease_facts wanted = {.id = id};
     return j->lease_count > 0
                ? bsearch(&wanted, j->leases, j->lease_count, sizeof(wanted), lease_order)
-               : NULL;
+               : nullptr;
 }
 
 const struct lease_facts *lease_outlasts(const struct judge *j, const struct change *c, uint64_t at)
 {
     const struct lease_facts *f = lease_facts(j, c->lease);
-    return f && !f->revoked && f->promised > first_seen(j, at).time ? f : NULL;
+    return f && !f->revoked && f->promised > first_seen(j, at).time ? f : nullptr;
 }
 
 static double early_ms(const struct lease_facts *f, uint64_t time)
@@ -213,7 +213,7 @@ static void check_delete(struct judge *j, const struct change *c)
 {
     const struct change *before = change_at(j, c->key, c->version - 1);
     const struct lease_facts *f =
-        c->expired && change_present(before) ? lease_outlasts(j, before, c->version) : NULL;
+        c->expired && change_present(before) ? lease_outlasts(j, before, c->version) : nullptr;
     bool leaseless = c->expired && !change_may_expire(before);
     if ((change_present(before) && !f && !leaseless) ||
         !change_lasts(j, c->key, before, c->version - 1, false))
@@ -240,7 +240,7 @@ void leases_check(struct judge *j)
     for (uint32_t i = 0; i < j->l->count && judge_goes_on(j); i++) {
         const struct ledger_record *r = &j->l->records[i];
         bool refused = r->kind == LEDGER_RENEW && r->outcome == HISTORY_FAIL && r->lease_unknown;
-        const struct lease_facts *f = refused ? lease_facts(j, r->lease) : NULL;
+        const struct lease_facts *f = refused ? lease_facts(j, r->lease) : nullptr;
         if (!f || !f->granted || f->revoked || f->promised <= r->received)
             continue;
         (j->l->complete ? judge_violated : judge_doubt)(

@@ -76,7 +76,7 @@ static enum answer leases_explain(const struct judge *j, struct group g)
     enum answer all = ANSWER_YES;
     for (uint32_t i = g.from; i < g.to; i++) {
         const struct change *c = &j->changes[i], *before = change_at(j, c->key, g.version - 1);
-        const struct lease_facts *f = before ? lease_facts(j, before->lease) : NULL;
+        const struct lease_facts *f = before ? lease_facts(j, before->lease) : nullptr;
         if (c->expired || (c->deleted && f && f->revoked))
             continue;
         if (!c->deleted || !j->any_revoked ||

@@ -8,7 +8,7 @@ enum { DEPTH_MAX = 32 };
 
 struct edn_text edn_text_of(struct slice text)
 {
-    return (struct edn_text){text.data, text.data + text.len, NULL};
+    return (struct edn_text){text.data, text.data + text.len, nullptr};
 }
 
 bool edn_fail(struct edn_text *t, const char *why)
@@ -41,7 +41,7 @@ static bool skip(struct edn_text *t, int depth)
 
 static bool ends_token(uint8_t c)
 {
-    return parse_is_blank(c) || memchr(",;\"()[]{}", c, 9) != NULL;
+    return parse_is_blank(c) || memchr(",;\"()[]{}", c, 9) != nullptr;
 }
 
 static bool read_string(struct edn_text *t, struct edn_form *f)
@@ -150,7 +150,7 @@ bool edn_unescape(struct slice s, uint8_t *out, size_t *len)
     for (size_t i = 0; i < s.len; i++) {
         uint8_t c = s.data[i];
         if (c == '\\') {
-            const char *found = ++i < s.len && s.data[i] ? strchr(from, s.data[i]) : NULL;
+            const char *found = ++i < s.len && s.data[i] ? strchr(from, s.data[i]) : nullptr;
             if (!found)
                 return false;
             c = (uint8_t)to[found - from];

@@ -15,7 +15,7 @@ static const struct {
     const char *name;
     parse_unit *take;
 } formats[] = {
-    [HISTORY_AUTO] = {"auto", NULL},
+    [HISTORY_AUTO] = {"auto", nullptr},
     [HISTORY_JSON] = {"json", history_parse_json},
     [HISTORY_JEPSEN] = {"jepsen", history_parse_jepsen},
     [HISTORY_EDN] = {"edn", history_parse_edn},

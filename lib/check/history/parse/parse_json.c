@@ -331,7 +331,7 @@ static const char *wrong_with(struct line *l)
                    "and keys_only are not supported";
         e->key = l->prefix;
     }
-    return NULL;
+    return nullptr;
 }
 
 static int read_object(struct history_parser *p, struct slice text, uint32_t number, bool ends,

@@ -60,11 +60,11 @@ static const char *read_key(struct history *h, const struct parse_operation *o,
 {
     if (o->key.text.data)
         return read_bytes(h, &o->key, &h->keys, &e->key) && e->key != 0
-                   ? NULL
+                   ? nullptr
                    : ":key must be a string or a number";
     if (e->type == HISTORY_INVOKE)
         e->key = intern_add(&h->keys, slice_str("register"));
-    return NULL;
+    return nullptr;
 }
 
 static const char *read_value(struct history *h, const struct parse_operation *o,
@@ -83,7 +83,7 @@ static const char *read_value(struct history *h, const struct parse_operation *o
         return "a :cas or :append that writes nil or \"\" is not supported";
     if (e->kind == HISTORY_PUT && e->value == 0)
         e->kind = HISTORY_DELETE; /* writing nil or "" is the same as deleting */
-    return NULL;
+    return nullptr;
 }
 
 static const char *wrong_with(struct history *h, struct parse_operation *o, struct history_event *e)
@@ -104,7 +104,7 @@ static const char *wrong_with(struct history *h, struct parse_operation *o, stru
     if (e->type == HISTORY_INVOKE || e->type == HISTORY_RETURN_OK)
         return read_value(h, o, e);
     e->has_kind = e->kind != HISTORY_PUT; /* a put of nil was invoked as a delete */
-    return NULL;
+    return nullptr;
 }
 
 int parse_operation(struct history_parser *p, struct parse_operation *o, uint32_t line,

@@ -56,7 +56,7 @@ static struct stored *stored_as(const char *name)
     EACH_STORED(s)
     if (strcmp(s->name, name) == 0)
         return s;
-    return NULL;
+    return nullptr;
 }
 
 static bool exists(const struct stored *s)
@@ -175,7 +175,7 @@ static void note_damage(const struct stored *s, enum way way)
 /* Half of the draws take a recent object, which the archivers will read again. */
 static struct stored *draw_object(struct prng *p)
 {
-    struct stored *chosen = NULL;
+    struct stored *chosen = nullptr;
     const uint64_t most = ONE_OF(p, 4, UINT64_MAX);
     unsigned count = 0;
     EACH_STORED(s)
@@ -213,7 +213,7 @@ bool archive_damage(struct prng *p)
     struct stored *s = draw_object(p);
     if (s)
         damage(p, s);
-    return s != NULL;
+    return s != nullptr;
 }
 
 void archive_damage_entry(struct prng *p, const struct commit *x)

@@ -85,7 +85,7 @@ static void judge_promises(struct prng *p, const struct cluster *serving)
         archive_damage_entry(p, serving->commits[prng_below(p, serving->commit_count)]);
     archive_await_scrub();
     EACH_CLUSTER(c)
-        last[c->number] = archive_serves(c) ? cluster_latest(c) : NULL;
+        last[c->number] = archive_serves(c) ? cluster_latest(c) : nullptr;
     archive_catch_up();
     EACH_CLUSTER(c)
         if (last[c->number] && archive_serves(c))

@@ -64,7 +64,7 @@ struct line_model *line_numbered(struct digest cluster, uint64_t number)
     EACH_LINE(l)
     if (digest_equal(l->id, cluster) && l->number == number)
         return l;
-    return NULL;
+    return nullptr;
 }
 
 struct line_model *line_of_cluster(const struct cluster *c)
@@ -72,7 +72,7 @@ struct line_model *line_of_cluster(const struct cluster *c)
     EACH_LINE(l)
     if (digest_equal(l->id, cluster_ids[c->number]))
         return l;
-    return NULL;
+    return nullptr;
 }
 
 bool lines_explain(int status)

@@ -80,7 +80,7 @@ static const struct commit *find_loss(struct reader *copy, const struct cluster 
             !archive_restores(copy, x))
             return x;
     }
-    return has_expired(p, last, kept_ms) || archive_restores(copy, last) ? NULL : last;
+    return has_expired(p, last, kept_ms) || archive_restores(copy, last) ? nullptr : last;
 }
 
 void archive_require_periods(struct reader *r)
@@ -136,7 +136,7 @@ static void await_bases(void)
  * archiver learns the result when it tries to take the next base. */
 void archive_await_scrub(void)
 {
-    if (!is_damaged(NULL))
+    if (!is_damaged(nullptr))
         return;
     for (uint64_t since = os_now();; since = os_now()) {
         os_sleep(archive_site.scrub_interval_ms * OS_MS);

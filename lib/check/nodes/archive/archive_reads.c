@@ -83,7 +83,7 @@ static void on_output(void *reader, int fd, const char *line)
     tell(r->directory, "| %s", line);
     if (fd != 1)
         last_errors = r->errors = text("%s %s", r->errors, line);
-    else if (json_array_append_new(r->output, json_loads(line, 0, NULL)) != 0)
+    else if (json_array_append_new(r->output, json_loads(line, 0, nullptr)) != 0)
         violated(PROMISE_PROTOCOL, ALL_KEYS, "'%s' prints no JSON: %s", r->command, line);
 }
 
@@ -114,7 +114,7 @@ const char *archive_read_error(void)
 static const struct commit *commit_at(const struct cluster *c, uint64_t index)
 {
     const uint64_t place = index - c->commits[0]->index;
-    return place < c->commit_count ? c->commits[place] : NULL;
+    return place < c->commit_count ? c->commits[place] : nullptr;
 }
 
 /* Returns the nearest commit that has a time, from that index on, or NULL. */
@@ -139,7 +139,7 @@ uint64_t archive_skew_ms(const struct cluster *c)
 
 void archive_judge_times(void)
 {
-    for (const struct timed_state *s; (s = timed_states) != NULL; timed_states = s->former) {
+    for (const struct timed_state *s; (s = timed_states) != nullptr; timed_states = s->former) {
         const struct cluster *c = s->line->cluster;
         const struct commit *last = timed_commit(c, s->index, false),
                             *next = timed_commit(c, s->index + 1, true);
@@ -228,7 +228,7 @@ static const struct commit *get(struct reader *r, const struct line_model *l, ui
                     r->errors);
     if (l->damaged && status == err_exit_status(ERR_CORRUPT))
         reach(situations[REFUSED]);
-    return NULL;
+    return nullptr;
 }
 
 const struct commit *archive_get_latest(const struct line_model *l)
@@ -241,7 +241,7 @@ bool archive_restores(struct reader *copy, const struct commit *x)
 {
     EACH_LINE(l)
     if (l->cluster == x->cluster && l->has_base && run_get(copy, l, x->version) == EXIT_DONE)
-        return judge_file(copy, json_array_get(copy->output, 0), x->version) != NULL;
+        return judge_file(copy, json_array_get(copy->output, 0), x->version) != nullptr;
     return false;
 }
 
@@ -253,7 +253,7 @@ static void get_from_window(struct reader *r, struct prng *p, const struct line_
     const uint64_t first = number_of(window, "first_version"),
                    last = number_of(window, "last_version"), from_ms = number_of(window, "from_ms"),
                    until_ms = number_of(window, "until_ms");
-    const struct commit *x = NULL;
+    const struct commit *x = nullptr;
     unsigned count = 0;
     for (size_t i = 0; i < c->commit_count; i++)
         if (c->commits[i]->version >= first && c->commits[i]->version <= last && one_in(p, ++count))

@@ -64,7 +64,7 @@ static const char *present_endpoints(void)
 {
     EACH_CLUSTER(c)
         if (!c->stopped && c->commit_count > 0 && cluster_latest(c)->after->owned)
-            return cluster_urls(world.plan.layout == LAYOUT_MIRROR ? NULL : c);
+            return cluster_urls(world.plan.layout == LAYOUT_MIRROR ? nullptr : c);
     return "";
 }
 

@@ -32,7 +32,7 @@ static bool is(const json_t *line, const char *name, const char *word)
 static void check_secrets(const struct node *n, const char *line)
 {
     bool leaks = strstr(line, "\\\"id\\\"") || strstr(line, "secret-") || strstr(line, "$argon2");
-    for (const char *token = line; (token = strstr(token, "rkv_")) != NULL; token++)
+    for (const char *token = line; (token = strstr(token, "rkv_")) != nullptr; token++)
         leaks |= strcspn(token, "\" ") > strlen("rkv_18446744073709551615_");
     if (leaks)
         violated(PROMISE_RIGHTS, ALL_KEYS, "the audit log of %s has a secret or a value: %.500s",
@@ -43,7 +43,7 @@ static uint64_t time_of(const json_t *line)
 {
     struct tm utc = {0};
     const char *fraction = strptime(string_of(line, "time"), "%Y-%m-%dT%H:%M:%S.", &utc);
-    return fraction ? (uint64_t)timegm(&utc) * 1000 + strtoull(fraction, NULL, 10) : 0;
+    return fraction ? (uint64_t)timegm(&utc) * 1000 + strtoull(fraction, nullptr, 10) : 0;
 }
 
 /* The signal also makes a node reload its certificates, and one that has neither must ignore it. */
@@ -62,16 +62,17 @@ static const char *flaw_of(const json_t *line)
     if (time_of(line) == 0 || !has(line, "node"))
         return "lacks its time or its node";
     if (is(line, "event", "start") || is(line, "event", "stop"))
-        return NULL;
+        return nullptr;
     if (is(line, "event", "gap"))
-        return disk_was_full() || number_of(line, "refusals") > 0 ? NULL : "has no cause";
+        return disk_was_full() || number_of(line, "refusals") > 0 ? nullptr : "has no cause";
     if (failed != has(line, "error") ||
         (failed && !is(line, "outcome", "not_applied") && !is(line, "outcome", "unknown")))
         return "has the wrong outcome";
     if (strncmp(string_of(line, "address"), "10.", strlen("10.")) != 0)
         return "has the wrong address";
     if (is(line, "event", "refusal"))
-        return is(line, "outcome", "not_applied") && has(line, "reason") ? NULL : "is no refusal";
+        return is(line, "outcome", "not_applied") && has(line, "reason") ? nullptr
+                                                                         : "is no refusal";
     if (is(line, "event", "backup") !=
         is_one_of(string_of(line, "op"), " backup_read export log_read "))
         return "has the wrong event";
@@ -79,7 +80,7 @@ static const char *flaw_of(const json_t *line)
                   " get scan count range watch lookup lease_renew lease_list "
                   "status metrics command bundle backup_end "))
         return "records what is no change of a client";
-    return has(line, "reason") ? "may quote a request" : NULL;
+    return has(line, "reason") ? "may quote a request" : nullptr;
 }
 
 struct log {
@@ -91,11 +92,11 @@ struct log {
 static void read_file(const struct node *n, const char *suffix, struct log *log)
 {
     FILE *file = fopen(text("%s.audit%s", n->host->name, suffix), "re");
-    char *content = NULL;
+    char *content = nullptr;
     log->whole = false;
     for (size_t size = 0; file && getline(&content, &size, file) > 0;) {
-        json_t *line = json_loads(content, JSON_REJECT_DUPLICATES | JSON_ALLOW_NUL, NULL);
-        const char *flaw = line ? flaw_of(line) : disk_was_full() ? NULL : "is malformed";
+        json_t *line = json_loads(content, JSON_REJECT_DUPLICATES | JSON_ALLOW_NUL, nullptr);
+        const char *flaw = line ? flaw_of(line) : disk_was_full() ? nullptr : "is malformed";
         check_secrets(n, content);
         if (is(line, "event", "start")) {
             json_array_clear(log->lines);
@@ -126,7 +127,7 @@ static json_t *read_lines(const struct node *n)
         (json_array_size(log.lines) > 0 || !disk_was_full()))
         violated(PROMISE_RIGHTS, ALL_KEYS, "the audit log of %s lacks its start or its stop",
                  n->host->name);
-    return log.whole && !log.gap && returned ? log.lines : NULL;
+    return log.whole && !log.gap && returned ? log.lines : nullptr;
 }
 
 /* ---- the line of a call ---- */
@@ -136,7 +137,7 @@ static bool names_caller(const json_t *line, const struct call *call, bool refus
 {
     static const char *const forms[] = {
         [TOKEN] = "token", [PASSWORD] = "password", [CERTIFICATE] = "certificate"};
-    const struct credential *c = call->pass ? &credentials[call->pass->credential] : NULL;
+    const struct credential *c = call->pass ? &credentials[call->pass->credential] : nullptr;
     if (!call->guarded || is(line, "error", "unauthenticated"))
         return world.plan.auth || json_is_null(json_object_get(line, "user"));
     if (!c)
@@ -217,7 +218,7 @@ static void require_line(const json_t *lines, const struct call *call, const cha
 void audit_judge(void)
 {
     EACH_NODE(n) {
-        json_t *lines = world.plan.audit ? read_lines(n) : NULL;
+        json_t *lines = world.plan.audit ? read_lines(n) : nullptr;
         for (size_t i = 0; lines && i < call_count; i++) {
             const struct call *call = calls[i];
             if (call->node != n || call->sent_at <= n->started_at)

@@ -17,7 +17,7 @@ static const struct pass *watching_pass;
 
 static bool is_login(const struct call *call)
 {
-    return strstr(call->kind->name, "login") != NULL;
+    return strstr(call->kind->name, "login") != nullptr;
 }
 
 static bool is_open_to_all(const struct call *call)
@@ -151,7 +151,7 @@ void rights_outlast_login(struct prng *p)
     if (c.pass && c.pass->login && call_succeeded(ask_for_self(&c))) {
         stream_close(&c.stream);
         os_sleep(ETCD_LOGIN_TTL_S * OS_S + clock_error_us(os_now()) + OS_S);
-        for (int i = 0; i < 2; i++, c.node = NULL) {
+        for (int i = 0; i < 2; i++, c.node = nullptr) {
             const struct call *call = ask_for_self(&c);
             if (call->ending == CALL_ANSWERED)
                 violated(PROMISE_RIGHTS, ALL_KEYS, "%s, although %s has expired", call_shown(call),
@@ -178,8 +178,8 @@ void rights_choose(struct client *c)
             (any || (f.credential[i] & YES && !credential_has_expired(i, os_now()))) &&
             one_in(&c->prng, (unsigned)++count))
             chosen = i;
-    c->session = NULL;
-    c->pass = NULL;
+    c->session = nullptr;
+    c->pass = nullptr;
     c->denied = false;
     if (chosen < 0 || one_in(&c->prng, 6))
         return;
@@ -266,7 +266,7 @@ void rights_identify(struct client *c, struct call *call)
     if (!call->pass && c->pass && (need_of(call->kind->name) || is_login(call))) {
         bool aims = c->aims && world.busy > 0 && !is_login(call) && !has(call->request, "client") &&
                     call->kind->model && one_in(&c->prng, 4);
-        call->pass = aims ? rights_aim(c, call) : NULL;
+        call->pass = aims ? rights_aim(c, call) : nullptr;
         call->pass = call->pass ? call->pass : c->pass;
     }
     if (call->pass && strcmp(call->kind->name, "index list") == 0) {
@@ -274,13 +274,13 @@ void rights_identify(struct client *c, struct call *call)
         filtered.model = model_filtered_indexes;
         call->kind = &filtered;
     }
-    const struct credential *with = call->pass ? &credentials[call->pass->credential] : NULL;
+    const struct credential *with = call->pass ? &credentials[call->pass->credential] : nullptr;
     if (with && with->form == CERTIFICATE) {
         stream_present(&c->stream, user_name(with->user));
         if (world.plan.etcd && call->protocol == API_BY_ETCD_JSON)
             call->pass = no_credentials(); /* as in etcd, the gateway ignores the common name */
     }
-    c->authorization = is_login(call) ? NULL
+    c->authorization = is_login(call) ? nullptr
                        : with         ? call->pass->authorization
                                       : admin_authorization;
     needs_hear_grant(call);
@@ -342,7 +342,7 @@ void rights_judge_denial(const struct call *call, const char *error)
     if (!world.plan.auth || (!forbidden && strcmp(error, "unauthenticated") != 0))
         return;
     const struct pass *pass = call->pass;
-    const struct credential *c = pass ? &credentials[pass->credential] : NULL;
+    const struct credential *c = pass ? &credentials[pass->credential] : nullptr;
     uint64_t known = rights_known_since(call), since = rights_may_lag(call) ? 0 : known;
     const struct users f = users_during(since, os_now());
     unsigned valid = c ? f.credential[pass->credential] : known > 0 ? YES : PERHAPS;
@@ -354,7 +354,7 @@ void rights_judge_denial(const struct call *call, const char *error)
     if (rights_hide_unknown_user(call) && valid != YES) /* it may stand for either refusal */
         forbidden = false;
     if (is_open_to_all(call) ||
-        (forbidden ? !pass || is_login(call) || !(valid & YES) || allows(&f, call, NULL) == YES
+        (forbidden ? !pass || is_login(call) || !(valid & YES) || allows(&f, call, nullptr) == YES
                    : valid == YES))
         violated(PROMISE_RIGHTS, call->keys ? call->keys : ALL_KEYS,
                  "%s; but %s cannot be refused as %s", call_shown(call), pass_shown(pass), error);
@@ -423,7 +423,7 @@ bool rights_list_lease(const struct call *call, const struct commit *x, uint64_t
 
 static void require_right(const struct call *call, uint64_t since)
 {
-    if (!is_open_to_all(call) && !may_allow(call, since, os_now(), NULL))
+    if (!is_open_to_all(call) && !may_allow(call, since, os_now(), nullptr))
         violated(PROMISE_RIGHTS, call->keys ? call->keys : ALL_KEYS,
                  "%s, although %s has not allowed it at any time of the call", call_shown(call),
                  pass_shown(call->pass));
@@ -481,7 +481,7 @@ void rights_judge_event(const struct call *watch, const struct change *c)
     if (watch->kind->protocols & BY_ETCD) /* its stream has several ranges */
         part.request = json_pack("{s:s}", "key", key_name(c->key));
     uint64_t at = c->commit->applied_at;
-    if (!may_allow(&part, at, os_now(), NULL) ||
+    if (!may_allow(&part, at, os_now(), nullptr) ||
         (at > watch->node->disturbed_until + EXPIRED_WATCH_US &&
          credential_has_expired(watch->pass->credential, at - EXPIRED_WATCH_US)))
         violated(PROMISE_RIGHTS, KEY(c->key),

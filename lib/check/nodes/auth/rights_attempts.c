@@ -44,7 +44,7 @@ struct choice {
 static struct choice choose(struct prng *p, const struct cast *cast, const struct call *call,
                             bool allowed)
 {
-    struct choice chosen = {-1, NULL};
+    struct choice chosen = {-1, nullptr};
     struct call now = *call;
     size_t row = (size_t)(need_of(call->kind->name) - needs);
     unsigned api = 1U << call->protocol & BY_ETCD ? API_BY_ETCD_GRPC : call->protocol;
@@ -56,10 +56,10 @@ static struct choice choose(struct prng *p, const struct cast *cast, const struc
         int user = (first + i) % USERS;
         if (cast->credential[user] < 0)
             continue;
-        const struct verdict v = needs_judge(&cast->facts, user, &now, NULL);
+        const struct verdict v = needs_judge(&cast->facts, user, &now, nullptr);
         if (allowed ? v.allowed == YES : v.ground && (!chosen.tried || *chosen.tried))
             chosen = (struct choice){cast->credential[user],
-                                     allowed ? NULL : &tried[row][api][v.ground]};
+                                     allowed ? nullptr : &tried[row][api][v.ground]};
     }
     return chosen;
 }
@@ -68,7 +68,7 @@ static const struct pass *adopt(struct choice chosen)
 {
     if (chosen.tried)
         *chosen.tried = 1;
-    return chosen.credential >= 0 ? pass_of(chosen.credential) : NULL;
+    return chosen.credential >= 0 ? pass_of(chosen.credential) : nullptr;
 }
 
 const struct pass *rights_aim(struct client *c, const struct call *call)
@@ -82,12 +82,12 @@ const struct pass *rights_aim(struct client *c, const struct call *call)
 /* It keeps the client's protocol, and so its connection. The kinds with most options come most often. */
 static const struct kind *draw_kind(struct client *c, bool of_leases)
 {
-    const struct kind *chosen = NULL;
+    const struct kind *chosen = nullptr;
     unsigned sum = 0;
     for (size_t i = 0; kind_numbered(i); i++) {
         const struct kind *k = kind_numbered(i);
         const struct need *need =
-            k->weight > 0 && k->protocols & 1U << c->protocol ? need_of(k->name) : NULL;
+            k->weight > 0 && k->protocols & 1U << c->protocol ? need_of(k->name) : nullptr;
         unsigned weight = !need || (of_leases && (!need->lease || need->sends)) ? 0
                           : strstr(k->name, "txn")                              ? 24
                           : need->sends                                         ? 1
@@ -111,7 +111,7 @@ static const struct pass *draw_invalid_pass(struct prng *p, const struct users *
             (credentials[i].form == TOKEN || credentials[i].form == FORGED) &&
             !pass_is_valid(f, i) && one_in(p, ++count))
             chosen = i;
-    return chosen >= 0 ? pass_of(chosen) : NULL;
+    return chosen >= 0 ? pass_of(chosen) : nullptr;
 }
 
 /* Few of the transactions that clients draw lack a right only in a nested one. */
@@ -165,8 +165,8 @@ struct call *rights_draw_probe(struct client *c, bool of_leases)
     /* The draw of a lookup may wait. */
     bool varies = need->rule == NEEDS_RIGHTS && !need->sends && strcmp(kind->name, "lookup") != 0;
     bool nests = strcmp(kind->name, "etcd txn") == 0 && one_in(p, 2);
-    struct call *fresh = call_new(c, kind), *best = NULL;
-    struct choice chosen = {-1, NULL};
+    struct call *fresh = call_new(c, kind), *best = nullptr;
+    struct choice chosen = {-1, nullptr};
     for (int draws = varies ? DRAWS_MAX : 1; draws > 0; draws--) {
         struct call *call = mem_dup(fresh, sizeof(*call));
         call->first = call;
@@ -184,10 +184,10 @@ struct call *rights_draw_probe(struct client *c, bool of_leases)
             break;
     }
     if (best)
-        best->pass = one_in(p, 12) ? draw_invalid_pass(p, &cast.facts) : NULL;
+        best->pass = one_in(p, 12) ? draw_invalid_pass(p, &cast.facts) : nullptr;
     if (best && !best->pass)
         best->pass = adopt(chosen);
-    return best && best->pass ? best : NULL;
+    return best && best->pass ? best : nullptr;
 }
 
 /* ---- administration ---- */
@@ -269,48 +269,48 @@ static const struct attempt {
     {"own account", "GET /tokens", "{'user':'$'}", true},
     {"own account", "GET /tokens", "{'user':'root'}", true},
 
-    {"auth read", NULL, "{'subject':'USERS'}", true},
-    {"auth read", NULL, "{'subject':'ROLES'}", true},
-    {"auth read", NULL, "{'subject':'TOKENS'}", true},
-    {"auth read", NULL, "{'subject':'TOKENS','name':'root'}", true},
-    {"auth change", NULL, "{'action':'ENABLE'}", true},
-    {"auth change", NULL, "{'action':'DISABLE'}", true},
-    {"auth change", NULL, "{'action':'USER_ADD','user':'x'}", true},
-    {"auth change", NULL, "{'action':'USER_PASSWORD','user':'$','password':'secret-own'}", true},
-    {"auth change", NULL, "{'action':'USER_REMOVE','user':'$'}", true},
-    {"auth change", NULL, "{'action':'USER_GRANT','user':'$','role':'admin'}", true},
-    {"auth change", NULL, "{'action':'USER_REVOKE','user':'$','role':'app'}", true},
-    {"auth change", NULL, "{'action':'ROLE_ADD','role':'x'}", true},
-    {"auth change", NULL, "{'action':'ROLE_REMOVE','role':'app'}", true},
-    {"auth change", NULL,
+    {"auth read", nullptr, "{'subject':'USERS'}", true},
+    {"auth read", nullptr, "{'subject':'ROLES'}", true},
+    {"auth read", nullptr, "{'subject':'TOKENS'}", true},
+    {"auth read", nullptr, "{'subject':'TOKENS','name':'root'}", true},
+    {"auth change", nullptr, "{'action':'ENABLE'}", true},
+    {"auth change", nullptr, "{'action':'DISABLE'}", true},
+    {"auth change", nullptr, "{'action':'USER_ADD','user':'x'}", true},
+    {"auth change", nullptr, "{'action':'USER_PASSWORD','user':'$','password':'secret-own'}", true},
+    {"auth change", nullptr, "{'action':'USER_REMOVE','user':'$'}", true},
+    {"auth change", nullptr, "{'action':'USER_GRANT','user':'$','role':'admin'}", true},
+    {"auth change", nullptr, "{'action':'USER_REVOKE','user':'$','role':'app'}", true},
+    {"auth change", nullptr, "{'action':'ROLE_ADD','role':'x'}", true},
+    {"auth change", nullptr, "{'action':'ROLE_REMOVE','role':'app'}", true},
+    {"auth change", nullptr,
      "{'action':'ROLE_GRANT','role':'app','right':{'key':'x','access':'READ'}}", true},
-    {"auth change", NULL,
+    {"auth change", nullptr,
      "{'action':'ROLE_REVOKE','role':'app','right':{'key':'x','access':'READ'}}", true},
-    {"auth change", NULL, "{'action':'TOKEN_CREATE','user':'$','ttl_ms':1000}", true},
-    {"auth change", NULL, "{'action':'TOKEN_REVOKE','token_id':#}", true},
+    {"auth change", nullptr, "{'action':'TOKEN_CREATE','user':'$','ttl_ms':1000}", true},
+    {"auth change", nullptr, "{'action':'TOKEN_REVOKE','token_id':#}", true},
 
-    {"etcd AuthStatus", NULL, "{}", true},
-    {"etcd AuthEnable", NULL, "{}", true},
-    {"etcd AuthDisable", NULL, "{}", true},
-    {"etcd UserAdd", NULL, "{'name':'x','password':'secret-own','hashedPassword':'','options':{}}",
+    {"etcd AuthStatus", nullptr, "{}", true},
+    {"etcd AuthEnable", nullptr, "{}", true},
+    {"etcd AuthDisable", nullptr, "{}", true},
+    {"etcd UserAdd", nullptr,
+     "{'name':'x','password':'secret-own','hashedPassword':'','options':{}}", true},
+    {"etcd UserGet", nullptr, "{'name':'$'}", true},
+    {"etcd UserGet", nullptr, "{'name':'root'}", true},
+    {"etcd UserList", nullptr, "{}", true},
+    {"etcd UserDelete", nullptr, "{'name':'$'}", true},
+    {"etcd UserChangePassword", nullptr, "{'name':'$','password':'secret-own','hashedPassword':''}",
      true},
-    {"etcd UserGet", NULL, "{'name':'$'}", true},
-    {"etcd UserGet", NULL, "{'name':'root'}", true},
-    {"etcd UserList", NULL, "{}", true},
-    {"etcd UserDelete", NULL, "{'name':'$'}", true},
-    {"etcd UserChangePassword", NULL, "{'name':'$','password':'secret-own','hashedPassword':''}",
-     true},
-    {"etcd UserGrantRole", NULL, "{'user':'$','role':'root'}", true},
-    {"etcd UserGrantRole", NULL, "{'user':'$','role':'monitor'}", true},
-    {"etcd UserRevokeRole", NULL, "{'name':'$','role':'app'}", true},
-    {"etcd RoleAdd", NULL, "{'name':'x'}", true},
-    {"etcd RoleAdd", NULL, "{'name':'root'}", true},
-    {"etcd RoleGet", NULL, "{'role':'app'}", true},
-    {"etcd RoleGet", NULL, "{'role':'job'}", true},
-    {"etcd RoleList", NULL, "{}", true},
-    {"etcd RoleDelete", NULL, "{'role':'app'}", true},
-    {"etcd RoleGrantPermission", NULL, "{'name':'app','perm':{'key':'x'}}", true},
-    {"etcd RoleRevokePermission", NULL, "{'role':'app','key':'x','range_end':'y'}", true},
+    {"etcd UserGrantRole", nullptr, "{'user':'$','role':'root'}", true},
+    {"etcd UserGrantRole", nullptr, "{'user':'$','role':'monitor'}", true},
+    {"etcd UserRevokeRole", nullptr, "{'name':'$','role':'app'}", true},
+    {"etcd RoleAdd", nullptr, "{'name':'x'}", true},
+    {"etcd RoleAdd", nullptr, "{'name':'root'}", true},
+    {"etcd RoleGet", nullptr, "{'role':'app'}", true},
+    {"etcd RoleGet", nullptr, "{'role':'job'}", true},
+    {"etcd RoleList", nullptr, "{}", true},
+    {"etcd RoleDelete", nullptr, "{'role':'app'}", true},
+    {"etcd RoleGrantPermission", nullptr, "{'name':'app','perm':{'key':'x'}}", true},
+    {"etcd RoleRevokePermission", nullptr, "{'role':'app','key':'x','range_end':'y'}", true},
 };
 
 /* `#` stands for the id of the administrator's token. */
@@ -343,13 +343,13 @@ static void attempt(struct client *c, const struct attempt *a, const struct cast
     }
     struct call *call = call_new(c, kind);
     const struct commit *latest = cluster_latest(call->node->cluster);
-    call->request = json_loads(filled_in(a->request, user), 0, NULL);
+    call->request = json_loads(filled_in(a->request, user), 0, nullptr);
     call->pass = pass_of(cast->credential[user]);
     if (!latest || !latest->after->owned || (a->local && !node_knows_users(call->node))) {
-        c->node = NULL;
+        c->node = nullptr;
         return;
     }
-    unsigned allowed = needs_judge(&cast->facts, user, call, NULL).allowed;
+    unsigned allowed = needs_judge(&cast->facts, user, call, nullptr).allowed;
     /* A removed node makes its reports by the rights that it last knew. */
     if (((allowed != NO || !call->node->member) && strcmp(a->kind, "monitoring") == 0) ||
         (a->route && strstr(a->route, "/faults") && !world.plan.injects))
@@ -359,7 +359,7 @@ static void attempt(struct client *c, const struct attempt *a, const struct cast
         violated(PROMISE_RIGHTS, ALL_KEYS, "%s; but %s may not send that", call_shown(call),
                  user_name(user));
     if (call->ending != CALL_ANSWERED && !has(call->reply, "error"))
-        c->node = NULL;
+        c->node = nullptr;
     reach("rights: a user tries to administer");
 }
 

@@ -47,11 +47,11 @@ static void register_outcome(const struct kind *k, const struct need *need, bool
             add(protocol_situation(k, p, allowed), common);
     if (allowed && need->rule == NEEDS_SELF) /* most fields are those of administration */
         return;
-    for (size_t i = 0; k->method && (field = schema_field(k->method, i)) != NULL; i++)
+    for (size_t i = 0; k->method && (field = schema_field(k->method, i)) != nullptr; i++)
         if (!is_one_of(field, rare))
             add(option_situation(k, field, allowed), common && is_common(field, allowed));
     char *rest = mem_strdup(need->options ? need->options : "");
-    while ((field = strtok_r(NULL, " ", &rest)) != NULL)
+    while ((field = strtok_r(nullptr, " ", &rest)) != nullptr)
         add(option_situation(k, field, allowed), common && is_common(field, allowed));
 }
 
@@ -77,7 +77,8 @@ static void reach_if_added(const char *situation)
 
 void rights_reach(const struct call *call, bool allowed)
 {
-    json_t *lists[] = {call->request, call->protocol == API_BY_HTTP ? call->client->options : NULL};
+    json_t *lists[] = {call->request,
+                       call->protocol == API_BY_HTTP ? call->client->options : nullptr};
     const char *option;
     json_t *value;
     reach_if_added(protocol_situation(call->kind, call->protocol, allowed));

@@ -112,7 +112,7 @@ const struct need needs[] = {
     {"etcd RoleDelete", .rule = NEEDS_ADMIN},
     {"etcd RoleGrantPermission", .rule = NEEDS_ADMIN},
     {"etcd RoleRevokePermission", .rule = NEEDS_ADMIN},
-    {.kind = NULL},
+    {.kind = nullptr},
 };
 
 bool needs_only_login(const char *kind)
@@ -137,7 +137,7 @@ const struct need *need_of(const char *kind)
     kind = world.plan.etcd ? in_replacement(kind) : kind;
     while (need->kind && strcmp(need->kind, kind) != 0)
         need++;
-    return need->kind ? need : NULL;
+    return need->kind ? need : nullptr;
 }
 
 /* ---- demands ---- */
@@ -336,7 +336,7 @@ static bool survey_moment(struct commit *x, void *survey)
 /* A lease that does not exist needs no right. In a sharded store, it exists for one shard. */
 static void demand_lease(struct inquiry *q, unsigned access, uint64_t lease, unsigned where)
 {
-    struct survey v = {q, access, lease, .index = NULL};
+    struct survey v = {q, access, lease, .index = nullptr};
     if (q->applied)
         survey_lease(&v, q->applied, q->applied->before);
     else
@@ -355,7 +355,7 @@ static bool key_has_lease(struct commit *x, void *key)
 /* An addition that keeps a lease needs the right to that lease. A refused one may have found any that its key has had. */
 static void demand_kept_lease(struct inquiry *q, int key)
 {
-    const struct change *row = q->applied ? present(q->applied->before->rows[key]) : NULL;
+    const struct change *row = q->applied ? present(q->applied->before->rows[key]) : nullptr;
     if (row && row->lease)
         demand_lease(q, WRITE, row->lease, 0);
     else if (!q->applied && judge_each_moment(q->call, key_has_lease, &key))
@@ -366,7 +366,7 @@ unsigned needs_see_lease(const struct users *f, const struct call *call, const s
                          uint64_t id)
 {
     const struct inquiry q = {f, credentials[call->pass->credential].user, .call = call};
-    struct survey v = {&q, READ, id, .index = NULL};
+    struct survey v = {&q, READ, id, .index = nullptr};
     if (x)
         survey_lease(&v, x, x->after);
     else

@@ -5,7 +5,7 @@
 #include "lib/check/nodes/etcd/etcd_internal.h"
 
 #define AUTH(method)      "/raftkv.v1.AuthService/" method
-#define ETCD_KIND(method) {"etcd " method, 0, BY_ETCD, ETCD("Auth/" method), .route = NULL}
+#define ETCD_KIND(method) {"etcd " method, 0, BY_ETCD, ETCD("Auth/" method), .route = nullptr}
 
 static void login_for_http(json_t *fields)
 {
@@ -20,12 +20,12 @@ static void login_for_http(json_t *fields)
 const struct kind user_kinds[] = {
     {"login", 0, BY_NATIVE, AUTH("Login"), "POST /auth/login", .for_http = login_for_http},
     /* These three get their routes in rights_attempts.c. */
-    {"administration", 0, .route = NULL},
-    {"monitoring", 0, .route = NULL},
+    {"administration", 0, .route = nullptr},
+    {"monitoring", 0, .route = nullptr},
     {"own account", 0, BY_HTTP, .route = "DELETE /tokens/{token_id}"},
-    {"auth change", 0, 1 << API_BY_GRPC, AUTH("Change"), .route = NULL},
-    {"auth read", 0, 1 << API_BY_GRPC, AUTH("Read"), .route = NULL},
-    {"etcd login", 0, BY_ETCD, ETCD("Auth/Authenticate"), .route = NULL},
+    {"auth change", 0, 1 << API_BY_GRPC, AUTH("Change"), .route = nullptr},
+    {"auth read", 0, 1 << API_BY_GRPC, AUTH("Read"), .route = nullptr},
+    {"etcd login", 0, BY_ETCD, ETCD("Auth/Authenticate"), .route = nullptr},
     ETCD_KIND("AuthEnable"),
     ETCD_KIND("AuthDisable"),
     ETCD_KIND("AuthStatus"),
@@ -42,7 +42,7 @@ const struct kind user_kinds[] = {
     ETCD_KIND("RoleDelete"),
     ETCD_KIND("RoleGrantPermission"),
     ETCD_KIND("RoleRevokePermission"),
-    {.name = NULL},
+    {.name = nullptr},
 };
 
 struct call *users_call_as(struct prng *p, const struct pass *pass, const char *kind,
@@ -59,13 +59,13 @@ struct call *users_call_as(struct prng *p, const struct pass *pass, const char *
 
 struct call *users_call(struct prng *p, const char *kind, json_t *request, bool writes)
 {
-    return users_call_as(p, NULL, kind, request, writes);
+    return users_call_as(p, nullptr, kind, request, writes);
 }
 
 const struct pass *users_pass(struct prng *p, int user)
 {
     const struct users f = users_during(os_now(), os_now());
-    const struct pass *chosen = NULL;
+    const struct pass *chosen = nullptr;
     unsigned count = 0;
     for (int i = 0; i < credential_count; i++)
         if (credentials[i].user == user && pass_is_valid(&f, i) && one_in(p, ++count))

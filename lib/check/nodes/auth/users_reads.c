@@ -33,7 +33,7 @@ static const json_t *named(const struct reading *r, const char *list, const char
     EACH_IN(element, r->reply, list)
         if (strcmp(string_of(element, "name"), name) == 0)
             return element;
-    return NULL;
+    return nullptr;
 }
 
 static void compare_user(const struct reading *r, int user)
@@ -105,7 +105,7 @@ static void compare_tokens(const struct reading *r, int user)
     }
     for (int i = 0; i < credential_count && asks_for(r, name); i++) {
         const struct credential *c = &credentials[i];
-        const json_t *found = NULL;
+        const json_t *found = nullptr;
         if (c->user != user || c->form != TOKEN)
             continue;
         EACH_IN(token, r->reply, "tokens")
@@ -235,7 +235,7 @@ bool users_read(struct prng *p)
     struct reading r = {.name = one_in(p, 2) ? "" : name_of(s, number)};
     r.etcd = s->list && (one_in(p, 2) || world.plan.etcd);
     int reader = s->of_roles || one_in(p, 3) ? (int)prng_below(p, USERS) : number;
-    r.pass = *r.name && one_in(p, 2) ? users_pass(p, reader) : NULL;
+    r.pass = *r.name && one_in(p, 2) ? users_pass(p, reader) : nullptr;
     if (r.etcd) {
         read_by_etcd(p, s, &r);
     } else {

@@ -27,7 +27,7 @@ void hear_lease(uint64_t id)
 
 uint64_t draw_version(struct prng *p, int key)
 {
-    const struct change *old = one_in(p, 8) ? truth_head(key) : NULL;
+    const struct change *old = one_in(p, 8) ? truth_head(key) : nullptr;
     while (old && old->former && !one_in(p, OLD_CHANGES))
         old = old->former;
     if (old && old->version <= versions[key][0])
@@ -110,7 +110,7 @@ uint32_t draw_range(struct prng *p, json_t *request)
 /* A min_index is the version of the client's last write, if that has changed the key which it reads. */
 void draw_consistency(struct client *c, struct call *call)
 {
-    static const char *const modes[] = {NULL, "LINEARIZABLE", "LEASE", "STALE"};
+    static const char *const modes[] = {nullptr, "LINEARIZABLE", "LEASE", "STALE"};
     const char *mode = modes[prng_below(&c->prng, COUNT(modes))];
     if (mode)
         set_string(call->request, "consistency", mode);

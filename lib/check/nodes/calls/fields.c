@@ -19,7 +19,7 @@ bool flag_of(const json_t *object, const char *name)
 
 bool has(const json_t *object, const char *name)
 {
-    return json_object_get(object, name) != NULL;
+    return json_object_get(object, name) != nullptr;
 }
 
 void set_number(json_t *object, const char *name, uint64_t value)

@@ -25,7 +25,7 @@ static const json_t *definition_in(const struct snapshot *s, const char *name)
 /* Returns the newest index of that name, which may be being dropped, or NULL. */
 static json_t *listed_in(const struct snapshot *s, const char *name)
 {
-    json_t *found = NULL;
+    json_t *found = nullptr;
     for (size_t i = 0; i < json_array_size(s->facts->indexes); i++)
         if (strcmp(string_of(json_array_get(s->facts->indexes, i), "name"), name) == 0)
             found = json_array_get(s->facts->indexes, i);
@@ -42,7 +42,7 @@ static bool is_ready(const json_t *index)
 static json_t *creation_of(const struct field *f, const char *prefix)
 {
     return json_pack("{s:s,s:s,s:s,s:s*}", "name", f->name, "prefix", prefix, "path", f->path,
-                     "type", f->number ? "INDEX_NUMBER" : NULL);
+                     "type", f->number ? "INDEX_NUMBER" : nullptr);
 }
 
 static bool draw_create(struct client *c, struct call *call)
@@ -141,10 +141,10 @@ static json_t *list_from_http(const struct stream *s, json_t *body)
 {
     if (has(body, "name"))
         body = json_pack("{s:[o],s:I}", "indexes", body, "index",
-                         (json_int_t)strtoull(string_of(s->headers, "raftkv-index"), NULL, 10));
+                         (json_int_t)strtoull(string_of(s->headers, "raftkv-index"), nullptr, 10));
     EACH_IN(index, body, "indexes") {
         const char *state = string_of(index, "state"), *type = string_of(index, "type");
-        set_number(index, "id", strtoull(string_of(index, "id"), NULL, 10));
+        set_number(index, "id", strtoull(string_of(index, "id"), nullptr, 10));
         set_string(index, "state",
                    strcmp(state, "ready") == 0      ? "INDEX_READY"
                    : strcmp(state, "dropping") == 0 ? "INDEX_DROPPING"
@@ -235,7 +235,7 @@ static bool draw_lookup(struct client *c, struct call *call)
 /* The strings are single letters, so they are compared as numbers too. */
 static long double rank_of(const char *word, bool number)
 {
-    return number ? strtold(word, NULL) : word[0];
+    return number ? strtold(word, nullptr) : word[0];
 }
 
 static bool is_within(const json_t *lookup, long double rank, bool number)
@@ -268,7 +268,7 @@ static struct place place_of(const json_t *lookup, const struct change *row)
     while (strcmp(f->name, string_of(lookup, "index")) != 0)
         f++;
     struct place place = {.key = row ? row->key : 0};
-    json_t *value = present(row) ? json_loads(row->value, JSON_DECODE_ANY, NULL) : NULL;
+    json_t *value = present(row) ? json_loads(row->value, JSON_DECODE_ANY, nullptr) : nullptr;
     const json_t *found = *f->path ? json_object_get(value, f->path + 1) : value;
     for (size_t i = 0; i < (json_is_array(found) ? json_array_size(found) : 1); i++) {
         const json_t *field = json_is_array(found) ? json_array_get(found, i) : found;
@@ -290,7 +290,7 @@ static struct place place_of_item(const json_t *lookup, const json_t *item)
         const struct change *row =
             key >= 0 && c->commit_count > 0
                 ? change_at(cluster_latest(c)->after->rows[key], number_of(item, "version"))
-                : NULL;
+                : nullptr;
         if (row && row->version == number_of(item, "version") &&
             row->timestamp == number_of(item, "timestamp"))
             return place_of(lookup, row);
@@ -319,8 +319,8 @@ struct survey {
 static const json_t *index_for(const struct survey *v, const struct snapshot *s)
 {
     const char *name = string_of(v->lookup, "index");
-    const json_t *index = definition_in(s, name) ? listed_in(s, name) : NULL;
-    return number_of(index, "id") <= v->newest_id ? index : NULL;
+    const json_t *index = definition_in(s, name) ? listed_in(s, name) : nullptr;
+    return number_of(index, "id") <= v->newest_id ? index : nullptr;
 }
 
 static void survey_state(struct survey *v, const struct snapshot *s, const json_t *index)
@@ -463,16 +463,16 @@ void indexes_look_up_all(struct client *c)
 
 const char *indexes_unsettled(void)
 {
-    const struct facts *first = NULL;
+    const struct facts *first = nullptr;
     EACH_CLUSTER(c) {
-        const struct commit *x = c->stopped || c->superseded ? NULL : cluster_latest(c);
-        const struct facts *f = x && x->after->owned ? x->after->facts : NULL;
+        const struct commit *x = c->stopped || c->superseded ? nullptr : cluster_latest(c);
+        const struct facts *f = x && x->after->owned ? x->after->facts : nullptr;
         first = first ? first : f;
         if (f && (f->header.indexes_building > 0 || f->header.indexes_dropping > 0 ||
                   !json_equal(f->definitions, first->definitions)))
             return text("cluster %c still has the indexes %s", c->name, json_shown(f->indexes));
     }
-    return NULL;
+    return nullptr;
 }
 
 const struct kind index_kinds[] = {
@@ -485,5 +485,5 @@ const struct kind index_kinds[] = {
      .merges = true, .has_mode = true, .from_http = list_from_http},
     {"lookup", 5, BY_NATIVE, NATIVE("Scan"), "GET /kv", draw_lookup, model_lookup, follow_lookup,
      .merges = true, .has_mode = true},
-    {.name = NULL},
+    {.name = nullptr},
 };

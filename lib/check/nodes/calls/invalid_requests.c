@@ -63,9 +63,9 @@ struct disguise {
 static json_t *parse(const char *quoted)
 {
     char *copy = mem_strdup(quoted);
-    for (char *c = copy; (c = strchr(c, '\'')) != NULL;)
+    for (char *c = copy; (c = strchr(c, '\'')) != nullptr;)
         *c = '"';
-    json_t *j = json_loads(copy, 0, NULL);
+    json_t *j = json_loads(copy, 0, nullptr);
     ASSERT(j);
     mem_free(copy);
     return j;
@@ -128,7 +128,7 @@ void misuse_session(struct client *c, const struct call *write)
     call->previous = write;
     call_attempt(c, call);
     if (call->ending != CALL_ANSWERED || call_succeeded(call))
-        c->session = NULL;
+        c->session = nullptr;
 }
 
 /* The number is free again if a recovery has lost the write that used it. */
@@ -148,5 +148,5 @@ static json_t *model_misuse(struct sketch *d)
 const struct kind invalid_request_kinds[] = {
     {"invalid request", 2, BY_NATIVE, .draw = draw_invalid, .model = model_invalid},
     {"misuse of a session", 0, BY_NATIVE, .model = model_misuse},
-    {.name = NULL},
+    {.name = nullptr},
 };

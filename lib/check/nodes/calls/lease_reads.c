@@ -75,7 +75,7 @@ static json_t *lease_of(const struct sketch *d, const struct lease *l, const jso
 /* A user's page also passes the leases that it leaves out, so only its cursor tells where it ends. */
 static uint64_t page_end(const struct call *page)
 {
-    uint64_t last = page->pass ? strtoull(string_of(page->reply, "next"), NULL, 10) : 0;
+    uint64_t last = page->pass ? strtoull(string_of(page->reply, "next"), nullptr, 10) : 0;
     EACH_IN(lease, page->reply, page->pass ? "" : "leases")
         last = number_of(lease, "lease");
     return last;
@@ -86,7 +86,7 @@ static const json_t *listed_in(const json_t *reply, uint64_t id)
     EACH_IN(lease, reply, "leases")
         if (number_of(lease, "lease") == id)
             return lease;
-    return NULL;
+    return nullptr;
 }
 
 struct search {
@@ -99,7 +99,7 @@ static bool shows_lease(struct commit *x, void *search)
     struct search *s = search;
     const struct lease *l = snapshot_lease(x->after, number_of(s->told, "lease"));
     s->sketch.commit = x;
-    json_t *lease = l ? lease_of(&s->sketch, l, s->told) : NULL;
+    json_t *lease = l ? lease_of(&s->sketch, l, s->told) : nullptr;
     bool equal =
         l && json_equal(lease, s->told) && rights_list_lease(s->sketch.call, x, l->id, true);
     json_decref(lease);
@@ -123,7 +123,7 @@ static bool merged_list_fits(const struct sketch *d, uint64_t after)
             uint64_t id = x->after->leases[i].id;
             bool beyond = id <= after || (has(d->reply, "next") && id > page_end(d->call));
             if (!beyond && !listed_in(d->reply, id) && judge_lease_lasts(d->call, id) &&
-                rights_list_lease(d->call, NULL, id, false))
+                rights_list_lease(d->call, nullptr, id, false))
                 return false;
         }
     }
@@ -218,5 +218,5 @@ const struct kind lease_read_kinds[] = {
      follow_pages, .merges = true, .has_mode = true},
     {"lease", 2, BY_NATIVE, NATIVE("LeaseShow"), "GET /leases/{lease}", draw_show, model_show,
      follow_pages, .has_mode = true, .from_http = show_from_http},
-    {.name = NULL},
+    {.name = nullptr},
 };

@@ -81,7 +81,7 @@ static json_t *model_renew(struct sketch *d)
 {
     bool held;
     json_t *refusal = model_conditions(d, &held);
-    const struct lease *l = refusal ? NULL : model_lease(d, number_of(d->request, "lease"));
+    const struct lease *l = refusal ? nullptr : model_lease(d, number_of(d->request, "lease"));
     if (!l)
         return refusal ? refusal : refuse_lease(d);
     sketch_promise(d, l->id, l->ttl_ms);
@@ -109,7 +109,7 @@ static json_t *model_revoke(struct sketch *d)
 {
     bool held, more = false;
     json_t *reply = model_conditions(d, &held);
-    const struct lease *l = reply ? NULL : model_lease(d, number_of(d->request, "lease"));
+    const struct lease *l = reply ? nullptr : model_lease(d, number_of(d->request, "lease"));
     if (!l)
         return reply ? reply : refuse_lease(d);
     reply = json_pack("{s:I,s:I}", "lease", (json_int_t)(d->http ? l->id : 0), "version",
@@ -149,7 +149,7 @@ static json_t *model_lock(struct sketch *d)
     if (strcmp(error, "precondition_failed") == 0 && !sketch_get(d, key) &&
         d->state->waiters[key] > 0)
         return json_pack("{s:s,s:s,s:o*}", "error", error, "outcome", "not_applied", "found",
-                         d->http ? json_pack("[{s:s}]", "key", key_name(key)) : NULL);
+                         d->http ? json_pack("[{s:s}]", "key", key_name(key)) : nullptr);
     return model_single(d);
 }
 
@@ -184,5 +184,5 @@ const struct kind lease_kinds[] = {
      model_revoke, .sessions = true},
     {"lock", 3, BY_NATIVE, NATIVE("Put"), "PUT /kv/{key}", draw_lock, model_lock, follow_lock,
      .sessions = true},
-    {.name = NULL},
+    {.name = nullptr},
 };

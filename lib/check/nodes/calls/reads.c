@@ -37,7 +37,7 @@ json_t *model_past(struct sketch *d, uint64_t at, uint32_t keys)
     if (strcmp(string_of(d->reply, "error"), "compacted") != 0) {
         d->unfit |= at > d->commit->version;
         d->at = at;
-        return NULL;
+        return nullptr;
     }
     json_t *refusal = refuse_past(d, at, keys);
     d->unfit |= at >= number_of(refusal, "oldest");
@@ -87,7 +87,7 @@ static json_t *model_at(struct sketch *d)
 {
     if (has(d->request, "at_time"))
         return model_time(d);
-    return d->call->past ? model_past(d, number_of(d->request, "at"), d->call->keys) : NULL;
+    return d->call->past ? model_past(d, number_of(d->request, "at"), d->call->keys) : nullptr;
 }
 
 /* Only gRPC says which version it has read when the key is absent. */
@@ -144,7 +144,7 @@ static bool draw_get(struct client *c, struct call *call)
     if (old && one_in(&c->prng, 2))
         key = key_number(string_of(old->request, "key"));
     else
-        old = NULL;
+        old = nullptr;
     set_string(call->request, "key", key_name(key));
     call->keys = KEY(key);
     draw_past(c, call, key);
@@ -155,7 +155,7 @@ static bool draw_get(struct client *c, struct call *call)
     }
     if (call->past) {
         json_object_del(call->request, "min_index");
-        call->own_write = NULL;
+        call->own_write = nullptr;
     }
     return true;
 }
@@ -176,7 +176,7 @@ static json_t *model_get(struct sketch *d)
         return row ? item_of(row, true) : sketch_refuse(d, "not_found");
     reply = row ? item_of(row, true) : json_object();
     json_object_del(reply, "key");
-    set_flag(reply, "found", row != NULL);
+    set_flag(reply, "found", row != nullptr);
     set_number(reply, "index", sketch_index(d));
     return reply;
 }
@@ -309,7 +309,7 @@ static json_t *model_digest(struct sketch *d, uint32_t keys)
             sum = digest_add(sum, kv_row_digest(&(struct row){
                                       slice_str(key_name(k)), slice_str(c->value), c->version,
                                       c->timestamp, c->created, c->writes, c->lease}));
-        count += c != NULL;
+        count += c != nullptr;
     }
     return json_pack("{s:s,s:I,s:I}", "digest", digest_shown(sum), "keys", count, "index",
                      (json_int_t)sketch_index(d));
@@ -324,7 +324,7 @@ static json_t *model_page(struct sketch *d, const json_t *scan, uint32_t keys, u
     uint64_t count = 0, bytes = 0;
     for (int i = 0; i < KEYS; i++) {
         int key = reverse ? KEYS - 1 - i : i;
-        const struct change *row = run & KEY(key) ? sketch_read(d, key) : NULL;
+        const struct change *row = run & KEY(key) ? sketch_read(d, key) : nullptr;
         bytes +=
             row ? strlen(key_name(key)) + (has(scan, "keys_only") ? 0 : strlen(row->value)) : 0;
         if (has(scan, "max_bytes") && bytes > number_of(scan, "max_bytes") && count > 0 &&
@@ -369,7 +369,7 @@ static json_t *model_scan(struct sketch *d)
                                                         : first->version;
     if (d->call->past && truth_sharded() && has(d->reply, "error") && !first->past)
         at = previous->version;
-    json_t *reply = d->call->past ? model_past(d, at, keys) : NULL;
+    json_t *reply = d->call->past ? model_past(d, at, keys) : nullptr;
     if (reply)
         return reply;
     if (has(scan, "digest"))
@@ -443,7 +443,7 @@ static json_t *model_count(struct sketch *d)
     if (reply)
         return reply;
     EACH_KEY(k, d->call->keys & d->state->owned)
-        count += sketch_read(d, k) != NULL;
+        count += sketch_read(d, k) != nullptr;
     if (d->call->keys & ~d->state->owned) { /* its parts are from different moments */
         uint32_t always, ever;
         judge_presence(d->call, &always, &ever);
@@ -458,10 +458,10 @@ static json_t *model_count(struct sketch *d)
 const struct kind read_kinds[] = {
     {"get", 10, BY_NATIVE, NATIVE("Get"), "GET /kv/{key}", draw_get, model_get,
      .follow = follow_get, .has_mode = true},
-    {"raw get", 2, BY_HTTP, NULL, "GET /kv/{key}", draw_raw, model_raw, .from_http = raw_from_http,
-     .has_mode = true},
-    {"head", 1, BY_HTTP, NULL, "HEAD /kv/{key}", draw_head, model_raw, .from_http = raw_from_http,
-     .has_mode = true},
+    {"raw get", 2, BY_HTTP, nullptr, "GET /kv/{key}", draw_raw, model_raw,
+     .from_http = raw_from_http, .has_mode = true},
+    {"head", 1, BY_HTTP, nullptr, "HEAD /kv/{key}", draw_head, model_raw,
+     .from_http = raw_from_http, .has_mode = true},
     {"scan", 4, BY_NATIVE, NATIVE("Scan"), "GET /kv", draw_scan, model_scan, .follow = follow_pages,
      .has_mode = true},
     {"count", 2, BY_NATIVE, NATIVE("Scan"), "GET /kv", draw_count, model_count, .has_mode = true},
@@ -469,5 +469,5 @@ const struct kind read_kinds[] = {
      model_get, .has_mode = true},
     {"count at a time", 1, 1 << API_BY_GRPC, NATIVE("Scan"), "GET /kv", draw_timed_count,
      model_count, .has_mode = true},
-    {.name = NULL},
+    {.name = nullptr},
 };

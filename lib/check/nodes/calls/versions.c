@@ -125,9 +125,9 @@ void versions_read_lost(void)
 }
 
 const struct kind version_kinds[] = {
-    {"advance", 1, BY_HTTP, NULL, "POST /advance", draw_advance, model_advance,
+    {"advance", 1, BY_HTTP, nullptr, "POST /advance", draw_advance, model_advance,
      .for_http = advance_for_http},
-    {"lost writes", 1, BY_HTTP, NULL, "GET /mirror/lost", draw_lost, model_lost, follow_pages,
+    {"lost writes", 1, BY_HTTP, nullptr, "GET /mirror/lost", draw_lost, model_lost, follow_pages,
      .local = true, .from_http = lost_from_http},
-    {.name = NULL},
+    {.name = nullptr},
 };

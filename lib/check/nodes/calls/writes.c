@@ -16,7 +16,7 @@ static bool holds(const struct change *row, const json_t *condition)
         return (row ? row->version : 0) == number_of(condition, "version");
     if (has(condition, "value"))
         return row && strcmp(row->value, string_of(condition, "value")) == 0;
-    return has(condition, "present") == (row != NULL);
+    return has(condition, "present") == (row != nullptr);
 }
 
 /* HTTP lists all that was checked, and gRPC what did not hold. Returns whether all of the list hold. */
@@ -59,7 +59,7 @@ json_t *model_conditions(struct sketch *d, bool *held)
     }
     if (fenced && own && (*held || has(q, "else_ops") || has(q, "else_nothing"))) {
         json_decref(refusal);
-        return NULL;
+        return nullptr;
     }
     if (has(d->reply, "results_gone") ||
         (has(q, "client") && !d->http && !has(d->reply, "found"))) {
@@ -107,7 +107,7 @@ static json_t *operate(struct sketch *d, const char *op, const json_t *o)
         return sketch_refuse(d, "lease_unknown");
     if (strcmp(op, "GET") == 0) {
         result = row ? item_of(row, true) : json_object();
-        set_flag(result, "found", row != NULL);
+        set_flag(result, "found", row != nullptr);
     } else if (strcmp(op, "DELETE") == 0) {
         result = json_pack("{s:b,s:I,s:I}", "deleted", sketch_delete(d, key), "version",
                            (json_int_t)d->commit->version, "timestamp",
@@ -242,7 +242,7 @@ json_t *model_single(struct sketch *d)
     if (op[0] == 'D')
         json_object_del(reply, "timestamp");
     if (!d->http && has(reply, "value"))
-        set_number(reply, "value", (uint64_t)strtoll(string_of(reply, "value"), NULL, 10));
+        set_number(reply, "value", (uint64_t)strtoll(string_of(reply, "value"), nullptr, 10));
     return model_written(d, reply);
 }
 
@@ -469,15 +469,15 @@ const struct kind write_kinds[] = {
      follow_write, .sessions = true},
     {"add", 4, BY_NATIVE, NATIVE("Add"), "POST /kv/{key}", draw_add, model_single, follow_write,
      .sessions = true},
-    {"console put", 1, BY_HTTP, NULL, "PUT /debug/kv", draw_console_put, model_single, follow_write,
-     .for_http = without_timeout},
-    {"console delete", 1, BY_HTTP, NULL, "DELETE /debug/kv", draw_console_delete, model_single,
+    {"console put", 1, BY_HTTP, nullptr, "PUT /debug/kv", draw_console_put, model_single,
+     follow_write, .for_http = without_timeout},
+    {"console delete", 1, BY_HTTP, nullptr, "DELETE /debug/kv", draw_console_delete, model_single,
      follow_write, .for_http = without_timeout},
     {"txn", 6, BY_NATIVE, NATIVE("Txn"), "POST /txn", draw_txn, model_txn, follow_write,
      .sessions = true, .has_mode = true, .for_http = txn_for_http},
-    {"batch", 3, BY_HTTP, NULL, "POST /batch", draw_batch, model_batch, .sessions = true,
+    {"batch", 3, BY_HTTP, nullptr, "POST /batch", draw_batch, model_batch, .sessions = true,
      .for_http = txn_for_http},
     {"range delete", 2, BY_NATIVE, NATIVE("DeleteRange"), "DELETE /kv", draw_delete_range,
      model_delete_range, .sessions = true},
-    {.name = NULL},
+    {.name = nullptr},
 };

@@ -214,7 +214,7 @@ struct call *call_new(struct client *c, const struct kind *kind)
         offered &= ~(1U << API_BY_GRPC);
     c->authorization = admin_authorization;
     if (!c->node || c->node->retired || one_in(&c->prng, restless))
-        c->node = node_among(&c->prng, NULL);
+        c->node = node_among(&c->prng, nullptr);
     if (!(offered & 1U << c->protocol) || one_in(&c->prng, restless))
         c->protocol = (enum api_protocol)key_among(&c->prng, offered);
     *call =
@@ -238,7 +238,7 @@ struct call *call_simply(struct client *c, const char *kind, json_t *request, bo
     call->wait_ms = number_of(request, "wait_ms");
     call_attempt(c, call);
     if (call->ending != CALL_ANSWERED)
-        c->node = NULL;
+        c->node = nullptr;
     return call;
 }
 
@@ -256,10 +256,10 @@ static void add_session(struct client *c, struct call *call)
         bool one_shard =
             world.plan.layout != LAYOUT_SHARDS || call->repeatable ||
             (call->keys && (call->keys >> key / BORDER_KEYS * BORDER_KEYS) < KEY(BORDER_KEYS));
-        c->pass = NULL;
+        c->pass = nullptr;
         const struct call *read =
             one_shard ? call_simply(c, "get", json_pack("{s:s}", "key", key_name(key)), false)
-                      : NULL;
+                      : nullptr;
         c->pass = pass;
         if (!read || read->ending != CALL_ANSWERED)
             return;
@@ -273,7 +273,7 @@ static void add_session(struct client *c, struct call *call)
 
 static struct call *retry(struct client *c, const struct call *before)
 {
-    c->node = NULL;
+    c->node = nullptr;
     struct call *call = call_new(c, before->kind);
     const struct call fresh = *call;
     *call = (struct call){.kind = before->kind,
@@ -306,7 +306,7 @@ static struct call *send_in_session(struct client *c, struct call *call)
     if (call->ending != CALL_ANSWERED || one_in(&c->prng, 10) ||
         (has(call->reply, "error") &&
          !is_one_of(string_of(call->reply, "error"), " precondition_failed ")))
-        c->session = NULL;
+        c->session = nullptr;
     return call;
 }
 
@@ -336,7 +336,7 @@ static void share_session(struct client *c, const struct call *write)
     int user = (int)prng_below(&c->prng, USERS);
     bool by_admin =
         write->pass && (credentials[write->pass->credential].user == user || one_in(&c->prng, 3));
-    c->pass = by_admin ? NULL : users_pass(&c->prng, user);
+    c->pass = by_admin ? nullptr : users_pass(&c->prng, user);
     if ((by_admin || c->pass) && rights_keep_session(c)) {
         struct call *call = call_new(c, write->kind);
         call->request = json_deep_copy(write->request);
@@ -352,7 +352,7 @@ static void share_session(struct client *c, const struct call *write)
     c->session = own.session;
     c->denied = own.denied;
     if (one_in(&c->prng, 2) && !call_succeeded(retry(c, write)))
-        c->session = NULL;
+        c->session = nullptr;
 }
 
 /* ---- the thread ---- */
@@ -376,7 +376,7 @@ static void follow(struct client *c, const struct call *call)
         call->kind->follow(c, call);
     else if (call->ending != CALL_ANSWERED &&
              !is_one_of(string_of(call->reply, "error"), " forbidden unauthenticated "))
-        c->node = NULL;
+        c->node = nullptr;
 }
 
 /* What follows from a probe, such as further pages, belongs to the same user. */
@@ -386,7 +386,7 @@ static void probe_rights(struct client *c, uint64_t until)
     const char *session = c->session;
     uint64_t seq = c->seq;
     bool of_leases = one_in(&c->prng, 8);
-    c->pass = NULL;
+    c->pass = nullptr;
     if (of_leases)
         rights_share_lease(c);
     for (int probes = 0; probes < PROBES && c->node && os_now() < until; probes++) {
@@ -395,7 +395,7 @@ static void probe_rights(struct client *c, uint64_t until)
         if (!call)
             continue;
         c->pass = call->pass;
-        c->session = NULL;
+        c->session = nullptr;
         if (call->writes && call_allows_session(call) && one_in(&c->prng, 6))
             call = call_in_session(c, call);
         else

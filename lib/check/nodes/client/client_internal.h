@@ -25,7 +25,7 @@ json_t *without_defaults(json_t *j);                               /* changes an
 #define EACH_IN(element, object, name)                                                             \
     for (size_t i_ = 0; i_ < json_array_size(json_object_get(object, name)); i_++)                 \
         for (json_t *element = json_array_get(json_object_get(object, name), i_); element;         \
-             element = NULL)
+             element = nullptr)
 
 /* ---- calls ---- */
 

@@ -27,7 +27,7 @@ const char *gateway_decoded(const json_t *object, const char *name)
 
 uint64_t gateway_integer(const json_t *object, const char *name)
 {
-    return strtoull(string_of(object, name), NULL, 10);
+    return strtoull(string_of(object, name), nullptr, 10);
 }
 
 json_t *gateway_post(struct stream *s, const struct node *n, const char *path, const char *body)
@@ -41,10 +41,10 @@ json_t *gateway_post(struct stream *s, const struct node *n, const char *path, c
     world.result->calls++;
     if (!s->complete) {
         stream_close(s);
-        return NULL;
+        return nullptr;
     }
     size_t last = s->body.len > 0 ? s->body.len - 1 : 0;
     while (last > 0 && s->body.data[last - 1] != '\n')
         last--;
-    return json_loadb((const char *)s->body.data + last, s->body.len - last, 0, NULL);
+    return json_loadb((const char *)s->body.data + last, s->body.len - last, 0, nullptr);
 }

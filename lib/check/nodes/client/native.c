@@ -40,21 +40,21 @@ static const struct place {
     {"client", HEADER, "RaftKV-Client", "", ""},
     {"seq", HEADER, "RaftKV-Seq", "", ""},
     {"since", HEADER, "RaftKV-Since", "", ""},
-    {"direct", HEADER, "RaftKV-Direct", "1", NULL},
+    {"direct", HEADER, "RaftKV-Direct", "1", nullptr},
     {"if_version", HEADER, "If-Match", "\"", "\""},
-    {"if_absent", HEADER, "If-None-Match", "*", NULL},
+    {"if_absent", HEADER, "If-None-Match", "*", nullptr},
     {"unless_version", HEADER, "If-None-Match", "\"", "\""},
     {"cluster", HEADER, "RaftKV-Cluster", "", ""},
     {"last_event", HEADER, "Last-Event-ID", "", ""},
-    {"timings", QUERY, "timings", NULL, NULL},
+    {"timings", QUERY, "timings", nullptr, nullptr},
     {"stream", HEADER, "Accept", "", ""},
     {"ttl_ms", QUERY, "ttl", "", "ms"},
     {"wait_ms", QUERY, "wait", "", "ms"},
-    {"at_now", QUERY, "at", "now", NULL},
+    {"at_now", QUERY, "at", "now", nullptr},
     {"by", QUERY, "add", "", ""},
     {"from_version", QUERY, "from", "", ""},
-    {"value", BODY, NULL, NULL, NULL},
-    {"body", BODY, NULL, NULL, NULL},
+    {"value", BODY, nullptr, nullptr, nullptr},
+    {"body", BODY, nullptr, nullptr, nullptr},
 };
 
 static void place_field(const char *field, const json_t *value, struct buf *path,
@@ -176,13 +176,13 @@ static void convert(json_t *j)
     json_object_foreach(j, name, value)
     {
         const char *word = json_string_value(value);
-        char *upper = word && strcmp(name, "op") == 0 ? mem_strdup(word) : NULL;
+        char *upper = word && strcmp(name, "op") == 0 ? mem_strdup(word) : nullptr;
         for (char *c = upper; c && *c; c++)
             *c = (char)toupper(*c);
         if (upper)
             set_string(j, name, upper);
         else if (word && strcmp(name, "lease") == 0)
-            set_number(j, name, strtoull(word, NULL, 10));
+            set_number(j, name, strtoull(word, nullptr, 10));
         else
             convert(value);
         mem_free(upper);
@@ -193,7 +193,7 @@ static void convert(json_t *j)
 
 json_t *native_from_http(const char *body, size_t len)
 {
-    json_t *j = json_loadb(body ? body : "", len, JSON_REJECT_DUPLICATES, NULL);
+    json_t *j = json_loadb(body ? body : "", len, JSON_REJECT_DUPLICATES, nullptr);
     convert(j);
     return without_defaults(j);
 }
@@ -201,7 +201,7 @@ json_t *native_from_http(const char *body, size_t len)
 uint64_t native_header(const struct stream *s, const char *name)
 {
     const char *value = string_of(s->headers, name);
-    return strtoull(value + (*value == '"'), NULL, 10);
+    return strtoull(value + (*value == '"'), nullptr, 10);
 }
 
 json_t *native_error(const struct stream *s, json_t *body, const char **message)
@@ -319,7 +319,7 @@ void native_end(struct client *c, struct call *call)
     if (call->protocol == API_BY_HTTP) {
         end_http(s, call);
     } else if (strcmp(string_of(s->headers, "grpc-status"), "0") != 0) {
-        call->reply = native_error(s, NULL, &call->message);
+        call->reply = native_error(s, nullptr, &call->message);
     } else if (stream_message(s, &message) && s->body.len == 0) {
         call->reply = schema_decode(call->kind->method, slice_of(message.data, message.len));
         call->version =

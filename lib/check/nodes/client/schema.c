@@ -83,8 +83,8 @@ static const struct protobuf_message *message_of(struct slice file, const char *
     ASSERT(find(file, FILE_MESSAGE, type, &message));
     for (struct slice rest = message; protobuf_next(&rest, PART, &one);) {
         struct field_descriptor d = {0};
-        ASSERT(protobuf_decode(one, &(struct protobuf_message)PROTOBUF_MESSAGE(parts), &d, NULL) ==
-               0);
+        ASSERT(protobuf_decode(one, &(struct protobuf_message)PROTOBUF_MESSAGE(parts), &d,
+                               nullptr) == 0);
         const char *inner = text("%.*s", (int)d.type_name.len,
                                  d.type_name.len ? (const char *)d.type_name.data : "");
         bool many = d.label == LABEL_REPEATED;
@@ -94,8 +94,8 @@ static const struct protobuf_message *message_of(struct slice file, const char *
                      ? many ? PROTOBUF_REPEATED_BYTES : PROTOBUF_BYTES
                  : d.type == TYPE_BOOL ? PROTOBUF_BOOL
                                        : PROTOBUF_UINT;
-        f.message = d.type == TYPE_MESSAGE ? message_of(file, inner) : NULL;
-        f.values = d.type == TYPE_ENUM ? enum_of(file, message, inner) : NULL;
+        f.message = d.type == TYPE_MESSAGE ? message_of(file, inner) : nullptr;
+        f.values = d.type == TYPE_ENUM ? enum_of(file, message, inner) : nullptr;
         size_t at = m->field_count++;
         ASSERT(at < FIELDS_MAX);
         for (; at > 0 && fields[at - 1].number > f.number; at--)
@@ -152,7 +152,7 @@ void schema_register(void)
 const char *schema_field(const char *method, size_t number)
 {
     const struct protobuf_message *m = method_of(method)->request;
-    return number < m->field_count ? m->fields[number].name : NULL;
+    return number < m->field_count ? m->fields[number].name : nullptr;
 }
 
 void schema_reach(const char *method, const json_t *request)

@@ -115,7 +115,7 @@ static struct cluster *owner_of(int key)
         if (!c->stopped && !c->superseded && c->commit_count > 0 &&
             (cluster_latest(c)->after->owned & KEY(key)))
             return c;
-    return NULL;
+    return nullptr;
 }
 
 /* It changes whenever keys reach a cluster or leave one. */
@@ -129,7 +129,7 @@ static uint64_t ownership(void)
 
 static void retry_late(struct client *c, const struct call *before)
 {
-    c->node = NULL;
+    c->node = nullptr;
     struct call *call = call_new(c, before->kind);
     call->request = before->request;
     call->keys = before->keys;
@@ -140,7 +140,7 @@ static void retry_late(struct client *c, const struct call *before)
     if (flag_of(call->reply, "replayed"))
         reach(LATE_RETRY);
     if (!call_succeeded(call))
-        c->session = NULL;
+        c->session = nullptr;
 }
 
 /* Each move copies all sessions, so from the second one on, both sides have this one, in different states. In a single
@@ -168,7 +168,7 @@ static void keep_session(void *scripted)
 
 static struct node *node_outside(struct prng *p, const struct cluster *owner)
 {
-    struct node *chosen = NULL;
+    struct node *chosen = nullptr;
     unsigned count = 0;
     EACH_NODE(n)
         if (n->cluster != owner && n->cluster->in_store && n->member && !n->retired &&
@@ -237,7 +237,7 @@ static void write_during_counts(void *scripted)
     world.busy++;
     os_thread(count_index, scripted_client_new(&c->prng, 0));
     for (int i = 0; i < COUNTED_WRITES && counting; i++, os_sleep(LOOK_MS * OS_MS)) {
-        c->node = owner_of(0) ? owner_of(0)->first_to_apply : NULL;
+        c->node = owner_of(0) ? owner_of(0)->first_to_apply : nullptr;
         struct call *call = call_new(c, kind_named("batch"));
         if (call->kind->draw(c, call))
             call_attempt(c, call);
@@ -273,12 +273,12 @@ static int list_page(struct client *c, struct node *n, int key, uint64_t *revisi
 static void list_in_pages(void *scripted)
 {
     struct client *c = &((struct scripted_client *)scripted)->client;
-    struct node *n = NULL;
+    struct node *n = nullptr;
     for (int lists = 0; lists < LISTS && is_running(); lists++) {
         int key = one_in(&c->prng, 2) ? 0 : draw_key(&c->prng);
         uint64_t revision = 0;
         os_sleep(between(&c->prng, 0, world.plan.duration / LISTS));
-        n = n && !n->retired && !one_in(&c->prng, 8) ? n : node_among(&c->prng, NULL);
+        n = n && !n->retired && !one_in(&c->prng, 8) ? n : node_among(&c->prng, nullptr);
         for (int pages = 0; pages < PAGES && key >= 0; pages++)
             key = list_page(c, n, key, &revision);
     }

@@ -20,8 +20,8 @@ void stream_close(struct stream *s)
     nghttp2_session_del(s->session);
     SSL_free(s->ssl);
     close(s->fd);
-    s->session = NULL;
-    s->ssl = NULL;
+    s->session = nullptr;
+    s->ssl = nullptr;
     s->fd = 0;
 }
 
@@ -178,7 +178,7 @@ static bool take(struct stream *s, size_t skip, size_t len, size_t end, struct b
 
 bool stream_line(struct stream *s, struct buf *out)
 {
-    const uint8_t *end = s->body.len > 0 ? memchr(s->body.data, '\n', s->body.len) : NULL;
+    const uint8_t *end = s->body.len > 0 ? memchr(s->body.data, '\n', s->body.len) : nullptr;
     return end && take(s, 0, (size_t)(end - s->body.data), (size_t)(end - s->body.data) + 1, out);
 }
 

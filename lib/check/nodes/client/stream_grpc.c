@@ -18,7 +18,7 @@ static int on_header(nghttp2_session *session UNUSED, const nghttp2_frame *frame
     if (frame->hd.stream_id != s->id)
         return 0;
     if (strcmp((const char *)name, ":status") == 0)
-        s->status = (int)strtol((const char *)value, NULL, 10);
+        s->status = (int)strtol((const char *)value, nullptr, 10);
     set_string(s->headers, (const char *)name, (const char *)value);
     return 0;
 }
@@ -85,7 +85,7 @@ static void open_session(struct stream *s)
     nghttp2_session_callbacks_set_on_invalid_frame_recv_callback(callbacks, on_invalid);
     ASSERT(nghttp2_session_client_new(&s->session, callbacks, s) == 0);
     nghttp2_session_callbacks_del(callbacks);
-    nghttp2_submit_settings(s->session, NGHTTP2_FLAG_NONE, NULL, 0);
+    nghttp2_submit_settings(s->session, NGHTTP2_FLAG_NONE, nullptr, 0);
 }
 
 static nghttp2_nv header(const char *name, const char *value)
@@ -125,8 +125,8 @@ void http2_begin(struct stream *s, const struct stream_request *r)
         open_session(s);
     buf_clear(&s->messages);
     s->duplex = r->duplex;
-    s->id = nghttp2_submit_request(s->session, NULL, headers, count,
-                                   &(nghttp2_data_provider){.read_callback = provide}, NULL);
+    s->id = nghttp2_submit_request(s->session, nullptr, headers, count,
+                                   &(nghttp2_data_provider){.read_callback = provide}, nullptr);
     ASSERT(s->id > 0);
     stream_write(s, r->body);
 }

@@ -38,7 +38,7 @@ static void end_response(struct stream *s)
 static void read_head(struct stream *s, char *head, const char *end)
 {
     require(s, strncmp(head, "HTTP/1.1 ", strlen("HTTP/1.1 ")) == 0);
-    s->status = (int)strtol(head + strlen("HTTP/1.1 "), NULL, 10);
+    s->status = (int)strtol(head + strlen("HTTP/1.1 "), nullptr, 10);
     for (char *line = strstr(head, "\r\n") + 2, *next; line < end; line = next + 2) {
         char *colon = strstr(line, ": ");
         next = strstr(line, "\r\n");
@@ -53,7 +53,7 @@ static void read_head(struct stream *s, char *head, const char *end)
             bodiless || has(s->headers, "content-length") != has(s->headers, "transfer-encoding"));
     s->framing =
         !bodiless && has(s->headers, "transfer-encoding") ? BODY_CHUNK_SIZE : BODY_BY_LENGTH;
-    s->left = bodiless ? 0 : strtoul(string_of(s->headers, "content-length"), NULL, 10);
+    s->left = bodiless ? 0 : strtoul(string_of(s->headers, "content-length"), nullptr, 10);
     buf_consume(&s->input, (size_t)(end - head) + 4);
 }
 
@@ -85,7 +85,7 @@ static bool read_body(struct stream *s)
 
 void http1_input(struct stream *s)
 {
-    char *head = (char *)s->input.data, *end = s->status == 0 ? strstr(head, "\r\n\r\n") : NULL;
+    char *head = (char *)s->input.data, *end = s->status == 0 ? strstr(head, "\r\n\r\n") : nullptr;
     if (end)
         read_head(s, head, end);
     while (s->status != 0 && read_body(s))

@@ -51,7 +51,7 @@ static int in_order(const void *a, const void *b)
 size_t watcher_advance(struct watcher *w, uint64_t next, const struct change ***out)
 {
     size_t count = 0;
-    *out = NULL;
+    *out = nullptr;
     if (next < w->next)
         violated(PROMISE_WATCHES, w->keys,
                  "%s: the position has gone back from %" PRIu64 " to %" PRIu64, w->client.name,
@@ -281,7 +281,7 @@ static json_t *message_in(const struct watcher *w, const struct buf *line)
         violated(PROMISE_WATCHES, w->keys, "%s: the line '%.100s' follows position %" PRIu64,
                  w->client.name, rest, w->next);
     reach("watch: server-sent events");
-    return NULL;
+    return nullptr;
 }
 
 static void take_input(struct watcher *w)
@@ -301,7 +301,7 @@ static void take_input(struct watcher *w)
     }
     if (!s->complete || lines)
         return;
-    json_t *body = s->grpc ? NULL : native_from_http((const char *)s->body.data, s->body.len);
+    json_t *body = s->grpc ? nullptr : native_from_http((const char *)s->body.data, s->body.len);
     if (s->grpc ? strcmp(string_of(s->headers, "grpc-status"), "0") != 0 : s->status != 200)
         take_error(w, body);
     else if (!s->grpc)
@@ -395,7 +395,7 @@ void watcher_run(void *item)
         if (!w->client.stream.complete)
             (one_in(p, 2) ? stream_cancel : stream_close)(&w->client.stream);
         if (!served || one_in(p, 2))
-            w->client.node = NULL;
+            w->client.node = nullptr;
         os_sleep(between(p, 20 * OS_MS,
                          world.busy > 0 ? ONE_OF(p, 30, 200, 200, 3000) * OS_MS : 100 * OS_MS));
     }
@@ -409,5 +409,5 @@ const char *watcher_behind(void)
             if (!(*w)->sees || present((*w)->view[k]) != present(truth_head(k)))
                 return text("%s does not get version %" PRIu64 " of %s", (*w)->client.name,
                             truth_head(k) ? truth_head(k)->version : 0, key_name(k));
-    return NULL;
+    return nullptr;
 }

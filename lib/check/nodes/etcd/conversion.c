@@ -67,7 +67,7 @@ void conversion_applies(struct state *s)
         return;
     os_unbilled_begin();
     if (state_mirror(s, &mirror, &err) != 0)
-        member_fatal(NULL, &err);
+        member_fatal(nullptr, &err);
     os_unbilled_end();
     chosen = mirror.side.partner;
 }
@@ -85,7 +85,7 @@ void conversion_applied(struct node *n, const struct state_header *after)
     if (after->mirror_revision > 2 && copier != n)
         reach("conversion: another leader continues the copy");
     revision = after->mirror_revision;
-    copier = revision > 1 ? n : NULL; /* the first step only chooses the log */
+    copier = revision > 1 ? n : nullptr; /* the first step only chooses the log */
     copied_at = after->stage == STAGE_OPEN ? copied_at : os_now();
     truth_step(n, AIM_CONVERSION);
 }
@@ -94,7 +94,7 @@ void conversion_applied(struct node *n, const struct state_header *after)
 
 void conversion_opens(const struct commit *x, const struct change *rows[KEYS])
 {
-    const struct etcd_log *log = NULL;
+    const struct etcd_log *log = nullptr;
     for (unsigned i = 0; i < world.plan.members; i++) {
         const struct etcd_log *l = etcd_log_of(i);
         if (etcd_log_last_term(l) == chosen.hi && ETCD_SNAPSHOT_INDEX + l->count == chosen.lo)
@@ -147,7 +147,7 @@ static void check_opening(const struct commit *x)
                      ", but etcd had %" PRIu64 " s",
                      l ? l->ttl_ms : 0, ETCD_FIRST_LEASE + i, converted.ttl_s[i]);
         hear_lease(l ? l->id : 0);
-        leases += l != NULL;
+        leases += l != nullptr;
     }
     if (x->after->lease_count != leases)
         violated(PROMISE_FENCES, ALL_KEYS, "the cluster opens with a lease that etcd never had");
@@ -191,7 +191,8 @@ void conversion_read_history(struct client *c)
 {
     uint64_t first = converted.compacted > 1 ? converted.compacted - 1 : 1;
     for (int i = 0; i < HISTORY_READS; i++)
-        read_revision(c, node_among(&c->prng, NULL), between(&c->prng, first, converted.revision));
+        read_revision(c, node_among(&c->prng, nullptr),
+                      between(&c->prng, first, converted.revision));
 }
 
 /* The other clients keep to members that have served. No member may answer before the cluster has opened. */
@@ -220,7 +221,7 @@ static void lose_member(void *cluster)
     struct node *n;
     bool while_copying = !one_in(&p, 4);
     uint64_t until = os_now() + LOSS_S * OS_S;
-    while ((n = truth_await_step(until)) != NULL && c->commit_count == 0 &&
+    while ((n = truth_await_step(until)) != nullptr && c->commit_count == 0 &&
            ((while_copying && n != copier) || one_in(&p, 2)))
         continue;
     if (n && c->commit_count == 0) {
@@ -285,9 +286,9 @@ void conversion_start(void)
         os_thread(lose_member, c);
     if (one_in(&p, 2) && item_runs(ITEM_ACTS + ACTS_MAX)) {
         world.busy++;
-        os_thread(kill_others, NULL);
+        os_thread(kill_others, nullptr);
     }
     EACH_NODE(n)
         os_thread(start_late, n);
-    os_thread(ask_early, NULL);
+    os_thread(ask_early, nullptr);
 }

@@ -42,7 +42,8 @@ static void append_request(const struct call *call, const json_t *request, struc
     if (call->protocol == API_BY_ETCD_GRPC)
         buf_append(body, message.data, message.len);
     else
-        ASSERT(transcode_to_json(slice_of(message.data, message.len), m->request, body, NULL) == 0);
+        ASSERT(transcode_to_json(slice_of(message.data, message.len), m->request, body, nullptr) ==
+               0);
     buf_release(&message);
 }
 
@@ -203,9 +204,9 @@ static const struct {
     {GRPC_UNAUTHENTICATED, "", "unauthenticated"},
     {GRPC_INVALID_ARGUMENT, "etcdserver: user name is empty", "unauthenticated"},
     {GRPC_INVALID_ARGUMENT, "etcdserver: authentication failed", "unauthenticated"},
-    {GRPC_INVALID_ARGUMENT, "etcdserver: ", NULL},
+    {GRPC_INVALID_ARGUMENT, "etcdserver: ", nullptr},
     {GRPC_INVALID_ARGUMENT, "", "too_large"},
-    {GRPC_FAILED_PRECONDITION, "etcdserver: ", NULL},
+    {GRPC_FAILED_PRECONDITION, "etcdserver: ", nullptr},
     {GRPC_FAILED_PRECONDITION, "this needs data format", "upgrade_pending"},
     {GRPC_FAILED_PRECONDITION, "not been freed, because this member's disk", "disk_full"},
     {GRPC_FAILED_PRECONDITION, "not been freed, because the disk lacks", "disk_full"},
@@ -232,7 +233,7 @@ static json_t *error_of(struct call *call, uint64_t status, const char *message)
     call->version = 0;
     const char *name = i < COUNT(errors) && errors[i].error ? errors[i].error : message;
     const char *outcome = strcmp(name, "timeout") == 0 ? "unknown" : "not_applied";
-    return json_pack("{s:s,s:s*}", "error", name, "outcome", call->writes ? outcome : NULL);
+    return json_pack("{s:s,s:s*}", "error", name, "outcome", call->writes ? outcome : nullptr);
 }
 
 int etcd_gateway_status(int in_3_4)
@@ -249,7 +250,7 @@ static json_t *gateway_error(const struct stream *s, struct call *call, const st
         [GRPC_OUT_OF_RANGE] = 400,      [GRPC_FAILED_PRECONDITION] = 412,
         [GRPC_UNIMPLEMENTED] = 501,     [GRPC_UNAVAILABLE] = 503,
         [GRPC_INTERNAL] = 500,          [GRPC_UNAUTHENTICATED] = 401};
-    json_t *body = json_loadb((const char *)line->data, line->len, 0, NULL);
+    json_t *body = json_loadb((const char *)line->data, line->len, 0, nullptr);
     const json_t *inner = json_object_get(body, "error"), *e = has(inner, "code") ? inner : body;
     uint64_t code = number_of(e, "code");
     bool agree = e == inner ? number_of(e, "grpc_code") == code
@@ -268,7 +269,7 @@ static json_t *gateway_error(const struct stream *s, struct call *call, const st
 
 static json_t *next_of_grpc(struct stream *s, struct call *call)
 {
-    uint64_t status = strtoull(string_of(s->headers, "grpc-status"), NULL, 10);
+    uint64_t status = strtoull(string_of(s->headers, "grpc-status"), nullptr, 10);
     struct buf part;
     if (stream_message(s, &part)) {
         json_t *message = schema_decode(call->kind->method, slice_of(part.data, part.len));
@@ -276,7 +277,7 @@ static json_t *next_of_grpc(struct stream *s, struct call *call)
         return message;
     }
     if (!s->complete || status == GRPC_OK)
-        return NULL;
+        return nullptr;
     json_object_del(s->headers, "grpc-status"); /* so that the error is returned only once */
     return error_of(call, status, string_of(s->headers, "grpc-message"));
 }
@@ -291,7 +292,7 @@ static json_t *gateway_result(const struct stream *s, const struct call *call, s
     buf_init(&part, BUFFER_BYTES);
     if (wrapped && strncmp((const char *)json.data, wrapper, strlen(wrapper)) == 0)
         rest = slice_of(json.data + strlen(wrapper), json.len - strlen(wrapper));
-    if (s->status != 200 || transcode_from_json(&rest, m->response, &part, NULL) != 0 ||
+    if (s->status != 200 || transcode_from_json(&rest, m->response, &part, nullptr) != 0 ||
         slice_compare(rest, slice_str(wrapped ? "}" : "")) != 0)
         violated(PROMISE_PROTOCOL, call->keys, "%s: the response %d %.300s is malformed",
                  call_shown(call), s->status, json.data);
@@ -307,7 +308,7 @@ static json_t *next_of_gateway(struct stream *s, struct call *call)
     if (s->complete && s->body.len > 0 && s->body.data[s->body.len - 1] != '\n')
         buf_append_byte(&s->body, '\n');
     if (!stream_line(s, &line))
-        return NULL;
+        return nullptr;
     json_t *message = strncmp((const char *)line.data, failure, strlen(failure)) == 0
                           ? gateway_error(s, call, &line)
                           : gateway_result(s, call, slice_of(line.data, line.len));
@@ -329,7 +330,7 @@ json_t *etcd_next(struct client *c, struct call *call)
 static json_t *merge_chunks(struct client *c, struct call *call)
 {
     json_t *keys = json_array(), *message;
-    while ((message = next_of_grpc(&c->stream, call)) != NULL && !has(message, "error")) {
+    while ((message = next_of_grpc(&c->stream, call)) != nullptr && !has(message, "error")) {
         json_t *chunk = json_incref(json_object_get(message, "range_response"));
         json_decref(message);
         json_array_extend(keys, json_object_get(chunk, "kvs"));
@@ -375,9 +376,9 @@ void etcd_stream_open(struct client *c, struct call *call, json_t *requests)
 struct call *etcd_stream_call(struct client *c, const struct call *call, uint64_t until)
 {
     struct call next = *call;
-    while ((next.reply = etcd_next(c, &next)) == NULL)
+    while ((next.reply = etcd_next(c, &next)) == nullptr)
         if (!stream_advance(&c->stream, until))
-            return NULL;
+            return nullptr;
     struct call *copy = mem_dup(&next, sizeof(next));
     copy->first = copy;
     copy->ended_at = os_now();

@@ -325,7 +325,7 @@ static void fill_database(struct bolt_writer *w, void *database)
 static void write_database(struct prng *p, const struct etcd_log *l, const char *data_dir)
 {
     size_t flushed = one_in(p, 2) ? l->commit : between(p, etcd_logs_set_up(), l->commit);
-    struct database d = {etcd_log_replay(l, flushed, NULL), ETCD_SNAPSHOT_INDEX + flushed,
+    struct database d = {etcd_log_replay(l, flushed, nullptr), ETCD_SNAPSHOT_INDEX + flushed,
                          one_in(p, 2)};
     struct buf file = {.max = BUFFER_BYTES};
     bolt_write(fill_database, &d, &file);
@@ -342,13 +342,13 @@ void etcd_directory_write(unsigned member, const char *data_dir)
     static struct wal_write_entry entries[ETCD_LOG_ENTRIES];
     struct prng p = random_stream("etcd's files", member);
     const struct etcd_log *l = etcd_log_of(member);
-    struct etcd_state s = etcd_log_replay(l, 0, NULL);
+    struct etcd_state s = etcd_log_replay(l, 0, nullptr);
     list_members(members);
     for (size_t i = 0; i < l->count; i++) {
         entries[i] =
             (struct wal_write_entry){l->entries[i].term, ETCD_SNAPSHOT_INDEX + 1 + i,
                                      data_of(&s, &l->entries[i]), changes_members(&l->entries[i])};
-        etcd_apply(&s, &l->entries[i], NULL);
+        etcd_apply(&s, &l->entries[i], nullptr);
     }
     const struct wal_write_dir dir = {
         .cluster_id = CLUSTER_ID,
@@ -360,7 +360,7 @@ void etcd_directory_write(unsigned member, const char *data_dir)
         .entry_count = l->count,
         .hard_state = {.term = l->term, .commit = ETCD_SNAPSHOT_INDEX + l->commit},
         .segment_entries = ONE_OF(&p, 0, 0, 20)};
-    ASSERT(wal_write(data_dir, NULL, &dir, NULL) == 0);
+    ASSERT(wal_write(data_dir, nullptr, &dir, nullptr) == 0);
     if (!one_in(&p, 4))
         write_database(&p, l, data_dir);
 }

@@ -336,10 +336,10 @@ static json_t *run_range(struct run *r, const json_t *q)
     EACH_KEY(k, span) {
         const struct change *row =
             at > 0 ? present(change_at(r->d->state->rows[k], at)) : sketch_get(r->d, k);
-        json_t *kv = row ? etcd_kv(row, true) : NULL;
+        json_t *kv = row ? etcd_kv(row, true) : nullptr;
         if (kv && !has(q, "count_only") && passes_filters(kv, q))
             insert_sorted(kvs, kv, q);
-        count += row != NULL;
+        count += row != nullptr;
         json_decref(kv);
     }
     set_number(reply, "count", count);
@@ -371,7 +371,7 @@ static json_t *run_put(struct run *r, const json_t *q)
     if (lease && lease_has_ended(r->d, lease))
         return fail(r, "lease_unknown");
     json_t *reply =
-        json_pack("{s:o*}", "prev_kv", row && has(q, "prev_kv") ? etcd_kv(row, true) : NULL);
+        json_pack("{s:o*}", "prev_kv", row && has(q, "prev_kv") ? etcd_kv(row, true) : nullptr);
     sketch_put(r->d, key, keeps_value ? row->value : string_of(q, "value"), lease);
     return reply;
 }
@@ -393,7 +393,7 @@ static json_t *run_delete(struct run *r, const json_t *q)
 static bool relation_holds(const json_t *compare, const char *field, const struct change *row)
 {
     const char *result = string_of(compare, "result");
-    json_t *kv = row ? etcd_kv(row, true) : NULL;
+    json_t *kv = row ? etcd_kv(row, true) : nullptr;
     int order = order_of(kv, compare, field);
     json_decref(kv);
     return result[0] == 'E'   ? order == 0
@@ -412,9 +412,9 @@ static bool compare_holds(struct run *r, const json_t *compare)
     EACH_KEY(k, etcd_span(compare)) {
         const struct change *row = present(r->d->state->rows[k]);
         all &= !row || relation_holds(compare, field, row);
-        any |= row != NULL;
+        any |= row != nullptr;
     }
-    return any ? all : field != fields[OF_VALUE].field && relation_holds(compare, field, NULL);
+    return any ? all : field != fields[OF_VALUE].field && relation_holds(compare, field, nullptr);
 }
 
 typedef json_t *operation(struct run *r, const json_t *q);
@@ -591,17 +591,17 @@ static json_t *model_compact(struct sketch *d)
 }
 
 const struct kind etcd_kv_kinds[] = {
-    {"etcd range", 8, BY_ETCD, ETCD("KV/Range"), NULL, draw_etcd_range, model_range,
-     .follow = NULL},
-    {"etcd range stream", 3, 1 << API_BY_ETCD_GRPC, ETCD("KV/RangeStream"), NULL, draw_range_stream,
-     model_range_stream, .endless = true},
-    {"etcd put", 6, BY_ETCD, ETCD("KV/Put"), NULL, draw_put, model_put,
+    {"etcd range", 8, BY_ETCD, ETCD("KV/Range"), nullptr, draw_etcd_range, model_range,
+     .follow = nullptr},
+    {"etcd range stream", 3, 1 << API_BY_ETCD_GRPC, ETCD("KV/RangeStream"), nullptr,
+     draw_range_stream, model_range_stream, .endless = true},
+    {"etcd put", 6, BY_ETCD, ETCD("KV/Put"), nullptr, draw_put, model_put,
      .follow = follow_etcd_write},
-    {"etcd delete", 2, BY_ETCD, ETCD("KV/DeleteRange"), NULL, draw_delete, model_delete,
+    {"etcd delete", 2, BY_ETCD, ETCD("KV/DeleteRange"), nullptr, draw_delete, model_delete,
      .follow = follow_etcd_write},
-    {"etcd txn", 6, BY_ETCD, ETCD("KV/Txn"), NULL, draw_txn, model_txn,
+    {"etcd txn", 6, BY_ETCD, ETCD("KV/Txn"), nullptr, draw_txn, model_txn,
      .follow = follow_etcd_write},
-    {"etcd compaction", 1, BY_ETCD, ETCD("KV/Compact"), NULL, draw_compact, model_compact,
-     .follow = NULL},
+    {"etcd compaction", 1, BY_ETCD, ETCD("KV/Compact"), nullptr, draw_compact, model_compact,
+     .follow = nullptr},
     {0},
 };

@@ -36,7 +36,7 @@ static json_t *model_grant(struct sketch *d)
 static void follow_grant(struct client *c, const struct call *call)
 {
     if (has(call->request, "ID") && one_in(&c->prng, 4)) {
-        c->node = NULL;
+        c->node = nullptr;
         call_simply(c, "etcd grant", call->request, true);
     } else {
         hear_lease(number_of(call->reply, "ID"));
@@ -86,7 +86,7 @@ static bool draw_renewals(struct client *c, struct call *call)
         for (size_t j = i + 1; has(renewal->reply, "error") && j < json_array_size(requests); j++)
             append_to(renewal->request, "later", json_deep_copy(json_array_get(requests, j)));
         if (number_of(renewal->request, "ID") == 0 && !has(renewal->reply, "error"))
-            renewal->pass = NULL; /* no lease has that id, so the answer needs no right */
+            renewal->pass = nullptr; /* no lease has that id, so the answer needs no right */
         renewal->writes = has(renewal->reply, "TTL");
         if (!renewal->writes && (truth_sharded() || number_of(renewal->request, "ID") == 0))
             renewal->version = 0; /* it is only the node's */
@@ -170,25 +170,25 @@ static json_t *model_list(struct sketch *d)
                       json_pack("{s:I}", "ID", (json_int_t)d->state->leases[i].id));
     EACH_IN(lease, d->reply, parts ? "leases" : "")
         if (has_existed(number_of(lease, "ID")) && !is_listed(reply, number_of(lease, "ID")) &&
-            rights_list_lease(d->call, NULL, number_of(lease, "ID"), true))
+            rights_list_lease(d->call, nullptr, number_of(lease, "ID"), true))
             append_to(reply, "leases", json_incref(lease));
     for (size_t i = 0; parts && i < d->state->lease_count; i++)
         d->unfit |= !is_listed(reply, d->state->leases[i].id) &&
                     judge_lease_lasts(d->call, d->state->leases[i].id) &&
-                    rights_list_lease(d->call, NULL, d->state->leases[i].id, false);
+                    rights_list_lease(d->call, nullptr, d->state->leases[i].id, false);
     return reply;
 }
 
 const struct kind etcd_lease_kinds[] = {
-    {"etcd grant", 2, BY_ETCD, ETCD("Lease/LeaseGrant"), NULL, draw_grant, model_grant,
+    {"etcd grant", 2, BY_ETCD, ETCD("Lease/LeaseGrant"), nullptr, draw_grant, model_grant,
      .follow = follow_grant},
-    {"etcd revocation", 1, BY_ETCD, ETCD("Lease/LeaseRevoke"), NULL, draw_revoke,
+    {"etcd revocation", 1, BY_ETCD, ETCD("Lease/LeaseRevoke"), nullptr, draw_revoke,
      .model = model_revoke},
-    {"etcd renewal", 2, BY_ETCD, ETCD("Lease/LeaseKeepAlive"), NULL, draw_renewals,
+    {"etcd renewal", 2, BY_ETCD, ETCD("Lease/LeaseKeepAlive"), nullptr, draw_renewals,
      .model = model_renewal},
-    {"etcd time to live", 1, BY_ETCD, ETCD("Lease/LeaseTimeToLive"), NULL, draw_time_to_live,
+    {"etcd time to live", 1, BY_ETCD, ETCD("Lease/LeaseTimeToLive"), nullptr, draw_time_to_live,
      .model = model_time_to_live, .merges = true},
-    {"etcd list of leases", 1, BY_ETCD, ETCD("Lease/LeaseLeases"), NULL, draw_list,
+    {"etcd list of leases", 1, BY_ETCD, ETCD("Lease/LeaseLeases"), nullptr, draw_list,
      .model = model_list, .merges = true},
     {0},
 };

@@ -47,7 +47,7 @@ void etcd_read_contenders(const struct commit *x, struct state *s, struct snapsh
     const struct state_scan scan = {
         .prefix = slice_str("z/"), .limit = UINT32_MAX, .bytes_max = UINT64_MAX};
     const char *key;
-    json_t *former, *all = held && (now->owned & LAST_KEY) ? json_object() : NULL;
+    json_t *former, *all = held && (now->owned & LAST_KEY) ? json_object() : nullptr;
     struct err err;
     bool more;
     now->contenders = all;
@@ -72,7 +72,7 @@ void etcd_read_contenders(const struct commit *x, struct state *s, struct snapsh
 static json_t *oldest(const struct snapshot *s, const char *name)
 {
     const char *key;
-    json_t *kv, *first = NULL;
+    json_t *kv, *first = nullptr;
     json_object_foreach(s->contenders, key, kv)
     {
         if (strncmp(key, name, strlen(name)) == 0 &&
@@ -146,7 +146,7 @@ static json_t *model_as_leader(struct sketch *d)
     bool same = number_of(before, "create_revision") == number_of(leader, "rev");
     d->needed |= LAST_KEY;
     if (!has(d->request, "value")) {
-        d->unfit |= same ? after != NULL : !after != !before;
+        d->unfit |= same ? after != nullptr : !after != !before;
         return json_object();
     }
     if (!same || !snapshot_lease(d->state, number_of(leader, "lease")))
@@ -256,7 +256,7 @@ static void contend_without_lease(struct client *c, struct call *call, const cha
     const json_t *won =
         has(call->reply, "leader") ? json_object_get(call->reply, "leader") : call->reply;
     const char *id = strrchr(string_of(won, "key"), '/');
-    set_number(call->request, "lease", id ? strtoull(id + 1, NULL, 16) : 0);
+    set_number(call->request, "lease", id ? strtoull(id + 1, nullptr, 16) : 0);
     reach("etcd lock: it gets a lease of its own");
     hold(c, call);
 }
@@ -275,7 +275,7 @@ static bool contend(struct client *c, struct call *call, const char *name)
     call_attempt(c, call);
     if (call->ending != CALL_ANSWERED) {
         const struct call *first = call;
-        c->node = NULL;
+        c->node = nullptr;
         call = call_new(c, first->kind);
         call->request = first->request;
         call->repeatable = true;
@@ -312,7 +312,7 @@ static bool draw_observation(struct client *c, struct call *call)
     uint64_t until = os_now() + ONE_OF(&c->prng, 50, 50, 1000) * OS_MS, last = 0;
     draw_leader(c, call);
     etcd_stream_open(c, call, json_pack("[O]", call->request));
-    for (struct call *seen; (seen = etcd_stream_call(c, call, until)) != NULL;) {
+    for (struct call *seen; (seen = etcd_stream_call(c, call, until)) != nullptr;) {
         if (seen->version < last && seen->version > 0)
             violated(PROMISE_WATCHES, LAST_KEY, "%s, after revision %" PRIu64, call_shown(seen),
                      last);
@@ -355,7 +355,7 @@ void etcd_prove_progress(struct client *c)
         if (os_now() > patience_from(began))
             violated(PROMISE_PROGRESS, LAST_KEY,
                      "long after the last fault, etcd's lock cannot be had");
-        c->node = NULL; /* not every node is a member */
+        c->node = nullptr; /* not every node is a member */
         uint64_t first = open_session(c, 0);
         uint64_t second =
             first && call_succeeded(await_lock(c, first)) ? open_session(c, PROOF_TTL_S) : 0;
@@ -376,15 +376,15 @@ void etcd_prove_progress(struct client *c)
 }
 
 const struct kind etcd_lock_kinds[] = {
-    {"etcd lock", 1, BY_ETCD, "/v3lockpb.Lock/Lock", NULL, draw_lock, model_contention,
+    {"etcd lock", 1, BY_ETCD, "/v3lockpb.Lock/Lock", nullptr, draw_lock, model_contention,
      .endless = true},
     {"etcd unlock", 0, BY_ETCD, "/v3lockpb.Lock/Unlock", .model = model_unlock},
-    {"etcd campaign", 1, BY_ETCD, ELECTION("Campaign"), NULL, draw_campaign, model_contention,
+    {"etcd campaign", 1, BY_ETCD, ELECTION("Campaign"), nullptr, draw_campaign, model_contention,
      .endless = true},
     {"etcd proclamation", 0, BY_ETCD, ELECTION("Proclaim"), .model = model_as_leader},
     {"etcd resignation", 0, BY_ETCD, ELECTION("Resign"), .model = model_as_leader},
-    {"etcd leader", 1, BY_ETCD, ELECTION("Leader"), NULL, draw_leader, .model = model_leader},
-    {"etcd observation", 1, BY_ETCD, ELECTION("Observe"), NULL, draw_observation,
+    {"etcd leader", 1, BY_ETCD, ELECTION("Leader"), nullptr, draw_leader, .model = model_leader},
+    {"etcd observation", 1, BY_ETCD, ELECTION("Observe"), nullptr, draw_observation,
      .model = model_leader},
     {0},
 };

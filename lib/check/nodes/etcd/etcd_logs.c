@@ -246,12 +246,12 @@ void etcd_apply(struct etcd_state *s, const struct etcd_entry *e, const struct c
         if (!e->lease || s->ttl_s[lease] > 0)
             write_keys(s, KEY(e->key), e->value, e->lease, x);
         break;
-    case ETCD_DELETES: write_keys(s, KEY(e->other) - KEY(e->key), NULL, 0, x); break;
+    case ETCD_DELETES: write_keys(s, KEY(e->other) - KEY(e->key), nullptr, 0, x); break;
     case ETCD_BRANCHES:
         if (present(s->rows[e->key]))
             write_keys(s, KEY(e->key) | KEY(e->other), e->value, 0, x);
         else
-            write_keys(s, KEY(e->other), NULL, 0, x);
+            write_keys(s, KEY(e->other), nullptr, 0, x);
         break;
     case ETCD_COMPACTS:
         if (etcd_compaction_of(s, e) > s->compacted)
@@ -259,7 +259,7 @@ void etcd_apply(struct etcd_state *s, const struct etcd_entry *e, const struct c
         break;
     case ETCD_GRANTS: s->ttl_s[lease] = s->ttl_s[lease] > 0 ? s->ttl_s[lease] : e->number; break;
     case ETCD_REVOKES:
-        write_keys(s, keys_of_lease(s, e->lease), NULL, 0, x);
+        write_keys(s, keys_of_lease(s, e->lease), nullptr, 0, x);
         s->ttl_s[lease] = 0;
         break;
     case ETCD_EDITS_USERS:

@@ -197,7 +197,7 @@ static void read_file(const struct call *call, const struct buf *file, json_t *k
     static char name[] = "the snapshot";
     const struct dir_file copy = {name, memfd_create(name, MFD_CLOEXEC), file->len - SHA256_BYTES};
     FILE *stream = fdopen(copy.fd, "w");
-    struct bolt_reader *reader = NULL;
+    struct bolt_reader *reader = nullptr;
     struct err err;
     ASSERT(stream && fwrite(file->data, file->len, 1, stream) == 1 && fflush(stream) == 0);
     if (bolt_read_open(&copy, &reader, &err) != 0 || bolt_read_check_buckets(reader, &err) != 0 ||
@@ -224,7 +224,7 @@ static uint64_t lacked_lease(const struct snapshot *s, const json_t *ttls)
 static void check_leases(const struct call *call, uint64_t revision, const json_t *ttls)
 {
     const struct cluster *c = call->node->cluster;
-    const struct commit *known = rights_may_lag(call) ? NULL : cluster_at(c, call->sent_at);
+    const struct commit *known = rights_may_lag(call) ? nullptr : cluster_at(c, call->sent_at);
     uint64_t lacked = 0;
     for (size_t i = 0; i < c->commit_count; i++) {
         const struct commit *x = c->commits[i];
@@ -253,7 +253,7 @@ static void check_contents(const struct call *call, uint64_t revision, const str
         const struct change *row;
         if (!truth_at(call->node->cluster, k, revision, &row))
             continue;
-        json_t *due = present(row) ? without_defaults(etcd_kv(row, true)) : NULL,
+        json_t *due = present(row) ? without_defaults(etcd_kv(row, true)) : nullptr,
                *found = json_object_get(keys, key_name(k));
         if ((due || found) && !json_equal(due, found))
             violated(PROMISE_LINEARIZABILITY, KEY(k),
@@ -271,7 +271,7 @@ static bool draw_snapshot(struct client *c, struct call *call)
 {
     uint64_t until = os_now() + (one_in(&c->prng, 4) ? between(&c->prng, 0, 20000) : SNAPSHOT_US);
     uint64_t left = UINT64_MAX, revision = 0;
-    struct call *part = NULL;
+    struct call *part = nullptr;
     struct buf file;
     buf_init(&file, BUFFER_BYTES);
     call->stale = true;
@@ -298,12 +298,12 @@ static bool draw_snapshot(struct client *c, struct call *call)
 }
 
 const struct kind etcd_maintenance_kinds[] = {
-    {"etcd defragment", 1, BY_ETCD, ETCD("Maintenance/Defragment"), NULL, draw_local,
+    {"etcd defragment", 1, BY_ETCD, ETCD("Maintenance/Defragment"), nullptr, draw_local,
      .follow = check_defragment, .endless = true},
-    {"etcd hash", 1, BY_ETCD, ETCD("Maintenance/Hash"), NULL, draw_local, .follow = check_hash},
-    {"etcd hash of a revision", 1, BY_ETCD, ETCD("Maintenance/HashKV"), NULL, draw_hash_kv,
+    {"etcd hash", 1, BY_ETCD, ETCD("Maintenance/Hash"), nullptr, draw_local, .follow = check_hash},
+    {"etcd hash of a revision", 1, BY_ETCD, ETCD("Maintenance/HashKV"), nullptr, draw_hash_kv,
      .follow = check_hash},
-    {"etcd snapshot", 1, BY_ETCD, ETCD("Maintenance/Snapshot"), NULL, draw_snapshot,
-     .follow = NULL},
+    {"etcd snapshot", 1, BY_ETCD, ETCD("Maintenance/Snapshot"), nullptr, draw_snapshot,
+     .follow = nullptr},
     {0},
 };

@@ -22,7 +22,7 @@ static const struct node *node_with(const struct cluster *c, uint64_t id)
     EACH_NODE(n)
         if (n->cluster == c && etcd_is_member_id(n, id))
             return n;
-    return NULL;
+    return nullptr;
 }
 
 /* A member tells of its own cluster, whoever owns the keys. */
@@ -55,7 +55,7 @@ static json_t *list_of(const struct sketch *d, const struct membership *m)
     json_t *list = json_array();
     for (uint32_t i = 0; i < m->configuration.count; i++) {
         const struct member_address *a = &m->addresses[i];
-        const json_t *told = NULL;
+        const json_t *told = nullptr;
         bool unclaimed = membership_unclaimed(a),
              own = strcmp(a->url, d->call->node->peer_url) == 0;
         EACH_IN(member, d->reply, "members")
@@ -159,7 +159,7 @@ static json_t *model_status(struct sketch *d)
         append_to(reply, "errors", json_string("etcdserver: no leader"));
     EACH_IN(error, told, "errors") {
         const char *line = json_string_value(error), *colon = strchr(line, ':');
-        uint64_t id = colon ? strtoull(colon + 1, NULL, 10) : 0;
+        uint64_t id = colon ? strtoull(colon + 1, nullptr, 10) : 0;
         const char *alarm = strstr(line, "CORRUPT") ? "CORRUPT" : "NOSPACE";
         if (may_have_alarm(n->cluster, id, alarm))
             append_to(reply, "errors",
@@ -278,14 +278,16 @@ static json_t *model_health_watch(struct sketch *d)
 #define HEALTH(method) 1 << API_BY_ETCD_GRPC, "/grpc.health.v1.Health/" method
 
 const struct kind etcd_member_kinds[] = {
-    {"etcd member list", 1, BY_ETCD, ETCD("Cluster/MemberList"), NULL, draw_member_list,
+    {"etcd member list", 1, BY_ETCD, ETCD("Cluster/MemberList"), nullptr, draw_member_list,
      .model = model_member_list},
-    {"etcd status", 1, BY_ETCD, ETCD("Maintenance/Status"), NULL, draw_local,
+    {"etcd status", 1, BY_ETCD, ETCD("Maintenance/Status"), nullptr, draw_local,
      .model = model_status},
-    {"etcd alarm", 1, BY_ETCD, ETCD("Maintenance/Alarm"), NULL, draw_alarm, .model = model_alarm},
-    {"etcd leader move", 1, BY_ETCD, ETCD("Maintenance/MoveLeader"), NULL, draw_move,
+    {"etcd alarm", 1, BY_ETCD, ETCD("Maintenance/Alarm"), nullptr, draw_alarm,
+     .model = model_alarm},
+    {"etcd leader move", 1, BY_ETCD, ETCD("Maintenance/MoveLeader"), nullptr, draw_move,
      .follow = check_move},
-    {"etcd health check", 1, HEALTH("Check"), NULL, draw_check, .model = model_check},
-    {"etcd health watch", 1, HEALTH("Watch"), NULL, draw_health_watch, .model = model_health_watch},
+    {"etcd health check", 1, HEALTH("Check"), nullptr, draw_check, .model = model_check},
+    {"etcd health watch", 1, HEALTH("Watch"), nullptr, draw_health_watch,
+     .model = model_health_watch},
     {0},
 };

@@ -30,7 +30,7 @@ static void restore_snapshot(const char *directory)
     const struct etcd_dir_member member = {.id = 1, .url = "http://10.0.0.1:2380"};
     const struct wal_write_dir restored = {1, member.id, &member, 1, .snapshot = {1, 1}};
     delete_member(directory);
-    if (wal_write(directory, NULL, &restored, NULL) != 0)
+    if (wal_write(directory, nullptr, &restored, nullptr) != 0)
         violated(PROMISE_CRASH, ALL_KEYS, "etcd's files cannot be written to %s", directory);
 }
 
@@ -77,7 +77,7 @@ static void require_refusal(const struct mistake *m, const char *by, int status,
 /* With --initial-cluster-state existing, the member would first ask a leader whether it is a new one. */
 static void try_start(struct node *n, const struct mistake *m)
 {
-    n->start[1] = NULL;
+    n->start[1] = nullptr;
     const struct arguments a = node_command_line(n);
     last_line = "";
     struct os_process *p = os_spawn(&(struct os_command){.host = n->host,
@@ -93,7 +93,7 @@ void etcd_seals_try(void)
 {
     struct prng p = random_stream("seal", 0);
     const struct mistake *m = &mistakes[prng_below(&p, COUNT(mistakes))];
-    struct node *chosen = NULL;
+    struct node *chosen = nullptr;
     unsigned count = 0;
     EACH_NODE(n)
         if (n->member && n->stopping && !n->host->full_until && !damage_of(n)->id &&

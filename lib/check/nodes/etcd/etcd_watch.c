@@ -106,11 +106,11 @@ static json_t *draw_request(struct watches *s)
     struct prng *p = &s->w->client.prng;
     struct watch *other = &s->watches[prng_below(p, s->count)];
     switch (prng_below(p, 3)) {
-    case 0: return s->count < WATCHES_MAX ? draw_other_watch(s, false) : NULL;
-    case 1: return s->asked < PROGRESS_MAX ? request_progress(s) : NULL;
+    case 0: return s->count < WATCHES_MAX ? draw_other_watch(s, false) : nullptr;
+    case 1: return s->asked < PROGRESS_MAX ? request_progress(s) : nullptr;
     default:
         if (other == s->watches || other->phase != WATCH_OPEN)
-            return NULL;
+            return nullptr;
         other->phase = WATCH_CANCELLING;
         return json_pack("{s:{s:I}}", "cancel_request", "watch_id", (json_int_t)other->id);
     }
@@ -136,8 +136,8 @@ static bool is_filtered(const struct watch *watch, const struct change *c)
 static json_t *event_of(const struct watch *watch, const struct change *c)
 {
     bool former = has(watch->request, "prev_kv") && present(c->former);
-    return json_pack("{s:s*,s:o,s:o*}", "type", c->value ? NULL : "DELETE", "kv", etcd_kv(c, true),
-                     "prev_kv", former ? etcd_kv(c->former, true) : NULL);
+    return json_pack("{s:s*,s:o,s:o*}", "type", c->value ? nullptr : "DELETE", "kv",
+                     etcd_kv(c, true), "prev_kv", former ? etcd_kv(c->former, true) : nullptr);
 }
 
 /* Moves the change that the event names to the front, if it belongs to the same revision as the first one. */
@@ -316,7 +316,7 @@ void etcd_watch_once(struct watcher *w, uint64_t until)
     call->keys = truth_sharded() ? 0 : call->keys; /* its headers may be those of other watches */
     json_array_append(requests, call->request);
     for (uint64_t count = between(&c->prng, 0, 3); count > 0; count--)
-        if ((next = draw_request(&s)) != NULL)
+        if ((next = draw_request(&s)) != nullptr)
             json_array_append_new(requests, next);
     /* The reply must wait for a watch that is far behind. */
     if (world.plan.slow_watches && world.busy > 0 && one_in(&c->prng, 2)) {
@@ -326,9 +326,9 @@ void etcd_watch_once(struct watcher *w, uint64_t until)
     call->timeout_ms = 0;
     etcd_open(c, call, requests, grpc);
     while (s.watches[0].phase != WATCH_ENDED && watcher_waits(w, until)) {
-        for (; (next = etcd_next(c, call)) != NULL; json_decref(next))
+        for (; (next = etcd_next(c, call)) != nullptr; json_decref(next))
             take_message(&s, next);
-        next = grpc && !c->stream.complete && one_in(&c->prng, 4) ? draw_request(&s) : NULL;
+        next = grpc && !c->stream.complete && one_in(&c->prng, 4) ? draw_request(&s) : nullptr;
         if (next)
             etcd_write(c, call, next);
     }

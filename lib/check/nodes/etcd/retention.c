@@ -14,7 +14,7 @@ static void check_age(const struct commit *x)
 {
     uint64_t age = world.plan.retention_ms * OS_MS * (100 - DRIFT_PERCENT) / 100;
     const struct commit *then =
-        age > 0 && x->applied_at > age ? cluster_at(x->cluster, x->applied_at - age) : NULL;
+        age > 0 && x->applied_at > age ? cluster_at(x->cluster, x->applied_at - age) : nullptr;
     if (!then || then->version < x->after->compaction)
         violated(PROMISE_WATCHES, ALL_KEYS,
                  "the leader has compacted at revision %" PRIu64 ", with a retention of %" PRIu64

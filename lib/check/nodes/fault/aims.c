@@ -28,16 +28,16 @@ static const struct {
     [AIM_COPY] = {"a copy of kv.db", 1, 4, "-repack", LAYOUT_ANY},
     [AIM_INSTALL] = {"the installation of a snapshot", 1, 4, "incoming.", LAYOUT_ANY},
     [AIM_SEND] = {"the sending of a snapshot", 1, 4, "snapshot.tmp", LAYOUT_ANY},
-    [AIM_CONVERSION] = {"a conversion", 1, 5, NULL, LAYOUT_CONVERSION},
+    [AIM_CONVERSION] = {"a conversion", 1, 5, nullptr, LAYOUT_CONVERSION},
     [AIM_START] = {"a start", 4, 2, "kv.new", LAYOUT_ANY},
     [AIM_REPAIR] = {"a repair", 1, 2, REPAIR_RECORD_NAME, LAYOUT_HEALING},
-    [AIM_RECEIVE] = {"the receipt of a snapshot", 1, 3, NULL, LAYOUT_ANY},
-    [AIM_FLUSH] = {"a flush", 6, 4, NULL, LAYOUT_ANY},
-    [AIM_VOTE] = {"a vote", 4, 2, NULL, LAYOUT_ANY},
-    [AIM_TRANSFER] = {"a transfer of leadership", 1, 3, NULL, LAYOUT_ANY},
-    [AIM_KEYS] = {"a hand-over of keys", 1, 5, NULL, LAYOUT_ANY},
-    [AIM_MEMBERS] = {"a change of members", 1, 5, NULL, LAYOUT_ANY},
-    [AIM_MARK] = {"a rare marked situation", 4, 4, NULL, LAYOUT_ANY},
+    [AIM_RECEIVE] = {"the receipt of a snapshot", 1, 3, nullptr, LAYOUT_ANY},
+    [AIM_FLUSH] = {"a flush", 6, 4, nullptr, LAYOUT_ANY},
+    [AIM_VOTE] = {"a vote", 4, 2, nullptr, LAYOUT_ANY},
+    [AIM_TRANSFER] = {"a transfer of leadership", 1, 3, nullptr, LAYOUT_ANY},
+    [AIM_KEYS] = {"a hand-over of keys", 1, 5, nullptr, LAYOUT_ANY},
+    [AIM_MEMBERS] = {"a change of members", 1, 5, nullptr, LAYOUT_ANY},
+    [AIM_MARK] = {"a rare marked situation", 4, 4, nullptr, LAYOUT_ANY},
 };
 
 struct waiter {
@@ -164,7 +164,7 @@ static struct node *await(struct waiter *w, uint64_t until)
     os_await(w, until);
     LIST_REMOVE(w, link);
     if (!w->node)
-        return NULL;
+        return nullptr;
     tell("fault", "is aimed at %s at %s", aims[w->aim].name, w->node->host->name);
     reach(situation_of(w->aim));
     uint64_t syncs_us = (w->needs_rename ? 3 : 8) * (uint64_t)world.plan.os.sync_us;

@@ -52,7 +52,7 @@ void damage_expect_departures(const struct cluster *c, int more)
 static unsigned lasting_voters(const struct node *victim)
 {
     const struct commit *x = cluster_latest(victim->cluster);
-    const struct membership *m = x ? x->after->members : NULL;
+    const struct membership *m = x ? x->after->members : nullptr;
     unsigned voters = 0;
     if (!x && world.plan.layout == LAYOUT_CONVERSION)
         return world.plan.members;
@@ -93,7 +93,7 @@ static unsigned weight_of_file(const char *name)
 static void draw_from(struct prng *p, const char *directory, const char **chosen, unsigned *sum)
 {
     struct dirent **entries;
-    int count = scandir(directory, &entries, NULL, alphasort);
+    int count = scandir(directory, &entries, nullptr, alphasort);
     for (int i = 0; i < count; i++) {
         const char *path = text("%s/%s", directory, entries[i]->d_name);
         unsigned weight = weight_of_file(entries[i]->d_name);
@@ -125,7 +125,7 @@ static struct file read_file(const char *path)
 
 static struct file draw_file(struct prng *p, const struct node *n)
 {
-    const char *path = NULL;
+    const char *path = nullptr;
     unsigned sum = 0;
     draw_from(p, node_directory(n), &path, &sum);
     if (world.plan.etcd && !world.plan.unattended) /* only an operator can mend these */
@@ -171,7 +171,7 @@ static bool is_state_file(const char *path)
 
 static bool is_log_file(const char *path)
 {
-    return strstr(path, "/raft.") != NULL;
+    return strstr(path, "/raft.") != nullptr;
 }
 
 /* With `wanted` NULL, any file will do. */
@@ -218,7 +218,7 @@ static const char *lose_write(struct prng *p, const struct file *now, const stru
     mem_free(list.data);
     if (count > 0 && needs_list && len == PAGE_BYTES)
         reach("damage: a page of kv.db is an earlier version");
-    return count > 0 ? overwrite(now, chosen, before->data + chosen, len) : NULL;
+    return count > 0 ? overwrite(now, chosen, before->data + chosen, len) : nullptr;
 }
 
 /* Returns a description. A lost write that finds no changed sector leaves zeros instead. */
@@ -227,7 +227,7 @@ static const char *spoil(struct prng *p, enum damage_kind kind, const struct fil
 {
     static const uint8_t zeros[PAGE_BYTES];
     size_t at = kind == DAMAGE_BIT || one_in(p, 4) ? draw_offset(p, f) : draw_sector(p, f);
-    const char *lost = kind == DAMAGE_LOST ? lose_write(p, f, before) : NULL;
+    const char *lost = kind == DAMAGE_LOST ? lose_write(p, f, before) : nullptr;
     if (lost)
         return lost;
     if (kind == DAMAGE_BIT) {
@@ -293,7 +293,7 @@ static void wipe(struct node *n, uint64_t until)
 static bool wipe_is_noticed(const struct node *victim)
 {
     const struct cluster *c = victim->cluster;
-    const struct commit *claim = NULL;
+    const struct commit *claim = nullptr;
     for (size_t i = c->commit_count; i-- > 0;) {
         const struct member_address *a =
             membership_by_id(c->commits[i]->after->members, raft_states_id(victim));
@@ -340,7 +340,7 @@ static bool discredits_log(const struct node *n, enum damage_kind kind, const ch
 {
     if ((kind != DAMAGE_DELETED && kind != DAMAGE_CUT) || !is_state_file(path))
         return false;
-    const uint64_t generation = strtoull(strrchr(path, '/') + strlen("/kv."), NULL, 10);
+    const uint64_t generation = strtoull(strrchr(path, '/') + strlen("/kv."), nullptr, 10);
     return access(text("%s/kv.%" PRIu64 ".db", node_directory(n), generation + 1), F_OK) == 0;
 }
 
@@ -359,12 +359,12 @@ static void note_damage(const struct node *n, enum damage_kind kind, const char 
 {
     struct damage *d = damage_of(n);
     const char *name = strrchr(path, '/') + 1;
-    uint64_t generation = strncmp(name, "kv.", 3) == 0 ? strtoull(name + 3, NULL, 10) : 0;
+    uint64_t generation = strncmp(name, "kv.", 3) == 0 ? strtoull(name + 3, nullptr, 10) : 0;
     generation = generation > 0 ? generation : UINT64_MAX;
     d->generation = d->present && d->generation > generation ? d->generation : generation;
     d->present = true;
     d->of_log |= world.plan.unattended && hits_log(kind, path);
-    d->of_record = strstr(path, "/proxy/") != NULL;
+    d->of_record = strstr(path, "/proxy/") != nullptr;
     d->exits = 0;
     d->id = d->replaced ? d->id : raft_states_id(n);
 }
@@ -406,7 +406,7 @@ static bool strike(struct prng *p, struct node *n, enum damage_kind kind,
 bool damage_strike(struct prng *p, struct node *n, enum damage_kind kind, uint64_t until)
 {
     if (!world.plan.unattended || one_in(p, 2))
-        return strike(p, n, kind, NULL, until);
+        return strike(p, n, kind, nullptr, until);
     return strike(p, n, kind, strcmp(world.plan.heal, "all") == 0 ? is_log_file : is_state_file,
                   until);
 }
@@ -466,7 +466,7 @@ void damage_register(void)
 static bool reports_damage(const struct node *n, int status, const char *line)
 {
     if (damage_of(n)->of_record && status == err_exit_status(ERR_USAGE))
-        return strstr(line, "move member/ and proxy/ away") != NULL;
+        return strstr(line, "move member/ and proxy/ away") != nullptr;
     return status == EXIT_INTERNAL && (strstr(line, "raft.db") || strstr(line, "kv.") ||
                                        strstr(line, text("%s/", n->host->directory)));
 }

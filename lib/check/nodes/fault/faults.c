@@ -305,7 +305,7 @@ bool faults_have_lasted(void)
 
 static struct node *draw_victim(struct prng *p)
 {
-    struct node *victim = NULL;
+    struct node *victim = nullptr;
     unsigned count = 0;
     EACH_NODE(n)
         if (!n->retired && one_in(p, ++count))

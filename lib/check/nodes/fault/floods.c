@@ -112,7 +112,7 @@ static void flood(void *item)
     struct client *deaf = mem_calloc(DEAF_WATCHERS, sizeof(*deaf));
     os_sleep(between(p, 0, world.plan.duration / 2));
     const struct wave *wave = &waves[one_in(p, 3) ? 0 : prng_below(p, COUNT(waves))];
-    struct node *n = node_among(p, NULL);
+    struct node *n = node_among(p, nullptr);
     int key = draw_key(p) / GROUP_KEYS * GROUP_KEYS + wave->key;
     uint64_t pause_us = ONE_OF(p, 1, 2000, 8000);
     tell("clients", "%s, at %s (item %u)", wave->name, n->host->name, number);

@@ -235,9 +235,9 @@ void healing_start(void)
     const char *urls = cluster_urls(world.clusters);
     for (unsigned i = 0; i < world.plan.spares; i++)
         node_new(world.clusters, text("--join=%s", urls),
-                 text("--spare=%" PRIu64 "ms", world.plan.spare_ms), NULL)
+                 text("--spare=%" PRIu64 "ms", world.plan.spare_ms), nullptr)
             ->spare = true;
-    os_thread(watch, NULL);
+    os_thread(watch, nullptr);
 }
 
 /* ---- what has not healed; each function returns that, or NULL ---- */
@@ -256,7 +256,7 @@ static const char *member_missing(const struct cluster *c)
         present++;
     }
     return now->joint || present != now->count ? text("cluster %c lists a former member", c->name)
-                                               : NULL;
+                                               : nullptr;
 }
 
 static const char *member_unsound(const struct cluster *c)
@@ -269,7 +269,7 @@ static const char *member_unsound(const struct cluster *c)
     EACH(n, c)
         if (!node_runs(n) || n->stopping || exchange_try(n, &sound))
             return text("%s is not ready, or still reports damage", n->host->name);
-    return NULL;
+    return nullptr;
 }
 
 WRAP(void, replica_flushed, struct replica *replica, raft_index index, struct digest value,
@@ -297,7 +297,7 @@ WRAP(void, replica_installed, struct replica *replica, bool kept_tail, uint64_t 
 /* Members compare their digests only at some entries, so this writes until they have. */
 static const char *digests_differ(struct client *prober, const struct cluster *c, uint64_t after)
 {
-    const struct node *first = NULL;
+    const struct node *first = nullptr;
     bool equal = true;
     EACH(n, c) {
         first = first ? first : n;
@@ -310,12 +310,12 @@ static const char *digests_differ(struct client *prober, const struct cluster *c
             prober, "put",
             json_pack("{s:s,s:s}", "key", key_name(key), "value", text("probe %zu", call_count)),
             true);
-    return equal ? NULL : "the members have no equal digests";
+    return equal ? nullptr : "the members have no equal digests";
 }
 
 static const char *unhealed(struct client *prober, uint64_t after)
 {
-    const char *why = NULL;
+    const char *why = nullptr;
     EACH_CLUSTER(c) {
         why = why ? why : member_missing(c);
         why = why ? why : member_unsound(c);
@@ -353,7 +353,7 @@ static bool must_heal(void)
 static bool await_health(struct client *prober, uint64_t after)
 {
     const uint64_t began = os_now();
-    for (const char *why; (why = unhealed(prober, after)) != NULL; os_sleep(POLL_US)) {
+    for (const char *why; (why = unhealed(prober, after)) != nullptr; os_sleep(POLL_US)) {
         if (os_now() > began + WAITING_S * OS_S && !must_heal())
             return false;
         if (os_now() > patience_from(began + WAITING_S * OS_S))
@@ -386,7 +386,7 @@ static bool has_file(const struct node *n, const char *pattern)
 {
     glob_t found;
     const bool has_one = glob(text("%s/{," DAMAGED_FOLDER "/}%s", node_directory(n), pattern),
-                              GLOB_BRACE, NULL, &found) == 0;
+                              GLOB_BRACE, nullptr, &found) == 0;
     globfree(&found);
     return has_one;
 }

@@ -316,7 +316,7 @@ static void play_snapshot(void)
 static void spoil_state(struct node *n)
 {
     glob_t found;
-    ASSERT(glob(text("%s/kv.[0-9]*.db", node_directory(n)), 0, NULL, &found) == 0);
+    ASSERT(glob(text("%s/kv.[0-9]*.db", node_directory(n)), 0, nullptr, &found) == 0);
     const int fd = open(found.gl_pathv[found.gl_pathc - 1], O_WRONLY);
     ASSERT(fd >= 0 && pwrite(fd, "?", 1, 0) == 1);
     close(fd);
@@ -434,7 +434,7 @@ void narrow_run(void)
     operator_prepare();
     for (unsigned i = 0; i < world.plan.clusters; i++)
         cluster_found(world.plan.members);
-    os_thread(budget_watch, NULL);
+    os_thread(budget_watch, nullptr);
     os_sleep(IDLE_S * OS_S);
     EACH_CLUSTER(c)
         run.leaders[c->number] = await_leader(c);

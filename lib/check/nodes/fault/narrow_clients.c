@@ -22,7 +22,7 @@ int narrow_request(struct stream *s, const struct node *n, const char *method, c
                    struct slice body)
 {
     const uint64_t began = os_now();
-    stream_begin(s, &(struct stream_request){n, PORT_HTTP, method, path, NULL, .body = body});
+    stream_begin(s, &(struct stream_request){n, PORT_HTTP, method, path, nullptr, .body = body});
     while (stream_advance(s, began + CALL_S * OS_S))
         continue;
     world.result->calls++;
@@ -145,7 +145,7 @@ uint64_t narrow_metric(const struct node *n, const char *name)
     const char *line = strstr((const char *)stream.body.data, text("\n%s ", name));
     if (!line)
         violated(PROMISE_PROTOCOL, ALL_KEYS, "%s lacks the metric %s", n->host->name, name);
-    return line ? strtoull(strchr(line, ' '), NULL, 10) : 0;
+    return line ? strtoull(strchr(line, ' '), nullptr, 10) : 0;
 }
 
 /* ---- the quiet client ---- */
@@ -207,7 +207,7 @@ void narrow_quiet_begin(const struct node *n, uint64_t call_us)
     call_quietly("lease/grant", text("{\"ID\":%d,\"TTL\":%d}", LOCK_LEASE, LOCK_TTL_S));
     call_quietly("lock/lock",
                  text("{\"name\":\"%s\",\"lease\":%d}", gateway_encoded("a/lock"), LOCK_LEASE));
-    os_thread(run_quiet_client, NULL);
+    os_thread(run_quiet_client, nullptr);
 }
 
 void narrow_quiet_end(void)

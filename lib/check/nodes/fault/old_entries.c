@@ -40,12 +40,12 @@ static raft_index applied_of(const struct node *n, uint64_t generation)
 {
     const char *name = text("kv.%" PRIu64 ".db", generation);
     struct sq_meta meta = {0};
-    sqlite3 *db = NULL;
+    sqlite3 *db = nullptr;
     uint64_t applied = 0;
     if (!has_file(n, text("%s-wal", name)) &&
-        sq_open_unsummed(text("%s/%s", node_directory(n), name), &db, NULL) == 0 &&
-        sq_meta_open(&meta, db, NULL) == 0)
-        (void)sq_meta_u64(&meta, "applied_index", &applied, NULL);
+        sq_open_unsummed(text("%s/%s", node_directory(n), name), &db, nullptr) == 0 &&
+        sq_meta_open(&meta, db, nullptr) == 0)
+        (void)sq_meta_u64(&meta, "applied_index", &applied, nullptr);
     sq_meta_close(&meta);
     sq_close(db);
     return applied;
@@ -58,10 +58,10 @@ static struct covered find_covered(struct prng *p, const struct node *n, sqlite3
     struct sq_meta meta = {0};
     uint64_t generation = 0, base = 0;
     int64_t row = 0;
-    ASSERT(sq_meta_open(&meta, log, NULL) == 0 &&
-           sq_meta_u64(&meta, "kv_generation", &generation, NULL) == 0 &&
-           sq_meta_u64(&meta, "snapshot_index", &base, NULL) == 0 &&
-           log_segments_load(&g, &meta, base, NULL) == 0);
+    ASSERT(sq_meta_open(&meta, log, nullptr) == 0 &&
+           sq_meta_u64(&meta, "kv_generation", &generation, nullptr) == 0 &&
+           sq_meta_u64(&meta, "snapshot_index", &base, nullptr) == 0 &&
+           log_segments_load(&g, &meta, base, nullptr) == 0);
     const raft_index applied = applied_of(n, generation), first = log_segments_newest(&g)->first;
     for (size_t i = 0; i < g.count; i++)
         if (g.list[i + 1].first - 1 <= applied && one_in(p, (unsigned)i + 1))
@@ -71,7 +71,7 @@ static struct covered find_covered(struct prng *p, const struct node *n, sqlite3
         ASSERT(sq_integer(log,
                           text("SELECT min(idx) FROM log WHERE idx>%" PRIu64 " AND idx<=%" PRIu64,
                                base + prng_below(p, applied - base), applied),
-                          &row, NULL) == 0);
+                          &row, nullptr) == 0);
     c.row = (raft_index)row;
     sq_meta_close(&meta);
     log_segments_release(&g);
@@ -95,7 +95,7 @@ static void spoil_segment(struct prng *p, const struct node *n, uint64_t id)
 /* Each checksum covers the term, and a run repeats it. */
 static void spoil_row(sqlite3 *log, raft_index row)
 {
-    ASSERT(sq_exec(log, text("UPDATE log SET term=0 WHERE idx=%" PRIu64, row), NULL) == 0);
+    ASSERT(sq_exec(log, text("UPDATE log SET term=0 WHERE idx=%" PRIu64, row), nullptr) == 0);
     tell("fault", "%s: row %" PRIu64 " is wrong", sqlite3_db_filename(log, "main"), row);
     reach(IN_ROW);
 }
@@ -109,7 +109,7 @@ static bool spoil_wal(struct prng *p, const struct node *n)
     struct wal_scan scan;
     uint8_t byte;
     close(dir.fd);
-    if (wal_scan(path, page_bytes, &scan, NULL) != 0 || scan.committed == 0 || scan.torn)
+    if (wal_scan(path, page_bytes, &scan, nullptr) != 0 || scan.committed == 0 || scan.torn)
         return false;
     const uint64_t frame = prng_below(p, scan.committed);
     const off_t at =
@@ -125,14 +125,14 @@ static bool spoil_wal(struct prng *p, const struct node *n)
 
 bool old_entries_spoil(struct prng *p, const struct node *n)
 {
-    sqlite3 *log = NULL;
+    sqlite3 *log = nullptr;
     if (!has_file(n, "raft.db"))
         return false;
     os_disk_write_back(n->host);
     if (has_file(n, "raft.db-wal"))
         return spoil_wal(p, n);
-    ASSERT(sq_open(text("%s/raft.db", node_directory(n)), SQ_WRITE, &log, NULL) == 0 &&
-           sq_exec(log, "PRAGMA synchronous=OFF; PRAGMA journal_mode=MEMORY", NULL) == 0);
+    ASSERT(sq_open(text("%s/raft.db", node_directory(n)), SQ_WRITE, &log, nullptr) == 0 &&
+           sq_exec(log, "PRAGMA synchronous=OFF; PRAGMA journal_mode=MEMORY", nullptr) == 0);
     const struct covered c = find_covered(p, n, log);
     if (c.segment > 0)
         spoil_segment(p, n, c.segment);

@@ -23,7 +23,7 @@ void remedies_register(void)
 
 static bool has_id(const struct cluster *c, uint64_t id)
 {
-    return membership_by_id(cluster_latest(c)->after->members, id) != NULL;
+    return membership_by_id(cluster_latest(c)->after->members, id) != nullptr;
 }
 
 /* The others go on with a replacement that has begun, but that takes a leader which hears the new node. */
@@ -33,7 +33,7 @@ static void replace_member(struct node *n)
     const char *name = n->host->name;
     damage_erase(n);
     n->start[0] = "--standby";
-    n->start[1] = n->start[2] = NULL;
+    n->start[1] = n->start[2] = nullptr;
     node_release(n);
     for (uint64_t began = os_now(); has_id(c, damage_of(n)->id);)
         if (ctl(cluster_urls(c), "member replace %s %s %s --wait 5s", name, name, n->url) !=
@@ -51,7 +51,7 @@ static void insist(const struct node *n, const char *path, const char *body, con
     static struct stream s;
     for (uint64_t began = os_now();; operator_waits(began, text("%s keeps failing", path))) {
         EACH_NODE(other) {
-            const json_t *reply = other != n ? gateway_post(&s, other, path, body) : NULL;
+            const json_t *reply = other != n ? gateway_post(&s, other, path, body) : nullptr;
             bool done = reply && (s.status == 200 || strstr(string_of(reply, "message"), also));
             stream_close(&s);
             if (done)

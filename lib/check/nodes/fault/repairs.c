@@ -87,7 +87,7 @@ void repairs_logged(const struct node *n, const char *line)
     if (strstr(line, " state fetched "))
         check_source(n, line);
     n->cluster->replaced_unattended |= world.plan.unattended && strstr(line, " kind=replace ");
-    facts[n - world.nodes].said_unreplaced |= strstr(line, " not replaced ") != NULL;
+    facts[n - world.nodes].said_unreplaced |= strstr(line, " not replaced ") != nullptr;
     for (size_t i = 0; i < COUNT(findings); i++) {
         if (!strstr(line, findings[i].event))
             continue;
@@ -176,7 +176,7 @@ void repairs_require_diverged(void)
         glob_t found;
         if (!facts[n - world.nodes].left_diverged || damage_of(n)->id != 0 || n->retired)
             continue;
-        if (glob(text("%s/diverged.*.db", node_directory(n)), 0, NULL, &found) != 0)
+        if (glob(text("%s/diverged.*.db", node_directory(n)), 0, nullptr, &found) != 0)
             violated(PROMISE_HEALING, ALL_KEYS, "%s has deleted a state that passed its checksums",
                      n->host->name);
         globfree(&found);

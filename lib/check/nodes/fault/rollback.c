@@ -20,7 +20,7 @@ static const struct exchange reports = {"GET /metrics", 200, "\nraftkv_commit_co
 void rollback_insist(const struct node *n, const struct exchange *e, const char *complaint)
 {
     const uint64_t began = os_now();
-    for (const char *why; (why = exchange_try(n, e)) != NULL; os_sleep(POLL_US))
+    for (const char *why; (why = exchange_try(n, e)) != nullptr; os_sleep(POLL_US))
         if (os_now() > patience_from(began))
             violated(PROMISE_HEALING, ALL_KEYS, "%s %s: %s", n->host->name, complaint, why);
 }
@@ -112,7 +112,7 @@ void rollback_try(void)
 {
     struct prng p = random_stream("rollback", 0);
     const bool compacts = one_in(&p, 2), long_ago = !one_in(&p, 3);
-    struct node *keeper = NULL, *other = NULL;
+    struct node *keeper = nullptr, *other = nullptr;
     unsigned count = 0;
     EACH_NODE(n) {
         if (n->member && one_in(&p, ++count))

@@ -66,7 +66,7 @@ void signals_plan(struct prng *p, struct plan *plan)
 struct node *signals_leader(void)
 {
     for (const uint64_t began = os_now(); os_now() < patience_from(began); os_sleep(POLL_US)) {
-        struct node *leader = NULL;
+        struct node *leader = nullptr;
         unsigned count = 0;
         EACH_NODE(n)
             if (n->led_until == OS_NEVER) {
@@ -91,7 +91,7 @@ void signals_run(void)
     limits_choose();
     operator_prepare();
     cluster_found(world.plan.members);
-    os_thread(budget_watch, NULL);
+    os_thread(budget_watch, nullptr);
     narrow_write_flag(signals_leader());
     signals_writers_begin();
     os_sleep(SETTLE_S * OS_S);

@@ -60,7 +60,7 @@ static void narrow_uplink(struct node *n, uint32_t us)
     struct os_link *uplink =
         os_link_new(UPLINK_PACKET_BYTES * OS_S / us, (us % 2 == 0 ? 20 : 200) * OS_MS);
     EACH_NODE(other)
-        n->host->links[other->host->number] = other != n ? uplink : NULL;
+        n->host->links[other->host->number] = other != n ? uplink : nullptr;
 }
 
 enum { DISK, LINKS, PROCESSOR, PACKETS, UPLINK, FAULTS };
@@ -101,7 +101,7 @@ static void strike(const struct fault *f, struct node *n, uint32_t us)
 static void check_mention(const struct fault *f, const struct node *n, const char *cause,
                           const char *what, bool *named)
 {
-    const bool concerns = strstr(what, n->host->name) != NULL;
+    const bool concerns = strstr(what, n->host->name) != nullptr;
     for (const struct fault *other = faults; other < faults + FAULTS; other++)
         if (strcmp(cause, cause_name(other->cause)) == 0 && (other->cause != f->cause || !concerns))
             violated(PROMISE_PROGRESS, ALL_KEYS, "%s has %s, but doctor says that %s",
@@ -114,7 +114,7 @@ static void require_named(const struct fault *f, const struct node *n)
 {
     bool named = false;
     ctl(cluster_urls(world.clusters), "doctor --output json");
-    const json_t *report = json_loads(ctl_output(), 0, NULL);
+    const json_t *report = json_loads(ctl_output(), 0, nullptr);
     const json_t *findings = json_object_get(report, "findings"),
                  *notes = json_object_get(report, "notes"),
                  *causes = json_object_get(report, "note_causes");

@@ -35,7 +35,7 @@ static bool check_readiness(struct prng *p, const struct node *n)
     } probes[] = {{PORT_HTTP, "/readyz"}, {PORT_ETCD, "/readyz"}, {PORT_ETCD, "/health"}};
     const uint64_t i = prng_below(p, COUNT(probes));
     stream_begin(&stream, &(struct stream_request){n, probes[i].port, "GET", probes[i].path,
-                                                   .headers = NULL});
+                                                   .headers = nullptr});
     for (const uint64_t until = os_now() + OS_S; stream_advance(&stream, until);)
         continue;
     if (!stream.complete || stream.status != STATUS_OK) {
@@ -203,14 +203,14 @@ static void rely_on(struct prng *p, const struct node *n)
     struct node *other;
     probing.node = n;
     probing.runs = true;
-    os_thread(probe_until_ready, NULL);
+    os_thread(probe_until_ready, nullptr);
     await_doctor(p, 2 * BACKLOG_S);
     while (probing.runs && os_await(&probing, os_now() + 2 * POLL_US))
         continue;
     if (probing.runs)
         violated(PROMISE_PROGRESS, ALL_KEYS, "doctor has succeeded, but %s is not ready",
                  n->host->name);
-    while ((other = node_among(p, NULL)) == n)
+    while ((other = node_among(p, nullptr)) == n)
         continue;
     do_without(p, other);
 }
@@ -259,5 +259,5 @@ void signals_play_broken_links(struct prng *p)
         do_without(p, one_in(p, 4) ? signals_follower(p) : leader);
     os_sleep_until(until);
     await_doctor(p, SIGNALS_NOTICE_S);
-    do_without(p, node_among(p, NULL));
+    do_without(p, node_among(p, nullptr));
 }

@@ -238,14 +238,14 @@ void space_run(void)
     operator_prepare();
     for (unsigned i = 0; i < world.plan.clusters; i++)
         cluster_found(world.plan.members);
-    os_thread(budget_watch, NULL);
+    os_thread(budget_watch, nullptr);
     draw_shortage(&p);
     space_set_up();
     os_sleep(SETTLE_S * OS_S);
     world.began = os_now();
     world.healed_at = OS_NEVER;
     world.busy = 1;
-    os_thread(faults_run, NULL);
+    os_thread(faults_run, nullptr);
     bool was_refused = fill();
     tell("run", "the client has ended%s", was_refused ? ", because a write is refused" : "");
     if (was_refused)

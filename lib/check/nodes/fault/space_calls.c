@@ -45,7 +45,7 @@ static unsigned probes;
 
 static bool complains_of(const char *words)
 {
-    return strstr(complaint, words) != NULL;
+    return strstr(complaint, words) != nullptr;
 }
 
 static const char *credentials(void)
@@ -67,7 +67,7 @@ static json_t *attempt(const struct node *n, const char *path, const char *body)
     if (tells_detail(ALL_KEYS))
         tell("client", "%s %.100s at %s: %s", path, body, n->host->name,
              failed ? complaint : json_shown(reply));
-    return failed ? NULL : reply;
+    return failed ? nullptr : reply;
 }
 
 static void tell_files(const struct node *n)
@@ -75,7 +75,7 @@ static void tell_files(const struct node *n)
     const char *files = "";
     struct stat st;
     glob_t found = {0};
-    glob(text("%s/*", node_directory(n)), 0, NULL, &found);
+    glob(text("%s/*", node_directory(n)), 0, nullptr, &found);
     for (size_t i = 0; i < found.gl_pathc; i++)
         if (stat(found.gl_pathv[i], &st) == 0)
             files = text("%s, %s %ld", files, strchr(found.gl_pathv[i], '/') + 1,
@@ -103,7 +103,7 @@ void space_pause(uint64_t began, const char *what)
 static json_t *insist(const struct node *n, const char *path, const char *body, const char *done)
 {
     for (uint64_t began = os_now();; space_pause(began, path)) {
-        json_t *reply = attempt(n ? n : node_among(&chance, NULL), path, body);
+        json_t *reply = attempt(n ? n : node_among(&chance, nullptr), path, body);
         if (reply || (done && complains_of(done)))
             return reply;
     }
@@ -133,9 +133,9 @@ static const char *data_key(unsigned number)
 
 static void enable_users(void)
 {
-    insist(NULL, "auth/user/add", credentials(), "already exists");
-    insist(NULL, "auth/user/grant", "{\"user\":\"root\",\"role\":\"root\"}", NULL);
-    insist(NULL, "auth/enable", "{}", "user name is empty");
+    insist(nullptr, "auth/user/add", credentials(), "already exists");
+    insist(nullptr, "auth/user/grant", "{\"user\":\"root\",\"role\":\"root\"}", nullptr);
+    insist(nullptr, "auth/enable", "{}", "user name is empty");
     write_secret("password", "secret");
     ctl_add_options("--user root --password-file password");
     space_log_in();
@@ -162,7 +162,7 @@ void space_set_up(void)
         enable_users();
     if (world.plan.clusters > 1)
         connect_clusters();
-    insist(NULL, "kv/put", key_request("fill", ""), NULL);
+    insist(nullptr, "kv/put", key_request("fill", ""), nullptr);
     space_write_probe();
 }
 
@@ -193,7 +193,7 @@ static bool write_batch(bool may_be_refused)
                    i > first ? "," : "", data_key(i), stored_value());
     buf_printf(&body, "]}");
     keys_most = first + batch_keys();
-    while (!(reply = attempt(node_among(&chance, NULL), "kv/txn", (const char *)body.data)) &&
+    while (!(reply = attempt(node_among(&chance, nullptr), "kv/txn", (const char *)body.data)) &&
            !(may_be_refused && complains_of("space exceeded") && ++refusals == REFUSALS_MAX))
         space_pause(began, "a write");
     buf_release(&body);
@@ -220,7 +220,7 @@ bool space_write(uint64_t bytes, uint64_t duration, bool may_be_refused)
 
 void space_write_probe(void)
 {
-    insist(NULL, "kv/put", key_request(text("flag%u", ++probes), ""), NULL);
+    insist(nullptr, "kv/put", key_request(text("flag%u", ++probes), ""), nullptr);
 }
 
 /* ---- reads ---- */
@@ -237,14 +237,14 @@ void space_log_in(void)
 {
     if (!world.plan.auth)
         return;
-    admin_authorization = NULL;
+    admin_authorization = nullptr;
     admin_authorization =
-        string_of(insist(NULL, "auth/authenticate", credentials(), NULL), "token");
+        string_of(insist(nullptr, "auth/authenticate", credentials(), nullptr), "token");
 }
 
 void space_read(void)
 {
-    const json_t *reply = insist(NULL, "kv/range", data_request(",\"limit\":1"), NULL);
+    const json_t *reply = insist(nullptr, "kv/range", data_request(",\"limit\":1"), nullptr);
     const json_t *first = json_array_get(json_object_get(reply, "kvs"), 0);
     uint64_t count = gateway_integer(reply, "count");
     if (count < keys_least || count > keys_most ||
@@ -270,7 +270,7 @@ bool space_read_history(void)
     if (i == batch_count)
         return false;
     const char *at = text(",\"revision\":%" PRIu64, batches[i].revision - 1);
-    if (insist(NULL, "kv/range", key_request("fill", at), "has been compacted"))
+    if (insist(nullptr, "kv/range", key_request("fill", at), "has been compacted"))
         return true;
     if (is_in_history(i, HISTORY_MARGIN_S / 2) && !majority_lacked_space())
         violated(PROMISE_WATCHES, ALL_KEYS,
@@ -286,7 +286,7 @@ void space_back_up(void)
         ctl_insist(0, store_urls(), "backup --keep 1 backups-%u", ++backups);
         return;
     }
-    insist(NULL, "maintenance/snapshot", "{}", NULL);
+    insist(nullptr, "maintenance/snapshot", "{}", nullptr);
     if (stream.body.len < (uint64_t)keys_least * world.plan.value_bytes)
         violated(PROMISE_PROTOCOL, ALL_KEYS, "a snapshot of %u keys has only %zu bytes", keys_least,
                  stream.body.len);
@@ -296,12 +296,12 @@ void space_back_up(void)
 
 static void stop_writes(void)
 {
-    insist(NULL, "kv/deleterange", key_request("fill", ""), NULL);
+    insist(nullptr, "kv/deleterange", key_request("fill", ""), nullptr);
 }
 
 void space_delete_nothing(void)
 {
-    insist(NULL, "kv/deleterange", key_request("flag0", ""), NULL);
+    insist(nullptr, "kv/deleterange", key_request("flag0", ""), nullptr);
 }
 
 void space_delete_some(void)
@@ -318,7 +318,7 @@ void space_delete_some(void)
             keys_most--;
         }
         buf_printf(&body, "]}");
-        deleted_at = revision_of(insist(NULL, "kv/txn", (const char *)body.data, NULL));
+        deleted_at = revision_of(insist(nullptr, "kv/txn", (const char *)body.data, nullptr));
         buf_release(&body);
     }
 }
@@ -332,9 +332,9 @@ static void delete_in_parts(void)
 {
     reach("space: a delete that does not fit succeeds in parts");
     for (unsigned i = 0; i <= batch_count * batch_keys() + BATCH_KEYS; i += BATCH_KEYS)
-        insist(NULL, "kv/deleterange",
+        insist(nullptr, "kv/deleterange",
                text("{\"key\":\"%s\",\"range_end\":\"%s\"}", data_key(i), data_key(i + BATCH_KEYS)),
-               NULL);
+               nullptr);
 }
 
 void space_delete_all(bool may_not_fit)
@@ -342,24 +342,24 @@ void space_delete_all(bool may_not_fit)
     stop_writes();
     if (!world.plan.etcd && one_in(&chance, 2))
         ctl_insist(0, store_urls(), "delete --prefix fill/");
-    else if (!insist(NULL, "kv/deleterange", data_request(""),
-                     may_not_fit ? "space exceeded" : NULL))
+    else if (!insist(nullptr, "kv/deleterange", data_request(""),
+                     may_not_fit ? "space exceeded" : nullptr))
         delete_in_parts();
     keys_least = keys_most = 0;
-    deleted_at = revision_of(insist(NULL, "kv/range", data_request(",\"limit\":1"), NULL));
+    deleted_at = revision_of(insist(nullptr, "kv/range", data_request(",\"limit\":1"), nullptr));
 }
 
 void space_compact(void)
 {
-    insist(NULL, "kv/compaction", text("{\"revision\":%" PRIu64 ",\"physical\":true}", deleted_at),
-           "has been compacted");
+    insist(nullptr, "kv/compaction",
+           text("{\"revision\":%" PRIu64 ",\"physical\":true}", deleted_at), "has been compacted");
 }
 
 void space_disarm(void)
 {
-    const json_t *list = insist(NULL, "maintenance/alarm", "{}", NULL);
+    const json_t *list = insist(nullptr, "maintenance/alarm", "{}", nullptr);
     EACH_IN(alarm, list, "alarms")
-        attempt(node_among(&chance, NULL), "maintenance/alarm",
+        attempt(node_among(&chance, nullptr), "maintenance/alarm",
                 text("{\"action\":\"DEACTIVATE\",\"memberID\":\"%s\",\"alarm\":\"NOSPACE\"}",
                      string_of(alarm, "memberID")));
 }
@@ -371,7 +371,7 @@ static uint64_t state_file_bytes(const struct node *n)
     uint64_t bytes = 0;
     struct stat st;
     glob_t found = {0};
-    glob(text("%s/kv.*.db", node_directory(n)), 0, NULL, &found);
+    glob(text("%s/kv.*.db", node_directory(n)), 0, nullptr, &found);
     for (size_t i = 0; i < found.gl_pathc; i++)
         bytes += stat(found.gl_pathv[i], &st) == 0 ? (uint64_t)st.st_size : 0;
     globfree(&found);

@@ -51,7 +51,7 @@ static bool is_full(const uint8_t *page)
 static const char *state_path(const struct node *n)
 {
     glob_t found;
-    ASSERT(glob(text("%s/kv.[0-9]*.db", node_directory(n)), 0, NULL, &found) == 0);
+    ASSERT(glob(text("%s/kv.[0-9]*.db", node_directory(n)), 0, nullptr, &found) == 0);
     const char *path = text("%s", found.gl_pathv[found.gl_pathc - 1]);
     globfree(&found);
     return path;

@@ -75,9 +75,9 @@ struct cluster *wipes_found(unsigned founders, unsigned joiners)
     struct node *first = &world.nodes[world.node_count];
     struct cluster *c = founders > 1 ? cluster_found(founders) : cluster_new();
     if (founders == 1)
-        node_new(c, NULL, NULL, NULL);
+        node_new(c, nullptr, nullptr, nullptr);
     for (unsigned i = 0; i < joiners; i++)
-        node_new(c, text("--join=%s", first->url), NULL, NULL);
+        node_new(c, text("--join=%s", first->url), nullptr, nullptr);
     await_voters(c);
     rollback_insist(first, &put_paid, "takes no write");
     EACH(n, c)
@@ -107,7 +107,7 @@ static void call_late(const struct cluster *c, struct node *first, unsigned foun
     EACH(n, c)
         node_release(n);
     for (const struct node *n = first; n < first + founders; n++)
-        await(n, "GET /readyz", 503, NULL, "keeps a second cluster that has no writes");
+        await(n, "GET /readyz", 503, nullptr, "keeps a second cluster that has no writes");
 }
 
 static void lose_founders(unsigned founders, unsigned joiners, bool late)
@@ -199,7 +199,7 @@ static void lose_volume(void)
     raft_states_roll_back(n);
     os_thread(interrupt_move, n);
     await_replacement(c, n, LIMIT);
-    if (glob(text("%s/former.*/raft.db", node_directory(n)), 0, NULL, &kept) != 0)
+    if (glob(text("%s/former.*/raft.db", node_directory(n)), 0, nullptr, &kept) != 0)
         violated(PROMISE_HEALING, ALL_KEYS, "%s has deleted the log of its former member",
                  n->host->name);
     globfree(&kept);

@@ -121,7 +121,7 @@ static const struct exchange wake_ups[] = {
     {"PUT /kv/x/$S/lock?ttl=60s first", 200, .header = "If-None-Match: *"},
     {"PUT /kv/x/$S/lock?ttl=60s&wait=5s second", 0, .header = "If-None-Match: *"},
     {"DELETE /kv/x/$S/lock", 200, .parts = "'deleted':true"},
-    {NULL, 200, .parts = "'version'"},
+    {nullptr, 200, .parts = "'version'"},
     {"PUT /kv/x/$S/lock?ttl=60s&wait=100ms third", 412, .header = "If-None-Match: *", .waits = true},
     {"GET /kv/x/$S/lock?consistency=linearizable", 200, .parts = "'second'"},
     {0},
@@ -131,12 +131,12 @@ static const struct exchange watches[] = {
     {"GET /watch?key=x/$S/~4000~w~", 0, .header = "Accept: application/x-ndjson"},
     {"PUT /kv/x/$S/~4001~w~ other", .status = 200},
     {"PUT /kv/x/$S/~4000~w~ one", .status = 200},
-    {NULL, 200, .parts = "'one'|!'other'"},
+    {nullptr, 200, .parts = "'one'|!'other'"},
     {"DELETE /kv/x/$S/~4000~w~", .status = 200},
-    {NULL, 200, .parts = "'one'|'delete'"},
+    {nullptr, 200, .parts = "'one'|'delete'"},
     {"POST /v3/watch {'create_request':{'key':'<x/$S/x>','range_end':'AA=='}}", .status = 0},
     {"PUT /kv/x/$S/x two", .status = 200},
-    {NULL, 200, .parts = "'created':true|'<two>'"},
+    {nullptr, 200, .parts = "'created':true|'<two>'"},
     {0},
 };
 
@@ -283,7 +283,7 @@ static const struct exchange etcd_watches[] = {
      "{'create_request':{'key':'<x/b>','watch_id':1}}{'create_request':{'key':'<x/b>','watch_id':1}}"
      "{'create_request':{'key':'<x/b>'}}{'create_request':{'key':'<x" LONG ">'}}"
      "{'cancel_request':{'watch_id':9}}{}{'cancel_request':{'watch_id':1}}", .status = 0},
-    {NULL, 200, .parts = "range is empty|compacted|is reserved|'watch_id':'1','created':true}|duplicate watch ID|"
+    {nullptr, 200, .parts = "range is empty|compacted|is reserved|'watch_id':'1','created':true}|duplicate watch ID|"
                          "'watch_id':'2','created':true}|'watch_id':'1','canceled':true|!'watch_id':'9'"},
     {0},
 };
@@ -429,5 +429,5 @@ const struct dialogue dialogues[] = {
     {"a large range of etcd", etcd_large_range, has_ample_memory, false},
     {"users of etcd", etcd_users, has_no_users, false},
     {"single requests of raftkv-etcd", replacement_requests, replaces_etcd, true},
-    {.name = NULL},
+    {.name = nullptr},
 };

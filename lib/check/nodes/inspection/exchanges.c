@@ -78,10 +78,10 @@ static bool has_parts(const struct node *n, const char *body, const char *parts)
         const char *form = strsep(&rest, "|"), *part = expand(n, form + (*form == '!'));
         if (*form == '!' && strstr(body, part))
             return false;
-        if (*form != '!' && (from = strstr(from, part)) != NULL)
+        if (*form != '!' && (from = strstr(from, part)) != nullptr)
             from += strlen(part);
     }
-    return from != NULL;
+    return from != nullptr;
 }
 
 /* ---- one exchange ---- */
@@ -92,7 +92,7 @@ static void begin(struct stream *s, const struct node *n, const struct exchange 
     char *rest = mem_strdup(expand(n, e->request));
     const char *method = strsep(&rest, " "), *path = strsep(&rest, " ");
     json_t *headers = json_pack("{s:s*,s:s*}", "authorization", admin_authorization, "Content-Type",
-                                method[0] == 'P' ? "application/json" : NULL);
+                                method[0] == 'P' ? "application/json" : nullptr);
     if (e->header)
         set_string(headers, text("%.*s", (int)strcspn(e->header, ":"), e->header),
                    expand(n, strchr(e->header, ':') + strlen(": ")));
@@ -101,7 +101,7 @@ static void begin(struct stream *s, const struct node *n, const struct exchange 
     if (s->plain || e->connects == WITHOUT_TLS)
         stream_close(s);
     s->plain = e->connects == WITHOUT_TLS;
-    stream_present(s, e->connects == WITHOUT_CERTIFICATE ? nobody : NULL);
+    stream_present(s, e->connects == WITHOUT_CERTIFICATE ? nobody : nullptr);
     stream_begin(s, &(struct stream_request){n, port, method, strchr(path, '/'), headers,
                                              .body = slice_str(rest ? rest : "")});
 }
@@ -112,7 +112,7 @@ static long count_of(const struct node *n, const char *sample)
     if (exchange_try(n, &(struct exchange){"GET /metrics", 200, .waits = true}))
         return -1;
     const char *name = text("\n%s ", expand(n, sample)), *line = strstr(body_of(streams), name);
-    return line ? strtol(line + strlen(name), NULL, 10) : 0;
+    return line ? strtol(line + strlen(name), nullptr, 10) : 0;
 }
 
 static uint64_t prompt_us(void)
@@ -171,7 +171,7 @@ const char *exchange_try(const struct node *n, const struct exchange *e)
     if (e->keeps)
         keep_field(s, e->keeps);
     if (e->waits || e->status == 0 || took <= prompt_us())
-        return NULL;
+        return nullptr;
     may_pass = true;
     return text("%s answers %.300s only after %" PRIu64 " ms", n->host->name, request_shown(e),
                 took / OS_MS);
@@ -179,7 +179,7 @@ const char *exchange_try(const struct node *n, const struct exchange *e)
 
 json_t *exchange_body(void)
 {
-    return json_loads(body_of(streams), 0, NULL);
+    return json_loads(body_of(streams), 0, nullptr);
 }
 
 /* A stream sends only while it is advanced, so all requests leave before any response is awaited. */
@@ -225,7 +225,7 @@ void exchanges_require(const struct node *n, const struct exchange *first, size_
             os_sleep(REPEAT_MS * OS_MS);
         else if (e->request && e->request[0] != 'G' && e + 1 < first + count && e[1].request)
             os_sleep((e->crowded ? 2U * CROWD : 1U) * WRITE_PAUSE_MS * OS_MS);
-        attempts += why != NULL;
+        attempts += why != nullptr;
         e = why ? first : e + 1;
     }
     stream_close(&streams[1]);

@@ -86,7 +86,7 @@ static bool is_sound(const struct cluster *c)
 /* Returns a running member of `c`, or of any sound cluster if that is NULL. Returns NULL if there is none. */
 static struct node *member_among(struct prng *p, const struct cluster *c, bool serves)
 {
-    struct node *chosen = NULL;
+    struct node *chosen = nullptr;
     unsigned count = 0;
     EACH_NODE(n)
         if (n->member && !n->retired && (c ? n->cluster == c && votes(n) : is_sound(n->cluster)) &&
@@ -99,7 +99,7 @@ static struct node *member_among(struct prng *p, const struct cluster *c, bool s
 
 static const char *first_wrong(const struct node *n, const struct exchange *list, size_t count)
 {
-    const char *why = NULL;
+    const char *why = nullptr;
     for (size_t i = 0; i < count && !why; i++)
         why = exchange_try(n, &list[i]);
     return why;
@@ -180,7 +180,7 @@ static const char *reports_wrong(const struct node *n)
     const char *quiet = damage_of(n)->id || damage_of(n)->diverged ? "" /* of repairs */
                         : c->replaced_unattended                   ? "![!]damage|![!]repair"
                                                                    : "![!]";
-    const char *problem = s.down ? text("%s ", s.down->host->name) : NULL;
+    const char *problem = s.down ? text("%s ", s.down->host->name) : nullptr;
     const struct exchange list[] = {
         REPORT("GET /health", 200,
                "%s'ready':true,'writable':%s,'leader':'%s','fault_tolerance':%d,'members':%d,"
@@ -271,7 +271,7 @@ static const char *probes_wrong(const struct node *n)
 static void await_reports(const struct node *n, const char *(*wrong)(const struct node *n))
 {
     uint64_t began = os_now();
-    for (const char *why; (why = wrong(n)) != NULL; os_sleep(POLL_US))
+    for (const char *why; (why = wrong(n)) != nullptr; os_sleep(POLL_US))
         if (os_now() > patience_from(began))
             violated(PROMISE_PROGRESS, ALL_KEYS, "long after the last fault, %s", why);
 }
@@ -316,7 +316,7 @@ static void stop_voters(struct prng *p, const struct node *n)
 void inspection_run(void)
 {
     struct prng chance = random_stream("inspection", 0), *p = &chance;
-    const struct node *any = member_among(p, NULL, false), *n = member_among(p, NULL, true);
+    const struct node *any = member_among(p, nullptr, false), *n = member_among(p, nullptr, true);
     if (!n || world.plan.layout == LAYOUT_QUIET)
         return;
     began_at = os_now();

@@ -152,7 +152,7 @@ static const struct commit *last_as_owner(const struct cluster *c, uint64_t vers
     size_t i = c->commit_count;
     while (i > 0 && (c->commits[i - 1]->version > version || !c->commits[i - 1]->after->owned))
         i--;
-    return i > 0 ? c->commits[i - 1] : NULL;
+    return i > 0 ? c->commits[i - 1] : nullptr;
 }
 
 /* A cluster that takes over from its partner, or from a backup, must have the indexes that belong to the keys. */
@@ -185,7 +185,7 @@ void metadata_read(struct commit *x, struct state *s, struct snapshot *now)
         f->members = members_of(m);
     f->configuration = m->configuration.index;
     if (f->header.shard_revision != before->header.shard_revision)
-        f->map = f->header.shard_revision > 0 ? map_of(state_shards(s, &err)) : NULL;
+        f->map = f->header.shard_revision > 0 ? map_of(state_shards(s, &err)) : nullptr;
     if (!f->indexes || f->header.indexes > 0 || before->header.indexes > 0) {
         f->indexes = json_array();
         f->definitions = json_object();

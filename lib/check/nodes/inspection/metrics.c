@@ -30,7 +30,7 @@ json_t *metrics_from_http(const struct stream *s, json_t *body)
     const char *metric = "-";
     double bucket = 0;
     body = json_object();
-    for (char *line; (line = strtok_r(NULL, "\n", &rest)) != NULL;) {
+    for (char *line; (line = strtok_r(nullptr, "\n", &rest)) != nullptr;) {
         if (strncmp(line, "# HELP ", strlen("# HELP ")) == 0)
             metric = strsep(&(char *){line + strlen("# HELP ")}, " ");
         if (*line == '#')
@@ -53,7 +53,7 @@ json_t *metrics_from_http(const struct stream *s, json_t *body)
 
 static void check_counters(const struct call *call)
 {
-    const struct call *earlier = NULL;
+    const struct call *earlier = nullptr;
     const char *sample;
     json_t *value;
     for (size_t i = 0; i < call_count; i++)
@@ -77,7 +77,7 @@ void check_metrics(const struct call *call)
     const json_t *q = call->reply;
     const struct commit *x =
         commit_at(call->node->cluster, number_of(q, "raftkv_raft_applied_index"));
-    const struct state_header *h = x ? &x->after->facts->header : NULL;
+    const struct state_header *h = x ? &x->after->facts->header : nullptr;
     require(call, !has(q, "malformed"), text("a line is malformed: %s", string_of(q, "malformed")));
     require(call,
             !has(q, "raftkv_raft_applied_index") || !h ||

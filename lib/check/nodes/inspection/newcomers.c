@@ -18,7 +18,7 @@ static void await(const struct node *n, const char *request, int status, const c
 {
     const struct exchange e = {request, status, parts, .waits = true};
     uint64_t began = os_now();
-    for (const char *why; (why = exchange_try(n, &e)) != NULL;)
+    for (const char *why; (why = exchange_try(n, &e)) != nullptr;)
         pause_after(began, why);
 }
 
@@ -69,20 +69,20 @@ static void remove_newcomer(const struct node *n, struct node *newcomer)
 void newcomer_passes(struct prng *p, const struct node *n)
 {
     bool joins = one_in(p, 2), votes = one_in(p, 2);
-    struct node *newcomer =
-        joins ? node_new(n->cluster, text("--join=%s", n->url), votes ? NULL : "--learner", NULL)
-              : node_new(n->cluster, "--standby", NULL, NULL);
+    struct node *newcomer = joins ? node_new(n->cluster, text("--join=%s", n->url),
+                                             votes ? nullptr : "--learner", nullptr)
+                                  : node_new(n->cluster, "--standby", nullptr, nullptr);
     const char *name = newcomer->host->name;
     if (!joins)
         add_standby(n, newcomer, votes);
     await_role(n, newcomer, votes ? "voter" : "learner");
-    await(newcomer, "GET /readyz", 200, NULL);
+    await(newcomer, "GET /readyz", 200, nullptr);
     if (!votes) {
         await(newcomer, "POST /v3/maintenance/status {}", 200, "'isLearner':true");
         await(n, addition(newcomer, true), 409, "as a learner|'retryable':false");
         await(n, text("POST /leader {'to':'%s'}", name), 400, "is a learner|'not_applied'");
     }
-    await(n, text("POST /members/%s/promote {}", name), 200, NULL);
+    await(n, text("POST /members/%s/promote {}", name), 200, nullptr);
     await_role(n, newcomer, "voter");
     await(n, addition(newcomer, true), 200, text("'%s'", newcomer->url));
     if (one_in(p, 2))

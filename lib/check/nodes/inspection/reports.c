@@ -42,14 +42,14 @@ static void claim(const struct call *call, const char *subject, const char *answ
 /* A member of raftkv-etcd is named after its id until it is claimed. */
 static const struct node *node_named(const struct call *call, const char *name)
 {
-    const char *unclaimed = world.plan.etcd ? strstr(name, MEMBER_UNSTARTED "-") : NULL;
-    uint64_t id = unclaimed ? strtoull(strchr(unclaimed, '-') + 1, NULL, 16) : 0;
+    const char *unclaimed = world.plan.etcd ? strstr(name, MEMBER_UNSTARTED "-") : nullptr;
+    uint64_t id = unclaimed ? strtoull(strchr(unclaimed, '-') + 1, nullptr, 16) : 0;
     EACH_NODE(n)
         if (n->cluster == call->node->cluster &&
             (id ? raft_states_id(n) == id || etcd_is_member_id(n, id)
                 : strcmp(n->host->name, name) == 0))
             return n;
-    return NULL;
+    return nullptr;
 }
 
 /* raftkv-etcd reports the client URL of a member if it knows that, whereas its log has the peer URL. */
@@ -90,7 +90,7 @@ static void claim_leader(const struct call *call, const char *leader, uint64_t t
 void reports_hear(const struct call *call, const json_t *headers)
 {
     claim_leader(call, string_of(headers, "raftkv-leader"),
-                 strtoull(string_of(headers, "raftkv-term"), NULL, 10));
+                 strtoull(string_of(headers, "raftkv-term"), nullptr, 10));
     claim(call, "the id of the cluster", string_of(headers, "raftkv-cluster"));
 }
 
@@ -102,7 +102,7 @@ const char *reports_cluster_id(const struct cluster *c)
 const struct commit *commit_at(const struct cluster *c, uint64_t index)
 {
     uint64_t position = c->commit_count > 0 ? index - c->commits[0]->index : 0;
-    return position < c->commit_count ? c->commits[position] : NULL;
+    return position < c->commit_count ? c->commits[position] : nullptr;
 }
 
 /* ---- the cluster ---- */
@@ -155,7 +155,7 @@ static void check_members(const struct call *call)
     bool joint = false;
     EACH_IN(m, q, "members") {
         const struct node *n = node_listed(call, m);
-        require(call, n != NULL, "a member is no node of the cluster");
+        require(call, n != nullptr, "a member is no node of the cluster");
         require(call, !has(m, "zone") || says(m, "zone", node_zone(n)),
                 "a member is in another zone");
         require(call,
@@ -229,7 +229,7 @@ static unsigned keys_of(const struct commit *x)
 {
     unsigned count = 0;
     EACH_KEY(k, ALL_KEYS)
-        count += present(x->after->rows[k]) != NULL;
+        count += present(x->after->rows[k]) != nullptr;
     return count;
 }
 
@@ -237,7 +237,7 @@ static unsigned keys_of(const struct commit *x)
  * the end of an import, during which the keys only become more. */
 bool had_keys(const struct call *call, uint64_t count, uint64_t index)
 {
-    const struct commit *first = NULL;
+    const struct commit *first = nullptr;
     bool had = (count == 0 && index == 0) || world.plan.clusters > 1 || !world.plan.unbounded;
     EACH_EARLIER(x, call) {
         had = had || (keys_of(x) == count && (index == 0 || index == x->index));
@@ -252,8 +252,8 @@ static void check_log(const struct call *call)
     const json_t *q = call->reply;
     bool http = call->protocol == API_BY_HTTP;
     const char *const names[CORE_FIELDS] = {[CORE_TERM] = "term",
-                                            [CORE_FIRST] = http ? "first" : NULL,
-                                            [CORE_SNAPSHOT] = http ? "snapshot" : NULL,
+                                            [CORE_FIRST] = http ? "first" : nullptr,
+                                            [CORE_SNAPSHOT] = http ? "snapshot" : nullptr,
                                             [CORE_APPLIED] = "applied",
                                             [CORE_COMMIT] = "commit",
                                             [CORE_LAST] = "last"};
@@ -313,13 +313,13 @@ static void check_readiness(const struct call *call)
 
 static json_t *ready_from_http(const struct stream *s, json_t *body)
 {
-    return body
-               ? body
-               : json_pack("{s:s}", "status",
-                           (s->status == 200) == (strstr((const char *)s->body.data, "[-]") != NULL)
-                               ? "inconsistent"
-                           : s->status == 200 ? "ready"
-                                              : "NOT_SERVING");
+    return body ? body
+                : json_pack("{s:s}", "status",
+                            (s->status == 200) ==
+                                    (strstr((const char *)s->body.data, "[-]") != nullptr)
+                                ? "inconsistent"
+                            : s->status == 200 ? "ready"
+                                               : "NOT_SERVING");
 }
 
 static bool draw_readiness(struct client *c, struct call *call)
@@ -434,7 +434,7 @@ static void check_mirror(const struct call *call)
                number_of(q, "version") == x->version;
     }
     EACH_CLUSTER(c) {
-        const struct commit *x = c != call->node->cluster ? cluster_at(c, call->ended_at) : NULL;
+        const struct commit *x = c != call->node->cluster ? cluster_at(c, call->ended_at) : nullptr;
         partnered |= x && number_of(q, "partner_version") <= x->version;
     }
     require(call, had, "the cluster has never had that role at that version");
@@ -460,7 +460,7 @@ static json_t *debug_from_http(const struct stream *s, json_t *body)
     EACH_IN(member, body, "members")
         if (has(member, "view"))
             append_to(views, "views", json_incref(json_object_get(member, "view")));
-    json_t *reply = body ? json_object() : NULL;
+    json_t *reply = body ? json_object() : nullptr;
     EACH_IN(view, views, "views")
         if (has(view, "term") && has(view, "leader"))
             append_to(reply, "views",
@@ -521,26 +521,27 @@ static json_t *flattened(const struct stream *s, json_t *body)
 const struct kind report_kinds[] = {
     {"status", 1, BY_NATIVE, NATIVE("GetClusterStatus"), "GET /status", draw_report,
      REPORT(check_status), .from_http = flattened},
-    {"members", 1, BY_HTTP, NULL, "GET /members", draw_report, REPORT(check_configuration)},
-    {"leader", 1, BY_HTTP, NULL, "GET /leader", draw_report, REPORT(check_leader)},
+    {"members", 1, BY_HTTP, nullptr, "GET /members", draw_report, REPORT(check_configuration)},
+    {"leader", 1, BY_HTTP, nullptr, "GET /leader", draw_report, REPORT(check_leader)},
     {"node", 1, BY_NATIVE, NATIVE("GetNodeInfo"), "GET /node", draw_report, REPORT(check_node),
      .from_http = flattened},
-    {"version", 1, 1 << API_BY_GRPC, NATIVE("GetIndex"), NULL, draw_report, REPORT(check_version)},
-    {"readiness", 1, BY_NATIVE, "/grpc.health.v1.Health/Check", "GET /readyz", draw_readiness, NULL,
-     watch_readiness, REPORT(check_readiness), .from_http = ready_from_http},
-    {"health", 1, BY_HTTP, NULL, "GET /health", draw_report, REPORT(check_health),
+    {"version", 1, 1 << API_BY_GRPC, NATIVE("GetIndex"), nullptr, draw_report,
+     REPORT(check_version)},
+    {"readiness", 1, BY_NATIVE, "/grpc.health.v1.Health/Check", "GET /readyz", draw_readiness,
+     nullptr, watch_readiness, REPORT(check_readiness), .from_http = ready_from_http},
+    {"health", 1, BY_HTTP, nullptr, "GET /health", draw_report, REPORT(check_health),
      .from_http = health_from_http},
-    {"metrics", 1, BY_HTTP, NULL, "GET /metrics", draw_report, REPORT(check_metrics),
+    {"metrics", 1, BY_HTTP, nullptr, "GET /metrics", draw_report, REPORT(check_metrics),
      .from_http = metrics_from_http},
     {"map", 1, BY_NATIVE, NATIVE("GetShards"), "GET /shards", draw_report, REPORT(check_shards),
      .from_http = shards_from_http},
     {"mirror", 1, BY_NATIVE, NATIVE("GetMirrorStatus"), "GET /mirror", draw_report,
      REPORT(check_mirror)},
-    {"writers", 1, 1 << API_BY_GRPC, NATIVE("GetWriters"), NULL, draw_report,
+    {"writers", 1, 1 << API_BY_GRPC, NATIVE("GetWriters"), nullptr, draw_report,
      REPORT(check_writers)},
-    {"debug", 1, BY_HTTP, NULL, "GET /debug/{page}", draw_debug, REPORT(check_debug),
+    {"debug", 1, BY_HTTP, nullptr, "GET /debug/{page}", draw_debug, REPORT(check_debug),
      .from_http = debug_from_http},
-    {.name = NULL},
+    {.name = nullptr},
 };
 
 void reports_judge(void)

@@ -44,7 +44,7 @@ void changes_hear(const struct api_call *call, const struct api_response *respon
 
 static bool is_in_effect(const struct acknowledgement *a, const json_t *members)
 {
-    const json_t *found = NULL;
+    const json_t *found = nullptr;
     for (size_t i = 0; i < json_array_size(members); i++) {
         const json_t *m = json_array_get(members, i);
         found = says(m, "name", a->member) || says(m, "id", a->member) || says(m, "url", a->member)
@@ -53,7 +53,7 @@ static bool is_in_effect(const struct acknowledgement *a, const json_t *members)
     }
     return a->op == API_MEMBER_REMOVE    ? !found
            : a->op == API_MEMBER_PROMOTE ? says(found, "role", "voter")
-                                         : found != NULL;
+                                         : found != nullptr;
 }
 
 /* The response names the commit index. A cluster that was stopped for good may not have applied that entry. */

@@ -58,7 +58,7 @@ bool judge_each_moment(const struct call *call, bool (*visit)(struct commit *x, 
 const struct commit *cluster_at(const struct cluster *c, uint64_t at)
 {
     long i = last_known(c, at + 1);
-    return i >= 0 ? c->commits[i] : NULL;
+    return i >= 0 ? c->commits[i] : nullptr;
 }
 
 struct presence {
@@ -130,7 +130,7 @@ static json_t *run_model(struct sketch *d, const struct call *call, const struct
 {
     *d = (struct sketch){.call = call,
                          .request = call->request,
-                         .reply = call->ending == CALL_ANSWERED ? call->reply : NULL,
+                         .reply = call->ending == CALL_ANSWERED ? call->reply : nullptr,
                          .http = call->protocol == API_BY_HTTP,
                          .commit = x,
                          .state = applies ? x->before : x->after};
@@ -188,7 +188,7 @@ static bool try_commit(struct commit *x, void *trial)
                               ? "that entry belongs to another call"
                           : call->past && call->version && call->version != d->at
                               ? "the reply names another version"
-                              : NULL;
+                              : nullptr;
     if (!t->nearest || (!d->unfit && (t->trouble || equal))) {
         json_decref(t->expected);
         t->expected = json_incref(expected);
@@ -325,7 +325,7 @@ static void judge_applied(struct call *call)
 static void spread_knowledge(void)
 {
     for (size_t i = 0; i < call_count; i++) {
-        const struct commit *made = calls[i]->version ? calls[i]->commit : NULL;
+        const struct commit *made = calls[i]->version ? calls[i]->commit : nullptr;
         if (!made || !call_succeeded(calls[i]))
             continue;
         struct commit **first = made->cluster->commits;
@@ -461,7 +461,7 @@ static bool releases_lock(const struct commit *x)
 {
     const struct call *holder = __builtin_popcount(x->changed) == 1 && only_deletes(x, false)
                                     ? x->before->rows[__builtin_ctz(x->changed)]->commit->cause
-                                    : NULL;
+                                    : nullptr;
     return holder && holder->ending == CALL_UNKNOWN && has(holder->request, "wait_ms") &&
            !has(holder->request, "client");
 }

@@ -64,7 +64,7 @@ static void note(const struct raft *r)
     if (!n)
         return;
     typeof(*cores) *core = &cores[n - world.nodes];
-    const struct moment *last = core->count > 0 ? &core->moments[core->count - 1] : NULL;
+    const struct moment *last = core->count > 0 ? &core->moments[core->count - 1] : nullptr;
     if (core->applied < raft_snapshot_index(r))
         core->applied = n->applied = raft_snapshot_index(r);
     core->durable_term = raft_term_at(r, raft_durable_index(r));
@@ -167,7 +167,7 @@ WRAP(int, raft_step, struct raft *r, const struct raft_event *event, struct raft
 #define EACH_MOMENT(m, n, call)                                                                    \
     for (size_t i_ = cores[(n) - world.nodes].count; i_-- > 0;)                                    \
         for (const struct moment *(m) = &cores[(n) - world.nodes].moments[i_];                     \
-             (m) && (m)->at <= (call)->ended_at; (m) = NULL)
+             (m) && (m)->at <= (call)->ended_at; (m) = nullptr)
 
 /* A node that has no cluster yet, or has lost its log, has no core, and reports zeros. One without a state has applied
  * nothing. */

@@ -12,7 +12,7 @@ enum { REPEATS_MAX = 12, REPEAT_US = 200000 };
 
 bool is_one_of(const char *word, const char *list)
 {
-    return strstr(list, text(" %s ", word)) != NULL;
+    return strstr(list, text(" %s ", word)) != nullptr;
 }
 
 bool error_passes(const char *error)
@@ -42,7 +42,7 @@ static bool lacks_majority(const struct cluster *c, const struct membership *m)
 {
     unsigned voters = 0, full = 0, lost = 0;
     EACH_NODE(n) {
-        const struct member_address *a = m ? truth_place_of(n, m) : NULL;
+        const struct member_address *a = m ? truth_place_of(n, m) : nullptr;
         if (n->cluster != c ||
             (m && (!a || !(m->configuration.members[a - m->addresses].flags & RAFT_VOTER))))
             continue;
@@ -57,7 +57,7 @@ bool majority_lacked_space(void)
 {
     bool lacked = false;
     EACH_CLUSTER(c) {
-        lacked |= c->commit_count == 0 && lacks_majority(c, NULL);
+        lacked |= c->commit_count == 0 && lacks_majority(c, nullptr);
         for (size_t i = 0; i < c->commit_count; i++) {
             const struct membership *m = c->commits[i]->after->members;
             if (i == 0 || m != c->commits[i - 1]->after->members)

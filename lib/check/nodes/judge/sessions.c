@@ -35,7 +35,7 @@ static struct last_write *last_write_of(const struct command *c)
 /* Its keys tie a write to one shard at a time. A call on a lease has none, and each shard has a part of a range. */
 static bool has_one_shard(const struct command *c)
 {
-    struct slice rest = c->op == COMMAND_TXN && truth_sharded() ? c->steps : slice_of(NULL, 0);
+    struct slice rest = c->op == COMMAND_TXN && truth_sharded() ? c->steps : slice_of(nullptr, 0);
     for (struct txn_step step; txn_step_next(&rest, &step);)
         if (step.kind == TXN_DELETE_RANGE || step.kind == TXN_GRANT || step.kind == TXN_RENEW ||
             step.kind == TXN_REVOKE)
@@ -78,7 +78,7 @@ void sessions_follow(const struct commit *x, const struct state *s, const struct
                      const struct apply_result *result)
 {
     struct command c;
-    if (e->kind != RAFT_NORMAL || command_decode(slice_of(e->data, e->size), &c, NULL) != 0 ||
+    if (e->kind != RAFT_NORMAL || command_decode(slice_of(e->data, e->size), &c, nullptr) != 0 ||
         c.client.len == 0)
         return;
     if (result->replayed) {

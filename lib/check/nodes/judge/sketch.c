@@ -26,7 +26,7 @@ const struct change *sketch_put(struct sketch *d, int key, const char *value, ui
 
 bool sketch_delete(struct sketch *d, int key)
 {
-    bool existed = sketch_get(d, key) != NULL;
+    bool existed = sketch_get(d, key) != nullptr;
     d->changes[key] = (struct change){.key = key};
     d->changed = present(d->state->rows[key]) ? d->changed | KEY(key) : d->changed & ~KEY(key);
     d->steps[key] = existed ? ++d->step_count : d->steps[key];

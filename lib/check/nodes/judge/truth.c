@@ -35,7 +35,7 @@ const struct lease *snapshot_lease(const struct snapshot *s, uint64_t id)
     for (size_t i = 0; i < s->lease_count; i++)
         if (s->leases[i].id == id)
             return &s->leases[i];
-    return NULL;
+    return nullptr;
 }
 
 bool truth_at(const struct cluster *c, int key, uint64_t version, const struct change **out)
@@ -48,7 +48,7 @@ bool truth_at(const struct cluster *c, int key, uint64_t version, const struct c
             known = true;
         }
     }
-    *out = known ? change_at(*out, version) : NULL;
+    *out = known ? change_at(*out, version) : nullptr;
     return known;
 }
 
@@ -103,7 +103,7 @@ void truth_step(struct node *n, enum aim aim)
 
 struct node *truth_await_step(uint64_t until)
 {
-    return os_await(&stepped, until) ? stepped : NULL;
+    return os_await(&stepped, until) ? stepped : nullptr;
 }
 
 /* ---- reading a node's state ---- */
@@ -155,14 +155,14 @@ static uint32_t read_owned(struct cluster *c, struct state *s)
 {
     const struct state_header *h = state_header(s);
     struct err err;
-    const struct shard_map *map = h->shard_revision > 0 ? state_shards(s, &err) : NULL;
+    const struct shard_map *map = h->shard_revision > 0 ? state_shards(s, &err) : nullptr;
     uint32_t owned = 0;
     c->role = h->mirror_role;
     c->adopting = h->adopting != 0;
     c->move_state = map ? (int)map->move.state : MOVE_IDLE;
     c->moving = c->move_state != MOVE_IDLE;
     c->in_store |= map || h->mirror_role != MIRROR_NONE || c->restored;
-    sharded |= map != NULL;
+    sharded |= map != nullptr;
     EACH_KEY(k, c->in_store && mirror_owns(h->mirror_role) ? ALL_KEYS : 0)
         owned |= !map || shard_owns(map, slice_str(key_name(k))) ? KEY(k) : 0;
     return owned;
@@ -172,7 +172,7 @@ static void read_members(const struct cluster *c, const struct membership *m)
 {
     EACH_NODE(n)
         if (n->cluster == c)
-            n->member = truth_place_of(n, m) != NULL;
+            n->member = truth_place_of(n, m) != nullptr;
 }
 
 static int ignore_row(void *unused UNUSED, const struct row *row UNUSED)
@@ -197,7 +197,7 @@ static void read_or_exit(struct state *s)
     struct row row;
     struct err err = {0};
     bool more;
-    int code = state_scan(s, &all, ignore_row, NULL, &more, &err);
+    int code = state_scan(s, &all, ignore_row, nullptr, &more, &err);
     EACH_KEY(k, ALL_KEYS) {
         code = code ? code : state_get(s, slice_str(key_name(k)), &row, &err);
         code = code == ERR_NOT_FOUND ? 0 : code;
@@ -205,9 +205,10 @@ static void read_or_exit(struct state *s)
             code = state_lock_queue(s, slice_str(key_name(k)), &queue, &err);
     }
     if (code == 0 && state_header(s)->leases > 0)
-        code = state_leases(s, 0, LEASES_MAX, ignore_lease, NULL, &more, &err);
+        code = state_leases(s, 0, LEASES_MAX, ignore_lease, nullptr, &more, &err);
     if (code == 0 && state_header(s)->indexes > 0)
-        code = state_indexes(s, (struct identity){.user = AUTH_MEMBER}, ignore_index, NULL, &err);
+        code =
+            state_indexes(s, (struct identity){.user = AUTH_MEMBER}, ignore_index, nullptr, &err);
     if (code != 0 || (state_header(s)->shard_revision > 0 && !state_shards(s, &err)))
         member_fatal(node_current()->running, &err);
 }
@@ -303,7 +304,7 @@ static void read_leases(struct commit *x, struct state *s, struct snapshot *now)
 {
     struct err err;
     bool more;
-    now->leases = NULL;
+    now->leases = nullptr;
     now->lease_count = 0;
     if (state_header(s)->leases > 0)
         check(state_leases(s, 0, LEASES_MAX, note_lease, now, &more, &err), &err);
@@ -337,7 +338,7 @@ static void record(struct node *n, struct state *s, const struct entry *e, uint6
     uint64_t role = c->role;
     int move_state = c->move_state;
     if (e && e->kind == RAFT_NORMAL)
-        command_decode(slice_of(e->data, e->size), &command, NULL);
+        command_decode(slice_of(e->data, e->size), &command, nullptr);
     *x = (struct commit){.cluster = c,
                          .index = state_applied(s),
                          .version = state_version(s),
@@ -403,7 +404,7 @@ WRAP(struct state *, state_new, const struct state_options *options, const struc
                      " was committed before it began",
                      image->origin.after, n->cluster->source->backup_version);
         os_unbilled_begin();
-        record(n, s, NULL, 0);
+        record(n, s, nullptr, 0);
         os_unbilled_end();
     }
     return s;

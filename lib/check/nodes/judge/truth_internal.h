@@ -22,7 +22,7 @@ struct change {
 
 static inline const struct change *present(const struct change *c)
 {
-    return c && c->value ? c : NULL;
+    return c && c->value ? c : nullptr;
 }
 
 bool rows_equal(const struct change *a, const struct change *b); /* or both absent */
@@ -78,7 +78,7 @@ struct commit {
 
 static inline struct commit *cluster_latest(const struct cluster *c)
 {
-    return c->commit_count > 0 ? c->commits[c->commit_count - 1] : NULL;
+    return c->commit_count > 0 ? c->commits[c->commit_count - 1] : nullptr;
 }
 
 /* Finds what a key was at a version, according to a cluster. Returns false if it cannot know, because it had given

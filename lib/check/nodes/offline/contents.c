@@ -26,7 +26,8 @@ size_t rows_seek(const struct rows *rows, struct slice key)
 const struct row *rows_find(const struct rows *rows, struct slice key)
 {
     size_t at = rows_seek(rows, key);
-    return at < rows->count && slice_compare(rows->list[at].key, key) == 0 ? &rows->list[at] : NULL;
+    return at < rows->count && slice_compare(rows->list[at].key, key) == 0 ? &rows->list[at]
+                                                                           : nullptr;
 }
 
 bool row_same_write(const struct row *a, const struct row *b)
@@ -56,7 +57,7 @@ static bool has_system_row(const struct contents *c, char kind, uint64_t number,
     be64enc(name + 1, number);
     if (tail.len > 0)
         memcpy(name + NAME_BYTES, tail.data, tail.len);
-    return rows_find(&c->system, slice_of(name, NAME_BYTES + tail.len)) != NULL;
+    return rows_find(&c->system, slice_of(name, NAME_BYTES + tail.len)) != nullptr;
 }
 
 /* A move brings leases and their keys in different steps. */

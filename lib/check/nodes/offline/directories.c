@@ -39,7 +39,7 @@ bool directories_pass(const struct node *n)
 {
     const char *path = node_directory(n);
     bool passes = true;
-    return verify(&path, 1, (struct finding_sink){on_damage, &passes}, NULL) == 0 && passes;
+    return verify(&path, 1, (struct finding_sink){on_damage, &passes}, nullptr) == 0 && passes;
 }
 
 static bool must_be_intact(const struct node *n)
@@ -66,7 +66,7 @@ static void verify_cluster(const struct cluster *c)
 void directories_verify(void)
 {
     struct prng p = random_stream("examined", 0);
-    const struct node *chosen = NULL;
+    const struct node *chosen = nullptr;
     unsigned count = 0;
     EACH_CLUSTER(c)
         verify_cluster(c);

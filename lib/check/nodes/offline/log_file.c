@@ -152,7 +152,7 @@ static void read_some(struct log_file *f)
     struct entry **found;
     size_t count = 0;
     uint64_t bytes = 0;
-    int code = log_store_read(f->store, log_range(first, last, bytes_max), &found, &count, NULL);
+    int code = log_store_read(f->store, log_range(first, last, bytes_max), &found, &count, nullptr);
     REQUIRE(code == (first <= f->base  ? ERR_NOT_FOUND
                      : first > f->last ? ERR_AGAIN
                                        : 0),
@@ -224,7 +224,8 @@ static void inspect(struct log_file *f)
     struct log_facts *facts = mem_alloc(sizeof(*facts));
     idle(f);
     MUST(log_store_close(f->store, &offline_err));
-    log_inspect(&(struct inspection){f->dir, "log", {refuse_finding, NULL}}, NULL, NULL, facts);
+    log_inspect(&(struct inspection){f->dir, "log", {refuse_finding, nullptr}}, nullptr, nullptr,
+                facts);
     REQUIRE(facts->has == 2 * LOG_HAS_GENERATION - 1 && facts->whole && facts->base == f->base &&
                 facts->base_term == f->base_term && facts->last == f->last &&
                 facts->hard.term == f->hard.term && facts->hard.vote == f->hard.vote &&

@@ -65,7 +65,7 @@ const char *offline_path(const char *name)
 
 struct data_dir *offline_directory(const char *name)
 {
-    struct data_dir *dir = NULL;
+    struct data_dir *dir = nullptr;
     MUST(data_dir_open(offline_path(name), &dir, &offline_err));
     return dir;
 }
@@ -97,7 +97,7 @@ static const struct commit *commit_of(const struct cluster *c, const struct kv_f
     for (size_t i = c->commit_count; i > 0; i--)
         if (c->commits[i - 1]->index == f->applied && c->commits[i - 1]->term == f->applied_term)
             return c->commits[i - 1];
-    return NULL;
+    return nullptr;
 }
 
 const char *offline_difference(const struct contents *c, const struct commit *x)
@@ -118,7 +118,7 @@ const char *offline_difference(const struct contents *c, const struct commit *x)
         if (!same)
             return text("another row of %s", key_name(k));
     }
-    return NULL;
+    return nullptr;
 }
 
 static void compare_with_truth(const struct contents *c, const struct commit *x)
@@ -188,14 +188,14 @@ static void on_output(void *owner, int fd, const char *line)
 static void run_process(void (*run)(void), bool loses_power)
 {
     static struct os_program program = {.main = offline_main};
-    static const char *const arguments[] = {"offline", NULL};
+    static const char *const arguments[] = {"offline", nullptr};
     if (!task)
         os_program_init(&program);
     task = run;
     struct os_process *p = os_spawn(&(struct os_command){.host = host,
                                                          .program = &program,
                                                          .arguments = arguments,
-                                                         .owner = loses_power ? host : NULL,
+                                                         .owner = loses_power ? host : nullptr,
                                                          .output = on_output});
     if (os_wait(p, os_now() + 3600 * OS_S) != EXIT_DONE)
         violated(PROMISE_CRASH, ALL_KEYS, "the checks of the files do not end in order");

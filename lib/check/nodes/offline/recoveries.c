@@ -124,7 +124,7 @@ static void refuse_damage(struct prng *p, struct buf *file, const struct content
     else
         spoil_page(p, file, at);
     offline_write(DAMAGED, file);
-    REQUIRE(backup_prove(DAMAGED, &f, NULL) == ERR_CORRUPT || f.sqlite_copy,
+    REQUIRE(backup_prove(DAMAGED, &f, nullptr) == ERR_CORRUPT || f.sqlite_copy,
             "a damaged backup is accepted");
     REQUIRE(at == 0 || contents_inspect(DAMAGED)->flaw, "raftkv-check data accepts a damaged page");
 }
@@ -140,7 +140,7 @@ static void refuse_damaged_free_page(struct buf *file)
     *byte ^= 1;
     offline_write(DAMAGED, file);
     *byte ^= 1;
-    REQUIRE(backup_prove(DAMAGED, &(struct backup_facts){0}, NULL) == ERR_CORRUPT,
+    REQUIRE(backup_prove(DAMAGED, &(struct backup_facts){0}, nullptr) == ERR_CORRUPT,
             "a backup with a damaged free page is accepted");
     reach(free_page);
 }
@@ -153,7 +153,7 @@ static void read_damaged(struct data_dir *dir, const struct contents *c)
     struct state_base base;
     struct row row;
     size_t count = 0;
-    if (kv_reader_open(dir, 1, &reader, NULL) != 0)
+    if (kv_reader_open(dir, 1, &reader, nullptr) != 0)
         return;
     kv_reader_base(reader, &base);
     int code = base.seek(base.self, slice_str(""), false, true, &offline_err);
@@ -173,7 +173,7 @@ static void outlive_damage(struct prng *p, struct buf *file, const struct conten
     raft_index index;
     flip_bit(p, file);
     offline_write(MEMBER_FILE, file);
-    int code = kv_writer_open(dir, 1, NULL, &w, &offline_err);
+    int code = kv_writer_open(dir, 1, nullptr, &w, &offline_err);
     if (code == 0) {
         read_damaged(dir, c);
         kv_writer_watch_damage(w);
@@ -220,7 +220,7 @@ static void repair_checksums(struct prng *p, struct buf *file, const struct cont
     REQUIRE(alters || (repaired == wrong && after.len == before.len &&
                        memcmp(after.data, before.data, after.len) == 0),
             "the repair of checksums does not give back the file");
-    const struct contents *now = alters ? contents_inspect(MEMBER_FILE) : NULL;
+    const struct contents *now = alters ? contents_inspect(MEMBER_FILE) : nullptr;
     if (now && !now->flaw)
         contents_require_equal(c, now, "a file that has got new checksums");
 }
@@ -283,7 +283,7 @@ static void restore(struct prng *p, struct buf *file, const struct contents *c)
     if (code == ERR_USAGE && !mirror_owns(k->header.mirror_role))
         return; /* its partner may have been promoted */
     offline_require_success(code, "restore_state");
-    REQUIRE(restore_state(DAMAGED, to, &again, NULL) == ERR_USAGE, "a restore replaces data");
+    REQUIRE(restore_state(DAMAGED, to, &again, nullptr) == ERR_USAGE, "a restore replaces data");
     const struct contents *now = contents_read(text("%s/kv.%" PRIu64 ".db", to, r.generation));
     const struct kv_facts *f = &now->facts;
     rows_require_equal(&c->keys, &now->keys, "a restored state");
@@ -414,7 +414,7 @@ static void salvage(struct prng *p, struct buf *file, const struct contents *c)
 {
     struct drops *drops = mem_zalloc(sizeof(*drops));
     const struct salvage_sink sink = {
-        note_drop, drops, {offline_directory("member"), "member", {tell_finding, NULL}}};
+        note_drop, drops, {offline_directory("member"), "member", {tell_finding, nullptr}}};
     const struct salvaged_log log = {0};
     struct salvage_rebuild plan = {.from = 1, .to = 2, .log = &log};
     unsigned pages = (unsigned)ONE_OF(p, 0, 1, 1, 1, 4, 12);
@@ -490,7 +490,7 @@ void recoveries_try_directory(struct prng *p, const char *directory, const struc
     const struct finding_sink sink = {tell_finding, &flawed};
     struct data_dir *copy;
     struct salvaged saved;
-    REQUIRE(restore_refuse_data(directory, NULL) == ERR_USAGE, "a restore would replace %s",
+    REQUIRE(restore_refuse_data(directory, nullptr) == ERR_USAGE, "a restore would replace %s",
             directory);
     MUST(data_dir_copy(directory, copied, &copy, &offline_err));
     const char *path = draw_file(p, copy);
@@ -506,8 +506,8 @@ void recoveries_try_directory(struct prng *p, const char *directory, const struc
         MUST(verify_data(&copied, 1, SCRATCH, &sink, &offline_err));
     }
     int code = verify_salvage(copied, SCRATCH, &(struct salvage_options){.wanted = true},
-                              &(struct finding_sink){tell_finding, NULL}, &saved, &offline_err);
-    if (flawed && (code == ERR_CORRUPT ? strstr(offline_err.text, "nothing of its state") != NULL
+                              &(struct finding_sink){tell_finding, nullptr}, &saved, &offline_err);
+    if (flawed && (code == ERR_CORRUPT ? strstr(offline_err.text, "nothing of its state") != nullptr
                                        : code == 0 && saved.incomplete))
         return;
     offline_require_success(code, "verify_salvage");

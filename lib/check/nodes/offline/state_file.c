@@ -133,7 +133,7 @@ static void end_backup(struct state_file *f)
                 info.crc == crc32c(0, bytes.data, bytes.len),
             "a backup is described wrongly as a snapshot");
     backup_source_close(f->backup);
-    f->backup = NULL;
+    f->backup = nullptr;
     offline_write(SCRATCH "/backup.db", &bytes);
     buf_release(&bytes);
     MUST(backup_prove(SCRATCH "/backup.db", &facts, &offline_err));
@@ -157,25 +157,25 @@ static void toggle_backup(struct state_file *f)
 static int send_snapshot(struct state_file *f, struct data_dir *to,
                          const struct snapshot_info *info, bool spoils)
 {
-    struct snapshot_receiver *r = NULL;
+    struct snapshot_receiver *r = nullptr;
     struct snapshot_info received;
     uint8_t piece[PIECE_BYTES];
-    MUST(snapshot_receive_open(to, info, NULL, &r, &offline_err));
+    MUST(snapshot_receive_open(to, info, nullptr, &r, &offline_err));
     for (uint64_t at; (at = snapshot_receive_offset(r)) < info->bytes;) {
         size_t len = sizeof(piece);
         MUST(snapshot_read(f->dir, info->index, at, piece, &len, &offline_err));
         piece[len / 2] ^= spoils && at == 0;
-        REQUIRE(snapshot_receive_chunk(r, at + 1, piece, 1, NULL) == ERR_BAD_REQUEST &&
-                    snapshot_receive_finish(r, 2, NULL, &received, NULL) == ERR_BAD_REQUEST,
+        REQUIRE(snapshot_receive_chunk(r, at + 1, piece, 1, nullptr) == ERR_BAD_REQUEST &&
+                    snapshot_receive_finish(r, 2, nullptr, &received, nullptr) == ERR_BAD_REQUEST,
                 "the receiver of a snapshot accepts a gap");
         MUST(snapshot_receive_chunk(r, at, piece, len, &offline_err));
         if (!one_in(f->p, 3))
             continue;
         snapshot_receive_close(r, true);
-        MUST(snapshot_receive_open(to, info, NULL, &r, &offline_err));
+        MUST(snapshot_receive_open(to, info, nullptr, &r, &offline_err));
         REQUIRE(snapshot_receive_offset(r) == at + len, "a snapshot does not resume where it was");
     }
-    int code = snapshot_receive_finish(r, 2, NULL, &received, &offline_err);
+    int code = snapshot_receive_finish(r, 2, nullptr, &received, &offline_err);
     snapshot_receive_close(r, false);
     return code;
 }
@@ -279,7 +279,7 @@ static void shrink(struct state_file *f)
     struct kv_shrink_stats stats;
     kv_writer_room(f->writer, has_room ? AMPLE_BYTES : 0);
     const uint64_t request = kv_writer_shrink(f->writer);
-    REQUIRE(kv_writer_shrunk(f->writer, request, NULL) == ERR_AGAIN, "kv.db has shrunk at once");
+    REQUIRE(kv_writer_shrunk(f->writer, request, nullptr) == ERR_AGAIN, "kv.db has shrunk at once");
     settle(f, has_room);
     int code = kv_writer_shrunk(f->writer, request, &offline_err);
     offline_require_success(code == ERR_DISK_FULL && !has_room ? 0 : code, "kv_writer_shrunk");

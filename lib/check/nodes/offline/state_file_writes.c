@@ -22,7 +22,7 @@ static const struct row *row_at(const struct model_key *key, kv_version version)
     const struct model_change *c = key->latest;
     while (c && c->row.version > version)
         c = c->former;
-    return c && !c->deleted ? &c->row : NULL;
+    return c && !c->deleted ? &c->row : nullptr;
 }
 
 /* A row from format 2 counts as created by its last write. `value` is NULL for a delete. */
@@ -53,7 +53,7 @@ static void note_change(struct state_file *f, struct model_key *key, const struc
 
 static const struct row *former_of(const struct model_change *c)
 {
-    return c->former && !c->former->deleted ? &c->former->row : NULL;
+    return c->former && !c->former->deleted ? &c->former->row : nullptr;
 }
 
 static bool is_right(const struct state_file *f, const struct row *row, const struct row *due)
@@ -65,7 +65,7 @@ uint64_t model_keys_at(const struct state_file *f, kv_version version)
 {
     uint64_t count = 0;
     for (size_t i = 0; i < f->key_count; i++)
-        count += row_at(&f->keys[i], version) != NULL;
+        count += row_at(&f->keys[i], version) != nullptr;
     return count;
 }
 
@@ -111,7 +111,7 @@ void model_compare(const struct state_file *f, const struct contents *c)
         floor_bytes = due->row.version <= h->floor ? all_bytes : floor_bytes;
         if (due->row.version <= h->floor)
             continue;
-        const struct event *e = at < c->event_count ? &c->events[at++] : NULL;
+        const struct event *e = at < c->event_count ? &c->events[at++] : nullptr;
         REQUIRE(
             e && e->deleted == due->deleted && row_same(&e->row, &due->row) &&
                 (former_of(due) ? row_same(&e->former, former_of(due)) : e->former.version == 0),
@@ -206,7 +206,7 @@ void model_write_batch(struct state_file *f)
     for (; i < end && i < f->key_count && writes.len < BATCH_BYTES; i++) {
         if (c.write_count > 0 && !one_in(p, odds))
             continue;
-        struct command_write w = {COMMAND_DELETE, f->keys[i].name, {NULL, 0}};
+        struct command_write w = {COMMAND_DELETE, f->keys[i].name, {nullptr, 0}};
         if (prng_below(p, 10) >= deletes)
             w = (struct command_write){COMMAND_PUT, w.key, draw_value(f, &f->keys[i])};
         command_write_append(&writes, &w);
@@ -216,7 +216,7 @@ void model_write_batch(struct state_file *f)
     c.writes = slice_of(writes.data, writes.len);
     run_command(f, &c);
     for (i = 0; i < c.write_count; i++)
-        note_change(f, chosen[i], values[i].data ? &values[i] : NULL, 0);
+        note_change(f, chosen[i], values[i].data ? &values[i] : nullptr, 0);
     buf_release(&writes);
 }
 
@@ -284,7 +284,7 @@ void model_clear_range(struct state_file *f)
                                               .end = f->keys[end].name}),
                false);
     for (size_t i = first; i < end; i++)
-        note_change(f, &f->keys[i], NULL, 0);
+        note_change(f, &f->keys[i], nullptr, 0);
 }
 
 void model_delete(struct state_file *f)
@@ -295,7 +295,7 @@ void model_delete(struct state_file *f)
     run_delete(
         f, transaction(&(struct txn_step){.part = TXN_THEN, .kind = TXN_DELETE, .key = key->name}),
         true);
-    note_change(f, key, NULL, 0);
+    note_change(f, key, nullptr, 0);
 }
 
 void model_revoke(struct state_file *f)
@@ -308,7 +308,7 @@ void model_revoke(struct state_file *f)
                    transaction(&(struct txn_step){
                        .part = TXN_THEN, .kind = TXN_REVOKE, .lease = row->lease}),
                    true);
-        note_change(f, &f->keys[i], NULL, 0);
+        note_change(f, &f->keys[i], nullptr, 0);
         return;
     }
 }
@@ -372,7 +372,7 @@ struct reading {
 
 static const struct row *next_row(struct reading *r)
 {
-    const struct row *row = NULL;
+    const struct row *row = nullptr;
     while (!row && r->low < r->high)
         row = row_at(&r->f->keys[r->reverse ? --r->high : r->low++], r->version);
     return row;

@@ -78,8 +78,8 @@ static void require_finding(const struct contents *c, const struct state_header 
                             const struct row *missing, const struct row *cut, const char *what)
 {
     struct table keys = {c, &c->keys, missing, cut, 0}, others = {c, &c->system, missing, cut, 0};
-    const struct state_base system = {&others, view, get, seek, next, NULL, NULL, NULL};
-    const struct state_base base = {&keys, view, get, seek, next, NULL, &system, NULL};
+    const struct state_base system = {&others, view, get, seek, next, nullptr, nullptr, nullptr};
+    const struct state_base base = {&keys, view, get, seek, next, nullptr, &system, nullptr};
     unsigned faults = 0;
     MUST(mirror_verify(&base, h, count_fault, &faults, &offline_err));
     MUST(shard_verify(&base, h, count_fault, &faults, &offline_err));
@@ -102,14 +102,14 @@ static void try_row(const struct contents *c, const struct row *row)
     const struct state_header *h = &c->facts.header;
     char kind = kind_of_row(row);
     if (kind != 'v')
-        require_finding(c, h, row, NULL, text("a missing system row of kind '%c'", kind));
+        require_finding(c, h, row, nullptr, text("a missing system row of kind '%c'", kind));
     if (kind != 'i' && kind != 'm' && row->value.len > 0) /* those two end with any key */
-        require_finding(c, h, NULL, row, text("a cut system row of kind '%c'", kind));
+        require_finding(c, h, nullptr, row, text("a cut system row of kind '%c'", kind));
     if (kind == 'x' && row->key.data[INDEX_HEAD_BYTES - 1] == 'k')
         require_finding(c, h,
                         rows_find(&c->keys, slice_of(row->key.data + INDEX_HEAD_BYTES,
                                                      row->key.len - INDEX_HEAD_BYTES)),
-                        NULL, "the rows of an index for a missing key");
+                        nullptr, "the rows of an index for a missing key");
 }
 
 static void try_header(const struct contents *c)
@@ -120,13 +120,13 @@ static void try_header(const struct contents *c)
                                  &h.indexes_dropping,
                                  &h.journal_rows,
                                  &h.shard_revision,
-                                 h.journal_rows > 0 ? &h.journal_first_version : NULL,
-                                 h.shard_revision > 0 && !h.detached ? &h.is_move_source : NULL};
+                                 h.journal_rows > 0 ? &h.journal_first_version : nullptr,
+                                 h.shard_revision > 0 && !h.detached ? &h.is_move_source : nullptr};
     for (size_t i = 0; i < COUNT(numbers); i++) {
         if (!numbers[i])
             continue;
         ++*numbers[i];
-        require_finding(c, &h, NULL, NULL, "a wrong number in the header");
+        require_finding(c, &h, nullptr, nullptr, "a wrong number in the header");
         --*numbers[i];
     }
 }

@@ -47,9 +47,9 @@ static void on_output(void *owner, int fd, const char *line)
 
 struct os_process *start_program(struct os_command command, const char *command_line)
 {
-    const char *words[WORDS_MAX] = {NULL};
+    const char *words[WORDS_MAX] = {nullptr};
     char *rest = mem_strdup(command_line);
-    for (size_t i = 0; (words[i] = strtok_r(NULL, " ", &rest)) != NULL; i++)
+    for (size_t i = 0; (words[i] = strtok_r(nullptr, " ", &rest)) != nullptr; i++)
         ASSERT(i + 1 < WORDS_MAX);
     command.arguments = words;
     return os_spawn(&command);

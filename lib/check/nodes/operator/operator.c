@@ -24,7 +24,7 @@ void operator_register(void)
 
 struct cluster *cluster_among(struct prng *p, bool in_store)
 {
-    struct cluster *chosen = NULL;
+    struct cluster *chosen = nullptr;
     unsigned count = 0;
     EACH_CLUSTER(c)
         if (!c->stopped && c->commit_count > 0 && (c->in_store || !in_store) && one_in(p, ++count))
@@ -34,7 +34,7 @@ struct cluster *cluster_among(struct prng *p, bool in_store)
 
 const char *store_urls(void)
 {
-    return cluster_urls(NULL);
+    return cluster_urls(nullptr);
 }
 
 bool room_for(unsigned clusters, unsigned nodes)
@@ -58,7 +58,7 @@ void operator_set_up(void)
 
 static const struct act *draw_act(struct prng *p)
 {
-    const struct act *chosen = NULL;
+    const struct act *chosen = nullptr;
     unsigned sum = 0;
     enum layout layout = world.plan.etcd ? LAYOUT_ETCD : world.plan.layout;
     EACH_ACT(a, list) {

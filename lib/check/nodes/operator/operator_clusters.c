@@ -17,7 +17,7 @@ static struct cluster *with_role(uint64_t role, bool in_store)
         if (!c->stopped && c->commit_count > 0 && c->role == role && c->in_store == in_store &&
             !c->superseded)
             return c;
-    return NULL;
+    return nullptr;
 }
 
 /* A recovery takes its versions from a clock, and the clocks of the hosts differ; see raftkv-operations(7). */
@@ -112,7 +112,7 @@ static bool move(struct prng *p)
         if (one_in(p, 3))
             scripted_client_waits(p, one_in(p, 4) ? owned_by(source) : owned_by(target));
         struct scripted_client *scripted =
-            start > 0 && one_in(p, 3) ? scripted_client_begins_session(p, start) : NULL;
+            start > 0 && one_in(p, 3) ? scripted_client_begins_session(p, start) : nullptr;
         ctl(cluster_urls(source), "shard move --start=%s %s%s --to %s --force --wait %s",
             border(start), bounded ? "--end=" : "", bounded ? border(end) : "",
             cluster_urls(target), one_in(p, 4) ? "0s" : "10s");
@@ -128,7 +128,7 @@ static bool move(struct prng *p)
 /* Any of the commands may fail, and the last one must then refuse. A new cluster lets the store be split again. */
 static bool merge_all(struct prng *p)
 {
-    const struct cluster *last = truth_sharded() ? cluster_among(p, true) : NULL;
+    const struct cluster *last = truth_sharded() ? cluster_among(p, true) : nullptr;
     if (!last || last->moving)
         return false;
     for (int start = 0; start < KEYS; start += BORDER_KEYS)
@@ -161,8 +161,8 @@ static bool back_up(struct prng *p)
     uint64_t version = cluster_latest(c)->version;
     if (ctl(cluster_urls(c), "backup %s backup-%u", truth_sharded() ? "--shard" : "", ++backups) !=
         EXIT_DONE)
-        c = NULL;
-    backed_up = c && !c->moving && owned_by(c) == owned ? c : NULL;
+        c = nullptr;
+    backed_up = c && !c->moving && owned_by(c) == owned ? c : nullptr;
     if (backed_up) {
         backed_up->backup_owned = owned;
         backed_up->backup_sharded = sharded;
@@ -206,7 +206,7 @@ static bool restore(struct prng *p)
         violated(PROMISE_CRASH, ALL_KEYS, "a backup cannot be restored: %s", ctl_error());
     node_start(first);
     for (uint64_t more = world.plan.members > 1 ? between(p, 0, 2) : 0; more > 0; more--)
-        node_new(c, text("--join=%s", first->url), NULL, NULL);
+        node_new(c, text("--join=%s", first->url), nullptr, nullptr);
     for (uint64_t began = os_now(); truth_sharded();
          operator_waits(began, "a restored shard cannot be adopted")) {
         remedies_apply();
@@ -250,6 +250,6 @@ const struct act cluster_acts[] = {
     {"a range is moved", 12, LAYOUT_SHARDS, move},
     {"all shards are merged", 3, LAYOUT_SHARDS, merge_all},
     {"a backup is made", 1, LAYOUT_ANY, back_up},
-    {.name = NULL},
+    {.name = nullptr},
 };
 const struct act *const restore_act = &cluster_acts[0];

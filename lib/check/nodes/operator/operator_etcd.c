@@ -16,7 +16,7 @@ static const char *complaint = ""; /* the last error */
 /* Returns the response, or NULL if the call has failed. */
 static const json_t *post(struct prng *p, const char *path, const char *body)
 {
-    const struct node *n = node_among(p, NULL);
+    const struct node *n = node_among(p, nullptr);
     const json_t *reply = gateway_post(&stream, n, path, body);
     bool succeeded = reply && stream.status / 100 == 2;
     stream_close(&stream);
@@ -25,7 +25,7 @@ static const json_t *post(struct prng *p, const char *path, const char *body)
                      : reply   ? json_shown(reply)
                                : "no response");
     tell("operator", "%s", complaint);
-    return succeeded ? reply : NULL;
+    return succeeded ? reply : nullptr;
 }
 
 /* A damaged member may be what keeps a change from succeeding. */
@@ -104,7 +104,7 @@ static struct node *add_node(struct prng *p, bool learner)
 {
     remove_lost_members(p);
     if (members()->configuration.count >= MEMBERS_MAX || !room_for(0, 1))
-        return NULL;
+        return nullptr;
     struct node *n = node_prepare(&world.clusters[0]);
     add_to_list(p, n, learner);
     node_start(n);
@@ -113,7 +113,7 @@ static struct node *add_node(struct prng *p, bool learner)
 
 static bool add(struct prng *p)
 {
-    return add_node(p, false) != NULL;
+    return add_node(p, false) != nullptr;
 }
 
 /* The first attempts mostly come before the learner has caught up. */
@@ -125,18 +125,18 @@ static bool add_learner(struct prng *p)
             break;
         pause_since(began);
     }
-    return n != NULL;
+    return n != nullptr;
 }
 
 /* Returns a member that the cluster can spare, or NULL. */
 static struct node *draw_leaver(struct prng *p)
 {
     remove_lost_members(p);
-    struct node *n = node_among(p, NULL);
+    struct node *n = node_among(p, nullptr);
     EACH_NODE(other)
         if (other != n && votes(other) && n->member && !cluster_is_damaged(n->cluster))
             return n;
-    return NULL;
+    return nullptr;
 }
 
 /* A node that learns of its removal exits, and is refused when it starts again. */
@@ -183,7 +183,7 @@ static bool empty_member(struct prng *p)
 
 static bool update_member(struct prng *p)
 {
-    const struct node *n = node_among(p, NULL);
+    const struct node *n = node_among(p, nullptr);
     return n->member && post(p, "/v3/cluster/member/update", naming(n));
 }
 
@@ -192,13 +192,13 @@ static bool update_member(struct prng *p)
 static bool disarm(struct prng *p)
 {
     return post(p, "/v3/maintenance/alarm", "{\"action\":\"DEACTIVATE\",\"alarm\":\"NOSPACE\"}") !=
-           NULL;
+           nullptr;
 }
 
 static bool back_up(struct prng *p)
 {
     static unsigned backups;
-    ctl(node_among(p, NULL)->url, "backup backup-%u", ++backups);
+    ctl(node_among(p, nullptr)->url, "backup backup-%u", ++backups);
     return true;
 }
 
@@ -210,7 +210,7 @@ const struct act etcd_acts[] = {
     {"a member of etcd is updated", 1, LAYOUT_ETCD, update_member},
     {"the alarm of etcd is disarmed", 1, LAYOUT_ETCD, disarm},
     {"a member of etcd is backed up", 1, LAYOUT_ETCD, back_up},
-    {.name = NULL},
+    {.name = nullptr},
 };
 
 /* ---- the end ---- */
@@ -248,7 +248,7 @@ void etcd_members_prove_progress(struct prng *p)
 /* The leader is forced, because it has all entries. One former voter returns, which has no majority, and must exit. */
 static void force_new_cluster(struct node *leader)
 {
-    struct node *former = NULL;
+    struct node *former = nullptr;
     tell("operator", "forces a new cluster of %s", leader->host->name);
     EACH_NODE(n) {
         if (n == leader)
@@ -278,7 +278,7 @@ static void force_new_cluster(struct node *leader)
 void etcd_members_force(void)
 {
     struct prng p = random_stream("force", 0);
-    struct node *leader = NULL;
+    struct node *leader = nullptr;
     EACH_NODE(n)
         leader = n->led_until == OS_NEVER && votes(n) ? n : leader;
     if (leader && one_in(&p, 3))

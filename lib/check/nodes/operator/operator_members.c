@@ -15,14 +15,14 @@ static unsigned member_count(const struct cluster *c)
 static struct cluster *growing(struct prng *p)
 {
     struct cluster *c = cluster_among(p, false);
-    return c && member_count(c) < MEMBERS_MAX && room_for(0, 1) ? c : NULL;
+    return c && member_count(c) < MEMBERS_MAX && room_for(0, 1) ? c : nullptr;
 }
 
 static bool join(struct prng *p)
 {
     struct cluster *c = growing(p);
-    return c &&
-           node_new(c, text("--join=%s", cluster_urls(c)), one_in(p, 3) ? "--learner" : NULL, NULL);
+    return c && node_new(c, text("--join=%s", cluster_urls(c)),
+                         one_in(p, 3) ? "--learner" : nullptr, nullptr);
 }
 
 static bool add(struct prng *p)
@@ -31,7 +31,7 @@ static bool add(struct prng *p)
     if (!c)
         return false;
     const char *urls = cluster_urls(c);
-    const struct node *n = node_new(c, "--standby", NULL, NULL);
+    const struct node *n = node_new(c, "--standby", nullptr, nullptr);
     bool learner = one_in(p, 2);
     ctl(urls, "member add %s %s --wait 5s%s", n->host->name, n->url, learner ? " --learner" : "");
     if (learner && one_in(p, 2))
@@ -50,7 +50,7 @@ static void await_departure(const struct node *n)
 static bool remove_member(struct prng *p)
 {
     struct cluster *c = cluster_among(p, false);
-    struct node *n = c ? node_among(p, c) : NULL;
+    struct node *n = c ? node_among(p, c) : nullptr;
     if (!n || member_count(c) < 2 || !n->member || cluster_is_damaged(c))
         return false;
     damage_expect_departures(c, 1);
@@ -75,11 +75,11 @@ static bool awaits_first_contact(const struct cluster *c)
 static bool replace(struct prng *p)
 {
     struct cluster *c = cluster_among(p, false);
-    struct node *old = c ? node_among(p, c) : NULL;
+    struct node *old = c ? node_among(p, c) : nullptr;
     if (!old || !old->member || !room_for(0, 1) || awaits_first_contact(c) || cluster_is_damaged(c))
         return false;
     const char *urls = cluster_urls(c);
-    const struct node *n = node_new(c, "--standby", NULL, NULL);
+    const struct node *n = node_new(c, "--standby", nullptr, nullptr);
     if (ctl(urls, "member replace %s %s %s --wait 5s", old->host->name, n->host->name, n->url) !=
         EXIT_DONE)
         return true;
@@ -95,7 +95,7 @@ static bool transfer(struct prng *p)
     if (c)
         ctl(cluster_urls(c), "leader transfer %s",
             one_in(p, 2) ? node_among(p, c)->host->name : "");
-    return c != NULL;
+    return c != nullptr;
 }
 
 static bool prefer(struct prng *p)
@@ -103,25 +103,25 @@ static bool prefer(struct prng *p)
     const struct cluster *c = cluster_among(p, false);
     if (c)
         ctl(cluster_urls(c), "leader prefer z%u", (unsigned)prng_below(p, 3));
-    return c != NULL;
+    return c != nullptr;
 }
 
 static bool upgrade(struct prng *p)
 {
     const struct cluster *c =
-        world.plan.format < STATE_FORMAT_LATEST ? cluster_among(p, true) : NULL;
+        world.plan.format < STATE_FORMAT_LATEST ? cluster_among(p, true) : nullptr;
     if (c)
         ctl(cluster_urls(c), "upgrade");
-    return c != NULL;
+    return c != nullptr;
 }
 
 void members_prove_progress(struct prng *p)
 {
-    struct cluster *c = one_in(p, 6) ? growing(p) : NULL;
+    struct cluster *c = one_in(p, 6) ? growing(p) : nullptr;
     if (!c)
         return;
     const char *urls = cluster_urls(c);
-    const struct node *n = node_new(c, "--standby", NULL, NULL);
+    const struct node *n = node_new(c, "--standby", nullptr, nullptr);
     for (uint64_t began = os_now(); !n->member; operator_waits(began, "a member cannot be added"))
         ctl(urls, "member add %s %s --wait 5s", n->host->name, n->url);
 }
@@ -134,5 +134,5 @@ const struct act member_acts[] = {
     {"leadership is transferred", 3, LAYOUT_ANY, transfer},
     {"a zone is preferred", 1, LAYOUT_ANY, prefer},
     {"the format is upgraded", 3, LAYOUT_ANY, upgrade},
-    {.name = NULL},
+    {.name = nullptr},
 };

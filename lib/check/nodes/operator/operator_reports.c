@@ -18,7 +18,7 @@ static bool look(struct prng *p)
         if (ctl(cluster_urls(c), "--timeout 1s %s", command) == EXIT_USAGE)
             violated(PROMISE_PROTOCOL, ALL_KEYS, "'%s' is refused: %s", command, ctl_error());
     }
-    return c != NULL;
+    return c != nullptr;
 }
 
 /* ---- shards ---- */
@@ -41,7 +41,7 @@ void retire_cluster(struct cluster *c, const char *options)
 
 static bool retire(struct prng *p)
 {
-    struct cluster *c = truth_sharded() ? cluster_among(p, true) : NULL;
+    struct cluster *c = truth_sharded() ? cluster_among(p, true) : nullptr;
     if (!c || c->moving || (cluster_latest(c)->after->owned && !one_in(p, 4)))
         return false;
     EACH_CLUSTER(source)
@@ -67,8 +67,8 @@ static const char *draw_fault(struct prng *p, const struct node *n)
 /* A request that has timed out may still add its fault, so the faults are cleared until a later list is empty. */
 static bool inject(struct prng *p)
 {
-    const struct cluster *c = world.plan.injects ? cluster_among(p, true) : NULL;
-    struct node *n = c ? node_among(p, c) : NULL;
+    const struct cluster *c = world.plan.injects ? cluster_among(p, true) : nullptr;
+    struct node *n = c ? node_among(p, c) : nullptr;
     if (!n || !node_runs(n))
         return false;
     const char *fault = draw_fault(p, n);
@@ -76,7 +76,7 @@ static bool inject(struct prng *p)
     bool added = ctl(n->url, "fault add %s", fault) == EXIT_DONE;
     if (strstr(ctl_error(), "not serving yet")) /* it may never learn that it was a member */
         return true;
-    unsigned long id = strtoul(ctl_output() + strcspn(ctl_output(), "0123456789"), NULL, 10);
+    unsigned long id = strtoul(ctl_output() + strcspn(ctl_output(), "0123456789"), nullptr, 10);
     os_sleep(between(p, 1, ONE_OF(p, 300, 3000)) * OS_MS);
     if (added && one_in(p, 2) && ctl(n->url, "fault clear %lu", id) == EXIT_DONE)
         return true;
@@ -108,7 +108,7 @@ static bool only_advises(void)
 {
     bool advises = false;
     char *rest = mem_strdup(ctl_output());
-    for (const char *line; (line = strtok_r(NULL, "\n", &rest)) != NULL;) {
+    for (const char *line; (line = strtok_r(nullptr, "\n", &rest)) != nullptr;) {
         if (line[0] == ' ' || strncmp(line, "note: ", strlen("note: ")) == 0)
             continue;
         if (!is_advice(line))
@@ -135,5 +135,5 @@ const struct act report_acts[] = {
     {"the store is examined", 2, LAYOUT_ANY, look},
     {"a shard is retired", 2, LAYOUT_SHARDS, retire},
     {"a fault is injected", 3, LAYOUT_ANY, inject},
-    {.name = NULL},
+    {.name = nullptr},
 };

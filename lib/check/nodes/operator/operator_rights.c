@@ -23,22 +23,22 @@ static const struct form {
     const char *name, *command;
     const char *etcd_method, *etcd_user, *etcd_role; /* the last two are the names of fields */
 } forms[ACTIONS] = {
-    [USER_ADD] = {HAS_USER, 1, "USER_ADD", "user add", "UserAdd", "name", NULL},
+    [USER_ADD] = {HAS_USER, 1, "USER_ADD", "user add", "UserAdd", "name", nullptr},
     [USER_PASSWORD] = {HAS_USER, 3, "USER_PASSWORD", "user password", "UserChangePassword", "name",
-                       NULL},
-    [USER_REMOVE] = {HAS_USER, 1, "USER_REMOVE", "user remove", "UserDelete", "name", NULL},
+                       nullptr},
+    [USER_REMOVE] = {HAS_USER, 1, "USER_REMOVE", "user remove", "UserDelete", "name", nullptr},
     [USER_GRANT] = {HAS_USER | HAS_ROLE, 2, "USER_GRANT", "user grant", "UserGrantRole", "user",
                     "role"},
     [USER_REVOKE] = {HAS_USER | HAS_ROLE, 6, "USER_REVOKE", "user revoke", "UserRevokeRole", "name",
                      "role"},
-    [ROLE_ADD] = {HAS_ROLE, 1, "ROLE_ADD", "role add", "RoleAdd", NULL, "name"},
-    [ROLE_REMOVE] = {HAS_ROLE, 1, "ROLE_REMOVE", "role remove", "RoleDelete", NULL, "role"},
+    [ROLE_ADD] = {HAS_ROLE, 1, "ROLE_ADD", "role add", "RoleAdd", nullptr, "name"},
+    [ROLE_REMOVE] = {HAS_ROLE, 1, "ROLE_REMOVE", "role remove", "RoleDelete", nullptr, "role"},
     [ROLE_GRANT] = {HAS_ROLE | HAS_RIGHT, 3, "ROLE_GRANT", "role grant", "RoleGrantPermission",
-                    NULL, "name"},
+                    nullptr, "name"},
     [ROLE_REVOKE] = {HAS_ROLE | HAS_RIGHT, 24, "ROLE_REVOKE", "role revoke", "RoleRevokePermission",
-                     NULL, "role"},
-    [TOKEN_CREATE] = {HAS_USER, 1, "TOKEN_CREATE", "token create", NULL, NULL, NULL},
-    [TOKEN_REVOKE] = {0, 4, "TOKEN_REVOKE", "token revoke", NULL, NULL, NULL},
+                     nullptr, "role"},
+    [TOKEN_CREATE] = {HAS_USER, 1, "TOKEN_CREATE", "token create", nullptr, nullptr, nullptr},
+    [TOKEN_REVOKE] = {0, 4, "TOKEN_REVOKE", "token revoke", nullptr, nullptr, nullptr},
 };
 
 void write_secret(const char *path, const char *secret)
@@ -59,7 +59,7 @@ static struct answer by_ctl(const struct edit *e)
 {
     const struct form *form = &forms[e->action];
     const struct scope *s = &scopes[e->scope];
-    const struct credential *c = e->credential >= 0 ? &credentials[e->credential] : NULL;
+    const struct credential *c = e->credential >= 0 ? &credentials[e->credential] : nullptr;
     const char *access = e->access == READ ? "read" : e->access == WRITE ? "write" : "readwrite";
     const char *keys = s->form == SCOPE_KEY      ? text("--key %s", s->low)
                        : s->form == SCOPE_PREFIX ? *s->low ? s->low : "--all"
@@ -98,7 +98,7 @@ static struct answer answer_of(const struct call *call)
 static struct answer by_grpc(struct prng *p, const struct edit *e)
 {
     const struct form *form = &forms[e->action];
-    const struct credential *c = e->credential >= 0 ? &credentials[e->credential] : NULL;
+    const struct credential *c = e->credential >= 0 ? &credentials[e->credential] : nullptr;
     json_t *q = json_pack("{s:s}", "action", form->name);
     if (form->parts & HAS_USER)
         set_string(q, "user", user_name(e->user));
@@ -118,7 +118,7 @@ static struct answer by_owner(struct prng *p, const struct edit *e, const struct
 {
     bool http = one_in(p, 2) || world.plan.etcd;
     json_t *q = json_pack("{s:I,s:s*}", "token_id", (json_int_t)credentials[e->credential].id,
-                          "action", http ? NULL : forms[e->action].name);
+                          "action", http ? nullptr : forms[e->action].name);
     const struct call *call = users_call_as(p, pass, http ? "own account" : "auth change", q, true);
     struct answer a = answer_of(call);
     a.objects |= call->ending == CALL_REFUSED &&
@@ -158,7 +158,7 @@ static int credential_for(struct prng *p, const struct edit *e)
         .user = e->user,
         .form = password ? PASSWORD : TOKEN,
         .asked_at = os_now(),
-        .secret = password ? text("secret-%d", credential_count) : NULL,
+        .secret = password ? text("secret-%d", credential_count) : nullptr,
         .ttl_ms = password ? 0 : ONE_OF(p, 0, 0, TOKEN_TTL_MS, TOKEN_TTL_MS, SHORT_TTL_MS, 1)};
     return credential_count++;
 }
@@ -176,7 +176,7 @@ static void perform(struct prng *p, struct edit e)
     e.access = etcd && e.action == ROLE_REVOKE ? READWRITE : e.access;
     const struct pass *owner = e.action == TOKEN_REVOKE && one_in(p, 2)
                                    ? users_pass(p, credentials[e.credential].user)
-                                   : NULL;
+                                   : nullptr;
     edit_begins(&e);
     bool command = (one_in(p, world.busy > 0 ? 3 : 20) || world.plan.etcd) && *store_urls();
     struct answer a = owner     ? by_owner(p, &e, owner)
@@ -192,7 +192,7 @@ static void perform(struct prng *p, struct edit e)
                  a.objects ? "succeeded" : "failed");
     if (a.applied == YES && e.action == TOKEN_CREATE) {
         credentials[e.credential].secret = a.token;
-        credentials[e.credential].id = strtoull(a.token + strlen("rkv_"), NULL, 10);
+        credentials[e.credential].id = strtoull(a.token + strlen("rkv_"), nullptr, 10);
     }
     if (e.credential >= 0 && e.action != TOKEN_REVOKE)
         credentials[e.credential].received_at = os_now();
@@ -342,7 +342,7 @@ const struct act rights_acts[] = {
     {"a watching user loses access", 24, LAYOUT_ANY, cut_off_watcher},
     {"a user is equipped", 4, LAYOUT_ANY, equip_user},
     {"users are read", 3, LAYOUT_ANY, users_read},
-    {.name = NULL},
+    {.name = nullptr},
 };
 
 /* ---- the start and the end ---- */
@@ -456,7 +456,7 @@ void rights_set_up(void)
     write_secret("admin.token", token);
     ctl_add_options("--token-file admin.token");
     admin_authorization = text("Bearer %s", token);
-    admin_token_id = strtoull(token + strlen("rkv_"), NULL, 10);
+    admin_token_id = strtoull(token + strlen("rkv_"), nullptr, 10);
     add_forged_credentials(token);
     if (converted)
         examine_converted_users(p);

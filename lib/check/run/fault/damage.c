@@ -38,7 +38,7 @@ static bool choose(const char *dir, uint64_t (*rank)(const char *name, struct pr
     struct dirent **entries;
     char path[PATH_MAX];
     uint64_t best = 0;
-    int count = scandir(dir, &entries, NULL, alphasort);
+    int count = scandir(dir, &entries, nullptr, alphasort);
     for (int i = 0; i < count; i++) {
         struct stat st;
         uint64_t found = rank(entries[i]->d_name, p);
@@ -74,7 +74,7 @@ static uint64_t rank_log(const char *name, struct prng *p)
 
 bool damage_state_file(const char *dir, char name[DAMAGE_NAME_BYTES])
 {
-    return choose(dir, rank_state, NULL, name);
+    return choose(dir, rank_state, nullptr, name);
 }
 
 bool damage_log_file(const char *dir, struct prng *p, char name[DAMAGE_NAME_BYTES])
@@ -165,7 +165,7 @@ static int add_stray_row(sqlite3 *db, struct err *err)
                                             .created = 1,
                                             .writes = 1}};
     struct kv_rows_writer *writer = kv_rows_writer_new(db);
-    int code = kv_rows_put(writer, KV_TABLE_KEYS, &stray, NULL, NULL, err);
+    int code = kv_rows_put(writer, KV_TABLE_KEYS, &stray, nullptr, nullptr, err);
     code = kv_rows_finish(writer, code, err);
     kv_rows_writer_free(writer);
     return code ? code : add_to_meta(db, &stray, err);
@@ -174,7 +174,7 @@ static int add_stray_row(sqlite3 *db, struct err *err)
 int damage_diverge(const char *dir, const char *name, struct err *err)
 {
     char path[PATH_MAX];
-    sqlite3 *db = NULL;
+    sqlite3 *db = nullptr;
     int frames, moved;
     int code = sq_open(path_of(dir, name, path), SQ_WRITE | SQ_SUMS, &db, err);
     code = code ? code : sq_exec(db, "PRAGMA locking_mode=EXCLUSIVE; BEGIN", err);

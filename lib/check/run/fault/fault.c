@@ -153,17 +153,17 @@ static void end_pause(struct fault_run *f)
 }
 
 static const struct fault fault_kill = {
-    "kill",  "kill a minority of the nodes, then restart them", FAULT_OF_PROCESS, begin_kill, NULL,
-    end_kill};
+    "kill",           "kill a minority of the nodes, then restart them",
+    FAULT_OF_PROCESS, begin_kill,
+    nullptr,          end_kill};
 static const struct fault fault_kill_all = {
-    "kill-all", "kill all nodes at once, then restart them", FAULT_OF_PROCESS, begin_kill_all, NULL,
-    end_kill};
-static const struct fault fault_pause = {"pause",
-                                         "suspend a minority of the nodes, then resume them",
-                                         FAULT_OF_PROCESS,
-                                         begin_pause,
-                                         NULL,
-                                         end_pause};
+    "kill-all",       "kill all nodes at once, then restart them",
+    FAULT_OF_PROCESS, begin_kill_all,
+    nullptr,          end_kill};
+static const struct fault fault_pause = {
+    "pause",          "suspend a minority of the nodes, then resume them",
+    FAULT_OF_PROCESS, begin_pause,
+    nullptr,          end_pause};
 
 /* ---- the table ---- */
 
@@ -209,12 +209,12 @@ static const struct fault *const faults[] = {
     &fault_partial_followers,
     &fault_narrow,
     &fault_noisy_client,
-    NULL,
+    nullptr,
 };
 
 const struct fault *fault_at(unsigned i)
 {
-    return i < sizeof(faults) / sizeof(faults[0]) ? faults[i] : NULL;
+    return i < sizeof(faults) / sizeof(faults[0]) ? faults[i] : nullptr;
 }
 
 const struct fault *fault_find(const char *name)
@@ -222,7 +222,7 @@ const struct fault *fault_find(const char *name)
     for (unsigned i = 0; faults[i]; i++)
         if (strcmp(faults[i]->name, name) == 0)
             return faults[i];
-    return NULL;
+    return nullptr;
 }
 
 /* A message has no room for the gray faults, which end the table. */
@@ -348,5 +348,5 @@ void fault_abandon(struct fault_run *f)
 {
     if (f->noise)
         noise_stop(f->noise);
-    f->noise = NULL;
+    f->noise = nullptr;
 }

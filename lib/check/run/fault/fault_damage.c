@@ -30,7 +30,7 @@ static struct fleet_member *member_named(struct fleet *c, const char *name)
     for (unsigned i = 0; i < c->count; i++)
         if (strcmp(c->members[i].name, name) == 0)
             return &c->members[i];
-    return NULL;
+    return nullptr;
 }
 
 /* Returns the voters as a bit mask, or 0 unless the cluster is whole: no change of members is in progress, and each
@@ -48,7 +48,7 @@ static uint32_t voters_if_whole(struct fault_run *f, struct err *why)
         const struct fleet_member *m = member_named(f->fleet, listed->name);
         if (strcmp(listed->role, "voter") != 0)
             continue;
-        if (!m || !fleet_member_answers(m) || admin_node(m, &node, NULL) != 0)
+        if (!m || !fleet_member_answers(m) || admin_node(m, &node, nullptr) != 0)
             code = err_set(why, ERR_AGAIN, "%s does not answer as a member", listed->name);
         else if (node.id != listed->id)
             code = err_set(why, ERR_AGAIN, "%s has not replaced its former member", m->name);
@@ -88,18 +88,18 @@ static struct fleet_member *choose_victim(struct fault_run *f)
     while ((d->voters = voters_if_whole(f, &err)) == 0)
         if (clock_now_us() >= until || !fleet_wait(f->fleet, FAULT_TICK_MS)) {
             skip(f, err.text);
-            return NULL;
+            return nullptr;
         }
     if (__builtin_popcount(d->voters) < FAULT_DAMAGE_VOTERS_MIN) {
         skip(f, "the cluster has too few voters");
-        return NULL;
+        return nullptr;
     }
     const int leader = fault_leader(f);
     const bool leads = prng_chance(&f->prng, 1, 2) && leader >= 0 && d->voters >> leader & 1;
     struct fleet_member *m = &f->fleet->members[leads ? leader : fault_pick(f, d->voters)];
     if (read_marks(m, &d->before, &err) != 0) {
         skip(f, err.text);
-        return NULL;
+        return nullptr;
     }
     d->heir = m;
     f->targets = 1U << m->place;
@@ -155,7 +155,7 @@ static void begin_file(struct fault_run *f, enum damage_kind kind)
                      : err_set(&err, ERR_IO, "its directory has no such file");
     if (code == 0)
         snprintf(what, sizeof(what), "%s %s", name, how);
-    struck(f, code == 0 ? what : NULL, &err);
+    struck(f, code == 0 ? what : nullptr, &err);
 }
 
 static void begin_bit(struct fault_run *f)
@@ -185,7 +185,7 @@ static void begin_wipe(struct fault_run *f)
     if (!m)
         return;
     take_down(f, m, false);
-    temp_dir_erase(f->damage.dir, NULL);
+    temp_dir_erase(f->damage.dir, nullptr);
     struck(f, "data directory deleted", &err);
 }
 
@@ -200,7 +200,7 @@ static void begin_divergence(struct fault_run *f)
     int code = damage_state_file(d->dir, d->diverged)
                    ? damage_diverge(d->dir, d->diverged, &err)
                    : err_set(&err, ERR_IO, "its directory has no state file");
-    struck(f, code == 0 ? "a key added to its state" : NULL, &err);
+    struck(f, code == 0 ? "a key added to its state" : nullptr, &err);
 }
 
 /* The spare exists only for this fault, because it would also replace a voter that another fault has paused. */
@@ -224,7 +224,7 @@ static void begin_lost_machine(struct fault_run *f)
         return;
     }
     fleet_member_gone(f->fleet, m);
-    temp_dir_erase(d->dir, NULL);
+    temp_dir_erase(d->dir, nullptr);
     fleet_data_dir(f->fleet, d->heir, d->dir);
     d->voters ^= 1U << m->place | 1U << d->heir->place;
     snprintf(what, sizeof(what), "lost, with %s as a spare", d->heir->name);
@@ -241,7 +241,7 @@ static bool needs_another_comparison(const struct fault_damage *d)
     struct api_node node;
     return d->comparisons < COMPARISONS_MAX &&
            clock_now_us() >= reached_us + (uint64_t)VERDICT_MS * 1000 &&
-           admin_node(d->heir, &node, NULL) == 0 && node.ready && !node.diverged;
+           admin_node(d->heir, &node, nullptr) == 0 && node.ready && !node.diverged;
 }
 
 /* Members compare their digests only at the multiples of a stride, which a light load takes hours to reach. The time for
@@ -252,7 +252,7 @@ static void hasten_comparison(struct fault_run *f)
     const raft_index stride = state_options_default.index_stride;
     const int place = fault_leader(f);
     struct api_node leader;
-    if (place < 0 || admin_node(&f->fleet->members[place], &leader, NULL) != 0)
+    if (place < 0 || admin_node(&f->fleet->members[place], &leader, nullptr) != 0)
         return;
     if (d->compared == 0 || (leader.commit >= d->compared && needs_another_comparison(d))) {
         d->compared = (leader.commit / stride + 1) * stride;
@@ -322,7 +322,7 @@ static void tick_damage(struct fault_run *f)
 }
 
 #define DAMAGE(name, summary, begin)                                                               \
-    {name, summary, FAULT_OF_PROCESS | FAULT_OF_HEALING, begin, tick_damage, NULL}
+    {name, summary, FAULT_OF_PROCESS | FAULT_OF_HEALING, begin, tick_damage, nullptr}
 
 const struct fault fault_bit_flip =
     DAMAGE("bit-flip", "flip a bit in a member's state or log", begin_bit);

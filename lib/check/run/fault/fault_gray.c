@@ -108,7 +108,7 @@ static void end_links(struct fault_run *f)
 {
     if (f->noise)
         fault_say(f, "; large writes answered: %" PRIu64, noise_stop(f->noise));
-    f->noise = NULL;
+    f->noise = nullptr;
     proxy_heal(f->fleet->proxy);
 }
 
@@ -188,38 +188,36 @@ const struct fault fault_slow_disk_leader = {"slow-disk-leader",
                                              "delay each disk sync of the leader",
                                              OF_DISK,
                                              begin_disk_of_leader,
-                                             NULL,
+                                             nullptr,
                                              end_disk};
 const struct fault fault_slow_disk_follower = {"slow-disk-follower",
                                                "delay each disk sync of a follower",
                                                OF_DISK,
                                                begin_disk_of_follower,
-                                               NULL,
+                                               nullptr,
                                                end_disk};
 const struct fault fault_far_leader = {
-    "far-leader", "delay the links of the leader", OF_LINK, begin_far, NULL, end_links};
+    "far-leader", "delay the links of the leader", OF_LINK, begin_far, nullptr, end_links};
 const struct fault fault_lossy_leader = {"lossy-leader", "lose packets on the links of the leader",
                                          OF_LINK,        begin_lossy,
-                                         NULL,           end_links};
+                                         nullptr,        end_links};
 const struct fault fault_mtu_leader = {
-    "mtu-leader", "drop large packets on the links of the leader", OF_LINK, begin_mtu, NULL,
+    "mtu-leader", "drop large packets on the links of the leader", OF_LINK, begin_mtu, nullptr,
     end_links};
-const struct fault fault_partial_leader = {"partial-leader",
-                                           "cut the link between the leader and one follower",
-                                           OF_LINK,
-                                           begin_partial_leader,
-                                           NULL,
-                                           end_links};
+const struct fault fault_partial_leader = {
+    "partial-leader", "cut the link between the leader and one follower",
+    OF_LINK,          begin_partial_leader,
+    nullptr,          end_links};
 const struct fault fault_partial_followers = {"partial-followers",
                                               "cut the link between two followers",
                                               OF_LINK,
                                               begin_partial_followers,
-                                              NULL,
+                                              nullptr,
                                               end_links};
 const struct fault fault_narrow = {"narrow", "throttle all links, and send a burst of large writes",
                                    OF_LINK,  begin_narrow,
-                                   NULL,     end_links};
+                                   nullptr,  end_links};
 const struct fault fault_noisy_client = {
     "noisy-client", "throttle all links, and keep many large writes in flight",
     OF_LINK,        begin_noisy,
-    NULL,           end_links};
+    nullptr,        end_links};

@@ -227,20 +227,20 @@ const struct fault fault_partition = {"partition",    "partition the network in 
                                       FAULT_OF_LINK,  begin_partition,
                                       tick_partition, end_partition};
 const struct fault fault_halves = {
-    "partition-halves", "separate a minority from the other nodes", FAULT_OF_LINK, halves, NULL,
+    "partition-halves", "separate a minority from the other nodes", FAULT_OF_LINK, halves, nullptr,
     end_partition};
 const struct fault fault_alone = {
-    "partition-leader", "isolate the leader", FAULT_OF_LINK, leader_alone, NULL, end_partition};
+    "partition-leader", "isolate the leader", FAULT_OF_LINK, leader_alone, nullptr, end_partition};
 const struct fault fault_one_way = {
     "partition-one-way",
     "block either the incoming or the outgoing traffic of a minority",
     FAULT_OF_LINK,
     one_way,
-    NULL,
+    nullptr,
     end_partition};
-const struct fault fault_ring = {
-    "partition-ring", "let each node reach only its two neighbours", FAULT_OF_LINK, ring, NULL,
-    end_partition};
+const struct fault fault_ring = {"partition-ring", "let each node reach only its two neighbours",
+                                 FAULT_OF_LINK,    ring,
+                                 nullptr,          end_partition};
 const struct fault fault_flapping = {
     "partition-flapping", "repeatedly separate and reconnect a minority",
     FAULT_OF_LINK,        flapping,
@@ -249,11 +249,11 @@ const struct fault fault_sites = {"partition-sites",
                                   "cut a cluster of a mirror or a shard off from the others",
                                   FAULT_OF_LINK | FAULT_OF_SITES,
                                   begin_sites,
-                                  NULL,
+                                  nullptr,
                                   end_partition};
 const struct fault fault_slow = {"slow",        "delay the links between nodes, and throttle some",
                                  FAULT_OF_LINK, begin_slow,
-                                 NULL,          end_slow};
+                                 nullptr,       end_slow};
 const struct fault fault_lossy = {"lossy",       "lose packets and reset connections between nodes",
                                   FAULT_OF_LINK, begin_lossy,
-                                  NULL,          end_lossy};
+                                  nullptr,       end_lossy};

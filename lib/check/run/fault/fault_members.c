@@ -40,7 +40,7 @@ static bool await_members(struct fault_run *f, const char *in, const char *out)
     struct api_status status;
     uint64_t until = clock_now_us() + (uint64_t)CHANGE_MS * 1000;
     while (clock_now_us() < until) {
-        if (admin_members(f->fleet, f->site, &status, NULL) == 0 && !status.change.kind &&
+        if (admin_members(f->fleet, f->site, &status, nullptr) == 0 && !status.change.kind &&
             (!in || has_voter(&status, in)) && (!out || !has_member(&status, out)))
             return true;
         if (!fleet_wait(f->fleet, ASK_AGAIN_MS))
@@ -53,7 +53,7 @@ static bool await_members(struct fault_run *f, const char *in, const char *out)
 static void look_at_members(struct fault_run *f)
 {
     struct api_status status;
-    if (admin_members(f->fleet, f->site, &status, NULL) != 0)
+    if (admin_members(f->fleet, f->site, &status, nullptr) != 0)
         return;
     for (unsigned i = 0; i < f->fleet->count; i++)
         if (f->fleet->members[i].site == f->site)
@@ -82,7 +82,7 @@ static void change_members(struct fault_run *f, struct fleet_member *in, struct 
         code = admin_remove(f->fleet, f->site, out->name, &err);
     if (code != 0)
         fault_say(f, " (%.80s)", err.text);
-    if (!await_members(f, in ? in->name : NULL, out ? out->name : NULL)) {
+    if (!await_members(f, in ? in->name : nullptr, out ? out->name : nullptr)) {
         fault_say(f, " (did not finish in time)");
         return;
     }
@@ -95,7 +95,7 @@ static void change_members(struct fault_run *f, struct fleet_member *in, struct 
 static void begin_membership(struct fault_run *f)
 {
     struct err err;
-    struct fleet_member *in = NULL, *out = NULL;
+    struct fleet_member *in = nullptr, *out = nullptr;
     look_at_members(f);
     unsigned have = voters(f), wanted = f->fleet->first_count;
     bool add = have <= wanted, both = have == wanted && prng_chance(&f->prng, 1, 2);
@@ -109,7 +109,7 @@ static void begin_membership(struct fault_run *f)
     }
     if (!add || both) {
         int place = fault_pick(f, fault_candidates(f));
-        out = place >= 0 ? &f->fleet->members[place] : NULL;
+        out = place >= 0 ? &f->fleet->members[place] : nullptr;
     }
     if (!in && !out)
         return;
@@ -131,7 +131,7 @@ static void hand_over(struct fault_run *f)
     if (to < 0)
         return;
     int code = admin_transfer(f->fleet, f->site,
-                              f->fleet->program ? f->fleet->members[to].name : NULL, &err);
+                              f->fleet->program ? f->fleet->members[to].name : nullptr, &err);
     fault_say(f, "%s%s%s", f->text[0] ? ", " : "to ",
               f->fleet->program ? f->fleet->members[to].name : "any member",
               code ? " (refused)" : "");
@@ -166,13 +166,14 @@ const struct fault fault_membership = {"membership",
                                        "add, remove or replace a member",
                                        FAULT_OF_PROCESS | FAULT_OF_RAFTKV,
                                        begin_membership,
-                                       NULL,
-                                       NULL};
-const struct fault fault_transfer = {
-    "transfer", "transfer leadership repeatedly", FAULT_OF_RAFTKV, hand_over, tick_transfer, NULL};
+                                       nullptr,
+                                       nullptr};
+const struct fault fault_transfer = {"transfer",      "transfer leadership repeatedly",
+                                     FAULT_OF_RAFTKV, hand_over,
+                                     tick_transfer,   nullptr};
 const struct fault fault_rolling = {"rolling-restart",
                                     "restart all nodes, one at a time",
                                     FAULT_OF_PROCESS | FAULT_OF_RAFTKV,
                                     begin_rolling,
-                                    NULL,
-                                    NULL};
+                                    nullptr,
+                                    nullptr};

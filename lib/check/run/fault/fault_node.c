@@ -46,7 +46,7 @@ static void take_back(struct fault_run *f)
         struct fleet_member *m = &f->fleet->members[i];
         for (int left = CLEAR_MS; f->targets >> i & 1 && fleet_member_answers(m) && left > 0;
              left -= CLEAR_PAUSE_MS)
-            if (admin_fault(m, NULL, &err) == 0 || !fleet_wait(f->fleet, CLEAR_PAUSE_MS))
+            if (admin_fault(m, nullptr, &err) == 0 || !fleet_wait(f->fleet, CLEAR_PAUSE_MS))
                 break;
     }
     if (f->fleet->program)
@@ -181,43 +181,43 @@ static void begin_names(struct fault_run *f)
 }
 
 const struct fault fault_names = {
-    "names",  "make host name lookups fail", FAULT_OF_NODE | FAULT_OF_NAMES, begin_names, NULL,
+    "names",  "make host name lookups fail", FAULT_OF_NODE | FAULT_OF_NAMES, begin_names, nullptr,
     take_back};
 const struct fault fault_disk_stall = {"disk-stall",  "delay or block the disk syncs of a minority",
                                        FAULT_OF_NODE, begin_disk_stall,
-                                       NULL,          take_back};
+                                       nullptr,       take_back};
 const struct fault fault_disk_error = {
     "disk-error",
     "fail the disk syncs of a minority, which makes those nodes exit",
     FAULT_OF_NODE | FAULT_OF_PROCESS,
     begin_disk_error,
-    NULL,
+    nullptr,
     take_back};
 const struct fault fault_disk_full = {"disk-full",   "make the disks of a minority appear full",
                                       FAULT_OF_NODE, begin_disk_full,
-                                      NULL,          take_back};
+                                      nullptr,       take_back};
 const struct fault fault_clock_jump = {"clock-jump",  "shift the wall clocks of a minority",
                                        FAULT_OF_NODE, begin_clock_jump,
-                                       NULL,          take_back};
+                                       nullptr,       take_back};
 const struct fault fault_clock_drift = {
     "clock-drift", "speed up or slow down the clocks of a minority",
     FAULT_OF_NODE, begin_clock_drift,
-    NULL,          take_back};
+    nullptr,       take_back};
 const struct fault fault_crash = {"crash",
                                   "crash a minority before or after a persist or an apply",
                                   FAULT_OF_NODE | FAULT_OF_PROCESS,
                                   begin_crash,
-                                  NULL,
+                                  nullptr,
                                   take_back};
 const struct fault fault_crash_mirror = {"crash-mirror",
                                          "crash a leader at a step of a mirror",
                                          FAULT_OF_NODE | FAULT_OF_PROCESS | FAULT_OF_MIRROR,
                                          begin_crash_at_step,
-                                         NULL,
+                                         nullptr,
                                          end_crash_at_step};
 const struct fault fault_crash_shard = {"crash-shard",
                                         "crash a leader at a step of a move",
                                         FAULT_OF_NODE | FAULT_OF_PROCESS | FAULT_OF_SHARDS,
                                         begin_crash_at_step,
-                                        NULL,
+                                        nullptr,
                                         end_crash_at_step};

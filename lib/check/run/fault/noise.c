@@ -36,7 +36,7 @@ static bool write_once(const struct noise *n, struct client *client, uint64_t *w
         words[i] = prng_next(&p);
     client_reply_init(&reply);
     int code = client_put(client, slice_str("check-noise"), slice_of(words, n->options.value_bytes),
-                          CONDITION_VERSION, 1, &reply, NULL);
+                          CONDITION_VERSION, 1, &reply, nullptr);
     client_reply_release(&reply);
     return code == ERR_PRECONDITION_FAILED;
 }
@@ -47,16 +47,16 @@ static void *run_writer(void *noise)
     struct noise *n = noise;
     struct client *client;
     uint64_t *words = mem_alloc(n->options.value_bytes + sizeof(words[0]));
-    ASSERT(client_new(&n->client, &client, NULL) == 0);
+    ASSERT(client_new(&n->client, &client, nullptr) == 0);
     do {
         if (write_once(n, client, words))
             n->answered++;
         else
-            nanosleep(&pause, NULL);
+            nanosleep(&pause, nullptr);
     } while (n->options.repeats && !n->stop);
     client_free(client);
     mem_free(words);
-    return NULL;
+    return nullptr;
 }
 
 struct noise *noise_start(struct fleet *c, unsigned place, const struct noise_options *options)
@@ -74,7 +74,7 @@ struct noise *noise_start(struct fleet *c, unsigned place, const struct noise_op
                                         .stop = stopped,
                                         .argument = n};
     while (n->started < options->writes &&
-           pthread_create(&n->threads[n->started], NULL, run_writer, n) == 0)
+           pthread_create(&n->threads[n->started], nullptr, run_writer, n) == 0)
         n->started++;
     if (n->started < options->writes)
         fleet_fail(c, "cannot start the threads that send large writes");
@@ -85,7 +85,7 @@ uint64_t noise_stop(struct noise *n)
 {
     n->stop = true;
     for (unsigned i = 0; i < n->started; i++)
-        pthread_join(n->threads[i], NULL);
+        pthread_join(n->threads[i], nullptr);
     uint64_t answered = n->answered;
     buf_release(&n->url);
     mem_free(n);

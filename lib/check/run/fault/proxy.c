@@ -127,7 +127,7 @@ static void *run_proxy(void *argument)
         pthread_mutex_unlock(&p->lock);
     }
     pthread_mutex_unlock(&p->lock);
-    return NULL;
+    return nullptr;
 }
 
 static void wake(struct proxy *p)
@@ -142,15 +142,15 @@ int proxy_new(uint64_t seed, struct proxy **out, struct err *err)
 {
     struct proxy *p = mem_zalloc(sizeof(*p));
     prng_seed(&p->prng, seed);
-    pthread_mutex_init(&p->lock, NULL);
+    pthread_mutex_init(&p->lock, nullptr);
     p->epoll = epoll_create1(EPOLL_CLOEXEC);
     p->wake = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-    struct epoll_event event = {.events = EPOLLIN, .data.ptr = NULL};
+    struct epoll_event event = {.events = EPOLLIN, .data.ptr = nullptr};
     int errnum = 0;
     if (p->epoll < 0 || p->wake < 0 || epoll_ctl(p->epoll, EPOLL_CTL_ADD, p->wake, &event) != 0)
         errnum = errno;
     if (errnum == 0)
-        errnum = pthread_create(&p->thread, NULL, run_proxy, p);
+        errnum = pthread_create(&p->thread, nullptr, run_proxy, p);
     if (errnum != 0) {
         err_errno(err, ERR_IO, errnum, "cannot start the proxy");
         close(p->epoll);
@@ -171,7 +171,7 @@ void proxy_free(struct proxy *p)
     p->stop = true;
     pthread_mutex_unlock(&p->lock);
     wake(p);
-    pthread_join(p->thread, NULL);
+    pthread_join(p->thread, nullptr);
     for (struct connection *c = p->connections; c; c = c->next)
         flow_close(p, c, false);
     connections_sweep(p);
@@ -225,7 +225,7 @@ int proxy_open(struct proxy *p, unsigned place, bool open, struct err *err)
         code = listen_for(p, n, err);
     } else if (!open && n->listening.fd >= 0) {
         /* A node that is being started holds a copy of the socket until its exec. */
-        epoll_ctl(p->epoll, EPOLL_CTL_DEL, n->listening.fd, NULL);
+        epoll_ctl(p->epoll, EPOLL_CTL_DEL, n->listening.fd, nullptr);
         shutdown(n->listening.fd, SHUT_RDWR);
         close(n->listening.fd);
         n->listening.fd = -1;

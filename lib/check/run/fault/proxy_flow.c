@@ -24,7 +24,7 @@ bool proxy_sender(const char *head, char name[LIMIT_NAME_BYTES + 1])
 {
     static const char field[] = "user-agent: raftkv-node/";
     name[0] = '\0';
-    for (const char *line = head; (line = strstr(line, "\r\n")) != NULL;) {
+    for (const char *line = head; (line = strstr(line, "\r\n")) != nullptr;) {
         line += 2;
         if (strncmp(line, "\r\n", 2) == 0)
             return true;
@@ -282,7 +282,7 @@ static int dial(const struct proxy *p, uint16_t port)
 
 void flow_accept(struct proxy *p, unsigned place)
 {
-    int in = accept4(p->nodes[place].listening.fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
+    int in = accept4(p->nodes[place].listening.fd, nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC);
     if (in < 0)
         return;
     int out = p->connection_count < PROXY_CONNECTIONS_MAX ? dial(p, p->nodes[place].target) : -1;
@@ -309,7 +309,7 @@ void flow_accept(struct proxy *p, unsigned place)
 static void detach(struct proxy *p, struct watch *w)
 {
     if (!w->detached)
-        epoll_ctl(p->epoll, EPOLL_CTL_DEL, w->fd, NULL);
+        epoll_ctl(p->epoll, EPOLL_CTL_DEL, w->fd, nullptr);
     w->detached = true;
 }
 

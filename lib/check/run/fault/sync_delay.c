@@ -160,7 +160,7 @@ static void *run_delays(void *argument)
             else if (polls[i].revents)
                 close_filter(d, i);
     } while (!polls[SYNC_DELAY_PLACES].revents || receive_filter(d));
-    return NULL;
+    return nullptr;
 }
 
 /* ---- life cycle ---- */
@@ -196,7 +196,7 @@ int sync_delay_new(struct sync_delay **out, struct err *err)
     memset(d->sockets, -1, sizeof(d->sockets));
     int errnum = socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, d->sockets) != 0
                      ? errno
-                     : pthread_create(&d->thread, NULL, run_delays, d);
+                     : pthread_create(&d->thread, nullptr, run_delays, d);
     if (errnum != 0) {
         release(d);
         return err_errno(err, ERR_IO, errnum, "cannot start the thread that delays syncs");
@@ -217,7 +217,7 @@ void sync_delay_free(struct sync_delay *d)
     if (!d)
         return;
     shutdown(d->sockets[1], SHUT_WR);
-    pthread_join(d->thread, NULL);
+    pthread_join(d->thread, nullptr);
     release(d);
 }
 

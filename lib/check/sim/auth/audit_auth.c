@@ -8,7 +8,7 @@ static bool role_is(const struct sim *s, const struct auth_role *role, const str
         return !role && want->id == 0;
     for (uint32_t i = 0; i < SIM_SPANS; i++)
         left += want->access[i] != 0;
-    for (const struct auth_right *r = NULL; (r = auth_next_right(role, r)) != NULL; left--) {
+    for (const struct auth_right *r = nullptr; (r = auth_next_right(role, r)) != nullptr; left--) {
         bool found = false;
         for (uint32_t i = 0; i < SIM_SPANS; i++)
             found |= slice_compare(r->span.key, sim_right_span(s, i).key) == 0 &&
@@ -35,8 +35,8 @@ static bool user_is(const struct auth_user *u, const struct sim_rules *rules,
 static bool tokens_are(const struct sim *s, const struct auth *a, const struct sim_rules *rules)
 {
     size_t left = 0;
-    for (const struct auth_user *u = NULL; (u = auth_next_user(a, u)) != NULL;)
-        for (const struct auth_token *t = NULL; (t = auth_next_token(u, t)) != NULL;)
+    for (const struct auth_user *u = nullptr; (u = auth_next_user(a, u)) != nullptr;)
+        for (const struct auth_token *t = nullptr; (t = auth_next_token(u, t)) != nullptr;)
             left++;
     for (size_t i = 0; i < s->model.auth.token_count; i++) {
         const struct sim_token *want = &s->model.auth.tokens[i];
@@ -85,7 +85,7 @@ void audit_auth_load(struct sim_node *n, struct auth *a, struct state *state, ra
     if (state == n->state)
         sim_base_risk(n);
     do
-        code = state_auth_changes(state, &changes, NULL);
+        code = state_auth_changes(state, &changes, nullptr);
     while (sim_base_failed(n, code));
     auth_update(a, slice_of(changes.data, changes.len));
     buf_release(&changes);
@@ -104,7 +104,7 @@ void audit_denial(const struct sim_node *n, const struct sim_record *r, int code
         const struct entry *e = sim_disk_entry(n, i);
         SIM_MUST(n,
                  !e || e->kind != RAFT_NORMAL || e->term != raft_term_at(core, i) ||
-                     command_decode(slice_of(e->data, e->size), &c, NULL) != 0 ||
+                     command_decode(slice_of(e->data, e->size), &c, nullptr) != 0 ||
                      !auth_command_changes_rights(&c),
                  "denies a write although it has not applied all changes to rights");
     }

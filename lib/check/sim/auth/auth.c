@@ -73,7 +73,7 @@ static const struct sim_rules *present(const struct sim *s)
 static const struct sim_token *any_token(struct sim *s, uint32_t *count)
 {
     const struct sim_auth *all = &s->model.auth;
-    const struct sim_token *pick = NULL;
+    const struct sim_token *pick = nullptr;
     *count = 0;
     for (size_t i = 0; i < all->token_count; i++)
         if (all->tokens[i].until == UINT64_MAX && prng_below(&s->users, ++*count) == 0)
@@ -199,5 +199,5 @@ bool sim_draw_auth(struct sim *s, struct sim_record *r)
         draw_change(s, r, early);
     else if (s->model.leases.count > 0 && sim_chance(&s->users, SIM_LEASE_SHARE))
         draw_shared_lease(s, r);
-    return r->txn != NULL;
+    return r->txn != nullptr;
 }

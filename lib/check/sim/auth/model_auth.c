@@ -33,7 +33,7 @@ static struct sim_token *token_of(const struct sim *s, const struct sim_rules *r
     for (size_t i = all->token_count; i > 0; i--)
         if (all->tokens[i - 1].id == id && sim_token_lives(&all->tokens[i - 1], rules))
             return &all->tokens[i - 1];
-    return NULL;
+    return nullptr;
 }
 
 /* ---- places ---- */
@@ -66,7 +66,7 @@ static struct sender sender_of(const struct sim *s, const struct sim_rules *rule
                                struct identity who)
 {
     struct sender x = {.admin = !rules->enabled || who.user == AUTH_MEMBER};
-    const struct sim_user *u = NULL;
+    const struct sim_user *u = nullptr;
     if (x.admin)
         return x;
     for (uint32_t i = 0; i < SIM_USERS; i++)

@@ -116,11 +116,11 @@ static void full_disks(struct sim *s)
     sim_note(s, 0, "all disks are full");
     MARK(INDEX_WITHOUT_SPACE);
     set_space(s, 0, 0);
-    sim_run_until(s, s->now_us + 2 * s->plan.election_us, NULL);
+    sim_run_until(s, s->now_us + 2 * s->plan.election_us, nullptr);
     set_space(s, 0, UINT64_MAX);
     while (!has_no_drops(s))
         await_step(s, sim_progress_us(s), ", while there is disk space for deletes");
-    sim_run_until(s, s->now_us + 2 * s->plan.election_us, NULL);
+    sim_run_until(s, s->now_us + 2 * s->plan.election_us, nullptr);
     set_space(s, UINT64_MAX, UINT64_MAX);
 }
 

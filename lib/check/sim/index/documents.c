@@ -264,7 +264,7 @@ static const struct part *after(const struct part *p)
 
 static const struct part *last_named(const struct part *container, enum name name)
 {
-    const struct part *found = NULL;
+    const struct part *found = nullptr;
     for (const struct part *p = container + 1; p < after(container); p = after(p))
         found = p->name == name ? p : found;
     return found;
@@ -289,8 +289,8 @@ void sim_fields_of(const struct sim *s, struct sim_value value, uint32_t path, e
                    struct sim_fields *out)
 {
     const struct sim_document *d =
-        value.record > 0 && !value.numeric ? s->model.records[value.record].document : NULL;
-    const struct part *named = d && d->count > 0 ? d->parts : NULL;
+        value.record > 0 && !value.numeric ? s->model.records[value.record].document : nullptr;
+    const struct part *named = d && d->count > 0 ? d->parts : nullptr;
     out->count = 0;
     out->truncated = false;
     if (value.numeric && type == INDEX_NUMBER && paths[path].count == 0)

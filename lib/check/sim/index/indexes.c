@@ -25,8 +25,8 @@ void sim_index_encode(const struct sim_definition *d, struct buf *steps)
     char space[SIM_INDEX_NAME_BYTES];
     const struct index_definition definition = {sim_index_name(d->name, space), sim_key(d->prefix),
                                                 sim_path(d->path), (enum index_type)d->type};
-    int code = d->drops ? index_drop_append(steps, definition.name, NULL)
-                        : index_create_append(steps, &definition, NULL);
+    int code = d->drops ? index_drop_append(steps, definition.name, nullptr)
+                        : index_create_append(steps, &definition, nullptr);
     ASSERT(code == 0);
 }
 

@@ -34,7 +34,7 @@ const struct sim_index *sim_index_named(struct sim_catalog c, uint32_t name)
         if (x->definition.name == name && x->state != INDEX_DROPPING)
             return x;
     }
-    return NULL;
+    return nullptr;
 }
 
 static bool is_gone(const struct sim_index *x)

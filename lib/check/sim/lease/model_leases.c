@@ -19,7 +19,7 @@ static struct sim_lease *lease_of(struct sim *s, uint64_t id)
     for (size_t i = 0; i < all->count; i++)
         if (all->items[i].id == id)
             return &all->items[i];
-    return NULL;
+    return nullptr;
 }
 
 static void lease_remove(struct sim *s, struct sim_lease *l)
@@ -31,7 +31,7 @@ static void lease_remove(struct sim *s, struct sim_lease *l)
 struct sim_lease *sim_model_lease(struct sim *s, uint64_t id)
 {
     struct sim_lease *l = lease_of(s, id);
-    return l && !l->ended ? l : NULL;
+    return l && !l->ended ? l : nullptr;
 }
 
 void sim_model_renew(struct sim *s, struct sim_lease *l)
@@ -74,7 +74,7 @@ void sim_model_attach(struct sim_lease *l, uint32_t key)
 
 void sim_model_detach(struct sim *s, uint64_t id, uint32_t key)
 {
-    struct sim_lease *l = id > 0 ? lease_of(s, id) : NULL;
+    struct sim_lease *l = id > 0 ? lease_of(s, id) : nullptr;
     if (l && l->own)
         lease_remove(s, l);
     else if (l)
@@ -114,7 +114,7 @@ uint32_t sim_model_revoke(struct sim *s, struct sim_lease *l, bool *more)
 {
     const uint64_t id = l->id;
     uint32_t deleted = lease_end(s, l, s->plan.bounds.txn_rows_max);
-    *more = lease_of(s, id) != NULL;
+    *more = lease_of(s, id) != nullptr;
     return deleted;
 }
 
@@ -127,7 +127,7 @@ static struct sim_waiter *waiter_of(struct sim *s, uint32_t key, uint64_t id)
     for (struct sim_waiter *w = all->waiters; w < all->waiters + all->waiter_count; w++)
         if (w->key == key && (id == 0 || w->id == id))
             return w;
-    return NULL;
+    return nullptr;
 }
 
 bool sim_model_is_first(struct sim *s, uint32_t key, uint64_t waiter)
@@ -171,8 +171,8 @@ uint64_t sim_model_turn_us(struct sim *s, uint32_t key, uint64_t waiter)
 static uint64_t next_due(struct sim_leases *all, struct sim_lease **lease,
                          struct sim_waiter **waiter)
 {
-    struct sim_lease *l = NULL;
-    struct sim_waiter *w = NULL;
+    struct sim_lease *l = nullptr;
+    struct sim_waiter *w = nullptr;
     for (struct sim_lease *x = all->items; x < all->items + all->count; x++)
         if (!l || x->deadline_ms < l->deadline_ms)
             l = x;
@@ -180,8 +180,8 @@ static uint64_t next_due(struct sim_leases *all, struct sim_lease **lease,
         if (!w || x->deadline_ms < w->deadline_ms ||
             (x->deadline_ms == w->deadline_ms && x->id < w->id))
             w = x;
-    *waiter = w && (!l || w->deadline_ms < l->deadline_ms) ? w : NULL;
-    *lease = *waiter ? NULL : l;
+    *waiter = w && (!l || w->deadline_ms < l->deadline_ms) ? w : nullptr;
+    *lease = *waiter ? nullptr : l;
     return *waiter ? w->deadline_ms : l ? l->deadline_ms : UINT64_MAX;
 }
 
@@ -291,7 +291,7 @@ static int read_lease(struct sim *s, struct state *state, kv_version at, const s
     struct listing x = {.last_key = SIM_NO_KEY};
     struct lease one;
     uint32_t keys = 0;
-    int code = state_lease(state, listed->id, &one, NULL);
+    int code = state_lease(state, listed->id, &one, nullptr);
     uint8_t after[LIMIT_KEY_BYTES];
     struct buf next;
     buf_init(&next, LIMIT_KEY_BYTES);
@@ -299,7 +299,7 @@ static int read_lease(struct sim *s, struct state *state, kv_version at, const s
          page++) {
         memcpy(after, next.data, next.len);
         code = state_lease_keys(state, listed->id, slice_of(after, next.len), SIM_LEASE_PAGE,
-                                list_key, &x, &next, NULL);
+                                list_key, &x, &next, nullptr);
     }
     buf_release(&next);
     for (uint32_t key = 0; key < SIM_KEYS_MAX; key++)
@@ -318,14 +318,14 @@ int sim_model_read_leases(struct sim *s, struct state *state, raft_index index)
     int code = 0;
     for (bool more = true; code == 0 && more && x.count < SIM_LEASES_MAX;)
         code = state_leases(state, x.count > 0 ? x.leases[x.count - 1].id : 0, SIM_LEASE_PAGE,
-                            list_lease, &x, &more, NULL);
+                            list_lease, &x, &more, nullptr);
     for (uint32_t i = 0; code == 0 && i < sim_min(x.count, SIM_LEASES_MAX); i++) {
         sum += sum_of(x.leases[i].id, x.leases[i].ttl_ms, x.leases[i].deadline_ms);
         code = read_lease(s, state, sim_model_version_of(s, index), &x.leases[i]);
     }
     for (uint32_t key = 0; code == 0 && key < SIM_KEYS_MAX; key++) {
         struct lock_queue q;
-        code = state_lock_queue(state, sim_key(key), &q, NULL);
+        code = state_lock_queue(state, sim_key(key), &q, nullptr);
         if (code == 0 && q.length > 0)
             sum += q.length * sum_of(key, 0, 0) + sum_of(key, q.first, 0);
     }

@@ -95,7 +95,7 @@ void audit_admission(struct sim_node *n, const struct sim_record *r, const struc
                           n->sim->model.after[l->applied].header.format < STATE_FORMAT_6;
     SIM_MUST(n, refusal || !too_long, "accepts a long transaction before format 6");
     if (!refusal || refusal->code == ERR_DISK_FULL) {
-        audit_reservation_of_write(n, c, refusal != NULL);
+        audit_reservation_of_write(n, c, refusal != nullptr);
         return;
     }
     if (sim_is_denial(refusal->code)) {
@@ -450,7 +450,7 @@ static void check_members(struct sim_node *n, const struct raft *r)
         i--;
     if (i > 0) {
         const struct entry *e = n->disk.log[i - 1];
-        ASSERT(membership_decode(slice_of(e->data, e->size), e->index, &m, NULL) == 0);
+        ASSERT(membership_decode(slice_of(e->data, e->size), e->index, &m, nullptr) == 0);
     } else {
         m = n->disk.base.membership;
     }

@@ -75,7 +75,8 @@ void audit_own_written(struct sim_node *n, const struct entry *e)
     struct command own;
     if (raft_state(replica_raft(n->replica)) != RAFT_LEADER)
         return;
-    if (!sim_check_proposed(n, e) && command_decode(slice_of(e->data, e->size), &own, NULL) == 0) {
+    if (!sim_check_proposed(n, e) &&
+        command_decode(slice_of(e->data, e->size), &own, nullptr) == 0) {
         audit_time(n, &own);
         if (own.op == COMMAND_INDEX_STEP)
             audit_index_step(n, e->index);

@@ -247,7 +247,7 @@ static bool is_stranger(const struct sim_node *n, const struct raft_message *m)
 static bool only_deletes(const struct sim_node *n, const struct entry *e)
 {
     struct command c; /* model.c checks command_need independently */
-    return command_decode(slice_of(e->data, e->size), &c, NULL) == 0 &&
+    return command_decode(slice_of(e->data, e->size), &c, nullptr) == 0 &&
            command_need(&c) != COMMAND_ADDS &&
            (c.op != COMMAND_INDEX_STEP || replica_header(n->replica)->indexes_dropping > 0);
 }
@@ -255,7 +255,7 @@ static bool only_deletes(const struct sim_node *n, const struct entry *e)
 static void check_refusal(const struct sim_node *n, const struct peer_message *m)
 {
     const struct raft *r = replica_raft(n->replica);
-    const struct entry *e = m->message.entry_count > 0 ? m->entries[0] : NULL;
+    const struct entry *e = m->message.entry_count > 0 ? m->entries[0] : nullptr;
     bool no_space = e && e->kind == RAFT_NORMAL && raft_term_at(r, e->index) != e->term &&
                     n->ledger.delete_space < UINT64_MAX;
     /* The ledger does not count the size of unapplied entries against the space. */

@@ -60,7 +60,7 @@ struct ledger_reservation audit_reservation_of_append(const struct sim_node *n,
     for (uint32_t i = 0; reserved && i < m->message.entry_count; i++) {
         const struct entry *e = m->entries[i];
         if (e->kind == RAFT_NORMAL && raft_term_at(replica_raft(n->replica), e->index) != e->term &&
-            command_decode(slice_of(e->data, e->size), &c, NULL) == 0)
+            command_decode(slice_of(e->data, e->size), &c, nullptr) == 0)
             audit_reservation_add(&sum, reservation_at(n, &c, e->index));
     }
     return sum;

@@ -185,7 +185,8 @@ static void check_commit(struct sim_node *n, const struct raft *r, raft_index in
             n->id, index);
     for (uint32_t i = 1; i <= s->node_count; i++) {
         const struct sim_node *other = &s->nodes[i];
-        const struct raft *o = other->replica && other != n ? replica_raft(other->replica) : NULL;
+        const struct raft *o =
+            other->replica && other != n ? replica_raft(other->replica) : nullptr;
         if (o && raft_state(o) == RAFT_LEADER && raft_read_lease_until_us(o) > sim_clock(other))
             sim_violated(s, "n%" PRIu64 " commits while n%u holds a read lease", n->id, i);
     }
@@ -315,9 +316,9 @@ static void trace(struct sim_node *n, const struct raft *r)
     uint32_t count = raft_trace_read(r, n->trace_read, t, TRACES);
     for (uint32_t i = 0; i < count; i++) {
         char sentence[SIM_TEXT_BYTES], plain[SIM_TEXT_BYTES] = "";
-        raft_trace_format(&t[i], sentence, sizeof(sentence), name, NULL);
+        raft_trace_format(&t[i], sentence, sizeof(sentence), name, nullptr);
         if (n->sim->setup.explain)
-            n->sim->setup.explain(&t[i], n->id, plain, sizeof(plain), name, NULL);
+            n->sim->setup.explain(&t[i], n->id, plain, sizeof(plain), name, nullptr);
         sim_note(n->sim, n->id, "term %" PRIu64 ": %s%s%s", t[i].term, sentence,
                  plain[0] != '\0' ? "\t" : "", plain);
         n->trace_read = t[i].number;
@@ -451,7 +452,7 @@ static const struct entry *committed_entry(const struct sim *s, raft_index index
         if (e && e->term == s->check.committed[index].term)
             return e;
     }
-    return NULL;
+    return nullptr;
 }
 
 /* A client may learn of a write before any node has applied it. The model therefore catches up

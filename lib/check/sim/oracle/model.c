@@ -51,7 +51,7 @@ uint32_t sim_model_session_of(struct sim *s, struct slice stored)
 {
     char text[COMMAND_CLIENT_BYTES + 1] = "";
     memcpy(text, stored.data, stored.len);
-    unsigned long number = text[0] == 'c' ? strtoul(text + 1, NULL, 10) : 0;
+    unsigned long number = text[0] == 'c' ? strtoul(text + 1, nullptr, 10) : 0;
     for (uint32_t i = s->model.session_count; number == 0 && i > 0; i--)
         number = strcmp(s->model.sessions[i].stored, text) == 0 ? i : 0;
     if (number == 0 || number > s->model.session_count)
@@ -69,7 +69,7 @@ static uint64_t record_of(struct sim *s, const struct entry *e, const struct com
         sim_violated(s, "entry %" PRIu64 " contains a write that no client sent", e->index);
     const struct sim_record *r = &m->records[record];
     bool lone = c->op == COMMAND_PUT || c->op == COMMAND_DELETE;
-    struct slice client = {NULL, 0};
+    struct slice client = {nullptr, 0};
     if (r->session > 0)
         client = sim_client_id(m->sessions[r->session].name, id);
     if (r->kind != SIM_UPGRADE && r->kind != SIM_PREFER &&
@@ -211,7 +211,7 @@ static void apply_lone(struct sim *s, const struct command *c, uint64_t record,
 
 static struct sim_session *oldest_session(struct sim_model *m)
 {
-    struct sim_session *oldest = NULL;
+    struct sim_session *oldest = nullptr;
     for (uint32_t i = 1; i <= m->session_count; i++) {
         struct sim_session *one = &m->sessions[i];
         if (one->lives && (!oldest || one->used < oldest->used))
@@ -339,7 +339,7 @@ static bool admit_leases(struct sim *s, uint64_t record, struct sim_expected *ou
 
 static bool is_replay(const struct sim *s, const struct sim_record *r)
 {
-    const struct sim_session *known = r->session > 0 ? &s->model.sessions[r->session] : NULL;
+    const struct sim_session *known = r->session > 0 ? &s->model.sessions[r->session] : nullptr;
     return known && known->lives && r->seq == known->seq && known->result.status != SESSION_WAITS;
 }
 
@@ -467,7 +467,7 @@ static void apply_command(struct sim *s, const struct entry *e, struct sim_expec
 static void apply_members(struct sim *s, const struct entry *e)
 {
     struct membership m;
-    ASSERT(membership_decode(slice_of(e->data, e->size), e->index, &m, NULL) == 0);
+    ASSERT(membership_decode(slice_of(e->data, e->size), e->index, &m, nullptr) == 0);
     sim_admin_committed(s, &m);
     s->result->changes += e->index > 1;
     s->model.members = witness_sets_of(&m.configuration).members;

@@ -199,7 +199,7 @@ static int read_page(struct search *x)
     buf_init(&next, INDEX_CURSOR_BYTES);
     cut_page(x);
     x->query.cursor = slice_of(kept->cursor, kept->cursor_len);
-    int code = state_index_page(x->state, &x->query, page_row, x, &next, NULL);
+    int code = state_index_page(x->state, &x->query, page_row, x, &next, nullptr);
     if (code == 0 && expects_row(x))
         wrong(x, "omits a row");
     kept->complete = next.len == 0;
@@ -223,7 +223,7 @@ static uint64_t keys_before(const struct search *x, uint32_t end)
 static int read_slice(struct search *x)
 {
     struct sim_lookup *l = x->lookup;
-    int code = state_index_count(x->state, &x->query, &l->count, NULL);
+    int code = state_index_count(x->state, &x->query, &l->count, nullptr);
     if (code != 0)
         return code;
     if (l->listed != keys_before(x, x->next))
@@ -240,7 +240,7 @@ static int call(struct search *x)
 {
     struct sim_lookup *l = x->lookup;
     if (l->id != 0 && !l->query.repeats) {
-        x->query.name = slice_of(NULL, 0);
+        x->query.name = slice_of(nullptr, 0);
         memset(x->query.bounds, 0, sizeof(x->query.bounds));
     }
     x->end = (uint32_t)sim_min(x->count, (uint64_t)x->next + x->sim->plan.bounds.index_visits_max);
@@ -320,7 +320,7 @@ static const struct sim_index *next_readable(struct listing *l)
         if (may_read(l->sim, l->index, l->who, x) == 0)
             return x;
     }
-    return NULL;
+    return nullptr;
 }
 
 static void list_index(void *argument, const struct index *got)
@@ -344,7 +344,7 @@ static int read_list(struct sim *s, struct state *state, raft_index index, struc
     struct listing l = {s, index, who, sim_catalog_at(s, index), 0};
     if (!state_upgraded(state_header(state)))
         return 0;
-    int code = state_indexes(state, who, list_index, &l, NULL);
+    int code = state_indexes(state, who, list_index, &l, nullptr);
     if (code == 0 && next_readable(&l))
         sim_violated(s, "an index is missing from the list after entry %" PRIu64, index);
     return code;
@@ -381,12 +381,12 @@ void sim_model_index_rows(const struct sim_node *n)
     const raft_index index = base_map_applied(n->map);
     const struct sim_catalog all = sim_catalog_at(n->sim, index);
     struct row row;
-    int code = table->seek(table->self, slice_str("x"), false, false, NULL);
-    code = code != 0 ? code : table->next(table->self, &row, NULL);
+    int code = table->seek(table->self, slice_str("x"), false, false, nullptr);
+    code = code != 0 ? code : table->next(table->self, &row, nullptr);
     for (uint32_t i = 0; i < all.count; i++) {
         uint64_t rows = 0;
         for (; code == 0 && be64dec(row.key.data + 1) == all.items[i].id; rows++)
-            code = table->next(table->self, &row, NULL);
+            code = table->next(table->self, &row, nullptr);
         SIM_MUST(n, rows == holding_of(n->sim, index, &all.items[i]).rows,
                  "has stored rows of indexes that do not follow from the log");
     }

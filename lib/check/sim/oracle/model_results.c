@@ -85,12 +85,12 @@ int sim_model_txn_results(struct sim_node *n, const struct entry *e, const struc
     struct buf results;
     if (r->status == ERR_AGAIN)
         return 0;
-    ASSERT(command_decode(slice_of(e->data, e->size), &c, NULL) == 0);
+    ASSERT(command_decode(slice_of(e->data, e->size), &c, nullptr) == 0);
     bool needs = txn_results_need_state(c.steps, r);
     const struct sim_expected *want = &n->sim->model.results[e->index];
     bool gone = needs && want->oldest < state_header(n->state)->floor;
     buf_init(&results, TXN_RESULTS_BYTES_MAX);
-    int code = txn_results(needs ? n->state : NULL, c.steps, r, &results, NULL);
+    int code = txn_results(needs ? n->state : nullptr, c.steps, r, &results, nullptr);
     if (code == 0)
         compare(n, c.steps, r, &results, want);
     buf_release(&results);
@@ -113,7 +113,7 @@ int sim_model_look(struct sim_node *n, const struct sim_txn *t)
     buf_init(&results, TXN_RESULTS_BYTES_MAX);
     sim_txn_encode(s, t, &steps);
     SIM_MUST(n, txn_only_reads(slice_of(steps.data, steps.len)), "takes a read for a write");
-    int code = txn_read(n->state, slice_of(steps.data, steps.len), &r, &results, NULL);
+    int code = txn_read(n->state, slice_of(steps.data, steps.len), &r, &results, nullptr);
     SIM_MUST(n,
              code != 0 || (r.status == want.status && r.existed == want.existed &&
                            r.version == want.version),

@@ -73,8 +73,8 @@ int sim_model_get(struct sim_node *n, uint32_t key, kv_version at)
 {
     struct sim *s = n->sim;
     struct row row = {0};
-    int code = at > 0 ? state_get_at(n->state, sim_key(key), at, &row, NULL)
-                      : state_get(n->state, sim_key(key), &row, NULL);
+    int code = at > 0 ? state_get_at(n->state, sim_key(key), at, &row, nullptr)
+                      : state_get(n->state, sim_key(key), &row, nullptr);
     if (is_refused(s, n->state, at, code))
         return 0;
     at = at > 0 ? at : sim_model_version_of(s, state_applied(n->state));
@@ -159,7 +159,7 @@ static int scan_slices(struct state *state, struct state_scan scan, struct page 
     for (uint32_t i = 0; code == 0 && *more && i <= SIM_KEYS_MAX; i++) {
         scan.visited = &visited[i % 2];
         buf_clear(scan.visited);
-        code = state_scan(state, &scan, page_row, page, more, NULL);
+        code = state_scan(state, &scan, page_row, page, more, nullptr);
         scan.after = slice_of(scan.visited->data, scan.visited->len);
     }
     buf_release(&visited[0]);
@@ -186,7 +186,7 @@ int sim_model_scan(struct sim *s, struct state *state, raft_index index, const s
     bool more = false;
     page_fill(&page, q);
     int code = q->sliced ? scan_slices(state, scan, &page, &more)
-                         : state_scan(state, &scan, page_row, &page, &more, NULL);
+                         : state_scan(state, &scan, page_row, &page, &more, nullptr);
     if (is_refused(s, state, at, code))
         return 0;
     if (code == 0 && page.seen < page.count)

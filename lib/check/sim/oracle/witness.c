@@ -37,7 +37,7 @@ const struct raft_message *witness_reply(const struct witness_step *x)
     for (uint32_t i = 0; i < x->u->message_count; i++)
         if (x->u->messages[i].context == x->m->context)
             return &x->u->messages[i];
-    return NULL;
+    return nullptr;
 }
 
 uint32_t witness_receivers(const struct witness_step *x, enum raft_message_type type)
@@ -64,7 +64,7 @@ static bool check_term(const struct witness_step *x)
     if (m->type == RAFT_PRE_VOTE_REPLY && m->granted)
         return m->request_term == term + 1;
     if (m->term < term) {
-        const struct raft_message *reply = is_reply(m->type) ? NULL : witness_reply(x);
+        const struct raft_message *reply = is_reply(m->type) ? nullptr : witness_reply(x);
         SIM_MUST(x->n,
                  is_reply(m->type) || (reply && reply->term == term && !reply->granted &&
                                        !reply->accepted && reply->promise_us == 0),
@@ -245,7 +245,7 @@ void witness_step(struct sim_node *n, const struct raft_event *event, const stru
         .u = u,
         .status = status,
         .now_us = event->now_us,
-        .m = event->type == RAFT_MESSAGE ? event->message : NULL,
+        .m = event->type == RAFT_MESSAGE ? event->message : nullptr,
         .heard = RAFT_MESSAGE_TYPES,
         .sent = 0,
         .led = raft_state(n->before) == RAFT_LEADER,

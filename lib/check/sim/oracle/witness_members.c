@@ -69,7 +69,7 @@ static bool is_fulfilled(const struct raft_change *wish, const struct raft_confi
                    : !is && heir->replaces == was->replaces && !(was->flags & ~heir->flags);
     case RAFT_MOVE: break;
     }
-    return is != NULL;
+    return is != nullptr;
 }
 
 static void check_made(const struct witness_step *x, const struct raft_configuration *to,
@@ -202,7 +202,7 @@ static void check_promotion(const struct witness_step *x)
 void witness_members(const struct witness_step *x)
 {
     const struct raft_change *wish =
-        x->event->type == RAFT_CHANGE && x->status == 0 ? x->event->change : NULL;
+        x->event->type == RAFT_CHANGE && x->status == 0 ? x->event->change : nullptr;
     if (x->leads && !x->led) {
         x->w->leaving = 0;
         if (raft_configuration_latest(x->after)->index > x->u->commit)
@@ -211,7 +211,7 @@ void witness_members(const struct witness_step *x)
     for (uint32_t i = 0; i < x->u->internal_count; i++) {
         if (x->u->internal_entries[i].kind != RAFT_CONFIGURATION)
             continue;
-        check_made(x, x->u->internal_entries[i].configuration, i == 0 ? wish : NULL);
+        check_made(x, x->u->internal_entries[i].configuration, i == 0 ? wish : nullptr);
         note_dropped(x, x->u->internal_entries[i].configuration);
     }
     if (x->leads)

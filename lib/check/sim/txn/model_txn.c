@@ -132,7 +132,7 @@ static int write_key(struct run *x, struct sim_outcome *o)
     const struct sim_step *step = o->step;
     struct sim_version old = find(x, step->key);
     struct sim_value value = step->value;
-    struct sim_lease *l = NULL;
+    struct sim_lease *l = nullptr;
     if (step->kind == TXN_ADD) {
         value = (struct sim_value){.record = s->model.record_count, .numeric = true};
         if (old.version > 0 && !old.value.numeric)
@@ -226,7 +226,7 @@ static void delete_range(struct run *x, struct sim_outcome *o)
 static int call_lease(struct run *x, struct sim_outcome *o)
 {
     const struct sim_step *step = o->step;
-    struct sim_lease *l = NULL;
+    struct sim_lease *l = nullptr;
     int status = ERR_LEASE_UNKNOWN;
     if (step->kind == TXN_GRANT)
         status = sim_model_grant(x->sim, step->lease, step->ttl_ms, &l);

@@ -95,7 +95,7 @@ static const struct sim_change *last_change(const struct sim_history *h, kv_vers
     size_t i = h->count;
     while (i > 0 && h->changes[i - 1].version > version)
         i--;
-    return i > 0 ? &h->changes[i - 1] : NULL;
+    return i > 0 ? &h->changes[i - 1] : nullptr;
 }
 
 /* ---- the header ---- */

@@ -74,7 +74,7 @@ static bool take(void *self, const struct event *e)
     const struct sim_change got = {.version = e->row.version, .key = sim_key_number(e->row.key)};
     while (w->next < h->count && !(w->keys >> h->changes[w->next].key & 1))
         w->next++;
-    const struct sim_change *want = w->next < h->count ? &h->changes[w->next] : NULL;
+    const struct sim_change *want = w->next < h->count ? &h->changes[w->next] : nullptr;
     if (!want || w->paused || got.version < want->version || got.version < w->at.version)
         blame(w, &got, "sends a watcher an event that is not due");
     else if (got.version != want->version || got.key != want->key)
@@ -144,7 +144,7 @@ static void read_events(struct sim_watcher *w, uint32_t takes, uint32_t visits)
     w->takes = takes;
     w->paused = false;
     sim_base_risk(n);
-    int code = state_events(n->state, &w->at, &reader, NULL);
+    int code = state_events(n->state, &w->at, &reader, nullptr);
     if (sim_base_failed(n, code)) { /* the stream ends, and the watcher repeats its last version */
         w->at.key_len = 0;
         rewind_to_position(w);
