@@ -37,7 +37,7 @@ static int look(const struct job *job, const char *scratch)
     return findings_result(&findings);
 }
 
-static _Noreturn void child(const struct job *job, const char *scratch, const sigset_t *before)
+[[noreturn]] static void child(const struct job *job, const char *scratch, const sigset_t *before)
 {
     prctl(PR_SET_PDEATHSIG, SIGKILL);
     sigprocmask(SIG_SETMASK, before, nullptr);

@@ -21,7 +21,7 @@ void child_export(const struct ctl *c);
 void child_export_number(const char *name, uint64_t value);
 /* Call it after fork. Runs CMD, which gets `death_signal` when `parent` ends. If CMD cannot be run,
  * exits with 126 or 127, as a shell does. */
-_Noreturn void child_exec(const char *const *argv, pid_t parent, int death_signal);
+[[noreturn]] void child_exec(const char *const *argv, pid_t parent, int death_signal);
 /* Converts the status from waitpid as a shell does. */
 int child_exit_status(int wait_status);
 

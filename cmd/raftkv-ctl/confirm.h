@@ -14,7 +14,7 @@ extern const char *confirm_context, *confirm_endpoints;
 
 /* Prints the consequence on standard error, and asks if the command was typed at a terminal. Fails
  * with ERR_USAGE unless the answer is yes. An immediate repetition is accepted silently. */
-int confirm(struct err *err, const char *consequence, ...) __attribute__((format(printf, 2, 3)));
+[[gnu::format(printf, 2, 3)]] int confirm(struct err *err, const char *consequence, ...);
 /* The same, but a script is asked too, and needs --yes if it has no terminal. */
 int confirm_always(struct err *err, const char *consequence);
 /* Like confirm, for a range delete, which a revert can undo for a while. `keys` completes "all keys". */

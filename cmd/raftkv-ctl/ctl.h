@@ -100,7 +100,7 @@ const char *ctl_temp_dir(void);
 /* Prints the error of a failed call and returns the matching exit status. `about` names the key
  * or subcommand concerned, and may be NULL. */
 int ctl_failed(const struct ctl *c, int code, const struct err *err, const char *about);
-void ctl_note(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
+[[gnu::format(printf, 1, 2)]] void ctl_note(const char *fmt, ...);
 /* Prints the body of the last reply, ending it with a newline. */
 void ctl_print_body(const struct ctl *c);
 /* Formats a key for a message: in quotes, with unprintable bytes as \xNN, and truncated to fit. */
@@ -137,7 +137,7 @@ void progress_end(struct key_progress *p); /* clears the line; more keys may fol
 /* A text table with aligned columns. Cells are added row by row. */
 struct table;
 struct table *table_new(size_t columns);
-void table_cell(struct table *t, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+[[gnu::format(printf, 2, 3)]] void table_cell(struct table *t, const char *fmt, ...);
 void table_print(struct table *t); /* also frees the table; the last column is not padded */
 void table_free(struct table *t);
 

@@ -97,7 +97,7 @@ static void await_news(struct duty *d, uint64_t until_us)
         take_deadline(d);
 }
 
-static _Noreturn void serve(struct duty *d)
+[[noreturn]] static void serve(struct duty *d)
 {
     while (reap(d) && clock_now_us() < d->options.kill_us)
         await_news(d, d->options.kill_us);

@@ -440,7 +440,7 @@ void api_finish_error(struct api_call *call, const struct api_error *e);
 void api_refuse_err(struct api_call *call, const struct err *err);
 /* Refuses it with the code, cause and message of another call's error. */
 void api_refuse_as(struct api_call *call, const struct api_error *e);
-void api_refuse(struct api_call *call, int code, const char *fmt, ...)
-    __attribute__((format(printf, 3, 4)));
+[[gnu::format(printf, 3, 4)]] void api_refuse(struct api_call *call, int code, const char *fmt,
+                                              ...);
 
 #endif

@@ -18,10 +18,9 @@ void problems_release(struct problems *p)
     *p = (struct problems){0};
 }
 
-__attribute__((format(printf, 4, 0))) static struct problem *append(struct problems *p,
-                                                                    enum problem_kind kind,
-                                                                    int cause, const char *fmt,
-                                                                    va_list ap)
+[[gnu::format(printf, 4, 0)]] static struct problem *append(struct problems *p,
+                                                            enum problem_kind kind, int cause,
+                                                            const char *fmt, va_list ap)
 {
     va_list again;
     va_copy(again, ap);

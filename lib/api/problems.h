@@ -32,13 +32,15 @@ struct problems {
 void problems_release(struct problems *p);
 
 /* Adds a problem that may concern a member, whose name is otherwise NULL. The result is valid until the next addition. */
-struct problem *problems_add(struct problems *p, enum problem_kind kind, int cause,
-                             const char *member, const char *fmt, ...)
-    __attribute__((format(printf, 5, 6)));
+[[gnu::format(printf, 5, 6)]] struct problem *problems_add(struct problems *p,
+                                                           enum problem_kind kind, int cause,
+                                                           const char *member, const char *fmt,
+                                                           ...);
 /* The same for a line of /readyz?verbose that begins with the name of a check. */
-struct problem *problems_add_check(struct problems *p, enum problem_kind kind, int cause,
-                                   const char *check, const char *fmt, ...)
-    __attribute__((format(printf, 5, 6)));
+[[gnu::format(printf, 5, 6)]] struct problem *problems_add_check(struct problems *p,
+                                                                 enum problem_kind kind, int cause,
+                                                                 const char *check, const char *fmt,
+                                                                 ...);
 
 const struct problem *problems_first(const struct problems *p,
                                      enum problem_kind kind); /* or NULL */

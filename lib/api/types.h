@@ -73,13 +73,14 @@ struct api_error {
 
 /* Fills `e` from `err`, marks it retryable if its code is a transient one, and returns the code. */
 int api_error_from(struct api_error *e, const struct err *err, enum outcome outcome);
-int api_error_set(struct api_error *e, int code, enum outcome outcome, const char *fmt, ...)
-    __attribute__((format(printf, 4, 5)));
+[[gnu::format(printf, 4, 5)]] int api_error_set(struct api_error *e, int code, enum outcome outcome,
+                                                const char *fmt, ...);
 /* Sets the cause of an error that another node has sent. `header` is its CAUSE_HEADER, or NULL. */
 void api_error_take_cause(struct api_error *e, const char *header);
 /* Like api_error_set, for ERR_TOO_LARGE with its numbers. */
-int api_error_too_large(struct api_error *e, enum outcome outcome, uint64_t limit, uint64_t actual,
-                        const char *fmt, ...) __attribute__((format(printf, 5, 6)));
+[[gnu::format(printf, 5, 6)]] int api_error_too_large(struct api_error *e, enum outcome outcome,
+                                                      uint64_t limit, uint64_t actual,
+                                                      const char *fmt, ...);
 
 /* ---- leases ---- */
 

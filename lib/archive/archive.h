@@ -62,7 +62,6 @@ static inline bool archive_is_at_fault(int code)
 /* Reports progress. Returns ERR_SHUTTING_DOWN if the caller has asked to stop. */
 int archive_progress(const struct archive *a, const char *what, uint64_t done, uint64_t total,
                      struct err *err);
-void archive_note(const struct archive *a, const char *fmt, ...)
-    __attribute__((format(printf, 2, 3)));
+[[gnu::format(printf, 2, 3)]] void archive_note(const struct archive *a, const char *fmt, ...);
 
 #endif

@@ -16,10 +16,8 @@ enum {
 };
 
 /* A server has either jemalloc or the allocator of a sanitizer. Clients may have neither. */
-int mallctl(const char *name, void *old, size_t *old_len, void *value, size_t len)
-    __attribute__((weak));
-size_t sanitizer_allocated(void) __asm__("__sanitizer_get_current_allocated_bytes")
-    __attribute__((weak));
+[[gnu::weak]] int mallctl(const char *name, void *old, size_t *old_len, void *value, size_t len);
+[[gnu::weak]] size_t sanitizer_allocated(void) __asm__("__sanitizer_get_current_allocated_bytes");
 
 static uint64_t limit;
 static int statm = -1; /* it stays open, because clients may use up all descriptors */

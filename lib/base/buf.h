@@ -28,7 +28,7 @@ void buf_release(struct buf *b); /* frees the memory; the buffer stays usable, w
 int buf_append(struct buf *b, const void *data, size_t len);
 int buf_append_byte(struct buf *b, uint8_t byte);
 int buf_append_str(struct buf *b, const char *s);
-int buf_printf(struct buf *b, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+[[gnu::format(printf, 2, 3)]] int buf_printf(struct buf *b, const char *fmt, ...);
 int buf_reserve(struct buf *b, size_t more);   /* makes space for `more` bytes after len */
 void buf_consume(struct buf *b, size_t n);     /* drops the first n bytes */
 uint8_t *buf_take(struct buf *b, size_t *len); /* the caller gets the memory, for mem_free */

@@ -6,8 +6,7 @@
 #ifndef RAFTKV_BASE_CHECK_H
 #define RAFTKV_BASE_CHECK_H
 
-_Noreturn void check_failed(const char *expression, const char *file, int line)
-    __attribute__((cold));
+[[noreturn, gnu::cold]] void check_failed(const char *expression, const char *file, int line);
 /* Sets the hook, replacing any earlier one. It is called before the abort, with the line that
  * was printed. It may leave through longjmp, as the simulator's hook does. */
 void check_set_hook(void (*hook)(void *argument, const char *text), void *argument);

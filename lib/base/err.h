@@ -84,22 +84,21 @@ struct err {
 };
 
 /* Sets code and text (truncated to fit) and returns `code`; `e` may be NULL. */
-int err_set(struct err *e, int code, const char *fmt, ...) __attribute__((format(printf, 3, 4)));
-int err_vset(struct err *e, int code, const char *fmt, va_list ap)
-    __attribute__((format(printf, 3, 0)));
+[[gnu::format(printf, 3, 4)]] int err_set(struct err *e, int code, const char *fmt, ...);
+[[gnu::format(printf, 3, 0)]] int err_vset(struct err *e, int code, const char *fmt, va_list ap);
 /* Like err_set, but appends ": " and strerror(errnum) to the text. */
-int err_errno(struct err *e, int code, int errnum, const char *fmt, ...)
-    __attribute__((format(printf, 4, 5)));
+[[gnu::format(printf, 4, 5)]] int err_errno(struct err *e, int code, int errnum, const char *fmt,
+                                            ...);
 /* Like err_set, but also sets the cause. */
-int err_caused(struct err *e, int code, int cause, const char *fmt, ...)
-    __attribute__((format(printf, 4, 5)));
+[[gnu::format(printf, 4, 5)]] int err_caused(struct err *e, int code, int cause, const char *fmt,
+                                             ...);
 /* Like err_set, but takes the cause, errno and page from `from`, which may be `e` itself. */
-int err_reword(struct err *e, int code, const struct err *from, const char *fmt, ...)
-    __attribute__((format(printf, 4, 5)));
+[[gnu::format(printf, 4, 5)]] int err_reword(struct err *e, int code, const struct err *from,
+                                             const char *fmt, ...);
 /* Passes `from` on under `code`, and returns `code`; `e` may be NULL. */
 int err_copy(struct err *e, int code, const struct err *from);
 /* Inserts a prefix and ": " before the existing text, and returns e->code. */
-int err_prefix(struct err *e, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+[[gnu::format(printf, 2, 3)]] int err_prefix(struct err *e, const char *fmt, ...);
 
 #ifdef __clang_analyzer__ /* the analyzer sees one file only, so show it that these return `code` */
 #define err_set(e, code, ...) ((void)err_set((e), (code), __VA_ARGS__), (code))

@@ -32,8 +32,7 @@ void html_put_slice(FILE *out, struct slice text);
 /* Writes escaped text between two pieces of markup. */
 void html_between(FILE *out, const char *open, const char *text, const char *close);
 /* Writes a labelled number in large type. Use it inside <dl class="tiles">. */
-void html_tile(FILE *out, const char *name, const char *fmt, ...)
-    __attribute__((format(printf, 3, 4)));
+[[gnu::format(printf, 3, 4)]] void html_tile(FILE *out, const char *name, const char *fmt, ...);
 
 /* A draft collects in memory what is printed to `file`. The struct must not move while it is
  * open. */

@@ -22,8 +22,7 @@ struct json_text {
 void json_text_init(struct json_text *t, struct slice text, struct buf *scratch);
 /* Sets `why`, with the current column, and returns false. The functions below fail in this way
  * when the input is not what they expect. */
-bool json_text_fail(struct json_text *t, const char *fmt, ...)
-    __attribute__((format(printf, 2, 3)));
+[[gnu::format(printf, 2, 3)]] bool json_text_fail(struct json_text *t, const char *fmt, ...);
 /* The result is valid until the next string with escapes is read. */
 bool json_text_string(struct json_text *t, struct slice *out);
 bool json_text_u64(struct json_text *t, uint64_t max, uint64_t *out); /* accepts 1.0 as 1 */

@@ -39,8 +39,8 @@ uint64_t log_dropped(void);
 
 /* `fields` is a printf format that yields `key=value key2=value2 …`, or "" for no fields. A
  * value that contains spaces or quotes must be in double quotes; use log_quote for it. */
-void log_write(enum log_level level, const char *event, const char *fields, ...)
-    __attribute__((format(printf, 3, 4)));
+[[gnu::format(printf, 3, 4)]] void log_write(enum log_level level, const char *event,
+                                             const char *fields, ...);
 /* Writes `text` into `out`, quoted and escaped, and returns `out`. The result is always
  * NUL-terminated, and is truncated with an ellipsis if it does not fit. */
 const char *log_quote(const char *text, char *out, uint32_t out_bytes);

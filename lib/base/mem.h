@@ -12,14 +12,15 @@ enum { CACHE_LINE_BYTES = 64 }; /* the processor's cache line, for prefetching *
 
 #define MEM_EXHAUSTED "out of memory"
 /* Fails like an assertion whose expression is MEM_EXHAUSTED. */
-_Noreturn void mem_exhausted(void) __attribute__((cold));
+[[noreturn, gnu::cold]] void mem_exhausted(void);
 
-void *mem_alloc(size_t size) __attribute__((malloc, alloc_size(1), returns_nonnull));
-void *mem_zalloc(size_t size) __attribute__((malloc, alloc_size(1), returns_nonnull));
-void *mem_calloc(size_t n, size_t size) __attribute__((malloc, alloc_size(1, 2), returns_nonnull));
-void *mem_realloc(void *old, size_t size) __attribute__((alloc_size(2), returns_nonnull));
-char *mem_strdup(const char *s) __attribute__((returns_nonnull));
-void *mem_dup(const void *data, size_t size) __attribute__((returns_nonnull));
+[[gnu::malloc, gnu::alloc_size(1), gnu::returns_nonnull]] void *mem_alloc(size_t size);
+[[gnu::malloc, gnu::alloc_size(1), gnu::returns_nonnull]] void *mem_zalloc(size_t size);
+[[gnu::malloc, gnu::alloc_size(1, 2), gnu::returns_nonnull]] void *mem_calloc(size_t n,
+                                                                              size_t size);
+[[gnu::alloc_size(2), gnu::returns_nonnull]] void *mem_realloc(void *old, size_t size);
+[[gnu::returns_nonnull]] char *mem_strdup(const char *s);
+[[gnu::returns_nonnull]] void *mem_dup(const void *data, size_t size);
 void mem_free(void *p); /* accepts NULL */
 /* Returns the memory that an allocation of `size` really occupies, which can be half as much
  * again. Memory limits count this amount. */

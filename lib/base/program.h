@@ -84,8 +84,8 @@ bool operand_is_literal(const char *operand);
 int program_main(const struct program *program, int argc, char **argv);
 
 /* Prints "PROGRAM: COMMAND: … (see PROGRAM COMMAND --help)" and returns EXIT_USAGE. */
-int command_usage(const struct program_command *command, const char *fmt, ...)
-    __attribute__((format(printf, 2, 3)));
+[[gnu::format(printf, 2, 3)]] int command_usage(const struct program_command *command,
+                                                const char *fmt, ...);
 /* Flushes stdout, prints "PROGRAM: COMMAND: " and the error, and returns the error's exit
  * status. */
 int command_failed(const struct program_command *command, const struct err *err);

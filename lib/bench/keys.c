@@ -27,7 +27,7 @@ static bool is_blank(uint8_t c)
 }
 
 /* Records a warning about a likely mistake in the file. Only the first warning is kept. */
-static void note(struct keys *k, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+[[gnu::format(printf, 2, 3)]] static void note(struct keys *k, const char *fmt, ...);
 
 static void note(struct keys *k, const char *fmt, ...)
 {

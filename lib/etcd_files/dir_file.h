@@ -22,8 +22,8 @@ int dir_file_read(const struct dir_file *f, uint64_t offset, void *out, size_t l
 int dir_file_load(const struct dir_file *f, uint64_t offset, size_t len, struct buf *out,
                   struct err *err);
 /* Returns ERR_CORRUPT, with a text that names the file. */
-int dir_file_damaged(const struct dir_file *f, struct err *err, const char *fmt, ...)
-    __attribute__((format(printf, 3, 4)));
+[[gnu::format(printf, 3, 4)]] int dir_file_damaged(const struct dir_file *f, struct err *err,
+                                                   const char *fmt, ...);
 
 /* Fails if `path` is missing because it, or a directory above it, is a dangling link. It shortens the text. */
 int dir_file_follow(char *path, struct err *err);

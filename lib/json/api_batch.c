@@ -45,8 +45,7 @@ struct op {
     struct command_write write;
 };
 
-static bool fail(struct batch *b, int code, const char *fmt, ...)
-    __attribute__((format(printf, 3, 4)));
+[[gnu::format(printf, 3, 4)]] static bool fail(struct batch *b, int code, const char *fmt, ...);
 
 static bool fail(struct batch *b, int code, const char *fmt, ...)
 {
@@ -66,8 +65,7 @@ static bool too_large(struct batch *b, size_t limit, size_t actual, const char *
     return fail(b, ERR_TOO_LARGE, "%s", what);
 }
 
-static bool op_fail(struct op *op, int code, const char *fmt, ...)
-    __attribute__((format(printf, 3, 4)));
+[[gnu::format(printf, 3, 4)]] static bool op_fail(struct op *op, int code, const char *fmt, ...);
 
 static bool op_fail(struct op *op, int code, const char *fmt, ...)
 {

@@ -112,7 +112,7 @@ struct parser {
     bool keep_lease;
 };
 
-static bool fail(struct parser *p, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+[[gnu::format(printf, 2, 3)]] static bool fail(struct parser *p, const char *fmt, ...);
 
 static bool fail(struct parser *p, const char *fmt, ...)
 {

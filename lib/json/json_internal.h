@@ -76,8 +76,8 @@ void json_reader_init(struct json_reader *r, const json_t *object, struct err *e
 int json_reader_end(struct json_reader *r, enum json_rule rule);
 /* Records ERR_BAD_REQUEST with the message "field 'WHEREname' …", unless there is an earlier
  * error. */
-int json_reader_fail(struct json_reader *r, const char *name, const char *fmt, ...)
-    __attribute__((format(printf, 3, 4)));
+[[gnu::format(printf, 3, 4)]] int json_reader_fail(struct json_reader *r, const char *name,
+                                                   const char *fmt, ...);
 
 /* Returns a field of any type, or NULL if it is absent, which is an error if it is `required`. */
 const json_t *json_read(struct json_reader *r, const char *name, bool required);

@@ -22,7 +22,7 @@ static int compare_rows(const struct draft_row *a, const struct draft_row *b)
     return slice_compare(a->write.row.key, b->write.row.key);
 }
 
-RB_GENERATE_INTERNAL(draft_puts, draft_row, node, compare_rows, static __attribute__((unused)))
+RB_GENERATE_INTERNAL(draft_puts, draft_row, node, compare_rows, [[maybe_unused]] static)
 
 void draft_init(struct draft *d, struct state *s)
 {

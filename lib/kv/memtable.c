@@ -18,7 +18,7 @@ static int memrow_compare(const struct memrow *a, const struct memrow *b)
 
 /* RB_GENERATE_STATIC is not used, because it needs __unused, which libbsd defines only in its
  * row hash headers. */
-RB_GENERATE_INTERNAL(memrow_tree, memrow, node, memrow_compare, static __attribute__((unused)))
+RB_GENERATE_INTERNAL(memrow_tree, memrow, node, memrow_compare, [[maybe_unused]] static)
 
 struct shared_membership *shared_membership_new(const struct membership *value)
 {

@@ -28,8 +28,7 @@ struct repair {
     struct index_parser parser;
 };
 
-static void lost(const struct repair *r, const char *fmt, ...)
-    __attribute__((format(printf, 2, 3)));
+[[gnu::format(printf, 2, 3)]] static void lost(const struct repair *r, const char *fmt, ...);
 
 static void lost(const struct repair *r, const char *fmt, ...)
 {

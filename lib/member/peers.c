@@ -63,9 +63,9 @@ void peers_reply(void *member, uint64_t context, const struct raft_message *repl
     http_reply((struct http_request *)(uintptr_t)context, &out);
 }
 
-static void refuse(struct member *me, struct http_request *r, int code,
-                   raft_index configuration_index, const char *fmt, ...)
-    __attribute__((format(printf, 5, 6)));
+[[gnu::format(printf, 5, 6)]] static void refuse(struct member *me, struct http_request *r,
+                                                 int code, raft_index configuration_index,
+                                                 const char *fmt, ...);
 
 static void refuse(struct member *me, struct http_request *r, int code,
                    raft_index configuration_index, const char *fmt, ...)

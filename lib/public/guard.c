@@ -11,7 +11,7 @@
 #include "lib/public/raftkv.h"
 
 /* With any other model, a thread's first use could allocate, and glibc aborts if that fails. */
-static thread_local struct guard *innermost __attribute__((tls_model("initial-exec")));
+[[gnu::tls_model("initial-exec")]] static thread_local struct guard *innermost;
 
 /* This replaces lib/base/check.c. */
 void check_failed(const char *expression, const char *file, int line)

@@ -319,7 +319,7 @@ void replica_writes_refuse(struct replica *replica, struct replica_list *batch, 
     switch (code) {
     case ERR_OVERLOADED: why = "too many entries are waiting to be committed"; break;
     case ERR_SHUTTING_DOWN: why = "this node is shutting down"; break;
-    case ERR_AGAIN: why = "leadership is being transferred"; /* fall through */
+    case ERR_AGAIN: why = "leadership is being transferred"; [[fallthrough]];
     default: code = ERR_NO_LEADER;
     }
     while ((r = TAILQ_FIRST(batch)) != nullptr) {

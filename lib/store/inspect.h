@@ -164,8 +164,8 @@ raft_index inspect_snapshot_index(const char *name);
  * x'…'. A long key is truncated. */
 void inspect_show_key(struct slice key, struct buf *out);
 /* Reports a finding about `file`, prefixed with the file's path in the original directory. */
-void inspect_tell(const struct inspection *in, enum finding kind, const char *file, const char *fmt,
-                  ...) __attribute__((format(printf, 4, 5)));
+[[gnu::format(printf, 4, 5)]] void inspect_tell(const struct inspection *in, enum finding kind,
+                                                const char *file, const char *fmt, ...);
 /* Makes the message name `shown` in place of the path `copy`, which the user does not know. */
 void inspect_name_original(struct err *err, const char *copy, const char *shown);
 /* Reports an error as a finding, replacing the path of the copy with that of the original. */

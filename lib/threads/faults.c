@@ -245,7 +245,7 @@ struct http_fate faults_fate(void *faults, const char *url)
 
 /* Ends the process like kill -9, except that it logs the crash first. Other threads may run
  * until that line is written, but the calling thread's work has no further effect. */
-static _Noreturn void crash(const struct api_fault *f)
+[[noreturn]] static void crash(const struct api_fault *f)
 {
     tell("fault hit", f);
     log_stop();

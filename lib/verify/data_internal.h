@@ -114,8 +114,8 @@ uint64_t data_client_name(struct slice client);
  * directory, each pair is compared once. Returns whether any pair could be compared. */
 bool data_states_compare(const struct data_directory *a, const struct data_directory *b,
                          const struct finding_sink *sink);
-void data_tell(const struct finding_sink *sink, enum finding kind, const char *fmt, ...)
-    __attribute__((format(printf, 3, 4)));
+[[gnu::format(printf, 3, 4)]] void data_tell(const struct finding_sink *sink, enum finding kind,
+                                             const char *fmt, ...);
 
 /* Reports signs that `d` lacks entries that its member had acknowledged (data_loss.c). */
 void data_note_loss(const struct data_directory *d);

@@ -29,8 +29,8 @@ static void count_flaws(void *self, enum finding kind, const char *text)
     r->sink->tell(r->sink->self, kind, text);
 }
 
-static void tell(const struct recovery *r, enum finding kind, const char *fmt, ...)
-    __attribute__((format(printf, 3, 4)));
+[[gnu::format(printf, 3, 4)]] static void tell(const struct recovery *r, enum finding kind,
+                                               const char *fmt, ...);
 
 static void tell(const struct recovery *r, enum finding kind, const char *fmt, ...)
 {

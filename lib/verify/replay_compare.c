@@ -25,8 +25,8 @@ struct comparison {
 
 /* ---- rows ---- */
 
-static void key_differs(struct comparison *c, struct slice key, const char *fmt, ...)
-    __attribute__((format(printf, 3, 4)));
+[[gnu::format(printf, 3, 4)]] static void key_differs(struct comparison *c, struct slice key,
+                                                      const char *fmt, ...);
 
 static void key_differs(struct comparison *c, struct slice key, const char *fmt, ...)
 {

@@ -53,8 +53,8 @@ struct replicas {
     bool refused;       /* `chosen` ended the last search, so the next search calls it first */
 };
 
-void replicas_tell(const struct replicas *r, enum finding kind, const char *fmt, ...)
-    __attribute__((format(printf, 3, 4)));
+[[gnu::format(printf, 3, 4)]] void replicas_tell(const struct replicas *r, enum finding kind,
+                                                 const char *fmt, ...);
 bool replicas_time_left(const struct replicas *r);
 void replicas_pause(void);
 enum replicas_request { REPLICAS_GET, REPLICAS_GET_BYTES, REPLICAS_DELETE };

@@ -161,7 +161,6 @@ int fdatasync(int fd)
 }
 
 /* SQLite uses the names for large files. */
-int open64(const char *path, int flags, ...) __attribute__((alias("open")));
-int ftruncate64(int fd, off64_t size) __attribute__((alias("ftruncate")));
-ssize_t pwrite64(int fd, const void *data, size_t len, off64_t offset)
-    __attribute__((alias("pwrite")));
+[[gnu::alias("open")]] int open64(const char *path, int flags, ...);
+[[gnu::alias("ftruncate")]] int ftruncate64(int fd, off64_t size);
+[[gnu::alias("pwrite")]] ssize_t pwrite64(int fd, const void *data, size_t len, off64_t offset);

@@ -69,7 +69,7 @@ static int open_directly(const char *path, int flags)
     return fd;
 }
 
-__attribute__((constructor)) static void journal_init(void)
+[[gnu::constructor]] static void journal_init(void)
 {
     /* The node must not outlive a test that is killed. */
     prctl(PR_SET_PDEATHSIG, SIGKILL);

@@ -33,10 +33,10 @@ int cases_run(const struct test_case *cases, size_t count, int argc, char **argv
 
 bool case_check(bool held, const char *expression, const char *file, int line);
 bool case_check_eq(uint64_t got, uint64_t want, const char *expression, const char *file, int line);
-void case_fail(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
-_Noreturn void case_abandon(void);
+[[gnu::format(printf, 1, 2)]] void case_fail(const char *fmt, ...);
+[[noreturn]] void case_abandon(void);
 /* Printed in front of the failures from now on, to tell the rows of a table apart. */
-void case_row(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
+[[gnu::format(printf, 1, 2)]] void case_row(const char *fmt, ...);
 void case_row_done(void);
 /* Called at the first failure of a case, to show more. */
 void case_set_hook(void (*hook)(void *), void *argument);

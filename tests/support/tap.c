@@ -11,8 +11,8 @@
 static unsigned tests_run;
 static unsigned tests_failed;
 
-__attribute__((format(printf, 4, 0))) static void report(bool held, const char *file, int line,
-                                                         const char *fmt, va_list ap)
+[[gnu::format(printf, 4, 0)]] static void report(bool held, const char *file, int line,
+                                                 const char *fmt, va_list ap)
 {
     tests_run++;
     printf("%sok %u - ", held ? "" : "not ", tests_run);

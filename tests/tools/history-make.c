@@ -357,7 +357,7 @@ static void take_event(void *argument, const struct maker_event *e)
 
 /* ---- arguments ---- */
 
-static _Noreturn void usage(void)
+[[noreturn]] static void usage(void)
 {
     fprintf(stderr, "usage: history-make OPERATIONS [KEYS [values|indexes|scans|repeated|register|"
                     "appends [SEED [json|kv|edn|objects|log|dated|columns "

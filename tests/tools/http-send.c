@@ -143,7 +143,7 @@ static double now_seconds(void)
     return (double)now.tv_sec + (double)now.tv_nsec / 1e9;
 }
 
-static _Noreturn void fail(const char *url)
+[[noreturn]] static void fail(const char *url)
 {
     fprintf(stderr, "http-send: %s: %s\n", url,
             errno ? strerror(errno) : "malformed or incomplete reply");

@@ -29,7 +29,7 @@ struct model {
     struct buf out, request, reply, events;
 };
 
-__attribute__((format(printf, 2, 3))) static void say(struct buf *b, const char *fmt, ...)
+[[gnu::format(printf, 2, 3)]] static void say(struct buf *b, const char *fmt, ...)
 {
     char text[2048];
     va_list ap;

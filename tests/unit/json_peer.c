@@ -35,7 +35,7 @@ static struct peer_message sample(struct prng *p, enum raft_message_type type, u
     };
     struct raft_message *r = &m.message;
     switch (type) {
-    case RAFT_VOTE: r->transfer = true; /* fall through */
+    case RAFT_VOTE: r->transfer = true; [[fallthrough]];
     case RAFT_PRE_VOTE: r->last_index = 1001, r->last_term = 89; break;
     case RAFT_APPEND:
         r->prev_index = 1002, r->prev_term = 88, r->commit = 1003, r->round = 1004;

@@ -146,7 +146,7 @@ static struct api_request request_for(enum api_op op)
     case API_ADMIT: q.needs = AUTH_ADMIN; break;
     case API_AUTH_READ: q.auth_read.subject = API_AUTH_USERS; break;
     case API_AUTH_CHANGE: q.auth_change.change.action = AUTH_DISABLE; break;
-    case API_LOCK: q.condition.kind = CONDITION_ABSENT; /* fall through */
+    case API_LOCK: q.condition.kind = CONDITION_ABSENT; [[fallthrough]];
     case API_LEASE_GRANT: q.ttl_ms = 60000; break;
     case API_BATCH:
         q.batch.writes = slice_of(writes.data, writes.len);

@@ -27,7 +27,7 @@ static int append_one(struct log_store *s, raft_index index, struct err *err)
     return code;
 }
 
-static _Noreturn void program(const char *path, const char *control, int out)
+[[noreturn]] static void program(const char *path, const char *control, int out)
 {
     struct data_dir *dir;
     struct log_store *s;

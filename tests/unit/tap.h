@@ -19,22 +19,22 @@
 /* Ends the test at once, as failed: for set-up that must work. */
 #define must(condition) ((condition) ? (void)0 : tap_bail(#condition, __FILE__, __LINE__))
 
-bool tap_ok(bool held, const char *expression, const char *file, int line, const char *fmt, ...)
-    __attribute__((format(printf, 5, 6)));
-bool tap_is_i64(int64_t got, int64_t want, const char *file, int line, const char *fmt, ...)
-    __attribute__((format(printf, 5, 6)));
-bool tap_is_u64(uint64_t got, uint64_t want, const char *file, int line, const char *fmt, ...)
-    __attribute__((format(printf, 5, 6)));
-bool tap_is_str(const char *got, const char *want, const char *file, int line, const char *fmt, ...)
-    __attribute__((format(printf, 5, 6)));
-bool tap_has_str(const char *text, const char *part, const char *file, int line, const char *fmt,
-                 ...) __attribute__((format(printf, 5, 6)));
-bool tap_is_mem(const void *got, size_t got_len, const void *want, size_t want_len,
-                const char *file, int line, const char *fmt, ...)
-    __attribute__((format(printf, 7, 8)));
-_Noreturn void tap_bail(const char *expression, const char *file, int line);
+[[gnu::format(printf, 5, 6)]] bool tap_ok(bool held, const char *expression, const char *file,
+                                          int line, const char *fmt, ...);
+[[gnu::format(printf, 5, 6)]] bool tap_is_i64(int64_t got, int64_t want, const char *file, int line,
+                                              const char *fmt, ...);
+[[gnu::format(printf, 5, 6)]] bool tap_is_u64(uint64_t got, uint64_t want, const char *file,
+                                              int line, const char *fmt, ...);
+[[gnu::format(printf, 5, 6)]] bool tap_is_str(const char *got, const char *want, const char *file,
+                                              int line, const char *fmt, ...);
+[[gnu::format(printf, 5, 6)]] bool tap_has_str(const char *text, const char *part, const char *file,
+                                               int line, const char *fmt, ...);
+[[gnu::format(printf, 7, 8)]] bool tap_is_mem(const void *got, size_t got_len, const void *want,
+                                              size_t want_len, const char *file, int line,
+                                              const char *fmt, ...);
+[[noreturn]] void tap_bail(const char *expression, const char *file, int line);
 
-void diag(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
+[[gnu::format(printf, 1, 2)]] void diag(const char *fmt, ...);
 void skip(const char *name, const char *reason); /* counts as a test that held */
 int done(void);                                  /* prints the plan; the exit status of main */
 

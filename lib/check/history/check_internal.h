@@ -26,7 +26,8 @@ uint64_t *part_returns(const struct history_part *p, uint32_t *count); /* free w
 /* Appends a key or value in quotes. A long one is abbreviated. */
 int show_bytes(struct buf *out, struct slice s);
 /* Writes `why` and returns the verdict. */
-enum history_verdict verdict_why(char *why, enum history_verdict verdict, const char *fmt, ...)
-    __attribute__((format(printf, 3, 4)));
+[[gnu::format(printf, 3, 4)]] enum history_verdict verdict_why(char *why,
+                                                               enum history_verdict verdict,
+                                                               const char *fmt, ...);
 
 #endif

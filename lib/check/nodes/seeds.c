@@ -29,7 +29,7 @@ enum { CPU_S = 30 };
 #endif
 enum { FREE_BYTES_MIN = 8 << 20 }; /* with less, a failure may be the host's fault */
 
-void write_coverage(void) __asm__("__gcov_dump") __attribute__((weak));
+[[gnu::weak]] void write_coverage(void) __asm__("__gcov_dump");
 
 struct job {
     pid_t pid; /* 0: it is free */
@@ -89,7 +89,7 @@ void nodes_release(void)
 
 /* ---- one run ---- */
 
-_Noreturn static void run_child(struct job *j, const struct nodes_setup *setup)
+[[noreturn]] static void run_child(struct job *j, const struct nodes_setup *setup)
 {
     static char *no_variables[] = {nullptr};
     struct rlimit files;

@@ -206,14 +206,14 @@ unsigned theme_weight(
 
 /* ---- timeline.c ---- */
 void timeline_start(void);
-void tell(const char *who, const char *format, ...) __attribute__((format(printf, 2, 3)));
+[[gnu::format(printf, 2, 3)]] void tell(const char *who, const char *format, ...);
 bool tells_detail(uint32_t keys); /* whether something that concerns these keys is to be told now */
 /* Ends the run. The first form is for a violation that happened at an earlier time. */
-_Noreturn void violated_at(uint64_t at, enum promise p, uint32_t keys, const char *format, ...)
-    __attribute__((format(printf, 4, 5)));
+[[noreturn, gnu::format(printf, 4, 5)]] void violated_at(uint64_t at, enum promise p, uint32_t keys,
+                                                         const char *format, ...);
 #define violated(...) violated_at(os_now(), __VA_ARGS__)
 /* These return strings that last until the run ends. */
-const char *text(const char *format, ...) __attribute__((format(printf, 1, 2)));
+[[gnu::format(printf, 1, 2)]] const char *text(const char *format, ...);
 const char *json_shown(const json_t *j); /* with long strings cut */
 
 /* ---- coverage.c ---- */

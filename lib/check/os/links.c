@@ -45,7 +45,7 @@ void link_offer(struct os_link *link, struct link_sender *sender)
     thread_wake(l->thread, os.now);
 }
 
-static _Noreturn void *fill_queue(void *link)
+[[noreturn]] static void *fill_queue(void *link)
 {
     struct link *l = link;
     const size_t packet_bytes =

@@ -136,9 +136,9 @@ size_t os_leak(const struct os_process *p)
     return oldest ? oldest->size : 0;
 }
 
-void asan_is_linked(void) __asm__("__asan_init") __attribute__((weak));
+[[gnu::weak]] void asan_is_linked(void) __asm__("__asan_init");
 
-__attribute__((no_sanitize("address"))) void os_copy(void *to, const void *from, size_t size)
+[[gnu::no_sanitize("address")]] void os_copy(void *to, const void *from, size_t size)
 {
     if (!asan_is_linked) {
         memcpy(to, from, size);

@@ -97,7 +97,7 @@ struct os_process;
 /* Runs `first` as a thread of the supervisor, and returns when some thread calls os_halt. `libraries` names the
  * variables of lib/ that each process needs for itself. A real process can call this only once. */
 void os_run(const struct os_options *options, struct os_program *libraries, void (*first)(void));
-_Noreturn void os_halt(void);
+[[noreturn]] void os_halt(void);
 void os_thread(void (*run)(void *), void *argument); /* starts a thread of the calling process */
 uint64_t os_now(void);
 void os_sleep(uint64_t us);

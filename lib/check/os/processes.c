@@ -132,7 +132,7 @@ static void end(struct os_process *p, int status)
     os_notify_supervisor(p);
 }
 
-_Noreturn static void end_self(int status)
+[[noreturn]] static void end_self(int status)
 {
     end(os_process(), status);
     thread_block(OS_NEVER);

@@ -9,10 +9,10 @@
 enum { THREADS_MAX = 4096, STACK_BYTES = 4 << 20, GUARD_BYTES = 64 << 10, PREEMPT_ODDS = 200 };
 
 /* AddressSanitizer must be told of each change of the stack. */
-void fiber_leave(void **saved, const void *stack,
-                 size_t size) __asm__("__sanitizer_start_switch_fiber") __attribute__((weak));
-void fiber_arrive(void *saved, const void **stack,
-                  size_t *size) __asm__("__sanitizer_finish_switch_fiber") __attribute__((weak));
+[[gnu::weak]] void fiber_leave(void **saved, const void *stack,
+                               size_t size) __asm__("__sanitizer_start_switch_fiber");
+[[gnu::weak]] void fiber_arrive(void *saved, const void **stack,
+                                size_t *size) __asm__("__sanitizer_finish_switch_fiber");
 
 struct os_state os;
 

@@ -127,8 +127,7 @@ struct arguments {
     unsigned count;
 };
 
-__attribute__((format(printf, 2, 3))) static void add_argument(struct arguments *a, const char *fmt,
-                                                               ...)
+[[gnu::format(printf, 2, 3)]] static void add_argument(struct arguments *a, const char *fmt, ...)
 {
     char text[ARGUMENT_BYTES];
     va_list ap;
@@ -254,7 +253,7 @@ static void drop_variables(void)
 
 /* Runs in the child after a fork from a multithreaded process, so it may call only
  * async-signal-safe functions. */
-_Noreturn static void become(const struct arguments *a, pid_t parent, int in, int out)
+[[noreturn]] static void become(const struct arguments *a, pid_t parent, int in, int out)
 {
     sigset_t none;
     sigemptyset(&none);

@@ -155,7 +155,7 @@ bool fleet_member_answers(const struct fleet_member *m); /* true in state MEMBER
 uint32_t fleet_site_members(const struct fleet *c, unsigned site);
 
 /* Records a failure, which ends the run. Only the first failure is kept. */
-void fleet_fail(struct fleet *c, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+[[gnu::format(printf, 2, 3)]] void fleet_fail(struct fleet *c, const char *fmt, ...);
 /* Returns true if SIGINT or SIGTERM was received. Long operations that do not call fleet_wait
  * poll this, on any thread. */
 bool fleet_interrupted(void *fleet);

@@ -46,8 +46,8 @@ struct run {
 
 /* Records a verdict. The report keeps the worst verdict, with the first reason that was given
  * for it. */
-void run_judge(struct run_report *r, enum run_verdict verdict, const char *fmt, ...)
-    __attribute__((format(printf, 3, 4)));
+[[gnu::format(printf, 3, 4)]] void run_judge(struct run_report *r, enum run_verdict verdict,
+                                             const char *fmt, ...);
 /* Waits until `until_us`, while showing progress and ticking `faults` (which may be NULL).
  * Returns false if the run was interrupted or has failed. */
 bool run_wait(struct run *r, uint64_t until_us, struct fault_run *faults, unsigned count);

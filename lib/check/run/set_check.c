@@ -23,8 +23,7 @@ void set_check_release(struct set_check *t)
     pthread_mutex_destroy(&t->lock);
 }
 
-__attribute__((format(printf, 2, 3))) static void violated(struct set_check *t, const char *fmt,
-                                                           ...)
+[[gnu::format(printf, 2, 3)]] static void violated(struct set_check *t, const char *fmt, ...)
 {
     va_list ap;
     if (t->why[0])

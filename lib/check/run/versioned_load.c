@@ -29,7 +29,7 @@ struct request { /* the members of a record's "request" */
     size_t len;
 };
 
-__attribute__((format(printf, 2, 3))) static void say(struct request *q, const char *fmt, ...)
+[[gnu::format(printf, 2, 3)]] static void say(struct request *q, const char *fmt, ...)
 {
     va_list ap;
     va_start(ap, fmt);

@@ -421,9 +421,8 @@ void load_release(struct load *l)
     pthread_mutex_destroy(&l->lock);
 }
 
-__attribute__((format(printf, 3, 0))) static void keep_first(struct load *l,
-                                                             char why[LOAD_WHY_BYTES],
-                                                             const char *fmt, va_list ap)
+[[gnu::format(printf, 3, 0)]] static void keep_first(struct load *l, char why[LOAD_WHY_BYTES],
+                                                     const char *fmt, va_list ap)
 {
     pthread_mutex_lock(&l->lock);
     if (!why[0])

@@ -100,8 +100,8 @@ void load_stop(struct load *l);                /* waits for all workers */
 void load_set_calm(struct load *l, bool calm); /* says whether the nodes are free of faults */
 /* Returns the writes that have ended since the last call. `out` may be NULL. */
 void load_take_writes(struct load *l, struct load_writes *out);
-void load_violated(struct load *l, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
-void load_told_wrongly(struct load *l, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+[[gnu::format(printf, 2, 3)]] void load_violated(struct load *l, const char *fmt, ...);
+[[gnu::format(printf, 2, 3)]] void load_told_wrongly(struct load *l, const char *fmt, ...);
 
 /* ---- for the workloads ---- */
 

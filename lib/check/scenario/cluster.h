@@ -258,10 +258,9 @@ void cluster_install(struct cluster *c, raft_id id, const struct raft_snapshot *
 void cluster_snapshot_sent(struct cluster *c, raft_id id, raft_id peer, bool ok, raft_index index);
 
 /* ---- building blocks for further operations ---- */
-void cluster_breach(const struct cluster *c, const char *fmt, ...)
-    __attribute__((format(printf, 2, 3)));
+[[gnu::format(printf, 2, 3)]] void cluster_breach(const struct cluster *c, const char *fmt, ...);
 /* Reports a fatal violation, which ends the cluster. */
-void cluster_end(struct cluster *c, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+[[gnu::format(printf, 2, 3)]] void cluster_end(struct cluster *c, const char *fmt, ...);
 void *cluster_keep(struct cluster *c, const void *data,
                    size_t size); /* Returns a copy of `data` that lives as long as the cluster. */
 int cluster_step_with(struct cluster *c, raft_id id, struct raft_event event,

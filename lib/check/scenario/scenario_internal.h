@@ -73,8 +73,8 @@ struct scenario_parser {
 int scenario_parse(struct scenario_parser *p, uint32_t line, struct slice text,
                    struct scenario_command *command, struct err *err);
 /* Records why the line does not match at word `at`. Returns ERR_BAD_REQUEST. */
-int scenario_unfit(struct scenario_parser *p, uint32_t at, const char *fmt, ...)
-    __attribute__((format(printf, 3, 4)));
+[[gnu::format(printf, 3, 4)]] int scenario_unfit(struct scenario_parser *p, uint32_t at,
+                                                 const char *fmt, ...);
 int scenario_parse_cluster(struct scenario_parser *p, struct scenario_command *c, uint32_t first);
 int scenario_parse_log(struct scenario_parser *p, struct scenario_command *c, uint32_t first);
 int scenario_parse_cut(struct scenario_parser *p, struct scenario_command *c, uint32_t first);
@@ -141,9 +141,9 @@ struct scenario {
 };
 
 /* Appends a line to the current command's output. */
-void scenario_say(struct scenario *s, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+[[gnu::format(printf, 2, 3)]] void scenario_say(struct scenario *s, const char *fmt, ...);
 /* Appends text to the output without ending the line. */
-void scenario_put(struct scenario *s, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+[[gnu::format(printf, 2, 3)]] void scenario_put(struct scenario *s, const char *fmt, ...);
 /* Like scenario_put, with one wording for the file and another for the viewer. */
 void scenario_put_both(struct scenario *s, const char *terse, const char *plain);
 void scenario_breach(struct scenario *s, const char *text);      /* reports a violation */

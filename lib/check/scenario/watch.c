@@ -30,8 +30,7 @@ static void say_both(struct scenario *s, const char *terse, const char *plain)
     scenario_put_both(s, "\n", "\n");
 }
 
-static void put(struct scenario *s, const char *fmt, va_list ap)
-    __attribute__((format(printf, 2, 0)));
+[[gnu::format(printf, 2, 0)]] static void put(struct scenario *s, const char *fmt, va_list ap);
 static void put(struct scenario *s, const char *fmt, va_list ap)
 {
     char text[SCENARIO_LINE_BYTES];

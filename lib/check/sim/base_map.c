@@ -79,9 +79,8 @@ static int session_compare(const struct map_session *a, const struct map_session
     return strcmp(a->session.client, b->session.client);
 }
 
-RB_GENERATE_INTERNAL(map_rows, map_row, node, map_row_compare, static __attribute__((unused)))
-RB_GENERATE_INTERNAL(map_sessions, map_session, node, session_compare,
-                     static __attribute__((unused)))
+RB_GENERATE_INTERNAL(map_rows, map_row, node, map_row_compare, [[maybe_unused]] static)
+RB_GENERATE_INTERNAL(map_sessions, map_session, node, session_compare, [[maybe_unused]] static)
 
 /* ---- the functions of struct state_base ---- */
 

@@ -33,8 +33,7 @@ static int landmark_compare(const struct map_event *a, const struct map_event *b
     return order != 0 ? order : one < other ? -1 : one > other;
 }
 
-RB_GENERATE_INTERNAL(map_landmarks, map_event, node, landmark_compare,
-                     static __attribute__((unused)))
+RB_GENERATE_INTERNAL(map_landmarks, map_event, node, landmark_compare, [[maybe_unused]] static)
 
 /* ---- the functions of struct history_base ---- */
 

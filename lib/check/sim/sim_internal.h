@@ -186,12 +186,12 @@ static inline uint64_t sim_max(uint64_t a, uint64_t b)
 #define SIM_MUST(n, rule, deed) ((rule) ? (void)0 : sim_blame(n, deed))
 
 /* sim.c */
-_Noreturn void sim_blame(const struct sim_node *n, const char *deed) __attribute__((cold));
+[[noreturn, gnu::cold]] void sim_blame(const struct sim_node *n, const char *deed);
 /* Records the violation and ends the run. */
-_Noreturn void sim_violated(struct sim *s, const char *fmt, ...)
-    __attribute__((cold, format(printf, 2, 3)));
-void sim_note(struct sim *s, raft_id id, const char *fmt, ...)
-    __attribute__((cold, format(printf, 3, 4)));
+[[noreturn, gnu::cold, gnu::format(printf, 2, 3)]] void sim_violated(struct sim *s, const char *fmt,
+                                                                     ...);
+[[gnu::cold, gnu::format(printf, 3, 4)]] void sim_note(struct sim *s, raft_id id, const char *fmt,
+                                                       ...);
 void sim_push(struct sim *s, uint64_t at_us, enum sim_event_kind kind, uint32_t index,
               uint64_t generation);
 void sim_run_until(struct sim *s, uint64_t until_us, bool (*enough)(struct sim *));

@@ -25,7 +25,7 @@ static int link_compare(const struct auth_link *a, const struct auth_link *b)
     return slice_compare(a->name, b->name);
 }
 
-RB_GENERATE_INTERNAL(auth_tree, auth_link, node, link_compare, static __attribute__((unused)))
+RB_GENERATE_INTERNAL(auth_tree, auth_link, node, link_compare, [[maybe_unused]] static)
 
 static void *owner_of(const struct auth_link *link)
 {

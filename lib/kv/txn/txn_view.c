@@ -19,7 +19,7 @@ static int by_key(const struct written_span *a, const struct written_span *b)
     return slice_compare(a->span.key, b->span.key);
 }
 
-RB_GENERATE_INTERNAL(written_spans, written_span, node, by_key, static __attribute__((unused)))
+RB_GENERATE_INTERNAL(written_spans, written_span, node, by_key, [[maybe_unused]] static)
 
 static struct written_span *first_from(struct written_spans *all, struct slice key)
 {

@@ -67,8 +67,7 @@ static void set_attempt(struct dropin *d, uint64_t attempt)
     d->cluster = cluster_id_derive(membership_cluster_id(&d->founders), d->cluster.hi, attempt);
 }
 
-static void give_up(struct dropin *d, int code, const char *fmt, ...)
-    __attribute__((format(printf, 3, 4)));
+[[gnu::format(printf, 3, 4)]] static void give_up(struct dropin *d, int code, const char *fmt, ...);
 
 static void give_up(struct dropin *d, int code, const char *fmt, ...)
 {

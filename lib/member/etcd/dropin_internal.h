@@ -191,7 +191,7 @@ struct dropin {
 /* ---- dropin.c ---- */
 void dropin_wake(struct dropin *d); /* makes the timer due */
 /* Sets `doing`, and logs it now and then. */
-void dropin_doing(struct dropin *d, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+[[gnu::format(printf, 2, 3)]] void dropin_doing(struct dropin *d, const char *fmt, ...);
 /* Returns whether this member leads, has applied its whole log, and has no work in flight. */
 bool dropin_may_decide(const struct dropin *d);
 /* Proposes an entry, and wakes the timer when it has been applied. Returns false if it is refused for now. */

@@ -11,8 +11,7 @@ struct verdict {
     struct err first;
 };
 
-__attribute__((format(printf, 3, 4))) static void object(struct verdict *v, int code,
-                                                         const char *fmt, ...)
+[[gnu::format(printf, 3, 4)]] static void object(struct verdict *v, int code, const char *fmt, ...)
 {
     struct err objection;
     va_list ap;

@@ -229,8 +229,8 @@ void spare_poll(struct healing *h, uint64_t now_us);
 
 /* ---- reports.c ---- */
 /* Sets the activity. Unless it only tells of `progress`, it is logged if it has changed. */
-void heal_report(struct healing *h, bool progress, const char *fmt, ...)
-    __attribute__((format(printf, 3, 4)));
+[[gnu::format(printf, 3, 4)]] void heal_report(struct healing *h, bool progress, const char *fmt,
+                                               ...);
 void heal_log(enum log_level level, const char *event, const char *what, const char *cause);
 
 #endif

@@ -97,8 +97,8 @@ void reply_error(struct api_site *site, struct http_request *r, const struct api
 void reply_err(struct api_site *site, struct http_request *r, const struct err *err,
                enum outcome outcome);
 /* Reports that the request had no effect. */
-void reply_failure(struct api_site *site, struct http_request *r, int code, const char *fmt, ...)
-    __attribute__((format(printf, 4, 5)));
+[[gnu::format(printf, 4, 5)]] void reply_failure(struct api_site *site, struct http_request *r,
+                                                 int code, const char *fmt, ...);
 
 /* Passes the request on to `path` of another member, and replies with that member's answer. The caller
  * sets the credentials, the body and the limits in `q`. `*in_flight` counts the request until its end.

@@ -203,8 +203,7 @@ bool flags_changed(const struct flags *f, size_t row)
     return text && (!flag->usual || strcmp(text, flag->usual) != 0);
 }
 
-__attribute__((format(printf, 2, 0))) static void add_line(struct buf *lines, const char *fmt,
-                                                           va_list ap)
+[[gnu::format(printf, 2, 0)]] static void add_line(struct buf *lines, const char *fmt, va_list ap)
 {
     struct err line;
     err_vset(&line, ERR_USAGE, fmt, ap);

@@ -133,10 +133,10 @@ bool flags_value_follows(const char *argument);
 /* Returns the flag's value or, if that is missing or empty, its default, which may be NULL. */
 const char *flags_text(const struct flags *f, size_t row);
 bool flags_changed(const struct flags *f, size_t row); /* it differs from its default */
-void flags_note(struct flags *f, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+[[gnu::format(printf, 2, 3)]] void flags_note(struct flags *f, const char *fmt, ...);
 /* Records that a setting does less than in etcd, in a way that clients or members can notice. The text
  * ends with the remedy. A member only warns of it, but `check` fails and a conversion does not begin. */
-void flags_narrow(struct flags *f, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+[[gnu::format(printf, 2, 3)]] void flags_narrow(struct flags *f, const char *fmt, ...);
 bool flags_parse_bool(const char *text, bool *value); /* in Go's notation; false if it is none */
 /* Parses a duration in Go's notation, and returns false if the text is none. */
 bool flags_parse_duration(const char *text, int64_t *ns);

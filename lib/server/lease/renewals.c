@@ -51,7 +51,7 @@ static int by_owner(const struct quota *a, const struct quota *b)
     return (a->owner > b->owner) - (a->owner < b->owner);
 }
 
-RB_GENERATE_INTERNAL(quotas, quota, link, by_owner, __attribute__((unused)) static)
+RB_GENERATE_INTERNAL(quotas, quota, link, by_owner, [[maybe_unused]] static)
 
 static struct quota *find(struct renewals *r, enum level level, uint64_t owner)
 {

@@ -200,10 +200,10 @@ struct judge {
 
 /* A violation ends the check. A doubt makes it inconclusive, unless a violation follows. The
  * proof may contain HISTORY_NO_ID and duplicates. */
-void judge_violated(struct judge *j, const uint32_t *proof, size_t count, const char *fmt, ...)
-    __attribute__((format(printf, 4, 5)));
-void judge_doubt(struct judge *j, const uint32_t *proof, size_t count, const char *fmt, ...)
-    __attribute__((format(printf, 4, 5)));
+[[gnu::format(printf, 4, 5)]] void judge_violated(struct judge *j, const uint32_t *proof,
+                                                  size_t count, const char *fmt, ...);
+[[gnu::format(printf, 4, 5)]] void judge_doubt(struct judge *j, const uint32_t *proof, size_t count,
+                                               const char *fmt, ...);
 bool judge_goes_on(struct judge *j);
 
 /* ---- ledger_changes.c ---- */

@@ -45,8 +45,8 @@ int parse_bracket(struct history_parser *p, uint8_t c, uint32_t line, struct err
 uint32_t parse_count_lines(struct slice bytes);
 
 /* Sets the message "NAME:LINE: …" and returns ERR_BAD_REQUEST. */
-int parse_fail(const struct history_parser *p, uint32_t line, struct err *err, const char *fmt, ...)
-    __attribute__((format(printf, 4, 5)));
+[[gnu::format(printf, 4, 5)]] int parse_fail(const struct history_parser *p, uint32_t line,
+                                             struct err *err, const char *fmt, ...);
 /* Adds the event to the history, and prefixes any error with file and line. */
 int parse_event(struct history_parser *p, const struct history_event *e, struct err *err);
 

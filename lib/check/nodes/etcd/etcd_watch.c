@@ -118,7 +118,7 @@ static json_t *draw_request(struct watches *s)
 
 /* ---- events ---- */
 
-_Noreturn static void wrong(const struct watches *s, const json_t *message, const char *why)
+[[noreturn]] static void wrong(const struct watches *s, const json_t *message, const char *why)
 {
     violated(PROMISE_WATCHES, s->w->keys, "%s: %s has sent %s at revision %" PRIu64 ", %s",
              s->w->client.name, s->w->call->node->host->name, json_shown(message),

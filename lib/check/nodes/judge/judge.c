@@ -228,7 +228,7 @@ static bool try_cached(struct trial *t)
     return false;
 }
 
-_Noreturn static void unexplained(const struct trial *t)
+[[noreturn]] static void unexplained(const struct trial *t)
 {
     const struct call *call = t->call;
     enum promise broken = has(call->request, "fences") ? PROMISE_FENCES : PROMISE_LINEARIZABILITY;

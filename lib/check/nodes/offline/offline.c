@@ -32,7 +32,7 @@ void offline_allow_failure(void)
     may_fail = true;
 }
 
-_Noreturn void offline_fail(enum promise promise, const char *what)
+[[noreturn]] void offline_fail(enum promise promise, const char *what)
 {
     if (!may_fail)
         violated(promise, ALL_KEYS, "%s", what);

@@ -79,8 +79,8 @@ int run_program(struct os_program *program, const char *command_line)
     return status;
 }
 
-__attribute__((format(printf, 2, 0))) static const char *ctl_line(const char *endpoints,
-                                                                  const char *format, va_list ap)
+[[gnu::format(printf, 2, 0)]] static const char *ctl_line(const char *endpoints, const char *format,
+                                                          va_list ap)
 {
     char *arguments;
     if (vasprintf(&arguments, format, ap) < 0)

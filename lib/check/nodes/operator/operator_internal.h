@@ -51,13 +51,13 @@ void retire_cluster(struct cluster *c, const char *options); /* operator_reports
 enum { EXIT_UNKNOWN = 5, EXIT_DENIED = 6 }; /* see raftkv-ctl(1) */
 
 /* The text is split at spaces. These return the exit status, or OS_KILLED if the command has taken too long. */
-int ctl(const char *endpoints, const char *format, ...) __attribute__((format(printf, 2, 3)));
+[[gnu::format(printf, 2, 3)]] int ctl(const char *endpoints, const char *format, ...);
 int run_program(struct os_program *program, const char *command_line);
 struct os_host *operator_host(void); /* on which those two run */
 struct os_process *start_program(struct os_command command, const char *command_line);
 /* Repeats a command until it succeeds, or ends with the status `also`. */
-void ctl_insist(int also, const char *endpoints, const char *format, ...)
-    __attribute__((format(printf, 3, 4)));
+[[gnu::format(printf, 3, 4)]] void ctl_insist(int also, const char *endpoints, const char *format,
+                                              ...);
 /* Pauses before another attempt, unless the attempts since `began` have taken too long. */
 void operator_waits(uint64_t began, const char *obstacle);
 void ctl_add_options(const char *more); /* for all later commands */

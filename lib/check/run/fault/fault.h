@@ -132,7 +132,7 @@ uint32_t fault_minority(struct fault_run *f);
 /* Returns the index of a random member of the bit mask `of`, or -1 if the mask is empty. */
 int fault_pick(struct fault_run *f, uint32_t of);
 int fault_leader(const struct fault_run *f); /* index of the last known leader, or -1 */
-void fault_say(struct fault_run *f, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+[[gnu::format(printf, 2, 3)]] void fault_say(struct fault_run *f, const char *fmt, ...);
 /* Appends the nodes' names to the text, and marks the one that is the leader at this moment. */
 void fault_say_members(struct fault_run *f, uint32_t which);
 /* Starts those of the given nodes that are down, and waits until they are ready. */

@@ -288,7 +288,7 @@ static void change(struct sim *s, struct sim_rules *next, const struct sim_auth_
     switch (c->action) {
     case AUTH_ENABLE: enable(s, next, c->secret); break;
     case AUTH_DISABLE: next->enabled = false; break;
-    case AUTH_USER_ADD: u->id = next->since; /* fall through */
+    case AUTH_USER_ADD: u->id = next->since; [[fallthrough]];
     case AUTH_USER_PASSWORD: u->password = c->secret ? next->since : 0; break;
     case AUTH_USER_REMOVE: *u = (struct sim_user){0}; break;
     case AUTH_USER_GRANT: u->roles |= 1u << c->role; break;

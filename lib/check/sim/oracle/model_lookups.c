@@ -26,7 +26,7 @@ struct search { /* the calls of a lookup on one state */
     uint8_t texts[2][SIM_BOUND_BYTES];
 };
 
-static _Noreturn void wrong(const struct search *x, const char *deed)
+[[noreturn]] static void wrong(const struct search *x, const char *deed)
 {
     sim_violated(x->sim, "a lookup in index %" PRIu64 " at version %" PRIu64 " %s",
                  x->index ? x->index->id : 0, x->at, deed);

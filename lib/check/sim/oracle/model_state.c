@@ -124,7 +124,7 @@ static void page_fill(struct page *p, const struct sim_scan *q)
     }
 }
 
-static _Noreturn void lacks(const struct page *p)
+[[noreturn]] static void lacks(const struct page *p)
 {
     sim_violated(p->sim, "a scan at version %" PRIu64 " omits k%02u or returns it incorrectly",
                  p->at, p->keys[p->seen]);

@@ -23,8 +23,8 @@ static bool is_before(const struct sim_change *c, const struct event_position *a
             slice_compare(sim_key(c->key), slice_of(at->key, at->key_len)) <= 0);
 }
 
-static _Noreturn void blame(const struct sim_watcher *w, const struct sim_change *c,
-                            const char *deed)
+[[noreturn]] static void blame(const struct sim_watcher *w, const struct sim_change *c,
+                               const char *deed)
 {
     sim_violated(w->sim, "n%" PRIu64 " %s: k%02u at version %" PRIu64, w->node, deed, c->key,
                  c->version);
