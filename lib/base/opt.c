@@ -2,6 +2,7 @@
 #include "lib/base/opt.h"
 
 #include <ctype.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -43,8 +44,7 @@ static int parse_digits(const char *text, uint64_t *value, const char **end)
         return ERR_BAD_REQUEST;
     uint64_t v = 0;
     for (; isdigit((unsigned char)*text); text++)
-        if (__builtin_mul_overflow(v, 10U, &v) ||
-            __builtin_add_overflow(v, (unsigned)(*text - '0'), &v))
+        if (ckd_mul(&v, v, 10U) || ckd_add(&v, v, (unsigned)(*text - '0')))
             return ERR_BAD_REQUEST;
     *value = v;
     *end = text;
@@ -61,7 +61,7 @@ static int parse_with_unit(const char *text, const struct unit *units, size_t co
     for (size_t i = 0; i < count; i++) {
         if (strcmp(end, units[i].name) != 0)
             continue;
-        if (__builtin_mul_overflow(v, units[i].factor, &v))
+        if (ckd_mul(&v, v, units[i].factor))
             return ERR_BAD_REQUEST;
         *value = v;
         return 0;

@@ -6,6 +6,7 @@
 #include <nettle/hmac.h>
 #include <nettle/memops.h>
 #include <nettle/sha2.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/random.h>
@@ -90,8 +91,7 @@ bool secret_token_parse(const char *text, size_t len, uint64_t *id, uint8_t hash
     if (*digit == '0' || *separator != '_')
         return false;
     for (*id = 0; digit < separator; digit++) {
-        if (*digit < '0' || *digit > '9' || __builtin_mul_overflow(*id, 10, id) ||
-            __builtin_add_overflow(*id, *digit - '0', id))
+        if (*digit < '0' || *digit > '9' || ckd_mul(id, *id, 10) || ckd_add(id, *id, *digit - '0'))
             return false;
     }
     secret_hash(separator + 1, SECRET_TEXT_BYTES, hash);

@@ -1,5 +1,6 @@
 /* Hosts, and processes: their own variables, their output, their signals and their end. */
 #include <signal.h>
+#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -136,7 +137,7 @@ static void end(struct os_process *p, int status)
 {
     end(os_process(), status);
     thread_block(OS_NEVER);
-    __builtin_unreachable();
+    unreachable();
 }
 
 static void *process_main(void *arguments)

@@ -1,6 +1,7 @@
 /* Threads as coroutines, and the scheduler that runs them in the order of their times to wake. */
 #include <errno.h>
 #include <link.h>
+#include <stddef.h>
 #include <sys/mman.h>
 
 #include "lib/base/check.h"
@@ -287,5 +288,5 @@ void os_halt(void)
     if (fiber_leave)
         fiber_leave(nullptr, outside_stack, outside_bytes);
     setcontext(&outside);
-    __builtin_unreachable();
+    unreachable();
 }

@@ -1,5 +1,6 @@
 /* Decides a transaction, and puts its changes into a draft. */
 #include <inttypes.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -112,8 +113,8 @@ static bool parse_integer(struct slice text, int64_t *number)
         return false;
     for (; at < end; at++) {
         int digit = text.data[at] - '0';
-        if (digit < 0 || digit > 9 || __builtin_mul_overflow(*number, 10, number) ||
-            __builtin_add_overflow(*number, sign * digit, number))
+        if (digit < 0 || digit > 9 || ckd_mul(number, *number, 10) ||
+            ckd_add(number, *number, sign * digit))
             return false;
     }
     return true;
@@ -178,7 +179,7 @@ static int run_add(struct run *r, const struct txn_step *s)
     if (former.version > 0 &&
         (former.value.len > 2 * TXN_NUMBER_BYTES || !parse_integer(former.value, &sum)))
         return ERR_NOT_A_NUMBER;
-    if (__builtin_add_overflow(sum, (int64_t)s->number, &sum))
+    if (ckd_add(&sum, sum, (int64_t)s->number))
         return ERR_OVERFLOW;
     int status = write_key(r->draft, s, txn_number_text((uint64_t)sum, text), &lease);
     txn_numbers_add(&r->numbers, (uint64_t)sum);

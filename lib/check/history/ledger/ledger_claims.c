@@ -1,5 +1,6 @@
 /* What the transactions of a ledger say about the state before them, and the check of that. */
 #include <inttypes.h>
+#include <stdckdint.h>
 #include <stdio.h>
 
 #include "lib/check/history/ledger/ledger_internal.h"
@@ -140,7 +141,7 @@ static enum answer sum_fits(const struct judge *j, const struct claim *claim,
     bool fits =
         (!change_present(c) || ledger_integer(intern_get(&j->h->values, c->value), &before)) &&
         ledger_integer(intern_get(&j->h->values, sum), &after) &&
-        !__builtin_add_overflow(before, claim->by, &expected) && after == expected;
+        !ckd_add(&expected, before, claim->by) && after == expected;
     return fits ? ANSWER_YES : ANSWER_NO;
 }
 

@@ -1,5 +1,6 @@
 /* Puts, deletes, additions, batches, transactions and range deletes: what clients ask, and what must happen. */
 #include <errno.h>
+#include <stdckdint.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -91,7 +92,7 @@ static json_t *operate(struct sketch *d, const char *op, const json_t *o)
     if (strcmp(op, "ADD") == 0) {
         if (row && !parse_counter(row->value, &sum))
             return sketch_refuse(d, "not_a_number");
-        if (__builtin_add_overflow(sum, (int64_t)number_of(o, "by"), &sum))
+        if (ckd_add(&sum, sum, (int64_t)number_of(o, "by")))
             return sketch_refuse(d, "overflow");
         value = text("%" PRId64, sum);
     }

@@ -1,4 +1,6 @@
 /* The model of transactions: what they decide, what they write, and which results they have. */
+#include <stdckdint.h>
+
 #include "lib/check/sim/sim_internal.h"
 #include "lib/kv/txn/trial.h"
 
@@ -137,7 +139,7 @@ static int write_key(struct run *x, struct sim_outcome *o)
         value = (struct sim_value){.record = s->model.record_count, .numeric = true};
         if (old.version > 0 && !old.value.numeric)
             return ERR_NOT_A_NUMBER;
-        if (__builtin_add_overflow(old.value.number, (int64_t)step->number, &value.number))
+        if (ckd_add(&value.number, old.value.number, (int64_t)step->number))
             return ERR_OVERFLOW;
     }
     if (step->flags & (TXN_KEEP_VALUE | TXN_KEEP_LEASE) && old.version == 0)
