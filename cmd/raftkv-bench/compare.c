@@ -32,11 +32,10 @@ static int read_side(const char *path, struct compare_side *side)
     return code == 0 ? 0 : command_failed(&compare_command, &err);
 }
 
-static int run_compare(int operand_count, const char *const *operands)
+static int run_compare(int, const char *const *operands)
 {
     static struct compare_side a, b;
     char where[WHERE_BYTES];
-    (void)operand_count;
     int status = read_side(operands[0], &a);
     if (status == 0)
         status = read_side(operands[1], &b);

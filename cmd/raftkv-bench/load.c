@@ -552,13 +552,11 @@ static int parse(struct bench_options *o)
 
 /* ---- the measurement ---- */
 
-static int run_load(int operand_count, const char *const *operands)
+static int run_load(int, const char *const *)
 {
     static struct bench_report report;
     struct bench_options o;
     struct err err;
-    (void)operand_count;
-    (void)operands;
     int status = parse(&o);
     if (status != 0)
         return status;

@@ -52,10 +52,9 @@ int outputs_check(const struct outputs *o)
 
 /* ---- progress and verdict ---- */
 
-void outputs_show(void *argument, const struct bench_progress *p)
+void outputs_show(void *, const struct bench_progress *p)
 {
     char p99[TEXT_LATENCY_BYTES];
-    (void)argument;
     text_latency((double)p->p99_us, p99, sizeof(p99));
     fprintf(stderr,
             "\r%s: %.0f s, %" PRIu64 " answered, %.0f/s, P99 %s, %" PRIu64 " errors, %" PRIu64

@@ -63,9 +63,8 @@ static int check_snapshot(const char *path, const struct finding_sink *sink, str
 
 /* `scratch` is NULL if no operand has to be unpacked. */
 static int check_all(const char *const *paths, size_t path_count, const char *scratch,
-                     const struct finding_sink *sink, struct err *err)
+                     const struct finding_sink *sink, struct err *)
 {
-    (void)err;
     for (size_t i = 0; i < path_count; i++) {
         struct backup b = {
             .accepts_shards = true, .accepts_etcd = true, .temp_dir = temp_dir_parent(scratch)};

@@ -174,12 +174,10 @@ static void print_report(const struct explore_report *r)
     printf("result        %s\n", end_text(r->end));
 }
 
-static int run(int operand_count, const char *const *operands)
+static int run(int, const char *const *)
 {
     struct explore_report report;
     struct err err;
-    (void)operand_count;
-    (void)operands;
     settings.slow_disk = disk_word == 1;
     settings.lazy = followers_word == 1;
     settings.symmetry = symmetry_word == 0;

@@ -125,9 +125,8 @@ static uint64_t deadline_after(uint64_t ms)
     return ms > 0 && ms < UINT64_MAX / 2000 ? clock_now_us() + ms * 1000 : UINT64_MAX;
 }
 
-static bool time_is_up(void *argument)
+static bool time_is_up(void *)
 {
-    (void)argument;
     return clock_now_us() >= deadline_us;
 }
 

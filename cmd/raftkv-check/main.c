@@ -20,9 +20,8 @@ static const char footer[] =
     "Exit codes: 0 done, 2 usage, 3 a recovery is incomplete, 9 a check found a violation,\n"
     "10 a check was inconclusive, 70 internal error.\n";
 
-static void complete(struct completion *c, const char *what)
+static void complete(struct completion *c, const char *)
 {
-    (void)what;
     if (c->command != &run_command || !c->option || strcmp(c->option->name, "faults") != 0)
         return;
     complete_behind(c, ",+");

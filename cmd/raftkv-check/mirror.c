@@ -28,10 +28,8 @@ static void search(mirror_search_tracer *trace, struct mirror_search_report *rep
     mirror_search(&bounds, trace, report);
 }
 
-static int run(int operand_count, const char *const *operands)
+static int run(int, const char *const *)
 {
-    (void)operand_count;
-    (void)operands;
     return clusters_run(&mirror_command, search, &chosen);
 }
 

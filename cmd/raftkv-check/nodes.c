@@ -29,13 +29,11 @@ int nodes_execute(const struct program_command *command, char *const *options)
     return command_failed(command, &err);
 }
 
-static int run_nodes(int operand_count, const char *const *operands)
+static int run_nodes(int, const char *const *)
 {
     char *const *arguments = program_arguments();
     uint64_t first, last;
     bool skipped[NODES_ITEMS];
-    (void)operand_count;
-    (void)operands;
     /* Here an error names the program that the user has started. */
     int status = nodes_options_read(&nodes_command, &first, &last, skipped);
     if (status != EXIT_DONE)

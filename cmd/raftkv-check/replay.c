@@ -13,10 +13,9 @@ static const struct opt options[] = {
     SCRATCH_PROCESS_OPTION(temp_dir),
 };
 
-static int look(const char *const *paths, size_t path_count, const char *scratch,
+static int look(const char *const *paths, size_t, const char *scratch,
                 const struct finding_sink *sink, struct err *err)
 {
-    (void)path_count;
     return verify_replay(paths[0], from, scratch, sink, err);
 }
 

@@ -45,12 +45,10 @@ static const struct opt options[] = {
     AUTH_OPTIONS,
 };
 
-static int run(int operand_count, const char *const *operands)
+static int run(int, const char *const *)
 {
     struct findings findings;
     struct err err = {0};
-    (void)operand_count;
-    (void)operands;
     if (context_apply(&endpoints, nullptr, &err) != 0)
         return command_usage(&replicas_command, "%s", err.text);
     if (!endpoints || !*endpoints)

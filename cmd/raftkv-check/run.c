@@ -580,12 +580,10 @@ static unsigned divide(const struct run_options *o, struct run_options runs[RUN_
     return 2;
 }
 
-static int run_run(int operand_count, const char *const *operands)
+static int run_run(int, const char *const *)
 {
     struct run_options o, runs[RUN_SERIES_MAX];
     struct err err;
-    (void)operand_count;
-    (void)operands;
     /* This command writes, and injects faults, so only the command line can aim it at a cluster. */
     if (context_option && context_apply(&endpoints_text, nullptr, &err) != 0)
         return command_usage(&run_command, "%s", err.text);

@@ -360,12 +360,10 @@ static int run_seeds(struct sim_setup *s, uint64_t first, uint64_t last)
     return EXIT_VIOLATED;
 }
 
-static int run_sim(int operand_count, const char *const *operands)
+static int run_sim(int, const char *const *)
 {
     struct sim_setup setup;
     uint64_t first, last;
-    (void)operand_count;
-    (void)operands;
     int status = parse_setup(&setup, &first, &last);
     if (status != 0)
         return status;

@@ -175,9 +175,8 @@ static bool run_for_shards(struct ctl *c, const struct backup_options *how, cons
     return true;
 }
 
-static int run_backup(struct ctl *c, int argc, const char *const *argv)
+static int run_backup(struct ctl *c, int, const char *const *argv)
 {
-    (void)argc;
     struct shown shown = {0};
     struct backup_result result = {0};
     struct err err = {0};

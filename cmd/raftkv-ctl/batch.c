@@ -230,9 +230,8 @@ static int batch(struct ctl *c, struct slice body, struct slice writes)
     return EXIT_DONE;
 }
 
-static int run_batch(struct ctl *c, int argc, const char *const *argv)
+static int run_batch(struct ctl *c, int, const char *const *argv)
 {
-    (void)argc;
     const char *name = strcmp(argv[0], "-") == 0 ? "standard input" : argv[0];
     struct buf text, body, writes = {0};
     struct err err;

@@ -130,13 +130,11 @@ static int issue(const struct ctl *c, const struct certs_subject *subjects, size
     return EXIT_DONE;
 }
 
-static int run(struct ctl *c, int argc, const char *const *argv)
+static int run(struct ctl *c, int, const char *const *)
 {
     struct certs_subject subjects[2 * OPT_LIST_ITEMS_MAX];
     char *copies[OPT_LIST_ITEMS_MAX];
     size_t count = 0;
-    (void)argc;
-    (void)argv;
     if (!dir || !*dir)
         return command_usage(c->command, "--dir DIR is missing");
     if (nodes.count + clients.count == 0)

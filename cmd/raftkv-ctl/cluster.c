@@ -102,10 +102,8 @@ static void print_status(struct ctl *c, struct api_status *s)
     }
 }
 
-static int run_status(struct ctl *c, int argc, const char *const *argv)
+static int run_status(struct ctl *c, int, const char *const *)
 {
-    (void)argc;
-    (void)argv;
     struct api_status s;
     int status = read_status(c, "/status", &s);
     if (status != EXIT_DONE)
@@ -155,10 +153,8 @@ static int find_one_cluster(const struct ctl *c, struct sites *sites, struct err
                    sites->list[0].id, sites->list[1].id);
 }
 
-static int run_upgrade(struct ctl *c, int argc, const char *const *argv)
+static int run_upgrade(struct ctl *c, int, const char *const *)
 {
-    (void)argc;
-    (void)argv;
     uint64_t format;
     struct err err;
     struct sites sites = {0};
@@ -407,9 +403,8 @@ static int visit_nodes(struct ctl *c,
     return status;
 }
 
-static int show_node(struct ctl *c, const struct target *target, struct table *unused)
+static int show_node(struct ctl *c, const struct target *target, struct table *)
 {
-    (void)unused;
     struct err err;
     int code = client_read_from(c->client, target->endpoint, "/node", &c->reply, &err);
     if (code == 0 && c->reply.status != 200)
@@ -431,10 +426,8 @@ static int show_node(struct ctl *c, const struct target *target, struct table *u
     return code == 0 ? EXIT_DONE : ctl_failed(c, ERR_INTERNAL, &err, target->address);
 }
 
-static int run_node(struct ctl *c, int argc, const char *const *argv)
+static int run_node(struct ctl *c, int, const char *const *)
 {
-    (void)argc;
-    (void)argv;
     return visit_nodes(c, show_node, nullptr);
 }
 
@@ -494,10 +487,8 @@ static int check_health(struct ctl *c, const struct target *target, struct table
     return EXIT_UNAVAILABLE;
 }
 
-static int run_health(struct ctl *c, int argc, const char *const *argv)
+static int run_health(struct ctl *c, int, const char *const *)
 {
-    (void)argc;
-    (void)argv;
     static const char *const heads[] = {"ENDPOINT", "HEALTH", "LEADER", "FAULT TOLERANCE"};
     struct table *t = table_new(4);
     for (size_t i = 0; i < 4; i++)

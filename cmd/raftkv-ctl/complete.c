@@ -91,16 +91,14 @@ static void offer_tokens(struct ctl *c, struct completion *to)
     offer_subjects(c, to, REPLY_TOKENS);
 }
 
-static void offer_accesses(struct ctl *c, struct completion *to)
+static void offer_accesses(struct ctl *, struct completion *to)
 {
-    (void)c;
     for (const char *const *word = ctl_accesses; *word; word++)
         complete_offer(to, slice_str(*word), nullptr);
 }
 
-static void offer_files(struct ctl *c, struct completion *to)
+static void offer_files(struct ctl *, struct completion *to)
 {
-    (void)c;
     to->kind = "files";
 }
 
@@ -114,9 +112,8 @@ static void offer_members(struct ctl *c, struct completion *to)
         complete_offer(to, slice_str(s.members[i].name), nullptr);
 }
 
-static void offer_kinds(struct ctl *c, struct completion *to)
+static void offer_kinds(struct ctl *, struct completion *to)
 {
-    (void)c;
     for (int kind = 0; kind < API_FAULT_KINDS; kind++)
         complete_offer(to, slice_str(api_fault_kind_name((enum api_fault_kind)kind)), nullptr);
 }

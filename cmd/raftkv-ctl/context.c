@@ -22,11 +22,10 @@
 
 const char *endpoints_option;
 
-void context_offer(struct ctl *c, struct completion *to)
+void context_offer(struct ctl *, struct completion *to)
 {
     char path[PATH_MAX];
     DIR *dir = context_path("", "", path, nullptr) == 0 ? opendir(path) : nullptr;
-    (void)c;
     for (struct dirent *entry; dir && (entry = readdir(dir)) != nullptr;)
         if (context_cut_suffix(entry->d_name))
             complete_offer(to, slice_str(entry->d_name), nullptr);
@@ -100,12 +99,11 @@ static int write_new(const char *name, const char *path, const struct buf *text,
     return code;
 }
 
-static int add(const struct ctl *c, const char *name, struct err *err)
+static int add(const struct ctl *, const char *name, struct err *err)
 {
     static struct context x;
     char path[PATH_MAX];
     struct buf text;
-    (void)c;
     buf_init(&text, CONTEXT_FILE_BYTES / 2);
     int code = context_file(name, path, err);
     code = code ? code : take_options(&x, err);
@@ -118,10 +116,9 @@ static int add(const struct ctl *c, const char *name, struct err *err)
     return code;
 }
 
-static int use(const struct ctl *c, const char *name, struct err *err)
+static int use(const struct ctl *, const char *name, struct err *err)
 {
     char file[PATH_MAX], link[PATH_MAX], fresh[PATH_MAX];
-    (void)c;
     int code = context_path(CONTEXT_CURRENT, "", link, err);
     if (code == 0 && strcmp(name, CONTEXT_NONE) == 0)
         return unlink(link) == 0 || errno == ENOENT
@@ -172,11 +169,10 @@ static int list_one(const struct ctl *c, const char *name, struct table *t, stru
 }
 
 /* A damaged file does not hide the others. */
-static int list(const struct ctl *c, const char *unused, struct err *err)
+static int list(const struct ctl *c, const char *, struct err *err)
 {
     char path[PATH_MAX];
     struct dirent **entries = nullptr;
-    (void)unused;
     int code = context_path("", "", path, err),
         count = code ? 0 : scandir(path, &entries, nullptr, alphasort);
     if (count < 0)

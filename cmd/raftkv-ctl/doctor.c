@@ -30,7 +30,7 @@ static void warn_unencrypted(const char *urls)
     auth_options_warn(&credentials_usual, urls);
 }
 
-static int run_doctor(struct ctl *c, int argc, const char *const *argv)
+static int run_doctor(struct ctl *c, int, const char *const *)
 {
     const struct doctor_options options = {.endpoints = c->client,
                                            .how = {.timeout_ms = (uint32_t)c->timeout_ms},
@@ -44,8 +44,6 @@ static int run_doctor(struct ctl *c, int argc, const char *const *argv)
     struct buf report;
     struct err err;
     int code;
-    (void)argc;
-    (void)argv;
     buf_init(&report, DOCTOR_REPORT_BYTES);
     while ((code = doctor_run(&options, &report, &verdict, &err)) == 0 && wait_ms != NO_WAIT &&
            !verdict.member_may_stop && clock_now_us() < until_us) {

@@ -85,11 +85,9 @@ static int print_list(struct ctl *c, const char *what)
     return EXIT_DONE;
 }
 
-static int list_faults(struct ctl *c, int argc, const char *const *argv)
+static int list_faults(struct ctl *c, int, const char *const *)
 {
     struct err err;
-    (void)argc;
-    (void)argv;
     int code = client_fetch_from(c->client, 0, "/faults", &c->reply, &err);
     return code ? ctl_failed(c, code, &err, "list") : print_list(c, "list");
 }

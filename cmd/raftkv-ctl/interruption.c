@@ -26,9 +26,8 @@ void interruption_defer(void)
             sigaction(signals[i], signals[i] == SIGPIPE ? &ignored : &deferred, nullptr);
 }
 
-bool interruption_pending(void *unused)
+bool interruption_pending(void *)
 {
-    (void)unused;
     return received != 0;
 }
 

@@ -199,9 +199,8 @@ static void use_default(struct buf *body, const char *key, bool raw)
                buf_append_str(body, ",\"version\":0}") == 0);
 }
 
-static int run_get(struct ctl *c, int argc, const char *const *argv)
+static int run_get(struct ctl *c, int, const char *const *argv)
 {
-    (void)argc;
     struct err err;
     char shown[SHOWN_KEY_BYTES];
     bool raw = c->output == OUTPUT_TEXT;

@@ -381,9 +381,8 @@ static int report(struct load *l, const char *name, int code, const struct err *
                : status;
 }
 
-static int run_load(struct ctl *c, int argc, const char *const *argv)
+static int run_load(struct ctl *c, int, const char *const *argv)
 {
-    (void)argc;
     struct load l = {
         .c = c, .lost.c = c, .origin = ITEM_OF_NOTHING, .progress.on = isatty(STDERR_FILENO)};
     struct text_file file;

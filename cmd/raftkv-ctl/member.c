@@ -306,9 +306,8 @@ static const char *whole_url(const char *text)
     return url_complete(text, URL_PORT, url, nullptr) == 0 ? url : text;
 }
 
-static int add(struct ctl *c, const char *const *argv, struct buf *path, struct buf *body)
+static int add(struct ctl *c, const char *const *argv, struct buf *, struct buf *body)
 {
-    (void)path;
     struct goal g = {
         .verb = "add", .url = whole_url(argv[1]), .role = stay_learner ? "learner" : "voter"};
     if (!set_name(&g, argv[0]))
@@ -321,9 +320,8 @@ static int add(struct ctl *c, const char *const *argv, struct buf *path, struct 
                : status;
 }
 
-static int remove_member(struct ctl *c, const char *const *argv, struct buf *path, struct buf *body)
+static int remove_member(struct ctl *c, const char *const *argv, struct buf *path, struct buf *)
 {
-    (void)body;
     struct goal g = {.verb = "remove"};
     struct api_status s;
     int status = begin(c, argv[0], "", path, &s);
@@ -333,9 +331,8 @@ static int remove_member(struct ctl *c, const char *const *argv, struct buf *pat
     return change(c, &g, CLIENT_DELETE, (const char *)path->data, slice_of(nullptr, 0));
 }
 
-static int promote(struct ctl *c, const char *const *argv, struct buf *path, struct buf *body)
+static int promote(struct ctl *c, const char *const *argv, struct buf *path, struct buf *)
 {
-    (void)body;
     struct goal g = {.verb = "promote", .role = "voter"};
     struct api_status s;
     int status = begin(c, argv[0], "/promote", path, &s);
@@ -368,11 +365,8 @@ static int replace(struct ctl *c, const char *const *argv, struct buf *path, str
                                : status;
 }
 
-static int list(struct ctl *c, const char *const *argv, struct buf *path, struct buf *body)
+static int list(struct ctl *c, const char *const *, struct buf *, struct buf *)
 {
-    (void)argv;
-    (void)path;
-    (void)body;
     struct api_status s;
     int status = read_status(c, "/members", &s);
     if (status != EXIT_DONE)

@@ -11,9 +11,8 @@ enum { DELETE = 0x7f, C1_LEAD = 0xc2, C1_END = 0xa0 };
 static FILE *terminal; /* the original standard output, if it is one */
 static bool lead_held; /* the last byte was C1_LEAD, and has not been passed on */
 
-static ssize_t write_escaped(void *cookie, const char *data, size_t bytes)
+static ssize_t write_escaped(void *, const char *data, size_t bytes)
 {
-    (void)cookie;
     for (size_t i = 0; i < bytes; i++) {
         const uint8_t byte = (uint8_t)data[i];
         const bool c1 = lead_held && byte > DELETE && byte < C1_END;

@@ -57,12 +57,10 @@ static void print_ranking(const struct api_writers *w, enum writer_measure m)
     table_print(t);
 }
 
-static int run_top(struct ctl *c, int argc, const char *const *argv)
+static int run_top(struct ctl *c, int, const char *const *)
 {
     struct api_writers w;
     struct err err;
-    (void)argc;
-    (void)argv;
     int code = client_read(c->client, "/writers", &c->reply, &err);
     code = writers_decode(code, &c->reply, &w, &err);
     if (code != 0)

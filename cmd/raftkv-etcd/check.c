@@ -58,9 +58,8 @@ struct findings {
     struct etcd_image_facts image;
 };
 
-static void on_signal(int number)
+static void on_signal(int)
 {
-    (void)number;
     interrupted = true;
 }
 

@@ -56,9 +56,8 @@ static void say(const char *text)
     fprintf(stderr, "%s: %s\n", option_set.program, text);
 }
 
-static void warn(void *self, const char *text)
+static void warn(void *, const char *text)
 {
-    (void)self;
     fprintf(stderr, "%s: warning: %s\n", option_set.program, text);
 }
 
@@ -94,9 +93,8 @@ static void note_loss(const struct latest_state *latest)
                 "present member, and restore this snapshot only if there is none");
 }
 
-static void tell(void *self, enum finding kind, const char *text)
+static void tell(void *, enum finding kind, const char *text)
 {
-    (void)self;
     fprintf(stderr, "%s: %s%s\n", option_set.program, kind == FINDING_NOTE ? "note: " : "", text);
 }
 

@@ -163,13 +163,11 @@ static struct nodes_programs programs = {
     .etcd = {.main = etcd_main, .data = etcd_data, .data_end = library_data},
     .libraries = {.data = library_data, .data_end = library_data_end}};
 
-static int run(int operand_count, const char *const *operands)
+static int run(int, const char *const *)
 {
     const struct nodes_options *o = &nodes_options;
     struct nodes_series series = {.first = 1, .last = o->time_ms ? UINT64_MAX - 1 : SEEDS_DEFAULT};
     struct err err;
-    (void)operand_count;
-    (void)operands;
     int status = nodes_options_read(&command, &series.first, &series.last, setup.skipped);
     if (status != EXIT_DONE)
         return status;

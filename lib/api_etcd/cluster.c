@@ -57,10 +57,9 @@ static void status_known(struct etcd_task *t, const struct api_response *respons
     etcd_task_acknowledge(t, response);
 }
 
-void etcd_status(struct etcd_exchange *x, struct slice request)
+void etcd_status(struct etcd_exchange *x, struct slice)
 {
     struct etcd_task *t = etcd_task_new(x, sizeof(*t));
-    (void)request;
     etcd_task_prepare(t, API_NODE);
     etcd_task_submit(t, status_known);
 }

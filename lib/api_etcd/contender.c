@@ -201,9 +201,8 @@ static bool sentry_event(struct api_call *call, const struct api_watch_event *ev
     return true;
 }
 
-static enum api_watch_demand sentry_flush(struct api_call *call, enum api_watch_flush why)
+static enum api_watch_demand sentry_flush(struct api_call *call, enum api_watch_flush)
 {
-    (void)why;
     return ((struct sentry *)call)->deleted ? API_WATCH_END : API_WATCH_MORE;
 }
 
@@ -224,9 +223,8 @@ static bool sentry_done(struct api_call *call, const struct api_response *respon
     return true;
 }
 
-static bool sentry_gone(const struct api_call *call)
+static bool sentry_gone(const struct api_call *)
 {
-    (void)call;
     return false; /* `left` reports that */
 }
 

@@ -176,10 +176,9 @@ static bool take_event(struct api_call *call, const struct api_watch_event *even
     return true;
 }
 
-static enum api_watch_demand flush(struct api_call *call, enum api_watch_flush why)
+static enum api_watch_demand flush(struct api_call *call, enum api_watch_flush)
 {
     const struct observer *o = (struct observer *)call;
-    (void)why;
     return o->deposed ? API_WATCH_END : o->full ? API_WATCH_PAUSE : API_WATCH_MORE;
 }
 

@@ -215,11 +215,10 @@ static void left(struct etcd_exchange *x)
     settle(k);
 }
 
-void etcd_lease_keep_alive(struct etcd_exchange *x, struct slice request)
+void etcd_lease_keep_alive(struct etcd_exchange *x, struct slice)
 {
     static const struct etcd_follower follower = {requested, half_closed, drained, left};
     struct keeper *k = mem_zalloc(sizeof(*k));
-    (void)request;
     k->x = x;
     STAILQ_INIT(&k->renewals);
     x->handler = k;

@@ -14,10 +14,8 @@ int etcd_key_value(uint32_t number, const struct row *row, struct buf *out)
 }
 
 /* The selection has already removed the values that are not wanted. */
-static int range_row(struct buf *out, const struct row *row, bool keys_only, bool first)
+static int range_row(struct buf *out, const struct row *row, bool, bool)
 {
-    (void)keys_only;
-    (void)first;
     return etcd_key_value(ETCD_RANGE_KVS, row, out);
 }
 

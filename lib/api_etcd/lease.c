@@ -174,8 +174,7 @@ void etcd_lease_time_to_live(struct etcd_exchange *x, struct slice request)
         reply_lease(l, nullptr, site->applied(site));
 }
 
-void etcd_lease_leases(struct etcd_exchange *x, struct slice request)
+void etcd_lease_leases(struct etcd_exchange *x, struct slice)
 {
-    (void)request;
     read_page(&listing_new(x)->task);
 }

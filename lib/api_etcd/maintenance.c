@@ -103,11 +103,10 @@ static void snapshot_left(struct etcd_exchange *x)
         etcd_task_fail(t, GRPC_CANCELLED, "context canceled");
 }
 
-void etcd_snapshot(struct etcd_exchange *x, struct slice request)
+void etcd_snapshot(struct etcd_exchange *x, struct slice)
 {
     static const struct etcd_follower follower = {.drained = snapshot_drained,
                                                   .left = snapshot_left};
-    (void)request;
     x->follower = &follower;
     snapshot_begin(etcd_task_new(x, sizeof(struct snapshot)));
 }
@@ -143,16 +142,14 @@ void etcd_hash(struct etcd_exchange *x, struct slice request)
 /* ---- Defragment ---- */
 
 /* The server notices by itself that the client has gone, and then ends the call. */
-static void defragment_left(struct etcd_exchange *x)
+static void defragment_left(struct etcd_exchange *)
 {
-    (void)x;
 }
 
-void etcd_defragment(struct etcd_exchange *x, struct slice request)
+void etcd_defragment(struct etcd_exchange *x, struct slice)
 {
     static const struct etcd_follower follower = {.left = defragment_left};
     struct etcd_task *t = etcd_task_new(x, sizeof(*t));
-    (void)request;
     x->follower = &follower;
     etcd_task_prepare(t, API_DEFRAGMENT);
     etcd_task_submit(t, etcd_task_acknowledge);

@@ -79,15 +79,13 @@ static void serve_readyz(struct etcd_api *api, struct http_request *r)
     problems_release(&checks);
 }
 
-static void serve_livez(struct etcd_api *api, struct http_request *r)
+static void serve_livez(struct etcd_api *, struct http_request *r)
 {
-    (void)api;
     reply_with(r, true, PLAIN, slice_str("ok\n"));
 }
 
-static void serve_version(struct etcd_api *api, struct http_request *r)
+static void serve_version(struct etcd_api *, struct http_request *r)
 {
-    (void)api;
     reply_with(r, true, nullptr,
                slice_str("{\"etcdserver\":\"" ETCD_SERVER_VERSION
                          "\",\"etcdcluster\":\"" ETCD_CLUSTER_VERSION
@@ -120,10 +118,8 @@ static bool has_parameter(const struct http_request *r, const char *name, const 
 typedef struct slice check_fn(struct server *s, const struct api_node *node,
                               struct problems *scratch);
 
-static struct slice check_serializable(struct server *s, const struct api_node *node,
-                                       struct problems *scratch)
+static struct slice check_serializable(struct server *s, const struct api_node *, struct problems *)
 {
-    (void)node, (void)scratch;
     return slice_str(server_reads_hang(s) ? "a read from the disk hangs" : "");
 }
 
@@ -136,10 +132,9 @@ static struct slice check_readable(struct server *s, const struct api_node *node
 }
 
 /* It answers at once from what the member knows, where etcd would wait for a read to time out. */
-static struct slice check_linearizable(struct server *s, const struct api_node *node,
+static struct slice check_linearizable(struct server *s, const struct api_node *,
                                        struct problems *scratch)
 {
-    (void)node;
     if (server_serves(s))
         return slice_str("");
     server_ready(s, scratch);
@@ -147,20 +142,17 @@ static struct slice check_linearizable(struct server *s, const struct api_node *
 }
 
 /* The other members go on serving when one has diverged, so only its own alarm counts. */
-static struct slice check_corruption(struct server *s, const struct api_node *node,
-                                     struct problems *scratch)
+static struct slice check_corruption(struct server *, const struct api_node *node,
+                                     struct problems *)
 {
-    (void)s, (void)scratch;
     for (uint32_t i = 0; i < node->alarm_count; i++)
         if (node->alarms[i].diverged && node->alarms[i].id == node->id)
             return slice_str("alarm activated: CORRUPT");
     return slice_str("");
 }
 
-static struct slice check_voter(struct server *s, const struct api_node *node,
-                                struct problems *scratch)
+static struct slice check_voter(struct server *, const struct api_node *node, struct problems *)
 {
-    (void)s, (void)scratch;
     return slice_str(node->learner ? "not supported for learner" : "");
 }
 

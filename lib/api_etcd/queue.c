@@ -56,9 +56,8 @@ bool etcd_queue_next_row(struct slice *results, struct row *row)
     return txn_result_next(results, &result) && row_next(&result.rows, row);
 }
 
-static int encode_event(const struct event *event, unsigned parts, struct buf *out)
+static int encode_event(const struct event *event, unsigned, struct buf *out)
 {
-    (void)parts;
     return etcd_key_value(ETCD_LEADER_KV, &event->row, out);
 }
 

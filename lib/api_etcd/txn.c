@@ -38,17 +38,15 @@ static struct slice steps_of(const struct write_call *c)
 
 /* ---- responses ---- */
 
-static int deleted_body(const struct write_call *c, const struct api_response *response,
+static int deleted_body(const struct write_call *, const struct api_response *response,
                         struct buf *out)
 {
-    (void)c;
     return etcd_op_response(
         &(struct txn_result){.kind = TXN_CLEAR, .number = response->written->existed}, out);
 }
 
-static int op_body(const struct write_call *c, const struct api_response *response, struct buf *out)
+static int op_body(const struct write_call *, const struct api_response *response, struct buf *out)
 {
-    (void)c;
     return response->first ? etcd_op_response(response->first, out) : ERR_COMPACTED;
 }
 

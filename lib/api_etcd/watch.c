@@ -526,12 +526,11 @@ static struct etcd_watches *watches_of(struct etcd_api *api)
     return api->watches;
 }
 
-void etcd_watch(struct etcd_exchange *x, struct slice request)
+void etcd_watch(struct etcd_exchange *x, struct slice)
 {
     static const struct etcd_follower follower = {
         .request = serve_request, .half_closed = half_closed, .drained = drained, .left = left};
     struct etcd_stream *s = mem_zalloc(sizeof(*s));
-    (void)request;
     s->x = x;
     s->all = watches_of(x->api);
     TAILQ_INIT(&s->paused);

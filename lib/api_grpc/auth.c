@@ -141,11 +141,10 @@ int grpc_decode_auth_read(struct grpc_exchange *x, struct slice message, struct 
 
 /* ---- responses ---- */
 
-int grpc_encode_auth_change(const struct grpc_exchange *x, const struct api_response *response,
+int grpc_encode_auth_change(const struct grpc_exchange *, const struct api_response *response,
                             struct buf *out)
 {
     struct response m = {.version = response->auth_change.version};
-    (void)x;
     if (response->auth_change.token) {
         m.token = slice_str(response->auth_change.token);
         m.token_id = response->auth_change.token_id;

@@ -23,12 +23,11 @@ int grpc_decode_index_list(struct grpc_exchange *x, struct slice message, struct
     return code ? code : grpc_take_read_options(x, m.consistency, m.min_index, err);
 }
 
-int grpc_encode_indexes(const struct grpc_exchange *x, const struct api_response *response,
+int grpc_encode_indexes(const struct grpc_exchange *, const struct api_response *response,
                         struct buf *out)
 {
     int code =
         protobuf_encode(&proto_page_end, &(struct proto_page_end){.index = response->index}, out);
-    (void)x;
     for (size_t i = 0; code == 0 && i < response->indexes.count; i++) {
         const struct index *index = &response->indexes.list[i];
         const struct proto_index m = {.name = index->definition.name,

@@ -31,11 +31,10 @@ static struct proto_item item_of(const struct row *row, bool with_value)
                                .lease = row->lease};
 }
 
-static int page_row(struct buf *out, const struct row *row, bool keys_only, bool first)
+static int page_row(struct buf *out, const struct row *row, bool keys_only, bool)
 {
     struct proto_item item = item_of(row, !keys_only);
     item.folder = row->version == 0;
-    (void)first;
     return nest(PROTO_PAGE_ITEMS, &proto_item, &item, out);
 }
 
@@ -65,11 +64,8 @@ int grpc_encode_event(const struct event *event, unsigned parts, struct buf *out
     return code;
 }
 
-static int decode_nothing(struct grpc_exchange *x, struct slice message, struct err *err)
+static int decode_nothing(struct grpc_exchange *, struct slice, struct err *)
 {
-    (void)x;
-    (void)message;
-    (void)err;
     return 0;
 }
 
@@ -125,12 +121,11 @@ static int encode_txn(const struct grpc_exchange *x, const struct api_response *
 }
 
 /* LeaseShow has one lease in the field in which LeaseList has a page of them. */
-static int encode_leases(const struct grpc_exchange *x, const struct api_response *response,
+static int encode_leases(const struct grpc_exchange *, const struct api_response *response,
                          struct buf *out)
 {
     const struct api_leases *page = response->leases;
     int code = page_end(&(struct api_page_end){.next = page->next, .index = response->index}, out);
-    (void)x;
     for (size_t i = 0; code == 0 && i < page->count; i++) {
         const struct api_lease *l = &page->leases[i];
         code = nest(PROTO_PAGE_ITEMS, &proto_lease,
@@ -143,11 +138,10 @@ static int encode_leases(const struct grpc_exchange *x, const struct api_respons
     return code;
 }
 
-static int encode_get(const struct grpc_exchange *x, const struct api_response *response,
+static int encode_get(const struct grpc_exchange *, const struct api_response *response,
                       struct buf *out)
 {
     struct proto_item item = {.found = !response->error, .index = response->index};
-    (void)x;
     if (item.found) {
         item.value = slice_of(response->item.encoded->data, response->item.encoded->len);
         item.version = response->item.version;
@@ -188,7 +182,7 @@ int grpc_put_urls(uint32_t number, const char *urls, struct buf *out)
     return code;
 }
 
-static int encode_cluster(const struct grpc_exchange *x, const struct api_response *response,
+static int encode_cluster(const struct grpc_exchange *, const struct api_response *response,
                           struct buf *out)
 {
     const struct api_status *s = response->status;
@@ -201,7 +195,6 @@ static int encode_cluster(const struct grpc_exchange *x, const struct api_respon
                                     .fault_tolerance = (uint64_t)s->fault_tolerance,
                                     .format = s->format,
                                     .preferred_zone = slice_str(s->preferred_zone)};
-    (void)x;
     int code = protobuf_encode(&proto_cluster, &c, out);
     for (uint32_t i = 0; i < s->member_count && code == 0; i++) {
         const struct api_member *from = &s->members[i];
@@ -218,7 +211,7 @@ static int encode_cluster(const struct grpc_exchange *x, const struct api_respon
     return code;
 }
 
-static int encode_node(const struct grpc_exchange *x, const struct api_response *response,
+static int encode_node(const struct grpc_exchange *, const struct api_response *response,
                        struct buf *out)
 {
     const struct api_node *n = response->node;
@@ -236,14 +229,12 @@ static int encode_node(const struct grpc_exchange *x, const struct api_response 
                                          .applied = n->applied,
                                          .keys = n->keys,
                                          .index = response->index};
-    (void)x;
     return protobuf_encode(&proto_node_info, &info, out);
 }
 
-static int encode_index(const struct grpc_exchange *x, const struct api_response *response,
+static int encode_index(const struct grpc_exchange *, const struct api_response *response,
                         struct buf *out)
 {
-    (void)x;
     return protobuf_encode(&proto_node_info, &(struct proto_node_info){.index = response->index},
                            out);
 }

@@ -2,7 +2,7 @@
 #include "lib/api_grpc/grpc_internal.h"
 #include "lib/net/grpc/raftkv_proto.h"
 
-int grpc_encode_mirror(const struct grpc_exchange *x, const struct api_response *response,
+int grpc_encode_mirror(const struct grpc_exchange *, const struct api_response *response,
                        struct buf *out)
 {
     const struct api_mirror *m = response->mirror;
@@ -22,7 +22,6 @@ int grpc_encode_mirror(const struct grpc_exchange *x, const struct api_response 
         .lag_known = m->lag_known,
         .broken = m->broken,
         .problem = slice_str(m->problem)};
-    (void)x;
     int code = protobuf_encode(&proto_mirror, &status, out);
     return code ? code : grpc_put_urls(PROTO_MIRROR_URLS, m->urls, out);
 }

@@ -94,7 +94,7 @@ static int put_move(const struct api_shards *shards, struct buf *out)
     return protobuf_put(MAP_MOVE, &move_message, &m, out);
 }
 
-int grpc_encode_shards(const struct grpc_exchange *x, const struct api_response *response,
+int grpc_encode_shards(const struct grpc_exchange *, const struct api_response *response,
                        struct buf *out)
 {
     const struct api_shards *shards = response->shards;
@@ -107,7 +107,6 @@ int grpc_encode_shards(const struct grpc_exchange *x, const struct api_response 
                           .version = shards->version,
                           .catalog = shards->catalog,
                           .adoption = slice_str(shard_adoption_names[shards->adoption])};
-    (void)x;
     int code = protobuf_encode(&map_message, &m, out);
     for (uint32_t i = 0; code == 0 && i < map->row_count; i++)
         code = put_row(map, &map->rows[i], out);

@@ -32,13 +32,12 @@ static const struct protobuf_message report_message = PROTOBUF_MESSAGE(report_fi
                                      writer_message = PROTOBUF_MESSAGE(writer_fields),
                                      history_message = PROTOBUF_MESSAGE(history_fields);
 
-int grpc_encode_writers(const struct grpc_exchange *x, const struct api_response *response,
+int grpc_encode_writers(const struct grpc_exchange *, const struct api_response *response,
                         struct buf *out)
 {
     const struct api_writers *w = response->writers;
     const struct report report = {slice_str(w->cluster),   slice_str(w->leader),     w->period_ms,
                                   w->totals[WRITER_BYTES], w->totals[WRITER_WRITES], w->restricted};
-    (void)x;
     int code = protobuf_encode(&report_message, &report, out);
     for (enum writer_measure m = 0; m < WRITER_MEASURES; m++) {
         for (size_t i = 0; code == 0 && i < w->by[m].count; i++) {

@@ -6,17 +6,15 @@
 #include "lib/base/opt.h"
 #include "lib/json/api_faults.h"
 
-int decode_nothing(struct http_exchange *x, struct slice argument, struct err *err)
+int decode_nothing(struct http_exchange *x, struct slice, struct err *err)
 {
-    (void)argument;
     return query_parse(x->http->query, nullptr, 0, err);
 }
 
-int decode_node(struct http_exchange *x, struct slice argument, struct err *err)
+int decode_node(struct http_exchange *x, struct slice, struct err *err)
 {
     struct query_parameter p[] = {{.name = "digest_at"}};
     raft_index *index = &x->call.request.digest_at;
-    (void)argument;
     int code = query_parse(x->http->query, p, 1, err);
     code = code ? code : query_number(&p[0], API_NUMBER_MAX, index, err);
     if (code == 0 && p[0].seen && *index == 0)
@@ -25,10 +23,9 @@ int decode_node(struct http_exchange *x, struct slice argument, struct err *err)
     return code;
 }
 
-int decode_ready(struct http_exchange *x, struct slice argument, struct err *err)
+int decode_ready(struct http_exchange *x, struct slice, struct err *err)
 {
     struct query_parameter p[] = {{.name = "verbose"}, {.name = "primary"}};
-    (void)argument;
     int code = query_parse(x->http->query, p, 2, err);
     code = code ? code : query_flag(&p[0], &x->verbose, err);
     code = code ? code : query_flag(&p[1], &x->call.request.primary, err);
@@ -78,12 +75,11 @@ int decode_member_change(struct http_exchange *x, struct slice argument, struct 
 }
 
 /* The default stays 3, so that a program that repeats this request does not end the way back to its release. */
-int decode_upgrade(struct http_exchange *x, struct slice argument, struct err *err)
+int decode_upgrade(struct http_exchange *x, struct slice, struct err *err)
 {
     struct query_parameter p[] = {{.name = "timeout"}, {.name = "redirect"}, {.name = "format"}};
     struct api_request *q = &x->call.request;
     uint64_t format = 0;
-    (void)argument;
     int code = query_parse(x->http->query, p, 3, err);
     code = code ? code : query_timeout(&p[0], &q->timeout_ms, err);
     code = code ? code : query_flag(&p[1], &q->redirect, err);
@@ -96,9 +92,8 @@ int decode_upgrade(struct http_exchange *x, struct slice argument, struct err *e
     return code ? code : api_empty_request_decode(x->http->body, err);
 }
 
-int decode_transfer(struct http_exchange *x, struct slice argument, struct err *err)
+int decode_transfer(struct http_exchange *x, struct slice, struct err *err)
 {
-    (void)argument;
     int code = decode_change(x, slice_str(""), err);
     struct change_arguments *a = x->arguments;
     code = code ? code : api_leader_request_decode(x->http->body, &a->leader, err);
@@ -106,9 +101,8 @@ int decode_transfer(struct http_exchange *x, struct slice argument, struct err *
     return code;
 }
 
-int decode_prefer(struct http_exchange *x, struct slice argument, struct err *err)
+int decode_prefer(struct http_exchange *x, struct slice, struct err *err)
 {
-    (void)argument;
     int code = decode_change(x, slice_str(""), err);
     struct change_arguments *a = x->arguments;
     code = code ? code : api_prefer_request_decode(x->http->body, a->zone, err);
@@ -118,11 +112,10 @@ int decode_prefer(struct http_exchange *x, struct slice argument, struct err *er
 
 /* ---- backup and faults ---- */
 
-int decode_backup(struct http_exchange *x, struct slice argument, struct err *err)
+int decode_backup(struct http_exchange *x, struct slice, struct err *err)
 {
     struct query_parameter p[] = {{.name = "index"}, {.name = "offset"}};
     struct api_request *q = &x->call.request;
-    (void)argument;
     int code = query_parse(x->http->query, p, 2, err);
     code = code ? code : query_number(&p[0], API_NUMBER_MAX, &q->backup.index, err);
     code = code ? code : query_number(&p[1], API_NUMBER_MAX, &q->backup.offset, err);
@@ -138,7 +131,7 @@ int decode_backup(struct http_exchange *x, struct slice argument, struct err *er
     return code;
 }
 
-int decode_log(struct http_exchange *x, struct slice argument, struct err *err)
+int decode_log(struct http_exchange *x, struct slice, struct err *err)
 {
     enum { AFTER, ARCHIVE, ARCHIVED, ARCHIVED_MS, TROUBLE, TIMEOUT, PARAMETERS };
     struct query_parameter p[PARAMETERS] = {{.name = "after"},    {.name = "archive"},
@@ -147,7 +140,6 @@ int decode_log(struct http_exchange *x, struct slice argument, struct err *err)
     struct log_query *q = &x->call.request.log;
     const struct buf *id = &p[ARCHIVE].value;
     uint64_t trouble = ARCHIVE_WELL;
-    (void)argument;
     *q = (struct log_query){0};
     int code = query_parse(x->http->query, p, PARAMETERS, err);
     code = code ? code : query_number(&p[AFTER], API_NUMBER_MAX, &q->after, err);

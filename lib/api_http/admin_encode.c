@@ -8,48 +8,40 @@
 #include "lib/json/api_faults.h"
 #include "lib/json/api_writers.h"
 
-void encode_nothing(const struct http_exchange *x, const struct api_response *response,
-                    struct reply *reply)
+void encode_nothing(const struct http_exchange *, const struct api_response *, struct reply *reply)
 {
-    (void)x;
-    (void)response;
     buf_append_str(reply->body, "{}");
 }
 
-void encode_status(const struct http_exchange *x, const struct api_response *response,
+void encode_status(const struct http_exchange *, const struct api_response *response,
                    struct reply *reply)
 {
-    (void)x;
     api_status_encode(response->status, reply->body);
 }
 
-void encode_members(const struct http_exchange *x, const struct api_response *response,
+void encode_members(const struct http_exchange *, const struct api_response *response,
                     struct reply *reply)
 {
-    (void)x;
     api_members_encode(response->status, reply->body);
 }
 
-void encode_node(const struct http_exchange *x, const struct api_response *response,
+void encode_node(const struct http_exchange *, const struct api_response *response,
                  struct reply *reply)
 {
-    (void)x;
     api_node_encode(response->node, reply->body);
 }
 
-void encode_writers(const struct http_exchange *x, const struct api_response *response,
+void encode_writers(const struct http_exchange *, const struct api_response *response,
                     struct reply *reply)
 {
-    (void)x;
     api_writers_encode(response->writers, reply->body);
 }
 
-void encode_leader(const struct http_exchange *x, const struct api_response *response,
+void encode_leader(const struct http_exchange *, const struct api_response *response,
                    struct reply *reply)
 {
     const struct member_address *leader = &response->leader->address;
     char id[HEX64_BYTES];
-    (void)x;
     buf_printf(reply->body, "{\"leader\":\"%s\",\"id\":\"%s\",\"url\":\"%s\",\"term\":%" PRIu64 "}",
                leader->name, hex64(leader->id, id), leader->url, response->leader->term);
 }
@@ -162,12 +154,11 @@ static void put_timings(const struct api_timing_table *t, struct buf *out)
     buf_append_str(out, "]}");
 }
 
-void encode_health(const struct http_exchange *x, const struct api_response *response,
+void encode_health(const struct http_exchange *, const struct api_response *response,
                    struct reply *reply)
 {
     const struct api_health *h = response->health;
     struct buf *out = reply->body;
-    (void)x;
     reply->status = h->serves ? 200 : 503;
     buf_printf(out, "{\"status\":\"%s\",\"ready\":%s,\"writable\":%s,\"leader\":", h->status,
                h->ready ? "true" : "false", h->writable ? "true" : "false");
@@ -187,10 +178,9 @@ void encode_health(const struct http_exchange *x, const struct api_response *res
     buf_append_byte(out, '}');
 }
 
-void encode_backup(const struct http_exchange *x, const struct api_response *response,
+void encode_backup(const struct http_exchange *, const struct api_response *response,
                    struct reply *reply)
 {
-    (void)x;
     if (response->backup.piece) {
         reply->content_type = "application/octet-stream";
         reply->body = response->backup.piece;
@@ -201,19 +191,17 @@ void encode_backup(const struct http_exchange *x, const struct api_response *res
                response->backup.bytes);
 }
 
-void encode_log(const struct http_exchange *x, const struct api_response *response,
+void encode_log(const struct http_exchange *, const struct api_response *response,
                 struct reply *reply)
 {
-    (void)x;
     reply->content_type = "application/octet-stream";
     reply->no_store = true;
     reply->body = response->page;
 }
 
-void encode_archives(const struct http_exchange *x, const struct api_response *response,
+void encode_archives(const struct http_exchange *, const struct api_response *response,
                      struct reply *reply)
 {
-    (void)x;
     buf_append_str(reply->body, "{\"archives\":[");
     for (size_t i = 0; i < response->archives->count; i++) {
         const struct api_archive *a = &response->archives->list[i];
@@ -225,16 +213,14 @@ void encode_archives(const struct http_exchange *x, const struct api_response *r
     buf_append_str(reply->body, "]}");
 }
 
-void encode_faults(const struct http_exchange *x, const struct api_response *response,
+void encode_faults(const struct http_exchange *, const struct api_response *response,
                    struct reply *reply)
 {
-    (void)x;
     api_faults_encode(response->faults.list, response->faults.count, reply->body);
 }
 
-void encode_fault(const struct http_exchange *x, const struct api_response *response,
+void encode_fault(const struct http_exchange *, const struct api_response *response,
                   struct reply *reply)
 {
-    (void)x;
     api_fault_encode(response->faults.list, reply->body);
 }

@@ -19,14 +19,13 @@ static const char binary[] = "application/octet-stream";
 
 /* ---- on the leader ---- */
 
-int decode_command(struct http_exchange *x, struct slice argument, struct err *err)
+int decode_command(struct http_exchange *x, struct slice, struct err *err)
 {
     enum { C_ETCD_LIMITS = P_WRITE_COUNT, C_COUNT };
     struct query_parameter p[C_COUNT] = {WRITE_PARAMETERS,
                                          [C_ETCD_LIMITS] = {.name = "etcd_limits"}};
     struct api_request *q = &x->call.request;
     struct command *c = x->arguments = mem_zalloc(sizeof(*c));
-    (void)argument;
     q->command.command = c;
     q->command.counted_as = API_TXN;
     if (command_decode(x->http->body, c, err) != 0)
@@ -42,10 +41,9 @@ int decode_command(struct http_exchange *x, struct slice argument, struct err *e
     return code ? code : decode_write_headers(x, err);
 }
 
-int decode_bundle(struct http_exchange *x, struct slice argument, struct err *err)
+int decode_bundle(struct http_exchange *x, struct slice, struct err *err)
 {
     struct query_parameter timeout = {.name = "timeout"};
-    (void)argument;
     x->call.request.value = x->http->body;
     int code = query_parse(x->http->query, &timeout, 1, err);
     code = code ? code : query_timeout(&timeout, &x->call.request.timeout_ms, err);
@@ -53,19 +51,17 @@ int decode_bundle(struct http_exchange *x, struct slice argument, struct err *er
     return code;
 }
 
-void encode_command(const struct http_exchange *x, const struct api_response *response,
+void encode_command(const struct http_exchange *, const struct api_response *response,
                     struct reply *reply)
 {
-    (void)x;
     reply->content_type = binary;
     command_reply_encode(response, reply->body);
 }
 
-void encode_clock(const struct http_exchange *x, const struct api_response *response,
+void encode_clock(const struct http_exchange *, const struct api_response *response,
                   struct reply *reply)
 {
     uint8_t bytes[8];
-    (void)x;
     le64enc(bytes, response->cluster_time_ms);
     reply->content_type = binary;
     buf_append(reply->body, bytes, sizeof(bytes));
@@ -80,10 +76,9 @@ int decode_exchange(struct http_exchange *x, struct slice argument, struct err *
     return decode_nothing(x, argument, err);
 }
 
-void encode_exchange(const struct http_exchange *x, const struct api_response *response,
+void encode_exchange(const struct http_exchange *, const struct api_response *response,
                      struct reply *reply)
 {
-    (void)x;
     reply->content_type = binary;
     reply->body = response->page;
 }

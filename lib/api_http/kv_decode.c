@@ -266,10 +266,9 @@ int decode_put(struct http_exchange *x, struct slice argument, struct err *err)
 }
 
 /* The console sends the key of a write in the query, which browsers and proxies do not normalize. */
-int decode_page_write(struct http_exchange *x, struct slice argument, struct err *err)
+int decode_page_write(struct http_exchange *x, struct slice, struct err *err)
 {
     struct query_parameter p[] = {{.name = "key"}};
-    (void)argument;
     int code = query_parse(x->http->query, p, 1, err);
     x->bytes = p[0].value;
     x->call.request.key = slice_of(x->bytes.data, x->bytes.len);
@@ -279,12 +278,11 @@ int decode_page_write(struct http_exchange *x, struct slice argument, struct err
     return code ? code : decode_write_headers(x, err);
 }
 
-int decode_batch(struct http_exchange *x, struct slice argument, struct err *err)
+int decode_batch(struct http_exchange *x, struct slice, struct err *err)
 {
     struct api_request *q = &x->call.request;
     struct api_error e;
     struct buf writes;
-    (void)argument;
     int code = decode_write_parameters(x, err);
     code = code ? code : decode_write_headers(x, err);
     if (code != 0)
@@ -355,7 +353,7 @@ static int decode_range(struct api_scan *s, const struct query_parameter *p, str
     return code;
 }
 
-int decode_scan(struct http_exchange *x, struct slice argument, struct err *err)
+int decode_scan(struct http_exchange *x, struct slice, struct err *err)
 {
     static const struct query_parameter names[S_COUNT] = {
         READ_PARAMETERS,
@@ -381,7 +379,6 @@ int decode_scan(struct http_exchange *x, struct slice argument, struct err *err)
     };
     struct api_request *q = &x->call.request;
     bool counts = false;
-    (void)argument;
     int code = keep_parameters(x, names, S_COUNT, err);
     code = code ? code : decode_read_options(q, x->parameters, err);
     code = code ? code : decode_range(&q->scan, x->parameters, err);

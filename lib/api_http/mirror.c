@@ -34,11 +34,10 @@ static bool names_partner(enum mirror_step_kind kind)
     return kind == MIRROR_FOLLOW || kind == MIRROR_OFFER;
 }
 
-static int decode_change(struct http_exchange *x, struct slice argument, struct err *err)
+static int decode_change(struct http_exchange *x, struct slice, struct err *err)
 {
     struct query_parameter p[] = {{.name = "timeout"}, {.name = "redirect"}};
     struct api_request *q = &x->call.request;
-    (void)argument;
     q->mirror.kind = ((const struct mirror_route *)x->route)->kind;
     int code = query_parse(x->http->query, p, 2, err);
     code = code ? code : query_timeout(&p[0], &q->timeout_ms, err);
@@ -54,16 +53,15 @@ static int decode_change(struct http_exchange *x, struct slice argument, struct 
                                          : api_empty_request_decode(x->http->body, err);
 }
 
-static void encode_mirror(const struct http_exchange *x, const struct api_response *response,
+static void encode_mirror(const struct http_exchange *, const struct api_response *response,
                           struct reply *reply)
 {
-    (void)x;
     api_mirror_encode(response->mirror, reply->body);
     if (response->mirror->cause != CAUSE_NONE)
         reply_header(reply, CAUSE_HEADER, cause_name(response->mirror->cause));
 }
 
-static int decode_lost(struct http_exchange *x, struct slice argument, struct err *err)
+static int decode_lost(struct http_exchange *x, struct slice, struct err *err)
 {
     enum { L_TIMEOUT, L_LIMIT, L_CURSOR, L_COUNT };
     static const struct query_parameter names[L_COUNT] = {[L_TIMEOUT] = {.name = "timeout"},
@@ -72,7 +70,6 @@ static int decode_lost(struct http_exchange *x, struct slice argument, struct er
     static const struct api_row_encoder events = {.page_begin = api_lost_begin,
                                                   .page_event = api_lost_event};
     struct api_request *q = &x->call.request;
-    (void)argument;
     int code = keep_parameters(x, names, L_COUNT, err);
     const struct query_parameter *p = x->parameters;
     x->call.rows = &events;
@@ -84,10 +81,9 @@ static int decode_lost(struct http_exchange *x, struct slice argument, struct er
     return code;
 }
 
-static void encode_lost(const struct http_exchange *x, const struct api_response *response,
+static void encode_lost(const struct http_exchange *, const struct api_response *response,
                         struct reply *reply)
 {
-    (void)x;
     reply->body = response->lost->events;
     api_lost_end(response->lost, reply->body);
 }

@@ -6,12 +6,11 @@
 
 EMBED(openapi_json, "lib/api_http/openapi.json");
 
-void serve_openapi(void *self, struct http_request *r, struct slice none)
+void serve_openapi(void *self, struct http_request *r, struct slice)
 {
     const struct http_api *api = self;
     size_t len = strlen(openapi_json);
     struct buf body;
-    (void)none;
     if (!query_none(api->site, r))
         return;
     buf_init(&body, len);

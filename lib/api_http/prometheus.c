@@ -79,10 +79,9 @@ void prometheus_encode(const struct api_sample *samples, size_t count, struct bu
     }
 }
 
-void encode_metrics(const struct http_exchange *x, const struct api_response *response,
+void encode_metrics(const struct http_exchange *, const struct api_response *response,
                     struct reply *reply)
 {
-    (void)x;
     reply->content_type = PROMETHEUS_TYPE;
     prometheus_encode(response->metrics.samples, response->metrics.count, reply->body);
 }

@@ -135,11 +135,10 @@ static bool is_vital(void *api, const struct http_request *head)
 
 /* Returns the route's limit on the body. --max-value-size applies only to what clients send:
  * every member accepts an entry that the leader has accepted, whatever its own setting. */
-static size_t body_max(void *self, const struct http_request *head, struct http_reply *refuse)
+static size_t body_max(void *self, const struct http_request *head, struct http_reply *)
 {
     const struct http_api *api = self;
     const struct router_entry *e = entry_of(api, head);
-    (void)refuse;
     if (!let_in(api, head, e))
         return 0; /* listener_refuses gives the reason */
     if (http_request_throttled(head)) {
@@ -420,11 +419,10 @@ static void handle(void *self, struct http_request *r)
 
 /* ---- life cycle ---- */
 
-static void serve_livez(void *self, struct http_request *r, struct slice none)
+static void serve_livez(void *self, struct http_request *r, struct slice)
 {
     struct http_api *api = self;
     struct buf body;
-    (void)none;
     if (!query_none(api->site, r))
         return;
     buf_init(&body, 256);

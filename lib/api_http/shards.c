@@ -38,21 +38,19 @@ static int decode_options(struct http_exchange *x, enum parameter last, struct e
     return code;
 }
 
-static int decode_map_read(struct http_exchange *x, struct slice argument, struct err *err)
+static int decode_map_read(struct http_exchange *x, struct slice, struct err *err)
 {
     struct query_parameter p = {.name = "consistency"};
-    (void)argument;
     int code = query_parse(x->http->query, &p, 1, err);
     code = code ? code : parse_consistency(&p, &x->call.request.read.consistency, err);
     query_release(&p, 1);
     return code;
 }
 
-static int decode_move(struct http_exchange *x, struct slice argument, struct err *err)
+static int decode_move(struct http_exchange *x, struct slice, struct err *err)
 {
     struct shard_step *step = &x->call.request.shard_change;
     struct api_move_storage *storage = x->arguments = mem_alloc(sizeof(*storage));
-    (void)argument;
     int code = decode_options(x, TIMEOUT, err);
     code = code ? code : api_move_decode(x->http->body, step, storage, err);
     code = code ? code : complete_urls(storage->urls, &x->bytes, err);
@@ -80,24 +78,21 @@ static int decode_empty_step(struct http_exchange *x, enum shard_step_kind kind,
     return code ? code : api_empty_request_decode(x->http->body, err);
 }
 
-static int decode_retire(struct http_exchange *x, struct slice argument, struct err *err)
+static int decode_retire(struct http_exchange *x, struct slice, struct err *err)
 {
-    (void)argument;
     return decode_empty_step(x, SHARD_RETIRE, err);
 }
 
-static int decode_disable(struct http_exchange *x, struct slice argument, struct err *err)
+static int decode_disable(struct http_exchange *x, struct slice, struct err *err)
 {
-    (void)argument;
     return decode_empty_step(x, SHARD_DISABLE, err);
 }
 
-static int decode_adopt(struct http_exchange *x, struct slice argument, struct err *err)
+static int decode_adopt(struct http_exchange *x, struct slice, struct err *err)
 {
     struct shard_map *map = shard_map_new();
     struct api_shards given = {0};
     struct shard_step *step = &x->call.request.shard_change;
-    (void)argument;
     int code = decode_options(x, STAGE, err);
     code = code ? code : api_shards_decode(x->http->body, &given, map, err);
     buf_init(&x->bytes, SHARD_MAP_BYTES_MAX);
@@ -113,10 +108,9 @@ static int decode_adopt(struct http_exchange *x, struct slice argument, struct e
     return code;
 }
 
-static void encode_shards(const struct http_exchange *x, const struct api_response *response,
+static void encode_shards(const struct http_exchange *, const struct api_response *response,
                           struct reply *reply)
 {
-    (void)x;
     api_shards_encode(response->shards, reply->body);
 }
 

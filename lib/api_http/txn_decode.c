@@ -1,12 +1,11 @@
 /* Decodes transactions, range deletes and the calls on leases. */
 #include "lib/api_http/decode_internal.h"
 
-int decode_txn(struct http_exchange *x, struct slice argument, struct err *err)
+int decode_txn(struct http_exchange *x, struct slice, struct err *err)
 {
     struct api_request *q = &x->call.request;
     struct query_parameter p[P_READ_COUNT] = {READ_PARAMETERS};
     struct api_txn txn;
-    (void)argument;
     int code = query_parse(x->http->query, p, P_READ_COUNT, err);
     code = code ? code : decode_read_options(q, p, err);
     query_release(p, P_READ_COUNT);
@@ -21,14 +20,13 @@ int decode_txn(struct http_exchange *x, struct slice argument, struct err *err)
     return code;
 }
 
-int decode_delete_range(struct http_exchange *x, struct slice argument, struct err *err)
+int decode_delete_range(struct http_exchange *x, struct slice, struct err *err)
 {
     enum { R_PREFIX = P_WRITE_COUNT, R_START, R_END, R_COUNT };
     static const struct query_parameter names[R_COUNT] = {
         WRITE_PARAMETERS, [R_PREFIX] = {.name = "prefix"}, [R_START] = {.name = "start"},
         [R_END] = {.name = "end"}};
     struct api_request *q = &x->call.request;
-    (void)argument;
     int code = keep_parameters(x, names, R_COUNT, err);
     const struct query_parameter *p = x->parameters;
     q->scan.prefix = given_bytes(&p[R_PREFIX]);
@@ -39,9 +37,8 @@ int decode_delete_range(struct http_exchange *x, struct slice argument, struct e
     return code ? code : decode_write_headers(x, err);
 }
 
-int decode_advance(struct http_exchange *x, struct slice argument, struct err *err)
+int decode_advance(struct http_exchange *x, struct slice, struct err *err)
 {
-    (void)argument;
     int code = decode_write_parameters(x, err);
     code = code ? code : decode_write_headers(x, err);
     return code ? code : api_advance_decode(x->http->body, &x->call.request.version, err);

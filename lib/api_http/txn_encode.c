@@ -1,10 +1,9 @@
 /* Encodes the responses to transactions, additions, range deletes and the calls on leases. */
 #include "lib/api_http/http_internal.h"
 
-void encode_txn(const struct http_exchange *x, const struct api_response *response,
+void encode_txn(const struct http_exchange *, const struct api_response *response,
                 struct reply *reply)
 {
-    (void)x;
     api_txn_reply_encode(response, reply->body);
 }
 
@@ -32,10 +31,9 @@ struct api_response txn_without_results(const struct api_request *q,
     return out;
 }
 
-void encode_add(const struct http_exchange *x, const struct api_response *response,
+void encode_add(const struct http_exchange *, const struct api_response *response,
                 struct reply *reply)
 {
-    (void)x;
     reply->etag = response->written->version;
     api_item_encode(&response->first->row, true, reply->body);
 }
@@ -48,10 +46,9 @@ void encode_result(const struct http_exchange *x, const struct api_response *res
     api_result_encode(response->first, response->written->version, reply->body);
 }
 
-void encode_advance(const struct http_exchange *x, const struct api_response *response,
+void encode_advance(const struct http_exchange *, const struct api_response *response,
                     struct reply *reply)
 {
-    (void)x;
     api_version_encode(response->written->version, reply->body);
 }
 

@@ -373,7 +373,7 @@ static int decode(struct http_watch *h, struct query_parameter *p, struct err *e
     return code;
 }
 
-void serve_watch(void *self, struct http_request *r, struct slice none)
+void serve_watch(void *self, struct http_request *r, struct slice)
 {
     static const struct api_responder responder = {.done = done, .gone = gone};
     static const struct api_watch_sink sink = {take_event, flush};
@@ -387,7 +387,6 @@ void serve_watch(void *self, struct http_request *r, struct slice none)
     struct http_watch *h = mem_zalloc(sizeof(*h));
     struct api_error e;
     struct err err;
-    (void)none;
     h->site = api->site;
     h->http = r;
     h->direct = r->caller->direct;

@@ -54,9 +54,8 @@ static void report_command(struct lister *l, const struct command *c,
             report(l, w.op == COMMAND_PUT ? "put" : "delete", w.key);
 }
 
-static unsigned wants_key(void *lister, struct slice key)
+static unsigned wants_key(void *, struct slice)
 {
-    (void)lister, (void)key;
     return EVENT_KEY;
 }
 

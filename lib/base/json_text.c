@@ -315,10 +315,9 @@ static bool skip_element(void *argument, struct json_text *t)
     return skip_value(t, *depth + 1);
 }
 
-static bool skip_member(void *argument, struct json_text *t, struct slice name)
+static bool skip_member(void *argument, struct json_text *t, struct slice)
 {
     const int *depth = argument;
-    (void)name;
     return skip_value(t, *depth + 1);
 }
 

@@ -400,9 +400,8 @@ static void report_dropped_locked(void)
         queue.unreported = 0;
 }
 
-static void *writer(void *unused)
+static void *writer(void *)
 {
-    (void)unused;
     pthread_mutex_lock(&queue.mutex);
     for (;;) {
         while (queue.filling->len == 0 && queue.unreported == 0 && !queue.stopping)

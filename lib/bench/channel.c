@@ -88,9 +88,8 @@ static struct watch *watch_of(struct channel *c, int fd)
     return &c->watches[at];
 }
 
-static curl_socket_t on_open(void *channel, curlsocktype purpose, struct curl_sockaddr *address)
+static curl_socket_t on_open(void *channel, curlsocktype, struct curl_sockaddr *address)
 {
-    (void)purpose;
     int fd = socket(address->family, address->socktype | SOCK_CLOEXEC | SOCK_NONBLOCK,
                     address->protocol);
     if (fd < 0)
@@ -121,11 +120,9 @@ static int set_events(struct channel *c, int fd, uint32_t events)
     return op == EPOLL_CTL_DEL ? 0 : code;
 }
 
-static int on_want(CURL *easy, curl_socket_t fd, int what, void *channel, void *ignored)
+static int on_want(CURL *, curl_socket_t fd, int what, void *channel, void *)
 {
     struct channel *c = channel;
-    (void)easy;
-    (void)ignored;
     struct watch *w = watch_of(c, fd);
     w->wanted = what != CURL_POLL_REMOVE;
     if (!w->wanted)
@@ -133,10 +130,9 @@ static int on_want(CURL *easy, curl_socket_t fd, int what, void *channel, void *
     return set_events(c, fd, EPOLLIN | (what & CURL_POLL_OUT ? (uint32_t)EPOLLOUT : 0));
 }
 
-static int on_timeout(CURLM *multi, long timeout_ms, void *channel)
+static int on_timeout(CURLM *, long timeout_ms, void *channel)
 {
     struct channel *c = channel;
-    (void)multi;
     c->due_us = timeout_ms < 0 ? UINT64_MAX : clock_now_us() + (uint64_t)timeout_ms * 1000;
     if (timeout_ms == 0)
         c->due_us = 0;
@@ -234,13 +230,9 @@ static size_t on_header(char *line, size_t size, size_t count, void *argument)
     return len;
 }
 
-static int on_sending(void *argument, char *peer, char *local, int peer_port, int local_port)
+static int on_sending(void *argument, char *, char *, int, int)
 {
     struct channel_call *call = argument;
-    (void)peer;
-    (void)local;
-    (void)peer_port;
-    (void)local_port;
     long opened = 0;
     if (call->reuses && call->sendings == 0)
         curl_easy_getinfo(call->easy, CURLINFO_NUM_CONNECTS, &opened);

@@ -71,10 +71,9 @@ static int split(struct keys *k, size_t bytes, uint64_t *newlines, struct err *e
     return 0;
 }
 
-static bool is_string(void *argument, struct json_text *t)
+static bool is_string(void *, struct json_text *t)
 {
     struct slice string;
-    (void)argument;
     return json_text_string(t, &string);
 }
 

@@ -99,10 +99,9 @@ static int accept_item(const struct call *call, struct client_reply *reply, stru
     return code;
 }
 
-static int accept_batch(const struct call *call, struct client_reply *reply, struct err *err)
+static int accept_batch(const struct call *, struct client_reply *reply, struct err *err)
 {
     struct api_batch_reply batch;
-    (void)call;
     int code = api_batch_reply_decode(reply_body(reply), &batch, err);
     if (code != 0)
         return code;
@@ -112,17 +111,15 @@ static int accept_batch(const struct call *call, struct client_reply *reply, str
 }
 
 /* A raw value can be any bytes, so only the version in ETag shows that the reply is a value. */
-static int accept_raw(const struct call *call, struct client_reply *reply, struct err *err)
+static int accept_raw(const struct call *, struct client_reply *reply, struct err *err)
 {
-    (void)call;
     return reply->has_version
                ? 0
                : err_set(err, ERR_BAD_REQUEST, "it has no version in an ETag header");
 }
 
-static int accept_object(const struct call *call, struct client_reply *reply, struct err *err)
+static int accept_object(const struct call *, struct client_reply *reply, struct err *err)
 {
-    (void)call;
     return json_walk(reply_body(reply), nullptr, nullptr, err);
 }
 
@@ -131,9 +128,8 @@ static int accept_page(const struct call *call, struct client_reply *reply, stru
     return api_page_decode(reply_body(reply), call->page, err);
 }
 
-static int accept_count(const struct call *call, struct client_reply *reply, struct err *err)
+static int accept_count(const struct call *, struct client_reply *reply, struct err *err)
 {
-    (void)call;
     return reply_count_decode(reply_body(reply), &reply->count, err);
 }
 

@@ -49,9 +49,8 @@ int client_txn(struct client *c, struct slice body, struct client_reply *reply,
     return client_call_target(c, &call, &target, code, reply, err);
 }
 
-static int accept_txn_version(const struct call *call, struct client_reply *reply, struct err *err)
+static int accept_txn_version(const struct call *, struct client_reply *reply, struct err *err)
 {
-    (void)call;
     int code = reply_txn_version(reply_body(reply), &reply->version, err);
     reply->has_version = code == 0;
     return code;
@@ -174,9 +173,8 @@ int client_add_expiring(struct client *c, struct slice key, int64_t amount, uint
     return err_set(err, ERR_TIMEOUT, "not applied: other clients kept changing the key");
 }
 
-static int accept_deleted(const struct call *call, struct client_reply *reply, struct err *err)
+static int accept_deleted(const struct call *, struct client_reply *reply, struct err *err)
 {
-    (void)call;
     reply->has_version = true;
     return reply_deleted_decode(reply_body(reply), &reply->count, &reply->more, &reply->version,
                                 err);
@@ -263,9 +261,8 @@ int client_lock_settle(struct client *c, struct slice key, struct slice value,
 
 /* ---- leases ---- */
 
-static int accept_lease(const struct call *call, struct client_reply *reply, struct err *err)
+static int accept_lease(const struct call *, struct client_reply *reply, struct err *err)
 {
-    (void)call;
     return reply_lease_decode(reply_body(reply), &reply->lease, &reply->ttl_ms, err);
 }
 

@@ -287,10 +287,9 @@ static int read_state(struct client_watch *w, struct client_reply *reply,
 
 /* ---- the stream ---- */
 
-static int accept_stream(const struct call *call, struct client_reply *reply, struct err *err)
+static int accept_stream(const struct call *call, struct client_reply *, struct err *err)
 {
     const struct client_watch *w = call->result;
-    (void)reply;
     return wire_stream(w->c->wire) ? 0 : err_set(err, ERR_BAD_REQUEST, "it is not a stream");
 }
 

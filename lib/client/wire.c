@@ -60,11 +60,8 @@ struct wire {
 
 /* Called before each transmission of the request, including libcurl's automatic resend on a new
  * connection. */
-static int on_send(void *argument, char *remote, char *local, int remote_port, int local_port)
+static int on_send(void *argument, char *remote, char *, int, int)
 {
-    (void)local;
-    (void)remote_port;
-    (void)local_port;
     struct wire *w = argument;
     snprintf(w->address, sizeof(w->address), "%s", remote);
     if (w->reply->sends > 0 && !w->request->send_again)
@@ -255,12 +252,10 @@ static void remember_address(struct wire_name *name, const struct curl_sockaddr 
         snprintf(name->known + len, sizeof(name->known) - len, "%s%s", first ? "" : ",", text);
 }
 
-static curl_socket_t count_address(void *argument, curlsocktype purpose,
-                                   struct curl_sockaddr *address)
+static curl_socket_t count_address(void *argument, curlsocktype, struct curl_sockaddr *address)
 {
     struct wire *w = argument;
     struct wire_name *name = w->request->name;
-    (void)purpose;
     remember_address(name, address);
     w->passed_over = true;
     if (address->family == AF_INET6)
@@ -270,13 +265,11 @@ static curl_socket_t count_address(void *argument, curlsocktype purpose,
     return CURL_SOCKET_BAD; /* makes libcurl go on to the next address */
 }
 
-static curl_socket_t open_socket(void *argument, curlsocktype purpose,
-                                 struct curl_sockaddr *address)
+static curl_socket_t open_socket(void *argument, curlsocktype, struct curl_sockaddr *address)
 {
     struct wire *w = argument;
     const struct wire_name *name = w->request->name;
     char text[WIRE_ADDRESS_BYTES];
-    (void)purpose;
     address_text(address, text);
     for (unsigned i = 0; i < name->passed_count; i++)
         if (strcmp(name->passed[i], text) == 0) {

@@ -159,11 +159,10 @@ struct walk {
     uint64_t index;
 };
 
-static int take_row(void *walk, const struct bolt_row *row, struct err *err)
+static int take_row(void *walk, const struct bolt_row *row, struct err *)
 {
     const struct walk *w = walk;
     uint64_t id;
-    (void)err;
     if (disk_parse_id(row->key, &id))
         dir_attributes_note_json(w->attributes, w->index, id, row->value);
     return 0;

@@ -197,9 +197,8 @@ static int choose_snapshot(struct etcd_dir *d, struct dir_members *members, stru
     return code;
 }
 
-static int match_name(void *name, const struct bolt_row *row, struct err *err)
+static int match_name(void *name, const struct bolt_row *row, struct err *)
 {
-    (void)err;
     return disk_is(row->key, name) ? FOUND : 0;
 }
 
@@ -293,9 +292,8 @@ static int read_dir(struct etcd_dir *d, struct err *err)
     return code;
 }
 
-static int any_row(void *argument, const struct bolt_row *row, struct err *err)
+static int any_row(void *, const struct bolt_row *, struct err *)
 {
-    (void)argument, (void)row, (void)err;
     return FOUND;
 }
 

@@ -62,9 +62,8 @@ static bool is_small(const struct version_size *size)
     return size->events <= KEPT_EVENTS_MAX && size->bytes <= KEPT_BYTES_MAX;
 }
 
-static unsigned wants_former(void *size, struct slice key)
+static unsigned wants_former(void *, struct slice)
 {
-    (void)size, (void)key;
     return EVENT_FORMER;
 }
 

@@ -397,9 +397,8 @@ static void write_table(struct draft *d, enum table table)
     }
 }
 
-static int keep_delete(void *journal, const struct memtable_change *c, struct err *err)
+static int keep_delete(void *journal, const struct memtable_change *c, struct err *)
 {
-    (void)err;
     journal_add(journal,
                 &(struct memwrite){.table = TABLE_SYSTEM, .row = *c->row, .deleted = true});
     return 0;

@@ -92,9 +92,8 @@ void defragment_told(struct member *me, const struct http_request *hello)
 }
 
 /* The floor shows whether the request has had its effect. */
-static void ignore_reply(void *argument, const struct http_result *result)
+static void ignore_reply(void *, const struct http_result *)
 {
-    (void)argument, (void)result;
 }
 
 static void ask_to_trim(struct member *me, struct defragment_call *c, uint64_t now_us)

@@ -57,9 +57,8 @@ struct export_call {
 
 /* ---- on the helper thread ---- */
 
-static void log_loss(void *self, const char *text)
+static void log_loss(void *, const char *text)
 {
-    (void)self;
     log_warn("export leaves out", "what=\"%s\"", text);
 }
 

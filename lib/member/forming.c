@@ -583,10 +583,9 @@ void forming_hello(const struct member *me, struct hello *h)
     h->view = f->writing || calls_judge(me) == FOUNDING_ALLOWED ? f->view : no_view;
 }
 
-int forming_start(struct member *me, struct err *err)
+int forming_start(struct member *me, struct err *)
 {
     struct forming *f = mem_zalloc(sizeof(*f));
-    (void)err;
     f->member = me;
     me->forming = f;
     me->phase = MEMBER_FORMING;

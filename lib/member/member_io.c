@@ -217,12 +217,9 @@ static void say_stall(const struct member *me, bool begins)
                    "steps down to let a member without them be elected");
 }
 
-static void io_stepped(void *self, const struct raft_event *event, const struct raft_update *update,
-                       int status)
+static void io_stepped(void *self, const struct raft_event *event, const struct raft_update *, int)
 {
     struct member *me = self;
-    (void)update;
-    (void)status;
     if (!me->replica) /* NULL while replica_new() is running */
         return;
     me->clients.stepped(me->clients.self, replica_raft(me->replica), event->now_us);

@@ -171,10 +171,9 @@ static bool read_index(struct member *me, struct http_request *r, const char *he
     return false;
 }
 
-static void serve_message(void *member, struct http_request *r, struct slice none)
+static void serve_message(void *member, struct http_request *r, struct slice)
 {
     struct member *me = member;
-    (void)none;
     struct peer_message m = {0};
     struct err err = {0};
     char from[HEX64_BYTES], troubles[PEER_TROUBLES_BYTES], zones[PEER_ZONES_BYTES];
@@ -308,32 +307,27 @@ void reply_hello(struct member *me, struct http_request *r, const struct http_he
     buf_release(&etcd_urls);
 }
 
-static void serve_hello(void *member, struct http_request *r, struct slice none)
+static void serve_hello(void *member, struct http_request *r, struct slice)
 {
     struct member *me = member;
-    (void)none;
     defragment_told(me, r);
     if (!addresses_told(me, r) && !is_absent(me, r) && !timings_answer(me->timings, r))
         reply_hello(me, r, nullptr);
 }
 
-static void serve_snapshot(void *member, struct http_request *r, struct slice none)
+static void serve_snapshot(void *member, struct http_request *r, struct slice)
 {
-    (void)none;
     if (!is_absent(member, r))
         snapshots_receive_chunk(member, r);
 }
 
-static void serve_repair(void *member, struct http_request *r, struct slice none)
+static void serve_repair(void *member, struct http_request *r, struct slice)
 {
-    (void)none;
     snapshots_serve_repair(member, r);
 }
 
-static void serve_rate_test(void *member, struct http_request *r, struct slice none)
+static void serve_rate_test(void *, struct http_request *r, struct slice)
 {
-    (void)member;
-    (void)none;
     http_reply(r, &(struct http_reply){.status = 200});
 }
 

@@ -67,9 +67,9 @@ static void log_may_be_cut(void *self, raft_index index)
         replica_checkpointed(me->replica, index, clock_now_us());
 }
 
-static void flush_failing(void *self, bool failing)
+static void flush_failing(void *self, [[maybe_unused]] bool failing)
 {
-    (void)failing; /* space_poll() reads it from the state machine's statistics */
+    /* space_poll() reads it from the state machine's statistics */
     space_poll(self, clock_now_us());
 }
 

@@ -48,10 +48,9 @@ static void deliver(struct io_messages *messages, struct io_loop *to)
         ASSERT(eventfd_write(to->bell, 1) == 0);
 }
 
-static void take_inbox(void *io_loop, int events)
+static void take_inbox(void *io_loop, int)
 {
     struct io_loop *io = io_loop;
-    (void)events;
     eventfd_read(io->bell, &(eventfd_t){0}); /* first, so that no later announcement is lost */
     pthread_mutex_lock(&io->lock);
     STAILQ_CONCAT(&io->received, &io->inbox);

@@ -68,10 +68,9 @@ static void refuse_one(struct listener *l)
     resume(l);
 }
 
-static void on_ready(void *listener, int events)
+static void on_ready(void *listener, int)
 {
     struct listener *l = listener;
-    (void)events;
     for (int i = 0; i < LIMIT_HTTP_ACCEPTS; i++) {
         if (io_threads_closing(l->options.threads) >= LIMIT_HTTP_ACCEPTS) {
             pause_for(l, CLOSING_PAUSE_US);

@@ -119,9 +119,9 @@ static void on_check(uv_check_t *handle)
     l->clock->stale = true;
 }
 
-static void on_idle(uv_idle_t *handle)
+static void on_idle([[maybe_unused]] uv_idle_t *handle)
 {
-    (void)handle; /* an active idle handle is enough to keep the wait from blocking */
+    /* an active idle handle is enough to keep the wait from blocking */
 }
 
 int loop_new(struct loop **out, struct err *err)

@@ -71,9 +71,8 @@ void shared_port_release(struct shared_port *p)
         on_input(n, slice_str(""));
 }
 
-static void on_ended(void *newcomer, bool broken)
+static void on_ended(void *newcomer, bool)
 {
-    (void)broken;
     dismiss(newcomer);
 }
 

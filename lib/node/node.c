@@ -116,10 +116,8 @@ static void hung_up(void *argument, int signum)
                  signum);
 }
 
-static bool cut_short(void *node, struct work_list *none)
+static bool cut_short(void *, struct work_list *)
 {
-    (void)node;
-    (void)none;
     log_warn(
         "stop cut short",
         "what=\"the disk did not finish within --stop-timeout; no acknowledged write is lost\"");

@@ -408,20 +408,17 @@ static void reply_view(struct live_page *page, struct http_request *r, debug_vie
     reply_send(page->site, r, &(struct reply){.status = 200, .body = &body});
 }
 
-void serve_debug_raft(void *page, struct http_request *r, struct slice none)
+void serve_debug_raft(void *page, struct http_request *r, struct slice)
 {
-    (void)none;
     reply_view(page, r, debug_raft);
 }
 
-void serve_debug_log(void *page, struct http_request *r, struct slice none)
+void serve_debug_log(void *page, struct http_request *r, struct slice)
 {
-    (void)none;
     reply_view(page, r, debug_log);
 }
 
-void serve_debug_trace(void *page, struct http_request *r, struct slice none)
+void serve_debug_trace(void *page, struct http_request *r, struct slice)
 {
-    (void)none;
     reply_view(page, r, debug_trace);
 }

@@ -190,11 +190,10 @@ static int admit(struct page_doctor *p, struct err *err)
     return 0;
 }
 
-static void serve_doctor(void *self, struct http_request *r, struct slice none)
+static void serve_doctor(void *self, struct http_request *r, struct slice)
 {
     struct page_doctor *p = self;
     struct err err;
-    (void)none;
     if (!query_none(p->site, r))
         return;
     if (admit(p, &err) != 0) {

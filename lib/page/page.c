@@ -79,7 +79,7 @@ static const char *auth_state(const struct live_page *page, const struct http_re
     return r->caller->credentials.proof == API_NO_PROOF ? "anonymous" : "credentials";
 }
 
-static void serve_page(void *self, struct http_request *r, struct slice none)
+static void serve_page(void *self, struct http_request *r, struct slice)
 {
     const struct live_page *page = self;
     char nonce[HEX128_BYTES], policy[sizeof(POLICY) + 2 * sizeof(nonce)];
@@ -89,7 +89,6 @@ static void serve_page(void *self, struct http_request *r, struct slice none)
                           .body = &body,
                           .extra = {{"Content-Security-Policy", policy}},
                           .extra_count = 1};
-    (void)none;
     hex128((struct digest){random_id(), random_id()}, nonce);
     snprintf(policy, sizeof(policy), POLICY, nonce, nonce);
     buf_init(&body, API_REPORT_BYTES);

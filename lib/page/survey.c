@@ -323,15 +323,13 @@ static void join_round(struct live_page *page, struct http_request *r, size_t su
     }
 }
 
-void serve_survey_raft(void *page, struct http_request *r, struct slice none)
+void serve_survey_raft(void *page, struct http_request *r, struct slice)
 {
-    (void)none;
     join_round(page, r, SUBJECT_RAFT);
 }
 
-void serve_survey_trace(void *page, struct http_request *r, struct slice none)
+void serve_survey_trace(void *page, struct http_request *r, struct slice)
 {
-    (void)none;
     join_round(page, r, SUBJECT_TRACE);
 }
 

@@ -376,15 +376,13 @@ void kv_read_submit(struct server *s, struct api_call *call, const struct read_k
     replica_read_request(member_replica(s->member), request, now_us);
 }
 
-static int read_nothing(struct kv_read *r, struct state *state, struct err *err)
+static int read_nothing(struct kv_read *, struct state *, struct err *)
 {
-    (void)r, (void)state, (void)err;
     return 0;
 }
 
-static void respond_nothing(struct kv_read *r, struct api_response *response)
+static void respond_nothing(struct kv_read *, struct api_response *)
 {
-    (void)r, (void)response;
 }
 
 void kv_read_barrier(struct server *s, struct api_call *call)

@@ -57,13 +57,11 @@ void export_serve(struct server *s, struct api_call *call)
         catch_up(s, call, call->request.timeout_ms, export_caught_up);
 }
 
-static void defragment_caught_up(void *server, struct api_call *inner,
-                                 struct api_response *response)
+static void defragment_caught_up(void *server, struct api_call *inner, struct api_response *)
 {
     struct server *s = server;
     struct api_call *call = ((struct inner_call *)inner)->outer;
     struct err err;
-    (void)response;
     if (guard_check_again(s, call, &err) != 0)
         api_refuse_err(call, &err);
     else
@@ -78,9 +76,8 @@ void defragment_serve(struct server *s, struct api_call *call)
     catch_up(s, call, DEFRAGMENT_CATCH_UP_MS, defragment_caught_up);
 }
 
-static void compaction_awaited(void *server, struct api_call *call, struct api_response *response)
+static void compaction_awaited(void *, struct api_call *call, struct api_response *response)
 {
-    (void)server;
     call->responder->done(call, response);
 }
 

@@ -177,10 +177,9 @@ int read_page(struct kv_read *r, struct state *state, struct err *err)
 
 /* ---- a count ---- */
 
-static int count_row(void *read, const struct row *row)
+static int count_row(void *read, const struct row *)
 {
     struct scan *scan = ((struct kv_read *)read)->query;
-    (void)row;
     scan->end.rows++;
     return 0;
 }

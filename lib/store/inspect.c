@@ -100,9 +100,8 @@ static int source_lock(struct data_dir *d, struct err *err)
         d->path, *pid ? pid : "(unknown)");
 }
 
-static int stop_at_database(void *argument, const char *name)
+static int stop_at_database(void *, const char *name)
 {
-    (void)argument;
     return is_database(name) ? ERR_AGAIN : 0;
 }
 

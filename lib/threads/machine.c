@@ -146,9 +146,9 @@ void machine_hand_over(struct machine *m)
     worker_flush(m->machine);
 }
 
-static void cluster_done(struct work *w)
+static void cluster_done([[maybe_unused]] struct work *w)
 {
-    (void)w; /* errors are fatal on the thread where they occur */
+    /* errors are fatal on the thread where they occur */
 }
 
 void machine_set_cluster(struct machine *m, struct digest cluster_id)
@@ -319,9 +319,8 @@ static void skip_reads(struct machine *m)
     done_post(m->options.done, &m->reads);
 }
 
-static void last_done(struct work *w)
+static void last_done(struct work *)
 {
-    (void)w;
 }
 
 void machine_halt(struct machine *m)

@@ -183,9 +183,8 @@ static void row_seen(void *self, const struct row *row)
     buf_release(&key);
 }
 
-static void part_key_seen(void *parts, const struct row *row, bool deleted)
+static void part_key_seen(void *parts, const struct row *row, bool)
 {
-    (void)deleted;
     data_items_add(parts, (struct data_item){.name = data_key_name(row->key)});
 }
 

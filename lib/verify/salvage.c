@@ -72,9 +72,8 @@ static int copy(struct salvage *s, const char *path, const char *to, struct err 
 
 /* ---- the state ---- */
 
-static void take_highest(void *highest, const char *name, uint64_t generation)
+static void take_highest(void *highest, const char *, uint64_t generation)
 {
-    (void)name;
     if (*(uint64_t *)highest < generation)
         *(uint64_t *)highest = generation;
 }
@@ -97,16 +96,12 @@ static void take_finding(void *self, enum finding kind, const char *text)
         v->sink->tell(v->sink->self, FINDING_NOTE, text);
 }
 
-static void ignore_row(void *self, const struct row *row)
+static void ignore_row(void *, const struct row *)
 {
-    (void)self;
-    (void)row;
 }
 
-static void ignore_session(void *self, const struct session *session)
+static void ignore_session(void *, const struct session *)
 {
-    (void)self;
-    (void)session;
 }
 
 static const char *state_name(const struct salvage *s, char name[NAME_BYTES])

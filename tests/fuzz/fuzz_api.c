@@ -190,9 +190,8 @@ static void fuzz_requests(struct slice body, bool with_auto_promote)
         fuzz_check_error(code, ERR_BAD_REQUEST, &err);
 }
 
-static int flat_member(void *count, const char *name, const char *text, struct err *err)
+static int flat_member(void *count, const char *name, const char *text, struct err *)
 {
-    (void)err;
     *(size_t *)count += strlen(name) + strlen(text);
     return 0;
 }

@@ -9,9 +9,8 @@ static void check_printable(const char *text)
         FUZZ_CHECK(*text >= ' ' && *text <= '~');
 }
 
-static int count_key(void *self, const char *key, uint64_t bytes, struct err *err)
+static int count_key(void *self, const char *key, uint64_t, struct err *)
 {
-    (void)bytes, (void)err;
     FUZZ_CHECK(key[0] && strlen(key) < S3_XML_TEXT_BYTES);
     ++*(size_t *)self;
     return 0;

@@ -61,9 +61,8 @@ static void add_index(struct state *s)
     buf_release(&steps);
 }
 
-static void no_fault(void *unused, const struct index_fault *fault)
+static void no_fault(void *, const struct index_fault *fault)
 {
-    (void)unused;
     check_failed(fault->what, __FILE__, __LINE__);
 }
 

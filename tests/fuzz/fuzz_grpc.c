@@ -45,9 +45,8 @@ static bool has(const char *method)
 
 /* ---- streamed requests ---- */
 
-static bool streams(const char *method)
+static bool streams(const char *)
 {
-    (void)method;
     return streamed;
 }
 
@@ -102,13 +101,12 @@ static void on_half_closed(struct grpc_call *call)
 
 /* ---- the server ---- */
 
-static void handle(void *self, struct grpc_call *call)
+static void handle(void *, struct grpc_call *call)
 {
     static const struct grpc_flow flow = {.drained = on_drained,
                                           .gone = on_gone,
                                           .message = on_message,
                                           .half_closed = on_half_closed};
-    (void)self;
     handled = true;
     if (streamed) {
         if (grpc_keep(call))
@@ -128,15 +126,13 @@ static void handle(void *self, struct grpc_call *call)
         answer(call);
 }
 
-static void ignore(void *self)
+static void ignore(void *)
 {
-    (void)self;
 }
 
 /* The server ends connections behind this: another turn tells. */
-static void look(void *self)
+static void look(void *)
 {
-    (void)self;
     came |= grpc_server_connections(server) > 0;
     if (came && grpc_server_connections(server) == 0)
         loop_stop(loop);

@@ -60,9 +60,8 @@ static struct world world_new(void)
     return w;
 }
 
-static void no_fault(void *unused, const struct index_fault *fault)
+static void no_fault(void *, const struct index_fault *fault)
 {
-    (void)unused;
     check_failed(fault->what, __FILE__, __LINE__);
 }
 

@@ -88,9 +88,8 @@ static void fuzz_line(struct slice text)
     mem_free(line);
 }
 
-static int assign(void *argument, const char *name, const char *text, struct err *err)
+static int assign(void *, const char *name, const char *text, struct err *err)
 {
-    (void)argument;
     return opt_assign(&in_file, name, text, "x", err);
 }
 

@@ -4,9 +4,8 @@
 #include "lib/net/tls/tls_inputs.h"
 #include "tests/fuzz/fuzz.h"
 
-static bool check_name(const void *unused, const char *name)
+static bool check_name(const void *, const char *name)
 {
-    (void)unused;
     FUZZ_CHECK(strlen(name) < NS_MAXDNAME);
     return false;
 }

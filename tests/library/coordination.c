@@ -20,9 +20,8 @@ static const raftkv_event *expect_event(raftkv_watch *watch, int type, const cha
 static raftkv_watch *_Atomic alarmed_watch;
 static raftkv *_Atomic alarmed_handle;
 
-static void on_alarm(int number)
+static void on_alarm(int)
 {
-    (void)number;
     raftkv_watch_interrupt(alarmed_watch); // NOLINT(bugprone-signal-handler,cert-sig30-c)
     raftkv_interrupt(alarmed_handle);      // NOLINT(bugprone-signal-handler,cert-sig30-c)
 }

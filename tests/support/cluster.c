@@ -7,9 +7,8 @@
 
 /* ---- beginning and end ---- */
 
-static void fail(void *argument, const char *text, bool fatal)
+static void fail(void *, const char *text, bool fatal)
 {
-    (void)argument;
     case_fail("%s", text);
     if (fatal)
         case_abandon();

@@ -264,9 +264,8 @@ void etcd_maker_load(const char *directory, const char *name, struct buf *out)
     dir_file_close(&f);
 }
 
-static int remove_one(const char *path, const struct stat *status, int kind, struct FTW *where)
+static int remove_one(const char *path, const struct stat *, int, struct FTW *)
 {
-    (void)status, (void)kind, (void)where;
     return remove(path);
 }
 

@@ -11,11 +11,10 @@ enum { RIG_ROUNDS = 2000, RIG_SPINS = 1000 };
 
 /* ---- answers ---- */
 
-static void io_answer(void *self, struct replica_request *request, const struct replica_answer *a)
+static void io_answer(void *, struct replica_request *request, const struct replica_answer *a)
 {
     struct rig_request *q = (struct rig_request *)request;
 
-    (void)self;
     CHECK_EQ(request->state, REPLICA_IDLE);
     CHECK_EQ(q->answers, 0);
     CHECK(request->write || a->outcome == OUTCOME_NONE);
@@ -53,12 +52,9 @@ static void io_membership(void *self, const struct membership *latest)
     n->memberships++;
 }
 
-static void io_stepped(void *self, const struct raft_event *event, const struct raft_update *update,
-                       int status)
+static void io_stepped(void *self, const struct raft_event *event, const struct raft_update *, int)
 {
     struct rig_node *n = self;
-    (void)update;
-    (void)status;
     n->unreachables += event->type == RAFT_UNREACHABLE;
 }
 

@@ -32,10 +32,9 @@ static void visit(const char *path, void (*what)(const char *, const char *, voi
     closedir(stream);
 }
 
-static void remove_name(const char *dir, const char *name, void *argument)
+static void remove_name(const char *dir, const char *name, void *)
 {
     char path[PATH_BYTES];
-    (void)argument;
     snprintf(path, sizeof(path), "%s/%s", dir, name);
     if (unlink(path) != 0)
         store_remove_dir(path);
@@ -111,10 +110,9 @@ struct count {
     size_t n;
 };
 
-static void count_name(const char *dir, const char *name, void *argument)
+static void count_name(const char *, const char *name, void *argument)
 {
     struct count *c = argument;
-    (void)dir;
     c->n += strncmp(name, c->prefix, strlen(c->prefix)) == 0;
 }
 

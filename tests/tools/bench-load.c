@@ -122,39 +122,34 @@ static void require_reply(const struct connection *c, bool succeeded)
 
 /* ---- gRPC ---- */
 
-static ssize_t give_request(nghttp2_session *session, int32_t stream, uint8_t *out, size_t space,
-                            uint32_t *flags, nghttp2_data_source *source, void *connection)
+static ssize_t give_request(nghttp2_session *, int32_t, uint8_t *out, size_t space, uint32_t *flags,
+                            nghttp2_data_source *, void *connection)
 {
     const struct connection *c = connection;
-    (void)session, (void)stream, (void)source;
     require(space >= c->request.len, "the server's window is closed");
     memcpy(out, c->request.data, c->request.len);
     *flags |= NGHTTP2_DATA_FLAG_EOF;
     return (ssize_t)c->request.len;
 }
 
-static int take_header(nghttp2_session *session, const nghttp2_frame *frame, const uint8_t *name,
-                       size_t name_len, const uint8_t *value, size_t value_len, uint8_t flags,
-                       void *connection)
+static int take_header(nghttp2_session *, const nghttp2_frame *, const uint8_t *name, size_t,
+                       const uint8_t *value, size_t value_len, uint8_t, void *connection)
 {
     struct connection *c = connection;
-    (void)session, (void)frame, (void)name_len, (void)flags;
     if (strcmp((const char *)name, "grpc-status") == 0)
         c->succeeded = strcmp((const char *)value, "0") == 0;
     return strcmp((const char *)name, "grpc-message") == 0 ? buf_append(&c->reply, value, value_len)
                                                            : 0;
 }
 
-static int take_data(nghttp2_session *session, uint8_t flags, int32_t stream, const uint8_t *data,
-                     size_t len, void *connection)
+static int take_data(nghttp2_session *, uint8_t, int32_t, const uint8_t *data, size_t len,
+                     void *connection)
 {
-    (void)session, (void)flags, (void)stream;
     return buf_append(&((struct connection *)connection)->reply, data, len);
 }
 
-static int end_call(nghttp2_session *session, int32_t stream, uint32_t error, void *connection)
+static int end_call(nghttp2_session *, int32_t, uint32_t, void *connection)
 {
-    (void)session, (void)stream, (void)error;
     ((struct connection *)connection)->ended = true;
     return 0;
 }

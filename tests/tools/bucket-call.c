@@ -31,15 +31,13 @@ static void on_signal(int number)
     signalled = number;
 }
 
-static bool is_signalled(void *self)
+static bool is_signalled(void *)
 {
-    (void)self;
     return signalled;
 }
 
-static int print_object(void *self, const char *name, uint64_t bytes, struct err *err)
+static int print_object(void *, const char *name, uint64_t bytes, struct err *)
 {
-    (void)self, (void)err;
     printf("%s %" PRIu64 "\n", name, bytes);
     return 0;
 }
@@ -69,9 +67,8 @@ static unsigned number_in(const char *variable)
     return text ? (unsigned)strtoul(text, nullptr, 10) : 0;
 }
 
-static bool repeats_page(void *owner, unsigned failures, const struct err *why)
+static bool repeats_page(void *, unsigned failures, const struct err *why)
 {
-    (void)owner;
     fprintf(stderr, "failure %u: %s\n", failures, why->text);
     return failures <= number_in("PAGE_REPEATS");
 }

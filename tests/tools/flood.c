@@ -31,9 +31,8 @@ enum { FLOOD_SPARE_FILES = 64, FLOOD_STEP_MS = 100, FLOOD_BATCH = 500 };
 
 static volatile sig_atomic_t stop;
 
-static void on_signal(int signal)
+static void on_signal(int)
 {
-    (void)signal;
     stop = 1;
 }
 

@@ -247,10 +247,9 @@ static const char *function_of(const struct maker_operation *op)
     return op->kind == HISTORY_GET ? "read" : op->kind == HISTORY_PUT ? "write" : "cas";
 }
 
-static void write_kv(const struct output *out, const struct maker_event *e)
+static void write_kv(const struct output *, const struct maker_event *e)
 {
     const struct maker_operation *op = e->op;
-    (void)out;
     printf("{:process %" PRIu32 ", :type :%s, :f :%s, :key \"%" PRIu32 "\", :value ", e->process,
            types[e->type], history_kind_name((uint32_t)op->kind), op->key);
     if (op->kind == HISTORY_DELETE || (op->kind == HISTORY_GET && e->type != HISTORY_RETURN_OK))

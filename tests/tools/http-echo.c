@@ -6,20 +6,16 @@
 
 enum { BODY_MAX = 1 << 20, TIMEOUT_MS = 60000 };
 
-static size_t body_max(void *self, const struct http_request *head, struct http_reply *refuse)
+static size_t body_max(void *, const struct http_request *, struct http_reply *)
 {
-    (void)self;
-    (void)head;
-    (void)refuse;
     return BODY_MAX;
 }
 
-static void echo(void *self, struct http_request *r)
+static void echo(void *, struct http_request *r)
 {
     const char *header = http_request_header(r, "X-Test", nullptr);
     struct http_reply reply = {.status = 200, .body_take = true};
     struct buf text;
-    (void)self;
     buf_init(&text, 2 * BODY_MAX);
     buf_printf(&text, "%d\n", (int)r->method);
     buf_append(&text, r->path.data, r->path.len);

@@ -66,9 +66,8 @@ static atomic_uint_fast64_t written;        /* keys begun */
 static atomic_uint_fast64_t floor_of_reads; /* register: no read that begins now may return less */
 static atomic_uint_fast64_t reads_answered;
 
-static void on_signal(int signal)
+static void on_signal(int)
 {
-    (void)signal;
     atomic_store(&stop, true);
 }
 
@@ -100,11 +99,10 @@ static size_t on_body(char *data, size_t size, size_t count, void *argument)
 
 /* libcurl sends a request again when a kept connection dies under it: not one that must not be
  * applied twice. */
-static int on_send(void *argument, char *from, char *to, int from_port, int to_port)
+static int on_send(void *argument, char *, char *, int, int)
 {
     struct connection *c = argument;
 
-    (void)from, (void)to, (void)from_port, (void)to_port;
     return c->sendings++ > 0 && !set.sessions ? CURL_PREREQFUNC_ABORT : CURL_PREREQFUNC_OK;
 }
 

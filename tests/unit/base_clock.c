@@ -46,9 +46,8 @@ static atomic_uint_fast64_t latest; /* that anybody has seen */
 static atomic_uint backwards;
 
 /* What is read behind another thread's reading is not before it. */
-static void *watch(void *argument)
+static void *watch(void *)
 {
-    (void)argument;
     while (!atomic_load(&over)) {
         uint64_t seen = atomic_load(&latest), now = clock_now_ns();
         if (now < seen)

@@ -590,12 +590,8 @@ static bool resolver_release, resolver_done;
 
 /* Before libc's, also for libcurl, which asks it for names only, not for addresses: one that is
  * looked up for as long as the test wants, though not for ever. */
-int getaddrinfo(const char *name, const char *service, const struct addrinfo *hints,
-                struct addrinfo **out)
+int getaddrinfo(const char *name, const char *, const struct addrinfo *, struct addrinfo **)
 {
-    (void)service;
-    (void)hints;
-    (void)out;
     if (!name || strcmp(name, "slow.test") != 0)
         return EAI_NONAME;
     struct timespec until;

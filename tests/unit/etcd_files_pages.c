@@ -50,9 +50,8 @@ struct events {
     int places[MAKER_ENTRIES * MAKER_KEYS]; /* for each row of the model: its step and key */
 };
 
-static unsigned wants_all(void *self, struct slice key)
+static unsigned wants_all(void *, struct slice)
 {
-    (void)self, (void)key;
     return EVENT_KEY | EVENT_ROW | EVENT_VALUE;
 }
 
@@ -86,9 +85,8 @@ static bool events_agree(const struct etcd_maker *m, struct state *s, int64_t fl
     return x.agree && x.count == expected && count == expected;
 }
 
-static void count_key(void *count, struct slice key)
+static void count_key(void *count, struct slice)
 {
-    (void)key;
     ++*(int *)count;
 }
 

@@ -224,9 +224,8 @@ static void scans_tie_keys(void)
 
 /* ---- limits ---- */
 
-static bool at_once(void *argument)
+static bool at_once(void *)
 {
-    (void)argument;
     return true;
 }
 

@@ -40,10 +40,8 @@ static void fill(struct kv_rig *rig, char prefix, const char *value)
 
 /* ---- packing changes nothing that can be seen ---- */
 
-static unsigned wants_all(void *self, struct slice key)
+static unsigned wants_all(void *, struct slice)
 {
-    (void)self;
-    (void)key;
     return EVENT_ROW | EVENT_VALUE | EVENT_FORMER;
 }
 

@@ -130,9 +130,8 @@ static void check_reads(struct world *w, kv_version at)
     buf_release(&after);
 }
 
-static unsigned wants(void *self, struct slice key)
+static unsigned wants(void *, struct slice key)
 {
-    (void)self;
     return key.data[0] == 'c' ? EVENT_SKIP : EVENT_ROW | EVENT_VALUE | EVENT_FORMER;
 }
 

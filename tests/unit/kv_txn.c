@@ -217,10 +217,8 @@ static const struct line locks[] = {
     {0},
 };
 
-static unsigned wants_all(void *self, struct slice key)
+static unsigned wants_all(void *, struct slice)
 {
-    (void)self;
-    (void)key;
     return EVENT_ROW | EVENT_VALUE;
 }
 

@@ -157,10 +157,8 @@ static void test_results(int mode)
 
 /* ---- the order of events ---- */
 
-static unsigned wants_key(void *self, struct slice key)
+static unsigned wants_key(void *, struct slice)
 {
-    (void)self;
-    (void)key;
     return EVENT_ROW;
 }
 

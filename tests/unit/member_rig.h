@@ -70,53 +70,51 @@ WRAP(uint64_t, clock_now_us, void)
     return w.rig->now_us;
 }
 
-WRAP(struct loop_timer *, loop_timer_new, struct loop *l UNUSED, void (*fn)(void *),
-     void *argument UNUSED)
+WRAP(struct loop_timer *, loop_timer_new, struct loop *, void (*fn)(void *), void *)
 {
     w.timer = fn;
     return nullptr;
 }
 
-WRAP(void, heal_log, enum log_level level UNUSED, const char *event UNUSED, const char *what UNUSED,
-     const char *cause UNUSED)
+WRAP(void, heal_log, enum log_level, const char *, const char *, const char *)
 {
 }
 
-WRAP(void, loop_timer_at, struct loop_timer *t UNUSED, uint64_t when_us UNUSED)
+WRAP(void, loop_timer_at, struct loop_timer *, uint64_t)
 {
 }
-WRAP(void, loop_timer_free, struct loop_timer *t UNUSED)
+WRAP(void, loop_timer_free, struct loop_timer *)
 {
 }
-WRAP(void, tls_names_update, struct member *me UNUSED, const struct membership *m UNUSED)
+WRAP(void, tls_names_update, struct member *, const struct membership *)
 {
 }
-WRAP(void, addresses_greet_members, struct member *me UNUSED)
+WRAP(void, addresses_greet_members, struct member *)
 {
 }
-WRAP(void, peer_transport_terms, struct peer_transport *t UNUSED, const char *text UNUSED)
+WRAP(void, peer_transport_terms, struct peer_transport *, const char *)
 {
 }
-WRAP(void, machine_flush_soon, struct machine *m UNUSED, raft_index index UNUSED)
+WRAP(void, machine_flush_soon, struct machine *, raft_index)
 {
 }
-WRAP(void, worker_post, struct worker *worker UNUSED, struct work *work UNUSED)
+WRAP(void, worker_post, struct worker *, struct work *)
 {
 }
-WRAP(void, worker_flush, struct worker *worker UNUSED)
+WRAP(void, worker_flush, struct worker *)
 {
 }
-WRAP(void, snapshots_source_replaced, struct snapshots *s UNUSED)
+WRAP(void, snapshots_source_replaced, struct snapshots *)
 {
 }
-WRAP(void, backup_drop, struct snapshots *s UNUSED)
+WRAP(void, backup_drop, struct snapshots *)
 {
 }
-WRAP(void, defragment_restart, struct snapshots *s UNUSED)
+WRAP(void, defragment_restart, struct snapshots *)
 {
 }
 
-WRAP(void, snapshots_discard_damaged, struct member *me UNUSED)
+WRAP(void, snapshots_discard_damaged, struct member *)
 {
     w.deleted[DELETE_KEPT]++;
 }
@@ -132,8 +130,7 @@ WRAP(bool, restart_process, void)
     return true;
 }
 
-WRAP(void, machine_open, struct machine *m UNUSED, uint64_t generation UNUSED,
-     void (*opened)(void *) UNUSED, void *argument UNUSED)
+WRAP(void, machine_open, struct machine *, uint64_t, void (*)(void *), void *)
 {
 }
 
@@ -142,17 +139,17 @@ WRAP(const struct member_address *, member_address_of, const struct member *me, 
     return replica_address(me->replica, id);
 }
 
-WRAP(struct worker *, disk_worker, struct disk *d UNUSED)
+WRAP(struct worker *, disk_worker, struct disk *)
 {
     return nullptr;
 }
 
-WRAP(void, machine_stats, struct machine *m UNUSED, struct machine_stats *out)
+WRAP(void, machine_stats, struct machine *, struct machine_stats *out)
 {
     *out = (struct machine_stats){.damage.found = w.damages_copied};
 }
 
-WRAP(void, machine_close, struct machine *m UNUSED, void (*closed)(void *), void *argument UNUSED)
+WRAP(void, machine_close, struct machine *, void (*closed)(void *), void *)
 {
     w.closed = closed;
 }
@@ -163,23 +160,22 @@ WRAP(void, members_file_write, struct members_file *f, const char *text)
         members_file_store(f, text);
 }
 
-WRAP(void, member_give_up, struct member *me UNUSED, const struct err *err UNUSED)
+WRAP(void, member_give_up, struct member *, const struct err *)
 {
     w.restarts = true;
 }
 
-WRAP(void, snapshots_help, struct snapshots *s UNUSED, struct work *work UNUSED, int kind UNUSED,
-     void (*done)(struct work *))
+WRAP(void, snapshots_help, struct snapshots *, struct work *, int, void (*done)(struct work *))
 {
     w.helped = done;
 }
 
-WRAP(void, snapshots_delete, struct snapshots *s UNUSED, enum deletion what, uint64_t number UNUSED)
+WRAP(void, snapshots_delete, struct snapshots *, enum deletion what, uint64_t)
 {
     w.deleted[what]++;
 }
 
-WRAP(uint64_t, kv_link_free_bytes, const struct data_dir *dir UNUSED, uint64_t generation UNUSED)
+WRAP(uint64_t, kv_link_free_bytes, const struct data_dir *, uint64_t)
 {
     return w.free_bytes;
 }
@@ -190,8 +186,7 @@ WRAP(int, data_dir_rename, struct data_dir *d, const char *from, const char *to,
                           : real_data_dir_rename(d, from, to, err);
 }
 
-WRAP(const char *, http_request_header, const struct http_request *r UNUSED,
-     const char *name UNUSED, unsigned *count UNUSED)
+WRAP(const char *, http_request_header, const struct http_request *, const char *, unsigned *)
 {
     return w.host;
 }
@@ -206,9 +201,8 @@ static struct request request_to(const char *url)
     return q;
 }
 
-WRAP(void, peers_send_hello, struct member *me UNUSED, const char *url,
-     const struct http_header *claim UNUSED, uint32_t timeout_ms UNUSED, http_done *done,
-     void *argument)
+WRAP(void, peers_send_hello, struct member *, const char *url, const struct http_header *, uint32_t,
+     http_done *done, void *argument)
 {
     struct request q = request_to(url);
     q.done = done;
@@ -216,19 +210,19 @@ WRAP(void, peers_send_hello, struct member *me UNUSED, const char *url,
     w.requests[w.request_count++] = q;
 }
 
-WRAP(const char *, http_result_header, const struct http_result *r, const char *name UNUSED)
+WRAP(const char *, http_result_header, const struct http_result *r, const char *)
 {
     return r->opaque;
 }
 
-WRAP(struct link, member_link, const struct member *me UNUSED)
+WRAP(struct link, member_link, const struct member *)
 {
     return (struct link){0};
 }
 
 /* A request for the state itself stays unanswered. */
-WRAP(void, link_send, struct link link UNUSED, struct link_call *call,
-     const struct link_request *request, link_ended *ended, void *argument)
+WRAP(void, link_send, struct link, struct link_call *call, const struct link_request *request,
+     link_ended *ended, void *argument)
 {
     struct request q = request_to(request->url);
     *call = (struct link_call){.ended = ended, .argument = argument, .pending = call};
@@ -239,8 +233,8 @@ WRAP(void, link_send, struct link link UNUSED, struct link_call *call,
         w.requests[w.request_count++] = q;
 }
 
-WRAP(struct http_pending *, http_client_call, struct http_client *c UNUSED,
-     const struct http_call *call, http_done *done, void *argument)
+WRAP(struct http_pending *, http_client_call, struct http_client *, const struct http_call *call,
+     http_done *done, void *argument)
 {
     if (call->body)
         snprintf(w.replacement, sizeof(w.replacement), "%.*s", (int)call->body_len,

@@ -49,13 +49,8 @@ static bool direct;
 static struct result outcomes[MANY];
 
 /* Before libc's: there are no names here, and no resolver is asked. */
-int getaddrinfo(const char *name, const char *service, const struct addrinfo *hints,
-                struct addrinfo **out)
+int getaddrinfo(const char *, const char *, const struct addrinfo *, struct addrinfo **)
 {
-    (void)name;
-    (void)service;
-    (void)hints;
-    (void)out;
     return EAI_NONAME;
 }
 
@@ -124,9 +119,8 @@ static void end(void)
 
 /* ---- against a raw server ---- */
 
-static void *run_script(void *argument)
+static void *run_script(void *)
 {
-    (void)argument;
     f.script();
     return nullptr;
 }
@@ -217,9 +211,8 @@ static void script_close_idle(void)
     }
 }
 
-static void on_stop(void *argument)
+static void on_stop(void *)
 {
-    (void)argument;
     loop_stop(f.loop);
 }
 
@@ -574,9 +567,8 @@ static void test_used_again(void)
 
 /* ---- against our server ---- */
 
-static void handle(void *self, struct http_request *r)
+static void handle(void *, struct http_request *r)
 {
-    (void)self;
     char text[2048];
     int n = snprintf(text, sizeof(text), "%d %.*s %.*s", (int)r->method, (int)r->path.len,
                      (const char *)r->path.data, (int)(r->body.len > 64 ? 64 : r->body.len),
@@ -587,11 +579,8 @@ static void handle(void *self, struct http_request *r)
     http_reply(r, &reply);
 }
 
-static size_t body_max(void *self, const struct http_request *head, struct http_reply *refuse)
+static size_t body_max(void *, const struct http_request *, struct http_reply *)
 {
-    (void)self;
-    (void)head;
-    (void)refuse;
     return 4 << 20;
 }
 

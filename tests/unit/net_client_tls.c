@@ -97,9 +97,8 @@ static void end(void)
     temp_dir_erase(f.dir, nullptr);
 }
 
-static void on_done(void *unused, const struct http_result *result)
+static void on_done(void *, const struct http_result *result)
 {
-    (void)unused;
     f.result = *result;
     snprintf(f.detail, sizeof(f.detail), "%s", result->detail);
     loop_stop(f.loop);

@@ -10,11 +10,8 @@
 enum { TIMEOUT_MS = 5 };
 
 /* Stands for a thread that loses the processor while libcurl looks for a connection to reuse. */
-static void outlast_timeout(CURL *easy, curl_lock_data data, curl_lock_access access, void *unused)
+static void outlast_timeout(CURL *, curl_lock_data data, curl_lock_access, void *)
 {
-    (void)easy;
-    (void)access;
-    (void)unused;
     if (data == CURL_LOCK_DATA_CONNECT)
         usleep(2 * TIMEOUT_MS * 1000);
 }

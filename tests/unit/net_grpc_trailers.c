@@ -25,11 +25,10 @@ struct trial {
 
 /* ---- the client ---- */
 
-static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const uint8_t *name,
-                     size_t name_len, const uint8_t *value, size_t len, uint8_t flags, void *trial)
+static int on_header(nghttp2_session *, const nghttp2_frame *, const uint8_t *name, size_t,
+                     const uint8_t *value, size_t len, uint8_t, void *trial)
 {
     struct trial *t = trial;
-    (void)session, (void)frame, (void)name_len, (void)flags;
     if (strcmp((const char *)name, "grpc-message") == 0)
         snprintf(t->message, TEXT_BYTES, "%.*s", (int)len, (const char *)value);
     if (strcmp((const char *)name, "detail") == 0)
@@ -37,10 +36,9 @@ static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const
     return 0;
 }
 
-static int on_close(nghttp2_session *session, int32_t stream, uint32_t code, void *trial)
+static int on_close(nghttp2_session *, int32_t, uint32_t code, void *trial)
 {
     struct trial *t = trial;
-    (void)session, (void)stream;
     t->closed = true;
     t->reset_code = code;
     return 0;
@@ -98,9 +96,8 @@ static void *call_once(void *trial)
 /* ---- the server ---- */
 
 /* A streamed call reaches the handler without a request message. */
-static bool streams(const char *method)
+static bool streams(const char *)
 {
-    (void)method;
     return true;
 }
 

@@ -244,9 +244,8 @@ static void what_was_never_sent_is_not_applied(void)
     end();
 }
 
-static void shorten_once_sent(void *unused)
+static void shorten_once_sent(void *)
 {
-    (void)unused;
     if (rig.call.pending && link_sent(&rig.call))
         link_shorten(&rig.call, loop_now_us(rig.loop));
 }

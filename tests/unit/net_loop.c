@@ -28,9 +28,8 @@ static void begin(void)
     must(loop_new(&f.loop, nullptr) == 0);
 }
 
-static void stop(void *argument)
+static void stop(void *)
 {
-    (void)argument;
     loop_stop(f.loop);
 }
 
@@ -69,9 +68,8 @@ static void test_timers(void)
     loop_free(f.loop);
 }
 
-static void on_never(void *argument)
+static void on_never(void *)
 {
-    (void)argument;
     f.fired++;
 }
 
@@ -103,9 +101,8 @@ static void test_timer_off(void)
 
 /* What a timer causes is handed out before the loop waits again: without that, the wait of this
  * test would last until the second timer. */
-static void on_count_turn(void *argument)
+static void on_count_turn(void *)
 {
-    (void)argument;
     f.turns++;
     if (f.fired && f.turns_at_fire == 0) {
         f.turns_at_fire = f.turns;

@@ -27,12 +27,8 @@ static struct {
 } resolver = {.mutex = PTHREAD_MUTEX_INITIALIZER, .changed = PTHREAD_COND_INITIALIZER};
 
 /* Before libc's, also for libcurl. */
-int getaddrinfo(const char *name, const char *service, const struct addrinfo *hints,
-                struct addrinfo **out)
+int getaddrinfo(const char *, const char *, const struct addrinfo *, struct addrinfo **out)
 {
-    (void)name;
-    (void)service;
-    (void)hints;
     pthread_mutex_lock(&resolver.mutex);
     resolver.asked++;
     resolver.asking++;
@@ -88,9 +84,8 @@ static struct http_client *client;
 static struct http_server *server;
 static unsigned left, good, unsent, nameless;
 
-static void on_done(void *argument, const struct http_result *r)
+static void on_done(void *, const struct http_result *r)
 {
-    (void)argument;
     good += r->code == 0 && r->status == 200;
     unsent += r->code != 0 && !r->sent;
     nameless += r->trouble == HTTP_NO_NAME;
@@ -114,9 +109,8 @@ static uint64_t calls_ms(const char *name, unsigned count, uint32_t timeout_ms)
     return (clock_now_us() - from_us) / 1000;
 }
 
-static void handle(void *self, struct http_request *r)
+static void handle(void *, struct http_request *r)
 {
-    (void)self;
     struct http_reply reply = {.status = 200, .body = "ok", .body_len = 2, .close = true};
     http_reply(r, &reply);
 }

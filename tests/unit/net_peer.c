@@ -121,9 +121,8 @@ static void answer(struct http_request *r, enum manner manner)
     http_reply(r, &reply);
 }
 
-static void handle(void *self, struct http_request *r)
+static void handle(void *, struct http_request *r)
 {
-    (void)self;
     if (f.manner == HOLDS) {
         must(f.held_count < HELD_MAX);
         f.held[f.held_count++] = r;
@@ -134,11 +133,8 @@ static void handle(void *self, struct http_request *r)
     answer(r, f.manner);
 }
 
-static size_t body_max(void *self, const struct http_request *head, struct http_reply *refuse)
+static size_t body_max(void *, const struct http_request *, struct http_reply *)
 {
-    (void)self;
-    (void)head;
-    (void)refuse;
     return LIMIT_PEER_MESSAGE_BYTES;
 }
 
@@ -152,11 +148,10 @@ static void count(void)
         loop_stop(f.loop);
 }
 
-static void on_reply(void *self, const struct peer_request_info *asked,
+static void on_reply(void *, const struct peer_request_info *asked,
                      const struct peer_message *message)
 {
     const struct raft_message *reply = &message->message;
-    (void)self;
     f.asked = *asked;
     f.replies++;
     f.reply = *reply;
@@ -166,10 +161,9 @@ static void on_reply(void *self, const struct peer_request_info *asked,
     count();
 }
 
-static void on_failed(void *self, const struct peer_request_info *asked, int code,
+static void on_failed(void *, const struct peer_request_info *asked, int code,
                       const struct peer_refusal *refusal)
 {
-    (void)self;
     f.failures++;
     f.failed_appends += asked->type == RAFT_APPEND;
     f.failure = (struct failure){asked->to,
@@ -414,9 +408,8 @@ static void test_refused_appends(void)
     end();
 }
 
-static void on_late(void *argument)
+static void on_late(void *)
 {
-    (void)argument;
     for (unsigned i = 0; i < f.held_count; i++)
         answer(f.held[i], GOOD);
 }

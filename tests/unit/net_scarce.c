@@ -45,9 +45,8 @@ static struct http_client *client;
 static struct http_server *server;
 static unsigned left, good;
 
-static void on_done(void *argument, const struct http_result *r)
+static void on_done(void *, const struct http_result *r)
 {
-    (void)argument;
     good += r->code == 0 && r->status == 200;
     if (--left == 0)
         loop_stop(loop);
@@ -66,9 +65,8 @@ static unsigned served(void)
     return good;
 }
 
-static void handle(void *self, struct http_request *r)
+static void handle(void *, struct http_request *r)
 {
-    (void)self;
     struct http_reply reply = {.status = 200, .body = "ok", .body_len = 2, .close = true};
     http_reply(r, &reply);
 }

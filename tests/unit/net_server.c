@@ -105,10 +105,9 @@ static void varied(struct http_request *r)
 enum { STREAM_PIECE = 1000 };
 
 /* Writes numbered lines until the server accepts no more. */
-static void stream_on(void *self)
+static void stream_on(void *)
 {
     char piece[STREAM_PIECE + 1];
-    (void)self;
     pthread_mutex_lock(&f.lock);
     for (; f.streamed < f.stream_goal; f.streamed += STREAM_PIECE) {
         snprintf(piece, sizeof(piece), "%0*u\n", STREAM_PIECE - 1,
@@ -122,9 +121,8 @@ static void stream_on(void *self)
     pthread_mutex_unlock(&f.lock);
 }
 
-static void stream_gone(void *self)
+static void stream_gone(void *)
 {
-    (void)self;
     pthread_mutex_lock(&f.lock);
     f.streams_gone++;
     pthread_cond_broadcast(&f.changed);
@@ -144,9 +142,8 @@ static void stream(struct http_request *r)
         stream_on(nullptr);
 }
 
-static void handle(void *self, struct http_request *r)
+static void handle(void *, struct http_request *r)
 {
-    (void)self;
     pthread_mutex_lock(&f.lock);
     f.handled++;
     if (path_is(r, "/hold")) {
@@ -193,9 +190,8 @@ static void handle(void *self, struct http_request *r)
     }
 }
 
-static void on_later(void *argument)
+static void on_later(void *)
 {
-    (void)argument;
     unsigned count = f.delayed_count;
     f.delayed_count = 0;
     for (unsigned i = 0; i < count; i++)
@@ -203,18 +199,16 @@ static void on_later(void *argument)
 }
 
 /* The client asked that what is held be answered. */
-static void on_release(void *argument)
+static void on_release(void *)
 {
-    (void)argument;
     unsigned count = f.held_count;
     f.held_count = 0;
     for (unsigned i = 0; i < count; i++)
         reply_text(f.held[i], 200, "released");
 }
 
-static size_t body_max(void *self, const struct http_request *head, struct http_reply *refuse)
+static size_t body_max(void *, const struct http_request *head, struct http_reply *refuse)
 {
-    (void)self;
     if (path_is(head, "/nobody"))
         return 0;
     if (path_is(head, "/refused"))
@@ -222,34 +216,30 @@ static size_t body_max(void *self, const struct http_request *head, struct http_
     return path_is(head, "/bare") ? 4 * BODY_MAX : BODY_MAX;
 }
 
-static bool member(void *self, const struct http_request *head)
+static bool member(void *, const struct http_request *head)
 {
-    (void)self;
     return path_is(head, "/member");
 }
 
-static bool probe(void *self, const struct http_request *head)
+static bool probe(void *, const struct http_request *head)
 {
-    (void)self;
     return path_is(head, "/probe");
 }
 
-static void part(void *self, const struct http_request *head)
+static void part(void *, const struct http_request *head)
 {
-    (void)self;
     pthread_mutex_lock(&f.lock);
     f.parts += path_is(head, "/echo");
     pthread_cond_broadcast(&f.changed);
     pthread_mutex_unlock(&f.lock);
 }
 
-static void refusal(void *self, struct http_request *r, int status, const char *why, uint64_t limit,
+static void refusal(void *, struct http_request *r, int status, const char *why, uint64_t limit,
                     uint64_t actual)
 {
     char text[200];
     struct http_header path = {"X-Path", "none"};
     struct http_reply reply = {.status = status, .headers = &path, .header_count = 1, .body = text};
-    (void)self;
     if (path_is(r, "/elsewhere")) {
         reply.status = 404;
         path.value = "/elsewhere";
@@ -275,15 +265,13 @@ static void release_held(void)
     loop_wake_send(f.release_wake);
 }
 
-static void on_finished(void *argument)
+static void on_finished(void *)
 {
-    (void)argument;
     loop_stop(f.loop);
 }
 
-static void *run_client(void *argument)
+static void *run_client(void *)
 {
-    (void)argument;
     f.client();
     loop_wake_send(f.finished);
     return nullptr;

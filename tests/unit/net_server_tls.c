@@ -37,23 +37,20 @@ static struct {
 
 /* ---- the server ---- */
 
-static void handle(void *unused, struct http_request *r)
+static void handle(void *, struct http_request *r)
 {
-    (void)unused;
     f.handled++;
     snprintf(f.path, sizeof(f.path), "%.*s", (int)r->path.len, (const char *)r->path.data);
     http_reply(r, &(struct http_reply){.status = 200});
 }
 
-static bool is_member(void *unused, const struct http_request *r)
+static bool is_member(void *, const struct http_request *r)
 {
-    (void)unused;
     return slice_compare(r->path, slice_str("/member")) == 0;
 }
 
-static void turn_ends(void *unused)
+static void turn_ends(void *)
 {
-    (void)unused;
     loop_stop(f.loop);
 }
 
@@ -267,10 +264,8 @@ static void disperse(const struct pollfd crowd[CROWD])
         close(crowd[i].fd);
 }
 
-static void ignore(void *unused, const struct http_result *result)
+static void ignore(void *, const struct http_result *)
 {
-    (void)unused;
-    (void)result;
 }
 
 static void members_pass_the_queue(void)

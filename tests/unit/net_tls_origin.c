@@ -14,11 +14,10 @@
 static sem_t answers; /* each lookup waits for one */
 
 /* The address 192.0.2.1 has two names, and no other address has one. */
-int gethostbyaddr_r(const void *addr, socklen_t len, int type, struct hostent *result_buf,
-                    char *buf, size_t buflen, struct hostent **result, int *h_errnop)
+int gethostbyaddr_r(const void *addr, socklen_t len, int, struct hostent *result_buf, char *buf,
+                    size_t buflen, struct hostent **result, int *h_errnop)
 {
     static char first[] = "first.service.test", *none[] = {nullptr};
-    (void)type;
     memset(buf, 0, buflen);
     sem_wait(&answers);
     *result_buf = (struct hostent){.h_name = first, .h_aliases = none};

@@ -35,16 +35,14 @@ static void handle(void *self, struct http_request *r)
     http_reply(r, &(struct http_reply){.status = 200});
 }
 
-static bool member(void *self, const struct http_request *head)
+static bool member(void *self, const struct http_request *)
 {
     const struct stage *s = self;
-    (void)head;
     return s->scene->member;
 }
 
-static size_t body_max(void *self, const struct http_request *head, struct http_reply *refuse)
+static size_t body_max(void *, const struct http_request *, struct http_reply *)
 {
-    (void)self, (void)head, (void)refuse;
     return LARGE;
 }
 

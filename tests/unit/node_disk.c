@@ -25,19 +25,17 @@ struct fixture {
 
 static struct fixture f;
 
-static void fatal(void *argument, const struct err *err)
+static void fatal(void *, const struct err *err)
 {
-    (void)argument;
     case_fail("fatal: %s", err->text);
     case_abandon();
 }
 
 /* There is room again as soon as the thread says that it waits for some. */
-static void look(void *argument)
+static void look(void *)
 {
     struct disk_stats stats;
 
-    (void)argument;
     disk_stats(f.disk, &stats);
     if (stats.full) {
         f.was_full = true;
@@ -47,9 +45,8 @@ static void look(void *argument)
     loop_timer_at(f.look, clock_now_us() + LOOK_US);
 }
 
-static void told(struct work *w)
+static void told(struct work *)
 {
-    (void)w;
     if (++f.done == f.expected) {
         loop_stop(f.loop);
     }

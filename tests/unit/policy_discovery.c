@@ -38,10 +38,9 @@ static void outdated_list_costs_one_hello(void)
     rig_free(r);
 }
 
-static void note_event(void *hellos, enum discovery_event event,
-                       const struct member_address *member, const char *url)
+static void note_event(void *hellos, enum discovery_event event, const struct member_address *,
+                       const char *)
 {
-    (void)member, (void)url;
     ((struct hellos *)hellos)->complaints += event == DISCOVERY_UNREACHABLE;
 }
 

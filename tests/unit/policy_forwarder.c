@@ -24,10 +24,9 @@ static struct {
     uint64_t wake_us;
 } rig;
 
-static void on_send(void *self, struct forward_item *item, const struct forward_attempt *attempt)
+static void on_send(void *, struct forward_item *item, const struct forward_attempt *attempt)
 {
     struct request *r = (struct request *)item;
-    (void)self;
     r->attempt = *attempt;
     r->attempts++;
     r->order = ++rig.sends;
@@ -35,44 +34,38 @@ static void on_send(void *self, struct forward_item *item, const struct forward_
     r->until_us = UINT64_MAX;
 }
 
-static bool was_sent(void *self, const struct forward_item *item)
+static bool was_sent(void *, const struct forward_item *item)
 {
-    (void)self;
     return !((const struct request *)item)->unsent;
 }
 
-static void on_shorten(void *self, struct forward_item *item, uint64_t until_us)
+static void on_shorten(void *, struct forward_item *item, uint64_t until_us)
 {
-    (void)self;
     ((struct request *)item)->until_us = until_us;
 }
 
-static bool abandoned(void *self, const struct forward_item *item)
+static bool abandoned(void *, const struct forward_item *item)
 {
-    (void)self;
     return ((const struct request *)item)->abandoned;
 }
 
-static void on_wake_at(void *self, uint64_t at_us)
+static void on_wake_at(void *, uint64_t at_us)
 {
-    (void)self;
     rig.wake_us = at_us;
 }
 
-static void on_relay(void *self, struct forward_item *item, const struct forward_result *result)
+static void on_relay(void *, struct forward_item *item, const struct forward_result *result)
 {
     struct request *r = (struct request *)item;
-    (void)self;
     CHECK(result->reply == r);
     r->relayed = true;
     r->ends++;
 }
 
-static void on_fail(void *self, struct forward_item *item, const struct replica_answer *answer,
+static void on_fail(void *, struct forward_item *item, const struct replica_answer *answer,
                     bool timed_out)
 {
     struct request *r = (struct request *)item;
-    (void)self;
     r->answer = *answer;
     r->timed_out = timed_out;
     r->ends++;

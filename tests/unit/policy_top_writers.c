@@ -8,16 +8,13 @@
 
 static struct api_writers report;
 
-static bool admit_all(void *self, struct api_writer *row)
+static bool admit_all(void *, struct api_writer *)
 {
-    (void)self;
-    (void)row;
     return true;
 }
 
-static bool admit_prefixes(void *self, struct api_writer *row)
+static bool admit_prefixes(void *, struct api_writer *row)
 {
-    (void)self;
     return row->kind == WRITER_PREFIX;
 }
 

@@ -39,9 +39,8 @@ static const struct example {
     {"a key that nobody wrote", 9, 0, "other", "a", 5, ERR_CORRUPT},
 };
 
-static int seek(void *self, struct slice from, bool reverse, bool with_value, struct err *err)
+static int seek(void *, struct slice, bool, bool, struct err *)
 {
-    (void)self, (void)from, (void)reverse, (void)with_value, (void)err;
     return 0;
 }
 

@@ -327,9 +327,8 @@ static void has_bounds(void)
 
 /* ---- plain sentences ---- */
 
-static const char *longest_name(void *argument, raft_id id)
+static const char *longest_name(void *, raft_id id)
 {
-    (void)argument;
     return id == 1 ? "selfselfselfsel" : "peerpeerpeerpee";
 }
 
@@ -362,10 +361,8 @@ static void sentences_are_truncated(void)
     CHECK(strcmp(text, "selfs") == 0);
 }
 
-static void ignore_prose(void *said, struct slice lines)
+static void ignore_prose(void *, struct slice)
 {
-    (void)said;
-    (void)lines;
 }
 
 static void collect_step(void *said, const struct scenario_step *step)

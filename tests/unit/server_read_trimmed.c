@@ -4,10 +4,8 @@
 #include "tests/support/cases.h"
 #include "tests/support/kv_pair.h"
 
-static int read_two_slices(struct kv_read *r, struct state *state, struct err *err)
+static int read_two_slices(struct kv_read *r, struct state *, struct err *)
 {
-    (void)state;
-    (void)err;
     r->rest = r->continued ? READ_DONE : READ_CONTINUES;
     return 0;
 }

@@ -70,9 +70,8 @@ static void fill(void)
         store_file_flush(&file, m);
 }
 
-static int encode(const struct event *e, unsigned parts, struct buf *out)
+static int encode(const struct event *e, unsigned, struct buf *out)
 {
-    (void)parts;
     return buf_append(out, e->row.key.data, e->row.key.len);
 }
 

@@ -193,9 +193,8 @@ static void smallest_run_without_faults(void)
 }
 
 /* It takes three nodes, and five requests from second 4 on; two nodes fail in another way. */
-static bool run_needy(void *argument, const struct sim_setup *setup, struct sim_result *result)
+static bool run_needy(void *, const struct sim_setup *setup, struct sim_result *result)
 {
-    (void)argument;
     *result = (struct sim_result){.virtual_us = 5000500,
                                   .requests = setup->requests ? setup->requests : 900};
     result->violated = setup->voters >= 2 && result->requests >= 5 && setup->from_us <= 4000000;

@@ -25,10 +25,8 @@ static int add_row(void *sum, const struct row *row)
     return 0;
 }
 
-static unsigned wants_value(void *self, struct slice key)
+static unsigned wants_value(void *, struct slice)
 {
-    (void)self;
-    (void)key;
     return EVENT_VALUE;
 }
 

@@ -261,11 +261,8 @@ static void test_trimming(void)
     end();
 }
 
-static bool hide_all(const void *argument, struct slice key, kv_version version)
+static bool hide_all(const void *, struct slice, kv_version)
 {
-    (void)argument;
-    (void)key;
-    (void)version;
     return true;
 }
 
@@ -357,16 +354,12 @@ static void note_wrong(void *findings, enum finding kind, const char *text)
         buf_printf(findings, "%s\n", text);
 }
 
-static void skip_row(void *self, const struct row *row)
+static void skip_row(void *, const struct row *)
 {
-    (void)self;
-    (void)row;
 }
 
-static void skip_event(void *self, const struct event *event)
+static void skip_event(void *, const struct event *)
 {
-    (void)self;
-    (void)event;
 }
 
 /* Runs `sql` on a copy of the file, and then proves and inspects the copy. */

@@ -39,10 +39,8 @@ static void expect(struct run *r, bool holds, const char *what)
     }
 }
 
-static unsigned wants_all(void *self, struct slice key)
+static unsigned wants_all(void *, struct slice)
 {
-    (void)self;
-    (void)key;
     return EVENT_KEY | EVENT_ROW | EVENT_VALUE | EVENT_FORMER;
 }
 

@@ -394,12 +394,8 @@ static bool keeps_last_size(const char *member)
     return good;
 }
 
-static int spoil_first_frame(void *dir, uint64_t offset, const void *data, size_t len,
-                             struct err *err)
+static int spoil_first_frame(void *dir, uint64_t offset, const void *, size_t, struct err *)
 {
-    (void)data;
-    (void)len;
-    (void)err;
     if (offset == 0)
         store_flip_bit(*(const char **)dir, "raft.db-wal", (frame_at(0) + PAGE / 2) * 8);
     return 0;

@@ -91,9 +91,8 @@ static struct rig with_three_segments(const char *name)
     return r;
 }
 
-static void count_wrong(void *count, enum finding kind, const char *text)
+static void count_wrong(void *count, enum finding kind, const char *)
 {
-    (void)text;
     *(unsigned *)count += kind == FINDING_WRONG;
 }
 

@@ -30,36 +30,28 @@ struct fixture {
 
 static struct fixture f;
 
-static void fatal(void *argument, const struct err *err)
+static void fatal(void *, const struct err *err)
 {
-    (void)argument;
     case_fail("fatal: %s", err->text);
     case_abandon();
 }
 
-static void flushed(void *argument, raft_index index, struct digest digest)
+static void flushed(void *, raft_index, struct digest)
 {
-    (void)argument;
-    (void)index;
-    (void)digest;
     f.flushed++;
 }
 
-static void dropped(void *argument, uint64_t write_buffer_bytes)
+static void dropped(void *, uint64_t write_buffer_bytes)
 {
-    (void)argument;
     f.write_buffer_bytes = write_buffer_bytes;
 }
 
-static void checkpointed(void *argument, raft_index index)
+static void checkpointed(void *, raft_index)
 {
-    (void)argument;
-    (void)index;
 }
 
-static void flush_failing(void *argument, bool failing)
+static void flush_failing(void *, bool failing)
 {
-    (void)argument;
     if (!f.disk_fails) {
         case_fail("a flush fails");
     }
@@ -151,9 +143,8 @@ static void apply(raft_index first, size_t count)
     machine_post_apply(f.machine, entries, count, nullptr, applied);
 }
 
-static void switched(void *argument)
+static void switched(void *)
 {
-    (void)argument;
     f.switched++;
     loop_stop(f.loop);
 }
@@ -250,10 +241,8 @@ static void no_wal_is_left(void)
 
 static unsigned evaluated, skipped;
 
-static void evaluate(struct replica_request *r, struct state *state)
+static void evaluate(struct replica_request *, struct state *)
 {
-    (void)r;
-    (void)state;
     evaluated++;
 }
 
@@ -282,9 +271,8 @@ static void reads_at_the_end(void)
 
 static raft_index seen_at[2];
 
-static void evaluate_applied(struct replica_request *r, struct state *state)
+static void evaluate_applied(struct replica_request *, struct state *state)
 {
-    (void)r;
     seen_at[evaluated++] = state_applied(state);
 }
 
@@ -356,10 +344,8 @@ static void reads_get_their_share(void)
 
 static unsigned evaluated_before;
 
-static void evaluate_last(struct replica_request *r, struct state *state)
+static void evaluate_last(struct replica_request *, struct state *)
 {
-    (void)r;
-    (void)state;
     evaluated_before = evaluated;
 }
 
@@ -413,9 +399,8 @@ static void opening(void)
 /* The disk's word that the new file is named comes while the threads end. */
 static struct work named;
 
-static void named_done(struct work *w)
+static void named_done(struct work *)
 {
-    (void)w;
     machine_open(f.machine, 2, switched, nullptr);
 }
 
@@ -447,9 +432,8 @@ static void another_generation(void)
     end(2, 2);
 }
 
-static void stop_when_dropped(void *argument)
+static void stop_when_dropped(void *)
 {
-    (void)argument;
     if (f.applied > 0 && f.write_buffer_bytes == 0) {
         loop_stop(f.loop);
     } else {
@@ -471,11 +455,10 @@ static void room_behind_a_flush(void)
     end(1, 2);
 }
 
-static void stop_when_flushed(void *argument)
+static void stop_when_flushed(void *)
 {
     struct machine_digest digest;
 
-    (void)argument;
     if (machine_digest_at(f.machine, 2, &digest)) {
         loop_stop(f.loop);
     } else {
@@ -606,9 +589,8 @@ static void checkpoints_that_fail(void)
     end(1, 2);
 }
 
-static void space_again(void *argument)
+static void space_again(void *)
 {
-    (void)argument;
     CHECK_EQ(f.switched, 1);
     REQUIRE(test_vfs_rules("", nullptr) == 0);
 }

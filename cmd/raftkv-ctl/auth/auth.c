@@ -46,13 +46,8 @@ static void put_field(struct buf *body, const char *name, const char *text)
            json_bytes_member(name, slice_str(text), body) == 0);
 }
 
-static int no_fields(const struct ctl *c, const char *const *argv, struct buf *body,
-                     struct err *err)
+static int no_fields(const struct ctl *, const char *const *, struct buf *, struct err *)
 {
-    (void)c;
-    (void)argv;
-    (void)body;
-    (void)err;
     return 0;
 }
 
@@ -92,11 +87,8 @@ static int password_fields(const struct ctl *c, const char *const *argv, struct 
     return 0;
 }
 
-static int role_fields(const struct ctl *c, const char *const *argv, struct buf *body,
-                       struct err *err)
+static int role_fields(const struct ctl *, const char *const *argv, struct buf *body, struct err *)
 {
-    (void)c;
-    (void)err;
     put_field(body, "name", argv[0]);
     return 0;
 }
@@ -114,14 +106,13 @@ static int user_fields(const struct ctl *c, const char *const *argv, struct buf 
     return new_password_file ? password_fields(c, argv, body, err) : 0;
 }
 
-static int right_fields(const struct ctl *c, const char *const *argv, struct buf *body,
+static int right_fields(const struct ctl *, const char *const *argv, struct buf *body,
                         struct err *err)
 {
     const char *const bounds[][2] = {
         {"prefix", argv[2]}, {"key", right_key}, {"start", right_start}, {"end", right_end}};
     int chosen;
     const struct opt access = {.type = OPT_WORD, .value = &chosen, .words = ctl_accesses};
-    (void)c;
     if (opt_give(&access, argv[1], false, "ACCESS", err) != 0)
         return ERR_USAGE;
     if (right_end && !right_start)
@@ -144,11 +135,8 @@ static int right_fields(const struct ctl *c, const char *const *argv, struct buf
     return 0;
 }
 
-static int token_fields(const struct ctl *c, const char *const *argv, struct buf *body,
-                        struct err *err)
+static int token_fields(const struct ctl *, const char *const *argv, struct buf *body, struct err *)
 {
-    (void)c;
-    (void)err;
     put_field(body, "user", argv[0]);
     return token_ttl_ms > 0 ? buf_printf(body, ",\"ttl\":\"%" PRIu64 "ms\"", token_ttl_ms) : 0;
 }

@@ -358,9 +358,8 @@ static int failed(const struct import *im, int code)
     return command_failed(im->c->command, &told);
 }
 
-static int run_import(struct ctl *c, int argc, const char *const *argv)
+static int run_import(struct ctl *c, int, const char *const *argv)
 {
-    (void)argc;
     struct import im = {.c = c,
                         .source.name = "source",
                         .target = {.name = "target",

@@ -178,9 +178,8 @@ static void ask_revoke(void *batch, size_t i, struct buf *message)
     etcd_rpc_encode(&etcd_lease_revoke_request_message, &q, message);
 }
 
-static int told_revoke(void *batch, size_t i, const struct etcd_rpc_reply *reply, struct err *err)
+static int told_revoke(void *batch, size_t, const struct etcd_rpc_reply *, struct err *err)
 {
-    (void)i, (void)reply;
     return answered(batch, err);
 }
 
@@ -193,9 +192,8 @@ static void ask_grant(void *batch, size_t i, struct buf *message)
     etcd_rpc_encode(&etcd_lease_grant_request_message, &q, message);
 }
 
-static int told_grant(void *batch, size_t i, const struct etcd_rpc_reply *reply, struct err *err)
+static int told_grant(void *batch, size_t i, const struct etcd_rpc_reply *, struct err *err)
 {
-    (void)reply;
     struct batch *b = batch;
     import_renewer_add(b->im->renewer, b->leases[i], b->leases[i]->sent_us);
     return answered(b, err);

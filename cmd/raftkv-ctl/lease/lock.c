@@ -74,9 +74,8 @@ static uint64_t grace_us(void)
 
 /* ---- the threads ---- */
 
-static void wake(void *unused)
+static void wake(void *)
 {
-    (void)unused;
     job_wake();
 }
 

@@ -72,10 +72,9 @@ static void print_site(const struct site *site)
     table_print(t);
 }
 
-int mirror_status(struct ctl *c, struct sites *s, struct err *err)
+int mirror_status(struct ctl *c, struct sites *s, struct err *)
 {
     size_t printed = 0;
-    (void)err;
     for (int owners = 1; owners >= 0; owners--) { /* the primary comes first */
         for (const struct site *site = s->list; site < s->list + s->count; site++) {
             if (mirror_owns(site->mirror.side.role) != (owners == 1))

@@ -297,9 +297,8 @@ static int run_verb(struct ctl *c, const struct verb *verb)
     }
 }
 
-static int run_shard(struct ctl *c, int argc, const char *const *argv)
+static int run_shard(struct ctl *c, int, const char *const *argv)
 {
-    (void)argc;
     for (size_t i = 0; i < sizeof(verbs) / sizeof(verbs[0]); i++)
         if (strcmp(argv[0], verbs[i].name) == 0)
             return run_verb(c, &verbs[i]);

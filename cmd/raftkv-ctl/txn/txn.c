@@ -38,9 +38,8 @@ static void check_leases(struct ctl *c, const struct reply_txn *txn)
     mem_free(keys);
 }
 
-static int run_txn(struct ctl *c, int argc, const char *const *argv)
+static int run_txn(struct ctl *c, int, const char *const *argv)
 {
-    (void)argc;
     struct reply_txn txn;
     struct buf text;
     struct err err;
@@ -95,9 +94,8 @@ static const struct opt add_options[] = {
     },
 };
 
-static int run_add(struct ctl *c, int argc, const char *const *argv)
+static int run_add(struct ctl *c, int, const char *const *argv)
 {
-    (void)argc;
     char shown[SHOWN_KEY_BYTES];
     const char *number = argv[1] + (argv[1][0] == '+' && argv[1][1] != '-');
     int64_t amount, sum;

@@ -61,10 +61,9 @@ static int compare_states(struct ctl *c, struct selection keys, uint64_t from, u
 }
 
 static int stop_at_changed_key(void *write, const struct row *before, const struct row *after,
-                               struct err *err)
+                               struct err *)
 {
     struct large_write *w = write;
-    (void)err;
     if (!before || (after && after->version == before->version))
         return 0;
     buf_clear(&w->key);
@@ -108,12 +107,11 @@ static int find_large_write(struct ctl *c, struct large_write *w, uint64_t next,
 }
 
 static int visit_changed_key(void *write, const struct row *before, const struct row *after,
-                             struct err *err)
+                             struct err *)
 {
     struct large_write *w = write;
     const struct row *either = before ? before : after;
     struct reply_event e = w->event;
-    (void)err;
     ASSERT(either);
     if (before && after && before->version == after->version)
         return 0;

@@ -72,10 +72,9 @@ const char *s3_http_header(const struct s3_http *h, const char *name)
     return curl_easy_header(h->easy, name, 0, CURLH_HEADER, -1, &header) ? nullptr : header->value;
 }
 
-static size_t on_header(char *data, size_t size, size_t count, void *self)
+static size_t on_header(char *, size_t size, size_t count, void *self)
 {
     struct s3_http *h = self;
-    (void)data;
     h->header_bytes += size * count;
     return h->header_bytes <= HEADER_BYTES_MAX ? size * count : 0;
 }

@@ -32,12 +32,11 @@ static void fail(struct reader *r)
     XML_StopParser(r->parser, XML_FALSE);
 }
 
-static void on_start(void *self, const char *name, const char **attributes)
+static void on_start(void *self, const char *name, const char **)
 {
     struct reader *r = self;
     const char *colon = strchr(name, ':');
     size_t len = strlen(r->path), space = sizeof(r->path) - len;
-    (void)attributes;
     r->text_len = 0;
     if ((size_t)snprintf(r->path + len, space, "/%s", colon ? colon + 1 : name) >= space)
         fail(r);
@@ -51,11 +50,10 @@ static void on_text(void *self, const char *text, int len)
     r->text_len += (size_t)len;
 }
 
-static void on_end(void *self, const char *name)
+static void on_end(void *self, const char *)
 {
     struct reader *r = self;
     bool fits = r->text_len < sizeof(r->text);
-    (void)name;
     if (r->failed)
         return;
     r->text[fits ? r->text_len : 0] = '\0';
@@ -65,10 +63,8 @@ static void on_end(void *self, const char *name)
     r->text_len = 0;
 }
 
-static void on_doctype(void *self, const char *name, const char *system, const char *public,
-                       int subset)
+static void on_doctype(void *self, const char *, const char *, const char *, int)
 {
-    (void)name, (void)system, (void)public, (void)subset;
     fail(self);
 }
 

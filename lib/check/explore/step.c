@@ -237,12 +237,11 @@ static void note_leader(struct scratch *s)
     s->node.led |= (uint16_t)bit;
 }
 
-static const char *name_of(void *argument, raft_id id)
+static const char *name_of(void *, raft_id id)
 {
     static const char *const names[EXPLORE_NODES_MAX + 1] = {
         "nobody", "node 1", "node 2", "node 3", "node 4", "node 5", "node 6",
     };
-    (void)argument;
     return id <= EXPLORE_NODES_MAX ? names[id] : nullptr;
 }
 
@@ -532,10 +531,8 @@ static void load(struct scratch *s, uint32_t node)
  * step. */
 static thread_local jmp_buf *landing;
 
-void step_assertion_failed(void *argument, const char *text)
+void step_assertion_failed(void *, const char *)
 {
-    (void)argument;
-    (void)text;
     if (!landing)
         return;
     check_set_hook(step_assertion_failed, nullptr);

@@ -49,11 +49,10 @@ static void note_leadership(struct node *n, bool leads)
     }
 }
 
-static void on_output(void *node, int fd, const char *line)
+static void on_output(void *node, int, const char *line)
 {
     struct node *n = node;
     const char *after_time = line[0] == '2' && strchr(line, ' ') ? strchr(line, ' ') + 1 : line;
-    (void)fd;
     if (strncmp(line, "assertion failed", strlen("assertion failed")) == 0)
         violated(PROMISE_CRASH, ALL_KEYS, "%s: %s", n->host->name, line);
     if (strstr(line, " diverged ") && !damage_of(n)->diverges)

@@ -41,8 +41,7 @@ WRAP(int, node_run, const struct node_options *options, struct err *err)
 int mallctl(const char *name, void *old, size_t *old_len, void *value, size_t len);
 size_t __sanitizer_get_current_allocated_bytes(void); // NOLINT: the name is the sanitizers'
 
-WRAP(int, mallctl, const char *name UNUSED, void *old UNUSED, size_t *old_len UNUSED,
-     void *value UNUSED, size_t len UNUSED)
+WRAP(int, mallctl, const char *, void *, size_t *, void *, size_t)
 {
     return 0;
 }
@@ -56,9 +55,9 @@ WRAP(size_t, __sanitizer_get_current_allocated_bytes, void) // NOLINT: the same
 
 enum { PASSWORD_US = 30000, LEAST_KIB = 8 };
 
-WRAP(int, argon2id_hash_encoded, const uint32_t passes UNUSED, const uint32_t kib UNUSED,
-     const uint32_t lanes UNUSED, const void *password, const size_t password_len, const void *salt,
-     const size_t salt_len, const size_t hash_len, char *out, const size_t size)
+WRAP(int, argon2id_hash_encoded, const uint32_t, const uint32_t, const uint32_t,
+     const void *password, const size_t password_len, const void *salt, const size_t salt_len,
+     const size_t hash_len, char *out, const size_t size)
 {
     os_sleep(PASSWORD_US);
     return real_argon2id_hash_encoded(1, LEAST_KIB, 1, password, password_len, salt, salt_len,
@@ -74,7 +73,7 @@ WRAP(int, argon2id_verify, const char *hash, const void *password, const size_t 
 /* ---- the real process ---- */
 
 /* Without its thread and its queue of 2 MiB, the log writes each line at once. */
-WRAP(void, log_start, const struct log_options *options UNUSED)
+WRAP(void, log_start, const struct log_options *)
 {
 }
 
@@ -83,7 +82,7 @@ WRAP(void, log_stop, void)
 {
 }
 
-WRAP(void, log_stop_within, unsigned ms UNUSED)
+WRAP(void, log_stop_within, unsigned)
 {
 }
 
@@ -93,14 +92,13 @@ WRAP(struct usage, usage_now, void)
 }
 
 /* The real device depends on TMPDIR. */
-WRAP(const char *, damaged_device, const struct data_dir *dir UNUSED,
-     char out[DAMAGED_DEVICE_BYTES])
+WRAP(const char *, damaged_device, const struct data_dir *, char out[DAMAGED_DEVICE_BYTES])
 {
     snprintf(out, DAMAGED_DEVICE_BYTES, "device 8:0");
     return out;
 }
 
-WRAP(void, data_dir_ask_quota, struct data_dir *d UNUSED)
+WRAP(void, data_dir_ask_quota, struct data_dir *)
 {
 }
 

@@ -63,7 +63,7 @@ REPLACE(int, clock_gettime, clockid_t clock, struct timespec *out)
     return 0;
 }
 
-REPLACE(int, gettimeofday, struct timeval *out, void *zone UNUSED)
+REPLACE(int, gettimeofday, struct timeval *out, void *)
 {
     struct timespec now;
     replace_clock_gettime(CLOCK_REALTIME, &now);

@@ -71,17 +71,17 @@ REPLACE(int, poll, struct pollfd *fds, nfds_t count, int timeout_ms)
     }
 }
 
-REPLACE(ssize_t, __read_chk, int fd, void *out, size_t size, size_t space UNUSED)
+REPLACE(ssize_t, __read_chk, int fd, void *out, size_t size, size_t)
 {
     return replace_read(fd, out, size);
 }
 
-REPLACE(ssize_t, __recv_chk, int fd, void *out, size_t size, size_t space UNUSED, int flags)
+REPLACE(ssize_t, __recv_chk, int fd, void *out, size_t size, size_t, int flags)
 {
     return replace_recv(fd, out, size, flags);
 }
 
-REPLACE(int, __poll_chk, struct pollfd *fds, nfds_t count, int timeout_ms, size_t space UNUSED)
+REPLACE(int, __poll_chk, struct pollfd *fds, nfds_t count, int timeout_ms, size_t)
 {
     return replace_poll(fds, count, timeout_ms);
 }

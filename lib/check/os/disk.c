@@ -223,7 +223,7 @@ static void wait_for_disk(void)
         os_sleep_until(h->stall_until);
 }
 
-static void count_file(void *count, const char *path UNUSED, const struct stat *st)
+static void count_file(void *count, const char *, const struct stat *st)
 {
     *(unsigned *)count += S_ISREG(st->st_mode);
 }
@@ -270,8 +270,7 @@ REPLACE(int, fdatasync, int fd)
     return replace_fsync(fd);
 }
 
-WRAP(int, sync_file_range, int fd UNUSED, off64_t offset UNUSED, off64_t len UNUSED,
-     unsigned flags UNUSED)
+WRAP(int, sync_file_range, int, off64_t, off64_t, unsigned)
 {
     wait_for_disk();
     return 0;

@@ -301,7 +301,7 @@ void disk_names_sync(const struct os_host *h, int fd)
 
 /* ---- power losses ---- */
 
-static void delete_entry(void *unused UNUSED, const char *path, const struct stat *st UNUSED)
+static void delete_entry(void *, const char *path, const struct stat *)
 {
     remove(path);
 }

@@ -75,7 +75,7 @@ static uint64_t deleted_bytes(const struct os_host *h)
 
 /* ---- measurements ---- */
 
-static void add_file(void *used, const char *path UNUSED, const struct stat *st)
+static void add_file(void *used, const char *, const struct stat *st)
 {
     *(uint64_t *)used += S_ISREG(st->st_mode) ? in_blocks(st->st_size) : 0;
 }
@@ -115,7 +115,7 @@ bool disk_space_take(off_t size, off_t new_size)
     return true;
 }
 
-WRAP(int, fstatvfs, int fd UNUSED, struct statvfs *out)
+WRAP(int, fstatvfs, int, struct statvfs *out)
 {
     *out = (struct statvfs){.f_bsize = BLOCK_BYTES,
                             .f_frsize = BLOCK_BYTES,
@@ -125,7 +125,7 @@ WRAP(int, fstatvfs, int fd UNUSED, struct statvfs *out)
     return 0;
 }
 
-WRAP(int, statvfs, const char *path UNUSED, struct statvfs *out)
+WRAP(int, statvfs, const char *, struct statvfs *out)
 {
     return wrap_fstatvfs(-1, out);
 }

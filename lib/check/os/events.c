@@ -202,7 +202,7 @@ WRAP(int, uv_timer_init, uv_loop_t *loop, uv_timer_t *uv)
     return add(loop, uv, TIMER);
 }
 
-WRAP(int, uv_timer_start, uv_timer_t *uv, uv_timer_cb call, uint64_t ms, uint64_t repeat UNUSED)
+WRAP(int, uv_timer_start, uv_timer_t *uv, uv_timer_cb call, uint64_t ms, uint64_t)
 {
     start(uv)->call.timer = call;
     handle_of(uv)->due = clock_after(ms * OS_MS);

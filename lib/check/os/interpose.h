@@ -23,6 +23,4 @@
     extern typeof(name) replace_##name __asm__(#name);                                             \
     type replace_##name(__VA_ARGS__)
 
-#define UNUSED __attribute__((unused))
-
 #endif

@@ -81,8 +81,7 @@ WRAP(sqlite3_vfs *, sqlite3_vfs_find, const char *name)
 }
 
 /* Hosts have no names. */
-WRAP(int, getaddrinfo, const char *host UNUSED, const char *service UNUSED,
-     const struct addrinfo *hints UNUSED, struct addrinfo **out UNUSED)
+WRAP(int, getaddrinfo, const char *, const char *, const struct addrinfo *, struct addrinfo **)
 {
     return EAI_NONAME;
 }
@@ -106,7 +105,7 @@ WRAP(int, getrlimit, __rlimit_resource_t resource, struct rlimit *out)
     return 0;
 }
 
-WRAP(int, setpriority, __priority_which_t which UNUSED, id_t who UNUSED, int priority UNUSED)
+WRAP(int, setpriority, __priority_which_t, id_t, int)
 {
     return 0;
 }

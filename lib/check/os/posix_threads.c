@@ -10,8 +10,8 @@
 #include "lib/base/check.h"
 #include "lib/check/os/os_internal.h"
 
-WRAP(int, pthread_create, pthread_t *id, const pthread_attr_t *attributes UNUSED,
-     void *(*run)(void *), void *argument)
+WRAP(int, pthread_create, pthread_t *id, const pthread_attr_t *, void *(*run)(void *),
+     void *argument)
 {
     *id = (pthread_t)thread_start(os_process(), run, argument);
     return 0;
@@ -26,17 +26,17 @@ WRAP(int, pthread_join, pthread_t id, void **result)
     return 0;
 }
 
-WRAP(int, pthread_detach, pthread_t id UNUSED)
+WRAP(int, pthread_detach, pthread_t)
 {
     return 0;
 }
 
-WRAP(int, pthread_setname_np, pthread_t id UNUSED, const char *name UNUSED)
+WRAP(int, pthread_setname_np, pthread_t, const char *)
 {
     return 0;
 }
 
-WRAP(int, pthread_getcpuclockid, pthread_t id UNUSED, clockid_t *clock)
+WRAP(int, pthread_getcpuclockid, pthread_t, clockid_t *clock)
 {
     *clock = CLOCK_THREAD_CPUTIME_ID;
     return 0;

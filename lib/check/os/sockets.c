@@ -277,7 +277,7 @@ void os_reset_connections(const struct os_process *p, unsigned odds)
 
 /* ---- making connections ---- */
 
-REPLACE(int, socket, int family, int type UNUSED, int protocol UNUSED)
+REPLACE(int, socket, int family, int, int)
 {
     return os.current && family == AF_INET ? descriptor_for(socket_new(os_process()))
                                            : failure(EAFNOSUPPORT);
@@ -291,20 +291,20 @@ static struct socket *listener_at(const struct os_host *h, uint16_t port)
     return nullptr;
 }
 
-REPLACE(int, bind, int fd, __CONST_SOCKADDR_ARG address, socklen_t len UNUSED)
+REPLACE(int, bind, int fd, __CONST_SOCKADDR_ARG address, socklen_t)
 {
     struct socket *s = socket_of(fd);
     s->port = ntohs(address.__sockaddr_in__->sin_port);
     return listener_at(s->host, s->port) ? failure(EADDRINUSE) : 0;
 }
 
-REPLACE(int, listen, int fd, int backlog UNUSED)
+REPLACE(int, listen, int fd, int)
 {
     socket_of(fd)->listens = true;
     return 0;
 }
 
-REPLACE(int, connect, int fd, __CONST_SOCKADDR_ARG address, socklen_t len UNUSED)
+REPLACE(int, connect, int fd, __CONST_SOCKADDR_ARG address, socklen_t)
 {
     struct socket *s = socket_of(fd);
     uint32_t number = ntohl(address.__sockaddr_in__->sin_addr.s_addr) - (10U << 24);
@@ -342,7 +342,7 @@ static struct socket *first_to_open(const struct socket *listener)
     return first;
 }
 
-WRAP(int, accept4, int fd, __SOCKADDR_ARG address UNUSED, socklen_t *len UNUSED, int flags UNUSED)
+WRAP(int, accept4, int fd, __SOCKADDR_ARG, socklen_t *, int)
 {
     struct socket *listener = socket_of(fd), *s = first_to_open(listener);
     if (!s || s->open_at > os.now)
@@ -371,7 +371,7 @@ static void send_segment(struct socket *s, const uint8_t *data, size_t len)
     link_offer(narrow, &s->sender);
 }
 
-REPLACE(ssize_t, send, int fd, const void *data, size_t len, int flags UNUSED)
+REPLACE(ssize_t, send, int fd, const void *data, size_t len, int)
 {
     struct socket *s = socket_of(fd);
     if (s->error_at <= os.now || s->shut)
@@ -489,8 +489,7 @@ REPLACE(int, getpeername, int fd, __SOCKADDR_ARG address, socklen_t *len)
     return name(socket_of(fd)->remote, socket_of(fd)->remote_port, address.__sockaddr_in__, len);
 }
 
-REPLACE(int, setsockopt, int fd, int level, int option, const void *value UNUSED,
-        socklen_t len UNUSED)
+REPLACE(int, setsockopt, int fd, int level, int option, const void *, socklen_t)
 {
     if (fd >= OS_FIRST_FD && level == SOL_SOCKET && option == SO_LINGER)
         socket_of(fd)->lingers_not = true;
@@ -544,12 +543,12 @@ WRAP(int, ioctl, int fd, unsigned long request, ...)
 
 /* ---- event descriptors, whose count nobody uses ---- */
 
-WRAP(int, eventfd, unsigned count UNUSED, int flags UNUSED)
+WRAP(int, eventfd, unsigned, int)
 {
     return descriptor_for(socket_new(os_process()));
 }
 
-WRAP(int, eventfd_write, int fd, eventfd_t count UNUSED)
+WRAP(int, eventfd_write, int fd, eventfd_t)
 {
     socket_of(fd)->ended_at = os.now;
     thread_wake(socket_of(fd)->waiter, os.now);

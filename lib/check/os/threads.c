@@ -254,7 +254,7 @@ void os_notify_supervisor(const void *address)
 /* ---- the whole run ---- */
 
 /* The first object is the program itself. */
-static int find_locals(struct dl_phdr_info *object, size_t size UNUSED, void *argument UNUSED)
+static int find_locals(struct dl_phdr_info *object, size_t, void *)
 {
     locals = object->dlpi_tls_data;
     for (size_t i = 0; i < object->dlpi_phnum; i++)

@@ -170,12 +170,10 @@ bool run_mirror_settle(struct run *r)
 
 /* ---- one switch at a time ---- */
 
-static bool choose_switch(struct run *r, const struct strike_plan *plan,
-                          unsigned sites[STRIKE_SIDES])
+static bool choose_switch(struct run *r, const struct strike_plan *, unsigned sites[STRIKE_SIDES])
 {
     struct run_switches *s = &r->switches;
     uint64_t until_us = reach_deadline_us();
-    (void)plan;
     s->refusal = (struct err){0};
     while (!is_at_rest(r) || s->epoch < s->wanted_epoch)
         if (!goes_on(r, until_us, "before a switch, the standby's copy", &s->refusal))

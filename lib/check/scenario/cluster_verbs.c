@@ -128,9 +128,8 @@ static void wake_due(struct cluster *c)
     }
 }
 
-static bool never(struct cluster *c)
+static bool never(struct cluster *)
 {
-    (void)c;
     return false;
 }
 

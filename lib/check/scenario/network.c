@@ -3,9 +3,8 @@
 
 #include "lib/check/scenario/scenario_internal.h"
 
-void scenario_deliver_all(struct scenario *s, const struct scenario_command *c)
+void scenario_deliver_all(struct scenario *s, const struct scenario_command *)
 {
-    (void)c;
     cluster_settle(s->cluster);
 }
 
@@ -157,8 +156,7 @@ void scenario_release_link(struct scenario *s, const struct scenario_command *c)
     s->cluster->held[c->nodes[0]][c->nodes[1]] = false;
 }
 
-void scenario_heal(struct scenario *s, const struct scenario_command *c)
+void scenario_heal(struct scenario *s, const struct scenario_command *)
 {
-    (void)c;
     cluster_heal(s->cluster);
 }

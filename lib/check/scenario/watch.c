@@ -201,9 +201,8 @@ void scenario_breach(struct scenario *s, const char *text)
                  s->line, text);
 }
 
-static void breached(void *argument, const char *text, bool fatal)
+static void breached(void *argument, const char *text, bool)
 {
-    (void)fatal;
     scenario_breach(argument, text);
 }
 

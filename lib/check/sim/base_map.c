@@ -92,10 +92,9 @@ static struct row view(const struct map_row *r, bool with_value)
     return row;
 }
 
-static int map_view(void *self, raft_index *applied, struct err *err)
+static int map_view(void *self, raft_index *applied, struct err *)
 {
     const struct map_table *t = self;
-    (void)err;
     *applied = t->map->head.applied;
     return 0;
 }
@@ -115,9 +114,8 @@ static int map_get(void *self, struct slice key, bool with_value, struct row *ro
     return 0;
 }
 
-static int map_seek(void *self, struct slice from, bool reverse, bool with_value, struct err *err)
+static int map_seek(void *self, struct slice from, bool reverse, bool with_value, struct err *)
 {
-    (void)err;
     struct map_table *t = self;
     struct map_row probe = {.row.key = from};
     struct map_row *at = from.len > 0 || !reverse ? RB_NFIND(map_rows, &t->rows, &probe) : nullptr;
@@ -244,10 +242,9 @@ static void write_change(struct map_flush *f, const struct memtable_change *c)
         put_row(f->table, &e.row);
 }
 
-static int write_bulk_change(void *flush, const struct memtable_change *c, struct err *err)
+static int write_bulk_change(void *flush, const struct memtable_change *c, struct err *)
 {
     struct map_flush *f = flush;
-    (void)err;
     while (f->done < f->count &&
            (!f->changes[f->done].event || event_precedes(f->changes[f->done].row, c->row)))
         write_change(f, &f->changes[f->done++]);

@@ -82,28 +82,22 @@ static void cut_pairs(struct sim *s, const struct sim_fault *f, raft_id one,
                 cut(s, from, to, f->for_us);
 }
 
-static bool in_halves(const struct sim *s, const struct sim_fault *f, raft_id one, raft_id from,
+static bool in_halves(const struct sim *, const struct sim_fault *f, raft_id, raft_id from,
                       raft_id to)
 {
-    (void)s;
-    (void)one;
     return (f->pick >> from & 1) != (f->pick >> to & 1);
 }
 
-static bool off_ring(const struct sim *s, const struct sim_fault *f, raft_id one, raft_id from,
+static bool off_ring(const struct sim *s, const struct sim_fault *, raft_id, raft_id from,
                      raft_id to)
 {
     uint64_t apart = from > to ? from - to : to - from;
-    (void)f;
-    (void)one;
     return apart != 1 && apart != s->node_count - 1;
 }
 
-static bool about(const struct sim *s, const struct sim_fault *f, raft_id one, raft_id from,
+static bool about(const struct sim *, const struct sim_fault *, raft_id one, raft_id from,
                   raft_id to)
 {
-    (void)s;
-    (void)f;
     return from == one || to == one;
 }
 
@@ -113,12 +107,9 @@ void sim_isolate(struct sim *s, raft_id id, uint64_t for_us)
     cut_pairs(s, &(const struct sim_fault){.for_us = for_us}, id, about);
 }
 
-static bool from_it(const struct sim *s, const struct sim_fault *f, raft_id one, raft_id from,
-                    raft_id to)
+static bool from_it(const struct sim *, const struct sim_fault *, raft_id one, raft_id from,
+                    raft_id)
 {
-    (void)s;
-    (void)f;
-    (void)to;
     return from == one;
 }
 

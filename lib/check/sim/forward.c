@@ -119,9 +119,8 @@ static void send_attempt(void *self, struct forward_item *item,
     f->ever_sent |= f->result.sent;
 }
 
-static bool was_sent(void *self, const struct forward_item *item)
+static bool was_sent(void *, const struct forward_item *item)
 {
-    (void)self;
     return const_write_of(item)->forwarding.result.sent;
 }
 
@@ -225,11 +224,9 @@ static void relay(void *self, struct forward_item *item, const struct forward_re
     answer(n, write_of(item), result->reply);
 }
 
-static void fail(void *self, struct forward_item *item, const struct replica_answer *a,
-                 bool timed_out)
+static void fail(void *self, struct forward_item *item, const struct replica_answer *a, bool)
 {
     struct sim_node *n = self;
-    (void)timed_out;
     SIM_MUST(n, a->code != 0 && a->retryable == (a->outcome == OUTCOME_NOT_APPLIED),
              "sets the wrong retryable flag on a failed forwarded write");
     answer(n, write_of(item), a);

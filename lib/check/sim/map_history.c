@@ -37,11 +37,10 @@ RB_GENERATE_INTERNAL(map_landmarks, map_event, node, landmark_compare, [[maybe_u
 
 /* ---- the functions of struct history_base ---- */
 
-static int seek(void *self, kv_version version, struct slice key, struct err *err)
+static int seek(void *self, kv_version version, struct slice key, struct err *)
 {
     struct map_history *h = self;
     size_t low = h->first, high = h->end;
-    (void)err;
     while (low < high) {
         size_t middle = low + (high - low) / 2;
         const struct row *row = &h->events[middle]->event.row;
@@ -65,11 +64,10 @@ static int next(void *self, struct event *event, struct err *err)
     return 0;
 }
 
-static int values(void *self, unsigned parts, struct event *event, struct err *err)
+static int values(void *self, unsigned parts, struct event *event, struct err *)
 {
     const struct map_history *h = self;
     const struct event *stored = &h->events[h->cursor - 1]->event;
-    (void)err;
     if (parts & EVENT_VALUE)
         event->row.value = stored->row.value;
     if (parts & EVENT_FORMER)

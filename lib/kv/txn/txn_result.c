@@ -217,9 +217,8 @@ static int list_row(void *builder, const struct row *row)
     return row_append(&((struct builder *)builder)->rows, row);
 }
 
-static int count_row(void *count, const struct row *row)
+static int count_row(void *count, const struct row *)
 {
-    (void)row;
     ++*(uint64_t *)count;
     return 0;
 }

@@ -59,10 +59,9 @@ static uint64_t returned_bytes(const struct charge *c)
     return is_cut ? 2 * limit * c->largest : c->bytes;
 }
 
-static int count_present(void *run, const struct row *row)
+static int count_present(void *run, const struct row *)
 {
     struct run *r = run;
-    (void)row;
     return ++r->present_rows > (r->read.wide ? LIMIT_SPAN_ROWS : TXN_RANGE_ROWS) ? ERR_TOO_LARGE
                                                                                  : 0;
 }

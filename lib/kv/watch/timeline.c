@@ -31,9 +31,8 @@ void timeline_note_event(struct state_header *h, kv_version version, uint64_t wa
         h->timeline_last_ms = wall_ms;
 }
 
-static unsigned wants_key(void *found, struct slice key)
+static unsigned wants_key(void *, struct slice)
 {
-    (void)found, (void)key;
     return EVENT_KEY;
 }
 

@@ -127,9 +127,8 @@ static bool ends_at(const char *data_dir, const char *wal_dir, struct log_tip ti
 
 /* ---- the judgement ---- */
 
-static void add_no_buckets(struct bolt_writer *w, void *argument)
+static void add_no_buckets(struct bolt_writer *, void *)
 {
-    (void)w, (void)argument;
 }
 
 void directory_placeholder(struct buf *out)

@@ -11,9 +11,8 @@ enum {
     KEY_COUNT_PAUSE_US = 500000,
 };
 
-static int count_key(void *count, const struct row *row)
+static int count_key(void *count, const struct row *)
 {
-    (void)row;
     ++*(uint64_t *)count;
     return 0;
 }

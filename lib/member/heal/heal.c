@@ -77,10 +77,9 @@ static void timer_due(void *healing)
         (h->task == TASK_REPAIR ? repair_due : lost_log_due)(h, clock_now_us());
 }
 
-static void terms_written(struct member *me, bool succeeded)
+static void terms_written(struct member *, [[maybe_unused]] bool succeeded)
 {
-    (void)me;
-    (void)succeeded; /* heal_poll repeats the write */
+    /* heal_poll repeats the write */
 }
 
 struct healing *heal_new(struct member *me)

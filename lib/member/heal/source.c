@@ -230,9 +230,8 @@ static enum verdict judge(struct healing *h, uint64_t now_us)
 
 /* ---- the source's copy ---- */
 
-static void released(void *call, const struct link_reply *reply)
+static void released(void *call, const struct link_reply *)
 {
-    (void)reply;
     mem_free(call);
 }
 
@@ -255,10 +254,9 @@ void source_drop(struct healing *h, uint64_t avoid_us)
     s->choices++;
 }
 
-static int take_field(void *source, const char *name, const char *text, struct err *err)
+static int take_field(void *source, const char *name, const char *text, struct err *)
 {
     struct source *s = source;
-    (void)err;
     if (strcmp(name, "state") == 0)
         s->ready = strcmp(text, "ready") == 0;
     return strcmp(name, "bytes") == 0 ? opt_parse_uint(text, &s->bytes) : 0;

@@ -41,10 +41,9 @@ struct grpc_channel {
 
 /* ---- the callbacks of nghttp2 ---- */
 
-static ssize_t read_request(nghttp2_session *session, int32_t id, uint8_t *to, size_t room,
-                            uint32_t *flags, nghttp2_data_source *source, void *channel)
+static ssize_t read_request(nghttp2_session *, int32_t, uint8_t *to, size_t room, uint32_t *flags,
+                            nghttp2_data_source *source, void *)
 {
-    (void)session, (void)id, (void)channel;
     struct channel_call *call = source->ptr;
     size_t len = call->len - call->sent < room ? call->len - call->sent : room;
     memcpy(to, call->request + call->sent, len);
@@ -56,10 +55,8 @@ static ssize_t read_request(nghttp2_session *session, int32_t id, uint8_t *to, s
 
 /* nghttp2 ends both the name and the value with a NUL. */
 static int got_header(nghttp2_session *session, const nghttp2_frame *frame, const uint8_t *name,
-                      size_t name_len, const uint8_t *value, size_t value_len, uint8_t flags,
-                      void *channel)
+                      size_t, const uint8_t *value, size_t value_len, uint8_t, void *channel)
 {
-    (void)name_len, (void)flags;
     const struct grpc_channel *c = channel;
     struct channel_call *call = nghttp2_session_get_stream_user_data(session, frame->hd.stream_id);
     uint64_t status;
@@ -74,10 +71,9 @@ static int got_header(nghttp2_session *session, const nghttp2_frame *frame, cons
     return 0;
 }
 
-static int got_data(nghttp2_session *session, uint8_t flags, int32_t id, const uint8_t *data,
-                    size_t len, void *channel)
+static int got_data(nghttp2_session *session, uint8_t, int32_t id, const uint8_t *data, size_t len,
+                    void *channel)
 {
-    (void)flags;
     struct grpc_channel *c = channel;
     struct channel_call *call = nghttp2_session_get_stream_user_data(session, id);
     if (call && buf_append(&call->answer.body, data, len) != 0)
@@ -85,9 +81,8 @@ static int got_data(nghttp2_session *session, uint8_t flags, int32_t id, const u
     return 0;
 }
 
-static int stream_closed(nghttp2_session *session, int32_t id, uint32_t error, void *channel)
+static int stream_closed(nghttp2_session *session, int32_t id, uint32_t, void *channel)
 {
-    (void)error;
     struct grpc_channel *c = channel;
     struct channel_call *call = nghttp2_session_get_stream_user_data(session, id);
     if (!call || c->failure)

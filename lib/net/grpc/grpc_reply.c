@@ -128,10 +128,9 @@ void grpc_pace(struct grpc_stream *s, size_t at)
 }
 
 static ssize_t on_out(nghttp2_session *session, int32_t id, uint8_t *to, size_t space,
-                      uint32_t *flags, nghttp2_data_source *source, void *user)
+                      uint32_t *flags, nghttp2_data_source *source, void *)
 {
     struct grpc_stream *s = source->ptr;
-    (void)user;
     size_t led = s->lead_left < space ? s->lead_left : space;
     memcpy(to, s->lead + PREFIX_BYTES - s->lead_left, led);
     s->lead_left -= led;

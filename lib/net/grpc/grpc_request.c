@@ -148,12 +148,9 @@ static void keep_credentials(struct grpc_stream *s, char **kept, struct slice va
 
 /* nghttp2 ends both the name and the value with a NUL. */
 static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const uint8_t *name,
-                     size_t name_len, const uint8_t *value, size_t value_len, uint8_t flags,
-                     void *user)
+                     size_t name_len, const uint8_t *value, size_t value_len, uint8_t, void *)
 {
     struct grpc_stream *s = stream_of(session, frame->hd.stream_id);
-    (void)flags;
-    (void)user;
     if (!s || s->refused || frame->headers.cat != NGHTTP2_HCAT_REQUEST) /* gRPC sends no trailers */
         return 0;
     s->headers += name_len + value_len + 32;
@@ -232,12 +229,10 @@ static void gather(struct grpc_stream *s, struct slice bytes)
 }
 
 /* The connection's window is always renewed, so that a held call does not hold up the others. */
-static int on_data(nghttp2_session *session, uint8_t flags, int32_t id, const uint8_t *data,
-                   size_t len, void *user)
+static int on_data(nghttp2_session *session, uint8_t, int32_t id, const uint8_t *data, size_t len,
+                   void *)
 {
     struct grpc_stream *s = stream_of(session, id);
-    (void)flags;
-    (void)user;
     nghttp2_session_consume_connection(session, len);
     if (s && s->duplex && !s->answered) {
         grpc_duplex_data(s, slice_of(data, len));
@@ -347,9 +342,8 @@ static int on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *
 }
 
 /* If a call was answered before its request was complete, resets the stream to stop the rest. */
-static int on_sent(nghttp2_session *session, const nghttp2_frame *frame, void *user)
+static int on_sent(nghttp2_session *session, const nghttp2_frame *frame, void *)
 {
-    (void)user;
     if (frame->hd.type != NGHTTP2_HEADERS || !(frame->hd.flags & NGHTTP2_FLAG_END_STREAM))
         return 0;
     struct grpc_stream *s = stream_of(session, frame->hd.stream_id);

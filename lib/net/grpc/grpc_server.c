@@ -140,10 +140,9 @@ static void on_input(void *connection, struct slice bytes)
     grpc_mark(c);
 }
 
-static void on_ended(void *connection, bool broken)
+static void on_ended(void *connection, bool)
 {
     struct grpc_connection *c = connection;
-    (void)broken;
     c->broken = true;
     grpc_mark(c);
 }
@@ -312,10 +311,9 @@ bool grpc_server_evict(struct grpc_server *s)
 }
 
 /* A rejected connection is closed before any call is executed, so its client can try another node. */
-static void on_accepted(void *server, int fd, struct port *none)
+static void on_accepted(void *server, int fd, struct port *)
 {
     struct grpc_server *s = server;
-    (void)none;
     if (intake_has_place(s->connection_count, s->options.connections_max, BUDGET_CONNECTION) ||
         grpc_server_evict(s))
         take_connection(s, fd, false);

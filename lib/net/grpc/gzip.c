@@ -19,15 +19,13 @@ struct gzip {
     uint8_t part[STEP_OUT_BYTES];
 };
 
-static void *allocate(void *self, unsigned count, unsigned size)
+static void *allocate(void *, unsigned count, unsigned size)
 {
-    (void)self;
     return mem_calloc(count, size);
 }
 
-static void deallocate(void *self, void *memory)
+static void deallocate(void *, void *memory)
 {
-    (void)self;
     mem_free(memory);
 }
 

@@ -88,9 +88,8 @@ static void unwatch(struct curl_sockets *s, int fd)
     s->watches[at] = nullptr;
 }
 
-static curl_socket_t on_open(void *all, curlsocktype purpose, struct curl_sockaddr *address)
+static curl_socket_t on_open(void *all, curlsocktype, struct curl_sockaddr *address)
 {
-    (void)purpose;
     int fd = socket(address->family, address->socktype | SOCK_CLOEXEC | SOCK_NONBLOCK,
                     address->protocol);
     if (fd < 0)
@@ -129,10 +128,9 @@ static int on_close(void *all, curl_socket_t fd)
     return close(fd);
 }
 
-static int on_want(CURL *easy, curl_socket_t fd, int what, void *all, void *ignored)
+static int on_want(CURL *easy, curl_socket_t fd, int what, void *all, void *)
 {
     struct curl_sockets *s = all;
-    (void)ignored;
     struct socket_watch *w = watch_of(s, fd);
     w->wanted = what != CURL_POLL_REMOVE;
     s->events.watched(easy, w->wanted ? fd : -1);

@@ -25,10 +25,9 @@
 
 /* ---- time ---- */
 
-static int on_timeout_wanted(CURLM *multi, long timeout_ms, void *client)
+static int on_timeout_wanted(CURLM *, long timeout_ms, void *client)
 {
     struct http_client *c = client;
-    (void)multi;
     uint64_t when_us = UINT64_MAX;
     if (timeout_ms > 0)
         when_us = loop_now_us(c->loop) + (uint64_t)timeout_ms * 1000;
@@ -80,13 +79,9 @@ static size_t on_reply_head(char *line, size_t size, size_t count, void *argumen
 /* libcurl calls this before each transmission. It resends a request by itself when a reused
  * connection dies before the first byte of the reply, although the first transmission may have
  * taken effect. Only idempotent calls are allowed to be resent. */
-static int on_sending(void *argument, char *peer, char *local, int peer_port, int local_port)
+static int on_sending(void *argument, char *, char *, int, int)
 {
     struct http_pending *call = argument;
-    (void)peer;
-    (void)local;
-    (void)peer_port;
-    (void)local_port;
     if (call->sendings++ && !call->idempotent)
         return CURL_PREREQFUNC_ABORT;
     return CURL_PREREQFUNC_OK;

@@ -164,10 +164,9 @@ static void on_ended(void *connection, bool broken)
         after_end(c);
 }
 
-static void on_sent(void *connection, size_t bytes)
+static void on_sent(void *connection, size_t)
 {
     struct http_connection *c = connection;
-    (void)bytes;
     if (c->phase != PHASE_REPLY || connection_blocked(c->connection))
         return;
     http_connection_wrote(c);

@@ -61,12 +61,11 @@ struct slice websocket_token(const char *protocols, const char *cookies)
 
 /* ---- wslay's callbacks ---- */
 
-static ssize_t give_input(wslay_event_context_ptr events, uint8_t *to, size_t space, int flags,
+static ssize_t give_input(wslay_event_context_ptr events, uint8_t *to, size_t space, int,
                           void *websocket)
 {
     struct websocket *w = websocket;
     size_t len = w->input.len < space ? w->input.len : space;
-    (void)flags;
     if (len == 0) {
         wslay_event_set_error(events, WSLAY_ERR_WOULDBLOCK);
         return -1;
@@ -76,17 +75,15 @@ static ssize_t give_input(wslay_event_context_ptr events, uint8_t *to, size_t sp
     return (ssize_t)len;
 }
 
-static ssize_t take_frame(const uint8_t *data, size_t len, int flags, void *websocket)
+static ssize_t take_frame(const uint8_t *data, size_t len, int, void *websocket)
 {
-    (void)flags;
     ASSERT(buf_append(((struct websocket *)websocket)->out, data, len) == 0);
     return (ssize_t)len;
 }
 
-static ssize_t take_control(wslay_event_context_ptr events, const uint8_t *data, size_t len,
-                            int flags, void *websocket)
+static ssize_t take_control(wslay_event_context_ptr, const uint8_t *data, size_t len, int flags,
+                            void *websocket)
 {
-    (void)events;
     return take_frame(data, len, flags, websocket);
 }
 
@@ -104,11 +101,10 @@ static void frame_begins(wslay_event_context_ptr events,
     w->refusing = true;
 }
 
-static void piece_arrives(wslay_event_context_ptr events,
+static void piece_arrives(wslay_event_context_ptr,
                           const struct wslay_event_on_frame_recv_chunk_arg *piece, void *websocket)
 {
     struct websocket *w = websocket;
-    (void)events;
     if (w->in_data && !w->refusing)
         ASSERT(buf_append(&w->message, piece->data, piece->data_length) == 0);
 }

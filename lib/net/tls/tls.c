@@ -54,10 +54,9 @@ static const unsigned char *find_protocol(struct slice offered, struct slice wan
 /* A client that offers only other protocols is refused, as RFC 7301 §3.2 requires. One that
  * offers HTTP/1.0 is served without a selection. */
 static int select_protocol(SSL *ssl, const unsigned char **out, unsigned char *out_len,
-                           const unsigned char *offered, unsigned len, void *unused)
+                           const unsigned char *offered, unsigned len, void *)
 {
     const char *ours = SSL_get_app_data(ssl);
-    (void)unused;
     for (const char *name = ours; *name; name += *name == ',') {
         size_t name_len = strcspn(name, ",");
         const unsigned char *found =
@@ -75,10 +74,8 @@ static int select_protocol(SSL *ssl, const unsigned char **out, unsigned char *o
 }
 
 /* The chain is judged by tls_peer_new. OpenSSL still checks that the client has the private key. */
-static int judge_later(X509_STORE_CTX *chain, void *unused)
+static int judge_later(X509_STORE_CTX *, void *)
 {
-    (void)chain;
-    (void)unused;
     return 1;
 }
 

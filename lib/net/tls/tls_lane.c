@@ -10,12 +10,8 @@ enum { LANE_EXTENSION = 0xff52 }; /* in the range for private use (RFC 8446 §11
 static const char *const marks[TLS_LANES] = {[TLS_LANE_MEMBER] = "raftkv lane: member",
                                              [TLS_LANE_CONSENSUS] = "raftkv lane: consensus"};
 
-static int add_mark(SSL *ssl, unsigned type, const unsigned char **out, size_t *len, int *alert,
-                    void *mark)
+static int add_mark(SSL *, unsigned, const unsigned char **out, size_t *len, int *, void *mark)
 {
-    (void)ssl;
-    (void)type;
-    (void)alert;
     *out = mark;
     *len = strlen(mark);
     return 1;

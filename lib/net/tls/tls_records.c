@@ -6,13 +6,9 @@
 /* A record is counted before its content is known, so one more is allowed than the limit says. The
  * callback cannot fail the call. But once the peer counts as having shut down, OpenSSL stops at the
  * next record that the caller has not asked for, even if it is already buffered. */
-static void count_record(int writing, int version, int type, const void *bytes, size_t len,
-                         SSL *ssl, void *records)
+static void count_record(int writing, int, int type, const void *, size_t, SSL *ssl, void *records)
 {
     struct tls_records *r = records;
-    (void)version;
-    (void)bytes;
-    (void)len;
     r->rekeyed |= !writing && type == SSL3_RT_HANDSHAKE;
     if (writing || type != SSL3_RT_HEADER || r->left-- >= 0)
         return;
@@ -21,15 +17,10 @@ static void count_record(int writing, int version, int type, const void *bytes, 
 }
 
 /* A handshake does ask for its fragments, so it is stopped at its next read from the socket. */
-static long allow_read(BIO *socket, int operation, const char *bytes, size_t len, int number,
-                       long long_number, int result, size_t *done)
+static long allow_read(BIO *socket, int operation, const char *, size_t, int, long, int result,
+                       size_t *)
 {
     struct tls_records *r = (void *)BIO_get_callback_arg(socket);
-    (void)bytes;
-    (void)len;
-    (void)number;
-    (void)long_number;
-    (void)done;
     r->rekeyed &= operation != BIO_CB_READ;
     return operation == BIO_CB_READ && r->exceeded ? -1 : result;
 }

@@ -114,9 +114,8 @@ const char *tls_time(int64_t time_s, char out[TLS_TIME_BYTES])
 /* ---- parsing ---- */
 
 /* Replaces OpenSSL's prompt on the terminal, and records that a passphrase was wanted. */
-static int no_passphrase(char *out, int bytes, int writing, void *wanted)
+static int no_passphrase(char *out, int bytes, int, void *wanted)
 {
-    (void)writing;
     if (bytes > 0)
         out[0] = '\0';
     *(bool *)wanted = true;

@@ -124,11 +124,10 @@ static void resume(struct api_call *call, int code)
 
 /* ---- catching up with the leader ---- */
 
-static void caught_up(void *server, struct api_call *inner, struct api_response *response)
+static void caught_up(void *, struct api_call *inner, struct api_response *response)
 {
     int code = response->error ? response->error->code : 0;
     struct api_call *call = wait_end((struct inner_call *)inner);
-    (void)server;
     if (!call)
         return;
     call->guard.current = code == 0;
@@ -152,11 +151,10 @@ static bool catch_up(struct server *s, struct api_call *call)
 
 /* ---- asking the first shard ---- */
 
-static void token_judged(void *server, struct api_call *inner, struct api_response *response)
+static void token_judged(void *, struct api_call *inner, struct api_response *response)
 {
     int code = response->error ? response->error->code : 0;
     struct api_call *call = wait_end((struct inner_call *)inner);
-    (void)server;
     if (!call)
         return;
     call->guard.verdict = code;
@@ -235,10 +233,9 @@ static int by_used_token(struct server *s, struct api_caller *caller, struct err
     return err_set(err, ERR_UNAUTHENTICATED, "the token has expired");
 }
 
-static void verified(void *argument, int code, const char *hash)
+static void verified(void *argument, int code, const char *)
 {
     struct api_call *call = wait_end(argument);
-    (void)hash;
     if (!call)
         return;
     call->guard.verdict = code;
@@ -344,9 +341,8 @@ bool server_stranger(const struct server *s, const struct server_visitor *v, con
            (caller.credentials.proof == API_TOKEN && is_past_fixed_ttl(s, caller.who));
 }
 
-static void verified_early(void *argument, int code, const char *hash)
+static void verified_early(void *, int, const char *)
 {
-    (void)argument, (void)code, (void)hash;
 }
 
 /* Like any guess, this is subject to the limits, and is charged to them. */

@@ -75,10 +75,9 @@ static void relay(void *server, struct forward_item *item, const struct forward_
     mem_free(f);
 }
 
-static bool abandoned(void *server, const struct forward_item *item)
+static bool abandoned(void *, const struct forward_item *item)
 {
     const struct api_call *call = ((const struct forward *)item)->call;
-    (void)server;
     return call->responder->gone(call);
 }
 
@@ -140,18 +139,16 @@ static void send_attempt(void *server, struct forward_item *item,
     s->host.link.send(s->host.link.self, &f->attempt, leader);
 }
 
-static bool was_sent(void *server, const struct forward_item *item)
+static bool was_sent(void *, const struct forward_item *item)
 {
     const struct link_call *call = ((const struct forward *)item)->carrier;
-    (void)server;
     return call->pending && link_sent(call);
 }
 
 /* A bundle that has not left yet is never sent to a former leader. */
-static void shorten(void *server, struct forward_item *item, uint64_t until_us)
+static void shorten(void *, struct forward_item *item, uint64_t until_us)
 {
     struct link_call *call = ((struct forward *)item)->carrier;
-    (void)server;
     if (call->pending)
         link_shorten(call, until_us);
 }

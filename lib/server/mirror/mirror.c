@@ -19,9 +19,8 @@ void mover_wake(struct mover *m, uint64_t at_us)
     }
 }
 
-static bool never_gone(const struct api_call *call)
+static bool never_gone(const struct api_call *)
 {
-    (void)call;
     return false;
 }
 
@@ -231,11 +230,10 @@ static int evaluate_cost(struct kv_read *r, struct state *state, struct err *err
     return state_page_cost(state, read->step.page, &read->cost, err);
 }
 
-static void respond_cost(struct kv_read *r, struct api_response *response)
+static void respond_cost(struct kv_read *r, struct api_response *)
 {
     const struct page_read *read = r->query;
     struct mover *m = r->request.server->mover;
-    (void)response;
     if (m->term > 0)
         propose(m, &read->step, 0, &read->cost, read->ended, read->argument);
 }

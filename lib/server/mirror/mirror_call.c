@@ -227,9 +227,8 @@ static void fail(struct mover *m, int code, enum outcome outcome, const char *wh
     end_change(m, &e);
 }
 
-static void proposed(struct mover *m, int code, const struct api_error *e, uint64_t unused)
+static void proposed(struct mover *m, int code, const struct api_error *e, uint64_t)
 {
-    (void)unused;
     if (e)
         end_change(m, e);
     else if (code == ERR_COMPACTED)

@@ -30,9 +30,8 @@ static void lost_free(void *query)
     mem_free(l);
 }
 
-static unsigned wants(void *read, struct slice key)
+static unsigned wants(void *, struct slice)
 {
-    (void)read, (void)key;
     return EVENT_KEY | EVENT_ROW | EVENT_VALUE;
 }
 

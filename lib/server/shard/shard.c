@@ -39,9 +39,8 @@ const struct shard_map *server_shards(const struct server *s)
     return s->shards->map;
 }
 
-static bool never_gone(const struct api_call *call)
+static bool never_gone(const struct api_call *)
 {
-    (void)call;
     return false;
 }
 
@@ -280,10 +279,8 @@ void shards_step(struct shards *h, const struct shard_step *step, shard_step_end
 
 /* ---- purging ---- */
 
-static void purged(struct shards *h, enum shard_refusal refusal, const struct api_error *e,
-                   void *argument)
+static void purged(struct shards *h, enum shard_refusal, const struct api_error *e, void *)
 {
-    (void)refusal, (void)argument;
     snprintf(h->watch.trouble, sizeof(h->watch.trouble), "%s", e ? e->message : "");
     if (!e)
         h->step_us = clock_now_us() + PURGE_PAUSE_US;
@@ -296,10 +293,9 @@ static int evaluate_cost(struct kv_read *r, struct state *state, struct err *err
     return state_purge_cost(state, r->query, err);
 }
 
-static void respond_cost(struct kv_read *r, struct api_response *response)
+static void respond_cost(struct kv_read *r, struct api_response *)
 {
     struct shards *h = r->request.server->shards;
-    (void)response;
     if (!h->stopped && h->map->move.state == MOVE_PURGING)
         propose(h, &(struct shard_step){.kind = SHARD_PURGE}, r->query, purged, nullptr);
 }

@@ -100,10 +100,9 @@ int shards_judge_authentication(const struct server *s, struct err *err)
 
 /* ---- changes ---- */
 
-static void describe(void *call, const struct api_response *response, struct digest owner)
+static void describe(void *call, const struct api_response *response, struct digest)
 {
     struct api_call *c = call;
-    (void)owner;
     if (response->error)
         api_finish_error(c, &(struct api_error){
                                 ERR_TIMEOUT, "the change was made, but its result cannot be read",

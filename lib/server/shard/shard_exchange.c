@@ -348,11 +348,10 @@ static void answered(void *exchange, const struct link_reply *reply)
     exchange_free(x);
 }
 
-static void keep_side(struct kv_read *r, struct api_response *response)
+static void keep_side(struct kv_read *r, struct api_response *)
 {
     struct exchange *x = (struct exchange *)r->request.call;
     const struct side_copy *read = r->query;
-    (void)response;
     shard_map_copy(x->mine.map, read->map);
     x->mine.position = read->position;
     x->mine.side = read->side;

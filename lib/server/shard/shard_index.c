@@ -75,10 +75,9 @@ static bool ask_next(struct gathering *g, const struct api_response *response)
 
 /* ---- lookups ---- */
 
-static void counted(void *gathering, const struct api_response *response, struct digest owner)
+static void counted(void *gathering, const struct api_response *response, struct digest)
 {
     struct gathering *g = gathering;
-    (void)owner;
     g->count += response->error ? 0 : response->count;
     if (response->error || !ask_next(g, response))
         end(g, (struct api_response){.error = response->error, .count = g->count});
@@ -175,13 +174,12 @@ static int encode_page(struct gathering *g, struct buf *out)
     return code;
 }
 
-static void paged(void *gathering, const struct api_response *response, struct digest owner)
+static void paged(void *gathering, const struct api_response *response, struct digest)
 {
     static const struct api_error malformed = {
         .code = ERR_INTERNAL, .message = "the pages of the shards cannot be merged"};
     struct gathering *g = gathering;
     struct buf page;
-    (void)owner;
     buf_init(&page, SHARD_CALL_BYTES_MAX);
     if (response->error || take_page(g, bytes_of(response->page)) != 0)
         end(g, (struct api_response){.error = response->error ? response->error : &malformed});

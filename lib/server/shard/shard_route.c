@@ -242,11 +242,10 @@ static bool is_routable(const struct server *s, const struct api_call *call)
     return shards_header(s->shards)->shard_revision > 0 && may_be_routed(call);
 }
 
-static void map_read(void *argument, const struct api_response *response, struct digest owner)
+static void map_read(void *argument, const struct api_response *response, struct digest)
 {
     struct api_call *call = argument;
     const struct api_error *e = response->error;
-    (void)owner;
     if (e)
         api_refuse_as(call, e);
     else

@@ -8,10 +8,9 @@
 enum { END_INDEX, END_DIGEST_HI, END_DIGEST_LO, END_ROWS, END_CURSOR_BYTES, END_NUMBERS };
 enum { END_BYTES = END_NUMBERS * 8, REPLY_BYTES = 160 << 20 };
 
-static int page_row(struct buf *out, const struct row *row, bool keys_only, bool first)
+static int page_row(struct buf *out, const struct row *row, bool keys_only, bool)
 {
     struct row sent = *row;
-    (void)first;
     sent.value.len = keys_only ? 0 : sent.value.len;
     return row_append(out, &sent);
 }
@@ -105,12 +104,11 @@ static int translate(const struct api_call *call, struct api_response *r, struct
     return shard_page_encode(call, rows, bounds.keys_only, &end, out);
 }
 
-void trip_relay(void *argument, const struct api_response *response, struct digest owner)
+void trip_relay(void *argument, const struct api_response *response, struct digest)
 {
     struct api_call *call = argument;
     struct api_response own = *response;
     struct buf encoded;
-    (void)owner;
     buf_init(&encoded, REPLY_BYTES);
     if (!response->error && translate(call, &own, &encoded) != 0)
         api_refuse(call, ERR_INTERNAL, "the rows from the owner of the keys cannot be encoded");

@@ -31,12 +31,11 @@ bool shards_may_lack(const struct server *s, const struct api_request *q, kv_ver
 }
 
 /* Version 0.2.0 does not name its catalog, and the token then counts as unknown. */
-static void answered(void *question, const struct api_response *response, struct digest owner)
+static void answered(void *question, const struct api_response *response, struct digest)
 {
     const struct question asked = *(struct question *)question;
     const struct server *s = asked.call->server;
     const struct buf *page = response->error ? nullptr : response->page;
-    (void)owner;
     mem_free(question);
     s->shards->questions--;
     if (s->shards->stopped || member_stopping(s->member))

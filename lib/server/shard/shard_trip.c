@@ -146,9 +146,8 @@ static void take_response(struct trip *t, const struct api_response *response)
     }
 }
 
-static void served_here(void *server, struct api_call *call, struct api_response *response)
+static void served_here(void *, struct api_call *call, struct api_response *response)
 {
-    (void)server;
     take_response((struct trip *)call, response);
 }
 

@@ -193,10 +193,9 @@ static struct api_request find_request(const struct walk *w)
     return q;
 }
 
-static void asked_shard(void *walk, const struct api_response *response, struct digest owner)
+static void asked_shard(void *walk, const struct api_response *response, struct digest)
 {
     struct walk *w = walk;
-    (void)owner;
     if (response->error)
         w->error = (struct api_error){
             ERR_NO_LEADER, "a shard that may have the lease does not answer", .retryable = true};
@@ -210,10 +209,9 @@ static void asked_shard(void *walk, const struct api_response *response, struct 
         w->found(w, nullptr);
 }
 
-static void asked_here(void *walk, const struct api_response *response, struct digest owner)
+static void asked_here(void *walk, const struct api_response *response, struct digest)
 {
     struct walk *w = walk;
-    (void)owner;
     if (!response->error && response->page)
         w->found(w, response->page);
     else

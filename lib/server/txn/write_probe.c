@@ -47,10 +47,8 @@ static void release(void *spans)
     mem_free(spans);
 }
 
-static int skip_row(void *none, const struct row *row)
+static int skip_row(void *, const struct row *)
 {
-    (void)none;
-    (void)row;
     return 0;
 }
 
@@ -81,10 +79,8 @@ static int evaluate(struct kv_read *r, struct state *state, struct err *err)
     return 0;
 }
 
-static void respond(struct kv_read *r, struct api_response *response)
+static void respond(struct kv_read *, struct api_response *)
 {
-    (void)r;
-    (void)response;
 }
 
 /* Any other failure says nothing about the write, which has its own checks. */

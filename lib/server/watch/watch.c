@@ -302,9 +302,9 @@ kv_version server_watch_floor(const struct server *s)
 
 /* ---- life cycle ---- */
 
-static void woken(void *watches)
+static void woken([[maybe_unused]] void *watches)
 {
-    (void)watches; /* the work is done at the end of the loop iteration */
+    /* the work is done at the end of the loop iteration */
 }
 
 struct watches *watches_new(struct server *s)

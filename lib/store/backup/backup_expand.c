@@ -11,12 +11,11 @@
 #include "lib/store/state/kv_rows.h"
 
 /* The SQL function plain_value(id, value, frame). */
-static void plain_value(sqlite3_context *call, int count, sqlite3_value **columns)
+static void plain_value(sqlite3_context *call, int, sqlite3_value **columns)
 {
     struct kv_large stored;
     struct slice value;
     uint8_t *memory = nullptr;
-    (void)count;
     if (kv_large_of_columns(columns, &stored) && kv_large_expand(stored, &value, &memory))
         sqlite3_result_blob64(call, value.data, value.len, SQLITE_TRANSIENT);
     else

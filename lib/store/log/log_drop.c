@@ -50,9 +50,8 @@ static int state_open(struct drop *d, struct err *err)
 
 /* ---- the rest of the log ---- */
 
-static int note_term(void *term, struct entry *e, struct err *err)
+static int note_term(void *term, struct entry *e, struct err *)
 {
-    (void)err;
     *(raft_term *)term = e->term;
     return 0;
 }

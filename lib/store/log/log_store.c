@@ -16,11 +16,9 @@
 #include "lib/kv/state.h"
 #include "lib/store/log/log_store_internal.h"
 
-static int count_frames(void *argument, sqlite3 *db, const char *name, int frames)
+static int count_frames(void *argument, sqlite3 *, const char *, int frames)
 {
     struct log_store *s = argument;
-    (void)db;
-    (void)name;
     s->wal_frames = frames;
     return SQLITE_OK;
 }
@@ -529,9 +527,8 @@ int log_store_compact_slice(struct log_store *s, struct err *err)
     return end(s, &c, code, err);
 }
 
-static int note_term(void *term, struct entry *e, struct err *err)
+static int note_term(void *term, struct entry *e, struct err *)
 {
-    (void)err;
     *(raft_term *)term = e->term;
     return 0;
 }
@@ -630,10 +627,9 @@ struct reading {
 };
 
 /* Returns ERR_AGAIN when the reading is complete. */
-static int take_entry(void *reading, struct entry *e, struct err *err)
+static int take_entry(void *reading, struct entry *e, struct err *)
 {
     struct reading *r = reading;
-    (void)err;
     r->bytes += e->size;
     if (r->count > 0 && r->bytes > r->read.bytes_max)
         return ERR_AGAIN;

@@ -141,9 +141,8 @@ static bool is_marked(const struct data_dir *folder)
     return folder->fd >= 0 && faccessat(folder->fd, DAMAGED_MARK, F_OK, 0) == 0;
 }
 
-static int stop_at_file(void *none, const char *name)
+static int stop_at_file(void *, const char *name)
 {
-    (void)none;
     return strcmp(name, ".") != 0 && strcmp(name, "..") != 0;
 }
 

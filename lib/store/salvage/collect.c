@@ -182,9 +182,8 @@ static void lose_block(void *self)
     ((struct block_survey *)self)->whole = false;
 }
 
-static void note_start(void *self, const struct record *r)
+static void note_start(void *self, const struct record *)
 {
-    (void)r;
     ((struct block_survey *)self)->found = true;
 }
 

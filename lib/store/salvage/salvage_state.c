@@ -272,10 +272,9 @@ static void system_hole(void *self, struct slice after, struct slice before)
     repair_hole(b->repair, after, before);
 }
 
-static void system_take(void *self, const struct kv_stored *s, bool readable)
+static void system_take(void *self, const struct kv_stored *s, bool)
 {
     struct rebuild *b = self;
-    (void)readable;
     b->read = digest_add(b->read, kv_system_digest(&s->row));
     repair_system_row(b->repair, &s->row);
 }

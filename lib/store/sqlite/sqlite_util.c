@@ -66,9 +66,8 @@ int sq_fail(sqlite3 *db, int rc, struct err *err)
                       path ? path : "database", text ? text : sqlite3_errstr(rc), rc);
 }
 
-static int compare_text(void *unused, int a_len, const void *a, int b_len, const void *b)
+static int compare_text(void *, int a_len, const void *a, int b_len, const void *b)
 {
-    (void)unused;
     return slice_compare(slice_of(a, (size_t)a_len), slice_of(b, (size_t)b_len));
 }
 

@@ -272,10 +272,8 @@ static bool rot_undo(struct scan *s, const uint32_t before[2], struct wal_scan *
     return true;
 }
 
-static bool is_any(const struct scan *s, const void *argument)
+static bool is_any(const struct scan *, const void *)
 {
-    (void)s;
-    (void)argument;
     return true;
 }
 
@@ -320,9 +318,8 @@ static bool header_whole(uint64_t frame, size_t frame_bytes)
     return at + FRAME_HEADER_BYTES <= SECTOR_BYTES;
 }
 
-static bool is_commit(const struct scan *s, const void *argument)
+static bool is_commit(const struct scan *s, const void *)
 {
-    (void)argument;
     return be32(s->frame + FRAME_AT_COMMIT) != 0;
 }
 

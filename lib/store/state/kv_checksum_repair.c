@@ -136,10 +136,8 @@ static int each_wrong(struct reseal *r,
     return code;
 }
 
-static int count(struct reseal *r, uint8_t *page, uint64_t number, struct err *err)
+static int count(struct reseal *r, uint8_t *, uint64_t number, struct err *)
 {
-    (void)page;
-    (void)err;
     if (r->wrong++ == 0)
         r->first_wrong = number;
     return 0;

@@ -103,10 +103,9 @@ static void assign(struct buf *b, struct slice key)
 /* ---- SQL tables ---- */
 
 /* The SQL function superseded(:self, key, version). */
-static void superseded(sqlite3_context *call, int count, sqlite3_value **values)
+static void superseded(sqlite3_context *call, int, sqlite3_value **values)
 {
     const struct kv_rows *c = kv_rows_self(values[0]);
-    (void)count;
     sqlite3_result_int(call, c->hides && c->hides(c->hides_argument, sq_value_bytes(values[1]),
                                                   (uint64_t)sqlite3_value_int64(values[2])));
 }

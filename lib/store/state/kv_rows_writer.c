@@ -93,15 +93,13 @@ static const struct row *new_row(sqlite3_value *self)
     return &((const struct kv_rows_writer *)kv_rows_self(self))->change->s->row;
 }
 
-static void new_created(sqlite3_context *call, int count, sqlite3_value **values)
+static void new_created(sqlite3_context *call, int, sqlite3_value **values)
 {
-    (void)count;
     sqlite3_result_int64(call, (sqlite3_int64)new_row(values[0])->created);
 }
 
-static void new_writes(sqlite3_context *call, int count, sqlite3_value **values)
+static void new_writes(sqlite3_context *call, int, sqlite3_value **values)
 {
-    (void)count;
     sqlite3_result_int64(call, (sqlite3_int64)new_row(values[0])->writes);
 }
 

@@ -27,11 +27,8 @@ static void leave(void *dir)
     atomic_fetch_sub(&((struct data_dir *)dir)->kv_views, 1);
 }
 
-static void do_nothing(sqlite3_context *call, int count, sqlite3_value **values)
+static void do_nothing(sqlite3_context *, int, sqlite3_value **)
 {
-    (void)call;
-    (void)count;
-    (void)values;
 }
 
 /* SQLite calls the destructor of a function after it has closed the connection's files. */

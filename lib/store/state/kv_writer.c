@@ -21,11 +21,9 @@ enum {
     LONG_STEP_GAIN = 3,
 };
 
-static int count_frames(void *argument, sqlite3 *db, const char *name, int frames)
+static int count_frames(void *argument, sqlite3 *, const char *, int frames)
 {
     struct kv_writer *w = argument;
-    (void)db;
-    (void)name;
     w->shrink.changed_pages += (uint64_t)(frames > w->wal_frames ? frames - w->wal_frames : frames);
     w->wal_frames = frames;
     w->wal_needed = (uint64_t)frames * PAGE_BYTES;

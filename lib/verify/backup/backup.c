@@ -173,10 +173,9 @@ static int ask_shards(struct fetch *f, struct err *err)
 
 /* ---- the copy ---- */
 
-static int state_member(void *fetch, const char *name, const char *text, struct err *err)
+static int state_member(void *fetch, const char *name, const char *text, struct err *)
 {
     struct fetch *f = fetch;
-    (void)err;
     if (strcmp(name, "state") == 0)
         snprintf(f->state, sizeof(f->state), "%s", text);
     else if (strcmp(name, "bytes") == 0)

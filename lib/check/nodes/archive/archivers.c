@@ -32,10 +32,9 @@ static bool runs(const struct archiver *a)
     return a->process && os_wait(a->process, 0) == OS_RUNNING;
 }
 
-static void on_output(void *archiver, int fd, const char *line)
+static void on_output(void *archiver, int, const char *line)
 {
     struct archiver *a = archiver;
-    (void)fd;
     if (strncmp(line, "assertion failed", strlen("assertion failed")) == 0)
         violated(PROMISE_CRASH, ALL_KEYS, "%s: %s", a->name, line);
     a->last_line = text("%s", line);
@@ -163,15 +162,13 @@ static void isolate(struct archiver *a, uint64_t until)
         cut_until[n->host->number] = MAX(cut_until[n->host->number], until);
 }
 
-static void fill_disk(struct archiver *a, uint64_t until)
+static void fill_disk(struct archiver *, uint64_t until)
 {
-    (void)a;
     os_disk_limit(archive_site.host, os_disk_used(archive_site.host), until);
 }
 
-static void fail_syncs(struct archiver *a, uint64_t until)
+static void fail_syncs(struct archiver *, uint64_t until)
 {
-    (void)a;
     archive_site.host->sync_fails = true;
     os_sleep_until(until);
     archive_site.host->sync_fails = false;

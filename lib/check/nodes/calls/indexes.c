@@ -112,9 +112,8 @@ static json_t *model_change(struct sketch *d)
 }
 
 /* A change is acknowledged only when every shard has it. */
-static void follow_change(struct client *c, const struct call *call)
+static void follow_change(struct client *, const struct call *call)
 {
-    (void)c;
     bool changed = has(call->reply, "created") || has(call->reply, "changed") ||
                    (call_succeeded(call) && !has(call->request, "path"));
     EACH_CLUSTER(shard) {

@@ -164,11 +164,10 @@ static bool draw_show(struct client *c, struct call *call)
     return lease != 0 && draw_list(c, call);
 }
 
-static json_t *show_from_http(const struct stream *s, json_t *body)
+static json_t *show_from_http(const struct stream *, json_t *body)
 {
     static const char *const names[] = {"lease", "ttl_ms", "remaining_ms"};
     json_t *lease = json_object();
-    (void)s;
     for (size_t i = 0; i < COUNT(names); i++) {
         json_object_set(lease, names[i], json_object_get(body, names[i]));
         json_object_del(body, names[i]);

@@ -44,9 +44,8 @@ static json_t *model_grant(struct sketch *d)
     return refusal ? refusal : lease_reply(d, sketch_grant(d, 0, ttl_ms), ttl_ms);
 }
 
-static void follow_grant(struct client *c, const struct call *call)
+static void follow_grant(struct client *, const struct call *call)
 {
-    (void)c;
     hear_lease(number_of(call->reply, "lease"));
 }
 

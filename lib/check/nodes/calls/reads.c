@@ -181,9 +181,8 @@ static json_t *model_get(struct sketch *d)
     return reply;
 }
 
-static void follow_get(struct client *c, const struct call *call)
+static void follow_get(struct client *, const struct call *call)
 {
-    (void)c;
     hear_version(key_number(string_of(call->request, "key")), number_of(call->reply, "version"));
 }
 

@@ -58,10 +58,9 @@ void versions_advance(struct client *c)
 /* ---- GET /mirror/lost ---- */
 
 /* The keys of etcd's locks are not part of the model, so their events are only counted. */
-static json_t *lost_from_http(const struct stream *s, json_t *body)
+static json_t *lost_from_http(const struct stream *, json_t *body)
 {
     json_t *events = json_object_get(body, "events");
-    (void)s;
     for (size_t i = json_array_size(events); i-- > 0;) {
         if (string_of(json_array_get(events, i), "key")[0] == 'z') {
             json_array_remove(events, i);

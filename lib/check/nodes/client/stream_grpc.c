@@ -10,9 +10,8 @@
 
 enum { HEADERS_MAX = 16 };
 
-static int on_header(nghttp2_session *session UNUSED, const nghttp2_frame *frame,
-                     const uint8_t *name, size_t name_len UNUSED, const uint8_t *value,
-                     size_t len UNUSED, uint8_t flags UNUSED, void *stream)
+static int on_header(nghttp2_session *, const nghttp2_frame *frame, const uint8_t *name, size_t,
+                     const uint8_t *value, size_t, uint8_t, void *stream)
 {
     struct stream *s = stream;
     if (frame->hd.stream_id != s->id)
@@ -23,38 +22,36 @@ static int on_header(nghttp2_session *session UNUSED, const nghttp2_frame *frame
     return 0;
 }
 
-static int on_data(nghttp2_session *session UNUSED, uint8_t flags UNUSED, int32_t id,
-                   const uint8_t *data, size_t len, void *stream)
+static int on_data(nghttp2_session *, uint8_t, int32_t id, const uint8_t *data, size_t len,
+                   void *stream)
 {
     struct stream *s = stream;
     return id == s->id ? buf_append(&s->body, data, len) : 0;
 }
 
-static int on_frame(nghttp2_session *session UNUSED, const nghttp2_frame *frame, void *stream)
+static int on_frame(nghttp2_session *, const nghttp2_frame *frame, void *stream)
 {
     struct stream *s = stream;
     s->complete |= frame->hd.stream_id == s->id && has(s->headers, "grpc-status");
     return 0;
 }
 
-static int on_close(nghttp2_session *session UNUSED, int32_t id, uint32_t error UNUSED,
-                    void *stream)
+static int on_close(nghttp2_session *, int32_t id, uint32_t, void *stream)
 {
     struct stream *s = stream;
     s->broken |= id == s->id && !s->complete;
     return 0;
 }
 
-static int on_invalid(nghttp2_session *session UNUSED, const nghttp2_frame *frame UNUSED, int error,
-                      void *stream)
+static int on_invalid(nghttp2_session *, const nghttp2_frame *, int error, void *stream)
 {
     const struct stream *s = stream;
     violated(PROMISE_PROTOCOL, ALL_KEYS, "%s has sent malformed HTTP/2: %s", s->node->host->name,
              nghttp2_strerror(error));
 }
 
-static ssize_t provide(nghttp2_session *session UNUSED, int32_t id, uint8_t *out, size_t size,
-                       uint32_t *flags, nghttp2_data_source *source UNUSED, void *stream)
+static ssize_t provide(nghttp2_session *, int32_t id, uint8_t *out, size_t size, uint32_t *flags,
+                       nghttp2_data_source *, void *stream)
 {
     struct stream *s = stream;
     size_t len = size < s->messages.len ? size : s->messages.len;

@@ -196,10 +196,9 @@ void conversion_read_history(struct client *c)
 }
 
 /* The other clients keep to members that have served. No member may answer before the cluster has opened. */
-static void ask_early(void *unused)
+static void ask_early(void *)
 {
     static struct client c;
-    (void)unused;
     client_init(&c, "early");
     for (uint64_t until = os_now() + world.plan.duration; os_now() < until;) {
         struct node *n = &world.nodes[prng_below(&c.prng, world.plan.members)];
@@ -235,9 +234,8 @@ static void lose_member(void *cluster)
 }
 
 /* The others return so soon that the leader keeps its office, and can commit what it has proposed without them. */
-static void kill_others(void *unused)
+static void kill_others(void *)
 {
-    (void)unused;
     if (os_await(&chooser, os_now() + world.plan.duration)) {
         tell("fault", "all but %s are killed", chooser->host->name);
         reach(LONE_CHOOSER);

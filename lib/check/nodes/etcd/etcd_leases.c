@@ -133,10 +133,8 @@ static json_t *model_time_to_live(struct sketch *d)
     return reply;
 }
 
-static bool draw_list(struct client *c, struct call *call)
+static bool draw_list(struct client *, struct call *)
 {
-    (void)c;
-    (void)call;
     return true;
 }
 

@@ -298,9 +298,8 @@ static bool draw_campaign(struct client *c, struct call *call)
     return !world.plan.unbounded && contend(c, call, election_name);
 }
 
-static bool draw_leader(struct client *c, struct call *call)
+static bool draw_leader(struct client *, struct call *call)
 {
-    (void)c;
     set_string(call->request, "name", election_name);
     call->keys = LAST_KEY;
     return true;

@@ -21,9 +21,8 @@ enum {
 
 /* ---- Defragment ---- */
 
-static bool draw_local(struct client *c, struct call *call)
+static bool draw_local(struct client *, struct call *call)
 {
-    (void)c;
     return call->stale = true;
 }
 
@@ -35,9 +34,8 @@ bool etcd_maintenance_meets_damage(const struct call *call)
            damage_of(call->node)->id != 0 && call->message && strstr(call->message, "kv.");
 }
 
-static void check_defragment(struct client *c, const struct call *call)
+static void check_defragment(struct client *, const struct call *call)
 {
-    (void)c;
     if (json_object_size(call->reply) > 0 && !etcd_maintenance_meets_damage(call))
         violated(PROMISE_PROTOCOL, ALL_KEYS, "%s; but its files can shrink", call_shown(call));
 }
@@ -117,10 +115,9 @@ static void check_revision(const struct call *first)
 }
 
 /* A row has the revision and perhaps the mark of a delete, and a KeyValue. The keys of etcd's locks are left out. */
-static int note_revision(void *latest, const struct bolt_row *row, struct err *err)
+static int note_revision(void *latest, const struct bolt_row *row, struct err *)
 {
     struct buf response;
-    (void)err;
     buf_init(&response, BUFFER_BYTES);
     protobuf_nest(RANGE_RESPONSE_KVS, row->value, &response);
     json_t *range = schema_decode(ETCD("KV/Range"), slice_of(response.data, response.len));
@@ -167,25 +164,22 @@ static json_t *account_of(const struct bolt_row *row, uint32_t field, const char
                      json_object_get(decoded, result));
 }
 
-static int note_user(void *accounts, const struct bolt_row *row, struct err *err)
+static int note_user(void *accounts, const struct bolt_row *row, struct err *)
 {
-    (void)err;
     append_to(accounts, "users",
               account_of(row, USER_ROLES, ETCD("Auth/UserGet"), "roles", "roles"));
     return 0;
 }
 
-static int note_role(void *accounts, const struct bolt_row *row, struct err *err)
+static int note_role(void *accounts, const struct bolt_row *row, struct err *)
 {
-    (void)err;
     append_to(accounts, "roles",
               account_of(row, ROLE_PERMISSIONS, ETCD("Auth/RoleGet"), "perm", "rights"));
     return 0;
 }
 
-static int note_switch(void *accounts, const struct bolt_row *row, struct err *err)
+static int note_switch(void *accounts, const struct bolt_row *row, struct err *)
 {
-    (void)err;
     if (slice_compare(row->key, slice_str("authEnabled")) == 0)
         set_flag(accounts, "enabled", row->value.len == 1 && row->value.data[0] == 1);
     return 0;

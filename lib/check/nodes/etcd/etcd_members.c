@@ -103,9 +103,8 @@ static json_t *model_member_list(struct sketch *d)
 
 /* ---- Status and Alarm ---- */
 
-static bool draw_local(struct client *c, struct call *call)
+static bool draw_local(struct client *, struct call *call)
 {
-    (void)c;
     return call->stale = true;
 }
 
@@ -221,14 +220,13 @@ static bool may_meet_transfer(const struct call *call)
 }
 
 /* Entries do not tell who leads, so this compares the reply with the nodes' logs instead of a model. */
-static void check_move(struct client *c, const struct call *call)
+static void check_move(struct client *, const struct call *call)
 {
     const struct node *n = call->node;
     uint64_t id = number_of(call->request, "targetID");
     const struct node *target = node_with(n->cluster, id);
     const char *error = string_of(call->reply, "error");
     bool fits = false;
-    (void)c;
     if (json_object_size(call->reply) == 0)
         fits = target && target->led_until >= call->sent_at;
     else if (strcmp(error, "etcdserver: not leader") == 0)

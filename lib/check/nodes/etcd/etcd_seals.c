@@ -48,9 +48,8 @@ static const struct mistake {
 
 static const char *last_line;
 
-static void on_output(void *node, int fd, const char *line)
+static void on_output(void *node, int, const char *line)
 {
-    (void)fd;
     last_line = text("%s", line);
     if (world.setup->telling == TELL_ALL)
         tell(((const struct node *)node)->host->name, "%s", line);

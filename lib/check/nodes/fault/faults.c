@@ -373,11 +373,10 @@ static void run_item(void *argument)
     os_notify(&pending);
 }
 
-void faults_run(void *unused)
+void faults_run(void *)
 {
     static unsigned items[FAULTS_MAX];
     const struct plan *plan = &world.plan;
-    (void)unused;
     for (unsigned i = 0; i < FAULTS_MAX; i++) {
         items[i] = ITEM_FAULTS + i;
         bool planned =

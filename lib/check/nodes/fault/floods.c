@@ -53,9 +53,8 @@ static void put_large(struct client *c, struct call *call, const char *key)
     call->writes = true;
 }
 
-static void get_large(struct client *c, struct call *call, const char *key)
+static void get_large(struct client *, struct call *call, const char *key)
 {
-    (void)c;
     call->request = json_pack("{s:s}", "key", key);
 }
 

@@ -221,7 +221,7 @@ static void follow_node(struct prng *p, struct node *n)
         node_disturb(n, os_now() + WATCH_US);
 }
 
-static void watch(void *unused UNUSED)
+static void watch(void *)
 {
     struct prng p = random_stream("healing", 1);
     for (; !finished; os_sleep(WATCH_US))

@@ -187,9 +187,8 @@ static void renew_lock(void)
                  json_shown(reply));
 }
 
-static void run_quiet_client(void *unused)
+static void run_quiet_client(void *)
 {
-    (void)unused;
     for (; !quiet.stops; os_sleep(QUIET_PAUSE_US)) {
         call_quietly("kv/put", text("{\"key\":\"%s\"}", gateway_encoded("a/small")));
         os_sleep(QUIET_PAUSE_US);

@@ -47,9 +47,8 @@ static void slow_processor(struct node *n, uint32_t us)
     os_thread(throttle, n);
 }
 
-static void drop_large_packets(struct node *n, uint32_t us)
+static void drop_large_packets(struct node *n, uint32_t)
 {
-    (void)us;
     EACH_NODE(other)
         n->host->large_cut_until[other->host->number] = os_now() + 3600 * OS_S;
 }

@@ -188,10 +188,9 @@ static struct {
     bool runs;
 } probing;
 
-static void probe_until_ready(void *unused)
+static void probe_until_ready(void *)
 {
     struct prng p = random_stream("probes", 0);
-    (void)unused;
     await_readiness(&p, probing.node, os_now() + 2 * BACKLOG_S * OS_S);
     probing.runs = false;
     os_notify(&probing);

@@ -391,10 +391,9 @@ static void check_health(const struct call *call)
 /* ---- shards and mirrors ---- */
 
 /* The purge that follows an adoption is a move without a partner. Its id is zeros in HTTP, and empty in gRPC. */
-static json_t *shards_from_http(const struct stream *s, json_t *body)
+static json_t *shards_from_http(const struct stream *, json_t *body)
 {
     json_t *move = json_object_get(body, "move");
-    (void)s;
     if (says(move, "partner", digest_shown((struct digest){0})))
         json_object_del(move, "partner");
     return body;
@@ -452,10 +451,9 @@ static bool draw_debug(struct client *c, struct call *call)
 }
 
 /* The rest describes one moment of a node's Raft implementation, of which the truth knows nothing. */
-static json_t *debug_from_http(const struct stream *s, json_t *body)
+static json_t *debug_from_http(const struct stream *, json_t *body)
 {
     json_t *views = json_object();
-    (void)s;
     append_to(views, "views", json_incref(body));
     EACH_IN(member, body, "members")
         if (has(member, "view"))
@@ -490,9 +488,8 @@ static void check_writers(const struct call *call)
                 "a writer is of no known kind, or has written more than all together");
 }
 
-static bool draw_report(struct client *c, struct call *call)
+static bool draw_report(struct client *, struct call *call)
 {
-    (void)c;
     call->timeout_ms = REPORT_MS;
     return true;
 }
@@ -503,10 +500,9 @@ static void without_timeout(json_t *fields)
 }
 
 /* gRPC has the fields of these objects at the top. */
-static json_t *flattened(const struct stream *s, json_t *body)
+static json_t *flattened(const struct stream *, json_t *body)
 {
     static const char *const objects[] = {"index", "storage"};
-    (void)s;
     for (size_t i = 0; i < COUNT(objects); i++) {
         json_t *inner = json_incref(json_object_get(body, objects[i]));
         json_object_del(body, objects[i]);

@@ -90,9 +90,8 @@ static void check_waiters(const struct cluster *c, uint64_t since)
     }
 }
 
-void budget_watch(void *unused)
+void budget_watch(void *)
 {
-    (void)unused;
     for (;;) {
         uint64_t since = os_now(), entries = world.result->commits + world.caught_up;
         world.renewals_lately = world.renewals;

@@ -89,9 +89,8 @@ static bool bounds_staleness(const struct call *call)
     return has(call->request, "max_stale_ms");
 }
 
-static bool was_disturbed(const struct call *call)
+static bool was_disturbed(const struct call *)
 {
-    (void)call;
     return world.result->faults > 0 || world.plan.acts > 0;
 }
 

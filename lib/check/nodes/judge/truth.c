@@ -175,16 +175,16 @@ static void read_members(const struct cluster *c, const struct membership *m)
             n->member = truth_place_of(n, m) != nullptr;
 }
 
-static int ignore_row(void *unused UNUSED, const struct row *row UNUSED)
+static int ignore_row(void *, const struct row *)
 {
     return 0;
 }
 
-static void ignore_lease(void *unused UNUSED, const struct lease *lease UNUSED)
+static void ignore_lease(void *, const struct lease *)
 {
 }
 
-static void ignore_index(void *unused UNUSED, const struct index *index UNUSED)
+static void ignore_index(void *, const struct index *)
 {
 }
 

@@ -12,9 +12,8 @@ void directories_register(void)
     offline_register();
 }
 
-static void on_finding(void *unused, enum finding kind, const char *line)
+static void on_finding(void *, enum finding kind, const char *line)
 {
-    (void)unused;
     if (kind == FINDING_WRONG)
         violated(PROMISE_LINEARIZABILITY, ALL_KEYS, "raftkv-check data finds: %s", line);
     if (world.setup->telling == TELL_ALL)

@@ -212,9 +212,8 @@ static void restart(struct log_file *f)
     start(f, false);
 }
 
-static void refuse_finding(void *unused, enum finding kind, const char *line)
+static void refuse_finding(void *, enum finding kind, const char *line)
 {
-    (void)unused;
     REQUIRE(kind == FINDING_FACT || kind == FINDING_NOTE, "%s", line);
 }
 

@@ -166,19 +166,15 @@ static void check_files(void)
     state_file_exercise(&p);
 }
 
-static int offline_main(int argc, char **argv)
+static int offline_main(int, char **)
 {
-    (void)argc;
-    (void)argv;
     may_fail = false;
     task();
     return EXIT_DONE;
 }
 
-static void on_output(void *owner, int fd, const char *line)
+static void on_output(void *, int, const char *line)
 {
-    (void)owner;
-    (void)fd;
     if (strncmp(line, "assertion failed", strlen("assertion failed")) == 0)
         violated(PROMISE_CRASH, ALL_KEYS, "after the run: %s", line);
     tell("check", "%s", line);

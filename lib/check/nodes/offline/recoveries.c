@@ -114,11 +114,10 @@ static void prove_intact(const char *file, const struct contents *c, size_t byte
             "the backup of a shard gives a wrong map");
 }
 
-static void refuse_damage(struct prng *p, struct buf *file, const struct contents *c)
+static void refuse_damage(struct prng *p, struct buf *file, const struct contents *)
 {
     struct backup_facts f = {0};
     const size_t at = draw_page(p, file);
-    (void)c;
     if (one_in(p, 4))
         file->len -= ONE_OF(p, 1, PAGE);
     else

@@ -18,9 +18,8 @@ struct table {
     size_t at;
 };
 
-static int view(void *self, raft_index *applied, struct err *err)
+static int view(void *self, raft_index *applied, struct err *)
 {
-    (void)err;
     *applied = ((const struct table *)self)->contents->facts.applied;
     return 0;
 }
@@ -34,43 +33,35 @@ static int show(const struct table *t, const struct row *found, struct row *row)
     return 0;
 }
 
-static int get(void *self, struct slice key, bool with_value, struct row *row, struct err *err)
+static int get(void *self, struct slice key, bool, struct row *row, struct err *)
 {
     const struct table *t = self;
-    (void)with_value;
-    (void)err;
     return show(t, rows_find(t->rows, key), row);
 }
 
-static int seek(void *self, struct slice from, bool reverse, bool with_value, struct err *err)
+static int seek(void *self, struct slice from, bool reverse, bool, struct err *)
 {
     struct table *t = self;
-    (void)with_value;
-    (void)err;
     t->at = rows_seek(t->rows, from);
     return reverse ? ERR_INTERNAL : 0;
 }
 
-static int next(void *self, struct row *row, struct err *err)
+static int next(void *self, struct row *row, struct err *)
 {
     struct table *t = self;
-    (void)err;
     while (t->at < t->rows->count)
         if (show(t, &t->rows->list[t->at++], row) == 0)
             return 0;
     return ERR_NOT_FOUND;
 }
 
-static void count_index_fault(void *count, const struct index_fault *fault)
+static void count_index_fault(void *count, const struct index_fault *)
 {
-    (void)fault;
     ++*(unsigned *)count;
 }
 
-static void count_fault(void *count, struct slice key, const char *what)
+static void count_fault(void *count, struct slice, const char *)
 {
-    (void)key;
-    (void)what;
     ++*(unsigned *)count;
 }
 

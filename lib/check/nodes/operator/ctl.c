@@ -34,9 +34,8 @@ const char *ctl_error(void)
     return last_error;
 }
 
-static void on_output(void *owner, int fd, const char *line)
+static void on_output(void *, int fd, const char *line)
 {
-    (void)owner;
     if (fd == 1)
         buf_printf(&output, "%s\n", line);
     else

@@ -75,10 +75,9 @@ static const struct act *draw_act(struct prng *p)
     return chosen;
 }
 
-void operator_run(void *unused)
+void operator_run(void *)
 {
     const struct plan *plan = &world.plan;
-    (void)unused;
     for (unsigned i = 0; i < plan->acts && os_now() < world.began + 2 * plan->duration; i++) {
         struct prng p = random_stream("act", i);
         uint64_t slot = plan->duration / plan->acts;

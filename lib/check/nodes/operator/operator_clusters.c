@@ -43,9 +43,8 @@ static bool start_mirror(struct prng *p)
     return true;
 }
 
-static bool switch_mirror(struct prng *p)
+static bool switch_mirror(struct prng *)
 {
-    (void)p;
     if (!with_role(MIRROR_STANDBY, true))
         return false;
     ctl(store_urls(), "mirror switch");

@@ -54,10 +54,9 @@ static bool choose(const char *dir, uint64_t (*rank)(const char *name, struct pr
     return best > 0;
 }
 
-static uint64_t rank_state(const char *name, struct prng *p)
+static uint64_t rank_state(const char *name, struct prng *)
 {
     char *rest;
-    (void)p;
     if (strncmp(name, "kv.", 3) != 0)
         return 0;
     uint64_t generation = strtoull(name + 3, &rest, 10);

@@ -190,15 +190,13 @@ static void begin_lossy(struct fault_run *f)
     disturb(f, draw_lossy);
 }
 
-static void clear_slow(struct fault_run *f, struct proxy_link *link)
+static void clear_slow(struct fault_run *, struct proxy_link *link)
 {
-    (void)f;
     link->delay_ms = link->jitter_ms = link->bytes_a_ms = 0;
 }
 
-static void clear_lossy(struct fault_run *f, struct proxy_link *link)
+static void clear_lossy(struct fault_run *, struct proxy_link *link)
 {
-    (void)f;
     link->loss_per_mille = 0;
 }
 

@@ -301,11 +301,10 @@ static void check_lost(const struct sim_node *n, const struct raft *r)
 
 /* ---- a step ---- */
 
-static const char *name(void *argument, raft_id id)
+static const char *name(void *, raft_id id)
 {
     static const char *const names[] = {"-",  "n1", "n2", "n3",  "n4",  "n5", "n6",
                                         "n7", "n8", "n9", "n10", "n11", "n12"};
-    (void)argument;
     return id < sizeof(names) / sizeof(names[0]) ? names[id] : "?";
 }
 
