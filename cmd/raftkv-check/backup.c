@@ -68,7 +68,7 @@ static int check_all(const char *const *paths, size_t path_count, const char *sc
     for (size_t i = 0; i < path_count; i++) {
         struct backup b = {
             .accepts_shards = true, .accepts_etcd = true, .temp_dir = temp_dir_parent(scratch)};
-        struct err why = {0};
+        struct err why = {};
         int code = backup_open(&b, paths[i], &why);
         if (code == 0 && b.kind == BACKUP_ETCD)
             code = check_snapshot(paths[i], sink, &why);

@@ -48,7 +48,7 @@ static const struct opt options[] = {
 static int run(int, const char *const *)
 {
     struct findings findings;
-    struct err err = {0};
+    struct err err = {};
     if (context_apply(&endpoints, nullptr, &err) != 0)
         return command_usage(&replicas_command, "%s", err.text);
     if (!endpoints || !*endpoints)

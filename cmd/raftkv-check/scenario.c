@@ -319,7 +319,7 @@ const struct program_command scenario_command = {
 /* A script that cannot be run does not prevent the others from running. */
 static int run_scenario(int count, const char *const *paths)
 {
-    struct totals totals = {0};
+    struct totals totals = {};
     int status = EXIT_DONE;
     if (play || page_path)
         return run_shown(count, paths);

@@ -30,7 +30,7 @@ struct job {
 static int look(const struct job *job, const char *scratch)
 {
     struct findings findings;
-    struct err err = {0};
+    struct err err = {};
     findings_init(&findings);
     if (job->work(job->paths, job->path_count, scratch, &findings.sink, &err) != 0)
         return command_usage(job->command, "%s", err.text);
@@ -84,7 +84,7 @@ int scratch_process_run(const struct program_command *command, const char *paren
     const struct job job = {command, work, operands, (size_t)operand_count};
     char scratch[PATH_MAX];
     sigset_t waited, before;
-    struct err err = {0};
+    struct err err = {};
     int status = 0, ending = 0;
     sigemptyset(&waited);
     for (size_t i = 0; i < sizeof(signals) / sizeof(signals[0]); i++)

@@ -257,7 +257,7 @@ static bool try_run(void *err, const struct sim_setup *s, struct sim_result *r)
 
 static void explain(struct sim_setup *s, struct sim_result *r)
 {
-    struct err err = {0};
+    struct err err = {};
     printf("VIOLATED, seed %" PRIu64 ": %s\n%s", s->seed, r->what, r->last);
     uint32_t runs = sim_minimise(s, r, try_run, &err);
     if (err.code != 0)
@@ -293,7 +293,7 @@ static int run_seed(struct sim_setup *s)
 {
     static struct sim_result result;
     char description[SIM_DESCRIPTION_BYTES];
-    struct sim_totals t = {0};
+    struct sim_totals t = {};
     struct err err;
     bool to_stdout = trace_file && strcmp(trace_file, "-") == 0;
     FILE *trace = to_stdout ? stdout : nullptr;

@@ -69,7 +69,7 @@ void sim_totals_add(struct sim_totals *t, const struct sim_result *r)
 
 struct sim_totals sim_jobs_totals(void)
 {
-    struct sim_totals t = {0};
+    struct sim_totals t = {};
     for (size_t i = 0; i < SIM_JOBS_MAX; i++)
         add(&t, &shared->workers[i].totals);
     return t;
@@ -123,7 +123,7 @@ static void look_for_deaths(uint64_t job_count)
 {
     for (uint64_t i = 0; i < job_count; i++) {
         pid_t pid = shared->workers[i].pid;
-        siginfo_t end = {0};
+        siginfo_t end = {};
         if (pid > 0 && waitid(P_PID, (id_t)pid, &end, WEXITED | WNOHANG | WNOWAIT) == 0 &&
             end.si_status != 0)
             atomic_store(&shared->stop, true);

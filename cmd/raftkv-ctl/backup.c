@@ -155,7 +155,7 @@ static bool run_for_shards(struct ctl *c, const struct backup_options *how, cons
                            int *status)
 {
     const size_t len = strlen(how->path);
-    struct err err = {0};
+    struct err err = {};
     if (one_shard || len == 0 || (keep == 0 && how->path[len - 1] != '/'))
         return false;
     struct survey *v = survey_if_sharded(c, c->client, consistency, &err);
@@ -177,9 +177,9 @@ static bool run_for_shards(struct ctl *c, const struct backup_options *how, cons
 
 static int run_backup(struct ctl *c, int, const char *const *argv)
 {
-    struct shown shown = {0};
-    struct backup_result result = {0};
-    struct err err = {0};
+    struct shown shown = {};
+    struct backup_result result = {};
+    struct err err = {};
     struct backup_options how = {.endpoints = c->endpoints,
                                  .timeout_ms = (uint32_t)c->timeout_ms,
                                  .wait_ms = wait_ms,

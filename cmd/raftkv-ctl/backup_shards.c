@@ -263,7 +263,7 @@ static bool keep_set(const struct backup_options *how, const char *name, struct 
     struct set *set = mem_zalloc(sizeof(*set));
     char directory[PATH_MAX], manifest[PATH_MAX + 32];
     struct stat st;
-    struct err why = {0};
+    struct err why = {};
     snprintf(directory, sizeof(directory), "%s/%s", how->path, name);
     bool ours = lstat(directory, &st) == 0 && S_ISDIR(st.st_mode);
     snprintf(directory, sizeof(directory), "%s/%s/", how->path, name);

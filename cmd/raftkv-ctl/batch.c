@@ -233,7 +233,7 @@ static int batch(struct ctl *c, struct slice body, struct slice writes)
 static int run_batch(struct ctl *c, int, const char *const *argv)
 {
     const char *name = strcmp(argv[0], "-") == 0 ? "standard input" : argv[0];
-    struct buf text, body, writes = {0};
+    struct buf text, body, writes = {};
     struct err err;
     buf_init(&body, COLLECTED_BYTES);
     int code = text_file_whole(argv[0], FILE_BYTES, &text, &err);

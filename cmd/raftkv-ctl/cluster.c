@@ -157,7 +157,7 @@ static int run_upgrade(struct ctl *c, int, const char *const *)
 {
     uint64_t format;
     struct err err;
-    struct sites sites = {0};
+    struct sites sites = {};
     int code = client_endpoint_count(c->client) > 1 ? find_one_cluster(c, &sites, &err) : 0;
     struct client *client = sites.count > 0 ? sites.list[0].client : c->client;
     code = code ? code

@@ -14,7 +14,7 @@
 static int delete_first(struct ctl *c, struct client_range range, uint32_t keys, struct err *err)
 {
     const struct client_scan scan = {.prefix = range.prefix, .limit = keys + 1, .keys_only = true};
-    struct api_page page = {0};
+    struct api_page page = {};
     int code = keys > 0 ? client_scan(c->client, &scan, &c->reply, &page, err) : 0;
     if (code != 0)
         return code;
@@ -125,7 +125,7 @@ void delete_range_suggest(struct ctl *c, const char *key)
         return;
     snprintf(folder, sizeof(folder), "%s%s", key, has_slash ? "" : "/");
     const struct selection keys = {.name = slice_str(folder)};
-    if (selection_probe(c, &keys, 0, &(uint64_t){0}, &any, &err) != 0 || !any)
+    if (selection_probe(c, &keys, 0, &(uint64_t){}, &any, &err) != 0 || !any)
         return;
     fflush(stdout);
     ctl_note("delete: %s is a folder; to delete its keys, give --prefix", shown_key(folder, shown));

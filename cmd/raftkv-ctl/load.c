@@ -85,7 +85,7 @@ static int encode_put(const struct command_write *w, uint64_t ttl_ms, struct buf
 static int send_transaction(struct ctl *c, struct slice writes, const struct waiting_write *each,
                             struct buf *body, struct err *err)
 {
-    struct command_write w = {0};
+    struct command_write w = {};
     int code = 0;
     for (size_t i = 0; code == 0 && command_write_next(&writes, &w); i++) {
         code = buf_append_str(body, i == 0 ? "{\"then\":[" : ",");

@@ -210,7 +210,7 @@ void table_free(struct table *t)
 
 void table_print(struct table *t)
 {
-    size_t width[COLUMNS_MAX] = {0};
+    size_t width[COLUMNS_MAX] = {};
     ASSERT(t->cells % t->columns == 0);
     for (size_t i = 0; i < t->cells; i++)
         if (strlen(t->text[i]) > width[i % t->columns])

@@ -249,7 +249,7 @@ static int check_directory(const struct flags *flags, const struct etcd_settings
                            struct err *err)
 {
     const struct member_etcd *member = &settings->member;
-    struct findings f = {0};
+    struct findings f = {};
     enum directory_kind kind;
     int code = directory_classify(member->data_dir, wal_dir, &kind, err);
     if (code != 0)

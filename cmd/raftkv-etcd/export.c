@@ -173,7 +173,7 @@ static int write_failed(const char *name, struct err *err)
 static int write_all(struct export *e, int fd, const char *name, struct err *err)
 {
     while (export_left(e) > 0) {
-        struct slice piece = {0};
+        struct slice piece = {};
         int code = export_step(e, &piece, err);
         if (code)
             return code;
@@ -251,7 +251,7 @@ static int run(const char *source, const char *file, struct err *err)
 int export_main(int argc, char **argv)
 {
     const char **operands = mem_calloc((size_t)argc + 1, sizeof(*operands));
-    struct err err = {0};
+    struct err err = {};
     bool help = false;
     int count = 0;
     int code = opt_parse(&option_set, argc, argv, false, operands, &count, &help, nullptr, &err);

@@ -86,7 +86,7 @@ int main(int argc, char **argv)
 {
     static struct flags flags;
     static struct etcd_settings settings;
-    struct err err = {0};
+    struct err err = {};
     if (stdfd_open(&err) != 0)
         return failed(&err);
     if (argc > 1 && strcmp(argv[1], "check") == 0)

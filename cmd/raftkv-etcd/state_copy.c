@@ -40,7 +40,7 @@ int state_copy_open(const char *path, const char *temp_dir, struct latest_state 
                     struct kv_view **view, struct err *err)
 {
     struct scratch s;
-    *latest = (struct latest_state){0};
+    *latest = (struct latest_state){};
     int code = scratch_begin(&s, temp_dir, err);
     if (code == 0)
         code = verify_latest_state(path, s.path, latest, err);
@@ -54,7 +54,7 @@ int state_copy_salvage(const char *path, const char *temp_dir,
                        bool *incomplete, struct kv_view **view, struct err *err)
 {
     struct scratch s;
-    struct salvaged saved = {0};
+    struct salvaged saved = {};
     int code = scratch_begin(&s, temp_dir, err);
     if (code == 0)
         code = verify_salvage(path, s.path, options, sink, &saved, err);

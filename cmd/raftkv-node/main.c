@@ -58,7 +58,7 @@ int main(int argc, char **argv)
         return flush_output();
     static struct node_options node;
     struct settings *set;
-    struct err err = {0};
+    struct err err = {};
     bool help = false;
     int code = stdfd_open(&err);
     if (code == 0 && argc > 1 && strcmp(argv[1], RESTORE_COMMAND) == 0) {

@@ -405,7 +405,7 @@ static bool may_be_list(const char *name)
 static int read_config(const bool *seen, struct err *err)
 {
     struct buf text;
-    struct err detail = {0};
+    struct err detail = {};
     if (!set.config)
         return 0;
     int code = text_file_whole(set.config, CONFIG_BYTES_MAX, &text, &detail);

@@ -100,7 +100,7 @@ static void tell(const char *file, const struct restored *r)
 int restore_main(int argc, char **argv)
 {
     struct restored restored;
-    struct err err = {0};
+    struct err err = {};
     const char *file = nullptr;
     bool help = false;
     int code = parse(argc, argv, &file, &help, &err);

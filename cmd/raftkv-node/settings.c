@@ -42,7 +42,7 @@ static int parse_cluster(const struct settings *set, struct node_options *o, str
     for (char *item; code == 0 && (item = strsep(&rest, ",")) != nullptr;) {
         char *url = strchr(item, '=');
         struct member_address *a = &o->member.cluster[o->member.cluster_count];
-        struct err detail = {0};
+        struct err detail = {};
         if (!url || !member_name_valid(item, (size_t)(url - item))) {
             code = err_set(err, ERR_USAGE, "--cluster: '%s' is not NAME=URL", item);
         } else if (o->member.cluster_count == RAFT_MEMBERS_MAX) {
@@ -82,7 +82,7 @@ static int parse_list(const char *option, const char *text, const char **out, ui
     int code = 0;
     for (char *item; code == 0 && (item = strsep(&rest, ",")) != nullptr;) {
         char *url = urls ? mem_alloc(LIMIT_URL_BYTES + 1) : nullptr;
-        struct err detail = {0};
+        struct err detail = {};
         if (*item == '\0') {
             code = err_set(err, ERR_USAGE, "--%s: the list has an empty item", option);
         } else if (*count == max) {
@@ -161,7 +161,7 @@ static int name_and_place(struct settings *set, struct node_options *o, struct e
 {
     static char advertise[LIMIT_URL_BYTES + 1], own_url[LIMIT_URL_BYTES + 1],
         dir[LIMIT_NAME_BYTES + 16];
-    struct err detail = {0};
+    struct err detail = {};
     bool wildcard = false;
     if (!member_name_valid(set->node_id, strlen(set->node_id)))
         return err_set(
@@ -222,7 +222,7 @@ static int place_etcd_port(const struct settings *set, struct node_options *o, s
     static char url[LIMIT_URL_BYTES + 1];
     char host[LIMIT_URL_BYTES + 1], usual[2 * LIMIT_URL_BYTES];
     const char *text = set->etcd_advertise;
-    struct err detail = {0};
+    struct err detail = {};
     if (set->etcd_port == 0)
         return text ? err_set(err, ERR_USAGE, "--etcd-advertise requires --etcd-port") : 0;
     if (set->etcd_port == set->port || set->etcd_port == set->grpc_port)

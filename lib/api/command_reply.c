@@ -26,7 +26,7 @@ enum {
 int command_reply_encode(const struct api_response *response, struct buf *out)
 {
     const struct apply_result *r = response->written;
-    uint8_t head[AT_RESULTS] = {0};
+    uint8_t head[AT_RESULTS] = {};
     head[0] = (uint8_t)((r->replayed ? FLAG_REPLAYED : 0) | (r->existed ? FLAG_HELD : 0) |
                         (response->results_gone ? FLAG_RESULTS_GONE : 0));
     snprintf((char *)head + AT_STATUS, AT_INDEX - AT_STATUS, "%s", err_name(r->status));

@@ -181,7 +181,7 @@ static uint64_t take_last(const uint8_t *raw, size_t *len)
 
 static void cursor_init(struct scan_cursor *c)
 {
-    *c = (struct scan_cursor){0};
+    *c = (struct scan_cursor){};
     buf_init(&c->prefix, LIMIT_KEY_BYTES);
     buf_init(&c->start, LIMIT_KEY_BYTES);
     buf_init(&c->end, LIMIT_KEY_BYTES);

@@ -27,7 +27,7 @@ enum log_relation log_positions_relate(struct log_position a, struct log_positio
 
 struct log_position log_page_term(const struct log_page *page, raft_index index)
 {
-    struct log_position found = {0};
+    struct log_position found = {};
     for (size_t i = 0; i < page->terms.len; i += LOG_PAGE_TERM_BYTES) {
         const uint8_t *at = page->terms.data + i;
         if (le64dec(at) <= index)

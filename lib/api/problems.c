@@ -15,7 +15,7 @@ void problems_release(struct problems *p)
     for (size_t i = 0; i < p->count; i++)
         mem_free(p->list[i].text);
     mem_free(p->list);
-    *p = (struct problems){0};
+    *p = (struct problems){};
 }
 
 [[gnu::format(printf, 4, 0)]] static struct problem *append(struct problems *p,

@@ -181,7 +181,7 @@ static int add_range(struct builder *b, const struct api_scan *range)
 
 static int check_totals(struct builder *b, const struct txn_step *steps, size_t count)
 {
-    uint64_t counts[TXN_PARTS] = {0}, bytes = 0;
+    uint64_t counts[TXN_PARTS] = {}, bytes = 0;
     for (size_t i = 0; i < count; i++) {
         counts[steps[i].part]++;
         bytes += steps[i].key.len + steps[i].value.len;

@@ -82,7 +82,7 @@ static void switch_known(struct etcd_task *t, const struct api_response *respons
  * after a linearizable read. */
 void etcd_authenticate(struct etcd_exchange *x, struct slice request)
 {
-    struct etcd_auth_request r = {0};
+    struct etcd_auth_request r = {};
     if (!etcd_decoded(x, request, x->method->request, &r))
         return;
     struct login *l = etcd_task_new(x, sizeof(*l));
@@ -216,7 +216,7 @@ static void was_read(struct etcd_task *t, const struct api_response *response)
 void etcd_auth_read(struct etcd_exchange *x, struct slice request)
 {
     enum api_auth_subject subject = (enum api_auth_subject)x->method->variant;
-    struct etcd_auth_request r = {0};
+    struct etcd_auth_request r = {};
     if (etcd_decoded(x, request, x->method->request, &r)) {
         read_auth(etcd_task_new(x, sizeof(struct etcd_task)), subject,
                   subject == API_AUTH_ROLE ? exchanged(r.role) : r.user, was_read);
@@ -322,11 +322,11 @@ static void take_hash(struct change *c, struct slice text)
 {
     size_t len = 0;
     if (text.len == 0)
-        c->password = (struct slice){0};
+        c->password = (struct slice){};
     if (text.len > 0 && text.len <= sizeof(c->hash) &&
         base64_decode(c->hash, &len, (const char *)text.data, text.len) == 0 && len > 0) {
         c->change.secret = slice_of(c->hash, len);
-        c->password = (struct slice){0};
+        c->password = (struct slice){};
     }
 }
 
@@ -334,9 +334,9 @@ static void take_hash(struct change *c, struct slice text)
 void etcd_auth_change(struct etcd_exchange *x, struct slice request)
 {
     enum auth_action action = (enum auth_action)x->method->variant;
-    struct etcd_auth_request r = {0};
-    struct etcd_user_options options = {0};
-    struct etcd_permission permission = {0};
+    struct etcd_auth_request r = {};
+    struct etcd_user_options options = {};
+    struct etcd_permission permission = {};
     if (!etcd_decoded(x, request, x->method->request, &r) ||
         !etcd_decoded(x, r.options, &etcd_user_options_message, &options) ||
         !etcd_decoded(x, r.perm, &etcd_permission_message, &permission))

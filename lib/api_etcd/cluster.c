@@ -105,7 +105,7 @@ static void disarm(struct etcd_exchange *x, const struct etcd_alarm_request *r)
 
 void etcd_alarm(struct etcd_exchange *x, struct slice request)
 {
-    struct etcd_alarm_request r = {0};
+    struct etcd_alarm_request r = {};
     if (!etcd_decoded(x, request, &etcd_alarm_request_message, &r))
         return;
     if (r.action == ETCD_ALARM_DEACTIVATE && r.alarm == ETCD_ALARM_NOSPACE &&
@@ -187,7 +187,7 @@ static void admitted(struct etcd_task *t, const struct api_response *response)
 /* The caller is checked first, because the refusals of candidates_known tell who leads. */
 void etcd_move_leader(struct etcd_exchange *x, struct slice request)
 {
-    struct etcd_move_leader_request r = {0};
+    struct etcd_move_leader_request r = {};
     if (!etcd_decoded(x, request, &etcd_move_leader_request_message, &r))
         return;
     struct move *move = etcd_task_new(x, sizeof(*move));

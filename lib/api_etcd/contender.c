@@ -399,21 +399,21 @@ static void contend(struct etcd_exchange *x, const struct etcd_campaign_request 
 
 void etcd_lock(struct etcd_exchange *x, struct slice request)
 {
-    struct etcd_lock_request r = {0};
+    struct etcd_lock_request r = {};
     if (etcd_decoded(x, request, &etcd_lock_request_message, &r))
         contend(x, &(struct etcd_campaign_request){.name = r.name, .lease = r.lease}, false);
 }
 
 void etcd_campaign(struct etcd_exchange *x, struct slice request)
 {
-    struct etcd_campaign_request r = {0};
+    struct etcd_campaign_request r = {};
     if (etcd_decoded(x, request, &etcd_campaign_request_message, &r))
         contend(x, &r, true);
 }
 
 void etcd_unlock(struct etcd_exchange *x, struct slice request)
 {
-    struct etcd_unlock_request r = {0};
+    struct etcd_unlock_request r = {};
     if (!etcd_decoded(x, request, &etcd_unlock_request_message, &r) ||
         !etcd_queue_key_fits(x, r.key))
         return;

@@ -44,8 +44,8 @@ static void proclaimed(struct etcd_task *t, const struct api_response *response)
 
 void etcd_proclaim(struct etcd_exchange *x, struct slice request)
 {
-    struct etcd_proclaim_request r = {0};
-    struct etcd_leader_key leader = {0};
+    struct etcd_proclaim_request r = {};
+    struct etcd_leader_key leader = {};
     if (!etcd_decoded(x, request, &etcd_proclaim_request_message, &r) ||
         !leader_decoded(x, r.leader, &leader))
         return;
@@ -64,8 +64,8 @@ void etcd_proclaim(struct etcd_exchange *x, struct slice request)
 
 void etcd_resign(struct etcd_exchange *x, struct slice request)
 {
-    struct etcd_resign_request r = {0};
-    struct etcd_leader_key leader = {0};
+    struct etcd_resign_request r = {};
+    struct etcd_leader_key leader = {};
     if (!etcd_decoded(x, request, &etcd_resign_request_message, &r) ||
         !leader_decoded(x, r.leader, &leader))
         return;
@@ -112,7 +112,7 @@ static void release_inquiry(struct etcd_task *t)
 
 void etcd_leader(struct etcd_exchange *x, struct slice request)
 {
-    struct etcd_leader_request r = {0};
+    struct etcd_leader_request r = {};
     if (!etcd_decoded(x, request, &etcd_leader_request_message, &r) ||
         !etcd_queue_name_fits(x, r.name))
         return;
@@ -149,8 +149,8 @@ static void tell(struct observer *o, kv_version version)
 
 static struct slice key_of(struct slice event)
 {
-    struct etcd_leader_response response = {0};
-    struct etcd_key_value kv = {0};
+    struct etcd_leader_response response = {};
+    struct etcd_key_value kv = {};
     protobuf_decode(event, &etcd_leader_response_message, &response, nullptr);
     protobuf_decode(response.kv, &etcd_key_value_message, &kv, nullptr);
     return kv.key;
@@ -267,7 +267,7 @@ static void release(struct etcd_task *t)
 void etcd_observe(struct etcd_exchange *x, struct slice request)
 {
     static const struct etcd_follower follower = {.drained = drained, .left = left};
-    struct etcd_leader_request r = {0};
+    struct etcd_leader_request r = {};
     if (!etcd_decoded(x, request, &etcd_leader_request_message, &r) ||
         !etcd_queue_name_fits(x, r.name))
         return;

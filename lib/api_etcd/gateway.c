@@ -170,7 +170,7 @@ static size_t body_max(void *self, const struct http_request *head, struct http_
         return 0;
     if (http_request_throttled(head))
         server_verify_early(api->server, &visitor,
-                            gateway_proof(head, &(struct gateway_proof){{0}}));
+                            gateway_proof(head, &(struct gateway_proof){{}}));
     /* Twice the size allows for base64 and the names of fields. */
     return route.method ? 2 * api->message_bytes : route.probe ? PROBE_BODY_BYTES : 0;
 }
@@ -178,11 +178,10 @@ static size_t body_max(void *self, const struct http_request *head, struct http_
 static bool from_stranger(void *self, const struct http_request *head)
 {
     const struct etcd_api *api = self;
-    const struct server_visitor visitor = visitor_of(head, (struct route){0});
+    const struct server_visitor visitor = visitor_of(head, (struct route){});
     if (route_of(api, head).native)
         return api->native.stranger(api->native.self, head);
-    return server_stranger(api->server, &visitor,
-                           gateway_proof(head, &(struct gateway_proof){{0}}));
+    return server_stranger(api->server, &visitor, gateway_proof(head, &(struct gateway_proof){{}}));
 }
 
 static bool is_probe(void *api, const struct http_request *head)
@@ -220,10 +219,10 @@ static bool screened_out(struct etcd_api *api, struct http_request *r, struct ro
     const size_t bytes = length ? strtoull(length, nullptr, 10) / 4 * 3 : 0; /* without base64 */
     if (bytes <= ETCD_UNSCREENED_BYTES)
         return false;
-    struct gateway_proof space = {{0}};
+    struct gateway_proof space = {{}};
     struct err err;
     const struct etcd_arrival arrival = {.method = route.method,
-                                         .visitor = visitor_of(r, (struct route){0}),
+                                         .visitor = visitor_of(r, (struct route){}),
                                          .proof = gateway_proof(r, &space),
                                          .bytes = bytes};
     const struct gateway_error e = {.status = etcd_screen(api, &arrival, &err), .text = err.text};

@@ -598,7 +598,7 @@ static void socket_input(void *exchange, struct slice *input)
 {
     const struct etcd_error_form *full = &etcd_errors[ETCD_TOO_MANY_REQUESTS];
     struct gateway_exchange *g = exchange;
-    struct err err = {0};
+    struct err err = {};
     struct buf frames;
     if (input->len == 0 || g->undelivered.len > BACKLOG_BYTES)
         return;
@@ -645,7 +645,7 @@ void gateway_call(struct etcd_api *api, const struct etcd_method *method, struct
     }
     const struct server_visitor visitor = {
         .port = r->port, .encrypted = r->encrypted, .peer = r->peer};
-    etcd_identify(&g->x, &visitor, r->address, gateway_proof(r, &(struct gateway_proof){{0}}));
+    etcd_identify(&g->x, &visitor, r->address, gateway_proof(r, &(struct gateway_proof){{}}));
     struct slice request = slice_of(g->requests.data, g->requests.len);
     if (method->shape == ETCD_DUPLEX || request.len == 0)
         request = slice_str("");

@@ -173,7 +173,7 @@ static void repeat(void *keeper)
 static void requested(struct etcd_exchange *x, struct slice request)
 {
     struct keeper *k = x->handler;
-    struct etcd_lease_keep_alive_request q = {0};
+    struct etcd_lease_keep_alive_request q = {};
     struct err err;
     if (protobuf_decode(request, &etcd_lease_keep_alive_request_message, &q, &err) != 0) {
         api_error_from(&k->failure, &err, OUTCOME_NONE);

@@ -21,7 +21,7 @@ int etcd_range_query(struct slice request, struct range_query *query, bool *seri
                                             [ETCD_SORT_BY_CREATE] = FIELD_CREATED,
                                             [ETCD_SORT_BY_MOD] = FIELD_VERSION,
                                             [ETCD_SORT_BY_VALUE] = FIELD_VALUE};
-    struct etcd_range_request r = {0};
+    struct etcd_range_request r = {};
     int code = protobuf_decode(request, &etcd_range_request_message, &r, err);
     if (code != 0)
         return code;
@@ -46,7 +46,7 @@ int etcd_range_query(struct slice request, struct range_query *query, bool *seri
 
 int etcd_put_step(struct slice request, struct txn_step *step, struct err *err)
 {
-    struct etcd_put_request r = {0};
+    struct etcd_put_request r = {};
     int code = protobuf_decode(request, &etcd_put_request_message, &r, err);
     if (code != 0)
         return code;
@@ -73,7 +73,7 @@ int etcd_put_step(struct slice request, struct txn_step *step, struct err *err)
 
 int etcd_delete_step(struct slice request, struct txn_step *step, struct err *err)
 {
-    struct etcd_delete_range_request r = {0};
+    struct etcd_delete_range_request r = {};
     int code = protobuf_decode(request, &etcd_delete_range_request_message, &r, err);
     if (code != 0)
         return code;
@@ -100,7 +100,7 @@ static int compare_step(struct slice compare, struct txn_step *step, struct err 
                                                   [ETCD_COMPARE_GREATER] = TXN_GREATER,
                                                   [ETCD_COMPARE_LESS] = TXN_LESS,
                                                   [ETCD_COMPARE_NOT_EQUAL] = TXN_UNEQUAL};
-    struct etcd_compare c = {0};
+    struct etcd_compare c = {};
     int code = protobuf_decode(compare, &etcd_compare_message, &c, err);
     if (code != 0)
         return code;
@@ -171,7 +171,7 @@ static int add_nested(const struct level *l, enum txn_part part, struct slice re
 static int add_op(const struct level *l, enum txn_part part, struct slice message,
                   uint64_t ops_left, struct err *err)
 {
-    struct etcd_request_op op = {0};
+    struct etcd_request_op op = {};
     struct txn_step step;
     int code = protobuf_decode(message, &etcd_request_op_message, &op, err);
     if (code != 0)
@@ -191,7 +191,7 @@ static int add_op(const struct level *l, enum txn_part part, struct slice messag
 /* As in etcd, the longest list of a transaction is deducted from what those in it may have. */
 static int add_txn(const struct level *l, struct slice request, struct err *err)
 {
-    struct etcd_txn_request r = {0};
+    struct etcd_txn_request r = {};
     struct slice rest, element;
     struct txn_step step;
     int code = protobuf_decode(request, &etcd_txn_request_message, &r, err);

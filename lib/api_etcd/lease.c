@@ -40,7 +40,7 @@ static struct slice own_key(const struct server *server, struct buf *space)
 
 void etcd_lease_grant(struct etcd_exchange *x, struct slice request)
 {
-    struct etcd_lease_grant_request r = {0};
+    struct etcd_lease_grant_request r = {};
     if (!etcd_decoded(x, request, &etcd_lease_grant_request_message, &r))
         return;
     if (r.ttl > (int64_t)(LEASE_TTL_CEILING_MS / 1000)) {
@@ -62,7 +62,7 @@ void etcd_lease_grant(struct etcd_exchange *x, struct slice request)
 
 void etcd_lease_revoke(struct etcd_exchange *x, struct slice request)
 {
-    struct etcd_lease_revoke_request r = {0};
+    struct etcd_lease_revoke_request r = {};
     if (!etcd_decoded(x, request, &etcd_lease_revoke_request_message, &r))
         return;
     if (r.id == 0) {
@@ -162,7 +162,7 @@ static struct listing *listing_new(struct etcd_exchange *x)
 
 void etcd_lease_time_to_live(struct etcd_exchange *x, struct slice request)
 {
-    struct etcd_lease_time_to_live_request r = {0};
+    struct etcd_lease_time_to_live_request r = {};
     if (!etcd_decoded(x, request, &etcd_lease_time_to_live_request_message, &r))
         return;
     struct listing *l = listing_new(x);

@@ -128,7 +128,7 @@ static void hashed(struct etcd_task *t, const struct api_response *response)
 
 void etcd_hash(struct etcd_exchange *x, struct slice request)
 {
-    struct etcd_hash_kv_request r = {0};
+    struct etcd_hash_kv_request r = {};
     if (!etcd_decoded(x, request, x->method->request, &r))
         return;
     struct etcd_task *t = etcd_task_new(x, sizeof(*t));

@@ -97,7 +97,7 @@ static void list_latest_members(struct etcd_task *t)
 
 void etcd_member_list(struct etcd_exchange *x, struct slice request)
 {
-    struct etcd_member_list_request r = {0};
+    struct etcd_member_list_request r = {};
     if (etcd_decoded(x, request, &etcd_member_list_request_message, &r))
         (r.linearizable ? list_latest_members
                         : list_members)(etcd_task_new(x, sizeof(struct change)));
@@ -267,7 +267,7 @@ static void begin(struct etcd_exchange *x, struct slice request, uint32_t urls_f
 
 void etcd_member_add(struct etcd_exchange *x, struct slice request)
 {
-    struct etcd_member_add_request r = {0};
+    struct etcd_member_add_request r = {};
     if (etcd_decoded(x, request, &etcd_member_add_request_message, &r))
         begin(x, request, ETCD_MEMBER_ADD_URLS,
               (struct change){.kind = CHANGE_ADD, .node.auto_promote = !r.is_learner});
@@ -275,7 +275,7 @@ void etcd_member_add(struct etcd_exchange *x, struct slice request)
 
 static void change_by_id(struct etcd_exchange *x, struct slice request, enum change_kind kind)
 {
-    struct etcd_member_update_request r = {0};
+    struct etcd_member_update_request r = {};
     if (etcd_decoded(x, request, x->method->request, &r))
         begin(x, request, kind == CHANGE_UPDATE ? ETCD_MEMBER_UPDATE_URLS : 0,
               (struct change){.kind = kind, .id = r.id, .node.auto_promote = true});

@@ -34,7 +34,7 @@ static void reply_health(struct http_request *r, struct slice reason)
 
 static bool is_ready(const struct etcd_api *api, struct problems *checks)
 {
-    const struct api_caller anybody = {0};
+    const struct api_caller anybody = {};
     struct api_error e;
     if (server_admit(api->server, server_access(API_READY), &anybody, &e) != 0) {
         problems_add_check(checks, PROBLEM_FAILURE, e.cause, "node", "%s", e.message);
@@ -60,7 +60,7 @@ static struct slice first_failed(const struct problems *checks)
 static void serve_health(struct etcd_api *api, struct http_request *r)
 {
     static const char alone[] = "serializable=true";
-    struct problems checks = {0};
+    struct problems checks = {};
     bool good = (is_ready(api, &checks) && server_primary(api->server, &checks)) ||
                 (r->query.len > 0 && memmem(r->query.data, r->query.len, alone, sizeof(alone) - 1));
     reply_health(r, good ? slice_str("") : first_failed(&checks));
@@ -69,7 +69,7 @@ static void serve_health(struct etcd_api *api, struct http_request *r)
 
 static void serve_readyz(struct etcd_api *api, struct http_request *r)
 {
-    struct problems checks = {0};
+    struct problems checks = {};
     bool good = is_ready(api, &checks);
     struct buf lines;
     buf_init(&lines, CHECKS_BYTES);
@@ -172,7 +172,7 @@ enum { CHECK_COUNT = sizeof(checks_of_etcd) / sizeof(checks_of_etcd[0]) };
 static void serve_checks(struct etcd_api *api, struct http_request *r)
 {
     struct api_node node;
-    struct problems scratch = {0};
+    struct problems scratch = {};
     struct buf lines;
     bool good = true;
     server_describe(api->server, &node);
@@ -217,7 +217,7 @@ static struct slice sickness(struct server *s, const struct http_request *r,
 
 static void serve_health_with_alarms(struct etcd_api *api, struct http_request *r)
 {
-    struct problems scratch = {0};
+    struct problems scratch = {};
     const struct slice reason = sickness(api->server, r, &scratch);
     api->health_successes += reason.len == 0;
     api->health_failures += reason.len > 0;

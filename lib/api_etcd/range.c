@@ -82,7 +82,7 @@ void etcd_range(struct etcd_exchange *x, struct slice request)
 {
     static const struct api_responder get = {.done = get_done, .gone = gone};
     static const struct api_responder range = {.done = range_done, .gone = gone};
-    static const struct api_row_encoder bare_value = {0};
+    static const struct api_row_encoder bare_value = {};
     struct server *server = x->api->server;
     struct range_query query;
     bool serializable;

@@ -63,7 +63,7 @@ static void finish(struct range_stream *s, struct slice keys, uint64_t left)
 /* Counts the keys and moves the start of the span past them. Sends those that fill a chunk, and returns the rest. */
 static struct slice pass_keys(struct range_stream *s, struct slice keys)
 {
-    struct slice rest = keys, last = {0};
+    struct slice rest = keys, last = {};
     for (const uint8_t *at = rest.data; protobuf_next(&rest, ETCD_RANGE_KVS, &last);
          at = rest.data) {
         s->count++;
@@ -72,7 +72,7 @@ static struct slice pass_keys(struct range_stream *s, struct slice keys)
         send_keys(s, slice_of(keys.data, (size_t)(at - keys.data)), nullptr);
         keys = slice_of(at, keys.len - (size_t)(at - keys.data));
     }
-    struct etcd_key_value kv = {0};
+    struct etcd_key_value kv = {};
     if (last.data && protobuf_decode(last, &etcd_key_value_message, &kv, nullptr) == 0) {
         buf_clear(&s->start);
         buf_append(&s->start, kv.key.data, kv.key.len);
@@ -183,7 +183,7 @@ static void release(struct etcd_task *t)
 /* Without a sort order, etcd accepts any sort target, and still divides the range in the order of its keys. */
 static bool has_sort_order(struct slice request)
 {
-    struct etcd_range_request r = {0};
+    struct etcd_range_request r = {};
     return protobuf_decode(request, &etcd_range_request_message, &r, nullptr) == 0 &&
            r.sort_order != 0;
 }

@@ -139,7 +139,7 @@ static bool read_value(void *object, struct json_text *t)
     const struct object *o = object;
     const struct protobuf_field *f = o->field;
     struct reader *r = o->reader;
-    struct slice bytes = {0};
+    struct slice bytes = {};
     uint64_t number = 0;
     size_t mark;
     bool flag = false, good = false;

@@ -152,7 +152,7 @@ static int find_fields(struct slice in, const struct protobuf_message *m, struct
 {
     struct found *chosen = nullptr;
     for (size_t i = 0; i < m->field_count; i++)
-        found[i] = (struct found){.span = {0}};
+        found[i] = (struct found){.span = {}};
     while (in.len > 0) {
         const uint8_t *from = in.data;
         struct protobuf_value v;

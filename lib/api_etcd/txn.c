@@ -306,7 +306,7 @@ static bool compacted_physically(struct api_call *call, const struct api_respons
 void etcd_compact(struct etcd_exchange *x, struct slice request)
 {
     static const struct api_responder physical = {.done = compacted_physically, .gone = gone};
-    struct etcd_compaction_request r = {0};
+    struct etcd_compaction_request r = {};
     struct err err;
     if (!accepted(x, protobuf_decode(request, &etcd_compaction_request_message, &r, &err), &err, 0))
         return;

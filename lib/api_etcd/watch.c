@@ -443,7 +443,7 @@ static void create(struct etcd_stream *s, const struct etcd_watch_create_request
 /* The stream may have been freed when these return 0. */
 static int serve_create(struct etcd_stream *s, struct slice message, struct err *err)
 {
-    struct etcd_watch_create_request q = {0};
+    struct etcd_watch_create_request q = {};
     int code = protobuf_decode(message, &etcd_watch_create_request_message, &q, err);
     if (code != 0)
         return code;
@@ -459,7 +459,7 @@ static int serve_create(struct etcd_stream *s, struct slice message, struct err 
 
 static int serve_cancel(struct etcd_stream *s, struct slice message, struct err *err)
 {
-    struct etcd_watch_cancel_request q = {0};
+    struct etcd_watch_cancel_request q = {};
     int code = protobuf_decode(message, &etcd_watch_cancel_request_message, &q, err);
     struct etcd_watcher *w = code == 0 ? find(s, q.watch_id) : nullptr;
     if (w)
@@ -471,7 +471,7 @@ static int serve_cancel(struct etcd_stream *s, struct slice message, struct err 
 static void serve_request(struct etcd_exchange *x, struct slice message)
 {
     struct etcd_stream *s = x->handler;
-    struct etcd_watch_request q = {0};
+    struct etcd_watch_request q = {};
     struct err err;
     set_task(s, ETCD_STREAM_IDLE); /* this holds the stream if its client reads no replies */
     int code = protobuf_decode(message, &etcd_watch_request_message, &q, &err);

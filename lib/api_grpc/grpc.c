@@ -71,7 +71,7 @@ static enum grpc_status status_of(const struct api_error *e)
  * a write of one key is reported in raftkv-version instead. */
 static void list_misses(const struct api_error *e, enum api_op op, char *out)
 {
-    unsigned positions[2] = {0}, shown = 0;
+    unsigned positions[2] = {}, shown = 0;
     out[0] = '\0';
     for (size_t i = 0; i < e->found_count && shown < GRPC_MISSES_SHOWN; i++) {
         const struct api_found *f = &e->found[i];

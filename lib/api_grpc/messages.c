@@ -168,7 +168,7 @@ static int encode_scan(const struct grpc_exchange *x, const struct api_response 
 
 struct slice grpc_cluster_id(struct digest id, char text[HEX128_BYTES])
 {
-    return slice_str(digest_equal(id, (struct digest){0}) ? "" : hex128(id, text));
+    return slice_str(digest_equal(id, (struct digest){}) ? "" : hex128(id, text));
 }
 
 int grpc_put_urls(uint32_t number, const char *urls, struct buf *out)

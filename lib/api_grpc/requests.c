@@ -118,7 +118,7 @@ static int take_condition(struct api_request *q, const struct protobuf_optional 
 /* In proto3, a field with its default value is the same as an absent one. */
 static struct slice if_given(struct slice bytes)
 {
-    return bytes.len > 0 ? bytes : (struct slice){0};
+    return bytes.len > 0 ? bytes : (struct slice){};
 }
 
 /* ---- keys ---- */

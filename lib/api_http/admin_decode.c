@@ -140,7 +140,7 @@ int decode_log(struct http_exchange *x, struct slice, struct err *err)
     struct log_query *q = &x->call.request.log;
     const struct buf *id = &p[ARCHIVE].value;
     uint64_t trouble = ARCHIVE_WELL;
-    *q = (struct log_query){0};
+    *q = (struct log_query){};
     int code = query_parse(x->http->query, p, PARAMETERS, err);
     code = code ? code : query_number(&p[AFTER], API_NUMBER_MAX, &q->after, err);
     code = code ? code : query_number(&p[ARCHIVED], API_NUMBER_MAX, &q->archived, err);

@@ -18,7 +18,7 @@ static struct slice segment_after(const struct http_exchange *x, const char *col
     const char *pattern = x->route->path, *found = strstr(pattern, collection);
     const uint8_t *at = x->http->path.data, *end = at + x->http->path.len;
     if (!found)
-        return (struct slice){0};
+        return (struct slice){};
     for (; pattern < found + strlen(collection); pattern++) {
         if (*pattern == '/')
             at = (const uint8_t *)memchr(at, '/', (size_t)(end - at)) + 1;
@@ -106,7 +106,7 @@ static int prepare_login(struct api_auth_request *a, struct api_credentials *cre
     if (a->password.data)
         api_credentials_password(a->change.user, a->password, credentials);
     a->change = (struct auth_change){.action = AUTH_LOGIN};
-    a->password = (struct slice){0};
+    a->password = (struct slice){};
     if (credentials->proof == API_PASSWORD || credentials->proof == API_MALFORMED)
         return 0;
     return err_set(err, ERR_BAD_REQUEST,

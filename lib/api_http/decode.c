@@ -158,7 +158,7 @@ int keep_parameters(struct http_exchange *x, const struct query_parameter *names
 struct slice given_bytes(const struct query_parameter *p)
 {
     if (!p->seen)
-        return (struct slice){0};
+        return (struct slice){};
     return p->value.data ? slice_of(p->value.data, p->value.len) : slice_str("");
 }
 

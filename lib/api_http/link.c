@@ -44,7 +44,7 @@ struct decoded {
 /* Stages that this release does not know are skipped. */
 static void decode_timings(const char *text, struct api_timings *out)
 {
-    *out = (struct api_timings){0};
+    *out = (struct api_timings){};
     for (enum api_timing i = 0; i < API_TIMINGS; i++) {
         char lead[32], *end;
         size_t len = (size_t)snprintf(lead, sizeof(lead), "%s;dur=", api_timing_names[i]);
@@ -60,7 +60,7 @@ static int decode_written(const struct api_request *q, struct slice body, struct
 {
     struct api_item item;
     struct err err;
-    *out = (struct apply_result){0};
+    *out = (struct apply_result){};
     if (q->op == API_BATCH)
         return api_batch_result_decode(body, q->batch.writes, out, &err);
     int code = api_item_decode(body, &item, &err);

@@ -403,7 +403,7 @@ static void dispatch(struct http_api *api, struct http_request *r, const struct 
 static void handle(void *self, struct http_request *r)
 {
     struct http_api *api = self;
-    struct slice argument = {0};
+    struct slice argument = {};
     const struct router_entry *e = find(api, r, &argument);
     struct err err;
     api->site->bytes_in += r->body.len;

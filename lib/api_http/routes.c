@@ -121,7 +121,7 @@ static bool send_response(const struct http_exchange *x, const struct api_respon
                           .replayed = response->replayed,
                           .no_store =
                               x->route->op == API_AUTH_READ || x->route->op == API_AUTH_CHANGE};
-    struct buf header = {0}, body = {0};
+    struct buf header = {}, body = {};
     char commit[COMMIT_HEADER_BYTES];
     bool delivered;
     if (response->redirect) {

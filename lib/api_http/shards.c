@@ -91,13 +91,13 @@ static int decode_disable(struct http_exchange *x, struct slice, struct err *err
 static int decode_adopt(struct http_exchange *x, struct slice, struct err *err)
 {
     struct shard_map *map = shard_map_new();
-    struct api_shards given = {0};
+    struct api_shards given = {};
     struct shard_step *step = &x->call.request.shard_change;
     int code = decode_options(x, STAGE, err);
     code = code ? code : api_shards_decode(x->http->body, &given, map, err);
     buf_init(&x->bytes, SHARD_MAP_BYTES_MAX);
     map->revision = 1;
-    map->move = (struct shard_move){0};
+    map->move = (struct shard_move){};
     if (code == 0)
         shard_map_append(&x->bytes, map);
     step->kind = SHARD_ADOPT;

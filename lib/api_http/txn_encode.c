@@ -25,7 +25,7 @@ struct api_response txn_without_results(const struct api_request *q,
                       "too many large replies are waiting to be read by their clients");
         out.error = e;
     } else if (q->op == API_TXN || q->op == API_COMMAND) {
-        out.results = (struct slice){0};
+        out.results = (struct slice){};
         out.results_gone = true;
     }
     return out;

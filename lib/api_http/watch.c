@@ -314,7 +314,7 @@ static enum form form_of(const char *accept)
 static struct slice bytes_of(const struct query_parameter *p)
 {
     if (!p->seen)
-        return (struct slice){0};
+        return (struct slice){};
     return p->value.data ? slice_of(p->value.data, p->value.len) : slice_str("");
 }
 

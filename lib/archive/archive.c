@@ -67,7 +67,7 @@ static bool answers_others(struct archive *a, const struct object *o, struct buf
     char name[BUCKET_NAME_BYTES];
     const uint64_t repetitions = bucket_repetitions(a->bucket);
     absent.index = 0;
-    return bucket_get(a->bucket, object_name(&absent, name), scratch, &(struct err){0}) ==
+    return bucket_get(a->bucket, object_name(&absent, name), scratch, &(struct err){}) ==
                ERR_NOT_FOUND &&
            bucket_repetitions(a->bucket) == repetitions;
 }

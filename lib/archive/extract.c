@@ -207,5 +207,5 @@ void extraction_release(struct extraction *x)
         extract_remove(x, x->count - 1);
     mem_free(x->states);
     inventory_release(&x->inventory);
-    *x = (struct extraction){0};
+    *x = (struct extraction){};
 }

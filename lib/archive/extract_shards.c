@@ -97,11 +97,11 @@ static int cut_before(struct extraction *x, const struct piece *p, struct err *e
 /* Sets `*agreed` if each key has one owner, and otherwise cuts some shards earlier. */
 static int reconcile_once(struct extraction *x, struct digest store, bool *agreed, struct err *err)
 {
-    bool needed[SURVEY_MAX] = {0};
-    for (struct piece p = {0}; next_piece(x, &p);)
+    bool needed[SURVEY_MAX] = {};
+    for (struct piece p = {}; next_piece(x, &p);)
         for (size_t i = 0; i < x->count; i++)
             needed[i] |= is_last_owner(&x->states[i], store, &p);
-    for (struct piece p = {0}; next_piece(x, &p);) {
+    for (struct piece p = {}; next_piece(x, &p);) {
         size_t claims = 0, last_owners = 0;
         for (size_t i = 0; i < x->count; i++) {
             if (needed[i] && claimed_epoch(&x->states[i], store, p.range.low) > 0)

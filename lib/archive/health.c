@@ -68,7 +68,7 @@ static void mark(struct line *l, struct object *o, enum object_flaw flaw, struct
 void faults_mark(struct inventory *v, const struct archive_keys *keys)
 {
     for (struct line *l = v->lines; l < v->lines + v->line_count; l++) {
-        struct err first = {0};
+        struct err first = {};
         struct object *o;
         for (size_t i = 0; i < l->faults.count; i++)
             if ((o = line_find_faulty(l, &l->faults.at[i])) != nullptr)
@@ -87,7 +87,7 @@ static bool has_unexplained_loss(const struct inventory *v)
         if (l->damage.code != 0 || inventory_branch_end(v, b.cluster, b.line) != l)
             continue;
         const struct object border = branch_border(v, b, nullptr);
-        if (branch_judge(v, b, &border, &(struct err){0}) == ERR_CORRUPT)
+        if (branch_judge(v, b, &border, &(struct err){}) == ERR_CORRUPT)
             return true;
     }
     return false;
@@ -161,7 +161,7 @@ static struct object assume_border(const struct inventory *v, struct branch b)
 {
     const struct line *l = first_promised_line(v, b);
     if (!l || l->bases.count == 0)
-        return (struct object){0};
+        return (struct object){};
     const struct object *base = l->bases.at;
     while (base < line_last_base(l) && (l->logs.count == 0 || base->index < l->logs.at->index))
         base++;
@@ -180,7 +180,7 @@ static bool supersedes(const struct object *o, const struct object *border)
 
 struct object branch_border(const struct inventory *v, struct branch b, const struct object *known)
 {
-    struct object border = {0};
+    struct object border = {};
     if (known && known->id > 0 && object_is_in_branch(known, b.cluster, b.line))
         border = *known;
     for (const struct object *o = v->objects.at; o < v->objects.at + v->objects.count; o++)
@@ -306,7 +306,7 @@ bool line_damage_is_past(const struct inventory *v, const struct line *l)
 {
     const struct branch b = {l->cluster, inventory_branch_end(v, l->cluster, l->number)->number};
     const struct object border = branch_border(v, b, nullptr);
-    return border.id > 0 && branch_judge(v, b, &border, &(struct err){0}) == 0;
+    return border.id > 0 && branch_judge(v, b, &border, &(struct err){}) == 0;
 }
 
 /* 0.4.0 recorded neither terms nor ends. */
@@ -333,7 +333,7 @@ bool branch_next_border(const struct inventory *v, struct branch b, struct objec
         struct object next = border_at(&w->bases.at[i]);
         next.id = id;
         next.days = border_count_days(v, &next, nullptr);
-        if (!precedes(&next, border) && branch_judge(v, b, &next, &(struct err){0}) == 0) {
+        if (!precedes(&next, border) && branch_judge(v, b, &next, &(struct err){}) == 0) {
             *border = next;
             return true;
         }

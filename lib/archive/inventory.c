@@ -301,7 +301,7 @@ int inventory_add(void *inventory, const char *name, uint64_t bytes, struct err 
 /* The log after a fork is that of either cluster. The objects are in order, so a line's first fork is the last one seen here. */
 static void omit_forked_logs(struct object_list *objects)
 {
-    struct object fork = {0};
+    struct object fork = {};
     struct object *kept = objects->at + objects->count;
     for (const struct object *o = kept; o-- > objects->at;) {
         if (o->kind == OBJECT_FORK)
@@ -383,7 +383,7 @@ void inventory_release(struct inventory *v)
         mem_free(v->lines[i].windows);
     mem_free(v->lines);
     mem_free(v->objects.at);
-    *v = (struct inventory){0};
+    *v = (struct inventory){};
 }
 
 /* ---- selecting lines ---- */

@@ -96,7 +96,7 @@ int archive_keys_read(const char *path, struct archive_keys *out, struct err *er
 {
     struct buf text;
     out->count = 1;
-    out->list[0] = (struct archive_key){0};
+    out->list[0] = (struct archive_key){};
     if (!path)
         return 0;
     if (strcasestr(path, "rkva_") && strlen(path) > SECRET_DIGITS && !text_file_filled(path))

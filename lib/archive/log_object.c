@@ -112,7 +112,7 @@ void log_reader_release(struct log_reader *r)
 {
     free_batch(r->batch, r->count);
     buf_release(&r->contents);
-    *r = (struct log_reader){0};
+    *r = (struct log_reader){};
 }
 
 /* ---- writing ---- */
@@ -121,7 +121,7 @@ void log_reader_release(struct log_reader *r)
 static int read_last_entry(struct archive *a, const struct line *l, struct log_position *end,
                            struct err *err)
 {
-    struct log_reader reader = {0};
+    struct log_reader reader = {};
     struct object *last = nullptr;
     struct entry *e = nullptr;
     for (struct object *o = l->logs.at; o < l->logs.at + l->logs.count; o++)
@@ -161,7 +161,7 @@ int log_read_end(struct archive *a, const struct line *l, struct log_position *e
 void log_writer_init(struct log_writer *w, struct digest cluster, uint64_t line,
                      struct log_position after)
 {
-    uint8_t head[HEAD_BYTES] = {0};
+    uint8_t head[HEAD_BYTES] = {};
     *w = (struct log_writer){.object = {.cluster = cluster,
                                         .line = line,
                                         .kind = OBJECT_LOG,

@@ -46,7 +46,7 @@ static struct log_position *find_end(const struct log_overlap *x, raft_index ind
 
 int log_overlap_read(struct log_overlap *x, struct archive *a, struct object *o, struct err *err)
 {
-    struct log_reader reader = {0};
+    struct log_reader reader = {};
     struct log_position *end = find_end(x, o->index);
     int code = log_reader_open(&reader, a, o, err);
     for (; code == 0 && end < x->ends + x->count && end->index <= o->last; end++)

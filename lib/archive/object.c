@@ -70,7 +70,7 @@ static bool is_plausible(const struct object *o)
 bool object_parse(const char *name, struct object *out)
 {
     char canonical[BUCKET_NAME_BYTES], *at = strchr(name, name[0]);
-    *out = (struct object){0};
+    *out = (struct object){};
     if (strlen(name) >= HEX128_BYTES && hex128_parse(name, HEX128_BYTES - 1, &out->cluster) == 0)
         out->line = strtoull(name + HEX128_BYTES, &at, 10);
     while (!slice_has_prefix(slice_str(at), slice_str(kinds[out->kind].prefix)))

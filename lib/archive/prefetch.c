@@ -117,7 +117,7 @@ bool prefetch_take(struct prefetch *p, const struct object *o, struct buf *seale
         pthread_cond_wait(&p->has_ended, &p->mutex);
     const bool has_arrived = s->has_arrived;
     *sealed = s->sealed;
-    *s = (struct slot){0};
+    *s = (struct slot){};
     p->taken++;
     p->bytes -= o->bytes;
     pthread_cond_signal(&p->has_room);

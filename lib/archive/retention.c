@@ -207,7 +207,7 @@ struct retention_plan retention_decide(const struct inventory *v, const struct r
 struct retention_plan retention_preview(const struct inventory *v, struct retention policy,
                                         uint64_t wall_ms)
 {
-    struct retention_plan sum = {0};
+    struct retention_plan sum = {};
     for (const struct line *l = v->lines; l < v->lines + v->line_count; l++) {
         const struct branch b = {l->cluster, l->number};
         if (l->forked || l->bases.count == 0 || inventory_branch_end(v, b.cluster, b.line) != l)

@@ -23,7 +23,7 @@ struct archive_settings settings_listed(const struct inventory *v)
 {
     const struct object *valid = valid_record(v);
     if (!valid)
-        return (struct archive_settings){0};
+        return (struct archive_settings){};
     struct archive_settings s = {
         valid->index, valid->id, {valid->keep_ms, valid->days}, .key = valid->key};
     for (const struct object *o = v->objects.at; o < valid; o++)
@@ -52,7 +52,7 @@ int settings_read(struct archive *a, struct archive_settings *out, struct err *e
 {
     int code = 0;
     for (uint64_t number = 0; code == 0; number = out->number) {
-        struct inventory v = {0};
+        struct inventory v = {};
         code = read_records(a, &v, out, err);
         inventory_release(&v);
         if (!out->damaged || out->number == number)
@@ -68,7 +68,7 @@ int settings_write(struct archive *a, struct archive_settings *s, struct err *er
                             .id = s->id,
                             .keep_ms = s->retention.keep_ms,
                             .days = s->retention.keep_daily};
-    struct inventory v = {0};
+    struct inventory v = {};
     int code = archive_write_record(a, &record, err);
     code = code ? code : read_records(a, &v, s, err);
     if (code == 0 && (s->number == 0 || s->damaged)) {
@@ -77,7 +77,7 @@ int settings_write(struct archive *a, struct archive_settings *s, struct err *er
     }
     for (size_t i = 0; code == 0 && i < v.objects.count; i++)
         if (v.objects.at[i].index < s->number)
-            archive_delete(a, &v.objects.at[i], &(struct err){0});
+            archive_delete(a, &v.objects.at[i], &(struct err){});
     inventory_release(&v);
     return code;
 }

@@ -55,7 +55,7 @@ static void pass_time(struct search *s, uint64_t time_ms)
 
 static int pass_entries(struct search *s, struct archive *a, struct object *o, struct err *err)
 {
-    struct log_reader reader = {0};
+    struct log_reader reader = {};
     struct entry *e;
     int code = log_reader_open(&reader, a, o, err);
     code = code ? code : log_reader_skip(&reader, s->index, err);

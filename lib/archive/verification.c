@@ -30,8 +30,8 @@ static int count_damage(struct verifier *v, int code, const struct err *err)
 static int count_object(struct verifier *v, int code, const struct err *err)
 {
     if (code == ERR_CORRUPT && v->archive->damaged.index > 0)
-        faults_record(v->archive, &v->archive->damaged, &(struct err){0});
-    v->archive->damaged = (struct object){0};
+        faults_record(v->archive, &v->archive->damaged, &(struct err){});
+    v->archive->damaged = (struct object){};
     return count_damage(v, code, err);
 }
 
@@ -68,7 +68,7 @@ static int read_logs(struct verifier *v, struct err *err)
         code = count_object(v, read_log(v, &overlap, &logs->at[i], err), err);
     archive_prefetch(v->archive, nullptr, 0);
     if (code == 0 && overlap.fork != 0) {
-        faults_record_fork(v->archive, v->inventory, v->line, overlap.fork, &(struct err){0});
+        faults_record_fork(v->archive, v->inventory, v->line, overlap.fork, &(struct err){});
         err_set(err, ERR_CORRUPT, "line %s has two different entries %" PRIu64, v->line->name,
                 overlap.fork);
         code = count_damage(v, ERR_CORRUPT, err);
@@ -90,7 +90,7 @@ static int require_shards(const struct verifier *v, struct rebuild *r, struct er
 {
     struct shard_map *map = shard_map_new();
     struct backup_facts facts;
-    struct workspace w = {0};
+    struct workspace w = {};
     char owner[HEX128_BYTES];
     int code = rebuild_take(r, &w, err);
     code = code ? code : backup_prove(w.state, &facts, err);
@@ -135,7 +135,7 @@ int archive_verify_line(struct archive *a, const struct inventory *inventory, st
                         struct verification *out, struct err *err)
 {
     struct verifier v = {a, inventory, l, out};
-    *out = (struct verification){0};
+    *out = (struct verification){};
     int code = count_damage(&v, l->damage.code, &l->damage);
     for (size_t i = 0; code == 0 && i < l->bases.count; i++)
         if (!l->bases.at[i].unusable)

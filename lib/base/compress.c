@@ -47,7 +47,7 @@ static void *context_keep(struct contexts *c, void *context)
 static bool looks_random(struct slice value)
 {
     const size_t stride = (value.len - SAMPLE_RUN_BYTES) / (SAMPLE_RUNS - 1);
-    bool seen[UINT8_MAX + 1] = {0};
+    bool seen[UINT8_MAX + 1] = {};
     unsigned distinct = 0;
     for (size_t run = 0; run < SAMPLE_RUNS; run++)
         for (size_t i = 0; i < SAMPLE_RUN_BYTES; i++)

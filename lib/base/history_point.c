@@ -39,7 +39,7 @@ static bool take_offset(const char *at, int64_t *offset_ms)
 /* RFC 3339, section 5.6. strptime would also accept fields of other lengths, and days that a month does not have. */
 static bool parse_time(const char *at, uint64_t *wall_ms)
 {
-    struct tm t = {0};
+    struct tm t = {};
     int year, month, day, second;
     int64_t ms = 0, offset_ms;
     if (!take_field(&at, 4, 9999, "-", &year) || !take_field(&at, 2, 12, "-", &month) ||

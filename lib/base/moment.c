@@ -168,7 +168,7 @@ static bool parse_time(const char *text, uint64_t now_ms, uint64_t *past)
 
 static const char *group_text(const struct match *m, int group, char out[TEXT_BYTES])
 {
-    const regmatch_t g = has(m, group) ? m->groups[group] : (regmatch_t){0};
+    const regmatch_t g = has(m, group) ? m->groups[group] : (regmatch_t){};
     snprintf(out, TEXT_BYTES, "%.*s", (int)(g.rm_eo - g.rm_so), m->text + g.rm_so);
     return out;
 }

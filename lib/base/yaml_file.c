@@ -176,7 +176,7 @@ bool yaml_file_whole_number(const char *text, int64_t *value)
 static int read_setting(struct reader *r, const char *section, const struct node *key,
                         const struct node *value, struct err *err)
 {
-    struct err detail = {0};
+    struct err detail = {};
     if (is_null(value))
         return 0;
     struct yaml_setting s = {.section = section, .key = text_of(key), .flaw = read_value(r, value)};

@@ -100,7 +100,7 @@ static curl_socket_t on_open(void *channel, curlsocktype, struct curl_sockaddr *
 
 static int on_close(void *channel, curl_socket_t fd)
 {
-    *watch_of(channel, fd) = (struct watch){0};
+    *watch_of(channel, fd) = (struct watch){};
     return close(fd);
 }
 

@@ -102,7 +102,7 @@ static bool read_key(enum step step, const struct etcd_rpc_reply *told, struct b
 static bool read_lock(struct bench_client *c, struct slice message)
 {
     struct etcd_lease_grant_response lease = {.id = 0};
-    struct etcd_lock_response lock = {.key = {0}};
+    struct etcd_lock_response lock = {.key = {}};
     if (c->step == STEP_GRANT) {
         int code = protobuf_decode(message, &etcd_lease_grant_response_message, &lease, nullptr);
         c->lease = code == 0 ? (uint64_t)lease.id : 0;

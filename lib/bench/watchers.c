@@ -92,7 +92,7 @@ int watchers_start(struct worker *w, unsigned count, struct err *err)
 {
     const struct phase *p = w->phase;
     struct channel_request request = {.condition = nullptr};
-    struct err failure = {0};
+    struct err failure = {};
     struct buf space;
     if (count == 0)
         return 0;

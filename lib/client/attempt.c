@@ -149,7 +149,7 @@ static void make_grpc(struct wire_request *request, struct slice message)
 static bool ask_path(const struct retry *t, struct wire *w, const char *path,
                      const struct wire_request *like, struct wire_reply *wire)
 {
-    static const char empty_message[5] = {0};
+    static const char empty_message[5] = {};
     const struct client *c = t->c;
     char url[LIMIT_URL_BYTES + 64];
     bool grpc = c->protocol == CLIENT_GRPC;

@@ -37,7 +37,7 @@ int client_auth_read(struct client *c, enum reply_auth_kind kind, const char *na
     static const char *const paths[] = {[REPLY_CALLER] = "/auth",  [REPLY_USER] = "/users/*",
                                         [REPLY_ROLE] = "/roles/*", [REPLY_USERS] = "/users",
                                         [REPLY_ROLES] = "/roles",  [REPLY_TOKENS] = "/tokens"};
-    *out = (struct reply_auth){0};
+    *out = (struct reply_auth){};
     struct wanted wanted = {kind, out};
     struct call call = {
         .kind = CALL_READ, .method = "GET", .accept = accept_subjects, .result = &wanted};

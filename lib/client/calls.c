@@ -235,7 +235,7 @@ int client_count(struct client *c, const struct client_range *range, uint64_t at
 int client_lookup_count(struct client *c, const struct client_scan *lookup,
                         struct client_reply *reply, struct err *err)
 {
-    return count_keys(c, &(struct client_range){0}, lookup, 0, reply, err);
+    return count_keys(c, &(struct client_range){}, lookup, 0, reply, err);
 }
 
 /* Appends the query parameters of a scan's first page: bounds, direction and keys_only. */

@@ -115,7 +115,7 @@ int context_set(void *context, const char *name, const char *text, struct err *e
 int context_load(const char *name, struct context *x, struct err *err)
 {
     char path[PATH_MAX];
-    struct buf text = {0};
+    struct buf text = {};
     memset(x, 0, sizeof(*x));
     int code = context_existing_file(name, path, err);
     code = code ? code : text_file_whole(path, CONTEXT_FILE_BYTES, &text, err);

@@ -123,7 +123,7 @@ static int add(struct client *c, struct slice key, int64_t amount, const struct 
 int client_add(struct client *c, struct slice key, int64_t amount, struct client_reply *reply,
                int64_t *sum, struct err *err)
 {
-    return add(c, key, amount, &(struct addition){0}, reply, sum, err);
+    return add(c, key, amount, &(struct addition){}, reply, sum, err);
 }
 
 static int plan_addition(struct client *c, struct slice key, uint64_t ttl_ms, struct addition *a,

@@ -15,7 +15,7 @@ void endpoints_await(struct client *c)
 /* A node may have an address of each family, so only the family with more addresses counts. */
 void endpoints_look_up(struct client *c, size_t endpoint, struct endpoints_addresses *out)
 {
-    struct wire_name name = {0};
+    struct wire_name name = {};
     struct wire_reply reply;
     const struct wire_request request = {.method = "GET",
                                          .url = client_endpoint(c, endpoint),
@@ -23,7 +23,7 @@ void endpoints_look_up(struct client *c, size_t endpoint, struct endpoints_addre
                                          .connect_timeout_ms = c->timeout_ms,
                                          .silence_ms = c->timeout_ms,
                                          .name = &name};
-    *out = (struct endpoints_addresses){0};
+    *out = (struct endpoints_addresses){};
     const bool several = wire_look_up(c->wire, &request, &reply) && wire_name_nodes(&name) > 1;
     for (char *rest = several ? name.known : nullptr;
          rest && out->count < ENDPOINTS_ADDRESSES_MAX;) {

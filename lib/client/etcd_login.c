@@ -27,7 +27,7 @@ static void use_token(struct client *c, const char *token)
 static int accept_token(const struct call *call, struct client_reply *reply, struct err *err)
 {
     char token[CREDENTIALS_SECRET_BYTES + 1];
-    struct login told = {.token = {0}};
+    struct login told = {.token = {}};
     int code = protobuf_decode(reply_body(reply), &response, &told, err);
     code = code ? code : secret_from_text(SECRET_TOKEN, told.token, "Authenticate", token, err);
     if (code == 0)

@@ -106,7 +106,7 @@ void etcd_rpc_swap(struct slice key, uint64_t version, struct slice value, struc
 
 bool etcd_rpc_open(struct slice body, struct etcd_rpc_reply *reply)
 {
-    struct slice header = {0};
+    struct slice header = {};
     memset(reply, 0, sizeof(*reply));
     if (!grpc_frame_message(body, &reply->message))
         return false;

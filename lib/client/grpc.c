@@ -263,7 +263,7 @@ void grpc_told_index(struct wire_reply *reply)
 void grpc_told(const struct call *call, struct wire_reply *reply, struct buf *json)
 {
     struct exchange *x = &reply->exchange;
-    struct err err = {0};
+    struct err err = {};
     buf_clear(json);
     if (x->end != EXCHANGE_REPLIED)
         return;

@@ -26,7 +26,7 @@ void identity_encode(struct client *c)
 bool identity_is_renewable(const struct client *c)
 {
     struct tls *tls = curl_setup_tls_of(c->tls);
-    struct tls_status status = {0};
+    struct tls_status status = {};
     if (tls)
         tls_status(tls, &status);
     return c->credentials.file[0] || status.validity[TLS_CERT].until_s != 0;

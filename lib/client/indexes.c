@@ -84,7 +84,7 @@ int client_indexes(struct client *c, const char *name, struct client_reply *repl
                         .format3 = true,
                         .accept = name ? accept_single : accept_all,
                         .result = out};
-    *out = (struct reply_indexes){0};
+    *out = (struct reply_indexes){};
     if (name)
         return call_index(c, &call, &(struct index_definition){.name = slice_str(name)}, reply,
                           err);

@@ -116,7 +116,7 @@ static bool is_fenced(const struct retry *t)
 static void find_key(struct retry *t)
 {
     const struct call *call = t->call;
-    struct buf first = {0};
+    struct buf first = {};
     if (call->key.data || call->home.data)
         routing_key_set(&t->key, call->key.data ? call->key : call->home);
     else if (is_fenced(t))

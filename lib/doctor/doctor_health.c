@@ -95,12 +95,12 @@ static bool concerns_archive(int cause)
 bool doctor_read_health(struct doctor *d, const struct client_reply *reply, const char *shard_url,
                         struct health_report *out)
 {
-    struct health_report all = {0};
+    struct health_report all = {};
     struct err ignored;
     const bool valid =
         json_walk(slice_of(reply->body.data, reply->body.len), take_field, &all, &ignored) == 0;
     *out = all;
-    out->problems = (struct problems){0};
+    out->problems = (struct problems){};
     for (size_t i = 0; valid && i < all.problems.count; i++) {
         struct problem *p = &all.problems.list[i];
         const int cause = last_release_cause(p->cause, TEXT_OF_HEALTH, p->text, p->member);
@@ -159,7 +159,7 @@ void doctor_ask_followers(struct doctor *d)
         return;
     for (uint32_t i = 0; i < d->status.member_count; i++) {
         const struct sighting *s = &d->members[i];
-        struct health_report h = {0};
+        struct health_report h = {};
         if (!d->ready[i] || s->relayed || strcmp(d->status.members[i].name, d->status.leader) == 0)
             continue;
         d->ready[i] =

@@ -7,7 +7,7 @@ enum { NOTE_BYTES = 4096, NAME_BYTES = 160, NAMES_OF_A_KIND = 3, LEAST_PERCENT =
 
 static void put_heaviest(const struct api_writers *w, struct buf *note)
 {
-    unsigned named[WRITER_KINDS] = {0}, all = 0;
+    unsigned named[WRITER_KINDS] = {}, all = 0;
     char name[NAME_BYTES], period[AMOUNT_BYTES];
     for (size_t i = 0; i < w->by[WRITER_BYTES].count; i++) {
         const struct api_writer *row = &w->by[WRITER_BYTES].rows[i];

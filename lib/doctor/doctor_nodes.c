@@ -94,7 +94,7 @@ static void examine_member(struct doctor *d, uint32_t member)
         report_impostor(d, member);
         return;
     }
-    struct problems checks = {0};
+    struct problems checks = {};
     const bool answers = s->relayed || (s->answers && doctor_ask_checks(d, s, &checks, &err));
     d->ready[member] = answers && doctor_is_member(d, s, member) &&
                        (s->relayed ? s->node.ready : !problems_first(&checks, PROBLEM_FAILURE));
@@ -137,7 +137,7 @@ static bool is_covered(const struct doctor *d, const struct sighting *s)
 
 static void report_outsider(struct doctor *d, const struct sighting *s)
 {
-    struct problems checks = {0};
+    struct problems checks = {};
     struct err silence, what;
     const char *why =
         doctor_ask_checks(d, s, &checks, &silence) ? "the leader does not list it" : silence.text;
@@ -188,7 +188,7 @@ static bool membership_is_unknown(const struct doctor *d, const struct sighting 
 static void report_without_status(struct doctor *d, const struct sighting *s)
 {
     struct err what;
-    struct problems checks = {0};
+    struct problems checks = {};
     doctor_ask_checks(d, s, &checks, &what);
     const struct problem *repair = doctor_failure_of(&checks, "repair");
     if (repair) {

@@ -164,8 +164,8 @@ static int charge(struct load *l, size_t bytes, struct err *err)
 static int load_user(void *load, const struct bolt_row *row, struct err *err)
 {
     struct load *l = load;
-    struct disk_user stored = {0};
-    struct etcd_user_options options = {0};
+    struct disk_user stored = {};
+    struct etcd_user_options options = {};
     if (!disk_decode(row->value, &disk_user_message, &stored) ||
         !disk_decode(stored.options, &etcd_user_options_message, &options) ||
         slice_compare(stored.name, row->key) != 0)
@@ -184,7 +184,7 @@ static int load_user(void *load, const struct bolt_row *row, struct err *err)
 static int load_role(void *load, const struct bolt_row *row, struct err *err)
 {
     struct load *l = load;
-    struct disk_role stored = {0};
+    struct disk_role stored = {};
     bool valid = disk_decode(row->value, &disk_role_message, &stored) &&
                  slice_compare(stored.name, row->key) == 0;
     struct account *role = add_account(&l->accounts->roles, row->key);
@@ -192,7 +192,7 @@ static int load_role(void *load, const struct bolt_row *row, struct err *err)
     for (struct slice rest = row->value, bytes;
          valid && code == 0 && protobuf_next(&rest, DISK_ROLE_PERMISSIONS, &bytes);
          code = charge(l, 0, err)) {
-        struct etcd_permission p = {0};
+        struct etcd_permission p = {};
         valid = disk_decode(bytes, &etcd_permission_message, &p);
         add_grant(role, p.key, p.range_end, access_of(&p));
     }
@@ -290,7 +290,7 @@ struct change {
 static struct slice hashed(struct change *c, struct slice password)
 {
     const struct digest salt = digest_bytes(c->request.name.data, c->request.name.len, c->who->id);
-    char text[BCRYPT_PASSWORD_BYTES + 1] = {0}, setting[CRYPT_GENSALT_OUTPUT_SIZE];
+    char text[BCRYPT_PASSWORD_BYTES + 1] = {}, setting[CRYPT_GENSALT_OUTPUT_SIZE];
     size_t len = password.len < BCRYPT_PASSWORD_BYTES ? password.len : BCRYPT_PASSWORD_BYTES;
     struct crypt_data *work = mem_zalloc(sizeof(*work));
     const char *hash = nullptr;
@@ -343,7 +343,7 @@ static bool guards_root(const struct change *c)
 
 static bool user_add(struct change *c)
 {
-    struct etcd_user_options options = {0};
+    struct etcd_user_options options = {};
     struct slice password = {nullptr, 0};
     if (c->user || c->request.name.len == 0 ||
         !disk_decode(c->request.third, &etcd_user_options_message, &options))
@@ -416,7 +416,7 @@ static bool role_delete(struct change *c)
 /* etcd compares only the first permission with this key, so a role can have one range twice. */
 static bool role_grant(struct change *c)
 {
-    struct etcd_permission p = {0};
+    struct etcd_permission p = {};
     if (!c->role || !disk_decode(c->request.second, &etcd_permission_message, &p))
         return false;
     if (p.key.len == 0 ||

@@ -258,7 +258,7 @@ static int read_meta(const struct dir_file *f, uint64_t offset, struct meta *m, 
 /* A crash may have torn one of the two pages. The second lies at the page size, which the first states. */
 static int choose_meta(const struct dir_file *f, struct meta *m, struct err *err)
 {
-    struct meta second = {0};
+    struct meta second = {};
     int code = read_meta(f, 0, m, err);
     for (uint64_t at = PAGE_BYTES_MIN; at <= PAGE_BYTES_MAX && code == 0; at *= 2)
         if (second.page_bytes == 0 && (m->page_bytes == 0 || m->page_bytes == at))
@@ -300,7 +300,7 @@ static int take_bucket(void *reader, const struct bolt_row *row, struct err *err
 
 int bolt_read_open(const struct dir_file *file, struct bolt_reader **out, struct err *err)
 {
-    struct meta meta = {0};
+    struct meta meta = {};
     *out = nullptr;
     int code = choose_meta(file, &meta, err);
     if (code != 0)

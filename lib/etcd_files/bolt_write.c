@@ -258,7 +258,7 @@ void bolt_writer_free(struct bolt_writer *w)
 
 static void bucket_end(struct bolt_writer *w)
 {
-    uint8_t value[16] = {0}; /* the root page and a sequence number */
+    uint8_t value[16] = {}; /* the root page and a sequence number */
     if (!w->bucket)
         return;
     le64enc(value, tree_finish(w, &w->rows));

@@ -113,7 +113,7 @@ static void note_v2_request(struct dir_attributes *a, uint64_t index, struct sli
 {
     static const char before[] = "/0/members/", after[] = "/attributes";
     const size_t head = sizeof(before) - 1, tail = sizeof(after) - 1;
-    struct disk_v2_request v2 = {0};
+    struct disk_v2_request v2 = {};
     uint64_t id;
     if (disk_decode(body, &disk_v2_request_message, &v2) && disk_is(v2.method, "PUT") &&
         v2.path.len > head + tail && memcmp(v2.path.data, before, head) == 0 &&
@@ -128,7 +128,7 @@ static void note_publication(struct dir_attributes *a, uint64_t index, struct sl
         {.number = DISK_ATTRIBUTES_NAME, .kind = PROTOBUF_BYTES},
         {.number = DISK_ATTRIBUTES_CLIENT_URLS, .kind = PROTOBUF_BYTES}};
     static const struct protobuf_message message = PROTOBUF_MESSAGE(fields);
-    struct disk_publication p = {0};
+    struct disk_publication p = {};
     if (!disk_decode(body, &disk_publication_message, &p))
         return;
     struct note note = {index, {.id = p.member}};

@@ -39,7 +39,7 @@ void dir_file_close(struct dir_file *f)
     if (f->path && f->fd >= 0)
         close(f->fd);
     mem_free(f->path);
-    *f = (struct dir_file){0};
+    *f = (struct dir_file){};
 }
 
 int dir_file_read(const struct dir_file *f, uint64_t offset, void *out, size_t len, struct err *err)
@@ -122,7 +122,7 @@ int dir_file_list(const char *directory, const char *suffix, struct dir_name **n
     int code = 0;
     buf_init(&list, DIR_NAMES_MAX * sizeof(**names));
     while (code == 0) {
-        struct dir_name name = {0};
+        struct dir_name name = {};
         errno = 0;
         const struct dirent *entry = readdir(dir);
         if (!entry) {

@@ -89,7 +89,7 @@ static bool add_take(struct dir_members *m, struct dir_member *member)
     if (m->count == DIR_MEMBERS_MAX)
         return false;
     m->list[m->count++] = *member;
-    member->urls = (struct buf){0};
+    member->urls = (struct buf){};
     return true;
 }
 
@@ -205,9 +205,9 @@ static bool take_roles(struct dir_members *m, struct slice configuration)
 static int take_snap(struct dir_members *m, const struct dir_file *snap, struct slice bytes,
                      struct disk_marker expected, struct err *err)
 {
-    struct disk_snap_file file = {0};
-    struct disk_snapshot snapshot = {0};
-    struct disk_snapshot_head head = {0};
+    struct disk_snap_file file = {};
+    struct disk_snapshot snapshot = {};
+    struct disk_snapshot_head head = {};
     if (!disk_decode(bytes, &disk_snap_file_message, &file) || file.data.len == 0)
         return dir_file_damaged(snap, err, "it is malformed");
     if (crc32c(0, file.data.data, file.data.len) != file.crc)
@@ -247,7 +247,7 @@ struct buckets {
 static int take_member(void *buckets, const struct bolt_row *row, struct err *err)
 {
     struct buckets *b = buckets;
-    struct description d = {0};
+    struct description d = {};
     uint64_t id;
     bool valid = disk_parse_id(row->key, &id) && describe(id, row->value, &d) &&
                  !find(b->members, id) && add_take(b->members, &d.member);
@@ -308,7 +308,7 @@ static bool has_learner(const struct dir_members *m)
 bool dir_members_change(struct dir_members *m, struct slice change, dir_members_oracle *accepted,
                         void *argument)
 {
-    struct disk_change c = {0};
+    struct disk_change c = {};
     if (!disk_decode(change, &disk_change_message, &c) || c.type > DISK_ADD_LEARNER)
         return false;
     struct dir_member *known = find(m, c.member);

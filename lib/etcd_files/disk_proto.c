@@ -68,7 +68,7 @@ static bool is_v2_method(struct slice text)
 bool disk_request_decode(struct slice entry, struct disk_request *out)
 {
     static const struct protobuf_message any = {nullptr, 0};
-    *out = (struct disk_request){0};
+    *out = (struct disk_request){};
     for (struct slice rest = entry; rest.len > 0;) {
         struct slice head = rest;
         struct protobuf_value v;

@@ -110,7 +110,7 @@ static int use_database(struct etcd_dir *d, const struct dir_file *f, struct err
 {
     bolt_read_close(d->bolt);
     d->database = f;
-    d->applied = (struct disk_marker){0};
+    d->applied = (struct disk_marker){};
     d->compacted = -1;
     d->made_closed = false;
     int code = bolt_read_open(f, &d->bolt, err);
@@ -267,7 +267,7 @@ static int find_end(struct etcd_dir *d, struct err *err)
 static int read_dir(struct etcd_dir *d, struct err *err)
 {
     struct dir_members *members = mem_alloc(sizeof(*members));
-    struct err skipped = {0};
+    struct err skipped = {};
     dir_members_init(members, &d->log.attributes);
     d->facts.cluster_id = d->log.ids.cluster;
     d->facts.member_id = d->log.ids.member;

@@ -75,7 +75,7 @@ bool image_set_alarm(struct etcd_image *i, struct etcd_alarm_member alarm, bool 
 static int load_alarm(void *image, const struct bolt_row *row, struct err *err)
 {
     struct etcd_image *i = image;
-    struct etcd_alarm_member alarm = {0};
+    struct etcd_alarm_member alarm = {};
     if (!disk_decode(row->key, &etcd_alarm_member_message, &alarm) ||
         !image_set_alarm(i, alarm, true))
         return dir_file_damaged(i->dir->database, err, "an alarm is malformed");
@@ -85,7 +85,7 @@ static int load_alarm(void *image, const struct bolt_row *row, struct err *err)
 static int load_lease(void *image, const struct bolt_row *row, struct err *err)
 {
     struct etcd_image *i = image;
-    struct disk_lease lease = {0};
+    struct disk_lease lease = {};
     if (!disk_decode(row->value, &disk_lease_message, &lease) || row->key.len != sizeof(lease.id) ||
         be64dec(row->key.data) != (uint64_t)lease.id || lease.id == 0 ||
         lease.ttl > (int64_t)(LEASE_TTL_CEILING_MS / 1000))
@@ -199,7 +199,7 @@ static bool survey_row(void *survey, const struct scratch_row *row)
     bool same = slice_compare(row->key, s->last.key) == 0;
     s->code = leave_version(s, same ? row : nullptr);
     if (!same) {
-        s->last = (struct scratch_row){0};
+        s->last = (struct scratch_row){};
         image_size_next_key(&s->size);
         buf_clear(&s->key);
         buf_append(&s->key, row->key.data, row->key.len);
@@ -313,7 +313,7 @@ int etcd_image_build(struct etcd_dir *d, const struct etcd_image_options *o,
     }
     if (o->progress)
         o->progress(o->self, SHARES, SHARES);
-    i->options = (struct etcd_image_options){0};
+    i->options = (struct etcd_image_options){};
     *out = i;
     return 0;
 }

@@ -188,7 +188,7 @@ static void keep_lease(void *kept, const struct lease *lease)
 
 static int list_live_lease(struct export *e, struct err *err)
 {
-    struct lease lease = {0};
+    struct lease lease = {};
     bool more;
     int code = 0;
     if (state_upgraded(state_header(e->view->state)))
@@ -219,7 +219,7 @@ static int row_find(struct export *e, const struct item *item, struct row *row, 
 {
     const struct state_base *base = &e->view->base;
     bool former = item->source == FROM_FORMER;
-    struct event v = {0};
+    struct event v = {};
     if (item->source == FROM_ROW)
         return base->get(base->self, item->key, true, row, err);
     int code = event_find(e, item, &v, err);
@@ -302,7 +302,7 @@ static void put_lease(struct export *e, const struct item *item)
 
 static int put_item(struct export *e, struct err *err)
 {
-    struct item item = {0};
+    struct item item = {};
     int code = list_next(e, &item, err);
     if (code == 0 && item.source == FROM_LEASE)
         put_lease(e, &item);

@@ -182,7 +182,7 @@ static bool may_use_lease(struct replay *r, unsigned rules, int64_t id)
 
 static void apply_grant(struct replay *r)
 {
-    struct etcd_lease_grant_request g = {0};
+    struct etcd_lease_grant_request g = {};
     if (decode(r, r->request.body, &etcd_lease_grant_request_message, &g) &&
         lacks_alarm(r, 0, ETCD_ALARM_NOSPACE) && g.id != 0 &&
         g.ttl <= (int64_t)(LEASE_TTL_CEILING_MS / 1000)) {
@@ -193,7 +193,7 @@ static void apply_grant(struct replay *r)
 
 static void apply_revoke(struct replay *r)
 {
-    struct etcd_lease_revoke_request v = {0};
+    struct etcd_lease_revoke_request v = {};
     if (decode(r, r->request.body, &etcd_lease_revoke_request_message, &v) &&
         scratch_has_lease(r->scratch, v.id) && may_use_lease(r, 0, v.id)) {
         scratch_lease_keys(r->scratch, v.id, slice_of(nullptr, 0), delete_key, r);
@@ -251,7 +251,7 @@ static bool compares_hold(struct replay *r, struct slice txn)
             return false;
         visit_range(r, c.compare.key, c.compare.range_end, compare_row, &c);
         if (!c.found && c.compare.target != ETCD_TARGET_VALUE)
-            compare_row(&c, &(struct scratch_row){0});
+            compare_row(&c, &(struct scratch_row){});
         if (!c.holds)
             return false;
     }
@@ -271,10 +271,10 @@ static bool may_run_txn(struct replay *r, struct slice txn, unsigned depth);
 
 static bool may_run(struct replay *r, struct slice bytes, unsigned depth)
 {
-    struct etcd_request_op op = {0};
-    struct etcd_range_request range = {0};
-    struct etcd_put_request put = {0};
-    struct etcd_delete_range_request del = {0};
+    struct etcd_request_op op = {};
+    struct etcd_range_request range = {};
+    struct etcd_put_request put = {};
+    struct etcd_delete_range_request del = {};
     unsigned rules = depth > 0 ? RULE_NESTED_RIGHTS : 0;
     if (!decode(r, bytes, &etcd_request_op_message, &op))
         return false;
@@ -299,13 +299,13 @@ static bool may_run(struct replay *r, struct slice bytes, unsigned depth)
 /* Checks the permissions for both branches. */
 static bool may_run_txn(struct replay *r, struct slice txn, unsigned depth)
 {
-    struct etcd_txn_request counts = {0};
+    struct etcd_txn_request counts = {};
     if (depth > TXN_DEPTH_MAX)
         fail(r, ERR_TOO_LARGE, "nests its transactions too deeply; start etcd and stop it cleanly");
     bool allowed = decode(r, txn, &etcd_txn_request_message, &counts);
     for (struct slice rest = txn, bytes;
          allowed && protobuf_next(&rest, ETCD_TXN_COMPARE, &bytes);) {
-        struct etcd_compare c = {0};
+        struct etcd_compare c = {};
         allowed = decode(r, bytes, &etcd_compare_message, &c) &&
                   allow(r, depth > 0 ? RULE_NESTED_RIGHTS : 0, AUTH_READ, c.key, c.range_end);
     }
@@ -317,7 +317,7 @@ static bool may_run_txn(struct replay *r, struct slice txn, unsigned depth)
 
 static bool can_read(struct replay *r, struct slice bytes)
 {
-    struct etcd_range_request range = {0};
+    struct etcd_range_request range = {};
     return decode(r, bytes, &etcd_range_request_message, &range) &&
            (range.revision == 0 ||
             (range.revision <= r->image->revision && range.revision >= r->image->compacted));
@@ -337,8 +337,8 @@ static bool plan_txn(struct replay *r, struct slice txn, bool nested)
     uint32_t branch = compares_hold(r, txn) ? ETCD_TXN_SUCCESS : ETCD_TXN_FAILURE;
     bool valid = r->code == 0;
     for (struct slice bytes; valid && protobuf_next(&txn, branch, &bytes);) {
-        struct etcd_request_op op = {0};
-        struct etcd_put_request put = {0};
+        struct etcd_request_op op = {};
+        struct etcd_put_request put = {};
         valid = decode(r, bytes, &etcd_request_op_message, &op);
         if (op.which == ETCD_OP_RANGE)
             valid = require(r, nested ? 0 : RULE_OUTER_RANGES, can_read(r, op.request_range));
@@ -360,8 +360,8 @@ static void apply_txn(struct replay *r)
         return;
     const struct planned *writes = (const void *)r->plan.data;
     for (size_t n = 0; n < r->plan.len / sizeof(*writes); n++) {
-        struct etcd_put_request put = {0};
-        struct etcd_delete_range_request del = {0};
+        struct etcd_put_request put = {};
+        struct etcd_delete_range_request del = {};
         if (writes[n].which == ETCD_OP_PUT) {
             if (decode(r, writes[n].request, &etcd_put_request_message, &put))
                 put_key(r, &put);
@@ -375,7 +375,7 @@ static void apply_txn(struct replay *r)
 
 static void apply_put(struct replay *r)
 {
-    struct etcd_put_request p = {0};
+    struct etcd_put_request p = {};
     if (decode(r, r->request.body, &etcd_put_request_message, &p) &&
         lacks_alarm(r, 0, ETCD_ALARM_NOSPACE) && allow_key(r, 0, AUTH_WRITE, p.key) &&
         may_use_options(r, 0, &p) && can_put(r, &p))
@@ -384,14 +384,14 @@ static void apply_put(struct replay *r)
 
 static void apply_delete(struct replay *r)
 {
-    struct etcd_delete_range_request d = {0};
+    struct etcd_delete_range_request d = {};
     if (decode(r, r->request.body, &etcd_delete_range_request_message, &d) && may_delete(r, 0, &d))
         visit_range(r, d.key, d.range_end, delete_key, r);
 }
 
 static void apply_compaction(struct replay *r)
 {
-    struct etcd_compaction_request c = {0};
+    struct etcd_compaction_request c = {};
     if (decode(r, r->request.body, &etcd_compaction_request_message, &c) &&
         c.revision > r->image->compacted && c.revision <= r->image->revision) {
         r->image->compacted = c.revision;
@@ -408,7 +408,7 @@ static void note_alarms(struct replay *r)
 
 static void apply_alarm(struct replay *r)
 {
-    struct etcd_alarm_request a = {0};
+    struct etcd_alarm_request a = {};
     if (decode(r, r->request.body, &etcd_alarm_request_message, &a) && a.alarm != ETCD_ALARM_NONE &&
         (a.action == ETCD_ALARM_ACTIVATE || a.action == ETCD_ALARM_DEACTIVATE) &&
         !image_set_alarm(r->image, (struct etcd_alarm_member){a.member_id, a.alarm},
@@ -428,7 +428,7 @@ static void apply_version(struct replay *r)
 static void apply_accounts(struct replay *r)
 {
     struct accounts *a = &r->image->accounts;
-    struct accounts_outcome outcome = {0};
+    struct accounts_outcome outcome = {};
     struct err why;
     bool permitted = require_right(r, 0, accounts_is_admin(a, &r->request.header));
     int code = accounts_apply(a, &r->request, permitted, &outcome, &why);

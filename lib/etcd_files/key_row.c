@@ -24,7 +24,7 @@ int key_row_decode(const struct dir_file *f, const struct bolt_row *row, struct 
         return dir_file_damaged(f, err, "the row at offset %" PRIu64 " has no valid revision",
                                 row->offset);
     const uint64_t revision = be64dec(row->key.data);
-    struct etcd_key_value kv = {0};
+    struct etcd_key_value kv = {};
     if (row->value.len > 0 && (!disk_decode(row->value, &etcd_key_value_message, &kv) ||
                                !is_plausible(&kv, (int64_t)revision, deleted)))
         return dir_file_damaged(f, err, "the row of revision %" PRIu64 " is malformed", revision);

@@ -43,8 +43,8 @@ int release_load(struct bolt_reader *bolt, const struct dir_file *database, unsi
 /* Up to etcd 3.5, the leader announces the version by a request of the v2 API. */
 struct slice release_announced(const struct disk_request *request)
 {
-    struct disk_v2_request v2 = {0};
-    struct disk_cluster_version v3 = {0};
+    struct disk_v2_request v2 = {};
+    struct disk_cluster_version v3 = {};
     if (request->field == DISK_V2 && disk_decode(request->body, &disk_v2_request_message, &v2) &&
         disk_is(v2.method, "PUT") && disk_is(v2.path, "/0/version"))
         return v2.value;

@@ -306,7 +306,7 @@ void scratch_keys(struct scratch *s, struct slice low, struct slice high, uint64
                   scratch_visitor *visit, void *argument)
 {
     sqlite3_stmt *st = s->statements[KEYS];
-    struct scratch_row row = {0};
+    struct scratch_row row = {};
     struct buf key;
     ASSERT(!s->loading && !sqlite3_stmt_busy(st));
     buf_init(&key, KEY_BYTES_MAX);
@@ -316,7 +316,7 @@ void scratch_keys(struct scratch *s, struct slice low, struct slice high, uint64
         const struct slice found = more ? sq_column_bytes(st, 0) : slice_of(nullptr, 0);
         bool same = more && slice_compare(found, row.key) == 0;
         more = more && (high.len == 0 || slice_compare(found, high) < 0);
-        const struct scratch_row following = more ? row_of(st, found) : (struct scratch_row){0};
+        const struct scratch_row following = more ? row_of(st, found) : (struct scratch_row){};
         if (!same) {
             if (row.writes > 0 && (s->err.code != 0 || !visit(argument, &row)))
                 break;

@@ -60,7 +60,7 @@ static int too_many(const struct wal_log *l, const char *what, struct err *err)
 /* The keys of the v2 API lie below /1, and etcd's own records below /0. */
 static void note_v2_write(struct wal_log *l, uint64_t index, const struct disk_request *request)
 {
-    struct disk_v2_request v2 = {0};
+    struct disk_v2_request v2 = {};
     if (request->field == DISK_V2 && disk_decode(request->body, &disk_v2_request_message, &v2) &&
         (disk_is(v2.method, "PUT") || disk_is(v2.method, "POST")) && v2.path.len >= 2 &&
         memcmp(v2.path.data, "/1", 2) == 0) {
@@ -82,7 +82,7 @@ static int note_change(struct wal_log *l, const struct disk_entry *e, struct err
 static int take_entry(struct pass *p, struct err *err)
 {
     struct wal_log *l = p->log;
-    struct disk_entry e = {0};
+    struct disk_entry e = {};
     if (!disk_decode(p->record.data, &disk_entry_message, &e) || e.index == 0 ||
         e.index > NUMBER_MAX || e.term > NUMBER_MAX || e.type > DISK_ENTRY_CHANGE ||
         (e.type == DISK_ENTRY_CHANGE && e.data.len == 0))
@@ -112,7 +112,7 @@ static int take_entry(struct pass *p, struct err *err)
 static int take_marker(struct pass *p, struct err *err)
 {
     struct wal_log *l = p->log;
-    struct disk_marker m = {0};
+    struct disk_marker m = {};
     if (!disk_decode(p->record.data, &disk_marker_message, &m) || m.index > NUMBER_MAX ||
         m.term > NUMBER_MAX)
         return bad_record(p, "is not a valid marker of a snapshot", err);
@@ -132,12 +132,12 @@ static int take_marker(struct pass *p, struct err *err)
 static int take_record(struct pass *p, struct err *err)
 {
     struct wal_log *l = p->log;
-    struct disk_ids ids = {0};
+    struct disk_ids ids = {};
     switch (p->record.type) {
     case DISK_ENTRY: return take_entry(p, err);
     case DISK_MARKER: return take_marker(p, err);
     case DISK_HARD_STATE:
-        l->hard_state = (struct disk_hard_state){0};
+        l->hard_state = (struct disk_hard_state){};
         if (!disk_decode(p->record.data, &disk_hard_state_message, &l->hard_state))
             return bad_record(p, "is not a valid hard state", err);
         break;
@@ -232,7 +232,7 @@ bool wal_log_confirms(const struct wal_log *l, struct disk_marker snapshot)
 struct disk_marker wal_log_last_snapshot(const struct wal_log *l)
 {
     const struct disk_marker *markers = BEGIN(struct disk_marker, l->markers);
-    struct disk_marker last = {0};
+    struct disk_marker last = {};
     for (size_t i = 0; i < COUNT(struct disk_marker, l->markers); i++)
         if (markers[i].index > last.index && markers[i].index <= l->hard_state.commit)
             last = markers[i];
@@ -263,8 +263,8 @@ int wal_log_end(const struct wal_log *l, struct disk_marker snapshot, struct dis
 /* Returns the next entry, which must have this index. */
 static int reread(struct wal_reader *reader, uint64_t index, struct wal_entry *out, struct err *err)
 {
-    struct wal_record record = {0};
-    struct disk_entry e = {0};
+    struct wal_record record = {};
+    struct disk_entry e = {};
     int code;
     while ((code = wal_read_next(reader, &record, err)) == 0 && record.type != DISK_ENTRY)
         continue;

@@ -123,7 +123,7 @@ static int take_record(struct wal_reader *r, struct slice body, size_t len, stru
                        struct err *err)
 {
     const uint64_t offset = r->at.offset + LENGTH_BYTES;
-    struct disk_record record = {0};
+    struct disk_record record = {};
     bool decoded = disk_decode(slice_of(body.data, len), &disk_record_message, &record);
     bool first = r->at.segment == 0 && r->at.offset == 0;
     uint32_t crc = first ? (uint32_t)record.crc : r->at.crc;

@@ -177,7 +177,7 @@ static void write_db(struct writer *w, const char *directory)
 {
     enum { LEAF = 2, META = 4, FREELIST = 16, PAGES = 4, EMPTY_BYTES = 16 + HEAD_BYTES };
     const struct slice index = slice_str("consistent_index");
-    uint8_t pages[PAGES][PAGE_BYTES] = {{0}};
+    uint8_t pages[PAGES][PAGE_BYTES] = {{}};
     for (uint64_t id = 0; id < 2; id++) {
         uint8_t *meta = pages[id] + HEAD_BYTES;
         put_head(pages[id], id, META, 0);

@@ -333,7 +333,7 @@ int api_batch_decode(struct slice body, size_t value_bytes_max, struct buf *writ
 
 int api_batch_op_check(struct slice text, struct err *err)
 {
-    struct api_error e = {0};
+    struct api_error e = {};
     struct batch *b = mem_zalloc(sizeof(*b));
     b->body = text;
     b->value_bytes_max = LIMIT_VALUE_BYTES_CEILING; /* the node checks its own limit later */

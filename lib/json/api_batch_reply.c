@@ -42,7 +42,7 @@ int api_batch_reply_decode(struct slice body, struct api_batch_reply *reply, str
     int code = json_parse_object(body, LIMIT_JSON_DEPTH, &root, err);
     if (code < 0)
         return code;
-    struct api_batch_reply found = {0};
+    struct api_batch_reply found = {};
     struct json_reader r, inner;
     json_reader_init(&r, root, err);
     json_read_u64(&r, "version", true, &found.version);

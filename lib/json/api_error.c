@@ -114,7 +114,7 @@ int api_error_decode(struct slice body, struct api_error *e, struct err *err)
     int code = json_parse_object(body, LIMIT_JSON_DEPTH, &root, err);
     if (code < 0)
         return code;
-    struct api_error found = {0};
+    struct api_error found = {};
     struct json_reader r, inner;
     json_reader_init(&r, root, err);
     if (json_read_object(&r, "error", true, &inner)) {

@@ -117,7 +117,7 @@ bool json_read_lease(struct json_reader *r, const char *name, bool required, uin
 
 static void item_init(struct api_item *i)
 {
-    *i = (struct api_item){0};
+    *i = (struct api_item){};
     buf_init(&i->key, LIMIT_KEY_BYTES);
     buf_init(&i->value, LIMIT_VALUE_BYTES_CEILING);
 }
@@ -168,7 +168,7 @@ void api_page_release(struct api_page *p)
         api_item_release(&p->items[i]);
     mem_free(p->items);
     mem_free(p->next);
-    *p = (struct api_page){0};
+    *p = (struct api_page){};
 }
 
 static void read_page_tail(struct json_reader *r, char **cursor, uint64_t *index)
@@ -207,7 +207,7 @@ int api_page_decode(struct slice body, struct api_page *p, struct err *err)
     int code = json_parse_object(body, LIMIT_JSON_DEPTH, &root, err);
     if (code < 0)
         return code;
-    struct api_page found = {0};
+    struct api_page found = {};
     struct json_reader r;
     json_reader_init(&r, root, err);
     read_page(&r, &found);
@@ -223,7 +223,7 @@ int api_page_decode(struct slice body, struct api_page *p, struct err *err)
 void api_page_sum_release(struct api_page_sum *p)
 {
     mem_free(p->next);
-    *p = (struct api_page_sum){0};
+    *p = (struct api_page_sum){};
 }
 
 int api_page_sum_decode(struct slice body, struct api_page_sum *p, struct err *err)
@@ -232,7 +232,7 @@ int api_page_sum_decode(struct slice body, struct api_page_sum *p, struct err *e
     int code = json_parse_object(body, LIMIT_JSON_DEPTH, &root, err);
     if (code < 0)
         return code;
-    struct api_page_sum found = {0};
+    struct api_page_sum found = {};
     struct json_reader r;
     json_reader_init(&r, root, err);
     json_read_hex128(&r, "digest", true, &found.digest);

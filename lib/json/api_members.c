@@ -276,7 +276,7 @@ int api_status_decode(struct slice body, struct api_status *s, struct err *err)
     int code = json_parse_object(body, LIMIT_JSON_DEPTH, &root, err);
     if (code < 0)
         return code;
-    struct api_status found = {0};
+    struct api_status found = {};
     struct json_reader r;
     json_reader_init(&r, root, err);
     read_status(&r, &found);
@@ -321,7 +321,7 @@ int api_node_decode(struct slice body, struct api_node *n, struct err *err)
     int code = json_parse_object(body, LIMIT_JSON_DEPTH, &root, err);
     if (code < 0)
         return code;
-    struct api_node found = {0};
+    struct api_node found = {};
     struct json_reader r;
     json_reader_init(&r, root, err);
     json_read_name(&r, "name", true, found.name);

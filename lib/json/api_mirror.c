@@ -28,7 +28,7 @@ static int put_null_after(struct buf *out, const char *lead)
 
 static int put_cluster_after(struct buf *out, const char *lead, struct digest id)
 {
-    if (digest_equal(id, (struct digest){0}))
+    if (digest_equal(id, (struct digest){}))
         return put_null_after(out, lead);
     int code = buf_append_str(out, lead);
     return code ? code : json_put_hex128(out, id);
@@ -177,7 +177,7 @@ int api_mirror_decode(struct slice body, struct api_mirror *m, struct err *err)
     int code = json_parse_object(body, LIMIT_JSON_DEPTH, &root, err);
     if (code < 0)
         return code;
-    struct api_mirror found = {0};
+    struct api_mirror found = {};
     struct json_reader r;
     json_reader_init(&r, root, err);
     read_mirror(&r, &found);
@@ -198,7 +198,7 @@ int api_mirror_partner_decode(struct slice body, struct mirror_step *step,
     struct json_reader r;
     json_reader_init(&r, root, err);
     json_read_hex128(&r, "cluster", true, &step->partner);
-    if (digest_equal(step->partner, (struct digest){0}))
+    if (digest_equal(step->partner, (struct digest){}))
         json_reader_fail(&r, "cluster", "must be the id of the other cluster");
     if (json_read_urls(&r, "urls", urls) == 0)
         json_reader_fail(&r, "urls", "must have the URL of at least one member");

@@ -22,7 +22,7 @@ int api_member_request_decode(struct slice body, bool with_auto_promote,
     int code = json_parse_object(body, LIMIT_JSON_DEPTH, &root, err);
     if (code < 0)
         return code;
-    struct api_member_request found = {0};
+    struct api_member_request found = {};
     struct json_reader r;
     json_reader_init(&r, root, err);
     json_read_name(&r, "name", true, found.name);
@@ -56,7 +56,7 @@ int api_empty_request_decode(struct slice body, struct err *err)
 int api_leader_request_decode(struct slice body, struct api_leader_request *request,
                               struct err *err)
 {
-    struct api_leader_request found = {0};
+    struct api_leader_request found = {};
     json_t *root = nullptr;
     if (body.len == 0) { /* no target is given, so the leader chooses the best follower */
         *request = found;

@@ -45,7 +45,7 @@ static int put_row(struct buf *out, const struct shard_map *map, const struct sh
     code = code ? code : put_range(out, shard_row_range(map, row));
     code = code ? code : put_id_after(out, ",\"owner\":", row->owner);
     code = code ? code : json_put_u64_after(out, ",\"epoch\":", row->epoch);
-    if (code == 0 && !digest_equal(row->former, (struct digest){0})) {
+    if (code == 0 && !digest_equal(row->former, (struct digest){})) {
         code = put_id_after(out, ",\"former\":", row->former);
         code = code ? code : json_put_u64_after(out, ",\"former_epoch\":", row->former_epoch);
     }
@@ -137,7 +137,7 @@ static unsigned read_word(struct json_reader *r, const char *name, const char *c
 
 static void read_border(struct json_reader *r, bool end, struct shard_border *out)
 {
-    struct buf bytes = {0};
+    struct buf bytes = {};
     json_read_bytes(r, end ? "end" : "start", end ? "end_base64" : "start_base64", !end,
                     SHARD_BORDER_BYTES, &bytes);
     shard_border_set(out, slice_of(bytes.data, bytes.len));

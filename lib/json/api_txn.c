@@ -353,7 +353,7 @@ int api_txn_decode(struct slice body, struct api_txn *txn, struct err *err)
     struct parser p = {.txn = txn, .err = err};
     struct json_text t;
     struct buf scratch;
-    *txn = (struct api_txn){0};
+    *txn = (struct api_txn){};
     buf_init(&txn->bytes, body.len + 8);
     buf_init(&scratch, body.len + 8);
     json_text_init(&t, body.data ? body : slice_str(""), &scratch);

@@ -126,7 +126,7 @@ static void read_subjects(struct json_reader *r, void *reading)
 int reply_auth_decode(struct slice body, enum reply_auth_kind kind, struct reply_auth *out,
                       struct err *err)
 {
-    *out = (struct reply_auth){0};
+    *out = (struct reply_auth){};
     int code = reply_decode(body, read_subjects, &(struct reading){&forms[kind], out}, err);
     if (code != 0)
         reply_auth_release(out);
@@ -145,7 +145,7 @@ void reply_auth_release(struct reply_auth *a)
         mem_free(s->roles);
     }
     mem_free(a->subjects);
-    *a = (struct reply_auth){0};
+    *a = (struct reply_auth){};
 }
 
 static void read_new_token(struct json_reader *r, void *token)

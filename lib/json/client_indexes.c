@@ -56,7 +56,7 @@ static void read_single(struct json_reader *r, void *out)
 
 int reply_indexes_decode(struct slice body, bool single, struct reply_indexes *out, struct err *err)
 {
-    *out = (struct reply_indexes){0};
+    *out = (struct reply_indexes){};
     int code = reply_decode(body, single ? read_single : read_all, out, err);
     if (code != 0)
         reply_indexes_release(out);
@@ -70,7 +70,7 @@ void reply_indexes_release(struct reply_indexes *indexes)
         buf_release(&indexes->list[i].path);
     }
     mem_free(indexes->list);
-    *indexes = (struct reply_indexes){0};
+    *indexes = (struct reply_indexes){};
 }
 
 int request_index_encode(const struct index_definition *definition, struct buf *out)

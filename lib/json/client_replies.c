@@ -99,7 +99,7 @@ void reply_item_release(struct reply_item *item)
 
 int reply_item_decode(struct slice body, struct reply_item *item, struct err *err)
 {
-    *item = (struct reply_item){0};
+    *item = (struct reply_item){};
     int code = reply_decode(body, read_item, item, err);
     if (code == 0 && item->version == 0)
         code = err_set(err, ERR_BAD_REQUEST, "field 'version' is missing");
@@ -120,7 +120,7 @@ static void read_dump_line(struct json_reader *r, void *out)
 
 int dump_line_decode(struct slice line, struct reply_item *item, struct err *err)
 {
-    *item = (struct reply_item){0};
+    *item = (struct reply_item){};
     int code = reply_decode(line, read_dump_line, item, err);
     if (code != 0)
         reply_item_release(item);
@@ -191,7 +191,7 @@ static void read_deleted(struct json_reader *r, void *out)
 int reply_deleted_decode(struct slice body, uint64_t *count, bool *more, uint64_t *version,
                          struct err *err)
 {
-    struct deleted d = {0};
+    struct deleted d = {};
     int code = reply_decode(body, read_deleted, &d, err);
     *count = d.count;
     *more = d.more;
@@ -248,12 +248,12 @@ void reply_txn_release(struct reply_txn *txn)
     for (size_t i = 0; i < txn->count; i++)
         reply_item_release(&txn->results[i].item);
     mem_free(txn->results);
-    *txn = (struct reply_txn){0};
+    *txn = (struct reply_txn){};
 }
 
 int reply_txn_decode(struct slice body, struct reply_txn *txn, struct err *err)
 {
-    *txn = (struct reply_txn){0};
+    *txn = (struct reply_txn){};
     int code = reply_decode(body, read_txn, txn, err);
     if (code != 0)
         reply_txn_release(txn);
@@ -364,12 +364,12 @@ void reply_found_release(struct reply_found *found)
     for (size_t i = 0; i < found->count; i++)
         buf_release(&found->conditions[i].key);
     mem_free(found->conditions);
-    *found = (struct reply_found){0};
+    *found = (struct reply_found){};
 }
 
 int reply_found_decode(struct slice body, struct reply_found *found, struct err *err)
 {
-    *found = (struct reply_found){0};
+    *found = (struct reply_found){};
     int code = reply_decode(body, read_error_found, found, err);
     if (code != 0)
         reply_found_release(found);
@@ -400,7 +400,7 @@ static void read_lease(struct json_reader *r, void *out)
 
 int reply_lease_decode(struct slice body, uint64_t *lease, uint64_t *ttl_ms, struct err *err)
 {
-    struct reply_lease found = {0};
+    struct reply_lease found = {};
     int code = reply_decode(body, read_lease, &found, err);
     *lease = found.id;
     *ttl_ms = found.ttl_ms;
@@ -435,12 +435,12 @@ void reply_leases_release(struct reply_leases *page)
     mem_free(page->keys);
     mem_free(page->leases);
     mem_free(page->next);
-    *page = (struct reply_leases){0};
+    *page = (struct reply_leases){};
 }
 
 int reply_leases_decode(struct slice body, struct reply_leases *page, struct err *err)
 {
-    *page = (struct reply_leases){0};
+    *page = (struct reply_leases){};
     int code = reply_decode(body, read_leases, page, err);
     if (code != 0)
         reply_leases_release(page);
@@ -482,12 +482,12 @@ void reply_events_release(struct reply_events *events)
         reply_item_release(&events->events[i].before);
     }
     mem_free(events->events);
-    *events = (struct reply_events){0};
+    *events = (struct reply_events){};
 }
 
 int reply_events_decode(struct slice line, struct reply_events *events, struct err *err)
 {
-    *events = (struct reply_events){0};
+    *events = (struct reply_events){};
     int code = reply_decode(line, read_events, events, err);
     if (code == 0 && events->ended)
         code = api_error_decode(line, &events->error, err);
@@ -543,7 +543,7 @@ static void read_lost(struct json_reader *r, void *out)
 
 int reply_lost_decode(struct slice body, struct reply_lost *page, struct err *err)
 {
-    *page = (struct reply_lost){0};
+    *page = (struct reply_lost){};
     int code = reply_decode(body, read_lost, page, err);
     if (code != 0) {
         reply_events_release(&page->events);

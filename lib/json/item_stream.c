@@ -70,7 +70,7 @@ static int read_fields(struct slice text, struct fields *f, struct err *err)
 {
     struct json_text t;
     struct buf scratch;
-    *f = (struct fields){0};
+    *f = (struct fields){};
     buf_init(&scratch, text.len);
     json_text_init(&t, text, &scratch);
     const bool valid = json_text_object(&t, note_field, f) && json_text_end(&t);
@@ -273,7 +273,7 @@ static bool is_given(struct slice text)
 static int take_bytes(struct json_text *t, struct slice text, const char *name, bool encoded,
                       size_t max, struct buf *out, struct err *err)
 {
-    struct slice string = {0};
+    struct slice string = {};
     json_text_init(t, text, t->scratch);
     if (text.len > 0 && !json_text_null(t) && !json_text_string(t, &string))
         return err_set(err, ERR_BAD_REQUEST, "field '%s' must be a string", name);
@@ -317,7 +317,7 @@ int item_stream_decode(struct slice text, enum item_origin origin, struct reply_
     struct buf scratch;
     if (origin == ITEM_OF_DUMP)
         return dump_line_decode(text, item, err);
-    *item = (struct reply_item){0};
+    *item = (struct reply_item){};
     buf_init(&scratch, text.len);
     int code = read_fields(text, &f, err);
     code = code ? code

@@ -268,7 +268,7 @@ bool json_read_hex64(struct json_reader *r, const char *name, bool required, uin
 bool json_read_hex128(struct json_reader *r, const char *name, bool required, struct digest *out)
 {
     struct slice text;
-    *out = (struct digest){0};
+    *out = (struct digest){};
     if (!json_read_string(r, name, required, &text))
         return false;
     if (hex128_parse((const char *)text.data, text.len, out) < 0) {

@@ -521,7 +521,7 @@ static int check_terms(const struct peer_message *m, struct err *err)
 
 static int read_run(struct slice run, struct peer_message *m, struct err *err)
 {
-    struct err detail = {0};
+    struct err detail = {};
     size_t count = 0;
     int code = entries_decode(run, m->message.prev_index + 1, &m->entries, &count, &detail);
     if (code == 0 && count > RAFT_APPEND_ENTRIES_MAX) {
@@ -573,11 +573,11 @@ static int parse_message(struct slice body, struct peer_message *m, struct slice
 
 int peer_message_decode(struct slice body, struct peer_message *m, struct err *err)
 {
-    struct peer_message found = {0};
+    struct peer_message found = {};
     struct slice entries = slice_of(nullptr, 0), run = entries;
     int code = 0;
     if (!take_message(body, &found, &entries, &run)) {
-        found = (struct peer_message){0};
+        found = (struct peer_message){};
         code = parse_message(body, &found, &entries, err);
     }
     if (code == 0 && found.message.type == RAFT_APPEND)

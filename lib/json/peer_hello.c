@@ -106,7 +106,7 @@ int hello_decode(struct slice body, struct hello *h, struct err *err)
     int code = json_parse_object(body, LIMIT_JSON_DEPTH, &root, err);
     if (code < 0)
         return code;
-    struct hello found = {0};
+    struct hello found = {};
     struct json_reader r;
     json_reader_init(&r, root, err);
     read_hello(&r, &found);

@@ -50,7 +50,7 @@ bool peer_timings_read(const char *text, struct digest cluster, struct timing_ro
 {
     char name[HEX128_BYTES];
     uint64_t number;
-    *out = (struct timing_row){0};
+    *out = (struct timing_row){};
     if (strncmp(text, hex128(cluster, name), HEX128_BYTES - 1) != 0)
         return false;
     text += HEX128_BYTES - 1;

@@ -33,7 +33,7 @@ static void apply_lone(struct draft *d, struct entry *e, const struct command *c
                          .entry = e,
                          .row = {.key = c->key, .value = c->value},
                          .deleted = c->op == COMMAND_DELETE};
-    struct row row = {0};
+    struct row row = {};
     w.newest = row_hash_find(row_hash, c->key, w.hash);
     if (w.deleted || c->condition != CONDITION_NONE)
         row = draft_lookup(d, &(struct lookup){.key = c->key, .newest = w.newest});

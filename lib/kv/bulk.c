@@ -35,11 +35,11 @@ void bulk_add(struct bulk *b, enum table table, struct packed *run)
         b->bytes -= level->bytes;
         packed_merge(level, run);
         *run = *level;
-        *level = (struct packed){0};
+        *level = (struct packed){};
     }
     b->bytes += run->bytes;
     *level = *run;
-    *run = (struct packed){0};
+    *run = (struct packed){};
 }
 
 bool bulk_has_collected(const struct bulk *b, enum table table, struct slice key)

@@ -138,7 +138,7 @@ static const char *batch_flaw(const struct command *c)
     if (c->writes.len > (size_t)c->write_count * BATCHED_BYTES + LIMIT_BATCH_BYTES)
         return "batch too long";
     struct reader r = reader_of(c->writes);
-    struct command_write w = {0}, before;
+    struct command_write w = {}, before;
     for (uint32_t i = 0; i < c->write_count; i++) {
         before = w;
         if (!read_write(&r, &w))
@@ -191,11 +191,11 @@ const char *command_flaw(const struct command *c)
     case COMMAND_INDEX_STEP:
     case COMMAND_TICK: return nullptr;
     case COMMAND_MIRROR:
-        return mirror_step_decode(c->mirror, &(struct mirror_step){0}) ? nullptr
-                                                                       : "invalid step of a mirror";
+        return mirror_step_decode(c->mirror, &(struct mirror_step){}) ? nullptr
+                                                                      : "invalid step of a mirror";
     case COMMAND_SHARD:
-        return shard_step_decode(c->shard, &(struct shard_step){0}) ? nullptr
-                                                                    : "invalid step of a shard";
+        return shard_step_decode(c->shard, &(struct shard_step){}) ? nullptr
+                                                                   : "invalid step of a shard";
     case COMMAND_STAGE:
         return c->stage == STAGE_OPEN || (c->stage == STAGE_ABANDONED && !c->closes_status)
                    ? nullptr

@@ -16,7 +16,7 @@ struct entry *command_compress(struct entry *e)
     struct command c;
     struct command_write w;
     struct txn_step step;
-    struct slice span = {0};
+    struct slice span = {};
     if (e->size < COMPRESS_BYTES_MIN)
         return e;
     int code = command_decode_quickly(e, &c);

@@ -67,7 +67,7 @@ struct draft *draft_begin(struct state *s, kv_version version, struct err *err)
     d->version = version;
     d->now_ms = s->cluster_time_ms;
     d->wall_ms = d->delete_limit = 0;
-    d->who = (struct identity){0};
+    d->who = (struct identity){};
     d->crosses = d->ends_memtable = false;
     d->code = 0;
     d->err = err;
@@ -101,7 +101,7 @@ struct row draft_lookup(struct draft *d, const struct lookup *l)
     struct row row;
     if (d->code == 0)
         d->code = state_lookup(d->state, l, &row, d->err);
-    return d->code == 0 ? row : (struct row){0};
+    return d->code == 0 ? row : (struct row){};
 }
 
 struct row draft_get(struct draft *d, enum table table, struct slice key, unsigned parts)
@@ -110,11 +110,11 @@ struct row draft_get(struct draft *d, enum table table, struct slice key, unsign
                                       ? find(d, table, key, hash_index_hash(&d->index, key))
                                       : nullptr;
     if (own && own->write.deleted)
-        return (struct row){0};
+        return (struct row){};
     if (own)
         return own->write.row;
     if (d->bulk && bulk_has_collected(d->bulk, table, key))
-        return (struct row){0};
+        return (struct row){};
     return draft_lookup(
         d, &(struct lookup){table, key, state_newest(d->state, table, key), 0, parts, nullptr});
 }
@@ -133,13 +133,12 @@ static struct entry *row_copy_framed(struct row *row, struct slice frame)
 
 struct entry *row_copy(struct row *row)
 {
-    return row_copy_framed(row, (struct slice){0});
+    return row_copy_framed(row, (struct slice){});
 }
 
 struct entry *draft_row_copy(const struct draft *d, struct row *row)
 {
-    return row_copy_framed(row,
-                           d->entry ? entry_frame_of(d->entry, row->value) : (struct slice){0});
+    return row_copy_framed(row, d->entry ? entry_frame_of(d->entry, row->value) : (struct slice){});
 }
 
 int row_list_add(void *argument, const struct row *row)
@@ -159,7 +158,7 @@ int row_list_add(void *argument, const struct row *row)
 struct row_list draft_scan(struct draft *d, enum table table, unsigned parts,
                            const struct state_scan *scan)
 {
-    struct row_list list = {0};
+    struct row_list list = {};
     struct state_scan bounded = *scan;
     if (bounded.bytes_max == 0)
         bounded.bytes_max = COMMAND_DELETED_BYTES;
@@ -338,7 +337,7 @@ static size_t sort_deletes(struct draft *d)
 
 void draft_pack(struct draft *d)
 {
-    struct packed runs[TABLES] = {0};
+    struct packed runs[TABLES] = {};
     if (d->loose_size <= d->state->options.pack_bytes)
         return;
     struct bulk *b = draft_bulk(d);

@@ -101,7 +101,7 @@ static struct slice span_of(const struct entry *e)
 struct slice entry_frame_of(const struct entry *e, struct slice span)
 {
     if (e->frame_bytes == 0 || span_of(e).data != span.data || span_of(e).len != span.len)
-        return (struct slice){0};
+        return (struct slice){};
     return slice_of(e->data + e->size + FRAME_HEAD_BYTES, e->frame_bytes);
 }
 

@@ -150,7 +150,7 @@ void gaps_merge(struct buf *list, struct slice from, struct key_range keys)
 
 static void load(struct draft *d, struct buf *list)
 {
-    struct slice value = {0};
+    struct slice value = {};
     if (state_has(&d->header, FEATURE_GAPS))
         value = draft_get(d, TABLE_SYSTEM, slice_str(GAPS_ROW), ROW_VALUE).value;
     buf_init(list, GAPS_BYTES_MAX);
@@ -239,7 +239,7 @@ void draft_gaps(struct draft *d, struct buf *list)
 {
     const struct shard_map *map = draft_shards(d);
     const struct kv_restored origin = d->state->origin;
-    struct gap restore = {0};
+    struct gap restore = {};
     if (has_restored_keys(&d->header, origin))
         restore = (struct gap){.after = origin.after, .before = origin.begins};
     load(d, list);

@@ -95,7 +95,7 @@ static uint64_t growth_of_write(struct slice key, struct slice value, bool delet
 
 static struct growth growth_of_shard_step(struct slice encoded, struct indexing *x)
 {
-    struct growth g = {0};
+    struct growth g = {};
     struct shard_step step;
     struct shard_page page;
     if (!shard_step_decode(encoded, &step))
@@ -116,7 +116,7 @@ static struct growth growth_of_shard_step(struct slice encoded, struct indexing 
 /* Both branches of a transaction are counted. */
 static struct growth growth_of_writes(const struct command *c, struct indexing *x)
 {
-    struct growth g = {0};
+    struct growth g = {};
     struct command_write w;
     struct txn_step s;
     struct mirror_step step;

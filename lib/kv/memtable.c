@@ -316,7 +316,7 @@ static void order(struct memrows *rows)
 {
     if (rows->in_order)
         return;
-    struct place *places = sorted(rows, &(struct pause){0});
+    struct place *places = sorted(rows, &(struct pause){});
     for (uint32_t i = 0; i < rows->count; i++) {
         struct memrow *row = places[i].row;
         if (!row->newer || row->newer->table != row->table)
@@ -469,7 +469,7 @@ uint32_t memtable_system_count(const struct memtable *m)
 
 struct memtable_change *memtable_system_changes(const struct memtable *m)
 {
-    return changes_of(&m->rows[TABLE_SYSTEM], &(struct pause){0});
+    return changes_of(&m->rows[TABLE_SYSTEM], &(struct pause){});
 }
 
 uint32_t memtable_session_count(const struct memtable *m)

@@ -51,7 +51,7 @@ void packed_release(struct packed *p)
     for (uint32_t i = 0; i < p->block_count; i++)
         mem_free(p->blocks[i]);
     mem_free(p->blocks);
-    *p = (struct packed){0};
+    *p = (struct packed){};
 }
 
 static void add_block(struct packed *p, struct packed_block *b)
@@ -121,7 +121,7 @@ bool packed_has(const struct packed *p, struct slice key)
 
 void packed_step(struct packed_cursor *c)
 {
-    c->at = (struct packed_key){0};
+    c->at = (struct packed_key){};
     if (c->block == c->set->block_count)
         return;
     const struct packed_block *b = c->set->blocks[c->block];
@@ -163,7 +163,7 @@ static void consume(struct packed_cursor *c, struct packed *p)
 
 void packed_merge(struct packed *p, struct packed *from)
 {
-    struct packed merged = {0};
+    struct packed merged = {};
     struct packed_cursor a, b;
     if (from->count == 0)
         return;
@@ -194,7 +194,7 @@ void packed_merge(struct packed *p, struct packed *from)
 
 void packed_remove(struct packed *p, bool (*unwanted)(void *, struct slice key), void *argument)
 {
-    struct packed kept = {0};
+    struct packed kept = {};
     struct packed_cursor c;
     for (packed_seek(&c, p, slice_of(nullptr, 0)); c.at.key.len > 0; consume(&c, p))
         if (!unwanted(argument, c.at.key))

@@ -121,7 +121,7 @@ void range_begin(struct range_selection *s, const struct range_query *query, uin
 {
     *s = (struct range_selection){
         .query = *query, .emit = emit, .argument = argument, .bytes_max = bytes_max};
-    s->query.span = (struct span){0};
+    s->query.span = (struct span){};
 }
 
 bool range_in_key_order(const struct range_query *q)

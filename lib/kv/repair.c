@@ -111,7 +111,7 @@ static bool take_lease(struct repair *r, const struct row *row)
     if (row->key.len != NAME_BYTES || row->value.len < LEASE_HEAD_BYTES)
         return false;
     /* For a renewal at time 1, this is the whole lifetime of the lease, and a millisecond. */
-    uint8_t fresh[LEASE_HEAD_BYTES] = {0};
+    uint8_t fresh[LEASE_HEAD_BYTES] = {};
     memcpy(fresh + sizeof(uint64_t), row->value.data + sizeof(uint64_t), sizeof(uint64_t));
     const uint64_t life_ms = lease_deadline_of(slice_of(fresh, sizeof(fresh)), 1);
     const uint64_t deadline_ms = le64dec(row->value.data);

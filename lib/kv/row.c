@@ -67,7 +67,7 @@ static int base_get(struct state *s, enum table table, struct slice key, bool wi
     struct err detail;
     int code = base->get(base->self, key, with_value, row, &detail);
     if (code != 0)
-        *row = (struct row){0};
+        *row = (struct row){};
     return base_result(code, &detail, err);
 }
 
@@ -78,7 +78,7 @@ static int walk_back(struct state *s, const struct lookup *l, kv_version version
     const struct history_base *history = s->base->history;
     struct event e;
     struct err detail;
-    *row = (struct row){0};
+    *row = (struct row){};
     do {
         s->steps_back++;
         int code = history->seek(history->self, version, l->key, &detail);
@@ -108,7 +108,7 @@ static int take_former(struct state *s, const struct lookup *l, const struct fir
     if (e->former.version > 0 && e->former.value.len == 0 && (l->parts & ROW_VALUE))
         return walk_back(s, l, e->version, row, err);
     s->past_keys++; /* for the last step of its walk */
-    *row = e->former.version > 0 ? e->former : (struct row){0};
+    *row = e->former.version > 0 ? e->former : (struct row){};
     return 0;
 }
 
@@ -148,7 +148,7 @@ static int base_get_past(struct state *s, const struct lookup *l, struct row *ro
         return base_result(code, &detail, err);
     code = base_get(s, TABLE_KEYS, l->key, l->parts & ROW_VALUE, row, err);
     if (code == 0 && row->created > l->at) /* an earlier life would have ended with a landmark */
-        *row = (struct row){0};
+        *row = (struct row){};
     return code == 0 && row->version > l->at ? find_former(s, l, row->version, row, err) : code;
 }
 
@@ -169,7 +169,7 @@ static void follow(const struct state *s, struct memrow *r, const struct row *fo
 static int derive_counts(struct state *s, struct memrow *r, struct err *err)
 {
     struct memrow *first = r;
-    struct row former = {0};
+    struct row former = {};
     while (first->older && !has_counts(first->older) && first->older->row.version > s->base_version)
         first = first->older;
     if (!first->older || !has_counts(first->older)) {
@@ -192,7 +192,7 @@ int state_lookup(struct state *s, const struct lookup *l, struct row *row, struc
         r = r->older;
     bool ready = r && (!(l->parts & ROW_COUNTS) || has_counts(r));
     int code = ready ? 0 : state_view(s, err);
-    *row = (struct row){0};
+    *row = (struct row){};
     if (code != 0 || bulk_hides(s, l->table, l->key, l->at, r, nullptr))
         return code;
     if (ready || (r && r->row.version > s->base_version)) {

@@ -250,7 +250,7 @@ static int merge_row(const struct merge *m, struct row *row, struct err *err)
     bool deleted = bulk_hides(m->state, m->table, top->key, m->at, nullptr, nullptr);
     *row = m->base_row;
     if (deleted)
-        *row = (struct row){0};
+        *row = (struct row){};
     if (state_upgraded(&m->state->header))
         row_complete(row);
     return 0;

@@ -23,7 +23,7 @@ void sessions_init(struct session_table *t, size_t max, uint64_t ttl_ms)
     t->max = max;
     t->ttl_ms = ttl_ms;
     t->forgotten = t->forgotten_version = 0;
-    t->digest = (struct digest){0};
+    t->digest = (struct digest){};
     t->digest_index = 0;
 }
 

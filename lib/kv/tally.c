@@ -351,5 +351,5 @@ void counter_release(struct counter *c)
     tally_free(c->draft);
     mem_free(c->at);
     buf_release(&c->border);
-    *c = (struct counter){0};
+    *c = (struct counter){};
 }

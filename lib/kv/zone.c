@@ -19,7 +19,7 @@ const char *zone_preferred(const struct state_header *h, char out[LIMIT_ZONE_BYT
 
 void zone_prefer(struct state_header *h, struct slice name)
 {
-    uint8_t padded[LIMIT_ZONE_BYTES] = {0};
+    uint8_t padded[LIMIT_ZONE_BYTES] = {};
     if (name.len > 0)
         memcpy(padded, name.data, name.len);
     for (size_t i = 0; i < STATE_ZONE_WORDS; i++)

@@ -117,12 +117,12 @@ void member_archive_withdraw(struct member *me, struct api_call *call)
         return;
     }
     table_changed(a);
-    api_finish(call, &(struct api_response){0});
+    api_finish(call, &(struct api_response){});
 }
 
 static bool has_more_than(const struct archive_table *t, const char *text)
 {
-    struct archive_table other = {0};
+    struct archive_table other = {};
     char own[ARCHIVE_TABLE_BYTES];
     archive_table_encode(t, own);
     archive_table_merge(&other, text, 0);
@@ -169,7 +169,7 @@ static bool can_judge(const struct archives *a)
 struct archives_view archives_view(const struct member *me)
 {
     const struct archives *a = me->archives;
-    struct archives_view view = {0};
+    struct archives_view view = {};
     if (me->replica && a->first_held > 0)
         view.held_bytes = replica_log_after(me->replica, a->first_held);
     if (!can_judge(a) || (a->table.count == 0 && me->options.expect_archive_ms == 0))

@@ -90,7 +90,7 @@ void calls_note(struct member *me, struct http_request *r, raft_id from, const c
 
 void calls_forget_caller(struct member *me)
 {
-    me->calls.caller = (struct member_address){0};
+    me->calls.caller = (struct member_address){};
 }
 
 void calls_describe(const struct member *me, struct buf *out)

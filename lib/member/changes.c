@@ -215,7 +215,7 @@ static void await_change(struct member *me, const struct change_order *o)
 static void apply_change(struct member *me, const struct change_order *o)
 {
     const struct member_address *address = o->address.id != 0 ? &o->address : nullptr;
-    struct err err = {0};
+    struct err err = {};
     if (!under_way(me, &o->change) &&
         replica_change(me->replica, &o->change, address, clock_now_us(), &err) != 0) {
         api_refuse_err(o->call, &err);
@@ -383,7 +383,7 @@ static void newcomer_answered(void *argument, const struct http_result *result)
     struct asking *a = argument;
     struct member *me = a->member;
     struct hello h;
-    struct err err = {0};
+    struct err err = {};
     struct api_error refusal = {.code = ERR_CONFLICT, .outcome = OUTCOME_NOT_APPLIED};
     bool for_good = false; /* trying again will not help */
     bool moved = false;
@@ -459,7 +459,7 @@ static int check_newcomer_url(const struct member *me, const char *url, struct e
 static void ask_newcomer(struct member *me, struct api_call *call, raft_id replaced)
 {
     const struct api_change_request *q = &call->request.change;
-    struct err err = {0};
+    struct err err = {};
     if (check_newcomer_url(me, q->node->url, &err) != 0) {
         api_refuse_err(call, &err);
         return;
@@ -480,7 +480,7 @@ static void ask_newcomer(struct member *me, struct api_call *call, raft_id repla
 /* Returns the member that the request names. If there is none, refuses the call and returns 0. */
 static raft_id subject_of(const struct member *me, struct api_call *call, bool leaving)
 {
-    struct err err = {0};
+    struct err err = {};
     raft_id id;
     if (member_find(me, call->request.change.member, leaving, &id, &err) != 0)
         api_refuse_err(call, &err);
@@ -503,7 +503,7 @@ static void list_url(struct member *me, struct api_call *call, raft_id id)
                              .deadline_us = deadline_of(call),
                              .force = is_forced(me, call),
                              .apply = apply_change};
-    struct err err = {0};
+    struct err err = {};
     if (strcmp(node->name, MEMBER_UNSTARTED) != 0) {
         api_refuse(call, ERR_BAD_REQUEST,
                    "this is a cluster of raftkv-etcd; change its members with etcdctl member");
@@ -564,7 +564,7 @@ void member_promote(struct member *me, struct api_call *call)
 
 void member_transfer(struct member *me, struct api_call *call)
 {
-    struct err err = {0};
+    struct err err = {};
     raft_id to = 0;
     if (call->request.change.member.len > 0 && (to = subject_of(me, call, false)) == 0)
         return;

@@ -119,7 +119,7 @@ static void end(struct export_call *x, const struct err *failure)
 {
     struct api_call *call = x->call;
     x->call = nullptr;
-    *call->request.flow = (struct api_flow){0};
+    *call->request.flow = (struct api_flow){};
     loop_timer_free(x->timer);
     if (failure) {
         log_warn("export given up", "what=\"%s\"", failure->text);

@@ -74,7 +74,7 @@ static int check_peer(const struct member *me, const struct api_fault *f, struct
 void member_fault_add(struct member *me, struct api_call *call)
 {
     struct api_fault fault = *call->request.fault;
-    struct err err = {0};
+    struct err err = {};
     if (check_peer(me, &fault, &err) != 0 || faults_add(me->faults, &fault, &err) != 0)
         api_refuse_err(call, &err);
     else

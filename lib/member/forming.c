@@ -318,7 +318,7 @@ void forming_displaced(struct member *me)
 static void peer_has_cluster(struct forming *f, struct forming_peer *p, const struct hello *h)
 {
     struct member *me = f->member;
-    struct err err = {0};
+    struct err err = {};
     if (digest_equal(h->cluster, f->view) && !digest_equal(f->view, no_view)) {
         p->good = true;
         p->view = f->view;
@@ -386,7 +386,7 @@ static void hello_came(void *argument, const struct http_result *result)
     struct forming *f = p->forming;
     struct hello h;
     struct api_error said;
-    struct err err = {0};
+    struct err err = {};
     f->calls--;
     p->asked = false;
     if (f->stopped || f->writing || f->mode != FORMING_TOGETHER ||

@@ -52,7 +52,7 @@ static void judged(void *member, const struct http_result *result)
 {
     struct member *me = member;
     struct hello h;
-    struct err err = {0};
+    struct err err = {};
     if (!take_hello(me, result, &h) || forming_stand_by(me, asked_last(me), &h))
         return;
     err_set(&err, ERR_LOCKED, "this node was %s", me->joining.why);
@@ -85,7 +85,7 @@ static void answered(void *member, const struct http_result *result)
 {
     struct member *me = member;
     struct joining *j = &me->joining;
-    struct api_error e = {0};
+    struct api_error e = {};
     char why[sizeof(j->why)];
     j->asked = false;
     if (!me->replica && !forming_waits(me)) /* the node is entering a cluster, or stopping */

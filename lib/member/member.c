@@ -279,7 +279,7 @@ void member_leave(struct member *me)
 
 void member_close(struct member *me)
 {
-    struct err err = {0};
+    struct err err = {};
     heal_close(me->healing);
     peer_urls_close(me);
     dropin_close(me->dropin);

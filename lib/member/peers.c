@@ -71,7 +71,7 @@ static void refuse(struct member *me, struct http_request *r, int code,
                    raft_index configuration_index, const char *fmt, ...)
 {
     struct api_error e = {.code = code, .retryable = code == ERR_AGAIN};
-    struct reply reply = {0};
+    struct reply reply = {};
     va_list ap;
 
     va_start(ap, fmt);
@@ -174,11 +174,11 @@ static bool read_index(struct member *me, struct http_request *r, const char *he
 static void serve_message(void *member, struct http_request *r, struct slice)
 {
     struct member *me = member;
-    struct peer_message m = {0};
-    struct err err = {0};
+    struct peer_message m = {};
+    struct err err = {};
     char from[HEX64_BYTES], troubles[PEER_TROUBLES_BYTES], zones[PEER_ZONES_BYTES];
     char archives[PEER_ARCHIVES_BYTES], terms[PEER_TERMS_BYTES];
-    const char *header = http_request_header(r, PEER_TROUBLES_HEADER, &(unsigned){0});
+    const char *header = http_request_header(r, PEER_TROUBLES_HEADER, &(unsigned){});
     raft_id leader = 0;
     bool tells = false;
     raft_index configuration_index = 0, kept = 0, delay_ms = 0;

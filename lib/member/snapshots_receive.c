@@ -387,7 +387,7 @@ void snapshots_receive_chunk(struct member *me, struct http_request *r)
     const char *prefer = http_request_header(r, "Prefer", nullptr);
     bool patient = prefer && strcmp(prefer, "respond-async") == 0;
     struct snapshot_info info;
-    struct err err = {0};
+    struct err err = {};
     uint64_t offset = 0;
     raft_id from;
     raft_term term;
@@ -435,7 +435,7 @@ bool snapshots_receive_piece(struct member *me, raft_id from, const struct snaps
     const bool goes_on = r->in_part && same_snapshot(&r->info, info);
     if (r->stage != RECEIVE_IDLE || (!goes_on && (offset > 0 || credit_left(r) > 0)))
         return false;
-    r->terms = (struct term_history){0};
+    r->terms = (struct term_history){};
     receive_begin(me, nullptr, from, false, info, offset, piece);
     return true;
 }

@@ -416,7 +416,7 @@ void snapshots_send(void *member, raft_id peer, raft_index index)
 {
     struct member *me = member;
     struct snapshots *s = me->snapshots;
-    struct snapshot_send *send = send_of(s, peer), before = {0};
+    struct snapshot_send *send = send_of(s, peer), before = {};
     uint64_t expected = snapshots_expected(s);
     if (!send)
         return;
@@ -483,7 +483,7 @@ static raft_id repaired_member(const struct snapshots *s)
 void snapshots_serve_repair(struct member *me, struct http_request *r)
 {
     const struct raft *raft = replica_raft(me->replica);
-    struct err err = {0};
+    struct err err = {};
     raft_index index = 0;
     raft_id peer = 0;
     if (parse_repair(r, &peer, &index, &err) != 0) {

@@ -166,7 +166,7 @@ void member_enter_cluster(struct member *me, struct digest cluster_id,
         .header = *machine_start_header(me->machine),
         .auth = me->auth,
     };
-    struct err err = {0};
+    struct err err = {};
     if (first) {
         start.hard.term = 1;
         start.last_index = 1;
@@ -306,7 +306,7 @@ static int repair_log(struct member *me, struct log_store_state *s, struct err *
 {
     static int (*const remedies[])(struct member *, struct err *) = {correct_log, drop_damage};
     char what[2 * ERR_TEXT_BYTES], cause[2 * ERR_TEXT_BYTES];
-    struct err outcome = {0};
+    struct err outcome = {};
     int code = 0;
     for (size_t i = 0; i < sizeof(remedies) / sizeof(remedies[0]) && may_repair_log(me, err); i++) {
         code = remedies[i](me, &outcome);
@@ -318,7 +318,7 @@ static int repair_log(struct member *me, struct log_store_state *s, struct err *
             return err_copy(err, code, &outcome);
         log_warn("log repaired", "what=%s cause=%s", log_quote(outcome.text, what, sizeof(what)),
                  log_quote(err->text, cause, sizeof(cause)));
-        *err = (struct err){0};
+        *err = (struct err){};
         err->code = open_log_files(me, s, err);
     }
     if (code == ERR_CORRUPT)
@@ -400,7 +400,7 @@ static int take_log_error(struct member *me, struct err *err)
 {
     log_store_close(me->log_store, nullptr);
     me->log_store = nullptr;
-    me->stored = (struct log_store_state){0};
+    me->stored = (struct log_store_state){};
     me->id = 0;
     return heal_take_log_error(me, err);
 }
@@ -485,6 +485,6 @@ int member_start(struct member *me, struct err *err)
                        "--tls-ca is required, because this node's cluster has other members");
     }
     log_store_forget_start(me->log_store);
-    me->stored = (struct log_store_state){0};
+    me->stored = (struct log_store_state){};
     return code;
 }

@@ -43,7 +43,7 @@ static void find_address(int fd, uint8_t out[16])
         struct sockaddr any;
         struct sockaddr_in v4;
         struct sockaddr_in6 v6;
-    } a = {.v6 = {0}};
+    } a = {.v6 = {}};
     socklen_t len = sizeof(a);
     if (getpeername(fd, &a.any, &len) != 0)
         return;

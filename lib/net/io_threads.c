@@ -51,7 +51,7 @@ static void deliver(struct io_messages *messages, struct io_loop *to)
 static void take_inbox(void *io_loop, int)
 {
     struct io_loop *io = io_loop;
-    eventfd_read(io->bell, &(eventfd_t){0}); /* first, so that no later announcement is lost */
+    eventfd_read(io->bell, &(eventfd_t){}); /* first, so that no later announcement is lost */
     pthread_mutex_lock(&io->lock);
     STAILQ_CONCAT(&io->received, &io->inbox);
     pthread_mutex_unlock(&io->lock);

@@ -116,7 +116,7 @@ static bool open_for_both(struct listener *l)
         return false;
     l->fd = socket(AF_INET6, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (l->fd >= 0)
-        setsockopt(l->fd, IPPROTO_IPV6, IPV6_V6ONLY, &(int){0}, sizeof(int));
+        setsockopt(l->fd, IPPROTO_IPV6, IPV6_V6ONLY, &(int){}, sizeof(int));
     return l->fd >= 0;
 }
 

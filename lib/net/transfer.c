@@ -43,7 +43,7 @@ struct transfer_sample transfer_sample_of(int fd)
     struct tcp_info info = {.tcpi_state = 0};
     socklen_t len = sizeof(info);
     if (fd < 0 || getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &len) != 0)
-        return (struct transfer_sample){0};
+        return (struct transfer_sample){};
     return (struct transfer_sample){
         .bytes = info.tcpi_bytes_acked + info.tcpi_bytes_received,
         .idle_us = MIN(info.tcpi_last_ack_recv, info.tcpi_last_data_recv) * UINT64_C(1000),

@@ -69,7 +69,7 @@ void url_groups_put(struct url_groups *all, const struct url_group *group)
 static bool parse_group(const char *text, size_t len, struct url_group *out)
 {
     char url[LIMIT_URL_BYTES + 1], given[URL_GROUP_BYTES];
-    *out = (struct url_group){0};
+    *out = (struct url_group){};
     if (len <= HEX64_BYTES || len - HEX64_BYTES >= sizeof(given) || text[HEX64_BYTES - 1] != '=' ||
         hex64_parse(text, HEX64_BYTES - 1, &out->version) != 0)
         return false;

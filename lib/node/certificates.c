@@ -104,7 +104,7 @@ static void warn_of_ports(const struct node_etcd *e)
 void certificates_warn(const struct certificates *c, const struct node_options *o)
 {
     char host[LIMIT_URL_BYTES + 1];
-    struct tls_status status = {0};
+    struct tls_status status = {};
     if (o->etcd) {
         warn_of_ports(o->etcd);
         return;

@@ -64,7 +64,7 @@ static bool start_teller(void)
  * /readyz?verbose. */
 static void describe(const struct member *member, struct server *server, char out[STATUS_BYTES])
 {
-    struct problems checks = {0};
+    struct problems checks = {};
     bool ready = server_ready(server, &checks);
     const struct problem *p = problems_first(&checks, ready ? PROBLEM_WARNING : PROBLEM_FAILURE);
     const char *check = p && ready ? p->check : "";

@@ -63,7 +63,7 @@ static struct summary txn_summary(const struct command *c)
         [TXN_RENEW] = "renew",
         [TXN_REVOKE] = "revoke",
     };
-    struct summary s = {0};
+    struct summary s = {};
     struct txn_step step;
     for (struct txn_walk walk = {.rest = {c->steps}}; txn_walk_next(&walk, &step);) {
         if (!names[step.kind])
@@ -84,7 +84,7 @@ static struct summary summary_of(const struct command *c)
     struct command_write first = {.op = c->op, .key = c->key};
     struct slice writes = c->writes;
     switch (c->op) {
-    case COMMAND_EXPIRE_SESSIONS: return (struct summary){0};
+    case COMMAND_EXPIRE_SESSIONS: return (struct summary){};
     case COMMAND_STAGE: return (struct summary){.op = "stage"};
     case COMMAND_PREFER: return (struct summary){.op = "prefer"};
     case COMMAND_UPGRADE: return (struct summary){.op = "upgrade"};
@@ -338,7 +338,7 @@ static void put_waits(const struct live_page *page, bool reads, struct buf *out)
 /* Appends the checks of /readyz, and the active faults if fault injection is enabled. */
 static void put_troubles(struct live_page *page, struct buf *out)
 {
-    struct problems problems = {0};
+    struct problems problems = {};
     struct buf checks;
     buf_init(&checks, API_REPORT_BYTES);
     server_ready(page->server, &problems);

@@ -260,8 +260,8 @@ static void round_begin(struct round *o)
 /* Creates the survey on first use. Returns false if the request has been answered with an error. */
 static bool survey_start(struct live_page *page, struct http_request *r)
 {
-    struct link link = {0};
-    struct err err = {0};
+    struct link link = {};
+    struct err err = {};
     if (member_stopping(page->member)) {
         reply_failure(page->site, r, ERR_SHUTTING_DOWN, "this node is shutting down");
         return false;
@@ -462,7 +462,7 @@ void serve_survey_shard(void *self, struct http_request *r, struct slice cluster
 void serve_survey_watch(void *self, struct http_request *r, struct slice cluster)
 {
     struct live_page *page = self;
-    struct member_address to = {0};
+    struct member_address to = {};
     char id[HEX128_BYTES];
     struct err err;
     if (!survey_start(page, r))

@@ -38,7 +38,7 @@ static struct archive_record *slot_for(struct archive_table *t, uint64_t id)
     }
     if (t->count == ARCHIVES_MAX)
         return least;
-    t->list[t->count] = (struct archive_record){0};
+    t->list[t->count] = (struct archive_record){};
     return &t->list[t->count++];
 }
 
@@ -117,7 +117,7 @@ bool archive_table_holds_log(const struct archive_table *t, const struct archive
 
 struct archive_table archive_table_active(const struct archive_table *t)
 {
-    struct archive_table active = {0};
+    struct archive_table active = {};
     for (size_t i = 0; i < t->count; i++)
         if (!is_withdrawn(&t->list[i]))
             active.list[active.count++] = t->list[i];

@@ -140,7 +140,7 @@ bool health_poll(struct health_view *h, uint64_t now_us)
     }
     struct raft_progress_view views[RAFT_MEMBERS_MAX];
     uint32_t count = raft_progress(replica_raft(h->replica), views);
-    struct peer_troubles found = {0};
+    struct peer_troubles found = {};
     h->obstacle = replica_obstacle(h->replica, now_us);
     if (now_us >= h->commit_us + TIMING_KEEPS_UP_US) {
         h->commits[0] = h->commits[1];

@@ -132,7 +132,7 @@ static bool read_number(const char **text, uint64_t least, uint64_t *out)
 static bool read_history(const char *text, raft_id member, struct term_history *out)
 {
     const char *colon = strrchr(text, ':');
-    struct term_run run = {0};
+    struct term_run run = {};
     uint64_t sum;
     if (!colon || hex64_parse(colon + 1, strlen(colon + 1), &sum) != 0 ||
         sum != hash64(text, (size_t)(colon + 1 - text), member))
@@ -148,7 +148,7 @@ static bool read_history(const char *text, raft_id member, struct term_history *
 
 void term_history_decode(const char *text, raft_id member, struct term_history *out)
 {
-    *out = (struct term_history){0};
+    *out = (struct term_history){};
     if (text && !read_history(text, member, out))
-        *out = (struct term_history){0};
+        *out = (struct term_history){};
 }

@@ -59,7 +59,7 @@ void guard_leave(struct guard *g)
         return;
     sigset_t set = only_sigpipe();
     if (!g->was_pending)
-        sigtimedwait(&set, nullptr, &(struct timespec){0});
+        sigtimedwait(&set, nullptr, &(struct timespec){});
     if (!g->was_blocked)
         pthread_sigmask(SIG_UNBLOCK, &set, nullptr);
 }

@@ -284,7 +284,7 @@ enum source { FROM_TEXT, FROM_FILE };
 static int set_credentials(raftkv *kv, const char *user, enum source source, const char *given)
 {
     const enum secret_kind kind = user[0] ? SECRET_PASSWORD : SECRET_TOKEN;
-    struct credentials wanted = {0};
+    struct credentials wanted = {};
     int code = 0;
     if (source == FROM_FILE && is_standard_input(given))
         code = err_set(&kv->err, RAFTKV_INVALID, "credentials cannot come from standard input");

@@ -101,7 +101,7 @@ static void note_large_flight(struct replica_admission_state *a, const struct re
     const struct replica_slow_flight flight = {p->plain_bytes + f->ahead, now_us - f->began_us,
                                                now_us};
     if (now_us < f->began_us + SLOW_US) {
-        a->slow[0] = a->slow[1] = (struct replica_slow_flight){0};
+        a->slow[0] = a->slow[1] = (struct replica_slow_flight){};
     } else if (f->began_us >= a->slow[0].ended_us) {
         a->slow[1] = a->slow[0];
         a->slow[0] = flight;

@@ -168,12 +168,12 @@ void replica_digest_heard(struct replica *replica, const struct peer_message *m,
 /* A snapshot has replaced the state, so any divergence of the old state no longer applies. */
 void replica_digests_forget(struct replica *replica)
 {
-    replica->digests = (struct replica_digests){0};
+    replica->digests = (struct replica_digests){};
     replica->differs = false;
     for (uint32_t i = 0; i < REPLICA_MAJORITY_DIGESTS; i++)
         if (replica->future_majority_digests[i].index <= replica->applied)
             replica->future_majority_digests[i].index = 0;
-    replica->digest_last = (struct peer_digest){0};
+    replica->digest_last = (struct peer_digest){};
     replica->diverged = false;
 }
 

@@ -151,7 +151,7 @@ static void carry_out(struct replica *replica, const struct leadership_decision 
 
 void replica_hand_over_reset(struct replica *replica)
 {
-    replica->hand_over.memory = (struct leadership_memory){0};
+    replica->hand_over.memory = (struct leadership_memory){};
     replica->hand_over.round_us = 0;
 }
 

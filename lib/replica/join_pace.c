@@ -91,7 +91,7 @@ void replica_join_turn(struct replica *replica, uint64_t now_us)
     const struct raft *raft = replica->raft;
     struct replica_join *last = &replica->join;
     if (last->id != 0 && !still_joins(raft, last->id))
-        *last = (struct replica_join){0};
+        *last = (struct replica_join){};
     if (replica->options.backpressure_us == 0 || now_us < last->ends_us)
         return;
     struct replica_join next = {.id = find_joiner(raft),

@@ -99,7 +99,7 @@ void replica_peer_added(struct replica *replica, raft_id id)
     if (p) {
         outbox_clear(p);
         p->inflight = 0;
-        p->window = (struct flow_window){0};
+        p->window = (struct flow_window){};
     }
 }
 

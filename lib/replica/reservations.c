@@ -51,7 +51,7 @@ struct replica_charge replica_charge_of(const struct replica *replica,
 {
     const struct growth growth = state_upgraded(&replica->header)
                                      ? growth_of_command(command, replica->header.indexes)
-                                     : (struct growth){0};
+                                     : (struct growth){};
     uint64_t stated = growth.sweeps > 0 ? limit_charge(replica, command) : 0;
     struct replica_charge charge = {.overflow = growth.overflow_bytes,
                                     .swept = stated > 0 ? stated / REPLICA_COPIES
@@ -105,7 +105,7 @@ void replica_reservations_release(struct replica *replica)
     while (replica->reservations[0].until > 0 &&
            (idle || replica->reservations[0].until <= replica->applied)) {
         replica->reservations[0] = replica->reservations[1];
-        replica->reservations[1] = (struct replica_reservation){0};
+        replica->reservations[1] = (struct replica_reservation){};
     }
 }
 
@@ -130,7 +130,7 @@ uint64_t replica_reserved_bytes(const struct replica *replica, struct replica_ch
 
 uint64_t replica_reserved_space(const struct replica *replica)
 {
-    return REPLICA_COPIES * replica_reserved_bytes(replica, (struct replica_charge){0});
+    return REPLICA_COPIES * replica_reserved_bytes(replica, (struct replica_charge){});
 }
 
 /* Most sweeps delete little, so their reservations must not make other writes fail. Several may therefore
@@ -141,7 +141,7 @@ bool replica_reservation_crowds_out(const struct replica *replica, struct replic
         return false;
     uint64_t reserved = replica_reserved_bytes(replica, charge);
     return charge.swept > 0 && !charge.measured &&
-           reserved > replica_reserved_bytes(replica, (struct replica_charge){0}) &&
+           reserved > replica_reserved_bytes(replica, (struct replica_charge){}) &&
            replica_has_space(replica, RESERVATION_SWEEP, true) &&
            !replica_has_space(replica, 2 * reserved, true);
 }

@@ -186,7 +186,7 @@ static struct replica_charge entry_charge(const struct replica *replica, const s
 {
     struct command command;
     if (e->kind != RAFT_NORMAL || command_decode_quickly(e, &command) != 0)
-        return (struct replica_charge){0};
+        return (struct replica_charge){};
     struct replica_charge charge = replica_charge_of(replica, &command);
     if (command.delete_limit > COMMAND_TRIAL && !charge.measured && replica->space == 0 &&
         (charge.swept > 0 || command.op == COMMAND_TICK))
@@ -224,7 +224,7 @@ static bool has_place(const struct replica *replica, const struct raft_message *
                       const struct entry *e, struct replica_charge charge, uint64_t ahead)
 {
     bool awaited = e->index > m->commit && replica->now_us < replica->awaited_until_us;
-    uint64_t reserved = replica_reserved_bytes(replica, (struct replica_charge){0});
+    uint64_t reserved = replica_reserved_bytes(replica, (struct replica_charge){});
     uint64_t margin = awaited ? replica->margins.awaited_puts : replica->margins.puts;
     struct replica_charge deleted = {.swept = charge.swept, .named = charge.named};
     if (awaited)

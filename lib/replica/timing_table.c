@@ -80,12 +80,12 @@ struct timing_suspect timing_suspect_of(const struct timing_table *t,
         }
     }
     if (!row || s.own_us == TIMING_NEVER || s.others_us == TIMING_NEVER)
-        return (struct timing_suspect){0};
+        return (struct timing_suspect){};
     if (row->append_us / APPEND_ROUND_TRIPS > s.others_us)
         s.own_us = MAX(s.own_us, row->append_us);
     s.confirmed = timing_far_exceeds(s.own_us, s.others_us + row->pause_us) && tested_rate > 0 &&
                   row->send_rate <= TESTED_RATE_FACTOR * tested_rate;
-    return timing_far_exceeds(s.own_us, s.others_us) ? s : (struct timing_suspect){0};
+    return timing_far_exceeds(s.own_us, s.others_us) ? s : (struct timing_suspect){};
 }
 
 bool timing_keeps_up(const struct timing_table *t, raft_id id, raft_id leader)
@@ -170,7 +170,7 @@ int timing_tolerance(const struct timing_table *t, const struct raft_configurati
 {
     const uint32_t voters = voters_of(c) & able;
     const int majority = majority_of(c);
-    uint32_t reached[RAFT_MEMBERS_MAX] = {0};
+    uint32_t reached[RAFT_MEMBERS_MAX] = {};
     bool complete = true;
     for (uint32_t i = 0; i < c->count; i++) {
         for (uint32_t k = 0; k < c->count; k++) {
@@ -219,7 +219,7 @@ static struct timing_comparison compare(const struct timing_table *t, const stru
             insert_sorted(others_us, count++, figure_us);
     }
     if (count == 0 || own_us == TIMING_NEVER)
-        return (struct timing_comparison){0};
+        return (struct timing_comparison){};
     const uint64_t peers_us = others_us[(count - 1) / 2];
     return (struct timing_comparison){own_us, peers_us, timing_far_exceeds(own_us, peers_us)};
 }
@@ -229,7 +229,7 @@ struct timing_comparison timing_compare(const struct timing_table *t, raft_id id
 {
     const struct timing_row *row = timing_row_of(t, id);
     if (!row)
-        return (struct timing_comparison){0};
+        return (struct timing_comparison){};
     struct timing_comparison c = compare(t, row, resource);
     c.slow &= resource == TIMING_PROCESSOR || !compare(t, row, TIMING_PROCESSOR).slow;
     return c;

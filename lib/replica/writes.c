@@ -205,7 +205,7 @@ bool replica_admits_charge(struct replica *replica, struct command *command,
         return false;
     }
     command->has_since = false;
-    command->who = (struct identity){0};
+    command->who = (struct identity){};
     if (command->op < COMMAND_TXN)
         return true;
     refuse(replica, a, ERR_UPGRADE_PENDING, STATE_UPGRADE_ADVICE);
@@ -240,7 +240,7 @@ enum outcome replica_refusal_outcome(int status)
 static struct entry *command_entry(struct replica *replica, struct command *command)
 {
     const struct slice plain = command->steps;
-    struct buf packed = {0};
+    struct buf packed = {};
     if (command->op == COMMAND_TXN && command->seq == 0 && plain.len <= TXN_BYTES_MAX &&
         state_has(&replica->header, FEATURE_PACKED_STEPS)) {
         txn_pack(plain, &packed);

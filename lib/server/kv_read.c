@@ -100,7 +100,7 @@ static void respond(struct server *s, struct kv_read *r)
     static const struct api_error absent = {.code = ERR_NOT_FOUND, .message = "no such key"};
     struct api_call *call = r->request.call;
     struct api_response response = {.index = r->seen};
-    struct api_timings timings = {0};
+    struct api_timings timings = {};
     struct api_error e;
     uint64_t now_us = clock_now_us();
     if (call->request.timings) {

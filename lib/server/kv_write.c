@@ -21,7 +21,7 @@ struct proposal {
 
 struct command command_of(const struct api_request *q)
 {
-    struct command c = q->op == API_COMMAND ? *q->command.command : (struct command){0};
+    struct command c = q->op == API_COMMAND ? *q->command.command : (struct command){};
     c.client = slice_str(q->session.client);
     c.seq = q->session.seq;
     c.who = q->caller.who;

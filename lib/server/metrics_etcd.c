@@ -75,7 +75,7 @@ static void activity(struct server *s, const struct member_stats *member, struct
     const struct replica *replica = member_replica(s->member);
     const struct watch_stats watches = watches_stats(s->watches);
     const struct replica_read_troubles reads =
-        replica ? replica_read_troubles(replica) : (struct replica_read_troubles){0};
+        replica ? replica_read_troubles(replica) : (struct replica_read_troubles){};
     const kv_version oldest = replica ? state_readable(replica_header(replica)) : 0;
     const struct metric table[] = {
         {"etcd_debugging_mvcc_current_revision", "gauge", "revision that this member has applied",

@@ -25,7 +25,7 @@ int read_get(struct kv_read *r, struct state *state, struct err *err)
     if (code != 0)
         return code;
     r->row = row;
-    r->row.key = r->row.value = (struct slice){0};
+    r->row.key = r->row.value = (struct slice){};
     return r->encoder->item ? r->encoder->item(&row, &r->body)
                             : buf_append(&r->body, row.value.data, row.value.len);
 }

@@ -92,7 +92,7 @@ static void finish_health(struct server *s, struct api_call *call, const struct 
 {
     const int cause = shard_cause(s);
     struct api_health health;
-    struct problems problems = {0};
+    struct problems problems = {};
     member_health(s->member, &health, &problems);
     const size_t of_member = problems.count;
     health.writable &= mirror_takes_writes(role_of(s)) && cause == CAUSE_NONE;
@@ -168,7 +168,7 @@ static struct api_readiness readiness_now(struct server *s, struct problems *che
 
 void report_ready(struct server *s, struct api_call *call)
 {
-    struct problems checks = {0};
+    struct problems checks = {};
     struct api_readiness readiness = readiness_now(s, &checks);
     if (call->request.primary && readiness.ready && !server_primary(s, &checks))
         readiness = (struct api_readiness){.code = is_detached(s)         ? ERR_REMOVED
@@ -212,7 +212,7 @@ static void poll_watches(void *server)
 {
     struct server *s = server;
     struct ready_watch *next;
-    struct problems checks = {0};
+    struct problems checks = {};
     const struct api_readiness readiness = readiness_now(s, &checks);
     for (struct ready_watch *w = TAILQ_FIRST(&s->ready_watches); w; w = next) {
         next = TAILQ_NEXT(w, link);
@@ -233,7 +233,7 @@ void report_ready_changes(struct server *s, struct api_call *call)
         return;
     }
     struct ready_watch *w = mem_zalloc(sizeof(*w));
-    struct problems checks = {0};
+    struct problems checks = {};
     const struct api_readiness readiness = readiness_now(s, &checks);
     if (TAILQ_EMPTY(&s->ready_watches))
         loop_timer_at(s->ready_timer, clock_now_us() + READY_POLL_US);

@@ -141,7 +141,7 @@ int scan_new(struct api_request *q, raft_index restored, struct scan **out, stru
     const struct api_scan *arguments = &q->scan;
     struct scan *scan = mem_zalloc(sizeof(*scan));
     const struct scan_cursor *c = &scan->bounds;
-    struct state_scan page = {0};
+    struct state_scan page = {};
     int code = check_bound("prefix", arguments->prefix, err);
     code = code ? code : check_bound("start", arguments->start, err);
     code = code ? code : check_bound("end", arguments->end, err);

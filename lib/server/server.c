@@ -143,7 +143,7 @@ static bool begin(struct server *s, struct api_call *call)
     call->refused_outcome = refused_outcome(access);
     call->finish = finish;
     call->server = s;
-    call->guard = (struct api_guard){0};
+    call->guard = (struct api_guard){};
     call->routed = false;
     if (server_admit(s, access, &call->request.caller, &e) == 0)
         return true;

@@ -283,7 +283,7 @@ int data_dir_resolve(const struct data_dir *d, const char *name, const char *suf
 
 int data_dir_check_link(const struct data_dir *d, const char *name, struct err *err)
 {
-    struct stat file = {0}, here = {0}, there = {0};
+    struct stat file = {}, here = {}, there = {};
     char *wal, beside[NAME_MAX + 1];
     snprintf(beside, sizeof(beside), "%s-wal", name);
     int code = data_dir_resolve(d, name, "-wal", &wal, err);
@@ -379,7 +379,7 @@ int file_stat(int at, const char *name, int flags, struct stat *st, struct err *
 {
     if (fstatat(at, name, st, flags) == 0)
         return 0;
-    *st = (struct stat){0};
+    *st = (struct stat){};
     return errno == ENOENT ? 0 : err_errno(err, ERR_IO, errno, "%s: cannot stat", name);
 }
 
@@ -531,7 +531,7 @@ static int read_sectors(struct plain_file *f, uint64_t offset, void *out, size_t
                         struct sectors *got, struct err *err)
 {
     int errnum = fault_plain_read(f->path);
-    *got = (struct sectors){0};
+    *got = (struct sectors){};
     errnum = errnum ? errnum : sectors_read(f->fd, offset, out, len, got);
     return errnum ? plain_fail(f, errnum, "read", err) : 0;
 }
@@ -601,7 +601,7 @@ static int write_anew(struct plain_file *f, struct err *err)
 int data_dir_keep_wal(struct data_dir *d, const char *name, struct err *err)
 {
     struct plain_file f = {.fd = -1};
-    struct stat st = {0};
+    struct stat st = {};
     char *wal;
     int code = data_dir_resolve(d, name, "-wal", &wal, err);
     if (wal)

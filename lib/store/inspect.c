@@ -333,7 +333,7 @@ void inspect_show_key(struct slice key, struct buf *out)
 void inspect_tell(const struct inspection *in, enum finding kind, const char *file, const char *fmt,
                   ...)
 {
-    struct err what = {0}, line;
+    struct err what = {}, line;
     va_list ap;
     va_start(ap, fmt);
     err_vset(&what, ERR_CORRUPT, fmt, ap);
@@ -369,7 +369,7 @@ bool inspect_pages(const struct inspection *in, sqlite3 *db)
     const char *path = sqlite3_db_filename(db, "main");
     const char *file = path + strlen(data_dir_path(in->copy)) + 1;
     sqlite3_stmt *st = nullptr;
-    struct err err = {0};
+    struct err err = {};
     unsigned told = 0;
     char sql[64];
     snprintf(sql, sizeof(sql), "PRAGMA integrity_check(%d)", INSPECT_FINDINGS_MAX);
@@ -395,7 +395,7 @@ void inspect_meta_names(const struct inspection *in, sqlite3 *db, const char *fi
                         const char *const *names)
 {
     sqlite3_stmt *st = nullptr;
-    struct err err = {0};
+    struct err err = {};
     int code = sq_prepare(db, "SELECT name FROM meta", &st, &err);
     while (code == 0 && (code = sq_row(st, &err)) == 0) {
         const char *name = (const char *)sqlite3_column_text(st, 0);

@@ -48,7 +48,7 @@ static void wrong_page(void *self, uint64_t number)
  * damaged page are meaningless. */
 static void pages_look(struct look *l)
 {
-    struct err err = {0};
+    struct err err = {};
     int frames, moved;
     int code = sq_checkpoint(l->db, SQLITE_CHECKPOINT_PASSIVE, &frames, &moved, &err);
     if (code == 0)
@@ -84,8 +84,8 @@ static bool told_ok(struct look *l, int code, const struct err *err)
 
 static void meta_membership(struct look *l, struct sq_meta *meta)
 {
-    struct err err = {0};
-    struct slice bytes = {0};
+    struct err err = {};
+    struct slice bytes = {};
     uint64_t index = 0;
     if (!told_ok(l, sq_meta_u64(meta, "membership_index", &index, &err), &err) ||
         !told_ok(l, sq_meta_bytes(meta, "membership", &bytes, &err), &err))
@@ -100,7 +100,7 @@ static void meta_read(struct look *l)
 {
     struct kv_facts *f = l->facts;
     struct sq_meta meta;
-    struct err err = {0};
+    struct err err = {};
     if (!told_ok(l, sq_meta_open(&meta, l->db, &err), &err))
         return;
     bool index = told_ok(l, sq_meta_u64(&meta, "applied_index", &f->applied, &err), &err);
@@ -194,7 +194,7 @@ static void row_check(struct look *l, const struct row *row, const struct buf *b
 static struct row row_read(struct look *l, const struct kv_stored *s, const char *flaw,
                            struct kv_large_reader *large, const struct buf *before)
 {
-    struct err err = {0};
+    struct err err = {};
     struct row row = s->row;
     if (flaw)
         wrong_row(l, row.key, flaw);
@@ -214,13 +214,13 @@ static void rows_read(struct look *l)
 {
     struct kv_facts *f = l->facts;
     struct kv_rows *c = kv_rows_new(l->db, KV_TABLE_KEYS);
-    struct kv_large_reader large = {0};
+    struct kv_large_reader large = {};
     struct kv_stored s;
-    struct err err = {0};
+    struct err err = {};
     struct buf before;
     buf_init(&before, LIMIT_KEY_BYTES * 2);
     int code = format_has(f->format, FEATURE_SYSTEM_TABLE) ? kv_large_open(&large, l->db, &err) : 0;
-    kv_rows_seek(c, (struct slice){0}, false, KV_PARTS_ALL);
+    kv_rows_seek(c, (struct slice){}, false, KV_PARTS_ALL);
     while (code == 0 && ((code = kv_rows_next(c, &s, &err)) == 0 || kv_rows_flaw(c))) {
         struct row row = row_read(l, &s, kv_rows_flaw(c), &large, &before);
         code = 0;
@@ -250,7 +250,7 @@ static void other_tables_read(struct look *l)
     l->audit.incomplete = !f->whole;
     f->whole &= known;
     for (size_t i = 0; i < KV_AUDIT_TABLES && known; i++) {
-        struct err err = {0};
+        struct err err = {};
         f->whole &= told_ok(l, kv_audit_tables[i](&l->audit, &err), &err);
     }
     f->system_rows = l->audit.system_rows;
@@ -309,7 +309,7 @@ static void session_check(struct look *l, const struct session *s)
 static void sessions_read(struct look *l)
 {
     sqlite3_stmt *st = nullptr;
-    struct err err = {0};
+    struct err err = {};
     struct session session;
     unsigned told = 0;
     int code = sq_prepare(l->db, KV_SESSIONS_SELECT, &st, &err);
@@ -364,7 +364,7 @@ static void system_check(struct look *l)
     const struct state_header *header = &l->facts->header;
     struct kv_reader *reader = nullptr;
     struct state_base base;
-    struct err err = {0};
+    struct err err = {};
     int code = kv_reader_adopt(l->in->copy, l->db, &reader, &err);
     l->db = nullptr;
     if (code == 0) {
@@ -391,7 +391,7 @@ static void system_check(struct look *l)
 static void wal_look(const struct inspection *in, const char *file)
 {
     struct wal_scan scan;
-    struct err err = {0};
+    struct err err = {};
     char name[KV_NAME_BYTES + 8];
     snprintf(name, sizeof(name), "%s-wal", file);
     char *wal = data_dir_join(in->copy, name);
@@ -427,7 +427,7 @@ static int reseal(const struct inspection *in, const char *file, struct err *err
 static bool file_open(struct look *l)
 {
     bool empty = false, plain = inspect_snapshot_index(l->file) > 0;
-    struct err err = {0};
+    struct err err = {};
     char *path = data_dir_join(l->in->copy, l->file);
     int code = sq_format_probe(path, &kv_format, &empty, &err);
     if (code == 0 && empty)

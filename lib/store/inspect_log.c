@@ -57,15 +57,15 @@ static bool told_ok(struct look *l, int code, const struct err *err)
 static void meta_u64(struct look *l, struct sq_meta *meta, const char *name, uint64_t *out,
                      unsigned fact)
 {
-    struct err err = {0};
+    struct err err = {};
     if (told_ok(l, sq_meta_u64(meta, name, out, &err), &err))
         l->facts->has |= fact;
 }
 
 static void meta_name(struct look *l, struct sq_meta *meta)
 {
-    struct slice bytes = {0};
-    struct err err = {0};
+    struct slice bytes = {};
+    struct err err = {};
     if (!told_ok(l, sq_meta_bytes(meta, "name", &bytes, &err), &err))
         return;
     if (member_name_valid((const char *)bytes.data, bytes.len)) {
@@ -80,8 +80,8 @@ static void meta_name(struct look *l, struct sq_meta *meta)
 static void meta_base(struct look *l, struct sq_meta *meta)
 {
     struct log_facts *f = l->facts;
-    struct slice bytes = {0};
-    struct err err = {0};
+    struct slice bytes = {};
+    struct err err = {};
     uint64_t membership_index = 0;
     bool good = told_ok(l, sq_meta_u64(meta, "snapshot_index", &f->base, &err), &err);
     good = told_ok(l, sq_meta_u64(meta, "snapshot_term", &f->base_term, &err), &err) && good;
@@ -103,7 +103,7 @@ static void meta_base(struct look *l, struct sq_meta *meta)
 static void meta_read(struct look *l)
 {
     struct sq_meta meta;
-    struct err err = {0};
+    struct err err = {};
     struct log_facts *f = l->facts;
     if (!told_ok(l, sq_meta_open(&meta, l->db, &err), &err))
         return;
@@ -211,7 +211,7 @@ static void damaged(struct look *l, raft_index index, const struct err *err)
 
 static void entry_look(struct look *l, const struct entry *e)
 {
-    struct err err = {0};
+    struct err err = {};
     l->facts->rows++;
     if (payload_check(e, &err)) {
         damaged(l, e->index, &err);
@@ -229,7 +229,7 @@ static void entry_look(struct look *l, const struct entry *e)
 
 static void row_look(struct look *l, sqlite3_stmt *st)
 {
-    struct err err = {0};
+    struct err err = {};
     struct log_row row;
     if (log_row_decode(st, &row, &err) != 0) {
         l->facts->rows++;
@@ -249,7 +249,7 @@ static void unreadable(struct look *l, const struct err *err)
 
 static void rows_read(struct look *l, sqlite3_stmt *st)
 {
-    struct err err = {0};
+    struct err err = {};
     int code;
     sq_bind_u64(st, 1, 0);
     while ((code = sq_row(st, &err)) == 0)
@@ -260,7 +260,7 @@ static void rows_read(struct look *l, sqlite3_stmt *st)
 
 static void segment_read(struct look *l, struct log_segments *g, size_t i)
 {
-    struct err err = {0};
+    struct err err = {};
     sqlite3_stmt *st;
     log_segment_name(&l->home, g->list[i].id, "", l->file);
     l->end = g->list[i + 1].first;
@@ -281,7 +281,7 @@ static void segments_read(struct look *l)
 {
     struct log_segments g = {.home = &l->home, .member_id = l->facts->member_id};
     struct sq_meta meta;
-    struct err err = {0};
+    struct err err = {};
     int code = sq_meta_open(&meta, l->db, &err);
     if (code == 0)
         code = log_segments_load(&g, &meta, l->facts->base, &err);
@@ -299,7 +299,7 @@ static void log_read(struct look *l)
 {
     struct log_facts *f = l->facts;
     sqlite3_stmt *st = nullptr;
-    struct err err = {0};
+    struct err err = {};
     f->whole = true;
     f->last = f->base;
     l->expected = f->base + 1;
@@ -328,7 +328,7 @@ static void end_look(const struct look *l)
 static void wal_look(const struct inspection *in)
 {
     struct wal_scan scan;
-    struct err err = {0};
+    struct err err = {};
     unsigned restored;
     int code = log_wal_restore(in->copy, &scan, &restored, &err);
     if (restored)
@@ -387,7 +387,7 @@ static bool file_open(const struct inspection *in, struct log_dir *home, sqlite3
                       struct log_facts *facts)
 {
     bool empty = false;
-    struct err err = {0};
+    struct err err = {};
     char *path = data_dir_join(in->copy, FILE_NAME);
     *db = nullptr;
     int code = log_dir_open(in->copy, home, &err);

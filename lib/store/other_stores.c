@@ -38,7 +38,7 @@ static bool find(const char *dir, const char *place, const char *names, bool clo
                  char path[PATH_MAX])
 {
     char pattern[2 * PATH_MAX + NAME_MAX];
-    glob_t matches = {0};
+    glob_t matches = {};
     size_t len = 0;
     bool found = false;
     for (; *dir && len < 2 * PATH_MAX; dir++) {

@@ -27,7 +27,7 @@ static ssize_t fill_with_zeros(int fd, uint8_t *out, size_t len, uint64_t offset
 /* One sector may fail a long read as a whole, so the rest is then read in units. */
 int sectors_read(int fd, uint64_t offset, void *out, size_t len, struct sectors *got)
 {
-    *got = (struct sectors){0};
+    *got = (struct sectors){};
     for (bool in_units = false; got->len < len;) {
         uint8_t *to = (uint8_t *)out + got->len;
         const uint64_t at = offset + got->len;

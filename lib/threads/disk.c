@@ -102,7 +102,7 @@ static int cut(struct disk *d, struct err *err)
 /* Frees the compacted part of the log, which may provide the space that a write waits for. */
 static void make_space(struct disk *d)
 {
-    struct err err = {0};
+    struct err err = {};
     int code = cut(d, &err);
     unsigned slices = LIMIT_COMPACT_BYTES / LOG_SLICE_BYTES;
     while (code == 0 && slices-- > 0 && log_store_compacting(d->store) &&
@@ -143,7 +143,7 @@ static void has_space(struct disk *d, bool was_full)
 /* Commits the writes in one transaction. */
 static void commit_writes(struct disk *d, const struct log_write *writes, size_t count)
 {
-    struct err err = {0};
+    struct err err = {};
     bool full = false;
     int code;
     unsigned steps = 0;
@@ -162,7 +162,7 @@ static void commit_writes(struct disk *d, const struct log_write *writes, size_t
 /* The commit point of a received snapshot. No other work proceeds until it has succeeded. */
 static void commit_install(struct disk *d, struct disk_install *i)
 {
-    struct err err = {0};
+    struct err err = {};
     bool full = false;
     int code;
     fault_point(d->faults, API_FAULT_BEFORE_INSTALL, 0);
@@ -272,7 +272,7 @@ static int run_read(struct disk *d, struct disk_read *r, struct err *err)
 
 static void run_other(struct disk *d, struct work *w)
 {
-    struct err err = {0};
+    struct err err = {};
     int code = 0;
     switch ((enum disk_kind)w->kind) {
     case DISK_READ: code = run_read(d, (struct disk_read *)w, &err); break;
@@ -372,7 +372,7 @@ static bool disk_batch(void *self, struct work_list *list)
 {
     struct disk *d = self;
     struct log_store_stats stats;
-    struct err err = {0};
+    struct err err = {};
     struct work *w;
     bool idle = STAILQ_EMPTY(list);
     int code = 0;
@@ -460,7 +460,7 @@ void disk_commit(struct disk *d, struct log_commit commit)
 void disk_stats(struct disk *d, struct disk_stats *out)
 {
     if (!d) {
-        *out = (struct disk_stats){0};
+        *out = (struct disk_stats){};
         return;
     }
     pthread_mutex_lock(&d->mutex);

@@ -286,7 +286,7 @@ static bool waits_at(const struct api_fault *f, enum api_fault_point point, unsi
 
 void faults_pass(struct faults *f, enum api_fault_point point, unsigned steps)
 {
-    struct api_fault hit = {0};
+    struct api_fault hit = {};
     if (!faults_have(f, API_FAULT_CRASH))
         return;
     pthread_mutex_lock(&f->mutex);

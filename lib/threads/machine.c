@@ -267,7 +267,7 @@ struct kv_restored machine_restored(const struct machine *m)
 
 void machine_stats(struct machine *m, struct machine_stats *out)
 {
-    *out = m ? m->stats : (struct machine_stats){0};
+    *out = m ? m->stats : (struct machine_stats){};
     if (!m)
         return;
     pthread_mutex_lock(&m->mutex);

@@ -43,7 +43,7 @@ static bool ends(const struct machine *m)
 static int with_space(struct machine *m, int (*act)(struct machine *, struct err *))
 {
     const struct timespec pause = {.tv_nsec = MACHINE_SPACE_MS * 1000000};
-    struct err err = {0};
+    struct err err = {};
     bool full = false;
     int code;
     while ((code = act(m, &err)) == ERR_DISK_FULL && !ends(m)) {
@@ -122,7 +122,7 @@ static void run_apply(struct machine *m, struct machine_apply *a)
 {
     uint64_t start_us = clock_now_us();
     struct state_limits before, limits;
-    struct err err = {0};
+    struct err err = {};
     state_limits(m->state, &before);
     unsigned steps = fault_steps(m->options.faults, a->entries, a->count);
     fault_point(m->options.faults, API_FAULT_BEFORE_APPLY, steps);
@@ -312,7 +312,7 @@ static bool takes_many_pages(const struct machine *m, const struct memtable *t)
 static void run_last(struct machine *m)
 {
     struct state_limits limits;
-    struct err err = {0};
+    struct err err = {};
     if (m->stage == FLUSH_WRITING && m->flush_code == 0)
         state_flushed(m->state, m->memtable);
     const struct memtable *t = state_freeze(m->state);

@@ -310,7 +310,7 @@ static void snapshot_seen(void *self, const char *name, uint64_t generation)
 static void states_look(struct data_directory *d)
 {
     struct files_look l = {.d = d};
-    struct err err = {0};
+    struct err err = {};
     if (!(d->log.has & LOG_HAS_GENERATION)) {
         inspect_tell(
             &d->in, FINDING_UNKNOWN, "raft.db",
@@ -399,7 +399,7 @@ void data_directory_look(struct data_directory *d, const char *path, const char 
                          const struct finding_sink *sink)
 {
     char *to = scratch_path(scratch, SCRATCH_COPY);
-    struct err err = {0};
+    struct err err = {};
     *d = (struct data_directory){.in = {.shown = path, .sink = *sink}};
     d->states = mem_calloc(DATA_STATES_MAX, sizeof(d->states[0]));
     if (data_dir_copy(path, to, &d->in.copy, &err) != 0) {

@@ -106,7 +106,7 @@ void data_accept_loss(const struct data_directory *all, size_t count,
     bool any = false;
     for (const struct data_directory *d = all; d < all + count; d++) {
         const struct raft_hard_state *hard = &d->log.hard;
-        struct err err = {0};
+        struct err err = {};
         if (hard->lost_index == 0 || !ends_before(d, hard->lost_term, hard->lost_index))
             continue;
         any = true;

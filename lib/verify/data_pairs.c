@@ -17,7 +17,7 @@ void data_tell(const struct finding_sink *sink, enum finding kind, const char *f
 
 static bool has_cluster(const struct data_directory *d)
 {
-    return (d->log.has & LOG_HAS_CLUSTER) && !digest_equal(d->log.cluster_id, (struct digest){0});
+    return (d->log.has & LOG_HAS_CLUSTER) && !digest_equal(d->log.cluster_id, (struct digest){});
 }
 
 static raft_index log_end(const struct data_directory *d)

@@ -89,7 +89,7 @@ static void replay(struct step *s, const struct data_directory *log, const char 
 {
     const struct finding_sink sink = {.tell = tell, .self = s};
     struct replay_inputs inputs = {.path = log->in.shown};
-    struct err err = {0};
+    struct err err = {};
     char *from = s->from ? path_join(s->from->in.shown, s->from->states[0].file) : nullptr;
     inputs.from = from;
     if (log != s->to) {

@@ -139,7 +139,7 @@ static bool is_here(const struct recovery *r, raft_id id, bool even_partly)
 static struct voters count_voters(const struct recovery *r, const struct membership *m,
                                   unsigned flag)
 {
-    struct voters v = {0};
+    struct voters v = {};
     for (uint32_t i = 0; i < m->configuration.count; i++) {
         const struct raft_member *member = &m->configuration.members[i];
         if (member->flags & flag) {
@@ -280,7 +280,7 @@ static int apply_log(struct data_dir *copy, struct log_store_state *start, raft_
                      struct err *err)
 {
     struct log_store *log = nullptr;
-    struct replay_side side = {0};
+    struct replay_side side = {};
     uint64_t repaired;
     int code = log_store_open(copy, nullptr, &log, start, err);
     if (code)
@@ -307,7 +307,7 @@ int verify_latest_state(const char *path, const char *scratch, struct latest_sta
     char *to = scratch_path(scratch, SCRATCH_COPY), name[64];
     struct data_dir *copy = nullptr;
     struct log_store_state start;
-    struct log_facts facts = {0};
+    struct log_facts facts = {};
     raft_index lost = 0;
     int code = data_dir_copy(path, to, &copy, err);
     if (code == 0)
@@ -331,7 +331,7 @@ static int copy_and_found(const char *from, const char *to, kv_version above, co
                           struct restored *restored, struct err *err)
 {
     char *path = scratch_path(scratch, SCRATCH_COPY);
-    struct latest_state latest = {0};
+    struct latest_state latest = {};
     int code = verify_latest_state(from, scratch, &latest, err);
     if (code == 0)
         code = restore_state_above(latest.file, to, above, restored, err);
@@ -370,7 +370,7 @@ static void found(const struct recovery *r, const struct data_directory *newest,
                   const char *scratch)
 {
     struct restored restored;
-    struct err err = {0};
+    struct err err = {};
     if (r->flaws > 0)
         tell(r, FINDING_UNKNOWN, "%s was not created because of the problems above", to);
     else if (copy_and_found(newest->in.shown, to, r->above, scratch, &restored, &err) != 0)
@@ -440,7 +440,7 @@ int verify_recover_salvaging(const char *path, const char *to, uint64_t above,
                              const struct finding_sink *sink, struct err *err)
 {
     const struct recovery r = {.sink = sink, .above = above};
-    struct salvaged saved = {0};
+    struct salvaged saved = {};
     struct restored restored;
     int code = to ? restore_refuse_data(to, err) : 0;
     if (code)

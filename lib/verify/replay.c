@@ -206,7 +206,7 @@ int replay_run(const struct replay_inputs *inputs, const char *scratch,
 {
     const char *path = inputs->path;
     struct replay p = {.inputs = inputs, .in = {.shown = path, .sink = *sink}};
-    struct err why = {0};
+    struct err why = {};
     int code = data_dir_recognise(path, err);
     if (code == ERR_NOT_FOUND)
         return code;

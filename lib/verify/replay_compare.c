@@ -101,7 +101,7 @@ static int walk_next(struct walk *w, struct err *err)
 static int walk_begin(struct walk *w, const struct state_base *base, struct err *err)
 {
     *w = (struct walk){.base = base};
-    int code = base->seek(base->self, (struct slice){0}, false, true, err);
+    int code = base->seek(base->self, (struct slice){}, false, true, err);
     return code ? code : walk_next(w, err);
 }
 
@@ -109,7 +109,7 @@ static void rows_compare(struct comparison *c, const char *table, const struct s
                          const struct state_base *built)
 {
     struct walk x, y;
-    struct err err = {0}, how;
+    struct err err = {}, how;
     int code = walk_begin(&x, found, &err);
     if (code == 0)
         code = walk_begin(&y, built, &err);
@@ -155,7 +155,7 @@ static int event_begin(struct event_walk *w, const struct history_base *base, kv
                        struct err *err)
 {
     *w = (struct event_walk){.base = base};
-    int code = base->seek(base->self, after + 1, (struct slice){0}, err);
+    int code = base->seek(base->self, after + 1, (struct slice){}, err);
     return code == ERR_NOT_FOUND ? 0 : code ? code : event_next(w, err);
 }
 
@@ -206,7 +206,7 @@ static void events_compare(struct comparison *c, const struct history_base *foun
                            const struct history_base *built, kv_version floor)
 {
     struct event_walk x, y;
-    struct err err = {0};
+    struct err err = {};
     int code = event_begin(&x, found, floor, &err);
     if (code == 0)
         code = event_begin(&y, built, floor, &err);
@@ -329,7 +329,7 @@ void replay_compare(const struct inspection *in, const char *file, struct replay
 {
     const struct state_header *header = &built->image.image.header;
     struct comparison c = {.in = in, .file = file};
-    struct err err = {0};
+    struct err err = {};
     raft_index applied;
     if (found->base.view(found->base.self, &applied, &err) != 0 ||
         built->base.view(built->base.self, &applied, &err) != 0) {

@@ -10,7 +10,7 @@ enum { READ_BYTES = 8 << 20, WAL_BYTES_MAX = 64 << 20 };
 int replay_side_read(struct replay_side *s, struct err *err)
 {
     mem_free(s->image.sessions);
-    s->image = (struct kv_image){0};
+    s->image = (struct kv_image){};
     return kv_writer_image(s->writer, &s->image, err);
 }
 
@@ -33,7 +33,7 @@ void replay_side_close(struct replay_side *s)
     kv_reader_close(s->reader);
     kv_writer_close(s->writer);
     mem_free(s->image.sessions);
-    *s = (struct replay_side){0};
+    *s = (struct replay_side){};
 }
 
 /* ---- applying ---- */

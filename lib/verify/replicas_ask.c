@@ -47,7 +47,7 @@ static int send_once(struct replicas *r, const struct replica *to, enum replicas
 /* Whether the relaying node runs a release that lacks the relay route. */
 static bool cannot_relay(const struct replicas *r)
 {
-    struct api_error said = {0};
+    struct api_error said = {};
     return r->reply.status == 404 && api_error_decode(body_of(r), &said, nullptr) == 0 &&
            last_release_cause(r->reply.causes[0], said.code, said.message, nullptr) ==
                CAUSE_UNKNOWN_ROUTE;
@@ -83,7 +83,7 @@ static int another_answered(const struct replica *to, const char *other, struct 
 int replicas_send(struct replicas *r, const struct replica *to, enum replicas_request request,
                   const char *target, struct err *err)
 {
-    struct err why = {0};
+    struct err why = {};
     int code = 0;
     for (unsigned tries = 0; tries < TRIES; tries++) {
         code = send_once(r, to, request, target, &why);
@@ -106,7 +106,7 @@ int replicas_send(struct replicas *r, const struct replica *to, enum replicas_re
 int replicas_get(struct replicas *r, const struct replica *from, const char *target,
                  struct err *err)
 {
-    struct api_error said = {0};
+    struct api_error said = {};
     int code = replicas_send(r, from, REPLICAS_GET, target, err);
     if (code || r->reply.status == 200)
         return code;

@@ -59,7 +59,7 @@ static void target_begin(struct buf *out, uint64_t limit, kv_version min_index)
 static int ask(struct replicas *r, const struct replica *node, struct buf *target,
                struct slice *body)
 {
-    struct err err = {0};
+    struct err err = {};
     uint64_t until_us = clock_now_us() + REFUSED_US;
     int code = replicas_get(r, node, (const char *)target->data, &err);
     while (code && clock_now_us() < until_us && replicas_time_left(r)) {
@@ -83,7 +83,7 @@ static int read_sum(struct walk *w, const struct replica *node, kv_version min_i
 {
     struct buf target;
     struct slice body;
-    struct err err = {0};
+    struct err err = {};
     target_begin(&target, w->size, min_index);
     ASSERT(buf_append_str(&target, "&digest") == 0);
     target_go_on(w, &target);
@@ -97,7 +97,7 @@ static int read_page(struct walk *w, const struct replica *node, struct buf *tar
                      struct api_page *page)
 {
     struct slice body;
-    struct err err = {0};
+    struct err err = {};
     int code = ask(w->r, node, target, &body);
     if (code == 0 && api_page_decode(body, page, &err) != 0)
         code = unreadable(w->r, node, &err);
@@ -180,7 +180,7 @@ static void differs(struct walk *w, struct slice key, const struct replica_view 
 static int key_compare(struct walk *w, struct slice key, struct replica_view a,
                        struct replica_view b)
 {
-    struct api_page again_a = {0}, again_b = {0};
+    struct api_page again_a = {}, again_b = {};
     kv_version min_index;
     int code = 0;
     enum replica_verdict v = replicas_judge(&a, &b, &min_index);
@@ -217,7 +217,7 @@ static void go_on(struct walk *w, char **next)
 
 static int sums_compare(struct walk *w)
 {
-    struct api_page_sum a = {0}, b = {0};
+    struct api_page_sum a = {}, b = {};
     int code = read_sum(w, w->a, 1, &a);
     if (code == 0)
         code = read_sum(w, w->b, a.index, &b);
@@ -287,7 +287,7 @@ static int pages_compare(struct walk *w, const struct api_page *page_a,
 
 static int rows_compare(struct walk *w)
 {
-    struct api_page a = {0}, b = {0};
+    struct api_page a = {}, b = {};
     int code = read_rows(w, w->a, 1, &a);
     if (code == 0)
         code = read_rows(w, w->b, a.index, &b);

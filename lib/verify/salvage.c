@@ -209,7 +209,7 @@ static void tell_end(struct salvage *s, const struct state_image *state)
 static int log_apply(struct salvage *s, struct err *err)
 {
     const struct replay_source source = {.name = s->sink.in.shown, .next = next_entry, .self = s};
-    struct replay_side side = {0};
+    struct replay_side side = {};
     int code = replay_side_open(&side, s->sink.in.copy, s->generation, &s->log.cluster_id, err);
     s->term = side.image.image.applied_term;
     if (code == 0)
@@ -241,7 +241,7 @@ int verify_salvage(const char *path, const char *scratch, const struct salvage_o
                    const struct finding_sink *sink, struct salvaged *out, struct err *err)
 {
     struct salvage s = {.options = options, .list = {.options = options, .sink = sink}};
-    struct verdict result = {0};
+    struct verdict result = {};
     char *to = scratch_path(scratch, SCRATCH_COPY), name[NAME_BYTES];
     s.sink = (struct salvage_sink){dropped_list_add, &s.list, {nullptr, path, {pass_on, &s}}};
     int code = dropped_list_open(&s.list, err);

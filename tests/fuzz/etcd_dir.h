@@ -49,7 +49,7 @@ static inline bool fuzz_piece(const uint8_t **data, size_t *size, struct slice *
 static inline void fuzz_dir_convert(void)
 {
     struct etcd_image_facts facts;
-    struct err err = {0};
+    struct err err = {};
     struct kv_rig rig;
     struct buf users;
     uint64_t print;

@@ -19,7 +19,7 @@ static struct slice slice_of_buf(const struct buf *b)
 static void fuzz_error(struct slice body)
 {
     struct api_error e, again;
-    struct err err = {0};
+    struct err err = {};
     int code = api_error_decode(body, &e, &err);
     if (code != 0) {
         fuzz_check_error(code, ERR_BAD_REQUEST, &err);
@@ -53,7 +53,7 @@ static struct row row_of(const struct api_item *i)
 static void fuzz_item(struct slice body)
 {
     struct api_item i, again;
-    struct err err = {0};
+    struct err err = {};
     int code = api_item_decode(body, &i, &err);
     if (code != 0) {
         fuzz_check_error(code, ERR_BAD_REQUEST, &err);
@@ -73,7 +73,7 @@ static void fuzz_item(struct slice body)
 static void fuzz_page(struct slice body)
 {
     struct api_page p, again;
-    struct err err = {0};
+    struct err err = {};
     int code = api_page_decode(body, &p, &err);
     if (code != 0) {
         fuzz_check_error(code, ERR_BAD_REQUEST, &err);
@@ -105,7 +105,7 @@ static void fuzz_page(struct slice body)
 static void fuzz_page_sum(struct slice body)
 {
     struct api_page_sum p, again;
-    struct err err = {0};
+    struct err err = {};
     int code = api_page_sum_decode(body, &p, &err);
     if (code != 0) {
         fuzz_check_error(code, ERR_BAD_REQUEST, &err);
@@ -125,7 +125,7 @@ static void fuzz_page_sum(struct slice body)
 static void fuzz_status(struct slice body)
 {
     struct api_status s, again;
-    struct err err = {0};
+    struct err err = {};
     int code = api_status_decode(body, &s, &err);
     if (code != 0) {
         fuzz_check_error(code, ERR_BAD_REQUEST, &err);
@@ -145,7 +145,7 @@ static void fuzz_status(struct slice body)
 /* What is accepted can be encoded, and the encoding is accepted too. */
 static void fuzz_mirror(struct slice body)
 {
-    struct mirror_step step = {0};
+    struct mirror_step step = {};
     struct api_mirror m;
     char urls[MIRROR_URLS_BYTES];
     struct buf text;
@@ -166,7 +166,7 @@ static void fuzz_requests(struct slice body, bool with_auto_promote)
 {
     struct api_member_request r, again;
     struct api_leader_request to;
-    struct err err = {0};
+    struct err err = {};
     int code = api_member_request_decode(body, with_auto_promote, &r, &err);
     if (code != 0) {
         fuzz_check_error(code, ERR_BAD_REQUEST, &err);
@@ -179,12 +179,12 @@ static void fuzz_requests(struct slice body, bool with_auto_promote)
         FUZZ_CHECK(memcmp(&r, &again, sizeof(r)) == 0);
         buf_release(&text);
     }
-    err = (struct err){0};
+    err = (struct err){};
     code = api_leader_request_decode(body, &to, &err);
     if (code != 0)
         fuzz_check_error(code, ERR_BAD_REQUEST, &err);
     char zone[LIMIT_ZONE_BYTES + 1];
-    err = (struct err){0};
+    err = (struct err){};
     code = api_prefer_request_decode(body, zone, &err);
     if (code != 0)
         fuzz_check_error(code, ERR_BAD_REQUEST, &err);
@@ -206,11 +206,11 @@ static int walk_member(void *count, const char *path, struct slice text)
 static void fuzz_any(struct slice body)
 {
     size_t count = 0;
-    struct err err = {0};
+    struct err err = {};
     int code = json_flat_object(body, flat_member, &count, &err);
     if (code != 0)
         fuzz_check_error(code, ERR_BAD_REQUEST, &err);
-    err = (struct err){0};
+    err = (struct err){};
     code = json_walk(body, walk_member, &count, &err);
     if (code != 0)
         fuzz_check_error(code, ERR_BAD_REQUEST, &err);
@@ -218,9 +218,9 @@ static void fuzz_any(struct slice body)
 
 static void fuzz_lookup_cursor(struct slice text)
 {
-    struct index_query query = {0};
+    struct index_query query = {};
     struct buf storage, again;
-    struct err err = {0};
+    struct err err = {};
     int code = lookup_cursor_decode(text, 0, &query, &storage, &err);
     buf_init(&again, LIMIT_CURSOR_BYTES);
     if (code != 0) {
@@ -237,7 +237,7 @@ static void fuzz_lookup_cursor(struct slice text)
 static void fuzz_cursor(struct slice text)
 {
     struct scan_cursor c;
-    struct err err = {0};
+    struct err err = {};
     struct event_position at;
     FUZZ_CHECK(event_cursor_decode(text, 0, &at, nullptr) != 0 || at.key_len <= LIMIT_KEY_BYTES);
     fuzz_lookup_cursor(text);
@@ -285,7 +285,7 @@ static void fuzz_quote(struct slice bytes)
 {
     struct buf text, body;
     struct api_item item;
-    struct err err = {0};
+    struct err err = {};
     if (bytes.len == 0 || bytes.len > LIMIT_KEY_BYTES)
         return;
     buf_init(&text, TEXT_MAX);
@@ -360,7 +360,7 @@ static void fuzz_auth(struct slice body)
         bool secret =
             action == AUTH_USER_ADD || action == AUTH_USER_PASSWORD || action == AUTH_LOGIN;
         struct api_auth_request q;
-        struct err err = {0};
+        struct err err = {};
         int code = api_auth_request_decode(action, body, &q, &err);
         if (code != 0) {
             fuzz_check_error(code, ERR_BAD_REQUEST, &err);
@@ -378,7 +378,7 @@ static void fuzz_index(struct slice body)
 {
     struct index index = {.definition.name = slice_str("name")};
     struct buf bytes, steps, text;
-    struct err err = {0};
+    struct err err = {};
     buf_init(&steps, TXN_BYTES_MAX);
     buf_init(&text, TEXT_MAX);
     int code = api_index_decode(body, &index.definition, &bytes, &err);

@@ -29,7 +29,7 @@ static void check_envelope(struct slice in, bool authentic)
 static void check_log(struct slice in)
 {
     struct object o = {.kind = OBJECT_LOG, .index = 1, .last = 3};
-    struct log_reader reader = {0};
+    struct log_reader reader = {};
     struct buf contents;
     struct entry *e;
     struct err err;
@@ -59,7 +59,7 @@ static void check_branch(const struct inventory *v, const struct line *l)
 
 static void check_listing(struct slice in)
 {
-    struct inventory v = {0};
+    struct inventory v = {};
     struct buf names;
     buf_init(&names, in.len + 1);
     buf_append(&names, in.data, in.len);

@@ -20,7 +20,7 @@ static void read_grant(int (*parse)(struct slice, struct s3_grant *, struct err 
                        struct slice text)
 {
     struct s3_grant g;
-    struct err err = {0};
+    struct err err = {};
     int code = parse(text, &g, &err);
     if (code) {
         fuzz_check_error(code, ERR_USAGE, &err);
@@ -42,7 +42,7 @@ static void read_line(struct slice text)
     char line[S3_COMMAND_BYTES] = "";
     struct s3_process_command command;
     struct s3_headers headers;
-    struct err err = {0};
+    struct err err = {};
     if (text.len > 0)
         memcpy(line, text.data, text.len < sizeof(line) ? text.len : sizeof(line) - 1);
     bool is_command = s3_process_split(line, &command);
@@ -59,7 +59,7 @@ static void read_reply(struct slice body)
 {
     struct s3_xml_page page;
     struct s3_xml_error e;
-    struct err err = {0};
+    struct err err = {};
     size_t keys = 0;
     read_grant(s3_xml_grant, body);
     s3_xml_error(body, &e);
@@ -76,8 +76,8 @@ static void read_reply(struct slice body)
 static void read_profiles(struct slice text)
 {
     struct s3_profile p = {.text = text, .kind = "profile", .name = slice_str("default")};
-    struct s3_credentials c = {0};
-    struct err err = {0};
+    struct s3_credentials c = {};
+    struct err err = {};
     struct slice value = s3_profile_value(&p, "s3", "endpoint_url");
     FUZZ_CHECK(!memchr(value.data, '\n', value.len));
     p.kind = "";

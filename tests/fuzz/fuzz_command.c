@@ -143,7 +143,7 @@ static void fuzz_apply(const struct command *c)
 static void fuzz_one_command(struct slice in)
 {
     struct command c;
-    struct err err = {0};
+    struct err err = {};
     int code = command_decode(in, &c, &err);
     if (code != 0) {
         fuzz_check_error(code, ERR_CORRUPT, &err);
@@ -160,7 +160,7 @@ static void fuzz_one_command(struct slice in)
 static void fuzz_membership(struct slice in)
 {
     struct membership m;
-    struct err err = {0};
+    struct err err = {};
     int code = membership_decode(in, 7, &m, &err);
     if (code != 0) {
         fuzz_check_error(code, ERR_CORRUPT, &err);
@@ -181,7 +181,7 @@ static void check_run(struct slice in, raft_index first)
 {
     struct entry **entries;
     size_t count;
-    struct err err = {0};
+    struct err err = {};
     int code = entries_decode(in, first, &entries, &count, &err);
     if (code != 0) {
         fuzz_check_error(code, ERR_CORRUPT, &err);

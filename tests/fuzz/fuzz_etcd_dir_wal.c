@@ -16,7 +16,7 @@ static struct slice contents(const struct buf *b)
 
 static uint32_t last_crc(struct slice wal)
 {
-    struct disk_record record = {0};
+    struct disk_record record = {};
     for (size_t at = 0, len; at < wal.len; at += 8 + (len + 7) / 8 * 8) {
         len = le32dec(wal.data + at);
         FUZZ_CHECK(disk_decode(slice_of(wal.data + at + 8, len), &disk_record_message, &record));

@@ -50,7 +50,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     static struct etcd_settings settings;
     struct flags f;
-    struct err err = {0};
+    struct err err = {};
     struct buf text;
     unsigned source = fuzz_choose(&data, &size) % 3;
     buf_init(&text, TEXT_BYTES);

@@ -11,13 +11,13 @@ static struct slice contents(const struct buf *b)
 
 static void check_response(struct slice request, struct slice response)
 {
-    struct etcd_txn_response txn = {0};
+    struct etcd_txn_response txn = {};
     struct slice asked, answered;
     FUZZ_CHECK(protobuf_decode(response, &etcd_txn_response_message, &txn, nullptr) == 0);
     while (protobuf_next(&request, txn.succeeded ? ETCD_TXN_SUCCESS : ETCD_TXN_FAILURE, &asked)) {
-        struct etcd_request_op op = {0};
-        struct etcd_response_op result = {0};
-        struct etcd_range_response range = {0};
+        struct etcd_request_op op = {};
+        struct etcd_response_op result = {};
+        struct etcd_range_response range = {};
         FUZZ_CHECK(protobuf_next(&response, ETCD_TXN_RESPONSES, &answered));
         FUZZ_CHECK(protobuf_decode(asked, &etcd_request_op_message, &op, nullptr) == 0);
         FUZZ_CHECK(protobuf_decode(answered, &etcd_response_op_message, &result, nullptr) == 0);
@@ -80,7 +80,7 @@ static void run(struct slice request, struct slice steps)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct etcd_txn_steps t;
-    struct err err = {0};
+    struct err err = {};
     fuzz_choose(&data, &size); /* every seed begins with such a byte */
     const struct slice request = slice_of(data, size);
     int code = etcd_txn_steps(request, ETCD_TXN_OPS_MAX, &t, &err);

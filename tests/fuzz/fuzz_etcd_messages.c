@@ -36,8 +36,8 @@ static struct slice all_of(const struct buf *b)
 /* Decodes the outermost level and encodes it again. Returns false if it is malformed. */
 static bool recode(struct slice in, const struct protobuf_message *m, struct buf *out)
 {
-    uint64_t decoded[STRUCT_WORDS] = {0};
-    struct err err = {0};
+    uint64_t decoded[STRUCT_WORDS] = {};
+    struct err err = {};
     int code = protobuf_decode(in, m, decoded, &err);
     buf_clear(out);
     if (code != 0) {
@@ -79,7 +79,7 @@ static void check_message(struct slice in, const struct protobuf_message *m, boo
 {
     struct buf json, stepped, again, message, once, twice;
     struct buf *all[] = {&json, &stepped, &again, &message, &once, &twice};
-    struct err err = {0};
+    struct err err = {};
     for (size_t i = 0; i < sizeof(all) / sizeof(all[0]); i++)
         buf_init(all[i], OUTPUT_BYTES);
     bool decodes = recode(in, m, &once);
@@ -116,7 +116,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         check_message(in, m, false);
         return 0;
     }
-    struct err err = {0};
+    struct err err = {};
     struct buf message;
     buf_init(&message, 6 * size + 8); /* the message is linear in the text */
     int code = transcode_from_json(&in, m, &message, &err);

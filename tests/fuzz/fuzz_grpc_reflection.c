@@ -16,8 +16,8 @@ static unsigned count(const struct buf *response, uint32_t number, struct slice 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct buf out;
-    struct err err = {0};
-    struct slice value = {0};
+    struct err err = {};
+    struct slice value = {};
     int code = grpc_reflection_answer(slice_of(data, size), &out, &err);
     if (code != 0) {
         fuzz_check_error(code, size > 4096 ? ERR_TOO_LARGE : ERR_BAD_REQUEST, &err);

@@ -50,7 +50,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct grpc_exchange *x = mem_zalloc(sizeof(*x));
     struct grpc_call call = {.method = nullptr};
     struct api_watch watch = {.from = 0};
-    struct err err = {0};
+    struct err err = {};
     const char *name = names[fuzz_choose(&data, &size) % (sizeof(names) / sizeof(names[0]))];
     grpc_exchange_init(x, nullptr, &call, grpc_method_find(name));
     if (x->method->op == API_WATCH)

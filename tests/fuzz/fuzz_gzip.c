@@ -13,7 +13,7 @@ enum { CONTENTS_MAX = 100000, BUFFER_BYTES = 4 << 20 };
 static int inflate_all(struct slice in, struct buf *out)
 {
     static struct gzip *g; /* as in the server, it is used again after any result */
-    struct err err = {0};
+    struct err err = {};
     bool done = false;
     int code = 0;
     if (!g)

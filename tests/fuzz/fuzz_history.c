@@ -68,7 +68,7 @@ static void judge_versioned(const struct history *h)
     buf_init(&text, TEXT_MAX);
     for (uint32_t i = 0; i < h->event_count && i < SHOWN; i++)
         FUZZ_CHECK(ledger_record_text(h, i, &text) == 0);
-    ledger_judge(h, &(struct history_limits){0}, &report);
+    ledger_judge(h, &(struct history_limits){}, &report);
     bool passed = report.verdict == VERDICT_LINEARIZABLE;
     FUZZ_CHECK(passed == (report.proof_count == 0) && passed == (report.why[0] == '\0'));
     for (uint32_t i = 0; i < report.proof_count; i++)
@@ -79,7 +79,7 @@ static void judge_versioned(const struct history *h)
 static void fuzz_format(enum history_format format, struct slice text)
 {
     struct history whole, pieces;
-    struct err err = {0}, again = {0};
+    struct err err = {}, again = {};
     int code = parse(&whole, format, text, text.len + 1, &err);
     FUZZ_CHECK(parse(&pieces, format, text, 1 + text.len % 61, &again) == code);
     FUZZ_CHECK(pieces.count == whole.count && pieces.event_count == whole.event_count);

@@ -18,7 +18,7 @@ static struct slice after(struct slice input, size_t bytes)
 /* Appends the body to `result`. Returns false unless it is complete. */
 static bool read_chunks(struct slice *input, size_t step, struct buf *result)
 {
-    struct http_chunks chunks = {0};
+    struct http_chunks chunks = {};
     while (input->len > 0 && !chunks.complete) {
         struct slice piece = slice_of(input->data, smaller(step, input->len)), data;
         size_t offered = piece.len;
@@ -47,8 +47,8 @@ static void describe_head(const struct http_head *head, struct buf *result)
 /* Appends a description of the next request to `result`. Returns false if no other can follow. */
 static bool read_request(struct slice *input, size_t step, struct buf *result)
 {
-    struct http_search search = {0};
-    struct http_refusal refusal = {0};
+    struct http_search search = {};
+    struct http_refusal refusal = {};
     *input = after(*input, http_parse_blank(*input));
     for (size_t len = 0; len < input->len && !search.complete && !refusal.status;) {
         len = smaller(len + smaller(step, input->len), input->len);
@@ -75,7 +75,7 @@ static bool read_request(struct slice *input, size_t step, struct buf *result)
 
 static void read_reply(struct slice input, size_t step, struct buf *result)
 {
-    struct reply_reader reader = {0};
+    struct reply_reader reader = {};
     const char *malformed = nullptr;
     reply_reader_begin(&reader, HTTP_GET);
     while (input.len > 0 && !malformed && !reader.complete) {

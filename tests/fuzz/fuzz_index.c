@@ -88,7 +88,7 @@ static int note_key(void *mask, const struct row *row)
 static unsigned find(struct world *w, struct index_query q)
 {
     uint8_t cursor[INDEX_CURSOR_BYTES];
-    struct err err = {0};
+    struct err err = {};
     struct buf next;
     unsigned keys = 0;
     buf_init(&next, INDEX_CURSOR_BYTES);
@@ -232,7 +232,7 @@ static void fuzz_lookup(const uint8_t *data, size_t size)
         if (flags >> b & 1)
             q.bounds[b] = take_line(&q.cursor);
     unsigned keys = find(&w, q);
-    count = (struct index_count){0};
+    count = (struct index_count){};
     if (q.cursor.len == 0 && state_index_count(w.state, &q, &count, nullptr) == 0)
         FUZZ_CHECK(count.complete && count.keys == (uint64_t)__builtin_popcount(keys));
     world_verify_and_free(&w);

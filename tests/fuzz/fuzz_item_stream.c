@@ -9,7 +9,7 @@ enum { ITEM_BYTES = 2000 };
 static uint64_t split(const uint8_t *data, size_t size, size_t piece_bytes)
 {
     struct item_stream s;
-    struct err err = {0};
+    struct err err = {};
     struct slice item;
     uint64_t hash = 0;
     int code = 0;

@@ -8,7 +8,7 @@
 static void check_page(struct slice in)
 {
     struct log_page page;
-    struct err err = {0};
+    struct err err = {};
     uint8_t head[LOG_PAGE_HEAD_BYTES];
     int code = log_page_decode(in, &page, &err);
     if (code != 0) {
@@ -24,7 +24,7 @@ static void check_page(struct slice in)
 
 static void check_table(struct slice in)
 {
-    struct archive_table table = {0}, again = {0};
+    struct archive_table table = {}, again = {};
     char encoded[ARCHIVE_TABLE_BYTES], *text = mem_zalloc(in.len + 1);
     if (in.len > 0)
         memcpy(text, in.data, in.len);

@@ -73,7 +73,7 @@ static void fuzz_line(struct slice text)
     const char *operands[ARGS_MAX + 1];
     int argc = 1, operand_count = 0;
     bool help, seen[COUNT] = {false};
-    struct err err = {0};
+    struct err err = {};
     if (text.len > 0)
         memcpy(line, text.data, text.len);
     line[text.len] = '\0';
@@ -95,7 +95,7 @@ static int assign(void *, const char *name, const char *text, struct err *err)
 
 static void fuzz_file(struct slice text)
 {
-    struct err err = {0};
+    struct err err = {};
     int code = json_flat_object(text, assign, nullptr, &err);
     if (code != 0)
         fuzz_check_error(code, code == ERR_USAGE ? code : ERR_BAD_REQUEST, &err);

@@ -16,7 +16,7 @@ enum { TEXT_MAX = 1 << 20 };
 static void fuzz_message(struct slice body)
 {
     struct peer_message m, again;
-    struct err err = {0};
+    struct err err = {};
     int code = peer_message_decode(body, &m, &err);
     if (code != 0) {
         fuzz_check_error(code, ERR_BAD_REQUEST, &err);
@@ -56,7 +56,7 @@ static void fuzz_message(struct slice body)
 static void fuzz_hello(struct slice body)
 {
     struct hello h, again;
-    struct err err = {0};
+    struct err err = {};
     int code = hello_decode(body, &h, &err);
     if (code != 0) {
         fuzz_check_error(code, ERR_BAD_REQUEST, &err);
@@ -76,7 +76,7 @@ static void fuzz_hello(struct slice body)
 static void fuzz_refusal(struct slice body)
 {
     struct peer_refusal r, again;
-    struct err err = {0};
+    struct err err = {};
     int code = peer_refusal_decode(body, &r, &err);
     if (code != 0) {
         fuzz_check_error(code, ERR_BAD_REQUEST, &err);
@@ -96,7 +96,7 @@ static void fuzz_entries(const uint8_t *damage, size_t size)
 {
     struct entry *entries[3];
     struct buf text;
-    struct err err = {0};
+    struct err err = {};
     for (size_t i = 0; i < 3; i++) {
         uint8_t payload[8] = {(uint8_t)i};
         entries[i] = entry_new(i == 1 ? RAFT_NOOP : RAFT_NORMAL, payload, i * 4);
@@ -157,7 +157,7 @@ static void fuzz_term_history(struct slice value)
 
 static void fuzz_timings(struct slice value)
 {
-    const struct digest cluster = {0};
+    const struct digest cluster = {};
     struct timing_row row;
     char first[PEER_TIMINGS_BYTES], second[PEER_TIMINGS_BYTES];
     char *text = mem_zalloc(HEX128_BYTES + value.len);

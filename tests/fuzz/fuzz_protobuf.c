@@ -18,8 +18,8 @@ static const struct protobuf_message message = PROTOBUF_MESSAGE(fields);
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    struct sample first = {0}, second = {0};
-    struct err err = {0};
+    struct sample first = {}, second = {};
+    struct err err = {};
     struct buf once, twice;
     int code = protobuf_decode(slice_of(data, size), &message, &first, &err);
     if (code != 0) {

@@ -71,7 +71,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     accepted(reply_index_change_decode(text, &version, &created, &err));
     accepted(reply_token_decode(text, token, &err));
     request_txn_writes(text);
-    reply_txn_version(text, &(uint64_t){0}, nullptr);
+    reply_txn_version(text, &(uint64_t){}, nullptr);
     reply_integer(text, &number);
     return 0;
 }

@@ -41,7 +41,7 @@ static void read_plan(const uint8_t *file, size_t len)
 {
     char path[64];
     struct plan p;
-    struct err err = {0};
+    struct err err = {};
     int fd = memfd_create("plan", MFD_CLOEXEC);
     FUZZ_CHECK(fd >= 0 && write(fd, file, len) == (ssize_t)len);
     snprintf(path, sizeof(path), "/proc/self/fd/%d", fd);

@@ -18,7 +18,7 @@ static const uint8_t whole[PAGES][PAGE_BYTES] = {
     {13, [4] = 1, AT(END - 6), 0, AT(END - 6), [END - 6] = 4, 1, 3, 0, 14, 'v'},
     {10, [4] = 1, AT(END - 6), 0, AT(END - 6), [END - 6] = ROW('a')},
     {10, [4] = 1, AT(LONG), 0, AT(LONG), [LONG] = 0x88, 0, 4, 14, 0x90, 2, 'c', [END - 1] = 6},
-    {0},
+    {},
     {[7] = 1, [11] = 8},
     {10, [4] = 1, AT(END - 6), 0, AT(END - 6), [END - 6] = ROW('z')},
 };
@@ -33,9 +33,9 @@ static void count(void *records, const struct record *r)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     static const struct tree list[] = {
-        {"rows", {"bb"}, .order = 0}, {"large", {"rb"}, .order = 1, .checked = true, true}, {0}};
+        {"rows", {"bb"}, .order = 0}, {"large", {"rb"}, .order = 1, .checked = true, true}, {}};
     static uint8_t bytes[sizeof(whole)];
-    uint64_t in_wal[PAGES + 1] = {0};
+    uint64_t in_wal[PAGES + 1] = {};
     struct pages pages = {.file.fd = memfd_create("db", MFD_CLOEXEC),
                           .page_bytes = size > 3 ? PAGE_BYTES >> size % 3 : PAGE_BYTES,
                           .count = PAGES,

@@ -30,7 +30,7 @@ static int run_drawn(struct slice text, struct scenario_result *result, struct e
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct scenario_result first, second;
-    struct err err = {0};
+    struct err err = {};
     scenario_result_init(&first);
     scenario_result_init(&second);
     int code = scenario_run("x", slice_of(data, size), &first, &err);

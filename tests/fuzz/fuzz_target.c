@@ -12,7 +12,7 @@
 static void fuzz_decode(struct slice raw, bool plus_is_space)
 {
     struct buf bytes, text, again;
-    struct err err = {0};
+    struct err err = {};
     buf_init(&bytes, LIMIT_KEY_BYTES);
     buf_init(&text, 3 * LIMIT_KEY_BYTES);
     buf_init(&again, LIMIT_KEY_BYTES);
@@ -37,7 +37,7 @@ static void fuzz_query(struct slice raw)
     struct query_parameter table[] = {{.name = "prefix"},  {.name = "start"}, {.name = "limit"},
                                       {.name = "reverse"}, {.name = "a"},     {.name = "a b"}};
     size_t count = sizeof(table) / sizeof(table[0]);
-    struct err err = {0};
+    struct err err = {};
     int code = query_parse(raw, table, count, &err);
     if (code != 0) {
         fuzz_check_error(code, code == ERR_TOO_LARGE ? code : ERR_BAD_REQUEST, &err);
@@ -55,7 +55,7 @@ static void fuzz_query(struct slice raw)
 
 static void fuzz_url(struct slice raw)
 {
-    struct err err = {0};
+    struct err err = {};
     char *url = mem_alloc(raw.len + 1);
     if (raw.len > 0)
         memcpy(url, raw.data, raw.len);

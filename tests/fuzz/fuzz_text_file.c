@@ -23,7 +23,7 @@ static int read_all(int fd, size_t piece, struct buf *out, struct err *err)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct buf whole, pieces;
-    struct err err = {0};
+    struct err err = {};
     int fd = memfd_create("text", MFD_CLOEXEC);
     FUZZ_CHECK(fd >= 0 && write(fd, data, size) == (ssize_t)size);
     int code = read_all(fd, TEXT_PIECE_BYTES, &whole, &err);

@@ -27,7 +27,7 @@ static void build(const struct api_request *q)
 static void fuzz_request(struct slice body)
 {
     struct api_txn txn;
-    struct err err = {0};
+    struct err err = {};
     int code = api_txn_decode(body, &txn, &err);
     if (code == 0)
         build(
@@ -41,7 +41,7 @@ static void fuzz_grant(struct slice body)
 {
     struct api_request q = {.op = API_LEASE_GRANT};
     struct err err;
-    struct buf key = {0};
+    struct buf key = {};
     if (api_grant_decode(body, &q.ttl_ms, &key, &err) == 0) {
         q.key = slice_of(key.data, key.len);
         build(&q);

@@ -17,7 +17,7 @@ enum { PAGE_BYTES = 512, HEADER_BYTES = 32, FRAME_BYTES = 24 + PAGE_BYTES, FRAME
 static int scan(const uint8_t *data, size_t size, struct wal_scan *out)
 {
     char path[64];
-    struct err err = {0};
+    struct err err = {};
     int fd = memfd_create("wal", MFD_CLOEXEC);
     FUZZ_CHECK(fd >= 0 && write(fd, data, size) == (ssize_t)size);
     snprintf(path, sizeof(path), "/proc/self/fd/%d", fd);

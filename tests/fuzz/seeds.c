@@ -594,7 +594,7 @@ static void shards_seeds(struct buf *b)
     gaps_add(b, (struct gap){20, 30, .keys = {slice_str("a"), slice_str("m")}});
     seed_buf('g', b);
     seeds_failed |= state_shard_export(p.source.state, &m.position, &shard_page_limits_default,
-                                       &page, &(struct shard_failure){0}, &err) != 0;
+                                       &page, &(struct shard_failure){}, &err) != 0;
     seed_buf('p', &page);
     buf_release(&page);
     kv_pair_release(&p);
@@ -623,7 +623,7 @@ static void bundle_seeds(struct buf *b)
     seed_buf('w', b);
     seeds_failed |=
         !bundle_result_append(1, &(struct api_response){.error = &e}, b) ||
-        !bundle_result_append(0, &(struct api_response){.written = &(struct apply_result){0}}, b);
+        !bundle_result_append(0, &(struct api_response){.written = &(struct apply_result){}}, b);
     seed_buf('r', b);
 }
 
@@ -695,7 +695,7 @@ static void log_page_seeds(void)
                                   .version = 5,
                                   .terms.len = LOG_PAGE_TERM_BYTES,
                                   .entries.len = 3};
-    uint8_t bytes[LOG_PAGE_HEAD_BYTES + LOG_PAGE_TERM_BYTES + 3] = {0};
+    uint8_t bytes[LOG_PAGE_HEAD_BYTES + LOG_PAGE_TERM_BYTES + 3] = {};
     seeds_begin("fuzz_log_page");
     log_page_encode_head(&page, bytes);
     log_page_encode_term((struct log_position){6, 2, .nonce = 4}, bytes + LOG_PAGE_HEAD_BYTES);

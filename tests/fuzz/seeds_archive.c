@@ -10,7 +10,7 @@
 static void log_seed(struct buf *b)
 {
     struct log_writer w;
-    log_writer_init(&w, (struct digest){0}, 1, (struct log_position){.index = 1, .term = 1});
+    log_writer_init(&w, (struct digest){}, 1, (struct log_position){.index = 1, .term = 1});
     for (raft_index index = 2; index <= 3; index++) {
         struct entry *e = entry_new(RAFT_NORMAL, "payload", 7);
         entry_place(e, index, 1);
@@ -30,7 +30,7 @@ void archive_seeds(struct buf *b)
     uint8_t frame[128] = {sizeof(text)};
     char key[ARCHIVE_KEY_TEXT_BYTES];
     seeds_begin("fuzz_archive");
-    envelope_seal(&(struct archive_key){0}, "another name", slice_str(text), b);
+    envelope_seal(&(struct archive_key){}, "another name", slice_str(text), b);
     seed_buf(0, b);
     seed(1, frame, 1 + ZSTD_compress(frame + 1, sizeof(frame) - 1, text, sizeof(text), 1));
     log_seed(b);

@@ -131,7 +131,7 @@ static void etcd_file_seeds(struct buf *b)
     static const char member[] =
         "{\"peerURLs\":[\"http://b\"],\"isLearner\":true,\"isPromote\":false}";
     struct etcd_maker *m = etcd_maker_new();
-    struct disk_snap_file snap = {0};
+    struct disk_snap_file snap = {};
     struct buf file, change;
     char path[4096];
     seeds_begin("fuzz_etcd_dir_bolt");

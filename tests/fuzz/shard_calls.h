@@ -14,7 +14,7 @@
 
 static const struct api_request sample_condition = {.condition = {CONDITION_VERSION, 20}},
                                 sample_txn = {.txn.encoded = BYTES("steps")},
-                                sample_version = {.version = 21}, sample_plain = {0};
+                                sample_version = {.version = 21}, sample_plain = {};
 static const struct api_request sample_scan = {
     .scan = {BYTES("prefix"), BYTES(""), BYTES("end"), BYTES("cursor"), API_YES, API_NO, 22, 23,
              true, .allow_diverged = true, .index = BYTES("index"),
@@ -94,7 +94,7 @@ static const struct api_response sample_item = {.item = {74, 75, 76, 77, 78, &sa
                                  sample_leases = {.leases = &sample_lease_page},
                                  sample_indexes = {.indexes = {sample_index_list, 1}},
                                  sample_token = {.auth_change = {81, 81, "token"}},
-                                 sample_shards = {.shards = &sample_side}, sample_empty = {0};
+                                 sample_shards = {.shards = &sample_side}, sample_empty = {};
 
 /* ---- calls ---- */
 
@@ -204,7 +204,7 @@ static inline bool shard_call_recode(uint8_t choice, struct slice in, struct buf
 {
     const struct api_request q = {.op = choice < API_OPS ? (enum api_op)choice : API_GET};
     struct decoded_request request;
-    struct decoded_response response = {0};
+    struct decoded_response response = {};
     bool valid = choice < API_OPS ? shard_response_decode(&q, in, &response)
                                   : shard_request_decode(in, &request);
     if (valid)

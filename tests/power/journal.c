@@ -185,7 +185,7 @@ void journal_note_names(enum journal_kind kind, int fd, const struct journal_fil
                         const struct journal_file *to)
 {
     char names[2 * sizeof(file->name)];
-    struct stat st = {0};
+    struct stat st = {};
     require(fd < 0 || fstat(fd, &st) == 0, "examine a file");
     const int len = snprintf(names, sizeof(names), "%s\n%s", file->name, to ? to->name : "");
     append(&(struct record){.kind = kind, .inode = (int64_t)st.st_ino, .data_bytes = len}, names);

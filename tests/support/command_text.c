@@ -183,7 +183,7 @@ static char *take_level(struct command *c, char *text, struct buf *out)
 
 void command_text_parse(struct command_text *t, const char *text)
 {
-    t->command = (struct command){0};
+    t->command = (struct command){};
     buf_init(&t->steps, TXN_BYTES_MAX);
     ASSERT(snprintf(t->words, sizeof(t->words), "%s", text) < (int)sizeof(t->words));
     take_level(&t->command, t->words, &t->steps);

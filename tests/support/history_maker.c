@@ -118,7 +118,7 @@ static bool same_value(const struct maker_value *a, const struct maker_value *b)
 
 static void take_effect(struct maker *m, struct maker_operation *op)
 {
-    const struct maker_value absent = {0};
+    const struct maker_value absent = {};
     struct maker_value *now = &m->store[op->key];
     bool writes = op->kind != HISTORY_GET && op->kind != HISTORY_SCAN;
     op->failed = op->kind == HISTORY_CAS && !same_value(now, &op->expect);

@@ -336,7 +336,7 @@ void kv_rig_release(struct kv_rig *rig)
 struct apply_result kv_rig_apply(struct kv_rig *rig, struct command c)
 {
     struct apply_result result;
-    struct err err = {0};
+    struct err err = {};
     struct entry *e = make_entry(&c, rig->index + 1, rig->term);
     if (state_apply(rig->state, e, &result, &err) != 0)
         check_failed(err.text, __FILE__, __LINE__);
@@ -348,7 +348,7 @@ struct apply_result kv_rig_apply(struct kv_rig *rig, struct command c)
 struct apply_result kv_rig_apply_failing(struct kv_rig *rig, struct command c)
 {
     struct apply_result result;
-    struct err err = {0};
+    struct err err = {};
     struct entry *e = make_entry(&c, ++rig->index, rig->term);
     int code = ERR_IO;
     for (uint64_t n = 1; code == ERR_IO; n++) {

@@ -21,7 +21,7 @@ static struct rig_packet *push(struct rig *r, const struct rig_packet *p)
 static void through_json(const struct peer_message *in, struct peer_message *out)
 {
     struct buf text;
-    struct err err = {0};
+    struct err err = {};
 
     buf_init(&text, LIMIT_PEER_MESSAGE_BYTES);
     ASSERT(peer_message_encode(in, &text) == 0);

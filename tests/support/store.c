@@ -136,7 +136,7 @@ struct entry *store_entry(raft_index index, raft_term term, size_t size)
 
 struct membership store_membership(raft_index index, unsigned members)
 {
-    struct membership m = {0};
+    struct membership m = {};
     m.configuration.index = index;
     m.configuration.count = members;
     for (unsigned i = 0; i < members; i++) {

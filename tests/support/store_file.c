@@ -30,7 +30,7 @@ void store_file_stop(struct store_file *f)
 
 void store_file_reopen(struct store_file *f)
 {
-    struct err err = {0};
+    struct err err = {};
     store_file_stop(f);
     succeeds(kv_writer_open(f->dir, 1, &(struct digest){1, 2}, &f->writer, &err), &err);
     succeeds(kv_reader_open(f->dir, 1, &f->reader, &err), &err);
@@ -52,7 +52,7 @@ static void note_wal(struct store_file *f)
 
 void store_file_checkpoint(struct store_file *f)
 {
-    struct err err = {0};
+    struct err err = {};
     raft_index index;
     kv_reader_refresh(f->reader);
     succeeds(kv_writer_checkpoint(f->writer, &index, &err), &err);
@@ -61,7 +61,7 @@ void store_file_checkpoint(struct store_file *f)
 
 void store_file_flush(struct store_file *f, const struct memtable *m)
 {
-    struct err err = {0};
+    struct err err = {};
     uint64_t keys;
     int code;
     while ((code = kv_writer_make_way(f->writer, m, &err)) == ERR_AGAIN) {
@@ -74,7 +74,7 @@ void store_file_flush(struct store_file *f, const struct memtable *m)
 
 bool store_file_tidy(struct store_file *f)
 {
-    struct err err = {0};
+    struct err err = {};
     store_file_checkpoint(f);
     if (!kv_writer_needs_cleanup(f->writer))
         return false;
@@ -85,7 +85,7 @@ bool store_file_tidy(struct store_file *f)
 
 int64_t store_file_number(struct store_file *f, const char *sql)
 {
-    struct err err = {0};
+    struct err err = {};
     sqlite3 *db = nullptr;
     int64_t number = 0;
     char path[4096];

@@ -196,7 +196,7 @@ static const char *marked_keys_differ(const struct history_base *a, const struct
 const char *store_history_differs(const struct history_base *a, const struct history_base *b,
                                   kv_version floor, kv_version newest)
 {
-    const char *what = events_differ(a, b, floor + 1, (struct slice){0}, UINT64_MAX);
+    const char *what = events_differ(a, b, floor + 1, (struct slice){}, UINT64_MAX);
     for (kv_version v = floor + 1; v <= newest + 1 && !what; v += 1 + (newest - floor) / 16)
         what = events_differ(a, b, v, slice_str("key+030"), 2);
     for (int reverse = 0; reverse < 2 && !what; reverse++)

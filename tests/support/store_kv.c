@@ -79,7 +79,7 @@ static const char *seeks_differ(const struct state_base *a, struct slice key, bo
 {
     uint8_t space[SYSTEM_KEY_BYTES + 1];
     struct row x, after;
-    struct err err = {0};
+    struct err err = {};
     must(key.len < sizeof(space));
     memcpy(space, key.data, key.len);
     space[key.len] = 0;
@@ -109,10 +109,10 @@ static const char *rows_differ(const struct state_base *a, const struct state_ba
                                struct digest *digest, uint64_t *keys)
 {
     struct row x, y, found;
-    struct err err = {0};
-    struct slice all = {0};
+    struct err err = {};
+    struct slice all = {};
     unsigned number = 0;
-    *digest = (struct digest){0};
+    *digest = (struct digest){};
     *keys = 0;
     if (a->seek(a->self, all, reverse, true, &err) || b->seek(b->self, all, reverse, true, &err))
         return "seeking";
@@ -177,9 +177,9 @@ static const char *images_differ(struct kv_image *file, const struct state_image
 static struct digest table_digest(const struct state_base *b,
                                   struct digest (*of)(const struct row *))
 {
-    struct digest sum = {0};
+    struct digest sum = {};
     struct row row;
-    must(b->seek(b->self, (struct slice){0}, false, true, nullptr) == 0);
+    must(b->seek(b->self, (struct slice){}, false, true, nullptr) == 0);
     while (b->next(b->self, &row, nullptr) == 0)
         sum = digest_add(sum, of(&row));
     return sum;
@@ -228,7 +228,7 @@ const char *store_kv_differs(struct data_dir *dir, uint64_t generation, struct b
 {
     struct kv_writer *w;
     struct kv_reader *r;
-    struct err err = {0};
+    struct err err = {};
     if (kv_writer_open(dir, generation, nullptr, &w, &err)) {
         diag("%s", err.text);
         return "opening";

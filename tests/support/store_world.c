@@ -57,7 +57,7 @@ static void know(struct world *w, raft_index until)
 
 static struct membership membership_at(const struct world *w, raft_index index)
 {
-    struct membership m = {0};
+    struct membership m = {};
     for (; index > 0; index--) {
         const struct entry *e = w->entries[index];
         if (e->kind == RAFT_CONFIGURATION) {
@@ -85,7 +85,7 @@ static void settle(struct world *w)
 
 void world_make_snapshot(struct world *w)
 {
-    struct err err = {0};
+    struct err err = {};
     know(w, w->acked + world_pick(w, AHEAD_MAX));
     settle(w);
     must(snapshot_take(w->source, 1, nullptr, nullptr, &w->snapshot, &err) == 0);
@@ -234,7 +234,7 @@ int world_try_start(struct world *w, struct err *err)
 
 void world_start(struct world *w)
 {
-    struct err err = {0};
+    struct err err = {};
     if (world_try_start(w, &err) != 0)
         world_fail(w, "starting", &err);
 }
@@ -468,7 +468,7 @@ int world_shrink(struct world *w, struct err *err)
 
 void world_catch_up(struct world *w)
 {
-    struct err err = {0};
+    struct err err = {};
     raft_index flushed = 0;
     while (w->acked < w->known && !w->failure)
         if (append(w, &err) != 0)
@@ -503,7 +503,7 @@ struct world *world_new(uint64_t seed, raft_index upgrade_at, struct totals *sum
 {
     struct world *w = mem_zalloc(sizeof(*w));
     struct state_options options = store_options();
-    struct err err = {0};
+    struct err err = {};
     const char *verbose = getenv("RAFTKV_VERBOSE");
     prng_seed(&w->prng, seed);
     w->verbose = verbose && *verbose == '1';

@@ -179,7 +179,7 @@ static void file_close(sqlite3 *db)
 void verify_sql(const char *dir, const char *file, const char *sql)
 {
     sqlite3 *db = file_open(dir, file);
-    struct err err = {0};
+    struct err err = {};
     sqlite3_db_config(db, SQLITE_DBCONFIG_DEFENSIVE, 0, nullptr);
     if (sq_exec(db, sql, &err) != 0) {
         diag("%s: %s", sql, err.text);
@@ -255,7 +255,7 @@ static void note(void *self, enum finding kind, const char *text)
 
 static void found_begin(struct found *f)
 {
-    *f = (struct found){0};
+    *f = (struct found){};
     buf_init(&f->text, 1 << 20);
 }
 

@@ -153,7 +153,7 @@ static double now_seconds(void)
 int main(int argc, char **argv)
 {
     static char buffer[4 * BODY_BYTES_MAX]; /* so that a request is one write */
-    struct request request = {0};
+    struct request request = {};
     if (argc < 5 || !request_parse(&request, argv + 3))
         return NEEDS_CURL;
     signal(SIGPIPE, SIG_IGN);

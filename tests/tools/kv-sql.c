@@ -28,7 +28,7 @@ static int run(sqlite3 *db, const char *option, const char *sql, struct err *err
 int main(int argc, char **argv)
 {
     sqlite3 *db = nullptr;
-    struct err err = {0};
+    struct err err = {};
     int frames, moved;
     if (argc != 3 && argc != 4) {
         fputs("usage: kv-sql [--blocks | --tables] FILE SQL\n", stderr);

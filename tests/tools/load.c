@@ -173,7 +173,7 @@ static bool says_not_applied(const struct connection *c)
 
 static uint64_t version_of(const struct connection *c)
 {
-    struct api_item item = {0};
+    struct api_item item = {};
     uint64_t version = 0;
 
     if (api_item_decode(slice_of(c->reply.data, c->reply.len), &item, nullptr) == 0) {
@@ -384,8 +384,8 @@ static int scan_all(struct connection *c, struct found_list *list)
     char *next = nullptr;
 
     do {
-        struct api_page page = {0};
-        struct err err = {0};
+        struct api_page page = {};
+        struct err err = {};
         struct buf path;
 
         buf_init(&path, 1 << 16);
@@ -466,7 +466,7 @@ static void compare(const struct found_list *list)
 static int run_verify(void)
 {
     struct connection c;
-    struct found_list list = {0};
+    struct found_list list = {};
     int code;
 
     connection_init(&c, 0);
@@ -501,7 +501,7 @@ static void raise_floor(uint64_t value)
 /* The number that the key holds, by a linearizable read; its version too. */
 static bool read_number(struct connection *c, const char *mode, uint64_t *number, uint64_t *version)
 {
-    struct api_item item = {0};
+    struct api_item item = {};
     char path[512], digits[32] = "";
     bool ok = false;
 

@@ -13,7 +13,7 @@ static const struct log_page sample = {.after = {7, 2, .crc = 99},
 
 static int decode(struct log_page page, size_t len)
 {
-    uint8_t bytes[PAGE_BYTES + 1] = {0};
+    uint8_t bytes[PAGE_BYTES + 1] = {};
     log_page_encode_head(&page, bytes);
     return log_page_decode(slice_of(bytes, len), &page, nullptr);
 }
@@ -40,7 +40,7 @@ static void test_positions(void)
 
 static void test_terms(void)
 {
-    uint8_t bytes[PAGE_BYTES + 2 * LOG_PAGE_TERM_BYTES] = {0}, *terms = bytes + LOG_PAGE_HEAD_BYTES;
+    uint8_t bytes[PAGE_BYTES + 2 * LOG_PAGE_TERM_BYTES] = {}, *terms = bytes + LOG_PAGE_HEAD_BYTES;
     struct log_page p = sample;
     p.terms.len = (size_t)2 * LOG_PAGE_TERM_BYTES;
     log_page_encode_head(&p, bytes);
@@ -63,7 +63,7 @@ static void test_terms(void)
 
 int main(void)
 {
-    uint8_t bytes[PAGE_BYTES + 8] = {0};
+    uint8_t bytes[PAGE_BYTES + 8] = {};
     struct log_page p;
     unsigned accepted = 0;
     log_page_encode_head(&sample, bytes);

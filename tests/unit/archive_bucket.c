@@ -114,7 +114,7 @@ static void test_objects(void)
 static void test_foreign_files(void)
 {
     struct bucket *b = open_directory("mixed");
-    struct buf data = {0};
+    struct buf data = {};
     const char *old = "mixed/raftkv_partial_1000_0";
     char recent[64];
     snprintf(recent, sizeof(recent), "mixed/raftkv_partial_%" PRIu64 "_0", clock_wall_ms());
@@ -124,7 +124,7 @@ static void test_foreign_files(void)
     is_str(list(b, ""), "", "temporary files, a FIFO and lost+found are not listed");
     is_i64(bucket_get(b, "fifo", &data, &err), ERR_IO, "a get does not wait for a FIFO");
     ok(mode_of(old) >= 0, "a reader deletes nothing");
-    must(bucket_put(b, "c/x", (struct slice){0}, &err) == 0);
+    must(bucket_put(b, "c/x", (struct slice){}, &err) == 0);
     is_str(list(b, ""), "c/x=0;", "an object may be empty");
     ok(mode_of(old) < 0 && mode_of(recent) >= 0, "a writer deletes only old temporary files");
     must(chmod("mixed/c", 0) == 0);

@@ -104,7 +104,7 @@ static int judge(void)
 {
     list();
     const struct object border = branch_border(&inventory, branch(), nullptr);
-    return branch_judge(&inventory, branch(), &border, &(struct err){0});
+    return branch_judge(&inventory, branch(), &border, &(struct err){});
 }
 
 /* The archiver is killed after `deletions`. */

@@ -130,7 +130,7 @@ static void test_last_release(void)
 
 static void test_lines(void)
 {
-    struct problems written = {0}, read = {0};
+    struct problems written = {}, read = {};
     struct buf lines, names;
     uint8_t causes[2];
     buf_init(&lines, 256);

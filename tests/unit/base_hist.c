@@ -21,7 +21,7 @@ static void test_error(struct prng *p, unsigned magnitudes)
     static uint64_t values[VALUES];
     struct hist h;
     uint64_t sum = 0;
-    h = (struct hist){0};
+    h = (struct hist){};
     for (int i = 0; i < VALUES; i++) {
         values[i] = prng_next(p) >> (64 - 1 - prng_below(p, magnitudes));
         sum += values[i];
@@ -67,7 +67,7 @@ static void test_error(struct prng *p, unsigned magnitudes)
 int main(void)
 {
     struct hist h, other;
-    h = (struct hist){0};
+    h = (struct hist){};
     is_u64(hist_quantile(&h, 0.5), 0, "nothing recorded");
     is_u64(hist_count_below(&h, 1000), 0, "… nothing below");
     hist_record(&h, 17);
@@ -78,7 +78,7 @@ int main(void)
 
     bool exact = true;
     for (uint64_t us = 0; us < 64; us++) {
-        h = (struct hist){0};
+        h = (struct hist){};
         hist_record(&h, us);
         hist_record(&h, 1000);
         exact = exact && hist_quantile(&h, 0.5) == us && hist_count_below(&h, us) == 1 &&
@@ -86,7 +86,7 @@ int main(void)
     }
     ok(exact, "values below 64 are exact");
 
-    h = (struct hist){0};
+    h = (struct hist){};
     hist_record(&h, UINT64_MAX / 2);
     hist_record(&h, UINT64_C(3600) * 1000000);
     ok(hist_quantile(&h, 0.5) >= UINT64_C(3600000000) &&
@@ -96,8 +96,8 @@ int main(void)
     is_u64(hist_count_below(&h, UINT64_MAX / 2), 2, "… and counted there");
     is_u64(hist_count_below(&h, UINT64_C(5000) * 1000000), 1, "… not before");
 
-    h = (struct hist){0};
-    other = (struct hist){0};
+    h = (struct hist){};
+    other = (struct hist){};
     hist_record(&h, 10);
     hist_record(&other, 20);
     hist_record(&other, 5000);

@@ -242,7 +242,7 @@ static void test_threads(void)
     pthread_join(reader, nullptr);
     close(fds[0]);
 
-    int next[WRITERS] = {0};
+    int next[WRITERS] = {};
     bool ordered = true;
     unsigned lines = 0;
     char *state = nullptr;

@@ -51,7 +51,7 @@ int main(void)
     is_mem(prefix, sizeof(prefix), bytes, sizeof(prefix), "a shorter run is a prefix");
 
     enum { DRAWS = 60000, SIDES = 6 };
-    unsigned seen[SIDES] = {0};
+    unsigned seen[SIDES] = {};
     bool below = true;
     prng_seed(&p, 1);
     for (int i = 0; i < DRAWS; i++) {

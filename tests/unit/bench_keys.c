@@ -39,7 +39,7 @@ static void zipfian_frequencies_fall_as_the_rank(void)
 {
     static const double exponents[] = {0.5, 0.99, 1, 1.5};
     for (size_t e = 0; e < sizeof(exponents) / sizeof(exponents[0]); e++) {
-        uint64_t seen[KEYS + 1] = {0};
+        uint64_t seen[KEYS + 1] = {};
         double sum = 0;
         struct prng p;
         struct zipf z;
@@ -80,7 +80,7 @@ static void zipfian_keys_are_spread_one_to_one(void)
     struct keys *k = make(KEYS_ZIPFIAN, KEYS);
     struct keys_chooser c;
     struct prng p;
-    uint64_t seen[KEYS] = {0}, hottest = 0, sum_near = 0;
+    uint64_t seen[KEYS] = {}, hottest = 0, sum_near = 0;
     keys_chooser_init(&c, k, KEYS_ZIPFIAN);
     prng_seed(&p, 5);
     for (int i = 0; i < DRAWS; i++)
@@ -103,7 +103,7 @@ static void uniform_keys_are_all_as_likely(void)
     struct keys *k = make(KEYS_UNIFORM, 100);
     struct keys_chooser c;
     struct prng p;
-    uint64_t seen[100] = {0};
+    uint64_t seen[100] = {};
     keys_chooser_init(&c, k, KEYS_UNIFORM);
     prng_seed(&p, 5);
     for (int i = 0; i < DRAWS; i++)

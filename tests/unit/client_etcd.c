@@ -71,7 +71,7 @@ static void pages(void)
     struct client_scan scan = {.prefix = slice_str("p"), .limit = 1};
     const struct call call = {.kind = CALL_READ, .scan = &scan};
     struct etcd_range_request q = {.limit = 0};
-    struct api_page first = {0}, second = {0};
+    struct api_page first = {}, second = {};
     struct buf body;
     CHECK(!tell_page(&call, CLUSTER + 1, 7, &first));
     REQUIRE(tell_page(&call, CLUSTER, 7, &first) && first.count == 1 && first.next);

@@ -193,7 +193,7 @@ static void check_end(const struct expected *row, enum call which)
     struct fake_node *node = fake_node_start(steps, 200);
     struct client *c = connect_to(fake_node_url(node), timeout_of(row, end));
     struct client_reply reply;
-    struct err err = {0};
+    struct err err = {};
     client_reply_init(&reply);
     int code = call(c, which, &reply, &err);
     CHECK_EQ(client_exit_status(code, &reply), end->exit_status);
@@ -242,7 +242,7 @@ static void nobody_there(void)
     client_reply_init(&reply);
     for (int which = READ; which < CALL_COUNT; which++) {
         struct client *c = connect_to(fake_refusing_url(), TIMEOUT_LONG_MS);
-        struct err err = {0};
+        struct err err = {};
         case_row("%s", call_names[which]);
         int code = call(c, (enum call)which, &reply, &err);
         CHECK_EQ(client_exit_status(code, &reply), 4);
@@ -259,7 +259,7 @@ static void lost_then_nobody_there(void)
 {
     static const struct fake_step steps[] = {ACT(FAKE_RESET)};
     struct client_reply reply;
-    struct err err = {0};
+    struct err err = {};
     char endpoints[200];
     client_reply_init(&reply);
     struct fake_node *node = fake_node_start(steps, 1);

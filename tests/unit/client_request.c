@@ -668,7 +668,7 @@ static void bad_endpoints_are_named(void)
     for (size_t i = 0; i < COUNT(bad); i++) {
         struct client_options options = {.endpoints = bad[i], .timeout_ms = 1};
         struct client *c;
-        struct err why = {0};
+        struct err why = {};
         case_row("\"%s\"", bad[i]);
         CHECK_EQ((uint64_t)-client_new(&options, &c, &why), (uint64_t)-ERR_USAGE);
         CHECK(strstr(why.text, "endpoint") != nullptr);

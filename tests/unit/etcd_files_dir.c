@@ -41,7 +41,7 @@ static void save(const char *name, const struct buf *b)
 static int read_facts(struct etcd_dir_facts *facts)
 {
     struct etcd_dir *d;
-    *facts = (struct etcd_dir_facts){0};
+    *facts = (struct etcd_dir_facts){};
     int code = etcd_dir_open(path, nullptr, &d, &err);
     if (code == 0)
         *facts = *etcd_dir_facts(d);
@@ -59,7 +59,7 @@ static uint64_t last_index(void)
 
 static void refused(const char *file, const char *cause)
 {
-    err = (struct err){0};
+    err = (struct err){};
     is_i64(etcd_maker_convert(path, nullptr, nullptr, &err), ERR_CORRUPT, "damage is refused: %s",
            cause);
     has_str(err.text, file, "the file is named");

@@ -138,7 +138,7 @@ static void rig_open(struct rig *r)
 {
     const struct state_options options = store_options();
     store_file_open(&r->file);
-    r->state = state_new(&options, &r->file.base, &(struct state_image){0});
+    r->state = state_new(&options, &r->file.base, &(struct state_image){});
     buf_init(&r->losses, LARGE);
 }
 
@@ -269,7 +269,7 @@ struct leases {
 static void find_lease(void *leases, const struct lease *lease)
 {
     struct leases *l = leases;
-    struct etcd_lease_grant_request fields = {0}; /* it has the two numbers in the other order */
+    struct etcd_lease_grant_request fields = {}; /* it has the two numbers in the other order */
     uint8_t id[8];
     be64enc(id, lease->id);
     protobuf_decode(value_of(l->bucket, slice_of(id, 8)), &etcd_lease_grant_request_message,

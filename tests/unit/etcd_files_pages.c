@@ -117,7 +117,7 @@ static bool leases_agree(const struct etcd_maker *m, struct state *s)
 static void open_source(struct source *s, const char *path, uint64_t index,
                         const struct mirror_page_limits *limits)
 {
-    struct err err = {0};
+    struct err err = {};
     const struct etcd_image_options o = {.scratch_dir = path, .index = index, .limits = limits};
     if (etcd_dir_open(path, nullptr, &s->dir, &err) != 0 ||
         etcd_image_build(s->dir, &o, &s->image, &err) != 0)

@@ -167,7 +167,7 @@ static int convert(void)
         kv_rig_release(&rig);
     etcd_maker_standby(&rig);
     etcd_maker_write(maker, path, 0, false);
-    err = (struct err){0};
+    err = (struct err){};
     return etcd_maker_convert(path, &rig, &facts, &err);
 }
 

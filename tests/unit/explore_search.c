@@ -122,7 +122,7 @@ static void test_round_trip(void)
 static void look_after_start(const struct cluster_node *n)
 {
     struct raft *r = memset(mem_alloc(raft_size()), 1, raft_size());
-    REQUIRE(raft_init(r, &n->options, &(struct raft_start){0}) == 0);
+    REQUIRE(raft_init(r, &n->options, &(struct raft_start){}) == 0);
     pack(&first, n->raft, nullptr);
     unpack(r, n, &first);
     pack(&second, r, nullptr);
@@ -138,7 +138,7 @@ static void test_after_start(void)
 static void look_renamed(const struct cluster_node *n)
 {
     static const raft_id there[NODES + 1] = {0, 5, 3, 6, 1, 7, 2, 4};
-    raft_id back[NODES + 1] = {0};
+    raft_id back[NODES + 1] = {};
     for (raft_id id = 1; id <= NODES; id++)
         back[there[id]] = id;
     struct raft *r = mem_zalloc(raft_size());

@@ -66,7 +66,7 @@ static void add_word(const char *word, uint32_t line)
         e.has_items = true;
         e.items = h.item_count;
         for (const char *at = strchr(word, '[') + 1; *at && *at != ']'; at += *at == ',') {
-            struct history_item item = {0};
+            struct history_item item = {};
             item.key = intern_add(&h.keys, slice_of(at, 1));
             item.value = intern_add(&h.values, slice_of(at + 2, 1));
             at += 3;
@@ -202,7 +202,7 @@ static void methods_know_their_rules(void)
 
 static void chooses_the_fastest(void)
 {
-    const struct history_limits limits = {0};
+    const struct history_limits limits = {};
     set_up("1put:a=1 1ok@1 1put:b=2 1ok 1put:c=3 1ok 1put:c=3 1ok");
     CHECK_EQ(judge(&limits), VERDICT_LINEARIZABLE);
     CHECK_EQ(report.parts[METHOD_INDEX], 1);
@@ -280,7 +280,7 @@ static void limits_end_the_index_method(void)
 /* Each ends in a violation, which is not reached when the time is up. */
 static void time_ends_long_passes(void)
 {
-    const struct history_limits time = {.stop = at_once}, none = {0};
+    const struct history_limits time = {.stop = at_once}, none = {};
     static const char *const told[][2] = {{"1put:k=a 1ok@1", "1ok=a"}, {"2append:k=a", "1ok=a@1"}};
     for (size_t i = 0; i < sizeof(told) / sizeof(told[0]); i++) {
         set_up(told[i][0]);
@@ -319,7 +319,7 @@ static void search_goes_on_where_it_was(void)
 /* A key whose search takes long does not keep another's violation from being found. */
 static void rounds_are_fair(void)
 {
-    const struct history_limits limits = {0};
+    const struct history_limits limits = {};
     make_hard();
     add_word("8put:z=1", 100);
     add_word("8ok", 101);
@@ -338,7 +338,7 @@ static void rounds_are_fair(void)
 
 static void prove(struct history_proof *proof)
 {
-    const struct history_limits limits = {0};
+    const struct history_limits limits = {};
     REQUIRE(judge(&limits) == VERDICT_VIOLATED);
     history_prove(&parts.parts[report.violated], report.method, &limits, proof);
 }
@@ -502,7 +502,7 @@ static void shards_have_their_own_versions(void)
         CHECK_EQ(judge(&by_index), all[i].alone);
         h.sharded = true;
         CHECK_EQ(judge(&by_index), all[i].sharded);
-        CHECK_EQ(judge(&(struct history_limits){0}), all[i].sharded == LIN ? LIN : BAD);
+        CHECK_EQ(judge(&(struct history_limits){}), all[i].sharded == LIN ? LIN : BAD);
         tear_down();
     }
 }

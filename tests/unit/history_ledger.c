@@ -159,12 +159,12 @@ static void judge(const struct example *e, enum history_verdict verdict, size_t 
 {
     struct history h;
     struct ledger_report report;
-    struct err err = {0};
+    struct err err = {};
     char lines[LEDGER_PROOF_MAX + 1] = "";
     if (parse(&h, e->text, &err) != 0)
         diag("%s", err.text);
     must(err.code == 0);
-    ledger_judge(&h, &(struct history_limits){0}, &report);
+    ledger_judge(&h, &(struct history_limits){}, &report);
     for (uint32_t i = 0; i < report.proof_count; i++)
         lines[i] = (char)('0' + ledger_line(&h, report.proof[i]));
     if (!ok(report.verdict == verdict && strstr(report.why, e->why) && strcmp(lines, e->lines) == 0,
@@ -183,7 +183,7 @@ int main(void)
         judge(&(struct example){"", "", honest[i]}, VERDICT_LINEARIZABLE, i);
     for (size_t i = 0; i < sizeof(malformed) / sizeof(malformed[0]); i++) {
         struct history h;
-        struct err err = {0};
+        struct err err = {};
         parse(&h, malformed[i].text, &err);
         has_str(err.text, malformed[i].why, "refused: %s", malformed[i].why);
         history_release(&h);

@@ -185,7 +185,7 @@ static void judge(uint64_t seed, enum variant variant, struct ledger_report *rep
     history_init(&h);
     history_parser_init(&parser, &h, "model", HISTORY_AUTO);
     must(history_parse(&parser, slice_of(m.out.data, m.out.len), true, &used, nullptr) == 0);
-    ledger_judge(&h, &(struct history_limits){0}, report);
+    ledger_judge(&h, &(struct history_limits){}, report);
     history_parser_release(&parser);
     history_release(&h);
     for (size_t i = 0; i < 4; i++)

@@ -286,7 +286,7 @@ static bool is_violated(const struct history_part *p, enum history_method method
     char why[HISTORY_WHY_BYTES];
     return !by_brute_force(p, false) ||
            (method == METHOD_INDEX &&
-            check_index(p, &(struct history_limits){0}, why) == VERDICT_VIOLATED);
+            check_index(p, &(struct history_limits){}, why) == VERDICT_VIOLATED);
 }
 
 /* NULL: it has none. `changed` is the one reply that is wrong. */
@@ -322,7 +322,7 @@ static const char *flaw_of(const struct history_proof *proof, struct history_par
 
 static const char *prove(const struct history_part *p, enum history_method method, uint32_t changed)
 {
-    const struct history_limits limits = {0};
+    const struct history_limits limits = {};
     struct history_proof proof;
     history_prove(p, method, &limits, &proof);
     const char *flaw = flaw_of(&proof, *p, method, changed);
@@ -399,7 +399,7 @@ static void small_history(uint64_t seed, const struct mix *mix, struct tally *t)
 static void test_small(void)
 {
     for (size_t m = 0; m < MIXES; m++) {
-        struct tally t = {0};
+        struct tally t = {};
         for (uint64_t i = 0; i < history_count / MIXES; i++)
             small_history(first_seed + i * MIXES + m, &mixes[m], &t);
         is_u64(t.disagree, 0, "%s: brute force agrees with verdicts and proofs", mixes[m].name);
@@ -449,7 +449,7 @@ static bool finds(struct history *h, enum history_method method, enum history_ve
 
 static void test_planted(void)
 {
-    uint32_t planted = 0, found[METHOD_COUNT] = {0}, clean[METHOD_COUNT] = {0};
+    uint32_t planted = 0, found[METHOD_COUNT] = {}, clean[METHOD_COUNT] = {};
     for (uint64_t seed = first_seed; planted < PLANTED; seed++) {
         struct maker_options options = {.seed = seed,
                                         .operations = 60,

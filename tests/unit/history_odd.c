@@ -131,7 +131,7 @@ static void serve(struct store *s, struct history_event *e)
 /* Each operation has a process of its own. */
 static void make(struct store *s, uint64_t seed)
 {
-    *s = (struct store){0};
+    *s = (struct store){};
     prng_seed(&s->prng, seed);
     history_init(&s->h);
     for (uint32_t i = 0; i < KEYS; i++)
@@ -167,7 +167,7 @@ static void make(struct store *s, uint64_t seed)
 static const char *flaw_of_proof(const struct store *s, struct history_part p,
                                  enum history_method method)
 {
-    const struct history_limits limits = {0};
+    const struct history_limits limits = {};
     struct history_proof proof;
     const char *flaw = nullptr;
     history_prove(&p, method, &limits, &proof);
@@ -249,7 +249,7 @@ int main(void)
                 unsorted += strcmp(keys[p->keys[k - 1] - 1], keys[p->keys[k] - 1]) >= 0;
             bool allowed = by_brute_force(p, false);
             violated += !allowed;
-            uint32_t order[PERMUTED_MAX] = {0};
+            uint32_t order[PERMUTED_MAX] = {};
             misjudged += p->count <= PERMUTED_MAX && some_order_holds(p, order, 0) != allowed;
             for (int m = 0; m < METHOD_COUNT && p->count > 0; m++) {
                 const char *flaw = flaw_of(&s, p, (enum history_method)m, allowed);

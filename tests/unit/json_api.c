@@ -74,7 +74,7 @@ static void test_error(void)
                           .outcome = OUTCOME_NOT_APPLIED,
                           .retryable = true};
     struct api_error back;
-    struct err err = {0};
+    struct err err = {};
     must(api_error_encode(&e, fresh()) == 0);
     is_text("{\"error\":{\"code\":\"no_leader\",\"message\":\"no \\\"leader\\\"\\tnow\","
             "\"outcome\":\"not_applied\",\"retryable\":true}}",
@@ -159,7 +159,7 @@ static void test_error_codes(void)
         {"<html>", "bad JSON"},
     };
     for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++) {
-        struct err err = {0};
+        struct err err = {};
         is_i64(api_error_decode(slice_str(bad[i].body), &back, &err), ERR_BAD_REQUEST,
                "no error of ours: %s", bad[i].body);
         has_str(err.text, bad[i].named, "… says why");
@@ -208,7 +208,7 @@ static void test_item_round_trip(struct prng *p)
         row.lease = round % 2 ? prng_next(p) >> 1 : 0;
         must(api_item_encode(&row, true, fresh()) == 0);
         struct api_item item;
-        struct err err = {0};
+        struct err err = {};
         if (api_item_decode(written(), &item, &err) < 0) {
             diag("%s: %s", err.text, (char *)text.data);
             held = false;
@@ -227,7 +227,7 @@ static void test_item_round_trip(struct prng *p)
 static void test_item_decode(void)
 {
     struct api_item item;
-    struct err err = {0};
+    struct err err = {};
     must(api_item_decode(slice_str(" { \"version\" : 7, \"key_base64\":\"YQ==\", \"new\":[1.5] } "),
                          &item, &err) == 0);
     is_mem(item.key.data, item.key.len, "a", 1, "text may stand as base64, a member may be new");
@@ -273,7 +273,7 @@ static void test_item_decode(void)
         {"{\"a\\u0000\":1}", "bad JSON"},
     };
     for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++) {
-        err = (struct err){0};
+        err = (struct err){};
         is_i64(api_item_decode(slice_str(bad[i].body), &item, &err), ERR_BAD_REQUEST, "refused: %s",
                bad[i].body);
         has_str(err.text, bad[i].named, "… says why");
@@ -291,7 +291,7 @@ static void test_item_decode(void)
 static void test_depth(void)
 {
     struct api_item item;
-    struct err err = {0};
+    struct err err = {};
     for (int depth = LIMIT_JSON_DEPTH - 1; depth <= LIMIT_JSON_DEPTH; depth++) {
         must(buf_append_str(fresh(), "{\"key\":\"[[[[[[[[[[[[[[[[[[\\\"{\",\"version\":1,\"x\":") ==
              0);
@@ -327,7 +327,7 @@ static void test_page(void)
             "\"next\":\"AQ-_\",\"index\":9}",
             "a page of two with a next one");
     struct api_page page;
-    struct err err = {0};
+    struct err err = {};
     must(api_page_decode(written(), &page, &err) == 0);
     is_u64(page.count, 2, "read back");
     is_mem(page.items[1].key.data, page.items[1].key.len, "\xff", 1, "… with its keys");
@@ -367,7 +367,7 @@ static void test_page_sum(void)
     char cursor[] = "AQ-_";
     struct api_page_sum sum = {
         .digest = {.hi = 0x9f, .lo = 1}, .keys = 10000, .next = cursor, .index = 9};
-    struct err err = {0};
+    struct err err = {};
     must(api_page_sum_encode(&sum, fresh()) == 0);
     is_text("{\"digest\":\"000000000000009f0000000000000001\",\"keys\":10000,\"next\":\"AQ-_\","
             "\"index\":9}",
@@ -452,7 +452,7 @@ static bool members_equal(const struct api_status *a, const struct api_status *b
 static void test_status(void)
 {
     struct api_status s = sample_status(), back;
-    struct err err = {0};
+    struct err err = {};
     must(api_status_encode(&s, fresh()) == 0);
     is_text("{\"cluster\":\"000000000000009f0000000000000001\",\"leader\":\"node1\",\"term\":3,"
             "\"index\":{\"commit\":812,\"applied\":811},\"fault_tolerance\":1," MEMBERS
@@ -551,7 +551,7 @@ static void test_node(void)
             "\"log_entries\":15,\"keys\":40}}",
             "node");
     struct api_node back;
-    struct err err = {0};
+    struct err err = {};
     must(api_node_decode(written(), &back, &err) == 0);
     ok(back.version == nullptr && strcmp(back.name, n.name) == 0 && back.id == n.id &&
            strcmp(back.state, n.state) == 0 && strcmp(back.leader, n.leader) == 0 &&
@@ -579,7 +579,7 @@ static void test_node(void)
 static void test_requests(void)
 {
     struct api_member_request r = {"n2", "http://h:1", true, false}, back;
-    struct err err = {0};
+    struct err err = {};
     must(api_member_request_encode(&r, true, fresh()) == 0);
     is_text("{\"name\":\"n2\",\"url\":\"http://h:1\",\"auto_promote\":true}", "add");
     must(api_member_request_decode(written(), true, &back, &err) == 0);
@@ -655,7 +655,7 @@ static int collect(void *argument, const char *name, const char *value, struct e
 
 static void test_flat(void)
 {
-    struct err err = {0};
+    struct err err = {};
     is_i64(json_flat_object(slice_str("{\"s\":\"x y\",\"n\":-5,\"big\":9007199254740993,\"r\":0.5,"
                                       "\"t\":true,\"f\":false,\"\":\"\"}"),
                             collect, fresh(), &err),

@@ -148,7 +148,7 @@ static void test_limits(void)
 
 static void test_line(void)
 {
-    struct err err = {0};
+    struct err err = {};
     is_i64(api_batch_op_check(slice_str(P("a", "1")), &err), 0, "a put");
     is_i64(api_batch_op_check(slice_str(D("a")), &err), 0, "a delete");
     is_i64(api_batch_op_check(slice_str(D("a") "," D("b")), &err), ERR_BAD_REQUEST, "two");
@@ -230,7 +230,7 @@ static void test_forwarding(void)
                      "{\"op\":\"put\",\"key_base64\":\"/wA=\","
                      "\"value_base64\":\"AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEB\"}]}";
     const struct apply_result sent = {.version = 7, .timestamp_ms = 9, .batch_existed = {1 << 2}};
-    struct apply_result received = {0};
+    struct apply_result received = {};
     struct buf writes, again, text;
     struct api_error e;
     uint32_t count;

@@ -31,7 +31,7 @@ static void test_fixed(void)
     is_str((char *)text.data, "AQICAAUABQAHAHVzZXIvdXNlcjB1c2VyLzE3VrA-ow",
            "version 1 does not change: cursors never expire");
     struct scan_cursor c;
-    struct err e = {0};
+    struct err e = {};
     must(scan_cursor_decode(slice_of(text.data, text.len), 0, &c, &e) == 0);
     ok(same(&c.prefix, scan.prefix) && same(&c.start, scan.start) && same(&c.end, scan.end) &&
            same(&c.after, slice_str("user/17")) && !c.reverse && c.keys_only,
@@ -94,7 +94,7 @@ static void test_round_trips(struct prng *p)
         struct buf text = encoded(&scan, last);
         url_safe = url_safe && strspn((char *)text.data, alphabet) == text.len;
         struct scan_cursor c;
-        struct err e = {0};
+        struct err e = {};
         held = scan_cursor_decode(slice_of(text.data, text.len), 0, &c, &e) == 0;
         if (held) {
             held = same(&c.prefix, scan.prefix) && same(&c.start, scan.start) &&
@@ -152,11 +152,11 @@ static void test_made_up(void)
         {"a start at the key", {1, 0, 0, 0, 1, 0, 0, 0, 1, 0, 'k', 'k'}, 12, 0},
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
-        struct err e = {0};
+        struct err e = {};
         is_i64(decode_raw(rows[i].raw, rows[i].len, &e), rows[i].want, "%s", rows[i].what);
     }
     struct scan_cursor c;
-    struct err e = {0};
+    struct err e = {};
     char *longer = mem_alloc(LIMIT_CURSOR_BYTES + 1);
     memset(longer, 'A', LIMIT_CURSOR_BYTES + 1);
     is_i64(scan_cursor_decode(slice_of(longer, LIMIT_CURSOR_BYTES + 1), 0, &c, &e), ERR_BAD_REQUEST,
@@ -166,7 +166,7 @@ static void test_made_up(void)
     mem_free(longer);
     struct buf text;
     buf_init(&text, 10);
-    struct state_scan scan = {0};
+    struct state_scan scan = {};
     is_i64(scan_cursor_encode(&scan, 0, slice_str("key"), &text), ERR_TOO_LARGE,
            "no room in the buffer");
     buf_release(&text);

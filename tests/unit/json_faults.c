@@ -16,7 +16,7 @@ static int decode(const char *text, struct api_fault *f, struct err *err)
 static void test_round(const char *json, const char *text)
 {
     struct api_fault f;
-    struct err err = {0};
+    struct err err = {};
     struct buf out;
     buf_init(&out, 1000);
     is_i64(decode(json, &f, &err), 0, "%s (%s)", json, err.text);
@@ -31,7 +31,7 @@ static void test_round(const char *json, const char *text)
 static void test_good(void)
 {
     struct api_fault f;
-    struct err err = {0};
+    struct err err = {};
     test_round("{\"kind\":\"drop\",\"peer\":\"*\"}", "drop peer=*");
     test_round("{\"kind\":\"drop\",\"peer\":\"n.1_-\",\"per_mille\":1}",
                "drop peer=n.1_- per_mille=1");
@@ -88,7 +88,7 @@ static void test_bad(void)
     };
     struct api_fault f;
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
-        struct err err = {0};
+        struct err err = {};
         is_i64(decode(cases[i].json, &f, &err), ERR_BAD_REQUEST, "refused: %s", cases[i].json);
         has_str(err.text, cases[i].text, "and said why");
     }
@@ -102,7 +102,7 @@ static void test_arguments(void)
                                            {"ppm", "500001"}, {"peer", "a"},
                                            {"", "1"},         {"ppm", "99999999999999999999"}};
     struct api_fault f;
-    struct err err = {0};
+    struct err err = {};
     must(api_fault_begin(&f, "clock-rate", &err) == 0);
     is_i64(api_fault_check(&f, &err), ERR_BAD_REQUEST, "without what it needs");
     for (size_t i = 0; i < sizeof(wrong) / sizeof(wrong[0]); i++)
@@ -118,7 +118,7 @@ static void test_arguments(void)
 static void test_list(void)
 {
     struct api_fault f[2], got[2];
-    struct err err = {0};
+    struct err err = {};
     struct buf out;
     size_t count = 2;
     buf_init(&out, 1000);

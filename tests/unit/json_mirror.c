@@ -51,7 +51,7 @@ static void status(void)
 
 static int decode_partner(const char *body, struct err *err)
 {
-    struct mirror_step step = {0};
+    struct mirror_step step = {};
     char urls[MIRROR_URLS_BYTES];
     return api_mirror_partner_decode(slice_str(body), &step, urls, err);
 }
@@ -83,7 +83,7 @@ static void partner(void)
         {"{" ID ",\"urls\":[\"a\"],\"fix\":true}", "fix"},
     };
     const struct mirror_step step = {.partner = {1, 2}, .urls = slice_str("a,b"), .fixed = true};
-    struct mirror_step back = {0};
+    struct mirror_step back = {};
     char urls[MIRROR_URLS_BYTES];
     struct err err;
     buf_clear(&out);
@@ -129,7 +129,7 @@ static void cursor(void)
     is_i64(event_cursor_decode(written(), 8, &back, nullptr), ERR_BAD_REQUEST,
            "that of another promotion is refused");
     buf_clear(&out);
-    must(scan_cursor_encode(&(struct state_scan){0}, 7, slice_str("key"), &out) == 0);
+    must(scan_cursor_encode(&(struct state_scan){}, 7, slice_str("key"), &out) == 0);
     is_i64(event_cursor_decode(written(), 7, &back, nullptr), ERR_BAD_REQUEST,
            "as is that of a scan");
 }

@@ -97,7 +97,7 @@ static bool messages_equal(const struct peer_message *a, const struct peer_messa
 
 static int decode_text(const char *text, struct peer_message *m, struct err *e)
 {
-    *e = (struct err){0};
+    *e = (struct err){};
     return peer_message_decode(slice_str(text), m, e);
 }
 
@@ -109,7 +109,7 @@ static void test_round_trip(struct prng *p)
         for (uint32_t count = 0; count <= (type == RAFT_APPEND ? 64 : 0); count += 16) {
             struct peer_message m = sample(p, (enum raft_message_type)type, count), back;
             struct buf text;
-            struct err e = {0};
+            struct err e = {};
             buf_init(&text, 1 << 20);
             must(peer_message_encode(&m, &text) == 0);
             int code = peer_message_decode(slice_of(text.data, text.len), &back, &e);
@@ -244,7 +244,7 @@ static void test_members(struct prng *p)
         struct buf text;
         buf_init(&text, 1 << 16);
         must(peer_message_encode(&m, &text) == 0);
-        struct part parts[32] = {0};
+        struct part parts[32] = {};
         const char *whole = (char *)text.data;
         size_t count = split_members(whole, parts);
         bool missing = count >= 6, wrong = true, twice = true;
@@ -406,10 +406,10 @@ static void test_place_of_entries(struct prng *p)
 {
     struct peer_message m = sample(p, RAFT_APPEND, 2), back;
     struct buf text;
-    struct err e = {0};
+    struct err e = {};
     buf_init(&text, 1 << 20);
     must(peer_message_encode(&m, &text) == 0);
-    struct part parts[32] = {0};
+    struct part parts[32] = {};
     size_t count = split_members((char *)text.data, parts);
     const struct part *last = &parts[count - 1];
     must(strcmp(last->name, "entries") == 0);
@@ -445,7 +445,7 @@ static void test_mutations(struct prng *p)
         enum raft_message_type type = (enum raft_message_type)prng_below(p, TYPES);
         struct peer_message m = sample(p, type, (uint32_t)prng_below(p, 3)), back;
         struct buf text, again;
-        struct err e = {0};
+        struct err e = {};
         buf_init(&text, 1 << 16);
         buf_init(&again, 1 << 16);
         must(peer_message_encode(&m, &text) == 0);
@@ -506,7 +506,7 @@ static struct hello sample_hello(bool has_cluster, uint32_t count)
 static void test_hello(void)
 {
     struct buf text;
-    struct err e = {0};
+    struct err e = {};
     struct hello back;
     buf_init(&text, 1 << 16);
     struct hello h = sample_hello(false, 2);
@@ -569,9 +569,9 @@ static void test_hello(void)
 static void test_refusal(void)
 {
     struct peer_refusal r = {.code = ERR_FORBIDDEN, .configuration_index = 12, .message = "no"};
-    struct peer_refusal back = {0};
+    struct peer_refusal back = {};
     struct buf text;
-    struct err e = {0};
+    struct err e = {};
     buf_init(&text, 4096);
     must(peer_refusal_encode(&r, &text) == 0);
     is_str((char *)text.data,

@@ -10,7 +10,7 @@ static int build(const char *body, struct buf *steps, struct api_error *e)
 {
     struct api_txn txn;
     struct err err;
-    *steps = (struct buf){0};
+    *steps = (struct buf){};
     int code = api_txn_decode(slice_str(body), &txn, &err);
     if (code != 0)
         api_error_from(e, &err, OUTCOME_NONE);

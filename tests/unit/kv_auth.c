@@ -102,7 +102,7 @@ static const struct line {
     {{ADMIN, 0}, .change = {AUTH_ROLE_ADD, ROLE("s")}},
     {{ADMIN, 0}, .change = {AUTH_ROLE_SET, ROLE("s"), .span = {TEXT("b"), TEXT("\0")}, READ_WRITE}},
     {{ADMIN, 0}, .change = {AUTH_USER_GRANT, USER("bob"), ROLE("s")}},
-    {{0}, ERR_UNAUTHENTICATED, .write = "set a 1"},
+    {{}, ERR_UNAUTHENTICATED, .write = "set a 1"},
     {{BOB, ANN_TOKEN}, ERR_UNAUTHENTICATED, .write = "set b 1"},
     {{ANN, 0}, ERR_FORBIDDEN, .change = {.action = AUTH_DISABLE}},
     {{ANN, 0}, ERR_FORBIDDEN, .write = "set c 1"},
@@ -157,9 +157,9 @@ static const struct line {
     {{ADMIN, 0}, .change = {AUTH_USER_ADD, USER("bob")}},
     {{BOB, 0}, ERR_UNAUTHENTICATED, .write = "get b"},
     {{ADMIN, 0}, .change = {.action = AUTH_DISABLE}},
-    {{0}, .write = "if value a 5; if value b 4; if value c 1; put z 1"},
+    {{}, .write = "if value a 5; if value b 4; if value c 1; put z 1"},
     {.change = {.action = AUTH_ENABLE}},
-    {{0}, ERR_UNAUTHENTICATED, .write = "set a 1"},
+    {{}, ERR_UNAUTHENTICATED, .write = "set a 1"},
 };
 
 static int play(const struct line *l)
@@ -198,7 +198,7 @@ static void test_flaws(void)
     static uint8_t long_text[AUTH_BOUND_BYTES + 1];
     memset(long_text, 'x', sizeof(long_text));
     const struct auth_change flawed[] = {
-        {0},
+        {},
         {.action = AUTH_ACTIONS},
         {AUTH_USER_ADD, USER("")},
         {AUTH_USER_ADD, USER("a\nb")},
@@ -377,14 +377,14 @@ static void rights_make(unsigned allowed[KEYS])
 /* A range without keys may get either answer. */
 static void test_coverage(void)
 {
-    unsigned right[2] = {0}, wrong = 0;
+    unsigned right[2] = {}, wrong = 0;
     keys_make();
     prng_seed(&prng, test_seed());
     begin(KV_AS_IS);
     const struct identity ann = {make((struct auth_change){AUTH_USER_ADD, USER("ann")}), 0};
     make((struct auth_change){AUTH_ENABLE, .secret = HASH});
     for (unsigned round = 0; round < ROUNDS; round++) {
-        unsigned allowed[KEYS] = {0};
+        unsigned allowed[KEYS] = {};
         rights_make(allowed);
         for (unsigned i = 0; i < QUESTIONS; i++) {
             struct state_scan scan = {.prefix = any_bound(true)};

@@ -163,7 +163,7 @@ static bool refused(const struct command_write *writes, uint32_t count, const ch
     bytes[fixed - 1] = (uint8_t)(count >> 8);
     if (c.writes.len > 0)
         memcpy(bytes + fixed, c.writes.data, c.writes.len);
-    struct err err = {0};
+    struct err err = {};
     int code = command_decode(slice_of(bytes, len), &c, &err);
     bool told = code == ERR_CORRUPT && strstr(err.text, want) != nullptr;
     if (!told)

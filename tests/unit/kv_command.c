@@ -31,7 +31,7 @@ static bool command_equal(const struct command *a, const struct command *b)
 static bool strict(const uint8_t *bytes, size_t len, bool *accepted)
 {
     struct command c;
-    struct err err = {0};
+    struct err err = {};
     int code = command_decode(slice_of(bytes, len), &c, &err);
     *accepted = code == 0;
     if (code != 0)
@@ -296,7 +296,7 @@ static struct membership joint_membership(void)
 static bool membership_strict(const uint8_t *bytes, size_t len, bool *accepted)
 {
     struct membership m;
-    struct err err = {0};
+    struct err err = {};
     int code = membership_decode(slice_of(bytes, len), 5, &m, &err);
     *accepted = code == 0;
     if (code != 0)

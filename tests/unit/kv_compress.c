@@ -137,7 +137,7 @@ static void test_limits(void)
     enum { FITTING = LIMIT_ENTRY_BYTES / COMPRESS_BYTES_MAX };
     struct entry *entries[FITTING + 1];
     struct buf run = {.max = LIMIT_ENTRY_BYTES};
-    struct err err = {0};
+    struct err err = {};
     memset(text, 'a', sizeof(text));
     for (size_t i = 0; i <= FITTING; i++)
         entries[i] = compressed_put(COMPRESS_BYTES_MAX, 1 + i);

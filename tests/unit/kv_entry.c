@@ -54,7 +54,7 @@ static void test_checksum(void)
 static void test_restore(void)
 {
     struct entry *e = sample("payload", 5, 2);
-    struct err err = {0};
+    struct err err = {};
     struct entry *back = entry_restore(e->kind, 5, 2, e->crc, e->data, e->size, &err);
     ok(back && back->index == 5 && back->term == 2 && entry_intact(back), "restored");
     is_i64(err.code, 0, "err left alone");
@@ -172,7 +172,7 @@ static void test_run(void)
     free_run(back, count);
     mem_free(back);
 
-    struct err err = {0};
+    struct err err = {};
     is_i64(entries_decode(slice_of(b.data, b.len), 8, &back, &count, &err), ERR_CORRUPT,
            "a run that begins elsewhere is refused");
     has_str(err.text, "index 8", "and says where it should");

@@ -104,7 +104,7 @@ static void check_reads(struct world *w, kv_version at)
 {
     uint64_t key = below(w, KEYS);
     struct buf visited, after;
-    struct row row = {0};
+    struct row row = {};
     state_get_at(w->rig.state, slice_str(keys[key]), at, &row, nullptr);
     add_row(&w->got, &row);
     add_row(&w->wanted, &w->rows[at][key]);

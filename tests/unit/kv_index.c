@@ -45,7 +45,7 @@ static const struct line life[] = {
     {"step", "ok | n#15 building 4"},
     {"index n", "ok 15 yes | n#15 dropping 3"},
     {"step", "ok |"},
-    {0},
+    {},
 };
 
 static const struct line bounds[] = {
@@ -76,7 +76,7 @@ static const struct line bounds[] = {
     {"set c [2]", "ok"},
     {"put d 7; add c 1", "not_a_number"},
     {"find n", "a f b e g c d"},
-    {0},
+    {},
 };
 
 /* An entry stops deleting keys that it does not name after five rows, but may clear spans until it has
@@ -101,7 +101,7 @@ static const struct line range_deletes[] = {
     {PUT_FIVE(""), "ok"},
     {"delete c; delete a; clear b; delete d", "ok"}, /* keys that are named do not stop it */
     {"find n", "e"},
-    {0},
+    {},
 };
 
 /* An entry that has changed 20 rows is refused if it goes on to write a key. */
@@ -118,7 +118,7 @@ static const struct line refusals[] = {
     {"find n eq 1", "a b c"},
     {"set d [1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,17,18,19,20,21]", "ok"},
     {"find n eq 21", "d"},
-    {0},
+    {},
 };
 
 static const struct line revocations[] = {
@@ -131,7 +131,7 @@ static const struct line revocations[] = {
     {"find n", "d e"},
     {"tick", "ok"},
     {"find n", ""},
-    {0},
+    {},
 };
 
 static const struct line expiries[] = {
@@ -147,7 +147,7 @@ static const struct line expiries[] = {
     {"find n", "d"},
     {"tick", "ok"},
     {"find n", ""},
-    {0},
+    {},
 };
 
 /* A step of building also stops at twice as many rows as it may pass keys. */
@@ -157,7 +157,7 @@ static const struct line wide_steps[] = {
     {"step", "ok | n#3 building 2"},
     {"step", "ok | n#3 ready 3"},
     {"find n gt 2", "a b c"},
-    {0},
+    {},
 };
 
 /* ---- the rig ---- */
@@ -254,7 +254,7 @@ static void list_indexes(struct kv_rig *rig, struct buf *out)
 {
     buf_init(out, 1000);
     buf_append_str(out, " |");
-    must(state_indexes(rig->state, (struct identity){0}, note_index, out, nullptr) == 0);
+    must(state_indexes(rig->state, (struct identity){}, note_index, out, nullptr) == 0);
 }
 
 /* The result is shown for a transaction that has only one. */
@@ -357,7 +357,7 @@ static void definitions(void)
     struct buf steps;
     buf_init(&steps, TXN_BYTES_MAX);
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
-        struct err err = {0};
+        struct err err = {};
         int code = index_create_append(&steps, &cases[i].definition, &err);
         ok(code == ERR_BAD_REQUEST && strstr(err.text, cases[i].flaw), "%s is refused",
            cases[i].flaw);
@@ -457,7 +457,7 @@ static void truncated_values(void)
             buf_printf(&value, "%s%d%s", k > 0 ? "," : "[", k, k + 1 < elements ? "" : "]");
         kv_rig_apply(&rig, elements ? make_put(key, (const char *)value.data) : make_delete(key));
         must(run(&rig, "index n - - number") == 0);
-        must(state_indexes(rig.state, (struct identity){0}, note_truncated, &count, nullptr) == 0);
+        must(state_indexes(rig.state, (struct identity){}, note_truncated, &count, nullptr) == 0);
         is_u64(count, i > 0 ? writes[i - 1].truncated : 1, "truncated values after write %zu", i);
     }
     ok(end(&rig), "the entries of truncated values");
@@ -478,7 +478,7 @@ static void stored_rows(void)
     run(&rig, "index n k /0 string");
     kv_rig_flush(&rig);
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
-        struct row row = {0};
+        struct row row = {};
         struct err err;
         rig.trap.system.get(&rig.trap, rows[i][0], true, &row, &err);
         is_mem(row.value.data, row.value.len, rows[i][1].data, rows[i][1].len,

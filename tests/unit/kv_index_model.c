@@ -47,7 +47,7 @@ static uint32_t below(uint32_t bound)
 
 static void random_value(struct buf *out)
 {
-    unsigned masks[INDEX_TYPES] = {0};
+    unsigned masks[INDEX_TYPES] = {};
     const char *comma = "";
     bool array = below(2), broken = below(10) == 0;
     buf_init(out, 4096);
@@ -63,7 +63,7 @@ static void random_value(struct buf *out)
 
 static unsigned mask_of(struct slice value, enum index_type type)
 {
-    char digits[3] = {0};
+    char digits[3] = {};
     memcpy(digits, value.data + value.len - (type == INDEX_STRING ? 6 : 4), 2);
     return (unsigned)strtoul(digits, nullptr, 16);
 }
@@ -300,7 +300,7 @@ static bool count_agrees(const struct lookup *l)
 {
     static struct index_count count;
     int code = 0;
-    for (count = (struct index_count){0}; code == 0 && !count.complete;) {
+    for (count = (struct index_count){}; code == 0 && !count.complete;) {
         for (uint32_t writes = count.cursor_len > 0 ? below(3) : 0; writes > 0; writes--) {
             random_write();
             seen.corrected++;

@@ -282,11 +282,11 @@ static const struct forgery {
     struct forged_item items[2];
 } forgeries[] = {
     {"a correct page", 0, {.from = AT}, {{0, AT + 1, "b", 1}, {0, AT + 2, "a", 1}}},
-    {"a gap before it", ERR_BAD_REQUEST, {.from = AT + 1}, {{0}}},
-    {"an earlier position", ERR_BAD_REQUEST, {.from = AT - 1}, {{0}}},
-    {"a first page", ERR_BAD_REQUEST, {.from = 0}, {{0}}},
-    {"another epoch", ERR_BAD_REQUEST, {.from = AT, .epoch = 1}, {{0}}},
-    {"the end of a copy", ERR_BAD_REQUEST, {PAGE_WHOLE, AT, .epoch = 0}, {{0}}},
+    {"a gap before it", ERR_BAD_REQUEST, {.from = AT + 1}, {{}}},
+    {"an earlier position", ERR_BAD_REQUEST, {.from = AT - 1}, {{}}},
+    {"a first page", ERR_BAD_REQUEST, {.from = 0}, {{}}},
+    {"another epoch", ERR_BAD_REQUEST, {.from = AT, .epoch = 1}, {{}}},
+    {"the end of a copy", ERR_BAD_REQUEST, {PAGE_WHOLE, AT, .epoch = 0}, {{}}},
     {"an old change", ERR_BAD_REQUEST, {.from = AT}, {{0, AT, "a", 1}}},
     {"a future change", ERR_BAD_REQUEST, {.from = AT}, {{0, AT + 3, "a", 1}}},
     {"a key twice", ERR_BAD_REQUEST, {.from = AT}, {{0, AT + 1, "a", 1}, {0, AT + 1, "a", 1}}},
@@ -303,8 +303,8 @@ static const struct forgery {
     {"a row of the mirror itself", MALFORMED, {.from = AT}, {{ITEM_SYSTEM, AT + 1, "m", 1}}},
     {"an empty key", MALFORMED, {.from = AT}, {{0, AT + 1, "", 1}}},
     {"a delete with a value", MALFORMED, {.from = AT}, {{ITEM_DELETED, AT + 1, "a", 1}}},
-    {"an unknown flag", MALFORMED, {1 << 7, AT, .epoch = 0}, {{0}}},
-    {"a version that goes back", MALFORMED, {.from = AT + 3}, {{0}}},
+    {"an unknown flag", MALFORMED, {1 << 7, AT, .epoch = 0}, {{}}},
+    {"a version that goes back", MALFORMED, {.from = AT + 3}, {{}}},
 };
 
 static void forge(struct buf *out, const struct forgery *f)

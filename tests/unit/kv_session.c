@@ -315,7 +315,7 @@ static void test_digest(void)
             (void)kv_rig_apply(&rig, with_client(make_put("k", ""), client, 1));
             if (i % every != 0)
                 continue;
-            struct digest sum = {0};
+            struct digest sum = {};
             struct live_session *live;
             (void)state_freeze(rig.state);
             TAILQ_FOREACH(live, &rig.state->sessions.used, uses)

@@ -34,7 +34,7 @@ static enum shard_refusal tell(struct shard_map *map, enum shard_step_kind kind,
     struct shard_map *told = shard_map_new();
     struct buf data;
     shard_map_copy(told, map);
-    told->move = (struct shard_move){0};
+    told->move = (struct shard_move){};
     told->rows[0].owner = target;
     told->rows[0].epoch = 0;
     shard_map_assign(told, (struct key_range){slice_str(start), {nullptr, 0}},

@@ -147,7 +147,7 @@ static bool has(struct kv_rig *rig, const char *key)
 static void test_imported_rows(void)
 {
     const struct index_query all = {.name = slice_str("n")};
-    struct index_count count = {0};
+    struct index_count count = {};
     must(run(&a, "index n - - number") == 0 && run(&a, "put pear 1") == 0);
     must(move(&a, "m", "") == MOVE_DONE);
     uint32_t events = 0;
@@ -161,7 +161,7 @@ static void test_imported_rows(void)
     offer(&b, "p", "");
     must(feed(&b, id_of(&b)) == SHARD_TAKEN && run(&b, "put plum 2") == 0);
     must(finish(&b) == MOVE_DONE);
-    count = (struct index_count){0};
+    count = (struct index_count){};
     must(state_index_count(a.state, &all, &count, nullptr) == 0);
     is_u64(count.keys, 2, "also to those that are built already");
 }

@@ -173,7 +173,7 @@ static void test_damage(void)
     };
     for (size_t i = 0; i < sizeof(table) / sizeof(table[0]); i++) {
         struct apply_result r;
-        struct err err = {0};
+        struct err err = {};
         is_i64(state_apply(rig.state, table[i].entry, &r, &err), ERR_CORRUPT, "%s", table[i].name);
         has_str(err.text, "entry 2", "is named");
         ok(state_applied(rig.state) == 1 && state_cluster_time_ms(rig.state) == 10 &&
@@ -207,7 +207,7 @@ static void test_failing_apply(void)
         struct apply_result r;
         rig.trap.calls = 0;
         rig.trap.fail_at = 1;
-        struct err err = {0};
+        struct err err = {};
         is_i64(state_apply(rig.state, e, &r, &err), ERR_IO, "command %zu: the base fails", i);
         has_str(err.text, "as the test asked for", "and says how");
         struct state_limits limits;
@@ -510,7 +510,7 @@ static void test_unsorted_is_bounded(void)
     for (int by_bytes = 0; by_bytes < 2; by_bytes++) {
         struct kv_rig rig;
         struct state_options options = kv_rig_options();
-        struct state_limits limits = {0};
+        struct state_limits limits = {};
         if (by_bytes)
             options.memtable_bytes_max = 4096;
         else

@@ -33,7 +33,7 @@ static const struct line conditions[] = {
     {"put f 1; get c; get e", "too_large then[2]"},
     {"range b e", "then range(b 2 yes) | -b -c"},
     {"range - -", "then range( 2) | -d -e"},
-    {0},
+    {},
 };
 
 static const struct line counters[] = {
@@ -47,7 +47,7 @@ static const struct line counters[] = {
     {"add n -1", "not_a_number then[0]"},
     {"set n 1.5", "ok | +n=1.5@10/2#6"},
     {"if present a; put a 1; else add n 1", "not_a_number else[0]"},
-    {0},
+    {},
 };
 
 static const struct line sessions[] = {
@@ -64,7 +64,7 @@ static const struct line sessions[] = {
     {"client=a seq=1 since=1 add n 1; get n", "session_unknown"},
     {"client=e seq=1 since=6 set x 4", "session_unknown"},
     {"client=e seq=1 since=7 set x 4", "ok | +x=4@13/8#4"},
-    {0},
+    {},
 };
 
 static const struct line leases[] = {
@@ -86,7 +86,7 @@ static const struct line leases[] = {
     {"revoke lease=13", "lease_unknown then[0]"},
     {"put e 1 lease=12; delete d", "then put(e@16~12) delete(d@16 yes) | -d:1 +e=1@16/16#1~12"},
     {"revoke lease=12", "then revoke(~12 1) | -e"},
-    {0},
+    {},
 };
 
 static const struct line large_leases[] = {
@@ -109,7 +109,7 @@ static const struct line large_leases[] = {
      "+i=1@14/14#1~13:2"},
     {"at=3012 tick", "ok | !g !h"}, /* exactly at its deadline */
     {"tick", "ok | !i"},
-    {0},
+    {},
 };
 
 static const struct line comparisons[] = {
@@ -128,7 +128,7 @@ static const struct line comparisons[] = {
     {"{if present x; put x 1}", "then nested()"},
     {"if present a; put x 1; {{put y 1 lease=9}}", "lease_unknown then[1]"},
     {"if compare a..d WRITES above 0; put x 1", "too_large if[0]"},
-    {0},
+    {},
 };
 
 static const struct line ranges[] = {
@@ -158,7 +158,7 @@ static const struct line ranges[] = {
     {"at=5000 tick 1000 1000", "ok"},
     {"read e of=20", "compacted then[0]"}, /* the floor, whose events are gone */
     {"read e of=21 count", "then read(e 1)"},
-    {0},
+    {},
 };
 
 static const struct line flags[] = {
@@ -175,7 +175,7 @@ static const struct line flags[] = {
     {"grant ttl=1000 lease=2", "too_large then[0]"},
     {"revoke lease=7", "then revoke(~7 1) | -a"},
     {"grant ttl=1000", "then grant(~13 1000)"}, /* chosen ids do not raise later ones */
-    {0},
+    {},
 };
 
 static const struct line advances[] = {
@@ -188,7 +188,7 @@ static const struct line advances[] = {
     {"revoke lease=2", "then revoke(~2 1) | -a"},
     {"advance 2000", "compacted then[0]"},
     {"set a 2", "ok | +a=2@1006/1006#1"},
-    {0},
+    {},
 };
 
 #define LOCK(waiter) waiter " if version k 0; put k v ttl=60000"
@@ -214,7 +214,7 @@ static const struct line locks[] = {
     {LOCK("at=70000 wait=8"), "again"},
     {"tick", "ok | !k, turn 8"},
     {LOCK("leave=8"), "precondition_failed version(k)"},
-    {0},
+    {},
 };
 
 static unsigned wants_all(void *, struct slice)

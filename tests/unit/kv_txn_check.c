@@ -63,7 +63,7 @@ static void test_rules(void)
         {"else advance 1", ERR_BAD_REQUEST, "cannot be combined"},
     };
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
-        struct err err = {0};
+        struct err err = {};
         int code = check_text(cases[i].steps, &err);
         if (!ok(code == cases[i].code && strstr(err.text, cases[i].message), "%s: %s",
                 cases[i].steps, err_name(cases[i].code)))
@@ -179,7 +179,7 @@ static void test_repeats(void)
     for (int round = 0; round < ROUNDS; round++) {
         m.levels = m.count = 0;
         buf_clear(&steps);
-        make_level(&m, (struct write){0}, &steps);
+        make_level(&m, (struct write){}, &steps);
         int want = writes_twice(&m) ? ERR_CONFLICT : 0;
         refused += want != 0;
         wrong += txn_check(slice_of(steps.data, steps.len), nullptr) != want;

@@ -103,7 +103,7 @@ static void test_nested_bytes(void)
 
 static void test_repeats(void)
 {
-    struct err err = {0};
+    struct err err = {};
     buf_clear(&steps);
     add_each(TXN_THEN, TXN_PUT, 70000);
     add(TXN_THEN, TXN_PUT, 66000, NO_END);

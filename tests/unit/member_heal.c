@@ -48,7 +48,7 @@ static raft_term term_now(void)
 /* Returns a history in which the member's last committed entry has that term. */
 static struct term_history history(raft_term term, uint64_t nonce)
 {
-    struct term_history h = {0};
+    struct term_history h = {};
     term_history_end_at(&h, raft_commit_index(rig_core(w.rig, SELF)), term);
     h.runs[0].nonce = nonce;
     return h;
@@ -70,7 +70,7 @@ static void begin_conflict(void)
 static void conflict_lasts(void)
 {
     struct member *me = begin(3);
-    const struct term_history none = {0};
+    const struct term_history none = {};
     struct err err = damage;
     begin_conflict();
     for (int starts = 0; starts < 2; starts++, restart()) {
@@ -143,14 +143,14 @@ static void history_follows_the_log(void)
     REQUIRE(replica_transfer(rig_replica(w.rig, 3), LEADER, w.rig->now_us, nullptr) == 0);
     rig_run(w.rig, RIG_ELECTION);
     commit_entries(100);
-    struct term_history h = {0};
+    struct term_history h = {};
     term_history_follow(&h, replica_raft(me->replica));
     REQUIRE(h.count >= 3 && h.last == applied_index());
     const struct term_run *run = &h.runs[h.count - 3];
     CHECK(run[0].term == first && run[1].first == last_of_first + 1);
     CHECK(run[2].term == term_now() && run[2].first == last_of_first + 2);
     compact_log();
-    h = (struct term_history){0};
+    h = (struct term_history){};
     term_history_follow(&h, replica_raft(me->replica));
     CHECK(h.count == 1 && h.runs[0].first == raft_snapshot_index(replica_raft(me->replica)));
     finish();
@@ -174,7 +174,7 @@ static void append_shows_conflict(void)
     s->cut.index += 10;
     s->cut.term++;
     CHECK_EQ(rig_snapshot_give(w.rig, SELF, s), ERR_NOT_FOUND);
-    CHECK(!heal_admits_snapshot(me, &(struct term_history){0}));
+    CHECK(!heal_admits_snapshot(me, &(struct term_history){}));
     CHECK_EQ(stored_need(), REPAIR_CONFLICT);
     rig_settle(w.rig);
     finish();
@@ -458,7 +458,7 @@ static void room_needs_a_stored_finding(void)
 
 static void install(void)
 {
-    snapshots_install(&w.me, 2, &(struct snapshot_cut){0});
+    snapshots_install(&w.me, 2, &(struct snapshot_cut){});
     w.closed(&w.snapshots);
     w.snapshots.install.work.done(&w.snapshots.install.work);
 }
@@ -523,7 +523,7 @@ static void diverged_state_survives_crash(void)
 static void diverged_state_survives_failed_rename(void)
 {
     struct member *me = begin_repair("a.a", REPAIR_DIVERGED);
-    struct err err = {0};
+    struct err err = {};
     run(1);
     w.renames_fail = true;
     install();
@@ -537,7 +537,7 @@ static void diverged_state_survives_failed_rename(void)
 static void finding_is_stored_before_snapshot(void)
 {
     struct member *me = begin_repair("a.a", REPAIR_DAMAGED);
-    CHECK(heal_admits_snapshot(me, &(struct term_history){0}));
+    CHECK(heal_admits_snapshot(me, &(struct term_history){}));
     CHECK_EQ(stored_need(), REPAIR_DAMAGED);
     finish();
 }
@@ -669,7 +669,7 @@ static void returned_volume_is_kept(void)
 static void replacements_are_limited(void)
 {
     struct member *me = begin(3);
-    struct err err = {0};
+    struct err err = {};
     me->options.heal_limit = 1;
     CHECK_EQ(heal_judge_replacement(me, 3, "n3", &err), 0);
     heal_note_replacement(me, 3, "n3", true);
@@ -677,7 +677,7 @@ static void replacements_are_limited(void)
     finish();
 
     me = begin(3);
-    struct replacement_table t = {0};
+    struct replacement_table t = {};
     char text[REPLACEMENT_TABLE_BYTES];
     me->options.heal_limit = 1;
     replacement_table_add(&t, &(struct replacement_record){8, clock_wall_ms(), true, false, "n3"});
@@ -732,7 +732,7 @@ static void late_call(void)
     CHECK(withdraws());
     restart();
     me->replica = nullptr;
-    me->calls = (struct calls){0};
+    me->calls = (struct calls){};
     calls_begin(me);
     CHECK_EQ(calls_judge(me), FOUNDING_FORBIDDEN);
     finish();

@@ -217,7 +217,7 @@ WRAP(const char *, http_result_header, const struct http_result *r, const char *
 
 WRAP(struct link, member_link, const struct member *)
 {
-    return (struct link){0};
+    return (struct link){};
 }
 
 /* A request for the state itself stays unanswered. */
@@ -348,7 +348,7 @@ static raft_id run(unsigned seconds)
 static void start(void)
 {
     struct member *me = &w.me;
-    struct err err = {0};
+    struct err err = {};
     me->replica = nullptr;
     me->healing = heal_new(me);
     me->stored.kv_generation = me->kv_generation;

@@ -774,7 +774,7 @@ static void test_fates(void)
     fate = (struct http_fate){.delay_ms = 60};
     ok(took_ms(c) >= 60 && outcomes[0].code == ERR_TIMEOUT && outcomes[0].sent,
        "so is that of one whose time is over before it is sent");
-    fate = (struct http_fate){0};
+    fate = (struct http_fate){};
     call(get_call("/kv/now"));
     is_str(outcomes[0].body, "0 /kv/now ", "others go out at once");
     is_u64(fates_asked, 4, "each is asked about once");

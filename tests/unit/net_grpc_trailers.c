@@ -139,7 +139,7 @@ static struct trial fail_call(const char *message, const char *detail)
     loop_free(loop);
     CHECK(t.closed);
     CHECK_EQ(t.reset_code, NGHTTP2_NO_ERROR);
-    t.answer = (struct grpc_answer){0};
+    t.answer = (struct grpc_answer){};
     return t;
 }
 

@@ -27,7 +27,7 @@ static unsigned run(unsigned seconds, uint64_t took_ms, uint64_t round_trip_ms)
 
 static void begin(void)
 {
-    pace = (struct heartbeat_pace){0};
+    pace = (struct heartbeat_pace){};
     CHECK_EQ(run(1, 1, 1), 20);
 }
 

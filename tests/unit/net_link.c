@@ -273,7 +273,7 @@ static bool chooses(struct link_choice *c, bool tls, const char *url)
 
 static void an_address_is_kept_until_it_fails(void)
 {
-    struct link_choice c = {0};
+    struct link_choice c = {};
     CHECK(chooses(&c, false, A) && chooses(&c, false, A));
     link_give_up(&c, A);
     link_give_up(&c, A);
@@ -288,7 +288,7 @@ static void an_address_is_kept_until_it_fails(void)
 
 static void a_named_leader_that_fails_is_not_tried_next(void)
 {
-    struct link_choice c = {0};
+    struct link_choice c = {};
     CHECK(chooses(&c, false, A));
     link_prefer(&c, slice_str(B));
     CHECK(chooses(&c, false, B));
@@ -298,7 +298,7 @@ static void a_named_leader_that_fails_is_not_tried_next(void)
 
 static void only_one_redirection_is_followed(void)
 {
-    struct link_choice c = {0};
+    struct link_choice c = {};
     CHECK(chooses(&c, false, A));
     CHECK(!link_redirect(&c, slice_str("")));
     CHECK(link_redirect(&c, slice_str(C "," A)));
@@ -309,7 +309,7 @@ static void only_one_redirection_is_followed(void)
 
 static void addresses_move_to_tls_with_their_ports(void)
 {
-    struct link_choice c = {0};
+    struct link_choice c = {};
     struct buf urls;
     CHECK(chooses(&c, true, "https://a:1"));
     link_prefer(&c, slice_str(B));

@@ -10,7 +10,7 @@ enum { LINE = LIMIT_HTTP_HEAD_BYTES };
 
 static struct http_refusal feed(struct http_chunks *k, const char *text, size_t times, size_t *len)
 {
-    struct http_refusal refusal = {0};
+    struct http_refusal refusal = {};
     for (size_t i = 0; i < times && refusal.status == 0; i++)
         for (struct slice input = slice_str(text), data; input.len > 0 && refusal.status == 0;) {
             refusal = http_parse_chunks(k, &input, &data);
@@ -46,7 +46,7 @@ static void chunks(void)
     memset(stpcpy(padded, "1;"), 'a', LINE - 8);
     memcpy(padded + LINE - 6, "\r\nx\r\n", 6);
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
-        struct http_chunks k = {0};
+        struct http_chunks k = {};
         size_t len = 0;
         case_row("row %zu", i);
         feed(&k, rows[i].before, 1, &len);
@@ -62,7 +62,7 @@ static void chunks(void)
 static void spaces_after_the_method(void)
 {
     char text[] = "GET   /a HTTP/1.0\r\n\r\n", no_target[] = "GET  HTTP/1.0\r\n\r\n";
-    struct http_head head = {0};
+    struct http_head head = {};
     CHECK_EQ(http_parse_head(text, strlen(text), &head).status, 0);
     CHECK(head.method == HTTP_GET && slice_compare(head.path, slice_str("/a")) == 0);
     CHECK_EQ(http_parse_head(no_target, strlen(no_target), &head).status, 400);
@@ -70,7 +70,7 @@ static void spaces_after_the_method(void)
 
 static void no_version_is_refused_at_once(void)
 {
-    CHECK_EQ(http_parse_search(&(struct http_search){0}, slice_str("GET /a\r\n")).status, 400);
+    CHECK_EQ(http_parse_search(&(struct http_search){}, slice_str("GET /a\r\n")).status, 400);
 }
 
 static void targets_and_hosts(void)

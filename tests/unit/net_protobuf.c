@@ -32,7 +32,7 @@ static void test_known(void)
     ok(slice_compare(slice_of(out.data, out.len), slice_of(want, sizeof(want))) == 0,
        "has the bytes of the format");
     buf_clear(&out);
-    s = (struct sample){0};
+    s = (struct sample){};
     must(protobuf_encode(&message, &s, &out) == 0);
     is_u64(out.len, 0, "what is not set is not written");
     buf_release(&out);
@@ -45,7 +45,7 @@ static void test_known(void)
 static int decode_nested_groups(size_t depth)
 {
     uint8_t bytes[256];
-    struct sample s = {0};
+    struct sample s = {};
     memset(bytes, 0x23, depth);
     memset(bytes + depth, 0x24, depth);
     return protobuf_decode(slice_of(bytes, 2 * depth), &message, &s, nullptr);
@@ -90,8 +90,8 @@ static void test_foreign(void)
         {"another type", "\x0a\x01z", 3, ERR_BAD_REQUEST, 0},
     };
     for (size_t i = 0; i < sizeof(table) / sizeof(table[0]); i++) {
-        struct sample s = {0};
-        struct err err = {0};
+        struct sample s = {};
+        struct err err = {};
         int code = protobuf_decode(slice_of((const uint8_t *)table[i].bytes, table[i].len),
                                    &message, &s, &err);
         is_i64(code, table[i].code, "%s", table[i].name);
@@ -115,7 +115,7 @@ static void test_round_trips(void)
                             .flag = prng_chance(&p, 1, 2),
                             .bytes = slice_of(bytes, len),
                             .text = slice_of(bytes + 1, other)},
-                      out = {0};
+                      out = {};
         struct buf b;
         prng_fill(&p, bytes, sizeof(bytes));
         buf_init(&b, 1 << 16);
@@ -145,7 +145,7 @@ static void test_repeated(void)
 
 static void test_oneof(void)
 {
-    struct etcd_compare c = {0};
+    struct etcd_compare c = {};
     struct buf out;
     buf_init(&out, 100);
     must(protobuf_decode(slice_of("\x3a\1v\x30\7\x20\0", 7), &etcd_compare_message, &c, nullptr) ==
@@ -162,7 +162,7 @@ static void test_oneof(void)
 static void test_enum_set(void)
 {
     const struct protobuf_message *m = &etcd_watch_create_request_message;
-    struct etcd_watch_create_request w = {0};
+    struct etcd_watch_create_request w = {};
     struct buf out;
     buf_init(&out, 100);
     must(protobuf_decode(slice_of("\x2a\2\3\x40\x28\0", 6), m, &w, nullptr) == 0);
@@ -178,7 +178,7 @@ static void test_open_and_close(void)
 {
     static const size_t sizes[][2] = {{0, 2}, {127, 2}, {128, 3}, {16383, 3}, {16384, 6}};
     for (size_t i = 0; i < sizeof(sizes) / sizeof(sizes[0]); i++) {
-        struct slice inner = {0};
+        struct slice inner = {};
         struct buf out;
         size_t mark, len = sizes[i][0];
         buf_init(&out, 1 << 16);

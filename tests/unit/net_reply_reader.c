@@ -51,7 +51,7 @@ static bool is_read(struct reply_reader *reader, const struct example *e, size_t
 
 int main(void)
 {
-    struct reply_reader reader = {0};
+    struct reply_reader reader = {};
     for (size_t i = 0; i < sizeof(examples) / sizeof(examples[0]); i++)
         ok(is_read(&reader, &examples[i], 1) && is_read(&reader, &examples[i], 7) &&
                is_read(&reader, &examples[i], SIZE_MAX),

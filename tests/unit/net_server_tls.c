@@ -275,7 +275,7 @@ static void members_pass_the_queue(void)
     char url[64];
     begin(0, 2 * CROWD);
     curl_setup_tls(f.tls);
-    REQUIRE(peer_transport_new(f.loop, &(struct peer_transport_events){0}, 60000, &transport,
+    REQUIRE(peer_transport_new(f.loop, &(struct peer_transport_events){}, 60000, &transport,
                                nullptr) == 0);
     gather(crowd);
     url_format_tls("127.0.0.1", http_server_port(f.server), url, sizeof(url));

@@ -104,7 +104,7 @@ static void names_must_lead_to_the_address(void)
         {"192.0.2.9,forward.test", 3, false},
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
-        struct certs_pair pair = {0};
+        struct certs_pair pair = {};
         struct tls *t = begin(rows[i].hosts, &pair);
         sem_post(&answers);
         CHECK_EQ(outcome(find(t, pair.certificate, rows[i].from)), rows[i].matched);
@@ -115,7 +115,7 @@ static void names_must_lead_to_the_address(void)
 
 static void a_silent_resolver_blocks_nobody_and_admits_nobody(void)
 {
-    struct certs_pair pair = {0};
+    struct certs_pair pair = {};
     struct tls *t = begin("forward.test", &pair);
     struct tls_origin *all[TLS_ORIGINS_MAX];
     for (unsigned i = 0; i < TLS_ORIGINS_MAX; i++)

@@ -54,7 +54,7 @@ static void told(struct work *)
 
 static void begin(const char *rules)
 {
-    f = (struct fixture){0};
+    f = (struct fixture){};
     REQUIRE(loop_new(&f.loop, nullptr) == 0);
     REQUIRE(done_queue_new(f.loop, &f.queue, nullptr) == 0);
     REQUIRE(data_dir_open(store_fresh_path("disk"), &f.dir, nullptr) == 0);

@@ -28,7 +28,7 @@ static void reset(void)
 {
     flags_release(&flags);
     flags_init(&flags);
-    err = (struct err){0};
+    err = (struct err){};
 }
 
 /* The arguments and the variables are separated by blanks. */

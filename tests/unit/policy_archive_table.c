@@ -23,7 +23,7 @@ static bool tell(struct archive_table *to, const struct archive_table *from, raf
 
 static void reports(void)
 {
-    struct archive_table t = {0};
+    struct archive_table t = {};
     char text[ARCHIVE_TABLE_BYTES];
     report(&t, 0xa1, 16, 2, NOW);
     archive_table_encode(&t, text);
@@ -45,7 +45,7 @@ static void reports(void)
 
 static void copies(void)
 {
-    struct archive_table former = {0}, next = {0}, other = {0};
+    struct archive_table former = {}, next = {}, other = {};
     report(&former, 1, 10, 2, NOW);
     tell(&next, &former, 2);
     report(&former, 1, 20, 2, NOW);
@@ -58,7 +58,7 @@ static void copies(void)
            "a report to that leader counts, although its clock is behind");
     report(&next, 1, 45, 3, NOW);
     tell(&former, &next, 3);
-    next = (struct archive_table){0};
+    next = (struct archive_table){};
     report(&next, 1, 50, 3, NOW + YEAR);
     tell(&former, &next, 3);
     is_u64(former.list[0].position, 50, "a leader that has forgotten the archive is believed");
@@ -75,7 +75,7 @@ static void withdraw(struct archive_table *t, uint64_t id)
 
 static void withdrawals(void)
 {
-    struct archive_table leader = {0}, follower = {0};
+    struct archive_table leader = {}, follower = {};
     report(&leader, 1, 10, 2, NOW);
     tell(&follower, &leader, 2);
     withdraw(&leader, 1);
@@ -94,7 +94,7 @@ static void withdrawals(void)
     ok(!archive_table_withdraw(&leader, 99, 2), "an unknown archive cannot be withdrawn");
     for (int i = 0; i < 2; i++)
         ok(archive_table_withdraw(&leader, 1, 2), "a known one can, also a second time");
-    follower = (struct archive_table){0};
+    follower = (struct archive_table){};
     withdraw(&follower, 98);
     report(&leader, 1, 10, 2, NOW);
     ok(!tell(&leader, &follower, 0), "the copy of a withdrawal displaces no archive either");
@@ -115,7 +115,7 @@ static void check_clock(struct archive_table *t, uint64_t minutes, uint64_t erro
 static void silence(void)
 {
     const uint64_t day = ARCHIVE_HOLD_MS / MINUTE;
-    struct archive_table t = {0};
+    struct archive_table t = {};
     report(&t, 1, 10, 2, NOW);
     check_clock(&t, 0, 0);
     check_clock(&t, day, 0);
@@ -130,7 +130,7 @@ static void silence(void)
 
 static void wrong_clocks(void)
 {
-    struct archive_table leader = {0}, follower = {0};
+    struct archive_table leader = {}, follower = {};
     report(&leader, 1, 10, 2, NOW);
     check_clock(&leader, 0, 0);
     check_clock(&leader, 1, YEAR);
@@ -151,7 +151,7 @@ static void wrong_clocks(void)
 
 static void ages(void)
 {
-    struct archive_table t = {0};
+    struct archive_table t = {};
     ok(!archive_table_overdue(&t, at(0, 0, 99)), "no archive is expected by default");
     ok(!archive_table_overdue(&t, at(0, 10, 5)), "a node waits for the first report");
     ok(archive_table_overdue(&t, at(0, 10, 6)), "it waits for at most five minutes");

@@ -26,7 +26,7 @@ static void outdated_list_costs_one_hello(void)
                                               .advertise = replica_address(replica, 1)->url};
     const struct discovery_hello answer = {
         .id = 2, .url = former.url, .members = &former, .member_count = 1};
-    struct hellos hellos = {0};
+    struct hellos hellos = {};
     struct discovery d;
     former.id = FORMER_ID;
     discovery_init(&d, &options, &(struct discovery_io){.self = &hellos, .ask = note_hello},
@@ -51,7 +51,7 @@ static unsigned complaints_beside(uint64_t age_us)
     struct replica *replica = rig_replica(r, 1);
     const struct discovery_options options = {
         .id = 1, .advertise = replica_address(replica, 1)->url, .election_timeout_us = 10000000};
-    struct hellos hellos = {0};
+    struct hellos hellos = {};
     struct discovery d;
     rig_elect(r, 1);
     discovery_init(&d, &options,

@@ -37,8 +37,8 @@ static void groups_get_equal_shares(void)
 {
     for (unsigned level = 0; level < FAIR_LEVELS; level++) {
         struct fair_queue *q = fair_queue_new();
-        struct fair_item items[WRITERS] = {0};
-        uint64_t served[WRITERS] = {0}, others = 0;
+        struct fair_item items[WRITERS] = {};
+        uint64_t served[WRITERS] = {}, others = 0;
         for (unsigned i = 0; i < WRITERS; i++) {
             items[i].path[level] = i >= 2;
             for (unsigned below = level + 1; below < FAIR_LEVELS; below++)
@@ -81,7 +81,7 @@ static void newcomers_starve_nobody(void)
 {
     struct fair_queue *q = fair_queue_new();
     struct fair_item items[WRITERS];
-    uint64_t served[WRITERS] = {0};
+    uint64_t served[WRITERS] = {};
     for (unsigned i = 0; i < WRITERS; i++) {
         items[i] = (struct fair_item){.path = {0, i}, .cost = i == 0 ? 10 * SMALL : SMALL};
         fair_queue_add(q, &items[i]);
@@ -95,7 +95,7 @@ static void closed_class_earns_no_credit(void)
 {
     struct fair_queue *q = fair_queue_new();
     struct fair_item items[4];
-    uint64_t before[4] = {0}, after[4] = {0};
+    uint64_t before[4] = {}, after[4] = {};
     for (unsigned i = 0; i < 4; i++) {
         items[i] = (struct fair_item){.path = {i % 2}, .cost = SMALL};
         fair_queue_add(q, &items[i]);
@@ -128,8 +128,8 @@ static void check_views(struct fair_queue *q, const struct fair_item *items, con
 static void random_operations(void)
 {
     struct fair_queue *q = fair_queue_new();
-    struct fair_item items[WRITERS] = {0};
-    uint64_t added[WRITERS] = {0}; /* the step at which it was added, or 0 */
+    struct fair_item items[WRITERS] = {};
+    uint64_t added[WRITERS] = {}; /* the step at which it was added, or 0 */
     struct prng g;
     prng_seed(&g, 1);
     for (uint64_t step = 1; step <= TURNS; step++) {

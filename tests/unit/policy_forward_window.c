@@ -12,7 +12,7 @@ static void answers(struct forward_window *w, unsigned count, uint64_t took_us)
 
 int main(void)
 {
-    struct forward_window w = {0};
+    struct forward_window w = {};
 
     is_u64(forward_window_size(&w), FORWARD_WINDOW_MIN, "at first few");
     answers(&w, 2 * FORWARD_WINDOW_MIN, 2000);

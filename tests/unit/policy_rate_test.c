@@ -42,7 +42,7 @@ static uint64_t run(struct link l, uint64_t leader_rate, uint64_t time_us)
 
 static void begin(void)
 {
-    test = (struct rate_test){0};
+    test = (struct rate_test){};
     now_us = 1000 * SECOND;
 }
 

@@ -158,7 +158,7 @@ static unsigned hand_many(unsigned count)
     enum { MOST = 200 };
     static char keys[MOST][20];
     struct entry *entries[MOST];
-    raft_index written[MOST] = {0}, index = 0;
+    raft_index written[MOST] = {}, index = 0;
     unsigned wrong = 0;
 
     cache = read_cache_new(SPACE);
@@ -220,7 +220,7 @@ struct read {
 static void test_random(void)
 {
     struct prng p;
-    uint64_t version[KEYS] = {0};
+    uint64_t version[KEYS] = {};
     struct read reads[READS];
     unsigned first = 0, count = 0, hits = 0, wrong = 0;
     raft_index index = 0;

@@ -11,7 +11,7 @@ static const struct digest cluster = {.hi = 1, .lo = 2};
 
 static void counts(void)
 {
-    struct replacement_table t = {0};
+    struct replacement_table t = {};
     replacement_table_add(&t, &(struct replacement_record){1, 1000, true, false, "n1"});
     replacement_table_add(&t, &(struct replacement_record){1, 2000, true, false, "n1"});
     replacement_table_add(&t, &(struct replacement_record){2, 3000, true, false, "n1"});
@@ -30,7 +30,7 @@ static void counts(void)
 
 static void merges(void)
 {
-    struct replacement_table parts[2] = {0}, whole = {0};
+    struct replacement_table parts[2] = {}, whole = {};
     char texts[2][REPLACEMENT_TABLE_BYTES], expected[REPLACEMENT_TABLE_BYTES];
     struct prng p;
     prng_seed(&p, 1);
@@ -56,7 +56,7 @@ static void merges(void)
 
 static void text(void)
 {
-    struct replacement_table t = {0}, read = {0};
+    struct replacement_table t = {}, read = {};
     char out[REPLACEMENT_TABLE_BYTES];
     replacement_table_add(&t, &(struct replacement_record){0xab, 0x1000, true, true, "n1"});
     replacement_table_encode(&t, cluster, out);

@@ -12,7 +12,7 @@ enum { ENTRIES = 7 };
 /* Returns the history of the entries `first` to `last` of a log, whose terms begin at index 1. */
 static struct term_history history_of(const raft_term *terms, raft_index first, raft_index last)
 {
-    struct term_history h = {0};
+    struct term_history h = {};
     for (raft_index i = first; i <= last; i++)
         term_history_end_at(&h, i, terms[i]);
     return h;

@@ -33,7 +33,7 @@ static const struct path quick = {.large_us = MS, .small_us = MS};
 
 static void begin(void)
 {
-    meter = (struct link_meter){0};
+    meter = (struct link_meter){};
     now_us = 0;
     probe_for(quick, SECOND);
     CHECK(meter.state == LINK_WORKS && link_meter_round_trip_us(&meter) == MS);
@@ -41,7 +41,7 @@ static void begin(void)
 
 static void median_ignores_a_few_samples(void)
 {
-    struct median_meter m = {0};
+    struct median_meter m = {};
     for (int i = 0; i < MEDIAN_SAMPLES; i++)
         median_meter_add(&m, 5);
     for (int i = 0; i < MEDIAN_SAMPLES / 2; i++)
@@ -54,7 +54,7 @@ static void faults_are_told_apart(void)
     begin();
     probe_for((struct path){.small_us = MS}, 7 * SECOND);
     CHECK_EQ(meter.state, LINK_DROPS_LARGE);
-    probe_for((struct path){0}, 5 * SECOND);
+    probe_for((struct path){}, 5 * SECOND);
     CHECK_EQ(meter.state, LINK_DOWN);
     probe_for(quick, MS);
     CHECK(meter.state == LINK_WORKS && link_meter_round_trip_us(&meter) == 0);
@@ -109,7 +109,7 @@ static void only_frequent_losses_count(void)
 
 static void rate_rises_quickly_and_falls_slowly(void)
 {
-    struct rate_meter m = {0};
+    struct rate_meter m = {};
     uint64_t rate = 0, tenth = 1;
     for (; tenth <= 50; tenth++)
         rate = rate_meter_add(&m, tenth * 1000, tenth * 100 * MS);

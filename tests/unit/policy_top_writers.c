@@ -141,7 +141,7 @@ static void error_bound(void)
         top_writers_report(t, admit_all, nullptr, &report);
         for (enum writer_measure m = 0; m < WRITER_MEASURES; m++) {
             const struct api_writer *rows = report.by[m].rows;
-            uint64_t given[TOP_SETS] = {0}, user;
+            uint64_t given[TOP_SETS] = {}, user;
             for (user = 0; user < USERS; user++)
                 given[hash64(&user, sizeof(user), seed + WRITER_USER) % TOP_SETS] += truth[user][m];
             for (size_t i = 0; i < report.by[m].count; i++) {

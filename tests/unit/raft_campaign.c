@@ -26,7 +26,7 @@ enum { DRAWS = 300, BUCKETS = 10 };
 
 static void timeouts_are_spread(enum raft_state state)
 {
-    unsigned bucket[BUCKETS] = {0};
+    unsigned bucket[BUCKETS] = {};
     for (unsigned i = 0; i < DRAWS; i++) {
         uint64_t waited = drawn_timeout(test_seed() + i, state);
         if (!CHECK(waited >= ELECTION_TIMEOUT && waited < 2 * ELECTION_TIMEOUT))

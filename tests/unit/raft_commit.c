@@ -76,7 +76,7 @@ static void majority_and_term(void)
         raft_index match[4];  /* of the others; the no-op's index is the log's length + 1 */
         raft_index commit;
     } table[] = {
-        {1, TERMS(1, 2), {0}, 3},
+        {1, TERMS(1, 2), {}, 3},
         {3, TERMS(1, 2), {3, 0}, 3},
         {3, TERMS(1, 2), {2, 2}, 1},
         {3, TERMS(1, 2), {2, 0}, 1},

@@ -107,7 +107,7 @@ static void both_majorities_elect(void)
     static const struct {
         raft_id down[4];
         bool elects;
-    } table[] = {{{0}, true},        {{3, 6}, true}, {{2, 3}, false},
+    } table[] = {{{}, true},         {{3, 6}, true}, {{2, 3}, false},
                  {{5, 6}, false},    {{1, 4}, true}, {{1, 2, 3}, false},
                  {{4, 5, 6}, false}, {{6}, true},    {{2, 3, 5, 6}, false}};
     for (size_t i = 0; i < sizeof(table) / sizeof(table[0]); i++) {

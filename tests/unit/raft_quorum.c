@@ -191,7 +191,7 @@ static void as_defined(void)
     prng_seed(&prng, test_seed());
     for (int i = 0; i < 3000; i++) {
         char voters[12], old[12];
-        uint64_t match[10] = {0};
+        uint64_t match[10] = {};
         random_subset(&prng, voters);
         random_subset(&prng, old);
         for (int k = 1; k <= 9; k++)

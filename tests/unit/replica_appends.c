@@ -158,7 +158,7 @@ static void slices_by_bytes(void)
 /* A follower would cut a slice with more of them, and the leader would resend the rest only after a timeout. */
 static void slices_by_configurations(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
 
     rig_elect(r, 1);
     rig_stop(r, 3);

@@ -33,7 +33,7 @@ static void heartbeat(struct rig *r)
 
 static struct rig *three(struct digest first, struct digest second, struct digest third)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
 
     rig_elect(r, 1);
     rig_put_now(r, 1, "k", "v");
@@ -85,7 +85,7 @@ static void a_follower_in_the_minority_is_quarantined(void)
 /* Reads that came before it was known: none is told what the wrong state says. */
 static void reads_that_wait_when_it_is_quarantined(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     struct rig_request *waits, *evaluated;
 
     rig_elect(r, 1);
@@ -187,7 +187,7 @@ static void the_alarm_ends_at_a_former_leader(void)
 
 static void who_has_not_told_yet_is_waited_for(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
 
     rig_elect(r, 1);
     flushed(r, 1, 8, right);
@@ -205,7 +205,7 @@ static void who_has_not_told_yet_is_waited_for(void)
 
 static void digests_of_another_term_say_nothing(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     struct peer_message m = {.message = {.type = RAFT_HEARTBEAT, .from = 2, .to = 1, .term = 0},
                              .digest = {.index = 8, .value = wrong}};
 

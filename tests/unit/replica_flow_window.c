@@ -55,7 +55,7 @@ static uint64_t run(struct link l, uint64_t seconds)
 /* A leader's first entry is small. */
 static void start(struct link l)
 {
-    m.window = (struct flow_window){0};
+    m.window = (struct flow_window){};
     m.ended = m.begun;
     m.busy_us = 0;
     begin(l, 100);
@@ -139,7 +139,7 @@ static void large_window_is_earned_again(void)
 static void flights_that_end_together(void)
 {
     for (unsigned ended = 0; ended < 2; ended++) {
-        struct flow_window w = {0};
+        struct flow_window w = {};
         struct flow_flight f[4];
         for (unsigned i = 0; i < 3; i++)
             f[i] = flow_window_begin(&w, rules, 100000, SECOND);
@@ -154,7 +154,7 @@ static void flights_that_end_together(void)
 
 static void one_quick_flight_proves_little(void)
 {
-    struct flow_window w = {0};
+    struct flow_window w = {};
     const struct flow_flight f = flow_window_begin(&w, rules, 100000, SECOND);
     flow_window_end(&w, rules, &f, true, SECOND + MS);
     CHECK_EQ(flow_window_size(&w, rules, SECOND), 400000);
@@ -162,7 +162,7 @@ static void one_quick_flight_proves_little(void)
 
 static void failure_delivers_nothing(void)
 {
-    struct flow_window w = {0};
+    struct flow_window w = {};
     const struct flow_flight refused = flow_window_begin(&w, rules, 1000000, SECOND);
     CHECK(!flow_window_is_open(&w, rules, SECOND));
     flow_window_end(&w, rules, &refused, false, SECOND + MS);
@@ -177,7 +177,7 @@ static void own_queue_is_no_round_trip(void)
 {
     const struct flow_rules narrow = {FLOW_WINDOW_MIN_BYTES, 32 << 10, 250 * MS, 0};
     const uint64_t rate = 15000, bytes = 2500;
-    struct flow_window w = {0};
+    struct flow_window w = {};
     uint64_t now_us = SECOND, count = 0;
     for (int batch = 0; batch < 30; batch++) {
         for (count = 0; flow_window_is_open(&w, narrow, now_us); count++)

@@ -160,7 +160,7 @@ static void run_and_poll(struct rig *r, uint64_t us)
 
 static void hung_flush_hands_over(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     rig_elect(r, 1);
     flush_hangs(r, 1);
     flush_hangs(r, 2);
@@ -177,7 +177,7 @@ static void hung_flush_hands_over(void)
 
 static void all_flushes_hang(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     rig_elect(r, 1);
     rig_put_now(r, 1, "k", "v");
     for (raft_id id = 1; id <= 3; id++)
@@ -192,7 +192,7 @@ static void all_flushes_hang(void)
 
 static void idle_dead_disk_is_noticed(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     rig_elect(r, 1);
     r->nodes[1].hold.disk = true;
     replica_probe_disk(rig_replica(r, 1), r->now_us);
@@ -211,7 +211,7 @@ static void idle_dead_disk_is_noticed(void)
 
 static void no_transfer_to_unreported_disks(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     rig_elect(r, 1);
     r->nodes[1].hold.disk = true;
     rig_run(r, RIG_PROBE_IDLE);
@@ -230,7 +230,7 @@ static void no_transfer_to_unreported_disks(void)
 
 static void probe_is_given_time(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     rig_elect(r, 1);
     r->nodes[1].hold.disk = true;
     rig_run(r, RIG_PROBE_IDLE);
@@ -247,7 +247,7 @@ static void probe_is_given_time(void)
 
 static void all_probes_hang(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     rig_elect(r, 1);
     rig_put_now(r, 1, "k", "v");
     rig_run(r, RIG_PROBE_IDLE);
@@ -300,8 +300,8 @@ static void slow_disk_is_called_slow(void)
 /* Each write of member `id` takes `tenths[id]` tenths of an election timeout; 0: it is stopped. */
 static void elect_with_disks(const uint64_t tenths[4])
 {
-    struct rig *r = rig_new((struct rig_plan){0});
-    uint64_t since_us[4] = {0};
+    struct rig *r = rig_new((struct rig_plan){});
+    uint64_t since_us[4] = {};
     for (raft_id id = 1; id <= 3; id++) {
         r->nodes[id].hold.disk = true;
         if (tenths[id] == 0)
@@ -456,7 +456,7 @@ static void tail_with_two_holders(void)
 
 static void hung_flush_withholds_snapshot(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     rig_elect(r, 1);
     replica_flush_pending(rig_replica(r, 1), true, r->now_us);
     run_and_poll(r, 2 * RIG_FLUSH_TIMEOUT);
@@ -505,7 +505,7 @@ static bool follower_is_writable(struct rig *r, struct health_view *leader)
     health_turn(leader, r->now_us);
     health_init(&follower, rig_replica(r, 2), 2, RIG_ELECTION);
     health_told(&follower, &leader->troubles);
-    struct health_verdict v = health_judge(&follower, &(struct health_facts){0}, r->now_us);
+    struct health_verdict v = health_judge(&follower, &(struct health_facts){}, r->now_us);
     CHECK(v.ready);
     return v.writable;
 }
@@ -513,7 +513,7 @@ static bool follower_is_writable(struct rig *r, struct health_view *leader)
 /* A transfer may fail, or a member may be elected after it has begun to stop. */
 static void stopping_leader_is_blocked(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     struct health_view h;
     rig_elect(r, 1);
     rig_run(r, 2 * RIG_HEARTBEAT);
@@ -575,7 +575,7 @@ static void outdated_member_is_not_writable(void)
     CHECK_EQ(hasty_put(r), ERR_DISK_FULL);
     health_poll(&leader, r->now_us);
     health_told(&learner, &leader.troubles);
-    struct health_verdict v = health_judge(&learner, &(struct health_facts){0}, r->now_us);
+    struct health_verdict v = health_judge(&learner, &(struct health_facts){}, r->now_us);
     CHECK(v.ready && !v.writable);
 
     /* Once it has the configuration, the full disk is explanation enough. */
@@ -585,13 +585,13 @@ static void outdated_member_is_not_writable(void)
     health_poll(&leader, r->now_us);
     CHECK_EQ(peer_trouble_of(&leader.troubles, 1), PEER_WELL);
     health_told(&learner, &leader.troubles);
-    CHECK(!health_judge(&learner, &(struct health_facts){0}, r->now_us).writable);
+    CHECK(!health_judge(&learner, &(struct health_facts){}, r->now_us).writable);
     rig_free(r);
 }
 
 static void former_leader_is_not_blocked(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     struct peer_troubles told = {.count = 1, .of = {{.id = 1, .what = PEER_BLOCKED}}};
     struct health_view h;
     rig_elect(r, 1);
@@ -630,12 +630,12 @@ static void unknown_leader_is_no_leader(void)
     rig_settle(r);
     REQUIRE(raft_leader(rig_core(r, 3)) == 4 && !replica_address(rig_replica(r, 3), 4));
     health_init(&h, rig_replica(r, 3), 3, RIG_ELECTION);
-    struct health_verdict v = health_judge(&h, &(struct health_facts){0}, r->now_us);
+    struct health_verdict v = health_judge(&h, &(struct health_facts){}, r->now_us);
     CHECK(v.fails[HEALTH_NO_LEADER]);
     CHECK(!v.ready && !v.writable);
     r->held[4][3] = false;
     rig_run(r, 2 * RIG_ELECTION);
-    CHECK(health_judge(&h, &(struct health_facts){0}, r->now_us).ready);
+    CHECK(health_judge(&h, &(struct health_facts){}, r->now_us).ready);
     rig_free(r);
 }
 

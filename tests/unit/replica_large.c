@@ -20,7 +20,7 @@ static void submit(struct rig *r, const char *text, uint64_t delete_limit)
 static struct rig *held(void)
 {
     const struct command upgrade = {COMMAND_UPGRADE, .format = STATE_FORMAT_4};
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     rig_elect(r, 1);
     rig_write(r, 1, (struct rig_write){.command = &upgrade});
     rig_settle(r);
@@ -119,7 +119,7 @@ static void upgrade_to(struct rig *r, uint8_t format)
 
 static void long_needs_format(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     rig_elect(r, 1);
     upgrade_to(r, STATE_FORMAT_5);
     CHECK_EQ(submit_long(r, TXN_STEPS_MAX, 1)->answer.code, 0);

@@ -23,7 +23,7 @@ static void begin(void)
                                       .able = 7,
                                       .fit = 6,
                                       .match = {9, 8, 9}};
-    decision = (struct leadership_decision){0};
+    decision = (struct leadership_decision){};
 }
 
 /* Returns the round in which the leader leaves, or 0 if it stays. */
@@ -140,7 +140,7 @@ static void preferred_zone_yields_only_to_a_fault(void)
         faults[i]();
         facts.preferred = 1;
         CHECK_EQ(leaves_within(MANY_ROUNDS), is_fault ? SLOW_ROUNDS : 0);
-        decision = (struct leadership_decision){0};
+        decision = (struct leadership_decision){};
         facts.self = 2;
         facts.fit = 5;
         CHECK_EQ(leaves_within(MANY_ROUNDS), is_fault ? 0 : ZONE_ROUNDS);
@@ -180,7 +180,7 @@ static void stuck_leader_abstains_if_the_others_can_commit(void)
 
 static struct rig *measured_rig(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     test_timings_init(&t, 3);
     r->options.hands_over = true;
     for (raft_id id = 1; id <= 3; id++) {

@@ -33,7 +33,7 @@ static void put_large(struct rig *r, raft_id id, int count)
 /* kv.db of a follower does not keep up with what the others write. */
 static void slow_follower(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     raft_index before;
 
     rig_elect(r, 1);
@@ -55,7 +55,7 @@ static void slow_follower(void)
 /* A follower whose state machine stands still: what it can read again need not be in memory. */
 static void slow_state_machine(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
 
     rig_elect(r, 1);
     r->nodes[2].hold.machine = true;
@@ -92,7 +92,7 @@ static void replays(void)
  * would be no end to what waits for its state machine. */
 static void leader_brakes(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     struct rig_request *small, *last;
 
     rig_elect(r, 1);
@@ -158,7 +158,7 @@ static void pending_rows_count(void)
 /* What the state machine has been handed is applied even if the memory is full by then. */
 static void handed_rows_count(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
 
     rig_elect(r, 1);
     r->nodes[2].hold.machine = true;
@@ -199,7 +199,7 @@ static uint64_t apply_handed(struct rig *r)
 
 static void small_entries_handed(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
 
     rig_elect(r, 1);
     r->nodes[2].hold.machine = true;
@@ -237,7 +237,7 @@ static void small_entries_cached(void)
 /* The state that took the memory is gone with the generation of kv.db that it belonged to. */
 static void another_state(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
 
     rig_elect(r, 1);
     rig_put_now(r, 1, "k", "v");

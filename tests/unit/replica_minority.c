@@ -183,7 +183,7 @@ static void leader_yields_to_space(void)
 static int delete_large(struct rig *r)
 {
     const struct delete_cost cost = {.size = 2 * MIB, .bytes = 100 * MIB, .large = true};
-    struct replica_answer a = {0};
+    struct replica_answer a = {};
     struct command_text t;
     command_text_parse(&t, "clear a..b");
     CHECK(replica_wants_cost(rig_replica(r, 1), &t.command, true));
@@ -221,7 +221,7 @@ static void delete_fits_earlier_release(void)
     struct rig *r = started(3, false);
     for (raft_id id = 1; id <= 3; id++)
         set_space(r, id, id == 3 ? 150 * MIB : PLENTY, PLENTY);
-    replica_peer_free_space(rig_replica(r, 1), 3, (struct peer_free){0});
+    replica_peer_free_space(rig_replica(r, 1), 3, (struct peer_free){});
     CHECK_EQ(delete_large(r), ERR_DISK_FULL);
     replica_bulk_limit(rig_replica(r, 1), 3, 250 * MIB / 256);
     CHECK_EQ(delete_large(r), 0);

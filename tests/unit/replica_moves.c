@@ -35,7 +35,7 @@ static bool lives_at(struct rig *r, raft_id node, raft_id id, const char *url)
 
 static void known_everywhere(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     raft_index index;
 
     rig_elect(r, 1);
@@ -61,7 +61,7 @@ static void known_everywhere(void)
 
 static void taken_back(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
 
     rig_elect(r, 1);
     rig_cut(r, 1, true);
@@ -96,7 +96,7 @@ static void refused(void)
 /* Two that exchange their addresses have the same one for a moment. */
 static void exchanged(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
 
     rig_elect(r, 1);
     CHECK_EQ(move(r, 1, 2, "http://n3"), 0);
@@ -110,7 +110,7 @@ static void exchanged(void)
 
 static void removed_after_moving(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     struct raft_change remove = {.kind = RAFT_REMOVE, .id = 3};
 
     rig_elect(r, 1);

@@ -47,7 +47,7 @@ static void refused_now(struct rig *r, raft_id id, bool forwarded, int code, con
 
 static void no_leader(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
 
     refused_now(r, 1, false, ERR_NO_LEADER, "no leader is known");
     refused_now(r, 1, true, ERR_NO_LEADER, "no leader is known");
@@ -56,7 +56,7 @@ static void no_leader(void)
 
 static void a_follower_forwards_one_hop(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     struct rig_request *q;
 
     rig_elect(r, 2);
@@ -72,7 +72,7 @@ static void a_follower_forwards_one_hop(void)
 
 static void leadership_is_handed_over(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
 
     rig_elect(r, 1);
     CHECK_EQ(replica_transfer(rig_replica(r, 1), 2, r->now_us, nullptr), 0);
@@ -85,7 +85,7 @@ static void leadership_is_handed_over(void)
 /* The target that was told may campaign whenever the message arrives. */
 static void a_transfer_that_was_told(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
 
     rig_elect(r, 1);
     CHECK(!replica_timeout_now_sent(rig_replica(r, 1)));
@@ -177,7 +177,7 @@ static void too_many_bytes(void)
 
 static void write_buffer_is_full(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
 
     rig_elect(r, 1);
     replica_write_buffer_size(rig_replica(r, 1), rig_options().write_buffer_bytes_max + 1,
@@ -207,7 +207,7 @@ static void stays_removed(struct rig *r, raft_id id)
 static void removed(void)
 {
     struct raft_change change = {.kind = RAFT_REMOVE, .id = 3};
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     struct rig_request *read;
 
     rig_elect(r, 1);
@@ -230,7 +230,7 @@ static void removed(void)
 static void told_that_it_is_removed(void)
 {
     struct raft_change change = {.kind = RAFT_REMOVE, .id = 3};
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
 
     rig_elect(r, 1);
     rig_cut(r, 3, true);
@@ -270,7 +270,7 @@ static void told_by_a_follower(void)
 
 static void shutting_down(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
 
     rig_elect(r, 1);
     for (raft_id id = 1; id <= 2; id++) { /* the leader, and who would forward */
@@ -333,7 +333,7 @@ static void too_many_uncommitted(void)
 
 static void committed(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     struct rig_request *q, *same, *other;
 
     rig_elect(r, 1);
@@ -366,7 +366,7 @@ static void committed(void)
  * ours. */
 static void the_leaders_disk_is_slow(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     struct rig_request *put, *put_if, *get;
 
     rig_elect(r, 1);
@@ -392,7 +392,7 @@ static void the_leaders_disk_is_slow(void)
 /* Only so much may wait for it: then clients do. */
 static void the_leaders_disk_stands_still(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     struct rig_request *q = nullptr;
 
     rig_elect(r, 1);
@@ -468,7 +468,7 @@ static void overwritten_here_only(void)
 
 static void committed_by_the_next_leader(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     struct rig_request *q;
 
     rig_elect(r, 1);
@@ -491,7 +491,7 @@ static void committed_by_the_next_leader(void)
 /* The same with what nobody else had. */
 static void lost_with_its_leader(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     struct rig_request *q;
 
     rig_elect(r, 1);
@@ -531,7 +531,7 @@ static void deadline(void)
 /* A snapshot that covers the entry hides what it was. */
 static void superseded_by_a_snapshot(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     struct rig_request *q[3];
 
     rig_elect(r, 1);
@@ -587,7 +587,7 @@ static void node_stops(void)
 /* The leader dies between commit and reply; another node has the first answer. */
 static void retry_on_another_node(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     struct rig_write w = {.key = "k", .value = "v", .client = "c", .seq = 1};
     struct rig_write condition = {
         .key = "k", .value = "w", .client = "d", .seq = 1, .condition = CONDITION_ABSENT};
@@ -624,7 +624,7 @@ static void retry_on_another_node(void)
 static void retry_of_what_was_not_committed(void)
 {
     for (int reached = 0; reached < 2; reached++) {
-        struct rig *r = rig_new((struct rig_plan){0});
+        struct rig *r = rig_new((struct rig_plan){});
         struct rig_write w = {.key = "k", .value = "v", .client = "c", .seq = 1};
         struct rig_request *first, *again;
 

@@ -40,7 +40,7 @@ static void on_the_leader(void)
 
 static void on_a_follower(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     struct rig_request *q;
 
     rig_elect(r, 1);
@@ -60,7 +60,7 @@ static void on_a_follower(void)
 /* An idle follower that has the entry learns by the reply that it is committed. */
 static void idle_follower_need_not_wait(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     struct rig_request *q;
 
     rig_elect(r, 1);
@@ -123,7 +123,7 @@ static void leader_reads_wait_for_its_no_op(void)
 
 static void leadership_changes(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     struct rig_request *kept, *lost;
     struct rig_packet *p;
 
@@ -200,7 +200,7 @@ static void the_leader_refuses(void)
 
 static void no_leader_is_known(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     struct rig_request *q[2];
 
     q[0] = rig_get(r, 1, "k", REPLICA_LINEARIZABLE);
@@ -239,7 +239,7 @@ static void too_many_reads(void)
  * A plain put is answered before the state machine has come to it. */
 static void applies_and_reads_in_order(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     struct rig_request *write, *absent, *before, *after;
 
     rig_elect(r, 1);
@@ -272,7 +272,7 @@ static void applies_and_reads_in_order(void)
 
 static void random_reads_and_writes(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     struct rig_request *write = nullptr, *reads[400];
     raft_index answered = 0, least[400];
     size_t count = 0;
@@ -408,7 +408,7 @@ static void transfer_ends_the_lease(void)
 /* Leadership came back, with a lease of its own; between the two somebody else wrote. */
 static void lease_of_an_earlier_term(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     struct rig_request *q;
 
     rig_elect(r, 1);
@@ -443,7 +443,7 @@ static void lease_of_an_earlier_term(void)
 
 static void stale_asks_nobody(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     struct rig_request *q;
 
     rig_elect(r, 1);
@@ -476,7 +476,7 @@ static uint64_t asked_by_index(struct rig *r, raft_id id)
 
 static void stale_within_a_bound(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     struct rig_request *q;
 
     check_failed(bounded(r, 3, 1000000000), ERR_TOO_STALE); /* nothing was ever heard */
@@ -504,7 +504,7 @@ static void stale_within_a_bound(void)
 /* The leader is known, and never answers. */
 static void stale_until_the_deadline(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     struct rig_read read = {.key = "k",
                             .mode = REPLICA_STALE,
                             .max_stale_us = RIG_HEARTBEAT,
@@ -523,7 +523,7 @@ static void stale_until_the_deadline(void)
 /* The bound holds when it is read, not when it was asked for. */
 static void stale_after_a_wait(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     struct rig_read read = {.key = "k", .mode = REPLICA_STALE, .max_stale_us = 3 * RIG_HEARTBEAT};
     struct rig_request *bound, *unbound;
 
@@ -552,7 +552,7 @@ static void stale_after_a_wait(void)
 /* What was committed when it asked counts once that is handed to the state machine. */
 static void fresh_once_handed_out(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     struct rig_request *first, *second;
 
     rig_elect(r, 1);
@@ -604,7 +604,7 @@ static void word_of_a_deposed_leader(void)
 
 static void stale_bound_on_a_leader(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     struct rig_request *q;
 
     rig_elect(r, 1);
@@ -629,7 +629,7 @@ static void stale_bound_on_a_leader(void)
 /* It leads, is confirmed, and still reads old entries from its disk. */
 static void new_leader_that_replays(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
 
     rig_elect(r, 1);
     rig_put_now(r, 1, "k", "1");
@@ -658,7 +658,7 @@ static void new_leader_that_replays(void)
 static void min_index(void)
 {
     for (int mode = REPLICA_LINEARIZABLE; mode <= REPLICA_STALE; mode++) {
-        struct rig *r = rig_new((struct rig_plan){0});
+        struct rig *r = rig_new((struct rig_plan){});
         struct rig_read read = {.key = "k", .mode = (enum replica_read_mode)mode, .min_index = 4};
         struct rig_request *q[2];
 
@@ -682,7 +682,7 @@ static void min_version_follows_a_jump(void)
 {
     enum { JUMP = 1000000 };
     for (int mode = REPLICA_LINEARIZABLE; mode <= REPLICA_STALE; mode++) {
-        struct rig *r = rig_new((struct rig_plan){0});
+        struct rig *r = rig_new((struct rig_plan){});
         struct rig_read read = {.key = "k", .mode = (enum replica_read_mode)mode};
         struct rig_request *q[2];
 

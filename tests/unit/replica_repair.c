@@ -27,7 +27,7 @@ static bool serves(struct rig *r, raft_id id)
 
 static void halted_member_completes_the_majority(void)
 {
-    struct rig *r = led_by_first((struct rig_plan){0});
+    struct rig *r = led_by_first((struct rig_plan){});
     const raft_index applied = replica_applied_index(rig_replica(r, 2));
     rig_stop(r, 3);
     replica_halt(rig_replica(r, 2), r->now_us);
@@ -44,7 +44,7 @@ static void halted_member_completes_the_majority(void)
 
 static void halted_member_hands_on_its_log(void)
 {
-    struct rig *r = led_by_first((struct rig_plan){0});
+    struct rig *r = led_by_first((struct rig_plan){});
     rig_stop(r, 3);
     replica_halt(rig_replica(r, 2), r->now_us);
     const raft_index written = rig_put_now(r, 1, "k", "w");
@@ -100,7 +100,7 @@ static void takes_older_state(struct rig *r, raft_id id)
 
 static void follower_takes_older_state(void)
 {
-    takes_older_state(led_by_first((struct rig_plan){0}), 2);
+    takes_older_state(led_by_first((struct rig_plan){}), 2);
 }
 
 static void only_voter_takes_older_state(void)
@@ -111,7 +111,7 @@ static void only_voter_takes_older_state(void)
 /* The core is paused then, and would wait for the end of that transfer for as long as it leads. */
 static void transfer_ends_during_repair(void)
 {
-    struct rig *r = led_by_first((struct rig_plan){0});
+    struct rig *r = led_by_first((struct rig_plan){});
     struct rig_node *n = &r->nodes[1];
     rig_cut(r, 3, true);
     put_many(r, 1, 100);
@@ -136,7 +136,7 @@ static void transfer_ends_during_repair(void)
 
 static void state_of_another_history(void)
 {
-    struct rig *r = led_by_first((struct rig_plan){0});
+    struct rig *r = led_by_first((struct rig_plan){});
     struct rig_snapshot *s = rig_snapshot_take(r, 1);
     replica_expect_repair(rig_replica(r, 2), s->cut.index);
     s->cut.term++;
@@ -169,7 +169,7 @@ static void log_is_held(void)
 
 static void transfer_passes_over_damaged_member(void)
 {
-    struct rig *r = led_by_first((struct rig_plan){0});
+    struct rig *r = led_by_first((struct rig_plan){});
     for (raft_id damaged = 2; damaged <= 3; damaged++) {
         replica_peer_condition(rig_replica(r, 1), damaged, PEER_DAMAGED);
         replica_peer_condition(rig_replica(r, 1), 5 - damaged, PEER_SOUND);

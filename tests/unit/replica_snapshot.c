@@ -19,7 +19,7 @@ static void put_many(struct rig *r, raft_id id, int count)
 
 static void leader_behind_its_own_disk(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
 
     rig_elect(r, 1);
     r->nodes[1].hold.disk = true;
@@ -38,7 +38,7 @@ static void leader_behind_its_own_disk(void)
 
 static void follower_behind_its_own_disk(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
 
     rig_elect(r, 1);
     r->nodes[2].hold.disk = true;
@@ -160,7 +160,7 @@ static void never_beyond_what_is_applied(void)
 /* A node in `snapshots` sends: from the moment it is asked for, the log behind it stays. */
 static void kept_while_a_snapshot_is_sent(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     struct rig_node *n = &r->nodes[1];
     raft_index asked;
 
@@ -235,7 +235,7 @@ static void kept_up_to_so_many_bytes(void)
 
 static void kept_by_a_follower_while_it_fits(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     struct replica *follower = rig_replica(r, 2);
 
     rig_elect(r, 1);
@@ -275,7 +275,7 @@ static void caught_up_by_entries_and_bytes(void)
 
 static void not_while_installing(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
 
     rig_elect(r, 1);
     put_many(r, 1, 100);
@@ -296,7 +296,7 @@ static void not_while_installing(void)
 /* 3 is cut off behind `shared` writes; then come `more`, which 1 and 2 have. */
 static struct rig *laggard(int shared, int more)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
 
     rig_elect(r, 1);
     put_many(r, 1, shared);
@@ -870,7 +870,7 @@ static void slow_is_not_stalled(void)
 static void stalled_leader_is_replaced(void)
 {
     for (int what = STALL_DISK; what <= STALL_MACHINE; what++) {
-        struct rig *r = rig_new((struct rig_plan){0});
+        struct rig *r = rig_new((struct rig_plan){});
         raft_id leader;
 
         case_row("kind %d", what);
@@ -901,7 +901,7 @@ static void stalled_leader_is_replaced(void)
 static void low_disk_hands_over(void)
 {
     const uint64_t deletes = 1 << 30; /* else it could not catch up, to lead again */
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     raft_id leader;
 
     rig_elect(r, 1);
@@ -929,7 +929,7 @@ static void low_disk_hands_over(void)
 /* Nobody was there to hand over to: it is tried again. */
 static void low_disk_tries_again(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
 
     replica_disk_space(rig_replica(r, 1), 0, 0,
                        r->now_us); /* a follower has nothing to hand over */
@@ -1014,7 +1014,7 @@ static void less_space(void)
 
 static void complete_before_waiting_write(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     rig_elect(r, 1);
     const struct replica *leader = r->nodes[1].replica;
     r->nodes[1].hold.turn = true;

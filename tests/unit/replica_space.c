@@ -64,7 +64,7 @@ static void deletes_make_room(void)
 /* The leader's own disk has room, and helps nobody. */
 static void majority_without_room(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
 
     rig_elect(r, 1);
     rig_put_now(r, 1, "k", "v");
@@ -105,7 +105,7 @@ static void leadership_to_room(void)
 /* All disks are full, and writes that were taken wait for room: those who read need not. */
 static void all_full(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     struct rig_request *waits;
     raft_term term;
 
@@ -149,7 +149,7 @@ static raft_index last_of(struct rig *r, raft_id id)
 /* It is not asked again and again, hears its leader, and votes. */
 static void follower_takes_nothing(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     struct replica_stats before, after;
     raft_index last;
 
@@ -178,7 +178,7 @@ static void follower_takes_nothing(void)
  * and deletes are. */
 static void follower_takes_what_must_be(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     struct rig_request *q;
     raft_index last;
 
@@ -208,7 +208,7 @@ static void follower_takes_what_must_be(void)
 /* The log that it cannot take is cut, also where it would be kept for slow followers. */
 static void follower_gets_a_snapshot(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
 
     rig_elect(r, 1);
     rig_run(r, RIG_ELECTION);

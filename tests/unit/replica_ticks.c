@@ -40,7 +40,7 @@ static const struct state_header *header_of(struct rig *r, raft_id id)
 
 static void formats(void)
 {
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     rig_elect(r, 1);
     const struct rig_request *early = submit(r, 1, "put a 1");
     CHECK(early->answer.code == ERR_UPGRADE_PENDING && !early->answer.retryable);

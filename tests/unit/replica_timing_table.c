@@ -174,7 +174,7 @@ static void largest_row_travels_whole(void)
 {
     const struct digest cluster = {7, 9};
     struct timing_row row = {UINT64_MAX, UINT64_MAX, 5,          TIMING_NEVER,     true,
-                             UINT64_MAX, UINT64_MAX, UINT64_MAX, RAFT_MEMBERS_MAX, {{0}}},
+                             UINT64_MAX, UINT64_MAX, UINT64_MAX, RAFT_MEMBERS_MAX, {{}}},
                       back;
     char text[PEER_TIMINGS_BYTES];
     for (uint32_t i = 0; i < row.link_count; i++)
@@ -201,10 +201,10 @@ static void malformed_rows_are_refused(void)
                                         HEAD " 1 1 1 0 0 0 0 0000000000000001 0 1",
                                         HEAD " 1 1 1 0 0 0 0 2 0 1"};
     struct timing_row row;
-    CHECK(peer_timings_read(HEAD " 1 1 1 0 0 0 0;of a later release", (struct digest){0}, &row));
+    CHECK(peer_timings_read(HEAD " 1 1 1 0 0 0 0;of a later release", (struct digest){}, &row));
     for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++) {
         case_row("%s", texts[i]);
-        CHECK(!peer_timings_read(texts[i], (struct digest){0}, &row));
+        CHECK(!peer_timings_read(texts[i], (struct digest){}, &row));
     }
 }
 

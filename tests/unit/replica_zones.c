@@ -108,7 +108,7 @@ static void format_2_refuses(void)
 {
     struct command c = {.op = COMMAND_PREFER, .zone = slice_str("east")};
     struct replica_answer a;
-    struct rig *r = rig_new((struct rig_plan){0});
+    struct rig *r = rig_new((struct rig_plan){});
     rig_elect(r, 1);
     CHECK(!replica_admits(rig_replica(r, 1), &c, &a));
     CHECK_EQ(a.code, ERR_UPGRADE_PENDING);
@@ -228,7 +228,7 @@ static void failures_are_forgotten(void)
 static void command_is_strict(void)
 {
     struct command c = {.op = COMMAND_PREFER, .zone = slice_str("east")}, back;
-    uint8_t bytes[64] = {0};
+    uint8_t bytes[64] = {};
     size_t len = command_encoded_bytes(&c);
     command_encode(&c, bytes);
     CHECK_EQ(command_decode(slice_of(bytes, len), &back, nullptr), 0);

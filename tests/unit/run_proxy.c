@@ -217,7 +217,7 @@ static void a_large_piece_blocks_its_direction_until_the_link_heals(void)
     CHECK(http_say(f.client, "small") && hears_text(f.server, "small"));
     CHECK(http_say(f.client, "larger") && !hears(f.server, QUIET_MS));
     CHECK(http_say(f.server, "the other way") && hears_text(f.client, "the other way"));
-    proxy_set(f.proxy, f.one, f.two, &(struct proxy_link){0});
+    proxy_set(f.proxy, f.one, f.two, &(struct proxy_link){});
     CHECK(hears(f.server, SOON_MS));
     tear_down();
 }

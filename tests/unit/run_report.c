@@ -89,7 +89,7 @@ static char *text_of(const struct run_report *report)
     size_t bytes;
     FILE *memory = open_memstream(&text, &bytes);
     must(memory != nullptr);
-    run_print_text(memory, &(struct run_options){0}, report);
+    run_print_text(memory, &(struct run_options){}, report);
     must(fclose(memory) == 0);
     return text;
 }

@@ -138,7 +138,7 @@ static void other_words_are_refused_by_name(void)
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         struct fault_set sets[FAULT_SETS_MAX];
         unsigned count;
-        struct err err = {0};
+        struct err err = {};
         case_row("\"%s\"", rows[i].text);
         CHECK_EQ(fault_sets_parse(rows[i].text, sets, &count, &err), ERR_USAGE);
         CHECK(strstr(err.text, rows[i].says) != nullptr);

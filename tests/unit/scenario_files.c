@@ -288,7 +288,7 @@ static void names_line_and_reason(void)
          "x.txt:3: a command that is run quietly cannot have expected lines"},
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
-        struct err err = {0};
+        struct err err = {};
         case_row("%s", rows[i].text);
         CHECK(run(rows[i].text, &err) == ERR_BAD_REQUEST);
         if (!strstr(err.text, rows[i].why))
@@ -301,7 +301,7 @@ static void names_line_and_reason(void)
 static void has_bounds(void)
 {
     char line[2000];
-    struct err err = {0};
+    struct err err = {};
     memset(line, 'a', sizeof(line) - 1);
     line[sizeof(line) - 1] = '\0';
     CHECK(run(line, &err) == ERR_BAD_REQUEST);

@@ -120,7 +120,7 @@ static const char *contradiction_of(enum api_op op)
 static void refusal_of_steps(enum api_op op, struct api_error *e)
 {
     struct buf steps;
-    *e = (struct api_error){0};
+    *e = (struct api_error){};
     api_steps_build(&(struct api_request){.op = op}, LIMIT_VALUE_BYTES_CEILING, &steps, e);
     buf_release(&steps);
 }

@@ -143,7 +143,7 @@ static void test_response(const struct shard_sample *s, const struct api_respons
 {
     const char *name = operations[s->request.op].name;
     const struct slice leader = slice_str("http://leader");
-    struct decoded_response d = {0};
+    struct decoded_response d = {};
     buf_clear(&wire);
     ok(shard_response_encode(&s->request, &s->response, leader, &wire) &&
            shard_response_decode(&s->request, bytes_of(&wire), &d) &&
@@ -176,7 +176,7 @@ static void test_steps(void)
 int main(void)
 {
     struct shard_sample s;
-    bool sampled[API_OPS] = {0};
+    bool sampled[API_OPS] = {};
     prng_seed(&prng, test_seed());
     buf_init(&wire, SHARD_CALL_BYTES_MAX);
     for (size_t i = 0; shard_sample_make(i, &s); i++) {

@@ -107,7 +107,7 @@ static unsigned catch_up(size_t slice_bytes)
 {
     struct watch_pass *p = mem_zalloc(sizeof(*p));
     struct watch_feed *feeds[FEEDS];
-    unsigned taken[FEEDS] = {0}, wrong = 0;
+    unsigned taken[FEEDS] = {}, wrong = 0;
     p->slice_bytes = slice_bytes;
     p->has_space = true;
     for (int i = 0; i < FEEDS; i++) /* the odd ones begin after the first write of their key */

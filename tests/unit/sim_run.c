@@ -251,7 +251,7 @@ static void setup_as_options(void)
                                  .without = prng_below(&g, (uint64_t)1 << SIM_TRAITS),
                                  .fewer_faults = round % 3 > 0,
                                  .faults_kept = round % 3 > 1 ? prng_next(&g) : 0};
-        struct sim_setup to = {0};
+        struct sim_setup to = {};
         struct buf text;
         buf_init(&text, 1000); /* of a line of a scenario file */
         sim_setup_write(&from, &text);

@@ -41,7 +41,7 @@ static void begin(struct world *w)
     struct state_options options = kv_rig_options();
     struct backup_source *source;
     raft_index index;
-    *w = (struct world){0};
+    *w = (struct world){};
     kv_rig_init(&w->rig, &options);
     store_file_open(&w->file);
     flush_values(w, 1);

@@ -54,8 +54,8 @@ static void save(const struct world *w, struct image image)
 
 static void judge(const struct world *w, bool *quickly, bool *by_sqlite)
 {
-    struct kv_head head = {0};
-    struct sq_meta meta = {0};
+    struct kv_head head = {};
+    struct sq_meta meta = {};
     sqlite3 *db;
     *quickly = *by_sqlite = false;
     if (sq_open_immutable(w->path, &db, nullptr) != 0)

@@ -162,7 +162,7 @@ static void test_state_bytes(uint8_t format, size_t value_bytes, size_t changed,
 {
     enum { KEYS = 2000 };
     const struct state_options options = state_options_default;
-    struct store_file file = {0};
+    struct store_file file = {};
     struct kv_image image;
     uint8_t *value = mem_zalloc(value_bytes);
     uint64_t before = 0;

@@ -54,7 +54,7 @@ static void restart(struct world *w)
 
 static void run_round(struct world *w)
 {
-    struct err err = {0};
+    struct err err = {};
     uint64_t install_at = STEPS;
     if (world_pick(w, 4) == 0) {
         world_make_snapshot(w);
@@ -104,7 +104,7 @@ int main(void)
             to = strtoull(end + 2, &end, 10);
         must(end != seeds && *end == '\0' && from <= to);
     }
-    struct totals sum = {0};
+    struct totals sum = {};
     for (uint64_t seed = from; seed <= to; seed++)
         if (!ok(run_seed(seed, &sum), "seed %" PRIu64, seed) && getenv("RAFTKV_FIRST"))
             break;

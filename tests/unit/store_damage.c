@@ -27,7 +27,7 @@ static void make_log(const char *path)
     struct data_dir *dir;
     struct log_store *s;
     struct log_store_state state;
-    struct err err = {0};
+    struct err err = {};
     struct entry *e[ENTRIES];
     must(data_dir_open(path, &dir, &err) == 0);
     must(log_store_open(dir, "n", &s, &state, &err) == 0);
@@ -57,7 +57,7 @@ static int judge(const char *path, raft_id member_id, struct err *err)
     struct log_store *s;
     struct log_store_state state;
     struct membership m = store_membership(3, 3);
-    *err = (struct err){0};
+    *err = (struct err){};
     must(data_dir_open(path, &dir, err) == 0);
     int code = log_store_open(dir, "n", &s, &state, err);
     int verdict = code ? (strstr(err->text, path) && code != ERR_LOCKED ? -1 : 0) : 1;
@@ -93,7 +93,7 @@ static int judge(const char *path, raft_id member_id, struct err *err)
 static void test_every_region(void)
 {
     const char *whole = store_fresh_path("whole"), *path = store_fresh_path("rot");
-    struct err err = {0};
+    struct err err = {};
     struct prng p;
     struct data_dir *dir;
     struct log_store *s;
@@ -196,7 +196,7 @@ static void test_rows(void)
         {"PRAGMA application_id=1234", "database of another program"},
     };
     const char *whole = store_fresh_path("whole"), *path = store_fresh_path("row");
-    struct err err = {0};
+    struct err err = {};
     make_log(whole);
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         store_copy_dir(whole, path);
@@ -224,7 +224,7 @@ static void test_terms(void)
         const char *text;
     } cases[] = {{5, 3, 2, "row 2 of the log has term 2, expected 3 to 5"},
                  {5, 3, 6, "row 2 of the log has term 6, expected 3 to 5"}};
-    struct err err = {0};
+    struct err err = {};
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         struct data_dir *dir;
         struct log_store *s;
@@ -252,7 +252,7 @@ static void test_rot_behind_start(void)
     struct data_dir *dir;
     struct log_store *s;
     struct log_store_state state;
-    struct err err = {0};
+    struct err err = {};
     static struct entry *e[N];
     struct entry **got;
     size_t count;
@@ -294,7 +294,7 @@ static void test_rot_behind_start(void)
 static void test_lost(void)
 {
     const char *whole = store_fresh_path("whole"), *path = store_fresh_path("lost");
-    struct err err = {0};
+    struct err err = {};
     make_log(whole);
     store_remove_dir(path);
     store_write_file(path, "kv.3.db", "x", 1);
@@ -338,7 +338,7 @@ static void test_sessions(void)
     struct data_dir *dir;
     struct kv_writer *w;
     struct kv_image image;
-    struct err err = {0};
+    struct err err = {};
     struct digest digest;
     uint64_t keys;
     const char *whole = store_fresh_path("whole"), *path = store_fresh_path("session");
@@ -374,7 +374,7 @@ static void test_foreign(void)
 {
     static char garbage[10000];
     const char *path = store_fresh_path("foreign");
-    struct err err = {0};
+    struct err err = {};
     memset(garbage, 'g', sizeof(garbage));
     for (size_t bytes = 1; bytes <= sizeof(garbage); bytes *= 10) {
         store_remove_dir(path);
@@ -419,7 +419,7 @@ static void test_foreign(void)
 static void test_directories(void)
 {
     struct data_dir *dir;
-    struct err err = {0};
+    struct err err = {};
     char below[600];
     const char *path = store_fresh_path("file");
     store_write_file(store_scratch(), strrchr(path, '/') + 1, "x", 1);
@@ -481,7 +481,7 @@ static void test_lock_of_killed(void)
 {
     const char *path = store_fresh_path("killed");
     struct data_dir *dir;
-    struct err err = {0};
+    struct err err = {};
     char pid[32];
     int ready[2];
     must(pipe(ready) == 0);
@@ -511,7 +511,7 @@ static void test_lost_vote(void)
     struct data_dir *dir;
     struct log_store *s;
     struct log_store_state state;
-    struct err err = {0};
+    struct err err = {};
     struct log_write w = {.hard_state = true, .hard.term = 9, .marks_end = true};
     must(data_dir_open(path, &dir, &err) == 0 && log_store_open(dir, "n", &s, &state, &err) == 0);
     must(log_store_write(s, &w, 1, &err) == 0);

@@ -63,7 +63,7 @@ static int try_start(struct member *m, const char *path, struct err *err)
 
 static void start(struct member *m, const char *path)
 {
-    struct err err = {0};
+    struct err err = {};
     int code = try_start(m, path, &err);
     if (code)
         diag("%s", err.text);
@@ -75,7 +75,7 @@ static void stop(struct member *m)
     kv_writer_close(m->kv);
     log_store_close(m->log, nullptr);
     data_dir_close(m->dir);
-    *m = (struct member){0};
+    *m = (struct member){};
 }
 
 /* A megabyte, so that slices of them go out before a sync. */
@@ -115,7 +115,7 @@ static void test_state(const char *operation)
 {
     struct kv_rig rig;
     struct state_options options = kv_rig_options();
-    struct err err = {0};
+    struct err err = {};
     bool hit = true, good = true;
     uint64_t after = 0;
     options.memtable_bytes_max = 1 << 30;
@@ -246,10 +246,10 @@ static void fail_wal_sync(const char *path, const char *file, struct kv_rig *rig
 static void test_cached_wal(const char *file)
 {
     struct state_options options = kv_rig_options();
-    struct err err = {0};
+    struct err err = {};
     const char *what = nullptr;
     for (int seed = 1; seed <= 8 && !what; seed++) {
-        struct member m = {0};
+        struct member m = {};
         struct kv_rig rig;
         char rule[96];
         const char *path = store_fresh_path("cached-wal");
@@ -281,7 +281,7 @@ static void test_plain(void)
 {
     struct data_dir *dir;
     struct plain_file f;
-    struct err err = {0};
+    struct err err = {};
     must(data_dir_open(store_fresh_path("plain"), &dir, &err) == 0);
     must(plain_open(&f, dir, "file", true, &err) == 0);
     must(plain_write(&f, 0, "text", 4, &err) == 0);
@@ -309,7 +309,7 @@ static void test_quota(void)
     struct member m;
     struct kv_rig rig;
     struct state_options options = kv_rig_options();
-    struct err err = {0};
+    struct err err = {};
     raft_index checkpointed = 0;
     struct log_write term = {.hard_state = true, .hard.term = 1};
     options.memtable_bytes_max = 1 << 30;
@@ -347,7 +347,7 @@ static void test_reseal(const char *fault, bool hidden)
 {
     struct kv_rig rig;
     struct state_options options = kv_rig_options();
-    struct err err = {0};
+    struct err err = {};
     struct member m;
     raft_index checkpointed = 0;
     uint64_t after = 0, pages = 0;
@@ -398,7 +398,7 @@ static void test_lost_wal(void)
     enum { KEPT_MAX = 64 };
     struct kv_rig rig;
     struct state_options options = kv_rig_options();
-    struct err err = {0};
+    struct err err = {};
     struct member m;
     raft_index checkpointed = 0;
     uint64_t pages = 0;

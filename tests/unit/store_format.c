@@ -106,7 +106,7 @@ static void test_switch(void)
 {
     const struct state_base *b = &file.base;
     struct sq_format former_release = kv_format;
-    struct err err = {0};
+    struct err err = {};
     struct event event;
     struct row row;
     raft_index before, after;
@@ -387,7 +387,7 @@ static int judge(const char *sql, struct err *err, struct buf *findings, struct 
 static void test_damage(uint64_t format, const struct damage *cases, size_t count)
 {
     struct kv_facts facts;
-    struct err err = {0};
+    struct err err = {};
     struct buf findings;
     buf_init(&findings, 1 << 20);
     must(buf_reserve(&findings, 1) == 0);

@@ -98,7 +98,7 @@ static void compare_past(struct run *r)
 {
     kv_version floor = state_header(r->state)->floor;
     struct state_scan scan = {.limit = 1000, .bytes_max = 1 << 30};
-    struct digest sums[2] = {{0}};
+    struct digest sums[2] = {{}};
     struct state *states[] = {r->state, r->rig.state};
     if (state_upgraded(state_header(r->state)))
         scan.at = floor + prng_below(&r->prng, r->rig.index - floor + 1);

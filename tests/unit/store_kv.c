@@ -28,7 +28,7 @@ struct kv {
 static int kv_open(struct kv *k, const char *path, struct err *err)
 {
     uint64_t resealed;
-    *k = (struct kv){0};
+    *k = (struct kv){};
     int code = data_dir_open(path, &k->dir, err);
     if (code == 0)
         code = kv_store_prepare(k->dir, 1, true, err);
@@ -46,7 +46,7 @@ static void kv_close(struct kv *k)
     kv_reader_close(k->reader);
     kv_writer_close(k->writer);
     data_dir_close(k->dir);
-    *k = (struct kv){0};
+    *k = (struct kv){};
 }
 
 static int flush(struct kv *k, const struct memtable *m, struct err *err)
@@ -78,7 +78,7 @@ struct scene {
 static bool fault_run(const struct scene *s, const struct fault_case *f, uint64_t after, bool *good)
 {
     struct kv k;
-    struct err err = {0};
+    struct err err = {};
     char rule[96];
     const char *path = store_fresh_path("fault"), *what = nullptr;
     raft_index checkpointed = 0;
@@ -156,7 +156,7 @@ static void test_every_call_fails(void)
     struct state_options options = kv_rig_options();
     struct prng prng;
     struct kv k;
-    struct err err = {0};
+    struct err err = {};
     raft_index checkpointed = 0;
     struct scene s = {.before_path = store_fresh_path("before")};
     prng_seed(&prng, test_seed());
@@ -201,7 +201,7 @@ static void test_opening_fails(void)
     struct kv_rig rig;
     struct state_options options = kv_rig_options();
     struct prng prng;
-    struct err err = {0};
+    struct err err = {};
     struct data_dir *dir;
     struct state_base base;
     struct row row;
@@ -216,7 +216,7 @@ static void test_opening_fails(void)
     store_apply_random(&rig, &prng, 20);
     const struct memtable *m = state_freeze(rig.state);
     for (; good && hit; after++) {
-        struct kv k = {0};
+        struct kv k = {};
         char rule[64];
         raft_index checkpointed = 0;
         const char *path = store_fresh_path("opening");
@@ -291,7 +291,7 @@ static void rig_back_to(struct world *w, struct base_map *map)
 /* After a crash: the file is one of the boundaries, not before what was told as checkpointed. */
 static bool recover(struct world *w)
 {
-    struct err err = {0};
+    struct err err = {};
     struct kv_image image;
     kv_close(&w->kv);
     test_vfs_restart();
@@ -323,7 +323,7 @@ static bool recover(struct world *w)
 
 static bool step(struct world *w)
 {
-    struct err err = {0};
+    struct err err = {};
     char rule[96];
     bool fault = prng_chance(&w->prng, 1, 3);
     store_apply_random(&w->rig, &w->prng, 1 + (unsigned)prng_below(&w->prng, 100));
@@ -374,7 +374,7 @@ static bool step(struct world *w)
 static void test_random(void)
 {
     static struct world w;
-    struct err err = {0};
+    struct err err = {};
     struct state_options options = kv_rig_options();
     prng_seed(&w.prng, test_seed());
     kv_rig_init(&w.rig, &options);
@@ -415,7 +415,7 @@ static void test_calm(void)
     struct kv_rig rig;
     struct state_options options = kv_rig_options();
     struct kv k;
-    struct err err = {0};
+    struct err err = {};
     raft_index checkpointed = 0;
     kv_rig_init(&rig, &options);
     must(kv_open(&k, store_fresh_path("calm"), &err) == 0);
@@ -488,7 +488,7 @@ static void test_given_up(void)
     struct kv_rig rig;
     struct state_options options = kv_rig_options();
     struct kv k;
-    struct err err = {0};
+    struct err err = {};
     struct giver giver;
     pthread_t thread;
     raft_index checkpointed = 0;
@@ -535,7 +535,7 @@ static void test_wal_stays_small(void)
     struct state_options options = kv_rig_options();
     struct prng prng;
     struct kv k;
-    struct err err = {0};
+    struct err err = {};
     struct state_base base;
     struct row row;
     uint64_t first = 0, largest = 0;
@@ -570,7 +570,7 @@ static void test_wal_stays_small(void)
     uint64_t keys;
     size_t rows = 0;
     store_apply_random(&rig, &prng, 200);
-    must(base.seek(base.self, (struct slice){0}, false, true, &err) == 0);
+    must(base.seek(base.self, (struct slice){}, false, true, &err) == 0);
     must(base.next(base.self, &row, &err) == 0);
     must(kv_writer_flush(k.writer, state_freeze(rig.state), &after, &keys, &err) == 0);
     before = kv_row_digest(&row);
@@ -593,7 +593,7 @@ static void test_reader_in_the_way(void)
     struct state_options options = kv_rig_options();
     struct prng prng;
     struct kv k;
-    struct err err = {0};
+    struct err err = {};
     struct state_base base;
     struct row row;
     struct digest digest;
@@ -611,7 +611,7 @@ static void test_reader_in_the_way(void)
     store_apply_random(&rig, &prng, 100);
     must(kv_writer_flush(k.writer, state_freeze(rig.state), &digest, &keys, &err) == 0);
     kv_rig_flush(&rig);
-    must(base.seek(base.self, (struct slice){0}, false, true, &err) == 0);
+    must(base.seek(base.self, (struct slice){}, false, true, &err) == 0);
     must(base.next(base.self, &row, &err) == 0);
     store_apply_random(&rig, &prng, 100);
     must(kv_writer_flush(k.writer, state_freeze(rig.state), &digest, &keys, &err) == 0);
@@ -641,8 +641,8 @@ static void *checkpoint_in_thread(void *argument)
 /* Beside another connection's checkpoint nothing is moved, and SQLite says no numbers. */
 static void test_checkpoint_beside_another(void)
 {
-    struct checkpointer one = {0}, other = {0};
-    struct err err = {0};
+    struct checkpointer one = {}, other = {};
+    struct err err = {};
     char mode[8];
     pthread_t thread;
     const char *path = store_fresh_path("beside");
@@ -672,7 +672,7 @@ static void test_reads_fail(void)
     struct state_options options = kv_rig_options();
     struct prng prng;
     struct kv k;
-    struct err err = {0};
+    struct err err = {};
     const char *path = store_fresh_path("reads");
     unsigned failed = 0;
     bool good = true;
@@ -691,7 +691,7 @@ static void test_reads_fail(void)
         kv_reader_base(k.reader, &base);
         snprintf(rule, sizeof(rule), "kv read error after=%" PRIu64 " count=1", after);
         must(test_vfs_rules(rule, nullptr) == 0);
-        int code = base.seek(base.self, (struct slice){0}, false, true, &err);
+        int code = base.seek(base.self, (struct slice){}, false, true, &err);
         while (code == 0)
             code = base.next(base.self, &row, &err);
         if (code == ERR_NOT_FOUND)
@@ -722,7 +722,7 @@ static void test_hidden_values(void)
     struct kv_rig rig;
     struct state_options options = kv_rig_options();
     struct kv k;
-    struct err err = {0};
+    struct err err = {};
     struct state_base base;
     struct row row;
     memset(longer, 'v', sizeof(longer) - 1);
@@ -737,7 +737,7 @@ static void test_hidden_values(void)
         const size_t want[] = {hides ? 0 : sizeof(longer) - 1, 5, sizeof(longer) - 1};
         if (hides)
             base.hide(base.self, has_newer_than_2, "other");
-        must(base.seek(base.self, (struct slice){0}, false, true, &err) == 0);
+        must(base.seek(base.self, (struct slice){}, false, true, &err) == 0);
         for (size_t i = 0; i < 3; i++) {
             must(base.next(base.self, &row, &err) == 0);
             is_u64(row.value.len, want[i], "%s: value %zu", hides ? "hidden" : "all", i);
@@ -776,8 +776,8 @@ static void test_creation_crash(void)
     for (; good && hit; after++) {
         hit = false;
         for (uint64_t seed = 0; seed < 3 && good; seed++) {
-            struct kv k = {0};
-            struct err err = {0};
+            struct kv k = {};
+            struct err err = {};
             char rule[80];
             const char *path = store_fresh_path("creation");
             must(data_dir_open(path, &k.dir, &err) == 0);
@@ -809,7 +809,7 @@ static void test_cluster(void)
 {
     struct kv k;
     struct kv_writer *w;
-    struct err err = {0};
+    struct err err = {};
     struct digest a = {.hi = 1, .lo = 2}, b = {.hi = 1, .lo = 3};
     const char *path = store_fresh_path("cluster");
     must(kv_open(&k, path, &err) == 0);
@@ -826,7 +826,7 @@ static void test_cluster(void)
 
     /* The file lost it, raft.db has it: without it no copy of the state could be installed. */
     struct snapshot_info info;
-    struct digest none = {0};
+    struct digest none = {};
     must(data_dir_open(store_fresh_path("lost"), &k.dir, &err) == 0);
     must(kv_store_prepare(k.dir, 1, true, &err) == 0);
     is_i64(kv_writer_open(k.dir, 1, &a, &w, &err), 0, "opened, and it knows no cluster");
@@ -841,7 +841,7 @@ static void test_cluster(void)
 static void test_prepare(void)
 {
     struct data_dir *dir;
-    struct err err = {0};
+    struct err err = {};
     const char *path = store_fresh_path("prepare");
     static const char *const others[] = {
         "kv.1.db",     "kv.1.db-wal",    "kv.1.db-shm",  "kv.3.db",       "kv.12.db-journal",

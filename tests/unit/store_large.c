@@ -169,7 +169,7 @@ static void check_damage(const char *change)
     struct rig r;
     struct row row;
     struct kv_head head;
-    struct err err = {0};
+    struct err err = {};
     sqlite3 *db;
     rig_open(&r, STATE_FORMAT_5);
     apply(&r, put_of("key", slice_of(text, sizeof(text))));

@@ -158,7 +158,7 @@ static uint64_t pick(struct world *w, uint64_t below)
 static bool start(struct world *w)
 {
     struct log_store_state state;
-    struct err err = {0};
+    struct err err = {};
     must(data_dir_open(w->path, &w->dir, &err) == 0);
     if (log_store_open(w->dir, "node1", &w->store, &state, &err)) {
         diag("open: %s", err.text);
@@ -330,7 +330,7 @@ static void set_fault(struct world *w)
 
 static bool round_of(struct world *w)
 {
-    struct err err = {0};
+    struct err err = {};
     if (w->now.last + 100 >= ENTRIES_MAX)
         return true;
     bool faults = pick(w, 4) != 0;
@@ -391,7 +391,7 @@ static void test_life(void)
     struct data_dir *dir, *second;
     struct log_store *s;
     struct log_store_state state;
-    struct err err = {0};
+    struct err err = {};
     const char *path = store_fresh_path("life");
     char pid[32];
     must(data_dir_open(path, &dir, &err) == 0);
@@ -478,7 +478,7 @@ static int64_t count_rows(const char *path)
 static void write_at(struct log_store *s, raft_index first, unsigned count)
 {
     struct entry *e[1024];
-    struct err err = {0};
+    struct err err = {};
     must(count <= 1024);
     for (unsigned i = 0; i < count; i++)
         e[i] = store_entry(first + i, 1, 20);
@@ -497,8 +497,8 @@ static void test_cutting_beside_writes(void)
     struct data_dir *dir;
     struct log_store *s;
     struct log_store_state state;
-    struct err err = {0};
-    struct membership m = {0};
+    struct err err = {};
+    struct membership m = {};
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         const char *path = store_fresh_path("beside");
         must(data_dir_open(path, &dir, &err) == 0);
@@ -531,8 +531,8 @@ static void test_cutting_behind_install(void)
     struct data_dir *dir;
     struct log_store *s;
     struct log_store_state state;
-    struct err err = {0};
-    struct membership m = {0};
+    struct err err = {};
+    struct membership m = {};
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         const char *path = store_fresh_path("install");
         bool kept = !cases[i].kept;
@@ -564,7 +564,7 @@ static void test_compaction_in_slices(void)
     struct data_dir *dir;
     struct log_store *s;
     struct log_store_state state;
-    struct err err = {0};
+    struct err err = {};
     static struct entry *e[N];
     must(data_dir_open(store_fresh_path("slices"), &dir, &err) == 0);
     must(log_store_open(dir, "n", &s, &state, &err) == 0);
@@ -606,7 +606,7 @@ static void test_creation_crash(void)
             struct data_dir *dir;
             struct log_store *s;
             struct log_store_state state;
-            struct err err = {0};
+            struct err err = {};
             char rule[64];
             const char *path = store_fresh_path("creation");
             snprintf(rule, sizeof(rule), "* any powerloss after=%" PRIu64 " seed=%" PRIu64, after,
@@ -642,7 +642,7 @@ static void test_error_is_final(void)
     struct data_dir *dir;
     struct log_store *s;
     struct log_store_state state;
-    struct err err = {0};
+    struct err err = {};
     bool done;
     must(data_dir_open(store_fresh_path("final"), &dir, &err) == 0);
     must(log_store_open(dir, "n", &s, &state, &err) == 0);
@@ -669,7 +669,7 @@ static void test_checkpoint(void)
     struct log_store *s;
     struct log_store_state state;
     struct log_store_stats f;
-    struct err err = {0};
+    struct err err = {};
     bool done = false;
     must(data_dir_open(store_fresh_path("checkpoint"), &dir, &err) == 0);
     must(log_store_open(dir, "n", &s, &state, &err) == 0);
@@ -704,7 +704,7 @@ static void test_found_is_kept(void)
     struct data_dir *dir;
     struct log_store *s;
     struct log_store_state state;
-    struct err err = {0};
+    struct err err = {};
     must(data_dir_open(store_fresh_path("found"), &dir, &err) == 0);
     must(log_store_open(dir, "n", &s, &state, &err) == 0);
     struct log_write w = {.hard_state = true, .hard.term = 1};
@@ -731,7 +731,7 @@ static void test_found_is_kept(void)
 static void test_new_directory(void)
 {
     struct data_dir *dir;
-    struct err err = {0};
+    struct err err = {};
     const char *path = store_fresh_path("new");
     must(test_vfs_rules("dir sync error count=1", nullptr) == 0);
     is_i64(data_dir_open(path, &dir, &err), ERR_IO, "a new directory whose name cannot be synced");
@@ -746,7 +746,7 @@ static void test_full_disk(void)
     struct data_dir *dir;
     struct log_store *s;
     struct log_store_state state;
-    struct err err = {0};
+    struct err err = {};
     uint64_t bytes = 1;
     must(data_dir_open(store_fresh_path("full"), &dir, &err) == 0);
     must(log_store_open(dir, "n", &s, &state, &err) == 0);
@@ -795,7 +795,7 @@ static void write_too_much(struct data_dir *dir, struct log_store **s, enum plac
                            raft_index last)
 {
     struct log_store_state state;
-    struct err err = {0};
+    struct err err = {};
     if (place != WAL_LEFT) {
         must(test_vfs_rules("raft.db write full after=3", nullptr) == 0);
         must(write_some(*s, last + 1, 32, 8000, &err) == ERR_DISK_FULL);
@@ -815,7 +815,7 @@ static bool torn_behind(const char *before, enum place place, uint64_t after, ui
     struct data_dir *dir;
     struct log_store *s;
     struct log_store_state state;
-    struct err err = {0};
+    struct err err = {};
     char rule[96];
     bool done;
     const char *path = store_fresh_path("torn");
@@ -855,7 +855,7 @@ static void test_torn_behind(void)
     struct data_dir *dir;
     struct log_store *s;
     struct log_store_state state;
-    struct err err = {0};
+    struct err err = {};
     const char *before = store_fresh_path("before");
     must(data_dir_open(before, &dir, &err) == 0);
     must(log_store_open(dir, "n", &s, &state, &err) == 0);

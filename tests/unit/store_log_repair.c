@@ -169,7 +169,7 @@ static enum result start(const char *path, const struct shape *shape)
     struct data_dir *dir;
     struct log_store *log = nullptr;
     struct log_store_state found;
-    struct err err = {0};
+    struct err err = {};
     raft_index base = 0;
     enum result outcome = WHOLE;
     must(data_dir_open(path, &dir, nullptr) == 0);
@@ -297,7 +297,7 @@ static void test_wals(void)
     const struct shape killed = {STATE_FORMAT_4, .applied = 42, .last = 60, .killed = true};
     const char *member = make(killed), *wal = "raft.db-wal", *dir;
     const uint64_t word = entry_offset(member, wal, 16) / 4 * 4 + 4;
-    unsigned outcomes[WRONG + 1] = {0};
+    unsigned outcomes[WRONG + 1] = {};
     for (uint64_t bit = 0; bit < 64; bit++) {
         store_flip_bit(dir = copy_of(member), wal, word * 8 + bit);
         outcomes[start(dir, &killed)]++;
@@ -577,7 +577,7 @@ static void test_fragments(void)
 static void test_random_damage(void)
 {
     const struct shape *shapes[] = {&single, &idle};
-    unsigned outcomes[WRONG + 1] = {0};
+    unsigned outcomes[WRONG + 1] = {};
     struct prng p;
     prng_seed(&p, test_seed());
     for (size_t i = 0; i < sizeof(shapes) / sizeof(shapes[0]); i++) {

@@ -139,7 +139,7 @@ static void test_earlier_format(void)
 static void test_start(void)
 {
     struct store_file f;
-    struct err err = {0};
+    struct err err = {};
     uint64_t repaired;
     struct contents before = prepare(&f, STATE_FORMAT_5);
     int64_t meta = store_file_number(&f, "SELECT rootpage FROM sqlite_schema WHERE name='meta'");
@@ -246,7 +246,7 @@ static void test_damaged_list(void)
 static void test_start_with_damaged_list(void)
 {
     struct store_file f;
-    struct err err = {0};
+    struct err err = {};
     uint64_t repaired;
     struct contents before = prepare(&f, STATE_FORMAT_5);
     store_file_stop(&f);

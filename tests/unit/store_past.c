@@ -39,10 +39,10 @@ static void flush(struct world *w)
 static void world_open(struct world *w, uint64_t seed)
 {
     struct state_options options = kv_rig_options();
-    *w = (struct world){0};
+    *w = (struct world){};
     prng_seed(&w->prng, seed);
     store_file_open(&w->file);
-    w->state = state_new(&options, &w->file.base, &(struct state_image){0});
+    w->state = state_new(&options, &w->file.base, &(struct state_image){});
     apply(w, (struct command){.op = COMMAND_UPGRADE});
     flush(w);
 }
@@ -136,7 +136,7 @@ static void write_something(struct world *w, struct model *m, uint16_t version)
     c.value = value_of(version);
     if (key % 2 && below(w, 8) == 0) {
         c = make_delete(name);
-        *v = (struct version){0};
+        *v = (struct version){};
     }
     c.wall_ms = version;
     apply(w, c);
@@ -147,7 +147,7 @@ static void begin_some_scan(struct world *w, struct model *m, size_t i, kv_versi
 {
     unsigned low = below(w, KEYS / 2), high = low + 1 + below(w, KEYS - low);
     kv_version at = 1 + below(w, present) / 300 * 300;
-    struct scan want = {0}, *s = &m->scans[i];
+    struct scan want = {}, *s = &m->scans[i];
     scan_begin(s, low, high, at, below(w, 2));
     s->query.keys_only = below(w, 4) == 0;
     for (unsigned n = low; n < high; n++) {

@@ -53,7 +53,7 @@ enum { KINDS = sizeof(kinds) / sizeof(kinds[0]) };
 static struct world *prepare(uint64_t seed, struct totals *sum)
 {
     struct world *w = world_new(seed, seed % 4 == 3, sum);
-    struct err err = {0};
+    struct err err = {};
     w->format_5_at = seed % 4 == 3 ? 2 : 0;
     world_start(w);
     for (unsigned i = 0; i < BEFORE && !w->failure; i++)
@@ -90,9 +90,9 @@ static int live(struct world *w, struct err *err)
 /* Of a run without a fault. */
 static void count_calls(uint64_t seed, uint64_t calls[KINDS])
 {
-    struct totals sum = {0};
+    struct totals sum = {};
     struct world *w = prepare(seed, &sum);
-    struct err err = {0};
+    struct err err = {};
     for (int k = 0; k < KINDS; k++)
         calls[k] = test_vfs_calls(kinds[k].calls);
     if (live(w, &err) != 0 || sum.copies == 0)
@@ -106,7 +106,7 @@ static void count_calls(uint64_t seed, uint64_t calls[KINDS])
 static bool run_point(uint64_t seed, int kind, uint64_t point, bool *hit, struct totals *sum)
 {
     struct world *w = prepare(seed, sum);
-    struct err err = {0};
+    struct err err = {};
     char rule[128];
     uint64_t calls = test_vfs_calls(kinds[kind].calls);
     if (w->failure)
@@ -166,7 +166,7 @@ static uint64_t run_seed(uint64_t seed, uint64_t points_max, struct totals *sum)
 
 static int run_one(uint64_t seed, const char *text)
 {
-    struct totals sum = {0};
+    struct totals sum = {};
     const char *comma = strchr(text, ',');
     bool hit = false;
     must(comma);
@@ -184,7 +184,7 @@ int main(void)
                *point = getenv("RAFTKV_POINT");
     uint64_t seed = seeds ? strtoull(seeds, nullptr, 10) : test_seed();
     uint64_t wanted = points ? strtoull(points, nullptr, 10) : POINTS;
-    struct totals sum = {0};
+    struct totals sum = {};
     uint64_t all = 0;
     if (point)
         return run_one(seed, point);

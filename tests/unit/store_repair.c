@@ -63,7 +63,7 @@ static void test_record(void)
 static void test_day(void)
 {
     const uint64_t first_ms = UINT64_C(1000) * HOUR_MS;
-    struct repair_record r = {0};
+    struct repair_record r = {};
     repair_record_count(&r, first_ms);
     repair_record_count(&r, first_ms + 23 * HOUR_MS);
     is_u64(repair_record_today(&r, first_ms + 23 * HOUR_MS), 2, "two repairs within a day");
@@ -163,7 +163,7 @@ static void test_misfits(void)
 static void test_headers(void)
 {
     const struct err other = {.code = ERR_CORRUPT, .cause = CAUSE_OTHER_PROGRAM};
-    struct store_file f = {0};
+    struct store_file f = {};
     store_file_open(&f);
     store_file_checkpoint(&f);
     ok(!damaged_log_header(f.dir, &other), "another program's database is no damaged log");
@@ -178,7 +178,7 @@ static void test_headers(void)
 
 static int scrub_state(struct kv_writer *w, uint64_t *bytes, struct err *err)
 {
-    struct scrub_step step = {0};
+    struct scrub_step step = {};
     int code;
     *bytes = 0;
     do {
@@ -190,8 +190,8 @@ static int scrub_state(struct kv_writer *w, uint64_t *bytes, struct err *err)
 
 static void test_state_scrub(void)
 {
-    struct store_file f = {0};
-    struct err err = {0};
+    struct store_file f = {};
+    struct err err = {};
     uint64_t bytes;
     char page[32];
     store_file_open(&f);
@@ -213,8 +213,8 @@ static void test_state_scrub(void)
 
 static void test_unreadable_state(void)
 {
-    struct store_file f = {0};
-    struct scrub_step step = {0};
+    struct store_file f = {};
+    struct scrub_step step = {};
     store_file_open(&f);
     store_file_checkpoint(&f);
     must(data_dir_rename(f.dir, "kv.1.db", "away", nullptr) == 0 &&
@@ -243,11 +243,11 @@ static void log_fill(struct log_store *s, uint64_t segment_bytes)
 /* Returns the last entry of the last damaged file, or 0. */
 static raft_index scrub_log(struct log_store *s, uint64_t *bytes, uint64_t segment_bytes)
 {
-    struct scrub_step step = {0};
+    struct scrub_step step = {};
     raft_index damaged = 0;
     *bytes = 0;
     do {
-        int code = log_store_scrub(s, &step, &(struct err){0});
+        int code = log_store_scrub(s, &step, &(struct err){});
         must((code == 0 || code == ERR_CORRUPT) &&
              log_store_tidy(s, segment_bytes, false, nullptr) == 0);
         damaged = code ? step.next - 1 : damaged;
@@ -259,7 +259,7 @@ static raft_index scrub_log(struct log_store *s, uint64_t *bytes, uint64_t segme
 static void test_log_scrub(void)
 {
     const char *path = store_fresh_path("log");
-    const struct membership m = {0};
+    const struct membership m = {};
     struct log_store_state state;
     struct log_store_stats stats;
     struct data_dir *dir;
@@ -288,7 +288,7 @@ static void test_log_scrub(void)
 static void test_damaged_roll(void)
 {
     const char *path = store_fresh_path("roll");
-    const struct membership m = {0};
+    const struct membership m = {};
     struct log_store_state state;
     struct data_dir *dir;
     struct log_store *s;
@@ -300,7 +300,7 @@ static void test_damaged_roll(void)
     must(log_store_close(s, nullptr) == 0 && log_store_open(dir, "n", &s, &state, nullptr) == 0);
     sqlite3_db_release_memory(s->db);
     must(plain_open(&f, dir, "raft.db", true, nullptr) == 0);
-    must(plain_write(&f, 300 << 10, (uint8_t[16 << 10]){0}, 16 << 10, nullptr) == 0);
+    must(plain_write(&f, 300 << 10, (uint8_t[16 << 10]){}, 16 << 10, nullptr) == 0);
     is_u64(scrub_log(s, &bytes, 8 << 20), ENTRIES, "a roll leaves damaged pages in a segment");
     must(log_store_compact(s, ENTRIES, 1, &m, nullptr) == 0);
     while (log_store_compacting(s))

@@ -62,9 +62,9 @@ static const char *start(const char *path, const struct backup *b, struct err *e
 {
     struct data_dir *dir = nullptr;
     struct log_store *log = nullptr;
-    struct log_store_state s = {0};
+    struct log_store_state s = {};
     struct kv_writer *w = nullptr;
-    struct kv_image image = {0};
+    struct kv_image image = {};
     uint64_t resealed;
     const char *what = nullptr;
     int code = data_dir_open(path, &dir, err);
@@ -89,7 +89,7 @@ static const char *start(const char *path, const struct backup *b, struct err *e
         what = "the rows";
     else if (image.image.session_count != 0)
         what = "sessions";
-    else if (digest_equal(s.cluster_id, cluster) || digest_equal(s.cluster_id, (struct digest){0}))
+    else if (digest_equal(s.cluster_id, cluster) || digest_equal(s.cluster_id, (struct digest){}))
         what = "the cluster's id";
     else if (image.image.applied != s.snapshot_index || s.last_index != s.snapshot_index ||
              image.image.applied_term != s.snapshot_term || s.hard.term != s.snapshot_term ||
@@ -110,7 +110,7 @@ static void test_restored(void)
 {
     struct backup b;
     struct restored r, again;
-    struct err err = {0};
+    struct err err = {};
     backup_make(&b, 200);
     const char *path = store_fresh_path("restored");
     kv_version clock = version_jump_clock(clock_wall_ms(), 0);
@@ -144,7 +144,7 @@ static void test_unfinished(void)
 {
     struct backup b;
     struct restored r;
-    struct err err = {0};
+    struct err err = {};
     struct data_dir *dir;
     struct log_store *log;
     struct log_store_state s;
@@ -163,7 +163,7 @@ static void test_every_byte(void)
 {
     struct backup b;
     struct restored r;
-    struct err err = {0};
+    struct err err = {};
     uint64_t seen = 0;
     backup_make(&b, 60);
     const char *path = store_fresh_path("never");
@@ -235,7 +235,7 @@ static void test_restore_fails(void)
         for (; good && hit; after++) {
             struct attempt a = {.backup = &b, .path = store_fresh_path("attempt")};
             struct restored r;
-            struct err err = {0};
+            struct err err = {};
             int code, again;
             hit = with_fault(faults[f], after, restore_one, &a, &code);
             again = restore_state(b.path, a.path, &r, &err);
@@ -264,7 +264,7 @@ static void test_first_start_fails(void)
         bool good = true, hit = true;
         for (; good && hit; after++) {
             struct attempt a = {.backup = &b, .path = store_fresh_path("first")};
-            struct err err = {0};
+            struct err err = {};
             int code;
             store_copy_dir(before, a.path);
             hit = with_fault(faults[f], after, start_one, &a, &code);

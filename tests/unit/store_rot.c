@@ -40,7 +40,7 @@ static void flush_to(struct kv_writer *w, struct kv_rig *rig)
 {
     struct digest digest;
     uint64_t keys;
-    struct err err = {0};
+    struct err err = {};
     for (const struct memtable *m; (m = state_freeze(rig->state)) != nullptr;) {
         if (w)
             must(kv_writer_flush(w, m, &digest, &keys, &err) == 0);
@@ -55,7 +55,7 @@ static void make(const char *crashed, const char *closed, struct right *r)
     struct state_options options = kv_rig_options();
     struct data_dir *dir;
     struct kv_writer *w;
-    struct err err = {0};
+    struct err err = {};
     struct prng p, same;
     raft_index checkpointed = 0;
     const char *path = store_fresh_path("made");
@@ -99,7 +99,7 @@ static enum verdict judge(const char *path, struct right *r, const char **what)
     struct data_dir *dir;
     struct kv_writer *w = nullptr;
     struct kv_reader *reader = nullptr;
-    struct err err = {0};
+    struct err err = {};
     enum verdict verdict = REFUSED;
     must(data_dir_open(path, &dir, &err) == 0);
     int code = kv_store_prepare(dir, 1, false, &err);
@@ -147,7 +147,7 @@ static void flip_all(const char *whole, const char *file, struct right *r, unsig
 static unsigned percent_in_use(const char *dir)
 {
     char path[4096];
-    uint32_t header[10] = {0};
+    uint32_t header[10] = {};
     snprintf(path, sizeof(path), "%s/kv.1.db", dir);
     FILE *f = fopen(path, "rbe");
     must(f && fread(header, sizeof(header), 1, f) == 1 && fclose(f) == 0);
@@ -195,8 +195,8 @@ static uint64_t newest_frame_end(struct store_file *f)
 static void test_flip_in_open_wal(void)
 {
     static struct right r;
-    struct store_file f = {0};
-    struct err err = {0};
+    struct store_file f = {};
+    struct err err = {};
     raft_index checkpointed;
     const char *what = "", *copy = store_fresh_path("after");
     flush_twice(&f, &r);
@@ -218,7 +218,7 @@ static void test_flip_in_open_wal(void)
 static void test_cut_after_checkpoint(void)
 {
     static struct right r;
-    struct store_file f = {0};
+    struct store_file f = {};
     const char *what = "", *copy = store_fresh_path("cut");
     flush_twice(&f, &r);
     uint64_t end = newest_frame_end(&f);
@@ -259,7 +259,7 @@ static int open_writer(const char *path)
 static void test_kill_in_flush(void)
 {
     static struct right r;
-    struct store_file f = {0};
+    struct store_file f = {};
     const char *copy = store_fresh_path("killed");
     flush_into_empty_wal(&f, &r);
     uint64_t end = newest_frame_end(&f);
@@ -282,7 +282,7 @@ static void test_kill_in_flush(void)
 static void test_cut_in_checkpoint(void)
 {
     static struct right r;
-    struct store_file f = {0};
+    struct store_file f = {};
     raft_index checkpointed;
     const char *copy = store_fresh_path("half");
     flush_into_empty_wal(&f, &r);
@@ -301,7 +301,7 @@ int main(void)
     const char *text = getenv("RAFTKV_FLIPS"), *what = "", *crashed = store_fresh_path("crashed"),
                *closed = store_fresh_path("closed");
     unsigned flips = text ? (unsigned)strtoul(text, nullptr, 10) : FLIPS;
-    unsigned file[WRONG + 1] = {0}, wal[WRONG + 1] = {0};
+    unsigned file[WRONG + 1] = {}, wal[WRONG + 1] = {};
     static struct right r;
     make(crashed, closed, &r);
     must(flips > 8 && store_file_bytes(crashed, "kv.1.db-wal") > 8192);

@@ -221,7 +221,7 @@ static bool fail_directory_sync(unsigned after, bool restarts, bool *good)
         acknowledged = r.last;
     }
     must(test_vfs_rules("* any powerloss", nullptr) == 0);
-    must(data_dir_open(store_fresh_path("trigger"), &(struct data_dir *){0}, nullptr) != 0);
+    must(data_dir_open(store_fresh_path("trigger"), &(struct data_dir *){}, nullptr) != 0);
     if (r.store)
         stop(&r);
     test_vfs_restart();

@@ -86,7 +86,7 @@ static uint64_t mib_after_tidying(struct store_file *f)
 static bool walks(const char *path)
 {
     struct kv_head *head = mem_zalloc(sizeof(*head));
-    struct sq_meta meta = {0};
+    struct sq_meta meta = {};
     sqlite3 *db = nullptr;
     must(sq_open_immutable(path, &db, nullptr) == 0 && sq_meta_open(&meta, db, nullptr) == 0);
     bool whole = kv_head_read(&meta, head, nullptr) == 0 && kv_file_is_whole(db, head);

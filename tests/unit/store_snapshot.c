@@ -39,7 +39,7 @@ static void sender_flush(struct sender *s)
     struct digest digest;
     uint64_t keys;
     raft_index checkpointed;
-    struct err err = {0};
+    struct err err = {};
     must(kv_writer_flush(s->writer, state_freeze(s->rig.state), &digest, &keys, &err) == 0);
     must(kv_writer_checkpoint(s->writer, &checkpointed, &err) == 0);
     kv_rig_flush(&s->rig);
@@ -47,7 +47,7 @@ static void sender_flush(struct sender *s)
 
 static void sender_read(struct sender *s)
 {
-    struct err err = {0};
+    struct err err = {};
     size_t len;
     s->bytes = mem_alloc(s->info.bytes + 1);
     for (uint64_t at = 0; at <= s->info.bytes; at += len) {
@@ -62,7 +62,7 @@ static void sender_init(struct sender *s, const char *name, uint64_t seed, unsig
 {
     struct state_options options = kv_rig_options();
     struct prng prng;
-    struct err err = {0};
+    struct err err = {};
     prng_seed(&prng, seed);
     kv_rig_init(&s->rig, &options);
     must(data_dir_open(store_fresh_path(name), &s->dir, &err) == 0);
@@ -112,7 +112,7 @@ static int receive(struct data_dir *dir, const struct snapshot_info *announced,
     /* Also what was not announced. */
     if (code == 0 && (got.index != announced->index || got.bytes != announced->bytes ||
                       got.membership.configuration.count == 0 ||
-                      digest_equal(got.state_digest, (struct digest){0})))
+                      digest_equal(got.state_digest, (struct digest){})))
         code = ERR_INTERNAL;
     snapshot_receive_close(r, false);
     return code;
@@ -120,9 +120,9 @@ static int receive(struct data_dir *dir, const struct snapshot_info *announced,
 
 static void test_round_trip(void)
 {
-    struct sender s = {0};
+    struct sender s = {};
     struct data_dir *dir;
-    struct err err = {0};
+    struct err err = {};
     sender_init(&s, "sender", 1, 500);
     struct state_image want;
     base_map_image(s.rig.map, &want);
@@ -155,7 +155,7 @@ static void sender_apply(struct sender *s, const struct command *c)
 {
     struct entry *e = make_entry(c, s->rig.index + 1, s->rig.term);
     struct apply_result result;
-    struct err err = {0};
+    struct err err = {};
     must(state_apply(s->rig.state, e, &result, &err) == 0);
     s->rig.index++;
     entry_unref(e);
@@ -165,9 +165,9 @@ static void sender_apply(struct sender *s, const struct command *c)
 static void test_rows_only(void)
 {
     enum { KEYS = 200, VALUE = 10000 };
-    struct sender s = {0};
+    struct sender s = {};
     struct data_dir *dir;
-    struct err err = {0};
+    struct err err = {};
     char value[VALUE + 1], key[24];
     sender_init(&s, "sender", 12, 50);
     uint64_t before = s.info.bytes;
@@ -199,11 +199,11 @@ static void test_rows_only(void)
 
 static void test_resume(void)
 {
-    struct sender s = {0};
+    struct sender s = {};
     struct data_dir *dir;
     struct snapshot_receiver *r;
     struct snapshot_info got;
-    struct err err = {0};
+    struct err err = {};
     sender_init(&s, "sender", 2, 300);
     must(data_dir_open(store_fresh_path("receiver"), &dir, &err) == 0);
     must(snapshot_receive_open(dir, &s.info, nullptr, &r, &err) == 0);
@@ -235,8 +235,8 @@ static void test_resume(void)
     is_u64(snapshot_receive_offset(r), 0, "a longer file under its name is none of it");
     snapshot_receive_close(r, true);
     struct snapshot_info little = s.info;
-    little.membership = (struct membership){0};
-    little.state_digest = (struct digest){0};
+    little.membership = (struct membership){};
+    little.state_digest = (struct digest){};
     is_i64(receive(dir, &little, s.bytes, 2, &err), 0, "received in the end");
     data_dir_close(dir);
     sender_release(&s);
@@ -245,11 +245,11 @@ static void test_resume(void)
 /* What was wrong is thrown away, and the same receiver can have it again. */
 static void test_again(void)
 {
-    struct sender s = {0};
+    struct sender s = {};
     struct data_dir *dir;
     struct snapshot_receiver *r;
     struct snapshot_info got;
-    struct err err = {0};
+    struct err err = {};
     sender_init(&s, "sender", 10, 100);
     must(data_dir_open(store_fresh_path("receiver"), &dir, &err) == 0);
     must(snapshot_receive_open(dir, &s.info, nullptr, &r, &err) == 0);
@@ -289,11 +289,11 @@ static void *cancel_amid(void *argument)
 /* A node that is to stop does not wait for the look at gigabytes; what came is kept. */
 static void test_cancelled(void)
 {
-    struct sender s = {0};
+    struct sender s = {};
     struct data_dir *dir;
     struct snapshot_receiver *r;
     struct snapshot_info got;
-    struct err err = {0};
+    struct err err = {};
     sender_init(&s, "sender", 12, 2000);
     must(data_dir_open(store_fresh_path("receiver"), &dir, &err) == 0);
     must(snapshot_receive_open(dir, &s.info, nullptr, &r, &err) == 0);
@@ -356,7 +356,7 @@ static bool lies_there(const struct linked *l, const char *name, size_t files)
 
 static void test_linked(void)
 {
-    struct sender s = {0};
+    struct sender s = {};
     struct snapshot_receiver *r;
     char path[700];
     sender_init(&s, "sender", 1, 50);
@@ -420,8 +420,8 @@ static void test_linked(void)
 
 static void test_linked_unmounted(void)
 {
-    struct sender s = {0};
-    struct err err = {0};
+    struct sender s = {};
+    struct err err = {};
     char away[700];
     sender_init(&s, "sender", 1, 50);
     struct linked l = linked_open();
@@ -458,7 +458,7 @@ static void test_linked_unmounted(void)
 static void test_cannot_be_looked_at(void)
 {
     struct data_dir *dir;
-    struct err err = {0};
+    struct err err = {};
     char link[600];
     must(data_dir_open(store_fresh_path("look"), &dir, &err) == 0);
     const char *path = data_dir_path(dir);
@@ -485,7 +485,7 @@ static void test_large_files(void)
     static const char *const large[] = {"kv.1.db", "snapshot.5.db", "incoming.7.1.9.0.db"};
     const volatile bool cancelled = true;
     struct data_dir *dir;
-    struct err err = {0};
+    struct err err = {};
     must(data_dir_open(store_fresh_path("large"), &dir, &err) == 0);
     const char *path = data_dir_path(dir);
     must(kv_store_ready(dir, 2, true, &err) == 0);
@@ -516,7 +516,7 @@ static void test_large_files(void)
 static void refused(struct data_dir *dir, const struct snapshot_info *announced,
                     const uint8_t *bytes, int code, const char *text, const char *name)
 {
-    struct err err = {0};
+    struct err err = {};
     is_i64(receive(dir, announced, bytes, 9, &err), code, "refused: %s", name);
     has_str(err.text, text, "and said so");
     if (store_count_files(data_dir_path(dir), "kv.9"))
@@ -525,9 +525,9 @@ static void refused(struct data_dir *dir, const struct snapshot_info *announced,
 
 static void test_refused(void)
 {
-    struct sender s = {0};
+    struct sender s = {};
     struct data_dir *dir;
-    struct err err = {0};
+    struct err err = {};
     sender_init(&s, "sender", 3, 300);
     must(data_dir_open(store_fresh_path("receiver"), &dir, &err) == 0);
     uint8_t *bytes = mem_dup(s.bytes, s.info.bytes);
@@ -597,9 +597,9 @@ static void test_inside(void)
         {"a table", "CREATE TABLE more(x)", "its schema does not match"},
         {"free pages that are not", nullptr, "reelist"},
     };
-    struct sender s = {0};
+    struct sender s = {};
     struct data_dir *dir;
-    struct err err = {0};
+    struct err err = {};
     sender_init(&s, "sender", 11, 300);
     must(data_dir_open(store_fresh_path("receiver"), &dir, &err) == 0);
     const char *aside = store_fresh_path("aside");
@@ -622,7 +622,7 @@ static void test_inside(void)
         must(f && fread(bytes, info.bytes, 1, f) == 1);
         fclose(f);
         info.crc = crc32c(0, bytes, info.bytes);
-        info.state_digest = (struct digest){0};
+        info.state_digest = (struct digest){};
         refused(dir, &info, bytes, ERR_CORRUPT, cases[i].text, cases[i].name);
         mem_free(bytes);
     }
@@ -633,9 +633,9 @@ static void test_inside(void)
 /* The file rotted where it was made, so that the CRC of the transfer is right. */
 static void test_rotten_source(void)
 {
-    struct sender s = {0};
+    struct sender s = {};
     struct data_dir *dir;
-    struct err err = {0};
+    struct err err = {};
     struct prng prng;
     unsigned seen = 0, harmless = 0;
     bool good = true;
@@ -699,10 +699,10 @@ static void *take_many(void *argument)
 
 static void test_beside_flushes(void)
 {
-    struct sender s = {0};
+    struct sender s = {};
     struct taker t = {.mutex = PTHREAD_MUTEX_INITIALIZER};
     struct data_dir *dir;
-    struct err err = {0};
+    struct err err = {};
     struct prng prng;
     pthread_t thread;
     struct base_map *maps[20];
@@ -764,8 +764,8 @@ static void test_beside_flushes(void)
 static void test_take_fails(void)
 {
     static const char *const actions[] = {"error", "full"};
-    struct sender s = {0};
-    struct err err = {0};
+    struct sender s = {};
+    struct err err = {};
     sender_init(&s, "sender", 7, 100);
     snapshot_delete(s.dir, s.info.index, nullptr);
     for (size_t a = 0; a < 2; a++) {
@@ -799,10 +799,10 @@ static void test_take_fails(void)
 /* The sync after it says that all is well. */
 static void test_write_back_fails(void)
 {
-    struct sender s = {0};
+    struct sender s = {};
     struct snapshot_info info;
     struct data_dir *dir;
-    struct err err = {0};
+    struct err err = {};
     char *value = memset(mem_zalloc(WRITE_BACK_BYTES + 1), 'v', WRITE_BACK_BYTES);
     struct command large = make_put("large", value);
     sender_init(&s, "sender", 7, 50);
@@ -838,7 +838,7 @@ struct receiver {
 static int receiver_open(struct receiver *r, const char *path, struct err *err)
 {
     uint64_t resealed;
-    *r = (struct receiver){0};
+    *r = (struct receiver){};
     int code = data_dir_open(path, &r->dir, err);
     if (code == 0)
         code = log_store_open(r->dir, "node9", &r->log, &r->state, err);
@@ -856,7 +856,7 @@ static void receiver_close(struct receiver *r)
     kv_writer_close(r->writer);
     log_store_close(r->log, nullptr);
     data_dir_close(r->dir);
-    *r = (struct receiver){0};
+    *r = (struct receiver){};
 }
 
 /* Receives and installs; the term at the snapshot's index differs from ours, so the log goes. */
@@ -881,7 +881,7 @@ static void fill_receiver(const char *path, struct kv_rig *rig)
 {
     enum { N = 20 };
     struct receiver r;
-    struct err err = {0};
+    struct err err = {};
     struct prng prng;
     struct digest digest;
     uint64_t keys;
@@ -904,7 +904,7 @@ static const char *start_differs(const char *path, const struct sender *s, struc
                                  bool must_be_new)
 {
     struct receiver r;
-    struct err err = {0};
+    struct err err = {};
     if (receiver_open(&r, path, &err)) {
         diag("start: %s", err.text);
         data_dir_close(r.dir);
@@ -936,7 +936,7 @@ static void test_install_crash(void)
     /* SQLite syncs the directory with the first write to a new WAL. A member that installs has that
      * behind it. */
     const struct log_write voted = {.hard_state = true, .hard.term = 6};
-    struct sender s = {0};
+    struct sender s = {};
     struct kv_rig old;
     struct state_options options = kv_rig_options();
     const char *before = store_fresh_path("before");
@@ -948,7 +948,7 @@ static void test_install_crash(void)
         bool good = true, hit = true;
         for (; good && hit; after++) {
             struct receiver r;
-            struct err err = {0};
+            struct err err = {};
             char rule[96];
             const char *path = store_fresh_path("install");
             store_copy_dir(before, path);

@@ -48,7 +48,7 @@ int fallocate(int fd, int mode, off_t offset, off_t len)
 
 static void open_store(struct fixture *f)
 {
-    struct err err = {0};
+    struct err err = {};
 
     if (log_store_open(f->dir, "node1", &f->store, &f->state, &err) != 0) {
         case_fail("%s", err.text);
@@ -91,7 +91,7 @@ static void idle(struct fixture *f)
 static uint64_t on_disk(const struct fixture *f)
 {
     char *path = data_dir_join(f->dir, "raft.db");
-    struct stat st = {0};
+    struct stat st = {};
 
     REQUIRE(stat(path, &st) == 0);
     mem_free(path);
@@ -107,7 +107,7 @@ static void cut(struct fixture *f, raft_index index)
 
 static void gives_back(void)
 {
-    struct fixture f = {0};
+    struct fixture f = {};
     struct log_store_stats stats;
     uint64_t before;
 
@@ -143,7 +143,7 @@ static void gives_back(void)
 /* Writes wait for a slice, and a leader whose write waits for long gives up its office. */
 static void slow_holes(void)
 {
-    struct fixture f = {0};
+    struct fixture f = {};
 
     REQUIRE(data_dir_open(store_fresh_path("slow"), &f.dir, nullptr) == 0);
     open_store(&f);
@@ -169,7 +169,7 @@ static void slow_holes(void)
 
 static void failed_hole(void)
 {
-    struct fixture f = {0};
+    struct fixture f = {};
     struct log_store_stats stats;
 
     REQUIRE(data_dir_open(store_fresh_path("failed"), &f.dir, nullptr) == 0);
@@ -220,7 +220,7 @@ static void deletes_keep_up(void)
     };
 
     for (size_t i = 0; i < sizeof(loads) / sizeof(loads[0]); i++) {
-        struct fixture f = {0};
+        struct fixture f = {};
 
         REQUIRE(data_dir_open(store_fresh_path(loads[i].name), &f.dir, nullptr) == 0);
         open_store(&f);
@@ -237,7 +237,7 @@ static void deletes_keep_up(void)
 /* To delete a large value reads it page by page, and what is old is in no cache. */
 static void deletes_in_proportion(void)
 {
-    struct fixture f = {0};
+    struct fixture f = {};
 
     REQUIRE(data_dir_open(store_fresh_path("share"), &f.dir, nullptr) == 0);
     open_store(&f);
@@ -261,7 +261,7 @@ static void written(struct work *w)
 /* A write that finds no room waits for holes. */
 static void full_disk_hurries(void)
 {
-    struct fixture f = {0};
+    struct fixture f = {};
     struct loop *loop;
     struct done_queue *queue;
     struct disk *disk;
@@ -316,7 +316,7 @@ static void fill_disk(const struct fixture *f)
 /* What the WAL has finds no room in the file: it stays there, and is as good for the next start. */
 static void starts_without_room(void)
 {
-    struct fixture f = {0};
+    struct fixture f = {};
 
     REQUIRE(data_dir_open(store_fresh_path("full"), &f.dir, nullptr) == 0);
     open_store(&f);

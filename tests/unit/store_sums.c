@@ -41,7 +41,7 @@ static sqlite3 *fill(const char *path)
 {
     sqlite3 *db;
     char mode[8];
-    struct err err = {0};
+    struct err err = {};
     must(sq_open(path, SQ_CREATE | SQ_SHARED | SQ_SUMS, &db, &err) == 0);
     must(sq_text(db, "PRAGMA journal_mode=WAL", mode, sizeof(mode), &err) == 0);
     must(sq_exec(db, "CREATE TABLE t(x INTEGER PRIMARY KEY, y BLOB)", &err) == 0);
@@ -69,8 +69,8 @@ static void wrong(void *self, uint64_t number)
 
 static struct wrong scanned(sqlite3 *db)
 {
-    struct wrong w = {0};
-    struct err err = {0};
+    struct wrong w = {};
+    struct err err = {};
     must(page_sum_scan(db, wrong, &w, &err) == 0);
     return w;
 }
@@ -98,7 +98,7 @@ static uint64_t page_move(const char *path)
 /* Through the WAL, checkpoints, growth, deletion, free pages that are used again. */
 static void test_database(void)
 {
-    struct err err = {0};
+    struct err err = {};
     int64_t rows = 0;
     int frames, moved;
     char result[64], *path = mem_strdup(store_fresh_path("sums.db"));
@@ -123,7 +123,7 @@ static void test_database(void)
 
 static void test_moved(void)
 {
-    struct err err = {0};
+    struct err err = {};
     int64_t bytes = 0;
     int frames, moved;
     char text[64], *path = mem_strdup(store_fresh_path("moved.db"));
@@ -147,7 +147,7 @@ static void test_moved(void)
 static void test_parts(void)
 {
     enum { PAGE = 60, AT = 700, LEN = 100 };
-    struct err err = {0};
+    struct err err = {};
     int frames, moved;
     char *path = mem_strdup(store_fresh_path("parts.db"));
     sqlite3 *db = fill(path);
@@ -173,7 +173,7 @@ static void test_parts(void)
 /* What another program writes without sums is not taken for ours. */
 static void test_stranger(void)
 {
-    struct err err = {0};
+    struct err err = {};
     int frames, moved;
     char *path = mem_strdup(store_fresh_path("stranger.db"));
     sqlite3 *db = fill(path);
@@ -193,7 +193,7 @@ static void test_format_before(void)
 {
     struct data_dir *dir;
     struct kv_writer *w = nullptr;
-    struct err err = {0};
+    struct err err = {};
     sqlite3 *db;
     char name[600];
     const char *path = store_fresh_path("before");

@@ -104,7 +104,7 @@ static raft_index log_start(const char *path)
     struct data_dir *dir;
     struct log_store *log = nullptr;
     struct log_store_state found;
-    struct err err = {0};
+    struct err err = {};
     must(data_dir_open(path, &dir, nullptr) == 0);
     int code = log_store_open(dir, "n", &log, &found, &err);
     log_store_close(log, nullptr);
@@ -198,8 +198,8 @@ static raft_index state_start(const char *path)
 {
     struct data_dir *dir;
     struct kv_writer *w = nullptr;
-    struct kv_image image = {0};
-    struct err err = {0};
+    struct kv_image image = {};
+    struct err err = {};
     uint64_t pages;
     must(data_dir_open(path, &dir, nullptr) == 0);
     int code = kv_store_repair_checksums(dir, 1, &pages, &err);
@@ -216,7 +216,7 @@ static void test_state(void)
     struct state_options options = kv_rig_options();
     struct store_file f;
     struct kv_rig rig;
-    struct err err = {0};
+    struct err err = {};
     kv_rig_init(&rig, &options);
     store_file_open(&f);
     flush_some(&f, &rig);
@@ -235,11 +235,11 @@ static void test_state(void)
 
     store_file_checkpoint(&f);
     spoil(f.path, "kv.1.db", (uint64_t)4 * SECTOR);
-    ok(kv_writer_scrub(f.writer, &(struct scrub_step){0}, &err) == ERR_CORRUPT &&
+    ok(kv_writer_scrub(f.writer, &(struct scrub_step){}, &err) == ERR_CORRUPT &&
            err.cause == CAUSE_WRONG_CHECKSUM && err.page == 5,
        "a scrub names an unreadable page, as it names a wrong one");
     struct snapshot_info info;
-    err = (struct err){0};
+    err = (struct err){};
     ok(snapshot_take(f.dir, 1, nullptr, nullptr, &info, &err) == ERR_CORRUPT &&
            err.cause == CAUSE_WRONG_CHECKSUM && err.page == 5,
        "and so does a read by SQLite");

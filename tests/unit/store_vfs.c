@@ -121,8 +121,8 @@ static void test_stall(void)
 {
     struct data_dir *dir;
     struct log_store_state state;
-    struct writer w = {0};
-    struct err err = {0};
+    struct writer w = {};
+    struct err err = {};
     pthread_t thread;
     must(data_dir_open(store_fresh_path("stall"), &dir, &err) == 0);
     must(log_store_open(dir, "n", &w.store, &state, &err) == 0);
@@ -153,7 +153,7 @@ static void test_rules(void)
                                         "raft.db sync stop",
                                         "raft.db sync stall for=5",
                                         "raft.db sync stall after=x"};
-    struct err err = {0};
+    struct err err = {};
     for (size_t i = 0; i < sizeof(wrong) / sizeof(wrong[0]); i++)
         is_i64(test_vfs_rules(wrong[i], &err), ERR_BAD_REQUEST, "refused: %s", wrong[i]);
     is_i64(test_vfs_rules("\n# nothing\n  kv write full after=2 count=1\n\n", &err), 0,
@@ -171,7 +171,7 @@ static void test_owners(void)
     struct data_dir *dir;
     struct log_store *store;
     struct log_store_state state;
-    struct err err = {0};
+    struct err err = {};
     struct fault_rule slow = {.owner = 7,
                               .file = "raft.db",
                               .operations = 1U << FAULT_SYNC,
@@ -214,7 +214,7 @@ static void test_owners(void)
 static void write_file(struct data_dir *dir, const char *name, const char *text, bool sync)
 {
     struct plain_file f;
-    struct err err = {0};
+    struct err err = {};
     must(plain_open(&f, dir, name, true, &err) == 0);
     must(plain_write(&f, 0, text, strlen(text), &err) == 0);
     must(!sync || plain_sync(&f, &err) == 0);
@@ -224,7 +224,7 @@ static void write_file(struct data_dir *dir, const char *name, const char *text,
 static void has_file(struct data_dir *dir, const char *name, const char *text, const char *what)
 {
     struct plain_file f;
-    struct err err = {0};
+    struct err err = {};
     char content[64] = "";
     size_t len = sizeof(content) - 1;
     must(plain_open(&f, dir, name, false, &err) == 0);
@@ -237,7 +237,7 @@ static void has_file(struct data_dir *dir, const char *name, const char *text, c
 static void test_names(void)
 {
     struct data_dir *dir;
-    struct err err = {0};
+    struct err err = {};
     must(test_vfs_rules("", &err) == 0);
     must(data_dir_open(store_fresh_path("names"), &dir, &err) == 0);
     write_file(dir, "a", "first", true);

@@ -28,7 +28,7 @@ static raft_index last_before;      /* last entry in the file itself */
 static void write_entries(struct log_store *s, raft_index *last, unsigned count, size_t size)
 {
     struct entry *e[8];
-    struct err err = {0};
+    struct err err = {};
     for (unsigned i = 0; i < count; i++)
         e[i] = store_entry(++*last, 1, size);
     struct log_write w = {.entries = e, .entry_count = count};
@@ -43,7 +43,7 @@ static void make_crashed(void)
     struct log_store *s;
     struct log_store_state state;
     struct log_store_stats f;
-    struct err err = {0};
+    struct err err = {};
     bool done;
     raft_index last = 0;
     crashed = store_fresh_path("crashed");
@@ -74,7 +74,7 @@ static raft_index start(const char *path, struct err *err)
     struct data_dir *dir;
     struct log_store *s;
     struct log_store_state state;
-    *err = (struct err){0};
+    *err = (struct err){};
     must(data_dir_open(path, &dir, err) == 0);
     raft_index last = 0;
     if (log_store_open(dir, "n", &s, &state, err) == 0) {
@@ -88,7 +88,7 @@ static raft_index start(const char *path, struct err *err)
 static void test_intact(void)
 {
     struct wal_scan scan;
-    struct err err = {0};
+    struct err err = {};
     char wal[600];
     snprintf(wal, sizeof(wal), "%s/raft.db-wal", crashed);
     is_i64(wal_scan(wal, 4096, &scan, &err), 0, "a WAL that a crash left");
@@ -115,7 +115,7 @@ static raft_index last_in(uint64_t frames)
 static void test_cut(void)
 {
     bool good = true;
-    struct err err = {0};
+    struct err err = {};
     uint64_t frames = commit_at[COMMITS - 1];
     const char *path = store_fresh_path("cut");
     for (uint64_t at = 0; at <= frames && good; at++) {
@@ -135,7 +135,7 @@ static void test_cut(void)
 static void test_rotten_frame(void)
 {
     bool good = true, named = true, kept = true;
-    struct err err = {0};
+    struct err err = {};
     struct prng p;
     prng_seed(&p, test_seed());
     unsigned refused = 0, restored = 0;
@@ -169,7 +169,7 @@ static void test_rotten_commit(void)
 {
     bool good = true;
     struct wal_scan scan;
-    struct err err = {0};
+    struct err err = {};
     char wal[600];
     const char *path = store_fresh_path("commit");
     store_copy_dir(crashed, path);
@@ -191,7 +191,7 @@ static void test_rotten_header(void)
 {
     bool good = true;
     struct wal_scan scan;
-    struct err err = {0};
+    struct err err = {};
     char wal[600];
     const char *path = store_fresh_path("header");
     store_copy_dir(crashed, path);
@@ -214,7 +214,7 @@ static void test_rotten_header(void)
 static void test_rotten_past(void)
 {
     bool good = true;
-    struct err err = {0};
+    struct err err = {};
     struct prng p;
     prng_seed(&p, test_seed());
     uint64_t begin = HEADER + commit_at[COMMITS - 1] * FRAME;
@@ -256,7 +256,7 @@ static void sum_words(uint32_t sum[2], const uint8_t *p, size_t len, bool big_en
 static void make_wal(uint8_t *wal, uint32_t frames, uint64_t commits, bool big_endian,
                      uint32_t version, uint32_t page_bytes)
 {
-    uint32_t sum[2] = {0};
+    uint32_t sum[2] = {};
     put_be32(wal, 0x377f0682 | big_endian);
     put_be32(wal + 4, version);
     put_be32(wal + 8, page_bytes);
@@ -288,7 +288,7 @@ static int scan_bytes(const uint8_t *wal, size_t len, struct wal_scan *scan, str
     path = path ? path : store_fresh_path("made");
     store_write_file(path, "wal", wal, len);
     snprintf(name, sizeof(name), "%s/wal", path);
-    *err = (struct err){0};
+    *err = (struct err){};
     return wal_scan(name, 4096, scan, err);
 }
 
@@ -399,7 +399,7 @@ static void test_limit(void)
 {
     char name[600];
     sqlite3 *db;
-    struct err err = {0};
+    struct err err = {};
     struct wal_scan scan;
     const char *path = store_fresh_path("limit");
     must(mkdir(path, 0700) == 0);
@@ -428,7 +428,7 @@ static void test_every_bit(void)
              flips = text ? strtoull(text, 0, 10) : 0;
     uint64_t stride = (end - begin) * 8 / (flips ? flips : PAGE_FLIPS), done_bits = 0;
     struct wal_scan scan;
-    struct err err = {0};
+    struct err err = {};
     bool good = true;
     char wal[600];
     store_copy_dir(crashed, path);
@@ -455,10 +455,10 @@ static void test_last_commit(void)
     struct data_dir *dir;
     struct log_store *s;
     struct log_store_state state;
-    struct err err = {0};
+    struct err err = {};
     struct prng p;
     raft_index last = 0;
-    unsigned whole[2] = {0}, rotten[2] = {0}, commits = 0;
+    unsigned whole[2] = {}, rotten[2] = {}, commits = 0;
     bool done, found = true, torn = true, both = true;
     const char *path = store_fresh_path("last");
     prng_seed(&p, test_seed());
@@ -573,7 +573,7 @@ static void test_garbage(void)
 {
     static char garbage[3 * FRAME];
     struct wal_scan scan;
-    struct err err = {0};
+    struct err err = {};
     char wal[600];
     const char *path = store_fresh_path("garbage");
     memset(garbage, 'x', sizeof(garbage));

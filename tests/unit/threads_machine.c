@@ -78,7 +78,7 @@ static void begin_with(uint32_t pace_ms, uint32_t rows_max, uint64_t file_bytes)
                   .group_bytes = 1 << 20},
     };
 
-    f = (struct fixture){0};
+    f = (struct fixture){};
     REQUIRE(loop_new(&f.loop, nullptr) == 0);
     REQUIRE(done_queue_new(f.loop, &f.done, nullptr) == 0);
     REQUIRE(data_dir_open(store_fresh_path("machine"), &f.dir, nullptr) == 0);
@@ -101,7 +101,7 @@ static void begin(uint32_t pace_ms)
 static void end(uint64_t generation, raft_index applied)
 {
     struct kv_writer *writer;
-    struct kv_image image = {0};
+    struct kv_image image = {};
 
     machine_stop(f.machine);
     done_queue_free(f.done);
@@ -469,7 +469,7 @@ static void stop_when_flushed(void *)
 /* Nothing is due for long, and yet there is a digest of the state where one was asked for. */
 static void digest_where_asked(void)
 {
-    struct machine_digest before = {0}, after = {0}, other = {0};
+    struct machine_digest before = {}, after = {}, other = {};
 
     begin(NEVER_MS);
     CHECK(machine_digest_at(f.machine, 0, &before)); /* of what the file said */
@@ -557,13 +557,13 @@ static void tidying_while_idle(void)
     post_keys(40, slice_of(value, sizeof(value)));
     CHECK_EQ(number_when_tidy("PRAGMA user_version"), 2);
     post((struct command){.op = COMMAND_UPGRADE});
-    post_keys(30, (struct slice){0});
+    post_keys(30, (struct slice){});
     CHECK_EQ(number_when_tidy(count_large), 30);
     machine_rows(f.machine, 1000);
     CHECK_EQ(number_when_tidy(count_large), 40);
     machine_rows(f.machine, 999);
     post_keys(600, slice_str("value"));
-    post_keys(600, (struct slice){0});
+    post_keys(600, (struct slice){});
     for (int i = 0; i < 3; i++)
         post((struct command){.op = COMMAND_TICK, .keep_ms = 1, .keep_bytes = 1});
     CHECK_EQ(number_when_tidy("SELECT count(*) FROM history"), 0);

@@ -542,7 +542,7 @@ static void test_unreadable(void)
     must(mkdir(scratch, 0777) == 0 && chmod(scratch, 0777) == 0);
     pid_t child = fork();
     if (child == 0) {
-        struct found f = {0};
+        struct found f = {};
         if (geteuid() == 0 && setuid(65534) != 0)
             _exit(9);
         find_data_in(path, scratch, &f);

@@ -71,7 +71,7 @@ static void test_sound(void)
     const char *paths[] = {make(LAST, 0, ALL_STATES), store_fresh_path("restored")};
     struct backup_facts facts;
     struct restored restored;
-    struct err err = {0};
+    struct err err = {};
     struct found f;
     char snapshot[4096];
     find_data(paths, 1, &f);

@@ -222,7 +222,7 @@ static void test_incomplete_copy(void)
     const char *from = make(&west, mark_of(&west, "copying")->index, 0);
     char file[4096];
     struct restored r;
-    struct err err = {0};
+    struct err err = {};
     struct found f;
     snprintf(file, sizeof(file), "%s/kv.1.db", from);
     ok(restore_state(file, store_fresh_path("restored"), &r, &err) == ERR_CORRUPT &&

@@ -115,7 +115,7 @@ static void test_lives(void)
     bool asks_forward = true;
     prng_seed(&p, test_seed());
     for (unsigned n = 0; n < 20000; n++) {
-        struct life l = {0}, lost;
+        struct life l = {}, lost;
         bool deletes = n % 2 == 0;
         for (uint64_t i = 1; i < LIFE; i++) {
             bool change = i == 1 || prng_chance(&p, 1, 5);
@@ -158,7 +158,7 @@ static int ask(const char *endpoints, uint32_t timeout_ms, struct heard *h, stru
 {
     const struct finding_sink sink = {.tell = hear, .self = h};
     const struct replicas_options options = {.endpoints = endpoints, .timeout_ms = timeout_ms};
-    *h = (struct heard){0};
+    *h = (struct heard){};
     buf_init(&h->text, 1 << 16);
     return verify_replicas(&options, &sink, err);
 }
@@ -170,7 +170,7 @@ static void test_usage(void)
                                       "ftp://127.0.0.1:1,http://127.0.0.1:2"};
     for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++) {
         struct heard h;
-        struct err err = {0};
+        struct err err = {};
         is_i64(ask(bad[i], SHORT_MS, &h, &err), ERR_USAGE, "endpoints \"%s\"", bad[i]);
         ok(err.text[0] && h.text.len == 0, "are told to be none");
         buf_release(&h.text);
@@ -180,7 +180,7 @@ static void test_usage(void)
 static void test_unreachable(void)
 {
     struct heard h;
-    struct err err = {0};
+    struct err err = {};
     char endpoints[256];
     snprintf(endpoints, sizeof(endpoints), "%s,%s", fake_refusing_url(), fake_refusing_url());
     is_i64(ask(endpoints, SHORT_MS, &h, &err), 0, "nobody there");
@@ -223,7 +223,7 @@ static void two_nodes(const char *node_a, const char *status_a, const char *node
 static void test_who(void)
 {
     struct heard h;
-    struct err err = {0};
+    struct err err = {};
     int code;
     two_nodes(NODE("0000000000000001", "n1"), STATUS(CLUSTER), NODE("0000000000000002", "n2"),
               STATUS(CLUSTER), LONG_MS, &h, &err, &code);
@@ -272,7 +272,7 @@ static void test_sessions(void)
     };
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         struct heard h;
-        struct err err = {0};
+        struct err err = {};
         int code;
         two_nodes(cases[i].a, STATUS(CLUSTER), cases[i].b, STATUS(CLUSTER), LONG_MS, &h, &err,
                   &code);

@@ -161,7 +161,7 @@ static const char *files_differ(struct replica replicas[2], struct kv_rig *rig)
 /* One file is flushed only at the marks, and the other is flushed and reopened at random. */
 static void test_files(const struct site *s)
 {
-    struct replica replicas[2] = {0};
+    struct replica replicas[2] = {};
     struct kv_rig rig;
     kv_rig_init(&rig, &state_options_default);
     for (int i = 0; i < 2; i++) {

@@ -133,7 +133,7 @@ static int print_key(const struct ctl *c)
 
 static int preview_retention(struct archive_access *a, struct err *err)
 {
-    struct inventory v = {0};
+    struct inventory v = {};
     struct err expiry;
     int code = archive_open(&a->archive, &a->options, err);
     code = code ? code : inventory_read(&v, &a->archive, nullptr, err);
@@ -200,7 +200,7 @@ static const struct subcommand {
 
 static int read_archive(struct archive_access *a, const struct subcommand *s, struct err *err)
 {
-    struct inventory v = {0};
+    struct inventory v = {};
     int code = archive_open(&a->archive, &a->options, err);
     if (code == 0)
         code = s->judges ? faults_read_inventory(&v, &a->archive, nullptr,
@@ -214,7 +214,7 @@ static int read_archive(struct archive_access *a, const struct subcommand *s, st
 
 static int run_subcommand(struct ctl *c, const struct subcommand *s)
 {
-    const char *headers[OPT_LIST_ITEMS_MAX + 1] = {0};
+    const char *headers[OPT_LIST_ITEMS_MAX + 1] = {};
     struct archive_access access = {.ctl = c};
     struct err err;
     memcpy(headers, upload_headers.values, upload_headers.count * sizeof(headers[0]));

@@ -135,7 +135,7 @@ int archive_get(struct archive_access *a, struct err *err)
                                             .or_earlier = access_options.or_earlier,
                                             .shards = d.is_directory};
     struct archive_options options = a->options;
-    struct extraction x = {0};
+    struct extraction x = {};
     if (a->key_file && text_file_same(a->key_file, path))
         return err_set(err, ERR_USAGE, "%s is the key file; name the backup to write", path);
     options.temp_dir = d.directory;

@@ -99,7 +99,7 @@ int archive_log(struct archive_access *a, struct inventory *v, struct err *err)
         .prefix = slice_str(reading_options.prefix ? reading_options.prefix : ""),
         .visit = print_change,
         .self = &p};
-    struct err omission = {0};
+    struct err omission = {};
     size_t windows = 0;
     if (request.to > 0 && request.from > request.to &&
         history_point_is_time(request.from) == history_point_is_time(request.to))

@@ -28,7 +28,7 @@ int archive_verify(struct archive_access *a, struct inventory *v, struct err *er
     uint64_t faults = 0;
     const struct line *unrestorable = inventory_unrestorable_end(v);
     for (struct line *l = v->lines; l < v->lines + v->line_count; l++) {
-        struct verification result = {0};
+        struct verification result = {};
         int code = archive_verify_line(&a->archive, v, l, &result, err);
         if (code != 0)
             return code;

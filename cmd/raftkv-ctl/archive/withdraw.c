@@ -12,7 +12,7 @@
 
 static int find_id(struct archive_access *a, uint64_t *id, struct err *err)
 {
-    struct inventory v = {0};
+    struct inventory v = {};
     int code = archive_open(&a->archive, &a->options, err);
     code = code ? code : archive_list(&a->archive, SETTINGS_FOLDER, inventory_add, &v, err);
     inventory_finish(&v);

@@ -368,7 +368,7 @@ static int run_import(struct ctl *c, int, const char *const *argv)
                                    .writable = true},
                         .writes.number = random_id(),
                         .terminal = isatty(STDERR_FILENO)};
-    struct mark mark = {0};
+    struct mark mark = {};
     bool changed = false;
     im.renewing = im.target;
     buf_init(&im.writes.ops, 2 * API_ETCD_BYTES);

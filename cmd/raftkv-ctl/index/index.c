@@ -144,7 +144,7 @@ static int confirm_dropped(struct ctl *c, const char *name, const struct index_d
     const struct client_options how = {.endpoints = c->endpoints,
                                        .timeout_ms = (uint32_t)c->timeout_ms,
                                        .consistency = "linearizable"};
-    struct reply_indexes found = {0};
+    struct reply_indexes found = {};
     struct client *client = nullptr;
     int code = client_new(&how, &client, err);
     code = code ? code : client_indexes(client, name, &c->reply, &found, err);
@@ -212,7 +212,7 @@ static int create(struct ctl *c, const char *name, struct err *err)
     const struct index_definition wanted = {slice_str(name), slice_str(all_keys ? "" : prefix),
                                             slice_str(path),
                                             type < 0 ? INDEX_STRING : (enum index_type)type};
-    struct reply_indexes found = {0};
+    struct reply_indexes found = {};
     bool created;
     int code = client_index_create(c->client, &wanted, &c->reply, &created, err);
     if (code == 0 && wait_ms > 0)

@@ -62,7 +62,7 @@ static void print_page(const struct reply_leases *page, bool first, bool one_lea
 /* Shows one lease with its keys or, if `id` is 0, all leases. */
 static int show(struct ctl *c, uint64_t id, struct err *err)
 {
-    struct reply_leases last = {0}, page;
+    struct reply_leases last = {}, page;
     int code;
     while ((code = client_leases(c->client, id, last.next, &c->reply, &page, err)) == 0) {
         if (c->output == OUTPUT_JSON)

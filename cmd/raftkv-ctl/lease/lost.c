@@ -34,7 +34,7 @@ static void search(struct lost_leases *l, uint64_t version, const struct slice *
     const bool may_read = rights_allow(&l->caller, "read", keys[0], keys[count - 1]);
     if (l->has_failed)
         return;
-    const int code = may_read ? changes_read(l->c, &changes, &(struct err){0}) : ERR_FORBIDDEN;
+    const int code = may_read ? changes_read(l->c, &changes, &(struct err){}) : ERR_FORBIDDEN;
     if (may_read && code != ERR_CROSS_SHARD) {
         l->has_failed = code != 0;
     } else if (count > 1) {
@@ -61,7 +61,7 @@ void lost_leases_find(struct lost_leases *l, struct slice *keys, size_t count)
     fflush(stdout);
     l->until_us = clock_now_us() + SEARCH_US;
     client_set_stop(l->c->client, is_overdue, l);
-    l->has_failed = !l->knows_caller && rights_read(l->c, &l->caller, &(struct err){0}) != 0;
+    l->has_failed = !l->knows_caller && rights_read(l->c, &l->caller, &(struct err){}) != 0;
     l->knows_caller = true;
     qsort(keys, count, sizeof(*keys), by_key);
     search(l, version, keys, count);

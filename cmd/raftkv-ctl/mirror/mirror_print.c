@@ -164,7 +164,7 @@ static int read_lost(struct ctl *c, const struct site *deposed, const char *curs
 int mirror_lost(struct ctl *c, struct sites *s, struct err *err)
 {
     struct site *deposed;
-    struct batch_line line = {0};
+    struct batch_line line = {};
     char *cursor = nullptr;
     bool complete = true;
     int code = sites_choose(s, ROLE(DEPOSED), "a deposed cluster", &deposed, err);

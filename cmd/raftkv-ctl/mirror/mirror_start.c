@@ -45,7 +45,7 @@ static int connect_target(struct start *s, const struct credentials *credentials
 static int open_target(struct start *s, struct err *err)
 {
     const struct mirror_options *o = &mirror_options;
-    struct credentials own = {0};
+    struct credentials own = {};
     int code = 0;
     if (o->to_token_file)
         code = credentials_from_file(&own, SECRET_TOKEN, o->to_token_file, err);
@@ -104,7 +104,7 @@ static int choose_source(struct start *s, struct sites *sites, struct err *err)
 static int check_source(const struct start *s, struct err *err)
 {
     const struct mirror_side *side = &s->source->mirror.side;
-    struct err why = {0};
+    struct err why = {};
     struct survey *shards = survey_if_sharded(s->c, s->source->client, "linearizable", &why);
     const bool sharded = shards != nullptr;
     char id[HEX128_BYTES];

@@ -58,7 +58,7 @@ static void address_to(const struct shard *s, struct shard_map *map)
 {
     const struct shard_cluster *own = shard_cluster_of(s->map, s->id);
     map->self = s->id;
-    map->move = (struct shard_move){0};
+    map->move = (struct shard_move){};
     if (own && !shard_cluster_of(map, s->id) && map->cluster_count < SHARD_CLUSTERS_MAX)
         map->clusters[map->cluster_count++] = *own;
 }

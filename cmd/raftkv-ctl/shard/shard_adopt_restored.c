@@ -257,7 +257,7 @@ static int decide_row(const struct survey *v, const struct adopt_piece *p, kv_ve
 static int decide_rows(const struct survey *v, struct shard_map *map, struct err *err)
 {
     kv_version epoch = 0;
-    for (struct adopt_piece p = {0}; adopt_next_piece(v, &p);) {
+    for (struct adopt_piece p = {}; adopt_next_piece(v, &p);) {
         struct shard_row row;
         int code = decide_row(v, &p, &epoch, &row, err);
         if (code != 0)

@@ -55,7 +55,7 @@ static struct digest holder_of(const struct survey *v, const struct shard_row *r
 /* Returns whether the restored cluster gets a range from the one that made its backup, or has been announced. */
 static bool has_place(const struct survey *v, const struct shard *restored)
 {
-    for (struct adopt_piece p = {0}; adopt_next_piece(v, &p);)
+    for (struct adopt_piece p = {}; adopt_next_piece(v, &p);)
         if (p.claimant == restored && adopt_successor(v, holder_of(v, p.row)) == restored)
             return true;
     return shard_is_owner(v->view, restored->id);
@@ -63,7 +63,7 @@ static bool has_place(const struct survey *v, const struct shard *restored)
 
 static void replace_later_owners(struct survey *v, const struct shard *restored)
 {
-    for (struct adopt_piece p = {0}; adopt_next_piece(v, &p);) {
+    for (struct adopt_piece p = {}; adopt_next_piece(v, &p);) {
         struct shard *holder = survey_find(v, holder_of(v, p.row));
         if (p.claimant == restored && holder && !holder->successor && adopt_is_lost(holder))
             holder->successor = restored;

@@ -66,7 +66,7 @@ static struct figures measure(struct shard *s)
     struct err ignored;
     if (!s->answers || client_text_from(s->client, s->at, "/metrics", &s->reply, &ignored) != 0 ||
         s->reply.status != 200)
-        return (struct figures){0};
+        return (struct figures){};
     return (struct figures){
         .known = true,
         .at_us = clock_now_us(),
@@ -248,7 +248,7 @@ int shard_list(struct survey *v, struct err *err)
 
 int print_shards(struct ctl *c)
 {
-    struct err err = {0};
+    struct err err = {};
     struct survey *v = survey_if_sharded(c, c->client, nullptr, &err);
     if (!v)
         return err.code == 0 ? EXIT_DONE : ctl_failed(c, err.code, &err, nullptr);

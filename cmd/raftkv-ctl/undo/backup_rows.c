@@ -106,7 +106,7 @@ static int relate_log(const struct client_options *how, struct log_position end,
 {
     struct client *client;
     struct client_reply reply;
-    struct log_page page = {0};
+    struct log_page page = {};
     struct err why;
     int code = client_new(how, &client, err);
     if (code != 0)
@@ -117,7 +117,7 @@ static int relate_log(const struct client_options *how, struct log_position end,
     if (code == ERR_FUTURE_VERSION)
         *relation = LOG_DIFFERS;
     else if (code == ERR_COMPACTED &&
-             client_log_read(client, &(struct log_query){0}, &reply, &page, &why) == 0)
+             client_log_read(client, &(struct log_query){}, &reply, &page, &why) == 0)
         *relation = log_page_relate(&page, end);
     client_reply_release(&reply);
     client_free(client);
@@ -139,7 +139,7 @@ static int relate_shard_log(struct ctl *c, struct digest cluster, struct log_pos
         return 0;
     struct survey *v = survey_new(c);
     struct shard *first = nullptr;
-    if (survey_add_first(v, c->client, &first, &(struct err){0}) == 0)
+    if (survey_add_first(v, c->client, &first, &(struct err){}) == 0)
         survey_add_named(v, cluster);
     const struct shard *s = survey_find(v, cluster);
     if (s && s != first && s->endpoint_count > 0) {
@@ -215,7 +215,7 @@ int backup_rows_open_archive(struct ctl *c, uint64_t at, const struct selection 
                                             .shards = !history_point_is_version(at) &&
                                                       (!lines || strchr(lines, ','))};
     struct archive_access access;
-    struct extraction x = {0};
+    struct extraction x = {};
     *out = rows_new(c, keys);
     int code = access_begin(&access, c, err);
     code = code ? code : archive_open(&access.archive, &access.options, err);

@@ -58,7 +58,7 @@ static int run_ls(struct ctl *c, int argc, const char *const *argv)
                                .at = browse_at,
                                .keys_only = true,
                                .delimiter = slice_str(delimiter)};
-    struct api_page last = {0}, page;
+    struct api_page last = {}, page;
     struct err err;
     int code;
     if (check_delimiter(c) != EXIT_DONE)
@@ -119,7 +119,7 @@ static void print_usage(const struct ctl *c, struct slice name, struct usage u, 
 static int run_du(struct ctl *c, int argc, const char *const *argv)
 {
     struct rows rows = {.c = c, .keys.name = slice_str(argc > 0 ? argv[0] : ""), .at = browse_at};
-    struct usage total = {0}, inside = {0};
+    struct usage total = {}, inside = {};
     const struct row *row;
     struct buf folder;
     struct err err;
@@ -136,7 +136,7 @@ static int run_du(struct ctl *c, int argc, const char *const *argv)
         if (slice_compare(name, last) != 0) {
             if (last.len > 0)
                 print_usage(c, last, inside, false);
-            inside = (struct usage){0};
+            inside = (struct usage){};
             buf_clear(&folder);
             buf_append(&folder, name.data, name.len);
         }

@@ -197,8 +197,8 @@ static bool take_write(void *history, const struct reply_events *version)
 static void note_move(struct history *h, const struct selection *keys)
 {
     struct err err;
-    if (h->oldest > 1 && selection_probe(h->c, keys, h->oldest - 1, &(uint64_t){0}, nullptr,
-                                         &err) == ERR_COMPACTED) {
+    if (h->oldest > 1 &&
+        selection_probe(h->c, keys, h->oldest - 1, &(uint64_t){}, nullptr, &err) == ERR_COMPACTED) {
         fflush(stdout);
         ctl_note("history: revert and undo can go back only to version %" PRIu64,
                  h->c->reply.oldest);

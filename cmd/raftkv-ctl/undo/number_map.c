@@ -41,5 +41,5 @@ void number_map_put(struct number_map *m, uint64_t key, uint64_t value)
 void number_map_release(struct number_map *m)
 {
     mem_free(m->slots);
-    *m = (struct number_map){0};
+    *m = (struct number_map){};
 }

@@ -154,7 +154,7 @@ static int damaged(const struct plan *p, struct err *err)
 int plan_open(struct plan *p, const char *path, struct err *err)
 {
     uint8_t head[HEAD_BYTES];
-    uint64_t numbers[NUMBERS] = {0};
+    uint64_t numbers[NUMBERS] = {};
     *p = (struct plan){.fd = open(path, O_RDWR | O_CLOEXEC)};
     buf_init(&p->chunk, LIMIT_ENTRY_BYTES);
     if (p->fd < 0)

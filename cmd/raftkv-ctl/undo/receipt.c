@@ -44,7 +44,7 @@ static int probe_prefix(struct ctl *c, const struct receipt *r)
     int code = rights_read(c, &caller, &err);
     if (code == 0)
         code = rights_allow_prefix(&caller, "read", keys.name)
-                   ? selection_probe(c, &keys, r->first, &(uint64_t){0}, nullptr, &err)
+                   ? selection_probe(c, &keys, r->first, &(uint64_t){}, nullptr, &err)
                    : ERR_FORBIDDEN;
     reply_auth_release(&caller);
     client_set_timeout(c->client, (uint32_t)c->timeout_ms);

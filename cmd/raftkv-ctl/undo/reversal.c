@@ -131,7 +131,7 @@ static int carry_out(struct ctl *c, struct plan *plan, struct receipt *receipt, 
                                     .doing = "writing: ",
                                     .keys = plan_steps_done(&plan->at),
                                     .total = plan->at.steps};
-    struct number_map leases = {0};
+    struct number_map leases = {};
     int code = 0;
     while (code == 0 && plan->at.next < plan->at.end) {
         code = plan_read(plan, err);

@@ -164,7 +164,7 @@ static bool take_shape(void *shape, const struct reply_events *write)
 int series_find(struct ctl *c, const struct selection *keys, bool may_read_all, uint64_t version,
                 uint64_t time_ms, uint64_t present, struct series *out, struct err *err)
 {
-    struct shape shape = {0};
+    struct shape shape = {};
     const struct selection all = {.name = slice_str("")};
     struct changes own = {
         may_read_all ? all : *keys, version,           version, .with_values = true,

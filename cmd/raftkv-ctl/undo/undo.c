@@ -211,7 +211,7 @@ static int find_later_deletes(struct undoing *u, struct selection part, struct e
 {
     struct changes later = {part, last_version + 1, u->present, .visit = take_later, .argument = u};
     number_map_release(&u->deleted);
-    u->deleted = (struct number_map){0};
+    u->deleted = (struct number_map){};
     u->start = part.start;
     u->border_hash = 0;
     return changes_read(u->planning->c, &later, err);

@@ -17,7 +17,7 @@ static int first_change(struct ctl *c, const struct selection *keys, uint64_t fr
                         struct row *found, struct err *err)
 {
     struct changes changes = {*keys, from, .visit = take_first, .argument = found};
-    *found = (struct row){0};
+    *found = (struct row){};
     int code = selection_probe(c, keys, CLIENT_NOW, &changes.last, nullptr, err);
     return code ? code : changes_read(c, &changes, err);
 }
@@ -29,9 +29,9 @@ static int resolve_version(struct ctl *c, const struct selection *keys, enum whe
     struct row change;
     uint64_t present = 0;
     int code = selection_probe(c, keys, CLIENT_NOW, &present, nullptr, err);
-    code =
-        code ? code
-             : selection_probe(c, keys, at < present ? at : present, &(uint64_t){0}, nullptr, err);
+    code = code
+               ? code
+               : selection_probe(c, keys, at < present ? at : present, &(uint64_t){}, nullptr, err);
     if (code == 0 && at > present)
         return err_set(err, ERR_USAGE,
                        "the latest version is %" PRIu64 "; write a date as 2026-05-01, and seconds "
@@ -82,9 +82,9 @@ static int check_timestamp(struct ctl *c, const struct selection *keys, const st
 static int check_before_all_changes(struct ctl *c, const struct selection *keys, uint64_t time,
                                     struct err *err)
 {
-    struct row change = {0};
+    struct row change = {};
     struct err why;
-    int code = selection_probe(c, keys, STATE_FIRST_VERSION, &(uint64_t){0}, nullptr, &why);
+    int code = selection_probe(c, keys, STATE_FIRST_VERSION, &(uint64_t){}, nullptr, &why);
     code = code ? code : first_change(c, keys, STATE_FIRST_VERSION + 1, &change, &why);
     if (code == 0 && change.version > 0)
         code = change.timestamp_ms > history_point_ms(time)

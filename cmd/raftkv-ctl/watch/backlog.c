@@ -92,7 +92,7 @@ static bool try_put(struct backlog *b, struct buf *record, bool limited)
     if (b->oldest.len > 0 || b->start < b->end)
         return (!limited || b->limited_bytes < LIMITED_BYTES_MAX) && append(b, record, limited);
     b->oldest = *record;
-    *record = (struct buf){0};
+    *record = (struct buf){};
     return true;
 }
 
@@ -144,7 +144,7 @@ int backlog_get(struct backlog *b, struct buf *record, struct err *err)
     while (!b->closed && b->oldest.len == 0 && b->start == b->end)
         pthread_cond_wait(&b->changed, &b->mutex);
     *record = b->oldest;
-    b->oldest = (struct buf){0};
+    b->oldest = (struct buf){};
     int code = record->len == 0 && b->start < b->end ? read_first(b, record, err) : 0;
     pthread_cond_broadcast(&b->changed);
     pthread_mutex_unlock(&b->mutex);

@@ -78,7 +78,7 @@ static void environment_init(struct environment *env, const struct reply_event *
 {
     const struct slice key = slice_of(e->item.key.data, e->item.key.len);
     struct buf encoded;
-    *env = (struct environment){0};
+    *env = (struct environment){};
     while (environ[env->count])
         env->count++;
     env->entries = mem_calloc(env->count + EVENT_VARIABLES + 1, sizeof(*environ));

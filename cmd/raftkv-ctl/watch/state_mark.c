@@ -42,10 +42,10 @@ void state_mark_advance(struct state_mark *m, uint64_t scope, uint64_t version, 
 void state_mark_read(const struct cursor_file *f, struct state_mark *m)
 {
     char path[PATH_MAX];
-    struct buf text = {0};
+    struct buf text = {};
     struct err err;
     struct slice key;
-    *m = (struct state_mark){0};
+    *m = (struct state_mark){};
     if (cursor_name_beside(f->path, MARK_SUFFIX, path, &err) == 0 && text_file_filled(path) &&
         text_file_whole(path, MARK_BYTES, &text, &err) == 0 && text.len > 0) {
         char *rest = (char *)text.data;

@@ -109,7 +109,7 @@ static int position_at_time(const struct follower *f, struct slice start, uint64
                                            .timeout_ms = (uint32_t)f->c->timeout_ms,
                                            .consistency = "linearizable"};
     struct client *client = nullptr;
-    struct api_page page = {0};
+    struct api_page page = {};
     int code = client_new(&options, &client, err);
     if (code == 0 && f->c->timeout_given)
         endpoints_await(client);
@@ -146,7 +146,7 @@ static struct part *part_split(struct part *p, struct slice border, uint64_t pos
 /* Creates the watches of the parts, as the cursor file has them if it exists. */
 static int restore_parts(struct follower *f, struct client_watch_options *options, struct err *err)
 {
-    struct cursor saved = {0};
+    struct cursor saved = {};
     struct part *p = &f->first;
     int code = watch_cursor_file ? cursor_read(&f->file, &saved, err) : 0;
     if (saved.count > 0)
@@ -172,7 +172,7 @@ static int restore_parts(struct follower *f, struct client_watch_options *option
 
 static void queue_events(struct follower *f, const struct reply_events *events, bool moved)
 {
-    struct cursor cursor = {0};
+    struct cursor cursor = {};
     const bool gets_mark = events->initial && f->command && !f->first.next && !watch_key;
     const uint64_t scope = gets_mark ? state_mark_scope(&f->file, &f->first.range.origin) : 0;
     for (const struct part *p = &f->first; p && moved; p = p->next)

@@ -210,7 +210,7 @@ static void supervise(struct archiver *a, struct discovery *d)
 {
     const uint64_t interval_us = archiver_interval_us(a);
     uint64_t earliest_us = 0, latest_us = 0;
-    struct failure failure = {0};
+    struct failure failure = {};
     struct err err;
     while (!archiver_stopping(a) && !d->how.stop(d->how.argument) && !has_taken_all_bases(a)) {
         const uint64_t now_us = clock_now_us();
@@ -245,7 +245,7 @@ static int check_settings(const struct archiver_options *options, struct err *er
 {
     struct archive_options creating = options->archive;
     struct archive archive;
-    struct workspace w = {0};
+    struct workspace w = {};
     creating.bucket.creates = !options->takes_one_base;
     int code = archive_open(&archive, &creating, err);
     code = code ? code : workspace_open(&w, creating.temp_dir, err);

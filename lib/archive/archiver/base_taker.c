@@ -91,7 +91,7 @@ int base_taker_fetch(struct feed *f, const struct archive *archive, const char *
                                        .note = note_source,
                                        .stop = stops_fetch,
                                        .self = &(struct fetch){f, &archive->options.bucket}};
-    struct backup_result result = {0};
+    struct backup_result result = {};
     const int code = backup_fetch(&how, &result, err);
     *facts = result.facts;
     mem_free(result.path);
@@ -118,7 +118,7 @@ static void adopt_view(const struct attempt *t, const struct line_view *view)
 static int list_again(struct attempt *t, struct err *err)
 {
     struct archive *archive = &t->taker->archive;
-    struct inventory v = {0};
+    struct inventory v = {};
     const int code =
         faults_read_inventory(&v, archive, &t->feed->cluster, archive->options.keys, err);
     inventory_release(code ? &v : &t->inventory);
@@ -163,7 +163,7 @@ static int await_log(struct attempt *t, struct err *err)
 static int upload(struct attempt *t, struct err *err)
 {
     struct archive *archive = &t->taker->archive;
-    struct backup_facts facts = {0};
+    struct backup_facts facts = {};
     struct workspace w;
     int code = workspace_open(&w, archive->options.temp_dir, err);
     code = code ? code : base_taker_fetch(t->feed, archive, w.state, &facts, err);
@@ -202,7 +202,7 @@ static int verify(struct attempt *t, struct err *err)
 {
     struct archive *archive = &t->taker->archive;
     struct err why, ignored;
-    archive->damaged = (struct object){0};
+    archive->damaged = (struct object){};
     const int listed = list_again(t, &why);
     if (listed == NOT_NEEDED)
         return NOT_NEEDED;
@@ -248,7 +248,7 @@ static int take_base(struct attempt *t, struct err *err)
     t->taker->gives_way = false;
     code = code ? code : verify(t, err);
     if (code != 0 && t->has_parts) /* otherwise the retention deletes them later */
-        base_delete_parts(archive, &t->base, &(struct err){0});
+        base_delete_parts(archive, &t->base, &(struct err){});
     code = code ? code : base_write_manifest(archive, &t->base, &t->manifest, err);
     if (code == 0)
         adopt_base(t);

@@ -60,7 +60,7 @@ static void judge_former(const struct check *k)
 {
     struct archiver *a = k->feed->archiver;
     const struct inventory *v = &k->inventory;
-    struct err fault = {0}, found;
+    struct err fault = {}, found;
     a->may_have_former = false;
     for (const struct line *l = v->lines; l < v->lines + v->line_count; l++) {
         const int code = is_former(k, l) ? line_judge(v, l, &found) : ERR_NOT_FOUND;
@@ -334,7 +334,7 @@ void *checker_main(void *archiver)
     struct archiver *a = archiver;
     const struct archive_options own = {.bucket = {.stop = archiver_stopping, .self = a}};
     const uint64_t period_us = MIN(CHECK_INTERVALS * archiver_interval_us(a), CHECK_MAX_US);
-    struct archive archive = {0};
+    struct archive archive = {};
     struct err err;
     archiver_lock(a);
     while (!archiver_stopping(a)) {

@@ -53,10 +53,10 @@ static int connect_to(const struct discovery *d, const char *cluster, const char
 static uint64_t ask_rank(struct discovery *d, const char *cluster)
 {
     struct client *client = nullptr;
-    struct log_page page = {0};
+    struct log_page page = {};
     struct err err;
     int code = connect_to(d, cluster, d->how.endpoints, &client, &err);
-    code = code ? code : client_log_read(client, &(struct log_query){0}, &d->reply, &page, &err);
+    code = code ? code : client_log_read(client, &(struct log_query){}, &d->reply, &page, &err);
     client_free(client);
     return code ? 0 : page_rank(&page);
 }

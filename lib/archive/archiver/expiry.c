@@ -78,7 +78,7 @@ static int expire(struct feed *f, struct archive *archive, struct inventory *v, 
 
 void expiry_run(struct feed *f, struct archive *archive, bool is_proved)
 {
-    struct inventory v = {0};
+    struct inventory v = {};
     struct err err;
     if (expire(f, archive, &v, is_proved, &err) != 0 && !archiver_stopping(f->archiver))
         archiver_log(LOG_WARN, "retention failed", f, err.text);

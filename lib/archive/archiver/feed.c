@@ -103,7 +103,7 @@ int feed_read_page(struct copier *c, struct log_position after, struct log_page 
 static int withdraw_id(struct copier *c, uint64_t id, struct err *err)
 {
     return send_query(c, &(struct log_query){.archive = id, .trouble = ARCHIVE_WITHDRAWN},
-                      &(struct log_page){0}, err);
+                      &(struct log_page){}, err);
 }
 
 /* The nodes would report these as dead archives. By now they hold the log for the present id. */
@@ -174,8 +174,8 @@ static int store_object(struct copier *c, struct log_writer *w, struct log_posit
 static int copy_object(struct copier *c, bool *complete, struct err *err)
 {
     struct log_writer w;
-    struct log_page page = {0};
-    struct log_position term = {0};
+    struct log_page page = {};
+    struct log_position term = {};
     uint64_t requested_us;
     int code;
     log_writer_init(&w, c->feed->cluster, c->line, c->archived);
@@ -239,7 +239,7 @@ static int confirm(struct copier *c, struct err *err)
                    "the last writes of cluster %s are archived, but %s", f->name, view.fault.text);
     archiver_unlock(a);
     if (view.fault.code != 0)
-        feed_request(c, c->archived.index, true, &(struct log_page){0}, err);
+        feed_request(c, c->archived.index, true, &(struct log_page){}, err);
     if (view.restorable)
         return 0;
     if (view.has_later_line || (view.ended && view.fault.code == 0))
@@ -304,7 +304,7 @@ static void note_outcome(struct copier *c, const struct feed_facts *facts, const
 static void look_for_move(struct copier *c)
 {
     archiver_unlock(c->archiver);
-    feed_request(c, 0, false, &(struct log_page){0}, &(struct err){0});
+    feed_request(c, 0, false, &(struct log_page){}, &(struct err){});
     archiver_lock(c->archiver);
 }
 
@@ -359,8 +359,8 @@ void *feed_main(void *feed)
     struct feed *f = feed;
     struct archiver *a = f->archiver;
     struct copier c = {.feed = f, .archiver = a};
-    struct feed_facts facts = {0};
-    struct err err = {0};
+    struct feed_facts facts = {};
+    struct err err = {};
     client_reply_init(&c.reply);
     archiver_lock(a);
     while (f->state != FEED_ENDED) {

@@ -43,11 +43,11 @@ void feed_enter_line(struct copier *c, const struct inventory *v, uint64_t numbe
     }
     f->line_doubted = false;
     f->archived = f->line_end = 0;
-    f->term = (struct object){0};
+    f->term = (struct object){};
     f->check_due_us = clock_now_us() + archiver_interval_us(c->archiver);
     pthread_cond_broadcast(&c->archiver->changed);
     archiver_unlock(c->archiver);
-    c->term = c->term.line == number && number != c->line ? c->term : (struct object){0};
+    c->term = c->term.line == number && number != c->line ? c->term : (struct object){};
     c->line = number;
     c->archived = end;
     c->copied_us = clock_now_us();
@@ -76,7 +76,7 @@ static int claim(struct copier *c, struct object *term, const char *folder, stru
                  struct err *err)
 {
     char path[LINE_NAME_BYTES + sizeof("/" TERMS_FOLDER)];
-    struct log_page end = {0};
+    struct log_page end = {};
     snprintf(path, sizeof(path), "%s/%" PRIu64 "/%s", c->feed->name, term->line, folder);
     int code = archive_list(&c->archive, path, inventory_add, v, err);
     inventory_finish(v);
@@ -107,7 +107,7 @@ static int write_term(struct copier *c, uint64_t line, struct log_position first
 int feed_claim_line(struct copier *c, struct log_position first, struct err *err)
 {
     const bool is_new = first.term != c->term.term || first.nonce != c->term.nonce;
-    struct inventory v = {0};
+    struct inventory v = {};
     struct object term = {.line = c->line};
     struct err why;
     if (first.nonce == 0 || !(is_new || c->was_idle))
@@ -144,7 +144,7 @@ static int record_late_entries(struct copier *c, const struct inventory *v, cons
 /* The index alone shows a difference if the line's last object cannot be read. */
 static int compare_end(struct copier *c, const struct line *l, struct err *err)
 {
-    struct log_page page = {0};
+    struct log_page page = {};
     struct log_position end;
     const int unread = log_read_end(&c->archive, l, &end, err);
     c->listing_until_us = 0;
@@ -160,11 +160,11 @@ static int compare_end(struct copier *c, const struct line *l, struct err *err)
 
 int feed_compare_line(struct copier *c, struct err *err)
 {
-    struct inventory v = {0};
+    struct inventory v = {};
     int code = inventory_read(&v, &c->archive, &c->feed->cluster, err);
     const struct line *l = code ? nullptr : inventory_line(&v, c->feed->cluster, c->line);
     if (l && l->last > c->archived.index && (code = compare_end(c, l, err)) == LINE_LOST)
-        record_late_entries(c, &v, l, &(struct err){0}); /* the next resolution repeats that */
+        record_late_entries(c, &v, l, &(struct err){}); /* the next resolution repeats that */
     inventory_release(&v);
     return code;
 }
@@ -214,7 +214,7 @@ static bool awaits_first_base(struct copier *c)
 static int examine(struct copier *c, const struct inventory *v, const struct log_page *log_end,
                    struct candidate *x, struct err *err)
 {
-    struct log_page page = {0};
+    struct log_page page = {};
     if (has_failed(v, x->line) || x->line->forks.count > 0 ||
         has_foreign_term(x->line->terms, log_end, false)) {
         err_set(&x->why, 0, "line %s %s", x->line->name,
@@ -254,7 +254,7 @@ static int examine(struct copier *c, const struct inventory *v, const struct log
 static int find_best(struct copier *c, const struct inventory *v, struct candidate *best,
                      struct err *err)
 {
-    struct log_page log_end = {0};
+    struct log_page log_end = {};
     struct buf terms;
     int code = feed_request(c, 0, false, &log_end, err);
     buf_init(&terms, log_end.terms.len + 1);
@@ -302,7 +302,7 @@ static uint64_t next_number(const struct copier *c, const struct inventory *v,
  * log, which moves the hold there. */
 static int require_unchanged(struct copier *c, const struct line *l, struct err *err)
 {
-    struct inventory v = {0};
+    struct inventory v = {};
     int code = inventory_read(&v, &c->archive, &l->cluster, err);
     const struct line *now = inventory_branch_end(&v, l->cluster, l->number);
     if (code == 0 && now && (now->number != l->number || now->last != l->last))
@@ -317,7 +317,7 @@ static int claim_number(struct copier *c, uint64_t *number, struct log_position 
                         struct err *err)
 {
     for (;; *number = next_branch(*number) + random_id() % 2 * LINES_PER_BRANCH) {
-        struct inventory v = {0};
+        struct inventory v = {};
         int code = write_term(c, *number, first, &c->term, err);
         code = code ? code : claim(c, &c->term, "", &v, err);
         const bool has_objects = v.line_count > 0;
@@ -333,7 +333,7 @@ static int begin_line(struct copier *c, const struct inventory *v, const struct 
                       struct err *err)
 {
     char why[2 * ERR_TEXT_BYTES];
-    struct log_page page = {0};
+    struct log_page page = {};
     uint64_t number = next_number(c, v, best);
     int code = best->line && best->standing != FOREIGN ? require_unchanged(c, best->line, err) : 0;
     code = code ? code : feed_request(c, 0, true, &page, err);
@@ -366,10 +366,10 @@ static void note_former_id(struct copier *c, const struct inventory *v)
 /* The first request shows that the cluster admits this archiver, before anything is written. */
 int feed_resolve(struct copier *c, struct err *err)
 {
-    struct inventory v = {0};
-    struct candidate best = {0};
+    struct inventory v = {};
+    struct candidate best = {};
     c->is_trusted = false;
-    int code = feed_request(c, 0, false, &(struct log_page){0}, err);
+    int code = feed_request(c, 0, false, &(struct log_page){}, err);
     code = code ? code : stored_settings_require(c->archiver, &c->archive, err);
     code = code ? code
                 : faults_read_inventory(&v, &c->archive, &c->feed->cluster, c->archive.options.keys,

@@ -16,7 +16,7 @@ struct log_source {
 
 static int read_page(struct log_source *s, struct err *err)
 {
-    struct log_page page = {0};
+    struct log_page page = {};
     log_reader_release(&s->reader);
     log_writer_init(&s->writer, s->copier->feed->cluster, s->copier->unproved_line, s->writer.end);
     int code = feed_read_page(s->copier, s->writer.end, &page, err);
@@ -73,7 +73,7 @@ static int replay(struct copier *c, const struct line *l, const struct backup_fa
 /* The nonce is taken before the backup, so that a restore in between does not pass. */
 static int prove_line(struct copier *c, const struct line *l, struct err *err)
 {
-    struct log_page page = {0};
+    struct log_page page = {};
     struct backup_facts facts;
     c->is_trusted = true;
     int code = log_read_end(&c->archive, l, &c->archived, err);
@@ -86,7 +86,7 @@ static int prove_line(struct copier *c, const struct line *l, struct err *err)
 
 int feed_prove(struct copier *c, struct err *err)
 {
-    struct inventory v = {0};
+    struct inventory v = {};
     log_info("line replayed",
              "line=%s/%" PRIu64 " why=\"nothing else shows that the cluster's log continues it\"",
              c->feed->name, c->unproved_line);

@@ -96,7 +96,7 @@ static int store_first(struct archiver *a, struct archive *archive, struct archi
 {
     const struct retention given = a->options->retention, none = {RETENTION_UNSET, RETENTION_UNSET};
     const bool is_known = s->number > 0 && !s->damaged;
-    struct inventory v = {0};
+    struct inventory v = {};
     int code =
         is_known && !shortens(s->retention, given) ? 0 : inventory_read(&v, archive, nullptr, err);
     if (code == 0 && s->number == 0 && v.line_count == 0 && a->options->takes_one_base)
@@ -127,7 +127,7 @@ static int store_first(struct archiver *a, struct archive *archive, struct archi
 
 int stored_settings_require(struct archiver *a, struct archive *archive, struct err *err)
 {
-    struct archive_settings s = {0};
+    struct archive_settings s = {};
     int code = 0;
     pthread_mutex_lock(&a->settings_mutex);
     if (own_settings(a).number == 0) {
@@ -147,7 +147,7 @@ int stored_settings_require(struct archiver *a, struct archive *archive, struct 
 /* Lifecycle rules remove the oldest objects first, and this is one. */
 int stored_settings_refresh(struct archiver *a, struct archive *archive, struct err *err)
 {
-    struct archive_settings stored = {0};
+    struct archive_settings stored = {};
     pthread_mutex_lock(&a->settings_mutex);
     const struct archive_settings own = own_settings(a);
     int code = settings_read(archive, &stored, err);

@@ -135,7 +135,7 @@ bool s3_config_refresh(struct s3_config *c)
     if (!text_file_filled(c->credentials_path))
         return false;
     struct s3_credentials former = c->credentials;
-    struct file f = {0};
+    struct file f = {};
     struct err ignored;
     memcpy(f.path, c->credentials_path, sizeof(f.path));
     bool changed = load(&f, c->profile, c->keys_are_in_config_file, &ignored) == 0 &&
@@ -320,7 +320,7 @@ static int choose_source(struct s3_config *c, struct files *f, const struct err 
 
 static int find_credentials(struct s3_config *c, struct files *f, struct err *err)
 {
-    struct err unread = {0};
+    struct err unread = {};
     if (variable("AWS_ACCESS_KEY_ID").len > 0 || variable("AWS_SECRET_ACCESS_KEY").len > 0)
         return use_variables(c, err);
     find_file("AWS_SHARED_CREDENTIALS_FILE", "credentials", f->credentials.path);
@@ -331,7 +331,7 @@ static int find_credentials(struct s3_config *c, struct files *f, struct err *er
 
 int s3_config_init(struct s3_config *c, const char *location, struct err *err)
 {
-    struct files f = {0};
+    struct files f = {};
     struct err why;
     memset(c, 0, sizeof(*c));
     if (!OFFER(c->profile, variable("AWS_PROFILE")) || !OFFER(c->profile, slice_str("default")))

@@ -67,7 +67,7 @@ static int take_field(void *self, const char *path, struct slice text)
 
 int s3_process_parse(struct slice output, struct s3_grant *out, struct err *err)
 {
-    struct s3_grant_text t = {0};
+    struct s3_grant_text t = {};
     struct err unquotable;
     int code;
     if (json_walk(output, take_field, &t, &unquotable))
@@ -171,7 +171,7 @@ static int run(char *const *words, const struct s3_http *h, struct buf *output, 
 int s3_process_fetch(const char *line, const struct s3_http *h, struct s3_grant *out,
                      struct err *err)
 {
-    struct s3_process_command command = {0};
+    struct s3_process_command command = {};
     struct buf output;
     if (!s3_process_split(line, &command))
         return err_set(err, ERR_USAGE, "credential_process has an incomplete quote or escape");

@@ -161,7 +161,7 @@ static int back_off(const struct s3_client *c, unsigned failures, struct err *er
 int s3_request_send(struct s3_client *c, const struct s3_request *request, struct err *err)
 {
     uint64_t deadline_us = clock_now_us() + RETRYING_S * UINT64_C(1000000);
-    struct err why = {0};
+    struct err why = {};
     c->request = request;
     for (unsigned attempts = 1;; attempts++) {
         bool may_pass;

@@ -100,7 +100,7 @@ static void add_authorization(struct signer *s, const struct s3_config *config)
 struct curl_slist *s3_signature_headers(const struct s3_config *config, const char *method,
                                         const char *url, struct slice body, time_t now)
 {
-    struct signer s = {0};
+    struct signer s = {};
     struct tm utc;
     char body_hash[HEX_BYTES];
     buf_init(&s.canonical, CANONICAL_BYTES_MAX);

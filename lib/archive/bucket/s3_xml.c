@@ -111,9 +111,9 @@ static bool on_error_element(void *self, const char *path, const char *text)
 
 void s3_xml_error(struct slice body, struct s3_xml_error *out)
 {
-    *out = (struct s3_xml_error){0};
+    *out = (struct s3_xml_error){};
     if (!parse(body, on_error_element, out))
-        *out = (struct s3_xml_error){0};
+        *out = (struct s3_xml_error){};
 }
 
 /* ---- credentials ---- */
@@ -129,7 +129,7 @@ static bool on_grant_element(void *self, const char *path, const char *text)
 
 int s3_xml_grant(struct slice body, struct s3_grant *out, struct err *err)
 {
-    struct s3_grant_text t = {0};
+    struct s3_grant_text t = {};
     bool is_whole = parse(body, on_grant_element, &t) && t.fields[S3_GRANT_TOKEN][0] &&
                     t.fields[S3_GRANT_EXPIRY][0];
     int code = is_whole ? s3_grant_set(out, &t, err)
@@ -201,7 +201,7 @@ int s3_xml_page(struct slice body, bucket_visitor *visit, void *self, struct s3_
                 struct err *err)
 {
     struct page_reader r = {.page = out, .visit = visit, .self = self, .err = err};
-    *out = (struct s3_xml_page){0};
+    *out = (struct s3_xml_page){};
     if (!parse(body, on_page_element, &r) || !(r.is_last || r.is_truncated))
         return r.code ? r.code : err_set(err, ERR_UNREACHABLE, "the reply is not a listing of S3");
     if (r.is_last)

@@ -12,7 +12,7 @@ void entries_truncate(struct entries *e, raft_index from)
         e->terms[e->last--] = 0;
     while (e->configuration_count > 0 &&
            e->configurations[e->configuration_count - 1].index >= from)
-        e->configurations[--e->configuration_count] = (struct configuration){0};
+        e->configurations[--e->configuration_count] = (struct configuration){};
 }
 
 void entries_add_configuration(struct entries *e, struct configuration c)
@@ -34,7 +34,7 @@ void entries_add(struct entries *e, const struct entries *from, raft_index first
 /* The configuration in effect at `index`. */
 struct configuration entries_configuration(const struct entries *e, raft_index index)
 {
-    struct configuration c = {0};
+    struct configuration c = {};
     for (uint32_t i = 0; i < e->configuration_count; i++)
         if (e->configurations[i].index <= index)
             c = e->configurations[i];

@@ -278,7 +278,7 @@ static void tell(struct scratch *s)
 /* Steps the core once, and carries out its update. */
 static int step(struct scratch *s, const struct raft_event *event, const struct message *received)
 {
-    struct raft_trace newest = {0};
+    struct raft_trace newest = {};
     struct raft_update update;
     raft_invariant_save(s->before, s->core);
     raft_trace_read(s->core, 0, &newest, 1);

@@ -78,7 +78,7 @@ void sort_numbers(uint64_t *numbers, uint64_t *spare, uint32_t count)
     for (uint32_t shift = 0; shift < 64; shift += RADIX_BITS) {
         if ((differ >> shift & ((1U << RADIX_BITS) - 1)) == 0)
             continue;
-        uint32_t at[(1U << RADIX_BITS) + 1] = {0};
+        uint32_t at[(1U << RADIX_BITS) + 1] = {};
         for (uint32_t i = 0; i < count; i++)
             at[(from[i] >> shift & ((1U << RADIX_BITS) - 1)) + 1]++;
         for (uint32_t d = 1; d <= 1U << RADIX_BITS; d++)
@@ -131,7 +131,7 @@ enum history_verdict history_judge_part(const struct history_part *p, enum histo
                                         uint64_t steps, uint64_t bytes_max, char *why)
 {
     if (method == METHOD_INDEX)
-        return check_index(p, &(struct history_limits){0}, why);
+        return check_index(p, &(struct history_limits){}, why);
     if (method == METHOD_ZONES)
         return check_zones(p, why);
     struct search *s = search_new(p);

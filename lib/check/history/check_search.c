@@ -285,7 +285,7 @@ static bool repeats(struct search *s)
     for (; l->unnoticed > 0; l--) {
         if (l[-1].print.a == s->now.a && l[-1].print.b == s->now.b)
             return true;
-        struct fingerprint one = {0};
+        struct fingerprint one = {};
         toggle(&one, MEMBER_GROUP, l->group, 0);
         moves.a += one.a; /* sum instead of xor, because a group may occur twice */
         moves.b += one.b;

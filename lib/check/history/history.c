@@ -73,7 +73,7 @@ static struct history_process *process_of(struct history_processes *p, uint32_t 
 
 void history_init(struct history *h)
 {
-    *h = (struct history){0};
+    *h = (struct history){};
     intern_init(&h->keys);
     intern_init(&h->values);
     h->processes = mem_zalloc(sizeof(*h->processes));
@@ -91,7 +91,7 @@ void history_release(struct history *h)
     mem_free(h->returns);
     mem_free(h->items);
     ledger_free(h->ledger);
-    *h = (struct history){0};
+    *h = (struct history){};
 }
 
 uint32_t history_process_count(const struct history *h)

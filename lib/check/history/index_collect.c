@@ -329,7 +329,7 @@ static enum history_verdict place_unknown(struct index_check *c, const struct ob
 enum history_verdict index_collect(struct index_check *c)
 {
     enum history_verdict v = VERDICT_LINEARIZABLE;
-    struct observations seen = {0};
+    struct observations seen = {};
     bool bears = false;
     c->unknown_space = 1;
     c->unknown = mem_calloc(c->unknown_space, sizeof(*c->unknown));

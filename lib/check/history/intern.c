@@ -31,7 +31,7 @@ void intern_release(struct intern *in)
     }
     mem_free(in->strings);
     mem_free(in->slots);
-    *in = (struct intern){0};
+    *in = (struct intern){};
 }
 
 static const uint8_t *keep(struct intern *in, struct slice bytes)

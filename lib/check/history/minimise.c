@@ -290,5 +290,5 @@ void history_prove(const struct history_part *p, enum history_method method,
 void history_proof_release(struct history_proof *proof)
 {
     mem_free(proof->ops);
-    *proof = (struct history_proof){0};
+    *proof = (struct history_proof){};
 }

@@ -220,5 +220,5 @@ void history_parts_release(struct history_parts *parts)
     mem_free(parts->parts);
     mem_free(parts->ops);
     mem_free(parts->keys);
-    *parts = (struct history_parts){0};
+    *parts = (struct history_parts){};
 }

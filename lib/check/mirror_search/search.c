@@ -55,7 +55,7 @@ static const struct digest ids[CLUSTERS] = {{1, 1}, {2, 2}};
 
 static struct mirror_side expand(const struct side *s, int me)
 {
-    return (struct mirror_side){s->bound ? ids[!me] : (struct digest){0},
+    return (struct mirror_side){s->bound ? ids[!me] : (struct digest){},
                                 (enum mirror_role)s->role,
                                 s->epoch,
                                 s->revision,
@@ -81,7 +81,7 @@ static bool take(struct situation *s, int me, const struct proposal *p)
     bool binds = p->kind == MIRROR_FOLLOW || p->kind == MIRROR_OFFER;
     bool ran = mirror_takes_writes(side.role);
     const struct mirror_step step = {(enum mirror_step_kind)p->kind, p->revision,
-                                     binds ? ids[!me] : (struct digest){0}, .parted = p->parted};
+                                     binds ? ids[!me] : (struct digest){}, .parted = p->parted};
     if (!mirror_take(&side, &step))
         return false;
     if (ran || mirror_takes_writes(side.role))
@@ -393,9 +393,9 @@ static bool expand_visit(struct search *x, uint32_t parent,
 void mirror_search(const struct mirror_search_bounds *bounds, mirror_search_tracer *trace,
                    struct mirror_search_report *report)
 {
-    struct search x = {0};
+    struct search x = {};
     uint32_t next = 0, depth_ends = 1;
-    *report = (struct mirror_search_report){0};
+    *report = (struct mirror_search_report){};
     add(&x, &(struct visit){.parent = 0});
     for (; next < x.count && x.count < bounds->states_max; next++) {
         if (next == depth_ends) {

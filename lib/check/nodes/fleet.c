@@ -139,7 +139,7 @@ static void spawn(struct node *n)
     n->running = nullptr;
     n->stopping = n->abandons = n->host->sync_fails = n->host->sync_failed = false;
     n->restart_at = 0;
-    n->usage = (struct os_usage){0};
+    n->usage = (struct os_usage){};
     tell(n->host->name, "starts");
     n->process = os_spawn(&(struct os_command){.host = n->host,
                                                .program = world.plan.etcd ? &world.programs->etcd

@@ -88,7 +88,7 @@ WRAP(void, log_stop_within, unsigned)
 
 WRAP(struct usage, usage_now, void)
 {
-    return (struct usage){0};
+    return (struct usage){};
 }
 
 /* The real device depends on TMPDIR. */

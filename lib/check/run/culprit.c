@@ -175,7 +175,7 @@ struct culprit_search *culprit_search_start(const struct culprit *culprit, struc
 struct culprit_finding culprit_search_stop(struct culprit_search *s)
 {
     if (!s)
-        return (struct culprit_finding){0};
+        return (struct culprit_finding){};
     s->stop = true;
     pthread_join(s->thread, nullptr);
     const struct culprit_finding finding = s->finding;

@@ -126,7 +126,7 @@ static void note_no_leader(struct observer *o, unsigned place)
 static void on_reply(void *argument, const struct http_result *result)
 {
     struct asked *asked = argument;
-    struct answer a = {0};
+    struct answer a = {};
     const struct fleet *c = asked->observer->fleet;
     bool foreign = fleet_is_foreign(c);
     asked->waits = false;
@@ -186,7 +186,7 @@ static void ask(struct observer *o, unsigned place, const char *base)
 static void on_turn(void *argument)
 {
     struct observer *o = argument;
-    char urls[FLEET_NODES_MAX][LIMIT_URL_BYTES + 1] = {{0}};
+    char urls[FLEET_NODES_MAX][LIMIT_URL_BYTES + 1] = {{}};
     struct fleet *c = o->fleet;
     pthread_mutex_lock(&c->lock);
     unsigned count = c->count;

@@ -21,7 +21,7 @@ const char *run_hand_overs_word(const struct run_options *o)
 
 static void print_outages(FILE *out, const struct run_report *r)
 {
-    struct stats_gap outage = {0};
+    struct stats_gap outage = {};
     unsigned count = 0;
     for (; stats_next_outage(&r->stats, r->measured_us, &outage); count++) {
         if (count >= OUTAGES_LISTED)

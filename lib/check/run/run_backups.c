@@ -60,7 +60,7 @@ static void take(struct run_backups *b)
 {
     struct taken *t = &b->taken[b->count];
     struct backup_result result;
-    struct err err = {0};
+    struct err err = {};
     struct buf urls;
     buf_init(&urls, (size_t)FLEET_NODES_MAX * (LIMIT_URL_BYTES + 1));
     fleet_urls(&b->run->fleet, b->tries++, false, &urls);
@@ -212,7 +212,7 @@ void run_backups_judge(struct run *r, struct history *h)
         run_judge(r->report, RUN_VIOLATED, "a backup failed verification: %s", b->wrong.text);
     snprintf(path, sizeof(path), "%s/restored.raftkv", r->dir);
     for (unsigned i = 0; i < b->count && !fleet_interrupted(&r->fleet); i++) {
-        struct err err = {0};
+        struct err err = {};
         int code = restore_and_judge(r, &b->taken[i], path, h, &err);
         right += code == 0;
         if (code)

@@ -46,7 +46,7 @@ static unsigned members(const struct run *r, unsigned site, struct buf *endpoint
 
 static void compare_site(struct run *r, unsigned site)
 {
-    struct replicas_agreement agreed = {0};
+    struct replicas_agreement agreed = {};
     struct comparison c = {.report = r->report, .equal = true};
     struct finding_sink sink = {.tell = judge_finding, .self = &c};
     struct buf endpoints;

@@ -124,7 +124,7 @@ static struct run_latency take_latency(struct run *r, struct load_writes *sum)
 static bool observe_gray(struct run *r, struct run_event *e, uint64_t until_us,
                          struct fault_run *faults, unsigned count)
 {
-    struct load_writes all = {0};
+    struct load_writes all = {};
     struct culprit_search *search = nullptr;
     for (unsigned i = 0; i < count && !search; i++)
         search = culprit_search_start(&faults[i].culprit, &r->fleet);
@@ -141,7 +141,7 @@ static bool observe_gray(struct run *r, struct run_event *e, uint64_t until_us,
 static bool run_entry(struct run *r, const struct schedule_entry *entry, uint64_t end_us)
 {
     const struct fault_set *set = &r->options->sets[entry->set];
-    struct fault_run faults[FAULT_PARTS_MAX] = {0};
+    struct fault_run faults[FAULT_PARTS_MAX] = {};
     struct observer_view view;
     struct run_event *e = &r->report->events[r->report->event_count++];
     r->site = (unsigned)(entry->seed >> 1) % r->fleet.sites;

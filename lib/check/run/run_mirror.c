@@ -76,7 +76,7 @@ bool run_mirror_step(struct run *r, unsigned site, enum mirror_step_kind step,
 {
     char goal[64];
     struct fault_run crash;
-    struct err last = {0};
+    struct err last = {};
     bool armed = crashes_at_steps(r->options), taken;
     snprintf(goal, sizeof(goal), "the step %s of site %u", mirror_step_names[step], site + 1);
     fault_init(&crash, &fault_crash_mirror, &r->fleet, site, r->observers[site],
@@ -157,7 +157,7 @@ static bool is_at_rest(struct run *r)
 
 bool run_mirror_settle(struct run *r)
 {
-    struct err last = {0};
+    struct err last = {};
     uint64_t until_us = reach_deadline_us();
     r->fault = "switching";
     do {
@@ -174,7 +174,7 @@ static bool choose_switch(struct run *r, const struct strike_plan *, unsigned si
 {
     struct run_switches *s = &r->switches;
     uint64_t until_us = reach_deadline_us();
-    s->refusal = (struct err){0};
+    s->refusal = (struct err){};
     while (!is_at_rest(r) || s->epoch < s->wanted_epoch)
         if (!goes_on(r, until_us, "before a switch, the standby's copy", &s->refusal))
             return false;
@@ -222,7 +222,7 @@ static int read_page(struct side *s, struct slice start, uint64_t at, struct err
     struct client_scan scan = {.start = start, .at = at, .limit = PAGE_ITEMS};
     char *cursor = nullptr;
     reply_events_release(&s->page);
-    s->page = (struct reply_events){0};
+    s->page = (struct reply_events){};
     int code = client_scan(s->client, &scan, &s->reply, nullptr, err);
     if (code == 0)
         code = reply_page_decode(slice_of(s->reply.body.data, s->reply.body.len), &s->page, &cursor,
@@ -307,7 +307,7 @@ static int compare_sites(struct run *r, uint64_t *goal, uint64_t *keys, struct e
 
 bool run_mirror_compare(struct run *r)
 {
-    struct err last = {0};
+    struct err last = {};
     uint64_t until_us = reach_deadline_us(), goal = 0, keys = 0;
     int code;
     do

@@ -121,7 +121,7 @@ static unsigned owner_of(const struct run_moves *m, struct slice key)
 static struct key_range run_around(const struct run_moves *m, unsigned site, struct slice key)
 {
     const struct shard_map *map = m->views[site].map;
-    return map->revision > 0 ? shard_run_of(map, shard_row_of(map, key)) : (struct key_range){0};
+    return map->revision > 0 ? shard_run_of(map, shard_row_of(map, key)) : (struct key_range){};
 }
 
 /* ---- one move ---- */
@@ -307,7 +307,7 @@ static void give_up(struct run_moves *m, const char *goal)
 static bool reach(struct run_moves *m, bool (*is_reached)(struct run_moves *m), const char *goal)
 {
     uint64_t until_us = 0, moves = UINT64_MAX;
-    m->last = (struct err){0};
+    m->last = (struct err){};
     while (!attend_all(m, CANCEL_NEVER) || !owners_fit(m, &m->last) || !is_reached(m)) {
         if (moves != m->outcomes[MOVE_DONE])
             until_us = clock_now_us() + (uint64_t)RUN_REACH_MS * 1000;

@@ -119,7 +119,7 @@ static void set_fence(struct worker *w, const struct fence *fence, struct reques
 static int call_txn(struct worker *w, struct request *q, const struct fence *fence,
                     struct reply_txn *result)
 {
-    struct request body = {0};
+    struct request body = {};
     say(&body, "{%s}", q->text);
     set_fence(w, fence, q);
     uint64_t sent_us = begin_call(w);
@@ -140,7 +140,7 @@ static int call_put(struct worker *w, struct name key, struct client_life life,
 {
     struct name value = new_value(w);
     struct slice k = slice_str(key.text), v = slice_str(value.text);
-    struct request q = {0};
+    struct request q = {};
     say(&q, "\"key\":\"%s\",\"value\":\"%s\"", key.text, value.text);
     say_life(&q, life);
     set_fence(w, fence, &q);
@@ -154,7 +154,7 @@ static int call_put(struct worker *w, struct name key, struct client_life life,
 static int call_add(struct worker *w, const struct fence *fence)
 {
     struct name key = key_name(w, "n", draw(w, COUNTERS));
-    struct request q = {0};
+    struct request q = {};
     int64_t by = draw_amount(w), sum;
     say(&q, "\"key\":\"%s\",\"by\":%" PRId64, key.text, by);
     set_fence(w, fence, &q);
@@ -166,7 +166,7 @@ static int call_add(struct worker *w, const struct fence *fence)
 /* With `version` 0, the delete has no condition. */
 static void call_delete(struct worker *w, struct name key, uint64_t version)
 {
-    struct request q = {0};
+    struct request q = {};
     say(&q, "\"key\":\"%s\"", key.text);
     if (version)
         say(&q, ",\"if\":[{\"key\":\"%s\",\"version\":%" PRIu64 "}]", key.text, version);
@@ -181,7 +181,7 @@ static void call_delete(struct worker *w, struct name key, uint64_t version)
 static int call_lock(struct worker *w, struct name key, struct client_life life)
 {
     struct name value = new_value(w);
-    struct request q = {0};
+    struct request q = {};
     say(&q, "\"key\":\"%s\",\"value\":\"%s\"", key.text, value.text);
     say_life(&q, life);
     set_fence(w, nullptr, &q);
@@ -196,7 +196,7 @@ static int call_lease(struct worker *w, const char *kind,
                       int (*call)(struct client *, uint64_t, struct client_reply *, struct err *),
                       uint64_t number)
 {
-    struct request q = {0};
+    struct request q = {};
     if (call != client_lease_grant)
         say(&q, "\"lease\":\"%" PRIu64 "\"", number);
     set_fence(w, nullptr, &q);
@@ -209,7 +209,7 @@ static int call_lease(struct worker *w, const char *kind,
 /* Reads `count` consecutive keys. `result` may be NULL. */
 static int read_keys(struct worker *w, uint32_t first, uint32_t count, struct reply_txn *result)
 {
-    struct request q = {0};
+    struct request q = {};
     say(&q, "\"then\":[");
     for (uint32_t i = 0; i < count; i++)
         say(&q, "{\"op\":\"get\",\"key\":\"%s\"},",
@@ -255,11 +255,11 @@ static void say_branch(struct worker *w, struct request *q, const char *name)
 
 static void write_on_conditions(struct worker *w, uint32_t first, const struct reply_txn *read)
 {
-    struct request q = {0};
+    struct request q = {};
     struct fence fence = {key_name(w, "k", first), read->results[0].item.version};
     uint32_t what = draw(w, 10);
     if (what == 0) {
-        call_put(w, key_name(w, "k", draw(w, w->load->keys)), (struct client_life){0}, &fence);
+        call_put(w, key_name(w, "k", draw(w, w->load->keys)), (struct client_life){}, &fence);
         return;
     }
     say(&q, "\"if\":[");
@@ -283,7 +283,7 @@ void txn_load_step(struct worker *w)
     if (what == 0) {
         call_add(w, nullptr);
     } else if (what == 1) {
-        call_put(w, key_name(w, "k", first), (struct client_life){0}, nullptr);
+        call_put(w, key_name(w, "k", first), (struct client_life){}, nullptr);
     } else if (read_keys(w, first, count, &read) == 0) {
         if (what > 3 && read.count == count + 1)
             write_on_conditions(w, first, &read);
@@ -296,11 +296,11 @@ void txn_load_step(struct worker *w)
 void watch_load_step(struct worker *w)
 {
     struct name key = key_name(w, "k", draw(w, w->load->keys));
-    struct request q = {0};
+    struct request q = {};
     uint32_t what = draw(w, 100);
     /* Format 2 has no events, so nothing would show whether an unanswered delete was applied. */
     if (what < 40 || (what < 55 && w->load->in_format_2)) {
-        call_put(w, key, (struct client_life){0}, nullptr);
+        call_put(w, key, (struct client_life){}, nullptr);
     } else if (what < 55) {
         call_delete(w, key, 0);
     } else if (what < 60) { /* These keys are written so rarely that most of them expire. */
@@ -318,7 +318,7 @@ void watch_load_step(struct worker *w)
 
 static bool write_as_holder(struct worker *w, uint32_t number, const struct fence *fence)
 {
-    int code = draw(w, 2) ? call_put(w, key_name(w, "k", number), (struct client_life){0}, fence)
+    int code = draw(w, 2) ? call_put(w, key_name(w, "k", number), (struct client_life){}, fence)
                           : call_add(w, fence);
     return code != ERR_PRECONDITION_FAILED;
 }

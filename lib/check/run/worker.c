@@ -252,7 +252,7 @@ static int send_put(struct worker *w, struct slice key, struct slice value)
 enum record_end worker_put(struct worker *w, struct slice key, struct slice value)
 {
     struct record_call call = {.op = RECORD_PUT, .key = key, .value = value};
-    struct record_result result = {0};
+    struct record_result result = {};
     invoke(w, &call);
     int code = send_put(w, key, value);
     if (code == 0)
@@ -264,7 +264,7 @@ enum record_end worker_put(struct worker *w, struct slice key, struct slice valu
 enum record_end worker_delete(struct worker *w, struct slice key)
 {
     struct record_call call = {.op = RECORD_DELETE, .key = key};
-    struct record_result result = {0};
+    struct record_result result = {};
     invoke(w, &call);
     int code = client_delete(w->client, key, CONDITION_NONE, 0, &w->reply, nullptr);
     take_version(w, &result);
@@ -300,7 +300,7 @@ static int batch_as_txn(struct worker *w, struct slice body)
 enum record_end worker_batch(struct worker *w, struct slice ops)
 {
     struct record_call call = {.op = RECORD_BATCH, .key = ops};
-    struct record_result result = {0};
+    struct record_result result = {};
     struct buf body;
     buf_init(&body, ops.len + 16);
     ASSERT(buf_append_str(&body, "{\"ops\":") == 0 && buf_append(&body, ops.data, ops.len) == 0 &&
@@ -332,7 +332,7 @@ static void judge_refusal(struct worker *w, struct slice key, struct refusal *re
 static enum record_end write_read(struct worker *w, const struct record_call *call,
                                   struct slice value)
 {
-    struct record_result result = {0};
+    struct record_result result = {};
     struct refusal refusal = {.expected = w->version};
     invoke(w, call);
     int code =
@@ -386,10 +386,10 @@ bool worker_scan_all(struct worker *w, struct slice prefix,
                      void (*each)(struct worker *w, const struct api_item *item))
 {
     struct client_scan scan = {.prefix = prefix, .limit = LIMIT_PAGE_ITEMS};
-    struct api_page before = {0};
+    struct api_page before = {};
     bool good;
     do {
-        struct api_page page = {0};
+        struct api_page page = {};
         scan.cursor = before.next;
         good = client_scan(w->client, &scan, &w->reply, &page, nullptr) == 0;
         if (good)

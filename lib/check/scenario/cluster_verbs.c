@@ -74,7 +74,7 @@ struct raft_progress_view cluster_progress(const struct cluster *c, raft_id lead
     for (uint32_t i = 0; i < count; i++)
         if (views[i].id == peer)
             return views[i];
-    return (struct raft_progress_view){0};
+    return (struct raft_progress_view){};
 }
 
 const struct cluster_entry *cluster_entry(const struct cluster *c, raft_id id, raft_index index)

@@ -13,7 +13,7 @@ struct lines {
 
 static struct lines split(struct slice text)
 {
-    struct lines lines = {0};
+    struct lines lines = {};
     size_t at = 0;
     for (size_t i = 0; i < text.len; i++)
         lines.count += text.data[i] == '\n';

@@ -197,7 +197,7 @@ static struct step derive(struct search *x, const struct cluster *own, uint8_t m
                              (uint8_t)next.epoch,
                              (uint8_t)next.former_epoch};
     if (move->state != MOVE_OFFERED || !digest_equal(move->partner, id_of(me)))
-        return (struct step){0};
+        return (struct step){};
     return (struct step){SHARD_EXPECT, me, from,
                          move->start.len > 0 ? 1
                          : move->end.len > 0 ? 0
@@ -325,7 +325,7 @@ static bool happen(struct search *x, struct situation *s, uint8_t me, enum event
 
 static const char *unsafe(struct search *x, const struct situation *s, bool settled)
 {
-    unsigned owners[KEYS] = {0};
+    unsigned owners[KEYS] = {};
     for (unsigned i = 0; i < CLUSTERS; i++) {
         const struct cluster *c = &s->clusters[i];
         const struct shard_map *map = side_of(x, c, x->mine).map;
@@ -425,11 +425,11 @@ void shard_search(const struct shard_search_bounds *bounds, mirror_search_tracer
     struct search x = {.mine = shard_map_new(), .theirs = shard_map_new()};
     const char *violation = nullptr;
     uint32_t done = 0, depth_ends = 1;
-    *report = (struct mirror_search_report){0};
+    *report = (struct mirror_search_report){};
     buf_init(&x.maps.bytes, SIZE_MAX / 8);
     buf_init(&x.states.bytes, SIZE_MAX / 8);
     buf_init(&x.encoded, SHARD_MAP_BYTES_MAX);
-    add(&x, &(struct situation){.clusters[0].version = 1}, (struct origin){0});
+    add(&x, &(struct situation){.clusters[0].version = 1}, (struct origin){});
     while (done < x.states.count && x.states.count < bounds->states_max && !violation) {
         if (done == depth_ends) {
             depth_ends = x.states.count;

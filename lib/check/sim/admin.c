@@ -94,7 +94,7 @@ static bool ask(struct sim *s, struct sim_job *job)
     struct sim_node *n = &s->nodes[leader];
     raft_id added = job->change.kind == RAFT_REPLACE ? job->change.new_id : job->change.id;
     bool adds = job->change.kind == RAFT_ADD_LEARNER || job->change.kind == RAFT_REPLACE;
-    struct err err = {0};
+    struct err err = {};
     if (leader == 0 || !sim_runs(n))
         return false;
     const struct raft *r = replica_raft(n->replica);

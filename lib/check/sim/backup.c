@@ -263,7 +263,7 @@ void sim_backup_event(struct sim *s)
     if (b->copy)
         restore(s);
     base_map_free(b->copy);
-    *b = (struct sim_backup){0};
+    *b = (struct sim_backup){};
     if (s->calm || !sim_has(s, SIM_WITH_BACKUPS))
         return;
     b->index = sim_draw(&s->backups, s->model.applied, SIM_BACKUP_AHEAD);

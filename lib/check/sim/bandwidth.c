@@ -140,7 +140,7 @@ void sim_bandwidth_event(struct sim *s, const struct sim_event *e)
     if (l->generation != e->generation)
         return;
     const raft_id from = e->index / (SIM_NODES_MAX + 1);
-    uint64_t age_us[SIM_NODES_MAX + 1] = {0};
+    uint64_t age_us[SIM_NODES_MAX + 1] = {};
     uint32_t receivers = 0, unfinished = 0;
     advance(s, l);
     for (uint32_t at = l->first; at > 0; at = s->exchanges[at - 1].line_next) {

@@ -73,7 +73,7 @@ static struct sim_write *add(struct sim_node *n)
     if (d->queue_count == d->queue_space)
         d->queue = sim_ring_grow(d->queue, &d->queue_space, d->queue_first, sizeof(d->queue[0]));
     struct sim_write *w = queued(d, d->queue_count++);
-    *w = (struct sim_write){0};
+    *w = (struct sim_write){};
     return w;
 }
 

@@ -39,7 +39,7 @@ static const struct slice keys[SIM_KEYS_MAX] = {
 
 struct slice sim_key(uint32_t key)
 {
-    return key < SIM_KEYS_MAX ? keys[key] : (struct slice){0};
+    return key < SIM_KEYS_MAX ? keys[key] : (struct slice){};
 }
 
 bool sim_key_is(struct slice text, uint32_t key)
@@ -131,7 +131,7 @@ void sim_command_make(const struct sim *s, struct sim_command *out, const struct
         c->format = r->kind == SIM_UPGRADE ? formats[r->key % sizeof(formats)] : 0;
         c->blank_index = c->format > 0 ? r->blank_index : 0;
         c->zone = slice_str(sim_zone_name(r->kind == SIM_PREFER ? r->key : 0));
-        c->who = (struct identity){0};
+        c->who = (struct identity){};
         return;
     }
     if (r->kind == SIM_MIRROR) {

@@ -129,7 +129,7 @@ static void entries_copy(struct peer_message *m)
 static void through_codec(struct sim *s, const struct peer_message *in, struct peer_message *out)
 {
     struct buf text;
-    struct err err = {0};
+    struct err err = {};
     buf_init(&text, LIMIT_PEER_MESSAGE_BYTES);
     ASSERT(peer_message_encode(in, &text) == 0);
     if (peer_message_decode(slice_of(text.data, text.len), out, &err) != 0)
@@ -285,7 +285,7 @@ void sim_net_reply(void *self, uint64_t context, const struct raft_message *m)
              "misreports its disk space in a reply");
     if (!x->double_ && sim_net_link(s, x->to, x->from, &at_us)) {
         if (sim_has(s, SIM_WITH_CODEC)) {
-            struct peer_message in = {.cluster = s->cluster_id, .message = *m}, out = {0};
+            struct peer_message in = {.cluster = s->cluster_id, .message = *m}, out = {};
             through_codec(s, &in, &out);
             x->reply = out.message;
             x->reply.may_lag = m->may_lag; /* travels in a header */

@@ -306,7 +306,7 @@ static int new_replica(struct sim_node *n, const struct replica_start *start, st
 void sim_node_start(struct sim_node *n)
 {
     struct sim *s = n->sim;
-    struct err err = {0};
+    struct err err = {};
     if (n->wiped || n->replica)
         return;
     struct raft_run *runs = mem_calloc(n->disk.count + 1, sizeof(*runs));

@@ -41,7 +41,7 @@ static void copy_drop(struct sim_rollback *o)
     mem_free(o->disk.log);
     base_map_free(o->map);
     o->map = nullptr;
-    o->disk = (struct sim_disk){0};
+    o->disk = (struct sim_disk){};
 }
 
 static void log_copy(struct sim_disk *to, const struct sim_disk *from)

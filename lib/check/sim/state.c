@@ -123,7 +123,7 @@ static void compute_results(struct sim_node *n, const struct entry *e, const str
 static void apply(struct sim_node *n, struct sim_work *w)
 {
     w->results = mem_alloc(w->count * sizeof(*w->results));
-    struct err err = {0};
+    struct err err = {};
     for (size_t i = 0; i < w->count; i++) {
         struct entry *e = w->entries[i];
         int code;

@@ -24,7 +24,7 @@ const struct auth *draft_auth(struct draft *d)
         return s->auth.copy;
     auth_clear(s->auth.copy);
     buf_clear(&s->auth.changes);
-    row_append(&s->auth.changes, &(struct row){0});
+    row_append(&s->auth.changes, &(struct row){});
     int code = state_upgraded(&s->header)
                    ? table_scan(s, TABLE_SYSTEM, ROW_VALUE, &scan, load_row, s, &more, d->err)
                    : 0;

@@ -149,7 +149,7 @@ bool index_covers(const struct index *index, struct slice key)
 void index_catalog_forget(struct index_catalog *c)
 {
     row_list_release(&c->rows);
-    c->rows = (struct row_list){0};
+    c->rows = (struct row_list){};
     c->loaded = false;
 }
 

@@ -323,7 +323,7 @@ static bool read_value(struct place *p, struct json_text *t)
 
 void index_parser_init(struct index_parser *p)
 {
-    *p = (struct index_parser){0};
+    *p = (struct index_parser){};
     buf_init(&p->text, LIMIT_VALUE_BYTES_CEILING);
     buf_init(&p->list, LIST_BYTES);
 }

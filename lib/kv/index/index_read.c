@@ -196,7 +196,7 @@ static struct row_list scan_entries(const struct search *x, bool reverse, uint32
 {
     const struct slice ends[] = {{nullptr, 0}, x->low, x->high, x->after};
     struct system_bytes space[4];
-    struct slice names[4] = {0};
+    struct slice names[4] = {};
     for (size_t i = 0; i < 4; i++)
         if (i == 0 || ends[i].len > 0)
             names[i] = index_row_name(&space[i], x->index->id, INDEX_ENTRIES, ends[i]);
@@ -336,7 +336,7 @@ static bool was_passed(const struct correction *c, struct slice key, struct slic
     const struct search *x = c->search;
     const struct slice field =
         first_match(x, index_list_of(c->parser, &x->index->definition, value));
-    struct system_bytes place = {0};
+    struct system_bytes place = {};
     system_append(&place, field);
     return field.len > 0 && slice_compare(system_append(&place, key), x->after) <= 0;
 }

@@ -93,7 +93,7 @@ static void take_definition(struct check *c, const struct row *row)
 
 static void check_definitions(struct check *c, const struct state_header *header)
 {
-    uint64_t in_state[INDEX_STATES] = {0};
+    uint64_t in_state[INDEX_STATES] = {};
     for (uint32_t i = 0; i < c->definitions.count; i++) {
         const struct index *index = &c->all[i].index;
         in_state[index->state]++;

@@ -274,7 +274,7 @@ static struct slice hinted_key(struct draft *d, uint64_t id, const struct row *h
 
 bool lease_first_key(struct draft *d, uint64_t id, struct slice from, struct system_bytes *key)
 {
-    struct system_bytes prefix, start, last = {0};
+    struct system_bytes prefix, start, last = {};
     struct state_scan scan = {.prefix = system_name(&prefix, SYSTEM_LEASE_KEY, id, nothing),
                               .start = system_name(&start, SYSTEM_LEASE_KEY, id, from),
                               .limit = 1};

@@ -64,7 +64,7 @@ struct row_list journal_read(struct draft *d, kv_version version, uint32_t numbe
                                     .limit = limit,
                                     .bytes_max = bytes_max};
     return d->header.journal_rows > 0 ? draft_scan(d, TABLE_SYSTEM, ROW_VALUE, &scan)
-                                      : (struct row_list){0};
+                                      : (struct row_list){};
 }
 
 kv_version state_journal_needless(const struct state_header *h, kv_version standby_version)

@@ -66,7 +66,7 @@ struct mirror_step mirror_next(struct digest me, const struct mirror_side *mine,
                                const struct mirror_side *theirs)
 {
     if (!digest_equal(mine->partner, they))
-        return (struct mirror_step){0};
+        return (struct mirror_step){};
     enum mirror_step_kind kind = next_kind(mine, theirs, mirror_bound(me, mine, they, theirs));
     return (struct mirror_step){.kind = kind,
                                 .revision = kind != MIRROR_NO_STEP ? mine->revision : 0,

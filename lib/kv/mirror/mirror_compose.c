@@ -145,7 +145,7 @@ static struct slice append_number(struct system_bytes *b, uint64_t number)
 
 bool mirror_compose_switch(struct mirror_composer *c, bool enabled)
 {
-    struct system_bytes name, value = {0};
+    struct system_bytes name, value = {};
     return copy_system(c, auth_row_name(&name, 0, ROW_SWITCH, nothing),
                        append_number(&value, enabled));
 }
@@ -167,7 +167,7 @@ int mirror_compose_span_order(struct span a, struct span b)
 
 bool mirror_compose_right(struct mirror_composer *c, uint64_t role, const struct auth_right *right)
 {
-    struct system_bytes name, rest, value = {0};
+    struct system_bytes name, rest, value = {};
     return copy_system(c,
                        auth_row_name(&name, role, ROW_RIGHT, auth_right_rest(&rest, right->span)),
                        append_number(&value, right->access));
@@ -191,7 +191,7 @@ bool mirror_compose_lease(struct mirror_composer *c, uint64_t id, uint64_t ttl_m
                           struct slice first_key)
 {
     const uint64_t numbers[LEASE_HEAD_BYTES / sizeof(uint64_t)] = {NOW_MS, ttl_ms};
-    struct system_bytes name, value = {0};
+    struct system_bytes name, value = {};
     for (size_t i = 0; i < sizeof(numbers) / sizeof(numbers[0]); i++)
         append_number(&value, numbers[i]);
     return copy_system(c, system_name(&name, SYSTEM_LEASE, id, nothing),

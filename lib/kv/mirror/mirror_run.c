@@ -61,7 +61,7 @@ void mirror_load(struct draft *d, struct mirror *m)
     if (!mirror_record_decode(row.value, m))
         system_broken(d, "the record of the mirror is missing or malformed");
     if (h->mirror_role == MIRROR_NONE) { /* a restore changes only the header */
-        m->side.partner = (struct digest){0};
+        m->side.partner = (struct digest){};
         m->urls[0] = '\0';
     }
 }

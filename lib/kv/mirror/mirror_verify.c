@@ -69,7 +69,7 @@ static void take_record(struct check *c, const struct row *row)
     }
     need(c, (m->parts > 0) == (at->journal_rows > 0 || at->events > 0), row->key,
          "the record of the mirror contradicts itself about the parts of a version");
-    need(c, role == MIRROR_NONE || !digest_equal(m->side.partner, (struct digest){0}), row->key,
+    need(c, role == MIRROR_NONE || !digest_equal(m->side.partner, (struct digest){}), row->key,
          "the record of the mirror names no partner");
     need(c, role == MIRROR_COPYING || at->cursor_len == 0, row->key,
          "the record of the mirror has a cursor, but the cluster is not copying");

@@ -242,8 +242,8 @@ bool page_decode(struct slice in, struct page *p)
 
 bool mirror_page_check(struct slice page, struct mirror_page_facts *facts)
 {
-    struct mirror_page_facts found = {0};
-    struct session session, before = {0};
+    struct mirror_page_facts found = {};
+    struct session session, before = {};
     struct item item;
     struct page p;
     if (!page_decode(page, &p))
@@ -305,7 +305,7 @@ bool mirror_step_decode(struct slice in, struct mirror_step *step)
     const struct slice tail = reader_bytes(&r, r.left);
     bool binds = kind == MIRROR_FOLLOW || kind == MIRROR_OFFER;
     if (r.failed || kind == MIRROR_NO_STEP || kind >= MIRROR_STEPS || fixed > binds ||
-        step->above > NUMBER_MAX || binds == digest_equal(step->partner, (struct digest){0}) ||
+        step->above > NUMBER_MAX || binds == digest_equal(step->partner, (struct digest){}) ||
         (kind < MIRROR_THAW && step->revision > 0) || (kind != MIRROR_DEPOSE && step->parted > 0))
         return false;
     if (kind == MIRROR_IMPORT)

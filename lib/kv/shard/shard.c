@@ -106,7 +106,7 @@ struct shard_step shard_next(const struct shard_side *mine, const struct shard_s
 {
     const struct shard_move *move = &mine->map->move;
     if (!names(mine->map, theirs->map))
-        return (struct shard_step){0};
+        return (struct shard_step){};
     struct shard_step step = {.kind = (move->gives ? next_of_source : next_of_target)(mine, theirs),
                               .id = move->id,
                               .partner = move->partner};

@@ -145,7 +145,7 @@ int shard_admit(struct draft *d, const struct command *c, bool writes)
 {
     struct shard_reach r = {.map = draft_shards(d)};
     struct slice steps = c->op == COMMAND_TXN ? c->steps : nothing, rest = steps;
-    struct txn_step first = {0};
+    struct txn_step first = {};
     struct key_range part;
     if (r.map->revision == 0)
         return 0;

@@ -97,7 +97,7 @@ static bool add_lease_row(struct export *x, struct slice name, bool changed)
     if (key.len > 0 && key_range_has(x->range, key) != moves &&
         draft_get(d, TABLE_KEYS, key, ROW_BARE).lease == id)
         note_spanning(x->failure, id);
-    struct row row = moves ? draft_get(d, TABLE_SYSTEM, name, ROW_VALUE) : (struct row){0};
+    struct row row = moves ? draft_get(d, TABLE_SYSTEM, name, ROW_VALUE) : (struct row){};
     if (row.version == 0)
         return !changed || add_delete(x, ITEM_SYSTEM, name);
     if (name.data[0] == SYSTEM_LEASE)

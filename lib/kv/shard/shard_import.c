@@ -10,7 +10,7 @@
 
 static bool are_sessions_valid(const struct shard_page *p)
 {
-    struct session s, before = {0};
+    struct session s, before = {};
     struct slice rest = p->sessions;
     for (; page_session_next(&rest, &s); before = s)
         if (strcmp(before.client, s.client) >= 0 || s.version > p->version)

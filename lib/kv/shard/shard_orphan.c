@@ -71,7 +71,7 @@ struct shard_step shard_reclaim(const struct shard_map *mine, const struct shard
 {
     const struct key_range range = shard_move_range(&mine->move);
     if (!is_abandoned(mine, theirs))
-        return (struct shard_step){0};
+        return (struct shard_step){};
     struct shard_map *given = shard_map_new();
     shard_map_copy(given, mine);
     given->rows[0] = (struct shard_row){.owner = mine->move.partner};

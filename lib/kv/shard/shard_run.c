@@ -247,7 +247,7 @@ static void renew_adopted_leases(struct draft *d, const struct shard_move *befor
 static enum shard_refusal check_again(const struct state_header *h, const struct shard_move *move,
                                       const struct shard_step *step)
 {
-    bool is_for_another = !digest_equal(step->partner, (struct digest){0}) &&
+    bool is_for_another = !digest_equal(step->partner, (struct digest){}) &&
                           !digest_equal(step->partner, move->partner);
     switch (state_has(h, FEATURE_GUARDED_SHARD_STEPS) && !h->detached ? step->kind
                                                                       : SHARD_NO_STEP) {

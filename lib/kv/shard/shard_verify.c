@@ -121,7 +121,7 @@ struct shard_effects shard_step_changes(struct slice encoded, const struct mirro
     struct shard_step step;
     struct shard_page page;
     if (!shard_step_decode(encoded, &step))
-        return (struct shard_effects){0};
+        return (struct shard_effects){};
     enum shard_step_kind kind = step.kind;
     if (kind == SHARD_IMPORT && shard_page_decode(step.data, &page))
         mirror_page_changes(page.items, page.sessions, visit);

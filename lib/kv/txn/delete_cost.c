@@ -149,7 +149,7 @@ static void add_lease(struct measure *m, uint64_t id)
                                   system_name(&prefix, SYSTEM_LEASE_KEY, id, slice_of(nullptr, 0)),
                               .limit = COMMAND_TICK_ROWS};
     struct row_list names = {.more = true};
-    struct slice before = {0};
+    struct slice before = {};
     m->lease_changes++;
     while (names.more && goes_on(m, true)) {
         struct row_list next = draft_scan(m->draft, TABLE_SYSTEM, ROW_BARE, &scan);
@@ -179,7 +179,7 @@ static uint64_t bytes_of(const struct measure *m)
 
 uint64_t delete_cost_of_scan(struct draft *d, bool of_keys, const struct state_scan *scan)
 {
-    struct measure m = {.draft = d, .cost = &(struct delete_cost){0}, .apart = COST_APART_PAGES};
+    struct measure m = {.draft = d, .cost = &(struct delete_cost){}, .apart = COST_APART_PAGES};
     const unsigned parts = of_keys && d->header.indexes > 0 ? ROW_VALUE : ROW_BARE;
     struct row_list list = draft_scan(d, of_keys ? TABLE_KEYS : TABLE_SYSTEM, parts, scan);
     const uint32_t count = list.count;
@@ -198,8 +198,8 @@ uint64_t delete_cost_of_scan(struct draft *d, bool of_keys, const struct state_s
 uint64_t delete_cost_of_keys(struct draft *d, bool (*next)(void *self, struct slice *key),
                              void *self)
 {
-    struct measure m = {.draft = d, .cost = &(struct delete_cost){0}};
-    for (struct slice before = {0}, key; d->code == 0 && next(self, &key); before = key)
+    struct measure m = {.draft = d, .cost = &(struct delete_cost){}};
+    for (struct slice before = {}, key; d->code == 0 && next(self, &key); before = key)
         add_named_key(&m, before, key);
     return bytes_of(&m);
 }
@@ -210,7 +210,7 @@ int delete_cost_measure(struct state *s, struct slice steps, struct delete_cost 
     struct measure m = {.draft = draft_for_reading(s, err), .cost = out};
     struct txn_step step;
     bool clears = false, revokes = false;
-    *out = (struct delete_cost){0};
+    *out = (struct delete_cost){};
     for (struct txn_walk walk = {.rest = {steps}}; txn_walk_next(&walk, &step);) {
         if (step.kind == TXN_REVOKE) {
             revokes = true;

@@ -124,8 +124,8 @@ bool txn_walk_next(struct txn_walk *walk, struct txn_step *step)
 
 struct txn_step txn_step_at(struct slice steps, uint32_t position, char name[TXN_NAME_BYTES])
 {
-    struct txn_step step = {0}, next;
-    uint32_t counts[TXN_PARTS] = {0};
+    struct txn_step step = {}, next;
+    uint32_t counts[TXN_PARTS] = {};
     for (uint32_t i = 0; i <= position && txn_step_next(&steps, &next); i++) {
         step = next;
         counts[step.part]++;
@@ -191,7 +191,7 @@ uint32_t txn_step_count(struct slice steps)
 bool txn_is_long(struct slice steps)
 {
     enum { SHORTEST_STEP_BYTES = 3 }; /* a packed one */
-    uint32_t counts[TXN_PARTS] = {0};
+    uint32_t counts[TXN_PARTS] = {};
     enum txn_part part = TXN_FENCE;
     struct txn_step s;
     if (steps.len <= SHORTEST_STEP_BYTES * TXN_STEPS_MAX || steps.len > TXN_BYTES_MAX)
@@ -217,7 +217,7 @@ bool txn_only_reads(struct slice steps)
 
 struct txn_branch txn_branch_of(struct slice steps, enum txn_part part)
 {
-    struct txn_branch branch = {0};
+    struct txn_branch branch = {};
     struct txn_step s;
     bool inside = false;
     for (struct txn_walk walk = {.rest = {steps}}; txn_walk_next(&walk, &s);) {

@@ -120,7 +120,7 @@ int txn_test(struct draft *d, const struct txn_step *s, kv_version at, struct tx
                                                                              : ROW_BARE;
     int status = txn_visit(d, txn_span_of(s), at, parts, test_row, &t);
     if (t.found.version == 0)
-        t.found.held = holds(s, &(struct row){0});
+        t.found.held = holds(s, &(struct row){});
     *found = t.found;
     return status;
 }

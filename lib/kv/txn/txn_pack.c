@@ -118,7 +118,7 @@ static uint8_t *put_step(uint8_t *at, struct txn_step s, bool borrows)
 /* No valid step has all fields, so none grows. */
 void txn_pack(struct slice steps, struct buf *out)
 {
-    struct txn_step step, next = {0};
+    struct txn_step step, next = {};
     size_t plain_len = steps.len;
     unsigned borrowers = 0;
     buf_init(out, plain_len);

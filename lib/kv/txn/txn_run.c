@@ -199,7 +199,7 @@ static void run_delete_range(struct run *r, const struct txn_step *s)
     struct draft *d = r->draft;
     const struct shard_map *map = draft_shards(d);
     const struct key_range range = {s->key, s->value};
-    struct row_list keys = {0};
+    struct row_list keys = {};
     /* A shard deletes in the first of its parts of the range that has keys. */
     for (struct key_range rest = range, part; shard_served_part(map, rest, &part);
          rest.low = part.high) {

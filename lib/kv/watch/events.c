@@ -97,7 +97,7 @@ static int read_memtable(struct walk *w, struct memtable *m, kv_version version,
     struct event gone = {.deleted = true};
     struct packed_cursor bulk;
     int code = 0;
-    bulk.at = (struct packed_key){0};
+    bulk.at = (struct packed_key){};
     if (memtable_bulk_events(m) > 0 && version <= m->bulk->version) {
         gone.row = (struct row){.version = m->bulk->version, .timestamp_ms = m->bulk->timestamp_ms};
         packed_seek(&bulk, &m->bulk->rows[TABLE_KEYS],

@@ -62,7 +62,7 @@ int state_version_at_time(struct state *s, uint64_t wall_ms, kv_version *version
     kv_version low = h->floor > h->timeline_start_version ? h->floor : h->timeline_start_version,
                high = state_version(s), later = high + 1;
     while (low < high) {
-        struct row found = {0};
+        struct row found = {};
         const struct event_reader reader = {&found, wants_key, take_first, 1};
         const kv_version middle = low + (high - low) / 2;
         struct event_position at = {.version = middle + 1};

@@ -124,7 +124,7 @@ int bootstrap_start(struct dropin *d, struct err *err)
     const bool can_join = o->existing && !o->cluster_flaw && d->member->options.cluster_count > 1;
     int code = directory_examine(o->data_dir, o->wal_dir, false, &found, err);
     d->origin.fingerprint = found.fingerprint;
-    d->origin.tip = (struct log_tip){0};
+    d->origin.tip = (struct log_tip){};
     d->origin.opened = 0;
     if (code == 0 && d->former_id != 0 && !can_join)
         code = err_copy(err, d->emptied.code, &d->emptied);

@@ -141,7 +141,7 @@ void directory_placeholder(struct buf *out)
 static bool has_placeholder(const char *data_dir)
 {
     char folder[PATH_MAX];
-    struct dir_file file = {0};
+    struct dir_file file = {};
     struct buf own;
     struct err ignored;
     directory_placeholder(&own);

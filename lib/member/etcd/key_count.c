@@ -58,7 +58,7 @@ void key_count_turn(struct dropin *d, uint64_t now_us)
 uint64_t dropin_key_count(const struct member *me)
 {
     const struct counted_keys *known = &me->dropin->key_count.known;
-    struct machine_stats m = {0};
+    struct machine_stats m = {};
     if (me->replica)
         machine_stats(me->machine, &m);
     return known->index > m.flushed ? known->keys : m.keys;

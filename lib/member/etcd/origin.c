@@ -113,7 +113,7 @@ int origin_load(const char *data_dir, struct origin *o, bool *found, struct err 
 {
     char path[PATH_MAX], text[RECORD_BYTES] = "", again[RECORD_BYTES];
     int fd = open(directory_path(data_dir, RECORD, path), O_RDONLY | O_CLOEXEC);
-    *o = (struct origin){0};
+    *o = (struct origin){};
     *found = fd >= 0;
     if (fd < 0)
         return errno == ENOENT ? 0 : failure(err, path, "open");
@@ -287,7 +287,7 @@ int origin_verify(struct dropin *d, struct err *err)
     if (code != 0)
         return err_copy(err, code, &why);
     if (found.fingerprint == 0 || d->origin.opened)
-        d->origin.tip = (struct log_tip){0}; /* it can no longer supply that log */
+        d->origin.tip = (struct log_tip){}; /* it can no longer supply that log */
     if (d->origin.opened) {
         origin_seal(d);
         return 0;

@@ -16,7 +16,7 @@ enum { CONTACT_HELLO_US = 2000000, CONTACT_SILENT_US = 250000 };
 static void add_url(struct healing *h, const char *given)
 {
     const struct member *me = h->member;
-    struct link_choice choice = {0};
+    struct link_choice choice = {};
     const char *url = link_choose(&choice, slice_str(given), member_tls_only(me));
     if (h->contact_count == HEAL_CONTACTS_MAX || strcmp(url, me->options.advertise) == 0 ||
         !url_valid(url, nullptr))

@@ -144,7 +144,7 @@ static int keep_diverged(struct healing *h, struct err *err)
 static void keep_damaged(struct healing *h)
 {
     struct member *me = h->member;
-    struct err why = {0};
+    struct err why = {};
     char what[2 * ERR_TEXT_BYTES];
     const uint64_t free_bytes = kv_link_free_bytes(me->dir, h->record.generation);
     const int code = free_bytes >= HEAL_KEEP_FREE_BYTES

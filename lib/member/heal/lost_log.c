@@ -23,7 +23,7 @@ bool lost_log_begin(struct healing *h, const struct err *err)
     if (damaged_read_members(me->dir, known)) {
         h->members = known->membership;
         me->cluster_id = known->cluster_id;
-        me->has_cluster = !digest_equal(known->cluster_id, (struct digest){0});
+        me->has_cluster = !digest_equal(known->cluster_id, (struct digest){});
     }
     mem_free(known);
     if (h->members.configuration.count <= 1 && me->options.cluster_count <= 1 &&
@@ -49,7 +49,7 @@ static bool is_self(const struct member *me, const struct api_member *m)
 static void give_up_log(struct healing *h, const struct api_status *s)
 {
     struct repair_record r = h->record;
-    struct err err = {0};
+    struct err err = {};
     size_t len = 0;
     r.need = REPAIR_MOVING;
     r.due = false;

@@ -17,7 +17,7 @@ static void answered(void *healing, const struct http_result *result)
 {
     struct healing *h = healing;
     struct replacement *r = &h->replacement;
-    struct api_error e = {0};
+    struct api_error e = {};
     r->asked = false;
     if (h->stopped)
         return;
@@ -108,7 +108,7 @@ static uint32_t zones_survived(const struct member *me, raft_id out, raft_id in)
 {
     const struct raft_configuration *c = raft_configuration_latest(replica_raft(me->replica));
     const char *zones[RAFT_MEMBERS_MAX];
-    uint32_t sizes[RAFT_MEMBERS_MAX] = {0}, voters = 0, survived = 0;
+    uint32_t sizes[RAFT_MEMBERS_MAX] = {}, voters = 0, survived = 0;
     for (uint32_t i = 0; i < c->count; i++) {
         if (!(c->members[i].flags & RAFT_VOTER))
             continue;
@@ -198,7 +198,7 @@ void spare_poll(struct healing *h, uint64_t now_us)
     r->polled_us = now_us;
     if (me->options.spare_ms == 0)
         return;
-    struct silent_voter voters[RAFT_MEMBERS_MAX] = {0};
+    struct silent_voter voters[RAFT_MEMBERS_MAX] = {};
     const bool watching = watches(me, now_us) && passed_us <= SPARE_POLL_MAX_US;
     for (uint32_t i = 0; watching && i < c->count; i++) {
         const raft_id id = c->members[i].id;

@@ -26,7 +26,7 @@ static void advance(struct scrub *s, uint64_t now_us)
     if (step->next < step->end) {
         share = (double)(step->next - step->first) / (double)(step->end - step->first);
     } else {
-        *step = (struct scrub_step){0};
+        *step = (struct scrub_step){};
         s->began_us = s->began_us < late_us ? (int64_t)now_us : s->began_us + whole_us;
     }
     s->due_us = s->began_us + (int64_t)(share * (double)whole_us);

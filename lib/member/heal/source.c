@@ -203,7 +203,7 @@ static enum verdict judge(struct healing *h, uint64_t now_us)
     struct source *s = &h->source;
     const struct contact *c = s->contact;
     const bool has_waited_for_silent = now_us >= h->began_us + HEAL_PATIENCE_US;
-    struct tally t = {0};
+    struct tally t = {};
     if (c->digest_status != DIGEST_KNOWN)
         return c->digest_status == DIGEST_MISSED ? VERDICT_MISSED : VERDICT_AWAITED;
     s->known_us = s->known_us ? s->known_us : now_us;
@@ -283,7 +283,7 @@ static void stage_came(void *healing, const struct link_reply *reply)
 {
     struct healing *h = healing;
     struct source *s = &h->source;
-    struct api_error e = {0};
+    struct api_error e = {};
     if (h->stopped || !s->contact ||
         (link_served(reply, &e) && json_flat_object(reply->body, take_field, s, nullptr) == 0))
         return;

@@ -150,7 +150,7 @@ int grpc_channel_open(const struct grpc_channel_options *options, struct grpc_ch
     TAILQ_INIT(&c->open);
     TAILQ_INIT(&c->ended);
     buf_init(&c->out, 2 * CHUNK_BYTES);
-    int code = curl_setup_multi(&(struct curl_setup_pool){0}, &c->multi, err);
+    int code = curl_setup_multi(&(struct curl_setup_pool){}, &c->multi, err);
     code = code ? code : connect_socket(c, options->tls, err);
     if (code != 0) {
         grpc_channel_free(c);

@@ -418,7 +418,7 @@ void grpc_queue(struct grpc_call *call, struct buf *body)
 
 size_t grpc_series_open(struct buf *series)
 {
-    ASSERT(buf_append(series, (const uint8_t[PREFIX_BYTES]){0}, PREFIX_BYTES) == 0);
+    ASSERT(buf_append(series, (const uint8_t[PREFIX_BYTES]){}, PREFIX_BYTES) == 0);
     return series->len;
 }
 

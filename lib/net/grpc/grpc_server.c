@@ -124,7 +124,7 @@ static void end_turn(void *server)
     struct grpc_server *s = server;
     grpc_duplex_turn(s);
     grpc_inflate_turn(s);
-    s->decoding = (struct decode_budget){0};
+    s->decoding = (struct decode_budget){};
     flush_all(s);
     if (!TAILQ_EMPTY(&s->released))
         loop_again(s->loop);

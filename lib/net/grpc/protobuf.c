@@ -104,7 +104,7 @@ int protobuf_take(struct slice *in, const struct protobuf_message *m, struct pro
                   struct err *err)
 {
     uint64_t tag;
-    *out = (struct protobuf_value){0};
+    *out = (struct protobuf_value){};
     if (!take_tag(in, &tag))
         return err_set(err, ERR_BAD_REQUEST, "the message is not valid protobuf: bad tag");
     const struct protobuf_field *f = field_of(m, tag >> 3);
@@ -234,7 +234,7 @@ int protobuf_put_padded(uint32_t number, uint64_t value, struct buf *out)
 
 int protobuf_open(uint32_t number, size_t *mark, struct buf *out)
 {
-    uint8_t bytes[VARINT_BYTES + LENGTH_BYTES] = {0};
+    uint8_t bytes[VARINT_BYTES + LENGTH_BYTES] = {};
     size_t len = put_varint((uint64_t)number << 3 | WIRE_BYTES, bytes);
     *mark = out->len + len;
     return buf_append(out, bytes, len + LENGTH_BYTES);

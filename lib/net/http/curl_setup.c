@@ -80,7 +80,7 @@ static bool own_authorities; /* they replace the system's */
 
 static bool has_authorities(struct tls *tls)
 {
-    struct tls_status status = {0};
+    struct tls_status status = {};
     if (tls)
         tls_status(tls, &status);
     return status.validity[TLS_CA].until_s != 0;

@@ -290,7 +290,7 @@ static bool push_out(struct http_server *s, enum phase idle)
 static void make_space_at_door(struct http_server *s)
 {
     struct http_connection *c, *oldest[TLS_LANES] = {nullptr};
-    unsigned count[TLS_LANES] = {0};
+    unsigned count[TLS_LANES] = {};
     if (s->taken[SLOT_DOOR] < LIMIT_HTTP_DOOR)
         return;
     if (!TAILQ_EMPTY(&s->phases[PHASE_LEAVING])) {

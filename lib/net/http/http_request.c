@@ -164,7 +164,7 @@ static bool take_head(struct http_connection *c, struct slice *input)
     size_t blank = http_parse_blank(*input);
     advance(input, blank);
     if (blank > 0 || c->search.seen == 0) {
-        c->search = (struct http_search){0};
+        c->search = (struct http_search){};
         c->began_us = loop_now_us(c->server->loop);
     }
     if (input->len == 0)
@@ -179,7 +179,7 @@ static bool take_head(struct http_connection *c, struct slice *input)
         r->pub.method = http_parse_method(*input);
         request_refuse(r, refusal.status, refusal.why, 0, 0);
     } else if (found.complete) {
-        c->search = (struct http_search){0};
+        c->search = (struct http_search){};
         begin_request(c, slice_of(input->data, found.seen), found.lines);
         advance(input, found.seen);
     }
@@ -339,7 +339,7 @@ void http_request_drop_body(struct http_request *request)
 {
     body_forget((struct request *)request);
     buf_release(&((struct request *)request)->body);
-    request->body = (struct slice){0};
+    request->body = (struct slice){};
 }
 
 bool http_request_take_turn(struct http_request *request)

@@ -220,7 +220,7 @@ void route_relay(struct api_site *site, struct http_request *r, struct link link
 
 bool query_none(struct api_site *site, struct http_request *r)
 {
-    struct err err = {0};
+    struct err err = {};
     if (query_parse(r->query, nullptr, 0, &err) == 0)
         return true;
     reply_failure(site, r, err.code, "%s", err.text);

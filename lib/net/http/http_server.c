@@ -13,7 +13,7 @@ static void turn_begins(void *server)
     struct http_connection *c;
     TAILQ_FOREACH(c, &s->ready, ready_link)
     count++;
-    s->decoding = (struct decode_budget){0}; /* those that have waited come first in the new turn */
+    s->decoding = (struct decode_budget){}; /* those that have waited come first in the new turn */
     for (; count > 0 && (c = TAILQ_FIRST(&s->ready)) != nullptr; count--) {
         struct connection *connection = c->connection; /* it is not freed within this stage */
         uint64_t began_us = clock_now_us();
@@ -28,7 +28,7 @@ static void turn_ends(void *server)
 {
     struct http_server *s = server;
     s->turn_bytes = 0;
-    s->decoding = (struct decode_budget){0};
+    s->decoding = (struct decode_budget){};
 }
 
 /* A TLS client could not read the refusal, so a server that may have some sends none. */

@@ -11,9 +11,9 @@ void reply_reader_begin(struct reply_reader *r, enum http_method method)
     if (!r->text.data)
         buf_init(&r->text, LIMIT_HTTP_HEAD_BYTES);
     buf_clear(&r->text);
-    r->search = (struct http_search){0};
+    r->search = (struct http_search){};
     r->head = (struct http_head){.headers = r->headers};
-    r->chunks = (struct http_chunks){0};
+    r->chunks = (struct http_chunks){};
     r->status = r->interim = 0;
     r->bodiless = method == HTTP_HEAD;
     r->complete = false;
@@ -48,7 +48,7 @@ static const char *take_head(struct reply_reader *r, struct slice *input)
         return refusal.why;
     if (status < STATUS_FINAL) {
         buf_clear(&r->text);
-        r->search = (struct http_search){0};
+        r->search = (struct http_search){};
         return ++r->interim > INTERIM_MAX ? "the server sends too many interim replies" : nullptr;
     }
     r->status = status;

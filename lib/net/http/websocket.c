@@ -56,7 +56,7 @@ struct slice websocket_token(const char *protocols, const char *cookies)
     const char *rest = item_after(protocols, ", \t", WEBSOCKET_BEARER);
     size_t gap = rest ? strspn(rest, ", \t") : 0;
     const char *token = gap > 0 ? rest + gap : item_after(cookies, "; \t", "token=");
-    return token ? slice_of(token, strcspn(token, ",; \t")) : (struct slice){0};
+    return token ? slice_of(token, strcspn(token, ",; \t")) : (struct slice){};
 }
 
 /* ---- wslay's callbacks ---- */

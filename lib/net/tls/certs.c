@@ -218,7 +218,7 @@ static int write_subject(const struct directory *d, const struct certs_subject *
 static int write_all(const struct directory *d, const struct certs_options *o,
                      struct certs_result *result, struct err *err)
 {
-    struct certs_pair authority = {0};
+    struct certs_pair authority = {};
     result->new_authority =
         !exists(d, CERTS_AUTHORITY, PART_KEY) && !exists(d, CERTS_AUTHORITY, PART_CERTIFICATE);
     int code = result->new_authority ? create_authority(d, &authority, err)
@@ -228,7 +228,7 @@ static int write_all(const struct directory *d, const struct certs_options *o,
     if (code == 0)
         result->until_s = certs_until(&authority, o->days);
     for (size_t i = 0; code == 0 && i < o->subject_count; i++) {
-        struct certs_pair pair = {0};
+        struct certs_pair pair = {};
         code = certs_issue(&authority, &o->subjects[i], result->until_s, &pair, err);
         if (code == 0)
             code = write_subject(d, &o->subjects[i], &pair, o->replace, err);
@@ -269,7 +269,7 @@ int certs_self_sign(const char *dir, const char *hosts, unsigned days, struct er
     static const char *const files[PARTS] = {CERTS_SELF_KEY, CERTS_SELF_CERT};
     const struct certs_subject subject = {.name = "raftkv-etcd", .hosts = hosts};
     struct directory d = {.path = dir};
-    struct certs_pair pair = {0};
+    struct certs_pair pair = {};
     int code = 0;
     if (!durable_mkdir_all(dir))
         return failed(&d, "create the directory", "", err);

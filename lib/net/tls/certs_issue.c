@@ -107,7 +107,7 @@ void certs_pair_release(struct certs_pair *pair)
 {
     EVP_PKEY_free(pair->key);
     X509_free(pair->certificate);
-    *pair = (struct certs_pair){0};
+    *pair = (struct certs_pair){};
 }
 
 static bool set_serial(X509 *certificate)
@@ -121,7 +121,7 @@ static bool set_serial(X509 *certificate)
 
 static bool extend(X509 *certificate, X509 *issuer, const struct extension *list)
 {
-    X509V3_CTX context = {0};
+    X509V3_CTX context = {};
     bool good = true;
     X509V3_set_ctx(&context, issuer, certificate, nullptr, nullptr, 0);
     for (; good && list->nid; list++) {
@@ -144,7 +144,7 @@ static int make(const struct certs_pair *issuer, const char *unit, const char *n
                 struct err *err)
 {
     static const struct extension identifiers[] = {
-        {NID_subject_key_identifier, "hash"}, {NID_authority_key_identifier, "keyid,issuer"}, {0}};
+        {NID_subject_key_identifier, "hash"}, {NID_authority_key_identifier, "keyid,issuer"}, {}};
     X509 *c = out->certificate = X509_new();
     out->key = EVP_PKEY_Q_keygen(nullptr, nullptr, "EC", "P-256");
     if (c && out->key && X509_set_version(c, X509_VERSION_3) == 1 && set_serial(c) &&
@@ -174,7 +174,7 @@ int certs_issue(const struct certs_pair *authority, const struct certs_subject *
         {NID_key_usage, "critical,digitalSignature"},
         {NID_ext_key_usage, subject->hosts ? "serverAuth,clientAuth" : "clientAuth"},
         {subject->hosts ? NID_subject_alt_name : 0, (const char *)names.data},
-        {0},
+        {},
     };
     if (code == 0)
         code = make(authority, subject->hosts ? TLS_MEMBER_UNIT : nullptr, subject->name, until_s,
@@ -191,7 +191,7 @@ int certs_authority_new(struct certs_pair *out, struct err *err)
     static const struct extension extensions[] = {
         {NID_basic_constraints, "critical,CA:TRUE,pathlen:0"},
         {NID_key_usage, "critical,keyCertSign,cRLSign"},
-        {0},
+        {},
     };
     char name[CERTS_NAME_BYTES + 1];
     snprintf(name, sizeof(name), "RaftKV authority %08" PRIx32, (uint32_t)random_id());

@@ -97,7 +97,7 @@ static const struct method *method_named(const char *name)
 int signing_key_digest(const struct signing_key *k, uint8_t out[SECRET_KEY_BYTES], struct err *err)
 {
     const struct method *m = method_named(k->method);
-    uint8_t hash[SECRET_HASH_BYTES] = {0};
+    uint8_t hash[SECRET_HASH_BYTES] = {};
     if (!m)
         return err_set(err, ERR_USAGE,
                        "--auth-token=jwt needs a sign-method such as RS256, PS256, ES256, EdDSA or "

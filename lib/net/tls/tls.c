@@ -261,7 +261,7 @@ static void install(struct tls *t, struct tls_set *old, struct tls_set *fresh)
         atomic_fetch_sub(&old->references, 1);
         t->set = fresh;
         t->reloads++;
-        t->failure = (struct err){0};
+        t->failure = (struct err){};
         if (differs(old, fresh, TLS_CA) || differs(old, fresh, TLS_CLIENT_CA))
             atomic_fetch_add(&t->authorities_version, 1);
         atomic_store(&t->reloaded_us, clock_now_us());
@@ -285,7 +285,7 @@ static bool record(struct tls *t, const struct err *failure, bool asked)
 void tls_reload(struct tls *t, bool asked)
 {
     struct tls_set *old = tls_current(t), *fresh;
-    struct err failure = {0};
+    struct err failure = {};
     char quoted[2 * ERR_TEXT_BYTES], until[TLS_TIME_BYTES];
     bool changed;
     tls_revoked_reload(t, asked);

@@ -142,7 +142,7 @@ int tls_revoked_read(struct tls *t, struct err *err)
 /* A failure counts when it is seen twice, because the file may just be being written. */
 void tls_revoked_reload(struct tls *t, bool asked)
 {
-    struct err failure = {0};
+    struct err failure = {};
     char quoted[2 * ERR_TEXT_BYTES];
     const uint64_t reloaded_us = tls_reloaded_us(t);
     bool failed = tls_revoked_read(t, &failure) != 0, confirmed = asked || t->revocations_suspected;

@@ -412,7 +412,7 @@ static const char *config_path(const struct flags *f, char *const *environment)
 int flags_read(struct flags *f, int argc, char *const *argv, char *const *environment,
                struct err *err)
 {
-    struct err detail = {0};
+    struct err detail = {};
     struct buf text;
     int code = flags_read_arguments(f, argc, argv, err);
     if (code != 0 || f->help || f->number[FLAG_VERSION])

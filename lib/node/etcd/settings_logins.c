@@ -67,7 +67,7 @@ int settings_logins(struct flags *f, struct etcd_settings *s, struct err *err)
     struct server_options *server = &s->node.server;
     const char *list = flags_text(f, FLAG_AUTH_TOKEN);
     const uint64_t ttl_s = (uint64_t)f->number[FLAG_TOKEN_TTL];
-    struct slice kind = {0};
+    struct slice kind = {};
     settings_next_item(&list, &kind);
     if (slice_compare(kind, slice_str("jwt")) == 0) {
         if (choose_jwt(list, s, err) != 0)

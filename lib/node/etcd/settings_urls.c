@@ -153,7 +153,7 @@ static void choose_source(struct flags *f, const struct urls *advertised, char o
 int settings_advertise(struct flags *f, struct etcd_settings *s, struct err *err)
 {
     struct urls urls;
-    struct url_group own = {0};
+    struct url_group own = {};
     size_t len = 0;
     if (parse_urls(f, FLAG_ADVERTISE_PEER_URLS, &urls, err) != 0)
         return ERR_USAGE;
@@ -188,7 +188,7 @@ static int add_founder(struct member_options *m, struct url_group *groups, struc
                        struct err *err)
 {
     const uint8_t *equals = memchr(item.data, '=', item.len);
-    struct member_address founder = {0}, *a = m->cluster;
+    struct member_address founder = {}, *a = m->cluster;
     if (!equals)
         return err_set(err, ERR_USAGE, "--initial-cluster: '%.*s' is not NAME=URL", SHOWN(item));
     size_t name_len = (size_t)(equals - item.data);
@@ -246,7 +246,7 @@ static int compare_founders(const void *a, const void *b)
 static int read_founders(const struct flags *f, struct etcd_settings *s, struct err *err)
 {
     struct member_options *m = &s->node.member;
-    struct url_group groups[RAFT_MEMBERS_MAX] = {0};
+    struct url_group groups[RAFT_MEMBERS_MAX] = {};
     const char *list = flags_text(f, FLAG_CLUSTER);
     struct slice item;
     for (size_t row = 0; row < flag_count; row++)

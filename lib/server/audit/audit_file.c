@@ -256,7 +256,7 @@ static void write_gap(struct audit_file *f)
 {
     pthread_mutex_lock(&f->mutex);
     const struct gap gap = f->gap;
-    f->gap = (struct gap){0};
+    f->gap = (struct gap){};
     pthread_mutex_unlock(&f->mutex);
     if (gap.from_ms != 0 && !write_notice(f, "gap", &gap))
         widen_gap(f, &gap);

@@ -300,7 +300,7 @@ static void put_mirror_change(struct buf *line, const struct mirror_step *step,
     const struct digest partner = step->urls.len == 0 && m ? m->side.partner : step->partner;
     char id[HEX128_BYTES];
     audit_word(line, "action", actions[step->kind]);
-    if (!digest_equal(partner, (struct digest){0}))
+    if (!digest_equal(partner, (struct digest){}))
         audit_word(line, "partner", hex128(partner, id));
     put_given(line, "urls", step->urls);
     if (step->above > 0)
@@ -391,10 +391,10 @@ void audit_subject(struct buf *line, const struct api_call *call,
     case FIELDS_LOG:
         audit_number(line, "after", q->log.after);
         if (q->log.archive != 0)
-            audit_word(line, "archive", hex64(q->log.archive, (char[HEX64_BYTES]){0}));
+            audit_word(line, "archive", hex64(q->log.archive, (char[HEX64_BYTES]){}));
         break;
     case FIELDS_ARCHIVE:
-        audit_word(line, "archive", hex64(q->log.archive, (char[HEX64_BYTES]){0}));
+        audit_word(line, "archive", hex64(q->log.archive, (char[HEX64_BYTES]){}));
         break;
     case FIELDS_FAULT: put_fault(line, q->fault); break;
     case FIELDS_FAULT_ID: audit_id(line, "fault_id", q->fault_id); break;

@@ -224,7 +224,7 @@ static void propose(struct change_call *c)
     buf_init(&c->steps, CHANGE_STEPS_BYTES);
     int code = auth_change_append(&c->steps, &c->change);
     ASSERT(code == 0);
-    c->change.secret = (struct slice){0};
+    c->change.secret = (struct slice){};
     c->command =
         (struct command){.op = COMMAND_TXN, .steps = slice_of(c->steps.data, c->steps.len)};
     inner_call_init(&c->inner, s, call, API_COMMAND, applied);
@@ -314,7 +314,7 @@ void auth_change_serve(struct server *s, struct api_call *call)
     /* Only etcd's API lets a client bring the hash of a password, which then replaces it. */
     if (!q->etcd_limits || q->auth_change.password.data ||
         (action != AUTH_USER_ADD && action != AUTH_USER_PASSWORD))
-        c->change.secret = (struct slice){0};
+        c->change.secret = (struct slice){};
     c->makes_token = action == AUTH_TOKEN_ADD || action == AUTH_LOGIN ||
                      (action == AUTH_ENABLE && q->auth_change.with_admin);
     if (c->makes_token) {

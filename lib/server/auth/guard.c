@@ -110,7 +110,7 @@ void guard_cancel(struct api_call *call)
 {
     call->guard.wait->outer = nullptr;
     call->request.watch->waiting = nullptr;
-    api_finish(call, &(struct api_response){0});
+    api_finish(call, &(struct api_response){});
 }
 
 /* A wait that the end of the node has cut short must not lead to the replica, which is being freed. */
@@ -229,7 +229,7 @@ static int by_used_token(struct server *s, struct api_caller *caller, struct err
              ? !is_past_fixed_ttl(s, caller->who)
              : logins_use(&s->logins, auth, t, s->options.login_ttl_ms, clock_wall_ms())))
         return code;
-    caller->who = (struct identity){0};
+    caller->who = (struct identity){};
     return err_set(err, ERR_UNAUTHENTICATED, "the token has expired");
 }
 
@@ -278,7 +278,7 @@ static int identify(struct server *s, struct api_call *call, struct err *err)
     const struct auth_user *u;
     if (caller->credentials.proof == API_ASSERTED && (caller->member || caller->shard))
         return 0;
-    caller->who = (struct identity){0};
+    caller->who = (struct identity){};
     switch (caller->credentials.proof) {
     case API_TOKEN: return by_used_token(s, caller, err);
     case API_PASSWORD: return by_password(s, call, err);
@@ -356,7 +356,7 @@ static int verify_now(const struct server *s, const struct api_caller *caller)
 
 void server_verify_early(const struct server *s, const struct server_visitor *v, const char *proof)
 {
-    struct api_caller caller = {0};
+    struct api_caller caller = {};
     if (!proof || !server_auth_enabled(s) || !passes_gate(s, v))
         return;
     memcpy(caller.address, v->address, sizeof(caller.address));

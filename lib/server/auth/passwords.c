@@ -316,7 +316,7 @@ int passwords_verify(struct passwords *p, const struct api_caller *caller,
 
 bool passwords_familiar(const struct passwords *p, const struct api_caller *caller)
 {
-    struct login_attempt attempt = {0};
+    struct login_attempt attempt = {};
     if (p->limit)
         login_attempt_init(p->limit, caller, "", &attempt);
     return attempt.familiar;

@@ -127,7 +127,7 @@ static bool result_encode(const struct api_response *r, struct buf *out)
 
 bool bundle_result_append(unsigned position, const struct api_response *response, struct buf *out)
 {
-    const uint8_t head[HEAD_BYTES] = {0};
+    const uint8_t head[HEAD_BYTES] = {};
     size_t before = out->len;
     if (buf_append(out, head, sizeof(head)) != 0 || !result_encode(response, out)) {
         out->len = before;

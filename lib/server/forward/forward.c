@@ -195,13 +195,13 @@ static void submit(struct server *s, struct api_call *call, const struct forward
 void forward_call(struct server *s, struct api_call *call)
 {
     const struct forward_request request = describe(s, &call->request);
-    submit(s, call, &request, (struct flow_flight){0});
+    submit(s, call, &request, (struct flow_flight){});
 }
 
 void forward_write(struct server *s, const struct turn *turn, uint64_t bytes)
 {
     struct forward_request request = describe(s, &turn->call->request);
-    struct flow_flight flight = {0};
+    struct flow_flight flight = {};
     const uint64_t now_us = clock_now_us();
     if (turn->granted)
         request.timeout_ms =

@@ -88,7 +88,7 @@ static int evaluate_count(struct kv_read *r, struct state *state, struct err *er
     if (!l->count) /* allocated late, because many reads may be waiting */
         l->count = mem_alloc(sizeof(*l->count));
     if (!r->continued)
-        *l->count = (struct index_count){0};
+        *l->count = (struct index_count){};
     int code = select_keys(r, state, err);
     if (code == 0 && !l->count->complete)
         code = state_index_count(state, &l->query, l->count, err);
@@ -224,7 +224,7 @@ static void take_index(void *listing, const struct index *index)
         mem_alloc(from->name.len + from->prefix.len + from->path.len);
     struct index *copy = &l->list[l->count++];
     *copy = *index;
-    copy->position = (struct slice){0};
+    copy->position = (struct slice){};
     copy->definition.name = copy_text(from->name, &at);
     copy->definition.prefix = copy_text(from->prefix, &at);
     copy->definition.path = copy_text(from->path, &at);

@@ -104,7 +104,7 @@ static int show_lease(struct lease_query *query, struct state *state, struct err
     size_t at = 0, count = query->page.key_count;
     for (size_t i = 0; code == 0 && i < count; i++) {
         struct api_lease_key *k = &query->keys[i];
-        struct lock_queue queue = {0};
+        struct lock_queue queue = {};
         k->key.data = query->key_bytes->data + at;
         at += k->key.len;
         if (state_header(state)->waiters > 0)
@@ -114,7 +114,7 @@ static int show_lease(struct lease_query *query, struct state *state, struct err
     struct slice last =
         query->full && count > 0 ? query->keys[count - 1].key : slice_of(next.data, next.len);
     if (code == 0 && last.len > 0)
-        code = scan_cursor_encode(&(struct state_scan){0}, query->restored, last, &query->cursor);
+        code = scan_cursor_encode(&(struct state_scan){}, query->restored, last, &query->cursor);
     buf_release(&next);
     return code;
 }

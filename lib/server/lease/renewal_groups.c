@@ -58,7 +58,7 @@ static void answer_each(struct server *s, struct group *g, const struct api_resp
     for (unsigned i = 0; i < g->count; i++) {
         struct api_response own = *response;
         const struct slice before = rest;
-        if (txn_result_next(&rest, &(struct txn_result){0}))
+        if (txn_result_next(&rest, &(struct txn_result){}))
             own.results = slice_of(before.data, before.len - rest.len);
         server_finish_here(s, g->calls[i], &own, now_us);
     }

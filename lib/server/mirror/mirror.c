@@ -78,7 +78,7 @@ void mover_take_record(struct mover *m, const struct mirror *record)
     m->record = taken;
     if (moved || !digest_equal(now->partner, before.partner)) {
         member_partner(m->server->member, now->partner, taken.urls);
-        m->partner = (struct link_choice){0};
+        m->partner = (struct link_choice){};
     }
     mover_wake(m, 0);
     if (now->role == before.role && is_same_mirror(now, &before))

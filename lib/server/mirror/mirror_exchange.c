@@ -60,7 +60,7 @@ static void note_schemes(struct mover *m, const struct mirror_message *theirs)
     introduce(m, &mine, urls);
     m->both_use_tls = all_use_tls(mine.urls) && all_use_tls(theirs->urls);
     if (mover_secure_fixed_urls(m, &m->record))
-        m->partner = (struct link_choice){0};
+        m->partner = (struct link_choice){};
 }
 
 static void hear(struct mover *m, const struct mirror_message *message)

@@ -378,7 +378,7 @@ void shards_turn(struct server *s, uint64_t now_us)
         h->watch = (struct shard_watch){.since_us = now_us, .sealed_us = now_us};
         h->announced = 0;
         for (struct shard_peer *p = h->peers; p < h->peers + SHARD_CLUSTERS_MAX; p++)
-            p->claims = (struct shard_claims){0};
+            p->claims = (struct shard_claims){};
         h->due = true;
     }
     h->due |= h->configuration != raft_configuration_latest(raft)->index;

@@ -257,7 +257,7 @@ bool shard_request_encode(const struct api_request *q, struct buf *out)
 {
     struct decoded_request copy = {.request = *q};
     struct codec c = {.out = out};
-    struct buf steps = {0};
+    struct buf steps = {};
     struct api_error e;
     if (operations[q->op].shard.arguments == ARGUMENTS_TXN && !q->txn.encoded.data) {
         c.failed = api_steps_build(q, LIMIT_VALUE_BYTES_CEILING, &steps, &e) != 0;

@@ -98,7 +98,7 @@ struct pairs {
 static void next_pair(struct pairs *p)
 {
     if (!row_next(&p->rest, &p->mark) || !row_next(&p->rest, &p->row))
-        p->mark = (struct row){0};
+        p->mark = (struct row){};
 }
 
 static void cut_at(struct gathering *g, struct slice cursor)
@@ -139,9 +139,9 @@ static void merge(struct gathering *g, struct slice more)
 
 static int take_page(struct gathering *g, struct slice page)
 {
-    struct index_query next = {0};
+    struct index_query next = {};
     struct api_page_end page_end;
-    struct buf storage = {0};
+    struct buf storage = {};
     struct slice rows;
     if (!shard_page_split(page, &rows, &page_end))
         return ERR_CORRUPT;
@@ -195,7 +195,7 @@ void walk_lookup(struct shards *h, struct api_call *call)
     const struct api_request *q = &call->request;
     struct gathering *g = gathering_new(h, call, q->op == API_COUNT ? counted : paged);
     struct state_scan limits;
-    struct buf storage = {0};
+    struct buf storage = {};
     scan_limits(q, &limits, nullptr);
     g->query = (struct index_query){.reverse = q->scan.reverse == API_YES,
                                     .keys_only = q->scan.keys_only == API_YES,

@@ -21,7 +21,7 @@ void scan_bounds_set(struct scan_bounds *out, const struct state_scan *scan)
     const struct slice ends[] = {prefix_end(scan->prefix, space), scan->end,
                                  scan->reverse ? scan->after : slice_of(nullptr, 0)};
     struct slice low = slice_compare(scan->prefix, scan->start) > 0 ? scan->prefix : scan->start,
-                 high = {0};
+                 high = {};
     bool after = !scan->reverse && scan->after.len > 0 && slice_compare(scan->after, low) >= 0;
     for (size_t i = 0; i < sizeof(ends) / sizeof(ends[0]); i++)
         if (ends[i].len > 0 && (high.len == 0 || slice_compare(ends[i], high) < 0))
@@ -107,7 +107,7 @@ static enum way route_txn(const struct server *s, const struct api_request *q, s
 
 static struct slice first_key_of(struct slice writes)
 {
-    struct command_write first = {0};
+    struct command_write first = {};
     command_write_next(&writes, &first);
     return first.key;
 }
@@ -145,8 +145,8 @@ static const struct shard_row *row_of(const struct shard_map *map, const struct 
 static uint64_t unknown_lease_of(const struct api_request *q, const struct api_response *response)
 {
     struct slice steps = q->txn.encoded;
-    struct buf built = {0};
-    struct txn_step step = {0};
+    struct buf built = {};
+    struct txn_step step = {};
     struct api_error e;
     if (!response->error || response->error->code != ERR_LEASE_UNKNOWN)
         return 0;

@@ -42,7 +42,7 @@ static void answered(void *question, const struct api_response *response, struct
         api_refuse(asked.call, ERR_SHUTTING_DOWN, "this node is shutting down");
     else if (response->error ||
              (page && page->len == sizeof(uint64_t) && le64dec(page->data) >= asked.credential))
-        api_finish(asked.call, &(struct api_response){0});
+        api_finish(asked.call, &(struct api_response){});
     else
         api_refuse(asked.call, ERR_NOT_FOUND, "no shard has had that token");
 }

@@ -216,7 +216,7 @@ static void replied(void *trip, const struct link_reply *reply)
     static const struct api_error malformed = {ERR_UNKNOWN, "its reply is malformed",
                                                .outcome = OUTCOME_UNKNOWN};
     struct trip *t = trip;
-    struct decoded_response d = {0};
+    struct decoded_response d = {};
     struct api_error e;
     if (!link_served(reply, &e))
         take_failure(t, &e);

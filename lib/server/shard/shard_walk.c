@@ -62,7 +62,7 @@ static void end(void *walk, const struct api_response *response, struct digest o
 
 static void end_with(struct walk *w, struct api_response response)
 {
-    end(w, &response, (struct digest){0});
+    end(w, &response, (struct digest){});
 }
 
 static struct slice position(const struct walk *w)
@@ -455,5 +455,5 @@ static void changed(void *walk, const struct api_response *response, struct dige
 
 void walk_catalog_change(struct shards *h, struct api_call *call)
 {
-    trip_begin(h, call, &call->request, &(struct trip_plan){0}, changed, walk_new(h, call));
+    trip_begin(h, call, &call->request, &(struct trip_plan){}, changed, walk_new(h, call));
 }

@@ -22,8 +22,8 @@ int txn_call_init(struct txn_call *t, struct server *s, struct api_call *call, a
 {
     const struct api_request *q = &call->request;
     struct api_error e;
-    struct slice steps = q->op == API_TXN ? q->txn.encoded : (struct slice){0};
-    t->steps = (struct buf){0};
+    struct slice steps = q->op == API_TXN ? q->txn.encoded : (struct slice){};
+    t->steps = (struct buf){};
     t->ticket = nullptr;
     if (steps.data ? check_encoded(s, q, steps, &e) != 0
                    : api_steps_build(q, value_limit(s, q), &t->steps, &e) != 0) {

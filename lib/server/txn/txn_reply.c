@@ -27,7 +27,7 @@ static struct txn_step step_at(const struct api_request *q, struct slice steps, 
     char name[TXN_NAME_BYTES];
     where[0] = '\0';
     if (position >= count_steps(steps)) /* the position may come from another member */
-        return (struct txn_step){0};
+        return (struct txn_step){};
     const struct txn_step step = txn_step_at(steps, position, name);
     if (q->op == API_TXN && !q->txn.encoded.data)
         snprintf(where, WHERE_BYTES, "%s: ", name);

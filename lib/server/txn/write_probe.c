@@ -88,7 +88,7 @@ static void probed(void *server, struct api_call *inner, struct api_response *re
 {
     struct server *s = server;
     struct probe *p = (struct probe *)inner;
-    struct api_error e = read->error ? *read->error : (struct api_error){0};
+    struct api_error e = read->error ? *read->error : (struct api_error){};
     e.outcome = OUTCOME_NOT_APPLIED;
     if (!member_replica(s->member))
         kv_write_refuse(s, p->turn.call, ERR_SHUTTING_DOWN, "this node is shutting down");

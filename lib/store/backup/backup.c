@@ -48,7 +48,7 @@ static int refuse_wal(const char *path, const struct backup_header *header, stru
 /* Makes the checks that need only the first page, and opens the file. */
 static int file_open(const char *path, struct backup_facts *out, sqlite3 **db, struct err *err)
 {
-    struct backup_header header = {0};
+    struct backup_header header = {};
     struct stat st;
     bool empty = false;
     if (stat(path, &st) != 0)
@@ -76,7 +76,7 @@ static int file_open(const char *path, struct backup_facts *out, sqlite3 **db, s
 static int facts_take(const char *path, const struct kv_head *head, struct backup_facts *out,
                       struct err *err)
 {
-    if (head->applied == 0 || digest_equal(head->cluster_id, (struct digest){0}))
+    if (head->applied == 0 || digest_equal(head->cluster_id, (struct digest){}))
         return err_set(err, ERR_CORRUPT,
                        "%s: not a usable backup: it has no cluster id or no applied entries", path);
     if (head->header.mirror_role == MIRROR_COPYING)
@@ -93,7 +93,7 @@ static int facts_take(const char *path, const struct kv_head *head, struct backu
 
 static int head_read(sqlite3 *db, struct kv_head *head, struct err *err)
 {
-    struct sq_meta meta = {0};
+    struct sq_meta meta = {};
     int code = kv_file_check(db, err);
     if (code == 0)
         code = sq_meta_open(&meta, db, err);

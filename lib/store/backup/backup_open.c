@@ -96,7 +96,7 @@ static int manifest_read(const char *directory, struct manifest *out, struct err
 /* The manifest was written only after its files had been found to have each key exactly once. */
 static int open_shards(struct backup *b, const char *directory, struct err *err)
 {
-    struct manifest m = {0};
+    struct manifest m = {};
     int code = manifest_read(directory, &m, err);
     if (code != 0)
         return code;
@@ -146,7 +146,7 @@ void backup_close(struct backup *b)
     }
     mem_free(b->parts);
     backup_stream_close(b->stream);
-    *b = (struct backup){0};
+    *b = (struct backup){};
 }
 
 bool backup_is_damaged(int code, const struct err *err)

@@ -42,7 +42,7 @@ struct proved {
 static int prove(struct proved *file, struct err *err)
 {
     if (stat(file->path, &file->before) != 0)
-        file->before = (struct stat){0}; /* backup_open reports the error */
+        file->before = (struct stat){}; /* backup_open reports the error */
     int code = backup_open(&file->backup, file->path, err);
     file->facts = code ? nullptr : &file->backup.parts->facts;
     return code;
@@ -74,9 +74,9 @@ static int refuse_changed(const char *file, const struct stat *proved, struct er
 static int owner_read(const char *dir, char name[LIMIT_NAME_BYTES + 1], bool *unfinished,
                       struct err *err)
 {
-    struct sq_meta meta = {0};
-    struct slice stored = {0};
-    struct digest cluster = {0};
+    struct sq_meta meta = {};
+    struct slice stored = {};
+    struct digest cluster = {};
     sqlite3 *db = nullptr;
     bool empty = false;
     size_t space = strlen(dir) + sizeof("/raft.db");
@@ -99,7 +99,7 @@ static int owner_read(const char *dir, char name[LIMIT_NAME_BYTES + 1], bool *un
     if (code == 0 && !empty)
         code = sq_meta_bytes(&meta, "name", &stored, err);
     *unfinished = slice_compare(stored, slice_str(LOG_STORE_UNNAMED)) == 0 &&
-                  digest_equal(cluster, (struct digest){0});
+                  digest_equal(cluster, (struct digest){});
     name[0] = '\0';
     if (code == 0 && !empty && !*unfinished)
         snprintf(name, LIMIT_NAME_BYTES + 1, "%.*s", (int)stored.len, (const char *)stored.data);
@@ -137,7 +137,7 @@ static bool is_in_the_way(const char *dir, const char *name, bool unfinished)
     const char *suffix;
     snprintf(path, sizeof(path), "%s/%s", dir, name);
     if (stat(path, &st) != 0)
-        st = (struct stat){0};
+        st = (struct stat){};
     if (kv_file_parse(name, &generation, &suffix))
         return !unfinished || (generation != GENERATION && !is_blank_state(path, &st));
     if (kv_file_is_left_over(name))
@@ -171,7 +171,7 @@ static int refuse_files(const char *path, bool unfinished, struct err *err)
 int restore_refuse_data(const char *dir, struct err *err)
 {
     char name[LIMIT_NAME_BYTES + 1], whose[LIMIT_NAME_BYTES + 16];
-    struct err why = {0};
+    struct err why = {};
     bool unfinished = false;
     int code = data_dir_refuse_other_store(dir, err);
     if (code == 0)
@@ -316,7 +316,7 @@ static int kv_change(struct data_dir *dir, uint64_t generation, struct restored 
                      const struct membership *m, struct err *err)
 {
     char name[KV_NAME_BYTES];
-    struct sq_meta meta = {0};
+    struct sq_meta meta = {};
     sqlite3 *db = nullptr;
     kv_file_name(generation, name);
     char *path = data_dir_join(dir, name);
@@ -360,7 +360,7 @@ static int kv_fetch(struct proved *file, struct data_dir *dir, struct err *err)
  * left wrong, because that makes kv_store_repair_checksums repair the file. */
 static int leave_wal_mode(struct plain_file *f, struct err *err)
 {
-    uint8_t first[PAGE_BYTES] = {0};
+    uint8_t first[PAGE_BYTES] = {};
     size_t len = sizeof(first);
     int code = plain_read(f, 0, first, &len, err);
     kv_page_without_wal(first);
@@ -451,11 +451,11 @@ int restore_state_above(const char *file, const char *dir, kv_version above, str
                         struct err *err)
 {
     struct proved proved = {.path = file, .above = above};
-    struct log_store_state state = {0};
+    struct log_store_state state = {};
     struct log_store *log = nullptr;
     struct data_dir *d = nullptr;
     const bool is_new = access(dir, F_OK) != 0;
-    *out = (struct restored){0};
+    *out = (struct restored){};
     int code = restore_refuse_data(dir, err);
     if (code == 0)
         code = refuse_own_copy(file, dir, err);

@@ -170,7 +170,7 @@ int kv_copy_set_wal(struct plain_file *f, bool wal, struct err *err)
 
 int snapshot_info_read(sqlite3 *db, struct snapshot_info *info, struct err *err)
 {
-    struct sq_meta meta = {0};
+    struct sq_meta meta = {};
     struct kv_head *head = mem_zalloc(sizeof(*head));
     int code = sq_meta_open(&meta, db, err);
     if (code == 0)

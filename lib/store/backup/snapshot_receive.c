@@ -107,7 +107,7 @@ int snapshot_receive_chunk(struct snapshot_receiver *r, uint64_t offset, const u
 
 void snapshot_cancel_init(struct snapshot_cancel *c)
 {
-    *c = (struct snapshot_cancel){0};
+    *c = (struct snapshot_cancel){};
     pthread_mutex_init(&c->mutex, nullptr);
 }
 
@@ -165,7 +165,7 @@ static bool is_backup(const struct snapshot_receiver *r)
 static int verify_head(struct snapshot_receiver *r, const struct kv_head *head, struct err *err)
 {
     const struct snapshot_info *e = &r->expected;
-    struct digest none = {0};
+    struct digest none = {};
     if (!digest_equal(head->cluster_id, e->cluster_id)) {
         char theirs[HEX128_BYTES], ours[HEX128_BYTES];
         return err_set(err, ERR_WRONG_CLUSTER,

@@ -7,7 +7,7 @@ static int state_load(struct kv_view *v, sqlite3 *db, struct err *err)
 {
     struct kv_head *head = mem_zalloc(sizeof(*head));
     struct state_options options = state_options_default;
-    struct sq_meta meta = {0};
+    struct sq_meta meta = {};
     raft_index applied;
     options.memtable_rows_max = options.sessions_max = 1; /* these size its tables in memory */
     kv_reader_base(v->reader, &v->base);

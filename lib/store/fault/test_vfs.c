@@ -110,7 +110,7 @@ static int rules_set(const char *text, struct err *err)
  * plain files may be written before any database is opened. */
 static void control_poll(void)
 {
-    struct stat st = {0};
+    struct stat st = {};
     if (!vfs.begun)
         vfs.control = getenv("RAFTKV_TEST_VFS_CONTROL");
     vfs.begun = true;

@@ -64,7 +64,7 @@ uint64_t log_segment_parse(const char *base, const char *name, const char **suff
 /* Returns 0 if the bytes cannot be read. */
 static uint32_t number_at(const struct data_dir *d, const char *name, off_t offset)
 {
-    uint8_t bytes[2] = {0};
+    uint8_t bytes[2] = {};
     int fd = openat(d->fd, name, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
     if (fd < 0)
         return 0;

@@ -41,11 +41,11 @@ static struct stored load(const struct data_dir *dir, enum record record, raft_i
     struct stored mark;
     int fd = openat(dir->fd, LOG_END_NAME, O_RDONLY | OPEN_FLAGS);
     if (fd < 0)
-        return (struct stored){0};
+        return (struct stored){};
     ssize_t len = pread(fd, &mark, sizeof(mark), (off_t)(record * sizeof(mark)));
     close(fd);
     if (len != sizeof(mark) || mark.sum != sum_of(&mark, member))
-        return (struct stored){0};
+        return (struct stored){};
     return (struct stored){.term = le64toh(mark.term), .value = le64toh(mark.value)};
 }
 

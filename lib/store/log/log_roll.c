@@ -109,7 +109,7 @@ static int next_fill(struct log_store *s, const char *name, const struct new_bas
                      struct err *err)
 {
     char *path = data_dir_join(&s->home.dir, name);
-    struct sq_meta meta = {0};
+    struct sq_meta meta = {};
     sqlite3 *db = nullptr;
     char sql[128];
     snprintf(sql, sizeof(sql),

@@ -38,7 +38,7 @@ int log_row_decode(sqlite3_stmt *st, struct log_row *row, struct err *err)
     raft_term term = sq_column_u64(st, 1);
     int kind = sqlite3_column_int(st, 2);
     struct slice data = sq_column_bytes(st, 4);
-    *row = (struct log_row){0};
+    *row = (struct log_row){};
     if (kind == KIND_RUN)
         return run_decode(data, index, term, row, err);
     struct entry *e = entry_restore((enum raft_entry_kind)kind, index, term,
@@ -60,11 +60,11 @@ void log_row_release(struct log_row *row)
 int log_rows_last(sqlite3 *db, raft_index *last, struct err *err)
 {
     sqlite3_stmt *st = nullptr;
-    struct log_row row = {0};
+    struct log_row row = {};
     int code = sq_prepare(db, "SELECT idx, data FROM log ORDER BY idx DESC LIMIT 1", &st, err);
     code = code ? code : sq_row(st, err);
     *last = code == 0 ? sq_column_u64(st, 0) : 0;
-    const struct slice data = code == 0 ? sq_column_bytes(st, 1) : (struct slice){0};
+    const struct slice data = code == 0 ? sq_column_bytes(st, 1) : (struct slice){};
     const raft_index first = run_first(data);
     if (first > 0 && entries_decode(data, first, &row.entries, &row.count, nullptr) == 0 &&
         first + row.count - 1 > *last)

@@ -87,7 +87,7 @@ static void reader_close(struct log_segment_reader *r)
 {
     sqlite3_finalize(r->rows);
     sq_close(r->db);
-    *r = (struct log_segment_reader){0};
+    *r = (struct log_segment_reader){};
 }
 
 void log_segments_close(struct log_segments *g, uint64_t id)

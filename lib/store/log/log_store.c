@@ -317,7 +317,7 @@ static int entries_insert(struct log_store *s, struct change *c, const struct lo
 static int entries_delete_from(struct log_store *s, struct change *c, raft_index from,
                                struct err *err)
 {
-    struct log_row row = {0};
+    struct log_row row = {};
     sq_bind_u64(s->range, 1, from);
     int code = sq_row(s->range, err);
     if (code == 0)
@@ -547,7 +547,7 @@ int log_store_install(struct log_store *s, uint64_t kv_generation, raft_index in
                       const struct membership *membership, bool *kept_tail, struct err *err)
 {
     ASSERT(index >= s->base && kv_generation > s->kv_generation);
-    struct change c = {0};
+    struct change c = {};
     raft_term ours = 0;
     int code = begin(s, &c, err);
     if (code == 0)
@@ -584,7 +584,7 @@ int log_store_found(struct log_store *s, struct digest cluster_id, uint64_t kv_g
                     struct err *err)
 {
     ASSERT(s->last == 0 && s->hard.term == 0 && kv_generation > s->kv_generation);
-    struct change c = {0};
+    struct change c = {};
     int code = begin(s, &c, err);
     if (code == 0)
         code = log_base_store(&s->meta, index, term, membership, err);
@@ -603,7 +603,7 @@ int log_store_found(struct log_store *s, struct digest cluster_id, uint64_t kv_g
 int log_store_name(struct log_store *s, const char *name, const struct membership *membership,
                    struct err *err)
 {
-    struct change c = {0};
+    struct change c = {};
     struct buf encoded;
     buf_init(&encoded, LIMIT_MEMBERSHIP_BYTES);
     membership_encode(membership, &encoded);

@@ -89,7 +89,7 @@ static int refuse_orphans(struct log_store *s, struct err *err)
  * the database was lost. */
 static int refuse_missing(struct log_store *s, struct err *err)
 {
-    struct stat st = {0};
+    struct stat st = {};
     char *wal;
     int code = data_dir_resolve(s->dir, "raft.db", "-wal", &wal, err);
     if (wal)
@@ -114,7 +114,7 @@ static int create(struct log_store *s, const char *name, struct err *err)
     if (code == 0)
         code = sq_meta_set_bytes(&s->meta, "name", slice_str(name), err);
     if (code == 0)
-        code = sq_meta_set_digest(&s->meta, "cluster_id", (struct digest){0}, err);
+        code = sq_meta_set_digest(&s->meta, "cluster_id", (struct digest){}, err);
     if (code == 0)
         code = sq_meta_set_u64(&s->meta, "term", 0, err);
     if (code == 0)
@@ -124,7 +124,7 @@ static int create(struct log_store *s, const char *name, struct err *err)
     if (code == 0)
         code = sq_meta_set_u64(&s->meta, "kv_generation", 1, err);
     if (code == 0)
-        code = log_base_store(&s->meta, 0, 0, &(struct membership){0}, err);
+        code = log_base_store(&s->meta, 0, 0, &(struct membership){}, err);
     if (code == 0)
         code = sq_exec(s->db, "COMMIT", err);
     if (code)
@@ -315,7 +315,7 @@ int log_store_reopen(struct log_store *s, struct err *err)
 static int meta_read(struct log_store *s, const char *name, struct log_store_state *state,
                      struct err *err)
 {
-    struct slice bytes = {0};
+    struct slice bytes = {};
     uint64_t membership_index = 0;
     int code = sq_meta_u64(&s->meta, "member_id", &state->member_id, err);
     if (code == 0)
@@ -350,7 +350,7 @@ static int meta_read(struct log_store *s, const char *name, struct log_store_sta
                           "%s: this is the data directory of node '%.*s', not '%s'", s->dir->path,
                           (int)bytes.len, (const char *)bytes.data, name);
     sqlite3_reset(s->meta.get);
-    state->has_cluster = !digest_equal(state->cluster_id, (struct digest){0});
+    state->has_cluster = !digest_equal(state->cluster_id, (struct digest){});
     return code;
 }
 

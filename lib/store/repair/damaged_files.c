@@ -76,7 +76,7 @@ bool damaged_log_is_linked(struct data_dir *dir)
 
 const char *damaged_device(const struct data_dir *dir, char out[DAMAGED_DEVICE_BYTES])
 {
-    struct stat st = {0};
+    struct stat st = {};
     (void)fstat(dir->fd, &st);
     snprintf(out, DAMAGED_DEVICE_BYTES, "device %u:%u", major(st.st_dev), minor(st.st_dev));
     return out;
@@ -168,7 +168,7 @@ bool damaged_has_files(struct data_dir *dir)
 {
     struct data_dir folder = folder_open(dir);
     const bool has = is_marked(&folder) &&
-                     data_dir_each(&folder, stop_at_selected, &(struct selection){0}, nullptr) > 0;
+                     data_dir_each(&folder, stop_at_selected, &(struct selection){}, nullptr) > 0;
     folder_close(&folder);
     return has;
 }

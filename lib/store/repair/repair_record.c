@@ -76,7 +76,7 @@ int repair_record_read(struct data_dir *dir, struct repair_record *out, struct e
     size_t len = sizeof(bytes);
     struct plain_file f;
     struct err why;
-    *out = (struct repair_record){0};
+    *out = (struct repair_record){};
     int code = plain_open(&f, dir, REPAIR_RECORD_NAME, false, &why);
     code = code ? code : plain_read_lossy(&f, 0, bytes, &len, &why);
     plain_close(&f);

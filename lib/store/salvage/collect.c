@@ -17,7 +17,7 @@ static const struct tree trees[] = {
     [TREE_LARGE] = {"large", {"rb", "rbr", "rib"}, .order = 6, .checked = true, .hashed = true},
     [TREE_STARTS] = {"block_starts", {"ibi"}, .order = 8, .by_map = true},
     [TREE_BLOCKS] = {"blocks", {"rb"}, .order = 9, .by_map = true},
-    {0},
+    {},
 };
 
 static const char schema[] =

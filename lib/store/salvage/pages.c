@@ -45,7 +45,7 @@ static uint64_t frame_offset(const struct pages *p, uint64_t frame)
 static uint64_t open_if_present(struct pages *p, struct plain_file *f, struct data_dir *dir,
                                 const char *name)
 {
-    struct stat st = {0};
+    struct stat st = {};
     if (p->code == 0)
         p->code = file_stat(dir->fd, name, 0, &st, p->err);
     if (p->code == 0 && st.st_size > 0)
@@ -116,7 +116,7 @@ int pages_open(struct pages *p, struct data_dir *dir, const char *name, bool sum
 {
     char wal[LOG_NAME_BYTES + sizeof("-wal")];
     uint8_t first[PAGE_BYTES];
-    struct wal_scan scan = {0};
+    struct wal_scan scan = {};
     struct err why;
     *p = (struct pages){.file.fd = -1, .wal.fd = -1, .summed = summed, .err = err};
     snprintf(wal, sizeof(wal), "%s-wal", name);

@@ -18,7 +18,7 @@ enum { TREE_LOG, TREE_META };
 static const struct tree trees[] = {
     [TREE_LOG] = {"log", {"riiib"}, .checked = true},
     [TREE_META] = STAGE_META_TREE,
-    {0},
+    {},
 };
 
 enum { SEGMENT_BYTES = 16 }; /* in the row `segments`; see log_segments.h */
@@ -67,8 +67,8 @@ static void take_fragment(void *self)
 static void take_row(void *self, const struct record *record)
 {
     struct reading *r = self;
-    struct log_row row = {0};
-    struct err why = {0};
+    struct log_row row = {};
+    struct err why = {};
     sqlite3_stmt *st = stage_statement(r->log->stage, "SELECT ?1, ?2, ?3, ?4, ?5");
     if (st && record->whole)
         record_bind(record, st);
@@ -98,7 +98,7 @@ static void meta_read(struct reading *r, struct trees *t)
     log->removed = stage_number(s, "removed") > 0;
     log->acknowledged = stage_number(s, "owes_index");
     if (s->code == 0 && sq_meta_digest(&s->meta, "cluster_id", &log->cluster_id, nullptr) != 0)
-        log->cluster_id = (struct digest){0};
+        log->cluster_id = (struct digest){};
     if (s->code == 0 && sq_meta_bytes(&s->meta, "segments", &list, nullptr) == 0)
         buf_append(&r->segments, list.data, list.len - list.len % SEGMENT_BYTES);
 }
@@ -178,7 +178,7 @@ int salvage_log_read(const struct salvage_sink *sink, struct salvaged_log *log, 
 {
     struct data_dir *dir = sink->in.copy;
     struct reading r = {.sink = sink, .log = log, .err = err};
-    struct log_facts facts = {0};
+    struct log_facts facts = {};
     struct wal_scan scan;
     unsigned restored;
     *log = (struct salvaged_log){
@@ -205,7 +205,7 @@ int salvage_log_read(const struct salvage_sink *sink, struct salvaged_log *log, 
 int salvage_log_entry(struct salvaged_log *log, raft_index index, struct entry **out,
                       struct err *err)
 {
-    struct log_row row = {0};
+    struct log_row row = {};
     sqlite3_stmt *st = stage_statement(log->stage, LOG_ROWS_FROM);
     if (st)
         sq_bind_u64(st, 1, index);

@@ -23,7 +23,7 @@ static void take_applied(void *applied, const struct record *r)
 static int view_correct(const struct salvage_sink *sink, const char *name, enum wal_use use,
                         raft_index *applied, struct err *err)
 {
-    static const struct tree meta[] = {{"meta", {"tii"}, .order = 1}, {0}};
+    static const struct tree meta[] = {{"meta", {"tii"}, .order = 1}, {}};
     struct pages pages;
     *applied = 0;
     if (pages_open(&pages, sink->in.copy, name, true, use, err) == 0) {
@@ -95,7 +95,7 @@ static bool header_read(struct salvage_stage *s, struct state_header *header)
     if (sq_meta_bytes(&s->meta, "header", &bytes, nullptr) == 0 &&
         state_header_decode(bytes, header, nullptr) == 0)
         return true;
-    *header = (struct state_header){0};
+    *header = (struct state_header){};
     return false;
 }
 
@@ -106,7 +106,7 @@ static void membership_read(struct rebuild *b)
     struct slice bytes;
     if (sq_meta_bytes(&s->meta, "membership", &bytes, nullptr) != 0 ||
         membership_decode(bytes, index, &b->head.membership, nullptr) != 0)
-        b->head.membership = (struct membership){0};
+        b->head.membership = (struct membership){};
 }
 
 /* The versions of entries follow from the header and the applied index. Without those no entry can be applied, so
@@ -157,10 +157,10 @@ static int head_read(struct rebuild *b)
     h->restored.after = stage_number(s, "restored_after");
     h->restored.begins = stage_number(s, "restored_begins");
     if (h->restored.after == 0 || h->restored.begins == 0)
-        h->restored = (struct kv_restored){0};
+        h->restored = (struct kv_restored){};
     if (sq_meta_digest(&s->meta, "cluster_id", &h->cluster_id, nullptr) != 0)
         h->cluster_id = b->plan->log->cluster_id;
-    if (digest_equal(h->cluster_id, (struct digest){0}))
+    if (digest_equal(h->cluster_id, (struct digest){}))
         h->cluster_id = (struct digest){.hi = random_id(), .lo = random_id()};
     membership_read(b);
     const bool has_header = header_read(s, &h->header) || version == STATE_FORMAT_2 ||
@@ -188,7 +188,7 @@ static int head_write(struct rebuild *b)
                    {"membership_index", h->membership.configuration.index},
                    {"restored_after", h->restored.after},
                    {"restored_begins", h->restored.begins}};
-    struct sq_meta meta = {0};
+    struct sq_meta meta = {};
     struct buf members;
     buf_init(&members, LIMIT_MEMBERSHIP_BYTES);
     membership_encode(&h->membership, &members);
@@ -285,11 +285,11 @@ static int key_put(struct rebuild *b, struct kv_stored s)
         row_complete(&s.row);
     if (b->repair && s.row.value.len > KV_INLINE_BYTES) {
         int code =
-            kv_large_insert(b->large_put, s.row.value, (struct slice){0}, &s.value_id, b->err);
+            kv_large_insert(b->large_put, s.row.value, (struct slice){}, &s.value_id, b->err);
         if (code)
             return code;
         s.hash = kv_value_hash(s.row.value);
-        s.row.value = (struct slice){0};
+        s.row.value = (struct slice){};
     }
     b->read = digest_add(b->read, kv_stored_digest(&s));
     b->head.digest = digest_add(b->head.digest, kv_stored_digest(&s));
@@ -338,7 +338,7 @@ static void keys_write(struct rebuild *b)
 static void digest_compare(struct rebuild *b)
 {
     struct sq_meta *meta = &b->found.stage->meta;
-    struct digest stored, events = {0};
+    struct digest stored, events = {};
     struct state_header header;
     if (b->named > 0 || (b->plan->lacks_rows && b->found.holed[KV_TABLE_KEYS]) ||
         b->found.holed[KV_TABLE_SYSTEM] || sq_meta_digest(meta, "digest", &stored, nullptr) != 0 ||

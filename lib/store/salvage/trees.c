@@ -51,7 +51,7 @@ struct trees {
 static struct slice take(struct slice *from, uint64_t len)
 {
     if (!from->data || len > from->len)
-        return *from = (struct slice){0};
+        return *from = (struct slice){};
     const struct slice taken = {from->data, (size_t)len};
     *from = (struct slice){from->data + len, from->len - (size_t)len};
     return taken;
@@ -157,7 +157,7 @@ static struct slice payload_read(struct trees *t, const struct cell *c)
 static char column_read(uint64_t type, struct slice *body, uint64_t rowid, struct column *c)
 {
     static const uint8_t lengths[] = {0, 1, 2, 3, 4, 6, 8};
-    *c = (struct column){0};
+    *c = (struct column){};
     if (type >= 12) {
         c->bytes = take(body, (type - 12) / 2);
         return type % 2 == 0 ? 'b' : 't';
@@ -197,7 +197,7 @@ bool trees_record_at(struct trees *t, uint64_t place, struct record *r)
     struct node n;
     struct cell c;
     const size_t i = place & 0xffff;
-    *r = (struct record){0};
+    *r = (struct record){};
     return node_read(t, place >> 16, &n) && i < n.cells && cell_read(t, &n, i, &c) &&
            record_read(t, &n, i, &c, r) && r->whole;
 }

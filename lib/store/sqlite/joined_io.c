@@ -60,7 +60,7 @@ int joined_range_write(struct joined_range *r, sqlite3_file *file)
 void joined_range_release(struct joined_range *r)
 {
     mem_free(r->bytes);
-    *r = (struct joined_range){0};
+    *r = (struct joined_range){};
 }
 
 /* ---- the database file ---- */

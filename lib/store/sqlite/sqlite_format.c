@@ -182,7 +182,7 @@ void sq_meta_close(struct sq_meta *m)
 {
     sqlite3_finalize(m->get);
     sqlite3_finalize(m->set);
-    *m = (struct sq_meta){0};
+    *m = (struct sq_meta){};
 }
 
 /* The CRC covers the name, the type and the value. */

@@ -86,7 +86,7 @@ static bool sum_is(const struct scan *s, const uint8_t *stored)
 
 void wal_header_make(uint8_t *out, uint32_t page_bytes, uint64_t salts)
 {
-    struct scan s = {0};
+    struct scan s = {};
     memset(out, 0, HEADER_BYTES);
     be32enc(out + AT_MAGIC, MAGIC);
     be32enc(out + AT_VERSION, VERSION);
@@ -227,7 +227,7 @@ static bool bytes_at(const struct scan *s, uint64_t offset, uint8_t *out, size_t
 /* Reads a seal. Past the end of the file it returns 0, which fails to match like any wrong seal. */
 static uint64_t seal_at(const struct scan *s, uint64_t offset)
 {
-    uint8_t bytes[8] = {0};
+    uint8_t bytes[8] = {};
     uint64_t seal = 0;
     if (bytes_at(s, offset + WAL_SEAL_AT, bytes, sizeof(bytes)))
         for (size_t i = 0; i < sizeof(bytes); i++)
@@ -480,7 +480,7 @@ static int frames_check(struct scan *s, uint32_t page_bytes, struct wal_scan *ou
 /* The caller calls scan_close, even after an error. */
 static int scan_file(struct scan *s, uint32_t page_bytes, struct wal_scan *out, struct err *err)
 {
-    *out = (struct wal_scan){0};
+    *out = (struct wal_scan){};
     s->frame_bytes = FRAME_HEADER_BYTES + page_bytes;
     s->offset = HEADER_BYTES;
     s->frame = mem_alloc(s->frame_bytes);

@@ -63,7 +63,7 @@ static void put_pending(struct sealed_file *f, const void *data, size_t len)
 
 static void put_seal(struct sealed_file *f)
 {
-    uint8_t seal[WAL_SEAL_BYTES] = {0};
+    uint8_t seal[WAL_SEAL_BYTES] = {};
     for (int i = 0; i < 8; i++)
         seal[WAL_SEAL_AT + i] = (uint8_t)(f->hashes >> (8 * i));
     f->hashes = 0;

@@ -89,10 +89,10 @@ static int blocks_audit(struct kv_audit *a, struct err *err)
 static int system_audit(struct kv_audit *a, struct err *err)
 {
     struct kv_rows *c = kv_rows_new(a->db, KV_TABLE_SYSTEM);
-    struct order last = {0};
+    struct order last = {};
     struct kv_stored s;
     int code = 0;
-    kv_rows_seek(c, (struct slice){0}, false, KV_PARTS_ALL);
+    kv_rows_seek(c, (struct slice){}, false, KV_PARTS_ALL);
     while (code == 0 && (code = kv_rows_next(c, &s, err)) == 0) {
         a->system = digest_add(a->system, kv_system_digest(&s.row));
         a->system_rows++;
@@ -204,8 +204,8 @@ static int index_judge(struct kv_audit *a, const char *table, int code, struct d
 static int starts_audit(struct kv_audit *a, struct err *err)
 {
     sqlite3_stmt *st = nullptr;
-    struct order last = {0};
-    struct digest sum = {0};
+    struct order last = {};
+    struct digest sum = {};
     int code = sq_prepare(a->db, STARTS_SELECT, &st, err);
     while (code == 0 && (code = next_row(st, "history_starts", "bii", err)) == 0) {
         struct slice key = sq_column_bytes(st, 0);
@@ -220,11 +220,11 @@ static int starts_audit(struct kv_audit *a, struct err *err)
 static int landmarks_audit(struct kv_audit *a, struct err *err)
 {
     struct kv_rows *c = kv_rows_new(a->db, KV_TABLE_LANDMARKS);
-    struct order last = {0};
-    struct digest sum = {0};
+    struct order last = {};
+    struct digest sum = {};
     struct kv_stored s;
     int code = 0;
-    kv_rows_seek(c, (struct slice){0}, false, KV_PARTS_ALL);
+    kv_rows_seek(c, (struct slice){}, false, KV_PARTS_ALL);
     while (code == 0 && (code = kv_rows_next(c, &s, err)) == 0) {
         sum = digest_add(sum, place_digest(s.row.key, s.row.version, 0));
         if (!follows(&last, s.row.key, s.row.version, true))
@@ -253,7 +253,7 @@ static int large_count(struct kv_audit *a, struct err *err)
 static int large_audit(struct kv_audit *a, struct err *err)
 {
     int code = a->values_counted ? 0 : large_count(a, err);
-    if (code == 0 && !a->incomplete && !digest_equal(a->values, (struct digest){0}))
+    if (code == 0 && !a->incomplete && !digest_equal(a->values, (struct digest){}))
         code = kv_damaged(a->db, "large",
                           "its values do not match those that rows and events refer to", err);
     return code;

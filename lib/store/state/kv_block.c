@@ -92,7 +92,7 @@ size_t kv_body_encode(const struct kv_event *e, uint8_t out[KV_BODY_BYTES_MAX])
 {
     const struct row *row = &e->now.row, *former = &e->former.row;
     struct kv_stored kept = e->former;
-    struct common c = {0};
+    struct common c = {};
     const bool abridged = e->abridge && common_of(e, &c);
     uint8_t *at = out;
     ASSERT(former->version < row->version && (e->deleted || !e->expired));

@@ -84,7 +84,7 @@ static int look_at_meta(const char *path, bool *damaged, struct err *err)
 {
     sqlite3 *db = nullptr;
     int64_t rows;
-    struct err why = {0};
+    struct err why = {};
     int code = sq_open_immutable(path, &db, &why);
     if (code == 0)
         code = sq_integer(db, "SELECT count(value) FROM meta", &rows, &why);
@@ -237,7 +237,7 @@ static int prepare_list(struct data_dir *dir, const char *name, bool exists, str
 static int excuse_wal_pages(struct data_dir *dir, const char *name, bool *differs)
 {
     enum { AT_SALTS = 16, AT_FRAME_SALTS = 8, SALTS_BYTES = 8 };
-    uint8_t header[WAL_HEADER_BYTES] = {0}, frame[WAL_FRAME_HEADER_BYTES];
+    uint8_t header[WAL_HEADER_BYTES] = {}, frame[WAL_FRAME_HEADER_BYTES];
     struct plain_file f = {.fd = -1};
     size_t len = sizeof(header);
     char *path;
@@ -309,7 +309,7 @@ static bool list_is_damaged(struct data_dir *dir, const char *name, const char *
 static int replace_damaged_list(const struct reseal *r, struct data_dir *dir, const char *name,
                                 const char *path, struct err *err)
 {
-    struct err why = {0};
+    struct err why = {};
     uint64_t wrong_page = 0;
     log_info("verifying kv.db",
              "what=\"%s" SUM_LIST_SUFFIX " is damaged, so the whole state is read\"", name);
@@ -327,7 +327,7 @@ int kv_store_repair_checksums(struct data_dir *dir, uint64_t generation, uint64_
                               struct err *err)
 {
     struct reseal r = {.file = {.fd = -1}};
-    struct err why = {0};
+    struct err why = {};
     char name[KV_NAME_BYTES];
     bool empty = false, suspicious = false;
     *pages = 0;

@@ -41,7 +41,7 @@ static int tombstone_add(struct kv_tables *t, const struct row *deleted, uint64_
                          struct err *err)
 {
     if (!t->tombstones) {
-        struct slice encoded = {0};
+        struct slice encoded = {};
         int code = kv_tombstones_read(t->meta, &encoded, err);
         t->tombstones = code == 0 ? tombstones_new(encoded) : nullptr;
         sqlite3_reset(t->meta->get);
@@ -97,7 +97,7 @@ static int block_trim(struct kv_tables *t, struct kv_head *head, uint64_t *budge
 {
     uint8_t block[KV_WIDE_BYTES];
     struct kv_unpacker u;
-    struct kv_event e = {0};
+    struct kv_event e = {};
     uint64_t id = 0;
     int code = block_fetch(t, &id, block, &u, err);
     if (code == 0)
@@ -169,7 +169,7 @@ static int unmoved_advance(struct kv_tables *t, struct kv_rows *c, struct kv_hea
     while ((code = kv_rows_next(c, &s, err)) == 0 && *budget > 0 &&
            s.row.value.len <= KV_INLINE_BYTES && (code = kv_tables_pace(t, 0, err)) == 0)
         spend(budget, PASSED_ROW_BYTES + s.row.key.len);
-    struct slice key = code == 0 ? s.row.key : (struct slice){0};
+    struct slice key = code == 0 ? s.row.key : (struct slice){};
     if (code == 0 && (key.len == 0 || key.len > sizeof(head->unmoved)))
         code = kv_damaged(t->db, "kv", "the length of a key is out of range", err);
     else if (code == 0)

@@ -56,7 +56,7 @@ struct digest kv_event_digest_of(const struct kv_event *e, struct digest now, st
 
 struct digest kv_stored_event_digest(const struct kv_event *e)
 {
-    struct digest former = {0};
+    struct digest former = {};
     if (e->former.row.version)
         former = kv_stored_digest(&e->former);
     return kv_event_digest_of(e, kv_stored_digest(&e->now), former);
@@ -76,7 +76,7 @@ struct digest kv_header_digest(const struct state_header *header)
 {
     uint8_t encoded[STATE_HEADER_BYTES];
     if (!state_upgraded(header))
-        return (struct digest){0};
+        return (struct digest){};
     size_t len = state_header_encode(header, encoded);
     return digest_bytes(encoded, len, SEED_HEADER);
 }

@@ -139,10 +139,10 @@ int kv_file_check(sqlite3 *db, struct err *err)
 
 int kv_head_read_format(struct sq_meta *meta, struct kv_head *out, struct err *err)
 {
-    struct slice bytes = {0};
+    struct slice bytes = {};
     uint64_t format = 0;
-    out->header = (struct state_header){0};
-    out->events_ever = out->events_trimmed = (struct digest){0};
+    out->header = (struct state_header){};
+    out->events_ever = out->events_trimmed = (struct digest){};
     out->unmoved_len = 0;
     int code = kv_file_format(meta->db, &format, err);
     if (code || format == STATE_FORMAT_2)
@@ -200,7 +200,7 @@ int kv_head_write_format(struct sq_meta *meta, const struct kv_head *head, struc
 
 int kv_head_read(struct sq_meta *meta, struct kv_head *out, struct err *err)
 {
-    struct slice encoded = {0};
+    struct slice encoded = {};
     uint64_t membership_index = 0;
     int code = sq_meta_u64(meta, "applied_index", &out->applied, err);
     if (code == 0)
@@ -271,10 +271,10 @@ static int delete_other(void *argument, const char *name)
 
 static int fill_new(sqlite3 *db, struct err *err)
 {
-    struct sq_meta meta = {0};
+    struct sq_meta meta = {};
     struct buf encoded;
     buf_init(&encoded, LIMIT_MEMBERSHIP_BYTES);
-    membership_encode(&(struct membership){0}, &encoded);
+    membership_encode(&(struct membership){}, &encoded);
     int code = sq_exec(db,
                        "PRAGMA page_size=4096; PRAGMA synchronous=FULL; "
                        "PRAGMA auto_vacuum=INCREMENTAL; BEGIN IMMEDIATE",
@@ -288,9 +288,9 @@ static int fill_new(sqlite3 *db, struct err *err)
     for (size_t i = 0; i < sizeof(integers) / sizeof(integers[0]) && code == 0; i++)
         code = sq_meta_set_u64(&meta, integers[i], 0, err);
     if (code == 0)
-        code = sq_meta_set_digest(&meta, "cluster_id", (struct digest){0}, err);
+        code = sq_meta_set_digest(&meta, "cluster_id", (struct digest){}, err);
     if (code == 0)
-        code = sq_meta_set_digest(&meta, "digest", (struct digest){0}, err);
+        code = sq_meta_set_digest(&meta, "digest", (struct digest){}, err);
     if (code == 0)
         code = sq_meta_set_bytes(&meta, "membership", slice_of(encoded.data, encoded.len), err);
     if (code == 0)

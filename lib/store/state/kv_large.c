@@ -78,7 +78,7 @@ void kv_large_close(struct kv_large_reader *r)
 {
     sqlite3_finalize(r->select);
     mem_free(r->memory);
-    *r = (struct kv_large_reader){0};
+    *r = (struct kv_large_reader){};
 }
 
 int kv_large_read(struct kv_large_reader *r, uint64_t id, struct slice *value, struct err *err)
@@ -93,7 +93,7 @@ int kv_large_read(struct kv_large_reader *r, uint64_t id, struct slice *value, s
                                      : code;
     if (kv_large_of_row(r->select, &stored) && kv_large_expand(stored, value, &r->memory))
         return 0;
-    *value = (struct slice){0};
+    *value = (struct slice){};
     err_set(&what, ERR_CORRUPT, "value %" PRIu64 " cannot be decoded", id);
     return kv_damaged(sqlite3_db_handle(r->select), "large", what.text, err);
 }

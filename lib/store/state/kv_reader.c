@@ -198,7 +198,7 @@ static void detach(struct kv_reader *r)
     finalize_all(r);
     each_cursor(r, kv_rows_free);
     sq_meta_close(&r->meta);
-    r->meta = (struct sq_meta){0};
+    r->meta = (struct sq_meta){};
     finalize(&r->begin);
     finalize(&r->commit);
     sq_close(r->db);
@@ -337,7 +337,7 @@ static int row_give(struct table *t, struct lookup *l, int code, const struct kv
         return outcome(t->reader, code);
     *row = s->row;
     if (!l->with_value)
-        row->value = (struct slice){0};
+        row->value = (struct slice){};
     if (!l->with_value || s->value_id == 0 ||
         (l == &t->cursor && is_hidden(t, row->key, row->version)))
         return 0;
@@ -372,7 +372,7 @@ static int reader_seek(void *self, struct slice from, bool reverse, bool with_va
 {
     struct table *t = self;
     t->hiding = t->hiding_next;
-    t->hiding_next = (struct hiding){0};
+    t->hiding_next = (struct hiding){};
     lookup_close(&t->cursor);
     int code = ensure_transaction(t->reader, err);
     if (code)
@@ -514,7 +514,7 @@ static int history_last_delete(void *self, struct slice low, struct slice high, 
                                struct err *err)
 {
     struct kv_reader *r = self;
-    struct slice encoded = {0};
+    struct slice encoded = {};
     int code = ensure_transaction(r, err);
     if (code)
         return code;

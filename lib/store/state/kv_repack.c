@@ -211,7 +211,7 @@ static int columns_insert(struct kv_repack *c, size_t which, sqlite3_value **col
 static int columns_remove(struct kv_repack *c, size_t which, sqlite3_value **key, struct err *err)
 {
     const struct statements *st = &c->st[which];
-    sqlite3_value *old[COLUMNS_MAX] = {0};
+    sqlite3_value *old[COLUMNS_MAX] = {};
     bind_columns(st->find, key);
     int code = sq_row(st->find, err);
     if (code)
@@ -229,7 +229,7 @@ static void columns_changed(sqlite3_context *call, int count, sqlite3_value **va
     struct kv_repack *c = *(struct kv_repack **)sqlite3_user_data(call);
     size_t which = (size_t)sqlite3_value_int(values[0]);
     bool deleted = count - 1 == verbatim[which].key_columns;
-    sqlite3_value *columns[COLUMNS_MAX] = {0};
+    sqlite3_value *columns[COLUMNS_MAX] = {};
     if (!c || c->failure.code != 0)
         return;
     ASSERT(count - 1 <= COLUMNS_MAX);
@@ -280,7 +280,7 @@ static int verbatim_copy(struct kv_repack *c, uint64_t *budget, struct err *err)
 {
     size_t which = c->table - KV_TABLES;
     const struct verbatim *t = &verbatim[which];
-    sqlite3_value *columns[COLUMNS_MAX] = {0};
+    sqlite3_value *columns[COLUMNS_MAX] = {};
     sqlite3_stmt *st = nullptr;
     if (c->live && which <= STARTS)
         return which == HISTORY ? kv_live_history(c->live, budget, err) : ERR_NOT_FOUND;
@@ -488,7 +488,7 @@ int kv_repack_step(struct kv_repack *c, uint64_t bytes, struct err *err)
         code = c->table < KV_TABLES ? rows_copy(c, &bytes, err) : verbatim_copy(c, &bytes, err);
         if (code == ERR_NOT_FOUND) {
             c->table++;
-            c->last = (struct row){0};
+            c->last = (struct row){};
             clear_last_columns(c);
             code = 0;
         }
@@ -502,7 +502,7 @@ static int check(struct kv_repack *c, const struct kv_head *head, struct err *er
 {
     static const char sessions[] = "SELECT count(*) FROM sessions";
     struct kv_head *own = mem_zalloc(sizeof(*own));
-    struct sq_meta meta = {0};
+    struct sq_meta meta = {};
     int64_t expected = 0, found = 0;
     int code = kv_file_check(c->db, err);
     code = code ? code : sq_meta_open(&meta, c->db, err);

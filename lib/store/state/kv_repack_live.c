@@ -65,7 +65,7 @@ static int spend(struct kv_live *l, uint64_t *budget, size_t bytes, struct err *
 /* Passes the present row of a statement to a counter. */
 static void count(struct kv_live *l, sqlite3_stmt *st, kv_repack_counter *counter)
 {
-    sqlite3_value *columns[3] = {0};
+    sqlite3_value *columns[3] = {};
     for (int i = 0; i < sqlite3_column_count(st); i++)
         columns[i] = sqlite3_column_value(st, i);
     counter(l->copy.sums, columns, false);
@@ -94,7 +94,7 @@ int kv_live_value(struct kv_live *l, uint64_t id, uint64_t *budget, struct err *
     code = sq_row(from, err);
     if (code)
         return code == ERR_NOT_FOUND ? kv_value_missing(l->copy.source->db, id, err) : code;
-    struct kv_large stored = {0};
+    struct kv_large stored = {};
     kv_large_of_row(from, &stored); /* a value that cannot be decoded is missing from the sums */
     count(l, from, kv_repack_count_large);
     for (int i = 0; i < sqlite3_bind_parameter_count(to); i++) {
@@ -182,7 +182,7 @@ int kv_live_finish(struct kv_live *l, struct err *err)
 {
     const struct kv_head *head = l->copy.head;
     uint8_t everything[TOMBSTONES_ALL_BYTES];
-    struct sq_meta meta = {0};
+    struct sq_meta meta = {};
     uint64_t budget = UINT64_MAX;
     int code = kv_live_history(l, &budget, err);
     if (code != ERR_NOT_FOUND)

@@ -75,7 +75,7 @@ bool kv_repack_count_block(struct kv_repack_sums *s, sqlite3_value **columns, bo
 
 const char *kv_repack_sums_fault(const struct kv_repack_sums *s, const struct kv_head *head)
 {
-    const struct digest zero = {0};
+    const struct digest zero = {};
     struct digest all =
         digest_add(digest_add(s->rows, head->events_ever), kv_header_digest(&head->header));
     if (s->keys != head->keys || !digest_equal(all, head->digest))

@@ -178,7 +178,7 @@ static int query_open(struct kv_rows *c, enum query query, struct slice key, str
 static int query_step(struct kv_rows *c, struct kv_stored *s, struct err *err)
 {
     static const char types[] = "biibiiiib"; /* blobs and integers, as in KV_COLUMNS */
-    sqlite3_value *columns[KV_COLUMN_COUNT] = {0};
+    sqlite3_value *columns[KV_COLUMN_COUNT] = {};
     int code = sq_row(c->open, err);
     if (code)
         return code;

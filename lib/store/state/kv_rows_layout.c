@@ -49,7 +49,7 @@ static int tables_probe(sqlite3 *db, struct err *err)
  */
 int kv_layout_find(sqlite3 *db, enum kv_layout *layout, struct err *err)
 {
-    struct err why = {0};
+    struct err why = {};
     uint64_t format = 0;
     int code = kv_file_format(db, &format, err);
     if (code == 0 && !format_has(format, FEATURE_ROW_BLOCKS))
@@ -95,7 +95,7 @@ int kv_rows_convert(sqlite3 *db, bool to_blocks, struct err *err)
         struct kv_rows *c = kv_rows_new(db, table);
         struct kv_stored s;
         kv_rows_assume(c, to_blocks ? KV_LAYOUT_TABLES : KV_LAYOUT_BLOCKS);
-        kv_rows_seek(c, (struct slice){0}, false, KV_PARTS_ALL);
+        kv_rows_seek(c, (struct slice){}, false, KV_PARTS_ALL);
         while (code == 0 && (code = kv_rows_next(c, &s, err)) == 0)
             code = kv_rows_put(w, table, &s, nullptr, nullptr, err);
         code = code == ERR_NOT_FOUND ? 0 : code;

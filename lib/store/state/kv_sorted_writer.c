@@ -254,14 +254,14 @@ static int successor_take(struct kv_sorted_writer *w, struct err *err)
     code = run(w, START_DELETE, contents(&w->bound), 0, err);
     if (code == 0)
         code = input_adopt(w, err);
-    return code == 0 && spare ? run(w, BLOCK_DELETE, (struct slice){0}, spare, err) : code;
+    return code == 0 && spare ? run(w, BLOCK_DELETE, (struct slice){}, spare, err) : code;
 }
 
 /* Packs the held rows again, into blocks of similar size. */
 static int spread(struct kv_sorted_writer *w, struct err *err)
 {
     struct rewrite *r = &w->now;
-    size_t ends[HELD_MAX] = {0}, rows = 0;
+    size_t ends[HELD_MAX] = {}, rows = 0;
     const size_t count = r->held;
     int code = 0;
     for (size_t i = 0; i < count; i++) {
@@ -307,7 +307,7 @@ static int leave(struct kv_sorted_writer *w, struct err *err)
     if (code == 0 && r->start_stored)
         code = run(w, START_DELETE, contents(&w->start), 0, err);
     for (size_t i = 0; i < 2 && code == 0 && r->ids[i]; i++)
-        code = run(w, BLOCK_DELETE, (struct slice){0}, r->ids[i], err);
+        code = run(w, BLOCK_DELETE, (struct slice){}, r->ids[i], err);
     return code;
 }
 

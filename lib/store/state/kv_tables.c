@@ -70,7 +70,7 @@ static void follow_all(struct kv_flush *f)
     if (!f->keeps_history)
         return;
     for (const struct memtable_change *c = f->first; c <= f->last; c++) {
-        struct row row = {0};
+        struct row row = {};
         if (!c->deleted) {
             row = *c->row;
             row_follow(&row, before.version ? &before : nullptr);
@@ -164,10 +164,10 @@ static int value_store(sqlite3_stmt *put, struct kv_stored *s, const struct entr
 {
     if (s->value_id != 0 || s->row.value.len <= KV_INLINE_BYTES)
         return 0;
-    const struct slice frame = source ? entry_frame_of(source, s->row.value) : (struct slice){0};
+    const struct slice frame = source ? entry_frame_of(source, s->row.value) : (struct slice){};
     int code = kv_large_insert(put, s->row.value, frame, &s->value_id, err);
     s->hash = kv_value_hash(s->row.value);
-    s->row.value = (struct slice){0};
+    s->row.value = (struct slice){};
     return code;
 }
 
@@ -223,8 +223,8 @@ static int key_flush(struct kv_flush *f, const struct memtable_change *first,
            slice_compare(f->last[1].row->key, first->row->key) == 0)
         f->last++;
     f->newest = (struct kv_stored){.row = *f->last->row};
-    f->former = (struct kv_stored){0};
-    f->former_digest = (struct digest){0};
+    f->former = (struct kv_stored){};
+    f->former_digest = (struct digest){};
     if (f->last->deleted)
         code = kv_rows_delete(f->tables->rows, KV_TABLE_KEYS, first->row, note_old, f, err);
     else
@@ -256,8 +256,8 @@ static int event_note(struct kv_flush *f, const struct memtable_change *c,
     f->head->events_ever = digest_add(f->head->events_ever, term);
     f->head->digest = digest_add(f->head->digest, term);
     if (c->deleted) {
-        f->former = (struct kv_stored){0};
-        f->former_digest = (struct digest){0};
+        f->former = (struct kv_stored){};
+        f->former_digest = (struct digest){};
     } else {
         f->former = *now;
         f->former_digest = digest;

@@ -19,7 +19,7 @@ static int rows_audit(struct kv_audit *a, struct err *err)
     int code;
     bool ordered = true;
     buf_init(&before, LIMIT_KEY_BYTES);
-    kv_rows_seek(c, (struct slice){0}, false, KV_PARTS_ALL);
+    kv_rows_seek(c, (struct slice){}, false, KV_PARTS_ALL);
     while ((code = kv_rows_next(c, &s, err)) == 0) {
         kv_audit_row(a, &s);
         ordered = ordered && slice_compare(slice_of(before.data, before.len), s.row.key) < 0;
@@ -57,7 +57,7 @@ static int kv_rows_verify(sqlite3 *db, const struct kv_head *head, struct err *e
 
 int kv_file_verify(sqlite3 *db, struct kv_head *head, struct err *err)
 {
-    struct sq_meta meta = {0};
+    struct sq_meta meta = {};
     struct session *sessions = nullptr;
     size_t count;
     char result[256];

@@ -28,7 +28,7 @@ static bool ends_within_frame(const struct wal_scan *scan, uint64_t bytes)
 static bool file_is_ahead(const char *path, raft_index applied)
 {
     sqlite3 *alone = nullptr;
-    struct sq_meta meta = {0};
+    struct sq_meta meta = {};
     uint64_t in_file = 0;
     bool ahead = sq_open_unsummed(path, &alone, nullptr) == 0 &&
                  sq_meta_open(&meta, alone, nullptr) == 0 &&

@@ -131,7 +131,7 @@ static void add_row(struct walker *w, struct slice record)
 {
     struct kv_walk *file = w->file;
     struct slice types = take_types(w, &record);
-    struct kv_stored s = {0};
+    struct kv_stored s = {};
     s.row.key = take_blob(w, &types, &record);
     s.row.version = take_integer(w, &types, &record);
     s.row.timestamp_ms = take_integer(w, &types, &record);
@@ -158,7 +158,7 @@ static void add_value(struct walker *w, struct slice record)
 {
     struct slice types = take_types(w, &record);
     need(w, take_varint(w, &types) == 0); /* the column of the rowid holds NULL */
-    struct kv_large stored = {0};
+    struct kv_large stored = {};
     struct digest hash;
     const bool compressed = types.len > 0 && types.data[0] < BLOB_TYPE;
     if (compressed)
@@ -366,7 +366,7 @@ static void walk_map(struct walker *w)
                 w->map = digest_sub(w->map, map_entry(page, role, parent));
         }
     }
-    need(w, digest_equal(w->map, (struct digest){0}));
+    need(w, digest_equal(w->map, (struct digest){}));
 }
 
 /* Checks that the header describes the layout assumed here, and walks the freelist. */
@@ -398,7 +398,7 @@ bool kv_walk(struct kv_walk *file)
     w->used = mem_zalloc(file->pages / 8 + 1);
     buf_init(&w->record, RECORD_MAX);
     buf_init(&w->last_key, LIMIT_KEY_BYTES);
-    file->digest = file->values = (struct digest){0};
+    file->digest = file->values = (struct digest){};
     file->keys = 0;
     if (file->pages >= LOCK_PAGE)
         use(w, LOCK_PAGE);

@@ -84,7 +84,7 @@ static int prepare_statements(struct kv_writer *w, struct err *err)
 
 static int cluster_check(struct kv_writer *w, const struct digest *cluster_id, struct err *err)
 {
-    struct digest none = {0};
+    struct digest none = {};
     if (!cluster_id || digest_equal(*cluster_id, none) || digest_equal(w->head.cluster_id, none) ||
         digest_equal(w->head.cluster_id, *cluster_id))
         return 0;
@@ -208,7 +208,7 @@ static void finalize_all(struct kv_writer *w)
     kv_tables_close(&w->tables);
     sqlite3_finalize(w->session_put);
     sqlite3_finalize(w->session_delete);
-    w->meta = (struct sq_meta){0};
+    w->meta = (struct sq_meta){};
     w->tables.rows = nullptr;
     w->session_put = w->session_delete = nullptr;
 }
@@ -237,7 +237,7 @@ int kv_writer_open(struct data_dir *dir, uint64_t generation, const struct diges
     w->dir = dir;
     w->scrub_fd = -1;
     kv_file_name(generation, w->name);
-    struct err why = {0};
+    struct err why = {};
     writer_shrink_init(w);
     int code = writer_open(w, cluster_id, err);
     code = code ? code : writer_shrink_open(w, err);
@@ -246,7 +246,7 @@ int kv_writer_open(struct data_dir *dir, uint64_t generation, const struct diges
         kv_writer_close(w);
         return code;
     }
-    if (cluster_id && !digest_equal(*cluster_id, (struct digest){0}))
+    if (cluster_id && !digest_equal(*cluster_id, (struct digest){}))
         code = kv_writer_set_cluster(w, *cluster_id, &why);
     if (code && code != ERR_DISK_FULL) { /* on a full disk the id can be stored later */
         if (err)
@@ -283,7 +283,7 @@ static void closing_failed(struct kv_writer *w, const struct err *err)
 
 void kv_writer_settle(struct kv_writer *w)
 {
-    struct err err = {0};
+    struct err err = {};
     int frames, moved;
     if (w->backlog && !w->failed &&
         long_checkpoint_step(&w->backlog, UINT64_MAX, nullptr, &moved, &err) == ERR_IO)
@@ -303,7 +303,7 @@ void kv_writer_give_up(struct kv_writer *w)
 
 void kv_writer_close(struct kv_writer *w)
 {
-    struct err err = {0};
+    struct err err = {};
     if (!w)
         return;
     kv_writer_settle(w);

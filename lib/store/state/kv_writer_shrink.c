@@ -286,7 +286,7 @@ static void end_deleting(struct kv_writer *w)
     plain_close(&w->shrink.old);
     set_copy_bytes(w, 0);
     end(w);
-    answer(&w->shrink, &(struct err){0});
+    answer(&w->shrink, &(struct err){});
 }
 
 /* The next copy starts by itself only with clearly more room to spare than there is now, and not at
@@ -350,7 +350,7 @@ static void begin(struct kv_writer *w)
     struct kv_shrink *s = &w->shrink;
     uint64_t asked = atomic_load(&s->asked), bytes = 0;
     enum shrink_stage stage = choose(w, &bytes);
-    struct err why = {0};
+    struct err why = {};
     bool vacuumed = s->serves == asked && is_asked(s) && s->vacuumed;
     s->serves = asked;
     s->from_bytes = atomic_load(&w->file_bytes);
@@ -383,7 +383,7 @@ static void begin(struct kv_writer *w)
 static void copy(struct kv_writer *w)
 {
     struct kv_shrink *s = &w->shrink;
-    struct err why = {0};
+    struct err why = {};
     write_pace_begin(&w->calm);
     int code = kv_repack_step(s->copy, s->step_bytes, &why);
     write_pace_end();
@@ -432,7 +432,7 @@ static int open_replacement(struct kv_writer *w, struct sum_list *sums, struct e
 static int replace(struct kv_writer *w, struct err *err)
 {
     struct kv_shrink *s = &w->shrink;
-    struct err why = {0};
+    struct err why = {};
     int code = sq_take_wal_in(w->db, err);
     if (code)
         return code == ERR_LOCKED ? 0 : code;

@@ -71,7 +71,7 @@ struct long_checkpoint *long_checkpoint_new(const char *path, const atomic_bool 
     c->cancelled = cancelled;
     sem_init(&c->resumed, 0, 0);
     sem_init(&c->paused, 0, 0);
-    struct err err = {0};
+    struct err err = {};
     int code = sq_open(path, SQ_WRITE | SQ_SHARED | SQ_SUMS, &c->db, &err);
     if (code == 0)
         code = kv_file_check(c->db, &err); /* this first read opens the WAL */

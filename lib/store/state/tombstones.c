@@ -55,7 +55,7 @@ static kv_version later(kv_version a, kv_version b)
 
 bool tombstones_valid(struct slice encoded)
 {
-    struct slice before = {0};
+    struct slice before = {};
     for (size_t at = 0, count = 0; at < encoded.len; at += bytes_of(encoded.data + at)) {
         const uint8_t *one = encoded.data + at;
         if (++count > TOMBSTONES_MAX || encoded.len - at < HEAD_BYTES ||
@@ -173,7 +173,7 @@ static int most_rivals_first(const void *one, const void *other)
 static void coarsen(struct tombstones *t)
 {
     size_t holes = t->count - 1;
-    bool closes[TOMBSTONES_MAX] = {0};
+    bool closes[TOMBSTONES_MAX] = {};
     for (size_t i = 0; i < holes; i++) {
         const struct slice a = last_of(t->all[i]), b = first_of(t->all[i + 1]);
         size_t common = 0;

@@ -256,7 +256,7 @@ static int choose_index(struct fetch *f, struct err *err)
 {
     struct replicas *r = &f->members.replicas;
     r->deadline_us = clock_now_us() + CHOOSE_US;
-    r->why = (struct err){0};
+    r->why = (struct err){};
     for (size_t i = 0; i < r->count; i++)
         r->all[i].silent = false;
     f->index = replicas_digests(r);
@@ -452,7 +452,7 @@ static int fetch_in_rounds(struct fetch *f, struct backup_facts *facts, struct e
 {
     const uint64_t until_us = clock_now_us() + f->options->wait_ms * 1000;
     for (;;) {
-        struct err busy = {0};
+        struct err busy = {};
         const int code = fetch_round(f, facts, &busy, err);
         if (busy.code == 0 || f->options->wait_ms == 0)
             return code;

@@ -243,7 +243,7 @@ static bool read_object(struct reading *r, struct json_text *t, enum place place
 
 static bool read_before(struct object *o, struct json_text *t)
 {
-    struct ledger_item before = {0};
+    struct ledger_item before = {};
     bool good = read_object(o->r, t, IN_BEFORE, &before);
     o->item->before_version = before.version;
     o->item->before_value = before.value;
@@ -273,7 +273,7 @@ static const char *wrong_with_step(const struct ledger_item *step)
 static bool read_element(void *list, struct json_text *t)
 {
     const struct object *outer = list;
-    struct ledger_item item = {0};
+    struct ledger_item item = {};
     struct object o = {.r = outer->r, .place = IN_ITEM, .item = &item, .part = outer->part};
     if (!json_text_object(t, read_field, &o))
         return false;

@@ -171,7 +171,7 @@ bool writers_find(struct judge *j)
     struct writers w = {.owners = mem_calloc(j->l->count + 1, sizeof(*w.owners)),
                         .unknown = mem_calloc(j->l->count + 1, sizeof(*w.unknown))};
     list_writers(j, &w);
-    for (struct group g = {0}; g.to < j->change_count && judge_goes_on(j);) {
+    for (struct group g = {}; g.to < j->change_count && judge_goes_on(j);) {
         g = (struct group){g.to, g.to, j->changes[g.to].version};
         while (g.to < j->change_count && j->changes[g.to].version == g.version)
             g.to++;

@@ -39,7 +39,7 @@ static bool read_map(struct edn_text *t, struct parse_operation *o)
 static int map_event(struct history_parser *p, struct slice text, uint32_t line, struct err *err)
 {
     struct edn_text t = edn_text_of(text);
-    struct parse_operation o = {0};
+    struct parse_operation o = {};
     if (!read_map(&t, &o))
         return parse_fail(p, line, err, "%s", t.why ? t.why : "the map is incomplete");
     return parse_operation(p, &o, line, err);

@@ -70,7 +70,7 @@ static bool has_level(struct slice line)
 
 static int read_operation(struct history_parser *p, struct slice text, bool ends, struct err *err)
 {
-    struct parse_operation o = {0};
+    struct parse_operation o = {};
     struct {
         const char *name;
         struct edn_form *form;

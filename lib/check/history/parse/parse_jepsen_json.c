@@ -110,9 +110,9 @@ static bool find_member(void *argument, struct json_text *t, struct slice name)
 
 int parse_jepsen_object(struct history_parser *p, struct slice text, uint32_t line, struct err *err)
 {
-    struct parse_operation o = {0};
+    struct parse_operation o = {};
     struct edn_form *forms[MEMBER_COUNT] = {&o.process, &o.type, &o.f, &o.key, &o.value};
-    struct slice members[MEMBER_COUNT] = {{0}};
+    struct slice members[MEMBER_COUNT] = {{}};
     struct buf edn[MEMBER_COUNT];
     struct json_text t;
     json_text_init(&t, text, &p->scratch);

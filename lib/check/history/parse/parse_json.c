@@ -119,7 +119,7 @@ static bool item_member(void *argument, struct json_text *t, struct slice name)
 
 static bool read_item(struct line *l, struct json_text *t)
 {
-    l->item = (struct history_item){0};
+    l->item = (struct history_item){};
     l->item_seen = 0;
     if (!json_text_object(t, item_member, l))
         return false;

@@ -80,7 +80,7 @@ void archive_catch_up(void)
 /* Only the scrub finds late damage to an object that a replay has already passed. */
 static void judge_promises(struct prng *p, const struct cluster *serving)
 {
-    const struct commit *last[CLUSTERS_MAX] = {0};
+    const struct commit *last[CLUSTERS_MAX] = {};
     if (archive_site.keep_ms == KEEP_ALL_MS && one_in(p, 2) && item_runs(ITEM_LATE_DAMAGE))
         archive_damage_entry(p, serving->commits[prng_below(p, serving->commit_count)]);
     archive_await_scrub();

@@ -123,7 +123,7 @@ static bool is_damaged(const struct cluster *c)
 /* A base may wait most of a minute for a member that has been removed. */
 static void await_bases(void)
 {
-    size_t counts[CLUSTERS_MAX] = {0};
+    size_t counts[CLUSTERS_MAX] = {};
     const uint64_t began = os_now();
     EACH_CLUSTER(c)
         counts[c->number] = periods[c->number].count;

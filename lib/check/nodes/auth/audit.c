@@ -41,7 +41,7 @@ static void check_secrets(const struct node *n, const char *line)
 
 static uint64_t time_of(const json_t *line)
 {
-    struct tm utc = {0};
+    struct tm utc = {};
     const char *fraction = strptime(string_of(line, "time"), "%Y-%m-%dT%H:%M:%S.", &utc);
     return fraction ? (uint64_t)timegm(&utc) * 1000 + strtoull(fraction, nullptr, 10) : 0;
 }

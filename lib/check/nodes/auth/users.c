@@ -116,7 +116,7 @@ bool credential_has_expired(int credential, uint64_t at)
 /* A token that has expired is no longer certain to be valid or even to exist, but a write that it has begun goes on. */
 struct users users_during(uint64_t from, uint64_t until)
 {
-    struct users f = {0};
+    struct users f = {};
     count_losses();
     for (size_t i = 0; i < step_count && steps[i].at <= until; i++)
         if (i + 1 == step_count || steps[i + 1].at >= from)

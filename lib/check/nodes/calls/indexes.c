@@ -294,7 +294,7 @@ static struct place place_of_item(const json_t *lookup, const json_t *item)
             row->timestamp == number_of(item, "timestamp"))
             return place_of(lookup, row);
     }
-    return (struct place){0};
+    return (struct place){};
 }
 
 static bool precedes(const json_t *lookup, struct place a, struct place b)

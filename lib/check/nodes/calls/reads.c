@@ -300,7 +300,7 @@ static uint32_t keys_left(const struct call *call, bool reverse)
 
 static json_t *model_digest(struct sketch *d, uint32_t keys)
 {
-    struct digest sum = {0};
+    struct digest sum = {};
     json_int_t count = 0;
     EACH_KEY(k, keys) {
         const struct change *c = sketch_read(d, k);

@@ -47,7 +47,7 @@ struct field_descriptor {
 
 static const char *name_in(struct slice descriptor, uint32_t field)
 {
-    struct slice name = {0};
+    struct slice name = {};
     protobuf_next(&descriptor, field, &name);
     return text("%.*s", (int)name.len, (const char *)name.data);
 }
@@ -82,7 +82,7 @@ static const struct protobuf_message *message_of(struct slice file, const char *
     struct slice message, one;
     ASSERT(find(file, FILE_MESSAGE, type, &message));
     for (struct slice rest = message; protobuf_next(&rest, PART, &one);) {
-        struct field_descriptor d = {0};
+        struct field_descriptor d = {};
         ASSERT(protobuf_decode(one, &(struct protobuf_message)PROTOBUF_MESSAGE(parts), &d,
                                nullptr) == 0);
         const char *inner = text("%.*s", (int)d.type_name.len,

@@ -303,7 +303,7 @@ void scripted_client_lists_across_compaction(void)
     struct client *c = &scripted_client_new(&p, 0)->client;
     struct node *n = node_among(&p, owner);
     put_listed_keys(c);
-    list_page(c, n, 0, &(uint64_t){0});
+    list_page(c, n, 0, &(uint64_t){});
     const uint64_t listed = cluster_latest(owner)->version;
     put_listed_keys(c);
     json_t *request = json_object();
@@ -312,7 +312,7 @@ void scripted_client_lists_across_compaction(void)
     for (uint64_t until = os_now() + TRIM_MS * OS_MS;
          os_now() < until && cluster_latest(owner)->after->facts->header.floor <= listed;)
         os_sleep(LOOK_MS * OS_MS);
-    list_page(c, n, 0, &(uint64_t){0});
+    list_page(c, n, 0, &(uint64_t){});
     stream_close(&c->stream);
 }
 

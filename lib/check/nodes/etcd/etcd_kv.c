@@ -118,7 +118,7 @@ static uint32_t fill_compare(struct prng *p, uint32_t keys, json_t *q)
     uint32_t span = etcd_draw_span(p, keys, q);
     const struct change *row = present(truth_head(key_among(p, span)));
     uint64_t of = ONE_OF(p, OF_WRITES, OF_CREATE, OF_MOD, OF_VALUE, OF_LEASE);
-    json_t *kv = etcd_kv(row && !one_in(p, 4) ? row : &(struct change){0}, true);
+    json_t *kv = etcd_kv(row && !one_in(p, 4) ? row : &(struct change){}, true);
     set_string(q, "result", results[prng_below(p, COUNT(results))]);
     set_string(q, "target", fields[of].target);
     json_object_set(q, fields[of].field, json_object_get(kv, fields[of].field));
@@ -603,5 +603,5 @@ const struct kind etcd_kv_kinds[] = {
      .follow = follow_etcd_write},
     {"etcd compaction", 1, BY_ETCD, ETCD("KV/Compact"), nullptr, draw_compact, model_compact,
      .follow = nullptr},
-    {0},
+    {},
 };

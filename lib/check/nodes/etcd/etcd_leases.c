@@ -188,5 +188,5 @@ const struct kind etcd_lease_kinds[] = {
      .model = model_time_to_live, .merges = true},
     {"etcd list of leases", 1, BY_ETCD, ETCD("Lease/LeaseLeases"), nullptr, draw_list,
      .model = model_list, .merges = true},
-    {0},
+    {},
 };

@@ -385,5 +385,5 @@ const struct kind etcd_lock_kinds[] = {
     {"etcd leader", 1, BY_ETCD, ELECTION("Leader"), nullptr, draw_leader, .model = model_leader},
     {"etcd observation", 1, BY_ETCD, ELECTION("Observe"), nullptr, draw_observation,
      .model = model_leader},
-    {0},
+    {},
 };

@@ -142,7 +142,7 @@ static int note_lease(void *ttls, const struct bolt_row *row, struct err *err)
     static const struct protobuf_field fields[] = {PROTOBUF_FIELD(1, UINT, stored_lease, id),
                                                    PROTOBUF_FIELD(2, UINT, stored_lease, ttl_s)};
     static const struct protobuf_message message = PROTOBUF_MESSAGE(fields);
-    struct stored_lease lease = {0};
+    struct stored_lease lease = {};
     int code = protobuf_decode(row->value, &message, &lease, err);
     set_number(ttls, text("%" PRIu64, lease.id), lease.ttl_s);
     return code;
@@ -299,5 +299,5 @@ const struct kind etcd_maintenance_kinds[] = {
      .follow = check_hash},
     {"etcd snapshot", 1, BY_ETCD, ETCD("Maintenance/Snapshot"), nullptr, draw_snapshot,
      .follow = nullptr},
-    {0},
+    {},
 };

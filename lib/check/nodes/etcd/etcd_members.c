@@ -287,5 +287,5 @@ const struct kind etcd_member_kinds[] = {
     {"etcd health check", 1, HEALTH("Check"), nullptr, draw_check, .model = model_check},
     {"etcd health watch", 1, HEALTH("Watch"), nullptr, draw_health_watch,
      .model = model_health_watch},
-    {0},
+    {},
 };

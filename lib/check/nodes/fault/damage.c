@@ -372,7 +372,7 @@ static void note_damage(const struct node *n, enum damage_kind kind, const char 
 static bool strike(struct prng *p, struct node *n, enum damage_kind kind,
                    bool (*wanted)(const char *path), uint64_t until)
 {
-    struct file before = {0};
+    struct file before = {};
     if (!may_be_damaged(n) || (kind == DAMAGE_WIPE && world.plan.etcd && !wipe_is_noticed(n)))
         return false;
     /* A checkpoint is rare within the time of a fault, but an orderly stop has one. */

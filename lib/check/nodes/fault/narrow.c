@@ -163,7 +163,7 @@ static void slow_down(void)
 
 static void begin_transfer(void)
 {
-    uint64_t before[LINKS_MAX] = {0}, busiest = 0;
+    uint64_t before[LINKS_MAX] = {}, busiest = 0;
     for (unsigned i = 0; i < run.link_count; i++)
         before[i] = run.links[i]->carried;
     os_sleep(IDLE_S * OS_S);

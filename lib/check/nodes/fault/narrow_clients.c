@@ -77,7 +77,7 @@ static void write_once(struct stream *s, const struct writers *w, unsigned key)
 static void run_writer(void *writers)
 {
     struct writers *w = writers;
-    struct stream s = {0};
+    struct stream s = {};
     const unsigned key = w->started++;
     if (w->until == 0)
         write_once(&s, w, key);

@@ -39,7 +39,7 @@ static bool has_file(const struct node *n, const char *name)
 static raft_index applied_of(const struct node *n, uint64_t generation)
 {
     const char *name = text("kv.%" PRIu64 ".db", generation);
-    struct sq_meta meta = {0};
+    struct sq_meta meta = {};
     sqlite3 *db = nullptr;
     uint64_t applied = 0;
     if (!has_file(n, text("%s-wal", name)) &&
@@ -53,9 +53,9 @@ static raft_index applied_of(const struct node *n, uint64_t generation)
 
 static struct covered find_covered(struct prng *p, const struct node *n, sqlite3 *log)
 {
-    struct covered c = {0};
-    struct log_segments g = {0};
-    struct sq_meta meta = {0};
+    struct covered c = {};
+    struct log_segments g = {};
+    struct sq_meta meta = {};
     uint64_t generation = 0, base = 0;
     int64_t row = 0;
     ASSERT(sq_meta_open(&meta, log, nullptr) == 0 &&

@@ -27,7 +27,7 @@ static void run_writer(void *node)
     const char *path = text("/kv/%s?timeout=1s", n->host->name);
     const uint64_t pause_us = (uint64_t)PAUSE_PER_MEMBER_US * world.node_count;
     struct prng p = random_stream("writer", n->host->number);
-    struct stream s = {0};
+    struct stream s = {};
     char value[VALUE_BYTES];
     for (size_t i = 0; i < sizeof(value); i++)
         value[i] = (char)between(&p, 'a', 'z');

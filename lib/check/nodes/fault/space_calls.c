@@ -74,7 +74,7 @@ static void tell_files(const struct node *n)
 {
     const char *files = "";
     struct stat st;
-    glob_t found = {0};
+    glob_t found = {};
     glob(text("%s/*", node_directory(n)), 0, nullptr, &found);
     for (size_t i = 0; i < found.gl_pathc; i++)
         if (stat(found.gl_pathv[i], &st) == 0)
@@ -370,7 +370,7 @@ static uint64_t state_file_bytes(const struct node *n)
 {
     uint64_t bytes = 0;
     struct stat st;
-    glob_t found = {0};
+    glob_t found = {};
     glob(text("%s/kv.*.db", node_directory(n)), 0, nullptr, &found);
     for (size_t i = 0; i < found.gl_pathc; i++)
         bytes += stat(found.gl_pathv[i], &st) == 0 ? (uint64_t)st.st_size : 0;

@@ -96,7 +96,7 @@ static const struct exchange native_requests[] = {
     {"DELETE /roles/admin", 409, .parts = CODE("conflict")},
     {"POST /users {'name':'none','password':''}", .status = BAD},
     {"POST /users {'name':'none','password':'~256~p~'}", .status = BAD},
-    {0},
+    {},
 };
 
 static const struct exchange cursors[] = {
@@ -113,7 +113,7 @@ static const struct exchange cursors[] = {
     {"GET /kv?cursor=$K&prefix=x/$S/&end=y&reverse=false&limit=2&consistency=linearizable", 200,
      "'x/$S/b'|'x/$S/~4000~c~'|!'x/$S/d'", .keeps = "next"},
     {"GET /kv?cursor=$K&consistency=linearizable", 200, .parts = "'x/$S/d'|'next':null|!ccc"},
-    {0},
+    {},
 };
 
 /* No timer may be needed to wake a watch or a waiter. */
@@ -124,7 +124,7 @@ static const struct exchange wake_ups[] = {
     {nullptr, 200, .parts = "'version'"},
     {"PUT /kv/x/$S/lock?ttl=60s&wait=100ms third", 412, .header = "If-None-Match: *", .waits = true},
     {"GET /kv/x/$S/lock?consistency=linearizable", 200, .parts = "'second'"},
-    {0},
+    {},
 };
 
 static const struct exchange watches[] = {
@@ -137,7 +137,7 @@ static const struct exchange watches[] = {
     {"POST /v3/watch {'create_request':{'key':'<x/$S/x>','range_end':'AA=='}}", .status = 0},
     {"PUT /kv/x/$S/x two", .status = 200},
     {nullptr, 200, .parts = "'created':true|'<two>'"},
-    {0},
+    {},
 };
 
 /* Writes with ranges wait for turns, and followers send the others in bundles. */
@@ -149,20 +149,20 @@ static const struct exchange crowds[] = {
      "'version':'21'|'count':'5'", .waits = true, .crowded = true},
     {"POST /v3/kv/deleterange {'key':'<x/$S/>','range_end':'<x/$S0>'}", 200, .waits = true, .crowded = true},
     {"GET /kv?prefix=x/$S/&consistency=linearizable", 200, "'items':[]", .waits = true, .crowded = true},
-    {0},
+    {},
 };
 
 static const struct exchange without_tls[] = {
     {"GET /status", BAD, .connects = WITHOUT_TLS, .counter = "raftkv_tls_refused_total"},
     {"PUT /kv/x/none v", BAD "|'not_applied'", .connects = WITHOUT_TLS},
     {"POST /v3/kv/range {'key':'<x>'}", 400, "TLS", .connects = WITHOUT_TLS},
-    {0},
+    {},
 };
 
 static const struct exchange without_certificate[] = {
     {"GET /status", 401, "no certificate", .connects = WITHOUT_CERTIFICATE, .counter = "raftkv_tls_refused_total"},
     {"POST /v3/kv/range {'key':'<x>'}", 401, "no certificate", .connects = WITHOUT_CERTIFICATE},
-    {0},
+    {},
 };
 
 static const struct exchange native_users[] = {
@@ -180,7 +180,7 @@ static const struct exchange native_users[] = {
     {"DELETE /roles/r$S", .status = 200},
     {"GET /users/u$S", 200, .parts = "!'r$S'"},
     {"DELETE /users/u$S", .status = 200},
-    {0},
+    {},
 };
 
 /* ---- etcd's API ---- */
@@ -261,7 +261,7 @@ static const struct exchange etcd_requests[] = {
     {"POST /v3/auth/role/add {}", 400, .parts = ETCD_ERROR("role name is empty")},
     {"POST /v3/auth/role/grant {'name':'none'}", 400, .parts = ETCD_ERROR("permission not given")},
     {"POST /v3/auth/role/revoke {'role':'none'}", 412, .parts = ETCD_ERROR("permission is not granted")},
-    {0},
+    {},
 };
 
 static const struct exchange etcd_encodings[] = {
@@ -273,7 +273,7 @@ static const struct exchange etcd_encodings[] = {
      .parts = "'<long>'|'<ab>'|'count':'2'"},
     {"POST /v3/kv/range {'key':'<x/$S/>','range_end':'AA==','limit':'1'}", 200, .parts = "'<long>'|!'<ab>'"},
     {"POST /v3/kv/range {'key':'<x/$S/>','range_end':'<x/>'}", 200, .parts = "!'kvs'"},
-    {0},
+    {},
 };
 
 static const struct exchange etcd_watches[] = {
@@ -285,7 +285,7 @@ static const struct exchange etcd_watches[] = {
      "{'cancel_request':{'watch_id':9}}{}{'cancel_request':{'watch_id':1}}", .status = 0},
     {nullptr, 200, .parts = "range is empty|compacted|is reserved|'watch_id':'1','created':true}|duplicate watch ID|"
                          "'watch_id':'2','created':true}|'watch_id':'1','canceled':true|!'watch_id':'9'"},
-    {0},
+    {},
 };
 
 static const struct exchange etcd_large_range[] = {
@@ -293,7 +293,7 @@ static const struct exchange etcd_large_range[] = {
     {"POST /v3/kv/put {'key':'<x/$S/b>','value':'~11250~" SIXTY_FOUR "~'}", 200, .waits = true},
     {"POST /v3/kv/range {'key':'<x/$S/>','range_end':'<x/$S0>'}", 200,
      "{'kvs':[{'key':'<x/$S/a>'|'},{'key':'<x/$S/b>'|'}],'header':{|'count':'2'}", .waits = true},
-    {0},
+    {},
 };
 
 static const struct exchange etcd_users[] = {
@@ -324,7 +324,7 @@ static const struct exchange etcd_users[] = {
     {"POST /v3/auth/role/list {}", 200, .parts = "'root'|!'r$S'|!'admin'"},
     {"POST /v3/auth/user/list {}", 200, .parts = "'u$S'"},
     {"POST /v3/auth/user/delete {'name':'u$S'}", .status = 200},
-    {0},
+    {},
 };
 
 /* ---- raftkv-etcd ---- */
@@ -352,7 +352,7 @@ static const struct exchange replacement_requests[] = {
     {"GET etcd:/health", 200, "'fault_tolerance'", .header = "User-Agent: raftkv/simulated"},
     {"GET etcd:/health", 200, "'fault_tolerance'", .header = "RaftKV-Page: 1"},
     {"POST /members {'name':'other','url':'$P9'}", 400, .parts = "etcdctl member"},
-    {0},
+    {},
 };
 
 /* clang-format on */

@@ -53,7 +53,7 @@ struct census {
 
 static struct census census_of(const struct cluster *c)
 {
-    struct census s = {0};
+    struct census s = {};
     EACH_MEMBER(n, c)
     {
         s.members++;

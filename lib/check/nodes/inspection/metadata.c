@@ -93,7 +93,7 @@ static json_t *move_of(const struct shard_move *m)
     set_string(move, "role", m->gives ? "source" : "target");
     set_string(move, "state", move_state_names[m->state]);
     set_string(move, "outcome", move_outcome_names[m->outcome]);
-    if (!digest_equal(m->partner, (struct digest){0}))
+    if (!digest_equal(m->partner, (struct digest){}))
         set_string(move, "partner", digest_shown(m->partner));
     set_flag(move, "force", m->forced);
     return move;
@@ -108,7 +108,7 @@ static json_t *map_of(const struct shard_map *m)
         json_t *range = bounds_of(shard_row_range(m, row));
         set_string(range, "owner", digest_shown(row->owner));
         set_number(range, "epoch", row->epoch);
-        if (!digest_equal(row->former, (struct digest){0})) {
+        if (!digest_equal(row->former, (struct digest){})) {
             set_string(range, "former", digest_shown(row->former));
             set_number(range, "former_epoch", row->former_epoch);
         }

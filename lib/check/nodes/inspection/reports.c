@@ -394,7 +394,7 @@ static void check_health(const struct call *call)
 static json_t *shards_from_http(const struct stream *, json_t *body)
 {
     json_t *move = json_object_get(body, "move");
-    if (says(move, "partner", digest_shown((struct digest){0})))
+    if (says(move, "partner", digest_shown((struct digest){})))
         json_object_del(move, "partner");
     return body;
 }

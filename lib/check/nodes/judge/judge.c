@@ -75,7 +75,7 @@ static bool note_presence(struct commit *x, void *presence)
 
 void judge_presence(const struct call *call, uint32_t *always, uint32_t *ever)
 {
-    struct presence p = {0};
+    struct presence p = {};
     each_visible(call, earliest_of(call), note_presence, &p);
     *always = p.ever & ~p.absent;
     *ever = p.ever;

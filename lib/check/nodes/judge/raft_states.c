@@ -118,7 +118,7 @@ WRAP(int, raft_init, struct raft *r, const struct raft_options *options,
     if (core->id == options->id && !(start->fresh && world.plan.layout == LAYOUT_CONVERSION))
         check_start(n, start);
     else
-        core->vote = (struct raft_message){0};
+        core->vote = (struct raft_message){};
     core->id = options->id;
     core->applied = start->commit;
     note(r);

@@ -26,7 +26,7 @@ static struct last_write *last_write_of(const struct command *c)
     if (!has(numbers, name)) {
         size_t count = json_object_size(numbers);
         writes = mem_realloc(writes, (count + 1) * sizeof(*writes));
-        writes[count] = (struct last_write){0};
+        writes[count] = (struct last_write){};
         set_number(numbers, name, count);
     }
     return &writes[number_of(numbers, name)];

@@ -195,7 +195,7 @@ static void read_or_exit(struct state *s)
     const struct state_scan all = {.limit = UINT32_MAX, .bytes_max = UINT64_MAX};
     struct lock_queue queue;
     struct row row;
-    struct err err = {0};
+    struct err err = {};
     bool more;
     int code = state_scan(s, &all, ignore_row, nullptr, &more, &err);
     EACH_KEY(k, ALL_KEYS) {
@@ -275,7 +275,7 @@ static const struct change *note_change(struct commit *x, struct state *s, int k
 static void read_keys(struct commit *x, struct state *s, struct snapshot *now)
 {
     const struct cluster *c = x->cluster;
-    uint64_t versions[KEYS] = {0};
+    uint64_t versions[KEYS] = {};
     struct err err;
     bool more;
     const struct state_scan all = {
@@ -288,7 +288,7 @@ static void read_keys(struct commit *x, struct state *s, struct snapshot *now)
         world.lost_at = os_now();
     }
     EACH_KEY(k, now->owned) {
-        struct lock_queue queue = {0};
+        struct lock_queue queue = {};
         const struct change *was = present(x->before->rows[k]);
         if (!(x->before->owned & KEY(k)))
             now->rows[k] = inherit(x, s, k, by_force);
@@ -334,7 +334,7 @@ static void record(struct node *n, struct state *s, const struct entry *e, uint6
 {
     struct cluster *c = n->cluster;
     struct commit *x = mem_zalloc(sizeof(*x));
-    struct command command = {0};
+    struct command command = {};
     uint64_t role = c->role;
     int move_state = c->move_state;
     if (e && e->kind == RAFT_NORMAL)

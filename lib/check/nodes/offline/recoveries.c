@@ -96,7 +96,7 @@ WRAP(bool, kv_walk, struct kv_walk *file)
 static void prove_intact(const char *file, const struct contents *c, size_t bytes)
 {
     const struct kv_facts *k = &c->facts;
-    struct backup_facts f = {0};
+    struct backup_facts f = {};
     expects_whole = true;
     MUST(backup_prove(file, &f, &offline_err));
     expects_whole = false;
@@ -116,7 +116,7 @@ static void prove_intact(const char *file, const struct contents *c, size_t byte
 
 static void refuse_damage(struct prng *p, struct buf *file, const struct contents *)
 {
-    struct backup_facts f = {0};
+    struct backup_facts f = {};
     const size_t at = draw_page(p, file);
     if (one_in(p, 4))
         file->len -= ONE_OF(p, 1, PAGE);
@@ -139,7 +139,7 @@ static void refuse_damaged_free_page(struct buf *file)
     *byte ^= 1;
     offline_write(DAMAGED, file);
     *byte ^= 1;
-    REQUIRE(backup_prove(DAMAGED, &(struct backup_facts){0}, nullptr) == ERR_CORRUPT,
+    REQUIRE(backup_prove(DAMAGED, &(struct backup_facts){}, nullptr) == ERR_CORRUPT,
             "a backup with a damaged free page is accepted");
     reach(free_page);
 }
@@ -414,7 +414,7 @@ static void salvage(struct prng *p, struct buf *file, const struct contents *c)
     struct drops *drops = mem_zalloc(sizeof(*drops));
     const struct salvage_sink sink = {
         note_drop, drops, {offline_directory("member"), "member", {tell_finding, nullptr}}};
-    const struct salvaged_log log = {0};
+    const struct salvaged_log log = {};
     struct salvage_rebuild plan = {.from = 1, .to = 2, .log = &log};
     unsigned pages = (unsigned)ONE_OF(p, 0, 1, 1, 1, 4, 12);
     bool hits_rows = false;

@@ -118,7 +118,7 @@ static void report_damage(struct state_file *f)
 static void end_backup(struct state_file *f)
 {
     struct buf bytes = {.max = BUFFER_BYTES};
-    struct backup_facts facts = {0};
+    struct backup_facts facts = {};
     struct snapshot_info info;
     uint8_t piece[PIECE_BYTES];
     if (!f->backup)

@@ -143,7 +143,7 @@ int damage_file(const char *dir, const char *name, enum damage_kind kind, struct
 
 static int add_to_meta(sqlite3 *db, const struct kv_stored *row, struct err *err)
 {
-    struct sq_meta meta = {0};
+    struct sq_meta meta = {};
     struct digest digest;
     uint64_t keys;
     int code = sq_meta_open(&meta, db, err);

@@ -98,7 +98,7 @@ static void resume(const struct sync_delay *d, const struct held_sync *s)
 
 static void hold(struct sync_delay *d, unsigned place)
 {
-    struct seccomp_notif call = {0};
+    struct seccomp_notif call = {};
     if (ioctl(d->filters[place], SECCOMP_IOCTL_NOTIF_RECV, &call) != 0)
         return;
     const struct held_sync s = {place, call.id,

@@ -88,7 +88,7 @@ static struct identity any_identity(struct sim *s)
     const struct sim_token *t = any_token(s, &count);
     uint64_t how = prng_below(&s->users, 16);
     if (how == 0)
-        return (struct identity){0};
+        return (struct identity){};
     if (how == 1 || (u->id == 0 && !t))
         return (struct identity){.user = AUTH_MEMBER};
     if (how == 2 && t && u->id != 0) /* the token may be another user's */

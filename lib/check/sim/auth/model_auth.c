@@ -290,12 +290,12 @@ static void change(struct sim *s, struct sim_rules *next, const struct sim_auth_
     case AUTH_DISABLE: next->enabled = false; break;
     case AUTH_USER_ADD: u->id = next->since; [[fallthrough]];
     case AUTH_USER_PASSWORD: u->password = c->secret ? next->since : 0; break;
-    case AUTH_USER_REMOVE: *u = (struct sim_user){0}; break;
+    case AUTH_USER_REMOVE: *u = (struct sim_user){}; break;
     case AUTH_USER_GRANT: u->roles |= 1u << c->role; break;
     case AUTH_USER_REVOKE: u->roles &= ~(1u << c->role); break;
     case AUTH_ROLE_ADD: next->roles[c->role].id = next->since; break;
     case AUTH_ROLE_REMOVE:
-        next->roles[c->role] = (struct sim_role){0};
+        next->roles[c->role] = (struct sim_role){};
         for (uint32_t i = 0; i < SIM_USERS; i++)
             next->users[i].roles &= ~(1u << c->role);
         break;

@@ -88,7 +88,7 @@ static const struct path {
     uint32_t count;
     enum name names[2];
 } paths[SIM_PATHS] = {
-    {"", 0, {0}},        {"/a", 1, {NAME_A}},           {"/b~1c", 1, {NAME_BC}},
+    {"", 0, {}},         {"/a", 1, {NAME_A}},           {"/b~1c", 1, {NAME_BC}},
     {"/1", 1, {NAME_1}}, {"/a/1", 2, {NAME_A, NAME_1}}, {"/a/a", 2, {NAME_A, NAME_A}},
 };
 
@@ -233,7 +233,7 @@ void sim_draw_document(struct sim *s, struct sim_record *r)
     struct maker m; /* it is large, and is filled as needed */
     m.g = &s->indexes.prng;
     m.bytes_max = r->value_bytes;
-    m.at = (struct progress){0};
+    m.at = (struct progress){};
     if (!sim_has(s, SIM_WITH_INDEXES) || r->value_bytes == 0 || prng_chance(m.g, 1, 10))
         return;
     if (r->kind == SIM_PUT && !s->calm && sim_chance(m.g, s->plan.crowd_share))

@@ -14,7 +14,7 @@
 
 static struct sim_catalog catalog_after(const struct sim *s, size_t changes)
 {
-    return changes > 0 ? s->model.catalogs.items[changes - 1] : (struct sim_catalog){0};
+    return changes > 0 ? s->model.catalogs.items[changes - 1] : (struct sim_catalog){};
 }
 
 struct sim_catalog sim_catalog_at(const struct sim *s, raft_index index)
@@ -76,7 +76,7 @@ void sim_index_fields(const struct sim *s, const struct sim_index *x, uint32_t k
                       const struct sim_version *v, struct sim_fields *out)
 {
     bool held = x->keys >> key & 1 && (!(x->ahead >> key & 1) || v->version > x->id);
-    sim_fields_of(s, held ? v->value : (struct sim_value){0}, x->definition.path,
+    sim_fields_of(s, held ? v->value : (struct sim_value){}, x->definition.path,
                   (enum index_type)x->definition.type, out);
 }
 

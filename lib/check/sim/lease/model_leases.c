@@ -313,7 +313,7 @@ static int read_lease(struct sim *s, struct state *state, kv_version at, const s
 
 int sim_model_read_leases(struct sim *s, struct state *state, raft_index index)
 {
-    struct listing x = {0};
+    struct listing x = {};
     uint64_t sum = 0;
     int code = 0;
     for (bool more = true; code == 0 && more && x.count < SIM_LEASES_MAX;)

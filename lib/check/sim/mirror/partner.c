@@ -31,7 +31,7 @@ bool sim_draw_mirror(struct sim *s, struct sim_record *r)
         (!s->calm && !sim_chance(g, waits ? SIM_HELD_SHARE : s->plan.mirror_share)))
         return false;
     r->kind = SIM_MIRROR;
-    r->who = (struct identity){0};
+    r->who = (struct identity){};
     r->step = (struct sim_mirror_step){
         .kind = kind,
         .revision = kind >= MIRROR_THAW ? now->header.mirror_revision : 0,

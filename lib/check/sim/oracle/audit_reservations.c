@@ -54,7 +54,7 @@ static struct ledger_reservation reservation_at(const struct sim_node *n, const 
 struct ledger_reservation audit_reservation_of_append(const struct sim_node *n,
                                                       const struct peer_message *m)
 {
-    struct ledger_reservation sum = {0};
+    struct ledger_reservation sum = {};
     struct command c;
     bool reserved = n->sim->plan.keeps_values || indexes_of(n) > 0;
     for (uint32_t i = 0; reserved && i < m->message.entry_count; i++) {
@@ -71,7 +71,7 @@ void audit_reservations_release(struct sim_node *n)
     struct ledger *l = &n->ledger;
     if (l->applied >= l->reservation.until ||
         (l->applied >= raft_last_index(replica_raft(n->replica)) && l->writes == 0))
-        l->reservation = (struct ledger_reservation){0};
+        l->reservation = (struct ledger_reservation){};
 }
 
 bool audit_reservations_fill(const struct sim_node *n, uint64_t bytes, bool deletes)

@@ -100,7 +100,7 @@ struct sim_version sim_model_version(const struct sim *s, uint32_t key, kv_versi
     size_t i = v->count;
     while (i > 0 && v->items[i - 1].version > at)
         i--;
-    return i > 0 ? v->items[i - 1] : (struct sim_version){0};
+    return i > 0 ? v->items[i - 1] : (struct sim_version){};
 }
 
 kv_version sim_model_version_of(const struct sim *s, raft_index index)
@@ -416,7 +416,7 @@ static void apply_command(struct sim *s, const struct entry *e, struct sim_expec
 {
     struct sim_model *m = &s->model;
     struct command c;
-    struct err err = {0};
+    struct err err = {};
     if (command_decode(slice_of(e->data, e->size), &c, &err) != 0)
         sim_violated(s, "entry %" PRIu64 " cannot be decoded: %s", e->index, err.text);
     uint64_t now_ms = sim_max(c.cluster_time_ms, m->now.time_ms);

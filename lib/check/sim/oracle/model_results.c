@@ -105,8 +105,8 @@ int sim_model_txn_results(struct sim_node *n, const struct entry *e, const struc
 int sim_model_look(struct sim_node *n, const struct sim_txn *t)
 {
     struct sim *s = n->sim;
-    struct sim_expected want = {0};
-    struct apply_result r = {0};
+    struct sim_expected want = {};
+    struct apply_result r = {};
     struct buf steps, results;
     sim_model_txn_read(s, t, state_applied(n->state), &want);
     buf_init(&steps, TXN_BYTES_MAX);

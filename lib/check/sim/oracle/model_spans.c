@@ -13,7 +13,7 @@ struct sim_version sim_view_find(const struct sim *s, struct sim_view view, uint
 {
     struct sim_version v = sim_model_version(s, key, view.at + (view.own >> key & 1));
     if (v.value.record == 0)
-        v = (struct sim_version){0};
+        v = (struct sim_version){};
     return v;
 }
 
@@ -55,7 +55,7 @@ static bool relates(const struct sim *s, struct sim_version row, const struct si
 bool sim_rows_compare(const struct sim *s, const struct sim_rows *rows, const struct sim_step *step)
 {
     if (rows->count == 0)
-        return step->field != FIELD_VALUE && relates(s, (struct sim_version){0}, step);
+        return step->field != FIELD_VALUE && relates(s, (struct sim_version){}, step);
     for (uint32_t i = 0; i < rows->count; i++)
         if (!relates(s, sim_view_find(s, rows->view, rows->keys[i]), step))
             return false;

@@ -72,7 +72,7 @@ static bool is_refused(struct sim *s, const struct state *state, kv_version at, 
 int sim_model_get(struct sim_node *n, uint32_t key, kv_version at)
 {
     struct sim *s = n->sim;
-    struct row row = {0};
+    struct row row = {};
     int code = at > 0 ? state_get_at(n->state, sim_key(key), at, &row, nullptr)
                       : state_get(n->state, sim_key(key), &row, nullptr);
     if (is_refused(s, n->state, at, code))
@@ -204,7 +204,7 @@ void sim_model_image(const struct sim_node *n, const struct state_image *image,
 {
     struct sim *s = n->sim;
     uint64_t sum = 0;
-    struct digest digest = {0};
+    struct digest digest = {};
     if (image->applied == 0)
         return;
     const struct sim_after *want = &s->model.after[image->applied];

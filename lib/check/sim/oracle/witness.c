@@ -7,7 +7,7 @@
 
 struct witness_sets witness_sets_of(const struct raft_configuration *c)
 {
-    struct witness_sets sets = {0};
+    struct witness_sets sets = {};
     for (uint32_t i = 0; i < c->count; i++) {
         uint32_t bit = witness_bit(c->members[i].id);
         sets.members |= bit;
@@ -163,7 +163,7 @@ static void check_debt(const struct witness_step *x)
         raft_index durable = raft_durable_index(x->after);
         struct witness_place has = {raft_term_at(x->after, durable), durable};
         if (!witness_is_behind(has, w->lost_up_to))
-            w->lost_up_to = (struct witness_place){0};
+            w->lost_up_to = (struct witness_place){};
     }
     if (w->reported_commit <= raft_last_index(x->after))
         w->reported_commit = 0;

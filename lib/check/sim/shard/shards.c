@@ -7,7 +7,7 @@ enum { SIM_MAP_LAG = 4 }; /* the entries by which a server's map may be behind *
 
 static struct sim_range range_at(const struct sim *s, raft_index index)
 {
-    return index > 0 ? s->model.after[index].range : (struct sim_range){0};
+    return index > 0 ? s->model.after[index].range : (struct sim_range){};
 }
 
 /* ---- the script ---- */
@@ -41,7 +41,7 @@ bool sim_draw_shard(struct sim *s, struct sim_record *r)
     if (prng_chance(g, 3, 4)) /* the partner is ahead */
         last = sim_max(last, sim_model_version_of(s, s->model.applied));
     r->kind = SIM_SHARD;
-    r->who = (struct identity){0};
+    r->who = (struct identity){};
     r->shard = (struct sim_shard_step){kind, *now, last + (UINT64_C(1) << prng_below(g, 12))};
     return true;
 }

@@ -191,7 +191,7 @@ static void add_operation(struct draft *d, enum txn_part part, enum txn_kind kin
 static void add_branch(struct draft *d, enum txn_part part, uint32_t most)
 {
     static const enum txn_kind kinds[] = {TXN_GET, TXN_PUT, TXN_PUT, TXN_DELETE, TXN_ADD, TXN_ADD};
-    d->written = (struct writes){0};
+    d->written = (struct writes){};
     for (uint64_t left = 1 + prng_below(d->g, most); left > 0; left--) {
         uint32_t key = any_key(d);
         add_operation(d, part, kinds[prng_below(d->g, sizeof(kinds) / sizeof(kinds[0]))], key);
@@ -287,7 +287,7 @@ static void add_flagged_put(struct draft *d, enum txn_part part)
     if (!d->sim->plan.keeps_values)
         step->flags &= ~(unsigned)TXN_KEEP_VALUE;
     if (step->flags & TXN_KEEP_VALUE)
-        step->value = (struct sim_value){0};
+        step->value = (struct sim_value){};
     if (step->flags & TXN_KEEP_LEASE)
         step->lease = step->ttl_ms = 0;
 }
