@@ -77,7 +77,9 @@ cflags_variant_sanitize := -O1 -g1 -fsanitize=$(sanitizer) -fno-sanitize-recover
 	-fno-omit-frame-pointer -DRAFTKV_TEST_VFS \
 	$(if $(findstring clang,$(CC)),,-Wno-maybe-uninitialized -fno-var-tracking)
 cflags_variant := $(if $(sanitizer),$(cflags_variant_sanitize),$(cflags_variant_$(VARIANT)))
-DEFINES := -D_GNU_SOURCE -I.
+# The console embeds CodeMirror 5 from the folder "codemirror" of this directory.
+JAVASCRIPT_DIR ?= /usr/share/javascript
+DEFINES := -D_GNU_SOURCE -I. --embed-dir=$(JAVASCRIPT_DIR)
 PKG_CFLAGS := $(shell pkg-config --cflags $(modules) 2>/dev/null)
 PKG_LIBS := $(shell pkg-config --libs $(modules) 2>/dev/null)
 ALL_CFLAGS = -std=c23 $(DEFINES) $(WARNINGS) -fPIE -fstack-protector-strong $(PKG_CFLAGS) \
@@ -164,14 +166,6 @@ $(OUT)/obj/%.test.o: %.c $(OUT)/flags
 # A unit test spends its time in the product's code, so optimising the test itself would cost more than it saves.
 $(OUT)/obj/tests/%.o: tests/%.c $(OUT)/flags
 	$(call compile,-DRAFTKV_TEST_VFS $(if $(filter tests/unit/%,$<),-O0 -U_FORTIFY_SOURCE))
-
-# Files that are a part of an object (lib/base/embed.h).
-embedded := $(shell grep -H '^EMBED' $(lib_sources) | sed 's/\.c:.*"\(.*\)".*/.o:\1/')
-$(foreach rule,$(embedded),$(eval $(OUT)/obj/$(rule)))
-# The console embeds CodeMirror 5 from the folder "codemirror" of this directory, where the assembler looks for it too.
-JAVASCRIPT_DIR ?= /usr/share/javascript
-vpath codemirror/% $(JAVASCRIPT_DIR)
-$(OUT)/obj/lib/page/page.o: private ALL_CFLAGS += -I$(JAVASCRIPT_DIR)
 
 # The list of members is a prerequisite: a source that goes away must leave the archive.
 $(OUT)/lib/%.members: FORCE

@@ -5,8 +5,7 @@
 # profile of a short run. This adds about half a minute to the build and saves about 40 % of the CPU
 # time of each seed.
 trained_layers := base raft kv replica json check/explore check/sim
-# Link-time optimisation would lose the symbols of embedded files.
-trained_sources := $(shell grep -L '^EMBED' $(filter $(trained_layers:%=lib/%/%),$(lib_sources)))
+trained_sources := $(filter $(trained_layers:%=lib/%/%),$(lib_sources))
 trained_objects := $(trained_sources:%.c=$(OUT)/trained/%.o)
 counting_objects := $(patsubst %.c,$(OUT)/counting/%.o,$(trained_sources) cmd/raftkv-check/sim_jobs.c)
 counting := $(OUT)/counting/raftkv-check

@@ -6,10 +6,11 @@
 #include <string.h>
 
 #include "lib/base/check.h"
-#include "lib/base/embed.h"
 #include "lib/base/mem.h"
 
-EMBED(chart_css, "lib/base/chart.css");
+static const unsigned char chart_css[] = {
+#embed "chart.css" suffix(, )
+    0};
 
 enum { X_STEPS = 10, Y_STEPS = 5, COLUMNS = 500 };
 
@@ -22,7 +23,7 @@ struct plot {
 
 const char *chart_style(void)
 {
-    return chart_css;
+    return (const char *)chart_css;
 }
 
 /* ---- axes ---- */

@@ -9,13 +9,16 @@
 
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
-#include "lib/base/embed.h"
 #include "lib/base/hash.h"
 #include "lib/base/program.h"
 #include "lib/base/version.h"
 
-EMBED(html_page_css, "lib/base/page.css");
-EMBED(html_report_css, "lib/base/html.css");
+static const unsigned char html_page_css[] = {
+#embed "page.css" suffix(, )
+    0};
+static const unsigned char html_report_css[] = {
+#embed "html.css" suffix(, )
+    0};
 
 /* ---- text ---- */
 

@@ -4,64 +4,71 @@
  */
 #include <stdio.h>
 
-#include "lib/base/embed.h"
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
 #include "lib/page/page_internal.h"
 
-/* These paths are relative to the Makefile's JAVASCRIPT_DIR. */
-EMBED(codemirror_css, "codemirror/lib/codemirror.css");
-EMBED(codemirror_js, "codemirror/lib/codemirror.js");
-EMBED(codemirror_json, "codemirror/mode/javascript/javascript.js");
-EMBED(codemirror_yaml, "codemirror/mode/yaml/yaml.js");
-EMBED(codemirror_brackets, "codemirror/addon/edit/matchbrackets.js");
+/* The compiler finds the folder "codemirror" in the Makefile's JAVASCRIPT_DIR. */
+static const unsigned char codemirror_js[] = {
+#embed "codemirror/lib/codemirror.js" suffix(, )
+    0};
+static const unsigned char codemirror_json[] = {
+#embed "codemirror/mode/javascript/javascript.js" suffix(, )
+    0};
+static const unsigned char codemirror_yaml[] = {
+#embed "codemirror/mode/yaml/yaml.js" suffix(, )
+    0};
+static const unsigned char codemirror_brackets[] = {
+#embed "codemirror/addon/edit/matchbrackets.js" suffix(, )
+    0};
+static const unsigned char *const libraries[] = {codemirror_js, codemirror_json, codemirror_yaml,
+                                                 codemirror_brackets};
 
-EMBED(common_css, "lib/base/page.css");
-EMBED(live_css, "lib/page/live.css");
-EMBED(live_html, "lib/page/live.html");
-EMBED(dom_js, "lib/page/dom.js");
-EMBED(bytes_js, "lib/page/bytes.js");
-EMBED(api_js, "lib/page/api.js");
-EMBED(session_js, "lib/page/session.js");
-EMBED(route_js, "lib/page/route.js");
-EMBED(story_js, "lib/page/story.js");
-EMBED(recording_js, "lib/page/recording.js");
-EMBED(members_js, "lib/page/members.js");
-EMBED(logs_js, "lib/page/logs.js");
-EMBED(curves_js, "lib/page/curves.js");
-EMBED(status_js, "lib/page/status.js");
-EMBED(overview_js, "lib/page/overview.js");
-EMBED(timings_js, "lib/page/timings.js");
-EMBED(writers_js, "lib/page/writers.js");
-EMBED(cluster_js, "lib/page/cluster.js");
-EMBED(faults_js, "lib/page/faults.js");
-EMBED(browse_js, "lib/page/browse.js");
-EMBED(field_js, "lib/page/field.js");
-EMBED(keys_js, "lib/page/keys.js");
-EMBED(drafts_js, "lib/page/drafts.js");
-EMBED(export_js, "lib/page/export.js");
-EMBED(follow_js, "lib/page/follow.js");
-EMBED(diff_js, "lib/page/diff.js");
-EMBED(conflict_js, "lib/page/conflict.js");
-EMBED(moment_js, "lib/page/moment.js");
-EMBED(history_js, "lib/page/history.js");
-EMBED(undo_js, "lib/page/undo.js");
-EMBED(lookup_js, "lib/page/lookup.js");
-EMBED(leases_js, "lib/page/leases.js");
-EMBED(users_js, "lib/page/users.js");
-EMBED(mirror_js, "lib/page/mirror.js");
-EMBED(shards_js, "lib/page/shards.js");
-EMBED(main_js, "lib/page/main.js");
+static const unsigned char styles[] = {
+#embed "codemirror/lib/codemirror.css" suffix(, )
+#embed "../base/page.css" suffix(, )
+#embed "live.css" suffix(, )
+    0};
 
-static const char *const scripts[] = {
-    dom_js,     bytes_js,  api_js,      session_js, route_js,    story_js,   recording_js,
-    members_js, logs_js,   curves_js,   status_js,  overview_js, timings_js, writers_js,
-    cluster_js, faults_js, browse_js,   field_js,   keys_js,     drafts_js,  export_js,
-    follow_js,  diff_js,   conflict_js, moment_js,  history_js,  undo_js,    lookup_js,
-    leases_js,  users_js,  mirror_js,   shards_js,  main_js};
+static const unsigned char live_html[] = {
+#embed "live.html" suffix(, )
+    0};
 
-static const char *const libraries[] = {codemirror_js, codemirror_json, codemirror_yaml,
-                                        codemirror_brackets};
+static const unsigned char scripts[] = {
+#embed "dom.js" suffix(, )
+#embed "bytes.js" suffix(, )
+#embed "api.js" suffix(, )
+#embed "session.js" suffix(, )
+#embed "route.js" suffix(, )
+#embed "story.js" suffix(, )
+#embed "recording.js" suffix(, )
+#embed "members.js" suffix(, )
+#embed "logs.js" suffix(, )
+#embed "curves.js" suffix(, )
+#embed "status.js" suffix(, )
+#embed "overview.js" suffix(, )
+#embed "timings.js" suffix(, )
+#embed "writers.js" suffix(, )
+#embed "cluster.js" suffix(, )
+#embed "faults.js" suffix(, )
+#embed "browse.js" suffix(, )
+#embed "field.js" suffix(, )
+#embed "keys.js" suffix(, )
+#embed "drafts.js" suffix(, )
+#embed "export.js" suffix(, )
+#embed "follow.js" suffix(, )
+#embed "diff.js" suffix(, )
+#embed "conflict.js" suffix(, )
+#embed "moment.js" suffix(, )
+#embed "history.js" suffix(, )
+#embed "undo.js" suffix(, )
+#embed "lookup.js" suffix(, )
+#embed "leases.js" suffix(, )
+#embed "users.js" suffix(, )
+#embed "mirror.js" suffix(, )
+#embed "shards.js" suffix(, )
+#embed "main.js" suffix(, )
+    0};
 
 /* The Content-Security-Policy. Whatever a key contains, the browser runs only our scripts, never
  * parses a string as markup, and connects only to this node. Other pages may not frame this one,
@@ -94,13 +101,12 @@ static void serve_page(void *self, struct http_request *r, struct slice)
     buf_init(&body, API_REPORT_BYTES);
     buf_printf(&body,
                "<!DOCTYPE html>\n<html lang=\"en\" data-auth=\"%s\">\n<meta charset=\"utf-8\">\n"
-               "<style nonce=\"%s\">\n%s%s%s</style>\n%s",
-               auth_state(page, r), nonce, codemirror_css, common_css, live_css, live_html);
+               "<style nonce=\"%s\">\n%s</style>\n%s",
+               auth_state(page, r), nonce, styles, live_html);
     for (size_t i = 0; i < sizeof(libraries) / sizeof(libraries[0]); i++)
         buf_printf(&body, "<script nonce=\"%s\">\n%s</script>\n", nonce, libraries[i]);
     buf_printf(&body, "<script nonce=\"%s\">\n'use strict';\n", nonce);
-    for (size_t i = 0; i < sizeof(scripts) / sizeof(scripts[0]); i++)
-        buf_append_str(&body, scripts[i]);
+    buf_append(&body, scripts, sizeof(scripts) - 1);
     buf_append_str(&body, "</script>\n</html>\n");
     reply_send(page->site, r, &reply);
 }

@@ -9,13 +9,14 @@
 #include <inttypes.h>
 #include <string.h>
 
-#include "lib/base/embed.h"
 #include "lib/base/html.h"
 #include "lib/base/mem.h"
 #include "lib/check/history/check_internal.h"
 #include "lib/check/history/proof.h"
 
-EMBED(history_css, "lib/check/history/page.css");
+static const unsigned char history_css[] = {
+#embed "page.css" suffix(, )
+    0};
 
 enum { BARS_MAX = 2000, LISTED_MAX = 10000, ROWS_IN_SIGHT = 6, TEXT_BYTES = 1 << 16 };
 
@@ -417,7 +418,7 @@ int history_page(const struct history_part *p, const struct history_report *repo
     g.out = html_draft_open(&draft);
     buf_init(&g.text, TEXT_BYTES);
     head.title = basename(title);
-    head.style = history_css;
+    head.style = (const char *)history_css;
     html_begin(g.out, &head);
     if (proof)
         put_violation(&g);

@@ -5,12 +5,13 @@
 #include <string.h>
 
 #include "lib/base/check.h"
-#include "lib/base/embed.h"
 #include "lib/base/html.h"
 #include "lib/base/mem.h"
 #include "lib/check/scenario/scenario_internal.h"
 
-EMBED(scenario_css, "lib/check/scenario/page.css");
+static const unsigned char scenario_css[] = {
+#embed "page.css" suffix(, )
+    0};
 
 enum { ENTRIES_SHOWN = 12, QUIET_MESSAGES_SHOWN = 8, CARD_BYTES = 4096 };
 
@@ -46,7 +47,8 @@ static struct slice take_comment(struct slice *rest)
 static void begin(struct scenario_page *p, const char *title)
 {
     if (!p->begun)
-        html_begin(p->out, &(struct html_page){.title = title, .style = scenario_css});
+        html_begin(p->out,
+                   &(struct html_page){.title = title, .style = (const char *)scenario_css});
     p->begun = true;
 }
 
