@@ -65,27 +65,32 @@ WARNINGS := -Wall -Wextra $(if $(WERROR),-Werror) -Wconversion -Wshadow -Wstrict
 CFLAGS ?= -O2 -g1
 # The builder or the compiler may have chosen a level already.
 builder_flags := $(CPPFLAGS) $(CFLAGS) $(EXTRA_CFLAGS)
-fortified := $(findstring _FORTIFY_SOURCE,$(builder_flags) $(shell $(CC) $(builder_flags) -dM -E - </dev/null 2>&1))
+macros := $(shell $(CC) $(builder_flags) -dM -E - </dev/null 2>&1)
+fortified := $(findstring _FORTIFY_SOURCE,$(builder_flags) $(macros))
+clang := $(filter __clang__,$(macros))
 cflags_variant_release := $(if $(fortified),,-D_FORTIFY_SOURCE=2) -fno-plt
 # gcc clears and copies structs with `rep stos` and `rep movs`, which take longer to begin than most
 # of ours to write: an eighth of the simulator's time. libc's functions do not.
-ifeq ($(VARIANT) $(notdir $(CC)) $(shell uname -m),release gcc x86_64)
+ifeq ($(VARIANT)$(clang) $(filter __x86_64__,$(macros)),release __x86_64__)
 cflags_variant_release += -mmemset-strategy=libcall:-1:noalign -mmemcpy-strategy=libcall:-1:noalign
 endif
 cflags_variant_cov := -O0 --coverage -DRAFTKV_TEST_VFS
 cflags_variant_sanitize := -O1 -g1 -fsanitize=$(sanitizer) -fno-sanitize-recover=all \
 	-fno-omit-frame-pointer -DRAFTKV_TEST_VFS \
-	$(if $(findstring clang,$(CC)),,-Wno-maybe-uninitialized -fno-var-tracking)
+	$(if $(clang),,-Wno-maybe-uninitialized -fno-var-tracking)
 cflags_variant := $(if $(sanitizer),$(cflags_variant_sanitize),$(cflags_variant_$(VARIANT)))
 # The console embeds CodeMirror 5 from the folder "codemirror" of this directory.
 JAVASCRIPT_DIR ?= /usr/share/javascript
 DEFINES := -D_GNU_SOURCE -I. --embed-dir=$(JAVASCRIPT_DIR)
 PKG_CFLAGS := $(shell pkg-config --cflags $(modules) 2>/dev/null)
 PKG_LIBS := $(shell pkg-config --libs $(modules) 2>/dev/null)
-ALL_CFLAGS = -std=c23 $(DEFINES) $(WARNINGS) -fPIE -fstack-protector-strong $(PKG_CFLAGS) \
+# An initializer must clear the whole of a union, and all padding, or stale bytes could reach a file or a peer. clang
+# always does so.
+language := -std=c23 $(if $(clang),,-fzero-init-padding-bits=all)
+ALL_CFLAGS = $(language) $(DEFINES) $(WARNINGS) -fPIE -fstack-protector-strong $(PKG_CFLAGS) \
 	$(CPPFLAGS) $(CFLAGS) $(cflags_variant) $(EXTRA_CFLAGS)
 # gold links the many test programs in half the time. Not every binutils has it, and clang keeps its default.
-fast_linker := $(if $(filter gcc,$(notdir $(CC))),$(if $(shell command -v ld.gold),-fuse-ld=gold))
+fast_linker := $(if $(clang),,$(if $(shell command -v ld.gold),-fuse-ld=gold))
 ALL_LDFLAGS = -pie -Wl,-z,relro,-z,now,-z,noexecstack -Wl,--as-needed $(LDFLAGS) \
 	$(if $(sanitizer),-fsanitize=$(sanitizer) $(fast_linker)) $(if $(filter cov,$(VARIANT)),--coverage)
 # jemalloc, except under sanitizers that have an allocator of their own. One loop iteration allocates and frees
@@ -143,7 +148,11 @@ tools: $(tools)
 
 # --- rules
 recorded_flags = '$(subst ','\'',$(CC) $(filter-out -Werror,$(ALL_CFLAGS)) | $(library_cflags) | $(ALL_LDFLAGS) $(LIBS))'
+# Every object depends on this file, so a compiler that is too old stops the build here. The fuzzers need clang.
 $(OUT)/flags: FORCE
+	@printf '#if __GNUC__ < 16 && __clang_major__ < 22\n#error\n#endif\n' | $(CC) -E - >/dev/null 2>&1 || { \
+		echo "RaftKV needs GCC 16 or later, but $(CC) is $$($(CC) -dumpversion 2>/dev/null || echo missing)." \
+			"Name another compiler with CC=, or see man/raftkv-service.7.md for a way to install one." >&2; exit 1; }
 	@mkdir -p $(@D)
 	@printf '%s\n' $(recorded_flags) | cmp -s - $@ || printf '%s\n' $(recorded_flags) >$@
 
@@ -193,7 +202,7 @@ $(foreach program,$(filter-out raftkv-sim,$(programs)),$(eval $(call program_rul
 include cmd/raftkv-sim/sim.mk
 
 # The program that `make sim` runs. With gcc it is a profile-guided build.
-ifeq ($(VARIANT) $(notdir $(CC)),release gcc)
+ifeq ($(VARIANT)$(clang),release)
 simulator := $(OUT)/trained/raftkv-check
 include cmd/raftkv-check/trained.mk
 else
@@ -210,7 +219,7 @@ $(OUT)/tests/unit/member_heal: private LIBS += $(patsubst %,-Xlinker --wrap=%,$(
 # The end-to-end tests start this client thousands of times, so no variant adds its instrumentation or libraries.
 $(OUT)/tests/tools/http-send: tests/tools/http-send.c $(OUT)/flags
 	$(link)
-	$(Q)$(CC) -std=c23 $(DEFINES) $(WARNINGS) -O2 -o $@ $<
+	$(Q)$(CC) $(language) $(DEFINES) $(WARNINGS) -O2 -o $@ $<
 
 # The HTTP server's test with only the layers that it needs, for a short run under ThreadSanitizer.
 $(OUT)/races: $(call objects,tests/unit/net_server.c tests/support/http.c tests/support/tap.c \
@@ -228,7 +237,7 @@ $(BUILD)/man/%: man/%.md man/roff.sh lib/base/version.h
 
 # --- dependencies, demo
 deps:
-	@tests/deps.sh test-ci lint
+	@tests/deps.sh test
 
 demo:
 	+@$(MAKE) --no-print-directory -j$(JOBS) $(OUT)/bin/raftkv-node $(OUT)/bin/raftkv-ctl
@@ -257,18 +266,18 @@ include lib/api_grpc/descriptors.mk
 
 # --- the rest
 format:
-	clang-format -i $(sources) $(headers) $(wildcard examples/*.c)
+	clang-format-22 -i $(sources) $(headers) $(wildcard examples/*.c)
 
 clean:
 	rm -rf $(BUILD)
 
 help:
 	@echo 'make [all]        programs into $(BUILD)/bin, libraftkv into $(BUILD)/lib, man pages into $(BUILD)/man'
-	@echo 'make deps GOAL    install with apt-get what that goal needs, and make it; alone: what .ci/run needs'
+	@echo 'make deps GOAL    install with apt-get what that goal needs, and make it; alone: what make test needs'
 	@echo 'make demo         the tour on three nodes'
 	@echo 'make test         the first tier: unit tests, simulations, real nodes; SUBJECT="shard lease" for some'
 	@echo 'make test-ci      what .ci/run adds besides lint: sanitizers, conversions from etcd 3.5, the other end-to-end tests'
-	@echo 'make test-changed those of both that concern the changes since SINCE, by default the upstream branch'
+	@echo 'make test-changed the tests that concern the changes since SINCE, by default the upstream branch'
 	@echo 'make test-all     the longest tests; continues where it stopped; BUDGET=60m, or PARTS="clang museum-*" for some'
 	@echo 'make steady       the end-to-end tests that a change has touched, ROUNDS=20 times beside a load'
 	@echo 'make sim          the simulator for SIM_TIME=60s, in a profile-guided build of its own'

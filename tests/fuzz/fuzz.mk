@@ -16,5 +16,5 @@ $(OUT)/tests/fuzz/seeds: $(call objects,$(wildcard tests/fuzz/seeds*.c) $(patsub
 	$(Q)$(CC) $(ALL_CFLAGS) $(ALL_LDFLAGS) -o $@ $(filter %.o %.a,$^) $(LIBS)
 
 fuzz:
-	+@$(submake) VARIANT=fuzz CC=clang fuzzers
+	+@$(submake) VARIANT=fuzz CC=clang-22 fuzzers
 	@tests/fuzz/run.sh $(abspath $(BUILD))/fuzz $(FUZZ_SECONDS) $(BUILD)/reports/fuzz.txt
