@@ -65,7 +65,7 @@ WARNINGS := -Wall -Wextra $(if $(WERROR),-Werror) -Wconversion -Wshadow -Wstrict
 CFLAGS ?= -O2 -g1
 # The builder or the compiler may have chosen a level already.
 builder_flags := $(CPPFLAGS) $(CFLAGS) $(EXTRA_CFLAGS)
-macros := $(shell $(CC) $(builder_flags) -dM -E - </dev/null 2>&1)
+macros := $(shell $(CC) $(builder_flags) -dM -E - </dev/null 2>&1 || true)
 fortified := $(findstring _FORTIFY_SOURCE,$(builder_flags) $(macros))
 clang := $(filter __clang__,$(macros))
 cflags_variant_release := $(if $(fortified),,-D_FORTIFY_SOURCE=2) -fno-plt

@@ -5,11 +5,13 @@
 LINT_SAMPLE ?= 20
 # With "keep", a pass does not write the record.
 LINT_RECORD ?= write
+# A check that the linters have gained since this commit applies only to the files that it lacks.
+export LINT_BASELINE ?= d21bcb39
 lint_cflags = -std=c23 $(DEFINES) -DRAFTKV_TEST_VFS $(filter-out -Werror,$(WARNINGS)) -Werror $(PKG_CFLAGS) -idirafter lib/public
 verdicts = LINT_CFLAGS='$(lint_cflags)' LINT_OUT=$(BUILD)/lint LINT_SAMPLE=$(LINT_SAMPLE) JOBS=$(JOBS) tests/lint/verdicts.py
 
 linters := $(addprefix lint-,layers pure words links conformance man museum tiers)
-file_linters := $(addprefix lint-,format shell assertions python scripts go vet cppcheck tidy)
+file_linters := $(addprefix lint-,format spelling shell assertions python scripts go vet tidy tidy-new)
 .PHONY: lint lint-all $(linters) $(file_linters)
 lint:
 	+@$(submake) -k $(linters); status=$$?; $(verdicts) && exit $$status

@@ -2,6 +2,7 @@
 import os
 import re
 import shlex
+import subprocess
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass, replace
@@ -15,7 +16,7 @@ import tree  # noqa: E402
 # Documents, data and settings, and the languages that only the program that reads them can judge.
 NO_LINTER = """*.md *.txt *.tsv *.json *.jsonl *.gz *.xz *.png *.patch *.yaml *.yml *.tpl *.in *.css *.html *.proto
     *.mk *.ld *.map *.supp *.sysusers *.keys Makefile LICENSE */Containerfile .clang-* */.clang-tidy .editorconfig
-    .git* */.gitignore debian/* tests/compat/last-release tests/lint/passed""".split()
+    .git* */.gitignore debian/* tests/compat/last-release tests/lint/passed *.config.cjs""".split()
 SOURCED = re.compile(r"^\s*(?:source|\.|# shellcheck source=).*?([\w.-]+\.(?:sh|bash))", re.M)
 
 files = cache(tree.files)
@@ -26,11 +27,19 @@ def matching(*patterns: str) -> list[str]:
 
 
 @cache
+def old_files() -> frozenset[str]:
+    baseline = os.environ["LINT_BASELINE"]
+    try:
+        return frozenset(tree.output_of("git", "ls-tree", "-rz", "--name-only", baseline).split("\0"))
+    except subprocess.CalledProcessError:
+        sys.exit(f"lint: this is no clone with the commit {baseline}, which tells old files from new ones")
+
+
+@cache
 def read_by(name: str) -> frozenset[str]:
     """Returns the files that a C file includes, or that a script sources, directly."""
     if name.endswith((".c", ".h")):
-        embedded = re.findall(r'^EMBED\([^"\n]*"([^"\n]+)"', tree.text_of(name), re.M)
-        return frozenset(path for path in tree.included_by(name) - set(embedded) if (tree.TOP / path).is_file())
+        return frozenset(path for path in tree.included_by(name) if path.endswith(".h") and (tree.TOP / path).is_file())
     sourced = tuple("/" + found for found in SOURCED.findall(tree.text_of(name)))
     return frozenset(other for other in files() if other.endswith(sourced))
 
@@ -66,35 +75,43 @@ class Linter:
     inputs: Callable[[str], frozenset[str]] = alone
     argument: Callable[[str], str] = str
     batch: int = 1
-    speed_options: str = ""  # They change no verdict.
+    only_new: bool = False  # It skips the files that the commit LINT_BASELINE has.
     recorded: bool = True  # Otherwise every clone must earn the verdicts itself.
 
 
 def tidy_command(options: str) -> str:
     # Huge pages save it a fifth of its time.
     flags = shlex.join(shlex.split(os.environ["LINT_CFLAGS"]))
-    return f"GLIBC_TUNABLES=glibc.malloc.hugetlb=1 clang-tidy --quiet {options} {{}} -- {flags}"
+    return f"GLIBC_TUNABLES=glibc.malloc.hugetlb=1 clang-tidy-22 --quiet {options} {{}} -- {flags}"
 
 
-# cppcheck reads no system headers, but must know the macros that write declarations.
-CPPCHECK = """cppcheck -q --std=c11 --enable=warning,performance,portability --inline-suppr --error-exitcode=1 \
-    '-Djson_object_foreach(object,key,value)=while(json_next(object,&key,&value))' \
-    '-Djson_object_foreach_safe(object,next,key,value)=while(json_next(object,&key,&value,&next))' \
-    -D_GNU_SOURCE -DRAFTKV_TEST_VFS -I. --include=/usr/include/bsd/sys/queue.h --include=/usr/include/bsd/sys/tree.h \
-    --suppressions-list=tests/lint/cppcheck.txt {}"""
+# The checks that clang-tidy has gained after version 14. They apply only to new files.
+NEW_CHECKS = [f"{group}-{name}" for group, names in {
+    "bugprone": """bitwise-pointer-cast casting-through-void chained-comparison inc-dec-in-conditions
+        invalid-enum-default-initialization non-zero-enum-to-bool-conversion suspicious-realloc-usage
+        switch-missing-default-case tagged-union-member-count unsafe-functions""",
+    "cert": "int09-c msc24-c msc33-c",
+    "clang-analyzer": """core.FixedAddressDereference core.NullPointerArithm optin.core.EnumCastOutOfRange optin.taint.*
+        security.ArrayBound security.MmapWriteExec security.PointerSub security.PutenvStackArray
+        security.SetgidSetuidOrder security.cert.env.InvalidPtr unix.BlockInCriticalSection unix.Chroot unix.Errno
+        unix.StdCLibraryFunctions unix.Stream unix.cstring.NotNullTerminated""",
+}.items() for name in names.split()]
+OLD_CHECKS = ",".join(f"-{check}" for check in NEW_CHECKS)
 
 # clang-tidy also reports clang's own warnings. Its path analysis takes an hour of CPU time for all files, so it has
 # three verdicts. TIDY is that of the other checks. ANALYSIS depends only on a file's own code, without its place and
 # its include lines, and a header earns it through files that include it. THOROUGH is that of all checks with the
 # present headers.
-THOROUGH = Linter("thorough", "*.c", tidy_command(""), "clang-tidy --version", ".clang-tidy", with_includes,
-                  recorded=False)
-TIDY = replace(THOROUGH, name="tidy", command=tidy_command("'--checks=-clang-analyzer-*'"), recorded=True)
+THOROUGH = Linter("thorough", "*.c", tidy_command(f"'--checks={OLD_CHECKS}'"), "clang-tidy-22 --version",
+                  ".clang-tidy", with_includes, recorded=False)
+TIDY = replace(THOROUGH, name="tidy", command=tidy_command(f"'--checks={OLD_CHECKS},-clang-analyzer-*'"), recorded=True)
 ANALYSIS = replace(THOROUGH, name="analysis", patterns="*.c *.h", inputs=alone, recorded=True)
 
 LINTERS = [
-    Linter("format", "*.c *.h", "clang-format --dry-run -Werror --ferror-limit=1 {}", "clang-format --version",
+    Linter("format", "*.c *.h", "clang-format-22 --dry-run -Werror --ferror-limit=1 {}", "clang-format-22 --version",
            ".clang-format", batch=50, recorded=False),
+    Linter("spelling", "*.c *.h", "tests/lint/spelling.sh {}", settings="tests/lint/spelling.sh", batch=200,
+           recorded=False),
     Linter("shell", "*.sh *.bash *.bats .ci/run debian/*rm debian/*inst", "SHELLCHECK_OPTS= shellcheck --norc -x {}",
            "shellcheck --version", inputs=with_includes),
     Linter("assertions", "tests/e2e/*.bats", "tests/lint/assertions.py {}", "shfmt --version",
@@ -103,14 +120,15 @@ LINTERS = [
     Linter("fish", "*.fish", "fish --no-config -n {}", recorded=False),
     Linter("awk", "*.awk", "mawk -W dump -f {} >/dev/null", recorded=False),
     Linter("python", "*.py", "tests/lint/python.sh {}", "flake8 --version", "tests/lint/python.sh", batch=50),
-    Linter("scripts", "*.js", "tests/lint/scripts.sh {}", "export NODE_PATH=/usr/share/nodejs; tsc -v && eslint -v",
-           "tests/lint/scripts.sh tests/lint/eslint.json", with_siblings, os.path.dirname, batch=sys.maxsize),
+    Linter("scripts", "*.js", "tests/lint/scripts.sh {}",
+           settings="tests/lint/scripts.sh tests/lint/eslint.config.cjs tests/lint/package-lock.json",
+           inputs=with_siblings, argument=os.path.dirname, batch=sys.maxsize),
     Linter("go", "*.go", "! gofmt -d {} 2>&1 | grep .", "go version", batch=50),
     Linter("vet", "tests/measure/kubeload/*.go", "tests/measure/kubeload/go.sh vet", "go version",
            "tests/measure/kubeload/go.sh", with_siblings, batch=sys.maxsize),
-    # One batch, because it follows calls from file to file.
-    Linter("cppcheck", "*.c", CPPCHECK, "cppcheck --version", "tests/lint/cppcheck.txt", with_includes,
-           batch=sys.maxsize, speed_options='-j"$JOBS" --cppcheck-build-dir="$LINT_OUT/cppcheck"'),
+    # It reports nothing in included files, which may be old. A new header is therefore read by itself.
+    replace(TIDY, name="tidy-new", patterns="*.c *.h", only_new=True, command=tidy_command(
+        f"'--checks=-*,{','.join(NEW_CHECKS)}' --header-filter= --extra-arg=-Wno-unused")),
     TIDY,
 ]
 

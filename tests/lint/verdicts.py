@@ -5,8 +5,8 @@ A verdict says that a file has passed a linter. It is a digest of the linter's v
 contents of the files that the linter reads. It therefore holds in any commit with those contents, and in no other. A
 word of the record that is not such a digest matches no file, so an edit can only make the linters read more.
 
-Each pass is added to LINT_OUT/passed at once. --record copies the verdicts of a clean tree to the record, for other
-clones. --all ignores the record, and analyses every file thoroughly. lint.mk sets the environment.
+Each pass is added to LINT_OUT/passed at once. --record copies the verdicts of the present files to the record, for
+other clones. --all ignores the record, and analyses every file thoroughly. lint.mk sets the environment.
 """
 import hashlib
 import os
@@ -20,7 +20,8 @@ from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 
-from linters import ANALYSIS, LINTERS, THOROUGH, TIDY, Linter, matching, read_by, tree, with_includes, without_linter
+from linters import (ANALYSIS, LINTERS, THOROUGH, TIDY, Linter, matching, old_files, read_by, tree, with_includes,
+                     without_linter)
 
 RECORD = "tests/lint/passed"
 RECORD_HEAD = "# Only `make lint` writes this file. tests/lint/verdicts.py explains it.\n"
@@ -35,7 +36,7 @@ class Job:
 
     def run(self) -> subprocess.CompletedProcess[str]:
         arguments = shlex.join(sorted(set(map(self.linter.argument, self.names))))
-        command = self.linter.command.replace("{}", f"{self.linter.speed_options} {arguments}")
+        command = self.linter.command.replace("{}", arguments)
         return subprocess.run(command, shell=True, cwd=tree.TOP, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
                               stderr=subprocess.STDOUT, text=True, errors="replace")
 
@@ -83,7 +84,7 @@ def verdict(linter: Linter, name: str) -> str:
 
 @cache
 def files_of(linter: Linter) -> list[str]:
-    names = matching(*linter.patterns.split())
+    names = [name for name in matching(*linter.patterns.split()) if not (linter.only_new and name in old_files())]
     if linter is ANALYSIS:
         return sorted(frozenset().union(*map(with_includes, files_of(TIDY))).intersection(names))
     return names
@@ -158,7 +159,7 @@ def check(linters: list[Linter], everything: bool) -> int:
     for linter in dict.fromkeys(job.linter for job in jobs):
         count = sum(len(job.names) for job in jobs if job.linter is linter)
         print(f"lint: {linter.name} reads {count} of {len(files_of(linter))} files", flush=True)
-    (OUT / "cppcheck").mkdir(parents=True, exist_ok=True)
+    OUT.mkdir(parents=True, exist_ok=True)
     pool = ThreadPoolExecutor(int(os.environ["JOBS"]))
     try:
         running = {pool.submit(job.run): job for job in jobs}
@@ -178,9 +179,6 @@ def check(linters: list[Linter], everything: bool) -> int:
 
 
 def record() -> int:
-    if not (tree.TOP / ".git").exists() or tree.output_of("git", "status", "--porcelain", "--", f":!{RECORD}"):
-        print(f"lint: passed; {RECORD} is written only in a clone whose changes are committed")
-        return 0
     lines: dict[str, list[str]] = {}
     for linter in *LINTERS, ANALYSIS:
         if missing := lacking(linter, True):
@@ -190,7 +188,7 @@ def record() -> int:
     text = RECORD_HEAD + "".join(f"{name} {' '.join(lines[name])}\n" for name in sorted(lines))
     if not (tree.TOP / RECORD).exists() or tree.text_of(RECORD) != text:
         (tree.TOP / RECORD).write_text(text)
-        print(f"lint: passed; commit {RECORD}, so that CI need not read these files again")
+        print(f"lint: passed; commit {RECORD} with your change, so that CI need not read these files again")
     return 0
 
 

@@ -277,7 +277,6 @@ static int spread(struct kv_sorted_writer *w, struct err *err)
         ends[i] = w->input.len;
     }
     ASSERT(rows > 0);
-    /* cppcheck-suppress zerodiv ; the assertion excludes it */
     r->spread_bytes = w->input.len / count + w->input.len / rows / 2;
     r->spread_blocks = count - 1;
     r->held = 0;

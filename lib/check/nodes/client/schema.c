@@ -219,7 +219,6 @@ static json_t *decode(const struct protobuf_message *m, struct slice in)
         if (protobuf_take(&in, m, &v, &err) != 0 || !v.field)
             violated(PROMISE_PROTOCOL, ALL_KEYS, "a message of gRPC is malformed: %s", err.text);
         const struct protobuf_field *f = v.field;
-        /* cppcheck-suppress nullPointerRedundantCheck ; a violation does not return */
         json_t *value = f->message ? decode(f->message, v.bytes)
                         : v.bytes.data
                             ? json_stringn_nocheck((const char *)v.bytes.data, v.bytes.len)

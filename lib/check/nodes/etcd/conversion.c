@@ -105,7 +105,6 @@ void conversion_opens(const struct commit *x, const struct change *rows[KEYS])
                  "the cluster opens with etcd's log up to entry %" PRIu64 " of term %" PRIu64
                  ", which %s",
                  chosen.lo, chosen.hi, log ? "lacks acknowledged writes" : "no member has");
-    // cppcheck-suppress nullPointer ; violated() does not return
     converted = etcd_log_replay(log, log->count, x);
     users_inherit(&converted.users);
     EACH_KEY(k, ALL_KEYS) {

@@ -542,7 +542,6 @@ static json_t *model_of(struct sketch *d, operation *run)
     EACH_KEY(k, reply_is(d, "too_large") ? d->call->keys : 0)
         r.error = spans_over(d->request, k) > OVERLAP_MAX ? "too_large" : r.error;
     if (!r.error)
-        /* cppcheck-suppress returnDanglingLifetime ; it is on the heap */
         return reply;
     json_decref(reply);
     json_t *refusal = sketch_refuse(d, r.error);
