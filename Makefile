@@ -68,6 +68,8 @@ builder_flags := $(CPPFLAGS) $(CFLAGS) $(EXTRA_CFLAGS)
 macros := $(shell $(CC) $(builder_flags) -dM -E - </dev/null 2>&1 || true)
 fortified := $(findstring _FORTIFY_SOURCE,$(builder_flags) $(macros))
 clang := $(filter __clang__,$(macros))
+# Much of the code names its constants by enumerations. Lint applies these two warnings of clang to new files.
+WARNINGS += $(if $(clang),-Wno-enum-enum-conversion -Wno-enum-float-conversion)
 cflags_variant_release := $(if $(fortified),,-D_FORTIFY_SOURCE=2) -fno-plt
 # gcc clears and copies structs with `rep stos` and `rep movs`, which take longer to begin than most
 # of ours to write: an eighth of the simulator's time. libc's functions do not.

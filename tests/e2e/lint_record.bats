@@ -9,9 +9,9 @@ setup() {
     cp "$REPO"/.clang-{format,tidy} .
     cp "$REPO"/tests/files.sh tests
     cp "$REPO"/tests/runner/tree.py tests/runner
-    cp "$REPO"/tests/lint/{lint.mk,linters.py,verdicts.py,cppcheck.txt} tests/lint
+    cp "$REPO"/tests/lint/{lint.mk,linters.py,verdicts.py,spelling.sh} tests/lint
     # Git ignores the scripts, so that only the C files are linted. The gates of the whole tree are replaced by $(GATES).
-    printf '%s\n' /build /tests/{files.sh,runner,conformance.tsv} '*.py' >.gitignore
+    printf '%s\n' /build /tests/{files.sh,runner,conformance.tsv} '*.py' '*.sh' >.gitignore
     touch tests/conformance.tsv
     # shellcheck disable=SC2016
     printf '%s\n' 'BUILD = build' 'JOBS = 2' 'DEFINES = -I.' 'GATES = true' 'submake = $(GATES)' 'LINT_SAMPLE = 0' \
@@ -21,6 +21,8 @@ setup() {
     printf '%s\n' '#include "lib/share.h"' '' 'int two;' >lib/two.c
     git init -q
     commit
+    git tag baseline
+    export LINT_BASELINE=baseline
     make lint
     commit
 }
@@ -61,26 +63,26 @@ move_record() {
     assert_output --regexp 'lib/two.c:6:.*clang-analyzer-core.DivideZero'
 }
 
-@test "the record outlives a squash and a move, and only a pass on a clean tree writes it" {
+@test "the record outlives a squash and a move, and a pass writes it before the change is committed" {
     git reset -q --soft HEAD~
     echo '# A comment' | tee -a Makefile >>tests/lint/lint.mk
     commit --amend
     run -0 ci LINT_SAMPLE=1
-    assert_output $'lint: format reads 3 of 3 files\nlint: thorough reads 1 of 2 files'
+    assert_output $'lint: format reads 3 of 3 files\nlint: spelling reads 3 of 3 files\nlint: thorough reads 1 of 2 files'
 
     git mv lib/share.h lib/moved.h
     git mv lib/two.c lib/moved.c
     sed -i s/share.h/moved.h/ lib/*.c
-    run -0 make lint
+    run -0 make lint LINT_RECORD=keep
     assert_line 'lint: tidy reads 2 of 2 files'
     refute_output --partial thorough
-    commit
     run -2 make lint GATES=false
-    run -0 make lint LINT_RECORD=keep
-    assert_output ''
-    git diff --exit-code HEAD~ -- tests/lint/passed
+    git diff --exit-code HEAD -- tests/lint/passed
     run -0 make lint
     assert_output --partial 'commit tests/lint/passed'
+    commit
+    run -0 ci
+    refute_output --regexp 'tidy|thorough'
     run -0 ci WARNINGS=-Wshadow
     assert_line 'lint: thorough reads 2 of 2 files'
 }
@@ -95,4 +97,24 @@ move_record() {
     run -2 ci
     assert_line --partial 'no linter reads lib/new.pl'
     assert_line --partial 'no linter reads lib/script.txt'
+}
+
+@test "a check that is newer than the baseline applies to new files alone, and the spellings of C23 to all" {
+    local function=('int sign(int n)' '{' '    switch (n) {' '    case 0: return 0;' '    }' '    return 1;' '}')
+    printf '%s\n' "${function[@]}" >lib/two.c
+    printf '%s\n' 'enum old { A = 1, B, C = 5, D };' >>lib/share.h
+    printf '%s\n' '#include "lib/share.h"' '' 'int three;' >lib/three.c
+    run -0 ci
+
+    cp lib/two.c lib/three.c
+    run -2 ci
+    assert_output --regexp 'lib/three.c:3:.*bugprone-switch-missing-default-case'
+    assert_line 'lint: failed: tidy-new'
+
+    rm lib/three.c
+    printf '%s\n' '#include <stddef.h>' '' 'const char *text = "NULL"; /* {0} */' >lib/two.c
+    run -0 ci
+    echo 'void *none = NULL;' >>lib/two.c
+    run -2 ci
+    assert_line --partial 'lib/two.c: write C23 in place of NULL;'
 }

@@ -80,12 +80,12 @@ class Linter:
 
 
 def tidy_command(options: str) -> str:
-    # Huge pages save it a fifth of its time.
-    flags = shlex.join(shlex.split(os.environ["LINT_CFLAGS"]))
+    # Huge pages save it a fifth of its time. Its analyzer knows only the va_start of C17.
+    flags = shlex.join([*shlex.split(os.environ["LINT_CFLAGS"]), "-D__builtin_c23_va_start=__builtin_va_start"])
     return f"GLIBC_TUNABLES=glibc.malloc.hugetlb=1 clang-tidy-22 --quiet {options} {{}} -- {flags}"
 
 
-# The checks that clang-tidy has gained after version 14. They apply only to new files.
+# The checks and warnings that clang-tidy has gained after version 14. They apply only to new files.
 NEW_CHECKS = [f"{group}-{name}" for group, names in {
     "bugprone": """bitwise-pointer-cast casting-through-void chained-comparison inc-dec-in-conditions
         invalid-enum-default-initialization non-zero-enum-to-bool-conversion suspicious-realloc-usage
@@ -96,15 +96,21 @@ NEW_CHECKS = [f"{group}-{name}" for group, names in {
         security.SetgidSetuidOrder security.cert.env.InvalidPtr unix.BlockInCriticalSection unix.Chroot unix.Errno
         unix.StdCLibraryFunctions unix.Stream unix.cstring.NotNullTerminated""",
 }.items() for name in names.split()]
-OLD_CHECKS = ",".join(f"-{check}" for check in NEW_CHECKS)
+NEW_WARNINGS = ["enum-enum-conversion", "enum-float-conversion"]
+
+
+def old_checks(*without: str) -> str:
+    return shlex.join(["--checks=" + ",".join(f"-{check}" for check in (*NEW_CHECKS, *without)),
+                       *(f"--extra-arg=-Wno-{warning}" for warning in NEW_WARNINGS)])
+
 
 # clang-tidy also reports clang's own warnings. Its path analysis takes an hour of CPU time for all files, so it has
 # three verdicts. TIDY is that of the other checks. ANALYSIS depends only on a file's own code, without its place and
 # its include lines, and a header earns it through files that include it. THOROUGH is that of all checks with the
 # present headers.
-THOROUGH = Linter("thorough", "*.c", tidy_command(f"'--checks={OLD_CHECKS}'"), "clang-tidy-22 --version",
-                  ".clang-tidy", with_includes, recorded=False)
-TIDY = replace(THOROUGH, name="tidy", command=tidy_command(f"'--checks={OLD_CHECKS},-clang-analyzer-*'"), recorded=True)
+THOROUGH = Linter("thorough", "*.c", tidy_command(old_checks()), "clang-tidy-22 --version", ".clang-tidy",
+                  with_includes, recorded=False)
+TIDY = replace(THOROUGH, name="tidy", command=tidy_command(old_checks("clang-analyzer-*")), recorded=True)
 ANALYSIS = replace(THOROUGH, name="analysis", patterns="*.c *.h", inputs=alone, recorded=True)
 
 LINTERS = [
