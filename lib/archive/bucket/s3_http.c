@@ -168,7 +168,7 @@ static void configure(struct s3_http *h)
     SET(CURLOPT_LOW_SPEED_TIME, h->stall_s);
     if (h->ca_bundle[0]) {
         SET(CURLOPT_CAINFO, h->ca_bundle);
-        SET(CURLOPT_CAPATH, nullptr);
+        SET(CURLOPT_CAPATH, (char *)nullptr);
         SET(CURLOPT_CA_CACHE_TIMEOUT, 0L); /* the file may be replaced */
     }
     if (h->request.data.data) {

@@ -115,8 +115,8 @@ static void configure_tls(CURL *easy, struct tls *tls)
     if (verifies && !(tls ? has_authorities(tls) : own_authorities))
         return;
     /* tls_connect supplies the authorities, so libcurl must neither load nor keep the system's. */
-    SET(CURLOPT_CAINFO, nullptr);
-    SET(CURLOPT_CAPATH, nullptr);
+    SET(CURLOPT_CAINFO, (char *)nullptr);
+    SET(CURLOPT_CAPATH, (char *)nullptr);
     SET(CURLOPT_CA_CACHE_TIMEOUT, 0L);
 }
 
