@@ -59,6 +59,7 @@ part_e2e-selected = $(call run_e2e,TITLES=$(selection) $(call \
 few_parts := $(addprefix few-,sim nodes healing archive explore mirror shards)
 changed_parts := $(few_parts) e2e-selected
 selected_parts = $(strip $(if $(unit_files),unit) $(filter $(subst *,%,$(SELECTED)),$(few_parts)) $(if $(e2e_files),e2e-selected))
+outdated_parts = $(filter $(subst *,%,$(SELECTED)),$(all_parts))
 selected_build = $(test_build) $(if $(selected_variant),&& $(submake) VARIANT=san CHECKERS=release all tools)
 test-changed:
 	@mkdir -p $(BUILD) && tests/runner/subjects.py $(SINCE) >$(selection)
@@ -66,7 +67,8 @@ test-changed:
 test-selected: unit_files := $(filter $(SELECTED),$(unit_files))
 test-selected: e2e_files := $(filter $(SELECTED),$(e2e_files))
 test-selected:
-	+@$(if $(selected_parts),$(call run_parts,$(selected_build),$(selected_parts)),echo 'test-changed: no test concerns the changed files')
+	+@$(if $(selected_parts),$(call run_parts,$(selected_build),$(selected_parts)),echo 'test-changed: no quick test concerns the changed files')
+	@$(if $(outdated_parts),echo "test-changed: these longer tests have not run: make test-all PARTS='$(outdated_parts)'")
 
 # --- make test-all. Each part needs only the part "build" before it, and runner/subjects.tsv says which files outdate it.
 part_clang = $(submake) BUILD=$(BUILD)/clang CC=clang-22 all units tools && \

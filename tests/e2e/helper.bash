@@ -137,7 +137,6 @@ node_file() { # NAME FILE [TEXT_BEFORE]: what is in it
 
 build_release() { # COMMIT
     local bin status=0
-    [[ ${E2E_RELEASES:-$1} == "$1" ]] || fail_with "this tier does not build $1; give the test the tag \"full\"" || return
     bin=$("$REPO/tests/compat/release.sh" "$1" "$REPO/build/releases") || status=$?
     [ "$status" -ne 3 ] || skip "this clone does not have $1"
     [ "$status" -eq 0 ] || fail_with "the release $1 could not be built" || return

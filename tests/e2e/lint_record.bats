@@ -114,7 +114,7 @@ move_record() {
     rm lib/three.c
     printf '%s\n' '#include <stddef.h>' '' 'const char *text = "NULL"; /* {0} */' >lib/two.c
     run -0 ci
-    echo 'void *none = NULL;' >>lib/two.c
+    printf '%s\n' "int a = 1'000, *none = NULL, b = 2'000;" >>lib/two.c
     run -2 ci
     assert_line --partial 'lib/two.c: write C23 in place of NULL;'
 }

@@ -196,6 +196,12 @@ END
     rm man/page.md
     run -0 tests/runner/subjects.py
     assert_output "$(printf '%b\n' one tests/e2e/raft_whole.bats tests/unit/{new,raft_vote}.c three two 'tests/e2e/other.bats\tb')"
+    echo '#include "tests/rig.h"' >tests/unit/new.c
+    touch tests/rig.{c,h}
+    commit_all
+    echo >>tests/rig.c
+    run -0 tests/runner/subjects.py
+    assert_output tests/unit/new.c
     touch lib/unknown.c
     run -2 tests/runner/subjects.py
     assert_output 'tests/runner/subjects.tsv has no row for lib/unknown.c'
@@ -212,11 +218,12 @@ END
     echo '@test "vfs" { echo "${RAFTKV_TEST_BIN#"$(pwd -P)"/}" >build/ran; }' >tests/e2e/vfs.bats
     commit_all
     run -0 make test-changed
-    assert_line 'test-changed: no test concerns the changed files'
+    assert_line 'test-changed: no quick test concerns the changed files'
     echo >>lib/raft/step.c
     sed -i '/"b"/s/echo/echo touched/' tests/e2e/other.bats
     run -0 make test-changed E2E_JOBS=1
     assert_equal "$(cut -d' ' -f1 build/ran | xargs)" 'sim shards touched a b'
+    assert_line "test-changed: these longer tests have not run: make test-all PARTS='sim-long'"
     assert_equal "$(<build/made)" 'all tools'
     commit_all
     echo >>lib/net/loop.c

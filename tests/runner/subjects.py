@@ -45,7 +45,9 @@ def tests_named(patterns: list[str], files: list[str]) -> set[str]:
 def selection(changed: set[str], files: list[str]) -> set[str]:
     """Returns the files of tests and the patterns of parts."""
     rows = [row for name in changed if (row := subject_of(name))]
-    own = {name for name in changed.intersection(files) if fnmatchcase(name, "tests/unit/*.c")}
+    headers = {name[:-2] + ".h" for name in changed if fnmatchcase(name, "tests/*.[ch]")}
+    own = {name for name in files
+           if fnmatchcase(name, "tests/unit/*.c") and (name in changed or headers & tree.included_by(name))}
     tests = tests_named([pattern for row in rows for pattern in row.tests], files)
     return own | tests | {pattern for row in rows for pattern in row.parts}
 
