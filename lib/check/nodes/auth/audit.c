@@ -111,6 +111,7 @@ static void read_file(const struct node *n, const char *suffix, struct log *log)
         set_number(line, "ms", time_of(line));
         json_array_append_new(log->lines, line);
     }
+    free(content);
     if (file)
         fclose(file);
 }
