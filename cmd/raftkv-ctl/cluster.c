@@ -9,7 +9,6 @@
 #include <time.h>
 
 #include "cmd/raftkv-ctl/confirm.h"
-#include "cmd/raftkv-ctl/mirror/mirror.h"
 #include "cmd/raftkv-ctl/shard/shard.h"
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
@@ -141,38 +140,17 @@ static const struct opt upgrade_options[] = {
      .fallback = "6"},
 };
 
-/* Without this, the cluster that answers first would switch, and a second run would seem to upgrade the other. */
-static int find_one_cluster(const struct ctl *c, struct sites *sites, struct err *err)
-{
-    const int code = sites_find(c, sites, err);
-    if (sites->count <= 1)
-        return code;
-    return err_set(err, ERR_USAGE,
-                   "the endpoints lead to different clusters, %s and %s; run the command once "
-                   "for each, with only its endpoints",
-                   sites->list[0].id, sites->list[1].id);
-}
-
 static int run_upgrade(struct ctl *c, int, const char *const *)
 {
     uint64_t format;
     struct err err;
-    struct sites sites = {};
-    int code = client_endpoint_count(c->client) > 1 ? find_one_cluster(c, &sites, &err) : 0;
-    struct client *client = sites.count > 0 ? sites.list[0].client : c->client;
-    code = code ? code
-                : confirm(&err, "no member can return to a release that lacks data format %" PRIu64,
-                          new_format);
-    code = code ? code : client_upgrade(client, new_format, &c->reply, &err);
-    sites_release(&sites);
+    int code = confirm(&err, "no member can return to a release that lacks data format %" PRIu64,
+                       new_format);
+    code = code ? code : client_upgrade(c->client, new_format, &c->reply, &err);
     if (code == 0 && reply_format_decode(ctl_body(c), &format, &err) != 0)
         code = ERR_INTERNAL;
     if (code != 0)
         return ctl_failed(c, code, &err, nullptr);
-    if (sites.trouble.code != 0)
-        ctl_note("upgrade: if the following endpoint belongs to another cluster, that cluster "
-                 "was not upgraded: %s",
-                 sites.trouble.text);
     if (c->output == OUTPUT_JSON)
         ctl_print_body(c);
     else

@@ -9,6 +9,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "cmd/raftkv-ctl/scope.h"
 #include "lib/base/buf.h"
 #include "lib/base/err.h"
 #include "lib/base/moment.h"
@@ -26,6 +27,7 @@ struct ctl {
     uint64_t timeout_ms;
     bool timeout_given;
     const struct program_command *command;
+    const struct ctl_scope *scope;
     struct client *client;
     struct client_reply reply; /* the reply to the most recent client call */
     struct buf fences;         /* those of the client, as the value of RAFTKV_IF */
@@ -84,6 +86,8 @@ void ctl_complete(struct ctl *c, struct completion *to, const char *what);
 
 /* Gives the client the fences of RAFTKV_IF and of the option --if. */
 int ctl_fences_start(struct ctl *c, const struct opt_each *option, struct err *err);
+/* Reads the keys of RAFTKV_IF, and fails unless the fences hold. This is for a change that cannot carry them. */
+[[nodiscard]] int ctl_fences_verify(struct ctl *c, struct err *err);
 int ctl_fence_add(struct ctl *c, struct slice key, uint64_t version, struct err *err);
 
 /* ---- input.c ---- */

@@ -39,7 +39,10 @@ int ctl_fence_add(struct ctl *c, struct slice key, uint64_t version, struct err 
     return code;
 }
 
-static int add_item(struct ctl *c, const char *item, const char *source, struct err *err)
+typedef int fence_action(struct ctl *c, struct slice key, uint64_t version, struct err *err);
+
+static int take_item(struct ctl *c, const char *item, const char *source, fence_action *act,
+                     struct err *err)
 {
     const char *equals = strrchr(item, '=');
     uint64_t version;
@@ -55,27 +58,54 @@ static int add_item(struct ctl *c, const char *item, const char *source, struct 
                     "for a percent sign",
                     source, item);
     else
-        code = ctl_fence_add(c, slice_of(key.data, key.len), version, err);
+        code = act(c, slice_of(key.data, key.len), version, err);
     buf_release(&key);
     return code;
 }
 
-static int add_list(struct ctl *c, const char *list, const char *source, struct err *err)
+static int take_list(struct ctl *c, const char *list, const char *source, fence_action *act,
+                     struct err *err)
 {
     char *copy = mem_strdup(list), *rest = copy;
     int code = 0;
     for (const char *item; code == 0 && (item = strsep(&rest, ",")) != nullptr;)
-        code = add_item(c, item, source, err);
+        code = take_item(c, item, source, act, err);
     mem_free(copy);
     return code;
+}
+
+static int take_variable(struct ctl *c, fence_action *act, struct err *err)
+{
+    const char *variable = getenv("RAFTKV_IF");
+    return variable && *variable ? take_list(c, variable, "RAFTKV_IF", act, err) : 0;
 }
 
 /* The option adds to the variable, so that a command cannot leave its lock's fence by mistake. */
 int ctl_fences_start(struct ctl *c, const struct opt_each *option, struct err *err)
 {
-    const char *variable = getenv("RAFTKV_IF");
-    int code = variable && *variable ? add_list(c, variable, "RAFTKV_IF", err) : 0;
+    int code = take_variable(c, ctl_fence_add, err);
     for (size_t i = 0; code == 0 && i < option->count; i++)
-        code = add_list(c, option->values[i], "--if", err);
+        code = take_list(c, option->values[i], "--if", ctl_fence_add, err);
     return code;
+}
+
+static int verify(struct ctl *c, struct slice key, uint64_t version, struct err *err)
+{
+    char shown[SHOWN_KEY_BYTES];
+    const int code = client_get(c->client, key, true, &c->reply, err);
+    if (code != 0 && code != ERR_NOT_FOUND)
+        return err_reword(err, code, err,
+                          "cannot check the fence on %s; to go on without it, run the command with "
+                          "RAFTKV_IF=: %s",
+                          shown_bytes(key, shown), err->text);
+    if ((code == 0 ? c->reply.version : 0) == version)
+        return 0;
+    return err_set(err, ERR_PRECONDITION_FAILED,
+                   "nothing was changed: the fence on %s in RAFTKV_IF does not hold",
+                   shown_bytes(key, shown));
+}
+
+int ctl_fences_verify(struct ctl *c, struct err *err)
+{
+    return take_variable(c, verify, err);
 }

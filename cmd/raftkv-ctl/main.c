@@ -171,6 +171,20 @@ static int start_options(bool offline, struct err *err)
     return offline ? auth_options_refuse(because, err) : auth_options_start(endpoints, err);
 }
 
+static int run_in_scope(struct ctl *c, const struct ctl_command *command, int argc,
+                        const char *const *argv)
+{
+    struct err err;
+    if (!c->client)
+        return command->run(c, argc, argv);
+    startup_await(c, command->need);
+    int code =
+        c->scope->asks_all ? 0 : topology_resolve(c->client, c->scope->clusters, &c->reply, &err);
+    if (code == 0 && c->scope->changes)
+        code = ctl_fences_verify(c, &err);
+    return code == 0 ? command->run(c, argc, argv) : ctl_failed(c, code, &err, nullptr);
+}
+
 static int run(const struct program_command *command, int argc, const char *const *argv)
 {
     const struct ctl_command *of_ctl = (const struct ctl_command *)command;
@@ -182,6 +196,10 @@ static int run(const struct program_command *command, int argc, const char *cons
         argc = 1;
         argv = prefix;
     }
+    const struct ctl_scope *scope = ctl_scope_of(command->name, argc, argv);
+    if (scope->changes && program_option_given("if"))
+        return command_usage(command, "--if applies only to writes of keys and leases, so the "
+                                      "cluster could not check it here");
     terminal_protect();
     if (of_ctl->prepare)
         of_ctl->prepare(argv);
@@ -193,13 +211,15 @@ static int run(const struct program_command *command, int argc, const char *cons
                     .endpoints = endpoints,
                     .timeout_ms = timeout_ms ? timeout_ms : TIMEOUT_DEFAULT_MS,
                     .timeout_given = timeout_ms > 0,
-                    .command = command};
+                    .command = command,
+                    .scope = scope};
     struct client_options options = {.endpoints = endpoints,
                                      .timeout_ms = (uint32_t)c.timeout_ms,
                                      .follows_progress = timeout_ms == 0,
-                                     .consistency = of_ctl->reads_latest ? modes[0]
-                                                    : consistency < 0    ? nullptr
-                                                                         : modes[consistency]};
+                                     .consistency = of_ctl->reads_latest || scope->changes
+                                                        ? modes[0]
+                                                    : consistency < 0 ? nullptr
+                                                                      : modes[consistency]};
     if (code == 0 && !of_ctl->stores_options && (online || of_ctl->offline))
         code = start_options(of_ctl->offline, &err);
     if (code == 0 && online)
@@ -212,9 +232,7 @@ static int run(const struct program_command *command, int argc, const char *cons
     if (code != 0)
         ctl_note("%s", err.text);
     client_reply_init(&c.reply);
-    if (code == 0 && online)
-        startup_await(&c, of_ctl->need);
-    int status = code == 0 ? of_ctl->run(&c, argc, argv) : err_exit_status(code);
+    int status = code == 0 ? run_in_scope(&c, of_ctl, argc, argv) : err_exit_status(code);
     buf_release(&c.fences);
     client_reply_release(&c.reply);
     client_free(c.client);

@@ -434,16 +434,8 @@ static bool examine(struct doctor *d)
     return commits;
 }
 
-int doctor_run(const struct doctor_options *options, struct buf *report,
-               struct doctor_verdict *verdict, struct err *err)
+static void doctor_free(struct doctor *d)
 {
-    struct doctor *d = mem_zalloc(sizeof(*d));
-    d->options = *options;
-    d->report = report;
-    client_reply_init(&d->reply);
-    int code = doctor_survey(d, err);
-    const bool commits = code == 0 && examine(d);
-    *verdict = (struct doctor_verdict){d->count, commits && member_may_stop(d)};
     problems_release(&d->health.problems);
     problems_release(&d->archives);
     problems_release(&d->notes);
@@ -451,5 +443,71 @@ int doctor_run(const struct doctor_options *options, struct buf *report,
     client_free(d->member_client);
     client_reply_release(&d->reply);
     mem_free(d);
+}
+
+/* The caller frees `*out` in any case. */
+static int examine_cluster(const struct doctor_options *options, const char *wanted,
+                           struct buf *report, struct doctor **out, struct doctor_verdict *verdict,
+                           struct err *err)
+{
+    struct doctor *d = *out = mem_zalloc(sizeof(*d));
+    d->options = *options;
+    d->wanted = wanted;
+    d->report = report;
+    client_reply_init(&d->reply);
+    const int code = doctor_survey(d, err);
+    const bool commits = code == 0 && examine(d);
+    *verdict = (struct doctor_verdict){d->count, commits && member_may_stop(d)};
+    return code;
+}
+
+static bool passes(const struct doctor_options *options, const struct doctor_verdict *verdict)
+{
+    return options->waits ? verdict->member_may_stop : verdict->findings == 0;
+}
+
+/* The first examination has reported an unrelated cluster, and has judged the health of the other shards. */
+static bool needs_examination(const struct doctor *first, const struct topology_cluster *c)
+{
+    const struct topology_cluster *examined = topology_preferred(&first->topology);
+    return c != examined && (first->options.waits || topology_are_partners(c, examined));
+}
+
+/* Replaces the report and the verdict by those of the first further cluster that does not pass. */
+static int examine_others(struct doctor *first, struct doctor_verdict *verdict, struct err *err)
+{
+    const struct topology *t = &first->topology;
+    int code = 0;
+    for (size_t i = 0; code == 0 && passes(&first->options, verdict) && i < t->count; i++) {
+        struct doctor_verdict other;
+        struct doctor *d;
+        struct buf report;
+        if (!needs_examination(first, &t->clusters[i]))
+            continue;
+        buf_init(&report, DOCTOR_REPORT_BYTES);
+        code = examine_cluster(&first->options, t->clusters[i].id, &report, &d, &other, err);
+        if (code == 0 && !passes(&first->options, &other)) {
+            *verdict = other;
+            buf_clear(first->report);
+            buf_append(first->report, report.data, report.len);
+        }
+        first->silent_outsiders &= d->silent_outsiders;
+        buf_release(&report);
+        doctor_free(d);
+    }
+    return code;
+}
+
+int doctor_run(const struct doctor_options *options, struct buf *report,
+               struct doctor_verdict *verdict, struct err *err)
+{
+    struct doctor *d;
+    int code = examine_cluster(options, nullptr, report, &d, verdict, err);
+    if (code == 0 && !options->inside)
+        code = examine_others(d, verdict, err);
+    /* Such an endpoint may be all that is known of a site or shard that is down. */
+    if (d->silent_outsiders != 0 && (d->mirror.side.role != MIRROR_NONE || d->shards))
+        verdict->member_may_stop = false;
+    doctor_free(d);
     return code;
 }

@@ -35,7 +35,8 @@ struct doctor_verdict {
     bool member_may_stop;
 };
 
-/* Appends the report as lines of text, or as a JSON object. It blocks for several of the clients' timeouts if
+/* Writes the report into an empty buffer, as lines of text or as a JSON object. If the endpoints lead to several clusters,
+ * it is that of the first which does not pass. The function blocks for several of the clients' timeouts if
  * nodes hang. Fails if no endpoint answers and one of them has denied access. */
 int doctor_run(const struct doctor_options *options, struct buf *report,
                struct doctor_verdict *verdict, struct err *err);

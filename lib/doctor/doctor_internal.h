@@ -18,6 +18,7 @@
 #define RAFTKV_DOCTOR_DOCTOR_INTERNAL_H
 
 #include "lib/api/problems.h"
+#include "lib/client/topology.h"
 #include "lib/doctor/doctor.h"
 #include "lib/doctor/reports.h"
 #include "lib/doctor/survey.h"
@@ -69,6 +70,8 @@ struct doctor {
     struct client_reply reply; /* the reply to the most recent request */
     struct sighting endpoints[LIMIT_ENDPOINTS];
     size_t endpoint_count;
+    struct topology topology; /* the clusters that have given a status with members */
+    const char *wanted;       /* the id of the cluster to examine; NULL for the preferred one */
 
     /* The cluster that is examined. It has no members if no endpoint belongs to one. */
     struct api_status status;
@@ -94,6 +97,7 @@ struct doctor {
     bool open_status;                     /* some member shows etcd's status without a login */
     struct err repairs[RAFT_MEMBERS_MAX]; /* what it says of its successful repairs, or empty */
     struct err replacements;              /* what a member says of the last ones, or empty */
+    uint64_t silent_outsiders; /* the set of silent endpoints that are no member's address */
     bool leaderless_told, other_cluster_told;
 };
 

@@ -207,6 +207,8 @@ void doctor_examine_endpoints(struct doctor *d)
 {
     for (size_t i = 0; i < (d->options.inside ? 1 : d->endpoint_count); i++) {
         const struct sighting *s = &d->endpoints[i];
+        if (!s->answers && !is_covered(d, s))
+            d->silent_outsiders |= UINT64_C(1) << i;
         if (doctor_endpoint_at(d, doctor_url_of(s)) != s || report_clone(d, s) ||
             is_covered(d, s) || doctor_examine_partner(d, s) || doctor_is_other_shard(d, s))
             continue;

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "lib/base/clock.h"
+#include "lib/base/mem.h"
 #include "lib/doctor/doctor_internal.h"
 
 enum {
@@ -78,45 +79,60 @@ static void sight(struct doctor *d, struct client *client, size_t at, struct sig
                    doctor_url_of(s));
 }
 
-/* Whether status `a` is a better basis for the examination than `b`. Between clusters, prefer
- * one with a leader, then the larger one. Within a cluster, prefer the newer status, because a
- * partitioned node's is out of date. */
+/* Whether status `a` is a better basis for the examination than `b`, which is of the same cluster or
+ * empty. The status of a partitioned node is out of date. */
 static bool knows_more(const struct api_status *a, const struct api_status *b)
 {
     if (a->member_count == 0 || b->member_count == 0)
         return a->member_count > 0;
     if (!a->leader[0] != !b->leader[0])
         return a->leader[0];
-    if (!digest_equal(a->cluster, b->cluster))
-        return a->member_count > b->member_count;
     if (a->term != b->term)
         return a->term > b->term;
     return a->commit != b->commit ? a->commit > b->commit : a->change.kind && !b->change.kind;
 }
 
 /* A follower passes a client's request for the status on to its leader, but answers a node's itself. */
-static bool is_same_leader(const struct doctor *d, const struct api_status *s)
+static bool is_same_leader(const struct doctor *d, const struct api_status *a,
+                           const struct api_status *b)
 {
-    return d->options.inside && s->leader[0] && d->status.leader[0] &&
-           digest_equal(s->cluster, d->status.cluster) && s->term == d->status.term;
+    return d->options.inside && a->leader[0] && b->leader[0] && a->term == b->term;
+}
+
+/* `best` has a status for each cluster of the topology. */
+static void ask_status(struct doctor *d, size_t endpoint, struct api_status *best)
+{
+    const struct sighting any_node = {.client = d->options.endpoints, .at = endpoint};
+    struct err *trouble = &d->endpoints[endpoint].trouble;
+    struct api_status status;
+    if (doctor_ask(d, &any_node, client_fetch_from, "/status", trouble) != 0 ||
+        api_status_decode(reply_body(d), &status, trouble) != 0 || status.member_count == 0)
+        return;
+    hex128(status.cluster, d->reply.cluster); /* zeros while the cluster is still forming */
+    struct topology_cluster *cluster = topology_add(&d->topology, endpoint, &d->reply);
+    best += cluster - d->topology.clusters;
+    if (is_same_leader(d, &status, best) ? strcmp(status.leader, d->reply.node) == 0
+                                         : knows_more(&status, best))
+        *best = status;
+    cluster->members = best->member_count;
+    cluster->has_leader = best->leader[0];
 }
 
 static void survey_endpoints(struct doctor *d)
 {
-    struct client *client = d->options.endpoints;
-    struct api_status status;
-    d->endpoint_count = client_endpoint_count(client);
+    struct topology *t = &d->topology;
+    t->endpoints = d->options.endpoints;
+    d->endpoint_count = client_endpoint_count(t->endpoints);
+    struct api_status *best = mem_calloc(d->endpoint_count, sizeof(*best));
     for (size_t i = 0; i < d->endpoint_count; i++) {
-        struct sighting *s = &d->endpoints[i];
-        const struct sighting any_node = {.client = client, .at = i};
-        sight(d, client, i, s);
-        if (s->answers &&
-            doctor_ask(d, &any_node, client_fetch_from, "/status", &s->trouble) == 0 &&
-            api_status_decode(reply_body(d), &status, &s->trouble) == 0 &&
-            (is_same_leader(d, &status) ? strcmp(status.leader, d->reply.node) == 0
-                                        : knows_more(&status, &d->status)))
-            d->status = status;
+        sight(d, d->options.endpoints, i, &d->endpoints[i]);
+        if (d->endpoints[i].answers)
+            ask_status(d, i, best);
     }
+    for (size_t i = 0; i < t->count; i++)
+        if (strcmp(t->clusters[i].id, d->wanted ? d->wanted : topology_preferred(t)->id) == 0)
+            d->status = best[i];
+    mem_free(best);
     hex128(d->status.cluster, d->cluster);
 }
 

@@ -113,8 +113,9 @@ load shard
     run -4 at a shard disable
     assert_output --partial 'raftkv-ctl upgrade'
     pause_node b1
-    run -0 at ba --timeout 2s upgrade
-    assert_output --regexp "was not upgraded: .*$(url_of b1)"
+    run -4 at ba --timeout 1s upgrade
+    assert_output --regexp "may belong to another shard.*$(url_of b1)"
+    at a upgrade
     at a shard disable
 }
 

@@ -1,88 +1,61 @@
 /* Finds out which clusters the endpoints lead to, and what role each has in a mirror. */
-#include <pthread.h>
 #include <string.h>
 
 #include "cmd/raftkv-ctl/mirror/mirror.h"
-#include "lib/base/check.h"
-#include "lib/base/mem.h"
 
-struct inquiry {
-    pthread_t thread;
-    struct client *client;
-    struct client_reply reply;
+static int decode_answer(struct topology_answer *a, struct api_mirror *mirror)
+{
+    const int code = mirror_decode(a->code, &a->reply, mirror, &a->err);
+    if (code != 0 || a->cluster)
+        return code;
+    return err_set(&a->err, ERR_NO_LEADER, "the node belongs to no cluster yet (%s)",
+                   a->reply.endpoint);
+}
+
+/* Adds the cluster, unless none of its nodes has told its role. */
+static int add_site(const struct ctl *c, struct sites *s, struct topology_answers *all,
+                    const struct topology_cluster *cluster, struct err *err)
+{
+    struct site site = {};
     struct api_mirror mirror;
-    struct err err;
-    int code;
-};
-
-static void *inquire(void *inquiry)
-{
-    struct inquiry *q = inquiry;
-    int code = client_fetch_from(q->client, 0, "/mirror", &q->reply, &q->err);
-    q->code = mirror_decode(code, &q->reply, &q->mirror, &q->err);
-    if (q->code == 0 && !q->reply.cluster[0])
-        q->code = err_set(&q->err, ERR_NO_LEADER, "the node belongs to no cluster yet (%s)",
-                          q->reply.endpoint);
-    return nullptr;
-}
-
-static int take_answer(struct sites *s, const struct inquiry *q, struct err *err)
-{
-    struct site *site = s->list;
-    while (site < s->list + s->count && strcmp(site->id, q->reply.cluster) != 0)
-        site++;
-    if (site == s->list + SITES_MAX)
+    bool has_role = false;
+    for (struct topology_answer *a = all->list; a < all->list + all->count; a++) {
+        /* A node without a leader may be out of date. */
+        if (a->cluster != cluster || site.has_leader || decode_answer(a, &mirror) != 0)
+            continue;
+        site.mirror = mirror;
+        site.has_leader = a->reply.leader[0];
+        has_role = true;
+    }
+    if (!has_role)
+        return 0;
+    if (s->count == SITES_MAX)
         return err_set(err, ERR_USAGE, "the endpoints lead to more than %d clusters", SITES_MAX);
-    if (site == s->list + s->count) {
-        s->count++;
-        memcpy(site->id, q->reply.cluster, sizeof(site->id));
-        buf_init(&site->endpoints, (size_t)LIMIT_ENDPOINTS * (LIMIT_URL_BYTES + 1));
-    }
-    if (!site->has_leader) /* a node without a leader may be out of date */
-        site->mirror = q->mirror;
-    site->has_leader |= q->reply.leader[0] != '\0';
-    return buf_printf(&site->endpoints, "%s%s", site->endpoints.len ? "," : "", q->reply.endpoint);
-}
-
-static int inquire_all(const struct ctl *c, struct inquiry *all, size_t count, struct err *err)
-{
-    for (size_t i = 0; i < count; i++) {
-        const struct client_options options = {.endpoints = client_endpoint(c->client, i),
-                                               .timeout_ms = (uint32_t)c->timeout_ms};
-        client_reply_init(&all[i].reply);
-        int code = client_new(&options, &all[i].client, err);
-        if (code != 0)
-            return code;
-    }
-    for (size_t i = 0; i < count; i++)
-        ASSERT(pthread_create(&all[i].thread, nullptr, inquire, &all[i]) == 0);
-    for (size_t i = 0; i < count; i++)
-        pthread_join(all[i].thread, nullptr);
-    return 0;
+    memcpy(site.id, cluster->id, sizeof(site.id));
+    buf_init(&site.endpoints, (size_t)LIMIT_ENDPOINTS * (LIMIT_URL_BYTES + 1));
+    topology_urls(&all->topology, cluster, &site.endpoints);
+    const struct client_options options = {.endpoints = (const char *)site.endpoints.data,
+                                           .timeout_ms = (uint32_t)c->timeout_ms,
+                                           .cluster = site.id};
+    const int code = client_new(&options, &site.client, err);
+    s->list[s->count++] = site;
+    return code;
 }
 
 int sites_find(const struct ctl *c, struct sites *s, struct err *err)
 {
-    size_t count = client_endpoint_count(c->client);
-    struct inquiry *all = mem_calloc(count, sizeof(*all));
+    struct topology_answers *all;
+    struct api_mirror mirror;
     memset(s, 0, sizeof(*s));
-    int code = inquire_all(c, all, count, err);
-    for (size_t i = 0; i < count; i++) {
-        if (code == 0 && all[i].code == 0)
-            code = take_answer(s, &all[i], err);
-        else if (code == 0 && (s->trouble.code == 0 || client_denied(all[i].code)))
-            s->trouble = all[i].err;
-        client_free(all[i].client);
-        client_reply_release(&all[i].reply);
+    int code = ctl_ask_all(c, "/mirror", &all, err);
+    for (size_t i = 0; code == 0 && i < all->topology.count; i++)
+        code = add_site(c, s, all, &all->topology.clusters[i], err);
+    for (struct topology_answer *a = all->list; a < all->list + all->count; a++) {
+        const int failure = decode_answer(a, &mirror);
+        if (failure != 0 && (s->trouble.code == 0 || client_denied(failure)))
+            s->trouble = a->err;
     }
-    mem_free(all);
-    for (size_t i = 0; code == 0 && i < s->count; i++) {
-        struct site *site = &s->list[i];
-        const struct client_options options = {.endpoints = (const char *)site->endpoints.data,
-                                               .timeout_ms = (uint32_t)c->timeout_ms,
-                                               .cluster = site->id};
-        code = client_new(&options, &site->client, err);
-    }
+    topology_answers_free(all);
     if (code == 0 && s->count == 0)
         return err_copy(err, s->trouble.code, &s->trouble);
     return code;

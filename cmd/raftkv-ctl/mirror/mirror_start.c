@@ -53,7 +53,7 @@ static int open_target(struct start *s, struct err *err)
         code = auth_options_login(&o->to_login, &own, err);
     code = code ? code : connect_target(s, own.secret[0] ? &own : &credentials_usual, err);
     secret_wipe(&own, sizeof(own));
-    return code;
+    return code ? code : topology_resolve(s->target, SCOPE_CLUSTER, &s->c->reply, err);
 }
 
 /* The copy replaces the target's users by the source's, so the source's credentials succeed its own. */

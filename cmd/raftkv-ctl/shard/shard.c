@@ -216,11 +216,6 @@ static int retire(struct survey *v, struct err *err)
     int code = survey_add_all(v, err);
     if (code != 0)
         return code;
-    if (v->count > 1)
-        return err_set(err, ERR_USAGE,
-                       "the endpoints lead to %zu clusters; give only those of the one that is to "
-                       "leave",
-                       v->count);
     struct shard *s = v->list[0];
     code = await_unneeded(v, s, err);
     if (code == 0 && !s->map->detached)

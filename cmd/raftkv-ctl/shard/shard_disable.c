@@ -70,11 +70,6 @@ int shard_disable_store(struct survey *v, struct err *err)
     int code = survey_add_all(v, err);
     if (code != 0)
         return code;
-    if (v->count > 1)
-        return err_set(err, ERR_USAGE,
-                       "the endpoints lead to %zu clusters; give only those of the one that owns "
-                       "all keys",
-                       v->count);
     struct shard *s = v->list[0];
     if (s->map->revision > 0)
         survey_named(v, s);

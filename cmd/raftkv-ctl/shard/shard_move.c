@@ -64,6 +64,7 @@ static int find_target(struct move *m, struct err *err)
     struct client *client = nullptr;
     auth_options_warn(&credentials_usual, shard_options.to);
     int code = client_new(&options, &client, err);
+    code = code ? code : topology_resolve(client, SCOPE_CLUSTER, &m->c->reply, err);
     code = code ? code : survey_add_first(m->v, client, &m->target, err);
     for (size_t i = 0; code == 0 && i < client_endpoint_count(client); i++)
         survey_add(m->v, m->target->id, client_endpoint(client, i));

@@ -77,18 +77,20 @@ int shard_members(struct shard *s, struct buf *urls, struct err *err)
 
 int survey_add_all(struct survey *v, struct err *err)
 {
-    struct ctl *c = survey_ctl(v);
+    struct topology_answers *all;
     struct shard *s;
-    int code = 0;
-    for (size_t i = 0; i < client_endpoint_count(c->client); i++) {
-        code = client_fetch_from(c->client, i, "/shards", &c->reply, err);
-        code = survey_add_answer(v, code, &c->reply, &s, err);
-        if (client_denied(code))
-            return code;
-        if (code != 0)
+    int code = ctl_ask_all(survey_ctl(v), "/shards", &all, err), failure = 0;
+    for (size_t i = 0; code == 0 && i < all->count; i++) {
+        const struct topology_answer *a = &all->list[i];
+        *err = a->err;
+        failure = survey_add_answer(v, a->code, &a->reply, &s, err);
+        if (client_denied(failure))
+            code = failure;
+        else if (failure != 0)
             err_copy(&v->failures[i], ERR_UNREACHABLE, err);
     }
-    return v->count > 0 ? 0 : code;
+    topology_answers_free(all);
+    return code != 0 || v->count > 0 ? code : failure;
 }
 
 int survey_check_endpoints(const struct survey *v, struct err *err)

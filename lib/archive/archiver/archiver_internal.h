@@ -21,6 +21,7 @@
 #include "lib/archive/archiver/line_view.h"
 #include "lib/archive/settings.h"
 #include "lib/base/log.h"
+#include "lib/client/topology.h"
 #include "lib/doctor/survey.h"
 #include "lib/store/backup/backup.h"
 
@@ -136,9 +137,8 @@ struct discovery {
     struct client *endpoints;
     struct client_reply reply;
     char at[LIMIT_ENDPOINTS]
-           [HEX128_BYTES];                 /* the cluster that has last answered at each endpoint */
-    const char *clusters[LIMIT_ENDPOINTS]; /* those that answer now, each once */
-    size_t count;
+           [HEX128_BYTES]; /* the cluster that has last answered at each endpoint */
+    struct topology found; /* the clusters that answer now */
     char chosen[HEX128_BYTES];
     bool sharded;      /* the last survey has found a store of shards */
     bool rival_serves; /* another cluster serves, but has a lower rank */

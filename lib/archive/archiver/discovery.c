@@ -15,30 +15,29 @@ uint64_t page_rank(const struct log_page *page)
     return (page->serves ? RANK_SERVING : 0) | page->version;
 }
 
-static void add_cluster(struct discovery *d, size_t endpoint, const char *cluster)
+static void add_cluster(struct discovery *d, size_t endpoint)
 {
+    const struct topology_cluster *cluster = topology_add(&d->found, endpoint, &d->reply);
     char *at = d->at[endpoint];
-    d->displaced |= at[0] && strcmp(at, d->chosen) == 0 && strcmp(at, cluster) != 0;
-    memcpy(at, cluster, HEX128_BYTES);
-    for (size_t i = 0; i < d->count; i++)
-        if (strcmp(d->clusters[i], at) == 0)
-            return;
-    d->clusters[d->count++] = at;
+    if (!cluster)
+        return;
+    d->displaced |= at[0] && strcmp(at, d->chosen) == 0 && strcmp(at, cluster->id) != 0;
+    memcpy(at, cluster->id, HEX128_BYTES);
 }
 
 static int list_clusters(struct discovery *d, struct err *err)
 {
     bool shut_out = true;
-    d->count = 0;
+    d->found = (struct topology){.endpoints = d->endpoints};
     err_set(err, ERR_NO_LEADER, "no node at the endpoints belongs to a cluster yet");
     for (size_t i = 0; i < MIN(client_endpoint_count(d->endpoints), LIMIT_ENDPOINTS); i++) {
-        if (client_read_from(d->endpoints, i, "/node", &d->reply, err) == 0 && d->reply.cluster[0])
-            add_cluster(d, i, d->reply.cluster);
+        if (client_read_from(d->endpoints, i, "/node", &d->reply, err) == 0)
+            add_cluster(d, i);
         shut_out &= d->reply.shut_out;
     }
     if (shut_out && !client_denied(err->code))
         err->code = ERR_USAGE;
-    return d->count > 0 ? 0 : err->code;
+    return d->found.count > 0 ? 0 : err->code;
 }
 
 static int connect_to(const struct discovery *d, const char *cluster, const char *endpoints,
@@ -80,16 +79,16 @@ static void choose_cluster(struct archiver *a, struct discovery *d)
     uint64_t best = rank_to_exceed(a, d);
     d->rival_serves = false;
     if (!d->chosen[0])
-        memcpy(d->chosen, d->clusters[0], HEX128_BYTES);
-    if (d->count == 1 && strcmp(d->chosen, d->clusters[0]) == 0)
+        memcpy(d->chosen, topology_preferred(&d->found)->id, HEX128_BYTES);
+    if (d->found.count == 1 && strcmp(d->chosen, d->found.clusters[0].id) == 0)
         return;
-    for (size_t i = 0; i < d->count; i++) {
-        const uint64_t rank = ask_rank(d, d->clusters[i]);
+    for (size_t i = 0; i < d->found.count; i++) {
+        const uint64_t rank = ask_rank(d, d->found.clusters[i].id);
         d->rival_serves |=
-            rank > RANK_SERVING && rank <= best && strcmp(d->clusters[i], d->chosen) != 0;
+            rank > RANK_SERVING && rank <= best && strcmp(d->found.clusters[i].id, d->chosen) != 0;
         if (rank <= best)
             continue;
-        memcpy(d->chosen, d->clusters[i], HEX128_BYTES);
+        memcpy(d->chosen, d->found.clusters[i].id, HEX128_BYTES);
         d->displaced = false;
         best = rank;
     }

@@ -10,6 +10,7 @@
 
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
+#include "lib/client/topology.h"
 #include "lib/verify/backup/backup_internal.h"
 
 /* A short timeout, because packets from outside the cluster's network to a member's own URL may
@@ -209,23 +210,17 @@ static void detour(struct replicas *r, const struct replica *misdirected)
 static int find_at_endpoints(struct backup_members *m, struct err *err)
 {
     struct replicas *r = &m->replicas;
-    char cluster[HEX128_BYTES];
-    hex128(m->status.cluster, cluster);
+    struct topology found = {.endpoints = r->client};
     for (size_t i = 0; i < m->named; i++) {
         struct replica x = {.endpoint = i, .url = client_endpoint(r->client, i)};
         if (is_repeated(m, i))
             continue;
         int code = replicas_ask(r, &x, 0);
-        if (!m->options->cluster && r->reply.cluster[0] && strcmp(r->reply.cluster, cluster) != 0)
-            return err_set(err, ERR_USAGE,
-                           "the endpoints belong to different clusters: %s is in %s, and not in "
-                           "%s. Name the endpoints of one cluster only; raftkv-ctl doctor shows "
-                           "which they are",
-                           x.url, r->reply.cluster, cluster);
+        topology_add(&found, i, &r->reply);
         if (code == 0 && member_of(&m->status, x.node.id) && !replica_by_id(r, x.node.id))
             r->all[r->count++] = x;
     }
-    return 0;
+    return topology_check(&found, m->options->cluster ? SCOPE_ANY : SCOPE_CLUSTER, err);
 }
 
 static void find_others(struct backup_members *m,

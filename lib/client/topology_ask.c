@@ -1,0 +1,151 @@
+/* Asks all endpoints of a client which cluster they belong to; see topology.h. */
+#include <pthread.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/param.h>
+
+#include "lib/base/mem.h"
+#include "lib/client/retry_internal.h"
+#include "lib/client/topology.h"
+#include "lib/json/api_shards.h"
+
+static constexpr char MAP_PATH[] = "/shards"; /* every user may read it */
+/* How long a silent endpoint delays a command when another has answered. A report is often wanted in an outage. */
+static constexpr uint32_t PATIENCE_MS = 2000;
+static constexpr uint32_t REPORT_PATIENCE_MS = 250;
+
+struct question {
+    const char *path;
+    struct client *client;
+    struct topology_answer *answer;
+    pthread_t thread;
+    bool has_thread;
+};
+
+static void *ask_endpoint(void *question)
+{
+    const struct question *q = question;
+    struct topology_answer *a = q->answer;
+    a->code = client_fetch_from(q->client, 0, q->path, &a->reply, &a->err);
+    return nullptr;
+}
+
+static void add_maps(struct topology_answers *all)
+{
+    struct shard_map *map = shard_map_new();
+    struct api_shards report;
+    struct err ignored;
+    for (const struct topology_answer *a = all->list; a < all->list + all->count; a++)
+        if (a->code == 0 && a->cluster &&
+            api_shards_decode(reply_body(&a->reply), &report, map, &ignored) == 0)
+            topology_add_map(&all->topology, a->cluster, map);
+    mem_free(map);
+}
+
+struct topology_answers *topology_ask(const struct client *c, const char *path, uint32_t timeout_ms)
+{
+    const size_t count = c->endpoint_count;
+    struct topology_answers *all = mem_zalloc(sizeof(*all) + count * sizeof(all->list[0]));
+    struct question questions[LIMIT_ENDPOINTS];
+    all->topology.endpoints = c;
+    all->count = count;
+    for (size_t i = 0; i < count; i++) {
+        const struct client_options options = {.endpoints = c->endpoints[i].url,
+                                               .timeout_ms = timeout_ms,
+                                               .credentials = &c->credentials,
+                                               .tls = c->tls};
+        struct topology_answer *a = &all->list[i];
+        questions[i] = (struct question){.path = path, .answer = a};
+        client_reply_init(&a->reply);
+        a->code = client_new(&options, &questions[i].client, &a->err);
+    }
+    for (struct question *q = questions; q < questions + count; q++)
+        q->has_thread = q->client && pthread_create(&q->thread, nullptr, ask_endpoint, q) == 0;
+    for (size_t i = 0; i < count; i++) {
+        struct question *q = &questions[i];
+        if (q->has_thread)
+            pthread_join(q->thread, nullptr);
+        else if (q->client)
+            ask_endpoint(q);
+        client_free(q->client);
+        all->list[i].reply.endpoint = c->endpoints[i].url;
+        all->list[i].cluster = topology_add(&all->topology, i, &all->list[i].reply);
+    }
+    if (strcmp(path, MAP_PATH) == 0)
+        add_maps(all);
+    return all;
+}
+
+void topology_answers_free(struct topology_answers *all)
+{
+    for (size_t i = 0; all && i < all->count; i++)
+        client_reply_release(&all->list[i].reply);
+    mem_free(all);
+}
+
+int topology_answers_check(const struct topology_answers *all, enum topology_scope scope,
+                           struct err *err)
+{
+    const int code = topology_check(&all->topology, scope, err);
+    for (size_t i = 0; i < all->count; i++)
+        if (all->list[i].cluster && !client_denied(all->list[i].code))
+            return code;
+    for (size_t i = 0; code != 0 && i < all->count; i++)
+        if (all->list[i].cluster)
+            return err_copy(err, all->list[i].code, &all->list[i].err);
+    return code;
+}
+
+static bool is_member_url(const struct api_status *status, const char *url)
+{
+    for (uint32_t i = 0; i < status->member_count; i++)
+        if (strcmp(status->members[i].url, url) == 0)
+            return true;
+    return false;
+}
+
+static int check_silent_endpoints(struct client *c, const struct topology_answers *all,
+                                  struct client_reply *reply, struct err *err)
+{
+    const struct topology *t = &all->topology;
+    const struct topology_cluster *only = &t->clusters[0];
+    struct api_status status;
+    if ((!only->partner[0] && !only->is_shard) ||
+        (size_t)__builtin_popcountll(t->answered) == all->count)
+        return 0;
+    const int code = client_status(c, "/status", CLIENT_CLUSTER, reply, &status, err);
+    for (size_t i = 0; code == 0 && i < all->count; i++)
+        if (!(t->answered >> i & 1) && !is_member_url(&status, c->endpoints[i].url))
+            return err_reword(err, ERR_UNREACHABLE, &all->list[i].err,
+                              "a silent endpoint may belong to %s; to act on cluster %s, leave "
+                              "that endpoint out: %s",
+                              only->is_shard ? "another shard" : "the mirror's other site",
+                              only->id, all->list[i].err.text);
+    return code;
+}
+
+int topology_resolve(struct client *c, enum topology_scope scope, struct client_reply *reply,
+                     struct err *err)
+{
+    /* This call waits, retries and fails as the command's first one would. */
+    const struct call first = {.kind = CALL_READ, .method = "GET", .target = "/livez"};
+    if (scope == SCOPE_ANY || c->endpoint_count == 1)
+        return 0;
+    int code = client_call(c, &first, reply, err);
+    if (code != 0 && !reply->node[0])
+        return code;
+    const uint32_t patience_ms = scope == SCOPE_REPORT ? REPORT_PATIENCE_MS : PATIENCE_MS;
+    struct topology_answers *all = topology_ask(c, MAP_PATH, MIN(c->timeout_ms, patience_ms));
+    if (!all->list[c->at].cluster)
+        topology_add(&all->topology, c->at, reply);
+    code = topology_answers_check(all, scope, err);
+    /* Among several clusters, the next success decides, as it does for a new client. */
+    const struct topology_cluster *only =
+        all->topology.count == 1 ? all->topology.clusters : nullptr;
+    c->cluster_leads = only && (only->has_leader || scope != SCOPE_REPORT);
+    snprintf(c->cluster, sizeof(c->cluster), "%s", c->cluster_leads ? only->id : "");
+    if (only && scope == SCOPE_CLUSTER)
+        code = check_silent_endpoints(c, all, reply, err);
+    topology_answers_free(all);
+    return code;
+}
