@@ -23,7 +23,7 @@ static const struct ctl_scope scopes[] = {
 
     {"archive", "withdraw", .clusters = SCOPE_STORE, .changes = true},
     {"archive", "accept-loss", .clusters = SCOPE_ANY, .changes = true},
-    {"archive", nullptr, .clusters = SCOPE_REPORT},
+    {"archive", nullptr, .clusters = SCOPE_ANY}, /* the archiver checks them once they answer */
     {"mirror", "status", .clusters = SCOPE_ANY, .asks_all = true},
     {"mirror", "lost", .clusters = SCOPE_STORE, .asks_all = true},
     /* The endpoints of start may include its target, and those of adopt include restored clusters. */

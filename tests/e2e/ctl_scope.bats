@@ -18,7 +18,7 @@ load shard
         'index create i --prefix a --path /x' 'leader prefer --force z' leader 'member list' 'member remove a1' upgrade \
         'user add u' 'role add r' 'auth enable' 'token list' "backup $BATS_TEST_TMPDIR/b.db" 'archive withdraw 0123456789abcdef' \
         'mirror stop' 'mirror promote' 'shard list' 'shard cancel' 'shard retire' 'shard disable' \
-        "shard move --start m --to $(site_urls c)"; do
+        "archive base --archive $BATS_TEST_TMPDIR/archive" "shard move --start m --to $(site_urls c)"; do
         run -2 at ab --yes $command
         assert_output --regexp "different clusters: $(url_of a1) is in [0-9a-f]{32}, and $(url_of b1) in"
     done

@@ -67,7 +67,7 @@ in_terminal() { # INPUT ARGUMENT…
     run -4 at d mirror start --to "$(site_urls b)"
     assert_output --partial 'upgrade'
     for verb in switch promote stop lost; do
-        run -4 at ab mirror $verb
+        run -4 at a mirror $verb
         assert_output --partial 'has no mirror'
     done
 

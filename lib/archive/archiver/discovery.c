@@ -133,9 +133,21 @@ static void survey_from_feeds(struct archiver *a, struct discovery *d, bool reti
     }
 }
 
+/* A rank orders only clusters that have the same keys. A cluster that appears later may be a restored one. */
+static int check_first_choice(const struct discovery *d, struct err *err)
+{
+    if (d->chosen[0] || d->found.count == 1)
+        return 0;
+    struct topology_answers *all = topology_ask(d->endpoints, "/shards", d->how.timeout_ms);
+    const int code = topology_answers_check(all, SCOPE_REPORT, err);
+    topology_answers_free(all);
+    return code;
+}
+
 int discovery_run(struct archiver *a, struct discovery *d, struct err *err)
 {
     int code = list_clusters(d, err);
+    code = code ? code : check_first_choice(d, err);
     if (code == 0) {
         choose_cluster(a, d);
         code = survey_from(a, d, d->chosen, d->how.endpoints, true, err);
