@@ -116,6 +116,19 @@ static int add(const struct ctl *, const char *name, struct err *err)
     return code;
 }
 
+/* The next command would go to the variable's cluster, while the user believes to have left that. */
+static int check_not_overridden(const char *name, struct err *err)
+{
+    const char *named = getenv("RAFTKV_CONTEXT");
+    const bool by_context = named && *named;
+    if (by_context ? strcmp(named, name) == 0 : !context_variable_is_set("RAFTKV_ENDPOINTS"))
+        return 0;
+    return err_set(err, ERR_USAGE,
+                   "nothing was changed, because RAFTKV_%s would override the current context; "
+                   "unset that variable first",
+                   by_context ? "CONTEXT" : "ENDPOINTS");
+}
+
 static int use(const struct ctl *, const char *name, struct err *err)
 {
     char file[PATH_MAX], link[PATH_MAX], fresh[PATH_MAX];
@@ -125,6 +138,7 @@ static int use(const struct ctl *, const char *name, struct err *err)
                    ? 0
                    : err_errno(err, ERR_IO, errno, "cannot remove %s", link);
     code = code ? code : context_existing_file(name, file, err);
+    code = code ? code : check_not_overridden(name, err);
     code = code ? code : context_path(CONTEXT_CURRENT, "~", fresh, err);
     if (code != 0)
         return code;
@@ -132,9 +146,6 @@ static int use(const struct ctl *, const char *name, struct err *err)
     if (symlink(strrchr(file, '/') + 1, fresh) != 0 ||
         !durable_rename(AT_FDCWD, fresh, link, true) || !durable_sync_name(link))
         return err_errno(err, ERR_IO, errno, "cannot write %s", link);
-    if (context_variable_is_set("RAFTKV_ENDPOINTS") || context_variable_is_set("RAFTKV_CONTEXT"))
-        ctl_note("context: this has no effect while RAFTKV_%s is set",
-                 context_variable_is_set("RAFTKV_CONTEXT") ? "CONTEXT" : "ENDPOINTS");
     return 0;
 }
 

@@ -63,6 +63,10 @@ setup() {
     raftkv-ctl context add one --endpoints 127.0.0.1:1 --user app
     raftkv-ctl context add two --endpoints 127.0.0.1:2
     raftkv-ctl context use two
+    for arguments in RAFTKV_ENDPOINTS=127.0.0.1:3 RAFTKV_CONTEXT=two; do
+        run -2 env "$arguments" raftkv-ctl context use one
+        assert_output --partial "${arguments%=*} would override"
+    done
     assert_equal "$(raftkv-ctl context list -o json | jq -c '[.name, .current, .user]' | xargs)" '[one,false,app] [two,true,null]'
     for arguments in 'one --endpoints a' '../x --endpoints a' 'none --endpoints a' x 'x --endpoints ftp://a' \
         'x --endpoints a --token-file missing' 'x --endpoints a --user a:secret'; do
