@@ -322,7 +322,9 @@ resume_original() {
 @test "an outage of the archived cluster does not lead to one with lower versions" {
     two_clusters
     use_archive
+    stop_node b1
     start_archiver --timeout 1s
+    revive b
     stop_node a1
     await_event 'cluster not found.*restart the archiver'
     kill "$archiver"

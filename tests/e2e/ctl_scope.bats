@@ -14,6 +14,7 @@ load shard
     start_site c 1
     wait_ready c1
     at b put apple 1
+    mkdir "$BATS_TEST_TMPDIR/archive"
     for command in 'delete --all' 'delete --prefix a' 'load /dev/null' 'revert --all --to 1' 'undo 2' dump status top \
         'index create i --prefix a --path /x' 'leader prefer --force z' leader 'member list' 'member remove a1' upgrade \
         'user add u' 'role add r' 'auth enable' 'token list' "backup $BATS_TEST_TMPDIR/b.db" 'archive withdraw 0123456789abcdef' \
