@@ -264,7 +264,9 @@ answer_after() { # ANSWER COMMAND REVERT_ARGUMENT…
     assert_output --partial '1500 put and 1 deleted'
     run -1 raftkv-ctl get apple
     run -2 raftkv-ctl revert --prefix '' --from-backup shards/shard1.db
-    raftkv-ctl revert --all --from-backup shards/shard1.db
+    run -3 raftkv-ctl revert --all --from-backup shards/shard1.db
+    assert_output --partial 'shards that the backup lacks were not reverted'
+    raftkv-ctl revert apple --from-backup shards/shard1.db
     assert_equal "$(raftkv-ctl ls | xargs) $(raftkv-ctl scan --count big/)" 'apple big/ 1500'
     run -2 raftkv-ctl revert pear --from-backup shards/shard1.db
     raftkv-ctl delete big/00001 big/01400

@@ -25,7 +25,8 @@ struct backup_rows {
     bool forked;
     struct err uncompared;
     const struct shard_map *maps[SHARD_CLUSTERS_MAX]; /* NULL if the store was not sharded */
-    struct slice start, end;                          /* of the keys that have not been read */
+    bool lacks_shards; /* some of the keys that were asked for so far belong to other shards */
+    struct slice start, end; /* of the keys that have not been read */
     uint8_t start_space[LIMIT_KEY_BYTES + 1], end_space[LIMIT_KEY_BYTES];
 };
 
@@ -83,21 +84,6 @@ int backup_rows_open(struct ctl *c, const char *path, const struct selection *ke
     code = code ? code : check_single(b, err);
     /* That exit status would mean that a key is missing. */
     return code == ERR_NOT_FOUND ? (err->code = ERR_USAGE) : code;
-}
-
-/* Returns whether a failure to compare the logs would recur in every attempt, as for a user who is no administrator. */
-static bool is_lasting_failure(int code)
-{
-    return client_denied(code) || archive_is_at_fault(code) || code == ERR_WRONG_CLUSTER ||
-           code == ERR_UPGRADE_PENDING || code == ERR_COMPACTED;
-}
-
-/* Returns whether even a lasting failure matters. The archive knows of a fork if
- * the cluster has several branches. raftkv-etcd also keeps its id through a wipe. */
-static bool may_be_of_other_log(const struct extracted *s)
-{
-    return s->line->forked || s->line->number > LINES_PER_BRANCH ||
-           s->facts.header.stage == STAGE_OPEN;
 }
 
 /* If the cluster has compacted the entry, its term history may still show the relation. */
@@ -165,8 +151,10 @@ static void compare_logs(struct backup_rows *b, const struct extraction *x,
     code = code ? code : relate_shard_log(b->c, l->cluster, end, &relation, &why);
     if (relation == LOG_DIFFERS || (relation == LOG_UNPROVED && s->line->forked))
         b->forked = true;
-    else if (code != 0 && (!is_lasting_failure(code) || may_be_of_other_log(s)))
+    else if (code != 0)
         err_copy(&b->uncompared, code, &why);
+    else if (relation == LOG_UNPROVED)
+        err_set(&b->uncompared, ERR_USAGE, "the logs have too little in common to compare them");
 }
 
 static struct shard_reach reach_of(const struct backup_rows *b, const struct extracted *s)
@@ -256,6 +244,11 @@ bool backup_rows_covers(const struct backup_rows *b, struct slice key)
     return b->snapshot || owner_of(b, key);
 }
 
+bool backup_rows_lacks_shards(const struct backup_rows *b)
+{
+    return b->lacks_shards;
+}
+
 static int keep_row(void *page, const struct row *row)
 {
     return row_append(page, row);
@@ -285,6 +278,7 @@ int backup_rows_read(struct backup_rows *b, struct buf *page, bool *more, struct
                                     .end = ends_at_border ? border : b->end,
                                     .limit = PAGE_ITEMS,
                                     .bytes_max = PAGE_BYTES_WANTED};
+    b->lacks_shards |= !b->snapshot && !view;
     *more = false;
     buf_clear(page);
     int code = b->snapshot ? snapshot_keys_scan(b->snapshot, &scan, keep_row, page, more, err)

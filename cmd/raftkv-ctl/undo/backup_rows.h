@@ -16,6 +16,8 @@ void backup_rows_close(struct backup_rows *b); /* `b` may be NULL */
 int backup_rows_read(struct backup_rows *b, struct buf *page, bool *more, struct err *err);
 /* The backup of one shard knows only the keys that it owns. */
 bool backup_rows_covers(const struct backup_rows *b, struct slice key);
+/* After the last page, returns whether a part of the selection belonged to shards that the backup lacks. */
+bool backup_rows_lacks_shards(const struct backup_rows *b);
 
 enum backup_origin { BACKUP_OF_THIS_STORE, BACKUP_OF_OTHER_STORE, BACKUP_OF_UNKNOWN_STORE };
 /* Compares the backup with the store at the endpoints, and says so unless it is the same. */

@@ -37,8 +37,11 @@ struct plan_progress {
     /* A file of 0.3.0 lacks the following. */
     uint64_t spared,
         denied; /* the keys that have no step because of a later write, or of the rights */
-    uint64_t needs_leased; /* 1 if `leased` makes the command fail */
+    uint64_t flags;
 };
+
+/* The backup had only some of the shards of the selected keys. The lowest bit is ignored, because 0.5.0 may have set it. */
+constexpr uint64_t PLAN_LACKS_SHARDS = 2;
 
 static inline uint64_t plan_steps_done(const struct plan_progress *at)
 {

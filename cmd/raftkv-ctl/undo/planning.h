@@ -27,6 +27,7 @@ struct planning {
     uint64_t ttl_ms; /* of a lease that replaces one that has ended; 0: none is granted */
 
     enum backup_origin origin; /* of the former rows */
+    bool lacks_shards;         /* those rows cover only a part of the selection */
     uint64_t moment;           /* what --to has meant; 0 without that option */
     struct key_progress progress;
     uint64_t counts[ACTIONS];

@@ -92,7 +92,7 @@ static int prepare(struct ctl *c, const struct reversal *r, struct plan *plan, s
     plan->at.leased = p.counts[ACTION_SKIP];
     plan->at.spared = p.counts[ACTION_SPARE];
     plan->at.denied = p.counts[ACTION_DENY];
-    plan->at.needs_leased = r->needs_leased || o->with_leases;
+    plan->at.flags = p.lacks_shards ? PLAN_LACKS_SHARDS : 0;
     code = code ? code : plan_finish(plan, client_cluster(c->client), err);
     describe(&p, text);
     if (code == 0 && plan->at.steps > 0)
@@ -161,9 +161,14 @@ static int report(const struct ctl *c, const struct plan_progress *at)
                atomic ? "in one atomic write" : "in several writes, so not atomically");
     fflush(stdout);
     note_left_alone(c, at->leased, at->denied);
+    const bool lacks_shards = at->flags & PLAN_LACKS_SHARDS;
+    if (lacks_shards)
+        ctl_note("%s: the keys of the shards that the backup lacks were not reverted; give the "
+                 "backup of all shards, or a --prefix that it covers",
+                 c->command->name);
     if (at->denied + at->refused > 0)
         return err_exit_status(at->denied > 0 ? ERR_FORBIDDEN : ERR_TOO_LARGE);
-    return changed > 0 || (at->needs_leased && at->leased > 0) ? EXIT_INCOMPLETE : EXIT_DONE;
+    return changed + at->leased > 0 || lacks_shards ? EXIT_INCOMPLETE : EXIT_DONE;
 }
 
 /* `code` is the result of making or opening the plan. */

@@ -28,7 +28,6 @@ extern struct reversal_options {
 
 struct reversal {
     struct selection keys;
-    bool needs_leased; /* a key that is left alone because of a lease makes the command fail */
     /* Passes each key that is to change to planning.h. */
     int (*compare)(const struct reversal *r, struct planning *p, struct err *err);
 };

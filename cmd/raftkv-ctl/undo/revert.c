@@ -52,6 +52,7 @@ static int compare(const struct reversal *r, struct planning *p, struct err *err
                 now = {.c = p->c, .keys = r->keys, .at = CLIENT_NOW};
     int code = open_former(&old, p, err);
     code = code ? code : rows_merge(&old, &now, planning_restore, p, err);
+    p->lacks_shards = code == 0 && old.backup && backup_rows_lacks_shards(old.backup);
     if (code == 0 && !revert_to && old.count == 0)
         code = err_set(
             err, ERR_USAGE, "nothing was changed, because the backup has none of these keys; %s",
@@ -69,7 +70,7 @@ static int compare(const struct reversal *r, struct planning *p, struct err *err
 
 static int run_revert(struct ctl *c, int argc, const char *const *argv)
 {
-    struct reversal r = {.needs_leased = argc > 0, .compare = compare};
+    struct reversal r = {.compare = compare};
     if (!!revert_to + !!revert_backup + !!revert_archived + !!reversal_options.resume != 1)
         return command_usage(c->command,
                              "give one of --to, --from-backup, --from-archive and --resume");
@@ -93,8 +94,8 @@ const struct ctl_command revert_command = {
                 .summary = "make keys what they were, with new writes",
                 .footer = WHEN_HELP "Keys that were created since then are deleted; to keep later "
                                     "changes, use undo. Keys with a\n"
-                                    "lease are left alone, and so are keys that change meanwhile, "
-                                    "which makes the exit status 3.\n"
+                                    "lease are left alone, and so are keys that change meanwhile. "
+                                    "The exit status is then 3.\n"
                                     "On a terminal you are asked first, unless you give --yes.\n\n"
                                     "  raftkv-ctl revert --prefix cfg/ --to 10m --dry-run\n"
                                     "  raftkv-ctl revert --prefix cfg/ --from-backup nightly.db\n",

@@ -289,7 +289,7 @@ static bool parse_versions(const char *text)
 
 static int run_undo(struct ctl *c, int argc, const char *const *argv)
 {
-    struct reversal r = {.needs_leased = true, .compare = compare};
+    struct reversal r = {.compare = compare};
     char shown[SHOWN_KEY_BYTES];
     const char *prefix = reversal_options.prefix;
     if (reversal_options.resume)
