@@ -9,7 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cmd/raftkv-ctl/lease/lost.h"
+#include "cmd/raftkv-ctl/ctl.h"
 #include "lib/base/check.h"
 #include "lib/base/json_text.h"
 #include "lib/base/text_file.h"
@@ -28,6 +28,7 @@ struct reading {
     struct buf *body;
     bool any;     /* the body has an operation */
     bool has_ops; /* the current object has had its field "ops" */
+    bool is_cut;  /* the last page of a scan has a cursor */
     struct err *err;
 };
 
@@ -122,14 +123,22 @@ static bool take_page(struct reading *r, struct json_text *t)
         err_prefix(r->err, "invalid scan output");
         return fail_at(r, text.data);
     }
-    size_t taken = 0;
-    while (taken < page.count && page.items[taken].has_value)
-        add_put(r, &page.items[taken++]);
-    bool complete = taken == page.count;
+    const char *flaw = nullptr;
+    for (size_t i = 0; !flaw && i < page.count; i++) {
+        const struct api_item *item = &page.items[i];
+        if (!item->has_value)
+            flaw = "the scan output has no values; scan without --keys-only";
+        else if (item->lease > 0)
+            flaw = "the scan output has a key with a lease, which a batch would make permanent; "
+                   "copy these keys with dump and load";
+        else
+            add_put(r, item);
+    }
+    r->is_cut = page.next != nullptr;
     api_page_release(&page);
-    if (complete)
+    if (!flaw)
         return true;
-    err_set(r->err, ERR_USAGE, "the scan output has no values; scan without --keys-only");
+    err_set(r->err, ERR_USAGE, "%s", flaw);
     return fail_at(r, text.data);
 }
 
@@ -183,6 +192,11 @@ static int collect(const char *name, struct slice text, struct buf *body, struct
                 t.why);
     else if (err->code == 0 && !r.any)
         err_set(err, ERR_USAGE, "%s contains no operations", name);
+    else if (err->code == 0 && r.is_cut)
+        err_set(err, ERR_USAGE,
+                "nothing was written, because %s ends before the last page of its scan; if that "
+                "is intended, pass it through jq '.next = null'",
+                name);
     ASSERT(buf_append_str(body, "]}") == 0);
     buf_release(&scratch);
     return err->code;
@@ -193,7 +207,7 @@ static int over_limit(const char *why, struct err *err)
     return err_set(
         err, ERR_TOO_LARGE,
         "%s. Nothing was written. A batch holds at most %d operations and %d MiB of keys "
-        "and values, so split the input; scan output can be split by lines",
+        "and values, so split the input, or use load",
         why, LIMIT_BATCH_WRITES, LIMIT_BATCH_BYTES >> 20);
 }
 
@@ -214,9 +228,8 @@ static int compact(struct buf *body, struct buf *writes, struct err *err)
     return 0;
 }
 
-static int batch(struct ctl *c, struct slice body, struct slice writes)
+static int batch(struct ctl *c, struct slice body)
 {
-    struct lost_leases lost = {.c = c};
     struct err err;
     int code = client_batch(c->client, body, &c->reply, &err);
     if (code != 0)
@@ -225,8 +238,6 @@ static int batch(struct ctl *c, struct slice body, struct slice writes)
         ctl_print_body(c);
     else
         printf("%" PRIu64 "\n", c->reply.version);
-    lost_leases_find_in_batch(&lost, writes);
-    lost_leases_report(&lost, nullptr);
     return EXIT_DONE;
 }
 
@@ -243,9 +254,8 @@ static int run_batch(struct ctl *c, int, const char *const *argv)
     }
     code = code ? code : collect(name, slice_of(text.data, text.len), &body, &err);
     code = code ? code : compact(&body, &writes, &err);
-    int status = code == 0
-                     ? batch(c, slice_of(body.data, body.len), slice_of(writes.data, writes.len))
-                     : ctl_failed(c, code, &err, nullptr);
+    int status =
+        code == 0 ? batch(c, slice_of(body.data, body.len)) : ctl_failed(c, code, &err, nullptr);
     buf_release(&text);
     buf_release(&body);
     buf_release(&writes);

@@ -4,23 +4,74 @@
 #include <unistd.h>
 
 #include "cmd/raftkv-ctl/ctl.h"
+#include "cmd/raftkv-ctl/undo/number_map.h"
 #include "lib/base/check.h"
+#include "lib/base/clock.h"
 #include "lib/base/mem.h"
+#include "lib/client/coordinate.h"
+#include "lib/json/item_stream.h"
 
 enum { PAGE_ITEMS = 1000 };
 
 static const struct opt dump_options[] = {PREFIX_OPTION};
 
-static void print_items(const struct reply_events *page)
+/* A dump that meets this many leases reads the list of all, which has many in each reply. */
+constexpr size_t SINGLE_LEASES_MAX = 256;
+constexpr uint64_t END_UNKNOWN = UINT64_MAX;
+
+/* Adds the ends of one lease, or of all that the user may see if `lease` is 0. */
+static int read_ends(struct ctl *c, uint64_t lease, struct number_map *ends, struct err *err)
+{
+    struct reply_leases page = {};
+    int code;
+    do {
+        struct reply_leases former = page;
+        page = (struct reply_leases){};
+        code = client_leases(c->client, lease, former.next, &c->reply, &page, err);
+        reply_leases_release(&former);
+        if (code != 0)
+            return code;
+        const uint64_t now_ms = clock_wall_ms();
+        for (size_t i = 0; i < page.count; i++)
+            if (number_map_get(ends, page.leases[i].id) == 0)
+                number_map_put(ends, page.leases[i].id, now_ms + page.leases[i].remaining_ms);
+    } while (lease == 0 && page.next);
+    reply_leases_release(&page);
+    return 0;
+}
+
+/* Each lease is read only once, so that all its keys get the same time. */
+static int find_end(struct ctl *c, uint64_t lease, struct number_map *ends, struct err *err)
+{
+    if (number_map_get(ends, lease) != 0)
+        return 0;
+    int code = read_ends(c, lease, ends, err);
+    if (code == ERR_LEASE_UNKNOWN || code == ERR_FORBIDDEN) {
+        number_map_put(ends, lease, code == ERR_FORBIDDEN ? END_UNKNOWN : clock_wall_ms());
+        code = 0;
+    }
+    return code == 0 && ends->count == SINGLE_LEASES_MAX ? read_ends(c, 0, ends, err) : code;
+}
+
+static int print_items(struct ctl *c, const struct reply_events *page, struct number_map *ends,
+                       struct key_progress *progress, struct err *err)
 {
     struct buf line;
+    int code = 0;
     buf_init(&line, ITEM_JSON_BYTES);
     for (size_t i = 0; i < page->count; i++) {
+        const struct reply_item *item = &page->events[i].item;
+        if (item->lease > 0 && (code = find_end(c, item->lease, ends, err)) != 0)
+            break;
+        const uint64_t end_ms = item->lease > 0 ? number_map_get(ends, item->lease) : END_UNKNOWN;
         buf_clear(&line);
-        ASSERT(reply_item_encode(&page->events[i].item, &line) == 0);
+        ASSERT(reply_item_encode(item, &line) == 0);
+        ASSERT(end_ms == END_UNKNOWN || buf_printf(&line, ",\"expires\":%" PRIu64, end_ms) == 0);
         printf("{%s}\n", (const char *)line.data);
+        progress_add(progress, 1);
     }
     buf_release(&line);
+    return code;
 }
 
 static int run_dump(struct ctl *c, int argc, const char *const *argv)
@@ -29,30 +80,37 @@ static int run_dump(struct ctl *c, int argc, const char *const *argv)
         .prefix = slice_str(argc > 0 ? argv[0] : ""), .at = CLIENT_NOW, .limit = PAGE_ITEMS};
     struct key_progress progress = {.on = isatty(STDERR_FILENO) && !isatty(STDOUT_FILENO)};
     struct reply_events page;
+    struct number_map ends = {}; /* of leases, in milliseconds since 1970 */
     struct err err;
     char *cursor = nullptr, shown[SHOWN_KEY_BYTES];
     uint64_t version = 0;
     int code;
+    puts(DUMP_FIRST_LINE);
+    fflush(stdout);
     do {
         scan.cursor = cursor;
         code = client_scan(c->client, &scan, &c->reply, nullptr, &err);
         mem_free(cursor);
+        cursor = nullptr;
         if (code == 0 && reply_page_decode(ctl_body(c), &page, &cursor, &err) != 0)
             code = ERR_INTERNAL;
         if (code != 0)
             break;
-        print_items(&page);
-        progress_add(&progress, page.count);
+        code = print_items(c, &page, &ends, &progress, &err);
         version = page.index;
         reply_events_release(&page);
-    } while (cursor && !ferror(stdout));
+    } while (code == 0 && cursor && !ferror(stdout));
+    mem_free(cursor);
+    number_map_release(&ends);
     progress_end(&progress);
     if (code != 0) {
         if (progress.keys > 0)
             err_prefix(&err, "the output is incomplete, with %" PRIu64 " keys", progress.keys);
         return ctl_failed(c, code, &err, nullptr);
     }
-    mem_free(cursor);
+    /* A write may succeed after an earlier one has failed, as on a disk that was full for a moment. */
+    if (fflush(stdout) == 0 && !ferror(stdout))
+        puts(DUMP_LAST_LINE);
     if (progress.keys == 0 && scan.prefix.len > 0)
         ctl_note("dump: no key begins with %s", shown_bytes(scan.prefix, shown));
     else if (progress.on && fflush(stdout) == 0 && !ferror(stdout))
@@ -66,8 +124,10 @@ const struct ctl_command dump_command = {
             .name = "dump",
             .usage = "[options] [PREFIX]",
             .summary = "print keys and values of one moment, as JSON lines",
-            .footer = "The load command reads this output.\n\n"
-                      "  raftkv-ctl dump cfg/ >cfg.jsonl\n",
+            .footer =
+                "The first and the last line are blank. The load command reads this output, and\n"
+                "recognizes by those lines whether it is complete.\n\n"
+                "  raftkv-ctl dump cfg/ >cfg.jsonl\n",
             .options = dump_options,
             .option_count = sizeof(dump_options) / sizeof(dump_options[0]),
             .operands_max = 1,

@@ -8,7 +8,6 @@
 #include "cmd/raftkv-ctl/confirm.h"
 #include "cmd/raftkv-ctl/ctl.h"
 #include "cmd/raftkv-ctl/delete_range.h"
-#include "cmd/raftkv-ctl/lease/lost.h"
 #include "cmd/raftkv-ctl/undo/when.h"
 #include "lib/base/check.h"
 #include "lib/base/limits.h"
@@ -102,9 +101,22 @@ static int put(struct ctl *c, const char *key, struct slice value)
         ctl_print_body(c);
     else
         printf("%" PRIu64 "\n", c->reply.version);
-    if (put_life.ttl_ms == 0 && put_life.lease == 0 && !put_absent)
-        warn_of_lost_lease(c, key, "give --ttl or --lease with each put");
     return EXIT_DONE;
+}
+
+/* Returns whether standard input may have data that the caller has meant as the value. */
+static bool input_is_redirected(void)
+{
+    struct stat input;
+    return fstat(STDIN_FILENO, &input) == 0 && !S_ISCHR(input.st_mode);
+}
+
+/* Any other input without data may be that of a producer that has failed. */
+static bool is_empty_file(const char *path)
+{
+    struct stat file;
+    return (strcmp(path, "-") == 0 ? fstat(STDIN_FILENO, &file) : stat(path, &file)) == 0 &&
+           S_ISREG(file.st_mode) && file.st_size == 0;
 }
 
 static int run_put(struct ctl *c, int argc, const char *const *argv)
@@ -122,21 +134,22 @@ static int run_put(struct ctl *c, int argc, const char *const *argv)
             c->command, "the value is missing; give VALUE, - for standard input, or --file FILE");
     if (argc == 2 && strcmp(argv[1], "-") == 0 && !operand_is_literal(argv[1]))
         file = "-";
-    if (!file) {
-        struct stat input;
-        bool piped = fstat(STDIN_FILENO, &input) == 0 && S_ISFIFO(input.st_mode);
-        if (piped && strcmp(argv[1], "-") == 0)
-            ctl_note("put: after --, - is stored as a literal dash; use --file - to read standard "
-                     "input");
+    if (!file && strcmp(argv[1], "-") == 0 && input_is_redirected())
+        return command_usage(c->command,
+                             "after --, it is unclear whether - means standard input; give "
+                             "--file - to store the input, or add </dev/null to store a dash");
+    if (!file)
         return put(c, argv[0], slice_str(argv[1]));
-    }
 
     struct err err;
     struct buf value;
     buf_init(&value, LIMIT_VALUE_BYTES_CEILING + 1);
     int code = ctl_read_file(file, &value, &err);
-    if (code == 0 && value.len == 0 && strcmp(file, "-") == 0)
-        ctl_note("put: standard input is empty, so the value will be empty");
+    if (code == 0 && value.len == 0 && !is_empty_file(file))
+        code = err_set(&err, ERR_USAGE,
+                       "nothing was changed, because %s is empty; to store an empty value, give '' "
+                       "as VALUE",
+                       strcmp(file, "-") == 0 ? "standard input" : file);
     int status = code == 0
                      ? put(c, argv[0], slice_of(value.data ? value.data : (uint8_t *)"", value.len))
                      : ctl_failed(c, code, &err, nullptr);
@@ -150,9 +163,8 @@ const struct ctl_command put_command = {
             .name = "put",
             .usage = "[options] KEY VALUE | KEY - | KEY --file FILE",
             .summary = "store a value under a key, and print its version",
-            .footer = "A VALUE of - reads standard input. After --, all arguments are literal, "
-                      "including -,\n"
-                      "so in scripts use put -- \"$key\" \"$value\".\n\n"
+            .footer = "A VALUE of - reads standard input, except after --. In scripts, use\n"
+                      "put -- \"$key\" \"$value\" or put --file - -- \"$key\".\n\n"
                       "  raftkv-ctl put greeting hello\n"
                       "  raftkv-ctl put page - <index.html\n",
             .options = put_options,

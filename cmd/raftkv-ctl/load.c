@@ -5,12 +5,12 @@
 #include <sys/param.h>
 #include <unistd.h>
 
-#include "cmd/raftkv-ctl/lease/lost.h"
+#include "cmd/raftkv-ctl/load_writes.h"
 #include "cmd/raftkv-ctl/undo/receipt.h"
 #include "cmd/raftkv-ctl/undo/series.h"
 #include "lib/base/check.h"
+#include "lib/base/clock.h"
 #include "lib/base/text_file.h"
-#include "lib/client/coordinate.h"
 #include "lib/json/item_stream.h"
 #include "lib/kv/lease/lease.h"
 
@@ -18,8 +18,7 @@
 enum { WAITING_MAX = LIMIT_BATCH_WRITES + SERIES_KEYS_MIN };
 
 struct waiting_write {
-    uint64_t hash;   /* of its key */
-    uint64_t ttl_ms; /* 0 for a permanent key */
+    uint64_t hash; /* of its key */
     uint64_t line;
     uint64_t first_line, repeats; /* of the earlier writes of its key, which it replaces */
     size_t bytes;
@@ -29,7 +28,7 @@ static const char *const formats[] = {
     [ITEM_OF_DUMP] = "dump", [ITEM_OF_ETCD] = "etcd", [ITEM_OF_CONSUL] = "consul", nullptr};
 static int format = -1;
 static uint64_t leased_ttl_ms;
-static bool strict, empty_values;
+static bool strict, no_strict, with_leases, empty_values;
 
 static const struct opt options[] = {
     {.name = "format",
@@ -41,13 +40,21 @@ static const struct opt options[] = {
      .type = OPT_DURATION,
      .value = &leased_ttl_ms,
      .argument = "DUR",
-     .help = "load keys that have a lease with this TTL, instead of skipping them",
+     .help = "give keys that have a lease this TTL, instead of the time that they have left",
      .min = LEASE_TTL_MIN_MS,
      .max = LEASE_TTL_MAX_MS},
+    {.name = "with-leases",
+     .type = OPT_FLAG,
+     .value = &with_leases,
+     .help = "let a key with a lease replace another such key, which may be a lock"},
+    {.name = "no-strict",
+     .type = OPT_FLAG,
+     .value = &no_strict,
+     .help = "exit with status 0 even if something was left out, or FILE is empty or cut"},
     {.name = "strict",
      .type = OPT_FLAG,
      .value = &strict,
-     .help = "exit with status 3 if a key was skipped, or FILE is empty or cut by a limit"},
+     .help = "exit with status 3 in those cases, which is the default; overrides --no-strict"},
     {.name = "empty-values",
      .type = OPT_FLAG,
      .value = &empty_values,
@@ -61,68 +68,18 @@ struct load {
     enum item_origin origin; /* of the items so far; ITEM_OF_NOTHING before the first */
     uint64_t line;           /* the number of lines that were taken */
     uint64_t written;        /* the last line up to which everything is written */
-    uint64_t leased;         /* the number of keys that were left out */
-    struct buf writes;       /* that wait */
+    /* The numbers of keys that were left out: without a known time, because of the target's key, and with no time left. */
+    uint64_t untimed, occupied, expired;
+    uint64_t flagged;  /* the number of keys whose flags of Consul were dropped */
+    struct buf writes; /* that wait */
     uint32_t count;
     struct waiting_write waiting[WAITING_MAX];
-    bool has_values; /* an item so far has had a value */
+    struct load_terms terms[WAITING_MAX];
+    bool has_values;            /* an item so far has had a value */
+    bool has_plain, has_base64; /* an item so far is evidence against, or for, undecoded base64 */
     struct receipt receipt;
-    struct lost_leases lost;
+    struct load_target target;
 };
-
-static int encode_put(const struct command_write *w, uint64_t ttl_ms, struct buf *out)
-{
-    int code = buf_append_str(out, "{\"op\":\"put\",");
-    if (code == 0 && ttl_ms > 0)
-        code = buf_printf(out, "\"ttl\":\"%" PRIu64 "ms\",", ttl_ms);
-    code = code ? code : json_bytes_member("key", w->key, out);
-    code = code ? code : buf_append_byte(out, ',');
-    code = code ? code : json_bytes_member("value", w->value, out);
-    return code ? code : buf_append_byte(out, '}');
-}
-
-/* A batch cannot give a key a TTL, but a transaction can. */
-static int send_transaction(struct ctl *c, struct slice writes, const struct waiting_write *each,
-                            struct buf *body, struct err *err)
-{
-    struct command_write w = {};
-    int code = 0;
-    for (size_t i = 0; code == 0 && command_write_next(&writes, &w); i++) {
-        code = buf_append_str(body, i == 0 ? "{\"then\":[" : ",");
-        code = code ? code : encode_put(&w, each[i].ttl_ms, body);
-    }
-    code = code ? code : buf_append_str(body, "]}");
-    return code ? code
-                : client_txn_write(c->client, w.key, slice_of(body->data, body->len), &c->reply,
-                                   err);
-}
-
-static int send_one(struct ctl *c, struct slice writes, uint64_t ttl_ms, struct err *err)
-{
-    struct command_write w;
-    ASSERT(command_write_next(&writes, &w));
-    if (ttl_ms == 0)
-        return client_put(c->client, w.key, w.value, CONDITION_NONE, 0, &c->reply, err);
-    return client_put_leased(c->client, w.key, w.value, (struct client_life){.ttl_ms = ttl_ms},
-                             CONDITION_NONE, 0, &c->reply, err);
-}
-
-static int send_many(struct ctl *c, struct slice writes, const struct waiting_write *each,
-                     uint32_t count, struct err *err)
-{
-    struct buf body;
-    bool has_ttl = false;
-    for (uint32_t i = 0; i < count; i++)
-        has_ttl |= each[i].ttl_ms > 0;
-    if (count > LIMIT_BATCH_WRITES || writes.len > LIMIT_BATCH_BYTES)
-        return ERR_TOO_LARGE;
-    buf_init(&body, 2 * LIMIT_BATCH_BYTES + LIMIT_BATCH_WRITES * API_BATCH_OP_BYTES);
-    ASSERT(has_ttl || api_batch_encode(writes, &body) == 0);
-    int code = has_ttl ? send_transaction(c, writes, each, &body, err)
-                       : client_batch(c->client, slice_of(body.data, body.len), &c->reply, err);
-    buf_release(&body);
-    return code;
-}
 
 /* A line counts as written only when the write that has replaced it is. */
 static void note_written(struct load *l, const struct waiting_write *each, uint32_t count)
@@ -142,22 +99,26 @@ static int name_lines(const struct load *l, const struct waiting_write *each, ui
     return code;
 }
 
-/* A batch that is too large, or whose keys have too many indexed fields or span shards, is refused, and is then sent in
- * two halves. */
+/* A write that is too large, whose keys have too many indexed fields or span shards, or in which a condition or a lease
+ * fails, is refused, and is then sent in two halves. */
 static int send_writes(struct load *l, struct slice writes, const struct waiting_write *each,
                        uint32_t count, struct err *err)
 {
     const uint32_t half = count > LIMIT_BATCH_WRITES ? LIMIT_BATCH_WRITES / 2 : count / 2;
     struct slice rest = writes;
     struct command_write w;
-    int code = count == 1 ? send_one(l->c, writes, each->ttl_ms, err)
-                          : send_many(l->c, writes, each, count, err);
+    int code = load_writes_send(&l->target, writes, l->terms + (each - l->waiting), count, err);
+    const bool has_changed = code == ERR_PRECONDITION_FAILED && !reply_fence_failed(ctl_body(l->c));
     if (code == 0) {
         receipt_add_write(&l->receipt, l->c->reply.version);
         note_written(l, each, count);
-        lost_leases_find_in_batch(&l->lost, writes);
     }
-    if (count == 1 || (code != ERR_TOO_LARGE && code != ERR_CROSS_SHARD))
+    if (count == 1 && has_changed) {
+        l->occupied++;
+        return 0;
+    }
+    if (count == 1 || (code != ERR_TOO_LARGE && code != ERR_CROSS_SHARD &&
+                       code != ERR_LEASE_UNKNOWN && !has_changed))
         return name_lines(l, each, count, code, err);
     for (uint32_t i = 0; i < half; i++)
         command_write_next(&rest, &w);
@@ -165,9 +126,15 @@ static int send_writes(struct load *l, struct slice writes, const struct waiting
     return code != 0 ? code : send_writes(l, rest, each + half, count - half, err);
 }
 
-/* etcd omits an empty value, so only a whole batch without one shows that the export has only keys. */
+/* Only a whole batch shows that an export has only keys, since etcd omits an empty value, or that it is in base64, since
+ * consul kv import needs no field besides the key and the value. */
 static int check_values(const struct load *l, struct err *err)
 {
+    if (l->has_base64 && !l->has_plain)
+        return err_set(
+            err, ERR_USAGE,
+            "all values look like base64, as in a file for consul kv import; give "
+            "--format consul to decode them, or --format dump to store them as they are");
     if (l->has_values || empty_values)
         return 0;
     return err_set(err, ERR_USAGE,
@@ -182,6 +149,7 @@ static void forget_writes(struct load *l, uint32_t first, uint32_t count, size_t
     l->writes.len -= bytes;
     memmove(l->waiting + first, l->waiting + first + count,
             (l->count - first) * sizeof(*l->waiting));
+    memmove(l->terms + first, l->terms + first + count, (l->count - first) * sizeof(*l->terms));
     memmove(l->writes.data + at, l->writes.data + at + bytes, l->writes.len - at);
 }
 
@@ -230,18 +198,19 @@ static void replace_key(struct load *l, struct slice key, struct waiting_write *
     }
 }
 
-static int add_write(struct load *l, const struct reply_item *item, uint64_t ttl_ms,
+static int add_write(struct load *l, const struct reply_item *item, struct load_terms terms,
                      struct err *err)
 {
     struct command_write w = {COMMAND_PUT, slice_of(item->key.data, item->key.len),
                               slice_of(item->value.data, item->value.len)};
-    struct waiting_write waiting = {hash64(w.key.data, w.key.len, 0), ttl_ms, l->stream.line,
+    struct waiting_write waiting = {hash64(w.key.data, w.key.len, 0), l->stream.line,
                                     l->stream.item_line, .bytes = command_write_bytes(&w)};
     int code = 0;
     replace_key(l, w.key, &waiting);
     ASSERT(command_write_append(&l->writes, &w) == 0);
     receipt_add_key(&l->receipt, w.key);
-    l->receipt.has_leases |= ttl_ms > 0;
+    l->receipt.has_leases |= terms.ttl_ms > 0 || terms.group > 0;
+    l->terms[l->count] = terms;
     l->waiting[l->count++] = waiting;
     for (uint32_t due; code == 0 && (due = count_due(l)) > 0;)
         code = flush(l, due, err);
@@ -288,35 +257,79 @@ static int decode_item(struct load *l, struct slice text, enum item_origin origi
     return 0;
 }
 
-/* A key that was about to expire gets the shortest TTL that a node accepts. */
-static int decode_ttl(struct slice text, uint64_t *ttl_ms, struct err *err)
+/* A stated TTL comes first, then --ttl, and then the time that the key has left. */
+static int choose_terms(const struct reply_item *item, const struct item_details *d,
+                        struct load_terms *terms, struct err *err)
 {
-    int code = item_stream_ttl(text, ttl_ms, err);
-    if (code == 0 && *ttl_ms > LEASE_TTL_MAX_MS)
-        return err_set(err, ERR_USAGE, "its TTL is longer than the limit of %" PRIu64 " seconds",
-                       (uint64_t)LEASE_TTL_MAX_MS / 1000);
-    if (*ttl_ms > 0 && *ttl_ms < LEASE_TTL_MIN_MS)
-        *ttl_ms = LEASE_TTL_MIN_MS;
-    return code;
+    const bool had_lease = item->lease > 0 || d->expires_ms > 0;
+    *terms = (struct load_terms){.ttl_ms = d->ttl_ms == 0 && had_lease ? leased_ttl_ms : d->ttl_ms};
+    if (terms->ttl_ms == 0 && d->expires_ms > 0) {
+        /* The time is included because the dumps of different clusters may have the same id. */
+        const uint64_t identity = item->lease ? hash64(&item->lease, sizeof(item->lease), 0)
+                                              : hash64(item->key.data, item->key.len, 0);
+        terms->group = hash64(&d->expires_ms, sizeof(d->expires_ms), identity) | 1;
+        terms->expires_ms = d->expires_ms;
+    }
+    if (terms->ttl_ms > LEASE_TTL_MAX_MS || terms->expires_ms > clock_wall_ms() + LEASE_TTL_MAX_MS)
+        return err_set(err, ERR_USAGE, "its TTL is longer than the limit of %" PRIu64 " seconds%s",
+                       (uint64_t)LEASE_TTL_MAX_MS / 1000, terms->group ? "; give --ttl" : "");
+    return 0;
+}
+
+static int place_item(struct load *l, const struct reply_item *item, struct load_terms terms,
+                      struct err *err)
+{
+    enum load_finding finding = FOUND_NO_LEASE;
+    if (item->lease > 0 && terms.ttl_ms == 0 && !terms.group) {
+        l->untimed++;
+        return 0;
+    }
+    if (terms.group && terms.expires_ms <= clock_wall_ms()) {
+        l->expired++;
+        return 0;
+    }
+    const int code = terms.group && !with_leases
+                         ? load_writes_examine(&l->target, item, &terms, &finding, err)
+                         : 0;
+    if (code != 0)
+        return err_prefix(err, "line %" PRIu64, l->stream.item_line);
+    l->occupied += finding == FOUND_OTHER;
+    progress_add(&l->progress, finding == FOUND_COPY);
+    return finding == FOUND_NO_LEASE ? add_write(l, item, terms, err) : 0;
+}
+
+/* consul kv import reads only arrays. */
+static void note_look(struct load *l, const struct reply_item *item, const struct item_details *d)
+{
+    if (l->has_plain)
+        return;
+    const enum item_look look =
+        format < 0 && l->origin == ITEM_OF_DUMP && l->stream.is_nested && d->fits_consul
+            ? item_stream_look(slice_of(item->value.data, item->value.len))
+            : LOOKS_PLAIN;
+    l->has_plain = look == LOOKS_PLAIN;
+    l->has_base64 |= look == LOOKS_BASE64;
 }
 
 static int take_item(struct load *l, struct slice text, struct err *err)
 {
     const enum item_origin origin = item_stream_origin(text);
     struct reply_item item;
-    uint64_t ttl_ms;
+    struct item_details details;
+    struct load_terms terms;
     l->line = l->stream.item_line - 1;
-    l->stream.is_partial = false;
-    if (origin == ITEM_OF_NOTHING)
+    int code = item_stream_details(text, &details, err);
+    l->stream.is_partial = details.is_partial;
+    if (code == 0 && origin == ITEM_OF_NOTHING)
         return 0;
-    if (decode_ttl(text, &ttl_ms, err) != 0 || decode_item(l, text, origin, &item, err) != 0)
+    if (code != 0 || decode_item(l, text, origin, &item, err) != 0)
         return err_prefix(err, "line %" PRIu64, l->stream.item_line);
-    ttl_ms = ttl_ms == 0 && item.lease > 0 ? leased_ttl_ms : ttl_ms;
-    const bool is_skipped = item.lease > 0 && ttl_ms == 0;
-    if (is_skipped)
-        l->leased++;
+    note_look(l, &item, &details);
     l->has_values |= item.has_value;
-    int code = is_skipped ? 0 : add_write(l, &item, ttl_ms, err);
+    l->flagged += details.has_flags;
+    code = choose_terms(&item, &details, &terms, err) != 0
+               ? err_prefix(err, "line %" PRIu64, l->stream.item_line)
+               : place_item(l, &item, terms, err);
     reply_item_release(&item);
     l->line = code == 0 ? l->stream.line : l->line;
     return code;
@@ -349,6 +362,37 @@ static int take_file(struct load *l, struct text_file *file, struct err *err)
     return code;
 }
 
+/* Says what the target lacks although every write has succeeded, and returns whether there is any such thing. */
+static bool explain_gaps(const struct load *l, const char *name)
+{
+    const struct item_stream *s = &l->stream;
+    const uint64_t skipped = l->untimed + l->occupied;
+    const bool is_cut = s->dumps_begun > s->dumps_ended;
+    const bool is_empty = l->progress.keys + skipped + l->expired == 0 && s->dumps_begun == 0;
+    if (is_cut)
+        ctl_note("load: %s is a dump without its last line, so keys are missing; repeat the dump",
+                 name);
+    if (s->is_partial)
+        ctl_note("load: the file says that a limit has cut it, so its source has more keys");
+    if (is_empty)
+        ctl_note("load: %s has no keys", name);
+    if (l->untimed > 0)
+        ctl_note("load: %" PRIu64 " keys with a lease were skipped, because the file does not say "
+                 "when they expire; to load them, give --ttl",
+                 l->untimed);
+    if (l->occupied > 0)
+        ctl_note("load: %" PRIu64 " keys with a lease were skipped, because the target has other "
+                 "keys with a lease in their place, which may be locks; to replace those, give "
+                 "--with-leases",
+                 l->occupied);
+    if (l->flagged > 0)
+        ctl_note("load: the flags of %" PRIu64
+                 " keys were dropped, because RaftKV has no flags; to "
+                 "accept that, give --no-strict",
+                 l->flagged);
+    return is_cut || s->is_partial || is_empty || skipped + l->flagged > 0;
+}
+
 static int report(struct load *l, const char *name, int code, const struct err *err)
 {
     int status = EXIT_DONE;
@@ -361,30 +405,25 @@ static int report(struct load *l, const char *name, int code, const struct err *
             ctl_note("load: the first %" PRIu64 " lines, with %" PRIu64 " keys, were written",
                      l->written, l->progress.keys);
     } else if (l->c->output == OUTPUT_JSON) {
-        printf("{\"keys\":%" PRIu64 ",\"skipped\":%" PRIu64 "}\n", l->progress.keys, l->leased);
+        printf("{\"keys\":%" PRIu64 ",\"skipped\":%" PRIu64 ",\"expired\":%" PRIu64 "}\n",
+               l->progress.keys, l->untimed + l->occupied, l->expired);
     } else {
         printf("%" PRIu64 "\n", l->progress.keys);
     }
-    if (code == 0 && l->stream.is_partial)
-        ctl_note("load: the file says that a limit has cut it, so its source has more keys");
-    if (l->leased > 0)
-        ctl_note("load: %" PRIu64 " keys with a lease were skipped, because they would never "
-                 "expire; to load them, give --ttl",
-                 l->leased);
-    const bool is_empty = code == 0 && l->progress.keys + l->leased == 0;
-    if (is_empty)
-        ctl_note("load: %s has no keys", name);
-    lost_leases_report(&l->lost, nullptr);
+    fflush(stdout);
+    if (l->expired > 0)
+        ctl_note("load: %" PRIu64 " keys have expired since the dump; --ttl would load them too",
+                 l->expired);
+    if (code == 0 && explain_gaps(l, name) && (strict || !no_strict))
+        status = EXIT_INCOMPLETE;
     receipt_print(l->c, &l->receipt);
-    return code == 0 && strict && (is_empty || l->leased > 0 || l->stream.is_partial)
-               ? EXIT_INCOMPLETE
-               : status;
+    return status;
 }
 
 static int run_load(struct ctl *c, int, const char *const *argv)
 {
     struct load l = {
-        .c = c, .lost.c = c, .origin = ITEM_OF_NOTHING, .progress.on = isatty(STDERR_FILENO)};
+        .c = c, .target.c = c, .origin = ITEM_OF_NOTHING, .progress.on = isatty(STDERR_FILENO)};
     struct text_file file;
     struct err err, last;
     int code = text_file_open(&file, argv[0], &err);
@@ -401,6 +440,7 @@ static int run_load(struct ctl *c, int, const char *const *argv)
     int status = report(&l, file.name, code, &err);
     text_file_close(&file);
     buf_release(&l.writes);
+    number_map_release(&l.target.leases);
     return status;
 }
 
@@ -413,10 +453,12 @@ const struct ctl_command load_command = {
             .footer = "Each line of FILE (- for standard input) is a JSON object:\n"
                       "  {\"key\":\"a\",\"value\":\"1\"}\n"
                       "FILE may also be an array of those, or the output of -o json scan, of\n"
-                      "'etcdctl get -w json' or of 'consul kv export'.\n"
+                      "'etcdctl get -w json', of 'consul kv export' or of Consul's GET /v1/kv.\n"
                       "The keys are written in batches, so a load is not atomic. After a failure, "
                       "it says how\n"
-                      "many lines were written. A line may have a \"ttl\" in seconds.\n",
+                      "many lines were written. A line may have a \"ttl\" in seconds. Keys with a "
+                      "lease keep\n"
+                      "the time that they have left.\n",
             .options = options,
             .option_count = sizeof(options) / sizeof(options[0]),
             .operands_min = 1,

@@ -6,6 +6,7 @@
 
 #include "lib/base/hash.h"
 #include "lib/base/json_text.h"
+#include "lib/base/mem.h"
 #include "lib/base/opt.h"
 
 static bool is_blank(uint8_t c)
@@ -15,7 +16,7 @@ static bool is_blank(uint8_t c)
 
 /* ---- the fields of an object ---- */
 
-enum field {
+enum field : uint8_t {
     KEY,
     VALUE,
     FLAGS,
@@ -31,6 +32,7 @@ enum field {
     NEXT,
     TTL,
     TTL_MS,
+    EXPIRES,
     OTHER
 };
 enum {
@@ -40,23 +42,88 @@ enum {
     OF_ETCD = 1 << CREATED | 1 << MODIFIED
 };
 
+/* The origins whose items may have a field. An export may have been decoded, and then keeps its other fields. */
+enum : uint8_t {
+    IN_NO_ITEM = 0,
+    IN_DUMP = 1 << ITEM_OF_DUMP,
+    IN_CONSUL = 1 << ITEM_OF_CONSUL,
+    IN_ANY = IN_DUMP | IN_CONSUL | 1 << ITEM_OF_ETCD
+};
+
+static const struct field_name {
+    const char *name;
+    enum field field;
+    uint8_t origins;
+} field_names[] = {
+    {"key", KEY, IN_ANY},
+    {"value", VALUE, IN_ANY},
+    {"version", OTHER, IN_ANY},
+    {"timestamp", OTHER, IN_ANY},
+    {"created", OTHER, IN_ANY},
+    {"writes", OTHER, IN_ANY},
+    {"lease", LEASE, IN_ANY},
+    {"expires", EXPIRES, IN_ANY},
+    {"key_base64", KEY_BASE64, IN_DUMP},
+    {"value_base64", OTHER, IN_DUMP},
+    {"ttl", TTL, IN_ANY},
+    {"TTL", TTL, IN_ANY}, /* as in etcd */
+    {"ttl_ms", TTL_MS, IN_ANY},
+    {"create_revision", CREATED, IN_ANY},
+    {"mod_revision", MODIFIED, IN_ANY},
+    /* consul kv export */
+    {"flags", FLAGS, IN_ANY},
+    {"namespace", NAMESPACE, IN_ANY},
+    {"partition", PARTITION, IN_ANY},
+    /* Consul's GET /v1/kv */
+    {"Key", KEY, IN_CONSUL},
+    {"Value", VALUE, IN_CONSUL},
+    {"Flags", FLAGS, IN_CONSUL},
+    {"Namespace", NAMESPACE, IN_CONSUL},
+    {"Partition", PARTITION, IN_CONSUL},
+    {"Session", LEASE, IN_CONSUL},
+    {"LockIndex", OTHER, IN_CONSUL},
+    {"CreateIndex", OTHER, IN_CONSUL},
+    {"ModifyIndex", OTHER, IN_CONSUL},
+    /* the objects around items */
+    {"header", HEADER, IN_NO_ITEM},
+    {"items", ITEMS, IN_NO_ITEM},
+    {"more", MORE, IN_NO_ITEM},
+    {"next", NEXT, IN_NO_ITEM},
+};
+
 struct fields {
     unsigned present;
-    struct slice text[OTHER + 1]; /* of each value */
+    unsigned excluded;                 /* the origins that lack one of the fields */
+    struct slice text[OTHER + 1];      /* of each value */
+    char unknown[ITEM_OF_NOTHING][48]; /* for each of those origins, the first such field */
 };
+
+static struct field_name find_name(struct slice name)
+{
+    for (size_t i = 0; i < sizeof(field_names) / sizeof(field_names[0]); i++)
+        if (slice_compare(name, slice_str(field_names[i].name)) == 0)
+            return field_names[i];
+    return (struct field_name){.field = OTHER, .origins = IN_NO_ITEM};
+}
+
+static void note_unknown(struct fields *f, struct slice name, unsigned origins)
+{
+    for (unsigned origin = 0; origin < ITEM_OF_NOTHING; origin++) {
+        if ((origins | f->excluded) & 1U << origin)
+            continue;
+        f->excluded |= 1U << origin;
+        for (size_t i = 0; i < name.len && i + 1 < sizeof(f->unknown[origin]); i++)
+            f->unknown[origin][i] =
+                name.data[i] >= ' ' && name.data[i] <= '~' ? (char)name.data[i] : '?';
+    }
+}
 
 static bool note_field(void *fields, struct json_text *t, struct slice name)
 {
-    static const char *const names[OTHER] = {
-        "key",          "value",      "flags", "namespace",
-        "partition",    "key_base64", "lease", "create_revision",
-        "mod_revision", "header",     "items", "more",
-        "next",         "ttl",        "ttl_ms"};
     struct fields *f = fields;
-    size_t i = 0;
-    name = slice_compare(name, slice_str("TTL")) == 0 ? slice_str("ttl") : name; /* as in etcd */
-    while (i < OTHER && slice_compare(name, slice_str(names[i])) != 0)
-        i++;
+    const struct field_name known = find_name(name);
+    const enum field i = known.field;
+    note_unknown(f, name, known.origins);
     while (t->at < t->end && is_blank(*t->at))
         t->at++;
     const uint8_t *from = t->at;
@@ -133,12 +200,17 @@ static void begin_array(struct item_stream *s, size_t frame_len)
     s->is_nested = true;
 }
 
+static bool says_more_follow(const struct fields *f)
+{
+    return slice_has_prefix(f->text[MORE], slice_str("true")) ||
+           slice_has_prefix(f->text[NEXT], slice_str("\""));
+}
+
 static int check_frame(struct item_stream *s, struct err *err)
 {
     struct fields f;
     int code = read_fields(slice_of(s->text.data, s->text.len), &f, err);
-    s->is_partial = slice_has_prefix(f.text[MORE], slice_str("true")) ||
-                    slice_has_prefix(f.text[NEXT], slice_str("\""));
+    s->is_partial = says_more_follow(&f);
     if (code == 0 && (f.present & OF_ITEM))
         return err_set(err, ERR_BAD_REQUEST, "the object has both a key and a list of items");
     return code;
@@ -211,6 +283,16 @@ static void take_plain(struct item_stream *s, struct slice *rest)
         *rest = slice_of(rest->data + len - 1, rest->len - len + 1);
 }
 
+static void end_line(struct item_stream *s)
+{
+    const struct slice start = slice_of(s->line_start, s->line_start_len);
+    if (s->depth == 0 && s->place == STREAM_OUTSIDE) {
+        s->dumps_begun += slice_compare(start, slice_str(DUMP_FIRST_LINE)) == 0;
+        s->dumps_ended += slice_compare(start, slice_str(DUMP_LAST_LINE)) == 0;
+    }
+    s->line_start_len = 0;
+}
+
 int item_stream_next(struct item_stream *s, struct slice *rest, struct slice *item, struct err *err)
 {
     *item = slice_of(nullptr, 0);
@@ -223,6 +305,10 @@ int item_stream_next(struct item_stream *s, struct slice *rest, struct slice *it
         int code = take_byte(s, c, err);
         *rest = slice_of(rest->data + 1, rest->len - 1);
         s->line += c == '\n';
+        if (c == '\n')
+            end_line(s);
+        else if (s->line_start_len < sizeof(s->line_start))
+            s->line_start[s->line_start_len++] = (char)c;
         if (code != 0)
             return code;
         if (s->depth > 0 || s->text.len == 0)
@@ -241,6 +327,7 @@ int item_stream_next(struct item_stream *s, struct slice *rest, struct slice *it
 
 int item_stream_end(struct item_stream *s, struct err *err)
 {
+    end_line(s);
     if (s->depth == 0 && s->place == STREAM_OUTSIDE)
         return 0;
     return err_set(err, ERR_BAD_REQUEST, "bad JSON: the input ends within %s",
@@ -249,13 +336,12 @@ int item_stream_end(struct item_stream *s, struct err *err)
 
 /* ---- decoding; etcd's numbers are too large for the reader of replies ---- */
 
-/* A dump may have further fields, so Consul's export is recognized by having only its own. */
 enum item_origin item_stream_origin(struct slice text)
 {
     struct fields f;
     if (read_fields(text, &f, nullptr) != 0)
         return ITEM_OF_DUMP;
-    if ((f.present & ~(unsigned)(OF_CONSUL | OF_TTL)) == 0 && f.text[FLAGS].len > 0)
+    if (f.text[FLAGS].len > 0 && !(f.excluded & IN_CONSUL))
         return ITEM_OF_CONSUL;
     if ((f.present & OF_ETCD) == OF_ETCD)
         return ITEM_OF_ETCD;
@@ -267,6 +353,15 @@ enum item_origin item_stream_origin(struct slice text)
 static bool is_given(struct slice text)
 {
     return text.len > 0 && slice_compare(text, slice_str("null")) != 0;
+}
+
+/* Returns whether a number or an id is other than 0, in quotes or not. Consul's ids are hexadecimal. */
+static bool is_set(struct slice text)
+{
+    size_t zeros = 0;
+    while (zeros < text.len && (text.data[zeros] == '0' || text.data[zeros] == '"'))
+        zeros++;
+    return is_given(text) && zeros < text.len;
 }
 
 /* A field that is missing or null is empty. */
@@ -292,7 +387,6 @@ static int take_bytes(struct json_text *t, struct slice text, const char *name, 
 static int decode_foreign(struct json_text *t, const struct fields *f, enum item_origin origin,
                           struct reply_item *item, struct err *err)
 {
-    const struct slice lease = f->text[LEASE];
     int code = take_bytes(t, f->text[KEY], "key", origin == ITEM_OF_ETCD, LIMIT_KEY_BYTES,
                           &item->key, err);
     code = code ? code
@@ -301,8 +395,7 @@ static int decode_foreign(struct json_text *t, const struct fields *f, enum item
     if (code == 0 && item->key.len == 0)
         code = err_set(err, ERR_BAD_REQUEST, "field 'key' must not be empty");
     item->has_value = is_given(f->text[VALUE]);
-    for (size_t i = 0; i < lease.len; i++) /* a number, or a string with one */
-        item->lease |= lease.data[i] >= '1' && lease.data[i] <= '9';
+    item->lease = is_set(f->text[LEASE]);
     if (code == 0)
         return 0;
     reply_item_release(item);
@@ -315,11 +408,15 @@ int item_stream_decode(struct slice text, enum item_origin origin, struct reply_
 {
     struct fields f;
     struct buf scratch;
+    *item = (struct reply_item){};
+    int code = read_fields(text, &f, err);
+    if (code == 0 && (f.excluded & 1U << origin))
+        return err_set(err, ERR_BAD_REQUEST, "field '%s' is unknown; %s", f.unknown[origin],
+                       f.excluded & IN_CONSUL ? "correct it, or remove it with jq"
+                                              : "if the file is Consul's, give --format consul");
     if (origin == ITEM_OF_DUMP)
         return dump_line_decode(text, item, err);
-    *item = (struct reply_item){};
     buf_init(&scratch, text.len);
-    int code = read_fields(text, &f, err);
     code = code ? code
                 : decode_foreign(&(struct json_text){.scratch = &scratch}, &f, origin, item, err);
     buf_release(&scratch);
@@ -341,16 +438,54 @@ static bool parse_ttl(struct slice text, const char *unit, uint64_t *ttl_ms)
     return opt_parse_duration(duration, ttl_ms) == 0;
 }
 
-int item_stream_ttl(struct slice text, uint64_t *ttl_ms, struct err *err)
+static bool parse_number(struct slice text, uint64_t *number)
+{
+    char digits[24];
+    if (text.len >= sizeof(digits))
+        return false;
+    snprintf(digits, sizeof(digits), "%.*s", (int)text.len, (const char *)text.data);
+    return opt_parse_uint(digits, number) == 0;
+}
+
+int item_stream_details(struct slice text, struct item_details *details, struct err *err)
 {
     struct fields f;
-    *ttl_ms = 0;
-    int code = read_fields(text, &f, err);
+    const int code = read_fields(text, &f, err);
     const bool in_ms = is_given(f.text[TTL_MS]);
     const struct slice ttl = f.text[in_ms ? TTL_MS : TTL];
-    if (code != 0 || !is_given(ttl) || parse_ttl(ttl, in_ms ? "ms" : "s", ttl_ms))
+    *details = (struct item_details){
+        .has_flags = is_set(f.text[FLAGS]),
+        .fits_consul = (f.present & ~(unsigned)(OF_CONSUL | OF_TTL)) == 0,
+        .is_partial = says_more_follow(&f),
+    };
+    if (code != 0)
         return code;
-    return err_set(err, ERR_BAD_REQUEST,
-                   "field '%s' must be a whole number, or a duration such as \"90s\"",
-                   in_ms ? "ttl_ms" : "ttl");
+    if (is_given(ttl) && !parse_ttl(ttl, in_ms ? "ms" : "s", &details->ttl_ms))
+        return err_set(err, ERR_BAD_REQUEST,
+                       "field '%s' must be a whole number, or a duration such as \"90s\"",
+                       in_ms ? "ttl_ms" : "ttl");
+    /* A time in seconds, or a duration, would be long past, and the key would be left out. */
+    constexpr uint64_t earliest_ms = 100'000'000'000;
+    if (is_given(f.text[EXPIRES]) &&
+        (!parse_number(f.text[EXPIRES], &details->expires_ms) || details->expires_ms < earliest_ms))
+        return err_set(err, ERR_BAD_REQUEST,
+                       "field 'expires' must be a time in milliseconds since 1970; for a duration, "
+                       "use 'ttl'");
+    return 0;
+}
+
+enum item_look item_stream_look(struct slice value)
+{
+    constexpr size_t word_bytes_max = 12;
+    if (value.len == 0)
+        return LOOKS_EITHER;
+    uint8_t *bytes = mem_zalloc(value.len);
+    size_t len = 0;
+    const bool is_valid = base64_decode(bytes, &len, (const char *)value.data, value.len) == 0;
+    const bool is_text = is_valid && utf8_valid(bytes, len);
+    mem_free(bytes);
+    if (!is_valid)
+        return LOOKS_PLAIN;
+    return is_text || value.len > word_bytes_max || value.data[value.len - 1] == '=' ? LOOKS_BASE64
+                                                                                     : LOOKS_EITHER;
 }

@@ -8,16 +8,24 @@
 
 #include "lib/json/client_replies.h"
 
-/* Initialize it with item_stream_init. Only the first four fields are for the caller. */
+/* The first and the last line of a dump, without their newlines. They are white space, so that readers of JSON see only
+ * the items, and lines of their own, so that a filter of lines keeps both or neither. */
+#define DUMP_FIRST_LINE " \t \t \t"
+#define DUMP_LAST_LINE  "\t \t \t "
+
+/* Initialize it with item_stream_init. Only the fields before `text` are for the caller. */
 struct item_stream {
     uint64_t line, item_line; /* of the next byte, and of the first of the last item; from 1 */
     bool is_nested;           /* an item has been part of an array */
     bool is_partial;          /* the last object around items says that more were left out */
-    struct buf text;          /* the item so far */
-    struct buf frame;         /* the value around the items so far, without them */
-    unsigned depth;           /* within `text` */
+    uint64_t dumps_begun, dumps_ended; /* the numbers of those two lines */
+    struct buf text;                   /* the item so far */
+    struct buf frame;                  /* the value around the items so far, without them */
+    unsigned depth;                    /* within `text` */
     enum { STREAM_OUTSIDE, STREAM_IN_ARRAY, STREAM_AFTER_ITEM, STREAM_AFTER_ARRAY } place;
     bool in_string, escaped, is_item;
+    char line_start[sizeof(DUMP_FIRST_LINE)]; /* the first bytes of the current line */
+    size_t line_start_len;
 };
 
 void item_stream_init(struct item_stream *s, size_t item_bytes_max);
@@ -32,10 +40,24 @@ int item_stream_end(struct item_stream *s, struct err *err);
 enum item_origin { ITEM_OF_DUMP, ITEM_OF_ETCD, ITEM_OF_CONSUL, ITEM_OF_NOTHING };
 /* Returns the origin that the item's fields suggest. ITEM_OF_NOTHING is a page or an export without keys. */
 enum item_origin item_stream_origin(struct slice text);
-/* After a success, the caller releases `item`. An export may lack the value, and `has_value` is then false. */
+/* After a success, the caller releases `item`. An export may lack the value, and `has_value` is then false. A field that
+ * no origin has is an error. Of an export's lease, or Consul's session, `item` shows only that there is one. */
 int item_stream_decode(struct slice text, enum item_origin origin, struct reply_item *item,
                        struct err *err);
-/* Reads the item's field "ttl_ms", or else "ttl". The result is 0 if the item states no TTL. */
-int item_stream_ttl(struct slice text, uint64_t *ttl_ms, struct err *err);
+
+/* What an item states besides its key and value. A number that it does not state is 0. */
+struct item_details {
+    uint64_t ttl_ms;     /* from "ttl_ms", or else "ttl" */
+    uint64_t expires_ms; /* when its lease ends, since 1970 */
+    bool has_flags;      /* Consul's flags, other than 0 */
+    bool fits_consul;    /* it has no field that an input of consul kv import cannot have */
+    bool is_partial;     /* it is a page without keys, and more pages follow */
+};
+[[nodiscard]] int item_stream_details(struct slice text, struct item_details *details,
+                                      struct err *err);
+
+enum item_look : uint8_t { LOOKS_PLAIN, LOOKS_EITHER, LOOKS_BASE64 };
+/* Judges whether a value is in base64. A short word such as "true" is valid base64, but is no evidence of it. */
+enum item_look item_stream_look(struct slice value);
 
 #endif

@@ -1,5 +1,5 @@
 #!/usr/bin/env bats
-# Additions that keep a lease, as a rate limit needs them, and the warnings of commands that lose a lease or a value.
+# Additions that keep a lease, as a rate limit needs them, and the input that put refuses.
 # shellcheck disable=SC2016,SC2030,SC2031,SC2154 # jq's variables; bats' subshells; shared with api.bash
 
 load helper
@@ -29,7 +29,7 @@ counted_exactly() { # FILE COUNT
     sort -k1,1 -k2,2n "$1" | awk -v count="$2" '$1 == "null" || $2 != ++seen[$1] { print; bad = 1 } END { exit bad || NR != count }'
 }
 
-@test "add --ttl gives a new key a lease and keeps any other, and plain add warns when it removes one" {
+@test "add --ttl gives a new key a lease and keeps any other, and plain add removes one" {
     start_cluster 1
     run -0 ctl add --ttl 1h calls 2
     assert_output 2
@@ -41,7 +41,7 @@ counted_exactly() { # FILE COUNT
     assert_equal "$(lease_of calls)" "$lease"
     RAFTKV_IF=absent=9 run -3 ctl add --ttl 1h calls 1
     run -0 ctl add calls 1
-    assert_output --regexp '^6.*has lost its lease'
+    assert_output 6
     assert_equal "$(lease_of calls)" none
     run -0 ctl add calls 1
     assert_output 7
@@ -56,13 +56,29 @@ counted_exactly() { # FILE COUNT
     run -3 ctl add --ttl 1h text 1
 }
 
-@test "put warns of empty standard input, and of no other empty value" {
+@test "put refuses input that is missing, and a dash that may mean its input" {
     start_cluster 1
-    run -0 ctl put key - </dev/null
+    cd "$BATS_TEST_TMPDIR"
+    ctl put key good
+    printf better >value
+    run -2 ctl put key - < <(false)
     assert_output --partial 'standard input is empty'
-    assert_equal "$(ctl get key)" ''
-    run -0 ctl put key ''
-    assert_output --regexp '^[0-9]+$'
+    run -2 ctl put key - </dev/null
+    run -2 ctl put key --file <(false)
+    { cat >/dev/null && run -2 ctl put key -; } <value
+    run -2 ctl put -- key - <value
+    assert_output --partial 'give --file -'
+    run -2 ctl put -- key - < <(cat value)
+    assert_equal "$(ctl get key)" good
+    ctl put --file - -- key <value
+    assert_equal "$(ctl get key)" better
+    ctl put -- key - </dev/null
+    assert_equal "$(ctl get key)" -
+    : >empty
+    ctl put a --file empty
+    ctl put b - <empty
+    ctl put key ''
+    assert_equal "$(ctl scan | xargs)" 'a b key'
 }
 
 @test "txn can keep a lease, also behind a fence" {
@@ -74,25 +90,4 @@ counted_exactly() { # FILE COUNT
     RAFTKV_IF=absent=9 run -3 ctl txn - <<<"$body"
     RAFTKV_IF=absent=0 ctl txn - <<<"$body"
     assert_equal "$(ctl get calls) $(lease_of calls)" "2 $lease"
-}
-
-@test "put, batch, txn and load warn when they remove a lease" {
-    start_cluster 1
-    local command both='{"op":"put","key":"k/a","value":"1"},{"op":"put","key":"k/c","value":"1"}'
-    cd "$BATS_TEST_TMPDIR"
-    ctl put --ttl 1h key 1
-    run -0 ctl put key 2
-    assert_output --partial 'put "key": the key has lost its lease'
-    run -0 ctl put key 3
-    refute_output --partial lease
-    echo "[$both]" >batch.json
-    echo "{\"then\":[$both]}" >txn.json
-    echo "[$both]" >load.json
-    for command in batch txn load; do
-        printf '{"key":"k/%s","value":"0","ttl":3600}\n' a b c | ctl load -
-        run -0 ctl "$command" "$command.json"
-        assert_output --partial "$command: 2 keys, such as \"k/a\", have lost their leases"
-        run -0 ctl "$command" "$command.json"
-        refute_output --partial lease
-    done
 }

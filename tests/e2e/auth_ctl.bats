@@ -140,21 +140,17 @@ who() { "$@" -o json auth status | field .user; }
     fails 1 'lease' shop lease show "$lease"
 }
 
-@test "the search for lost leases stays within the user's rights, and provokes no refusal" {
+@test "load and undo stay within the user's rights, and provoke no refusal" {
     local before
     refusals() {
         for name in $(all_nodes); do
             curl -fsS --cacert "$CERTS/ca.crt" -H "Authorization: Bearer $MONITOR" "$(secure_url_of "$name")/metrics"
         done | awk '/^raftkv_auth_refusals_total/ { sum += $2 } END { print sum + 0 }'
     }
-    admin put --ttl 1h left/1 x
-    admin put --ttl 1h right/1 x
-    admin put --ttl 1h blind/1 x
     RAFTKV_TOKEN=$(make_user narrow readwrite:left/ readwrite:right/ write:blind/)
     export RAFTKV_TOKEN
     before=$(refusals)
     run -0 raftkv-ctl load - < <(printf '{"key":"%s/1","value":"y"}\n' left blind right)
-    assert_output --partial '2 keys, such as "left/1", have lost their leases'
     assert_output --partial 'you may not read all that it selects'
     raftkv-ctl put blind/1 z
     raftkv-ctl undo "$(raftkv-ctl put left/1 z)" --prefix left/

@@ -262,7 +262,7 @@ def exports(folder):
     command = sees("#swept pre", f"^raftkv-ctl --endpoints {url} dump.*")[0]
     dumped = subprocess.check_output(["bash", "-c", f'"$RAFTKV_BIN"/{command}'])
     fields = "key", "key_base64", "value", "value_base64", "version", "lease"
-    ours, theirs = ([[item.get(name) for name in fields] for item in map(json.loads, data.splitlines())]
+    ours, theirs = ([[item.get(name) for name in fields] for item in map(json.loads, data.strip().splitlines())]
                     for data in ((folder / "x-y.jsonl").read_bytes(), dumped))
     assert ours == theirs
     open_view("keys", prefix="x/none/")

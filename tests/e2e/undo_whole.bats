@@ -135,17 +135,17 @@ parts_are_refused() {
     assert_output 'not there'
 }
 
-@test "load honours TTLs, and --strict fails if it skips a key or the input was cut" {
+@test "load honours TTLs, and fails if it skips a key or the input was cut" {
     one_node
     printf '{"key":"t/%s","value":"v"%s}\n' seconds ',"ttl":600' text ',"ttl":"2h"' ms ',"ttl_ms":90000,"lease":"7"' \
         never ',"ttl":-1' plain '' leased ',"lease":"7"' >keys
-    run -3 raftkv-ctl load --strict keys
+    run -3 raftkv-ctl load keys
     assert_equal "$(count t/) $(ttl_of t/seconds) $(ttl_of t/text) $(ttl_of t/ms)" '5 600000 7200000 90000'
     raftkv-ctl delete --all
-    undoable load --strict --ttl 1h keys
+    undoable load --ttl 1h keys
     assert_equal "$(ttl_of t/leased) $(ttl_of t/ms)" '3600000 90000'
     assert_equal "$(raftkv-ctl dump | jq -r 'select(.lease | not).key' | xargs)" 't/never t/plain'
-    run -3 raftkv-ctl load --strict - < <(etcd_ctl get --prefix t/n --limit 1 -w json | jq '.more = true')
+    run -3 raftkv-ctl load - < <(etcd_ctl get --prefix t/n --limit 1 -w json | jq '.more = true')
     raftkv-ctl delete t/never
     eval "$undo"
     assert_equal "$(count t/)" 0
@@ -170,9 +170,9 @@ parts_are_refused() {
     assert_output --partial 'the first 5 lines'
 }
 
-@test "load warns of empty input, and reads etcd's spelling of a TTL" {
+@test "load fails for empty input, and reads etcd's spelling of a TTL" {
     one_node
-    run -3 raftkv-ctl load --strict - </dev/null
+    run -3 raftkv-ctl load - </dev/null
     assert_output --partial 'has no keys'
     raftkv-ctl load - <<<'{"key":"k","value":"v","TTL":60}'
     assert_equal "$(ttl_of k)" 60000

@@ -68,7 +68,7 @@ lease_of() { raftkv-ctl get -o json "$1" | field .lease; }
     raftkv-ctl delete --prefix s/
     mistake=$(last_write s/)
     raftkv-ctl lease revoke "$ended"
-    run -0 raftkv-ctl revert --prefix s/ --to "$past"
+    run -3 raftkv-ctl revert --prefix s/ --to "$past"
     assert_output --regexp '"s/alive" is left alone.*"s/ended2" is left alone.*give --with-leases'
     run -3 raftkv-ctl undo "$mistake"
     assert_equal "$(all)" ''
@@ -156,28 +156,29 @@ lease_of() { raftkv-ctl get -o json "$1" | field .lease; }
     raftkv-ctl dump | jq -c 'del(.version, .timestamp, .created, .writes)' >expected
     raftkv-ctl put --ttl 1h e/lock 1
     raftkv-ctl -o json scan >page
-    raftkv-ctl dump | jq -s . | sed 's/$/\r/' >array
+    raftkv-ctl dump | jq -s 'map(del(.expires))' | sed 's/$/\r/' >array
     etcd_ctl get --prefix e/ -w json >etcd
     jq -c '.kvs[]' etcd >etcd-lines
     for file in page array etcd etcd-lines; do
         raftkv-ctl delete --all
-        assert_equal "$(raftkv-ctl load -o json "$file")" '{"keys":3,"skipped":1}'
+        run -3 --separate-stderr raftkv-ctl load -o json "$file"
+        assert_output '{"keys":3,"skipped":1,"expired":0}'
         raftkv-ctl dump | jq -c 'del(.version, .timestamp, .created, .writes)' | cmp - expected
     done
-    assert_equal "$(etcd_ctl get nothing -w json | raftkv-ctl load -)" 0
+    assert_equal "$(etcd_ctl get nothing -w json | raftkv-ctl load --no-strict -)" 0
     run -2 raftkv-ctl load - < <(head -c -20 etcd)
 
     raftkv-ctl load - <<<$'[\n\t{\n\t\t"key": "c/",\n\t\t"flags": 0,\n\t\t"value": ""\n\t},\n\t{"key":"c/host","flags":0,"value":"ZGIx"}\n]'
-    raftkv-ctl load - <<<'{"items":[],"key":"c/own","value":"ZGIx","flags":0,"comment":"harmless"}'
+    run -2 raftkv-ctl load - <<<'{"items":[],"key":"c/own","value":"ZGIx"}'
     raftkv-ctl load - <<<'{"key":"c/jq","create_revision":2,"mod_revision":2,"value":"no base64"}'
     run -2 raftkv-ctl load - <<<$'{"key":"c/","flags":0,"value":""}\n{"key":"c/port","flags":0,"value":"5432"}'
     run -2 raftkv-ctl load - <<<$'{"key":"c/","value":""}\n{"key":"c/host","flags":0,"value":"ZGIx"}'
     raftkv-ctl load --format dump - <<<'{"key":"c/port","flags":0,"value":"5432"}'
-    assert_equal "$(all c/)" 'c/ c/host db1 c/jq no base64 c/own ZGIx c/port 5432'
+    assert_equal "$(all c/)" 'c/ c/host db1 c/jq no base64 c/port 5432'
     run -2 raftkv-ctl load - <<<'[{"key":"c/bad","flags":0,"value":"not base64"}]'
     assert_output --regexp 'line 1: .*Consul.*base64'
     run -2 raftkv-ctl load - <<<'[{"key":"c/a","flags":0,"value":""},{"key":"c/b","value":""}]'
-    run -0 raftkv-ctl load - < <(etcd_ctl get --prefix c/ --limit 3 -w json)
+    run -3 raftkv-ctl load - < <(etcd_ctl get --prefix c/ --limit 3 -w json)
     assert_output --partial 'a limit has cut it'
 }
 

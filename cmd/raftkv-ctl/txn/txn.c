@@ -4,8 +4,6 @@
 #include <string.h>
 
 #include "cmd/raftkv-ctl/ctl.h"
-#include "cmd/raftkv-ctl/lease/lost.h"
-#include "lib/base/mem.h"
 #include "lib/base/text_file.h"
 #include "lib/client/coordinate.h"
 #include "lib/kv/lease/lease.h"
@@ -24,20 +22,6 @@ static void print_results(const struct reply_txn *txn)
     }
 }
 
-static void check_leases(struct ctl *c, const struct reply_txn *txn)
-{
-    struct lost_leases lost = {.c = c};
-    struct slice *keys = mem_calloc(txn->count + 1, sizeof(*keys));
-    size_t count = 0;
-    for (const struct reply_result *r = txn->results; r < txn->results + txn->count; r++)
-        if (r->op == REPLY_PUT || r->op == REPLY_ADD)
-            keys[count++] = slice_of(r->item.key.data, r->item.key.len);
-    c->reply.version = txn->version;
-    lost_leases_find(&lost, keys, count);
-    lost_leases_report(&lost, nullptr);
-    mem_free(keys);
-}
-
 static int run_txn(struct ctl *c, int, const char *const *argv)
 {
     struct reply_txn txn;
@@ -54,11 +38,12 @@ static int run_txn(struct ctl *c, int, const char *const *argv)
     else
         print_results(&txn);
     if (txn.results_gone)
-        ctl_note("txn: the transaction was applied, but its results are not available; the node "
-                 "was too busy to return them, or they have left the history");
-    check_leases(c, &txn);
+        code = err_set(&err, ERR_INTERNAL,
+                       "the transaction was applied, so do not repeat it, but its results are not "
+                       "available; the node was too busy to return them, or they have left the "
+                       "history");
     reply_txn_release(&txn);
-    return EXIT_DONE;
+    return code == 0 ? EXIT_DONE : command_failed(c->command, &err);
 }
 
 const struct ctl_command txn_command = {
@@ -117,8 +102,6 @@ static int run_add(struct ctl *c, int, const char *const *argv)
         ctl_note("add %s: the key will not expire, because --ttl applies only to a new key; delete "
                  "it to begin again",
                  shown_key(argv[0], shown));
-    if (add_ttl_ms == 0)
-        warn_of_lost_lease(c, argv[0], "use --ttl to keep a lease");
     return EXIT_DONE;
 }
 

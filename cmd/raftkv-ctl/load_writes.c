@@ -1,0 +1,202 @@
+/* The first key of a group is put with a TTL, which needs no grant of its own, and the later ones join its lease. */
+#include "cmd/raftkv-ctl/load_writes.h"
+
+#include <inttypes.h>
+#include <sys/param.h>
+
+#include "lib/base/check.h"
+#include "lib/base/clock.h"
+#include "lib/client/coordinate.h"
+#include "lib/kv/lease/lease.h"
+
+static uint64_t time_left_ms(const struct load_terms *terms)
+{
+    return terms->expires_ms - MIN(terms->expires_ms, clock_wall_ms());
+}
+
+/* A key that is about to expire gets the shortest TTL that a node accepts. */
+static struct client_life life_of(const struct load_target *t, const struct load_terms *terms)
+{
+    const uint64_t lease = terms->group ? number_map_get(&t->leases, terms->group) : 0;
+    const uint64_t ttl_ms = terms->group ? time_left_ms(terms) : terms->ttl_ms;
+    if (lease > 0 || (!terms->group && ttl_ms == 0))
+        return (struct client_life){.lease = lease};
+    return (struct client_life){.ttl_ms = MAX(ttl_ms, LEASE_TTL_MIN_MS)};
+}
+
+/* ---- the target's keys ---- */
+
+/* The margin covers the round trips of the two readings. */
+static int lasts_long_enough(struct ctl *c, uint64_t lease, const struct load_terms *terms,
+                             bool *lasts, struct err *err)
+{
+    struct reply_leases page;
+    const int code = client_leases(c->client, lease, nullptr, &c->reply, &page, err);
+    if (code != 0)
+        return code == ERR_LEASE_UNKNOWN || code == ERR_FORBIDDEN ? 0 : code;
+    *lasts = page.count > 0 && page.leases->remaining_ms + LEASE_TTL_MIN_MS >= time_left_ms(terms);
+    reply_leases_release(&page);
+    return 0;
+}
+
+int load_writes_examine(struct load_target *t, const struct reply_item *item,
+                        struct load_terms *terms, enum load_finding *finding, struct err *err)
+{
+    struct ctl *c = t->c;
+    struct reply_item now = {};
+    bool is_copy = false;
+    int code =
+        client_get(c->client, slice_of(item->key.data, item->key.len), false, &c->reply, err);
+    if (code == 0 && reply_item_decode(ctl_body(c), &now, err) != 0)
+        return err->code = ERR_INTERNAL;
+    code = code == ERR_NOT_FOUND ? 0 : code;
+    if (now.lease > 0 && slice_compare(slice_of(now.value.data, now.value.len),
+                                       slice_of(item->value.data, item->value.len)) == 0)
+        code = lasts_long_enough(c, now.lease, terms, &is_copy, err);
+    if (is_copy && number_map_get(&t->leases, terms->group) == 0)
+        number_map_put(&t->leases, terms->group, now.lease);
+    *finding = now.lease == 0 ? FOUND_NO_LEASE : is_copy ? FOUND_COPY : FOUND_OTHER;
+    terms->condition = now.version > 0 ? CONDITION_VERSION : CONDITION_ABSENT;
+    terms->version = now.version;
+    reply_item_release(&now);
+    return code;
+}
+
+/* ---- one key ---- */
+
+static int put(struct load_target *t, const struct command_write *w, const struct load_terms *terms,
+               struct err *err)
+{
+    struct ctl *c = t->c;
+    const struct client_life life = life_of(t, terms);
+    if (life.ttl_ms == 0 && life.lease == 0)
+        return client_put(c->client, w->key, w->value, CONDITION_NONE, 0, &c->reply, err);
+    const int code = client_put_leased(c->client, w->key, w->value, life, terms->condition,
+                                       terms->version, &c->reply, err);
+    if (code == 0 && terms->group && life.lease == 0)
+        number_map_put(&t->leases, terms->group, c->reply.lease);
+    return code;
+}
+
+/* If the group's lease has ended, or belongs to another shard, the key begins a new one that ends at the same time. */
+static int send_one(struct load_target *t, struct slice writes, const struct load_terms *terms,
+                    struct err *err)
+{
+    struct command_write w;
+    ASSERT(command_write_next(&writes, &w));
+    const int code = put(t, &w, terms, err);
+    if (!terms->group || (code != ERR_LEASE_UNKNOWN && code != ERR_CROSS_SHARD))
+        return code;
+    number_map_put(&t->leases, terms->group, 0);
+    return put(t, &w, terms, err);
+}
+
+/* ---- several keys ---- */
+
+static int encode_conditions(struct slice writes, const struct load_terms *terms, struct buf *out)
+{
+    struct command_write w;
+    int code = 0;
+    bool any = false;
+    for (; code == 0 && command_write_next(&writes, &w); terms++) {
+        if (terms->condition == CONDITION_NONE)
+            continue;
+        code = buf_append_str(out, any ? ",{" : "\"if\":[{");
+        code = code ? code : json_bytes_member("key", w.key, out);
+        if (code == 0)
+            code = terms->version > 0 ? buf_printf(out, ",\"version\":%" PRIu64 "}", terms->version)
+                                      : buf_append_str(out, ",\"absent\":true}");
+        any = true;
+    }
+    return code || !any ? code : buf_append_str(out, "],");
+}
+
+static int encode_put(const struct command_write *w, struct client_life life, struct buf *out)
+{
+    int code = buf_append_str(out, "{\"op\":\"put\",");
+    if (code == 0 && life.ttl_ms > 0)
+        code = buf_printf(out, "\"ttl\":\"%" PRIu64 "ms\",", life.ttl_ms);
+    if (code == 0 && life.lease > 0)
+        code = buf_printf(out, "\"lease\":\"%" PRIu64 "\",", life.lease);
+    code = code ? code : json_bytes_member("key", w->key, out);
+    code = code ? code : buf_append_byte(out, ',');
+    code = code ? code : json_bytes_member("value", w->value, out);
+    return code ? code : buf_append_byte(out, '}');
+}
+
+/* A batch cannot give a key a TTL, but a transaction can. */
+static int send_transaction(struct load_target *t, struct slice writes,
+                            const struct load_terms *terms, struct buf *body, struct err *err)
+{
+    struct command_write w = {};
+    int code = buf_append_byte(body, '{');
+    code = code ? code : encode_conditions(writes, terms, body);
+    for (size_t i = 0; code == 0 && command_write_next(&writes, &w); i++) {
+        code = buf_append_str(body, i == 0 ? "\"then\":[" : ",");
+        code = code ? code : encode_put(&w, life_of(t, &terms[i]), body);
+    }
+    code = code ? code : buf_append_str(body, "]}");
+    return code ? code
+                : client_txn_write(t->c->client, w.key, slice_of(body->data, body->len),
+                                   &t->c->reply, err);
+}
+
+/* A late retry has no results. The next key of each group then begins another lease, which ends at the same time. */
+static void learn_leases(struct load_target *t, const struct load_terms *terms, uint32_t count)
+{
+    struct reply_txn txn;
+    if (reply_txn_decode(ctl_body(t->c), &txn, &(struct err){}) != 0)
+        return;
+    for (size_t i = 0; i < MIN(txn.count, count); i++)
+        if (terms[i].group)
+            number_map_put(&t->leases, terms[i].group, txn.results[i].item.lease);
+    reply_txn_release(&txn);
+}
+
+/* Several keys of a group cannot begin its lease in one write, so that lease is granted first. */
+static int grant_shared(struct load_target *t, struct slice writes, const struct load_terms *terms,
+                        struct err *err)
+{
+    struct number_map seen = {};
+    struct command_write w;
+    int code = 0;
+    for (; code == 0 && command_write_next(&writes, &w); terms++) {
+        const uint64_t ttl_ms = life_of(t, terms).ttl_ms;
+        if (!terms->group || ttl_ms == 0)
+            continue;
+        if (number_map_get(&seen, terms->group) == 0)
+            number_map_put(&seen, terms->group, 1);
+        else if ((code = client_lease_grant_for(t->c->client, w.key, ttl_ms, &t->c->reply, err)) ==
+                 0)
+            number_map_put(&t->leases, terms->group, t->c->reply.lease);
+    }
+    number_map_release(&seen);
+    return code;
+}
+
+int load_writes_send(struct load_target *t, struct slice writes, const struct load_terms *terms,
+                     uint32_t count, struct err *err)
+{
+    struct ctl *c = t->c;
+    struct buf body;
+    bool has_ttl = false, has_groups = false;
+    if (count == 1)
+        return send_one(t, writes, terms, err);
+    if (count > LIMIT_BATCH_WRITES || writes.len > LIMIT_BATCH_BYTES)
+        return ERR_TOO_LARGE;
+    for (uint32_t i = 0; i < count; i++) {
+        has_ttl |= terms[i].ttl_ms > 0;
+        has_groups |= terms[i].group > 0;
+    }
+    const bool is_plain = !has_ttl && !has_groups;
+    buf_init(&body, 2 * LIMIT_BATCH_BYTES + LIMIT_BATCH_WRITES * API_BATCH_OP_BYTES);
+    ASSERT(!is_plain || api_batch_encode(writes, &body) == 0);
+    int code = has_groups ? grant_shared(t, writes, terms, err) : 0;
+    if (code == 0)
+        code = is_plain ? client_batch(c->client, slice_of(body.data, body.len), &c->reply, err)
+                        : send_transaction(t, writes, terms, &body, err);
+    if (code == 0 && has_groups)
+        learn_leases(t, terms, count);
+    buf_release(&body);
+    return code;
+}
