@@ -28,7 +28,6 @@ struct reading {
     struct buf *body;
     bool any;     /* the body has an operation */
     bool has_ops; /* the current object has had its field "ops" */
-    bool is_cut;  /* the last page of a scan has a cursor */
     struct err *err;
 };
 
@@ -134,7 +133,6 @@ static bool take_page(struct reading *r, struct json_text *t)
         else
             add_put(r, item);
     }
-    r->is_cut = page.next != nullptr;
     api_page_release(&page);
     if (!flaw)
         return true;
@@ -192,11 +190,6 @@ static int collect(const char *name, struct slice text, struct buf *body, struct
                 t.why);
     else if (err->code == 0 && !r.any)
         err_set(err, ERR_USAGE, "%s contains no operations", name);
-    else if (err->code == 0 && r.is_cut)
-        err_set(err, ERR_USAGE,
-                "nothing was written, because %s ends before the last page of its scan; if that "
-                "is intended, pass it through jq '.next = null'",
-                name);
     ASSERT(buf_append_str(body, "]}") == 0);
     buf_release(&scratch);
     return err->code;
@@ -207,7 +200,7 @@ static int over_limit(const char *why, struct err *err)
     return err_set(
         err, ERR_TOO_LARGE,
         "%s. Nothing was written. A batch holds at most %d operations and %d MiB of keys "
-        "and values, so split the input, or use load",
+        "and values, so split the input; scan output can be split by lines",
         why, LIMIT_BATCH_WRITES, LIMIT_BATCH_BYTES >> 20);
 }
 

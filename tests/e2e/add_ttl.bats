@@ -65,7 +65,10 @@ counted_exactly() { # FILE COUNT
     assert_output --partial 'standard input is empty'
     run -2 ctl put key - </dev/null
     run -2 ctl put key --file <(false)
-    { cat >/dev/null && run -2 ctl put key -; } <value
+    {
+        cat >/dev/null
+        run -2 ctl put key -
+    } <value
     run -2 ctl put -- key - <value
     assert_output --partial 'give --file -'
     run -2 ctl put -- key - < <(cat value)

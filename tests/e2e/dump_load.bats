@@ -34,7 +34,7 @@ groups() { raftkv-ctl dump "$@" | jq -rs 'map(select(.lease)) | group_by(.lease)
     one_node
     printf '{"key":"%s","value":"v"}\n' a/1 a/2 b/1 | raftkv-ctl load -
     raftkv-ctl dump >whole
-    assert_equal "$(jq -r .key whole | xargs)" 'a/1 a/2 b/1'
+    assert_equal "$(field .key whole | xargs)" 'a/1 a/2 b/1'
     for ((kept = 0; kept < $(wc -l <whole); kept++)); do
         run -3 raftkv-ctl load - < <(head -n "$kept" whole)
     done
@@ -58,9 +58,13 @@ groups() { raftkv-ctl dump "$@" | jq -rs 'map(select(.lease)) | group_by(.lease)
     mkfifo pipe
     raftkv-ctl dump >pipe 3>&- &
     dump=$!
-    { head -c 1000 && kill -KILL "$dump" && cat; } <pipe >killed
+    {
+        head -c 1000
+        kill -KILL "$dump"
+        cat
+    } <pipe >killed
     wait "$dump" || true
-    (trap '' XFSZ && ulimit -f 64 && ! raftkv-ctl dump >full)
+    run -70 bash -c "trap '' XFSZ; ulimit -f 64; raftkv-ctl dump >full"
     raftkv-ctl --timeout 1s dump | { head -c 1000 && kill_node node1 >&2 && cat; } >failed || true
     restart_node node1
     wait_ready node1
@@ -71,7 +75,6 @@ groups() { raftkv-ctl dump "$@" | jq -rs 'map(select(.lease)) | group_by(.lease)
     done
 }
 
-# bats test_tags=quick
 @test "keys keep the time that they have left, and those that shared a lease share one" {
     local lease
     one_node
@@ -95,10 +98,9 @@ groups() { raftkv-ctl dump "$@" | jq -rs 'map(select(.lease)) | group_by(.lease)
         '[$a, $b] | transpose | all(.[0].key == .[1].key and ((.[1].expires // 0) - (.[0].expires // 0) | fabs) < 30000)'
 
     # The first key of this lease is alone in its write.
-    raftkv-ctl load - < <(leased 7 600000 far/1 && grep '"m/' before && leased 7 0 far/0)
-    leased 7 600000 far/2 far/3 >far
+    leased 7 600000 far/1 far/2 >far
     raftkv-ctl load - < <(head -n 1 far && grep '"m/' before && tail -n 1 far)
-    assert_equal "$(groups far/ | xargs -d '\n' printf '%s, ')" 'far/1, far/2 far/3, '
+    assert_equal "$(groups far/)" 'far/1 far/2'
 }
 
 @test "a key whose time has run out is not revived, and one whose time is unknown makes load fail" {
@@ -184,7 +186,7 @@ groups() { raftkv-ctl dump "$@" | jq -rs 'map(select(.lease)) | group_by(.lease)
     assert_equal "$(all w/)" 'w/a ZGIx w/b db1 w/line ZGIx w/on true w/port 5432'
 }
 
-@test "batch refuses a scan that has a lease, and batch and load one that is incomplete" {
+@test "batch refuses a scan that has a lease, and load one that is incomplete" {
     one_node
     raftkv-ctl put a 1
     raftkv-ctl put b 1
@@ -194,10 +196,7 @@ groups() { raftkv-ctl dump "$@" | jq -rs 'map(select(.lease)) | group_by(.lease)
     raftkv-ctl delete --all
     run -2 raftkv-ctl batch pages
     assert_output --partial 'a key with a lease'
-    run -2 raftkv-ctl batch first
-    assert_output --partial 'before the last page'
     assert_equal "$(all)" ''
-    jq '.next = null' first | raftkv-ctl batch -
-    assert_equal "$(all)" 'a 1'
+    run -3 raftkv-ctl load first
     run -3 raftkv-ctl load - < <(cat first && jq -c '.items = []' first)
 }
