@@ -119,7 +119,7 @@ usage_error() { # what the line must name, arguments…
     local key value
     printf 'dash\t-\nhelp\t--help\nminus\t-5\n' >"$BATS_TEST_TMPDIR/table"
     while IFS=$'\t' read -r key value; do
-        ctl put -- "odd/$key" "$value"
+        if [ "$value" = - ]; then ctl put -- "odd/$key" - </dev/null; else ctl put -- "odd/$key" "$value"; fi
     done <"$BATS_TEST_TMPDIR/table"
     ctl scan odd/ | sed 's|^odd/||' | cmp - "$BATS_TEST_TMPDIR/table"
     run --separate-stderr ctl put temperature -5
@@ -159,7 +159,8 @@ usage_error() { # what the line must name, arguments…
     run ctl get empty
     assert_success
     assert_output ''
-    ctl put empty - </dev/null
+    : >"$BATS_TEST_TMPDIR/empty"
+    ctl put empty - <"$BATS_TEST_TMPDIR/empty"
     run ctl get empty
     assert_success
     assert_output ''
@@ -704,7 +705,7 @@ assert_unknown() {
 @test "results that are gone, and a position before the history, are explained without guessing" {
     scripted_server reply 200 '{"succeeded":true,"version":7,"results_gone":true}'
     run --separate-stderr "$RAFTKV_BIN/raftkv-ctl" --endpoints "$scripted_url" txn - <<<'{"then":[{"op":"get","key":"a"}]}'
-    assert_success
+    assert_equal "$status" 70
     assert_complaint 'too busy to return them, or they have left the history'
     run --separate-stderr ctl watch a --from 1
     assert_equal "$status" 9

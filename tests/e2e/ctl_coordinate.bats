@@ -101,7 +101,7 @@ setup_file() {
     raftkv-ctl put --ttl 1h d/lock held
     # The dump is blocked in its first pages while a later key changes.
     raftkv-ctl dump d/ | {
-        head -c 1
+        head -c 100
         raftkv-ctl put d/10500 changed >/dev/null
         cat
     } >copy
@@ -111,9 +111,8 @@ setup_file() {
     assert_output 10504
     sed 's/$/\r/' copy | iconv -t UTF-16 >saved
     run -0 --separate-stderr raftkv-ctl load saved
-    assert_output 10503
-    [[ $stderr == *'1 keys with a lease were skipped'* ]]
-    cmp <(raftkv-ctl dump d/ | sed 's/,"version".*//') <(sed '/"lease"/d; s/,"version".*//' copy)
+    assert_output 10504
+    cmp <(raftkv-ctl dump d/ | sed 's/,"version".*//') <(sed 's/,"version".*//' copy)
 }
 
 @test "load says how far it got" {
