@@ -53,6 +53,13 @@ static int find_end(struct ctl *c, uint64_t lease, struct number_map *ends, stru
     return code == 0 && ends->count == SINGLE_LEASES_MAX ? read_ends(c, 0, ends, err) : code;
 }
 
+/* A line is ended only when it is known whether the dump is complete with it. `number` counts from 1. */
+static void end_line(uint64_t number, bool is_last)
+{
+    const bool is_first = number == 1;
+    puts(is_first == is_last ? "" : is_first ? DUMP_FIRST_MARK : DUMP_LAST_MARK);
+}
+
 static int print_items(struct ctl *c, const struct reply_events *page, struct number_map *ends,
                        struct key_progress *progress, struct err *err)
 {
@@ -67,7 +74,9 @@ static int print_items(struct ctl *c, const struct reply_events *page, struct nu
         buf_clear(&line);
         ASSERT(reply_item_encode(item, &line) == 0);
         ASSERT(end_ms == END_UNKNOWN || buf_printf(&line, ",\"expires\":%" PRIu64, end_ms) == 0);
-        printf("{%s}\n", (const char *)line.data);
+        if (progress->keys > 0)
+            end_line(progress->keys, false);
+        printf("{%s}", (const char *)line.data);
         progress_add(progress, 1);
     }
     buf_release(&line);
@@ -85,8 +94,6 @@ static int run_dump(struct ctl *c, int argc, const char *const *argv)
     char *cursor = nullptr, shown[SHOWN_KEY_BYTES];
     uint64_t version = 0;
     int code;
-    puts(DUMP_FIRST_LINE);
-    fflush(stdout);
     do {
         scan.cursor = cursor;
         code = client_scan(c->client, &scan, &c->reply, nullptr, &err);
@@ -102,15 +109,15 @@ static int run_dump(struct ctl *c, int argc, const char *const *argv)
     } while (code == 0 && cursor && !ferror(stdout));
     mem_free(cursor);
     number_map_release(&ends);
+    /* A write may succeed after an earlier one has failed, as on a disk that was full for a moment. */
+    if (progress.keys > 0)
+        end_line(progress.keys, code == 0 && fflush(stdout) == 0 && !ferror(stdout));
     progress_end(&progress);
     if (code != 0) {
         if (progress.keys > 0)
             err_prefix(&err, "the output is incomplete, with %" PRIu64 " keys", progress.keys);
         return ctl_failed(c, code, &err, nullptr);
     }
-    /* A write may succeed after an earlier one has failed, as on a disk that was full for a moment. */
-    if (fflush(stdout) == 0 && !ferror(stdout))
-        puts(DUMP_LAST_LINE);
     if (progress.keys == 0 && scan.prefix.len > 0)
         ctl_note("dump: no key begins with %s", shown_bytes(scan.prefix, shown));
     else if (progress.on && fflush(stdout) == 0 && !ferror(stdout))
@@ -124,10 +131,8 @@ const struct ctl_command dump_command = {
             .name = "dump",
             .usage = "[options] [PREFIX]",
             .summary = "print keys and values of one moment, as JSON lines",
-            .footer =
-                "The first and the last line are blank. The load command reads this output, and\n"
-                "recognizes by those lines whether it is complete.\n\n"
-                "  raftkv-ctl dump cfg/ >cfg.jsonl\n",
+            .footer = "The load command reads this output, and recognizes one that was cut.\n\n"
+                      "  raftkv-ctl dump cfg/ >cfg.jsonl\n",
             .options = dump_options,
             .option_count = sizeof(dump_options) / sizeof(dump_options[0]),
             .operands_max = 1,

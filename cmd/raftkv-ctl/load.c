@@ -368,9 +368,10 @@ static bool explain_gaps(const struct load *l, const char *name)
     const struct item_stream *s = &l->stream;
     const uint64_t skipped = l->untimed + l->occupied;
     const bool is_cut = s->dumps_begun > s->dumps_ended;
-    const bool is_empty = l->progress.keys + skipped + l->expired == 0 && s->dumps_begun == 0;
+    const bool is_empty = l->progress.keys + skipped + l->expired == 0;
     if (is_cut)
-        ctl_note("load: %s is a dump without its last line, so keys are missing; repeat the dump",
+        ctl_note("load: %s is a dump without its last line, so keys are missing; repeat the dump, "
+                 "or give --no-strict if you have removed that line",
                  name);
     if (s->is_partial)
         ctl_note("load: the file says that a limit has cut it, so its source has more keys");

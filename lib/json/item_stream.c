@@ -283,14 +283,17 @@ static void take_plain(struct item_stream *s, struct slice *rest)
         *rest = slice_of(rest->data + len - 1, rest->len - len + 1);
 }
 
-static void end_line(struct item_stream *s)
+static void count_marks(struct item_stream *s, uint8_t c)
 {
-    const struct slice start = slice_of(s->line_start, s->line_start_len);
-    if (s->depth == 0 && s->place == STREAM_OUTSIDE) {
-        s->dumps_begun += slice_compare(start, slice_str(DUMP_FIRST_LINE)) == 0;
-        s->dumps_ended += slice_compare(start, slice_str(DUMP_LAST_LINE)) == 0;
+    const struct slice blanks = slice_of(s->blanks, s->blanks_len);
+    if (c == '\n' && s->depth == 0 && s->place == STREAM_OUTSIDE) {
+        s->dumps_begun += slice_compare(blanks, slice_str(DUMP_FIRST_MARK)) == 0;
+        s->dumps_ended += slice_compare(blanks, slice_str(DUMP_LAST_MARK)) == 0;
     }
-    s->line_start_len = 0;
+    if (c != ' ' && c != '\t' && c != '\r')
+        s->blanks_len = 0;
+    else if (c != '\r' && s->blanks_len < sizeof(s->blanks))
+        s->blanks[s->blanks_len++] = (char)c;
 }
 
 int item_stream_next(struct item_stream *s, struct slice *rest, struct slice *item, struct err *err)
@@ -305,10 +308,7 @@ int item_stream_next(struct item_stream *s, struct slice *rest, struct slice *it
         int code = take_byte(s, c, err);
         *rest = slice_of(rest->data + 1, rest->len - 1);
         s->line += c == '\n';
-        if (c == '\n')
-            end_line(s);
-        else if (s->line_start_len < sizeof(s->line_start))
-            s->line_start[s->line_start_len++] = (char)c;
+        count_marks(s, c);
         if (code != 0)
             return code;
         if (s->depth > 0 || s->text.len == 0)
@@ -327,7 +327,7 @@ int item_stream_next(struct item_stream *s, struct slice *rest, struct slice *it
 
 int item_stream_end(struct item_stream *s, struct err *err)
 {
-    end_line(s);
+    count_marks(s, '\n');
     if (s->depth == 0 && s->place == STREAM_OUTSIDE)
         return 0;
     return err_set(err, ERR_BAD_REQUEST, "bad JSON: the input ends within %s",

@@ -8,24 +8,24 @@
 
 #include "lib/json/client_replies.h"
 
-/* The first and the last line of a dump, without their newlines. They are white space, so that readers of JSON see only
- * the items, and lines of their own, so that a filter of lines keeps both or neither. */
-#define DUMP_FIRST_LINE " \t \t \t"
-#define DUMP_LAST_LINE  "\t \t \t "
+/* These end the first and the last line of a dump that has several. They are white space behind the item, so that each line
+ * remains one object to every reader of JSON. */
+constexpr char DUMP_FIRST_MARK[] = " \t \t";
+constexpr char DUMP_LAST_MARK[] = "\t \t ";
 
 /* Initialize it with item_stream_init. Only the fields before `text` are for the caller. */
 struct item_stream {
     uint64_t line, item_line; /* of the next byte, and of the first of the last item; from 1 */
     bool is_nested;           /* an item has been part of an array */
     bool is_partial;          /* the last object around items says that more were left out */
-    uint64_t dumps_begun, dumps_ended; /* the numbers of those two lines */
+    uint64_t dumps_begun, dumps_ended; /* the numbers of those two marks */
     struct buf text;                   /* the item so far */
     struct buf frame;                  /* the value around the items so far, without them */
     unsigned depth;                    /* within `text` */
     enum { STREAM_OUTSIDE, STREAM_IN_ARRAY, STREAM_AFTER_ITEM, STREAM_AFTER_ARRAY } place;
     bool in_string, escaped, is_item;
-    char line_start[sizeof(DUMP_FIRST_LINE)]; /* the first bytes of the current line */
-    size_t line_start_len;
+    char blanks[sizeof(DUMP_FIRST_MARK)]; /* the spaces and tabs that the line ends with so far */
+    size_t blanks_len;
 };
 
 void item_stream_init(struct item_stream *s, size_t item_bytes_max);

@@ -101,7 +101,7 @@ setup_file() {
     raftkv-ctl put --ttl 1h d/lock held
     # The dump is blocked in its first pages while a later key changes.
     raftkv-ctl dump d/ | {
-        head -c 100
+        head -c 1
         raftkv-ctl put d/10500 changed >/dev/null
         cat
     } >copy

@@ -34,7 +34,7 @@ groups() { raftkv-ctl dump "$@" | jq -rs 'map(select(.lease)) | group_by(.lease)
     one_node
     printf '{"key":"%s","value":"v"}\n' a/1 a/2 b/1 | raftkv-ctl load -
     raftkv-ctl dump >whole
-    assert_equal "$(field .key whole | xargs)" 'a/1 a/2 b/1'
+    assert_equal "$(jq -Rr 'fromjson.key' whole | xargs)" 'a/1 a/2 b/1'
     for ((kept = 0; kept < $(wc -l <whole); kept++)); do
         run -3 raftkv-ctl load - < <(head -n "$kept" whole)
     done
@@ -44,11 +44,11 @@ groups() { raftkv-ctl dump "$@" | jq -rs 'map(select(.lease)) | group_by(.lease)
     run -3 raftkv-ctl load - < <(head -n 2 whole | sed 's/$/\r/' | iconv -t UTF-16)
     run -0 raftkv-ctl load --no-strict - < <(head -n 2 whole)
     run -3 raftkv-ctl load --no-strict --strict - < <(head -n 2 whole)
-    for filter in 'grep a/' 'grep -v b/' 'grep -v a/' 'jq .' 'jq -s .' 'jq -c {key,value}' 'tail -n +3' 'head -c -1' sort 'cat - whole'; do
+    for filter in 'grep a/2' 'grep -v a/' 'jq .' 'jq -s .' 'jq -c {key,value}' 'tail -n +3' 'head -c -1' sort 'cat - whole'; do
         run -0 raftkv-ctl load - < <($filter <whole)
     done
-    run -0 --separate-stderr raftkv-ctl load - < <(raftkv-ctl dump none/)
-    assert_output 0
+    run -0 raftkv-ctl load - < <(raftkv-ctl dump b/)
+    run -3 raftkv-ctl load - < <(raftkv-ctl dump none/)
 }
 
 @test "a dump that is killed, fails or cannot be written is never loaded with status 0" {

@@ -684,8 +684,7 @@ static void plan_seeds(struct buf *b)
 static void item_seeds(void)
 {
     seeds_begin("fuzz_item_stream");
-    seed_text(2,
-              " \t \t \t\n{\"key\":\"a\",\"lease\":\"7\",\"expires\":1800000000000}\n\t \t \t \n");
+    seed_text(2, "{\"key\":\"a\",\"lease\":\"7\",\"expires\":1800000000000} \t \t\n");
     seed_text(0, "{\"key\":\"a\\\"\",\"value\":\"1\",\"items\":[1]}\n[{\"key\":\"b\"}, {}]");
     seed_text(6, "{\"header\":{},\"kvs\":[{\"key\":\"YQ==\"}],\"count\":1}{\"items\": []}");
 }
