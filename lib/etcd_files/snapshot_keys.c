@@ -77,7 +77,7 @@ static int load(struct snapshot_keys *s, const char *path, const char *temp_dir,
     code = code ? code : check_sum(s, err);
     if (code == 0 && bolt_read_is_blank(&s->file))
         code = err_set(err, ERR_CORRUPT,
-                       "%s has no data: it is the empty placeholder that raftkv-etcd keeps in "
+                       "%s has no data: it is the empty placeholder that raftkv-etcd 0.5.0 kept in "
                        "member/snap/db; make backups with etcdctl snapshot save",
                        path);
     code = code ? code : bolt_read_open(&s->file, &bolt, err);

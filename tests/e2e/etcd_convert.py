@@ -333,12 +333,10 @@ def check_floor(port, floor):
 
 
 def files_of(directory):
-    """A converted file sorts after the empty database that has taken its name, and so stands for that name.
-
-    A kill can leave that database under its temporary name."""
+    """A converted file stands for its former name."""
     return {str(path).removesuffix(".converted"): hashlib.sha256(path.read_bytes()).digest()
             for top in ("data/member", "wal") for path in sorted((directory / top).rglob("*"))
-            if path.is_file() and not path.name.startswith("raftkv-seal") and path.name != "db.new"}
+            if path.is_file() and not path.name.startswith("raftkv-seal")}
 
 
 def settle(server, etcd, program, directory, flags):

@@ -86,12 +86,13 @@ unseal() {
 
 @test "an offline defragmentation changes nothing, with or without a seal" {
     convert
-    [ -f "$data/member/snap/db" ] # etcdutl 3.7 demands it
+    [ ! -e "$data/member/snap/db" ]
     ETCDCTL_API=3 etcdctl defrag --data-dir "$data"
     MEMBER_PROGRAM=$(command -v etcd) start_member m1 "${flags[@]}"
     run -1 wait_exit m1
     grep -qi 'both member and proxy' "$(log_of m1)" # etcd 3.4 has a capital letter
     serves new
+    [ ! -e "$data/member/snap/db" ]
     assert_equal "$(live_files "$data/member")" ''
     unseal
     ETCDCTL_API=3 etcdctl defrag --data-dir "$data"
@@ -99,12 +100,17 @@ unseal() {
     assert_equal "$(live_files "$data/member")" ''
 }
 
-@test "a copy of the empty database passes neither for a backup nor for a new directory" {
+@test "the empty database of release 0.5.0 is deleted, and a copy passes neither for a backup nor for a new directory" {
     starts m1
+    at m1 put key kept
     stop_node m1
     data=$(data_dir_of m1)
+    [ ! -e "$data/member/snap/db" ]
+    xz -dc "$REPO/tests/e2e/etcd_placeholder.db.xz" | tee "$data.blank" >"$data/member/snap/db"
+    serves kept
+    [ ! -e "$data/member/snap/db" ]
     mv "$data" "$data.former"
-    install -D {"$data.former","$data"}/member/snap/db
+    install -D "$data.blank" "$data/member/snap/db"
     run -9 "$RAFTKV_BIN/raftkv-check" backup "$data/member/snap/db"
     assert_output --partial 'empty placeholder'
     refuses 'empty placeholder' m1

@@ -131,20 +131,16 @@ static void add_no_buckets(struct bolt_writer *, void *)
 {
 }
 
-void directory_placeholder(struct buf *out)
-{
-    buf_init(out, (size_t)16 * BOLT_WRITE_PAGE_BYTES);
-    bolt_write(add_no_buckets, nullptr, out);
-}
-
-/* Only the very bytes count, because an offline defragmentation leaves another blank database in a new directory. */
+/* Release 0.5.0 kept this file in member/snap/db, so backup jobs have copies of it. Only the very bytes count, because
+ * an offline defragmentation leaves another blank database in a new directory. */
 static bool has_placeholder(const char *data_dir)
 {
     char folder[PATH_MAX];
     struct dir_file file = {};
     struct buf own;
     struct err ignored;
-    directory_placeholder(&own);
+    buf_init(&own, (size_t)16 * BOLT_WRITE_PAGE_BYTES);
+    bolt_write(add_no_buckets, nullptr, &own);
     uint8_t *found = mem_alloc(own.len);
     const bool is_same =
         dir_file_open(&file, directory_path(data_dir, SNAP_FOLDER, folder), "db", &ignored) == 0 &&

@@ -214,7 +214,6 @@ void origin_seal(const struct dropin *d);
 /* ---- directory.c ---- */
 const char *directory_path(const char *folder, const char *name, char out[PATH_MAX]);
 void directory_wal_path(const char *data_dir, const char *wal_dir, char out[PATH_MAX]);
-void directory_placeholder(struct buf *out); /* initializes it with a database without buckets */
 void directory_seal_text(uint64_t serial, char out[SEAL_BYTES]);
 /* `has_cluster` says whether RaftKV's log belongs to one. `out->kind` is also set if it fails. */
 int directory_examine(const char *data_dir, const char *wal_dir, bool has_cluster,

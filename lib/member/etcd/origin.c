@@ -165,19 +165,6 @@ static int retire_all(const char *folder, const char *suffix, struct err *err)
     return code || count == 0 ? code : sync_folder(folder, err);
 }
 
-/* `etcdutl defrag` fails without a database. All releases of raftkv-etcd take one without buckets for none. */
-static int put_blank_database(const struct dropin *d, struct err *err)
-{
-    char path[PATH_MAX];
-    struct buf file;
-    if (access(path_of(d, DATABASE, path), F_OK) == 0)
-        return 0;
-    directory_placeholder(&file);
-    int code = replace_file(d, DATABASE, slice_of(file.data, file.len), err);
-    buf_release(&file);
-    return code;
-}
-
 /* The files stay in their folders, because each of those may be a volume of its own. */
 static int retire_files(const struct dropin *d, bool has_data, struct err *err)
 {
@@ -229,7 +216,9 @@ void origin_seal(const struct dropin *d)
     if (code == 0 && found.damaged)
         log_warn("seal repaired",
                  "what=\"a damaged file of the seal or in " FENCE "/ has been written again\"");
-    code = code ? code : put_blank_database(d, &err);
+    /* Release 0.5.0 and an offline defragmentation leave a database without data, which a copy would take for a backup. */
+    if (code == 0 && found.fingerprint == 0)
+        code = delete_file(d, DATABASE, &err);
     if (code != 0)
         log_warn("directory not sealed", "what=%s", log_quote(err.text, quoted, sizeof(quoted)));
 }
