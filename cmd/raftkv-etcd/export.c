@@ -28,7 +28,7 @@
 
 static const char *temp_dir;
 static struct salvage_options salvage = {.keeps_history = true};
-static struct err incomplete; /* why the snapshot lacks writes; its code is 0 if it does not */
+static struct err incomplete; /* what the snapshot lacks; its code is 0 if nothing */
 
 static const struct opt options[] = {
     {.name = "temp-dir",
@@ -56,9 +56,12 @@ static void say(const char *text)
     fprintf(stderr, "%s: %s\n", option_set.program, text);
 }
 
-static void warn(void *, const char *text)
+static void tell_left_out(void *, const char *text)
 {
-    fprintf(stderr, "%s: warning: %s\n", option_set.program, text);
+    say(text);
+    if (incomplete.code == 0)
+        err_set(&incomplete, ERR_PRECONDITION_FAILED,
+                "the snapshot was written with all keys, but without what the lines above name");
 }
 
 /* ---- the state ---- */
@@ -113,8 +116,6 @@ static int open_copy(const char *path, struct kv_view **view, struct err *err)
 {
     struct latest_state latest;
     int code = state_copy_open(path, temp_dir, &latest, view, err);
-    if (latest.removed)
-        warn(nullptr, "this member was removed from its cluster, and lacks all later writes");
     note_loss(&latest);
     return code;
 }
@@ -148,8 +149,11 @@ static int open_directory(const char *given, struct kv_view **view, struct err *
 
 static int open_state(const char *path, struct kv_view **view, struct err *err)
 {
+    char directory[PATH_MAX];
     if (is_directory(path))
         return open_directory(path, view, err);
+    if (backup_has_log(path, directory))
+        return open_directory(directory, view, err);
     if (salvage.wanted && backup_kind_of(path) != BACKUP_ETCD)
         return open_salvaged(path, view, err);
     struct backup backup = {.wants_views = true, .temp_dir = temp_dir};
@@ -236,7 +240,7 @@ static int run(const char *source, const char *file, struct err *err)
         code = export_new(view, &(struct export_options){.scratch = temp_dir}, &e, err);
     if (code == 0) {
         say_position(view->state);
-        export_losses(e, warn, nullptr);
+        export_losses(e, tell_left_out, nullptr);
         code =
             piped ? write_all(e, STDOUT_FILENO, "standard output", err) : write_file(e, file, err);
     }

@@ -1,13 +1,17 @@
 #include "cmd/raftkv-node/restore.h"
 
 #include <inttypes.h>
+#include <signal.h>
 #include <stdio.h>
+#include <sys/stat.h>
 
 #include "lib/base/mem.h"
 #include "lib/base/opt.h"
+#include "lib/base/temp_dir.h"
 #include "lib/kv/version_jump.h"
 #include "lib/store/backup/backup_open.h"
 #include "lib/store/backup/restore.h"
+#include "lib/verify/recover.h"
 
 static const char *data_dir;
 static uint64_t above_version;
@@ -33,11 +37,13 @@ static const struct opt_set command = {
     .summary = RESTORE_SUMMARY,
     .options = options,
     .option_count = sizeof(options) / sizeof(options[0]),
-    .footer = "FILE is a backup. It may be gzipped or a pipe; - means standard input.\n\n"
+    .footer = "FILE is a backup. It may be gzipped or a pipe; - means standard input.\n"
+              "If FILE is the kv.N.db in a data directory, the log there is applied to it.\n\n"
               "Exit codes:\n"
               "  0   the backup was restored\n"
               "  1   FILE does not exist\n"
-              "  2   usage error, the directory contains data, or --above-version is needed\n"
+              "  2   usage error, the directory contains data, --above-version is needed, or FILE\n"
+              "      belongs to a data directory that may lack acknowledged writes\n"
               "  4   another process is using the directory\n"
               "  7   the disk is full\n"
               "  70  FILE is damaged or is not a backup, or an I/O error occurred\n",
@@ -68,6 +74,67 @@ static int parse(int argc, char **argv, const char **file, bool *help, struct er
                        "expected exactly one backup FILE (see raftkv-node restore --help)");
     return 0;
 }
+
+/* ---- the state file of a stopped node ---- */
+
+/* An unfinished restore also leaves a state file beside a log. */
+static bool is_destination(const char *directory)
+{
+    struct stat a, b;
+    return stat(directory, &a) == 0 && stat(data_dir, &b) == 0 && a.st_dev == b.st_dev &&
+           a.st_ino == b.st_ino;
+}
+
+/* Returns why the directory may lack an acknowledged write, or nullptr. */
+static const char *doubt_about(const struct latest_state *latest, const struct backup_facts *facts)
+{
+    if (latest->removed)
+        return "its member was removed from the cluster";
+    if (latest->lost > 0 || latest->lacks_wal)
+        return "its log may have lost its end";
+    return facts->membership.configuration.count > 1 ? "its cluster has other members" : nullptr;
+}
+
+static int restore_from_copy(const char *directory, const char *scratch, struct restored *out,
+                             struct err *err)
+{
+    struct latest_state latest = {};
+    struct backup_facts facts;
+    int code = verify_latest_state(directory, scratch, &latest, err);
+    code = code ? code : backup_read(latest.file, &facts, err);
+    const char *doubt = code ? nullptr : doubt_about(&latest, &facts);
+    if (doubt)
+        code = err_set(err, ERR_USAGE,
+                       "%s is a data directory that may lack acknowledged writes, because %s; give "
+                       "the directories of all remaining members to 'raftkv-check recover --write "
+                       "%s'",
+                       directory, doubt, data_dir);
+    code = code ? code : restore_state_above(latest.file, data_dir, above_version, out, err);
+    mem_free(latest.file);
+    return code;
+}
+
+/* Signals wait until the copy of the directory has been deleted. */
+static int restore_with_log(const char *directory, struct restored *out, struct err *err)
+{
+    char scratch[PATH_MAX];
+    sigset_t ending, before;
+    sigemptyset(&ending);
+    sigaddset(&ending, SIGINT);
+    sigaddset(&ending, SIGTERM);
+    sigaddset(&ending, SIGHUP);
+    sigprocmask(SIG_BLOCK, &ending, &before);
+    int code = restore_refuse_data(data_dir, err);
+    code = code ? code : temp_dir_make(nullptr, "raftkv-restore-", scratch, sizeof(scratch), err);
+    if (code == 0) {
+        code = restore_from_copy(directory, scratch, out, err);
+        temp_dir_erase(scratch, nullptr);
+    }
+    sigprocmask(SIG_SETMASK, &before, nullptr);
+    return code;
+}
+
+/* ---- the command ---- */
 
 static void tell(const char *file, const struct restored *r)
 {
@@ -110,14 +177,17 @@ int restore_main(int argc, char **argv)
         mem_free(text);
         return 0;
     }
+    char directory[PATH_MAX];
+    const bool has_log = code == 0 && backup_has_log(file, directory) && !is_destination(directory);
     if (code == 0)
-        code = restore_state_above(file, data_dir, above_version, &restored, &err);
+        code = has_log ? restore_with_log(directory, &restored, &err)
+                       : restore_state_above(file, data_dir, above_version, &restored, &err);
     if (code != 0) {
         fprintf(stderr, "raftkv-node: " RESTORE_COMMAND ": %s\n", err.text);
         if (backup_is_damaged(code, &err))
             fputs("raftkv-node: " RESTORE_COMMAND ": " BACKUP_SALVAGE_ADVICE "\n", stderr);
         return err_exit_status(code);
     }
-    tell(file, &restored);
+    tell(has_log ? directory : file, &restored);
     return 0;
 }

@@ -7,6 +7,7 @@
 
 #include "lib/base/mem.h"
 #include "lib/base/temp_dir.h"
+#include "lib/store/backup/backup_open.h"
 #include "lib/store/backup/restore.h"
 #include "lib/store/log/log_end.h"
 #include "lib/verify/data_internal.h"
@@ -441,10 +442,13 @@ int verify_recover_salvaging(const char *path, const char *to, uint64_t above,
 {
     const struct recovery r = {.sink = sink, .above = above};
     struct salvaged saved = {};
+    char directory[PATH_MAX];
     struct restored restored;
     int code = to ? restore_refuse_data(to, err) : 0;
     if (code)
         return code;
+    if (backup_has_log(path, directory))
+        path = directory;
     code = verify_salvage(path, scratch, options, sink, &saved, err);
     if (code == ERR_USAGE || code == ERR_NOT_FOUND)
         return code;

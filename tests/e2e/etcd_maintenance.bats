@@ -175,6 +175,16 @@ export_to() { "$RAFTKV_BIN/raftkv-etcd" export "$@"; }
     assert_output --partial 'may be incomplete: raft.db-wal is missing'
 }
 
+@test "export has status 3 if it leaves out what etcd cannot store" {
+    local file=$BATS_TEST_TMPDIR/backup.db
+    start_etcd_cluster 1
+    ctl index create by-name --prefix user/ --path /name
+    ctl backup "$file"
+    run -3 export_to "$file" "$file.etcd"
+    assert_line --partial 'etcd has no secondary indexes'
+    "$RAFTKV_BIN/raftkv-check" backup "$file.etcd"
+}
+
 @test "export refuses a directory that has only etcd's files, or no state" {
     mkdir -p "$BATS_TEST_TMPDIR/dir/member"
     run -4 export_to "$BATS_TEST_TMPDIR/dir" "$BATS_TEST_TMPDIR/file"

@@ -65,6 +65,40 @@ sys.stdout.buffer.write(page)' "$@"
     restored_rightly new
 }
 
+@test "restore: a state file gets the writes that are only in its log, also through a link and standard input" {
+    local dir
+    one_node
+    flushed node1
+    dir=$(data_dir_of node1)
+    ctl put unflushed v
+    run -4 restore running "$dir/kv.1.db"
+    kill_node node1
+    ln -s "$dir/kv.1.db" link.db
+    mkdir temp
+    export TMPDIR=$PWD/temp
+    run -0 restore by-name "$dir/kv.1.db"
+    assert_line --partial ': 21 keys of cluster'
+    run -0 restore by-link link.db
+    assert_line --partial ': 21 keys of cluster'
+    run -0 restore by-input - <link.db
+    assert_line --partial ': 21 keys of cluster'
+    "$RAFTKV_BIN/raftkv-etcd" export "$dir/kv.1.db" etcd.db
+    grep -q unflushed etcd.db
+    rm "$dir/raft.db-wal"
+    run -2 restore cut "$dir/kv.1.db"
+    assert_output --partial 'its log may have lost its end'
+    assert_equal "$(ls -A temp)" ''
+    [ ! -e cut ]
+}
+
+@test "restore: the state file of one member among several is refused" {
+    start_cluster 2
+    stop_node node2
+    run -2 restore new "$(data_dir_of node2)/kv.1.db"
+    assert_output --regexp "has other members; .* 'raftkv-check recover --write new'"
+    [ ! -e new ]
+}
+
 @test "restore and check backup read gzipped files, pipes, standard input, and any file name" {
     one_node
     three_pieces

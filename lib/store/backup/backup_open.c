@@ -1,8 +1,8 @@
 #include "lib/store/backup/backup_open.h"
 
 #include <fcntl.h>
-#include <limits.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -13,6 +13,7 @@
 #include "lib/base/text_file.h"
 #include "lib/json/manifest.h"
 #include "lib/store/backup/backup_internal.h"
+#include "lib/store/store_internal.h"
 
 #define UNPACKED "unpacked.db"
 
@@ -34,6 +35,27 @@ enum backup_kind backup_kind_of(const char *path)
     if (backup_is_of_etcd(beginning))
         return BACKUP_ETCD;
     return backup_is_compressed(beginning) ? BACKUP_STREAM : BACKUP_FILE;
+}
+
+static bool lies_beside_log(const char *path, char directory[PATH_MAX])
+{
+    const char *slash = strrchr(path, '/'), *suffix;
+    char log[PATH_MAX + sizeof("/raft.db")];
+    uint64_t generation;
+    struct stat st;
+    snprintf(directory, PATH_MAX, "%.*s", slash && slash != path ? (int)(slash - path) : 1,
+             slash ? path : ".");
+    snprintf(log, sizeof(log), "%s/raft.db", directory);
+    return kv_file_parse(slash ? slash + 1 : path, &generation, &suffix) && *suffix == '\0' &&
+           lstat(log, &st) == 0;
+}
+
+/* The file in the data directory may be a link, and so may the user's name for it. */
+bool backup_has_log(const char *path, char directory[PATH_MAX])
+{
+    char target[PATH_MAX];
+    return realpath(strcmp(path, "-") == 0 ? "/dev/stdin" : path, target) &&
+           (lies_beside_log(path, directory) || lies_beside_log(target, directory));
 }
 
 static struct backup_part *part_add(struct backup *b, const char *name)

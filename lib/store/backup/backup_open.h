@@ -2,6 +2,8 @@
 #ifndef RAFTKV_STORE_BACKUP_OPEN_H
 #define RAFTKV_STORE_BACKUP_OPEN_H
 
+#include <limits.h>
+
 #include "lib/store/backup/backup.h"
 #include "lib/store/backup/view.h"
 
@@ -14,6 +16,10 @@ enum backup_kind {
 
 /* Nothing is consumed from a pipe. */
 enum backup_kind backup_kind_of(const char *path);
+
+/* Returns whether the path, or "-", is the state file of a data directory, whose log may have later writes. If so, `directory`
+ * receives the path of that directory. */
+bool backup_has_log(const char *path, char directory[PATH_MAX]);
 
 struct backup_part {
     char *name;         /* its path, or "standard input" */
