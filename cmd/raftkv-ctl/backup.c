@@ -187,6 +187,7 @@ static int run_backup(struct ctl *c, int, const char *const *argv)
                                  .is_directory = keep > 0,
                                  .temp_dir = temp_dir,
                                  .alone = without_majority,
+                                 .wants_current = !without_majority,
                                  .whole_store = !one_shard,
                                  .expands = !compact,
                                  .progress = isatty(STDERR_FILENO) ? show : nullptr,

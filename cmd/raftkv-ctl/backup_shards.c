@@ -249,38 +249,54 @@ static int read_set(struct set *set, const char *directory, bool prove, struct e
         code = backup_read_shards(path, set->maps[set->count++], err);
         if (code == 0 && set->maps[set->count - 1]->revision == 0)
             code = err_set(err, ERR_CORRUPT, "%s is not the backup of a shard", path);
-        code = code || !prove ? code : backup_prove(path, &file->facts, err);
+        code = code ? code : (prove ? backup_prove : backup_read)(path, &file->facts, err);
     }
     if (code == 0 && check_cover(set, err) != 0)
         return err_set(err, ERR_CORRUPT, "%s lacks the file of a shard", directory);
     return code;
 }
 
-/* Deletes the backup unless it is `needed`, and returns whether it is an intact one of this store. */
-static bool keep_set(const struct backup_options *how, const char *name, struct digest store,
-                     bool needed)
+/* Whether both are backups of one store, in which no shard has changed its log. */
+static bool supersedes(const struct set *made, const struct set *old)
 {
+    for (const struct backup_result *a = made->files; a < made->files + made->count; a++)
+        for (const struct backup_result *b = old->files; b < old->files + old->count; b++)
+            if (digest_equal(a->facts.cluster_id, b->facts.cluster_id) &&
+                backup_supersedes(a->path, &a->facts, a->facts.index, b->path, &b->facts,
+                                  &(struct err){}) != 0)
+                return false;
+    return digest_equal(made->maps[0]->store, old->maps[0]->store);
+}
+
+/* Deletes a backup that `made` supersedes, or counts it if it is intact and still `*wanted`. */
+static int keep_set(const struct set *made, const char *name, uint64_t *wanted, struct err *err)
+{
+    const struct backup_options *how = made->how;
     struct set *set = mem_zalloc(sizeof(*set));
     char directory[PATH_MAX], manifest[PATH_MAX + 32];
     struct stat st;
     struct err why = {};
+    int code = 0;
     snprintf(directory, sizeof(directory), "%s/%s", how->path, name);
     bool ours = lstat(directory, &st) == 0 && S_ISDIR(st.st_mode);
     snprintf(directory, sizeof(directory), "%s/%s/", how->path, name);
     snprintf(manifest, sizeof(manifest), "%s" MANIFEST, directory);
-    if (ours && read_set(set, directory, needed, &why) != 0) {
+    if (ours && read_set(set, directory, *wanted > 0, &why) != 0) {
         err_prefix(&why, "this backup failed its check, so it is neither counted nor deleted");
         how->note(how->self, &why);
         ours = false;
     }
-    ours = ours && digest_equal(set->maps[0]->store, store);
-    forget_files(set, ours && !needed && unlink(manifest) == 0);
-    if (ours && !needed && rmdir(directory) != 0) {
-        err_errno(&why, ERR_IO, errno, "%s: cannot delete", directory);
-        how->note(how->self, &why);
-    }
+    ours = ours && supersedes(made, set);
+    const bool deletes = ours && *wanted == 0;
+    if (ours && !deletes)
+        --*wanted;
+    if (deletes && unlink(manifest) != 0)
+        code = err_errno(err, ERR_IO, errno, "%s: cannot delete", manifest);
+    forget_files(set, deletes && code == 0);
+    if (deletes && code == 0 && rmdir(directory) != 0)
+        code = err_errno(err, ERR_IO, errno, "%s: cannot delete", directory);
     mem_free(set);
-    return ours;
+    return code;
 }
 
 static int write_and_keep(struct survey *v, const struct backup_options *how, uint64_t keep,
@@ -299,14 +315,18 @@ static int write_and_keep(struct survey *v, const struct backup_options *how, ui
     backup_name(clock_wall_ms(), count > 0 ? number_of(older[0]->d_name) + 1 : 1, name);
     snprintf(path, sizeof(path), "%s/%.*s/", how->path, (int)strcspn(name, "."), name);
     one.path = path;
+    struct set *made = mem_zalloc(sizeof(*made));
+    uint64_t wanted = keep - 1;
+    made->how = how;
     int code = write_set(v, &one, err);
-    uint64_t whole = 1;
+    code = code ? code : read_set(made, path, false, err);
     for (int i = 0; i < count; i++) {
-        if (code == 0)
-            whole += keep_set(how, older[i]->d_name, v->list[0]->map->store, whole < keep);
+        code = code ? code : keep_set(made, older[i]->d_name, &wanted, err);
         free(older[i]);
     }
     free((void *)older);
+    forget_files(made, false);
+    mem_free(made);
     return code;
 }
 

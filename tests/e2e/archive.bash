@@ -68,6 +68,7 @@ same_as_archived() {
     local expected
     expected=$(state_of "$1")
     [ -n "$expected" ] || fail_with "$1 has no keys"
+    rm -f archived.db
     raftkv-ctl archive get "${@:2}" archived.db
     assert_equal "$(state_of archived.db)" "$expected"
 }

@@ -264,7 +264,11 @@ resume_original() {
     ctl put restored 1
     time=$(moment)
     stop_archiver
-    run -0 raftkv-ctl archive get --at "$time" state.db
+    cp state.db former.db
+    run -2 raftkv-ctl archive get --at "$time" state.db
+    assert_output --partial 'state.db has 20 keys of another cluster'
+    cmp state.db former.db
+    run -0 raftkv-ctl archive get --at "$time" restored.db
     assert_output --partial '21 keys'
 }
 

@@ -46,6 +46,7 @@ start_copy() { # NAME DIRECTORY
         wait_ready
         launch_archiver
         await_event 'base archived'
+        rm -f expected.db
         ctl backup expected.db
         stop_archiver
         stop_node node1

@@ -90,7 +90,7 @@ restores_as() { # NAME FILE VALUE_OF_LAST
     run -0 backup_from "$(url_of east)" east.db
     refute_output --partial 'may be missing'
     run -0 backup_from "$(url_of west)" west.db
-    assert_output --partial 'acknowledged writes may be missing: this cluster is not the primary'
+    refute_output --partial 'may be missing'
     assert_equal "$(rows west.db)" "$(rows east.db)"
     run -0 check backup east.db west.db
     assert_line --regexp '^east.db: .*mirror role source$'
@@ -102,6 +102,22 @@ restores_as() { # NAME FILE VALUE_OF_LAST
     restores_as from-west west.db first
     assert_output --partial 'its partner may have later writes'
     arrives east west second
+}
+
+@test "mirror data: a standby's backup has all that the primary has acknowledged, or fails" {
+    mirrored
+    put east last latest
+    backup_from "$(url_of west)" west.db
+    assert_equal "$(kv_select west.db "SELECT value FROM kv WHERE key = CAST('last' AS BLOB)")" latest
+    stop_node east
+    run -8 backup_from "$(url_of west)" --timeout 500ms west.db
+    restart_node east
+    wait_ready east
+    "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of east)" mirror stop --yes
+    run -8 backup_from "$(url_of west)" west.db
+    assert_output --partial 'the mirror has been stopped at the primary'
+    run -0 backup_from "$(url_of west)" --without-majority west.db
+    assert_output --partial 'acknowledged writes may be missing: this cluster is not the primary'
 }
 
 @test "mirror data: an incomplete copy is neither backed up nor restored" {
@@ -163,7 +179,8 @@ restores_as() { # NAME FILE VALUE_OF_LAST
     restart_node east2
     await_role east deposed
     replicas_agree east east2
-    run -0 backup_from "$(url_of east)" east.db
+    run -8 backup_from "$(url_of east)" east.db
+    run -0 backup_from "$(url_of east)" --without-majority east.db
     assert_output --partial 'not the primary'
     restores_as from-east east.db lost
     data_is_sound deposed east2 east

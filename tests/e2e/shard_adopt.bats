@@ -180,7 +180,8 @@ load shard
     await shard_is b .detached
     run -4 at a doctor
     [[ $output == *'no shard claims the keys from "m" and below "x"'*"backup --shard"* ]]
-    at b backup --shard b.db
+    run -8 at b backup --shard b.db
+    at b backup --shard --without-majority b.db
     restore d b.db
     at ad shard adopt
     [ "$(at a get pear)" = 2 ]

@@ -128,6 +128,9 @@ load shard
     at b backup all/
     jq -e '[.shards[].ranges[]] == [{start: "", end: "m"}, {start: "m"}]' all/manifest.json
     run -2 at b backup all/
+    install -D all/shard1.db taken/shard2.db
+    run -2 at b backup taken/
+    cmp all/shard1.db taken/shard2.db
     "$RAFTKV_BIN/raftkv-check" backup all
     mkdir mixed
     run -9 "$RAFTKV_BIN/raftkv-check" backup mixed

@@ -14,7 +14,7 @@ RAFTKV_ENDPOINTS=$(peer_url 1)
 kv() { "$bin/raftkv-ctl" "$@"; }
 logged() { within 120 grep -E "$2" "$room/$1.log"; }
 directly() { AWS_ENDPOINT_URL=http://127.0.0.1:$s3_port "$@"; }
-archived() { archive get -o json "${@:2}" "$room/state.db" | jq -er ".$1"; } # FIELD [OPTION...]
+archived() { rm -f "$room/state.db" && archive get -o json "${@:2}" "$room/state.db" | jq -er ".$1"; } # FIELD [OPTION...]
 
 # An independent client's listing.
 stored_names() {

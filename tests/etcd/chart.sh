@@ -279,6 +279,7 @@ archive_to_bucket() {
 # DIRECTORY is where this machine sees the archive. Its one line must yield what the cluster had at a new write.
 is_archived() { # DIRECTORY
     local version archive=(--archive "$1" --archive-key archive.key)
+    rm -f archived.db
     within 60 raftkv-ctl archive status "${archive[@]}" && version=$(in_pod 0 put archived "$1") &&
         within 60 raftkv-ctl archive get "${archive[@]}" --at "$version" archived.db &&
         is 1 jq '.lines | length' <(raftkv-ctl -o json archive status "${archive[@]}") &&
@@ -400,6 +401,7 @@ fill_claim() {
     local volume ctl=(raftkv-ctl --endpoints "$(head -n 1 "node/$namespace/ready")")
     volume=$(new_volume backups) && mkdir "$volume" && in_pod 0 backup - >"$volume/backup.db" || return
     start archiver "${ctl[@]}" archive run --archive "$volume/archive" --interval 1s
+    rm -f archived.db
     within 60 raftkv-ctl archive get --archive "$volume/archive" archived.db && version=$(in_pod 0 put color blue) &&
         within 60 raftkv-ctl archive get --archive "$volume/archive" --at "$(in_pod 0 put color red)" archived.db &&
         stop "$pid" && chmod -R a+rX "$volume" && kubectl delete --ignore-not-found -f $manifest &&

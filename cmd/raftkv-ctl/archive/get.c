@@ -59,6 +59,8 @@ static int prepare_file(struct destination *d, const char *path, struct err *err
 static int deliver(const struct extracted *s, const char *path, struct err *err)
 {
     const char *state = s->workspace.state;
+    if (backup_refuse_replacing(path, state, &s->facts, s->line->last, err) != 0)
+        return ERR_USAGE;
     if (durable_publish(open(state, O_RDONLY | O_CLOEXEC), slice_of(nullptr, 0), state, path))
         return 0;
     return err_errno(err, ERR_IO, errno, "%s: cannot write", path);
@@ -110,9 +112,11 @@ static int deliver_shards(const struct ctl *c, const struct destination *d,
     int code = 0;
     for (size_t i = 0; code == 0 && i < x->count; i++) {
         snprintf(path, sizeof(path), "%sshard%zu.db", d->directory, i + 1);
-        files[i] = (struct backup_result){.path = mem_strdup(path), .facts = x->states[i].facts};
         maps[i] = x->states[i].map;
         code = deliver(&x->states[i], path, err);
+        if (code != ERR_USAGE) /* a file that is not ours must not be deleted below */
+            files[i] =
+                (struct backup_result){.path = mem_strdup(path), .facts = x->states[i].facts};
     }
     code = code ? code : backup_shards_finish(d->directory, files, maps, x->count, err);
     for (size_t i = 0; i < x->count && files[i].path; i++) {

@@ -119,8 +119,46 @@ static void try_acknowledged(struct fetch *f)
     ask_committed(f);
 }
 
+static int ask_mirror(struct fetch *f, struct api_mirror *mirror, struct err *err)
+{
+    struct replicas *r = &f->members.replicas;
+    *mirror = (struct api_mirror){};
+    int code = client_read(r->client, "/mirror", &r->reply, err);
+    if (code == 0)
+        code = api_mirror_decode(slice_of(r->reply.body.data, r->reply.body.len), mirror, err);
+    return code == 0 && mirror->side.role == MIRROR_COPYING
+               ? err_set(err, ERR_STANDBY, BACKUP_COPY_INCOMPLETE)
+               : code;
+}
+
+/* Waits, for as long as the standby advances, until its lag is shorter than the wait. It then has every write that its primary
+ * had acknowledged before. `mirror` is its latest report, in which it may also have become the primary. */
+static int await_primary(struct fetch *f, struct api_mirror *mirror, struct err *err)
+{
+    const uint64_t began_us = clock_now_us();
+    for (uint64_t advanced_us = began_us;;) {
+        const uint64_t now_us = clock_now_us(), waited_ms = (now_us - began_us) / 1000;
+        const kv_version version = mirror->side.version;
+        if (ask_mirror(f, mirror, err) != 0)
+            return err->code;
+        if (mirror_owns(mirror->side.role) || (mirror->lag_known && mirror->lag_ms < waited_ms))
+            return 0;
+        if (mirror->side.version != version)
+            advanced_us = now_us;
+        if (mirror->broken || stopped(f) || waited_ms > f->options->wait_ms ||
+            now_us - advanced_us > (uint64_t)f->options->timeout_ms * 1000)
+            return err_set(err, ERR_TOO_STALE,
+                           "this cluster is not the primary of its mirror, and may lack "
+                           "acknowledged writes: %s. Back up the primary, or use "
+                           "--without-majority to back up this cluster anyway",
+                           mirror->problem[0] ? mirror->problem : "it has not caught up in time");
+        progress(f, "waiting for the primary's latest writes", 0, 0);
+        replicas_pause();
+    }
+}
+
 /* A cluster that does not own its keys serves no linearizable read, and the client would take that
- * read to the partner. */
+ * read to the partner. The standby's own report takes the place of that read. */
 static int ask_role(struct fetch *f, enum mirror_role *role, struct err *err)
 {
     struct replicas *r = &f->members.replicas;
@@ -128,13 +166,18 @@ static int ask_role(struct fetch *f, enum mirror_role *role, struct err *err)
     if (!f->members.mirrored)
         return 0;
     struct api_mirror *mirror = mem_zalloc(sizeof(*mirror));
-    int code = client_read(r->client, "/mirror", &r->reply, err);
-    if (code == 0)
-        code = api_mirror_decode(slice_of(r->reply.body.data, r->reply.body.len), mirror, err);
+    int code = ask_mirror(f, mirror, err);
+    if (code == 0 && f->options->wants_current && !mirror_owns(mirror->side.role))
+        code = await_primary(f, mirror, err);
     *role = mirror->side.role;
+    if (code == 0 && f->options->wants_current && !mirror_owns(*role)) {
+        f->acknowledged = mirror->side.version;
+        for (struct replica *x = r->all; x < r->all + r->count; x++)
+            if (replicas_ask(r, x, 0) == 0 && r->least < x->node.commit)
+                r->least = x->node.commit;
+    }
     mem_free(mirror);
-    return code == 0 && *role == MIRROR_COPYING ? err_set(err, ERR_STANDBY, BACKUP_COPY_INCOMPLETE)
-                                                : code;
+    return code;
 }
 
 static int check_whole(const struct fetch *f, struct err *err)
@@ -168,7 +211,12 @@ static int ask_shards(struct fetch *f, struct err *err)
         f->probe.start = range.low.len > 0 ? range.low : slice_of(nullptr, 0);
         f->probe.end = range.high;
     }
-    return check_whole(f, err);
+    code = check_whole(f, err);
+    if (code == 0 && f->options->wants_current && f->map->detached)
+        return err_set(err, ERR_TOO_STALE,
+                       "this shard is detached, so its keys may be out of date. Back up the shards "
+                       "that serve, or use --without-majority to back up this cluster anyway");
+    return code;
 }
 
 /* ---- the copy ---- */

@@ -28,6 +28,7 @@ struct backup_options {
     bool is_directory; /* `path` is a directory, and the file is named after date and index */
     const char *temp_dir; /* for the temporary file of a stream; NULL for TMPDIR or /tmp */
     bool alone;           /* proceed even if no majority answers */
+    bool wants_current;   /* wait until a standby has caught up, and refuse a detached shard */
     bool whole_store;     /* fail with ERR_CROSS_SHARD if other shards own some of the keys */
     bool expands;         /* see backup_expand */
     bool only_endpoints;  /* do not contact members at their own URLs or through a relay */
@@ -52,8 +53,9 @@ struct backup_result {
 
 /* Fetches a backup. Returns ERR_UNREACHABLE or ERR_NO_LEADER if no majority answers or no member
  * can send the state, ERR_CORRUPT if the state is damaged or differs from the majority's, ERR_STANDBY
- * if the cluster is still copying its source, and
- * ERR_USAGE if the endpoints belong to different clusters and the options name none. */
+ * if the cluster is still copying its source, ERR_TOO_STALE if `wants_current` cannot be met, and
+ * ERR_USAGE if the endpoints belong to different clusters and the options name none, or if the destination must not be
+ * replaced. */
 int backup_fetch(const struct backup_options *options, struct backup_result *out, struct err *err);
 
 /* Whether the path is "-", or another name of standard output, such as /dev/stdout. */
@@ -61,15 +63,26 @@ bool backup_goes_to_stdout(const char *path);
 /* Whether the path is standard output or a pipe. If so, the caller must ignore SIGPIPE. */
 bool backup_goes_to_stream(const char *path);
 
+/* ---- backup_lineage.c: what a backup may replace ---- */
+
+/* Returns 0 if the backup at `old_path` comes from the same log as the one at `path`, and not from beyond the index `reach`,
+ * up to which the source of the latter has that log. Otherwise the error is ERR_CONFLICT, or that of a damaged file. */
+[[nodiscard]] int backup_supersedes(const char *path, const struct backup_facts *facts,
+                                    raft_index reach, const char *old_path,
+                                    const struct backup_facts *old, struct err *err);
+/* Returns ERR_USAGE if `old_path` may be a backup of any kind, unless the one at `path` supersedes it. */
+[[nodiscard]] int backup_refuse_replacing(const char *old_path, const char *path,
+                                          const struct backup_facts *facts, raft_index reach,
+                                          struct err *err);
+
 /* ---- backup_keep.c: a directory of backups ---- */
 
 enum { BACKUP_NAME_BYTES = 64 };
 void backup_name(uint64_t wall_ms, raft_index index, char out[BACKUP_NAME_BYTES]);
 /* Extracts the index from a backup's name. Returns false unless the whole name has that form. */
 bool backup_name_index(const char *name, raft_index *index);
-/* Deletes this cluster's backups, except for `made` and the `keep` intact ones with the highest
- * indexes. Damaged backups are not counted, and are reported through `note`. Files with other
- * names, and backups of other clusters, are left alone. */
+/* Deletes the backups that `made` supersedes, except for the intact ones with the highest indexes, so that `keep` remain
+ * with it. Damaged backups are not counted, and are reported through `note`. All other files are left alone. */
 int backup_keep(const struct backup_options *options, const struct backup_result *made,
                 uint64_t keep, struct err *err);
 

@@ -262,7 +262,7 @@ int backup_file_sync(struct backup_file *f, struct err *err)
 
 /* ---- delivering ---- */
 
-/* Only an equivalent backup may be replaced. A backup of another cluster can have the same time
+/* Only an equivalent backup may be replaced. A backup of another cluster or log can have the same time
  * and index, and thus the same name. */
 static bool is_taken(const char *path, const struct backup_facts *ours)
 {
@@ -270,7 +270,8 @@ static bool is_taken(const char *path, const struct backup_facts *ours)
     struct stat st;
     return lstat(path, &st) == 0 &&
            (!S_ISREG(st.st_mode) || backup_read(path, &theirs, nullptr) != 0 ||
-            !digest_equal(theirs.cluster_id, ours->cluster_id) || theirs.index != ours->index);
+            !digest_equal(theirs.cluster_id, ours->cluster_id) || theirs.index != ours->index ||
+            !digest_equal(theirs.digest, ours->digest));
 }
 
 static void choose_name(struct backup_file *f, const struct backup_facts *facts)
@@ -290,6 +291,9 @@ int backup_file_finish(struct backup_file *f, const struct backup_facts *facts, 
     bool to_stream = f->stream >= 0;
     if (f->options->is_directory)
         choose_name(f, facts);
+    else if (!to_stream &&
+             backup_refuse_replacing(f->final, f->path, facts, facts->index, err) != 0)
+        return ERR_USAGE;
     if (!is_still_there(f->fd, f->path))
         return err_set(err, ERR_IO, "%s: another process has removed or replaced it", f->path);
     if (to_stream ? unlink(f->path) != 0 : !durable_rename(AT_FDCWD, f->path, f->final, true))

@@ -89,9 +89,7 @@ int backup_keep(const struct backup_options *options, const struct backup_result
     const char *directory = options->path;
     struct kept *all;
     size_t count;
-    /* Counts the intact backups so far, from the newest on. The one just made need not be the
-     * newest. */
-    uint64_t whole = 0;
+    uint64_t whole = 1; /* the intact backups so far, beginning with the new one */
     int code = list(directory, &all, &count, err);
     for (size_t i = 0; i < count && code == 0; i++) {
         struct backup_facts facts;
@@ -99,17 +97,21 @@ int backup_keep(const struct backup_options *options, const struct backup_result
         size_t space = strlen(directory) + BACKUP_NAME_BYTES + 1;
         char *path = mem_alloc(space);
         snprintf(path, space, "%s/%s", directory, all[i].name);
-        bool readable = backup_read(path, &facts, &line) == 0;
-        bool ours = readable && digest_equal(facts.cluster_id, made->facts.cluster_id) &&
-                    facts.index == all[i].index;
-        if (strcmp(path, made->path) == 0) {
-            whole++;
-        } else if (!readable || (ours && whole < keep && backup_prove(path, &facts, &line) != 0)) {
+        int verdict =
+            strcmp(path, made->path) == 0 ? ERR_CONFLICT : backup_read(path, &facts, &line);
+        if (verdict == 0)
+            verdict = facts.index != all[i].index
+                          ? ERR_CONFLICT
+                          : backup_supersedes(made->path, &made->facts, made->facts.index, path,
+                                              &facts, &line);
+        if (verdict == 0 && whole < keep)
+            verdict = backup_prove(path, &facts, &line);
+        if (verdict != 0 && verdict != ERR_CONFLICT) {
             err_prefix(&line, "this backup failed its check, so it is neither counted nor deleted");
             options->note(options->self, &line);
-        } else if (ours && whole < keep) {
+        } else if (verdict == 0 && whole < keep) {
             whole++;
-        } else if (ours && unlink(path) != 0 && errno != ENOENT) {
+        } else if (verdict == 0 && unlink(path) != 0 && errno != ENOENT) {
             code = err_errno(err, ERR_IO, errno, "%s: cannot delete", path);
         }
         mem_free(path);

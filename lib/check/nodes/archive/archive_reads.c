@@ -5,6 +5,7 @@
 #include <string.h>
 #include <sys/param.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "lib/base/history_point.h"
 #include "lib/base/mem.h"
@@ -210,6 +211,7 @@ static const char *at_option(uint64_t at)
 
 static int run_get(struct reader *r, const struct line_model *l, uint64_t at)
 {
+    unlink(text("%s/state.db", r->directory)); /* it may be the state of another line */
     return run(r, text("get --line %s %s %s/state.db", l->name, at_option(at), r->directory));
 }
 

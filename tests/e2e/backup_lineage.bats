@@ -1,0 +1,77 @@
+# Which files a backup may replace or delete.
+# shellcheck disable=SC2016,SC2030,SC2031,SC2154,SC2317
+load helper
+load api
+load cluster
+load etcd
+load dropin
+load backup
+
+is_spared() { # FILE TEXT
+    cp "$1" ../spared
+    run -2 ctl backup "$1"
+    assert_output --partial "$2"
+    assert_output --partial 'move it away'
+    cmp "$1" ../spared
+    [ ! -e "$1.raftkv-part" ]
+}
+
+keep() { ctl -o json backup --keep "$1" kept | field .file; }
+
+replace_data() { # NODE [COPY]
+    stop_node "$1"
+    rm -r "$(data_dir_of "$1")"
+    [ -z "${2:-}" ] || cp -a "$2" "$(data_dir_of "$1")"
+    restart_node "$1"
+    wait_until "$E2E_WAIT_SECONDS" ctl get --default '' any
+}
+
+@test "backup: replaces its predecessor and a file that is no backup, but no other backup" {
+    one_node
+    echo notes >b.db
+    ctl backup b.db
+    ctl backup --compact b.db
+    ctl put k later
+    ctl backup b.db
+    gzip <b.db >b.db.gz
+    is_spared b.db.gz 'is compressed'
+    "$RAFTKV_BIN/raftkv-etcd" export b.db etcd.db
+    is_spared etcd.db 'is a snapshot of etcd'
+    head -c 9000 b.db >cut.db
+    is_spared cut.db 'has 9000 bytes'
+    replace_data node1
+    is_spared b.db 'keys of another cluster'
+}
+
+@test "backup: spares the backups of a log that was put back, also after the new log has overtaken it" {
+    local former
+    one_node
+    stop_node node1
+    cp -a "$(data_dir_of node1)" ../copy
+    restart_node node1
+    wait_ready
+    put_many node1 lost 1 5
+    ctl backup b.db
+    former=$(keep 1)
+    replace_data node1 ../copy
+    is_spared b.db 'but the source of the new backup ends at'
+    put_many node1 other 1 20
+    is_spared b.db 'from another log of this cluster'
+    keep 1
+    [ -e "$former" ]
+}
+
+@test "backup --keep: after a wipe, raftkv-etcd has the same id, but its backups are counted by themselves" {
+    local i former=() later=()
+    start_members 1
+    for i in 1 2; do
+        put_many m1 "old$i-" 1 4
+        former+=("$(keep 2)")
+    done
+    replace_data m1
+    for i in {1..12}; do # one key, so that only the history tells the logs apart in the end
+        ctl put day "$i"
+        ((i % 3 > 0)) || later+=("$(keep 2)")
+    done
+    assert_equal "$(ls kept/*)" "$(printf '%s\n' "${former[@]}" "${later[@]:2}" | sort)"
+}
