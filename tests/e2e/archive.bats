@@ -59,6 +59,24 @@ load archive
     assert_equal "$(<state.db)" mine
     run -0 raftkv-ctl archive get --at now --or-earlier state.db
     assert_output --partial "at version $version,"
+    raftkv-ctl archive get --at $((version - 1)) state.db
+    ctl put a 3
+    ctl backup state.db
+    run -2 raftkv-ctl archive get state.db
+    assert_output --partial 'but the source of the new backup ends at'
+}
+
+@test "log fails if it leaves out a line that has no base" {
+    local line
+    start_cluster 1
+    use_archive
+    start_archiver
+    ctl put a 1
+    stop_archiver
+    line=$(echo archive/*/1)
+    rm "$line"/base-*
+    run -9 raftkv-ctl archive log
+    assert_output --partial 'has no base, so its log is left out'
 }
 
 @test "in a directory that may be written but not listed, a command succeeds only after it has synced the file system" {
@@ -105,6 +123,11 @@ load archive
         'put cfg/a put cfg/new\nline delete cfg/a delete cfg/new\nline'
     assert_equal "$(raftkv-ctl -o json archive log --from "$first" --to "$first" | field .key)" cfg/a
     assert_equal "$(raftkv-ctl -o json archive log --from "$time" | field .op | xargs)" 'delete delete'
+    run -9 raftkv-ctl archive log --from 1h
+    assert_line --partial 'cfg/a'
+    assert_line --partial -- '--from is older than the archive'
+    run -9 raftkv-ctl archive log --to $((first + 1000))
+    assert_line --partial -- '--to is later than the archive'
 
     run -1 --separate-stderr ctl diff cfg/a --from-archive "$time"
     assert_output $'-cfg/a\t1'

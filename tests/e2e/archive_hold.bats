@@ -70,6 +70,8 @@ compact_beyond() { # INDEX
     assert_line --regexp '^  gap +from '
     run -9 raftkv-ctl archive get --at "$within" state.db
     assert_output --partial 'lies in a gap'
+    run -9 raftkv-ctl archive log --from "$within"
+    assert_output --partial 'the archive has a gap between the versions'
     same_as_archived expected.db --at "$before"
 }
 

@@ -48,7 +48,7 @@ destroy() {
 # The time of the accident is taken from the archive, as an operator would do it.
 fetch_snapshot() {
     local deleted
-    deleted=$(archive log --from 1h --prefix /registry/secrets/ | awk '$4 == "delete" && !seen++ { print $2 }') &&
+    deleted=$(archive log --prefix /registry/secrets/ | awk '$4 == "delete" && !seen++ { print $2 }') &&
         [ -n "$deleted" ] && archive get --at "$(date -ud "$deleted 1 second ago" +%FT%T.%3NZ)" "$room/state.db" &&
         "$bin/raftkv-etcd" export "$room/state.db" "$room/snapshot.db"
 }

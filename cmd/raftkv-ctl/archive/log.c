@@ -56,37 +56,89 @@ static int print_line(struct printer *p, const struct changes_request *request, 
     return code;
 }
 
-/* Returns whether the request goes beyond the entry at which a fork ends the line. */
-static bool passes_fork(const struct inventory *v, const struct line *l, uint64_t to)
+/* ---- what the archive lacks of the period ---- */
+
+/* Whether the window has every change up to the point that follows its base. 0 stands for no bound. */
+static bool reaches(const struct window *w, uint64_t to)
 {
-    if (l->forks.count == 0 || v->accepts_disproved)
-        return false;
-    if (to == 0 || l->window_count == 0)
-        return true;
-    const struct window *w = &l->windows[l->window_count - 1];
-    return history_point_is_time(to) ? history_point_ms(to) > w->until_ms : to > w->last_version;
+    return to > 0 && (history_point_is_time(to) ? history_point_ms(to) <= w->until_ms
+                                                : to <= w->last_version + (w->last - w->versioned));
 }
 
-/* Sets `omission` if the line lacks changes of the period. A fork that an operator has accepted gets only a note. */
-static void find_omission(const struct printer *p, const struct inventory *v,
+/* Whether the window lacks no change from the point on because of its late beginning. */
+static bool begins_by(const struct window *w, uint64_t from)
+{
+    return history_point_is_time(from) ? w->from_ms <= history_point_ms(from)
+                                       : w->bases.at->version < from;
+}
+
+/* Without --from, the period of a branch begins with its first log, so the daily bases before that are no gaps. */
+static void find_gaps(const struct inventory *v, const struct changes_request *request,
+                      struct err *omission)
+{
+    const struct window *before = nullptr;
+    for (const struct line *l = v->lines; l < v->lines + v->line_count; l++) {
+        if (l > v->lines && !lines_share_branch(l - 1, l))
+            before = nullptr;
+        for (const struct window *w = l->windows; w < l->windows + l->window_count; w++) {
+            if (omission->code == 0 && before && before->last < w->bases.at->index &&
+                !reaches(before, request->to) && !begins_by(w, request->from))
+                err_set(omission, ERR_COMPACTED,
+                        "the archive has a gap between the versions %" PRIu64 " and %" PRIu64
+                        " of line %s",
+                        before->last_version, w->bases.at->version, l->name);
+            if (before || request->from > 0 || w->last > w->bases.at->index)
+                before = w;
+        }
+    }
+}
+
+static bool any_window(const struct inventory *v, bool (*holds)(const struct window *, uint64_t),
+                       uint64_t point)
+{
+    for (const struct line *l = v->lines; l < v->lines + v->line_count; l++)
+        for (const struct window *w = l->windows; w < l->windows + l->window_count; w++)
+            if (holds(w, point))
+                return true;
+    return false;
+}
+
+/* Sets `omission` if a part of the line that may lie in the period cannot be listed. */
+static void find_unlisted(const struct inventory *v, const struct line *l,
                           const struct changes_request *request, struct err *omission)
 {
-    const struct line *l = p->line;
-    struct err fork;
     if (history_point_is_time(request->from) && history_point_ms(request->from) > l->latest_ms)
         return;
-    if (l->damage.code != 0)
+    if (l->forks.count > 0 && !v->accepts_disproved &&
+        (l->window_count == 0 || !reaches(&l->windows[l->window_count - 1], request->to)))
+        err_set(omission, line_damage_is_past(v, l) ? ERR_COMPACTED : ERR_CORRUPT,
+                "two clusters with one id have written line %s from entry %" PRIu64
+                " on, so that part is left out",
+                l->name, l->forks.at->index);
+    else if (l->damage.code != 0)
         *omission = l->damage;
-    if (!passes_fork(v, l, request->to))
-        return;
-    err_set(&fork, ERR_CORRUPT,
-            "two clusters with one id have written line %s from entry %" PRIu64
-            " on, so that part is left out",
-            l->name, l->forks.at->index);
-    if (line_damage_is_past(v, l))
-        archive_note(&p->access->archive, "%s", fork.text);
-    else
-        *omission = fork;
+    else if (omission->code == 0 && l->window_count == 0 && l->logs.count > 0 &&
+             !any_window(v, reaches, request->to))
+        err_set(omission, ERR_COMPACTED, "line %s has no base, so its log is left out", l->name);
+}
+
+static int refuse_omissions(const struct inventory *v, const struct changes_request *request,
+                            struct err *err)
+{
+    struct err omission = {};
+    for (const struct line *l = v->lines; l < v->lines + v->line_count; l++)
+        find_unlisted(v, l, request, &omission);
+    find_gaps(v, request, &omission);
+    if (omission.code == 0 && request->from > 0 && !any_window(v, begins_by, request->from))
+        err_set(
+            &omission, ERR_COMPACTED,
+            "--from is older than the archive; without it, the list begins with the archive's log");
+    if (omission.code == 0 && request->to > 0 && !any_window(v, reaches, request->to))
+        err_set(&omission, ERR_COMPACTED,
+                "--to is later than the archive; without it, the list ends with the archive's log");
+    return omission.code == 0 ? 0
+                              : err_reword(err, omission.code, &omission,
+                                           "changes may be missing: %s", omission.text);
 }
 
 int archive_log(struct archive_access *a, struct inventory *v, struct err *err)
@@ -99,21 +151,16 @@ int archive_log(struct archive_access *a, struct inventory *v, struct err *err)
         .prefix = slice_str(reading_options.prefix ? reading_options.prefix : ""),
         .visit = print_change,
         .self = &p};
-    struct err omission = {};
     size_t windows = 0;
     if (request.to > 0 && request.from > request.to &&
         history_point_is_time(request.from) == history_point_is_time(request.to))
         return err_set(err, ERR_USAGE, "--from is later than --to");
     int code = log_overlap_resolve_forks(&a->archive, v, err);
     buf_init(&p.json, ITEM_JSON_BYTES);
-    for (p.line = v->lines; code == 0 && p.line < v->lines + v->line_count; p.line++) {
+    for (p.line = v->lines; code == 0 && p.line < v->lines + v->line_count; p.line++)
         code = print_line(&p, &request, &windows, err);
-        find_omission(&p, v, &request, &omission);
-    }
     buf_release(&p.json);
-    if (code == 0 && omission.code != 0)
-        return err_reword(err, omission.code, &omission, "changes may be missing: %s",
-                          omission.text);
+    code = code ? code : refuse_omissions(v, &request, err);
     if (code == 0 && windows == 0)
         return err_set(err, ERR_COMPACTED,
                        "the archive has no log of that period; see 'raftkv-ctl archive status'");
