@@ -9,7 +9,8 @@
 enum { SURVEY_MAX = 2 * SHARD_CLUSTERS_MAX };
 /* How a detached cluster gets back the ranges that no other shard has taken. */
 #define SHARD_RECOVERY                                                                             \
-    "run raftkv-ctl backup --shard at that cluster, restore the file, and adopt the result"
+    "run raftkv-ctl backup --shard --without-majority at that cluster, restore the file, and "     \
+    "adopt the result"
 
 /* A cluster that an endpoint leads to, or that a map names. */
 struct shard {
