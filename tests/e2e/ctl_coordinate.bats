@@ -168,17 +168,18 @@ setup_file() {
     assert_output $'k/2\nk/3'
     assert_equal "$(<position)" $((second + 1))
     echo text >position
-    run -2 raftkv-ctl watch k/ --cursor-file position
+    run -2 raftkv-ctl watch k/ --cursor-file position -- true
+    assert_output --partial 'is not a cursor file'
     assert_equal "$(<position)" text
 }
 
-@test "a watch ends when its reader has gone, and warns of a cursor file for a pipe" {
+@test "a watch ends when its reader has gone, and refuses a cursor file for a pipe" {
     raftkv-ctl put gone/state ready
     timeout "$E2E_WAIT_SECONDS" raftkv-ctl watch gone/ --from 0 2>said | grep -m1 ready
     assert_equal "${PIPESTATUS[*]} $(<said)" '0 0 '
-    timeout "$E2E_WAIT_SECONDS" raftkv-ctl watch gone/ --from 0 --cursor-file position 2>said | grep -m1 ready
-    assert_equal "${PIPESTATUS[*]}" '0 0'
-    grep -q 'in the pipe.*watch -- CMD' said
+    run -2 raftkv-ctl watch gone/ --from 0 --limit 1 --cursor-file unused
+    assert_output --partial 'the output is a pipe'
+    [ ! -e unused ]
     raftkv-ctl watch gone/ --from 0 --limit 1 --cursor-file other >events 2>said
     assert_equal "$(<said)" ''
 }

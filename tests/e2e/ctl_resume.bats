@@ -23,8 +23,7 @@ follow() { at "$1" watch --from 0 --limit 1 --cursor-file position "${@:2}" >eve
     cmp position saved
 
     at a put k/2 x
-    run -0 follow a k
-    assert_line --partial 'comes from a watch of the prefix "k/"'
+    follow a k/
     cp saved position # as after a crash between the writes of the two files
     run -4 follow b k/
 
@@ -41,6 +40,25 @@ follow() { at "$1" watch --from 0 --limit 1 --cursor-file position "${@:2}" >eve
     cp saved position
     follow a k/
     run -4 follow b k/
+}
+
+@test "a cursor file is refused by a watch of keys that it has not covered" {
+    start_site a 1
+    wait_ready
+    at a put b/1 x
+    at a put a/1 x
+    follow a a/
+    cp position saved
+    for other in b/ a --key=b/1; do
+        run -2 follow a $other
+        assert_output --partial 'position comes from a watch of the prefix "a/"'
+        cmp position saved
+    done
+    at a put a/2 x
+    run -0 follow a --key a/2
+    assert_output --regexp $'^[0-9]+\tput\ta/2\tx$'
+    run -2 follow a a/
+    assert_output --partial 'a watch of the key "a/2"'
 }
 
 @test "a cursor file continues after a switch, even if the mirror has been stopped" {

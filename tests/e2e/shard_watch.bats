@@ -80,13 +80,13 @@ start_two() {
     assert_equal "$(sed 's/^[0-9]*/N/' "$cursor" | xargs)" 'N N 6d'
 
     at a put pear 4
-    run -0 --separate-stderr at a watch --limit 1 --cursor-file "$cursor"
-    assert_output --regexp $'^[0-9]+\tput\tpear\t4$'
+    at a watch --limit 1 --cursor-file "$cursor" >"$out"
+    assert_regex "$(<"$out")" $'^[0-9]+\tput\tpear\t4$'
     move_from_m a b
     run -0 at b watch --from 0 --limit 2
     assert_equal "$(cut -f3- <<<"$output" | sort | xargs)" 'apple 1 pear 4'
 
     at b put pear 5
-    run -0 --separate-stderr at b watch --limit 1 --cursor-file "$cursor"
-    assert_output --regexp $'^[0-9]+\tput\tpear\t5$'
+    at b watch --limit 1 --cursor-file "$cursor" >"$out"
+    assert_regex "$(<"$out")" $'^[0-9]+\tput\tpear\t5$'
 }

@@ -125,9 +125,9 @@ static bool covers(const struct client_watch_options *saved,
            slice_compare(prefix, slice_of(wanted.data, prefix.len)) == 0;
 }
 
-/* Other keys are not refused, because a script may widen its watch on purpose. */
-static void assign_origins(struct cursor_file *f, struct cursor *c,
-                           const struct client_watch_options *saved)
+/* A position says nothing about the events of keys that its watch did not cover. */
+static int assign_origins(struct cursor_file *f, struct cursor *c,
+                          const struct client_watch_options *saved, struct err *err)
 {
     char shown[SHOWN_KEY_BYTES];
     bool recognized = false;
@@ -140,11 +140,13 @@ static void assign_origins(struct cursor_file *f, struct cursor *c,
     }
     if (!recognized)
         f->recent.count = 0;
-    else if (!covers(saved, f->watched))
-        ctl_note("watch: %s comes from a watch of the %s %s; the events of other keys before its "
-                 "position are not reported",
-                 f->path, saved->key.data ? "key" : "prefix",
-                 shown_bytes(key_or_prefix(saved), shown));
+    if (!recognized || covers(saved, f->watched))
+        return 0;
+    return err_set(err, ERR_USAGE,
+                   "%s comes from a watch of the %s %s, so it would skip the events of other keys; "
+                   "use a cursor file of its own for each watch",
+                   f->path, saved->key.data ? "key" : "prefix",
+                   shown_bytes(key_or_prefix(saved), shown));
 }
 
 static int read_origins(struct cursor_file *f, struct cursor *c, struct err *err)
@@ -157,7 +159,7 @@ static int read_origins(struct cursor_file *f, struct cursor *c, struct err *err
         return code;
     code = text_file_whole(path, FILE_BYTES, &text, err);
     if (code == 0 && text.len > 0 && parse_origins((char *)text.data, &saved, &f->recent))
-        assign_origins(f, c, &saved);
+        code = assign_origins(f, c, &saved, err);
     else if (code == 0 || code == ERR_TOO_LARGE)
         code = err_set(
             err, ERR_USAGE,

@@ -1,7 +1,9 @@
 /* The thread that handles queued events; see relay.h. */
 #include "cmd/raftkv-ctl/watch/relay.h"
 
+#include <errno.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "cmd/raftkv-ctl/watch/backlog.h"
 #include "cmd/raftkv-ctl/watch/handler.h"
@@ -91,6 +93,9 @@ static int handle_state(struct relay *r, const struct reply_events *page, uint64
 
 static int save_cursor(struct relay *r, const struct cursor *cursor, struct err *err)
 {
+    /* Printed events must survive any power loss that their position survives. A terminal cannot be synced. */
+    if (!r->command && fdatasync(STDOUT_FILENO) != 0 && errno != EINVAL && errno != EROFS)
+        return err_errno(err, ERR_IO, errno, "cannot write the events");
     const int code = cursor_write(r->file, cursor, err);
     if (code != 0 || r->mark.scope == 0 || cursor->ranges[0].position == 0)
         return code;

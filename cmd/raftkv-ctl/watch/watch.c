@@ -328,10 +328,6 @@ static int follow_all(struct follower *f)
 /* Events that were read before a failure are still handled. */
 static int follow_with_cursor(struct follower *f)
 {
-    if (!f->command && handler_has_reader())
-        ctl_note("watch: the cursor file passes an event as soon as it is in the pipe, so a reader "
-                 "that fails "
-                 "loses events; use watch -- CMD to handle each at least once");
     f->relay = (struct relay){.c = f->c,
                               .command = f->command,
                               .file = &f->file,
@@ -390,6 +386,11 @@ static int run_watch(struct ctl *c, int argc, const char *const *argv)
                  shown_key(argv[0], shown));
         return EXIT_NO_SUCH_COMMAND;
     }
+    if (watch_cursor_file && !f.command && handler_has_reader())
+        return command_usage(c->command,
+                             "--cursor-file cannot be used while the output is a pipe or a socket, "
+                             "because a reader that fails would lose events; handle them with "
+                             "-- CMD, or redirect the output to a file");
     if (watch_from && strcmp(watch_from, "now") != 0 &&
         !moment_parse(watch_from, clock_wall_ms(), &options.from))
         return command_usage(c->command, "--from: '%.64s' is not " MOMENT_FORMS, watch_from);
