@@ -154,8 +154,19 @@ static int add_batch(struct builder *b, struct slice writes)
     return code;
 }
 
-/* The range is the intersection of the prefix and the bounds, as for a scan. An empty bound does not
- * count as given, because an unset shell variable must not delete all keys. */
+bool api_range_is_explicit(const struct api_scan *range)
+{
+    const struct slice bounds[] = {range->prefix, range->start, range->end};
+    bool any = false;
+    for (int i = 0; i < 3; i++) {
+        if (bounds[i].data && bounds[i].len == 0)
+            return false;
+        any |= bounds[i].len > 0;
+    }
+    return any;
+}
+
+/* The range is the intersection of the prefix and the bounds, as for a scan. */
 static int add_range(struct builder *b, const struct api_scan *range)
 {
     const struct slice bounds[] = {range->prefix, range->start, range->end};
@@ -167,8 +178,10 @@ static int add_range(struct builder *b, const struct api_scan *range)
                                  "%s: a key may have at most %d bytes", names[i], LIMIT_KEY_BYTES);
         }
     }
-    if (!range->prefix.data && range->start.len == 0 && range->end.len == 0)
-        return bad(b, "", "give 'prefix', 'start' or 'end'; an empty prefix deletes all keys");
+    if (!api_range_is_explicit(range))
+        return bad(b, "",
+                   "give 'prefix', 'start' or 'end', and none that is empty; to delete all keys, "
+                   "give one zero byte as 'start' (start=%00)");
     struct slice from = range->start, to = range->end, beyond = prefix_end(range->prefix, space);
     if (slice_compare(range->prefix, from) > 0)
         from = range->prefix;

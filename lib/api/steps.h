@@ -22,6 +22,10 @@ static inline bool api_needs_steps(const struct api_request *q)
     return q->fence_count > 0 || q->lease != 0 || q->ttl_ms != 0;
 }
 
+/* Returns whether a range delete has a prefix or a bound, and none that is empty. An unset variable in a script must not
+ * widen the range. */
+bool api_range_is_explicit(const struct api_scan *range);
+
 /* Initialises `steps`, which the caller must release, with steps that pass txn_check. Returns 0 or
  * e->code. */
 int api_steps_build(const struct api_request *q, uint64_t value_bytes_max, struct buf *steps,

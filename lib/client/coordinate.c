@@ -187,7 +187,14 @@ int client_delete_range(struct client *c, const struct client_range *range,
     struct call call = {
         .kind = CALL_WRITE, .method = "DELETE", .format3 = true, .accept = accept_deleted};
     target_init(&target, "/kv");
-    return client_call_target(c, &call, &target, target_range(&target, range, err), reply, err);
+    /* A node refuses an empty prefix or bound. No key is lower than one zero byte. */
+    int code = range->prefix.len > 0 ? target_parameter(&target, "prefix", range->prefix, err) : 0;
+    if (code == 0 && (range->start.len > 0 || range->prefix.len == 0))
+        code = target_parameter(&target, "start",
+                                range->start.len > 0 ? range->start : slice_of("", 1), err);
+    if (code == 0 && range->end.len > 0)
+        code = target_parameter(&target, "end", range->end, err);
+    return client_call_target(c, &call, &target, code, reply, err);
 }
 
 static int put_leased(struct client *c, struct call *call, struct slice key, struct slice value,

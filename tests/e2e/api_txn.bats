@@ -258,6 +258,10 @@ END
 400 one unit (ms, s, m or h)	GET	/watch?key=a&wait=1m30s
 400 'prefix'	DELETE	/kv
 400 'prefix'	DELETE	/kv?start=
+400 'prefix'	DELETE	/kv?prefix=
+400 'prefix'	DELETE	/kv?prefix=&end=z
+400 'prefix'	DELETE	/kv?start=a&end=
+400 'prefix'	DELETE	/kv?prefix=a&start=
 400 at=	GET	/kv/a?at=yesterday
 400 limit	GET	/kv?count&limit=1
 400 ttl=0	PUT	/kv/a?ttl=0
@@ -309,7 +313,7 @@ POST	/txn	{"then":[{"op":"delete","key":"a"}]}	$json
 POST	/kv/n?add=1
 PUT	/kv/a?ttl=1s&wait=1m	x	If-None-Match: *
 PUT	/kv/a	x	RaftKV-If: b=0
-DELETE	/kv?prefix=
+DELETE	/kv?start=%00
 POST	/leases/1/renew
 END
     http_body=$(jq -cs . "$answers")

@@ -39,7 +39,9 @@ def given(**fields):
     return {name: value for name, value in fields.items() if value is not None}
 
 
-def bounds_of(span):
+def bounds_of(span, kind=None):
+    if kind == "clear" and not span.key:
+        return {"start": "\0"}
     return given(start=span.key, end=span.end) if span.form == "range" else {span.form: span.key}
 
 
@@ -95,7 +97,7 @@ class Http(Https):
     def encode(self, q):
         """Returns the method, the path, the parameters and the body."""
         item, lease, attach = f"/kv/{q.span and q.span.key}", f"/leases/{q.lease}", given(lease=q.lease or None)
-        bounds = q.span and bounds_of(q.span)
+        bounds = q.span and bounds_of(q.span, q.kind)
         then, otherwise = [list(map(self.operation, branch)) for branch in (q.then, q.otherwise)]
         tests = [{"key": span.key, "present" if present else "absent": True} for span, present in q.conditions]
         return {
@@ -152,7 +154,7 @@ class Grpc(Channel):
 
         if q.kind == "cursor":
             return {"cursor": q.cursor}
-        fields = {name: bound.encode() for name, bound in (bounds_of(q.span) if q.span else {}).items()}
+        fields = {name: bound.encode() for name, bound in (bounds_of(q.span, q.kind) if q.span else {}).items()}
         fields.update({
             "count": {"count": True},
             "watch": {"wait_ms": 0},

@@ -169,6 +169,8 @@ BAD = [
     ("Txn", dict(else_ops=[get(b"k")], else_nothing=True), "else_nothing"),
     ("Txn", dict(then_ops=[put(b"k")], consistency=pb.STALE), "consistency"),
     ("DeleteRange", dict(), "'prefix'"),
+    ("DeleteRange", dict(prefix=b""), "'prefix'"),
+    ("DeleteRange", dict(prefix=b"", end=b"z"), "'prefix'"),
     ("LeaseGrant", dict(), "'ttl'"),
     ("LeaseRenew", dict(), "'lease'"),
     ("LeaseList", dict(cursor="x"), "'cursor'"),
@@ -206,7 +208,7 @@ def coordination(*addresses):
     fails(Status.ABORTED, kv.Put, key=b"taken", if_absent=True, ttl_ms=1000, wait_ms=60000, timeout=3)
     ended = next(versions(kv.Watch(key=b"brief", from_version=brief.version + 1)))[1][0]
     assert (ended.op, ended.expired) == (pb.DELETE, True)
-    assert kv.DeleteRange(prefix=b"").deleted > 0 and kv.Scan(count=True).count == 0
+    assert kv.DeleteRange(start=b"\0").deleted > 0 and kv.Scan(count=True).count == 0
 
 
 def flow(address, url, pid):

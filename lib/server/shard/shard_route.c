@@ -81,14 +81,12 @@ static enum way route_page(const struct server *s, const struct api_request *q, 
 
 static enum way route_range(const struct server *s, const struct api_request *q, struct route *r)
 {
-    /* Another shard's range delete is meant for this one's part of the range. */
-    if ((q->op == API_DELETE_RANGE && q->caller.shard) || route_page(s, q, r) == WAY_HERE)
+    /* Another shard's range delete is meant for this one's part of the range. An invalid one is refused here. */
+    if ((q->op == API_DELETE_RANGE && (q->caller.shard || !api_range_is_explicit(&q->scan))) ||
+        route_page(s, q, r) == WAY_HERE)
         return WAY_HERE;
     if (q->segment.given || is_in_one_shard(s->shards->map, r->bounds.range))
         return WAY_KEY;
-    if (q->op == API_DELETE_RANGE && !q->scan.prefix.data &&
-        q->scan.start.len + q->scan.end.len == 0)
-        return WAY_HERE;
     return q->fence_count > 0 ? WAY_KEY : api_reads_version(&q->read) ? WAY_REFUSED : WAY_WALK;
 }
 

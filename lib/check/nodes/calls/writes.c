@@ -422,6 +422,10 @@ static json_t *model_batch(struct sketch *d)
 static bool draw_delete_range(struct client *c, struct call *call)
 {
     call->keys = draw_range(&c->prng, call->request);
+    if (has(call->request, "prefix") && !string_of(call->request, "prefix")[0]) {
+        json_object_del(call->request, "prefix"); /* a delete may not have an empty one */
+        set_string(call->request, "start", "\x01");
+    }
     call->writes = true;
     call->repeatable = world.plan.layout == LAYOUT_SHARDS;
     if (!call->repeatable)
