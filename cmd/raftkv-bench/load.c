@@ -41,7 +41,7 @@ static const char *endpoints_text, *program_text, *ratio_text, *prefix_text, *ke
 static const char *value_text = "100", *seed_text, *slo_text, *history_path;
 static const char *csv_path, *hdr_path, *html_path;
 static int consistency_word = -1, order_word = -1, target_word, arrivals_word, output_word;
-static int workload_word = 5, protocol_word;
+static int workload_word = -1, protocol_word;
 static uint64_t local, keys_count, preload, clients = 64, connections, threads = 1, rate, watchers;
 static uint64_t ramp_ms, warmup_ms, time_ms, count, timeout_ms = 5000, scan_max = SCAN_DEFAULT;
 
@@ -97,7 +97,7 @@ static const struct opt options[] = {
         .argument = "NAME",
         .help = "the mix of operations; see Workloads",
         .words = workload_words,
-        .fallback = "mixed",
+        .fallback = "mixed; get with --key-file",
     },
     {
         .name = "ratio",
@@ -373,7 +373,16 @@ static int parse_value(struct bench_options *o)
 static int parse_workload(struct bench_options *o)
 {
     struct err err;
-    o->workload = *bench_workload_find(workload_words[workload_word]);
+    /* Keys that the user has chosen may hold real data, so only a workload that is named overwrites them. */
+    const bool named = workload_word >= 0 || ratio_text;
+    o->workload = *bench_workload_find(workload_word >= 0    ? workload_words[workload_word]
+                                       : keys_file && !named ? "get"
+                                                             : "mixed");
+    o->keys_must_be_new = prefix_text && !named;
+    if (keys_file && preload && !bench_workload_writes(&o->workload))
+        return command_usage(&load_command,
+                             "--preload would overwrite the keys of --key-file, so it needs a "
+                             "workload that writes, such as -w put");
     o->scan_max = (uint32_t)scan_max;
     if (ratio_text && strcmp(o->workload.name, "mixed") != 0)
         return command_usage(&load_command, "--ratio applies only to --workload mixed, not %s",

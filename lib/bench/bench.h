@@ -53,6 +53,7 @@ struct bench_options {
     const char *consistency;  /* read consistency; NULL: the node's default */
     struct bench_workload workload;
     struct keys_options keys;
+    bool keys_must_be_new;         /* refuse to begin if the cluster has a key in their range */
     uint64_t preload;              /* number of keys to write before the measurement */
     uint32_t value_min, value_max; /* bytes */
     uint32_t scan_max;             /* a scan requests between 1 and this many items */

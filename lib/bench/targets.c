@@ -109,6 +109,39 @@ static int ask_etcd(struct targets *t, struct client *c, const struct keys *keys
     return code;
 }
 
+static int require_new_keys(struct client *c, const struct keys *keys, struct err *err)
+{
+    struct client_reply reply;
+    struct api_page page = {};
+    struct buf first, beyond;
+    int code;
+    buf_init(&first, LIMIT_KEY_BYTES);
+    buf_init(&beyond, LIMIT_KEY_BYTES);
+    keys_text(keys, 0, &first);
+    keys_text(keys, keys->options.count, &beyond);
+    client_reply_init(&reply);
+    do { /* a page that ends at the border of a shard may be empty */
+        struct api_page former = page;
+        const struct client_scan scan = {.start = slice_of(first.data, first.len),
+                                         .end = slice_of(beyond.data, beyond.len),
+                                         .cursor = former.next,
+                                         .limit = 1,
+                                         .keys_only = true};
+        page = (struct api_page){};
+        code = client_scan(c, &scan, &reply, &page, err);
+        api_page_release(&former);
+    } while (code == 0 && page.count == 0 && page.next);
+    if (code == 0 && page.count > 0)
+        code = err_set(err, ERR_USAGE,
+                       "the cluster has keys that the load could overwrite; choose another "
+                       "--key-prefix, or name a workload, such as -w mixed, to allow that");
+    api_page_release(&page);
+    client_reply_release(&reply);
+    buf_release(&first);
+    buf_release(&beyond);
+    return code;
+}
+
 int targets_find(struct targets *t, const char *endpoints, const struct bench_options *o,
                  const struct keys *keys, struct fleet *fleet, struct err *err)
 {
@@ -124,6 +157,8 @@ int targets_find(struct targets *t, const char *endpoints, const struct bench_op
     if (code != 0)
         return code;
     code = o->etcd ? ask_etcd(t, c, keys, err) : ask(t, c, keys, err);
+    if (code == 0 && o->keys_must_be_new)
+        code = require_new_keys(c, keys, err);
     client_free(c);
     if (code != 0 && fleet_interrupted(fleet))
         code = err_set(err, ERR_UNREACHABLE, "interrupted");

@@ -97,6 +97,11 @@ static unsigned sum_of(const struct bench_workload *w)
     return sum;
 }
 
+bool bench_workload_writes(const struct bench_workload *w)
+{
+    return sum_of(w) > w->ratio[BENCH_GET] + w->ratio[BENCH_SCAN];
+}
+
 int bench_workload_parse_ratio(struct bench_workload *w, const char *text, struct err *err)
 {
     memset(w->ratio, 0, sizeof(w->ratio));

@@ -44,6 +44,8 @@ int bench_workload_parse_ratio(struct bench_workload *w, const char *text, struc
 enum bench_op bench_workload_draw(const struct bench_workload *w, struct prng *p, bool *insert);
 
 const char *bench_op_name(enum bench_op op);
+/* Returns whether it has any operation besides gets and scans. */
+bool bench_workload_writes(const struct bench_workload *w);
 /* Returns whether this is one of the workloads txn, counter, watch and lock. */
 bool bench_workload_coordinates(const struct bench_workload *w);
 

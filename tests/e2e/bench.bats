@@ -108,6 +108,21 @@ sum_of() { # PREFIX FILTER
     ctl get 'two/%' >/dev/null
 }
 
+@test "bench: keys that the user has chosen are overwritten only by a workload that is named" {
+    one_node
+    ctl put users/000000000007 real
+    echo users/000000000007 >keys
+    bench --key-file keys -n 50 -o json | jq -e '.operations | .get.answered == 50 and (has("put") | not)'
+    run -2 bench --key-file keys --preload 1 -w get -n 1
+    assert_output --partial '--preload would overwrite'
+    run -2 bench --key-prefix users/ --keys 8 -n 200
+    assert_output --partial 'keys that the load could overwrite'
+    bench --key-prefix users/ --keys 7 -n 200 >/dev/null
+    assert_equal "$(ctl get users/000000000007)" real
+    bench --key-prefix users/ --keys 8 -w mixed -n 500 >/dev/null
+    assert_equal "$(ctl get users/000000000007 | wc -c)" 100
+}
+
 @test "bench: keys from a file that Windows saved, and a word about blanks that may not be meant" {
     one_node
     printf 'saved-1\r\nsaved-2 \r\n\r\n' >keys
