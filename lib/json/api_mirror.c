@@ -83,7 +83,7 @@ int api_lost_begin(struct buf *out)
 int api_lost_event(struct buf *out, const struct event *event, bool first)
 {
     int code = first ? 0 : buf_append_byte(out, ',');
-    return code ? code : api_watch_event_encode(event, EVENT_VALUE, out);
+    return code ? code : api_watch_lost_event_encode(event, out);
 }
 
 int api_lost_end(const struct api_lost *page, struct buf *out)

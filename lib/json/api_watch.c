@@ -15,7 +15,7 @@ static int put_written(const struct row *row, bool with_value, struct buf *out)
     return code;
 }
 
-int api_watch_event_encode(const struct event *event, unsigned parts, struct buf *out)
+static int put_event(const struct event *event, unsigned parts, bool former_value, struct buf *out)
 {
     const char *op = event->deleted ? ",\"op\":\"delete\"," : ",\"op\":\"put\",";
     bool values = parts & EVENT_VALUE;
@@ -28,7 +28,17 @@ int api_watch_event_encode(const struct event *event, unsigned parts, struct buf
         code = buf_append_str(out, ",\"expired\":true");
     if (code == 0 && (parts & EVENT_FORMER) && event->former.version != 0) {
         code = buf_append_str(out, ",\"before\":");
-        code = code ? code : api_item_encode(&event->former, values, out);
+        code = code ? code : api_item_encode(&event->former, former_value, out);
     }
     return code ? code : buf_append_byte(out, '}');
+}
+
+int api_watch_event_encode(const struct event *event, unsigned parts, struct buf *out)
+{
+    return put_event(event, parts, parts & EVENT_VALUE, out);
+}
+
+int api_watch_lost_event_encode(const struct event *event, struct buf *out)
+{
+    return put_event(event, EVENT_VALUE | EVENT_FORMER, false, out);
 }

@@ -254,11 +254,44 @@ in_terminal() { # INPUT ARGUMENT…
     assert_equal "${#lines[@]}" 2205
     assert_line --index 0 "$last"$'\tput\tlost/one\ttwo\\nlines'
     assert_equal "$(at ba -o json mirror lost | jq -rs '.[1].value_base64')" AP8=
-    at ba mirror lost --batches >batches 2>note
-    assert_equal "$(<note)" 'raftkv-ctl: mirror lost: changes of keys with leases are left out: 1'
-    sed '/"put","key":"lost\/many/d' batches | while read -r line; do at b batch - <<<"$line"; done
+    run -3 --separate-stderr at ba mirror lost --batches
+    assert_regex "$stderr" 'left out, because a batch cannot give them their leases: 1;'
+    assert_equal "${#lines[@]}" 3
+    for line in "${lines[@]}"; do at b batch - <<<"$line"; done
     diff -a <(grep -av leased expected) <(at b scan lost/)
     run -1 at b get gone
+}
+
+@test "a replay of lost writes changes no key that was written after the promotion" {
+    local key line statuses=
+    start_mirror
+    for key in shipped cancelled twice kept; do at a put $key new; done
+    await_copy a b
+    kill_node b1
+    at a batch - <<<'{"op":"put","key":"shipped","value":"paid"} {"op":"put","key":"receipt","value":"paid"}'
+    at a put cancelled paid
+    at a batch - <<<'{"op":"put","key":"twice","value":"1"} {"op":"put","key":"created","value":"1"}'
+    at a put twice 2
+    at a delete kept
+    at a put taken lost
+    kill_node a1
+    restart_node b1
+    wait_ready b1
+    at b mirror promote --yes
+    at b put shipped later
+    at b delete cancelled
+    at b put kept later
+    at b put taken later
+    restart_node a1
+    await_mirror a '.role == "deposed"'
+
+    at a mirror lost --batches >batches
+    while read -r line; do
+        run at b batch - <<<"$line"
+        statuses+=$status
+    done <batches
+    assert_equal "$statuses" 33033
+    assert_equal "$(at b scan | xargs)" 'created 1 kept later shipped later taken later twice 2'
 }
 
 @test "a stopped mirror leaves a copy that can be made independent" {

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "cmd/raftkv-ctl/mirror/mirror.h"
+#include "cmd/raftkv-ctl/mirror/mirror_replay.h"
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/net/http/http_server.h"
@@ -107,45 +108,6 @@ void mirror_add_role(struct ctl *c, struct table *t)
 
 /* ---- lost ---- */
 
-/* The line of input for the batch command that is being printed. */
-struct batch_line {
-    uint64_t version;
-    size_t ops, bytes;
-    uint64_t omitted; /* in all lines */
-};
-
-static void batch_end(struct batch_line *b)
-{
-    if (b->ops > 0)
-        puts("]}");
-    b->ops = b->bytes = 0;
-}
-
-/* A key that had a lease would never end without it, and the primary expires keys by itself. */
-static void batch_add(struct batch_line *b, const struct reply_event *e)
-{
-    const struct reply_item *item = &e->item;
-    const struct reply_item bare = {
-        .key = item->key, .value = item->value, .has_value = !e->deleted};
-    size_t bytes = item->key.len + item->value.len;
-    struct buf fields;
-    if (item->lease != 0 || e->expired) {
-        b->omitted++;
-        return;
-    }
-    if (item->version != b->version || b->ops == LIMIT_BATCH_WRITES ||
-        b->bytes + bytes > LIMIT_BATCH_BYTES)
-        batch_end(b);
-    buf_init(&fields, ITEM_JSON_BYTES);
-    ASSERT(reply_item_encode(&bare, &fields) == 0);
-    printf("%s{\"op\":\"%s\",%s}", b->ops > 0 ? "," : "{\"ops\":[",
-           reply_op_names[e->deleted ? REPLY_DELETE : REPLY_PUT], (const char *)fields.data);
-    buf_release(&fields);
-    b->version = item->version;
-    b->ops++;
-    b->bytes += bytes;
-}
-
 static int read_lost(struct ctl *c, const struct site *deposed, const char *cursor,
                      struct reply_lost *page, struct err *err)
 {
@@ -164,7 +126,7 @@ static int read_lost(struct ctl *c, const struct site *deposed, const char *curs
 int mirror_lost(struct ctl *c, struct sites *s, struct err *err)
 {
     struct site *deposed;
-    struct batch_line line = {};
+    struct mirror_replay replay = {};
     char *cursor = nullptr;
     bool complete = true;
     int code = sites_choose(s, ROLE(DEPOSED), "a deposed cluster", &deposed, err);
@@ -173,9 +135,9 @@ int mirror_lost(struct ctl *c, struct sites *s, struct err *err)
         code = read_lost(c, deposed, cursor, &page, err);
         if (code != 0)
             break;
-        for (size_t i = 0; i < page.events.count; i++)
+        for (size_t i = 0; code == 0 && i < page.events.count; i++)
             if (mirror_options.batches)
-                batch_add(&line, &page.events.events[i]);
+                code = mirror_replay_add(&replay, &page.events.events[i], err);
             else
                 print_event(c, &page.events.events[i], false);
         reply_events_release(&page.events);
@@ -188,14 +150,15 @@ int mirror_lost(struct ctl *c, struct sites *s, struct err *err)
         more = code == 0 && cursor;
     }
     mem_free(cursor);
-    if (code != 0) /* an unfinished line stays invalid, so that no part of a version is replayed */
+    const uint64_t leased = code == 0 ? mirror_replay_print(&replay) : 0;
+    mirror_replay_release(&replay);
+    if (code == 0 && complete && leased > 0)
+        return err_set(err, ERR_PRECONDITION_FAILED,
+                       "keys that were left out, because a batch cannot give them their leases: "
+                       "%" PRIu64 "; the command lists them without --batches",
+                       leased);
+    if (code != 0 || complete)
         return code;
-    batch_end(&line);
-    fflush(stdout);
-    if (line.omitted > 0)
-        ctl_note("mirror lost: changes of keys with leases are left out: %" PRIu64, line.omitted);
-    if (complete)
-        return 0;
     return err_set(err, ERR_COMPACTED,
                    "earlier writes are lost too, but the history no longer reaches back to version "
                    "%" PRIu64,

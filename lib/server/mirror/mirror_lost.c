@@ -40,7 +40,7 @@ static bool take(void *read, const struct event *event)
     struct kv_read *r = read;
     struct lost *l = r->query;
     const struct row *row = &event->row;
-    l->bytes += row->key.len + row->value.len;
+    l->bytes += (event->former.version != 0 ? 2 : 1) * row->key.len + row->value.len;
     l->more = l->count == l->limit || (l->count > 0 && l->bytes > API_PAGE_BYTES);
     if (l->more)
         return false;

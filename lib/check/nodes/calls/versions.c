@@ -70,6 +70,14 @@ static json_t *lost_from_http(const struct stream *, json_t *body)
     return body;
 }
 
+static json_t *lost_event(const struct change *c)
+{
+    json_t *event = event_of_change(c, true, true);
+    if (present(c->former))
+        json_object_set_new(event, "before", item_of(c->former, false));
+    return event;
+}
+
 static json_t *model_lost(struct sketch *d)
 {
     const struct cluster *c = d->commit->cluster;
@@ -87,8 +95,7 @@ static json_t *model_lost(struct sketch *d)
     for (size_t i = 0; i < c->commit_count; i++)
         EACH_KEY(k, c->commits[i]->version > after ? c->commits[i]->changed : 0)
             if (count++ >= skipped && count <= skipped + limit)
-                append_to(reply, "events",
-                          event_of_change(c->commits[i]->after->rows[k], true, true));
+                append_to(reply, "events", lost_event(c->commits[i]->after->rows[k]));
     EACH_CLUSTER(promoted)
         if (promoted->source == c && promoted->role == MIRROR_PROMOTED)
             set_number(reply, "parted", cluster_latest(promoted)->after->facts->header.gap_after);

@@ -1,0 +1,179 @@
+/* The output of mirror lost --batches; see mirror_replay.h. */
+#include "cmd/raftkv-ctl/mirror/mirror_replay.h"
+
+#include <inttypes.h>
+#include <search.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "lib/base/check.h"
+#include "lib/base/mem.h"
+
+struct replay_key {
+    struct reply_item item; /* its last lost write, without a value for a delete */
+    bool expired;
+    uint64_t common_version; /* before its first lost write; 0: it was absent */
+    bool had_lease;          /* at that version */
+    size_t position, group;  /* of the version of `item`, and of the last version of its group */
+};
+
+static struct slice bytes_of(const struct buf *b)
+{
+    return slice_of(b->data, b->len);
+}
+
+static int by_key(const void *a, const void *b)
+{
+    return slice_compare(bytes_of(&((const struct replay_key *)a)->item.key),
+                         bytes_of(&((const struct replay_key *)b)->item.key));
+}
+
+/* The array doubles whenever its count is a power of two. */
+static void *with_room(void *array, size_t count, size_t element_bytes)
+{
+    return count & (count - 1) ? array : mem_realloc(array, (count ? 2 * count : 1) * element_bytes);
+}
+
+static void copy_bytes(struct buf *to, const struct buf *from)
+{
+    buf_release(to);
+    buf_init(to, from->len);
+    ASSERT(buf_append(to, from->data, from->len) == 0);
+}
+
+static size_t group_of(struct mirror_replay *r, size_t position)
+{
+    while (r->joined[position] != position) {
+        r->joined[position] = r->joined[r->joined[position]];
+        position = r->joined[position];
+    }
+    return position;
+}
+
+static struct replay_key *key_new(struct mirror_replay *r, const struct reply_event *e)
+{
+    struct replay_key *k = mem_alloc(sizeof(*k));
+    *k = (struct replay_key){.common_version = e->before.version,
+                             .had_lease = e->before.lease != 0,
+                             .position = r->version_count - 1};
+    copy_bytes(&k->item.key, &e->item.key);
+    ASSERT(tsearch(k, &r->tree, by_key));
+    r->keys = with_room(r->keys, r->key_count, sizeof(*r->keys));
+    r->keys[r->key_count++] = k;
+    return k;
+}
+
+int mirror_replay_add(struct mirror_replay *r, const struct reply_event *e, struct err *err)
+{
+    if (!e->has_before && (e->deleted || e->item.created != e->item.version))
+        return err_set(err, ERR_CONFLICT,
+                       "the deposed cluster does not tell what its writes have replaced, so no "
+                       "replay would be safe; restart its members with this release");
+    if (e->item.version != r->version) {
+        r->version = e->item.version;
+        r->joined = with_room(r->joined, r->version_count, sizeof(*r->joined));
+        r->joined[r->version_count] = r->version_count;
+        r->version_count++;
+    }
+    struct replay_key *const *known =
+        tfind(&(struct replay_key){.item.key = e->item.key}, &r->tree, by_key);
+    struct replay_key *k = known ? *known : key_new(r, e);
+    r->joined[group_of(r, k->position)] = r->version_count - 1;
+    k->position = r->version_count - 1;
+    k->expired = e->expired;
+    k->item.has_value = !e->deleted;
+    k->item.lease = e->item.lease;
+    copy_bytes(&k->item.value, &e->item.value);
+    return 0;
+}
+
+/* ---- printing ---- */
+
+static int by_line(const void *left, const void *right)
+{
+    const struct replay_key *a = *(struct replay_key *const *)left,
+                            *b = *(struct replay_key *const *)right;
+    if (a->group != b->group)
+        return a->group < b->group ? -1 : 1;
+    if (a->position != b->position)
+        return a->position < b->position ? -1 : 1;
+    return by_key(a, b);
+}
+
+/* A lease that both clusters had ends at the primary by itself, unless its holder renews it there. */
+static bool needs_write(const struct replay_key *k)
+{
+    return k->item.has_value || (k->common_version != 0 && !(k->expired && k->had_lease));
+}
+
+static void print_element(const char *lead, const struct reply_item *item)
+{
+    struct buf fields;
+    buf_init(&fields, ITEM_JSON_BYTES);
+    ASSERT(reply_item_encode(item, &fields) == 0);
+    printf("%s%s", lead, (const char *)fields.data);
+    buf_release(&fields);
+}
+
+static void print_line(struct replay_key *const *keys, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        print_element(i == 0 ? "{\"if\":[{" : ",{", &(struct reply_item){.key = keys[i]->item.key});
+        printf(",\"version\":%" PRIu64 "}", keys[i]->common_version);
+    }
+    for (size_t i = 0; i < count; i++) {
+        fputs(i == 0 ? "],\"ops\":[" : ",", stdout);
+        print_element(keys[i]->item.has_value ? "{\"op\":\"put\"," : "{\"op\":\"delete\",",
+                      &keys[i]->item);
+        putchar('}');
+    }
+    puts("]}");
+}
+
+/* Returns the number of keys in the next line. The condition repeats each key. */
+static size_t line_length(struct replay_key *const *keys, size_t left)
+{
+    size_t count = 0, bytes = 0;
+    while (count < left && count < LIMIT_BATCH_WRITES && keys[count]->group == keys[0]->group) {
+        bytes += 2 * keys[count]->item.key.len + keys[count]->item.value.len;
+        if (count > 0 && bytes > LIMIT_BATCH_BYTES)
+            break;
+        count++;
+    }
+    return count;
+}
+
+uint64_t mirror_replay_print(struct mirror_replay *r)
+{
+    struct replay_key **written = mem_calloc(r->key_count + 1, sizeof(*written));
+    size_t count = 0;
+    uint64_t leased = 0;
+    for (size_t i = 0; i < r->key_count; i++) {
+        struct replay_key *k = r->keys[i];
+        k->group = group_of(r, k->position);
+        if (k->item.lease != 0)
+            leased++;
+        else if (needs_write(k))
+            written[count++] = k;
+    }
+    qsort(written, count, sizeof(*written), by_line);
+    for (size_t at = 0, length; at < count; at += length) {
+        length = line_length(written + at, count - at);
+        print_line(written + at, length);
+    }
+    mem_free(written);
+    return leased;
+}
+
+static void key_free(void *key)
+{
+    reply_item_release(&((struct replay_key *)key)->item);
+    mem_free(key);
+}
+
+void mirror_replay_release(struct mirror_replay *r)
+{
+    tdestroy(r->tree, key_free);
+    mem_free(r->keys);
+    mem_free(r->joined);
+}
