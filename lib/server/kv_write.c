@@ -12,6 +12,7 @@
 #include "lib/server/lease/renewal_groups_internal.h"
 #include "lib/server/txn/turns_internal.h"
 #include "lib/server/writers_internal.h"
+#include "lib/threads/machine.h"
 
 struct proposal {
     struct kv_request request; /* must be the first field */
@@ -138,6 +139,37 @@ static bool awaits_space(struct server *s, const struct turn *turn, const struct
     return false;
 }
 
+/* No session expires while the cluster time is below the TTL. A table that has evicted one stays full until then, and its
+ * other half is the margin for the entries that are not applied yet. */
+static bool may_have_forgotten_sessions(const struct server *s)
+{
+    struct machine *machine = member_machine(s->member);
+    struct machine_stats stats;
+    machine_stats(machine, &stats);
+    return !machine || stats.sessions >= state_options_default.sessions_max / 2 ||
+           replica_cluster_time_ms(member_replica(s->member), clock_now_us()) >=
+               state_options_default.session_ttl_ms;
+}
+
+/* Repeating these does no harm, and no single `since` suits all the shards through which they may pass. */
+static bool renews_or_revokes(const struct command *c)
+{
+    struct slice steps = c->steps;
+    struct txn_step step;
+    while (c->op == COMMAND_TXN && txn_step_next(&steps, &step))
+        if (step.part != TXN_FENCE)
+            return step.kind == TXN_RENEW || step.kind == TXN_REVOKE;
+    return false;
+}
+
+/* A first write without `since` may be the retry of one that was sent at any time, so it gets the lowest version. The
+ * state machine then answers it from its session, or refuses it if it has forgotten any. */
+static void assume_since(const struct server *s, struct command *c)
+{
+    if (c->seq == 1 && !c->has_since && !renews_or_revokes(c))
+        c->has_since = may_have_forgotten_sessions(s);
+}
+
 void kv_write_in_turn(struct server *s, const struct turn *turn, const struct delete_cost *cost)
 {
     struct api_call *call = turn->call;
@@ -153,6 +185,8 @@ void kv_write_in_turn(struct server *s, const struct turn *turn, const struct de
         route == REPLICA_HERE || (route == REPLICA_FORWARD && !call->request.redirect);
     if (travels && need != COMMAND_RENEWS && turns_hold(s->turns, turn, bytes))
         return;
+    if (route == REPLICA_HERE)
+        assume_since(s, &command);
     /* The replica decides which delete limit the entry gets. */
     command.delete_limit = 0;
     if (route == REPLICA_HERE && !cost && turn->kind != TURN_NONE &&
@@ -265,6 +299,14 @@ void describe_refusal(const struct api_request *q, const struct apply_result *re
                      ". If this write was sent before, its outcome is no longer known; otherwise "
                      "send it again with the RaftKV-Index of this reply",
                      q->session.since);
+            break;
+        }
+        if (q->session.seq == 1) {
+            snprintf(e->message, sizeof(e->message),
+                     "sequence number 1 needs RaftKV-Since (in gRPC, the field since), because the "
+                     "cluster may have forgotten this session. If this write was sent before, its "
+                     "outcome is no longer known; otherwise send it again with the RaftKV-Index of "
+                     "this reply as RaftKV-Since");
             break;
         }
         snprintf(e->message, sizeof(e->message),

@@ -17,6 +17,29 @@ flood() { # NODE
     load_pid=$!
 }
 
+# bats test_tags=full
+@test "a first write without RaftKV-Since is refused once sessions may have been forgotten" {
+    local since
+    add() { http POST node1 '/kv/balance?add=100' -H "RaftKV-Client: $1" -H 'RaftKV-Seq: 1' "${@:2}"; }
+    start_node node1
+    wait_ready
+    add remembered
+    seq 50000 | awk -v url="$(url_of node1)" -v since="$(the .version)" '
+        NR > 1 { print "next" }
+        { printf "url %s/kv/other\nrequest PUT\ndata x\nfail\nheader RaftKV-Client:c%d\n", url, $1 }
+        { printf "header RaftKV-Seq:1\nheader RaftKV-Since:%s\n", since }' |
+        curl --no-progress-meter -Z --parallel-immediate --parallel-max 200 -K - >/dev/null
+    applied
+    add remembered
+    holds '.value == "100"'
+    since=$(the .version)
+    add unknown
+    refused 409 session_unknown
+    holds '.error.message | contains("needs RaftKV-Since")'
+    add unknown -H "RaftKV-Since: $since"
+    holds '.value == "200"'
+}
+
 @test "a holder keeps its lock while other writes are refused as overload" {
     local lease version i ttl=3
     ! is_sanitized || ttl=10 # a renewal waits for the flood's entries before it in the log

@@ -32,8 +32,9 @@ judge() { # WHEN
 fill_caches() {
     local i
     for ((i = 0; i < 100000; i += 1000)); do
-        seq $i $((i + 999)) | awk -v url="$url" '
+        seq $i $((i + 999)) | awk -v url="$url" -v since="$(curl -fsS "$url/kv?count&prefix=none" | jq .index)" '
             NR > 1 { print "next" }
+            { printf "header RaftKV-Since:%s\n", since }
             { printf "url %s/kv/small%d\nrequest PUT\ndata %0900d\n", url, $1, $1 }
             { printf "header RaftKV-Client:c%d\nheader RaftKV-Seq:1\nfail\nretry 9\n", $1 }' |
             curl --no-progress-meter -Z -K - >/dev/null
