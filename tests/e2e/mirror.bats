@@ -257,11 +257,16 @@ in_terminal() { # INPUT ARGUMENT…
     run -3 --separate-stderr at ba mirror lost --batches
     assert_regex "$stderr" 'left out, because a batch cannot give them their leases: 1;'
     assert_equal "${#lines[@]}" 3
-    for line in "${lines[@]}"; do at b batch - <<<"$line"; done
+    echo "$output" >batches
+    while read -r line; do at b batch - <<<"$line"; done <batches
     diff -a <(grep -av leased expected) <(at b scan lost/)
     run -1 at b get gone
+    at b put lost/one newer
+    run -3 at b batch - < <(head -n 1 batches)
+    assert_equal "$(at b get lost/one)" newer
 }
 
+# bats test_tags=full
 @test "a replay of lost writes changes no key that was written after the promotion" {
     local key line statuses=
     start_mirror
@@ -291,7 +296,7 @@ in_terminal() { # INPUT ARGUMENT…
         statuses+=$status
     done <batches
     assert_equal "$statuses" 33033
-    assert_equal "$(at b scan | xargs)" 'created 1 kept later shipped later taken later twice 2'
+    assert_equal "$(at b scan | xargs)" 'copied created 1 kept later shipped later taken later twice 2'
 }
 
 @test "a stopped mirror leaves a copy that can be made independent" {

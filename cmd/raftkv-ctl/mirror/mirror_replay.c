@@ -2,11 +2,11 @@
 #include "cmd/raftkv-ctl/mirror/mirror_replay.h"
 
 #include <inttypes.h>
-#include <search.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "lib/base/check.h"
+#include "lib/base/hash.h"
 #include "lib/base/mem.h"
 
 struct replay_key {
@@ -17,21 +17,30 @@ struct replay_key {
     size_t position, group;  /* of the version of `item`, and of the last version of its group */
 };
 
-static struct slice bytes_of(const struct buf *b)
+static struct slice key_of(const struct reply_item *item)
 {
-    return slice_of(b->data, b->len);
+    return slice_of(item->key.data, item->key.len);
 }
 
-static int by_key(const void *a, const void *b)
+/* Returns the slot that has the key, or the empty one in which it belongs. */
+static struct replay_key **slot_of(const struct mirror_replay *r, struct slice key)
 {
-    return slice_compare(bytes_of(&((const struct replay_key *)a)->item.key),
-                         bytes_of(&((const struct replay_key *)b)->item.key));
+    size_t at = hash64(key.data, key.len, 0) % r->slot_count;
+    while (r->slots[at] && slice_compare(key_of(&r->slots[at]->item), key) != 0)
+        at = (at + 1) % r->slot_count;
+    return &r->slots[at];
 }
 
-/* The array doubles whenever its count is a power of two. */
-static void *with_room(void *array, size_t count, size_t element_bytes)
+static void grow_table(struct mirror_replay *r)
 {
-    return count & (count - 1) ? array : mem_realloc(array, (count ? 2 * count : 1) * element_bytes);
+    struct replay_key **old = r->slots;
+    const size_t old_count = r->slot_count;
+    r->slot_count = 2 * old_count + 64;
+    r->slots = mem_calloc(r->slot_count, sizeof(*r->slots));
+    for (size_t i = 0; i < old_count; i++)
+        if (old[i])
+            *slot_of(r, key_of(&old[i]->item)) = old[i];
+    mem_free(old);
 }
 
 static void copy_bytes(struct buf *to, const struct buf *from)
@@ -57,27 +66,29 @@ static struct replay_key *key_new(struct mirror_replay *r, const struct reply_ev
                              .had_lease = e->before.lease != 0,
                              .position = r->version_count - 1};
     copy_bytes(&k->item.key, &e->item.key);
-    ASSERT(tsearch(k, &r->tree, by_key));
-    r->keys = with_room(r->keys, r->key_count, sizeof(*r->keys));
-    r->keys[r->key_count++] = k;
+    r->key_count++;
     return k;
 }
 
 int mirror_replay_add(struct mirror_replay *r, const struct reply_event *e, struct err *err)
 {
+    if (e->item.key.len == 0 || e->item.version == 0)
+        return err_set(err, ERR_INTERNAL, "a lost write has no key or no version");
     if (!e->has_before && (e->deleted || e->item.created != e->item.version))
         return err_set(err, ERR_CONFLICT,
                        "the deposed cluster does not tell what its writes have replaced, so no "
                        "replay would be safe; restart its members with this release");
     if (e->item.version != r->version) {
         r->version = e->item.version;
-        r->joined = with_room(r->joined, r->version_count, sizeof(*r->joined));
+        if ((r->version_count & (r->version_count - 1)) == 0) /* it doubles at each power of two */
+            r->joined = mem_realloc(r->joined, (2 * r->version_count + 1) * sizeof(*r->joined));
         r->joined[r->version_count] = r->version_count;
         r->version_count++;
     }
-    struct replay_key *const *known =
-        tfind(&(struct replay_key){.item.key = e->item.key}, &r->tree, by_key);
-    struct replay_key *k = known ? *known : key_new(r, e);
+    if (2 * r->key_count >= r->slot_count)
+        grow_table(r);
+    struct replay_key **slot = slot_of(r, key_of(&e->item));
+    struct replay_key *k = *slot = *slot ? *slot : key_new(r, e);
     r->joined[group_of(r, k->position)] = r->version_count - 1;
     k->position = r->version_count - 1;
     k->expired = e->expired;
@@ -97,7 +108,7 @@ static int by_line(const void *left, const void *right)
         return a->group < b->group ? -1 : 1;
     if (a->position != b->position)
         return a->position < b->position ? -1 : 1;
-    return by_key(a, b);
+    return slice_compare(key_of(&a->item), key_of(&b->item));
 }
 
 /* A lease that both clusters had ends at the primary by itself, unless its holder renews it there. */
@@ -148,8 +159,10 @@ uint64_t mirror_replay_print(struct mirror_replay *r)
     struct replay_key **written = mem_calloc(r->key_count + 1, sizeof(*written));
     size_t count = 0;
     uint64_t leased = 0;
-    for (size_t i = 0; i < r->key_count; i++) {
-        struct replay_key *k = r->keys[i];
+    for (size_t i = 0; i < r->slot_count; i++) {
+        struct replay_key *k = r->slots[i];
+        if (!k)
+            continue;
         k->group = group_of(r, k->position);
         if (k->item.lease != 0)
             leased++;
@@ -165,15 +178,13 @@ uint64_t mirror_replay_print(struct mirror_replay *r)
     return leased;
 }
 
-static void key_free(void *key)
-{
-    reply_item_release(&((struct replay_key *)key)->item);
-    mem_free(key);
-}
-
 void mirror_replay_release(struct mirror_replay *r)
 {
-    tdestroy(r->tree, key_free);
-    mem_free(r->keys);
+    for (size_t i = 0; i < r->slot_count; i++) {
+        if (r->slots[i])
+            reply_item_release(&r->slots[i]->item);
+        mem_free(r->slots[i]);
+    }
+    mem_free(r->slots);
     mem_free(r->joined);
 }

@@ -12,9 +12,8 @@
 
 /* It is empty if all fields are zero. */
 struct mirror_replay {
-    void *tree; /* of tsearch, which finds the elements of `keys` */
-    struct replay_key **keys;
-    size_t key_count;
+    struct replay_key **slots; /* a hash table with linear probing, which is at most half full */
+    size_t slot_count, key_count;
     size_t *joined; /* for each version, by its position: a later one of its group, or itself */
     size_t version_count;
     uint64_t version; /* that of the last event */
