@@ -163,10 +163,11 @@ static bool renews_or_revokes(const struct command *c)
 }
 
 /* A first write without `since` may be the retry of one that was sent at any time, so it gets the lowest version. The
- * state machine then answers it from its session, or refuses it if it has forgotten any. */
-static void assume_since(const struct server *s, struct command *c)
+ * state machine then answers it from its session, or refuses it if it has forgotten any. In etcd's API, only a node makes
+ * sessions, each of which ends with its call. */
+static void assume_since(const struct server *s, const struct api_request *q, struct command *c)
 {
-    if (c->seq == 1 && !c->has_since && !renews_or_revokes(c))
+    if (c->seq == 1 && !c->has_since && !q->etcd_limits && !renews_or_revokes(c))
         c->has_since = may_have_forgotten_sessions(s);
 }
 
@@ -186,7 +187,7 @@ void kv_write_in_turn(struct server *s, const struct turn *turn, const struct de
     if (travels && need != COMMAND_RENEWS && turns_hold(s->turns, turn, bytes))
         return;
     if (route == REPLICA_HERE)
-        assume_since(s, &command);
+        assume_since(s, &call->request, &command);
     /* The replica decides which delete limit the entry gets. */
     command.delete_limit = 0;
     if (route == REPLICA_HERE && !cost && turn->kind != TURN_NONE &&

@@ -18,7 +18,7 @@ is_ready() { curl -sf -o /dev/null "http://127.0.0.1:$((base + $1))/readyz"; }
 p99() { # LABEL COMMAND…
     local began load took
     began=$(now)
-    "$bin/raftkv-bench" --endpoints "$url" --target leader --rate "${RATE:-2000}" --key-prefix load/ \
+    "$bin/raftkv-bench" --endpoints "$url" --target leader --rate "${RATE:-2000}" -w mixed --key-prefix load/ \
         --warmup 0s --time 1h -o json >"$dir/load.json" 2>/dev/null &
     load=$! pids[4]=$!
     "${@:2}"
