@@ -282,7 +282,7 @@ class Run:
             self.change()
 
     def end(self):
-        for path in ["/kv?prefix="] + [f"/leases/{lease}" for lease in self.model.owners]:
+        for path in ["/kv?start=%00"] + [f"/leases/{lease}" for lease in self.model.owners]:
             self.manage("DELETE", path)
         for path in [f"/users/{name}" for name in USERS] + [f"/roles/{name}" for name in ROLES]:
             self.manage("DELETE", path)
