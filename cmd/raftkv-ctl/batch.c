@@ -13,6 +13,7 @@
 #include "lib/base/check.h"
 #include "lib/base/json_text.h"
 #include "lib/base/text_file.h"
+#include "lib/client/coordinate.h"
 
 enum {
     ESCAPE_BYTES = 6, /* the longest JSON form of one byte, as in \u0000 */
@@ -26,8 +27,9 @@ struct reading {
     const char *name;
     struct slice text;
     struct buf *body;
-    bool any;     /* the body has an operation */
-    bool has_ops; /* the current object has had its field "ops" */
+    struct buf *conditions; /* the elements of all fields "if", separated by commas */
+    bool any;               /* the body has an operation */
+    bool has_ops;           /* the current object has had its field "ops" */
     struct err *err;
 };
 
@@ -92,11 +94,26 @@ static bool take_op(void *argument, struct json_text *t)
     return true;
 }
 
+/* The node checks its form. */
+static bool take_condition(void *argument, struct json_text *t)
+{
+    struct reading *r = argument;
+    const uint8_t *from = skip_blanks(t);
+    if (!json_text_skip(t))
+        return false;
+    ASSERT(r->conditions->len == 0 || buf_append_byte(r->conditions, ',') == 0);
+    ASSERT(buf_append(r->conditions, from, (size_t)(t->at - from)) == 0);
+    return true;
+}
+
 static bool take_body_field(void *argument, struct json_text *t, struct slice name)
 {
     struct reading *r = argument;
+    if (is_named(name, "if"))
+        return json_text_array(t, take_condition, r);
     if (!is_named(name, "ops") || r->has_ops) {
-        err_set(r->err, ERR_USAGE, "a request body must have the field \"ops\" once, and no other");
+        err_set(r->err, ERR_USAGE,
+                "a request body must have the field \"ops\" once, and no other than \"if\"");
         return fail_at(r, t->at);
     }
     r->has_ops = true;
@@ -176,9 +193,11 @@ static bool take_all(struct reading *r, struct json_text *t)
 }
 
 /* Writes all operations of `text` into `body` as {"ops":[…]}. */
-static int collect(const char *name, struct slice text, struct buf *body, struct err *err)
+static int collect(const char *name, struct slice text, struct buf *body, struct buf *conditions,
+                   struct err *err)
 {
-    struct reading r = {.name = name, .text = text, .body = body, .err = err};
+    struct reading r = {
+        .name = name, .text = text, .body = body, .conditions = conditions, .err = err};
     struct json_text t;
     struct buf scratch;
     buf_init(&scratch, text.len);
@@ -221,10 +240,28 @@ static int compact(struct buf *body, struct buf *writes, struct err *err)
     return 0;
 }
 
-static int batch(struct ctl *c, struct slice body)
+/* POST /batch has no conditions, so the operations become the branch of a transaction. */
+static int batch_if(struct ctl *c, struct slice conditions, struct slice body, struct slice writes,
+                    struct err *err)
+{
+    const size_t lead = strlen("{\"ops\":");
+    struct command_write first;
+    struct buf txn;
+    buf_init(&txn, COLLECTED_BYTES);
+    ASSERT(command_write_next(&writes, &first) && buf_append_str(&txn, "{\"if\":[") == 0 &&
+           buf_append(&txn, conditions.data, conditions.len) == 0 &&
+           buf_append_str(&txn, "],\"then\":") == 0 &&
+           buf_append(&txn, body.data + lead, body.len - lead) == 0);
+    int code = client_txn_write(c->client, first.key, slice_of(txn.data, txn.len), &c->reply, err);
+    buf_release(&txn);
+    return code;
+}
+
+static int batch(struct ctl *c, struct slice conditions, struct slice body, struct slice writes)
 {
     struct err err;
-    int code = client_batch(c->client, body, &c->reply, &err);
+    int code = conditions.len > 0 ? batch_if(c, conditions, body, writes, &err)
+                                  : client_batch(c->client, body, &c->reply, &err);
     if (code != 0)
         return ctl_failed(c, code, &err, nullptr);
     if (c->output == OUTPUT_JSON)
@@ -237,20 +274,23 @@ static int batch(struct ctl *c, struct slice body)
 static int run_batch(struct ctl *c, int, const char *const *argv)
 {
     const char *name = strcmp(argv[0], "-") == 0 ? "standard input" : argv[0];
-    struct buf text, body, writes = {};
+    struct buf text, body, conditions, writes = {};
     struct err err;
     buf_init(&body, COLLECTED_BYTES);
+    buf_init(&conditions, FILE_BYTES);
     int code = text_file_whole(argv[0], FILE_BYTES, &text, &err);
     if (code == ERR_TOO_LARGE) {
         struct err why = err;
         over_limit(why.text, &err);
     }
-    code = code ? code : collect(name, slice_of(text.data, text.len), &body, &err);
+    code = code ? code : collect(name, slice_of(text.data, text.len), &body, &conditions, &err);
     code = code ? code : compact(&body, &writes, &err);
-    int status =
-        code == 0 ? batch(c, slice_of(body.data, body.len)) : ctl_failed(c, code, &err, nullptr);
+    int status = code == 0 ? batch(c, slice_of(conditions.data, conditions.len),
+                                   slice_of(body.data, body.len), slice_of(writes.data, writes.len))
+                           : ctl_failed(c, code, &err, nullptr);
     buf_release(&text);
     buf_release(&body);
+    buf_release(&conditions);
     buf_release(&writes);
     return status;
 }
@@ -266,6 +306,8 @@ const struct ctl_command batch_command = {
                 "  {\"op\":\"put\",\"key\":\"a\",\"value\":\"1\"}\n"
                 "  {\"op\":\"delete\",\"key\":\"b\"}\n"
                 "It may also contain a body of POST /batch, or the output of -o json scan.\n"
+                "A body may have conditions in \"if\", as for txn; the exit status is 3 if one "
+                "fails.\n"
                 "Either all operations take effect or none does. Each key may appear only once.\n"
                 "A batch holds at most 1024 operations and 2 MiB of keys and values.\n",
             .operands_min = 1,

@@ -377,14 +377,16 @@ static bool session_forgotten(struct retry *t)
         return false;
     if (s->seq == 1 && t->c->protocol == CLIENT_HTTP && !t->reply->has_index)
         return false; /* every reply of a node has an index */
-    /* The refusal's index suits the shard that has refused, but a call may pass through several. Then the
+    /* The refusal's index suits the shard that has refused, but a call on a lease may pass through several. Then the
      * session opens without RaftKV-Since. Only a repeated write needs that, and sends the lowest version. */
-    t->omits_since = s->seq == 1 && (t->reopened || s->seen == t->since);
+    t->omits_since = s->seq == 1 && t->reopened;
     t->reopened = true;
     s->broken = true;
     retry_take_session(t, s);
     if (t->omits_since)
         t->since = 1;
+    else if (t->reply->has_index)
+        t->since = t->reply->index;
     return true;
 }
 

@@ -5,6 +5,7 @@
  *   mirror_sites.c    finds the clusters behind a list of endpoints
  *   mirror_start.c    the subcommand start
  *   mirror_print.c    the subcommands status and lost
+ *   mirror_replay.c   the lines of lost --batches
  */
 #ifndef RAFTKV_CMD_CTL_MIRROR_H
 #define RAFTKV_CMD_CTL_MIRROR_H
