@@ -72,6 +72,8 @@ sys.stdout.buffer.write(page)' "$@"
     dir=$(data_dir_of node1)
     ctl put unflushed v
     run -4 restore running "$dir/kv.1.db"
+    run -2 ctl revert --all --yes --from-backup "$dir/kv.1.db"
+    assert_output --partial 'whose log may have later writes'
     kill_node node1
     ln -s "$dir/kv.1.db" link.db
     mkdir temp

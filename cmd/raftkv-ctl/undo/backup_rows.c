@@ -36,6 +36,12 @@ struct backup_rows {
 static int add_backup(struct backup_rows *b, const char *path, struct err *err)
 {
     size_t i = b->backup.count;
+    char directory[PATH_MAX];
+    if (backup_has_log(path, directory))
+        return err_set(err, ERR_USAGE,
+                       "%s is a part of a data directory, whose log may have later writes; take a "
+                       "backup of that member, and use the backup",
+                       path);
     int code = backup_open(&b->backup, path, err);
     for (; code == 0 && i < b->backup.count; i++) {
         struct state *state = b->backup.parts[i].view->state;
