@@ -136,6 +136,7 @@ struct api_read_options {
     kv_version min_index;
     uint64_t max_stale_ms; /* 0: no bound */
     bool monotonic;        /* even a stale read is not behind any version of server_shows */
+    bool no_snapshot;      /* scan, lookup: each page shows the present; excludes `has_at` */
     bool has_at;           /* get, scan, count: read the state as of `at` */
     uint64_t
         at; /* a version, or a HISTORY_POINT_TIME, for which each shard finds its own version */

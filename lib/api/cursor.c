@@ -8,7 +8,8 @@
  * The prefix is not stored separately, because `after`, like every key of the scan, begins with
  * it. The cursor of a lookup in an index has these fields instead:
  *
- *   CURSOR_LOOKUP 1 | flags 1 | the cursor of state_index_page | crc 4
+ *   CURSOR_LOOKUP 1 | flags 1 | length of versions 2 and versions, only with CURSOR_AT |
+ *   the cursor of state_index_page | crc 4
  *
  * The cursor of lost writes has these:
  *
@@ -21,6 +22,7 @@
  */
 #include "lib/api/cursor.h"
 
+#include <bsd/sys/endian.h>
 #include <endian.h>
 #include <string.h>
 
@@ -48,9 +50,11 @@ enum {
     CURSOR_DECODED_MAX = (LIMIT_CURSOR_BYTES + 3) / 4 * 3,
     EVENT_HEAD_BYTES = 1 + 8,
     LOOKUP_HEAD_BYTES = 2,
-    LOOKUP_RAW_MAX = LOOKUP_HEAD_BYTES + INDEX_CURSOR_BYTES + CURSOR_CRC_BYTES,
+    LOOKUP_RAW_MAX =
+        LOOKUP_HEAD_BYTES + 2 + LOOKUP_VERSIONS_BYTES + INDEX_CURSOR_BYTES + CURSOR_CRC_BYTES,
 };
 static_assert(LOOKUP_RAW_MAX <= CURSOR_RAW_MAX, "the cursor of a lookup fits too");
+static_assert(CURSOR_AT == 4, "cursor_keeps_version finds it in the text");
 static_assert(LIMIT_KEY_BYTES <= UINT16_MAX, "lengths have two bytes");
 static_assert((CURSOR_RAW_MAX + 2) / 3 * 4 <= LIMIT_CURSOR_BYTES, "the longest cursor fits");
 
@@ -256,33 +260,56 @@ bool cursor_is_lookup(struct slice text)
 }
 
 int lookup_cursor_encode(const struct index_query *query, uint64_t restored, struct slice next,
-                         struct buf *out)
+                         struct slice versions, struct buf *out)
 {
     uint8_t raw[LOOKUP_RAW_MAX];
-    ASSERT(next.len > 0 && next.len <= INDEX_CURSOR_BYTES);
+    size_t len = LOOKUP_HEAD_BYTES;
+    ASSERT(next.len > 0 && next.len <= INDEX_CURSOR_BYTES && versions.len <= LOOKUP_VERSIONS_BYTES);
     raw[0] = CURSOR_LOOKUP;
-    raw[1] = (uint8_t)((query->reverse ? CURSOR_REVERSE : 0) |
-                       (query->keys_only ? CURSOR_KEYS_ONLY : 0));
-    memcpy(raw + LOOKUP_HEAD_BYTES, next.data, next.len);
-    return seal(raw, LOOKUP_HEAD_BYTES + next.len, restored, out);
+    raw[1] =
+        (uint8_t)((query->reverse ? CURSOR_REVERSE : 0) |
+                  (query->keys_only ? CURSOR_KEYS_ONLY : 0) | (versions.len > 0 ? CURSOR_AT : 0));
+    if (versions.len > 0) {
+        put16(raw + len, versions.len);
+        memcpy(raw + len + 2, versions.data, versions.len);
+        len += 2 + versions.len;
+    }
+    memcpy(raw + len, next.data, next.len);
+    return seal(raw, len + next.len, restored, out);
+}
+
+/* Moves the versions from the front of `rest`, and returns whether they are valid. */
+static bool take_versions(struct slice *rest, struct slice *versions)
+{
+    const size_t len = rest->len >= 2 ? get16(rest->data) : 0;
+    if (len % LOOKUP_PART_BYTES != LOOKUP_VERSION_BYTES || len > LOOKUP_VERSIONS_BYTES ||
+        2 + len >= rest->len)
+        return false;
+    *versions = slice_of(rest->data + 2, len);
+    *rest = slice_of(rest->data + 2 + len, rest->len - 2 - len);
+    return le64dec(versions->data) <= API_NUMBER_MAX;
 }
 
 int lookup_cursor_decode(struct slice text, uint64_t restored, struct index_query *query,
-                         struct buf *storage, struct err *err)
+                         struct slice *versions, struct buf *storage, struct err *err)
 {
     uint8_t raw[CURSOR_DECODED_MAX];
     size_t len;
-    buf_init(storage, INDEX_CURSOR_BYTES);
+    *versions = (struct slice){};
+    buf_init(storage, LOOKUP_RAW_MAX);
     int code = unseal(text, restored, LOOKUP_HEAD_BYTES + 1, raw, &len, err);
     if (code != 0)
         return code;
     if (raw[0] != CURSOR_LOOKUP)
         return err_set(err, ERR_BAD_REQUEST,
                        "%s: it does not belong to a lookup in a secondary index", bad);
-    if (raw[1] & ~(CURSOR_REVERSE | CURSOR_KEYS_ONLY) ||
+    if (raw[1] & ~(CURSOR_REVERSE | CURSOR_KEYS_ONLY | CURSOR_AT) ||
         buf_append(storage, raw + LOOKUP_HEAD_BYTES, len - LOOKUP_HEAD_BYTES) != 0)
         return err_set(err, ERR_BAD_REQUEST, bad);
-    query->cursor = slice_of(storage->data, storage->len);
+    struct slice rest = slice_of(storage->data, storage->len);
+    if (((raw[1] & CURSOR_AT) && !take_versions(&rest, versions)) || rest.len > INDEX_CURSOR_BYTES)
+        return err_set(err, ERR_BAD_REQUEST, bad);
+    query->cursor = rest;
     query->reverse = raw[1] & CURSOR_REVERSE;
     query->keys_only = raw[1] & CURSOR_KEYS_ONLY;
     return 0;

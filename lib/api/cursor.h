@@ -2,6 +2,8 @@
 #ifndef RAFTKV_API_CURSOR_H
 #define RAFTKV_API_CURSOR_H
 
+#include <string.h>
+
 #include "lib/base/buf.h"
 #include "lib/base/err.h"
 #include "lib/kv/state.h"
@@ -31,14 +33,27 @@ int scan_cursor_decode(struct slice text, uint64_t restored, struct scan_cursor 
                        struct err *err);
 void scan_cursor_release(struct scan_cursor *c);
 
-/* The cursor of a lookup holds its direction, keys_only, and `next` of state_index_page. */
+/* Returns whether the cursor of a scan or a lookup keeps the version of the first page. It tests the flag CURSOR_AT, which
+ * is bit 4 of the third digit, so that a client needs no decoder. */
+static inline bool cursor_keeps_version(const char *text)
+{
+    return strnlen(text, 3) == 3 && strchr("QRSTUVWXYZabcdefwxyz0123456789-_", text[2]);
+}
+
+/* The cursor of a lookup holds its direction, keys_only, `next` of state_index_page, and the versions that its pages show.
+ * These are empty if each page shows the present. Otherwise they begin with the first page's `index`. In a sharded store, a
+ * part for each segment follows: its version, and the CRC32C of its borders. All are little-endian. */
+constexpr size_t LOOKUP_VERSION_BYTES = 8;
+constexpr size_t LOOKUP_PART_BYTES = LOOKUP_VERSION_BYTES + 4;
+constexpr size_t LOOKUP_VERSIONS_BYTES = LOOKUP_VERSION_BYTES + 512 * LOOKUP_PART_BYTES;
 struct index_query;
 bool cursor_is_lookup(struct slice text); /* it need not be valid */
 int lookup_cursor_encode(const struct index_query *query, uint64_t restored, struct slice next,
-                         struct buf *out);
-/* Sets those three fields of the query. The caller must release `storage`, also after an error. */
+                         struct slice versions, struct buf *out);
+/* Sets those three fields of the query, and `versions`. They point into `storage`, which the caller must release, also
+ * after an error. */
 int lookup_cursor_decode(struct slice text, uint64_t restored, struct index_query *query,
-                         struct buf *storage, struct err *err);
+                         struct slice *versions, struct buf *storage, struct err *err);
 
 /* The cursor of lost writes holds the position of an event. It is valid only with the same `parted`. */
 struct event_position;

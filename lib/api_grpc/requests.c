@@ -194,6 +194,7 @@ int grpc_decode_scan(struct grpc_exchange *x, struct slice message, struct err *
                                              .index = if_given(m.index),
                                              .bounds = {m.eq, m.gt, m.gte, m.lt, m.lte}};
     code = code ? code : grpc_take_read_options(x, m.consistency, m.min_index, err);
+    x->call.request.read.no_snapshot = m.no_snapshot;
     return code ? code : take_at(&x->call.request.read, &m.at, m.at_now, m.at_time, err);
 }
 

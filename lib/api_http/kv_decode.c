@@ -313,6 +313,7 @@ enum {
     S_DIGEST,
     S_DIVERGED,
     S_AT,
+    S_SNAPSHOT,
     S_COUNTS,
     S_DELIMITER,
     S_INDEX,
@@ -368,6 +369,7 @@ int decode_scan(struct http_exchange *x, struct slice, struct err *err)
         [S_DIGEST] = {.name = "digest"},
         [S_DIVERGED] = {.name = "fenced"},
         [S_AT] = {.name = "at"},
+        [S_SNAPSHOT] = {.name = "snapshot"},
         [S_COUNTS] = {.name = "count"},
         [S_DELIMITER] = {.name = "delimiter"},
         [S_INDEX] = {.name = "index"},
@@ -379,11 +381,14 @@ int decode_scan(struct http_exchange *x, struct slice, struct err *err)
     };
     struct api_request *q = &x->call.request;
     bool counts = false;
+    enum api_choice snapshot = API_UNSET;
     int code = keep_parameters(x, names, S_COUNT, err);
     code = code ? code : decode_read_options(q, x->parameters, err);
     code = code ? code : decode_range(&q->scan, x->parameters, err);
     code = code ? code : decode_at(&x->parameters[S_AT], &q->read, err);
     code = code ? code : query_flag(&x->parameters[S_COUNTS], &counts, err);
+    code = code ? code : decode_choice(&x->parameters[S_SNAPSHOT], &snapshot, err);
+    q->read.no_snapshot = snapshot == API_NO;
     q->op = counts ? API_COUNT : API_SCAN;
     x->call.rows = q->scan.digest ? &rows_as_digest : &rows_as_json;
     return code ? code : decode_conditions(x, err);

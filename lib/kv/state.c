@@ -108,6 +108,7 @@ static void unload(struct state *s)
     shared_membership_unref(s->membership);
     index_catalog_forget(&s->indexes);
     passes_release(&s->passes);
+    index_pasts_age(&s->indexes, true);
     mem_free(s->shards);
     s->shards = nullptr;
     for (int table = 0; table < TABLES; table++)
@@ -235,6 +236,7 @@ void state_end_at(struct state *s, raft_index index)
 const struct memtable *state_freeze(struct state *s)
 {
     passes_age(&s->passes);
+    index_pasts_age(&s->indexes, false);
     drop_retired(s, UINT32_MAX);
     if (!memtable_empty(state_active(s))) {
         freeze(s);

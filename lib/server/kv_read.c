@@ -345,8 +345,9 @@ void kv_read_submit(struct server *s, struct api_call *call, const struct read_k
     r->kind = kind;
     r->query = query;
     r->work.bulky = turn_kind_of(q) == TURN_SCAN;
-    r->has_at = q->read.has_at;
-    r->at = q->read.at;
+    r->at = kind->version ? kind->version(query) : q->read.at;
+    r->has_at = kind->version ? r->at > 0 : q->read.has_at;
+    r->by_cursor = scans(q) && q->scan.cursor.data;
     buf_init(&r->body, READ_BODY_MAX);
     if (kind->keyed) {
         r->key_len = q->key.len;

@@ -106,13 +106,13 @@ static int encode_cursor(const struct kv_read *r, bool more, struct buf *out)
                        resume = slice_of(scan->resume.data, scan->resume.len);
     struct state_scan range = scan->range;
     struct cursor_place place = {.key = last, .time = scan->time};
-    range.at = r->has_at ? r->seen : 0;
+    range.at = scan->keeps_version ? r->seen : 0;
     range.start = slice_of(scan->bounds.start.data, scan->bounds.start.len);
     if (!more && border.len == 0)
         return 0;
     if (!more) {
         place = (struct cursor_place){border, !range.reverse, scan->time};
-        range.at = !r->has_at ? 0 : scan->time ? scan->time : API_AT_NOW;
+        range.at = !scan->keeps_version ? 0 : scan->time ? scan->time : API_AT_NOW;
     }
     if (resume.len > 0 && slice_compare(resume, place.key) > 0) {
         if (range.end.len > 0 && slice_compare(resume, range.end) >= 0)
@@ -158,8 +158,11 @@ int read_page(struct kv_read *r, struct state *state, struct err *err)
         buf_clear(&scan->last);
         code = r->encoder->page_begin ? r->encoder->page_begin(&r->body) : 0;
     }
+    /* A later page needs no history while nothing has been written since the first one. */
+    const bool unchanged = r->by_cursor && !r->continued && r->seen == state_version(state);
     if (code == 0)
-        code = r->has_at ? scan_slice(r, state, page_row, err) : scan_present(r, state, &more, err);
+        code = r->has_at && !unchanged ? scan_slice(r, state, page_row, err)
+                                       : scan_present(r, state, &more, err);
     /* Slices differ between members, whose pages of digests must not. */
     if (code == 0 && r->rest == READ_CONTINUES && !scan->digest &&
         ++scan->slices == tuning_default.page_slices) {
@@ -243,8 +246,12 @@ static int go_to_time(struct kv_read *r, struct state *state, struct err *err)
 static int evaluate(struct kv_read *r, struct state *state, struct err *err)
 {
     const struct state_header *header = state_header(state);
-    if ((r->has_at || r->kind->needs_upgrade) && !state_upgraded(header))
+    if ((r->kind->needs_upgrade || (r->has_at && !r->by_cursor)) && !state_upgraded(header))
         return server_upgrade_pending(err);
+    if (r->has_at && r->at < state_version(state) && !state_upgraded(header))
+        return err_set(err, ERR_UPGRADE_PENDING,
+                       "keys were written since the first page, and data format 2 has no "
+                       "history; " READ_GO_ON);
     if (!r->continued) {
         buf_clear(&r->body);
         r->seen = r->has_at && history_point_is_version(r->at) ? r->at : state_version(state);
@@ -273,8 +280,8 @@ static int evaluate(struct kv_read *r, struct state *state, struct err *err)
     if (code != ERR_COMPACTED)
         return code != 0 ? code : keep_result(r, err);
     return err_set(err, code,
-                   "version %" PRIu64 " is older than the history, which begins at %" PRIu64,
-                   r->seen, r->oldest);
+                   "version %" PRIu64 " is older than the history, which begins at %" PRIu64 "%s",
+                   r->seen, r->oldest, r->by_cursor ? "; " READ_GO_ON : "");
 }
 
 /* Few reads fail, so the message is allocated only when needed. */

@@ -90,8 +90,8 @@ static int take_version(struct api_request *q, const struct scan_cursor *c, stru
                        "'at' differs from the scan that the cursor continues; repeat the original "
                        "parameter, or leave it out");
     }
-    q->read.has_at = c->at != 0;
-    q->read.at = c->at;
+    q->read.at = q->read.no_snapshot ? 0 : c->at;
+    q->read.has_at = q->read.at != 0;
     return 0;
 }
 
@@ -133,6 +133,8 @@ int scan_limits(const struct api_request *q, struct state_scan *page, struct err
     code = code ? code : check_number("max_bytes", arguments->max_bytes, API_PAGE_BYTES, err);
     page->limit = arguments->limit ? (uint32_t)arguments->limit : SCAN_DEFAULT_ROWS;
     page->bytes_max = arguments->max_bytes ? arguments->max_bytes : API_PAGE_BYTES;
+    if (code == 0 && q->read.no_snapshot && q->read.has_at)
+        return err_set(err, ERR_BAD_REQUEST, "'at' cannot be combined with snapshot=false");
     return code == 0 && q->op == API_COUNT ? check_count(arguments, err) : code;
 }
 
@@ -162,9 +164,13 @@ int scan_new(struct api_request *q, raft_index restored, struct scan **out, stru
     scan->restored = restored;
     scan->digest = arguments->digest;
     scan->delimiter = arguments->delimiter.len > 0 ? arguments->delimiter.data[0] : 0;
-    scan->time = arguments->cursor.data                                ? c->time
-                 : q->read.has_at && history_point_is_time(q->read.at) ? q->read.at
-                                                                       : 0;
+    scan->time = !q->read.has_at                     ? 0
+                 : arguments->cursor.data            ? c->time
+                 : history_point_is_time(q->read.at) ? q->read.at
+                                                     : 0;
+    /* A scan that compares members continues on several of them, each at its own present. */
+    scan->keeps_version = q->read.has_at || (!arguments->cursor.data && !q->read.no_snapshot &&
+                                             !arguments->allow_diverged);
     scan->is_past = api_reads_version(&q->read) && !arguments->cursor.data;
     scan->may_end_early = !scan->is_past && (q->op == API_SCAN || q->segment.given);
     scan->range = (struct state_scan){

@@ -70,6 +70,7 @@ struct scan {
     uint64_t time;      /* the HISTORY_POINT_TIME that the first page has named; 0: none */
     bool may_end_early; /* at the border of a shard */
     bool is_past;       /* the client has chosen its version */
+    bool keeps_version; /* its cursor has the version of this page */
 
     /* The progress, which is written on the state machine thread. */
     struct api_page_end end;
@@ -98,11 +99,15 @@ struct read_kind {
     bool cached;                  /* only for a get: the cache knows a response by its key alone */
     /* Returns whether the read has a key in the gap. NULL: it may have any of the cluster's keys. */
     bool (*touches)(const struct kv_read *r, const struct gap *gap);
+    /* May be NULL. Returns the version to read if the query has one of its own, and otherwise 0. */
+    kv_version (*version)(const void *query);
 };
 
 enum { READ_SKEW_MS = 5000 }; /* how far the clock of a client or another node may be ahead */
 
-#define READ_TOO_LONG "the read timed out: its range is too large for this timeout"
+#define READ_GO_ON          "start again, or add snapshot=false to continue with the present state"
+#define READ_SHARDS_CHANGED "ranges have moved between shards since the first page; " READ_GO_ON
+#define READ_TOO_LONG       "the read timed out: its range is too large for this timeout"
 
 enum read_rest {
     READ_DONE,
@@ -127,6 +132,7 @@ struct kv_read {
     struct read_segment *segment; /* may be NULL */
     bool has_at;                  /* as in struct api_read_options */
     kv_version at;
+    bool by_cursor;            /* it is a later page of a scan or a lookup */
     bool of_whole_store;       /* one shard cannot answer it; see shards_would_walk */
     bool from_shard;           /* another shard has sent it */
     bool stale;                /* a standby may serve it */

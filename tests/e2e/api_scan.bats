@@ -182,7 +182,7 @@ pages() { # QUERY
     )" | all_refused 400 bad_request "$FOLLOWER" GET
 }
 
-@test "a cursor is valid though its last key and others are gone" {
+@test "a cursor keeps the moment of the first page, unless it is sent with snapshot=false" {
     local cursor key
     for key in a b c d e; do
         put "$LEADER" "gone/$key" x
@@ -193,7 +193,14 @@ pages() { # QUERY
     http DELETE "$LEADER" /kv/gone/c
     put "$LEADER" gone/a2 x
     scan "$FOLLOWER" "cursor=$cursor"
-    keys_are 'gone/d gone/e'
+    keys_are 'gone/c gone/d gone/e'
+    scan "$FOLLOWER" "cursor=$cursor&snapshot=false&limit=1"
+    keys_are gone/d
+    cursor=$(the .next)
+    put "$LEADER" gone/f x
+    scan "$FOLLOWER" "cursor=$cursor"
+    keys_are 'gone/e gone/f'
+    printf '/kv?%s\n' 'snapshot=false&at=now' snapshot=x | all_refused 400 bad_request "$FOLLOWER" GET
 }
 
 @test "max_bytes: a page ends there, one item always fits" {

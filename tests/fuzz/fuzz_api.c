@@ -221,13 +221,15 @@ static void fuzz_lookup_cursor(struct slice text)
     struct index_query query = {};
     struct buf storage, again;
     struct err err = {};
-    int code = lookup_cursor_decode(text, 0, &query, &storage, &err);
+    struct slice versions;
+    int code = lookup_cursor_decode(text, 0, &query, &versions, &storage, &err);
     buf_init(&again, LIMIT_CURSOR_BYTES);
     if (code != 0) {
         fuzz_check_error(code, ERR_BAD_REQUEST, &err);
     } else {
         FUZZ_CHECK(cursor_is_lookup(text));
-        FUZZ_CHECK(lookup_cursor_encode(&query, 0, query.cursor, &again) == 0);
+        FUZZ_CHECK(lookup_cursor_encode(&query, 0, query.cursor, versions, &again) == 0);
+        FUZZ_CHECK(cursor_keeps_version((const char *)again.data) == (versions.len > 0));
         FUZZ_CHECK(slice_compare(slice_of_buf(&again), text) == 0);
     }
     buf_release(&again);

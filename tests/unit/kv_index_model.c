@@ -9,6 +9,7 @@
 
 #include "lib/kv/index/index.h"
 #include "lib/kv/index/index_verify.h"
+#include "lib/kv/state_internal.h"
 #include "tests/support/command_text.h"
 #include "tests/support/kv_maker.h"
 #include "tests/unit/tap.h"
@@ -35,7 +36,7 @@ static char keys[KEYS][LIMIT_KEY_BYTES + 1];
 static struct prng prng;
 static struct kv_rig rig;
 static struct {
-    unsigned rows, corrected, errors, building, verified_building, verified_dropping;
+    unsigned past_pages, rows, corrected, errors, building, verified_building, verified_dropping;
 } seen;
 
 static uint32_t below(uint32_t bound)
@@ -141,14 +142,14 @@ static void create_or_drop(void)
 
 /* ---- lookups ---- */
 
-struct lookup {
+struct question {
     struct index_query query;
     const char *prefix;
     enum index_type type;
     unsigned mask; /* the fields within the bounds */
 };
 
-static void add_bound(struct lookup *l, enum index_bound bound)
+static void add_bound(struct question *l, enum index_bound bound)
 {
     uint32_t rank = below(RANKS);
     const unsigned own = 1u << rank, lower = own - 1;
@@ -160,10 +161,10 @@ static void add_bound(struct lookup *l, enum index_bound bound)
     }
 }
 
-static struct lookup random_lookup(void)
+static struct question random_lookup(void)
 {
     uint32_t i = below(INDEXES), shape = below(5);
-    struct lookup l = {
+    struct question l = {
         {.name = slice_str(indexes[i].name)}, indexes[i].prefix, indexes[i].type, ~0u};
     l.query.reverse = below(2);
     l.query.keys_only = below(2);
@@ -180,7 +181,7 @@ static struct lookup random_lookup(void)
 
 /* Rows are left out if they were written after `version`. */
 struct answer {
-    const struct lookup *lookup;
+    const struct question *lookup;
     kv_version version;
     struct buf rows;
     uint64_t count, bytes;
@@ -204,7 +205,7 @@ static int filter_row(void *answer, const struct row *row)
     return (mask & -mask) == 1u << a->rank ? take_row(answer, &shown) : 0;
 }
 
-static struct answer scan(const struct lookup *l, kv_version version)
+static struct answer scan(const struct question *l, kv_version version)
 {
     const struct state_scan all = {.prefix = slice_str(l->prefix),
                                    .reverse = l->query.reverse,
@@ -263,7 +264,7 @@ static void keep_current(struct buf *rows)
 }
 
 /* If there are writes between the pages, each key that they leave alone must still appear once. */
-static bool pages_agree(const struct lookup *l, bool writing)
+static bool pages_agree(const struct question *l, bool writing)
 {
     static uint8_t cursor[INDEX_CURSOR_BYTES];
     struct answer got = {.lookup = l, .version = state_version(rig.state)};
@@ -296,7 +297,47 @@ static bool pages_agree(const struct lookup *l, bool writing)
     return same || refused;
 }
 
-static bool count_agrees(const struct lookup *l)
+/* Writes are also applied between the calls that collect the former rows of a page. */
+static int read_past_page(struct index_query q, kv_version at, struct answer *a, struct buf *next)
+{
+    bool complete = false;
+    int code = 0;
+    q.past = index_past_new(at);
+    rig.state->passes.bytes_max = at % 2 ? 200 : 1 << 20; /* room for two places, or for all */
+    while (code == 0 && !complete) {
+        if (below(2))
+            random_write();
+        code = state_index_collect(rig.state, &q, &complete, nullptr);
+    }
+    code = code != 0 ? code : read_page(&q, a, next);
+    index_past_free(q.past);
+    return code;
+}
+
+static bool past_pages_agree(const struct question *l)
+{
+    static uint8_t cursor[INDEX_CURSOR_BYTES];
+    const kv_version at = state_version(rig.state);
+    struct answer got = {.lookup = l, .version = UINT64_MAX}, wanted = scan(l, at);
+    struct index_query q = l->query;
+    struct buf next;
+    buf_init(&got.rows, 1 << 20);
+    buf_init(&next, INDEX_CURSOR_BYTES);
+    int code = read_page(&q, &got, &next);
+    const bool refused = code == ERR_INDEX_BUILDING || code == ERR_NOT_FOUND;
+    for (; code == 0 && next.len > 0; seen.past_pages++) {
+        q.cursor = slice_of(memcpy(cursor, next.data, next.len), next.len);
+        code = read_past_page(q, at, &got, &next);
+    }
+    const bool same = code == 0 && slice_compare(slice_of(got.rows.data, got.rows.len),
+                                                 slice_of(wanted.rows.data, wanted.rows.len)) == 0;
+    buf_release(&next);
+    buf_release(&got.rows);
+    buf_release(&wanted.rows);
+    return same || refused || (code == ERR_COMPACTED && at < state_header(rig.state)->floor);
+}
+
+static bool count_agrees(const struct question *l)
 {
     static struct index_count count;
     int code = 0;
@@ -340,7 +381,7 @@ static bool rows_agree(void)
 /* Returns NULL, or what was wrong. */
 static const char *one_round(void)
 {
-    const struct lookup l = random_lookup();
+    const struct question l = random_lookup();
     random_write();
     if (below(6) == 0)
         create_or_drop();
@@ -350,6 +391,7 @@ static const char *one_round(void)
     case 2:
     case 3: return count_agrees(&l) ? nullptr : "a count";
     case 4: return below(3) > 0 || rows_agree() ? nullptr : "the stored rows";
+    case 5: return past_pages_agree(&l) ? nullptr : "a lookup of one moment";
     default: return nullptr;
     }
 }
@@ -379,7 +421,7 @@ int main(void)
         kv_rig_release(&rig);
     }
     ok(seen.rows > 500 && seen.corrected > 100 && seen.errors > 100 && seen.building > 10 &&
-           seen.verified_building > 0 && seen.verified_dropping > 0,
+           seen.verified_building > 0 && seen.verified_dropping > 0 && seen.past_pages > 50,
        "the runs reached every case");
     diag("%u rows, %u writes during counts, %u errors, %u lookups while building", seen.rows,
          seen.corrected, seen.errors, seen.building);

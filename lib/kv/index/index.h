@@ -122,9 +122,19 @@ struct index_query {
     /* These are for pages. A cursor may be untrusted. It holds the index and the bounds. */
     struct slice cursor;
     bool reverse, keys_only;
-    uint32_t limit;     /* must be > 0 */
-    uint64_t bytes_max; /* as in struct state_scan */
+    uint32_t limit;          /* must be > 0 */
+    uint64_t bytes_max;      /* as in struct state_scan */
+    struct index_past *past; /* NULL: the page shows the present */
 };
+
+/* Entries have no history, but keys do. A page of an earlier version therefore leaves out the keys that have changed since,
+ * and adds their former rows, which a struct index_past collects from the events. It serves for one page. */
+struct index_past *index_past_new(kv_version at);
+void index_past_free(struct index_past *past); /* accepts NULL */
+/* Reads some more events into query->past. Entries may be applied between two calls. Once `*complete` is set,
+ * state_index_page must follow at the same version. Fails with ERR_COMPACTED if the history lacks the events. */
+[[nodiscard]] int state_index_collect(struct state *s, const struct index_query *query,
+                                      bool *complete, struct err *err);
 
 /* Calls `emit` as state_scan does. `next`, which must have room for INDEX_CURSOR_BYTES, receives the
  * cursor of the next page, or is left empty after the last one. A page passes at most

@@ -78,14 +78,19 @@ bool index_list_next(struct index_list *list, struct slice *field);
 
 /* ---- index.c ---- */
 
+constexpr size_t INDEX_PASTS = 4;
+
 /* The state's copy of the rows that define indexes. */
 struct index_catalog {
     bool loaded;
     struct row_list rows;
     struct index indexes[INDEXES_MAX]; /* one for each row */
     struct index_parser parser;
+    struct index_past *pasts[INDEX_PASTS]; /* see index_past_internal.h */
 };
 void index_catalog_forget(struct index_catalog *c);
+/* Drops the `pasts` that have stayed unused for several calls, or all of them. */
+void index_pasts_age(struct index_catalog *c, bool drop_all);
 /* Returns the indexes as of the state before the entry, and sets `*count`. */
 const struct index *draft_indexes(struct draft *d, uint32_t *count);
 /* Returns the index of that name which is not being dropped, or NULL. */

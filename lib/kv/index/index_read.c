@@ -12,6 +12,7 @@
 
 #include "lib/base/check.h"
 #include "lib/base/hash.h"
+#include "lib/kv/index/index_past_internal.h"
 #include "lib/kv/shard/shard.h"
 #include "lib/kv/state_internal.h"
 #include "lib/kv/watch/history.h"
@@ -248,6 +249,85 @@ static struct slice listed_key(const struct search *x, const struct row *entry)
     return slice_compare(first_match(x, list.value), field) == 0 ? key : slice_of(nullptr, 0);
 }
 
+/* ---- the past ---- */
+
+/* Returns the place at which the lookup lists a key with this value, or an empty slice. */
+static struct slice place_for(const struct search *x, struct slice key, struct slice value,
+                              struct system_bytes *space)
+{
+    const struct slice field = first_match(
+        x, index_list_of(&x->draft->state->indexes.parser, &x->index->definition, value));
+    space->len = 0;
+    system_append(space, field);
+    return field.len > 0 ? system_append(space, key) : field;
+}
+
+static bool concerns(const struct search *x, struct slice key)
+{
+    return index_covers(x->index, key) && key_range_has(x->keys, key);
+}
+
+struct collection {
+    const struct search *search;
+    struct index_past *past;
+};
+
+static unsigned wants_former(void *collection, struct slice key)
+{
+    return concerns(((const struct collection *)collection)->search, key) ? EVENT_FORMER
+                                                                          : EVENT_SKIP;
+}
+
+/* Only the first event of a key after the page's version has a former row that is not newer than that. */
+static bool take_former(void *collection, const struct event *e)
+{
+    const struct collection *c = collection;
+    struct system_bytes space;
+    if (e->former.version == 0 || e->former.version > c->past->at)
+        return true;
+    const struct slice place = place_for(c->search, e->row.key, e->former.value, &space);
+    if (place.len > 0)
+        index_past_add(c->past, place, e->row.key.len, c->search->draft->state->passes.bytes_max);
+    return true;
+}
+
+/* Keys change without events only where the three numbers of the header do. */
+static void begin_past(struct state *s, const struct search *x, const struct index_query *q)
+{
+    const struct state_header *h = &s->header;
+    const uint64_t numbers[] = {x->index->id, h->shard_revision, h->history_start, h->mirror_role,
+                                x->low.len,   x->high.len,       x->keys.low.len};
+    const struct slice parts[] = {slice_of(numbers, sizeof(numbers)), x->low, x->high, x->keys.low,
+                                  x->keys.high};
+    struct buf lookup;
+    buf_init(&lookup, SIZE_MAX / 8);
+    for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++)
+        buf_append(&lookup, parts[i].data, parts[i].len);
+    index_past_begin(q->past, &s->indexes, slice_of(lookup.data, lookup.len), q->reverse, x->after);
+    buf_release(&lookup);
+}
+
+/* Each call reads more events than the one before, so that the lookup overtakes any rate of writes. */
+int state_index_collect(struct state *s, const struct index_query *q, bool *complete,
+                        struct err *err)
+{
+    struct index_past *past = q->past;
+    struct search x;
+    struct collection c = {&x, past};
+    *complete = false;
+    int code = search_begin(&x, s, q, q->cursor, err);
+    code = code != 0 ? code : state_check_past(s, past->at, err);
+    if (code != 0)
+        return code;
+    if (past->lookup.len == 0)
+        begin_past(s, &x, q);
+    const struct event_reader reader = {&c, wants_former, take_former,
+                                        ++past->calls * s->options.index_visits_max};
+    code = state_events(s, &past->next, &reader, err);
+    *complete = code == 0 && past->next.version > state_version(s);
+    return code;
+}
+
 /* ---- a page ---- */
 
 struct page {
@@ -256,68 +336,107 @@ struct page {
     void *argument;
     uint32_t rows;
     uint64_t bytes;
+    struct former *former; /* the next one; NULL if there is none */
+    bool full;
+    uint8_t place[PLACE_BYTES]; /* the last one that was passed */
 };
 
-/* Emits the rows of the entries, and sets `*passed` to the number of entries that it has dealt with. */
-static int emit_rows(const struct search *x, struct page *p, const struct row_list *entries,
-                     uint32_t *passed)
+static void pass_place(struct search *x, struct page *p, struct slice place)
+{
+    x->after = slice_of(memcpy(p->place, place.data, place.len), place.len);
+}
+
+/* Emits the row that a key had at version `at` (0: the present), and passes its place. Returns false if that does not fit
+ * into the page, or after an error, which it leaves in the draft. */
+static bool emit_row(struct search *x, struct page *p, struct slice place, struct slice key,
+                     kv_version at)
 {
     const struct index_query *q = p->query;
     struct draft *d = x->draft;
-    for (*passed = 0; *passed < entries->count && p->rows < q->limit && d->code == 0; ++*passed) {
-        const struct slice key = listed_key(x, &entries->rows[*passed]);
-        if (key.len == 0)
-            continue;
-        struct row row =
-            draft_get(d, TABLE_KEYS, key, ROW_COUNTS | (q->keys_only ? ROW_BARE : ROW_VALUE));
-        if (row.version == 0) {
-            system_broken(d, "an entry of an index belongs to no key");
-            break;
-        }
-        if (q->keys_only)
-            row.value = slice_of(nullptr, 0);
-        if (p->rows > 0 && p->bytes + row.key.len + row.value.len > q->bytes_max)
-            break;
+    struct row row = draft_lookup(
+        d, &(struct lookup){TABLE_KEYS, key, state_newest(d->state, TABLE_KEYS, key), at,
+                            ROW_COUNTS | (q->keys_only ? ROW_BARE : ROW_VALUE), nullptr});
+    if (row.version == 0) {
+        system_broken(d, "an entry of an index belongs to no key");
+        return false;
+    }
+    if (q->keys_only)
+        row.value = slice_of(nullptr, 0);
+    if (!q->past || row.version <= q->past->at) {
+        p->full = p->rows > 0 && p->bytes + row.key.len + row.value.len > q->bytes_max;
+        if (p->full)
+            return false;
         p->bytes += row.key.len + row.value.len;
-        p->rows++;
+        p->full = ++p->rows == q->limit;
         if (q->row_cursor) {
             buf_clear(q->row_cursor);
-            cursor_encode(x, place_of(&entries->rows[*passed]), q->row_cursor);
+            cursor_encode(x, place, q->row_cursor);
         }
-        int code = p->emit(p->argument, &row);
-        if (code != 0)
-            return code;
+        d->code = p->emit(p->argument, &row);
     }
-    return d->code;
+    pass_place(x, p, place);
+    return d->code == 0;
 }
 
-/* An entry yields no row if its key is listed at another field. The page then reads further entries, in
- * batches that double. */
+/* Emits the former rows up to a place, or all if that is empty. Returns whether the page has room for more. It has none
+ * after the last former row if further ones were dropped. */
+static bool emit_formers(struct search *x, struct page *p, struct slice last)
+{
+    struct index_past *past = p->query->past;
+    while (!p->full && x->draft->code == 0 && p->former &&
+           (last.len == 0 || !index_past_precedes(past, last, p->former->place))) {
+        const struct slice place = p->former->place;
+        const size_t key_len = p->former->key_len;
+        if (emit_row(x, p, place, slice_of(place.data + place.len - key_len, key_len), past->at))
+            p->former = index_past_next(past, p->former);
+        p->full |= !p->former && past->cut;
+    }
+    return !p->full && x->draft->code == 0;
+}
+
+/* Returns the number of entries that it has passed. */
+static uint32_t emit_entries(struct search *x, struct page *p, const struct row_list *entries)
+{
+    uint32_t passed = 0;
+    for (; passed < entries->count; passed++) {
+        const struct slice key = listed_key(x, &entries->rows[passed]),
+                           place = place_of(&entries->rows[passed]);
+        if (!emit_formers(x, p, place) || (key.len > 0 && !emit_row(x, p, place, key, 0)))
+            break;
+        if (key.len == 0) /* listed_key has checked the length */
+            pass_place(x, p, place);
+    }
+    return passed;
+}
+
+/* An entry yields no row if its key is listed at another field, or is newer than the page. The page then reads further
+ * entries, in batches that double. */
 int state_index_page(struct state *s, const struct index_query *q, range_emitter *emit,
                      void *argument, struct buf *next, struct err *err)
 {
-    struct page page = {q, emit, argument, 0, 0};
+    struct page page = {.query = q, .emit = emit, .argument = argument};
     struct search x;
-    uint8_t place[PLACE_BYTES];
-    uint32_t left = s->options.index_visits_max, batch = q->limit, passed;
-    bool more = true, full = false;
+    uint32_t left = s->options.index_visits_max, batch = q->limit;
+    bool more = true;
+    ASSERT(!q->past || q->past->next.version > state_version(s));
     buf_clear(next);
+    page.former = q->past ? index_past_next(q->past, nullptr) : nullptr;
     int code = search_begin(&x, s, q, q->cursor, err);
-    for (; code == 0 && more && !full; batch *= 2) {
+    for (; code == 0 && more && !page.full && left > 0; batch *= 2) {
         batch = batch < left ? batch : left;
         struct row_list entries = scan_entries(&x, q->reverse, batch);
-        code = emit_rows(&x, &page, &entries, &passed);
-        if (code == 0 && passed > 0) { /* listed_key has checked its length */
-            const struct slice last = place_of(&entries.rows[passed - 1]);
-            x.after = slice_of(memcpy(place, last.data, last.len), last.len);
-        }
+        const uint32_t passed = emit_entries(&x, &page, &entries);
         left -= passed;
         more = entries.more || passed < entries.count;
-        full = passed < entries.count || page.rows == q->limit || left == 0;
         row_list_release(&entries);
+        if (!more)
+            emit_formers(&x, &page, slice_of(nullptr, 0));
+        code = x.draft->code;
     }
-    if (code == 0 && more)
+    if (code == 0 && (more || page.former || (q->past && q->past->cut)))
         cursor_encode(&x, x.after, next);
+    if (code == 0 && q->past)
+        index_past_keep(q->past, &s->indexes);
     return code;
 }
 
@@ -327,26 +446,20 @@ int state_index_page(struct state *s, const struct index_query *q, range_emitter
  * the part of the range that it has passed. */
 struct correction {
     const struct search *search;
-    struct index_parser *parser;
     uint64_t keys;
 };
 
 static bool was_passed(const struct correction *c, struct slice key, struct slice value)
 {
-    const struct search *x = c->search;
-    const struct slice field =
-        first_match(x, index_list_of(c->parser, &x->index->definition, value));
-    struct system_bytes place = {};
-    system_append(&place, field);
-    return field.len > 0 && slice_compare(system_append(&place, key), x->after) <= 0;
+    struct system_bytes space;
+    const struct slice place = place_for(c->search, key, value, &space);
+    return place.len > 0 && slice_compare(place, c->search->after) <= 0;
 }
 
 static unsigned wants_event(void *correction, struct slice key)
 {
     const struct correction *c = correction;
-    return index_covers(c->search->index, key) && key_range_has(c->search->keys, key)
-               ? EVENT_VALUE | EVENT_FORMER
-               : EVENT_SKIP;
+    return concerns(c->search, key) ? EVENT_VALUE | EVENT_FORMER : EVENT_SKIP;
 }
 
 static bool take_event(void *correction, const struct event *e)
@@ -360,7 +473,7 @@ static bool take_event(void *correction, const struct event *e)
 static int correct(struct state *s, const struct search *x, struct index_count *count,
                    struct err *err)
 {
-    struct correction c = {x, &s->indexes.parser, count->keys};
+    struct correction c = {x, count->keys};
     const struct event_reader reader = {&c, wants_event, take_event, UINT32_MAX};
     struct event_position at = {.version = count->version + 1};
     int code = state_events(s, &at, &reader, err);

@@ -57,7 +57,8 @@ static const struct protobuf_field scan_request_fields[] = {
     PROTOBUF_FIELD(17, STRING, proto_scan_request, lt),
     PROTOBUF_FIELD(18, STRING, proto_scan_request, lte),
     PROTOBUF_FIELD(19, STRING, proto_scan_request, at_time),
-    PROTOBUF_FIELD(20, STRING, proto_scan_request, delimiter)};
+    PROTOBUF_FIELD(20, STRING, proto_scan_request, delimiter),
+    PROTOBUF_FIELD(21, BOOL, proto_scan_request, no_snapshot)};
 static const struct protobuf_field page_end_fields[] = {
     PROTOBUF_FIELD(2, STRING, proto_page_end, next), PROTOBUF_FIELD(3, UINT, proto_page_end, index),
     PROTOBUF_FIELD(4, UINT, proto_page_end, count)};

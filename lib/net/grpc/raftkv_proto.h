@@ -64,7 +64,7 @@ struct proto_scan_request {
     struct slice index, eq, gt, gte, lt, lte;
     uint64_t limit, consistency, min_index;
     struct protobuf_optional at;
-    bool reverse, keys_only, at_now, count;
+    bool reverse, keys_only, no_snapshot, at_now, count;
 };
 
 enum { PROTO_PAGE_ITEMS = 1 }; /* the field number of a page's items; the rest follows */

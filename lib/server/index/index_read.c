@@ -5,6 +5,7 @@
  * version that it reads. The guard treats its refusal like one of its own, and tries again after it has
  * caught up with the leader.
  */
+#include <bsd/sys/endian.h>
 #include <string.h>
 
 #include "lib/base/mem.h"
@@ -16,6 +17,8 @@ struct lookup_read {
     struct index_query query; /* its slices point into `cursor` and `texts` */
     raft_index restored;
     struct buf cursor;
+    kv_version at;      /* the version of the first page; 0: the present */
+    bool keeps_version; /* the cursor of the next page has the version of this one */
     uint64_t rows;
     struct index_count *count; /* NULL for a page */
     uint8_t texts[];
@@ -25,6 +28,7 @@ static void lookup_free(void *argument)
 {
     struct lookup_read *l = argument;
     buf_release(&l->cursor);
+    index_past_free(l->query.past);
     mem_free(l->count);
     mem_free(l);
 }
@@ -56,20 +60,23 @@ static int select_keys(struct kv_read *r, const struct state *state, struct err 
     return 0;
 }
 
-static int evaluate_page(struct kv_read *r, struct state *state, struct err *err)
+static int encode_page(struct kv_read *r, struct state *state, struct err *err)
 {
     struct lookup_read *l = r->query;
     struct buf next, text, row_cursor;
+    uint8_t version[LOOKUP_VERSION_BYTES];
+    le64enc(version, r->seen);
     buf_init(&row_cursor, INDEX_CURSOR_BYTES);
     l->query.row_cursor = r->segment ? &row_cursor : nullptr;
     buf_init(&next, INDEX_CURSOR_BYTES);
     buf_init(&text, LIMIT_CURSOR_BYTES);
     l->rows = 0;
     int code = r->encoder->page_begin ? r->encoder->page_begin(&r->body) : 0;
-    code = code ? code : select_keys(r, state, err);
     code = code ? code : state_index_page(state, &l->query, page_row, r, &next, err);
     if (code == 0 && next.len > 0)
-        code = lookup_cursor_encode(&l->query, l->restored, slice_of(next.data, next.len), &text);
+        code =
+            lookup_cursor_encode(&l->query, l->restored, slice_of(next.data, next.len),
+                                 slice_of(version, l->keeps_version ? sizeof(version) : 0), &text);
     const struct api_page_end end = {.next = text.len > 0 ? (const char *)text.data : nullptr,
                                      .index = r->seen,
                                      .rows = l->rows};
@@ -79,6 +86,32 @@ static int evaluate_page(struct kv_read *r, struct state *state, struct err *err
     buf_release(&next);
     buf_release(&text);
     return code;
+}
+
+/* A page of an earlier version first reads the events since then, in slices. */
+static int evaluate_page(struct kv_read *r, struct state *state, struct err *err)
+{
+    struct lookup_read *l = r->query;
+    bool complete = true;
+    buf_clear(&r->body);
+    if (!r->continued) {
+        index_past_free(l->query.past);
+        l->query.past = r->seen < state_version(state) ? index_past_new(r->seen) : nullptr;
+    }
+    int code = select_keys(r, state, err);
+    if (code == 0 && l->query.past && r->segment)
+        code = shard_judge_range(r, state, (struct key_range){l->query.low_key, l->query.high_key},
+                                 err);
+    if (code == 0 && l->query.past)
+        code = state_index_collect(state, &l->query, &complete, err);
+    if (code == 0 && !complete)
+        r->rest = READ_CONTINUES;
+    return code == 0 && complete ? encode_page(r, state, err) : code;
+}
+
+static kv_version version_of(const void *lookup)
+{
+    return ((const struct lookup_read *)lookup)->at;
 }
 
 /* Unlike the count of a scan, this one reflects the version of its last slice. */
@@ -160,14 +193,19 @@ static struct lookup_read *lookup_new(const struct api_request *q, const struct 
 
 static int take_cursor(struct lookup_read *l, const struct api_scan *a, struct err *err)
 {
-    int code = lookup_cursor_decode(a->cursor, l->restored, &l->query, &l->cursor, err);
+    struct slice versions;
+    int code = lookup_cursor_decode(a->cursor, l->restored, &l->query, &versions, &l->cursor, err);
+    l->keeps_version &= code == 0 && versions.len > 0;
+    l->at = l->keeps_version ? le64dec(versions.data) : 0;
+    if (l->keeps_version && versions.len > LOOKUP_VERSION_BYTES)
+        return err_set(err, ERR_COMPACTED, READ_SHARDS_CHANGED);
     return code ? code : scan_check_choices(a, l->query.reverse, l->query.keys_only, err);
 }
 
 void lookup_serve(struct server *s, struct api_call *call)
 {
     static const struct read_kind page = {evaluate_page, respond_lookup, lookup_free,
-                                          .needs_upgrade = true};
+                                          .needs_upgrade = true, .version = version_of};
     static const struct read_kind count = {evaluate_count, respond_lookup, lookup_free,
                                            .needs_upgrade = true};
     const struct api_request *q = &call->request;
@@ -179,11 +217,13 @@ void lookup_serve(struct server *s, struct api_call *call)
     }
     struct lookup_read *l = lookup_new(q, &limits);
     l->restored = server_cursor_salt(s);
+    l->keeps_version = !q->read.no_snapshot;
     if (q->scan.cursor.data && take_cursor(l, &q->scan, &err) != 0) {
         lookup_free(l);
         kv_read_reject(s, call, &err);
         return;
     }
+    l->keeps_version &= !q->segment.given; /* the node that merges the pages keeps the versions */
     kv_read_submit(s, call, q->op == API_COUNT ? &count : &page, l);
 }
 

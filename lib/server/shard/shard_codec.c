@@ -233,7 +233,11 @@ static void request(struct codec *c, struct decoded_request *d)
     FIELD(c, q->read.min_index, API_NUMBER_MAX);
     FIELD(c, q->read.max_stale_ms, API_NUMBER_MAX);
     FLAG(c, q->read.has_at);
-    NUMBER(c, q->read.at);
+    /* The fields are fixed, so no_snapshot travels as an `at` without `has_at`. */
+    const uint64_t at =
+        number(c, q->read.no_snapshot && !q->read.has_at ? API_AT_NOW : q->read.at, UINT64_MAX);
+    q->read.no_snapshot = !q->read.has_at && at == API_AT_NOW;
+    q->read.at = q->read.no_snapshot ? 0 : at;
     FLAG(c, q->segment.given);
     string(c, &q->segment.start, SHARD_BORDER_BYTES);
     string(c, &q->key, LIMIT_KEY_BYTES);

@@ -2,6 +2,7 @@
  * Indexes in a sharded store. Each shard indexes its own keys, so these calls ask the owner of every range, as the
  * walks of shard_walk.c do, and merge the answers.
  */
+#include <bsd/sys/endian.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -9,6 +10,8 @@
 #include "lib/server/shard/shard_internal.h"
 
 enum { MERGED_BYTES = 64 << 20 };
+static_assert(LOOKUP_VERSION_BYTES + SHARD_ROWS_MAX * LOOKUP_PART_BYTES <= LOOKUP_VERSIONS_BYTES,
+              "a cursor has room for the version of each segment");
 
 struct gathering {
     struct shards *shards;
@@ -21,6 +24,12 @@ struct gathering {
     struct index_query query;
     struct buf rows;
     struct buf cut; /* the cursor up to which all shards have been read; empty if that is the end */
+    struct buf storage; /* of the client's cursor */
+    struct buf asking;  /* the cursor for the present segment */
+    /* The versions for the next cursor (cursor.h). The first page records them, and a later one follows them. */
+    enum : uint8_t { VERSIONS_NONE, VERSIONS_RECORDED, VERSIONS_FOLLOWED } use;
+    struct buf versions;
+    size_t part; /* the offset of the present segment in them */
 
     /* The list of indexes. */
     struct buf first; /* the encoded response of the first shard, into which `list` points */
@@ -39,6 +48,14 @@ static void ask(struct gathering *g)
 {
     struct api_request q = g->call->request;
     q.segment = (struct api_segment){true, shard_key(&g->next)};
+    if (g->query.cursor.len > 0) {
+        const struct slice version =
+            g->use == VERSIONS_FOLLOWED ? slice_of(g->versions.data + g->part, LOOKUP_VERSION_BYTES)
+                                        : slice_of(nullptr, 0);
+        buf_clear(&g->asking);
+        lookup_cursor_encode(&g->query, 0, g->query.cursor, version, &g->asking);
+        q.scan.cursor = bytes_of(&g->asking);
+    }
     trip_begin(g->shards, g->call, &q, &(struct trip_plan){.key = q.segment.start}, g->take, g);
 }
 
@@ -50,6 +67,8 @@ static struct gathering *gathering_new(struct shards *h, struct api_call *call, 
     g->take = take;
     buf_init(&g->rows, MERGED_BYTES);
     buf_init(&g->cut, INDEX_CURSOR_BYTES);
+    buf_init(&g->asking, LIMIT_CURSOR_BYTES);
+    buf_init(&g->versions, LOOKUP_VERSIONS_BYTES);
     buf_init(&g->first, MERGED_BYTES);
     return g;
 }
@@ -60,6 +79,9 @@ static void end(struct gathering *g, struct api_response response)
     shard_response_release(&g->decoded);
     buf_release(&g->rows);
     buf_release(&g->cut);
+    buf_release(&g->storage);
+    buf_release(&g->asking);
+    buf_release(&g->versions);
     buf_release(&g->first);
     mem_free(g);
 }
@@ -137,17 +159,37 @@ static void merge(struct gathering *g, struct slice more)
     g->rows = merged;
 }
 
-static int take_page(struct gathering *g, struct slice page)
+static const struct api_error shards_changed = {.code = ERR_COMPACTED,
+                                                .message = READ_SHARDS_CHANGED};
+
+/* Records the version of the present segment, or checks that the first page has had the same segment. */
+static bool pass_segment(struct gathering *g, struct slice segment_end, kv_version version)
+{
+    uint8_t part[LOOKUP_PART_BYTES];
+    const struct slice start = shard_key(&g->next);
+    le64enc(part, version);
+    le32enc(part + LOOKUP_VERSION_BYTES,
+            crc32c(crc32c(0, start.data, start.len), segment_end.data, segment_end.len));
+    if (g->use != VERSIONS_FOLLOWED)
+        return g->use == VERSIONS_NONE || buf_append(&g->versions, part, sizeof(part)) == 0;
+    const bool same = memcmp(part, g->versions.data + g->part, sizeof(part)) == 0;
+    g->part += sizeof(part);
+    return same && (segment_end.len == 0 || g->part < g->versions.len);
+}
+
+static int take_page(struct gathering *g, const struct api_response *response)
 {
     struct index_query next = {};
     struct api_page_end page_end;
     struct buf storage = {};
-    struct slice rows;
-    if (!shard_page_split(page, &rows, &page_end))
+    struct slice rows, versions;
+    if (!shard_page_split(bytes_of(response->page), &rows, &page_end))
         return ERR_CORRUPT;
-    int code = page_end.next
-                   ? lookup_cursor_decode(slice_str(page_end.next), 0, &next, &storage, nullptr)
-                   : 0;
+    if (!pass_segment(g, response->segment_end, page_end.index))
+        return ERR_COMPACTED;
+    int code = page_end.next ? lookup_cursor_decode(slice_str(page_end.next), 0, &next, &versions,
+                                                    &storage, nullptr)
+                             : 0;
     cut_at(g, next.cursor);
     merge(g, rows);
     buf_release(&storage);
@@ -163,10 +205,15 @@ static int encode_page(struct gathering *g, struct buf *out)
     buf_init(&text, LIMIT_CURSOR_BYTES);
     for (next_pair(&p); p.mark.value.len > 0; next_pair(&p))
         row_append(&rows, &p.row);
-    int code = g->cut.len > 0 ? lookup_cursor_encode(&g->query, 0, bytes_of(&g->cut), &text) : 0;
-    const struct api_page_end page_end = {.next = text.len > 0 ? (const char *)text.data : nullptr,
-                                          .index = s->site->applied(s->site),
-                                          .rows = g->count};
+    const kv_version index =
+        g->use == VERSIONS_FOLLOWED ? le64dec(g->versions.data) : s->site->applied(s->site);
+    if (g->use == VERSIONS_RECORDED)
+        le64enc(g->versions.data, index);
+    int code = g->cut.len > 0 ? lookup_cursor_encode(&g->query, 0, bytes_of(&g->cut),
+                                                     bytes_of(&g->versions), &text)
+                              : 0;
+    const struct api_page_end page_end = {
+        .next = text.len > 0 ? (const char *)text.data : nullptr, .index = index, .rows = g->count};
     code = code ? code
                 : shard_page_encode(g->call, bytes_of(&rows), g->query.keys_only, &page_end, out);
     buf_release(&rows);
@@ -181,8 +228,12 @@ static void paged(void *gathering, const struct api_response *response, struct d
     struct gathering *g = gathering;
     struct buf page;
     buf_init(&page, SHARD_CALL_BYTES_MAX);
-    if (response->error || take_page(g, bytes_of(response->page)) != 0)
-        end(g, (struct api_response){.error = response->error ? response->error : &malformed});
+    const int code = response->error ? 0 : take_page(g, response);
+    if (response->error)
+        end(g, (struct api_response){.error = response->error});
+    else if (code != 0)
+        end(g,
+            (struct api_response){.error = code == ERR_COMPACTED ? &shards_changed : &malformed});
     else if (!ask_next(g, response))
         end(g, (struct api_response){.error = encode_page(g, &page) != 0 ? &malformed : nullptr,
                                      .page = &page});
@@ -195,17 +246,26 @@ void walk_lookup(struct shards *h, struct api_call *call)
     const struct api_request *q = &call->request;
     struct gathering *g = gathering_new(h, call, q->op == API_COUNT ? counted : paged);
     struct state_scan limits;
-    struct buf storage = {};
+    static const uint8_t no_index[LOOKUP_VERSION_BYTES];
+    struct slice versions = slice_of(no_index, sizeof(no_index));
     scan_limits(q, &limits, nullptr);
     g->query = (struct index_query){.reverse = q->scan.reverse == API_YES,
                                     .keys_only = q->scan.keys_only == API_YES,
                                     .limit = limits.limit,
                                     .bytes_max = limits.bytes_max};
-    if (q->scan.cursor.data)
-        lookup_cursor_decode(q->scan.cursor, 0, &g->query, &storage, nullptr);
-    g->query.cursor = slice_of(nullptr, 0);
-    buf_release(&storage);
-    ask(g);
+    const bool valid =
+        !q->scan.cursor.data ||
+        lookup_cursor_decode(q->scan.cursor, 0, &g->query, &versions, &g->storage, nullptr) == 0;
+    if (valid && versions.len > 0 && q->op == API_SCAN && !q->read.no_snapshot) {
+        g->use = q->scan.cursor.data ? VERSIONS_FOLLOWED : VERSIONS_RECORDED;
+        g->part = LOOKUP_VERSION_BYTES;
+        buf_append(&g->versions, versions.data, versions.len);
+    }
+    if (g->use == VERSIONS_FOLLOWED &&
+        g->part == g->versions.len) /* the store had no shards then */
+        end(g, (struct api_response){.error = &shards_changed});
+    else
+        ask(g);
 }
 
 /* ---- the list: that of the first shard, which changes the catalog, with the progress of all ---- */

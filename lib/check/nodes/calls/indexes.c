@@ -227,6 +227,8 @@ static bool draw_lookup(struct client *c, struct call *call)
         set_flag(call->request, "count", true);
     else
         draw_page(c, call);
+    if (one_in(p, 4))
+        set_flag(call->request, "no_snapshot", true);
     draw_consistency(c, call);
     return true;
 }
@@ -391,7 +393,7 @@ static bool page_fits(const struct sketch *d, struct survey *v, uint32_t keys)
         return false;
     if (has(call->reply, "next") && count == 0)
         return true;
-    if (call->previous && may_be_short && (keys | v->out) != ALL_KEYS) {
+    if (call->previous && !call->past && may_be_short && (keys | v->out) != ALL_KEYS) {
         struct call all = *call;
         all.first = first_page(call)->first;
         v->since_first = true;
@@ -413,6 +415,9 @@ static json_t *model_lookup(struct sketch *d)
     bool replaced = d->call->previous && !bounds_id && index &&
                     strcmp(string_of(d->reply, "error"), "not_found") == 0 &&
                     d->commit->applied_at >= first->sent_at;
+    /* In a sharded store, each part has a version that only the cursor knows, and any move invalidates that. */
+    if (d->call->past && strcmp(string_of(d->reply, "error"), "compacted") == 0)
+        return truth_sharded() ? json_deep_copy(d->reply) : model_past(d, first->version, ALL_KEYS);
     if (!index || replaced || (!is_ready(index) && (!d->call->stale || has(d->reply, "error")))) {
         json_t *refusal = sketch_refuse(d, index && !replaced ? "index_building" : "not_found");
         d->unfit = !d->state->owned && !standby;
@@ -420,10 +425,15 @@ static json_t *model_lookup(struct sketch *d)
     }
     uint32_t keys = survey_items(&v, d->call, &ordered);
     if (sketch_merges(d))
-        judge_each_moment(d->call, survey_moment, &v);
+        judge_each_moment(d->call->past ? first : d->call, survey_moment, &v);
     else
         survey_state(&v, d->state, index);
-    json_t *reply = json_pack("{s:I}", "index", (json_int_t)sketch_index(d));
+    if (d->call->past) {
+        d->at = first->version;
+        d->unfit |= !sketch_merges(d) && d->commit->version != d->at;
+    }
+    const uint64_t shown = d->call->past ? number_of(first->reply, "index") : sketch_index(d);
+    json_t *reply = json_pack("{s:I}", "index", (json_int_t)shown);
     d->unfit |= (v.in | v.out) != ALL_KEYS;
     if (has(v.lookup, "count")) {
         uint64_t told = number_of(d->reply, "count"), most = (uint64_t)__builtin_popcount(v.in);

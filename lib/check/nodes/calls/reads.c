@@ -271,7 +271,11 @@ static bool draw_scan(struct client *c, struct call *call)
     } else if (!has(call->request, "reverse") && one_in(&c->prng, 3)) {
         set_string(call->request, "delimiter", "/");
     }
-    return draw_span(c, call);
+    if (!draw_span(c, call))
+        return false;
+    if (!call->past && !has(call->request, "at_now") && one_in(&c->prng, 4))
+        set_flag(call->request, "no_snapshot", true);
+    return true;
 }
 
 const struct call *first_page(const struct call *call)
@@ -400,6 +404,9 @@ void follow_pages(struct client *c, const struct call *call)
 {
     static const char *const repeated[] = {"limit", "consistency", "max_bytes", "lease",
                                            "delimiter"};
+    const bool keeps_version =
+        (call->kind == kind_named("scan") || call->kind == kind_named("lookup")) &&
+        !has(call->request, "no_snapshot");
     for (int pages = 1; pages < PAGES_MAX && call_succeeded(call) && has(call->reply, "next");
          pages++) {
         struct call *next = call_new(c, call->kind);
@@ -413,7 +420,7 @@ void follow_pages(struct client *c, const struct call *call)
         next->node = call->kind->local ? call->node : next->node;
         next->keys = call->keys;
         next->stale = call->stale;
-        next->past = call->past || has(call->request, "at_now");
+        next->past = keeps_version;
         next->previous = call;
         os_sleep(ONE_OF(&c->prng, 0, 0, 10000, 300000));
         call_attempt(c, next);

@@ -51,6 +51,7 @@ static const struct place {
     {"ttl_ms", QUERY, "ttl", "", "ms"},
     {"wait_ms", QUERY, "wait", "", "ms"},
     {"at_now", QUERY, "at", "now", nullptr},
+    {"no_snapshot", QUERY, "snapshot", "false", nullptr},
     {"by", QUERY, "add", "", ""},
     {"from_version", QUERY, "from", "", ""},
     {"value", BODY, nullptr, nullptr, nullptr},
