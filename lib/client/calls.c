@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/api/cursor.h"
 #include "lib/base/check.h"
 #include "lib/client/call_internal.h"
 #include "lib/client/client.h"
@@ -275,6 +276,8 @@ int client_scan(struct client *c, const struct client_scan *scan, struct client_
     int code = scan->cursor ? target_parameter(&target, "cursor", slice_str(scan->cursor), err)
                             : scan_bounds(scan, &target, err);
     code = code ? code : target_read(&target, c, scan->cursor ? 0 : scan->at, err);
+    if (code == 0 && scan->no_snapshot && scan->cursor && cursor_keeps_version(scan->cursor))
+        code = target_parameter(&target, "snapshot", slice_str("false"), err);
     if (code == 0 && scan->delimiter.data)
         code = target_parameter(&target, "delimiter", scan->delimiter, err);
     if (scan->limit > 0)

@@ -190,8 +190,9 @@ int client_count(struct client *c, const struct client_range *range, uint64_t at
 
 struct client_scan { /* a slice whose data is NULL is not set */
     struct slice prefix, start, end;
-    uint64_t at; /* as for client_get_at; the cursor keeps it, so all pages show one moment */
-    /* NULL for the first page. Otherwise it overrides all fields but `limit` and `delimiter`, except in etcd's API. */
+    uint64_t at; /* as for client_get_at */
+    /* NULL for the first page. Otherwise it overrides all fields but `limit`, `delimiter` and `no_snapshot`,
+     * except in etcd's API. It keeps the version of the first page. */
     const char *cursor;
     uint32_t limit; /* 0 uses the node's default */
     bool reverse, keys_only;
@@ -201,8 +202,9 @@ struct client_scan { /* a slice whose data is NULL is not set */
      * more follow. */
     const char *index;
     struct slice bounds[INDEX_BOUNDS]; /* as in struct index_query */
+    bool no_snapshot; /* each page shows the present (CLIENT_HTTP only); excludes `at` */
 };
-/* Fetches one page, and leaves its JSON in the reply. If `page` is not NULL, also decodes it
+/* Fetches one page (see pages.h for all), and leaves its JSON in the reply. If `page` is not NULL, also decodes it
  * there; free it with api_page_release. */
 int client_scan(struct client *c, const struct client_scan *scan, struct client_reply *reply,
                 struct api_page *page, struct err *err);

@@ -90,7 +90,7 @@ struct setting {
 };
 
 struct raftkv_options {
-    uint32_t set;
+    uint32_t set, turned_off;
     struct setting settings[OPTIONS];
     struct setting fences[TXN_FENCES_MAX];
     size_t fence_count;
@@ -155,8 +155,11 @@ int raftkv_options_set(raftkv_options *options, int option, uint64_t number)
         return status;
     options->settings[option].number = number;
     options->set |= UINT32_C(1) << option;
-    if (rule->kind == FLAG && number == 0)
+    options->turned_off &= ~(UINT32_C(1) << option);
+    if (rule->kind == FLAG && number == 0) {
         options->set &= ~(UINT32_C(1) << option);
+        options->turned_off |= UINT32_C(1) << option;
+    }
     return RAFTKV_OK;
 }
 
@@ -196,6 +199,11 @@ int raftkv_options_fence(raftkv_options *options, const void *key, size_t key_le
 bool options_have(const raftkv_options *o, int option)
 {
     return o && (o->set >> option & 1);
+}
+
+bool options_turn_off(const raftkv_options *o, int flag)
+{
+    return o && (o->turned_off >> flag & 1);
 }
 
 int options_check(const raftkv_options *o, uint32_t allowed, struct err *err)

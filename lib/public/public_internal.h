@@ -87,6 +87,7 @@ enum { OPTION_FENCES = 0, OPTIONS = RAFTKV_OPT_ORIGIN + 1 };
 /* All of these accept NULL for the options. */
 int options_check(const raftkv_options *o, uint32_t allowed, struct err *err);
 bool options_have(const raftkv_options *o, int option);
+bool options_turn_off(const raftkv_options *o, int flag);        /* the flag has been set to 0 */
 uint64_t options_number(const raftkv_options *o, int option);    /* 0 if it is not set */
 struct slice options_bytes(const raftkv_options *o, int option); /* no data if it is not set */
 int options_add_fences(const raftkv_options *o, struct client *c, struct err *err);

@@ -121,7 +121,7 @@ enum {
     /* flags, which are the numbers 0 and 1 */
     RAFTKV_OPT_REVERSE = 8,
     RAFTKV_OPT_KEYS_ONLY = 9,
-    RAFTKV_OPT_SNAPSHOT = 10, /* all pages show the moment of the first */
+    RAFTKV_OPT_SNAPSHOT = 10, /* all pages show one moment, unless this is set to 0 */
     RAFTKV_OPT_PREFIX = 11,   /* watch all keys that begin with the key */
     RAFTKV_OPT_PREVIOUS = 12, /* events include the item that they replace */
     /* bytes */

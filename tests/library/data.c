@@ -1,5 +1,6 @@
 /* Keys, leases, scans, lookups and transactions. */
 #include <stdio.h>
+#include <unistd.h>
 
 #include "tests/library/library.h"
 
@@ -110,11 +111,24 @@ static void test_scans(raftkv *kv)
         must(raftkv_put(kv, TEXT(key), TEXT(value), nullptr, &last) == RAFTKV_OK);
     }
     raftkv_options *o = only(RAFTKV_OPT_PAGE_SIZE, 2);
-    raftkv_options_set(o, RAFTKV_OPT_SNAPSHOT, 1);
     gives(raftkv_scan(kv, TEXT("s/"), o, &iter), OK);
     ok(raftkv_iter_version(iter) >= last, "a page has a version");
     gives(raftkv_delete(kv, TEXT("s/5"), nullptr, nullptr), OK);
-    is_str(rest_of(iter), "12345", "all pages of a snapshot show one moment");
+    is_str(rest_of(iter), "12345", "all pages show one moment");
+
+    o = only(RAFTKV_OPT_PAGE_SIZE, 2);
+    raftkv_options_set(o, RAFTKV_OPT_SNAPSHOT, 0);
+    gives(raftkv_scan(kv, TEXT("s/"), o, &iter), OK);
+    gives(raftkv_put(kv, TEXT("s/6"), TEXT("x"), nullptr, nullptr), OK);
+    is_str(rest_of(iter), "12346", "without a snapshot, each page shows the present");
+    gives(raftkv_delete(kv, TEXT("s/6"), nullptr, nullptr), OK);
+
+    gives(raftkv_scan(kv, TEXT("s/"), only(RAFTKV_OPT_PAGE_SIZE, 1), &iter), OK);
+    usleep(510 * 1000); /* the time after which a caller counts as slow */
+    gives(raftkv_iter_next(iter, &item), OK);
+    raftkv_interrupt(kv);
+    is_str(rest_of(iter), "234", "a slow caller has all pages, and needs no further request");
+    gives(raftkv_scan(kv, TEXT("s/"), nullptr, &iter), INTERRUPTED);
 
     o = only(RAFTKV_OPT_PAGE_SIZE, 1);
     raftkv_options_set(o, RAFTKV_OPT_REVERSE, 1);
@@ -132,7 +146,9 @@ static void test_scans(raftkv *kv)
     raftkv_options_set_bytes(o, RAFTKV_OPT_GT, TEXT("20"));
     raftkv_options_set_bytes(o, RAFTKV_OPT_LTE, TEXT("5e1"));
     gives(raftkv_lookup(kv, "by-n", o, &iter), OK);
-    is_str(rest_of(iter), "321", "a lookup is ordered by its field");
+    gives(raftkv_delete(kv, TEXT("s/1"), nullptr, nullptr), OK);
+    is_str(rest_of(iter), "321", "a lookup is ordered by its field, and shows one moment");
+    gives(raftkv_put(kv, TEXT("s/1"), TEXT("{\"n\":50}"), nullptr, nullptr), OK);
     o = only(RAFTKV_OPT_REVERSE, 0);
     raftkv_options_set_bytes(o, RAFTKV_OPT_EQ, TEXT("40"));
     gives(raftkv_lookup(kv, "by-n", o, &iter), OK);

@@ -211,7 +211,7 @@ static void test_outcomes(void)
 
 static void test_stuck_cursor(void)
 {
-    const struct fake_step page = {.body = "{\"items\":[],\"count\":0,\"index\":5,\"next\":\"c\"}"};
+    const struct fake_step page = {.body = "{\"items\":[],\"index\":5,\"next\":\"AQQ\"}"};
     /* After the first page, a watch opens a stream to see whether its keys are in one shard. */
     const struct fake_step stream = {FAKE_REPLY_CLOSE, .body = "{\"events\":[],\"next\":6}\n"};
     const struct fake_step steps[] = {page, stream, page, page, page};
