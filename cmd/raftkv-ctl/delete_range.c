@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "cmd/raftkv-ctl/confirm.h"
+#include "cmd/raftkv-ctl/spool.h"
 #include "cmd/raftkv-ctl/undo/planning.h"
 #include "cmd/raftkv-ctl/undo/receipt.h"
 #include "lib/client/coordinate.h"
@@ -100,11 +101,13 @@ int delete_range_dry_run(struct ctl *c, const char *prefix, bool must_exist)
     char shown[SHOWN_KEY_BYTES];
     const struct row *row = nullptr;
     struct err err;
+    spool_begin();
     int code = rows_next(&rows, &row, &err);
     while (code == 0 && row) {
         code = planning_print_action(c, ACTION_DELETE, row->key, &err);
         code = code ? code : rows_next(&rows, &row, &err);
     }
+    spool_end();
     rows_release(&rows);
     if (code != 0)
         return ctl_failed(c, code, &err, shown_key(prefix, shown));

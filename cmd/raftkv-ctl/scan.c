@@ -2,12 +2,9 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "cmd/raftkv-ctl/ctl.h"
+#include "cmd/raftkv-ctl/listing.h"
 #include "cmd/raftkv-ctl/undo/when.h"
-#include "lib/base/mem.h"
 #include "lib/json/api.h"
-
-enum { PAGE_ITEMS = 1000 };
 
 static const char *scan_start, *scan_end;
 static uint64_t scan_limit, scan_at;
@@ -26,7 +23,8 @@ static const char *find_bounds[INDEX_BOUNDS];
     FLAG("reverse", 0, scan_reverse, "print keys in descending order"), \
     FLAG("keys-only", 0, scan_keys_only, "print keys without their values"), \
     FLAG("null", '0', scan_null, "end each key and value with a NUL"), \
-    FLAG("count", 0, scan_count, "print only the number of keys")
+    FLAG("count", 0, scan_count, "print only the number of keys"), \
+    NO_SNAPSHOT_OPTION
 /* clang-format on */
 
 static const struct opt find_options[] = {
@@ -79,23 +77,17 @@ static void print_page(const struct api_page *page)
     }
 }
 
-static int scan_failed(const struct ctl *c, const struct client_scan *scan, int code,
-                       const struct err *err)
-{
-    char shown[SHOWN_KEY_BYTES];
-    return ctl_failed(c, code, err, scan->index ? shown_key(scan->index, shown) : nullptr);
-}
-
 static int count_keys(struct ctl *c, const struct client_scan *scan)
 {
     struct client_range range = {scan->prefix, scan->start, scan->end};
+    char shown[SHOWN_KEY_BYTES];
     struct err err;
     if (scan_limit > 0 || scan_null)
         return command_usage(c->command, "--count cannot be combined with --limit or -0");
     int code = scan->index ? client_lookup_count(c->client, scan, &c->reply, &err)
                            : client_count(c->client, &range, scan->at, &c->reply, &err);
     if (code != 0)
-        return scan_failed(c, scan, code, &err);
+        return ctl_failed(c, code, &err, scan->index ? shown_key(scan->index, shown) : nullptr);
     if (c->output == OUTPUT_JSON)
         ctl_print_body(c);
     else
@@ -105,38 +97,13 @@ static int count_keys(struct ctl *c, const struct client_scan *scan)
 
 static int print_keys(struct ctl *c, struct client_scan scan)
 {
-    struct err err;
-    uint64_t left = scan_limit;
-    char *cursor = nullptr;
     scan.reverse = scan_reverse;
     scan.keys_only = scan_keys_only;
     if (scan_count)
         return count_keys(c, &scan);
     if (scan_null && c->output == OUTPUT_JSON)
         return command_usage(c->command, "-0 and -o json cannot be combined");
-    for (;;) {
-        struct api_page page;
-        scan.limit = left > 0 && left < PAGE_ITEMS ? (uint32_t)left : PAGE_ITEMS;
-        int code = client_scan(c->client, &scan, &c->reply, &page, &err);
-        if (code != 0) {
-            mem_free(cursor);
-            return scan_failed(c, &scan, code, &err);
-        }
-        if (c->output == OUTPUT_JSON)
-            ctl_print_body(c);
-        else
-            print_page(&page);
-        bool enough = scan_limit > 0 && page.count >= left;
-        left -= scan_limit > 0 && !enough ? page.count : 0;
-        mem_free(cursor);
-        cursor = page.next ? mem_strdup(page.next) : nullptr;
-        scan.cursor = cursor;
-        api_page_release(&page);
-        if (enough || !cursor || ferror(stdout))
-            break;
-    }
-    mem_free(cursor);
-    return EXIT_DONE;
+    return listing_print(c, scan, scan_limit, print_page);
 }
 
 static struct slice if_given(const char *text)
@@ -150,6 +117,8 @@ static int run_scan(struct ctl *c, int argc, const char *const *argv)
                                    .start = if_given(scan_start),
                                    .end = if_given(scan_end)};
     struct err err;
+    if (listing_check_moment(c, scan_at) != EXIT_DONE)
+        return EXIT_USAGE;
     int code = when_resolve(c, &keys, WHEN_TO_READ, &scan_at, &err);
     if (code != 0)
         return ctl_failed(c, code, &err, nullptr);

@@ -3,6 +3,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cmd/raftkv-ctl/listing.h"
+#include "cmd/raftkv-ctl/spool.h"
 #include "cmd/raftkv-ctl/undo/when.h"
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
@@ -12,7 +14,7 @@ static const char *delimiter = "/";
 static uint64_t browse_at;
 static bool ls_null;
 
-enum { OPTIONS_OF_BOTH = 3 };
+enum { OPTIONS_OF_BOTH = 4 };
 static const struct opt options[] = {
     PREFIX_OPTION,
     {.name = "delimiter",
@@ -26,6 +28,7 @@ static const struct opt options[] = {
      .value = &browse_at,
      .argument = "WHEN",
      .help = "read the keys as they were at this version or time"},
+    NO_SNAPSHOT_OPTION,
     {.name = "null",
      .letter = '0',
      .type = OPT_FLAG,
@@ -33,10 +36,11 @@ static const struct opt options[] = {
      .help = "end each name with a NUL, and escape nothing"},
 };
 
-static int check_delimiter(const struct ctl *c)
+static int check_options(const struct ctl *c)
 {
     bool valid = strlen(delimiter) == 1 && (unsigned char)delimiter[0] < 0x80;
-    return valid ? EXIT_DONE : command_usage(c->command, "--delimiter must be one ASCII character");
+    return valid ? listing_check_moment(c, browse_at)
+                 : command_usage(c->command, "--delimiter must be one ASCII character");
 }
 
 /* ---- ls ---- */
@@ -58,27 +62,14 @@ static int run_ls(struct ctl *c, int argc, const char *const *argv)
                                .at = browse_at,
                                .keys_only = true,
                                .delimiter = slice_str(delimiter)};
-    struct api_page last = {}, page;
     struct err err;
     int code;
-    if (check_delimiter(c) != EXIT_DONE)
+    if (check_options(c) != EXIT_DONE)
         return EXIT_USAGE;
     if (ls_null && c->output == OUTPUT_JSON)
         return command_usage(c->command, "-0 and -o json cannot be combined");
     code = when_resolve(c, &(struct selection){.name = scan.prefix}, WHEN_TO_READ, &scan.at, &err);
-    while (code == 0 && (code = client_scan(c->client, &scan, &c->reply, &page, &err)) == 0) {
-        if (c->output == OUTPUT_JSON)
-            ctl_print_body(c);
-        else
-            print_names(&page);
-        api_page_release(&last);
-        last = page;
-        scan.cursor = last.next;
-        if (!last.next || ferror(stdout))
-            break;
-    }
-    api_page_release(&last);
-    return code == 0 ? EXIT_DONE : ctl_failed(c, code, &err, nullptr);
+    return code == 0 ? listing_print(c, scan, 0, print_names) : ctl_failed(c, code, &err, nullptr);
 }
 
 const struct ctl_command ls_command = {
@@ -118,16 +109,20 @@ static void print_usage(const struct ctl *c, struct slice name, struct usage u, 
 
 static int run_du(struct ctl *c, int argc, const char *const *argv)
 {
-    struct rows rows = {.c = c, .keys.name = slice_str(argc > 0 ? argv[0] : ""), .at = browse_at};
+    struct rows rows = {.c = c,
+                        .keys.name = slice_str(argc > 0 ? argv[0] : ""),
+                        .at = browse_at,
+                        .pages.scan.no_snapshot = listing_no_snapshot};
     struct usage total = {}, inside = {};
     const struct row *row;
     struct buf folder;
     struct err err;
     int code;
-    if (check_delimiter(c) != EXIT_DONE)
+    if (check_options(c) != EXIT_DONE)
         return EXIT_USAGE;
     buf_init(&folder, LIMIT_KEY_BYTES);
     code = when_resolve(c, &rows.keys, WHEN_TO_READ, &rows.at, &err);
+    spool_begin();
     while (code == 0 && (code = rows_next(&rows, &row, &err)) == 0 && !ferror(stdout)) {
         const struct slice name =
                                row ? key_folder(row->key, rows.keys.name.len, (uint8_t)delimiter[0])
@@ -148,9 +143,10 @@ static int run_du(struct ctl *c, int argc, const char *const *argv)
     }
     if (code == 0)
         print_usage(c, rows.keys.name, total, true);
+    spool_end();
     buf_release(&folder);
     rows_release(&rows);
-    return code == 0 ? EXIT_DONE : ctl_failed(c, code, &err, nullptr);
+    return code == 0 ? EXIT_DONE : listing_failed(c, &rows.pages, code, &err, nullptr);
 }
 
 const struct ctl_command du_command = {

@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "cmd/raftkv-ctl/archive/access.h"
+#include "cmd/raftkv-ctl/spool.h"
 #include "cmd/raftkv-ctl/undo/backup_rows.h"
 #include "cmd/raftkv-ctl/undo/when.h"
 #include "lib/base/check.h"
@@ -116,7 +117,9 @@ static int run_diff(struct ctl *c, int argc, const char *const *argv)
         return command_usage(c->command, ARCHIVE_OPTIONS_UNUSED);
     to.keys = from.keys;
     int code = open_sides(&from, &to, &err);
+    spool_begin();
     code = code ? code : rows_merge(&from, &to, compare, &d, &err);
+    spool_end();
     if (code == 0 && from.count + to.count == 0 && from.keys.name.len > 0)
         code = selection_is_empty(c, &from.keys, from.at, &err);
     if (code == ERR_NOT_FOUND) { /* two empty states are equal */

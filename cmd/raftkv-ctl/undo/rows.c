@@ -2,7 +2,6 @@
 
 #include "cmd/raftkv-ctl/undo/backup_rows.h"
 #include "lib/base/check.h"
-#include "lib/base/mem.h"
 #include "lib/kv/range.h"
 
 enum { PAGE_ITEMS = 1000 };
@@ -72,15 +71,15 @@ static int fetch_page(struct rows *r, struct err *err)
 {
     uint8_t space[LIMIT_KEY_BYTES];
     const struct client_range range = selection_range(&r->keys, space);
-    const struct client_scan scan = {.prefix = range.prefix,
-                                     .start = range.start,
-                                     .end = range.end,
-                                     .at = r->at,
-                                     .cursor = r->cursor,
-                                     .limit = PAGE_ITEMS,
-                                     .keys_only = r->keys_only};
     struct api_page page;
-    int code = client_scan(r->c->client, &scan, &r->c->reply, &page, err);
+    r->pages.scan = (struct client_scan){range.prefix,
+                                         range.start,
+                                         range.end,
+                                         r->at,
+                                         .limit = PAGE_ITEMS,
+                                         .keys_only = r->keys_only,
+                                         .no_snapshot = r->pages.scan.no_snapshot};
+    int code = client_pages_next(r->c->client, &r->pages, &r->c->reply, &page, err);
     if (code != 0)
         return code;
     buf_clear(&r->page);
@@ -90,9 +89,7 @@ static int fetch_page(struct rows *r, struct err *err)
                                                slice_of(i->value.data, i->value.len), i->version,
                                                i->timestamp_ms, i->created, i->writes, i->lease});
     r->version = page.index;
-    mem_free(r->cursor);
-    r->cursor = page.next ? mem_strdup(page.next) : nullptr;
-    r->more = page.next != nullptr;
+    r->more = !r->pages.done;
     api_page_release(&page);
     return code ? err_set(err, code, "a page from %s is too large", r->c->reply.endpoint) : 0;
 }
@@ -118,7 +115,7 @@ int rows_next(struct rows *r, const struct row **row, struct err *err)
 void rows_release(struct rows *r)
 {
     backup_rows_close(r->backup);
-    mem_free(r->cursor);
+    client_pages_release(&r->pages);
     buf_release(&r->page);
 }
 

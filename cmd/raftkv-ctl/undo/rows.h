@@ -3,6 +3,7 @@
 #define RAFTKV_CMD_CTL_ROWS_H
 
 #include "cmd/raftkv-ctl/ctl.h"
+#include "lib/client/pages.h"
 #include "lib/kv/state.h"
 
 struct backup_rows;
@@ -41,7 +42,7 @@ struct rows {
     uint64_t version; /* of the last page */
     uint64_t count;   /* of the rows so far */
     bool begun, more;
-    char *cursor;
+    struct client_pages pages; /* its scan may have `no_snapshot` */
     struct buf page;
     struct slice rest; /* of the page */
     struct row row;
