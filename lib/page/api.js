@@ -87,13 +87,20 @@ async function call(method, path, body, headers, timeoutMs = 8000) {
     throw new Failure(method, error);
 }
 
-/** Yields the pages of several scans, one scan after the other.
+/** Returns whether a version has the same meaning for all keys. Each shard has its own, and format 2 cannot read at one. */
+const hasOneHistory = () => call('GET', 'shards').then(map => upgraded() && map.revision === 0, () => false);
+
+/** Yields the pages of several scans, one scan after the other. Those without `at` show the version of the first page.
  * @param {string[]} queries @param {string} repeated the parameters that a cursor does not remember
+ * @param {{index: number}} first receives that version, unless it has one from an earlier call
  * @returns {AsyncGenerator<{items: Item[], index: number}>} */
-async function* scanPages(queries, repeated, route = '') {
+async function* scanPages(queries, repeated, route = '', first = {index: 0}) {
     for (let query of queries) {
+        if (first.index > 0 && !query.includes('&at=') && await hasOneHistory())
+            query += `&at=${first.index}`;
         while (query) {
             const page = await readPage(`${route}kv?${repeated}&${query}`);
+            first.index = first.index || page.index;
             yield page;
             query = page.next && `cursor=${page.next}`;
         }

@@ -27,18 +27,18 @@ const rowOf = item => ({key: bytesOf(item, 'key'), item});
 
 /** Fetches a page and the first row of the next one.
  * @param {Listing} listing @param {Row[]} rows that were fetched already @returns {Promise<Listed>} */
-async function fetchRows(listing, rows = [], keysOnly = '') {
+async function fetchRows(listing, rows = [], keysOnly = '', first = {index: 0}) {
     const queries = readableQueries(listing.prefix, rows.length > 0 ? lastOf(rows).key : listing.start);
     const repeated = `limit=${ROWS_A_PAGE + 2}${listing.flat ? '' : '&delimiter=/'}`;
     let bytes = 0;
-    for await (const {items} of scanPages(queries.map(query => query + keysOnly), repeated, keyRoute())) {
+    for await (const {items} of scanPages(queries.map(query => query + keysOnly), repeated, keyRoute(), first)) {
         // Two ranges of a user's rights may lie in the same folder.
         rows.push(...items.map(rowOf).filter(({key}) => rows.length === 0 || key > lastOf(rows).key));
         bytes += items.reduce((sum, item) => sum + (item.value || item.value_base64 || '').length, 0);
         if (rows.length > ROWS_A_PAGE)
             break;
         if (bytes > VALUES_LISTED_BYTES)
-            return fetchRows(listing, rows, '&keys_only');
+            return fetchRows(listing, rows, '&keys_only', first);
     }
     return {rows: rows.slice(0, ROWS_A_PAGE), next: rows.length > ROWS_A_PAGE ? rows[ROWS_A_PAGE].key : '',
         note: rows.length > 0 ? '' : queries.length > 0 ? 'There are no keys here.' : 'Your roles allow reading no key here.'};

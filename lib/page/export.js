@@ -9,12 +9,11 @@ function exportTooLarge(prefix) {
         : el('span', {}, ', or run this command:', ctlCommand(`dump -- ${shellWord(prefix)}`))];
 }
 
-/** Reads each range of the user's rights as of one moment, unless the cluster has no history to read from.
- * @param {string} prefix @returns {Promise<Child[]>} */
+/** @param {string} prefix @returns {Promise<Child[]>} */
 async function exportFolder(prefix, charactersMax = EXPORT_CHARACTERS) {
     const queries = readableQueries(prefix), parts = [], place = prefix ? [' below ', literal(prefix)] : [];
     let keys = 0, leased = 0, characters = 0;
-    for await (const {items} of scanPages(upgraded() && !mirror.stale ? asOf(queries, 'now') : queries, 'limit=10000')) {
+    for await (const {items} of scanPages(queries, 'limit=10000')) {
         const lines = items.map(item => `${JSON.stringify(item)}\n`).join('');
         characters += lines.length;
         if (characters > charactersMax)

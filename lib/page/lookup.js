@@ -28,11 +28,12 @@ const pollIndexes = poller(INDEXES_POLL_MS, async () => {
     showIndexes();
 });
 
+/* A page stays in the browser's history for any length of time, so it shows the present, as a page of keys does. */
 async function listFound() {
     const {index, from, to, cursor} = here.query, stillHere = whileHere();
     const query = queryText(cursor ? {cursor} : {index, [to ? 'gte' : 'eq']: from, lte: to});
     let failure = '';
-    const {items, next} = await readPage(`${keyRoute()}kv?limit=${ROWS_A_PAGE}&${query}`).catch(error => {
+    const {items, next} = await readPage(`${keyRoute()}kv?limit=${ROWS_A_PAGE}&snapshot=false&${query}`).catch(error => {
         failure = error.message;
         return {items: []};
     });
