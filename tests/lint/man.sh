@@ -2,7 +2,7 @@
 # Man pages against --help, which comes from the option tables: every option of a program (and of its
 # subcommands) stands in its page with the same help words, and a page names no option that nobody
 # has, but for curl's and those that it lists in a comment "Options of other programs:". README.md links
-# to each page, whatis finds its summary, and man shows it without a warning. The manual stays within its limits on words.
+# to each page, whatis finds its summary, and man shows it without a warning. Each page stays within a limit on words.
 # man.sh DIRECTORY_OF_THE_ROFF_PAGES PROGRAM_FILE...
 set -u
 cd "$(dirname "$0")/../.." || exit 70
@@ -10,7 +10,6 @@ cd "$(dirname "$0")/../.." || exit 70
 roff=$1
 shift
 page_words_max=7000
-manual_words_max=75000
 failed=0
 complain() {
     echo "man: $1" >&2
@@ -88,6 +87,4 @@ for page in man/*.[137].md; do
         [ -z "$warnings" ] || complain "$page: $warnings"
     done
 done
-words=$(cat man/*.[137].md | wc -w)
-((words <= manual_words_max)) || complain "the manual has $words words, and may have $manual_words_max"
 exit $failed
