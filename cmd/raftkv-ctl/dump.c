@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "cmd/raftkv-ctl/ctl.h"
+#include "cmd/raftkv-ctl/spool.h"
 #include "cmd/raftkv-ctl/undo/number_map.h"
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
@@ -94,6 +95,7 @@ static int run_dump(struct ctl *c, int argc, const char *const *argv)
     char *cursor = nullptr, shown[SHOWN_KEY_BYTES];
     uint64_t version = 0;
     int code;
+    spool_begin();
     do {
         scan.cursor = cursor;
         code = client_scan(c->client, &scan, &c->reply, nullptr, &err);
@@ -109,6 +111,7 @@ static int run_dump(struct ctl *c, int argc, const char *const *argv)
     } while (code == 0 && cursor && !ferror(stdout));
     mem_free(cursor);
     number_map_release(&ends);
+    spool_end();
     /* A write may succeed after an earlier one has failed, as on a disk that was full for a moment. */
     if (progress.keys > 0)
         end_line(progress.keys, code == 0 && fflush(stdout) == 0 && !ferror(stdout));

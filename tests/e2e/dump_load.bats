@@ -59,15 +59,15 @@ groups() { raftkv-ctl dump "$@" | jq -rs 'map(select(.lease)) | group_by(.lease)
     raftkv-ctl dump >pipe 3>&- &
     dump=$!
     {
-        head -c 1000
+        head -c 2000
         kill -KILL "$dump"
         cat
     } <pipe >killed
     wait "$dump" || true
     run -70 bash -c "trap '' XFSZ; ulimit -f 64; raftkv-ctl dump >full"
-    raftkv-ctl --timeout 1s dump | { head -c 1000 && kill_node node1 >&2 && cat; } >failed || true
-    restart_node node1
-    wait_ready node1
+    scripted_server reply 200 "{\"items\":[$(head -n 3 killed | paste -sd,)],\"next\":\"AQQ\",\"index\":9}" \
+        reply 410 '{"error":{"code":"compacted","message":"too old","retryable":false,"oldest":10}}'
+    run -9 bash -c "raftkv-ctl --endpoints $scripted_url dump >failed"
     for dump in killed full failed; do
         run ! raftkv-ctl load "$dump"
         run -3 raftkv-ctl load - < <(sed '$d' "$dump")

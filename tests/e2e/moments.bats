@@ -34,7 +34,7 @@ scripted() { raftkv-ctl --endpoints "$scripted_url" "$@"; }
 
 # bats test_tags=quick
 @test "readers that wait until the history is trimmed still get one moment" {
-    local commands=(scan 'scan --reverse' 'scan --keys-only' 'ls k/' 'du k/' 'find n' 'delete --dry-run --all') i fd
+    local commands=(scan 'scan --reverse' 'scan --keys-only' 'ls k/' 'du k/' 'find n' 'delete --dry-run --all' dump) i fd
     local readers=() version first
     one_node --history-time 1s
     raftkv-ctl index create n --all --path '' --type number

@@ -59,7 +59,8 @@ def keys(call):
     call("POST /kv/a/1?add=1", expect="not_a_number")
     call(f"POST /kv/n?add={-2 ** 63}", expect="overflow")
     cursor = call("GET /kv?limit=1&max_bytes=100&start=a&end=z&reverse=true&keys_only=true")["next"]
-    for query in f"cursor={cursor}&snapshot=false", "timings", "count=true&prefix=a", "digest=true&fenced=true&consistency=stale":
+    for query in (f"cursor={cursor}&snapshot=false", "timings", "count=true&prefix=a",
+                  "digest=true&fenced=true&consistency=stale"):
         call(f"GET /kv?{query}")
     call("PUT /kv/%ff/1", b"x")
     assert sum("folder" in item for item in call("GET /kv?delimiter=/")["items"]) == 2
