@@ -196,17 +196,21 @@ static int take_page(struct gathering *g, const struct api_response *response)
     return code;
 }
 
-static int encode_page(struct gathering *g, struct buf *out)
+static kv_version shown_version(const struct gathering *g)
 {
     struct server *s = g->shards->server;
+    return g->use == VERSIONS_FOLLOWED ? le64dec(g->versions.data) : s->site->applied(s->site);
+}
+
+static int encode_page(struct gathering *g, struct buf *out)
+{
     struct pairs p = {.rest = bytes_of(&g->rows)};
     struct buf rows, text;
     buf_init(&rows, MERGED_BYTES);
     buf_init(&text, LIMIT_CURSOR_BYTES);
     for (next_pair(&p); p.mark.value.len > 0; next_pair(&p))
         row_append(&rows, &p.row);
-    const kv_version index =
-        g->use == VERSIONS_FOLLOWED ? le64dec(g->versions.data) : s->site->applied(s->site);
+    const kv_version index = shown_version(g);
     if (g->use == VERSIONS_RECORDED)
         le64enc(g->versions.data, index);
     int code = g->cut.len > 0 ? lookup_cursor_encode(&g->query, 0, bytes_of(&g->cut),
@@ -236,6 +240,7 @@ static void paged(void *gathering, const struct api_response *response, struct d
             (struct api_response){.error = code == ERR_COMPACTED ? &shards_changed : &malformed});
     else if (!ask_next(g, response))
         end(g, (struct api_response){.error = encode_page(g, &page) != 0 ? &malformed : nullptr,
+                                     .index = shown_version(g),
                                      .page = &page});
     buf_release(&page);
 }
