@@ -378,11 +378,6 @@ static int parse_workload(struct bench_options *o)
     o->workload = *bench_workload_find(workload_word >= 0    ? workload_words[workload_word]
                                        : keys_file && !named ? "get"
                                                              : "mixed");
-    o->keys_must_be_new = prefix_text && !named;
-    if (keys_file && preload && !bench_workload_writes(&o->workload))
-        return command_usage(&load_command,
-                             "--preload would overwrite the keys of --key-file, so it needs a "
-                             "workload that writes, such as -w put");
     o->scan_max = (uint32_t)scan_max;
     if (ratio_text && strcmp(o->workload.name, "mixed") != 0)
         return command_usage(&load_command, "--ratio applies only to --workload mixed, not %s",
@@ -392,6 +387,12 @@ static int parse_workload(struct bench_options *o)
         if (bench_workload_parse_ratio(&o->workload, ratio_text, &err) != 0)
             return command_usage(&load_command, "--ratio: %s", err.text);
     }
+    o->keys_must_be_new =
+        prefix_text && (!named || (preload && !bench_workload_writes(&o->workload)));
+    if (keys_file && preload && !bench_workload_writes(&o->workload))
+        return command_usage(&load_command,
+                             "--preload would overwrite the keys of --key-file, so it needs a "
+                             "workload that writes, such as -w put");
     if (history_path && o->workload.ratio[BENCH_SCAN] > 0)
         return command_usage(
             &load_command, "--history cannot record range scans; choose a workload without scans");

@@ -132,9 +132,10 @@ static int require_new_keys(struct client *c, const struct keys *keys, struct er
         api_page_release(&former);
     } while (code == 0 && page.count == 0 && page.next);
     if (code == 0 && page.count > 0)
-        code = err_set(err, ERR_USAGE,
-                       "the cluster has keys that the load could overwrite; choose another "
-                       "--key-prefix, or name a workload, such as -w mixed, to allow that");
+        code = err_set(
+            err, ERR_USAGE,
+            "the cluster has keys that the load could overwrite; choose another "
+            "--key-prefix, or name a workload that writes, such as -w mixed, to allow that");
     api_page_release(&page);
     client_reply_release(&reply);
     buf_release(&first);

@@ -44,8 +44,8 @@
  * ERR_UPGRADE_PENDING without it.
  *
  * etcd's API has no sessions, so with CLIENT_ETCD a write that may have been applied is never sent
- * again. It supports put, get, unconditional delete, forward scans and watches of a prefix, and the
- * calls of etcd.h.
+ * again. It supports put, get, unconditional delete, forward scans of a prefix or between bounds,
+ * watches of a prefix, and the calls of etcd.h.
  *
  * Every request carries the client's credentials, and no redirect is followed. A call ends at once if
  * it is refused with ERR_UNAUTHENTICATED or ERR_FORBIDDEN, unless the files of its credentials or

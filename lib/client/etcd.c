@@ -48,8 +48,11 @@ static void ask_scan(const struct client_scan *s, bool serializable, struct buf 
                                    .revision = (int64_t)scan_revision(s),
                                    .serializable = serializable,
                                    .keys_only = s->keys_only};
-    ASSERT(!s->start.data && !s->end.data && !s->reverse && s->prefix.len <= sizeof(last));
+    ASSERT(!s->reverse && s->prefix.len <= sizeof(last));
+    ASSERT(s->prefix.len == 0 || (!s->start.data && !s->end.data));
     etcd_rpc_prefix(s->prefix, last, &q.key, &q.range_end);
+    q.key = s->start.len > 0 ? s->start : q.key;
+    q.range_end = s->end.len > 0 ? s->end : q.range_end;
     if (s->cursor)
         q.key = cursor_key(s->cursor, first);
     etcd_rpc_encode(&etcd_range_request_message, &q, body);

@@ -109,7 +109,12 @@ sum_of() { # PREFIX FILTER
 }
 
 @test "bench: keys that the user has chosen are overwritten only by a workload that is named" {
-    one_node
+    local port options
+    free_port port
+    start_node n1 --etcd-port "$port"
+    wait_ready
+    export RAFTKV_ENDPOINTS
+    RAFTKV_ENDPOINTS=$(endpoints)
     ctl put users/000000000007 real
     echo users/000000000007 >keys
     bench --key-file keys -n 50 -o json | jq -e '.operations | .get.answered == 50 and (has("put") | not)'
@@ -117,6 +122,11 @@ sum_of() { # PREFIX FILTER
     assert_output --partial '--preload would overwrite'
     run -2 bench --key-prefix users/ --keys 8 -n 200
     assert_output --partial 'keys that the load could overwrite'
+    for options in '-w get --preload 8' '--ratio get=1 --preload 8' "--protocol etcd --endpoints 127.0.0.1:$port"; do
+        # shellcheck disable=SC2086
+        run -2 bench --key-prefix users/ --keys 8 -n 200 $options
+        assert_output --partial 'keys that the load could overwrite'
+    done
     bench --key-prefix users/ --keys 7 -n 200 >/dev/null
     assert_equal "$(ctl get users/000000000007)" real
     bench --key-prefix users/ --keys 8 -w mixed -n 500 >/dev/null
