@@ -26,6 +26,7 @@ struct ctl {
     const char *endpoints;
     uint64_t timeout_ms;
     bool timeout_given;
+    bool reads_stale; /* --consistency stale was given */
     const struct program_command *command;
     const struct ctl_scope *scope;
     struct client *client;

@@ -18,7 +18,15 @@ static const struct opt dump_options[] = {PREFIX_OPTION};
 
 /* A dump that meets this many leases reads the list of all, which has many in each reply. */
 constexpr size_t SINGLE_LEASES_MAX = 256;
+/* How often a dump follows a key from a lease that has ended to its next one. */
+constexpr unsigned SUCCESSORS_MAX = 8;
 constexpr uint64_t END_UNKNOWN = UINT64_MAX;
+constexpr uint64_t END_PASSED = UINT64_MAX - 1;
+
+struct lease_ends {
+    struct number_map times; /* in milliseconds since 1970, or one of the two constants */
+    bool unavailable;        /* the cluster serves only stale reads, which cannot show a lease */
+};
 
 /* Adds the ends of one lease, or of all that the user may see if `lease` is 0. */
 static int read_ends(struct ctl *c, uint64_t lease, struct number_map *ends, struct err *err)
@@ -42,16 +50,53 @@ static int read_ends(struct ctl *c, uint64_t lease, struct number_map *ends, str
 }
 
 /* Each lease is read only once, so that all its keys get the same time. */
-static int find_end(struct ctl *c, uint64_t lease, struct number_map *ends, struct err *err)
+static int find_lease_end(struct ctl *c, uint64_t lease, struct lease_ends *ends, uint64_t *end_ms,
+                          struct err *err)
 {
-    if (number_map_get(ends, lease) != 0)
+    *end_ms = ends->unavailable ? END_UNKNOWN : number_map_get(&ends->times, lease);
+    if (*end_ms != 0)
         return 0;
-    int code = read_ends(c, lease, ends, err);
+    int code = read_ends(c, lease, &ends->times, err);
     if (code == ERR_LEASE_UNKNOWN || code == ERR_FORBIDDEN) {
-        number_map_put(ends, lease, code == ERR_FORBIDDEN ? END_UNKNOWN : clock_wall_ms());
+        number_map_put(&ends->times, lease, code == ERR_FORBIDDEN ? END_UNKNOWN : END_PASSED);
         code = 0;
     }
-    return code == 0 && ends->count == SINGLE_LEASES_MAX ? read_ends(c, 0, ends, err) : code;
+    if (code == 0 && ends->times.count == SINGLE_LEASES_MAX)
+        code = read_ends(c, 0, &ends->times, err);
+    ends->unavailable = code != 0 && c->reads_stale;
+    *end_ms = code == 0 ? number_map_get(&ends->times, lease) : END_UNKNOWN;
+    return ends->unavailable ? 0 : code;
+}
+
+/* Leases are read later than the dump's moment. A put with a TTL replaces its key's lease, so a key whose lease has ended
+ * has expired only if it is gone too. Otherwise `item` gets the key's present lease. */
+static int find_end(struct ctl *c, struct reply_item *item, struct lease_ends *ends,
+                    uint64_t *end_ms, struct err *err)
+{
+    int code = find_lease_end(c, item->lease, ends, end_ms, err);
+    for (unsigned i = 0; code == 0 && *end_ms == END_PASSED && i < SUCCESSORS_MAX; i++) {
+        struct reply_item now;
+        code =
+            client_get(c->client, slice_of(item->key.data, item->key.len), false, &c->reply, err);
+        if (code == ERR_NOT_FOUND) {
+            *end_ms = clock_wall_ms();
+            return 0;
+        }
+        if (code != 0 || reply_item_decode(ctl_body(c), &now, err) != 0)
+            return code ? code : ERR_INTERNAL;
+        const uint64_t lease = now.lease;
+        reply_item_release(&now);
+        /* The cluster is still deleting the keys of that lease, unless this read is out of date. */
+        if (lease == item->lease && !c->reads_stale)
+            *end_ms = clock_wall_ms();
+        if (lease == 0 || lease == item->lease)
+            break;
+        item->lease = lease;
+        code = find_lease_end(c, lease, ends, end_ms, err);
+    }
+    if (*end_ms == END_PASSED)
+        *end_ms = END_UNKNOWN;
+    return code;
 }
 
 /* A line is ended only when it is known whether the dump is complete with it. `number` counts from 1. */
@@ -61,17 +106,17 @@ static void end_line(uint64_t number, bool is_last)
     puts(is_first == is_last ? "" : is_first ? DUMP_FIRST_MARK : DUMP_LAST_MARK);
 }
 
-static int print_items(struct ctl *c, const struct reply_events *page, struct number_map *ends,
+static int print_items(struct ctl *c, struct reply_events *page, struct lease_ends *ends,
                        struct key_progress *progress, struct err *err)
 {
     struct buf line;
     int code = 0;
     buf_init(&line, ITEM_JSON_BYTES);
     for (size_t i = 0; i < page->count; i++) {
-        const struct reply_item *item = &page->events[i].item;
-        if (item->lease > 0 && (code = find_end(c, item->lease, ends, err)) != 0)
+        struct reply_item *item = &page->events[i].item;
+        uint64_t end_ms = END_UNKNOWN;
+        if (item->lease > 0 && (code = find_end(c, item, ends, &end_ms, err)) != 0)
             break;
-        const uint64_t end_ms = item->lease > 0 ? number_map_get(ends, item->lease) : END_UNKNOWN;
         buf_clear(&line);
         ASSERT(reply_item_encode(item, &line) == 0);
         ASSERT(end_ms == END_UNKNOWN || buf_printf(&line, ",\"expires\":%" PRIu64, end_ms) == 0);
@@ -90,7 +135,7 @@ static int run_dump(struct ctl *c, int argc, const char *const *argv)
         .prefix = slice_str(argc > 0 ? argv[0] : ""), .at = CLIENT_NOW, .limit = PAGE_ITEMS};
     struct key_progress progress = {.on = isatty(STDERR_FILENO) && !isatty(STDOUT_FILENO)};
     struct reply_events page;
-    struct number_map ends = {}; /* of leases, in milliseconds since 1970 */
+    struct lease_ends ends = {};
     struct err err;
     char *cursor = nullptr, shown[SHOWN_KEY_BYTES];
     uint64_t version = 0;
@@ -110,7 +155,7 @@ static int run_dump(struct ctl *c, int argc, const char *const *argv)
         reply_events_release(&page);
     } while (code == 0 && cursor && !ferror(stdout));
     mem_free(cursor);
-    number_map_release(&ends);
+    number_map_release(&ends.times);
     spool_end();
     /* A write may succeed after an earlier one has failed, as on a disk that was full for a moment. */
     if (progress.keys > 0)

@@ -180,7 +180,7 @@ static int run_in_scope(struct ctl *c, const struct ctl_command *command, int ar
     startup_await(c, command->need);
     int code =
         c->scope->asks_all ? 0 : topology_resolve(c->client, c->scope->clusters, &c->reply, &err);
-    if (code == 0 && c->scope->changes)
+    if (code == 0 && c->scope->fencing == FENCES_READ)
         code = ctl_fences_verify(c, &err);
     return code == 0 ? command->run(c, argc, argv) : ctl_failed(c, code, &err, nullptr);
 }
@@ -197,7 +197,7 @@ static int run(const struct program_command *command, int argc, const char *cons
         argv = prefix;
     }
     const struct ctl_scope *scope = ctl_scope_of(command->name, argc, argv);
-    if (scope->changes && program_option_given("if"))
+    if (scope->fencing != FENCES_CARRIED && program_option_given("if"))
         return command_usage(command, "--if applies only to writes of keys and leases, so the "
                                       "cluster could not check it here");
     terminal_protect();
@@ -211,15 +211,16 @@ static int run(const struct program_command *command, int argc, const char *cons
                     .endpoints = endpoints,
                     .timeout_ms = timeout_ms ? timeout_ms : TIMEOUT_DEFAULT_MS,
                     .timeout_given = timeout_ms > 0,
+                    .reads_stale = consistency >= 0 && strcmp(modes[consistency], "stale") == 0,
                     .command = command,
                     .scope = scope};
-    struct client_options options = {.endpoints = endpoints,
-                                     .timeout_ms = (uint32_t)c.timeout_ms,
-                                     .follows_progress = timeout_ms == 0,
-                                     .consistency = of_ctl->reads_latest || scope->changes
-                                                        ? modes[0]
-                                                    : consistency < 0 ? nullptr
-                                                                      : modes[consistency]};
+    struct client_options options = {
+        .endpoints = endpoints,
+        .timeout_ms = (uint32_t)c.timeout_ms,
+        .follows_progress = timeout_ms == 0,
+        .consistency = of_ctl->reads_latest || scope->fencing == FENCES_READ ? modes[0]
+                       : consistency < 0                                     ? nullptr
+                                                                             : modes[consistency]};
     if (code == 0 && !of_ctl->stores_options && (online || of_ctl->offline))
         code = start_options(of_ctl->offline, &err);
     if (code == 0 && online)

@@ -6,12 +6,17 @@
 
 struct ctl;
 
+enum ctl_fencing : uint8_t {
+    FENCES_CARRIED, /* each write has them, and reads ignore them */
+    FENCES_READ,    /* no request can have them, so --if is refused, and RAFTKV_IF is read first */
+    FENCES_UNUSED,  /* it changes only files, so --if is refused, and RAFTKV_IF does not apply */
+};
+
 struct ctl_scope {
     const char *commands;    /* separated by spaces */
     const char *subcommands; /* likewise; "" stands for no operand, and NULL for any */
     enum topology_scope clusters;
-    /* It changes something other than keys and leases, so no fence can travel with it. */
-    bool changes;
+    enum ctl_fencing fencing;
     /* It calls ctl_ask_all, which checks the endpoints in place of the program. */
     bool asks_all;
 };

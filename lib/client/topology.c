@@ -103,6 +103,11 @@ int topology_check(const struct topology *t, enum topology_scope scope, struct e
     return 0;
 }
 
+bool topology_may_hide_cluster(const struct topology *t, uint64_t silent)
+{
+    return __builtin_popcountll(silent) > (__builtin_popcountll(t->answered) > 1 ? 1 : 0);
+}
+
 void topology_urls(const struct topology *t, const struct topology_cluster *c, struct buf *out)
 {
     const char *comma = "";

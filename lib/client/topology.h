@@ -56,6 +56,9 @@ const struct topology_cluster *topology_preferred(const struct topology *t);
 /* Fails with ERR_USAGE if the clusters exceed the scope. */
 [[nodiscard]] int topology_check(const struct topology *t, enum topology_scope scope,
                                  struct err *err);
+/* Returns whether these silent endpoints, which are no members' addresses, may be a site or shard that is down. A single one beside
+ * several that answer is taken for an alias, or for a member that has been removed. */
+bool topology_may_hide_cluster(const struct topology *t, uint64_t silent);
 /* Appends the endpoints of the cluster, separated by commas. */
 void topology_urls(const struct topology *t, const struct topology_cluster *c, struct buf *out);
 
@@ -87,7 +90,7 @@ void topology_answers_free(struct topology_answers *all);
  * Checks the endpoints against the scope, and binds the client to their cluster if there is only one. It
  * sends nothing for a single endpoint, and otherwise fails like a read if none answers.
  *
- * With SCOPE_CLUSTER it also fails if that cluster has related ones, and a silent endpoint is not a member's address.
+ * With SCOPE_CLUSTER it also fails if that cluster has related ones, and silent endpoints may be one of those.
  * A command would otherwise act on the other site or shard just because the intended one is down.
  */
 [[nodiscard]] int topology_resolve(struct client *c, enum topology_scope scope,

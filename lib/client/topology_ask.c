@@ -114,14 +114,18 @@ static int check_silent_endpoints(struct client *c, const struct topology_answer
         (size_t)__builtin_popcountll(t->answered) == all->count)
         return 0;
     const int code = client_status(c, "/status", CLIENT_CLUSTER, reply, &status, err);
+    uint64_t outsiders = 0;
     for (size_t i = 0; code == 0 && i < all->count; i++)
         if (!(t->answered >> i & 1) && !is_member_url(&status, c->endpoints[i].url))
-            return err_reword(err, ERR_UNREACHABLE, &all->list[i].err,
-                              "a silent endpoint may belong to %s; to act on cluster %s, leave "
-                              "that endpoint out: %s",
-                              only->is_shard ? "another shard" : "the mirror's other site",
-                              only->id, all->list[i].err.text);
-    return code;
+            outsiders |= UINT64_C(1) << i;
+    if (!topology_may_hide_cluster(t, outsiders))
+        return code;
+    const struct err *why = &all->list[__builtin_ctzll(outsiders)].err;
+    return err_reword(err, ERR_UNREACHABLE, why,
+                      "a silent endpoint may belong to %s; to act on cluster %s, leave out those "
+                      "that do not answer: %s",
+                      only->is_shard ? "another shard" : "the mirror's other site", only->id,
+                      why->text);
 }
 
 int topology_resolve(struct client *c, enum topology_scope scope, struct client_reply *reply,

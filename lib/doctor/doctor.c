@@ -505,8 +505,8 @@ int doctor_run(const struct doctor_options *options, struct buf *report,
     int code = examine_cluster(options, nullptr, report, &d, verdict, err);
     if (code == 0 && !options->inside)
         code = examine_others(d, verdict, err);
-    /* Such an endpoint may be all that is known of a site or shard that is down. */
-    if (d->silent_outsiders != 0 && (d->mirror.side.role != MIRROR_NONE || d->shards))
+    if ((d->mirror.side.role != MIRROR_NONE || d->shards) &&
+        topology_may_hide_cluster(&d->topology, d->silent_outsiders))
         verdict->member_may_stop = false;
     doctor_free(d);
     return code;

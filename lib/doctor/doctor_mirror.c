@@ -120,9 +120,8 @@ bool doctor_describe_mirror(const struct doctor *d, struct err *text)
     char id[HEX128_BYTES];
     if (d->mirror.side.role == MIRROR_NONE)
         return false;
-    err_set(text, 0,
-            "cluster %s has the role %s in a mirror; to examine its partner %s, run doctor "
-            "with only the endpoints of that site",
-            d->cluster, mirror_role_names[d->mirror.side.role], hex128(d->mirror.side.partner, id));
+    err_set(text, 0, "cluster %s has the role %s in a mirror with %s%s", d->cluster,
+            mirror_role_names[d->mirror.side.role], hex128(d->mirror.side.partner, id),
+            d->partner ? "" : "; to examine that site too, add its endpoints");
     return true;
 }

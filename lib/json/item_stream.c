@@ -364,6 +364,19 @@ static bool is_set(struct slice text)
     return is_given(text) && zeros < text.len;
 }
 
+/* Like base64_decode, but ignores line breaks, which base64(1) inserts. `out` needs room for text.len bytes. */
+static int decode_wrapped(uint8_t *out, size_t *out_len, struct slice text)
+{
+    char *joined = mem_alloc(text.len + 1);
+    size_t len = 0;
+    for (size_t i = 0; i < text.len; i++)
+        if (text.data[i] != '\r' && text.data[i] != '\n')
+            joined[len++] = (char)text.data[i];
+    const int code = base64_decode(out, out_len, joined, len);
+    mem_free(joined);
+    return code;
+}
+
 /* A field that is missing or null is empty. */
 static int take_bytes(struct json_text *t, struct slice text, const char *name, bool encoded,
                       size_t max, struct buf *out, struct err *err)
@@ -376,8 +389,7 @@ static int take_bytes(struct json_text *t, struct slice text, const char *name, 
     buf_reserve(out, string.len + 1);
     if (!encoded)
         buf_append(out, string.data, string.len);
-    else if (string.len > 0 &&
-             base64_decode(out->data, &out->len, (const char *)string.data, string.len) != 0)
+    else if (decode_wrapped(out->data, &out->len, string) != 0)
         return err_set(err, ERR_BAD_REQUEST, "field '%s' must be base64", name);
     return out->len <= max
                ? 0
@@ -481,7 +493,7 @@ enum item_look item_stream_look(struct slice value)
         return LOOKS_EITHER;
     uint8_t *bytes = mem_zalloc(value.len);
     size_t len = 0;
-    const bool is_valid = base64_decode(bytes, &len, (const char *)value.data, value.len) == 0;
+    const bool is_valid = decode_wrapped(bytes, &len, value) == 0;
     const bool is_text = is_valid && utf8_valid(bytes, len);
     mem_free(bytes);
     if (!is_valid)

@@ -15,7 +15,7 @@ load shard
     wait_ready c1
     at b put apple 1
     mkdir "$BATS_TEST_TMPDIR/archive"
-    for command in 'delete --all' 'delete --prefix a' 'load /dev/null' 'revert --all --to 1' 'undo 2' dump status top \
+    for command in 'delete --all' 'delete --prefix a' 'load /dev/null' 'revert --all --to 1' 'undo 2' 'lease revoke 4' dump status top \
         'index create i --prefix a --path /x' 'leader prefer --force z' leader 'member list' 'member remove a1' upgrade \
         'user add u' 'role add r' 'auth enable' 'token list' "backup $BATS_TEST_TMPDIR/b.db" 'archive withdraw 0123456789abcdef' \
         'mirror stop' 'mirror promote' 'shard list' 'shard cancel' 'shard retire' 'shard disable' \
@@ -88,7 +88,9 @@ load shard
     stop_node --now b1
     stop_node --now b2
     run -4 at ab doctor --wait 0s
+    run -4 at ab leader prefer --force z
     at a doctor --wait "${E2E_WAIT_SECONDS}s"
+    raftkv-ctl --endpoints "$(url_of b3),$(site_urls a)" leader prefer --force z # like a member that was removed
 }
 
 # bats test_tags=quick
@@ -104,6 +106,7 @@ load shard
         RAFTKV_IF=lock=5 run -3 at a --yes $command
         assert_output --partial 'the fence on "lock" in RAFTKV_IF does not hold'
     done
+    run -2 at a --if lock=5 backup "$BATS_TEST_TMPDIR/b.db"
     RAFTKV_IF=lock=5 at a --if lock=5 index show i
     at a lock lock -- raftkv-ctl --yes index drop i
     run -1 at a index show i

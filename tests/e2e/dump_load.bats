@@ -3,6 +3,7 @@
 # shellcheck disable=SC2154 # set by run
 
 load helper
+load ctl_jobs
 load mirror
 load shard
 
@@ -103,6 +104,32 @@ groups() { raftkv-ctl dump "$@" | jq -rs 'map(select(.lease)) | group_by(.lease)
     assert_equal "$(groups far/)" 'far/1 far/2'
 }
 
+@test "a key that has lost its lease since the moment of the dump has expired only if it is gone" {
+    local ended='{"error":{"code":"lease_unknown","message":"m","retryable":false}}' key items=
+    for key in gone kept renewed; do
+        items+=",{\"key\":\"$key\",\"value\":\"v\",\"version\":1,\"timestamp\":1,\"lease\":\"7\"}"
+    done
+    scripted_server reply 200 "{\"items\":[${items#,}],\"next\":null,\"index\":9}" reply 404 "$ended" \
+        reply 404 '{"error":{"code":"not_found","message":"m","retryable":false}}' \
+        reply 200 '{"key":"kept","value":"v","version":10,"timestamp":1}' \
+        reply 200 '{"key":"renewed","value":"v","version":11,"timestamp":1,"lease":"11"}' \
+        reply 200 '{"lease":"11","ttl_ms":3600000,"remaining_ms":3600000,"keys":[],"next":null}'
+    raftkv-ctl --endpoints "$scripted_url" dump >keys
+    one_node
+    run -3 --separate-stderr raftkv-ctl load -o json keys
+    assert_output '{"keys":1,"skipped":1,"expired":1}'
+    assert_equal "$(groups)" renewed
+}
+
+@test "a stale dump of a standby has the keys with leases, but not their times" {
+    start_mirror
+    at a put --ttl 1h k/leased 1
+    at a put k/plain 1
+    await_copy a b
+    at b --consistency stale dump k/ >keys
+    assert_equal "$(jq -c '[.key, has("lease"), has("expires")]' keys | xargs)" '[k/leased,true,false] [k/plain,false,false]'
+}
+
 @test "a key whose time has run out is not revived, and one whose time is unknown makes load fail" {
     one_node
     leased 7 -1000 gone >keys
@@ -162,12 +189,13 @@ groups() { raftkv-ctl dump "$@" | jq -rs 'map(select(.lease)) | group_by(.lease)
     done
     run -2 raftkv-ctl load - <<<'[{"key":"k","flags":0,"value":"ZGIx","comment":""}]'
     echo '[{"key":"c/","value":""},{"key":"c/host","value":"ZGIx"},{"key":"c/port","value":"NTQzMg=="}]' >import
-    for file in import <(echo '[{"key":"binary","value":"//4="}]'); do
+    jq '.[1].value += "\n"' import >wrapped
+    for file in import wrapped <(echo '[{"key":"binary","value":"//4="}]'); do
         run -2 raftkv-ctl load "$file"
         assert_output --partial '--format consul'
     done
     assert_equal "$(all)" ''
-    raftkv-ctl load --format consul import
+    raftkv-ctl load --format consul wrapped
     assert_equal "$(all c/)" 'c/ c/host db1 c/port 5432'
     raftkv-ctl load --format dump import
     assert_equal "$(raftkv-ctl get c/host)" ZGIx
