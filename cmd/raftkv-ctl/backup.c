@@ -188,6 +188,7 @@ static int run_backup(struct ctl *c, int, const char *const *argv)
                                  .temp_dir = temp_dir,
                                  .alone = without_majority,
                                  .wants_current = !without_majority,
+                                 .records_terms = true,
                                  .whole_store = !one_shard,
                                  .expands = !compact,
                                  .progress = isatty(STDERR_FILENO) ? show : nullptr,

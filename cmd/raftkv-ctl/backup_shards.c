@@ -256,15 +256,22 @@ static int read_set(struct set *set, const char *directory, bool prove, struct e
     return code;
 }
 
-/* Whether both are backups of one store, in which no shard has changed its log. */
+static bool supersedes_file(const struct set *made, const struct backup_result *old)
+{
+    for (const struct backup_result *f = made->files; f < made->files + made->count; f++)
+        if (digest_equal(f->facts.cluster_id, old->facts.cluster_id))
+            return backup_supersedes(f->path, &f->facts, f->facts.index, old->path, &old->facts,
+                                     &(struct err){}) == 0;
+    return false;
+}
+
+/* Whether both are backups of one store, in which each shard has continued its log. A shard that has left may have been
+ * replaced by an older copy. */
 static bool supersedes(const struct set *made, const struct set *old)
 {
-    for (const struct backup_result *a = made->files; a < made->files + made->count; a++)
-        for (const struct backup_result *b = old->files; b < old->files + old->count; b++)
-            if (digest_equal(a->facts.cluster_id, b->facts.cluster_id) &&
-                backup_supersedes(a->path, &a->facts, a->facts.index, b->path, &b->facts,
-                                  &(struct err){}) != 0)
-                return false;
+    for (size_t i = 0; i < old->count; i++)
+        if (!supersedes_file(made, &old->files[i]))
+            return false;
     return digest_equal(made->maps[0]->store, old->maps[0]->store);
 }
 

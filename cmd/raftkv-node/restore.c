@@ -178,7 +178,14 @@ int restore_main(int argc, char **argv)
         return 0;
     }
     char directory[PATH_MAX];
-    const bool has_log = code == 0 && backup_has_log(file, directory) && !is_destination(directory);
+    const bool beside_log = code == 0 && backup_has_log(file, directory);
+    const bool has_log = beside_log && !is_destination(directory);
+    if (code == 0 && !beside_log && backup_is_named_as_state(file))
+        code = err_set(&err, ERR_USAGE,
+                       "%s is the state file of a member, and may lack acknowledged writes without "
+                       "that member's log; restore it from its whole data directory, or rename it "
+                       "if the log is lost",
+                       file);
     if (code == 0)
         code = has_log ? restore_with_log(directory, &restored, &err)
                        : restore_state_above(file, data_dir, above_version, &restored, &err);

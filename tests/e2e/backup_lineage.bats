@@ -59,6 +59,32 @@ replace_data() { # NODE [COPY]
     is_spared b.db 'from another log of this cluster'
     keep 1
     [ -e "$former" ]
+    cp b.db without-attributes.db
+    is_spared without-attributes.db 'from another log of this cluster'
+}
+
+@test "backup: tells a log that was put back by its terms, although no key shows the difference" {
+    local i
+    one_node
+    python3 -c 'import os; os.setxattr(".", "user.test", b"")' || skip 'the file system has no extended attributes'
+    stop_node node1
+    cp -a "$(data_dir_of node1)" ../copy
+    restart_node node1
+    wait_ready
+    ctl put lost 1
+    ctl backup b.db
+    stop_node node1
+    restart_node node1
+    wait_ready
+    ctl backup b.db
+    replace_data node1 ../copy
+    stop_node node1
+    restart_node node1
+    wait_ready
+    for i in {1..10}; do
+        ctl put heartbeat "$i"
+    done
+    is_spared b.db 'from another log of this cluster'
 }
 
 @test "backup --keep: after a wipe, raftkv-etcd has the same id, but its backups are counted by themselves" {

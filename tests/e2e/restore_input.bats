@@ -84,6 +84,9 @@ sys.stdout.buffer.write(page)' "$@"
     assert_line --partial ': 21 keys of cluster'
     run -0 restore by-input - <link.db
     assert_line --partial ': 21 keys of cluster'
+    cp "$dir/kv.1.db" .
+    run -2 restore copied kv.1.db
+    assert_output --partial "without that member's log"
     "$RAFTKV_BIN/raftkv-etcd" export "$dir/kv.1.db" etcd.db
     grep -q unflushed etcd.db
     rm "$dir/raft.db-wal"

@@ -294,3 +294,19 @@ has_pending_read() { ask "$1" /metrics | grep '^raftkv_pending_reads [1-9]'; }
     wait "$job"
     jq -es '.[-1].error.code == "compacted"' watched
 }
+
+@test "backup --keep spares the sets with a shard that an older copy has replaced" {
+    two_clusters
+    move b --start m
+    at b backup --shard old.db
+    at a put plum 1
+    at a backup --keep 1 kept
+    ls kept >before
+    kill_node b1
+    restore c old.db
+    at ac shard adopt --ignore-silent
+    at a backup --keep 1 kept
+    at a backup --keep 1 kept
+    assert_equal "$(find kept -name manifest.json | wc -l)" 2
+    [ -e "kept/$(<before)/shard2.db" ]
+}

@@ -37,17 +37,22 @@ enum backup_kind backup_kind_of(const char *path)
     return backup_is_compressed(beginning) ? BACKUP_STREAM : BACKUP_FILE;
 }
 
-static bool lies_beside_log(const char *path, char directory[PATH_MAX])
+bool backup_is_named_as_state(const char *path)
 {
     const char *slash = strrchr(path, '/'), *suffix;
-    char log[PATH_MAX + sizeof("/raft.db")];
     uint64_t generation;
+    return kv_file_parse(slash ? slash + 1 : path, &generation, &suffix) && *suffix == '\0';
+}
+
+static bool lies_beside_log(const char *path, char directory[PATH_MAX])
+{
+    const char *slash = strrchr(path, '/');
+    char log[PATH_MAX + sizeof("/raft.db")];
     struct stat st;
     snprintf(directory, PATH_MAX, "%.*s", slash && slash != path ? (int)(slash - path) : 1,
              slash ? path : ".");
     snprintf(log, sizeof(log), "%s/raft.db", directory);
-    return kv_file_parse(slash ? slash + 1 : path, &generation, &suffix) && *suffix == '\0' &&
-           lstat(log, &st) == 0;
+    return backup_is_named_as_state(path) && lstat(log, &st) == 0;
 }
 
 /* The file in the data directory may be a link, and so may the user's name for it. */

@@ -17,6 +17,8 @@ enum backup_kind {
 /* Nothing is consumed from a pipe. */
 enum backup_kind backup_kind_of(const char *path);
 
+/* Returns whether the name is that of a kv.N.db, which no backup is given. */
+bool backup_is_named_as_state(const char *path);
 /* Returns whether the path, or "-", is the state file of a data directory, whose log may have later writes. If so, `directory`
  * receives the path of that directory. */
 bool backup_has_log(const char *path, char directory[PATH_MAX]);

@@ -9,6 +9,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/base/opt.h"
+#include "lib/client/log_read.h"
 #include "lib/json/api_mirror.h"
 #include "lib/json/api_shards.h"
 #include "lib/verify/backup/backup_internal.h"
@@ -541,6 +542,15 @@ static int expand(struct fetch *f, struct backup_facts *facts, struct err *err)
     return code;
 }
 
+/* Only a leader has the terms. The backup is valid without them, and is then compared by its contents alone. */
+static void record_terms(struct fetch *f)
+{
+    struct replicas *r = &f->members.replicas;
+    struct log_page end;
+    if (client_log_read(r->client, &(struct log_query){}, &r->reply, &end, &r->why) == 0)
+        backup_record_terms(f->file.path, end.terms);
+}
+
 int backup_fetch(const struct backup_options *options, struct backup_result *out, struct err *err)
 {
     struct fetch *f = mem_zalloc(sizeof(*f));
@@ -559,6 +569,8 @@ int backup_fetch(const struct backup_options *options, struct backup_result *out
         code = fetch_from_any(f, &out->facts, err);
     if (code == 0 && options->expands)
         code = expand(f, &out->facts, err);
+    if (code == 0 && options->records_terms && f->acknowledged > 0 && f->file.stream < 0)
+        record_terms(f);
     if (code == 0)
         code = backup_file_finish(&f->file, &out->facts, err);
     if (code == 0) {

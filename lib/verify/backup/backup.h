@@ -29,6 +29,7 @@ struct backup_options {
     const char *temp_dir; /* for the temporary file of a stream; NULL for TMPDIR or /tmp */
     bool alone;           /* proceed even if no majority answers */
     bool wants_current;   /* wait until a standby has caught up, and refuse a detached shard */
+    bool records_terms;   /* see backup_record_terms */
     bool whole_store;     /* fail with ERR_CROSS_SHARD if other shards own some of the keys */
     bool expands;         /* see backup_expand */
     bool only_endpoints;  /* do not contact members at their own URLs or through a relay */
@@ -65,6 +66,8 @@ bool backup_goes_to_stream(const char *path);
 
 /* ---- backup_lineage.c: what a backup may replace ---- */
 
+/* Attaches the terms of a log_page to a backup, if its file system has extended attributes. */
+void backup_record_terms(const char *path, struct slice terms);
 /* Returns 0 if the backup at `old_path` comes from the same log as the one at `path`, and not from beyond the index `reach`,
  * up to which the source of the latter has that log. Otherwise the error is ERR_CONFLICT, or that of a damaged file. */
 [[nodiscard]] int backup_supersedes(const char *path, const struct backup_facts *facts,

@@ -2,20 +2,26 @@
  * Decides whether one backup may take the place of another; see backup.h.
  *
  * The cluster id alone does not tell, because a cluster keeps it when its data directory is put back, and raftkv-etcd
- * derives it again after a wipe. A state has no hash of its log either. Two states are therefore tested for what must hold
- * if they come from one log.
+ * derives it again after a wipe. The nonces of the terms do tell. The format of a backup has no room for them, so they are
+ * an extended attribute of its file. That may be missing, so two states are also tested for what must hold if they come
+ * from one log.
  */
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
 #include <string.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
+#include "lib/api/log_page.h"
 #include "lib/base/mem.h"
 #include "lib/store/backup/backup_open.h"
 #include "lib/verify/backup/backup.h"
 
 constexpr uint32_t PAGE_ROWS = 10000;
+static constexpr char TERMS_ATTRIBUTE[] = "user.raftkv.terms";
+constexpr size_t TERMS_BYTES_MAX =
+    128 * (size_t)LOG_PAGE_TERM_BYTES; /* one block of ext4 holds that */
 
 struct side {
     const char *path;
@@ -29,6 +35,31 @@ struct comparison {
     int code; /* ERR_CONFLICT once a row differs */
     struct err *err;
 };
+
+void backup_record_terms(const char *path, struct slice terms)
+{
+    const size_t older = terms.len > TERMS_BYTES_MAX ? terms.len - TERMS_BYTES_MAX : 0;
+    if (terms.len > 0)
+        setxattr(path, TERMS_ATTRIBUTE, terms.data + older, terms.len - older, 0);
+}
+
+/* The nonce is 0 unless the file has recorded the term of that entry. */
+static struct log_position recorded_term(const char *path, raft_index index)
+{
+    uint8_t terms[TERMS_BYTES_MAX];
+    const ssize_t len = getxattr(path, TERMS_ATTRIBUTE, terms, sizeof(terms));
+    if (len <= 0 || len % LOG_PAGE_TERM_BYTES != 0)
+        return (struct log_position){};
+    return log_page_term(&(struct log_page){.terms = slice_of(terms, (size_t)len)}, index);
+}
+
+static bool terms_differ(struct side earlier, struct side later)
+{
+    const struct log_position a = recorded_term(earlier.path, earlier.facts->index),
+                              b = recorded_term(later.path, earlier.facts->index);
+    return (b.term != 0 && b.term != earlier.facts->term) ||
+           (a.nonce != 0 && b.nonce != 0 && a.nonce != b.nonce);
+}
 
 static int compare_row(void *comparison, const struct row *row)
 {
@@ -95,7 +126,7 @@ static int compare_logs(struct side earlier, struct side later, struct err *err)
     const kv_version version = state_version_at(&a->header, a->index);
     if (a->index == b->index)
         return a->term == b->term && digest_equal(a->digest, b->digest) ? 0 : ERR_CONFLICT;
-    if (a->term > b->term)
+    if (a->term > b->term || terms_differ(earlier, later))
         return ERR_CONFLICT;
     if (!versions_are_comparable(&a->header, &b->header))
         return 0;
