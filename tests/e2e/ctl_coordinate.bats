@@ -78,7 +78,8 @@ setup_file() {
     version=$(raftkv-ctl put 'f,%=' 1)
     echo '{"op":"put","key":"f/k","value":"1"}' >op
     echo "{\"then\":[$(<op)]}" >txn
-    for write in 'put f/k 1' 'put --if-absent f/new 1' 'put --ttl 1h f/k 1' 'add f/k 1' 'batch op' 'txn txn' 'load op' \
+    echo '{"key":"f/k","value":"1"}' >item
+    for write in 'put f/k 1' 'put --if-absent f/new 1' 'put --ttl 1h f/k 1' 'add f/k 1' 'batch op' 'txn txn' 'load item' \
         'delete f/k' 'delete --prefix f/' 'lease grant 1h' 'lock f/lock -- true'; do
         # shellcheck disable=SC2086
         RAFTKV_IF="f%2C%25==$((version + 1))" run -3 raftkv-ctl --if none=0 $write
