@@ -19,7 +19,7 @@ static const struct opt dump_options[] = {PREFIX_OPTION};
 /* A dump that meets this many leases reads the list of all, which has many in each reply. */
 constexpr size_t SINGLE_LEASES_MAX = 256;
 /* How often a dump follows a key from a lease that has ended to its next one. */
-constexpr unsigned SUCCESSORS_MAX = 8;
+constexpr unsigned SUCCESSORS_MAX = 64;
 constexpr uint64_t END_UNKNOWN = UINT64_MAX;
 constexpr uint64_t END_PASSED = UINT64_MAX - 1;
 

@@ -34,6 +34,17 @@ struct topology_cluster *topology_add(struct topology *t, size_t endpoint,
     return c;
 }
 
+void topology_add_foreign(struct topology *t, const char *urls)
+{
+    for (size_t len; *urls; urls += len + (urls[len] == ',')) {
+        len = strcspn(urls, ",");
+        for (size_t i = 0; i < client_endpoint_count(t->endpoints); i++)
+            if (slice_compare(slice_of(urls, len), slice_str(client_endpoint(t->endpoints, i))) ==
+                0)
+                t->foreign |= UINT64_C(1) << i;
+    }
+}
+
 void topology_add_map(struct topology *t, struct topology_cluster *c, const struct shard_map *map)
 {
     char id[HEX128_BYTES];
@@ -41,11 +52,13 @@ void topology_add_map(struct topology *t, struct topology_cluster *c, const stru
         return;
     c->is_shard = true;
     c->store = map->store;
-    for (uint32_t i = 0; i < map->cluster_count; i++)
-        for (const struct topology_cluster *other = t->clusters; other < t->clusters + t->count;
-             other++)
-            if (strcmp(hex128(map->clusters[i].id, id), other->id) == 0)
-                c->named |= bit_of(t, other);
+    for (uint32_t i = 0; i < map->cluster_count; i++) {
+        if (strcmp(hex128(map->clusters[i].id, id), c->id) != 0)
+            topology_add_foreign(t, map->clusters[i].urls);
+        for (size_t k = 0; k < t->count; k++)
+            if (strcmp(id, t->clusters[k].id) == 0)
+                c->named |= UINT64_C(1) << k;
+    }
 }
 
 /* One of the two may have forgotten the other, after a stop of the mirror or a promotion. */
@@ -105,7 +118,8 @@ int topology_check(const struct topology *t, enum topology_scope scope, struct e
 
 bool topology_may_hide_cluster(const struct topology *t, uint64_t silent)
 {
-    return __builtin_popcountll(silent) > (__builtin_popcountll(t->answered) > 1 ? 1 : 0);
+    return (silent & t->foreign) != 0 ||
+           __builtin_popcountll(silent) > (__builtin_popcountll(t->answered) > 1 ? 1 : 0);
 }
 
 void topology_urls(const struct topology *t, const struct topology_cluster *c, struct buf *out)

@@ -38,6 +38,7 @@ struct topology_cluster {
 struct topology {
     const struct client *endpoints; /* set this, and clear the rest */
     uint64_t answered;              /* the set of the endpoints that are not silent */
+    uint64_t foreign; /* the set of those that a cluster has named as another's addresses */
     size_t count;
     struct topology_cluster clusters[LIMIT_ENDPOINTS]; /* in the order of their first replies */
 };
@@ -49,6 +50,8 @@ struct topology_cluster *topology_add(struct topology *t, size_t endpoint,
                                       const struct client_reply *reply);
 /* Records a cluster's map of shards. Add all replies first. */
 void topology_add_map(struct topology *t, struct topology_cluster *c, const struct shard_map *map);
+/* Records the addresses, separated by commas, that a cluster has for its partner or for another shard. */
+void topology_add_foreign(struct topology *t, const char *urls);
 bool topology_are_partners(const struct topology_cluster *a, const struct topology_cluster *b);
 /* Returns the cluster that stands for the endpoints: one with a leader, then the largest, then the first. NULL if there
  * is none. */
@@ -57,7 +60,7 @@ const struct topology_cluster *topology_preferred(const struct topology *t);
 [[nodiscard]] int topology_check(const struct topology *t, enum topology_scope scope,
                                  struct err *err);
 /* Returns whether these silent endpoints, which are no members' addresses, may be a site or shard that is down. A single one beside
- * several that answer is taken for an alias, or for a member that has been removed. */
+ * several that answer is taken for an alias, or for a member that has been removed, unless it is known to be foreign. */
 bool topology_may_hide_cluster(const struct topology *t, uint64_t silent);
 /* Appends the endpoints of the cluster, separated by commas. */
 void topology_urls(const struct topology *t, const struct topology_cluster *c, struct buf *out);

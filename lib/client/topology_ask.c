@@ -7,6 +7,7 @@
 #include "lib/base/mem.h"
 #include "lib/client/retry_internal.h"
 #include "lib/client/topology.h"
+#include "lib/json/api_mirror.h"
 #include "lib/json/api_shards.h"
 
 static constexpr char MAP_PATH[] = "/shards"; /* every user may read it */
@@ -104,21 +105,34 @@ static bool is_member_url(const struct api_status *status, const char *url)
     return false;
 }
 
-static int check_silent_endpoints(struct client *c, const struct topology_answers *all,
+static int add_partner(struct client *c, struct topology *t, struct client_reply *reply,
+                       struct err *err)
+{
+    struct api_mirror mirror;
+    const int code = client_read(c, "/mirror", reply, err);
+    if (code != 0 || api_mirror_decode(reply_body(reply), &mirror, err) != 0)
+        return code ? code : ERR_INTERNAL;
+    topology_add_foreign(t, mirror.urls);
+    return 0;
+}
+
+static int check_silent_endpoints(struct client *c, struct topology_answers *all,
                                   struct client_reply *reply, struct err *err)
 {
-    const struct topology *t = &all->topology;
+    struct topology *t = &all->topology;
     const struct topology_cluster *only = &t->clusters[0];
     struct api_status status;
     if ((!only->partner[0] && !only->is_shard) ||
         (size_t)__builtin_popcountll(t->answered) == all->count)
         return 0;
-    const int code = client_status(c, "/status", CLIENT_CLUSTER, reply, &status, err);
+    int code = client_status(c, "/status", CLIENT_CLUSTER, reply, &status, err);
     uint64_t outsiders = 0;
     for (size_t i = 0; code == 0 && i < all->count; i++)
         if (!(t->answered >> i & 1) && !is_member_url(&status, c->endpoints[i].url))
             outsiders |= UINT64_C(1) << i;
-    if (!topology_may_hide_cluster(t, outsiders))
+    if (outsiders != 0 && only->partner[0])
+        code = add_partner(c, t, reply, err);
+    if (code != 0 || !topology_may_hide_cluster(t, outsiders))
         return code;
     const struct err *why = &all->list[__builtin_ctzll(outsiders)].err;
     return err_reword(err, ERR_UNREACHABLE, why,

@@ -505,6 +505,7 @@ int doctor_run(const struct doctor_options *options, struct buf *report,
     int code = examine_cluster(options, nullptr, report, &d, verdict, err);
     if (code == 0 && !options->inside)
         code = examine_others(d, verdict, err);
+    topology_add_foreign(&d->topology, d->mirror.urls);
     if ((d->mirror.side.role != MIRROR_NONE || d->shards) &&
         topology_may_hide_cluster(&d->topology, d->silent_outsiders))
         verdict->member_may_stop = false;

@@ -90,7 +90,9 @@ load shard
     run -4 at ab doctor --wait 0s
     run -4 at ab leader prefer --force z
     at a doctor --wait "${E2E_WAIT_SECONDS}s"
-    raftkv-ctl --endpoints "$(url_of b3),$(site_urls a)" leader prefer --force z # like a member that was removed
+    run -4 raftkv-ctl --endpoints "$(url_of b3),$(site_urls a)" leader prefer --force z
+    free_port port
+    raftkv-ctl --endpoints "127.0.0.1:$port,$(site_urls a)" leader prefer --force z # like a member that was removed
 }
 
 # bats test_tags=quick
