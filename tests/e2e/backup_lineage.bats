@@ -76,6 +76,8 @@ replace_data() { # NODE [COPY]
     stop_node node1
     restart_node node1
     wait_ready
+    ctl backup - >b.db # the file keeps the attribute of its former contents
+    ctl put lost 2
     ctl backup b.db
     replace_data node1 ../copy
     stop_node node1
@@ -100,4 +102,18 @@ replace_data() { # NODE [COPY]
         ((i % 3 > 0)) || later+=("$(keep 2)")
     done
     assert_equal "$(ls kept/*)" "$(printf '%s\n' "${former[@]}" "${later[@]:2}" | sort)"
+}
+
+@test "backup --without-majority: spares a backup whose log no leader can confirm" {
+    start_cluster 2
+    cd "$BATS_TEST_TMPDIR"
+    python3 -c 'import os; os.setxattr(".", "user.test", b"")' || skip 'the file system has no extended attributes'
+    ctl backup b.db
+    ctl put k v
+    applied
+    kill_node node2
+    wait_until "$E2E_WAIT_SECONDS" leaderless node1
+    run -2 ctl backup --without-majority b.db
+    assert_output --partial 'no leader has shown'
+    ctl backup --without-majority new.db
 }

@@ -542,13 +542,13 @@ static int expand(struct fetch *f, struct backup_facts *facts, struct err *err)
     return code;
 }
 
-/* Only a leader has the terms. The backup is valid without them, and is then compared by its contents alone. */
-static void record_terms(struct fetch *f)
+/* Only a leader has the terms. The backup is valid without them, but then replaces none that has them. */
+static void record_terms(struct fetch *f, const struct backup_facts *facts)
 {
     struct replicas *r = &f->members.replicas;
     struct log_page end;
     if (client_log_read(r->client, &(struct log_query){}, &r->reply, &end, &r->why) == 0)
-        backup_record_terms(f->file.path, end.terms);
+        backup_record_terms(f->file.path, facts, end.terms);
 }
 
 int backup_fetch(const struct backup_options *options, struct backup_result *out, struct err *err)
@@ -569,8 +569,8 @@ int backup_fetch(const struct backup_options *options, struct backup_result *out
         code = fetch_from_any(f, &out->facts, err);
     if (code == 0 && options->expands)
         code = expand(f, &out->facts, err);
-    if (code == 0 && options->records_terms && f->acknowledged > 0 && f->file.stream < 0)
-        record_terms(f);
+    if (code == 0 && options->records_terms && f->members.status.leader[0] && f->file.stream < 0)
+        record_terms(f, &out->facts);
     if (code == 0)
         code = backup_file_finish(&f->file, &out->facts, err);
     if (code == 0) {

@@ -67,7 +67,7 @@ bool backup_goes_to_stream(const char *path);
 /* ---- backup_lineage.c: what a backup may replace ---- */
 
 /* Attaches the terms of a log_page to a backup, if its file system has extended attributes. */
-void backup_record_terms(const char *path, struct slice terms);
+void backup_record_terms(const char *path, const struct backup_facts *facts, struct slice terms);
 /* Returns 0 if the backup at `old_path` comes from the same log as the one at `path`, and not from beyond the index `reach`,
  * up to which the source of the latter has that log. Otherwise the error is ERR_CONFLICT, or that of a damaged file. */
 [[nodiscard]] int backup_supersedes(const char *path, const struct backup_facts *facts,

@@ -6,10 +6,12 @@
  * an extended attribute of its file. That may be missing, so two states are also tested for what must hold if they come
  * from one log.
  */
+#include <bsd/sys/endian.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/xattr.h>
 #include <unistd.h>
 
@@ -19,6 +21,7 @@
 #include "lib/verify/backup/backup.h"
 
 constexpr uint32_t PAGE_ROWS = 10000;
+constexpr size_t OWNER_BYTES = 24;
 static constexpr char TERMS_ATTRIBUTE[] = "user.raftkv.terms";
 constexpr size_t TERMS_BYTES_MAX =
     128 * (size_t)LOG_PAGE_TERM_BYTES; /* one block of ext4 holds that */
@@ -36,27 +39,48 @@ struct comparison {
     struct err *err;
 };
 
-void backup_record_terms(const char *path, struct slice terms)
+/* The attribute begins with this, because it survives when another backup is copied into the file. */
+static void encode_owner(const struct backup_facts *facts, uint8_t out[OWNER_BYTES])
 {
-    const size_t older = terms.len > TERMS_BYTES_MAX ? terms.len - TERMS_BYTES_MAX : 0;
-    if (terms.len > 0)
-        setxattr(path, TERMS_ATTRIBUTE, terms.data + older, terms.len - older, 0);
+    le64enc(out, facts->index);
+    le64enc(out + 8, facts->digest.hi);
+    le64enc(out + 16, facts->digest.lo);
 }
 
-/* The nonce is 0 unless the file has recorded the term of that entry. */
-static struct log_position recorded_term(const char *path, raft_index index)
+void backup_record_terms(const char *path, const struct backup_facts *facts, struct slice terms)
 {
-    uint8_t terms[TERMS_BYTES_MAX];
-    const ssize_t len = getxattr(path, TERMS_ATTRIBUTE, terms, sizeof(terms));
-    if (len <= 0 || len % LOG_PAGE_TERM_BYTES != 0)
+    uint8_t value[OWNER_BYTES + TERMS_BYTES_MAX];
+    const size_t len = MIN(terms.len, TERMS_BYTES_MAX);
+    if (len == 0)
+        return;
+    encode_owner(facts, value);
+    memcpy(value + OWNER_BYTES, terms.data + terms.len - len, len);
+    setxattr(path, TERMS_ATTRIBUTE, value, OWNER_BYTES + len, 0);
+}
+
+/* The result is of zeros unless the file has recorded the term of that entry. */
+static struct log_position recorded_term(struct side file, raft_index index)
+{
+    uint8_t value[OWNER_BYTES + TERMS_BYTES_MAX], owner[OWNER_BYTES];
+    const ssize_t len = getxattr(file.path, TERMS_ATTRIBUTE, value, sizeof(value));
+    encode_owner(file.facts, owner);
+    if (len <= (ssize_t)OWNER_BYTES || memcmp(value, owner, OWNER_BYTES) != 0)
         return (struct log_position){};
-    return log_page_term(&(struct log_page){.terms = slice_of(terms, (size_t)len)}, index);
+    const struct log_page page = {.terms =
+                                      slice_of(value + OWNER_BYTES, (size_t)len - OWNER_BYTES)};
+    return page.terms.len % LOG_PAGE_TERM_BYTES == 0 ? log_page_term(&page, index)
+                                                     : (struct log_position){};
+}
+
+static bool has_terms(struct side file)
+{
+    return recorded_term(file, UINT64_MAX).term != 0;
 }
 
 static bool terms_differ(struct side earlier, struct side later)
 {
-    const struct log_position a = recorded_term(earlier.path, earlier.facts->index),
-                              b = recorded_term(later.path, earlier.facts->index);
+    const struct log_position a = recorded_term(earlier, earlier.facts->index),
+                              b = recorded_term(later, earlier.facts->index);
     return (b.term != 0 && b.term != earlier.facts->term) ||
            (a.nonce != 0 && b.nonce != 0 && a.nonce != b.nonce);
 }
@@ -151,6 +175,9 @@ int backup_supersedes(const char *path, const struct backup_facts *facts, raft_i
                        old_path, old->keys, old->index, reach);
     const int code = old->index <= facts->index ? compare_logs(theirs, ours, err)
                                                 : compare_logs(ours, theirs, err);
+    if (code == 0 && old->index != facts->index && has_terms(theirs) && !has_terms(ours))
+        return err_set(err, ERR_CONFLICT,
+                       "no leader has shown that the new backup continues the log of %s", old_path);
     if (code != ERR_CONFLICT)
         return code;
     return err_set(err, code,
