@@ -19,10 +19,10 @@ mixed_sites() { # FORMAT of site a
 }
 
 # Leaves sessions of the kinds that format 4 stores differently, and writes pear at a higher version.
-work() {
+work() { # [SITES], if the two are not related yet
     local next
     run -3 at ab put --if-version 1 plum 1
-    at ab delete --prefix m
+    at "${1:-ab}" delete --prefix m
     at ab lease renew "$lease"
     next=$(at ab put --if-version "$version" --lease "$lease" pear 1)
     ((next > version))
@@ -34,7 +34,7 @@ members_agree() { "$RAFTKV_BIN/raftkv-check" replicas --endpoints "$(site_urls a
 ranges_move() {
     for name in a1 a2; do
         await at a leader transfer $name
-        work
+        work a
         move b --start mm
         work
         at b shard move --start mm --to "$(site_urls a)" --wait "${E2E_WAIT_SECONDS}s"

@@ -39,7 +39,7 @@ static void as_written(void)
         int code = url_complete(table[i].text, URL_PORT, out, nullptr);
 
         CHECK_EQ(code == 0, table[i].url != nullptr);
-        CHECK(code != 0 || strcmp(out, table[i].url) == 0);
+        CHECK(code != 0 || (table[i].url && strcmp(out, table[i].url) == 0));
     }
 }
 
