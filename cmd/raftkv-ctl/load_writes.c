@@ -128,7 +128,7 @@ static int encode_put(const struct command_write *w, struct client_life life, st
 static int send_transaction(struct load_target *t, struct slice writes,
                             const struct load_terms *terms, struct buf *body, struct err *err)
 {
-    struct command_write w = {};
+    struct command_write w = {.op = COMMAND_PUT};
     int code = buf_append_byte(body, '{');
     code = code ? code : encode_conditions(writes, terms, body);
     for (size_t i = 0; code == 0 && command_write_next(&writes, &w); i++) {
