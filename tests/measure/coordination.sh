@@ -171,7 +171,7 @@ measure_large() {
     seq -f 'key-%06g' "$count" >"$dir/keys-100"
     seq -f 'key-%06g-large' "$count" >"$dir/keys-1MiB"
     for kind in 100 1MiB; do
-        "$bin/raftkv-bench" --endpoints "$url" -w get -n 1 -c 4 --timeout 30s --key-file "$dir/keys-$kind" \
+        "$bin/raftkv-bench" --endpoints "$url" -w put -n 1 -c 4 --timeout 30s --key-file "$dir/keys-$kind" \
             --preload "$count" --value-size $kind >"$dir/answer"
         keys=$((keys + count))
         await holds "$url/node" ".storage.keys == $keys" # they are in the file then

@@ -34,7 +34,7 @@ measure() { # NAME OPTION...: rate and latencies of one kind of operation
 }
 
 preload() { # KEYS [OPTION]...
-    bench -w get --preload "$1" --keys "$1" -n 1 -c 64 "${@:2}"
+    bench -w put --preload "$1" --keys "$1" -n 1 -c 64 "${@:2}"
 }
 
 # As preload, by wrk with batches of 500: eight times as fast.
