@@ -122,6 +122,11 @@ bool topology_may_hide_cluster(const struct topology *t, uint64_t silent)
            __builtin_popcountll(silent) > (__builtin_popcountll(t->answered) > 1 ? 1 : 0);
 }
 
+bool topology_may_hide_intended(const struct topology *t, uint64_t silent)
+{
+    return (silent & 1) != 0 && __builtin_popcountll(silent) >= __builtin_popcountll(t->answered);
+}
+
 void topology_urls(const struct topology *t, const struct topology_cluster *c, struct buf *out)
 {
     const char *comma = "";

@@ -62,6 +62,9 @@ const struct topology_cluster *topology_preferred(const struct topology *t);
 /* Returns whether these silent endpoints, which are no members' addresses, may be a site or shard that is down. A single one beside
  * several that answer is taken for an alias, or for a member that has been removed, unless it is known to be foreign. */
 bool topology_may_hide_cluster(const struct topology *t, uint64_t silent);
+/* Returns whether such endpoints may be an unrelated cluster that the user has named first. They are taken for aliases or
+ * removed members only if those that answer outnumber them. */
+bool topology_may_hide_intended(const struct topology *t, uint64_t silent);
 /* Appends the endpoints of the cluster, separated by commas. */
 void topology_urls(const struct topology *t, const struct topology_cluster *c, struct buf *out);
 
@@ -93,8 +96,8 @@ void topology_answers_free(struct topology_answers *all);
  * Checks the endpoints against the scope, and binds the client to their cluster if there is only one. It
  * sends nothing for a single endpoint, and otherwise fails like a read if none answers.
  *
- * With SCOPE_CLUSTER it also fails if that cluster has related ones, and silent endpoints may be one of those.
- * A command would otherwise act on the other site or shard just because the intended one is down.
+ * Except for a report, it also fails if silent endpoints may be a cluster beyond the scope. A command would otherwise act
+ * on another cluster just because the intended one is down.
  */
 [[nodiscard]] int topology_resolve(struct client *c, enum topology_scope scope,
                                    struct client_reply *reply, struct err *err);

@@ -117,29 +117,35 @@ static int add_partner(struct client *c, struct topology *t, struct client_reply
 }
 
 static int check_silent_endpoints(struct client *c, struct topology_answers *all,
-                                  struct client_reply *reply, struct err *err)
+                                  enum topology_scope scope, struct client_reply *reply,
+                                  struct err *err)
 {
     struct topology *t = &all->topology;
     const struct topology_cluster *only = &t->clusters[0];
-    struct api_status status;
-    if ((!only->partner[0] && !only->is_shard) ||
-        (size_t)__builtin_popcountll(t->answered) == all->count)
+    const bool has_related = only->partner[0] || only->is_shard;
+    uint64_t outsiders = ~t->answered & (UINT64_MAX >> (64 - all->count));
+    /* Silent sites and shards are within the scope of a store, under whichever addresses. */
+    if (has_related ? scope != SCOPE_CLUSTER || outsiders == 0
+                    : !topology_may_hide_intended(t, outsiders))
         return 0;
+    struct api_status status;
     int code = client_status(c, "/status", CLIENT_CLUSTER, reply, &status, err);
-    uint64_t outsiders = 0;
     for (size_t i = 0; code == 0 && i < all->count; i++)
-        if (!(t->answered >> i & 1) && !is_member_url(&status, c->endpoints[i].url))
-            outsiders |= UINT64_C(1) << i;
-    if (outsiders != 0 && only->partner[0])
+        if (is_member_url(&status, c->endpoints[i].url))
+            outsiders &= ~(UINT64_C(1) << i);
+    if (code == 0 && outsiders != 0 && only->partner[0])
         code = add_partner(c, t, reply, err);
-    if (code != 0 || !topology_may_hide_cluster(t, outsiders))
+    /* A user who may not see the members still gets the advice below. */
+    if (code != 0 && (has_related || !client_denied(code)))
         return code;
+    if (!(has_related ? topology_may_hide_cluster : topology_may_hide_intended)(t, outsiders))
+        return 0;
+    const char *other = only->partner[0] ? "the mirror's other site" : "another cluster";
     const struct err *why = &all->list[__builtin_ctzll(outsiders)].err;
     return err_reword(err, ERR_UNREACHABLE, why,
                       "a silent endpoint may belong to %s; to act on cluster %s, leave out those "
                       "that do not answer: %s",
-                      only->is_shard ? "another shard" : "the mirror's other site", only->id,
-                      why->text);
+                      only->is_shard ? "another shard" : other, only->id, why->text);
 }
 
 int topology_resolve(struct client *c, enum topology_scope scope, struct client_reply *reply,
@@ -162,8 +168,8 @@ int topology_resolve(struct client *c, enum topology_scope scope, struct client_
         all->topology.count == 1 ? all->topology.clusters : nullptr;
     c->cluster_leads = only && (only->has_leader || scope != SCOPE_REPORT);
     snprintf(c->cluster, sizeof(c->cluster), "%s", c->cluster_leads ? only->id : "");
-    if (only && scope == SCOPE_CLUSTER)
-        code = check_silent_endpoints(c, all, reply, err);
+    if (only && scope != SCOPE_REPORT)
+        code = check_silent_endpoints(c, all, scope, reply, err);
     topology_answers_free(all);
     return code;
 }

@@ -41,7 +41,19 @@ load shard
     run -0 curl -s "$scripted_url" # its only reply is still unused
     assert_output ok
     free_port port
-    run -0 raftkv-ctl --endpoints "127.0.0.1:$port,$(site_urls a)" leader prefer --force z
+    run -0 raftkv-ctl --endpoints "$(site_urls a),127.0.0.1:$port" leader prefer --force z
+}
+
+# bats test_tags=quick
+@test "a destructive command does not go to a second cluster because the first one is down" {
+    two_clusters
+    at b put apple 1
+    stop_node a1
+    run -4 at ab --yes delete --all
+    assert_output --regexp "a silent endpoint may belong to another cluster.*$(url_of a1)"
+    run -4 at ab leader prefer --force z
+    at ab status
+    assert_equal "$(at ab get apple)" 1
 }
 
 @test "with both sites of a mirror, commands for keys find the primary, and those for one cluster are refused" {
