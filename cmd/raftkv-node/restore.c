@@ -180,11 +180,12 @@ int restore_main(int argc, char **argv)
     char directory[PATH_MAX];
     const bool beside_log = code == 0 && backup_has_log(file, directory);
     const bool has_log = beside_log && !is_destination(directory);
+    /* Releases up to 0.5.0 do not mark their state files. */
     if (code == 0 && !beside_log && backup_is_named_as_state(file))
         code = err_set(&err, ERR_USAGE,
-                       "%s is the state file of a member, and may lack acknowledged writes without "
-                       "that member's log; restore it from its whole data directory, or rename it "
-                       "if the log is lost",
+                       "%s has the name of a member's state file, which may lack acknowledged "
+                       "writes without that member's log; restore it from its whole data "
+                       "directory, or rename it if it is a backup",
                        file);
     if (code == 0)
         code = has_log ? restore_with_log(directory, &restored, &err)

@@ -3,6 +3,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
+#include "lib/store/sqlite/member_mark.h"
 #include "lib/threads/machine_internal.h"
 
 /* The time limit for the last applies and the last flush together. */
@@ -364,8 +365,9 @@ void machine_stop(struct machine *m)
     done_run(m->options.done);
     if (m->state)
         state_free(m->state);
-    if (m->writer)
-        kv_writer_close(m->writer);
+    member_mark_writes(true);
+    kv_writer_close(m->writer);
+    member_mark_writes(false);
     if (m->pace)
         loop_timer_free(m->pace);
     machine_sessions_forget(m);

@@ -6,11 +6,11 @@ load helper
 load api
 load cluster
 
-# What a node has that was stopped at leisure is as good as a backup.
 keep_backup() { # NAME
     backup=$BATS_TEST_TMPDIR/backup.db
+    rm -f "$backup"
+    "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of "$1")" backup "$backup"
     stop_node "$1"
-    cp "$(data_dir_of "$1")"/kv.*.db "$backup"
 }
 
 restore_into() { # NAME

@@ -96,6 +96,26 @@ sys.stdout.buffer.write(page)' "$@"
     [ ! -e cut ]
 }
 
+@test "restore and revert refuse the state file of a stopped node away from its log, under any name" {
+    one_node
+    stop_node node1
+    cp "$(data_dir_of node1)/kv.1.db" renamed.db
+    gzip -k renamed.db
+    restart_node node1
+    wait_ready
+    for file in renamed.db renamed.db.gz -; do
+        run -2 restore new "$file" < <(cat renamed.db)
+        assert_output --partial "without that member's log"
+        run -2 ctl revert --all --yes --from-backup "$file" < <(cat renamed.db)
+        assert_output --partial "without that member's log"
+    done
+    [ ! -e new ]
+    run -0 check recover --salvage --write salvaged renamed.db
+    check data salvaged
+    ctl backup --compact b.db # the pages of the file that had the mark
+    restore new b.db
+}
+
 @test "restore: the state file of one member among several is refused" {
     start_cluster 2
     stop_node node2

@@ -279,8 +279,7 @@ stalled_readers() { # MIB: the size of the large values
     await waiting '.[0].error.code == "shutting_down"'
 
     prepare_node node2
-    cp "$(data_dir_of node1)"/kv.*.db "$BATS_TEST_TMPDIR/backup.db"
-    "$RAFTKV_BIN/raftkv-node" restore --data-dir "$(data_dir_of node2)" "$BATS_TEST_TMPDIR/backup.db"
+    "$RAFTKV_BIN/raftkv-node" restore --data-dir "$(data_dir_of node2)" "$(data_dir_of node1)"/kv.*.db
     start_node node2
     wait_ready node2
     poll node2 "from=$((old + 100))" -H 'Accept: application/x-ndjson'

@@ -37,9 +37,9 @@ static int add_backup(struct backup_rows *b, const char *path, struct err *err)
 {
     size_t i = b->backup.count;
     char directory[PATH_MAX];
-    if (backup_has_log(path, directory))
+    if (backup_has_log(path, directory) || backup_is_named_as_state(path))
         return err_set(err, ERR_USAGE,
-                       "%s is a part of a data directory, whose log may have later writes; take a "
+                       "%s is the state file of a member, whose log may have later writes; take a "
                        "backup of that member, and use the backup",
                        path);
     int code = backup_open(&b->backup, path, err);

@@ -16,7 +16,7 @@
 #include "lib/store/backup/backup_internal.h"
 #include "lib/store/state/kv_file_internal.h"
 
-static int header_read(const char *path, struct backup_header *out, struct err *err)
+int backup_header_of_file(const char *path, struct backup_header *out, struct err *err)
 {
     uint8_t page[PAGE_BYTES];
     size_t len = sizeof(page);
@@ -60,7 +60,7 @@ static int file_open(const char *path, struct backup_facts *out, sqlite3 **db, s
     if (code == 0 && empty)
         code = err_set(err, ERR_CORRUPT, "%s: the file is empty", path);
     if (code == 0)
-        code = header_read(path, &header, err);
+        code = backup_header_of_file(path, &header, err);
     if (code == 0)
         code = refuse_wal(path, &header, err);
     if (code)
@@ -179,8 +179,7 @@ static int refuse_beside(const char *path, size_t len, const char *end, const ch
     return err_errno(err, ERR_IO, errno, "%s: cannot stat", other);
 }
 
-/* The decision is made by name, because the state file of a stopped node is itself a valid
- * backup. */
+/* The decision is made by name, because the file need not exist yet. */
 int backup_refuse_name(const char *path, struct err *err)
 {
     const char *slash = strrchr(path, '/'), *name = slash ? slash + 1 : path;

@@ -11,6 +11,7 @@
 
 #include "lib/base/cause.h"
 #include "lib/store/backup/backup_internal.h"
+#include "lib/store/sqlite/member_mark.h"
 
 enum {
     AT_WRITE_VERSION = 18,
@@ -94,6 +95,15 @@ int backup_refuse_etcd(const char *name, struct err *err)
                       name);
 }
 
+int backup_refuse_member(const char *name, struct err *err)
+{
+    return err_set(err, ERR_USAGE,
+                   "%s is the state file of a member, and may lack acknowledged writes without "
+                   "that member's log; use it in its data directory, or if the log is lost, run "
+                   "'raftkv-check recover --salvage --write NEWDIR FILE'",
+                   name);
+}
+
 int backup_header_read(const char *name, const uint8_t page[PAGE_BYTES], size_t len,
                        struct backup_header *out, struct err *err)
 {
@@ -107,7 +117,8 @@ int backup_header_read(const char *name, const uint8_t page[PAGE_BYTES], size_t 
                           "%s: the file is truncated within its first page", name);
     *out = (struct backup_header){.bytes = (uint64_t)field(page, AT_PAGE_COUNT) * PAGE_BYTES,
                                   .wal_mode = page[AT_WRITE_VERSION] == WRITE_VERSION_WAL,
-                                  .sqlite_copy = !page_sum_is_right(page, 1)};
+                                  .sqlite_copy = !page_sum_is_right(page, 1),
+                                  .of_member = member_mark_is_in(page)};
     if (out->sqlite_copy && (!has_header_of_copy(page) || has_small_damage(page)))
         return backup_page_damaged(name, 1, err);
     return 0;

@@ -12,12 +12,16 @@ struct backup_header {
     uint64_t bytes;   /* the size of the whole file, according to its first page */
     bool wal_mode;    /* the database was in WAL mode */
     bool sqlite_copy; /* as in struct backup_facts */
+    bool of_member;   /* see member_mark.h */
 };
 
 /* Parses the first page, of which `len` bytes could be read. `name` is used in messages. Returns
  * ERR_CORRUPT if the file is not a database or the page is damaged. */
 int backup_header_read(const char *name, const uint8_t page[PAGE_BYTES], size_t len,
                        struct backup_header *out, struct err *err);
+int backup_header_of_file(const char *path, struct backup_header *out, struct err *err);
+/* Returns ERR_USAGE, with the message that the file is a member's state without its log. */
+int backup_refuse_member(const char *name, struct err *err);
 /* Returns ERR_CORRUPT, with the message that page `number` has a wrong checksum. */
 int backup_page_damaged(const char *name, uint64_t number, struct err *err);
 

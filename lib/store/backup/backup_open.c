@@ -78,7 +78,12 @@ static int view_open(const struct backup *b, struct backup_part *p, const char *
 
 static int open_file(const struct backup *b, struct backup_part *p, struct err *err)
 {
+    struct backup_header header = {};
+    char directory[PATH_MAX];
     int code = backup_prove(p->name, &p->facts, err);
+    code = code ? code : backup_header_of_file(p->name, &header, err);
+    if (code == 0 && header.of_member && !backup_has_log(p->name, directory))
+        return backup_refuse_member(p->name, err);
     return code ? code : view_open(b, p, p->name, err);
 }
 

@@ -116,7 +116,8 @@ static int read_header(struct backup_stream *s, struct err *err)
                        "%s: its contents are compressed with %s; unpack it first, or pipe the "
                        "output of '%s' into this command and give - as the file",
                        s->name, other->name, other->command);
-    return backup_header_read(s->name, s->block, s->len, &s->header, err);
+    code = backup_header_read(s->name, s->block, s->len, &s->header, err);
+    return code == 0 && s->header.of_member ? backup_refuse_member(s->name, err) : code;
 }
 
 int backup_stream_open(const char *path, struct backup_stream **out, struct err *err)

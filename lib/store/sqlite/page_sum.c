@@ -12,15 +12,20 @@
 #include "lib/base/mem.h"
 #include "lib/store/sectors.h"
 #include "lib/store/sqlite/joined_io.h"
+#include "lib/store/sqlite/member_mark.h"
 #include "lib/store/sqlite/vfs_wrap.h"
 #include "lib/store/sqlite/wal_sums.h"
 
 enum {
     SUMMED_BYTES = PAGE_BYTES - PAGE_SUM_BYTES,
     HEADER_BYTES = 100,
+    AT_WRITE_VERSION = 18,
+    WITHOUT_WAL = 1,
     AT_RESERVED = 20,
     AT_PAGE_COUNT = 28,
     AT_VALID_FOR = 92,
+    AT_SQLITE_VERSION = 96,
+    MEMBER_MARK = 0x524b564d, /* "RKVM" */
     /* SQLITE_IOCAP_SUBPAGE_READ of SQLite 3.48, which allows SQLite to read partial pages. */
     PARTS_READ = 0x8000,
     TRUNCATE_STEP_BYTES = 32 << 20,
@@ -184,6 +189,18 @@ static int write_pages(sqlite3_file *file)
     return code;
 }
 
+static thread_local bool marks_writes;
+
+void member_mark_writes(bool on)
+{
+    marks_writes = on;
+}
+
+bool member_mark_is_in(const uint8_t *first_page)
+{
+    return be32dec(first_page + AT_SQLITE_VERSION) == MEMBER_MARK;
+}
+
 static int sum_write(sqlite3_file *file, const void *data, int len, sqlite3_int64 offset)
 {
     uint8_t page[PAGE_BYTES];
@@ -194,6 +211,8 @@ static int sum_write(sqlite3_file *file, const void *data, int len, sqlite3_int6
     memcpy(page, data, SUMMED_BYTES);
     /* The page must have reserved space, or the checksum would overwrite data. */
     ASSERT(offset > 0 || page[AT_RESERVED] == PAGE_SUM_BYTES);
+    if (marks_writes && offset == 0 && page[AT_WRITE_VERSION] == WITHOUT_WAL)
+        be32enc(page + AT_SQLITE_VERSION, MEMBER_MARK);
     page_sum_set(page, number_at(offset));
     if (!joined_range_takes(&of(file)->unwritten, len, offset)) {
         const int code = write_pages(file);
