@@ -26,9 +26,13 @@ replace_data() { # NODE [COPY]
     wait_until "$E2E_WAIT_SECONDS" ctl get --default '' any
 }
 
-@test "backup: replaces its predecessor and a file that is no backup, but no other backup" {
+@test "backup: replaces its predecessor and an empty file, but no other file" {
     one_node
-    echo notes >b.db
+    echo notes >notes
+    is_spared notes 'notes: '
+    tar cf notes.tar notes
+    is_spared notes.tar 'notes.tar: '
+    : >b.db
     ctl backup b.db
     ctl backup --compact b.db
     ctl put k later
@@ -87,6 +91,77 @@ replace_data() { # NODE [COPY]
         ctl put heartbeat "$i"
     done
     is_spared b.db 'from another log of this cluster'
+}
+
+forget_terms() { cp "$1" ../plain && mv ../plain "$1"; }
+
+# Lets all changes so far leave the history, as they do between two nightly backups.
+next_day() {
+    local version
+    version=$(ctl -o json put heartbeat "$RANDOM" | field .version)
+    wait_until "$E2E_WAIT_SECONDS" is_forgotten "$version"
+}
+
+is_forgotten() { # VERSION
+    ctl put heartbeat "$RANDOM"
+    ctl get --at "$1" heartbeat 2>&1 | grep -q 'history'
+}
+
+short_history() {
+    start_node node1 --history-time 1s
+    wait_ready
+    mkdir "$BATS_TEST_TMPDIR/work"
+    cd "$BATS_TEST_TMPDIR/work" || return
+}
+
+# bats test_tags=long
+@test "backup: without recorded terms, follows writes and deletes, but spares keys that vanished without a delete" {
+    local former
+    short_history
+    for key in constant changed deleted recreated; do ctl put "$key" 1; done
+    next_day
+    ctl backup b.db
+    forget_terms b.db
+    former=$(keep 1)
+    forget_terms "$former"
+    ctl put changed 2
+    ctl delete deleted
+    ctl delete recreated
+    ctl put recreated 2
+    next_day
+    ctl backup b.db
+    keep 1
+    [ ! -e "$former" ]
+
+    stop_node node1
+    cp -a "$(data_dir_of node1)" ../copy
+    restart_node node1
+    wait_ready
+    ctl put lost 1
+    ctl backup b.db
+    forget_terms b.db
+    former=$(keep 1)
+    forget_terms "$former"
+    replace_data node1 ../copy
+    for i in {1..10}; do ctl put heartbeat "$i"; done
+    next_day
+    is_spared b.db 'from another log of this cluster'
+    keep 1
+    [ -e "$former" ]
+}
+
+@test "backup: without recorded terms, spares a file that has no write in common with the new one" {
+    local former
+    short_history
+    ctl put heartbeat 0
+    ctl backup b.db
+    forget_terms b.db
+    former=$(keep 1)
+    forget_terms "$former"
+    next_day
+    is_spared b.db 'nothing shows that the new backup comes from the same log'
+    keep 1
+    [ -e "$former" ]
 }
 
 @test "backup --keep: after a wipe, raftkv-etcd has the same id, but its backups are counted by themselves" {

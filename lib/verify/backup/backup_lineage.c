@@ -4,19 +4,19 @@
  * The cluster id alone does not tell, because a cluster keeps it when its data directory is put back, and raftkv-etcd
  * derives it again after a wipe. The nonces of the terms do tell. The format of a backup has no room for them, so they are
  * an extended attribute of its file. That may be missing, so two states are also tested for what must hold if they come
- * from one log.
+ * from one log, and they must have a write in common.
  */
 #include <bsd/sys/endian.h>
 #include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
 #include <string.h>
 #include <sys/param.h>
+#include <sys/stat.h>
 #include <sys/xattr.h>
-#include <unistd.h>
 
 #include "lib/api/log_page.h"
 #include "lib/base/mem.h"
+#include "lib/kv/watch/history.h"
 #include "lib/store/backup/backup_open.h"
 #include "lib/verify/backup/backup.h"
 
@@ -32,11 +32,21 @@ struct side {
 };
 
 struct comparison {
-    struct kv_view *earlier;
+    struct kv_view *earlier, *later;
     kv_version version; /* of `earlier` */
-    struct buf last_key;
-    int code; /* ERR_CONFLICT once a row differs */
+    bool comparable;    /* see versions_are_comparable */
+    bool related;       /* the terms, or a write that both states have, show a common log */
     struct err *err;
+};
+
+/* Returns ERR_CONFLICT if the row rules out that the states come from one log. */
+typedef int row_test(struct comparison *c, const struct row *row);
+
+struct walk {
+    struct comparison *comparison;
+    row_test *test;
+    struct buf last_key;
+    int code;
 };
 
 /* The attribute begins with this, because it survives when another backup is copied into the file. */
@@ -85,43 +95,107 @@ static bool terms_differ(struct side earlier, struct side later)
            (a.nonce != 0 && b.nonce != 0 && a.nonce != b.nonce);
 }
 
-static int compare_row(void *comparison, const struct row *row)
+static bool terms_agree(struct side earlier, struct side later)
 {
-    struct comparison *c = comparison;
-    struct row old;
-    buf_clear(&c->last_key);
-    c->code = buf_append(&c->last_key, row->key.data, row->key.len);
-    if (c->code != 0 || row->version > c->version)
-        return c->code;
-    c->code = state_get(c->earlier->state, row->key, &old, c->err);
-    if (c->code == ERR_NOT_FOUND ||
-        (c->code == 0 && (old.version != row->version || old.timestamp_ms != row->timestamp_ms)))
-        c->code = ERR_CONFLICT;
-    return c->code;
+    const uint64_t nonce = recorded_term(earlier, earlier.facts->index).nonce;
+    return nonce != 0 && nonce == recorded_term(later, earlier.facts->index).nonce;
+}
+
+static bool is_same_write(const struct row *a, const struct row *b)
+{
+    return a->version == b->version && a->timestamp_ms == b->timestamp_ms;
 }
 
 /* A key whose last write is not later than the earlier state must be in that state too, from the same write. */
-static int compare_rows(struct side earlier, struct side later, struct err *err)
+static int test_later_row(struct comparison *c, const struct row *row)
 {
-    struct comparison c = {
-        .version = state_version_at(&earlier.facts->header, earlier.facts->index), .err = err};
-    struct kv_view *view = nullptr;
+    struct row old;
+    if (row->version > c->version)
+        return 0;
+    const int code = state_get(c->earlier->state, row->key, &old, c->err);
+    return code == ERR_NOT_FOUND || (code == 0 && !is_same_write(&old, row)) ? ERR_CONFLICT : code;
+}
+
+/* Each delete is either still a landmark in the file, or has left a tombstone. */
+static int require_delete(struct comparison *c, struct slice key)
+{
+    const struct history_base *history = c->later->base.history;
+    uint8_t end[LIMIT_KEY_BYTES + 1];
+    kv_version last = 0;
+    int code = history->landmark(history->self, key, c->version, &last, c->err);
+    if (code != ERR_NOT_FOUND)
+        return code;
+    memcpy(end, key.data, key.len);
+    end[key.len] = 0;
+    code = history->last_delete(history->self, key, slice_of(end, key.len + 1), &last, c->err);
+    return code == 0 && last <= c->version ? ERR_CONFLICT : code;
+}
+
+/* A key of the earlier state must have stayed as it is, or have been written or deleted since. The later state is read as far
+ * back as its history permits. */
+static int test_earlier_row(struct comparison *c, const struct row *old)
+{
+    struct state *later = c->later->state;
+    const struct state_header *h = state_header(later);
+    const bool has_past = c->comparable && state_upgraded(h);
+    struct row row;
+    const int code = has_past
+                         ? state_get_at(later, old->key, MAX(c->version, h->floor), &row, c->err)
+                         : state_get(later, old->key, &row, c->err);
+    if (code != 0 && code != ERR_NOT_FOUND)
+        return code;
+    if (code == 0 && is_same_write(old, &row)) {
+        c->related = true;
+        return 0;
+    }
+    if (has_past && h->floor <= c->version)
+        return ERR_CONFLICT;
+    if (!has_past || h->history_start == 0 || h->history_start > c->version)
+        return 0; /* the later state does not know all that has happened since */
+    if (code == ERR_NOT_FOUND || row.created > c->version)
+        return require_delete(c, old->key);
+    return row.created == old->created && row.writes > old->writes ? 0 : ERR_CONFLICT;
+}
+
+static int visit_row(void *walk, const struct row *row)
+{
+    struct walk *w = walk;
+    buf_clear(&w->last_key);
+    w->code = buf_append(&w->last_key, row->key.data, row->key.len);
+    w->code = w->code ? w->code : w->test(w->comparison, row);
+    return w->code;
+}
+
+static int test_rows(struct comparison *c, const struct kv_view *view, row_test *test)
+{
+    struct walk w = {.comparison = c, .test = test};
     uint8_t after[LIMIT_KEY_BYTES];
     struct state_scan scan = {.keys_only = true, .limit = PAGE_ROWS, .bytes_max = UINT64_MAX};
-    buf_init(&c.last_key, sizeof(after));
-    int code = kv_view_open_file(earlier.path, !earlier.facts->sqlite_copy, &c.earlier, err);
-    code = code ? code : kv_view_open_file(later.path, !later.facts->sqlite_copy, &view, err);
-    if (code == 0)
-        kv_view_measure(c.earlier, true);
+    int code = 0;
+    buf_init(&w.last_key, sizeof(after));
     for (bool more = true; code == 0 && more;) {
-        code = state_scan(view->state, &scan, compare_row, &c, &more, err);
-        code = c.code ? c.code : code;
-        if (c.last_key.len > 0)
-            scan.after = slice_of(memcpy(after, c.last_key.data, c.last_key.len), c.last_key.len);
+        code = state_scan(view->state, &scan, visit_row, &w, &more, c->err);
+        code = w.code ? w.code : code;
+        if (w.last_key.len > 0)
+            scan.after = slice_of(memcpy(after, w.last_key.data, w.last_key.len), w.last_key.len);
     }
-    kv_view_close(view);
-    kv_view_close(c.earlier);
-    buf_release(&c.last_key);
+    buf_release(&w.last_key);
+    return code;
+}
+
+static int compare_rows(struct side earlier, struct side later, struct comparison *c)
+{
+    int code = kv_view_open_file(earlier.path, !earlier.facts->sqlite_copy, &c->earlier, c->err);
+    code =
+        code ? code : kv_view_open_file(later.path, !later.facts->sqlite_copy, &c->later, c->err);
+    if (code == 0)
+        kv_view_measure(c->earlier, true);
+    if (code == 0 && c->comparable)
+        code = test_rows(c, c->later, test_later_row);
+    if (code == 0 && !c->related)
+        code = test_rows(c, c->earlier, test_earlier_row);
+    kv_view_close(c->later);
+    kv_view_close(c->earlier);
     return code;
 }
 
@@ -143,21 +217,26 @@ static bool versions_are_comparable(const struct state_header *a, const struct s
            a->mirror_revision == b->mirror_revision;
 }
 
-/* Returns ERR_CONFLICT, without a text, if the two states of one cluster cannot come from one log. */
-static int compare_logs(struct side earlier, struct side later, struct err *err)
+/* Returns ERR_CONFLICT, without a text, if the two states of one cluster cannot come from one log. Otherwise `*related` tells
+ * whether there is evidence that they do. */
+static int compare_logs(struct side earlier, struct side later, bool *related, struct err *err)
 {
     const struct backup_facts *a = earlier.facts, *b = later.facts;
-    const kv_version version = state_version_at(&a->header, a->index);
-    if (a->index == b->index)
+    struct comparison c = {.version = state_version_at(&a->header, a->index),
+                           .comparable = versions_are_comparable(&a->header, &b->header),
+                           .related = terms_agree(earlier, later),
+                           .err = err};
+    *related = a->index == b->index;
+    if (*related)
         return a->term == b->term && digest_equal(a->digest, b->digest) ? 0 : ERR_CONFLICT;
     if (a->term > b->term || terms_differ(earlier, later))
         return ERR_CONFLICT;
-    if (!versions_are_comparable(&a->header, &b->header))
-        return 0;
-    if (version > state_version_at(&b->header, b->index) ||
-        timelines_differ(&a->header, version, &b->header))
+    if (c.comparable && (c.version > state_version_at(&b->header, b->index) ||
+                         timelines_differ(&a->header, c.version, &b->header)))
         return ERR_CONFLICT;
-    return compare_rows(earlier, later, err);
+    const int code = compare_rows(earlier, later, &c);
+    *related = c.related;
+    return code;
 }
 
 int backup_supersedes(const char *path, const struct backup_facts *facts, raft_index reach,
@@ -173,11 +252,17 @@ int backup_supersedes(const char *path, const struct backup_facts *facts, raft_i
                        "%s has %" PRIu64 " keys at log index %" PRIu64
                        ", but the source of the new backup ends at %" PRIu64,
                        old_path, old->keys, old->index, reach);
-    const int code = old->index <= facts->index ? compare_logs(theirs, ours, err)
-                                                : compare_logs(ours, theirs, err);
+    bool related = false;
+    const int code = old->index <= facts->index ? compare_logs(theirs, ours, &related, err)
+                                                : compare_logs(ours, theirs, &related, err);
     if (code == 0 && old->index != facts->index && has_terms(theirs) && !has_terms(ours))
         return err_set(err, ERR_CONFLICT,
                        "no leader has shown that the new backup continues the log of %s", old_path);
+    if (code == 0 && !related && old->keys > 0)
+        return err_set(err, ERR_CONFLICT,
+                       "%s has %" PRIu64 " keys, and nothing shows that the new backup comes from "
+                       "the same log",
+                       old_path, old->keys);
     if (code != ERR_CONFLICT)
         return code;
     return err_set(err, code,
@@ -186,26 +271,14 @@ int backup_supersedes(const char *path, const struct backup_facts *facts, raft_i
                    old_path, old->keys);
 }
 
-/* Whether the file begins like a database of SQLite. One that cannot be read may be one. */
-static bool may_be_database(const char *path)
-{
-    static constexpr char magic[] = "SQLite format 3";
-    char head[sizeof(magic)] = {};
-    const int fd = open(path, O_RDONLY | O_CLOEXEC);
-    if (fd < 0)
-        return errno != ENOENT;
-    const bool fails = read(fd, head, sizeof(head)) < 0;
-    close(fd);
-    return fails || memcmp(head, magic, sizeof(magic)) == 0;
-}
-
 int backup_refuse_replacing(const char *old_path, const char *path,
                             const struct backup_facts *facts, raft_index reach, struct err *err)
 {
     const enum backup_kind kind = backup_kind_of(old_path);
     struct backup_facts old;
     struct err why;
-    if (kind == BACKUP_FILE && !may_be_database(old_path))
+    struct stat st;
+    if (stat(old_path, &st) == 0 ? st.st_size == 0 : errno == ENOENT)
         return 0;
     if (kind == BACKUP_ETCD || kind == BACKUP_STREAM)
         err_set(&why, ERR_CONFLICT, "%s is %s", old_path,
