@@ -139,6 +139,12 @@ static bool awaits_space(struct server *s, const struct turn *turn, const struct
     return false;
 }
 
+/* A promotion ends all sessions. A switch, a move or an adoption brings keys from a cluster whose age is not known here. */
+static bool has_foreign_keys(const struct state_header *h)
+{
+    return h->imported_sessions_version > 0 || h->shard_revision > 0 || h->ended_shard_revision > 0;
+}
+
 /* No session expires while the cluster time is below the TTL. A table that has evicted one stays full until then, and its
  * other half is the margin for the entries that are not applied yet. */
 static bool may_have_forgotten_sessions(const struct server *s)
@@ -146,7 +152,8 @@ static bool may_have_forgotten_sessions(const struct server *s)
     struct machine *machine = member_machine(s->member);
     struct machine_stats stats;
     machine_stats(machine, &stats);
-    return !machine || stats.sessions >= state_options_default.sessions_max / 2 ||
+    return !machine || has_foreign_keys(replica_header(member_replica(s->member))) ||
+           stats.sessions >= state_options_default.sessions_max / 2 ||
            replica_cluster_time_ms(member_replica(s->member), clock_now_us()) >=
                state_options_default.session_ttl_ms;
 }

@@ -170,3 +170,16 @@ wait_for_lock() {
     jq -e '.error | .code == "lease_unknown" and .outcome == "not_applied"' <<<"$http_body"
     run -1 at a lease revoke "$lease"
 }
+
+@test "after a move, a first write without RaftKV-Since is replayed or refused" {
+    add() { http POST "$1" '/kv/plum?add=1' -H 'Content-Type: application/json' -H "RaftKV-Client: $2" -H 'RaftKV-Seq: 1' "${@:3}"; }
+    two_clusters
+    add a1 known
+    move b --start m
+    add b1 known
+    assert_equal "$http_status $(http_header RaftKV-Replayed)" '200 1'
+    add b1 unknown
+    assert_equal "$http_status $(field .error.code <<<"$http_body")" '409 session_unknown'
+    add b1 unknown -H "RaftKV-Since: $(http_header RaftKV-Index)"
+    assert_equal "$http_status $(at b get plum)" '200 2'
+}
