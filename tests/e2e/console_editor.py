@@ -265,6 +265,27 @@ def exports(folder):
     ours, theirs = ([[item.get(name) for name in fields] for item in map(json.loads, data.strip().splitlines())]
                     for data in ((folder / "x-y.jsonl").read_bytes(), dumped))
     assert ours == theirs
+    both = (folder / "x-y.jsonl").read_bytes(), dumped
+    ours, theirs = ([line.rpartition(b"}")[2] for line in data.split(b"\n")] for data in both)
+    assert ours == theirs and ours[0] and ours[-2], "the marks of the first and the last line"
+    (ours,), (theirs,) = ([item["expires"] for item in map(json.loads, data.splitlines()) if "lease" in item]
+                          for data in both)
+    assert abs(ours - theirs) < 30000
+
+    # A key whose lease has ended since the scan follows its present lease, or has expired.
+    # The last call lists all leases.
+    script("""window.followed = null;
+        (async () => {
+            const ends = new Map(), keys = [];
+            for (const key of ['x/y/é', 'x/gone', 'x/z'])
+                keys.push(await withExpiry({key, lease: '999999999'}, ends));
+            const many = new Map(Array.from({length: SINGLE_LEASES_MAX - 1}, (_, i) => [`-${i}`, 1]));
+            await leaseEnd('999999999', many);
+            followed = [...keys.map(item => item.expires), many.get(keys[0].lease)]
+                .map(end => end ? Math.abs(Math.round((end - Date.now()) / 36e5)) : null);
+        })()""")
+    until(lambda: script("return followed"))
+    assert script("return followed") == [1, 0, None, 1]
     open_view("keys", prefix="x/none/")
     press("Export")
     sees("#swept .bad", "^Nothing was exported: there are no keys below x/none/")
