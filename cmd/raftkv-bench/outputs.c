@@ -82,6 +82,11 @@ static bool anything_forbidden(const struct bench_report *report)
 int outputs_judge(struct slo_set *slo, const struct bench_report *report)
 {
     enum slo_verdict verdict = slo_judge(slo, &report->stats, report->measured_us);
+    if (report->preload_failed > 0)
+        fprintf(stderr,
+                "raftkv-bench: %" PRIu64 " writes of the preload failed, so the load may have "
+                "run without their keys\n",
+                report->preload_failed);
     if (verdict == SLO_VIOLATED)
         return EXIT_VIOLATED;
     if (report->why[0]) {
@@ -91,7 +96,7 @@ int outputs_judge(struct slo_set *slo, const struct bench_report *report)
     if (verdict == SLO_INCONCLUSIVE)
         return EXIT_INCONCLUSIVE;
     if (anything_answered(report))
-        return EXIT_DONE;
+        return report->preload_failed > 0 ? EXIT_INCONCLUSIVE : EXIT_DONE;
     if (anything_forbidden(report)) {
         struct err err;
         err_set(&err, ERR_FORBIDDEN,

@@ -401,3 +401,10 @@ END
     run bench --version
     assert_success
 }
+
+@test "bench: a preload whose writes fail makes the result inconclusive" {
+    start_node n1 --max-value-size 1KiB
+    wait_ready
+    run -10 bench --endpoints "$(url_of n1)" -w get --preload 5 --value-size 2000 -n 20
+    assert_output --partial '5 writes of the preload failed'
+}
