@@ -64,6 +64,6 @@ const struct program_command recover_command = {
     .operands_min = 1,
     .operands_max = VERIFY_DIRECTORIES_MAX,
     .footer = "With --salvage, DIR may also be a backup file.\n" SCRATCH_PROCESS_EXIT_CODES
-              "It is 3 if the result is known to be incomplete.\n",
+              "It is 3 if acknowledged writes are or may be missing; NEWDIR is still created.\n",
     .run = run,
 };

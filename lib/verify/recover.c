@@ -230,13 +230,14 @@ static void tell_loss(const struct recovery *r, const struct data_directory *new
              missing, v.all - v.missing, v.all,
              can_restart(r, v) ? ". Start these nodes again as before: no new cluster is needed"
                                : "");
+    const enum finding kind = r->accepts_loss ? FINDING_LOSS : FINDING_LOST;
     if (lost && !owed)
-        tell(r, FINDING_LOSS,
+        tell(r, kind,
              "acknowledged writes may be missing after entry %" PRIu64
              ": a complete log is here for %" PRIu32 " of %" PRIu32 " voters",
              newest->log.last, v.all - v.missing, v.all);
     if (doubtful && !owed)
-        tell(r, FINDING_LOSS,
+        tell(r, kind,
              "acknowledged writes may be missing after entry %" PRIu64
              ", unless each empty raft.db-wal is the one that its node left",
              newest->log.last);

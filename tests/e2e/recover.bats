@@ -14,7 +14,8 @@ check() { run "$RAFTKV_BIN/raftkv-check" "$@"; }
     one=$(data_dir_of node1)
     cp -a "$one" "$BATS_TEST_TMPDIR/copy"
     check recover --write "$BATS_TEST_TMPDIR/new" "$one" "$one" "$BATS_TEST_TMPDIR/copy"
-    assert_success
+    assert_failure 3
+    "$RAFTKV_BIN/raftkv-check" data "$BATS_TEST_TMPDIR/new"
     assert_regex "${lines[-1]}" '^result: acknowledged writes may be missing after entry .* for 1 of 3 voters'
     check recover "$one" "$(data_dir_of node2)"
     assert_success

@@ -153,8 +153,7 @@ paste_manual() { # ENTRY N WORD=TEXT…
     kill_node "$left"
     rm -r "$(data_dir_of "${lost[0]}")"
 
-    run paste_manual 'RECOVERING FROM A LOST MAJORITY' 1 DIR="$(data_dir_of "$left")"
-    assert_success
+    run -3 paste_manual 'RECOVERING FROM A LOST MAJORITY' 1 DIR="$(data_dir_of "$left")"
     assert_output --partial "the newest is $(data_dir_of "$left")"
     assert_output --partial 'a majority of the 3 voters. Any writes that they acknowledged after entry'
     prepare_node again

@@ -207,7 +207,7 @@ static void test_without_wal(void)
     unlink(wal);
     find_recover(paths, 2, nullptr, &f);
     found_fact(&f, "(only its raft.db-wal)", "that member does not count");
-    has_str(found_text(&f), "loss: acknowledged writes may be missing", "the result says so");
+    has_str(found_text(&f), "lost: acknowledged writes may be missing", "the result says so");
     found_release(&f);
     find_recover(paths, 3, nullptr, &f);
     found_fact(&f, "2 of 3 voters are here, so nothing", "a majority without it");
