@@ -232,6 +232,7 @@ struct api_mirror {
 struct api_lost {
     kv_version parted;
     bool complete;      /* the history reaches back to `parted` */
+    bool users_lost;    /* users, roles or tokens were changed after `parted` */
     struct buf *events; /* from page_begin and page_event of the call's row encoder */
     const char *next;   /* the cursor; NULL after the last event */
 };

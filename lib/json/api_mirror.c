@@ -90,6 +90,7 @@ int api_lost_end(const struct api_lost *page, struct buf *out)
 {
     int code = json_put_u64_after(out, "],\"parted\":", page->parted);
     code = code ? code : json_put_bool_after(out, ",\"complete\":", page->complete);
+    code = code ? code : json_put_bool_after(out, ",\"users_lost\":", page->users_lost);
     code = code ? code : put_text_after(out, ",\"next\":", page->next != nullptr, page->next);
     return code ? code : buf_append_byte(out, '}');
 }

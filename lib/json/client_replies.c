@@ -538,6 +538,7 @@ static void read_lost(struct json_reader *r, void *out)
     struct reply_events *all = &page->events;
     all->events = reply_read_list(r, "events", true, read_event, sizeof(*all->events), &all->count);
     json_read_bool(r, "complete", true, &page->complete);
+    json_read_bool(r, "users_lost", false, &page->users_lost);
     page->next = read_cursor(r);
 }
 

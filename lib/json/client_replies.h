@@ -126,7 +126,7 @@ void reply_events_release(struct reply_events *events);
  * `next`, which is NULL on the last page. */
 struct reply_lost {
     struct reply_events events;
-    bool complete;
+    bool complete, users_lost;
     char *next;
 };
 int reply_lost_decode(struct slice body, struct reply_lost *page, struct err *err);

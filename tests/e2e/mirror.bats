@@ -342,3 +342,27 @@ in_terminal() { # INPUT ARGUMENT…
     run -4 at ab mirror switch
     at ab put kept 3
 }
+
+@test "a promotion ends the sessions, and mirror lost reports a lost change of users" {
+    once() { http POST "$1" '/kv/count?add=1' -H 'Content-Type: application/json' -H 'RaftKV-Client: c' -H 'RaftKV-Seq: 1'; }
+    start_mirror
+    once a1
+    assert_equal "$http_status" 200
+    at a user add dismissed
+    at a put copied 2
+    await_copy a b
+    kill_node b1
+    at a user remove dismissed
+    kill_node a1
+    restart_node b1
+    wait_ready b1
+    at b mirror promote --yes
+    once b1
+    assert_equal "$http_status $(field .error.code <<<"$http_body") $(at b get count)" '409 session_unknown 1'
+    restart_node a1
+    await_mirror a '.role == "deposed"'
+    run -3 at a mirror lost
+    assert_output --partial 'users, roles or tokens were changed'
+    run -3 --separate-stderr at a mirror lost --batches
+    assert_output ''
+}

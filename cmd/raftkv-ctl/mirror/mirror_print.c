@@ -128,7 +128,7 @@ int mirror_lost(struct ctl *c, struct sites *s, struct err *err)
     struct site *deposed;
     struct mirror_replay replay = {};
     char *cursor = nullptr;
-    bool complete = true;
+    bool complete = true, users_lost = false;
     int code = sites_choose(s, ROLE(DEPOSED), "a deposed cluster", &deposed, err);
     for (bool more = code == 0; more && !ferror(stdout);) {
         struct reply_lost page;
@@ -142,6 +142,7 @@ int mirror_lost(struct ctl *c, struct sites *s, struct err *err)
                 print_event(c, &page.events.events[i], false);
         reply_events_release(&page.events);
         complete &= page.complete;
+        users_lost |= page.users_lost;
         if (cursor && page.next && strcmp(cursor, page.next) == 0)
             code = err_set(err, ERR_INTERNAL, "the cursor from %s does not advance",
                            c->reply.endpoint);
@@ -152,11 +153,18 @@ int mirror_lost(struct ctl *c, struct sites *s, struct err *err)
     mem_free(cursor);
     const uint64_t leased = code == 0 ? mirror_replay_print(&replay) : 0;
     mirror_replay_release(&replay);
+    if (users_lost && fflush(stdout) == 0)
+        ctl_note("mirror lost: users, roles or tokens were changed after version %" PRIu64
+                 ", so the new primary may still accept what was revoked; find those changes in "
+                 "the audit log of the former primary, and repeat them",
+                 deposed->mirror.side.parted);
     if (code == 0 && complete && leased > 0)
         return err_set(err, ERR_PRECONDITION_FAILED,
                        "keys that were left out, because a batch cannot give them their leases: "
                        "%" PRIu64 "; the command lists them without --batches",
                        leased);
+    if (code == 0 && complete && users_lost)
+        return err_set(err, ERR_PRECONDITION_FAILED, "the output has only the lost writes of keys");
     if (code != 0 || complete)
         return code;
     return err_set(err, ERR_COMPACTED,

@@ -79,6 +79,7 @@ static int evaluate(struct kv_read *r, struct state *state, struct err *err)
 static void respond(struct kv_read *r, struct api_response *response)
 {
     struct lost *l = r->query;
+    l->page.users_lost = auth_version(member_auth(r->request.server->member)) > l->page.parted;
     l->page.events = &r->body;
     l->page.next = l->more ? (const char *)l->next.data : nullptr;
     response->lost = &l->page;

@@ -102,6 +102,9 @@ static json_t *model_lost(struct sketch *d)
     if (!has(reply, "parted"))
         set_number(reply, "parted", h->gap_after);
     set_flag(reply, "complete", h->floor <= h->gap_after);
+    /* The model has no versions for changes of users. */
+    set_flag(reply, "users_lost",
+             world.plan.auth && json_is_true(json_object_get(d->reply, "users_lost")));
     if (count > skipped + limit ||
         (count == skipped + limit && has(d->reply, "next") && !world.plan.unbounded))
         set_string(reply, "next", has(d->reply, "next") ? string_of(d->reply, "next") : "a cursor");
