@@ -4,69 +4,19 @@
 #include <unistd.h>
 
 #include "cmd/raftkv-ctl/ctl.h"
+#include "cmd/raftkv-ctl/lease_ends.h"
 #include "cmd/raftkv-ctl/spool.h"
-#include "cmd/raftkv-ctl/undo/number_map.h"
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
-#include "lib/client/coordinate.h"
 #include "lib/json/item_stream.h"
 
 enum { PAGE_ITEMS = 1000 };
 
 static const struct opt dump_options[] = {PREFIX_OPTION};
 
-/* A dump that meets this many leases reads the list of all, which has many in each reply. */
-constexpr size_t SINGLE_LEASES_MAX = 256;
 /* How often a dump follows a key from a lease that has ended to its next one. */
 constexpr unsigned SUCCESSORS_MAX = 64;
-constexpr uint64_t END_UNKNOWN = UINT64_MAX;
-constexpr uint64_t END_PASSED = UINT64_MAX - 1;
-
-struct lease_ends {
-    struct number_map times; /* in milliseconds since 1970, or one of the two constants */
-    bool unavailable;        /* the cluster serves only stale reads, which cannot show a lease */
-};
-
-/* Adds the ends of one lease, or of all that the user may see if `lease` is 0. */
-static int read_ends(struct ctl *c, uint64_t lease, struct number_map *ends, struct err *err)
-{
-    struct reply_leases page = {};
-    int code;
-    do {
-        struct reply_leases former = page;
-        page = (struct reply_leases){};
-        code = client_leases(c->client, lease, former.next, &c->reply, &page, err);
-        reply_leases_release(&former);
-        if (code != 0)
-            return code;
-        const uint64_t now_ms = clock_wall_ms();
-        for (size_t i = 0; i < page.count; i++)
-            if (number_map_get(ends, page.leases[i].id) == 0)
-                number_map_put(ends, page.leases[i].id, now_ms + page.leases[i].remaining_ms);
-    } while (lease == 0 && page.next);
-    reply_leases_release(&page);
-    return 0;
-}
-
-/* Each lease is read only once, so that all its keys get the same time. */
-static int find_lease_end(struct ctl *c, uint64_t lease, struct lease_ends *ends, uint64_t *end_ms,
-                          struct err *err)
-{
-    *end_ms = ends->unavailable ? END_UNKNOWN : number_map_get(&ends->times, lease);
-    if (*end_ms != 0)
-        return 0;
-    int code = read_ends(c, lease, &ends->times, err);
-    if (code == ERR_LEASE_UNKNOWN || code == ERR_FORBIDDEN) {
-        number_map_put(&ends->times, lease, code == ERR_FORBIDDEN ? END_UNKNOWN : END_PASSED);
-        code = 0;
-    }
-    if (code == 0 && ends->times.count == SINGLE_LEASES_MAX)
-        code = read_ends(c, 0, &ends->times, err);
-    ends->unavailable = code != 0 && c->reads_stale;
-    *end_ms = code == 0 ? number_map_get(&ends->times, lease) : END_UNKNOWN;
-    return ends->unavailable ? 0 : code;
-}
 
 /* Leases are read later than the dump's moment. A put with a TTL replaces its key's lease, so a key whose lease has ended
  * has expired only if it is gone too. Otherwise `item` gets the key's present lease. */

@@ -24,6 +24,15 @@ struct waiting_write {
     size_t bytes;
 };
 
+/* Items are held back, so that the target's keys can be read for many of them at once. */
+enum { HELD_MAX = 256 };
+
+struct held_item {
+    struct reply_item item;
+    struct load_terms terms;
+    uint64_t first_line, line;
+};
+
 static const char *const formats[] = {
     [ITEM_OF_DUMP] = "dump", [ITEM_OF_ETCD] = "etcd", [ITEM_OF_CONSUL] = "consul", nullptr};
 static int format = -1;
@@ -70,7 +79,11 @@ struct load {
     uint64_t written;        /* the last line up to which everything is written */
     /* The numbers of keys that were left out: without a known time, because of the target's key, and with no time left. */
     uint64_t untimed, occupied, expired;
-    uint64_t flagged;  /* the number of keys whose flags of Consul were dropped */
+    uint64_t flagged; /* the number of keys whose flags of Consul were dropped */
+    struct held_item held[HELD_MAX];
+    uint32_t held_count;
+    struct reply_txn found; /* the target's keys for the next held items that need them */
+    size_t found_used;
     struct buf writes; /* that wait */
     uint32_t count;
     struct waiting_write waiting[WAITING_MAX];
@@ -161,6 +174,7 @@ static int flush(struct load *l, uint32_t count, struct err *err)
         bytes += l->waiting[i].bytes;
     if (count == 0)
         return 0;
+    l->found_used = l->found.count; /* the write may change those keys */
     int code = name_lines(l, l->waiting, count, check_values(l, err), err);
     code = code ? code : send_writes(l, slice_of(l->writes.data, bytes), l->waiting, count, err);
     forget_writes(l, 0, code == 0 ? count : l->count, 0, code == 0 ? bytes : l->writes.len);
@@ -198,19 +212,19 @@ static void replace_key(struct load *l, struct slice key, struct waiting_write *
     }
 }
 
-static int add_write(struct load *l, const struct reply_item *item, struct load_terms terms,
-                     struct err *err)
+static int add_write(struct load *l, const struct held_item *h, struct err *err)
 {
+    const struct reply_item *item = &h->item;
     struct command_write w = {COMMAND_PUT, slice_of(item->key.data, item->key.len),
                               slice_of(item->value.data, item->value.len)};
-    struct waiting_write waiting = {hash64(w.key.data, w.key.len, 0), l->stream.line,
-                                    l->stream.item_line, .bytes = command_write_bytes(&w)};
+    struct waiting_write waiting = {hash64(w.key.data, w.key.len, 0), h->line, h->first_line,
+                                    .bytes = command_write_bytes(&w)};
     int code = 0;
     replace_key(l, w.key, &waiting);
     ASSERT(command_write_append(&l->writes, &w) == 0);
     receipt_add_key(&l->receipt, w.key);
-    l->receipt.has_leases |= terms.ttl_ms > 0 || terms.group > 0;
-    l->terms[l->count] = terms;
+    l->receipt.has_leases |= h->terms.ttl_ms > 0 || h->terms.group > 0;
+    l->terms[l->count] = h->terms;
     l->waiting[l->count++] = waiting;
     for (uint32_t due; code == 0 && (due = count_due(l)) > 0;)
         code = flush(l, due, err);
@@ -276,26 +290,65 @@ static int choose_terms(const struct reply_item *item, const struct item_details
     return 0;
 }
 
-static int place_item(struct load *l, const struct reply_item *item, struct load_terms terms,
-                      struct err *err)
+static int examine(struct load *l, struct held_item *h, enum load_finding *finding, struct err *err)
+{
+    if (l->found_used == l->found.count) {
+        struct slice keys[HELD_MAX];
+        size_t count = 0;
+        for (const struct held_item *next = h; next < l->held + l->held_count; next++)
+            if (next->terms.group)
+                keys[count++] = slice_of(next->item.key.data, next->item.key.len);
+        reply_txn_release(&l->found);
+        l->found_used = 0;
+        const int code = load_writes_read(&l->target, keys, count, &l->found, err);
+        if (code != 0)
+            return code;
+    }
+    const struct reply_result *now = &l->found.results[l->found_used++];
+    return load_writes_examine(&l->target, &h->item,
+                               now->existed ? &now->item : &(struct reply_item){}, &h->terms,
+                               finding, err);
+}
+
+static int place_item(struct load *l, struct held_item *h, struct err *err)
 {
     enum load_finding finding = FOUND_NO_LEASE;
+    l->line = h->first_line - 1;
+    if (h->terms.group && !with_leases && examine(l, h, &finding, err) != 0)
+        return err_prefix(err, "line %" PRIu64, h->first_line);
+    l->occupied += finding == FOUND_OTHER;
+    progress_add(&l->progress, finding == FOUND_COPY);
+    return finding == FOUND_NO_LEASE ? add_write(l, h, err) : 0;
+}
+
+/* After a failure, the later items are dropped. */
+static int place_held(struct load *l, struct err *err)
+{
+    const uint64_t line = l->line;
+    int code = 0;
+    for (uint32_t i = 0; i < l->held_count; i++) {
+        code = code ? code : place_item(l, &l->held[i], err);
+        reply_item_release(&l->held[i].item);
+    }
+    l->held_count = 0;
+    l->line = code == 0 ? line : l->line;
+    return code;
+}
+
+/* Returns whether the item was kept, which takes over its buffers. */
+static bool hold_item(struct load *l, const struct reply_item *item, struct load_terms terms)
+{
     if (item->lease > 0 && terms.ttl_ms == 0 && !terms.group) {
         l->untimed++;
-        return 0;
+        return false;
     }
     if (terms.group && terms.expires_ms <= clock_wall_ms()) {
         l->expired++;
-        return 0;
+        return false;
     }
-    const int code = terms.group && !with_leases
-                         ? load_writes_examine(&l->target, item, &terms, &finding, err)
-                         : 0;
-    if (code != 0)
-        return err_prefix(err, "line %" PRIu64, l->stream.item_line);
-    l->occupied += finding == FOUND_OTHER;
-    progress_add(&l->progress, finding == FOUND_COPY);
-    return finding == FOUND_NO_LEASE ? add_write(l, item, terms, err) : 0;
+    l->held[l->held_count++] =
+        (struct held_item){*item, terms, l->stream.item_line, l->stream.line};
+    return true;
 }
 
 /* consul kv import reads only arrays. */
@@ -327,15 +380,16 @@ static int take_item(struct load *l, struct slice text, struct err *err)
     note_look(l, &item, &details);
     l->has_values |= item.has_value;
     l->flagged += details.has_flags;
-    code = choose_terms(&item, &details, &terms, err) != 0
-               ? err_prefix(err, "line %" PRIu64, l->stream.item_line)
-               : place_item(l, &item, terms, err);
-    reply_item_release(&item);
-    l->line = code == 0 ? l->stream.line : l->line;
-    return code;
+    code = choose_terms(&item, &details, &terms, err);
+    if (code != 0 || !hold_item(l, &item, terms))
+        reply_item_release(&item);
+    if (code != 0)
+        return err_prefix(err, "line %" PRIu64, l->stream.item_line);
+    l->line = l->stream.line;
+    return l->held_count == HELD_MAX ? place_held(l, err) : 0;
 }
 
-static int take_piece(struct load *l, struct slice rest, bool is_last, struct err *err)
+static int take_items(struct load *l, struct slice rest, bool is_last, struct err *err)
 {
     struct slice item;
     int code;
@@ -344,6 +398,17 @@ static int take_piece(struct load *l, struct slice rest, bool is_last, struct er
             return err->code;
     code = code || !is_last ? code : item_stream_end(&l->stream, err);
     return code == 0 ? 0 : err_prefix(err, "line %" PRIu64, l->stream.item_line);
+}
+
+/* The items before an invalid one are placed too, and a failure of theirs comes first. */
+static int take_piece(struct load *l, struct slice piece, bool is_last, struct err *err)
+{
+    struct err earlier;
+    const int code = take_items(l, piece, is_last, err);
+    if (place_held(l, &earlier) == 0)
+        return code;
+    *err = earlier;
+    return err->code;
 }
 
 static int take_file(struct load *l, struct text_file *file, struct err *err)
@@ -441,7 +506,9 @@ static int run_load(struct ctl *c, int, const char *const *argv)
     int status = report(&l, file.name, code, &err);
     text_file_close(&file);
     buf_release(&l.writes);
+    reply_txn_release(&l.found);
     number_map_release(&l.target.leases);
+    number_map_release(&l.target.ends.times);
     return status;
 }
 

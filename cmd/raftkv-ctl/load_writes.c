@@ -26,39 +26,58 @@ static struct client_life life_of(const struct load_target *t, const struct load
 
 /* ---- the target's keys ---- */
 
-/* The margin covers the round trips of the two readings. */
-static int lasts_long_enough(struct ctl *c, uint64_t lease, const struct load_terms *terms,
-                             bool *lasts, struct err *err)
+static int read_keys(struct ctl *c, const struct slice *keys, size_t count, struct reply_txn *found,
+                     struct err *err)
 {
-    struct reply_leases page;
-    const int code = client_leases(c->client, lease, nullptr, &c->reply, &page, err);
+    struct buf body;
+    buf_init(&body, count * (API_BATCH_OP_BYTES + 6 * (size_t)LIMIT_KEY_BYTES));
+    int code = 0;
+    for (size_t i = 0; code == 0 && i < count; i++) {
+        code = buf_append_str(&body, i == 0 ? "{\"then\":[{\"op\":\"get\"," : "},{\"op\":\"get\",");
+        code = code ? code : json_bytes_member("key", keys[i], &body);
+    }
+    code = code ? code : buf_append_str(&body, "}]}");
+    code = code ? err_set(err, ERR_TOO_LARGE, "the key is too long")
+                : client_txn(c->client, slice_of(body.data, body.len), &c->reply, found, err);
+    buf_release(&body);
+    if (code != 0 || found->count == count)
+        return code;
+    reply_txn_release(found);
+    return err_set(err, ERR_INTERNAL, "the reply from %s lacks results", c->reply.endpoint);
+}
+
+/* A refusal may be due to the number of keys or to a later key, so it is final only for the first key alone. */
+int load_writes_read(struct load_target *t, const struct slice *keys, size_t count,
+                     struct reply_txn *found, struct err *err)
+{
+    int code;
+    do {
+        code = read_keys(t->c, keys, count, found, err);
+        count /= 2;
+    } while (count > 0 && (code == ERR_TOO_LARGE || code == ERR_CROSS_SHARD ||
+                           code == ERR_FORBIDDEN || code == ERR_BAD_REQUEST));
     if (code != 0)
-        return code == ERR_LEASE_UNKNOWN || code == ERR_FORBIDDEN ? 0 : code;
-    *lasts = page.count > 0 && page.leases->remaining_ms + LEASE_TTL_MIN_MS >= time_left_ms(terms);
-    reply_leases_release(&page);
-    return 0;
+        *found = (struct reply_txn){};
+    return code;
 }
 
 int load_writes_examine(struct load_target *t, const struct reply_item *item,
-                        struct load_terms *terms, enum load_finding *finding, struct err *err)
+                        const struct reply_item *now, struct load_terms *terms,
+                        enum load_finding *finding, struct err *err)
 {
-    struct ctl *c = t->c;
-    struct reply_item now = {};
-    bool is_copy = false;
-    int code =
-        client_get(c->client, slice_of(item->key.data, item->key.len), false, &c->reply, err);
-    if (code == 0 && reply_item_decode(ctl_body(c), &now, err) != 0)
-        return err->code = ERR_INTERNAL;
-    code = code == ERR_NOT_FOUND ? 0 : code;
-    if (now.lease > 0 && slice_compare(slice_of(now.value.data, now.value.len),
-                                       slice_of(item->value.data, item->value.len)) == 0)
-        code = lasts_long_enough(c, now.lease, terms, &is_copy, err);
+    uint64_t end_ms = END_UNKNOWN;
+    int code = 0;
+    if (now->lease > 0 && slice_compare(slice_of(now->value.data, now->value.len),
+                                        slice_of(item->value.data, item->value.len)) == 0)
+        code = find_lease_end(t->c, now->lease, &t->ends, &end_ms, err);
+    /* The margin covers the round trips of the two readings. */
+    const bool is_copy = end_ms != END_UNKNOWN && end_ms != END_PASSED &&
+                         end_ms + LEASE_TTL_MIN_MS >= terms->expires_ms;
     if (is_copy && number_map_get(&t->leases, terms->group) == 0)
-        number_map_put(&t->leases, terms->group, now.lease);
-    *finding = now.lease == 0 ? FOUND_NO_LEASE : is_copy ? FOUND_COPY : FOUND_OTHER;
-    terms->condition = now.version > 0 ? CONDITION_VERSION : CONDITION_ABSENT;
-    terms->version = now.version;
-    reply_item_release(&now);
+        number_map_put(&t->leases, terms->group, now->lease);
+    *finding = now->lease == 0 ? FOUND_NO_LEASE : is_copy ? FOUND_COPY : FOUND_OTHER;
+    terms->condition = now->version > 0 ? CONDITION_VERSION : CONDITION_ABSENT;
+    terms->version = now->version;
     return code;
 }
 

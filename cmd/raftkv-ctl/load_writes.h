@@ -3,7 +3,7 @@
 #define RAFTKV_CMD_CTL_LOAD_WRITES_H
 
 #include "cmd/raftkv-ctl/ctl.h"
-#include "cmd/raftkv-ctl/undo/number_map.h"
+#include "cmd/raftkv-ctl/lease_ends.h"
 
 /* How a key is written. A zeroed one stands for a plain put. */
 struct load_terms {
@@ -18,7 +18,12 @@ struct load_terms {
 struct load_target {
     struct ctl *c;
     struct number_map leases; /* for each group, the lease that it has here */
+    struct lease_ends ends;
 };
+
+/* Reads as many of the first keys as one transaction can, and at least one. The caller releases `found`. */
+[[nodiscard]] int load_writes_read(struct load_target *t, const struct slice *keys, size_t count,
+                                   struct reply_txn *found, struct err *err);
 
 /* What the target has under the key of a copy. */
 enum load_finding : uint8_t {
@@ -26,10 +31,10 @@ enum load_finding : uint8_t {
     FOUND_COPY,     /* the same value, for at least as long */
     FOUND_OTHER,    /* another key with a lease, which may be a lock that somebody holds */
 };
-/* For FOUND_NO_LEASE, also sets the condition in `terms` under which that stays true. */
+/* `now` is what was read, and is zeroed for a missing key. For FOUND_NO_LEASE, this also sets the condition in `terms` under which that stays true. */
 [[nodiscard]] int load_writes_examine(struct load_target *t, const struct reply_item *item,
-                                      struct load_terms *terms, enum load_finding *finding,
-                                      struct err *err);
+                                      const struct reply_item *now, struct load_terms *terms,
+                                      enum load_finding *finding, struct err *err);
 
 /* Sends `count` encoded puts as one write, and sets the version in the reply of t->c. */
 [[nodiscard]] int load_writes_send(struct load_target *t, struct slice writes,

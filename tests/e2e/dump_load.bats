@@ -228,3 +228,21 @@ groups() { raftkv-ctl dump "$@" | jq -rs 'map(select(.lease)) | group_by(.lease)
     run -3 raftkv-ctl load first
     run -3 raftkv-ctl load - < <(cat first && jq -c '.items = []' first)
 }
+
+@test "load reads the target's keys in batches, and a later line replaces an earlier one" {
+    local before
+    requests() { curl -sS "$(url_of node1)/metrics" | awk '/^raftkv_client_wait_seconds_count/ { n += $NF } END { print n }'; }
+    one_node
+    seq 2000 | awk -v end=$(($(now_ms) + 600000)) \
+        '{ printf "{\"key\":\"k/%d\",\"value\":\"v\",\"lease\":\"%d\",\"expires\":%s}\n", $1, $1, end }' >keys
+    for _ in empty copied; do
+        before=$(requests)
+        assert_equal "$(raftkv-ctl load keys)" 2000
+        (($(requests) > before))
+        (($(requests) - before < 40))
+    done
+    seq -f '{"key":"p/%g","value":"old"}' 1500 >twice
+    leased 7 600000 p/{1500..1} >>twice
+    assert_equal "$(raftkv-ctl load twice)" 3000
+    assert_equal "$(groups p/ | wc -w)" 1500
+}
