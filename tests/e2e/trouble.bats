@@ -202,8 +202,8 @@ paste_manual() { # ENTRY N WORD=TEXT…
     start_node node1
     wait_ready
     put_many node1 key 1 50
+    "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of node1)" backup "$BATS_TEST_TMPDIR/backup"
     stop_node node1
-    cp "$(data_dir_of node1)"/kv.*.db "$BATS_TEST_TMPDIR/backup"
     rm -r "$(data_dir_of node1)"
     prepare_node node2
     paste_manual 'Restoring a backup on separate machines' 1 NEWDIR="$(data_dir_of node2)" NEW=node2 \
