@@ -105,6 +105,15 @@ static bool is_member_url(const struct api_status *status, const char *url)
     return false;
 }
 
+/* Each member that is down explains one silent address, which may be its alias. */
+static int count_down(const struct api_status *status)
+{
+    int count = 0;
+    for (uint32_t i = 0; i < status->member_count; i++)
+        count += !status->members[i].reachable;
+    return count;
+}
+
 static int add_partner(struct client *c, struct topology *t, struct client_reply *reply,
                        struct err *err)
 {
@@ -130,16 +139,17 @@ static int check_silent_endpoints(struct client *c, struct topology_answers *all
         return 0;
     struct api_status status;
     int code = client_status(c, "/status", CLIENT_CLUSTER, reply, &status, err);
+    if (code == ERR_FORBIDDEN && !has_related)
+        return 0; /* this cluster has issued the credentials, so it is the intended one */
     for (size_t i = 0; code == 0 && i < all->count; i++)
         if (is_member_url(&status, c->endpoints[i].url))
             outsiders &= ~(UINT64_C(1) << i);
     if (code == 0 && outsiders != 0 && only->partner[0])
         code = add_partner(c, t, reply, err);
-    /* A user who may not see the members still gets the advice below. */
-    if (code != 0 && (has_related || !client_denied(code)))
+    if (code != 0 || (has_related ? !topology_may_hide_cluster(t, outsiders)
+                                  : !topology_may_hide_intended(t, outsiders) ||
+                                        __builtin_popcountll(outsiders) <= count_down(&status)))
         return code;
-    if (!(has_related ? topology_may_hide_cluster : topology_may_hide_intended)(t, outsiders))
-        return 0;
     const char *other = only->partner[0] ? "the mirror's other site" : "another cluster";
     const struct err *why = &all->list[__builtin_ctzll(outsiders)].err;
     return err_reword(err, ERR_UNREACHABLE, why,

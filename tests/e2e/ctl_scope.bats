@@ -56,6 +56,18 @@ load shard
     assert_equal "$(at ab get apple)" 1
 }
 
+@test "with two of three members as endpoints, a range delete fails over under an alias" {
+    start_site a 3
+    wait_ready a{1,2,3}
+    free_port port
+    at a doctor --wait "${E2E_WAIT_SECONDS}s"
+    for name in a{1,2,3}; do # no member is down, so the address is none of theirs
+        run -4 raftkv-ctl --endpoints "127.0.0.1:$port,$(url_of $name)" --yes delete --all
+    done
+    stop_node a1
+    wait_until "$E2E_WAIT_SECONDS" raftkv-ctl --endpoints "localhost:$(port_of a1),$(url_of a2)" --yes delete --prefix p
+}
+
 @test "with both sites of a mirror, commands for keys find the primary, and those for one cluster are refused" {
     start_mirror
     at ba put k v
