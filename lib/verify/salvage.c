@@ -200,7 +200,15 @@ static void tell_end(struct salvage *s, const struct state_image *state)
         drop_entries(s, end + 1, 0);
     if (s->log.removed)
         drop_other(s, "all writes since this member was removed from its cluster");
-    if (!s->is_backup && state->membership.configuration.count > 1)
+    const struct raft_configuration *c = &state->membership.configuration;
+    uint32_t voters = 0;
+    for (uint32_t i = 0; i < c->count; i++)
+        voters += raft_configuration_is_voter(c, c->members[i].id);
+    if (s->is_backup && backup_is_member_state(s->sink.in.shown))
+        drop_other(s, "any writes that were only in the log of this member");
+    else if (!s->is_backup && voters > 2) /* the others are a majority */
+        drop_other(s, "any later writes that only the other voters have");
+    else if (!s->is_backup && c->count > 1)
         inspect_tell(&s->sink.in, FINDING_NOTE, "",
                      "the cluster had other members, whose directories may have what is dropped "
                      "here, and later writes");

@@ -110,7 +110,8 @@ sys.stdout.buffer.write(page)' "$@"
         assert_output --partial "without that member's log"
     done
     [ ! -e new ]
-    run -0 check recover --salvage --write salvaged renamed.db
+    run -3 check recover --salvage --write salvaged renamed.db
+    assert_line 'dropped: any writes that were only in the log of this member'
     check data salvaged
     ctl backup --compact b.db # the pages of the file that had the mark
     restore new b.db

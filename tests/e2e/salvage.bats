@@ -152,6 +152,14 @@ each_page() { # FORMAT CASES
     assert_success
 }
 
+@test "salvage: one directory of three voters is not called complete" {
+    start_cluster 3
+    stop_node node1
+    check recover --salvage "$(data_dir_of node1)"
+    assert_failure 3
+    assert_line 'dropped: any later writes that only the other voters have'
+}
+
 @test "salvage: a state that has lost its applied index follows its last change of members" {
     start_cluster 3
     ctl put k v

@@ -44,6 +44,14 @@ bool backup_is_named_as_state(const char *path)
     return kv_file_parse(slash ? slash + 1 : path, &generation, &suffix) && *suffix == '\0';
 }
 
+bool backup_is_member_state(const char *path)
+{
+    struct backup_header header = {};
+    struct err ignored;
+    return backup_is_named_as_state(path) ||
+           (backup_header_of_file(path, &header, &ignored) == 0 && header.of_member);
+}
+
 static bool lies_beside_log(const char *path, char directory[PATH_MAX])
 {
     const char *slash = strrchr(path, '/');

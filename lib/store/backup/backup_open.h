@@ -19,6 +19,7 @@ enum backup_kind backup_kind_of(const char *path);
 
 /* Returns whether the name is that of a kv.N.db, which no backup is given. */
 bool backup_is_named_as_state(const char *path);
+bool backup_is_member_state(const char *path); /* by that name, or by the mark of member_mark.h */
 /* Returns whether the path, or "-", is the state file of a data directory, whose log may have later writes. If so, `directory`
  * receives the path of that directory. */
 bool backup_has_log(const char *path, char directory[PATH_MAX]);
