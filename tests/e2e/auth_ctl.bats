@@ -275,10 +275,64 @@ who() { "$@" -o json auth status | field .user; }
     RAFTKV_TOKEN=$token fails 6 token raftkv-ctl auth status
 }
 
+@test "user add gives rights and a token, and can be repeated" {
+    local add=(admin user add till --read stock/ --write log/ --readwrite 'till,1/' --role monitor)
+    prints added "${add[@]}"
+    prints 'exists already' "${add[@]}"
+    prints 'exists already' admin user add till
+    prints 'exists already' admin role add till
+    prints '{"created":false}' "${add[@]}" -o json
+    "${add[@]}" --token --ttl 1h >token
+    assert_equal "$(raftkv-ctl --token-file token -o json auth status | jq -c '[.roles, (.rights | map(.access + " " + .prefix) | sort)]')" \
+        '[["monitor","till"],["read stock/","readwrite till,1/","write log/"]]'
+    assert_equal "$(admin -o json token list till | jq '.tokens[] | .expires - .created')" 3600000
+}
+
+@test "user add completes what an interruption has left, and changes nothing that exists differently" {
+    admin user add half
+    admin role add half
+    admin role grant half read a/
+    prints added admin user add half --readwrite a/ --read b/
+    prints 'exists already' admin user add half --read a/ --write a/ --read b/
+    local before
+    before=$(admin user list && admin role show half)
+    fails 3 'other rights' admin user add half --readwrite a/ --token
+    fails 3 'other rights' admin user add half --readwrite a/ --readwrite b/
+    fails 3 "further role 'half'" admin user add half --role monitor
+    fails 3 'built in' admin user add monitor --read a/
+    fails 3 'built in' admin role add admin
+    fails 1 "no role 'nothing'" admin user add other --role nothing
+    assert_equal "$(admin user list && admin role show half)" "$before"
+}
+
+@test "user add compares the password of a user who exists" {
+    echo hidden-1 >first
+    echo hidden-2 >second
+    prints added admin user add dave --password-file first
+    prints 'exists already' admin user add dave --password-file first
+    fails 3 'another password' admin user add dave --password-file second
+    fails 3 'with a password' admin user add dave --no-password
+    fails 3 'with a password' admin user add dave --role admin
+    fails 3 'without a password' admin user add watcher --password-file first
+}
+
+@test "auth enable can be repeated, and each file that gets a token becomes private" {
+    umask 022
+    admin auth enable >enabled
+    admin token create watcher >created
+    admin -o json user add watcher --token >added
+    prints $'600\n600\n600' stat -c %a enabled created added
+    prints admin who raftkv-ctl --token-file enabled
+    fails 6 'authentication is enabled' raftkv-ctl auth enable
+}
+
 @test "mistakes in those commands are explained" {
     fails 1 nobody admin user show nobody
     fails 1 'root is called admin' admin user grant shop root
-    fails 4 exists admin role add shop
+    fails 2 '--ttl needs --token' admin user add bob --ttl 1h
+    fails 2 '--role cannot be used with password' admin user password shop --role admin
+    fails 2 'the prefix is empty' admin user add bob --read ''
+    fails 2 'too many arguments' admin user add bob --token rkv_1_hidden
     fails 2 "did you mean 'user grant USER ROLE'" admin user grant-role shop shop
     fails 2 "did you mean 'role show ROLE'" admin role get shop
     fails 2 "did you mean 'token revoke ID'" admin token delete 1

@@ -50,7 +50,7 @@ expected_status() { echo 0; }
     run -0 raftkv-ctl index create life --prefix "$prefix" --path /a~1b --wait 0s
     assert_output 'exists already'
     raftkv-ctl -o json index create life --prefix "$prefix" --path /a~1b | jq -e '.state == "ready"'
-    run -4 raftkv-ctl index create life --prefix "$prefix" --path /other
+    run -3 raftkv-ctl index create life --prefix "$prefix" --path /other
     run -0 raftkv-ctl find --keys-only life 'x y&z'
     assert_output "${prefix}a"
     run -0 raftkv-ctl index list
@@ -151,7 +151,7 @@ END
 
 @test "after a lost reply, only an answer of the state machine settles a creation or a drop" {
     scripted_server "${livez[@]}" close 0 '' reply 409 "$(refusal index_exists)"
-    run -4 create_x
+    run -3 create_x
     scripted_server "${livez[@]}" close 0 '' reply 400 "$(refusal bad_request)"
     run -5 create_x
     scripted_server "${livez[@]}" close 0 '' reply 404 "$(refusal not_found)" reply 200 '{"format":3}'

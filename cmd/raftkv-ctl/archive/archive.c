@@ -1,10 +1,9 @@
 /* The archive command: its options, and the subcommands key and run. */
 #include <stdio.h>
 #include <string.h>
-#include <sys/stat.h>
-#include <unistd.h>
 
 #include "cmd/raftkv-ctl/archive/subcommands.h"
+#include "cmd/raftkv-ctl/secret_output.h"
 #include "lib/archive/archiver/archiver.h"
 #include "lib/archive/settings.h"
 #include "lib/base/budget.h"
@@ -116,13 +115,10 @@ static const struct opt options[] = {
      .help = "log: only the keys that begin with PREFIX"},
 };
 
-/* The shell has created the file, usually for everybody to read. */
 static int print_key(const struct ctl *c)
 {
     char key[ARCHIVE_KEY_TEXT_BYTES];
-    struct stat st;
-    if (fstat(STDOUT_FILENO, &st) == 0 && S_ISREG(st.st_mode) && st.st_size == 0)
-        fchmod(STDOUT_FILENO, st.st_mode & S_IRWXU);
+    secret_output_protect();
     archive_key_generate(key);
     if (c->output == OUTPUT_JSON)
         printf("{\"key\":\"%s\"}\n", key);

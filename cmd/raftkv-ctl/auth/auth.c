@@ -1,13 +1,14 @@
 /* The commands auth, user, role and token. One table describes all of their subcommands. */
 #include "lib/client/auth.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "cmd/raftkv-ctl/auth/auth_print.h"
+#include "cmd/raftkv-ctl/auth/provision.h"
 #include "cmd/raftkv-ctl/confirm.h"
 #include "cmd/raftkv-ctl/ctl.h"
+#include "cmd/raftkv-ctl/secret_output.h"
 #include "lib/base/check.h"
 #include "lib/base/hash.h"
 #include "lib/client/auth_options.h"
@@ -35,7 +36,8 @@ int ctl_check_admin(struct ctl *c, struct client *cluster, bool *enabled, struct
 }
 
 static const char *new_password_file, *right_key, *right_start, *right_end;
-static bool no_password, right_all;
+static bool no_password, right_all, with_token;
+static struct opt_each user_roles, read_prefixes, write_prefixes, readwrite_prefixes;
 static uint64_t token_ttl_ms;
 
 /* ---- the bodies of changes; each function appends the fields, without braces ---- */
@@ -66,44 +68,54 @@ static int ask_twice(const char *user, char password[CREDENTIALS_SECRET_BYTES + 
     return code;
 }
 
+static int read_new_password(const struct ctl *c, const char *user, struct credentials *new,
+                             struct err *err)
+{
+    if (no_password)
+        return err_set(err, ERR_USAGE, "give either --password-file or --no-password");
+    int code = new_password_file
+                   ? secret_from_file(SECRET_PASSWORD, new_password_file, new->secret, err)
+                   : ask_twice(user, new->secret, err);
+    if (code != 0)
+        return code;
+    if (!utf8_valid((const uint8_t *)new->secret, strlen(new->secret)))
+        return err_set(err, ERR_USAGE, "the password is not valid UTF-8");
+    snprintf(new->user, sizeof(new->user), "%s", user);
+    auth_options_warn(new, c->endpoints);
+    return 0;
+}
+
 static int password_fields(const struct ctl *c, const char *const *argv, struct buf *body,
                            struct err *err)
 {
     struct credentials new = {.user = ""};
-    if (no_password && new_password_file)
-        return err_set(err, ERR_USAGE, "give either --password-file or --no-password");
-    if (no_password)
+    if (no_password && !new_password_file)
         return buf_append_str(body, "\"password\":null");
-    int code = new_password_file
-                   ? secret_from_file(SECRET_PASSWORD, new_password_file, new.secret, err)
-                   : ask_twice(argv[0], new.secret, err);
-    if (code != 0)
-        return code;
-    if (!utf8_valid((const uint8_t *)new.secret, strlen(new.secret)))
-        return err_set(err, ERR_USAGE, "the password is not valid UTF-8");
-    snprintf(new.user, sizeof(new.user), "%s", argv[0]);
-    auth_options_warn(&new, c->endpoints);
-    put_field(body, "password", new.secret);
+    const int code = read_new_password(c, argv[0], &new, err);
+    if (code == 0)
+        put_field(body, "password", new.secret);
+    return code;
+}
+
+/* An empty bound usually comes from a variable that is not set. */
+static int check_bound(const char *name, const char *text, struct err *err)
+{
+    if (!*text)
+        return err_set(err, ERR_USAGE, "the %s is empty; for all keys, use --all with 'role grant'",
+                       name);
+    if (strlen(text) > AUTH_BOUND_BYTES)
+        return err_set(err, ERR_USAGE, "the %s has more than %d bytes", name, AUTH_BOUND_BYTES);
     return 0;
 }
 
-static int role_fields(const struct ctl *, const char *const *argv, struct buf *body, struct err *)
+/* No message repeats a name, which may be a secret that was put there by mistake. */
+static int check_name(const char *text, struct err *err)
 {
-    put_field(body, "name", argv[0]);
-    return 0;
-}
-
-/* etcdctl takes NAME:PASSWORD, which would become a name here. */
-static int user_fields(const struct ctl *c, const char *const *argv, struct buf *body,
-                       struct err *err)
-{
-    if (strchr(argv[0], ':') && !no_password)
-        return err_set(
-            err, ERR_USAGE,
-            "a password cannot be an argument; use --password-file. If the colon belongs "
-            "to the name, add --no-password");
-    put_field(body, "name", argv[0]);
-    return new_password_file ? password_fields(c, argv, body, err) : 0;
+    const struct slice name = slice_str(text);
+    if (auth_name_valid(name) && utf8_valid(name.data, name.len))
+        return 0;
+    return err_set(err, ERR_USAGE, "a name has 1 to %d bytes of UTF-8, and no control characters",
+                   AUTH_NAME_BYTES);
 }
 
 static int right_fields(const struct ctl *, const char *const *argv, struct buf *body,
@@ -126,19 +138,133 @@ static int right_fields(const struct ctl *, const char *const *argv, struct buf 
         const char *name = bounds[i][0], *text = bounds[i][1];
         if (!text)
             continue;
-        if (!*text) /* it usually comes from a variable that is not set */
-            return err_set(err, ERR_USAGE, "the %s is empty; for all keys, use --all", name);
-        if (strlen(text) > AUTH_BOUND_BYTES)
-            return err_set(err, ERR_USAGE, "the %s has more than %d bytes", name, AUTH_BOUND_BYTES);
+        if (check_bound(name, text, err) != 0)
+            return ERR_USAGE;
         put_field(body, name, text);
     }
     return 0;
 }
 
-static int token_fields(const struct ctl *, const char *const *argv, struct buf *body, struct err *)
+/* ---- the subcommands that can be repeated; each returns the exit status ---- */
+
+/* What to do about a token that may exist, but has not reached the user. */
+static void note_lost_token(const struct ctl *c)
 {
-    put_field(body, "user", argv[0]);
-    return token_ttl_ms > 0 ? buf_printf(body, ",\"ttl\":\"%" PRIu64 "ms\"", token_ttl_ms) : 0;
+    ctl_note("%s", c->command == &auth_command.command
+                       ? "if authentication is enabled now, run 'token create admin' with a "
+                         "member's certificate as --tls-cert and --tls-key"
+                       : "if 'token list' shows a new token, revoke it; it cannot be shown");
+}
+
+static int finish_token(const struct ctl *c, const char *verb, int code, const char *token,
+                        const struct err *err)
+{
+    if (code != 0) {
+        const int status = ctl_failed(c, code, err, verb);
+        if (code == ERR_UNKNOWN)
+            note_lost_token(c);
+        return status;
+    }
+    secret_output_protect();
+    if (c->output == OUTPUT_JSON)
+        ctl_print_body(c);
+    else
+        puts(token);
+    if (fflush(stdout) != 0) {
+        ctl_note("the change was applied, but its token could not be written");
+        note_lost_token(c);
+    }
+    return EXIT_DONE;
+}
+
+static int finish_addition(const struct ctl *c, bool changed)
+{
+    if (c->output == OUTPUT_TEXT)
+        puts(changed ? "added" : "exists already");
+    else if (changed)
+        ctl_print_body(c);
+    else
+        puts("{\"created\":false}");
+    return EXIT_DONE;
+}
+
+static int issue_token(struct ctl *c, const char *verb, const char *user)
+{
+    char token[REPLY_TOKEN_BYTES];
+    struct err err;
+    const int code = provision_token(c, user, token_ttl_ms, token, &err);
+    return finish_token(c, verb, code, token, &err);
+}
+
+static int create_token(struct ctl *c, const char *user)
+{
+    return issue_token(c, "create", user);
+}
+
+/* A repetition prints a token too, because the shell has emptied the file that had the former one. */
+static int enable(struct ctl *c, const char *)
+{
+    char token[REPLY_TOKEN_BYTES];
+    struct err err;
+    int code = provision_auth(c, token, &err);
+    if (code != 0 || token[0])
+        return finish_token(c, "enable", code, token, &err);
+    ctl_note("authentication was enabled already, so the user admin gets a further token");
+    return issue_token(c, "enable", AUTH_ADMIN_NAME);
+}
+
+static int add_role(struct ctl *c, const char *name)
+{
+    struct err err;
+    bool created;
+    const int code = provision_role(c, name, &created, &err);
+    return code != 0 ? ctl_failed(c, code, &err, "add") : finish_addition(c, created);
+}
+
+/* `rights` has room for the prefixes of all three options. */
+static int take_rights(struct provision_user *u, struct provision_right *rights, struct err *err)
+{
+    const struct opt_each *const options[] = {[AUTH_READ] = &read_prefixes,
+                                              [AUTH_WRITE] = &write_prefixes,
+                                              [AUTH_READ | AUTH_WRITE] = &readwrite_prefixes};
+    int code = 0;
+    u->rights = rights;
+    for (unsigned access = AUTH_READ; access <= (AUTH_READ | AUTH_WRITE); access++) {
+        for (size_t i = 0; code == 0 && i < options[access]->count; i++) {
+            const char *prefix = options[access]->values[i];
+            rights[u->right_count++] = (struct provision_right){access, prefix};
+            code = check_bound("prefix", prefix, err);
+        }
+    }
+    for (size_t i = 0; code == 0 && i < u->role_count; i++)
+        code = check_name(u->roles[i], err);
+    return code;
+}
+
+static int add_user(struct ctl *c, const char *name)
+{
+    struct provision_right rights[3 * OPT_LIST_ITEMS_MAX];
+    struct credentials new = {.user = ""};
+    struct provision_user u = {.name = name,
+                               .password = new_password_file ? new.secret : nullptr,
+                               .no_password = no_password,
+                               .roles = user_roles.values,
+                               .role_count = user_roles.count};
+    struct err err;
+    bool changed;
+    if (strchr(name, ':') && !no_password) /* etcdctl takes NAME:PASSWORD */
+        return command_usage(c->command,
+                             "a password cannot be an argument; use --password-file. If the colon "
+                             "belongs to the name, add --no-password");
+    if (token_ttl_ms > 0 && !with_token)
+        return command_usage(c->command, "--ttl needs --token");
+    if (take_rights(&u, rights, &err) != 0 ||
+        (u.password && read_new_password(c, name, &new, &err) != 0))
+        return command_usage(c->command, "%s", err.text);
+    const int code = provision_user(c, &u, &changed, &err);
+    if (code != 0)
+        return ctl_failed(c, code, &err, "add");
+    return with_token ? issue_token(c, "add", name) : finish_addition(c, changed);
 }
 
 /* ---- subcommands ---- */
@@ -149,43 +275,46 @@ static const struct verb {
     const char *operands; /* as in the usage line */
     int least, most;      /* of the operands */
     int names;            /* so many operands, from the first on, are names */
-    enum reply_auth_kind reads;
-    const char *method; /* NULL: it reads, and the following fields are unused */
-    const char *path;
+    size_t options;       /* it takes so many options of its command, from the first on */
+    /* It has a function of its own, or makes the change that the next fields describe, or else reads. */
+    int (*run)(struct ctl *c, const char *name);
+    const char *method, *path;
+    const char *done; /* what is printed */
     int (*fields)(const struct ctl *c, const char *const *argv, struct buf *body, struct err *err);
-    const char *done; /* what is printed; NULL: the new token */
-    bool options;     /* it takes the options of its command */
+    enum reply_auth_kind reads;
 } verbs[] = {
-#define READS(kind) kind, nullptr, nullptr, nullptr, nullptr, false
-    {&auth_command, "enable", "", 0, 0, 0, 0, "POST", "/auth/enable", no_fields, nullptr, false},
-    {&auth_command, "disable", "", 0, 0, 0, 0, "POST", "/auth/disable", no_fields, "disabled",
-     false},
-    {&auth_command, "status", "", 0, 0, 0, READS(REPLY_CALLER)},
+#define ALL                         OPT_OPTIONS_MAX
+#define CHANGES(how, where, result) .method = (how), .path = (where), .done = (result)
+    {&auth_command, "enable", "", 0, 0, 0, 0, .run = enable},
+    {&auth_command, "disable", "", 0, 0, 0, 0, CHANGES("POST", "/auth/disable", "disabled"),
+     .fields = no_fields},
+    {&auth_command, "status", "", 0, 0, 0, 0, .reads = REPLY_CALLER},
 
-    {&user_command, "add", " NAME", 1, 1, 1, 0, "POST", "/users", user_fields, "added", true},
-    {&user_command, "remove", " USER", 1, 1, 1, 0, "DELETE", "/users/*", nullptr, "removed", false},
-    {&user_command, "list", "", 0, 0, 0, READS(REPLY_USERS)},
-    {&user_command, "show", " USER", 1, 1, 1, READS(REPLY_USER)},
-    {&user_command, "password", " USER", 1, 1, 1, 0, "POST", "/users/*/password", password_fields,
-     "changed", true},
-    {&user_command, "grant", " USER ROLE", 2, 2, 2, 0, "PUT", "/users/*/roles/*", nullptr,
-     "granted", false},
-    {&user_command, "revoke", " USER ROLE", 2, 2, 2, 0, "DELETE", "/users/*/roles/*", nullptr,
-     "revoked", false},
+    {&user_command, "add", " NAME", 1, 1, 1, ALL, .run = add_user},
+    {&user_command, "remove", " USER", 1, 1, 1, 0, CHANGES("DELETE", "/users/*", "removed")},
+    {&user_command, "list", "", 0, 0, 0, 0, .reads = REPLY_USERS},
+    {&user_command, "show", " USER", 1, 1, 1, 0, .reads = REPLY_USER},
+    {&user_command, "password", " USER", 1, 1, 1, 2,
+     CHANGES("POST", "/users/*/password", "changed"), .fields = password_fields},
+    {&user_command, "grant", " USER ROLE", 2, 2, 2, 0,
+     CHANGES("PUT", "/users/*/roles/*", "granted")},
+    {&user_command, "revoke", " USER ROLE", 2, 2, 2, 0,
+     CHANGES("DELETE", "/users/*/roles/*", "revoked")},
 
-    {&role_command, "add", " NAME", 1, 1, 1, 0, "POST", "/roles", role_fields, "added", false},
-    {&role_command, "remove", " ROLE", 1, 1, 1, 0, "DELETE", "/roles/*", nullptr, "removed", false},
-    {&role_command, "list", "", 0, 0, 0, READS(REPLY_ROLES)},
-    {&role_command, "show", " ROLE", 1, 1, 1, READS(REPLY_ROLE)},
-    {&role_command, "grant", " ROLE ACCESS [PREFIX]", 2, 3, 1, 0, "POST", "/roles/*/grant",
-     right_fields, "granted", true},
-    {&role_command, "revoke", " ROLE ACCESS [PREFIX]", 2, 3, 1, 0, "POST", "/roles/*/revoke",
-     right_fields, "revoked", true},
+    {&role_command, "add", " NAME", 1, 1, 1, 0, .run = add_role},
+    {&role_command, "remove", " ROLE", 1, 1, 1, 0, CHANGES("DELETE", "/roles/*", "removed")},
+    {&role_command, "list", "", 0, 0, 0, 0, .reads = REPLY_ROLES},
+    {&role_command, "show", " ROLE", 1, 1, 1, 0, .reads = REPLY_ROLE},
+    {&role_command, "grant", " ROLE ACCESS [PREFIX]", 2, 3, 1, ALL,
+     CHANGES("POST", "/roles/*/grant", "granted"), .fields = right_fields},
+    {&role_command, "revoke", " ROLE ACCESS [PREFIX]", 2, 3, 1, ALL,
+     CHANGES("POST", "/roles/*/revoke", "revoked"), .fields = right_fields},
 
-    {&token_command, "create", " USER", 1, 1, 1, 0, "POST", "/tokens", token_fields, nullptr, true},
-    {&token_command, "list", " [USER]", 0, 1, 1, READS(REPLY_TOKENS)},
-    {&token_command, "revoke", " ID", 1, 1, 0, 0, "DELETE", "/tokens/*", nullptr, "revoked", false},
-#undef READS
+    {&token_command, "create", " USER", 1, 1, 1, ALL, .run = create_token},
+    {&token_command, "list", " [USER]", 0, 1, 1, 0, .reads = REPLY_TOKENS},
+    {&token_command, "revoke", " ID", 1, 1, 0, 0, CHANGES("DELETE", "/tokens/*", "revoked")},
+#undef CHANGES
+#undef ALL
 };
 
 static const struct verb *verb_of(const struct program_command *command, const char *name)
@@ -219,12 +348,14 @@ static int unknown_verb(const struct program_command *command, const char *name)
     return command_usage(command, "unknown subcommand '%.64s'; expected %s", name, command->usage);
 }
 
-static const struct opt *option_given(const struct program_command *command)
+static const struct opt *unused_option(const struct verb *v)
 {
-    for (size_t i = 0; i < command->option_count; i++) {
+    const struct program_command *command = &v->of->command;
+    for (size_t i = v->options; i < command->option_count; i++) {
         const struct opt *o = &command->options[i];
         if (o->type == OPT_FLAG     ? *(bool *)o->value
             : o->type == OPT_STRING ? *(const char **)o->value != nullptr
+            : o->type == OPT_EACH   ? ((struct opt_each *)o->value)->count > 0
                                     : *(uint64_t *)o->value > 0)
             return o;
     }
@@ -234,20 +365,16 @@ static const struct opt *option_given(const struct program_command *command)
 /* No message repeats an operand, which may be a secret that was put there by mistake. */
 static int check_operands(const struct verb *v, int argc, const char *const *argv, struct err *err)
 {
-    const struct opt *unused = v->options ? nullptr : option_given(&v->of->command);
+    const struct opt *unused = unused_option(v);
     uint64_t id;
     if (argc < v->least || argc > v->most)
         return err_set(err, ERR_USAGE, "too %s arguments; usage: %s%s",
                        argc < v->least ? "few" : "many", v->name, v->operands);
     if (unused)
         return err_set(err, ERR_USAGE, "--%s cannot be used with %s", unused->name, v->name);
-    for (int i = 0; i < argc && i < v->names; i++) {
-        const struct slice name = slice_str(argv[i]);
-        if (!auth_name_valid(name) || !utf8_valid(name.data, name.len))
-            return err_set(err, ERR_USAGE,
-                           "a name has 1 to %d bytes of UTF-8, and no control characters",
-                           AUTH_NAME_BYTES);
-    }
+    for (int i = 0; i < argc && i < v->names; i++)
+        if (check_name(argv[i], err) != 0)
+            return ERR_USAGE;
     if (argc > 0 && v->names == 0 && opt_parse_uint(argv[0], &id) != 0)
         return err_set(
             err, ERR_USAGE,
@@ -271,21 +398,10 @@ static int show(struct ctl *c, const struct verb *v, const char *name)
     return EXIT_DONE;
 }
 
-/* What to do about a token that may exist, but has not reached the user. */
-static void note_lost_token(const struct verb *v)
-{
-    ctl_note("%s", v->of == &auth_command
-                       ? "if authentication is enabled now, run 'token create admin' with a "
-                         "member's certificate as --tls-cert and --tls-key"
-                       : "if 'token list' shows a new token, revoke it; it cannot be shown");
-}
-
 static int change_failed(const struct ctl *c, const struct verb *v, const char *const *argv,
                          int code, const struct err *err)
 {
     int status = ctl_failed(c, code, err, v->name);
-    if (code == ERR_UNKNOWN && !v->done)
-        note_lost_token(v);
     if (code == ERR_NOT_FOUND && v->names == 2 && strcmp(argv[1], "root") == 0)
         ctl_note("etcd's role root is called " AUTH_ADMIN_NAME " here");
     return status;
@@ -305,9 +421,7 @@ static int confirm_removal(const struct verb *v, struct err *err)
 
 static int change(struct ctl *c, const struct verb *v, const char *const *argv, struct buf *body)
 {
-    char token[REPLY_TOKEN_BYTES];
-    struct client_auth_change request = {
-        .method = v->method, .path = v->path, .names = argv, .token = v->done ? nullptr : token};
+    struct client_auth_change request = {.method = v->method, .path = v->path, .names = argv};
     struct err err;
     if (v->fields) {
         ASSERT(buf_append_str(body, "{") == 0);
@@ -323,11 +437,7 @@ static int change(struct ctl *c, const struct verb *v, const char *const *argv, 
     if (c->output == OUTPUT_JSON)
         ctl_print_body(c);
     else
-        printf("%s\n", v->done ? v->done : token);
-    if (!v->done && fflush(stdout) != 0) {
-        ctl_note("the change was applied, but its token could not be written");
-        note_lost_token(v);
-    }
+        puts(v->done);
     return EXIT_DONE;
 }
 
@@ -340,6 +450,8 @@ static int run_verb(struct ctl *c, int argc, const char *const *argv)
         return unknown_verb(c->command, argv[0]);
     if (check_operands(v, argc - 1, argv + 1, &err) != 0)
         return command_usage(c->command, "%s", err.text);
+    if (v->run)
+        return v->run(c, argv[1]);
     if (!v->method)
         return show(c, v, argv[1]);
     buf_init(&body, BODY_BYTES);
@@ -358,13 +470,23 @@ const struct ctl_command auth_command = {
             .summary = "turn authentication on or off, or show your own rights",
             .footer = "enable creates the user admin, and prints its token, which cannot be shown "
                       "again.\n\n"
-                      "  (umask 077 && set -C && raftkv-ctl auth enable >admin.token)\n"
+                      "  (set -C && raftkv-ctl auth enable >admin.token)\n"
                       "  raftkv-ctl --token-file admin.token auth status\n",
             .operands_min = 1,
             .operands_max = -1,
         },
     .run = run_verb,
 };
+
+#define EACH_OPTION(option, variable, what, text)                                                  \
+    {.name = (option), .type = OPT_EACH, .value = &(variable), .argument = (what), .help = (text)}
+#define TTL_OPTION(with)                                                                           \
+    {.name = "ttl",                                                                                \
+     .type = OPT_DURATION,                                                                         \
+     .value = &token_ttl_ms,                                                                       \
+     .argument = "DUR",                                                                            \
+     .help = "with " with ": the token expires after this long (default: never)",                  \
+     .min = 1}
 
 static const struct opt user_options[] = {
     {
@@ -380,13 +502,24 @@ static const struct opt user_options[] = {
         .value = &no_password,
         .help = "with add and password: the user has no password",
     },
+    EACH_OPTION("read", read_prefixes, "PREFIX", "with add: the user may read these keys"),
+    EACH_OPTION("write", write_prefixes, "PREFIX", "with add: the user may write these keys"),
+    EACH_OPTION("readwrite", readwrite_prefixes, "PREFIX", "with add: the user may do both"),
+    EACH_OPTION("role", user_roles, "ROLE", "with add: the user has this role"),
+    {
+        .name = "token",
+        .type = OPT_FLAG,
+        .value = &with_token,
+        .help = "with add: print only a new token for the user",
+    },
+    TTL_OPTION("--token"),
 };
 
 /* This command's --password-file hides the global one, which the other subcommands must still get. */
 static void prepare_user(const char *const *argv)
 {
     const struct verb *v = verb_of(&user_command.command, argv[0]);
-    if (new_password_file && !(v && v->options)) {
+    if (new_password_file && !(v && v->options > 0)) {
         auth_options.password_file = new_password_file;
         new_password_file = nullptr;
     }
@@ -402,8 +535,8 @@ const struct ctl_command user_command = {
             .footer = "With add and password, put your own --password-file before the word "
                       "\"user\".\n\n"
                       "remove" CONFIRM_HELP "\n"
-                      "  raftkv-ctl user add alice --password-file alice.password\n"
-                      "  raftkv-ctl user grant alice monitor\n",
+                      "  raftkv-ctl user add shop --readwrite shop/ --token >shop.token\n"
+                      "  raftkv-ctl user add alice --role monitor --password-file alice.password\n",
             .options = user_options,
             .option_count = sizeof(user_options) / sizeof(user_options[0]),
             .operands_min = 1,
@@ -442,16 +575,7 @@ const struct ctl_command role_command = {
     .run = run_verb,
 };
 
-static const struct opt token_options[] = {
-    {
-        .name = "ttl",
-        .type = OPT_DURATION,
-        .value = &token_ttl_ms,
-        .argument = "DUR",
-        .help = "with create: the token expires after this long (default: never)",
-        .min = 1,
-    },
-};
+static const struct opt token_options[] = {TTL_OPTION("create")};
 
 const struct ctl_command token_command = {
     .command =
@@ -461,7 +585,7 @@ const struct ctl_command token_command = {
             .summary = "manage the tokens with which users authenticate",
             .footer = "create prints the token, which cannot be shown again.\n\n"
                       "revoke" CONFIRM_HELP "\n"
-                      "  (umask 077 && raftkv-ctl token create alice --ttl 720h >alice.token)\n",
+                      "  raftkv-ctl token create alice --ttl 720h >alice.token\n",
             .options = token_options,
             .option_count = sizeof(token_options) / sizeof(token_options[0]),
             .operands_min = 1,

@@ -333,6 +333,8 @@ static int run_verb(struct ctl *c, const struct verb *verb, int argc, const char
         return EXIT_DONE;
     if (verb->named)
         err_set(&about, 0, "%s %s", verb->name, shown_key(argv[1], shown));
+    if (code == ERR_INDEX_EXISTS) /* it must not have the exit status of an outage */
+        code = ERR_PRECONDITION_FAILED;
     return ctl_failed(c, code, &err, verb->named ? about.text : verb->name);
 }
 

@@ -78,6 +78,8 @@ static struct answer by_ctl(const struct edit *e)
                      form->parts & HAS_ROLE ? role_name(e->role) : "", rest);
     if (status == EXIT_USAGE || (status == EXIT_DENIED && world.plan.clusters == 1))
         violated(PROMISE_RIGHTS, ALL_KEYS, "'%s' was rejected: %s", form->command, ctl_error());
+    if (status == EXIT_DONE && strcmp(ctl_output(), "exists already\n") == 0)
+        return (struct answer){NO, true, ""};
     return (struct answer){status == EXIT_DONE                             ? YES
                            : status == EXIT_UNKNOWN || status == OS_KILLED ? PERHAPS
                                                                            : NO,
