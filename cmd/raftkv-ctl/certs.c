@@ -10,7 +10,7 @@
 #include "lib/base/mem.h"
 #include "lib/net/tls/tls.h"
 
-static const char *dir;
+static const char *dir, *revoked;
 static struct opt_each nodes, clients;
 static uint64_t days = 365;
 static bool replace;
@@ -52,6 +52,13 @@ static const struct opt options[] = {
         .type = OPT_FLAG,
         .value = &replace,
         .help = "replace existing keys and certificates of these names",
+    },
+    {
+        .name = "revoke",
+        .type = OPT_STRING,
+        .value = &revoked,
+        .argument = "NAME",
+        .help = "add all certificates of this name to the list " CERTS_REVOKED,
     },
 };
 
@@ -130,13 +137,49 @@ static int issue(const struct ctl *c, const struct certs_subject *subjects, size
     return EXIT_DONE;
 }
 
+static int revoke_name(const struct ctl *c)
+{
+    struct err err;
+    size_t found = 0;
+    int code = certs_revoke(dir, revoked, &found, &err);
+    if (code == 0 && found == 0)
+        code = err_set(&err, ERR_NOT_FOUND, "the authority in %s has no certificate of '%s'", dir,
+                       revoked);
+    if (code != 0)
+        return command_failed(c->command, &err);
+    if (c->output == OUTPUT_JSON)
+        printf("{\"revoked\":\"%s\"}\n", revoked);
+    else
+        printf("Revoked the certificates of %s. Give every node the file " CERTS_REVOKED
+               " as --tls-crl.\n",
+               revoked);
+    return EXIT_DONE;
+}
+
+/* Returns the hosts that a renewal keeps, which the caller frees. */
+static char *former_hosts(const char *name)
+{
+    struct buf hosts;
+    size_t len;
+    buf_init(&hosts, LIMIT_HTTP_HEAD_BYTES);
+    certs_hosts(dir, name, &hosts);
+    if (hosts.len == 0)
+        buf_append_str(&hosts, CERTS_LOCAL_HOSTS);
+    return (char *)buf_take(&hosts, &len);
+}
+
 static int run(struct ctl *c, int, const char *const *)
 {
     struct certs_subject subjects[2 * OPT_LIST_ITEMS_MAX];
-    char *copies[OPT_LIST_ITEMS_MAX];
+    char *copies[2 * OPT_LIST_ITEMS_MAX];
+    size_t copied = 0;
     size_t count = 0;
     if (!dir || !*dir)
         return command_usage(c->command, "--dir DIR is missing");
+    if (revoked && (nodes.count + clients.count > 0 || replace))
+        return command_usage(c->command, "--revoke cannot be combined with issuing certificates");
+    if (revoked)
+        return revoke_name(c);
     if (nodes.count + clients.count == 0)
         return command_usage(c->command, "name at least one --node or --client");
     struct err err;
@@ -145,11 +188,12 @@ static int run(struct ctl *c, int, const char *const *)
             0)
         return ctl_failed(c, ERR_USAGE, &err, nullptr);
     for (; count < nodes.count; count++) {
-        char *hosts = copies[count] = mem_strdup(nodes.values[count]);
+        char *hosts = copies[copied++] = mem_strdup(nodes.values[count]);
         subjects[count].name = strsep(&hosts, "=");
-        subjects[count].hosts = hosts ? hosts : CERTS_LOCAL_HOSTS;
+        if (!hosts)
+            hosts = copies[copied++] = former_hosts(subjects[count].name);
+        subjects[count].hosts = hosts;
     }
-    size_t copied = count;
     for (size_t i = 0; i < clients.count; i++)
         subjects[count++] = (struct certs_subject){.name = clients.values[i]};
     int status = issue(c, subjects, count);
@@ -165,7 +209,8 @@ const struct ctl_command certs_command = {
             .usage = "[options]",
             .summary = "issue TLS certificates for nodes and clients",
             .footer = "Writes NAME.crt and NAME.key, and creates the authority ca.crt and ca.key "
-                      "unless DIR has one.\nA node without hosts gets " CERTS_LOCAL_HOSTS ".\n\n"
+                      "unless DIR has one.\nA node without hosts keeps its former ones, or else "
+                      "gets " CERTS_LOCAL_HOSTS ".\n\n"
                       "Replacing a key" CONFIRM_HELP,
             .options = options,
             .option_count = sizeof(options) / sizeof(options[0]),

@@ -230,8 +230,12 @@ static int write_all(const struct directory *d, const struct certs_options *o,
     for (size_t i = 0; code == 0 && i < o->subject_count; i++) {
         struct certs_pair pair = {};
         code = certs_issue(&authority, &o->subjects[i], result->until_s, &pair, err);
-        if (code == 0)
-            code = write_subject(d, &o->subjects[i], &pair, o->replace, err);
+        if (code == 0 &&
+            !(o->keep_usable &&
+              certs_is_usable(d->path, &authority, o->subjects[i].name, pair.certificate))) {
+            code = certs_record(d->path, o->subjects[i].name, pair.certificate, err);
+            code = code ? code : write_subject(d, &o->subjects[i], &pair, o->replace, err);
+        }
         certs_pair_release(&pair);
     }
     certs_pair_release(&authority);
@@ -258,6 +262,21 @@ int certs_write(const struct certs_options *options, struct certs_result *result
         code = write_all(&d, options, result, err);
     if (code == 0 && !durable_sync_directory(d.path))
         code = failed(&d, "sync", "", err);
+    close(d.fd);
+    return code;
+}
+
+int certs_revoke(const char *dir, const char *name, size_t *found, struct err *err)
+{
+    struct certs_pair authority = {};
+    const struct directory d = {.path = dir, .fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC)};
+    if (d.fd < 0)
+        return failed(&d, "open the directory", "", err);
+    flock(d.fd, LOCK_EX);
+    int code = name ? certs_subject_check(&(struct certs_subject){.name = name}, err) : 0;
+    code = code ? code : read_authority(&d, &authority, err);
+    code = code ? code : certs_update_list(dir, &authority, name, found, err);
+    certs_pair_release(&authority);
     close(d.fd);
     return code;
 }

@@ -1,6 +1,7 @@
 /*
  * A small certificate authority in a directory, for `raftkv-ctl certs`. The directory holds the
  * authority as ca.crt and ca.key, and each certificate that it has issued as NAME.crt and NAME.key.
+ * issued.pem keeps a copy of each certificate, so that those that have been replaced can still be revoked.
  * All files are in PEM format, and only their owner can read the keys.
  *
  * A node's certificate is valid for server and client authentication. A client's is valid for
@@ -13,9 +14,11 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "lib/base/buf.h"
 #include "lib/base/err.h"
 
 #define CERTS_AUTHORITY   "ca"
+#define CERTS_REVOKED     "crl.pem"
 #define CERTS_LOCAL_HOSTS "localhost,127.0.0.1,::1"
 
 enum {
@@ -34,7 +37,8 @@ struct certs_options {
     const struct certs_subject *subjects;
     size_t subject_count;
     unsigned days;
-    bool replace; /* the subjects' existing files are replaced; the authority's never are */
+    bool replace;     /* the subjects' existing files are replaced; the authority's never are */
+    bool keep_usable; /* with `replace`: except those that are valid for the same hosts */
 };
 
 struct certs_result {
@@ -45,6 +49,13 @@ struct certs_result {
 /* Issues the certificates. Invalid names and existing files are refused with ERR_USAGE before any
  * file is written. Each file appears complete or not at all. */
 int certs_write(const struct certs_options *options, struct certs_result *result, struct err *err);
+
+/* Adds all certificates that were issued for `name` to the authority's revocation list, and sets `found` to their number. Without a
+ * name, it only creates an empty list if there is none. */
+[[nodiscard]] int certs_revoke(const char *dir, const char *name, size_t *found, struct err *err);
+
+/* Appends the hosts of NAME.crt, separated by commas. It appends nothing if that cannot be read. */
+void certs_hosts(const char *dir, const char *name, struct buf *out);
 
 /* The files of a self-signed certificate, as etcd names them. */
 #define CERTS_SELF_CERT "cert.pem"

@@ -28,4 +28,13 @@ int64_t certs_until(const struct certs_pair *authority, unsigned days);
 int certs_issue(const struct certs_pair *authority, const struct certs_subject *subject,
                 int64_t until_s, struct certs_pair *out, struct err *err);
 
+/* ---- certs_record.c; the caller has locked the directory ---- */
+
+int certs_record(const char *dir, const char *name, X509 *certificate, struct err *err);
+/* Returns whether NAME.crt has its key and the hosts of `model`, and has neither expired nor been revoked. */
+bool certs_is_usable(const char *dir, const struct certs_pair *authority, const char *name,
+                     X509 *model);
+int certs_update_list(const char *dir, const struct certs_pair *authority, const char *name,
+                      size_t *found, struct err *err); /* see certs_revoke */
+
 #endif
