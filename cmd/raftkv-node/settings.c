@@ -2,13 +2,16 @@
 #include "cmd/raftkv-node/settings.h"
 
 #include <arpa/inet.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "cmd/raftkv-node/tls_options.h"
 #include "lib/base/limits.h"
 #include "lib/base/mem.h"
+#include "lib/base/text_file.h"
 #include "lib/kv/zone.h"
 #include "lib/net/io_threads.h"
 #include "lib/net/url.h"
@@ -72,6 +75,27 @@ static int parse_cluster(const struct settings *set, struct node_options *o, str
     mem_free(list);
     qsort(o->member.cluster, o->member.cluster_count, sizeof(o->member.cluster[0]), compare_names);
     return code || self ? code : join_founders(&o->member, err);
+}
+
+/* A list in the data directory replaces --join until the cluster has formed. Unlike --cluster it is lost with the data, so
+ * nodes that have all lost their data do not bootstrap a second cluster. The text is never freed. */
+static int read_founders(struct settings *set, struct node_options *o, struct err *err)
+{
+    static char path[PATH_MAX];
+    static struct buf text;
+    snprintf(path, sizeof(path), "%s/founders", set->data_dir);
+    if (!set->join || access(path, F_OK) != 0)
+        return 0;
+    int code = text_file_whole(path, (size_t)RAFT_MEMBERS_MAX * 2 * LIMIT_URL_BYTES, &text, err);
+    if (code == 0 && text.len == 0)
+        code = err_set(err, ERR_USAGE, "%s is empty; it must list the founders as --cluster does",
+                       path);
+    if (code != 0)
+        return code;
+    set->cluster = strsep(&(char *){(char *)text.data}, "\n");
+    set->join = nullptr;
+    o->member.founders_file = path;
+    return 0;
 }
 
 /* Splits `text` at commas into `out`. The strings are never freed. */
@@ -308,6 +332,7 @@ int settings_convert(struct settings *set, struct node_options *o, struct err *e
     o->member.faults = set->enable_faults;
     code = code ? code : place_etcd_port(set, o, err);
     code = code ? code : zone_and_role(set, o, err);
+    code = code ? code : read_founders(set, o, err);
     code = code ? code : parse_cluster(set, o, err);
     code = code ? code
                 : parse_list("join", set->join, o->member.join, MEMBER_JOIN_MAX,

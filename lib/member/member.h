@@ -66,6 +66,7 @@ struct member_options {
      * cluster. */
     struct member_address cluster[RAFT_MEMBERS_MAX]; /* names and URLs, ids 0, sorted by name */
     uint32_t cluster_count;
+    const char *founders_file; /* if `cluster` comes from this file, the member deletes it */
     const char *join[MEMBER_JOIN_MAX];
     uint32_t join_count;
     bool standby;

@@ -1,6 +1,10 @@
 /* Opens a member's stores, checks that they belong together, and starts its replica. */
+#include <errno.h>
+#include <unistd.h>
+
 #include "lib/base/budget.h"
 #include "lib/base/clock.h"
+#include "lib/base/durable_file.h"
 #include "lib/base/log.h"
 #include "lib/base/prng.h"
 #include "lib/member/archives.h"
@@ -122,6 +126,14 @@ static void replica_limits(const struct member *me, struct replica_options *o)
     };
 }
 
+/* Without its list of founders, a node that later loses its log can only join. */
+static void forget_founders(const struct member *me)
+{
+    const char *path = me->options.founders_file;
+    if (path && (unlink(path) == 0 ? !durable_sync_name(path) : errno != ENOENT))
+        log_warn("list of founders not deleted", "errno=%d what=\"delete it by hand\"", errno);
+}
+
 static int start_replica(struct member *me, const struct replica_start *start, struct err *err)
 {
     struct replica_io io = member_io(me);
@@ -131,6 +143,7 @@ static int start_replica(struct member *me, const struct replica_start *start, s
     int code = replica_new(&options, &io, start, &me->replica, err);
     if (code != 0)
         return code;
+    forget_founders(me);
     joining_start(me, start);
     addresses_start(me);
     availability_start(me);
