@@ -46,7 +46,7 @@ place_unit = $(Q)umask 022 && sed 's|@BINDIR@|$(PREFIX)/bin|; s|@DESCRIPTION@|$(
 .PHONY: install-files install-library
 install: all install-files install-library
 	$(Q)install -D -t '$(to)/bin' $(binaries)
-	@echo 'Installed below $(to). To run it as a service: man raftkv-service'
+	@echo 'Installed below $(to). To run it as a service: man raftkv-service raftkv-production'
 	@echo 'If programs do not find $(soname), run ldconfig, or add $(LIBDIR) to LD_LIBRARY_PATH.'
 
 install-library: $(library)

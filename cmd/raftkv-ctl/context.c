@@ -159,6 +159,45 @@ static int remove_context(const struct ctl *c, const char *name, struct err *err
                                      : err_errno(err, ERR_IO, errno, "cannot remove %s", path);
 }
 
+int context_provide(const char *name, const char *endpoints, const char *ca, const char *token_file,
+                    bool create, bool *is_current, struct err *err)
+{
+    static struct context x, former;
+    char path[PATH_MAX], temporary[PATH_MAX + 1], directory[PATH_MAX];
+    struct buf text;
+    buf_init(&text, CONTEXT_FILE_BYTES / 2);
+    int code = context_file(name, path, err);
+    const bool is_own =
+        code == 0 && context_load(name, &former, err) == 0 && strcmp(former.values[1], ca) == 0;
+    if (!is_own && !create)
+        return 0;
+    if (code == 0 && !is_own && access(path, F_OK) == 0)
+        code = err_set(err, ERR_USAGE,
+                       "the context '%s' has another authority than %s; to replace it, run "
+                       "raftkv-ctl context remove %s, and repeat this command",
+                       name, ca, name);
+    code = code ? code : context_set(&x, "tls-ca", ca, err);
+    code = code ? code : context_set(&x, "token-file", token_file, err);
+    code = code ? code : context_set(&x, "endpoints", endpoints, err);
+    code = code ? code : buf_append_byte(&text, '{');
+    code = code ? code : put_fields(&x, &text, err);
+    code = code ? code : buf_append_str(&text, "}\n");
+    if (code == 0) {
+        snprintf(directory, sizeof(directory), "%s", path);
+        snprintf(temporary, sizeof(temporary), "%s~", path);
+        if (!durable_mkdir_all(dirname(directory)) ||
+            !durable_publish(open(temporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600),
+                             slice_of(text.data, text.len), temporary, path))
+            code = err_errno(err, ERR_IO, errno, "cannot write %s", path);
+    }
+    buf_release(&text);
+    if (code == 0 && create && strcmp(context_current(), CONTEXT_NONE) == 0 &&
+        check_not_overridden(name, nullptr) == 0)
+        code = use(nullptr, name, err);
+    *is_current = strcmp(context_current(), name) == 0 && check_not_overridden(name, nullptr) == 0;
+    return code;
+}
+
 static int list_one(const struct ctl *c, const char *name, struct table *t, struct err *err)
 {
     static struct context x;

@@ -12,7 +12,7 @@ static const struct ctl_scope scopes[] = {
     /* These go to the first cluster that serves them, without a further round trip. */
     {"put get delete add batch txn lock lease watch scan find ls du history diff", nullptr, .clusters = SCOPE_ANY},
     /* These report on each endpoint, or contact none. */
-    {"node health doctor context certs", nullptr, .clusters = SCOPE_ANY},
+    {"node health doctor context certs init", nullptr, .clusters = SCOPE_ANY},
 
     {"status top dump", nullptr, .clusters = SCOPE_REPORT},
     {"load revert undo", nullptr, .clusters = SCOPE_STORE},

@@ -34,7 +34,7 @@ teardown() {
 on() { # MACHINE COMMANDS
     local init
     init=$(pgrep -x -P "${machines[$1]}" systemd) &&
-        nsenter --all --target "$init" env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin bash -ec "cd /srv; $2"
+        nsenter --all --target "$init" env -i HOME=/root PATH=/usr/sbin:/usr/bin:/sbin:/bin bash -ec "cd /srv; $2"
 }
 
 boot() {
@@ -82,20 +82,30 @@ property() { # MACHINE NAME [UNIT]
     on "$1" "systemctl show -P $2 ${3:-raftkv}"
 }
 
+deploy() { # FOLDER MACHINE
+    on 1 "tar -C prod -c $1" | on "$2" "tar -x && $1/install"
+}
+
 has_color() {
     assert_equal "$(on "$1" 'raftkv-ctl --timeout 30s get color')" blue
 }
 
-@test "three machines: installed by the manual, upgraded, rebooted" {
+@test "three machines: set up by init, upgraded, rebooted" {
     local host pid
     for host in 1 2 3; do
         install_on $host
         assert_equal "$(property $host ActiveState) $(property $host UnitFileState)" 'inactive disabled'
         [ $host != 1 ] || on 1 "$(manual 'A single node')" # tried out alone before
-        on $host "$(manual 'Three machines' | sed "1s/1\b/$host/g")"
+    done
+    on 1 'raftkv-ctl init prod n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3 --archive /srv/archive'
+    for host in 1 2 3; do
+        deploy n$host $host
         [ $host = 3 ] || assert_regex "$(property $host StatusText)" '^not ready: .*n3'
     done
-    on 2 "$(manual 'Three machines' 2)"
+    on 1 'raftkv-ctl context remove prod; raftkv-ctl init prod --finish'
+    deploy archiver 2
+    wait_until 60 archive_on 2 status
+    on 2 'raftkv-ctl put color blue'
     has_color 3
 
     dpkg-deb -R "$ROOM"/raftkv_*.deb next

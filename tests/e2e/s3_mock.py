@@ -1,5 +1,7 @@
 """A strict S3 on loopback, with the bucket "b" in memory:  s3_mock.py PORT [CERTIFICATE KEY CA]
 
+S3_MOCK_BUCKET and S3_MOCK_REGION choose another name and region.
+
 It checks signatures and checksums as AWS does, and its listings are as awkward as the API allows. It also answers
 AssumeRoleWithWebIdentity as STS. It uses these files of the current directory:
 
@@ -18,6 +20,7 @@ AssumeRoleWithWebIdentity as STS. It uses these files of the current directory:
 import base64
 import hashlib
 import hmac
+import os
 import re
 import secrets
 import ssl
@@ -30,7 +33,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from urllib.parse import parse_qsl, quote, quote_plus, unquote, urlsplit
 
-REGION = "us-east-1"
+BUCKET = os.environ.get("S3_MOCK_BUCKET", "b")
+REGION = os.environ.get("S3_MOCK_REGION", "us-east-1")
 TOKEN_HEAD = "1a+b/c==&"
 faults_lock = threading.Lock()
 objects = {"p/foreign \x01<": b"", "p/folder/": b"", "p2/neighbour": b""}
@@ -119,7 +123,7 @@ class Handler(BaseHTTPRequestHandler):
             self.refuse(403, "SignatureDoesNotMatch")
         elif Path("encrypted").exists() and not self.meets_policy():
             self.refuse(403, "AccessDenied")
-        elif bucket != "b":
+        elif bucket != BUCKET:
             self.refuse(404, "NoSuchBucket")
         elif not key and Path("unlisted").exists() and "stall" in Path("unlisted").read_text():
             Path("stalled").touch()

@@ -1,0 +1,126 @@
+#!/bin/sh
+# Installs the files of this folder on this machine, and starts its service. `raftkv-ctl init` writes the folder; see
+# raftkv-production(7). Run it as root. It can be repeated, and restarts no member of a cluster.
+set -eu
+cd "$(dirname "$0")"
+role='' name='' cluster='' id='' endpoints='' founders='' directory=''
+# shellcheck source=/dev/null
+. ./settings
+
+fail() {
+    echo "install: $*" >&2
+    exit 2
+}
+
+# A running service must never see a file that is missing or incomplete.
+put() { # FILE PLACE MODE GROUP
+    cmp -s "$1" "$2" && return
+    install -m "$3" -g "$4" "$1" "$2.new"
+    sync "$2.new"
+    mv -fT "$2.new" "$2"
+}
+
+need_user() { # USER PACKAGE
+    getent passwd "$1" >/dev/null || fail "the user $1 does not exist; install $2 first"
+}
+
+need_token() {
+    [ -e token ] || fail "this folder has no token yet; run raftkv-ctl init with --finish, and copy it again"
+}
+
+# The file records which folder the machine has got, so that a mistyped address replaces no other member.
+identity=/etc/raftkv/$role.identity
+me="$name of $cluster ($id)"
+is_installed() {
+    [ -e "$identity" ] || return 1
+    [ "$(cat "$identity")" = "$me" ] ||
+        fail "this folder is for $me, but this machine is $(cat "$identity"). If that has been" \
+            "given up, move $identity and $1 away"
+}
+
+allow_directory() { # UNIT USER
+    [ -e "$directory" ] || install -d -o "$2" -g "$2" -m 700 "$directory"
+    case $directory in /var/lib/"$2"/*) return ;; esac
+    mkdir -p "/etc/systemd/system/$1.service.d"
+    printf '[Service]\nReadWritePaths=%s\n' "$directory" >"/etc/systemd/system/$1.service.d/directory.conf"
+    systemctl daemon-reload
+}
+
+install_node() {
+    need_user raftkv RaftKV
+    first=false
+    if ! is_installed /etc/raftkv/node.json; then
+        first=true
+        ! grep -Eqs '"(cluster|join)"' /etc/raftkv/node.json ||
+            fail "/etc/raftkv/node.json names another cluster; if this machine has left that, move the file away"
+        [ ! -e "$directory/raft.db" ] ||
+            fail "$directory has the data of an earlier node; stop that, and move the directory away"
+    fi
+    install -d -o raftkv -g raftkv -m 750 /var/lib/raftkv
+    allow_directory raftkv raftkv
+    # The node deletes the list once the cluster has formed. Until then it is no member, and may be restarted.
+    if [ -n "$founders" ] && { $first || [ -e "$directory/founders" ]; }; then
+        first=true
+        echo "$founders" | install -o raftkv -g raftkv -m 600 /dev/stdin "$directory/founders"
+    fi
+    echo "$me" >"$identity"
+    put ca.crt /etc/raftkv/ca.crt 644 root
+    put crl.pem /etc/raftkv/crl.pem 644 root
+    put node.key /etc/raftkv/node.key 640 raftkv
+    put node.crt /etc/raftkv/node.crt 644 root
+    put node.json /etc/raftkv/node.json 644 root
+
+    unset RAFTKV_CONTEXT RAFTKV_ENDPOINTS RAFTKV_TOKEN RAFTKV_TOKEN_FILE RAFTKV_USER RAFTKV_PASSWORD_FILE
+    raftkv-ctl context remove "$cluster" 2>/dev/null || true
+    raftkv-ctl context add "$cluster" --endpoints "$endpoints" --tls-ca /etc/raftkv/ca.crt \
+        --tls-cert /etc/raftkv/node.crt --tls-key /etc/raftkv/node.key
+    raftkv-ctl context use "$cluster"
+
+    systemctl enable --quiet raftkv
+    if $first; then systemctl restart raftkv; else systemctl start --no-block raftkv; fi
+}
+
+install_archiver() {
+    need_user raftkv-archive RaftKV
+    need_token
+    is_installed /etc/raftkv/archive.env || [ ! -e /etc/raftkv/archive.env ] ||
+        fail "/etc/raftkv/archive.env configures another archiver; if that has been given up, move the file away"
+    [ -z "$directory" ] || allow_directory raftkv-archive raftkv-archive
+    echo "$me" >"$identity"
+    # The folder is named by the id, so that no other cluster's installer replaces the key of this archive.
+    install -d -g raftkv-archive -m 750 "/etc/raftkv/archiver-$id"
+    for file in ca.crt token archive.key credentials; do
+        [ ! -e $file ] || put $file "/etc/raftkv/archiver-$id/$file" 640 raftkv-archive
+    done
+    put archive.env /etc/raftkv/archive.env 640 raftkv-archive
+    systemctl enable --quiet raftkv-archive
+    systemctl restart raftkv-archive
+}
+
+is_package_default() { # FILE
+    dpkg-query -W -f '${Conffiles}\n' prometheus 2>/dev/null | grep -qF "$1 $(md5sum <"$1" | cut -d' ' -f1)"
+}
+
+install_prometheus() {
+    need_user prometheus Prometheus
+    need_token
+    own=/etc/prometheus/raftkv-$cluster main=/etc/prometheus/prometheus.yml
+    install -d -m 755 "$own"
+    for file in ca.crt alerts.yml targets.json; do
+        put $file "$own/$file" 644 root
+    done
+    put token "$own/token" 640 prometheus
+    if ! grep -qsF "$own/" $main; then
+        [ ! -e $main ] || is_package_default $main ||
+            fail "$main has been edited; add the two sections of $PWD/prometheus.yml to it, and run this again"
+        [ ! -e $main ] || cp -p $main $main.default
+        put prometheus.yml $main 644 root
+    fi
+    systemctl enable --quiet prometheus
+    systemctl reload-or-restart prometheus
+}
+
+[ "$(id -u)" = 0 ] || fail "run this as root"
+[ "$role" = prometheus ] || install -d /etc/raftkv
+"install_$role"
+echo "installed $me"

@@ -1,0 +1,100 @@
+#!/usr/bin/env bats
+# Runs the commands of raftkv-production(7), with each node at its own address.
+
+load helper
+
+setup() {
+    cd "$BATS_TEST_TMPDIR" || return
+    unshare --net --mount --pid --fork ip link add switch type bridge || skip "it needs root, and namespaces"
+}
+
+examples() { # FIRST_HEADING LAST_HEADING: those from the first up to the last
+    # shellcheck disable=SC2016 # the backticks are those of Markdown
+    sed -n "/^##* $1\$/,/^##* $2\$/p" "$REPO/man/raftkv-production.7.md" | sed -n '/^```sh$/,/^```$/{ /^```/!p }'
+}
+
+on_machines() { # it reads the script, which ends at its first failure
+    { echo 'set -ex; touch raftkv_1_all.deb'; cat; } >script
+    timeout -k 10 $((12 * E2E_WAIT_SECONDS)) "$REPO/tests/e2e/machines.sh" script </dev/null 3>&- ||
+        fail_with "$(tail -n 15 machines/*/var/log/*)"
+}
+
+# bats test_tags=long
+@test "the page sets up a cluster, and changes its members, certificates and authority without a failed write" {
+    [ -e "$REPO/build/prometheus/usr/bin/prometheus" ] || skip "there is no Prometheus"
+    printf '[default]\naws_access_key_id = id\naws_secret_access_key = secret\n' >credentials
+    mkdir opt
+    echo 'id secret' >opt/account
+    cp "$REPO/tests/e2e/s3_mock.py" opt
+    on_machines <<END
+ssh 10.0.0.9 true
+ssh 10.0.0.9 "cd /opt; S3_MOCK_BUCKET=backups S3_MOCK_REGION=eu-west-1 python3 -B s3_mock.py 9000" &
+echo AWS_ENDPOINT_URL=http://127.0.0.1:9000 >/opt/environment
+$(examples 'A NEW CLUSTER' 'LATER CHANGES')
+status() { "\$@" && echo 0 || echo \$?; }
+[ "\$(status raftkv-ctl --endpoints 10.0.0.1 --tls-ca prod/ca.crt get k)" = 6 ]
+[ "\$(status raftkv-ctl --token-file shop.token put other v)" = 6 ]
+cp -r prod/n2 stolen
+(
+    set +x
+    for ((i = 0; ; i++)); do
+        [ ! -e stop ] || break
+        raftkv-ctl --token-file shop.token put shop/\$i v >/dev/null 2>>failures || echo "write \$i" >>failures
+    done
+    echo \$i >writes
+) &
+writer=\$!
+$(examples 'LATER CHANGES' 'Renewing the certificates')
+refuses_stolen() { raftkv-ctl --endpoints 10.0.0.1 --tls-ca prod/ca.crt --tls-cert stolen/node.crt --tls-key stolen/node.key user list; }
+[ "\$(status refuses_stolen)" != 0 ]
+$(examples 'Renewing the certificates' COMMANDS)
+touch stop
+wait \$writer
+[ "\$(raftkv-ctl scan --prefix shop/ --count)" = "\$(<writes)" ]
+raftkv-ctl -o json member list >members
+ssh 10.0.0.6 'raftkv-ctl doctor --wait 1m && systemctl restart raftkv && raftkv-ctl doctor --wait 1m'
+ssh 10.0.0.9 'set -a; . /opt/environment; . /etc/raftkv/archive.env; raftkv-ctl archive verify'
+END
+    assert_equal "$(<failures)" ''
+    [ "$(<writes)" -gt 100 ]
+    assert_equal "$(jq -r '[.members[] | select(.role == "voter").name] | sort | join(" ")' members)" 'n1 n3 n4 n5 n6'
+    run ! openssl verify -CAfile prod/ca.crt stolen/node.crt
+    for host in 1 3 4 5; do
+        assert_equal "$(grep -c ' started ' machines/10.0.0.$host/var/log/raftkv)" 1
+    done
+}
+
+# bats test_tags=full
+@test "installers refuse the wrong machine, steps wait for each other, and lost data founds no second cluster" {
+    on_machines <<END
+$(examples 'A NEW CLUSTER' '2. Start the members' | sed '/prometheus/d')
+fails() { "\${@:3}" >out 2>&1 && false || [ \$? = "\$1" ]; cat out; grep -q -- "\$2" out; }
+raftkv-ctl init prod n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3 --archive /srv/none
+deploy n1=10.0.0.1 n2=10.0.0.2
+fails 2 'this machine is n2 of prod' deploy n3=10.0.0.2
+fails 2 'no token yet' deploy archiver=10.0.0.9
+fails 4 'no leader' raftkv-ctl init prod --finish --wait 0s
+deploy n3=10.0.0.3 n1=10.0.0.1
+cp -r prod before
+raftkv-ctl init prod --finish
+raftkv-ctl init prod --finish | grep 'No folder has changed'
+raftkv-ctl put color blue
+rm prod/admin.token
+raftkv-ctl init prod --finish
+fails 2 'member remove n2' raftkv-ctl init prod --revoke n2
+raftkv-ctl init prod --new-authority
+deploy n1=10.0.0.1 n2=10.0.0.2
+fails 4 'install prod/n3 before' raftkv-ctl init prod --new-authority
+
+ssh 10.0.0.3 'systemctl stop raftkv; rm -r /var/lib/raftkv /etc/raftkv'
+deploy n3=10.0.0.3
+raftkv-ctl doctor --wait 2m
+[ "\$(ssh 10.0.0.3 raftkv-ctl get color)" = blue ]
+
+rm -r prod/n[123]
+cp -r before/n[123] prod
+for host in 1 2 3; do ssh 10.0.0.\$host 'systemctl stop raftkv; rm -r /var/lib/raftkv'; done
+deploy n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3
+fails 4 'no leader' raftkv-ctl init prod --finish --wait 5s
+END
+}
