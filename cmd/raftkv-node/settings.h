@@ -21,7 +21,7 @@ struct settings {
     struct memory_options memory;
     struct tls_files tls;
     const char *tls_member_names;
-    bool standby, learner, enable_faults, version, tls_transition, open_health;
+    bool standby, learner, enable_faults, version, tls_transition, open_health, insecure;
     int read_mode, heal, hand_over, log_level, log_format;
 };
 
