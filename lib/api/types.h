@@ -170,6 +170,7 @@ struct api_node {
     uint64_t term;
     bool ready;
     bool damaged, diverged; /* what it knows to be wrong with its state */
+    bool open_to_network;   /* a stranger on another machine can read and change the data */
     uint64_t uptime_ms;
     uint64_t election_timeout_ms; /* 0: a node of an earlier release */
     uint64_t last, commit, applied, snapshot, first;

@@ -179,6 +179,8 @@ int api_node_encode(const struct api_node *n, struct buf *out)
     if (code == 0 && n->diverged)
         code = buf_append_str(out, ",\"diverged\":true");
     if (code == 0)
+        code = json_put_bool_after(out, ",\"open_to_network\":", n->open_to_network);
+    if (code == 0)
         code = json_put_u64_after(out, ",\"uptime_ms\":", n->uptime_ms);
     if (code == 0 && n->election_timeout_ms > 0)
         code = json_put_u64_after(out, ",\"election_timeout_ms\":", n->election_timeout_ms);
@@ -333,6 +335,7 @@ int api_node_decode(struct slice body, struct api_node *n, struct err *err)
     json_read_bool(&r, "ready", true, &found.ready);
     json_read_bool(&r, "damaged", false, &found.damaged);
     json_read_bool(&r, "diverged", false, &found.diverged);
+    json_read_bool(&r, "open_to_network", false, &found.open_to_network);
     json_read_u64(&r, "uptime_ms", true, &found.uptime_ms);
     json_read_u64(&r, "election_timeout_ms", false, &found.election_timeout_ms);
     read_node_parts(&r, &found);
