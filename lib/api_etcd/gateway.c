@@ -129,7 +129,7 @@ static bool refused(struct etcd_api *api, struct http_request *r, struct route r
         api_error_from(&error, &err, OUTCOME_NONE);
         e.status = etcd_status_of(&error, &e.text);
         e.close = true; /* so that the next connection can bring a renewed certificate */
-    } else if (origin_check(api->http, r, &err) != 0) {
+    } else if (origin_check_etcd(api->http, r, &err) != 0) {
         server_forbidden(api->server, &visitor, &err);
         e.status = GRPC_PERMISSION_DENIED;
     } else if (!route.method && !route.probe) {

@@ -22,7 +22,8 @@ struct http_api_options {
     /* In raftkv-etcd it listens on those of these ports that are for peers, in place of the first fields. */
     struct port *ports;
     unsigned port_count;
-    const char *host_whitelist; /* and this replaces the rule for Host; see origin.c */
+    const char *host_whitelist; /* see origin.c */
+    const char *client_urls;    /* the advertised ones, separated by commas; may be NULL */
 };
 
 struct http_api;
@@ -40,6 +41,8 @@ struct server_link http_api_link(struct http_api *api, struct link link);
 /* Returns ERR_FORBIDDEN if the sender may be a foreign web page. Call this before a reply
  * reveals anything. */
 int origin_check(const struct http_api *api, const struct http_request *r, struct err *err);
+/* The same for a route of etcd's API. */
+int origin_check_etcd(const struct http_api *api, const struct http_request *r, struct err *err);
 #define PROMETHEUS_TYPE "text/plain; version=0.0.4; charset=utf-8"
 void prometheus_encode(const struct api_sample *samples, size_t count, struct buf *out);
 /* Stops accepting connections, and ends the requests that are being relayed. */

@@ -7,8 +7,9 @@
  * Origin of our own page. Such a request is accepted if the Origin's host is a name of this node
  * and the browser shows that the page and the request have the same origin.
  *
- * raftkv-etcd has etcd's rule for Host instead: --host-whitelist, which by default admits any host,
- * applies to the requests that reach a client port without TLS.
+ * raftkv-etcd checks Host only without TLS. Its client ports have etcd's rule, --host-whitelist, which by
+ * default admits any host. etcd's clients and other members use names that the member cannot know, so
+ * the stricter rule applies in addition only to what a web page could send.
  */
 #include <arpa/inet.h>
 #include <string.h>
@@ -38,18 +39,15 @@ static bool same_host(const char *host, size_t len, const char *other, size_t ot
     return len == url_name_bytes(other, other_len) && strncasecmp(host, other, len) == 0;
 }
 
-static bool host_of_url(const char *host, size_t len, const char *url)
+/* `urls` is a comma-separated list, or NULL. */
+static bool host_of_url(const char *host, size_t len, const char *urls)
 {
-    const char *behind = strstr(url, "://");
-    return behind && same_host(host, len, behind + 3, strcspn(behind + 3, ":/"));
-}
-
-/* Compares with this member's URL in the log, which may differ from the one that it now
- * advertises. */
-static bool host_of_member(const struct http_api *api, const char *host, size_t len)
-{
-    const char *url = server_logged_url(api->server);
-    return url && host_of_url(host, len, url);
+    for (const char *at = urls; at && (at = strstr(at, "://")) != nullptr;) {
+        at += 3;
+        if (same_host(host, len, at, strcspn(at, ":/,")))
+            return true;
+    }
+    return false;
 }
 
 static size_t without_port(const char *host)
@@ -58,27 +56,29 @@ static size_t without_port(const char *host)
     return colon && (host[0] != '[' || colon[-1] == ']') ? (size_t)(colon - host) : strlen(host);
 }
 
+/* `list` may be NULL. */
 static bool whitelisted(const char *list, const char *host)
 {
     size_t len = without_port(host), skip = len > 2 && host[0] == '[';
-    for (size_t n; *list; list += n + (list[n] == ',')) {
+    for (size_t n; list && *list; list += n + (list[n] == ',')) {
         n = strcspn(list, ",");
-        if (same_host("*", 1, list, n) || same_host(host + skip, len - 2 * skip, list, n))
+        if (same_host(host + skip, len - 2 * skip, list, n))
             return true;
     }
     return false;
 }
 
-/* Accepts an IP address, localhost, the advertised host, the host in this member's logged URL,
- * and the names of --allowed-hosts. Any other name could belong to a web page that has made it
- * resolve to this node. */
+/* Accepts an IP address, localhost, the advertised hosts, the host in this member's logged URL, which may
+ * differ from those, and the names that the operator has listed. Any other name could belong to a web page
+ * that has made it resolve to this node. */
 static bool host_allowed(const struct http_api *api, const char *host)
 {
     size_t len = without_port(host);
-    if (api->options.host_whitelist)
-        return whitelisted(api->options.host_whitelist, host);
     if (host_numeric(host, len) || same_host(host, len, "localhost", 9) ||
-        host_of_url(host, len, api->options.advertise) || host_of_member(api, host, len))
+        host_of_url(host, len, api->options.advertise) ||
+        host_of_url(host, len, api->options.client_urls) ||
+        host_of_url(host, len, server_logged_url(api->server)) ||
+        whitelisted(api->options.host_whitelist, host))
         return true;
     for (uint32_t i = 0; i < api->options.allowed_host_count; i++) {
         const char *allowed = api->options.allowed_hosts[i];
@@ -115,28 +115,62 @@ static bool is_cross_site_write(const struct http_request *r)
            strcmp(site, "cross-site") == 0;
 }
 
-int origin_check(const struct http_api *api, const struct http_request *r, struct err *err)
+static bool host_passes(const struct http_api *api, const struct http_request *r, const char *host,
+                        bool native)
+{
+    const char *list = api->options.host_whitelist;
+    if (!r->port)
+        return host_allowed(api, host);
+    if (r->encrypted || r->port->role == PORT_METRICS)
+        return true;
+    if (r->port->role == PORT_CLIENTS && !whitelisted(list, "*") && !whitelisted(list, host))
+        return false;
+    /* A browser omits Origin from a GET of the page's own host. No script can remove Accept-Encoding, which members do not send. */
+    const bool may_be_page =
+        http_request_header(r, "Origin", nullptr) ||
+        (r->port->role == PORT_PEERS ? http_request_header(r, "Accept-Encoding", nullptr) != nullptr
+                                     : native);
+    return !may_be_page || host_allowed(api, host);
+}
+
+static int check(const struct http_api *api, const struct http_request *r, bool native,
+                 struct err *err)
 {
     unsigned origins;
     const char *host = http_request_header(r, "Host", nullptr);
     const char *origin = http_request_header(r, "Origin", &origins);
-    bool checked = !r->port || (r->port->role == PORT_CLIENTS && !r->encrypted);
-    if (host && checked &&
-        !host_allowed(api, host)) { /* only HTTP/1.0 may omit Host; browsers never do */
+    const char *option = r->port ? "host-whitelist" : "allowed-hosts";
+    /* Only HTTP/1.0 may omit Host; browsers never do. */
+    if (host && !host_passes(api, r, host, native)) {
         return err_set(err, ERR_FORBIDDEN,
                        "Host %.100s is not this node; to allow that name, add it to --%s", host,
-                       r->port ? "host-whitelist" : "allowed-hosts");
+                       option);
     }
     if (origins > 1 || (origin && !origin_allowed(api, r, origin, host))) {
-        return err_set(err, ERR_FORBIDDEN, "Origin %.100s is not this node; %s", origin,
-                       is_same_origin(r)
-                           ? "if a proxy serves the node under that name, add it to --allowed-hosts"
-                           : "pages of other origins may not use the API, and a proxy must pass on "
-                             "the Host header with its port");
+        if (is_same_origin(r))
+            return err_set(err, ERR_FORBIDDEN,
+                           "Origin %.100s is not this node; if a proxy serves the node under that "
+                           "name, add it to --%s",
+                           origin, option);
+        return err_set(
+            err, ERR_FORBIDDEN,
+            "Origin %.100s is not this node; pages of other origins may not use the API, "
+            "and a proxy must pass on the Host header with its port",
+            origin);
     }
     if (is_cross_site_write(r)) {
         return err_set(err, ERR_FORBIDDEN,
                        "Sec-Fetch-Site is cross-site; pages of other sites may not use the API");
     }
     return 0;
+}
+
+int origin_check(const struct http_api *api, const struct http_request *r, struct err *err)
+{
+    return check(api, r, true, err);
+}
+
+int origin_check_etcd(const struct http_api *api, const struct http_request *r, struct err *err)
+{
+    return check(api, r, false, err);
 }

@@ -343,6 +343,7 @@ static void assemble(struct node *n)
                                           .port_count = n->port_count,
                                           .host_whitelist =
                                               o->etcd ? o->etcd->host_whitelist : nullptr,
+                                          .client_urls = o->member.etcd_url,
                                           .tls = n->certificates.tls,
                                           .threads = n->threads,
                                           .host = o->host,
@@ -450,7 +451,7 @@ static int run_once(const struct node_options *options, struct err *err)
         log_info("started", "version=%s id=%s address=%s:%u data=%s", RAFTKV_VERSION,
                  hex64(member_id(n.member), hex), options->host,
                  http_server_port(http_api_listener(n.http)), options->member.data_dir);
-        certificates_warn(&n.certificates, options);
+        certificates_warn(&n.certificates, &n.options);
         mask_signals(SIG_UNBLOCK);
         systemd_due(&n);
         member_run(n.member);
