@@ -288,6 +288,31 @@ static int zone_and_role(const struct settings *set, struct node_options *o, str
     return 0;
 }
 
+/* Returns an advertised URL that leads beyond this machine, or NULL. */
+static const char *network_url(const struct member_options *m)
+{
+    if (!url_is_loopback(m->advertise))
+        return m->advertise;
+    return m->etcd_url && !url_is_loopback(m->etcd_url) ? m->etcd_url : nullptr;
+}
+
+/* A connection without TLS may claim to be a member's, so a node that accepts one cannot keep strangers out. */
+static int check_reach(const struct settings *set, struct node_options *o, struct err *err)
+{
+    const char *url = network_url(&o->member);
+    const bool listens = !url_host_is_loopback(set->host);
+    o->server.reach = listens ? SERVER_NETWORK : url ? SERVER_PROXIED : SERVER_LOCAL;
+    o->server.insecure = set->insecure;
+    if (o->server.reach == SERVER_LOCAL || set->insecure || tls_only(set))
+        return 0;
+    return err_set(err, ERR_USAGE,
+                   "%s, anybody who reaches %.100s could read and change all data; secure the "
+                   "cluster with 'raftkv-ctl init', as raftkv-production(7) describes, or accept "
+                   "that with --insecure (RAFTKV_INSECURE=true)",
+                   set->tls.cert ? "with --tls-transition" : "without TLS",
+                   listens ? set->host : url);
+}
+
 int settings_convert(struct settings *set, struct node_options *o, struct err *err)
 {
     url_default_tls(tls_only(set));
@@ -344,5 +369,6 @@ int settings_convert(struct settings *set, struct node_options *o, struct err *e
     code = code ? code
                 : parse_list("tls-member-names", set->tls_member_names, o->member.member_names,
                              MEMBER_NAMES_MAX, &o->member.member_name_count, false, err);
-    return code ? code : tls_options_check(o, err);
+    code = code ? code : tls_options_check(o, err);
+    return code ? code : check_reach(set, o, err);
 }

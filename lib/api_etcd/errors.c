@@ -150,7 +150,7 @@ static enum etcd_error unproven(enum api_proof proof)
 /* Returns ETCD_ERRORS unless the error concerns users and roles, and etcd has it too. */
 static enum etcd_error auth_error_of(const struct etcd_exchange *x, const struct api_error *e)
 {
-    if (e->outcome == OUTCOME_UNKNOWN)
+    if (e->outcome == OUTCOME_UNKNOWN || server_shuts_out(x->api->server, &x->caller))
         return ETCD_ERRORS;
     for (size_t i = 0; i < sizeof(refusals) / sizeof(refusals[0]); i++)
         if (refusals[i].refusal == e->auth_refusal)

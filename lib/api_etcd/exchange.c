@@ -171,12 +171,12 @@ static void enlist(struct etcd_exchange *x)
 
 /* clientv3 sends an empty token while it logs in again, and must not then act as its certificate's user.
  * As in etcd, the gateway of raftkv-etcd takes no user from a certificate, which may be that of a proxy. */
-void etcd_identify(struct etcd_exchange *x, const struct server_visitor *visitor,
-                   const uint8_t address[16], const char *proof)
+void etcd_identify(struct etcd_exchange *x, const struct server_visitor *visitor, const char *proof)
 {
     struct api_caller *caller = &x->caller;
     caller->protocol = x->transport->json ? API_BY_ETCD_JSON : API_BY_ETCD_GRPC;
-    memcpy(caller->address, address, sizeof(caller->address));
+    memcpy(caller->address, visitor->address, sizeof(caller->address));
+    caller->insider = server_is_insider(x->api->server, visitor);
     if (proof)
         api_credentials_parse(slice_str(proof), true, &caller->credentials);
     else if (x->transport->json && server_replaces_etcd(x->api->server))

@@ -124,7 +124,7 @@ struct etcd_exchange {
 /* Sets the caller's address and credentials. `proof` is what the client has sent as its token or as
  * Authorization, or NULL. */
 void etcd_identify(struct etcd_exchange *x, const struct server_visitor *visitor,
-                   const uint8_t address[16], const char *proof);
+                   const char *proof);
 /* A transport calls this once it has zeroed and filled in the exchange, and the client has passed
  * server_gate. It applies the checks that all methods share, and calls `serve`. */
 void etcd_dispatch(struct etcd_exchange *x, struct slice request);

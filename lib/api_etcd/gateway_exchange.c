@@ -644,8 +644,8 @@ void gateway_call(struct etcd_api *api, const struct etcd_method *method, struct
         return;
     }
     const struct server_visitor visitor = {
-        .port = r->port, .encrypted = r->encrypted, .peer = r->peer};
-    etcd_identify(&g->x, &visitor, r->address, gateway_proof(r, &(struct gateway_proof){{}}));
+        .port = r->port, .encrypted = r->encrypted, .peer = r->peer, .address = r->address};
+    etcd_identify(&g->x, &visitor, gateway_proof(r, &(struct gateway_proof){{}}));
     struct slice request = slice_of(g->requests.data, g->requests.len);
     if (method->shape == ETCD_DUPLEX || request.len == 0)
         request = slice_str("");

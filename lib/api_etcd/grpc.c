@@ -180,7 +180,7 @@ static void handle(void *self, struct grpc_call *call)
                                   .caller.connection = grpc_connection_id(call)},
                             .call = call};
     const struct server_visitor visitor = visitor_of(call, m);
-    etcd_identify(&g->x, &visitor, call->address, call->token ? call->token : call->authorization);
+    etcd_identify(&g->x, &visitor, call->token ? call->token : call->authorization);
     call->user = &g->x;
     if (lasts)
         grpc_follow(call, &flow);

@@ -22,10 +22,12 @@ static enum grpc_status refuse_stranger(struct etcd_api *api, const struct etcd_
     struct etcd_exchange x = {.api = api, .method = a->method, .transport = &transport};
     struct api_error e;
     const char *text;
-    etcd_identify(&x, &a->visitor, a->visitor.address, a->proof);
+    etcd_identify(&x, &a->visitor, a->proof);
     const bool passes = server_gate(api->server, &a->visitor, err) == 0;
     if (!passes)
         server_gate_refused(api->server, &a->visitor, err);
+    else if (server_shuts_out(api->server, &x.caller))
+        err_set(err, ERR_AGAIN, "this node is closed to the network until it has authentication");
     else if (x.caller.credentials.proof == API_PASSWORD)
         err_set(err, ERR_AGAIN,
                 "the password is wrong or not verified yet; try again, or use a token");

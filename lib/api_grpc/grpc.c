@@ -219,8 +219,10 @@ void grpc_exchange_init(struct grpc_exchange *x, struct server *server, struct g
 void grpc_identify(struct grpc_exchange *x)
 {
     const struct grpc_call *call = x->grpc;
-    const struct server_visitor visitor = {.encrypted = call->encrypted, .peer = call->peer};
+    const struct server_visitor visitor = {
+        .encrypted = call->encrypted, .peer = call->peer, .address = call->address};
     struct api_caller *caller = &x->call.request.caller;
+    caller->insider = server_is_insider(x->server, &visitor);
     caller->protocol = API_BY_GRPC;
     caller->connection = grpc_connection_id(call);
     memcpy(caller->address, call->address, sizeof(caller->address));

@@ -36,6 +36,7 @@ int admission_identify(const struct http_api *api, const struct http_request *r,
     unsigned count;
     caller->protocol = API_BY_HTTP;
     memcpy(caller->address, r->address, sizeof(caller->address));
+    caller->insider = server_is_insider(api->server, visitor);
     int code = header_once(r, "RaftKV-User", &user, err);
     if (code != 0)
         return code;
@@ -142,7 +143,8 @@ void admission_begin(struct http_api *api, struct http_request *r, const struct 
                              : need != ROUTE_OPEN && need != ROUTE_MEMBER;
     if (need == ROUTE_DENIED || (need == ROUTE_MEMBER && !caller->member))
         forbid(api, r);
-    else if (asks && (server_auth_enabled(api->server) || server_users_unknown(api->server)))
+    else if (asks && (server_auth_enabled(api->server) || server_users_unknown(api->server) ||
+                      server_shuts_out(api->server, caller)))
         ask(api, r, e, argument, caller);
     else
         serve(api, r, e, argument, caller);

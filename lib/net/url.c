@@ -4,6 +4,7 @@
 #include <arpa/inet.h>
 #include <stdio.h>
 #include <string.h>
+#include <strings.h>
 
 static const char *default_prefix = URL_PREFIX;
 
@@ -46,6 +47,29 @@ bool url_host(const char *url, char out[LIMIT_URL_BYTES + 1])
 size_t url_name_bytes(const char *host, size_t len)
 {
     return len - (len > 1 && host[len - 1] == '.');
+}
+
+bool url_ip_is_loopback(const uint8_t ip[16])
+{
+    static const uint8_t mapped[13] = {[10] = 0xff, [11] = 0xff, [12] = IN_LOOPBACKNET};
+    return memcmp(ip, mapped, sizeof(mapped)) == 0 ||
+           memcmp(ip, &in6addr_loopback, sizeof(in6addr_loopback)) == 0;
+}
+
+bool url_host_is_loopback(const char *host)
+{
+    uint8_t ip[16] = {[10] = 0xff, [11] = 0xff};
+    if (inet_pton(AF_INET, host, ip + 12) == 1 || inet_pton(AF_INET6, host, ip) == 1)
+        return url_ip_is_loopback(ip);
+    const size_t len = url_name_bytes(host, strlen(host));
+    const char *dot = memrchr(host, '.', len), *label = dot ? dot + 1 : host;
+    return strcasecmp(label, "localhost") == 0 || strcasecmp(label, "localhost.") == 0;
+}
+
+bool url_is_loopback(const char *url)
+{
+    char host[LIMIT_URL_BYTES + 1];
+    return url_host(url, host) && url_host_is_loopback(host);
 }
 
 static const char *format(const char *prefix, const char *host, unsigned port, char *out,

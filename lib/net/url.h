@@ -6,6 +6,7 @@
 #define RAFTKV_NET_URL_H
 
 #include <stddef.h>
+#include <stdint.h>
 
 #include "lib/base/err.h"
 #include "lib/base/limits.h"
@@ -32,6 +33,12 @@ size_t url_name_bytes(const char *host, size_t len);
  * They return `out`. */
 const char *url_format(const char *host, unsigned port, char *out, size_t out_bytes);
 const char *url_format_tls(const char *host, unsigned port, char *out, size_t out_bytes);
+
+/* These return whether traffic to a URL, to a host without brackets, or from an IPv6 or mapped IPv4 address stays on this
+ * machine. No name is resolved, so only localhost and the names below it count (RFC 6761). */
+bool url_is_loopback(const char *url);
+bool url_host_is_loopback(const char *host);
+bool url_ip_is_loopback(const uint8_t ip[16]);
 
 /* A valid URL has the form SCHEME://HOST[:PORT] and at most LIMIT_URL_BYTES. */
 bool url_valid(const char *url, struct err *err);

@@ -1,8 +1,6 @@
 /* The TLS files of a node, and its warnings at startup; see certificates.h. */
 #include "lib/node/certificates.h"
 
-#include <arpa/inet.h>
-
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
 #include "lib/net/http/curl_setup.h"
@@ -74,23 +72,11 @@ void certificates_stop(struct certificates *c)
 
 /* ---- warnings ---- */
 
-static bool is_loopback(const char *address)
+static void warn_of_ports(const struct server_options *o)
 {
-    struct in_addr v4;
-    struct in6_addr v6;
-    if (inet_pton(AF_INET, address, &v4) == 1)
-        return ntohl(v4.s_addr) >> IN_CLASSA_NSHIFT == IN_LOOPBACKNET;
-    return inet_pton(AF_INET6, address, &v6) == 1 &&
-           (IN6_IS_ADDR_LOOPBACK(&v6) ||
-            (IN6_IS_ADDR_V4MAPPED(&v6) && v6.s6_addr[12] == IN_LOOPBACKNET));
-}
-
-static void warn_of_ports(const struct node_etcd *e)
-{
-    for (const struct port *p = e->ports; p < e->ports + e->port_count; p++) {
+    for (const struct port *p = o->ports; p < o->ports + o->port_count; p++) {
         bool peers = p->role == PORT_PEERS;
-        if (p->role == PORT_METRICS || p->is_socket || is_loopback(p->host) ||
-            (!p->plain && e->tls[peers ? NODE_TLS_PEERS : NODE_TLS_CLIENTS].client_ca))
+        if (!server_port_is_open(p))
             continue;
         log_warn("open to the network",
                  "host=%s port=%u what=\"%swhoever reaches this address can read and change all "
@@ -106,7 +92,7 @@ void certificates_warn(const struct certificates *c, const struct node_options *
     char host[LIMIT_URL_BYTES + 1];
     struct tls_status status = {};
     if (o->etcd) {
-        warn_of_ports(o->etcd);
+        warn_of_ports(&o->server);
         return;
     }
     if (c->tls)
@@ -115,13 +101,6 @@ void certificates_warn(const struct certificates *c, const struct node_options *
         log_warn("tls no member identity",
                  "what=\"members are recognized by host name alone, so a client's certificate from "
                  "--tls-ca can have a member's powers; set --tls-member-subjects\"");
-    }
-    if (!is_loopback(o->host) && !o->tls.client_ca) {
-        log_warn(
-            "open to the network",
-            "host=%s what=\"unless authentication is enabled, whoever reaches this address can "
-            "read and change all data; use a trusted network, or set %s--tls-client-ca\"",
-            o->host, c->tls ? "" : "--tls-cert, --tls-key, --tls-ca and ");
     }
     if (o->member.tls_transition) {
         log_warn(

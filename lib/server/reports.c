@@ -25,6 +25,7 @@ void report_node(struct server *s, struct api_call *call)
     struct api_node node;
     member_describe(s->member, call->request.digest_at, &node);
     node.ready = server_ready(s, nullptr);
+    node.open_to_network = exposure_is_open(s);
     api_finish(call, &(struct api_response){.node = &node});
 }
 

@@ -27,10 +27,10 @@ struct server_visitor {
     struct tls_peer *peer;
     bool as_member;  /* the request is one that only members send */
     unsigned access; /* the enum api_access flags of what it asks for; 0 if that is unknown */
+    const uint8_t *address; /* as in struct api_caller */
     /* These are needed only for the record of a refusal. */
     enum api_protocol protocol;
-    const uint8_t *address; /* as in struct api_caller */
-    struct slice path;      /* may be empty */
+    struct slice path; /* may be empty */
 };
 
 /* Returns 0 if the TLS settings let the request in, and otherwise the error for its sender. A front
@@ -49,7 +49,15 @@ void server_forbidden(struct server *s, const struct server_visitor *v, const st
 void server_visitor_credentials(const struct server *s, const struct server_visitor *v,
                                 struct slice authorization, bool bare, struct api_credentials *out);
 
-/* Returns whether clients need a certificate or a user. */
+/* Returns whether the visitor is served while this node is closed to the network; see auth/exposure.c. A front end
+ * stores the result in the caller, whatever credentials the request has. */
+bool server_is_insider(const struct server *s, const struct server_visitor *v);
+/* Returns whether this node is closed to that caller at present. */
+bool server_shuts_out(const struct server *s, const struct api_caller *caller);
+/* Returns whether a port of raftkv-etcd that leads to the data admits other machines without a certificate. */
+bool server_port_is_open(const struct port *port);
+
+/* Returns whether clients need a certificate or a user, or must be insiders. */
 bool server_guarded(const struct server *s);
 /* Returns whether a request lacks an identity, as far as this node can tell at once. `proof` is the text
  * of its credentials, or NULL. This selects a share of the node's resources, and grants no right. */
@@ -211,7 +219,16 @@ struct server_etcd_calls {
 
 enum { SERVER_TLS_MAX = 3 };
 
+/* From where raftkv-node can be reached. */
+enum server_reach {
+    SERVER_LOCAL,
+    SERVER_NETWORK, /* it listens on an address other than loopback */
+    SERVER_PROXIED, /* it only advertises one, so other machines arrive from loopback too */
+};
+
 struct server_options {
+    enum server_reach reach;
+    bool insecure;                  /* it is never closed to the network */
     enum api_consistency read_mode; /* default consistency of reads */
     uint64_t value_bytes_max;
     uint64_t read_cache_bytes; /* 0 disables the cache */

@@ -268,6 +268,12 @@ bool monotonic_reads_need_index(
     const struct server *s); /* the state may be older than a response */
 void monotonic_reads_turn(struct server *s, uint64_t now_us);
 
+/* ---- exposure.c ---- */
+bool exposure_is_closed(const struct server *s);
+bool exposure_is_open(const struct server *s); /* to strangers on other machines */
+/* Describes the refusal of a caller that is shut out. Unless it is `certain`, the caller may try again. */
+int exposure_refuse(const struct server *s, bool certain, struct err *err);
+
 /* ---- guard.c ---- */
 void guard_begin(struct server *s,
                  struct api_call *call); /* calls server_route, or ends the call */

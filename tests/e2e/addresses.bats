@@ -231,8 +231,8 @@ ready_at() { # URL
         prepare_node "node$i"
         echo "$port" >"$(node_dir "node$i")/port"
     done
-    start_node node1 --host 127.0.0.2 --advertise "http://node1.test:$port" --cluster "$list"
-    start_node node2 --host 127.0.0.3 --advertise "http://node2.test:$port" --cluster "$list"
+    start_node node1 --host 127.0.0.2 --insecure --advertise "http://node1.test:$port" --cluster "$list"
+    start_node node2 --host 127.0.0.3 --insecure --advertise "http://node2.test:$port" --cluster "$list"
     start_node node3 --host 127.0.0.4 --cluster "$list"
     for i in 2 3 4; do
         wait_until "$E2E_WAIT_SECONDS" ready_at "http://127.0.0.$i:$port"

@@ -111,7 +111,7 @@ END
 }
 
 @test "--allowed-hosts and --advertise name further hosts" {
-    start_node named --advertise http://kv.example:7000 --allowed-hosts a.example,B.example
+    start_node named --insecure --advertise http://kv.example:7000 --allowed-hosts a.example,B.example
     wait_ready named
     printf 'GET\t/kv\t\tHost: %s\n' kv.example kv.example:7000 A.example b.example:1 127.0.0.1 |
         requests named

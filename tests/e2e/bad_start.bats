@@ -179,7 +179,7 @@ start_fails() { # WORD… -- FLAG…
         usage_error --allowed-hosts -- --allowed-hosts "$value" --data-dir "$dir"
     done
     [ ! -e "$dir" ]
-    start_fails 192.0.2.1 -- --host 192.0.2.1 --data-dir "$dir" --port 20001
+    start_fails 192.0.2.1 -- --host 192.0.2.1 --insecure --data-dir "$dir" --port 20001
 }
 
 # ---- environment and file

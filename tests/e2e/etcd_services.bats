@@ -135,7 +135,7 @@ lists_all() { # NODE
     stop_node "$second"
     wait_until "$E2E_WAIT_SECONDS" says "$lead" maintenance/status \
         '.leader == null and .errors == ["etcdserver: no leader"]'
-    restart_node "$second" --etcd-advertise http://etcd.invalid:1
+    restart_node "$second" --insecure --etcd-advertise http://etcd.invalid:1
     wait_ready
     lists "$second" "$first" "$(etcd_url_of "$first")"
     lists "$lead" "$second" http://etcd.invalid:1

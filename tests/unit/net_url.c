@@ -95,9 +95,29 @@ static void scheme(void)
     CHECK_EQ(url_scheme_bytes(""), 0);
 }
 
+static void loopback(void)
+{
+    static const char *const near[] = {"http://127.0.0.1:1",  "https://127.255.0.9",
+                                       "http://[::1]:1",      "http://[::ffff:127.0.0.1]",
+                                       "http://LocalHost.:1", "http://n1.localhost"};
+    static const char *const far[] = {"http://128.0.0.1",
+                                      "http://0.0.0.0",
+                                      "http://[::]",
+                                      "http://[::2]",
+                                      "http://127.0.0.1.example",
+                                      "http://localhost.example",
+                                      "http://mylocalhost",
+                                      "http://",
+                                      "localhost"};
+    for (size_t i = 0; i < sizeof near / sizeof near[0]; i++)
+        CHECK(url_is_loopback(near[i]));
+    for (size_t i = 0; i < sizeof far / sizeof far[0]; i++)
+        CHECK(!url_is_loopback(far[i]));
+}
+
 static const struct test_case cases[] = {
-    {"as_written", as_written},         {"too_long", too_long},
-    {"formatted", formatted},           {"scheme", scheme},
-    {"default_scheme", default_scheme}, {"host", host},
+    {"loopback", loopback},   {"as_written", as_written}, {"too_long", too_long},
+    {"formatted", formatted}, {"scheme", scheme},         {"default_scheme", default_scheme},
+    {"host", host},
 };
 CASES_MAIN(cases)

@@ -98,6 +98,7 @@ static struct arguments node_arguments(const struct node *n)
     arguments_add(&a, plan->keeps_slow_leader ? "--hand-over=off" : nullptr);
     arguments_add(&a, plan->injects ? "--enable-faults" : nullptr);
     arguments_add(&a, plan->audit ? text("--audit-log=%s.audit", name) : nullptr);
+    arguments_add(&a, plan->certificates ? nullptr : "--insecure");
     if (plan->tls) {
         arguments_add(&a, "--tls-cert=tls/node.crt");
         arguments_add(&a, "--tls-key=tls/node.key");

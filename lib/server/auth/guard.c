@@ -304,7 +304,7 @@ static int identify(struct server *s, struct api_call *call, struct err *err)
 
 bool server_guarded(const struct server *s)
 {
-    return s->options.client_certificates || server_auth_enabled(s);
+    return s->options.client_certificates || server_auth_enabled(s) || exposure_is_closed(s);
 }
 
 /* The exception for probes does not apply. */
@@ -333,8 +333,10 @@ bool server_stranger(const struct server *s, const struct server_visitor *v, con
     struct api_caller caller;
     if (!passes_gate(s, v))
         return true;
-    if (v->as_member || !server_auth_enabled(s))
+    if (v->as_member)
         return false;
+    if (!server_auth_enabled(s))
+        return !server_is_insider(s, v);
     memcpy(caller.address, v->address, sizeof(caller.address));
     server_visitor_credentials(s, v, slice_str(proof ? proof : ""), true, &caller.credentials);
     return !is_known(s, &caller) ||
@@ -380,7 +382,7 @@ bool server_still_admits(const struct server *s, const struct api_caller *caller
 {
     struct api_caller copy = *caller;
     if (!server_auth_enabled(s))
-        return true;
+        return !server_shuts_out(s, caller);
     if (caller->credentials.proof != API_PASSWORD)
         return is_known(s, &copy);
     return password == server_password_version(s, caller) &&
@@ -439,6 +441,22 @@ static bool needs_fresh_rights(const struct api_request *q)
     return administers && q->caller.who.user != AUTH_MEMBER;
 }
 
+static bool is_shut_out(const struct server *s, const struct api_request *q)
+{
+    return operations[q->op].rule != RULE_OPEN && server_shuts_out(s, &q->caller);
+}
+
+/* Authentication may have been enabled, so only a node that has caught up refuses for good. */
+static void shut_out(struct server *s, struct api_call *call)
+{
+    struct err err;
+    if (catch_up(s, call))
+        return;
+    call->guard.asked = true;
+    exposure_refuse(s, call->guard.current && !server_users_unknown(s), &err);
+    refuse(s, call, &err);
+}
+
 /* Credentials count even while authentication is disabled, so that a client's session keeps its name when
  * that changes. Wrong ones are then ignored. */
 static void attempt(struct server *s, struct api_call *call)
@@ -446,6 +464,10 @@ static void attempt(struct server *s, struct api_call *call)
     const struct authority a = authority_of(s);
     const struct api_request *q = &call->request;
     struct err proof, err;
+    if (is_shut_out(s, q)) {
+        shut_out(s, call);
+        return;
+    }
     if (authorize_needs_users(&a, q, &err) != 0) {
         if (a.closed || !catch_up(s, call))
             refuse(s, call, &err);
@@ -484,6 +506,8 @@ static bool was_admitted_early(const struct api_caller *caller)
 int guard_check_again(const struct server *s, const struct api_call *call, struct err *err)
 {
     const struct authority a = authority_of(s);
+    if (is_shut_out(s, &call->request))
+        return exposure_refuse(s, !server_users_unknown(s), err);
     if (auth_enabled(a.auth) && has_expired(a.auth, call->request.caller.who))
         return err_set(err, ERR_UNAUTHENTICATED, "the token has expired");
     int code = authorize(&a, &call->request, err);

@@ -20,6 +20,8 @@ void metrics_security(const struct server *s, struct samples *out)
     const struct metric table[] = {
         {"raftkv_auth_enabled", "gauge", "1 if this node requires clients to authenticate",
          server_auth_enabled(s)},
+        {"raftkv_open_to_network", "gauge",
+         "1 if anybody on another machine can read and change the data", exposure_is_open(s)},
         {"raftkv_passwords_hashed_total", "counter", "runs of the password hash",
          (double)passwords->hashed},
         {"raftkv_passwords_remembered_total", "counter",

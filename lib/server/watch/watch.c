@@ -144,7 +144,7 @@ static bool end_refused(struct watches *ws)
 /* Ending one watch can also resume a refused one, which thereby leaves that list. */
 void watches_check_rights(struct watches *ws)
 {
-    bool again = auth_enabled(member_auth(ws->server->member));
+    bool again = server_auth_enabled(ws->server) || exposure_is_closed(ws->server);
     while (again)
         again = end_refused(ws);
 }
