@@ -223,7 +223,8 @@ static void complete(struct completion *to, const char *what)
     struct ctl c = {.timeout_ms = timeout_ms ? timeout_ms : TIMEOUT_COMPLETE_MS};
     struct client_options options = {
         .endpoints = endpoints, .timeout_ms = (uint32_t)c.timeout_ms, .consistency = "stale"};
-    if (tls_options_start(endpoints, &err) != 0 || auth_options_start_quietly(&err) != 0 ||
+    if (tls_options_start(endpoints, &err) != 0 ||
+        auth_options_start_quietly(endpoints, &err) != 0 ||
         client_new(&options, &c.client, &err) != 0)
         return;
     client_reply_init(&c.reply);

@@ -89,7 +89,8 @@ static struct bench_owner *take_owner(struct worker *w, const char id[HEX128_BYT
     memcpy(o->cluster, id, sizeof(o->cluster));
     for (const char *url = strtok_r(urls, ",", &rest); url && o->url_count < RAFT_MEMBERS_MAX;
          url = strtok_r(nullptr, ",", &rest))
-        if (url_valid(url, nullptr) && (url_is_tls(url) || !requires_tls(w->phase->targets)))
+        if (url_valid(url, nullptr) && (url_is_tls(url) || !requires_tls(w->phase->targets)) &&
+            !credentials_would_leak(&credentials_usual, url))
             snprintf(o->urls[o->url_count++], sizeof(o->urls[0]), "%s", url);
     o->lost_us = o->url_count > 0 ? 0 : clock_now_us();
     return o;

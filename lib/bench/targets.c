@@ -21,14 +21,17 @@ static void take_endpoints(struct targets *t, const struct client *c)
     }
 }
 
-static void take_members(struct targets *t, const struct api_status *status)
+static int take_members(struct targets *t, const struct api_status *status, struct err *err)
 {
     for (uint32_t i = 0; i < status->member_count && t->count < LIMIT_ENDPOINTS; i++) {
         struct target *one = &t->list[t->count++];
         snprintf(one->url, sizeof(one->url), "%s", status->members[i].url);
         snprintf(one->name, sizeof(one->name), "%s", status->members[i].name);
+        if (credentials_would_leak(&credentials_usual, one->url))
+            return err_set(err, ERR_USAGE, "%s: " CREDENTIALS_WITHHELD, one->url);
     }
     targets_follow(t, status->leader);
+    return 0;
 }
 
 /* Moves the endpoints of the partner to the end of the list. */
@@ -84,7 +87,7 @@ static int ask(struct targets *t, struct client *c, const struct keys *keys, str
     if (code == 0 && status.has_cluster)
         hex128(status.cluster, t->cluster);
     if (code == 0 && t->leader_only)
-        take_members(t, &status);
+        code = take_members(t, &status, err);
     else if (code == 0)
         take_endpoints(t, c);
     else if (code == ERR_FORBIDDEN && !t->leader_only)

@@ -323,6 +323,12 @@ void retry_attempt(struct retry *t, struct wire_reply *wire)
 {
     struct wire *w = t->c->wire;
     struct wire_request request;
+    if (credentials_would_leak(&t->c->credentials, retry_endpoint(t)->url)) {
+        *wire = (struct wire_reply){.exchange = {.end = EXCHANGE_NOT_SENT,
+                                                 .detail = CREDENTIALS_WITHHELD,
+                                                 .tls_failed = true}};
+        return;
+    }
     fill_request(t, &request);
     if (request.name && request.name->ipv4 + request.name->ipv6 == 0) {
         if (!wire_look_up(w, &request, wire))

@@ -103,14 +103,13 @@ static int start(bool prompt, struct err *err)
 
 int auth_options_start(const char *endpoints, struct err *err)
 {
-    int code = start(true, err);
-    if (code == 0)
-        auth_options_warn(&credentials_usual, endpoints);
-    return code;
+    credentials_note_endpoints(&credentials_usual, endpoints);
+    return start(true, err);
 }
 
-int auth_options_start_quietly(struct err *err)
+int auth_options_start_quietly(const char *endpoints, struct err *err)
 {
+    credentials_note_endpoints(&credentials_usual, endpoints);
     return start(false, err);
 }
 

@@ -31,11 +31,11 @@ extern struct auth_options auth_options;
                     "password of --user (default: RAFTKV_PASSWORD, or a prompt)")
 
 /* Sets credentials_usual from the options, from their variables, and from RAFTKV_TOKEN and
- * RAFTKV_PASSWORD, and asks for a missing password on the terminal. Then calls auth_options_warn.
+ * RAFTKV_PASSWORD, and asks for a missing password on the terminal. `endpoints` are those that the user has given.
  * Fails with ERR_USAGE if a secret is missing or invalid, or if options contradict each other. */
 int auth_options_start(const char *endpoints, struct err *err);
-/* The same without a prompt and without a warning, for shell completion. */
-int auth_options_start_quietly(struct err *err);
+/* The same without a prompt, for shell completion. */
+int auth_options_start_quietly(const char *endpoints, struct err *err);
 /* For a command that needs no credentials: ignores the variables, but fails with ERR_USAGE if an option
  * was given. `because` completes the message. */
 int auth_options_refuse(const char *because, struct err *err);

@@ -41,8 +41,9 @@ static int add_endpoint(struct client *c, const char *text, size_t len, struct e
     char *item = mem_zalloc(len + 1), url[LIMIT_URL_BYTES + 1];
     struct err why;
     memcpy(item, text, len);
-    int code = (c->tls ? url_complete_tls : url_complete)(item, client_default_port(c->protocol),
-                                                          url, &why);
+    const unsigned port = client_default_port(c->protocol);
+    int code = c->tls ? url_complete_tls(item, port, url, &why)
+                      : credentials_complete_url(&c->credentials, item, port, url, &why);
     if (code != 0)
         code = err_set(err, ERR_USAGE, "endpoint \"%s\": %s", item, why.text);
     else

@@ -13,6 +13,7 @@
 #include "lib/base/hash.h"
 #include "lib/base/secret.h"
 #include "lib/base/text_file.h"
+#include "lib/net/url.h"
 
 struct credentials credentials_usual;
 
@@ -27,6 +28,42 @@ bool credentials_authorization(const struct credentials *c, char out[CREDENTIALS
         snprintf(out, CREDENTIALS_HEADER_BYTES, "Bearer %s", c->secret);
     }
     return out[0] != '\0';
+}
+
+/* ---- where they may go ---- */
+
+static bool is_visible(const char *url)
+{
+    return !url_is_tls(url) && !url_is_loopback(url);
+}
+
+void credentials_note_endpoints(struct credentials *c, const char *endpoints)
+{
+    char item[2 * LIMIT_URL_BYTES], url[LIMIT_URL_BYTES + 1];
+    for (const char *at = endpoints; at && *at;) {
+        const size_t len = strcspn(at, ",");
+        snprintf(item, sizeof(item), "%.*s", (int)len, at);
+        at += len + (at[len] == ',');
+        c->may_be_seen |= url_complete_tls(item, URL_PORT, url, nullptr) == 0 && is_visible(url);
+    }
+}
+
+bool credentials_forbid_secrets(const struct credentials *c, const char *url)
+{
+    return !c->may_be_seen && is_visible(url);
+}
+
+bool credentials_would_leak(const struct credentials *c, const char *url)
+{
+    return c->secret[0] && credentials_forbid_secrets(c, url);
+}
+
+int credentials_complete_url(const struct credentials *c, const char *text, unsigned port,
+                             char out[LIMIT_URL_BYTES + 1], struct err *err)
+{
+    const int code = url_complete(text, port, out, err);
+    return code == 0 && c->secret[0] && is_visible(out) ? url_complete_tls(text, port, out, err)
+                                                        : code;
 }
 
 /* ---- text and files ---- */

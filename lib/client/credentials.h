@@ -7,6 +7,7 @@
 
 #include "lib/api/caller.h"
 #include "lib/base/err.h"
+#include "lib/base/limits.h"
 #include "lib/base/path.h"
 
 enum {
@@ -21,6 +22,7 @@ struct credentials {
     char secret[CREDENTIALS_SECRET_BYTES + 1]; /* the token or the password */
     char file[PATH_MAX];                       /* from which the secret can be read again, or "" */
     uint64_t read_us;                          /* when that was last tried */
+    bool may_be_seen;                          /* on a network; see credentials_note_endpoints */
 };
 
 /* Those of every client that is not given others. Set them before a client or a thread is created. */
@@ -28,6 +30,21 @@ extern struct credentials credentials_usual;
 
 /* Writes the value of the Authorization header. Returns false if there are no credentials. */
 bool credentials_authorization(const struct credentials *c, char out[CREDENTIALS_HEADER_BYTES]);
+
+/* Credentials cross a network without TLS only if the user has written http:// before an address other than loopback.
+ * This records that permission, which then also covers the addresses that the cluster names. It must be given only the
+ * comma-separated endpoints that the user has written. */
+void credentials_note_endpoints(struct credentials *c, const char *endpoints);
+/* Returns whether a secret that is sent to this URL would cross a network in clear text without that permission. */
+bool credentials_forbid_secrets(const struct credentials *c, const char *url);
+/* The same, but false if there are no credentials. */
+bool credentials_would_leak(const struct credentials *c, const char *url);
+/* Like url_complete, but if there are credentials, a missing scheme means https for any address other than loopback. */
+int credentials_complete_url(const struct credentials *c, const char *text, unsigned port,
+                             char out[LIMIT_URL_BYTES + 1], struct err *err);
+#define CREDENTIALS_WITHHELD                                                                       \
+    "the credentials would cross the network without TLS; to allow that, write http:// before an " \
+    "endpoint with a network address"
 
 enum secret_kind { SECRET_TOKEN, SECRET_PASSWORD };
 

@@ -76,7 +76,8 @@ static void set_endpoints(const struct client *c, struct owner *o, char *urls)
     o->endpoint_count = 0;
     for (const char *url = strtok_r(urls, ",", &rest); url && o->endpoint_count < LIMIT_ENDPOINTS;
          url = strtok_r(nullptr, ",", &rest)) {
-        bool usable = url_valid(url, nullptr) && (url_is_tls(url) || !requires_tls(c));
+        bool usable = url_valid(url, nullptr) && (url_is_tls(url) || !requires_tls(c)) &&
+                      !credentials_would_leak(&c->credentials, url);
         char *kept = usable ? keep_url(c->shards, url) : nullptr;
         if (kept)
             o->endpoints[o->endpoint_count++] = (struct endpoint){.url = kept};

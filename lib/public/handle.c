@@ -96,6 +96,8 @@ int handle_connect(raftkv *kv)
         return RAFTKV_UNAVAILABLE; /* handle_end reports the interrupt */
     if (!kv->client) {
         kv->process = getpid();
+        kv->settings.credentials.may_be_seen = false; /* the endpoints may have changed */
+        credentials_note_endpoints(&kv->settings.credentials, kv->settings.endpoints);
         return client_of(kv, &kv->settings, &kv->client);
     }
     /* Two processes with one session could each receive the result of the other's write. */

@@ -29,7 +29,7 @@ struct start {
 
 /* ---- the target ---- */
 
-static int connect_target(struct start *s, const struct credentials *credentials, struct err *err)
+static int connect_target(struct start *s, struct credentials *credentials, struct err *err)
 {
     const struct client_options options = {.endpoints = mirror_options.to,
                                            .timeout_ms = (uint32_t)s->c->timeout_ms,
@@ -38,7 +38,7 @@ static int connect_target(struct start *s, const struct credentials *credentials
     client_free(s->target);
     s->target = nullptr;
     s->own_credentials = credentials != &credentials_usual;
-    auth_options_warn(credentials, mirror_options.to);
+    credentials_note_endpoints(credentials, mirror_options.to);
     return client_new(&options, &s->target, err);
 }
 

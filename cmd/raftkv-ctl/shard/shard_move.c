@@ -10,7 +10,6 @@
 #include "cmd/raftkv-ctl/shard/shard.h"
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
-#include "lib/client/auth_options.h"
 #include "lib/client/credentials.h"
 
 enum {
@@ -62,7 +61,7 @@ static int find_target(struct move *m, struct err *err)
     const struct client_options options = {.endpoints = shard_options.to,
                                            .timeout_ms = (uint32_t)m->c->timeout_ms};
     struct client *client = nullptr;
-    auth_options_warn(&credentials_usual, shard_options.to);
+    credentials_note_endpoints(&credentials_usual, shard_options.to);
     int code = client_new(&options, &client, err);
     code = code ? code : topology_resolve(client, SCOPE_CLUSTER, &m->c->reply, err);
     code = code ? code : survey_add_first(m->v, client, &m->target, err);

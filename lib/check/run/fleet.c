@@ -19,6 +19,7 @@
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
+#include "lib/client/credentials.h"
 #include "lib/net/url.h"
 
 enum {
@@ -53,7 +54,8 @@ static int add_endpoints(struct fleet *c, const char *list, struct err *err)
             .place = c->count, .state = MEMBER_RUNS, .votes = true, .pidfd = -1};
         snprintf(m->name, sizeof(m->name), "endpoint%u", c->count + 1);
         snprintf(item, sizeof(item), "%.*s", (int)len, from);
-        if (url_complete(item, client_default_port(c->protocol), m->url, &why) != 0)
+        if (credentials_complete_url(&credentials_usual, item, client_default_port(c->protocol),
+                                     m->url, &why) != 0)
             return err_set(err, ERR_USAGE, "--endpoints: %s", why.text);
         c->count++;
         from += len + (from[len] == ',');
