@@ -388,6 +388,26 @@ has_expired() { etcd_ctl lease timetolive "$1" | grep -q 'already expired'; }
     "${target[@]}" import-etcd --to "$(etcd_address_of node1)" "${source[@]}" "$old"
     run -0 "${target[@]}" get k
     assert_output v
+    # The client's certificate protects nothing if the target does not require it.
+    stop_node node1
+    sed -zi '/^--tls-client-ca=/d' "$(node_dir node1 command)"
+    restart_node node1
+    run -4 "${target[@]}" import-etcd --repeat --to "$(etcd_address_of node1)" "${source[@]}" "$old"
+    assert_output --partial 'the target serves clients without credentials'
+}
+
+@test "import: a source with authentication is not copied into an open target" {
+    start_source --bcrypt-cost 4
+    start_target 1
+    at_source put k v
+    at_source user add root:secret
+    export RAFTKV_SOURCE_PASSWORD=secret
+    at_source auth enable
+    run -4 import --source-user root "$old"
+    assert_output --partial 'the source has authentication, but the target serves clients without credentials'
+    is_empty ctl scan
+    import --source-user root --allow-open-target "$old"
+    assert_equal "$(ctl get k)" v
 }
 
 # bats test_tags=long

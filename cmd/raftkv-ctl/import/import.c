@@ -11,6 +11,7 @@
 #include "lib/base/opt.h"
 #include "lib/base/prng.h"
 #include "lib/client/auth_options.h"
+#include "lib/client/tls_options.h"
 #include "lib/kv/version_jump.h"
 #include "lib/net/grpc/grpc_channel.h"
 #include "lib/net/http/curl_setup.h"
@@ -23,7 +24,7 @@ enum { MARGIN = 1000 * 1000 * 1000 };
 enum { SOURCE_CALLS = 256, TARGET_CALLS = 1000 };
 
 static const char *target_address;
-static bool repeat;
+static bool repeat, allow_open_target;
 static uint64_t above_version;
 static struct tls_files source_files;
 static struct auth_login source_login = {.lead = "source-",
@@ -62,6 +63,12 @@ static const struct opt options[] = {
         .max = (UINT64_C(1) << 52) - 1, /* the limit of POST /advance */
         .fallback = "by the clock",
     },
+    {
+        .name = "allow-open-target",
+        .type = OPT_ASK,
+        .value = &allow_open_target,
+        .help = "copy a protected SOURCE even into a target that needs no credentials",
+    },
     SOURCE_FILE("source-ca", ca, "trust the authorities in this file for SOURCE"),
     SOURCE_FILE("source-cert", cert, "certificate to present to SOURCE"),
     SOURCE_FILE("source-key", key, "private key of that certificate"),
@@ -93,6 +100,7 @@ static int new_client(struct import *im, struct import_side *side, const char *a
                                      .etcd_cluster = side->cluster,
                                      .credentials = &side->credentials};
     url_default_tls(side->tls != nullptr);
+    credentials_note_endpoints(&side->credentials, addresses);
     side->timeout_ms = o.timeout_ms;
     side->window = side->window_max = side->writable ? TARGET_CALLS : SOURCE_CALLS;
     client_free(side->client);
@@ -104,7 +112,6 @@ static int new_client(struct import *im, struct import_side *side, const char *a
 static int connect_side(struct import *im, struct import_side *side, const char *addresses)
 {
     int code = new_client(im, side, addresses);
-    auth_options_warn(&side->credentials, addresses);
     code = code ? code : client_etcd_probe(side->client, &side->cluster, &im->err);
     code = code ? code : new_client(im, side, addresses);
     return import_told(side, code, &im->err);
@@ -167,6 +174,40 @@ static bool mark_parse(struct slice value, struct mark *mark)
            hex64_parse(cluster, strlen(cluster), &mark->cluster) == 0 &&
            opt_parse_uint(revision, &mark->revision) == 0 &&
            opt_parse_uint(begins, &mark->begins) == 0;
+}
+
+/* Users and roles are not copied, so the keys of a protected source must not reach a target that serves anybody. Only a
+ * request without credentials and without a certificate shows whether it does. */
+static int check_protection(struct import *im)
+{
+    if (allow_open_target || !(source_files.cert || client_etcd_authorization(im->source.client)))
+        return 0;
+    const struct etcd_range_request q = {.key = slice_str(IMPORT_MARK), .count_only = true};
+    const struct tls_files authorities = {.ca = tls_options_files.ca};
+    struct import_side stranger = {.cluster = im->target.cluster, .tls = im->target.tls};
+    struct tls *anonymous = nullptr;
+    struct buf message;
+    buf_init(&message, LIMIT_KEY_BYTES);
+    etcd_rpc_encode(&etcd_range_request_message, &q, &message);
+    int code = tls_options_files.cert ? tls_new(&authorities, &anonymous, &im->err) : 0;
+    stranger.tls = anonymous ? anonymous : stranger.tls;
+    code = code ? code : new_client(im, &stranger, client_endpoint(im->target.client, 0));
+    bool refused = false;
+    if (code == 0) {
+        code = client_etcd_call(stranger.client, ETCD_RPC_RANGE, false,
+                                slice_of(message.data, message.len), &im->c->reply, &im->err);
+        refused = client_denied(code) || im->c->reply.shut_out;
+        im->c->reply.endpoint = nullptr; /* it ends with this client */
+    }
+    release_side(&stranger);
+    tls_free(anonymous);
+    buf_release(&message);
+    if (code != 0)
+        return refused ? 0 : import_told(&im->target, code, &im->err);
+    return err_set(&im->err, ERR_CONFLICT,
+                   "the source has authentication, but the target serves clients without "
+                   "credentials; first run 'raftkv-ctl auth enable' there, or give "
+                   "--allow-open-target");
 }
 
 static int check_unused(struct import *im)
@@ -269,6 +310,7 @@ static int prepare(struct import *im, const char *source, struct mark *mark)
 {
     int code = connect_both(im, source);
     code = code ? code : look_at_source(im, &im->revision, &im->keys);
+    code = code ? code : check_protection(im);
     code = code ? code : check_target(im, mark);
     code = code ? code : import_keys_check(im);
     code = code ? code : import_leases_read(im);
