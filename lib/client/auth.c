@@ -1,7 +1,9 @@
 /* The calls for users, roles and tokens; see auth.h. */
 #include "lib/client/auth.h"
 
-#include "lib/client/call_internal.h"
+#include <string.h>
+
+#include "lib/client/retry_internal.h"
 #include "lib/json/walk.h"
 #include "lib/net/http/http_server.h"
 
@@ -51,6 +53,14 @@ static int accept_change(const struct call *call, struct client_reply *reply, st
                         : json_walk(reply_body(reply), nullptr, nullptr, err);
 }
 
+/* A string in JSON cannot contain these quotes unescaped, so they show the field itself. */
+static bool carries_secret(const struct client_auth_change *change)
+{
+    static const char field[] = "\"password\":\"";
+    return change->token ||
+           (change->body.data && memmem(change->body.data, change->body.len, field, strlen(field)));
+}
+
 int client_auth_change(struct client *c, const struct client_auth_change *change,
                        struct client_reply *reply, struct err *err)
 {
@@ -60,5 +70,13 @@ int client_auth_change(struct client *c, const struct client_auth_change *change
                         .content_type = "application/json",
                         .accept = accept_change,
                         .result = change->token};
+    /* A client without credentials may have plain endpoints for which the user has named no scheme. */
+    for (size_t i = 0; i < c->endpoint_count; i++) {
+        if (carries_secret(change) &&
+            credentials_forbid_secrets(&c->credentials, c->endpoints[i].url)) {
+            reply->outcome = OUTCOME_NOT_APPLIED;
+            return err_set(err, ERR_USAGE, CREDENTIALS_WITHHELD);
+        }
+    }
     return call_path(c, &call, change->path, change->names, reply, err);
 }

@@ -208,6 +208,23 @@ sends() { PATH=$RAFTKV_BIN:/usr/bin:$PATH "$PWD/bin/python3" -B "$BATS_TEST_DIRN
     assert_equal "$(sends raftkv-bench --target leader --time 100ms --endpoints "$near,http://$FAR:2")" token
 }
 
+@test "a new password or token crosses the network in clear text only with http://" {
+    local address
+    isolate
+    unset RAFTKV_TLS_CA
+    prepare_node plain
+    address=$FAR:$(port_of plain)
+    start_node plain --host $FAR --insecure
+    echo secret >password
+    raftkv-ctl --endpoints "$address" user add app
+    run -2 raftkv-ctl --endpoints "$address" user password --password-file password app
+    assert_output --partial 'would cross the network without TLS'
+    run -2 raftkv-ctl --endpoints "$address" token create app
+    assert_output --partial 'would cross the network without TLS'
+    raftkv-ctl --endpoints "http://$address" user password --password-file password app
+    raftkv-ctl --endpoints "http://$address" token create app
+}
+
 # ---- web pages
 
 @test "raftkv-etcd refuses a foreign Host to a web page, but not to etcd's clients and members" {
