@@ -1,7 +1,7 @@
 #!/usr/bin/env bats
 # What a node serves to other machines, and what a client sends to them. The programs run in a network namespace of
 # their own, in which a connection to $FAR also comes from that address.
-# shellcheck disable=SC2016,SC2030,SC2031,SC2154
+# shellcheck disable=SC2016,SC2030,SC2031,SC2034,SC2154
 load helper
 load etcd
 load auth
@@ -37,7 +37,7 @@ start_far() { start_secure_node "$1" --host 0.0.0.0 --advertise "$(far_url_of "$
 far() { raftkv-ctl --endpoints "$(far_url_of "$1")" "${@:2}"; }
 near() { raftkv-ctl --endpoints "$(secure_url_of "$1")" "${@:2}"; }
 get_from() { curl -sS --max-time 20 --cacert "$CERTS/ca.crt" -w ' %{http_code}' "$@"; }
-is_open() { get_from "$@" -w '' | jq .open_to_network; }
+is_open() { get_from "$@" -w '' | field .open_to_network; }
 
 answers() { # PATTERN URL [CURL_ARGUMENT…]
     run -0 get_from "${@:2}"

@@ -525,6 +525,7 @@ static void test_node(void)
                          .leader = "node1",
                          .term = 3,
                          .ready = true,
+                         .open_to_network = true,
                          .uptime_ms = 5123,
                          .last = 812,
                          .commit = 811,
@@ -543,7 +544,8 @@ static void test_node(void)
                          .keys = 40};
     must(api_node_encode(&n, fresh()) == 0);
     is_text("{\"name\":\"node1\",\"id\":\"0000000000000051\",\"version\":\"0.1.0\",\"state\":"
-            "\"leader\",\"leader\":\"node1\",\"term\":3,\"ready\":true,\"uptime_ms\":5123,"
+            "\"leader\",\"leader\":\"node1\",\"term\":3,\"ready\":true,"
+            "\"open_to_network\":true,\"uptime_ms\":5123,"
             "\"index\":{\"last\":812,\"commit\":811,\"applied\":810,\"snapshot\":5,\"first\":6},"
             "\"digest\":{\"index\":700,\"value\":\"00000000000000010000000000000002\","
             "\"sessions\":\"00000000000000030000000000000004\"},"
@@ -555,9 +557,9 @@ static void test_node(void)
     must(api_node_decode(written(), &back, &err) == 0);
     ok(back.version == nullptr && strcmp(back.name, n.name) == 0 && back.id == n.id &&
            strcmp(back.state, n.state) == 0 && strcmp(back.leader, n.leader) == 0 &&
-           back.term == n.term && back.ready && back.uptime_ms == n.uptime_ms &&
-           back.last == n.last && back.commit == n.commit && back.applied == n.applied &&
-           back.snapshot == n.snapshot && back.first == n.first,
+           back.term == n.term && back.ready && back.open_to_network &&
+           back.uptime_ms == n.uptime_ms && back.last == n.last && back.commit == n.commit &&
+           back.applied == n.applied && back.snapshot == n.snapshot && back.first == n.first,
        "and back");
     ok(back.digest_index == n.digest_index && digest_equal(back.digest, n.digest) &&
            back.has_sessions_digest && digest_equal(back.sessions_digest, n.sessions_digest) &&
