@@ -421,8 +421,9 @@ const struct ctl_command member_command = {
             .summary = "list or change the cluster's members",
             .footer = "ID is a member's name or id. The command waits until a change is complete, "
                       "and prints\n"
-                      "its progress on standard error. add takes a waiting node, and promote makes "
-                      "a learner a voter.\n\n"
+                      "its progress on standard error. add and replace take a node that was "
+                      "started with\n"
+                      "--join, and promote makes a learner a voter.\n\n"
                       "remove and replace" CONFIRM_HELP,
             .options = member_options,
             .option_count = sizeof(member_options) / sizeof(member_options[0]),

@@ -98,6 +98,16 @@ static void explain_missing_route(const struct server_attempt *attempt, struct a
     }
 }
 
+/* The leader has refused this node, perhaps just after its removal. The client's own credentials are not at fault,
+ * so it should try another member. */
+static void explain_refused_node(const struct server_attempt *attempt, struct api_error *e)
+{
+    const struct api_error told = *e;
+    api_error_set(e, ERR_NO_LEADER, told.outcome,
+                  "the leader %s refuses this node's certificate: %s", attempt->call.member,
+                  told.message);
+}
+
 static int decode_response(const struct server_attempt *attempt, const struct link_reply *reply,
                            struct decoded *d)
 {
@@ -118,6 +128,8 @@ static int decode_response(const struct server_attempt *attempt, const struct li
         int code = api_error_decode(reply->body, &d->error, &err);
         if (code == 0)
             api_error_take_cause(&d->error, causes);
+        if (code == 0 && d->error.cause == CAUSE_TLS_FAILED)
+            explain_refused_node(attempt, &d->error);
         if (code == 0 && (d->error.code == ERR_NOT_FOUND ||
                           (d->error.code == ERR_BAD_REQUEST && q->op == API_UPGRADE)))
             explain_missing_route(attempt, &d->error);

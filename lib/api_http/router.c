@@ -216,8 +216,10 @@ static bool turned_away(struct http_api *api, struct http_request *r, const stru
         return false;
     server_gate_refused(api->server, &visitor, &err);
     api_error_from(&error, &err, refused_outcome(r));
-    reply_send_error(api->site, r, &(struct reply){.close = true, .to_member = visitor.as_member},
-                     &error);
+    struct reply reply = {.close = true, .to_member = visitor.as_member};
+    if (e && e->mount && e->mount->refused)
+        e->mount->refused(e->mount->self, r, &error, &reply);
+    reply_send_error(api->site, r, &reply, &error);
     return true;
 }
 

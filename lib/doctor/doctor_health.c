@@ -152,10 +152,27 @@ static void adopt_link_problems(struct doctor *d, const struct problems *told)
     }
 }
 
+/* Only its two ends know that a link is down because of a certificate. */
+static void adopt_tls_problems(struct doctor *d, const char *follower, const struct problems *told)
+{
+    for (const struct problem *p = told->list; p < told->list + told->count; p++)
+        if (p->cause == CAUSE_MEMBER_TLS_FAILED && !doctor_leader_says(d, p->member, p->cause))
+            problems_add(&d->health.problems, p->kind, p->cause, p->member, "at %s, %s", follower,
+                         p->text);
+}
+
+static bool any_link_is_down(const struct doctor *d)
+{
+    for (size_t i = 0; i < d->health.problems.count; i++)
+        if (d->health.problems.list[i].cause == CAUSE_LINK_DOWN)
+            return true;
+    return false;
+}
+
 void doctor_ask_followers(struct doctor *d)
 {
     struct err err;
-    if (!d->leader || (d->health.has_timings && !d->options.waits))
+    if (!d->leader || (d->health.has_timings && !d->options.waits && !any_link_is_down(d)))
         return;
     for (uint32_t i = 0; i < d->status.member_count; i++) {
         const struct sighting *s = &d->members[i];
@@ -172,6 +189,7 @@ void doctor_ask_followers(struct doctor *d)
             if (!d->health.has_timings)
                 adopt_link_problems(d, &h.problems);
         }
+        adopt_tls_problems(d, d->status.members[i].name, &h.problems);
         problems_release(&h.problems);
     }
 }
@@ -193,6 +211,17 @@ static bool is_end_of_link(const struct problem *p, const char *name)
     snprintf(first, sizeof(first), " between %s and ", name);
     snprintf(second, sizeof(second), " and %s is down", name);
     return p->cause == CAUSE_LINK_DOWN && (strstr(p->text, first) || strstr(p->text, second));
+}
+
+static bool follows_from_tls(const struct doctor *d, const struct problem *p)
+{
+    const struct problems *all = &d->health.problems;
+    for (const struct problem *tls = all->list; tls < all->list + all->count; tls++)
+        if (tls->cause == CAUSE_MEMBER_TLS_FAILED &&
+            (is_end_of_link(p, tls->member) ||
+             (p->cause == CAUSE_MEMBER_SILENT && strcmp(p->member, tls->member) == 0)))
+            return true;
+    return false;
 }
 
 static bool is_repetition(const struct doctor *d, const struct problem *p)
@@ -221,6 +250,10 @@ static const char *advice_for(int cause)
     case CAUSE_RANGE_UNOWNED:
     case CAUSE_RANGE_OWNER_SILENT: return ""; /* the problem's own text says what to do */
     case CAUSE_MEMBER_LAGS: return doctor_advice(CAUSE_CATCHING_UP);
+    case CAUSE_MEMBER_TLS_FAILED:
+        return "correct that certificate, or the TLS files of the member that refuses it; the "
+               "nodes "
+               "reload their files by themselves";
     case CAUSE_LINK_DOWN:
         return "check the firewalls and routes between them, and whether each can reach the "
                "address "
@@ -240,7 +273,7 @@ bool doctor_report_problems(struct doctor *d)
     bool said = false;
     for (size_t i = 0; i < d->health.problems.count; i++) {
         const struct problem *p = &d->health.problems.list[i];
-        if (p->kind != PROBLEM_FAILURE || is_repetition(d, p))
+        if (p->kind != PROBLEM_FAILURE || is_repetition(d, p) || follows_from_tls(d, p))
             continue;
         if (p->cause == CAUSE_OTHER_CLUSTER) {
             doctor_find(d, p->cause, "cluster",

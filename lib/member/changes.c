@@ -7,6 +7,7 @@
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
 #include "lib/member/change_guard_internal.h"
+#include "lib/member/tls_names.h"
 
 enum { CHANGES_SILENT_TIMEOUTS = 4 }; /* see api_member_request.if_silent */
 
@@ -212,17 +213,38 @@ static void await_change(struct member *me, const struct change_order *o)
     wait_for(me, w);
 }
 
+static bool votes(const struct member *me, raft_id id)
+{
+    const struct raft_member *m =
+        raft_configuration_find(raft_configuration_latest(replica_raft(me->replica)), id);
+    return m && (m->flags & RAFT_VOTER);
+}
+
+/* Returns whether an operator's replacement has collided with the newcomer's own request to join. */
+static bool is_overtaken(const struct member *me, const struct change_order *o)
+{
+    const struct raft *raft = replica_raft(me->replica);
+    const struct raft_member *m =
+        raft_configuration_find(raft_configuration_latest(raft), o->change.new_id);
+    return m && m->replaces == 0 && !o->automatic && !under_way(me, &o->change) &&
+           (raft_change_pending(raft) || (o->change.kind == RAFT_REPLACE && votes(me, m->id)));
+}
+
 static void apply_change(struct member *me, const struct change_order *o)
 {
     const struct member_address *address = o->address.id != 0 ? &o->address : nullptr;
     struct err err = {};
+    if (is_overtaken(me, o)) {
+        api_refuse(o->call, ERR_NO_LEADER, "the new node is just joining by itself; try again");
+        return;
+    }
     if (!under_way(me, &o->change) &&
         replica_change(me->replica, &o->change, address, clock_now_us(), &err) != 0) {
         api_refuse_err(o->call, &err);
         return;
     }
     log_change(me, o);
-    if (o->change.kind == RAFT_REPLACE)
+    if (o->change.new_id != 0)
         heal_note_replacement(me, o->change.id, o->address.name, o->automatic);
     await_change(me, o);
 }
@@ -270,8 +292,7 @@ static int judge_newcomer(const struct member *me, const struct asking *a, const
     }
     if (!h->has_cluster && !h->waits) {
         return err_set(err, ERR_CONFLICT,
-                       "the node at %s is bootstrapping a cluster of its own; start it with --join "
-                       "or --waiting",
+                       "the node at %s is bootstrapping a cluster of its own; start it with --join",
                        a->node.url);
     }
     /* A removed member cannot return with its old data, because that data may be the reason for
@@ -374,7 +395,13 @@ static struct change_order order_for(const struct asking *a, raft_id newcomer)
         .apply = is_spare ? apply_for_spare : apply_change,
     };
     snprintf(o.address.name, sizeof(o.address.name), "%s", a->node.name);
-    snprintf(o.address.url, sizeof(o.address.url), "%s", a->node.url);
+    /* A node with --join may have become a voter by itself, which leaves only the removal to be done. */
+    if (a->replaced && !a->node.if_silent && votes(a->member, newcomer)) {
+        o.change.kind = RAFT_REMOVE;
+        o.address.id = 0;
+    } else {
+        snprintf(o.address.url, sizeof(o.address.url), "%s", a->node.url);
+    }
     return o;
 }
 
@@ -389,9 +416,11 @@ static void newcomer_answered(void *argument, const struct http_result *result)
     bool moved = false;
     int code;
     struct api_error said;
+    tls_names_end_visit(me, a->node.url);
     if (result->code != 0) {
         for_good = result->trouble == HTTP_TLS;
-        code = err_set(&err, ERR_NO_LEADER, "%s does not answer: %s", a->node.url, result->detail);
+        code = err_set(&err, ERR_NO_LEADER, "%s %s: %s", a->node.url,
+                       for_good ? "fails the TLS handshake" : "does not answer", result->detail);
     } else if (result->status != 200 && api_error_decode(result->body, &said, nullptr) == 0) {
         for_good = said.code == ERR_FORBIDDEN || said.code == ERR_UNAUTHENTICATED;
         code =
@@ -471,6 +500,7 @@ static void ask_newcomer(struct member *me, struct api_call *call, raft_id repla
                          .replaced = replaced,
                          .deadline_us = deadline_of(call),
                          .force = q->force};
+    tls_names_visit(me, a->node.url);
     peers_send_hello(me, a->node.url, nullptr, (uint32_t)call->request.timeout_ms,
                      newcomer_answered, a);
 }

@@ -21,6 +21,7 @@
 #include "lib/base/mark.h"
 #include "lib/base/mem.h"
 #include "lib/member/member_internal.h"
+#include "lib/member/tls_names.h"
 
 enum {
     FORMING_ASK_US = 100000,
@@ -53,11 +54,12 @@ struct forming {
     bool adopting;      /* it is an existing cluster, not a new one */
     struct disk_cluster work;
     bool stopped;
-    bool founder;           /* its options tell it to found a cluster */
-    bool forbidden;         /* a member's call keeps it from founding the cluster */
-    bool asks_caller;       /* a hello to that member is in flight */
-    uint64_t caller_due_us; /* when the next one is sent */
-    uint32_t calls;         /* hellos and disk writes in flight */
+    bool founder;                         /* its options tell it to found a cluster */
+    bool forbidden;                       /* a member's call keeps it from founding the cluster */
+    bool asks_caller;                     /* a hello to that member is in flight */
+    uint64_t caller_due_us;               /* when the next one is sent */
+    char caller_url[LIMIT_URL_BYTES + 1]; /* where the last one went */
+    uint32_t calls;                       /* hellos and disk writes in flight */
     /* The message for a node whose name or address belongs to a member with another data
      * directory. */
     char lost[4 * LIMIT_URL_BYTES + 800];
@@ -446,16 +448,23 @@ static void caller_answered(void *forming, const struct http_result *result)
     struct hello h;
     f->calls--;
     f->asks_caller = false;
+    tls_names_end_visit(me, f->caller_url);
     if (f->stopped || f->writing || me->phase == MEMBER_STOPPING) {
         forming_free(f);
         return;
     }
     const bool answers = result->code == 0 && result->status == 200 &&
                          hello_decode(result->body, &h, nullptr) == 0 && h.has_cluster;
-    if (answers && url_is_tls(me->calls.caller.url))
+    if (answers && our_place(me, &h) && url_is_tls(me->calls.caller.url))
         tls_names_heard(me, &h);
     if (!answers || lists_id(&h, me->id) || !forming_stand_by(me, me->calls.caller.url, &h))
         calls_forget_caller(me);
+}
+
+/* A node with --waiting has no other way to learn that it is a member which has lost its data. */
+static bool is_unclaimed(const struct forming *f)
+{
+    return f->member->options.standby && !f->lost[0];
 }
 
 /* The address may have been used by one cluster, and is now meant for another, so the nodes of --join come first. */
@@ -464,7 +473,7 @@ static bool needs_caller(const struct forming *f)
     const struct member *me = f->member;
     if (f->mode == FORMING_JOIN)
         return me->joining.unanswered >= me->options.join_count;
-    return founds(f) || f->replaces;
+    return founds(f) || f->replaces || is_unclaimed(f);
 }
 
 static void ask_caller(struct forming *f, uint64_t now_us)
@@ -476,6 +485,8 @@ static void ask_caller(struct forming *f, uint64_t now_us)
     f->asks_caller = true;
     f->caller_due_us = now_us + FORMING_JOIN_US / 2;
     f->calls++;
+    memcpy(f->caller_url, me->calls.caller.url, sizeof(f->caller_url));
+    tls_names_visit(me, f->caller_url);
     peers_send_hello(me, me->calls.caller.url, nullptr, FORMING_ASK_TIMEOUT_MS, caller_answered, f);
 }
 
@@ -504,10 +515,11 @@ static void forming_due(void *argument)
         loop_timer_at(f->timer, clock_now_us() + FORMING_ASK_US);
         if (f->mode == FORMING_SOLO)
             form_if_agreed(f);
-    } else if (f->member->options.join_count > 0 || f->replaces) {
+    } else if (f->member->options.join_count > 0 || f->replaces || is_unclaimed(f)) {
         if (f->member->options.join_count > 0)
             joining_ask(f->member);
-        const bool eager = f->mode == FORMING_JOIN || f->member->options.heal == MEMBER_HEAL_ALL;
+        const bool eager = f->mode == FORMING_JOIN || is_unclaimed(f) ||
+                           f->member->options.heal == MEMBER_HEAL_ALL;
         loop_timer_at(f->timer, clock_now_us() + (eager ? FORMING_JOIN_US : FORMING_STANDBY_US));
     }
 }

@@ -18,6 +18,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/member/member_internal.h"
+#include "lib/member/tls_names.h"
 
 enum { JOINING_TIMEOUT_MS = 10000, JOINING_PATIENCE = 2 /* election timeouts without a leader */ };
 
@@ -28,22 +29,69 @@ static const char *asked_last(const struct member *me)
     return me->options.join[(me->joining.next - 1) % me->options.join_count];
 }
 
-/* Returns whether a hello has come that still matters. Only TLS shows that it is from the member in --join. */
-static bool take_hello(struct member *me, const struct http_result *result, struct hello *h)
+static bool still_waits(const struct member *me)
 {
-    me->joining.asked = false;
-    if (me->replica || me->phase == MEMBER_STOPPING || !forming_waits(me) || result->code != 0 ||
-        result->status != 200 || hello_decode(result->body, h, nullptr) != 0)
-        return false;
-    if (h->has_cluster && url_is_tls(asked_last(me)))
-        tls_names_heard(me, h);
-    return true;
+    return !me->replica && me->phase != MEMBER_STOPPING && forming_waits(me);
 }
 
+static bool decode_hello(const struct http_result *result, struct hello *h)
+{
+    return result->code == 0 && result->status == 200 &&
+           hello_decode(result->body, h, nullptr) == 0;
+}
+
+/* The hello must have used TLS, because only that shows that the answer is from the member in --join. */
 static void hosts_came(void *member, const struct http_result *result)
 {
+    struct member *me = member;
     struct hello h;
-    take_hello(member, result, &h);
+    if (!still_waits(me) || result->code != 0)
+        return;
+    if (decode_hello(result, &h) && h.has_cluster)
+        tls_names_heard(me, &h);
+    tls_names_report_list(me, http_result_header(result, MEMBER_HOSTS_HEADER));
+}
+
+/* Returns whether the answer to the hello still matters. */
+static bool take_answer(struct member *me, const struct http_result *result)
+{
+    me->joining.asked = false;
+    if (url_is_tls(asked_last(me)))
+        hosts_came(me, result);
+    return still_waits(me);
+}
+
+static void hosts_came_again(void *member, const struct http_result *result)
+{
+    take_answer(member, result);
+}
+
+static void note_result(struct joining *j, enum log_level level, const char *why)
+{
+    char quoted[2 * sizeof(j->why)];
+    if (strcmp(why, j->why) != 0)
+        log_write(level, "join", "what=%s", log_quote(why, quoted, sizeof(quoted)));
+    snprintf(j->why, sizeof(j->why), "%s", why);
+}
+
+/* Handles the hello that follows a refusal for lack of rights. It shows whether the certificate itself is at fault. */
+static void denial_explained(void *member, const struct http_result *result)
+{
+    struct member *me = member;
+    const struct member_options *o = &me->options;
+    char why[sizeof(me->joining.why)];
+    struct api_error e;
+    if (!take_answer(me, result) || result->code != 0)
+        return;
+    if (!http_result_header(result, MEMBER_HOSTS_HEADER) && link_error_decode(result, &e))
+        snprintf(why, sizeof(why), "the members refuse this node's certificate: %s", e.message);
+    else
+        snprintf(why, sizeof(why),
+                 "only an administrator can add a node on this host. Run: raftkv-ctl member add "
+                 "%s%s %s; or to put it in the place of the member OLD: raftkv-ctl member replace "
+                 "OLD %s %s",
+                 o->learner ? "--learner " : "", o->name, o->advertise, o->name, o->advertise);
+    note_result(&me->joining, LOG_WARN, why);
 }
 
 /* Handles the hello that follows a permanent refusal. If the cluster has a member with this
@@ -53,7 +101,8 @@ static void judged(void *member, const struct http_result *result)
     struct member *me = member;
     struct hello h;
     struct err err = {};
-    if (!take_hello(me, result, &h) || forming_stand_by(me, asked_last(me), &h))
+    if (!take_answer(me, result) || !decode_hello(result, &h) ||
+        forming_stand_by(me, asked_last(me), &h))
         return;
     err_set(&err, ERR_LOCKED, "this node was %s", me->joining.why);
     member_give_up(me, &err);
@@ -67,16 +116,12 @@ static void ask_hello(struct member *me, http_done *done)
 
 /* A node without a cluster may quote this node's last reason in its own. And a node cannot follow the advice for
  * clients, which is to give a token. */
-static const char *reason_of(const struct member *me, const struct api_error *e, bool by_member)
+static const char *reason_of(const struct api_error *e, bool by_member)
 {
     if (e->code == ERR_NO_LEADER && !by_member)
         return "no cluster yet at the node of --join; its /readyz says why";
     if (e->cause != CAUSE_NO_CREDENTIALS)
         return e->message;
-    if (me->options.tls_members && url_is_tls(asked_last(me)))
-        return "authentication is enabled, and this node's certificate is not recognised as a "
-               "member's; if its host is new, list all members' names in --tls-member-names on "
-               "every node";
     return "authentication is enabled, so this node and the members need members' certificates "
            "(--tls-cert, --tls-key, --tls-ca) and https:// addresses";
 }
@@ -101,20 +146,32 @@ static void answered(void *member, const struct http_result *result)
         j->added = true;
         snprintf(why, sizeof(why), "added; waiting for the leader's first message");
     } else if (link_error_decode(result, &e)) {
-        snprintf(why, sizeof(why), "refused: %.200s", reason_of(me, &e, by_member));
+        if ((e.code == ERR_UNAUTHENTICATED || e.code == ERR_FORBIDDEN) && !me->replica &&
+            me->options.tls_members && url_is_tls(asked_last(me))) {
+            ask_hello(me, denial_explained);
+            return;
+        }
+        snprintf(why, sizeof(why), "refused: %.200s", reason_of(&e, by_member));
         if (e.cause == CAUSE_DISPLACED && !me->replica)
             forming_displaced(me);
         else if (e.code == ERR_BAD_REQUEST && !me->replica)
             ask_hello(me, judged);
         else if (e.code == ERR_CONFLICT && !me->replica && me->options.tls_members)
-            ask_hello(me, hosts_came); /* this node may have refused the leader's certificate */
+            ask_hello(me,
+                      hosts_came_again); /* this node may have refused the leader's certificate */
     } else {
         snprintf(why, sizeof(why), "the server at the --join URL is not a raftkv-node (status %d)",
                  result->status);
     }
-    if (strcmp(why, j->why) != 0)
-        log_write(tls_failed ? LOG_WARN : LOG_INFO, "join", "what=\"%s\"", why);
-    snprintf(j->why, sizeof(j->why), "%s", why);
+    note_result(j, tls_failed ? LOG_WARN : LOG_INFO, why);
+}
+
+/* All nodes are asked at once, because one that is down must not delay an operator's command. */
+static void ask_for_hosts(struct member *me)
+{
+    for (uint32_t i = 0; i < me->options.join_count; i++)
+        if (me->options.tls_members && url_is_tls(me->options.join[i]))
+            peers_send_hello(me, me->options.join[i], nullptr, JOINING_TIMEOUT_MS, hosts_came, me);
 }
 
 void joining_ask(struct member *me)
@@ -133,6 +190,8 @@ void joining_ask(struct member *me)
                              .idempotent = true};
     if (j->asked || j->added)
         return;
+    if (j->next == 0)
+        ask_for_hosts(me);
     snprintf(q.name, sizeof(q.name), "%s", me->options.name);
     snprintf(q.url, sizeof(q.url), "%s", me->options.advertise);
     snprintf(url, sizeof(url), "%s/members", me->options.join[j->next++ % me->options.join_count]);

@@ -14,6 +14,7 @@
 #include "lib/member/log_reads.h"
 #include "lib/member/peer_urls.h"
 #include "lib/member/timings.h"
+#include "lib/member/tls_names.h"
 
 enum { MEMBER_SECOND_US = 1000000 };
 
@@ -132,6 +133,7 @@ bool member_turn(struct member *me, uint64_t now_us)
     replica_turn(me->replica, now_us, clock_wall_ms());
     note_commit(me);
     heal_turn(me);
+    tls_names_turn(me);
     changes_turn(me, now_us);
     log_reads_turn(me, now_us);
     peer_errors_turn(me);
@@ -187,7 +189,6 @@ static void second_passed(void *argument)
     addresses_poll(me, now_us);
     etcd_urls_poll(me, now_us);
     former_timeout_poll(me->former_timeout, now_us);
-    tls_names_poll(me);
     peer_transport_look_up(me->transport);
 }
 
@@ -220,6 +221,7 @@ struct member *member_new(struct loop *loop, const struct member_options *option
     me->healing = heal_new(me);
     me->archives = archives_new(me);
     me->timings = timings_new(me);
+    me->names = tls_names_new(me);
     me->dropin = options->etcd ? dropin_new(me) : nullptr;
     if (options->faults) {
         me->faults = faults_new(member_peer_at, me);
@@ -286,6 +288,7 @@ void member_close(struct member *me)
     etcd_urls_close(me);
     former_timeout_close(me->former_timeout);
     archives_close(me->archives);
+    tls_names_close(me);
     snapshots_stop(me);
     machine_stop(me->machine);
     me->machine = nullptr;
@@ -309,6 +312,7 @@ void member_free(struct member *me)
     heal_free(me->healing);
     archives_free(me->archives);
     timings_free(me->timings);
+    tls_names_free(me->names);
     etcd_urls_free(me->etcd_urls);
     former_timeout_free(me->former_timeout);
     peer_urls_free(me);

@@ -73,7 +73,7 @@ struct joining {
     bool told;           /* the "not added" warning was logged */
     uint64_t alone_us;
     raft_index listed; /* from this entry on it is a member; UINT64_MAX if it knows of none */
-    char why[256];     /* the result of the last request, as text */
+    char why[1024];    /* the result of the last request, as text */
 };
 
 /* A refused Raft message; see peer_errors.c. */
@@ -152,9 +152,7 @@ struct member {
     struct discovery discovery; /* where the members can be reached now; see addresses.c */
     struct etcd_urls *etcd_urls;
     struct former_timeout *former_timeout; /* NULL in a run that only repairs */
-    /* Members that only other members' answers have named so far; see tls_names.c. */
-    struct member_address reported_members[RAFT_MEMBERS_MAX];
-    uint32_t reported_count;
+    struct tls_names *names;
     char partner_urls[MIRROR_URLS_BYTES]; /* see member_partner */
     char *shard_urls; /* see member_shards; separated by commas, and may be NULL */
     bool names_due;   /* a member was found at another address */
@@ -431,7 +429,6 @@ bool zones_answered(struct member *me, struct replica_request *r, const struct r
 /* Called at startup, with `m` NULL, and whenever the membership has changed. */
 void tls_names_update(struct member *me, const struct membership *m);
 void tls_names_heard(struct member *me, const struct hello *h); /* a member has answered a hello */
-void tls_names_poll(struct member *me);
 
 /* ---- snapshots*.c ---- */
 int snapshots_start(struct member *me, struct err *err);

@@ -105,7 +105,7 @@ void peer_errors_heard(struct member *me, raft_id by, int code, const struct pee
 
 /* ---- TLS ---- */
 
-/* Hellos reveal these failures, because they are sent by a leader and by a node without one. A node
+/* Hellos reveal these failures, because every member sends them to all others. A node
  * answers a hello with one of these errors only if its TLS settings refuse the sender. */
 void peer_errors_tls(struct member *me, raft_id to, const char *url,
                      const struct http_result *result)
@@ -120,8 +120,11 @@ void peer_errors_tls(struct member *me, raft_id to, const char *url,
                    api_error_decode(result->body, &said, nullptr) == 0 &&
                    (said.code == ERR_UNAUTHENTICATED || said.code == ERR_BAD_REQUEST ||
                     (said.code == ERR_FORBIDDEN && url_is_tls(url)));
-    f->lasts = refused || result->trouble == HTTP_TLS;
+    const bool removed = refused && url_is_tls(url) && said.has_configuration_index;
+    f->lasts = (refused && !removed) || result->trouble == HTTP_TLS;
     f->last_us = clock_now_us();
+    if (removed)
+        replica_removal_reported(me->replica, said.configuration_index, f->last_us);
     if (!f->lasts)
         return;
     snprintf(what, sizeof(what), "TLS with %.64s fails: %.300s", member_name_of(me, to),

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "lib/base/cause.h"
+#include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
@@ -14,9 +15,11 @@
 #include "lib/member/member_internal.h"
 #include "lib/member/peer_urls.h"
 #include "lib/member/timings.h"
+#include "lib/member/tls_names.h"
+#include "lib/net/tls/tls.h"
 #include "lib/replica/contact.h"
 
-enum { PEER_REPLY_MAX = 64 << 10 };
+enum { PEER_REPLY_MAX = 64 << 10, HELLO_HEADERS_MAX = 12 };
 
 void peers_reply(void *member, uint64_t context, const struct raft_message *reply)
 {
@@ -244,12 +247,18 @@ void peers_send_hello(struct member *me, const char *url, const struct http_head
                       uint32_t timeout_ms, http_done *done, void *argument)
 {
     char target[LIMIT_URL_BYTES + sizeof("/raft/hello")];
+    struct http_header headers[HELLO_HEADERS_MAX];
     size_t header_count = 0;
-    while (claim && claim[header_count].value)
-        header_count++;
+    for (; claim && claim[header_count].value; header_count++) {
+        ASSERT(header_count + 1 < HELLO_HEADERS_MAX);
+        headers[header_count] = claim[header_count];
+    }
+    if (claim && tls_names_removed_text(me))
+        headers[header_count++] =
+            (struct http_header){REMOVED_HOSTS_HEADER, tls_names_removed_text(me)};
     const struct http_call call = {.method = HTTP_GET,
                                    .url = target,
-                                   .headers = claim,
+                                   .headers = header_count > 0 ? headers : nullptr,
                                    .header_count = header_count,
                                    .timeout_ms = timeout_ms,
                                    .reply_max = LIMIT_PEER_HELLO_BYTES,
@@ -307,10 +316,18 @@ void reply_hello(struct member *me, struct http_request *r, const struct http_he
     buf_release(&etcd_urls);
 }
 
+static bool is_from_own_cluster(const struct member *me, const struct http_request *r)
+{
+    const char *cluster = http_request_header(r, "RaftKV-Cluster", nullptr);
+    return me->replica && cluster && strcmp(cluster, me->site.cluster) == 0;
+}
+
 static void serve_hello(void *member, struct http_request *r, struct slice)
 {
     struct member *me = member;
     defragment_told(me, r);
+    if (is_from_own_cluster(me, r))
+        tls_names_removed_told(me, http_request_header(r, REMOVED_HOSTS_HEADER, nullptr));
     if (!addresses_told(me, r) && !is_absent(me, r) && !timings_answer(me->timings, r))
         reply_hello(me, r, nullptr);
 }
@@ -344,6 +361,45 @@ static void message_too_large(void *member, const char *why)
     peer_errors_own(member, CAUSE_MESSAGE_REFUSED, why);
 }
 
+/* ---- hellos from unknown hosts ---- */
+
+/* Returns the index of the committed configuration if that shows that the member was removed, and otherwise 0. */
+static raft_index removal_of(const struct member *me, raft_id id)
+{
+    const struct raft *raft = replica_raft(me->replica);
+    const struct raft_configuration *committed = raft_configuration_committed(raft);
+    const bool listed = raft_configuration_find(committed, id) ||
+                        raft_configuration_find(raft_configuration_latest(raft), id);
+    return listed || raft_leader(raft) == 0 ? 0 : committed->index;
+}
+
+/* A certificate that lacks only a member's host gives no rights. But a newcomer must learn the members' hosts, in order
+ * to accept the leader that adds it, and a removed member must learn of its removal. An empty node notes the call of
+ * such a host, and may then ask it whether that is this node's cluster. */
+static void hello_refused(void *member, struct http_request *r, struct api_error *e,
+                          struct reply *reply)
+{
+    struct member *me = member;
+    if (!me->options.tls || r->method != HTTP_GET ||
+        tls_peer_member(me->options.tls, r->peer) != TLS_WRONG_NAME)
+        return;
+    const char *from = http_request_header(r, "RaftKV-From", nullptr);
+    raft_id id;
+    if (me->replica) {
+        reply_header(reply, MEMBER_HOSTS_HEADER, tls_names_members_text(me));
+        if (is_from_own_cluster(me, r) && from && hex64_parse(from, strlen(from), &id) == 0)
+            e->configuration_index = removal_of(me, id);
+        e->has_configuration_index = e->configuration_index > 0;
+    } else if (forming_waits(me)) {
+        addresses_told(me, r);
+        if (me->options.join_count > 0 && !tls_names_any_reported(me))
+            api_error_set(e, ERR_NO_LEADER, OUTCOME_NOT_APPLIED,
+                          "%s does not know the members' hosts yet, because no node of its --join "
+                          "has named them; see its /readyz",
+                          me->options.name);
+    }
+}
+
 void member_routes(struct member *me, struct http_routes *out)
 {
     static const struct http_route routes[] = {
@@ -359,5 +415,6 @@ void member_routes(struct member *me, struct http_routes *out)
                                 .count = sizeof(routes) / sizeof(routes[0]),
                                 .self = me,
                                 .part = message_arriving,
-                                .too_large = message_too_large};
+                                .too_large = message_too_large,
+                                .refused = hello_refused};
 }

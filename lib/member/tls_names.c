@@ -1,77 +1,307 @@
-/* Tells the TLS layer by which names a member's certificate is recognised. */
+/*
+ * Tells the TLS layer by which names a member's certificate is recognized. The first row that matches decides:
+ *
+ *     the certificate has                                        its holder
+ *     the host of this node, a member or a reported member       is a member
+ *     a host of the partner or a shard, unless names are listed  is a member
+ *     the host of a node that this one visits                    may be connected to
+ *     the host of a removed member                               is refused, also as a client and as a server
+ *     a name in --tls-member-names                               is a member
+ *     a host in --cluster or --join                              is a member until this node first knows a leader, and
+ *                                                                may be connected to afterwards
+ *
+ * The log has no record of removed hosts, because earlier releases could not read one. Each member notes the removals
+ * that it sees, keeps them in a file, and passes them on in its hellos.
+ */
+#include "lib/member/tls_names.h"
+
 #include <stdio.h>
 #include <string.h>
 
 #include "lib/base/mem.h"
+#include "lib/member/host_list.h"
 #include "lib/member/member_internal.h"
+#include "lib/member/members_file.h"
 #include "lib/net/tls/tls.h"
 
-/* This node, --join, --cluster, two addresses of each member, the reported members, the partner's members, and those of
- * other shards. */
-enum {
-    NAMES_MAX = 1 + MEMBER_JOIN_MAX + 5 * RAFT_MEMBERS_MAX + SHARD_CLUSTERS_MAX * RAFT_MEMBERS_MAX
+struct tls_names {
+    struct host_list committed; /* the members of the configuration at `committed_index` */
+    struct host_list reported, visited, removed;
+    raft_index committed_index;
+    bool recalled;       /* the file has been read */
+    bool has_had_leader; /* see is_settled */
+    struct members_file *file;
+    char removed_text[HOST_LIST_BYTES], members_text[HOST_LIST_BYTES];
 };
 
-struct hosts {
-    char text[NAMES_MAX][LIMIT_URL_BYTES + 1];
-    const char *list[NAMES_MAX];
+/* ---- the rules ---- */
+
+/* This node, its options, the four lists, two addresses of each member, and the members of other clusters. */
+enum {
+    RULES_MAX = 1 + MEMBER_JOIN_MAX + MEMBER_NAMES_MAX + 4 * HOST_LIST_MAX +
+                (4 + SHARD_CLUSTERS_MAX) * RAFT_MEMBERS_MAX
+};
+
+struct rules {
+    char text[RULES_MAX][LIMIT_URL_BYTES + 1];
+    struct tls_name list[RULES_MAX];
     size_t count;
 };
 
-static void add_host(struct hosts *h, const char *url)
+static bool has_rule(const struct rules *r, const char *name)
 {
-    char *host = h->text[h->count];
-    if (!url_host(url, host) || host[0] == '*')
-        return;
-    for (size_t i = 0; i < h->count; i++)
-        if (strcmp(h->list[i], host) == 0)
-            return;
-    h->list[h->count++] = host;
+    for (size_t i = 0; i < r->count; i++)
+        if (strcmp(r->list[i].name, name) == 0)
+            return true;
+    return false;
 }
 
-static void add_hosts(struct hosts *h, const char *urls)
+static void add_name(struct rules *r, const char *name, enum tls_name_use use)
+{
+    if (r->count == RULES_MAX)
+        return;
+    snprintf(r->text[r->count], sizeof(r->text[0]), "%s", name);
+    r->list[r->count] = (struct tls_name){r->text[r->count], use};
+    r->count++;
+}
+
+static void add_url(struct rules *r, const char *url, enum tls_name_use use)
+{
+    char host[LIMIT_URL_BYTES + 1];
+    if (url_host(url, host) && host[0] != '*' && (use != TLS_NAME_MEMBER || !has_rule(r, host)))
+        add_name(r, host, use);
+}
+
+static void add_urls(struct rules *r, const char *urls)
 {
     char *copy = mem_strdup(urls);
     for (char *rest = copy; urls[0] && rest;)
-        add_host(h, strsep(&rest, ","));
+        add_url(r, strsep(&rest, ","), TLS_NAME_MEMBER);
     mem_free(copy);
 }
 
-static bool leader_is_listed(const struct member *me)
+static void add_other_clusters(struct rules *r, const struct member *me)
 {
-    const struct raft *raft = replica_raft(me->replica);
-    return raft_configuration_find(raft_configuration_latest(raft), raft_leader(raft)) != nullptr;
+    add_urls(r, me->partner_urls);
+    add_urls(r, me->shard_urls ? me->shard_urls : "");
 }
 
-void tls_names_update(struct member *me, const struct membership *m)
+/* Either list may be older than a removal. */
+static void add_unless_removed(struct rules *r, const struct host_list *l,
+                               const struct tls_names *n)
 {
-    const struct member_options *o = &me->options;
-    if (!o->tls)
-        return;
-    if (o->member_name_count > 0) {
-        tls_member_names(o->tls, o->member_names, o->member_name_count, true);
-        return;
-    }
-    struct hosts *h = mem_alloc(sizeof(*h));
-    h->count = 0;
-    add_host(h, o->advertise);
-    for (uint32_t i = 0; i < o->cluster_count; i++)
-        add_host(h, o->cluster[i].url);
-    for (uint32_t i = 0; i < o->join_count; i++)
-        add_host(h, o->join[i]);
+    for (const struct host_item *item = l->items; item < l->items + l->count; item++)
+        if (!host_list_has_id(&n->removed, item->id))
+            add_name(r, item->host, TLS_NAME_MEMBER);
+}
+
+static void add_members(struct rules *r, const struct member *me, const struct membership *m)
+{
+    add_url(r, me->options.advertise, TLS_NAME_MEMBER);
     for (uint32_t i = 0; m && i < m->configuration.count; i++) {
         const struct member_address *current = member_address_of(me, m->addresses[i].id);
-        add_host(h, m->addresses[i].url);
+        add_url(r, m->addresses[i].url, TLS_NAME_MEMBER);
         if (current)
-            add_host(h, current->url);
+            add_url(r, current->url, TLS_NAME_MEMBER);
     }
-    for (uint32_t i = 0; i < me->reported_count; i++)
-        add_host(h, me->reported_members[i].url);
-    add_hosts(h, me->partner_urls);
-    add_hosts(h, me->shard_urls ? me->shard_urls : "");
-    tls_member_names(o->tls, h->list, h->count, false);
-    mem_free(h);
+    add_unless_removed(r, &me->names->committed, me->names);
+    add_unless_removed(r, &me->names->reported, me->names);
 }
+
+/* The machine of a removed member may have become part of the partner or of another shard. */
+static void add_removed(struct rules *r, const struct member *me)
+{
+    const struct host_list *removed = &me->names->removed;
+    struct rules *others = mem_zalloc(sizeof(*others));
+    add_other_clusters(others, me);
+    for (uint32_t i = 0; i < removed->count; i++)
+        if (!has_rule(others, removed->items[i].host))
+            add_name(r, removed->items[i].host, TLS_NAME_REMOVED);
+    mem_free(others);
+}
+
+static void install(const struct member *me, const struct membership *m)
+{
+    const struct member_options *o = &me->options;
+    const struct tls_names *n = me->names;
+    const enum tls_name_use of_seeds = n->has_had_leader ? TLS_NAME_SERVER : TLS_NAME_MEMBER;
+    if (!o->tls)
+        return;
+    struct rules *r = mem_zalloc(sizeof(*r));
+    add_members(r, me, m);
+    if (o->member_name_count == 0)
+        add_other_clusters(r, me);
+    for (uint32_t i = 0; i < n->visited.count; i++)
+        add_name(r, n->visited.items[i].host, TLS_NAME_SERVER);
+    add_removed(r, me);
+    for (uint32_t i = 0; i < o->member_name_count; i++)
+        add_name(r, o->member_names[i], TLS_NAME_MEMBER);
+    for (uint32_t i = 0; i < o->cluster_count; i++)
+        add_url(r, o->cluster[i].url, of_seeds);
+    for (uint32_t i = 0; i < o->join_count; i++)
+        add_url(r, o->join[i], of_seeds);
+    tls_member_names(o->tls, r->list, r->count, o->member_name_count > 0);
+    mem_free(r);
+}
+
+static void refresh(const struct member *me)
+{
+    install(me, me->replica ? replica_membership(me->replica) : nullptr);
+}
+
+/* ---- removed members ---- */
+
+static void store_removed(struct member *me, bool succeeded)
+{
+    if (succeeded && me->replica)
+        members_file_write(me->names->file, me->names->removed_text);
+}
+
+/* A host that a member uses again is forgotten, so that a newcomer is not taught to refuse its leader. */
+static void settle_removed(struct member *me)
+{
+    struct tls_names *n = me->names;
+    for (uint32_t i = n->removed.count; i > 0; i--) {
+        const struct host_item *item = &n->removed.items[i - 1];
+        if (host_list_has_host(&n->committed, item->host) &&
+            !host_list_has_id(&n->committed, item->id))
+            host_list_remove(&n->removed, i - 1);
+    }
+    host_list_encode(&n->removed, n->removed_text);
+    store_removed(me, true);
+}
+
+/* A full list takes nothing from others, or the members would pass their oldest items around for ever. */
+void tls_names_removed_told(struct member *me, const char *text)
+{
+    struct tls_names *n = me->names;
+    struct host_list told;
+    if (!me->options.tls || !text || strcmp(text, n->removed_text) == 0)
+        return;
+    host_list_decode(text, &told);
+    for (uint32_t i = 0; i < told.count && n->removed.count < HOST_LIST_MAX; i++)
+        if (!host_list_has_id(&n->removed, told.items[i].id))
+            host_list_add(&n->removed, &told.items[i]);
+    settle_removed(me);
+    refresh(me);
+}
+
+const char *tls_names_removed_text(const struct member *me)
+{
+    return me->names->removed.count > 0 ? me->names->removed_text : nullptr;
+}
+
+/* A newcomer skips the removals before its addition, because the log that follows may add those hosts again. */
+static void follow_commit(struct member *me, const struct raft_configuration *c)
+{
+    struct tls_names *n = me->names;
+    const bool was_member = host_list_has_id(&n->committed, me->id);
+    for (uint32_t i = 0; was_member && i < n->committed.count; i++) {
+        const struct host_item *item = &n->committed.items[i];
+        if (!raft_configuration_find(c, item->id) && !host_list_has_id(&n->removed, item->id))
+            host_list_add(&n->removed, item);
+    }
+    n->committed_index = c->index;
+    n->committed.count = 0;
+    for (uint32_t i = 0; i < c->count; i++) {
+        const struct member_address *a = replica_address(me->replica, c->members[i].id);
+        if (a)
+            host_list_add_url(&n->committed, a->id, a->url);
+    }
+    settle_removed(me);
+}
+
+/* ---- reported members ---- */
+
+/* Returns whether this node's own log is enough to recognize its leader. */
+static bool is_settled(const struct member *me)
+{
+    const struct raft *raft = me->replica ? replica_raft(me->replica) : nullptr;
+    return raft && raft_configuration_find(raft_configuration_latest(raft), raft_leader(raft)) &&
+           raft_configuration_find(raft_configuration_latest(raft), me->id);
+}
+
+/* A member that was away would otherwise refuse a leader that has joined in the meantime, and so
+ * never receive the entry that names it. So would a node that is new or has lost its data. */
+static void report(struct member *me, const struct host_list *list)
+{
+    struct host_list *reported = &me->names->reported;
+    bool news = false;
+    if (is_settled(me))
+        return;
+    for (const struct host_item *item = list->items; item < list->items + list->count; item++) {
+        if (host_list_has_id(reported, item->id) && host_list_has_host(reported, item->host))
+            continue;
+        host_list_add(reported, item);
+        news = true;
+    }
+    if (news)
+        refresh(me);
+}
+
+static void list_addresses(const struct member_address *all, uint32_t count, struct host_list *out)
+{
+    out->count = 0;
+    for (uint32_t i = 0; i < count; i++)
+        host_list_add_url(out, all[i].id, all[i].url);
+}
+
+void tls_names_heard(struct member *me, const struct hello *h)
+{
+    struct host_list list;
+    list_addresses(h->list, h->count, &list);
+    report(me, &list);
+}
+
+void tls_names_report(struct member *me, const struct member_address *a)
+{
+    struct host_list list;
+    list_addresses(a, 1, &list);
+    report(me, &list);
+}
+
+void tls_names_report_list(struct member *me, const char *text)
+{
+    struct host_list list;
+    host_list_decode(text, &list);
+    report(me, &list);
+}
+
+bool tls_names_any_reported(const struct member *me)
+{
+    return me->names->reported.count > 0;
+}
+
+const char *tls_names_members_text(struct member *me)
+{
+    struct member_address all[RAFT_MEMBERS_MAX];
+    struct host_list list;
+    list_addresses(all, addresses_list(me, all), &list);
+    return host_list_encode(&list, me->names->members_text);
+}
+
+/* ---- visits ---- */
+
+void tls_names_visit(struct member *me, const char *url)
+{
+    host_list_add_url(&me->names->visited, 0, url);
+    refresh(me);
+}
+
+void tls_names_end_visit(struct member *me, const char *url)
+{
+    struct host_list *visited = &me->names->visited;
+    char host[LIMIT_URL_BYTES + 1];
+    for (uint32_t i = 0; i < visited->count; i++) {
+        if (url_host(url, host) && strcmp(visited->items[i].host, host) == 0) {
+            host_list_remove(visited, i);
+            refresh(me);
+            return;
+        }
+    }
+}
+
+/* ---- other clusters ---- */
 
 void member_partner(struct member *me, struct digest cluster, const char *urls)
 {
@@ -80,7 +310,7 @@ void member_partner(struct member *me, struct digest cluster, const char *urls)
     if (urls[0])
         hex128(cluster, me->site.partner);
     if (me->replica)
-        tls_names_update(me, replica_membership(me->replica));
+        refresh(me);
 }
 
 void member_shards(struct member *me, const struct shard_map *map)
@@ -94,37 +324,55 @@ void member_shards(struct member *me, const struct shard_map *map)
     mem_free(me->shard_urls);
     me->shard_urls = (char *)buf_take(&urls, &len);
     if (me->replica)
-        tls_names_update(me, replica_membership(me->replica));
+        refresh(me);
 }
 
-/* A member that was away would otherwise refuse a leader that has joined in the meantime, and so
- * never receive the entry that names it. So would a node that has lost its data. */
-void tls_names_heard(struct member *me, const struct hello *h)
+/* ---- life cycle ---- */
+
+void tls_names_update(struct member *me, const struct membership *m)
 {
-    const struct membership *m = me->replica ? replica_membership(me->replica) : nullptr;
-    if (m && leader_is_listed(me))
-        return;
-    uint32_t before = me->reported_count;
-    for (uint32_t i = 0; i < h->count; i++) {
-        bool known = m && membership_by_id(m, h->list[i].id) != nullptr;
-        for (uint32_t k = 0; k < me->reported_count; k++)
-            known |= me->reported_members[k].id == h->list[i].id;
-        if (!known && me->reported_count < RAFT_MEMBERS_MAX)
-            me->reported_members[me->reported_count++] = h->list[i];
+    struct tls_names *n = me->names;
+    if (me->options.tls && !n->recalled) {
+        n->recalled = true;
+        host_list_decode(members_file_read(n->file), &n->removed);
+        host_list_encode(&n->removed, n->removed_text);
     }
-    if (me->reported_count > before)
-        tls_names_update(me, m);
+    install(me, m);
 }
 
-void tls_names_poll(struct member *me)
+void tls_names_turn(struct member *me)
 {
-    if (!me->replica)
+    struct tls_names *n = me->names;
+    if (!me->options.tls)
         return;
-    if (me->reported_count > 0 && leader_is_listed(me)) {
-        me->reported_count = 0;
+    const struct raft_configuration *c = raft_configuration_committed(replica_raft(me->replica));
+    if (c->index != n->committed_index) {
+        follow_commit(me, c);
         me->names_due = true;
     }
+    if ((n->reported.count > 0 || !n->has_had_leader) && is_settled(me)) {
+        n->reported.count = 0;
+        n->has_had_leader = me->names_due = true;
+    }
     if (me->names_due)
-        tls_names_update(me, replica_membership(me->replica));
+        refresh(me);
     me->names_due = false;
+}
+
+struct tls_names *tls_names_new(struct member *me)
+{
+    struct tls_names *n = mem_zalloc(sizeof(*n));
+    n->file = members_file_new(me, "raftkv.removed", store_removed);
+    return n;
+}
+
+void tls_names_close(struct member *me)
+{
+    members_file_close(me->names->file);
+}
+
+void tls_names_free(struct tls_names *n)
+{
+    members_file_free(n->file);
+    mem_free(n);
 }

@@ -65,6 +65,8 @@ static const struct fixed_name {
     {LOG_TERMS_NAME ".new", nullptr},
     {"raftkv.archives", nullptr},
     {"raftkv.archives.new", nullptr},
+    {"raftkv.removed", nullptr},
+    {"raftkv.removed.new", nullptr},
     {REPLACEMENTS_NAME, nullptr},
     {REPLACEMENTS_NAME ".new", nullptr},
     {REPAIR_RECORD_NAME, nullptr},

@@ -61,37 +61,3 @@ load heal
     wait_healthy m2
     assert_equal "$(grep -c 'state repaired' "$(log_of m2)")" 2
 }
-
-# The node nN has the host 127.0.0.1N, and a certificate for that host alone.
-host_url() { echo "https://127.0.0.1${1#n}:$(port_of "$1")"; }
-
-on_host() { # NODE PATH [CURL_OPTION…]
-    curl -fsS -m 5 -o /dev/null --cacert "$CERTS/ca.crt" --cert "$CERTS/$1.crt" --key "$CERTS/$1.key" \
-        "$(host_url "$1")$2" "${@:3}"
-}
-
-start_on_host() { # NODE [OPTION…]
-    local host=127.0.0.1${1#n}
-    [ -e "$CERTS/$1.crt" ] || "$RAFTKV_BIN/raftkv-ctl" certs --dir "$CERTS" --node "$1=$host" >/dev/null
-    start_node "$1" --host "$host" --advertise "$(host_url "$1")" --heal all --tls-ca "$CERTS/ca.crt" \
-        --tls-cert "$CERTS/$1.crt" --tls-key "$CERTS/$1.key" "${@:2}"
-}
-
-@test "a wiped member accepts a leader whose host only another member names, and no other host" {
-    local name founders option
-    for name in n1 n2 n3 n4; do prepare_node "$name"; done
-    founders=n1=$(host_url n1),n2=$(host_url n2)
-    for name in n1 n2; do start_on_host "$name" --cluster "$founders"; done
-    start_on_host n3 --standby --tls-member-names 127.0.0.11,127.0.0.12,127.0.0.13
-    wait_until "$E2E_WAIT_SECONDS" on_host n1 /members --json "{\"name\":\"n3\",\"url\":\"$(host_url n3)\"}"
-    wait_until "$E2E_WAIT_SECONDS" on_host n1 /auth/enable --json '{}'
-    for option in "--cluster=$founders" "--join=$(host_url n2)"; do
-        wait_until "$E2E_WAIT_SECONDS" on_host n2 /leader --json '{"to":"n3"}'
-        kill_node n1
-        rm -r "$(data_dir_of n1)"
-        start_on_host n1 "$option"
-        wait_until "$E2E_WAIT_SECONDS" on_host n1 /readyz
-    done
-    start_on_host n4 --join "$(host_url n1)" --spare 1m
-    awaited n4 'join .*refused: .*--tls-member-names on every node'
-}

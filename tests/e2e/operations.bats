@@ -17,9 +17,11 @@ sections() { # PAGE PATTERN
 # Prints the restore of an open cluster as the page says to make it in a secured one, without the final clean-up.
 secured_restore() {
     local options
-    options=$(sections raftkv-operations.7 '^### Restoring a backup in a secured' | grep '^--tls' | sed 's/ \\$//' | paste -sd ' ')
+    options=$(sections raftkv-operations.7 '^### Restoring a backup in a secured' | grep '^--' | sed 's/ \\$//' | paste -sd ' ')
     sections raftkv-operations.7 '^## (BACKUPS|RESTORING A BACKUP)$' |
-        sed -E -e "/^\\$ raftkv-node --node-id/{ s|\$| $options|; :name s/(--node-id (n[0-9]) .*)NAME/\\1\\2/; t name" -e 's/ & (.*)/ \1 \&/ }' \
+        sed -E -e "/^\\$ raftkv-node --node-id/{ s|\$| $options|; :name s/(--node-id (n[0-9]) .*)NAME/\\1\\2/; t name" \
+            -e 's/(--node-id n([0-9]) --port) 500.(.*)HOST/\1 5001\3127.0.0.\2/; s/ & (.*)/ \1 \&/ }' \
+            -e 's/127.0.0.1:500([23])/127.0.0.\1:5001/' \
             -e 's|http://|https://|; s|get color|get payroll/alice|; s/^blue$/5200/; /^Restart each node later/,$d'
 }
 

@@ -86,7 +86,7 @@ WRAP(void, loop_timer_at, struct loop_timer *, uint64_t)
 WRAP(void, loop_timer_free, struct loop_timer *)
 {
 }
-WRAP(void, tls_names_update, struct member *, const struct membership *)
+WRAP(void, tls_names_report, struct member *, const struct member_address *)
 {
 }
 WRAP(void, addresses_greet_members, struct member *)

@@ -10,6 +10,7 @@
 #include "lib/kv/auth/auth.h"
 #include "lib/member/heal/heal_internal.h"
 #include "lib/member/peer_urls.h"
+#include "lib/member/tls_names.h"
 
 enum { CONTACT_HELLO_US = 2000000, CONTACT_SILENT_US = 250000 };
 
@@ -38,13 +39,8 @@ static void add_member(struct healing *h, const struct member_address *a)
     const uint32_t before = h->contact_count;
     for (uint32_t i = 0; a->id != me->id && i < link_url_count(urls); i++)
         add_url(h, link_url_at(urls, i, url));
-    if (h->contact_count > before) {
-        if (me->reported_count == RAFT_MEMBERS_MAX)
-            memmove(me->reported_members, me->reported_members + 1,
-                    --me->reported_count * sizeof(me->reported_members[0]));
-        me->reported_members[me->reported_count++] = *a;
-        tls_names_update(me, nullptr);
-    }
+    if (h->contact_count > before)
+        tls_names_report(me, a);
 }
 
 static void add_members(struct healing *h, const struct membership *m)

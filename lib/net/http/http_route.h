@@ -45,6 +45,8 @@ struct http_route {
     enum route_need need;
 };
 
+struct reply;
+
 struct http_routes {
     const struct http_route *table;
     size_t count;
@@ -52,6 +54,8 @@ struct http_routes {
     /* Only for routes with BODY_PEER: a part of a large append has arrived, or a body was too large. */
     void (*part)(void *self, uint64_t began_us);
     void (*too_large)(void *self, const char *why);
+    /* May be NULL. The TLS rules refuse a request for one of the routes, and this may amend the refusal. */
+    void (*refused)(void *self, struct http_request *r, struct api_error *e, struct reply *reply);
 };
 
 /* Returns the decoded name or id of a member in a path. A segment that decodes to neither is

@@ -100,20 +100,32 @@ enum tls_verdict {
 #define TLS_AUTHORITY_UNIT "raftkv-authority"
 #define TLS_MEMBER_UNIT    "raftkv-member"
 
-/* The result of verifying a chain that lacks only a member's subject. OpenSSL itself never gives
- * this code, because policies are not checked. */
+/* The results of verifying a chain that lacks only a member's subject, or names a removed member. OpenSSL itself
+ * never gives these codes, because policies are not checked. */
 #define TLS_V_ERR_SUBJECT X509_V_ERR_NO_EXPLICIT_POLICY
+#define TLS_V_ERR_REMOVED X509_V_ERR_INVALID_POLICY_EXTENSION
 
 /* Returns the members' subjects: `member_subjects`, or else TLS_MEMBER_UNIT in the same notation.
  * The former binds every authority, and the latter those with TLS_AUTHORITY_UNIT. A node requires
  * such a subject of its own certificate, of members, and of every server that it connects to. */
 const char *tls_member_subjects(const struct tls *t);
 
-/* Sets the names of which a member's certificate must have one as a subject alternative name: host
- * names, IP addresses, and patterns in which a leading "*." stands for one label. They are copied.
- * Until the first call, no peer is a member. With `bind_servers`, every server that this process
- * connects to must have one of the names as well. */
-void tls_member_names(struct tls *t, const char *const *names, size_t count, bool bind_servers);
+enum tls_name_use {
+    TLS_NAME_MEMBER,
+    TLS_NAME_SERVER, /* this process may connect to it, but it gives no rights */
+    TLS_NAME_REMOVED, /* a member's certificate with it is refused, also as a client's and a server's */
+};
+
+/* A host name, an IP address, or a pattern in which a leading "*." stands for one label. */
+struct tls_name {
+    const char *name;
+    enum tls_name_use use;
+};
+
+/* Sets the subject alternative names by which a certificate with a member's subject is judged. They are
+ * copied, and the first that matches decides. Until the first call, no peer is a member. With
+ * `bind_servers`, every server that this process connects to must have one of the names as well. */
+void tls_member_names(struct tls *t, const struct tls_name *names, size_t count, bool bind_servers);
 
 /*
  * A member has a certificate from `ca` for server authentication, with a member's subject and name.

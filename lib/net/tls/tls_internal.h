@@ -58,7 +58,7 @@ struct tls {
 
     pthread_mutex_t mutex; /* protects the remaining fields, and is never held during I/O */
     struct tls_set *set;
-    char **names;
+    struct tls_name *names; /* one allocation, with the texts */
     size_t name_count;
     bool names_bind_servers; /* a server that we connect to must have one of the names */
     uint64_t reloads, reload_failures;

@@ -15,6 +15,7 @@ struct tls_peer {
     STACK_OF(X509) * chain;   /* the other certificates that the peer has sent; may be NULL */
     int as_member, as_client; /* the X509_V_* results of verifying the chain */
     bool named;               /* the certificate has the name of a member */
+    bool removed;             /* it has that of a removed member instead */
     unsigned authorities_version, names_version; /* what these results are based on */
     int64_t until_s;                             /* when the chain must be verified again */
     enum tls_place place;                        /* see tls_peer_locate */
@@ -144,28 +145,45 @@ bool tls_has_name(struct tls *t, const char *host)
     return has;
 }
 
-void tls_member_names(struct tls *t, const char *const *names, size_t count, bool bind_servers)
+static struct tls_name *copy_names(const struct tls_name *names, size_t count)
+{
+    size_t bytes = count * sizeof(*names);
+    for (size_t i = 0; i < count; i++)
+        bytes += strlen(names[i].name) + 1;
+    struct tls_name *copy = mem_alloc(bytes);
+    char *text = (char *)(copy + count);
+    for (size_t i = 0; i < count; i++) {
+        copy[i] = (struct tls_name){text, names[i].use};
+        text = stpcpy(text, names[i].name) + 1;
+    }
+    return copy;
+}
+
+void tls_member_names(struct tls *t, const struct tls_name *names, size_t count, bool bind_servers)
 {
     pthread_mutex_lock(&t->mutex);
-    for (size_t i = 0; i < t->name_count; i++)
-        mem_free(t->names[i]);
     mem_free(t->names);
-    t->names = count > 0 ? mem_calloc(count, sizeof(*t->names)) : nullptr;
-    for (size_t i = 0; i < count; i++)
-        t->names[i] = mem_strdup(names[i]);
+    t->names = count > 0 ? copy_names(names, count) : nullptr;
     t->name_count = count;
     t->names_bind_servers = bind_servers;
     atomic_fetch_add(&t->names_version, 1);
     pthread_mutex_unlock(&t->mutex);
 }
 
-static void judge_name(struct tls *t, struct tls_peer *p)
+static void judge_name(struct tls *t, struct tls_peer *p, bool as_server)
 {
     pthread_mutex_lock(&t->mutex);
     p->names_version = atomic_load(&t->names_version);
-    p->named = false;
-    for (size_t i = 0; !p->named && i < t->name_count; i++)
-        p->named = tls_certificate_has_name(p->certificate, t->names[i]);
+    p->named = p->removed = false;
+    for (size_t i = 0; !p->named && !p->removed && i < t->name_count; i++) {
+        const struct tls_name *n = &t->names[i];
+        if ((as_server || n->use != TLS_NAME_SERVER) &&
+            tls_certificate_has_name(p->certificate, n->name)) {
+            p->removed = n->use == TLS_NAME_REMOVED;
+            p->named = !p->removed;
+        }
+    }
+    p->named |= as_server && !p->removed && !t->names_bind_servers;
     pthread_mutex_unlock(&t->mutex);
     ERR_clear_error();
 }
@@ -185,14 +203,11 @@ int tls_verify_server(X509_STORE_CTX *context, void *tls)
         X509_STORE_CTX_set_error(context, TLS_V_ERR_SUBJECT);
         return 0;
     }
-    pthread_mutex_lock(&t->mutex);
-    bool bound = t->names_bind_servers;
-    pthread_mutex_unlock(&t->mutex);
-    if (bound)
-        judge_name(t, &server);
-    if (bound && !server.named)
-        X509_STORE_CTX_set_error(context, X509_V_ERR_APPLICATION_VERIFICATION);
-    return !bound || server.named;
+    judge_name(t, &server, true);
+    if (!server.named)
+        X509_STORE_CTX_set_error(context, server.removed ? TLS_V_ERR_REMOVED
+                                                         : X509_V_ERR_APPLICATION_VERIFICATION);
+    return server.named;
 }
 
 /* ---- peers ---- */
@@ -255,7 +270,7 @@ enum tls_verdict tls_peer_member(struct tls *t, struct tls_peer *p)
     if (p->as_member != X509_V_OK)
         return verdict_of(p->as_member);
     if (p->names_version != atomic_load(&t->names_version))
-        judge_name(t, p);
+        judge_name(t, p, false);
     return p->named ? TLS_ACCEPTED : TLS_WRONG_NAME;
 }
 
@@ -266,7 +281,8 @@ enum tls_verdict tls_peer_client(struct tls *t, struct tls_peer *p)
     enum tls_verdict member = tls_peer_member(t, p);
     bool of_node = member == TLS_WRONG_SUBJECT || member == TLS_WRONG_NAME ||
                    member == TLS_REVOKED || member == TLS_REVOCATIONS_UNKNOWN;
-    if (!p || member == TLS_ACCEPTED || (of_node && p->as_client != X509_V_OK))
+    if (!p || member == TLS_ACCEPTED || (of_node && p->as_client != X509_V_OK) ||
+        (member == TLS_WRONG_NAME && p->removed))
         return member;
     return verdict_of(p->as_client);
 }
@@ -295,7 +311,7 @@ unsigned tls_peer_standing(struct tls *t, struct tls_peer *p)
     enum { CLIENT = 1, MEMBER = 2 };
     if (tls_peer_member(t, p) == TLS_ACCEPTED)
         return MEMBER | CLIENT;
-    return p && p->as_client == X509_V_OK ? CLIENT : 0;
+    return tls_peer_client(t, p) == TLS_ACCEPTED ? CLIENT : 0;
 }
 
 /* ---- descriptions ---- */
