@@ -73,6 +73,8 @@ static const struct {
     {X509_V_ERR_CERT_NOT_YET_VALID, not_yet_valid},
     {TLS_V_ERR_SUBJECT, "lacks a member's subject, which is OU=" TLS_MEMBER_UNIT
                         " unless --tls-member-subjects names others"},
+    {TLS_V_ERR_REMOVED,
+     "names the host of a removed member; raftkv-ctl member add admits it again"},
     {X509_V_ERR_APPLICATION_VERIFICATION, "has no name that matches --tls-member-names"},
     {X509_V_ERR_INVALID_PURPOSE,
      "is not valid for server authentication; give the server a node's certificate"},
