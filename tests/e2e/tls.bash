@@ -13,15 +13,17 @@ authority() { # NAME
 
 moment() { date -u -d "$1" +%Y%m%d%H%M%SZ; }
 
-# Writes NAME.crt, and NAME.key unless it exists. $from, $until and $subject replace the defaults.
+# Writes NAME.crt, and NAME.key unless it exists. $from, $until and $subject replace the defaults. By default,
+# a certificate for server authentication has a member's subject.
 issue() { # NAME AUTHORITY EXTENSION…
-    local work
+    local work unit=
+    [[ $* != *serverAuth* ]] || unit=/OU=raftkv-member
     work=$(mktemp -d -p "$BATS_FILE_TMPDIR")
     touch "$work/index"
     printf '%s\n' '[ca]' default_ca=it '[it]' "database=$work/index" "new_certs_dir=$work" "serial=$work/serial" \
         default_md=sha256 policy=any '[any]' commonName=supplied '[more]' "${@:3}" >"$work/config"
     [ -e "$1.key" ] || new_key "$1.key"
-    openssl req -new -key "$1.key" -subj "/CN=${subject:-${1##*/}}" -out "$work/request"
+    openssl req -new -key "$1.key" -subj "/CN=${subject:-${1##*/}$unit}" -out "$work/request"
     openssl ca -batch -preserveDN -notext -rand_serial -config "$work/config" -extensions more -cert "$2.crt" -keyfile "$2.key" \
         -startdate "$(moment "${from:--1 day}")" -enddate "$(moment "${until:-1 year}")" \
         -in "$work/request" -out "$1.crt" 2>"$work/log" || fail_with "$(<"$work/log")"

@@ -99,7 +99,7 @@ again() { # WHO
 
 @test "a client's certificate never passes for a member's" {
     issue named ca "$client" "$here"
-    subject=localhost issue common ca "$server,clientAuth"
+    subject=localhost/OU=raftkv-member issue common ca "$server,clientAuth"
     cat ca.crt other.crt >both.crt
     start_tls node1 "${member[@]}" --tls-client-ca both.crt --advertise localhost
     local who
@@ -209,12 +209,12 @@ again() { # WHO
 
 # ---- reloading
 
-presents() { handshake "$(port_of "$1")" | grep -qE "^subject=CN ?= ?$2$"; }
+presents() { handshake "$(port_of "$1")" | grep -qE "^subject=CN ?= ?$2,"; }
 
 @test "exchanged links are noticed, a bad file keeps the old certificate, and no connection is dropped" {
     mkdir first second
     cp node.crt node.key first
-    subject=renewed from='-80 days' until='10 days' issue second/node ca "$server" "$here"
+    subject=renewed/OU=raftkv-member from='-80 days' until='10 days' issue second/node ca "$server" "$here"
     ln -s first live
     start_tls node1 --tls-cert live/node.crt --tls-key live/node.key --tls-ca ca.crt --tls-client-ca ca.crt
     keep_connection alice node1

@@ -1,4 +1,4 @@
-# Which subjects identify a member, and how an existing cluster comes to require them.
+# Which subjects identify a member, and which certificates are revoked.
 # shellcheck disable=SC2030,SC2031,SC2034,SC2154
 load helper
 load mirror
@@ -43,20 +43,17 @@ clients_have_no_powers() { # FLAG…
             expect 'wrong (usage|subject).*403$' $who ${site}1 /kv/payroll -H 'RaftKV-Forwarded: 1'
             expect '200$' $who a1 /kv/shop/k -X PUT -d v
         done
-        run -0 admin $site doctor
-        refute_output --partial 'host name'
+        admin $site doctor
     done
     expect '200$' node a1 /users/shop -X DELETE
     expect '40[13]$' cfssl a1 /users
-    run ! grep 'no.member.identity' nodes/*/log
 }
 
-@test "with the authority of raftkv-ctl certs, clients' certificates from other tools have no member's powers" {
-    use_own_authority
+@test "with any authority, clients' certificates from other tools have no member's powers" {
     clients_have_no_powers
 }
 
-@test "with --tls-member-subjects, the same holds for any authority" {
+@test "with --tls-member-subjects, the same holds" {
     clients_have_no_powers --tls-member-subjects CN=node
 }
 
@@ -78,17 +75,6 @@ clients_have_no_powers() { # FLAG…
     judged 'wrong name.*403' 'wrong name.*403' node/OU=raftkv-member subjectAltName=DNS:a.db.example
 }
 
-@test "an intermediate authority does not lift the rule of its root" {
-    openssl req -x509 -key ca.key -subj /OU=raftkv-authority/CN=root -out ca.crt
-    issue middle ca basicConstraints=critical,CA:TRUE keyUsage=keyCertSign
-    subject=node/OU=raftkv-member issue node middle "$server" "$here"
-    issue shop middle "$server" "$here"
-    tee -a node.crt <middle.crt >>shop.crt
-    start_tls node1 "${member[@]}"
-    expect '200$' node node1 /raft/hello
-    expect 'wrong subject' shop node1 /raft/hello
-}
-
 @test "a node without state has the rule, and a server with a client's certificate is not added" {
     use_own_authority
     issue_clients
@@ -105,7 +91,8 @@ clients_have_no_powers() { # FLAG…
 @test "a node neither starts with nor reloads a certificate that would lock it out, and checks the option" {
     local port list
     free_port port
-    refused 'wrong subject' "${member[@]}" "${by_unit[@]}"
+    subject=node issue node ca "$server" "$here"
+    refused 'wrong subject' "${member[@]}"
     refused '--tls-member-subjects needs --tls-ca' "${own[@]}" "${by_unit[@]}"
     refused 'must name the same attribute' "${member[@]}" --tls-member-subjects CN=node,O=db
     for list in node CN= L=x CN=node,,CN=x; do
@@ -116,23 +103,6 @@ clients_have_no_powers() { # FLAG…
     issue node ca "$server" "$here"
     kill -HUP "$(pid_of node1)"
     logs node1 'tls.reload.failed.*wrong subject.*O=db'
-}
-
-@test "doctor reports an exposed cluster until its last authority that accepts any subject is gone" {
-    start_tls node1 "${mutual[@]}"
-    logs node1 'tls.no.member.identity.*--tls-member-subjects'
-    run -0 doctor
-    assert_line --regexp '^note: .*host name alone [(]on node1[)].*--tls-member-subjects.*raftkv-security[(]7[)]$'
-    expect '200$' node node1 /auth/enable --json '{}'
-    certs --dir new --node node
-    cat new/ca.crt >>ca.crt
-    kill -HUP "$(pid_of node1)"
-    soon '200$' new/node node1 /raft/hello
-    run -4 doctor
-    assert_output --regexp '^cluster: .*host name alone.*--tls-member-subjects'
-    cp new/* .
-    kill -HUP "$(pid_of node1)"
-    await doctor
 }
 
 # ---- with the last release
@@ -155,12 +125,12 @@ serves() { # NAME
 }
 
 # bats test_tags=full
-@test "a cluster of the last release upgrades, renews its certificates and requires their subject, one member at a time" {
+@test "a cluster of the last release whose members lack the usual subject upgrades one member at a time" {
     local name cluster=''
     build_release "$LAST_RELEASE"
     issue_clients
     for name in a1 a2 a3; do
-        issue $name ca "$server,clientAuth" "$here"
+        subject=$name issue $name ca "$server,clientAuth" "$here"
         prepare_node $name
         cluster+=${cluster:+,}$name=$(https_of $name)
     done
@@ -170,23 +140,12 @@ serves() { # NAME
     done
     await admin a doctor
     admin a auth enable
-    certs --dir . --node node
     for name in a1 a2 a3; do
-        certs --dir . --node $name
-        restart_as_ours $name
+        expect '200$' cfssl $name /raft/hello
+        restart_as_ours $name --tls-member-subjects CN=a1,CN=a2,CN=a3,CN=node
+        expect 'wrong subject' cfssl $name /raft/hello
         serves $name
     done
-    admin a -o json doctor | jq -e '.notes | any(test("host name alone"))'
-    admin a upgrade
-    for name in a1 a2 a3; do
-        run -4 admin a doctor
-        assert_output --regexp "host name alone [(]on [^)]*$name"
-        expect '200$' cfssl $name /raft/hello
-        restart_as_ours $name "${by_unit[@]}"
-        expect 'wrong subject' cfssl $name /raft/hello
-        soon '200$' node $name /kv/k -X PUT -d v
-    done
-    serves a1
 }
 
 # Site a runs the last release, and site b requires the subjects of both.

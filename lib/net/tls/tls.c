@@ -180,8 +180,8 @@ struct tls_set *tls_current(struct tls *t)
 void tls_status(struct tls *t, struct tls_status *out)
 {
     pthread_mutex_lock(&t->mutex);
+    *out = (struct tls_status){};
     memcpy(out->validity, t->set->validity, sizeof(out->validity));
-    out->any_subject = t->set->any_subject;
     out->reloads = t->reloads;
     out->reload_failures = t->reload_failures;
     out->failure = t->revocations_failure.code != 0 ? t->revocations_failure : t->failure;

@@ -95,8 +95,8 @@ enum tls_verdict {
     TLS_INVALID,             /* for any other reason, such as a weak key */
 };
 
-/* Organizational units (OU) in subjects. An authority with the first declares that the certificates
- * of its members have the second. */
+/* Organizational units (OU) in subjects. Release 0.5.0 requires the second of a member only if its authority has
+ * the first. */
 #define TLS_AUTHORITY_UNIT "raftkv-authority"
 #define TLS_MEMBER_UNIT    "raftkv-member"
 
@@ -106,7 +106,7 @@ enum tls_verdict {
 #define TLS_V_ERR_REMOVED X509_V_ERR_INVALID_POLICY_EXTENSION
 
 /* Returns the members' subjects: `member_subjects`, or else TLS_MEMBER_UNIT in the same notation.
- * The former binds every authority, and the latter those with TLS_AUTHORITY_UNIT. A node requires
+ * A node requires
  * such a subject of its own certificate, of members, and of every server that it connects to. */
 const char *tls_member_subjects(const struct tls *t);
 

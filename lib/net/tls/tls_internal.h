@@ -32,7 +32,6 @@ struct tls_set {
     STACK_OF(X509) * chain; /* its intermediate authorities */
     EVP_PKEY *key;
     X509_STORE *authorities[TLS_CERTIFICATE_FILES]; /* for TLS_CA and TLS_CLIENT_CA, if given */
-    bool any_subject;                               /* see struct tls_status */
     SSL_CTX *server;                                /* NULL without a certificate */
 };
 
@@ -127,9 +126,7 @@ bool tls_revoked_unknown(struct tls *t); /* the file has become unreadable */
 int tls_subject_check_list(const char *list, struct err *err); /* `list` may be NULL */
 /* Returns whether the certificate has one of the allowed names or hosts of the rules, if they list any. */
 bool tls_subject_allowed(const struct tls *t, X509 *certificate);
-/* Returns whether the members of this authority need one of tls_member_subjects. */
-bool tls_subject_required(const struct tls *t, const X509 *authority);
-/* Returns whether a verified chain, which ends with its authority, satisfies that rule. */
-bool tls_subject_accepted(const struct tls *t, const STACK_OF(X509) * chain);
+/* Returns whether the certificate has one of tls_member_subjects. */
+bool tls_subject_accepted(const struct tls *t, const X509 *certificate);
 
 #endif

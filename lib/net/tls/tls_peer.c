@@ -31,7 +31,7 @@ static int judge_verified(const struct tls *t, enum tls_file file, const STACK_O
 {
     X509 *certificate = sk_X509_value(verified, 0);
     if (file == TLS_CA)
-        return tls_subject_accepted(t, verified) ? X509_V_OK : TLS_V_ERR_SUBJECT;
+        return tls_subject_accepted(t, certificate) ? X509_V_OK : TLS_V_ERR_SUBJECT;
     if (t->rules.servers_only && X509_check_purpose(certificate, X509_PURPOSE_SSL_SERVER, 0) != 1)
         return X509_V_ERR_INVALID_PURPOSE;
     return tls_subject_allowed(t, certificate) ? X509_V_OK : TLS_V_ERR_SUBJECT;
@@ -198,7 +198,7 @@ int tls_verify_server(X509_STORE_CTX *context, void *tls)
         X509_STORE_CTX_set_error(context, X509_V_ERR_CERT_REVOKED);
         return 0;
     }
-    if ((t->serves && !tls_subject_accepted(t, X509_STORE_CTX_get0_chain(context))) ||
+    if ((t->serves && !tls_subject_accepted(t, server.certificate)) ||
         !tls_subject_allowed(t, server.certificate)) {
         X509_STORE_CTX_set_error(context, TLS_V_ERR_SUBJECT);
         return 0;

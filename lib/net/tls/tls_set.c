@@ -179,8 +179,6 @@ static int parse_authorities(const struct tls *t, struct tls_set *set, enum tls_
     bool stored = store && X509_STORE_set_flags(store, X509_V_FLAG_PARTIAL_CHAIN) == 1;
     for (int i = 0; stored && i < sk_X509_num(list); i++)
         stored = X509_STORE_add_cert(store, sk_X509_value(list, i)) == 1;
-    for (int i = 0; t->serves && file == TLS_CA && i < sk_X509_num(list); i++)
-        set->any_subject |= !tls_subject_required(t, sk_X509_value(list, i));
     sk_X509_pop_free(list, X509_free);
     return code || stored ? code : refuse(t, file, "OpenSSL cannot store the authorities", err);
 }

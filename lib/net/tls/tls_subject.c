@@ -85,16 +85,9 @@ const char *tls_member_subjects(const struct tls *t)
     return t->member_subjects ? t->member_subjects : "OU=" TLS_MEMBER_UNIT;
 }
 
-bool tls_subject_required(const struct tls *t, const X509 *authority)
+bool tls_subject_accepted(const struct tls *t, const X509 *certificate)
 {
-    return t->member_subjects || matches(authority, "OU=" TLS_AUTHORITY_UNIT);
-}
-
-/* The last certificate decides, because it comes from our file and not from the peer. */
-bool tls_subject_accepted(const struct tls *t, const STACK_OF(X509) * chain)
-{
-    return !tls_subject_required(t, sk_X509_value(chain, sk_X509_num(chain) - 1)) ||
-           matches(sk_X509_value(chain, 0), tls_member_subjects(t));
+    return matches(certificate, tls_member_subjects(t));
 }
 
 /* As in etcd, an allowed host is no pattern: one with a wildcard matches only the same wildcard. */
