@@ -29,10 +29,12 @@ issue() { # NAME AUTHORITY EXTENSION…
         -in "$work/request" -out "$1.crt" 2>"$work/log" || fail_with "$(<"$work/log")"
 }
 
+# The list is that of $issuer, or of ca.
 revoke() { # FILE PEM|DER CERTIFICATE…
     local name
     : >index
-    printf '%s\n' '[ca]' default_ca=it '[it]' database=index default_md=sha256 certificate=ca.crt private_key=ca.key >config
+    printf '%s\n' '[ca]' default_ca=it '[it]' database=index default_md=sha256 "certificate=${issuer:-ca}.crt" \
+        "private_key=${issuer:-ca}.key" >config
     for name in "${@:3}"; do
         openssl ca -config config -revoke "$name.crt" 2>/dev/null
     done

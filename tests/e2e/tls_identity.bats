@@ -220,3 +220,26 @@ mixed_sites() {
     revoke revoked.crl PEM
     soon '200$' node node3 '/kv/a?consistency=stale'
 }
+
+@test "a revocation concerns one issuer's number, and an authority that the client does not send" {
+    numbered() { # NAME AUTHORITY NUMBER SUBJECT EXTENSION
+        new_key "$1.key"
+        openssl req -x509 -key "$1.key" -subj "$4" -CA "$2.crt" -CAkey "$2.key" -set_serial "$3" -addext "$5" -out "$1.crt"
+    }
+    openssl req -x509 -key ca.key -subj /CN=ca -set_serial 1 -out ca.crt
+    numbered middle ca 1 /CN=middle basicConstraints=critical,CA:TRUE
+    numbered former middle 1 /CN=former "$client"
+    numbered present middle 2 /CN=present "$client"
+    cat ca.crt middle.crt >clients.crt
+    issuer=middle revoke revoked.crl PEM former
+    start_tls node1 "${member[@]}" --tls-client-ca clients.crt --tls-crl revoked.crl
+    expect 'revoked.*401$' former node1 /livez
+    expect '200$' present node1 /livez
+
+    revoke revoked.crl PEM middle
+    soon 'revoked.*401$' present node1 /livez
+    expect '200$' alice node1 /livez
+    run ! grep 'tls.revoked' "$(log_of node1)"
+    revoke revoked.crl PEM node
+    logs node1 "tls.revoked.*this node's certificate"
+}

@@ -103,7 +103,7 @@ static int make_server(const struct tls *t, struct tls_set *set, struct err *err
     return 0;
 }
 
-static int prepare(const struct tls *t, struct tls_set *set, struct err *err)
+static int prepare(struct tls *t, struct tls_set *set, struct err *err)
 {
     int code = tls_set_parse(t, set, err);
     if (code == 0 && set->certificate)
@@ -234,7 +234,7 @@ static int check_name(const struct tls *t, const struct tls_set *old, const stru
 }
 
 /* Reads the files into `fresh`, which the caller releases, and checks them if they have changed. */
-static int read_again(const struct tls *t, const struct tls_set *old, struct tls_set **fresh,
+static int read_again(struct tls *t, const struct tls_set *old, struct tls_set **fresh,
                       bool *changed, struct err *err)
 {
     int code = tls_set_read(t, old, fresh, err);

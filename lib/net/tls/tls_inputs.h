@@ -2,7 +2,7 @@
 #ifndef RAFTKV_NET_TLS_INPUTS_H
 #define RAFTKV_NET_TLS_INPUTS_H
 
-#include <openssl/asn1.h>
+#include <openssl/x509.h>
 
 #include "lib/base/buf.h"
 
@@ -10,9 +10,9 @@
 bool tls_origin_any_pointer(struct slice answer, bool (*wanted)(const void *, const char *),
                             const void *argument);
 
-/* Parses revocation lists in PEM format, or one in DER. Returns their sorted serial numbers, for
+/* Parses revocation lists in PEM format, or one in DER. Returns them, for
  * tls_revoked_free, or NULL if the text has no list or a damaged one. */
-STACK_OF(ASN1_INTEGER) * tls_revoked_parse(struct slice text);
-void tls_revoked_free(STACK_OF(ASN1_INTEGER) * serials);
+STACK_OF(X509_CRL) * tls_revoked_parse(struct slice text);
+void tls_revoked_free(STACK_OF(X509_CRL) * lists);
 
 #endif

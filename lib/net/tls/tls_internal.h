@@ -52,8 +52,9 @@ struct tls {
     _Atomic uint64_t reloaded_us, renamed_us;
     struct buf
         revocations_text; /* what `revoked` was parsed from; used only by the reloading thread */
-    bool revocations_suspected; /* its last attempt has failed */
-    struct err suspected;       /* the failure of the last reload; used only by tls_reload */
+    bool revocations_suspected;    /* its last attempt has failed */
+    uint64_t own_chain_checked_us; /* when it last looked for this node in the lists */
+    struct err suspected;          /* the failure of the last reload; used only by tls_reload */
 
     pthread_mutex_t mutex; /* protects the remaining fields, and is never held during I/O */
     struct tls_set *set;
@@ -62,8 +63,8 @@ struct tls {
     bool names_bind_servers; /* a server that we connect to must have one of the names */
     uint64_t reloads, reload_failures;
     struct err failure;
-    STACK_OF(ASN1_INTEGER) * revoked; /* the sorted serial numbers; NULL without a list */
-    struct err revocations_failure;   /* why their file is not in use; its code is 0 if it is */
+    STACK_OF(X509_CRL) * revoked;   /* NULL without a file of lists */
+    struct err revocations_failure; /* why their file is not in use; its code is 0 if it is */
     struct tls_origin *origins[TLS_ORIGINS_MAX]; /* the running and the recent lookups, or NULL */
     struct {
         int reason;
@@ -81,7 +82,7 @@ int tls_verify_server(X509_STORE_CTX *context, void *tls);
  * only once, so its text is taken from `before`, which may be NULL. */
 int tls_set_read(const struct tls *t, const struct tls_set *before, struct tls_set **out,
                  struct err *err);
-int tls_set_parse(const struct tls *t, struct tls_set *set, struct err *err);
+int tls_set_parse(struct tls *t, struct tls_set *set, struct err *err);
 void tls_set_release(struct tls_set *set);
 /* Returns the validity of the certificate that expires first. */
 struct tls_validity tls_validity_of(const STACK_OF(X509) * certificates);
@@ -94,15 +95,15 @@ bool tls_configure(const struct tls *t, SSL_CTX *context, const struct tls_set *
 /* Performs a handshake in memory with the set's certificate on both sides, without verifying it. */
 int tls_self_test_handshake(const struct tls *t, const struct tls_set *set, struct err *err);
 /* Verifies one file of certificates at the present time, as far as the set allows. */
-int tls_self_test_verify(const struct tls *t, const struct tls_set *set, enum tls_file file,
+int tls_self_test_verify(struct tls *t, const struct tls_set *set, enum tls_file file,
                          struct err *err);
 
 /* ---- tls_peer.c ---- */
 /* Verifies a chain as a member's (TLS_CA) or a client's (TLS_CLIENT_CA), apart from host names and
  * with further X509_V_FLAG_*. Returns an X509_V_* code or TLS_V_ERR_SUBJECT. If the chain is valid,
  * `until_s` is lowered to the time at which it expires. */
-int tls_verify(const struct tls *t, const struct tls_set *set, enum tls_file file,
-               X509 *certificate, STACK_OF(X509) * chain, unsigned long flags, int64_t *until_s);
+int tls_verify(struct tls *t, const struct tls_set *set, enum tls_file file, X509 *certificate,
+               STACK_OF(X509) * chain, unsigned long flags, int64_t *until_s);
 
 /* ---- tls_origin.c ---- */
 enum tls_place { TLS_PLACE_ALLOWED, TLS_PLACE_REFUSED, TLS_PLACE_BY_NAME };
@@ -118,8 +119,8 @@ void tls_origin_release(struct tls_origin *o);
 /* ---- tls_revoked.c ---- */
 int tls_revoked_read(struct tls *t, struct err *err); /* for the first time */
 void tls_revoked_reload(struct tls *t, bool asked);   /* as tls_reload */
-/* Returns whether the certificate or one of `chain`, which may be NULL, is revoked. */
-bool tls_revoked_any(struct tls *t, X509 *certificate, const STACK_OF(X509) * chain);
+/* Returns whether a certificate of a chain that OpenSSL has verified is revoked. */
+bool tls_revoked_any(struct tls *t, const STACK_OF(X509) * verified);
 bool tls_revoked_unknown(struct tls *t); /* the file has become unreadable */
 
 /* ---- tls_subject.c ---- */

@@ -27,9 +27,11 @@ struct tls_peer {
 /* ---- chains ---- */
 
 /* Applies our own rules to a chain that OpenSSL has verified. */
-static int judge_verified(const struct tls *t, enum tls_file file, const STACK_OF(X509) * verified)
+static int judge_verified(struct tls *t, enum tls_file file, const STACK_OF(X509) * verified)
 {
     X509 *certificate = sk_X509_value(verified, 0);
+    if (tls_revoked_any(t, verified))
+        return X509_V_ERR_CERT_REVOKED;
     if (file == TLS_CA)
         return tls_subject_accepted(t, certificate) ? X509_V_OK : TLS_V_ERR_SUBJECT;
     if (t->rules.servers_only && X509_check_purpose(certificate, X509_PURPOSE_SSL_SERVER, 0) != 1)
@@ -37,8 +39,8 @@ static int judge_verified(const struct tls *t, enum tls_file file, const STACK_O
     return tls_subject_allowed(t, certificate) ? X509_V_OK : TLS_V_ERR_SUBJECT;
 }
 
-int tls_verify(const struct tls *t, const struct tls_set *set, enum tls_file file,
-               X509 *certificate, STACK_OF(X509) * chain, unsigned long flags, int64_t *until_s)
+int tls_verify(struct tls *t, const struct tls_set *set, enum tls_file file, X509 *certificate,
+               STACK_OF(X509) * chain, unsigned long flags, int64_t *until_s)
 {
     const int purpose = file == TLS_CA ? X509_PURPOSE_SSL_SERVER : X509_PURPOSE_SSL_CLIENT;
     X509_STORE_CTX *context = X509_STORE_CTX_new();
@@ -82,7 +84,7 @@ static enum tls_verdict verdict_of(int result)
     }
 }
 
-static int verify_peer(const struct tls *t, const struct tls_set *set, enum tls_file file,
+static int verify_peer(struct tls *t, const struct tls_set *set, enum tls_file file,
                        struct tls_peer *p)
 {
     if (!set->authorities[file])
@@ -92,13 +94,6 @@ static int verify_peer(const struct tls *t, const struct tls_set *set, enum tls_
     if (result == X509_V_ERR_CERT_NOT_YET_VALID && soon_s < p->until_s)
         p->until_s = soon_s;
     return result;
-}
-
-static int judge_revocation(struct tls *t, const struct tls_peer *p)
-{
-    if (tls_revoked_any(t, p->certificate, p->chain))
-        return X509_V_ERR_CERT_REVOKED;
-    return p->unchecked ? X509_V_ERR_UNABLE_TO_GET_CRL : X509_V_OK;
 }
 
 static void judge_chain(struct tls *t, struct tls_peer *p)
@@ -111,7 +106,7 @@ static void judge_chain(struct tls *t, struct tls_peer *p)
     p->as_client = verify_peer(t, set, TLS_CLIENT_CA, p);
     tls_set_release(set);
     p->unchecked = p->unchecked && tls_revoked_unknown(t);
-    const int by_lists = judge_revocation(t, p);
+    const int by_lists = p->unchecked ? X509_V_ERR_UNABLE_TO_GET_CRL : X509_V_OK;
     if (p->as_member == X509_V_OK)
         p->as_member = by_lists;
     if (p->as_client == X509_V_OK)
@@ -194,7 +189,7 @@ int tls_verify_server(X509_STORE_CTX *context, void *tls)
     struct tls_peer server = {.certificate = X509_STORE_CTX_get0_cert(context)};
     if (X509_verify_cert(context) != 1)
         return 0;
-    if (tls_revoked_any(t, server.certificate, X509_STORE_CTX_get0_untrusted(context))) {
+    if (tls_revoked_any(t, X509_STORE_CTX_get0_chain(context))) {
         X509_STORE_CTX_set_error(context, X509_V_ERR_CERT_REVOKED);
         return 0;
     }

@@ -1,6 +1,7 @@
 /*
- * Revocation lists, with etcd's meaning: a certificate is revoked if its serial number is listed. The
- * operator vouches for the file, so its issuer, signature and dates are not examined.
+ * Revocation lists. A certificate is revoked if a list of its issuer has its serial number (RFC 5280, 4.1.2.2). With
+ * etcd's flags, the issuer is ignored, as in etcd. The operator vouches for the file, so its signatures and dates are
+ * not examined.
  *
  * The lists are reloaded apart from the other files, whose flaws must not delay a revocation.
  */
@@ -8,6 +9,7 @@
 #include <fcntl.h>
 #include <openssl/err.h>
 #include <openssl/pem.h>
+#include <openssl/x509v3.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -19,30 +21,20 @@ enum { REVOCATIONS_BYTES_MAX = 32 << 20, READ_BYTES = 16 << 10 };
 
 /* ---- parsing ---- */
 
-static int compare_serials(const ASN1_INTEGER *const *a, const ASN1_INTEGER *const *b)
-{
-    return ASN1_INTEGER_cmp(*a, *b);
-}
-
-static bool add_list(STACK_OF(ASN1_INTEGER) * serials, const uint8_t *der, long len)
+static bool add_list(STACK_OF(X509_CRL) * lists, const uint8_t *der, long len)
 {
     const uint8_t *at = der;
     X509_CRL *list = d2i_X509_CRL(nullptr, &at, len);
-    STACK_OF(X509_REVOKED) *entries = list ? X509_CRL_get_REVOKED(list) : nullptr;
-    bool good = list && at == der + len;
-    for (int i = 0; good && i < sk_X509_REVOKED_num(entries); i++) {
-        ASN1_INTEGER *serial =
-            ASN1_INTEGER_dup(X509_REVOKED_get0_serialNumber(sk_X509_REVOKED_value(entries, i)));
-        good = serial && sk_ASN1_INTEGER_push(serials, serial) > 0;
-        if (!good)
-            ASN1_INTEGER_free(serial);
-    }
-    X509_CRL_free(list);
+    const bool good = list && at == der + len && sk_X509_CRL_push(lists, list) > 0;
+    if (good) /* or the first handshake would have to */
+        sk_X509_REVOKED_sort(X509_CRL_get_REVOKED(list));
+    else
+        X509_CRL_free(list);
     return good;
 }
 
 /* Blocks of other kinds, such as the authority's certificate, are skipped. */
-static bool add_blocks(STACK_OF(ASN1_INTEGER) * serials, struct slice text)
+static bool add_blocks(STACK_OF(X509_CRL) * lists, struct slice text)
 {
     BIO *in = BIO_new_mem_buf(text.data, (int)text.len);
     char *kind, *header;
@@ -52,7 +44,7 @@ static bool add_blocks(STACK_OF(ASN1_INTEGER) * serials, struct slice text)
     ERR_clear_error();
     while (in && good && PEM_read_bio(in, &kind, &header, &der, &len) == 1) {
         if (strcmp(kind, PEM_STRING_X509_CRL) == 0)
-            any = good = add_list(serials, der, len);
+            any = good = add_list(lists, der, len);
         OPENSSL_free(kind);
         OPENSSL_free(header);
         OPENSSL_free(der);
@@ -61,23 +53,22 @@ static bool add_blocks(STACK_OF(ASN1_INTEGER) * serials, struct slice text)
     return any && ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE;
 }
 
-STACK_OF(ASN1_INTEGER) * tls_revoked_parse(struct slice text)
+STACK_OF(X509_CRL) * tls_revoked_parse(struct slice text)
 {
-    STACK_OF(ASN1_INTEGER) *serials = sk_ASN1_INTEGER_new(compare_serials);
-    bool good = serials && text.len > 0 &&
-                (add_list(serials, text.data, (long)text.len) || add_blocks(serials, text));
+    STACK_OF(X509_CRL) *lists = sk_X509_CRL_new_null();
+    bool good = lists && text.len > 0 &&
+                (add_list(lists, text.data, (long)text.len) || add_blocks(lists, text));
     ERR_clear_error();
     if (!good) {
-        tls_revoked_free(serials);
+        tls_revoked_free(lists);
         return nullptr;
     }
-    sk_ASN1_INTEGER_sort(serials);
-    return serials;
+    return lists;
 }
 
-void tls_revoked_free(STACK_OF(ASN1_INTEGER) * serials)
+void tls_revoked_free(STACK_OF(X509_CRL) * lists)
 {
-    sk_ASN1_INTEGER_pop_free(serials, ASN1_INTEGER_free);
+    sk_X509_CRL_pop_free(lists, X509_CRL_free);
 }
 
 /* ---- the file ---- */
@@ -100,11 +91,11 @@ static int read_bytes(const struct tls_rules *r, struct buf *out, struct err *er
 }
 
 /* Open connections are judged again, and outgoing ones are replaced. */
-static void install(struct tls *t, STACK_OF(ASN1_INTEGER) * serials)
+static void install(struct tls *t, STACK_OF(X509_CRL) * lists)
 {
     pthread_mutex_lock(&t->mutex);
-    STACK_OF(ASN1_INTEGER) *former = t->revoked;
-    t->revoked = serials;
+    STACK_OF(X509_CRL) *former = t->revoked;
+    t->revoked = lists;
     if (former) {
         t->reloads++;
         atomic_fetch_add(&t->authorities_version, 1);
@@ -126,17 +117,44 @@ int tls_revoked_read(struct tls *t, struct err *err)
         buf_release(&text);
         return code;
     }
-    STACK_OF(ASN1_INTEGER) *serials = tls_revoked_parse(fresh);
-    if (!serials) {
+    STACK_OF(X509_CRL) *lists = tls_revoked_parse(fresh);
+    if (!lists) {
         buf_release(&text);
         return err_set(err, ERR_USAGE,
                        "%s %s: the file has no complete revocation list in PEM or DER format",
                        t->rules.revocations_option, t->rules.revocations);
     }
-    install(t, serials);
+    install(t, lists);
     buf_release(known);
     *known = text;
     return 0;
+}
+
+static int count_entries(const STACK_OF(X509_CRL) * lists)
+{
+    int count = 0;
+    for (int i = 0; i < sk_X509_CRL_num(lists); i++) {
+        const STACK_OF(X509_REVOKED) *entries = X509_CRL_get_REVOKED(sk_X509_CRL_value(lists, i));
+        count += entries ? sk_X509_REVOKED_num(entries) : 0;
+    }
+    return count;
+}
+
+/* The others refuse such a node, and it would otherwise log only that. This checks each state of the files once. */
+static void check_own_chain(struct tls *t)
+{
+    int64_t until_s = INT64_MAX;
+    if (!t->revoked || !t->paths[TLS_CA] || t->own_chain_checked_us > tls_reloaded_us(t))
+        return;
+    t->own_chain_checked_us = clock_now_us();
+    struct tls_set *set = tls_current(t);
+    if (tls_verify(t, set, TLS_CA, set->certificate, set->chain, X509_V_FLAG_NO_CHECK_TIME,
+                   &until_s) == X509_V_ERR_CERT_REVOKED)
+        log_error("tls revoked",
+                  "what=\"%s revokes this node's certificate or its authority, so the members "
+                  "refuse it; issue a new certificate\"",
+                  t->rules.revocations_option);
+    tls_set_release(set);
 }
 
 /* A failure counts when it is seen twice, because the file may just be being written. */
@@ -149,7 +167,9 @@ void tls_revoked_reload(struct tls *t, bool asked)
     /* libraftkv reaches tls_revoked_read, which therefore must not log. */
     if (tls_reloaded_us(t) != reloaded_us)
         log_info("tls revocations reloaded", "option=%s revoked=%d", t->rules.revocations_option,
-                 sk_ASN1_INTEGER_num(t->revoked));
+                 count_entries(t->revoked));
+    if (t->serves && !failed)
+        check_own_chain(t);
     t->revocations_suspected = failed;
     if (failed && !confirmed)
         return;
@@ -168,15 +188,31 @@ void tls_revoked_reload(struct tls *t, bool asked)
 
 /* ---- verdicts ---- */
 
-bool tls_revoked_any(struct tls *t, X509 *certificate, const STACK_OF(X509) * chain)
+static bool is_listed(const struct tls *t, X509 *certificate)
 {
+    enum { LISTED = 1 }; /* 2 stands for an entry that ends a suspension */
+    for (int i = 0; i < sk_X509_CRL_num(t->revoked); i++) {
+        X509_CRL *list = sk_X509_CRL_value(t->revoked, i);
+        X509_REVOKED *entry;
+        if (t->rules.options
+                ? X509_CRL_get0_by_serial(list, &entry, X509_get0_serialNumber(certificate)) > 0
+                : X509_CRL_get0_by_cert(list, &entry, certificate) == LISTED)
+            return true;
+    }
+    return false;
+}
+
+/* A root is skipped, because it often has the serial number of the first certificate that it has issued. */
+bool tls_revoked_any(struct tls *t, const STACK_OF(X509) * verified)
+{
+    bool found = false;
     if (!t->rules.revocations)
         return false;
     pthread_mutex_lock(&t->mutex);
-    bool found = sk_ASN1_INTEGER_find(t->revoked, X509_get_serialNumber(certificate)) >= 0;
-    for (int i = 0; !found && i < sk_X509_num(chain); i++)
-        found =
-            sk_ASN1_INTEGER_find(t->revoked, X509_get_serialNumber(sk_X509_value(chain, i))) >= 0;
+    for (int i = 0; !found && i < sk_X509_num(verified); i++) {
+        X509 *c = sk_X509_value(verified, i);
+        found = (i == 0 || X509_self_signed(c, 0) != 1) && is_listed(t, c);
+    }
     pthread_mutex_unlock(&t->mutex);
     return found;
 }

@@ -77,7 +77,7 @@ static bool has_valid_authority(X509_STORE *store)
     return found;
 }
 
-int tls_self_test_verify(const struct tls *t, const struct tls_set *set, enum tls_file file,
+int tls_self_test_verify(struct tls *t, const struct tls_set *set, enum tls_file file,
                          struct err *err)
 {
     int64_t until_s = INT64_MAX;

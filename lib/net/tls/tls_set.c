@@ -215,7 +215,7 @@ static int parse_key(const struct tls *t, struct tls_set *set, struct err *err)
 
 /* A node with a certificate that its own authorities reject would be rejected by all members. Dates
  * are ignored, so that a wrong clock does not keep a node from starting. */
-static int check_serves(const struct tls *t, const struct tls_set *set, struct err *err)
+static int check_serves(struct tls *t, const struct tls_set *set, struct err *err)
 {
     int64_t until_s = INT64_MAX;
     if (X509_check_purpose(set->certificate, X509_PURPOSE_SSL_SERVER, 0) != 1) {
@@ -230,6 +230,9 @@ static int check_serves(const struct tls *t, const struct tls_set *set, struct e
                                   X509_V_FLAG_NO_CHECK_TIME, &until_s);
     if (result == X509_V_OK)
         return 0;
+    if (result == X509_V_ERR_CERT_REVOKED)
+        return refuse(t, TLS_CERT, "the certificate or its authority is revoked; issue a new one",
+                      err);
     if (result == TLS_V_ERR_SUBJECT) {
         return err_set(
             err, ERR_USAGE,
@@ -245,7 +248,7 @@ static int check_serves(const struct tls *t, const struct tls_set *set, struct e
                    X509_verify_cert_error_string(result));
 }
 
-int tls_set_parse(const struct tls *t, struct tls_set *set, struct err *err)
+int tls_set_parse(struct tls *t, struct tls_set *set, struct err *err)
 {
     int code = 0;
     for (enum tls_file file = TLS_CA; code == 0 && file <= TLS_CLIENT_CA; file++)
