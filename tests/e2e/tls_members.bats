@@ -131,6 +131,15 @@ has_no_rights() { # WHO NODE…
     soon 'removed.*503$' n2 n2 /kv/k
 }
 
+@test "a member moves to another host with member add" {
+    found
+    stop_node n3
+    "$RAFTKV_BIN/raftkv-ctl" certs --dir . --node moved=127.0.0.19 >/dev/null
+    restart_node n3 --host 127.0.0.19 --advertise "https://127.0.0.19:$(port_of n3)" --tls-cert moved.crt --tls-key moved.key
+    raftkv-ctl --endpoints "$(https_of n1)" member add n3 "https://127.0.0.19:$(port_of n3)"
+    await raftkv-ctl --endpoints "https://127.0.0.19:$(port_of n3)" put k v
+}
+
 @test "the machine of a removed member can become a standby" {
     start_on_host n1
     start_on_host n2 --join "$(https_of n1)"
