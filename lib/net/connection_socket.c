@@ -122,7 +122,9 @@ static char *address_of(int fd)
     if (getpeername(fd, (struct sockaddr *)&address, &len) == 0)
         getnameinfo((struct sockaddr *)&address, len, host, sizeof(host), nullptr, 0,
                     NI_NUMERICHOST);
-    return mem_strdup(host);
+    /* A socket for both families shows an IPv4 address as ::ffff:A.B.C.D. */
+    const char *last = strrchr(host, ':');
+    return mem_strdup(last && strchr(last, '.') && !strchr(last, '%') ? last + 1 : host);
 }
 
 static void decide_protocol(struct connection *c)

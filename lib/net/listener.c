@@ -108,21 +108,23 @@ static bool set_options(int fd)
     return true;
 }
 
-/* As in Go, a wildcard address of a struct port covers both families, where the system has IPv6. */
-static bool open_for_both(struct listener *l)
+/* Returns the address to bind, and may open the socket for it. "::" covers both families, or IPv4
+ * alone on a system without IPv6. As in Go, so does "0.0.0.0" for a struct port. */
+static const char *open_for_both(struct listener *l)
 {
-    const struct port *p = l->options.rules;
-    if (!p || (strcmp(p->host, "0.0.0.0") != 0 && strcmp(p->host, "::") != 0))
-        return false;
+    const char *host = l->options.host;
+    if (strcmp(host, "::") != 0 && !(l->options.rules && strcmp(host, "0.0.0.0") == 0))
+        return host;
     l->fd = socket(AF_INET6, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    if (l->fd >= 0)
-        setsockopt(l->fd, IPPROTO_IPV6, IPV6_V6ONLY, &(int){}, sizeof(int));
-    return l->fd >= 0;
+    if (l->fd < 0)
+        return "0.0.0.0";
+    setsockopt(l->fd, IPPROTO_IPV6, IPV6_V6ONLY, &(int){}, sizeof(int));
+    return "::";
 }
 
 static int open_socket(struct listener *l, struct err *err)
 {
-    const char *host = open_for_both(l) ? "::" : l->options.host;
+    const char *host = open_for_both(l);
     bool six = strchr(host, ':');
     union address a;
     memset(&a, 0, sizeof(a));

@@ -1,6 +1,6 @@
 /*
  * The system gives no socket, or does not let one be watched: that costs the calls that need it,
- * and later ones are served.
+ * and later ones are served. A system without IPv6 costs nothing.
  */
 #include "lib/net/http/http_client.h"
 
@@ -33,8 +33,8 @@ int epoll_ctl(int epfd, int op, int fd, struct epoll_event *event)
 
 int socket(int domain, int type, int protocol)
 {
-    if (no_socket) {
-        errno = EMFILE;
+    if (no_socket || domain == AF_INET6) {
+        errno = no_socket ? EMFILE : EAFNOSUPPORT;
         return -1;
     }
     return (int)syscall(SYS_socket, domain, type, protocol);
@@ -74,7 +74,7 @@ static void handle(void *, struct http_request *r)
 int main(void)
 {
     struct http_client_options options = {.connections_per_host = 8, .connect_timeout_ms = 2000};
-    struct http_server_options server_options = {.host = "127.0.0.1",
+    struct http_server_options server_options = {.host = "::",
                                                  .connections_max = 100,
                                                  .header_timeout_ms = 10000,
                                                  .body_timeout_ms = 10000,
@@ -83,7 +83,7 @@ int main(void)
     must(loop_new(&loop, nullptr) == 0);
     must(http_client_new(loop, &options, &client, nullptr) == 0);
     must(http_server_start(loop, &server_options, &server, nullptr) == 0);
-    is_u64(served(), CALLS, "all is well");
+    is_u64(served(), CALLS, "without IPv6, :: stands for IPv4");
     no_watch = true;
     is_u64(served(), 0, "a socket that cannot be watched serves nobody");
     no_watch = false;
