@@ -61,7 +61,7 @@ install-files: $(man_pages)
 	$(call placed_files,place)
 	$(foreach alias,$(man_aliases),$(call place_alias,$(alias)))
 	$(Q)install -D -m 644 -t '$(to)/share/raftkv' lib/api_grpc/raftkv.proto cmd/raftkv-node/systemd/node.json \
-		lib/api_http/openapi.json examples/deploy/monitoring/* $(chart)/files/alerts.yml
+		lib/api_http/openapi.json examples/deploy/monitoring/*
 	$(foreach file,$(call files_below,$(chart),*),$(if $(wildcard $(file)/.),,$(call place,$(file),$(to)/share/raftkv/chart/$(file:$(chart)/%=%))))
 	$(Q)install -D -t '$(doc)/examples' $(filter-out %/demo.sh,$(wildcard examples/*.sh))
 	$(Q)install -m 644 -t '$(doc)/examples' examples/*.c

@@ -119,7 +119,7 @@ scraped() { curl -s "127.0.0.1:$port/api/v1/query" --data-urlencode 'query=sum(r
 @test "Prometheus scrapes with the token of a monitor" {
     command -v prometheus || skip "no Prometheus: make deps"
     local port
-    cp "$REPO"/examples/deploy/{monitoring/prometheus,chart/files/alerts}.yml "$CERTS/ca.crt" .
+    cp "$REPO"/examples/deploy/monitoring/*.yml "$CERTS/ca.crt" .
     echo "$MONITOR" >prometheus.token
     sed -Ei "s/:5001/:$(port_of node1)/; s/:5002/:$(port_of node2)/; s/:5003/:$(port_of node3)/; s/15s/1s/
         s/# (scheme|tls_config|authorization):/\1:/" prometheus.yml
