@@ -70,11 +70,11 @@ grpc_get() { # FILE HEADER…: sends the bytes of the file, and prints the heade
     local image
     read -ra image < <(sed -n 's/^ENV //p' "$REPO/examples/deploy/container/Containerfile")
     # The list contradicts every address, so the node names its own and does not start.
-    refusal() { run -2 env "${image[@]}" "$@" --cluster node1=http://127.0.0.9:1; }
+    refusal() { run -2 env "${image[@]}" "$@" --insecure --cluster node1=http://127.0.0.9:1; }
     refusal "$RAFTKV_BIN/raftkv-node"
     assert_output --partial 'advertises http://127.0.0.1:5001 (from RAFTKV_DEFAULT_ADVERTISE'
     refusal RAFTKV_ADVERTISE= "$RAFTKV_BIN/raftkv-node"
-    assert_output --partial 'host 0.0.0.0 is a wildcard'
+    assert_output --partial 'host :: is a wildcard'
     echo '{"advertise": "http://127.0.0.2:7"}' >node.json
     refusal "$RAFTKV_BIN/raftkv-node" --config node.json
     assert_output --regexp 'advertises http://127.0.0.2:7$'
@@ -83,6 +83,20 @@ grpc_get() { # FILE HEADER…: sends the bytes of the file, and prints the heade
     echo '{"host": "127.0.0.4"}' >node.json
     refusal RAFTKV_ADVERTISE= "$RAFTKV_BIN/raftkv-node" --config node.json
     assert_output --regexp 'advertises http://127.0.0.4:5001$'
+}
+
+@test "configuration: the container image starts only with --insecure or TLS, and then serves both families" {
+    local image
+    unshare -rn sh -c 'ip link set lo up && ip address add fd00::5 dev lo' || skip "no network namespaces with IPv6"
+    read -ra image < <(sed -n 's/^ENV //p' "$REPO/examples/deploy/container/Containerfile")
+    run -2 unshare -rn timeout 10 env "${image[@]}" "$RAFTKV_BIN/raftkv-node"
+    assert_output --partial --insecure
+    run -0 unshare -rn --pid --fork --kill-child sh -ec 'ip link set lo up; echo 1 >/proc/sys/net/ipv6/bindv6only
+        ip address add fd00::5 dev lo nodad; ip address add 10.0.0.5 dev lo
+        env "$@" --insecure 2>log &
+        "$RAFTKV_BIN/raftkv-ctl" --endpoints "http://[fd00::5]:5001" --timeout 30s put color blue >/dev/null
+        "$RAFTKV_BIN/raftkv-ctl" --endpoints http://10.0.0.5:5001 get color' sh "${image[@]}" "$RAFTKV_BIN/raftkv-node"
+    assert_output blue
 }
 
 @test "scenario: a CR alone is refused, since a comment would swallow the commands after it" {
