@@ -7,6 +7,7 @@ import atexit
 import json
 import os
 import re
+import shutil
 import signal
 import subprocess
 import sys
@@ -19,6 +20,8 @@ from kubelet import IMAGE_PROGRAMS, IMAGE_USER  # noqa: E402
 
 Process = subprocess.Popen[bytes]
 NAMESPACE = "shop"
+TLS = "run/raftkv-tls"
+AS_MEMBER = "--cert", f"{TLS}/tls.crt", "--key", f"{TLS}/tls.key"
 manifest, root = sys.argv[1:]
 image = json.loads(Path(f"{root}.json").read_text())
 [members] = (item for item in yaml.safe_load_all(Path(manifest).read_text()) if item["kind"] == "StatefulSet")
@@ -34,7 +37,7 @@ def start(host: int, name: str, command: list[str]) -> Process:
     os.chmod(name, 0o2775)
     user, group = image["User"].split(":")
     mounts = ('mount -o bind,ro "$0" "$0"; mount --bind "$1" "$0$2"; mount --bind hosts "$0/etc/hosts";'
-              'mount --bind /dev "$0/dev"; mount -t proc none "$0/proc"; shift 2; exec "$@"')
+              'mount --bind /dev "$0/dev"; mount -t proc none "$0/proc"; mount --bind run "$0/run"; shift 2; exec "$@"')
     process = subprocess.Popen(
         ["ip", "netns", "exec", f"host{host}", "unshare", "--mount", "--pid", "--fork", "sh", "-ec", mounts, root, name,
          container["volumeMounts"][0]["mountPath"], "unshare", "--root", root, "--wd", image["WorkingDir"],
@@ -48,10 +51,14 @@ def stop(process: Process) -> None:
     assert process.wait(30) == 0
 
 
+def curl(*words: str) -> str:
+    return subprocess.check_output(["ip", "netns", "exec", "host3", "curl", "-fsS", "--retry", "60", "--retry-delay", "1",
+                                    "--retry-all-errors", *words], text=True)
+
+
 def ask(host: int, path: str, *options: str) -> str:
-    return subprocess.check_output(
-        ["ip", "netns", "exec", "host3", "curl", "-fsS", "--retry", "60", "--retry-delay", "1", "--retry-all-errors",
-         *options, f"http://10.0.0.{host}:{port}{path}"], text=True)
+    return curl("--cacert", f"{TLS}/ca.crt", "--resolve", f"{service}:{port}:10.0.0.{host}", *options,
+                f"https://{service}:{port}{path}")
 
 
 def command_of(name: str) -> list[str]:
@@ -83,17 +90,22 @@ def start_pods(hosts: list[int]) -> list[Process]:
 
 
 Path("hosts").touch()
+Path(TLS).mkdir(parents=True)
+shutil.chown(TLS, IMAGE_USER)
 assert image["User"] == f"{IMAGE_USER}:{IMAGE_USER}"
 for program in IMAGE_PROGRAMS:
     assert start(1, "alone", ["sh", "-c", f"command -v {program}"]).wait() == 0, f"the image lacks {program}"
 assert start(1, "alone", ["grep", "-q", "CERTIFICATE", "/etc/ssl/certs/ca-certificates.crt"]).wait() == 0
-alone = start(1, "alone", image["Entrypoint"])
-ask(1, "/kv/color", "-XPUT", "-dred")
+assert start(1, "alone", image["Entrypoint"]).wait(30) == 2
+alone = start(1, "alone", [*image["Entrypoint"], "--insecure"])
+curl("-XPUT", "-dred", f"http://10.0.0.1:{port}/kv/color")
 stop(alone)
 
+names = f"tls=*.{members['spec']['serviceName']}.{NAMESPACE}.svc,{service}"
+assert start(1, "alone", ["raftkv-ctl", "certs", "--dir", f"/{TLS}", "--node", names]).wait() == 0
 pods = start_pods([1, 2, 3])
-ask(1, "/kv/color", "-XPUT", "-dblue", f"-HHost: {service}")
+ask(1, "/kv/color", "-XPUT", "-dblue", *AS_MEMBER)
 for one in pods:
     stop(one)
 start_pods([2, 3, 1])  # each at the address that another had
-assert ask(3, "/kv/color?raw", f"-HHost: {service}.{NAMESPACE}.svc.cluster.local") == "blue"
+assert ask(3, "/kv/color?raw", *AS_MEMBER, f"-HHost: {service}.{NAMESPACE}.svc.cluster.local") == "blue"

@@ -85,6 +85,39 @@ chart_restore() {
         sh -c "$others; $(<"$REPO/examples/deploy/chart/files/restore.sh")" restore --node-id raftkv-0 --port "$port"
 }
 
+# Runs the chart's preStop script for the pod raftkv-1, in which a pause ends it with status 9. Kubernetes answers with the
+# objects in DELETED as being deleted, and only the voters in READY are ready.
+chart_stop() { # READY [DELETED]
+    local files=$REPO/examples/deploy/chart/files others='
+        sleep() { exit 9; }
+        ask_kubernetes() { case $1 in */scale) echo "{\"spec\":{\"replicas\":3}}200" ;; */$DELETED) echo "{}404" ;; esac; }
+        ask_node() {
+            case $* in *"$URL/members") cat members ;; *) for up in $READY; do case $* in *//$up/*) return ;; esac; done; false ;; esac
+        }'
+    READY=$1 DELETED=${2:-none} NAMESPACE=shop POD=raftkv-1 URL=http://raftkv-1 \
+        sh -c "$(<"$files/common.sh"); $others; $(sed 's|>>/proc/1/fd/2||' "$files/pre-stop.sh")"
+}
+
+@test "a pod of the chart keeps running while the majority needs it, unless all pods stop" {
+    local all='raftkv-0 raftkv-1 raftkv-2' object
+    cd "$BATS_TEST_TMPDIR"
+    start_node node1
+    wait_ready node1
+    curl -s "$(url_of node1)/members" | grep -o '{"name":[^}]*}' >member
+    for object in $all; do sed "s|node1|$object|; s|http://[^\"]*|http://$object|" member; done | paste -sd, >members
+    run -0 chart_stop "$all"
+    run -0 chart_stop 'raftkv-0 raftkv-2'
+    run -9 chart_stop 'raftkv-1 raftkv-2'
+    assert_output --regexp 'raftkv-1 keeps running.*: raftkv-0$'
+    run -9 chart_stop raftkv-2 # a member that lags is not ready, but votes
+    run -9 chart_stop ''       # an election
+    run -9 chart_stop "$all" pods/raftkv-2
+    run -0 chart_stop "$all" pods/raftkv-0
+    for object in statefulsets/raftkv namespaces/shop; do run -0 chart_stop 'raftkv-1 raftkv-2' $object; done
+    sed -i 's/"voter"/"learner"/2' members
+    run -0 chart_stop raftkv-2
+}
+
 @test "the chart's restore moves aside a data directory that has only waited to join, and no other" {
     cd "$BATS_TEST_TMPDIR"
     start_node node1
@@ -401,6 +434,10 @@ unit_allows_trace() { # NAME; it reads the file "trace", and lists its calls in 
     near process_cpu_seconds_total "$(awk '{ print ($14 + $15) / 100 }' stat)" 0.1
     near process_start_time_seconds "$before" $((EPOCHSECONDS - before + 1))
     near raftkv_ready 0 0
+}
+
+@test "the example of a Prometheus configuration has its rules beside it" {
+    cmp "$REPO/examples/deploy/monitoring/alerts.yml" "$INSTALLED/share/raftkv/chart/files/alerts.yml"
 }
 
 @test "alerts: each has a test, and comes when it should" {

@@ -12,9 +12,9 @@
 # shellcheck source=tests/etcd/damage.bash
 . "$(dirname "$0")/damage.bash"
 bin=$(realpath "$bin")
-PATH=$bin:$top/build/etcd-clients/bin:$top/build/buckets/bin:$PATH # the machine may have an older kubectl
+PATH=$bin:$top/build/etcd-clients/bin:$top/build/buckets/bin:$top/build/prometheus/usr/bin:$PATH # the machine may have an older kubectl
 unset "${!RCLONE_@}"
-need kube-controller-manager kubectl helm rclone unshare nsenter setpriv pgrep pkill
+need kube-controller-manager kubectl helm promtool rclone unshare nsenter setpriv pgrep pkill
 need_modules yaml:python3-yaml
 export HELM_{CACHE,CONFIG,DATA}_HOME="$room/helm"
 namespace=default chart=examples/deploy/chart manifest=examples/deploy/container/kubernetes.yaml
@@ -98,7 +98,7 @@ begin_kubernetes() {
     local kind
     serve --etcd-compaction-interval=0 || return
     start controllers kube-controller-manager --kubeconfig="$KUBECONFIG" --secure-port=0 --bind-address=127.0.0.1 \
-        --leader-elect=false --controllers=statefulset,deployment,replicaset,garbagecollector,pvc-protection,disruption,serviceaccount
+        --leader-elect=false --controllers=statefulset,deployment,replicaset,garbagecollector,pvc-protection,disruption,serviceaccount,namespace
     start kubelet "$python" -B "$top/tests/etcd/kubelet.py" --server "$server" --ca "$room/apiserver.crt" \
         --token "$token" --room "$room/node"
     touch "$room/load.log"
@@ -113,14 +113,34 @@ END
 }
 
 is_current() {
-    examples/deploy/container/manifest.sh >kubernetes.yaml && diff $manifest kubernetes.yaml && helm lint --strict $chart &&
+    examples/deploy/container/manifest.sh >kubernetes.yaml && diff $manifest kubernetes.yaml &&
+        helm lint --strict $chart --set tlsSecret=tls &&
         grep -x "appVersion: $(raftkv-ctl --version | cut -d' ' -f2)" $chart/Chart.yaml
 }
 
-render() { helm template raftkv $chart "$@"; }
+render() { helm template raftkv $chart --set insecure=true "$@"; }
 rendered() { # FILTER ARGUMENT...: the filter gets the list of objects
     render "${@:2}" | "$python" -c 'import json, sys, yaml; json.dump([*filter(None, yaml.safe_load_all(sys.stdin))], sys.stdout)' |
         jq -c "$1"
+}
+
+is_closed() {
+    local archive=tlsSecret=tls,archive.claim=archive,archive.keySecret=key
+    refused 'set tlsSecret.*insecure=true' helm install raftkv $chart &&
+        refused 'set tlsSecret' render --set-string insecure=false && refused 'set tlsSecret' render --set insecure=null &&
+        ! grep INSECURE $manifest && refused 'needs archive.tokenSecret' render --set "insecure=false,$archive" &&
+        render --set "insecure=false,$archive,archive.tokenSecret=token" >/dev/null
+}
+
+# The pods of another release do not silence the alert.
+misses_pods() { # SETTINGS
+    rendered '.[] | select(.kind == "PrometheusRule").spec' --set "$1" >rules.yml && promtool test rules <(cat <<END
+{rule_files: [$PWD/rules.yml], tests: [{interval: 1m,
+  input_series: [{series: 'up{job="raftkv/default/raftkv"}', values: 1x9 stale}, {series: 'up{job="raftkv/shop/raftkv"}', values: 1x120}],
+  promql_expr_test: [{expr: &firing 'count(ALERTS{alertname="RaftKVNoPods",alertstate="firing",severity="critical"})', eval_time: 11m},
+    {expr: *firing, eval_time: 12m, exp_samples: [{value: 1}]}, {expr: *firing, eval_time: 2h, exp_samples: [{value: 1}]}]}]}
+END
+    )
 }
 
 names_namespace() {
@@ -173,7 +193,7 @@ END
 }
 
 install() {
-    manual 'Kubernetes with TLS and authentication' && within 60 has_size 3 || return
+    manual 'Installing in Kubernetes' && within 60 has_size 3 || return
     start load "$python" -B "$top/tests/etcd/chart_load.py" --ready "$room/node/default/ready" --ca tls/ca.crt \
         --token admin.token
     load=$pid
@@ -191,6 +211,8 @@ is_confined() {
     refused unauthenticated via_service raftkv.default.svc /kv/load/00000000 &&
         refused '^no' kubectl auth can-i $account update statefulsets/raftkv --subresource=scale &&
         refused '^no' kubectl auth can-i $account get statefulsets/other --subresource=scale &&
+        refused '^no' kubectl auth can-i $account get pods/other && refused '^no' kubectl auth can-i $account list pods &&
+        refused Forbidden kubectl get $account namespace kube-system &&
         refused '^no' kubectl auth can-i $account get secrets/raftkv-tls
 }
 
@@ -203,6 +225,26 @@ refuses_to_shrink() {
 upgrade() { helm upgrade raftkv $chart --reuse-values "$@"; }
 scale() { kubectl scale statefulset raftkv --replicas "$1"; }
 grow_with_helm() { refused 'from 3 to 15' upgrade --set replicas=2 && upgrade --set replicas=7 && settles 7; }
+
+# A finalizer keeps a deleted pod from returning.
+hold() { kubectl patch pod "raftkv-$1" -p '{"metadata":{"finalizers":["test.example/hold"]}}'; }
+release() { kubectl patch pod "raftkv-$1" -p '{"metadata":{"finalizers":null}}'; }
+running() { objects pods 'select(.metadata.deletionGracePeriodSeconds != 0).metadata.name'; }
+has_stopped() { [[ " $(running) " != *" raftkv-$1 "* ]]; }
+take_down() { hold "$1" && kubectl delete pod --wait=false "raftkv-$1" && within 60 has_stopped "$1"; }
+is_needed() { grep -E ' started |keeps running' "node/$namespace/raftkv-$1.log" | tail -n 1 | grep preStop; }
+delete_needed() { kubectl delete pod --wait=false "raftkv-$1" && within 30 is_needed "$1"; }
+force_out() { kubectl delete pod --wait=false "raftkv-$1" && POD=raftkv-$1 manual 'Rollouts in Kubernetes' 2; }
+
+# Both remaining pods are deleted, as by two rollouts. Once the first pod is back, they must go one after the other.
+roll_without_one() {
+    local from
+    take_down 0 && upgrade --set 'extraArgs={--heal-limit=5}' && within 30 is_needed 2 && delete_needed 1 &&
+        within 60 has_acknowledged $(($(acknowledged) + 1000)) && is 'raftkv-1 raftkv-2' running &&
+        from=$(wc -l <kubelet.log) && release 0 && kubectl rollout status statefulset/raftkv --timeout 2m && settles 3 &&
+        is 'starting 0 ended 2 starting 2 ended 1 starting 1' \
+            xargs < <(tail -n "+$((from + 1))" kubelet.log | sed 's|default/raftkv-||; s/ at .*//')
+}
 
 # Four of the seven voters leave, and the leader is among them. At first their hooks may not read the number of replicas.
 shrink_by_majority() {
@@ -326,8 +368,8 @@ drain() {
 monitor() {
     local to_json='import json, sys, yaml; json.dump(yaml.safe_load(sys.stdin), sys.stdout)' scheme name secret bearer
     manual 'Monitoring in Kubernetes' &&
-        diff <("$python" -c "$to_json" <examples/deploy/chart/files/alerts.yml | jq -S .) \
-            <(kubectl get prometheusrule raftkv -o json | jq -S .spec) || return
+        diff <("$python" -c "$to_json" <examples/deploy/chart/files/alerts.yml | jq -S .groups) \
+            <(kubectl get prometheusrule raftkv -o json | jq -S '.spec.groups[:-1]') || return
     read -r scheme name secret < <(kubectl get podmonitor raftkv -o json |
         jq -r '.spec.podMetricsEndpoints[] | "\(.scheme) \(.tlsConfig.serverName) \(.authorization.credentials.name)"')
     bearer=$(field '.data.token | @base64d' "/api/v1/namespaces/default/secrets/$secret") && [ "$scheme" = https ] &&
@@ -343,8 +385,6 @@ reinstall() {
 
 has_said() { grep "restore: $1" "node/$namespace/raftkv-0.log"; }
 restores() { grep -c 'restore: raftkv-0 is the first member' "node/$namespace/raftkv-0.log"; }
-hold() { kubectl patch pod "raftkv-$1" -p '{"metadata":{"finalizers":["test.example/hold"]}}'; }
-release() { kubectl patch pod "raftkv-$1" -p '{"metadata":{"finalizers":null}}'; }
 
 # The manual's commands take the values of the lost release, whose archiver last wrote to a volume.
 restore_from_bucket() {
@@ -358,12 +398,13 @@ restart_restored() {
         within 60 has_size 5 && is "$before" ids && is later in_pod 0 get archived && is 1 restores
 }
 
-# A finalizer keeps a deleted pod from returning. The pod that waits can itself be deleted.
+# The pod that waits can itself be deleted.
 lose_restored_volume() {
     local id pod
     id=$(id_of 0) || return
-    for pod in 1 2 3 4; do hold $pod && kubectl delete pod --wait=false raftkv-$pod || return; done
-    within 60 is raftkv-0 objects pods 'select(.metadata.deletionGracePeriodSeconds != 0).metadata.name' &&
+    take_down 1 && take_down 2 || return
+    for pod in 3 4; do hold $pod && force_out $pod || return; done
+    within 60 is raftkv-0 running && excuse &&
         POD=raftkv-0 manual 'Repairs in Kubernetes' && within 60 has_said 'waiting until raftkv-4' &&
         kubectl delete pod raftkv-0 || return
     for pod in 1 2 3 4; do release $pod || return; done
@@ -371,8 +412,35 @@ lose_restored_volume() {
         is later in_pod 0 get archived && is 1 restores && ! wrong && uninstall
 }
 
+new_secret() {
+    rm -rf tls && raftkv-ctl certs --dir tls --node "tls=*.raftkv-members.$namespace.svc,raftkv" &&
+        kubectl create secret generic raftkv-tls --from-file=tls/ca.crt,tls/tls.crt,tls/tls.key
+}
+
+# A node trusts a client that comes from a loopback address.
+from_afar() { via_service raftkv "$1" --interface 10.9.0.1 "${@:2}"; }
+
+closed_manifest() {
+    ip address replace 10.9.0.1 dev lo && kubectl create namespace $namespace && prepare_namespace && new_secret &&
+        kubectl apply -f $manifest && within 60 has_size 3 && in_pod 1 put color blue &&
+        refused 'error: 40[13]' from_afar /kv/color && in_pod 0 auth enable >admin.token &&
+        within 30 is blue from_afar '/kv/color?raw' --oauth2-bearer "$(<admin.token)"
+}
+
+# One pod is down, and another waits for it.
+stops_all() { # COMMAND...
+    within 60 has_size 3 && take_down 0 && delete_needed 2 && "$@" && within 20 is '' running && release 0 &&
+        within 60 has_no_pods && ! wrong
+}
+
+stops_in_foreground() {
+    stops_all kubectl delete statefulset raftkv --cascade=foreground --wait=false &&
+        kubectl wait --for=delete statefulset/raftkv && kubectl apply -f $manifest
+}
+
 plain_manifest() {
-    kubectl create namespace $namespace && prepare_namespace && kubectl apply -f $manifest && within 60 has_size 3 &&
+    render --set scaleGuard=cluster | sed '/^  namespace: /d' >open.yaml &&
+        kubectl create namespace $namespace && prepare_namespace && kubectl apply -f open.yaml && within 60 has_size 3 &&
         in_pod 1 put color blue && refuses_to_shrink &&
         is blue curl -fsS -H 'Host: raftkv.shop.svc.cluster.local' "http://$(head -n 1 node/shop/ready):5001/kv/color?raw"
 }
@@ -404,13 +472,14 @@ fill_claim() {
     rm -f archived.db
     within 60 raftkv-ctl archive get --archive "$volume/archive" archived.db && version=$(in_pod 0 put color blue) &&
         within 60 raftkv-ctl archive get --archive "$volume/archive" --at "$(in_pod 0 put color red)" archived.db &&
-        stop "$pid" && chmod -R a+rX "$volume" && kubectl delete --ignore-not-found -f $manifest &&
+        stop "$pid" && chmod -R a+rX "$volume" && kubectl delete --ignore-not-found -f open.yaml &&
         within 60 has_no_pods && excuse
 }
 
 restore_with() { # SETTINGS
-    kubectl delete pvc -l app=raftkv && helm install raftkv $chart --namespace $namespace --set "$1" && within 60 has_size 3 &&
-        is blue in_pod 2 get color && [ ! -e "$(volume_of data-raftkv-0)/restoring" ] && ! wrong && uninstall
+    kubectl delete pvc -l app=raftkv && helm install raftkv $chart --namespace $namespace --set "insecure=true,$1" &&
+        within 60 has_size 3 && is blue in_pod 2 get color && [ ! -e "$(volume_of data-raftkv-0)/restoring" ] && ! wrong &&
+        uninstall
 }
 
 restore_from_url() {
@@ -420,8 +489,18 @@ restore_from_url() {
     within 30 curl -fsI "127.0.0.1:$port/backup.db" && restore_with "restore.backup=http://127.0.0.1:$port/backup.db"
 }
 
+secure_release() {
+    local before
+    write_kubeconfig $namespace && helm install raftkv $chart --set insecure=true && within 60 has_size 3 && before=$(ids) &&
+        new_secret && manual 'Upgrading a release of 0.5.0' 2 && excuse && within 60 has_size 3 && is "$before" ids &&
+        refused unauthenticated from_afar /kv/color && is blue from_afar '/kv/color?raw' --oauth2-bearer "$(<admin.token)"
+}
+
 check 'the API server, the controllers and the kubelet start' begin_kubernetes || exit
 check 'kubernetes.yaml is what manifest.sh prints' is_current
+check 'the chart is not installed without TLS, unless insecure is set' is_closed
+check 'an alert fires while a release has no pods' misses_pods monitoring.podMonitor=true
+check 'it does so beside the other alerts too' misses_pods monitoring.podMonitor=true,monitoring.alerts=true
 check 'incomplete settings of an archive are refused' refuses_wrong_archives
 check 'the archiver can have an account and volumes of its own, and then needs no Secret' renders_other_credentials
 check 'misspelt and contradictory values are refused' refuses_wrong_values
@@ -429,8 +508,9 @@ check 'the values of 0.4.0 are accepted' takes_former_values
 check 'the usual values reach all pods' takes_usual_values
 check 'every object names its namespace' names_namespace
 check 'helm installs three voters with TLS and users' install || exit
-check 'clients need a token, and the pods may only read their number' is_confined
+check 'clients need a token, and the pods may only read their own objects' is_confined
 check 'fewer than three replicas are refused' refuses_to_shrink || exit
+check 'a rollout keeps the majority while a pod is down' roll_without_one || exit
 check '3 to 7 replicas' grow_with_helm || exit
 check '7 to 3 replicas: the pods stay until their members are removed' shrink_by_majority || exit
 check '3 to 5 replicas: the data of the removed members is kept' regrow || exit
@@ -453,12 +533,18 @@ check 'uninstalling keeps the volumes and the members' reinstall
 check 'a lost cluster is restored from the bucket' restore_from_bucket || exit
 check 'a restart of the first pod restores nothing' restart_restored
 check 'nor does the loss of its volume while all other pods are down' lose_restored_volume
+namespace=bank
+check 'kubernetes.yaml serves no client until authentication is enabled' closed_manifest || exit
+check 'no pod waits when the StatefulSet is deleted in the foreground' stops_in_foreground || exit
+check 'nor when the namespace is deleted' stops_all kubectl delete namespace $namespace --wait=false
 namespace=shop
-check 'kubernetes.yaml runs without TLS, in another namespace' plain_manifest || exit
+check 'the pods run without TLS if insecure is set' plain_manifest || exit
 check 'a surplus pod leaves its own cluster, although the founders have another' shrink_beside_stranger
 check 'without the guard, scaling to 0 keeps the volumes and the members' scale_to_nothing
 check 'a claim gets a backup and an archive' fill_claim || exit
 check 'a backup is restored from the claim' restore_with restore.claim=backups,restore.backup=backup.db
 check 'a backup is restored from a URL' restore_from_url
 check 'a version of the archive is restored' restore_with "restore.claim=backups,restore.archive=archive,restore.at=$version"
+check 'an open release is secured, and keeps its members and keys' secure_release || exit
+check 'no pod waits when the release is uninstalled' stops_all helm uninstall raftkv
 finished

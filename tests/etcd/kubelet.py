@@ -294,9 +294,15 @@ def main() -> None:
             if uid not in listed or "deletionTimestamp" in listed[uid]["metadata"]:
                 pod.deleted.set()
         nodes = [pod for pod in pods.values() if pod.is_node]
-        publish(args.room / "hosts", [f"{pod.address} {pod.host}" for pod in nodes if pod.running])
+        services = {(item["metadata"]["namespace"], item["metadata"]["name"])
+                    for item in api.call("GET", "services")["items"]}
+        publish(args.room / "hosts", [f"{pod.address} {pod.host}" for pod in nodes
+                                      if pod.running and (pod.namespace, pod.spec["subdomain"]) in services])
         for folder in {pod.folder for pod in pods.values()}:
-            publish(folder / "ready", [pod.address for pod in nodes if pod.ready and pod.folder == folder])
+            # As in kube-proxy, pods that are terminating get the clients while no other is ready.
+            running = [pod for pod in nodes if pod.running and pod.folder == folder]
+            publish(folder / "ready", [pod.address for pod in running if pod.ready]
+                    or [pod.address for pod in running if pod.deleted.is_set()])
         time.sleep(PERIOD_SECONDS)
 
 

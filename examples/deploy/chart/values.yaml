@@ -12,8 +12,12 @@ replicas: 3
 # Whether three empty pods may bootstrap a new cluster. Set it to false after the first start. A restore implies false.
 bootstrap: true
 
-# The name of a Secret with tls.crt, tls.key and ca.crt. It turns on TLS, and must be set from the first start.
+# The name of a Secret with tls.crt, tls.key and ca.crt. It turns on TLS, and is required unless "insecure" is set. The pods
+# then serve clients only once authentication is enabled. To turn TLS on or off later, uninstall the chart and install it again.
 tlsSecret: ""
+
+# Whether the pods serve clients without TLS or without authentication. Whoever reaches them can then read and change all data.
+insecure: false
 
 # Further options of raftkv-node, such as --read-cache=128MiB.
 extraArgs: []
@@ -34,7 +38,7 @@ nodeSelector: {}
 tolerations: []
 priorityClassName: ""
 
-# The account of the pods. The chart allows it to read the number of replicas, also if it does not create it.
+# The account of the pods. The chart allows it to read the StatefulSet, its pods and its namespace, also if it does not create it.
 serviceAccount:
   create: true
   # The default is the name of the StatefulSet.
@@ -98,8 +102,9 @@ restore:
 
 # Objects for the Prometheus Operator.
 monitoring:
+  # A PodMonitor, and an alert that fires when it finds no pod.
   podMonitor: false
-  # The alerts cover all RaftKV clusters that a Prometheus scrapes, so enable them in one release only.
+  # The other alerts cover all RaftKV clusters that a Prometheus scrapes, so enable them in one release only.
   alerts: false
   # The labels by which your Prometheus selects these objects.
   labels: {}

@@ -16,6 +16,10 @@
 - {name: RAFTKV_TLS_KEY, value: /run/raftkv-tls/tls.key}
 - {name: RAFTKV_TLS_CA, value: /run/raftkv-tls/ca.crt}
 {{- end }}
+{{- /* An image of 0.5.0 ignores the variable, but would refuse the option. */}}
+{{- if include "raftkv.on" .Values.insecure }}
+- {name: RAFTKV_INSECURE, value: "true"}
+{{- end }}
 {{- end }}
 
 {{/* All options but --cluster and --join. */}}

@@ -18,8 +18,13 @@ kind: Role
 metadata:
   name: {{ $name }}
   namespace: {{ quote $.Release.Namespace }}
-rules: # the scripts of the pods read the number of replicas
-  - {apiGroups: [apps], resources: [statefulsets/scale], resourceNames: [{{ $name }}], verbs: [get]}
+rules: # the scripts of the pods read the number of replicas, and what is being deleted
+  - {apiGroups: [apps], resources: [statefulsets, statefulsets/scale], resourceNames: [{{ $name }}], verbs: [get]}
+  - {apiGroups: [""], resources: [namespaces], verbs: [get]} # a Role covers only its own
+  - apiGroups: [""]
+    resources: [pods]
+    resourceNames: [{{ range until 15 }}{{ if . }}, {{ end }}{{ $name }}-{{ . }}{{ end }}]
+    verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

@@ -13,6 +13,10 @@
 {{- if and $archive.bucket (not (or $archive.bucketSecret $archive.serviceAccountName $archive.extraVolumeMounts)) }}
 {{- fail "archive.bucket needs archive.bucketSecret, archive.serviceAccountName, or credentials in archive.extraVolumeMounts" }}
 {{- end }}
+{{- $credentials := or $archive.tokenSecret (regexMatch "RAFTKV_(TOKEN|USER|TLS_CERT)|--(token|user|tls-cert)" (toJson $archive)) }}
+{{- if and .Values.tlsSecret (not $credentials) (not (include "raftkv.on" .Values.insecure)) }}
+{{- fail "an archive needs archive.tokenSecret, because the pods serve no client without credentials unless insecure=true" }}
+{{- end }}
 {{- $secret := and $archive.bucket $archive.bucketSecret }}
 {{- $pod := . }}
 {{- with $archive.serviceAccountName }}

@@ -1,5 +1,8 @@
 {{- $name := include "raftkv.name" . -}}
-{{- if include "raftkv.on" .Values.monitoring.podMonitor }}
+{{- $job := printf "raftkv/%s/%s" .Release.Namespace $name -}}
+{{- $scrapes := include "raftkv.on" .Values.monitoring.podMonitor -}}
+{{- $alerts := include "raftkv.on" .Values.monitoring.alerts -}}
+{{- if $scrapes }}
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
@@ -13,7 +16,7 @@ spec:
     - port: http
       interval: 15s
       relabelings: # the alerts expect a job for each cluster, and an instance that outlives its address
-        - {action: replace, targetLabel: job, replacement: raftkv/{{ .Release.Namespace }}/{{ $name }}}
+        - {action: replace, targetLabel: job, replacement: {{ $job }}}
         - {action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}
       {{- with .Values.tlsSecret }}
       scheme: https
@@ -27,7 +30,7 @@ spec:
         credentials: {name: {{ quote . }}, key: token}
       {{- end }}
 {{- end }}
-{{- if include "raftkv.on" .Values.monitoring.alerts }}
+{{- if or $scrapes $alerts }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
@@ -35,5 +38,20 @@ metadata:
   name: {{ $name }}
   namespace: {{ quote $.Release.Namespace }}
   labels: {{ toJson .Values.monitoring.labels }}
-spec: {{- .Files.Get "files/alerts.yml" | required "the chart lacks files/alerts.yml" | nindent 2 }}
+spec:
+  {{- if $alerts }}
+  {{- .Files.Get "files/alerts.yml" | required "the chart lacks files/alerts.yml" | trim | nindent 2 }}
+  {{- else }}
+  groups:
+  {{- end }}
+  {{- if $scrapes }}
+    - name: {{ $job }}
+      rules: # a pod without an address is no target, so only a rule that names the job can miss all of them
+        - alert: RaftKVNoPods
+          expr: absent(up{job="{{ $job }}"})
+          for: 2m
+          labels: {severity: critical, namespace: {{ quote .Release.Namespace }}}
+          annotations:
+            summary: "Prometheus finds no pod of {{ $job }}. Run kubectl -n {{ .Release.Namespace }} describe pods -l app={{ $name }}."
+  {{- end }}
 {{- end }}

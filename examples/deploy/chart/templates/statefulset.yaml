@@ -3,6 +3,11 @@
 {{- if or (lt $replicas 3) (gt $replicas 15) }}
 {{- fail "replicas must be from 3 to 15" }}
 {{- end }}
+{{- if not (or .Values.tlsSecret (include "raftkv.on" .Values.insecure)) }}
+{{- fail (print "set tlsSecret to the name of a Secret with the pods' certificate; see KUBERNETES in raftkv-service(7). "
+                "Or set insecure=true, with which whoever reaches a pod can read and change all data. "
+                "An existing release without TLS needs insecure=true for its upgrade.") }}
+{{- end }}
 {{- $scheme := .Values.tlsSecret | empty | ternary "HTTP" "HTTPS" }}
 {{- $restores := include "raftkv.restore.wanted" . }}
 {{- $founders := list }}
@@ -27,7 +32,7 @@ spec:
     metadata:
       labels: {app: {{ $name }}}
     spec:
-      terminationGracePeriodSeconds: 3600 # only a pod whose member cannot be removed takes this long
+      terminationGracePeriodSeconds: 2592000 # 30 days, which only a pod that the majority needs can take
       {{- include "raftkv.pod" . | nindent 6 }}
       topologySpreadConstraints:
         - maxSkew: 1
