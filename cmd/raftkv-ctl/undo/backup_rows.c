@@ -36,12 +36,6 @@ struct backup_rows {
 static int add_backup(struct backup_rows *b, const char *path, struct err *err)
 {
     size_t i = b->backup.count;
-    char directory[PATH_MAX];
-    if (backup_has_log(path, directory) || backup_is_named_as_state(path))
-        return err_set(err, ERR_USAGE,
-                       "%s is the state file of a member, whose log may have later writes; take a "
-                       "backup of that member, and use the backup",
-                       path);
     int code = backup_open(&b->backup, path, err);
     for (; code == 0 && i < b->backup.count; i++) {
         struct state *state = b->backup.parts[i].view->state;
@@ -84,6 +78,12 @@ int backup_rows_open(struct ctl *c, const char *path, const struct selection *ke
                      struct backup_rows **out, struct err *err)
 {
     struct backup_rows *b = *out = rows_new(c, keys);
+    char directory[PATH_MAX];
+    if (backup_has_log(path, directory) || backup_is_named_as_state(path))
+        return err_set(err, ERR_USAGE,
+                       "%s is the state file of a member, whose log may have later writes; take a "
+                       "backup of that member, and use the backup",
+                       path);
     int code = add_backup(b, path, err);
     if (code == 0 && b->backup.kind == BACKUP_ETCD)
         code = snapshot_keys_open(path, keys->name, ctl_temp_dir(), &b->snapshot, err);
