@@ -234,7 +234,6 @@ has_stopped() { [[ " $(running) " != *" raftkv-$1 "* ]]; }
 take_down() { hold "$1" && kubectl delete pod --wait=false "raftkv-$1" && within 60 has_stopped "$1"; }
 is_needed() { grep -E ' started |keeps running' "node/$namespace/raftkv-$1.log" | tail -n 1 | grep preStop; }
 delete_needed() { kubectl delete pod --wait=false "raftkv-$1" && within 30 is_needed "$1"; }
-force_out() { kubectl delete pod --wait=false "raftkv-$1" && POD=raftkv-$1 manual 'Rollouts in Kubernetes' 2; }
 
 # Both remaining pods are deleted, as by two rollouts. Once the first pod is back, they must go one after the other.
 roll_without_one() {
@@ -398,13 +397,12 @@ restart_restored() {
         within 60 has_size 5 && is "$before" ids && is later in_pod 0 get archived && is 1 restores
 }
 
-# The pod that waits can itself be deleted.
+# The third pod to go must be forced, and the fourth has no majority to keep. The pod that waits can itself be deleted.
 lose_restored_volume() {
     local id pod
     id=$(id_of 0) || return
-    take_down 1 && take_down 2 || return
-    for pod in 3 4; do hold $pod && force_out $pod || return; done
-    within 60 is raftkv-0 running && excuse &&
+    take_down 1 && take_down 2 && hold 3 && delete_needed 3 && POD=raftkv-3 manual 'Rollouts in Kubernetes' 2 &&
+        within 60 has_stopped 3 && excuse && take_down 4 && grep 'no voter is ready' "node/$namespace/raftkv-4.log" &&
         POD=raftkv-0 manual 'Repairs in Kubernetes' && within 60 has_said 'waiting until raftkv-4' &&
         kubectl delete pod raftkv-0 || return
     for pod in 1 2 3 4; do release $pod || return; done
