@@ -36,6 +36,12 @@ has_left() {
     esac
 }
 
+# Sets `answer` and `status`.
+remove_through() { # ENDPOINTS
+    answer=$(raftkv-ctl --endpoints "$1" member remove --yes --wait 30s "$POD" 2>&1)
+    status=$?
+}
+
 # Returns whether the member is to stay, or has left. The pods of a large shrink may be a majority, and must leave one
 # after the other.
 is_settled() {
@@ -45,8 +51,12 @@ is_settled() {
     *) say "cannot read $scale"; return 1 ;;
     esac
     # A name is listed twice during a replacement, so the work is not done before the answer is "not found".
-    answer=$(raftkv-ctl --endpoints "$URL,$RAFTKV_ENDPOINTS" member remove --yes --wait 30s "$POD" 2>&1)
-    case $? in
+    remove_through "$URL,$RAFTKV_ENDPOINTS"
+    if [ "$status" = 2 ]; then # the founders belong to another cluster
+        has_left && return
+        remove_through "$URL"
+    fi
+    case $status in
     0) say "$POD has been removed" ;;
     1)
         has_left && return
