@@ -52,8 +52,8 @@ def stop(process: Process) -> None:
 
 
 def curl(*words: str) -> str:
-    return subprocess.check_output(["ip", "netns", "exec", "host3", "curl", "-fsS", "--retry", "60", "--retry-delay", "1",
-                                    "--retry-all-errors", *words], text=True)
+    return subprocess.check_output(["ip", "netns", "exec", "host3", "curl", "-fsS", "--retry", "60",
+                                    "--retry-delay", "1", "--retry-all-errors", *words], text=True)
 
 
 def ask(host: int, path: str, *options: str) -> str:

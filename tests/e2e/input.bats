@@ -91,6 +91,7 @@ grpc_get() { # FILE HEADER…: sends the bytes of the file, and prints the heade
     read -ra image < <(sed -n 's/^ENV //p' "$REPO/examples/deploy/container/Containerfile")
     run -2 unshare -rn timeout 10 env "${image[@]}" "$RAFTKV_BIN/raftkv-node"
     assert_output --partial --insecure
+    # shellcheck disable=SC2016 # the inner shell expands it
     run -0 unshare -rn --pid --fork --kill-child sh -ec 'ip link set lo up; echo 1 >/proc/sys/net/ipv6/bindv6only
         ip address add fd00::5 dev lo nodad; ip address add 10.0.0.5 dev lo
         env "$@" --insecure 2>log &
