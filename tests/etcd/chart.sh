@@ -416,10 +416,12 @@ new_secret() {
 }
 
 # A node trusts a client that comes from a loopback address.
-from_afar() { via_service raftkv "$1" --interface 10.9.0.1 "${@:2}"; }
+from_afar() { # PATH [CURL_ARGUMENT...]
+    [ -n "${CONFINED:-}" ] && ip address replace 10.9.0.1 dev lo && via_service raftkv "$1" --interface 10.9.0.1 "${@:2}"
+}
 
 closed_manifest() {
-    ip address replace 10.9.0.1 dev lo && kubectl create namespace $namespace && prepare_namespace && new_secret &&
+    kubectl create namespace $namespace && prepare_namespace && new_secret &&
         kubectl apply -f $manifest && within 60 has_size 3 && in_pod 1 put color blue &&
         refused 'error: 40[13]' from_afar /kv/color && in_pod 0 auth enable >admin.token &&
         within 30 is blue from_afar '/kv/color?raw' --oauth2-bearer "$(<admin.token)"
