@@ -16,6 +16,7 @@
 #include "lib/kv/auth/auth.h"
 #include "lib/member/heal/heal_internal.h"
 #include "lib/member/snapshots_internal.h"
+#include "lib/member/tls_names.h"
 #include "lib/store/state/kv_link.h"
 #include "lib/store/store_internal.h"
 #include "tests/support/replica_rig.h"
