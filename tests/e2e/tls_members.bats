@@ -135,7 +135,8 @@ has_no_rights() { # WHO NODE…
     found
     stop_node n3
     "$RAFTKV_BIN/raftkv-ctl" certs --dir . --node moved=127.0.0.19 >/dev/null
-    restart_node n3 --host 127.0.0.19 --advertise "https://127.0.0.19:$(port_of n3)" --tls-cert moved.crt --tls-key moved.key
+    start_on_host n3 --join "$(https_of n1)" --host 127.0.0.19 --advertise "https://127.0.0.19:$(port_of n3)" \
+        --tls-cert moved.crt --tls-key moved.key
     raftkv-ctl --endpoints "$(https_of n1)" member add n3 "https://127.0.0.19:$(port_of n3)"
     await raftkv-ctl --endpoints "https://127.0.0.19:$(port_of n3)" put k v
 }
