@@ -10,6 +10,9 @@
  *     a host in --cluster or --join                              is a member until this node first knows a leader, and
  *                                                                may be connected to afterwards
  *
+ * A --tls-member-names that lacks this node's own host is no list of hosts. It tells apart clusters that share their
+ * machines, and so no host counts beside it.
+ *
  * The log has no record of removed hosts, because earlier releases could not read one. Each member notes the removals
  * that it sees, keeps them in a file, and passes them on in its hellos.
  */
@@ -17,12 +20,14 @@
 
 #include <stdio.h>
 #include <string.h>
+#include <strings.h>
 
 #include "lib/base/mem.h"
 #include "lib/member/host_list.h"
 #include "lib/member/member_internal.h"
 #include "lib/member/members_file.h"
 #include "lib/net/tls/tls.h"
+#include "lib/net/url.h"
 
 struct tls_names {
     struct host_list committed; /* the members of the configuration at `committed_index` */
@@ -108,38 +113,73 @@ static void add_members(struct rules *r, const struct member *me, const struct m
     add_unless_removed(r, &me->names->reported, me->names);
 }
 
-/* The machine of a removed member may have become part of the partner or of another shard. */
-static void add_removed(struct rules *r, const struct member *me)
+static void add_visited(struct rules *r, const struct tls_names *n)
+{
+    for (uint32_t i = 0; i < n->visited.count; i++)
+        add_name(r, n->visited.items[i].host, TLS_NAME_SERVER);
+}
+
+static bool covers(const char *name, const char *host)
+{
+    if (name[0] == '*') {
+        name++;
+        host += strcspn(host, ".");
+    }
+    const size_t len = url_name_bytes(name, strlen(name));
+    return len == url_name_bytes(host, strlen(host)) && strncasecmp(name, host, len) == 0;
+}
+
+static bool hosts_count(const struct member_options *o)
+{
+    char host[LIMIT_URL_BYTES + 1];
+    bool covered = o->member_name_count == 0;
+    for (uint32_t i = 0; i < o->member_name_count; i++)
+        covered |= url_host(o->advertise, host) && covers(o->member_names[i], host);
+    return covered;
+}
+
+/* The machine of a removed member may be in use again, even where its host is not what identifies it. */
+static void add_removed(struct rules *r, const struct member *me, const struct membership *m)
 {
     const struct host_list *removed = &me->names->removed;
-    struct rules *others = mem_zalloc(sizeof(*others));
-    add_other_clusters(others, me);
+    struct rules *used = mem_zalloc(sizeof(*used));
+    add_members(used, me, m);
+    add_other_clusters(used, me);
+    if (!hosts_count(&me->options))
+        add_visited(used, me->names);
     for (uint32_t i = 0; i < removed->count; i++)
-        if (!has_rule(others, removed->items[i].host))
+        if (!has_rule(used, removed->items[i].host))
             add_name(r, removed->items[i].host, TLS_NAME_REMOVED);
-    mem_free(others);
+    mem_free(used);
+}
+
+static void add_seeds(struct rules *r, const struct member *me)
+{
+    const struct member_options *o = &me->options;
+    const enum tls_name_use use = me->names->has_had_leader ? TLS_NAME_SERVER : TLS_NAME_MEMBER;
+    for (uint32_t i = 0; i < o->cluster_count; i++)
+        add_url(r, o->cluster[i].url, use);
+    for (uint32_t i = 0; i < o->join_count; i++)
+        add_url(r, o->join[i], use);
 }
 
 static void install(const struct member *me, const struct membership *m)
 {
     const struct member_options *o = &me->options;
-    const struct tls_names *n = me->names;
-    const enum tls_name_use of_seeds = n->has_had_leader ? TLS_NAME_SERVER : TLS_NAME_MEMBER;
     if (!o->tls)
         return;
     struct rules *r = mem_zalloc(sizeof(*r));
-    add_members(r, me, m);
     if (o->member_name_count == 0)
         add_other_clusters(r, me);
-    for (uint32_t i = 0; i < n->visited.count; i++)
-        add_name(r, n->visited.items[i].host, TLS_NAME_SERVER);
-    add_removed(r, me);
+    if (hosts_count(o)) {
+        add_members(r, me, m);
+        add_visited(r, me->names);
+    }
+    add_removed(r, me, m);
     for (uint32_t i = 0; i < o->member_name_count; i++)
         add_name(r, o->member_names[i], TLS_NAME_MEMBER);
-    for (uint32_t i = 0; i < o->cluster_count; i++)
-        add_url(r, o->cluster[i].url, of_seeds);
-    for (uint32_t i = 0; i < o->join_count; i++)
-        add_url(r, o->join[i], of_seeds);
+    if (hosts_count(o))
+        add_seeds(r, me);
     tls_member_names(o->tls, r->list, r->count, o->member_name_count > 0);
     mem_free(r);
 }

@@ -120,16 +120,22 @@ again() { # WHO
     logs node1 'not.a.member'
 }
 
-@test "--tls-member-names adds to the members' hosts, and its wildcard stands for one label" {
+@test "--tls-member-names without the node's host replaces the members' hosts, and its wildcard stands for one label" {
     issue deep ca "$server" subjectAltName=DNS:a.b.db.example
     issue shared ca "$server" 'subjectAltName=DNS:*.db.example'
     issue six ca "$server" subjectAltName=IP:::1
     start_tls node1 "${member[@]}" --tls-member-names '*.db.example' --tls-member-names ::1
     local who
-    for who in far shared six node; do
+    for who in far shared six; do
         expect '200$' $who node1 /raft/hello
     done
-    expect 'wrong name.*--tls-member-names.*403$' deep node1 /raft/hello
+    for who in deep node; do
+        expect 'wrong name.*matches --tls-member-names.*403$' $who node1 /raft/hello
+    done
+    start_node node2 "${member[@]}" --standby
+    soon '200$' - node2 /livez
+    expect 'no name that matches --tls-member-names.*4[0-9][0-9]$' - node1 /members \
+        --json "{\"name\":\"node2\",\"url\":\"$(https_of node2)\"}"
 }
 
 @test "the final dot of a host name makes no difference" {

@@ -99,7 +99,7 @@ has_no_rights() { # WHO NODE…
 }
 
 @test "a removed machine has no rights whatever the options say, until it is added again" {
-    found --tls-member-names "$(host_of n3)"
+    found --tls-member-names "$(host_of n1),$(host_of n2),$(host_of n3)"
     expect '200$' n3 n1 /users
     stop_node n3
     replace n3 n4 n1
