@@ -73,7 +73,7 @@ keeps_writes() {
     ctl member replace node3 node3 "$(url_of node3)" --yes
     wait_ready
     mkdir -p "$(dirname "$(data_dir_of saved)")"
-    "$RAFTKV_BIN/raftkv-check" recover --write "$(data_dir_of saved)" "$BATS_TEST_TMPDIR/kept"
+    run -3 "$RAFTKV_BIN/raftkv-check" recover --write "$(data_dir_of saved)" "$BATS_TEST_TMPDIR/kept"
     start_node saved
     wait_ready saved
     assert_equal "$("$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of saved)" dump | grep -c paid)" 50
