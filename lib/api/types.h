@@ -161,6 +161,12 @@ struct api_alarm {
     bool diverged; /* its state differs from that of a majority */
 };
 
+/* How a node is operated; lib/api_http/openapi.json describes the fields. */
+struct api_setup {
+    uint64_t time_ms; /* its wall clock; 0: an earlier release, which sends none of these */
+    bool replaces_etcd, bootstraps, insecure, expects_archive, archived, scraped;
+};
+
 struct api_node {
     char name[LIMIT_NAME_BYTES + 1];
     raft_id id;
@@ -179,6 +185,7 @@ struct api_node {
     bool has_sessions_digest; /* false: a node of an earlier release */
     struct digest sessions_digest;
     uint64_t log_bytes, kv_bytes, wal_bytes, disk_free, log_entries, keys;
+    struct api_setup setup;
     /* The remaining fields are not sent in JSON. */
     /* The sizes that etcd's clients compare with the quota, and that quota; see raftkv-dropin(7). */
     uint64_t db_bytes, db_bytes_in_use, db_quota_bytes;

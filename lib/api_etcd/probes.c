@@ -5,6 +5,8 @@
 #include "lib/api_etcd/gateway_internal.h"
 #include "lib/api_etcd/transcode.h"
 #include "lib/api_http/http_api.h"
+#include "lib/net/http/http_agent.h"
+#include "lib/server/setup.h"
 
 #define PLAIN "text/plain; charset=utf-8"
 
@@ -235,6 +237,8 @@ static void serve_metrics(struct etcd_api *api, struct http_request *r)
 {
     struct buf text;
     buf_init(&text, METRICS_BYTES);
+    if (!http_agent_is_ours(r))
+        setup_note_scrape(api->server);
     server_metrics(api->server, encode_samples, &text);
     etcd_metrics_write(api, &text);
     reply_with(r, true, PROMETHEUS_TYPE, slice_of(text.data, text.len));

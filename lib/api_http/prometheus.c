@@ -4,6 +4,8 @@
 #include <string.h>
 
 #include "lib/api_http/http_internal.h"
+#include "lib/net/http/http_agent.h"
+#include "lib/server/setup.h"
 
 /* The upper bounds of the cumulative buckets, in µs. */
 static const uint64_t edges_us[] = {100,   250,   500,    1000,   2500,    5000,   10000,
@@ -79,9 +81,11 @@ void prometheus_encode(const struct api_sample *samples, size_t count, struct bu
     }
 }
 
-void encode_metrics(const struct http_exchange *, const struct api_response *response,
+void encode_metrics(const struct http_exchange *x, const struct api_response *response,
                     struct reply *reply)
 {
+    if (!http_agent_is_ours(x->http))
+        setup_note_scrape(x->api->server);
     reply->content_type = PROMETHEUS_TYPE;
     prometheus_encode(response->metrics.samples, response->metrics.count, reply->body);
 }

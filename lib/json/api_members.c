@@ -157,6 +157,18 @@ static int put_node_storage(struct buf *out, const struct api_node *n)
     return code < 0 ? code : buf_append_byte(out, '}');
 }
 
+static int put_node_setup(struct buf *out, const struct api_setup *s)
+{
+    int code = json_put_u64_after(out, ",\"setup\":{\"time_ms\":", s->time_ms);
+    code = code ? code : json_put_bool_after(out, ",\"replaces_etcd\":", s->replaces_etcd);
+    code = code ? code : json_put_bool_after(out, ",\"bootstraps\":", s->bootstraps);
+    code = code ? code : json_put_bool_after(out, ",\"insecure\":", s->insecure);
+    code = code ? code : json_put_bool_after(out, ",\"expects_archive\":", s->expects_archive);
+    code = code ? code : json_put_bool_after(out, ",\"archived\":", s->archived);
+    code = code ? code : json_put_bool_after(out, ",\"scraped\":", s->scraped);
+    return code ? code : buf_append_byte(out, '}');
+}
+
 int api_node_encode(const struct api_node *n, struct buf *out)
 {
     int code = json_put_text_after(out, "{\"name\":", n->name);
@@ -188,6 +200,8 @@ int api_node_encode(const struct api_node *n, struct buf *out)
         code = put_node_index(out, n);
     if (code == 0)
         code = put_node_storage(out, n);
+    if (code == 0 && n->setup.time_ms > 0)
+        code = put_node_setup(out, &n->setup);
     return code < 0 ? code : buf_append_byte(out, '}');
 }
 
@@ -304,6 +318,16 @@ static void read_node_parts(struct json_reader *r, struct api_node *n)
         json_read_u64(&inner, "index", true, &n->digest_index);
         json_read_hex128(&inner, "value", true, &n->digest);
         n->has_sessions_digest = json_read_hex128(&inner, "sessions", false, &n->sessions_digest);
+        json_read_close(r, &inner, MEMBERS_MORE);
+    }
+    if (json_read_object(r, "setup", false, &inner)) {
+        json_read_u64(&inner, "time_ms", true, &n->setup.time_ms);
+        json_read_bool(&inner, "replaces_etcd", true, &n->setup.replaces_etcd);
+        json_read_bool(&inner, "bootstraps", true, &n->setup.bootstraps);
+        json_read_bool(&inner, "insecure", true, &n->setup.insecure);
+        json_read_bool(&inner, "expects_archive", true, &n->setup.expects_archive);
+        json_read_bool(&inner, "archived", true, &n->setup.archived);
+        json_read_bool(&inner, "scraped", true, &n->setup.scraped);
         json_read_close(r, &inner, MEMBERS_MORE);
     }
     if (json_read_object(r, "storage", true, &inner)) {

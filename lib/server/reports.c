@@ -5,6 +5,7 @@
 #include "lib/kv/version_jump.h"
 #include "lib/member/timings.h"
 #include "lib/server/archive_reports_internal.h"
+#include "lib/server/setup.h"
 
 enum {
     CLOCK_SKEW_MS = 60000, /* a jump may have used the clock of another machine */
@@ -26,6 +27,7 @@ void report_node(struct server *s, struct api_call *call)
     member_describe(s->member, call->request.digest_at, &node);
     node.ready = server_ready(s, nullptr);
     node.open_to_network = exposure_is_open(s);
+    node.setup = setup_describe(s);
     api_finish(call, &(struct api_response){.node = &node});
 }
 

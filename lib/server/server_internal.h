@@ -201,6 +201,8 @@ struct server {
     struct member *member;
     struct api_site *site;
 
+    uint64_t scraped_until_us; /* until then, the last scrape of the metrics is recent */
+
     struct read_cache *cache;
     /* The cache holds bare values, and items that this function has encoded. */
     int (*cached_form)(const struct row *row, struct buf *out);

@@ -270,7 +270,7 @@ digest_at() { # NODE INDEX: its digest there is known
     for node in node1 node2 node3; do
         http GET "$node" /node
         replied 200
-        holds 'keys == ["digest","election_timeout_ms","id","index","leader","name","open_to_network","ready","state",
+        holds 'keys == ["digest","election_timeout_ms","id","index","leader","name","open_to_network","ready","setup","state",
             "storage","term","uptime_ms","version"]'
         holds '.name == $n and .leader == $l and .ready and .term > 0 and .uptime_ms > 0' \
             --arg n "$node" --arg l "$LEADER"
