@@ -119,6 +119,7 @@
     X(ARCHIVE_UNVERIFIED, "archive_unverified")                                                    \
     X(ARCHIVE_BASE_FAILS, "archive_base_fails")                                                    \
     X(ARCHIVE_TROUBLE, "archive_trouble")                                                          \
+    X(TOKEN_EXPIRING, "token_expiring")                                                            \
     X(VERSIONS_AHEAD, "versions_ahead")                                                            \
     /* What only doctor reports. */                                                                \
     X(UNKNOWN, "unknown")                                                                          \
@@ -134,6 +135,7 @@
     X(CHANGE_STUCK, "change_stuck")                                                                \
     X(NO_FAULT_TOLERANCE, "no_fault_tolerance")                                                    \
     X(NOT_OK, "not_ok")                                                                            \
+    X(OPEN_TO_NETWORK, "open_to_network")                                                          \
     X(TWO_VOTERS, "two_voters")                                                                    \
     X(TIMEOUTS_DIFFER, "timeouts_differ")                                                          \
     X(ZONE_HAS_MAJORITY, "zone_has_majority")                                                      \

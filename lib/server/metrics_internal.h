@@ -5,7 +5,7 @@
 #include "lib/server/server_internal.h"
 
 enum {
-    SAMPLES_MAX = 281 + MIRROR_ROLES + 3 * API_OPS + 6 * RAFT_MEMBERS_MAX + SERVER_ETCD_CALLS_MAX
+    SAMPLES_MAX = 282 + MIRROR_ROLES + 3 * API_OPS + 6 * RAFT_MEMBERS_MAX + SERVER_ETCD_CALLS_MAX
 };
 
 struct samples {

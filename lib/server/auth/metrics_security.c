@@ -1,5 +1,6 @@
 /* The metrics of authentication and of the audit log. */
 #include "lib/server/auth/passwords_internal.h"
+#include "lib/server/auth/token_expiry_internal.h"
 #include "lib/server/metrics_internal.h"
 
 static void add_each(struct samples *out, struct metric m, const char *label,
@@ -22,6 +23,8 @@ void metrics_security(const struct server *s, struct samples *out)
          server_auth_enabled(s)},
         {"raftkv_open_to_network", "gauge",
          "1 if anybody on another machine can read and change the data", exposure_is_open(s)},
+        {"raftkv_auth_tokens_expiring", "gauge", "users whose last valid token expires soon",
+         token_expiry_count(s)},
         {"raftkv_passwords_hashed_total", "counter", "runs of the password hash",
          (double)passwords->hashed},
         {"raftkv_passwords_remembered_total", "counter",
