@@ -153,8 +153,8 @@ static void tell(const char *file, const struct restored *r)
         printf("The former cluster was a shard, so this one serves no keys until 'raftkv-ctl shard "
                "adopt' has returned it to its store; see raftkv-shards(7).\n");
     printf("If a majority of the former cluster still serves, leave those members as they are: "
-           "they have writes that this backup lacks. Move %s away, start this node with --waiting "
-           "in place of --cluster or --join, and run: raftkv-ctl --endpoints URL-OF-A-MEMBER "
+           "they have writes that this backup lacks. Move %s away, start this node with --join "
+           "URL-OF-A-MEMBER, and run: raftkv-ctl --endpoints URL-OF-A-MEMBER "
            "member replace NAME NAME URL\n",
            data_dir);
     printf("If the former cluster is lost, stop all of its members, and move their data "

@@ -116,7 +116,8 @@ void etcd_alarm(struct etcd_exchange *x, struct slice request)
     if (r.action != ETCD_ALARM_GET) {
         etcd_fail(x, GRPC_UNIMPLEMENTED,
                   "RaftKV raises and clears alarms itself. NOSPACE ends when disk space is freed, "
-                  "and CORRUPT after raftkv-ctl member replace; raftkv-ctl doctor has the details");
+                  "and CORRUPT when the member is repaired or replaced; raftkv-ctl doctor has the "
+                  "details");
         return;
     }
     struct alarm_query *query = etcd_task_new(x, sizeof(*query));

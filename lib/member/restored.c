@@ -44,7 +44,7 @@ static void log_steps(const struct member_options *o)
     snprintf(step, sizeof(step),
              "If a majority of the former cluster still serves, leave those members as they are; "
              "they will send this node the current data. Move this restored directory away, start "
-             "this node with --waiting in place of --cluster or --join, and run: raftkv-ctl "
+             "this node with --join URL-OF-A-MEMBER, and run: raftkv-ctl "
              "--endpoints URL-OF-A-MEMBER member "
              "replace %s %s %s",
              o->name, o->name, o->advertise);

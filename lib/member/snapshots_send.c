@@ -525,14 +525,17 @@ static void describe_no_space(const struct snapshot_send *send, bool spare, stru
     buf_printf(out,
                "%s needs a snapshot and lacks the disk space for it: %llu MiB must be free beside "
                "its own data. Free that much, or stop %s, move its data directory to a larger file "
-               "system and start it there: raftkv-node --data-dir NEWDIR",
+               "system and start it there with --data-dir NEWDIR",
                name, mib_above(needed), name);
-    if (spare) { /* a membership change needs a majority that can commit */
+    if (!spare) /* a membership change needs a majority that can commit */
+        return;
+    if (send->snapshots->member->options.etcd)
+        buf_append_str(out, ". Or replace it with etcdctl member remove and etcdctl member add");
+    else
         buf_printf(out,
-                   ". Or start another node with --waiting and run: raftkv-ctl member replace %s "
-                   "NAME URL",
-                   name);
-    }
+                   ". Or stop it, start a new node %s with --join, and run: raftkv-ctl member "
+                   "replace %s %s URL",
+                   name, name, name);
 }
 
 void snapshots_describe(const struct member *me, bool spare, struct problems *problems)

@@ -28,7 +28,7 @@ enum {
 
 const char intake_too_much[] = "this node is receiving too much request data; try again later",
            intake_no_memory[] =
-               "this node is near its --memory-limit; try again later, or use another member";
+               "this node is near its memory limit; try again later, or use another member";
 
 void intake_init(struct intake *in, uint64_t bytes_max)
 {

@@ -116,7 +116,7 @@ void memory_warn(const struct memory_options *o)
 {
     if (o->room < o->limit) {
         log_warn("little memory",
-                 "what=\"these options need a --memory-limit of %" PRIu64
+                 "what=\"these settings need a memory limit of %" PRIu64
                  "MiB, but the machine or cgroup has room for %" PRIu64
                  "MiB, so clients may exhaust its memory\"",
                  o->limit >> 20, o->room >> 20);

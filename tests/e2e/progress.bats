@@ -104,14 +104,14 @@ resident_mib() { # NODE
     on_disk restart_node "$victim"
     wait_until "$E2E_WAIT_SECONDS" problem_named "$lead" "$victim needs a snapshot and lacks the disk space"
     run -4 ctl doctor
-    assert_output --partial "raftkv-ctl member replace $victim NAME URL"
+    assert_output --partial "raftkv-ctl member replace $victim $victim URL"
     assert_output --partial '113 MiB must be free' # with the reserve, the ballast and a margin
     refute_output --partial 'is catching up; wait'
 
     # Without it there is no majority, and so no change of members.
     kill_node "$(running_nodes | grep -vx -e "$lead" -e "$victim")"
     wait_until "$E2E_WAIT_SECONDS" health_says "$lead" '.writable | not'
-    problem_named "$lead" 'raftkv-node --data-dir NEWDIR'
+    problem_named "$lead" 'with --data-dir NEWDIR'
     run ! problem_named "$lead" 'member replace'
     disk "$victim"
     wait_until "$E2E_WAIT_SECONDS" put_answers "$lead" 200

@@ -61,7 +61,7 @@ well() { ctl doctor >/dev/null; }
     refute_output --partial empty
     restart_node node3
     refuses node3 --cluster
-    grep -F -- '--waiting in place of --cluster or --join' "$(log_of node3)"
+    grep -F -- 'start this node with --join URL-OF-A-MEMBER' "$(log_of node3)"
     grep -F "member replace node3 node3 $(url_of node3)" "$(log_of node3)"
     ctl put color green
 

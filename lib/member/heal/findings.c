@@ -105,7 +105,7 @@ void heal_log_damaged(struct member *me, struct log_damage damage, const char *c
     if (h->log_damaged_to == 0 || sheds != h->drops_damaged_entries)
         heal_log(LOG_ERROR, "log damaged",
                  sheds ? "that part of the log is dropped as soon as kv.db has its entries"
-                       : "only a start can drop that part, and not with --heal off",
+                       : "only a start can drop that part, and not while healing is off",
                  cause);
     h->log_damaged_to = damage.last > h->log_damaged_to ? damage.last : h->log_damaged_to;
     h->drops_damaged_entries = sheds;

@@ -7,6 +7,8 @@
 #include "lib/base/clock.h"
 #include "lib/member/heal/heal_internal.h"
 
+#define UNREPAIRED "it is not repaired, because the node runs with "
+
 enum { LINE_BYTES = 4 * ERR_TEXT_BYTES };
 
 void heal_log(enum log_level level, const char *event, const char *what, const char *cause)
@@ -81,11 +83,11 @@ void heal_describe(const struct member *me, struct problems *checks)
     char device[DAMAGED_DEVICE_BYTES];
     if (me->replica && heal_state_is_damaged(me) && !heal_has_halted_alone(me)) {
         const int prospect = findings_judge(me->healing).cause;
+        const char *unrepaired =
+            me->options.etcd ? UNREPAIRED "RAFTKV_HEAL=off" : UNREPAIRED "--heal off";
         problems_add_check(checks, PROBLEM_WARNING, prospect, "damage",
                            "its state is damaged (%s); %s", h->record.cause,
-                           me->options.heal == MEMBER_HEAL_OFF
-                               ? "it is not repaired, because the node runs with --heal off"
-                               : prospects[prospect]);
+                           me->options.heal == MEMBER_HEAL_OFF ? unrepaired : prospects[prospect]);
     }
     replaced_describe(h, checks);
     if (h->task == TASK_REPAIR && !heal_refuses_clients(me))

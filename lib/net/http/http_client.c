@@ -265,7 +265,7 @@ void call_finish(struct http_pending *call, CURLcode code)
     if (call->sendings > 1 && !call->idempotent)
         detail = "the connection was closed before the reply";
     else if (call->no_memory)
-        detail = "this node's --memory-limit leaves no room for the reply";
+        detail = "this node's memory limit leaves no room for the reply";
     else if (call->too_large)
         detail = "the reply is too large";
     else if (code == CURLE_OK)

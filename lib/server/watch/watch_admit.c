@@ -72,8 +72,8 @@ static int check_space(const struct watches *ws, const struct api_watch *q, stru
     if (used < most)
         return 0;
     return err_set(err, ERR_OVERLOADED,
-                   "this node has %" PRIu64 " watches %s, the most that its "
-                   "--max-connections allows; try again later, or use another member",
+                   "this node has %" PRIu64 " watches %s, the most that its limit on connections "
+                   "allows; try again later, or use another member",
                    most, q->etcd ? "on its etcd port" : "and requests for locks");
 }
 
