@@ -13,8 +13,9 @@
 enum { PAUSE_US = 250000, WAIT_MAX_MS = 7 * 24 * 60 * 60 * 1000 };
 
 static uint64_t wait_ms = NO_WAIT;
+static bool production;
 
-static const struct opt wait_options[] = {
+static const struct opt doctor_options[] = {
     {
         .name = "wait",
         .type = OPT_DURATION,
@@ -22,6 +23,12 @@ static const struct opt wait_options[] = {
         .argument = "DUR",
         .help = "wait at most this long until any one member may be stopped, and succeed only then",
         .max = WAIT_MAX_MS,
+    },
+    {
+        .name = "production",
+        .type = OPT_FLAG,
+        .value = &production,
+        .help = "also check the steps for production, and fail while one is missing",
     },
 };
 
@@ -35,7 +42,8 @@ static int run_doctor(struct ctl *c, int, const char *const *)
     const struct doctor_options options = {.endpoints = c->client,
                                            .how = {.timeout_ms = (uint32_t)c->timeout_ms},
                                            .json = c->output == OUTPUT_JSON,
-                                           .waits = wait_ms != NO_WAIT,
+                                           .waits = wait_ms != NO_WAIT && !production,
+                                           .production = production,
                                            .has_credentials = credentials_usual.secret[0] ||
                                                               tls_options_files.cert,
                                            .members_found = warn_unencrypted};
@@ -46,7 +54,7 @@ static int run_doctor(struct ctl *c, int, const char *const *)
     int code;
     buf_init(&report, DOCTOR_REPORT_BYTES);
     while ((code = doctor_run(&options, &report, &verdict, &err)) == 0 && wait_ms != NO_WAIT &&
-           !verdict.member_may_stop && clock_now_us() < until_us) {
+           !doctor_passes(&options, &verdict) && clock_now_us() < until_us) {
         usleep(PAUSE_US);
         buf_clear(&report);
     }
@@ -55,10 +63,10 @@ static int run_doctor(struct ctl *c, int, const char *const *)
     buf_release(&report);
     if (code != 0)
         return ctl_failed(c, code, &err, nullptr);
-    if (wait_ms == NO_WAIT)
-        return verdict.findings > 0 ? EXIT_UNAVAILABLE : EXIT_DONE;
-    if (verdict.member_may_stop)
+    if (doctor_passes(&options, &verdict))
         return EXIT_DONE;
+    if (!options.waits)
+        return EXIT_UNAVAILABLE;
     fflush(stdout);
     fputs("raftkv-ctl: the time of --wait has passed, and it is not safe to stop a member\n",
           stderr);
@@ -71,11 +79,12 @@ const struct ctl_command doctor_command = {
             .name = "doctor",
             .usage = "[options]",
             .summary = "diagnose problems in the cluster, and suggest fixes",
-            .options = wait_options,
-            .option_count = sizeof(wait_options) / sizeof(wait_options[0]),
-            .footer = "The exit status is 0 if no problem is found, 6 if access is denied, and 4 "
-                      "otherwise.\nWith --wait it is 0 if any one member may be stopped, whatever "
-                      "else is found.\n",
+            .options = doctor_options,
+            .option_count = sizeof(doctor_options) / sizeof(doctor_options[0]),
+            .footer =
+                "The exit status is 0 if no problem is found, 6 if access is denied, and 4 "
+                "otherwise.\nWith --wait it is 0 if any one member may be stopped, whatever "
+                "else is found.\nWith --production as well, it waits until every step is done.\n",
             .operands_max = 0,
         },
     .run = run_doctor,

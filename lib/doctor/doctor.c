@@ -21,12 +21,7 @@ void doctor_find(struct doctor *d, int cause, const char *about, const char *wha
 {
     struct buf todo;
     buf_init(&todo, TEXT_BYTES);
-    for (; *advice; advice++) {
-        if (*advice == '@')
-            buf_append_str(&todo, about);
-        else
-            buf_append(&todo, advice, 1);
-    }
+    doctor_put_advice(d, about, advice, &todo);
     const char *text = todo.len > 0 ? (const char *)todo.data : "";
     if (!d->options.json) {
         buf_printf(d->report, "%s: %s\n", about, what);
@@ -114,7 +109,7 @@ static void examine_change(struct doctor *d, bool commits)
                 change->kind, m ? " " : "", m ? m->name : "");
         doctor_find(d, CAUSE_CHANGE_STUCK, "cluster", what.text,
                     "the change cannot be cancelled, so bring back the members named above; if "
-                    "they are permanently lost, stop the others, then run: raftkv-check recover");
+                    "they are permanently lost, stop the others, then {recover}");
     } else if (strcmp(change->phase, "catching_up") == 0 && m && d->status.leader[0] &&
                !m->reachable) {
         err_set(&what, 0, "a membership change (%s %s) is stuck: %s does not answer the leader",
@@ -130,7 +125,7 @@ static void examine_change(struct doctor *d, bool commits)
 /* ---- authentication ---- */
 
 /* Without credentials, doctor has come this far only if authentication is disabled. */
-static bool authenticates(struct doctor *d)
+bool doctor_authenticates(struct doctor *d)
 {
     struct reply_auth caller;
     if (d->options.inside)
@@ -147,9 +142,7 @@ static const char open_status_note[] =
     "etcd's member list, status and alarms need no login; unless a client asks for them before it "
     "logs in, as Patroni 4.1.0 does, restart each member with RAFTKV_OPEN_STATUS=off";
 
-static const char identity_advice[] =
-    "restart the members one at a time with --tls-member-subjects CN=NAME,... for the certificates "
-    "of all members, shards and standbys; see 'Giving members an identity' in raftkv-security(7)";
+static const char identity_advice[] = "restart the members one at a time with {identity}";
 
 /* A rolling upgrade waits until nothing is found, so this is a finding only in format 4, and only
  * if there are users, whose rights could be exceeded. Returns true if it has written a note instead. */
@@ -168,11 +161,15 @@ static bool examine_identity(struct doctor *d, struct err *note)
             "names a member's host can have a member's powers",
             (const char *)names.data);
     buf_release(&names);
-    if (format_has(d->status.format, FEATURE_MEMBER_IDENTITY) && authenticates(d)) {
+    if (format_has(d->status.format, FEATURE_MEMBER_IDENTITY) && doctor_authenticates(d)) {
         doctor_find(d, CAUSE_MEMBERS_BY_HOST, "cluster", what.text, identity_advice);
         return false;
     }
-    err_set(note, 0, "%s; %s", what.text, identity_advice);
+    struct buf advice;
+    buf_init(&advice, TEXT_BYTES);
+    doctor_put_advice(d, "", identity_advice, &advice);
+    err_set(note, 0, "%s; %s", what.text, (const char *)advice.data);
+    buf_release(&advice);
     return true;
 }
 
@@ -184,7 +181,7 @@ static void examine_encryption(struct doctor *d)
         struct err what;
         if (url_is_tls(m->url))
             continue;
-        enabled = enabled || authenticates(d);
+        enabled = enabled || doctor_authenticates(d);
         if (!enabled)
             return;
         err_set(&what, 0,
@@ -192,15 +189,46 @@ static void examine_encryption(struct doctor *d)
                 "read its traffic can bypass the users' rights",
                 m->url);
         doctor_find(d, CAUSE_UNSECURED, m->name, what.text,
-                    "restart it with --tls-cert, --tls-key, --tls-ca and an https address, and "
+                    "restart it with {enable tls}, and "
                     "then replace the tokens and passwords that were sent to it");
+    }
+}
+
+/* Returns whether the cluster is open. That is no finding, because it takes an operator's decision, and a finding that never
+ * ends would make the exit status useless. */
+static bool note_exposure(struct doctor *d)
+{
+    struct buf what;
+    unsigned open = 0;
+    buf_init(&what, TEXT_BYTES);
+    buf_append_str(&what, "whoever can reach these members over the network can read and change "
+                          "all data without authentication");
+    for (uint32_t i = 0; i < d->status.member_count; i++)
+        if (doctor_is_member(d, &d->members[i], i) && d->members[i].node.open_to_network)
+            buf_printf(&what, "%s%s", open++ > 0 ? ", " : ": ", d->status.members[i].name);
+    doctor_put_advice(d, "", "; {close}", &what);
+    if (open > 0)
+        doctor_note(d, CAUSE_OPEN_TO_NETWORK, (const char *)what.data);
+    buf_release(&what);
+    return open > 0;
+}
+
+static void report_tokens(struct doctor *d)
+{
+    for (size_t i = 0; i < d->health.problems.count; i++) {
+        const struct problem *p = &d->health.problems.list[i];
+        if (p->cause == CAUSE_TOKEN_EXPIRING)
+            doctor_find(d, p->cause, "cluster", p->text,
+                        "give the user's programs a new one from: raftkv-ctl token create USER; if "
+                        "the access is meant to end, run: raftkv-ctl token revoke ID");
     }
 }
 
 /* ---- configuration of a working cluster ---- */
 
-static uint32_t voters_of(const struct api_status *s)
+uint32_t doctor_voters(const struct doctor *d)
 {
+    const struct api_status *s = &d->status;
     uint32_t voters = 0;
     for (uint32_t i = 0; i < s->member_count; i++)
         voters += strcmp(s->members[i].role, "learner") != 0;
@@ -234,7 +262,7 @@ static void examine_timeouts(struct doctor *d)
  * design, so it is not reported. */
 static void examine_setup(struct doctor *d)
 {
-    uint32_t voters = voters_of(&d->status);
+    uint32_t voters = doctor_voters(d);
     if (voters > 2 && d->status.fault_tolerance == 0) {
         doctor_find(d, CAUSE_NO_FAULT_TOLERANCE, "cluster",
                     "all members answer, but a voter is missing some writes, so the cluster cannot "
@@ -251,7 +279,7 @@ static void examine_setup(struct doctor *d)
     if (voters == 2)
         doctor_find(d, CAUSE_TWO_VOTERS, "cluster",
                     "only two members vote, so the cluster stops if either of them fails",
-                    "start a third node with --waiting, then run: raftkv-ctl member add NAME URL");
+                    "to get a third voter, {add}");
     examine_timeouts(d);
     doctor_examine_zones(d);
 }
@@ -367,8 +395,8 @@ static bool member_may_stop(const struct doctor *d)
     for (uint32_t i = 0; i < d->status.member_count; i++)
         if (!d->ready[i] && strcmp(d->status.members[i].role, "learner") != 0)
             return false;
-    return !d->status.change.kind && (voters_of(&d->status) <= 2 ||
-                                      (d->health.fault_tolerance > 0 && !d->health.links_unproved));
+    return !d->status.change.kind &&
+           (doctor_voters(d) <= 2 || (d->health.fault_tolerance > 0 && !d->health.links_unproved));
 }
 
 /* Returns whether writes commit. */
@@ -396,12 +424,17 @@ static bool examine(struct doctor *d)
     const bool as_notes = d->count > 0;
     if (!as_notes)
         report_archives(d);
+    report_tokens(d);
+    const bool open = note_exposure(d);
     if (d->options.json)
         buf_append_byte(d->report, ']');
-    else if (d->count == 0)
+    if (d->options.production)
+        doctor_examine_production(d);
+    else if (d->count == 0 && !d->options.json)
         buf_printf(d->report,
-                   "nothing is wrong: leader %s, members %" PRIu32 ", of which %d may fail\n",
-                   d->status.leader, d->status.member_count, d->status.fault_tolerance);
+                   "%snothing is wrong: leader %s, members %" PRIu32 ", of which %d may fail\n",
+                   open ? "the cluster is open to the network; otherwise " : "", d->status.leader,
+                   d->status.member_count, d->status.fault_tolerance);
     if (d->status.member_count > 0 && d->status.format >= STATE_FORMAT_2 &&
         d->status.format < STATE_FORMAT_LATEST)
         doctor_note(d, CAUSE_OLD_FORMAT, upgrade_notes[d->status.format]);
@@ -416,7 +449,7 @@ static bool examine(struct doctor *d)
         doctor_note(d, CAUSE_MEMBERS_REPLACED, d->replacements.text);
     for (size_t i = 0; i < d->health.problems.count; i++) {
         const struct problem *p = &d->health.problems.list[i];
-        if (p->kind == PROBLEM_WARNING)
+        if (p->kind == PROBLEM_WARNING && p->cause != CAUSE_TOKEN_EXPIRING)
             problems_add(&d->notes, p->kind, p->cause, p->member, "%s", p->text);
     }
     if (d->version >= JUMP_LONG_VERSION)
@@ -461,7 +494,7 @@ static int examine_cluster(const struct doctor_options *options, const char *wan
     return code;
 }
 
-static bool passes(const struct doctor_options *options, const struct doctor_verdict *verdict)
+bool doctor_passes(const struct doctor_options *options, const struct doctor_verdict *verdict)
 {
     return options->waits ? verdict->member_may_stop : verdict->findings == 0;
 }
@@ -470,7 +503,8 @@ static bool passes(const struct doctor_options *options, const struct doctor_ver
 static bool needs_examination(const struct doctor *first, const struct topology_cluster *c)
 {
     const struct topology_cluster *examined = topology_preferred(&first->topology);
-    return c != examined && (first->options.waits || topology_are_partners(c, examined));
+    return c != examined && (first->options.waits || first->options.production ||
+                             topology_are_partners(c, examined));
 }
 
 /* Replaces the report and the verdict by those of the first further cluster that does not pass. */
@@ -478,7 +512,7 @@ static int examine_others(struct doctor *first, struct doctor_verdict *verdict, 
 {
     const struct topology *t = &first->topology;
     int code = 0;
-    for (size_t i = 0; code == 0 && passes(&first->options, verdict) && i < t->count; i++) {
+    for (size_t i = 0; code == 0 && doctor_passes(&first->options, verdict) && i < t->count; i++) {
         struct doctor_verdict other;
         struct doctor *d;
         struct buf report;
@@ -486,7 +520,7 @@ static int examine_others(struct doctor *first, struct doctor_verdict *verdict, 
             continue;
         buf_init(&report, DOCTOR_REPORT_BYTES);
         code = examine_cluster(&first->options, t->clusters[i].id, &report, &d, &other, err);
-        if (code == 0 && !passes(&first->options, &other)) {
+        if (code == 0 && !doctor_passes(&first->options, &other)) {
             *verdict = other;
             buf_clear(first->report);
             buf_append(first->report, report.data, report.len);

@@ -20,7 +20,8 @@ struct doctor_options {
     struct client *endpoints;
     struct client_options how; /* for the clients of the members and of other shards */
     bool json;
-    bool waits; /* the caller needs `member_may_stop` */
+    bool waits;      /* the caller needs `member_may_stop` */
+    bool production; /* each missing step of the checklist for production counts as a finding */
     bool has_credentials;
     /* Optional. Gets the members' URLs, separated by commas, before they are contacted. */
     void (*members_found)(const char *urls);
@@ -40,5 +41,7 @@ struct doctor_verdict {
  * nodes hang. Fails if no endpoint answers and one of them has denied access. */
 int doctor_run(const struct doctor_options *options, struct buf *report,
                struct doctor_verdict *verdict, struct err *err);
+/* Returns whether the command succeeds with this verdict. */
+bool doctor_passes(const struct doctor_options *options, const struct doctor_verdict *verdict);
 
 #endif

@@ -44,8 +44,10 @@ static void note_history(struct doctor *d, int code, const char *shard_url)
                        "; the writes that have caused this are older than the leader's count");
     else if (!d->options.inside || !d->options.inside->auth_enabled)
         put_heaviest(&w, &note);
-    buf_append_str(&note, "; slow down the writers that raftkv-ctl top shows to an administrator, "
-                          "or restart the members one at a time with a larger --history-size");
+    doctor_put_advice(d, "",
+                      "; slow down the writers that raftkv-ctl top shows to an administrator, "
+                      "or {more history}",
+                      &note);
     doctor_note(d, CAUSE_HISTORY_SHORT, (const char *)note.data);
     buf_release(&note);
 }

@@ -2,12 +2,14 @@
  * Declarations shared by the parts of doctor.
  *
  *   doctor.c            the report, and the checks of the cluster as a whole
+ *   doctor_advice.c     the advice that differs between raftkv-node and raftkv-etcd
  *   doctor_health.c     the problems in the leader's /health
  *   doctor_history.c    the note on a history that is too short
  *   doctor_sightings.c  which node answers at each endpoint and each member's URL
  *   doctor_nodes.c      the checks of each endpoint and each member
  *   doctor_readiness.c  the checks in a node's /readyz, and their advice
  *   doctor_majority.c   the check whether only a recovery helps
+ *   doctor_production.c the checklist for production
  *   doctor_zones.c      the checks of how the voters are spread over zones
  *   doctor_mirror.c     the checks of a mirror
  *   doctor_shards.c     the checks of a sharded store
@@ -37,6 +39,7 @@ struct sighting {
     char cluster[HEX128_BYTES];        /* "" if the node belongs to no cluster */
     char partner[HEX128_BYTES];        /* "" unless that cluster is in a mirror */
     struct api_node node;
+    uint64_t asked_ms, answered_ms; /* for `node`, by this machine's wall clock */
 };
 
 /* Kinds of finding about a member. Once one is reported, the leader's description of the same
@@ -94,6 +97,7 @@ struct doctor {
     bool ready[RAFT_MEMBERS_MAX];         /* doctor itself has seen that it is */
     bool write_denied;                    /* the user may not make the trial write */
     bool by_host[RAFT_MEMBERS_MAX];       /* it recognizes members by host name alone */
+    bool unsecured[RAFT_MEMBERS_MAX];     /* it says that its TLS does not protect the users */
     bool open_status;                     /* some member shows etcd's status without a login */
     struct err repairs[RAFT_MEMBERS_MAX]; /* what it says of its successful repairs, or empty */
     struct err replacements;              /* what a member says of the last ones, or empty */
@@ -103,11 +107,19 @@ struct doctor {
 
 /* ---- doctor.c ---- */
 
-/* Reports a finding. `advice` may be empty; each '@' in it is replaced with `about`. */
+/* Reports a finding. `advice` may be empty; it passes through doctor_put_advice. */
 void doctor_find(struct doctor *d, int cause, const char *about, const char *what,
                  const char *advice);
 /* A note does not count as a finding. */
 void doctor_note(struct doctor *d, int cause, const char *text);
+uint32_t doctor_voters(const struct doctor *d);
+bool doctor_authenticates(struct doctor *d); /* whether the cluster requires it */
+
+/* ---- doctor_advice.c ---- */
+
+/* Appends the advice. Each '@' becomes `about`, and a name in braces becomes that phrase for the program that the members run. */
+void doctor_put_advice(const struct doctor *d, const char *about, const char *advice,
+                       struct buf *out);
 
 /* ---- doctor_health.c ---- */
 
@@ -145,6 +157,11 @@ bool doctor_describe_mirror(const struct doctor *d, struct err *text);
 
 void doctor_examine_members(struct doctor *d);
 void doctor_examine_endpoints(struct doctor *d);
+
+/* ---- doctor_production.c ---- */
+
+/* Writes the checklist, which must follow all findings. */
+void doctor_examine_production(struct doctor *d);
 
 /* ---- doctor_readiness.c ---- */
 

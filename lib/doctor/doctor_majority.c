@@ -7,10 +7,8 @@ enum { NAMES_BYTES = RAFT_MEMBERS_MAX * (LIMIT_NAME_BYTES + 2) + 1 };
 
 static const char recovery_advice[] =
     "if a volume is not mounted, or hides the present data directory, "
-    "correct that and restart the node. Otherwise only a recovery helps: stop all nodes, copy the "
-    "data directories that are left to one machine, and run: raftkv-check recover --write NEWDIR "
-    "DIR... Start one node with NEWDIR, and the others empty and with --join and its URL; see "
-    "RECOVERING FROM A LOST MAJORITY in raftkv-operations(7)";
+    "correct that and restart the node. Otherwise only a recovery helps: stop all nodes, "
+    "{recover majority}";
 
 /* A silent member may still have its data. One whose node answers under another id has not. A node of another cluster
  * has a finding of its own, and one that knows a leader shows that the list of members is out of date. */

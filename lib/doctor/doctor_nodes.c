@@ -5,9 +5,7 @@
 
 static const char returned_advice[] =
     "that node runs with the data directory of a former member, and the present one may be below "
-    "its mount point. With --heal all it replaces @ by itself, unless its log says why not. "
-    "Otherwise stop it, move its data directory away and keep it, start it with --waiting, then "
-    "run: raftkv-ctl member replace @ @ URL";
+    "its mount point. {replaces itself}, and keep its data directory. Then {replace}";
 static const char two_clusters_advice[] =
     "both clusters may take writes, so keep all data directories. Decide which cluster to keep, "
     "and stop the nodes of the other (see \"other cluster\" in raftkv-operations(7)); if they are "
@@ -34,12 +32,11 @@ static void report_unanswered(struct doctor *d, const struct sighting *s, const 
 static void report_silent(struct doctor *d, uint32_t member, const struct err *why)
 {
     const struct api_member *m = &d->status.members[member];
-    const char *advice = "start it again; if its machine is permanently lost, start a new node "
-                         "with --waiting, then run: raftkv-ctl member replace @ NAME URL";
+    const char *advice = "start it again; if its machine is permanently lost, {replace}";
     if (!d->status.leader[0])
         advice = "start it again; if it runs at another address now, start all members with the "
-                 "new URLs in --cluster; no member can be replaced until there is a leader; if a "
-                 "majority is permanently lost, run: raftkv-check recover";
+                 "new URLs in {cluster}; no member can be replaced until there is a leader; if a "
+                 "majority is permanently lost, {recover}";
     else if (m->reachable)
         advice =
             "if it has only just stopped, start it again; otherwise the cluster can reach this "
@@ -72,8 +69,7 @@ static void report_impostor(struct doctor *d, uint32_t member)
             !d->status.leader[0] || m->reachable
                 ? two_clusters_advice
                 : "the other members are serving, so leave them as they are. If this node was "
-                  "restored by mistake, stop it, move its data directory away and keep it, start "
-                  "it with --waiting, then run: raftkv-ctl member replace @ @ URL");
+                  "restored by mistake, stop it, and keep its data directory. Then {replace}");
         return;
     }
     err_set(&what, 0, "another node answers at %s: %s, with member id %s", m->url, s->node.name,
@@ -143,8 +139,7 @@ static void report_outsider(struct doctor *d, const struct sighting *s)
         doctor_ask_checks(d, s, &checks, &silence) ? "the leader does not list it" : silence.text;
     const struct problem *failed = problems_first(&checks, PROBLEM_FAILURE);
     const char *advice =
-        "start the nodes that it is waiting for; to add it to an existing cluster, run: "
-        "raftkv-ctl --endpoints URL-OF-A-MEMBER member add NAME @";
+        "start the nodes that it is waiting for; to add it to an existing cluster, {admit}";
     if (failed && (failed->cause == CAUSE_AWAITS_REPLACEMENT || failed->cause == CAUSE_DISPLACED))
         advice = doctor_advice(failed->cause);
     else if (strcmp(s->node.state, "removed") == 0)

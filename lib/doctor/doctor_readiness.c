@@ -6,8 +6,7 @@
 /* ---- the advice ---- */
 
 static const char add_advice[] =
-    "if it was just added, wait; if it has lost its data directory, run: "
-    "raftkv-ctl member replace @ @ URL";
+    "if it was just added, wait; if it has lost its data directory, {replace started}";
 static const char replace_advice[] = "run that command if this node should replace the member";
 static const char displaced_advice[] =
     "run that command if the cluster should grow; otherwise stop the node";
@@ -19,25 +18,20 @@ static const char hang_advice[] =
     "its disk is not responding; look for disk errors in the system log";
 static const char move_advice[] = "move the member to another disk";
 static const char heal_advice[] =
-    "it repairs itself, unless it runs with --heal off; start the members that are down, and "
+    "it repairs itself, unless it runs with {heal off}; start the members that are down, and "
     "look for disk errors in the system log";
 static const char salvage_advice[] = "no member can be added. Stop @, and keep its data directory "
                                      "DIR. To see what can be saved, run: "
-                                     "raftkv-check recover --salvage DIR. Then repeat that with "
-                                     "--write NEWDIR, or restore a backup; see "
-                                     "SALVAGING DAMAGED DATA in raftkv-operations(7)";
+                                     "{salvage}";
 static const char diverged_advice[] =
     "its data differs from the majority's, and it fetches theirs as soon as a majority has "
     "confirmed "
-    "it. With --heal off or release 0.3.0: while the other members have a leader, stop it, move "
-    "its data directory away and keep it, start it with --waiting, then run: raftkv-ctl member "
-    "replace @ @ URL";
+    "it. With {heal off} or release 0.3.0: while the other members have a leader, stop it, and "
+    "keep its data directory. Then {replace}";
 static const char conflict_advice[] =
     "keep the data directories of all members, because the leader may have writes that @ lacks "
     "too. If most voters report this, see 'A commit conflict' in raftkv-operations(7). Otherwise "
-    "stop @, and move its directory to DIR. To save its writes, run: raftkv-check recover --write "
-    "NEWDIR DIR, start a node with NEWDIR on an unused port, and run raftkv-ctl dump there. To go "
-    "on, start @ empty and with --waiting, then run: raftkv-ctl member replace @ @ URL";
+    "stop @, and move its directory to DIR. To save its writes, run: {save}. To go on, {replace}";
 static const char renew_advice[] =
     "renew the certificate, or remove it from the file if it is an authority that is no longer "
     "used; the node reloads the file by itself";
@@ -69,14 +63,13 @@ static const struct check_advice {
     [CAUSE_REPAIRING] =
         {"wait, and do not stop any other member until it has finished; if it finds no source, "
          "start "
-         "the other members, or name them in its --join; see REPAIRS in raftkv-operations(7)",
+         "the other members, or name them in its {join}; see REPAIRS in raftkv-operations(7)",
          TOPIC_ABSENT},
     [CAUSE_STATE_REPAIRS_STOPPED] = {move_advice, TOPIC_DAMAGE},
     [CAUSE_STATE_WITHOUT_SOURCE] =
-        {"if it runs with --heal off, restart it without that; otherwise start the members that "
+        {"if it runs with {heal off}, restart it without that; otherwise start the members that "
          "are down, and take a backup from one. If no member has a sound state any more, run: "
-         "raftkv-check recover --salvage DIR; see REPAIRS and SALVAGING DAMAGED DATA in "
-         "raftkv-operations(7)",
+         "{salvage}",
          TOPIC_DAMAGE},
     [CAUSE_STATE_WITHOUT_MAJORITY] =
         {"add voters until there are three; or stop this node, which pauses the cluster, move its "
@@ -88,12 +81,9 @@ static const struct check_advice {
     [CAUSE_LOG_DAMAGED] = {heal_advice, TOPIC_DAMAGE},
     [CAUSE_REPAIRS_STOPPED] = {move_advice, 0},
     [CAUSE_AWAITS_PROMOTION] = {catch_up_advice, TOPIC_SNAPSHOT},
-    [CAUSE_REMOVED] =
-        {"stop the node; to add it back, start it with a new --data-dir and --waiting, then run: "
-         "raftkv-ctl member add @ URL",
-         TOPIC_ABSENT},
+    [CAUSE_REMOVED] = {"stop the node; to add it back, {add again}", TOPIC_ABSENT},
     [CAUSE_LEADER_UNREACHABLE] =
-        {"restart the leader with an --advertise URL that all members can reach, or repair the "
+        {"restart the leader with an {advertise} URL that all members can reach, or repair the "
          "network; with TLS, first see whether the leader's log says that it refuses this member's "
          "certificate",
          TOPIC_UNHEARD},
@@ -233,6 +223,7 @@ void doctor_report_warnings(struct doctor *d, uint32_t member, const struct prob
             continue;
         d->told[member] |= advices[p->cause].topic;
         d->by_host[member] |= p->cause == CAUSE_MEMBERS_BY_HOST;
+        d->unsecured[member] |= p->cause == CAUSE_UNSECURED;
         d->open_status |= p->cause == CAUSE_OPEN_STATUS;
         if (p->cause == CAUSE_REPAIRED)
             err_set(&d->repairs[member], 0, "%s", p->text);

@@ -64,8 +64,9 @@ int doctor_ask(struct doctor *d, const struct sighting *s, doctor_question *ask,
 
 static void sight(struct doctor *d, struct client *client, size_t at, struct sighting *s)
 {
-    *s = (struct sighting){.client = client, .at = at};
+    *s = (struct sighting){.client = client, .at = at, .asked_ms = clock_wall_ms()};
     int code = doctor_ask(d, s, client_fetch_from, "/node", &s->trouble);
+    s->answered_ms = clock_wall_ms();
     s->denied = client_denied(code);
     if (code != 0)
         return;
@@ -164,10 +165,13 @@ static void find_detour(struct doctor *d, uint32_t member)
             continue;
         relay.relayed = true;
         relay.sender[0] = '\0';
+        relay.asked_ms = clock_wall_ms();
         if (doctor_ask(d, &relay, client_fetch_from, path, &relay.trouble) == 0 &&
             api_node_decode(reply_body(d), &relay.node, &relay.trouble) == 0 &&
-            relay.node.id == m->id)
+            relay.node.id == m->id) {
+            relay.answered_ms = clock_wall_ms();
             d->members[member] = relay;
+        }
         return;
     }
 }

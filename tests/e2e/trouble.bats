@@ -66,7 +66,7 @@ paste_manual() { # ENTRY N WORD=TEXT…
     [ "$(grep -c 'member silent' "$(log_of "$lead")")" -eq 1 ]
     run ctl doctor
     assert_failure 4
-    [[ $output == "$dead: "*"raftkv-ctl member replace $dead NAME URL"* ]]
+    [[ $output == "$dead: "*"raftkv-ctl member replace $dead $dead URL"* ]]
     manual_has 'raftkv-ctl --endpoints MEMBER member replace OLD NEW URL'
     start_standby node4
     ctl member replace "$dead" node4 "$(url_of node4)"
