@@ -4,6 +4,9 @@ load helper
 load cluster
 load etcd
 load auth
+load ctl_jobs
+load mirror
+load shard
 
 missing() { "$@" -o json doctor --production | jq -r '[.checklist[] | select(.done | not).step] | join(" ")'; }
 
@@ -38,6 +41,13 @@ missing() { "$@" -o json doctor --production | jq -r '[.checklist[] | select(.do
     assert_line 'todo  these members could not be checked: node3'
     assert_line 'todo  doctor has found problems'
     refute_output --partial 'clocks'
+}
+
+@test "a shard that no endpoint leads to is a missing step" {
+    two_clusters
+    move b --start m
+    [[ $(missing at a) == 'shards '* ]]
+    [[ $(missing at ab) == 'voters '* ]]
 }
 
 @test "an open cluster on three hosts is named, and passes once the checklist is done" {
