@@ -331,6 +331,7 @@ int settings_convert(struct settings *set, struct node_options *o, struct err *e
     o->member.standby = set->standby;
     o->member.heal = (enum member_heal)set->heal;
     o->member.keeps_leadership = set->hand_over != 0;
+    o->member.take_over = set->take_over;
     o->member.heal_limit = set->heal_limit;
     o->member.scrub_interval_ms = set->scrub_interval_ms;
     o->member.expect_archive_ms = set->expect_archive_ms;

@@ -13,7 +13,7 @@ struct settings {
     /* Names the source of --advertise in messages, because a container image may set the
      * environment variable without the user knowing. */
     const char *advertise_source;
-    const char *etcd_advertise, *audit_log, *zone;
+    const char *etcd_advertise, *audit_log, *zone, *take_over;
     uint64_t port, grpc_port, etcd_port, election_timeout_ms, heartbeat_interval_ms,
         stop_timeout_ms, value_bytes_max, trailing_entries, connections_max, io_threads, history_ms,
         history_bytes, standby_bytes, data_format, spare_ms, heal_limit, scrub_interval_ms,

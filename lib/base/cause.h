@@ -34,6 +34,8 @@
     X(UNKNOWN_FIELD, "unknown_field") /* only from earlier releases */                             \
     /* Why a node is not ready. */                                                                 \
     X(STARTING, "starting")                                                                        \
+    X(SEEKS_ORIGINAL, "seeks_original")                                                            \
+    X(RUNS_ON_COPY, "runs_on_copy")                                                                \
     X(CALLED, "called")                                                                            \
     X(AWAITS_ADDITION, "awaits_addition")                                                          \
     X(JOINING, "joining")                                                                          \
@@ -101,6 +103,8 @@
     X(MEMBER_CONTRADICTS_LEADER, "member_contradicts_leader")                                      \
     X(MEMBER_TLS_FAILED, "member_tls_failed")                                                      \
     X(MEMBER_ROLLED_BACK, "member_rolled_back")                                                    \
+    X(MEMBER_COPIED, "member_copied")                                                              \
+    X(LISTED_NODE_APART, "listed_node_apart")                                                      \
     X(WRITES_BLOCKED, "writes_blocked")                                                            \
     /* What a node says of its cluster and its store. */                                           \
     X(NO_MAJORITY, "no_majority")                                                                  \

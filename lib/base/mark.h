@@ -124,6 +124,7 @@
     X(FOUNDING_FORBIDDEN, "an empty node founds no cluster, because a member calls it")            \
     X(FOUNDING_WITHDRAWN, "a node gives up a cluster that it has founded just before such a call") \
     X(VOLUME_RETURNED, "a data directory comes back after its member was replaced")                \
+    X(COPY_FOUND, "a node finds that it runs on a copy of a member's data directory")              \
     X(REPLACEMENTS_STOPPED, "a leader refuses to replace a node too often")                        \
     X(DAMAGED_STATE_DELETED, "a damaged state is deleted to make room for another")                \
     X(REPAIR_REPLAYS, "the state of a repair ends before entries that were applied")               \

@@ -7,6 +7,7 @@
  *   doctor_history.c    the note on a history that is too short
  *   doctor_sightings.c  which node answers at each endpoint and each member's URL
  *   doctor_nodes.c      the checks of each endpoint and each member
+ *   doctor_copies.c     copies of a member, and nodes whose options list another cluster
  *   doctor_readiness.c  the checks in a node's /readyz, and their advice
  *   doctor_majority.c   the check whether only a recovery helps
  *   doctor_production.c the checklist for production
@@ -92,7 +93,8 @@ struct doctor {
 
     struct buf *report;
     struct problems notes;
-    unsigned count;                       /* of findings */
+    struct problems copies; /* those that members have heard, and that have been reported */
+    unsigned count;         /* of findings */
     unsigned told[RAFT_MEMBERS_MAX];      /* for each member, the reported topics as a bit set */
     bool ready[RAFT_MEMBERS_MAX];         /* doctor itself has seen that it is */
     bool write_denied;                    /* the user may not make the trial write */
@@ -120,6 +122,13 @@ bool doctor_authenticates(struct doctor *d); /* whether the cluster requires it 
 /* Appends the advice. Each '@' becomes `about`, and a name in braces becomes that phrase for the program that the members run. */
 void doctor_put_advice(const struct doctor *d, const char *about, const char *advice,
                        struct buf *out);
+
+/* ---- doctor_copies.c; each returns whether the matter is one of its own ---- */
+
+bool doctor_report_copy(struct doctor *d, const char *name,
+                        const struct problem *p); /* of /readyz */
+bool doctor_explain_refusal(struct doctor *d, const struct sighting *s, const char *about);
+bool doctor_examine_copy(struct doctor *d, const struct sighting *s); /* at an endpoint */
 
 /* ---- doctor_health.c ---- */
 

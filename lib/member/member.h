@@ -72,6 +72,8 @@ struct member_options {
     bool standby;
     bool learner; /* with `join`: it asks to remain a learner */
 
+    const char *take_over; /* an operator's decision for a copy (copies.h), or NULL */
+
     bool keeps_leadership; /* it does not hand over for being slow */
     enum member_heal heal;
     uint64_t heal_limit;        /* repairs within a day */
@@ -184,6 +186,7 @@ struct link member_link(
 const struct kv_restored *member_restored(const struct member *me);
 uint64_t member_started_us(const struct member *me);
 bool member_stopping(const struct member *me);
+bool member_seeks_original(const struct member *me); /* it has moved, and has no replica yet */
 void member_routes(struct member *me, struct http_routes *out);
 
 /* ---- the cluster ---- */
@@ -235,6 +238,7 @@ struct member_stats {
     /* The following fields are updated by each call of member_stats(). */
     uint64_t peer_bytes_sent, snapshot_bytes, disk_free, faults_active;
     uint32_t voters, voters_up;
+    uint32_t identity_conflicts; /* copies of members, and listed nodes of other clusters */
     int fault_tolerance;
     uint64_t scrubbed_bytes, repairs, repairs_today, replacements_today;
     bool commit_conflict, state_damaged, log_damaged, repairing, repairs_stopped;

@@ -54,7 +54,9 @@ static const struct fixed_name {
     {"raft.db-wal", nullptr},
     {LOG_END_NAME, nullptr},
     {"raft.db" LOG_FIXED_SUFFIX, nullptr},
-    {"raft.db-shm", nullptr},  /* only other programs make it, and a node leaves it alone */
+    {"raft.db-shm", nullptr}, /* only other programs make it, and a node leaves it alone */
+    {"raft.copies", nullptr},
+    {"raft.copies.new", nullptr},
     {"raft.members", nullptr}, /* see member/members_file.h */
     {"raft.members.new", nullptr},
     {"raft.peers", nullptr},

@@ -36,7 +36,7 @@ const char *route_user(struct identity who, char out[ROUTE_USER_BYTES])
 /* ---- replies ---- */
 
 enum {
-    REPLY_HEADERS = 11 + 8,                   /* the common headers, and reply.extra */
+    REPLY_HEADERS = 11 + 12,                  /* the common headers, and reply.extra */
     ERROR_BODY_BYTES = 8 * LIMIT_BATCH_BYTES, /* it may list the keys of a transaction, escaped */
 };
 

@@ -79,7 +79,7 @@ struct reply {
     bool by_accept; /* another Accept header would have selected another body */
     bool no_store;  /* no cache may keep it */
     bool to_member; /* a 401 concerns the certificate of a member, so it has no challenge */
-    struct http_header extra[8];
+    struct http_header extra[12];
     size_t extra_count;
     bool close;
 };
