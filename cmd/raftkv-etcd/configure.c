@@ -98,6 +98,7 @@ int configure(struct flags *flags, struct etcd_settings *s, struct memory_option
               struct err *err)
 {
     int code = etcd_settings_convert(flags, s, err);
+    s->node.member.take_over = variable("RAFTKV_TAKE_OVER", nullptr);
     code = code ? code : etcd_settings_read_key(s, err);
     code = code ? code : choose_healing(&s->node.member, err);
     code = code ? code : choose_hand_over(&s->node.member, err);

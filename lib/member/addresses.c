@@ -7,6 +7,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
+#include "lib/member/copies.h"
 #include "lib/member/member_internal.h"
 #include "lib/member/peer_urls.h"
 
@@ -19,10 +20,9 @@ static const char by_header[] = "RaftKV-From", at_header[] = "RaftKV-Advertise",
 static const char guess_header[] = "RaftKV-Guess";
 
 static const char *const reach_words[DISCOVERY_REACHES] = {
-    [DISCOVERY_REACHED_KNOWN] = "known",
-    [DISCOVERY_REACHED_THERE] = "yes",
-    [DISCOVERY_NOT_REACHED] = "no",
-    [DISCOVERY_REACH_LATER] = "later",
+    [DISCOVERY_REACHED_KNOWN] = "known", [DISCOVERY_REACHED_THERE] = "yes",
+    [DISCOVERY_NOT_REACHED] = "no",      [DISCOVERY_REACH_LATER] = "later",
+    [DISCOVERY_COPY] = "copy",
 };
 
 static bool is_active(const struct member *me)
@@ -46,21 +46,33 @@ static enum discovery_reach reach_of(const char *word)
     return DISCOVERY_REACHED_KNOWN;
 }
 
+bool addresses_read_answer(const struct member *me, const struct http_result *result,
+                           struct hello *h, struct discovery_hello *heard)
+{
+    if (result->code != 0 || result->status != 200 || hello_decode(result->body, h, nullptr) != 0 ||
+        !h->has_cluster || !digest_equal(h->cluster, me->cluster_id))
+        return false;
+    *heard = (struct discovery_hello){
+        .id = h->id,
+        .url = h->url,
+        .members = h->list,
+        .member_count = h->count,
+        .reach = reach_of(http_result_header(result, reached_header)),
+        .incarnation = incarnation_decode(http_result_header(result, INCARNATION_HEADER))};
+    return true;
+}
+
 static void take_answer(struct member *me, const struct discovery_question *q,
                         const struct http_result *result)
 {
     struct hello h;
     struct discovery_hello heard;
     const struct discovery_hello *answer = nullptr;
-    if (result->code == 0 && result->status == 200 &&
-        hello_decode(result->body, &h, nullptr) == 0 && h.has_cluster &&
-        digest_equal(h.cluster, me->cluster_id)) {
-        heard =
-            (struct discovery_hello){.id = h.id,
-                                     .url = h.url,
-                                     .members = h.list,
-                                     .member_count = h.count,
-                                     .reach = reach_of(http_result_header(result, reached_header))};
+    if (addresses_read_answer(me, result, &h, &heard)) {
+        if (heard.reach == DISCOVERY_COPY && !q->request) {
+            copies_objected(me, &h);
+            return;
+        }
         answer = &heard;
         peer_urls_heard(me, &h, result);
         heal_replacements_told(me, http_result_header(result, REPLACEMENTS_HEADER));
@@ -84,25 +96,35 @@ static void answered(void *argument, const struct http_result *result)
     mem_free(q);
 }
 
-static void ask(void *self, const struct discovery_question *asked)
+void addresses_send_claim(struct member *me, const char *url, bool guesses, uint32_t timeout_ms,
+                          http_done *done, void *argument)
 {
-    struct member *me = self;
-    char from[HEX64_BYTES];
-    struct http_header claim[6] = {{"RaftKV-Cluster", me->site.cluster},
+    char from[HEX64_BYTES], incarnation[INCARNATION_BYTES];
+    struct http_header claim[7] = {{"RaftKV-Cluster", me->site.cluster},
                                    {by_header, hex64(me->id, from)},
-                                   {at_header, me->options.advertise}};
-    size_t count = 3;
-    if (asked->to == 0)
+                                   {at_header, me->options.advertise},
+                                   {INCARNATION_HEADER, copies_incarnation(me, incarnation)}};
+    size_t count = 4;
+    if (guesses)
         claim[count++] = (struct http_header){guess_header, "1"};
     /* The first header without a value ends the list. */
     claim[count] = (struct http_header){REPLACEMENTS_HEADER, heal_replacements_text(me)};
+    peers_send_hello(me, url, claim, timeout_ms, done, argument);
+}
+
+static void ask(void *self, const struct discovery_question *asked)
+{
+    struct member *me = self;
     struct question *q = mem_alloc(sizeof(*q));
     *q = (struct question){.member = me, .asked = *asked};
     /* The reply to a claim waits for up to two probes in the other direction. */
     const uint32_t delay_ms =
         (asked->request ? 1 : 3) * peer_transport_delay_ms(me->transport, asked->to);
-    peers_send_hello(me, asked->url, asked->request ? nullptr : claim, asked->timeout_ms + delay_ms,
-                     answered, q);
+    if (asked->request)
+        peers_send_hello(me, asked->url, nullptr, asked->timeout_ms + delay_ms, answered, q);
+    else
+        addresses_send_claim(me, asked->url, asked->to == 0, asked->timeout_ms + delay_ms, answered,
+                             q);
 }
 
 /* ---- receiving hellos ---- */
@@ -125,7 +147,18 @@ bool addresses_told(struct member *me, struct http_request *r)
         return false;
     heal_replacements_told(me, http_request_header(r, REPLACEMENTS_HEADER, nullptr));
     heal_greeted_by(me, url);
-    return discovery_claimed(&me->discovery, id, url, r);
+    const struct incarnation claimant =
+        incarnation_decode(http_request_header(r, INCARNATION_HEADER, nullptr));
+    return strcmp(of, me->site.cluster) == 0 &&
+           discovery_claimed(&me->discovery, id, url, &claimant, r, clock_now_us());
+}
+
+bool addresses_admit(struct member *me, struct http_request *r, raft_id from)
+{
+    const char *text = http_request_header(r, PEER_RUN_HEADER, nullptr);
+    uint64_t run = 0;
+    return (!text || hex64_parse(text, strlen(text), &run) == 0) &&
+           discovery_admits(&me->discovery, from, run);
 }
 
 static void reply(void *self, void *request, enum discovery_reach reach)
@@ -172,6 +205,12 @@ static void report(void *self, enum discovery_event event, const struct member_a
                  "with --advertise and a URL that the other members can reach\"",
                  member->name, url, member->name);
         break;
+    case DISCOVERY_COPY_HEARD:
+        log_warn("copy refused",
+                 "member=%s at=%s copy=%s what=\"another node runs on a copy of that member's data "
+                 "directory; stop it, or see its log\"",
+                 member->name, member->url, url);
+        break;
     }
 }
 
@@ -185,12 +224,14 @@ void addresses_start(struct member *me)
                                   .advertise = me->options.advertise,
                                   .tls_only = member_tls_only(me),
                                   .log_fixed = me->dropin != nullptr,
+                                  .copies = copies_table(me),
                                   .election_timeout_us = me->options.election_timeout_ms * 1000};
     for (uint32_t i = 0; i < me->options.cluster_count; i++)
         o.seeds[o.seed_count++] = me->options.cluster[i].url;
     for (uint32_t i = 0; i < me->options.join_count; i++)
         o.seeds[o.seed_count++] = me->options.join[i];
     discovery_init(&me->discovery, &o, &io, me->replica);
+    peer_transport_set_run(me->transport, o.copies->own.run);
 }
 
 const struct member_address *member_address_of(const struct member *me, raft_id id)

@@ -5,7 +5,9 @@
 
 #include "lib/api/problems.h"
 #include "lib/base/clock.h"
+#include "lib/member/copies.h"
 #include "lib/member/joining.h"
+#include "lib/member/listed_nodes.h"
 #include "lib/member/member_internal.h"
 #include "lib/member/timings.h"
 #include "lib/replica/hand_over.h"
@@ -44,6 +46,8 @@ int member_admit(struct member *me, unsigned access, const struct api_caller *ca
         return err_set(err, ERR_WRONG_CLUSTER, "this is cluster %s, not %.40s", me->site.cluster,
                        caller->cluster);
     }
+    if (copies_hold(me) && !(access & API_BEFORE_CLUSTER))
+        return err_set(err, ERR_NO_LEADER, "%s", copies_why_held(me));
     if ((!me->replica || heal_refuses_clients(me)) && !(access & API_BEFORE_CLUSTER))
         return heal_has_halted_alone(me) ? refuse_for_good(me, err) : refuse_while_forming(me, err);
     if (dropin_closed(me) && !(access & API_BEFORE_CLUSTER))
@@ -96,6 +100,10 @@ static struct failure failure_if(bool fails, int cause, const char *text)
 /* Returns why this node serves no clients yet. A node without a cluster has its own checks. */
 static struct failure not_open(const struct member *me)
 {
+    if (copies_hold(me))
+        return (struct failure){member_seeks_original(me) ? CAUSE_SEEKS_ORIGINAL
+                                                          : CAUSE_RUNS_ON_COPY,
+                                copies_why_held(me)};
     if (heal_is_unrepaired(me))
         return (struct failure){CAUSE_STATE_WITHOUT_SOURCE, heal_has_halted_alone(me)
                                                                 ? MEMBER_HALTED_ALONE
@@ -190,6 +198,10 @@ static void describe_checks(struct member *me, const struct health_verdict *v, s
 {
     char why[LIMIT_URL_BYTES + 600];
     struct buf forming;
+    if (copies_hold(me)) {
+        add_check(out, "cluster", not_open(me));
+        return;
+    }
     if (!me->replica || heal_refuses_clients(me)) {
         buf_init(&forming, API_REPORT_BYTES);
         const int cause = forming_describe(me, &forming);
@@ -228,6 +240,8 @@ static void describe_checks(struct member *me, const struct health_verdict *v, s
     add_check(out, "disk", first_failure(v, HEALTH_WRITE_HANGS, HEALTH_READ_HANGS));
     add_check(out, "space", failure_if(v->full, CAUSE_DISK_FULL, "the disk is nearly full"));
     availability_describe(me, true, out);
+    copies_describe(me, out);
+    listed_nodes_describe(me, out);
     heal_describe(me, out);
 }
 

@@ -11,6 +11,8 @@
  *   restored.c       the first start of a restored directory
  *   former_timeout.c the election timeout of the former run
  *   addresses.c      the current addresses of members
+ *   copies.c         keeping this node out if it runs on a copy of a member's data directory
+ *   listed_nodes.c   reporting the nodes of the options that belong to another cluster
  *   etcd_urls.c      the URLs of the members' etcd ports
  *   zones.c          the members' zones, and setting the preferred one
  *   tls_names.c      the names that members' certificates must have
@@ -150,6 +152,8 @@ struct member {
     /* If this node's disk was rolled back, the last index it had acknowledged. */
     raft_index older_here;
     struct discovery discovery; /* where the members can be reached now; see addresses.c */
+    struct copies *copies;
+    struct listed_nodes *listed_nodes;
     struct etcd_urls *etcd_urls;
     struct former_timeout *former_timeout; /* NULL in a run that only repairs */
     struct tls_names *names;
@@ -217,6 +221,8 @@ bool member_tls_only(const struct member *me);
 void member_wake(struct member *me); /* sets the timer to the replica's next wake time */
 
 /* ---- startup.c ---- */
+int member_resume(struct member *me,
+                  struct err *err); /* the rest of member_start(); see copies.h */
 /* Starts the replica of a new member. `first` is the membership that entry 1 holds, or NULL if the
  * log is empty and a leader will fill it. */
 void member_enter_cluster(struct member *me, struct digest cluster_id,
@@ -389,6 +395,17 @@ void joining_note_membership(struct member *me, const struct membership *m);
 void joining_poll(struct member *me, uint64_t now_us);
 
 /* ---- addresses.c ---- */
+#define INCARNATION_HEADER "RaftKV-Incarnation" /* in claims, and in the answers to all hellos */
+/* Sends a hello with this node's claim. With `guesses`, an empty node does not take it for a call. */
+void addresses_send_claim(struct member *me, const char *url, bool guesses, uint32_t timeout_ms,
+                          http_done *done, void *argument);
+/* Returns false unless a node of this cluster has answered a hello. `heard` borrows from `h`. */
+bool addresses_read_answer(const struct member *me, const struct http_result *result,
+                           struct hello *h, struct discovery_hello *heard);
+/* Returns false if the sender of a Raft message or a snapshot may be a copy of the member `from`. */
+#define ADDRESSES_DOUBT                                                                            \
+    "this node has not verified that the sender is that member, and no copy of it"
+bool addresses_admit(struct member *me, struct http_request *r, raft_id from);
 void addresses_start(struct member *me); /* called as soon as there is a replica */
 /* Copies the addresses that this node lists in its answer to a hello, and returns their number. */
 uint32_t addresses_list(const struct member *me, struct member_address out[RAFT_MEMBERS_MAX]);

@@ -118,12 +118,13 @@ void members_file_write(struct members_file *f, const char *text)
     worker_flush(f->worker);
 }
 
-void members_file_store(struct members_file *f, const char *text)
+bool members_file_store(struct members_file *f, const char *text)
 {
     mem_free(f->text);
     f->text = mem_strdup(text);
     f->code = replace(f);
     note_result(f);
+    return f->code == 0;
 }
 
 bool members_file_busy(const struct members_file *f)

@@ -305,6 +305,10 @@ static bool verify_sender(struct member *me, struct http_request *r, raft_id *fr
                       me->site.cluster, cluster);
         return false;
     }
+    if (!addresses_admit(me, r, *from)) {
+        reply_failure(&me->site, r, ERR_NO_LEADER, ADDRESSES_DOUBT);
+        return false;
+    }
     return true;
 }
 

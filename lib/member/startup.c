@@ -8,6 +8,7 @@
 #include "lib/base/log.h"
 #include "lib/base/prng.h"
 #include "lib/member/archives.h"
+#include "lib/member/copies.h"
 #include "lib/member/etcd_urls.h"
 #include "lib/member/former_timeout.h"
 #include "lib/member/member_internal.h"
@@ -487,6 +488,13 @@ int member_start(struct member *me, struct err *err)
         heal_start(me);
         return 0;
     }
+    if (me->stored.has_cluster)
+        copies_start(me);
+    return copies_hold(me) ? 0 : member_resume(me, err);
+}
+
+int member_resume(struct member *me, struct err *err)
+{
     if (me->stored.has_cluster)
         etcd_urls_recall(me);
     int code = me->stored.has_cluster ? start_member(me, &me->stored, err)

@@ -4,7 +4,9 @@
 
 #include "lib/base/clock.h"
 #include "lib/base/version.h"
+#include "lib/member/copies.h"
 #include "lib/member/etcd_urls.h"
+#include "lib/member/listed_nodes.h"
 #include "lib/member/member_internal.h"
 
 const char *member_role(const struct raft_configuration *c, const struct raft_member *m)
@@ -281,6 +283,8 @@ const struct member_stats *member_stats(struct member *me)
     s->faults_active = faults_count(me->faults);
     s->disk_free = me->least_free;
     heal_stats(me, s);
+    s->identity_conflicts = copies_describe(me, nullptr) + listed_nodes_describe(me, nullptr) +
+                            (copies_table(me)->own.code != 0);
     s->voters = s->voters_up = 0;
     for (uint32_t i = 0; c && i < c->count; i++) {
         if (c->members[i].flags & RAFT_VOTER) {

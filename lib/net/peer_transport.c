@@ -89,7 +89,7 @@ struct peer_transport {
     unsigned refused_count;
     uint64_t bytes_sent, moved_us;
     char troubles[PEER_TROUBLES_BYTES], zones[PEER_ZONES_BYTES], archives[PEER_ARCHIVES_BYTES];
-    char terms[PEER_TERMS_BYTES];
+    char terms[PEER_TERMS_BYTES], run[HEX64_BYTES];
     bool finishing, examining;
     struct loop_timer *examine_timer;
     struct hist heartbeat_gaps;
@@ -407,7 +407,7 @@ void peer_transport_send(struct peer_transport *t, const struct peer_message *m)
         refuse_sending(t, m, ERR_TOO_LARGE);
         return;
     }
-    struct http_header headers[8] = {
+    struct http_header headers[9] = {
         {"Content-Type", binary ? "application/octet-stream" : "application/json"}};
     size_t header_count = 1;
     const uint32_t delay_ms = (uint32_t)(p->pace.delay_us / 1000);
@@ -420,6 +420,8 @@ void peer_transport_send(struct peer_transport *t, const struct peer_message *m)
         snprintf(kept, sizeof(kept), "%" PRIu64, m->retained_index);
         headers[header_count++] = (struct http_header){PEER_KEPT_HEADER, kept};
     }
+    if (t->run[0])
+        headers[header_count++] = (struct http_header){PEER_RUN_HEADER, t->run};
     if (raft->type == RAFT_HEARTBEAT && delay_ms > 0) {
         snprintf(delay, sizeof(delay), "%" PRIu32, delay_ms);
         headers[header_count++] = (struct http_header){PEER_DELAY_HEADER, delay};
@@ -558,6 +560,16 @@ void peer_transport_identity(struct peer_transport *t, struct digest cluster, ra
 {
     t->cluster = cluster;
     t->self = self;
+}
+
+void peer_transport_set_run(struct peer_transport *t, uint64_t run)
+{
+    hex64(run, t->run);
+}
+
+const char *peer_transport_run(const struct peer_transport *t)
+{
+    return t->run;
 }
 
 void peer_transport_name(struct peer_transport *t, const char *name)

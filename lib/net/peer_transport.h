@@ -26,6 +26,8 @@
 #define PEER_ARRIVING_HEADER "RaftKV-Arriving"
 /* In a heartbeat, this has the milliseconds by which the next one may be late. It is absent unless the link has a long queue. */
 #define PEER_DELAY_HEADER "RaftKV-Delay"
+/* In each request, this names the run of its sender; see lib/policy/copy_table.h. */
+#define PEER_RUN_HEADER "RaftKV-Run"
 
 struct peer_transport;
 
@@ -60,6 +62,8 @@ void peer_transport_leader_is_delayed(struct peer_transport *t, raft_id leader, 
 uint32_t peer_transport_delay_ms(struct peer_transport *t, raft_id peer);
 void peer_transport_free(struct peer_transport *t);
 void peer_transport_identity(struct peer_transport *t, struct digest cluster, raft_id self);
+void peer_transport_set_run(struct peer_transport *t, uint64_t run);
+const char *peer_transport_run(const struct peer_transport *t); /* as in that header */
 /* Sets the name in the User-Agent header of each request: "raftkv-node/0.1.0 (NAME)". Nodes
  * ignore it. It is meant for tools that capture or disrupt the traffic between nodes. */
 void peer_transport_name(struct peer_transport *t, const char *name);

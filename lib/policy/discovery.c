@@ -12,6 +12,7 @@ enum {
     DISCOVERY_STRANGERS = 16, /* hellos in flight to URLs whose owner is not known */
     DISCOVERY_UNREACHED = 3,  /* consecutive failures after which a node counts as unreachable */
     DISCOVERY_REACHED_US = 5000000, /* interval of hellos to a member that can reach this leader */
+    DISCOVERY_SEEN_US = 10000000,   /* interval of hellos that learn a member's progress */
     /* Minimum interval between address changes of a member in the log. */
     DISCOVERY_WRITE_US = 10000000,
     /* Minimum interval between reports that this node is unreachable. */
@@ -44,12 +45,11 @@ static bool adds_tls(const char *url, const char *former)
     return is_tls(url) && !is_tls(former);
 }
 
-/* Copies the URL at which this node tries to reach a node that is said to be at `url`. */
-static void usable_url(const struct discovery *d, const char *url, char out[LIMIT_URL_BYTES + 1])
+void discovery_usable_url(bool tls_only, const char *url, char out[LIMIT_URL_BYTES + 1])
 {
     size_t len = strlen(url);
     memcpy(out, url, len + 1);
-    if (d->options.tls_only && strncmp(url, "http:", 5) == 0) {
+    if (tls_only && strncmp(url, "http:", 5) == 0) {
         out[4] = 's';
         snprintf(out + 5, LIMIT_URL_BYTES + 1 - 5, "%.*s", LIMIT_URL_BYTES - 5, url + 4);
     }
@@ -87,6 +87,7 @@ static struct whereabouts *whereabouts(struct discovery *d, raft_id id)
     }
     memset(unused, 0, sizeof(*unused));
     unused->today.id = id;
+    unused->run = id == d->outsider ? d->outsider_run : 0;
     return unused;
 }
 
@@ -125,12 +126,40 @@ static void found(struct discovery *d, raft_id id, const char *url, bool own_wor
     d->addresses_due = true;
 }
 
+/* Records that this node is the member. */
+static void note_owner(struct discovery *d, const struct discovery_hello *h, uint64_t now_us)
+{
+    struct whereabouts *w = whereabouts(d, h->id);
+    w->run = h->incarnation.run;
+    w->seen_us = now_us;
+    w->seen_commit = raft_commit_index(replica_raft(d->replica));
+    copy_table_note_owner(d->options.copies, h->id, h->url, &h->incarnation);
+}
+
+static bool is_excluded(const struct discovery *d, raft_id id, const char *url,
+                        const struct incarnation *i)
+{
+    return copy_table_excludes(d->options.copies, id, url, i, discovery_address(d, id)->url);
+}
+
+static void note_copy(struct discovery *d, raft_id id, const char *url, const struct incarnation *i,
+                      uint64_t now_us)
+{
+    const struct member_address *member = discovery_address(d, id);
+    struct copy_record *r = copy_table_note_copy(d->options.copies, id, url, i, member->url);
+    if (!copy_record_is_live(r, now_us))
+        d->io.report(d->io.self, DISCOVERY_COPY_HEARD, member, url);
+    r->heard_us = now_us;
+}
+
 void discovery_membership(struct discovery *d, const struct membership *m)
 {
+    copy_table_keep_members(d->options.copies, &m->configuration);
     for (uint32_t i = 0; i < m->configuration.count; i++) {
         const struct member_address *a = &m->addresses[i];
         struct whereabouts *w = whereabouts(d, a->id);
         memcpy(w->today.name, a->name, sizeof(w->today.name));
+        d->poll_due |= !w->logged[0];         /* a new member may soon campaign */
         if (strcmp(w->logged, a->url) != 0) { /* a new entry supersedes what was found before */
             /* An operator announces a move before the member makes it. */
             if (!d->options.log_fixed || membership_unclaimed(a))
@@ -139,7 +168,7 @@ void discovery_membership(struct discovery *d, const struct membership *m)
                 memcpy(w->today.url, w->logged, sizeof(w->today.url));
             snprintf(w->logged, sizeof(w->logged), "%s", a->url);
             if (d->options.tls_only && !is_tls(a->url)) {
-                usable_url(d, a->url, w->today.url);
+                discovery_usable_url(true, a->url, w->today.url);
                 w->own_word = false;
             }
         }
@@ -153,7 +182,8 @@ bool discovery_met(struct discovery *d, const struct member_address *node, const
 {
     const struct member_address *a =
         is_other_member(d, node->id) ? discovery_address(d, node->id) : nullptr;
-    if (!a || strcmp(a->name, node->name) != 0 || strcmp(node->url, url) != 0)
+    if (!a || strcmp(a->name, node->name) != 0 || strcmp(node->url, url) != 0 ||
+        is_excluded(d, node->id, url, &(struct incarnation){}))
         return false;
     found(d, node->id, url, true);
     return true;
@@ -170,7 +200,7 @@ static void ask(struct discovery *d, raft_id to, const char *url)
         d->strangers_asked++;
     else
         whereabouts(d, to)->asked = true;
-    usable_url(d, url, q.url);
+    discovery_usable_url(d->options.tls_only, url, q.url);
     d->io.ask(d->io.self, &q);
 }
 
@@ -250,8 +280,10 @@ static void hello_answered(struct discovery *d, const struct discovery_question 
         bool outdated = adds_tls(discovery_address(d, h->id)->url, q->url);
         /* A list may give a former id for the answering member itself, and would then cause the same hello again. */
         bool follows_list = q->to != 0 || w->silent;
-        if (w->silent || (h->id == q->to && !outdated))
+        if (w->silent || (h->id == q->to && !outdated)) {
             found(d, h->id, q->url, strcmp(h->url, q->url) == 0);
+            note_owner(d, h, now_us);
+        }
         note_reached(d, w, h->reach, now_us);
         if (follows_list)
             try_list(d, h);
@@ -260,15 +292,26 @@ static void hello_answered(struct discovery *d, const struct discovery_question 
 
 /* ---- verifying claims ---- */
 
-bool discovery_claimed(struct discovery *d, raft_id by, const char *url, void *request)
+bool discovery_claimed(struct discovery *d, raft_id by, const char *url,
+                       const struct incarnation *claimant, void *request, uint64_t now_us)
 {
-    if (!is_other_member(d, by) || (d->options.tls_only && !is_tls(url)))
+    if (!raft_configuration_find(latest(d), by) || (d->options.tls_only && !is_tls(url)))
+        return false;
+    if (is_excluded(d, by, url, claimant)) {
+        /* The claim may be a late one of the member's former run. A true copy repeats it with a code, if it can. */
+        if (claimant->code != 0 || claimant->run == 0)
+            note_copy(d, by, url, claimant, now_us);
+        d->io.reply(d->io.self, request, DISCOVERY_COPY);
+        return true;
+    }
+    if (by == d->options.id)
         return false;
     if (whereabouts(d, by)->looked_for) {
         d->io.reply(d->io.self, request, DISCOVERY_REACH_LATER);
         return true;
     }
-    struct discovery_question q = {.to = by, .timeout_ms = DISCOVERY_PROBE_MS, .request = request};
+    struct discovery_question q = {
+        .to = by, .timeout_ms = DISCOVERY_PROBE_MS, .request = request, .claimant = *claimant};
     whereabouts(d, by)->looked_for = true;
     snprintf(q.url, sizeof(q.url), "%s", discovery_address(d, by)->url);
     snprintf(q.claimed, sizeof(q.claimed), "%s", url);
@@ -277,29 +320,49 @@ bool discovery_claimed(struct discovery *d, raft_id by, const char *url, void *r
 }
 
 static void probe_claimed(struct discovery *d, const struct discovery_question *first,
-                          bool known_answers)
+                          bool known_answers, bool contested)
 {
     struct discovery_question q = *first;
     q.at_claimed = true;
     q.known_answers = known_answers;
+    q.contested = contested;
     memcpy(q.url, first->claimed, sizeof(q.url));
     d->io.ask(d->io.self, &q);
 }
 
-static void probe_answered(struct discovery *d, const struct discovery_question *q, bool answers,
-                           uint64_t now_us)
+static bool is_claimant(const struct discovery_question *q, const struct discovery_hello *h)
 {
+    return is_from(h, q->to) && h->incarnation.run == q->claimant.run &&
+           strcmp(h->url, q->claimed) == 0;
+}
+
+/* Only a claimant that is still there after its owner has answered is a copy, and not a former run. One that is told so
+ * knows that itself. For a copy of release 0.5.0, the second probe proves it. */
+static void probe_answered(struct discovery *d, const struct discovery_question *q,
+                           const struct discovery_hello *h, uint64_t now_us)
+{
+    const bool answers = is_from(h, q->to);
+    const bool contested = q->at_claimed ? q->contested : answers && !is_claimant(q, h);
     enum discovery_reach reach = DISCOVERY_NOT_REACHED;
     if (is_other_member(d, q->to)) {
         const char *known = discovery_address(d, q->to)->url;
         bool same = strcmp(known, q->claimed) == 0;
-        if (!q->at_claimed && !same && (!answers || is_better(q->claimed, known))) {
-            probe_claimed(d, q, answers);
+        if (answers && !(q->at_claimed && contested))
+            note_owner(d, h, now_us);
+        if (!q->at_claimed && !same &&
+            (contested ? q->claimant.run == 0 : !answers || is_better(q->claimed, known))) {
+            probe_claimed(d, q, answers, contested);
             return;
         }
-        if (answers && q->at_claimed)
+        if (contested && is_claimant(q, h))
+            note_copy(d, q->to, q->claimed, &q->claimant, now_us);
+        else if (!contested && answers && q->at_claimed)
             found(d, q->to, q->claimed, true);
-        if (answers && (q->at_claimed || same))
+        else if (!contested && !answers) /* it may lead until it finds that nobody reaches it */
+            whereabouts(d, q->to)->run = q->claimant.run;
+        if (contested)
+            reach = DISCOVERY_COPY;
+        else if (answers && (q->at_claimed || same))
             reach = DISCOVERY_REACHED_THERE;
         else if (answers || q->known_answers)
             reach = DISCOVERY_REACHED_KNOWN;
@@ -313,10 +376,26 @@ static void probe_answered(struct discovery *d, const struct discovery_question 
 void discovery_answered(struct discovery *d, const struct discovery_question *q,
                         const struct discovery_hello *hello, uint64_t now_us)
 {
+    if (hello && is_other_member(d, hello->id) &&
+        is_excluded(d, hello->id, hello->url, &hello->incarnation))
+        hello = nullptr;
     if (q->request)
-        probe_answered(d, q, is_from(hello, q->to), now_us);
+        probe_answered(d, q, hello, now_us);
     else
         hello_answered(d, q, hello, now_us);
+}
+
+bool discovery_admits(struct discovery *d, raft_id id, uint64_t run)
+{
+    if (!is_other_member(d, id)) {
+        d->outsider = id;
+        d->outsider_run = run;
+        return true;
+    }
+    if (whereabouts(d, id)->run == run)
+        return true;
+    ask_member(d, id);
+    return false;
 }
 
 bool discovery_misdirected(const struct discovery *d, const struct discovery_question *q,
@@ -445,6 +524,13 @@ static void say_loopback(struct discovery *d)
     }
 }
 
+/* A copy is known by the entries that it lacks, so each member follows the progress of all others. */
+static bool is_unseen(const struct discovery *d, const struct whereabouts *w, uint64_t now_us)
+{
+    return w->seen_us == 0 || (!w->silent && now_us > w->seen_us + DISCOVERY_SEEN_US &&
+                               raft_commit_index(replica_raft(d->replica)) > w->seen_commit);
+}
+
 void discovery_poll(struct discovery *d, uint64_t now_us)
 {
     const struct member_address *self =
@@ -467,7 +553,7 @@ void discovery_poll(struct discovery *d, uint64_t now_us)
         /* A leader that reaches this node without TLS must still learn its https address. */
         bool untold =
             adds_tls(d->options.advertise, self->url) ? reach_doubted(w, now_us) : !w->reached;
-        if (leader == 0 || (leads && reach_doubted(w, now_us)) ||
+        if (leader == 0 || (leads && reach_doubted(w, now_us)) || is_unseen(d, w, now_us) ||
             (id == leader && untold && has_moved))
             ask_member(d, id);
     }

@@ -13,6 +13,7 @@
  *     one in the log
  *     is the leader                  each member, to learn whether the member can reach it: until
  *                                    it can, and then every few seconds
+ *     is any member                  each member, until that has answered, and again after commits
  *     has no leader, or is the       the seed URLs (--cluster and --join); the answer names the
  *     leader and misses a member     member that is there
  *
@@ -23,6 +24,10 @@
  * from anywhere, but an address is accepted only if the member with that id answers at it. An
  * address that works is kept whatever the member claims, because an operator may have given a
  * better one to `member add`.
+ *
+ * A claim is refused if another node with that id answers at the known address, or if the table of
+ * copies excludes its sender (copy_table.h). A node's Raft messages count only once it has
+ * answered at its known address, or has made a claim that was not refused.
  *
  * A cluster moves to TLS in the same way. An https address replaces an http one that still works,
  * but the leader writes it into the log only once every member has one, because a member of an
@@ -35,6 +40,7 @@
 #ifndef RAFTKV_POLICY_DISCOVERY_H
 #define RAFTKV_POLICY_DISCOVERY_H
 
+#include "lib/policy/copy_table.h"
 #include "lib/replica/replica.h"
 
 enum { DISCOVERY_SEEDS_MAX = 32 };
@@ -45,6 +51,7 @@ enum discovery_reach {
     DISCOVERY_REACHED_THERE, /* it was reached at the claimed address */
     DISCOVERY_NOT_REACHED,
     DISCOVERY_REACH_LATER, /* an earlier claim of it is still being verified */
+    DISCOVERY_COPY,        /* it is not the member, but runs on a copy of its data directory */
     DISCOVERY_REACHES
 };
 
@@ -55,6 +62,7 @@ struct discovery_hello {
     const struct member_address *members;
     uint32_t member_count;
     enum discovery_reach reach;
+    struct incarnation incarnation;
 };
 
 /* A hello that is to be sent. The owner keeps a copy and passes it to discovery_answered. */
@@ -68,6 +76,8 @@ struct discovery_question {
 
     /* The following fields are private, and used only by probes. */
     char claimed[LIMIT_URL_BYTES + 1];
+    struct incarnation claimant;
+    bool contested;     /* another node than the claimant has answered the first probe */
     bool at_claimed;    /* this is the second probe, at the claimed address */
     bool known_answers; /* the first probe, at the known address, succeeded */
 };
@@ -79,6 +89,7 @@ enum discovery_event {
     DISCOVERY_SELF_MOVED,   /* the log has this node at another address than the URL */
     DISCOVERY_UNREACHABLE,  /* the member does not reach this node at the URL */
     DISCOVERY_LOOPBACK,     /* the member has a loopback URL, but other members do not */
+    DISCOVERY_COPY_HEARD,   /* a copy of the member advertises the URL */
 };
 
 /* No callback may call a function of this module that changes its state. */
@@ -94,7 +105,7 @@ struct discovery_io {
                    const char *url);
 };
 
-/* The strings are borrowed for the life of the module. */
+/* The strings and the table are borrowed for the life of the module. */
 struct discovery_options {
     raft_id id;
     const char *advertise;
@@ -103,6 +114,7 @@ struct discovery_options {
     uint64_t election_timeout_us;
     const char *seeds[DISCOVERY_SEEDS_MAX];
     uint32_t seed_count;
+    struct copy_table *copies; /* the owner stores it */
 };
 
 /* What is known of a member's address apart from the log, and whether it reaches this node. */
@@ -117,8 +129,11 @@ struct whereabouts {
     bool reached_there; /* it can do so at the address that this node advertises */
     unsigned unreached; /* consecutive answers in which it reports that it cannot */
     bool loopback_said;
-    uint64_t reached_us; /* when it last reported whether it can reach this node */
-    uint64_t written_us; /* when this node last wrote its address into the log */
+    uint64_t run;           /* of the node whose Raft messages count */
+    uint64_t seen_us;       /* when it last answered; 0 if it has not */
+    raft_index seen_commit; /* this node's commit index at that time */
+    uint64_t reached_us;    /* when it last reported whether it can reach this node */
+    uint64_t written_us;    /* when this node last wrote its address into the log */
 };
 
 /* All fields are private. */
@@ -127,6 +142,8 @@ struct discovery {
     struct discovery_io io;
     struct replica *replica;
     struct whereabouts whereabouts[RAFT_MEMBERS_MAX];
+    raft_id outsider; /* the last sender that was no member, as the leader of a new node is */
+    uint64_t outsider_run;
     unsigned strangers_asked; /* hellos in flight to URLs whose owner is not known */
     bool addresses_due;       /* the leader may have an address to write into the log */
     /* There is a new leader, so the next discovery_turn() polls at once. */
@@ -163,13 +180,18 @@ void discovery_answered(struct discovery *d, const struct discovery_question *q,
                         const struct discovery_hello *hello, uint64_t now_us);
 /* Handles a hello which claims that member `by` is at `url`. Returns true if io.reply answers
  * the request, now or later, and false if the claim is ignored and the owner has to answer. */
-bool discovery_claimed(struct discovery *d, raft_id by, const char *url, void *request);
+bool discovery_claimed(struct discovery *d, raft_id by, const char *url,
+                       const struct incarnation *claimant, void *request, uint64_t now_us);
+/* Returns whether a request from that run of a node may go to Raft. If not, the member is asked. */
+bool discovery_admits(struct discovery *d, raft_id id, uint64_t run);
 /* Reports that a node with this id, name and advertised URL has answered at `url`. Returns true
  * if it is a member that advertises that URL, which then becomes its address. */
 bool discovery_met(struct discovery *d, const struct member_address *node, const char *url);
 
 /* ---- queries ---- */
 
+/* Copies the URL at which a node tries to reach another that is said to be at `url`. */
+void discovery_usable_url(bool tls_only, const char *url, char out[LIMIT_URL_BYTES + 1]);
 /* Returns the current address of a member, or NULL if the id is not known. */
 const struct member_address *discovery_address(const struct discovery *d, raft_id id);
 /* Copies the addresses that this node lists in its answer to a hello, and returns their number. */

@@ -22,8 +22,8 @@ static void outdated_list_costs_one_hello(void)
     struct rig *r = rig_new((struct rig_plan){.voters = 2});
     struct replica *replica = rig_replica(r, 1);
     struct member_address former = *replica_address(replica, 2);
-    const struct discovery_options options = {.id = 1,
-                                              .advertise = replica_address(replica, 1)->url};
+    const struct discovery_options options = {
+        .id = 1, .copies = &(struct copy_table){}, .advertise = replica_address(replica, 1)->url};
     const struct discovery_hello answer = {
         .id = 2, .url = former.url, .members = &former, .member_count = 1};
     struct hellos hellos = {};
@@ -49,8 +49,10 @@ static unsigned complaints_beside(uint64_t age_us)
 {
     struct rig *r = rig_new((struct rig_plan){.voters = 3});
     struct replica *replica = rig_replica(r, 1);
-    const struct discovery_options options = {
-        .id = 1, .advertise = replica_address(replica, 1)->url, .election_timeout_us = 10000000};
+    const struct discovery_options options = {.id = 1,
+                                              .advertise = replica_address(replica, 1)->url,
+                                              .copies = &(struct copy_table){},
+                                              .election_timeout_us = 10000000};
     struct hellos hellos = {};
     struct discovery d;
     rig_elect(r, 1);
@@ -79,7 +81,74 @@ static void full_link_causes_no_complaint(void)
     CHECK(complaints_beside(10000) == 1);
 }
 
+static void note_reach(void *, void *request, enum discovery_reach reach)
+{
+    *(enum discovery_reach *)request = reach;
+}
+
+/* A node claims member 2 at its known address, where the run 7 answers. */
+static enum discovery_reach claim_beside_owner(struct discovery *d, struct hellos *hellos,
+                                               uint64_t run)
+{
+    enum discovery_reach reach = DISCOVERY_REACHES;
+    const char *url = discovery_address(d, 2)->url;
+    const struct discovery_hello owner = {.id = 2, .url = url, .incarnation = {.run = 7}};
+    CHECK(discovery_claimed(d, 2, url, &(struct incarnation){.run = run}, &reach, 1));
+    discovery_answered(d, &hellos->sent[hellos->count - 1], &owner, 1);
+    return reach;
+}
+
+static void only_the_owner_is_heard(void)
+{
+    struct rig *r = rig_new((struct rig_plan){.voters = 3});
+    struct replica *replica = rig_replica(r, 1);
+    const struct discovery_options options = {
+        .id = 1, .advertise = replica_address(replica, 1)->url, .copies = &(struct copy_table){}};
+    struct hellos hellos = {};
+    struct discovery d;
+    discovery_init(&d, &options,
+                   &(struct discovery_io){.self = &hellos, .ask = note_hello, .reply = note_reach},
+                   replica);
+    CHECK(!discovery_admits(&d, 2, 7) && hellos.count == 1);
+    CHECK(claim_beside_owner(&d, &hellos, 7) == DISCOVERY_REACHED_THERE);
+    CHECK(claim_beside_owner(&d, &hellos, 8) == DISCOVERY_COPY);
+    CHECK(discovery_admits(&d, 2, 7));
+    CHECK(!discovery_admits(&d, 2, 8) && !discovery_admits(&d, 2, 0));
+    rig_free(r);
+}
+
+static void table_outlasts_a_restart(void)
+{
+    static struct copy_table stored, t;
+    const struct digest cluster = {1, 2};
+    const struct incarnation whole = {.run = 8, .arrived = 50};
+    struct buf text;
+    stored.own.code = 3;
+    copy_table_note_owner(&stored, 2, "http://a", &(struct incarnation){.run = 7, .committed = 50});
+    copy_table_note_copy(&stored, 2, "http://b", &whole, "http://a");
+    buf_init(&text, COPY_TABLE_BYTES);
+    copy_table_encode(&stored, cluster, 1, &text);
+    copy_table_decode((const char *)text.data, cluster, 1, &t);
+    CHECK(t.own.code == 3);
+    CHECK(copy_table_excludes(&t, 2, "http://b", &whole, "http://a"));
+    CHECK(!copy_table_excludes(&t, 2, "http://c", &whole, "http://a"));
+    CHECK(copy_table_excludes(&t, 2, "http://c", &(struct incarnation){8, .arrived = 49},
+                              "http://a"));
+    CHECK(!copy_table_excludes(&t, 2, "http://b", &(struct incarnation){8, .decided_ms = 1},
+                               "http://a"));
+    copy_table_decode((const char *)text.data, cluster, FORMER_ID, &t);
+    CHECK(t.own.code == 0);
+    text.data[text.len / 2] ^= 1;
+    copy_table_decode((const char *)text.data, cluster, 1, &t);
+    CHECK(t.own.code == 0);
+    buf_release(&text);
+}
+
 static const struct test_case cases[] = {
+    {"of two nodes with one id, only that at the known address is heard by Raft",
+     only_the_owner_is_heard},
+    {"the table of copies is read back, unless it is damaged or another member's",
+     table_outlasts_a_restart},
     {"a member that lists its own former id gets one more hello, not an endless series",
      outdated_list_costs_one_hello},
     {"a leader is not taken for unreachable while its own appends fill the links",

@@ -142,7 +142,8 @@ static void arrive(struct sim *s, struct sim_hello *h)
     h->waiting = true;
     h->to_life = n->life;
     if (h->question.request || !is_active(n) ||
-        !discovery_claimed(n->discovery, from->id, from->advertised.url, h))
+        !discovery_claimed(n->discovery, from->id, from->advertised.url, &(struct incarnation){}, h,
+                           sim_clock(n)))
         reply(n, h, DISCOVERY_REACHED_KNOWN);
 }
 
@@ -202,6 +203,7 @@ static void report(void *self, enum discovery_event event, const struct member_a
                                         [DISCOVERY_UNREACHABLE] = "is not reached by",
                                         [DISCOVERY_LOOPBACK] = "has a loopback address for"};
     struct sim_node *n = self;
+    SIM_MUST(n, event != DISCOVERY_COPY_HEARD, "takes a member that has moved for a copy");
     sim_note(n->sim, n->id, "%s %s: %s", deeds[event], member->name, url);
 }
 
@@ -212,8 +214,10 @@ void sim_discovery_start(struct sim_node *n)
         return;
     const struct discovery_io io = {
         .self = n, .ask = ask, .reply = reply, .route = route, .report = report};
-    struct discovery_options o = {
-        .id = n->id, .advertise = n->advertised.url, .election_timeout_us = n->election_us};
+    struct discovery_options o = {.id = n->id,
+                                  .advertise = n->advertised.url,
+                                  .election_timeout_us = n->election_us,
+                                  .copies = &n->copies};
     for (; o.seed_count < s->seed_count; o.seed_count++)
         o.seeds[o.seed_count] = s->seeds[o.seed_count].url;
     for (raft_id id = 0; id <= SIM_NODES_MAX; id++)

@@ -147,6 +147,7 @@ struct sim_node {
     uint32_t port;
     uint32_t routes[SIM_NODES_MAX + 1]; /* the port to which it sends, by receiver */
     struct member_address advertised;
+    struct copy_table copies;
     struct discovery *discovery; /* NULL if it is down, or if members do not move in this run */
     struct health_view health;
     struct peer_troubles tells; /* the troubles that it reports in its heartbeats */

@@ -1,0 +1,360 @@
+/* See copies.h. What other members do about a copy is part of address discovery. */
+#include "lib/member/copies.h"
+
+#include <stdio.h>
+#include <string.h>
+#include <sys/param.h>
+
+#include "lib/api/problems.h"
+#include "lib/base/clock.h"
+#include "lib/base/log.h"
+#include "lib/base/mark.h"
+#include "lib/base/mem.h"
+#include "lib/base/prng.h"
+#include "lib/member/member_internal.h"
+#include "lib/member/members_file.h"
+
+static constexpr uint32_t ask_ms = 2000;         /* as for a claim of discovery */
+static constexpr uint64_t claim_us = 3'000'000;  /* how often a copy repeats its claim */
+static constexpr uint64_t store_us = 10'000'000; /* how often the members' progress is stored */
+
+struct copies {
+    struct member *member;
+    struct members_file *file;
+    struct copy_table table;
+    bool held, stopped;
+    bool moved;        /* the file does not have this node's address yet */
+    bool stores_home;  /* the write in progress has it */
+    bool seeks_itself; /* it asks who is at its home, until it has had a leader */
+    unsigned asked;    /* hellos in flight */
+    uint64_t ask_due_us, store_due_us;
+    uint64_t stored_layout; /* see layout_of */
+    char why[2 * LIMIT_URL_BYTES + 400];
+};
+
+struct question {
+    struct copies *copies;
+    char url[LIMIT_URL_BYTES + 1];
+};
+
+/* ---- the file ---- */
+
+/* Returns a hash of what must be stored at once, which is all but the progress of the members. */
+static uint64_t layout_of(const struct copy_table *t)
+{
+    uint64_t sum = hash64(t->home, strlen(t->home), 0);
+    for (const struct copy_record *r = t->records; r < t->records + COPY_RECORDS; r++)
+        sum += hash64(r->url, strlen(r->url), r->id + r->kind + r->decided_ms);
+    return sum;
+}
+
+static bool store(struct copies *c, bool blocks)
+{
+    struct buf text;
+    bool stored = false;
+    buf_init(&text, COPY_TABLE_BYTES);
+    copy_table_encode(&c->table, c->member->cluster_id, c->member->id, &text);
+    if (blocks) {
+        members_file_close(c->file);
+        stored = members_file_store(c->file, (const char *)text.data);
+    } else {
+        members_file_write(c->file, (const char *)text.data);
+    }
+    buf_release(&text);
+    return stored;
+}
+
+static void written(struct member *me, bool succeeded)
+{
+    struct copies *c = me->copies;
+    c->moved &= !(succeeded && c->stores_home);
+}
+
+static void store_if_due(struct copies *c, uint64_t now_us)
+{
+    const uint64_t layout = layout_of(&c->table);
+    if (members_file_busy(c->file) || (layout == c->stored_layout && now_us < c->store_due_us))
+        return;
+    c->stored_layout = layout;
+    c->store_due_us = now_us + store_us;
+    c->stores_home = strcmp(c->table.home, c->member->options.advertise) == 0;
+    store(c, false);
+}
+
+/* ---- this node is a copy ---- */
+
+static void say_copy(struct copies *c)
+{
+    const struct member *me = c->member;
+    char code[HEX64_BYTES], quoted[2 * sizeof(c->why)];
+    snprintf(c->why, sizeof(c->why),
+             "this node takes no part in its cluster, because the member %s is at %s, and this "
+             "node has a copy of its data directory. To let this node take that member's place, "
+             "stop the other for good, and restart this one with %s%s",
+             me->options.name, c->table.original, me->dropin ? "RAFTKV_TAKE_OVER=" : "--take-over ",
+             hex64(c->table.own.code, code));
+    log_error("copy of a member", "what=%s", log_quote(c->why, quoted, sizeof(quoted)));
+}
+
+/* A replica is ended by a restart, which only the file outlasts. */
+static void become_copy(struct copies *c, const char *original)
+{
+    struct member *me = c->member;
+    struct err err;
+    if (c->table.own.code != 0 || member_stopping(me))
+        return;
+    MARK(COPY_FOUND);
+    c->table.own.code = random_id();
+    snprintf(c->table.original, sizeof(c->table.original), "%s", original);
+    const bool stored = store(c, true);
+    c->ask_due_us = 0;
+    if (c->held) {
+        say_copy(c);
+        return;
+    }
+    err_set(&err, stored ? ERR_AGAIN : ERR_LOCKED,
+            "the member %s is at %s, and this node has a copy of its data directory",
+            me->options.name, original);
+    member_give_up(me, &err);
+}
+
+void copies_objected(struct member *me, const struct hello *h)
+{
+    const char *original = me->copies->table.home;
+    for (uint32_t i = 0; i < h->count; i++)
+        original = h->list[i].id == me->id ? h->list[i].url : original;
+    become_copy(me->copies, original);
+}
+
+/* ---- asking ---- */
+
+static const struct membership *stored_membership(const struct log_store_state *s)
+{
+    return s->membership_count > 0 ? &s->memberships[s->membership_count - 1]
+                                   : &s->snapshot_membership;
+}
+
+static void take_answer(struct copies *c, const char *url, const struct http_result *result)
+{
+    struct member *me = c->member;
+    struct hello h;
+    struct discovery_hello heard;
+    if (!addresses_read_answer(me, result, &h, &heard))
+        return;
+    if (h.id == me->id && heard.incarnation.run != c->table.own.run)
+        become_copy(c, url);
+    else if (heard.reach == DISCOVERY_COPY)
+        copies_objected(me, &h);
+}
+
+static void resume_if_clear(struct copies *c)
+{
+    struct err err = {};
+    if (!c->held || c->asked > 0 || c->table.own.code != 0 || member_stopping(c->member))
+        return;
+    c->held = false;
+    if (member_resume(c->member, &err) != 0)
+        member_give_up(c->member, &err);
+}
+
+static void answered(void *question, const struct http_result *result)
+{
+    struct question *q = question;
+    struct copies *c = q->copies;
+    c->asked--;
+    if (!c->stopped) {
+        take_answer(c, q->url, result);
+        resume_if_clear(c);
+    }
+    mem_free(q);
+}
+
+static void ask(struct copies *c, const char *url)
+{
+    if (!url_valid(url, nullptr))
+        return;
+    struct question *q = mem_alloc(sizeof(*q));
+    q->copies = c;
+    discovery_usable_url(member_tls_only(c->member), url, q->url);
+    c->asked++;
+    addresses_send_claim(c->member, q->url, true, ask_ms, answered, q);
+}
+
+/* A held node answers no probe, so not even a member of release 0.5.0 moves to it. */
+static void ask_members(struct copies *c)
+{
+    const struct membership *m = stored_membership(&c->member->stored);
+    ask(c, c->table.own.code != 0 ? c->table.original : c->table.home);
+    for (uint32_t i = 0; i < m->configuration.count; i++)
+        if (m->addresses[i].id != c->member->id)
+            ask(c, m->addresses[i].url);
+}
+
+static void follow_replica(struct copies *c, uint64_t now_us)
+{
+    struct member *me = c->member;
+    if (c->seeks_itself && c->asked == 0)
+        ask(c, c->table.home);
+    if (raft_leader(replica_raft(me->replica)) != 0) {
+        c->seeks_itself = false;
+        snprintf(c->table.home, sizeof(c->table.home), "%s", me->options.advertise);
+    }
+    store_if_due(c, now_us);
+}
+
+void copies_poll(struct member *me, uint64_t now_us)
+{
+    struct copies *c = me->copies;
+    if (member_stopping(me) || me->failed)
+        return;
+    if (me->replica) {
+        follow_replica(c, now_us);
+    } else if (c->table.own.code != 0 && c->asked == 0 && now_us >= c->ask_due_us) {
+        c->ask_due_us = now_us + claim_us;
+        ask_members(c);
+    }
+}
+
+/* ---- the start ---- */
+
+static void take_decision(struct copies *c, raft_index last)
+{
+    struct incarnation *own = &c->table.own;
+    const char *given = c->member->options.take_over;
+    char code[HEX64_BYTES];
+    if (own->code == 0 || !given || strcmp(given, hex64(own->code, code)) != 0)
+        return;
+    own->code = 0;
+    own->arrived = last;
+    own->decided_ms = MAX(clock_wall_ms(), own->decided_ms + 1);
+    store(c, true);
+    log_warn("taking over",
+             "from=%s what=\"this node is the member from now on, unless the other "
+             "one still runs\"",
+             c->table.original);
+}
+
+/* The members must pass the check of certificates, or they would report a failure of TLS. */
+static void hold(struct copies *c, const struct membership *m)
+{
+    struct member *me = c->member;
+    struct hello members = {.count = m->configuration.count};
+    memcpy(members.list, m->addresses, members.count * sizeof(members.list[0]));
+    tls_names_heard(me, &members);
+    c->held = true;
+    me->phase = MEMBER_FORMING;
+    me->has_cluster = true;
+    hex128(me->cluster_id, me->site.cluster);
+    if (c->table.own.code != 0) {
+        say_copy(c);
+        return;
+    }
+    snprintf(c->why, sizeof(c->why), "this node asks whether its member still runs elsewhere");
+    ask_members(c);
+    c->held = c->asked > 0;
+}
+
+void copies_start(struct member *me)
+{
+    struct copies *c = me->copies;
+    struct copy_table *t = &c->table;
+    const struct log_store_state *s = &me->stored;
+    const struct membership *m = stored_membership(s);
+    const struct member_address *logged = membership_by_id(m, me->id);
+    const raft_index last = MAX(s->last_index, s->snapshot_index);
+    const uint64_t run = t->own.run;
+    me->cluster_id = s->cluster_id;
+    /* Unrelated members of etcd have equal ids if they have the default flags, and a copy may be forced to stand alone. */
+    if (!me->dropin || m->configuration.count > 1)
+        copy_table_decode(members_file_read(c->file), s->cluster_id, me->id, t);
+    else
+        logged = nullptr;
+    t->own.run = run;
+    if (strcmp(t->home, me->options.advertise) != 0)
+        t->own.arrived = last;
+    if (!t->home[0])
+        snprintf(t->home, sizeof(t->home), "%s", logged ? logged->url : me->options.advertise);
+    take_decision(c, last);
+    c->moved = strcmp(t->home, me->options.advertise) != 0;
+    c->seeks_itself = m->configuration.count > 1;
+    if (c->moved || t->own.code != 0)
+        hold(c, m);
+}
+
+/* ---- queries ---- */
+
+bool copies_hold(const struct member *me)
+{
+    return me->copies->held;
+}
+
+struct copy_table *copies_table(const struct member *me)
+{
+    return &me->copies->table;
+}
+
+/* If the node returned to its former address with the former file, the others would take it for outdated. */
+const char *copies_incarnation(const struct member *me, char out[INCARNATION_BYTES])
+{
+    struct incarnation own = me->copies->table.own;
+    if (me->replica && !me->copies->moved) {
+        const struct raft *raft = replica_raft(me->replica);
+        own.committed = MIN(raft_commit_index(raft), raft_durable_index(raft));
+    }
+    return incarnation_encode(&own, out);
+}
+
+const char *copies_why_held(const struct member *me)
+{
+    return me->copies->why;
+}
+
+bool member_seeks_original(const struct member *me)
+{
+    return me->copies->held && me->copies->table.own.code == 0;
+}
+
+uint32_t copies_describe(const struct member *me, struct problems *checks)
+{
+    const struct copy_table *t = &me->copies->table;
+    const uint64_t now_us = clock_now_us();
+    uint32_t count = 0;
+    for (const struct copy_record *r = t->records; r < t->records + COPY_RECORDS; r++) {
+        if (!copy_record_is_live(r, now_us))
+            continue;
+        count++;
+        if (checks)
+            problems_add_check(checks, PROBLEM_WARNING, CAUSE_MEMBER_COPIED, "copy",
+                               "a node that advertises %s runs on a copy of the data directory of "
+                               "%s, and is refused",
+                               r->url, member_name_of(me, r->id));
+    }
+    return count;
+}
+
+/* ---- the life cycle ---- */
+
+struct copies *copies_new(struct member *me)
+{
+    struct copies *c = mem_zalloc(sizeof(*c));
+    c->member = me;
+    c->file = members_file_new(me, "raft.copies", written);
+    c->table.own.run = random_id();
+    return c;
+}
+
+void copies_leave(struct copies *c)
+{
+    c->stopped = true;
+}
+
+void copies_close(struct copies *c)
+{
+    members_file_close(c->file);
+}
+
+void copies_free(struct copies *c)
+{
+    members_file_free(c->file);
+    mem_free(c);
+}
