@@ -1,0 +1,210 @@
+# Nodes that run on copies of a member's data directory, and nodes whose options list another cluster. The simulator's layout
+# `clones` has the restarts in any order.
+# shellcheck disable=SC2016,SC2030,SC2031,SC2154,SC2317
+load helper
+load api
+load cluster
+load etcd
+load dropin
+
+copy_directory() { # FROM TO: it is stopped meanwhile
+    prepare_node "$2"
+    stop_node "$1"
+    cp -aT "$(data_dir_of "$1")" "$(data_dir_of "$2")"
+    restart_node "$1"
+}
+
+# raftkv-etcd gives etcd's own checks to any other client.
+checks_of() { curl -s --max-time 2 -A raftkv/0 "$(url_of "$1")/readyz?verbose"; }
+says() { [[ $(checks_of "$1") == *"$2"* ]]; } # NAME TEXT
+refuses() { wait_until "$E2E_WAIT_SECONDS" says "$1" 'has a copy of its data directory'; }
+urls() { for name; do url_of "$name"; done | paste -sd,; }
+
+doctor_says() { # CAUSE NAME…
+    run -4 ctl --endpoints "$(urls "${@:2}")" --output json doctor
+    [ "$(field "[.findings[] | select(.cause == \"$1\")] | length" <<<"$output")" = 1 ] || fail_with "$output"
+}
+
+url_in_list() { # NODE NAME
+    ask "$1" /members | field ".members[] | select(.name == \"$2\") | .url"
+}
+
+# bats test_tags=quick
+@test "a copy beside its original stays out when that is down, until the operator lets it take over" {
+    local code
+    start_cluster 3
+    copy_directory node3 copy
+    wait_ready node1 node2 node3
+    start_node copy --node-id node3
+    refuses copy
+    wait_until "$E2E_WAIT_SECONDS" says node1 'runs on a copy of the data directory of node3'
+    doctor_says member_copied node1
+    doctor_says runs_on_copy node1 copy
+    doctor_says runs_on_copy copy
+    [ "$(metric_of copy raftkv_identity_conflicts)" = 1 ]
+    [ "$(metric_of node1 raftkv_identity_conflicts)" = 1 ]
+    code=$(checks_of copy | grep -o -- '--take-over [0-9a-f]*' | cut -d' ' -f2)
+
+    kill_node node3
+    kill_node copy
+    restart_node copy --take-over 0123456789abcdef
+    refuses copy
+    http PUT copy /kv/stray --data-binary x
+    [ "$http_status" = 503 ]
+    wait_until "$E2E_WAIT_SECONDS" put_answers node1 200
+    [ "$(url_in_list node1 node3)" = "$(url_of node3)" ]
+
+    kill_node copy
+    restart_node copy --take-over "$code"
+    wait_ready copy
+    [ "$(url_in_list node1 node3)" = "$(url_of copy)" ]
+    # The original is now the one too many.
+    restart_node node3
+    refuses node3
+    wait_ready copy
+}
+
+@test "a decision does not count while the original runs, and its code is then used up" {
+    local code
+    start_node node1
+    wait_ready node1
+    copy_directory node1 copy
+    wait_ready node1
+    start_node copy --node-id node1
+    refuses copy
+    wait_until "$E2E_WAIT_SECONDS" says node1 'runs on a copy'
+    code=$(checks_of copy | grep -o -- '--take-over [0-9a-f]*' | cut -d' ' -f2)
+    kill_node copy
+    restart_node copy --take-over "$code"
+    refuses copy
+    kill_node node1
+    kill_node copy
+    restart_node copy
+    refuses copy
+}
+
+@test "a copy that advertises the address of its original stays out" {
+    start_cluster 3
+    copy_directory node3 copy
+    wait_ready node1 node2 node3
+    start_node copy --node-id node3 --advertise "$(url_of node3)"
+    refuses copy
+    wait_ready node1 node2 node3
+}
+
+@test "a Raft message counts only from the node that is that member" {
+    local cluster from to term
+    start_cluster 3
+    http GET node1 /node
+    cluster=$(http_header RaftKV-Cluster) to=$(field .id <<<"$http_body") term=$(field .term <<<"$http_body")
+    from=$(ask node2 /node | field .id)
+    http POST node1 /raft/message -H 'Content-Type: application/json' -H 'RaftKV-Run: 0123456789abcdef' --data-binary \
+        "{\"v\":1,\"cluster\":\"$cluster\",\"type\":\"vote\",\"from\":\"$from\",\"to\":\"$to\",\"term\":$((term + 100)),\"last_index\":1000,\"last_term\":$term,\"transfer\":true}"
+    [[ $http_body == *'has not verified that the sender'* ]] || fail_with "$http_body"
+    [ "$(term_of node1)" -lt $((term + 100)) ]
+}
+
+@test "raftkv-etcd: a copy stays out until RAFTKV_TAKE_OVER, or until it is forced to stand alone" {
+    local code
+    start_members 3
+    copy_directory m3 copy
+    prepare_node alone
+    cp -aT "$(data_dir_of copy)" "$(data_dir_of alone)"
+    wait_healthy m1 m2 m3
+    start_member copy --name=m3
+    start_member alone --name=m3
+    refuses copy
+    refuses alone
+    doctor_says runs_on_copy m1 copy
+    refute_output --partial -- --take-over
+    code=$(checks_of copy | grep -o 'RAFTKV_TAKE_OVER=[0-9a-f]*' | cut -d= -f2)
+    stop_node alone
+    restart_node alone --force-new-cluster
+    wait_healthy alone
+    stop_node m3
+    stop_node copy
+    RAFTKV_TAKE_OVER=$code restart_node copy
+    wait_healthy m1 m2 copy
+}
+
+@test "nodes that have each run alone say that their list names another cluster" {
+    local name list=
+    for name in node1 node2; do
+        start_node "$name"
+        list=$list,$name=$(url_of "$name")
+    done
+    wait_ready node1 node2
+    for name in node2 node1; do
+        stop_node "$name"
+        restart_node "$name" --cluster "${list#,}"
+        wait_ready "$name"
+    done
+    wait_until "$E2E_WAIT_SECONDS" says node1 "--cluster lists $(url_of node2), but the node there belongs to another cluster"
+    grep -q 'listed node is no member' "$(log_of node1)"
+    doctor_says listed_node_apart node1
+    assert_output --partial "$(data_dir_of node1) comes from an earlier start"
+    # The advice.
+    for name in node1 node2; do
+        stop_node "$name"
+        mv "$(data_dir_of "$name")" "$(node_dir "$name")/former"
+    done
+    for name in node1 node2; do restart_node "$name"; done
+    wait_ready node1 node2
+    [ "$(metric_of node1 raftkv_voters)" = 2 ]
+}
+
+@test "raftkv-etcd: so do members that have equal ids from equal flags, and doctor blames no copy" {
+    local name nowhere
+    free_port nowhere
+    for name in m1 m2; do
+        start_member "$name" --initial-advertise-peer-urls="http://127.0.0.1:$nowhere"
+    done
+    wait_healthy m1 m2
+    for name in m2 m1; do
+        stop_node "$name"
+        start_member "$name" --initial-cluster="$(initial_cluster m1 m2)"
+        wait_healthy "$name"
+    done
+    wait_until "$E2E_WAIT_SECONDS" says m1 'under the same member id'
+    wait_until "$E2E_WAIT_SECONDS" says m2 '--initial-cluster lists'
+    doctor_says listed_node_apart m1
+    run -4 ctl --endpoints "$(urls m1 m2)" doctor
+    refute_output --partial 'copies of one data directory'
+}
+
+@test "a copy stays out of a cluster of the last release, which can still use the directory" {
+    build_release "$LAST_RELEASE"
+    NODE_PROGRAM=$old_node start_cluster 3
+    copy_directory node3 copy
+    wait_ready node1 node2 node3
+    start_node copy --node-id node3
+    refuses copy
+    kill_node node3
+    wait_until "$E2E_WAIT_SECONDS" put_answers node1 200
+    [ "$(url_in_list node1 node3)" = "$(url_of node3)" ]
+    kill_node copy
+    NODE_PROGRAM=$old_node start_node copy --node-id node3
+    wait_ready copy
+}
+
+@test "members remember the claim of a copy that runs the last release, across their restarts" {
+    local name
+    build_release "$LAST_RELEASE"
+    start_cluster 3
+    copy_directory node3 copy
+    wait_ready node1 node2 node3
+    NODE_PROGRAM=$old_node start_node copy --node-id node3
+    for name in node1 node2; do
+        wait_until "$E2E_WAIT_SECONDS" grep -qsF "$(url_of copy)" "$(data_dir_of $name)/raft.copies"
+    done
+    doctor_says cloned_directory node1 copy
+    for name in node1 node2 node3; do kill_node $name; done
+    for name in node1 node2; do restart_node $name; done
+    wait_ready node1 node2
+    for name in node1 node2; do
+        wait_until "$E2E_WAIT_SECONDS" says $name 'runs on a copy'
+        [ "$(url_in_list $name node3)" = "$(url_of node3)" ]
+    done
+    restart_node node3
+    wait_ready node3
+}
