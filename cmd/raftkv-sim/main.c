@@ -72,7 +72,9 @@ static int explain(struct err *err)
                                                  " --layout space",
                                                  " --layout healing",
                                                  " --layout archive",
-                                                 " --layout narrow"};
+                                                 " --layout narrow",
+                                                 " --layout signals",
+                                                 " --layout clones"};
     static struct nodes_result told;
     if (nodes_options.reduce_ms > 0)
         printf("seed %" PRIu64 " breaks the promise of %s; looking for a smaller run\n", setup.seed,

@@ -6,6 +6,7 @@
 #include "lib/base/mark.h"
 #include "lib/check/nodes/archive/archive_internal.h"
 #include "lib/check/nodes/etcd/conversion_internal.h"
+#include "lib/check/nodes/fault/clones_internal.h"
 #include "lib/check/nodes/fault/faults_internal.h"
 #include "lib/check/nodes/fault/narrow_internal.h"
 #include "lib/check/nodes/fault/signals_internal.h"
@@ -55,6 +56,7 @@ void coverage_init(void)
     space_register();
     narrow_register();
     signals_register();
+    clones_register();
     changes_register();
     archivers_register();
     first_operation = json_object_size(numbers);

@@ -44,6 +44,7 @@ enum layout {
     LAYOUT_ARCHIVE, /* likewise, and has `archives` */
     LAYOUT_NARROW,
     LAYOUT_SIGNALS,
+    LAYOUT_CLONES,
     LAYOUTS
 };
 

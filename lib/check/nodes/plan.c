@@ -1,6 +1,7 @@
 /* Draws the shape of a run. Each seed has its own mix, because a rare fault hides where everything happens at once. */
 #include <limits.h>
 
+#include "lib/check/nodes/fault/clones_internal.h"
 #include "lib/check/nodes/fault/narrow_internal.h"
 #include "lib/check/nodes/fault/signals_internal.h"
 #include "lib/kv/state.h"
@@ -126,8 +127,8 @@ static unsigned draw_format(struct prng *p, const struct plan *plan)
 static enum layout draw_layout(struct prng *p)
 {
     static const enum layout by_number[20] = {
-        [3] = LAYOUT_ETCD,  [5] = LAYOUT_HEALING,  [7] = LAYOUT_CONVERSION, [10] = LAYOUT_SPACE,
-        [13] = LAYOUT_ETCD, [15] = LAYOUT_HEALING, [17] = LAYOUT_CONVERSION};
+        [3] = LAYOUT_ETCD,  [5] = LAYOUT_HEALING,  [7] = LAYOUT_CONVERSION,  [10] = LAYOUT_SPACE,
+        [13] = LAYOUT_ETCD, [15] = LAYOUT_HEALING, [17] = LAYOUT_CONVERSION, [19] = LAYOUT_CLONES};
     enum layout drawn = (enum layout)ONE_OF(p, LAYOUT_CLUSTER, LAYOUT_CLUSTER, LAYOUT_MIRROR,
                                             LAYOUT_SHARDS, LAYOUT_SHARDS);
     enum layout fixed = world.setup->layout != LAYOUT_ANY
@@ -169,7 +170,8 @@ void plan_draw(void)
                                                  "a conversion",
                                                  "full disks",
                                                  [LAYOUT_NARROW] = "narrow links",
-                                                 [LAYOUT_SIGNALS] = "signals"};
+                                                 [LAYOUT_SIGNALS] = "signals",
+                                                 [LAYOUT_CLONES] = "clones"};
     struct plan *plan = &world.plan;
     struct prng chance = random_stream("plan", 0), *p = &chance;
     plan->layout = draw_layout(p);
@@ -215,6 +217,8 @@ void plan_draw(void)
         narrow_plan(p, plan);
     if (plan->layout == LAYOUT_SIGNALS)
         signals_plan(p, plan);
+    if (plan->layout == LAYOUT_CLONES)
+        clones_plan(p, plan);
     draw_healing(plan);
     limits_draw(plan);
     tell("plan", "%s: %u x %u nodes, format %u%s%s%s, %u clients, %u watchers, %" PRIu64 " s",
@@ -238,7 +242,8 @@ bool plan_has_model(void)
 
 bool plan_has_scenes(const struct plan *plan)
 {
-    return plan->layout == LAYOUT_NARROW || plan->layout == LAYOUT_SIGNALS;
+    return plan->layout == LAYOUT_NARROW || plan->layout == LAYOUT_SIGNALS ||
+           plan->layout == LAYOUT_CLONES;
 }
 
 bool plan_has_damage(const struct plan *plan)

@@ -15,6 +15,7 @@
 
 #include "lib/base/clock.h"
 #include "lib/base/temp_dir.h"
+#include "lib/check/nodes/fault/clones_internal.h"
 #include "lib/check/nodes/fault/narrow_internal.h"
 #include "lib/check/nodes/fault/signals_internal.h"
 #include "lib/check/nodes/fault/space_internal.h"
@@ -113,6 +114,7 @@ void nodes_release(void)
            world.plan.layout == LAYOUT_SPACE     ? space_run
            : world.plan.layout == LAYOUT_NARROW  ? narrow_run
            : world.plan.layout == LAYOUT_SIGNALS ? signals_run
+           : world.plan.layout == LAYOUT_CLONES  ? clones_run
                                                  : run_seed);
     j->result.trace = os_trace();
     j->result.virtual_us = os_now();
