@@ -404,7 +404,7 @@ snapshot() { # QUERY HEADER…
     http POST node1 "/raft/snapshot?$ok" --data-binary "@$BATS_TEST_TMPDIR/chunk"
     refused 413 too_large
     serves
-    [ "$(find "$(data_dir_of node1)" -type f ! -name raft.db-end ! -name raft.terms ! -name kv.1.db-sums | wc -l)" -le 9 ]
+    [ "$(find "$(data_dir_of node1)" -type f ! -name raft.db-end ! -name raft.terms ! -name raft.copies ! -name kv.1.db-sums | wc -l)" -le 9 ]
 }
 
 @test "bad JSON to members and leader" {

@@ -29,7 +29,6 @@ url_in_list() { # NODE NAME
     ask "$1" /members | field ".members[] | select(.name == \"$2\") | .url"
 }
 
-# bats test_tags=quick
 @test "a copy beside its original stays out when that is down, until the operator lets it take over" {
     local code
     start_cluster 3
@@ -83,6 +82,7 @@ url_in_list() { # NODE NAME
     refuses copy
 }
 
+# bats test_tags=quick
 @test "a copy that advertises the address of its original stays out" {
     start_cluster 3
     copy_directory node3 copy

@@ -214,7 +214,7 @@ refuses_to_start() { # TEXT
     wait_ready
     stop_node node1
     run ls "$dir"
-    assert_output "$(printf '%s\n' kv.1.db kv.1.db-sums kv.2.db lock raft.db raft.db-end raft.terms raftkv.ballast \
+    assert_output "$(printf '%s\n' kv.1.db kv.1.db-sums kv.2.db lock raft.copies raft.db raft.db-end raft.terms raftkv.ballast \
         snapshot.7.db "${mine[@]}" | sort)"
 }
 
