@@ -32,11 +32,6 @@ static const struct opt doctor_options[] = {
     },
 };
 
-static void warn_unencrypted(const char *urls)
-{
-    auth_options_warn(&credentials_usual, urls);
-}
-
 static int run_doctor(struct ctl *c, int, const char *const *)
 {
     const struct doctor_options options = {.endpoints = c->client,
@@ -45,8 +40,7 @@ static int run_doctor(struct ctl *c, int, const char *const *)
                                            .waits = wait_ms != NO_WAIT && !production,
                                            .production = production,
                                            .has_credentials = credentials_usual.secret[0] ||
-                                                              tls_options_files.cert,
-                                           .members_found = warn_unencrypted};
+                                                              tls_options_files.cert};
     const uint64_t until_us = clock_now_us() + (wait_ms == NO_WAIT ? 0 : wait_ms * 1000);
     struct doctor_verdict verdict;
     struct buf report;

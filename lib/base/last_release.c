@@ -63,8 +63,6 @@ static const struct {
     {TEXT_OF_READYZ, CAUSE_CERTIFICATE_NOT_YET_VALID, "[!]tls a certificate in *not valid until"},
     {TEXT_OF_READYZ, CAUSE_CERTIFICATE_EXPIRING, "[!]tls a certificate in * expires at"},
     {TEXT_OF_READYZ, CAUSE_CERTIFICATE_EXPIRED, "[!]tls a certificate in * expired at"},
-    {TEXT_OF_READYZ, CAUSE_MEMBERS_BY_HOST, "[!]tls members are recognized by host name"},
-
     {TEXT_OF_HEALTH, CAUSE_OTHER_CLUSTER, "*came from another cluster"},
     {TEXT_OF_HEALTH, CAUSE_MESSAGE_REFUSED, "this node refused a message"},
     {TEXT_OF_HEALTH, CAUSE_MIRROR_BROKEN, "the mirror is broken"},

@@ -1,16 +1,12 @@
 /* The credentials of the client programs; see auth_options.h. */
 #include "lib/client/auth_options.h"
 
-#include <arpa/inet.h>
-#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <strings.h>
 
 #include "lib/base/cause.h"
 #include "lib/base/secret.h"
-#include "lib/net/url.h"
 
 struct auth_options auth_options;
 
@@ -122,34 +118,6 @@ int auth_options_refuse(const char *because, struct err *err)
             return err_set(err, ERR_USAGE, "--%s has no effect, because %s", options[i].name,
                            because);
     return 0;
-}
-
-static bool is_loopback(const char *host)
-{
-    struct in_addr v4;
-    struct in6_addr v6;
-    if (inet_pton(AF_INET, host, &v4) == 1)
-        return ntohl(v4.s_addr) >> 24 == IN_LOOPBACKNET;
-    if (inet_pton(AF_INET6, host, &v6) == 1)
-        return memcmp(&v6, &in6addr_loopback, sizeof(v6)) == 0;
-    return strcasecmp(host, "localhost") == 0;
-}
-
-void auth_options_warn(const struct credentials *credentials, const char *endpoints)
-{
-    static bool warned;
-    char item[LIMIT_URL_BYTES + 1], url[LIMIT_URL_BYTES + 1], host[LIMIT_URL_BYTES + 1];
-    for (const char *at = endpoints; credentials->secret[0] && !warned && at && *at;) {
-        size_t len = strcspn(at, ",");
-        snprintf(item, sizeof(item), "%.*s", (int)len, at);
-        at += len + (at[len] == ',');
-        warned = url_complete(item, URL_PORT, url, nullptr) == 0 && !url_is_tls(url) &&
-                 url_host(url, host) && !is_loopback(host);
-        if (warned)
-            fprintf(
-                stderr, "%s: warning: the %s is sent unencrypted to %s; use " URL_PREFIX_TLS "\n",
-                program_invocation_short_name, credentials->user[0] ? "password" : "token", host);
-    }
 }
 
 /* A node also answers 401 and 403 for reasons of TLS, Host and Origin, and then names the cure. */

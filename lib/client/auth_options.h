@@ -49,10 +49,6 @@ struct auth_login {
 };
 int auth_options_login(const struct auth_login *login, struct credentials *out, struct err *err);
 
-/* Prints a warning, once in a process, if `credentials` would be sent to one of the comma-separated
- * endpoints unencrypted, and that endpoint is not on the loopback interface. */
-void auth_options_warn(const struct credentials *credentials, const char *endpoints);
-
 /* If `err` is a refusal of the credentials or for lack of a right, appends what the user can do. */
 void auth_options_advise(int code, struct err *err);
 

@@ -142,37 +142,6 @@ static const char open_status_note[] =
     "etcd's member list, status and alarms need no login; unless a client asks for them before it "
     "logs in, as Patroni 4.1.0 does, restart each member with RAFTKV_OPEN_STATUS=off";
 
-static const char identity_advice[] = "restart the members one at a time with {identity}";
-
-/* A rolling upgrade waits until nothing is found, so this is a finding only in format 4, and only
- * if there are users, whose rights could be exceeded. Returns true if it has written a note instead. */
-static bool examine_identity(struct doctor *d, struct err *note)
-{
-    struct buf names;
-    struct err what;
-    buf_init(&names, TEXT_BYTES);
-    for (uint32_t i = 0; i < d->status.member_count; i++)
-        if (d->by_host[i])
-            buf_printf(&names, "%s%s", names.len ? ", " : "", d->status.members[i].name);
-    if (names.len == 0)
-        return false;
-    err_set(&what, 0,
-            "members are recognized by host name alone (on %.170s), so a client's certificate that "
-            "names a member's host can have a member's powers",
-            (const char *)names.data);
-    buf_release(&names);
-    if (format_has(d->status.format, FEATURE_MEMBER_IDENTITY) && doctor_authenticates(d)) {
-        doctor_find(d, CAUSE_MEMBERS_BY_HOST, "cluster", what.text, identity_advice);
-        return false;
-    }
-    struct buf advice;
-    buf_init(&advice, TEXT_BYTES);
-    doctor_put_advice(d, "", identity_advice, &advice);
-    err_set(note, 0, "%s; %s", what.text, (const char *)advice.data);
-    buf_release(&advice);
-    return true;
-}
-
 static void examine_encryption(struct doctor *d)
 {
     bool enabled = false;
@@ -402,7 +371,7 @@ static bool member_may_stop(const struct doctor *d)
 /* Returns whether writes commit. */
 static bool examine(struct doctor *d)
 {
-    struct err role, identity;
+    struct err role;
     if (d->options.json)
         buf_append_str(d->report, "{\"findings\":[");
     doctor_ask_leader(d);
@@ -419,7 +388,6 @@ static bool examine(struct doctor *d)
         examine_setup(d);
     doctor_examine_mirror(d);
     doctor_examine_shards(d);
-    bool note_identity = examine_identity(d, &identity);
     /* Scripts for 0.4.0 go on with a rolling restart when they see such a finding, so beside any other it is a note. */
     const bool as_notes = d->count > 0;
     if (!as_notes)
@@ -438,8 +406,6 @@ static bool examine(struct doctor *d)
     if (d->status.member_count > 0 && d->status.format >= STATE_FORMAT_2 &&
         d->status.format < STATE_FORMAT_LATEST)
         doctor_note(d, CAUSE_OLD_FORMAT, upgrade_notes[d->status.format]);
-    if (note_identity)
-        doctor_note(d, CAUSE_MEMBERS_BY_HOST, identity.text);
     if (d->open_status)
         doctor_note(d, CAUSE_OPEN_STATUS, open_status_note);
     for (size_t i = 0; as_notes && i < d->archives.count; i++)

@@ -23,8 +23,6 @@ struct doctor_options {
     bool waits;      /* the caller needs `member_may_stop` */
     bool production; /* each missing step of the checklist for production counts as a finding */
     bool has_credentials;
-    /* Optional. Gets the members' URLs, separated by commas, before they are contacted. */
-    void (*members_found)(const char *urls);
     /* NULL for a client. A node makes no trial write, and leaves out the notes on indexes, which depend on the
      * rights of the user. */
     const struct doctor_inside *inside;

@@ -98,7 +98,6 @@ struct doctor {
     unsigned told[RAFT_MEMBERS_MAX];      /* for each member, the reported topics as a bit set */
     bool ready[RAFT_MEMBERS_MAX];         /* doctor itself has seen that it is */
     bool write_denied;                    /* the user may not make the trial write */
-    bool by_host[RAFT_MEMBERS_MAX];       /* it recognizes members by host name alone */
     bool unsecured[RAFT_MEMBERS_MAX];     /* it says that its TLS does not protect the users */
     bool open_status;                     /* some member shows etcd's status without a login */
     struct err repairs[RAFT_MEMBERS_MAX]; /* what it says of its successful repairs, or empty */

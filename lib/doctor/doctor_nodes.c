@@ -103,7 +103,8 @@ static void examine_member(struct doctor *d, uint32_t member)
                     "to see why, run doctor with an endpoint that leads to @");
     } else if (problems_first(&checks, PROBLEM_FAILURE)) {
         doctor_report_failures(d, member, &checks);
-    } else if (d->status.leader[0] && !m->reachable) {
+    } else if (d->status.leader[0] && !m->reachable &&
+               !doctor_leader_says(d, m->name, CAUSE_MEMBER_TLS_FAILED)) {
         d->told[member] |= TOPIC_UNHEARD;
         doctor_find(
             d, CAUSE_MEMBER_SILENT, m->name, "answers doctor, but does not answer the leader",

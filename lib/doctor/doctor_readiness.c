@@ -222,7 +222,6 @@ void doctor_report_warnings(struct doctor *d, uint32_t member, const struct prob
         if (p->kind != PROBLEM_WARNING)
             continue;
         d->told[member] |= advices[p->cause].topic;
-        d->by_host[member] |= p->cause == CAUSE_MEMBERS_BY_HOST;
         d->unsecured[member] |= p->cause == CAUSE_UNSECURED;
         d->open_status |= p->cause == CAUSE_OPEN_STATUS;
         if (p->cause == CAUSE_REPAIRED)

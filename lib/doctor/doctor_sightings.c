@@ -199,8 +199,6 @@ static int survey_members(struct doctor *d, struct err *err)
         buf_printf(&urls, "%s%s", i ? "," : "", doctor_address_of(d, i));
     struct client_options options = d->options.how;
     options.endpoints = (const char *)urls.data;
-    if (d->options.members_found)
-        d->options.members_found(options.endpoints);
     int code = client_new(&options, &d->member_client, err);
     buf_release(&urls);
     for (uint32_t i = 0; code == 0 && i < s->member_count; i++) {

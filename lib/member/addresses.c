@@ -76,7 +76,7 @@ static void take_answer(struct member *me, const struct discovery_question *q,
         answer = &heard;
         peer_urls_heard(me, &h, result);
         heal_replacements_told(me, http_result_header(result, REPLACEMENTS_HEADER));
-        if (h.id == q->to && url_is_tls(q->url))
+        if (url_is_tls(q->url))
             tls_names_heard(me, &h);
     }
     peer_errors_tls(me, q->to, q->url, result);

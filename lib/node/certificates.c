@@ -90,17 +90,9 @@ static void warn_of_ports(const struct server_options *o)
 void certificates_warn(const struct certificates *c, const struct node_options *o)
 {
     char host[LIMIT_URL_BYTES + 1];
-    struct tls_status status = {};
     if (o->etcd) {
         warn_of_ports(&o->server);
         return;
-    }
-    if (c->tls)
-        tls_status(c->tls, &status);
-    if (status.any_subject) {
-        log_warn("tls no member identity",
-                 "what=\"members are recognized by host name alone, so a client's certificate from "
-                 "--tls-ca can have a member's powers; set --tls-member-subjects\"");
     }
     if (o->member.tls_transition) {
         log_warn(

@@ -31,18 +31,14 @@ enum {
 
 static int refuse_name(const struct server *s, const struct tls_description *d, struct err *err)
 {
-    if (member_options(s->member)->member_name_count > 0) {
-        return err_caused(err, ERR_FORBIDDEN, CAUSE_TLS_FAILED,
-                          "wrong name: no alternative name of the certificate (%s) matches "
-                          "--tls-member-names of %s",
-                          d->names, s->site->name);
-    }
-    return err_caused(
-        err, ERR_FORBIDDEN, CAUSE_TLS_FAILED,
-        "wrong name: no alternative name of the certificate (%s) is the host of a member "
-        "that %s knows; if it belongs to a new or moved member, list all members' names "
-        "in --tls-member-names",
-        d->names, s->site->name);
+    return err_caused(err, ERR_FORBIDDEN, CAUSE_TLS_FAILED,
+                      "wrong name: no alternative name of the certificate (%s) is the host of a "
+                      "present member that %s knows%s; a new node needs --join, and then "
+                      "raftkv-ctl member add",
+                      d->names, s->site->name,
+                      member_options(s->member)->member_name_count > 0
+                          ? ", or matches --tls-member-names without being a removed member's"
+                          : "");
 }
 
 static int refuse_certificate(const struct server *s, const struct tls *tls,
@@ -297,10 +293,6 @@ static void describe_files(struct tls *tls, bool transition, struct problems *ch
     if (transition)
         problems_add_check(checks, PROBLEM_WARNING, CAUSE_TLS_TRANSITION, "tls",
                            "--tls-transition admits any connection without TLS");
-    /* This names no option, because the doctor of 0.2.0 would then stop a rolling upgrade. */
-    if (status.any_subject)
-        problems_add_check(checks, PROBLEM_WARNING, CAUSE_MEMBERS_BY_HOST, "tls",
-                           "members are recognized by host name alone");
 }
 
 static int cause_of_unsecured(const struct server *s)

@@ -81,14 +81,8 @@ who() { "$@" -o json auth status | field .user; }
     /usr/bin/python3 "$BATS_TEST_DIRNAME/auth_ctl.py" prompts
 }
 
-@test "credentials follow no redirect, and plain HTTP to another machine causes a warning" {
+@test "credentials follow no redirect" {
     /usr/bin/python3 "$BATS_TEST_DIRNAME/auth_ctl.py" redirect
-    # The subcommand is unknown, so none of these addresses is contacted.
-    fails 2 'warning: the token is sent unencrypted to kv.invalid' shop --endpoints localhost,http://kv.invalid lease x
-    fails 2 'unknown subcommand' shop --endpoints 'http://localhost,http://127.0.0.9,http://[::1],kv.invalid' lease x
-    refute_regex "$stderr" warning
-    fails 2 'unknown subcommand' raftkv-ctl --endpoints http://kv.invalid lease x
-    refute_regex "$stderr" warning
 }
 
 @test "a refusal ends a command at once, and says what to do" {

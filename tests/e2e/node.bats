@@ -43,7 +43,7 @@ one_is() { # METRIC, of node1
 @test "it listens on all addresses, and advertises one" {
     local port
     free_port port
-    "$RAFTKV_BIN/raftkv-node" --port "$port" --data-dir "$BATS_TEST_TMPDIR/data" --host 0.0.0.0 \
+    "$RAFTKV_BIN/raftkv-node" --port "$port" --data-dir "$BATS_TEST_TMPDIR/data" --host 0.0.0.0 --insecure \
         --advertise "http://127.0.0.1:$port" 3>&- 2>"$BATS_TEST_TMPDIR/log" &
     other=$!
     wait_until "$E2E_WAIT_SECONDS" answers_at "http://127.0.0.1:$port"

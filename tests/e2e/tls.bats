@@ -105,7 +105,7 @@ again() { # WHO
     local who
     local -A refusal=(['-']='no certificate.*401$' [alice]='wrong usage.*403$' [named]='wrong usage.*403$'
         [common]='wrong name.*[(]none[)].*403$' [stranger]='wrong authority.*--tls-ca .*401$'
-        [far]='wrong name.*a.db.example.*--tls-member-names.*403$' [expired]='expired.*401$')
+        [far]='wrong name.*a.db.example.*member add.*403$' [expired]='expired.*401$')
     for who in "${!refusal[@]}"; do
         expect "${refusal[$who]}" "$who" node1 /raft/hello
         expect "${refusal[$who]}" "$who" node1 /raft/message -d '{}'
@@ -191,14 +191,9 @@ again() { # WHO
     refused "'*' must be a host name" "${member[@]}" --tls-member-names '*'
 }
 
-@test "a node says at its start if it is open to the network, or its certificate lacks its name" {
-    start_tls node1 "${member[@]}" --host 0.0.0.0 --advertise 127.0.0.1
-    start_tls node2 "${mutual[@]}" --host 0.0.0.0 --advertise 127.0.0.1
-    start_tls node3 "${member[@]}" --advertise 127.0.0.2
-    logs node1 'open.to.the.network.*set --tls-client-ca'
-    logs node3 'tls.wrong.name.*127.0.0.2'
-    stop_node node2
-    run ! grep -E 'open.to.the.network' "$(log_of node2)" "$(log_of node3)"
+@test "a node says at its start if its certificate lacks its name" {
+    start_tls node1 "${member[@]}" --advertise 127.0.0.2
+    logs node1 'tls.wrong.name.*127.0.0.2'
 }
 
 @test "gRPC has the same rules" {

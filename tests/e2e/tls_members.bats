@@ -98,6 +98,32 @@ has_no_rights() { # WHO NODE…
     has_no_rights n1 n3 n4 n5
 }
 
+@test "a member that knows none of the others any more finds the leader through --join" {
+    found
+    stop_node n3
+    replace n1 n4 n2
+    replace n2 n5 n4
+    kill_node n1
+    kill_node n2
+    lead n5
+    start_on_host n3 --join "$(https_of n4)"
+    ready n3
+}
+
+@test "doctor names the certificate of a member that the leader refuses" {
+    names_certificate() {
+        raftkv-ctl doctor >report || true
+        grep -q 'TLS with n3 fails.*revo' report && ! grep -E 'firewall|check the network' report
+    }
+    revoke revoked.crl PEM
+    found --tls-crl revoked.crl
+    lead n1
+    revoke revoked.crl PEM n3
+    soon '"fault_tolerance":0' n1 n1 /health
+    soon '"leader":null' n1 n3 /node
+    await names_certificate || fail_with "$(<report)"
+}
+
 @test "a removed machine has no rights whatever the options say, until it is added again" {
     found --tls-member-names "$(host_of n1),$(host_of n2),$(host_of n3)"
     expect '200$' n3 n1 /users

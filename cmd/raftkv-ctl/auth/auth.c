@@ -68,8 +68,7 @@ static int ask_twice(const char *user, char password[CREDENTIALS_SECRET_BYTES + 
     return code;
 }
 
-static int read_new_password(const struct ctl *c, const char *user, struct credentials *new,
-                             struct err *err)
+static int read_new_password(const char *user, struct credentials *new, struct err *err)
 {
     if (no_password)
         return err_set(err, ERR_USAGE, "give either --password-file or --no-password");
@@ -80,18 +79,16 @@ static int read_new_password(const struct ctl *c, const char *user, struct crede
         return code;
     if (!utf8_valid((const uint8_t *)new->secret, strlen(new->secret)))
         return err_set(err, ERR_USAGE, "the password is not valid UTF-8");
-    snprintf(new->user, sizeof(new->user), "%s", user);
-    auth_options_warn(new, c->endpoints);
     return 0;
 }
 
-static int password_fields(const struct ctl *c, const char *const *argv, struct buf *body,
+static int password_fields(const struct ctl *, const char *const *argv, struct buf *body,
                            struct err *err)
 {
     struct credentials new = {.user = ""};
     if (no_password && !new_password_file)
         return buf_append_str(body, "\"password\":null");
-    const int code = read_new_password(c, argv[0], &new, err);
+    const int code = read_new_password(argv[0], &new, err);
     if (code == 0)
         put_field(body, "password", new.secret);
     return code;
@@ -259,7 +256,7 @@ static int add_user(struct ctl *c, const char *name)
     if (token_ttl_ms > 0 && !with_token)
         return command_usage(c->command, "--ttl needs --token");
     if (take_rights(&u, rights, &err) != 0 ||
-        (u.password && read_new_password(c, name, &new, &err) != 0))
+        (u.password && read_new_password(name, &new, &err) != 0))
         return command_usage(c->command, "%s", err.text);
     const int code = provision_user(c, &u, &changed, &err);
     if (code != 0)

@@ -198,7 +198,6 @@ struct tls_validity {
 
 struct tls_status {
     struct tls_validity validity[TLS_CERTIFICATE_FILES];
-    bool any_subject; /* some authority in `ca` is not bound by tls_member_subjects */
     uint64_t reloads, reload_failures;
     struct err failure; /* why the files on disk are not in use; its code is 0 if they are */
 };
