@@ -7,6 +7,7 @@
 #include "lib/api_etcd/gateway_internal.h"
 #include "lib/api_etcd/screen_internal.h"
 #include "lib/api_http/http_api.h"
+#include "lib/net/http/http_agent.h"
 
 enum {
     PATH_SHOWN = 100,
@@ -36,16 +37,6 @@ static bool is_of_gateway(struct slice path, struct slice *rest)
     return false;
 }
 
-/* Returns whether the sender is raftkv-ctl, libraftkv or the console. This chooses the form of an answer,
- * and grants no right. */
-static bool expects_native(const struct http_request *r)
-{
-    static const char ours[] = "raftkv/";
-    const char *agent = http_request_header(r, "User-Agent", nullptr);
-    return (agent && strncmp(agent, ours, strlen(ours)) == 0) ||
-           http_request_header(r, "RaftKV-Page", nullptr);
-}
-
 static struct route route_of(const struct etcd_api *api, const struct http_request *r)
 {
     const struct port *port = r->port;
@@ -53,11 +44,11 @@ static struct route route_of(const struct etcd_api *api, const struct http_reque
     bool data = for_clients && api->settings.gateway; /* whether HTTP reaches the keys at all */
     struct slice rest;
     if (port && !port->http)
-        return (struct route){.native = data && expects_native(r)};
+        return (struct route){.native = data && http_agent_is_ours(r)};
     if (is_of_gateway(r->path, &rest))
         return (struct route){.method = data ? etcd_method_at(rest) : nullptr};
     const struct probe *probe = probe_at(r);
-    if (port && data && (!probe || (probe->also_native && expects_native(r))))
+    if (port && data && (!probe || (probe->also_native && http_agent_is_ours(r))))
         return (struct route){.native = true};
     return (struct route){.probe = probe};
 }

@@ -194,15 +194,15 @@ static void report(void *self, enum discovery_event event, const struct member_a
         break;
     case DISCOVERY_UNREACHABLE:
         log_warn("not reached",
-                 "by=%s url=%s what=\"that member cannot reach this node at this URL; set "
-                 "--advertise to a URL that the other members can reach, or with TLS, check the "
+                 "by=%s url=%s what=\"that member cannot reach this node at this URL; advertise a "
+                 "URL that the other members can reach, or with TLS, check the "
                  "certificates of both\"",
                  member->name, url);
         break;
     case DISCOVERY_LOOPBACK:
         log_warn("loopback address",
-                 "member=%s url=%s what=\"other machines cannot reach a loopback address; start %s "
-                 "with --advertise and a URL that the other members can reach\"",
+                 "member=%s url=%s what=\"other machines cannot reach a loopback address; let %s "
+                 "advertise a URL that the other members can reach\"",
                  member->name, url, member->name);
         break;
     case DISCOVERY_COPY_HEARD:

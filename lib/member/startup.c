@@ -222,15 +222,21 @@ static int check_stores(const struct member *me, const struct log_store_state *s
             (unsigned long long)s->kv_generation, (unsigned long long)at,
             (unsigned long long)s->last_index, data_dir_path(me->dir),
             (unsigned long long)s->kv_generation);
+    struct err replacement;
+    if (me->options.etcd)
+        err_set(&replacement, 0,
+                "and replace it with etcdctl member remove and etcdctl member add");
+    else
+        err_set(&replacement, 0, "start with --join, and run: raftkv-ctl member replace %s %s %s",
+                me->options.name, me->options.name, me->options.advertise);
     return err_set(
         err, ERR_CORRUPT,
         "%s: kv.%llu.db has applied %llu, but the log in raft.db %s %llu: one of them is an older "
         "copy. Restore both from the same copy; or, if the other members have a leader, move this "
-        "directory away, start with --waiting, and run: raftkv-ctl member replace %s %s %s",
+        "directory away, %s",
         data_dir_path(me->dir), (unsigned long long)s->kv_generation, (unsigned long long)at,
         ahead ? "ends at" : "begins after",
-        (unsigned long long)(ahead ? s->last_index : s->snapshot_index), me->options.name,
-        me->options.name, me->options.advertise);
+        (unsigned long long)(ahead ? s->last_index : s->snapshot_index), replacement.text);
 }
 
 static int start_member(struct member *me, const struct log_store_state *s, struct err *err)

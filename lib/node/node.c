@@ -118,9 +118,8 @@ static void hung_up(void *argument, int signum)
 
 static bool cut_short(void *, struct work_list *)
 {
-    log_warn(
-        "stop cut short",
-        "what=\"the disk did not finish within --stop-timeout; no acknowledged write is lost\"");
+    log_warn("stop cut short", "what=\"the disk did not finish within the time for stopping; no "
+                               "acknowledged write is lost\"");
     log_stop_within(NODE_LAST_LINE_MS);
     _exit(0);
 }
@@ -190,8 +189,8 @@ static void watch_memory(struct node *n, uint64_t now_us)
         return;
     n->warn_after_us = now_us + NODE_WARN_US;
     log_warn("short of memory",
-             "limit=%lluMiB what=\"requests are being refused, large ones first; raise "
-             "--memory-limit if this lasts\"",
+             "limit=%lluMiB what=\"requests are being refused, large ones first; raise the memory "
+             "limit if this lasts\"",
              (unsigned long long)(budget_limit() >> 20));
 }
 

@@ -5,6 +5,7 @@
 #include "lib/kv/version_jump.h"
 #include "lib/member/timings.h"
 #include "lib/server/archive_reports_internal.h"
+#include "lib/server/auth/token_expiry_internal.h"
 #include "lib/server/setup.h"
 
 enum {
@@ -117,6 +118,7 @@ static void finish_health(struct server *s, struct api_call *call, const struct 
         problems_add(&problems, PROBLEM_WARNING, CAUSE_VERSIONS_AHEAD, nullptr,
                      "the versions are ahead of this node's version clock, so a recovery needs "
                      "--above-version; see VERSIONS AFTER A RECOVERY in raftkv-operations(7)");
+    token_expiry_describe(s, &call->request.caller, &problems);
     if ((archive_reports_health(s, &problems) || degraded) && health.serves)
         health.status = "degraded";
     struct api_timing_table *timings = mem_alloc(sizeof(*timings));

@@ -249,6 +249,18 @@ tests:
             exp_annotations: {summary: "a cannot use its changed TLS files; its log says why."}
   - interval: 1m
     input_series:
+      - {series: 'raftkv_auth_tokens_expiring{job="raftkv",instance="a"}', values: 0+0x29 1x60}
+      - {series: 'raftkv_auth_tokens_expiring{job="raftkv",instance="b"}', values: 0+0x29 1x60}
+    alert_rule_test:
+      - {alertname: RaftKVTokenExpires, eval_time: 44m}
+      - alertname: RaftKVTokenExpires
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {job: raftkv, severity: warning}
+            exp_annotations:
+              summary: "The last token of a user of raftkv expires soon. Run raftkv-ctl doctor as an administrator."
+  - interval: 1m
+    input_series:
       - {series: 'raftkv_audit_failing{job="raftkv",instance="a"}', values: 0+0x49 1x10}
       - {series: 'raftkv_audit_lines_dropped_total{job="raftkv",instance="a",event="change"}', values: 0+0x29 7x30}
       - {series: 'raftkv_audit_lines_dropped_total{job="raftkv",instance="a",event="refusal"}', values: 0+100x60}

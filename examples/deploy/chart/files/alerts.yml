@@ -188,6 +188,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot use its changed TLS files; its log says why."
+      - alert: RaftKVTokenExpires
+        expr: max by (job) (raftkv_auth_tokens_expiring) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The last token of a user of {{ $labels.job }} expires soon. Run raftkv-ctl doctor as an administrator."
       - alert: RaftKVAuditLogIncomplete
         expr: >-
           raftkv_audit_failing == 1
