@@ -438,6 +438,7 @@ static void doctor_free(struct doctor *d)
     problems_release(&d->health.problems);
     problems_release(&d->archives);
     problems_release(&d->notes);
+    problems_release(&d->copies);
     survey_free(d->shards);
     client_free(d->member_client);
     client_reply_release(&d->reply);

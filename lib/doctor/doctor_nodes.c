@@ -25,7 +25,7 @@ static void report_unanswered(struct doctor *d, const struct sighting *s, const 
         doctor_find(d, CAUSE_ACCESS_DENIED, about, why->text,
                     "this node runs, but could not be checked; if the others accept these "
                     "credentials, it may be cut off from them or belong to another cluster");
-    else
+    else if (!doctor_explain_refusal(d, s, about))
         doctor_find(d, CAUSE_NODE_SILENT, about, why->text, advice);
 }
 
@@ -153,27 +153,6 @@ static void report_outsider(struct doctor *d, const struct sighting *s)
     problems_release(&checks);
 }
 
-/* Reports a node that has the ids of a member but another name, and returns whether it is one. */
-static bool report_clone(struct doctor *d, const struct sighting *s)
-{
-    char id[HEX64_BYTES];
-    struct err what;
-    for (uint32_t i = 0; i < d->status.member_count; i++) {
-        const struct api_member *m = &d->status.members[i];
-        if (!doctor_is_member(d, s, i) || strcmp(m->name, s->node.name) == 0)
-            continue;
-        err_set(&what, 0,
-                "%s and %s have the same member id, %s: they run on copies of one data directory",
-                s->node.name, m->name, hex64(m->id, id));
-        doctor_find(d, CAUSE_CLONED_DIRECTORY, doctor_url_of(s), what.text,
-                    "each copy may take writes of its own, so keep all data directories. Decide "
-                    "which node to keep; stop the others, move their data directories away, and "
-                    "start them with --join and the URL of that node");
-        return true;
-    }
-    return false;
-}
-
 /* Whether it is unknown if this node is a member. Without a status, a node counts as a
  * non-member only if it reports that it has no cluster or was removed. */
 static bool membership_is_unknown(const struct doctor *d, const struct sighting *s)
@@ -205,7 +184,7 @@ void doctor_examine_endpoints(struct doctor *d)
         const struct sighting *s = &d->endpoints[i];
         if (!s->answers && !is_covered(d, s))
             d->silent_outsiders |= UINT64_C(1) << i;
-        if (doctor_endpoint_at(d, doctor_url_of(s)) != s || report_clone(d, s) ||
+        if (doctor_endpoint_at(d, doctor_url_of(s)) != s || doctor_examine_copy(d, s) ||
             is_covered(d, s) || doctor_examine_partner(d, s) || doctor_is_other_shard(d, s))
             continue;
         if (!s->answers)

@@ -51,6 +51,8 @@ static const struct check_advice {
     [CAUSE_CALLED] = {"wait until it has found its place there; if this persists, it cannot reach "
                       "that member, or that cluster does not list it",
                       TOPIC_ABSENT},
+    [CAUSE_SEEKS_ORIGINAL] = {"wait; that takes a few seconds at most", TOPIC_ABSENT},
+    [CAUSE_RUNS_ON_COPY] = {nullptr, TOPIC_ABSENT}, /* see doctor_copies.c */
     [CAUSE_DISPLACED] = {displaced_advice, TOPIC_ABSENT},
     [CAUSE_PAUSED] = {stop_advice, TOPIC_UNHEARD},
     [CAUSE_STOPPING] = {stop_advice, TOPIC_UNHEARD},
@@ -143,7 +145,8 @@ void doctor_report_check(struct doctor *d, const char *name, const struct proble
 {
     const bool alone = p->cause == CAUSE_STATE_WITHOUT_SOURCE && d->status.member_count == 1;
     const char *advice = alone ? salvage_advice : advices[p->cause].advice;
-    doctor_find(d, p->cause, name, p->text, advice ? advice : "see its log for details");
+    if (!doctor_report_copy(d, name, p))
+        doctor_find(d, p->cause, name, p->text, advice ? advice : "see its log for details");
 }
 
 const struct problem *doctor_failure_of(const struct problems *checks, const char *check)
@@ -219,7 +222,7 @@ void doctor_report_warnings(struct doctor *d, uint32_t member, const struct prob
 {
     for (size_t i = 0; i < checks->count; i++) {
         const struct problem *p = &checks->list[i];
-        if (p->kind != PROBLEM_WARNING)
+        if (p->kind != PROBLEM_WARNING || doctor_report_copy(d, d->status.members[member].name, p))
             continue;
         d->told[member] |= advices[p->cause].topic;
         d->unsecured[member] |= p->cause == CAUSE_UNSECURED;

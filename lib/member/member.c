@@ -9,8 +9,10 @@
 #include "lib/base/mem.h"
 #include "lib/member/archives.h"
 #include "lib/member/change_guard_internal.h"
+#include "lib/member/copies.h"
 #include "lib/member/etcd_urls.h"
 #include "lib/member/former_timeout.h"
+#include "lib/member/listed_nodes.h"
 #include "lib/member/log_reads.h"
 #include "lib/member/peer_urls.h"
 #include "lib/member/timings.h"
@@ -187,6 +189,8 @@ static void second_passed(void *argument)
     joining_poll(me, now_us);
     availability_poll(me, now_us);
     addresses_poll(me, now_us);
+    copies_poll(me, now_us);
+    listed_nodes_poll(me, now_us);
     etcd_urls_poll(me, now_us);
     former_timeout_poll(me->former_timeout, now_us);
     peer_transport_look_up(me->transport);
@@ -218,6 +222,8 @@ struct member *member_new(struct loop *loop, const struct member_options *option
     me->tick = loop_timer_new(loop, tick_due, me);
     me->second = loop_timer_new(loop, second_passed, me);
     me->etcd_urls = etcd_urls_new(me);
+    me->copies = copies_new(me);
+    me->listed_nodes = listed_nodes_new();
     me->healing = heal_new(me);
     me->archives = archives_new(me);
     me->timings = timings_new(me);
@@ -264,6 +270,7 @@ void member_leave(struct member *me)
     if (me->faults)
         faults_clear(me->faults); /* a stalled disk would otherwise block the stop forever */
     forming_stop(me);
+    copies_leave(me->copies);
     heal_leave(me->healing);
     dropin_leave(me->dropin);
     etcd_urls_stop(me);
@@ -283,6 +290,7 @@ void member_close(struct member *me)
 {
     struct err err = {};
     heal_close(me->healing);
+    copies_close(me->copies);
     peer_urls_close(me);
     dropin_close(me->dropin);
     etcd_urls_close(me);
@@ -315,6 +323,8 @@ void member_free(struct member *me)
     tls_names_free(me->names);
     etcd_urls_free(me->etcd_urls);
     former_timeout_free(me->former_timeout);
+    copies_free(me->copies);
+    listed_nodes_free(me->listed_nodes);
     peer_urls_free(me);
     dropin_free(me->dropin);
     mem_free(me->shard_urls);

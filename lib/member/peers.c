@@ -12,6 +12,7 @@
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
 #include "lib/member/archives.h"
+#include "lib/member/copies.h"
 #include "lib/member/member_internal.h"
 #include "lib/member/peer_urls.h"
 #include "lib/member/timings.h"
@@ -115,12 +116,15 @@ static void refuse_stranger(struct member *me, struct http_request *r, const str
            me->site.cluster, me->options.name, cluster);
 }
 
-/* A member that has lost its log is not heard from, as if it were down. Returns true if it has refused the request. */
+/* A member that has lost its log, or may be a copy, is not heard from, as if it were down. Returns true if it has refused
+ * the request. */
 static bool is_absent(struct member *me, struct http_request *r)
 {
     if (heal_holds(me))
         refuse(me, r, ERR_NO_LEADER, 0, MEMBER_REPAIRING);
-    return heal_holds(me);
+    else if (copies_hold(me))
+        refuse(me, r, ERR_NO_LEADER, 0, "%s", copies_why_held(me));
+    return heal_holds(me) || copies_hold(me);
 }
 
 /* Returns true if the message is addressed to this node and comes from its cluster; otherwise
@@ -149,6 +153,10 @@ static bool verify(struct member *me, struct http_request *r, const struct peer_
             refuse(me, r, ERR_NO_LEADER, 0, "this node is entering the cluster");
         else
             refuse(me, r, ERR_FORBIDDEN, 0, "this node belongs to no cluster");
+        return false;
+    }
+    if (!addresses_admit(me, r, m->message.from)) {
+        refuse(me, r, ERR_NO_LEADER, 0, ADDRESSES_DOUBT);
         return false;
     }
     const enum dropin_sender sender = dropin_judge_sender(me, &m->message);
@@ -295,10 +303,11 @@ void reply_hello(struct member *me, struct http_request *r, const struct http_he
 {
     struct hello h;
     struct buf body, etcd_urls;
-    char terms[TERM_HISTORY_BYTES];
+    char terms[TERM_HISTORY_BYTES], incarnation[INCARNATION_BYTES];
     struct reply reply = {.status = 200, .body = &body};
     if (extra)
         reply.extra[reply.extra_count++] = *extra;
+    reply_header(&reply, INCARNATION_HEADER, copies_incarnation(me, incarnation));
     upgrade_hello_headers(me, &reply);
     tls_required_hello_header(me, &reply);
     etcd_urls_hello_header(me, &reply, &etcd_urls);

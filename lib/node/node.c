@@ -248,7 +248,7 @@ static bool has_started(struct node *n)
         return replica_not_yet_member(replica) || replica_removed(replica);
     struct api_node node;
     server_describe(n->server, &node);
-    return !node.repairing;
+    return !node.repairing && !member_seeks_original(n->member);
 }
 
 /* This also runs while a fault pauses the node, because systemd's watchdog would otherwise kill
