@@ -56,10 +56,6 @@ static const struct phrase {
      "turn on TLS and authentication, and restart the members without --insecure; see "
      "raftkv-security(7)",
      "use https URLs with --client-cert-auth and --peer-client-cert-auth"},
-    {"{identity}",
-     "--tls-member-subjects CN=NAME,... for the certificates of all members, shards and standbys; "
-     "see 'Giving members an identity' in raftkv-security(7)",
-     "--peer-cert-allowed-cn and the common names of the members' certificates"},
     {"{more history}", "restart the members one at a time with a larger --history-size",
      "give the members larger disks"},
     {"{advertise}", "--advertise", "--initial-advertise-peer-urls"},

@@ -206,7 +206,8 @@ static void tell_end(struct salvage *s, const struct state_image *state)
         voters += raft_configuration_is_voter(c, c->members[i].id);
     if (s->is_backup && backup_is_member_state(s->sink.in.shown))
         drop_other(s, "any writes that were only in the log of this member");
-    else if (!s->is_backup && voters > 2) /* the others are a majority */
+    else if (!s->is_backup && voters > 2 &&
+             !s->options->own_data_only) /* the others are a majority */
         drop_other(s, "any later writes that only the other voters have");
     else if (!s->is_backup && c->count > 1)
         inspect_tell(&s->sink.in, FINDING_NOTE, "",

@@ -13,6 +13,7 @@ struct salvage_options {
     bool without_auth;  /* as in struct repair_plan */
     const char *json;   /* a file for the list of what is dropped; may be NULL */
     bool keeps_history; /* the caller's result would have the history, so its loss counts */
+    bool own_data_only; /* what only other voters may have does not count as dropped */
 };
 
 #define SALVAGE_OPTIONS(o)                                                                         \

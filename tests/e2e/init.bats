@@ -57,7 +57,8 @@ init_three() { raftkv-ctl init prod n1=10.0.0.1 n2=db2.example:6000,db.example,1
         [ ! -e prod ]
     done
     run -2 raftkv-ctl init 'a b' n1=a
-    mkdir used && touch used/file
+    mkdir used
+    touch used/file
     run -2 raftkv-ctl init used n1=a
     raftkv-ctl init prod n1=a
     run -2 raftkv-ctl init prod n2=b
@@ -117,5 +118,7 @@ init_three() { raftkv-ctl init prod n1=10.0.0.1 n2=db2.example:6000,db.example,1
     rm -r "$dir"
     restart_node n1
     wait_until "$E2E_WAIT_SECONDS" says_ok n1 /livez
-    assert_equal "$(curl -s "$(url_of n1)/status" | jq .cluster)" null
+    http GET n1 /status
+    # shellcheck disable=SC2154 # set by http
+    assert_equal "$(jq .cluster <<<"$http_body")" null
 }

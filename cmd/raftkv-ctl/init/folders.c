@@ -100,7 +100,8 @@ static int find_data_dir(void *out, const char *name, const char *text, struct e
 static const char *further_names(const struct deployment_node *n, char out[DEPLOYMENT_TEXT_BYTES])
 {
     char hosts[DEPLOYMENT_TEXT_BYTES];
-    char *rest = strchr(strcpy(hosts, n->address), ',');
+    memcpy(hosts, n->address, sizeof(hosts));
+    char *rest = strchr(hosts, ',');
     size_t len = 0;
     for (const char *host; (host = strsep(&rest, ",")) != nullptr;)
         if (!strchr(host, ':') && host[strspn(host, "0123456789.")])

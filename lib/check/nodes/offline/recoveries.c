@@ -504,7 +504,8 @@ void recoveries_try_directory(struct prng *p, const char *directory, const struc
         offline_write(path, &bytes);
         MUST(verify_data(&copied, 1, SCRATCH, &sink, &offline_err));
     }
-    int code = verify_salvage(copied, SCRATCH, &(struct salvage_options){.wanted = true},
+    int code = verify_salvage(copied, SCRATCH,
+                              &(struct salvage_options){.wanted = true, .own_data_only = true},
                               &(struct finding_sink){tell_finding, nullptr}, &saved, &offline_err);
     if (flawed && (code == ERR_CORRUPT ? strstr(offline_err.text, "nothing of its state") != nullptr
                                        : code == 0 && saved.incomplete))
