@@ -111,7 +111,7 @@ has_no_rights() { # WHO NODE…
 }
 
 @test "doctor names the certificate of a member that the leader refuses" {
-    names_certificate() {
+    blames_certificate() {
         raftkv-ctl doctor >report || true
         grep -q 'TLS with n3 fails.*revo' report && ! grep -E 'firewall|check the network' report
     }
@@ -121,7 +121,7 @@ has_no_rights() { # WHO NODE…
     revoke revoked.crl PEM n3
     soon '"fault_tolerance":0' n1 n1 /health
     soon '"leader":null' n1 n3 /node
-    await names_certificate || fail_with "$(<report)"
+    await blames_certificate || fail_with "$(<report)"
 }
 
 @test "a removed machine has no rights whatever the options say, until it is added again" {
