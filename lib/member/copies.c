@@ -139,7 +139,8 @@ static void take_answer(struct copies *c, const char *url, const struct http_res
     struct member *me = c->member;
     struct hello h;
     struct discovery_hello heard;
-    if (!addresses_read_answer(me, result, &h, &heard))
+    /* A node that has a leader is the member, whoever has come to its former address since. */
+    if (member_leader(me) || !addresses_read_answer(me, result, &h, &heard))
         return;
     if (h.id == me->id && heard.incarnation.run != c->table.own.run)
         become_copy(c, url);
@@ -193,12 +194,12 @@ static void ask_members(struct copies *c)
 static void follow_replica(struct copies *c, uint64_t now_us)
 {
     struct member *me = c->member;
-    if (c->seeks_itself && c->asked == 0)
-        ask(c, c->table.home);
-    if (raft_leader(replica_raft(me->replica)) != 0) {
+    if (member_leader(me)) {
         c->seeks_itself = false;
         snprintf(c->table.home, sizeof(c->table.home), "%s", me->options.advertise);
     }
+    if (c->seeks_itself && c->asked == 0)
+        ask(c, c->table.home);
     store_if_due(c, now_us);
 }
 
