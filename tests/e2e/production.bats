@@ -61,6 +61,7 @@ END
     run ! openssl verify -CAfile prod/ca.crt stolen/node.crt
     for host in 1 3 4 5; do
         assert_equal "$(grep -c ' started ' machines/10.0.0.$host/var/log/raftkv)" 1
+        grep -q 'revocations reloaded.* revoked=1' machines/10.0.0.$host/var/log/raftkv
     done
 }
 

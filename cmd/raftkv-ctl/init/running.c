@@ -9,6 +9,9 @@
 #include "lib/client/credentials.h"
 #include "lib/net/tls/tls.h"
 
+/* A node notices files that have just been installed within this time. */
+static constexpr uint64_t RELOAD_US = 3000000;
+
 struct connection {
     struct tls *tls;
     struct client *client;
@@ -201,10 +204,16 @@ static int check_member(struct init *in, const struct api_member *m, const char 
         return err_set(
             err, ERR_USAGE,
             "the member %s has no folder, so it would be cut off; give it one with --add", m->name);
-    return try_access(in, &a, "/node", err) == 0
-               ? 0
-               : err_reword(err, ERR_AGAIN, err, "install %s/%s before the next step: %s",
-                            in->shown, m->name, err->text);
+    const uint64_t deadline_us = clock_now_us() + RELOAD_US;
+    int code;
+    do
+        code = try_access(in, &a, "/node", err);
+    while (code != 0 && poll_wait(deadline_us));
+    return code == 0 ? 0
+                     : err_reword(err, ERR_AGAIN, err,
+                                  "install %s/%s before the next step, because that member fails a "
+                                  "test of the new authority: %s",
+                                  in->shown, m->name, err->text);
 }
 
 int init_check_authority_step(struct init *in, struct err *err)
