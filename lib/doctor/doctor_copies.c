@@ -4,9 +4,9 @@
 #include "lib/doctor/doctor_internal.h"
 
 /* Each advice suits both programs. The node's own text has the option with which it takes over. */
-static const char copy_advice[] =
-    "stop that node, unless it is to take the member's place; see 'Copies of a data directory' in "
-    "raftkv-operations(7)";
+static const char copy_advice[] = "stop that node and keep its data directory, unless it is to "
+                                  "take the member's place; see 'Copies of a data directory' in "
+                                  "raftkv-operations(7)";
 static const char twin_advice[] =
     "each may have taken writes of its own, so keep both data directories. Decide which node to "
     "keep, and stop the other; see 'Copies of a data directory' in raftkv-operations(7)";

@@ -31,14 +31,15 @@ enum {
 
 static int refuse_name(const struct server *s, const struct tls_description *d, struct err *err)
 {
-    return err_caused(err, ERR_FORBIDDEN, CAUSE_TLS_FAILED,
-                      "wrong name: no alternative name of the certificate (%s) is the host of a "
-                      "present member that %s knows%s; a new node needs --join, and then "
-                      "raftkv-ctl member add",
-                      d->names, s->site->name,
-                      member_options(s->member)->member_name_count > 0
-                          ? ", or matches --tls-member-names without being a removed member's"
-                          : "");
+    return err_caused(
+        err, ERR_FORBIDDEN, CAUSE_TLS_FAILED,
+        "wrong name: no alternative name of the certificate (%s) is the host of a "
+        "present member that %s knows%s; a new node with --join, or a member that has moved, needs "
+        "raftkv-ctl member add NAME URL",
+        d->names, s->site->name,
+        member_options(s->member)->member_name_count > 0
+            ? ", or matches --tls-member-names without being a removed member's"
+            : "");
 }
 
 static int refuse_certificate(const struct server *s, const struct tls *tls,
