@@ -306,9 +306,11 @@ static int ask_status(struct client *c, const char *path, struct client_reply *r
     return err->code = ERR_INTERNAL;
 }
 
-static bool knows(const struct api_status *s, enum client_wanted wanted)
+/* The body of /members names no leader, but its header does. */
+static bool knows(const struct api_status *s, const struct client_reply *reply,
+                  enum client_wanted wanted)
 {
-    return wanted == CLIENT_LEADER ? s->leader[0] != '\0' : s->member_count > 0;
+    return s->member_count > 0 && (wanted != CLIENT_LEADER || s->leader[0] || reply->leader[0]);
 }
 
 /* Asks each endpoint at most about once: requests that got no answer also count towards `asked`. */
@@ -318,7 +320,7 @@ int client_status(struct client *c, const char *path, enum client_wanted wanted,
     int code = ask_status(c, path, reply, status, err);
     size_t asked = reply->sends;
     for (bool answered = code == 0;
-         answered && !knows(status, wanted) && asked < client_endpoint_count(c);) {
+         answered && !knows(status, reply, wanted) && asked < client_endpoint_count(c);) {
         struct client_reply next;
         struct api_status told;
         struct err why;
