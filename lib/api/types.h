@@ -164,6 +164,7 @@ struct api_alarm {
 /* How a node is operated; lib/api_http/openapi.json describes the fields. */
 struct api_setup {
     uint64_t time_ms; /* its wall clock; 0: an earlier release, which sends none of these */
+    uint64_t trust;   /* a hash of its authorities of members and its revocation lists */
     bool replaces_etcd, bootstraps, insecure, expects_archive, archived, scraped;
 };
 

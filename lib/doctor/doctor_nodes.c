@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "lib/doctor/doctor_internal.h"
+#include "lib/net/url.h"
 
 static const char returned_advice[] =
     "that node runs with the data directory of a former member, and the present one may be below "
@@ -81,6 +82,15 @@ static void report_impostor(struct doctor *d, uint32_t member)
                       "address of its own");
 }
 
+static bool has_moved(const struct doctor *d, uint32_t member)
+{
+    char known[LIMIT_URL_BYTES + 1];
+    char seen[LIMIT_URL_BYTES + 1];
+    return url_host(d->status.members[member].url, known) &&
+           url_host(doctor_url_of(&d->members[member]), seen) && strcmp(known, seen) != 0 &&
+           !d->members[member].relayed;
+}
+
 static void examine_member(struct doctor *d, uint32_t member)
 {
     const struct api_member *m = &d->status.members[member];
@@ -101,6 +111,15 @@ static void examine_member(struct doctor *d, uint32_t member)
         doctor_find(d, CAUSE_ONLY_RELAYED, m->name,
                     "is not ready, and can be reached only through another member",
                     "to see why, run doctor with an endpoint that leads to @");
+    } else if (d->status.leader[0] && !m->reachable && url_is_tls(m->url) &&
+               !s->node.setup.replaces_etcd && has_moved(d, member)) {
+        struct err advice;
+        err_set(&advice, 0, "if it has moved, run: raftkv-ctl member add @ %s", doctor_url_of(s));
+        d->told[member] |= TOPIC_UNHEARD;
+        doctor_find(d, CAUSE_MEMBER_SILENT, m->name,
+                    "answers doctor at another host than the cluster has for it, and the members "
+                    "refuse the certificate of an unknown host",
+                    advice.text);
     } else if (problems_first(&checks, PROBLEM_FAILURE)) {
         doctor_report_failures(d, member, &checks);
     } else if (d->status.leader[0] && !m->reachable &&

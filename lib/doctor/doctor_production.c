@@ -91,6 +91,12 @@ static bool is_insecure(const struct doctor *d, uint32_t member)
     return setup_of(d, member)->insecure || d->members[member].node.open_to_network;
 }
 
+/* A revocation that one member lacks does not keep anybody out. */
+static bool trusts_others(const struct doctor *d, uint32_t member)
+{
+    return d->leader && setup_of(d, member)->trust != d->leader->node.setup.trust;
+}
+
 static bool bootstraps(const struct doctor *d, uint32_t member)
 {
     return setup_of(d, member)->bootstraps;
@@ -137,6 +143,9 @@ static const struct step {
      "these members would found another cluster if they lost their data", "{no bootstrap}"},
     {"tls", nullptr, lacks_tls, "all members use TLS", "these members lack TLS",
      "restart them with {enable tls}; see raftkv-security(7)"},
+    {"trust", nullptr, trusts_others, nullptr,
+     "these members have other authorities or revocation lists than the leader",
+     "install the present files on all members; see raftkv-production(7)"},
     {"authentication", doctor_authenticates, nullptr, "authentication is enabled",
      "authentication is disabled", "give each application a user of its own; then {enable auth}"},
     {"insecure", nullptr, is_insecure, nullptr, "these members are set up to serve strangers",

@@ -160,6 +160,8 @@ static int put_node_storage(struct buf *out, const struct api_node *n)
 static int put_node_setup(struct buf *out, const struct api_setup *s)
 {
     int code = json_put_u64_after(out, ",\"setup\":{\"time_ms\":", s->time_ms);
+    code = code ? code : buf_append_str(out, ",\"trust\":");
+    code = code ? code : json_put_hex64(out, s->trust);
     code = code ? code : json_put_bool_after(out, ",\"replaces_etcd\":", s->replaces_etcd);
     code = code ? code : json_put_bool_after(out, ",\"bootstraps\":", s->bootstraps);
     code = code ? code : json_put_bool_after(out, ",\"insecure\":", s->insecure);
@@ -322,6 +324,7 @@ static void read_node_parts(struct json_reader *r, struct api_node *n)
     }
     if (json_read_object(r, "setup", false, &inner)) {
         json_read_u64(&inner, "time_ms", true, &n->setup.time_ms);
+        json_read_hex64(&inner, "trust", true, &n->setup.trust);
         json_read_bool(&inner, "replaces_etcd", true, &n->setup.replaces_etcd);
         json_read_bool(&inner, "bootstraps", true, &n->setup.bootstraps);
         json_read_bool(&inner, "insecure", true, &n->setup.insecure);

@@ -5,6 +5,7 @@
 
 #include "lib/base/clock.h"
 #include "lib/member/archives.h"
+#include "lib/net/tls/tls.h"
 #include "lib/server/server_internal.h"
 
 /* Prometheus too takes a series without a sample in this time for gone. */
@@ -40,7 +41,11 @@ static bool bootstraps(const struct member_options *o)
 struct api_setup setup_describe(const struct server *s)
 {
     const struct member_options *o = member_options(s->member);
+    struct tls_status tls = {};
+    if (o->tls && !o->etcd)
+        tls_status(o->tls, &tls);
     return (struct api_setup){.time_ms = clock_wall_ms(),
+                              .trust = tls.trust,
                               .replaces_etcd = o->etcd != nullptr,
                               .bootstraps = bootstraps(o),
                               .insecure = s->options.insecure,

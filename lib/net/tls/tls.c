@@ -4,6 +4,7 @@
 #include <time.h>
 
 #include "lib/base/clock.h"
+#include "lib/base/hash.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
 #include "lib/base/path.h"
@@ -183,6 +184,7 @@ void tls_status(struct tls *t, struct tls_status *out)
     *out = (struct tls_status){};
     memcpy(out->validity, t->set->validity, sizeof(out->validity));
     out->reloads = t->reloads;
+    out->trust = hash64(t->set->text[TLS_CA].data, t->set->text[TLS_CA].len, t->revoked_hash);
     out->reload_failures = t->reload_failures;
     out->failure = t->revocations_failure.code != 0 ? t->revocations_failure : t->failure;
     pthread_mutex_unlock(&t->mutex);

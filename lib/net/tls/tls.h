@@ -199,6 +199,7 @@ struct tls_validity {
 struct tls_status {
     struct tls_validity validity[TLS_CERTIFICATE_FILES];
     uint64_t reloads, reload_failures;
+    uint64_t trust; /* a hash of the texts of `ca` and of the revocation lists that are in use */
     struct err failure; /* why the files on disk are not in use; its code is 0 if they are */
 };
 void tls_status(struct tls *t, struct tls_status *out);

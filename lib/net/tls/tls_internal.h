@@ -64,6 +64,7 @@ struct tls {
     uint64_t reloads, reload_failures;
     struct err failure;
     STACK_OF(X509_CRL) * revoked;   /* NULL without a file of lists */
+    uint64_t revoked_hash;          /* of their text */
     struct err revocations_failure; /* why their file is not in use; its code is 0 if it is */
     struct tls_origin *origins[TLS_ORIGINS_MAX]; /* the running and the recent lookups, or NULL */
     struct {

@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "lib/base/clock.h"
+#include "lib/base/hash.h"
 #include "lib/base/log.h"
 #include "lib/net/tls/tls_internal.h"
 
@@ -91,9 +92,10 @@ static int read_bytes(const struct tls_rules *r, struct buf *out, struct err *er
 }
 
 /* Open connections are judged again, and outgoing ones are replaced. */
-static void install(struct tls *t, STACK_OF(X509_CRL) * lists)
+static void install(struct tls *t, STACK_OF(X509_CRL) * lists, uint64_t hash)
 {
     pthread_mutex_lock(&t->mutex);
+    t->revoked_hash = hash;
     STACK_OF(X509_CRL) *former = t->revoked;
     t->revoked = lists;
     if (former) {
@@ -124,7 +126,7 @@ int tls_revoked_read(struct tls *t, struct err *err)
                        "%s %s: the file has no complete revocation list in PEM or DER format",
                        t->rules.revocations_option, t->rules.revocations);
     }
-    install(t, lists);
+    install(t, lists, hash64(fresh.data, fresh.len, 0));
     buf_release(known);
     *known = text;
     return 0;
