@@ -74,6 +74,7 @@ static void read_variables(struct json_reader *r, struct deployment *d)
 int deployment_decode(struct slice text, struct deployment *d, struct err *err)
 {
     struct json_reader r;
+    struct slice revoked;
     json_t *root;
     const int code = json_parse_object(text, DEPTH_MAX, &root, err);
     if (code != 0)
@@ -83,6 +84,8 @@ int deployment_decode(struct slice text, struct deployment *d, struct err *err)
     json_read_hex64(&r, "id", true, &d->id);
     json_read_u64(&r, "authority-step", true, &d->authority_step);
     d->options = read_options(&r);
+    if (json_read_string(&r, "revoked", false, &revoked))
+        d->revoked = mem_strdup((const char *)revoked.data);
     read_nodes(&r, d);
     read_variables(&r, d);
     json_reader_end(&r, MEMBERS_EXACT);
@@ -103,9 +106,10 @@ int deployment_encode(const struct deployment *d, struct buf *out, struct err *e
                                                          "options", options_object(n->options)));
     for (size_t i = 0; i < d->variable_count; i++)
         failed |= json_array_append_new(variables, json_string(d->variables[i]));
-    json_t *root = json_pack("{ss ss sI so so so}", "name", d->name, "id", hex64(d->id, id),
-                             "authority-step", (json_int_t)d->authority_step, "options",
-                             options_object(d->options), "nodes", nodes, "archiver", variables);
+    json_t *root =
+        json_pack("{ss ss sI ss* so so so}", "name", d->name, "id", hex64(d->id, id),
+                  "authority-step", (json_int_t)d->authority_step, "revoked", d->revoked, "options",
+                  options_object(d->options), "nodes", nodes, "archiver", variables);
     if (failed) {
         json_decref(root);
         root = nullptr;
@@ -118,6 +122,7 @@ void deployment_release(struct deployment *d)
     for (size_t i = 0; i < d->node_count; i++)
         mem_free(d->nodes[i].options);
     mem_free(d->options);
+    mem_free(d->revoked);
 }
 
 int deployment_node_config(const struct deployment *d, const struct deployment_node *node,

@@ -120,5 +120,5 @@ init_three() { raftkv-ctl init prod n1=10.0.0.1 n2=db2.example:6000,db.example,1
     wait_until "$E2E_WAIT_SECONDS" says_ok n1 /livez
     http GET n1 /status
     # shellcheck disable=SC2154 # set by http
-    assert_equal "$(field .cluster <<<"$http_body")" null
+    jq -e 'has("cluster") and .cluster == null' <<<"$http_body"
 }

@@ -25,9 +25,10 @@ boot() { # ADDRESS
 }
 
 stand_in_ssh() { # [USER@]ADDRESS COMMAND…
-    local address=${1#*@}
+    local address=${1#*@} variables=()
+    [ ! -e /opt/environment ] || mapfile -t variables </opt/environment
     [ -e "$MACHINES/$address" ] || boot "$address"
-    nsenter --target "$(<"$MACHINES/$address/pid")" --net --mount env -i -C /root HOME=/root \
+    nsenter --target "$(<"$MACHINES/$address/pid")" --net --mount env -i -C /root HOME=/root "${variables[@]}" \
         PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin bash -c "${*:2}"
 }
 
@@ -54,7 +55,7 @@ stand_in_apt-get() { # install -y PACKAGE
 }
 
 stand_in_systemctl() { # VERB [OPTION…] [UNIT]
-    local unit=${*: -1} pid user command
+    local unit=${*: -1} pid user command file
     pid=$(cat "/var/$unit.pid" 2>/dev/null) && kill -0 "$pid" 2>/dev/null || pid=
     case $1 in
     enable | daemon-reload) return ;;
@@ -68,10 +69,9 @@ stand_in_systemctl() { # VERB [OPTION…] [UNIT]
     command=$(sed -n 's/^ExecStart=//p' "/opt/$unit.service")
     install -d -o "$user" -g "$user" -m 750 "/var/lib/$user"
     set -a
-    for file in /opt/environment $(sed -n 's/^EnvironmentFile=-//p' "/opt/$unit.service"); do
-        # shellcheck source=/dev/null
-        [ ! -e "$file" ] || . "$file"
-    done
+    file=$(sed -n 's/^EnvironmentFile=-//p' "/opt/$unit.service")
+    # shellcheck source=/dev/null
+    [ ! -e "$file" ] || . "$file"
     env -C "/var/lib/$user" HOME="/var/lib/$user" TMPDIR=/var/tmp setpriv --reuid "$user" --regid "$user" --init-groups \
         sh -c "exec $command" </dev/null >>"/var/log/$unit" 2>&1 &
     echo $! >"/var/$unit.pid"

@@ -47,21 +47,28 @@ writer=\$!
 $(examples 'LATER CHANGES' 'Renewing the certificates')
 refuses_stolen() { raftkv-ctl --endpoints 10.0.0.1 --tls-ca prod/ca.crt --tls-cert stolen/node.crt --tls-key stolen/node.key user list; }
 [ "\$(status refuses_stolen)" != 0 ]
-$(examples 'Renewing the certificates' COMMANDS)
+$(examples 'Renewing the certificates' 'Restoring a lost cluster')
 touch stop
 wait \$writer
 [ "\$(raftkv-ctl scan --prefix shop/ --count)" = "\$(<writes)" ]
 raftkv-ctl -o json member list >members
 ssh 10.0.0.6 'raftkv-ctl doctor --wait 1m && systemctl restart raftkv && raftkv-ctl doctor --wait 1m'
-ssh 10.0.0.9 'set -a; . /opt/environment; . /etc/raftkv/archive.env; raftkv-ctl archive verify'
+ssh 10.0.0.9 'set -a; . /etc/raftkv/archive.env; raftkv-ctl archive verify'
+for host in 1 3 4 5; do cp machines/10.0.0.\$host/var/log/raftkv log.\$host; done
+
+ssh 10.0.0.9 systemctl stop raftkv-archive # it stores the last writes first
+for host in 1 2 3 4 5 6; do ssh 10.0.0.\$host 'systemctl stop raftkv; rm -r /var/lib/raftkv'; done
+$(examples 'Restoring a lost cluster' COMMANDS)
+[ "\$(raftkv-ctl --token-file shop.token scan --prefix shop/ --count)" = "\$(<writes)" ]
+raftkv-ctl doctor --production --wait 2m
 END
     assert_equal "$(<failures)" ''
     [ "$(<writes)" -gt 100 ]
     assert_equal "$(jq -r '[.members[] | select(.role == "voter").name] | sort | join(" ")' members)" 'n1 n3 n4 n5 n6'
     run ! openssl verify -CAfile prod/ca.crt stolen/node.crt
     for host in 1 3 4 5; do
-        assert_equal "$(grep -c ' started ' machines/10.0.0.$host/var/log/raftkv)" 1
-        grep -q 'revocations reloaded.* revoked=1' machines/10.0.0.$host/var/log/raftkv
+        assert_equal "$(grep -c ' started ' log.$host)" 1
+        grep -q 'revocations reloaded.* revoked=1' log.$host
     done
 }
 
@@ -83,6 +90,32 @@ raftkv-ctl put color blue
 rm prod/admin.token
 raftkv-ctl init prod --finish
 fails 2 'member remove n2' raftkv-ctl init prod --revoke n2
+
+prepare 10.0.0.4 10.0.0.14
+raftkv-ctl init prod --add n4=10.0.0.44
+deploy n4=10.0.0.4
+sed -i s/10.0.0.44/10.0.0.4/ prod/cluster.json
+raftkv-ctl init prod
+deploy n4=10.0.0.4
+raftkv-ctl --timeout 30s member add n4 10.0.0.4
+ssh 10.0.0.4 systemctl stop raftkv
+ssh 10.0.0.4 tar -C / -c --numeric-owner var/lib/raftkv etc/raftkv | ssh 10.0.0.14 tar -C / -x --numeric-owner
+sed -i s/10.0.0.4/10.0.0.14/ prod/cluster.json
+raftkv-ctl init prod
+deploy n4=10.0.0.14
+fails 4 'member add n4 https://10.0.0.14:5001' raftkv-ctl doctor --wait 8s
+raftkv-ctl member list | grep ' leader '
+raftkv-ctl member add n4 10.0.0.14
+raftkv-ctl doctor --wait 1m
+raftkv-ctl member remove n4
+cp -r prod/n1 prod/stale
+fails 1 "no node 'n44'" raftkv-ctl init prod --revoke n4 --revoke n44
+[ -e prod/n4 ]
+raftkv-ctl init prod --revoke n4
+deploy n1=10.0.0.1
+fails 2 'lacks the revocation of n4' deploy stale=10.0.0.1
+fails 4 'other authorities or revocation lists' raftkv-ctl doctor --production --wait 3s
+
 raftkv-ctl init prod --new-authority
 deploy n1=10.0.0.1 n2=10.0.0.2
 fails 4 'install prod/n3 before' raftkv-ctl init prod --new-authority
@@ -92,9 +125,10 @@ deploy n3=10.0.0.3
 raftkv-ctl doctor --wait 2m
 [ "\$(ssh 10.0.0.3 raftkv-ctl get color)" = blue ]
 
-rm -r prod/n[123]
-cp -r before/n[123] prod
-for host in 1 2 3; do ssh 10.0.0.\$host 'systemctl stop raftkv; rm -r /var/lib/raftkv'; done
+for host in 1 2 3; do
+    grep ^founders= before/n\$host/settings >>prod/n\$host/settings
+    ssh 10.0.0.\$host 'systemctl stop raftkv; rm -r /var/lib/raftkv'
+done
 deploy n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3
 fails 4 'no leader' raftkv-ctl init prod --finish --wait 5s
 END

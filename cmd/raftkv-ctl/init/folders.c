@@ -71,6 +71,8 @@ static void put_installer(struct folder *f, const char *role, const char *direct
 {
     buf_printf(&f->text, "role=%s\nname=%s\ncluster=%s\nid=%016" PRIx64 "\ndirectory='%s'\n", role,
                f->name, f->in->plan.name, f->in->plan.id, directory);
+    buf_printf(&f->text, "authority_step=%" PRIu64 "\nrevoked='%s'\n", f->in->plan.authority_step,
+               f->in->plan.revoked ? f->in->plan.revoked : "");
     put(f, "settings");
     put_trusted(f, "ca.crt");
     buf_append(&f->text, installer, sizeof(installer));
@@ -118,10 +120,11 @@ static void put_node_config(struct folder *f, const struct deployment_node *n,
     char names[DEPLOYMENT_TEXT_BYTES];
     struct buf endpoints;
     const char *port = strrchr(init_node_url(n, url), ':') + 1;
+    const bool is_ipv4 = n->address[strspn(n->address, "0123456789.")] == '\0';
     /* clang-format off */
     const char *const fields[] = {
         "node-id", n->name,
-        "host", strchr(url, '[') ? "::" : "0.0.0.0",
+        "host", is_ipv4 ? "0.0.0.0" : "::",
         "port", strchr(port, '/') || strchr(port, ']') ? "443" : port,
         "advertise", url,
         "allowed-hosts", further_names(n, names),

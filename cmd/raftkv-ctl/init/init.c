@@ -128,8 +128,9 @@ static int add_node(struct deployment *plan, const char *text, enum addition add
     if (known)
         return err_set(err, ERR_USAGE,
                        "%s has the address %s; give another machine a new name, or if this one has "
-                       "moved, edit " PLAN_FILE,
-                       known->name, known->address);
+                       "moved, edit " PLAN_FILE ", run init, install its folder, and run: "
+                       "raftkv-ctl member add %s ADDRESS",
+                       known->name, known->address, known->name);
     if (addition == ADD_NOTHING)
         return err_set(err, ERR_USAGE, "the cluster %s exists, and has no node %s; use --add",
                        plan->name, node.name);
@@ -186,26 +187,54 @@ static bool has_formed(const struct deployment *plan)
     return true;
 }
 
+static bool was_revoked(const struct deployment *plan, const char *name)
+{
+    for (const char *at = plan->revoked; at && *at; at += strspn(at, " ")) {
+        const size_t len = strcspn(at, " ");
+        if (len == strlen(name) && strncmp(at, name, len) == 0)
+            return true;
+        at += len;
+    }
+    return false;
+}
+
+static int check_revocations(struct init *in, struct err *err)
+{
+    size_t count = 0;
+    int code = 0;
+    for (size_t i = 0; i < revoked.count; i++) {
+        const bool exists = init_node_find(&in->plan, revoked.values[i]) != nullptr;
+        if (!exists && !was_revoked(&in->plan, revoked.values[i]))
+            return err_set(err, ERR_NOT_FOUND, "the cluster has had no node '%.80s'",
+                           revoked.values[i]);
+        count += exists;
+    }
+    if (count >= in->plan.node_count)
+        return err_set(err, ERR_USAGE, "at least one node must remain");
+    for (size_t i = 0; code == 0 && i < revoked.count; i++)
+        if (init_node_find(&in->plan, revoked.values[i]))
+            code = init_check_removed(in, revoked.values[i], err);
+    return code;
+}
+
 static int revoke_node(struct init *in, const char *name, struct err *err)
 {
     struct deployment *plan = &in->plan;
     struct deployment_node *n = init_node_find(plan, name);
     char path[PATH_MAX];
-    size_t older = 0;
-    size_t newer = 0;
-    int code =
-        n && plan->node_count == 1 ? err_set(err, ERR_USAGE, "%s is the only node", name) : 0;
-    code = code || !n ? code : init_check_removed(in, name, err);
+    struct buf names;
+    size_t found;
+    int code = certs_revoke(init_authority_path(in, INIT_OLDEST, "", "", path), name, &found, err);
     code =
         code ? code
-             : certs_revoke(init_authority_path(in, INIT_OLDEST, "", "", path), name, &older, err);
-    code =
-        code ? code
-             : certs_revoke(init_authority_path(in, INIT_NEWEST, "", "", path), name, &newer, err);
+             : certs_revoke(init_authority_path(in, INIT_NEWEST, "", "", path), name, &found, err);
     if (code != 0 || !n)
-        return code || older + newer > 0
-                   ? code
-                   : err_set(err, ERR_NOT_FOUND, "the cluster has had no node '%s'", name);
+        return code;
+    buf_init(&names, (size_t)2 * DEPLOYMENT_FILE_BYTES);
+    buf_printf(&names, "%s%s%s", plan->revoked ? plan->revoked : "", plan->revoked ? " " : "",
+               name);
+    mem_free(plan->revoked);
+    plan->revoked = (char *)buf_take(&names, &found);
     mem_free(n->options);
     memmove(n, n + 1, (size_t)(plan->nodes + --plan->node_count - n) * sizeof(*n));
     return init_delete_folder(in, name, err);
@@ -218,10 +247,12 @@ static int advance_authority(struct init *in, struct err *err)
         return err_set(err, ERR_USAGE,
                        "--new-authority needs a cluster that --finish has completed");
     int code = init_check_authority_step(in, err);
+    if (code == 0 && step == 0)
+        code = confirm_quietly(err, "this begins a replacement of the authority", false);
     if (code == 0 && step == 1)
         code = confirm(err,
-                       "clients that lack the present %s/ca.crt can no longer connect once "
-                       "these folders are installed",
+                       "clients that lack the present %s/ca.crt, including the archiver and "
+                       "Prometheus, can no longer connect once these folders are installed",
                        in->shown);
     in->plan.authority_step += code == 0;
     return code;
@@ -264,6 +295,8 @@ static void print_result(const struct init *in, const char *context_note)
                 added.values[i][strlen(n->name)] == '=')
                 printf("Then run: raftkv-ctl member add %s %s\n", n->name, init_node_url(n, url));
     }
+    if (revoked.count > 0)
+        puts("A member refuses the revoked certificates only once it has installed its folder.");
     if (new_authority)
         puts(authority_notes[in->plan.authority_step % INIT_AUTHORITY_STEPS]);
     if (finish)
@@ -289,6 +322,7 @@ static int change(struct init *in, int argc, const char *const *argv, bool *is_c
     int code = open_directory(in, argc > 1, err);
     code = code ? code : load_plan(in, &is_new, err);
     code = code ? code : take_arguments(&in->plan, is_new, argc, argv, err);
+    code = code ? code : check_revocations(in, err);
     for (size_t i = 0; code == 0 && i < revoked.count; i++)
         code = revoke_node(in, revoked.values[i], err);
     if (code == 0 && new_authority)

@@ -1,9 +1,16 @@
 #!/bin/sh
 # Installs the files of this folder on this machine, and starts its service. `raftkv-ctl init` writes the folder; see
-# raftkv-production(7). Run it as root. It can be repeated, and restarts no member of a cluster.
+# raftkv-production(7). Run it as root. It can be repeated, and restarts a node only to change its address.
+#
+#     install [--restore FILE]    FILE is a backup, or - for standard input, from which this node begins a new cluster
 set -eu
+role='' name='' cluster='' id='' endpoints='' founders='' directory='' authority_step='' revoked='' backup=''
+case $#:${1:-} in
+0:) ;;
+2:--restore) [ "$2" = - ] && backup=- || backup=$(realpath -e -- "$2") ;;
+*) echo "usage: install [--restore FILE]" >&2 && exit 2 ;;
+esac
 cd "$(dirname "$0")"
-role='' name='' cluster='' id='' endpoints='' founders='' directory=''
 # shellcheck source=/dev/null
 . ./settings
 
@@ -38,6 +45,24 @@ is_installed() {
             "given up, move $identity and $1 away"
 }
 
+# An older folder would restore the rights of a revoked node, or cut this machine off from the others.
+progress=/etc/raftkv/$role-$id.progress
+keep_progress() {
+    if [ -e "$progress" ]; then
+        read -r step names <"$progress"
+        [ "$authority_step" -ge "$step" ] ||
+            fail "this folder has an earlier authority than this machine; use the latest directory of raftkv-ctl init"
+        for node in $names; do
+            case " $revoked " in *" $node "*) continue ;; esac
+            fail "this folder lacks the revocation of $node; use the latest directory of raftkv-ctl init, or revoke it again"
+        done
+    fi
+    echo "$authority_step $revoked" >"$progress"
+}
+
+address_in() { grep -Es '^ *"(host|port|advertise)"' "$1" || true; }
+options_in() { grep -sv '^ *"join"' "$1" || true; }
+
 allow_directory() { # UNIT USER
     [ -e "$directory" ] || install -d -o "$2" -g "$2" -m 700 "$directory"
     case $directory in /var/lib/"$2"/*) return ;; esac
@@ -48,19 +73,32 @@ allow_directory() { # UNIT USER
 
 install_node() {
     need_user raftkv RaftKV
-    first=false
+    restart=false
     if ! is_installed /etc/raftkv/node.json; then
-        first=true
+        restart=true
         ! grep -Eqs '"(cluster|join)"' /etc/raftkv/node.json ||
             fail "/etc/raftkv/node.json names another cluster; if this machine has left that, move the file away"
         [ ! -e "$directory/raft.db" ] ||
             fail "$directory has the data of an earlier node; stop that, and move the directory away"
     fi
+    [ -z "$backup" ] || [ ! -e "$directory/raft.db" ] ||
+        fail "$directory has data; stop all nodes of the cluster, and move their data directories away"
+    keep_progress
     install -d -o raftkv -g raftkv -m 750 /var/lib/raftkv
     allow_directory raftkv raftkv
+    config=node.json
+    if [ -n "$backup" ]; then
+        raftkv-node restore --data-dir "$directory" "$backup" >/dev/null
+        restart=true founders='' config=restored.json
+        # A restored member refuses to start with the addresses of others. The first endpoint is its own.
+        sed "s|^\( *\"join\": \).*|\1\"${endpoints%%,*}\",|" node.json >$config
+    fi
+    [ "$(address_in $config)" = "$(address_in /etc/raftkv/node.json)" ] || restart=true
+    $restart || [ "$(options_in $config)" = "$(options_in /etc/raftkv/node.json)" ] ||
+        echo "install: the options of $name have changed, and take effect when you restart it" >&2
     # The node deletes the list once the cluster has formed. Until then it is no member, and may be restarted.
-    if [ -n "$founders" ] && { $first || [ -e "$directory/founders" ]; }; then
-        first=true
+    if [ -n "$founders" ] && { [ ! -e "$identity" ] || [ -e "$directory/founders" ]; }; then
+        restart=true
         echo "$founders" | install -o raftkv -g raftkv -m 600 /dev/stdin "$directory/founders"
     fi
     echo "$me" >"$identity"
@@ -68,7 +106,7 @@ install_node() {
     put crl.pem /etc/raftkv/crl.pem 644 root
     put node.key /etc/raftkv/node.key 640 raftkv
     put node.crt /etc/raftkv/node.crt 644 root
-    put node.json /etc/raftkv/node.json 644 root
+    put $config /etc/raftkv/node.json 644 root
 
     unset RAFTKV_CONTEXT RAFTKV_ENDPOINTS RAFTKV_TOKEN RAFTKV_TOKEN_FILE RAFTKV_USER RAFTKV_PASSWORD_FILE
     raftkv-ctl context remove "$cluster" 2>/dev/null || true
@@ -77,7 +115,7 @@ install_node() {
     raftkv-ctl context use "$cluster"
 
     systemctl enable --quiet raftkv
-    if $first; then systemctl restart raftkv; else systemctl start --no-block raftkv; fi
+    if $restart; then systemctl restart raftkv; else systemctl start --no-block raftkv; fi
 }
 
 install_archiver() {
@@ -85,6 +123,7 @@ install_archiver() {
     need_token
     is_installed /etc/raftkv/archive.env || [ ! -e /etc/raftkv/archive.env ] ||
         fail "/etc/raftkv/archive.env configures another archiver; if that has been given up, move the file away"
+    keep_progress
     [ -z "$directory" ] || allow_directory raftkv-archive raftkv-archive
     echo "$me" >"$identity"
     # The folder is named by the id, so that no other cluster's installer replaces the key of this archive.
@@ -121,6 +160,7 @@ install_prometheus() {
 }
 
 [ "$(id -u)" = 0 ] || fail "run this as root"
+[ "$role" = node ] || [ -z "$backup" ] || fail "only the folder of a node can restore a backup"
 [ "$role" = prometheus ] || install -d /etc/raftkv
 "install_$role"
 echo "installed $me"

@@ -89,10 +89,11 @@ static int read_members(const struct init *in, struct connection *to, const char
                     : client_status(to->client, "/status", CLIENT_LEADER, &in->ctl->reply, s, err);
     }
     in->ctl->reply.endpoint = nullptr;
-    return code || s->leader[0]
-               ? code
-               : err_set(err, ERR_NO_LEADER,
-                         "the nodes have no leader; a new cluster needs all of them running");
+    return code || s->leader[0] ? code
+                                : err_set(err, ERR_NO_LEADER,
+                                          "the nodes have no leader; a new cluster needs all of "
+                                          "them running at their addresses, and raftkv-ctl doctor "
+                                          "on one of their machines says what is missing");
 }
 
 /* ---- --finish ---- */
