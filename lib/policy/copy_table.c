@@ -7,8 +7,6 @@
 
 static constexpr uint64_t live_us = 10'000'000; /* a copy repeats its claim every few seconds */
 
-#define EACH_RECORD(r, t) for (auto r = (t)->records; r < (t)->records + COPY_RECORDS; r++)
-
 /* ---- numbers in texts: each has 16 hexadecimal digits, and one character follows it ---- */
 
 static bool read_numbers(const char **text, size_t count, uint64_t *const numbers[])
@@ -59,8 +57,7 @@ static bool is_outdated(const struct copy_record *owner, const char *url,
 bool copy_table_excludes(const struct copy_table *t, raft_id id, const char *url,
                          const struct incarnation *i, const char *known)
 {
-    EACH_RECORD(r, t)
-    {
+    for (auto r = t->records; r < t->records + COPY_RECORDS; r++) {
         const bool barred =
             r->kind == COPY_BARRED && is_copy_at(r, id, url) && strcmp(url, known) != 0;
         if ((barred || (is_owner(r, id) && is_outdated(r, url, i))) &&
@@ -74,8 +71,7 @@ bool copy_table_excludes(const struct copy_table *t, raft_id id, const char *url
 static struct copy_record *record_new(struct copy_table *t)
 {
     struct copy_record *oldest = t->records;
-    EACH_RECORD(r, t)
-    {
+    for (auto r = t->records; r < t->records + COPY_RECORDS; r++) {
         if (r->kind == COPY_FREE)
             return r;
         if (oldest->kind == COPY_OWNER || (r->kind != COPY_OWNER && r->heard_us < oldest->heard_us))
@@ -89,8 +85,7 @@ void copy_table_note_owner(struct copy_table *t, raft_id id, const char *url,
                            const struct incarnation *i)
 {
     struct copy_record *owner = nullptr;
-    EACH_RECORD(r, t)
-    {
+    for (auto r = t->records; r < t->records + COPY_RECORDS; r++) {
         if (is_owner(r, id))
             owner = r;
         else if (is_copy_at(r, id, url) &&
@@ -110,8 +105,7 @@ struct copy_record *copy_table_note_copy(struct copy_table *t, raft_id id, const
 {
     struct copy_record *copy = nullptr;
     bool is_owners_url = strcmp(url, known) == 0;
-    EACH_RECORD(r, t)
-    {
+    for (auto r = t->records; r < t->records + COPY_RECORDS; r++) {
         copy = is_copy_at(r, id, url) ? r : copy;
         is_owners_url |= is_owner(r, id) && strcmp(r->url, url) == 0;
     }
@@ -130,9 +124,9 @@ bool copy_record_is_live(const struct copy_record *r, uint64_t now_us)
 
 void copy_table_keep_members(struct copy_table *t, const struct raft_configuration *c)
 {
-    EACH_RECORD(r, t)
-    if (!raft_configuration_find(c, r->id))
-        *r = (struct copy_record){};
+    for (auto r = t->records; r < t->records + COPY_RECORDS; r++)
+        if (!raft_configuration_find(c, r->id))
+            *r = (struct copy_record){};
 }
 
 /* ---- the text: lines of four numbers and a URL, and then a checksum ---- */
@@ -162,9 +156,9 @@ void copy_table_encode(const struct copy_table *t, struct digest cluster, raft_i
 {
     append_line(out, cluster.hi, self, t->own.arrived, t->own.decided_ms, t->home);
     append_line(out, cluster.lo, self, 0, t->own.code, t->original);
-    EACH_RECORD(r, t)
-    if (r->kind == COPY_OWNER || r->kind == COPY_BARRED)
-        append_line(out, r->kind, r->id, r->committed, r->decided_ms, r->url);
+    for (auto r = t->records; r < t->records + COPY_RECORDS; r++)
+        if (r->kind == COPY_OWNER || r->kind == COPY_BARRED)
+            append_line(out, r->kind, r->id, r->committed, r->decided_ms, r->url);
     buf_printf(out, "%016" PRIx64 "\n", hash64(out->data, out->len, 0));
 }
 
