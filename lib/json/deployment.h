@@ -25,7 +25,7 @@ struct deployment {
     uint64_t id;             /* tells two clusters of one name apart */
     uint64_t authority_step; /* the steps of all replacements of the authority so far */
     char *options;           /* a JSON object for every node.json, or nullptr */
-    char *revoked;           /* the nodes that have been revoked, separated by spaces, or nullptr */
+    char *revoked;           /* NAME:ID of each revocation, separated by spaces, or nullptr */
     size_t node_count, variable_count;
     struct deployment_node nodes[DEPLOYMENT_NODES_MAX];
     char variables[DEPLOYMENT_VARIABLES_MAX][DEPLOYMENT_TEXT_BYTES]; /* the archiver's NAME=VALUE */

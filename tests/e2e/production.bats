@@ -113,7 +113,7 @@ fails 1 "no node 'n44'" raftkv-ctl init prod --revoke n4 --revoke n44
 [ -e prod/n4 ]
 raftkv-ctl init prod --revoke n4
 deploy n1=10.0.0.1
-fails 2 'lacks the revocation of n4' deploy stale=10.0.0.1
+fails 2 'lacks a revocation of n4' deploy stale=10.0.0.1
 fails 4 'other authorities or revocation lists' raftkv-ctl doctor --production --wait 3s
 
 raftkv-ctl init prod --new-authority
@@ -121,8 +121,12 @@ deploy n1=10.0.0.1 n2=10.0.0.2
 fails 4 'install prod/n3 before' raftkv-ctl init prod --new-authority
 
 ssh 10.0.0.3 'systemctl stop raftkv; rm -r /var/lib/raftkv /etc/raftkv'
+fails 2 'is still a member' ssh 10.0.0.3 n3/install --restore n3/settings
 deploy n3=10.0.0.3
 raftkv-ctl doctor --wait 2m
+sed -i 's/"10.0.0.3"/"10.0.0.3,db.example"/' prod/cluster.json
+raftkv-ctl init prod
+deploy n3=10.0.0.3 2>&1 | grep 'take effect when you restart'
 [ "\$(ssh 10.0.0.3 raftkv-ctl get color)" = blue ]
 
 for host in 1 2 3; do

@@ -120,7 +120,8 @@ static void put_node_config(struct folder *f, const struct deployment_node *n,
     char names[DEPLOYMENT_TEXT_BYTES];
     struct buf endpoints;
     const char *port = strrchr(init_node_url(n, url), ':') + 1;
-    const bool is_ipv4 = n->address[strspn(n->address, "0123456789.")] == '\0';
+    const bool is_ipv4 =
+        url[strlen(URL_PREFIX_TLS) + strspn(url + strlen(URL_PREFIX_TLS), "0123456789.")] == ':';
     /* clang-format off */
     const char *const fields[] = {
         "node-id", n->name,

@@ -4,6 +4,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -190,10 +191,10 @@ static bool has_formed(const struct deployment *plan)
 static bool was_revoked(const struct deployment *plan, const char *name)
 {
     for (const char *at = plan->revoked; at && *at; at += strspn(at, " ")) {
-        const size_t len = strcspn(at, " ");
+        const size_t len = strcspn(at, ": ");
         if (len == strlen(name) && strncmp(at, name, len) == 0)
             return true;
-        at += len;
+        at += strcspn(at, " ");
     }
     return false;
 }
@@ -231,8 +232,8 @@ static int revoke_node(struct init *in, const char *name, struct err *err)
     if (code != 0 || !n)
         return code;
     buf_init(&names, (size_t)2 * DEPLOYMENT_FILE_BYTES);
-    buf_printf(&names, "%s%s%s", plan->revoked ? plan->revoked : "", plan->revoked ? " " : "",
-               name);
+    buf_printf(&names, "%s%s%s:%016" PRIx64, plan->revoked ? plan->revoked : "",
+               plan->revoked ? " " : "", name, random_id());
     mem_free(plan->revoked);
     plan->revoked = (char *)buf_take(&names, &found);
     mem_free(n->options);

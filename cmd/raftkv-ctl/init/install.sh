@@ -1,6 +1,6 @@
 #!/bin/sh
 # Installs the files of this folder on this machine, and starts its service. `raftkv-ctl init` writes the folder; see
-# raftkv-production(7). Run it as root. It can be repeated, and restarts a node only to change its address.
+# raftkv-production(7). Run it as root. It can be repeated, and restarts no member of a cluster.
 #
 #     install [--restore FILE]    FILE is a backup, or - for standard input, from which this node begins a new cluster
 set -eu
@@ -54,14 +54,25 @@ keep_progress() {
             fail "this folder has an earlier authority than this machine; use the latest directory of raftkv-ctl init"
         for node in $names; do
             case " $revoked " in *" $node "*) continue ;; esac
-            fail "this folder lacks the revocation of $node; use the latest directory of raftkv-ctl init, or revoke it again"
+            fail "this folder lacks a revocation of ${node%:*}; use the latest directory of raftkv-ctl init." \
+                "If that is lost, delete $progress, and replace the authority at once"
         done
     fi
     echo "$authority_step $revoked" >"$progress"
 }
 
-address_in() { grep -Es '^ *"(host|port|advertise)"' "$1" || true; }
 options_in() { grep -sv '^ *"join"' "$1" || true; }
+
+# A restored node would serve the same clients as a second cluster.
+check_no_members() {
+    for other in $(echo "${endpoints#*,}" | tr , ' '); do
+        if raftkv-ctl --context none --endpoints "$other" --tls-ca ca.crt --tls-cert node.crt --tls-key node.key \
+            --output json member list 2>/dev/null | grep -q '"role"'; then
+            fail "$other is still a member of a cluster. To replace only this node's data, install without" \
+                "--restore; otherwise stop all members first"
+        fi
+    done
+}
 
 allow_directory() { # UNIT USER
     [ -e "$directory" ] || install -d -o "$2" -g "$2" -m 700 "$directory"
@@ -83,19 +94,22 @@ install_node() {
     fi
     [ -z "$backup" ] || [ ! -e "$directory/raft.db" ] ||
         fail "$directory has data; stop all nodes of the cluster, and move their data directories away"
+    [ -z "$backup" ] || check_no_members </dev/null
     keep_progress
     install -d -o raftkv -g raftkv -m 750 /var/lib/raftkv
     allow_directory raftkv raftkv
     config=node.json
     if [ -n "$backup" ]; then
-        raftkv-node restore --data-dir "$directory" "$backup" >/dev/null
+        restored=$(raftkv-node restore --data-dir "$directory" "$backup")
+        echo "$restored" | head -n 1
         restart=true founders='' config=restored.json
         # A restored member refuses to start with the addresses of others. The first endpoint is its own.
         sed "s|^\( *\"join\": \).*|\1\"${endpoints%%,*}\",|" node.json >$config
     fi
-    [ "$(address_in $config)" = "$(address_in /etc/raftkv/node.json)" ] || restart=true
-    $restart || [ "$(options_in $config)" = "$(options_in /etc/raftkv/node.json)" ] ||
-        echo "install: the options of $name have changed, and take effect when you restart it" >&2
+    if [ "$(options_in $config)" != "$(options_in /etc/raftkv/node.json)" ]; then
+        [ -e "$directory/raft.copies" ] || restart=true # only a member has that file
+        $restart || echo "install: the options of $name have changed, and take effect when you restart it" >&2
+    fi
     # The node deletes the list once the cluster has formed. Until then it is no member, and may be restarted.
     if [ -n "$founders" ] && { [ ! -e "$identity" ] || [ -e "$directory/founders" ]; }; then
         restart=true
@@ -108,7 +122,6 @@ install_node() {
     put node.crt /etc/raftkv/node.crt 644 root
     put $config /etc/raftkv/node.json 644 root
 
-    unset RAFTKV_CONTEXT RAFTKV_ENDPOINTS RAFTKV_TOKEN RAFTKV_TOKEN_FILE RAFTKV_USER RAFTKV_PASSWORD_FILE
     raftkv-ctl context remove "$cluster" 2>/dev/null || true
     raftkv-ctl context add "$cluster" --endpoints "$endpoints" --tls-ca /etc/raftkv/ca.crt \
         --tls-cert /etc/raftkv/node.crt --tls-key /etc/raftkv/node.key
@@ -159,6 +172,7 @@ install_prometheus() {
     systemctl reload-or-restart prometheus
 }
 
+unset RAFTKV_CONTEXT RAFTKV_ENDPOINTS RAFTKV_TOKEN RAFTKV_TOKEN_FILE RAFTKV_USER RAFTKV_PASSWORD_FILE
 [ "$(id -u)" = 0 ] || fail "run this as root"
 [ "$role" = node ] || [ -z "$backup" ] || fail "only the folder of a node can restore a backup"
 [ "$role" = prometheus ] || install -d /etc/raftkv

@@ -154,8 +154,8 @@ int init_plan_check(const struct deployment *plan, struct err *err)
         return err_set(err, ERR_USAGE,
                        "the directory's name becomes the cluster's, so it must begin with a letter "
                        "or digit, may also have . _ and -, and cannot be " CONTEXT_NONE);
-    if (plan->revoked && !consists_of(plan->revoked, ALPHANUMERIC " _-"))
-        return err_set(err, ERR_USAGE, "\"revoked\" may have only the names of nodes");
+    if (plan->revoked && !consists_of(plan->revoked, ALPHANUMERIC " _:-"))
+        return err_set(err, ERR_USAGE, "\"revoked\" must stay as init has written it");
     if (plan->node_count == 0)
         return err_set(err, ERR_USAGE, "a cluster needs at least one node, as NAME=ADDRESS");
     for (const struct deployment_node *n = plan->nodes; n < plan->nodes + plan->node_count; n++) {
