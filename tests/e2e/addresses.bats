@@ -237,7 +237,7 @@ ready_at() { # URL
     for i in 2 3 4; do
         wait_until "$E2E_WAIT_SECONDS" ready_at "http://127.0.0.$i:$port"
     done
-    wait_until "$E2E_WAIT_SECONDS" grep -q 'loopback address.*member=node3.*--advertise' "$(log_of node1)"
+    wait_until "$E2E_WAIT_SECONDS" grep -q 'loopback address.*member=node3.*let node3 advertise' "$(log_of node1)"
     kill_node node2
     names '127.0.0.2 node1.test' '127.0.0.5 node2.test'
     started=$SECONDS

@@ -72,3 +72,11 @@ same_as_archived() {
     raftkv-ctl archive get "${@:2}" archived.db
     assert_equal "$(state_of archived.db)" "$expected"
 }
+
+# A copy of node1 refuses to serve if it can reach node1 when it starts.
+start_unnoticed_copy() {
+    pause_node node1
+    start_node copy --node-id node1
+    wait_ready copy
+    resume_node node1
+}

@@ -56,7 +56,9 @@ load archive
     run -9 raftkv-ctl archive get --at now state.db
     assert_output --partial "is later than the archive, which ends with version $version"
     run -9 raftkv-ctl archive get --at $((version + 1)) state.db
+    run -2 raftkv-ctl archive get --at now --or-earlier state.db
     assert_equal "$(<state.db)" mine
+    rm state.db
     run -0 raftkv-ctl archive get --at now --or-earlier state.db
     assert_output --partial "at version $version,"
     raftkv-ctl archive get --at $((version - 1)) state.db

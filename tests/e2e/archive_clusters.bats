@@ -68,8 +68,7 @@ fork_cluster() { # OPTION… of the archiver
     cp -a archive archive.copy
     prepare_node copy
     cp -a "$(data_dir_of node1)" "$(data_dir_of copy)"
-    start_node copy --node-id node1
-    wait_ready copy
+    start_unnoticed_copy
     hide_terms copy
 }
 

@@ -65,8 +65,7 @@ start_copy() { # NAME DIRECTORY
     cp -a "$(data_dir_of node1)" original
     prepare_node copy
     cp -a original "$(data_dir_of copy)"
-    start_node copy --node-id node1
-    wait_ready copy
+    start_unnoticed_copy
     archived_endpoints=$(url_of copy) start_archiver
     await_version "$(raftkv-ctl --endpoints "$(url_of copy)" put key copy)"
     raftkv-ctl --endpoints "$(url_of node1)" put key original

@@ -184,7 +184,7 @@ node4_for_node1() { # which does not hear of it
     local name
     node4_for_node1
     for name in node2 node3; do
-        ctl --timeout 30s member remove "$name"
+        "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of node4)" --timeout 30s member remove "$name"
         kill_node "$name"
     done
     wait_until "$E2E_WAIT_SECONDS" ctl put k w
@@ -455,7 +455,7 @@ CASES
     wait_ready
     cd data
     before=$(sha256sum ./*)
-    run -2 ctl backup kv.1.db
+    run -2 "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of other)" backup kv.1.db
     assert_equal "$(sha256sum ./*)" "$before"
 }
 

@@ -67,7 +67,7 @@ paste_manual() { # ENTRY N WORD=TEXT…
     run ctl doctor
     assert_failure 4
     [[ $output == "$dead: "*"raftkv-ctl member replace $dead $dead URL"* ]]
-    manual_has 'raftkv-ctl --endpoints MEMBER member replace OLD NEW URL'
+    manual_has 'member replace n3 n3 http://127.0.0.1:5003'
     start_standby node4
     ctl member replace "$dead" node4 "$(url_of node4)"
     wait_ready node4
