@@ -72,9 +72,11 @@ static int check_space(const struct watches *ws, const struct api_watch *q, stru
     if (used < most)
         return 0;
     return err_set(err, ERR_OVERLOADED,
-                   "this node has %" PRIu64 " watches %s, the most that its limit on connections "
+                   "this node has %" PRIu64 " watches %s, the most that %s "
                    "allows; try again later, or use another member",
-                   most, q->etcd ? "on its etcd port" : "and requests for locks");
+                   most, q->etcd ? "on its etcd port" : "and requests for locks",
+                   member_options(ws->server->member)->etcd ? "its limit on connections"
+                                                            : "--max-connections");
 }
 
 int watch_admit(const struct watches *ws, const struct api_watch *q,
