@@ -21,7 +21,7 @@ init_three() { raftkv-ctl init prod n1=10.0.0.1 n2=db2.example:6000,db.example,1
     verify prod/n1 prod/n2/node.crt
     assert_equal "$(hosts_of prod/n2/node.crt)" 'DNS:db2.example, DNS:db.example, IP Address:10.0.0.2'
     assert_equal "$(jq -r '[.port, ."allowed-hosts", .cluster, ."expect-archive"] | @csv' prod/n2/node.json)" '"6000","db.example",,"10m"'
-    assert_equal "$(jq -r .host prod/n{1,2}/node.json | xargs)" '0.0.0.0 ::'
+    assert_equal "$(field .host prod/n1/node.json) $(field .host prod/n2/node.json)" '0.0.0.0 ::'
     assert_equal "$(jq -r '.host + " " + .advertise' prod/n3/node.json)" ':: https://[fd00::3]:5001'
     grep -Fx 'OPTIONS="--keep 30d"' prod/archiver/archive.env
     cp -a prod before

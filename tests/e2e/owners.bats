@@ -32,7 +32,7 @@ start_fails() { # REMEDY FLAG…
     raftkv-check recover --write recovered "$(data_dir_of node1)"
     raftkv-ctl certs --dir tls --node n1 --client admin
     assert_equal "$(find . ! -uid 65534 -o ! -gid 65534 | sort | xargs)" \
-        './existing/notes ./tls/admin.crt ./tls/admin.key ./tls/ca.key'
+        './existing/notes ./tls/admin.crt ./tls/admin.key ./tls/ca.key ./tls/issued.pem'
     chown 0:1 tls/n1.key
     chmod 640 tls/n1.key
     raftkv-ctl certs --dir tls --node n1 --replace

@@ -78,7 +78,7 @@ extension() { # FILE NAME
     assert_line "  raftkv-ctl --tls-ca 'it'\\''s'/ca.crt --tls-cert 'it'\\''s'/alice.crt --tls-key 'it'\\''s'/alice.key"
     assert_line --regexp '^  raftkv-node .*/n2.key --tls-client-ca .*/ca.crt$'
     cd "it's"
-    assert_equal "$(find . -type f -printf '%f\n' | sort | xargs)" "$(echo {alice,ca,n1,n2}.{crt,key})"
+    assert_equal "$(find . -type f -printf '%f\n' | sort | xargs)" "$(echo {alice,ca}.{crt,key} issued.pem {n1,n2}.{crt,key})"
     assert_equal "$(stat -c %a ./*.key | sort -u)" 600
     openssl verify -x509_strict -check_ss_sig -CAfile ca.crt ca.crt
     openssl verify -x509_strict -CAfile ca.crt -purpose sslclient n1.crt n2.crt alice.crt
