@@ -114,6 +114,8 @@ fails 1 "no node 'n44'" raftkv-ctl init prod --revoke n4 --revoke n44
 raftkv-ctl init prod --revoke n4
 deploy n1=10.0.0.1
 fails 2 'lacks a revocation of n4' deploy stale=10.0.0.1
+ssh 10.0.0.14 'systemctl stop raftkv; rm -r /var/lib/raftkv'
+fails 2 'may be a member' ssh 10.0.0.14 n4/install --restore n4/settings
 fails 4 'other authorities or revocation lists' raftkv-ctl doctor --production --wait 3s
 
 raftkv-ctl init prod --new-authority

@@ -66,11 +66,18 @@ options_in() { grep -sv '^ *"join"' "$1" || true; }
 # A restored node would serve the same clients as a second cluster.
 check_no_members() {
     for other in $(echo "${endpoints#*,}" | tr , ' '); do
-        if raftkv-ctl --context none --endpoints "$other" --tls-ca ca.crt --tls-cert node.crt --tls-key node.key \
-            --output json member list 2>/dev/null | grep -q '"role"'; then
+        status=0
+        answer=$(raftkv-ctl --context none --endpoints "$other" --tls-ca ca.crt --tls-cert node.crt --tls-key node.key \
+            --output json member list 2>&1) || status=$?
+        case $status:$answer in
+        0:*'"role"'*)
             fail "$other is still a member of a cluster. To replace only this node's data, install without" \
                 "--restore; otherwise stop all members first"
-        fi
+            ;;
+        0:*) ;;
+        4:*) echo "install: $other does not answer; make sure that no member runs there" >&2 ;;
+        *) fail "a node runs at $other, and may be a member; stop it first. It says: $answer" ;;
+        esac
     done
 }
 
