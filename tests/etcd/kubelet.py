@@ -57,6 +57,10 @@ def program_of(container: subprocess.Popen[bytes]) -> int:
     return int(subprocess.run(["pgrep", "-P", str(container.pid), "^raftkv-"], stdout=subprocess.PIPE).stdout or 0)
 
 
+class PodGoneError(Exception):
+    """The pod was deleted before it could start."""
+
+
 class Api:
     """One connection to the API server."""
 
@@ -118,6 +122,8 @@ class Pod(threading.Thread):
         owner = {"kind": "Pod", "name": self.name, "uid": self.metadata["uid"]}
         issued = self.api.call("POST", f"{self.scope}/serviceaccounts/{self.spec['serviceAccountName']}/token",
                                {"spec": {"boundObjectRef": owner}})
+        if not issued and self.deleted.wait(10):
+            raise PodGoneError
         return {source["serviceAccountToken"]["path"]: issued["status"]["token"].encode()}
 
     def prepare(self, volume: Json) -> Path:
@@ -253,6 +259,8 @@ class Pod(threading.Thread):
         say(f"starting {self.namespace}/{self.name} at {self.address}")
         try:
             self.live()
+        except PodGoneError:
+            pass
         except Exception as error:
             say(f"wrong {self.namespace}/{self.name}: {error!r}")
         self.ready = self.running = False
