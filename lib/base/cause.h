@@ -35,6 +35,7 @@
     /* Why a node is not ready. */                                                                 \
     X(STARTING, "starting")                                                                        \
     X(SEEKS_ORIGINAL, "seeks_original")                                                            \
+    X(MAY_BE_COPY, "may_be_copy")                                                                  \
     X(RUNS_ON_COPY, "runs_on_copy")                                                                \
     X(CALLED, "called")                                                                            \
     X(AWAITS_ADDITION, "awaits_addition")                                                          \

@@ -52,6 +52,9 @@ static const struct check_advice {
                       "that member, or that cluster does not list it",
                       TOPIC_ABSENT},
     [CAUSE_SEEKS_ORIGINAL] = {"wait; that takes a few seconds at most", TOPIC_ABSENT},
+    [CAUSE_MAY_BE_COPY] =
+        {"start the other members; see 'Copies of a data directory' in raftkv-operations(7)",
+         TOPIC_ABSENT},
     [CAUSE_RUNS_ON_COPY] = {nullptr, TOPIC_ABSENT}, /* see doctor_copies.c */
     [CAUSE_DISPLACED] = {displaced_advice, TOPIC_ABSENT},
     [CAUSE_PAUSED] = {stop_advice, TOPIC_UNHEARD},

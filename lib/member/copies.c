@@ -83,6 +83,11 @@ static void store_if_due(struct copies *c, uint64_t now_us)
 
 /* ---- this node is a copy ---- */
 
+static const char *option_name(const struct member *me)
+{
+    return me->dropin ? "RAFTKV_TAKE_OVER=" : "--take-over ";
+}
+
 static void say_copy(struct copies *c)
 {
     const struct member *me = c->member;
@@ -91,8 +96,7 @@ static void say_copy(struct copies *c)
              "this node takes no part in its cluster, because the member %s is at %s, and this "
              "node has a copy of its data directory. To let this node take that member's place, "
              "stop the other for good, and restart this one with %s%s",
-             me->options.name, c->table.original, me->dropin ? "RAFTKV_TAKE_OVER=" : "--take-over ",
-             hex64(c->table.own.code, code));
+             me->options.name, c->table.original, option_name(me), hex64(c->table.own.code, code));
     log_error("copy of a member", "what=%s", log_quote(c->why, quoted, sizeof(quoted)));
 }
 
@@ -126,6 +130,45 @@ void copies_objected(struct member *me, const struct hello *h)
     become_copy(me->copies, original);
 }
 
+/* ---- this node may be a copy ---- */
+
+/* The code changes with the address and the log, so an option that stays in a file does nothing later. */
+static const char *vote_code(const struct copies *c, char out[HEX64_BYTES])
+{
+    const char *url = c->member->options.advertise;
+    return hex64(hash64(url, strlen(url), c->table.own.arrived + c->member->id), out);
+}
+
+/* A move to TLS changes only the scheme. */
+static bool must_abstain(const struct copies *c)
+{
+    const struct member_options *o = &c->member->options;
+    const char *former = strchr(c->table.home, ':');
+    char code[HEX64_BYTES];
+    return former && strcmp(former, strchr(o->advertise, ':')) != 0 &&
+           !(o->take_over && strcmp(o->take_over, vote_code(c, code)) == 0);
+}
+
+static void explain_abstention(struct copies *c)
+{
+    const struct member *me = c->member;
+    char code[HEX64_BYTES];
+    snprintf(c->why, sizeof(c->why),
+             "no leader is known, and this node votes only once all voters have answered, because "
+             "its data directory was at %s before, and may be an older copy. Start the other "
+             "members. If one is lost, and this directory has the latest writes of %s, restart "
+             "this node with %s%s",
+             c->table.home, me->options.name, option_name(me), vote_code(c, code));
+}
+
+bool copies_abstain(struct member *me)
+{
+    struct incarnation *own = &me->copies->table.own;
+    if (own->abstains && me->replica && (member_leader(me) || discovery_needs_vote(&me->discovery)))
+        own->abstains = false;
+    return own->abstains;
+}
+
 /* ---- asking ---- */
 
 static const struct membership *stored_membership(const struct log_store_state *s)
@@ -154,6 +197,7 @@ static void resume_if_clear(struct copies *c)
     if (!c->held || c->asked > 0 || c->table.own.code != 0 || member_stopping(c->member))
         return;
     c->held = false;
+    explain_abstention(c);
     if (member_resume(c->member, &err) != 0)
         member_give_up(c->member, &err);
 }
@@ -278,6 +322,7 @@ void copies_start(struct member *me)
     take_decision(c, last);
     c->moved = strcmp(t->home, me->options.advertise) != 0;
     c->seeks_itself = m->configuration.count > 1;
+    t->own.abstains = m->configuration.count > 1 && must_abstain(c);
     if (c->moved || t->own.code != 0)
         hold(c, m);
 }

@@ -1,6 +1,7 @@
 /*
  * Keeps a node out of its cluster if it runs on a copy of a member's data directory; lib/policy/README.md has the rules.
- * A node that is held has no replica, and refuses clients, Raft messages and hellos.
+ * A node that is held has no replica, and refuses clients, Raft messages and hellos. One that takes part at another address
+ * abstains from elections at first.
  *
  *     start at another address --> held while it asks the members --> nobody objects: it takes part
  *                                            |                                   |
@@ -27,6 +28,8 @@ void copies_close(struct copies *c);
 void copies_free(struct copies *c);
 
 bool copies_hold(const struct member *me);
+/* Returns whether the node neither asks for votes nor gives any. copies_why_held() then has the reason. */
+bool copies_abstain(struct member *me);
 struct copy_table *copies_table(const struct member *me);
 const char *copies_incarnation(const struct member *me, char out[INCARNATION_BYTES]);
 /* Another member has answered this node's claim with `h`, and has called the node a copy. */

@@ -221,11 +221,13 @@ static void describe_checks(struct member *me, const struct health_verdict *v, s
                   ? first_failure(v, HEALTH_REMOVED, HEALTH_REMOVED)
                   : failure_if(awaits_promotion(me), CAUSE_AWAITS_PROMOTION,
                                "this node is a learner that awaits its promotion"));
-    add_check(
-        out, "leader",
-        failure_if(no_leader != nullptr,
-                   v->fails[HEALTH_LEADER_MISSED] ? CAUSE_LEADER_UNREACHABLE : CAUSE_NO_LEADER,
-                   no_leader));
+    add_check(out, "leader",
+              copies_abstain(me)
+                  ? (struct failure){CAUSE_MAY_BE_COPY, copies_why_held(me)}
+                  : failure_if(no_leader != nullptr,
+                               v->fails[HEALTH_LEADER_MISSED] ? CAUSE_LEADER_UNREACHABLE
+                                                              : CAUSE_NO_LEADER,
+                               no_leader));
     add_check(out, "state",
               v->fails[HEALTH_NOTHING_APPLIED]
                   ? first_failure(v, HEALTH_NOTHING_APPLIED, HEALTH_NOTHING_APPLIED)

@@ -159,6 +159,10 @@ static bool verify(struct member *me, struct http_request *r, const struct peer_
         refuse(me, r, ERR_NO_LEADER, 0, ADDRESSES_DOUBT);
         return false;
     }
+    if ((m->message.type == RAFT_PRE_VOTE || m->message.type == RAFT_VOTE) && copies_abstain(me)) {
+        refuse(me, r, ERR_NO_LEADER, 0, "this node has a new address, and does not vote yet");
+        return false;
+    }
     const enum dropin_sender sender = dropin_judge_sender(me, &m->message);
     if (sender != SENDER_HEARD) {
         refuse(me, r, ERR_FORBIDDEN, sender == SENDER_FORCED_OUT ? DROPIN_FORCED_OUT : 0,

@@ -23,16 +23,18 @@ static bool read_numbers(const char **text, size_t count, uint64_t *const number
 const char *incarnation_encode(const struct incarnation *i, char out[INCARNATION_BYTES])
 {
     snprintf(out, INCARNATION_BYTES,
-             "%016" PRIx64 ",%016" PRIx64 ",%016" PRIx64 ",%016" PRIx64 ",%016" PRIx64, i->run,
-             i->arrived, i->committed, i->decided_ms, i->code);
+             "%016" PRIx64 ",%016" PRIx64 ",%016" PRIx64 ",%016" PRIx64 ",%016" PRIx64
+             ",%016" PRIx64,
+             i->run, i->arrived, i->committed, i->decided_ms, i->code, i->abstains);
     return out;
 }
 
 struct incarnation incarnation_decode(const char *text)
 {
     struct incarnation i;
-    uint64_t *const numbers[] = {&i.run, &i.arrived, &i.committed, &i.decided_ms, &i.code};
-    return text && read_numbers(&text, 5, numbers) ? i : (struct incarnation){};
+    uint64_t *const numbers[] = {&i.run,        &i.arrived, &i.committed,
+                                 &i.decided_ms, &i.code,    &i.abstains};
+    return text && read_numbers(&text, 6, numbers) ? i : (struct incarnation){};
 }
 
 /* ---- the rules ---- */

@@ -131,6 +131,7 @@ static void note_owner(struct discovery *d, const struct discovery_hello *h, uin
 {
     struct whereabouts *w = whereabouts(d, h->id);
     w->run = h->incarnation.run;
+    w->abstains = h->incarnation.abstains != 0;
     w->seen_us = now_us;
     w->seen_commit = raft_commit_index(replica_raft(d->replica));
     copy_table_note_owner(d->options.copies, h->id, h->url, &h->incarnation);
@@ -408,6 +409,23 @@ bool discovery_leader_missed(const struct discovery *d)
 {
     raft_id leader = raft_leader(replica_raft(d->replica));
     return d->leader_missed >= DISCOVERY_UNREACHED && leader != 0 && discovery_address(d, leader);
+}
+
+bool discovery_needs_vote(struct discovery *d)
+{
+    uint32_t voters = 0, voting = 0;
+    for (auto m = latest(d)->members; m < latest(d)->members + latest(d)->count; m++) {
+        if (!(m->flags & (RAFT_VOTER | RAFT_VOTER_OLD)))
+            continue;
+        voters++;
+        if (m->id == d->options.id)
+            continue;
+        if (whereabouts(d, m->id)->seen_us == 0)
+            return false;
+        voting += !whereabouts(d, m->id)->abstains;
+    }
+    /* A joint configuration needs two majorities, which may include this node in any case. */
+    return voting <= voters / 2 || latest(d)->joint;
 }
 
 /* ---- as a leader ---- */

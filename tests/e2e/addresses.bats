@@ -131,7 +131,7 @@ leads_alone() { # NODE: it says so, whoever reaches it
 }
 
 @test "a leader that the others do not reach hands over, and says why" {
-    local lost nowhere gone name
+    local lost nowhere gone name code
     start_cluster 3
     lost=$(followers | head -n 1)
     gone=$(leader)
@@ -139,6 +139,10 @@ leads_alone() { # NODE: it says so, whoever reaches it
     free_port nowhere
     move_node "$lost" --advertise "http://127.0.0.1:$nowhere"
     wait_until "$E2E_WAIT_SECONDS" grep -q 'not reached' "$(log_of "$lost")"
+    [[ $(curl -s "$(url_of "$lost")/readyz?verbose") =~ --take-over\ ([0-9a-f]{16}) ]]
+    code=${BASH_REMATCH[1]}
+    kill_node "$lost"
+    restart_node "$lost" --take-over "$code"
     # It alone can win now.
     kill_node "$gone"
     wait_until "$E2E_WAIT_SECONDS" leads_alone "$lost"

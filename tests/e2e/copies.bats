@@ -63,6 +63,41 @@ url_in_list() { # NODE NAME
     wait_ready copy
 }
 
+# node2 misses a write, and knows nothing against the copy. In the end only these two run.
+start_older_copy_in_outage() {
+    start_cluster 3
+    stop_node node2
+    copy_directory node3 copy
+    wait_until "$E2E_WAIT_SECONDS" put_answers node1 200
+    put node1 paid x
+    kill_node node1
+    kill_node node3
+    restart_node node2
+    start_node copy --node-id node3
+    wait_until "$E2E_WAIT_SECONDS" says copy 'may be an older copy'
+}
+
+@test "an older copy elects no leader during an outage" {
+    start_older_copy_in_outage
+    http PUT node2 '/kv/stray?timeout=2s' --data-binary x
+    [ "$http_status" = 503 ]
+    restart_node node1
+    wait_ready node1 node2
+    http GET node2 '/kv/paid?raw'
+    [ "$http_body" = x ]
+}
+
+@test "the operator lets a node at a new address vote although a voter is lost" {
+    local code
+    start_older_copy_in_outage
+    doctor_says may_be_copy node2 copy
+    [[ $output =~ --take-over[[:space:]]+([0-9a-f]{16}) ]] || fail_with "$output"
+    code=${BASH_REMATCH[1]}
+    kill_node copy
+    restart_node copy --take-over "$code"
+    wait_ready node2 copy
+}
+
 @test "a decision does not count while the original runs, and its code is then used up" {
     local code
     start_node node1

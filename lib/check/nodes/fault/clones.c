@@ -1,6 +1,6 @@
 /*
  * Plans and runs the layout `clones`. Machines of one cluster are cloned, and then all machines stop and start in any order.
- * No member may turn to a clone. In the end members really move, or the operator lets a clone take over.
+ * No member may turn to a clone. In the end members really move, a copy poses as a move, or the operator lets a clone take over.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -367,7 +367,6 @@ static void move_all(struct prng *p)
     move(p, nullptr);
 }
 
-/* The clone lacks writes, so the others must have a leader of their own first; see raftkv-operations(7). */
 static void take_over(struct prng *p)
 {
     struct machine_pair *x = any_pair(p, true);
@@ -375,7 +374,6 @@ static void take_over(struct prng *p)
     bring_up(clone);
     const char *code = await_refusal(clone);
     switch_off(p, x->member);
-    write_at(scene.pairs[x == scene.pairs ? 1 : 0].member);
     take_down(p, clone, true);
     tell("operator", "lets %s take over", clone->host->name);
     setenv("RAFTKV_TAKE_OVER", world.plan.etcd ? code : "", true);
@@ -384,12 +382,37 @@ static void take_over(struct prng *p)
     bring_up(clone);
 }
 
+/* The largest minority misses a write, and then runs with a copy that lacks it too, so that nobody can object. */
+static void copy_in_outage(struct prng *p)
+{
+    const unsigned last = world.plan.members / 2;
+    struct node *original = scene.pairs[last].member, *copy = machine_for(&scene.pairs[last]);
+    for (unsigned i = 0; i <= last; i++)
+        take_down(p, scene.pairs[i].member, true);
+    copy_disk(original, copy);
+    bring_up(original);
+    write_at(original);
+    EACH_PAIR(x)
+    take_down(p, x->member, false);
+    for (unsigned i = 0; i < last; i++)
+        bring_up(scene.pairs[i].member);
+    bring_up(copy);
+    os_sleep(between(p, 5, 20) * OS_S);
+    if (request(copy, "PUT", "/kv/stray?timeout=1s") == STATUS_OK)
+        violated(PROMISE_LINEARIZABILITY, ALL_KEYS, "the older copy %s has elected a leader",
+                 copy->host->name);
+    switch_off(p, copy);
+    EACH_PAIR(x)
+    bring_up(x->member);
+}
+
 static const struct last_act {
     const char *name;
     void (*play)(struct prng *p);
 } endings[] = {
     {"clones: a member moves", move_one},
     {"clones: all members move at once", move_all},
+    {"clones: an older copy starts in an outage", copy_in_outage},
     {"clones: one takes over", take_over}, /* must be the last */
 };
 
