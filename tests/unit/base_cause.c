@@ -12,7 +12,7 @@ static const char pinned[] =
     "other_program,other_release,misplaced,damaged,wrong_checksum,unknown_option,lacks_right,"
     "no_credentials,credentials_too_new,certificate_without_user,tls_failed,map_outdated,"
     "needs_force,displaced,unknown_route,unknown_field,starting,"
-    "seeks_original,runs_on_copy,called,awaits_addition,joining,"
+    "seeks_original,may_be_copy,runs_on_copy,called,awaits_addition,joining,"
     "replacing,awaits_replacement,not_open,repairing,states_disputed,paused,stopping,removed,"
     "awaits_promotion,leader_unreachable,no_leader,nothing_applied,old_format,installing_snapshot,"
     "no_space_for_snapshot,awaits_snapshot,catching_up,diverged,commit_conflict,write_hangs,"
