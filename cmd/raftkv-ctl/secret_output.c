@@ -3,18 +3,23 @@
 
 #include <errno.h>
 #include <stdio.h>
-#include <string.h>
 #include <sys/stat.h>
 
-#include "cmd/raftkv-ctl/ctl.h"
+static bool is_shared_file(struct stat *st)
+{
+    return fstat(fileno(stdout), st) == 0 && S_ISREG(st->st_mode) &&
+           (st->st_mode & (S_IRWXG | S_IRWXO)) != 0;
+}
 
-void secret_output_protect(void)
+int secret_output_protect(struct err *err)
 {
     struct stat st;
-    if (fstat(fileno(stdout), &st) != 0 || !S_ISREG(st.st_mode) ||
-        (st.st_mode & (S_IRWXG | S_IRWXO)) == 0)
-        return;
-    if (fchmod(fileno(stdout), st.st_mode & S_IRWXU) != 0)
-        ctl_note("warning: the output file cannot be made private (%s), so use chmod as its owner",
-                 strerror(errno));
+    if (!is_shared_file(&st))
+        return 0;
+    errno = EOPNOTSUPP; /* some file systems accept a mode, and ignore it */
+    if (fchmod(fileno(stdout), st.st_mode & S_IRWXU) == 0 && !is_shared_file(&st))
+        return 0;
+    return err_errno(err, ERR_USAGE, errno,
+                     "nothing was done; write to a new file of your own or to a pipe, because "
+                     "the output file cannot be made private");
 }

@@ -320,6 +320,19 @@ who() { "$@" -o json auth status | field .user; }
     fails 6 'authentication is enabled' raftkv-ctl auth enable
 }
 
+@test "no secret is created for a file that cannot be made private" {
+    local before command
+    # Nobody may change the mode of a file in /proc/PID, and this one only names the process.
+    into_shared() { (exec >/proc/self/comm && "$@"); }
+    before=$(admin token list && admin user list)
+    for command in 'auth enable' 'token create watcher' 'user add erin --token'; do
+        # shellcheck disable=SC2086 # it is split into words
+        fails 2 'cannot be made private' into_shared admin $command
+    done
+    fails 2 'cannot be made private' into_shared raftkv-ctl archive key
+    assert_equal "$(admin token list && admin user list)" "$before"
+}
+
 @test "mistakes in those commands are explained" {
     fails 1 nobody admin user show nobody
     fails 1 'root is called admin' admin user grant shop root

@@ -118,7 +118,9 @@ static const struct opt options[] = {
 static int print_key(const struct ctl *c)
 {
     char key[ARCHIVE_KEY_TEXT_BYTES];
-    secret_output_protect();
+    struct err err;
+    if (secret_output_protect(&err) != 0)
+        return ctl_failed(c, ERR_USAGE, &err, "key");
     archive_key_generate(key);
     if (c->output == OUTPUT_JSON)
         printf("{\"key\":\"%s\"}\n", key);

@@ -162,7 +162,6 @@ static int finish_token(const struct ctl *c, const char *verb, int code, const c
             note_lost_token(c);
         return status;
     }
-    secret_output_protect();
     if (c->output == OUTPUT_JSON)
         ctl_print_body(c);
     else
@@ -447,6 +446,9 @@ static int run_verb(struct ctl *c, int argc, const char *const *argv)
         return unknown_verb(c->command, argv[0]);
     if (check_operands(v, argc - 1, argv + 1, &err) != 0)
         return command_usage(c->command, "%s", err.text);
+    const bool prints_token = v->run == enable || v->run == create_token || with_token;
+    if (prints_token && secret_output_protect(&err) != 0)
+        return ctl_failed(c, ERR_USAGE, &err, v->name);
     if (v->run)
         return v->run(c, argv[1]);
     if (!v->method)
