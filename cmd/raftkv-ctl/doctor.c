@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "cmd/raftkv-ctl/ctl.h"
+#include "cmd/raftkv-ctl/init/init.h"
 #include "lib/base/clock.h"
 #include "lib/client/auth_options.h"
 #include "lib/client/tls_options.h"
@@ -34,18 +35,20 @@ static const struct opt doctor_options[] = {
 
 static int run_doctor(struct ctl *c, int, const char *const *)
 {
-    const struct doctor_options options = {.endpoints = c->client,
-                                           .how = {.timeout_ms = (uint32_t)c->timeout_ms},
-                                           .json = c->output == OUTPUT_JSON,
-                                           .waits = wait_ms != NO_WAIT && !production,
-                                           .production = production,
-                                           .has_credentials = credentials_usual.secret[0] ||
-                                                              tls_options_files.cert};
+    struct doctor_options options = {.endpoints = c->client,
+                                     .how = {.timeout_ms = (uint32_t)c->timeout_ms},
+                                     .json = c->output == OUTPUT_JSON,
+                                     .waits = wait_ms != NO_WAIT && !production,
+                                     .production = production,
+                                     .has_credentials =
+                                         credentials_usual.secret[0] || tls_options_files.cert};
     const uint64_t until_us = clock_now_us() + (wait_ms == NO_WAIT ? 0 : wait_ms * 1000);
     struct doctor_verdict verdict;
     struct buf report;
     struct err err;
     int code;
+    if (production && (code = init_expected_trust(tls_options_files.ca, &options.trust, &err)) != 0)
+        return ctl_failed(c, code, &err, nullptr);
     buf_init(&report, DOCTOR_REPORT_BYTES);
     while ((code = doctor_run(&options, &report, &verdict, &err)) == 0 && wait_ms != NO_WAIT &&
            !doctor_passes(&options, &verdict) && clock_now_us() < until_us) {

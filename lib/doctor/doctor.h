@@ -23,6 +23,7 @@ struct doctor_options {
     bool waits;      /* the caller needs `member_may_stop` */
     bool production; /* each missing step of the checklist for production counts as a finding */
     bool has_credentials;
+    uint64_t trust; /* what each member should report as in struct tls_status, or 0 if unknown */
     /* NULL for a client. A node makes no trial write, and leaves out the notes on indexes, which depend on the
      * rights of the user. */
     const struct doctor_inside *inside;

@@ -97,6 +97,12 @@ static bool trusts_others(const struct doctor *d, uint32_t member)
     return d->leader && setup_of(d, member)->trust != d->leader->node.setup.trust;
 }
 
+/* The members also agree while none of them has installed a revocation. */
+static bool lacks_folder(const struct doctor *d, uint32_t member)
+{
+    return d->options.trust != 0 && setup_of(d, member)->trust != d->options.trust;
+}
+
 static bool bootstraps(const struct doctor *d, uint32_t member)
 {
     return setup_of(d, member)->bootstraps;
@@ -146,6 +152,9 @@ static const struct step {
     {"trust", nullptr, trusts_others, nullptr,
      "these members have other authorities or revocation lists than the leader",
      "install the present files on all members; see raftkv-production(7)"},
+    {"installed", nullptr, lacks_folder, nullptr,
+     "these members have other authorities or revocation lists than the directory of init",
+     "install their folders from the latest directory; see raftkv-production(7)"},
     {"authentication", doctor_authenticates, nullptr, "authentication is enabled",
      "authentication is disabled", "give each application a user of its own; then {enable auth}"},
     {"insecure", nullptr, is_insecure, nullptr, "these members are set up to serve strangers",

@@ -111,7 +111,9 @@ raftkv-ctl member remove n4
 cp -r prod/n1 prod/stale
 fails 1 "no node 'n44'" raftkv-ctl init prod --revoke n4 --revoke n44
 [ -e prod/n4 ]
+raftkv-ctl doctor --production | grep 'revocation lists' && exit 1
 raftkv-ctl init prod --revoke n4
+fails 4 'than the directory of init: n., n., n.$' raftkv-ctl doctor --production
 deploy n1=10.0.0.1
 fails 2 'lacks a revocation of n4' deploy stale=10.0.0.1
 ssh 10.0.0.14 'systemctl stop raftkv; rm -r /var/lib/raftkv'

@@ -17,6 +17,7 @@
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
 #include "lib/net/tls/certs.h"
+#include "lib/net/tls/tls.h"
 
 #define PLAN_FILE "cluster.json"
 
@@ -107,6 +108,41 @@ static int save_plan(struct init *in, struct err *err)
     int code = deployment_encode(&in->plan, &text, err);
     code = code ? code : init_put(in, ".", PLAN_FILE, slice_of(text.data, text.len), err);
     buf_release(&text);
+    return code;
+}
+
+static bool replaces_trust(const char *json)
+{
+    return json && (strstr(json, "\"tls-ca\"") || strstr(json, "\"tls-crl\""));
+}
+
+int init_expected_trust(const char *ca, uint64_t *trust, struct err *err)
+{
+    static struct init in;
+    char path[PATH_MAX];
+    const char *name = ca && realpath(ca, path) ? strrchr(path, '/') : nullptr;
+    if (!name || strcmp(name, "/ca.crt") != 0)
+        return 0;
+    snprintf(in.dir, sizeof(in.dir), "%.*s", (int)(name - path), path);
+    if (access(init_path(&in, path, PLAN_FILE), F_OK) != 0)
+        return 0;
+    bool is_new;
+    struct tls *tls = nullptr;
+    int code = load_plan(&in, &is_new, err);
+    bool replaced = replaces_trust(in.plan.options);
+    for (size_t i = 0; i < in.plan.node_count; i++)
+        replaced |= replaces_trust(in.plan.nodes[i].options);
+    const struct tls_files files = {
+        .ca = ca,
+        .rules = {.revocations = init_path(&in, path, "%s/" CERTS_REVOKED, in.plan.nodes[0].name),
+                  .revocations_option = "the directory of init"}};
+    if (code == 0 && !replaced && (code = tls_new(&files, &tls, err)) == 0) {
+        struct tls_status status;
+        tls_status(tls, &status);
+        *trust = status.trust;
+    }
+    tls_free(tls);
+    deployment_release(&in.plan);
     return code;
 }
 

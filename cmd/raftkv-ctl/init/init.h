@@ -34,6 +34,12 @@ static inline uint64_t init_generation(const struct init *in, enum init_authorit
     return (in->plan.authority_step + which) / INIT_AUTHORITY_STEPS;
 }
 
+/* ---- init.c ---- */
+
+/* If `ca` is the file ca.crt of a directory of init, sets `trust` to what a member reports once it has installed its folder.
+ * Otherwise, or if the plan gives the nodes files of the operator's, it leaves that as it is. `ca` may be nullptr. */
+[[nodiscard]] int init_expected_trust(const char *ca, uint64_t *trust, struct err *err);
+
 /* ---- plan.c: the names, addresses and variables of the plan ---- */
 
 [[nodiscard]] int init_plan_check(const struct deployment *plan, struct err *err);
