@@ -87,6 +87,28 @@ init_three() { raftkv-ctl init prod n1=10.0.0.1 n2=db2.example:6000,db.example,1
     verify prod/n1 prod/n2/node.crt
 }
 
+@test "a repetition completes an init that was interrupted, and lists its folders" {
+    raftkv-ctl init prod n1=10.0.0.1 n2=10.0.0.2
+    cp prod/authority/1/ca.key key
+    mv prod/authority/1/{ca.crt,.ca.crt.new} # as after a crash between two renames
+    mkdir prod/n2/.node.key.new
+    run ! raftkv-ctl init prod --renew
+    assert_output --partial 'n2/node.key'
+    rmdir prod/n2/.node.key.new
+    run -0 raftkv-ctl init prod
+    assert_line '  prod/n1'
+    verify prod/n1 prod/n2/node.crt
+    cmp key prod/authority/1/ca.key
+    # This is the state after --new-authority has only saved the plan.
+    echo 0 >prod/.unfinished
+    sed -i 's/"authority-step": 0/"authority-step": 1/' prod/cluster.json
+    run -0 raftkv-ctl init prod --new-authority
+    assert_output --partial 'Step 1 of 3'
+    assert_equal "$(grep -c BEGIN prod/n2/ca.crt)" 2
+    run -0 raftkv-ctl init prod
+    assert_line 'No folder has changed.'
+}
+
 @test "certs keeps the hosts of a renewal, revokes a name, and replaces no list that it cannot read" {
     raftkv-ctl certs --dir tls --node n1=db1.example,10.0.0.1,::1 --node n2 --client alice
     cp tls/n1.crt first.crt

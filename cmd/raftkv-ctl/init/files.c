@@ -4,11 +4,15 @@
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "cmd/raftkv-ctl/init/init.h"
 #include "lib/base/durable_file.h"
 #include "lib/base/text_file.h"
+
+#define UNFINISHED ".unfinished"
 
 const char *init_path(const struct init *in, char out[PATH_MAX], const char *format, ...)
 {
@@ -58,22 +62,61 @@ static void note_change(struct init *in, const char *folder)
     buf_append(&in->changed, folder, strlen(folder) + 1);
 }
 
-int init_put(struct init *in, const char *folder, const char *name, struct slice text,
-             struct err *err)
+void init_begin(struct init *in)
+{
+    char path[PATH_MAX];
+    struct buf text;
+    struct err ignored;
+    buf_init(&text, DEPLOYMENT_FILE_BYTES);
+    in->resumes = init_read(init_path(in, path, UNFINISHED), &text, &ignored) == 0 && text.len > 0;
+    in->first_step =
+        in->resumes ? strtoull((const char *)text.data, nullptr, 10) : in->plan.authority_step;
+    buf_release(&text);
+}
+
+int init_end(const struct init *in, struct err *err)
+{
+    char path[PATH_MAX];
+    if (unlink(init_path(in, path, UNFINISHED)) == 0 ? durable_sync_directory(in->dir)
+                                                     : errno == ENOENT)
+        return 0;
+    return err_errno(err, ERR_IO, errno, "cannot delete %s", path);
+}
+
+static int replace(const struct init *in, const char *folder, const char *name, struct slice text,
+                   struct err *err)
 {
     char path[PATH_MAX];
     char temporary[PATH_MAX];
     if (!durable_mkdir_all(init_path(in, path, "%s", folder)))
         return err_errno(err, ERR_IO, errno, "cannot create %s", path);
-    if (has_content(init_path(in, path, "%s/%s", folder, name), text))
-        return 0;
     const int fd = open(init_path(in, temporary, "%s/.%s.new", folder, name),
                         O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC,
                         strcmp(name, "install") == 0 ? 0700 : 0600);
-    if (!durable_publish(fd, text, temporary, path))
-        return err_errno(err, ERR_IO, errno, "cannot write %s", path);
+    return durable_publish(fd, text, temporary, init_path(in, path, "%s/%s", folder, name))
+               ? 0
+               : err_errno(err, ERR_IO, errno, "cannot write %s", path);
+}
+
+static int note_unfinished(const struct init *in, struct err *err)
+{
+    char path[PATH_MAX];
+    char step[sizeof("18446744073709551615\n")];
+    snprintf(step, sizeof(step), "%" PRIu64 "\n", in->first_step);
+    return access(init_path(in, path, UNFINISHED), F_OK) == 0
+               ? 0
+               : replace(in, ".", UNFINISHED, slice_str(step), err);
+}
+
+int init_put(struct init *in, const char *folder, const char *name, struct slice text,
+             struct err *err)
+{
+    char path[PATH_MAX];
+    const bool differs = !has_content(init_path(in, path, "%s/%s", folder, name), text);
+    if (differs && (note_unfinished(in, err) != 0 || replace(in, folder, name, text, err) != 0))
+        return ERR_IO;
     /* The settings change alone only when the founders are removed, which their nodes have done too. */
-    if (strcmp(folder, ".") != 0 && strcmp(name, "settings") != 0)
+    if ((differs || in->resumes) && strcmp(folder, ".") != 0 && strcmp(name, "settings") != 0)
         note_change(in, folder);
     return 0;
 }

@@ -358,11 +358,13 @@ static int change(struct init *in, int argc, const char *const *argv, bool *is_c
     bool is_new = false;
     int code = open_directory(in, argc > 1, err);
     code = code ? code : load_plan(in, &is_new, err);
+    if (code == 0)
+        init_begin(in);
     code = code ? code : take_arguments(&in->plan, is_new, argc, argv, err);
     code = code ? code : check_revocations(in, err);
     for (size_t i = 0; code == 0 && i < revoked.count; i++)
         code = revoke_node(in, revoked.values[i], err);
-    if (code == 0 && new_authority)
+    if (code == 0 && new_authority && in->plan.authority_step == in->first_step)
         code = advance_authority(in, err);
     if (code == 0 && finish)
         code = init_secure(in, wait_ms, err);
@@ -387,10 +389,12 @@ static int run(struct ctl *c, int argc, const char *const *argv)
     in.ctl = c;
     in.shown = argv[0];
     buf_init(&in.changed, DEPLOYMENT_FILE_BYTES);
-    const int code = change(&in, argc, argv, &is_current, &err);
+    int code = change(&in, argc, argv, &is_current, &err);
     if (code == 0)
         print_result(&in, is_current ? "Commands now go to the context"
                                      : "Give commands the option --context");
+    if (code == 0 && fflush(stdout) == 0 && !ferror(stdout))
+        code = init_end(&in, &err);
     deployment_release(&in.plan);
     buf_release(&in.changed);
     return code == 0 ? EXIT_DONE : ctl_failed(c, code, &err, nullptr);

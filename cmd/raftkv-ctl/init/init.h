@@ -23,6 +23,8 @@ struct init {
     struct deployment plan;
     struct buf
         changed; /* the names of the folders that this command has changed, each with a NUL */
+    uint64_t first_step; /* the plan's `authority_step` before the work began */
+    bool resumes;        /* an interrupted command began it, and may have changed any folder */
 };
 
 /* An authority is replaced in three steps: all trust the new one too, it issues the certificates, and the old one is dropped. */
@@ -60,6 +62,9 @@ const char *init_variable(const struct deployment *plan, const char *name); /* o
 /* Returns the path of a file of an authority, or with "" that of its directory. */
 const char *init_authority_path(const struct init *in, enum init_authority which, const char *name,
                                 const char *suffix, char out[PATH_MAX]);
+/* The file .unfinished exists from the first change until the changed folders have been reported, and has `first_step`. */
+void init_begin(struct init *in);
+[[nodiscard]] int init_end(const struct init *in, struct err *err);
 /* Replaces a file unless it has that content, and notes its folder as changed. The folder "." is the directory itself. */
 [[nodiscard]] int init_put(struct init *in, const char *folder, const char *name, struct slice text,
                            struct err *err);

@@ -3,7 +3,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <inttypes.h>
 #include <openssl/pem.h>
 #include <string.h>
 #include <sys/file.h>
@@ -13,7 +12,6 @@
 
 #include "lib/base/durable_file.h"
 #include "lib/base/owner.h"
-#include "lib/base/prng.h"
 #include "lib/net/tls/certs_internal.h"
 
 enum { FILE_BYTES = CERTS_NAME_BYTES + 32 };
@@ -53,6 +51,13 @@ static int failed(const struct directory *d, const char *action, const char *fil
 
 /* ---- writing ---- */
 
+/* The directory is locked, so the name can be fixed, and the next command replaces what a crash has left. */
+static const char *temporary_name(const char *file, char out[FILE_BYTES])
+{
+    snprintf(out, FILE_BYTES, ".%.*s.new", FILE_BYTES - (int)sizeof("..new"), file);
+    return out;
+}
+
 /* Sets errno if it fails. */
 static bool write_part(int dir, const char *file, const struct certs_pair *pair, enum part part)
 {
@@ -78,15 +83,16 @@ static int write_files(const struct directory *d, const char *const files[PARTS]
     char temporary[PARTS][FILE_BYTES];
     int code = 0;
     for (enum part part = 0; part < PARTS; part++) {
-        snprintf(temporary[part], FILE_BYTES, ".%.*s.%016" PRIx64, CERTS_NAME_BYTES, files[part],
-                 random_id());
+        unlinkat(d->fd, temporary_name(files[part], temporary[part]), 0);
         if (code == 0 && !write_part(d->fd, temporary[part], pair, part))
             code = failed(d, "write", files[part], err);
     }
+    bool has_key = false; /* its certificate then stays, for complete_authority */
     for (enum part part = 0; part < PARTS; part++) {
         if (code == 0 && !durable_rename(d->fd, temporary[part], files[part], replace))
             code = failed(d, "write", files[part], err);
-        if (code != 0)
+        has_key |= code == 0;
+        if (!has_key)
             unlinkat(d->fd, temporary[part], 0);
     }
     return code;
@@ -140,6 +146,19 @@ static int create_authority(const struct directory *d, struct certs_pair *out, s
 {
     int code = certs_authority_new(out, err);
     return code ? code : write_pair(d, CERTS_AUTHORITY, out, false, err);
+}
+
+/* A command may have ended between the two renames of a new authority. */
+static int complete_authority(const struct directory *d, struct err *err)
+{
+    char file[FILE_BYTES], temporary[FILE_BYTES];
+    if (!exists(d, CERTS_AUTHORITY, PART_KEY) || exists(d, CERTS_AUTHORITY, PART_CERTIFICATE))
+        return 0;
+    temporary_name(file_name(CERTS_AUTHORITY, PART_CERTIFICATE, file), temporary);
+    if (!durable_rename(d->fd, temporary, file, false))
+        return errno == ENOENT ? 0 : failed(d, "write", file, err);
+    owner_inherit(d->fd, file);
+    return 0;
 }
 
 /* ---- the whole job ---- */
@@ -258,6 +277,7 @@ int certs_write(const struct certs_options *options, struct certs_result *result
         owner_inherit(d.fd, ".");
     flock(d.fd, LOCK_EX); /* commands that run at the same time then share one new authority */
     code = options->replace ? check_no_links(&d, options, err) : check_absent(&d, options, err);
+    code = code ? code : complete_authority(&d, err);
     if (code == 0)
         code = write_all(&d, options, result, err);
     if (code == 0 && !durable_sync_directory(d.path))
