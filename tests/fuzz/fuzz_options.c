@@ -1,11 +1,12 @@
 /* Options from the command line and a configuration file: refused by name, or within their range.
- * The first byte chooses. */
+ * Likewise the file cluster.json. The first byte chooses. */
 #include "lib/base/complete.h"
 #include "lib/base/history_point.h"
 #include "lib/base/mem.h"
 #include "lib/base/moment.h"
 #include "lib/base/opt.h"
 #include "lib/json/api.h"
+#include "lib/json/deployment.h"
 #include "tests/fuzz/fuzz.h"
 
 enum {
@@ -117,6 +118,32 @@ static void fuzz_past(struct slice text)
     mem_free(typed);
 }
 
+static int recode_deployment(struct slice text, struct buf *out, struct err *err)
+{
+    struct deployment *d = mem_zalloc(sizeof(*d));
+    buf_init(out, DEPLOYMENT_FILE_BYTES);
+    const int code = deployment_decode(text, d, err);
+    FUZZ_CHECK(code != 0 || deployment_encode(d, out, err) == 0);
+    deployment_release(d);
+    mem_free(d);
+    return code;
+}
+
+static void fuzz_deployment(struct slice text)
+{
+    struct buf first, second;
+    struct err err = {};
+    const int code = recode_deployment(text, &first, &err);
+    if (code != 0) {
+        fuzz_check_error(code, ERR_BAD_REQUEST, &err);
+    } else {
+        FUZZ_CHECK(recode_deployment(slice_of(first.data, first.len), &second, &err) == 0);
+        fuzz_check_same(&first, &second);
+        buf_release(&second);
+    }
+    buf_release(&first);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     v.port = v.size = 1;
@@ -125,6 +152,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     case 'l': fuzz_line(slice_of(data, size)); break;
     case 'f': fuzz_file(slice_of(data, size)); break;
     case 't': fuzz_past(slice_of(data, size)); break;
+    case 'd': fuzz_deployment(slice_of(data, size)); break;
     default: return -1;
     }
     check_values();

@@ -1,4 +1,5 @@
-/* What one member says to another: messages, hellos, refusals, commit indexes, term histories, timings. The first byte chooses. */
+/* What one member says to another: messages, hellos, refusals, commit indexes, term histories, timings, and what it
+ * stores of such things in raftkv.copies and raftkv.removed. The first byte chooses. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -7,6 +8,8 @@
 #include "lib/base/mem.h"
 #include "lib/json/peer.h"
 #include "lib/json/peer_timings.h"
+#include "lib/member/host_list.h"
+#include "lib/policy/copy_table.h"
 #include "lib/policy/term_history.h"
 #include "lib/server/forward/commit_header.h"
 #include "tests/fuzz/fuzz.h"
@@ -172,6 +175,64 @@ static void fuzz_timings(struct slice value)
     mem_free(text);
 }
 
+/* The allocation ends with the text, so that a read beyond it is found. */
+static char *text_of(struct slice value)
+{
+    char *text = mem_zalloc(value.len + 1);
+    memcpy(text, value.data, value.len);
+    return text;
+}
+
+static void fuzz_incarnation(struct slice value)
+{
+    char *text = text_of(value), encoded[INCARNATION_BYTES];
+    const struct incarnation i = incarnation_decode(text);
+    const struct incarnation again = incarnation_decode(incarnation_encode(&i, encoded));
+    FUZZ_CHECK(memcmp(&i, &again, sizeof(i)) == 0);
+    mem_free(text);
+}
+
+static void recode_copies(const char *text, struct buf *out)
+{
+    static struct copy_table table;
+    const struct digest cluster = {.hi = 1, .lo = 2};
+    buf_init(out, COPY_TABLE_BYTES);
+    copy_table_decode(text, cluster, 3, &table);
+    copy_table_encode(&table, cluster, 3, out);
+}
+
+/* The input is decoded as it is, and then with its checksum. */
+static void fuzz_copy_table(struct slice value)
+{
+    struct buf first, second;
+    char *text = text_of(value);
+    const size_t len = strlen(text);
+    char *summed = mem_alloc(len + HEX64_BYTES + 1);
+    snprintf(summed, len + HEX64_BYTES + 1, "%s%016" PRIx64 "\n", text, hash64(text, len, 0));
+    recode_copies(text, &first);
+    buf_release(&first);
+    recode_copies(summed, &first);
+    recode_copies((const char *)first.data, &second);
+    fuzz_check_same(&first, &second);
+    buf_release(&second);
+    buf_release(&first);
+    mem_free(summed);
+    mem_free(text);
+}
+
+static void fuzz_host_list(struct slice value)
+{
+    struct host_list list, again;
+    char *text = text_of(value), encoded[HOST_LIST_BYTES];
+    host_list_decode(text, &list);
+    host_list_decode(host_list_encode(&list, encoded), &again);
+    FUZZ_CHECK(again.count == list.count);
+    for (uint32_t i = 0; i < list.count; i++)
+        FUZZ_CHECK(again.items[i].id == list.items[i].id &&
+                   strcmp(again.items[i].host, list.items[i].host) == 0);
+    mem_free(text);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     switch (fuzz_choose(&data, &size)) {
@@ -181,6 +242,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     case 'c': fuzz_commit_header(slice_of(data, size)); break;
     case 't': fuzz_term_history(slice_of(data, size)); break;
     case 's': fuzz_timings(slice_of(data, size)); break;
+    case 'i': fuzz_incarnation(slice_of(data, size)); break;
+    case 'o': fuzz_copy_table(slice_of(data, size)); break;
+    case 'l': fuzz_host_list(slice_of(data, size)); break;
     case 'e': fuzz_entries(data, size); break;
     default: return -1;
     }

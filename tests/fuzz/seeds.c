@@ -77,6 +77,14 @@ static struct entry *entry_at(raft_index index, raft_term term, const void *data
 static void peer_seeds(struct buf *b)
 {
     seeds_begin("fuzz_peer");
+    seed_text('i', "0000000000000001,0000000000000002,0000000000000003,"
+                   "0000000000000004,0000000000000005");
+    seed_text('o',
+              "0000000000000001 0000000000000003 0000000000000004 0000000000000005 http://a:1\n"
+              "0000000000000002 0000000000000003 0000000000000000 0000000000000006 \n"
+              "0000000000000001 0000000000000007 0000000000000008 0000000000000009 http://b:1\n"
+              "0000000000000002 0000000000000007 0000000000000000 0000000000000000 http://c:1\n");
+    seed_text('l', "0000000000000001@db.example,0000000000000002@fd00::1");
     for (int type = 0; type < RAFT_SEND_SNAPSHOT; type++) {
         struct peer_message m = {.cluster = {1, 2},
                                  .message = {.type = (enum raft_message_type)type,
@@ -506,6 +514,10 @@ static void file_seeds(void)
         "{\"port\":80,\"flag\":true,\"duration\":\"5s\",\"size\":\"1MiB\",\"mode\":\"lease\"}");
     seed_text('t', "2024-02-29T17:30:00.25+05:30");
     seed_text('t', "10m");
+    seed_text('d', "{\"name\":\"p\",\"id\":\"0000000000000001\",\"authority-step\":1,"
+                   "\"revoked\":\"n2:1\",\"options\":{\"a\":[1,0.5]},\"archiver\":[\"A=b\"],"
+                   "\"nodes\":[{\"name\":\"n1\",\"address\":\"a,b\",\"founder\":true,"
+                   "\"options\":{\"zone\":\"a\"}}]}");
     seeds_begin("fuzz_tls_inputs");
     seed('\0', "\0\0\0\0\0\1\0\1\0\0\0\0\1x\0\0\14\0\1\xc0\14\0\14\0\1\0\0\0\1\0\2\xc0\14", 33);
     seed_text('\1', "-----BEGIN X509 CRL-----\nMAA=\n-----END X509 CRL-----\n");
