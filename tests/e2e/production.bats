@@ -126,6 +126,10 @@ fails 4 'install prod/n3 before' raftkv-ctl init prod --new-authority
 
 ssh 10.0.0.3 'systemctl stop raftkv; rm -r /var/lib/raftkv /etc/raftkv'
 fails 2 'is still a member' ssh 10.0.0.3 n3/install --restore n3/settings
+ip link set port3 down
+fails 2 'a member may still run there' ssh 10.0.0.3 RAFTKV_TIMEOUT=1s n3/install --restore n3/settings
+fails 70 raftkv-node ssh 10.0.0.3 RAFTKV_TIMEOUT=1s n3/install --restore n3/settings --others-lost
+ip link set port3 up
 deploy n3=10.0.0.3
 raftkv-ctl doctor --wait 2m
 sed -i 's/"10.0.0.3"/"10.0.0.3,db.example"/' prod/cluster.json
@@ -137,6 +141,7 @@ for host in 1 2 3; do
     grep ^founders= before/n\$host/settings >>prod/n\$host/settings
     ssh 10.0.0.\$host 'systemctl stop raftkv; rm -r /var/lib/raftkv'
 done
+fails 70 raftkv-node ssh 10.0.0.3 RAFTKV_TIMEOUT=1s n3/install --restore n3/settings # only the file is refused
 deploy n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3
 fails 4 'no leader' raftkv-ctl init prod --finish --wait 5s
 END

@@ -2,13 +2,17 @@
 # Installs the files of this folder on this machine, and starts its service. `raftkv-ctl init` writes the folder; see
 # raftkv-production(7). Run it as root. It can be repeated, and restarts no member of a cluster.
 #
-#     install [--restore FILE]    FILE is a backup, or - for standard input, from which this node begins a new cluster
+#     install [--restore FILE [--others-lost]]
+#
+# FILE is a backup, or - for standard input, from which this node begins a new cluster. With --others-lost, the operator vouches
+# that no member runs on the machines that cannot be reached.
 set -eu
 role='' name='' cluster='' id='' endpoints='' founders='' directory='' authority_step='' revoked='' backup=''
-case $#:${1:-} in
-0:) ;;
-2:--restore) [ "$2" = - ] && backup=- || backup=$(realpath -e -- "$2") ;;
-*) echo "usage: install [--restore FILE]" >&2 && exit 2 ;;
+others_lost=${3:-}
+case $#:${1:-}:$others_lost in
+0::) ;;
+2:--restore: | 3:--restore:--others-lost) [ "$2" = - ] && backup=- || backup=$(realpath -e -- "$2") ;;
+*) echo "usage: install [--restore FILE [--others-lost]]" >&2 && exit 2 ;;
 esac
 cd "$(dirname "$0")"
 # shellcheck source=/dev/null
@@ -63,6 +67,15 @@ keep_progress() {
 
 options_in() { grep -sv '^ *"join"' "$1" || true; }
 
+# Only a refusal shows that no node runs there. Silence may be a fault of the network.
+refuses_connections() { # URL
+    place=${1#https://}
+    case $place in *] | "${place%:*}") place=$place:443 ;; esac
+    # shellcheck disable=SC2016 # the inner shell expands them
+    LC_ALL=C timeout 5 bash -c ': <"/dev/tcp/$0/$1"' "$(echo "${place%:*}" | tr -d '[]')" "${place##*:}" 2>&1 |
+        grep -q 'Connection refused'
+}
+
 # A restored node would serve the same clients as a second cluster.
 check_no_members() {
     for other in $(echo "${endpoints#*,}" | tr , ' '); do
@@ -75,7 +88,11 @@ check_no_members() {
                 "--restore; otherwise stop all members first"
             ;;
         0:*) ;;
-        4:*) echo "install: $other does not answer; make sure that no member runs there" >&2 ;;
+        4:*)
+            [ -n "$others_lost" ] || refuses_connections "$other" ||
+                fail "$other does not answer, so a member may still run there, and this node would begin a second" \
+                    "cluster. If you are sure that none runs on such machines, add --others-lost"
+            ;;
         *) fail "a node runs at $other, and may be a member; stop it first. It says: $answer" ;;
         esac
     done
