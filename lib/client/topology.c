@@ -71,7 +71,11 @@ bool topology_are_partners(const struct topology_cluster *a, const struct topolo
 static bool are_related(const struct topology *t, const struct topology_cluster *a,
                         const struct topology_cluster *b)
 {
-    return topology_are_partners(a, b) || (a->named & bit_of(t, b)) || (b->named & bit_of(t, a)) ||
+    const uint64_t both = bit_of(t, a) | bit_of(t, b);
+    for (const struct topology_cluster *c = t->clusters; c < t->clusters + t->count; c++)
+        if (((c->named | bit_of(t, c)) & both) == both)
+            return true;
+    return topology_are_partners(a, b) ||
            (a->is_shard && b->is_shard && digest_equal(a->store, b->store));
 }
 

@@ -43,37 +43,49 @@ static void add_maps(struct topology_answers *all)
     mem_free(map);
 }
 
-struct topology_answers *topology_ask(const struct client *c, const char *path, uint32_t timeout_ms)
+/* Asks a set of endpoints. One that does not answer stays in the cluster that it has named before. */
+static void ask(struct topology_answers *all, uint64_t set, const char *path, uint32_t timeout_ms)
 {
-    const size_t count = c->endpoint_count;
-    struct topology_answers *all = mem_zalloc(sizeof(*all) + count * sizeof(all->list[0]));
+    const struct client *c = all->topology.endpoints;
     struct question questions[LIMIT_ENDPOINTS];
-    all->topology.endpoints = c;
-    all->count = count;
-    for (size_t i = 0; i < count; i++) {
+    size_t count = 0;
+    for (; set != 0; set &= set - 1) {
+        const int i = __builtin_ctzll(set);
         const struct client_options options = {.endpoints = c->endpoints[i].url,
                                                .timeout_ms = timeout_ms,
                                                .credentials = &c->credentials,
                                                .tls = c->tls};
-        struct topology_answer *a = &all->list[i];
-        questions[i] = (struct question){.path = path, .answer = a};
-        client_reply_init(&a->reply);
-        a->code = client_new(&options, &questions[i].client, &a->err);
+        struct question *q = &questions[count++];
+        *q = (struct question){.path = path, .answer = &all->list[i]};
+        q->answer->code = client_new(&options, &q->client, &q->answer->err);
     }
     for (struct question *q = questions; q < questions + count; q++)
         q->has_thread = q->client && pthread_create(&q->thread, nullptr, ask_endpoint, q) == 0;
-    for (size_t i = 0; i < count; i++) {
-        struct question *q = &questions[i];
+    for (struct question *q = questions; q < questions + count; q++) {
+        struct topology_answer *a = q->answer;
+        const size_t i = (size_t)(a - all->list);
         if (q->has_thread)
             pthread_join(q->thread, nullptr);
         else if (q->client)
             ask_endpoint(q);
         client_free(q->client);
-        all->list[i].reply.endpoint = c->endpoints[i].url;
-        all->list[i].cluster = topology_add(&all->topology, i, &all->list[i].reply);
+        a->reply.endpoint = c->endpoints[i].url;
+        struct topology_cluster *named = topology_add(&all->topology, i, &a->reply);
+        a->cluster = named ? named : a->cluster;
     }
     if (strcmp(path, MAP_PATH) == 0)
         add_maps(all);
+}
+
+struct topology_answers *topology_ask(const struct client *c, const char *path, uint32_t timeout_ms)
+{
+    const size_t count = c->endpoint_count;
+    struct topology_answers *all = mem_zalloc(sizeof(*all) + count * sizeof(all->list[0]));
+    all->topology.endpoints = c;
+    all->count = count;
+    for (size_t i = 0; i < count; i++)
+        client_reply_init(&all->list[i].reply);
+    ask(all, UINT64_MAX >> (64 - count), path, timeout_ms);
     return all;
 }
 
@@ -158,6 +170,26 @@ static int check_silent_endpoints(struct client *c, struct topology_answers *all
                       only->is_shard ? "another shard" : other, only->id, why->text);
 }
 
+/* Returns the endpoints of the clusters that have not given their map. */
+static uint64_t without_map(const struct topology_answers *all)
+{
+    uint64_t set = 0;
+    for (size_t k = 0; k < all->topology.count; k++)
+        set |= all->topology.clusters[k].endpoints;
+    for (const struct topology_answer *a = all->list; a < all->list + all->count; a++)
+        if (a->code == 0 && a->cluster)
+            set &= ~a->cluster->endpoints;
+    return set;
+}
+
+/* Only maps show that shards are related, so a missing one gets the command's whole timeout before a refusal. */
+static int check_with_maps(struct topology_answers *all, enum topology_scope scope, struct err *err)
+{
+    if (scope != SCOPE_CLUSTER && topology_check(&all->topology, scope, err) != 0)
+        ask(all, without_map(all), MAP_PATH, all->topology.endpoints->timeout_ms);
+    return topology_answers_check(all, scope, err);
+}
+
 int topology_resolve(struct client *c, enum topology_scope scope, struct client_reply *reply,
                      struct err *err)
 {
@@ -170,9 +202,11 @@ int topology_resolve(struct client *c, enum topology_scope scope, struct client_
         return code;
     const uint32_t patience_ms = scope == SCOPE_REPORT ? REPORT_PATIENCE_MS : PATIENCE_MS;
     struct topology_answers *all = topology_ask(c, MAP_PATH, MIN(c->timeout_ms, patience_ms));
-    if (!all->list[c->at].cluster)
+    if (!all->list[c->at].cluster) {
         topology_add(&all->topology, c->at, reply);
-    code = topology_answers_check(all, scope, err);
+        add_maps(all); /* they may name the cluster that has just been added */
+    }
+    code = check_with_maps(all, scope, err);
     /* Among several clusters, the next success decides, as it does for a new client. */
     const struct topology_cluster *only =
         all->topology.count == 1 ? all->topology.clusters : nullptr;

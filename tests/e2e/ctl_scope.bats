@@ -4,6 +4,7 @@
 
 load helper
 load ctl_jobs
+load former
 load mirror
 load shard
 
@@ -96,6 +97,54 @@ load shard
     at ba shard list
     run -0 at ba --yes delete --all
     assert_line 1
+}
+
+# Sets $via to a URL at which between.py stands before the node.
+treat() { # NODE HOW
+    local port
+    free_port port
+    disguise "$port" "$2" "$port" "$(port_of "$1")"
+    via=http://127.0.0.1:$port
+}
+
+@test "shards are related although the first one does not give its map" {
+    two_clusters
+    move b --start m
+    treat a1 silent:/shards
+    raftkv-ctl --endpoints "$via,$(url_of b1)" user list
+}
+
+@test "shards are related if a third one's map names both" {
+    local first
+    two_clusters
+    start_site c 1
+    wait_ready c1
+    move b --start m
+    move c --start c --end m
+    treat b1 replace:'"revision":"nothing!"'
+    first=$via
+    treat c1 replace:'"revision":"nothing!"'
+    raftkv-ctl --endpoints "$first,$via,$(url_of a1)" user list
+}
+
+@test "a missing map is requested again before a refusal, which an unrelated cluster still gets" {
+    local second command
+    two_clusters
+    start_site c 1
+    wait_ready c1
+    move b --start m
+    treat b1 replace:'"revision":"nothing!"'
+    second=$via
+    treat a1 "hold:/shards:$BATS_TEST_TMPDIR/go"
+    raftkv-ctl --endpoints "$via,$second" --timeout "${E2E_WAIT_SECONDS}s" user list 3>&- 4>&- &
+    command=$!
+    asked_twice() { (($(grep -c asked "$BATS_TEST_TMPDIR/disguise.${via##*:}") == 2)); }
+    wait_until "$E2E_WAIT_SECONDS" asked_twice
+    touch "$BATS_TEST_TMPDIR/go"
+    wait $command
+    treat a1 silent:/shards
+    run -2 raftkv-ctl --endpoints "$via,$(url_of c1)" --timeout 1s user list
+    assert_output --partial 'different clusters'
 }
 
 @test "doctor judges each site that the endpoints lead to" {
