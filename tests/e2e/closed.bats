@@ -77,6 +77,7 @@ is_closed() { # NAME [CURL_ARGUMENT…]
     assert_equal "$(near n2 get k) $(far n2 "${member[@]}" get k)" 'secret secret'
     is_closed n1
     is_closed n2 -H "Authorization: Bearer $(<app.token)" --cert certs/alice.crt --key certs/alice.key
+    answers 'closed to the network.* 403$' "$(secure_url_of n1)/kv/k" --interface 127.0.0.6 # as from a sidecar
     run -6 far n2 put k changed
     run -6 far n2 auth enable
     answers ' 40[13]$' "$(far_url_of n1)/kv/k" -H 'RaftKV-Forwarded: 0000000000000001'

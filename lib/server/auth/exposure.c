@@ -6,6 +6,9 @@
  * applies this rule, and not the gate, because it depends on the log: a refusal is confirmed with the leader, and lasting
  * calls end when authentication is disabled. A node without TLS cannot recognize members, and so does not start closed.
  */
+#include <netinet/in.h>
+#include <string.h>
+
 #include "lib/net/tls/tls.h"
 #include "lib/net/url.h"
 #include "lib/server/server_internal.h"
@@ -21,10 +24,19 @@ bool exposure_is_closed(const struct server *s)
     return may_close(s) && !server_auth_enabled(s);
 }
 
+/* A local client comes from 127.0.0.1 or ::1, whichever loopback address it connects to. A proxy may choose another for
+ * the strangers that it passes on, as Istio's sidecar does with 127.0.0.6. */
+static bool is_local(const uint8_t address[16])
+{
+    static const uint8_t mapped[16] = {[10] = 0xff, [11] = 0xff, [12] = IN_LOOPBACKNET, [15] = 1};
+    return memcmp(address, mapped, sizeof(mapped)) == 0 ||
+           memcmp(address, &in6addr_loopback, sizeof(in6addr_loopback)) == 0;
+}
+
 /* This does not depend on authentication, which may be disabled while a call lasts. */
 bool server_is_insider(const struct server *s, const struct server_visitor *v)
 {
-    if (!may_close(s) || (s->options.reach == SERVER_NETWORK && url_ip_is_loopback(v->address)))
+    if (!may_close(s) || (s->options.reach == SERVER_NETWORK && is_local(v->address)))
         return true;
     return tls_peer_member(member_options(s->member)->tls, v->peer) == TLS_ACCEPTED;
 }
