@@ -7,8 +7,8 @@
  *     the host of a node that this one visits                    may be connected to
  *     the host of a removed member                               is refused, also as a client and as a server
  *     a name in --tls-member-names                               is a member
- *     a host in --cluster or --join                              is a member until this node first knows a leader, and
- *                                                                may be connected to afterwards
+ *     a host in --cluster or --join                              is a member until this node is one or knows a leader,
+ *                                                                and may be connected to afterwards
  *
  * A --tls-member-names that lacks this node's own host is no list of hosts. It tells apart clusters that share their
  * machines, and so no host counts beside it.
@@ -153,10 +153,13 @@ static void add_removed(struct rules *r, const struct member *me, const struct m
     mem_free(used);
 }
 
-static void add_seeds(struct rules *r, const struct member *me)
+/* The options may name a host that a member has left. A member learns the present hosts by calling those in the options. */
+static void add_seeds(struct rules *r, const struct member *me, const struct membership *m)
 {
     const struct member_options *o = &me->options;
-    const enum tls_name_use use = me->names->has_had_leader ? TLS_NAME_SERVER : TLS_NAME_MEMBER;
+    const bool belongs =
+        me->names->has_had_leader || (m && raft_configuration_find(&m->configuration, me->id));
+    const enum tls_name_use use = belongs ? TLS_NAME_SERVER : TLS_NAME_MEMBER;
     for (uint32_t i = 0; i < o->cluster_count; i++)
         add_url(r, o->cluster[i].url, use);
     for (uint32_t i = 0; i < o->join_count; i++)
@@ -179,7 +182,7 @@ static void install(const struct member *me, const struct membership *m)
     for (uint32_t i = 0; i < o->member_name_count; i++)
         add_name(r, o->member_names[i], TLS_NAME_MEMBER);
     if (hosts_count(o))
-        add_seeds(r, me);
+        add_seeds(r, me, m);
     tls_member_names(o->tls, r->list, r->count, o->member_name_count > 0);
     mem_free(r);
 }

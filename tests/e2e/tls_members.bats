@@ -165,6 +165,13 @@ has_no_rights() { # WHO NODE…
         --tls-cert moved.crt --tls-key moved.key
     raftkv-ctl --endpoints "$(https_of n1)" member add n3 "https://127.0.0.19:$(port_of n3)"
     await raftkv-ctl --endpoints "https://127.0.0.19:$(port_of n3)" put k v
+
+    # Its former machine is still in --cluster, but has no rights, even at a member that has not found a leader yet.
+    await raftkv-ctl --endpoints "$(https_of n1)" put k w
+    has_no_rights n3 n1
+    for name in n1 n2 n3; do stop_node $name; done
+    restart_node n1
+    has_no_rights n3 n1
 }
 
 @test "the machine of a removed member can become a standby" {
