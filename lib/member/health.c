@@ -53,8 +53,9 @@ int member_admit(struct member *me, unsigned access, const struct api_caller *ca
     if (dropin_closed(me) && !(access & API_BEFORE_CLUSTER))
         return err_set(err, ERR_NO_LEADER, "not serving yet: %s", dropin_describe(me));
     if (!me->faults && (access & API_NEEDS_FAULTS)) {
-        return err_set(err, ERR_FORBIDDEN,
-                       "faults are not enabled here: start the node with --enable-faults");
+        return err_set(err, ERR_FORBIDDEN, "faults are not enabled here: %s",
+                       me->options.etcd ? "raftkv-etcd has no faults"
+                                        : "start the node with --enable-faults");
     }
     if (me->faults && !(access & API_WHILE_PAUSED) && faults_have(me->faults, API_FAULT_PAUSE))
         return err_set(err, ERR_SHUTTING_DOWN, "%s is stopped by a fault", me->options.name);

@@ -62,3 +62,16 @@ words_of() { grep -oP "$1" <<<"$advice"; } # PATTERN
     accepts_all raftkv-node node1
     accepts_all raftkv-etcd m1
 }
+
+@test "the metrics of raftkv-etcd name no option of raftkv-node" {
+    start_members 1
+    run -0 member_get m1 /metrics
+    assert_output --partial '# HELP raftkv_memory_bytes '
+    refute_output --regexp ' \(?--[a-z]'
+}
+
+@test "raftkv-etcd refuses a fault without naming an option of raftkv-node" {
+    start_members 1
+    run ! ctl --endpoints "$(url_of m1)" fault add pause
+    assert_output --partial 'raftkv-etcd has no faults'
+}
