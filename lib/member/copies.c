@@ -24,6 +24,7 @@ struct copies {
     struct copy_table table;
     bool held, stopped;
     bool moved;        /* the file does not have this node's address yet */
+    bool doubts;       /* nothing shows yet that this directory is the member's */
     bool stores_home;  /* the write in progress has it */
     bool seeks_itself; /* it asks who is at its home, until it has had a leader */
     unsigned asked;    /* hellos in flight */
@@ -139,17 +140,14 @@ static const char *vote_code(const struct copies *c, char out[HEX64_BYTES])
     return hex64(hash64(url, strlen(url), c->table.own.arrived + c->member->id), out);
 }
 
-/* A move to TLS changes only the scheme. */
-static bool must_abstain(const struct copies *c)
+static bool may_vote(const struct copies *c)
 {
-    const struct member_options *o = &c->member->options;
-    const char *former = strchr(c->table.home, ':');
+    const char *given = c->member->options.take_over;
     char code[HEX64_BYTES];
-    return former && strcmp(former, strchr(o->advertise, ':')) != 0 &&
-           !(o->take_over && strcmp(o->take_over, vote_code(c, code)) == 0);
+    return given && strcmp(given, vote_code(c, code)) == 0;
 }
 
-static void explain_abstention(struct copies *c)
+static void explain_doubt(struct copies *c)
 {
     const struct member *me = c->member;
     char code[HEX64_BYTES];
@@ -161,12 +159,17 @@ static void explain_abstention(struct copies *c)
              c->table.home, me->options.name, option_name(me), vote_code(c, code));
 }
 
-bool copies_abstain(struct member *me)
+bool copies_doubt(struct member *me)
 {
-    struct incarnation *own = &me->copies->table.own;
-    if (own->abstains && me->replica && (member_leader(me) || discovery_needs_vote(&me->discovery)))
-        own->abstains = false;
-    return own->abstains;
+    struct copies *c = me->copies;
+    c->doubts = c->doubts && !member_leader(me);
+    return c->doubts;
+}
+
+bool copies_bar_vote(struct member *me, const struct raft_message *m)
+{
+    return copies_doubt(me) && (m->type == RAFT_PRE_VOTE || m->type == RAFT_VOTE) &&
+           !discovery_log_is_latest(&me->discovery, m->last_term, m->last_index);
 }
 
 /* ---- asking ---- */
@@ -189,6 +192,8 @@ static void take_answer(struct copies *c, const char *url, const struct http_res
         become_copy(c, url);
     else if (heard.reach == DISCOVERY_COPY)
         copies_objected(me, &h);
+    else if (h.id == me->id) /* the former address still leads to this node */
+        c->doubts = false;
 }
 
 static void resume_if_clear(struct copies *c)
@@ -197,7 +202,7 @@ static void resume_if_clear(struct copies *c)
     if (!c->held || c->asked > 0 || c->table.own.code != 0 || member_stopping(c->member))
         return;
     c->held = false;
-    explain_abstention(c);
+    explain_doubt(c);
     if (member_resume(c->member, &err) != 0)
         member_give_up(c->member, &err);
 }
@@ -242,8 +247,12 @@ static void follow_replica(struct copies *c, uint64_t now_us)
         c->seeks_itself = false;
         snprintf(c->table.home, sizeof(c->table.home), "%s", me->options.advertise);
     }
-    if (c->seeks_itself && c->asked == 0)
+    if (c->seeks_itself && c->asked == 0) {
+        const struct member_address *logged = member_address_of(me, me->id);
         ask(c, c->table.home);
+        if (c->doubts && logged && strcmp(logged->url, c->table.home) != 0)
+            ask(c, logged->url);
+    }
     store_if_due(c, now_us);
 }
 
@@ -322,7 +331,7 @@ void copies_start(struct member *me)
     take_decision(c, last);
     c->moved = strcmp(t->home, me->options.advertise) != 0;
     c->seeks_itself = m->configuration.count > 1;
-    t->own.abstains = m->configuration.count > 1 && must_abstain(c);
+    c->doubts = c->moved && !may_vote(c);
     if (c->moved || t->own.code != 0)
         hold(c, m);
 }
@@ -343,9 +352,12 @@ struct copy_table *copies_table(const struct member *me)
 const char *copies_incarnation(const struct member *me, char out[INCARNATION_BYTES])
 {
     struct incarnation own = me->copies->table.own;
-    if (me->replica && !me->copies->moved) {
+    if (me->replica) {
         const struct raft *raft = replica_raft(me->replica);
-        own.committed = MIN(raft_commit_index(raft), raft_durable_index(raft));
+        own.committed =
+            me->copies->moved ? 0 : MIN(raft_commit_index(raft), raft_durable_index(raft));
+        own.last_index = raft_last_index(raft);
+        own.last_term = raft_term_at(raft, own.last_index);
     }
     return incarnation_encode(&own, out);
 }

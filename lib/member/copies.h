@@ -1,7 +1,7 @@
 /*
  * Keeps a node out of its cluster if it runs on a copy of a member's data directory; lib/policy/README.md has the rules.
  * A node that is held has no replica, and refuses clients, Raft messages and hellos. One that takes part at another address
- * abstains from elections at first.
+ * is cautious in elections until it has a leader.
  *
  *     start at another address --> held while it asks the members --> nobody objects: it takes part
  *                                            |                                   |
@@ -28,8 +28,10 @@ void copies_close(struct copies *c);
 void copies_free(struct copies *c);
 
 bool copies_hold(const struct member *me);
-/* Returns whether the node neither asks for votes nor gives any. copies_why_held() then has the reason. */
-bool copies_abstain(struct member *me);
+/* Returns whether the node may be an older copy. copies_why_held() then says so. */
+bool copies_doubt(struct member *me);
+/* Returns whether this is a request for a vote that the node must neither send nor answer. */
+bool copies_bar_vote(struct member *me, const struct raft_message *m);
 struct copy_table *copies_table(const struct member *me);
 const char *copies_incarnation(const struct member *me, char out[INCARNATION_BYTES]);
 /* Another member has answered this node's claim with `h`, and has called the node a copy. */

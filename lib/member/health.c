@@ -223,7 +223,7 @@ static void describe_checks(struct member *me, const struct health_verdict *v, s
                   : failure_if(awaits_promotion(me), CAUSE_AWAITS_PROMOTION,
                                "this node is a learner that awaits its promotion"));
     add_check(out, "leader",
-              copies_abstain(me)
+              copies_doubt(me)
                   ? (struct failure){CAUSE_MAY_BE_COPY, copies_why_held(me)}
                   : failure_if(no_leader != nullptr,
                                v->fails[HEALTH_LEADER_MISSED] ? CAUSE_LEADER_UNREACHABLE

@@ -138,7 +138,7 @@ static void io_log_read(void *self, uint64_t id, raft_index first, raft_index la
 static void io_send(void *self, const struct peer_message *m)
 {
     struct member *me = self;
-    if (copies_abstain(me) && (m->message.type == RAFT_PRE_VOTE || m->message.type == RAFT_VOTE))
+    if (copies_bar_vote(me, &m->message))
         return;
     if (m->message.type == RAFT_HEARTBEAT)
         zones_announce(me);

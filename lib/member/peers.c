@@ -159,7 +159,7 @@ static bool verify(struct member *me, struct http_request *r, const struct peer_
         refuse(me, r, ERR_NO_LEADER, 0, ADDRESSES_DOUBT);
         return false;
     }
-    if ((m->message.type == RAFT_PRE_VOTE || m->message.type == RAFT_VOTE) && copies_abstain(me)) {
+    if (copies_bar_vote(me, &m->message)) {
         refuse(me, r, ERR_NO_LEADER, 0, "this node has a new address, and does not vote yet");
         return false;
     }

@@ -22,19 +22,23 @@ static bool read_numbers(const char **text, size_t count, uint64_t *const number
 
 const char *incarnation_encode(const struct incarnation *i, char out[INCARNATION_BYTES])
 {
-    snprintf(out, INCARNATION_BYTES,
-             "%016" PRIx64 ",%016" PRIx64 ",%016" PRIx64 ",%016" PRIx64 ",%016" PRIx64
-             ",%016" PRIx64,
-             i->run, i->arrived, i->committed, i->decided_ms, i->code, i->abstains);
+    const uint64_t numbers[] = {i->run,  i->arrived,   i->committed, i->decided_ms,
+                                i->code, i->last_term, i->last_index};
+    static_assert(sizeof(numbers) == sizeof(*i));
+    for (size_t n = 0; n < sizeof(numbers) / sizeof(numbers[0]); n++) {
+        hex64(numbers[n], out + n * HEX64_BYTES);
+        out[(n + 1) * HEX64_BYTES - 1] = ',';
+    }
+    out[INCARNATION_BYTES - 1] = '\0';
     return out;
 }
 
 struct incarnation incarnation_decode(const char *text)
 {
     struct incarnation i;
-    uint64_t *const numbers[] = {&i.run,        &i.arrived, &i.committed,
-                                 &i.decided_ms, &i.code,    &i.abstains};
-    return text && read_numbers(&text, 6, numbers) ? i : (struct incarnation){};
+    uint64_t *const numbers[] = {&i.run,  &i.arrived,   &i.committed, &i.decided_ms,
+                                 &i.code, &i.last_term, &i.last_index};
+    return text && read_numbers(&text, 7, numbers) ? i : (struct incarnation){};
 }
 
 /* ---- the rules ---- */

@@ -17,10 +17,11 @@ struct incarnation {
     raft_index committed; /* the last committed entry on its disk; 0 until `arrived` is durable */
     uint64_t decided_ms;  /* when an operator last let this directory take the member over */
     uint64_t code; /* not 0 if the node knows that it is a copy; an operator's decision names it */
-    uint64_t abstains; /* not 0 while it takes no part in elections */
+    raft_term last_term; /* of its last entry */
+    raft_index last_index;
 };
 
-enum { INCARNATION_BYTES = 6 * HEX64_BYTES };
+enum { INCARNATION_BYTES = 7 * HEX64_BYTES };
 const char *incarnation_encode(const struct incarnation *i, char out[INCARNATION_BYTES]);
 struct incarnation incarnation_decode(const char *text); /* zeros if it is NULL or malformed */
 
@@ -46,7 +47,7 @@ enum {
 };
 
 struct copy_table {
-    struct incarnation own;             /* `run`, `committed` and `abstains` are not stored */
+    struct incarnation own;             /* only `arrived`, `decided_ms` and `code` are stored */
     char home[LIMIT_URL_BYTES + 1];     /* where this node has last had a leader */
     char original[LIMIT_URL_BYTES + 1]; /* if this node is a copy: where the member is */
     struct copy_record records[COPY_RECORDS];

@@ -131,7 +131,11 @@ static void note_owner(struct discovery *d, const struct discovery_hello *h, uin
 {
     struct whereabouts *w = whereabouts(d, h->id);
     w->run = h->incarnation.run;
-    w->abstains = h->incarnation.abstains != 0;
+    w->last_term = h->incarnation.last_term;
+    w->last_index = h->incarnation.last_index;
+    w->lists_known = true;
+    for (uint32_t i = 0; i < h->member_count; i++)
+        w->lists_known &= raft_configuration_find(latest(d), h->members[i].id) != nullptr;
     w->seen_us = now_us;
     w->seen_commit = raft_commit_index(replica_raft(d->replica));
     copy_table_note_owner(d->options.copies, h->id, h->url, &h->incarnation);
@@ -411,21 +415,16 @@ bool discovery_leader_missed(const struct discovery *d)
     return d->leader_missed >= DISCOVERY_UNREACHED && leader != 0 && discovery_address(d, leader);
 }
 
-bool discovery_needs_vote(struct discovery *d)
+bool discovery_log_is_latest(struct discovery *d, raft_term term, raft_index index)
 {
-    uint32_t voters = 0, voting = 0;
     for (auto m = latest(d)->members; m < latest(d)->members + latest(d)->count; m++) {
-        if (!(m->flags & (RAFT_VOTER | RAFT_VOTER_OLD)))
-            continue;
-        voters++;
-        if (m->id == d->options.id)
-            continue;
-        if (whereabouts(d, m->id)->seen_us == 0)
+        const struct whereabouts *w = whereabouts(d, m->id);
+        if (m->id != d->options.id && (m->flags & (RAFT_VOTER | RAFT_VOTER_OLD)) &&
+            (!w->lists_known || w->last_term > term ||
+             (w->last_term == term && w->last_index > index)))
             return false;
-        voting += !whereabouts(d, m->id)->abstains;
     }
-    /* A joint configuration needs two majorities, which may include this node in any case. */
-    return voting <= voters / 2 || latest(d)->joint;
+    return true;
 }
 
 /* ---- as a leader ---- */

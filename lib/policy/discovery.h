@@ -129,7 +129,9 @@ struct whereabouts {
     bool reached_there; /* it can do so at the address that this node advertises */
     unsigned unreached; /* consecutive answers in which it reports that it cannot */
     bool loopback_said;
-    bool abstains;          /* it said so when it last answered */
+    bool lists_known;    /* it has answered, and listed only members that this node knows */
+    raft_term last_term; /* of its last entry at that time */
+    raft_index last_index;
     uint64_t run;           /* of the node whose Raft messages count */
     uint64_t seen_us;       /* when it last answered; 0 if it has not */
     raft_index seen_commit; /* this node's commit index at that time */
@@ -205,7 +207,7 @@ bool discovery_misdirected(const struct discovery *d, const struct discovery_que
 /* Returns true if this node hears from its leader but cannot reach it, so forwarded requests are
  * lost. */
 bool discovery_leader_missed(const struct discovery *d);
-/* Returns true if all other voters have answered, and too many of them abstain to elect a leader without this node. */
-bool discovery_needs_vote(struct discovery *d);
+/* Returns true if all other voters have answered, and none has a log that is ahead of one that ends so. */
+bool discovery_log_is_latest(struct discovery *d, raft_term term, raft_index index);
 
 #endif

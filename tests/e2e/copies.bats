@@ -87,6 +87,30 @@ start_older_copy_in_outage() {
     [ "$http_body" = x ]
 }
 
+@test "nor does it while the member that has the write is at a new address too" {
+    local list
+    start_older_copy_in_outage
+    prepare_node moved
+    cp -aT "$(data_dir_of node1)" "$(data_dir_of moved)"
+    list=node1=$(url_of moved),node2=$(url_of node2),node3=$(url_of copy)
+    start_node moved --node-id node1 --cluster "$list"
+    wait_ready node2
+    http GET node2 '/kv/paid?raw'
+    [ "$http_body" = x ]
+}
+
+@test "raftkv-etcd: a member that loses its --initial flags has not moved" {
+    local name command
+    start_members 3
+    for name in m1 m2 m3; do kill_node $name; done
+    for name in m1 m2; do
+        command=$(node_dir $name)/command
+        sed -zi '/^--initial-/d' "$command"
+        restart_node $name
+    done
+    wait_healthy m1 m2
+}
+
 @test "the operator lets a node at a new address vote although a voter is lost" {
     local code
     start_older_copy_in_outage
