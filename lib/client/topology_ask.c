@@ -4,6 +4,7 @@
 #include <string.h>
 #include <sys/param.h>
 
+#include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/client/retry_internal.h"
 #include "lib/client/topology.h"
@@ -81,6 +82,7 @@ struct topology_answers *topology_ask(const struct client *c, const char *path, 
 {
     const size_t count = c->endpoint_count;
     struct topology_answers *all = mem_zalloc(sizeof(*all) + count * sizeof(all->list[0]));
+    ASSERT(count > 0);
     all->topology.endpoints = c;
     all->count = count;
     for (size_t i = 0; i < count; i++)

@@ -415,13 +415,21 @@ bool discovery_leader_missed(const struct discovery *d)
     return d->leader_missed >= DISCOVERY_UNREACHED && leader != 0 && discovery_address(d, leader);
 }
 
+static bool is_ahead(const struct whereabouts *w, raft_term term, raft_index index)
+{
+    return w->last_term > term || (w->last_term == term && w->last_index > index);
+}
+
+/* A member that only a shorter log lists has been removed. */
 bool discovery_log_is_latest(struct discovery *d, raft_term term, raft_index index)
 {
+    const struct raft *raft = replica_raft(d->replica);
+    const raft_index own = raft_last_index(raft);
     for (auto m = latest(d)->members; m < latest(d)->members + latest(d)->count; m++) {
         const struct whereabouts *w = whereabouts(d, m->id);
         if (m->id != d->options.id && (m->flags & (RAFT_VOTER | RAFT_VOTER_OLD)) &&
-            (!w->lists_known || w->last_term > term ||
-             (w->last_term == term && w->last_index > index)))
+            (w->seen_us == 0 || is_ahead(w, term, index) ||
+             (!w->lists_known && is_ahead(w, raft_term_at(raft, own), own))))
             return false;
     }
     return true;

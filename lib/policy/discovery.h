@@ -129,7 +129,7 @@ struct whereabouts {
     bool reached_there; /* it can do so at the address that this node advertises */
     unsigned unreached; /* consecutive answers in which it reports that it cannot */
     bool loopback_said;
-    bool lists_known;    /* it has answered, and listed only members that this node knows */
+    bool lists_known;    /* when it last answered, it listed only members that this node knows */
     raft_term last_term; /* of its last entry at that time */
     raft_index last_index;
     uint64_t run;           /* of the node whose Raft messages count */

@@ -68,7 +68,7 @@ writes_through() { # NODE KEY
 move_all() {
     local name port list=
     for name in $(all_nodes); do
-        kill_node "$name"
+        ! node_runs "$name" || kill_node "$name"
         free_port port
         echo "$port" >"$(node_dir "$name")/port"
         list=$list,$name=$(url_of "$name")
@@ -93,6 +93,16 @@ move_all() {
     http GET node2 '/kv/a?raw'
     [ "$http_body" = x ]
     same_everywhere
+}
+
+@test "all move at once although one has missed the removal of a member" {
+    start_cluster 4
+    stop_node node3
+    wait_until "$E2E_WAIT_SECONDS" ctl member remove node4
+    ! node_runs node4 || kill_node node4
+    rm -r "$(node_dir node4)"
+    move_all
+    wait_ready node1 node2 node3
 }
 
 @test "what --cluster says does not win over the log: a list of former URLs changes nothing" {
