@@ -280,19 +280,9 @@ static void note_repairs(struct doctor *d)
 /* ---- the report ---- */
 
 /* A pending upgrade is not a finding, because a cluster may stay in its format on purpose. */
-#define UPGRADE_ADVICE                                                                             \
-    "; once every member runs this release and none needs to go back, run: raftkv-ctl upgrade"
-static const char *const upgrade_notes[STATE_FORMAT_LATEST] = {
-    [STATE_FORMAT_2] = "the cluster uses data format 2, which has no transactions, watches, "
-                       "leases, locks or secondary indexes" UPGRADE_ADVICE,
-    [STATE_FORMAT_3] = "the cluster uses data format 3, which gives fewer guarantees for moves and "
-                       "recoveries" UPGRADE_ADVICE,
-    [STATE_FORMAT_4] = "the cluster uses data format 4, whose files are larger" UPGRADE_ADVICE,
-    [STATE_FORMAT_5] = "the cluster uses data format 5, which limits a transaction of raftkv-etcd "
-                       "to 1,024 operations and 16 MiB, and in whose files SQL silently finds no "
-                       "keys; format 6 also changes the HTTP statuses of raftkv-etcd's gateway to "
-                       "those of etcd 3.7" UPGRADE_ADVICE,
-};
+static const char upgrade_note[] =
+    "the cluster uses the data format of the last release; once every member runs this release and "
+    "none needs to go back, run: raftkv-ctl upgrade";
 static const char long_note[] = "the versions have passed 10^14, so a backup from before that must "
                                 "be restored with --above-version 100000000000000";
 static const char write_note[] =
@@ -405,7 +395,7 @@ static bool examine(struct doctor *d)
                    d->status.member_count, d->status.fault_tolerance);
     if (d->status.member_count > 0 && d->status.format >= STATE_FORMAT_2 &&
         d->status.format < STATE_FORMAT_LATEST)
-        doctor_note(d, CAUSE_OLD_FORMAT, upgrade_notes[d->status.format]);
+        doctor_note(d, CAUSE_OLD_FORMAT, upgrade_note);
     if (d->open_status)
         doctor_note(d, CAUSE_OPEN_STATUS, open_status_note);
     for (size_t i = 0; as_notes && i < d->archives.count; i++)

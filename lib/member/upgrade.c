@@ -48,7 +48,7 @@ struct upgrade {
 
 void upgrade_hello_headers(const struct member *me, struct reply *reply)
 {
-    static const char *const names[] = {[STATE_FORMAT_2] = "2", "3", "4", "5", "6"};
+    static const char *const names[] = {[STATE_FORMAT_2] = "2", "3", "4", "5", "6", "7"};
     static_assert(sizeof(names) / sizeof(names[0]) == STATE_FORMAT_LATEST + 1, "each has a name");
     reply_header(reply, FORMAT_HEADER, names[STATE_FORMAT_LATEST]);
     if (me->dropin)

@@ -43,7 +43,7 @@ continues() { # NODE
     holds '.events[0].expired'
     stop_node "$1"
     run -0 check data "$(data_dir_of "$1")"
-    assert_output --partial "; format 6, 1 leases, 0 lock waiters, history from version $((oldest - 1))"
+    assert_output --partial "; format 7, 1 leases, 0 lock waiters, history from version $((oldest - 1))"
 }
 
 @test "a restored or recovered cluster keeps its leases and locks, and refuses positions from before" {
@@ -54,7 +54,7 @@ continues() { # NODE
     backup_from "$(url_of node1)" b.db
     kill_node node1
     run -0 check backup b.db
-    assert_output --partial '; format 6, 2 leases, 0 lock waiters, history from version '
+    assert_output --partial '; format 7, 2 leases, 0 lock waiters, history from version '
     /usr/bin/python3 "$REPO/tests/e2e/flipped.py" "$RAFTKV_BIN/raftkv-check" b.db 61
     for sql in 'UPDATE kv SET writes = 7' 'UPDATE kv SET lease = 0' 'UPDATE system SET version = version + 1' \
         'UPDATE large SET value = zeroblob(500) WHERE id = (SELECT min(id) FROM large)' \
@@ -70,7 +70,7 @@ continues() { # NODE
     continues node2
     prepare_node node3
     run -0 check recover --write "$(data_dir_of node3)" "$(data_dir_of node1)"
-    assert_output --partial ': format 6, 2 leases, '
+    assert_output --partial ': format 7, 2 leases, '
     continues node3
 }
 

@@ -25,7 +25,7 @@ start_source() { # [FLAG…]
     wait_until "$E2E_WAIT_SECONDS" grep -Eq 'serving .*client (requests|traffic)' old.log
 }
 
-is_upgraded() { ask node1 /status | jq -e '.format == 6'; }
+is_upgraded() { ask node1 /status | jq -e '.format == 7'; }
 start_target() { # N [FLAG…]
     start_etcd_cluster "$@"
     wait_until "$E2E_WAIT_SECONDS" is_upgraded

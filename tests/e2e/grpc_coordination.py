@@ -200,7 +200,7 @@ def coordination(*addresses):
         for check in transactions, leases, locks, watches:
             check(kv, b"%s%d/" % (check.__name__.encode(), i))
         refusals(kv)
-    assert kv.GetClusterStatus().format == 6
+    assert kv.GetClusterStatus().format == 7
     brief = kv.Put(key=b"brief", ttl_ms=1000)
     assert kv.GetNodeInfo().index > 0
     # The deadline shortens the wait, so that the client still learns the outcome.

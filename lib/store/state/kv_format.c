@@ -57,11 +57,21 @@ static const char upgraded_schema[] = UPGRADED_TABLES("", "");
 
 static const char blocks_schema[] = BLOCK_TABLES UPGRADED_TABLES("", AS_LISTED(FRAME_COLUMN));
 
+static const char guarded_schema[] = BLOCK_TABLES UPGRADED_TABLES(GUARD, AS_LISTED(FRAME_COLUMN));
+
+static const struct sq_format kv_format_7 = {
+    .application_id = APPLICATION_ID,
+    .version = STATE_FORMAT_7,
+    .schema = guarded_schema,
+    .other_schema = blocks_schema, /* that of a backup for SQL queries */
+};
+
 static const struct sq_format kv_format_6 = {
     .application_id = APPLICATION_ID,
     .version = STATE_FORMAT_6,
-    .schema = BLOCK_TABLES UPGRADED_TABLES(GUARD, AS_LISTED(FRAME_COLUMN)),
-    .other_schema = blocks_schema, /* that of a backup for SQL queries */
+    .schema = guarded_schema,
+    .other_schema = blocks_schema,
+    .newer = &kv_format_7,
 };
 
 static const struct sq_format kv_format_5 = {
