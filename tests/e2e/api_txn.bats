@@ -293,30 +293,3 @@ END
     assert_success
     assert_output ''
 }
-
-@test "in format 2 the new requests ask for the upgrade, on a follower too, and the others are unchanged" {
-    unset E2E_DIR
-    start_cluster 2 --data-format 2
-    local node json='Content-Type: application/json'
-    node=$(followers)
-    put "$node" a 1 -H 'RaftKV-Client: c' -H 'RaftKV-Seq: 1' -H 'RaftKV-Since: 0'
-    http GET "$node" /kv/a
-    holds 'keys == ["key", "timestamp", "value", "version"]'
-    requests "$node" <<END
-GET	/kv/a?at=99999
-GET	/kv?at=now
-GET	/kv?count
-GET	/leases
-GET	/leases/1
-POST	/txn	{"then":[{"op":"get","key":"a"}]}	$json
-POST	/txn	{"then":[{"op":"delete","key":"a"}]}	$json
-POST	/kv/n?add=1
-PUT	/kv/a?ttl=1s&wait=1m	x	If-None-Match: *
-PUT	/kv/a	x	RaftKV-If: b=0
-DELETE	/kv?start=%00
-POST	/leases/1/renew
-END
-    http_body=$(jq -cs . "$answers")
-    holds 'length == 12 and all(.status == 409 and (.body.error | .code == "upgrade_pending"
-        and (.message | contains("raftkv-ctl upgrade"))))'
-}

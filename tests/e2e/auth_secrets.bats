@@ -106,18 +106,14 @@ refused_by_plain_node() { # NODE TEXT
     says "$2"
 }
 
-@test "enabling is refused without TLS, without an authority, in transition, and in format 2" {
+@test "enabling is refused without TLS, without an authority, and in transition" {
     start_node plain
-    start_node old --data-format 2
     start_secure_node moving --tls-transition
     start_node alone --tls-cert "$CERTS/node.crt" --tls-key "$CERTS/node.key"
-    wait_ready plain old moving
+    wait_ready plain moving
     secure_ready alone
     refused_by_plain_node plain 'plain runs without TLS'
     refused_by_plain_node moving 'moving runs with --tls-transition'
-    refused_by_plain_node old upgrade_pending
-    post old /roles '{"name":"r"}'
-    says upgrade_pending
     expect 409 - POST alone /auth/enable '{}'
     says 'alone runs without --tls-ca'
 }

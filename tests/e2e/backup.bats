@@ -50,8 +50,9 @@ go_on() { # sets status and output
 
 @test "backup: a query fails where it cannot see the keys, also after a restore and after the switch from format 5" {
     local file
-    start_cluster 1 --data-format 5
-    ctl upgrade --yes
+    build_release "$LAST_RELEASE"
+    NODE_PROGRAM=$old_node start_cluster 1 --data-format 5
+    upgrade_node node1
     ctl backup empty.db
     assert_equal "$(sqlite3 -readonly empty.db 'SELECT count(*) FROM kv')" 0
     ctl put key value
@@ -487,7 +488,8 @@ CASES
 
 @test "check backup: every flipped byte is refused, and what restore refuses" {
     local file
-    one_node --data-format 2 # The work grows with the square of the size; backup_leases.bats samples format 3.
+    build_release "$LAST_RELEASE"
+    NODE_PROGRAM=$old_node one_node --data-format 2 # The work grows with the square of the size; backup_leases.bats samples the latest format.
     ctl backup b.db
     /usr/bin/python3 "$REPO/tests/e2e/flipped.py" "$RAFTKV_BIN/raftkv-check" b.db "$(by_tier 23 1)"
     head -c -4096 b.db >short

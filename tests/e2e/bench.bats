@@ -86,11 +86,6 @@ sum_of() { # PREFIX FILTER
         assert_failure 2
         assert_output --partial -- "${row#*:}"
     done
-    start_node n1 --data-format 2
-    wait_ready
-    run bench --endpoints "$(url_of n1)" -w watch -n 1
-    assert_failure 4
-    assert_output --partial "run 'raftkv-ctl upgrade'"
 }
 
 @test "bench: the keys are there afterwards, with values of the size that was asked for" {

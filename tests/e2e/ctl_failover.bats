@@ -1,5 +1,5 @@
 #!/usr/bin/env bats
-# raftkv-ctl's watches and locks while nodes fail, and its new commands before the upgrade.
+# raftkv-ctl's watches and locks while nodes fail, and its command for the upgrade.
 # shellcheck disable=SC2016,SC2030,SC2031,SC2154
 
 load helper
@@ -81,25 +81,16 @@ queue_up() { # NAME NODE
     assert_equal "$(grep put events | cut -f 4)" "$(seq 0 2)"
 }
 
-@test "in format 2 each new command names the upgrade, which status and doctor show" {
-    local command
-    start_node node1 --data-format 2
+@test "status and doctor show the former data format until the upgrade" {
+    start_node node1 --data-format 6
     wait_ready node1
-    for command in 'add n 1' 'put --ttl 1h k v' 'get --at 1 k' 'scan --count' 'delete --all' dump watch 'lease list' \
-        'lock job -- true' '--if k=0 put k v'; do
-        # shellcheck disable=SC2086
-        run -4 ctl $command
-        assert_output --partial 'raftkv-ctl upgrade'
-    done
-    run -0 --separate-stderr ctl load - <<<'{"key":"k","value":"v"}'
     run -0 ctl status
-    assert_line --regexp '^format +2$'
+    assert_line --regexp '^format +6$'
     run -0 ctl doctor
     assert_line --regexp '^note: .*raftkv-ctl upgrade$'
     run -0 --separate-stderr ctl upgrade
-    assert_output 'the cluster uses data format 6'
+    assert_output 'the cluster uses data format 7'
     run -0 ctl upgrade
     run -0 ctl doctor
     refute_output --partial note
-    run -0 ctl --if k2=0 add n 1
 }

@@ -88,7 +88,8 @@ free_pages() {
 
 # In format 2 a delete frees its pages at once. A restored member has no log, so a new one needs a snapshot.
 join_damaged() { # KIND
-    start_node first --data-format 2
+    build_release "$LAST_RELEASE"
+    NODE_PROGRAM=$old_node start_node first --data-format 2
     wait_ready
     ctl put kept "$(text OBSOLETE)"
     ctl put large "$(text LARGELARGELARGE)"
@@ -99,9 +100,9 @@ join_damaged() { # KIND
     prepare_node node1
     "$RAFTKV_BIN/raftkv-node" restore --data-dir "$(data_dir_of node1)" "$(data_dir_of first)/kv.1.db"
     python3 "$BATS_TEST_DIRNAME/damage_discarded.py" "$(data_dir_of node1)/kv.2.db" "$1"
-    start_node node1 --data-format 2 "${@:2}"
+    start_node node1 "${@:2}"
     wait_ready node1
-    start_node node2 --data-format 2 --join "$(url_of node1)"
+    start_node node2 --join "$(url_of node1)"
 }
 
 @test "damage: a free page does not keep a snapshot from a new member" {

@@ -94,11 +94,6 @@ takes_lead() { # NAME OTHER
     stop_node m1
     starts m1
     token=$(login root) run ! call m1 auth/user/get '{"name": "none"}'
-    assert_output --partial 'error: 412'
-    run as_root m1 doctor
-    assert_output --partial 'HTTP statuses'
-    as_root m1 upgrade --yes
-    token=$(login root) run ! call m1 auth/user/get '{"name": "none"}'
     assert_output --partial 'error: 400'
     shows m1 3
     run as_root m1 doctor
@@ -137,21 +132,6 @@ takes_lead() { # NAME OTHER
     eventually member_get m1 /version
     call m1 maintenance/status '{}'
     call m1 maintenance/alarm '{}'
-}
-
-@test "in format 5, a member of the last release can compact and defragment under a leader of this one" {
-    local revision
-    build_release "$LAST_RELEASE"
-    found_in_format 5
-    MEMBER_PROGRAM=${old_node%/*}/raftkv-etcd start_members 2
-    stop_node m1
-    starts m1
-    eventually takes_lead m1 m2
-    head -c 300000 /dev/urandom | at m1 put large
-    revision=$(at m1 -w json del large | field .header.revision)
-    at m2 get large
-    at m2 compact "$revision" --physical
-    eventually at m2 defrag
 }
 
 @test "any user may hold a lease and ask for the time of another, but not see or delete its keys" {

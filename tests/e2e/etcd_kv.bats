@@ -43,17 +43,6 @@ check() { # CHECK
     check no_quorum
 }
 
-@test "in format 2 every call asks for the upgrade" {
-    unset E2E_DIR
-    start_etcd_cluster 2 --data-format 2
-    http GET "$(etcd_url_of node1)" /health
-    assert_equal "$http_status $http_body" \
-        "503 {\"health\":\"false\",\"reason\":\"etcd's API needs data format 3; run raftkv-ctl upgrade\"}"
-    check format_2
-    http GET "$(etcd_url_of node2)" /health
-    assert_equal "$http_status" 200
-}
-
 @test "a burst of range deletes waits for room in the write buffer" {
     unset E2E_DIR
     start_etcd_cluster 1 --write-buffer 8MiB

@@ -221,18 +221,6 @@ def no_quorum(leader, one, other):
             eventually(lambda: first_error() == (Code.UNAVAILABLE, "etcdserver: no leader"))
 
 
-def format_2(*nodes):
-    nodes[0].http("PUT", "/kv/old", b"1")
-    for node in nodes:
-        for call, fields in ((node.Range, {"key": b"old"}), (node.Range, prefix(b"old")), (node.Put, {"key": b"old"}),
-                             (node.DeleteRange, {"key": b"old"}), (node.Compact, {"revision": 1}),
-                             (node.Txn, {}), (node.Txn, {"success": [put(b"old")]})):
-            refused(Code.FAILED_PRECONDITION, "raftkv-ctl upgrade", call, **fields)
-    nodes[0].http("POST", "/upgrade", b"{}")
-    (kv,) = nodes[-1].Range(key=b"old").kvs
-    assert (kv.value, kv.version, kv.create_revision) == (b"1", 1, kv.mod_revision)
-
-
 def burst(*nodes):
     """The write buffer has room for the worst case of only a few range deletes."""
     wire = pb.DeleteRangeRequest(**prefix(b"burst")).SerializeToString()

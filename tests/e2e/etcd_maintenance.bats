@@ -256,12 +256,13 @@ is_compacted() { ! one get kept --rev "$1"; }
 has_shrunk() { curl -sf "$(url_of node1)/metrics" | grep -x "raftkv_shrinks_total $1"; } # TIMES
 
 @test "a large file of format 4 gets the blocks of format 5 by itself" {
-    start_etcd_cluster 1 --data-format 4
+    build_release "$LAST_RELEASE"
+    NODE_PROGRAM=$old_node start_etcd_cluster 1 --data-format 4
     megabytes 2
     one put kept yes
     one defrag
-    ctl upgrade
-    wait_until "$E2E_WAIT_SECONDS" has_shrunk 2
+    upgrade_node node1
+    wait_until "$E2E_WAIT_SECONDS" has_shrunk 1
     assert_equal "$(one get kept --print-value-only)" yes
     stop_node node1
     assert_equal "$(sqlite3 -readonly "$(data_dir_of node1)/kv.1.db" 'SELECT count(*) > 0 FROM blocks')" 1

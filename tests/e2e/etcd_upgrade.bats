@@ -3,7 +3,6 @@
 load helper
 load etcd
 load dropin
-load former
 
 at() { etcd_ctl_at "$@"; }
 value() { at "$1" get --print-value-only "${@:2}"; }
@@ -24,54 +23,33 @@ start_old() { MEMBER_PROGRAM=${old_node%/*}/raftkv-etcd start_member "$@"; }
     has_format m1 6
     eventually ctl leader transfer m1
     at m2 put key second
+    run -4 upgrade
+    assert_output --partial 'm2 runs an earlier release'
 
     stop_node m2
     start_member m2 "$cluster"
     wait_healthy m1 m2
+    eventually upgrade
+    eventually has_format m2 7
     assert_equal "$(at m2 put -w json key third | field .header.revision)" $((revision + 2))
     assert_equal "$(value m2 key --rev "$revision")" first
 }
 
 # bats test_tags=full
-@test "a cluster keeps format 4 until a founder that reads no later one is upgraded, and then keeps its history" {
-    local cluster revision latest
-    cluster=--initial-cluster=$(initial_cluster m1 m2)
-    start_limited 4 m2 "$cluster" --election-timeout=5000 # so that m1 chooses the format
-    start_member m1 "$cluster"
-    wait_healthy m1 m2
-    revision=$(at m1 put -w json key first | field .header.revision)
-    at m2 put key second
-    has_format m1 4
-    run -4 upgrade
-    assert_output --partial 'm2 runs an earlier release'
-
-    stop_limited m2
-    start_member m2 "$cluster"
-    wait_healthy m1 m2
-    eventually upgrade
-    eventually has_format m2 6
-    latest=$(at m2 get -w json key | field .header.revision)
-    assert [ "$latest" -gt "$revision" ]
-    at m1 lease grant 60
-    assert_equal "$(at m2 put -w json key third | field .header.revision)" $((latest + 1))
-    assert_equal "$(value m2 key --rev "$revision")" first
-    assert_equal "$(value m1 key)" third
-}
-
-# bats test_tags=full
 @test "a node that cannot read the cluster's format gets no vote, and joins once it is upgraded" {
     local flags
+    build_release "$LAST_RELEASE"
     start_members 1
     at m1 put key 1
-    has_format m1 6
+    has_format m1 7
     eventually at m1 member add m2 --peer-urls="$(peer_url_of m2)"
     flags=(--initial-cluster="$(initial_cluster m1 m2)" --initial-cluster-state=existing)
-    start_limited 5 m2 "${flags[@]}"
+    start_old m2 "${flags[@]}"
     eventually grep -q '"earlier release"' "$(log_of m1)"
     at m1 put key 2
     at m1 member list | grep ', unstarted, '
 
-    stop_limited m2
+    stop_node m2
     start_member m2 "${flags[@]}"
     wait_healthy m2
     assert_equal "$(value m2 key)" 2

@@ -97,13 +97,8 @@ clients() { # SCENE NODE ARGUMENT…
     clients resumed node1 "$revision"
 }
 
-@test "a node with too many watches ends the stream, and one in format 2 refuses it" {
-    own_node --max-connections 16 --data-format 2
-    run -0 curl -sS --max-time "$E2E_WAIT_SECONDS" "$(etcd_url_of node1)/v3/watch" \
-        -H 'Content-Type: application/json' -d '{"create_request": {"key": "YQ=="}}'
-    [[ $output == *upgrade* ]]
-    json_post node1 /upgrade '{}'
-    replied 200
+@test "a node with too many watches ends the stream" {
+    own_node --max-connections 16
     clients full node1 64
 }
 

@@ -138,11 +138,3 @@ create_at_once() { # NODE
     replied 200
     assert_equal "$(http_header RaftKV-Replayed)" ''
 }
-
-@test "in format 3, whose leader may be of 0.2.0, each write is forwarded alone" {
-    local other
-    start_cluster 3 --election-timeout 3s --data-format 3
-    other=$(followers | head -n 1)
-    assert_equal "$(create_at_once "$other")" "$(seq -f '%g 412' 100 && seq -f '%g 200' 101 200)"
-    assert_equal "$(metric_of "$other" raftkv_forward_bundles_total)" 0
-}

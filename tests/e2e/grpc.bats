@@ -67,12 +67,6 @@ grpc_coordination() { # WHAT ARGUMENT…
     grpc_coordination no_room "${grpc[0]}"
 }
 
-@test "format 2 refuses the new calls, and an upgrade begins the history" {
-    options=(--data-format 2)
-    start_speaking node1
-    grpc_coordination upgrade "${grpc[0]}" "$(url_of node1)"
-}
-
 @test "the example of raftkv-grpc(7)" {
     start_speaking node1
     cd "$BATS_TEST_TMPDIR"
@@ -111,7 +105,6 @@ grpc_coordination() { # WHAT ARGUMENT…
 }
 
 @test "a forwarded write whose reply cannot be read has an unknown outcome" {
-    options=(--data-format 3)
     between='replace:(garbled|precondition_failed)":x' start_speaking node1 node2
     grpc_calls garbled "${grpc[@]}"
 }

@@ -291,23 +291,4 @@ def indexes(address):
         fails(Status.NOT_FOUND, call, **{field: "age"})
 
 
-def upgrade(address, url):
-    kv = Client(address)
-    old = kv.Put(key=b"k", client="c", seq=1, since=1)
-    assert kv.GetClusterStatus().format == 2 and kv.Get(key=b"k").created == 0
-
-    def watch(**fields):
-        return list(kv.Watch(**fields))
-
-    for call, fields in ((kv.Txn, dict(then_ops=[put(b"k")])), (kv.Add, dict(key=b"n")), (watch, {}),
-                         (kv.Put, dict(key=b"k", fences=[dict(key=b"f")])), (kv.Get, dict(key=b"k", at_now=True)),
-                         (kv.LeaseList, {}), (kv.Scan, dict(count=True)), (kv.IndexList, {})):
-        assert fails(Status.FAILED_PRECONDITION, call, **fields)["raftkv-error"] == "upgrade_pending"
-    request = urllib.request.Request(url + "/upgrade", b"{}", {"Content-Type": "application/json"})
-    urllib.request.urlopen(request).close()
-    oldest = int(fails(Status.OUT_OF_RANGE, kv.Get, key=b"k", at=1)["raftkv-oldest"])
-    assert kv.Get(key=b"k", at=oldest).version == old.version
-    assert fails(Status.OUT_OF_RANGE, watch, from_version=1)["raftkv-oldest"] == str(oldest + 1)
-
-
 globals()[sys.argv[1]](*sys.argv[2:])

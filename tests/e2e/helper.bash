@@ -356,9 +356,9 @@ start_cluster() {
     wait_ready "${names[@]}"
 }
 
-upgrade_node() { # NAME: restarts it with the program under test
+upgrade_node() { # NAME: restarts it with the program under test, and without --data-format
     stop_node "$1"
-    sed -zi "1s|.*|$RAFTKV_BIN/raftkv-node|" "$(node_dir "$1")/command"
+    sed -zi -e "1s|.*|$RAFTKV_BIN/raftkv-node|" -e '/^--data-format$/,+1d' "$(node_dir "$1")/command"
     restart_node "$1"
     wait_ready "$1"
 }

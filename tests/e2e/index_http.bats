@@ -364,19 +364,13 @@ END
 
 # ---- clusters of their own ----
 
-@test "indexes need format 3, and a restore keeps them but not their cursors" {
+@test "a restore keeps indexes but not their cursors" {
     local next
     unset E2E_DIR
     LEADER=old FOLLOWER=old
-    start_node old --data-format 2
+    start_node old
     wait_ready old
     put_all r/1 '"a"' r/2 '"b"'
-    create r '{"prefix":"r/","path":""}'
-    refused 409 upgrade_pending not_applied
-    http DELETE old /indexes/r
-    refused 409 upgrade_pending not_applied
-    printf '%s\n' /indexes /indexes/r '/kv?index=r' '/kv?index=r&count' | all_refused 409 upgrade_pending old GET
-    post old /upgrade '{}'
     index_on r ''
     http GET old '/kv?index=r&limit=1'
     next=$(the .next)

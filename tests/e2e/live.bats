@@ -26,14 +26,10 @@ surveyed() { # NODE FILTER [JQ_ARGUMENT…]
     visit timings "$LEADER"
 }
 
-@test "the console shows locks, follows keys, undoes changes and uses indexes, from the upgrade on" {
-    start_node node1 --data-format 2
+@test "the console shows locks, follows keys, undoes changes and uses indexes" {
+    start_node node1
     wait_ready
     put node1 old 'of format 2'
-    stop_node node1
-    sed -zi '/^--data-format$/,+1d' "$(node_dir node1)/command"
-    restart_node node1
-    wait_ready
     visit coordination node1
 }
 
@@ -64,7 +60,7 @@ surveyed() { # NODE FILTER [JQ_ARGUMENT…]
     post node1 "/leases/$lease/renew" ''
     http DELETE node1 "/leases/$lease"
     http GET node1 /debug/raft
-    holds '.format == 6 and [.entries[] | select(.op and .op != "tick") | [.op, .key, .keys, .lease] | map(values)] ==
+    holds '.format == 7 and [.entries[] | select(.op and .op != "tick") | [.op, .key, .keys, .lease] | map(values)] ==
         [["upgrade"], ["grant"], ["put", "a", 1, $id], ["add", "n", 1], ["txn", "b", 2], ["delete_range", "z", 1],
          ["renew", $id], ["revoke", $id]]' --arg id "$lease"
 }

@@ -51,29 +51,25 @@ put_random() { # NODE KEY BYTES
     done
 }
 
-@test "log: in each format, pages from the disk are bounded and continue each other" {
-    local format name i end pages
-    for format in 2 3 4 5 6; do
-        name=format$format
-        start_node "$name" --data-format "$format" --max-value-size 2MiB
-        wait_ready "$name"
-        for i in 1 2 3 4; do put_random "$name" "k$i" 300000; done
-        put_random "$name" large 2000000
-        put_many "$name" small 1 50
-        stop_node "$name"
-        restart_node "$name"
-        wait_ready "$name"
-        read_log "$name" after=1
-        for ((pages = 1; $(field .complete_ms <<<"$page") == 0; pages++)); do
-            page_is '.version == 0 and (.bytes <= 1048576 or .end[0] == .after + 1)'
-            end=$(jq -ce .end <<<"$page")
-            read_log "$name" "after=$(field '.[0]' <<<"$end")"
-            page_is "[.after, .term, .crc] == $end"
-        done
-        assert_equal "$pages" 4
-        page_is ".end[0] == $(last_index "$name")"
-        stop_node "$name"
+@test "log: pages from the disk are bounded and continue each other" {
+    local i end pages
+    start_node node1 --max-value-size 2MiB
+    wait_ready node1
+    for i in 1 2 3 4; do put_random node1 "k$i" 300000; done
+    put_random node1 large 2000000
+    put_many node1 small 1 50
+    stop_node node1
+    restart_node node1
+    wait_ready node1
+    read_log node1 after=1
+    for ((pages = 1; $(field .complete_ms <<<"$page") == 0; pages++)); do
+        page_is '.version == 0 and (.bytes <= 1048576 or .end[0] == .after + 1)'
+        end=$(jq -ce .end <<<"$page")
+        read_log node1 "after=$(field '.[0]' <<<"$end")"
+        page_is "[.after, .term, .crc] == $end"
     done
+    assert_equal "$pages" 4
+    page_is ".end[0] == $(last_index node1)"
 }
 
 @test "log: a leader without a majority gives neither a page nor a verdict" {
@@ -194,7 +190,7 @@ churn() {
     prepare_node node1
     mkdir "$small/data"
     ln -s "$small/data" "$(data_dir_of node1)"
-    start_node node1 --trailing-entries 10 --data-format 2
+    start_node node1 --trailing-entries 10 --history-size 1MiB
     wait_ready
     archive_all node1
     churn

@@ -4,7 +4,6 @@ load helper
 load ctl_jobs
 load etcd
 load dropin
-load former
 load archive
 load mirror
 
@@ -135,18 +134,6 @@ passes_everywhere() {
 }
 
 # bats test_tags=full
-@test "a long transaction needs format 6" {
-    local revision size=(2000 4)
-    found_in_format 5
-    start_members 2 "${MOST[@]}"
-    client refused m1 "FAILED_PRECONDITION: a transaction of more than 1,024 operations or 16 MiB needs data format 6"
-    await ctl upgrade --yes
-    await etcd_ctl_at m1 get k
-    revision=$(client put m1)
-    client watched m2 "$revision"
-}
-
-# bats test_tags=full
 @test "131,072 puts pass a follower, a watch, a mirror, an archive, a snapshot and a restart" {
     local size=(131072 4)
     passes_everywhere
@@ -202,14 +189,13 @@ passes_everywhere() {
 }
 
 # bats test_tags=full
-@test "a standby of the last release in format 5 copies a long transaction" {
+@test "a standby of the last release copies a long transaction" {
     local revision size=(131072 200)
     build_release "$LAST_RELEASE"
     start_members 1 "${MOST[@]}"
     prepare_node b1
-    NODE_PROGRAM=$old_node start_etcd_node b1 --cluster "b1=$(site_urls b)" --data-format 5
+    NODE_PROGRAM=$old_node start_etcd_node b1 --cluster "b1=$(site_urls b)"
     wait_ready b1
-    await grep -q 'data format.*format=5' "$(log_of b1)"
     raftkv-ctl --endpoints "$(client_url_of m1)" mirror start --to "$(site_urls b)" --wait "${E2E_WAIT_SECONDS}s"
     revision=$(client put m1)
     await mirror_is b ".version >= $revision"

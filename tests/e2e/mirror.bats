@@ -51,7 +51,6 @@ in_terminal() { # INPUT ARGUMENT…
     start_site a 1
     start_site b 1
     start_site c 1
-    start_site d 1 --data-format 2
     wait_ready
     at c put used 1
     run -2 at a mirror start
@@ -64,8 +63,6 @@ in_terminal() { # INPUT ARGUMENT…
     assert_output --partial -- --standby-urls
     run -4 at a mirror start --to "$(site_urls c)"
     assert_output --partial 'the standby: '
-    run -4 at d mirror start --to "$(site_urls b)"
-    assert_output --partial 'upgrade'
     for verb in switch promote stop lost; do
         run -4 at a mirror $verb
         assert_output --partial 'has no mirror'

@@ -97,18 +97,6 @@ scripted() { raftkv-ctl --endpoints "$scripted_url" "$@"; }
     done
 }
 
-@test "in data format 2, a scan has several pages only while nothing is written, or with --no-snapshot" {
-    local url cursor
-    one_node --data-format 2
-    url=$(url_of node1)
-    put_many node1 k 1 1001
-    [ "$(raftkv-ctl scan | wc -l)" = 1001 ]
-    cursor=$(curl -sf "$url/kv" | field .next)
-    raftkv-ctl put z 1
-    curl -s "$url/kv?cursor=$cursor" | jq -e '.error | .code == "upgrade_pending" and (.message | contains("snapshot=false"))'
-    [ "$(keys_at "$url" "cursor=$cursor&snapshot=false")" = 'k001001 z' ]
-}
-
 @test "scan, ls, du and find say how to go on when their moment is lost" {
     local lost=(reply 200 "$(page m "$with_version" 5)" reply 410 "$compacted") command
     scripted_server "${lost[@]}" reply 200 "$(page 'n x' null 9)"

@@ -53,7 +53,7 @@ check() { # CHECK [ARGUMENT…]
 
 @test "a cluster answers every operation as the document says" {
     local name urls=()
-    start_secure_cluster 2 --enable-faults --data-format 2
+    start_secure_cluster 2 --enable-faults --data-format 6
     for name in node3 node4; do
         start_secure_node "$name" --standby
         wait_until "$E2E_WAIT_SECONDS" as - GET "$name" /livez 2>/dev/null

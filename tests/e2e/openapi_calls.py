@@ -26,16 +26,9 @@ def standby(call):
         call(f"GET {path}", node="node3")
 
 
-def format_2(call):
+def upgrade(call):
     call("GET /kv")
-    for request in ("GET /kv/a?at=1", "GET /kv?count=true", "GET /watch", "GET /leases", "GET /leases/1",
-                    "GET /indexes", "GET /indexes/i", "DELETE /indexes/i", "PUT /kv/a?ttl=1m", "DELETE /kv?prefix=a",
-                    "DELETE /leases/1", "DELETE /users/ann"):
-        call(request, expect="upgrade_pending")
-    call("PUT /indexes/i", {"prefix": "", "path": ""}, "upgrade_pending")
-    call("POST /leases", {"ttl": "1m"}, "upgrade_pending")
-    call("POST /leader/prefer", {"zone": None}, "upgrade_pending")
-    call("POST /upgrade", {})
+    call("POST /upgrade?format=7", {})
     call("POST /advance", {"version": 1000})
 
 
@@ -315,8 +308,6 @@ def shards(call):
     move("node6", call.node)
     retired = call("POST /shards/retire", {}, node="node6")
     call("POST /shards/adopt", retired, node="node6")
-    call("POST /shards/disable", {}, "upgrade_pending")
-    call("POST /upgrade?format=6", {})
     call("POST /shards/disable", {})
     call("POST /shards/disable", {}, "conflict")
 
@@ -324,7 +315,7 @@ def shards(call):
 def main(document, ca, *urls):
     call = Client(Document(document), {f"node{i + 1}": url for i, url in enumerate(urls)}, ca)
     find_leader(call)
-    for part in (standby, format_2, keys, sessions, transactions, leases, watches, indexes, common_errors, reports,
+    for part in (standby, upgrade, keys, sessions, transactions, leases, watches, indexes, common_errors, reports,
                  backups, faults, members, users, mirrors, shards):
         part(call)
     successes = {(o.id, int(status), kind) for o in call.document.operations

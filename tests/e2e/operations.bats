@@ -48,7 +48,7 @@ run_sections() { # NUMBER: they have more commands than that
 }
 
 @test "raftkv-upgrade(7): a cluster in an earlier data format is backed up and switched" {
-    start_node node1 --data-format 2
+    start_node node1 --data-format 6
     wait_ready node1
     RAFTKV_ENDPOINTS=$(url_of node1) run_page raftkv-upgrade.7 2
 }

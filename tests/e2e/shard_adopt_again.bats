@@ -141,11 +141,10 @@ backed_up() {
     assert_output --partial 'no endpoint leads to a restored shard'
 }
 
-# outdated_steps FORMAT
-outdated_steps() {
+@test "every member refuses a step that was decided from an outdated map" {
     local node revision
     start_site a 1
-    start_site b 2 --data-format "$1"
+    start_site b 2
     wait_ready a1 b1 b2
     move b --start m
     move a --start m
@@ -161,9 +160,5 @@ outdated_steps() {
     [ "$http_status" = 400 ]
     [ "$(wait_leader b1 b2)" = b1 ] || node=b1
     post "$node" "/shards/retire?if_revision=$revision" '{}'
-    jq -e ".detached and has(\"adoption\") == ($1 == 4)" <<<"$http_body"
+    jq -e '.detached and has("adoption")' <<<"$http_body"
 }
-
-@test "every member refuses a step that was decided from an outdated map" { outdated_steps 4; }
-
-@test "so it does in format 3" { outdated_steps 3; }

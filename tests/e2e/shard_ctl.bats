@@ -101,8 +101,8 @@ load shard
     at b shard retire --wait "${E2E_WAIT_SECONDS}s"
 }
 
-@test "shard disable needs data format 6, and upgrade takes one shard at a time" {
-    start_site a 1 --data-format 5
+@test "upgrade takes one shard at a time" {
+    start_site a 1 --data-format 6
     start_site b 1
     wait_ready a1 b1
     move b --start m
@@ -110,8 +110,6 @@ load shard
     assert_output --partial 'lead to different clusters'
     move a --start m
     at b shard retire --wait "${E2E_WAIT_SECONDS}s"
-    run -4 at a shard disable
-    assert_output --partial 'raftkv-ctl upgrade'
     pause_node b1
     run -4 at ba --timeout 1s upgrade
     assert_output --regexp "may belong to another shard.*$(url_of b1)"

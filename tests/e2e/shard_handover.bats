@@ -30,8 +30,8 @@ wait_for_lock() {
 }
 
 @test "a target that elects a leader just after the source has given the range opens it" {
-    start_site a 1 --enable-faults --data-format 3
-    start_site b 3 --enable-faults --data-format 3
+    start_site a 1 --enable-faults
+    start_site b 3 --enable-faults
     wait_ready a1 b1 b2 b3
     crash_after_give
     for name in b1 b2 b3; do kill_node $name; done
@@ -97,7 +97,7 @@ wait_for_lock() {
 }
 
 @test "a waiter gets its lock after a move has ended its session" {
-    start_site a 1 --data-format 3
+    start_site a 1
     start_site b 1
     wait_ready a1 b1
     move b --start t
@@ -127,7 +127,7 @@ wait_for_lock() {
 
 @test "a lease does not run down while its restored shard is detached" {
     start_site a 1
-    start_site b 1 --data-format 3
+    start_site b 1
     wait_ready a1 b1
     move b --start m
     lease=$(at a lease grant 10m pear)

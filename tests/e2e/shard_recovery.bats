@@ -8,12 +8,12 @@ recovery() { /usr/bin/python3 -B "$REPO/tests/e2e/shard_recovery.py" "$RAFTKV_BI
 
 @test "the backup of a shard can be adopted again and again" { recovery one_shard; }
 
-@test "so can the backups of several shards, in format 3" { recovery several_shards --format 3; }
+@test "so can the backups of several shards, in format 6" { recovery several_shards --format 6; }
 
 @test "so can the backups of a whole store" { recovery whole_store; }
 
 @test "a store that was restored as a whole can use those backups for single shards" {
-    recovery shard_of_restored_store --format 3,4,5
+    recovery shard_of_restored_store --format 6,7
 }
 
 @test "a lost range can be taken over again and again" { recovery lost_range; }
@@ -30,28 +30,17 @@ recovery() { /usr/bin/python3 -B "$REPO/tests/e2e/shard_recovery.py" "$RAFTKV_BI
 }
 
 # bats test_tags=long
-@test "the procedures work in each data format" {
-    local format procedure
-    for format in 3 4 5; do
-        for procedure in one_shard several_shards whole_store lost_range lost_target lost_source rivals; do
-            cd "$(mktemp -dp "$BATS_TEST_TMPDIR")"
-            recovery $procedure --format $format
-        done
-    done
-}
-
-# bats test_tags=long
 @test "random losses, restores, interrupted adoptions and moves keep one owner and rising versions" {
     local seed
     for seed in ${RAFTKV_SEEDS:-1 2 3}; do
         echo "seed $seed"
         cd "$(mktemp -dp "$BATS_TEST_TMPDIR")"
-        recovery random --format 3,4,5 --seed "$seed"
+        recovery random --format 6,7 --seed "$seed"
     done
 }
 
 # bats test_tags=long
 @test "so they do if some shards run the last release" {
     build_release "$LAST_RELEASE"
-    recovery random --format 3,4,5 --old "$(dirname "${old_node:?}")"
+    recovery random --format 6,7 --old "$(dirname "${old_node:?}")"
 }

@@ -276,9 +276,9 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument('bin')
     parser.add_argument('procedure', choices=[*PROCEDURES, 'random'])
-    parser.add_argument('--format', default='6', help='the data formats of new clusters, such as 3,4')
-    parser.add_argument('--old', metavar='BIN', help='the release that runs the clusters in format 3')
+    parser.add_argument('--format', default='7', help='the data formats of new clusters, such as 6,7')
     parser.add_argument('--seed', type=int, default=1)
+    parser.add_argument('--old', metavar='BIN', help='the release that runs the clusters in format 6')
     parser.add_argument('--rounds', type=int, default=30)
     args = parser.parse_args()
     rng = random.Random(args.seed)
@@ -287,7 +287,7 @@ def main():
         if backup:
             return backup.origin.bin, []
         chosen = rng.choice(args.format.split(','))
-        return args.old if args.old and chosen == '3' else args.bin, ['--data-format', chosen]
+        return args.old if args.old and chosen == '6' else args.bin, ['--data-format', chosen]
 
     signal.signal(signal.SIGTERM, lambda *_: sys.exit('terminated'))
     sys.stdout.reconfigure(line_buffering=True)

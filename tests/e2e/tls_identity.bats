@@ -135,8 +135,7 @@ serves() { # NAME
         cluster+=${cluster:+,}$name=$(https_of $name)
     done
     for name in a1 a2 a3; do
-        NODE_PROGRAM=$old_node start_node $name "${mutual[@]}" --tls-cert $name.crt --tls-key $name.key --cluster "$cluster" \
-            --data-format 3
+        NODE_PROGRAM=$old_node start_node $name "${mutual[@]}" --tls-cert $name.crt --tls-key $name.key --cluster "$cluster"
     done
     await admin a doctor
     admin a auth enable

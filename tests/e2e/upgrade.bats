@@ -4,7 +4,6 @@ load helper
 load cluster
 load api
 load disk
-load former
 
 compat=$BATS_TEST_DIRNAME/../compat
 
@@ -18,10 +17,10 @@ compat=$BATS_TEST_DIRNAME/../compat
 
 # Replaced one by one under load: no write fails, and what clients saw was linearizable.
 # Then the cluster is switched to the latest format, still under load.
-upgrade_from() { # COMMIT FORMAT
+@test "a rolling upgrade from 0.5.0, the last release, under load" {
     local name check
-    build_release "$1"
-    NODE_PROGRAM=$old_node start_cluster 3 --data-format "$2"
+    build_release "$LAST_RELEASE"
+    NODE_PROGRAM=$old_node start_cluster 3
     ctl put old 1
     begin_load -s
     "$RAFTKV_BIN/raftkv-check" run --endpoints "$(endpoints)" --faults none --rate 300 --clients 4 --time 12s \
@@ -33,10 +32,8 @@ upgrade_from() { # COMMIT FORMAT
         await_acks 300
     done
     http GET node1 /status
-    holds ".format == $2"
-    post node2 /upgrade '{}'
-    holds ".format == $(($2 > 3 ? $2 : 3))"
-    ctl upgrade | grep 'format 6'
+    holds '.format == 6'
+    ctl upgrade | grep 'format 7'
     await_acks 300
     http POST node2 '/kv/old?add=1'
     holds '.value == "2" and .writes == 2 and .created < .version'
@@ -47,16 +44,12 @@ upgrade_from() { # COMMIT FORMAT
     same_everywhere
 }
 
-@test "a rolling upgrade from 0.5.0, the last release, under load" {
-    upgrade_from "$LAST_RELEASE" 6
-}
-
 @test "raftkv-check run rehearses the upgrade from the last release" {
     build_release "$LAST_RELEASE"
     run -0 "$RAFTKV_BIN/raftkv-check" run --upgrade-from "$old_node" --time 3s --faults kill --workload txn --rate 100 \
         --report "$BATS_TEST_TMPDIR/report"
-    assert_line --regexp '^upgrade +the cluster was in data format 6 from '
-    assert_line --regexp '^restarts +3 nodes began with .* in data format 5,'
+    assert_line --regexp '^upgrade +the cluster was in data format 7 from '
+    assert_line --regexp '^restarts +3 nodes began with .* in data format 6,'
     for log in "$BATS_TEST_TMPDIR"/report/node?.log; do
         assert_equal "$(grep -o ' started .* version=[0-9.]*' "$log" | sed 's/.*=//' | uniq | xargs)" '0.5.0 0.6.0'
     done
@@ -68,21 +61,6 @@ upgrade_from() { # COMMIT FORMAT
     chmod +x "$program"
     run -2 "$RAFTKV_BIN/raftkv-check" run --upgrade-from "$RAFTKV_BIN/raftkv-node" --node-program "$program"
     assert_output --partial 'is of a later release'
-}
-
-# bats test_tags=full
-@test "a rolling upgrade from the last release in format 2 under load" {
-    upgrade_from "$LAST_RELEASE" 2
-}
-
-# bats test_tags=full
-@test "a rolling upgrade from the last release in format 3 under load" {
-    upgrade_from "$LAST_RELEASE" 3
-}
-
-# bats test_tags=full
-@test "a rolling upgrade from the last release in format 5 under load" {
-    upgrade_from "$LAST_RELEASE" 5
 }
 
 @test "a node of the last release founds a cluster with ours, and joins one" {
@@ -100,7 +78,7 @@ upgrade_from() { # COMMIT FORMAT
     http GET node1 '/kv/a?at=now'
     replied 200
 
-    start_node alone
+    start_node alone --data-format 6
     wait_ready alone
     put alone b 2
     NODE_PROGRAM=$old_node start_standby late
@@ -112,7 +90,7 @@ upgrade_from() { # COMMIT FORMAT
 @test "the members go back to the last release one by one, with their data" {
     local name
     build_release "$LAST_RELEASE"
-    start_cluster 3
+    start_cluster 3 --data-format 6
     put_many node1 a/ 1 100
     flushed
     for name in node1 node2 node3; do
@@ -130,23 +108,21 @@ upgrade_from() { # COMMIT FORMAT
 }
 
 @test "a cluster refuses a node that cannot read its format" {
-    local port
+    build_release "$LAST_RELEASE"
     start_cluster 1
     ctl put a 1
-    free_port port
-    start_standby late --advertise "http://127.0.0.1:$port"
-    disguise late format:5 "$port" "$(port_of late)"
-    post node1 /members "{\"name\":\"late\",\"url\":\"http://127.0.0.1:$port\"}"
+    NODE_PROGRAM=$old_node start_standby late
+    post node1 /members "{\"name\":\"late\",\"url\":\"$(url_of late)\"}"
     refused 409 conflict not_applied
     holds '.error.message | contains("runs an earlier release")'
 }
 
-@test "the switch from format 2 needs every member, and a snapshot then carries leases and history" {
+@test "the switch to format 7 needs every member, and a snapshot then carries leases and history" {
     local away lease version
-    start_cluster 3 --data-format 2 --trailing-entries 0
+    start_cluster 3 --data-format 6 --trailing-entries 0
     away=$(followers | head -n 1)
     stop_node "$away"
-    post "$(leader)" /upgrade '{}'
+    post "$(leader)" '/upgrade?format=7' '{}'
     refused 409 conflict not_applied
     holds '.error.message | contains($name + " does not answer")' --arg name "$away"
     restart_node "$away"
@@ -164,5 +140,5 @@ upgrade_from() { # COMMIT FORMAT
     http GET "$away" "/kv/leased?at=$version&consistency=stale"
     holds '.value == "1" and .lease == $lease' --arg lease "$lease"
     post "$away" /upgrade '{}'
-    holds '.format == 6'
+    holds '.format == 7'
 }

@@ -8,9 +8,9 @@ load mirror
 load shard
 
 # Site a has two members of the last release and one of ours. Site b uses the latest format.
-mixed_sites() { # FORMAT of site a
+mixed_sites() {
     build_release "$LAST_RELEASE"
-    NODE_PROGRAM=$old_node start_site a 3 --data-format "$1"
+    NODE_PROGRAM=$old_node start_site a 3
     start_site b 1
     wait_ready a1 a2 a3 b1
     upgrade_node a1
@@ -18,7 +18,7 @@ mixed_sites() { # FORMAT of site a
     version=$(at a put --lease "$lease" pear 0)
 }
 
-# Leaves sessions of the kinds that format 4 stores differently, and writes pear at a higher version.
+# Leaves sessions of several kinds, and writes pear at a higher version.
 work() { # [SITES], if the two are not related yet
     local next
     run -3 at ab put --if-version 1 plum 1
@@ -55,23 +55,11 @@ mirror_switches() {
 }
 
 @test "ranges move to and from a shard with members of 0.5.0, whichever release leads it" {
-    mixed_sites 6
+    mixed_sites
     ranges_move
 }
 
 @test "a mirror switches to and from a site with members of 0.5.0, whichever release leads it" {
-    mixed_sites 6
-    mirror_switches
-}
-
-# bats test_tags=full
-@test "ranges move to and from a shard in format 4 with members of 0.5.0, whichever release leads it" {
-    mixed_sites 4
-    ranges_move
-}
-
-# bats test_tags=full
-@test "a mirror switches to and from a site in format 4 with members of 0.5.0, whichever release leads it" {
-    mixed_sites 4
+    mixed_sites
     mirror_switches
 }

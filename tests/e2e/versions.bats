@@ -142,18 +142,22 @@ index_in() { # FILE STATUS
     is_sound h
 }
 
-lost_after_switch() { # FORMAT_OF_SOURCE FORMAT_OF_STANDBY
+old_site() { # SITE FORMAT
+    build_release "$LAST_RELEASE"
+    NODE_PROGRAM=$old_node new_site "$1" --data-format "$2"
+}
+
+lost_after_switch() { # FORMAT_OF_BACKUP
     local kept lost port
-    new_site a --data-format "$1"
+    old_site a "$1"
     kept=$(at a put key old)
     at a backup a.db
     lost=$(at a put key new)
     restore_site b a.db
     ask b1 "/kv/key?min_index=$kept"
     curl -s "$(url_of b1)/kv/key?min_index=$lost" | grep wrong_cluster
-    (($1 > 2)) || at b upgrade
     free_port port
-    follow c b --data-format "$2" --etcd-port "$port"
+    follow c b --etcd-port "$port"
     at bc mirror switch
     refuses c key "$lost"
     accepts c key "$kept"
@@ -164,37 +168,28 @@ lost_after_switch() { # FORMAT_OF_SOURCE FORMAT_OF_STANDBY
     refuses b key "$lost"
 }
 
-@test "a standby refuses reads and watches from a lost write: from format 5 to 4" { lost_after_switch 5 4; }
-@test "a standby refuses reads and watches from a lost write: format 3" { lost_after_switch 3 3; }
-@test "a standby refuses reads and watches from a lost write: from format 4 to 3" { lost_after_switch 4 3; }
-@test "a standby refuses reads and watches from a lost write: a backup in format 2" { lost_after_switch 2 5; }
+@test "a standby refuses reads and watches from a lost write" { lost_after_switch 6; }
+@test "a standby refuses reads and watches from a lost write: a backup in format 2" { lost_after_switch 2; }
 
-# Sets $lost. Afterwards b has the keys from "m" up to "x".
-moves_after_restore() { # FORMAT_OF_SOURCE FORMAT_OF_TARGET
-    local own
-    new_site z --data-format "$1"
+@test "a restored cluster accepts its own writes after moves, and the lost ones follow the keys" {
+    local own lost
+    new_site z
     at z put pear 1
     at z backup z.db
     lost=$(at z put pear 2)
     restore_site a z.db
     own=$(at a put apple 1)
-    new_site b --data-format "$2"
+    new_site b
     move b --start m
     put_many b1 z 1 100
     move a --start x
     accepts a apple "$own"
     accepts b pear "$own"
     refuses a apple "$lost"
-}
-
-@test "a restored cluster accepts its own writes after moves, and the lost ones follow the keys" {
-    moves_after_restore 4 4
     refuses b pear "$lost"
     refuses a pear "$lost"
     refuses a z000001 "$lost"
 }
-
-@test "a restored cluster accepts its own writes after moves in format 3" { moves_after_restore 3 3; }
 
 @test "an adoption and a take-over lose versions of their own keys only" {
     local kept lost own
@@ -276,42 +271,9 @@ moves_after_restore() { # FORMAT_OF_SOURCE FORMAT_OF_TARGET
     ascends b
 }
 
-@test "promotions in format 3 give short versions, and can follow each other" {
-    local step
-    new_site a --data-format 3
-    for step in b:a c:b d:c; do
-        follow "${step%:*}" "${step#*:}" --data-format 3
-        at "${step#*:}" mirror stop
-        ascends "${step#*:}"
-        at "${step%:*}" mirror promote --yes
-        await_mirror "${step%:*}" '.role == "none"'
-    done
-    ascends d
-}
-
-@test "a backup is restored without a bound after a promotion in format 3 has overtaken the clock" {
-    new_site a --data-format 3
-    at a put key 1
-    at a backup a.db
-    restore_site b a.db
-    follow c b --data-format 3
-    at b mirror stop
-    run -0 at c mirror promote --yes
-    assert_output --partial 'give any recovery an --above-version'
-    at c backup c.db
-    ascends c
-    restore_site d c.db
-    at d backup d.db
-    ascends d
-    restore_site e d.db
-    ascends e
-    restore_site f c.db
-    ascends f
-}
-
 @test "a store with versions of 16 digits is restored without a bound" {
     local last next step
-    new_site a --data-format 3
+    old_site a 3
     advance a $((EPOCHSECONDS * 1000000 + 2000000000000))
     at a backup a.db
     last=$(at a put key 1)
@@ -328,12 +290,12 @@ moves_after_restore() { # FORMAT_OF_SOURCE FORMAT_OF_TARGET
 # bats test_tags=full
 @test "a backup from before a jump to versions of 16 digits gets a warning, whose bound keeps the versions ascending" {
     local last
-    new_site a --data-format 3
+    old_site a 3
     at a backup a.db
-    restore_site b a.db
-    advance b $((EPOCHSECONDS * 1000000)) # as a restore by 0.2.0 did
-    last=$(at b put key 1)
-    run at b doctor
+    advance a $((EPOCHSECONDS * 1000000)) # as a restore by 0.2.0 did
+    upgrade_node a1
+    last=$(at a put key 1)
+    run at a doctor
     assert_output --partial "--above-version $SHORT"
     run -0 raftkv-node restore --data-dir unused a.db
     assert_output --partial "--above-version $SHORT"

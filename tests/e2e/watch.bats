@@ -251,18 +251,11 @@ stalled_readers() { # MIB: the size of the large values
     await_error here removed
 }
 
-@test "watches need format 3, and a position outside the history or before a restore fails" {
+@test "a position outside the history or before a restore fails" {
     local old
     own_nodes
-    start_node node1 --data-format 2
+    start_node node1 --history-time 1s
     wait_ready
-    poll node1 '' -H 'Accept: application/x-ndjson'
-    refused 409 upgrade_pending
-    stop_node node1
-    restart_node node1 --data-format 3 --history-time 1s
-    wait_ready
-    json_post node1 /upgrade '{}'
-    replied 200
     put node1 a 1
     old=$version
     wait_until "$E2E_WAIT_SECONDS" poll_answers node1 "from=$old" 410

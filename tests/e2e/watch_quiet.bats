@@ -45,7 +45,8 @@ two_sites() {
 
 @test "a new store can be watched and read from version 1, unless it had keys in format 2" {
     start_etcd_node a1 "${PATIENT[@]}"
-    start_etcd_node b1 --data-format 2 "${PATIENT[@]}"
+    build_release "$LAST_RELEASE"
+    NODE_PROGRAM=$old_node start_etcd_node b1 --data-format 2 "${PATIENT[@]}"
     wait_ready a1 b1
     version=$(at a put k/1 v)
     assert_equal "$(at a -o json watch --from 1 --limit 1 | field .version)" "$version"
@@ -56,7 +57,7 @@ two_sites() {
 
     at b put k/1 v
     at b delete k/1
-    at b upgrade --yes
+    upgrade_node b1
     is_refused b1 k 1
 }
 

@@ -119,17 +119,14 @@ doctor_says() { # TEXT
     holds '.value == "3"'
 }
 
-@test "the preference needs format 3 and a valid name, is audited, and survives a restart" {
+@test "the preference needs a valid name, is audited, and survives a restart" {
     local body audit=$BATS_TEST_TMPDIR/audit
     run -2 "$RAFTKV_BIN/raftkv-node" --zone 'a b'
     assert_output --partial "--zone 'a b'"
     run -2 "$RAFTKV_BIN/raftkv-node" --learner
     assert_output --partial '--learner requires --join'
-    start_node node1 --zone east --data-format 2 --audit-log "$audit"
+    start_node node1 --zone east --audit-log "$audit"
     wait_ready node1
-    post node1 /leader/prefer '{"zone":"east"}'
-    refused 409 upgrade_pending
-    ctl upgrade
     for body in '{}' '{"zone":""}' '{"zone":1}' '{"zone":"a b"}' '{"zone":"east","to":1}' "{\"zone\":\"$(printf %033d 0)\"}"; do
         post node1 /leader/prefer "$body"
         refused 400 bad_request

@@ -1,6 +1,5 @@
 #!/usr/bin/env bash
 # Transactions, watches, leases and locks against their targets, in about three minutes. Exits with 1 if one is missed.
-#   put       CPU time of three nodes for one PUT of wrk, in format 2 as a fraction of that in format 3
 #   peers     raftkv-bench's workloads txn, watch and lock on three nodes, and on etcd if it is installed, in turn. Clients
 #             and watchers are spread over the members. etcd is spoken to in gRPC, and these nodes in HTTP.
 #   watchers  resident memory for each idle watcher of one node; the time from a PUT until all of 1,000 watchers have it
@@ -44,10 +43,9 @@ holds() { # URL FILTER
     curl -sf --max-time 5 "$1" >"$dir/reply" && jq -e "$2" "$dir/reply"
 }
 
-begin() { # NODES FORMAT [OPTION...]
-    node_options=(--data-format "${@:2}")
+begin() { # NODES [OPTION...]
+    node_options=("${@:2}")
     start_nodes "$1"
-    await holds "$url/status" ".format == $2"
 }
 
 end() {
@@ -69,24 +67,6 @@ bench() { # FILTER ARGUMENT...: prints a figure of the operations, all of which 
     jq -e ".operations | if .all.answered == .all.total then $1 else error(\"failures: \(.all)\") end" "$dir/bench"
 }
 
-measure_put() {
-    local round format before
-    for ((round = 0; round < rounds; round++)); do
-        for format in 2 3; do
-            begin 3 $format
-            METHOD=POST ORDER=order wrk -t1 -c4 -d1s -s "$dir/load.lua" "$url" >"$dir/wrk" # the keys exist then
-            before=$(cpu_us)
-            METHOD=PUT ORDER=random wrk -t1 -c64 -d"${seconds}s" -s "$dir/load.lua" "$url" >"$dir/wrk"
-            awk -v us=$(($(cpu_us) - before)) '
-                /Non-2xx/ { print >"/dev/stderr"; exit 1 } $2 == "requests" { print us / $1 }' "$dir/wrk" >>"$dir/put-$format"
-            end
-        done
-    done
-    row 'PUT, us of CPU time: format 2' "$(median put-2)"
-    row 'PUT, us of CPU time: format 3' "$(median put-3)"
-    row 'PUT: format 3 as a fraction of format 2' "$(ratio put-2 put-3)" '>=' 0.9
-}
-
 three_workloads() { # STORE BASE
     local target=(--protocol "${1/raftkv/http}" --endpoints "$(three_urls "$2")" --warmup 500ms)
     bench '.watch.p50_us / 1000' "${target[@]}" -w watch --watchers 3 -c 3 -r 200 >>"$dir/watch-$1"
@@ -98,7 +78,7 @@ measure_peers() {
     local round one name what relation target
     command -v etcd >/dev/null || echo "coordination: no comparison, because etcd is not installed (etcd-server)" >&2
     for ((round = 0; round < rounds; round++)); do
-        begin 3 3
+        begin 3
         three_workloads raftkv "$base"
         end
         command -v etcd >/dev/null || continue
@@ -126,7 +106,7 @@ watches_are() { # COUNT
 
 measure_watchers() {
     local count=${WATCHERS:-10000} before i fd slowest
-    begin 1 3 --max-connections $((count * 8 / 7 + 1200))
+    begin 1 --max-connections $((count * 8 / 7 + 1200))
     before=$(resident_kib)
     ( # the connections end with this shell
         for ((i = 0; i < count; i++)); do
@@ -143,7 +123,7 @@ measure_watchers() {
 
 measure_leases() {
     local count=${LEASES:-100000} ttl=$((5 + seconds)) i first last first_ended last_ended
-    begin 3 3
+    begin 3
     for ((i = 0; i < count / 1000; i++)); do
         seq -s, -f "{\"op\":\"put\",\"key\":\"leased/$i/%g\",\"value\":\"v\",\"ttl\":\"${ttl}s\"}" 1000 |
             sed 's/.*/{"then":[&]}/' >"$dir/txn$i"
@@ -167,7 +147,7 @@ measure_leases() {
 
 measure_large() {
     local count=${LARGE:-400} keys=0 kind
-    begin 1 3 --read-cache 0
+    begin 1 --read-cache 0
     seq -f 'key-%06g' "$count" >"$dir/keys-100"
     seq -f 'key-%06g-large' "$count" >"$dir/keys-1MiB"
     for kind in 100 1MiB; do
@@ -182,7 +162,7 @@ measure_large() {
     end
 }
 
-for work in ${WORK:-put peers watchers leases large}; do
+for work in ${WORK:-peers watchers leases large}; do
     echo "measuring: $work" >&2
     "measure_$work"
 done
