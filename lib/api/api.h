@@ -106,6 +106,7 @@ enum api_access {
     API_OPEN_HEALTH = 1 << 4,    /* with --open-health, admitted without a client certificate */
     API_FENCED = 1 << 5,         /* it may have fences */
     API_MEMBERS_ONLY = 1 << 6,   /* admitted only from another member */
+    API_BEFORE_SWITCH = 1 << 7,  /* admitted while the state's format is too old to be served */
 };
 
 /* ---- requests ---- */

@@ -468,10 +468,11 @@ struct http_api *http_api_new(struct loop *loop, struct server *server,
         {HTTP_GET, "/livez", BODY_NONE, API_BEFORE_CLUSTER | API_WHILE_PAUSED | API_OPEN_HEALTH,
          serve_livez, ROUTE_OPEN},
         {HTTP_GET, "/openapi.json", BODY_NONE, API_BEFORE_CLUSTER, serve_openapi, ROUTE_OPEN},
-        {HTTP_GET, "/watch", BODY_NONE, API_READS, serve_watch, ROUTE_USER},
-        {HTTP_GET, "/members/{id}/node", BODY_NONE, API_READS, relay_node, ROUTE_MONITOR},
-        {HTTP_GET, "/members/{id}/backup", BODY_NONE, API_READS, relay_backup, ROUTE_ADMIN},
-        {HTTP_DELETE, "/members/{id}/backup", BODY_NONE, API_WRITES, relay_backup, ROUTE_ADMIN},
+        {HTTP_GET, "/watch", BODY_NONE, API_BEFORE_SWITCH, serve_watch, ROUTE_USER},
+        {HTTP_GET, "/members/{id}/node", BODY_NONE, API_BEFORE_SWITCH, relay_node, ROUTE_MONITOR},
+        {HTTP_GET, "/members/{id}/backup", BODY_NONE, API_BEFORE_SWITCH, relay_backup, ROUTE_ADMIN},
+        {HTTP_DELETE, "/members/{id}/backup", BODY_NONE, API_WRITES | API_BEFORE_SWITCH,
+         relay_backup, ROUTE_ADMIN},
     };
     struct http_api *api = mem_zalloc(sizeof(*api));
     api->options = *options;

@@ -38,8 +38,7 @@ struct forming_peer {
     struct member_address address; /* the id is set after the first acceptable answer */
     struct digest view;
     bool asked, good;
-    uint64_t format; /* the one in which it would found the cluster */
-    char why[800];   /* the reason why `good` is false */
+    char why[800]; /* the reason why `good` is false */
 };
 
 struct forming {
@@ -114,15 +113,6 @@ static void first_make(struct forming *f)
 
 /* ---- writing the cluster to disk ---- */
 
-/* Returns the highest format to which all founders agree. */
-static uint64_t founding_format(const struct forming *f)
-{
-    uint64_t format = f->member->options.data_format;
-    for (uint32_t i = 0; i < f->peer_count; i++)
-        format = f->peers[i].format < format ? f->peers[i].format : format;
-    return founds(f) && !f->forbidden ? format : STATE_FORMAT_2;
-}
-
 static void cluster_written(struct work *w)
 {
     struct disk_cluster *c = (struct disk_cluster *)w;
@@ -140,8 +130,6 @@ static void cluster_written(struct work *w)
              hex128(c->write.cluster_id, id), f->first.configuration.count);
     me->forming = nullptr;
     me->calls = (struct calls){.founded_us = f->adopting ? 0 : clock_now_us()};
-    me->founding_format = founding_format(f);
-    me->founding_until_us = me->founding_format > STATE_FORMAT_2 ? UINT64_MAX : 0;
     member_enter_cluster(me, c->write.cluster_id, f->adopting ? nullptr : &f->first);
     loop_timer_free(f->timer);
     f->stopped = true;
@@ -406,7 +394,6 @@ static void hello_came(void *argument, const struct http_result *result)
         p->good = false;
         snprintf(p->why, sizeof(p->why), "is not a raftkv-node (status %d)", result->status);
     } else {
-        p->format = upgrade_founder_format(result);
         judge_hello(f, p, &h);
     }
     form_if_agreed(f);

@@ -52,6 +52,11 @@ int member_admit(struct member *me, unsigned access, const struct api_caller *ca
         return heal_has_halted_alone(me) ? refuse_for_good(me, err) : refuse_while_forming(me, err);
     if (dropin_closed(me) && !(access & API_BEFORE_CLUSTER))
         return err_set(err, ERR_NO_LEADER, "not serving yet: %s", dropin_describe(me));
+    if (upgrade_awaited(me) && !(access & (API_BEFORE_CLUSTER | API_BEFORE_SWITCH))) {
+        return member_leader(me) ? err_caused(err, ERR_NO_LEADER, CAUSE_OLD_FORMAT,
+                                              "not serving yet: %s", upgrade_describe(me))
+                                 : err_set(err, ERR_NO_LEADER, "no leader is known");
+    }
     if (!me->faults && (access & API_NEEDS_FAULTS)) {
         return err_set(err, ERR_FORBIDDEN, "faults are not enabled here: %s",
                        me->options.etcd ? "raftkv-etcd has no faults"
@@ -68,10 +73,6 @@ bool member_explain(const struct member *me, const struct api_error *e, struct a
 {
     struct err err;
     char why[512];
-    if (e->code == ERR_UPGRADE_PENDING && upgrade_awaited(me)) {
-        api_error_set(out, ERR_NO_LEADER, e->outcome, "the new cluster is not ready yet");
-        return true;
-    }
     if (e->code == ERR_NO_LEADER && heal_has_halted_alone(me)) { /* it was admitted before that */
         refuse_for_good(me, &err);
         api_error_from(out, &err, e->outcome);
@@ -232,10 +233,8 @@ static void describe_checks(struct member *me, const struct health_verdict *v, s
     add_check(out, "state",
               v->fails[HEALTH_NOTHING_APPLIED]
                   ? first_failure(v, HEALTH_NOTHING_APPLIED, HEALTH_NOTHING_APPLIED)
-              : upgrade_awaited(me)
-                  ? (struct failure){CAUSE_OLD_FORMAT,
-                                     "the new cluster has not switched to data format 3 yet"}
-                  : first_failure(v, HEALTH_LAGS, HEALTH_LAGS));
+              : upgrade_awaited(me) ? (struct failure){CAUSE_OLD_FORMAT, upgrade_describe(me)}
+                                    : first_failure(v, HEALTH_LAGS, HEALTH_LAGS));
     add_check(out, "snapshot", first_failure(v, HEALTH_INSTALLING, HEALTH_LACKS_STATE));
     add_check(out, "digest",
               heal_has_conflict(me) ? (struct failure){CAUSE_COMMIT_CONFLICT, MEMBER_CONFLICT}
@@ -261,7 +260,7 @@ bool member_serves(struct member *me)
     const struct health_verdict v = availability_judge(me, false);
     if (!v.full)
         return is_ready(me, &v);
-    return member_leader(me) && !member_stopping(me) && is_open(me) &&
+    return member_leader(me) && !member_stopping(me) && is_open(me) && !upgrade_awaited(me) &&
            !replica_lags(me->replica, clock_now_us());
 }
 
@@ -276,7 +275,10 @@ void member_health(struct member *me, struct api_health *out, struct problems *p
     struct health_verdict v = availability_judge(me, peer_errors_describe(me, problems));
     if (v.fails[HEALTH_LAGS])
         problems_add(problems, PROBLEM_FAILURE, CAUSE_CATCHING_UP, nullptr, MEMBER_CATCHING_UP);
-    const struct failure closed = not_open(me);
+    const struct failure closed =
+        is_open(me) && upgrade_awaited(me) && v.status != HEALTH_UNAVAILABLE
+            ? (struct failure){CAUSE_OLD_FORMAT, upgrade_describe(me)}
+            : not_open(me);
     if (closed.cause != CAUSE_NONE) {
         v.status = HEALTH_UNAVAILABLE;
         problems_add(problems, PROBLEM_FAILURE, closed.cause, nullptr, "%s", closed.text);

@@ -214,9 +214,10 @@ const char *member_role(const struct raft_configuration *c, const struct raft_me
  * flags. */
 int member_admit(struct member *me, unsigned access, const struct api_caller *caller,
                  struct err *err);
+/* Returns whether a request that is refused with CAUSE_OLD_FORMAT is likely to be admitted in a moment. */
+bool member_switch_expected(const struct member *me);
 /* If `e` is an ERR_NO_LEADER, copies it to `out` and appends the reason why there is no leader.
- * A new cluster that is about to leave format 2 by itself also answers that instead of
- * ERR_UPGRADE_PENDING. Returns false if `e` is to stay as it is. */
+ * Returns false if `e` is to stay as it is. */
 bool member_explain(const struct member *me, const struct api_error *e, struct api_error *out);
 void member_status(const struct member *me, struct api_status *out);
 /* Fills all fields but `ready`. See `digest_at` in struct api_request. */

@@ -52,6 +52,7 @@
 #include "lib/member/member.h"
 #include "lib/net/http/http_client.h"
 #include "lib/net/http/http_route.h"
+#include "lib/net/link.h"
 #include "lib/net/loop.h"
 #include "lib/net/peer_transport.h"
 #include "lib/policy/discovery.h"
@@ -109,6 +110,15 @@ struct ballast {
     bool drop_waits; /* the file must be deleted once that work has ended */
     bool held;
     uint64_t bytes; /* of the file, at the last space_poll() */
+};
+
+/* What a member does while its state is below STATE_FORMAT_SERVED; see upgrade.c. */
+struct format_gate {
+    uint64_t led_us;   /* when a leader was first known, or 0 */
+    uint64_t due_us;   /* the earliest time for a leader's next attempt to switch */
+    uint64_t asked_us; /* when a follower last sent its request */
+    struct link_call request;
+    char why[600]; /* empty unless the leader has refused it */
 };
 
 struct member {
@@ -198,10 +208,7 @@ struct member {
     struct held_change *held_changes; /* see change_guard.c */
     struct upgrade *upgrade;          /* the one in progress; see upgrade.c */
     struct preference *preference;    /* the change in progress; see zones.c */
-    /* Not 0 if this node has founded its cluster, and all founders have agreed to a format after 2. It is
-     * UINT64_MAX until the first leader is known. */
-    uint64_t founding_until_us;
-    uint64_t founding_format;
+    struct format_gate gate;
     bool expired_asked;
 
     /* What has been logged already, so that it is not repeated. */
@@ -255,13 +262,12 @@ int tls_required_judge_newcomer(const struct member *me, const struct http_resul
 /* Returns whether a change of members is in progress, or has replaced the configuration `since`. */
 bool upgrade_members_changed(const struct member *me, raft_index since);
 void upgrade_hello_headers(const struct member *me, struct reply *reply);
-/* These two judge a node by its answer to a hello. The first returns the format in which it would
- * found a cluster, and the second refuses a node that could not read this cluster's log. */
-uint64_t upgrade_founder_format(const struct http_result *hello);
+/* These two judge a node by its answer to a hello. The second refuses one that could not read this cluster's log. */
 uint64_t upgrade_known_format(const struct http_result *hello); /* the latest that it reads */
 int upgrade_judge_newcomer(const struct member *me, const struct http_result *hello,
                            const char *url, struct err *err);
-bool upgrade_awaited(const struct member *me);         /* a new cluster is about to switch */
+bool upgrade_awaited(const struct member *me);         /* the member is gated */
+const char *upgrade_describe(const struct member *me); /* why that is so */
 void upgrade_turn(struct member *me, uint64_t now_us); /* before replica_turn() */
 /* Takes the replica's answer, and returns true, if the request is the upgrade's. */
 bool upgrade_answered(struct member *me, struct replica_request *r, const struct replica_answer *a);

@@ -421,8 +421,10 @@ void member_routes(struct member *me, struct http_routes *out)
         {HTTP_GET, "/raft/hello", BODY_NONE, API_BEFORE_CLUSTER, serve_hello, ROUTE_MEMBER},
         {HTTP_POST, "/raft/snapshot", BODY_CHUNK, API_WRITES | API_BEFORE_CLUSTER, serve_snapshot,
          ROUTE_MEMBER},
-        {HTTP_POST, "/raft/repair", BODY_NONE, API_WRITES, serve_repair, ROUTE_MEMBER},
-        {HTTP_POST, "/raft/rate-test", BODY_CHUNK, 0, serve_rate_test, ROUTE_MEMBER},
+        {HTTP_POST, "/raft/repair", BODY_NONE, API_WRITES | API_BEFORE_SWITCH, serve_repair,
+         ROUTE_MEMBER},
+        {HTTP_POST, "/raft/rate-test", BODY_CHUNK, API_BEFORE_SWITCH, serve_rate_test,
+         ROUTE_MEMBER},
     };
     *out = (struct http_routes){.table = routes,
                                 .count = sizeof(routes) / sizeof(routes[0]),

@@ -5,13 +5,16 @@
  *   requested --> asking --all can--> proposed --applied--> answered
  *                   '--one cannot, or the members have changed--> refused
  *
- * A new cluster skips the asking, because its founders have just told each other what they can do. A majority
- * suffices to found a cluster of raftkv-etcd, so there the leader asks, and takes the latest format that all who
- * answer have.
+ * A member whose state is below STATE_FORMAT_SERVED is gated: it takes part in Raft, but serves no clients. That is how
+ * every new cluster begins, and how old data is found. A gated leader switches unasked, and ignores members that do not
+ * answer. It goes beyond STATE_FORMAT_SERVED only if the log has no command, so that a cluster with data can return to
+ * the last release.
  */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
+#include <sys/param.h>
 
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
@@ -24,8 +27,8 @@
 
 enum {
     UPGRADE_ASK_MS = 2000,
-    /* What the founders said is trusted for this many election timeouts from the first leader on. */
-    UPGRADE_FOUNDING_TIMEOUTS = 4,
+    /* Requests wait for the switch until this long after the leader has had time to ask the members. */
+    UPGRADE_EXPECTED_MS = 2000,
 };
 
 struct upgrade_question {
@@ -36,7 +39,7 @@ struct upgrade_question {
 struct upgrade {
     struct replica_request request; /* must be the first field */
     struct member *member;
-    struct api_call *call; /* NULL in a new cluster */
+    struct api_call *call; /* NULL if a gated leader switches unasked */
     uint64_t format, deadline_us;
     raft_index configuration; /* the one whose members are asked */
     uint32_t unanswered;
@@ -48,29 +51,23 @@ struct upgrade {
 
 void upgrade_hello_headers(const struct member *me, struct reply *reply)
 {
-    static const char *const names[] = {[STATE_FORMAT_2] = "2", "3", "4", "5", "6", "7"};
+    static const char *const names[] = {[STATE_FORMAT_SERVED] = "6", "7"};
     static_assert(sizeof(names) / sizeof(names[0]) == STATE_FORMAT_LATEST + 1, "each has a name");
     reply_header(reply, FORMAT_HEADER, names[STATE_FORMAT_LATEST]);
+    reply_header(reply, NEW_FORMAT_HEADER, names[me->options.data_format]);
     if (me->dropin)
         dropin_hello_header(me, reply);
-    else
-        reply_header(reply, NEW_FORMAT_HEADER, names[me->options.data_format]);
 }
 
 static uint64_t format_in(const struct http_result *hello, const char *header)
 {
     const char *text = http_result_header(hello, header);
-    return text ? strtoull(text, nullptr, 10) : STATE_FORMAT_2;
+    return text ? strtoull(text, nullptr, 10) : 0;
 }
 
 uint64_t upgrade_known_format(const struct http_result *hello)
 {
     return format_in(hello, FORMAT_HEADER);
-}
-
-uint64_t upgrade_founder_format(const struct http_result *hello)
-{
-    return format_in(hello, NEW_FORMAT_HEADER);
 }
 
 int upgrade_judge_newcomer(const struct member *me, const struct http_result *hello,
@@ -125,13 +122,13 @@ static raft_index blank_index(const struct raft *raft)
 static void propose(struct upgrade *u)
 {
     struct replica *replica = u->member->replica;
+    const raft_index blank = blank_index(replica_raft(replica));
     struct command command = {.op = COMMAND_UPGRADE,
-                              .format = u->format > STATE_FORMAT_3 ? (uint8_t)u->format : 0,
-                              .blank_index = blank_index(replica_raft(replica))};
+                              .format =
+                                  u->call || blank > 0 ? (uint8_t)u->format : STATE_FORMAT_SERVED,
+                              .blank_index = blank};
     struct replica_answer refusal;
-    raft_id leader;
-    if (replica_route_write(replica, command_encoded_bytes(&command), command_need(&command), true,
-                            &leader, &refusal) != REPLICA_HERE) {
+    if (!replica_admits_switch(replica, &command, &refusal)) {
         fail(u, &refusal);
         return;
     }
@@ -163,6 +160,14 @@ bool upgrade_members_changed(const struct member *me, raft_index since)
            replica_membership(me->replica)->configuration.index != since;
 }
 
+/* A gated leader may have a switch in the part of its log that it has yet to apply. */
+static bool may_switch(const struct member *me)
+{
+    const struct raft *raft = replica_raft(me->replica);
+    return replica_gated(me->replica) && raft_state(raft) == RAFT_LEADER &&
+           (blank_index(raft) > 0 || replica_format_settled(me->replica));
+}
+
 static void decide(struct upgrade *u)
 {
     struct member *me = u->member;
@@ -173,12 +178,25 @@ static void decide(struct upgrade *u)
         err_set(&u->obstacle, ERR_CONFLICT,
                 "not upgraded: the members are being changed; try again when that has ended");
     }
-    if (u->obstacle.code == 0) {
+    if (!u->call && (u->obstacle.code != 0 || !may_switch(me))) {
+        finish(u, nullptr);
+    } else if (u->obstacle.code == 0) {
         propose(u);
     } else {
         api_error_from(&e, &u->obstacle, OUTCOME_NOT_APPLIED);
         finish(u, &e);
     }
+}
+
+/* This node would otherwise lead without serving. The others can elect a leader that serves them. */
+static void give_up(struct upgrade *u, const struct member_address *outdated)
+{
+    err_set(&u->obstacle, ERR_LOCKED,
+            "the member %s at %s runs a release that lacks data format %d, without which this "
+            "node cannot serve. Install version 0.5.0 on every member first, or stop them all and "
+            "start version " RAFTKV_VERSION,
+            outdated->name, outdated->url, STATE_FORMAT_SERVED);
+    member_give_up(u->member, &u->obstacle);
 }
 
 static void member_answered(void *argument, const struct http_result *result)
@@ -187,13 +205,15 @@ static void member_answered(void *argument, const struct http_result *result)
     struct upgrade *u = q->upgrade;
     struct err *obstacle = u->obstacle.code == 0 ? &u->obstacle : nullptr;
     struct hello h;
+    const bool answers =
+        result->code == 0 && result->status == 200 && hello_decode(result->body, &h, nullptr) == 0;
     if (!u->call) {
-        uint64_t known = upgrade_known_format(result);
-        if (format_has(known, FEATURE_STAGES) &&
-            known < u->format) /* no release of raftkv-etcd has less */
-            u->format = known;
-    } else if (result->code != 0 || result->status != 200 ||
-               hello_decode(result->body, &h, nullptr) != 0 || h.id != q->member.id) {
+        if (answers) /* raftkv-etcd 0.5.0 does not send this header */
+            u->format =
+                MIN(u->format, MAX(format_in(result, NEW_FORMAT_HEADER), STATE_FORMAT_SERVED));
+        if (answers && h.id == q->member.id && upgrade_known_format(result) < STATE_FORMAT_SERVED)
+            give_up(u, &q->member);
+    } else if (!answers || h.id != q->member.id) {
         err_set(obstacle, ERR_CONFLICT,
                 "not upgraded: %s does not answer at %s, so its release is unknown; start that "
                 "member, or remove it",
@@ -245,6 +265,10 @@ void member_upgrade(struct member *me, struct api_call *call)
         member_report_status(me, call);
         return;
     }
+    if (upgrade_awaited(me)) {
+        api_refuse(call, ERR_NO_LEADER, "the leader has not switched the data format yet");
+        return;
+    }
     if (me->upgrade) {
         api_refuse(call, ERR_OVERLOADED, "another request for the upgrade is in progress");
         return;
@@ -252,33 +276,82 @@ void member_upgrade(struct member *me, struct api_call *call)
     ask_members(begin(me, call, format, timeout_ms), ask_ms);
 }
 
-/* ---- a new cluster ---- */
+/* ---- the gate ---- */
 
 bool upgrade_awaited(const struct member *me)
 {
-    return me->founding_until_us > 0 && me->replica &&
-           !state_upgraded(replica_header(me->replica)) &&
-           replica_membership(me->replica)->configuration.index <= 1 &&
-           clock_now_us() < me->founding_until_us;
+    return me->replica && replica_gated(me->replica);
+}
+
+const char *upgrade_describe(const struct member *me)
+{
+    return me->gate.why[0] ? me->gate.why
+                           : "this node has not applied the switch to data format 6 or later yet";
+}
+
+bool member_switch_expected(const struct member *me)
+{
+    const uint64_t patience_us = (me->options.election_timeout_ms + UPGRADE_EXPECTED_MS) * 1000;
+    return upgrade_awaited(me) && member_leader(me) && !member_stopping(me) && !me->gate.why[0] &&
+           (me->gate.led_us == 0 || clock_now_us() < me->gate.led_us + patience_us);
+}
+
+static void leader_answered(void *member, const struct link_reply *reply)
+{
+    struct format_gate *gate = &((struct member *)member)->gate;
+    char why[sizeof(gate->why)] = "", quoted[2 * sizeof(why)];
+    struct api_error e;
+    if (reply->verdict == LINK_ANSWERED && !link_served(reply, &e) && e.code != ERR_NO_LEADER &&
+        e.code != ERR_OVERLOADED)
+        snprintf(why, sizeof(why),
+                 "this node needs data format 6, and the leader refuses the switch: %.400s",
+                 e.message);
+    if (why[0] && strcmp(why, gate->why) != 0)
+        log_warn("not serving yet", "what=%s", log_quote(why, quoted, sizeof(quoted)));
+    memcpy(gate->why, why, sizeof(why));
+}
+
+/* A leader of 0.5.0 switches only on request. */
+static void ask_leader(struct member *me, const struct member_address *leader)
+{
+    char user[ROUTE_USER_BYTES];
+    const struct link_request request = {
+        .method = LINK_POST,
+        .url = leader->url,
+        .path = "/upgrade?format=6",
+        .cluster = me->site.cluster,
+        .forwarded_by = me->id,
+        .headers = {{"RaftKV-User", route_user((struct identity){.user = AUTH_MEMBER}, user)}},
+        .timeout_ms = 2 * UPGRADE_ASK_MS,
+        .reply_max = 1 << 20};
+    link_send(member_link(me), &me->gate.request, &request, leader_answered, me);
 }
 
 void upgrade_turn(struct member *me, uint64_t now_us)
 {
     const struct raft *raft = replica_raft(me->replica);
+    struct format_gate *gate = &me->gate;
     if (me->format_said < replica_header(me->replica)->format) {
         me->format_said = replica_header(me->replica)->format;
-        me->founding_until_us = 0;
         log_info("data format", "format=%" PRIu64, me->format_said);
         dropin_members_changed(me);
     }
-    if (me->founding_until_us == UINT64_MAX && raft_leader(raft) != 0) {
-        me->founding_until_us =
-            now_us + UPGRADE_FOUNDING_TIMEOUTS * me->options.election_timeout_ms * 1000;
+    const struct member_address *leader = upgrade_awaited(me) ? member_leader(me) : nullptr;
+    if (!leader || member_stopping(me) || heal_refuses_clients(me) || me->failed)
+        return;
+    const uint64_t timeout_us = me->options.election_timeout_ms * 1000;
+    if (gate->led_us == 0)
+        gate->led_us = now_us;
+    if (leader->id == me->id) {
+        gate->why[0] = '\0';
+        if (!me->upgrade && now_us >= gate->due_us && may_switch(me)) {
+            gate->due_us = now_us + timeout_us / 10;
+            ask_members(begin(me, nullptr, me->options.data_format, API_TIMEOUT_MAX_MS),
+                        (uint32_t)MIN(me->options.election_timeout_ms, UPGRADE_ASK_MS));
+        }
+    } else if (!gate->request.pending && now_us >= MAX(gate->led_us, gate->asked_us) + timeout_us &&
+               raft_term_at(raft, replica_applied_index(me->replica)) == raft_term_current(raft)) {
+        gate->asked_us = now_us;
+        ask_leader(me, leader);
     }
-    if (!me->upgrade && raft_state(raft) == RAFT_LEADER && upgrade_awaited(me))
-        propose(begin(me, nullptr, me->founding_format, API_TIMEOUT_MAX_MS));
-    if (!me->upgrade && raft_leader_ready(raft) && me->dropin &&
-        !format_has(me->format_said, FEATURE_STAGES))
-        ask_members(begin(me, nullptr, me->options.data_format, API_TIMEOUT_MAX_MS),
-                    (uint32_t)me->options.election_timeout_ms);
 }

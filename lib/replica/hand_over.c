@@ -97,8 +97,8 @@ static struct leadership_facts facts_of(struct replica *replica, uint64_t now_us
         .round_us = replica->options.raft.election_timeout_us,
         .by_speed = replica->options.hands_over,
         /* The request for a change of members would fail if its leader left before it has committed. */
-        .may_transfer = replica_may_propose(replica) && !c->joint &&
-                        c->index <= raft_commit_index(replica->raft),
+        .may_transfer =
+            replica_in_office(replica) && !c->joint && c->index <= raft_commit_index(replica->raft),
         .zone_failures = replica->zones.failures,
         .stuck_us = replica_stuck_us(replica, now_us)};
     for (uint32_t i = 0; i < count && i < c->count; i++) {
@@ -161,7 +161,7 @@ void replica_hand_over_turn(struct replica *replica, uint64_t now_us)
     if (replica->seen_state != RAFT_LEADER || now_us < h->round_us || replica->shutting_down ||
         raft_handing_over(replica->raft) || replica->install != INSTALL_NONE ||
         !(replica->options.hands_over ||
-          (replica_leads_outside_zone(replica) && replica_may_propose(replica))))
+          (replica_leads_outside_zone(replica) && replica_in_office(replica))))
         return;
     replica_zones_round(replica);
     struct leadership_decision d = {.reason = LEADERSHIP_NO_REASON};

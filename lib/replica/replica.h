@@ -279,11 +279,14 @@ enum replica_route { REPLICA_HERE, REPLICA_FORWARD, REPLICA_REFUSE };
 enum replica_route replica_route_write(struct replica *replica, size_t bytes,
                                        enum command_need need, bool forwarded, raft_id *leader,
                                        struct replica_answer *a);
-/* Checks a command for which replica_route_write returned REPLICA_HERE against the format of the
- * state. It refuses a write to which its sender has no right. In format 2 it clears `has_since` and `who`, and refuses the commands of format 3 with ERR_UPGRADE_PENDING.
- * While the format is not settled, it refuses all three with a retryable error. Returns false and fills
- * in `a` if the command is refused. In format 3 it refuses a command with ERR_DISK_FULL if the rows
- * that it may write do not fit on the disk. */
+/* Returns whether the applied state is below STATE_FORMAT_SERVED. A gated leader proposes only its no-op, changes of
+ * members, and the switch. */
+bool replica_gated(const struct replica *replica);
+/* Takes the place of replica_route_write and replica_admits for a COMMAND_UPGRADE. */
+bool replica_admits_switch(struct replica *replica, const struct command *command,
+                           struct replica_answer *a);
+/* Checks a command for which replica_route_write returned REPLICA_HERE. Returns false and fills in `a` if its sender has
+ * no right to it, or if the rows that it may write do not fit on the disk. */
 bool replica_admits(struct replica *replica, struct command *command, struct replica_answer *a);
 /* A second check for a step of a mirror or a move that has been refused with ERR_DISK_FULL. It may use the
  * space for deletes, of which its own deletes need `cost_bytes`. Unless it `frees` space, it must leave as

@@ -341,8 +341,7 @@ struct replica {
      * cluster time of that proposal. If that was refused, the next attempt waits a while. */
     raft_index tick_index;
     uint64_t ticked_ms;
-    uint64_t ticks_resume_ms; /* no tick is proposed before this cluster time */
-    kv_version ticked_floor;  /* the floor of the history before the last tick */
+    kv_version ticked_floor; /* the floor of the history before the last tick */
     /* The floor that a compaction allows from this cluster time on, which spares the results of
      * transactions that are still being read. */
     kv_version allowed_floor;
@@ -611,11 +610,11 @@ void replica_digests_forget(struct replica *replica);
 uint64_t replica_standby_bytes(const struct replica *replica); /* as in struct command */
 void replica_ticks_begin(struct replica *replica);             /* this node has become the leader */
 uint64_t replica_ticks_wake_us(const struct replica *replica);
-void replica_ticks_note(struct replica *replica, const struct command *proposed);
 /* Returns true while this shard has leases but serves no clients. Cluster time then does not
  * advance, because nobody could renew them. */
 bool replica_cluster_time_paused(const struct replica *replica);
 void replica_ticks_turn(struct replica *replica, uint64_t now_us);
+bool replica_in_office(const struct replica *replica);   /* it leads, and may hand over */
 bool replica_may_propose(const struct replica *replica); /* an entry of its own */
 
 /* delete_limit.c */

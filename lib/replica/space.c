@@ -180,6 +180,13 @@ static bool only_deletes(const struct replica *replica, const struct entry *e)
            (command.op != COMMAND_INDEX_STEP || replica->header.indexes_dropping > 0);
 }
 
+static bool opens_gate(const struct replica *replica, const struct entry *e)
+{
+    struct command command;
+    return replica_gated(replica) && command_decode_quickly(e, &command) == 0 &&
+           command.op == COMMAND_UPGRADE;
+}
+
 /* A leader does not ask a member without space for writes how much an entry may delete. Unless it has
  * measured the delete, that member must therefore allow for the whole state. */
 static struct replica_charge entry_charge(const struct replica *replica, const struct entry *e)
@@ -233,7 +240,8 @@ static bool has_place(const struct replica *replica, const struct raft_message *
     if (with_deleted > reserved && ahead + with_deleted > replica->delete_space / REPLICA_COPIES)
         return false;
     ahead += reserved;
-    if (e->kind != RAFT_NORMAL || (replica->space > 0 && ahead <= replica->space / REPLICA_COPIES))
+    if (e->kind != RAFT_NORMAL || opens_gate(replica, e) ||
+        (replica->space > 0 && ahead <= replica->space / REPLICA_COPIES))
         return true;
     if (replica->delete_space > 0 && ahead <= replica->delete_space / REPLICA_COPIES &&
         only_deletes(replica, e))

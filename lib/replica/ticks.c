@@ -12,7 +12,6 @@
  * Only one tick is in the log unapplied, because the state that it leaves decides about the next.
  */
 #include "lib/kv/mirror/mirror.h"
-#include "lib/kv/shard/shard.h"
 #include "lib/replica/replica_internal.h"
 
 enum {
@@ -23,8 +22,6 @@ enum {
     /* Ticks for deadlines, and those that continue a trim, are at most this many times as frequent as
      * the others, so that one of them ends many leases. */
     DEADLINE_TICKS = 100,
-    TAKE_OVER_PAUSE_MS =
-        6000, /* the five seconds for the holders of leases, and one for the entry */
 };
 
 static uint64_t later(uint64_t a, uint64_t b)
@@ -37,10 +34,15 @@ static uint64_t sooner(uint64_t a, uint64_t b)
     return a < b ? a : b;
 }
 
-bool replica_may_propose(const struct replica *replica)
+bool replica_in_office(const struct replica *replica)
 {
     return raft_leader_ready(replica->raft) && !raft_handing_over(replica->raft) &&
            replica->install == INSTALL_NONE && !replica_refuses_clients(replica);
+}
+
+bool replica_may_propose(const struct replica *replica)
+{
+    return replica_in_office(replica) && !replica_gated(replica);
 }
 
 void replica_sessions_expired(struct replica *replica, char (*ids)[COMMAND_CLIENT_BYTES + 1],
@@ -133,13 +135,12 @@ static uint64_t history_bytes(const struct replica *replica)
 }
 
 /* Returns the cluster time at which the next tick is due, or UINT64_MAX. */
-static uint64_t work_due_ms(const struct replica *replica)
+static uint64_t due_ms(const struct replica *replica)
 {
     const struct state_header *h = &replica->header;
     const struct replica_options *o = &replica->options;
-    if (!state_upgraded(h) || !replica_may_propose(replica) ||
-        replica->tick_index > replica->applied || replica->stalled || replica->shutting_down ||
-        replica_cluster_time_paused(replica))
+    if (!replica_may_propose(replica) || replica->tick_index > replica->applied ||
+        replica->stalled || replica->shutting_down || replica_cluster_time_paused(replica))
         return UINT64_MAX;
     uint64_t pause_ms = later(o->history_min_ms, 1), short_ms = later(pause_ms / DEADLINE_TICKS, 1);
     uint64_t due = state_trim_due_ms(h, o->history_ms, history_bytes(replica), o->history_min_ms);
@@ -167,20 +168,6 @@ static uint64_t work_due_ms(const struct replica *replica)
     return sooner(due, later(h->next_expiry_ms, replica->ticked_ms + short_ms));
 }
 
-/* Format 3 would end the overdue leases of a range that its source takes back at once. */
-void replica_ticks_note(struct replica *replica, const struct command *proposed)
-{
-    struct shard_step step;
-    if (proposed->op == COMMAND_SHARD && !state_has(&replica->header, FEATURE_MOVED_LEASES) &&
-        shard_step_decode(proposed->shard, &step) && step.kind == SHARD_ADOPT && step.forced)
-        replica->ticks_resume_ms = proposed->cluster_time_ms + TAKE_OVER_PAUSE_MS;
-}
-
-static uint64_t due_ms(const struct replica *replica)
-{
-    return later(work_due_ms(replica), replica->ticks_resume_ms);
-}
-
 uint64_t replica_ticks_wake_us(const struct replica *replica)
 {
     uint64_t due = due_ms(replica);
@@ -200,9 +187,8 @@ static bool would_trim(const struct replica *replica, uint64_t keep_bytes)
 static void note_compaction(struct replica *replica, uint64_t now_us)
 {
     const struct state_header *h = &replica->header;
-    if (!replica->options.follows_compaction || !state_has(h, FEATURE_COMPACTION_FLOOR) ||
-        replica->allowed_floor > h->floor || replica_compaction_floor(replica) <= h->floor ||
-        !replica_may_propose(replica))
+    if (!replica->options.follows_compaction || replica->allowed_floor > h->floor ||
+        replica_compaction_floor(replica) <= h->floor || !replica_may_propose(replica))
         return;
     replica->allowed_floor = replica_compaction_floor(replica);
     replica->allowed_ms =

@@ -51,11 +51,10 @@ uint64_t replica_backlog(const struct replica *replica)
     return replica->answered_footprint > allowed ? replica->answered_footprint - allowed : 0;
 }
 
-enum replica_route replica_route_write(struct replica *replica, size_t bytes,
-                                       enum command_need need, bool forwarded, raft_id *leader,
-                                       struct replica_answer *a)
+/* Returns REPLICA_HERE if this node leads, and can append to its log. */
+static enum replica_route route(struct replica *replica, bool forwarded, raft_id *leader,
+                                struct replica_answer *a)
 {
-    bool deletes = need != COMMAND_ADDS;
     if (raft_removed(replica->raft))
         return refuse(replica, a, ERR_REMOVED, "this node was removed from the cluster");
     if (replica->shutting_down)
@@ -73,6 +72,35 @@ enum replica_route replica_route_write(struct replica *replica, size_t bytes,
         return refuse(replica, a, ERR_NO_LEADER, "leadership is being transferred");
     if (replica_refuses_clients(replica) || replica->install != INSTALL_NONE)
         return refuse(replica, a, ERR_NO_LEADER, "the leader is repairing its state");
+    return REPLICA_HERE;
+}
+
+bool replica_gated(const struct replica *replica)
+{
+    return replica->header.format < STATE_FORMAT_SERVED;
+}
+
+/* A gated cluster cannot delete, so its switch must not depend on disk space. */
+bool replica_admits_switch(struct replica *replica, const struct command *command,
+                           struct replica_answer *a)
+{
+    raft_id leader;
+    return REPLICA_HERE == (replica_gated(replica)
+                                ? route(replica, true, &leader, a)
+                                : replica_route_write(replica, command_encoded_bytes(command),
+                                                      command_need(command), true, &leader, a));
+}
+
+enum replica_route replica_route_write(struct replica *replica, size_t bytes,
+                                       enum command_need need, bool forwarded, raft_id *leader,
+                                       struct replica_answer *a)
+{
+    const bool deletes = need != COMMAND_ADDS;
+    const enum replica_route found = route(replica, forwarded, leader, a);
+    if (found != REPLICA_HERE)
+        return found;
+    if (replica_gated(replica))
+        return refuse(replica, a, ERR_NO_LEADER, "the leader has not switched the data format yet");
     uint64_t backlog = replica_backlog(replica);
     if (!replica_has_space(replica, backlog + bytes, deletes))
         return refuse_for_space(replica, a);
@@ -143,21 +171,6 @@ static bool leaves_space_for_deletes(const struct replica *replica, const struct
     return replica->delete_space >= margin && replica_majority_space(replica, true) >= margin;
 }
 
-/* A new leader may not have applied the switch to the format yet. */
-static bool format_allows_length(struct replica *replica, const struct command *command,
-                                 struct replica_answer *a)
-{
-    if (state_has(&replica->header, FEATURE_LONG_TRANSACTIONS) || !txn_is_long(command->steps))
-        return true;
-    if (!replica_format_settled(replica)) {
-        refuse(replica, a, ERR_NO_LEADER, "the leader has not applied its whole log yet");
-        return false;
-    }
-    refuse(replica, a, ERR_UPGRADE_PENDING, TXN_LONG_ADVICE);
-    a->retryable = false;
-    return false;
-}
-
 bool replica_admits(struct replica *replica, struct command *command, struct replica_answer *a)
 {
     return replica_admits_charge(replica, command, replica_charge_of(replica, command), a);
@@ -173,7 +186,7 @@ bool replica_admits_charge(struct replica *replica, struct command *command,
         refuse(replica, a, refusal, "this cluster takes no writes");
         return false;
     }
-    if (!has_right(replica, command, a) || !format_allows_length(replica, command, a))
+    if (!has_right(replica, command, a))
         return false;
     if (replica->header.over_quota && command_need(command) == COMMAND_ADDS) {
         refuse(replica, a, ERR_DISK_FULL, "the data exceeds --quota-backend-bytes");
@@ -191,26 +204,7 @@ bool replica_admits_charge(struct replica *replica, struct command *command,
         refuse_for_space(replica, a);
         return false;
     }
-    if (!state_has(&replica->header, FEATURE_RENEWAL_GROUPS) &&
-        txn_renews_several(command->steps)) {
-        refuse(replica, a, ERR_UPGRADE_PENDING, "only data format 4 renews several leases at once");
-        a->retryable = false;
-        return false;
-    }
-    if (state_upgraded(&replica->header) ||
-        (command->op < COMMAND_TXN && !command->has_since && command->who.user == 0))
-        return true;
-    if (!replica_format_settled(replica)) {
-        refuse(replica, a, ERR_NO_LEADER, "the leader has not applied its whole log yet");
-        return false;
-    }
-    command->has_since = false;
-    command->who = (struct identity){};
-    if (command->op < COMMAND_TXN)
-        return true;
-    refuse(replica, a, ERR_UPGRADE_PENDING, STATE_UPGRADE_ADVICE);
-    a->retryable = false;
-    return false;
+    return true;
 }
 
 /* Followers that know only the worst case accept the entry once they see that it is awaited. */
@@ -223,8 +217,7 @@ bool replica_admits_step(struct replica *replica, const struct command *command,
                            replica_reserved_bytes(replica, charge) +
                            (cost_bytes + (frees ? 0 : replica->margins.puts)) / REPLICA_COPIES;
     raft_id leader;
-    return state_upgraded(&replica->header) && (frees || !replica->header.over_quota) &&
-           replica_has_space(replica, bytes, true) &&
+    return (frees || !replica->header.over_quota) && replica_has_space(replica, bytes, true) &&
            bytes <= replica_majority_space(replica, true) / REPLICA_COPIES &&
            replica_route_write(replica, size, COMMAND_FREES, true, &leader, a) == REPLICA_HERE;
 }
@@ -241,8 +234,7 @@ static struct entry *command_entry(struct replica *replica, struct command *comm
 {
     const struct slice plain = command->steps;
     struct buf packed = {};
-    if (command->op == COMMAND_TXN && command->seq == 0 && plain.len <= TXN_BYTES_MAX &&
-        state_has(&replica->header, FEATURE_PACKED_STEPS)) {
+    if (command->op == COMMAND_TXN && command->seq == 0 && plain.len <= TXN_BYTES_MAX) {
         txn_pack(plain, &packed);
         command->steps = slice_of(packed.data, packed.len);
     }
@@ -251,8 +243,7 @@ static struct entry *command_entry(struct replica *replica, struct command *comm
     entry_seal(e);
     command->steps = plain;
     buf_release(&packed);
-    if (state_has(&replica->header, FEATURE_COMPRESSED_VALUES))
-        e = command_compress(e);
+    e = command_compress(e);
     replica->stats.proposed_bytes += e->size;
     replica->stats.proposed_stored_bytes += entry_stored_bytes(e);
     return e;
@@ -295,7 +286,6 @@ void replica_write_request(struct replica *replica, struct replica_request *r,
                r->served_revision == replica->header.shard_revision;
     r->wall_ms = command->wall_ms;
     r->state = REPLICA_BATCHED;
-    replica_ticks_note(replica, command);
     replica->pending_writes++;
     replica->pending_peaks[0] = MAX(replica->pending_peaks[0], replica->pending_writes);
     replica->pending_bytes += r->entry->size;
@@ -303,7 +293,6 @@ void replica_write_request(struct replica *replica, struct replica_request *r,
     if (command_need(command) != COMMAND_RENEWS)
         replica_admission_paced(replica, entry_footprint(command_weight(r->entry)), now_us);
     replica->rules_batched |= changes_rules(command);
-    /* Writes keep their order here, so an upgrade never overtakes one whose `since` has been cleared. */
     TAILQ_INSERT_TAIL(&replica->write_batch, r, link);
     replica->write_batch_count++;
     replica->write_batch_bytes += entry_stored_bytes(r->entry);

@@ -10,6 +10,8 @@ enum {
     FAULTS = OBSERVE | API_NEEDS_FAULTS,
     INJECT = FAULTS | API_WRITES,
     WRITE = API_WRITES | API_FENCED,
+    UNGATED_READ = API_READS | API_BEFORE_SWITCH,
+    UNGATED_WRITE = API_WRITES | API_BEFORE_SWITCH,
 };
 
 enum { NO_LIMITS = 0, UNMEASURED = false, MEASURED = true };
@@ -157,7 +159,7 @@ const struct operation operations[API_OPS] = {
 
     /* ---- mirrors ---- */
 
-    [API_MIRROR_STATUS] = {"mirror_status", API_READS, RULE_MONITOR,
+    [API_MIRROR_STATUS] = {"mirror_status", UNGATED_READ, RULE_MONITOR,
         NO_LIMITS, UNMEASURED, ROUTE_BEST, .serve = mirror_status_serve,
         .shard = {LOCAL},
         .audit = {KEYS_NONE, FIELDS_NONE}},
@@ -251,7 +253,7 @@ const struct operation operations[API_OPS] = {
 
     /* ---- changes of the cluster ---- */
 
-    [API_UPGRADE] = {"upgrade", API_WRITES, RULE_ADMIN,
+    [API_UPGRADE] = {"upgrade", UNGATED_WRITE, RULE_ADMIN,
         NO_LIMITS, UNMEASURED, ROUTE_LEADER, .serve_member = member_upgrade,
         .shard = {LOCAL},
         .audit = {KEYS_NONE, FIELDS_NONE}},
@@ -259,7 +261,7 @@ const struct operation operations[API_OPS] = {
         NO_LIMITS, UNMEASURED, ROUTE_LEADER, .serve_member = member_add,
         .shard = {LOCAL},
         .audit = {KEYS_NONE, FIELDS_MEMBER_CHANGE}},
-    [API_MEMBER_REMOVE] = {"member_remove", API_WRITES, RULE_ADMIN,
+    [API_MEMBER_REMOVE] = {"member_remove", UNGATED_WRITE, RULE_ADMIN,
         NO_LIMITS, UNMEASURED, ROUTE_LEADER, .serve_member = member_remove,
         .shard = {LOCAL},
         .audit = {KEYS_NONE, FIELDS_MEMBER_CHANGE}},
@@ -267,11 +269,11 @@ const struct operation operations[API_OPS] = {
         NO_LIMITS, UNMEASURED, ROUTE_LEADER, .serve_member = member_promote,
         .shard = {LOCAL},
         .audit = {KEYS_NONE, FIELDS_MEMBER_CHANGE}},
-    [API_MEMBER_REPLACE] = {"member_replace", API_WRITES, RULE_ADMIN,
+    [API_MEMBER_REPLACE] = {"member_replace", UNGATED_WRITE, RULE_ADMIN,
         NO_LIMITS, UNMEASURED, ROUTE_LEADER, .serve_member = member_replace,
         .shard = {LOCAL},
         .audit = {KEYS_NONE, FIELDS_MEMBER_CHANGE}},
-    [API_LEADER_TRANSFER] = {"transfer", API_WRITES, RULE_ADMIN,
+    [API_LEADER_TRANSFER] = {"transfer", UNGATED_WRITE, RULE_ADMIN,
         NO_LIMITS, UNMEASURED, ROUTE_LEADER, .serve_member = member_transfer,
         .shard = {LOCAL},
         .audit = {KEYS_NONE, FIELDS_MEMBER_CHANGE}},
@@ -298,11 +300,11 @@ const struct operation operations[API_OPS] = {
 
     /* ---- backups and injected faults ---- */
 
-    [API_BACKUP_READ] = {"backup_read", API_READS, RULE_ADMIN,
+    [API_BACKUP_READ] = {"backup_read", UNGATED_READ, RULE_ADMIN,
         NO_LIMITS, UNMEASURED, ROUTE_HERE, .serve_member = member_backup_read,
         .shard = {LOCAL},
         .audit = {KEYS_NONE, FIELDS_BACKUP}},
-    [API_BACKUP_END] = {"backup_end", API_WRITES, RULE_ADMIN,
+    [API_BACKUP_END] = {"backup_end", UNGATED_WRITE, RULE_ADMIN,
         NO_LIMITS, UNMEASURED, ROUTE_HERE, .serve_member = member_backup_end,
         .shard = {LOCAL},
         .audit = {KEYS_NONE, FIELDS_NONE}},
@@ -310,7 +312,7 @@ const struct operation operations[API_OPS] = {
         NO_LIMITS, UNMEASURED, ROUTE_LEADER, .serve_member = member_log_read,
         .shard = {LOCAL},
         .audit = {KEYS_NONE, FIELDS_LOG}},
-    [API_ARCHIVES] = {"archives", API_READS, RULE_MONITOR,
+    [API_ARCHIVES] = {"archives", UNGATED_READ, RULE_MONITOR,
         NO_LIMITS, UNMEASURED, ROUTE_HERE, .serve = archive_reports_list,
         .shard = {LOCAL},
         .audit = {KEYS_NONE, FIELDS_NONE}},

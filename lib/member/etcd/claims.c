@@ -20,8 +20,7 @@ static bool may_change(const struct dropin *d)
 {
     const struct raft *raft = replica_raft(d->member->replica);
     return raft_leader_ready(raft) && !raft_change_pending(raft) && !raft_handing_over(raft) &&
-           state_has(replica_header(d->member->replica), FEATURE_STAGES) &&
-           !d->member->held_changes;
+           !upgrade_awaited(d->member) && !d->member->held_changes;
 }
 
 /* etcd allows two members to have the same name. The second one then has its id appended. */

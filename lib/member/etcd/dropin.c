@@ -60,7 +60,7 @@ bool dropin_may_decide(const struct dropin *d)
     return !d->waits && !member_stopping(d->member) && raft_leader_ready(raft) &&
            !raft_handing_over(raft) && !replica_installing(replica) &&
            raft_term_at(raft, replica_applied_index(replica)) == raft_term_current(raft) &&
-           state_has(replica_header(replica), FEATURE_STAGES);
+           !replica_gated(replica);
 }
 
 bool dropin_propose(struct dropin *d, struct command *command, struct replica_answer *refusal)
