@@ -72,7 +72,7 @@ static void switch_known(struct etcd_task *t, const struct api_response *respons
 {
     if (server_auth_enabled(t->x->api->server))
         etcd_task_continue(t, log_in);
-    else if (!response->error || response->error->code == ERR_UPGRADE_PENDING)
+    else if (!response->error)
         etcd_task_refuse(t, ETCD_AUTH_NOT_ENABLED);
     else
         etcd_task_fail_error(t, response->error);

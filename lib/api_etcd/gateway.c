@@ -92,7 +92,7 @@ static void refuse(struct etcd_api *api, struct http_request *r, struct route ro
 {
     if (!route.probe)
         etcd_count(api, route.method, e->status);
-    gateway_error_reply(api, r, e);
+    gateway_error_reply(r, e);
 }
 
 static const char *what_is_served(const struct etcd_api *api, const struct port *port)
@@ -133,7 +133,7 @@ static bool refused(struct etcd_api *api, struct http_request *r, struct route r
             return false;
     } else if (route.method ? r->method != HTTP_POST : http_request_writes(r)) {
         e.status = GRPC_UNIMPLEMENTED;
-        e.http_status = route.method && !server_keeps_statuses(api->server) ? 501 : 405;
+        e.http_status = route.method ? 501 : 405;
         e.header = (struct http_header){"Allow", route.method ? "POST" : "GET, HEAD"};
         err_set(&err, ERR_METHOD_NOT_ALLOWED, "this path allows only %s", e.header.value);
     } else if (route.method && !has_json(r)) {

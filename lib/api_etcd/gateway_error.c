@@ -17,13 +17,9 @@ struct http_status {
     const char *phrase;
 };
 
-/* etcd 3.7 has the mapping of grpc-gateway 2. `former` has what differs in version 1, which etcd 3.4 uses. */
-static struct http_status http_status_of(const struct etcd_api *api, enum grpc_status status)
+/* etcd 3.7 has the mapping of grpc-gateway 2. */
+static struct http_status http_status_of(enum grpc_status status)
 {
-    static const struct http_status former[GRPC_STATUSES] = {
-        [GRPC_CANCELLED] = {408, "Request Timeout"},
-        [GRPC_FAILED_PRECONDITION] = {412, "Precondition Failed"},
-    };
     static const struct http_status statuses[GRPC_STATUSES] = {
         [GRPC_CANCELLED] = {499, "Client Closed Request"},
         [GRPC_INVALID_ARGUMENT] = {400, "Bad Request"},
@@ -39,15 +35,13 @@ static struct http_status http_status_of(const struct etcd_api *api, enum grpc_s
         [GRPC_UNAUTHENTICATED] = {401, "Unauthorized"},
     };
     static const struct http_status other = {500, "Internal Server Error"};
-    if (former[status].code && server_keeps_statuses(api->server))
-        return former[status];
     return statuses[status].code ? statuses[status] : other;
 }
 
-void gateway_error_line(const struct etcd_api *api, const struct gateway_error *e, struct buf *out)
+void gateway_error_line(const struct gateway_error *e, struct buf *out)
 {
     struct slice text = e->text ? slice_of(e->text, strnlen(e->text, TEXT_BYTES)) : slice_str("");
-    struct http_status http = http_status_of(api, e->status);
+    struct http_status http = http_status_of(e->status);
     buf_init(out, LINE_BYTES);
     if (e->of_stream) {
         buf_printf(out, "{\"error\":{\"grpc_code\":%d,\"http_code\":%d,\"http_status\":\"%s\"",
@@ -61,18 +55,16 @@ void gateway_error_line(const struct etcd_api *api, const struct gateway_error *
     buf_append_str(out, e->of_stream ? "}}\n" : "}");
 }
 
-void gateway_error_reply(const struct etcd_api *api, struct http_request *r,
-                         const struct gateway_error *e)
+void gateway_error_reply(struct http_request *r, const struct gateway_error *e)
 {
     struct buf body;
-    gateway_error_line(api, e, &body);
-    http_reply(r,
-               &(struct http_reply){.status = e->http_status ? e->http_status
-                                                             : http_status_of(api, e->status).code,
-                                    .headers = &e->header,
-                                    .header_count = e->header.name != nullptr,
-                                    .body = body.data,
-                                    .body_len = body.len,
-                                    .close = e->close});
+    gateway_error_line(e, &body);
+    http_reply(r, &(struct http_reply){.status = e->http_status ? e->http_status
+                                                                : http_status_of(e->status).code,
+                                       .headers = &e->header,
+                                       .header_count = e->header.name != nullptr,
+                                       .body = body.data,
+                                       .body_len = body.len,
+                                       .close = e->close});
     buf_release(&body);
 }

@@ -103,7 +103,7 @@ static void stream_close(struct gateway_exchange *g, const struct gateway_error 
     struct buf last;
     buf_init(&last, 0);
     if (e)
-        gateway_error_line(g->x.api, e, &last);
+        gateway_error_line(e, &last);
     if (g->socket) {
         frame_lines(g, &last);
         websocket_close(g->socket, &last);
@@ -120,7 +120,7 @@ static void fail(struct gateway_exchange *g, enum grpc_status status, const char
     if (g->http && g->streaming)
         stream_close(g, &e);
     else if (g->http)
-        gateway_error_reply(g->x.api, take_http(g), &e);
+        gateway_error_reply(take_http(g), &e);
 }
 
 /* Fails a call that may have been served. The outcome of a write must then be reported as unknown. */
@@ -577,7 +577,7 @@ static bool read_request(struct gateway_exchange *g)
                 g->x.api->message_bytes);
     }
     etcd_count(g->x.api, method, e.status);
-    gateway_error_reply(g->x.api, g->http, &e);
+    gateway_error_reply(g->http, &e);
     return false;
 }
 

@@ -54,9 +54,8 @@ struct gateway_error {
 };
 
 /* Initialises `out` with the body or line that reports the error. */
-void gateway_error_line(const struct etcd_api *api, const struct gateway_error *e, struct buf *out);
-void gateway_error_reply(const struct etcd_api *api, struct http_request *r,
-                         const struct gateway_error *e);
+void gateway_error_line(const struct gateway_error *e, struct buf *out);
+void gateway_error_reply(struct http_request *r, const struct gateway_error *e);
 
 /* ---- gateway_upgrade.c ---- */
 

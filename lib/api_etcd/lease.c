@@ -47,11 +47,6 @@ void etcd_lease_grant(struct etcd_exchange *x, struct slice request)
         etcd_refuse(x, ETCD_TTL_TOO_LARGE);
         return;
     }
-    if (r.id < 0 && !format_has(server_format(x->api->server), FEATURE_NEGATIVE_LEASE_IDS)) {
-        etcd_fail(x, GRPC_INVALID_ARGUMENT,
-                  "a negative ID of a lease needs data format 5; run 'raftkv-ctl upgrade'");
-        return;
-    }
     struct etcd_task *t = etcd_task_new(x, sizeof(*t));
     struct api_request *q = etcd_task_prepare(t, API_LEASE_GRANT);
     q->lease = (uint64_t)r.id;

@@ -76,7 +76,7 @@ static void list_members(struct etcd_task *t)
 
 static void caught_up(struct etcd_task *t, const struct api_response *response)
 {
-    if (response->error && response->error->code != ERR_UPGRADE_PENDING)
+    if (response->error)
         members_known(t, response);
     else
         etcd_task_continue(t, list_members);

@@ -42,12 +42,7 @@ static bool is_ready(const struct etcd_api *api, struct problems *checks)
         problems_add_check(checks, PROBLEM_FAILURE, e.cause, "node", "%s", e.message);
         return false;
     }
-    if (!server_ready(api->server, checks))
-        return false;
-    if (!server_upgraded(api->server))
-        problems_add_check(checks, PROBLEM_FAILURE, CAUSE_OLD_FORMAT, "format",
-                           "etcd's API needs data format 3; run raftkv-ctl upgrade");
-    return server_upgraded(api->server);
+    return server_ready(api->server, checks);
 }
 
 /* Returns the explanation of the first check that has failed, which is never empty. */

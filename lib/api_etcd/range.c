@@ -94,7 +94,7 @@ void etcd_range(struct etcd_exchange *x, struct slice request)
     struct range_call *c = mem_alloc(sizeof(*c));
     struct api_request *q = &c->call.request;
     c->exchange = x;
-    if (is_get(&query) && server_upgraded(server)) { /* a get would succeed in format 2 */
+    if (is_get(&query)) {
         etcd_call_init(&c->call, x, API_GET, &get);
         c->call.rows = &bare_value;
         q->key = query.span.key;

@@ -140,18 +140,17 @@ static bool accepted(struct etcd_exchange *x, int code, const struct err *err, s
     return false;
 }
 
-/* A plain write would also succeed in format 2. */
-static bool is_plain(const struct server *server, const struct txn_step *step)
+static bool is_plain(const struct txn_step *step)
 {
     return step->flags == 0 && step->lease == 0 && step->end.len == 0 &&
-           step->key.len <= LIMIT_KEY_BYTES && server_upgraded(server);
+           step->key.len <= LIMIT_KEY_BYTES;
 }
 
 static void submit_step(struct etcd_exchange *x, const struct txn_step *step)
 {
     bool put = step->kind == TXN_PUT;
     struct write_call *c;
-    if (is_plain(x->api->server, step)) {
+    if (is_plain(step)) {
         c = call_new(x, put ? API_PUT : API_DELETE, put ? nullptr : deleted_body);
         c->call.request.key = step->key;
         c->call.request.value = step->value;

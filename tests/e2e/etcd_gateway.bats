@@ -54,10 +54,10 @@ has_keys() { # KEY RANGE_END COUNT
     post "$url" '/v2/"keys' '{}'
     expect 404 '^[{]"error":"no such path: /v2/\\"keys.*","code":5,"message":"no such path'
     http GET "$url" /v3/kv/range
-    expect 405 '"code":12'
+    expect 501 '"code":12'
     assert_equal "$(http_header Allow)" POST
     call auth/user/get '{"name":"none"}'
-    expect 412 '"code":9'
+    expect 400 '"code":9'
     post "$url" /health '{}'
     expect 405 'only GET, HEAD'
     call maintenance/downgrade 'not even JSON'
