@@ -78,7 +78,7 @@ const char *peer_zones_find(const char *list, raft_id id, char zone[LIMIT_ZONE_B
 #define PEER_TERMS_HEADER "RaftKV-Terms"
 
 int peer_message_encode(const struct peer_message *m, struct buf *out);
-/* A member that reads the binary form says so with this header, in its replies to heartbeats. The append must have entries. */
+/* A leader of 0.5.0 sends the binary form only after a reply to a heartbeat with this header. The append must have entries. */
 #define PEER_BINARY_HEADER "RaftKV-Binary"
 int peer_append_encode_binary(const struct peer_message *m, struct buf *out);
 int peer_message_decode(struct slice body, struct peer_message *m, struct err *err);
@@ -93,7 +93,7 @@ struct hello {
     bool has_cluster;
     struct digest cluster;
     bool empty; /* it has no log entries and no term, so it can bootstrap or be added */
-    /* it waits to be added: it has --join or --standby, or an earlier addition failed */
+    /* it waits to be added: it has --join or --waiting, or an earlier addition failed */
     bool waits;
     /* The length of `list`, which is sorted by name. During bootstrap it lists the nodes of
      * --cluster, with id 0; afterwards it lists the members. */

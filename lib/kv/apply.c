@@ -274,9 +274,7 @@ static int apply_command(struct state *s, struct entry *e, struct apply_result *
     if (d->now_ms < c.cluster_time_ms)
         d->now_ms = c.cluster_time_ms;
     d->wall_ms = c.wall_ms;
-    d->delete_limit = state_has(&d->header, FEATURE_BULK_DELETE) && c.delete_limit != COMMAND_TRIAL
-                          ? c.delete_limit
-                          : 0;
+    d->delete_limit = c.delete_limit != COMMAND_TRIAL ? c.delete_limit : 0;
     s->sessions.forgotten = s->sessions.forgotten_version = 0;
     const bool between_clusters = c.op == COMMAND_MIRROR || c.op == COMMAND_SHARD;
     (between_clusters ? run_between_clusters : run)(d, e, &c, result);

@@ -9,7 +9,6 @@
 #include "lib/base/log.h"
 #include "lib/base/mark.h"
 #include "lib/kv/auth/auth.h"
-#include "lib/kv/formats.h"
 #include "lib/member/member_internal.h"
 
 enum { FOUNDING_ENTRIES = 2 }; /* the first membership, and the first leader's no-op */
@@ -19,16 +18,15 @@ static uint64_t age_of(uint64_t at_us, uint64_t now_us)
     return at_us == 0 ? FOUNDING_NEVER : now_us - at_us;
 }
 
-/* Format 2 has no history that would show a write. */
+/* A gated member may have no history that would show a write. */
 static bool may_have_writes(const struct member *me)
 {
     const struct state_header *h = replica_header(me->replica);
     const raft_index commit = raft_commit_index(replica_raft(me->replica));
     return commit > FOUNDING_ENTRIES &&
-           (commit > replica_applied_index(me->replica) ||
-            !format_has(state_format(h), FEATURE_SYSTEM_TABLE) || h->history_bytes > 0 ||
-            h->last_lease_id > 0 || h->leases > 0 || h->indexes > 0 || h->mirror_revision > 0 ||
-            h->shard_revision > 0 || auth_version(me->auth) > 0 ||
+           (commit > replica_applied_index(me->replica) || upgrade_awaited(me) ||
+            h->history_bytes > 0 || h->last_lease_id > 0 || h->leases > 0 || h->indexes > 0 ||
+            h->mirror_revision > 0 || h->shard_revision > 0 || auth_version(me->auth) > 0 ||
             raft_configuration_latest(replica_raft(me->replica))->index > 1);
 }
 

@@ -79,7 +79,7 @@ raft_index defragment_shed(struct member *me, const struct machine_stats *m)
 
 /* ---- the events of a compaction's own version ---- */
 
-/* In a hello, it names a compaction. A leader of release 0.4.0 ignores it, but trims large events unasked. */
+/* In a hello, it names a compaction. */
 static const char trim_header[] = "RaftKV-Trim";
 
 void defragment_told(struct member *me, const struct http_request *hello)
@@ -111,12 +111,6 @@ static void ask_to_trim(struct member *me, struct defragment_call *c, uint64_t n
 
 /* ---- calls ---- */
 
-/* Otherwise a compaction only hides the history, and has nothing to free. */
-static bool floor_follows_compaction(const struct member *me)
-{
-    return me->options.etcd && format_has(member_data_format(me), FEATURE_COMPACTION_FLOOR);
-}
-
 /* Defragment concerns the last compaction that was committed when the call began. */
 static bool is_trimmed(struct member *me, struct defragment_call *c, uint64_t now_us)
 {
@@ -126,7 +120,7 @@ static bool is_trimmed(struct member *me, struct defragment_call *c, uint64_t no
     c->floor = h->floor;
     if (replica_applied_index(me->replica) < c->index)
         return false;
-    if (c->compaction == 0 && floor_follows_compaction(me))
+    if (c->compaction == 0 && me->options.etcd)
         c->compaction = h->compacted;
     if (c->shrinks && c->compaction > h->floor && c->compaction == h->compacted &&
         c->compaction == me->large_compaction)
@@ -264,7 +258,7 @@ void member_await_compaction(struct member *me, struct api_call *call)
 {
     const struct api_request *q = &call->request;
     uint64_t deadline_us = q->timeout_ms ? q->received_us + q->timeout_ms * 1000 : UINT64_MAX;
-    if (me->replica && !floor_follows_compaction(me))
+    if (me->replica && !me->options.etcd)
         api_finish(call, &(struct api_response){.error = nullptr});
     else
         enlist(me, (struct defragment_call){

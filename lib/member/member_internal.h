@@ -23,7 +23,7 @@
  *   health.c         admission, readiness and health
  *   changes.c        membership changes and leadership transfers
  *   change_guard.c   refusing changes that would leave no majority
- *   upgrade.c        the switch to data format 3
+ *   upgrade.c        the switch to a later data format, and the gate before it
  *   tls_required.c   the TLS that authentication requires of members
  *   snapshots*.c     taking, sending, receiving and installing snapshots
  *   backup.c         holding the state for a backup

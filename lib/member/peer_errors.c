@@ -91,12 +91,6 @@ void peer_errors_heard(struct member *me, raft_id by, int code, const struct pee
     f->needed = match < raft_last_index(raft) ? match + 1 : match;
     snprintf(what, sizeof(what), "%s rejects the leader's log entries, so no write reaches it: %s",
              member_name_of(me, by), refusal ? refusal->message : err_name(code));
-    if (code == ERR_TOO_LARGE) {
-        size_t len = strlen(what);
-        snprintf(what + len, sizeof(what) - len,
-                 " (an earlier release accepts no value above its own --max-value-size; raise that "
-                 "option on the member)");
-    }
     if (to_be_said(f, what, clock_now_us())) {
         log_warn("append refused", "by=%s code=%s what=%s", member_name_of(me, by), err_name(code),
                  log_quote(what, quoted, sizeof(quoted)));

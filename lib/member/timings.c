@@ -1,8 +1,8 @@
 /*
  * Measures this member's row of the timings, and exchanges rows with the other members.
  *
- * A probe is a hello that carries its sender's row, and its reply has the receiver's. A member of 0.4.0 answers it like any hello,
- * which still measures the link. The probes also keep a connection to each member open, so that an election needs no handshake.
+ * A probe is a hello that carries its sender's row, and its reply has the receiver's.
+ * The probes also keep a connection to each member open, so that an election needs no handshake.
  */
 #include "lib/member/timings.h"
 
@@ -141,14 +141,6 @@ static uint64_t tested_rate(struct timings *t, uint64_t now_us)
     return highest;
 }
 
-/* A member of 0.4.0 sends no row, but says in its hellos whether it can reach this leader. */
-static enum link_state state_of(struct timings *t, const struct probed_peer *p)
-{
-    const bool misses = p->row.id == 0 && raft_state(raft_of(t)) == RAFT_LEADER &&
-                        discovery_is_missed_by(&t->member->discovery, p->id);
-    return misses ? LINK_DOWN : p->meter.state;
-}
-
 /* The others learn at once of anything that changes the fault tolerance, and of a link that has become slow, because such a
  * link is seldom probed. */
 static void update_table(struct timings *t, uint64_t now_us)
@@ -164,7 +156,7 @@ static void update_table(struct timings *t, uint64_t now_us)
         if (p->id == 0 || t->own.link_count == RAFT_MEMBERS_MAX - 1)
             continue;
         t->own.links[t->own.link_count++] =
-            (struct timing_link){p->id, state_of(t, p), link_meter_round_trip_us(&p->meter)};
+            (struct timing_link){p->id, p->meter.state, link_meter_round_trip_us(&p->meter)};
         if (p->row.id != 0 && now_us < p->heard_us + ROW_LIFE_US)
             t->table.rows[t->table.count++] = p->row;
     }

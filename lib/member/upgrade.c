@@ -27,8 +27,8 @@
 
 enum {
     UPGRADE_ASK_MS = 2000,
-    /* Requests wait for the switch until this long after the leader has had time to ask the members. */
-    UPGRADE_EXPECTED_MS = 2000,
+    UPGRADE_EXPECTED_US =
+        4000000, /* requests wait for the switch this long from the first leader on */
 };
 
 struct upgrade_question {
@@ -291,9 +291,8 @@ const char *upgrade_describe(const struct member *me)
 
 bool member_switch_expected(const struct member *me)
 {
-    const uint64_t patience_us = (me->options.election_timeout_ms + UPGRADE_EXPECTED_MS) * 1000;
     return upgrade_awaited(me) && member_leader(me) && !member_stopping(me) && !me->gate.why[0] &&
-           (me->gate.led_us == 0 || clock_now_us() < me->gate.led_us + patience_us);
+           (me->gate.led_us == 0 || clock_now_us() < me->gate.led_us + UPGRADE_EXPECTED_US);
 }
 
 static void leader_answered(void *member, const struct link_reply *reply)
@@ -311,7 +310,7 @@ static void leader_answered(void *member, const struct link_reply *reply)
     memcpy(gate->why, why, sizeof(why));
 }
 
-/* A leader of 0.5.0 switches only on request. */
+/* A leader of 0.5.0 switches only on request. One of this release has had its time by now, and would refuse. */
 static void ask_leader(struct member *me, const struct member_address *leader)
 {
     char user[ROUTE_USER_BYTES];
@@ -322,6 +321,7 @@ static void ask_leader(struct member *me, const struct member_address *leader)
         .cluster = me->site.cluster,
         .forwarded_by = me->id,
         .headers = {{"RaftKV-User", route_user((struct identity){.user = AUTH_MEMBER}, user)}},
+        .content_type = "application/json",
         .timeout_ms = 2 * UPGRADE_ASK_MS,
         .reply_max = 1 << 20};
     link_send(member_link(me), &me->gate.request, &request, leader_answered, me);
@@ -339,15 +339,15 @@ void upgrade_turn(struct member *me, uint64_t now_us)
     const struct member_address *leader = upgrade_awaited(me) ? member_leader(me) : nullptr;
     if (!leader || member_stopping(me) || heal_refuses_clients(me) || me->failed)
         return;
-    const uint64_t timeout_us = me->options.election_timeout_ms * 1000;
+    const uint32_t ask_ms = (uint32_t)MIN(me->options.election_timeout_ms, UPGRADE_ASK_MS);
+    const uint64_t timeout_us = ask_ms * UINT64_C(1000);
     if (gate->led_us == 0)
         gate->led_us = now_us;
     if (leader->id == me->id) {
         gate->why[0] = '\0';
         if (!me->upgrade && now_us >= gate->due_us && may_switch(me)) {
             gate->due_us = now_us + timeout_us / 10;
-            ask_members(begin(me, nullptr, me->options.data_format, API_TIMEOUT_MAX_MS),
-                        (uint32_t)MIN(me->options.election_timeout_ms, UPGRADE_ASK_MS));
+            ask_members(begin(me, nullptr, me->options.data_format, API_TIMEOUT_MAX_MS), ask_ms);
         }
     } else if (!gate->request.pending && now_us >= MAX(gate->led_us, gate->asked_us) + timeout_us &&
                raft_term_at(raft, replica_applied_index(me->replica)) == raft_term_current(raft)) {

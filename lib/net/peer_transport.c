@@ -51,7 +51,6 @@ struct peer {
     struct heartbeat_pace pace;
     enum http_trouble trouble;
     /* It has said so, and no exchange has failed since, as at a restart with another release. */
-    bool reads_binary;
     bool reporting; /* a result is being reported, which may forget the peer */
     char url[LIMIT_URL_BYTES + sizeof(message_path)];
 };
@@ -239,7 +238,6 @@ static void note_heartbeat_reply(const struct sending *s, const struct http_resu
                               t->election_us, now_us);
     if (p->pace.delay_us != delay_before_us)
         follow_delays(t);
-    p->reads_binary = http_result_header(result, PEER_BINARY_HEADER) != nullptr;
     if (http_result_header(result, PEER_ARRIVING_HEADER)) {
         prolong_appends(p, now_us + t->timeout_ms * UINT64_C(1000));
         t->moved_us = now_us;
@@ -300,8 +298,6 @@ static void on_done(void *argument, const struct http_result *result)
         LIST_REMOVE(s, link);
     s->peer->failures += result->code < 0;
     s->peer->trouble = result->trouble;
-    s->peer->reads_binary &=
-        result->status != 0 && result->status != err_http_status(ERR_BAD_REQUEST);
     if (s->asked.flight.bytes > 0 && result->code == 0 && result->status != 200)
         t->moved_us = loop_now_us(t->loop);
     bool known = s->peer->id == s->asked.to && !t->finishing; /* otherwise it is not reported */
@@ -400,7 +396,7 @@ void peer_transport_send(struct peer_transport *t, const struct peer_message *m)
         return;
     }
     struct buf body;
-    const bool binary = p->reads_binary && raft->type == RAFT_APPEND && raft->entry_count > 0;
+    const bool binary = raft->type == RAFT_APPEND && raft->entry_count > 0;
     buf_init(&body, binary ? LIMIT_PEER_LONG_MESSAGE_BYTES : LIMIT_PEER_MESSAGE_BYTES);
     if ((binary ? peer_append_encode_binary : peer_message_encode)(m, &body) < 0) {
         buf_release(&body);

@@ -524,11 +524,6 @@ static bool reach_doubted(const struct whereabouts *w, uint64_t now_us)
     return !w->reached || now_us - w->reached_us > DISCOVERY_REACHED_US;
 }
 
-bool discovery_is_missed_by(struct discovery *d, raft_id id)
-{
-    return is_other_member(d, id) && whereabouts(d, id)->unreached >= DISCOVERY_UNREACHED;
-}
-
 /* ---- periodic work ---- */
 
 /* Reports loopback addresses in a cluster that also has other addresses, once for each member

@@ -160,9 +160,6 @@ struct discovery {
 void discovery_init(struct discovery *d, const struct discovery_options *options,
                     const struct discovery_io *io, struct replica *replica);
 
-/* Returns whether the member keeps reporting that it cannot reach this leader. */
-bool discovery_is_missed_by(struct discovery *d, raft_id id);
-
 /* ---- events from the owner ---- */
 
 /* The owner calls these after discovery_init(), and from the replica's callbacks of the same

@@ -142,11 +142,6 @@ bool health_poll(struct health_view *h, uint64_t now_us)
     uint32_t count = raft_progress(replica_raft(h->replica), views);
     struct peer_troubles found = {};
     h->obstacle = replica_obstacle(h->replica, now_us);
-    if (now_us >= h->commit_us + TIMING_KEEPS_UP_US) {
-        h->commits[0] = h->commits[1];
-        h->commits[1] = raft_commit_index(replica_raft(h->replica));
-        h->commit_us = now_us;
-    }
     for (uint32_t i = 0; i < count; i++) {
         enum peer_trouble what = trouble_of(h, &views[i], now_us);
         if (what != PEER_WELL) {
@@ -199,8 +194,7 @@ bool health_counts(const struct health_view *h, raft_id id)
     return what != PEER_SILENT && what != PEER_BEHIND && what != PEER_STALLED;
 }
 
-/* A member of 0.4.0 does not report its lag, so the leader checks that it has stored what was committed some seconds ago. The
- * report of one that has just started may be outdated, so for that one the whole log suffices. */
+/* The report of a member that has just started may be missing or outdated, so for that one the whole log suffices. */
 bool health_trails(const struct health_view *h, raft_id id)
 {
     const struct raft *raft = replica_raft(h->replica);
@@ -211,7 +205,7 @@ bool health_trails(const struct health_view *h, raft_id id)
         id != h->id && (!row || row->lag_us == TIMING_NEVER) ? raft_progress(raft, views) : 0;
     for (uint32_t i = 0; i < count; i++)
         if (views[i].id == id)
-            return views[i].match < (row ? raft_commit_index(raft) : h->commits[0]);
+            return views[i].match < raft_commit_index(raft);
     return !timing_keeps_up(timings, id, raft_leader(raft));
 }
 

@@ -20,10 +20,7 @@ struct health_view {
     const struct replica *replica;
     raft_id id;
     uint64_t election_timeout_us;
-    struct peer_troubles troubles; /* determined here on the leader, received on followers */
-    /* The leader's commit index at two earlier times, the older first, and the time of the newer. */
-    raft_index commits[2];
-    uint64_t commit_us;
+    struct peer_troubles troubles;  /* determined here on the leader, received on followers */
     enum replica_obstacle obstacle; /* why this node could not commit at its last poll as leader */
 };
 

@@ -18,8 +18,6 @@ enum {
     INDEXED_SHARE = 64,     /* of options.apply_ahead_bytes, with one index */
     INDEXED_ENTRIES = 1024, /* likewise */
     INDEXED_CALLS = 4,
-    /* Takes the place of REPLICA_COMPUTE_TIMEOUTS in format 4, where any entry may wait for a large read. */
-    LARGE_TIMEOUTS = 120,
     LONG_APPLY_US = 250000,
 };
 
@@ -107,10 +105,7 @@ uint64_t replica_apply_overdue_us(const struct replica *replica)
     const uint64_t timeout_us = replica->options.raft.election_timeout_us;
     const uint64_t since_us = replica->apply_since_us;
     const uint64_t idle_us = later(replica->apply_busy_us, since_us);
-    const uint64_t timeouts = state_has(&replica->header, FEATURE_BULK_DELETE)
-                                  ? LARGE_TIMEOUTS
-                                  : REPLICA_COMPUTE_TIMEOUTS;
-    const uint64_t last_us = since_us + (timeouts - 1) * timeout_us;
+    const uint64_t last_us = since_us + (REPLICA_COMPUTE_TIMEOUTS - 1) * timeout_us;
     if (replica->applied >= replica->applying)
         return UINT64_MAX;
     return (idle_us < last_us ? idle_us : last_us) + timeout_us + 1;

@@ -3,13 +3,11 @@
  * member's disk, so the leader writes into the entry what the disks can flush.
  *
  * The limit of a measured delete also tells the followers its charge, and one that lacks the space
- * refuses the entry. Members of earlier releases do not, so a large delete must fit each of them.
+ * refuses the entry.
  */
 #include "lib/replica/delete_limit.h"
 #include "lib/kv/txn/trial.h"
 #include "lib/replica/replica_internal.h"
-
-enum { BULK_LIMIT_BYTES = 128 }; /* the disk space that one byte of a bulk limit stands for */
 
 void replica_bulk_limit(struct replica *replica, raft_id id, uint64_t bytes)
 {
@@ -43,8 +41,6 @@ static uint64_t within_standby(const struct replica *replica, uint64_t bytes)
 uint64_t replica_delete_limit(const struct replica *replica, const struct command *command)
 {
     const struct state_header *h = &replica->header;
-    if (!state_has(h, FEATURE_BULK_DELETE))
-        return 0;
     if (command->delete_limit > 0 && command->delete_limit != COMMAND_TRIAL)
         return command->delete_limit;
     if (!command_passes_keys(command) ||
@@ -82,17 +78,6 @@ bool replica_wants_cost(const struct replica *replica, const struct command *com
                                 !replica_charge_fits(replica, command, charge));
 }
 
-static bool fits_earlier_releases(const struct replica *replica, uint64_t bytes)
-{
-    bool fits = true;
-    for (uint32_t i = 0; i < replica->peer_count; i++) {
-        const struct replica_peer *p = &replica->peers[i];
-        fits &= p->free.known || !responds(replica, p) || p->bulk_limit == 0 ||
-                bytes / BULK_LIMIT_BYTES < p->bulk_limit;
-    }
-    return fits;
-}
-
 /* Pending writes enlarge the history before the entry is applied, and may add keys to its ranges. */
 static uint64_t allowance_of(const struct replica *replica, const struct delete_cost *cost)
 {
@@ -107,11 +92,9 @@ bool replica_admits_cost(struct replica *replica, struct command *command,
     struct replica_charge charge = replica_charge_of(replica, command);
     const struct replica_charge measured = {
         .overflow = charge.overflow, .swept = bytes / REPLICA_COPIES, .measured = true};
-    bool is_bulk = cost->large && state_has(&replica->header, FEATURE_BULK_DELETE);
-    uint64_t mirrored = is_bulk ? within_standby(replica, UINT64_MAX) : UINT64_MAX;
-    bool fits = replica_charge_fits(replica, command, measured) &&
-                (!is_bulk || fits_earlier_releases(replica, bytes));
-    if (!is_bulk || (fits && cost->size < mirrored)) {
+    uint64_t mirrored = cost->large ? within_standby(replica, UINT64_MAX) : UINT64_MAX;
+    bool fits = replica_charge_fits(replica, command, measured);
+    if (!cost->large || (fits && cost->size < mirrored)) {
         command->delete_limit = replica->header.history_bytes + within(allowed, mirrored);
         charge = measured;
     } else if (cost->divisible || (fits && cost->size > replica->options.standby_bytes / 2)) {

@@ -40,12 +40,11 @@ static bool is_at_fault(const struct leadership_facts *f, raft_id id, raft_id ot
     return timing_far_exceeds(own_us, commit_us(f, other));
 }
 
-/* A member of 0.4.0 has no row to compare with. It is only known to be sound, which means that its syncs take less than a round. */
+/* A member without a row cannot be compared. */
 static bool would_be_faster(const struct leadership_facts *f, raft_id id, bool leaves_zone)
 {
-    const struct timing_row *own = timing_row_of(f->timings, f->self);
     if (!timing_row_of(f->timings, id) && commit_us(f, f->self) != TIMING_NEVER)
-        return own && own->sync_us > f->round_us && commit_us(f, id) != TIMING_NEVER;
+        return false;
     return leaves_zone ? is_at_fault(f, f->self, id)
                        : timing_far_exceeds(commit_us(f, f->self), commit_us(f, id));
 }

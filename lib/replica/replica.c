@@ -420,14 +420,11 @@ static void note_excess(struct replica *replica, uint64_t bytes)
         ROWS_BYTES = 1024,
         LONG_BYTES = 2 * LIMIT_LONG_ENTRY_BYTES + ROWS_BYTES * LIMIT_LONG_STEPS
     };
-    const bool allows_long = state_has(&replica->header, FEATURE_LONG_TRANSACTIONS);
-    const uint64_t most = LIMIT_BULK_MEMORY_BYTES + (allows_long ? LONG_BYTES : 0);
     const uint64_t max = replica->options.write_buffer_bytes_max;
     if (bytes <= max)
         replica->bulk_excess = 0;
-    else if (replica->bulk_excess == 0 && (allows_long || replica->large_applying > 0) &&
-             bytes > replica->write_buffer_bytes + LIMIT_ENTRY_BYTES)
-        replica->bulk_excess = min_u64(bytes - max, most);
+    else if (replica->bulk_excess == 0 && bytes > replica->write_buffer_bytes + LIMIT_ENTRY_BYTES)
+        replica->bulk_excess = min_u64(bytes - max, LIMIT_BULK_MEMORY_BYTES + LONG_BYTES);
 }
 
 void replica_write_buffer_size(struct replica *replica, uint64_t bytes, uint64_t now_us)

@@ -217,7 +217,7 @@ struct replica_options {
     uint64_t sending_bytes_max;
     /* The history that this member keeps as leader, and state_options.history_min_ms. */
     uint64_t history_ms, history_bytes, history_min_ms;
-    bool follows_compaction; /* the history also ends where TXN_COMPACT says; needs format 4 */
+    bool follows_compaction; /* the history also ends where TXN_COMPACT says */
     uint64_t standby_bytes;  /* the size up to which it keeps the history that a standby lacks */
     /* The pause between two steps of building or dropping an index, if clients write. */
     uint64_t index_pause_us;

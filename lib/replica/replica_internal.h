@@ -45,8 +45,9 @@ enum {
     /* The election timeouts for which a leader abstains after it gave up its tail. Meanwhile two
      * more members may be elected with the same tail, and give it up in turn. */
     REPLICA_ABSTAIN_TIMEOUTS = 12,
-    /* An apply that takes this many election timeouts is a stall even if it is still computing. */
-    REPLICA_COMPUTE_TIMEOUTS = 20,
+    /* An apply that takes this many election timeouts is a stall even if it is still computing. Any entry
+     * may wait for a large read. */
+    REPLICA_COMPUTE_TIMEOUTS = 120,
     REPLICA_PROPOSALS = 128, /* uncommitted ones that are timed separately */
     REPLICA_MARKS = 64,      /* log marks in each options.trailing_bytes of the log */
 };

@@ -49,9 +49,7 @@ static uint64_t limit_charge(const struct replica *replica, const struct command
 struct replica_charge replica_charge_of(const struct replica *replica,
                                         const struct command *command)
 {
-    const struct growth growth = state_upgraded(&replica->header)
-                                     ? growth_of_command(command, replica->header.indexes)
-                                     : (struct growth){};
+    const struct growth growth = growth_of_command(command, replica->header.indexes);
     uint64_t stated = growth.sweeps > 0 ? limit_charge(replica, command) : 0;
     struct replica_charge charge = {.overflow = growth.overflow_bytes,
                                     .swept = stated > 0 ? stated / REPLICA_COPIES

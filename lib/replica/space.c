@@ -390,16 +390,6 @@ bool replica_tail_is_stuck(const struct replica *replica, uint64_t now_us)
     return stuck;
 }
 
-/* A member of an earlier release does not report its disk, which may be as slow as ours. It is a
- * successor only if we cannot accept writes at all. */
-static bool may_succeed(const struct replica *replica, raft_id id)
-{
-    enum peer_condition condition = replica_condition_of(replica, id, replica->now_us);
-    return condition == PEER_SOUND ||
-           (condition == PEER_UNREPORTED &&
-            (replica->space == 0 || replica_flush_hangs(replica, replica->now_us)));
-}
-
 /* Returns the voter with the highest match index among those that respond, are sound and report
  * `space` and at least `bytes` for writes, or 0 if there is none. */
 static raft_id best_with_space(const struct replica *replica, enum peer_space space, uint64_t bytes)
@@ -412,7 +402,8 @@ static raft_id best_with_space(const struct replica *replica, enum peer_space sp
         if ((views[i].flags & RAFT_VOTER) && views[i].id != raft_self(replica->raft) &&
             replica->now_us <
                 views[i].last_contact_us + replica->options.raft.election_timeout_us &&
-            may_succeed(replica, views[i].id) && replica_space_of(replica, views[i].id) == space &&
+            replica_condition_of(replica, views[i].id, replica->now_us) == PEER_SOUND &&
+            replica_space_of(replica, views[i].id) == space &&
             bytes_of(replica, views[i].id, false) >= bytes &&
             (best == 0 || views[i].match > match)) {
             best = views[i].id;

@@ -2,7 +2,7 @@
  * The timings of a cluster: what each member has measured of its own disk, event loop and lag, and of its links to the
  * others. The members exchange their rows, so each has the whole table. This uses no clock or I/O.
  *
- * A member of 0.4.0 has no row. Whatever is not known counts as working and quick.
+ * A member may have no row yet. Whatever is not known counts as working and quick.
  *
  * A leader's own data lengthens the round trips of its links, and would do the same to any other leader. If all of its links are far
  * slower than one between two followers, it is therefore only a suspect. Its links count as slow once a follower has shown, in a

@@ -276,8 +276,7 @@ void replica_write_request(struct replica *replica, struct replica_request *r,
 {
     ASSERT(r->state == REPLICA_IDLE && r->write);
     r->number = ++replica->requests;
-    if (command->op != COMMAND_MIRROR || command->wall_ms == 0) /* see mirror_plan_promotion */
-        command->wall_ms = wall_ms_at(replica, now_us);
+    command->wall_ms = wall_ms_at(replica, now_us);
     command->cluster_time_ms = replica_cluster_time_ms(replica, now_us);
     command->delete_limit = replica_delete_limit(replica, command);
     r->entry = command_entry(replica, command);

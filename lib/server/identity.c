@@ -36,15 +36,6 @@ bool server_replaces_etcd(const struct server *s)
     return member_options(s->member)->etcd != nullptr;
 }
 
-/* Until a member has applied the first entries, it does not know the format of its cluster. */
-bool server_keeps_statuses(const struct server *s)
-{
-    const struct replica *replica = member_replica(s->member);
-    const struct state_header *h = replica ? replica_header(replica) : nullptr;
-    return !server_replaces_etcd(s) ||
-           (h && state_upgraded(h) && !state_has(h, FEATURE_GATEWAY_STATUSES));
-}
-
 const char *server_peer_urls(const struct server *s, const char *logged)
 {
     return peer_urls_of(s->member, logged);

@@ -254,12 +254,6 @@ enum api_consistency server_consistency_at(const struct server *s, enum api_cons
     return at > s->site->applied(s->site) ? server_strong_consistency(s) : wanted;
 }
 
-bool server_upgraded(const struct server *s)
-{
-    const struct replica *replica = member_replica(s->member);
-    return replica && state_upgraded(replica_header(replica));
-}
-
 uint64_t server_format(const struct server *s)
 {
     return state_format(header_of(s));
@@ -441,7 +435,7 @@ void kv_scan(struct server *s, struct api_call *call)
     static const struct read_kind page = {read_page, respond_page, scan_free,
                                           .touches = scan_touches};
     static const struct read_kind count = {read_count, respond_count, scan_free,
-                                           .needs_upgrade = true, .touches = scan_touches};
+                                           .touches = scan_touches};
     struct scan *scan;
     struct err err;
     if (scan_new(&call->request, server_cursor_salt(s), &scan, &err) != 0)

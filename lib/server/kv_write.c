@@ -268,7 +268,6 @@ void describe_failed_condition(const struct api_request *q, uint64_t version, st
 void describe_refusal(const struct api_request *q, const struct apply_result *result,
                       struct api_error *e)
 {
-    struct err err;
     *e = (struct api_error){.code = result->status,
                             .outcome = replica_refusal_outcome(result->status)};
     switch (result->status) {
@@ -295,10 +294,6 @@ void describe_refusal(const struct api_request *q, const struct apply_result *re
         snprintf(e->message, sizeof(e->message),
                  "the user has no right to this write, or to a lease that it names; using a lease "
                  "needs the right to write all of its keys");
-        break;
-    case ERR_UPGRADE_PENDING:
-        server_upgrade_pending(&err);
-        api_error_from(e, &err, OUTCOME_NOT_APPLIED);
         break;
     default:
         if (q->session.has_since && q->session.seq == 1) {

@@ -203,8 +203,7 @@ static void hash_release(void *hash)
 
 void hash_serve(struct server *s, struct api_call *call)
 {
-    static const struct read_kind kind = {hash_evaluate, hash_respond, hash_release,
-                                          .needs_upgrade = true};
+    static const struct read_kind kind = {hash_evaluate, hash_respond, .release = hash_release};
     struct api_request *q = &call->request;
     struct hash *h = mem_zalloc(sizeof(*h));
     h->at = q->version;

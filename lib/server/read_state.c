@@ -246,12 +246,6 @@ static int go_to_time(struct kv_read *r, struct state *state, struct err *err)
 static int evaluate(struct kv_read *r, struct state *state, struct err *err)
 {
     const struct state_header *header = state_header(state);
-    if ((r->kind->needs_upgrade || (r->has_at && !r->by_cursor)) && !state_upgraded(header))
-        return server_upgrade_pending(err);
-    if (r->has_at && r->at < state_version(state) && !state_upgraded(header))
-        return err_set(err, ERR_UPGRADE_PENDING,
-                       "keys were written since the first page, and data format 2 has no "
-                       "history; " READ_GO_ON);
     if (!r->continued) {
         buf_clear(&r->body);
         r->seen = r->has_at && history_point_is_version(r->at) ? r->at : state_version(state);

@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/server/auth/passwords_internal.h"
@@ -93,11 +94,6 @@ void error_from_answer(struct api_error *e, const struct replica_answer *a)
         e->retry_after_ms = 1000;
 }
 
-int server_upgrade_pending(struct err *err)
-{
-    return err_set(err, ERR_UPGRADE_PENDING, STATE_UPGRADE_ADVICE);
-}
-
 /* ---- admission ---- */
 
 static enum outcome refused_outcome(unsigned access)
@@ -135,20 +131,25 @@ int server_admit(struct server *s, unsigned access, const struct api_caller *cal
     return api_error_from(e, &err, refused_outcome(access));
 }
 
-/* Takes charge of the call. Returns false if the call was not admitted, and has ended. */
+bool server_admits_call(struct server *s, struct api_call *call)
+{
+    struct api_error e;
+    if (server_admit(s, operations[call->request.op].access, &call->request.caller, &e) == 0)
+        return true;
+    if (e.cause != CAUSE_OLD_FORMAT || !call->decoded || !guard_await_switch(s, call))
+        api_finish_error(call, &e);
+    return false;
+}
+
+/* Takes charge of the call, and returns whether it is admitted. */
 static bool begin(struct server *s, struct api_call *call)
 {
-    unsigned access = operations[call->request.op].access;
-    struct api_error e;
-    call->refused_outcome = refused_outcome(access);
+    call->refused_outcome = refused_outcome(operations[call->request.op].access);
     call->finish = finish;
     call->server = s;
     call->guard = (struct api_guard){};
     call->routed = false;
-    if (server_admit(s, access, &call->request.caller, &e) == 0)
-        return true;
-    api_finish_error(call, &e);
-    return false;
+    return server_admits_call(s, call);
 }
 
 static bool outer_gone(const struct api_call *call)
@@ -263,11 +264,10 @@ void server_submit(struct server *s, struct api_call *call)
     call->decoded = true;
     if (server_replaces_etcd(s)) /* the leader's URL is one that serves no clients */
         call->request.redirect = false;
-    if (!begin(s, call))
-        return;
     if (call->request.timeout_ms == 0)
         call->request.timeout_ms = API_TIMEOUT_DEFAULT_MS;
-    guard_begin(s, call);
+    if (begin(s, call))
+        guard_begin(s, call);
 }
 
 void server_route(struct server *s, struct api_call *call)
@@ -430,6 +430,7 @@ struct server *server_new(struct loop *loop, struct member *member,
     s->site = member_site(member);
     s->cache = read_cache_new(options->read_cache_bytes);
     STAILQ_INIT(&s->cache_hits);
+    STAILQ_INIT(&s->before_switch);
     s->ranges = ranges_new();
     for (int op = 0; op < API_OPS; op++)
         s->meters[op] = operations[op].measured ? mem_zalloc(sizeof(*s->meters[op])) : nullptr;
@@ -458,6 +459,7 @@ void server_start(struct server *s, const struct server_host *host)
 
 void server_turn(struct server *s, uint64_t now_us)
 {
+    guard_turn(s);
     kv_read_turn(s);
     monotonic_reads_turn(s, now_us);
     watches_turn(s->watches, now_us);
@@ -472,6 +474,7 @@ void server_turn(struct server *s, uint64_t now_us)
 void server_stop(struct server *s)
 {
     server_quiesce(s);
+    guard_turn(s);
     passwords_stop(s->passwords);
     renewals_stop(s->renewals);
     renewal_groups_stop(s->groups);

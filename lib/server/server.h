@@ -98,9 +98,6 @@ bool server_administers(enum api_op op); /* it needs the role admin, whatever it
 int server_admit(struct server *s, unsigned access, const struct api_caller *caller,
                  struct api_error *e);
 
-/* Describes and returns ERR_UPGRADE_PENDING. Any thread may call it. */
-int server_upgrade_pending(struct err *err);
-
 /* ---- facts about the node ---- */
 
 struct server_identity {
@@ -127,13 +124,10 @@ bool server_users_unknown(const struct server *s);
 /* Returns whether a stream that has renewals in progress should submit another; see api_caller.connection. */
 bool server_takes_renewal(const struct server *s, uint64_t connection);
 bool server_replaces_etcd(const struct server *s); /* the program is raftkv-etcd */
-/* Returns whether the gateway keeps the HTTP statuses of etcd 3.4; see FEATURE_GATEWAY_STATUSES. */
-bool server_keeps_statuses(const struct server *s);
 /* These get and set all peer URLs of a member of raftkv-etcd; see member/peer_urls.h. */
 const char *server_peer_urls(const struct server *s, const char *logged);
 void server_set_peer_urls(struct server *s, const char *urls, uint64_t version);
 bool server_stopping(const struct server *s);
-bool server_upgraded(const struct server *s); /* this node's state is in format 3 */
 uint64_t server_format(
     const struct server *s); /* the data format, as far as this node has applied */
 /* Returns whether the cluster owns its keys, as far as this node knows. Otherwise it adds a failure to `checks`,

@@ -93,7 +93,6 @@ struct read_kind {
     int (*evaluate)(struct kv_read *r, struct state *state, struct err *err);
     void (*respond)(struct kv_read *r, struct api_response *response);
     void (*release)(void *query); /* may be NULL */
-    bool needs_upgrade;           /* it requires format 3 */
     bool any_role;                /* a cluster that does not own the keys serves it too */
     bool keyed;                   /* it reads request.key, which it finds in r->key */
     bool cached;                  /* only for a get: the cache knows a response by its key alone */
@@ -218,6 +217,7 @@ struct server {
     struct loop_timer *waits_timer; /* for reads that wait for a version */
     bool waits_timer_set;
 
+    STAILQ_HEAD(switch_waits, switch_wait) before_switch; /* see guard_await_switch */
     struct watches *watches;
     struct locks *locks;
     struct turns *turns;
@@ -276,9 +276,15 @@ bool exposure_is_open(const struct server *s); /* to strangers on other machines
 /* Describes the refusal of a caller that is shut out. Unless it is `certain`, the caller may try again. */
 int exposure_refuse(const struct server *s, bool certain, struct err *err);
 
+/* Returns false if the call has been refused, or waits for the switch of the data format. */
+bool server_admits_call(struct server *s, struct api_call *call);
+
 /* ---- guard.c ---- */
 void guard_begin(struct server *s,
                  struct api_call *call); /* calls server_route, or ends the call */
+/* Holds a call until the data format has been switched, and then admits it. Returns false if that is unlikely to be soon. */
+bool guard_await_switch(struct server *s, struct api_call *call);
+void guard_turn(struct server *s);
 /* Sees the response before the client does. If it returns true, the call goes on instead. */
 bool guard_takes_back(struct server *s, struct api_call *call, const struct api_response *response);
 /* Returns 0 if a call that has been authorized would still be. */

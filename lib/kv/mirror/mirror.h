@@ -134,12 +134,6 @@ bool mirror_feeds(const struct mirror_side *mine, const struct mirror_side *thei
  */
 bool mirror_take(struct mirror_side *side, const struct mirror_step *step);
 
-/*
- * Turns a request for MIRROR_PROMOTE into the step that a cluster in this data format logs. `known` and the errors
- * are as for version_jump_choose. `*wall_ms` is the present time, and becomes that of the entry.
- */
-int mirror_plan_promotion(struct mirror_step *step, uint64_t format, kv_version known,
-                          uint64_t *wall_ms, struct err *err);
 /* Returns the bound for restoring a state whose promotion in format 3 may have overtaken the clock, or 0. */
 struct state_header;
 kv_version mirror_promotion_bound(const struct state_header *h, uint64_t wall_ms);

@@ -131,26 +131,6 @@ static kv_version timed_jump(kv_version last, uint64_t wall_ms)
     return clock > least && clock < TIMED_JUMP_END ? clock : least;
 }
 
-/* In format 3 the entry's time, which nothing else uses, carries the version. The least jump of that format can
- * itself overtake the clock, so it also serves as the bound that the next promotion then needs. */
-int mirror_plan_promotion(struct mirror_step *step, uint64_t format, kv_version known,
-                          uint64_t *wall_ms, struct err *err)
-{
-    bool timed = !format_has(format, FEATURE_GAPS);
-    kv_version begins;
-    int code = version_jump_choose(*wall_ms, known, timed && step->above == 0 ? known : step->above,
-                                   &begins, err);
-    if (code != 0)
-        return code;
-    if (timed && step->above > 0 && begins + 1000 > TIMED_JUMP_END)
-        return err_set(err, ERR_CONFLICT,
-                       "a bound this high needs data format 4; run 'raftkv-ctl upgrade'");
-    step->above = timed ? 0 : begins - 1;
-    if (timed)
-        *wall_ms = (begins + 999) / 1000;
-    return 0;
-}
-
 /* The bound advances at half the speed of the version clock. It equals `gap_before` when that clock
  * is at `gap_after`, which was before the promotion, and the clock passes it a day later. */
 kv_version mirror_promotion_bound(const struct state_header *h, uint64_t wall_ms)
@@ -276,8 +256,7 @@ int mirror_end_stage(struct draft *d, const struct command *c, raft_index index)
     struct state_header *h = &d->header;
     bool opens = c->stage == STAGE_OPEN;
     const kv_version converted = h->frozen_version;
-    if (!state_has(h, FEATURE_STAGES) || h->stage != STAGE_NEW ||
-        h->mirror_revision != c->mirror_revision ||
+    if (h->stage != STAGE_NEW || h->mirror_revision != c->mirror_revision ||
         (opens && h->mirror_role != MIRROR_NONE && h->mirror_role != MIRROR_STANDBY))
         return ERR_CONFLICT;
     if (opens && h->mirror_role == MIRROR_STANDBY) {
@@ -287,7 +266,7 @@ int mirror_end_stage(struct draft *d, const struct command *c, raft_index index)
         h->leases_renewed_ms = d->now_ms > 0 ? d->now_ms : 1;
     }
     h->stage = c->stage;
-    h->closed_status = c->closes_status && state_has(h, FEATURE_CLOSED_STATUS);
+    h->closed_status = c->closes_status;
     if (state_is_dense(h) && converted > 0)
         open_densely(d, converted, c->opening_version);
     else if (state_is_dense(h))

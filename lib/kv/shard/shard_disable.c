@@ -10,7 +10,7 @@ static enum shard_refusal judge(const struct state_header *h, const struct shard
                                 const struct shard_step *step)
 {
     struct shard_reach all = {.map = map};
-    if (map->revision == 0 || !state_has(h, FEATURE_SHARDING_ENDS))
+    if (map->revision == 0)
         return SHARD_NOT_SHARDED;
     if (map->detached)
         return SHARD_DETACHED;

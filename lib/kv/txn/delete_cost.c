@@ -104,8 +104,7 @@ static bool exceeds_step(const struct measure *m)
  * lifts the bounds of this step. */
 static bool goes_on(const struct measure *m, bool unbounded)
 {
-    return m->draft->code == 0 && m->rows <= LIMIT_BULK_ROWS &&
-           (!exceeds_step(m) || (unbounded && state_has(&m->draft->header, FEATURE_BULK_DELETE)));
+    return m->draft->code == 0 && m->rows <= LIMIT_BULK_ROWS && (!exceeds_step(m) || unbounded);
 }
 
 static void add_range(struct measure *m, struct state_scan scan, bool unbounded)

@@ -122,9 +122,6 @@ int txn_check(struct slice steps, struct err *err);
 /* A transaction is long if it has more steps or bytes than txn_check allows. The steps need not be checked. */
 bool txn_is_long(struct slice steps);
 int txn_check_long(struct slice steps, struct err *err); /* also accepts a long one */
-#define TXN_LONG_ADVICE                                                                            \
-    "a transaction of more than 1,024 operations or 16 MiB needs data format 6; run 'raftkv-ctl "  \
-    "upgrade'"
 /* Decodes the next step of one level and advances `*rest`. Returns false at the end. */
 bool txn_step_next(struct slice *rest, struct txn_step *step);
 

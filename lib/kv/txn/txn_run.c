@@ -288,14 +288,6 @@ static int run_compact(struct draft *d, kv_version version)
     return 0;
 }
 
-static int run_alarm(struct draft *d, uint64_t raised)
-{
-    if (!state_has(&d->header, FEATURE_QUOTA_ALARM))
-        return ERR_UPGRADE_PENDING;
-    d->header.over_quota = raised != 0;
-    return 0;
-}
-
 /* The history restarts here, so it must be empty, and the cluster must have no standby. */
 static int run_advance(struct draft *d, kv_version version)
 {
@@ -357,7 +349,7 @@ static int run_operation(struct run *r, const struct txn_step *s)
     case TXN_RANGE: return run_range(r, s);
     case TXN_NESTED: return run_nested(r, s->value);
     case TXN_AUTH: return run_auth(r, s);
-    case TXN_ALARM: return run_alarm(d, s->number);
+    case TXN_ALARM: d->header.over_quota = s->number != 0; return 0;
     case TXN_COMPACT: return run_compact(d, s->number);
     case TXN_ADVANCE: return run_advance(d, s->number);
     case TXN_DELETE_RANGE: run_delete_range(r, s); return 0;

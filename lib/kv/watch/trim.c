@@ -122,8 +122,7 @@ void trim_history(struct draft *d, const struct command *tick)
     static const uint8_t kind = SYSTEM_GROUP;
     struct state_header *h = &d->header;
     const struct state_options *o = &d->state->options;
-    bool follows = state_has(h, FEATURE_COMPACTION_FLOOR) && h->floor < tick->floor &&
-                   tick->floor <= h->compacted;
+    bool follows = h->floor < tick->floor && tick->floor <= h->compacted;
     if (!follows &&
         state_trim_due_ms(h, tick->keep_ms, tick->keep_bytes, o->history_min_ms) > d->now_ms)
         return;

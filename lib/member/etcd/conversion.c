@@ -79,8 +79,7 @@ static void end_stage(struct dropin *d, enum state_stage next, kv_version openin
 {
     propose(d, &(struct command){.op = COMMAND_STAGE,
                                  .stage = (uint8_t)next,
-                                 .closes_status = closes_status &&
-                                                  state_has(header_of(d), FEATURE_CLOSED_STATUS),
+                                 .closes_status = closes_status,
                                  .mirror_revision = header_of(d)->mirror_revision,
                                  .opening_version = opening_version});
 }
@@ -89,9 +88,8 @@ static void end_stage(struct dropin *d, enum state_stage next, kv_version openin
 static void open_converted(struct dropin *d)
 {
     const struct etcd_image_facts *f = etcd_image_facts(d->reading.image);
-    const bool returns =
-        state_has(header_of(d), FEATURE_DENSE_VERSIONS) && f->etcd_revision < f->revision;
-    end_stage(d, STAGE_OPEN, returns ? f->etcd_revision : 0, f->closed_status);
+    end_stage(d, STAGE_OPEN, f->etcd_revision < f->revision ? f->etcd_revision : 0,
+              f->closed_status);
 }
 
 static bool take_step(struct dropin *d, const struct mirror_step *step)

@@ -57,7 +57,6 @@ struct contact {
     enum digest_status digest_status;
     struct machine_digest digest;
     uint64_t avoided_until_us; /* as a source */
-    bool sends_no_repair;      /* it runs release 0.4.0, or an earlier one */
 };
 
 struct source {

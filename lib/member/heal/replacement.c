@@ -31,12 +31,9 @@ static void answered(void *healing, const struct http_result *result)
     if (result->code != 0 || !link_error_decode(result, &e))
         snprintf(e.message, sizeof(e.message), "the request got no answer from a member");
     r->at_limit = e.cause == CAUSE_REPAIRS_STOPPED;
-    const char *why = e.cause == CAUSE_UNKNOWN_FIELD
-                          ? "a member of an earlier release cannot check that the other is silent"
-                          : e.message;
-    if (strncmp(why, r->refusal, sizeof(r->refusal) - 1) != 0)
-        heal_log(r->at_limit ? LOG_ERROR : LOG_INFO, "replacement refused", r->subject, why);
-    snprintf(r->refusal, sizeof(r->refusal), "%s", why);
+    if (strncmp(e.message, r->refusal, sizeof(r->refusal) - 1) != 0)
+        heal_log(r->at_limit ? LOG_ERROR : LOG_INFO, "replacement refused", r->subject, e.message);
+    snprintf(r->refusal, sizeof(r->refusal), "%s", e.message);
 }
 
 const char *heal_replacements_stopped(const struct member *me)

@@ -313,11 +313,6 @@ static bool is_eligible(const struct healing *h, const struct contact *c)
            c->node.applied >= raft_snapshot_index(replica_raft(h->member->replica));
 }
 
-static bool sends_snapshot(const struct contact *c)
-{
-    return leads(c) && !c->sends_no_repair;
-}
-
 /* The only voter knows that no other member will lead. */
 void source_await_leader(struct healing *h)
 {
@@ -330,7 +325,7 @@ void source_await_leader(struct healing *h)
 /* A leader has too much other work to hold its state for a backup. */
 static int rank_of(const struct contact *c)
 {
-    if (sends_snapshot(c))
+    if (leads(c))
         return 2;
     return c->node.ready && !leads(c) ? 1 : 0;
 }
@@ -351,8 +346,7 @@ static void choose(struct healing *h, uint64_t now_us)
         c->digest_status = DIGEST_UNASKED;
         any |= is_eligible(h, c);
         if (is_eligible(h, c) && now_us >= c->avoided_until_us &&
-            (sends_snapshot(c) || now_us >= s->leader_awaited_until_us) &&
-            (!best || is_better(c, best)))
+            (leads(c) || now_us >= s->leader_awaited_until_us) && (!best || is_better(c, best)))
             best = c;
     }
     if (!any)
@@ -364,8 +358,8 @@ static void choose(struct healing *h, uint64_t now_us)
                          .index = best->node.leader[0] ? highest_applied(h) + s->index_margin
                                                        : best->node.applied,
                          .index_margin = s->index_margin,
-                         .sends_snapshot = sends_snapshot(best),
-                         .ready = sends_snapshot(best),
+                         .sends_snapshot = leads(best),
+                         .ready = leads(best),
                          .leader_awaited_until_us = s->leader_awaited_until_us,
                          .choices = s->choices + 1,
                          .chosen_us = now_us,

@@ -46,7 +46,7 @@ static void fail(struct healing *h, const char *why)
 
 /* ---- a leader's snapshot ---- */
 
-/* A former leader finishes a transfer that it has begun. A leader of release 0.4.0 lacks the route. */
+/* A former leader finishes a transfer that it has begun. */
 static void request_answered(void *healing, const struct link_reply *reply)
 {
     struct healing *h = healing;
@@ -62,10 +62,6 @@ static void request_answered(void *healing, const struct link_reply *reply)
     if (link_served(reply, &e) || snapshots_receiving(h->member) ||
         clock_now_us() < t->chunks_due_until_us) {
         source_await_leader(h);
-    } else if (reply->verdict == LINK_ANSWERED && reply->status == 404) {
-        t->from->sends_no_repair = true;
-        h->source.leader_awaited_until_us = 0;
-        end_attempt(h);
     } else {
         fail(h, e.message);
     }

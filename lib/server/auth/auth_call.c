@@ -266,9 +266,6 @@ static void enabler_caught_up(void *server, struct api_call *inner, struct api_r
         err_caused(&err, barrier->error->code, barrier->error->cause, "%s",
                    barrier->error->message);
         change_refuse(c, &err);
-    } else if (!server_upgraded(s)) {
-        server_upgrade_pending(&err);
-        change_refuse(c, &err);
     } else if (auth_enabled(member_auth(s->member))) {
         propose(c);
     } else if (shards_judge_authentication(s, &err) != 0) {

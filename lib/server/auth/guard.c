@@ -122,6 +122,48 @@ static void resume(struct api_call *call, int code)
         attempt(call->server, call);
 }
 
+/* ---- the switch of the data format ---- */
+
+/* A new cluster has a leader a moment before it serves, and its first clients need not notice that. */
+struct switch_wait {
+    struct inner_call *wait;
+    STAILQ_ENTRY(switch_wait) link;
+};
+
+static bool may_await_switch(const struct server *s, const struct api_call *call)
+{
+    return member_switch_expected(s->member) &&
+           clock_now_us() < call->request.received_us + call->request.timeout_ms * UINT64_C(1000);
+}
+
+bool guard_await_switch(struct server *s, struct api_call *call)
+{
+    if (!may_await_switch(s, call))
+        return false;
+    struct switch_wait *w = mem_alloc(sizeof(*w));
+    w->wait = wait_begin(s, call);
+    STAILQ_INSERT_TAIL(&s->before_switch, w, link);
+    return true;
+}
+
+void guard_turn(struct server *s)
+{
+    struct switch_waits all = STAILQ_HEAD_INITIALIZER(all);
+    struct switch_wait *w;
+    STAILQ_CONCAT(&all, &s->before_switch);
+    while ((w = STAILQ_FIRST(&all)) != nullptr) {
+        STAILQ_REMOVE_HEAD(&all, link);
+        if (w->wait->outer && may_await_switch(s, w->wait->outer)) {
+            STAILQ_INSERT_TAIL(&s->before_switch, w, link);
+            continue;
+        }
+        struct api_call *call = wait_end(w->wait);
+        mem_free(w);
+        if (call && server_admits_call(s, call))
+            guard_begin(s, call);
+    }
+}
+
 /* ---- catching up with the leader ---- */
 
 static void caught_up(void *, struct api_call *inner, struct api_response *response)

@@ -1,5 +1,5 @@
 /*
- * A bundle is a request in which a follower forwards several writes to the leader. Only members in format 4 send
+ * A bundle is a request in which a follower forwards several writes to the leader. Only members send
  * it. Decoding is safe on any input, and borrows from it.
  *
  *     request = { flags u8, length u32, a command as in the log }…

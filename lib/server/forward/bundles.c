@@ -98,16 +98,14 @@ static void send_all(void *bundles)
 
 /* ---- gathering ---- */
 
-static bool may_share(const struct server *s, const struct forward_item *item,
-                      const struct server_attempt *write)
+static bool may_share(const struct forward_item *item, const struct server_attempt *write)
 {
     const struct api_request *q = write->request;
     return !write->alone &&
            (q->op == API_PUT || q->op == API_DELETE || q->op == API_BATCH ||
             q->op == API_COMMAND) &&
            !item->scans && !q->timings &&
-           item->bytes + q->key.len + FRAMING_BYTES <= BUNDLE_WRITE_BYTES &&
-           state_has(replica_header(member_replica(s->member)), FEATURE_BUNDLES);
+           item->bytes + q->key.len + FRAMING_BYTES <= BUNDLE_WRITE_BYTES;
 }
 
 static bool takes(const struct bundle *b, const struct forward_item *item, uint32_t timeout_ms)
@@ -147,7 +145,7 @@ static struct bundle *bundle_for(struct bundles *all, const struct forward_item 
 struct link_call *bundles_add(struct bundles *all, const struct forward_item *item,
                               struct server_attempt *attempt)
 {
-    if (!may_share(all->server, item, attempt))
+    if (!may_share(item, attempt))
         return nullptr;
     const struct command command = command_of(attempt->request);
     if (!bundle_admits(&command))

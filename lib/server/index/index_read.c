@@ -205,9 +205,8 @@ static int take_cursor(struct lookup_read *l, const struct api_scan *a, struct e
 void lookup_serve(struct server *s, struct api_call *call)
 {
     static const struct read_kind page = {evaluate_page, respond_lookup, lookup_free,
-                                          .needs_upgrade = true, .version = version_of};
-    static const struct read_kind count = {evaluate_count, respond_lookup, lookup_free,
-                                           .needs_upgrade = true};
+                                          .version = version_of};
+    static const struct read_kind count = {evaluate_count, respond_lookup, .release = lookup_free};
     const struct api_request *q = &call->request;
     struct state_scan limits;
     struct err err;
@@ -289,8 +288,8 @@ static void respond_listing(struct kv_read *r, struct api_response *response)
 
 void index_list_serve(struct server *s, struct api_call *call)
 {
-    static const struct read_kind kind = {evaluate_listing, respond_listing, listing_free,
-                                          .needs_upgrade = true};
+    static const struct read_kind kind = {evaluate_listing, respond_listing,
+                                          .release = listing_free};
     const struct slice name = call->request.index.name;
     struct listing *l = mem_zalloc(sizeof(*l) + name.len);
     uint8_t *at = l->name;

@@ -148,7 +148,7 @@ static void respond(struct kv_read *r, struct api_response *response)
 
 static void clock_known(void *server, struct api_call *inner, struct api_response *response)
 {
-    static const struct read_kind kind = {evaluate, respond, query_free, .needs_upgrade = true};
+    static const struct read_kind kind = {evaluate, respond, .release = query_free};
     struct lease_query *query = (struct lease_query *)inner;
     query->clock_ms = response->error ? 0 : response->cluster_time_ms;
     kv_read_submit(server, query->clock.outer, &kind, query);

@@ -124,8 +124,7 @@ static bool may_share(const struct server *s, const struct api_request *q)
         return false;
     struct slice rest = q->command.command->steps;
     return txn_step_next(&rest, &step) && step.kind == TXN_RENEW && rest.len == 0 &&
-           raft_state(replica_raft(replica)) == RAFT_LEADER &&
-           state_has(replica_header(replica), FEATURE_RENEWAL_GROUPS);
+           raft_state(replica_raft(replica)) == RAFT_LEADER;
 }
 
 static bool takes(const struct group *g, const struct api_request *q, uint64_t deadline_us)

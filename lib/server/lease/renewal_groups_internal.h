@@ -1,5 +1,5 @@
 /*
- * In format 4, the leader puts the renewals of one user and one loop iteration into one transaction, called a group.
+ * The leader puts the renewals of one user and one loop iteration into one transaction, called a group.
  * A transaction is refused as a whole, for example if one of its leases has ended. Each renewal is then proposed alone.
  */
 #ifndef RAFTKV_SERVER_LEASE_RENEWAL_GROUPS_INTERNAL_H

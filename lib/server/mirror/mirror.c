@@ -6,6 +6,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
+#include "lib/kv/version_jump.h"
 #include "lib/net/transfer.h"
 #include "lib/server/mirror/mirror_internal.h"
 
@@ -180,7 +181,7 @@ static bool is_admitted(struct replica *replica, const struct mirror_step *step,
     bool routed =
         replica_route_write(replica, command_encoded_bytes(command), command_need(command), true,
                             &leader, refusal) == REPLICA_HERE;
-    if (step->kind == MIRROR_IMPORT || !state_upgraded(replica_header(replica)))
+    if (step->kind == MIRROR_IMPORT)
         return (routed && replica_admits(replica, command, refusal)) ||
                (cost && cost->known && refusal->code == ERR_DISK_FULL &&
                 replica_admits_step(replica, command, cost->bytes, cost->frees, refusal));
@@ -188,7 +189,7 @@ static bool is_admitted(struct replica *replica, const struct mirror_step *step,
 }
 
 /* `cost` is NULL unless the step is a page that has been measured. */
-static void propose(struct mover *m, const struct mirror_step *step, uint64_t wall_ms,
+static void propose(struct mover *m, const struct mirror_step *step,
                     const struct mirror_page_cost *cost, mover_step_ended *ended, uint64_t argument)
 {
     struct step_call *c = mem_alloc(sizeof(*c));
@@ -199,8 +200,7 @@ static void propose(struct mover *m, const struct mirror_step *step, uint64_t wa
     buf_init(&encoded, LIMIT_ENTRY_BYTES);
     mirror_step_append(&encoded, step);
     c->call.request.timeout_ms += encoded.len / TRANSFER_STORED_BYTES_A_MS;
-    struct command command = {
-        .op = COMMAND_MIRROR, .wall_ms = wall_ms, .mirror = slice_of(encoded.data, encoded.len)};
+    struct command command = {.op = COMMAND_MIRROR, .mirror = slice_of(encoded.data, encoded.len)};
     const char *flaw = command_flaw(&command);
     m->steps++;
     if (flaw) {
@@ -235,7 +235,7 @@ static void respond_cost(struct kv_read *r, struct api_response *)
     const struct page_read *read = r->query;
     struct mover *m = r->request.server->mover;
     if (m->term > 0)
-        propose(m, &read->step, 0, &read->cost, read->ended, read->argument);
+        propose(m, &read->step, &read->cost, read->ended, read->argument);
 }
 
 static void measured(void *server, struct api_call *call, struct api_response *response)
@@ -261,7 +261,7 @@ void mover_step(struct mover *m, const struct mirror_step *step, mover_step_ende
 {
     static const struct read_kind kind = {evaluate_cost, respond_cost, mem_free, .any_role = true};
     if (!needs_reserve(m, step)) {
-        propose(m, step, 0, nullptr, ended, argument);
+        propose(m, step, nullptr, ended, argument);
         return;
     }
     struct page_read *read = mem_alloc(sizeof(*read) + step->page.len);
@@ -276,14 +276,11 @@ void mover_step(struct mover *m, const struct mirror_step *step, mover_step_ende
 
 int mover_promote(struct mover *m, kv_version above, mover_step_ended *ended, struct err *err)
 {
-    const struct state_header *h = replica_header(member_replica(m->server->member));
-    kv_version mine = m->record.side.version, theirs = m->watch.theirs.version;
-    struct mirror_step step = {MIRROR_PROMOTE, .above = above};
-    uint64_t wall_ms = clock_wall_ms();
+    kv_version mine = m->record.side.version, theirs = m->watch.theirs.version, begins;
     int code =
-        mirror_plan_promotion(&step, state_format(h), mine > theirs ? mine : theirs, &wall_ms, err);
+        version_jump_choose(clock_wall_ms(), mine > theirs ? mine : theirs, above, &begins, err);
     if (code == 0)
-        propose(m, &step, wall_ms, nullptr, ended, 0);
+        propose(m, &(struct mirror_step){MIRROR_PROMOTE, .above = begins - 1}, nullptr, ended, 0);
     else
         err_prefix(err, "not promoted");
     return code;

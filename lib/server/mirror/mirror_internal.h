@@ -85,7 +85,7 @@ typedef void mover_step_ended(struct mover *m, int code, const struct api_error 
                               uint64_t argument);
 void mover_step(struct mover *m, const struct mirror_step *step, mover_step_ended *ended,
                 uint64_t argument);
-/* The same for a promotion. After an error of mirror_plan_promotion, `ended` is not called. */
+/* The same for a promotion. After an error of version_jump_choose, `ended` is not called. */
 int mover_promote(struct mover *m, kv_version above, mover_step_ended *ended, struct err *err);
 /* Reads the record from this node's state, and then calls `respond`. */
 void mover_read(struct server *s, struct api_call *call,

@@ -87,11 +87,8 @@ static void respond(struct kv_read *r, struct api_response *response)
 
 void mirror_lost_serve(struct server *s, struct api_call *call)
 {
-    static const struct read_kind kind = {.evaluate = evaluate,
-                                          .respond = respond,
-                                          .release = lost_free,
-                                          .needs_upgrade = true,
-                                          .any_role = true};
+    static const struct read_kind kind = {
+        .evaluate = evaluate, .respond = respond, .release = lost_free, .any_role = true};
     struct api_request *q = &call->request;
     const struct slice cursor = q->scan.cursor;
     struct state_scan page;

@@ -235,8 +235,7 @@ static bool is_admitted(struct replica *replica, const struct shard_step *step,
     bool routed =
         replica_route_write(replica, command_encoded_bytes(command), command_need(command), true,
                             &leader, refusal) == REPLICA_HERE;
-    if (step->kind == SHARD_IMPORT || step->kind == SHARD_PURGE ||
-        !state_upgraded(replica_header(replica)))
+    if (step->kind == SHARD_IMPORT || step->kind == SHARD_PURGE)
         return (routed && replica_admits(replica, command, refusal)) ||
                (cost_bytes && refusal->code == ERR_DISK_FULL &&
                 replica_admits_step(replica, command, *cost_bytes, true, refusal));

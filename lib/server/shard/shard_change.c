@@ -158,22 +158,9 @@ static void propose(struct shards *h, const struct shard_step *step, struct api_
     shards_step(h, learns ? &hints : step, taken, call);
 }
 
-/* The log of format 3 has neither conditions nor stages, so there a node compares the revision with the one
- * that it has applied, and removes both. Returns false if the map has changed. */
-static bool fit_to_format(const struct state_header *header, struct shard_step *step)
-{
-    if (state_has(header, FEATURE_GUARDED_SHARD_STEPS))
-        return true;
-    const bool current = step->revision == 0 || step->revision >= header->shard_revision;
-    step->revision = 0;
-    step->stage = SHARD_STAGE_NONE;
-    return current;
-}
-
 void shard_change_serve(struct server *s, struct api_call *call)
 {
     const struct member_address *leader = member_leader(s->member);
-    const bool current = fit_to_format(shards_header(s->shards), &call->request.shard_change);
     struct shard_step step = call->request.shard_change;
     char space[MIRROR_URLS_BYTES];
     struct err err;
@@ -182,11 +169,6 @@ void shard_change_serve(struct server *s, struct api_call *call)
     const char *flaw = flaw_of(&step, call->request.shard_change.self);
     if (flaw)
         api_refuse(call, ERR_BAD_REQUEST, "%s", flaw);
-    else if (step.kind == SHARD_DISABLE &&
-             !state_has(shards_header(s->shards), FEATURE_SHARDING_ENDS))
-        api_refuse(call, ERR_UPGRADE_PENDING, "this needs data format 6; run 'raftkv-ctl upgrade'");
-    else if (!current)
-        taken(s->shards, SHARD_OUTDATED, nullptr, call);
     else if (judge_tls(s, &step, &err) != 0)
         refuse_for_good(call, &err);
     else if (leader && leader->id != member_id(s->member) && !call->request.caller.shard)

@@ -128,7 +128,6 @@ void shard_sync_serve(struct server *s, struct api_call *call)
 
 void lease_find_serve(struct server *s, struct api_call *call)
 {
-    static const struct read_kind kind = {evaluate_find, respond_find, mem_free,
-                                          .needs_upgrade = true};
+    static const struct read_kind kind = {evaluate_find, respond_find, .release = mem_free};
     kv_read_submit(s, call, &kind, mem_dup(&call->request.lease, sizeof(uint64_t)));
 }

@@ -52,14 +52,11 @@ size_t server_command_bytes_max(const struct server *s)
     return s->options.long_transactions ? LIMIT_LONG_ENTRY_BYTES : LIMIT_ENTRY_BYTES;
 }
 
-/* The leader judges the format too, but one of an earlier release would not say why it refuses. */
 static int judge(const struct server *s, struct slice steps, struct err *err)
 {
     if (!s->options.long_transactions)
         return txn_check(steps, err);
     const struct txn_size size = {steps.len, txn_step_count(steps), !txn_only_reads(steps)};
-    if (!format_has(server_format(s), FEATURE_LONG_TRANSACTIONS) && size.writes)
-        return err_set(err, ERR_UPGRADE_PENDING, TXN_LONG_ADVICE);
     int code = server_check_txn_size(s, size, err);
     /* The request and the steps exist already. */
     if (code == 0 && !budget_allows(BUDGET_ORDINARY, peak_bytes(s, size) - 2 * steps.len))

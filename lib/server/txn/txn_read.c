@@ -56,8 +56,7 @@ static int evaluate_txn(struct kv_read *r, struct state *state, struct err *err)
     struct txn_query *query = r->query;
     const struct slice steps = slice_of(query->steps.data, query->steps.len);
     int code = txn_read_trial(state, steps, &query->result, results_of(r), err);
-    if (code != 0 || query->result.status != ERR_TOO_LARGE ||
-        !state_has(state_header(state), FEATURE_WIDE_READS))
+    if (code != 0 || query->result.status != ERR_TOO_LARGE)
         return code;
     uint64_t began_us = clock_now_us();
     if (began_us < rest_until_us &&
@@ -86,8 +85,7 @@ static bool touches(const struct kv_read *r, const struct gap *gap)
 
 void txn_read_submit(struct server *s, struct api_call *call)
 {
-    static const struct read_kind kind = {evaluate_txn, respond, query_free, .needs_upgrade = true,
-                                          .touches = touches};
+    static const struct read_kind kind = {evaluate_txn, respond, query_free, .touches = touches};
     kv_read_submit(s, call, &kind, query_new(call->request.command.command->steps));
 }
 

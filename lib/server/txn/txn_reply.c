@@ -111,8 +111,8 @@ static const char *excess_of(const struct txn_step *step)
         return "a cluster may have at most 32 secondary indexes, including those that are being "
                "dropped";
     if (step->kind == TXN_CLEAR || step->kind == TXN_NESTED) {
-        return "one write may delete 4,000,000 keys (fewer with long names, leases or indexes; "
-               "10,000 in format 3) and return 30 MiB; delete narrower ranges, as 'raftkv-ctl "
+        return "one write may delete 4,000,000 keys (fewer with long names, leases or indexes) "
+               "and return 30 MiB; delete narrower ranges, as 'raftkv-ctl "
                "delete --prefix' does";
     }
     if (writes && step->flags != 0)
@@ -122,8 +122,7 @@ static const char *excess_of(const struct txn_step *step)
     if (writes)
         return INDEX_ROWS_EXCESS;
     if (step->kind == TXN_COMPARE || step->kind == TXN_RANGE || step->flags != 0)
-        return "a transaction may read 2,000,000 keys or 1 GiB, and return 30 MiB; in format 3 it "
-               "may read 10,000 keys or 4 MiB";
+        return "a transaction may read 2,000,000 keys or 1 GiB, and return 30 MiB";
     return "the cluster has reached its limit on leases or on waiters for locks";
 }
 

@@ -184,12 +184,6 @@ void watcher_begin(struct watcher *w, uint64_t now_us)
 {
     const struct watch_pass *p = &w->watches->pass;
     const struct api_watch *q = w->call->request.watch;
-    struct err err;
-    if (!p->upgraded) {
-        server_upgrade_pending(&err);
-        watcher_fail(w, err.code, err.text);
-        return;
-    }
     enum watch_place place = w->watches->shards ? watch_shard_admit(w) : WATCH_HERE;
     if (place == WATCH_UNDECIDED) { /* the next sweep asks for another read index */
         w->round = w->watches->asked + 1;

@@ -158,7 +158,6 @@ struct watch_pass {
     kv_version version, floor, begun;
     kv_version compacted,
         compacted_by_request; /* floor_first_watchable, and the last TXN_COMPACT */
-    bool upgraded;
     bool is_empty; /* the cluster has had no event, and is neither part of a mirror nor a shard */
     /* A copy of the map if it has changed. No slice is read then, because the limits may be out of date. */
     struct shard_map *shards;

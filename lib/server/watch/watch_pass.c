@@ -323,7 +323,6 @@ void watch_pass_evaluate(struct replica_request *handle, struct state *state)
     p->begun = state_header(state)->history_start;
     p->compacted = floor_first_watchable(state_header(state));
     p->compacted_by_request = state_header(state)->compacted;
-    p->upgraded = state_upgraded(state_header(state));
     p->is_empty = is_empty_cluster(state_header(state));
     p->live_code = p->tree ? pass_report(p, read_live(p, state, seen)) : 0;
     const bool unsharded = state_header(state)->shard_revision == 0 && p->shard_revision == 0;

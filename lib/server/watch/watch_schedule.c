@@ -121,7 +121,7 @@ static void begin_local(struct watches *ws, uint64_t now_us)
     struct watcher *w, *next;
     for (w = TAILQ_FIRST(&ws->starting); w; w = next) {
         next = TAILQ_NEXT(w, link);
-        if (w->local && ws->pass.upgraded && w->call->request.watch->from <= ws->version + 1 &&
+        if (w->local && w->call->request.watch->from <= ws->version + 1 &&
             (!ws->shards || watch_shard_is_here(w)))
             watcher_move(w, &chosen);
         w->local = false;
