@@ -64,7 +64,7 @@ start_fails() { # WORD… -- FLAG…
     [ "$status" -eq 0 ]
     [ -z "$stderr" ]
     assert_line --partial 'Usage: raftkv-node'
-    for flag in node-id host port advertise data-dir cluster join standby election-timeout \
+    for flag in node-id host port advertise data-dir cluster join waiting election-timeout \
         heartbeat-interval read-mode log-level log-format config; do
         assert_line --regexp "^ +--$flag( |$)"
     done
@@ -136,7 +136,7 @@ start_fails() { # WORD… -- FLAG…
     usage_error --trailing-entries -- --trailing-entries -1 --data-dir "$dir"
     usage_error --read-cache -- --read-cache 1MB --data-dir "$dir"
     usage_error --write-buffer -- --write-buffer 7MiB --data-dir "$dir"
-    usage_error --standby -- --standby=maybe --data-dir "$dir"
+    usage_error --waiting -- --waiting=maybe --data-dir "$dir"
     usage_error --data-dir -- --data-dir ''
     [ ! -e "$dir" ]
 }
@@ -174,7 +174,7 @@ start_fails() { # WORD… -- FLAG…
     usage_error --join -- --join http://127.0.0.1:1,, --data-dir "$dir"
     usage_error --cluster --join -- --join http://127.0.0.1:1 --data-dir "$dir" \
         --cluster node1=http://127.0.0.1:5001
-    usage_error --waiting --join -- --join http://127.0.0.1:1 --standby --data-dir "$dir"
+    usage_error --waiting --join -- --join http://127.0.0.1:1 --waiting --data-dir "$dir"
     for value in a,,b '' a.example:80 http://a.example 'a b' '[::1]'; do
         usage_error --allowed-hosts -- --allowed-hosts "$value" --data-dir "$dir"
     done
@@ -192,21 +192,21 @@ node_says() { # NAME JQ: of GET /node
     free_port port
     prepare_node chosen
     RAFTKV_CLUSTER=n1=http://127.0.0.1:1 RAFTKV_ALLOWED_HOSTS='' RAFTKV_JOIN='' \
-        start_node chosen --standby
+        start_node chosen --waiting
     forms() { http GET chosen /readyz && [[ $http_body == *"$1"* ]]; }
     wait_until "$E2E_WAIT_SECONDS" forms 'waits until member add'
     kill_node chosen
     # "false" is no choice: the file's stands.
     echo "{\"cluster\": \"chosen=$(url_of chosen),other=http://127.0.0.1:1\"}" >"$BATS_TEST_TMPDIR/config.json"
-    RAFTKV_STANDBY=false start_node chosen --config "$BATS_TEST_TMPDIR/config.json"
+    RAFTKV_WAITING=false start_node chosen --config "$BATS_TEST_TMPDIR/config.json"
     wait_until "$E2E_WAIT_SECONDS" forms 'waiting for other'
     kill_node chosen
     # Both names of an option are one setting.
-    echo '{"standby": false}' >"$BATS_TEST_TMPDIR/config.json"
+    echo '{"waiting": false}' >"$BATS_TEST_TMPDIR/config.json"
     RAFTKV_WAITING=true start_node chosen --config "$BATS_TEST_TMPDIR/config.json"
     wait_until "$E2E_WAIT_SECONDS" forms 'waits until member add'
     kill_node chosen
-    echo '{"standby": true}' >"$BATS_TEST_TMPDIR/config.json"
+    echo '{"waiting": true}' >"$BATS_TEST_TMPDIR/config.json"
     RAFTKV_WAITING=false start_node chosen --config "$BATS_TEST_TMPDIR/config.json"
     wait_ready chosen
     kill_node chosen
@@ -235,7 +235,7 @@ node_says() { # NAME JQ: of GET /node
     replied 200
     kill_node flag
     # The environment names the file; a file's own numbers and words are as good as flags'.
-    echo "{\"port\": $port, \"data-dir\": \"$BATS_TEST_TMPDIR/by-file\", \"standby\": true}" >"$config"
+    echo "{\"port\": $port, \"data-dir\": \"$BATS_TEST_TMPDIR/by-file\", \"waiting\": true}" >"$config"
     RAFTKV_CONFIG=$config "$RAFTKV_BIN/raftkv-node" 3>&- 2>"$BATS_TEST_TMPDIR/by-file.log" &
     by_file=$!
     answers_there() {
@@ -254,7 +254,7 @@ node_says() { # NAME JQ: of GET /node
     RAFTKV_READ_MODE=fast usage_error RAFTKV_READ_MODE -- --data-dir "$dir"
     # No option of the environment: it may be anybody's.
     RAFTKV_VERSION=1.2.3 usage_error "$config" -- --config "$config" --data-dir "$dir"
-    RAFTKV_STANDBY=maybe usage_error RAFTKV_STANDBY -- --data-dir "$dir"
+    RAFTKV_WAITING=maybe usage_error RAFTKV_WAITING -- --data-dir "$dir"
     usage_error --config "$config" -- --config "$config" --data-dir "$dir"
     usage_error --config "$BATS_TEST_TMPDIR" -- --config "$BATS_TEST_TMPDIR" --data-dir "$dir"
     for text in '' x '[]' '{' '{"port": 1} x' '{"port": {}}' '{"port": [1]}' '{"port": null}' \

@@ -136,8 +136,7 @@ static void delete_limits(void)
     start(&rig, 0, 900);
     fill(&rig, 'a', "v");
     fill(&rig, 'b', "v");
-    is_i64(run(&rig, "clear a..b", UINT64_MAX), ERR_TOO_LARGE,
-           "format 3 keeps its bound on deleting");
+    is_i64(run(&rig, "clear a..b", 0), ERR_TOO_LARGE, "format 3 keeps its bound on deleting");
     is_i64(run(&rig, "read a..b count", 0), ERR_TOO_LARGE, "and that on reading");
     kv_rig_apply(&rig, (struct command){.op = COMMAND_UPGRADE, .format = STATE_FORMAT_4});
     is_i64(run(&rig, "clear a..b", COMMAND_NO_ROOM), ERR_TOO_LARGE,

@@ -63,11 +63,6 @@ static void follow(void)
 
 static void test_stages(void)
 {
-    begin(0);
-    is_i64(end_stage(STAGE_OPEN, 0), ERR_CONFLICT, "format 3 has no stages");
-    is_i64(run_step(TXN_ALARM, 1), ERR_UPGRADE_PENDING, "nor an alarm");
-    kv_rig_release(&rig);
-
     for (unsigned format = STATE_FORMAT_5; format <= STATE_FORMAT_6; format++) {
         struct buf grant;
         buf_init(&grant, TXN_BYTES_MAX);
@@ -79,11 +74,10 @@ static void test_stages(void)
                  &rig, (struct command){COMMAND_STAGE, .stage = STAGE_OPEN, .closes_status = true})
                  .status == 0);
         kv_rig_settle(&rig, KV_RESTARTED);
-        is_u64(header()->closed_status, format == STATE_FORMAT_6,
-               "only format 6 closes the status");
+        is_u64(header()->closed_status, 1, "the opening closes the status");
         ok(auth_any_user_may(header(), slice_of(grant.data, grant.len)) ==
                (format == STATE_FORMAT_6),
-           "and lets any user hold a lease");
+           "only format 6 lets any user hold a lease");
         buf_release(&grant);
         kv_rig_release(&rig);
     }

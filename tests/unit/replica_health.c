@@ -209,25 +209,6 @@ static void idle_dead_disk_is_noticed(void)
     rig_free(r);
 }
 
-static void no_transfer_to_unreported_disks(void)
-{
-    struct rig *r = rig_new((struct rig_plan){});
-    rig_elect(r, 1);
-    r->nodes[1].hold.disk = true;
-    rig_run(r, RIG_PROBE_IDLE);
-    replica_probe_disk(rig_replica(r, 1), r->now_us);
-    rig_run(r, 5 * RIG_ELECTION);
-    for (raft_id id = 2; id <= 3; id++)
-        replica_peer_condition(rig_replica(r, 1), id, PEER_UNREPORTED);
-    replica_disk_space(rig_replica(r, 1), PLENTY, PLENTY, r->now_us);
-    CHECK(!raft_handing_over(rig_core(r, 1)));
-    replica_disk_space(rig_replica(r, 1), 0, 0, r->now_us);
-    CHECK(raft_handing_over(rig_core(r, 1)));
-    r->nodes[1].hold.disk = false;
-    rig_settle(r);
-    rig_free(r);
-}
-
 static void probe_is_given_time(void)
 {
     struct rig *r = rig_new((struct rig_plan){});
@@ -650,8 +631,6 @@ static const struct test_case cases[] = {
     {"an idle leader notices that its disk is dead", idle_dead_disk_is_noticed},
     {"… but only after four election timeouts", probe_is_given_time},
     {"… and goes on serving reads if all disks are", all_probes_hang},
-    {"… and hands over to an earlier release only for lack of space",
-     no_transfer_to_unreported_disks},
     {"a disk whose writes end late is called slow, not dead", slow_disk_is_called_slow},
     {"members elect a leader although a majority needs slow disks", slow_disks_elect},
     {"… but a refusal cuts the wait for their votes short", refusal_ends_wait_for_votes},

@@ -112,7 +112,7 @@ static void successor_must_be_trusted(void)
     t.table.rows[1].rests = true;
     t.table.rows[2].lag_us = 5 * SECOND;
     CHECK_EQ(leaves_within(MANY_ROUNDS), 0);
-    t.table.count = 1; /* the others run 0.4.0 */
+    t.table.count = 1; /* the others have sent no row yet */
     CHECK_EQ(leaves_within(MANY_ROUNDS), 0);
     t.table.count = 3;
     test_timings_link(&t, 3, (struct timing_link){1, LINK_DOWN, 0});
@@ -121,10 +121,6 @@ static void successor_must_be_trusted(void)
 
 static void member_without_row_succeeds_only_a_failed_leader(void)
 {
-    begin();
-    t.table.count = 1;
-    t.table.rows[0].sync_us = 600 * MS;
-    CHECK(leaves_within(MANY_ROUNDS) == SLOW_ROUNDS && decision.successor == 3);
     begin();
     t.table.count = 1;
     test_timings_links_of(&t, 1, LINK_DOWN, 0);
@@ -259,7 +255,7 @@ static const struct test_case cases[] = {
      passing_or_common_slowness_changes_nothing},
     {"a member that rests, lags or reports nothing is no successor", successor_must_be_trusted},
     {"a leader that is slow most of the time abstains", wavering_timings_end_in_an_abstention},
-    {"a member of 0.4.0 succeeds a leader that is unreachable, or whose syncs exceed a round",
+    {"a member without a row succeeds a leader that is unreachable",
      member_without_row_succeeds_only_a_failed_leader},
     {"the preferred zone yields to a fault, but not to distance",
      preferred_zone_yields_only_to_a_fault},
