@@ -258,7 +258,7 @@ disk_is_full() { # FORMAT
 # bats test_tags=long
 @test "a follower has a cluster of raftkv-etcd with users switched" {
     build_release "$LAST_RELEASE"
-    MEMBER_PROGRAM=${old_node%/*}/raftkv-etcd
+    export MEMBER_PROGRAM=${old_node%/*}/raftkv-etcd
     found_in_format 5
     start_member m1
     start_member m2 --election-timeout=5000
