@@ -86,7 +86,7 @@ flushes_by_itself() { # NODE INDEX
         [ "$http_status" -lt 300 ]
     done
     enable_auth
-    start_secure_node node2 --standby --enable-faults
+    start_secure_node node2 --waiting --enable-faults
     etcd=https://127.0.0.1:$(node_file node2 etcd_port)
     shows_state() { as - GET node2 /node 2>/dev/null && [ "$http_status" = 200 ]; }
     wait_until "$E2E_WAIT_SECONDS" shows_state

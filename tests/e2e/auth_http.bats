@@ -383,7 +383,7 @@ rights_hold() { # NODE…
     find_secure_roles
     rights_hold "$LEADER" "$FOLLOWER"
 
-    start_secure_node node4 --standby
+    start_secure_node node4 --waiting
     wait_until "$E2E_WAIT_SECONDS" as - GET node4 /livez 2>/dev/null
     manage POST /members "{\"name\":\"node4\",\"url\":\"$(secure_url_of node4)\",\"auto_promote\":false}"
     secure_ready node4

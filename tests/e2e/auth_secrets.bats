@@ -134,7 +134,7 @@ enabling_says() { answers 409 @node POST node1 /auth/enable '{}' && [[ $http_bod
     says 'already enabled'
 
     prepare_node node4
-    start_secure_node node4 --standby --tls-transition --advertise "$(secure_url_of node4)"
+    start_secure_node node4 --waiting --tls-transition --advertise "$(secure_url_of node4)"
     wait_until "$E2E_WAIT_SECONDS" answers 200 - GET node4 /livez
     expect 409 "$ADMIN_TOKEN" POST "$FOLLOWER" /members "{\"name\":\"node4\",\"url\":\"$(secure_url_of node4)\"}"
     says 'runs with --tls-transition; authentication is enabled'

@@ -37,7 +37,7 @@ balancer() { start_proxy balancer.py "$1" "$(port_of node1)" "$(port_of node2)" 
     local standby
     start_cluster 3
     three_pieces
-    start_node spare --standby
+    start_node spare --waiting
     standby=$(port_of spare)
     start_proxy balancer.py in-turn "$(port_of node1)" "$standby" "$(port_of node2)" "$standby" "$(port_of node3)" "$standby"
     tunnel_to "${via##*:}"
@@ -49,7 +49,7 @@ balancer() { start_proxy balancer.py "$1" "$(port_of node1)" "$(port_of node2)" 
 
 @test "backup: a learner without a state is neither asked first nor blamed" {
     one_node
-    start_node node2 --standby
+    start_node node2 --waiting
     between "hold:/raft/message:$BATS_TEST_TMPDIR/never" node2
     ctl member add --learner --wait 0s node2 "$via"
     is_listed() { ctl member list | grep -q node2; }

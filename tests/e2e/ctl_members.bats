@@ -34,7 +34,7 @@ member_names() {
 
 @test "member add: a member that does not advance is reported once, however much is written" {
     local adding port
-    start_node node4 --standby
+    start_node node4 --waiting
     free_port port
     /usr/bin/python3 "$REPO/tests/e2e/between.py" "hold:/raft/message:$BATS_TEST_TMPDIR/never" "$port" "$(port_of node4)" >"$BATS_TEST_TMPDIR/heard" 3>&- 4>&- &
     echo $! >>"$BATS_TEST_TMPDIR/scripted.pids"

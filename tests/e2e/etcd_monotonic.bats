@@ -26,7 +26,7 @@ withholds() { # NODE KEY
 # a1 is the only voter, so no election can interfere.
 with_learner() {
     start_etcd_node a1
-    start_etcd_node l1 --standby --enable-faults
+    start_etcd_node l1 --waiting --enable-faults
     wait_ready a1
     await ask l1 /livez
     at a member add --learner l1 "$(url_of l1)"

@@ -157,7 +157,7 @@ no_transferee() { # NODE ID
     local id
     own_nodes
     start_etcd_node node1 --election-timeout 1m # it leads on without a majority
-    start_etcd_node learner --standby
+    start_etcd_node learner --waiting
     wait_ready node1
     wait_until "$E2E_WAIT_SECONDS" says learner maintenance/status '.errors == ["etcdserver: no leader"]'
     post node1 /members "{\"name\":\"learner\",\"url\":\"$(url_of learner)\",\"auto_promote\":false}"

@@ -55,7 +55,7 @@ check() { # CHECK [ARGUMENT…]
     local name urls=()
     start_secure_cluster 2 --enable-faults --data-format 6
     for name in node3 node4; do
-        start_secure_node "$name" --standby
+        start_secure_node "$name" --waiting
         wait_until "$E2E_WAIT_SECONDS" as - GET "$name" /livez 2>/dev/null
     done
     for name in node5 node6; do

@@ -40,7 +40,7 @@ create() { # FILE…
         run -2 start_in "$place"
         assert_output --regexp 'looks like data of etcd.*raftkv-ctl import-etcd'
     done
-    run -2 start_in old/default --standby
+    run -2 start_in old/default --waiting
     assert_output --partial 'data of etcd'
     run -2 start_in old/default --join "$(url_of node1)"
     assert_output --partial 'data of etcd'

@@ -132,7 +132,7 @@ again() { # WHO
     for who in deep node; do
         expect 'wrong name.*matches --tls-member-names.*403$' $who node1 /raft/hello
     done
-    start_node node2 "${member[@]}" --standby
+    start_node node2 "${member[@]}" --waiting
     soon '200$' - node2 /livez
     expect 'no name that matches --tls-member-names.*4[0-9][0-9]$' - node1 /members \
         --json "{\"name\":\"node2\",\"url\":\"$(https_of node2)\"}"
@@ -185,7 +185,7 @@ again() { # WHO
     refused '--tls-cert needs --tls-key' --tls-cert node.crt
     refused '--tls-client-ca needs --tls-cert' --tls-client-ca ca.crt
     refused '--open-health needs' "${member[@]}" --open-health
-    refused 'needs --tls-ca' "${own[@]}" --standby
+    refused 'needs --tls-ca' "${own[@]}" --waiting
     refused 'add --tls-transition' "${member[@]}" --advertise "http://127.0.0.1:$port"
     refused 'https needs --tls-cert' --advertise "https://127.0.0.1:$port"
     refused "'*' must be a host name" "${member[@]}" --tls-member-names '*'

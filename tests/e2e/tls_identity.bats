@@ -79,8 +79,8 @@ clients_have_no_powers() { # FLAG…
     use_own_authority
     issue_clients
     start_tls node1 "${member[@]}"
-    start_node node2 "${member[@]}" --standby
-    start_node node3 --tls-cert cfssl.crt --tls-key cfssl.key --tls-ca ca.crt --standby \
+    start_node node2 "${member[@]}" --waiting
+    start_node node3 --tls-cert cfssl.crt --tls-key cfssl.key --tls-ca ca.crt --waiting \
         --tls-member-subjects CN=shop,CN=node
     soon 'wrong subject.*403$' cfssl node2 /raft/hello
     soon '200$' - node3 /livez

@@ -87,7 +87,7 @@ two_sites() {
     churn a
     put_many a1 filler 1 600
     log_compacted a1 "$last"
-    start_etcd_node b1 --standby "${PATIENT[@]}"
+    start_etcd_node b1 --waiting "${PATIENT[@]}"
     await ask b1 /livez
     at a member add --learner b1 "$(url_of b1)"
     resumes b1 quiet "$from"
