@@ -62,8 +62,8 @@ static void promises_are_kept(void)
     CHECK(writes > 0);
 }
 
-/* The first seed with all conditions of format 3 uses them all, unless it is never upgraded. */
-static void format_3(void)
+/* The first seed with locks and watchers uses them, unless they are disabled. */
+static void features(void)
 {
     static struct sim_result result;
     struct sim_plan p;
@@ -77,7 +77,7 @@ static void format_3(void)
         sim_run(&setup, &result);
         CHECK(!result.violated && result.transactions > 0 && result.locks > 0 &&
               result.watched > 0);
-        setup.without = UINT64_C(1) << SIM_WITH_UPGRADE;
+        setup.without = UINT64_MAX << SIM_WITH_TRANSACTIONS;
         sim_run(&setup, &result);
         CHECK(!result.violated && result.writes > 0);
         CHECK_EQ(result.transactions + result.locks + result.watched, 0);
@@ -268,7 +268,7 @@ static const struct test_case cases[] = {
     {"the same seed is the same run", same_seed_same_run},
     {"a setup is read as it was written", setup_as_options},
     {"promises are kept", promises_are_kept},
-    {"format 3, after an upgrade or with a shift", format_3},
+    {"transactions, locks and watches, with and without a shift", features},
     {"a run until a time", until_a_time},
     {"1 to 7 voters", number_of_voters},
     {"a disk that stays slow", disk_that_stays_slow},

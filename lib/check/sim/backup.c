@@ -214,8 +214,7 @@ static void restore(struct sim *s)
     image.session_count = 0;
     state_header_restore(&image.header, image.applied, image.cluster_time_ms);
     state_reset(state, &image);
-    SIM_MUST(n, !state_upgraded(&image.header) || leases_are_renewed(state),
-             "restores a lease with less than its full TTL");
+    SIM_MUST(n, leases_are_renewed(state), "restores a lease with less than its full TTL");
     image.header.leases_renewed_ms = 0; /* the model has the deadlines that are stored */
     state_reset(state, &image);
     SIM_MUST(n,
@@ -223,10 +222,9 @@ static void restore(struct sim *s)
                  state_session_count(state) == 0,
              "has made a backup that does not restore correctly");
     SIM_MUST(n,
-             !state_upgraded(&image.header) ||
-                 (image.header.floor == state_version(state) &&
-                  image.header.session_floor >= sim_model_version_of(s, b->index) &&
-                  sim_model_read_leases(s, state, b->index) == 0),
+             image.header.floor == state_version(state) &&
+                 image.header.session_floor >= sim_model_version_of(s, b->index) &&
+                 sim_model_read_leases(s, state, b->index) == 0,
              "restores a backup with its former history or sessions, or without its leases");
     SIM_MUST(n, sim_model_read_indexes(s, state, b->index) == 0,
              "restores a backup without its indexes");

@@ -20,13 +20,9 @@ static uint32_t body_of(const struct sim_op *op, struct sim_version version)
     return (uint32_t)(2 * version.value.record) + is_raw(op);
 }
 
-/* The response changes with the upgrade, because rows gain fields. */
 static struct sim_version row_at(const struct sim *s, uint32_t key, raft_index index)
 {
-    struct sim_version row = sim_model_version(s, key, sim_model_version_of(s, index));
-    if (row.version > 0 && !state_upgraded(&s->model.after[index].header))
-        row.created = row.writes = 0;
-    return row;
+    return sim_model_version(s, key, sim_model_version_of(s, index));
 }
 
 bool sim_cache_find(struct sim_node *n, struct sim_op *op)

@@ -33,9 +33,7 @@ void sim_calm_answered(struct sim *s, const struct sim_op *op)
     if (!(s->prompt & witness_bit(n->id)))
         return;
     bool may_wait = !r->write && n != leader_of(s) && (r->min_index > 0 || r->index > op->last);
-    SIM_MUST(n,
-             op->answer.code == 0 || op->answer.code == ERR_OVERLOADED ||
-                 op->answer.code == ERR_UPGRADE_PENDING,
+    SIM_MUST(n, op->answer.code == 0 || op->answer.code == ERR_OVERLOADED,
              "refuses a request in the calm phase");
     /* After a peak, a write may await others that never come. Runs with few clients have no such rule. */
     const uint64_t gather_us =

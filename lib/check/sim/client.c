@@ -199,11 +199,9 @@ static void call_write(struct sim_node *n, struct sim_op *op, bool forwarded)
     enum command_need need = sim_need(r);
     enum replica_route route =
         replica_route_write(n->replica, bytes, need, forwarded, &leader, &op->answer);
-    /* A healthy node refuses a transaction in format 2, a write to which its sender has no right, any
-     * write while its cluster takes none, and a write that was forwarded to it after it stopped
-     * leading. */
-    if (((r->kind != SIM_TXN && r->kind != SIM_PREFER) || sim_model_upgraded(n->sim)) &&
-        sim_model_closed(n->sim, n->ledger.applied) == 0 &&
+    /* A healthy node refuses a write to which its sender has no right, any write while its cluster
+     * takes none, and a write that was forwarded to it after it stopped leading. */
+    if (sim_model_closed(n->sim, n->ledger.applied) == 0 &&
         sim_may_write(n->sim, sim_rules_at(n->sim, n->sim->model.applied), r) == 0 &&
         (!forwarded || raft_state(replica_raft(n->replica)) == RAFT_LEADER))
         sim_health_asked(n);
@@ -337,13 +335,12 @@ static void give_up(struct sim *s, struct sim_client *c, bool failed)
     idle(s, c);
 }
 
-/* Whether a client that got no answer goes away and retries after its session has expired. In
- * format 2 it never does so with a session's first write, which would simply start a new session
- * and be applied. Client 1 always stays, so that some client keeps sending requests. */
+/* Whether a client that got no answer goes away and retries after its session has expired.
+ * Client 1 always stays, so that some client keeps sending requests. */
 static bool goes_away(struct sim *s, const struct sim_client *c, const struct sim_record *r)
 {
-    return c->doubt && c->number > 1 && r->session > 0 && (r->seq > 1 || sim_model_upgraded(s)) &&
-           !s->calm && sim_has(s, SIM_WITH_RETURNS) && prng_chance(&s->returns, 1, 8);
+    return c->doubt && c->number > 1 && r->session > 0 && !s->calm &&
+           sim_has(s, SIM_WITH_RETURNS) && prng_chance(&s->returns, 1, 8);
 }
 
 /* How long a client stays away: either until its session has certainly expired, or until about
@@ -425,7 +422,7 @@ static void written(struct sim *s, struct sim_client *c, struct sim_op *op)
     const struct sim_record *r = &s->model.records[op->record];
     const struct apply_result *result = &op->answer.result;
     if (sim_is_session_error(result->status)) {
-        if (result->status != ERR_SESSION_UNKNOWN || (r->seq == 1 && !sim_model_upgraded(s)))
+        if (result->status != ERR_SESSION_UNKNOWN)
             sim_violated(s, "client c%u receives the error %s for sequence number %" PRIu64,
                          c->session, err_name(result->status), r->seq);
         /* The client trusts the reported outcome. If all its earlier attempts were refused, it also

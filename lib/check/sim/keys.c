@@ -127,9 +127,7 @@ void sim_command_make(const struct sim *s, struct sim_command *out, const struct
     buf_init(&out->writes, LIMIT_BATCH_BYTES);
     if (r->kind == SIM_UPGRADE || r->kind == SIM_PREFER) {
         c->op = r->kind == SIM_UPGRADE ? COMMAND_UPGRADE : COMMAND_PREFER;
-        static const uint8_t formats[] = {STATE_FORMAT_LATEST, 0, STATE_FORMAT_4, 0};
-        c->format = r->kind == SIM_UPGRADE ? formats[r->key % sizeof(formats)] : 0;
-        c->blank_index = c->format > 0 ? r->blank_index : 0;
+        c->format = r->kind == SIM_UPGRADE ? STATE_FORMAT_7 : 0;
         c->zone = slice_str(sim_zone_name(r->kind == SIM_PREFER ? r->key : 0));
         c->who = (struct identity){};
         return;

@@ -268,20 +268,20 @@ static void draw_bounds(struct state_options *b, struct prng *g)
 static bool draw_later_trait(struct sim_plan *p, struct prng *g, const struct sim_setup *setup,
                              enum sim_trait trait, uint32_t quarters)
 {
-    bool on = prng_chance(g, quarters, 4) && !(setup->without >> trait & 1) &&
-              (trait == SIM_WITH_UPGRADE || p->traits >> SIM_WITH_UPGRADE & 1);
+    bool on = prng_chance(g, quarters, 4) && !(setup->without >> trait & 1);
     p->traits |= (uint64_t)on << trait;
     return on;
 }
 
-/* A run stays in format 2, is upgraded at once or during the faults, or begins in format 3. */
-static void draw_format(struct sim_plan *p, struct prng *g, const struct sim_setup *setup)
+/* A quarter of the runs have only plain writes and reads, so the traits that follow are added to those that they lack. */
+static void draw_features(struct sim_plan *p, struct prng *g, struct sim_setup *setup)
 {
-    uint64_t upgrade_us = SIM_START_US + prng_chance(g, 2, 3) * prng_below(g, p->chaos_us / 2);
+    p->upgrade_us = SIM_START_US + prng_chance(g, 2, 3) * prng_below(g, p->chaos_us / 2);
     uint64_t shift = ONE_OF(g, 5, 1000, UINT64_C(1) << 40);
     uint32_t lockers = 2 + (uint32_t)prng_below(g, 3);
     uint32_t watchers = 1 + (uint32_t)prng_below(g, SIM_WATCHERS_MAX);
-    p->upgrade_us = draw_later_trait(p, g, setup, SIM_WITH_UPGRADE, 3) ? upgrade_us : UINT64_MAX;
+    if (!prng_chance(g, 3, 4))
+        setup->without |= UINT64_MAX << SIM_WITH_SHIFT;
     p->shift = draw_later_trait(p, g, setup, SIM_WITH_SHIFT, 1) ? shift : 0;
     draw_later_trait(p, g, setup, SIM_WITH_TRANSACTIONS, 3);
     draw_later_trait(p, g, setup, SIM_WITH_LEASES, 2);
@@ -293,10 +293,8 @@ static void draw_format(struct sim_plan *p, struct prng *g, const struct sim_set
     p->history_ms = ONE_OF(g, 200, 1500, 3600000);
     p->history_bytes = ONE_OF(g, 1000, 20000, 1 << 30);
     draw_bounds(&p->bounds, g);
-    if (draw_later_trait(p, g, setup, SIM_WITH_ADVANCE, 1)) {
+    if (draw_later_trait(p, g, setup, SIM_WITH_ADVANCE, 1))
         p->advance_us = SIM_START_US + prng_below(g, p->chaos_us / 2);
-        p->upgrade_us = SIM_START_US;
-    }
     p->keeps_values = prng_chance(g, 1, 2) && p->traits >> SIM_WITH_TRANSACTIONS & 1;
     p->advance_elections = 1 + prng_below(g, 4);
 }
@@ -368,10 +366,11 @@ static uint64_t draw_border(struct sim_plan *p, const struct sim_setup *setup)
 
 struct state_header sim_first_header(const struct sim_plan *p)
 {
-    return (struct state_header){.format = p->shift > 0 ? STATE_FORMAT_3 : 0,
+    return (struct state_header){.format = p->format,
                                  .shift = p->shift,
                                  .floor = p->shift,
-                                 .next_expiry_ms = p->shift > 0 ? UINT64_MAX : 0};
+                                 .history_start = p->shift,
+                                 .next_expiry_ms = UINT64_MAX};
 }
 
 void sim_plan_make(struct sim_plan *p, const struct sim_setup *setup)
@@ -410,7 +409,7 @@ void sim_plan_make(struct sim_plan *p, const struct sim_setup *setup)
         p->clients = (uint32_t)setup->clients;
     struct sim_setup later = *setup;
     later.without |= draw_border(p, setup);
-    draw_format(p, &g, &later);
+    draw_features(p, &g, &later);
     draw_users(p, &g, &later);
     draw_indexes(p, &g, &later);
     draw_later_trait(p, &g, &later, SIM_WITH_ZONES, 1);
@@ -418,6 +417,8 @@ void sim_plan_make(struct sim_plan *p, const struct sim_setup *setup)
     draw_later_trait(p, &g, &later, SIM_WITH_SHARDS, p->border > 0 ? 4 : 0);
     if (prng_chance(&g, 1, 2) && !(setup->without >> SIM_WITH_LAZINESS & 1))
         p->traits |= (uint64_t)1 << SIM_WITH_LAZINESS;
+    p->format = ONE_OF(&g, STATE_FORMAT_6, STATE_FORMAT_7);
+    draw_later_trait(p, &g, setup, SIM_WITH_UPGRADE, p->format == STATE_FORMAT_6 ? 2 : 0);
 }
 
 /* ---- descriptions ---- */
@@ -471,11 +472,9 @@ size_t sim_describe(const struct sim_setup *setup, char *out, size_t bytes)
              p.uplinks ? "uplinks" : "links", p.line_bytes_ms, p.line_queue_us / 1000);
     if (p.value_scale > 1)
         LINE("each byte of a value represents %" PRIu64 " bytes\n", p.value_scale);
-    if (p.upgrade_us != UINT64_MAX)
-        LINE("format 3 from %" PRIu64 " ms on, with a shift of %" PRIu64 "; TTLs of up to %" PRIu64
-             " ms; a history of %" PRIu64 " ms or %" PRIu64 " bytes\n",
-             p.shift > 0 ? 0 : (p.upgrade_us - SIM_START_US) / 1000, p.shift, p.ttl_ms,
-             p.history_ms, p.history_bytes);
+    LINE("format %" PRIu64 ", with a shift of %" PRIu64 "; TTLs of up to %" PRIu64
+         " ms; a history of %" PRIu64 " ms or %" PRIu64 " bytes\n",
+         p.format, p.shift, p.ttl_ms, p.history_ms, p.history_bytes);
     for (uint32_t i = 0; i < SIM_TRAITS; i++)
         if (p.traits >> i & 1)
             LINE("%s%s", trait_sentences[i], p.traits >> i >> 1 ? ", " : "\n");

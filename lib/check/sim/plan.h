@@ -51,8 +51,8 @@ struct sim_plan {
     uint64_t line_queue_us; /* the longest time that a small message waits behind appends */
     bool uplinks;           /* all links from a node share that bandwidth */
     uint64_t line_bytes_ms; /* link bandwidth in bytes per millisecond; 0: unlimited */
-    uint64_t upgrade_us;    /* when clients begin to ask for the upgrade; UINT64_MAX: never */
-    uint64_t shift;         /* at the beginning */
+    uint64_t upgrade_us;    /* when clients begin to ask for the upgrade */
+    uint64_t format, shift; /* at the beginning */
     /* Clients advance the version until this time, or until there have been so many elections. */
     uint64_t advance_us, advance_elections;
     bool keeps_values; /* puts may keep a value, for which members reserve disk space */

@@ -113,8 +113,8 @@ static void draw_probe(const struct sim_client *c, struct sim_record *r)
 /* The upgrade is also requested once in a while after it is done, which must change nothing. */
 static bool asks_for_upgrade(struct sim *s)
 {
-    return s->now_us >= s->plan.upgrade_us && !s->calm &&
-           sim_chance(&s->txns, sim_model_upgraded(s) ? 2 : 500);
+    return sim_has(s, SIM_WITH_UPGRADE) && s->now_us >= s->plan.upgrade_us && !s->calm &&
+           sim_chance(&s->txns, s->model.now.header.format == STATE_FORMAT_7 ? 2 : 500);
 }
 
 void sim_request_draw(struct sim *s, struct sim_client *c, struct sim_record *r, bool reads)
@@ -126,8 +126,7 @@ void sim_request_draw(struct sim *s, struct sim_client *c, struct sim_record *r,
     } else if (!sim_is_locker(s, c->number) && (sim_draw_mirror(s, r) || sim_draw_shard(s, r))) {
         return;
     } else if (!sim_is_locker(s, c->number) && asks_for_upgrade(s)) {
-        r->kind = SIM_UPGRADE; /* its key chooses the format */
-        r->blank_index = s->model.used ? 0 : s->model.applied;
+        r->kind = SIM_UPGRADE;
     } else if (!sim_is_locker(s, c->number) && sim_asks_for_zone(s)) {
         r->kind = SIM_PREFER;
         r->key = (uint32_t)sim_draw(&s->txns, 0, SIM_ZONES);

@@ -118,8 +118,8 @@ enum sim_fault_kind {
     X(HARDSHIPS, "hardships",                                                                      \
       "a majority must commit despite full or dead disks and diverged members")                    \
     X(MOVES, "moves", "members restart at new addresses")                                          \
-    X(UPGRADE, "upgrade", "the cluster is upgraded to format 3")                                   \
-    X(SHIFT, "shift", "it begins in format 3, and versions differ from log indexes")               \
+    X(UPGRADE, "upgrade", "a cluster in format 6 is upgraded to format 7")                         \
+    X(SHIFT, "shift", "versions differ from log indexes")                                          \
     X(TRANSACTIONS, "transactions", "clients send transactions, additions and range deletes")      \
     X(LEASES, "leases", "clients use leases")                                                      \
     X(LOCKS, "locks", "clients wait for locks")                                                    \

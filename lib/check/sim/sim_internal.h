@@ -16,7 +16,7 @@
  * - bandwidth.c: links with limited bandwidth
  * - client.c: clients and their retries
  * - requests.c: what clients ask for
- * - txn.h, locks.h, watchers.h: the clients of format 3
+ * - txn.h, locks.h, watchers.h: the clients of transactions, locks and the history
  * - auth.h: users, roles and tokens
  * - indexes.h: secondary indexes
  * - zones.h: zones, and the leader's preferred one

@@ -153,14 +153,13 @@ static void apply(struct sim_node *n, struct sim_work *w)
 
 static int read_state(struct sim_node *n, const struct sim_record *r, raft_index index)
 {
-    bool upgraded = state_upgraded(state_header(n->state)); /* if not, the server refuses these */
     int code = sim_model_map(n); /* by which the server would refuse keys that have moved */
     if (code != 0)
         return code;
     switch (r->kind) {
     case SIM_SCAN: return sim_model_scan(n->sim, n->state, index, &r->scan, r->at);
-    case SIM_LOOK: return upgraded ? sim_model_look(n, r->txn) : 0;
-    case SIM_LEASES: return upgraded ? sim_model_read_leases(n->sim, n->state, index) : 0;
+    case SIM_LOOK: return sim_model_look(n, r->txn);
+    case SIM_LEASES: return sim_model_read_leases(n->sim, n->state, index);
     case SIM_LOOKUP: return sim_model_lookup(n->sim, n->state, index, &r->query, r->who);
     default: return sim_model_get(n, r->key, r->at);
     }
@@ -187,7 +186,7 @@ static void report_write_buffer(struct sim_node *n)
                  limits.write_buffer_bytes >= limits.write_buffer_rows &&
                  (limits.flushed < limits.applied || limits.write_buffer_bytes == 0),
              "miscounts the contents of its write buffer");
-    uint32_t entry_rows = state_upgraded(state_header(n->state)) ? SIM_ENTRY_ROWS : SIM_SPAN_MAX;
+    uint32_t entry_rows = SIM_ENTRY_ROWS;
     if (n->sim->model.catalogs.count > 0)
         entry_rows += n->sim->model.catalogs.rows_max + INDEXES_MAX;
     if (sim_has(n->sim, SIM_WITH_MIRROR)) /* the same entry may trim the journal */

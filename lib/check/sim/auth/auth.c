@@ -101,7 +101,7 @@ static struct identity any_identity(struct sim *s)
 /* Progress is guaranteed only to a member. */
 void sim_draw_identity(struct sim *s, struct sim_client *c, struct sim_record *r)
 {
-    if (!sim_has(s, SIM_WITH_USERS) || !sim_model_upgraded(s))
+    if (!sim_has(s, SIM_WITH_USERS))
         return;
     if (s->calm || s->only_writes || c->number == SIM_PROBE)
         c->who = (struct identity){.user = AUTH_MEMBER};
@@ -193,7 +193,7 @@ static void draw_shared_lease(struct sim *s, struct sim_record *r)
 bool sim_draw_auth(struct sim *s, struct sim_record *r)
 {
     bool early = s->model.auth.count < SIM_SETUP_CHANGES;
-    if (!sim_has(s, SIM_WITH_USERS) || !sim_model_upgraded(s) || s->only_writes)
+    if (!sim_has(s, SIM_WITH_USERS) || s->only_writes)
         return false;
     if (sim_chance(&s->users, early ? SIM_SETUP_SHARE : s->plan.auth_share))
         draw_change(s, r, early);

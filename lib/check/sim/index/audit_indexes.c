@@ -126,7 +126,7 @@ static void full_disks(struct sim *s)
 
 void sim_indexes_end(struct sim *s)
 {
-    if (!sim_has(s, SIM_WITH_INDEXES) || !sim_model_upgraded(s))
+    if (!sim_has(s, SIM_WITH_INDEXES))
         return;
     sim_indexes_finish(s, sim_progress_us(s), "");
     if (prng_chance(&s->indexes.prng, 1, 2))

@@ -52,7 +52,7 @@ static struct sim_definition any_definition(struct sim *s, uint8_t name)
 bool sim_draw_index(struct sim *s, struct sim_record *r)
 {
     struct prng *g = &s->indexes.prng;
-    if (!sim_has(s, SIM_WITH_INDEXES) || !sim_model_upgraded(s))
+    if (!sim_has(s, SIM_WITH_INDEXES))
         return false;
     uint32_t share = present(s).count == 0 ? SIM_FIRST_INDEX_SHARE : s->plan.index_share;
     if (!s->indexes.rush && (s->only_writes || !sim_chance(g, share)))

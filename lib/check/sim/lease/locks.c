@@ -23,8 +23,7 @@ enum {
 
 bool sim_is_locker(const struct sim *s, uint32_t client)
 {
-    return client <= s->plan.clients && client > s->plan.clients - s->plan.lockers &&
-           sim_model_upgraded(s);
+    return client <= s->plan.clients && client > s->plan.clients - s->plan.lockers;
 }
 
 /* While progress is checked, lockers must not push the others out of a small session table. */
@@ -147,7 +146,7 @@ void sim_locker_told(struct sim *s, const struct sim_record *r, const struct app
 {
     struct sim_locker *l = &s->locks.lockers[r->client];
     bool fenced = r->txn && r->txn->steps[0].part == TXN_FENCE;
-    if (!r->txn || l->waiter == 0) /* a release, or a write from before the upgrade */
+    if (!r->txn || l->waiter == 0) /* a release */
         return;
     l->queued = false;
     if (result->status != 0) {

@@ -76,8 +76,6 @@ void audit_route(struct sim_node *n, size_t bytes, enum command_need need, bool 
                  "refuses all writes as leader, but reports no obstacle");
 }
 
-/* In format 2, a leader may put off what depends on the format only while it has writes that are
- * not applied, because one of them may be the upgrade. The model checks what it admits. */
 void audit_admission(struct sim_node *n, const struct sim_record *r, const struct command *c,
                      const struct replica_answer *refusal)
 {
@@ -91,39 +89,13 @@ void audit_admission(struct sim_node *n, const struct sim_record *r, const struc
                  "does not refuse a write properly while its cluster takes none");
         return;
     }
-    const bool too_long = r->kind == SIM_TXN && r->txn->count > TXN_STEPS_MAX &&
-                          n->sim->model.after[l->applied].header.format < STATE_FORMAT_6;
-    SIM_MUST(n, refusal || !too_long, "accepts a long transaction before format 6");
     if (!refusal || refusal->code == ERR_DISK_FULL) {
         audit_reservation_of_write(n, c, refusal != nullptr);
         return;
     }
-    if (sim_is_denial(refusal->code)) {
-        SIM_MUST(n, !refusal->retryable, "invites the retry of a write that is not allowed");
-        audit_denial(n, r, refusal->code);
-        return;
-    }
-    /* Another member may have applied the upgrade before this leader. */
-    if (too_long) {
-        SIM_MUST(n, refusal->code == (refusal->retryable ? ERR_NO_LEADER : ERR_UPGRADE_PENDING),
-                 "does not refuse a long transaction properly before format 6");
-        return;
-    }
-    if (txn_renews_several(c->steps) &&
-        n->sim->model.after[l->applied].header.format < STATE_FORMAT_4) {
-        SIM_MUST(n, refusal->code == ERR_UPGRADE_PENDING && !refusal->retryable,
-                 "does not refuse a group of renewals properly before format 4");
-        return;
-    }
-    bool upgraded = n->sim->plan.shift > 0 ||
-                    (l->applied > 0 && state_upgraded(&n->sim->model.after[l->applied].header));
-    bool is_new = r->kind == SIM_TXN || r->kind == SIM_PREFER;
-    bool unsettled = l->writes > 0 || l->applied < raft_last_index(replica_raft(n->replica));
-    SIM_MUST(n,
-             !upgraded && (refusal->retryable ? unsettled && (is_new || sim_kind_is_step(r->kind) ||
-                                                              r->has_since || r->who.user != 0)
-                                              : refusal->code == ERR_UPGRADE_PENDING && is_new),
-             "refuses a write because of its format without a reason");
+    SIM_MUST(n, sim_is_denial(refusal->code), "refuses a write without a reason");
+    SIM_MUST(n, !refusal->retryable, "invites the retry of a write that is not allowed");
+    audit_denial(n, r, refusal->code);
 }
 
 /* Cluster time must continue from that of the applied entries, at the rate of the leader's clock. */
@@ -140,8 +112,7 @@ void audit_time(struct sim_node *n, const struct command *c)
 void audit_command(struct sim_node *n, struct sim_op *op, const struct command *c)
 {
     struct ledger *l = &n->ledger;
-    bool packs =
-        c->op == COMMAND_TXN && c->seq == 0 && replica_header(n->replica)->format >= STATE_FORMAT_4;
+    bool packs = c->op == COMMAND_TXN && c->seq == 0;
     op->bytes = op->replica.entry->size;
     SIM_MUST(n,
              packs ? op->bytes < command_encoded_bytes(c) : op->bytes == command_encoded_bytes(c),

@@ -68,7 +68,7 @@ uint64_t audit_pending_max(const struct sim_node *n)
 
 /* The memory bound applies whether or not clients are still waiting. It allows for two extra
  * entries: admission counts only a write's key and value, so the last write may exceed the
- * limit, and so may an entry that expires sessions. In format 3 there may also be a tick, and a step of an index. */
+ * limit, and so may an entry that expires sessions. There may also be a tick, and a step of an index. */
 void audit_own_written(struct sim_node *n, const struct entry *e)
 {
     struct ledger *l = &n->ledger;
@@ -86,8 +86,7 @@ void audit_own_written(struct sim_node *n, const struct entry *e)
     l->own_footprint += entry_footprint(command_weight(e));
     SIM_MUST(n,
              l->own_bytes <= audit_pending_max(n) + n->options.cache_bytes_max +
-                                 (2u + sim_model_upgraded(n->sim) + (l->index_step > l->applied)) *
-                                     l->largest_bytes,
+                                 (3u + (l->index_step > l->applied)) * l->largest_bytes,
              "lets its unapplied log grow beyond the memory bound");
 }
 

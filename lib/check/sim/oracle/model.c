@@ -79,20 +79,12 @@ static uint64_t record_of(struct sim *s, const struct entry *e, const struct com
         c->expected != r->expected || (lone && !sim_key_is(c->key, r->key)) ||
         (c->op == COMMAND_PUT && !sim_value_is(s, c->value, (struct sim_value){.record = record})))
         sim_violated(s, "an entry contains a different write than its client sent");
-    bool since = r->has_since && sim_model_upgraded(s);
-    if (c->has_since != since || (since && c->since != r->since) ||
-        (c->op == COMMAND_TXN && !sim_model_upgraded(s)))
-        sim_violated(s, "entry %" PRIu64 " was written for another format than the state has",
-                     e->index);
+    if (c->has_since != r->has_since || (r->has_since && c->since != r->since))
+        sim_violated(s, "entry %" PRIu64 " has another `since` than its client sent", e->index);
     return record;
 }
 
 /* ---- versions of keys ---- */
-
-bool sim_model_upgraded(const struct sim *s)
-{
-    return state_upgraded(&s->model.now.header);
-}
 
 struct sim_version sim_model_version(const struct sim *s, uint32_t key, kv_version at)
 {
@@ -123,12 +115,11 @@ static struct sim_version version_add(struct sim *s, uint32_t key, struct sim_ve
     return v->items[v->count++] = next;
 }
 
-/* A row that was written in format 2 counts as created by its last write. */
 struct sim_version sim_model_put(struct sim *s, uint32_t key, struct sim_value value,
                                  uint64_t lease)
 {
     struct sim_version old = sim_model_version(s, key, UINT64_MAX);
-    bool follows = old.value.record > 0 && sim_model_upgraded(s);
+    bool follows = old.value.record > 0;
     return version_add(
         s, key,
         (struct sim_version){.value = value,
@@ -220,28 +211,14 @@ static struct sim_session *oldest_session(struct sim_model *m)
     return oldest;
 }
 
-/* Sessions that were removed in format 2 have left no trace, so each counts as used until just
- * before the oldest one that is left. */
 static void upgrade(struct sim *s, const struct command *c, struct sim_expected *out)
 {
-    const struct sim_session *oldest = oldest_session(&s->model);
-    bool blank = c->blank_index > 0 && c->blank_index + 1 == out->version;
     out->timestamp_ms = 0;
-    if (!sim_model_upgraded(s))
-        s->model.now.header =
-            (struct state_header){.format = STATE_FORMAT_3,
-                                  .floor = blank ? STATE_FIRST_VERSION : out->version,
-                                  .session_floor = (oldest ? oldest->used : out->version) - 1};
-    if (c->format >= STATE_FORMAT_4 && s->model.now.header.format < STATE_FORMAT_4)
-        s->model.now.header.history_start = s->model.now.header.floor;
-    if (c->format > s->model.now.header.format)
-        s->model.now.header.format = c->format;
+    s->model.now.header.format = c->format;
 }
 
 static void prefer(struct sim *s, const struct sim_record *r, struct sim_expected *out)
 {
-    if (!sim_model_upgraded(s))
-        sim_violated(s, "an entry sets the preferred zone in format 2");
     out->version = out->timestamp_ms = 0;
     zone_prefer(&s->model.now.header, slice_str(sim_zone_name(r->key)));
 }
@@ -250,11 +227,10 @@ static void apply_write(struct sim *s, const struct command *c, raft_index index
                         struct sim_expected *out)
 {
     struct sim_record *r = &s->model.records[record];
-    if (r->applied > 0 && c->client.len == 0 && r->kind != SIM_DELETE && !r->forgotten)
+    if (r->applied > 0 && c->client.len == 0 && r->kind != SIM_DELETE)
         sim_violated(s, "a write is applied twice, at %" PRIu64 " and %" PRIu64, r->applied, index);
     out->version = s->model.entry.version;
     out->timestamp_ms = c->wall_ms;
-    s->model.used = true;
     if (c->op == COMMAND_UPGRADE)
         upgrade(s, c, out);
     else if (c->op == COMMAND_PREFER)
@@ -273,20 +249,17 @@ static void apply_write(struct sim *s, const struct command *c, raft_index index
         r->applied = index;
 }
 
-static void session_ends(struct sim_model *m, struct sim_session *one, bool early)
+static void session_ends(struct sim_model *m, struct sim_session *one)
 {
     m->now.sessions_sum -= sim_session_sum((uint32_t)(one - m->sessions), one);
     m->now.sessions--;
     one->lives = false;
-    if (state_upgraded(&m->now.header))
-        m->now.header.session_floor =
-            sim_max(m->now.header.session_floor, sim_max(one->used + m->now.header.shift,
-                                                         m->now.header.imported_sessions_version));
-    one->pushed_out = early;
+    m->now.header.session_floor =
+        sim_max(m->now.header.session_floor,
+                sim_max(one->used + m->now.header.shift, m->now.header.imported_sessions_version));
 }
 
-/* Makes space for a new session by evicting the least recently used one. If the evicted client's
- * first write arrives again in format 2, it counts as the write of a new client. */
+/* Makes space for a new session by evicting the least recently used one. */
 static void make_space(struct sim *s)
 {
     struct sim_model *m = &s->model;
@@ -294,7 +267,7 @@ static void make_space(struct sim *s)
         return;
     struct sim_session *oldest = oldest_session(m);
     ASSERT(oldest);
-    session_ends(m, oldest, true);
+    session_ends(m, oldest);
 }
 
 static void apply_anew(struct sim *s, const struct command *c, struct sim_session *known,
@@ -302,10 +275,7 @@ static void apply_anew(struct sim *s, const struct command *c, struct sim_sessio
 {
     const struct sim_moment *now = &s->model.entry;
     struct sim_record *r = &s->model.records[record];
-    if (known->pushed_out && !sim_model_upgraded(s))
-        known->reopened = now->index;
-    r->forgotten |= r->applied > 0 && r->applied < known->reopened;
-    if (r->applied > 0 && !r->forgotten)
+    if (r->applied > 0)
         sim_violated(s,
                      "sequence number %" PRIu64 " of client c%u is applied twice, at %" PRIu64
                      " and %" PRIu64,
@@ -314,16 +284,12 @@ static void apply_anew(struct sim *s, const struct command *c, struct sim_sessio
     if (!known->lives)
         make_space(s);
     known->lives = true;
-    known->pushed_out = false;
     known->seq = c->seq;
     known->record = record;
     known->used_ms = now->time_ms;
     known->used = now->index;
     known->result = *out;
-    known->base =
-        s->model.now.header.format >= STATE_FORMAT_4 && out->status == ERR_PRECONDITION_FAILED
-            ? now->version
-            : out->version;
+    known->base = out->status == ERR_PRECONDITION_FAILED ? now->version : out->version;
     if (out->status == ERR_AGAIN)
         known->result.status = SESSION_WAITS;
 }
@@ -408,7 +374,7 @@ static void expire(struct sim *s, const struct command *c)
         struct sim_session *known = &s->model.sessions[sim_model_session_of(s, c->expire[i])];
         if (known->lives && c->cluster_time_ms > known->used_ms &&
             c->cluster_time_ms - known->used_ms >= s->plan.session_ttl_ms)
-            session_ends(&s->model, known, s->plan.session_ttl_ms < SIM_SESSION_MS);
+            session_ends(&s->model, known);
     }
 }
 
@@ -429,15 +395,11 @@ static void apply_command(struct sim *s, const struct entry *e, struct sim_expec
     m->entry.time_ms = now_ms;
     m->entry.wall_ms = c.wall_ms;
     m->entry.has_room = c.delete_limit > COMMAND_TRIAL;
-    if (c.delete_limit > 0 && m->now.header.format < STATE_FORMAT_4)
-        sim_violated(s, "entry %" PRIu64 " has a ceiling before format 4", e->index);
     m->entry.asked_us = sim_check_known(s, e)->asked_us;
     m->entry.written_us = sim_check_known(s, e)->at_us;
     m->now.is_tick = c.op == COMMAND_TICK;
-    if (m->now.is_tick && (!sim_model_upgraded(s) || c.keep_ms != s->plan.history_ms ||
-                           c.keep_bytes > s->plan.history_bytes))
-        sim_violated(s, "entry %" PRIu64 " is a tick in format 2, or keeps the wrong history",
-                     e->index);
+    if (m->now.is_tick && (c.keep_ms != s->plan.history_ms || c.keep_bytes > s->plan.history_bytes))
+        sim_violated(s, "entry %" PRIu64 " is a tick that keeps the wrong history", e->index);
     m->now.keep_bytes = c.keep_bytes;
     m->now.standby_bytes = c.standby_bytes;
     m->now.standby_version = c.standby_version;
@@ -457,9 +419,8 @@ static void apply_command(struct sim *s, const struct entry *e, struct sim_expec
     } else {
         apply_request(s, e, &c, out);
     }
-    if (m->now.header.format >= STATE_FORMAT_4 &&
-        (m->now.header.timeline_start_ms == 0 ||
-         m->now.header.timeline_start_ms > c.wall_ms + TIMELINE_SLACK_MS))
+    if (m->now.header.timeline_start_ms == 0 ||
+        m->now.header.timeline_start_ms > c.wall_ms + TIMELINE_SLACK_MS)
         m->now.header.timeline_start_ms = c.wall_ms;
     m->now.time_ms = now_ms;
 }
@@ -490,10 +451,8 @@ void sim_model_apply(struct sim *s, const struct entry *e)
         apply_command(s, e, &out);
     else if (e->kind == RAFT_CONFIGURATION)
         apply_members(s, e);
-    if (sim_model_upgraded(s)) {
-        out.turn = sim_model_leases_settle(s);
-        sim_model_history_settle(s);
-    }
+    out.turn = sim_model_leases_settle(s);
+    sim_model_history_settle(s);
     m->after = sim_space(m->after, &m->after_space, e->index + 1, sizeof(m->after[0]));
     m->after[e->index] = m->now;
     m->results[e->index] = out;
@@ -559,7 +518,7 @@ static void told_write(struct sim *s, const struct sim_op *op, bool replayed)
     if (r->applied == 0)
         sim_violated(s, "client %u receives an acknowledgement of a write that is not committed",
                      r->client);
-    raft_index at = r->forgotten && a->index > r->applied ? a->index : r->applied;
+    raft_index at = r->applied;
     const struct sim_expected *want = &s->model.results[at];
     if (!result_is(a, want) || (!replayed && a->index != at))
         sim_violated(s,

@@ -103,10 +103,8 @@ struct sim_record {
     struct sim_document *document; /* its value, or NULL */
     raft_index floor;              /* the model's floor when the request began */
     uint64_t asked_us;
-    raft_index applied;     /* the first entry that contains it; 0: none yet */
-    bool forgotten;         /* it was applied, and then its session was reopened in format 2 */
-    bool told_failed;       /* the client was told that it was not applied */
-    raft_index blank_index; /* of an upgrade; see struct command */
+    raft_index applied; /* the first entry that contains it; 0: none yet */
+    bool told_failed;   /* the client was told that it was not applied */
 };
 
 /* ---- the reference model ---- */
@@ -136,9 +134,6 @@ struct sim_session {
     uint32_t name; /* its client id is c<name>, which other users may have too */
     char stored[COMMAND_CLIENT_BYTES + 1]; /* what a state calls it */
     bool lives;
-    /* it was evicted or had a short TTL, so one of its requests may still be in flight */
-    bool pushed_out;
-    raft_index reopened; /* where such a request opened it again, which only format 2 allows */
     uint64_t seq, record;
     uint64_t used_ms;
     kv_version base;            /* see lib/kv/shard/shard_session.c */
@@ -180,7 +175,6 @@ struct sim_model {
     struct sim_record *records; /* by number */
     uint64_t record_count, records_space;
     raft_index floor; /* the highest index that any response has revealed to a client */
-    bool used;        /* a request has been applied */
 };
 
 /* keys.c */
@@ -213,7 +207,6 @@ struct sim_version sim_model_put(struct sim *s, uint32_t key, struct sim_value v
 bool sim_model_delete(struct sim *s, uint32_t key, bool expired);
 /* Takes back the entry's changes of keys, and returns the leases to what they were `before`. */
 void sim_model_undo(struct sim *s, const struct sim_leases *before);
-bool sim_model_upgraded(const struct sim *s);
 void sim_model_end(struct sim *s);
 void sim_model_free(struct sim *s);
 

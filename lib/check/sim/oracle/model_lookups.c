@@ -112,8 +112,6 @@ static int refusal_of(struct search *x, raft_index index)
 {
     const struct sim_lookup *l = x->lookup;
     const struct state_header *h = state_header(x->state);
-    if (!state_upgraded(h))
-        return ERR_UPGRADE_PENDING;
     if (!x->index || (l->id != 0 && x->index->id != l->id))
         return ERR_NOT_FOUND;
     int status = may_read(x->sim, index, l->who, x->index);
@@ -342,8 +340,6 @@ static void list_index(void *argument, const struct index *got)
 static int read_list(struct sim *s, struct state *state, raft_index index, struct identity who)
 {
     struct listing l = {s, index, who, sim_catalog_at(s, index), 0};
-    if (!state_upgraded(state_header(state)))
-        return 0;
     int code = state_indexes(state, who, list_index, &l, nullptr);
     if (code == 0 && next_readable(&l))
         sim_violated(s, "an index is missing from the list after entry %" PRIu64, index);

@@ -41,26 +41,20 @@ bool sim_row_is(const struct sim *s, const struct row *row, const struct sim_ver
              row->lease == want->lease));
 }
 
-/* In format 2, a row has no `created`, `writes` or `lease`. */
-static bool row_is(const struct sim *s, const struct state *state, const struct row *row,
-                   uint32_t key, kv_version at, bool keys_only)
+static bool row_is(const struct sim *s, const struct row *row, uint32_t key, kv_version at,
+                   bool keys_only)
 {
     struct sim_version want = sim_model_version(s, key, at);
-    if (!state_upgraded(state_header(state)))
-        want.created = want.writes = 0;
     return sim_key_is(row->key, key) && (!keys_only || row->value.len == 0) &&
            sim_row_is(s, row, &want, SIM_ROW_COUNTS | (keys_only ? 0 : SIM_ROW_VALUE));
 }
 
-/* Returns true if the state has refused a read of the past. It must do so exactly if it is in
- * format 2 or the version is below its floor. */
+/* Returns true if the state has refused a read of the past. It must do so exactly if the version
+ * is below its floor. */
 static bool is_refused(struct sim *s, const struct state *state, kv_version at, int code)
 {
     const struct state_header *h = state_header(state);
-    int want = at == 0              ? 0
-               : !state_upgraded(h) ? ERR_UPGRADE_PENDING
-               : at < h->floor      ? ERR_COMPACTED
-                                    : 0;
+    int want = at > 0 && at < h->floor ? ERR_COMPACTED : 0;
     if (code != ERR_IO && (code == ERR_NOT_FOUND ? 0 : code) != want)
         sim_violated(s, "a read at version %" PRIu64 " gets %s, but the floor is %" PRIu64, at,
                      err_name(code), h->floor);
@@ -79,8 +73,7 @@ int sim_model_get(struct sim_node *n, uint32_t key, kv_version at)
         return 0;
     at = at > 0 ? at : sim_model_version_of(s, state_applied(n->state));
     struct sim_version want = sim_model_version(s, key, at);
-    if (code == 0 ? !row_is(s, n->state, &row, key, at, false)
-                  : code != ERR_IO && want.value.record > 0)
+    if (code == 0 ? !row_is(s, &row, key, at, false) : code != ERR_IO && want.value.record > 0)
         sim_violated(s,
                      "a read of k%02u at version %" PRIu64 " does not return what version %" PRIu64
                      " left there",
@@ -135,7 +128,7 @@ static int page_row(void *argument, const struct row *row)
     struct page *p = argument;
     if (p->seen == p->count)
         sim_violated(p->sim, "a scan at version %" PRIu64 " returns an extra row", p->at);
-    if (!row_is(p->sim, p->state, row, p->keys[p->seen], p->at, p->keys_only))
+    if (!row_is(p->sim, row, p->keys[p->seen], p->at, p->keys_only))
         lacks(p);
     p->seen++;
     return 0;
@@ -243,9 +236,8 @@ void sim_model_state(struct sim_node *n)
     SIM_MUST(n, sim_model_scan(s, n->state, index, &sim_scan_all, 0) == 0,
              "fails to scan its state");
     SIM_MUST(n,
-             !state_upgraded(h) ||
-                 (sim_model_scan(s, n->state, index, &sim_scan_all, h->floor) == 0 &&
-                  sim_model_read_leases(s, n->state, index) == 0),
+             sim_model_scan(s, n->state, index, &sim_scan_all, h->floor) == 0 &&
+                 sim_model_read_leases(s, n->state, index) == 0,
              "fails to read its oldest version or its leases");
     SIM_MUST(n, sim_model_read_indexes(s, n->state, index) == 0, "fails to read its indexes");
     SIM_MUST(n, sim_model_map(n) == 0, "fails to read its map of the shards");

@@ -29,7 +29,7 @@ bool sim_draw_shard(struct sim *s, struct sim_record *r)
 {
     const struct sim_range *now = &s->model.now.range;
     struct prng *g = &s->partner;
-    if (!sim_has(s, SIM_WITH_SHARDS) || !sim_model_upgraded(s) ||
+    if (!sim_has(s, SIM_WITH_SHARDS) ||
         !(s->calm ? s->model.now.header.is_move_source : sim_chance(g, script[now->state].share)))
         return false;
     enum shard_step_kind kind = script[now->state].kinds[s->calm ? 0 : prng_below(g, 4)];

@@ -16,7 +16,7 @@ struct run { /* one evaluation of a transaction */
     uint64_t bytes;         /* that it has read */
     uint32_t costly;        /* the rows that have added to those */
     uint32_t read, cleared; /* the keys in spans that have an end */
-    uint32_t passed;        /* takes the place of `read` in format 4 */
+    uint32_t passed;        /* takes the place of `read` after the trial */
     bool is_trial;
 };
 
@@ -60,8 +60,8 @@ static bool may_read(struct run *x, const struct sim_step *step, struct sim_view
     const struct state_options *bounds = &x->sim->plan.bounds;
     bool has_end = sim_step_has_span(step) && step->end != SIM_NO_KEY;
     uint8_t text[SIM_VALUE_BYTES];
-    if (x->header->format >= STATE_FORMAT_4 && !x->is_trial && step->kind != TXN_GET &&
-        step->kind != TXN_VALUE && !(step->flags & TXN_KEEP_VALUE)) {
+    if (!x->is_trial && step->kind != TXN_GET && step->kind != TXN_VALUE &&
+        !(step->flags & TXN_KEEP_VALUE)) {
         x->passed += has_end ? rows.count : 0;
         return x->passed <= bounds->span_rows_max;
     }

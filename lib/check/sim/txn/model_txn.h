@@ -1,5 +1,5 @@
 /*
- * The model's part for format 3.
+ * The model's part for transactions, leases and the history.
  *
  * - model_txn.c: what transactions decide and write
  * - model_spans.c: comparisons and range reads

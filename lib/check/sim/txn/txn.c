@@ -1,5 +1,5 @@
 /*
- * The requests of format 3 that ordinary clients send: transactions, additions, range deletes,
+ * The further requests that ordinary clients send: transactions, additions, range deletes,
  * calls on leases, and reads of the past.
  *
  * Clients look at the model to choose versions, values and leases. Random ones would nearly always
@@ -19,7 +19,6 @@ enum {
     SIM_NESTING_STEPS = 16, /* after so many steps, no further nested transaction begins */
     SIM_LONG_RARITY = 32,
     SIM_LONG_ROOM_BYTES = 1 << 20, /* smaller buffers would refuse a long transaction for ever */
-    SIM_EARLY_SHARE = 20, /* requests per thousand that ask for format 3 before the upgrade */
 };
 
 /* ---- encoding ---- */
@@ -426,8 +425,7 @@ static void chosen_grant(struct draft *d)
 
 static void renewal(struct draft *d)
 {
-    bool groups = d->sim->model.now.header.format >= STATE_FORMAT_4;
-    for (uint64_t left = groups ? 1 + prng_below(d->g, 2) : 1; left > 0; left--)
+    for (uint64_t left = 1 + prng_below(d->g, 2); left > 0; left--)
         add_step(d, TXN_THEN, TXN_RENEW, SIM_NO_KEY)->lease = sim_draw_lease(d->sim);
 }
 
@@ -458,12 +456,6 @@ static const struct shape *any_shape(struct prng *g)
     return shape;
 }
 
-static bool wants_format_3(struct sim *s, uint32_t share)
-{
-    return sim_has(s, SIM_WITH_UPGRADE) &&
-           sim_chance(&s->txns, sim_model_upgraded(s) ? share : SIM_EARLY_SHARE);
-}
-
 static bool only_reads(const struct draft *d)
 {
     for (uint32_t i = 0; i < d->count; i++)
@@ -479,13 +471,12 @@ static bool may_repeat(const struct sim_step *step)
                                        (step->kind == TXN_CLEAR && step->end == SIM_NO_KEY));
 }
 
-/* Makes some transactions of format 6 long, by repeating a step that costs little. Returns false if it leaves this one. */
+/* Makes some transactions long, by repeating a step that costs little. Returns false if it leaves this one. */
 static bool set_long(struct sim *s, struct sim_record *r, const struct draft *d)
 {
     const struct sim_plan *p = &s->plan;
     const struct sim_step *step = d->steps, *end = d->steps + d->count;
-    if (s->model.now.header.format < STATE_FORMAT_6 || s->calm ||
-        s->model.record_count % SIM_LONG_RARITY != 0 ||
+    if (s->calm || s->model.record_count % SIM_LONG_RARITY != 0 ||
         sim_min(p->pending_bytes, p->write_buffer_bytes) < SIM_LONG_ROOM_BYTES ||
         p->line_bytes_ms > 0 || p->value_scale > 1)
         return false;
@@ -504,7 +495,7 @@ static bool set_long(struct sim *s, struct sim_record *r, const struct draft *d)
 
 void sim_draw_txn(struct sim *s, struct sim_record *r)
 {
-    if (!wants_format_3(s, s->plan.txn_share))
+    if (!sim_chance(&s->txns, s->plan.txn_share))
         return;
     const struct shape *shape = any_shape(&s->txns);
     struct draft d = {.sim = s, .g = &s->txns};
@@ -577,12 +568,12 @@ static void draw_past(struct sim *s, struct sim_record *r)
 
 void sim_draw_later_read(struct sim *s, struct sim_record *r)
 {
-    if (!wants_format_3(s, 500))
+    if (!sim_chance(&s->txns, 500))
         return;
     uint64_t how = prng_below(&s->txns, 8);
-    if (how == 0 && sim_has(s, SIM_WITH_TRANSACTIONS) && sim_model_upgraded(s))
+    if (how == 0 && sim_has(s, SIM_WITH_TRANSACTIONS))
         draw_look(s, r);
-    else if (how == 1 && sim_has(s, SIM_WITH_LEASES) && sim_model_upgraded(s))
+    else if (how == 1 && sim_has(s, SIM_WITH_LEASES))
         r->kind = SIM_LEASES;
     else if (how > 1 && sim_has(s, SIM_WITH_HISTORY))
         draw_past(s, r);

@@ -66,7 +66,7 @@ void sim_txn_set(struct sim *s, struct sim_record *r, const struct sim_step *ste
 void sim_txn_encode(const struct sim *s, const struct sim_txn *t, struct buf *out);
 enum command_need sim_txn_need(const struct sim_txn *t);
 
-/* These turn a record that a client has drawn into one that needs format 3, or leave it alone. */
+/* These turn a record that a client has drawn into one of these requests, or leave it alone. */
 void sim_draw_txn(struct sim *s, struct sim_record *r);
 void sim_draw_later_read(struct sim *s, struct sim_record *r);
 bool sim_draw_advance(struct sim *s, struct sim_record *r); /* returns whether it did */

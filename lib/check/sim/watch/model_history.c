@@ -60,8 +60,6 @@ void sim_model_history_settle(struct sim *s)
         return;
     group_add(s, bytes);
     struct state_header *header = &s->model.now.header;
-    if (header->format < STATE_FORMAT_4)
-        return;
     if (header->timeline_last_ms > now->wall_ms + TIMELINE_SLACK_MS)
         header->timeline_start_ms = header->timeline_last_ms = now->wall_ms;
     header->timeline_last_ms = sim_max(header->timeline_last_ms, now->wall_ms);
@@ -132,8 +130,6 @@ void sim_model_header(const struct sim_node *n, const struct state_header *h, ra
     struct sim_after *want = &n->sim->model.after[index];
     const struct state_header *w = &want->header;
     SIM_MUST(n, h->format == w->format && h->shift == w->shift, "has the wrong format or shift");
-    if (!state_upgraded(w))
-        return;
     SIM_MUST(n,
              h->mirror_role == w->mirror_role && h->mirror_revision == w->mirror_revision &&
                  h->frozen_version == w->frozen_version && h->lease_grace_ms == w->lease_grace_ms,
@@ -226,8 +222,6 @@ static void history_ends(struct sim *s)
 
 void sim_leftovers_end(struct sim *s)
 {
-    if (!sim_model_upgraded(s))
-        return;
     sim_run_until(s, s->now_us + SIM_LEFTOVERS_US, has_no_leases);
     SIM_MUST(&s->nodes[sim_leader(s)], has_no_leases(s), "does not end all leases and waiters");
     history_ends(s);

@@ -134,10 +134,7 @@ static void read_events(struct sim_watcher *w, uint32_t takes, uint32_t visits)
     if (w->at.version == 0)
         begin(w, n->state);
     kv_version from = w->at.version;
-    bool upgraded = state_upgraded(state_header(n->state));
-    int want = !upgraded                               ? ERR_UPGRADE_PENDING
-               : from <= state_header(n->state)->floor ? ERR_COMPACTED
-                                                       : 0;
+    int want = from <= state_header(n->state)->floor ? ERR_COMPACTED : 0;
     /* A watcher that began in the future has not passed the events since then. */
     while (w->next < s->model.history.count && s->model.history.changes[w->next].version < from)
         w->next++;
@@ -198,7 +195,7 @@ void sim_watchers_make(struct sim *s)
 
 void sim_watchers_catch_up(struct sim *s, raft_id node)
 {
-    for (uint32_t i = 0; i < s->plan.watchers && sim_model_upgraded(s); i++) {
+    for (uint32_t i = 0; i < s->plan.watchers; i++) {
         s->watchers.all[i].node = node;
         read_events(&s->watchers.all[i], UINT32_MAX, UINT32_MAX);
     }
