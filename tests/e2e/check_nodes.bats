@@ -44,6 +44,11 @@ has_run_directory() {
     assert_equal "$(ls -A "$TMPDIR")" ''
 }
 
+@test "nodes: a cluster switches from each old data format under faults" {
+    run -0 nodes --layout formats --seeds 1..4
+    assert_line 'no violation'
+}
+
 @test "nodes: --time ends a long range of seeds" {
     run -0 nodes --seeds 1..1000000 --time 1ms --jobs 1
     assert_line --regexp '^1 seeds, '

@@ -8,6 +8,7 @@
 #include "lib/check/nodes/etcd/conversion_internal.h"
 #include "lib/check/nodes/fault/clones_internal.h"
 #include "lib/check/nodes/fault/faults_internal.h"
+#include "lib/check/nodes/fault/formats_internal.h"
 #include "lib/check/nodes/fault/narrow_internal.h"
 #include "lib/check/nodes/fault/signals_internal.h"
 #include "lib/check/nodes/fault/space_internal.h"
@@ -57,6 +58,7 @@ void coverage_init(void)
     narrow_register();
     signals_register();
     clones_register();
+    formats_register();
     changes_register();
     archivers_register();
     first_operation = json_object_size(numbers);

@@ -45,6 +45,7 @@ enum layout {
     LAYOUT_NARROW,
     LAYOUT_SIGNALS,
     LAYOUT_CLONES,
+    LAYOUT_FORMATS,
     LAYOUTS
 };
 

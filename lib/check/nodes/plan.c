@@ -2,6 +2,7 @@
 #include <limits.h>
 
 #include "lib/check/nodes/fault/clones_internal.h"
+#include "lib/check/nodes/fault/formats_internal.h"
 #include "lib/check/nodes/fault/narrow_internal.h"
 #include "lib/check/nodes/fault/signals_internal.h"
 #include "lib/kv/state.h"
@@ -91,7 +92,7 @@ static void make_space(struct prng *p, struct plan *plan)
     plan->members = (unsigned)(clusters > 1 ? ONE_OF(p, 1, 3, 3) : ONE_OF(p, 1, 3, 3, 3, 3, 5));
     plan->mirrors = clusters > 1 && one_in(p, 2);
     plan->quota_bytes = etcd && one_in(p, 3) ? ONE_OF(p, 2, 3) << 20 : 0;
-    plan->format = !etcd && one_in(p, 4) ? STATE_FORMAT_4 : plan->format;
+    plan->format = !etcd && one_in(p, 4) ? STATE_FORMAT_6 : plan->format;
     plan->faults = (unsigned)ONE_OF(p, 0, 2, 4, 8);
     plan->duration = ONE_OF(p, 8, 16) * OS_S;
     plan->value_bytes = (uint32_t)ONE_OF(p, 380, 1000, 30000, 30000, 200000);
@@ -114,13 +115,12 @@ static void draw_healing(struct plan *plan)
     plan->spare_ms = ONE_OF(p, 3000, 6000);
 }
 
-/* The model does not know the faults that format 3 has when keys change their cluster. */
+/* A run in format 6 may be upgraded by the operator. */
 static unsigned draw_format(struct prng *p, const struct plan *plan)
 {
-    if (plan->clusters == 1 && one_in(p, 5))
-        return STATE_FORMAT_3;
     struct prng chance = random_stream("format", 0);
-    return one_in(&chance, 4) ? STATE_FORMAT_4 : STATE_FORMAT_LATEST;
+    return (plan->clusters == 1 && one_in(p, 5)) || one_in(&chance, 4) ? STATE_FORMAT_6
+                                                                       : STATE_FORMAT_7;
 }
 
 /* These layouts follow from the number of the seed, so that each short series has all of them. */
@@ -171,7 +171,8 @@ void plan_draw(void)
                                                  "full disks",
                                                  [LAYOUT_NARROW] = "narrow links",
                                                  [LAYOUT_SIGNALS] = "signals",
-                                                 [LAYOUT_CLONES] = "clones"};
+                                                 [LAYOUT_CLONES] = "clones",
+                                                 [LAYOUT_FORMATS] = "old formats"};
     struct plan *plan = &world.plan;
     struct prng chance = random_stream("plan", 0), *p = &chance;
     plan->layout = draw_layout(p);
@@ -219,6 +220,8 @@ void plan_draw(void)
         signals_plan(p, plan);
     if (plan->layout == LAYOUT_CLONES)
         clones_plan(p, plan);
+    if (plan->layout == LAYOUT_FORMATS)
+        formats_plan(p, plan);
     draw_healing(plan);
     limits_draw(plan);
     tell("plan", "%s: %u x %u nodes, format %u%s%s%s, %u clients, %u watchers, %" PRIu64 " s",
@@ -243,12 +246,13 @@ bool plan_has_model(void)
 bool plan_has_scenes(const struct plan *plan)
 {
     return plan->layout == LAYOUT_NARROW || plan->layout == LAYOUT_SIGNALS ||
-           plan->layout == LAYOUT_CLONES;
+           plan->layout == LAYOUT_CLONES || plan->layout == LAYOUT_FORMATS;
 }
 
 bool plan_has_damage(const struct plan *plan)
 {
-    return plan->members >= 3 && plan->faults > 0 && plan->layout != LAYOUT_SPACE;
+    return plan->members >= 3 && plan->faults > 0 && plan->layout != LAYOUT_SPACE &&
+           plan->layout != LAYOUT_FORMATS;
 }
 
 bool item_runs(unsigned number)

@@ -52,8 +52,9 @@ static struct call *insist(struct client *c, const char *kind, json_t *request)
 static const char *without_leader(void)
 {
     EACH_CLUSTER(c)
-        if (c->commit_count < 2)
-            return text("cluster %c has not begun", c->name);
+        if (c->commit_count == 0 ||
+            cluster_latest(c)->after->facts->header.format != world.plan.format)
+            return text("cluster %c has not begun in format %u", c->name, world.plan.format);
     EACH_NODE(n)
         if (!node_has_served(n))
             return text("%s does not serve", n->host->name);
@@ -65,12 +66,16 @@ static const char *unconverted(void)
     return *cluster_urls(nullptr) ? nullptr : "no member has converted etcd's data";
 }
 
-static void start_faults(void)
+/* A founder is killed as soon as it has stored the first entry, which is usually before the first election. */
+static void restart_founders(struct prng *p)
 {
-    world.began = os_now();
-    world.healed_at = OS_NEVER;
-    world.busy++;
-    os_thread(faults_run, nullptr);
+    EACH_NODE(n) {
+        while (raft_states_id(n) == 0)
+            os_sleep(OS_MS);
+        tell("fault", "crash of the founder %s", n->host->name);
+        node_kill(n, os_now() + between(p, 1, world.plan.election_ms * OS_MS));
+    }
+    world.result->faults++;
 }
 
 /* The faults of a conversion begin before it, and the clients as soon as one member serves. */
@@ -78,12 +83,15 @@ static void start_clusters(void)
 {
     if (world.plan.layout == LAYOUT_CONVERSION) {
         conversion_start();
-        start_faults();
+        faults_start();
         await_that(PROMISE_PROGRESS, unconverted);
         return;
     }
     for (unsigned i = 0; i < world.plan.clusters; i++)
         cluster_found(world.plan.members);
+    struct prng p = random_stream("founders", 0);
+    if (world.plan.faults > 0 && one_in(&p, 4))
+        restart_founders(&p);
     await_that(PROMISE_PROGRESS, without_leader);
 }
 
@@ -93,7 +101,7 @@ static void start_items(void)
     const struct plan *plan = &world.plan;
     world.began = os_now();
     if (plan->layout != LAYOUT_CONVERSION)
-        start_faults();
+        faults_start();
     world.busy += plan->clients + 1;
     os_thread(operator_run, nullptr);
     floods_start();

@@ -281,7 +281,7 @@ const char *cluster_option(const struct cluster *c); /* that lists its nodes, ex
 
 /* ---- faults.c ---- */
 void faults_register(void);
-void faults_run(void *unused);
+void faults_start(void);       /* in a thread which `busy` counts */
 bool faults_have_lasted(void); /* so long that a leader may have stopped counting on a member */
 void faults_follow_write(const struct node *n); /* it is the first to have applied one */
 

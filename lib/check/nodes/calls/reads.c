@@ -69,8 +69,6 @@ static json_t *model_time(struct sketch *d)
     history_point_parse(slice_str(string_of(d->request, "at_time")), &time);
     if (strcmp(error, "compacted") == 0)
         return refuse_time(d, history_point_ms(time));
-    if (strcmp(error, "upgrade_pending") == 0 && world.plan.format < STATE_FORMAT_4)
-        return json_deep_copy(d->reply);
     for (const struct change *c = truth_head(__builtin_ctz(d->call->keys)); c && world.losses == 0;
          c = c->former) {
         bool known = !d->call->stale && c->commit->known_at < d->call->sent_at;

@@ -123,8 +123,7 @@ static enum ending classify(const struct call *call)
 {
     const char *error = string_of(call->reply, "error"),
                *outcome = string_of(call->reply, "outcome");
-    /* A stale read may show the state from before the first entries, which is in format 2. */
-    bool passing = error_passes(error) || (call->stale && strcmp(error, "upgrade_pending") == 0);
+    bool passing = error_passes(error);
     if (*error && call->writes && !*outcome)
         violated(PROMISE_PROTOCOL, call->keys, "%s: the error of a write has no outcome",
                  call_shown(call));

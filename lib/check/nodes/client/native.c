@@ -253,9 +253,9 @@ static void check_options(const struct stream *s, const struct call *call, int c
 /* Of the errors of a HEAD, only the status is left. */
 static json_t *error_of_head(const struct stream *s)
 {
-    static const int codes[] = {ERR_NOT_FOUND, ERR_WRONG_CLUSTER,  ERR_UNAUTHENTICATED,
-                                ERR_FORBIDDEN, ERR_OVERLOADED,     ERR_NO_LEADER,
-                                ERR_TIMEOUT,   ERR_UPGRADE_PENDING};
+    static const int codes[] = {ERR_NOT_FOUND, ERR_WRONG_CLUSTER, ERR_UNAUTHENTICATED,
+                                ERR_FORBIDDEN, ERR_OVERLOADED,    ERR_NO_LEADER,
+                                ERR_TIMEOUT};
     int code = s->status != 421                     ? ERR_INTERNAL
                : world.plan.layout == LAYOUT_MIRROR ? ERR_STANDBY
                                                     : ERR_WRONG_SHARD;

@@ -524,15 +524,14 @@ static unsigned keys_passed(const struct sketch *d)
     return count;
 }
 
-/* The limit of data format 3 also applies to deletions while a disk is short of space. Even a serializable
+/* The narrow limit on ranges applies to writes while a disk is short of space. Even a serializable
  * read asks the leader before it calls a revision a future one. */
 static json_t *model_of(struct sketch *d, operation *run)
 {
     struct run r = {d, .now = d->commit->version -
                               (d->state == d->commit->before && !d->commit->unversioned)};
     json_t *reply = run(&r, d->request);
-    bool limited =
-        world.plan.format < STATE_FORMAT_4 ? run != run_range : d->call->writes && disk_was_full();
+    bool limited = d->call->writes && disk_was_full();
     /* A write first counts its ranges of the past, in both branches. */
     bool tried = world.plan.small && d->call->writes && reads_up_to(d->request, UINT64_MAX);
     if (limited && reply_is(d, "too_large") && (tried || keys_passed(d) > limits_range_rows()))

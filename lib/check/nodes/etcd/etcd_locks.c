@@ -111,11 +111,6 @@ static json_t *model_contention(struct sketch *d)
         lives = d->call->ended_at - d->call->sent_at < (OWN_TTL_S - 1) * OS_S && world.losses == 0;
     if (strcmp(error, "lease_unknown") == 0)
         return refuse_if(d, !lives, error);
-    if (strcmp(error, "too_large") == 0) /* it reads its own key, and then all of its name */
-        return refuse_if(d,
-                         world.plan.format < STATE_FORMAT_4 &&
-                             json_object_size(d->state->contenders) >= limits_range_rows(),
-                         error);
     if (*error)
         return refuse_if(d, !etcd_is_outdated(d) && (!lives || (!own && d->call->repeatable)),
                          campaigns ? "election: session is expired" : "mutex: session is expired");

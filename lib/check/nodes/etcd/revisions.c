@@ -1,11 +1,10 @@
-/* In format 5, raftkv-etcd begins at revision 1, and each entry that changes keys adds exactly 1. */
+/* raftkv-etcd begins at revision 1, and each entry that changes keys adds exactly 1. */
 #include "lib/base/hash.h"
 #include "lib/check/nodes/client/client_internal.h"
 
 bool revisions_are_dense(const struct commit *x)
 {
-    const struct state_header *h = &x->after->facts->header;
-    return world.plan.etcd && h->format >= STATE_FORMAT_5 && h->stage == STAGE_OPEN;
+    return world.plan.etcd && x->after->facts->header.stage == STAGE_OPEN;
 }
 
 static int add_key(void *sum, const struct row *row)

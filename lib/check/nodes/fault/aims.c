@@ -35,7 +35,7 @@ static const struct {
     [AIM_FLUSH] = {"a flush", 6, 4, nullptr, LAYOUT_ANY},
     [AIM_VOTE] = {"a vote", 4, 2, nullptr, LAYOUT_ANY},
     [AIM_TRANSFER] = {"a transfer of leadership", 1, 3, nullptr, LAYOUT_ANY},
-    [AIM_KEYS] = {"a hand-over of keys", 1, 5, nullptr, LAYOUT_ANY},
+    [AIM_KEYS] = {"a hand-over of keys, or the switch of an old format", 1, 5, nullptr, LAYOUT_ANY},
     [AIM_MEMBERS] = {"a change of members", 1, 5, nullptr, LAYOUT_ANY},
     [AIM_MARK] = {"a rare marked situation", 4, 4, nullptr, LAYOUT_ANY},
 };

@@ -202,7 +202,7 @@ static bool loses_page(const struct file *now, const struct file *before, size_t
 }
 
 /* A sector has either size. A page of kv.db that is wholly an earlier version of itself has a valid checksum, and only
- * format 5 has the sum list that reveals it; see raftkv-limits(7). */
+ * the sum list reveals it; see raftkv-limits(7). */
 static const char *lose_write(struct prng *p, const struct file *now, const struct file *before)
 {
     struct file list = read_file(text("%s" SUM_LIST_SUFFIX, now->path));
@@ -286,7 +286,7 @@ static void wipe(struct node *n, uint64_t until)
     damage_erase(n);
     damage_of(n)->found = !world.plan.unattended;
     if (!n->start[0])
-        n->start[0] = "--standby";
+        n->start[0] = "--waiting";
 }
 
 /* raftkv-etcd refuses a wiped member only if the others know that it has run; see lib/member/etcd/README.md. */

@@ -339,14 +339,14 @@ static void strike(struct fault *f, unsigned item)
     const struct fault_kind *kind = draw_kind(p);
     uint64_t longest_ms = ONE_OF(p, 100, 1000, 3000, 7000),
              duration = between(p, 1, longest_ms * OS_MS);
-    bool converts = plan->layout == LAYOUT_CONVERSION,
-         aimed = one_in(p, plan->clusters > 1 || converts ? 2 : 3);
+    bool early = plan->layout == LAYOUT_CONVERSION || plan->layout == LAYOUT_FORMATS,
+         aimed = one_in(p, plan->clusters > 1 || early ? 2 : 3);
     if (aimed && !kind->damage && one_in(p, 2)) { /* another leader must continue the step */
         kind = &kinds[prng_below(p, DEPOSING_KINDS + plan->os.power_fails)];
         duration += 2 * plan->election_ms * OS_MS;
     }
     uint64_t delay = prng_below(p, plan->duration);
-    os_sleep(aimed && converts ? 0 : delay);
+    os_sleep(aimed && early ? 0 : delay);
     f->node = aimed ? aims_await_any(p, world.began + plan->duration) : draw_victim(p);
     begin(f, kind, duration, item);
 }
@@ -373,7 +373,7 @@ static void run_item(void *argument)
     os_notify(&pending);
 }
 
-void faults_run(void *)
+static void faults_run(void *)
 {
     static unsigned items[FAULTS_MAX];
     const struct plan *plan = &world.plan;
@@ -392,4 +392,12 @@ void faults_run(void *)
         n->host->sync_fails = false;
     world.healed_at = os_now();
     thread_ends();
+}
+
+void faults_start(void)
+{
+    world.began = os_now();
+    world.healed_at = OS_NEVER;
+    world.busy++;
+    os_thread(faults_run, nullptr);
 }

@@ -137,7 +137,8 @@ bool repairs_explain_exit(const struct node *n, int status, const char *last_lin
 
 /* ---- directories.c ---- */
 void directories_register(void);
-bool directories_pass(const struct node *n); /* that of one stopped node */
-void directories_verify(void);               /* after all nodes have stopped */
+void directories_compare(const struct cluster *c); /* only verifies those of its members together */
+bool directories_pass(const struct node *n);       /* that of one stopped node */
+void directories_verify(void);                     /* after all nodes have stopped */
 
 #endif

@@ -32,7 +32,7 @@ static void replace_member(struct node *n)
     const struct cluster *c = n->cluster;
     const char *name = n->host->name;
     damage_erase(n);
-    n->start[0] = "--standby";
+    n->start[0] = "--waiting";
     n->start[1] = n->start[2] = nullptr;
     node_release(n);
     for (uint64_t began = os_now(); has_id(c, damage_of(n)->id);)

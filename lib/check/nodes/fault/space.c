@@ -242,10 +242,7 @@ void space_run(void)
     draw_shortage(&p);
     space_set_up();
     os_sleep(SETTLE_S * OS_S);
-    world.began = os_now();
-    world.healed_at = OS_NEVER;
-    world.busy = 1;
-    os_thread(faults_run, nullptr);
+    faults_start();
     bool was_refused = fill();
     tell("run", "the client has ended%s", was_refused ? ", because a write is refused" : "");
     if (was_refused)

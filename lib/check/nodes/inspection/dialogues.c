@@ -76,7 +76,7 @@ static const struct exchange native_requests[] = {
     {"POST /members {'name':'other','url':'none'}", .status = BAD},
     {"POST /leader {'to':'none'}", 404, .parts = CODE("not_found")},
     {"POST /leader/prefer {'zone':'none'}", 409, .parts = CODE("conflict") "|'retryable':false"},
-    {"POST /upgrade?format=3 {}", 200, .parts = "!'format':3"},
+    {"POST /upgrade?format=6 {}", 200, .parts = "'format':"},
     {"GET /backup?index=1&offset=0", 404, .parts = CODE("not_found")},
     {"GET /archives", 200, .parts = "'archives':[]"},
     {"DELETE /archives/0000000000000001", 404, .parts = CODE("not_found")},

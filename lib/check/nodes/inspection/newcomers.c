@@ -71,7 +71,7 @@ void newcomer_passes(struct prng *p, const struct node *n)
     bool joins = one_in(p, 2), votes = one_in(p, 2);
     struct node *newcomer = joins ? node_new(n->cluster, text("--join=%s", n->url),
                                              votes ? nullptr : "--learner", nullptr)
-                                  : node_new(n->cluster, "--standby", nullptr, nullptr);
+                                  : node_new(n->cluster, "--waiting", nullptr, nullptr);
     const char *name = newcomer->host->name;
     if (!joins)
         add_standby(n, newcomer, votes);

@@ -352,8 +352,7 @@ static void judge_own_write(const struct call *call, const struct sketch *d)
     bool shown = d->commit->version >= call->own_write->version;
     EACH_KEY(k, x ? x->changed & d->state->owned : 0)
         shown &= change_at(d->state->rows[k], x->version) == x->after->rows[k];
-    /* Format 3 remembers only the last restore; see CHANGELOG.md. */
-    if (!shown && (world.plan.format > STATE_FORMAT_3 || world.losses < 2))
+    if (!shown)
         violated_at(call->ended_at, PROMISE_OWN_WRITES, call->keys,
                     "%s, from a state without the write of %s", call_shown(call),
                     call_shown(call->own_write));

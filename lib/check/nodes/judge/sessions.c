@@ -12,7 +12,6 @@ struct last_write {
     uint64_t base, base_seq,
         base_losses; /* the highest base of any copy, and the write that has left it */
     const struct commit *commit;
-    bool forked; /* format 3 may continue the session in two shards from now on */
 };
 
 static struct last_write *last_write_of(const struct command *c)
@@ -49,8 +48,7 @@ static void follow_base(struct last_write *last, const struct commit *x, const s
 {
     char space[COMMAND_CLIENT_BYTES + 1];
     uint64_t base = state_session_base(s, command_session(c, space));
-    if (state_format(state_header(s)) < STATE_FORMAT_4 || (c->seq == 1 && !c->has_since) ||
-        revisions_are_dense(x))
+    if ((c->seq == 1 && !c->has_since) || revisions_are_dense(x))
         return;
     if (c->seq > last->base_seq && x->version <= last->base && last->base_losses == world.losses)
         violated(PROMISE_LINEARIZABILITY, ALL_KEYS,
@@ -92,13 +90,10 @@ void sessions_follow(const struct commit *x, const struct state *s, const struct
         return;
     struct last_write *last = last_write_of(&c);
     follow_base(last, x, s, &c);
-    if (!has_one_shard(&c)) {
-        last->forked |= state_format(state_header(s)) < STATE_FORMAT_4;
+    if (!has_one_shard(&c))
         return;
-    }
     /* A restore or promotion may have lost the last write. Without `since`, a forgotten session can begin again. */
-    bool binds =
-        last->commit && !last->forked && last->losses == world.losses && (c.seq > 1 || c.has_since);
+    bool binds = last->commit && last->losses == world.losses && (c.seq > 1 || c.has_since);
     if (binds && c.seq <= last->seq)
         violated(PROMISE_LINEARIZABILITY, ALL_KEYS,
                  "cluster %c applies write %" PRIu64 " of session %.*s as version %" PRIu64

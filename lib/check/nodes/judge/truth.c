@@ -6,6 +6,7 @@
 #include "lib/base/mem.h"
 #include "lib/check/nodes/etcd/conversion_internal.h"
 #include "lib/check/nodes/etcd/etcd_internal.h"
+#include "lib/check/nodes/fault/formats_internal.h"
 #include "lib/check/os/interpose.h"
 #include "lib/kv/auth/auth.h"
 #include "lib/kv/index/index.h"
@@ -417,6 +418,8 @@ WRAP(int, state_apply, struct state *s, struct entry *e, struct apply_result *re
     bool converts = n && world.plan.layout == LAYOUT_CONVERSION;
     if (converts)
         conversion_applies(s);
+    if (n && world.plan.layout == LAYOUT_FORMATS)
+        formats_follow(s, e);
     int code = real_state_apply(s, e, result, err);
     if (code != 0 || !n)
         return code;

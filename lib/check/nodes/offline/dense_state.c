@@ -1,6 +1,6 @@
 /*
  * Takes a state of raftkv-etcd from format 4 to dense versions, while new sessions displace each other. The clusters of
- * raftkv-etcd begin in format 5 or later, so none of their sessions is older than the dense versions.
+ * raftkv-etcd begin in the latest format, so none of their sessions is older than the dense versions.
  */
 #include "lib/base/mem.h"
 #include "lib/check/nodes/offline/offline_internal.h"

@@ -47,7 +47,7 @@ static bool must_be_intact(const struct node *n)
            (plan_has_model() ? n->member : n->stopping);
 }
 
-static void verify_cluster(const struct cluster *c)
+void directories_compare(const struct cluster *c)
 {
     const char *paths[NODES_MAX];
     size_t count = 0;
@@ -68,7 +68,7 @@ void directories_verify(void)
     const struct node *chosen = nullptr;
     unsigned count = 0;
     EACH_CLUSTER(c)
-        verify_cluster(c);
+        directories_compare(c);
     EACH_NODE(n)
         if (world.plan.layout != LAYOUT_SPACE && must_be_intact(n) && one_in(&p, ++count))
             chosen = n;

@@ -180,13 +180,17 @@ static void on_output(void *, int, const char *line)
     tell("check", "%s", line);
 }
 
-/* The disk records the writes only of a process that has an owner. */
-static void run_process(void (*run)(void), bool loses_power)
+/* The disk records the writes only of a process that has an owner. A restore takes its versions from the clock, which
+ * must have passed those of all other hosts. */
+void offline_process(void (*run)(void), bool loses_power)
 {
     static struct os_program program = {.main = offline_main};
     static const char *const arguments[] = {"offline", nullptr};
-    if (!task)
+    if (!task) {
         os_program_init(&program);
+        host = os_host_new(OFFLINE_HOST);
+        host->wall_shift_ms = 2 * (int64_t)WALL_SHIFT_MS;
+    }
     task = run;
     struct os_process *p = os_spawn(&(struct os_command){.host = host,
                                                          .program = &program,
@@ -199,18 +203,15 @@ static void run_process(void (*run)(void), bool loses_power)
         os_power_loss(p, 0);
 }
 
-/* A restore takes its versions from the clock, which must have passed those of all other hosts. */
 void offline_run(const struct node *n)
 {
     struct prng p = random_stream("offline", 2);
-    host = os_host_new(OFFLINE_HOST);
-    host->wall_shift_ms = 2 * (int64_t)WALL_SHIFT_MS;
     examined = n;
-    run_process(check_files, false);
+    offline_process(check_files, false);
     if (one_in(&p, 2))
-        run_process(dense_state_exercise, false);
+        offline_process(dense_state_exercise, false);
     if (world.plan.os.power_fails && one_in(&p, 2)) {
-        run_process(log_file_reuse_wal, true);
-        run_process(log_file_recover, false);
+        offline_process(log_file_reuse_wal, true);
+        offline_process(log_file_recover, false);
     }
 }

@@ -232,9 +232,6 @@ void clusters_prove_progress(void)
          mirrors ? spare->role != MIRROR_STANDBY : !spare->in_store || !owned_by(spare);
          operator_waits(began,
                         mirrors ? "a mirror cannot be started" : "a range cannot be moved")) {
-        /* A founder that restarts before the first election leaves its cluster in format 2; see raftkv-upgrade(7). */
-        if (strstr(ctl_error(), "needs data format 3") && world.result->faults > 0)
-            ctl(cluster_urls(spare), "upgrade");
         ctl(cluster_urls(source), "%s --to %s --wait 10s",
             mirrors ? "mirror start" : text("shard move --start=%s --force", border(KEYS / 2)),
             cluster_urls(spare));

@@ -31,7 +31,7 @@ static bool add(struct prng *p)
     if (!c)
         return false;
     const char *urls = cluster_urls(c);
-    const struct node *n = node_new(c, "--standby", nullptr, nullptr);
+    const struct node *n = node_new(c, "--waiting", nullptr, nullptr);
     bool learner = one_in(p, 2);
     ctl(urls, "member add %s %s --wait 5s%s", n->host->name, n->url, learner ? " --learner" : "");
     if (learner && one_in(p, 2))
@@ -79,7 +79,7 @@ static bool replace(struct prng *p)
     if (!old || !old->member || !room_for(0, 1) || awaits_first_contact(c) || cluster_is_damaged(c))
         return false;
     const char *urls = cluster_urls(c);
-    const struct node *n = node_new(c, "--standby", nullptr, nullptr);
+    const struct node *n = node_new(c, "--waiting", nullptr, nullptr);
     if (ctl(urls, "member replace %s %s %s --wait 5s", old->host->name, n->host->name, n->url) !=
         EXIT_DONE)
         return true;
@@ -121,7 +121,7 @@ void members_prove_progress(struct prng *p)
     if (!c)
         return;
     const char *urls = cluster_urls(c);
-    const struct node *n = node_new(c, "--standby", nullptr, nullptr);
+    const struct node *n = node_new(c, "--waiting", nullptr, nullptr);
     for (uint64_t began = os_now(); !n->member; operator_waits(began, "a member cannot be added"))
         ctl(urls, "member add %s %s --wait 5s", n->host->name, n->url);
 }
