@@ -1,6 +1,7 @@
 /* raftkv-check run: tests real nodes under load and faults (see lib/check/run/run.h). */
 #include <dirent.h>
 #include <errno.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -149,7 +150,7 @@ static const struct opt options[] = {
         .value = &data_format,
         .argument = "N",
         .help = "data format in which the nodes start",
-        .min = STATE_FORMAT_2,
+        .min = STATE_FORMAT_5,
         .max = STATE_FORMAT_LATEST,
         .fallback = "that of the nodes; with --upgrade, the one before the latest",
     },
@@ -329,8 +330,6 @@ static int check_faults(const struct run_options *o)
 static int check_protocol(const struct run_options *o)
 {
     const char *port = o->protocol == CLIENT_ETCD ? "--etcd-port" : "--grpc-port";
-    if (o->protocol == CLIENT_ETCD && o->data_format == 2)
-        return command_usage(&run_command, "--protocol etcd needs data format 3 from the start");
     if (o->protocol == CLIENT_ETCD && strcmp(o->consistency, "lease") == 0)
         return command_usage(&run_command, "--consistency: etcd's API has no lease reads; use "
                                            "linearizable, or stale for serializable reads");
@@ -342,18 +341,37 @@ static int check_protocol(const struct run_options *o)
     return 0;
 }
 
-/* Returns 0 for a program that has no formats to choose from. */
+/* Returns 0 for a program that has none of the formats that are served. */
 static uint32_t latest_format_of(const char *program)
 {
-    for (uint32_t format = STATE_FORMAT_LATEST; format_has(format, FEATURE_SYSTEM_TABLE); format--)
+    for (uint32_t format = STATE_FORMAT_LATEST; format >= STATE_FORMAT_SERVED; format--)
         if (program_has_format(program, format))
             return format;
+    return 0;
+}
+
+/* raftkv-etcd cannot be told a format, so it begins in the latest one of the former program. Its cluster gets users, because
+ * the members then treat each other's requests differently. */
+static int choose_etcd_upgrade(struct run_options *o)
+{
+    if (!former_program || data_format || !program_has_option(program_path, "raftkv-etcd") ||
+        !program_has_option(former_program, "--initial-advertise-peer-urls") ||
+        !program_has_option(former_program, "raftkv-etcd"))
+        return command_usage(&run_command,
+                             "--upgrade and --data-format cannot be used with etcd, and "
+                             "--upgrade-from only if both programs are raftkv-etcd");
+    o->upgrade_format = STATE_FORMAT_LATEST;
+    credentials_usual = (struct credentials){.user = "root"};
+    snprintf(credentials_usual.secret, sizeof(credentials_usual.secret), "check-%" PRIx64,
+             random_id());
     return 0;
 }
 
 /* Sets the formats in which an upgrade begins and ends. check_format refuses the nodes that cannot be upgraded. */
 static int choose_upgrade(struct run_options *o)
 {
+    if (o->runs_etcd)
+        return upgrade || data_format ? choose_etcd_upgrade(o) : 0;
     const uint32_t latest = upgrade && !endpoints_text ? latest_format_of(program_path) : 0;
     if (latest == 0)
         return 0;
@@ -362,7 +380,7 @@ static int choose_upgrade(struct run_options *o)
     const uint32_t former = former_program ? latest_format_of(former_program) : latest;
     if (former == 0)
         return command_usage(&run_command,
-                             "--upgrade-from: %s is not a raftkv-node of 0.2.0 or later",
+                             "--upgrade-from: %s is not a raftkv-node of 0.5.0 or later",
                              former_program);
     if (former > latest)
         return command_usage(&run_command, "--upgrade-from: %s is of a later release than %s",
@@ -384,20 +402,12 @@ static int check_format(const struct run_options *o)
                              "used with --endpoints",
                              option);
     if (o->runs_etcd)
-        return upgrade || data_format
-                   ? command_usage(&run_command, "%s cannot be used with etcd", option)
-                   : 0;
-    if (o->workload->watchers > 0 && o->data_format == 2 && !upgrade)
-        return command_usage(&run_command, "the %s workload needs data format 3; add --upgrade",
-                             o->workload->name);
-    if (!endpoints_text && (upgrade || data_format || o->workload->watchers > 0) &&
-        !program_has_option(program_path, "--data-format"))
-        return command_usage(&run_command,
-                             "%s needs nodes that support data format 3, and %s does not",
-                             upgrade || data_format ? option : "this workload", program_path);
-    if (data_format && !program_has_format(program_path, o->data_format))
-        return command_usage(&run_command, "--data-format: %s does not support format %u",
-                             program_path, (unsigned)data_format);
+        return 0;
+    const char *first = former_program ? former_program : program_path;
+    const uint32_t format = o->data_format ? o->data_format : STATE_FORMAT_LATEST;
+    if ((upgrade || data_format) && !program_has_format(first, format))
+        return command_usage(&run_command, "%s: %s does not serve data format %u", option, first,
+                             format);
     return 0;
 }
 
@@ -442,8 +452,6 @@ static int check_sites(const struct run_options *o)
                              "%s needs nodes that this command starts, so it "
                              "cannot be used with --endpoints",
                              option);
-    if (o->data_format == 2)
-        return command_usage(&run_command, "%s needs data format 3 from the start", option);
     if (o->protocol != CLIENT_HTTP)
         return command_usage(&run_command, "%s cannot be used with --protocol %s", option,
                              protocol_words[o->protocol]);

@@ -82,17 +82,28 @@ nothing_left() {
 }
 
 @test "run: the nodes start in the data format that is asked for" {
-    for format in 3 4 6; do
+    for format in 6 7; do
         paced_run --nodes 1 --time 1s --data-format "$format" --report "$format"
         run check data "$format/node1.raftkv"
         assert_output --partial "; format $format,"
     done
 }
 
+# bats test_tags=long
+@test "run: a cluster of the last release in format 5 or 6 is upgraded under kills" {
+    local format
+    build_release "$LAST_RELEASE"
+    for format in 5 6; do
+        run -0 check run --upgrade-from "$old_node" --data-format "$format" --time 4s --faults kill --workload txn --rate 100
+        assert_line --regexp "^restarts +3 nodes began with .* in data format $format,"
+        assert_line --regexp '^upgrade +the cluster was in data format 7 from '
+    done
+}
+
 @test "run: locks and watches across the upgrade and a killed node; a history that was tampered with is found" {
-    run check run --time 6s --seed 21 --faults kill --workload lock --upgrade --data-format 2 --rate 300 --report "$PWD/report"
+    run check run --time 6s --seed 21 --faults kill --workload lock --upgrade --rate 300 --report "$PWD/report"
     assert_success
-    assert_line --regexp '^upgrade +the cluster was in data format 6 from '
+    assert_line --regexp '^upgrade +the cluster was in data format 7 from '
     assert_line --regexp '^history +consistent: [0-9]+ records; transactions [1-9][0-9]*, locks [1-9].* events [1-9]'
     run check history --json - report/history.jsonl
     assert_success
@@ -395,16 +406,15 @@ run_went_wrong() { # WHAT: fails with the run's output, and with the logs that i
 --protocol grpc --endpoints http://a|cannot be used with --endpoints
 --protocol grpc --node-program /bin/true|/bin/true does not
 --protocol grpc --workload lock|lock workload cannot be used
---workload txn --data-format 2|txn workload needs data format 3
---workload txn --node-program /bin/true|/bin/true does not
+--data-format 5|does not serve data format 5
+--upgrade --node-program /bin/true|/bin/true does not
 --upgrade-from /bin/true|/bin/true is not a raftkv-node
 --upgrade --endpoints http://a|cannot be used with --endpoints
---upgrade --data-format 6|--upgrade cannot be used
---data-format 7|data-format
+--upgrade --data-format 7|--upgrade cannot be used
+--data-format 8|data-format
 --promote|--promote needs --mirror
 --faults partition-sites|partition-sites needs --mirror
 --mirror --endpoints http://a|cannot be used with --endpoints
---mirror --upgrade --data-format 2|--mirror needs data format 3
 --mirror --protocol etcd|cannot be used with --protocol etcd
 --mirror --node-program /bin/true|/bin/true does not
 --faults narrow+far-leader|two gray faults cannot be combined

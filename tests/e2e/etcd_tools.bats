@@ -105,6 +105,14 @@ bench_agrees_with_store() { # ADDRESSES
     assert_line --regexp '^history +linearizable'
 }
 
+# bats test_tags=long
+@test "etcd tools: raftkv-etcd of the last release is upgraded with users, under kills" {
+    build_release "$LAST_RELEASE"
+    holds --node-program "$RAFTKV_BIN/raftkv-etcd" --upgrade-from "${old_node%node}etcd" --time 8s --faults kill --workload txn
+    assert_line --regexp '^restarts +3 nodes began with '
+    assert_line --regexp '^upgrade +the cluster was in data format 7 from '
+}
+
 @test "etcd tools: an unknown outcome is not repeated, and lies are found" {
     start_etcd_cluster 1
     start_liar timeout
@@ -147,7 +155,7 @@ bench_agrees_with_store() { # ADDRESSES
     done <<END
 check|--endpoints 127.0.0.1:$port --faults transfer|transfer needs nodes that this command starts
 check|--consistency lease|no lease reads
-check|--upgrade --data-format 2|needs data format 3 from the start
+check|--node-program $RAFTKV_BIN/raftkv-etcd --upgrade|only if both programs are raftkv-etcd
 check|--node-program /bin/true|--etcd-port, and /bin/true does not
 bench|--local 1 -w counter|no additions
 bench|--local 1 --consistency lease|no lease reads
@@ -157,9 +165,6 @@ END
     run -10 check --endpoints "127.0.0.1:$port"
     assert_line --regexp '^result +inconclusive: no endpoint is serving requests'
     run -4 bench --endpoints "127.0.0.1:$port"
-    start_etcd_cluster 1 --data-format 2
-    run -10 check --endpoints "$(etcd_endpoints)"
-    assert_output --partial 'raftkv-ctl upgrade'
 }
 
 # bats test_tags=long

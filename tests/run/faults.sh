@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Every fault, and pairs of them, on three and on five nodes, with the workloads in turn; every fault with each of the
-# workloads txn, watch and lock; a few runs in data format 2 and across the upgrade; and every fault on a mirror
+# workloads txn, watch and lock; a few runs in data format 6 and across the upgrade; and every fault on a mirror
 # and on three shards; the faults that the cluster must heal, alone and among others:
 # faults.sh CHECK TIME FIRST_SEED [RESULTS [OPTION]...], CHECK being raftkv-check, TIME as in --time, further options of
 # raftkv-check run. A line each, and in RESULTS (a file) a JSON object each. What is violated is kept; exit status 9,
@@ -53,10 +53,10 @@ for fault in "${faults[@]}"; do
     done
 done
 for workload in "${workloads[@]}"; do
-    one 3 kill,partition "$workload" --data-format 2
+    one 3 kill,partition "$workload" --data-format 6
 done
 for workload in "${workloads[@]}" "${versioned[@]}"; do
-    one 3 "${faults[number++ * 7 % ${#faults[@]}]}" "$workload" --upgrade --data-format 2
+    one 3 "${faults[number++ * 7 % ${#faults[@]}]}" "$workload" --upgrade
 done
 # The last release is built from the history of the repository, which a source archive lacks.
 root=$(dirname "$0")/../..
@@ -65,6 +65,9 @@ former=$("$root/tests/compat/release.sh" "$(<"$root/tests/compat/last-release")"
     upgrade=(--upgrade-from "$former/raftkv-node")
 for workload in "${workloads[@]}" "${versioned[@]}"; do
     one 3 "${faults[number++ * 7 % ${#faults[@]}]}" "$workload" "${upgrade[@]}"
+done
+for workload in "${versioned[@]}"; do
+    [ -z "$former" ] || one 3 kill,partition "$workload" "${upgrade[@]}" --data-format 5
 done
 one 3 kill,partition txn --mirror "${upgrade[@]}"
 one 3 kill,partition txn --shards 2 "${upgrade[@]}"

@@ -8,6 +8,7 @@
 
 #include "lib/base/cause.h"
 #include "lib/base/check.h"
+#include "lib/client/auth.h"
 #include "lib/client/etcd.h"
 #include "lib/client/etcd_rpc.h"
 #include "lib/json/api_mirror.h"
@@ -77,12 +78,34 @@ int admin_transfer(struct fleet *c, unsigned site, const char *to, struct err *e
     return change(c, site, CLIENT_POST, "/leader", slice_str(body), err);
 }
 
+int admin_enable_users(struct fleet *c, const char *password, struct err *err)
+{
+    char user[BODY_BYTES];
+    snprintf(user, sizeof(user), "{\"name\":\"root\",\"password\":\"%s\"}", password);
+    const struct client_auth_change changes[] = {
+        {"POST", "/users", .body = slice_str(user)},
+        {"POST", "/roles", .body = slice_str("{\"name\":\"root\"}")},
+        {"PUT", "/users/root/roles/root", .body = {}},
+        {"POST", "/auth/enable", .body = slice_str("{}")},
+    };
+    struct client *client;
+    struct client_reply reply;
+    int code = open_client(c, 0, CLIENT_HTTP, nullptr, &client, err);
+    if (code != 0)
+        return code;
+    client_reply_init(&reply);
+    for (size_t i = 0; code == 0 && i < sizeof(changes) / sizeof(changes[0]); i++)
+        code = client_auth_change(client, &changes[i], &reply, err);
+    client_reply_release(&reply);
+    client_free(client);
+    return code;
+}
+
 int admin_upgrade(struct fleet *c, uint32_t format, struct err *err)
 {
-    char path[PATH_BYTES] = "/upgrade"; /* 0.2.0 knows only format 3, and not the parameter */
+    char path[PATH_BYTES];
     int code = 0;
-    if (format > STATE_FORMAT_3)
-        snprintf(path, sizeof(path), "/upgrade?format=%" PRIu32, format);
+    snprintf(path, sizeof(path), "/upgrade?format=%" PRIu32, format);
     for (unsigned site = 0; site < c->sites && code == 0; site++)
         code = change(c, site, CLIENT_POST, path, slice_str("{}"), err);
     return code;

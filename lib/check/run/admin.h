@@ -11,6 +11,8 @@
 
 /* If `to` is NULL, any member will do. */
 int admin_transfer(struct fleet *c, unsigned site, const char *to, struct err *err);
+/* Gives a cluster of raftkv-etcd the user root with this password, and enables authentication. */
+int admin_enable_users(struct fleet *c, const char *password, struct err *err);
 int admin_upgrade(struct fleet *c, uint32_t format, struct err *err); /* of all sites */
 /* Reads the member list from the first node that has one, which a wiped node has not. */
 int admin_members(struct fleet *c, unsigned site, struct api_status *status, struct err *err);

@@ -175,7 +175,7 @@ static void make_etcd_arguments(const struct fleet *c, const struct fleet_member
     struct buf list;
     first_members(c, m->site, &list);
     a->count = 0;
-    add_argument(a, "%s", c->program);
+    add_argument(a, "%s", m->outdated ? c->former_program : c->program);
     add_argument(a, "--name=%s", m->name);
     add_argument(a, "--data-dir=%s/%s.etcd", c->dir, m->name);
     add_argument(a, "--listen-peer-urls=http://127.0.0.1:%u", m->port);
@@ -223,12 +223,14 @@ static void make_arguments(const struct fleet *c, const struct fleet_member *m, 
         add_argument(a, "--scrub-interval=2s");
     }
     if (m->start == START_WAITING) {
-        add_argument(a, "--standby");
+        add_argument(a, "--waiting");
         return;
     }
     if (m->start == START_SPARE)
         add_argument(a, "--spare=2s");
-    if (m->start == START_FOUNDER && c->data_format)
+    /* The fleet's format may be one that only the former program serves. */
+    if (m->start == START_FOUNDER && c->data_format &&
+        (m->outdated || c->data_format >= STATE_FORMAT_SERVED))
         add_argument(a, "--data-format=%" PRIu32, c->data_format);
     if (m->start == START_FOUNDER)
         first_members(c, m->site, &list);

@@ -44,7 +44,7 @@ enum member_state {
 /* How a node that has no data finds its cluster. */
 enum member_start {
     START_FOUNDER, /* --cluster */
-    START_WAITING, /* --standby */
+    START_WAITING, /* --waiting */
     START_JOINING, /* --join, with the other nodes of its site */
     START_SPARE,   /* the same, and --spare */
 };

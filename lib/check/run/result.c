@@ -158,11 +158,13 @@ static void print_repairs(FILE *out, const struct fleet_repairs *r)
 
 static void print_found(FILE *out, const struct run_options *o, const struct run_report *r)
 {
-    if (r->upgraded_nodes > 0)
-        fprintf(out,
-                "restarts       %" PRIu32 " nodes began with %s in data format %" PRIu32
-                ", and were restarted one by one\n",
-                r->upgraded_nodes, o->former_program, o->data_format);
+    if (r->upgraded_nodes > 0) {
+        fprintf(out, "restarts       %" PRIu32 " nodes began with %s", r->upgraded_nodes,
+                o->former_program);
+        if (o->data_format > 0)
+            fprintf(out, " in data format %" PRIu32, o->data_format);
+        fputs(", and were restarted one by one\n", out);
+    }
     if (r->upgraded_us > 0)
         fprintf(out, "upgrade        the cluster was in data format %" PRIu32 " from %.1f s\n",
                 o->upgrade_format, (double)r->upgraded_us / 1e6);

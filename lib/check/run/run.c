@@ -117,6 +117,8 @@ static bool await_cluster(struct run *r)
     for (unsigned site = 0; code == 0 && site < r->fleet.sites && !fleet_is_foreign(&r->fleet);
          site++)
         code = identify_cluster(&r->fleet, site, &err);
+    if (code == 0 && r->fleet.runs_etcd && r->fleet.former_program)
+        code = admin_enable_users(&r->fleet, credentials_usual.secret, &err);
     if (code == 0 && r->fleet.protocol == CLIENT_ETCD)
         code = admin_etcd_cluster(&r->fleet, &r->fleet.etcd_cluster, &err);
     if (code != 0) {
@@ -204,11 +206,6 @@ static bool load_and_faults(struct run *r, struct err *err)
         if (!run_is_shut_out(r))
             run_judge(r->report, RUN_INCONCLUSIVE,
                       "the workload's initial keys could not be written");
-        return false;
-    }
-    if (r->load.in_format_2 && r->options->upgrade_format == 0) {
-        run_judge(r->report, RUN_INCONCLUSIVE,
-                  "the workload needs data format 3, and the cluster is in format 2");
         return false;
     }
     schedule_draw(&r->schedule, r->options->seed, r->options->time_ms, r->options->set_count,

@@ -298,8 +298,7 @@ void watch_load_step(struct worker *w)
     struct name key = key_name(w, "k", draw(w, w->load->keys));
     struct request q = {};
     uint32_t what = draw(w, 100);
-    /* Format 2 has no events, so nothing would show whether an unanswered delete was applied. */
-    if (what < 40 || (what < 55 && w->load->in_format_2)) {
+    if (what < 40) {
         call_put(w, key, (struct client_life){}, nullptr);
     } else if (what < 55) {
         call_delete(w, key, 0);
@@ -370,9 +369,8 @@ void lock_load_step(struct worker *w)
 bool versioned_prepare(struct worker *w)
 {
     int code = read_keys(w, 0, 0, nullptr);
-    w->load->in_format_2 = code == ERR_UPGRADE_PENDING;
     w->load->audited = code == 0 ? w->reply.version + 1 : 1;
-    return code == 0 || code == ERR_UPGRADE_PENDING;
+    return code == 0;
 }
 
 bool versioned_finish(struct worker *w)

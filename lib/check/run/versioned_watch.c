@@ -192,8 +192,6 @@ static void after_call(struct watcher *t, int code)
         t->lives++;
         t->next = t->w->reply.oldest;
     }
-    if (code == 0)
-        t->w->load->in_format_2 = false;
     worker_go_on(t->w, code == 0 ? RECORD_OK : RECORD_FAIL, false);
 }
 

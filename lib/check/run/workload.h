@@ -38,7 +38,7 @@ struct workload {
      * checks it. Returns false if the state could not be read. May be NULL. */
     bool (*finish)(struct worker *w);
     /* The number of threads that watch, in addition to the clients. A workload with watchers
-     * records versioned records, and needs format 3; see versioned.h. */
+     * records versioned records; see versioned.h. */
     uint32_t watchers;
     bool needs_one_owner; /* `finish` reads several keys in one request */
     /* Chooses a key at which a sharded store may be divided. NULL if the workload cannot run there. */
@@ -75,8 +75,7 @@ struct load {
     /* The first watcher's position, and the number of times that it had to restart. */
     uint64_t audited;
     uint32_t audits;
-    atomic_bool in_format_2; /* set by versioned_prepare, and cleared once a watch works */
-    atomic_bool shut_out;    /* a request was refused for its credentials, or for lack of a right */
+    atomic_bool shut_out; /* a request was refused for its credentials, or for lack of a right */
     /* The longest write during which there was no fault, and since when there has been none. */
     _Atomic uint64_t calm_write_us, calm_since_us;
     struct worker *workers;
