@@ -6,6 +6,7 @@
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
+#include "lib/base/prng.h"
 
 enum { RIG_ROUNDS = 2000, RIG_SPINS = 1000 };
 
@@ -251,7 +252,10 @@ struct rig_request *rig_write(struct rig *r, raft_id id, struct rig_write w)
     };
     uint8_t *bytes = mem_zalloc(w.value_bytes + 1);
     struct buf writes;
+    struct prng noise;
 
+    prng_seed(&noise, 1); /* the leader cannot compress such a value */
+    prng_fill(&noise, bytes, w.value_bytes);
     buf_init(&writes, LIMIT_BATCH_BYTES);
     for (uint32_t i = 0; i < w.batch; i++) {
         const uint8_t key[] = {(uint8_t)(i >> 8), (uint8_t)i};
@@ -269,9 +273,13 @@ struct rig_request *rig_write(struct rig *r, raft_id id, struct rig_write w)
     }
     q->replica.write = true;
     q->replica.deadline_us = r->now_us + (w.timeout_us ? w.timeout_us : RIG_TIMEOUT);
-    q->route = replica_route_write(n->replica, command.key.len + command.value.len,
-                                   command_need(&command), w.forwarded, &q->leader, &q->answer);
-    if (q->route == REPLICA_HERE && replica_admits(n->replica, &command, &q->answer)) {
+    if (command.op != COMMAND_UPGRADE) {
+        q->route = replica_route_write(n->replica, command.key.len + command.value.len,
+                                       command_need(&command), w.forwarded, &q->leader, &q->answer);
+    }
+    if (command.op == COMMAND_UPGRADE
+            ? replica_admits_switch(n->replica, &command, &q->answer)
+            : q->route == REPLICA_HERE && replica_admits(n->replica, &command, &q->answer)) {
         replica_write_request(n->replica, &q->replica, &command, r->now_us);
     } else {
         q->answers++;
@@ -480,6 +488,7 @@ struct rig *rig_new(struct rig_plan plan)
     r->now_us = RIG_START;
     r->wall_ms = 1700000000000;
     r->options = plan.options ? *plan.options : rig_options();
+    r->unswitched = plan.unswitched;
     r->node_count = voters + plan.spares;
     ASSERT(r->node_count < RIG_NODES);
     make_first(r, voters);

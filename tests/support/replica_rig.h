@@ -182,6 +182,7 @@ struct rig {
     struct replica_options options;
     struct rig_node nodes[RIG_NODES]; /* by id */
     raft_id node_count;
+    bool unswitched; /* as in struct rig_plan */
     struct digest cluster_id;
     struct membership first; /* entry 1 */
     struct rig_packet *packets[RIG_QUEUE];
@@ -203,6 +204,7 @@ struct rig_plan {
     raft_id voters;                  /* ids 1 … voters; default 3 */
     raft_id spares;                  /* ids after them: in no configuration, not started */
     bool alone;                      /* only node 1 is a replica; the test plays the others */
+    bool unswitched;                 /* the states begin in format 2, and not in the latest */
     struct replica_options *options; /* default rig_options() */
 };
 

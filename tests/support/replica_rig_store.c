@@ -383,6 +383,27 @@ static void io_install(void *self, uint64_t generation, const struct snapshot_cu
     n->install_cut = *cut;
 }
 
+/* The header that the switch of a new cluster leaves. A state has it before its first entry, so that a test need not
+ * count the switch among its entries. */
+static struct state_header switched_header(const struct state_options *options)
+{
+    const struct command upgrade = {.op = COMMAND_UPGRADE, .format = STATE_FORMAT_LATEST};
+    struct base_map *map = base_map_new();
+    struct state *state = state_new(options, base_map_base(map), &(struct state_image){});
+    struct entry *e = entry_alloc(RAFT_NORMAL, command_encoded_bytes(&upgrade));
+    struct apply_result result;
+
+    command_encode(&upgrade, e->data);
+    entry_seal(e);
+    entry_place(e, 1, 1);
+    REQUIRE(state_apply(state, e, &result, nullptr) == 0);
+    const struct state_header header = *state_header(state);
+    entry_unref(e);
+    state_free(state);
+    base_map_free(map);
+    return header;
+}
+
 void rig_state_open(struct rig_node *n)
 {
     struct state_options options = state_options_default;
@@ -394,6 +415,9 @@ void rig_state_open(struct rig_node *n)
     options.session_ttl_ms = 3600000;
     state_free(n->state);
     base_map_image(n->map, &image);
+    if (image.applied == 0 && !n->rig->unswitched) {
+        image.header = switched_header(&options);
+    }
     n->state = state_new(&options, base_map_base(n->map), &image);
     n->handed = image.applied;
 }

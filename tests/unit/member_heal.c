@@ -762,7 +762,7 @@ static void written_cluster_stays(void)
 #undef AT
     enum {
         SIGNS = sizeof(signs) / sizeof(signs[0]),
-        FORMAT_2 = SIGNS,
+        GATED = SIGNS,
         UNAPPLIED,
         USERS,
         MEMBERS,
@@ -770,7 +770,7 @@ static void written_cluster_stays(void)
     };
     for (size_t i = 0; i <= NO_SIGN; i++) {
         struct member *me = begin(3);
-        struct state_header h = {.format = i == FORMAT_2 ? 0 : STATE_FORMAT_3};
+        struct state_header h = {.format = i == GATED ? 0 : STATE_FORMAT_LATEST};
         case_row("sign %zu", i);
         w.rig->nodes[SELF].hold.machine = i == UNAPPLIED;
         commit_entries(1);

@@ -34,7 +34,6 @@ static struct rig *filled(bool wide)
     options.index_pause_us = PAUSE;
     struct rig *r = rig_new((struct rig_plan){.options = &options});
     rig_elect(r, 1);
-    run(r, "upgrade");
     buf_init(&value, 1 << 20);
     for (int i = 0; i < INDEX_ELEMENTS_MAX; i++)
         buf_printf(&value, "%c%d", i > 0 ? ',' : '[', i);
@@ -186,7 +185,6 @@ static void few_entries_ahead(void)
     options.apply_ahead_bytes = 16 << 20;
     struct rig *r = rig_new((struct rig_plan){.options = &options});
     rig_elect(r, 1);
-    run(r, "upgrade");
     for (int i = 0; i < INDEXES; i++) {
         snprintf(text, sizeof(text), "index n%d k - number", i);
         run(r, text);
@@ -230,10 +228,10 @@ static void long_apply(void)
 
 static void endless_apply(void)
 {
-    struct rig *r = computing(19);
+    struct rig *r = computing(119);
     CHECK(rig_leader(r) == 1 && !replica_stalled(rig_replica(r, 1)));
     rig_free(r);
-    r = computing(22);
+    r = computing(122);
     CHECK(rig_leader(r) != 1 && replica_stalled(rig_replica(r, 1)));
     rig_free(r);
 }
@@ -264,7 +262,7 @@ static const struct test_case cases[] = {
     {"building waits for disk space, but dropping does not", full_disk},
     {"with indexes, the state machine gets few entries ahead", few_entries_ahead},
     {"a long apply is a stall only once it has stopped computing", long_apply},
-    {"an apply that computes for twenty election timeouts is a stall", endless_apply},
+    {"an apply that computes for 120 election timeouts is a stall", endless_apply},
     {"a follower with space only for deletes does not build", full_follower},
 };
 CASES_MAIN(cases)

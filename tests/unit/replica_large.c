@@ -19,11 +19,8 @@ static void submit(struct rig *r, const char *text, uint64_t delete_limit)
 /* Node 1 leads a cluster with a lease, and its state machine is held. */
 static struct rig *held(void)
 {
-    const struct command upgrade = {COMMAND_UPGRADE, .format = STATE_FORMAT_4};
     struct rig *r = rig_new((struct rig_plan){});
     rig_elect(r, 1);
-    rig_write(r, 1, (struct rig_write){.command = &upgrade});
-    rig_settle(r);
     submit(r, "grant ttl=1000", 0);
     rig_settle(r);
     r->nodes[1].hold.machine = true;
@@ -110,32 +107,12 @@ static struct rig_request *submit_long(struct rig *r, uint32_t count, size_t val
     return q;
 }
 
-static void upgrade_to(struct rig *r, uint8_t format)
-{
-    rig_write(r, 1,
-              (struct rig_write){.command = &(struct command){COMMAND_UPGRADE, .format = format}});
-    rig_settle(r);
-}
-
-static void long_needs_format(void)
-{
-    struct rig *r = rig_new((struct rig_plan){});
-    rig_elect(r, 1);
-    upgrade_to(r, STATE_FORMAT_5);
-    CHECK_EQ(submit_long(r, TXN_STEPS_MAX, 1)->answer.code, 0);
-    CHECK_EQ(submit_long(r, TXN_STEPS_MAX + 1, 1)->answer.code, ERR_UPGRADE_PENDING);
-    upgrade_to(r, STATE_FORMAT_6);
-    CHECK_EQ(submit_long(r, TXN_STEPS_MAX + 1, 1)->answer.result.status, ERR_PRECONDITION_FAILED);
-    rig_free(r);
-}
-
 static void long_write(void)
 {
     struct replica_options options = rig_options();
     options.pending_bytes_max = LIMIT_LONG_ENTRY_BYTES;
     struct rig *r = rig_new((struct rig_plan){.voters = 1, .options = &options});
     rig_elect(r, 1);
-    upgrade_to(r, STATE_FORMAT_6);
     r->nodes[1].hold.disk = true;
     submit_long(r, 2, 9 << 20);
     rig_run(r, UINT64_C(5) * RIG_ELECTION);
@@ -152,7 +129,6 @@ static void long_fills_buffer(void)
     struct rig *r = held();
     struct replica *leader = rig_replica(r, 1);
     r->nodes[1].hold.machine = false;
-    upgrade_to(r, STATE_FORMAT_6);
     replica_write_buffer_size(leader, bytes, r->now_us);
     CHECK(!replica_write_buffer_full(leader));
     replica_write_buffer_size(leader, 2 * bytes, r->now_us);
@@ -164,7 +140,6 @@ static const struct test_case cases[] = {
     {"large writes take turns, with a rest between them", turns},
     {"a long computation ends neither a term nor a lease", long_wait},
     {"one bulk delete leaves a leader room for renewals", full_buffer},
-    {"a leader refuses a long transaction before format 6", long_needs_format},
     {"a disk has more time for a long entry, but not for ever", long_write},
     {"one long transaction leaves a leader room for renewals", long_fills_buffer},
 };

@@ -10,15 +10,12 @@ enum { SECOND = 1000000, MIB = 1 << 20, PLENTY = 1 << 30 };
 
 static struct rig *started(uint32_t voters, bool follows_compaction)
 {
-    const struct command upgrade = {COMMAND_UPGRADE, .format = STATE_FORMAT_4};
     struct replica_options options = rig_options();
     options.follows_compaction = follows_compaction;
     options.history_bytes = PLENTY;
     options.history_ms = 3600 * 1000;
     struct rig *r = rig_new((struct rig_plan){.voters = voters, .options = &options});
     rig_elect(r, 1);
-    rig_write(r, 1, (struct rig_write){.command = &upgrade});
-    rig_settle(r);
     for (raft_id id = 1; id <= voters; id++)
         replica_state_bytes(rig_replica(r, id), PLENTY);
     return r;

@@ -1,4 +1,4 @@
-/* When a leader proposes ticks, what it admits in each format, and how renewals pass overload. */
+/* When a leader proposes ticks, what it admits before the switch of the format, and how renewals pass overload. */
 #include <stdio.h>
 
 #include "lib/kv/mirror/mirror.h"
@@ -24,12 +24,10 @@ static struct apply_result run(struct rig *r, raft_id id, const char *text)
     return q->answer.result;
 }
 
-/* The upgrade is entry 3. */
-static struct rig *upgraded(struct replica_options options)
+static struct rig *led(struct replica_options options)
 {
     struct rig *r = rig_new((struct rig_plan){.options = &options});
     rig_elect(r, 1);
-    run(r, 1, "upgrade");
     return r;
 }
 
@@ -38,32 +36,31 @@ static const struct state_header *header_of(struct rig *r, raft_id id)
     return replica_header(rig_replica(r, id));
 }
 
-static void formats(void)
+static void only_the_switch_passes(void)
 {
-    struct rig *r = rig_new((struct rig_plan){});
+    const struct command upgrade = {COMMAND_UPGRADE, .format = STATE_FORMAT_SERVED};
+    struct rig *r = rig_new((struct rig_plan){.unswitched = true});
     rig_elect(r, 1);
-    const struct rig_request *early = submit(r, 1, "put a 1");
-    CHECK(early->answer.code == ERR_UPGRADE_PENDING && !early->answer.retryable);
-    raft_index plain = run(r, 1, "client=c seq=1 since=1 set a 1").index;
-    CHECK_EQ(rig_disk_entry(&r->nodes[1], plain)->data[0], 1); /* the last release can read it */
-    r->nodes[1].hold.machine = true;
-    submit(r, 1, "upgrade");
-    for (int i = 0; i < 2; i++) { /* before it is proposed, and before it is applied */
-        const struct rig_request *q = submit(r, 1, "put a 1");
-        CHECK(q->answer.code == ERR_NO_LEADER && q->answer.retryable);
-        CHECK(!replica_format_settled(rig_replica(r, 1)));
-        rig_settle(r);
+    const struct rig_request *early = submit(r, 1, "set a 1");
+    CHECK(early->answer.code == ERR_NO_LEADER && early->answer.retryable);
+    for (raft_id id = 1; id <= 3; id++)
+        replica_disk_space(rig_replica(r, id), 0, 0, r->now_us);
+    rig_run(r, 2 * RIG_HEARTBEAT); /* the leader hands over, because it does not know that yet */
+    const raft_id leader = rig_leader(r);
+    rig_write(r, leader, (struct rig_write){.command = &upgrade});
+    rig_run(r, 2 * RIG_HEARTBEAT);
+    for (raft_id id = 1; id <= 3; id++) {
+        CHECK_EQ(header_of(r, id)->format, STATE_FORMAT_SERVED);
+        replica_disk_space(rig_replica(r, id), 1 << 30, 1 << 30, r->now_us);
     }
-    r->nodes[1].hold.machine = false;
-    rig_settle(r);
-    CHECK(run(r, 1, "client=c seq=1 since=1 set a 1").replayed);
-    CHECK_EQ(run(r, 1, "put a 2").status, 0);
+    rig_run(r, 2 * RIG_HEARTBEAT);
+    CHECK_EQ(run(r, leader, "set a 1").status, 0);
     rig_free(r);
 }
 
 static void sweeps_are_charged(void)
 {
-    struct rig *r = upgraded(rig_options());
+    struct rig *r = led(rig_options());
     char renew[40], revoke[40];
     snprintf(renew, sizeof(renew), "renew lease=%llu",
              (unsigned long long)run(r, 1, "grant ttl=20000").version);
@@ -86,7 +83,7 @@ static void sweeps_are_charged(void)
 
 static void sweeps_leave_space(void)
 {
-    struct rig *r = upgraded(rig_options());
+    struct rig *r = led(rig_options());
     const struct rig_request *q;
     replica_state_bytes(rig_replica(r, 1), 1 << 30);
     replica_disk_space(rig_replica(r, 1), 600 << 20, 632 << 20, r->now_us);
@@ -100,14 +97,14 @@ static void sweeps_leave_space(void)
 
 static void lease_ends_on_time(void)
 {
-    struct rig *r = upgraded(rig_options());
+    struct rig *r = led(rig_options());
     run(r, 1, "grant ttl=20000");
     rig_run(r, 20 * SECOND);
     CHECK_EQ(header_of(r, 1)->leases, 1);
     rig_run(r, SECOND / 4);
     CHECK_EQ(header_of(r, 1)->leases, 0);
     raft_index last = raft_last_index(rig_core(r, 1));
-    CHECK(last < 4 + 25);
+    CHECK(last < 3 + 25);
     rig_run(r, 20 * SECOND);
     CHECK_EQ(raft_last_index(rig_core(r, 1)), last); /* without leases the log is idle */
     rig_free(r);
@@ -115,7 +112,7 @@ static void lease_ends_on_time(void)
 
 static void election_keeps_the_time(void)
 {
-    struct rig *r = upgraded(rig_options());
+    struct rig *r = led(rig_options());
     uint64_t granted_us = r->now_us;
     run(r, 1, "grant ttl=10000");
     rig_run(r, 8 * SECOND);
@@ -128,7 +125,7 @@ static void election_keeps_the_time(void)
 
 static void short_terms_add_up(void)
 {
-    struct rig *r = upgraded(rig_options());
+    struct rig *r = led(rig_options());
     run(r, 1, "grant ttl=60000");
     for (raft_id term = 0; term < 20; term++) {
         rig_run(r, 4 * SECOND + SECOND / 2);
@@ -141,7 +138,7 @@ static void short_terms_add_up(void)
 
 static void history_is_trimmed(void)
 {
-    struct rig *r = upgraded(rig_options());
+    struct rig *r = led(rig_options());
     kv_version first = run(r, 1, "set a 1").version;
     rig_run(r, 59 * SECOND);
     CHECK(header_of(r, 1)->floor < first);
@@ -168,9 +165,6 @@ static void old_history_goes_without_pauses(void)
     char compact[40];
     kv_version last = 0;
     rig_elect(r, 1);
-    const struct command upgrade = {.op = COMMAND_UPGRADE, .format = STATE_FORMAT_4};
-    rig_write(r, 1, (struct rig_write){.command = &upgrade});
-    rig_settle(r);
     for (int i = 0; i < GROUPS; i++) {
         last = run(r, 1, "set a 1").version;
         rig_run(r, SECOND);
@@ -188,12 +182,9 @@ static void complete_compaction_frees_its_version(void)
     struct replica_options options = rig_options();
     options.follows_compaction = true;
     struct rig *r = rig_new((struct rig_plan){.options = &options});
-    const struct command upgrade = {.op = COMMAND_UPGRADE, .format = STATE_FORMAT_5};
     const struct command opening = {.op = COMMAND_STAGE, .stage = STAGE_OPEN};
     char compact[40];
     rig_elect(r, 1);
-    rig_write(r, 1, (struct rig_write){.command = &upgrade});
-    rig_settle(r);
     rig_write(r, 1, (struct rig_write){.command = &opening});
     rig_settle(r);
     for (int complete = 1; complete >= 0; complete--) {
@@ -216,7 +207,7 @@ static void standby_keeps_its_history(void)
     struct replica_options options = rig_options();
     struct buf step;
     options.standby_bytes = 1 << 20;
-    struct rig *r = upgraded(options);
+    struct rig *r = led(options);
     buf_init(&step, LIMIT_ENTRY_BYTES);
     mirror_step_append(&step, &offer);
     struct command command = {.op = COMMAND_MIRROR, .mirror = slice_of(step.data, step.len)};
@@ -248,7 +239,7 @@ static void history_gives_way(void)
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         case_row("%s", rows[i].name);
-        struct rig *r = upgraded(rig_options());
+        struct rig *r = led(rig_options());
         replica_state_bytes(rig_replica(r, 1), 1 << 30);
         replica_disk_space(rig_replica(r, 1), 2 << 20, 2 << 20, r->now_us);
         kv_version before = run(r, 1, "set k 1").version;
@@ -273,7 +264,7 @@ static void renewal_passes_overload(void)
 {
     struct replica_options options = rig_options();
     options.pending_writes_max = 10;
-    struct rig *r = upgraded(options);
+    struct rig *r = led(options);
     const struct rig_request *held = nullptr, *q;
     run(r, 1, "grant ttl=1000");
     replica_write_buffer_size(rig_replica(r, 1), options.write_buffer_bytes_max - 10000, r->now_us);
@@ -281,9 +272,9 @@ static void renewal_passes_overload(void)
         held = q;
     CHECK_EQ(q->answer.code, ERR_OVERLOADED);
     CHECK(held && held->answers == 0);
-    CHECK_EQ(run(r, 1, "renew lease=4").status, 0);
+    CHECK_EQ(run(r, 1, "renew lease=3").status, 0);
     replica_write_buffer_size(rig_replica(r, 1), options.write_buffer_bytes_max + 1, r->now_us);
-    CHECK_EQ(run(r, 1, "renew lease=4").status, 0);
+    CHECK_EQ(run(r, 1, "renew lease=3").status, 0);
     rig_free(r);
 }
 
@@ -291,7 +282,7 @@ static void tick_overtakes_gathering_writes(void)
 {
     struct replica_options options = rig_options();
     options.batch_delay_us = 4 * SECOND;
-    struct rig *r = upgraded(options);
+    struct rig *r = led(options);
     const struct rig_request *held = nullptr;
     run(r, 1, "grant ttl=1000");
     rig_run(r, 9 * SECOND / 10);
@@ -306,7 +297,7 @@ static void tick_overtakes_gathering_writes(void)
     r->nodes[2].hold.disk = r->nodes[3].hold.disk = false;
     rig_run(r, SECOND);
     REQUIRE(held->answers == 1 && held->answer.code == 0);
-    for (raft_index i = 4; i < held->answer.result.index; i++) {
+    for (raft_index i = 3; i < held->answer.result.index; i++) {
         const struct entry *e = rig_disk_entry(&r->nodes[1], i);
         struct command c;
         REQUIRE(command_decode(slice_of(e->data, e->size), &c, nullptr) == 0);
@@ -318,7 +309,7 @@ static void tick_overtakes_gathering_writes(void)
 static const struct test_case cases[] = {
     {"pending revocations are charged disk space, but renewals pass", sweeps_are_charged},
     {"many revocations at once are overload, and other writes pass", sweeps_leave_space},
-    {"format 2 admits only what the last release can read", formats},
+    {"an old format admits only the switch, and that also on full disks", only_the_switch_passes},
     {"a lease ends just after its TTL, with few ticks", lease_ends_on_time},
     {"an election neither resets nor ends a lease", election_keeps_the_time},
     {"a lease ends even if no term lasts a tenth of its TTL", short_terms_add_up},

@@ -19,7 +19,6 @@ static void prefer(struct rig *r, const char *zone)
 static struct rig *zoned(void)
 {
     static const char *const zones[] = {nullptr, "west", nullptr, "east"};
-    const struct command upgrade = {.op = COMMAND_UPGRADE};
     struct rig *r = rig_new((struct rig_plan){.spares = 1});
     for (raft_id id = 1; id <= 3; id++) {
         rig_stop(r, id);
@@ -27,7 +26,6 @@ static struct rig *zoned(void)
         rig_start(r, id);
     }
     rig_elect(r, 1);
-    rig_write(r, 1, (struct rig_write){.command = &upgrade});
     rig_run(r, RIG_HEARTBEAT);
     prefer(r, "east");
     return r;
@@ -101,17 +99,6 @@ static void preference_is_stored(void)
     rig_stop(r, 2);
     rig_start(r, 2);
     CHECK(strcmp(replica_preferred_zone(rig_replica(r, 2)), longest) == 0);
-    rig_free(r);
-}
-
-static void format_2_refuses(void)
-{
-    struct command c = {.op = COMMAND_PREFER, .zone = slice_str("east")};
-    struct replica_answer a;
-    struct rig *r = rig_new((struct rig_plan){});
-    rig_elect(r, 1);
-    CHECK(!replica_admits(rig_replica(r, 1), &c, &a));
-    CHECK_EQ(a.code, ERR_UPGRADE_PENDING);
     rig_free(r);
 }
 
@@ -257,7 +244,6 @@ static const struct test_case cases[] = {
     {"leadership moves to the preferred zone, and stays there", leadership_moves_and_stays},
     {"… unless the preference is cleared", preference_is_cleared},
     {"the preference survives a restart", preference_is_stored},
-    {"format 2 has no preference", format_2_refuses},
     {"a learner in the zone is no successor", learner_is_passed_over},
     {"… nor is a voter that keeps dropping out", unsteady_voter_is_passed_over},
     {"… nor one without disk space", full_voter_is_passed_over},

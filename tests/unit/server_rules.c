@@ -98,7 +98,7 @@ static struct auth *users_make(void)
     struct auth *auth = auth_new();
     struct buf changes;
     kv_rig_init(&rig, &options);
-    kv_rig_apply(&rig, (struct command){.op = COMMAND_UPGRADE});
+    kv_rig_apply(&rig, (struct command){.op = COMMAND_UPGRADE, .format = STATE_FORMAT_LATEST});
     for (enum caller c = REMOVED; c < CALLERS; c++)
         callers[c].user =
             make((struct auth_change){AUTH_USER_ADD, .user = slice_str(caller_names[c])});

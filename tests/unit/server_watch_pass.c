@@ -61,7 +61,7 @@ static void fill(void)
     base.history = &counting;
     state = state_new(&options, &base, &image.image);
     mem_free(image.sessions);
-    apply((struct command){.op = COMMAND_UPGRADE});
+    apply((struct command){.op = COMMAND_UPGRADE, .format = STATE_FORMAT_LATEST});
     for (int i = 0; i <= FEEDS; i++)
         snprintf(names[i], NAME_BYTES, "k%03d", i);
     for (int i = 0; i < 2 * FEEDS + OTHERS; i++)
