@@ -15,7 +15,10 @@
 #include "lib/kv/txn/txn.h"
 #include "lib/store/state/kv_store.h"
 
-enum { MEMBERS_MAX = 5, OLD_KEYS = 6, COMMITTED_MAX = 60, TAIL_MAX = 5 };
+enum {
+    OLD_KEYS = 6
+}; /* those that are read; one more is written, and is deleted after the switch */
+enum { MEMBERS_MAX = 5, COMMITTED_MAX = 60, TAIL_MAX = 5 };
 enum { ENTRIES_MAX = COMMITTED_MAX + 2 * TAIL_MAX };
 enum { FIRST_TERM = 2, LAST_TERM = 3 }; /* of the old leaders */
 enum { POLL_US = 50000, ANSWER_US = 1000000, LARGE_BYTES = 20000 };
@@ -57,7 +60,7 @@ static void append_write(struct prng *p, struct old_member *m, raft_term term)
 {
     struct command c = {.op = one_in(p, 5) ? COMMAND_DELETE : COMMAND_PUT,
                         .wall_ms = os_wall_ms(world.nodes->host, os_now()),
-                        .key = slice_str(text("old%u", (unsigned)prng_below(p, OLD_KEYS)))};
+                        .key = slice_str(text("old%u", (unsigned)prng_below(p, OLD_KEYS + 1)))};
     if (c.op == COMMAND_PUT)
         c.value = slice_str(
             text("%" PRIu64 "/%0*" PRIu64, term, one_in(p, 4) ? LARGE_BYTES : 1, m->last + 1));
@@ -232,7 +235,7 @@ static bool read_key(const struct node *n, unsigned key)
 /* Whether the answers follow from a part of this log that has all committed entries. */
 static bool explains_answers(const struct old_member *m)
 {
-    struct slice values[OLD_KEYS] = {};
+    struct slice values[OLD_KEYS + 1] = {};
     for (raft_index i = 1; i <= m->last; i++) {
         const struct entry *e = m->log[i];
         struct command c;
@@ -257,6 +260,16 @@ static void insist(const struct node *n, const char *request, const char *parts,
     for (const char *why; (why = exchange_try(n, &e)) != nullptr; os_sleep(POLL_US))
         if (os_now() > patience_from(began))
             violated(PROMISE_PROGRESS, ALL_KEYS, "%s %s: %s", n->host->name, complaint, why);
+}
+
+/* A member that lags may lack the space for the old entries, so any other may answer. */
+static void require_delete(struct prng *p, const struct cluster *c)
+{
+    const struct exchange e = {text("DELETE /kv/old%d", OLD_KEYS), 200, .waits = true};
+    const uint64_t began = os_now();
+    for (const char *why; (why = exchange_try(node_among(p, c), &e)) != nullptr; os_sleep(POLL_US))
+        if (os_now() > patience_from(began))
+            violated(PROMISE_PROGRESS, ALL_KEYS, "no member takes a delete: %s", why);
 }
 
 static void require_old_keys()
@@ -324,10 +337,10 @@ void formats_run()
     os_thread(budget_watch, nullptr);
     for (faults_start(); world.busy > 0; os_sleep(POLL_US))
         read_key(node_among(p, c), (unsigned)prng_below(p, OLD_KEYS));
-    require_old_keys();
-    insist(world.nodes, "DELETE /kv/old0", nullptr, "takes no delete");
+    require_delete(p, c);
     EACH_NODE(n)
         n->host->full_until = 0;
+    require_old_keys();
     EACH_NODE(n) {
         insist(n, "GET /readyz", nullptr, "does not become ready");
         insist(n, "PUT /kv/new?ttl=1s value", nullptr, "takes no write");
