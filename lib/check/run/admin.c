@@ -84,8 +84,7 @@ int admin_enable_users(struct fleet *c, const char *password, struct err *err)
     snprintf(user, sizeof(user), "{\"name\":\"root\",\"password\":\"%s\"}", password);
     const struct client_auth_change changes[] = {
         {"POST", "/users", .body = slice_str(user)},
-        {"POST", "/roles", .body = slice_str("{\"name\":\"root\"}")},
-        {"PUT", "/users/root/roles/root", .body = {}},
+        {"PUT", "/users/root/roles/admin", .body = {}},
         {"POST", "/auth/enable", .body = slice_str("{}")},
     };
     struct client *client;
