@@ -1,12 +1,14 @@
 """Checks that the programs in BIN get the recorded results from the archives of earlier releases.
 
-usage: archive.py BIN [--make FOLDER]
+usage: archive.py BIN [--make FOLDER [--log formats|effects]]
 
 Each folder archive-N beside this script has an archive in objects.tar.gz, its keys in test.keys, and in results.jsonl
 each command with a line of its output. Later releases may add fields. With --make, BIN writes a new folder instead.
+It must then hold the programs of 0.5.0, because later releases write no entries in the formats below 6.
 """
 
 import argparse
+import base64
 import itertools
 import json
 import shutil
@@ -21,8 +23,9 @@ from pathlib import Path
 from typing import Any
 
 sys.dont_write_bytecode = True  # no __pycache__ is left here
-from make_data import ETCD_PORTS, fill, fill_format_3, fill_format_6, put  # noqa: E402
-from nodes import PATIENCE_S, Node, ending, environment, prepare, wait_for  # noqa: E402
+from make_data import BORDER, ETCD_PORTS, fill, fill_format_3, fill_format_6, format_of, put  # noqa: E402
+from make_killed import index_of, offer, write_across  # noqa: E402
+from nodes import PATIENCE_S, Node, ask, ending, environment, prepare, wait_for  # noqa: E402
 
 HERE = Path(__file__).resolve().parent
 Results = dict[str, list[Any]]
@@ -73,10 +76,9 @@ def moment(ctl: Ctl, node: Node) -> Results:
     return {f"archive get --at {when} state.db": [state] for when in (version, now)}
 
 
-def make(programs: Path, scratch: Path, folder: Path) -> None:
+def write_formats(programs: Path, scratch: Path, keys: Path) -> Results:
     """The bases have the formats 3 to 6, the log has each switch, and the key changes after the second base."""
     node = Node(programs, "n1", 21000, scratch / "n1")
-    keys = folder / "test.keys"
     ctl = Ctl(programs, scratch, keys, "--endpoints", node.url)
     first, second = (ctl("archive key")[0]["key"] for _ in range(2))
     with ending([node]):
@@ -107,10 +109,79 @@ def make(programs: Path, scratch: Path, folder: Path) -> None:
             end_ms = time.time() * 1000 + 1000
             wait_for("an object without entries",
                      lambda: ctl("archive status")[0]["lines"][0]["windows"][0]["until_ms"] > end_ms)
+    [line] = ctl("archive status")[0]["lines"]
+    assert len(line["keys"]) == 2 and ctl("archive verify")[0]["compared"] >= 2, line
+    return results
+
+
+def exceed_reads(node: Node) -> None:
+    """WIDE_READS: a transaction fails because it reads more than 4 MiB."""
+    for n in range(5):
+        put(node, f"large/{n}", "x" * 1_000_000)
+    key, start, end = (base64.b64encode(text).decode() for text in (b"after the read", b"large/", b"large0"))
+    steps = [{"request_range": {"key": start, "range_end": end}}, {"request_put": {"key": key}}]
+    reply = ask(node.port + ETCD_PORTS, "POST", "/v3/kv/txn", json.dumps({"success": steps}))
+    assert reply.status == 400, reply
+    assert node.ask("DELETE", "/kv?prefix=large/").status == 200
+
+
+def move_late(source: Node, target: Node) -> None:
+    """MOVED_LEASES: a range with a lease moves. GUARDED_SHARD_STEPS: the source seals it just after a write across the
+    border, which a slow disk has hidden from it."""
+    assert source.ask("PUT", "/kv/moved?ttl=720h", "with its lease").status == 200
+    _, expect = offer(source, target)
+    assert source.ask("POST", "/faults", '{"kind": "fsync-delay", "delay_ms": 1000}').status in (200, 201)
+    last = index_of(source, "last")
+    assert target.ask("POST", "/moves", json.dumps(expect)).status == 200
+    wait_for("the source learns the target's map", lambda: index_of(source, "last") > last)
+    time.sleep(0.3)  # The write must miss the sync of that step, and precede the seal that follows it.
+    write_across(source)
+    source.ask("DELETE", "/faults")
+    wait_for("the end of the move, which is not forced",
+             lambda: source.ask("GET", "/shards").json()["move"]["state"] == "idle")
+
+
+def take_back(node: Node, lost: Node) -> None:
+    """GAPS: the range is adopted by force."""
+    lost.end()
+    shards = node.ask("GET", "/shards").json()
+    given = shards["ranges"][1]
+    shards["ranges"] = [{"start": "", "end": BORDER, "owner": given["owner"], "epoch": 1},
+                        {"start": BORDER, "owner": shards["cluster"], "epoch": given["epoch"] + 1000}]
+    reply = node.ask("POST", "/shards/adopt?force", json.dumps(shards))
+    assert reply.status == 200, reply
+
+
+def write_effects(programs: Path, scratch: Path, keys: Path) -> Results:
+    """Between two bases of format 3, the log has entries that would have other effects in format 4."""
+    node, other = nodes = [Node(programs, f"n{n}", 21000 + n, scratch / f"n{n}") for n in (1, 2)]
+    ctl = Ctl(programs, scratch, keys, "--endpoints", node.url)
+    keys.write_text(f"# This key protects nothing but the archive beside it.\n{ctl('archive key')[0]['key']}\n")
+    with ending(nodes):
+        for each in nodes:
+            each.start("--data-format", "3", "--enable-faults", "--etcd-port", str(each.port + ETCD_PORTS))
+            assert format_of(each) == 3
+        ctl.take_base()
+        exceed_reads(node)
+        results = moment(ctl, node)
+        move_late(node, other)
+        take_back(node, other)
+        last = node.ask("PUT", "/kv/last", "1").json()["version"]
+        with ctl.archiving("366d"):
+            wait_for("the log", lambda: ctl("archive status")[0]["lines"][0]["windows"][0]["last_version"] >= last)
+        ctl.take_base()
+    assert ctl("archive verify")[0]["compared"] >= 1
+    return results
+
+
+LOGS = {"formats": write_formats, "effects": write_effects}
+
+
+def make(programs: Path, scratch: Path, folder: Path, log: str) -> None:
+    results = LOGS[log](programs, scratch, folder / "test.keys")
+    ctl = Ctl(programs, scratch, folder / "test.keys")
     results |= {command: ctl(command) for command in ("archive status", "archive verify", "archive log")}
     del results["archive status"][0]["age_ms"]
-    [line] = results["archive status"][0]["lines"]
-    assert len(line["keys"]) == 2 and results["archive verify"][0]["compared"] >= 2, line
     subprocess.run(["tar", "-czf", folder / "objects.tar.gz", "--owner=0", "--group=0", "--mtime=@0", "--sort=name",
                     "-C", scratch, "objects"], check=True)
     (folder / "results.jsonl").write_text("".join(
@@ -142,6 +213,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("programs", metavar="BIN", type=Path, help="folder of the programs")
     parser.add_argument("--make", metavar="FOLDER", help="name of the new folder")
+    parser.add_argument("--log", choices=LOGS, default="formats", help="what the new archive's log contains")
     options = parser.parse_args()
     programs = options.programs.resolve()
     if not options.make:
@@ -154,7 +226,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory(prefix="compat-") as scratch:
         made = Path(scratch) / "made"
         made.mkdir()
-        make(programs, Path(scratch), made)
+        make(programs, Path(scratch), made, options.log)
         check(programs, made)
         shutil.copytree(made, HERE / options.make)
 

@@ -354,4 +354,5 @@ jump_clock() { # OFFSET_MS
     run -0 /usr/bin/python3 "$REPO/tests/compat/archive.py" "$RAFTKV_BIN"
     assert_line 'ok archive-1: archive verify'
     assert_line 'ok archive-2: archive verify'
+    assert_line 'ok archive-3: archive verify'
 }
