@@ -82,7 +82,8 @@ part_fuzz = $(again) fuzz
 # Its power losses are simulated, so a real disk would only add the time of its syncs.
 part_points = TMPDIR=$$(TMPDIR= tests/scratch.sh) RAFTKV_POINTS=10000 $(BUILD)/san/tests/unit/store_points
 # This part simulates the power losses of real nodes, and keeps its files in memory for the same reason.
-part_power = TMPDIR= RAFTKV_BIN=$(BUILD)/bin tests/power/power.py
+part_power = TMPDIR= RAFTKV_BIN=$(BUILD)/bin tests/power/power.py && \
+	TMPDIR=$$(TMPDIR= tests/scratch.sh) RAFTKV_BIN=$(BUILD)/bin tests/power/old_formats.py
 part_sim-long = $(checker) sim --seeds 1..10000 --coverage --jobs $(JOBS)
 part_nodes-long = $(checker) nodes --time 10m --coverage --jobs $(JOBS)
 part_conversions = $(checker) nodes --layout conversion --seeds 1..100 --coverage --jobs $(JOBS) && \

@@ -70,9 +70,10 @@ def surviving_names(unsynced: list[Record], rng: Random) -> list[Record]:
 
 
 class Disk:
-    def __init__(self, place: Path):
-        self.directory, self.kept, self.journal = place / "data", place / "kept", place / "journal"
-        self.directory.mkdir(parents=True)
+    def __init__(self, place: Path, directory: Path | None = None):
+        self.directory, self.kept, self.journal = directory or place / "data", place / "kept", place / "journal"
+        place.mkdir(parents=True)
+        self.directory.mkdir(exist_ok=True)
         self.settle()
 
     def environment(self) -> dict[str, str]:
