@@ -94,6 +94,7 @@ part_nodes-archive = $(checker) nodes --layout archive --seeds 1..200 --coverage
 part_nodes-narrow = $(checker) nodes --layout narrow --seeds 1..64 --coverage --jobs $(JOBS)
 part_nodes-signals = $(checker) nodes --layout signals --seeds 1..450 --coverage --jobs $(JOBS)
 part_nodes-clones = $(checker) nodes --layout clones --seeds 1..300 --coverage --jobs $(JOBS)
+part_nodes-formats = $(checker) nodes --layout formats --seeds 1..1000 --coverage --jobs $(JOBS)
 part_nodes-san = $(BUILD)/san/bin/raftkv-check nodes --seeds 1..30 --jobs $(JOBS)
 part_explore-long = tests/sim/explore.sh 10000000 $(checker) --jobs $(JOBS)
 part_mirror-long = $(checker) mirror --seeds 1..500 --coverage
@@ -144,7 +145,7 @@ $(foreach n,$(museum_shares),$(eval part_museum-$(n) = \
 	$$(again) museum BUGS="$$$$(basename -s .patch tests/museum/*.patch | sed -n $(n)~$(words $(museum_shares))p | xargs)"))
 
 all_parts := manual clang flags lint unit-san fuzz points power sim-long nodes-long conversions nodes-space nodes-healing nodes-archive \
-	nodes-narrow nodes-signals nodes-clones nodes-san explore-long mirror-long hand-over shards-long moves histories odd e2e-release long kills memory join join-busy run-1 run-2 gray owners \
+	nodes-narrow nodes-signals nodes-clones nodes-formats nodes-san explore-long mirror-long hand-over shards-long moves histories odd e2e-release long kills memory join join-busy run-1 run-2 gray owners \
 	etcd etcd34 etcd35 etcd-testing dropin buckets drill chart $(museum_shares:%=museum-%) debian13 package e2e-san-1 e2e-san-2 unit-tsan \
 	e2e-tsan-1 e2e-tsan-2 e2e-tsan-3 soak
 test-all: export RAFTKV_FULL = 1

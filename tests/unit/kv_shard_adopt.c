@@ -88,10 +88,9 @@ static enum shard_refusal stage(struct state_header *h, struct shard_map *map,
 
 static void test_conditions(void)
 {
-    struct state_header old = {.format = STATE_FORMAT_3}, h = {.format = STATE_FORMAT_4};
+    struct state_header h = {.format = STATE_FORMAT_4};
     struct shard_map *map = given();
     const struct shard_step confirm = {SHARD_LEARN, .revision = map->revision};
-    ok(stage(&old, map, map, confirm) == SHARD_LATE, "format 3 has no confirmations");
     ok(stage(&h, map, map, (struct shard_step){.kind = SHARD_LEARN}) == SHARD_LATE,
        "hints without news are late");
     ok(stage(&h, map, map, confirm) == SHARD_TAKEN, "unless they confirm the revision");
@@ -101,15 +100,12 @@ static void test_conditions(void)
 
 static void test_record(void)
 {
-    struct state_header old = {.format = STATE_FORMAT_3}, h = {.format = STATE_FORMAT_4};
+    struct state_header h = {.format = STATE_FORMAT_4};
     struct shard_map *map = given(), *told = given();
     const struct shard_step begin = {SHARD_ADOPT, .stage = SHARD_STAGE_BEGIN},
                             plain = {.kind = SHARD_ADOPT};
     map->detached = true;
     told->store = other;
-    ok(stage(&old, map, told, begin) == SHARD_OTHER_STORE &&
-           shard_adoption_of(&old) == ADOPTION_UNRECORDED,
-       "format 3 has no stages");
     ok(stage(&h, map, told, plain) == SHARD_OTHER_STORE, "a step without one keeps to its store");
     ok(stage(&h, map, told, begin) == SHARD_TAKEN && digest_equal(map->store, other) &&
            shard_adoption_of(&h) == ADOPTION_BEGUN,

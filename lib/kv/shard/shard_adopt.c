@@ -7,8 +7,6 @@ const char *const shard_adoption_names[] = {"", "none", "begun", "lacks_users"};
 
 enum shard_adoption shard_adoption_of(const struct state_header *h)
 {
-    if (!state_has(h, FEATURE_RECORDED_ADOPTION))
-        return ADOPTION_UNRECORDED;
     if (h->detached)
         return ADOPTION_NONE;
     return h->adopting ? ADOPTION_BEGUN : h->lacks_users ? ADOPTION_LACKS_USERS : ADOPTION_NONE;
@@ -33,8 +31,6 @@ enum shard_refusal shard_take_staged(struct state_header *h, struct shard_map *m
                                      const struct shard_step *step, kv_version sealed,
                                      kv_version *version)
 {
-    if (!state_has(h, FEATURE_RECORDED_ADOPTION))
-        return shard_take(map, step, sealed, version);
     if (step->revision > 0 && step->revision != map->revision)
         return SHARD_OUTDATED;
     const bool returns = step->kind == SHARD_ADOPT && !step->forced,
