@@ -5,8 +5,6 @@
 #include <stdio.h>
 
 #include "lib/api/writers.h"
-#include "lib/base/cause.h"
-#include "lib/base/last_release.h"
 
 const char *const api_timing_names[API_TIMINGS] = {"queue", "persist", "replicate", "commit",
                                                    "apply", "read",    "forward"};
@@ -32,11 +30,6 @@ int api_error_set(struct api_error *e, int code, enum outcome outcome, const cha
     err_vset(&err, code, fmt, ap);
     va_end(ap);
     return api_error_from(e, &err, outcome);
-}
-
-void api_error_take_cause(struct api_error *e, const char *header)
-{
-    e->cause = last_release_cause(cause_by_name(header), e->code, e->message, nullptr);
 }
 
 int api_error_too_large(struct api_error *e, enum outcome outcome, uint64_t limit, uint64_t actual,

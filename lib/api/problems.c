@@ -5,7 +5,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "lib/base/last_release.h"
 #include "lib/base/mem.h"
 
 enum { MARK_BYTES = 3 }; /* as in "[-]" */
@@ -97,8 +96,7 @@ void problems_read_lines(struct problems *p, const char *lines, const uint8_t *c
     for (char *line = strtok_r(copy, "\n", &rest); line; line = strtok_r(nullptr, "\n", &rest)) {
         if (!is_problem(line))
             continue;
-        const int sent = at < count ? causes[at++] : CAUSE_NONE;
-        const int cause = last_release_cause(sent, TEXT_OF_READYZ, line, nullptr);
+        const int cause = at < count ? causes[at++] : CAUSE_NONE;
         char *check = line + MARK_BYTES, *end = check + strcspn(check, " ");
         const char *text = end + strspn(end, " ");
         *end = '\0';

@@ -75,8 +75,6 @@ struct api_error {
 int api_error_from(struct api_error *e, const struct err *err, enum outcome outcome);
 [[gnu::format(printf, 4, 5)]] int api_error_set(struct api_error *e, int code, enum outcome outcome,
                                                 const char *fmt, ...);
-/* Sets the cause of an error that another node has sent. `header` is its CAUSE_HEADER, or NULL. */
-void api_error_take_cause(struct api_error *e, const char *header);
 /* Like api_error_set, for ERR_TOO_LARGE with its numbers. */
 [[gnu::format(printf, 5, 6)]] int api_error_too_large(struct api_error *e, enum outcome outcome,
                                                       uint64_t limit, uint64_t actual,

@@ -10,7 +10,6 @@
 
 #include "lib/api_http/http_internal.h"
 #include "lib/base/cause.h"
-#include "lib/base/last_release.h"
 #include "lib/base/version.h"
 #include "lib/json/api_mirror.h"
 #include "lib/json/api_writers.h"
@@ -85,10 +84,6 @@ static void explain_missing_route(const struct server_attempt *attempt, struct a
     if (attempt->request->op == API_WRITERS)
         api_error_set(e, ERR_UPGRADE_PENDING, OUTCOME_NONE,
                       "the leader %s " WRITERS_EARLIER_RELEASE, attempt->call.member);
-    if (attempt->request->op == API_ARCHIVE_WITHDRAW && e->cause == CAUSE_UNKNOWN_ROUTE)
-        api_error_set(e, ERR_UPGRADE_PENDING, OUTCOME_NOT_APPLIED,
-                      "the leader %s runs a release before 0.5.0; use raftkv-ctl archive withdraw",
-                      attempt->call.member);
     if (attempt->request->op == API_UPGRADE) {
         api_error_set(e, ERR_CONFLICT, OUTCOME_NOT_APPLIED,
                       "not upgraded: %s runs an earlier release; install version " RAFTKV_VERSION
@@ -113,7 +108,7 @@ static int decode_response(const struct server_attempt *attempt, const struct li
 {
     const struct api_request *q = attempt->request;
     const char *index = link_reply_header(reply, "RaftKV-Index");
-    const char *causes = link_reply_header(reply, CAUSE_HEADER);
+    const int cause = cause_by_name(link_reply_header(reply, CAUSE_HEADER));
     const char *timings = q->timings ? link_reply_header(reply, "Server-Timing") : nullptr;
     struct err err;
     d->response = (struct api_response){.index = index ? strtoull(index, nullptr, 10) : 0,
@@ -126,9 +121,8 @@ static int decode_response(const struct server_attempt *attempt, const struct li
     if (reply->status != 200) {
         d->response.error = &d->error;
         int code = api_error_decode(reply->body, &d->error, &err);
-        if (code == 0)
-            api_error_take_cause(&d->error, causes);
-        if (code == 0 && d->error.cause == CAUSE_TLS_FAILED)
+        d->error.cause = cause;
+        if (code == 0 && cause == CAUSE_TLS_FAILED)
             explain_refused_node(attempt, &d->error);
         if (code == 0 && (d->error.code == ERR_NOT_FOUND ||
                           (d->error.code == ERR_BAD_REQUEST && q->op == API_UPGRADE)))
@@ -148,9 +142,7 @@ static int decode_response(const struct server_attempt *attempt, const struct li
     if (is_for_mirror(q)) {
         d->response.mirror = &d->mirror;
         int code = api_mirror_decode(reply->body, &d->mirror, &err);
-        if (code == 0)
-            d->mirror.cause = last_release_cause(cause_by_name(causes), TEXT_OF_MIRROR,
-                                                 d->mirror.problem, nullptr);
+        d->mirror.cause = cause;
         return code;
     }
     if (q->op == API_COMMAND || q->op == API_BUNDLE || q->op == API_CLOCK)

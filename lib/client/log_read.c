@@ -2,7 +2,6 @@
 
 #include <inttypes.h>
 
-#include "lib/base/cause.h"
 #include "lib/client/call_internal.h"
 
 struct expected_page {
@@ -60,17 +59,7 @@ int client_archive_withdraw(struct client *c, uint64_t id, struct client_reply *
                         .one_cluster = true,
                         .unfenced = true};
     struct buf target;
-    struct err why;
     target_init(&target, "/archives/");
     buf_printf(&target, "%016" PRIx64, id);
-    const int code = client_call_target(c, &call, &target, 0, reply, &why);
-    if (code == ERR_UPGRADE_PENDING ||
-        (code == ERR_NOT_FOUND && why.cause == CAUSE_UNKNOWN_ROUTE)) {
-        const struct log_query query = {.archive = id, .trouble = ARCHIVE_WITHDRAWN};
-        struct log_page page;
-        return client_log_read(c, &query, reply, &page, err);
-    }
-    if (code != 0 && err)
-        *err = why;
-    return code;
+    return client_call_target(c, &call, &target, 0, reply, err);
 }

@@ -12,7 +12,7 @@ int client_log_read(struct client *c, const struct log_query *query, struct clie
                     struct log_page *page, struct err *err);
 
 /* Makes the members stop holding the log for an archive and reporting on it. It may be repeated. Fails with ERR_NOT_FOUND
- * if the leader does not know the archive, except that release 0.4.0 accepts any id. */
+ * if the leader does not know the archive. */
 int client_archive_withdraw(struct client *c, uint64_t id, struct client_reply *reply,
                             struct err *err);
 

@@ -6,7 +6,6 @@
 #include <string.h>
 
 #include "lib/base/cause.h"
-#include "lib/base/last_release.h"
 #include "lib/json/api_mirror.h"
 
 enum { RETRY_AFTER_MAX_MS = 3600 * 1000 };
@@ -122,7 +121,7 @@ static void of_error(const struct exchange *x, const struct api_error *e, bool w
 {
     v->answered = true;
     v->code = e->code;
-    v->cause = last_release_cause(x->cause, e->code, e->message, nullptr);
+    v->cause = x->cause;
     v->evaluated = is_evaluated(e);
     v->oldest = e->oldest;
     v->has_version = e->has_version;

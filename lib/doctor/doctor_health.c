@@ -4,7 +4,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/base/last_release.h"
 #include "lib/doctor/doctor_internal.h"
 #include "lib/json/walk.h"
 
@@ -102,15 +101,14 @@ bool doctor_read_health(struct doctor *d, const struct client_reply *reply, cons
     *out = all;
     out->problems = (struct problems){};
     for (size_t i = 0; valid && i < all.problems.count; i++) {
-        struct problem *p = &all.problems.list[i];
-        const int cause = last_release_cause(p->cause, TEXT_OF_HEALTH, p->text, p->member);
-        if (!concerns_archive(cause)) {
-            problems_add(&out->problems, p->kind, cause, p->member, "%s", p->text);
+        const struct problem *p = &all.problems.list[i];
+        if (!concerns_archive(p->cause)) {
+            problems_add(&out->problems, p->kind, p->cause, p->member, "%s", p->text);
             continue;
         }
         out->lacks_archive |= p->kind == PROBLEM_FAILURE;
         if (d->archives.count < DOCTOR_ARCHIVE_LINES)
-            problems_add(&d->archives, p->kind, cause, nullptr, "%s%s%s", p->text,
+            problems_add(&d->archives, p->kind, p->cause, nullptr, "%s%s%s", p->text,
                          shard_url ? "; this concerns the shard at " : "",
                          shard_url ? shard_url : "");
     }

@@ -6,7 +6,6 @@
 #include <time.h>
 
 #include "lib/base/clock.h"
-#include "lib/base/last_release.h"
 
 enum { POLL_MS = 50 };
 
@@ -49,7 +48,7 @@ int mirror_decode(int code, const struct client_reply *reply, struct api_mirror 
     if (code != 0)
         return code;
     if (api_mirror_decode(slice_of(reply->body.data, reply->body.len), m, err) == 0) {
-        m->cause = last_release_cause(reply->causes[0], TEXT_OF_MIRROR, m->problem, nullptr);
+        m->cause = reply->causes[0];
         return 0;
     }
     return invalid_reply(reply, err);

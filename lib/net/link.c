@@ -123,7 +123,7 @@ bool link_error_decode(const struct http_result *result, struct api_error *e)
 {
     if (api_error_decode(result->body, e, nullptr) != 0)
         return false;
-    api_error_take_cause(e, http_result_header(result, CAUSE_HEADER));
+    e->cause = cause_by_name(http_result_header(result, CAUSE_HEADER));
     return true;
 }
 

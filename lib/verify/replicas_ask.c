@@ -9,8 +9,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "lib/base/cause.h"
-#include "lib/base/last_release.h"
 #include "lib/verify/replicas_internal.h"
 
 /* A balancer that chooses randomly among three nodes misses a given node in all of these tries
@@ -42,15 +40,6 @@ static int send_once(struct replicas *r, const struct replica *to, enum replicas
                                 &r->reply, err);
     buf_release(&path);
     return code;
-}
-
-/* Whether the relaying node runs a release that lacks the relay route. */
-static bool cannot_relay(const struct replicas *r)
-{
-    struct api_error said = {};
-    return r->reply.status == 404 && api_error_decode(body_of(r), &said, nullptr) == 0 &&
-           last_release_cause(r->reply.causes[0], said.code, said.message, nullptr) ==
-               CAUSE_UNKNOWN_ROUTE;
 }
 
 static bool is_from_another(const struct replicas *r, const struct replica *to)
@@ -91,11 +80,6 @@ int replicas_send(struct replicas *r, const struct replica *to, enum replicas_re
             code = another_answered(to, r->reply.node, &why);
             if (r->detour && !to->detoured)
                 r->detour(r, to);
-        } else if (to->relayed && cannot_relay(r)) {
-            code =
-                err_set(&why, ERR_NOT_FOUND,
-                        "%s: this node runs an earlier release, which cannot relay requests to %s",
-                        to->url, to->node.name);
         } else if (!is_gateway_error(r) && !is_from_standby(r)) {
             break;
         }
@@ -113,9 +97,8 @@ int replicas_get(struct replicas *r, const struct replica *from, const char *tar
     if (api_error_decode(body_of(r), &said, nullptr) != 0)
         return err_set(err, ERR_UNREACHABLE, "%s: unexpected HTTP status %d", from->url,
                        r->reply.status);
-    return err_caused(err, said.code ? said.code : ERR_UNREACHABLE,
-                      last_release_cause(r->reply.causes[0], said.code, said.message, nullptr),
-                      "%s: %s", from->url, said.message);
+    return err_caused(err, said.code ? said.code : ERR_UNREACHABLE, r->reply.causes[0], "%s: %s",
+                      from->url, said.message);
 }
 
 /* The node is checked by id, because a name can be reused in another cluster or by a member's

@@ -54,7 +54,7 @@ check() { "$RAFTKV_BIN/raftkv-check" "$@"; }
 }
 
 @test "the page's routes show no hash, and lend nobody a member's rights" {
-    local path token
+    local path token demoted
     for path in raft log trace cluster cluster/trace "members/$LEADER/kv"; do
         as "$MONITOR" GET "$FOLLOWER" "/debug/$path"
         assert_equal "$http_status" 403
@@ -68,13 +68,18 @@ check() { "$RAFTKV_BIN/raftkv-check" "$@"; }
 
     # A member that has not heard of a revocation still relays the request, and the other member refuses it.
     token=$(make_user former admin)
+    demoted=$(make_user demoted admin)
     as "$token" POST "$FOLLOWER" /faults '{"kind":"pause"}'
     manage DELETE /users/former
+    manage DELETE /users/demoted/roles/admin
+    as "$demoted" GET "$FOLLOWER" "/debug/members/$LEADER/kv"
+    local relayed
+    relayed="$http_status $(http_header RaftKV-Cause)"
     as "$token" GET "$FOLLOWER" "/debug/members/$LEADER/kv"
-    local relayed=$http_status
+    relayed+=", $http_status"
     as "$ADMIN_TOKEN" DELETE "$LEADER" "/debug/members/$FOLLOWER/faults"
     secure_ready "$FOLLOWER"
-    assert_equal "$relayed" 401
+    assert_equal "$relayed" '403 lacks_right, 401'
 }
 
 @test "raftkv-bench needs only the rights to its keys, with a token or a password" {

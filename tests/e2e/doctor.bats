@@ -173,19 +173,15 @@ played_doctor() {
 }
 
 @test "doctor shows the leader's problems once, and does not advise waiting where that will not help" {
-    local waits='node2 waits for a copy of the state, and counts for no write'
-    local lacks='node2 lacks the disk space for a snapshot: raftkv-ctl member replace node2 NAME URL'
     play_cluster
     printf '[-]state nothing applied yet\n[-]snapshot this node waits for a copy of the state\n' >"$play/node2/readyz"
-    printf '{"status":"degraded","writable":true,"problems":["%s","something else"]}' "$waits" >"$play/node1/health"
+    echo nothing_applied,awaits_snapshot >"$play/node2/readyz.causes"
+    echo '{"status":"degraded","writable":true,"problems":["one","something else"],"causes":[
+        {"cause":"member_awaits_snapshot","member":"node2"},{"cause":"unknown"}]}' >"$play/node1/health"
     run -4 played_doctor
     assert_line --index 0 'node2: this node waits for a copy of the state'
     assert_line --index 2 'cluster: something else'
     assert_equal "${#lines[@]}" 4
-    printf '{"status":"degraded","writable":true,"problems":["%s","%s"]}' "$waits" "$lacks" >"$play/node1/health"
-    run -4 played_doctor
-    assert_output "cluster: $lacks"
-    # With causes, the wording does not matter.
     echo '{"status":"degraded","writable":true,"problems":["one","two"],"causes":[
         {"cause":"member_awaits_snapshot","member":"node2"},{"cause":"member_no_space_for_snapshot","member":"node2"}]}' >"$play/node1/health"
     run -4 played_doctor
@@ -206,7 +202,8 @@ played_doctor() {
 
 @test "doctor does not say that a member which was added still waits for member add" {
     play_cluster
-    echo '[-]cluster stands by until member add names it' >"$play/node2/readyz"
+    echo '[-]cluster this node waits until member add is run for it' >"$play/node2/readyz"
+    echo awaits_addition >"$play/node2/readyz.causes"
     run -4 played_doctor
     assert_line --index 0 'node2: was added, but has not entered the cluster yet'
     assert_line --index 1 --partial 'its disk is hanging'
@@ -215,6 +212,6 @@ played_doctor() {
 @test "the manual explains every cause that a node or doctor can report" {
     local documented
     documented=$(sed -n '/^## CAUSES/,/^## ADMINISTRATION/p' "$REPO/man/raftkv-http.7.md" | grep '^- ' | grep -o '[a-z_]\+')
-    assert_equal "$(printf '%s\n' "$documented" unknown_{field,option,route} | sort)" \
+    assert_equal "$(printf '%s\n' "$documented" unknown_{field,option} | sort)" \
         "$(sed -n 's/^ *X([A-Z_]*, "\([a-z_]*\)").*/\1/p' "$REPO/lib/base/cause.h" | sort)"
 }

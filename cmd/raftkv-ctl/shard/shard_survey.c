@@ -35,9 +35,12 @@ int shard_change(struct ctl *c, struct shard *s, enum client_change how, const c
     return code ? code : shard_take_report(s, &c->reply, err);
 }
 
+/* A follower of 0.5.0 passes on its leader's refusal without the cause, and its own map may lag. */
 static bool has_changed(struct shard *s, uint64_t revision)
 {
-    return !shard_ask(s) || s->map->revision != revision;
+    struct err ignored;
+    return client_read(s->client, "/shards?consistency=linearizable", &s->reply, &ignored) != 0 ||
+           shard_take_report(s, &s->reply, &ignored) != 0 || s->map->revision != revision;
 }
 
 /* A node of 0.2.0 refuses the condition, so its map is read again just before the change. */

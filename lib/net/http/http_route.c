@@ -166,14 +166,17 @@ struct relayed {
 static void pass_back(const struct relayed *p, const struct link_reply *answer)
 {
     const char *type = link_reply_header(answer, "Content-Type");
+    const char *cause = link_reply_header(answer, CAUSE_HEADER);
     bool binary = type && strcmp(type, LINK_BINARY) == 0;
     struct buf body;
     buf_init(&body, answer->body.len + 1);
     buf_append(&body, answer->body.data, answer->body.len);
-    reply_send(p->site, p->request,
-               &(struct reply){.status = answer->status,
-                               .content_type = binary ? LINK_BINARY : "application/json",
-                               .body = &body});
+    struct reply reply = {.status = answer->status,
+                          .content_type = binary ? LINK_BINARY : "application/json",
+                          .body = &body};
+    if (cause)
+        reply_header(&reply, CAUSE_HEADER, cause);
+    reply_send(p->site, p->request, &reply);
 }
 
 static void relay_ended(void *relayed, const struct link_reply *reply)

@@ -173,7 +173,7 @@ static bool through(struct backup_members *m, const struct api_member *member, s
     return replicas_ask(&m->replicas, out, 0) == 0;
 }
 
-/* Tries the directly reachable members as relays, until one of them supports relaying. */
+/* Tries the directly reachable members as relays, until one of them knows the member. */
 static bool by_relay(struct backup_members *m, const struct api_member *member, struct replica *out)
 {
     const struct replicas *r = &m->replicas;
