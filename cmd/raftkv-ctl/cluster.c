@@ -142,19 +142,19 @@ static const struct opt upgrade_options[] = {
 
 static int run_upgrade(struct ctl *c, int, const char *const *)
 {
-    uint64_t format;
+    struct api_status s;
     struct err err;
     int code = confirm(&err, "no member can return to a release that lacks data format %" PRIu64,
                        new_format);
     code = code ? code : client_upgrade(c->client, new_format, &c->reply, &err);
-    if (code == 0 && reply_format_decode(ctl_body(c), &format, &err) != 0)
+    if (code == 0 && api_status_decode(ctl_body(c), &s, &err) != 0)
         code = ERR_INTERNAL;
     if (code != 0)
         return ctl_failed(c, code, &err, nullptr);
     if (c->output == OUTPUT_JSON)
         ctl_print_body(c);
     else
-        printf("the cluster uses data format %" PRIu64 "\n", format);
+        printf("the cluster uses data format %" PRIu64 "\n", s.format);
     return EXIT_DONE;
 }
 

@@ -18,7 +18,6 @@ static int call_path(struct client *c, struct call *call, const char *path,
                             : buf_append_byte(&target, (uint8_t)*path);
     if (code != 0)
         code = err_set(err, code, "a name is too long for a request");
-    call->format3 = true;
     return client_call_target(c, call, &target, code, reply, err);
 }
 

@@ -23,7 +23,6 @@ struct call {
     bool pinned;        /* one attempt at one endpoint */
     bool one_cluster;  /* it concerns the cluster itself, so a mirror's partner must not serve it */
     bool any_status;   /* a node's reply is a success whatever its HTTP status */
-    bool format3;      /* a node of an earlier release does not know this request */
     bool fenced;       /* it has no session, but writes keys, so it takes the fences */
     bool unfenced;     /* it has a session, but writes no key or lease, so it takes no fences */
     bool stream;       /* the reply is a stream of JSON lines; see wire_stream */
@@ -83,13 +82,6 @@ int target_lookup(struct buf *b, const struct client_scan *lookup, struct err *e
 int client_call_target(struct client *c, struct call *call, struct buf *target, int code,
                        struct client_reply *reply, struct err *err);
 
-/* ---- format.c ---- */
-
-/* Executes a call, taking into account that a node may run an earlier release, and that
- * etcd's API has no sessions. */
-int client_call(struct client *c, const struct call *call, struct client_reply *reply,
-                struct err *err);
-
 /* ---- etcd_login.c ---- */
 
 int client_call_etcd(struct client *c, const struct call *call, uint64_t start_us,
@@ -97,6 +89,9 @@ int client_call_etcd(struct client *c, const struct call *call, uint64_t start_u
 
 /* ---- client.c ---- */
 
+/* Executes a call in the client's protocol. */
+int client_call(struct client *c, const struct call *call, struct client_reply *reply,
+                struct err *err);
 /* The retry loop. The call's time limit counts from `start_us`. */
 int client_retry(struct client *c, const struct call *call, uint64_t start_us,
                  struct client_reply *reply, struct err *err);

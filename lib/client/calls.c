@@ -197,7 +197,6 @@ int client_get_at(struct client *c, struct slice key, uint64_t at, bool raw,
     struct buf target;
     struct call call = {.kind = CALL_READ,
                         .method = "GET",
-                        .format3 = at > 0,
                         .raw = raw,
                         .key = key,
                         .accept = raw ? accept_raw : accept_item};
@@ -219,8 +218,7 @@ static int count_keys(struct client *c, const struct client_range *range,
                       struct err *err)
 {
     struct buf target;
-    struct call call = {
-        .kind = CALL_READ, .method = "GET", .format3 = true, .accept = accept_count};
+    struct call call = {.kind = CALL_READ, .method = "GET", .accept = accept_count};
     target_init(&target, "/kv?count");
     int code = lookup ? target_lookup(&target, lookup, err) : target_range(&target, range, err);
     code = code ? code : target_read(&target, c, at, err);
@@ -268,7 +266,6 @@ int client_scan(struct client *c, const struct client_scan *scan, struct client_
     struct buf target;
     struct call call = {.kind = CALL_READ,
                         .method = "GET",
-                        .format3 = scan->at > 0 || scan->index,
                         .scan = scan,
                         .accept = page ? accept_page : accept_object,
                         .page = page};
@@ -402,7 +399,6 @@ int client_prefer(struct client *c, const char *zone, bool force, struct client_
                         .method = "POST",
                         .target = force ? "/leader/prefer?force" : "/leader/prefer",
                         .pass_timeout = true,
-                        .format3 = true,
                         .body = slice_of(body.data, body.len),
                         .content_type = "application/json",
                         .accept = accept_object};
@@ -420,7 +416,6 @@ int client_upgrade(struct client *c, uint64_t format, struct client_reply *reply
                         .target = format > STATE_FORMAT_3 ? target : "/upgrade",
                         .pass_timeout = true,
                         .one_cluster = true,
-                        .format3 = true,
                         .body = slice_str("{}"),
                         .content_type = "application/json",
                         .accept = accept_object};

@@ -572,6 +572,13 @@ int client_retry(struct client *c, const struct call *call, uint64_t start_us,
     return code;
 }
 
+int client_call(struct client *c, const struct call *call, struct client_reply *reply,
+                struct err *err)
+{
+    return (c->protocol == CLIENT_ETCD ? client_call_etcd : client_retry)(c, call, clock_now_us(),
+                                                                          reply, err);
+}
+
 int client_call_at(struct client *c, size_t endpoint, const struct call *call,
                    struct client_reply *reply, struct err *err)
 {

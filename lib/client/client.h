@@ -40,8 +40,7 @@
  * the write.
  *
  * Transactions, leases and locks are declared in coordinate.h, watches in watch.h, and indexes in
- * indexes.h. They need format 3, as do fences and reads at a version, and fail with
- * ERR_UPGRADE_PENDING without it.
+ * indexes.h.
  *
  * etcd's API has no sessions, so with CLIENT_ETCD a write that may have been applied is never sent
  * again. It supports put, get, unconditional delete, forward scans of a prefix or between bounds,

@@ -37,7 +37,6 @@ int client_txn(struct client *c, struct slice body, struct client_reply *reply,
                                                            : CALL_READ,
                         .fenced = keeps_lease,
                         .method = "POST",
-                        .format3 = true,
                         .body = body.data ? body : slice_str(""),
                         .content_type = "application/json",
                         .keys_in_body = true,
@@ -61,7 +60,6 @@ int client_txn_write(struct client *c, struct slice key, struct slice body,
 {
     struct call call = {.kind = CALL_WRITE,
                         .method = "POST",
-                        .format3 = true,
                         .body = body,
                         .content_type = "application/json",
                         .home = key,
@@ -101,7 +99,6 @@ static int add(struct client *c, struct slice key, int64_t amount, const struct 
     struct buf target;
     struct call call = {.kind = CALL_WRITE,
                         .method = "POST",
-                        .format3 = true,
                         .body = slice_str(""),
                         .content_type = "application/octet-stream",
                         .home = key,
@@ -184,8 +181,7 @@ int client_delete_range(struct client *c, const struct client_range *range,
                         struct client_reply *reply, struct err *err)
 {
     struct buf target;
-    struct call call = {
-        .kind = CALL_WRITE, .method = "DELETE", .format3 = true, .accept = accept_deleted};
+    struct call call = {.kind = CALL_WRITE, .method = "DELETE", .accept = accept_deleted};
     target_init(&target, "/kv");
     /* A node refuses an empty prefix or bound. No key is lower than one zero byte. */
     int code = range->prefix.len > 0 ? target_parameter(&target, "prefix", range->prefix, err) : 0;
@@ -204,7 +200,6 @@ static int put_leased(struct client *c, struct call *call, struct slice key, str
     ASSERT((life.ttl_ms > 0) != (life.lease > 0));
     call->kind = CALL_WRITE;
     call->method = "PUT";
-    call->format3 = true;
     call->body = value.data ? value : slice_str("");
     call->content_type = "application/octet-stream";
     call->home = key;
@@ -280,7 +275,6 @@ static int post_lease(struct client *c, enum call_kind kind, const char *path, s
                         .method = "POST",
                         .target = path,
                         .pass_timeout = true,
-                        .format3 = true,
                         .body = body,
                         .home = home,
                         .content_type = "application/json",
@@ -326,7 +320,6 @@ int client_lease_revoke(struct client *c, uint64_t lease, struct client_reply *r
                         .method = "DELETE",
                         .target = path,
                         .pass_timeout = true,
-                        .format3 = true,
                         .accept = accept_deleted};
     return client_call(c, &call, reply, err);
 }
@@ -340,11 +333,8 @@ int client_leases(struct client *c, uint64_t lease, const char *cursor, struct c
                   struct reply_leases *page, struct err *err)
 {
     struct buf target;
-    struct call call = {.kind = CALL_READ,
-                        .method = "GET",
-                        .format3 = true,
-                        .accept = accept_leases,
-                        .result = page};
+    struct call call = {
+        .kind = CALL_READ, .method = "GET", .accept = accept_leases, .result = page};
     target_init(&target, "/leases");
     if (lease > 0)
         ASSERT(buf_printf(&target, "/%" PRIu64, lease) == 0);

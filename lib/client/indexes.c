@@ -24,7 +24,7 @@ static int call_index(struct client *c, struct call *call,
 {
     struct buf target, body;
     int code = check_definition(definition, err);
-    call->format3 = call->unfenced = true;
+    call->unfenced = true;
     buf_init(&body, BODY_BYTES);
     if (code == 0 && call->content_type) {
         ASSERT(request_index_encode(definition, &body) == 0);
@@ -81,7 +81,6 @@ int client_indexes(struct client *c, const char *name, struct client_reply *repl
     struct buf target;
     struct call call = {.kind = CALL_READ,
                         .method = "GET",
-                        .format3 = true,
                         .accept = name ? accept_single : accept_all,
                         .result = out};
     *out = (struct reply_indexes){};

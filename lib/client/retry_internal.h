@@ -56,7 +56,6 @@ struct client {
     struct client_shards *shards;        /* NULL until a node has named the owner of a key */
     struct buf fences;                   /* RaftKV-If headers, each terminated by a NUL */
     struct shard_border fence_key;       /* the start of the first fence's key */
-    bool format3;                        /* the cluster is known to use format 3 */
     struct slice read_headers;
     struct credentials credentials;
     char former_secret[CREDENTIALS_SECRET_BYTES + 1];  /* "" once its successor has been accepted */

@@ -185,7 +185,6 @@ static bool learn(struct retry *t)
         return false;
     if (!c->shards) {
         c->shards = mem_zalloc(sizeof(*c->shards));
-        c->format3 = true;
         find_key(t);
     }
     struct hint fresh = {.start = told.start, .end = told.end, .epoch = named.epoch};

@@ -332,7 +332,6 @@ static int open_here(struct client_watch *w, struct client_reply *reply, struct 
 {
     struct call call = {.kind = CALL_READ,
                         .method = "GET",
-                        .format3 = true,
                         .stream = true,
                         .continues = w->begun,
                         .accept = accept_stream,

@@ -199,16 +199,6 @@ int reply_deleted_decode(struct slice body, uint64_t *count, bool *more, uint64_
     return code;
 }
 
-static void read_format(struct json_reader *r, void *out)
-{
-    json_read_u64(r, "format", false, out);
-}
-
-int reply_format_decode(struct slice body, uint64_t *format, struct err *err)
-{
-    return reply_decode(body, read_format, format, err);
-}
-
 /* ---- transactions ---- */
 
 /* Accepts the operations up to `last`. */

@@ -31,8 +31,6 @@ int reply_count_decode(struct slice body, uint64_t *count, struct err *err);
 /* The reply to a range delete or a revocation. */
 int reply_deleted_decode(struct slice body, uint64_t *count, bool *more, uint64_t *version,
                          struct err *err);
-/* Reads /status. The format is 0 for a node of an earlier release. */
-int reply_format_decode(struct slice body, uint64_t *format, struct err *err);
 
 /* ---- transactions ---- */
 

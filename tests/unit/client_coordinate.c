@@ -1,4 +1,4 @@
-/* The client's rules for format 3: RaftKV-Since, fences, locks, and watches that resume. */
+/* The client's rules for coordination: RaftKV-Since, fences, locks, and watches that resume. */
 #include <stdio.h>
 #include <string.h>
 
@@ -57,12 +57,6 @@ static int put_while_token_changes(void)
     int code = put();
     fclose(file);
     return code;
-}
-
-static int add(void)
-{
-    int64_t sum;
-    return client_add(client, slice_str("k"), -1, &reply, &sum, nullptr);
 }
 
 static int lock(void)
@@ -139,21 +133,8 @@ static const struct script {
     {"a fence is sent",
      fenced_put,
      0,
-     {OK(7, "{\"format\":3}"), OK(8, ITEM)},
-     {"GET /status", "RaftKV-If: a%2C%3D=3\r"},
-     0},
-    {"an earlier release would ignore it",
-     fenced_put,
-     ERR_UPGRADE_PENDING,
-     {OK(7, "{}")},
-     {"GET /status"},
-     0},
-    {"an earlier release knows no addition",
-     add,
-     ERR_UPGRADE_PENDING,
-     {OK(7, "ok"), STEP(FAKE_REPLY, 405, 7, ERROR("method_not_allowed", "not_applied")),
-      OK(7, "{}")},
-     {"GET /livez", "POST /kv/k?add=-1&", "GET /status"},
+     {OK(7, "ok"), OK(8, ITEM)},
+     {"GET /livez", "RaftKV-If: a%2C%3D=3\r"},
      0},
     {"a wait keeps its session, unless its lock has come and gone",
      lock,

@@ -13,7 +13,6 @@
 #include "lib/base/clock.h"
 #include "lib/base/secret.h"
 #include "lib/client/credentials.h"
-#include "lib/kv/formats.h"
 #include "lib/net/url.h"
 
 enum { SETTLE_US = 3000000 }; /* the target has heard of the offer after this time */
@@ -183,17 +182,11 @@ static int introduce(struct ctl *c, struct client *cluster, const char *option, 
 {
     struct api_status status;
     struct buf urls;
-    uint64_t format = 0;
     int code = client_status(cluster, "/status", CLIENT_LEADER, &c->reply, &status, err);
     if (code != 0)
         return code;
     if (!status.leader[0])
         return err_set(err, ERR_NO_LEADER, "no leader is known (%s)", c->reply.endpoint);
-    if (reply_format_decode(ctl_body(c), &format, nullptr) != 0 ||
-        !format_has(format, FEATURE_SYSTEM_TABLE))
-        return err_set(err, ERR_UPGRADE_PENDING,
-                       "a mirror needs data format 3; run raftkv-ctl upgrade (%s)",
-                       c->reply.endpoint);
     buf_init(&urls, MIRROR_URLS_BYTES);
     code = fixed ? complete_urls(option, fixed, &urls, err) : 0;
     for (uint32_t i = 0; !fixed && i < status.member_count; i++) {
