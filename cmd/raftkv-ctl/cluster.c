@@ -85,9 +85,9 @@ static void print_status(struct ctl *c, struct api_status *s)
     table_cell(t, "%" PRIu64, s->applied);
     table_cell(t, "fault tolerance");
     table_cell(t, "%d", s->fault_tolerance);
-    if (s->has_cluster) { /* a node of an earlier release reports no format, and has format 2 */
+    if (s->has_cluster) {
         table_cell(t, "format");
-        table_cell(t, "%" PRIu64, s->format > 0 ? s->format : 2);
+        table_cell(t, "%" PRIu64, s->format);
     }
     mirror_add_role(c, t);
     if (s->change.kind) {

@@ -16,9 +16,7 @@
 
 static const char condition_help[] = "only if the key has version N";
 
-/* Reports a failed put or delete, and returns the exit status. A failed condition is described
- * here, so that the message is the same with nodes of every release. `expected` is 0 for
- * --if-absent. */
+/* Reports a failed put or delete, and returns the exit status. `expected` is 0 for --if-absent. */
 static int write_failed(const struct ctl *c, int code, struct err *err, const char *key,
                         const char *result, uint64_t expected)
 {

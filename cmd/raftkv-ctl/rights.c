@@ -11,8 +11,7 @@ int rights_read(struct ctl *c, struct reply_auth *caller, struct err *err)
     *caller = (struct reply_auth){};
     if (!credentials_usual.secret[0] && !tls_options_files.cert)
         return 0;
-    const int code = client_auth_read(c->client, REPLY_CALLER, nullptr, &c->reply, caller, err);
-    return code == ERR_UPGRADE_PENDING ? 0 : code;
+    return client_auth_read(c->client, REPLY_CALLER, nullptr, &c->reply, caller, err);
 }
 
 static bool right_covers(const struct reply_right *r, struct slice key)

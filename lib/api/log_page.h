@@ -58,8 +58,6 @@ struct log_position log_page_term(const struct log_page *page, raft_index index)
 /* The same relation for a position and the log whose end is the page's `after`. That log need not have the entry any more. */
 enum log_relation log_page_relate(const struct log_page *end, struct log_position position);
 
-#define LOG_EARLIER_RELEASE "runs a release before 0.4.0, which does not serve its log"
-
 /* Appends the query of the request's URL, from the question mark on. */
 void log_query_encode(const struct log_query *query, struct buf *url);
 

@@ -1,7 +1,6 @@
 /*
  * Encodes a typed request for the leader as the HTTP request that a client would send,
- * and decodes the reply. Every release understands these requests, so clusters can mix versions.
- * The exceptions are the routes of forwarded.c, which matter only once all members have them.
+ * and decodes the reply. The exceptions are the routes of forwarded.c.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -72,25 +71,14 @@ static int decode_written(const struct api_request *q, struct slice body, struct
     return 0;
 }
 
-/* A leader of an earlier release lacks the newer routes and formats. */
-static void explain_missing_route(const struct server_attempt *attempt, struct api_error *e)
+/* This node has accepted the format's number, so the leader does not know it. */
+static void explain_unknown_format(const struct server_attempt *attempt, struct api_error *e)
 {
-    if (attempt->request->op == API_COMMAND || attempt->request->op == API_LEADER_PREFER ||
-        is_for_mirror(attempt->request))
-        api_error_set(e, ERR_UPGRADE_PENDING, OUTCOME_NOT_APPLIED, STATE_UPGRADE_ADVICE);
-    if (attempt->request->op == API_LOG_READ)
-        api_error_set(e, ERR_UPGRADE_PENDING, OUTCOME_NONE, "the leader %s " LOG_EARLIER_RELEASE,
-                      attempt->call.member);
-    if (attempt->request->op == API_WRITERS)
-        api_error_set(e, ERR_UPGRADE_PENDING, OUTCOME_NONE,
-                      "the leader %s " WRITERS_EARLIER_RELEASE, attempt->call.member);
-    if (attempt->request->op == API_UPGRADE) {
-        api_error_set(e, ERR_CONFLICT, OUTCOME_NOT_APPLIED,
-                      "not upgraded: %s runs an earlier release; install version " RAFTKV_VERSION
-                      " there and restart it",
-                      attempt->call.member);
-        e->retryable = false;
-    }
+    api_error_set(e, ERR_CONFLICT, OUTCOME_NOT_APPLIED,
+                  "not upgraded: %s runs an earlier release; install version " RAFTKV_VERSION
+                  " there and restart it",
+                  attempt->call.member);
+    e->retryable = false;
 }
 
 /* The leader has refused this node, perhaps just after its removal. The client's own credentials are not at fault,
@@ -124,9 +112,8 @@ static int decode_response(const struct server_attempt *attempt, const struct li
         d->error.cause = cause;
         if (code == 0 && cause == CAUSE_TLS_FAILED)
             explain_refused_node(attempt, &d->error);
-        if (code == 0 && (d->error.code == ERR_NOT_FOUND ||
-                          (d->error.code == ERR_BAD_REQUEST && q->op == API_UPGRADE)))
-            explain_missing_route(attempt, &d->error);
+        if (code == 0 && d->error.code == ERR_BAD_REQUEST && q->op == API_UPGRADE)
+            explain_unknown_format(attempt, &d->error);
         return code;
     }
     if (q->op == API_LOG_READ) {

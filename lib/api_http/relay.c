@@ -4,7 +4,7 @@
  * choose the node that it talks to, but a backup needs the digests of a majority, and all of its
  * pieces from one member.
  *
- * The member gets an ordinary request, so it may run an earlier release, and nothing is relayed
+ * The member gets an ordinary request, so nothing is relayed
  * twice. It is marked as forwarded, so that it has the rights of the client, and not those of this
  * node's certificate. The requests have connections of their own, and never delay Raft's messages.
  */

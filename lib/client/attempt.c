@@ -173,15 +173,12 @@ static bool ask_path(const struct retry *t, struct wire *w, const char *path,
 }
 
 /* Sends GET /livez, or GetIndex, to the current endpoint, with the times and the address of `like`. A node
- * answers it at once in any state and for any user, with its index. An earlier release has no GetIndex. */
+ * answers it at once in any state and for any user, with its index. */
 static bool ask_livez(const struct retry *t, struct wire *w, const struct wire_request *like,
                       struct wire_reply *wire)
 {
-    if (t->c->protocol != CLIENT_GRPC)
-        return ask_path(t, w, "/livez", like, wire);
-    return ask_path(t, w, "/raftkv.v1.RaftKVService/GetIndex", like, wire) &&
-           (wire->grpc.status != STATUS_UNIMPLEMENTED ||
-            ask_path(t, w, "/raftkv.v1.RaftKVService/GetNodeInfo", like, wire));
+    const bool grpc = t->c->protocol == CLIENT_GRPC;
+    return ask_path(t, w, grpc ? "/raftkv.v1.RaftKVService/GetIndex" : "/livez", like, wire);
 }
 
 /* A request that waits gets no bytes, whether its node is alive or hung, and sending it again could

@@ -413,14 +413,14 @@ int client_upgrade(struct client *c, uint64_t format, struct client_reply *reply
     snprintf(target, sizeof(target), "/upgrade?format=%" PRIu64, format);
     struct call call = {.kind = CALL_CHANGE,
                         .method = "POST",
-                        .target = format > STATE_FORMAT_3 ? target : "/upgrade",
+                        .target = target,
                         .pass_timeout = true,
                         .one_cluster = true,
                         .body = slice_str("{}"),
                         .content_type = "application/json",
                         .accept = accept_object};
     int code = client_call(c, &call, reply, err);
-    if ((code == ERR_BAD_REQUEST || code == ERR_NOT_FOUND) && format > STATE_FORMAT_3)
+    if (code == ERR_BAD_REQUEST)
         return err_set(err, ERR_CONFLICT,
                        "not upgraded: the node at %s runs an earlier release, which does not know "
                        "data format %" PRIu64,

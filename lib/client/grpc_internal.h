@@ -39,7 +39,7 @@ bool grpc_frame_message(struct slice body, struct slice *message);
  * client id for a write, and otherwise NULL. `since` is omitted if it is 0. */
 const char *grpc_ask(const struct call *call, const char *consistency, const char *session,
                      uint64_t seq, uint64_t since, struct buf *body);
-/* Takes the node's version from a reply to GetIndex or GetNodeInfo, if it has one. */
+/* Takes the node's version from a reply to GetIndex, if it has one. */
 void grpc_told_index(struct wire_reply *reply);
 /* Converts the status and body of `reply` to those of the HTTP API. The new body is stored in
  * `json`. */

@@ -18,9 +18,8 @@ static int accept_page(const struct call *call, struct client_reply *reply, stru
     return code;
 }
 
-/* Returns ERR_NOT_FOUND, and turns to the next endpoint, if a node lacks the route. */
-static int read_once(struct client *c, const struct log_query *query, struct client_reply *reply,
-                     struct log_page *page, struct err *err)
+int client_log_read(struct client *c, const struct log_query *query, struct client_reply *reply,
+                    struct log_page *page, struct err *err)
 {
     struct expected_page expected = {query->after, page};
     struct call call = {.kind = CALL_READ,
@@ -33,21 +32,7 @@ static int read_once(struct client *c, const struct log_query *query, struct cli
     struct buf target;
     target_init(&target, "/log");
     log_query_encode(query, &target);
-    int code = client_call_target(c, &call, &target, 0, reply, err);
-    if (code != ERR_NOT_FOUND)
-        return code;
-    err_set(err, ERR_UPGRADE_PENDING, "%s " LOG_EARLIER_RELEASE, reply->endpoint);
-    client_turn(c);
-    return ERR_NOT_FOUND;
-}
-
-int client_log_read(struct client *c, const struct log_query *query, struct client_reply *reply,
-                    struct log_page *page, struct err *err)
-{
-    int code = ERR_NOT_FOUND;
-    for (size_t i = 0; code == ERR_NOT_FOUND && i < client_endpoint_count(c); i++)
-        code = read_once(c, query, reply, page, err);
-    return code == ERR_NOT_FOUND ? ERR_UPGRADE_PENDING : code;
+    return client_call_target(c, &call, &target, 0, reply, err);
 }
 
 int client_archive_withdraw(struct client *c, uint64_t id, struct client_reply *reply,

@@ -6,8 +6,7 @@
 #include "lib/client/client.h"
 
 /* The page borrows from the reply. Like client_read, this never changes to another cluster. Fails with ERR_COMPACTED if
- * the log no longer has the entries, with ERR_FUTURE_VERSION if the committed log ends before query->after, and with
- * ERR_UPGRADE_PENDING if an earlier release would have to serve the request. */
+ * the log no longer has the entries, and with ERR_FUTURE_VERSION if the committed log ends before query->after. */
 int client_log_read(struct client *c, const struct log_query *query, struct client_reply *reply,
                     struct log_page *page, struct err *err);
 

@@ -43,8 +43,7 @@ void doctor_find(struct doctor *d, int cause, const char *about, const char *wha
 /* ---- whether writes commit ---- */
 
 /* Sends the leader a probe write. Its /health is not enough: a leader learns that its followers'
- * disks hang only when they have something to write, and a leader of an earlier release reports
- * itself as writable even then. */
+ * disks hang only when they have something to write. */
 static int verify_progress(struct doctor *d, struct err *err)
 {
     const struct sighting *s = d->leader;
@@ -213,7 +212,7 @@ static void examine_timeouts(struct doctor *d)
     buf_append_str(&what, "the election timeouts differ:");
     for (uint32_t i = 0; i < d->status.member_count; i++) {
         const struct api_node *n = &d->members[i].node;
-        if (n->election_timeout_ms == 0) /* earlier releases do not report it */
+        if (n->election_timeout_ms == 0) /* it has not answered */
             continue;
         buf_printf(&what, "%s %s has %" PRIu64 "ms", first_ms ? "," : "", n->name,
                    n->election_timeout_ms);
@@ -226,8 +225,8 @@ static void examine_timeouts(struct doctor *d)
     buf_release(&what);
 }
 
-/* Two voters, unequal timeouts and zones are reported only if there is no other finding; scripts
- * for the rolling restart of 0.4.0 rely on that. A single voter with learners is "degraded" by
+/* Two voters, unequal timeouts and zones are reported only if there is no other finding, so that
+ * a script can go on with a rolling restart when it sees one of them. A single voter with learners is "degraded" by
  * design, so it is not reported. */
 static void examine_setup(struct doctor *d)
 {
@@ -378,7 +377,7 @@ static bool examine(struct doctor *d)
         examine_setup(d);
     doctor_examine_mirror(d);
     doctor_examine_shards(d);
-    /* Scripts for 0.4.0 go on with a rolling restart when they see such a finding, so beside any other it is a note. */
+    /* Scripts go on with a rolling restart when they see such a finding, so beside any other it is a note. */
     const bool as_notes = d->count > 0;
     if (!as_notes)
         report_archives(d);

@@ -50,7 +50,7 @@ static bool read_uptime(struct doctor *d, const struct sighting *s, uint64_t *up
     return true;
 }
 
-/* A node may have several addresses. Its uptime tells it from another in every release, because three readings of one
+/* A node may have several addresses. Its uptime tells it from another, because three readings of one
  * clock ascend. */
 static bool are_two_nodes(struct doctor *d, const struct sighting *member, const struct sighting *s)
 {

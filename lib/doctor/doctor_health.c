@@ -45,7 +45,6 @@ static struct problem *problem_at(const struct problems *p, enum problem_kind ki
 /* A link's state precedes its round trip. */
 static void take_link_field(struct health_report *h, const char *field, const char *word)
 {
-    h->has_timings = true;
     if (strcmp(field, ".state") == 0)
         h->link_is_ok = strcmp(word, "ok") == 0;
     else if (strcmp(field, ".round_trip_us") == 0)
@@ -137,19 +136,6 @@ void doctor_ask_leader(struct doctor *d)
     d->version = d->leader ? d->reply.index : 0;
 }
 
-static void adopt_link_problems(struct doctor *d, const struct problems *told)
-{
-    for (size_t i = 0; i < told->count; i++) {
-        const struct problem *p = &told->list[i];
-        bool known = p->cause != CAUSE_LINK_DOWN && p->cause != CAUSE_LINK_DROPS_LARGE &&
-                     p->cause != CAUSE_LINK_SLOW;
-        for (size_t k = 0; k < d->health.problems.count; k++)
-            known |= strcmp(d->health.problems.list[k].text, p->text) == 0;
-        if (!known)
-            problems_add(&d->health.problems, p->kind, p->cause, p->member, "%s", p->text);
-    }
-}
-
 /* Only its two ends know that a link is down because of a certificate. */
 static void adopt_tls_problems(struct doctor *d, const char *follower, const struct problems *told)
 {
@@ -170,7 +156,7 @@ static bool any_link_is_down(const struct doctor *d)
 void doctor_ask_followers(struct doctor *d)
 {
     struct err err;
-    if (!d->leader || (d->health.has_timings && !d->options.waits && !any_link_is_down(d)))
+    if (!d->leader || (!d->options.waits && !any_link_is_down(d)))
         return;
     for (uint32_t i = 0; i < d->status.member_count; i++) {
         const struct sighting *s = &d->members[i];
@@ -180,12 +166,10 @@ void doctor_ask_followers(struct doctor *d)
         d->ready[i] =
             doctor_ask(d, s, client_read_from, "/health", &err) == 0 &&
             json_walk(slice_of(d->reply.body.data, d->reply.body.len), take_field, &h, &err) == 0;
-        if (h.has_timings && strcmp(d->status.members[i].role, "learner") != 0) {
+        if (d->ready[i] && strcmp(d->status.members[i].role, "learner") != 0) {
             d->health.links_unproved |= h.links_unproved;
             if (h.fault_tolerance < d->health.fault_tolerance)
                 d->health.fault_tolerance = h.fault_tolerance;
-            if (!d->health.has_timings)
-                adopt_link_problems(d, &h.problems);
         }
         adopt_tls_problems(d, d->status.members[i].name, &h.problems);
         problems_release(&h.problems);

@@ -60,9 +60,8 @@ enum topic {
 /* A node's answer to GET /health. */
 struct health_report {
     bool ok;
-    bool unwritable; /* the first release does not say */
+    bool unwritable;
     int fault_tolerance;
-    bool has_timings;
     bool link_is_ok;     /* the one that is being read */
     bool links_unproved; /* some link has not failed, but has not been measured yet either */
     bool lacks_archive;  /* an archive has a problem, which explains why the status is not ok */
@@ -136,7 +135,7 @@ bool doctor_examine_copy(struct doctor *d, const struct sighting *s); /* at an e
 bool doctor_read_health(struct doctor *d, const struct client_reply *reply, const char *shard_url,
                         struct health_report *out);
 void doctor_ask_leader(struct doctor *d);
-/* Adds to the leader's report what the followers know of their links, which a leader learns later or, with 0.4.0, never. */
+/* Adds to the leader's report what the followers know of their links, which a leader learns later. */
 void doctor_ask_followers(struct doctor *d);
 bool doctor_leader_says(const struct doctor *d, const char *member, int cause);
 /* Reports the leader's problems, except duplicates. Returns whether one of those reported says that writes do not

@@ -25,8 +25,7 @@ static const char salvage_advice[] = "no member can be added. Stop @, and keep i
                                      "{salvage}";
 static const char diverged_advice[] =
     "its data differs from the majority's, and it fetches theirs as soon as a majority has "
-    "confirmed "
-    "it. With {heal off} or release 0.3.0: while the other members have a leader, stop it, and "
+    "confirmed it. With {heal off}: while the other members have a leader, stop it, and "
     "keep its data directory. Then {replace}";
 static const char conflict_advice[] =
     "keep the data directories of all members, because the leader may have writes that @ lacks "

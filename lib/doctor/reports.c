@@ -40,11 +40,6 @@ static int invalid_reply(const struct client_reply *reply, struct err *err)
 
 int mirror_decode(int code, const struct client_reply *reply, struct api_mirror *m, struct err *err)
 {
-    if (code == ERR_NOT_FOUND)
-        return err_set(err, ERR_UPGRADE_PENDING,
-                       "%s runs an earlier release, which has no mirrors; install this release on "
-                       "every member, and then run raftkv-ctl upgrade",
-                       reply->endpoint);
     if (code != 0)
         return code;
     if (api_mirror_decode(slice_of(reply->body.data, reply->body.len), m, err) == 0) {
@@ -72,8 +67,6 @@ const char *mirror_lag(const struct api_mirror *m, char out[MIRROR_SPAN_BYTES])
 int writers_decode(int code, const struct client_reply *reply, struct api_writers *w,
                    struct err *err)
 {
-    if (code == ERR_NOT_FOUND)
-        return err_set(err, ERR_UPGRADE_PENDING, "%s " WRITERS_EARLIER_RELEASE, reply->endpoint);
     if (code == 0 && api_writers_decode(slice_of(reply->body.data, reply->body.len), w, err) != 0)
         return invalid_reply(reply, err);
     return code;

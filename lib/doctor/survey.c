@@ -197,11 +197,6 @@ int survey_add_answer(struct survey *v, int code, const struct client_reply *rep
                       struct shard **out, struct err *err)
 {
     struct digest id;
-    if (code == ERR_NOT_FOUND)
-        return err_set(err, ERR_UPGRADE_PENDING,
-                       "%s runs an earlier release, which has no shards; install this release on "
-                       "every member, and then run raftkv-ctl upgrade",
-                       reply->endpoint);
     if (code != 0)
         return code;
     if (hex128_parse(reply->cluster, strlen(reply->cluster), &id) != 0)
@@ -214,27 +209,15 @@ int survey_add_answer(struct survey *v, int code, const struct client_reply *rep
     return shard_take_report(*out, reply, err);
 }
 
-/* A node of 0.4.0 refuses the parameter, and can only give its own copy. */
-static int read_map(const struct survey *v, struct client *endpoints, struct client_reply *reply,
-                    struct err *err)
-{
-    char path[sizeof("/shards?consistency=linearizable")];
-    struct err why;
-    if (v->how.consistency) {
-        snprintf(path, sizeof(path), "/shards?consistency=%s", v->how.consistency);
-        const int code = client_read(endpoints, path, reply, &why);
-        if (code != ERR_BAD_REQUEST)
-            return code == 0 ? 0 : err_copy(err, code, &why);
-    }
-    return client_read(endpoints, "/shards", reply, err);
-}
-
 int survey_add_first(struct survey *v, struct client *endpoints, struct shard **out,
                      struct err *err)
 {
     struct client_reply reply;
+    char path[sizeof("/shards?consistency=linearizable")] = "/shards";
+    if (v->how.consistency)
+        snprintf(path, sizeof(path), "/shards?consistency=%s", v->how.consistency);
     client_reply_init(&reply);
-    int code = survey_add_answer(v, read_map(v, endpoints, &reply, err), &reply, out, err);
+    int code = survey_add_answer(v, client_read(endpoints, path, &reply, err), &reply, out, err);
     client_reply_release(&reply);
     return code;
 }
@@ -397,7 +380,7 @@ struct survey *survey_of_store(const struct client_options *how, struct client *
     struct shard *first;
     struct err why;
     int code = survey_add_first(v, endpoints, &first, &why);
-    if (code != 0 && code != ERR_UPGRADE_PENDING)
+    if (code != 0)
         err_reword(err, code, &why, "cannot tell whether the store is sharded: %s", why.text);
     if (code != 0 || v->list[0]->map->revision == 0) {
         survey_free(v);

@@ -49,8 +49,8 @@ struct survey {
 /* `how` is copied, but what it points to must outlive the survey. */
 struct survey *survey_create(const struct client_options *how);
 void survey_free(struct survey *v);
-/* Adds the cluster of the first of these endpoints that answers. Fails with ERR_UPGRADE_PENDING at a
- * node of a release without shards. The map is the node's own copy, unless `how` has a consistency. */
+/* Adds the cluster of the first of these endpoints that answers. The map is the node's own copy,
+ * unless `how` has a consistency. */
 int survey_add_first(struct survey *v, struct client *endpoints, struct shard **out,
                      struct err *err);
 /* The same for a reply to GET /shards, unless `code` is an error already. */
@@ -65,7 +65,7 @@ void survey_add_named(struct survey *v, struct digest id);
 void survey_complete(struct survey *v);
 void survey_repeat(struct survey *v); /* the same, but asks all again */
 /* Returns a complete survey if the endpoints lead to a part of a sharded store, and otherwise NULL. It sets
- * `err` only if it remains open whether the store is sharded. An earlier release has no shards. */
+ * `err` only if it remains open whether the store is sharded. */
 struct survey *survey_of_store(const struct client_options *how, struct client *endpoints,
                                struct err *err);
 

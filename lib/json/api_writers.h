@@ -4,8 +4,6 @@
 
 #include "lib/api/writers.h"
 
-#define WRITERS_EARLIER_RELEASE "runs an earlier release, which does not count who writes most"
-
 int api_writers_encode(const struct api_writers *w, struct buf *out);
 /* It skips the rows of kinds that this release does not know, and those that do not fit. */
 int api_writers_decode(struct slice body, struct api_writers *w, struct err *err);

@@ -33,16 +33,12 @@ void link_close(struct link *link)
 /* ---- the verdict ---- */
 
 /* A proxy's 503 or 429 does not show that the request went no further. The reply must be a node's
- * own error, or the empty refusal of the first build of 0.1.0, which unlike a proxy's has neither a
- * Date nor a Server header. Only a member of this node's own cluster can run that build. */
-static bool refused_unread(const struct link_call *call, const struct http_result *result)
+ * own error. */
+static bool refused_unread(const struct http_result *result)
 {
     struct api_error e;
     if (result->status != 503 && result->status != 429)
         return false;
-    if (result->body.len == 0)
-        return call->member[0] && !http_result_header(result, "Date") &&
-               !http_result_header(result, "Server");
     return api_error_decode(result->body, &e, nullptr) == 0 && e.code == ERR_OVERLOADED &&
            e.outcome == OUTCOME_NOT_APPLIED;
 }
@@ -71,7 +67,7 @@ static int check_responder(const struct link_call *call, const struct http_resul
     if (!node || other_cluster || other_member)
         http_result_misdirected(result);
     if (!node) {
-        *refused = refused_unread(call, result);
+        *refused = refused_unread(result);
         if (*refused)
             return err_set(err, ERR_OVERLOADED, "it has reached its connection limit");
         return err_set(err, ERR_UNREACHABLE,

@@ -19,7 +19,7 @@
  * @typedef {{self: string, cluster: string, now_us: number, members: Respondent[]}} Survey
  */
 
-/* Defaults for the fields that a node omits if it has no cluster yet, or is of an earlier release. */
+/* Defaults for the fields that a node omits if it has no cluster yet. */
 const EMPTY_VIEW = {
     state: 'unknown', term: 0, vote: '', leader: '', checks: '', preferred_zone: '',
     first: 1, last: 0, durable: 0, commit: 0, applied: 0,

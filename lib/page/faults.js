@@ -43,7 +43,7 @@ function experimentKey() {
     return asField('key', keys.find(key => covers(own, key)) || keys[0]);
 }
 
-/** Writes the experiments' key without a condition, through a batch, which members of every release accept.
+/** Writes the experiments' key without a condition.
  * @param {string} route @param {string} value */
 async function writeDemoKey(route, value) {
     const {version} = await call('POST', `${route}batch`, {ops: [{op: 'put', ...experimentKey(), value}]});

@@ -31,7 +31,7 @@ function heardBy(leader, m) {
         return true;
     if (!connected(leader) || (!m.error && !connected(m)))
         return false;
-    if (!now_us || progress.length === 0) // The leader is of an earlier release, or was elected after the frame.
+    if (progress.length === 0) // The leader was elected after the frame.
         return !m.error && m.view.term === leader.view.term;
     return progress.some(p => p.name === m.name && now_us - (p.contact_us || 0) < election_timeout_ms * 1000);
 }
@@ -178,12 +178,11 @@ const linkTo = m => /^https?:/i.test(m.url) ? el('a', {href: m.url}, m.name) : m
 function showMembers(members, at) {
     const leader = leaderOf(members);
     show('members', members.map(m => {
-        const {term, vote, faults, commit, now_us} = m.view, left = timeLeft(m, at);
+        const {term, vote, faults, commit} = m.view, left = timeLeft(m, at);
         const notes = m.error ? [m.error] : [...troublesOf(m), ...damageOf(m), ...(faults || []).filter(f => f.kind !== 'pause')
             .map(f => f.kind in FAULTS ? FAULTS[f.kind].state : `fault: ${f.kind}`)];
         const facts = [zoneOf(m, (leader || m).view.preferred_zone), term > 0 && `commit ${commit}`, lagOf(m, leader),
-            left >= 0 && `election in ${(left / 1000).toFixed(1)} s`,
-            term > 0 && !now_us && 'an earlier release, which reports fewer details'];
+            left >= 0 && `election in ${(left / 1000).toFixed(1)} s`];
         return el('div', {class: `member ${runs(m) ? termColour(term) : ''}`, role: 'group', 'aria-label': m.name},
             el('b', {}, linkTo(m), ` ${stateOf(m)}`),
             el('span', {class: 'dim'}, (m.role === 'incoming' || m.role === 'outgoing') && `, ${m.role}`),

@@ -193,7 +193,6 @@ static enum round ask_digests(struct replicas *r, uint64_t index, uint64_t since
             continue;
         if (x->node.digest_index == index) {
             x->digest = x->node.digest;
-            x->has_sessions = x->node.has_sessions_digest;
             x->sessions = x->node.sessions_digest;
             x->has_digest = true;
             continue;
@@ -261,11 +260,6 @@ uint64_t replicas_digests(struct replicas *r)
     return 0;
 }
 
-static bool same_sessions(const struct replica *x, const struct replica *y)
-{
-    return !x->has_sessions || !y->has_sessions || digest_equal(x->sessions, y->sessions);
-}
-
 const struct replica *replicas_agree(const struct replicas *r, size_t *count)
 {
     const struct replica *best = &r->all[0];
@@ -275,7 +269,7 @@ const struct replica *replicas_agree(const struct replicas *r, size_t *count)
         for (size_t j = 0; j < r->count; j++)
             same += r->all[i].has_digest && r->all[j].has_digest &&
                     digest_equal(r->all[i].digest, r->all[j].digest) &&
-                    same_sessions(&r->all[i], &r->all[j]);
+                    digest_equal(r->all[i].sessions, r->all[j].sessions);
         if (same > *count) {
             best = &r->all[i];
             *count = same;
@@ -296,7 +290,7 @@ static void digest_tell(const struct replicas *r, const struct replica *x, const
                       "%s, %s: digest at %" PRIu64 " is %s, but that of %s (%s) is %s", x->url,
                       x->node.name, index, hex128(x->digest, a), y->url, y->node.name,
                       hex128(y->digest, b));
-    if (!same_sessions(x, y))
+    if (!digest_equal(x->sessions, y->sessions))
         replicas_tell(
             r, FINDING_WRONG,
             "%s, %s: digest of the sessions at %" PRIu64

@@ -21,7 +21,6 @@ struct replica {
     struct api_status status;
     bool known;           /* `node` and `status` have been fetched */
     struct digest digest; /* at the chosen index, as is `sessions` */
-    bool has_sessions;    /* false for a node of an earlier release */
     struct digest sessions;
     bool has_digest;
     bool silent; /* it did not answer and is not essential, so it is no longer asked */

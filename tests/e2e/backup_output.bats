@@ -34,7 +34,6 @@ load backup
     echo mine >notes
     chmod 644 notes
     ln notes b.db.raftkv-part
-    run -4 flock notes "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(endpoints)" backup b.db # as earlier releases lock it
     ctl backup b.db
     assert_equal "$(stat -c %a b.db) $(<notes)" '600 mine'
     ln -s notes b.db.raftkv-part

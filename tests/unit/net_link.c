@@ -168,12 +168,11 @@ static const struct {
     {LEADER_A, {SAYS(200, nullptr, "{}")}, UNKNOWN, true},
     {LEADER_A, {SAYS(401, nullptr, "")}, UNKNOWN, true},
     {LEADER_A, {SAYS(503, nullptr, "<html>")}, UNKNOWN, true},
-    {LEADER_A, {SAYS(503, "Server: proxy\r\n", "")}, UNKNOWN, true},
-    {LEADER_A, {SAYS(429, "Date: today\r\n", "")}, UNKNOWN, true},
+    {LEADER_A, {SAYS(503, nullptr, "")}, UNKNOWN, true},
+    {LEADER_A, {SAYS(429, nullptr, "")}, UNKNOWN, true},
     {ANY_MEMBER, {SAYS(503, nullptr, ERROR("no_leader", "not_applied"))}, UNKNOWN, true},
     {ANY_MEMBER, {SAYS(503, nullptr, "")}, UNKNOWN, true},
     /* a node without free connections */
-    {LEADER_A, {SAYS(503, nullptr, "")}, NOT_APPLIED, true},
     {ANY_MEMBER, {SAYS(429, nullptr, ERROR("overloaded", "not_applied"))}, NOT_APPLIED, true},
     /* no complete reply */
     {LEADER_A, {.act = FAKE_CLOSE}, UNKNOWN, true},

@@ -189,7 +189,7 @@ static void test_unreachable(void)
     buf_release(&h.text);
 }
 
-#define NODE(id, name) NODE_WITH(id, name, "")
+#define NODE(id, name) NODE_WITH(id, name, SESSIONS("5"))
 #define NODE_WITH(id, name, sessions)                                                              \
     "{\"name\":\"" name "\",\"id\":\"" id "\",\"version\":\"0.1.0\",\"state\":\"follower\","       \
     "\"leader\":null,\"term\":1,\"ready\":true,\"uptime_ms\":1,\"index\":{\"last\":9,\"commit\":"  \
@@ -267,8 +267,6 @@ static void test_sessions(void)
          NODE_WITH("0000000000000002", "n2", SESSIONS("5")), "equal sessions", 0},
         {NODE_WITH("0000000000000001", "n1", SESSIONS("5")),
          NODE_WITH("0000000000000002", "n2", SESSIONS("6")), "sessions that differ", 1},
-        {NODE_WITH("0000000000000001", "n1", SESSIONS("5")), NODE("0000000000000002", "n2"),
-         "a node that does not tell", 0},
     };
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         struct heard h;

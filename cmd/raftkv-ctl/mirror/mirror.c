@@ -233,8 +233,6 @@ static int promote(struct ctl *c, struct sites *s, struct err *err)
                 : change(c, standby, CLIENT_POST, "/mirror/promote", slice_of(body.data, body.len),
                          &after, err);
     buf_release(&body);
-    if (code == ERR_BAD_REQUEST && mirror_options.above_version > 0)
-        err_prefix(err, "--above-version needs version 0.3.0 or later on the standby's members");
     if (code == 0)
         warn_of_lead(after.side.version);
     if (code == 0 && c->output == OUTPUT_TEXT)

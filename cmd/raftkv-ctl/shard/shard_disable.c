@@ -57,8 +57,6 @@ static int confirm_map(struct survey *v, struct shard *s, struct err *err)
     /* The command's own client could go on to another cluster that was silent until now. */
     int code =
         shard_connect(s) == 0 ? survey_add_first(v, s->client, &s, &why) : shard_silent(s, &why);
-    if (code == 0 && !s->has_leader) /* a node of 0.4.0 answers nevertheless */
-        code = err_set(&why, ERR_NO_LEADER, "the node knows no leader");
     if (code == 0)
         return 0;
     return err_reword(err, code, &why, "the cluster at %s may still be a shard: %s", shard_url(s),

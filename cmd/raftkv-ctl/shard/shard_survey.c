@@ -43,7 +43,6 @@ static bool has_changed(struct shard *s, uint64_t revision)
            shard_take_report(s, &s->reply, &ignored) != 0 || s->map->revision != revision;
 }
 
-/* A node of 0.2.0 refuses the condition, so its map is read again just before the change. */
 int shard_change_as_read(struct ctl *c, struct shard *s, enum client_change how, const char *path,
                          struct slice body, struct err *err)
 {
@@ -53,8 +52,6 @@ int shard_change_as_read(struct ctl *c, struct shard *s, enum client_change how,
     snprintf(conditional, sizeof(conditional), "%s%cif_revision=%" PRIu64, path,
              strchr(path, '?') ? '&' : '?', revision);
     int code = shard_change(c, s, how, conditional, body, err);
-    if (code == ERR_BAD_REQUEST && s->report.adoption == ADOPTION_UNRECORDED)
-        code = has_changed(s, revision) ? ERR_AGAIN : shard_change(c, s, how, path, body, err);
     if (code == ERR_AGAIN ||
         (code == ERR_CONFLICT && (err->cause == CAUSE_MAP_OUTDATED || has_changed(s, revision))))
         return err_set(err, ERR_AGAIN, "%s; repeat the command", outdated);

@@ -311,7 +311,7 @@ static int compare_stores(const struct backup_rows *b, bool *same, struct err *e
             digest_equal(s->map->store,
                          b->maps[0] ? b->maps[0]->store : b->backup.parts[0].view->cluster_id);
     survey_free(v);
-    if (code == 0 || code == ERR_UPGRADE_PENDING) /* an earlier release has no shards */
+    if (code == 0)
         return 0;
     return err_reword(err, code, &why, "cannot tell whether the backup is of this store: %s",
                       why.text);

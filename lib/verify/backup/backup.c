@@ -259,10 +259,6 @@ static int ask_copy(void *fetch, uint64_t index, struct err *err)
     char target[64];
     snprintf(target, sizeof(target), "/backup?index=%" PRIu64, index);
     int code = replicas_get(&f->members.replicas, f->source, target, err);
-    if (code == ERR_NOT_FOUND)
-        return err_set(err, ERR_NO_LEADER,
-                       "%s (%s) runs an earlier release, which cannot make backups",
-                       f->source->node.name, f->source->url);
     if (code)
         return code;
     f->asked = index;

@@ -5,7 +5,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -54,7 +53,7 @@ static int in_use(const struct backup_file *f, struct err *err)
 }
 
 /* Removes what a killed backup has left. The file is never written into, since it may have a mode
- * or other names that the backup must not inherit. Earlier releases lock it with flock. */
+ * or other names that the backup must not inherit. */
 static int remove_left_over(const struct backup_file *f, struct err *err)
 {
     struct stat st;
@@ -65,10 +64,8 @@ static int remove_left_over(const struct backup_file *f, struct err *err)
     int fd = open(f->path, O_RDWR | O_CLOEXEC | O_NOFOLLOW);
     if (fd < 0)
         return errno == ENOENT ? 0 : fail(f, "open", err);
-    bool flocked = flock(fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK;
-    (void)flock(fd, LOCK_UN);
     int code = 0, errnum = lock(fd);
-    if (flocked || errnum == EAGAIN)
+    if (errnum == EAGAIN)
         code = in_use(f, err);
     else if (errnum)
         code = err_errno(err, ERR_LOCKED, errnum,
