@@ -213,10 +213,6 @@ static int run_backup(struct ctl *c, int, const char *const *argv)
         return status;
     if (code == 0 && !shown.quiet)
         print_result(to_stdout ? stderr : stdout, c, &result);
-    if (code == 0 && compact && !shown.quiet &&
-        format_has(result.facts.header.format, FEATURE_ROW_BLOCKS) &&
-        !format_has(result.facts.header.format, FEATURE_GUARDED_KEY_TABLE))
-        ctl_note("backup: in data format 5, an SQL query of a compact backup finds no keys");
     if (code == 0 && keep > 0)
         code = backup_keep(&how, &result, keep, &err);
     mem_free(result.path);

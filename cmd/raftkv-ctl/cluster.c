@@ -112,7 +112,7 @@ static int run_status(struct ctl *c, int, const char *const *)
         return EXIT_DONE;
     }
     print_status(c, &s);
-    return format_has(s.format, FEATURE_SYSTEM_TABLE) ? print_shards(c) : EXIT_DONE;
+    return s.applied > 0 ? print_shards(c) : EXIT_DONE; /* a new node has no map yet */
 }
 
 const struct ctl_command status_command = {

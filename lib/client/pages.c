@@ -35,16 +35,11 @@ int client_pages_next(struct client *c, struct client_pages *p, struct client_re
 {
     ASSERT(!p->done);
     const int code = fetch(c, p, reply, page, err);
-    p->lost = (code == ERR_COMPACTED && p->cursor) ||
-              (code == ERR_UPGRADE_PENDING && !p->scan.index && p->scan.at == 0);
-    if (p->lost && code == ERR_COMPACTED)
+    p->lost = code == ERR_COMPACTED && p->cursor;
+    if (p->lost)
         return err_set(err, code,
                        "version %" PRIu64 ", which the earlier pages show, can no longer be read",
                        p->version);
-    if (p->lost)
-        return err_set(err, code,
-                       "data format 2 has no history from which several pages could show one "
-                       "moment (see raftkv-ctl upgrade)");
     if (code != 0)
         return code;
     if (p->cursor && page->next && strcmp(p->cursor, page->next) == 0) {

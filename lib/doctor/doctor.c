@@ -392,8 +392,7 @@ static bool examine(struct doctor *d)
                    "%snothing is wrong: leader %s, members %" PRIu32 ", of which %d may fail\n",
                    open ? "the cluster is open to the network; otherwise " : "", d->status.leader,
                    d->status.member_count, d->status.fault_tolerance);
-    if (d->status.member_count > 0 && d->status.format >= STATE_FORMAT_2 &&
-        d->status.format < STATE_FORMAT_LATEST)
+    if (d->status.member_count > 0 && d->status.format < STATE_FORMAT_LATEST)
         doctor_note(d, CAUSE_OLD_FORMAT, upgrade_note);
     if (d->open_status)
         doctor_note(d, CAUSE_OPEN_STATUS, open_status_note);
@@ -414,7 +413,7 @@ static bool examine(struct doctor *d)
         doctor_note(d, CAUSE_WRITE_UNCHECKED, write_note);
     if (doctor_describe_mirror(d, &role))
         doctor_note(d, CAUSE_MIRROR_ROLE, role.text);
-    if (commits && format_has(d->status.format, FEATURE_SYSTEM_TABLE) && !d->options.inside)
+    if (commits && !d->options.inside)
         note_indexes(d);
     if (commits)
         doctor_note_history(d);

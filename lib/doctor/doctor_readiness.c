@@ -14,6 +14,8 @@ static const char stop_advice[] = "the node is shutting down; start it again aft
 static const char catch_up_advice[] =
     "it is catching up; wait, and do not stop any other member until it has finished";
 static const char entries_advice[] = "wait until it has received its first entries from the leader";
+static const char switch_advice[] = "wait; if this persists, start the members that are down, and "
+                                    "run: raftkv-ctl upgrade --data-format 6";
 static const char hang_advice[] =
     "its disk is not responding; look for disk errors in the system log";
 static const char move_advice[] = "move the member to another disk";
@@ -94,7 +96,7 @@ static const struct check_advice {
     [CAUSE_NO_LEADER] = {"start the members that do not answer, or repair the network between them",
                          TOPIC_UNHEARD},
     [CAUSE_NOTHING_APPLIED] = {entries_advice, 0},
-    [CAUSE_OLD_FORMAT] = {entries_advice, 0},
+    [CAUSE_OLD_FORMAT] = {switch_advice, 0},
     [CAUSE_NO_SPACE_FOR_SNAPSHOT] =
         {"free space on its file system, or stop it and move its data directory to a larger one",
          TOPIC_SNAPSHOT},

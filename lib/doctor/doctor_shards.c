@@ -4,7 +4,6 @@
 
 #include "lib/base/clock.h"
 #include "lib/doctor/doctor_internal.h"
-#include "lib/kv/formats.h"
 
 enum {
     CATALOG_US = 2000000, /* a change of the catalog reaches all shards within this time */
@@ -21,7 +20,7 @@ enum {
 
 void doctor_survey_shards(struct doctor *d)
 {
-    if (format_has(d->status.format, FEATURE_SYSTEM_TABLE))
+    if (d->status.applied > 0) /* otherwise the node has no map yet */
         d->shards = survey_of_store(&d->options.how, d->options.endpoints, &d->no_map);
 }
 

@@ -24,7 +24,7 @@ const EMPTY_VIEW = {
     state: 'unknown', term: 0, vote: '', leader: '', checks: '', preferred_zone: '',
     first: 1, last: 0, durable: 0, commit: 0, applied: 0,
     now_us: 0, started_us: 0, election_us: 0, election_timeout_ms: 500,
-    format: 0, leases: 0, waiters: 0,
+    leases: 0, waiters: 0,
     shard_revision: 0, keys: 0, state_bytes: 0, proposals: 0, served_reads: 0,
     progress: /** @type {Progress[]} */ ([]),
     terms: /** @type {{first: number, term: number}[]} */ ([]),
@@ -87,8 +87,8 @@ async function call(method, path, body, headers, timeoutMs = 8000) {
     throw new Failure(method, error);
 }
 
-/** Returns whether a version has the same meaning for all keys. Each shard has its own, and format 2 cannot read at one. */
-const hasOneHistory = () => call('GET', 'shards').then(map => upgraded() && map.revision === 0, () => false);
+/** Returns whether a version has the same meaning for all keys. Each shard has its own. */
+const hasOneHistory = () => call('GET', 'shards').then(map => map.revision === 0, () => false);
 
 /** Yields the pages of several scans, one scan after the other. Those without `at` show the version of the first page.
  * @param {string[]} queries @param {string} repeated the parameters that a cursor does not remember

@@ -149,10 +149,10 @@ function showFolder() {
     show('covered', limited && (JSON.stringify(may.read) === JSON.stringify(may.write) ? covered('read and write', may.read)
         : [...covered('read', may.read), ...covered('write', may.write)]));
     show('folder-actions', coversSome(may.write, prefix) && link('New key', 'keys', {...here.query, key: '', new: '1'}, AS_BUTTON),
-        upgraded() && coversSome(may.read, prefix) && link(undoTitle(prefix), 'undo', {prefix}, AS_BUTTON),
+        coversSome(may.read, prefix) && link(undoTitle(prefix), 'undo', {prefix}, AS_BUTTON),
         !contains && coversSome(may.read, prefix) && button('Export', 'exportFolder', ''),
         lookup.indexes.length > 0 && link('Secondary indexes', 'lookup', {}, AS_BUTTON),
-        upgraded() && prefix.endsWith('/') && !contains && mayDeleteAll(prefix) &&
+        prefix.endsWith('/') && !contains && mayDeleteAll(prefix) &&
             button('Delete folder', 'deleteFolder', '', 'danger'));
 }
 
@@ -273,7 +273,7 @@ views.keys = {
         showChanges();
         showKeyRoutes();
         showFolder();
-        if (upgraded() && may.read.length > 0)
+        if (may.read.length > 0)
             pollIndexes();
     },
     leave() {

@@ -12,8 +12,6 @@ let storyEnd = 0; // The scroll position when the story was last scrolled to its
 
 const membersNow = () => lastOf(recording.frames).members;
 const selfNow = () => membersNow().filter(m => m.id === recording.self)[0];
-/* Only an administrator learns the data format, but a cluster with users has at least format 3. */
-const upgraded = () => recording.frames.length === 0 || selfNow().view.format >= 3;
 const story = () => storyLines(recording.happenings, $('detail').checked);
 const stops = () => story().map(line => line.happening.at);
 

@@ -105,7 +105,7 @@ async function conflict(key, value, base, edit) {
         base.item && puts && (both === undefined ? 'The changes cannot be merged.' : 'The changes do not overlap.'),
         el('div', {class: 'row'}, both !== undefined && button('Merge', 'merge', '', 'primary'), force,
             button('Download their value', 'downloadTheirs', ''),
-            upgraded() && link('Read their value', 'history', {key, version: String(now.version), whole: '1'}, AS_BUTTON)),
+            link('Read their value', 'history', {key, version: String(now.version), whole: '1'}, AS_BUTTON)),
         el('div', {class: 'changes'}, base.item && change('Their change', base.value, theirs),
             base.item && puts ? change('Your change', base.value, value) : change('Your change of the present value', theirs, value))];
 }

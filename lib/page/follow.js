@@ -113,8 +113,6 @@ const drawChange = change => !change
 function showChanges() {
     const {trouble, changes, part} = follower;
     const where = ['under this prefix', ...part ? [', among ', ...rangeWords(part), ', which this shard owns'] : []];
-    $('following').hidden = !upgraded();
-    $('upgrade').hidden = upgraded() || selfNow().view.format !== 2;
     show('changes', el('caption', {class: trouble ? 'warn' : 'dim'},
         !$('follow').checked ? 'Changes are not followed.' : trouble ? `Changes are not followed at present. ${trouble}`
             : changes.length > 0 ? ['The latest changes ', ...where, ':'] : ['Waiting for changes ', ...where, '.']),
@@ -133,7 +131,7 @@ function followKeys() {
         closeWatch();
         Object.assign(follower, {subject, next: 0, changes: [], part: divided ? part : undefined});
     }
-    if (document.hidden || !upgraded() || !$('follow').checked) {
+    if (document.hidden || !$('follow').checked) {
         closeWatch();
         return;
     }

@@ -170,7 +170,7 @@ const pollHistory = poller(HISTORY_POLL_MS, async () => {
 views.history = {
     tab: 'keys',
     title: () => 'History',
-    allowed: () => upgraded() && may.read.length > 0,
+    allowed: () => may.read.length > 0,
     enter(returned) {
         const key = here.query.key || '';
         if (returned || key !== chronicle.key) {

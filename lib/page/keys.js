@@ -105,7 +105,7 @@ function showEditorActions() {
     $('read').hidden = !reads;
     $('write').hidden = $('delete').hidden = !writes;
     $('format').hidden = $('upload').hidden = fixed;
-    $('expires').hidden = !(writes && upgraded());
+    $('expires').hidden = !writes;
     $('leased').hidden = !(writes && key === editor.key && editor.item && editor.item.lease && !typedTtl());
     valueField.view.setOption('readOnly', fixed);
     valueField.view.getInputField().setAttribute('aria-readonly', String(fixed));
@@ -113,7 +113,7 @@ function showEditorActions() {
 }
 
 /** @param {string} key */
-const hasHistory = key => Boolean(key) && upgraded() && covers(may.read, key);
+const hasHistory = key => Boolean(key) && covers(may.read, key);
 
 function showEditor() {
     const {key, value, item} = editor;
@@ -281,7 +281,7 @@ async function changeKey(key, value, base) {
         if (here.view === 'keys' && !browser.listing.contains)
             listKeys();
         return [committed(puts ? 'Written' : 'Deleted', answer.version), ' ',
-            upgraded() && !blind && link('Undo', 'undo', undoOf(key, answer.version, puts))];
+            !blind && link('Undo', 'undo', undoOf(key, answer.version, puts))];
     } catch (error) {
         if (!(error instanceof Failure) || !['precondition_failed', 'lease_unknown'].includes(error.code || ''))
             throw error;

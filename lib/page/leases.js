@@ -127,7 +127,7 @@ actions.revokeLease = id => {
 views.leases = {
     tab: 'leases',
     title: () => 'Leases and locks',
-    allowed: () => upgraded() && may.read.length > 0,
+    allowed: () => may.read.length > 0,
     enter() {
         Object.assign(leases, {shown: undefined, next: '', failure: ''});
         retract('revoked');

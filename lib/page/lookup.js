@@ -54,7 +54,7 @@ onSubmit('find', () => go('lookup', {index: $('index').value, from: utf8($('from
 views.lookup = {
     tab: 'keys',
     title: () => 'Secondary indexes',
-    allowed: () => upgraded() && may.read.length > 0,
+    allowed: () => may.read.length > 0,
     enter() {
         const {index = '', from = '', to = ''} = here.query;
         lookup.chosen = index;

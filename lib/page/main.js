@@ -48,7 +48,7 @@ async function updateHeadline() {
     }
 }
 
-/* The first view waits for the first answer, which tells the data format and the members that can serve keys. */
+/* The first view waits for the first answer, which tells the members that can serve keys. */
 async function watch() {
     if (session.state !== 'running')
         return;

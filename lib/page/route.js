@@ -92,7 +92,7 @@ function arrive() {
         before.leave();
     for (const other of ['no', ...Object.keys(views)])
         $(`${other}-view`).hidden = other !== here.view;
-    show('no-view', known ? 'Your roles, or the data format of this cluster, do not allow this view.' : 'There is no such view.');
+    show('no-view', known ? 'Your roles do not allow this view.' : 'There is no such view.');
     showTabs();
     showTitle();
     showShortcuts();

@@ -401,7 +401,7 @@ onSubmit('compare',
 views.undo = {
     tab: 'keys',
     title: () => undoTitle(here.query.key || here.query.prefix || ''),
-    allowed: () => upgraded() && may.read.length > 0,
+    allowed: () => may.read.length > 0,
     enter() {
         const {key, prefix = '', to} = here.query;
         plan = undefined;

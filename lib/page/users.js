@@ -238,7 +238,7 @@ $('name-filter').oninput = showAccounts;
 views.users = {
     tab: 'users',
     title: () => may.admin ? 'Users and roles' : 'Account',
-    allowed: () => upgraded() && (may.admin || Boolean(ownName())),
+    allowed: () => (may.admin || Boolean(ownName())),
     enter() {
         accounts.tokens = undefined;
         $('password').value = '';

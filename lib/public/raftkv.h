@@ -58,7 +58,7 @@ enum {
     RAFTKV_FORBIDDEN = 10,
     RAFTKV_TLS_FAILED = 11,
     RAFTKV_WRONG_CLUSTER = 12,   /* the endpoints now lead to another cluster */
-    RAFTKV_UPGRADE_PENDING = 13, /* the cluster does not use data format 3 yet */
+    RAFTKV_UPGRADE_PENDING = 13, /* this needs raftkv-ctl upgrade first */
     RAFTKV_DISK_FULL = 14,
     RAFTKV_COMPACTED = 15,      /* the version is older than the cluster's history */
     RAFTKV_LEASE_UNKNOWN = 16,  /* no such lease, or it has ended */

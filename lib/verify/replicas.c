@@ -327,12 +327,10 @@ static void compare(struct replicas *r)
             continue;
         if (replicas_rows(r, agreed, x) == 0 && !same)
             replicas_tell(r, FINDING_NOTE,
-                          "%s, %s: its rows equal those of %s (%s), so %sonly its stored digest "
-                          "differs (see raftkv-check data)",
-                          x->url, x->node.name, agreed->url, agreed->node.name,
-                          format_has(x->status.format, FEATURE_SYSTEM_TABLE)
-                              ? "either its leases, lock queues or history differ, or "
-                              : "");
+                          "%s, %s: its rows equal those of %s (%s), so either its leases, lock "
+                          "queues or history differ, or only its stored digest differs (see "
+                          "raftkv-check data)",
+                          x->url, x->node.name, agreed->url, agreed->node.name);
     }
 }
 

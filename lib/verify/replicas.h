@@ -7,7 +7,7 @@
  * another one is chosen.
  *
  * A digest is updated as rows are written. Equal digests thus show that the same writes were
- * applied, but not that the stored rows are still intact. In format 3 a digest also covers the
+ * applied, but not that the stored rows are still intact. A digest also covers the
  * leases, the lock queues and the history, which are not compared in any other way. If digests differ, or on request, the
  * rows of two nodes are compared in key order. Each row carries the version that wrote it, so
  * responses at different indexes can be compared: a row of version v that a node has at index a

@@ -7,7 +7,6 @@
  * index lies in this range. Outside the range a difference proves nothing, and one node must be
  * asked again.
  */
-#include "lib/kv/watch/history.h"
 #include "lib/verify/replicas_internal.h"
 
 /* Judges the case that `x` has the row and `y` does not. */
@@ -38,18 +37,15 @@ static enum replica_verdict newer_has(const struct replica_view *newer,
 
 const char *replicas_difference(const struct row *a, const struct row *b)
 {
-    struct row x = *a, y = *b;
-    row_complete(&x); /* One of the nodes may not have applied the upgrade yet. */
-    row_complete(&y);
-    if (slice_compare(x.value, y.value) != 0)
+    if (slice_compare(a->value, b->value) != 0)
         return "the values";
-    if (x.timestamp_ms != y.timestamp_ms)
+    if (a->timestamp_ms != b->timestamp_ms)
         return "the timestamps";
-    if (x.created != y.created)
+    if (a->created != b->created)
         return "the versions that created it";
-    if (x.writes != y.writes)
+    if (a->writes != b->writes)
         return "the numbers of writes";
-    return x.lease != y.lease ? "the leases" : nullptr;
+    return a->lease != b->lease ? "the leases" : nullptr;
 }
 
 enum replica_verdict replicas_judge(const struct replica_view *a, const struct replica_view *b,

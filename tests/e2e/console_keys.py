@@ -253,14 +253,14 @@ def following():
 def history():
     """The key `old` was written before the history began."""
     open_view("history", key="old")
-    sees("#versions td", "^\\d+\n.*\noldest known\nof format 2$")
+    sees("#versions td", "^\\d+\n.*\noldest known\nbefore the history$")
     kv("DELETE", "old")
-    sees("#versions td", "^\\d+\n.*\ndeleted\nno key\n\\d+\n.*\noldest known\nof format 2$")
+    sees("#versions td", "^\\d+\n.*\ndeleted\nno key\n\\d+\n.*\noldest known\nbefore the history$")
     press("Undo this change")
     press("Undo 1 change")
     agree("Revert 1 key in the cluster")
     sees("#undone", "^Reverted 1 key in one atomic write.$")
-    assert stored("old") == {"old": "of format 2"}
+    assert stored("old") == {"old": "before the history"}
 
     config = "host: db\nuser: app\nport: 5432\nssl: on\nname: größe\npool: {}\ntimeout: 5s"
     versions = [put("cfg/db", config.format(i).encode()) for i in range(22)]

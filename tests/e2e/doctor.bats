@@ -128,10 +128,12 @@ play_cluster() {
         play_node "$name" $((id++))
         echo '[+]cluster ok' >"$play/$name/readyz"
     done
-    printf '{"cluster":"%032x","leader":"node1","term":1,"index":{"commit":9,"applied":9},"fault_tolerance":0,"members":[%s],"change":null}' \
+    printf '{"cluster":"%032x","leader":"node1","term":1,"index":{"commit":9,"applied":9},"fault_tolerance":0,"format":7,"members":[%s],"change":null}' \
         1 "${members#,}" >"$play/node1/status"
     echo '{"status":"degraded","writable":true,"problems":[]}' >"$play/node1/health"
     echo '{"items":[]}' >"$play/node1/kv"
+    printf '{"store":"%032x","cluster":"%032x","ranges":[{"start":"","owner":"%032x","epoch":0}],
+        "clusters":[{"id":"%032x","urls":["http://127.0.0.1:%s"]}]}' 1 1 1 1 "$(<"$play/node1/port")" >"$play/node1/shards"
     /usr/bin/python3 -B "$REPO/tests/e2e/played_nodes.py" "$play"/node? >"$play/out" 3>&- 4>&- &
     echo $! >>"$BATS_TEST_TMPDIR/scripted.pids"
     wait_until "$E2E_WAIT_SECONDS" test -s "$play/out"
@@ -139,8 +141,8 @@ play_cluster() {
 
 play_node() { # NAME ID
     printf '{"name":"%s","id":"%016x","state":"leader","leader":"node1","term":1,"ready":true,"uptime_ms":1,
-        "index":{"last":9,"commit":9,"applied":9,"snapshot":0,"first":1},"digest":{"index":0,"value":"%032x"},
-        "storage":{"log_bytes":0,"kv_bytes":0,"wal_bytes":0,"disk_free":0,"log_entries":0,"keys":0}}' "$@" 0 >"$play/$1/node"
+        "index":{"last":9,"commit":9,"applied":9,"snapshot":0,"first":1},"digest":{"index":0,"value":"%032x","sessions":"%032x"},
+        "storage":{"log_bytes":0,"kv_bytes":0,"wal_bytes":0,"disk_free":0,"log_entries":0,"keys":0}}' "$@" 0 0 >"$play/$1/node"
 }
 
 played_doctor() {

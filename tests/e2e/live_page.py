@@ -226,14 +226,8 @@ def odd_timings():
 
 
 def coordination():
-    """Of a node in format 2."""
     press("Keys")
     sees(ROWS, "^old$")
-    until(lambda: "raftkv-ctl upgrade" in find("#upgrade").text)
-    assert texts("#tabs a") == ["Cluster", "Keys", "Shards and standby"] and js("!follower.source")
-    picture("format-2")
-    api("POST", "/upgrade", b"")
-    until(lambda: texts("#upgrade", "hidden") == [True])
     console_keys.locks()
     console_keys.following()
     console_keys.history()

@@ -54,7 +54,7 @@ static void test_judge(void)
     }
 }
 
-/* Rows of version 3, against one that format 2 wrote. */
+/* Each row is compared with the first. */
 static void test_difference(void)
 {
     static const struct {
@@ -68,7 +68,7 @@ static void test_difference(void)
         {{.version = 3, .created = 3, .writes = 1, .lease = 2}, "the leases"},
     };
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
-        const struct replica_view a = row(5, 3, ""),
+        const struct replica_view a = {.index = 5, .there = true, .row = cases[0].row},
                                   b = {.index = 9, .there = true, .row = cases[i].row};
         const char *part = replicas_difference(&a.row, &b.row);
         kv_version min_index;

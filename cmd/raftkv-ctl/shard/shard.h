@@ -45,7 +45,7 @@ int shard_change(struct ctl *c, struct shard *s, enum client_change how, const c
  * changed since, whereupon the subcommand runs again with a new survey. */
 int shard_change_as_read(struct ctl *c, struct shard *s, enum client_change how, const char *path,
                          struct slice body, struct err *err);
-/* Appends the URLs of the cluster's members. Fails if it has no leader, or is not in format 3. */
+/* Appends the URLs of the cluster's members. Fails if it has no leader. */
 int shard_members(struct shard *s, struct buf *urls, struct err *err);
 
 /* ---- the subcommands ---- */

@@ -43,12 +43,10 @@ enum purpose {
     END,
 };
 
-static const char *path_for(const struct shard *s, enum purpose purpose)
+static const char *path_for(enum purpose purpose)
 {
     if (purpose != BEGIN)
         return purpose == END ? "/shards/adopt?stage=end" : "/shards/adopt";
-    if (s->report.adoption == ADOPTION_UNRECORDED)
-        return shard_options.start ? "/shards/adopt?force=true" : "/shards/adopt";
     return shard_options.start ? "/shards/adopt?force=true&stage=begin"
                                : "/shards/adopt?stage=begin";
 }
@@ -76,7 +74,7 @@ static int send_map(struct survey *v, struct shard *s, const struct shard_map *m
         &(struct api_shards){.map = sent, .catalog = latest_catalog(v, map)}, &body);
     ASSERT(code == 0);
     code = (purpose == CONFIRM || purpose == BEGIN ? shard_change_as_read : shard_change)(
-        survey_ctl(v), s, CLIENT_POST, path_for(s, purpose), slice_of(body.data, body.len), err);
+        survey_ctl(v), s, CLIENT_POST, path_for(purpose), slice_of(body.data, body.len), err);
     buf_release(&body);
     mem_free(sent);
     if (code == 0 || (code == ERR_CONFLICT && (purpose == TELL || purpose == CONFIRM)))
@@ -90,15 +88,12 @@ static bool takes_part(const struct shard *s, struct digest store)
     return shard_is_serving(s) && s->has_leader && digest_equal(s->map->store, store);
 }
 
-/* In format 3 the condition is not in the log. The request still passes through the log, which shows that the
- * survey has not read an outdated leader, so there the witness gets it too. */
 int adopt_confirm(struct survey *v, const struct shard *witness, struct err *err)
 {
     int code = 0;
     for (size_t i = 0; code == 0 && i < v->count; i++) {
         struct shard *s = v->list[i];
-        if (takes_part(s, witness->map->store) &&
-            (s != witness || s->report.adoption == ADOPTION_UNRECORDED))
+        if (takes_part(s, witness->map->store) && s != witness)
             code = send_map(v, s, s->map, CONFIRM, err);
     }
     return code;
@@ -107,9 +102,8 @@ int adopt_confirm(struct survey *v, const struct shard *witness, struct err *err
 /* Every survey finds an owner. Among those, the partner of a lost shard may yet get the range of their move. */
 static int rank_as_witness(const struct survey *v, const struct shard *s)
 {
-    return 4 * shard_is_owner(s->map, s->id) +
-           2 * (shard_is_moving(s) && adopt_successor(v, s->map->move.partner)) +
-           (s->report.adoption != ADOPTION_UNRECORDED);
+    return 2 * shard_is_owner(s->map, s->id) +
+           (shard_is_moving(s) && adopt_successor(v, s->map->move.partner));
 }
 
 int adopt_announce(struct survey *v, const struct shard_map *map, struct err *err)
@@ -185,22 +179,6 @@ static int await_catalog(struct survey *v, struct shard *s, struct err *err)
                        : "no shard that has them answers; if those are lost, see raftkv-shards(7)");
 }
 
-/* Format 3 has no record, so there the signs are a shard that does not know this one, or has a later catalog. */
-static bool is_unfinished(const struct survey *v, const struct shard *s)
-{
-    bool adopted = false, lags = false;
-    if (s->report.adoption != ADOPTION_UNRECORDED)
-        return s->report.adoption != ADOPTION_NONE;
-    for (const struct shard_row *row = s->map->rows; row < s->map->rows + s->map->row_count; row++)
-        adopted |= shard_owns_row(s->map, row) && adopt_made_row(row);
-    for (size_t i = 0; i < v->count; i++) {
-        const struct shard *other = v->list[i];
-        lags |= shard_is_serving(other) && shard_cluster_of(s->map, other->id) &&
-                (!shard_cluster_of(other->map, s->id) || s->report.catalog < other->report.catalog);
-    }
-    return adopted && lags;
-}
-
 int adopt_finish(struct survey *v, struct err *err)
 {
     struct shard *due[SURVEY_MAX];
@@ -210,7 +188,7 @@ int adopt_finish(struct survey *v, struct err *err)
     for (size_t i = 0; i < v->count; i++) {
         struct shard *s = v->list[i];
         resumes &= !s->adopted;
-        if (s->adopted || (s->given && shard_is_serving(s) && is_unfinished(v, s)))
+        if (s->adopted || (s->given && shard_is_serving(s) && s->report.adoption != ADOPTION_NONE))
             due[count++] = s;
     }
     if (count == 0)

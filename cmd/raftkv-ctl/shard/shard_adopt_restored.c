@@ -332,27 +332,12 @@ static int choose_map(struct survey *v, struct shard_map *map, struct err *err)
     return code;
 }
 
-/* In format 3, a cluster changes its store only for one whose map shows that it is new. */
-static bool may_join(const struct shard *s, const struct shard_map *map)
-{
-    bool is_new = digest_equal(map->store, map->rows[0].owner);
-    for (uint32_t i = 0; i < map->cluster_count; i++)
-        is_new &= !shard_cluster_of(s->map, map->clusters[i].id);
-    return is_new || digest_equal(map->store, s->map->store) ||
-           s->report.adoption != ADOPTION_UNRECORDED;
-}
-
 static int check_heir(const struct shard *s, const struct shard_map *map, struct err *err)
 {
     if (!shard_is_owner(map, s->id) && !shard_options.force)
         return err_set(err, ERR_CONFLICT,
                        "other shards now own all ranges of the backup at %s, which would "
                        "delete all its keys; leave it out, or give --force",
-                       shard_url(s));
-    if (!may_join(s, map))
-        return err_set(err, ERR_CONFLICT,
-                       "the cluster at %s needs data format 4 to join a store that was restored "
-                       "after its backup; run raftkv-ctl upgrade there",
                        shard_url(s));
     return 0;
 }

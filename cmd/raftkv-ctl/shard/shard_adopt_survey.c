@@ -158,6 +158,13 @@ int adopt_survey(struct survey *v, struct err *err)
         add_partners(v);
         add_sources(v);
     }
+    /* Format 3, in which 0.5.0 may still serve, would ignore the stages of an adoption. */
+    for (size_t i = 0; i < v->count; i++)
+        if (v->list[i]->answers && v->list[i]->report.adoption == ADOPTION_UNRECORDED)
+            return err_set(err, ERR_CONFLICT,
+                           "the cluster at %s needs a later data format; run raftkv-ctl upgrade "
+                           "--data-format 6 there",
+                           shard_url(v->list[i]));
     for (struct shard_row *row = v->view->rows; row < v->view->rows + v->view->row_count; row++)
         if (survey_awaits_owner(v, row) && (shard_options.start || adopt_successor(v, row->former)))
             *row = (struct shard_row){row->start, .owner = row->former, .epoch = row->epoch};

@@ -66,10 +66,6 @@ int shard_members(struct shard *s, struct buf *urls, struct err *err)
         return code;
     if (!status.leader[0])
         return err_set(err, ERR_NO_LEADER, "no leader is known (%s)", s->reply.endpoint);
-    if (!format_has(status.format, FEATURE_SYSTEM_TABLE))
-        return err_set(err, ERR_UPGRADE_PENDING,
-                       "a shard needs data format 3; run raftkv-ctl upgrade (%s)",
-                       s->reply.endpoint);
     for (uint32_t i = 0; i < status.member_count; i++)
         buf_printf(urls, "%s%s", i ? "," : "", status.members[i].url);
     return 0;

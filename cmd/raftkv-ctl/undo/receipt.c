@@ -68,10 +68,10 @@ static const char *caveat_of(const struct receipt *r, int probed)
 void receipt_print(struct ctl *c, const struct receipt *r)
 {
     char time[HISTORY_POINT_TEXT_BYTES];
-    const int probed = r->writes > 0 ? probe_prefix(c, r) : 0;
-    const bool by_time = probed == ERR_CROSS_SHARD;
-    if (r->writes == 0 || probed == ERR_UPGRADE_PENDING) /* format 2 has no history */
+    if (r->writes == 0)
         return;
+    const int probed = probe_prefix(c, r);
+    const bool by_time = probed == ERR_CROSS_SHARD;
     fflush(stdout);
     ctl_note("%s: this command undoes it%s:", c->command->name, caveat_of(r, probed));
     shell_command_begin();

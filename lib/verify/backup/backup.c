@@ -1,6 +1,5 @@
 /* Chooses the index of a backup, and downloads and verifies it; see backup.h. */
 #include "lib/verify/backup/backup.h"
-#include "lib/kv/formats.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -195,15 +194,13 @@ static int ask_shards(struct fetch *f, struct err *err)
     struct replicas *r = &f->members.replicas;
     struct api_shards report;
     f->probe = (struct client_scan){.limit = 1, .keys_only = true};
-    int code = !format_has(f->members.status.format, FEATURE_SYSTEM_TABLE)
-                   ? ERR_NOT_FOUND
-                   : client_read(r->client, "/shards", &r->reply, err);
+    int code = client_read(r->client, "/shards", &r->reply, err);
     if (code == 0)
         code = api_shards_decode(slice_of(r->reply.body.data, r->reply.body.len), &report, f->map,
                                  err);
     if (code != 0 || f->map->revision == 0) {
         f->map->row_count = 0;
-        return code == ERR_NOT_FOUND ? 0 : code;
+        return code;
     }
     f->probe.limit = 0;
     for (uint32_t i = 0; f->probe.limit == 0 && i < f->map->row_count; i++) {
