@@ -134,10 +134,10 @@ static const struct opt upgrade_options[] = {
      .type = OPT_UINT,
      .value = &new_format,
      .argument = "N",
-     .help = "format to switch to; version 0.4.0 reads the formats up to 5",
-     .min = STATE_FORMAT_3,
+     .help = "format to switch to, 6 or 7; version 0.5.0 cannot read format 7",
+     .min = STATE_FORMAT_SERVED,
      .max = STATE_FORMAT_LATEST,
-     .fallback = "6"},
+     .fallback = "7"},
 };
 
 static int run_upgrade(struct ctl *c, int, const char *const *)

@@ -14,14 +14,14 @@
 #include "lib/base/durable_file.h"
 #include "lib/kv/range.h"
 
-static const char magic[] = "RKVplan2", short_magic[] = "RKVplan1";
+static const char magic[] = "RKVplan2";
 
 enum {
     MAGIC_BYTES = sizeof(magic) - 1,
     NUMBERS = sizeof(struct plan_progress) / sizeof(uint64_t),
     NUMBERS_AT = MAGIC_BYTES + HEX128_BYTES - 1,
-    SHORT_NUMBERS = offsetof(struct plan_progress, spared) / sizeof(uint64_t),
-    HEAD_BYTES = NUMBERS_AT + NUMBERS * 8 + 4,
+    CRC_AT = NUMBERS_AT + NUMBERS * 8,
+    HEAD_BYTES = CRC_AT + 4,
     CHUNK_HEAD_BYTES = 8,
     /* A chunk ends when it has the first size, or before it would exceed a batch; see series.h. */
     CHUNK_BYTES = 1 << 20,
@@ -67,23 +67,17 @@ static int write_at(const struct plan *p, const uint8_t *data, size_t len, uint6
     return 0;
 }
 
-static size_t numbers_of(const struct plan *p)
-{
-    return p->is_short ? SHORT_NUMBERS : NUMBERS;
-}
-
 static int write_head(const struct plan *p, struct err *err)
 {
     uint8_t head[HEAD_BYTES];
     uint64_t numbers[NUMBERS];
-    const size_t crc_at = NUMBERS_AT + 8 * numbers_of(p);
-    memcpy(head, p->is_short ? short_magic : magic, MAGIC_BYTES);
+    memcpy(head, magic, MAGIC_BYTES);
     memcpy(head + MAGIC_BYTES, p->cluster, HEX128_BYTES - 1);
     memcpy(numbers, &p->at, sizeof(numbers));
-    for (size_t i = 0; i < numbers_of(p); i++)
+    for (size_t i = 0; i < NUMBERS; i++)
         le64enc(head + NUMBERS_AT + 8 * i, numbers[i]);
-    le32enc(head + crc_at, crc32c(0, head, crc_at));
-    return write_at(p, head, crc_at + 4, 0, err);
+    le32enc(head + CRC_AT, crc32c(0, head, CRC_AT));
+    return write_at(p, head, sizeof(head), 0, err);
 }
 
 /* ---- making it ---- */
@@ -154,7 +148,7 @@ static int damaged(const struct plan *p, struct err *err)
 int plan_open(struct plan *p, const char *path, struct err *err)
 {
     uint8_t head[HEAD_BYTES];
-    uint64_t numbers[NUMBERS] = {};
+    uint64_t numbers[NUMBERS];
     *p = (struct plan){.fd = open(path, O_RDWR | O_CLOEXEC)};
     buf_init(&p->chunk, LIMIT_ENTRY_BYTES);
     if (p->fd < 0)
@@ -162,14 +156,11 @@ int plan_open(struct plan *p, const char *path, struct err *err)
     snprintf(p->path, sizeof(p->path), "%s", path);
     if (flock(p->fd, LOCK_EX | LOCK_NB) != 0)
         return err_set(err, ERR_USAGE, "another revert is using %s", path);
-    const ssize_t len = pread(p->fd, head, sizeof(head), 0);
-    p->is_short = len >= MAGIC_BYTES && memcmp(head, short_magic, MAGIC_BYTES) == 0;
-    const size_t crc_at = NUMBERS_AT + 8 * numbers_of(p);
-    if (len < (ssize_t)crc_at + 4 || (!p->is_short && memcmp(head, magic, MAGIC_BYTES) != 0) ||
-        le32dec(head + crc_at) != crc32c(0, head, crc_at))
+    if (pread(p->fd, head, sizeof(head), 0) != sizeof(head) ||
+        memcmp(head, magic, MAGIC_BYTES) != 0 || le32dec(head + CRC_AT) != crc32c(0, head, CRC_AT))
         return damaged(p, err);
     memcpy(p->cluster, head + MAGIC_BYTES, HEX128_BYTES - 1);
-    for (size_t i = 0; i < numbers_of(p); i++)
+    for (size_t i = 0; i < NUMBERS; i++)
         numbers[i] = le64dec(head + NUMBERS_AT + 8 * i);
     memcpy(&p->at, numbers, sizeof(numbers));
     return 0;

@@ -34,7 +34,6 @@ struct plan_progress {
     uint64_t put, deleted, changed, refused; /* the steps that are done, by their result */
     uint64_t leased;                         /* the keys that have no step because of a lease */
     uint64_t writes, version; /* the number of writes so far, and the version of the last */
-    /* A file of 0.3.0 lacks the following. */
     uint64_t spared,
         denied; /* the keys that have no step because of a later write, or of the rights */
     uint64_t flags;
@@ -51,7 +50,6 @@ static inline uint64_t plan_steps_done(const struct plan_progress *at)
 struct plan {
     char path[PATH_MAX];
     int fd;
-    bool is_short; /* it is a file of 0.3.0 */
     char cluster[HEX128_BYTES];
     struct plan_progress at;
     struct buf chunk;
