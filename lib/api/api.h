@@ -304,6 +304,7 @@ struct api_response {
     /* For a segment: the border at which the next one starts. It is empty after the last. */
     struct slice segment_end;
     bool results_gone; /* only the outcome, version and timestamp are known */
+    int cause;         /* for a shard's call: that of the error which `page` encodes without it */
     union {
         struct {
             uint64_t version, timestamp_ms;

@@ -181,7 +181,6 @@ struct api_node {
     uint64_t last, commit, applied, snapshot, first;
     uint64_t digest_index;
     struct digest digest;
-    bool has_sessions_digest; /* false: a node of an earlier release */
     struct digest sessions_digest;
     uint64_t log_bytes, kv_bytes, wal_bytes, disk_free, log_entries, keys;
     struct api_setup setup;

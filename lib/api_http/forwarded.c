@@ -12,6 +12,7 @@
 
 #include "lib/api/command_reply.h"
 #include "lib/api_http/decode_internal.h"
+#include "lib/base/cause.h"
 #include "lib/base/mem.h"
 #include "lib/base/opt.h"
 
@@ -81,6 +82,8 @@ void encode_exchange(const struct http_exchange *, const struct api_response *re
 {
     reply->content_type = binary;
     reply->body = response->page;
+    if (response->cause != CAUSE_NONE)
+        reply_header(reply, CAUSE_HEADER, cause_name(response->cause));
 }
 
 /* ---- on the follower ---- */

@@ -30,7 +30,6 @@
     X(MAP_OUTDATED, "map_outdated")                                                                \
     X(NEEDS_FORCE, "needs_force")                                                                  \
     X(DISPLACED, "displaced")                                                                      \
-    X(UNKNOWN_FIELD, "unknown_field") /* only from earlier releases */                             \
     /* Why a node is not ready. */                                                                 \
     X(STARTING, "starting")                                                                        \
     X(SEEKS_ORIGINAL, "seeks_original")                                                            \

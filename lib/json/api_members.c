@@ -134,9 +134,9 @@ static int put_node_index(struct buf *out, const struct api_node *n)
         code = buf_append_str(out, ",\"value\":");
     if (code == 0)
         code = json_put_hex128(out, n->digest);
-    if (code == 0 && n->has_sessions_digest)
+    if (code == 0)
         code = buf_append_str(out, ",\"sessions\":");
-    if (code == 0 && n->has_sessions_digest)
+    if (code == 0)
         code = json_put_hex128(out, n->sessions_digest);
     return code < 0 ? code : buf_append_byte(out, '}');
 }
@@ -319,7 +319,7 @@ static void read_node_parts(struct json_reader *r, struct api_node *n)
     if (json_read_object(r, "digest", true, &inner)) {
         json_read_u64(&inner, "index", true, &n->digest_index);
         json_read_hex128(&inner, "value", true, &n->digest);
-        n->has_sessions_digest = json_read_hex128(&inner, "sessions", false, &n->sessions_digest);
+        json_read_hex128(&inner, "sessions", true, &n->sessions_digest);
         json_read_close(r, &inner, MEMBERS_MORE);
     }
     if (json_read_object(r, "setup", false, &inner)) {

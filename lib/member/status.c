@@ -260,7 +260,6 @@ void member_describe(struct member *me, raft_index digest_at, struct api_node *d
     out.damaged = heal_state_is_damaged(me);
     out.digest_index = machine.flushed;
     out.digest = machine.digest.rows;
-    out.has_sessions_digest = true;
     out.sessions_digest = machine.digest.sessions;
     if (digest_at > 0 && me->replica)
         digest_wanted(me, digest_at, &out);

@@ -179,7 +179,7 @@ const struct operation operations[API_OPS] = {
 
     /* ---- shards ---- */
 
-    [API_SHARDS] = {"shards", API_READS, RULE_USER,
+    [API_SHARDS] = {"shards", UNGATED_READ, RULE_USER,
         NO_LIMITS, UNMEASURED, ROUTE_HERE, .serve = shards_serve,
         .shard = {LOCAL},
         .audit = {KEYS_NONE, FIELDS_NONE}},

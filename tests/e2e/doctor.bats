@@ -214,6 +214,6 @@ played_doctor() {
 @test "the manual explains every cause that a node or doctor can report" {
     local documented
     documented=$(sed -n '/^## CAUSES/,/^## ADMINISTRATION/p' "$REPO/man/raftkv-http.7.md" | grep '^- ' | grep -o '[a-z_]\+')
-    assert_equal "$(printf '%s\n' "$documented" unknown_{field,option} | sort)" \
+    assert_equal "$(printf '%s\n' "$documented" unknown_option | sort)" \
         "$(sed -n 's/^ *X([A-Z_]*, "\([a-z_]*\)").*/\1/p' "$REPO/lib/base/cause.h" | sort)"
 }

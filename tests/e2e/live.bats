@@ -29,8 +29,14 @@ surveyed() { # NODE FILTER [JQ_ARGUMENT…]
 @test "the console shows locks, follows keys, undoes changes and uses indexes" {
     start_node node1
     wait_ready
-    put node1 old 'of format 2'
-    visit coordination node1
+    put node1 old 'before the history' # which begins anew after a restore
+    ctl backup "$BATS_TEST_TMPDIR/backup.db"
+    stop_node node1
+    prepare_node restored
+    "$RAFTKV_BIN/raftkv-node" restore --data-dir "$(data_dir_of restored)" "$BATS_TEST_TMPDIR/backup.db"
+    start_node restored
+    wait_ready restored
+    visit coordination restored
 }
 
 @test "the editor keeps bytes, typed text and leases, merges conflicts, and an undo says what it selects" {

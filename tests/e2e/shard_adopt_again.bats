@@ -152,7 +152,7 @@ backed_up() {
         await sh -c "curl -sf $(url_of $node)/shards | jq -e '.move | .role == \"source\" and .state == \"idle\"'"
         revision=$(ask $node /shards | field .revision)
         post $node "/shards/retire?if_revision=$((revision - 1))" '{}'
-        [[ $http_status == 409 && $http_body == *"the map has changed"* ]]
+        [[ $http_status == 409 && $(http_header RaftKV-Cause) == map_outdated ]]
     done
     post b1 '/shards/retire?if_revision=0' '{}'
     [ "$http_status" = 400 ]

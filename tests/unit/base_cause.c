@@ -9,7 +9,7 @@
 static const char pinned[] =
     "other_program,other_release,misplaced,damaged,wrong_checksum,unknown_option,lacks_right,"
     "no_credentials,credentials_too_new,certificate_without_user,tls_failed,map_outdated,"
-    "needs_force,displaced,unknown_field,starting,"
+    "needs_force,displaced,starting,"
     "seeks_original,may_be_copy,runs_on_copy,called,awaits_addition,joining,"
     "replacing,awaits_replacement,not_open,repairing,states_disputed,paused,stopping,removed,"
     "awaits_promotion,leader_unreachable,no_leader,nothing_applied,old_format,installing_snapshot,"

@@ -534,7 +534,6 @@ static void test_node(void)
                          .first = 6,
                          .digest_index = 700,
                          .digest = {.hi = 1, .lo = 2},
-                         .has_sessions_digest = true,
                          .sessions_digest = {.hi = 3, .lo = 4},
                          .log_bytes = 11,
                          .kv_bytes = 12,
@@ -562,10 +561,10 @@ static void test_node(void)
            back.applied == n.applied && back.snapshot == n.snapshot && back.first == n.first,
        "and back");
     ok(back.digest_index == n.digest_index && digest_equal(back.digest, n.digest) &&
-           back.has_sessions_digest && digest_equal(back.sessions_digest, n.sessions_digest) &&
-           back.log_bytes == n.log_bytes && back.kv_bytes == n.kv_bytes &&
-           back.wal_bytes == n.wal_bytes && back.disk_free == n.disk_free &&
-           back.log_entries == n.log_entries && back.keys == n.keys,
+           digest_equal(back.sessions_digest, n.sessions_digest) && back.log_bytes == n.log_bytes &&
+           back.kv_bytes == n.kv_bytes && back.wal_bytes == n.wal_bytes &&
+           back.disk_free == n.disk_free && back.log_entries == n.log_entries &&
+           back.keys == n.keys,
        "its digest and its figures too");
     n.leader[0] = '\0';
     must(api_node_encode(&n, fresh()) == 0);

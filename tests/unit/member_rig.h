@@ -282,7 +282,6 @@ static void describe_node(raft_id id, struct buf *body)
                          .applied = applied,
                          .digest_index = applied,
                          .digest = {1, p->digest},
-                         .has_sessions_digest = true,
                          .sessions_digest = {1, p->sessions}};
     snprintf(n.name, sizeof(n.name), "n%d", (int)id);
     snprintf(n.leader, sizeof(n.leader), "%s", w.leaderless ? "" : "n1");

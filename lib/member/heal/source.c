@@ -132,8 +132,7 @@ struct tally {
 static bool is_same(const struct contact *a, const struct contact *b)
 {
     return digest_equal(a->digest.rows, b->digest.rows) &&
-           (digest_equal(a->digest.sessions, b->digest.sessions) || !a->node.has_sessions_digest ||
-            !b->node.has_sessions_digest);
+           digest_equal(a->digest.sessions, b->digest.sessions);
 }
 
 /* A hello has no roles, so a member that has joined since this one's log ends counts as a voter. A damaged member may be

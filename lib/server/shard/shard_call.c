@@ -1,5 +1,6 @@
 /* Serves a request that another shard has forwarded. It passes the same checks as a client's, with the rights of the
  * user that it names. */
+#include "lib/base/cause.h"
 #include "lib/base/mem.h"
 #include "lib/server/shard/shard_internal.h"
 
@@ -29,7 +30,8 @@ static bool done(struct api_call *call, const struct api_response *response)
         shard_response_encode(&call->request, &(struct api_response){.error = &e},
                               slice_of(nullptr, 0), &body);
     }
-    api_finish(c->outer, &(struct api_response){.page = &body});
+    const int cause = fits && response->error ? response->error->cause : CAUSE_NONE;
+    api_finish(c->outer, &(struct api_response){.page = &body, .cause = cause});
     buf_release(&body);
     mem_free(c);
     return fits;

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/mark.h"
@@ -218,12 +219,15 @@ static void replied(void *trip, const struct link_reply *reply)
     struct trip *t = trip;
     struct decoded_response d = {};
     struct api_error e;
-    if (!link_served(reply, &e))
+    if (!link_served(reply, &e)) {
         take_failure(t, &e);
-    else if (shard_response_decode(&t->request, reply->body, &d))
+    } else if (shard_response_decode(&t->request, reply->body, &d)) {
+        if (d.error.cause == CAUSE_NONE)
+            d.error.cause = cause_by_name(link_reply_header(reply, CAUSE_HEADER));
         take_reply(t, &d);
-    else
+    } else {
         take_failure(t, &malformed);
+    }
     shard_response_release(&d);
 }
 
