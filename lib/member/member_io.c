@@ -41,14 +41,6 @@ static void io_persist(void *self, struct replica_write *w)
     worker_post(disk_worker(me->disk), &dw->work);
 }
 
-/* A repair can leave out only what has been trimmed. Without the features of format 6, a member may run
- * release 0.4.0, whose Defragment waits for the trimming of large events without asking for it. */
-static bool trims_unasked(const struct machine_apply *a)
-{
-    return a->unreadable_compaction ||
-           (a->large_compaction && !state_has(&a->header, FEATURE_CLOSED_STATUS));
-}
-
 static void applied(struct work *w)
 {
     struct machine_apply *a = (struct machine_apply *)w;
@@ -66,7 +58,7 @@ static void applied(struct work *w)
         replica_write_buffer_size(me->replica, a->write_buffer_bytes, now_us);
         replica_header_changed(me->replica, &a->header);
         me->large_compaction = a->large_compaction;
-        if (trims_unasked(a))
+        if (a->unreadable_compaction) /* a repair can leave out only what has been trimmed */
             replica_complete_compaction(me->replica);
         space_applied(me, a, now_us);
         replica_applied(me->replica, a->results, a->count, now_us);

@@ -112,17 +112,15 @@ static void report_flush(struct member *me, const struct machine_stats *m, uint6
  * snapshot copy keeps in the WAL use part of that allocation, and need space in kv.db as well.
  * Without that space the WAL could never be checkpointed, nor the log compacted.
  *
- * With a history, each row also becomes an event, which repeats its key, a small value and the row
+ * Each row also becomes an event, which repeats its key, a small value and the row
  * that it replaces, and which may change a page of the landmarks. Long keys take overflow pages
  * besides. Only pages that exist can be changed; the new ones are counted as growth. */
-static uint64_t flush_needs(const struct machine_stats *m, bool history)
+static uint64_t flush_needs(const struct machine_stats *m)
 {
-    uint64_t grown = m->write_buffer_bytes, pages = (uint64_t)m->memtable_rows * SPACE_PAGE;
-    if (history) {
-        grown += min_u64(m->write_buffer_bytes, m->write_buffer_rows * SPACE_EVENT_BYTES) +
-                 m->write_buffer_rows * SPACE_FORMER_BYTES + m->overflow_bytes;
-        pages *= 2;
-    }
+    uint64_t grown = m->write_buffer_bytes +
+                     min_u64(m->write_buffer_bytes, m->write_buffer_rows * SPACE_EVENT_BYTES) +
+                     m->write_buffer_rows * SPACE_FORMER_BYTES + m->overflow_bytes;
+    uint64_t pages = 2 * (uint64_t)m->memtable_rows * SPACE_PAGE;
     uint64_t wal = grown + min_u64(pages, m->kv_bytes);
     return m->kv_owed_bytes + grown + above(m->wal_bytes + wal, m->kv_wal_space);
 }
@@ -329,8 +327,8 @@ void space_poll(struct member *me, uint64_t now_us)
     me->space_polled = replica_written(me->replica);
     me->space_added = 0;
     replica_state_bytes(me->replica, state_bytes(&m));
-    bool history = state_upgraded(replica_header(me->replica)), fails = d.full || m.flush_failing;
-    uint64_t needed = flush_needs(&m, history) + bulk_needs(me, &m);
+    bool fails = d.full || m.flush_failing;
+    uint64_t needed = flush_needs(&m) + bulk_needs(me, &m);
     uint64_t reserve = reserve_of(me, &m, &d.log), ballast = me->ballast.bytes;
     bool wanted = d.full || wants_ballast(me, needed + replica_reserved_space(me->replica));
     ballast_keep(me, above(me->least_free, reserve + needed), wanted, fails);
@@ -365,7 +363,7 @@ void space_poll(struct member *me, uint64_t now_us)
     archives_set_space(me->archives, hold_space(space, &m, &d.log));
     bound_log(me, &d.log, reserve, max_u64(defragment_shed(me, &m), heal_log_shed(me)), now_us);
     me->space_soon = above(me->least_free + me->log_excess, reserve);
-    bool tight = history && space < SPACE_TIGHT && needed > space;
+    bool tight = space < SPACE_TIGHT && needed > space;
     if ((tight || replica_space(me->replica) != PEER_SPACE) && m.write_buffer_rows > 0)
         ask_flush(me); /* the flush releases the space that is reserved for it */
     say_small(me);
@@ -418,8 +416,7 @@ void space_turn(struct member *me, uint64_t now_us)
 
 void space_applied(struct member *me, const struct machine_apply *a, uint64_t now_us)
 {
-    if (state_upgraded(&a->header))
-        me->space_added += a->added_rows * SPACE_FORMER_BYTES + a->added_overflow_bytes;
+    me->space_added += a->added_rows * SPACE_FORMER_BYTES + a->added_overflow_bytes;
     /* On a nearly full disk, the pages that small entries change in the log and in kv.db matter too. */
     bool is_tight = me->least_free < 2 * (uint64_t)SPACE_RESERVE_MIN;
     me->space_added += is_tight ? 2 * (a->added_rows + 1) * SPACE_PAGE : 0;

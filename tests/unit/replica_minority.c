@@ -213,18 +213,6 @@ static void delete_fits_majority(void)
     rig_free(r);
 }
 
-static void delete_fits_earlier_release(void)
-{
-    struct rig *r = started(3, false);
-    for (raft_id id = 1; id <= 3; id++)
-        set_space(r, id, id == 3 ? 150 * MIB : PLENTY, PLENTY);
-    replica_peer_free_space(rig_replica(r, 1), 3, (struct peer_free){});
-    CHECK_EQ(delete_large(r), ERR_DISK_FULL);
-    replica_bulk_limit(rig_replica(r, 1), 3, 250 * MIB / 256);
-    CHECK_EQ(delete_large(r), 0);
-    rig_free(r);
-}
-
 /* Another program has filled the disks before the leader has heard of it. */
 static void awaited_put_is_taken(void)
 {
@@ -255,7 +243,6 @@ static const struct test_case cases[] = {
     {"a leader that cannot make a snapshot hands over to a member with space",
      leader_yields_to_space},
     {"a measured delete must fit a majority, and the others wait for space", delete_fits_majority},
-    {"it must also fit each member of an earlier release", delete_fits_earlier_release},
     {"full followers accept a put that would block the deletes behind it", awaited_put_is_taken},
 };
 CASES_MAIN(cases)

@@ -230,15 +230,6 @@ struct txn_branch txn_branch_of(struct slice steps, enum txn_part part)
     return branch;
 }
 
-bool txn_renews_several(struct slice steps)
-{
-    struct txn_step s;
-    while (txn_step_next(&steps, &s) && s.part <= TXN_THEN)
-        if (s.part == TXN_THEN)
-            return s.kind == TXN_RENEW && steps.len > 0;
-    return false;
-}
-
 /* Estimates the rows that a step writes. A revocation may write six times as much, but few leases have
  * any keys at all, and its worst case would crowd out other writes. A value that is kept is copied, and
  * counts as the rows that take as much memory. */

@@ -144,7 +144,6 @@ struct txn_branch {
     bool writes, returns_rows;
 };
 struct txn_branch txn_branch_of(struct slice steps, enum txn_part part);
-bool txn_renews_several(struct slice steps);
 /* Returns step number `position` of the outermost level, counted from 0 over all parts, and writes its
  * name in the API, such as "then[2]". */
 enum { TXN_NAME_BYTES = 24 };

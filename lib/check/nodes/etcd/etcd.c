@@ -235,18 +235,13 @@ static json_t *error_of(struct call *call, uint64_t status, const char *message)
     return json_pack("{s:s,s:s*}", "error", name, "outcome", call->writes ? outcome : nullptr);
 }
 
-int etcd_gateway_status(int in_3_4)
-{
-    return !world.plan.etcd ? in_3_4 : in_3_4 == 412 ? 400 : in_3_4 == 405 ? 501 : in_3_4;
-}
-
 static json_t *gateway_error(const struct stream *s, struct call *call, const struct buf *line)
 {
     static const int statuses[GRPC_STATUSES] = {
         [GRPC_UNKNOWN] = 500,           [GRPC_INVALID_ARGUMENT] = 400,
         [GRPC_DEADLINE_EXCEEDED] = 504, [GRPC_NOT_FOUND] = 404,
         [GRPC_PERMISSION_DENIED] = 403, [GRPC_RESOURCE_EXHAUSTED] = 429,
-        [GRPC_OUT_OF_RANGE] = 400,      [GRPC_FAILED_PRECONDITION] = 412,
+        [GRPC_OUT_OF_RANGE] = 400,      [GRPC_FAILED_PRECONDITION] = 400,
         [GRPC_UNIMPLEMENTED] = 501,     [GRPC_UNAVAILABLE] = 503,
         [GRPC_INTERNAL] = 500,          [GRPC_UNAUTHENTICATED] = 401};
     json_t *body = json_loadb((const char *)line->data, line->len, 0, nullptr);
@@ -255,8 +250,7 @@ static json_t *gateway_error(const struct stream *s, struct call *call, const st
     bool agree = e == inner ? number_of(e, "grpc_code") == code
                             : json_equal(inner, json_object_get(e, "message"));
     if (!agree || code >= GRPC_STATUSES ||
-        etcd_gateway_status(statuses[code]) !=
-            (e == inner ? (int)number_of(e, "http_code") : s->status))
+        statuses[code] != (e == inner ? (int)number_of(e, "http_code") : s->status))
         violated(PROMISE_PROTOCOL, call->keys, "%s: the status %d and the error %.300s disagree",
                  call_shown(call), s->status, line->data);
     json_t *error = error_of(call, code, string_of(e, "message"));

@@ -21,7 +21,6 @@ void etcd_write(struct client *c, const struct call *call, const json_t *request
 json_t *etcd_next(struct client *c, struct call *call);
 /* Ends the run if `version` is below a revision that the node had sent before the call was. */
 void etcd_require_recent(const struct call *call);
-int etcd_gateway_status(int in_3_4); /* raftkv-etcd has the HTTP statuses of etcd 3.7 */
 /* For a stream whose responses the judge takes for calls. The second waits for one, and returns a copy of `call` with
  * that reply, for call_record. It returns NULL at the end of the stream, and at the time `until`. */
 void etcd_stream_open(struct client *c, struct call *call, json_t *requests);

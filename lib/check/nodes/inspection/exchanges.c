@@ -135,9 +135,8 @@ static bool is_expected(const struct node *n, const struct stream *s, const stru
 {
     if (e->status == 0)
         return !s->complete && !s->broken;
-    bool of_gateway = e->request && strstr(e->request, " /v3/");
-    return s->status == (of_gateway ? etcd_gateway_status(e->status) : e->status) &&
-           (s->complete || !e->request) && has_parts(n, body_of(s), e->parts);
+    return s->status == e->status && (s->complete || !e->request) &&
+           has_parts(n, body_of(s), e->parts);
 }
 
 static const char *request_shown(const struct exchange *e)
