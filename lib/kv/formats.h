@@ -91,7 +91,9 @@ enum {
     /* A transaction may have more steps and bytes; see txn_is_long. */                            \
     X(LONG_TRANSACTIONS, 6)                                                                        \
     /* The last shard of a store can become an ordinary cluster; see SHARD_DISABLE. */             \
-    X(SHARDING_ENDS, 6)
+    X(SHARDING_ENDS, 6)                                                                            \
+    /* The header has the version at which the cluster joined another; see watch/join.h. */        \
+    X(JOINED_VERSION, 7)
 
 enum format_feature {
 #define FEATURE_ENUM_(id, format) FEATURE_##id,
