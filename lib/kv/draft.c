@@ -392,6 +392,8 @@ static void write_table(struct draft *d, enum table table)
                 state_auth_write(d->state, w);
             if (table == TABLE_SYSTEM && w->row.key.data[0] == SYSTEM_INDEX)
                 index_catalog_forget(&d->state->indexes);
+            if (table == TABLE_SYSTEM)
+                index_truncated_note(&d->state->indexes, &w->row, w->deleted);
         }
     }
 }
@@ -400,6 +402,12 @@ static int keep_delete(void *journal, const struct memtable_change *c, struct er
 {
     journal_add(journal,
                 &(struct memwrite){.table = TABLE_SYSTEM, .row = *c->row, .deleted = true});
+    return 0;
+}
+
+static int note_delete(void *indexes, const struct memtable_change *c, struct err *)
+{
+    index_truncated_note(indexes, c->row, true);
     return 0;
 }
 
@@ -429,6 +437,8 @@ void draft_commit(struct draft *d)
         d->header.frozen_version == 0) /* a standby's events have its source's timestamps */
         timeline_note_event(&d->header, d->version, d->wall_ms);
     write_table(d, TABLE_SYSTEM);
+    if (d->state->indexes.truncated[0])
+        memtable_bulk_visit(state_active(d->state), true, note_delete, &d->state->indexes, nullptr);
     d->state->header = d->header;
     d->state->cluster_time_ms = d->now_ms;
     draft_discard(d);

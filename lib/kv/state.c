@@ -109,6 +109,7 @@ static void unload(struct state *s)
     index_catalog_forget(&s->indexes);
     passes_release(&s->passes);
     index_pasts_age(&s->indexes, true);
+    index_truncated_forget(&s->indexes);
     mem_free(s->shards);
     s->shards = nullptr;
     for (int table = 0; table < TABLES; table++)

@@ -120,13 +120,23 @@ find numbers ten|must be a number
 END
 }
 
-@test "create, show and doctor warn of truncated values, and the first two of an index without fields" {
-    raftkv-ctl put warn/a "{\"n\":[$(seq -s, 257)]}"
-    run -0 --separate-stderr raftkv-ctl index create long --prefix warn/ --path /n --type number
-    [[ $output == 'created, ready' && $stderr == *'1 value is truncated'* && $stderr != *'check --path'* ]]
-    run -0 raftkv-ctl doctor
-    assert_line --regexp '^note: index long has only the first 256 '
-    raftkv-ctl -o json doctor | jq -e '.findings == [] and (.notes | length) == 1'
+@test "find finds a key by every element of a long array, in the order of the lowest match" {
+    raftkv-ctl put crowd/a "[$(seq -s, 1000 -1 1)]"
+    raftkv-ctl put crowd/b '[2,700]'
+    run -0 raftkv-ctl index create crowd --prefix crowd/ --path '' --type number
+    assert_output 'created, ready'
+    raftkv-ctl put crowd/c "[$(seq -s, 3 2000)]"
+    assert_equal "$(raftkv-ctl find crowd 2000 --keys-only)" crowd/c
+    assert_equal "$(raftkv-ctl find crowd --keys-only | xargs)" 'crowd/a crowd/b crowd/c'
+    assert_equal "$(raftkv-ctl find crowd --gt 600 --reverse --keys-only | xargs)" 'crowd/b crowd/c crowd/a'
+    assert_equal "$(raftkv-ctl find crowd 700 --count)" 3
+    raftkv-ctl put crowd/d "[$(seq -s, 2000)]"
+    raftkv-ctl delete --prefix crowd/c
+    assert_equal "$(raftkv-ctl find crowd 2000 --keys-only)" crowd/d
+}
+
+@test "create and show warn of an index without fields" {
+    raftkv-ctl put warn/a '{"n":1}'
     run -0 raftkv-ctl index create mistyped --prefix warn/ --path /n
     assert_output --partial 'none of their values is JSON with a string at "/n"'
     run -0 raftkv-ctl index show mistyped

@@ -84,6 +84,17 @@ static int note_key(void *mask, const struct row *row)
     return 0;
 }
 
+static int page(struct world *w, struct index_query q, unsigned *keys, struct buf *next,
+                struct err *err)
+{
+    int code = 0;
+    for (bool complete = false; code == 0 && !complete;)
+        code = state_index_collect(w->state, &q, state_version(w->state), &complete, err);
+    code = code != 0 ? code : state_index_page(w->state, &q, note_key, keys, next, err);
+    index_past_free(q.past);
+    return code;
+}
+
 /* Follows a lookup to its end, and returns its keys as a mask. */
 static unsigned find(struct world *w, struct index_query q)
 {
@@ -93,12 +104,12 @@ static unsigned find(struct world *w, struct index_query q)
     unsigned keys = 0;
     buf_init(&next, INDEX_CURSOR_BYTES);
     q.limit = q.limit > 0 ? q.limit : 100;
-    int code = state_index_page(w->state, &q, note_key, &keys, &next, &err);
+    int code = page(w, q, &keys, &next, &err);
     if (code != 0)
         fuzz_check_error(code, code == ERR_NOT_FOUND ? code : ERR_BAD_REQUEST, &err);
     while (next.len > 0) {
         q.cursor = slice_of(memcpy(cursor, next.data, next.len), next.len);
-        FUZZ_CHECK(state_index_page(w->state, &q, note_key, &keys, &next, &err) == 0);
+        FUZZ_CHECK(page(w, q, &keys, &next, &err) == 0);
     }
     buf_release(&next);
     return keys;
@@ -165,7 +176,7 @@ static void compare_with_jansson(struct world *w, struct slice path, struct slic
         const json_t *field = json_is_array(named) ? json_array_get(named, i) : named;
         const struct slice text = slice_of(json_string_value(field), json_string_length(field));
         numbers += json_is_number(field);
-        if (text.data && strings++ < INDEX_ELEMENTS_MAX)
+        if (text.data && strings++ < 2 * INDEX_ELEMENTS_MAX)
             FUZZ_CHECK(
                 find(w, (struct index_query){.name = slice_str("s"), .bounds[INDEX_EQ] = text}));
     }

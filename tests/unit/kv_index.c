@@ -464,6 +464,37 @@ static void truncated_values(void)
     buf_release(&value);
 }
 
+/* The state has found two of three such keys when a bulk delete removes them. */
+static void truncated_values_deleted_in_bulk(void)
+{
+    static struct index_count count;
+    const struct index_query query = {.name = slice_str("n"), .bounds[INDEX_EQ] = slice_str("300")};
+    struct state_options options = kv_rig_options();
+    struct command_text clear;
+    struct kv_rig rig;
+    struct buf value;
+    options.index_visits_max = 2;
+    options.pack_bytes = 1;
+    kv_rig_init(&rig, &options);
+    kv_rig_apply(&rig, (struct command){.op = COMMAND_UPGRADE, .format = STATE_FORMAT_LATEST});
+    buf_init(&value, 10000);
+    for (int k = 1; k <= 300; k++)
+        buf_printf(&value, "%s%d%s", k > 1 ? "," : "[", k, k < 300 ? "" : "]");
+    must(run(&rig, "index n - - number") == 0);
+    for (char key[] = "a"; key[0] <= 'c'; key[0]++)
+        kv_rig_apply(&rig, make_put(key, (const char *)value.data));
+    must(state_index_count(rig.state, &query, &count, nullptr) == 0 && !count.complete);
+    command_text_parse(&clear, "clear a..c");
+    clear.command.delete_limit = 1 << 20;
+    must(kv_rig_apply(&rig, clear.command).status == 0);
+    while (!count.complete)
+        must(state_index_count(rig.state, &query, &count, nullptr) == 0);
+    is_u64(count.keys, 1, "a count finds the truncated value that a bulk delete has left");
+    must(end(&rig));
+    command_text_release(&clear);
+    buf_release(&value);
+}
+
 static void stored_rows(void)
 {
     static const char index[] = "\1\1\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\1\6\0n\0\1\0k/0";
@@ -581,6 +612,7 @@ int main(void)
     charge_of_a_batch();
     long_keys_in_a_batch();
     truncated_values();
+    truncated_values_deleted_in_bulk();
     stored_rows();
     lookup_errors();
     in_format_2();

@@ -19,6 +19,8 @@ enum { RANKS = 8, KEYS = 24, RUNS = 12, ROUNDS = 400 };
 #define A16  "aaaaaaaaaaaaaaaa"
 #define A256 A16 A16 A16 A16 A16 A16 A16 A16 A16 A16 A16 A16 A16 A16 A16 A16
 
+constexpr uint32_t CROWD_RANK = 0;
+
 /* In ascending order. */
 static const char *const fields[INDEX_TYPES][RANKS] = {
     {"", " ", "a", A256, A256 "a", "ab", "b", "\xf4\x8f\xbf\xbf"},
@@ -34,6 +36,7 @@ enum { INDEXES = sizeof(indexes) / sizeof(indexes[0]) };
 static char keys[KEYS][LIMIT_KEY_BYTES + 1];
 
 static struct prng prng;
+static uint32_t crowding; /* of four arrays, so many begin with a crowd */
 static struct kv_rig rig;
 static struct {
     unsigned past_pages, rows, corrected, errors, building, verified_building, verified_dropping;
@@ -51,8 +54,14 @@ static void random_value(struct buf *out)
     unsigned masks[INDEX_TYPES] = {};
     const char *comma = "";
     bool array = below(2), broken = below(10) == 0;
-    buf_init(out, 4096);
+    buf_init(out, 8192);
     buf_printf(out, "{\"f\":%s", array ? "[" : "");
+    /* A crowd takes all entries. Its lowest number has CROWD_RANK, and no bound tells the others from that. */
+    for (uint32_t i = array && below(4) < crowding ? INDEX_ELEMENTS_MAX : 0; i > 0;
+         i--, comma = ",") {
+        masks[INDEX_NUMBER] |= 1u << CROWD_RANK;
+        buf_printf(out, "%s-%u", comma, 744 + i);
+    }
     for (uint32_t count = array ? below(6) : 1; count > 0; count--, comma = ",") {
         uint32_t type = below(INDEX_TYPES), rank = below(RANKS);
         masks[type] |= 1u << rank;
@@ -126,6 +135,8 @@ static void random_write(void)
     }
     if (below(6) == 0)
         kv_rig_settle(&rig, (int)below(KV_MODES));
+    if (crowding > 0 && below(50) == 0) /* as at a restart */
+        index_truncated_forget(&rig.state->indexes);
 }
 
 static void create_or_drop(void)
@@ -155,6 +166,8 @@ static void add_bound(struct question *l, enum index_bound bound)
     const unsigned own = 1u << rank, lower = own - 1;
     const unsigned masks[INDEX_BOUNDS] = {own, ~(lower | own), ~lower, lower, lower | own};
     const struct slice text = slice_str(fields[l->type][rank]);
+    if (bound == INDEX_GT && rank == CROWD_RANK && crowding > 0)
+        return;
     if (bound == INDEX_EQ || text.len <= INDEX_STRING_BYTES) {
         l->query.bounds[bound] = text;
         l->mask &= masks[bound];
@@ -250,6 +263,23 @@ static int read_page(const struct index_query *q, struct answer *a, struct buf *
     return code;
 }
 
+/* If `writing`, writes are applied between the calls that prepare the page. */
+static int read_page_at(struct index_query q, kv_version at, bool writing, struct answer *a,
+                        struct buf *next)
+{
+    bool complete = false;
+    int code = 0;
+    rig.state->passes.bytes_max = at % 2 ? 200 : 1 << 20; /* room for two places, or for all */
+    while (code == 0 && !complete) {
+        if (writing && below(2))
+            random_write();
+        code = state_index_collect(rig.state, &q, at, &complete, nullptr);
+    }
+    code = code != 0 ? code : read_page(&q, a, next);
+    index_past_free(q.past);
+    return code;
+}
+
 /* Removes the rows that have been replaced or deleted since they were read. */
 static void keep_current(struct buf *rows)
 {
@@ -272,7 +302,7 @@ static bool pages_agree(const struct question *l, bool writing)
     struct buf next;
     buf_init(&got.rows, 1 << 20);
     buf_init(&next, INDEX_CURSOR_BYTES);
-    int code = read_page(&q, &got, &next);
+    int code = read_page_at(q, got.version, false, &got, &next);
     seen.building += code == ERR_INDEX_BUILDING;
     bool refused = code == ERR_INDEX_BUILDING || code == ERR_NOT_FOUND;
     while (code == 0 && next.len > 0) {
@@ -283,7 +313,7 @@ static bool pages_agree(const struct question *l, bool writing)
         }
         if (writing)
             random_write();
-        code = read_page(&q, &got, &next);
+        code = read_page_at(q, state_version(rig.state), false, &got, &next);
     }
     if (writing)
         keep_current(&got.rows);
@@ -297,23 +327,6 @@ static bool pages_agree(const struct question *l, bool writing)
     return same || refused;
 }
 
-/* Writes are also applied between the calls that collect the former rows of a page. */
-static int read_past_page(struct index_query q, kv_version at, struct answer *a, struct buf *next)
-{
-    bool complete = false;
-    int code = 0;
-    q.past = index_past_new(at);
-    rig.state->passes.bytes_max = at % 2 ? 200 : 1 << 20; /* room for two places, or for all */
-    while (code == 0 && !complete) {
-        if (below(2))
-            random_write();
-        code = state_index_collect(rig.state, &q, &complete, nullptr);
-    }
-    code = code != 0 ? code : read_page(&q, a, next);
-    index_past_free(q.past);
-    return code;
-}
-
 static bool past_pages_agree(const struct question *l)
 {
     static uint8_t cursor[INDEX_CURSOR_BYTES];
@@ -323,11 +336,11 @@ static bool past_pages_agree(const struct question *l)
     struct buf next;
     buf_init(&got.rows, 1 << 20);
     buf_init(&next, INDEX_CURSOR_BYTES);
-    int code = read_page(&q, &got, &next);
+    int code = read_page_at(q, at, true, &got, &next);
     const bool refused = code == ERR_INDEX_BUILDING || code == ERR_NOT_FOUND;
     for (; code == 0 && next.len > 0; seen.past_pages++) {
         q.cursor = slice_of(memcpy(cursor, next.data, next.len), next.len);
-        code = read_past_page(q, at, &got, &next);
+        code = read_page_at(q, at, true, &got, &next);
     }
     const bool same = code == 0 && slice_compare(slice_of(got.rows.data, got.rows.len),
                                                  slice_of(wanted.rows.data, wanted.rows.len)) == 0;
@@ -342,7 +355,7 @@ static bool count_agrees(const struct question *l)
     static struct index_count count;
     int code = 0;
     for (count = (struct index_count){}; code == 0 && !count.complete;) {
-        for (uint32_t writes = count.cursor_len > 0 ? below(3) : 0; writes > 0; writes--) {
+        for (uint32_t writes = count.id > 0 ? below(3) : 0; writes > 0; writes--) {
             random_write();
             seen.corrected++;
         }
@@ -352,7 +365,7 @@ static bool count_agrees(const struct question *l)
             return true;
     }
     if (code != 0)
-        return count.cursor_len == 0 && (code == ERR_INDEX_BUILDING || code == ERR_NOT_FOUND);
+        return count.id == 0 && (code == ERR_INDEX_BUILDING || code == ERR_NOT_FOUND);
     struct answer wanted = scan(l, 0);
     buf_release(&wanted.rows);
     return count.keys == wanted.count && count.version == state_version(rig.state);
@@ -412,6 +425,7 @@ int main(void)
         options.index_visits_max = 1 + (uint32_t)run / 2;
         options.index_rows_max = 1 + below(20);
         options.index_rows_step = (options.index_rows_max + 1) / 2;
+        crowding = run % 3 == 1 ? 1 + below(3) : 0;
         kv_rig_init(&rig, &options);
         apply_text("upgrade");
         for (int round = 0; round < ROUNDS && !wrong; round++)

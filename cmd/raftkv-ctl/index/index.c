@@ -87,11 +87,6 @@ static void warn_about(struct ctl *c, const struct reply_index *index)
     const struct index_definition d = definition_of(index);
     char shown[SHOWN_KEY_BYTES];
     fflush(stdout);
-    if (index->state != INDEX_DROPPING && index->truncated > 0)
-        ctl_note("index %s: %" PRIu64 " %s truncated: lookups find only the first %d distinct "
-                 "elements of an array",
-                 index->name, index->truncated, index->truncated == 1 ? "value is" : "values are",
-                 INDEX_ELEMENTS_MAX);
     if (index->state == INDEX_READY &&
         sample_keys(c, (struct client_scan){.index = index->name}) == SAMPLE_EMPTY &&
         sample_keys(c, (struct client_scan){.prefix = d.prefix}) == SAMPLE_FOUND)

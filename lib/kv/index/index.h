@@ -11,8 +11,9 @@
  *   - Names are compared after their escapes are decoded. Of several members of an object that have
  *     the same name, the last counts.
  *   - If the pointer names a string or number of the index's type, that is the one field. If it names
- *     an array, the fields are its first INDEX_ELEMENTS_MAX distinct elements of that type. A value
- *     that has more is called truncated. Nothing is converted: "1" is not a number.
+ *     an array, the fields are its distinct elements of that type. Nothing is converted: "1" is not a number.
+ *   - Only the first INDEX_ELEMENTS_MAX fields get entries. A value that has more is called truncated, and
+ *     lookups read it instead of its entries.
  *   - Strings are equal if their decoded bytes are, and are ordered by those bytes. Strings that are
  *     longer than INDEX_STRING_BYTES and share that many bytes are ordered by their SHA-256.
  *   - Numbers are compared exactly, as decimals: 1, 1.0 and 10e-1 are equal, and so are 0 and -0. A
@@ -124,23 +125,28 @@ struct index_query {
     bool reverse, keys_only;
     uint32_t limit;          /* must be > 0 */
     uint64_t bytes_max;      /* as in struct state_scan */
-    struct index_past *past; /* NULL: the page shows the present */
+    struct index_past *past; /* NULL at first; state_index_collect may set it for one page */
 };
 
-/* Entries have no history, but keys do. A page of an earlier version therefore leaves out the keys that have changed since,
- * and adds their former rows, which a struct index_past collects from the events. It serves for one page. */
-struct index_past *index_past_new(kv_version at);
-void index_past_free(struct index_past *past); /* accepts NULL */
-/* Reads some more events into query->past. Entries may be applied between two calls. Once `*complete` is set,
- * state_index_page must follow at the same version. Fails with ERR_COMPACTED if the history lacks the events. */
-[[nodiscard]] int state_index_collect(struct state *s, const struct index_query *query,
+/* Prepares a page that shows version `at`. Entries do not tell where it lists the keys that have changed since, or those with
+ * truncated values, so this collects some more of their places in query->past. Entries may be applied between two calls. Once
+ * `*complete` is set, state_index_page must follow at the same version. Fails with ERR_COMPACTED if the history lacks the events. */
+[[nodiscard]] int state_index_collect(struct state *s, struct index_query *query, kv_version at,
                                       bool *complete, struct err *err);
+void index_past_free(struct index_past *past); /* accepts NULL */
 
 /* Calls `emit` as state_scan does. `next`, which must have room for INDEX_CURSOR_BYTES, receives the
  * cursor of the next page, or is left empty after the last one. A page passes at most
  * state_options.index_visits_max entries, so it may have fewer rows than its limit, or even none. */
 int state_index_page(struct state *s, const struct index_query *query, range_emitter *emit,
                      void *argument, struct buf *next, struct err *err);
+
+/* How far a lookup has read the truncated values, which it does in the order of their keys. */
+struct index_walk {
+    bool ended;
+    size_t key_len;
+    uint8_t key[LIMIT_KEY_BYTES];
+};
 
 /* A count takes as many calls as the lookup would have pages, and entries may be applied between them.
  * The result is exact for the state at the last call. Begin with a struct of zeros. It can also fail with
@@ -149,6 +155,8 @@ struct index_count {
     bool complete;
     uint64_t keys;
     kv_version version;
+    uint64_t id; /* of the index */
+    struct index_walk walk;
     size_t cursor_len;
     uint8_t cursor[INDEX_CURSOR_BYTES];
 };

@@ -178,6 +178,7 @@ struct index_search {
     uint32_t count;
     struct buf fields;
     struct slice found[INDEX_ELEMENTS_MAX]; /* in ascending order; they point into `fields` */
+    struct index_field lowest;              /* in the parser's `wanted` range */
 };
 
 static_assert(INDEXES_MAX <= 32, "a set of searches is a uint32_t");
@@ -224,8 +225,19 @@ static void note_field(struct index_search *s, const struct index_field *field)
     buf_append(fields, bytes.data, bytes.len);
 }
 
+static void note_lowest(struct index_search *s, struct key_range wanted,
+                        const struct index_field *field)
+{
+    const struct slice bytes = slice_of(field->data, field->len);
+    if (s->lowest.len > 0)
+        wanted.high = slice_of(s->lowest.data, s->lowest.len);
+    if (key_range_has(wanted, bytes))
+        s->lowest = *field;
+}
+
 static void forget_fields(struct index_search *s)
 {
+    s->lowest.len = 0;
     s->count = 0;
     s->truncated = false;
     buf_clear(&s->fields);
@@ -296,12 +308,16 @@ static bool read_scalar(const struct place *p, struct json_text *t, enum index_t
         t->at = text.data;
     for (uint32_t set = p->named; set != 0;) {
         struct index_search *s = p->parser->searches[take_lowest(&set)];
-        if (s->definition->type != type || s->truncated)
+        if (s->definition->type != type || (s->truncated && !p->parser->wanted))
             continue;
         if (type == INDEX_STRING)
             index_string_field(text, &field);
-        if (type == INDEX_STRING || number_field(&n, &field))
+        else if (!number_field(&n, &field))
+            continue;
+        if (!s->truncated)
             note_field(s, &field);
+        if (p->parser->wanted)
+            note_lowest(s, *p->parser->wanted, &field);
     }
     return true;
 }
@@ -404,6 +420,17 @@ struct slice index_list_of(struct index_parser *p, const struct index_definition
 {
     index_parse(p, &definition, 1, value);
     return index_parsed_list(p, 0);
+}
+
+struct slice index_lowest_field(struct index_parser *p, const struct index_definition *definition,
+                                struct slice value, struct key_range range, bool *truncated)
+{
+    p->wanted = &range;
+    index_parse(p, &definition, 1, value);
+    p->wanted = nullptr;
+    const struct index_search *s = p->valid ? p->searches[0] : nullptr;
+    *truncated = s && s->truncated;
+    return s ? slice_of(s->lowest.data, s->lowest.len) : slice_of(nullptr, 0);
 }
 
 /* ---- lists ---- */

@@ -26,6 +26,7 @@
 
 #include "lib/kv/draft_internal.h"
 #include "lib/kv/index/index.h"
+#include "lib/kv/shard/shard.h"
 
 enum {
     INDEX_HASH_BYTES = 16,
@@ -52,6 +53,7 @@ bool index_path_valid(struct slice path);
 struct index_parser {
     struct buf text, list;
     bool valid;                                 /* the last value was JSON */
+    const struct key_range *wanted;             /* the range of index_lowest_field, or NULL */
     struct index_search *searches[INDEXES_MAX]; /* made as they are needed */
     uint8_t search_of[INDEXES_MAX];             /* for each definition */
 };
@@ -65,6 +67,9 @@ struct slice index_parsed_list(struct index_parser *p, uint32_t definition);
 /* Does both for one definition. */
 struct slice index_list_of(struct index_parser *p, const struct index_definition *definition,
                            struct slice value);
+/* Returns the lowest of all fields of a value in a range, or an empty slice. It is valid until the next call. */
+struct slice index_lowest_field(struct index_parser *p, const struct index_definition *definition,
+                                struct slice value, struct key_range range, bool *truncated);
 
 /* Reads a list, which may be untrusted. Initialise it with index_list_read. */
 struct index_list {
@@ -86,7 +91,8 @@ struct index_catalog {
     struct row_list rows;
     struct index indexes[INDEXES_MAX]; /* one for each row */
     struct index_parser parser;
-    struct index_past *pasts[INDEX_PASTS]; /* see index_past_internal.h */
+    struct index_past *pasts[INDEX_PASTS];        /* see index_past_internal.h */
+    struct truncated_set *truncated[INDEXES_MAX]; /* made as they are needed */
 };
 void index_catalog_forget(struct index_catalog *c);
 /* Drops the `pasts` that have stayed unused for several calls, or all of them. */
@@ -103,6 +109,16 @@ struct slice index_row_name(struct system_bytes *b, uint64_t id, enum index_part
 bool index_covers(const struct index *index, struct slice key);
 /* Replaces the stored row of an index, or creates it. */
 void index_store(struct draft *d, const struct index *index);
+
+/* ---- index_truncated.c ---- */
+
+/* Looks for some more of the keys whose values are truncated, and returns whether it knows them all. */
+bool index_truncated_load(struct draft *d, const struct index *index);
+/* Then returns the first of them after a key, or an empty slice. It is valid until the next entry is applied. */
+struct slice index_truncated_after(struct index_catalog *c, uint64_t id, struct slice key);
+/* Must be told of each change of a system row. */
+void index_truncated_note(struct index_catalog *c, const struct row *row, bool deleted);
+void index_truncated_forget(struct index_catalog *c);
 
 /* ---- index_write.c ---- */
 

@@ -1,5 +1,6 @@
 /*
- * The places that keys had at the version of a lookup, before they changed. index_read.c collects them from the events.
+ * The places that keys had at the version of a lookup, if they have changed since or their values are truncated. index_read.c
+ * collects them from the events, and from those values.
  *
  * A state keeps the places of a few lookups from one page to the next, so that a page reads only the events since the last
  * one. That is only a cache: a page that finds nothing there reads all events since its version.
@@ -26,6 +27,7 @@ struct index_past {
     bool reverse;
     struct buf after;           /* it has only the places beyond this one */
     struct event_position next; /* the first event that has not been read */
+    struct index_walk walk;
     RB_HEAD(formers, former) formers;
     uint64_t bytes;
     bool cut;       /* the places beyond the last one were dropped to save memory */
@@ -33,6 +35,7 @@ struct index_past {
     uint32_t age;
 };
 
+struct index_past *index_past_new(kv_version at);
 /* Says which lookup an empty `past` is for, and fills it with what an earlier page of that lookup has left. */
 void index_past_begin(struct index_past *past, struct index_catalog *c, struct slice lookup,
                       bool reverse, struct slice after);

@@ -19,8 +19,11 @@
 #include "lib/kv/wire_internal.h"
 
 enum { CURSOR_HEAD_BYTES = 8 + 2 + 2, PLACE_BYTES = INDEX_FIELD_BYTES + LIMIT_KEY_BYTES };
+constexpr size_t WALK_BYTES = 1 << 20; /* of the truncated values that one call reads */
 static_assert(CURSOR_HEAD_BYTES + 2 * INDEX_FIELD_BYTES + PLACE_BYTES <= INDEX_CURSOR_BYTES,
               "a cursor fits");
+
+#define DROPPED_TEXT "the index has been dropped since the lookup began"
 
 const char *const index_bound_names[INDEX_BOUNDS] = {"eq", "gt", "gte", "lt", "lte"};
 
@@ -153,8 +156,7 @@ static int find_index(struct search *x, const struct index_query *q, const struc
     if (d->code != 0)
         return d->code;
     if (!x->index)
-        return err_set(d->err, ERR_NOT_FOUND,
-                       c ? "the index has been dropped since the lookup began" : "no such index");
+        return err_set(d->err, ERR_NOT_FOUND, c ? DROPPED_TEXT : "no such index");
     if (status != 0)
         return err_set(d->err, status, "a lookup needs the right to read the index's whole prefix");
     if (x->index->state == INDEX_BUILDING)
@@ -215,12 +217,12 @@ static struct slice place_of(const struct row *entry)
     return slice_of(entry->key.data + INDEX_HEAD_BYTES, entry->key.len - INDEX_HEAD_BYTES);
 }
 
-/* Returns the lowest field of a list that is in the range, or an empty slice. */
+/* Returns the lowest field of a list that is in the range, or an empty slice. A truncated list may lack that field. */
 static struct slice first_match(const struct search *x, struct slice bytes)
 {
     struct index_list list = index_list_read(bytes);
     struct slice field;
-    while (index_list_next(&list, &field))
+    while (!list.truncated && index_list_next(&list, &field))
         if (slice_compare(field, x->low) >= 0)
             return x->high.len == 0 || slice_compare(field, x->high) < 0 ? field
                                                                          : slice_of(nullptr, 0);
@@ -242,21 +244,23 @@ static struct slice listed_key(const struct search *x, const struct row *entry)
     const struct slice key = slice_of(place.data + field.len, key_len);
     if (!key_range_has(x->keys, key))
         return slice_of(nullptr, 0);
-    if (entry->value.data[2] != 0 || slice_compare(field, x->low) == 0)
+    if (entry->value.data[2] != 0 ||
+        (x->index->truncated == 0 && slice_compare(field, x->low) == 0))
         return key;
     const struct row list = draft_get(
         x->draft, TABLE_SYSTEM, index_row_name(&name, x->index->id, INDEX_LISTS, key), ROW_VALUE);
     return slice_compare(first_match(x, list.value), field) == 0 ? key : slice_of(nullptr, 0);
 }
 
-/* ---- the past ---- */
+/* ---- values ---- */
 
 /* Returns the place at which the lookup lists a key with this value, or an empty slice. */
 static struct slice place_for(const struct search *x, struct slice key, struct slice value,
-                              struct system_bytes *space)
+                              struct system_bytes *space, bool *truncated)
 {
-    const struct slice field = first_match(
-        x, index_list_of(&x->draft->state->indexes.parser, &x->index->definition, value));
+    const struct slice field =
+        index_lowest_field(&x->draft->state->indexes.parser, &x->index->definition, value,
+                           (struct key_range){x->low, x->high}, truncated);
     space->len = 0;
     system_append(space, field);
     return field.len > 0 ? system_append(space, key) : field;
@@ -266,6 +270,39 @@ static bool concerns(const struct search *x, struct slice key)
 {
     return index_covers(x->index, key) && key_range_has(x->keys, key);
 }
+
+typedef void place_taker(void *argument, const struct row *row, struct slice place);
+
+/* Reads some more truncated values, and passes on those that match. Returns 0 or an error from the base. */
+static int walk_on(const struct search *x, struct index_walk *w, place_taker *take, void *argument)
+{
+    struct draft *d = x->draft;
+    struct system_bytes space;
+    bool truncated;
+    size_t bytes = 0;
+    if (w->ended || !index_truncated_load(d, x->index))
+        return d->code;
+    for (uint32_t left = d->state->options.index_visits_max; left > 0 && bytes < WALK_BYTES;
+         left--) {
+        const struct slice key =
+            index_truncated_after(&d->state->indexes, x->index->id, slice_of(w->key, w->key_len));
+        w->ended = key.len == 0;
+        if (w->ended)
+            break;
+        const struct row row =
+            concerns(x, key) ? draft_get(d, TABLE_KEYS, key, ROW_VALUE) : (struct row){};
+        if (d->code != 0)
+            break;
+        const struct slice place = place_for(x, key, row.value, &space, &truncated);
+        if (place.len > 0)
+            take(argument, &row, place);
+        bytes += row.value.len;
+        memcpy(w->key, key.data, w->key_len = key.len);
+    }
+    return d->code;
+}
+
+/* ---- the past ---- */
 
 struct collection {
     const struct search *search;
@@ -278,14 +315,23 @@ static unsigned wants_former(void *collection, struct slice key)
                                                                           : EVENT_SKIP;
 }
 
+static void take_place(void *collection, const struct row *row, struct slice place)
+{
+    const struct collection *c = collection;
+    if (row->version <= c->past->at)
+        index_past_add(c->past, place, row->key.len, c->search->draft->state->passes.bytes_max);
+}
+
 /* Only the first event of a key after the page's version has a former row that is not newer than that. */
 static bool take_former(void *collection, const struct event *e)
 {
     const struct collection *c = collection;
     struct system_bytes space;
+    bool truncated;
     if (e->former.version == 0 || e->former.version > c->past->at)
         return true;
-    const struct slice place = place_for(c->search, e->row.key, e->former.value, &space);
+    const struct slice place =
+        place_for(c->search, e->row.key, e->former.value, &space, &truncated);
     if (place.len > 0)
         index_past_add(c->past, place, e->row.key.len, c->search->draft->state->passes.bytes_max);
     return true;
@@ -308,23 +354,26 @@ static void begin_past(struct state *s, const struct search *x, const struct ind
 }
 
 /* Each call reads more events than the one before, so that the lookup overtakes any rate of writes. */
-int state_index_collect(struct state *s, const struct index_query *q, bool *complete,
+int state_index_collect(struct state *s, struct index_query *q, kv_version at, bool *complete,
                         struct err *err)
 {
-    struct index_past *past = q->past;
     struct search x;
-    struct collection c = {&x, past};
-    *complete = false;
     int code = search_begin(&x, s, q, q->cursor, err);
-    code = code != 0 ? code : state_check_past(s, past->at, err);
-    if (code != 0)
+    *complete = code == 0 && !q->past && at == state_version(s) && x.index->truncated == 0;
+    code = code != 0 || *complete ? code : state_check_past(s, at, err);
+    if (code != 0 || *complete)
         return code;
-    if (past->lookup.len == 0)
+    if (!q->past) {
+        q->past = index_past_new(at);
         begin_past(s, &x, q);
+    }
+    struct index_past *past = q->past;
+    struct collection c = {&x, past};
     const struct event_reader reader = {&c, wants_former, take_former,
                                         ++past->calls * s->options.index_visits_max};
-    code = state_events(s, &past->next, &reader, err);
-    *complete = code == 0 && past->next.version > state_version(s);
+    code = walk_on(&x, &past->walk, take_place, &c);
+    code = code != 0 ? code : state_events(s, &past->next, &reader, err);
+    *complete = code == 0 && past->walk.ended && past->next.version > state_version(s);
     return code;
 }
 
@@ -418,10 +467,11 @@ int state_index_page(struct state *s, const struct index_query *q, range_emitter
     struct search x;
     uint32_t left = s->options.index_visits_max, batch = q->limit;
     bool more = true;
-    ASSERT(!q->past || q->past->next.version > state_version(s));
     buf_clear(next);
     page.former = q->past ? index_past_next(q->past, nullptr) : nullptr;
     int code = search_begin(&x, s, q, q->cursor, err);
+    ASSERT(code != 0 ||
+           (q->past ? q->past->next.version > state_version(s) : x.index->truncated == 0));
     for (; code == 0 && more && !page.full && left > 0; batch *= 2) {
         batch = batch < left ? batch : left;
         struct row_list entries = scan_entries(&x, q->reverse, batch);
@@ -443,16 +493,20 @@ int state_index_page(struct state *s, const struct index_query *q, range_emitter
 /* ---- a count ---- */
 
 /* Entries have no history. Keys do, so a count is corrected for the keys that have moved into or out of
- * the part of the range that it has passed. */
+ * the part that it has passed. It passes the truncated values first, and then the entries. */
 struct correction {
     const struct search *search;
+    const struct index_walk *walk;
     uint64_t keys;
 };
 
 static bool was_passed(const struct correction *c, struct slice key, struct slice value)
 {
     struct system_bytes space;
-    const struct slice place = place_for(c->search, key, value, &space);
+    bool truncated;
+    const struct slice place = place_for(c->search, key, value, &space, &truncated);
+    if (place.len > 0 && truncated)
+        return c->walk->ended || slice_compare(key, slice_of(c->walk->key, c->walk->key_len)) <= 0;
     return place.len > 0 && slice_compare(place, c->search->after) <= 0;
 }
 
@@ -470,10 +524,15 @@ static bool take_event(void *correction, const struct event *e)
     return true;
 }
 
+static void count_place(void *count, const struct row *, struct slice)
+{
+    ((struct index_count *)count)->keys++;
+}
+
 static int correct(struct state *s, const struct search *x, struct index_count *count,
                    struct err *err)
 {
-    struct correction c = {x, count->keys};
+    struct correction c = {x, &count->walk, count->keys};
     const struct event_reader reader = {&c, wants_event, take_event, UINT32_MAX};
     struct event_position at = {.version = count->version + 1};
     int code = state_events(s, &at, &reader, err);
@@ -487,14 +546,20 @@ int state_index_count(struct state *s, const struct index_query *q, struct index
     struct search x;
     struct buf next;
     int code = search_begin(&x, s, q, slice_of(count->cursor, count->cursor_len), err);
-    if (code == 0 && count->cursor_len > 0 && count->version < state_version(s))
+    if (code == 0 && count->id != 0 && count->id != x.index->id)
+        return err_set(err, ERR_NOT_FOUND, DROPPED_TEXT);
+    if (code == 0 && count->id != 0 && count->version < state_version(s))
         code = correct(s, &x, count, err);
+    code = code != 0 ? code : walk_on(&x, &count->walk, count_place, count);
     if (code != 0)
         return code;
+    count->id = x.index->id;
+    count->version = state_version(s);
+    if (!count->walk.ended)
+        return 0;
     struct row_list entries = scan_entries(&x, false, s->options.index_visits_max);
     for (uint32_t i = 0; i < entries.count; i++)
         count->keys += listed_key(&x, &entries.rows[i]).len > 0;
-    count->version = state_version(s);
     count->complete = !entries.more;
     if (entries.more && x.draft->code == 0) {
         buf_init(&next, INDEX_CURSOR_BYTES);

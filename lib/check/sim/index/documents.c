@@ -11,8 +11,6 @@
 enum {
     SIM_DOCUMENT_DEPTH = 3,
     SIM_DOCUMENT_PARTS = 32, /* beyond so many, only a crowd grows */
-    SIM_CROWD_MAX =
-        INDEX_ELEMENTS_MAX + 2, /* a crowd is an array of about as many numbers as fit */
 };
 
 #define COUNT(array) (sizeof(array) / sizeof((array)[0]))
@@ -63,7 +61,7 @@ static const struct scalar numbers[] = {
     {.json = "1.01", .field = {1, 1}},
     {.json = "7", .field = {7, 0}},
     {.json = "1E+1", .field = {10, 0}},
-    {.json = "255", .field = {255, 0}},
+    {.json = "256", .field = {256, 0}},
     {.json = "9223372036854775806", .field = {INT64_MAX - 1, 0}},
     {.json = "9223372036854775807", .field = {INT64_MAX, 0}},
     {.json = "1e30", .field = {INT64_MAX, 1}},
@@ -277,9 +275,10 @@ static void note_field(struct sim_fields *f, struct sim_field field)
         at--;
     if (at > 0 && sim_field_compare(f->items[at - 1], field) == 0)
         return;
-    f->truncated |= f->count == INDEX_ELEMENTS_MAX;
-    if (f->truncated)
+    if (f->count == INDEX_ELEMENTS_MAX) {
+        f->items[f->count + f->truncated++] = field;
         return;
+    }
     memmove(f->items + at + 1, f->items + at, (f->count++ - at) * sizeof(field));
     f->items[at] = field;
 }
@@ -292,7 +291,7 @@ void sim_fields_of(const struct sim *s, struct sim_value value, uint32_t path, e
         value.record > 0 && !value.numeric ? s->model.records[value.record].document : nullptr;
     const struct part *named = d && d->count > 0 ? d->parts : nullptr;
     out->count = 0;
-    out->truncated = false;
+    out->truncated = 0;
     if (value.numeric && type == INDEX_NUMBER && paths[path].count == 0)
         note_field(out, (struct sim_field){value.number, 0});
     for (uint32_t i = 0; named && i < paths[path].count; i++)

@@ -23,10 +23,13 @@ static inline int sim_field_compare(struct sim_field a, struct sim_field b)
     return a.whole != b.whole ? (a.whole > b.whole) - (a.whole < b.whole) : a.part - b.part;
 }
 
+/* A crowd is an array of ascending numbers, about as many as get entries. */
+enum { SIM_CROWD_MAX = INDEX_ELEMENTS_MAX + 2 };
+
 struct sim_fields {
-    uint32_t count;
-    bool truncated;
-    struct sim_field items[INDEX_ELEMENTS_MAX]; /* in ascending order */
+    uint32_t count;                        /* of those that have entries */
+    uint32_t truncated;                    /* the number of further ones */
+    struct sim_field items[SIM_CROWD_MAX]; /* in ascending order */
 };
 
 /* May give a record a document as its value, and then sets its value_bytes. Free it with mem_free. */

@@ -103,7 +103,7 @@ static void count_change(struct sim *s, const struct sim_index *x, uint32_t key,
         k += order >= 0;
     }
     uint32_t differ = a.count + b.count - 2 * common;
-    if (differ > 0 || a.truncated != b.truncated)
+    if (differ > 0 || !a.truncated != !b.truncated)
         count_rows(s, (1 + differ + ((a.count == 1) != (b.count == 1) ? common : 0)) *
                           (1 + (uint32_t)sim_key(key).len / INDEX_ROW_KEY_BYTES));
     if (b.truncated)
