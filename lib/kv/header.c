@@ -69,6 +69,7 @@ static const struct {
     FIELD(ended_shard_revision),
     FIELD(ended_store.hi),
     FIELD(ended_store.lo),
+    FIELD(joined_version),
 };
 enum { FIELDS = sizeof(fields) / sizeof(fields[0]) };
 

@@ -146,6 +146,9 @@ struct state_header {
     uint64_t closed_status;
     uint64_t ended_shard_revision; /* shard_revision when the cluster last ceased to be a shard */
     struct digest ended_store;     /* the id of that store, unless it was the cluster's own */
+
+    /* Format 7: the version of the step by which the cluster became a standby or a shard of another; see join.h. */
+    kv_version joined_version;
 };
 
 enum { STATE_FIRST_VERSION = 1 };
