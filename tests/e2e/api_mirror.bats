@@ -49,6 +49,7 @@ start_mirror() {
     LEADER=$(wait_leader node1 node2)
     FOLLOWER=node1
     [ "$LEADER" = node2 ] || FOLLOWER=node2
+    curl -s -X DELETE "$(url_of near)/kv/absent[1-20]" >/dev/null # passes the versions that the standby has had
     put near a 1
     post "$FOLLOWER" /mirror/follow "{\"cluster\":\"$(cluster_of near)\",\"urls\":[\"127.0.0.1:$(port_of near)/\"]}"
     holds '.role == "copying" and .urls == [$url]' --arg url "$(url_of near)"

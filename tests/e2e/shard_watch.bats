@@ -34,6 +34,7 @@ start_two() {
     start_site a 1
     start_site b 1
     wait_ready
+    curl -s -X DELETE "$(site_urls a)/kv/absent[1-10]" >/dev/null # passes the versions that b has had
 }
 
 @test "each shard has the events of its own time, and sends a watch elsewhere for the others" {
