@@ -150,7 +150,6 @@
     X(LONG_VERSIONS, "long_versions")                                                              \
     X(WRITE_UNCHECKED, "write_unchecked")                                                          \
     X(INDEX_BUILDING, "index_building")                                                            \
-    X(INDEX_TRUNCATED, "index_truncated")                                                          \
     X(MIRROR_ROLE, "mirror_role")                                                                  \
     X(MIRROR_DEPOSED, "mirror_deposed")                                                            \
     X(MIRROR_PROMOTED, "mirror_promoted")                                                          \

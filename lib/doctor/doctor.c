@@ -329,20 +329,11 @@ static void note_indexes(struct doctor *d)
         return;
     for (size_t i = 0; i < all.count; i++) {
         const struct reply_index *index = &all.list[i];
-        if (index->state == INDEX_BUILDING)
-            err_set(&text, 0,
-                    "index %s refuses lookups until it is built; %" PRIu64 " keys are done",
-                    index->name, index->done);
-        else if (index->state == INDEX_READY && index->truncated > 0)
-            err_set(&text, 0,
-                    "index %s has only the first %d distinct elements of some arrays; see: "
-                    "raftkv-ctl index show %s",
-                    index->name, INDEX_ELEMENTS_MAX, index->name);
-        else
+        if (index->state != INDEX_BUILDING)
             continue;
-        doctor_note(d,
-                    index->state == INDEX_BUILDING ? CAUSE_INDEX_BUILDING : CAUSE_INDEX_TRUNCATED,
-                    text.text);
+        err_set(&text, 0, "index %s refuses lookups until it is built; %" PRIu64 " keys are done",
+                index->name, index->done);
+        doctor_note(d, CAUSE_INDEX_BUILDING, text.text);
     }
     reply_indexes_release(&all);
 }

@@ -13,6 +13,7 @@
 #include "lib/kv/shard/shard_internal.h"
 #include "lib/kv/state_internal.h"
 #include "lib/kv/txn/trial.h"
+#include "lib/kv/watch/join.h"
 #include "lib/kv/zone.h"
 
 static bool condition_holds(const struct command *c, kv_version version)
@@ -252,10 +253,11 @@ static void note_forgotten(struct draft *d, const struct session_table *t)
 static void run_between_clusters(struct draft *d, struct entry *e, const struct command *c,
                                  struct apply_result *result)
 {
-    const uint64_t unversioned = d->header.unversioned;
+    const uint64_t unversioned = d->header.unversioned, version = d->version;
     d->version += unversioned;
     d->header.unversioned = 0;
     run(d, e, c, result);
+    join_note(&d->state->header, &d->header, version);
     if (result->status == 0 || !state_is_dense(&d->header))
         return;
     result->version = d->version -= unversioned;

@@ -32,7 +32,7 @@ static const char pinned[] =
     "not_entered,majority_lost,change_stuck,no_fault_tolerance,not_ok,open_to_network,two_voters,"
     "timeouts_differ,"
     "zone_has_majority,zone_without_voter,zones_unknown,single_zone,commits_cross_zones,"
-    "leader_outside_zone,long_versions,write_unchecked,index_building,index_truncated,mirror_role,"
+    "leader_outside_zone,long_versions,write_unchecked,index_building,mirror_role,"
     "mirror_deposed,mirror_promoted,mirror_lags,no_shard_map,too_many_ranges,shard_silent,"
     "other_store,adoption_unfinished,move_stalled,move_crossed,catalog_behind,history_short";
 

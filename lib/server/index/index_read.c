@@ -88,7 +88,7 @@ static int encode_page(struct kv_read *r, struct state *state, struct err *err)
     return code;
 }
 
-/* A page of an earlier version first reads the events since then, in slices. */
+/* A page first reads the truncated values, and the events since its version, in slices. */
 static int evaluate_page(struct kv_read *r, struct state *state, struct err *err)
 {
     struct lookup_read *l = r->query;
@@ -96,14 +96,14 @@ static int evaluate_page(struct kv_read *r, struct state *state, struct err *err
     buf_clear(&r->body);
     if (!r->continued) {
         index_past_free(l->query.past);
-        l->query.past = r->seen < state_version(state) ? index_past_new(r->seen) : nullptr;
+        l->query.past = nullptr;
     }
     int code = select_keys(r, state, err);
-    if (code == 0 && l->query.past && r->segment)
+    if (code == 0 && r->seen < state_version(state) && r->segment)
         code = shard_judge_range(r, state, (struct key_range){l->query.low_key, l->query.high_key},
                                  err);
-    if (code == 0 && l->query.past)
-        code = state_index_collect(state, &l->query, &complete, err);
+    if (code == 0)
+        code = state_index_collect(state, &l->query, r->seen, &complete, err);
     if (code == 0 && !complete)
         r->rest = READ_CONTINUES;
     return code == 0 && complete ? encode_page(r, state, err) : code;

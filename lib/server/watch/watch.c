@@ -83,16 +83,33 @@ static bool has_joined_another(const struct watches *ws, const struct replica *r
 }
 
 /* A client that resumed at the other cluster, from a position of this one, would miss that one's first events. */
-static void end_former_history(struct watches *ws)
+static void end_void(struct watcher *w, kv_version from, const struct state_header *h)
+{
+    watcher_end_compacted(w, from, MAX(from, MAX(h->floor, h->joined_version)) + 1,
+                          "that is from before this cluster joined another, so ");
+}
+
+static void end_void_resumptions(struct watches *ws, const struct state_header *h)
+{
+    for (struct watcher *w = TAILQ_FIRST(&ws->starting); w && h->joined_version > 0;) {
+        const struct api_watch *q = w->call->request.watch;
+        if (q->begin != API_WATCH_VERSION || !join_voids(h, q->from)) {
+            w = TAILQ_NEXT(w, link);
+            continue;
+        }
+        end_void(w, q->from, h);
+        w = TAILQ_FIRST(&ws->starting);
+    }
+}
+
+static void end_former_history(struct watches *ws, const struct state_header *h)
 {
     for (struct watcher *w = TAILQ_FIRST(&ws->all); w;) {
         if (w->list == &ws->starting) {
             w = TAILQ_NEXT(w, all_link);
             continue;
         }
-        watcher_end_compacted(w, w->at.version,
-                              MAX(w->at.version, server_watch_floor(ws->server)) + 1,
-                              "that is from before this cluster joined another, so ");
+        end_void(w, w->at.version, h);
         w = TAILQ_FIRST(&ws->all); /* ending one watch can end others of its stream */
     }
 }
@@ -101,7 +118,9 @@ void watches_end_if_unfit(struct watches *ws)
 {
     const struct replica *replica = member_replica(ws->server->member);
     if (replica && ws->is_empty && has_joined_another(ws, replica))
-        end_former_history(ws);
+        end_former_history(ws, replica_header(replica));
+    if (replica)
+        end_void_resumptions(ws, replica_header(replica));
     if (replica && replica_removed(replica)) {
         end_all(ws, ERR_REMOVED, "this node was removed from the cluster");
     } else if (replica && replica_refuses_clients(replica)) {
@@ -191,6 +210,12 @@ void watcher_begin(struct watcher *w, uint64_t now_us)
     }
     if (place != WATCH_HERE)
         return;
+    if (p->is_forbidden) {
+        watcher_fail(w, ERR_UPGRADE_PENDING,
+                     "this needs data format 7, because the cluster has never had a key; run "
+                     "'raftkv-ctl upgrade', or write a key first");
+        return;
+    }
     w->began = p->version;
     w->began_us = now_us;
     w->at.version = q->begin == API_WATCH_VERSION ? q->from : p->version + 1;

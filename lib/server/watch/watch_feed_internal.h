@@ -29,6 +29,7 @@
 
 #include "lib/base/prng.h"
 #include "lib/kv/watch/bridge.h"
+#include "lib/kv/watch/join.h"
 #include "lib/server/server_internal.h"
 #include "lib/server/watch/watch.h"
 
@@ -158,7 +159,7 @@ struct watch_pass {
     kv_version version, floor, begun;
     kv_version compacted,
         compacted_by_request; /* floor_first_watchable, and the last TXN_COMPACT */
-    bool is_empty; /* the cluster has had no event, and is neither part of a mirror nor a shard */
+    bool is_empty, is_forbidden; /* join_is_possible, and join_forbids_watches */
     /* A copy of the map if it has changed. No slice is read then, because the limits may be out of date. */
     struct shard_map *shards;
     bool expecting; /* the cluster is the target of a move, and may have been given the range */

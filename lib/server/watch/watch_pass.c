@@ -309,11 +309,6 @@ static bool read_shards(struct watch_pass *p, struct state *state)
     return false;
 }
 
-static bool is_empty_cluster(const struct state_header *h)
-{
-    return h->history_bytes == 0 && h->mirror_role == MIRROR_NONE && h->shard_revision == 0;
-}
-
 void watch_pass_evaluate(struct replica_request *handle, struct state *state)
 {
     struct watch_pass *p = (struct watch_pass *)handle;
@@ -323,7 +318,8 @@ void watch_pass_evaluate(struct replica_request *handle, struct state *state)
     p->begun = state_header(state)->history_start;
     p->compacted = floor_first_watchable(state_header(state));
     p->compacted_by_request = state_header(state)->compacted;
-    p->is_empty = is_empty_cluster(state_header(state));
+    p->is_empty = join_is_possible(state_header(state));
+    p->is_forbidden = join_forbids_watches(state);
     p->live_code = p->tree ? pass_report(p, read_live(p, state, seen)) : 0;
     const bool unsharded = state_header(state)->shard_revision == 0 && p->shard_revision == 0;
     if (unsharded || read_shards(p, state)) {

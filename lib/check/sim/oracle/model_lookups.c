@@ -22,6 +22,7 @@ struct search { /* the calls of a lookup on one state */
     struct sim_field bounds[INDEX_BOUNDS];
     struct sim_place *places;  /* in the order in which the lookup passes them */
     uint32_t count, next, end; /* the call passes those from `next` up to `end` */
+    bool crowded; /* a value is truncated; the model does not predict where pages end then */
     char name[SIM_INDEX_NAME_BYTES];
     uint8_t texts[2][SIM_BOUND_BYTES];
 };
@@ -79,6 +80,8 @@ static void find_places(struct search *x)
         const uint32_t key = (uint32_t)__builtin_ctz(left), first = x->count;
         const struct sim_version v = sim_model_version(x->sim, key, x->at);
         sim_index_fields(x->sim, x->index, key, &v, &fields);
+        x->crowded |= fields.truncated > 0;
+        fields.count += fields.truncated;
         x->places = all->places =
             sim_space(all->places, &all->place_space, x->count + fields.count, sizeof(*x->places));
         for (uint32_t i = 0; i < fields.count; i++) {
@@ -195,11 +198,14 @@ static int read_page(struct search *x)
     struct index_count *kept = &x->lookup->count;
     struct buf next;
     buf_init(&next, INDEX_CURSOR_BYTES);
-    cut_page(x);
     x->query.cursor = slice_of(kept->cursor, kept->cursor_len);
-    int code = state_index_page(x->state, &x->query, page_row, x, &next, nullptr);
-    if (code == 0 && expects_row(x))
-        wrong(x, "omits a row");
+    x->query.past = nullptr;
+    int code = 0;
+    for (bool complete = false; code == 0 && !complete;)
+        code =
+            state_index_collect(x->state, &x->query, state_version(x->state), &complete, nullptr);
+    code = code != 0 ? code : state_index_page(x->state, &x->query, page_row, x, &next, nullptr);
+    index_past_free(x->query.past);
     kept->complete = next.len == 0;
     kept->cursor_len = next.len;
     if (next.len > 0)
@@ -242,7 +248,16 @@ static int call(struct search *x)
         memset(x->query.bounds, 0, sizeof(x->query.bounds));
     }
     x->end = (uint32_t)sim_min(x->count, (uint64_t)x->next + x->sim->plan.bounds.index_visits_max);
-    int code = l->query.counts ? read_slice(x) : read_page(x);
+    if (x->crowded)
+        x->end = x->count;
+    else if (!l->query.counts)
+        cut_page(x);
+    int code;
+    do
+        code = l->query.counts ? read_slice(x) : read_page(x);
+    while (code == 0 && x->crowded && !l->count.complete);
+    if (code == 0 && !l->query.counts && expects_row(x))
+        wrong(x, "omits a row");
     if (code == ERR_IO)
         return code;
     if (code != x->refusal)
@@ -298,7 +313,7 @@ static struct holding holding_of(const struct sim *s, raft_index index, const st
         const struct sim_version v = sim_model_version(s, key, sim_model_version_of(s, index));
         sim_index_fields(s, x, key, &v, &fields);
         h.rows += fields.count + (fields.count > 0);
-        h.truncated += fields.truncated;
+        h.truncated += fields.truncated > 0;
     }
     return h;
 }
