@@ -93,7 +93,9 @@ enum {
     /* The last shard of a store can become an ordinary cluster; see SHARD_DISABLE. */             \
     X(SHARDING_ENDS, 6)                                                                            \
     /* The header has the version at which the cluster joined another; see watch/join.h. */        \
-    X(JOINED_VERSION, 7)
+    X(JOINED_VERSION, 7)                                                                           \
+    /* An addition can keep the lease of its key; see TXN_INHERIT_LEASE. */                        \
+    X(INHERITED_LEASES, 7)
 
 enum format_feature {
 #define FEATURE_ENUM_(id, format) FEATURE_##id,
