@@ -207,6 +207,7 @@ static const struct {
     {GRPC_INVALID_ARGUMENT, "etcdserver: ", nullptr},
     {GRPC_INVALID_ARGUMENT, "", "too_large"},
     {GRPC_FAILED_PRECONDITION, "etcdserver: ", nullptr},
+    {GRPC_FAILED_PRECONDITION, "this needs data format", "upgrade_pending"},
     {GRPC_FAILED_PRECONDITION, "not been freed, because this member's disk", "disk_full"},
     {GRPC_FAILED_PRECONDITION, "not been freed, because the disk lacks", "disk_full"},
     {GRPC_FAILED_PRECONDITION, "", "cross_shard"},
