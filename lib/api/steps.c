@@ -33,15 +33,15 @@ static const char *where_of(const struct builder *b, enum txn_part part, char ou
     return out;
 }
 
-static bool keeps_lease(const struct txn_step *step)
+static bool has_keep_lease(const struct txn_step *step)
 {
-    return step->kind == TXN_ADD && step->lease == API_LEASE_KEPT;
+    return step->kind == TXN_ADD && api_is_keep_lease(step->lease);
 }
 
 static int append(struct buf *out, const struct txn_step *step)
 {
     struct txn_step encoded = *step;
-    if (keeps_lease(step)) {
+    if (has_keep_lease(step)) {
         encoded.lease += step->ttl_ms;
         encoded.ttl_ms = 0;
     }
@@ -57,7 +57,7 @@ static const char *flaw_of(const struct builder *b, const struct txn_step *step)
         return nullptr;
     if (step->kind == TXN_GRANT && step->lease > INT64_MAX)
         return "the id of a lease must be positive";
-    if (step->lease != 0 && step->ttl_ms != 0 && !keeps_lease(step))
+    if (step->lease != 0 && step->ttl_ms != 0 && !has_keep_lease(step))
         return "'ttl' and 'lease' cannot be combined";
     if (step->lease == 0 && (step->kind == TXN_RENEW || step->kind == TXN_REVOKE))
         return "'lease' must be the id of a lease";

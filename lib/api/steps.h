@@ -4,16 +4,22 @@
 
 #include "lib/api/api.h"
 
-/* As the lease of an addition, this keeps the key's lease, and `ttl_ms` then applies only to a new key. In encoded steps
- * the TTL is added to this number. It never reaches the log; an older node finds no such lease, and refuses the write. */
-#define API_LEASE_KEPT (UINT64_C(1) << 63)
+/* An addition that names no lease keeps that of its key. Between shards, an explicit `keep_lease` travels as one of these
+ * leases, because 0.5.0 has the opposite default. In encoded steps the TTL is added to them. They never reach the log. */
+#define API_LEASE_KEPT     (UINT64_C(2) << 62)
+#define API_LEASE_REPLACED (UINT64_C(3) << 62)
 /* For a decoder that has found `keep_lease`. Returns NULL, or what is wrong with that field. */
-static inline const char *api_keep_lease(uint64_t *lease)
+static inline const char *api_keep_lease(bool keep, uint64_t *lease)
 {
     if (*lease != 0)
-        return "cannot be combined with 'lease'";
-    *lease = API_LEASE_KEPT;
+        return keep ? "cannot be combined with 'lease'" : nullptr;
+    *lease = keep ? API_LEASE_KEPT : API_LEASE_REPLACED;
     return nullptr;
+}
+
+static inline bool api_is_keep_lease(uint64_t lease)
+{
+    return lease == API_LEASE_KEPT || lease == API_LEASE_REPLACED;
 }
 
 /* Returns whether a put, delete or batch needs a transaction, because it has a lease or a fence. */

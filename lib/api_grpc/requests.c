@@ -124,9 +124,9 @@ static struct slice if_given(struct slice bytes)
 /* ---- keys ---- */
 
 /* Put and Add. */
-static int take_keep_lease(bool keep, uint64_t *lease, struct err *err)
+static int take_keep_lease(struct protobuf_optional keep, uint64_t *lease, struct err *err)
 {
-    const char *flaw = keep ? api_keep_lease(lease) : nullptr;
+    const char *flaw = keep.has ? api_keep_lease(keep.value != 0, lease) : nullptr;
     return flaw ? err_set(err, ERR_BAD_REQUEST, "keep_lease %s", flaw) : 0;
 }
 
@@ -263,13 +263,13 @@ static int take_operation(struct slice message, struct txn_step *step, struct er
         return err_set(err, ERR_BAD_REQUEST, "value is allowed only with PUT");
     if (m.by != 0 && m.op != PROTO_ADD)
         return err_set(err, ERR_BAD_REQUEST, "by is allowed only with ADD");
-    if (m.keep_lease && m.op != PROTO_ADD)
+    if (m.keep_lease.value != 0 && m.op != PROTO_ADD)
         return err_set(err, ERR_BAD_REQUEST, "keep_lease is allowed only with ADD");
     if ((m.ttl_ms != 0 || m.lease != 0) && m.op != PROTO_PUT && m.op != PROTO_ADD)
         return err_set(err, ERR_BAD_REQUEST, "ttl_ms and lease are allowed only with PUT and ADD");
     *step = (struct txn_step){step->part, kinds[m.op],       m.key, m.value, m.by,
                               m.lease,    .ttl_ms = m.ttl_ms};
-    return take_keep_lease(m.keep_lease, &step->lease, err);
+    return m.op == PROTO_ADD ? take_keep_lease(m.keep_lease, &step->lease, err) : 0;
 }
 
 static const struct txn_list {

@@ -179,8 +179,8 @@ static int decode_value_parameters(struct http_exchange *x, struct err *err)
     if (code == 0 && lease->seen)
         code = parameter_flaw(lease, api_lease_parse(given_bytes(lease), &q->lease), err);
     code = code ? code : query_flag(&p[W_KEEP], &keep, err);
-    if (code == 0 && keep)
-        code = parameter_flaw(&p[W_KEEP], api_keep_lease(&q->lease), err);
+    if (code == 0 && p[W_KEEP].seen)
+        code = parameter_flaw(&p[W_KEEP], api_keep_lease(keep, &q->lease), err);
     if (code == 0 && (own->seen || adds)) {
         code = adds ? parameter_flaw(own, api_addend_parse(given_bytes(own), &q->addend), err)
                     : decode_wait(q, own, err);

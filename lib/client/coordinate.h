@@ -17,12 +17,10 @@ int client_txn(struct client *c, struct slice body, struct client_reply *reply,
  * one of the keys. */
 int client_txn_write(struct client *c, struct slice key, struct slice body,
                      struct client_reply *reply, struct err *err);
-/* Adds to the decimal integer under `key`. Sets reply->version and `sum`. */
-int client_add(struct client *c, struct slice key, int64_t amount, struct client_reply *reply,
-               int64_t *sum, struct err *err);
-/* The same, but the key keeps its lease, and a new key gets one of `ttl_ms`. Also sets reply->lease. */
-int client_add_expiring(struct client *c, struct slice key, int64_t amount, uint64_t ttl_ms,
-                        struct client_reply *reply, int64_t *sum, struct err *err);
+/* Adds to the decimal integer under `key`. A key that has a lease keeps it, and any other gets one of `ttl_ms` unless that
+ * is 0. Sets reply->version, reply->lease and `sum`. */
+int client_add(struct client *c, struct slice key, int64_t amount, uint64_t ttl_ms,
+               struct client_reply *reply, int64_t *sum, struct err *err);
 /* Deletes the first keys of a range in one write; an empty range means all keys. Sets
  * reply->count, reply->more and reply->version. */
 int client_delete_range(struct client *c, const struct client_range *range,

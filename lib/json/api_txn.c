@@ -292,7 +292,8 @@ static bool judge_step(struct parser *p)
     p->step.kind = p->shape->kind;
     if (!judge_fields(p, 1 << F_OP | 1 << F_KEY | p->shape->required, p->shape->optional))
         return false;
-    const char *flaw = p->keep_lease ? api_keep_lease(&p->step.lease) : nullptr;
+    const char *flaw =
+        p->seen & 1U << F_KEEP_LEASE ? api_keep_lease(p->keep_lease, &p->step.lease) : nullptr;
     return !flaw || field_fails(p, field_names[F_KEEP_LEASE], flaw);
 }
 
@@ -316,7 +317,6 @@ static bool element(void *parser, struct json_text *t)
     p->step = (struct txn_step){.part = p->step.part};
     p->seen = 0;
     p->shape = nullptr;
-    p->keep_lease = false;
     if (!json_text_object(t, step_member, p) || !judge_step(p))
         return false;
     keep_step(p);

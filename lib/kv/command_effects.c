@@ -100,7 +100,7 @@ uint64_t command_fingerprint(const struct command *c)
 {
     uint8_t head[1 + 1 + 8 + 8 + 8];
     if (c->op == COMMAND_TXN)
-        return hash64(c->steps.data, c->steps.len, COMMAND_TXN);
+        return txn_fingerprint(c->steps);
     head[0] = (uint8_t)c->op;
     head[1] = (uint8_t)c->condition;
     le64enc(head + 2, c->expected);

@@ -148,9 +148,7 @@ static int add(raftkv *kv, struct slice key, int64_t amount, const raftkv_option
     int code = begin_write(kv, key, o, OPTION(TTL_MS));
     if (code != 0)
         return code;
-    code = ttl_ms > 0
-               ? client_add_expiring(kv->client, key, amount, ttl_ms, &kv->reply, &result, &kv->err)
-               : client_add(kv->client, key, amount, &kv->reply, &result, &kv->err);
+    code = client_add(kv->client, key, amount, ttl_ms, &kv->reply, &result, &kv->err);
     if (code == 0)
         OUTPUT(sum, result);
     return code;

@@ -100,8 +100,8 @@ class Model:
         if any(key in self.items for key in q.fences) or (q.if_absent and q.span.key in self.items):
             return False
         if q.kind in ("put", "add"):
-            before = items.get(q.span.key, (0,))[0] if q.kind == "add" else 0
-            items[q.span.key] = (before + q.value, q.lease)
+            before, kept = items[q.span.key] if q.kind == "add" and q.span.key in items else (0, q.lease)
+            items[q.span.key] = (before + q.value, q.lease or kept)
             return not q.lease or q.lease in self.owners
         if q.kind in ("delete", "clear", "revoke"):
             for key in self.keys_of(q.lease) if q.kind == "revoke" else within(q.span, items):

@@ -55,14 +55,16 @@ static void test_keys(raftkv *kv)
     gives(raftkv_add(kv, TEXT("n"), INT64_MIN, nullptr, &sum), OK);
     is_i64(sum, INT64_MIN, "a sum has 64 bits");
     gives(raftkv_add(kv, TEXT("n"), -1, nullptr, &sum), OVERFLOW);
-    uint64_t leases[2];
-    for (size_t i = 0; i < 2; i++) {
-        gives(raftkv_add(kv, TEXT("calls"), 1, only(RAFTKV_OPT_TTL_MS, 60000), &sum), OK);
+    uint64_t leases[3];
+    for (size_t i = 0; i < 3; i++) {
+        const raftkv_options *options = i < 2 ? only(RAFTKV_OPT_TTL_MS, 60000) : nullptr;
+        gives(raftkv_add(kv, TEXT("calls"), 1, options, &sum), OK);
         gives(raftkv_get(kv, TEXT("calls"), nullptr, &item), OK);
         leases[i] = raftkv_item_lease(item);
         raftkv_item_free(item);
     }
-    ok(sum == 2 && leases[0] != 0 && leases[1] == leases[0], "a counter keeps its first lease");
+    ok(sum == 3 && leases[0] != 0 && leases[1] == leases[0] && leases[2] == leases[0],
+       "a counter keeps its first lease");
     gives(raftkv_delete(kv, TEXT("calls"), nullptr, nullptr), OK);
 }
 

@@ -79,12 +79,12 @@ static void take_setting(struct command *c, struct parsed *p, const char *name, 
 /* Returns false if the word is the kind or an argument. */
 static bool take_keyword(struct parsed *p, const char *word)
 {
-    static const char *const flags[] = {"former", "keep_value", "keep_lease"};
+    static const char *const flags[] = {"former", "keep_value", "keep_lease", "inherit"};
     static const char *const names[] = {"descending", "keys", "count"};
     bool *const switches[] = {&p->query.descending, &p->query.keys_only, &p->query.count_only};
     int part = position_in(txn_part_names, TXN_PARTS, word),
         field = position_in(fields, ROW_FIELDS, word);
-    int relation = position_in(relations, TXN_RELATIONS, word), flag = position_in(flags, 3, word);
+    int relation = position_in(relations, TXN_RELATIONS, word), flag = position_in(flags, 4, word);
     int name = position_in(names, 3, word);
     if (part >= 0)
         p->step.part = (enum txn_part)part;

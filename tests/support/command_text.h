@@ -13,7 +13,7 @@
  *
  * A span is "KEY", "KEY..END" or "KEY..". The fields are KEY, WRITES, CREATED, VERSION, VALUE and
  * LEASE, and the relations are "is", "above", "below" and "not". The flags are "former", "keep_value"
- * and "keep_lease". A read may have a field as its order, "descending", "keys", "count", of=V (the
+ * and "keep_lease", and an addition "inherit". A read may have a field as its order, "descending", "keys", "count", of=V (the
  * version), limit=N, min=V, max=V, min_created=V and max_created=V.
  *
  * These words may stand anywhere: ttl=MS and lease=ID for the step; at=MS (the cluster time),

@@ -374,6 +374,7 @@ static const struct {
     {NAMED(TXN_FORMER), 1},
     {NAMED(TXN_KEEP_VALUE), 2},
     {NAMED(TXN_KEEP_LEASE), 4},
+    {NAMED(TXN_INHERIT_LEASE), 8},
 
     {NAMED(TXN_EQUAL), 0},
     {NAMED(TXN_GREATER), 1},

@@ -161,6 +161,17 @@ static const struct line ranges[] = {
     {},
 };
 
+static const struct line inherited[] = {
+    {"add n 1 inherit ttl=1000", "then add(n=1@2/2#1~2) | +n=1@2/2#1~2"},
+    {"add n 1 inherit ttl=5", "then add(n=2@3/2#2~2) | +n=2@3/2#2~2"},
+    {"add n 1 inherit; add m 1 inherit",
+     "then add(n=3@4/2#3~2) add(m=1@4/4#1) | +m=1@4/4#1:1 +n=3@4/2#3~2"},
+    {"add m 1 inherit ttl=1000", "then add(m=2@5/4#2~5) | +m=2@5/4#2~5"},
+    {"add m 1", "then add(m=3@6/4#3) | +m=3@6/4#3"},
+    {"revoke lease=2", "then revoke(~2 1) | -n"},
+    {},
+};
+
 static const struct line flags[] = {
     {"put a 1 former ttl=1000", "then put(a@2~2) | +a=1@2/2#1~2"},
     {"put a 2 keep_lease former", "then put(a@3~2, a=1@2/2#1~2) | +a=2@3/2#2~2"},
@@ -401,6 +412,7 @@ int main(void)
                    {"comparisons and nested transactions", comparisons},
                    {"ranges", ranges},
                    {"flags and chosen ids", flags},
+                   {"additions that keep a lease", inherited},
                    {"advances", advances},
                    {"locks", locks}};
     for (size_t i = 0; i < sizeof(scripts) / sizeof(scripts[0]); i++) {

@@ -37,6 +37,8 @@ static void test_rules(void)
         {"clear a keep_value", ERR_BAD_REQUEST, "does not belong to its kind"},
         {"put a 1 keep_value", ERR_BAD_REQUEST, "does not belong to its kind"},
         {"put a 1 keep_lease lease=1", ERR_BAD_REQUEST, "does not belong to its kind"},
+        {"put a 1 inherit", ERR_BAD_REQUEST, "does not belong to its kind"},
+        {"add a 1 inherit lease=1", ERR_BAD_REQUEST, "does not belong to its kind"},
         {"put a 1 keep_lease ttl=1", ERR_BAD_REQUEST, "does not belong to its kind"},
         {"if compare a KEY is 0", ERR_BAD_REQUEST, "does not belong to its kind"},
         {"if version a above 1", ERR_BAD_REQUEST, "does not belong to its kind"},

@@ -73,7 +73,7 @@ static const struct opt add_options[] = {
         .type = OPT_DURATION,
         .value = &add_ttl_ms,
         .argument = "DUR",
-        .help = "keep the key's lease, and delete a new key after this long",
+        .help = "delete the key after this long, unless it has a lease already",
         .min = LEASE_TTL_MIN_MS,
         .max = LEASE_TTL_MAX_MS,
     },
@@ -88,20 +88,13 @@ static int run_add(struct ctl *c, int, const char *const *argv)
     if (!reply_integer(slice_str(number), &amount))
         return command_usage(c->command, "'%.64s' is not a decimal integer of 64 bits", argv[1]);
     const struct slice key = slice_str(argv[0]);
-    int code = add_ttl_ms > 0
-                   ? client_add_expiring(c->client, key, amount, add_ttl_ms, &c->reply, &sum, &err)
-                   : client_add(c->client, key, amount, &c->reply, &sum, &err);
+    int code = client_add(c->client, key, amount, add_ttl_ms, &c->reply, &sum, &err);
     if (code != 0)
         return ctl_failed(c, code, &err, shown_key(argv[0], shown));
     if (c->output == OUTPUT_JSON)
         ctl_print_body(c);
     else
         printf("%" PRId64 "\n", sum);
-    fflush(stdout);
-    if (add_ttl_ms > 0 && c->reply.lease == 0)
-        ctl_note("add %s: the key will not expire, because --ttl applies only to a new key; delete "
-                 "it to begin again",
-                 shown_key(argv[0], shown));
     return EXIT_DONE;
 }
 
@@ -111,7 +104,7 @@ const struct ctl_command add_command = {
             .name = "add",
             .usage = "[options] KEY N",
             .summary = "add to a counter, and print its new value",
-            .footer = "N may be negative. A missing key counts as 0.\n\n"
+            .footer = "N may be negative. A missing key counts as 0. The key keeps its lease.\n\n"
                       "  id=$(raftkv-ctl add next-id 1)\n"
                       "  calls=$(raftkv-ctl add --ttl 1m calls/ann 1)\n",
             .options = add_options,

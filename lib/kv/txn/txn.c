@@ -14,6 +14,8 @@
 #include <stdio.h>
 #include <sys/param.h>
 
+#include "lib/base/hash.h"
+#include "lib/base/mem.h"
 #include "lib/kv/txn/txn_internal.h"
 #include "lib/kv/wire_internal.h"
 
@@ -36,7 +38,7 @@ const struct txn_traits txn_traits[TXN_KINDS] = {
     [TXN_PUT] = {WRITES | NEEDS_KEY | HAS_VALUE | HAS_LEASE | HAS_TTL,
                  TXN_FORMER | TXN_KEEP_VALUE | TXN_KEEP_LEASE},
     [TXN_DELETE] = {.has = WRITES | NEEDS_KEY},
-    [TXN_ADD] = {.has = WRITES | NEEDS_KEY | HAS_NUMBER | HAS_LEASE | HAS_TTL},
+    [TXN_ADD] = {WRITES | NEEDS_KEY | HAS_NUMBER | HAS_LEASE | HAS_TTL, TXN_INHERIT_LEASE},
     [TXN_RANGE] = {.has = NEEDS_KEY | HAS_SPAN | HAS_VALUE | HAS_NUMBER},
     [TXN_CLEAR] = {WRITES | NEEDS_KEY | HAS_SPAN, TXN_FORMER},
     [TXN_NESTED] = {.has = HAS_VALUE},
@@ -108,6 +110,22 @@ bool txn_step_next(struct slice *rest, struct txn_step *step)
     step->ttl_ms = le64dec(head + 28);
     *rest = slice_of(r.at, r.left);
     return true;
+}
+
+uint64_t txn_fingerprint(struct slice steps)
+{
+    uint8_t *copy = nullptr;
+    struct txn_step s;
+    size_t at = 0;
+    for (struct slice rest = steps; txn_step_next(&rest, &s); at = steps.len - rest.len) {
+        if (!(s.flags & TXN_INHERIT_LEASE) || s.packed)
+            continue;
+        copy = copy ? copy : mem_dup(steps.data, steps.len);
+        copy[at + 2] = 0;
+    }
+    const uint64_t hash = hash64(copy ? copy : steps.data, steps.len, COMMAND_TXN);
+    mem_free(copy);
+    return hash;
 }
 
 bool txn_walk_next(struct txn_walk *walk, struct txn_step *step)

@@ -62,6 +62,7 @@ static bool has_foreign_field(const struct txn_step *s)
            (s->number != 0 && !(t->has & HAS_NUMBER)) || (s->lease != 0 && !(t->has & HAS_LEASE)) ||
            (s->ttl_ms != 0 && !(t->has & HAS_TTL)) || (s->flags & ~t->flags) ||
            ((s->flags & TXN_KEEP_LEASE) && (s->lease != 0 || s->ttl_ms != 0)) ||
+           ((s->flags & TXN_INHERIT_LEASE) && s->lease != 0) ||
            (s->field != FIELD_KEY) != compares || (s->relation != TXN_EQUAL && !compares);
 }
 

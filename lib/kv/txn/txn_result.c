@@ -69,6 +69,12 @@ uint32_t txn_refused_step(const struct apply_result *result)
     return (uint32_t)next_number(&numbers);
 }
 
+void txn_set_refused_step(struct apply_result *result, uint32_t position)
+{
+    struct txn_numbers numbers = txn_numbers_begin(result);
+    txn_numbers_add(&numbers, position);
+}
+
 /* It is recorded only if it can differ from the version. */
 uint64_t auth_id_of(const struct apply_result *result)
 {

@@ -137,7 +137,7 @@ static const struct protobuf_field operation_fields[] = {
     PROTOBUF_FIELD(4, UINT, proto_operation, by),
     PROTOBUF_FIELD(5, UINT, proto_operation, ttl_ms),
     PROTOBUF_FIELD(6, UINT, proto_operation, lease),
-    PROTOBUF_FIELD(7, BOOL, proto_operation, keep_lease)};
+    PROTOBUF_FIELD(7, OPTIONAL, proto_operation, keep_lease)};
 static const struct protobuf_field txn_request_fields[] = {
     PROTOBUF_FIELD(PROTO_TXN_IF, REPEATED, proto_txn_request, if_all),
     PROTOBUF_FIELD(PROTO_TXN_THEN, REPEATED, proto_txn_request, then_ops),
@@ -162,7 +162,7 @@ static const struct protobuf_field add_request_fields[] = {
     PROTOBUF_FIELD(4, BOOL, proto_put_request, if_absent),
     PROTOBUF_FIELD(7, UINT, proto_put_request, ttl_ms),
     PROTOBUF_FIELD(8, UINT, proto_put_request, lease),
-    PROTOBUF_FIELD(9, BOOL, proto_put_request, keep_lease),
+    PROTOBUF_FIELD(9, OPTIONAL, proto_put_request, keep_lease),
     PROTOBUF_FIELD(12, STRING, proto_put_request, client),
     PROTOBUF_FIELD(13, UINT, proto_put_request, seq)};
 static const struct protobuf_field add_response_fields[] = {

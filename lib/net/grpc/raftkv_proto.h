@@ -24,8 +24,8 @@ struct proto_fence {
 /* Also AddRequest. */
 struct proto_put_request {
     struct slice key, value;
-    struct protobuf_optional if_version;
-    bool if_absent, keep_lease;
+    struct protobuf_optional if_version, keep_lease;
+    bool if_absent;
     struct slice client;
     uint64_t seq, ttl_ms, lease, by;
     struct protobuf_optional wait_ms;
@@ -83,7 +83,7 @@ struct proto_condition {
 struct proto_operation {
     struct slice key, value;
     uint64_t op, by, ttl_ms, lease;
-    bool keep_lease;
+    struct protobuf_optional keep_lease;
 };
 
 enum { PROTO_TXN_IF = 1, PROTO_TXN_THEN, PROTO_TXN_ELSE, PROTO_TXN_RESULTS = 5 };

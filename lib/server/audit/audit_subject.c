@@ -336,7 +336,7 @@ static void put_write(struct buf *line, const struct api_request *q,
 {
     const struct txn_result *first = response->error ? nullptr : response->first;
     uint64_t lease = first && q->op == API_LEASE_GRANT ? first->row.lease : q->lease;
-    if (lease != 0 && !(q->op == API_ADD && lease == API_LEASE_KEPT))
+    if (lease != 0 && !(q->op == API_ADD && api_is_keep_lease(lease)))
         audit_id(line, "lease", lease);
     if (q->ttl_ms != 0)
         audit_number(line, "ttl_ms", q->ttl_ms);

@@ -7,7 +7,7 @@
 #include "lib/api/steps.h"
 #include "lib/base/mem.h"
 #include "lib/server/lease/renewals_internal.h"
-#include "lib/server/txn/kept_lease_internal.h"
+#include "lib/server/txn/additions_internal.h"
 
 static int check_encoded(const struct server *s, const struct api_request *q, struct slice steps,
                          struct api_error *e)
@@ -75,9 +75,8 @@ void txn_serve(struct server *s, struct api_call *call)
         api_refuse(&t->inner.call, ERR_BAD_REQUEST,
                    "consistency, min_index and max_stale_ms apply only to a transaction that "
                    "does not write");
-    } else if (kept_lease_takes(s, call, t->command.steps)) {
-        buf_release(&t->steps);
-        mem_free(t);
+    } else if (additions_in(t->command.steps)) {
+        additions_submit(s, t);
     } else if (command_need(&t->command) == COMMAND_RENEWS) {
         renewals_submit(s->renewals, t);
     } else {

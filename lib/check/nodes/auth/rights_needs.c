@@ -352,13 +352,11 @@ static bool key_has_lease(struct commit *x, void *key)
     return row && row->lease;
 }
 
-/* An addition that keeps a lease needs the right to that lease. A refused one may have found any that its key has had. */
+/* Before format 7, an addition names the lease that it keeps, and so needs the right to it. */
 static void demand_kept_lease(struct inquiry *q, int key)
 {
-    const struct change *row = q->applied ? present(q->applied->before->rows[key]) : nullptr;
-    if (row && row->lease)
-        demand_lease(q, WRITE, row->lease, 0);
-    else if (!q->applied && judge_each_moment(q->call, key_has_lease, &key))
+    if (world.plan.format < STATE_FORMAT_7 && !q->applied &&
+        judge_each_moment(q->call, key_has_lease, &key))
         demand(q, PERHAPS, TO_USE_LEASE);
 }
 
@@ -404,7 +402,7 @@ static void demand_operation(struct inquiry *q, const struct need *need, const j
     for (unsigned access = READ; lease && access <= WRITE; access++)
         if (need->lease & access)
             demand_lease(q, access, lease, where);
-    if (has(part, "keep_lease"))
+    if (addition_keeps_lease(part))
         demand_kept_lease(q, key_number(string_of(part, "key")));
 }
 

@@ -32,7 +32,7 @@ static uint64_t least_remaining(const struct sketch *d, const struct lease *l)
             c->commit->number > d->commit->number || number_of(c->reply, "lease") != l->id ||
             !(has(c->reply, "ttl_ms") || has(c->request, "ttl_ms")))
             continue;
-        if (has(c->request, "keep_lease") &&
+        if (addition_keeps_lease(c->request) &&
             number_of(c->reply, "writes") > 1) /* its TTL was not used */
             continue;
         uint64_t passed_us = 2 * d->call->ended_at - d->call->sent_at - c->first->sent_at,

@@ -41,6 +41,32 @@ static bool check_list(struct sketch *d, const char *list, const char *label, js
     return all;
 }
 
+bool addition_keeps_lease(const json_t *o)
+{
+    return has(o, "by") && !has(o, "lease") && (!has(o, "keep_lease") || flag_of(o, "keep_lease"));
+}
+
+static bool finds_lease(struct sketch *d, const json_t *o)
+{
+    const struct change *row =
+        addition_keeps_lease(o) ? sketch_get(d, key_number(string_of(o, "key"))) : nullptr;
+    return row && row->lease;
+}
+
+/* Before format 7, a write with a session cannot keep a lease, whichever branch would run. */
+static bool lacks_format(struct sketch *d)
+{
+    if (world.plan.format >= STATE_FORMAT_7 || !has(d->request, "client") ||
+        strcmp(string_of(d->reply, "error"), "upgrade_pending") != 0)
+        return false;
+    bool found = finds_lease(d, d->request);
+    EACH_IN(o, d->request, "then_ops")
+        found |= finds_lease(d, o);
+    EACH_IN(o, d->request, "else_ops")
+        found |= finds_lease(d, o);
+    return found;
+}
+
 json_t *model_conditions(struct sketch *d, bool *held)
 {
     json_t *refusal = sketch_refuse(d, "precondition_failed");
@@ -60,7 +86,7 @@ json_t *model_conditions(struct sketch *d, bool *held)
     }
     if (fenced && own && (*held || has(q, "else_ops") || has(q, "else_nothing"))) {
         json_decref(refusal);
-        return nullptr;
+        return lacks_format(d) ? sketch_refuse(d, "upgrade_pending") : nullptr;
     }
     if (has(d->reply, "results_gone") ||
         (has(q, "client") && !d->http && !has(d->reply, "found"))) {
@@ -96,10 +122,10 @@ static json_t *operate(struct sketch *d, const char *op, const json_t *o)
             return sketch_refuse(d, "overflow");
         value = text("%" PRId64, sum);
     }
-    const bool keeps_lease = row && has(o, "keep_lease");
+    const bool keeps_lease = finds_lease(d, o);
     if (keeps_lease)
         lease = row->lease;
-    bool ended = lease && !snapshot_lease(d->state, lease);
+    bool ended = lease && !keeps_lease && !snapshot_lease(d->state, lease);
     EACH_KEY(k,
              lease && strcmp(string_of(d->reply, "error"), "lease_unknown") == 0 ? d->changed : 0)
         ended |= present(d->state->rows[k]) &&
@@ -228,7 +254,7 @@ static bool draw_add(struct client *c, struct call *call)
 {
     draw_single(c, call, "ADD");
     if (!has(call->request, "lease") && one_in(&c->prng, 3))
-        set_flag(call->request, "keep_lease", true);
+        set_flag(call->request, "keep_lease", one_in(&c->prng, 2));
     return true;
 }
 

@@ -195,7 +195,6 @@ void call_attempt(struct client *c, struct call *call); /* one attempt, which wa
 void call_record(struct client *c, struct call *call);  /* one that a stream has answered */
 /* Makes a call and attempts it, for a request on one key. */
 struct call *call_simply(struct client *c, const char *kind, json_t *request, bool writes);
-bool call_allows_session(const struct call *call);
 /* Attempts a write in the client's session, perhaps several times, and returns the last attempt. */
 struct call *call_in_session(struct client *c, struct call *call);
 const char *call_shown(const struct call *call);
@@ -256,6 +255,7 @@ void misuse_session(struct client *c, const struct call *write); /* now and then
 /* ---- writes.c ---- */
 /* Returns the refusal by a fence or a condition, or NULL. `held` says which branch runs. */
 json_t *model_conditions(struct sketch *d, bool *held);
+bool addition_keeps_lease(const json_t *o); /* false for any other request or operation */
 json_t *model_single(struct sketch *d);
 json_t *model_written(const struct sketch *d,
                       json_t *reply); /* takes the reply, and applies results_gone */

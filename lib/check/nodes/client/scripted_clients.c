@@ -195,7 +195,7 @@ static void write_through_shards(void *scripted)
                 n->loses_replies_until = os_now() + LOSS_MS * OS_MS;
         tell("fault", "cluster %c loses replies for %d ms", owner->name, LOSS_MS);
         world.result->faults++;
-        if (call_allows_session(call) && one_in(p, 3)) {
+        if (call->kind->sessions && one_in(p, 3)) {
             call->timeout_ms = ONE_OF(p, 20, 100, 1000);
             call_in_session(c, call);
         } else {
