@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <string.h>
 
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
@@ -27,15 +28,34 @@ static int accept_txn(const struct call *call, struct client_reply *reply, struc
     return 0;
 }
 
+/* Like client_call_target. In format 6, a node can keep the lease of a key in an addition only without a session, and so
+ * can a node of 0.5.0. The call is then repeated without one, and with the parameter `flag` unless that is NULL. */
+static int call_adding(struct client *c, struct call *call, struct buf *target, const char *flag,
+                       int code, struct client_reply *reply, struct err *err)
+{
+    struct err why;
+    if (code != 0)
+        return client_call_target(c, call, target, code, reply, err);
+    call->target = (const char *)target->data;
+    call->pass_timeout = true;
+    code = client_call(c, call, reply, &why);
+    if ((code == ERR_UPGRADE_PENDING || code == ERR_BAD_REQUEST) &&
+        reply->outcome == OUTCOME_NOT_APPLIED && strstr(why.text, "'keep_lease'") &&
+        strstr(why.text, "a session")) {
+        call->kind = CALL_CHANGE;
+        call->fenced = true;
+        code = flag ? target_parameter(target, flag, slice_str("true"), err) : 0;
+        return client_call_target(c, call, target, code, reply, err);
+    }
+    buf_release(target);
+    return code ? err_copy(err, code, &why) : 0;
+}
+
 /* A transaction that only reads does not reach the log, so it must not use a sequence number. */
 int client_txn(struct client *c, struct slice body, struct client_reply *reply,
                struct reply_txn *txn, struct err *err)
 {
-    const bool keeps_lease = request_txn_keeps_lease(body); /* which cannot have a session */
-    struct call call = {.kind = keeps_lease                ? CALL_CHANGE
-                                : request_txn_writes(body) ? CALL_WRITE
-                                                           : CALL_READ,
-                        .fenced = keeps_lease,
+    struct call call = {.kind = request_txn_writes(body) ? CALL_WRITE : CALL_READ,
                         .method = "POST",
                         .body = body.data ? body : slice_str(""),
                         .content_type = "application/json",
@@ -45,7 +65,7 @@ int client_txn(struct client *c, struct slice body, struct client_reply *reply,
     struct buf target;
     target_init(&target, "/txn");
     int code = call.kind == CALL_READ ? target_read(&target, c, 0, err) : 0;
-    return client_call_target(c, &call, &target, code, reply, err);
+    return call_adding(c, &call, &target, nullptr, code, reply, err);
 }
 
 static int accept_txn_version(const struct call *, struct client_reply *reply, struct err *err)
@@ -85,14 +105,7 @@ static int accept_written(const struct call *call, struct client_reply *reply, s
     return code;
 }
 
-/* What an addition demands of its key, and the lease that it gives it. All fields may be 0. */
-struct addition {
-    enum command_condition condition;
-    uint64_t expected;
-    struct client_life life;
-};
-
-static int add(struct client *c, struct slice key, int64_t amount, const struct addition *a,
+int client_add(struct client *c, struct slice key, int64_t amount, uint64_t ttl_ms,
                struct client_reply *reply, int64_t *sum, struct err *err)
 {
     char number[24];
@@ -102,72 +115,18 @@ static int add(struct client *c, struct slice key, int64_t amount, const struct 
                         .body = slice_str(""),
                         .content_type = "application/octet-stream",
                         .home = key,
-                        .condition = a->condition,
-                        .expected = a->expected,
                         .accept = accept_written,
                         .result = sum};
     snprintf(number, sizeof(number), "%" PRId64, amount);
     target_init(&target, "/kv/");
     int code = target_add(&target, "", key, err);
     code = code ? code : target_parameter(&target, "add", slice_str(number), err);
-    if (a->life.ttl_ms > 0)
-        target_number(&target, "ttl", a->life.ttl_ms, "ms");
-    if (a->life.lease > 0)
-        target_number(&target, "lease", a->life.lease, "");
-    return client_call_target(c, &call, &target, code, reply, err);
-}
-
-int client_add(struct client *c, struct slice key, int64_t amount, struct client_reply *reply,
-               int64_t *sum, struct err *err)
-{
-    return add(c, key, amount, &(struct addition){}, reply, sum, err);
-}
-
-static int plan_addition(struct client *c, struct slice key, uint64_t ttl_ms, struct addition *a,
-                         struct client_reply *reply, struct err *err)
-{
-    struct reply_item item;
-    int code = client_get(c, key, false, reply, err);
-    *a = (struct addition){CONDITION_ABSENT, .life.ttl_ms = ttl_ms};
-    code = code ? code : reply_item_decode(reply_body(reply), &item, err);
-    if (code == ERR_NOT_FOUND)
-        return 0;
-    if (code != 0) {
-        reply->outcome = OUTCOME_NOT_APPLIED;
-        return code;
-    }
-    *a = (struct addition){CONDITION_VERSION, item.version, {.lease = item.lease}};
-    reply_item_release(&item);
-    return 0;
-}
-
-/* Whether an addition was refused because another write, or the end of the lease, came after the read. */
-static bool was_overtaken(int code, const struct client_reply *reply)
-{
-    return code == ERR_LEASE_UNKNOWN ||
-           (code == ERR_PRECONDITION_FAILED && !reply_fence_failed(reply_body(reply)));
-}
-
-/* The node's keep_lease cannot have a session. Here each attempt is a write of its own, which its session settles
- * before the next one begins, so the amount is added once whichever node fails. */
-int client_add_expiring(struct client *c, struct slice key, int64_t amount, uint64_t ttl_ms,
-                        struct client_reply *reply, int64_t *sum, struct err *err)
-{
-    enum { PAUSE_MAX_MS = 32 };
-    const uint64_t deadline_us = clock_now_us() + (uint64_t)c->timeout_ms * 1000;
-    uint32_t pause_ms = 1;
-    do {
-        struct addition a;
-        struct err why;
-        int code = plan_addition(c, key, ttl_ms, &a, reply, &why);
-        code = code ? code : add(c, key, amount, &a, reply, sum, &why);
-        if (!was_overtaken(code, reply))
-            return code ? err_copy(err, code, &why) : 0;
-        pause_ms = pause_ms < PAUSE_MAX_MS ? 2 * pause_ms : PAUSE_MAX_MS;
-        client_rest(c, (uint32_t)prng_below(&c->prng, pause_ms));
-    } while (clock_now_us() < deadline_us && !client_is_stopped(c));
-    buf_clear(&reply->body);
-    return err_set(err, ERR_TIMEOUT, "not applied: other clients kept changing the key");
+    if (ttl_ms == 0)
+        return call_adding(c, &call, &target, "keep_lease", code, reply, err);
+    /* A node of 0.5.0 would otherwise replace the lease. */
+    code = code ? code : target_parameter(&target, "keep_lease", slice_str("true"), err);
+    target_number(&target, "ttl", ttl_ms, "ms");
+    return call_adding(c, &call, &target, nullptr, code, reply, err);
 }
 
 static int accept_deleted(const struct call *, struct client_reply *reply, struct err *err)

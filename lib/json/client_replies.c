@@ -290,25 +290,6 @@ bool request_txn_writes(struct slice body)
     return writes;
 }
 
-static bool branch_keeps_lease(const json_t *branch)
-{
-    for (size_t i = 0; i < json_array_size(branch); i++)
-        if (json_is_true(json_object_get(json_array_get(branch, i), "keep_lease")))
-            return true;
-    return false;
-}
-
-bool request_txn_keeps_lease(struct slice body)
-{
-    json_t *root = nullptr;
-    if (json_parse_object(body, LIMIT_JSON_DEPTH, &root, nullptr) != 0)
-        return false;
-    const bool keeps = branch_keeps_lease(json_object_get(root, "then")) ||
-                       branch_keeps_lease(json_object_get(root, "else"));
-    json_decref(root);
-    return keeps;
-}
-
 bool request_first_key(struct slice body, struct buf *key)
 {
     json_t *root = nullptr;

@@ -55,7 +55,6 @@ void reply_txn_release(struct reply_txn *txn);
 int reply_txn_version(struct slice body, uint64_t *version, struct err *err);
 /* Returns false if the body of POST /txn has no operation but get. */
 bool request_txn_writes(struct slice body);
-bool request_txn_keeps_lease(struct slice body);
 /* Finds a key that the body of POST /txn or POST /batch names. The caller releases `key` in any case. */
 bool request_first_key(struct slice body, struct buf *key);
 

@@ -169,8 +169,8 @@ int raftkv_put(raftkv *kv, const void *key, size_t key_len, const void *value, s
 /* Takes IF_VERSION, but not 0, and fences. It also succeeds if the key is absent. */
 int raftkv_delete(raftkv *kv, const void *key, size_t key_len, const raftkv_options *options,
                   int *existed);
-/* Takes TTL_MS and fences. The value is a decimal integer, and an absent key counts as 0. With TTL_MS
- * the key keeps its lease, and only a new key gets that TTL. Without it the key loses its lease. */
+/* Takes TTL_MS and fences. The value is a decimal integer, and an absent key counts as 0. A key that
+ * has a lease keeps it, and only any other gets the TTL. */
 int raftkv_add(raftkv *kv, const void *key, size_t key_len, int64_t amount,
                const raftkv_options *options, int64_t *sum);
 

@@ -80,10 +80,12 @@ def transactions(kv, p):
 
 
 def kept_leases(kv, key):
-    lease = kv.Add(key=key, by=1, ttl_ms=60000, keep_lease=True).lease
+    lease = kv.Add(key=key, by=1, ttl_ms=60000).lease
     assert lease and kv.Add(key=key, by=1, ttl_ms=5000, keep_lease=True).lease == lease
-    kv.Txn(then_ops=[pb.Operation(op=pb.ADD, key=key, by=1, keep_lease=True)])
+    kv.Txn(then_ops=[pb.Operation(op=pb.ADD, key=key, by=1)])
     assert (kv.Get(key=key).value, kv.Get(key=key).lease) == (b"3", lease)
+    assert kv.Add(key=key, by=1, keep_lease=False).lease == 0
+    kv.LeaseRevoke(lease=lease)
     fails(Status.INVALID_ARGUMENT, kv.Add, key=key, by=1, lease=lease, keep_lease=True)
     fails(Status.INVALID_ARGUMENT, kv.Txn, then_ops=[pb.Operation(op=pb.PUT, key=key, keep_lease=True)])
     kv.Delete(key=key)

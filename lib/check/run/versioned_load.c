@@ -159,7 +159,7 @@ static int call_add(struct worker *w, const struct fence *fence)
     say(&q, "\"key\":\"%s\",\"by\":%" PRId64, key.text, by);
     set_fence(w, fence, &q);
     uint64_t sent_us = begin_call(w);
-    int code = client_add(w->client, slice_str(key.text), by, &w->reply, &sum, nullptr);
+    int code = client_add(w->client, slice_str(key.text), by, 0, &w->reply, &sum, nullptr);
     return end_call(w, "add", &q, sent_us, true, code);
 }
 

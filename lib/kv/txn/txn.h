@@ -40,7 +40,7 @@ enum txn_kind {
      * being the key's own once a second key is attached to it. It may have any flags. */
     TXN_PUT = 7,
     TXN_DELETE = 8, /* key */
-    TXN_ADD = 9,    /* key, number (an int64_t), and lease or ttl_ms as for a put */
+    TXN_ADD = 9,    /* key, number (an int64_t), lease or ttl_ms as for a put, and a flag */
     TXN_RANGE = 10, /* see txn_range_append; unless it has `at`, it sees the operations before it */
     TXN_CLEAR = 11, /* key, end, the flag TXN_FORMER: deletes all keys of the span */
     TXN_NESTED = 12, /* value: the encoded steps of a transaction, which may be none */
@@ -67,6 +67,8 @@ enum txn_flag {
     /* A put with one of these needs the key to exist, and must not give that part itself. */
     TXN_KEEP_VALUE = 1 << 1,
     TXN_KEEP_LEASE = 1 << 2,
+    /* Format 7, and only for an addition without `lease`: a key that has a lease keeps it, and any other gets `ttl_ms`. */
+    TXN_INHERIT_LEASE = 1 << 3,
 };
 
 enum txn_relation { TXN_EQUAL = 0, TXN_GREATER = 1, TXN_LESS = 2, TXN_UNEQUAL = 3, TXN_RELATIONS };
@@ -136,6 +138,10 @@ struct txn_walk {
     uint32_t depth;
 };
 bool txn_walk_next(struct txn_walk *walk, struct txn_step *step);
+
+/* The hash by which a session recognizes a retry. It ignores TXN_INHERIT_LEASE, because an earlier attempt may have
+ * been made in format 6. */
+uint64_t txn_fingerprint(struct slice steps);
 
 uint32_t txn_step_count(struct slice steps); /* of all levels and branches */
 bool txn_only_reads(struct slice steps);
@@ -211,6 +217,7 @@ struct txn_result {
 };
 
 uint32_t txn_refused_step(const struct apply_result *result); /* a position, for txn_step_at */
+void txn_set_refused_step(struct apply_result *result, uint32_t position);
 /* Returns true if txn_results must read the state. That is the case for gets, ranges and former rows, and for more
  * numbers than an apply_result can hold. */
 bool txn_results_need_state(struct slice steps, const struct apply_result *result);

@@ -174,13 +174,18 @@ static int run_add(struct run *r, const struct txn_step *s)
     struct row former = draft_get(r->draft, TABLE_KEYS, s->key, ROW_VALUE | ROW_COUNTS);
     char text[TXN_NUMBER_BYTES];
     int64_t sum = 0;
-    uint64_t lease;
+    uint64_t lease = s->flags & TXN_INHERIT_LEASE ? former.lease : 0;
+    int status = 0;
     if (former.version > 0 &&
         (former.value.len > 2 * TXN_NUMBER_BYTES || !parse_integer(former.value, &sum)))
         return ERR_NOT_A_NUMBER;
     if (ckd_add(&sum, sum, (int64_t)s->number))
         return ERR_OVERFLOW;
-    int status = write_key(r->draft, s, txn_number_text((uint64_t)sum, text), &lease);
+    const struct slice value = txn_number_text((uint64_t)sum, text);
+    if (lease != 0) /* its rows stay as they are, even if it has ended and awaits a tick */
+        draft_put(r->draft, TABLE_KEYS, s->key, value, lease);
+    else
+        status = write_key(r->draft, s, value, &lease);
     txn_numbers_add(&r->numbers, (uint64_t)sum);
     txn_numbers_add(&r->numbers, former.version > 0 ? former.created : r->draft->version);
     txn_numbers_add(&r->numbers, former.writes + 1);

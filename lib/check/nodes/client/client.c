@@ -318,11 +318,6 @@ struct call *call_in_session(struct client *c, struct call *call)
     return call;
 }
 
-bool call_allows_session(const struct call *call)
-{
-    return call->kind->sessions && !has(call->request, "keep_lease");
-}
-
 /* Another user begins a session of the same name, with the same request but for its value. Each user has sessions of
  * their own, so the judge treats both as if the names differed. The other's stored result would show as a
  * write without a commit. The first user may then ask for theirs again. */
@@ -395,7 +390,7 @@ static void probe_rights(struct client *c, uint64_t until)
             continue;
         c->pass = call->pass;
         c->session = nullptr;
-        if (call->writes && call_allows_session(call) && one_in(&c->prng, 6))
+        if (call->writes && call->kind->sessions && one_in(&c->prng, 6))
             call = call_in_session(c, call);
         else
             call_attempt(c, call);
@@ -427,7 +422,7 @@ void client_run(void *client)
             call_new(c, queues && !one_in(&c->prng, 5) ? kind_named("lock") : draw_kind(&c->prng));
         if (!call->kind->draw(c, call))
             continue;
-        if (call->writes && call_allows_session(call) && one_in(&c->prng, session_odds))
+        if (call->writes && call->kind->sessions && one_in(&c->prng, session_odds))
             call = call_in_session(c, call);
         else
             call_attempt(c, call);

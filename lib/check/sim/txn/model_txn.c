@@ -148,6 +148,10 @@ static int write_key(struct run *x, struct sim_outcome *o)
         o->rows = sim_view_rows(s, x->now, 1u << step->key);
     if (!may_read(x, step, x->now, 1u << step->key, step->flags & (TXN_FORMER | TXN_KEEP_VALUE)))
         return ERR_TOO_LARGE;
+    if ((step->flags & TXN_INHERIT_LEASE) && old.version > 0 && old.lease > 0) {
+        o->row = sim_model_put(s, step->key, value, old.lease);
+        return 0;
+    }
     uint64_t lease = step->flags & TXN_KEEP_LEASE ? old.lease : step->lease;
     if (lease > 0 || step->ttl_ms > 0) {
         if (old.lease != lease)

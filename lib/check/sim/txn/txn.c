@@ -185,6 +185,9 @@ static void add_operation(struct draft *d, enum txn_part part, enum txn_kind kin
         step->value = (struct sim_value){.numeric = true, .number = any_number(d)};
     if (kind == TXN_PUT || kind == TXN_ADD)
         add_lease(d, step, 3);
+    if (kind == TXN_ADD && step->lease == 0 && d->sim->model.now.header.format >= STATE_FORMAT_7 &&
+        prng_chance(d->g, 3, 4))
+        step->flags = TXN_INHERIT_LEASE;
 }
 
 static void add_branch(struct draft *d, enum txn_part part, uint32_t most)
