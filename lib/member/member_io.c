@@ -37,7 +37,6 @@ static void io_persist(void *self, struct replica_write *w)
     dw->owner = me;
     dw->write = w;
     dw->persist = w->persist;
-    dw->format = me->replica ? replica_header(me->replica)->format : 0;
     worker_post(disk_worker(me->disk), &dw->work);
 }
 

@@ -201,7 +201,6 @@ static void run_writes(struct disk *d, struct work_list *list)
             .entries = c->entries,
             .entry_count = c->entry_count,
             .marks_end = true,
-            .format = ((struct disk_write *)w)->format,
         };
         entries += c->entry_count;
         for (size_t i = 0; i < c->entry_count; i++)
@@ -256,7 +255,7 @@ static int run_read(struct disk *d, struct disk_read *r, struct err *err)
     if (r->code == ERR_CORRUPT) {
         r->damage = log_store_isolate(d->store);
         r->err = *err;
-        return r->damage.separable && r->damage.entry <= r->applied ? 0 : r->code;
+        return r->damage.entry <= r->applied ? 0 : r->code;
     }
     /* The entries were compacted or truncated in the meantime. The replica requests again what
      * it still needs. */

@@ -24,7 +24,6 @@ struct disk_write { /* DISK_WRITE */
     struct work work;
     void *owner;
     struct replica_write *write; /* released before the work's `done` callback runs */
-    uint64_t format;             /* see struct log_write */
     uint64_t persist;
     uint64_t batch_us; /* how long its batch took */
 };
@@ -35,7 +34,7 @@ struct disk_read { /* DISK_READ */
     uint64_t id;
     raft_index first, last;
     uint64_t bytes_max;
-    raft_index applied; /* damage up to this entry is a result if it is separable, and not fatal */
+    raft_index applied; /* damage up to this entry is a result, and not fatal */
     int code;           /* result */
     struct entry **entries;
     size_t count;

@@ -56,14 +56,25 @@ has_file() { [ -e "$(data_dir_of "$1")/$2" ]; }
     grep -Eq 'log repaired .*raft.db-segment-1: row [0-9]+ of the log is missing' "$(log_of node1)"
 }
 
-@test "in format 3, which 0.2.0 must be able to open, the log stays in raft.db" {
-    start_node node1 --data-format 3
+log_version() { sqlite3 "$(data_dir_of node1)/raft.db" 'PRAGMA user_version'; }
+
+@test "a log of version 1 becomes a segment, which the last release reads too" {
+    build_release "$LAST_RELEASE"
+    # shellcheck disable=SC2154 # build_release sets it
+    NODE_PROGRAM=$old_node start_node node1 --data-format 3
     wait_ready
     put_large node1 10
-    run ! compgen -G "$(data_dir_of node1)/raft.db-segment*"
-    "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of node1)" upgrade
-    put_large node1 1
+    stop_node node1
+    assert_equal "$(log_version)" 1
+    start_node node1
+    wait_ready
     wait_until "$E2E_WAIT_SECONDS" has_file node1 raft.db-segment-1
+    put_large node1 11
     kill_node node1
     run -0 "$RAFTKV_BIN/raftkv-check" data "$(data_dir_of node1)"
+    NODE_PROGRAM=$old_node start_node node1
+    wait_ready
+    curl -sSf "$(url_of node1)/kv/large11?raw" | cmp - "$BATS_TEST_TMPDIR/value"
+    stop_node node1
+    assert_equal "$(log_version)" 3
 }

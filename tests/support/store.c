@@ -134,6 +134,18 @@ struct entry *store_entry(raft_index index, raft_term term, size_t size)
     return e;
 }
 
+void store_write_rows(struct log_store *s, struct log_write w)
+{
+    struct log_write *writes = mem_zalloc(w.entry_count * sizeof(*writes));
+    writes[0] = w;
+    for (size_t i = 0; i < w.entry_count; i++) {
+        writes[i].entries = w.entries + i;
+        writes[i].entry_count = 1;
+    }
+    must(log_store_write(s, writes, w.entry_count, nullptr) == 0);
+    mem_free(writes);
+}
+
 struct membership store_membership(raft_index index, unsigned members)
 {
     struct membership m = {};

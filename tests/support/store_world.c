@@ -266,13 +266,11 @@ static int append(struct world *w, struct err *err)
     if (w->acked + count > w->known)
         return 0;
     w->attempted = w->acked + count;
-    struct log_write write = {
-        .hard_state = true,
-        .hard.term = w->entries[w->attempted]->term,
-        .hard.vote = 1,
-        .entries = &w->entries[w->acked + 1],
-        .entry_count = count,
-        .format = w->upgrade_at > 0 && w->acked >= w->upgrade_at ? STATE_FORMAT_LATEST : 0};
+    struct log_write write = {.hard_state = true,
+                              .hard.term = w->entries[w->attempted]->term,
+                              .hard.vote = 1,
+                              .entries = &w->entries[w->acked + 1],
+                              .entry_count = count};
     int code = log_store_write(w->log, &write, 1, err);
     if (code)
         note(w, "append", err);

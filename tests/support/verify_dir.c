@@ -134,8 +134,7 @@ const char *verify_make_dir(const char *name, const struct dir_plan *plan)
         size_t count = 0;
         for (; count < ENTRIES_A_WRITE && i + count <= plan->last; count++)
             e[count] = entry_at(&m, i + count);
-        struct log_write w = {.entries = e, .entry_count = count};
-        must(log_store_write(m.log, &w, 1, nullptr) == 0);
+        store_write_rows(m.log, (struct log_write){.entries = e, .entry_count = count});
         for (size_t k = 0; k < count; k++, i++) {
             struct apply_result result;
             if (i <= plan->applied) {

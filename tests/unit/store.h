@@ -22,6 +22,8 @@ size_t store_count_files(const char *path, const char *prefix);
 
 /* Payload from index, term and a seed, so that it can be told from any other. */
 struct entry *store_entry(raft_index index, raft_term term, size_t size);
+/* Performs the write so that each entry gets a row of its own. */
+void store_write_rows(struct log_store *s, struct log_write w);
 struct membership store_membership(raft_index index, unsigned members);
 
 /* A put, a delete, an expiry of sessions or now and then a configuration, of few keys and clients;

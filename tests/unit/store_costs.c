@@ -57,11 +57,8 @@ static void append(struct log *l, uint32_t entry_bytes)
     struct entry *entries[APPEND];
     for (size_t i = 0; i < APPEND; i++)
         entries[i] = store_entry(++l->last, 1, entry_bytes);
-    const struct log_write w = {.hard_state = l->last == APPEND,
-                                .hard.term = 1,
-                                .entries = entries,
-                                .entry_count = APPEND,
-                                .format = STATE_FORMAT_LATEST};
+    const struct log_write w = {
+        .hard_state = l->last == APPEND, .hard.term = 1, .entries = entries, .entry_count = APPEND};
     must(log_store_write(l->store, &w, 1, nullptr) == 0);
     must(log_store_tidy(l->store, log_segment_bytes_default, false, nullptr) == 0);
     for (size_t i = 0; i < APPEND; i++)
@@ -123,11 +120,8 @@ static void test_lone_writes(uint32_t entry_bytes, bool compressed, uint64_t mos
         entry_seal(e);
         e = compressed ? entry_compress(e, slice_of(e->data, e->size)) : e;
         entry_place(e, ++l.last, 1);
-        const struct log_write w = {.hard_state = l.last == 1,
-                                    .hard.term = 1,
-                                    .entries = &e,
-                                    .entry_count = 1,
-                                    .format = STATE_FORMAT_5};
+        const struct log_write w = {
+            .hard_state = l.last == 1, .hard.term = 1, .entries = &e, .entry_count = 1};
         must(log_store_write(l.store, &w, 1, nullptr) == 0);
         must(log_store_tidy(l.store, log_segment_bytes_default, false, nullptr) == 0);
         entry_unref(e);

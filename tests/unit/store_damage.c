@@ -41,7 +41,7 @@ static void make_log(const char *path)
                           .entry_count = ENTRIES,
                           .set_cluster = true,
                           .cluster_id = {.hi = 1, .lo = 2}};
-    must(log_store_write(s, &w, 1, &err) == 0);
+    store_write_rows(s, w);
     struct membership m = store_membership(3, 3);
     must(log_store_compact(s, BASE, 1, &m, &err) == 0);
     must(log_store_close(s, &err) == 0);
@@ -188,9 +188,9 @@ static void test_rows(void)
         {"UPDATE meta SET (value, crc)=(SELECT value, crc FROM meta WHERE name='vote') "
          "WHERE name='kv_generation'",
          "row 'kv_generation' of table meta is damaged"},
-        {"DROP TABLE log", "schema does not match format 1"},
-        {"ALTER TABLE log ADD COLUMN more", "schema does not match format 1"},
-        {"PRAGMA user_version=2", "row 'segments' of table meta is missing"},
+        {"DROP TABLE log", "schema does not match format 3"},
+        {"ALTER TABLE log ADD COLUMN more", "schema does not match format 3"},
+        {"DELETE FROM meta WHERE name='segments'", "row 'segments' of table meta is missing"},
         {"PRAGMA user_version=4", "format 4 is newer than this program's format 3"},
         {"PRAGMA user_version=0", "format 0 is not a valid version"},
         {"PRAGMA application_id=1234", "database of another program"},
@@ -235,7 +235,7 @@ static void test_terms(void)
                               store_entry(2, cases[i].second, 10)};
         struct log_write w = {
             .hard_state = true, .hard.term = cases[i].hard, .entries = e, .entry_count = 2};
-        must(log_store_write(s, &w, 1, &err) == 0);
+        store_write_rows(s, w);
         must(log_store_close(s, &err) == 0);
         is_i64(log_store_open(dir, "n", &s, &state, &err), ERR_CORRUPT, "a term out of its order");
         has_str(err.text, cases[i].text, "is named");
@@ -263,7 +263,7 @@ static void test_rot_behind_start(void)
     must(data_dir_open(path, &dir, &err) == 0);
     must(log_store_open(dir, "n", &s, &state, &err) == 0);
     struct log_write w = {.hard_state = true, .hard.term = 1, .entries = e, .entry_count = N};
-    must(log_store_write(s, &w, 1, &err) == 0);
+    store_write_rows(s, w);
     must(log_store_close(s, &err) == 0);
     must(log_store_open(dir, "n", &s, &state, &err) == 0);
     snprintf(name, sizeof(name), "%s/raft.db", path);

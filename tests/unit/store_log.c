@@ -145,8 +145,7 @@ struct world {
     const char *path;
     struct data_dir *dir;
     struct log_store *store;
-    struct model now, then;    /* then: if the operation under way took effect */
-    raft_index segmented_from; /* the cluster has format 4 once the log is this long */
+    struct model now, then; /* then: if the operation under way took effect */
     unsigned writes, crashes, errors, fulls, unknown;
 };
 
@@ -186,9 +185,7 @@ static void stop(struct world *w)
 static void plan_write(struct world *w, struct log_write *out, struct entry **entries)
 {
     struct model *m = &w->then;
-    *out = (struct log_write){.format = m->last >= w->segmented_from + 100 ? STATE_FORMAT_5
-                                        : m->last >= w->segmented_from     ? STATE_FORMAT_4
-                                                                           : 0};
+    *out = (struct log_write){};
     if (pick(w, 3) == 0) {
         out->hard_state = true;
         if (pick(w, 2) || m->hard.vote == 0) {
@@ -370,7 +367,6 @@ static void test_model(void)
     for (unsigned life = 0; life < 30 && good; life++) {
         w.path = store_fresh_path("model");
         w.now = w.then = (struct model){.generation = 1};
-        w.segmented_from = life % 3 == 0 ? ENTRIES_MAX : pick(&w, 500);
         good = start(&w);
         for (unsigned i = 0; i < 40 && good; i++, rounds++)
             good = round_of(&w);
@@ -478,12 +474,11 @@ static int64_t count_rows(const char *path)
 static void write_at(struct log_store *s, raft_index first, unsigned count)
 {
     struct entry *e[1024];
-    struct err err = {};
     must(count <= 1024);
     for (unsigned i = 0; i < count; i++)
         e[i] = store_entry(first + i, 1, 20);
     struct log_write w = {.hard_state = true, .hard.term = 1, .entries = e, .entry_count = count};
-    must(log_store_write(s, &w, 1, &err) == 0);
+    store_write_rows(s, w);
     for (unsigned i = 0; i < count; i++)
         entry_unref(e[i]);
 }
@@ -571,7 +566,7 @@ static void test_compaction_in_slices(void)
     for (raft_index i = 0; i < N; i++)
         e[i] = store_entry(i + 1, 1, 50);
     struct log_write w = {.hard_state = true, .hard.term = 1, .entries = e, .entry_count = N - 1};
-    must(log_store_write(s, &w, 1, &err) == 0);
+    store_write_rows(s, w);
     struct membership m = store_membership(1, 3);
     must(log_store_compact(s, N - 10, 1, &m, &err) == 0);
     ok(log_store_compacting(s), "compacting");

@@ -21,7 +21,6 @@ static const struct digest cluster = {1, 2};
 
 /* A stopped member. It has no end mark, which would hide a missing check. */
 struct shape {
-    uint64_t format;
     raft_index segments[2]; /* the last entry of each, or 0 */
     raft_index applied, last;
     raft_term state_term; /* TERM if it is 0 */
@@ -62,8 +61,7 @@ static const char *make(struct shape shape)
                                     .set_cluster = last == APPEND && !shape.unclustered,
                                     .cluster_id = cluster,
                                     .entries = entries,
-                                    .entry_count = APPEND,
-                                    .format = shape.format};
+                                    .entry_count = APPEND};
         must(log_store_write(log, &w, 1, nullptr) == 0);
         for (size_t i = 0; i < APPEND; i++)
             entry_unref(entries[i]);
@@ -191,9 +189,9 @@ static enum result start(const char *path, const struct shape *shape)
 
 /* ---- the cases ---- */
 
-static const struct shape segmented = {STATE_FORMAT_4, {20, 40}, .applied = 30, .last = 60};
-static const struct shape single = {STATE_FORMAT_4, .applied = 42, .last = 60};
-static const struct shape idle = {STATE_FORMAT_4, .applied = 60, .last = 60};
+static const struct shape segmented = {{20, 40}, .applied = 30, .last = 60};
+static const struct shape single = {.applied = 42, .last = 60};
+static const struct shape idle = {.applied = 60, .last = 60};
 
 static void test_segments(void)
 {
@@ -210,9 +208,23 @@ static void test_segments(void)
     is_i64(start(dir, s), REFUSED, "further damage after the state is found");
 }
 
+static void run_sql(const char *dir, const char *sql)
+{
+    char path[PATH_BYTES];
+    sqlite3 *db;
+    snprintf(path, sizeof(path), "%s/raft.db", dir);
+    must(sq_open(path, SQ_WRITE, &db, nullptr) == 0 && sq_exec(db, sql, nullptr) == 0);
+    sq_close(db);
+}
+
+static const char *in_version_1(const char *dir)
+{
+    run_sql(dir, "DELETE FROM meta WHERE name='segments'; PRAGMA user_version=1");
+    return dir;
+}
+
 static void test_rows(void)
 {
-    const struct shape old = {STATE_FORMAT_3, .applied = 42, .last = 60};
     const char *member = make(single), *dir = zero_page_of(copy_of(member), 14);
     is_i64(start(dir, &single), DROPPED, "a lost page of raft.db is left behind");
     is_u64(store_count_files(dir, "raft.db-segment-"), 0, "and the former file is deleted");
@@ -223,8 +235,10 @@ static void test_rows(void)
            "the last row, if the state has it");
     is_i64(start(zero_page_of(make(idle), 60), &idle), REFUSED,
            "but not the last page, which may have had further rows");
-    is_i64(start(flip_entry(make(old), "raft.db", 14), &old), DROPPED, "a row of format 3");
-    is_i64(start(zero_page_of(make(old), 14), &old), REFUSED, "whose file keeps its version");
+    is_i64(start(flip_entry(in_version_1(make(single)), "raft.db", 14), &single), DROPPED,
+           "a row of version 1");
+    is_i64(start(zero_page_of(in_version_1(make(single)), 14), &single), DROPPED,
+           "and a page of it");
 }
 
 static uint8_t byte_at(const char *dir, const char *name, uint64_t offset)
@@ -274,7 +288,7 @@ static bool survives_number(const char *member, uint64_t frame, uint64_t bit)
 /* Each third word has the same highest bit as the page number, and the log is so long that both numbers exist. */
 static void test_highest_bits(void)
 {
-    const struct shape shape = {STATE_FORMAT_4, .applied = 1700, .last = 1720, .killed = true};
+    const struct shape shape = {.applied = 1700, .last = 1720, .killed = true};
     const char *member = make(shape), *wal = "raft.db-wal", *dir;
     const raft_index entries[] = {16, 1660, 1664, 1668};
     unsigned served = 0;
@@ -294,7 +308,7 @@ static void test_highest_bits(void)
 /* The high bits of a word have the same effect on a WAL's checksums as those of other words. */
 static void test_wals(void)
 {
-    const struct shape killed = {STATE_FORMAT_4, .applied = 42, .last = 60, .killed = true};
+    const struct shape killed = {.applied = 42, .last = 60, .killed = true};
     const char *member = make(killed), *wal = "raft.db-wal", *dir;
     const uint64_t word = entry_offset(member, wal, 16) / 4 * 4 + 4;
     unsigned outcomes[WRONG + 1] = {};
@@ -344,7 +358,7 @@ static bool adds_no_wrong_bit(const char *member, uint64_t bit)
 /* The highest bits of several words have the same effect on the header's checksums. */
 static void test_header_of_wal(void)
 {
-    const struct shape killed = {STATE_FORMAT_4, .applied = 42, .last = 60, .killed = true};
+    const struct shape killed = {.applied = 42, .last = 60, .killed = true};
     const char *member = make(killed), *wal = "raft.db-wal", *dir;
     size_t len;
     uint8_t *intact = contents(member, wal, &len);
@@ -403,7 +417,7 @@ static int spoil_first_frame(void *dir, uint64_t offset, const void *, size_t, s
 
 static void test_corrected_copy(void)
 {
-    const struct shape killed = {STATE_FORMAT_4, .applied = 42, .last = 60, .killed = true};
+    const struct shape killed = {.applied = 42, .last = 60, .killed = true};
     const char *member = make(killed), *wal = "raft.db-wal", *dir;
     const uint64_t bit = (entry_offset(member, wal, 16) / 4 + 1) * 32;
     const uint64_t bytes = store_file_bytes(member, wal);
@@ -444,8 +458,8 @@ static int drop_again(const char *path)
 
 static void test_state(void)
 {
-    const struct shape ahead = {STATE_FORMAT_4, .applied = 64, .last = 60};
-    const struct shape other = {STATE_FORMAT_4, .applied = 42, .last = 60, .state_term = TERM - 1};
+    const struct shape ahead = {.applied = 64, .last = 60};
+    const struct shape other = {.applied = 42, .last = 60, .state_term = TERM - 1};
     const char *dir = flip_entry(make(single), "raft.db", 14);
     const uint64_t bit = offset_of(dir, "kv.1.db", "STATE-VALUE", 11) * 8;
     store_flip_bit(dir, "kv.1.db", bit);
@@ -453,10 +467,10 @@ static void test_state(void)
     store_flip_bit(dir, "kv.1.db", bit);
     is_i64(start(dir, &single), DROPPED, "and the attempt has changed nothing");
     is_i64(drop_again(dir), ERR_CORRUPT, "nor does a state that ends at the log's base");
-    const struct shape loose = {STATE_FORMAT_4, .applied = 42, .last = 60, .unclustered = true};
+    const struct shape loose = {.applied = 42, .last = 60, .unclustered = true};
     is_i64(start(flip_entry(make(loose), "raft.db", 14), &loose), REFUSED,
            "nor does one beside a log that names no cluster");
-    const struct shape later = {STATE_FORMAT_4, .applied = 60, .last = 60, .state_term = TERM + 1};
+    const struct shape later = {.applied = 60, .last = 60, .state_term = TERM + 1};
     is_i64(start(flip_entry(make(later), "raft.db", 60), &later), REFUSED,
            "nor does a state of a later term than the member's");
     is_i64(start(flip_entry(make(ahead), "raft.db", 14), &ahead), REFUSED,
@@ -486,15 +500,6 @@ static void test_name_of_wal(void)
     ok(good, "a new base outlasts a power loss, whichever sync of the directory has failed");
 }
 
-static void run_sql(const char *dir, const char *sql)
-{
-    char path[PATH_BYTES];
-    sqlite3 *db;
-    snprintf(path, sizeof(path), "%s/raft.db", dir);
-    must(sq_open(path, SQ_WRITE, &db, nullptr) == 0 && sq_exec(db, sql, nullptr) == 0);
-    sq_close(db);
-}
-
 /* Bytes 3 and 4 of a page count its rows. */
 static void hide_last_row(const char *dir, uint64_t in_page)
 {
@@ -519,7 +524,7 @@ static raft_id id_of(const char *path)
 
 static void test_hidden_end(void)
 {
-    const struct shape within = {STATE_FORMAT_4, .applied = 58, .last = 60};
+    const struct shape within = {.applied = 58, .last = 60};
     const char *dir = make(within);
     run_sql(dir, "UPDATE log SET idx=58 WHERE idx=60");
     is_i64(start(dir, &within), REFUSED, "a wrong key does not hide the end of the last row");
@@ -532,7 +537,7 @@ static void test_hidden_end(void)
     hide_last_row(dir, entry_offset(dir, "raft.db", 60));
     is_i64(start(dir, &segmented), REFUSED, "also if the state ends in a segment");
 
-    const struct shape before = {STATE_FORMAT_4, .applied = 56, .last = 60};
+    const struct shape before = {.applied = 56, .last = 60};
     dir = make(before);
     hide_last_row(dir, entry_offset(dir, "raft.db", 60));
     is_i64(start(flip_entry(dir, "raft.db", 56), &before), REFUSED,
@@ -559,19 +564,14 @@ static void test_hidden_end(void)
 /* Byte 7 of a page counts its fragments. */
 static void test_fragments(void)
 {
-    const struct shape old = {STATE_FORMAT_3, .applied = 42, .last = 60};
-    const struct shape *shapes[] = {&single, &old};
-    for (size_t i = 0; i < sizeof(shapes) / sizeof(shapes[0]); i++) {
-        const char *member = make(*shapes[i]);
-        bool good = true;
-        for (uint64_t page = 0; page < store_file_bytes(member, "raft.db") / PAGE; page++) {
-            const char *dir = copy_of(member);
-            store_flip_bit(dir, "raft.db", (page > 0 ? page * PAGE + 7 : 107) * 8 + page % 8);
-            good &= start(dir, shapes[i]) == WHOLE;
-        }
-        ok(good, "a wrong count of fragments costs nothing in format %u",
-           (unsigned)shapes[i]->format);
+    const char *member = make(single);
+    bool good = true;
+    for (uint64_t page = 0; page < store_file_bytes(member, "raft.db") / PAGE; page++) {
+        const char *dir = copy_of(member);
+        store_flip_bit(dir, "raft.db", (page > 0 ? page * PAGE + 7 : 107) * 8 + page % 8);
+        good &= start(dir, &single) == WHOLE;
     }
+    ok(good, "a wrong count of fragments costs nothing");
 }
 
 static void test_random_damage(void)
@@ -632,7 +632,7 @@ int main(void)
     test_random_damage();
     test_interruptions(flip_entry(make(single), "raft.db", 14), DROPPED, "drop a row");
     test_interruptions(zero_page_of(make(single), 14), DROPPED, "drop a page");
-    const struct shape killed = {STATE_FORMAT_4, .applied = 42, .last = 60, .killed = true};
+    const struct shape killed = {.applied = 42, .last = 60, .killed = true};
     const char *dir = make(killed);
     store_flip_bit(dir, "raft.db-wal", (entry_offset(dir, "raft.db-wal", 16) / 4 * 4 + 4) * 8);
     test_interruptions(dir, WHOLE, "correct a WAL");

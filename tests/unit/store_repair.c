@@ -232,8 +232,7 @@ static void log_fill(struct log_store *s, uint64_t segment_bytes)
         const struct log_write w = {.hard_state = index == 1,
                                     .hard = {.term = 1, .vote = 7},
                                     .entries = &e,
-                                    .entry_count = 1,
-                                    .format = STATE_FORMAT_5};
+                                    .entry_count = 1};
         must(log_store_write(s, &w, 1, nullptr) == 0 &&
              log_store_tidy(s, segment_bytes, false, nullptr) == 0);
         entry_unref(e);

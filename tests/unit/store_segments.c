@@ -19,7 +19,6 @@ struct rig {
     struct data_dir *dir;
     struct log_store *store;
     raft_index last;
-    uint64_t format; /* 4 if it is 0 */
     struct err err;
 };
 
@@ -61,11 +60,8 @@ static void append(struct rig *r, uint32_t entry_bytes)
     struct entry *entries[APPEND];
     for (size_t i = 0; i < APPEND; i++)
         entries[i] = store_entry(++r->last, 1, entry_bytes);
-    const struct log_write w = {.hard_state = r->last == APPEND,
-                                .hard.term = 1,
-                                .entries = entries,
-                                .entry_count = APPEND,
-                                .format = r->format ? r->format : STATE_FORMAT_4};
+    const struct log_write w = {
+        .hard_state = r->last == APPEND, .hard.term = 1, .entries = entries, .entry_count = APPEND};
     must(log_store_write(r->store, &w, 1, nullptr) == 0);
     for (size_t i = 0; i < APPEND; i++)
         entry_unref(entries[i]);
@@ -259,7 +255,7 @@ static void test_reordered_renames(void)
     stop(&r);
 }
 
-/* ---- format 5 ---- */
+/* ---- spares and small pages ---- */
 
 static uint32_t page_bytes_of(const struct rig *r, const char *name)
 {
@@ -287,7 +283,7 @@ static void compact(struct rig *r)
 
 static struct rig with_spares(const char *name, int segments)
 {
-    struct rig r = {.path = store_fresh_path(name), .format = STATE_FORMAT_5};
+    struct rig r = {.path = store_fresh_path(name)};
     must(start(&r) == 0);
     for (int i = 0; i < segments; i++) {
         fill_with_small_appends(&r);
@@ -415,13 +411,13 @@ static void test_salvage_of_reused_wal(void)
 
 static void test_page_sizes(void)
 {
-    struct rig r = {.path = store_fresh_path("pages"), .format = STATE_FORMAT_5};
+    struct rig r = {.path = store_fresh_path("pages")};
     must(start(&r) == 0);
     while (!has(r.path, "raft.db-segment-1")) {
         append(&r, 10);
         must(log_store_tidy(r.store, log_segment_bytes_default, false, nullptr) == 0);
     }
-    tidy(&r, true);
+    must(log_store_tidy(r.store, log_segment_bytes_default, true, nullptr) == 0);
     ok(r.last < 250 * (raft_index)APPEND && store_count_files(r.path, "raft.db-segment-") == 0,
        "small commits replace the first file early, and leave no segment");
     fill_segment(&r);

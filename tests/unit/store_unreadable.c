@@ -83,11 +83,8 @@ static const char *killed_log(void)
          log_store_open(dir, "n", &log, &found, nullptr) == 0);
     for (raft_index i = 1; i <= ENTRIES; i++) {
         struct entry *e = store_entry(i, 1, 1500);
-        const struct log_write w = {.hard_state = i == 1,
-                                    .hard.term = 1,
-                                    .entries = &e,
-                                    .entry_count = 1,
-                                    .format = STATE_FORMAT_5};
+        const struct log_write w = {
+            .hard_state = i == 1, .hard.term = 1, .entries = &e, .entry_count = 1};
         must(log_store_write(log, &w, 1, nullptr) == 0);
         entry_unref(e);
         must(i != ENTRIES / 2 || log_store_tidy(log, 1, false, nullptr) == 0);

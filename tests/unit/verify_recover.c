@@ -106,9 +106,6 @@ static void test_interrupted_roll(void)
     must(data_dir_open(path, &dir, nullptr) == 0);
     must(log_store_open(dir, nullptr, &log, &state, nullptr) == 0);
     log_store_forget_start(log);
-    const struct log_write w = {
-        .hard_state = true, .hard = state.hard, .format = STATE_FORMAT_LATEST};
-    must(log_store_write(log, &w, 1, nullptr) == 0);
     must(log_store_tidy(log, 1, true, nullptr) == 0);
     must(log_store_close(log, nullptr) == 0);
     data_dir_close(dir);

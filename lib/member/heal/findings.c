@@ -101,7 +101,7 @@ void heal_state_unusable(struct member *me, enum damage_extent extent, const str
 void heal_log_damaged(struct member *me, struct log_damage damage, const char *cause)
 {
     struct healing *h = me->healing;
-    const bool sheds = damage.separable && me->options.heal != MEMBER_HEAL_OFF;
+    const bool sheds = me->options.heal != MEMBER_HEAL_OFF;
     if (h->log_damaged_to == 0 || sheds != h->drops_damaged_entries)
         heal_log(LOG_ERROR, "log damaged",
                  sheds ? "that part of the log is dropped as soon as kv.db has its entries"

@@ -84,8 +84,6 @@ static int structure_explain(struct drop *d, struct err *err)
     struct log_store *s = d->store;
     const raft_index first = MAX(s->base + 1, log_segments_newest(&s->segments)->first);
     raft_term term = 0;
-    if (!s->segments.enabled)
-        return refuse("before data format 4, raft.db cannot be replaced", err);
     int code = log_structure_check(s, "PRAGMA quick_check(meta)", err);
     if (code == 0 && first <= d->state->applied)
         code = range_read(s, first, d->state->applied, &term, err);

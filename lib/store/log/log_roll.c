@@ -16,16 +16,11 @@ enum {
     /* A commit writes about two pages besides its entries. Small pages save bytes up to this size, and only cost CPU time
      * beyond it. */
     SMALL_COMMIT_BYTES = 32 << 10,
-    /* The WAL is checkpointed if its entries make up less than this part of it. Before format 5, that part is a half. */
+    /* The WAL is checkpointed if its entries make up less than this part of it. */
     ENTRIES_SHARE = 5,
 };
 
 const uint32_t log_segment_bytes_default = 8 << 20;
-
-static bool is_format_5(const struct log_store *s)
-{
-    return s->segments.version >= log_format_compressed.version;
-}
 
 static uint64_t wal_bytes(const struct log_store *s)
 {
@@ -42,7 +37,7 @@ static uint64_t file_bytes(const struct log_store *s)
 static uint32_t next_page_bytes(const struct log_store *s)
 {
     const bool small = s->file_entry_bytes <= s->file_writes * SMALL_COMMIT_BYTES;
-    return is_format_5(s) && small ? LOG_PAGE_SMALL : LOG_PAGE_LARGE;
+    return small ? LOG_PAGE_SMALL : LOG_PAGE_LARGE;
 }
 
 static int file_create(struct log_store *s, const char *name, struct err *err)
@@ -120,9 +115,8 @@ static int next_fill(struct log_store *s, const char *name, const struct new_bas
     if (code == 0)
         code = sq_exec(db, sql, err);
     if (code == 0)
-        code = sq_format_create(db, is_format_5(s) ? &log_format_compressed : &log_format_segmented,
-                                err);
-    if (code == 0 && is_format_5(s))
+        code = sq_format_create(db, &log_format_latest, err);
+    if (code == 0)
         code = cookie_set(db, s->successor.id, err);
     if (code == 0)
         code = sq_meta_open(&meta, db, err);
@@ -170,6 +164,7 @@ int log_store_finish_roll(struct log_store *s, struct err *err)
         log_store_close_file(s);
         return code;
     }
+    s->segments.version = LOG_VERSION;
     log_segments_change(&s->segments, s->successor, s->base);
     log_store_show(s);
     return 0;
@@ -212,7 +207,7 @@ static int roll(struct log_store *s, uint64_t segment_bytes, bool scarce, struct
         code = data_dir_sync(&s->home.dir, err);
     if (code)
         return code;
-    log_spares_rolled(s, is_format_5(s) && 2 * wal_bytes(s) > segment_bytes && !scarce);
+    log_spares_rolled(s, 2 * wal_bytes(s) > segment_bytes && !scarce);
     s->file_damaged = false;
     log_store_close_file(s);
     return log_store_finish_roll(s, err);
@@ -246,18 +241,15 @@ static bool wal_is_long(const struct log_store *s)
  * After large ones it would only write each entry a second time. */
 static bool checkpoint_pays(const struct log_store *s, uint64_t segment_bytes, bool scarce)
 {
-    const bool outgrows = !s->segments.enabled && wal_bytes(s) > segment_bytes;
-    const uint64_t share = is_format_5(s) ? ENTRIES_SHARE : 2;
-    return (wal_is_long(s) || outgrows) &&
-           (scarce || !s->segments.enabled || share * s->wal_entry_bytes < wal_bytes(s));
+    return wal_bytes(s) > segment_bytes ||
+           (wal_is_long(s) && (scarce || ENTRIES_SHARE * s->wal_entry_bytes < wal_bytes(s)));
 }
 
 /* A file whose pages are too large for its commits is not filled. A new member's first file is such a one. */
 static bool roll_is_due(const struct log_store *s, uint64_t segment_bytes)
 {
-    return s->segments.enabled && !s->unclean &&
-           (s->roll_wanted || s->file_damaged || file_bytes(s) >= segment_bytes ||
-            (wal_is_long(s) && s->page_bytes > next_page_bytes(s)));
+    return !s->unclean && (s->roll_wanted || s->file_damaged || file_bytes(s) >= segment_bytes ||
+                           (wal_is_long(s) && s->page_bytes > next_page_bytes(s)));
 }
 
 int log_store_tidy(struct log_store *s, uint64_t segment_bytes, bool scarce, struct err *err)

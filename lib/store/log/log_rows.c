@@ -157,14 +157,14 @@ static size_t run_length(struct entry *const *entries, size_t count)
     return length;
 }
 
-int log_rows_insert(sqlite3_stmt *insert, struct entry *const *entries, size_t count, bool runs,
+int log_rows_insert(sqlite3_stmt *insert, struct entry *const *entries, size_t count,
                     struct err *err)
 {
     int code = 0;
     for (size_t at = 0, length; code == 0 && at < count; at += length) {
         const struct entry *e = entries[at];
-        length = runs ? run_length(entries + at, count - at) : 1;
-        code = length > 1 || (runs && e->frame_bytes > 0)
+        length = run_length(entries + at, count - at);
+        code = length > 1 || e->frame_bytes > 0
                    ? run_insert(insert, entries + at, length, err)
                    : row_insert(insert, e, (int)e->kind, e->crc, slice_of(e->data, e->size), err);
     }

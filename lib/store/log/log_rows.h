@@ -26,7 +26,7 @@ void log_row_release(struct log_row *row);
 int log_rows_last(sqlite3 *db, raft_index *last, struct err *err);
 
 /* Runs LOG_ROW_INSERT until the entries are stored. */
-int log_rows_insert(sqlite3_stmt *insert, struct entry *const *entries, size_t count, bool runs,
+int log_rows_insert(sqlite3_stmt *insert, struct entry *const *entries, size_t count,
                     struct err *err);
 
 /* A walk through consecutive entries, which may lie in several files. */

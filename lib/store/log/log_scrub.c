@@ -3,7 +3,7 @@
  *
  * SQLite reads the headers and the obsolete frames of a WAL only when it opens the file, so damage in them would
  * show at the next start. A pass therefore begins with a roll, which replaces raft.db with a new file, and opens each
- * segment again. A log that has no segments, as before data format 4, is read as it is.
+ * segment again.
  */
 #include <fcntl.h>
 #include <sys/param.h>
@@ -47,7 +47,7 @@ struct log_damage log_store_isolate(struct log_store *s)
     if (i == s->segments.count)
         s->file_damaged = true;
     s->spares.damaged_id = MAX(s->spares.damaged_id, s->segments.list[i].id);
-    return (struct log_damage){s->unreadable, file_end(s, i), s->segments.enabled};
+    return (struct log_damage){s->unreadable, file_end(s, i)};
 }
 
 int log_store_scrub(struct log_store *s, struct scrub_step *step, struct err *err)

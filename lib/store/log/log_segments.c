@@ -55,8 +55,7 @@ int log_segments_load(struct log_segments *g, struct sq_meta *meta, raft_index b
     append(&g->list, 0, (struct log_segment){.id = 1, .first = 1});
     int code = sq_integer(meta->db, "PRAGMA user_version", &version, err);
     g->version = (uint32_t)version;
-    g->enabled = version >= log_format_segmented.version;
-    if (code == 0 && g->enabled)
+    if (code == 0 && version > LOG_VERSION_UNSEGMENTED)
         code = decode(g, meta, err);
     if (code)
         return code;

@@ -29,8 +29,6 @@ struct log_segments {
     struct log_dir *home; /* borrowed */
     raft_id member_id;
     uint32_t version; /* of raft.db */
-    bool
-        enabled; /* raft.db has version 2 or later; otherwise it is the only file, and has no runs */
     struct log_segment *list;
     size_t count;                 /* of the segments, which raft.db follows in `list` */
     struct log_segment *obsolete; /* they await deletion */

@@ -13,7 +13,6 @@
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/base/tuning.h"
-#include "lib/kv/state.h"
 #include "lib/store/log/log_store_internal.h"
 
 static int count_frames(void *argument, sqlite3 *, const char *, int frames)
@@ -149,8 +148,6 @@ struct change {
     raft_index base, last, garbage;
     uint64_t kv_generation;
     raft_index first; /* the first entry that raft.db supplies */
-    bool segmented;
-    uint32_t version;
 };
 
 /* ERR_DISK_FULL may be retried. Any other error is fatal, because only a restart can tell
@@ -207,21 +204,27 @@ static int clean_up(struct log_store *s, struct err *err)
     return code;
 }
 
+static int version_raise(struct log_store *s, struct err *err)
+{
+    char sql[32];
+    snprintf(sql, sizeof(sql), "PRAGMA user_version=%d", LOG_VERSION);
+    const int code = sq_exec(s->db, sql, err);
+    return code ? code
+                : log_segments_store(&s->segments, *log_segments_newest(&s->segments), &s->meta,
+                                     err);
+}
+
 static int begin(struct log_store *s, struct change *c, struct err *err)
 {
     int code = log_store_usable(s, err);
-    *c = (struct change){s->hard,
-                         s->base,
-                         s->last,
-                         s->garbage,
-                         s->kv_generation,
-                         log_segments_newest(&s->segments)->first,
-                         s->segments.enabled,
-                         s->segments.version};
+    *c = (struct change){s->hard,    s->base,          s->last,
+                         s->garbage, s->kv_generation, log_segments_newest(&s->segments)->first};
     if (code == 0 && s->unclean)
         code = clean_up(s, err);
     if (code == 0)
         code = sq_done(s->begin, err);
+    if (code == 0 && s->segments.version < LOG_VERSION)
+        code = version_raise(s, err);
     return code;
 }
 
@@ -229,14 +232,13 @@ static int end(struct log_store *s, const struct change *c, int code, struct err
 {
     const struct log_segment before = *log_segments_newest(&s->segments);
     const struct log_segment newest = {.id = before.id, c->first};
-    if (code == 0 && c->segmented && (!s->segments.enabled || c->first != before.first))
+    if (code == 0 && c->first != before.first)
         code = log_segments_store(&s->segments, newest, &s->meta, err);
     if (code == 0)
         code = sq_done(s->commit, err);
     if (code)
         return failed(s, code);
-    s->segments.enabled = c->segmented;
-    s->segments.version = c->version;
+    s->segments.version = LOG_VERSION;
     if (c->first != before.first || c->base != s->base)
         log_segments_change(&s->segments, newest, c->base);
     show_oldest_end(s);
@@ -310,7 +312,7 @@ static int entries_insert(struct log_store *s, struct change *c, const struct lo
 {
     for (size_t i = 0; i < w->entry_count; i++, c->last++)
         ASSERT(w->entries[i]->index == c->last + 1);
-    return log_rows_insert(s->insert, w->entries, w->entry_count, c->segmented, err);
+    return log_rows_insert(s->insert, w->entries, w->entry_count, err);
 }
 
 /* A run that begins earlier is stored again without its end. */
@@ -327,32 +329,10 @@ static int entries_delete_from(struct log_store *s, struct change *c, raft_index
     if (code == 0 || code == ERR_NOT_FOUND)
         code = sq_done(s->truncate, err);
     if (code == 0 && row.count > 0 && row.entries[0]->index < from)
-        code = log_rows_insert(s->insert, row.entries, from - row.entries[0]->index, true, err);
+        code = log_rows_insert(s->insert, row.entries, from - row.entries[0]->index, err);
     log_row_release(&row);
     c->first = from < c->first ? from : c->first;
     return code;
-}
-
-/* A follower may receive an entry with a frame before it has applied the upgrade. */
-static uint32_t version_needed(const struct log_write *w)
-{
-    bool has_frame = false;
-    for (size_t i = 0; i < w->entry_count; i++)
-        has_frame |= w->entries[i]->frame_bytes > 0;
-    if (has_frame || format_has(w->format, FEATURE_REUSED_WALS))
-        return log_format_compressed.version;
-    return format_has(w->format, FEATURE_LOG_SEGMENTS) ? log_format_segmented.version
-                                                       : log_format.version;
-}
-
-/* Earlier releases refuse the file from then on. */
-static int version_raise(struct log_store *s, struct change *c, uint32_t version, struct err *err)
-{
-    char sql[64];
-    snprintf(sql, sizeof(sql), "PRAGMA user_version=%" PRIu32, version);
-    c->version = version;
-    c->segmented = true;
-    return sq_exec(s->db, sql, err);
 }
 
 static int hard_state_store(struct log_store *s, const struct change *c, struct err *err)
@@ -435,8 +415,6 @@ int log_store_write(struct log_store *s, const struct log_write *writes, size_t 
             ASSERT(w->hard.removed >= c.hard.removed); /* the removal index never decreases */
             c.hard = w->hard;
         }
-        if (code == 0 && version_needed(w) > c.version)
-            code = version_raise(s, &c, version_needed(w), err);
         if (code == 0 && w->truncate_from) {
             ASSERT(w->truncate_from > c.base);
             code = entries_delete_from(s, &c, w->truncate_from, err);

@@ -24,12 +24,11 @@
  * member has ever lost entries that it had acknowledged. The database's user_version is the
  * format version, and its application_id identifies the kind of file.
  *
- * Version 2 belongs to data format 4, and has the same tables. A row may then hold a whole append
- * (log_rows.h), and older entries lie in former files, called segments (log_dir.h), which the row
- * `segments` lists (log_segments.h).
+ * A row may hold a whole append (log_rows.h), and older entries lie in former files, called segments (log_dir.h), which
+ * the row `segments` lists (log_segments.h). The schema cookie of a file that a roll has made is its id plus 2.
  *
- * Version 3 belongs to data format 5. Its entries may have frames (entry.h), and its files may have pages of 1 KiB.
- * The schema cookie of a file that a roll has made is its id plus 2.
+ * That is version 3. Version 2 has no frames (entry.h) and no pages of 1 KiB, and version 1 also lacks runs and segments.
+ * All have the same tables, so the first transaction in such a file raises its version.
  */
 #ifndef RAFTKV_STORE_LOG_STORE_H
 #define RAFTKV_STORE_LOG_STORE_H
@@ -135,8 +134,7 @@ struct log_write {
     raft_index truncate_from; /* first index to delete; 0 for no truncation */
     struct entry *const *entries;
     size_t entry_count;
-    bool marks_end;  /* others will rely on it, so its loss must be noticed (log_end.h) */
-    uint64_t format; /* the data format of the cluster, which decides the version of the file */
+    bool marks_end; /* others will rely on it, so its loss must be noticed (log_end.h) */
     /* Set only in the first write that a member makes in a cluster, and zero otherwise. */
     bool set_cluster;
     struct digest cluster_id;
@@ -206,9 +204,7 @@ int log_store_scrub(struct log_store *s, struct scrub_step *step, struct err *er
 
 struct log_damage {
     raft_index entry; /* the one that could not be read */
-    raft_index last;  /* of its file */
-    /* A compaction up to `last` deletes the file without reading it. That needs a log with segments. */
-    bool separable;
+    raft_index last;  /* of its file, which a compaction up to here deletes without reading it */
 };
 /* Describes the ERR_CORRUPT of the last read or scrub. A damaged raft.db becomes a segment at the next log_store_tidy. */
 struct log_damage log_store_isolate(struct log_store *s);

@@ -14,7 +14,8 @@
 #include "lib/store/sqlite/wal_scan.h"
 #include "lib/store/store_internal.h"
 
-extern const struct sq_format log_format, log_format_segmented, log_format_compressed;
+enum { LOG_VERSION_UNSEGMENTED = 1, LOG_VERSION = 3 };
+extern const struct sq_format log_format, log_format_latest; /* the first accepts every version */
 
 struct log_space {
     int fd;               /* a descriptor separate from SQLite's; -1 until opened */

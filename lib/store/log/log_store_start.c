@@ -30,10 +30,10 @@ static const char schema[] =
     "CREATE TABLE log(idx INTEGER PRIMARY KEY, term INTEGER NOT NULL, "
     "kind INTEGER NOT NULL, crc INTEGER NOT NULL, data BLOB NOT NULL);\n" SQ_META_SCHEMA ";\n";
 
-const struct sq_format log_format = {APPLICATION_ID, 1, schema, nullptr, &log_format_segmented};
-const struct sq_format log_format_segmented = {APPLICATION_ID, 2, schema, nullptr,
-                                               &log_format_compressed};
-const struct sq_format log_format_compressed = {APPLICATION_ID, 3, schema, nullptr, nullptr};
+const struct sq_format log_format_latest = {APPLICATION_ID, LOG_VERSION, schema, nullptr, nullptr};
+static const struct sq_format log_format_2 = {APPLICATION_ID, 2, schema, nullptr,
+                                              &log_format_latest};
+const struct sq_format log_format = {APPLICATION_ID, 1, schema, nullptr, &log_format_2};
 
 /* ---- creating ---- */
 
@@ -103,10 +103,11 @@ static int refuse_missing(struct log_store *s, struct err *err)
 
 static int create(struct log_store *s, const char *name, struct err *err)
 {
+    struct log_segment only = {.id = 1, .first = 1};
     log_end_delete(s->dir);
     int code = sq_exec(s->db, "BEGIN IMMEDIATE", err);
     if (code == 0)
-        code = sq_format_create(s->db, &log_format, err);
+        code = sq_format_create(s->db, &log_format_latest, err);
     if (code == 0)
         code = sq_meta_open(&s->meta, s->db, err);
     if (code == 0)
@@ -125,6 +126,8 @@ static int create(struct log_store *s, const char *name, struct err *err)
         code = sq_meta_set_u64(&s->meta, "kv_generation", 1, err);
     if (code == 0)
         code = log_base_store(&s->meta, 0, 0, &(struct membership){}, err);
+    if (code == 0)
+        code = log_segments_store(&(struct log_segments){.list = &only}, only, &s->meta, err);
     if (code == 0)
         code = sq_exec(s->db, "COMMIT", err);
     if (code)
@@ -424,7 +427,7 @@ static int list_read(struct log_store *s, const struct log_store_state *state, s
     int code = log_segments_load(&s->segments, &s->meta, state->snapshot_index, err);
     if (code == 0)
         code = log_segments_survey(&s->segments, err);
-    if (code == 0 && s->segments.enabled) /* an earlier process may have failed to sync a roll */
+    if (code == 0) /* an earlier process may have failed to sync a roll */
         code = data_dir_sync(&s->home.dir, err);
     return code;
 }

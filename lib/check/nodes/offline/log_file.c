@@ -30,7 +30,6 @@ struct log_file {
     raft_index base, last;
     raft_term base_term;
     uint64_t generation, entry_bytes, segment_bytes;
-    uint64_t format;
     bool has_space; /* space is never scarce, so spares are kept */
 };
 
@@ -56,7 +55,7 @@ static struct entry *draw_entry(struct log_file *f)
     e = entry_alloc(RAFT_NORMAL, command_encoded_bytes(&put));
     command_encode(&put, e->data);
     entry_seal(e);
-    return f->format >= STATE_FORMAT_5 ? command_compress(e) : e;
+    return one_in(f->p, 4) ? e : command_compress(e);
 }
 
 static void draw_hard_state(struct log_file *f, struct log_write *w)
@@ -75,10 +74,7 @@ static void draw_hard_state(struct log_file *f, struct log_write *w)
 
 static void append(struct log_file *f)
 {
-    if (f->format < STATE_FORMAT_5 && one_in(f->p, 8))
-        f->format =
-            f->format == STATE_FORMAT_4 || one_in(f->p, 2) ? STATE_FORMAT_5 : STATE_FORMAT_4;
-    struct log_write w = {.format = f->format};
+    struct log_write w = {};
     struct log_store_stats stats;
     const bool scarce = one_in(f->p, 3) && !f->has_space;
     if (f->hard.term == 0 || one_in(f->p, 4))
@@ -95,8 +91,7 @@ static void append(struct log_file *f)
     REQUIRE(stats.first == f->base + 1 && stats.last == f->last, "raft.db shows wrong indexes");
     const uint64_t wal_bytes = stats.wal_pages * stats.page_bytes;
     REQUIRE(wal_bytes <= f->segment_bytes &&
-                (wal_bytes <= (uint64_t)tuning_default.log_checkpoint_frames * PAGE ||
-                 (f->format >= STATE_FORMAT_4 && !scarce)),
+                (wal_bytes <= (uint64_t)tuning_default.log_checkpoint_frames * PAGE || !scarce),
             "the WAL of raft.db keeps %" PRIu64 " pages", stats.wal_pages);
 }
 
@@ -217,7 +212,6 @@ static void refuse_finding(void *, enum finding kind, const char *line)
     REQUIRE(kind == FINDING_FACT || kind == FINDING_NOTE, "%s", line);
 }
 
-/* Without segments, each row has one entry, and each compacted one must go. */
 static void inspect(struct log_file *f)
 {
     struct log_facts *facts = mem_alloc(sizeof(*facts));
@@ -231,8 +225,6 @@ static void inspect(struct log_file *f)
                 facts->hard.lost_index == f->hard.lost_index && !facts->lacks_wal &&
                 facts->rows >= f->last - f->base,
             "the inspection of raft.db describes it wrongly");
-    REQUIRE(f->format >= STATE_FORMAT_4 || facts->rows == f->last - f->base,
-            "raft.db keeps compacted rows");
 }
 
 void log_file_exercise(struct prng *p)
@@ -270,7 +262,6 @@ void log_file_reuse_wal(void)
                            .generation = 1,
                            .entry_bytes = SPARE_SEGMENT_BYTES / APPEND_MAX,
                            .segment_bytes = SPARE_SEGMENT_BYTES,
-                           .format = STATE_FORMAT_5,
                            .has_space = true};
     MUST(data_dir_open(OFFLINE_HOST, &f->dir, &offline_err));
     start(f, true);
