@@ -15,8 +15,8 @@ load former
 knows_no_archive() { ask "$1" /metrics | grep -x 'raftkv_archives 0'; }
 await_bases() { await_archive "[.lines[] | select(.windows != [])] | length == $1"; }
 
-@test "a line continues through an upgrade from format 2" {
-    start_cluster 1 --data-format 2
+@test "a line continues through an upgrade of the format" {
+    start_cluster 1 --data-format 6
     use_archive
     start_archiver
     ctl put old 1
@@ -31,18 +31,6 @@ await_bases() { await_archive "[.lines[] | select(.windows != [])] | length == $
     archive_is '.lines | length == 1'
 }
 
-@test "a follower of the last release may be the first endpoint" {
-    build_release "$LAST_RELEASE"
-    NODE_PROGRAM=$old_node start_cluster 2
-    upgrade_node node2
-    wait_ready
-    ctl leader transfer node2
-    use_archive
-    archived_endpoints=$(url_of node1),$(url_of node2)
-    start_archiver
-    await_version "$(ctl put key 1)"
-}
-
 # An archiver that gets no terms cannot see at once that a copy of its cluster writes the same line.
 hide_terms() { # NODE
     local port
@@ -51,16 +39,20 @@ hide_terms() { # NODE
     echo "http://127.0.0.1:$port" >"$1.url"
 }
 
-without_terms() { cat "$1.url"; } # NODE
+# The last release still archives without terms, as 0.4.0 did.
+archive_without_terms() { # NODE [OPTION…]
+    build_release "$LAST_RELEASE"
+    PATH=${old_node%/*}:$PATH archived_endpoints=$(<"$1.url") start_archiver "${@:2}"
+}
 
-# Starts an archiver of node1 that gets no terms, and sets original, original_log and line. The node "copy" then gets a copy
+# Starts an archiver of node1, and sets original, original_log and line. The node "copy" then gets a copy
 # of its data directory, and archive.copy is a copy of the archive.
 fork_cluster() { # OPTION… of the archiver
-    start_cluster 1
+    start_cluster 1 --data-format 6
     hide_terms node1
     use_archive
     ctl put key 1
-    archived_endpoints=$(without_terms node1) start_archiver "$@"
+    start_archiver "$@"
     original=$archiver original_log=$archiver_log
     await compgen -G 'archive/*/1/border-*' >/dev/null
     line=$(raftkv-ctl -o json archive status | field '.lines[0].line')
@@ -77,7 +69,7 @@ put_at() { raftkv-ctl --endpoints "$(url_of "$1")" put "$2" "$1"; }
 # Adds the node's log to the line, as an archiver would that has not yet seen the other cluster's entries.
 upload_unchecked() { # NODE
     local object
-    RAFTKV_ARCHIVE=archive.copy archived_endpoints=$(without_terms "$1") start_archiver
+    RAFTKV_ARCHIVE=archive.copy archive_without_terms "$1"
     stop_archiver
     for object in "archive.copy/$line"/log-*; do ln -f "$object" "archive/$line"; done
 }
@@ -85,7 +77,7 @@ upload_unchecked() { # NODE
 # The copy continues the line, and its retention deletes the log that follows the original's last entry.
 outrun_original() {
     put_many copy other 1 8
-    archived_endpoints=$(without_terms copy) start_archiver --base-interval 100ms --keep 0 --keep-daily 0
+    archive_without_terms copy --base-interval 100ms --keep 0 --keep-daily 0
     await_archive '.lines[0].windows[0].first_version > 10'
     stop_archiver
 }
@@ -95,14 +87,41 @@ resume_original() {
     kill -CONT "$original"
 }
 
-@test "two clusters without terms that have written one line leave it, and report the loss" {
+@test "a line that ends without a term or a time is kept whole beside a new one" {
+    local version
+    start_cluster 1 --data-format 6
+    hide_terms node1
+    use_archive
+    archive_without_terms node1
+    version=$(ctl put old 1)
+    stop_node node1
+    restart_node node1 # the last entry is now the leader's empty one
+    await_version $((version + 1))
+    stop_archiver
+    find archive -path '*/1/*' -type f | sort >before
+
+    archived_endpoints=$(<node1.url) launch_archiver
+    await_event 'archiving failed.*sends no nonce'
+    stop_archiver 4
+    start_archiver --base-interval 200ms --keep 0 --keep-daily 0
+    await_event 'line begun.*/1001 .*nothing shows'
+    ctl put new 1
+    await_event 'expired objects deleted'
+    stop_archiver
+    assert_equal "$(find archive -type f | sort | comm -13 - before)" ''
+    raftkv-ctl archive verify
+    run -0 raftkv-ctl archive get --at "$version" state.db
+    assert_output --partial '1 keys'
+}
+
+@test "two clusters that have written one line leave it, and report the loss" {
     fork_cluster --interval 10ms
     resume_original
     await_version "$(put_at node1 key)"
     put_at copy key
     upload_unchecked copy
     await_bases 2
-    archived_endpoints=$(without_terms copy) start_archiver
+    archived_endpoints=$(url_of copy) start_archiver
     await_bases 3
     run -70 raftkv-ctl archive status
     assert_output --partial 'two clusters with one id have written the log'
@@ -119,7 +138,7 @@ resume_original() {
 @test "an archiver that finds a fork as it stops fails, and get refuses the line's end" {
     local version
     fork_cluster --interval 1m
-    archived_endpoints=$(without_terms copy) start_archiver
+    archive_without_terms copy
     put_at copy key
     put_at copy second
     version=$(put_at copy third)
@@ -193,7 +212,7 @@ resume_original() {
     outrun_original
     put_at node1 key
     upload_unchecked node1
-    archived_endpoints=$(without_terms node1) start_archiver
+    archived_endpoints=$(url_of node1) start_archiver
     await_bases 1
     run -70 raftkv-ctl archive status
     assert_output --partial 'two clusters with one id'

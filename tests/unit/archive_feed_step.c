@@ -10,12 +10,6 @@ static const struct {
     {{FEED_RESOLVING, .outcome = FEED_DONE},
      {FEED_COPYING, FEED_NO_PAUSE},
      "a line that was found is copied at once"},
-    {{FEED_RESOLVING, .outcome = FEED_UNPROVED},
-     {FEED_PROVING, FEED_NO_PAUSE},
-     "a line without proof is replayed"},
-    {{FEED_PROVING, .outcome = FEED_BUCKET_FAILED},
-     {FEED_RESOLVING, FEED_RETRY_PAUSE},
-     "a replay that fails proves nothing"},
     {{FEED_COPYING, .outcome = FEED_DONE},
      {FEED_COPYING, FEED_INTERVAL_PAUSE},
      "uploads follow at the interval"},
@@ -76,7 +70,7 @@ static void test_all_facts(void)
         endless += f.stopping && f.overdue && !is_stop_bounded(f);
         silenced += next.state == FEED_WITHDRAWING && !f.retired && !f.is_first_line;
     }
-    is_u64(unproved, 0, "copying begins only after a line was resolved or proved");
+    is_u64(unproved, 0, "copying begins only after a line was resolved");
     is_u64(spinning, 0, "no failure is repeated without a pause");
     is_u64(endless, 0, "an overdue stop ends");
     is_u64(silenced, 0, "an archive that is in use is never withdrawn");

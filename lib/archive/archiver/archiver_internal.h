@@ -4,7 +4,6 @@
  *   stored_settings.c   keeps the archive's settings
  *   feed.c              a thread for each cluster, which copies its log
  *   feed_line.c         chooses the line for that log
- *   feed_proof.c        shows by a replay that the log continues a line
  *   checker.c           one thread for all clusters, which lists their objects and reads them back
  *   base_taker.c        one thread for all clusters, which takes and verifies bases
  *   expiry.c            applies the retention, on that thread
@@ -84,9 +83,9 @@ struct feed {
 
 struct archiver {
     const struct archiver_options *options;
-    _Atomic uint64_t stop_us;    /* when it was told to stop; 0 until then */
-    atomic_bool line_lacks_base; /* a new one does, for which any other base is interrupted */
-    pthread_mutex_t settings_mutex, proof_mutex; /* each lets one thread at a time do that work */
+    _Atomic uint64_t stop_us;       /* when it was told to stop; 0 until then */
+    atomic_bool line_lacks_base;    /* a new one does, for which any other base is interrupted */
+    pthread_mutex_t settings_mutex; /* lets one thread at a time do that work */
 
     pthread_mutex_t mutex;
     pthread_cond_t changed;
@@ -169,9 +168,6 @@ void *checker_main(void *archiver);
 
 /* ---- base_taker.c, expiry.c ---- */
 
-/* Fetches a backup of the feed's cluster, which a majority of its members has confirmed. */
-int base_taker_fetch(struct feed *f, const struct archive *archive, const char *path,
-                     struct backup_facts *facts, struct err *err);
 void *base_taker_main(void *archiver);
 /* Writes the border again, and deletes what has expired if the last base is verified. Unless that base `is_proved` to be readable,
  * it is read first. Failures are logged. */

@@ -47,7 +47,6 @@ static int send_query(struct copier *c, const struct log_query *query, struct lo
         client_free(c->client); /* the endpoints may have changed */
         c->client = nullptr;
         c->cluster_failed = true;
-        c->is_trusted = false;
     }
     return code;
 }
@@ -91,12 +90,9 @@ int feed_read_page(struct copier *c, struct log_position after, struct log_page 
     const int code = feed_request(c, after.index, true, page, err);
     if (code != 0 && c->cluster_failed)
         return code;
-    const enum log_relation relation =
-        code ? LOG_DIFFERS : log_positions_relate(page->after, after);
-    if (relation == LOG_DIFFERS || (relation == LOG_UNPROVED && !c->is_trusted))
+    if (code != 0 || log_positions_relate(page->after, after) != LOG_PROVED)
         return err_set(err, LINE_LOST, "the cluster's log does not continue entry %" PRIu64,
                        after.index);
-    c->is_trusted |= page->terms.len == 0;
     return 0;
 }
 
@@ -128,17 +124,11 @@ static void note_stored(struct copier *c, const struct log_writer *w, bool writt
 {
     struct archiver *a = c->archiver;
     struct feed *f = c->feed;
-    /* Without a nonce, a cluster that was restored since the last request may end with an equal entry. */
-    const bool is_doubtful =
-        c->was_idle && c->archived.nonce == 0 && !c->archived.timed && w->end.timed;
     c->was_idle = w->end.index == c->archived.index;
     c->archived = w->end;
     c->copied_us = clock_now_us();
-    c->is_trusted &= w->end.nonce == 0;
     archiver_lock(a);
     a->has_succeeded |= written;
-    if (is_doubtful)
-        f->doubts++;
     if (f->view.base_ms == 0 && f->complete_ms == 0 && f->base_failure.count == 0)
         a->line_lacks_base = true;
     f->archived = w->end.index;
@@ -265,7 +255,6 @@ static const struct {
     const char *failure; /* the event in the log */
 } states[FEED_ENDED] = {
     [FEED_RESOLVING] = {feed_resolve, "archiving failed"},
-    [FEED_PROVING] = {feed_prove, "archiving failed"},
     [FEED_COPYING] = {copy_log, "archiving failed"},
     [FEED_CONFIRMING] = {confirm, "archiving failed"},
     [FEED_WITHDRAWING] = {withdraw, "withdrawal failed"},
@@ -278,7 +267,7 @@ static enum feed_outcome work(struct copier *c, enum feed_state state, struct er
     err->code = archiver_open(c->archiver, own, &c->archive, err);
     err->code = err->code ? err->code : states[state].work(c, err);
     if (err->code >= 0)
-        return err->code == 0 ? FEED_DONE : err->code == LINE_LOST ? FEED_LINE_LOST : FEED_UNPROVED;
+        return err->code == 0 ? FEED_DONE : FEED_LINE_LOST;
     return c->cluster_failed ? FEED_CLUSTER_FAILED : FEED_BUCKET_FAILED;
 }
 

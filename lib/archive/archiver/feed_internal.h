@@ -5,8 +5,7 @@
 #include "lib/archive/archiver/archiver_internal.h"
 #include "lib/archive/log_object.h"
 
-/* Results that are no errors. They stand for FEED_LINE_LOST and FEED_UNPROVED. */
-enum { LINE_LOST = 1, LINE_UNPROVED = 2 };
+enum { LINE_LOST = 1 }; /* a result that is no error, and stands for FEED_LINE_LOST */
 
 struct copier {
     struct feed *feed;
@@ -22,9 +21,6 @@ struct copier {
 
     uint64_t line;
     struct log_position archived;
-    /* A leader of 0.4.0 sends no nonce. Its log is trusted to continue `archived` if that was proved, and no request has failed
-     * since. */
-    bool is_trusted;
     struct object term;     /* as in struct feed */
     uint64_t idle_until_us; /* no empty object is needed before this time */
     uint64_t copied_us;     /* when the last copy ended, with or without an object */
@@ -32,10 +28,6 @@ struct copier {
     _Atomic uint64_t
         listing_until_us; /* a listing that precedes an upload is given up then; otherwise 0 */
     bool is_first_line;
-
-    uint64_t unproved_line;         /* that FEED_PROVING replays */
-    uint64_t base_awaited_until_us; /* without a base, a line cannot be replayed */
-    bool proof_failed;              /* since a line was last entered */
 };
 
 /* ---- feed.c ---- */
@@ -51,17 +43,11 @@ int feed_read_page(struct copier *c, struct log_position after, struct log_page 
 /* ---- feed_line.c ---- */
 
 int feed_resolve(struct copier *c, struct err *err);
-void feed_enter_line(struct copier *c, const struct inventory *v, uint64_t number,
-                     struct log_position end);
 /* Precedes each upload, and records its term if that is new. Returns LINE_LOST if another cluster writes to the line. */
 int feed_claim_line(struct copier *c, struct log_position first, struct err *err);
 /* Lists the line, and returns LINE_LOST if another archiver has continued it with entries that the cluster lacks. */
 int feed_compare_line(struct copier *c, struct err *err);
 /* Precedes each upload, which ends at `end`. Calls feed_compare_line if there is a reason, and ignores its failure. */
 int feed_require_line(struct copier *c, struct log_position end, struct err *err);
-
-/* ---- feed_proof.c ---- */
-
-int feed_prove(struct copier *c, struct err *err);
 
 #endif

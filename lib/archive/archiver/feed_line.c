@@ -9,12 +9,11 @@
 
 enum {
     CLAIM_US = 2000000,
-    FIRST_BASE_US = 5000000, /* how long a line that another archiver has just begun is awaited */
     FORK_SPREAD = 64, /* both clusters of a fork begin a branch, and must not take the same one */
 };
 
 /* How the cluster's log stands to the end of a line, from the worst to the best. */
-enum standing { FOREIGN, UNRELATED_GAP, GAP, UNPROVED, CONTINUED };
+enum standing { FOREIGN, UNRELATED_GAP, GAP, CONTINUED };
 
 struct candidate {
     enum standing standing;
@@ -23,8 +22,8 @@ struct candidate {
     struct err why; /* it cannot be continued */
 };
 
-void feed_enter_line(struct copier *c, const struct inventory *v, uint64_t number,
-                     struct log_position end)
+static void enter_line(struct copier *c, const struct inventory *v, uint64_t number,
+                       struct log_position end)
 {
     struct feed *f = c->feed;
     archiver_lock(c->archiver);
@@ -51,7 +50,6 @@ void feed_enter_line(struct copier *c, const struct inventory *v, uint64_t numbe
     c->line = number;
     c->archived = end;
     c->copied_us = clock_now_us();
-    c->proof_failed = false;
 }
 
 /* ---- the terms of a line ---- */
@@ -59,8 +57,7 @@ void feed_enter_line(struct copier *c, const struct inventory *v, uint64_t numbe
 /* `end` must be later than the listing. Unless that is `strict`, a term of which the cluster knows nothing counts as its own. */
 static bool has_foreign_term(struct object_list objects, const struct log_page *end, bool strict)
 {
-    for (const struct object *o = objects.at; end->terms.len > 0 && o < objects.at + objects.count;
-         o++) {
+    for (const struct object *o = objects.at; o < objects.at + objects.count; o++) {
         const struct log_position first = {
             .index = o->index, .term = o->term, .nonce = (uint32_t)o->nonce};
         if (o->kind == OBJECT_TERM &&
@@ -204,13 +201,6 @@ static bool has_failed(const struct inventory *v, const struct line *l)
     return last && last->verdict >= (has_records ? BASE_DISPROVED : BASE_FAILED);
 }
 
-static bool awaits_first_base(struct copier *c)
-{
-    c->base_awaited_until_us =
-        c->base_awaited_until_us ? c->base_awaited_until_us : clock_now_us() + FIRST_BASE_US;
-    return clock_now_us() < c->base_awaited_until_us;
-}
-
 static int examine(struct copier *c, const struct inventory *v, const struct log_page *log_end,
                    struct candidate *x, struct err *err)
 {
@@ -237,10 +227,8 @@ static int examine(struct copier *c, const struct inventory *v, const struct log
         x->standing = relation == LOG_PROVED ? GAP : UNRELATED_GAP;
         err_set(&x->why, 0, "the cluster no longer has entry %" PRIu64 "%s", x->end.index + 1,
                 relation == LOG_PROVED ? "" : ", and cannot show that it had those before");
-    } else if (relation == LOG_PROVED || (x->line->window_count > 0 && !c->proof_failed)) {
-        x->standing = relation == LOG_PROVED ? CONTINUED : UNPROVED;
-    } else if (x->line->bases.count == 0 && awaits_first_base(c)) {
-        return err_set(err, LINE_LOST, "line %s has no base yet", x->line->name);
+    } else if (relation == LOG_PROVED) {
+        x->standing = CONTINUED;
     } else {
         err_set(&x->why, 0,
                 "nothing shows that the cluster's log up to entry %" PRIu64 " is that of line %s",
@@ -324,8 +312,8 @@ static int claim_number(struct copier *c, uint64_t *number, struct log_position 
         inventory_release(&v);
         if (code >= 0 && has_objects)
             return err_set(err, LINE_LOST, "another archiver has begun line %" PRIu64, *number);
-        if (code != LINE_LOST || first.nonce == 0)
-            return code == LINE_LOST ? 0 : code;
+        if (code != LINE_LOST)
+            return code;
     }
 }
 
@@ -340,14 +328,18 @@ static int begin_line(struct copier *c, const struct inventory *v, const struct 
     if (code != 0)
         return code;
     c->is_first_line = !best->line;
-    c->is_trusted = page.after.nonce == 0;
+    c->cluster_failed = page.after.nonce == 0;
+    if (c->cluster_failed)
+        return err_set(err, ERR_UNREACHABLE,
+                       "the leader sends no nonce that identifies its log; it must run release "
+                       "0.5.0 or later");
     const struct log_position end = page.after;
     if ((code = claim_number(c, &number, log_page_term(&page, end.index), err)) != 0)
         return code;
     log_write(best->line ? LOG_WARN : LOG_INFO, "line begun",
               "line=%s/%" PRIu64 " index=%" PRIu64 " why=%s", c->feed->name, number, end.index,
               log_quote(best->why.text, why, sizeof(why)));
-    feed_enter_line(c, v, number, end);
+    enter_line(c, v, number, end);
     return 0;
 }
 
@@ -368,7 +360,6 @@ int feed_resolve(struct copier *c, struct err *err)
 {
     struct inventory v = {};
     struct candidate best = {};
-    c->is_trusted = false;
     int code = feed_request(c, 0, false, &(struct log_page){}, err);
     code = code ? code : stored_settings_require(c->archiver, &c->archive, err);
     code = code ? code
@@ -376,13 +367,10 @@ int feed_resolve(struct copier *c, struct err *err)
                                         err);
     code = code ? code : find_best(c, &v, &best, err);
     note_former_id(c, &v);
-    if (code == 0 && best.standing == UNPROVED) {
-        c->unproved_line = best.line->number;
-        code = err_set(err, LINE_UNPROVED, "line %s has yet to be replayed", best.line->name);
-    } else if (code == 0 && best.standing == CONTINUED) {
+    if (code == 0 && best.standing == CONTINUED) {
         if (best.line->number != c->line)
             log_info("line continued", "line=%s index=%" PRIu64, best.line->name, best.end.index);
-        feed_enter_line(c, &v, best.line->number, best.end);
+        enter_line(c, &v, best.line->number, best.end);
     } else if (code == 0) {
         code = begin_line(c, &v, &best, err);
     }

@@ -20,8 +20,7 @@ static struct feed_step after_failure(const struct feed_facts *f)
 {
     if (f->stopping || (f->retired && f->outcome == FEED_CLUSTER_FAILED))
         return at_once(FEED_ENDED);
-    return (struct feed_step){f->state == FEED_COPYING ? FEED_COPYING : FEED_RESOLVING,
-                              FEED_RETRY_PAUSE};
+    return (struct feed_step){f->state, FEED_RETRY_PAUSE};
 }
 
 struct feed_step feed_step(const struct feed_facts *f)
@@ -37,8 +36,6 @@ struct feed_step feed_step(const struct feed_facts *f)
         return after_failure(f);
     if (f->overdue)
         return at_once(FEED_ENDED);
-    if (f->outcome == FEED_UNPROVED && f->state == FEED_RESOLVING)
-        return at_once(FEED_PROVING);
     /* Without the pause, a cluster that drops its log faster than it is read would cause line after line. */
     return (struct feed_step){FEED_RESOLVING, f->has_copied ? FEED_NO_PAUSE : FEED_RETRY_PAUSE};
 }

@@ -2,10 +2,10 @@
  * The states of a feed, which copies the log of one cluster. The feed does the work of its state, and then asks feed_step for the
  * next one. This uses no clock or I/O.
  *
- *     RESOLVING <--> PROVING
- *        ^  |           |
- *        |  v           |
- *      COPYING <--------'
+ *     RESOLVING
+ *        ^  |
+ *        |  v
+ *      COPYING
  *        |  '--> CONFIRMING ---.
  *        '-----> WITHDRAWING --'--> ENDED
  */
@@ -14,7 +14,6 @@
 
 enum feed_state {
     FEED_RESOLVING,   /* finds the line that the cluster's log continues, or begins one */
-    FEED_PROVING,     /* replays a line, because nothing else shows whether it is that one */
     FEED_COPYING,     /* uploads the log up to its present end */
     FEED_CONFIRMING,  /* at a stop: checks that the last upload can be restored */
     FEED_WITHDRAWING, /* tells the cluster not to wait for this archive */
@@ -25,7 +24,6 @@ enum feed_state {
 enum feed_outcome {
     FEED_DONE,
     FEED_LINE_LOST, /* the log may not continue the line */
-    FEED_UNPROVED,
     FEED_BUCKET_FAILED,
     FEED_CLUSTER_FAILED,
     FEED_OUTCOMES
