@@ -22,13 +22,15 @@ zero_pages() { # FILE TEXT
 each_page() { # FORMAT CASES
     local port
     free_port port
-    KV_SQL=$RAFTKV_TEST_TOOLS/kv-sql \
+    (($1 >= 6)) || build_release "$LAST_RELEASE"
+    MAKER=${old_node:-$RAFTKV_BIN/raftkv-node} KV_SQL=$RAFTKV_TEST_TOOLS/kv-sql \
         python3 "$BATS_TEST_DIRNAME/salvage.py" "$RAFTKV_BIN" "$port" "$1" "${RAFTKV_SEED:-1}" "$(by_tier "$2" 0)"
 }
 
 @test "salvage: what is saved and what is listed are the original, in format 2" { each_page 2 4; }
-@test "salvage: what is saved and what is listed are the original, in format 4" { each_page 4 8; }
-@test "salvage: what is saved and what is listed are the original, in format 5" { each_page 5 12; }
+@test "salvage: what is saved and what is listed are the original, in format 4" { each_page 4 6; }
+@test "salvage: what is saved and what is listed are the original, in format 5" { each_page 5 6; }
+@test "salvage: what is saved and what is listed are the original, in format 7" { each_page 7 8; }
 
 @test "salvage: each refusal of a damaged backup names the option, which lists an escaped key" {
     start_node node1

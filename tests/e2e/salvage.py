@@ -1,7 +1,7 @@
 """Damages each page of a store in turn, and salvages it: salvage.py BIN PORT FORMAT SEED COUNT.
 
 What is saved and what is listed must together be the original. COUNT cases are sampled, or all if it is 0. Works in
-the current directory. $KV_SQL is the tool kv-sql.
+the current directory. $KV_SQL is the tool kv-sql, and $MAKER the raftkv-node that writes the original.
 """
 import contextlib
 import http.client
@@ -41,8 +41,8 @@ def ctl(*arguments):
 
 
 @contextlib.contextmanager
-def node(directory, *flags, end=signal.SIGKILL):
-    command = [programs + "/raftkv-node", "--node-id", "n", "--port", port, "--data-dir", directory, *flags]
+def node(directory, *flags, end=signal.SIGKILL, program=programs + "/raftkv-node"):
+    command = [program, "--node-id", "n", "--port", port, "--data-dir", directory, *flags]
     with open("log", "w") as log, subprocess.Popen(command, stderr=log) as process:
         try:
             while True:
@@ -68,13 +68,13 @@ def put(key, size, query=""):
 
 def make_originals():
     """A restore gives the store a log that cannot replace its state."""
-    flags = ("--data-format", str(data_format))
-    with node("first", *flags, end=signal.SIGTERM):
+    maker, flags = os.environ["MAKER"], ("--data-format", str(data_format))
+    with node("first", *flags, end=signal.SIGTERM, program=maker):
         put("seed", 10)
     if data_format == 2:  # as releases up to 0.2.0 have made it, without a pointer map
         subprocess.run([os.environ["KV_SQL"], "first/kv.1.db", "PRAGMA auto_vacuum=NONE; VACUUM"], check=True)
-    assert run("raftkv-node", "restore", "--data-dir", "killed", "first/kv.1.db").returncode == 0
-    with node("killed", *flags, end=signal.SIGTERM):
+    subprocess.run([maker, "restore", "--data-dir", "killed", "first/kv.1.db"], capture_output=True, check=True)
+    with node("killed", *flags, end=signal.SIGTERM, program=maker):
         if data_format > 2:
             ctl("index", "create", "by_f", "--prefix", "k/0", "--path", "/f")
         for i in [*range(150), *range(0, 150, 7)]:
@@ -84,7 +84,7 @@ def make_originals():
             ask("DELETE", f"/kv/k/{i:03}")
         before = items()
     shutil.copytree("killed", "stopped")
-    with node("killed", *flags):
+    with node("killed", *flags, program=maker):
         for i in range(12):
             put(f"late/{i:02}", 3000)
         return before, items()

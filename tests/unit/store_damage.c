@@ -402,7 +402,7 @@ static void test_foreign(void)
     is_i64(kv_writer_open(dir, 1, nullptr, &w, &err), ERR_CORRUPT, "a kv.db with nothing in it");
     has_str(err.text, "kv.1.db: the database is empty", "is told to be one");
     must(kv_store_prepare(dir, 5, true, &err) == 0);
-    verify_sql(path, "kv.5.db", "PRAGMA user_version=7");
+    verify_sql(path, "kv.5.db", "PRAGMA user_version=8");
     is_i64(kv_writer_open(dir, 5, nullptr, &w, &err), ERR_CORRUPT, "a newer kv.db");
     has_str(err.text, "newer", "is told to be newer");
     verify_sql(path, "kv.5.db",

@@ -345,7 +345,7 @@ static const struct damage damages[] = {
     {"UPDATE meta SET value=zeroblob(120) WHERE name='header'", "row 'header'", nullptr},
     {"DELETE FROM meta WHERE name='events_trimmed'", "row 'events_trimmed'", nullptr},
     {"PRAGMA user_version=2", "does not match format 2", nullptr},
-    {"PRAGMA user_version=7", "format 7 is newer", nullptr},
+    {"PRAGMA user_version=8", "format 8 is newer", nullptr},
 };
 
 static void note_wrong(void *findings, enum finding kind, const char *text)

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "lib/base/mem.h"
+#include "lib/store/migrate/migrate_internal.h"
 #include "lib/store/state/kv_file_internal.h"
 #include "tests/unit/store.h"
 #include "tests/unit/tap.h"
@@ -29,7 +30,7 @@ static void file_create(uint64_t format)
     snprintf(path, sizeof(path), "%s/kv.1.db", dir);
     must(sq_open(path, SQ_WRITE | SQ_SUMS, &db, nullptr) == 0);
     must(sq_exec(db, "PRAGMA synchronous=OFF; BEGIN", nullptr) == 0);
-    must(kv_file_switch(db, STATE_FORMAT_2, format, nullptr) == 0 &&
+    must(migrate_schema(db, STATE_FORMAT_2, format, nullptr) == 0 &&
          sq_exec(db, "COMMIT", nullptr) == 0);
 }
 

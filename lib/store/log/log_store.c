@@ -14,6 +14,7 @@
 #include "lib/base/mem.h"
 #include "lib/base/tuning.h"
 #include "lib/store/log/log_store_internal.h"
+#include "lib/store/migrate/migrate_internal.h"
 
 static int count_frames(void *argument, sqlite3 *, const char *, int frames)
 {
@@ -204,16 +205,6 @@ static int clean_up(struct log_store *s, struct err *err)
     return code;
 }
 
-static int version_raise(struct log_store *s, struct err *err)
-{
-    char sql[32];
-    snprintf(sql, sizeof(sql), "PRAGMA user_version=%d", LOG_VERSION);
-    const int code = sq_exec(s->db, sql, err);
-    return code ? code
-                : log_segments_store(&s->segments, *log_segments_newest(&s->segments), &s->meta,
-                                     err);
-}
-
 static int begin(struct log_store *s, struct change *c, struct err *err)
 {
     int code = log_store_usable(s, err);
@@ -224,7 +215,7 @@ static int begin(struct log_store *s, struct change *c, struct err *err)
     if (code == 0)
         code = sq_done(s->begin, err);
     if (code == 0 && s->segments.version < LOG_VERSION)
-        code = version_raise(s, err);
+        code = migrate_log(s, err);
     return code;
 }
 

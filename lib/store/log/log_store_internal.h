@@ -15,6 +15,8 @@
 #include "lib/store/store_internal.h"
 
 enum { LOG_VERSION_UNSEGMENTED = 1, LOG_VERSION = 3 };
+enum { LOG_APPLICATION_ID = 0x524b564c /* "RKVL" */ };
+extern const char log_schema[];
 extern const struct sq_format log_format, log_format_latest; /* the first accepts every version */
 
 struct log_space {

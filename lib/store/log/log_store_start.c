@@ -25,15 +25,12 @@
 #include "lib/store/sqlite/wal_scan.h"
 #include "lib/store/state/kv_file_internal.h"
 
-enum { APPLICATION_ID = 0x524b564c /* "RKVL" */ };
-static const char schema[] =
+const char log_schema[] =
     "CREATE TABLE log(idx INTEGER PRIMARY KEY, term INTEGER NOT NULL, "
     "kind INTEGER NOT NULL, crc INTEGER NOT NULL, data BLOB NOT NULL);\n" SQ_META_SCHEMA ";\n";
 
-const struct sq_format log_format_latest = {APPLICATION_ID, LOG_VERSION, schema, nullptr, nullptr};
-static const struct sq_format log_format_2 = {APPLICATION_ID, 2, schema, nullptr,
-                                              &log_format_latest};
-const struct sq_format log_format = {APPLICATION_ID, 1, schema, nullptr, &log_format_2};
+const struct sq_format log_format_latest = {LOG_APPLICATION_ID, LOG_VERSION, log_schema, nullptr,
+                                            nullptr};
 
 /* ---- creating ---- */
 

@@ -10,6 +10,7 @@
 #include "lib/kv/repair.h"
 #include "lib/kv/watch/history.h"
 #include "lib/store/backup/backup.h"
+#include "lib/store/migrate/migrate_internal.h"
 #include "lib/store/salvage/collect_internal.h"
 
 /* ---- correcting ---- */
@@ -165,8 +166,8 @@ static int head_read(struct rebuild *b)
     membership_read(b);
     const bool has_header = header_read(s, &h->header) || version == STATE_FORMAT_2 ||
                             (version == 0 && b->found.meta_whole && !b->found.upgraded);
-    if (!has_header)
-        h->header.format = version ? version : STATE_FORMAT_LATEST;
+    if (!has_header) /* a guess must not upgrade the store, or promise what its rows may lack */
+        h->header.format = version ? version : STATE_FORMAT_SERVED;
     if (h->header.mirror_role == MIRROR_COPYING)
         return err_set(b->err, ERR_CORRUPT, "%s: " BACKUP_COPY_INCOMPLETE, b->sink->in.shown);
     if (h->applied == 0 || !has_header)
@@ -389,7 +390,7 @@ static int file_create(struct rebuild *b)
     if (code == 0)
         code = sq_exec(b->db, "PRAGMA synchronous=OFF; PRAGMA cache_size=-65536; BEGIN", b->err);
     if (code == 0 && format_has(format, FEATURE_SYSTEM_TABLE))
-        code = kv_file_switch(b->db, STATE_FORMAT_2, format, b->err);
+        code = migrate_schema(b->db, STATE_FORMAT_2, format, b->err);
     if (code == 0 && format_has(format, FEATURE_SYSTEM_TABLE))
         code = sq_prepare(b->db,
                           format_has(format, FEATURE_COMPRESSED_VALUES) ? KV_LARGE_INSERT_FRAME

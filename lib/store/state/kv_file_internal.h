@@ -118,9 +118,6 @@ void kv_file_admit_views(struct data_dir *dir);
 /* ---- kv_format.c ---- */
 
 int kv_file_format(sqlite3 *db, uint64_t *format, struct err *err);
-/* Takes the file to a later format, inside the caller's transaction. In format 5, a small file
- * also gets blocks. */
-int kv_file_switch(sqlite3 *db, uint64_t from, uint64_t to, struct err *err);
 /* These set and return ERR_CORRUPT. */
 int kv_damaged(sqlite3 *db, const char *table, const char *what, struct err *err);
 int kv_value_missing(sqlite3 *db, uint64_t id, struct err *err);

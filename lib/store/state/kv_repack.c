@@ -7,6 +7,7 @@
  * so the journal stays empty.
  */
 #include "lib/store/state/kv_repack.h"
+#include "lib/store/migrate/migrate_internal.h"
 
 #include <string.h>
 
@@ -396,7 +397,7 @@ static int create(struct kv_repack *c, uint64_t format, struct err *err)
     if (code == 0)
         code = sq_format_create(c->db, &kv_format, err);
     if (code == 0 && format_has(format, FEATURE_SYSTEM_TABLE))
-        code = kv_file_switch(c->db, STATE_FORMAT_2, format, err);
+        code = migrate_schema(c->db, STATE_FORMAT_2, format, err);
     if (code == 0)
         c->rows = kv_rows_writer_new(c->db);
     return code;

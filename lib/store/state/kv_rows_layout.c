@@ -86,31 +86,6 @@ int kv_rows_audit(sqlite3 *db, struct err *err)
     return code == ERR_NOT_FOUND ? 0 : code;
 }
 
-int kv_rows_convert(sqlite3 *db, bool to_blocks, struct err *err)
-{
-    struct kv_rows_writer *w = kv_rows_writer_new(db);
-    int code = 0;
-    kv_rows_writer_assume(w, to_blocks ? KV_LAYOUT_BLOCKS : KV_LAYOUT_TABLES);
-    for (enum kv_table table = 0; table < KV_TABLES && code == 0; table++) {
-        struct kv_rows *c = kv_rows_new(db, table);
-        struct kv_stored s;
-        kv_rows_assume(c, to_blocks ? KV_LAYOUT_TABLES : KV_LAYOUT_BLOCKS);
-        kv_rows_seek(c, (struct slice){}, false, KV_PARTS_ALL);
-        while (code == 0 && (code = kv_rows_next(c, &s, err)) == 0)
-            code = kv_rows_put(w, table, &s, nullptr, nullptr, err);
-        code = code == ERR_NOT_FOUND ? 0 : code;
-        kv_rows_free(c);
-    }
-    code = kv_rows_finish(w, code, err);
-    kv_rows_writer_free(w);
-    if (code)
-        return code;
-    return sq_exec(db,
-                   to_blocks ? "DELETE FROM kv; DELETE FROM system; DELETE FROM landmarks"
-                             : "DELETE FROM blocks; DELETE FROM block_starts",
-                   err);
-}
-
 /* ---- rows in SQL tables ---- */
 
 bool kv_stored_hash(struct kv_stored *s, struct slice hash)

@@ -1,6 +1,6 @@
 /*
  * The writer's changes to the tables of a state file, other than sessions and meta. kv_tables.c
- * writes memtables, and kv_cleanup.c removes old events and moves large values.
+ * writes memtables, and kv_cleanup.c removes old events.
  *
  * The functions that take a `head` run inside the writer's transaction, and update `head` to match.
  */
@@ -54,24 +54,23 @@ int kv_tables_flush(struct kv_tables *t, struct kv_head *head, const struct memt
                     uint64_t trim_budget, struct err *err);
 
 /*
- * The next four functions stop when they have done about `budget` bytes of work, which is an
+ * The next two functions stop when they have done about `budget` bytes of work, which is an
  * estimate of what they add to the WAL. They always make some progress.
  */
 
 /* Removes events up to the floor, with their landmarks and the large values that they own. From
  * format 4 on, deletes leave tombstones. */
 int kv_tables_trim(struct kv_tables *t, struct kv_head *head, uint64_t budget, struct err *err);
-/* Moves large values of format 2 to table large, in key order from head->unmoved. */
-int kv_tables_move(struct kv_tables *t, struct kv_head *head, uint64_t budget, struct err *err);
-/* Moves those of the keys that a memtable changes, from its change `*done` on, and advances
- * `*done`. */
-int kv_tables_move_for(struct kv_tables *t, const struct memtable *m, uint32_t *done,
-                       uint64_t budget, struct err *err);
 /* Shortens a file that has a pointer map by up to about `*pages` free pages, and subtracts them
  * (kv_shrink.c). */
 int kv_tables_vacuum(struct kv_tables *t, uint64_t *pages, uint64_t budget, struct err *err);
 
 /* ---- shared by these files ---- */
+
+static inline void kv_spend(uint64_t *budget, uint64_t bytes)
+{
+    *budget -= bytes < *budget ? bytes : *budget;
+}
 
 /* Accounts for the handling of one row or event with this many bytes, and rests from time to time. */
 int kv_tables_pace(struct kv_tables *t, size_t bytes, struct err *err);

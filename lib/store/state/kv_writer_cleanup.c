@@ -1,5 +1,6 @@
 /* The writer's work between flushes: it removes old events, moves large values, and shrinks kv.db. */
 #include "lib/base/mem.h"
+#include "lib/store/migrate/migrate_internal.h"
 #include "lib/store/state/kv_writer_internal.h"
 
 static bool has_rows_to_tidy(const struct kv_writer *w)
@@ -38,7 +39,7 @@ int kv_writer_cleanup(struct kv_writer *w, struct err *err)
     if (code == 0 && atomic_load(&w->untrimmed))
         code = kv_tables_trim(&w->tables, head, writer_cleanup_budget(w), err);
     else if (code == 0)
-        code = kv_tables_move(&w->tables, head, writer_cleanup_budget(w), err);
+        code = migrate_large_values(&w->tables, head, writer_cleanup_budget(w), err);
     if (code == 0)
         code = kv_head_write_format(&w->meta, head, err);
     return writer_end_flush(w, head, code, err);

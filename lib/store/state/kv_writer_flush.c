@@ -7,6 +7,7 @@
 #include "lib/base/mem.h"
 #include "lib/base/tuning.h"
 #include "lib/kv/mirror/mirror.h"
+#include "lib/store/migrate/migrate_internal.h"
 #include "lib/store/sqlite/write_pace.h"
 #include "lib/store/state/kv_writer_internal.h"
 
@@ -127,14 +128,7 @@ static int header_flush(struct kv_writer *w, struct kv_head *head, const struct 
     if (!state_upgraded(&head->header))
         return 0;
     if (head->header.format != w->head.header.format)
-        code = kv_file_switch(w->db, state_format(&w->head.header), head->header.format, err);
-    if (code == 0 && state_has(&head->header, FEATURE_TOMBSTONES) &&
-        !state_has(&w->head.header, FEATURE_TOMBSTONES))
-        code = sq_meta_set_bytes(&w->meta, "tombstones", slice_str(""), err);
-    if (!state_upgraded(&w->head.header)) {
-        head->unmoved[0] = 0; /* the lowest key */
-        head->unmoved_len = head->keys > 0;
-    }
+        code = migrate_state(&w->meta, state_format(&w->head.header), head, err);
     return code ? code : kv_tables_upgraded(&w->tables, head->header.format, err);
 }
 
@@ -190,20 +184,4 @@ int kv_writer_flush(struct kv_writer *w, const struct memtable *m, struct digest
         *keys = w->head.keys;
     }
     return code;
-}
-
-int kv_writer_make_way(struct kv_writer *w, const struct memtable *m, struct err *err)
-{
-    uint32_t done = w->way_made, count = memtable_row_count(m);
-    int code = writer_may_flush(w, err);
-    if (code || w->head.unmoved_len == 0 || done == count)
-        return code;
-    code = writer_begin_flush(w, err);
-    if (code == 0)
-        code = kv_tables_move_for(&w->tables, m, &done, writer_cleanup_budget(w), err);
-    code = writer_end_flush(w, mem_dup(&w->head, sizeof(w->head)), code, err);
-    if (code)
-        return code;
-    w->way_made = done;
-    return done < count ? err_set(err, ERR_AGAIN, "%s: more values must be moved", w->name) : 0;
 }
