@@ -36,7 +36,6 @@ enum {
     SPACE_KV_SLACK = 8 << 20,
     SPACE_KV_WEIGHT = 4,
     SPACE_RESERVE_MIN = 12 << 20,
-    SPACE_LOG_REUSED = 16 << 20, /* the most by which the log's free pages lower the reserve */
     /* On a nearly full disk, the trailing log and a segment may each take this part of the free
      * space, within the two bounds that follow. The space is also measured after that much. */
     SPACE_SMALL_SHARE = 16,
@@ -291,13 +290,10 @@ void space_start(struct member *me)
     }
 }
 
-/* Returns the free space below which writes are refused. The log has free pages if its file system
- * cannot punch holes. */
-static uint64_t reserve_of(const struct member *me, const struct machine_stats *m,
-                           const struct log_store_stats *log)
+/* Returns the free space below which writes are refused. */
+static uint64_t reserve_of(const struct member *me, const struct machine_stats *m)
 {
-    uint64_t reused = SPACE_KV_WEIGHT * above(m->kv_free_bytes, SPACE_KV_SLACK) +
-                      min_u64(log->free_bytes, SPACE_LOG_REUSED);
+    uint64_t reused = SPACE_KV_WEIGHT * above(m->kv_free_bytes, SPACE_KV_SLACK);
     return max_u64(above(MEMBER_DISK_RESERVE, reused),
                    max_u64(above(SPACE_RESERVE_MIN, me->ballast.bytes), SPACE_FLOOR));
 }
@@ -329,12 +325,11 @@ void space_poll(struct member *me, uint64_t now_us)
     replica_state_bytes(me->replica, state_bytes(&m));
     bool fails = d.full || m.flush_failing;
     uint64_t needed = flush_needs(&m) + bulk_needs(me, &m);
-    uint64_t reserve = reserve_of(me, &m, &d.log), ballast = me->ballast.bytes;
+    uint64_t reserve = reserve_of(me, &m), ballast = me->ballast.bytes;
     bool wanted = d.full || wants_ballast(me, needed + replica_reserved_space(me->replica));
     ballast_keep(me, above(me->least_free, reserve + needed), wanted, fails);
     reserve += ballast_to_come(&me->ballast);
-    uint64_t left =
-        min_u64(above(me->disk_free + ballast, needed), log_free + d.log.free_bytes + ballast);
+    uint64_t left = min_u64(above(me->disk_free + ballast, needed), log_free + ballast);
     /* Splits add their pages to the WAL and to kv.db. They may use half of the reserve. */
     uint64_t splits = above(2 * split_bytes(&m, m.memtable_rows), reserve / 2);
     uint64_t space = me->space_gone ? 0 : above(left, ballast + reserve + splits);

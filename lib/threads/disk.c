@@ -20,9 +20,6 @@ enum {
     DISK_RETRY_MS = 50,   /* the interval between retries while the disk is full */
     DISK_READ_US = 10000, /* the time limit of one log read */
     DISK_READERS = 2 * RAFT_MEMBERS_MAX,
-    /* While writes are arriving, returning free space to the file system pauses for this many
-     * times as long as it works. */
-    DISK_RESTS = 9,
 };
 
 /* A sequential reader of the log: a lagging follower, or this node's state machine. */
@@ -47,8 +44,6 @@ struct disk {
     raft_index commit_noted;
     uint64_t commit_noted_us;
     uint64_t quota_us;      /* when the quota was last checked */
-    uint64_t rested_us;     /* if `written`, no space is returned before this time */
-    bool written;           /* writes have arrived since space was last returned */
     uint64_t bytes_written; /* the total size of all entries written */
     struct log_reader readers[DISK_READERS];
     unsigned readers_seen;
@@ -333,24 +328,6 @@ static void ask_quota(struct disk *d)
     }
 }
 
-/* Returns true if free space should be returned to the file system now. This is paced, because
- * punching holes is slow on a disk that discards blocks. */
-static bool gives_space(const struct disk *d)
-{
-    return log_store_has_space(d->store) &&
-           (!d->written || atomic_load(&d->scarce) || clock_now_us() >= d->rested_us);
-}
-
-static int give_space(struct disk *d, struct err *err)
-{
-    uint64_t began_us = clock_now_us();
-    int code = log_store_give_space(d->store, err);
-    uint64_t now_us = clock_now_us(), rest_us = DISK_RESTS * (now_us - began_us);
-    d->rested_us = now_us + (rest_us < DISK_IDLE_US ? rest_us : DISK_IDLE_US);
-    d->written = false;
-    return code;
-}
-
 /* A note costs a system call, so a busy thread makes it as seldom as an idle one. */
 static void note_commit(struct disk *d)
 {
@@ -379,7 +356,6 @@ static bool disk_batch(void *self, struct work_list *list)
     while ((w = STAILQ_FIRST(list)) != nullptr) {
         if (w->kind == DISK_WRITE) {
             run_writes(d, list);
-            d->written = true;
         } else {
             STAILQ_REMOVE_HEAD(list, link);
             run_other(d, w);
@@ -389,8 +365,8 @@ static bool disk_batch(void *self, struct work_list *list)
         code = cut(d, &err);
     else if (idle && log_store_compacting(d->store))
         code = log_store_compact_slice(d->store, &err);
-    else if (idle && gives_space(d))
-        code = give_space(d, &err);
+    else if (idle && log_store_has_space(d->store))
+        code = log_store_give_space(d->store, &err);
     ask_quota(d);
     note_commit(d);
     uint32_t segment_bytes = atomic_load(&d->segment_bytes);
@@ -408,7 +384,7 @@ static bool disk_batch(void *self, struct work_list *list)
     if (code == ERR_DISK_FULL)
         pause_ms(DISK_RETRY_MS);
     return code == ERR_DISK_FULL || wants_cut(d) || log_store_compacting(d->store) ||
-           gives_space(d);
+           log_store_has_space(d->store);
 }
 
 int disk_start(struct log_store *store, struct done_queue *done,

@@ -80,8 +80,7 @@ struct worker *disk_worker(struct disk *d);
 /* Announces a compaction, which the caller must also post. A write that waits for disk space
  * blocks the queue, and may need the space that this compaction frees. */
 void disk_want_cut(struct disk *d, const struct disk_compact *c);
-/* While disk space is scarce, the log's free space is returned to the file system without the
- * usual pauses that make way for writes. */
+/* While disk space is scarce, the WAL is kept short, and no spare segment is kept. */
 void disk_scarce(struct disk *d, bool scarce);
 /* The thread notes this entry for the next start within half a second. */
 void disk_commit(struct disk *d, struct log_commit commit);

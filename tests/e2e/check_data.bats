@@ -231,7 +231,7 @@ one_stopped() {
     local dir
     one_stopped
     cp -r "$dir" "$BATS_TEST_TMPDIR/other"
-    # The entries before the switch to format 4 have a row each.
+    # The first entries are written one at a time, and so have a row each.
     sqlite3 "$dir/raft.db" "UPDATE log SET data=x'00' WHERE idx=1; DELETE FROM log WHERE idx=2"
     run check data "$dir"
     assert_failure 9

@@ -53,10 +53,6 @@ ends_within_ms() { # NODE MS: of the signal, by the times of the files that tell
     timed "$stop_ms" "$2"
 }
 
-disk_thread_of() { # NODE
-    grep -lx raftkv-disk /proc/"$(pid_of "$1")"/task/*/comm | cut -d/ -f5
-}
-
 # ---- a file system of its own, which only root can make
 
 small_disk() { # MIB

@@ -134,7 +134,7 @@ never_fills() { # MIB WRITES ERRORS_ALLOWED [FLAG…]
 }
 
 @test "one large key written over and over never fills a small disk" {
-    never_fills 300 500 none --data-format 2
+    never_fills 300 500 none --history-size 1MiB
 }
 
 # Every value now passes through the write buffer, for which the disk must have space twice. A small
@@ -224,23 +224,48 @@ deleted_values() { # NODE COUNT
     wait_until "$E2E_WAIT_SECONDS" large_put_answers 200
 }
 
-# A copy of kv.db would drop the segment too, so the keys differ and the new format keeps the layout of the file.
-@test "the log that an upgrade leaves in one segment gives way when others fill the disk" {
-    small_disk 500
-    start_node node1 --data-dir "$small/data" --data-format 3
+# Leaves a raft.db of version 1 with 120 MB, of which the last 24 MB are not in kv.db.
+large_old_log() {
+    small_disk 1000
+    build_release "$LAST_RELEASE"
+    NODE_PROGRAM=$old_node start_node node1 --data-dir "$small/data" --data-format 3
     wait_ready
-    "$RAFTKV_BIN/raftkv-bench" --endpoints "$(url_of node1)" -w put --keys 1000000 --value-size 500000 -c 1 -n 140 \
-        --warmup 0s --timeout 30s >/dev/null
-    "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of node1)" upgrade --data-format 4
-    rolled() { put_done node1 && [ -e "$small/data/raft.db-segment-1" ]; }
-    wait_until "$E2E_WAIT_SECONDS" rolled
+    head -c 1000000 /dev/urandom >"$BATS_TEST_TMPDIR/value"
+    put_values() { curl -sSf -X PUT -H Expect: --data-binary "@$BATS_TEST_TMPDIR/value" "$(url_of node1)/kv/$1" >/dev/null; }
+    put_values 'a[1-96]'
+    flushed node1
+    put_values 'b[1-24]'
+    kill_node node1
+    (($(stat -c %s "$small/data/raft.db") > 110000000))
+}
+
+log_is_small() {
+    rm -f "$small"/data/.lost-* # a test build keeps deleted files until the directory is synced
+    [ "$(du -cm "$small"/data/raft.db* | awk 'END { print $1 }')" -le 10 ]
+}
+
+# bats test_tags=full
+@test "the log that an old format has left in one segment gives way when others fill the disk" {
+    large_old_log
+    start_node node1 --data-dir "$small/data"
+    wait_until "$E2E_WAIT_SECONDS" test -e "$small/data/raft.db-segment-1"
+    wait_ready
     flushed --to-wal node1
     filled() { fallocate -l "$(($(free_mib) - 20))M" "$small/others"; } # a checkpoint may take space meanwhile
-    [ -e "$small/data/raft.db-segment-1" ]
     wait_until "$E2E_WAIT_SECONDS" filled
-    wait_until "$E2E_WAIT_SECONDS" test ! -e "$small/data/raft.db-segment-1"
-    rm -f "$small"/data/.lost-* # a test build keeps deleted files until the directory is synced
+    wait_until "$E2E_WAIT_SECONDS" log_is_small
     wait_until "$E2E_WAIT_SECONDS" put_done node1
+}
+
+# The flush needs more than the ballast, so it depends on the space of the log's older part.
+@test "and also if the disk is full before the node starts" {
+    large_old_log
+    dd if=/dev/zero of="$small/others" bs=1M 2>/dev/null || true
+    start_node node1 --data-dir "$small/data"
+    deletes() { http DELETE node1 '/kv?prefix=a' && [ "$http_status" = 200 ]; }
+    wait_until "$E2E_WAIT_SECONDS" deletes
+    wait_until "$E2E_WAIT_SECONDS" put_done node1
+    curl -sSf "$(url_of node1)/kv/b24?raw" | cmp - "$BATS_TEST_TMPDIR/value"
 }
 
 @test "a node goes on writing when no further file can be created" {
@@ -458,43 +483,6 @@ long_keys() { # FIRST: sends a batch of 500 keys of 1 KiB, each of which takes a
     [ "$(metric_of node1 raftkv_disk_free_bytes)" -lt 20000000 ]
     rm "$small/others"
     wait_until "$E2E_WAIT_SECONDS" put_done node1
-}
-
-overwrite() { # FLAG…: of raftkv-bench
-    "$RAFTKV_BIN/raftkv-bench" --endpoints "$(url_of node1)" -w put --keys 1 "$@" >/dev/null
-}
-
-@test "where holes take long, the log rests between them while clients write" {
-    local calls=$BATS_TEST_TMPDIR/calls
-    needs_speed 'a load under which a write always waits'
-    small_disk 2000
-    # Format 4 deletes whole segments instead.
-    start_node node1 --data-dir "$small/data" --data-format 3 --trailing-entries 1000
-    wait_ready
-    overwrite --value-size 1048576 -c 1 -n 100
-    strace -ttt -o "$calls" -e trace=fallocate -e inject=fallocate:delay_exit=30000 \
-        -p "$(disk_thread_of node1)" 2>/dev/null 3>&- 4>&- &
-    wait_until "$E2E_WAIT_SECONDS" test -e "$calls"
-    "$RAFTKV_BIN/raftkv-bench" --endpoints "$(url_of node1)" -w put --keys 1 -c 16 -d 60s >/dev/null 2>&1 3>&- 4>&- &
-    echo $! >>"$BATS_TEST_TMPDIR/scripted.pids"
-    holes() { [ "$(grep -c PUNCH_HOLE "$calls")" -ge 6 ]; }
-    wait_until "$E2E_WAIT_SECONDS" holes
-    # Nine times 30 ms, but for the moments when no write waits.
-    grep -m 6 PUNCH_HOLE "$calls" | awk 'NR > 1 && $1 - last > 0.27 { rests++ } { last = $1 } END { exit rests < 3 }'
-}
-
-@test "where the log's room cannot be given back, it is not taken for the state's" {
-    small_disk 700
-    start_node node1 --data-dir "$small/data" --data-format 2 # a trimmed history would leave free pages in kv.db
-    wait_ready
-    strace -o /dev/null -e trace=fallocate -e inject=fallocate:error=EOPNOTSUPP \
-        -p "$(disk_thread_of node1)" 2>/dev/null 3>&- 4>&- &
-    overwrite --value-size 1048576 -c 1 -n 120
-    overwrite -c 16 -n 11000 # push them out of the log
-    wait_until "$E2E_WAIT_SECONDS" grep -q 'no holes' "$(log_of node1)"
-    fill_until_refused node1 44
-    deletes() { http DELETE node1 /kv/probe && [ "$http_status" = 200 ]; }
-    wait_until "$E2E_WAIT_SECONDS" deletes
 }
 
 # bats test_tags=timed

@@ -170,7 +170,6 @@ static void slow_holes(void)
 static void failed_hole(void)
 {
     struct fixture f = {};
-    struct log_store_stats stats;
 
     REQUIRE(data_dir_open(store_fresh_path("failed"), &f.dir, nullptr) == 0);
     open_store(&f);
@@ -178,14 +177,11 @@ static void failed_hole(void)
     cut(&f, f.last - 1);
     hole_errno = ENOSPC;
     idle(&f);
-    log_store_stats(f.store, &stats);
-    CHECK(stats.free_bytes > 50 * MIB);
+    CHECK(on_disk(&f) > 50 * MIB);
     for (uint64_t until_us = clock_now_us() + 10000000; !log_store_has_space(f.store);
          usleep(10000))
         REQUIRE(clock_now_us() < until_us);
     idle(&f);
-    log_store_stats(f.store, &stats);
-    CHECK_EQ(stats.free_bytes, 0);
     CHECK(on_disk(&f) < 40 * MIB);
     close_store(&f);
     data_dir_close(f.dir);

@@ -18,6 +18,7 @@ enum {
     SMALL_COMMIT_BYTES = 32 << 10,
     /* The WAL is checkpointed if its entries make up less than this part of it. */
     ENTRIES_SHARE = 5,
+    FLUSH_COPIES = 3, /* a flush may need this many times the size of its entries */
 };
 
 const uint32_t log_segment_bytes_default = 8 << 20;
@@ -245,11 +246,22 @@ static bool checkpoint_pays(const struct log_store *s, uint64_t segment_bytes, b
            (wal_is_long(s) && (scarce || ENTRIES_SHARE * s->wal_entry_bytes < wal_bytes(s)));
 }
 
+/* A segment frees nothing until kv.db has all of its entries, and that flush may depend on the space of the older ones. A large
+ * file therefore returns its space through holes (log_space.c) for as long as the disk could not take such a flush. */
+static bool must_shrink_first(const struct log_store *s)
+{
+    const struct log_space *r = &s->space;
+    return r->pages > tuning_default.log_kept_pages && r->pages > r->free &&
+           data_dir_log_free_bytes(s->dir) / FLUSH_COPIES <
+               (uint64_t)(r->pages - r->free) * s->page_bytes;
+}
+
 /* A file whose pages are too large for its commits is not filled. A new member's first file is such a one. */
 static bool roll_is_due(const struct log_store *s, uint64_t segment_bytes)
 {
-    return !s->unclean && (s->roll_wanted || s->file_damaged || file_bytes(s) >= segment_bytes ||
-                           (wal_is_long(s) && s->page_bytes > next_page_bytes(s)));
+    const bool wanted = s->roll_wanted || file_bytes(s) >= segment_bytes ||
+                        (wal_is_long(s) && s->page_bytes > next_page_bytes(s));
+    return !s->unclean && (s->file_damaged || (wanted && !must_shrink_first(s)));
 }
 
 int log_store_tidy(struct log_store *s, uint64_t segment_bytes, bool scarce, struct err *err)

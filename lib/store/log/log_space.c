@@ -1,6 +1,6 @@
 /*
  * Returns the free pages of raft.db to the file system by punching holes in the file. No page is
- * moved, so this works on any existing file.
+ * moved, so this works on a full disk. Only a large file that awaits its roll has enough of them (log_roll.c).
  *
  * SQLite's freelist is a chain of trunk pages, each of which lists about a thousand leaf pages.
  * SQLite adds and removes pages at the head of the chain, and never reads a free leaf before
@@ -57,7 +57,6 @@ void log_space_poll(struct log_store *s)
     r->given = r->given < r->free ? r->given : r->free;
     r->top = r->top < r->free ? r->top : r->free;
     r->resume = r->resume < r->free ? r->resume : r->free;
-    atomic_store(&s->free_bytes, r->failed_us ? (uint64_t)(r->free - r->given) * s->page_bytes : 0);
 }
 
 bool log_store_has_space(const struct log_store *s)
@@ -163,5 +162,4 @@ void log_space_close(struct log_store *s)
     if (s->space.fd >= 0)
         close(s->space.fd);
     s->space = (struct log_space){.fd = -1};
-    atomic_store(&s->free_bytes, 0);
 }

@@ -132,7 +132,6 @@ struct data_dir *log_store_dir(const struct log_store *s)
 void log_store_stats(struct log_store *s, struct log_store_stats *out)
 {
     out->file_bytes = atomic_load(&s->file_bytes);
-    out->free_bytes = atomic_load(&s->free_bytes);
     out->wal_bytes = atomic_load(&s->wal_bytes);
     out->wal_pages = atomic_load(&s->wal_pages);
     out->page_bytes = (uint32_t)atomic_load(&s->shown_page_bytes);

@@ -239,7 +239,6 @@ int log_store_checkpoint(struct log_store *s, bool *done, struct err *err);
 
 struct log_store_stats {
     uint64_t file_bytes, wal_bytes; /* as of the last checkpoint; with segments, without holes */
-    uint64_t free_bytes;            /* free pages that cannot be returned to the file system */
     uint64_t wal_pages;             /* not checkpointed yet */
     uint32_t page_bytes;
     raft_index first, last;

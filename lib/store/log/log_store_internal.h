@@ -90,8 +90,8 @@ struct log_store {
     struct entry_mark *marks;
 
     /* For log_store_stats, which any thread may call. */
-    atomic_uint_fast64_t file_bytes, free_bytes, wal_bytes, wal_pages, shown_page_bytes,
-        shown_first, shown_last, oldest_end;
+    atomic_uint_fast64_t file_bytes, wal_bytes, wal_pages, shown_page_bytes, shown_first,
+        shown_last, oldest_end;
 };
 
 /* Runs wal_scan on raft.db-wal, which SQLite must not have open, and repairs the flipped bits
