@@ -1,6 +1,7 @@
 /*
  * The data formats, and the table of what each has. Code asks for the feature that it depends on, and uses the number
  * of a format only to store, validate or negotiate it. The rows of released formats are frozen, because old logs must replay exactly.
+ * A feature of a format below STATE_FORMAT_SERVED has a row only if an old entry or an old file depends on it.
  *
  * The simulators' models do not use this table, so that they notice a wrong row.
  */
@@ -26,16 +27,8 @@ enum {
     /* The state has a header, a system table and a history, on which everything but keys, \
      * batches and sessions rests. */       \
     X(SYSTEM_TABLE, 3)                                                                             \
-    /* One entry deletes as many keys as its delete limit allows. */                               \
-    X(BULK_DELETE, 4)                                                                              \
     /* A transaction that has exceeded its trial reads with larger bounds. */                      \
     X(WIDE_READS, 4)                                                                               \
-    /* The steps of a transaction without a session are packed in its entry. */                    \
-    X(PACKED_STEPS, 4)                                                                             \
-    /* One entry renews several leases. */                                                         \
-    X(RENEWAL_GROUPS, 4)                                                                           \
-    /* Followers forward small writes in one request. */                                           \
-    X(BUNDLES, 4)                                                                                  \
     /* The header is stored up to its last number that is not 0. */                                \
     X(TRIMMED_HEADER, 4)                                                                           \
     /* The header says since when every change has been an event. */                               \
@@ -52,24 +45,10 @@ enum {
     X(SESSION_BASES, 4)                                                                            \
     /* Leases follow their keys to another shard, and are renewed there. */                        \
     X(MOVED_LEASES, 4)                                                                             \
-    /* The header says whether an adoption is unfinished. */                                       \
-    X(RECORDED_ADOPTION, 4)                                                                        \
     /* A step of a move is checked against the map and the move at its index. */                   \
     X(GUARDED_SHARD_STEPS, 4)                                                                      \
-    /* No member is too old for --tls-member-subjects. */                                          \
-    X(MEMBER_IDENTITY, 4)                                                                          \
-    /* A cluster of raftkv-etcd converts and opens in stages. */                                   \
-    X(STAGES, 4)                                                                                   \
-    /* An alarm refuses writes that add data. */                                                   \
-    X(QUOTA_ALARM, 4)                                                                              \
-    /* The floor of the history follows a compaction. */                                           \
-    X(COMPACTION_FLOOR, 4)                                                                         \
-    /* raft.db has one row for each append, and is rolled into segments. */                        \
-    X(LOG_SEGMENTS, 4)                                                                             \
     /* Under raftkv-etcd, only the entries that change keys take a version. */                     \
     X(DENSE_VERSIONS, 5)                                                                           \
-    /* A client may choose a negative id for a lease. */                                           \
-    X(NEGATIVE_LEASE_IDS, 5)                                                                       \
     /* The leader compresses large values, and they are stored so. */                              \
     X(COMPRESSED_VALUES, 5)                                                                        \
     /* kv.db may keep its rows in blocks. */                                                       \
@@ -78,20 +57,10 @@ enum {
     X(LONG_HISTORY_BLOCKS, 5)                                                                      \
     /* kv.db has a list of its pages' checksums. */                                                \
     X(SUM_LIST, 5)                                                                                 \
-    /* raft.db has small pages, and its WALs are reused. */                                        \
-    X(REUSED_WALS, 5)                                                                              \
-    /* The gateway of raftkv-etcd has the HTTP statuses of etcd 3.7. */                            \
-    X(GATEWAY_STATUSES, 6)                                                                         \
     /* Other programs cannot query table kv of a file whose rows may lie in blocks. */             \
     X(GUARDED_KEY_TABLE, 6)                                                                        \
-    /* A cluster of raftkv-etcd can open with its status closed to strangers. */                   \
-    X(CLOSED_STATUS, 6)                                                                            \
     /* Under raftkv-etcd, a user needs no right to a key in order to hold a lease. */              \
     X(LEASES_FOR_READERS, 6)                                                                       \
-    /* A transaction may have more steps and bytes; see txn_is_long. */                            \
-    X(LONG_TRANSACTIONS, 6)                                                                        \
-    /* The last shard of a store can become an ordinary cluster; see SHARD_DISABLE. */             \
-    X(SHARDING_ENDS, 6)                                                                            \
     /* The header has the version at which the cluster joined another; see watch/join.h. */        \
     X(JOINED_VERSION, 7)                                                                           \
     /* An addition can keep the lease of its key; see TXN_INHERIT_LEASE. */                        \
