@@ -28,6 +28,15 @@ static int accept_txn(const struct call *call, struct client_reply *reply, struc
     return 0;
 }
 
+/* 0.5.0 gives no cause when it refuses `keep_lease` in a session. Any other bad request is refused again. */
+static bool may_be_keep_lease(const struct call *call, int code)
+{
+    static const char field[] = "keep_lease";
+    return code == ERR_BAD_REQUEST && call->kind == CALL_WRITE &&
+           (strstr(call->target, field) ||
+            (call->body.len > 0 && memmem(call->body.data, call->body.len, field, strlen(field))));
+}
+
 /* Like client_call_target. In format 6, a node can keep the lease of a key in an addition only without a session, and so
  * can a node of 0.5.0. The call is then repeated without one, and with the parameter `flag` unless that is NULL. */
 static int call_adding(struct client *c, struct call *call, struct buf *target, const char *flag,
@@ -39,9 +48,8 @@ static int call_adding(struct client *c, struct call *call, struct buf *target, 
     call->target = (const char *)target->data;
     call->pass_timeout = true;
     code = client_call(c, call, reply, &why);
-    if ((code == ERR_UPGRADE_PENDING || code == ERR_BAD_REQUEST) &&
-        reply->outcome == OUTCOME_NOT_APPLIED && strstr(why.text, "'keep_lease'") &&
-        strstr(why.text, "a session")) {
+    if ((code == ERR_UPGRADE_PENDING || may_be_keep_lease(call, code)) &&
+        reply->outcome == OUTCOME_NOT_APPLIED) {
         call->kind = CALL_CHANGE;
         call->fenced = true;
         code = flag ? target_parameter(target, flag, slice_str("true"), err) : 0;
