@@ -9,8 +9,7 @@ doc = $(to)/share/doc/raftkv
 page_of = $(to)/share/man/man$(patsubst .%,%,$(suffix $(1)))/$(notdir $(1))
 
 # Further names of pages, as ALIAS:PAGE. Each is installed as a symbolic link.
-man_aliases := raftkv-changes.7:raftkv-upgrade.7 raftkv-etcd.7:raftkv-etcd-api.7 raftkv-scenario.7:raftkv-check.1 \
-	raftkv-sim.1:raftkv-check.1
+man_aliases := raftkv-sim.1:raftkv-check.1
 alias_place = $(call page_of,$(firstword $(subst :, ,$(1))))
 alias_target = $(call page_of,$(lastword $(subst :, ,$(1))))
 define place_alias

@@ -48,7 +48,7 @@ struct log_page {
     kv_version version;      /* of the state after the page; 0 exactly if `complete_ms` is */
     uint64_t shard_revision; /* as in the state's header, at present */
     bool serves;             /* the cluster is neither a standby nor a detached shard */
-    /* The terms from that of `after` on, or all that the leader knows if only the end was asked for. 0.4.0 sends none. */
+    /* The terms from that of `after` on, or all that the leader knows if only the end was asked for. */
     struct slice terms;
     struct slice entries; /* for entries_decode; may be empty */
 };

@@ -62,7 +62,7 @@ static void put_texts(const char *field, const struct problems *p, enum problem_
     buf_append_byte(out, ']');
 }
 
-/* The same for their causes. These omit the texts, which the doctor of 0.4.0 would report twice. */
+/* The same for their causes. */
 static void put_causes(const char *field, const struct problems *p, enum problem_kind kind,
                        struct buf *out)
 {

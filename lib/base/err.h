@@ -36,7 +36,7 @@
     X(REMOVED, "removed", 503, 4, -82)                 /* this node has been removed */            \
     X(TIMEOUT, "timeout", 504, 5, -81)                 /* a write may still be applied */          \
     X(DISK_FULL, "disk_full", 507, 7, -80)             /* free space below the reserve */          \
-    X(UPGRADE_PENDING, "upgrade_pending", 409, 4, -79) /* the cluster is still in format 2 */      \
+    X(UPGRADE_PENDING, "upgrade_pending", 409, 4, -79) /* it needs a later data format */          \
     X(COMPACTED, "compacted", 410, 9, -78)             /* the version is older than the history */ \
     X(LEASE_UNKNOWN, "lease_unknown", 404, 1, -77)     /* no such lease, or it has ended */        \
     X(NOT_A_NUMBER, "not_a_number", 409, 3, -76) /* an addition to a value that is no integer */   \

@@ -46,7 +46,7 @@ enum peer_space peer_space_of(const char *name); /* PEER_SPACE for NULL or an un
 const char *peer_condition_name(enum peer_condition condition);
 enum peer_condition peer_condition_of(const char *name);
 
-/* The reply header whose presence means raft_message.may_lag. Members of 0.3.0 never send it. */
+/* The reply header whose presence means raft_message.may_lag. */
 #define PEER_IDLE_HEADER "RaftKV-Idle"
 
 /* The header of a refusal whose presence means peer_refusal.repairing. */

@@ -130,7 +130,7 @@ static void verified(struct work *w)
     cut.index = r->verified.index;
     cut.term = r->verified.term;
     cut.membership = r->verified.membership;
-    if (cut.index > 0 && cut.term > 0) /* a sender of release 0.4.0 names no other entry */
+    if (cut.index > 0 && cut.term > 0)
         term_history_end_at(&r->terms, cut.index, cut.term);
     int code = !me->replica ? ERR_AGAIN
                : !heal_admits_snapshot(me, &r->terms)

@@ -45,7 +45,7 @@ bool health_takes(const struct health_view *h, raft_id id);
 bool health_counts(const struct health_view *h, raft_id id);
 /* Returns whether a member is too far behind to count for the fault tolerance. */
 bool health_trails(const struct health_view *h, raft_id id);
-/* Returns whether this node has found damage that the troubles omit, as those from a leader of 0.3.0 do. */
+/* Returns whether this node has found damage that its leader does not report yet. */
 bool health_omits_damage(const struct health_view *h, uint64_t now_us);
 
 /* ---- the verdict ---- */

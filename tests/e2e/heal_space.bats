@@ -45,7 +45,7 @@ two_states_lost() { # MIB that stay free
     small_disk 500
     mkdir -p "$small/node2" "$(dirname "$(data_dir_of node2)")"
     ln -s "$small/node2" "$(data_dir_of node2)"
-    start_cluster 2 --trailing-entries 10 --scrub-interval 0 --data-format 2
+    start_cluster 2 --trailing-entries 10 --scrub-interval 0
     fill node1
     for key in {1..24}; do head -c 1000000 /dev/urandom | curl -fsS -o /dev/null -T - "$(url_of node1)/kv/large$key"; done
     flushed node1 node2
@@ -54,7 +54,7 @@ two_states_lost() { # MIB that stay free
     restart_node node2
     wait_ready
     wait_until "$E2E_WAIT_SECONDS" handed_over node1 '{"to":"node1"}'
-    ctl put cold new # in format 2, only the flush reads the former value
+    ctl put cold new # only the flush reads the former value
     fallocate -l "$(($(free_mib) - 20))M" "$small/other"
     wait_until "$E2E_WAIT_SECONDS" eval 'request_flush node2; logged node2 "damaged files deleted .*no space for two states"'
     run ! logged node2 'applying halted'

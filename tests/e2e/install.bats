@@ -148,7 +148,7 @@ chart_stop() { # READY [DELETED]
 
 @test "man finds the pages of earlier releases under their former names" {
     local alias section name title
-    for alias in '7 changes UPGRADE' '7 etcd ETCD-API' '1 etcd ETCD' '7 scenario CHECK' '1 sim CHECK'; do
+    for alias in '1 etcd ETCD' '1 sim CHECK'; do
         read -r section name title <<<"$alias"
         run -0 man -M "$INSTALLED/share/man" -w "$section" "raftkv-$name"
         grep -q "^\.TH \"RAFTKV-$title\"" "$output"

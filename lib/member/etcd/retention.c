@@ -97,7 +97,7 @@ static bool take_sample(struct dropin *d, uint64_t interval_us, uint64_t now_us)
     return true;
 }
 
-/* Before format 5, a compaction takes a version itself. It is therefore left out unless a key has changed since. */
+/* A compaction is left out unless a key has changed since. */
 static void compact(struct dropin *d, kv_version version, uint64_t history_bytes)
 {
     if (history_bytes != d->retention.compacted_bytes && dropin_may_decide(d) &&

@@ -89,7 +89,7 @@ static void status(struct codec *c, int *code)
     c->failed |= *code != 0 && *code > ERR_AGAIN;
 }
 
-/* Returns whether a message ends with fields that release 0.2.0 does not know. */
+/* Returns whether a message ends with its optional fields. */
 static bool has_tail(const struct codec *c, bool needed)
 {
     return c->out ? needed : c->in.len > 0;

@@ -30,7 +30,6 @@ bool shards_may_lack(const struct server *s, const struct api_request *q, kv_ver
            credential > h->catalog_users_version;
 }
 
-/* Version 0.2.0 does not name its catalog, and the token then counts as unknown. */
 static void answered(void *question, const struct api_response *response, struct digest)
 {
     const struct question asked = *(struct question *)question;
