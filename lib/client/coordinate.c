@@ -38,9 +38,9 @@ static bool may_be_keep_lease(const struct call *call, int code)
 }
 
 /* Like client_call_target. In format 6, a node can keep the lease of a key in an addition only without a session, and so
- * can a node of 0.5.0. The call is then repeated without one, and with the parameter `flag` unless that is NULL. */
-static int call_adding(struct client *c, struct call *call, struct buf *target, const char *flag,
-                       int code, struct client_reply *reply, struct err *err)
+ * can a node of 0.5.0. The call is then repeated without one. */
+static int call_adding(struct client *c, struct call *call, struct buf *target, int code,
+                       struct client_reply *reply, struct err *err)
 {
     struct err why;
     if (code != 0)
@@ -52,8 +52,7 @@ static int call_adding(struct client *c, struct call *call, struct buf *target, 
         reply->outcome == OUTCOME_NOT_APPLIED) {
         call->kind = CALL_CHANGE;
         call->fenced = true;
-        code = flag ? target_parameter(target, flag, slice_str("true"), err) : 0;
-        return client_call_target(c, call, target, code, reply, err);
+        return client_call_target(c, call, target, 0, reply, err);
     }
     buf_release(target);
     return code ? err_copy(err, code, &why) : 0;
@@ -73,7 +72,7 @@ int client_txn(struct client *c, struct slice body, struct client_reply *reply,
     struct buf target;
     target_init(&target, "/txn");
     int code = call.kind == CALL_READ ? target_read(&target, c, 0, err) : 0;
-    return call_adding(c, &call, &target, nullptr, code, reply, err);
+    return call_adding(c, &call, &target, code, reply, err);
 }
 
 static int accept_txn_version(const struct call *, struct client_reply *reply, struct err *err)
@@ -129,12 +128,11 @@ int client_add(struct client *c, struct slice key, int64_t amount, uint64_t ttl_
     target_init(&target, "/kv/");
     int code = target_add(&target, "", key, err);
     code = code ? code : target_parameter(&target, "add", slice_str(number), err);
-    if (ttl_ms == 0)
-        return call_adding(c, &call, &target, "keep_lease", code, reply, err);
-    /* A node of 0.5.0 would otherwise replace the lease. */
+    /* A node of 0.5.0 would otherwise drop the lease. */
     code = code ? code : target_parameter(&target, "keep_lease", slice_str("true"), err);
-    target_number(&target, "ttl", ttl_ms, "ms");
-    return call_adding(c, &call, &target, nullptr, code, reply, err);
+    if (ttl_ms > 0)
+        target_number(&target, "ttl", ttl_ms, "ms");
+    return call_adding(c, &call, &target, code, reply, err);
 }
 
 static int accept_deleted(const struct call *, struct client_reply *reply, struct err *err)

@@ -394,6 +394,7 @@ static void hello_came(void *argument, const struct http_result *result)
         p->good = false;
         snprintf(p->why, sizeof(p->why), "is not a raftkv-node (status %d)", result->status);
     } else {
+        upgrade_note_founder(f->member, result);
         judge_hello(f, p, &h);
     }
     form_if_agreed(f);

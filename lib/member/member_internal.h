@@ -263,6 +263,8 @@ int tls_required_judge_newcomer(const struct member *me, const struct http_resul
 bool upgrade_members_changed(const struct member *me, raft_index since);
 void upgrade_hello_headers(const struct member *me, struct reply *reply);
 /* These two judge a node by its answer to a hello. The second refuses one that could not read this cluster's log. */
+/* Lowers the format of a new cluster to that of the node which has answered, even if that is silent later. */
+void upgrade_note_founder(struct member *me, const struct http_result *hello);
 uint64_t upgrade_known_format(const struct http_result *hello); /* the latest that it reads */
 int upgrade_judge_newcomer(const struct member *me, const struct http_result *hello,
                            const char *url, struct err *err);

@@ -70,6 +70,13 @@ uint64_t upgrade_known_format(const struct http_result *hello)
     return format_in(hello, FORMAT_HEADER);
 }
 
+/* raftkv-etcd 0.5.0 does not send this header. */
+void upgrade_note_founder(struct member *me, const struct http_result *hello)
+{
+    const uint64_t format = MAX(format_in(hello, NEW_FORMAT_HEADER), STATE_FORMAT_SERVED);
+    me->options.data_format = MIN(me->options.data_format, format);
+}
+
 int upgrade_judge_newcomer(const struct member *me, const struct http_result *hello,
                            const char *url, struct err *err)
 {
@@ -208,9 +215,9 @@ static void member_answered(void *argument, const struct http_result *result)
     const bool answers =
         result->code == 0 && result->status == 200 && hello_decode(result->body, &h, nullptr) == 0;
     if (!u->call) {
-        if (answers) /* raftkv-etcd 0.5.0 does not send this header */
-            u->format =
-                MIN(u->format, MAX(format_in(result, NEW_FORMAT_HEADER), STATE_FORMAT_SERVED));
+        if (answers)
+            upgrade_note_founder(u->member, result);
+        u->format = u->member->options.data_format;
         if (answers && h.id == q->member.id && upgrade_known_format(result) < STATE_FORMAT_SERVED)
             give_up(u, &q->member);
     } else if (!answers || h.id != q->member.id) {

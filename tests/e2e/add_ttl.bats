@@ -111,7 +111,8 @@ additions_keep_leases() {
     ctl --endpoints "$(url_of "$new")" add calls 1
     ctl --endpoints "$(url_of "$old")" add --ttl 1h calls 1
     "${old_node%/*}/raftkv-ctl" --endpoints "$(url_of "$new")" add --ttl 1h calls 1
-    assert_equal "$(counter calls)" "4 $lease"
+    ctl --endpoints "$(url_of "$old")" add calls 1
+    assert_equal "$(counter calls)" "5 $lease"
     upgrade_node "$old"
     add_once "$old" 'n?add=1' ann
     assert_equal "$http_status $(counter n)" '200 2 none'

@@ -21,6 +21,7 @@ struct adding {
     uint64_t deadline_us;
     enum form form;
     bool tried_next_form;
+    bool names_lease;         /* the steps name a lease that the request does not */
     enum txn_part guard_part; /* the last one whose failure refuses the transaction */
     uint32_t first_guard, guard_count;
 };
@@ -54,7 +55,7 @@ static void refuse(struct server *s, struct adding *a, int code, const char *mes
 {
     struct api_error e;
     api_error_set(&e, code, OUTCOME_NOT_APPLIED, "%s", message);
-    e.retryable = code != ERR_UPGRADE_PENDING;
+    e.retryable = code != ERR_UPGRADE_PENDING && code != ERR_FORBIDDEN;
     server_fail_here(s, a->inner.outer, &e);
     adding_free(a);
 }
@@ -122,6 +123,7 @@ static bool build(struct adding *a, struct slice found)
         const struct txn_step guard = {a->guard_part, TXN_COMPARE, step.key,
                                        .number = next_lease(&leases), .field = FIELD_LEASE};
         code |= txn_step_append(&a->steps, &guard);
+        a->names_lease |= guard.number != 0;
         a->guard_count++;
     }
     while (txn_step_next(&rest, &step)) {
@@ -204,6 +206,11 @@ static void written(void *server, struct api_call *inner, struct api_response *r
             propose(server, a);
         else
             finish(a, a->asked->command.steps, response);
+    } else if (a->names_lease &&
+               (response->error ? response->error->code : status) == ERR_FORBIDDEN) {
+        refuse(server, a, ERR_FORBIDDEN,
+               "the user may not write the key, or lacks the right to its lease, which only data "
+               "format 6 demands; run 'raftkv-ctl upgrade'");
     } else if (status != 0 && a->guard_count > 0) {
         guarded_refused(server, a, *response);
     } else {
