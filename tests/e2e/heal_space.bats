@@ -50,11 +50,11 @@ two_states_lost() { # MIB that stay free
     for key in {1..24}; do head -c 1000000 /dev/urandom | curl -fsS -o /dev/null -T - "$(url_of node1)/kv/large$key"; done
     flushed node1 node2
     stop_node node2
-    overwrite COLD-VALUE "$small/node2/kv.1.db"
+    python3 "$BATS_TEST_DIRNAME/damage_discarded.py" "$small/node2/kv.1.db" events
     restart_node node2
     wait_ready
     wait_until "$E2E_WAIT_SECONDS" handed_over node1 '{"to":"node1"}'
-    ctl put cold new # only the flush reads the former value
+    ctl put cold new # only the flush reads the history
     fallocate -l "$(($(free_mib) - 20))M" "$small/other"
     wait_until "$E2E_WAIT_SECONDS" eval 'request_flush node2; logged node2 "damaged files deleted .*no space for two states"'
     run ! logged node2 'applying halted'
