@@ -158,7 +158,7 @@ struct watch_pass {
     struct err err;
     kv_version version, floor, begun;
     kv_version compacted,
-        compacted_by_request; /* floor_first_watchable, and the last TXN_COMPACT */
+        compacted_by_request;    /* floor_first_watchable, and the last TXN_COMPACT */
     bool is_empty, is_forbidden; /* join_is_possible, and join_forbids_watches */
     /* A copy of the map if it has changed. No slice is read then, because the limits may be out of date. */
     struct shard_map *shards;

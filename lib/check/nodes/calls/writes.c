@@ -122,7 +122,7 @@ static json_t *operate(struct sketch *d, const char *op, const json_t *o)
             return sketch_refuse(d, "overflow");
         value = text("%" PRId64, sum);
     }
-    const bool keeps_lease = finds_lease(d, o);
+    const bool keeps_lease = row && finds_lease(d, o);
     if (keeps_lease)
         lease = row->lease;
     bool ended = lease && !keeps_lease && !snapshot_lease(d->state, lease);
