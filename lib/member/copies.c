@@ -147,16 +147,17 @@ static bool may_vote(const struct copies *c)
     return given && strcmp(given, vote_code(c, code)) == 0;
 }
 
-static void explain_doubt(struct copies *c)
+static void say_doubt(struct copies *c)
 {
     const struct member *me = c->member;
-    char code[HEX64_BYTES];
+    char code[HEX64_BYTES], quoted[2 * sizeof(c->why)];
     snprintf(c->why, sizeof(c->why),
              "no leader is known, and this node votes only once all voters have answered, because "
              "its data directory was at %s before, and may be an older copy. Start the other "
              "members. If one is lost, and this directory has the latest writes of %s, restart "
              "this node with %s%s",
              c->table.home, me->options.name, option_name(me), vote_code(c, code));
+    log_info("new address", "what=%s", log_quote(c->why, quoted, sizeof(quoted)));
 }
 
 bool copies_doubt(struct member *me)
@@ -202,7 +203,8 @@ static void resume_if_clear(struct copies *c)
     if (!c->held || c->asked > 0 || c->table.own.code != 0 || member_stopping(c->member))
         return;
     c->held = false;
-    explain_doubt(c);
+    if (c->doubts)
+        say_doubt(c);
     if (member_resume(c->member, &err) != 0)
         member_give_up(c->member, &err);
 }

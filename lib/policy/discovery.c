@@ -420,7 +420,7 @@ static bool is_ahead(const struct whereabouts *w, raft_term term, raft_index ind
     return w->last_term > term || (w->last_term == term && w->last_index > index);
 }
 
-/* A member that only a shorter log lists has been removed. */
+/* A member of 0.5.0 has no run, and does not say where its log ends. A member that only a shorter log lists has been removed. */
 bool discovery_log_is_latest(struct discovery *d, raft_term term, raft_index index)
 {
     const struct raft *raft = replica_raft(d->replica);
@@ -428,7 +428,7 @@ bool discovery_log_is_latest(struct discovery *d, raft_term term, raft_index ind
     for (auto m = latest(d)->members; m < latest(d)->members + latest(d)->count; m++) {
         const struct whereabouts *w = whereabouts(d, m->id);
         if (m->id != d->options.id && (m->flags & (RAFT_VOTER | RAFT_VOTER_OLD)) &&
-            (w->seen_us == 0 || is_ahead(w, term, index) ||
+            (w->seen_us == 0 || w->run == 0 || is_ahead(w, term, index) ||
              (!w->lists_known && is_ahead(w, raft_term_at(raft, own), own))))
             return false;
     }

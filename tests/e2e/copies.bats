@@ -64,8 +64,8 @@ url_in_list() { # NODE NAME
 }
 
 # node2 misses a write, and knows nothing against the copy. In the end only these two run.
-start_older_copy_in_outage() {
-    start_cluster 3
+start_older_copy_in_outage() { # [FLAG…]
+    start_cluster 3 "$@"
     stop_node node2
     copy_directory node3 copy
     wait_until "$E2E_WAIT_SECONDS" put_answers node1 200
@@ -99,6 +99,15 @@ start_older_copy_in_outage() {
     [ "$http_body" = x ]
 }
 
+@test "nor does it while the member that has the write runs the last release" {
+    build_release "$LAST_RELEASE"
+    start_older_copy_in_outage --data-format 6
+    NODE_PROGRAM=$old_node start_node node1 --election-timeout 1500ms
+    wait_ready node2
+    http GET node2 '/kv/paid?raw'
+    [ "$http_body" = x ]
+}
+
 @test "raftkv-etcd: a member that loses its --initial flags has not moved" {
     local name command
     start_members 3
@@ -117,6 +126,7 @@ start_older_copy_in_outage() {
     doctor_says may_be_copy node2 copy
     [[ $output =~ --take-over[[:space:]]+([0-9a-f]{16}) ]] || fail_with "$output"
     code=${BASH_REMATCH[1]}
+    grep -qF -e "--take-over $code" "$(log_of copy)"
     kill_node copy
     restart_node copy --take-over "$code"
     wait_ready node2 copy
@@ -249,7 +259,7 @@ start_older_copy_in_outage() {
 @test "members remember the claim of a copy that runs the last release, across their restarts" {
     local name
     build_release "$LAST_RELEASE"
-    start_cluster 3
+    start_cluster 3 --data-format 6
     copy_directory node3 copy
     wait_ready node1 node2 node3
     NODE_PROGRAM=$old_node start_node copy --node-id node3
