@@ -199,7 +199,10 @@ static void written(void *server, struct api_call *inner, struct api_response *r
 {
     struct adding *a = (struct adding *)inner;
     const int status = response->error || response->redirect ? 0 : response->written->status;
-    if (status == ERR_SEQ_REUSED && !a->tried_next_form) {
+    /* If a move has divided the keys since the first attempt, no shard says that the session knows another form. */
+    const bool is_divided = response->error && response->error->code == ERR_CROSS_SHARD &&
+                            a->inner.outer->request.session.seq != 0;
+    if ((status == ERR_SEQ_REUSED || is_divided) && !a->tried_next_form) {
         a->tried_next_form = true;
         a->form = a->form == FORM_INHERITING ? FORM_GUARDED : FORM_PLAIN;
         if (build(a, (struct slice){}))
