@@ -75,13 +75,16 @@ static raft_index where_to_cut(const struct replica *replica)
     return by_count >= began + tuning_default.compaction_entries ? by_count : 0;
 }
 
+static constexpr raft_index founding_entries = 64;
+
 static void cut(struct replica *replica, uint64_t now_us)
 {
     struct raft_snapshot snapshot;
     struct raft_event event = {.type = RAFT_COMPACTED, .now_us = now_us, .snapshot = &snapshot};
     struct membership m;
     raft_index index = replica->install == INSTALL_NONE ? where_to_cut(replica) : 0;
-    if (index == 0)
+    /* Only its first entries show that a cluster is new, and may begin in the latest format. */
+    if (index == 0 || (replica_gated(replica) && index < founding_entries))
         return;
     const struct raft_configuration *configuration = raft_configuration_at(replica->raft, index);
     if (!configuration)
