@@ -3,6 +3,7 @@
 #
 #   disguise NAME HOW PORT NODE_PORT    between.py treats the answers from NODE_PORT as HOW says, and serves them at PORT
 #   found_in_format FORMAT [FLAG…]      leaves m1 and m2 stopped, as the members of a cluster that 0.5.0 has founded in that format
+# shellcheck disable=SC2154
 
 disguise() {
     local said=$BATS_TEST_TMPDIR/disguise.$1

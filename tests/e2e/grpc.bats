@@ -106,12 +106,12 @@ grpc_coordination() { # WHAT ARGUMENT…
 
 @test "a forwarded write whose reply cannot be read has an unknown outcome" {
     between='replace:(garbled|precondition_failed)":x' start_speaking node1 node2
-    grpc_calls garbled "${grpc[@]}"
+    grpc_calls garbled alone "${grpc[@]}"
 }
 
 @test "so has a write whose result is not in the reply to its bundle" {
     between='replace:(octet-stream[\s\S]*?\r\n\r\n)\x00:\g<1>x' start_speaking node1 node2
-    grpc_calls garbled "${grpc[@]}"
+    grpc_calls garbled bundled "${grpc[@]}"
 }
 
 @test "bounds: a turn copies 16 MiB from the read cache, however many reads are due" {

@@ -328,10 +328,12 @@ def repeated(*addresses):
         assert later == [first] * len(later), (first, later)
 
 
-def garbled(*addresses):
-    """The leader's replies about this key are damaged when they reach the follower."""
+def garbled(how, *addresses):
+    """The leader's replies about this key are damaged when they reach the follower. A large write travels alone."""
     kv = next(kv for kv in map(Client, addresses) if kv.GetNodeInfo().state != "leader")
-    for write, fields, there in (kv.Put, {}, True), (kv.Put, {"if_absent": True}, True), (kv.Delete, {}, False):
+    value = {"value": b"v" * (70_000 if how == "alone" else 1)}
+    writes = [(kv.Put, value, True), (kv.Put, value | {"if_absent": True}, True)]
+    for write, fields, there in writes if how == "alone" else [*writes, (kv.Delete, {}, False)]:
         told = fails(grpc.StatusCode.UNKNOWN, write, key=b"garbled", **fields)
         assert told == {"raftkv-error": "internal", "raftkv-outcome": "unknown"}, told
         assert kv.Get(key=b"garbled").found == there

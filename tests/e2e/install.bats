@@ -186,7 +186,7 @@ offers() { # EXPECTED PROGRAM WORD…
     offers 'delay_ms= file=' ctl fault add fsync-delay ''
     offers point=before-apply ctl fault add crash after=2 point=before-a
     offers '--data-dir --data-format' node --data
-    offers --waiting node --port 1 --sta
+    offers --waiting node --port 1 --wai
     offers --version node --v
     offers 'lease linearizable' node --read-mode l
     offers directories node restore --data-dir ''

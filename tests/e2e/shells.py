@@ -37,7 +37,7 @@ CASES = [  # typed before Tab, and the last argument then
     ("ctl put k --file=val", "--file=value 1.json"),
     ("node --data-dir val", "val"),
     ("node --data-dir fol\tin", "folder/inner/"),
-    ("node --stand", "--waiting"),
+    ("node --wai", "--waiting"),
     ("check run --faults kill,transf", "kill,transfer"),
     ("bench com", "compare"),
 ]

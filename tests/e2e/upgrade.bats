@@ -57,7 +57,7 @@ compat=$BATS_TEST_DIRNAME/../compat
 
 @test "raftkv-check run refuses an upgrade to a program that lacks the former one's format" {
     local program=$BATS_TEST_TMPDIR/node
-    printf '%s\n' '#!/bin/bash' '[[ $* != *--data-format=6* ]] || exit 2' 'exec "$RAFTKV_BIN/raftkv-node" "$@"' >"$program"
+    printf '%s\n' '#!/bin/bash' '[[ $* != *--data-format=7* ]] || exit 2' 'exec "$RAFTKV_BIN/raftkv-node" "$@"' >"$program"
     chmod +x "$program"
     run -2 "$RAFTKV_BIN/raftkv-check" run --upgrade-from "$RAFTKV_BIN/raftkv-node" --node-program "$program"
     assert_output --partial 'is of a later release'

@@ -58,6 +58,7 @@ two_sites() {
     at b put k/1 v
     at b delete k/1
     upgrade_node b1
+    at b put other 1
     is_refused b1 k 1
 }
 

@@ -212,7 +212,7 @@ void watcher_begin(struct watcher *w, uint64_t now_us)
         return;
     if (p->is_forbidden) {
         watcher_fail(w, ERR_UPGRADE_PENDING,
-                     "this needs data format 7, because the cluster has never had a key; run "
+                     "this needs data format 7, because the cluster has no key and no history; run "
                      "'raftkv-ctl upgrade', or write a key first");
         return;
     }
