@@ -154,7 +154,8 @@ static void say_doubt(struct copies *c)
     snprintf(c->why, sizeof(c->why),
              "no leader is known, and this node votes only once all voters have answered, because "
              "its data directory was at %s before, and may be an older copy. Start the other "
-             "members. If one is lost, and this directory has the latest writes of %s, restart "
+             "members, and upgrade any of 0.5.0. If one is lost, and this directory has the latest "
+             "writes of %s, restart "
              "this node with %s%s",
              c->table.home, me->options.name, option_name(me), vote_code(c, code));
     log_info("new address", "what=%s", log_quote(c->why, quoted, sizeof(quoted)));
@@ -170,7 +171,7 @@ bool copies_doubt(struct member *me)
 bool copies_bar_vote(struct member *me, const struct raft_message *m)
 {
     return copies_doubt(me) && (m->type == RAFT_PRE_VOTE || m->type == RAFT_VOTE) &&
-           !discovery_log_is_latest(&me->discovery, m->last_term, m->last_index);
+           !discovery_log_is_latest(&me->discovery, m->last_term, m->last_index, clock_now_us());
 }
 
 /* ---- asking ---- */
@@ -358,6 +359,7 @@ const char *copies_incarnation(const struct member *me, char out[INCARNATION_BYT
         const struct raft *raft = replica_raft(me->replica);
         own.committed =
             me->copies->moved ? 0 : MIN(raft_commit_index(raft), raft_durable_index(raft));
+        own.voters = discovery_voters(&me->discovery);
         own.last_index = raft_last_index(raft);
         own.last_term = raft_term_at(raft, own.last_index);
     }

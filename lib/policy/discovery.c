@@ -4,6 +4,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "lib/base/hash.h"
 #include "lib/replica/contact.h"
 
 enum {
@@ -13,6 +14,7 @@ enum {
     DISCOVERY_UNREACHED = 3,  /* consecutive failures after which a node counts as unreachable */
     DISCOVERY_REACHED_US = 5000000, /* interval of hellos to a member that can reach this leader */
     DISCOVERY_SEEN_US = 10000000,   /* interval of hellos that learn a member's progress */
+    DISCOVERY_FRESH_US = 3000000,   /* how long an answer shows where a member's log ends */
     /* Minimum interval between address changes of a member in the log. */
     DISCOVERY_WRITE_US = 10000000,
     /* Minimum interval between reports that this node is unreachable. */
@@ -133,6 +135,7 @@ static void note_owner(struct discovery *d, const struct discovery_hello *h, uin
     w->run = h->incarnation.run;
     w->last_term = h->incarnation.last_term;
     w->last_index = h->incarnation.last_index;
+    w->voters = h->incarnation.voters;
     w->lists_known = true;
     for (uint32_t i = 0; i < h->member_count; i++)
         w->lists_known &= raft_configuration_find(latest(d), h->members[i].id) != nullptr;
@@ -420,19 +423,45 @@ static bool is_ahead(const struct whereabouts *w, raft_term term, raft_index ind
     return w->last_term > term || (w->last_term == term && w->last_index > index);
 }
 
-/* A member of 0.5.0 has no run, and does not say where its log ends. A member that only a shorter log lists has been removed. */
-bool discovery_log_is_latest(struct discovery *d, raft_term term, raft_index index)
+static bool votes(const struct raft_member *m)
+{
+    return m->flags & (RAFT_VOTER | RAFT_VOTER_OLD);
+}
+
+uint64_t discovery_voters(const struct discovery *d)
+{
+    uint64_t sum = 0;
+    for (auto m = latest(d)->members; m < latest(d)->members + latest(d)->count; m++)
+        sum += votes(m) ? hash64(&m->id, sizeof(m->id), 0) : 0;
+    return sum;
+}
+
+/* A member of 0.5.0 has no run, and does not say where its log ends. */
+static bool has_told_log(const struct whereabouts *w, uint64_t now_us)
+{
+    return w->run != 0 && !w->silent && w->seen_us != 0 && now_us - w->seen_us < DISCOVERY_FRESH_US;
+}
+
+/* A change of the voters commits only on a majority of the former ones, so one of those shows it. Any learner may then
+ * be a voter. A member that only a shorter log lists has been removed. */
+bool discovery_log_is_latest(struct discovery *d, raft_term term, raft_index index, uint64_t now_us)
 {
     const struct raft *raft = replica_raft(d->replica);
     const raft_index own = raft_last_index(raft);
+    bool voters_changed = false, learner_may_lead = false;
     for (auto m = latest(d)->members; m < latest(d)->members + latest(d)->count; m++) {
+        if (m->id == d->options.id)
+            continue;
         const struct whereabouts *w = whereabouts(d, m->id);
-        if (m->id != d->options.id && (m->flags & (RAFT_VOTER | RAFT_VOTER_OLD)) &&
-            (w->seen_us == 0 || w->run == 0 || is_ahead(w, term, index) ||
-             (!w->lists_known && is_ahead(w, raft_term_at(raft, own), own))))
+        const bool may_lead = !has_told_log(w, now_us) || is_ahead(w, term, index);
+        const bool knows_change =
+            is_ahead(w, raft_term_at(raft, own), own) && w->voters != discovery_voters(d);
+        if ((votes(m) && may_lead) || (knows_change && !w->lists_known))
             return false;
+        learner_may_lead |= may_lead;
+        voters_changed |= knows_change;
     }
-    return true;
+    return !(voters_changed && learner_may_lead);
 }
 
 /* ---- as a leader ---- */

@@ -132,6 +132,7 @@ struct whereabouts {
     bool lists_known;    /* when it last answered, it listed only members that this node knows */
     raft_term last_term; /* of its last entry at that time */
     raft_index last_index;
+    uint64_t voters;        /* see discovery_voters */
     uint64_t run;           /* of the node whose Raft messages count */
     uint64_t seen_us;       /* when it last answered; 0 if it has not */
     raft_index seen_commit; /* this node's commit index at that time */
@@ -204,7 +205,11 @@ bool discovery_misdirected(const struct discovery *d, const struct discovery_que
 /* Returns true if this node hears from its leader but cannot reach it, so forwarded requests are
  * lost. */
 bool discovery_leader_missed(const struct discovery *d);
-/* Returns true if all other voters have answered, and none has a log that is ahead of one that ends so. */
-bool discovery_log_is_latest(struct discovery *d, raft_term term, raft_index index);
+/* Returns a hash of the ids of the voters in this node's latest configuration. */
+uint64_t discovery_voters(const struct discovery *d);
+/* Returns true if all other members that may be voters have just answered, and none has a log that is ahead of one that
+ * ends so. */
+bool discovery_log_is_latest(struct discovery *d, raft_term term, raft_index index,
+                             uint64_t now_us);
 
 #endif

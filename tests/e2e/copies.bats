@@ -108,6 +108,29 @@ start_older_copy_in_outage() { # [FLAG…]
     [ "$http_body" = x ]
 }
 
+@test "nor does it if the member that has the write was a learner when the copy was made" {
+    start_cluster 2
+    start_node node3 --waiting
+    ctl --endpoints "$(urls node1 node2)" member add --learner node3 "$(url_of node3)"
+    wait_ready node3
+    copy_directory node2 copy
+    wait_ready node1 node2
+    ctl --endpoints "$(urls node1 node2)" member promote node3
+    kill_node node1
+    wait_until "$E2E_WAIT_SECONDS" put_answers node2 200
+    put node2 paid x
+    kill_node node2
+    kill_node node3
+    restart_node node1
+    start_node copy --node-id node2
+    wait_until "$E2E_WAIT_SECONDS" says copy 'may be an older copy'
+    http PUT node1 '/kv/stray?timeout=2s' --data-binary x
+    restart_node node3
+    wait_ready node1 node3
+    http GET node1 '/kv/paid?raw'
+    [ "$http_body" = x ]
+}
+
 @test "raftkv-etcd: a member that loses its --initial flags has not moved" {
     local name command
     start_members 3
