@@ -171,6 +171,18 @@ wait_for_lock() {
     run -1 at a lease revoke "$lease"
 }
 
+@test "additions whose keys lie in two shards are refused, and do not run in another form" {
+    local before
+    two_clusters
+    move b --start m
+    http GET a1 /livez
+    before=$(commit_index a1)
+    http POST a1 /txn -H 'RaftKV-Client: new' -H 'RaftKV-Seq: 1' -H "RaftKV-Since: $(http_header RaftKV-Index)" \
+        --json '{"then":[{"op":"add","key":"apple","by":1},{"op":"add","key":"plum","by":1}]}'
+    assert_equal "$http_status $(field .error.code <<<"$http_body")" '409 cross_shard'
+    assert_equal "$(commit_index a1)" $((before + 1))
+}
+
 @test "after a move, a first write without RaftKV-Since is replayed or refused" {
     add() { http POST "$1" '/kv/plum?add=1' -H 'Content-Type: application/json' -H "RaftKV-Client: $2" -H 'RaftKV-Seq: 1' "${@:3}"; }
     two_clusters

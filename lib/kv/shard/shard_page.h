@@ -92,6 +92,8 @@ void shard_page_append_empty(struct buf *out, kv_version version,
 int state_shard_catalog(struct state *s, kv_version since, struct buf *out, struct err *err);
 /* Returns the base of a session, as shard_session.c defines it, or 0 if the state lacks the session. */
 kv_version state_session_base(const struct state *s, struct slice name);
+/* Returns the sequence number of a session's latest request, or 0 if the state lacks the session. */
+uint64_t state_session_seq(const struct state *s, struct slice name);
 
 /* Returns the key by which a request with these steps finds its shard. It is empty for the first range. */
 struct slice shard_key_of_steps(struct slice steps);

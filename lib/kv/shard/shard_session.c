@@ -46,6 +46,12 @@ kv_version state_session_base(const struct state *s, struct slice name)
     return known ? session_base(&known->session) : 0;
 }
 
+uint64_t state_session_seq(const struct state *s, struct slice name)
+{
+    const struct live_session *known = sessions_find(&s->sessions, name);
+    return known ? known->session.seq : 0;
+}
+
 static void set_base(struct session *s, enum session_tag tag, kv_version base)
 {
     static const uint8_t unused[BATCH_EXISTED_BYTES - BASE_AT];

@@ -1,9 +1,12 @@
 /* Gives the additions of a request the form in which the cluster's data format lets them keep a lease. */
+#include <string.h>
+
 #include "lib/api/steps.h"
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/kv/lease/lease.h"
+#include "lib/kv/shard/shard_page.h"
 #include "lib/server/txn/additions_internal.h"
 
 /* A session may know a request in the next form, from an attempt before the upgrade or at a node of 0.5.0. */
@@ -21,6 +24,7 @@ struct adding {
     uint64_t deadline_us;
     enum form form;
     bool tried_next_form;
+    struct api_error divided; /* the refusal of steps whose keys lie in several shards */
     bool names_lease;         /* the steps name a lease that the request does not */
     enum txn_part guard_part; /* the last one whose failure refuses the transaction */
     uint32_t first_guard, guard_count;
@@ -195,20 +199,76 @@ static void guarded_refused(struct server *s, struct adding *a, struct api_respo
     buf_release(&results);
 }
 
+/* ---- a session that knows the request in another form ---- */
+
+static void propose_next_form(struct server *s, struct adding *a,
+                              const struct api_response *refusal)
+{
+    a->tried_next_form = true;
+    a->form = a->form == FORM_INHERITING ? FORM_GUARDED : FORM_PLAIN;
+    if (build(a, (struct slice){}))
+        propose(s, a);
+    else
+        finish(a, a->asked->command.steps, refusal);
+}
+
+struct session_query {
+    char name[COMMAND_CLIENT_BYTES + 1];
+    uint64_t seq;
+};
+
+static int find_session(struct kv_read *r, struct state *state, struct err *err)
+{
+    const struct session_query *q = r->query;
+    return state_session_seq(state, slice_str(q->name)) == q->seq
+               ? 0
+               : err_set(err, ERR_CROSS_SHARD, "the session does not know the request");
+}
+
+static void respond_nothing(struct kv_read *, struct api_response *)
+{
+}
+
+static void session_read(void *server, struct api_call *inner, struct api_response *response)
+{
+    struct adding *a = (struct adding *)inner;
+    const struct api_response refusal = {.error = &a->divided, .index = response->index};
+    if (response->error)
+        finish(a, a->asked->command.steps, &refusal);
+    else
+        propose_next_form(server, a, &refusal);
+}
+
+/* Only the owner of all keys says that a session knows another form, and a move may have divided them since the first
+ * attempt. The next form must not run as a new request if another move joins them again. */
+static void read_session(struct server *s, struct adding *a, const struct api_error *divided)
+{
+    static const struct read_kind kind = {find_session, respond_nothing, mem_free,
+                                          .any_role = true};
+    char space[COMMAND_CLIENT_BYTES + 1];
+    const struct command c = command_of(&a->inner.call.request);
+    const struct slice name = command_session(&c, space);
+    struct session_query *q = mem_zalloc(sizeof(*q));
+    memcpy(q->name, name.data, name.len);
+    q->seq = c.seq;
+    a->divided = *divided;
+    if (!begin_call(s, a, session_read)) {
+        mem_free(q);
+        return;
+    }
+    a->inner.call.request.read.consistency = API_LINEARIZABLE;
+    kv_read_submit(s, &a->inner.call, &kind, q);
+}
+
 static void written(void *server, struct api_call *inner, struct api_response *response)
 {
     struct adding *a = (struct adding *)inner;
     const int status = response->error || response->redirect ? 0 : response->written->status;
-    /* If a move has divided the keys since the first attempt, no shard says that the session knows another form. */
-    const bool is_divided = response->error && response->error->code == ERR_CROSS_SHARD &&
-                            a->inner.outer->request.session.seq != 0;
-    if ((status == ERR_SEQ_REUSED || is_divided) && !a->tried_next_form) {
-        a->tried_next_form = true;
-        a->form = a->form == FORM_INHERITING ? FORM_GUARDED : FORM_PLAIN;
-        if (build(a, (struct slice){}))
-            propose(server, a);
-        else
-            finish(a, a->asked->command.steps, response);
+    const bool may_be_retry = a->inner.outer->request.session.seq != 0 && !a->tried_next_form;
+    if (may_be_retry && status == ERR_SEQ_REUSED) {
+        propose_next_form(server, a, response);
+    } else if (may_be_retry && response->error && response->error->code == ERR_CROSS_SHARD) {
+        read_session(server, a, response->error);
     } else if (a->names_lease &&
                (response->error ? response->error->code : status) == ERR_FORBIDDEN) {
         refuse(server, a, ERR_FORBIDDEN,
