@@ -1,6 +1,6 @@
 /*
- * Records clients' requests and responses as JSON lines, in the format described under "Formats
- * of a client history" in ../commands.md. Each line gets its timestamp and its position in the file under one
+ * Records clients' requests and responses as JSON lines, in the format described under FORMATS
+ * in raftkv-check-history(1). Each line gets its timestamp and its position in the file under one
  * lock, so the file is in time order.
  *
  * An operation ends in one of three ways:

@@ -1,6 +1,6 @@
 /*
  * A ledger is a history of versioned records: transactions, locks, calls on leases and watch
- * streams, as described in lib/check/history/README.md. The versions in the replies
+ * streams, as described in raftkv-check-history(1). The versions in the replies
  * give the order of all writes, so the check needs no search. It collects the changes that any
  * record shows, and then compares each record with them.
  *
