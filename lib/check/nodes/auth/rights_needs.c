@@ -1,7 +1,6 @@
 /*
  * The rights that each request needs. The rules are those of WHAT EACH REQUEST NEEDS in raftkv-security(7) and of
- * "Users and roles" in raftkv-etcd-api(7) and api_etcd/README.md, and must not be taken from the
- * server's code.
+ * "Users and roles" in raftkv-etcd-api(7), and must not be taken from the server's code.
  */
 #include <ctype.h>
 #include <stdio.h>
