@@ -2,14 +2,20 @@
 # Man pages against --help, which comes from the option tables: every option of a program (and of its
 # subcommands) stands in its page with the same help words, and a page names no option that nobody
 # has, but for curl's and those that it lists in a comment "Options of other programs:". README.md links
-# to each page, whatis finds its summary, and man shows it without a warning. Each page stays within a limit on words.
+# to each page, whatis finds its summary, and man shows it without a warning. No page refers to a file of the source
+# code, which is not installed. A guide stays within a limit on words; the reference pages, which README.md lists under
+# "to look up", have none.
 # man.sh DIRECTORY_OF_THE_ROFF_PAGES PROGRAM_FILE...
 set -u
 cd "$(dirname "$0")/../.." || exit 70
 
 roff=$1
 shift
-page_words_max=7000
+guide_words_max=7000
+reference=$(sed -n '/^| to look up /,/^$/p' README.md)
+# A path that begins with a folder of the source code, a document for developers, or a link that leaves the manual. The
+# changelog is installed.
+source_file='(?<![\w/.$-])(lib|cmd|tests)/[\w*]|DESIGN\.md|\]\(\.\./(?!CHANGELOG\.md)'
 failed=0
 complain() {
     echo "man: $1" >&2
@@ -52,7 +58,7 @@ for program in "$@"; do
         continue
     fi
     text=$(plain "$page")
-    [ "$page" != man/raftkv-check.1.md ] || text+=$(plain lib/check/commands.md) # the commands that test RaftKV
+    [ "$page" != man/raftkv-check.1.md ] || text+=$(plain <(cat man/raftkv-check-*.1.md))
     [ "$name" != raftkv-ctl ] || text+=$(for guide in man/*.7.md; do plain <(sed -n '/^## COMMANDS$/,/^## /p' "$guide"); done)
     help=$("$program" --help) || complain "$name --help fails"
     all=$help
@@ -74,7 +80,11 @@ done
 for page in man/*.[137].md; do
     name=$(basename "$page" .md)
     words=$(wc -w <"$page")
-    ((words <= page_words_max)) || complain "$page has $words words, and may have $page_words_max"
+    [[ $reference == *"($page)"* ]] || ((words <= guide_words_max)) ||
+        complain "$page has $words words, and a guide may have $guide_words_max"
+    while IFS=: read -r number line; do
+        [[ $line == '<!--'* ]] || complain "$page:$number refers to the source code, which is not installed: $line"
+    done < <(grep -nP "$source_file" "$page")
     foreign=$(sed -n 's/^<!-- Options of other programs:\(.*\)-->$/\1/p' "$page" | tr '\n' ' ')
     while read -r option; do
         [[ $foreign != *" $option "* ]] || continue
