@@ -142,7 +142,7 @@ objects = $(foreach source,$(1),$(if $(filter $(source),$(borrowed_sources)),$(B
 
 submake = $(MAKE) --no-print-directory -Otarget $(if $(findstring jobserver,$(MAKEFLAGS)),,-j$(JOBS))
 
-.PHONY: all man units tools deps demo bench bench-peers install uninstall clean format help FORCE
+.PHONY: all man units tools deps demo bench bench-peers bench-matrix install uninstall clean format help FORCE
 all: $(binaries) $(if $(filter release,$(VARIANT)),man)
 man: $(man_pages)
 units: $(units)
@@ -256,6 +256,12 @@ bench-peers:
 	@PATH="$(abspath $(BUILD))/etcd-3.5/root/usr/bin:$$PATH:$(CURDIR)/build/redis/usr/bin" RAFTKV_BIN=$(BUILD)/bin \
 		RESULTS=$(BUILD)/bench/peers.jsonl tests/measure/bench_peers.sh
 
+bench-matrix:
+	+@$(submake) $(if $(RAFTKV_BIN),,all) $(BUILD)/tests/tools/slow-disk
+	@tests/compat/debian13_unpack.sh $(BUILD)/etcd-3.5 etcd-server
+	@PATH="$(abspath $(BUILD))/etcd-3.5/root/usr/bin:$$PATH" RAFTKV_BIN=$(or $(RAFTKV_BIN),$(BUILD)/bin) \
+		RAFTKV_TEST_TOOLS=$(BUILD)/tests/tools tests/measure/bench_matrix.sh
+
 include tests/suite.mk
 include tests/tiers.mk
 include lib/public/library.mk
@@ -285,6 +291,7 @@ help:
 	@echo 'make sim          the simulator for SIM_TIME=60s, in a profile-guided build of its own'
 	@echo 'make bench        raftkv-bench on one node and three, BENCH_TIME=10s each; figures in $(BUILD)/bench'
 	@echo 'make bench-peers  RaftKV, etcd 3.5 and Redis in turn (ROUNDS=3), then the load of Kubernetes (PODS=150000)'
+	@echo 'make bench-matrix RaftKV and etcd 3.5 on slow disks and long links; SYNCS="2 200" DELAYS=0 VALUES=100 for some cells'
 	@echo 'make bench-bounds the durations of failovers, refusals and the demo against their bounds; needs an idle machine'
 	@echo 'make soak N=10    rounds of the random tests with new seeds, or from SEED'
 	@echo 'make fuzz         libFuzzer, FUZZ_SECONDS=10 each'

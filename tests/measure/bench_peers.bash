@@ -3,7 +3,7 @@
 # Each generator prints its figures as one JSON object, and ends the run if a request has failed.
 
 fail() { # TEXT [FILE]
-    echo "bench-peers: $1" >&2
+    echo "${benchmark:-bench-peers}: $1" >&2
     [ $# -lt 2 ] || cat "$2" >&2
     exit 1
 }

@@ -153,15 +153,6 @@ run_limit() { # MEMBERS
 
 # ---- etcd
 
-find_etcd_leader() { # MEMBERS: sets url
-    local i
-    for ((i = 1; i <= $1; i++)); do
-        url=http://127.0.0.1:$((base + 20 + i))
-        ! curl -sf -d '{}' "$url/v3/maintenance/status" | jq -e '.leader == .header.member_id' || return 0
-    done
-    return 1
-}
-
 # h2load abandons the calls that are in flight when its time is up. etcd may count those as failed, but no others.
 measure_etcd_grpc() { # WORK CONNECTIONS METHOD FILE
     local failed

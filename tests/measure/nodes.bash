@@ -4,12 +4,14 @@
 # RAFTKV_PORT: the nodes take the three ports after it. wrk -s "$dir/load.lua" takes METHOD (GET,
 # PUT, or POST for batches of 100 puts), ORDER (order or random) and QUERY ("", or with its ?) from
 # the environment; $url is the leader's. With grpc_base, nodes speak gRPC on the ports after that,
-# and with etcd_base, etcd's API. With scheme=https, node_options must name certificates.
+# and with etcd_base, etcd's API. With scheme=https, node_options must name certificates. Each server
+# is started by the command in launcher, if there is one. With peer_shift, the members address each
+# other at ports that are so much higher, where the script must forward them.
 
 bin=$(cd "${RAFTKV_BIN:-build/bin}" && pwd)
 dir=$(mktemp -d "${2:-${TMPDIR:-/tmp}}/raftkv-load.XXXXXX")
 base=${RAFTKV_PORT:-17200}
-pids=() node_options=()
+pids=() node_options=() launcher=() peer_shift=0
 cleanup() {
     [ ${#pids[@]} -eq 0 ] || kill -KILL "${pids[@]}" 2>/dev/null || true
     wait 2>/dev/null || true
@@ -57,7 +59,7 @@ use_certificates() {
 
 await_leader() { # PORT: sets url
     local i name
-    for ((i = 0; i < 200; i++)); do
+    for ((i = 0; i < 600; i++)); do
         name=$(curl -sf --max-time 1 "${scheme:-http}://127.0.0.1:$1/status" | jq -r '.leader // empty') || name=
         if [ -n "$name" ]; then
             # shellcheck disable=SC2034 # for whoever sources this
@@ -72,9 +74,11 @@ await_leader() { # PORT: sets url
 }
 
 start_node() { # I
-    "$bin/raftkv-node" --node-id "n$1" --port $((base + $1)) --data-dir "$dir/$nodes-n$1" \
+    local advertised=()
+    ((peer_shift == 0)) || advertised=(--advertise "${scheme:-http}://127.0.0.1:$((base + peer_shift + $1))")
+    "${launcher[@]}" "$bin/raftkv-node" --node-id "n$1" --port $((base + $1)) --data-dir "$dir/$nodes-n$1" \
         --cluster "$list" ${grpc_base:+--grpc-port $((grpc_base + $1))} ${etcd_base:+--etcd-port $((etcd_base + $1))} \
-        "${node_options[@]}" 2>>"$dir/$nodes-n$1.log" &
+        "${advertised[@]}" "${node_options[@]}" 2>>"$dir/$nodes-n$1.log" &
     pids[$1]=$!
 }
 
@@ -92,7 +96,7 @@ start_nodes() { # NODES [FIRST]: numbered from there (1)
     for ((i = first; i < first + nodes; i++)); do
         require_port $i
         [ -z "${etcd_base:-}" ] || require_port $((etcd_base - base + i))
-        list+=${list:+,}n$i=${scheme:-http}://127.0.0.1:$((base + i))
+        list+=${list:+,}n$i=${scheme:-http}://127.0.0.1:$((base + peer_shift + i))
     done
     for ((i = first; i < first + nodes; i++)); do
         start_node $i
@@ -105,12 +109,13 @@ start_etcd() { # MEMBERS: a real etcd, with its clients' ports after base+20; st
     for ((i = 1; i <= $1; i++)); do
         require_port $((20 + i))
         require_port $((30 + i))
-        members+=${members:+,}e$i=http://127.0.0.1:$((base + 30 + i))
+        members+=${members:+,}e$i=http://127.0.0.1:$((base + peer_shift + 30 + i))
     done
     for ((i = 1; i <= $1; i++)); do
-        etcd --name "e$i" --data-dir "$dir/etcd-$i" --log-level error --logger zap --initial-cluster "$members" \
+        "${launcher[@]}" etcd --name "e$i" --data-dir "$dir/etcd-$i" --log-level error --logger zap \
+            --initial-cluster "$members" --listen-peer-urls "http://127.0.0.1:$((base + 30 + i))" \
             --{listen,advertise}-client-urls="http://127.0.0.1:$((base + 20 + i))" \
-            --{listen,initial-advertise}-peer-urls="http://127.0.0.1:$((base + 30 + i))" >>"$dir/etcd.log" 2>&1 &
+            --initial-advertise-peer-urls "http://127.0.0.1:$((base + peer_shift + 30 + i))" >>"$dir/etcd.log" 2>&1 &
         pids[i]=$!
     done
     for ((i = 1, tries = 0; i <= $1; tries++)); do
@@ -121,6 +126,15 @@ start_etcd() { # MEMBERS: a real etcd, with its clients' ports after base+20; st
             sleep 0.05
         fi
     done
+}
+
+find_etcd_leader() { # MEMBERS: sets url
+    local i
+    for ((i = 1; i <= $1; i++)); do
+        url=http://127.0.0.1:$((base + 20 + i))
+        ! curl -sf -d '{}' "$url/v3/maintenance/status" | jq -e '.leader == .header.member_id' || return 0
+    done
+    return 1
 }
 
 cpu_us() { # of all nodes so far
