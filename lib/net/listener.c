@@ -15,6 +15,7 @@
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
 #include "lib/net/net_internal.h"
+#include "lib/net/transfer.h"
 
 enum { ERROR_PAUSE_US = 100000, CLOSING_PAUSE_US = 1000 };
 
@@ -78,6 +79,7 @@ static void on_ready(void *listener, int)
         }
         int fd = accept4(l->fd, nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC);
         if (fd >= 0) {
+            transfer_pace_if_distant(fd);
             l->options.accepted(l->options.self, fd, l->options.rules);
         } else if (errno == EAGAIN) {
             return;

@@ -11,6 +11,7 @@ enum {
     SILENT_ROUND_TRIPS = 4, /* TCP may have to repeat a lost packet twice */
     SILENT_SHARE = 2,       /* a transfer may pause for 1/N of the time that it has taken */
     EXTRA_SILENCE_MAX_US = 20000000,
+    DISTANT_US = 10000,
     PIECE_US = 1500000,
     PIECE_GROWTH = 8,
 };
@@ -49,6 +50,17 @@ struct transfer_sample transfer_sample_of(int fd)
         .idle_us = MIN(info.tcpi_last_ack_recv, info.tcpi_last_data_recv) * UINT64_C(1000),
         .round_trip_us = info.tcpi_rtt,
         .sending = info.tcpi_unacked > 0 || info.tcpi_notsent_bytes > 0};
+}
+
+/* Any limit makes Linux pace a connection, and this one is never reached. Without it, the transfer is only slower. */
+void transfer_pace_if_distant(int fd)
+{
+    struct tcp_info info = {.tcpi_state = 0};
+    socklen_t len = sizeof(info);
+    if (getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &len) == 0 && info.tcpi_min_rtt > DISTANT_US &&
+        info.tcpi_min_rtt != UINT32_MAX)
+        setsockopt(fd, SOL_SOCKET, SO_MAX_PACING_RATE, &(uint32_t){UINT32_MAX - 1},
+                   sizeof(uint32_t));
 }
 
 size_t transfer_piece_bytes(size_t previous_bytes, uint64_t took_us, size_t most_bytes)

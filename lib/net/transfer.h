@@ -39,6 +39,10 @@ bool transfer_note(struct transfer_meter *t, const struct transfer_sample *sampl
 /* Asks the kernel about a TCP connection. All fields are 0 if `fd` is none. */
 struct transfer_sample transfer_sample_of(int fd);
 
+/* Lets the kernel spread the packets of a connection over its round trip, if that is long. Each request or reply would otherwise
+ * begin with a burst, so TCP could use no more of a link than its queue holds. `fd` must be connected. */
+void transfer_pace_if_distant(int fd);
+
 /* Returns the size of the next piece of a file, given that the previous one took `took_us` from its start to the start of this
  * one. Pieces then take a second or two on any link, so that whoever sees only whole pieces sees progress. `previous_bytes`
  * is 0 for the first piece. The result is `most_bytes`, or a smaller multiple of TRANSFER_FIRST_PIECE_BYTES. */

@@ -16,6 +16,7 @@
 #include "lib/base/mem.h"
 #include "lib/net/http/curl_tls.h"
 #include "lib/net/net_internal.h"
+#include "lib/net/transfer.h"
 
 struct socket_watch {
     struct loop_poll *poll;
@@ -117,8 +118,10 @@ static bool is_connected(struct socket_watch *w)
 {
     struct sockaddr_storage peer;
     socklen_t len = sizeof(peer);
-    if (!w->connected)
-        w->connected = getpeername(w->fd, (struct sockaddr *)&peer, &len) == 0;
+    if (!w->connected && getpeername(w->fd, (struct sockaddr *)&peer, &len) == 0) {
+        w->connected = true;
+        transfer_pace_if_distant(w->fd);
+    }
     return w->connected;
 }
 
