@@ -54,23 +54,23 @@ start_links() { # MILLISECONDS
     exec {link}<&-
 }
 
-start_raftkv_cluster() {
-    start_nodes 3
-    await curl -sf -X PUT -d 1 "$url/kv/first"
-    protocol=http
-}
-
-start_etcd_cluster() {
-    start_etcd 3
-    await find_etcd_leader 3
-    protocol=etcd
+start_store() { # STORE: sets url and protocol
+    if [ "$1" = etcd ]; then
+        start_etcd 3
+        await find_etcd_leader 3
+        protocol=etcd
+    else
+        start_nodes 3
+        await curl -sf -X PUT -d 1 "$url/kv/first"
+        protocol=http
+    fi
 }
 
 # Writes the report of each size to $dir/STORE-SIZE.json. Status 4 means that all writes have failed, which the report shows.
 measure_store() { # STORE SYNC DELAY
     local value launcher=("$slow_disk" "$2")
     start_links "$3"
-    "start_$1_cluster"
+    start_store "$1"
     for value in "${values[@]}"; do
         "$bin/raftkv-bench" --endpoints "$url" --protocol "$protocol" -w put -c 64 --keys 1000 --value-size "$value" \
             --warmup 1s -d "${seconds}s" -o json >"$dir/$1-$value.json" 2>"$dir/output" ||
