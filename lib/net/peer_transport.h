@@ -26,6 +26,8 @@
 #define PEER_ARRIVING_HEADER "RaftKV-Arriving"
 /* In a heartbeat, this has the milliseconds by which the next one may be late. It is absent unless the link has a long queue. */
 #define PEER_DELAY_HEADER "RaftKV-Delay"
+/* In the reply to an append, this has the milliseconds since all of it arrived. It is absent if they are fewer than one. */
+#define PEER_HELD_HEADER "RaftKV-Held"
 /* In each request, this names the run of its sender; see lib/policy/copy_table.h. */
 #define PEER_RUN_HEADER "RaftKV-Run"
 

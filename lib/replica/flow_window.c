@@ -24,10 +24,39 @@ uint64_t flow_window_size(const struct flow_window *w, struct flow_rules rules, 
     return now_us > w->confirmed_us + CONFIRMED_US ? MIN(w->bytes, first) : w->bytes;
 }
 
+static uint64_t least_known(uint64_t a_us, uint64_t b_us)
+{
+    return a_us == 0 || b_us == 0 ? MAX(a_us, b_us) : MIN(a_us, b_us);
+}
+
+/* An echo may have waited behind the window's own bytes. Two periods in a row enclose a moment at which there were none. */
+uint64_t flow_window_distance_us(const struct flow_window *w)
+{
+    const uint64_t *e = w->echoes_us;
+    return e[1] == 0 ? 0 : least_known(e[0], least_known(e[1], e[2]));
+}
+
+static void end_echo_period(struct flow_window *w)
+{
+    uint64_t *e = w->echoes_us;
+    if (w->in_flight > 0 || e[0] == 0)
+        return;
+    e[2] = e[1];
+    e[1] = e[0];
+    e[0] = 0;
+}
+
+void flow_window_echo(struct flow_window *w, uint64_t took_us)
+{
+    w->echoes_us[0] = least_known(w->echoes_us[0], MAX(took_us, 1));
+    end_echo_period(w);
+}
+
 bool flow_window_is_open(const struct flow_window *w, struct flow_rules rules, uint64_t now_us)
 {
     const uint64_t size = flow_window_size(w, rules, now_us);
-    const bool drains = w->round_trip_us > rules.delay_us / 2 && w->full_us > w->low_us + FULL_US;
+    const bool drains = w->full_us > w->low_us + FULL_US &&
+                        MAX(w->round_trip_us, flow_window_distance_us(w)) > rules.delay_us / 2;
     return w->in_flight < (drains ? size / DRAINED_SHARE : size);
 }
 
@@ -49,7 +78,8 @@ struct flow_flight flow_window_begin(struct flow_window *w, struct flow_rules ru
     if (w->in_flight == 0)
         w->last_began_us = w->last_ended_us = now_us;
     const struct flow_flight f = {bytes,        now_us,           w->in_flight,
-                                  w->delivered, w->last_began_us, w->last_ended_us};
+                                  w->delivered, w->last_began_us, w->last_ended_us,
+                                  .held_us = 0};
     const uint64_t size = flow_window_size(w, rules, now_us);
     if (w->in_flight <= size / DRAINED_SHARE)
         w->low_us = now_us;
@@ -82,13 +112,25 @@ static uint64_t interval_us(const struct flow_flight *f, uint64_t took_us)
                f->began_us - MIN(f->last_ended_us, f->began_us) + took_us);
 }
 
+static uint64_t took_us_of(const struct flow_flight *f, uint64_t now_us)
+{
+    return now_us > f->began_us ? now_us - f->began_us : 1;
+}
+
+static uint64_t moved_during(const struct flow_window *w, const struct flow_flight *f)
+{
+    return MIN(w->delivered - MIN(f->delivered, w->delivered), WINDOW_MAX);
+}
+
 void flow_window_end(struct flow_window *w, struct flow_rules rules, const struct flow_flight *f,
                      bool delivered, uint64_t now_us)
 {
-    const uint64_t took_us = now_us > f->began_us ? now_us - f->began_us : 1;
+    const uint64_t took_us = took_us_of(f, now_us);
+    const uint64_t link_us = took_us - MIN(f->held_us, took_us - 1);
     w->in_flight -= MIN(f->bytes, w->in_flight);
     if (f->bytes == 0 || rules.min_bytes == 0)
         return;
+    end_echo_period(w);
     if (delivered) {
         w->delivered += f->bytes;
         w->last_began_us = f->began_us;
@@ -96,13 +138,28 @@ void flow_window_end(struct flow_window *w, struct flow_rules rules, const struc
         w->latest = (struct flow_sample){f->ahead + f->bytes, took_us};
         note_round_trip(w, rules, f, took_us);
     }
-    const uint64_t wanted_us = 2 * MAX(w->round_trip_us, rules.round_trip_us) + rules.delay_us;
-    const uint64_t moved = MIN(w->delivered - MIN(f->delivered, w->delivered), WINDOW_MAX);
-    const uint64_t by_rate = moved * wanted_us / interval_us(f, took_us);
-    const uint64_t fitting = MAX(MIN(by_rate, GROWTH_MAX * moved), rules.min_bytes);
-    const uint64_t size = flow_window_size(w, rules, now_us);
-    /* A flight that was on time may have had too little to carry, so it never shrinks the window. */
-    w->bytes = took_us > wanted_us ? MIN(fitting, size) : MAX(fitting, size);
+    const uint64_t wanted_us =
+        2 * MAX(w->round_trip_us, rules.round_trip_us + flow_window_distance_us(w)) +
+        rules.delay_us;
+    const uint64_t moved = moved_during(w, f);
+    /* The link has at least each of these rates. The first is limited by the window itself while flights wait for a disk. */
+    const uint64_t by_all = moved * wanted_us / interval_us(f, took_us);
+    const uint64_t by_own = delivered ? f->bytes * wanted_us / link_us : 0;
+    const uint64_t fitting = MAX(MIN(MAX(by_all, by_own), GROWTH_MAX * moved), rules.min_bytes);
+    /* A flight that was on time may have had too little to carry, so it never shrinks the window. Of late ones that end
+     * together, only the last has seen all that was delivered. */
+    w->bytes = link_us > wanted_us ? fitting : MAX(fitting, flow_window_size(w, rules, now_us));
+    if (fitting >= w->bytes / 2)
+        w->confirmed_us = now_us;
+}
+
+void flow_window_widen(struct flow_window *w, const struct flow_flight *f, uint64_t wanted_us,
+                       uint64_t most_bytes, uint64_t now_us)
+{
+    const uint64_t moved = moved_during(w, f);
+    const uint64_t by_rate = moved * wanted_us / interval_us(f, took_us_of(f, now_us));
+    const uint64_t fitting = MIN(MIN(by_rate, GROWTH_MAX * moved), most_bytes);
+    w->bytes = MAX(w->bytes, fitting);
     if (fitting >= w->bytes / 2)
         w->confirmed_us = now_us;
 }

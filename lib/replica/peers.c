@@ -26,6 +26,14 @@ enum {
     REPLICA_FIRST_WINDOWS =
         2, /* in smallest ones; several appends at once would overrun a narrow link */
     REPLICA_WINDOW_SLICES = 4, /* so that one travels while another is stored */
+    /* These concern a backlog on a distant link: see sends_backlog. */
+    REPLICA_DISTANT_US = 50000,
+    REPLICA_BACKLOG_DELAY_US = 1000000,
+    REPLICA_BACKLOG_WINDOWS = 2, /* in one append, so that it usually travels alone */
+    /* A link has a long queue if so many heartbeats in a row are so late. A single one may have been lost and repeated. */
+    REPLICA_LATE_ECHOES = 4,
+    REPLICA_LATE_ECHO_US = 300000,
+    REPLICA_QUEUES_US = 60000000, /* how long that is remembered */
 };
 
 static void slice_drop(struct replica_peer *p)
@@ -151,16 +159,33 @@ static uint64_t append_bytes_max(const struct replica *replica, const struct rep
     return p->space == PEER_SPACE || bytes < REPLICA_TRY_BYTES ? bytes : REPLICA_TRY_BYTES;
 }
 
-static struct flow_rules window_rules(const struct replica *replica)
+/* Short appends on many connections escape TCP's congestion control. On a distant link with a short queue they are lost, and
+ * each loss stops the stream for several round trips. Committed entries, for which no client waits, therefore travel there
+ * in few and long appends. A long queue loses nothing, and those would only fill it. */
+static bool sends_backlog(const struct replica *replica, const struct replica_peer *p,
+                          uint64_t now_us)
 {
-    return replica_flow_rules(replica, REPLICA_FIRST_WINDOWS, REPLICA_WINDOW_DELAY_US);
+    return flow_window_distance_us(&p->window) > REPLICA_DISTANT_US &&
+           now_us >= p->queues_until_us && p->sent_end < raft_commit_index(replica->raft);
+}
+
+static struct flow_rules window_rules(const struct replica *replica, const struct replica_peer *p,
+                                      uint64_t now_us)
+{
+    struct flow_rules rules = replica_flow_rules(
+        replica, REPLICA_FIRST_WINDOWS,
+        sends_backlog(replica, p, now_us) ? REPLICA_BACKLOG_DELAY_US : REPLICA_WINDOW_DELAY_US);
+    rules.round_trip_us = MAX(rules.round_trip_us, p->sync_us);
+    return rules;
 }
 
 /* The window counts entries as they travel, that is, after compression. */
 static uint64_t sent_bytes_max(const struct replica *replica, const struct replica_peer *p,
                                uint64_t now_us)
 {
-    const uint64_t window = flow_window_size(&p->window, window_rules(replica), now_us);
+    const uint64_t window = flow_window_size(&p->window, window_rules(replica, p, now_us), now_us);
+    if (window < UINT64_MAX && sends_backlog(replica, p, now_us))
+        return window * REPLICA_BACKLOG_WINDOWS;
     return MAX(window / REPLICA_WINDOW_SLICES, replica->options.window_min_bytes);
 }
 
@@ -227,7 +252,7 @@ static bool send_slice(struct replica *replica, struct replica_peer *p, uint64_t
     m.message.sent_us = a->sent_us;
     m.stream = p->stream;
     m.seq = ++p->seq;
-    m.flight = flow_window_begin(&p->window, window_rules(replica), sent, now_us);
+    m.flight = flow_window_begin(&p->window, window_rules(replica, p, now_us), sent, now_us);
     m.entries = entries;
     if (n > 0) {
         a->prev_index += n;
@@ -270,7 +295,8 @@ static void note_refusal(const struct replica *replica, struct replica_peer *p, 
 void replica_outbox_send(struct replica *replica, struct replica_peer *p, uint64_t now_us)
 {
     while (p->outbox_count > 0 && p->inflight < replica->options.message_inflight_max &&
-           flow_window_is_open(&p->window, window_rules(replica), now_us) && p->log_read == 0) {
+           flow_window_is_open(&p->window, window_rules(replica, p, now_us), now_us) &&
+           p->log_read == 0) {
         const struct replica_append *a = &p->outbox[p->outbox_head];
         if (a->term != raft_term_current(replica->raft) ||
             raft_state(replica->raft) != RAFT_LEADER) {
@@ -323,7 +349,7 @@ bool replica_peer_log_read(struct replica *replica, uint64_t id, int code, struc
 static bool append_back(const struct replica *replica, struct replica_peer *p,
                         const struct peer_request_info *asked, bool answered, uint64_t now_us)
 {
-    flow_window_end(&p->window, window_rules(replica), &asked->flight, answered, now_us);
+    flow_window_end(&p->window, window_rules(replica, p, now_us), &asked->flight, answered, now_us);
     p->inflight -= p->inflight > 0;
     if (asked->stream != p->stream)
         return false;
@@ -360,6 +386,31 @@ static void ask_for_appends(struct replica *replica, struct replica_peer *p, uin
     replica->io.send(replica->io.self, &m);
 }
 
+static void time_heartbeat(struct replica_peer *p, uint64_t took_us, uint64_t now_us)
+{
+    flow_window_echo(&p->window, took_us);
+    const uint64_t distance_us = flow_window_distance_us(&p->window);
+    const bool is_late = distance_us > 0 && took_us > distance_us + REPLICA_LATE_ECHO_US;
+    p->late_echoes = is_late ? p->late_echoes + 1 : 0;
+    if (p->late_echoes >= REPLICA_LATE_ECHOES)
+        p->queues_until_us = now_us + REPLICA_QUEUES_US;
+}
+
+/* An append with none ahead of it is held for one sync. It takes two slow ones in a row to raise the estimate. */
+static void time_append(struct replica *replica, struct replica_peer *p,
+                        const struct flow_flight *f, raft_index match, uint64_t now_us)
+{
+    if (f->ahead == 0) {
+        p->sync_us = p->last_sync_us;
+        p->last_sync_us = f->held_us;
+    }
+    p->sync_us = MIN(p->sync_us, f->held_us);
+    if (match > raft_commit_index(replica->raft))
+        replica->admission.peer = (struct replica_quick_peer){
+            flow_window_distance_us(&p->window), p->sync_us,
+            flow_window_size(&p->window, window_rules(replica, p, now_us), now_us)};
+}
+
 void replica_peer_reply(struct replica *replica, const struct peer_request_info *asked,
                         const struct raft_message *reply, uint64_t now_us)
 {
@@ -369,6 +420,8 @@ void replica_peer_reply(struct replica *replica, const struct peer_request_info 
     m.request_term = asked->term;
     m.round = asked->round;
     m.sent_us = asked->sent_us;
+    if (p && asked->type == RAFT_HEARTBEAT && asked->sent_us <= now_us)
+        time_heartbeat(p, now_us - asked->sent_us, now_us);
     if (p && asked->type == RAFT_APPEND && append_back(replica, p, asked, true, now_us) &&
         asked->seq == p->check_seq) {
         p->check_seq = 0;
@@ -377,6 +430,8 @@ void replica_peer_reply(struct replica *replica, const struct peer_request_info 
     }
     if (p && asked->type == RAFT_APPEND && m.accepted)
         p->retry_us = 0;
+    if (p && asked->flight.bytes > 0 && m.accepted)
+        time_append(replica, p, &asked->flight, m.match_index, now_us);
     if (p && asked->type == RAFT_HEARTBEAT && raft_state(replica->raft) == RAFT_LEADER)
         ask_for_appends(replica, p, now_us);
     /* Appends of an earlier stream do not count as in flight, because the peer may hold them

@@ -82,6 +82,10 @@ struct replica_peer {
     uint32_t inflight;         /* appends in flight, which includes those that the peer holds */
     uint32_t stream_inflight;  /* those of them that belong to the current stream */
     struct flow_window window; /* the payload of all appends in flight */
+    uint64_t sync_us,
+        last_sync_us;         /* how long its disk usually takes for an append, and last took */
+    uint32_t late_echoes;     /* in a row */
+    uint64_t queues_until_us; /* until then, its link counts as having a long queue */
     uint64_t contact_until_us, full_until_us; /* see contact.c */
     raft_index sent_end;                      /* the last entry of the newest append in flight */
     uint64_t quiet_us; /* since when no append of the current stream was answered */
@@ -224,6 +228,10 @@ struct replica_admission_state {
     struct replica_proposal proposals[REPLICA_PROPOSALS]; /* a ring of those */
     uint32_t first, count;
     struct replica_slow_flight slow[2]; /* the latest two, newest first; zeros after a quick one */
+    /* Of the member that has last acknowledged uncommitted entries, and so is among the quickest. */
+    struct replica_quick_peer {
+        uint64_t distance_us, sync_us, window_bytes;
+    } peer;
     uint64_t last_sync_us;
     uint64_t sync_us;        /* the duration of a write of this member's log */
     uint64_t paced_until_us; /* the admitted writes have used the allowance until then */

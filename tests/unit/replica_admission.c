@@ -95,6 +95,87 @@ static void appends_follow_the_link(void)
     rig_free(r);
 }
 
+/* The test plays the followers. */
+static struct rig *leading_alone(void)
+{
+    struct replica_options options = rig_options();
+    options.window_min_bytes = FLOW_WINDOW_MIN_BYTES;
+    struct rig *r = rig_new((struct rig_plan){.options = &options, .alone = true});
+    rig_lead(r);
+    return r;
+}
+
+static void accept_appends(struct rig *r, raft_id id, uint64_t held_us)
+{
+    for (unsigned n = appends_to(r, id); n > 0; n--) {
+        struct rig_packet *p = rig_nth(r, RAFT_APPEND, 1, id, 0);
+        p->asked.flight.held_us = held_us;
+        rig_accept(r, p);
+    }
+    rig_settle(r);
+}
+
+/* Returns the size of the log's window after some commits that each take 400 ms, of which the follower reports `held_us`. */
+static uint64_t window_after_slow_commits(uint64_t held_us)
+{
+    struct rig *r = leading_alone();
+    for (int round = 0; round < 6; round++) {
+        for (int i = 0; i < 40 && !admission(r).window_full; i++)
+            rig_write(r, 1, (struct rig_write){.key = "k", .value_bytes = SMALL});
+        rig_settle(r);
+        rig_sleep(r, 400 * MS);
+        accept_appends(r, 2, held_us);
+    }
+    const uint64_t bytes = admission(r).window_bytes;
+    rig_free(r);
+    return bytes;
+}
+
+static void slow_disks_widen_the_log(void)
+{
+    CHECK(window_after_slow_commits(399 * MS) > UINT64_C(40) * SMALL);
+    CHECK(window_after_slow_commits(0) < UINT64_C(2) * SMALL);
+}
+
+static void echo_for(struct rig *r, uint64_t echo_us, uint64_t for_us)
+{
+    for (const uint64_t until_us = r->now_us + for_us; r->now_us < until_us;) {
+        rig_sleep(r, RIG_HEARTBEAT);
+        rig_tick(r, 1);
+        rig_sleep(r, echo_us);
+        rig_beat(r);
+    }
+}
+
+static void distant_backlog_goes_in_long_appends(void)
+{
+    static const struct {
+        uint64_t idle_echo_us, busy_echo_us;
+        bool is_long;
+    } table[] = {{MS, MS, false}, {100 * MS, 100 * MS, true}, {100 * MS, 500 * MS, false}};
+    for (size_t i = 0; i < sizeof(table) / sizeof(table[0]); i++) {
+        struct rig *r = leading_alone();
+        case_row("%zu", i);
+        echo_for(r, table[i].idle_echo_us, SECOND);
+        for (int n = 0; n < 40; n++)
+            rig_write(r, 1, (struct rig_write){.key = "k", .value_bytes = 9000});
+        rig_settle(r);
+        CHECK_EQ(rig_find(r, RAFT_APPEND, 1, 3)->m.message.entry_count, 1); /* not committed yet */
+        while (appends_to(r, 2) > 0)
+            accept_appends(r, 2, 0);
+        echo_for(r, table[i].busy_echo_us, 3 * SECOND);
+        accept_appends(r, 3, 0);
+        echo_for(r, table[i].idle_echo_us, 100 * MS);
+        accept_appends(r, 3, 0);
+        const struct rig_packet *next = rig_find(r, RAFT_APPEND, 1, 3);
+        REQUIRE(next && next->m.message.entry_count > 0);
+        CHECK_EQ(next->m.message.entry_count > 1, table[i].is_long);
+        CHECK(!table[i].is_long || appends_to(r, 3) == 1);
+        rig_free(r);
+    }
+    case_row_done();
+}
+
 static uint64_t estimate_us(struct rig *r, uint64_t bytes)
 {
     return replica_commit_estimate_us(rig_replica(r, 1), bytes, r->now_us);
@@ -266,6 +347,9 @@ static void backpressure_ends(void)
 static const struct test_case cases[] = {
     {"the log holds what commits within a quarter of a second", log_holds_what_commits_soon},
     {"large appends go one at a time over a slow link", appends_follow_the_link},
+    {"slow disks of the followers widen the log, and slow links do not", slow_disks_widen_the_log},
+    {"a backlog goes in long appends over a distant link with a short queue",
+     distant_backlog_goes_in_long_appends},
     {"two slow writes in a row give an estimate, which expires", estimate_needs_two_slow_writes},
     {"one pause gives no estimate", one_pause_is_no_estimate},
     {"the parts of an append count as contact, for a limited time", parts_are_contact_for_a_while},
