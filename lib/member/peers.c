@@ -25,10 +25,11 @@ enum { PEER_REPLY_MAX = 64 << 10, HELLO_HEADERS_MAX = 12 };
 void peers_reply(void *member, uint64_t context, const struct raft_message *reply)
 {
     struct member *me = member;
+    struct http_request *r = (struct http_request *)(uintptr_t)context;
     struct peer_message m = {.cluster = me->cluster_id, .message = *reply};
     struct buf body;
     struct http_header headers[10];
-    char bulk_limit[24], writes[24], deletes[24], archives[ARCHIVE_TABLE_BYTES];
+    char bulk_limit[24], writes[24], deletes[24], held[24], archives[ARCHIVE_TABLE_BYTES];
     struct http_reply out = {.status = 200, .content_type = "application/json", .headers = headers};
     const char *space = peer_space_name(replica_space(me->replica));
     const char *condition = peer_condition_name(replica_condition(me->replica, clock_now_us()));
@@ -60,11 +61,16 @@ void peers_reply(void *member, uint64_t context, const struct raft_message *repl
             headers[out.header_count++] = (struct http_header){PEER_ARCHIVES_HEADER, archives};
         m.digest = replica_digest_last(me->replica);
     }
+    const uint64_t held_ms = (clock_now_us() - r->received_us) / 1000;
+    if (reply->type == RAFT_APPEND_REPLY && held_ms > 0) {
+        snprintf(held, sizeof(held), "%llu", (unsigned long long)held_ms);
+        headers[out.header_count++] = (struct http_header){PEER_HELD_HEADER, held};
+    }
     buf_init(&body, PEER_REPLY_MAX);
     peer_message_encode(&m, &body);
     out.body = buf_take(&body, &out.body_len);
     out.body_take = true;
-    http_reply((struct http_request *)(uintptr_t)context, &out);
+    http_reply(r, &out);
 }
 
 [[gnu::format(printf, 5, 6)]] static void refuse(struct member *me, struct http_request *r,
@@ -197,6 +203,7 @@ static void serve_message(void *member, struct http_request *r, struct slice)
     raft_id leader = 0;
     bool tells = false;
     raft_index configuration_index = 0, kept = 0, delay_ms = 0;
+    r->received_us = clock_now_us(); /* PEER_HELD_HEADER must not count the body's way here */
     int code = peer_message_decode(r->body, &m, &err);
     http_request_drop_body(r); /* free it now, because the reply to an append waits for the disk */
     if (code != 0) {

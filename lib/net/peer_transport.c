@@ -267,6 +267,10 @@ static void on_reply(struct sending *s, const struct http_result *result)
     const char *deletes = http_result_header(result, PEER_FREE_DELETES_HEADER);
     m.free.known = writes && deletes && opt_parse_uint(writes, &m.free.writes) == 0 &&
                    opt_parse_uint(deletes, &m.free.deletes) == 0;
+    const char *held = http_result_header(result, PEER_HELD_HEADER);
+    uint64_t held_ms;
+    if (held && opt_parse_uint(held, &held_ms) == 0)
+        s->asked.flight.held_us = MIN(held_ms * 1000, loop_now_us(t->loop) - s->began_us);
     m.message.may_lag = http_result_header(result, PEER_IDLE_HEADER) != nullptr;
     m.zone = http_result_header(result, PEER_ZONE_HEADER);
     if (!digest_equal(m.cluster, s->cluster)) {

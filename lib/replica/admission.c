@@ -25,6 +25,9 @@ enum {
     SLOW_TRUST_FACTOR = 4,
     SLOW_TRUST_MIN_US = 5000000,
     SLOW_TRUST_MAX_US = 60000000,
+    /* As far as the links carry it, the log may hold what commits in so many syncs. A commit takes two, and more when the log
+     * begins a new file. The rest lets the window grow. */
+    COMMIT_SYNCS = 6,
     SYNC_SAMPLE_WINDOWS = 256, /* a sync with more in flight may be slow because of its size */
 };
 
@@ -38,7 +41,10 @@ struct flow_rules replica_flow_rules(const struct replica *replica, uint64_t fir
 
 static struct flow_rules log_rules(const struct replica *replica)
 {
-    return replica_flow_rules(replica, FIRST_WINDOWS, ADMISSION_DELAY_US);
+    const struct replica_quick_peer *peer = &replica->admission.peer;
+    struct flow_rules rules = replica_flow_rules(replica, FIRST_WINDOWS, ADMISSION_DELAY_US);
+    rules.round_trip_us = MAX(rules.round_trip_us, peer->sync_us) + peer->distance_us;
+    return rules;
 }
 
 /* ---- measuring ---- */
@@ -115,6 +121,9 @@ void replica_admission_committed(struct replica *replica, uint64_t now_us)
     while (a->count > 0 && a->proposals[a->first].last <= commit) {
         const struct flow_flight *f = &a->proposals[a->first].flight;
         flow_window_end(&a->window, log_rules(replica), f, true, now_us);
+        flow_window_widen(&a->window, f,
+                          COMMIT_SYNCS * MAX(a->sync_us, a->peer.sync_us) + 2 * a->peer.distance_us,
+                          a->peer.window_bytes, now_us);
         if (f->bytes >= LARGE_WINDOWS * replica->options.window_min_bytes)
             note_large_flight(a, &a->proposals[a->first], now_us);
         a->first = (a->first + 1) % REPLICA_PROPOSALS;
