@@ -186,6 +186,45 @@ void replica_note_commit(struct replica *replica, uint64_t now_us)
     replica->commit_seen = commit;
 }
 
+/* A follower reports its disk only after its own limit. Until then, it is presumed to hang unless it has stored the whole log. A
+ * silent voter may still reach the others, and so counts as one whose disk works. */
+static bool other_disks_hang(const struct replica *replica, uint64_t now_us)
+{
+    const uint64_t timeout_us = replica->options.raft.election_timeout_us;
+    struct raft_progress_view views[RAFT_MEMBERS_MAX];
+    const uint32_t count = raft_progress(replica->raft, views);
+    bool presumed = now_us < replica->stalled_us + REPLICA_SLOW_TIMEOUTS * timeout_us;
+    uint32_t others = 0, working = 0;
+    for (const struct raft_progress_view *v = views; v < views + count; v++) {
+        if (!(v->flags & RAFT_VOTER) || v->id == raft_self(replica->raft))
+            continue;
+        others++;
+        if (now_us >= v->last_contact_us + timeout_us ||
+            replica_condition_of(replica, v->id, now_us) != PEER_LOG_HANGS)
+            working++;
+        presumed &= v->match < raft_last_index(replica->raft);
+    }
+    return others > 0 && (presumed || 2 * working <= others + 1);
+}
+
+/* Disks that have paused together do not resume at the same moment. An excuse therefore outlasts its reason by as long as the
+ * entries have waited, up to half an election timeout. */
+bool replica_stall_is_excused(struct replica *replica, uint64_t now_us)
+{
+    const uint64_t grace_us = replica->options.raft.election_timeout_us / 2;
+    const uint64_t waited_us = now_us - MIN(replica->commit_waits_us, now_us);
+    if (replica->seen_state != RAFT_LEADER || replica->core_stalled)
+        return false;
+    const bool unproven =
+        replica->stalled && raft_commit_index(replica->raft) <= raft_durable_index(replica->raft);
+    if (replica->commit_waits_us > 0 && (waited_us >= grace_us || unproven) &&
+        (replica->stalled || replica->persist_done < replica->persist_issued) &&
+        other_disks_hang(replica, now_us))
+        replica->excused_until_us =
+            MAX(replica->excused_until_us, now_us + MIN(waited_us + 1, grace_us));
+    return now_us < replica->excused_until_us;
+}
+
 static uint64_t commit_limit_us(const struct replica *replica)
 {
     uint64_t timeouts = REPLICA_COMMIT_TIMEOUTS;

@@ -403,8 +403,11 @@ void replica_check_stall(struct replica *replica, uint64_t now_us)
     struct raft_event event = {.type = RAFT_STALL, .now_us = now_us, .ok = stalled};
     if (replica->install == INSTALL_SWITCHING)
         return;
+    if (!replica->stalled)
+        replica->stalled_us = now_us;
     replica->stalled = stalled;
-    event.ok = stalled || abstains(replica, now_us);
+    const bool excused = replica_stall_is_excused(replica, now_us);
+    event.ok = (stalled && !excused) || abstains(replica, now_us);
     if (event.ok != replica->core_stalled) {
         replica->core_stalled = event.ok;
         replica_step(replica, &event, nullptr, 0);
@@ -467,6 +470,8 @@ uint64_t replica_wake_us(const struct replica *replica)
         wake = min_u64(wake, replica_apply_overdue_us(replica));
     if (replica->core_stalled && !replica->stalled && replica->install != INSTALL_SWITCHING)
         wake = min_u64(wake, replica->abstains_until_us);
+    if (replica->stalled && !replica->core_stalled && replica->install != INSTALL_SWITCHING)
+        wake = min_u64(wake, replica->excused_until_us);
     return wake;
 }
 

@@ -471,7 +471,7 @@ enum replica_obstacle {
     REPLICA_NO_OBSTACLE,
     REPLICA_HANDS_OVER,  /* it is transferring leadership, or is about to step down */
     REPLICA_STOPPING,    /* it is shutting down, and no transfer is in progress */
-    REPLICA_STALLED,     /* it is stalled, and stays leader because it is the only voter */
+    REPLICA_STALLED,     /* it is stalled, and stays leader because no other would do better */
     REPLICA_REPAIRS,     /* likewise, and it cannot use its state */
     REPLICA_BUFFER_FULL, /* its write buffer is full */
     REPLICA_BACKLOG,     /* too many entries are not applied yet */

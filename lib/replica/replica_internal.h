@@ -373,6 +373,8 @@ struct replica {
     bool stalled, shutting_down;
     /* The core was sent RAFT_STALL, either for a real stall or because this member abstains. */
     bool core_stalled;
+    uint64_t stalled_us;       /* when the present stall began */
+    uint64_t excused_until_us; /* see replica_stall_is_excused */
     /* A leader whose uncommitted entries do not fit on the disks of the others abstains: it neither
      * leads nor campaigns until this time, so that another leader can replace those entries. */
     uint64_t abstains_until_us;
@@ -590,6 +592,8 @@ void replica_note_write(struct replica *replica, uint64_t now_us); /* a log writ
 /* Returns the time after which a log write counts as hung. */
 uint64_t replica_write_limit_us(const struct replica *replica);
 bool replica_log_hangs(const struct replica *replica, uint64_t now_us);
+/* Returns whether a leader stays in office despite a stall, because the other members' disks do no better. */
+bool replica_stall_is_excused(struct replica *replica, uint64_t now_us);
 bool replica_only_probes(const struct replica *replica); /* no write but the probe is outstanding */
 /* Returns true if this member's disk is a reason to transfer leadership to a sound member. */
 bool replica_disk_unfit(const struct replica *replica, uint64_t now_us);

@@ -245,6 +245,80 @@ static void all_probes_hang(void)
     rig_free(r);
 }
 
+static void hold_disks(struct rig *r, bool held)
+{
+    for (raft_id id = 1; id <= r->node_count; id++)
+        r->nodes[id].hold.disk = held;
+}
+
+/* The leader's disk is the last to resume. Before the write, it may have been probing for a while. */
+static void shared_pause_keeps_the_leader(void)
+{
+    static const struct {
+        uint64_t probe_tenths, pause_tenths;
+    } rows[] = {{0, 9}, {0, 16}, {0, 40}, {0, 300}, {20, 16}};
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        case_row("row %zu", i);
+        struct rig *r = rig_new((struct rig_plan){});
+        rig_elect(r, 1);
+        rig_run(r, RIG_PROBE_IDLE);
+        const raft_term term = raft_term_current(rig_core(r, 1));
+        hold_disks(r, true);
+        if (rows[i].probe_tenths > 0)
+            replica_probe_disk(rig_replica(r, 1), r->now_us);
+        rig_run(r, rows[i].probe_tenths * RIG_ELECTION / 10);
+        hasty_put(r);
+        rig_run(r, rows[i].pause_tenths * RIG_ELECTION / 10);
+        struct rig_request *q = rig_get(r, 1, "k", REPLICA_LINEARIZABLE);
+        rig_settle(r);
+        CHECK(q->served);
+        r->nodes[2].hold.disk = r->nodes[3].hold.disk = false;
+        rig_run(r, RIG_ELECTION / 4);
+        hold_disks(r, false);
+        rig_run(r, 2 * RIG_ELECTION);
+        CHECK(rig_leader(r) == 1 && raft_term_current(rig_core(r, 1)) == term);
+        rig_put_now(r, 1, "k", "v");
+        rig_free(r);
+    }
+}
+
+static void hung_leader_leaves_once_the_others_resume(void)
+{
+    struct rig *r = rig_new((struct rig_plan){});
+    rig_elect(r, 1);
+    hold_disks(r, true);
+    hasty_put(r);
+    rig_run(r, 10 * RIG_ELECTION);
+    r->nodes[2].hold.disk = false; /* no majority yet */
+    rig_run(r, 10 * RIG_ELECTION);
+    CHECK_EQ(rig_leader(r), 1);
+    CHECK_EQ(obstacle(r, 1), REPLICA_STALLED);
+    r->nodes[3].hold.disk = false;
+    rig_run(r, RIG_ELECTION * 3 / 4);
+    CHECK(rig_leader(r) > 1);
+    hold_disks(r, false);
+    rig_settle(r);
+    rig_free(r);
+}
+
+/* A member that the leader does not reach may still form a majority with the other. */
+static void lone_hung_leader_leaves_after_one_timeout(void)
+{
+    for (int cut = 0; cut <= 1; cut++) {
+        case_row("cut %d", cut);
+        struct rig *r = rig_new((struct rig_plan){});
+        rig_elect(r, 1);
+        r->held[1][3] = cut;
+        r->nodes[1].hold.disk = true;
+        hasty_put(r);
+        rig_run(r, RIG_ELECTION);
+        CHECK(rig_leader(r) > 1);
+        hold_disks(r, false);
+        rig_settle(r);
+        rig_free(r);
+    }
+}
+
 /* The disks that are held finish what they have been given once in 1.2 election timeouts. */
 static void slow_sync(struct rig *r)
 {
@@ -631,6 +705,10 @@ static const struct test_case cases[] = {
     {"an idle leader notices that its disk is dead", idle_dead_disk_is_noticed},
     {"… but only after four election timeouts", probe_is_given_time},
     {"… and goes on serving reads if all disks are", all_probes_hang},
+    {"a pause of all disks causes no election, and reads go on", shared_pause_keeps_the_leader},
+    {"… until the other disks form a majority", hung_leader_leaves_once_the_others_resume},
+    {"a leader whose disk alone hangs leaves after one election timeout",
+     lone_hung_leader_leaves_after_one_timeout},
     {"a disk whose writes end late is called slow, not dead", slow_disk_is_called_slow},
     {"members elect a leader although a majority needs slow disks", slow_disks_elect},
     {"… but a refusal cuts the wait for their votes short", refusal_ends_wait_for_votes},

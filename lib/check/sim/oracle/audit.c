@@ -49,7 +49,8 @@ void audit_route(struct sim_node *n, size_t bytes, enum command_need need, bool 
         {ERR_REMOVED, raft_removed(r)},
         {ERR_SHUTTING_DOWN, l->stopping},
         {ERR_NO_LEADER,
-         leads ? raft_handing_over(r) || n->witness.stalled : forwarded || raft_leader(r) == 0},
+         leads ? raft_handing_over(r) || n->witness.stalled || replica_stalled(n->replica)
+               : forwarded || raft_leader(r) == 0},
         {ERR_DISK_FULL,
          leads && (full || audit_others_lack_space(n, deletes, route != REPLICA_REFUSE))},
         {ERR_OVERLOADED, leads && is_overloaded(n, need, backlog, bytes)},
@@ -295,12 +296,19 @@ static void check_abstention(struct sim_node *n, uint64_t now_us)
     n->ledger.abstains_until_us = now_us + 12 * n->election_us;
 }
 
+static void note_uncommitted(struct sim_node *n, const struct raft *r)
+{
+    if (raft_state(r) == RAFT_LEADER && raft_commit_index(r) < raft_last_index(r))
+        n->ledger.uncommitted_us = sim_clock(n);
+}
+
 void audit_step(struct sim_node *n, const struct raft_event *event, const struct raft_update *u)
 {
     struct ledger *l = &n->ledger;
     bool led = raft_state(n->before) == RAFT_LEADER;
     SIM_MUST(n, !n->installing, "steps its core during a snapshot installation");
     l->at_once = false;
+    note_uncommitted(n, n->before);
     if (event->type == RAFT_MESSAGE)
         audit_message(n, event->message);
     else if (event->type == RAFT_UNREACHABLE)
@@ -477,12 +485,16 @@ void audit_rest(struct sim_node *n)
     SIM_MUST(n, wake_us <= w->wake_us, "will not wake its core in time");
     SIM_MUST(n, n->ledger.held == 0 || wake_us <= now_us + n->sim->plan.heartbeat_us,
              "holds appends back for longer than a heartbeat");
+    note_uncommitted(n, r);
     if (w->stalled && !replica_stalled(n->replica))
         SIM_MUST(n, wake_us <= n->ledger.abstains_until_us,
                  "stays out of elections for too long after giving up leadership");
     else if (w->stalled)
         SIM_MUST(n, now_us >= stall_us(n, true),
                  "stays stalled although no write or apply is overdue");
+    else if (replica_stalled(n->replica))
+        SIM_MUST(n, wake_us <= n->ledger.uncommitted_us + n->election_us / 2,
+                 "stays in office during a stall although the other members store its entries");
     else
         SIM_MUST(n, wake_us <= stall_us(n, disk_can_stall(n, leads)),
                  "will not wake in time to notice a stall");

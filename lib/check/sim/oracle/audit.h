@@ -84,6 +84,10 @@ struct ledger {
     uint64_t zone_clock_us;
     raft_index zone_index;
     uint32_t zone_tries;
+    /* Its last index is noted once in each election timeout. These are the latest two notes. */
+    uint64_t noted_us;
+    raft_index noted_index, former_index;
+    uint64_t uncommitted_us; /* when it last led with entries that were not committed */
 
     uint64_t space, delete_space, handed_over_us;
     struct ledger_reservation reservation;
