@@ -7,6 +7,8 @@
 #include <string.h>
 #include <sys/param.h>
 
+#define PROCESSOR_MARK ";processor"
+
 void peer_timings_write(struct digest cluster, const struct timing_row *row,
                         char out[PEER_TIMINGS_BYTES])
 {
@@ -24,6 +26,10 @@ void peer_timings_write(struct digest cluster, const struct timing_row *row,
             snprintf(out + len, (size_t)(PEER_TIMINGS_BYTES - len), " %016" PRIx64 " %d %" PRIu64,
                      link->to, (int)link->state, MIN(link->round_trip_us, PEER_TIMING_MAX));
     }
+    snprintf(out + len, (size_t)(PEER_TIMINGS_BYTES - len),
+             PROCESSOR_MARK " %" PRIu64 " %" PRIu64 " %d",
+             MIN(row->processor_rate, PEER_TIMING_MAX), MIN(row->longest_pause_us, PEER_TIMING_MAX),
+             row->has_spare_processor);
 }
 
 /* These two read a space and a field, and advance `text` past them. */
@@ -71,6 +77,14 @@ bool peer_timings_read(const char *text, struct digest cluster, struct timing_ro
             !read_number(&text, PEER_TIMING_MAX, &link->round_trip_us))
             return false;
         link->state = (enum link_state)number;
+    }
+    if (strncmp(text, PROCESSOR_MARK " ", sizeof(PROCESSOR_MARK)) == 0) {
+        text += strlen(PROCESSOR_MARK);
+        if (!read_number(&text, PEER_TIMING_MAX, &out->processor_rate) ||
+            !read_number(&text, PEER_TIMING_MAX, &out->longest_pause_us) ||
+            !read_number(&text, 1, &number))
+            return false;
+        out->has_spare_processor = number;
     }
     return *text == '\0' || *text == ';';
 }

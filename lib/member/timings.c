@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
+#include <time.h>
 
 #include "lib/base/budget.h"
 #include "lib/base/clock.h"
@@ -18,6 +19,7 @@
 #include "lib/base/prng.h"
 #include "lib/json/peer_timings.h"
 #include "lib/member/member_internal.h"
+#include "lib/policy/processor_test.h"
 #include "lib/policy/rate_test.h"
 #include "lib/policy/timing_meter.h"
 #include "lib/replica/contact.h"
@@ -53,9 +55,10 @@ struct timings {
     struct loop_timer *timer;
     struct prng chance;
     uint64_t sample_due_us;
-    struct rate_meter sent;
+    struct rate_meter sent, computed;
+    struct processor_test processor_test;
     struct median_meter syncs, pauses, appends;
-    struct peak_meter pause_medians;
+    struct peak_meter pause_medians, pause_samples;
     struct timing_row own;
     struct timing_table table;
     struct probed_peer peers[2 * RAFT_MEMBERS_MAX];
@@ -114,7 +117,8 @@ static bool has_slowed(const struct timing_link *before, const struct timing_lin
 static bool is_news(const struct timing_row *before, const struct timing_row *after)
 {
     bool differs = (before->lag_us > TIMING_KEEPS_UP_US) != (after->lag_us > TIMING_KEEPS_UP_US) ||
-                   before->tested_rate != after->tested_rate;
+                   before->tested_rate != after->tested_rate ||
+                   before->has_spare_processor != after->has_spare_processor;
     for (uint32_t i = 0; i < MIN(before->link_count, after->link_count); i++)
         differs |= before->links[i].state != after->links[i].state ||
                    has_slowed(&before->links[i], &after->links[i]);
@@ -150,6 +154,7 @@ static void update_table(struct timings *t, uint64_t now_us)
     t->own.lag_us = replica_lag_us(replica, now_us);
     t->own.rests = replica_rests(replica, now_us);
     t->own.tested_rate = tested_rate(t, now_us);
+    t->own.has_spare_processor = t->processor_test.passed;
     t->own.link_count = 0;
     t->table.count = 1;
     EACH_PEER(p, t) {
@@ -338,6 +343,41 @@ static void test_rate(struct timings *t, struct probed_peer *p, uint64_t now_us)
         p->piece_bytes = bytes;
 }
 
+/* ---- processor tests ---- */
+
+static uint64_t processor_time_us(void)
+{
+    struct timespec used = {};
+    clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &used);
+    return (uint64_t)used.tv_sec * 1000000 + (uint64_t)used.tv_nsec / 1000;
+}
+
+/* Returns for how long the computation was held up. Its steps are counted, because a simulated clock may stand still. */
+static uint64_t compute_for(uint64_t work_us)
+{
+    enum { STEPS_A_US = 50, STEP_MAX_US = 1000 };
+    uint64_t worked_us = 0, delay_us = 0, last_us = clock_now_us();
+    for (uint64_t steps = STEPS_A_US * work_us;
+         steps > 0 && worked_us < work_us && delay_us < PROCESSOR_TEST_DELAY_US; steps--) {
+        const uint64_t step_us = clock_now_us() - last_us;
+        *(step_us > STEP_MAX_US ? &delay_us : &worked_us) += step_us;
+        last_us += step_us;
+    }
+    return delay_us;
+}
+
+/* Returns the time at its end. */
+static uint64_t test_processor(struct timings *t, uint64_t now_us)
+{
+    const uint64_t rate =
+        timing_rate_to_test(&t->table, raft_configuration_latest(raft_of(t)), t->own.id);
+    const uint64_t work_us = processor_test_next(&t->processor_test, rate, now_us);
+    if (work_us == 0)
+        return now_us;
+    processor_test_note(&t->processor_test, compute_for(work_us), now_us);
+    return clock_now_us();
+}
+
 /* ---- periodic work ---- */
 
 static uint64_t shortest_append_us(struct timings *t)
@@ -358,20 +398,25 @@ static void take_samples(struct timings *t, uint64_t now_us)
     /* A sample shows only the rest of a pause, so even their median is now and then far too short. */
     t->own.pause_us = peak_meter_add(&t->pause_medians,
                                      median_meter_add(&t->pauses, now_us - t->sample_due_us + 1));
+    t->own.longest_pause_us = peak_meter_add(&t->pause_samples, now_us - t->sample_due_us);
     replica_entries_moved(me->replica, peer_transport_moved_us(me->transport));
     const uint64_t sent = me->site.socket_bytes + peer_transport_bytes_sent(me->transport) +
                           http_client_traffic(me->client).sent;
     t->own.send_rate = rate_meter_add(&t->sent, sent, now_us);
     t->own.append_us = median_meter_add(&t->appends, shortest_append_us(t));
+    rate_meter_add(&t->computed, processor_time_us(), now_us);
+    t->own.processor_rate = t->computed.average;
 }
 
 static void work_due(void *timings)
 {
     struct timings *t = timings;
-    const uint64_t now_us = clock_now_us();
+    uint64_t now_us = clock_now_us();
     const bool active = is_active(t->member);
-    if (active && now_us >= t->sample_due_us)
+    if (active && now_us >= t->sample_due_us) {
         take_samples(t, now_us);
+        now_us = test_processor(t, now_us);
+    }
     if (now_us >= t->sample_due_us)
         t->sample_due_us = now_us + SAMPLE_MIN_US + prng_below(&t->chance, SAMPLE_SPREAD_US);
     if (!active) {

@@ -96,8 +96,8 @@ static const char *reason_to_stay(const struct member *me, raft_id id)
     for (uint32_t i = 0; i < t->count; i++)
         all_rest &= t->rows[i].id == id || t->rows[i].rests ||
                     !raft_configuration_is_voter(members(me), t->rows[i].id);
-    return all_rest ? "; it stays leader because the others have lately been slow too, but "
-                      "raftkv-ctl leader transfer can move it"
+    return all_rest ? "; it waits longer with a hand-over because the others have lately been slow "
+                      "too, but raftkv-ctl leader transfer can move the leadership now"
                     : "";
 }
 

@@ -2,8 +2,7 @@
  * Collects the facts for leadership_decide, and carries out its decision.
  *
  * Some faults show only in a leader, such as a disk that is too slow for the clients' load. A member that has given up its office
- * for being slow therefore rests: nobody hands over to it for REST_US, and for twice as long each further time. If the load itself
- * is the cause, leadership thus moves ever more rarely.
+ * for being slow therefore rests for REST_US, and for twice as long each further time. leadership.h says what a rest prevents.
  */
 #include "lib/replica/hand_over.h"
 
@@ -45,6 +44,12 @@ enum leadership_reason replica_abstains_for(const struct replica *replica)
 }
 
 /* ---- the facts ---- */
+
+/* The rests that lie further back than the longest one are forgotten. */
+static uint32_t recent_rests(const struct replica_hand_over *h, uint64_t now_us)
+{
+    return now_us > h->rests_until_us + (REST_US << REST_DOUBLINGS_MAX) ? 0 : h->rests;
+}
 
 static uint64_t own_pause_us(const struct replica *replica)
 {
@@ -90,6 +95,8 @@ static struct leadership_facts facts_of(struct replica *replica, uint64_t now_us
     const struct raft_configuration *c = raft_configuration_latest(replica->raft);
     struct raft_progress_view views[RAFT_MEMBERS_MAX];
     const uint32_t count = raft_progress(replica->raft, views);
+    /* Entries that have waited for the disks of all members say nothing against this one. */
+    const uint64_t unexcused_us = now_us - MIN(replica->excused_until_us, now_us);
     struct leadership_facts f = {
         .timings = replica_timings(replica),
         .members = c,
@@ -100,7 +107,8 @@ static struct leadership_facts facts_of(struct replica *replica, uint64_t now_us
         .may_transfer =
             replica_in_office(replica) && !c->joint && c->index <= raft_commit_index(replica->raft),
         .zone_failures = replica->zones.failures,
-        .stuck_us = replica_stuck_us(replica, now_us)};
+        .own_rests = recent_rests(&replica->hand_over, now_us),
+        .stuck_us = MIN(replica_stuck_us(replica, now_us), unexcused_us)};
     for (uint32_t i = 0; i < count && i < c->count; i++) {
         examine(replica, &views[i], 1U << i, &f, now_us);
         f.match[i] = views[i].match;
@@ -110,15 +118,13 @@ static struct leadership_facts facts_of(struct replica *replica, uint64_t now_us
 
 /* ---- carrying out ---- */
 
-/* The rests that lie further back than the longest one are forgotten. */
 static void begin_rest(struct replica *replica, uint64_t now_us)
 {
     struct replica_hand_over *h = &replica->hand_over;
     const raft_term term = raft_term_current(replica->raft);
     if (h->rested_term == term)
         return;
-    if (now_us > h->rests_until_us + (REST_US << REST_DOUBLINGS_MAX))
-        h->rests = 0;
+    h->rests = recent_rests(h, now_us);
     h->rested_term = term;
     h->rests_until_us = now_us + (REST_US << h->rests);
     if (h->rests < REST_DOUBLINGS_MAX)

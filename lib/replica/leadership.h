@@ -5,6 +5,9 @@
  * A leader hands over to a voter that would commit far sooner, or else to one in the preferred zone, once that has been so for
  * several rounds in a row. It abstains if such a hand-over does not succeed, or if nothing commits although the other voters
  * could form a majority. Abstaining means that it steps down and sits out the next elections.
+ *
+ * A member that rests has lately been a slow leader itself. It gets no leadership for the sake of the zone, and a slow leader turns
+ * to it only after a longer wait. That wait grows if the slowness seems to follow the leadership.
  */
 #ifndef RAFTKV_REPLICA_LEADERSHIP_H
 #define RAFTKV_REPLICA_LEADERSHIP_H
@@ -24,6 +27,7 @@ struct leadership_facts {
     uint32_t fit;       /* those that could lead at once */
     raft_index match[RAFT_MEMBERS_MAX];
     uint32_t zone_failures; /* each doubles the rounds before a transfer for the zone's sake */
+    uint32_t own_rests;     /* how often this leader has lately left for being slow */
     uint64_t stuck_us;      /* for so long, entries have waited and none of their bytes has moved */
 };
 
@@ -33,6 +37,8 @@ enum leadership_reason { LEADERSHIP_NO_REASON, LEADERSHIP_ZONE, LEADERSHIP_SLOW,
 struct leadership_memory {
     uint32_t
         slow_rounds; /* in which some voter would have committed far sooner, less the forgiven ones */
+    uint32_t rested_rounds; /* the same for voters that rest */
+    uint32_t quick_rounds;  /* in which no voter would have */
     struct leadership_candidate {
         raft_id id;
         enum leadership_reason reason;

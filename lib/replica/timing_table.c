@@ -8,6 +8,8 @@ enum {
     SLOW_MARGIN_US = 50000,
     APPEND_ROUND_TRIPS = 16, /* TCP needs up to so many for a large append, even on a wide link */
     BUSY_RATE = 50000,
+    USUAL_PAUSE_US = 10000,
+    PAUSES_IN_A_FIGURE = 2, /* a sample shows about half of a pause */
     TESTED_RATE_FACTOR = 2, /* a rate test holds until the leader sends this much more */
 };
 
@@ -98,6 +100,32 @@ bool timing_keeps_up(const struct timing_table *t, raft_id id, raft_id leader)
 bool timing_far_exceeds(uint64_t time_us, uint64_t other_us)
 {
     return other_us < time_us / SLOW_FACTOR && time_us - other_us > SLOW_MARGIN_US;
+}
+
+/* ---- pauses ---- */
+
+static uint64_t pauses_of(const struct timing_row *row)
+{
+    return row && row->pause_us > USUAL_PAUSE_US ? PAUSES_IN_A_FIGURE * row->pause_us : 0;
+}
+
+uint64_t timing_inherited_us(const struct timing_table *t, raft_id leader, raft_id successor)
+{
+    const struct timing_row *row = timing_row_of(t, successor);
+    return successor == leader || (row && row->has_spare_processor)
+               ? 0
+               : pauses_of(timing_row_of(t, leader));
+}
+
+uint64_t timing_rate_to_test(const struct timing_table *t, const struct raft_configuration *c,
+                             raft_id follower)
+{
+    const struct timing_row *row = timing_row_of(t, t->leader);
+    return pauses_of(row) > 0 && raft_configuration_is_voter(c, follower) &&
+                   timing_far_exceeds(timing_commit_us(t, c, UINT32_MAX, t->leader),
+                                      timing_commit_us(t, c, UINT32_MAX, follower))
+               ? row->processor_rate
+               : 0;
 }
 
 /* ---- majorities ---- */
@@ -221,7 +249,11 @@ static struct timing_comparison compare(const struct timing_table *t, const stru
     if (count == 0 || own_us == TIMING_NEVER)
         return (struct timing_comparison){};
     const uint64_t peers_us = others_us[(count - 1) / 2];
-    return (struct timing_comparison){own_us, peers_us, timing_far_exceeds(own_us, peers_us)};
+    const bool slow = resource == TIMING_PROCESSOR
+                          ? timing_far_exceeds(own_us, peers_us)
+                          : timing_far_exceeds(own_us - MIN(row->longest_pause_us, own_us),
+                                               peers_us + pauses_of(row));
+    return (struct timing_comparison){own_us, peers_us, slow};
 }
 
 struct timing_comparison timing_compare(const struct timing_table *t, raft_id id,

@@ -7,6 +7,9 @@
  * A leader's own data lengthens the round trips of its links, and would do the same to any other leader. If all of its links are far
  * slower than one between two followers, it is therefore only a suspect. Its links count as slow once a follower has shown, in a
  * rate test (policy/rate_test.h), that its own would carry that data with ease. Until then, they count as equal to that other link.
+ *
+ * The pauses of a leader's event loop may likewise come from its load, or from a CPU quota that all members have. A follower is
+ * therefore expected to inherit them, unless it has passed a processor test (policy/processor_test.h).
  */
 #ifndef RAFTKV_REPLICA_TIMING_TABLE_H
 #define RAFTKV_REPLICA_TIMING_TABLE_H
@@ -38,6 +41,9 @@ struct timing_row {
     uint64_t tested_rate; /* for which it has lately passed the rate test with a majority, or 0 */
     uint32_t link_count;
     struct timing_link links[RAFT_MEMBERS_MAX];
+    uint64_t processor_rate;   /* the microseconds of processor time that it uses in a second */
+    uint64_t longest_pause_us; /* of the latest samples */
+    bool has_spare_processor;  /* it has lately passed the processor test */
 };
 
 struct timing_suspect {
@@ -67,6 +73,12 @@ bool timing_keeps_up(const struct timing_table *t, raft_id id, raft_id leader);
 /* This is the one comparison by which anything counts as slow: four times as long, and 50 ms longer. */
 bool timing_far_exceeds(uint64_t time_us, uint64_t other_us);
 
+/* Returns by how much the load of `leader` would delay a commit under `successor`. */
+uint64_t timing_inherited_us(const struct timing_table *t, raft_id leader, raft_id successor);
+/* Returns the processor rate of the leader if a processor test of that follower could lead to a hand-over, and otherwise 0. */
+uint64_t timing_rate_to_test(const struct timing_table *t, const struct raft_configuration *c,
+                             raft_id follower);
+
 /* In the following, a set has a bit for each position in the configuration. */
 
 /* Estimates the time of a commit if `leader` led, and only the voters in `able` confirmed. Returns TIMING_NEVER if too few
@@ -85,8 +97,8 @@ struct timing_comparison {
     bool slow;
 };
 
-/* The figure of a member's links is that of its quickest one. A member whose event loop is slow is not blamed for anything else,
- * because its pauses lengthen all that it measures. */
+/* The figure of a member's links is that of its quickest one. A member's pauses lengthen all that it measures, so they are allowed
+ * for, and a member whose event loop is slow is not blamed for anything else. */
 struct timing_comparison timing_compare(const struct timing_table *t, raft_id id,
                                         enum timing_resource resource);
 /* The same for one link, against the quickest of the cluster. Both of its ends must find it slow. A busy leader may fill one of

@@ -5,7 +5,7 @@
 
 #define MS     UINT64_C(1000)
 #define SECOND (1000 * MS)
-enum { SLOW_ROUNDS = 12, ZONE_ROUNDS = 10, MANY_ROUNDS = 200 };
+enum { SLOW_ROUNDS = 12, ZONE_ROUNDS = 10, REST_ROUNDS = 48, MANY_ROUNDS = 200 };
 
 static struct test_timings t;
 static struct leadership_facts facts;
@@ -46,6 +46,7 @@ static void slow_disk(void)
 static void slow_processor(void)
 {
     t.table.rows[0].pause_us = 200 * MS;
+    t.table.rows[1].has_spare_processor = t.table.rows[2].has_spare_processor = true;
 }
 
 static void slow_links(void)
@@ -92,6 +93,48 @@ static void passing_or_common_slowness_changes_nothing(void)
     CHECK_EQ(leaves_within(MANY_ROUNDS), 0);
 }
 
+static void successor_would_inherit_the_load(void)
+{
+    begin();
+    t.table.rows[0].pause_us = 70 * MS;
+    t.table.rows[0].sync_us = 300 * MS;
+    CHECK_EQ(leaves_within(MANY_ROUNDS), 0);
+    facts.preferred = 1;
+    CHECK_EQ(leaves_within(MANY_ROUNDS), 0);
+    t.table.rows[1].has_spare_processor = true;
+    CHECK(leaves_within(MANY_ROUNDS) == SLOW_ROUNDS && decision.successor == 2);
+    begin();
+    t.table.rows[0].pause_us = 70 * MS;
+    t.table.rows[0].sync_us = 900 * MS; /* its pauses do not explain that */
+    CHECK_EQ(leaves_within(MANY_ROUNDS), SLOW_ROUNDS);
+}
+
+static void rest_only_postpones_a_hand_over(void)
+{
+    static const struct {
+        unsigned own_rests, quick_rounds, waits;
+    } rows[] = {{0, 0, REST_ROUNDS},
+                {1, 0, 2 * REST_ROUNDS},
+                {7, REST_ROUNDS - 1, 16 * REST_ROUNDS},
+                {7, REST_ROUNDS, REST_ROUNDS}};
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        case_row("row %zu", i);
+        begin();
+        t.table.rows[1].rests = t.table.rows[2].rests = true;
+        facts.own_rests = rows[i].own_rests;
+        CHECK_EQ(leaves_within(rows[i].quick_rounds), 0);
+        slow_disk();
+        CHECK_EQ(leaves_within(5 * MANY_ROUNDS), rows[i].waits + SLOW_ROUNDS);
+        CHECK(decision.reason == LEADERSHIP_SLOW && decision.successor == 3);
+    }
+    begin();
+    t.table.rows[2].rests = true;
+    facts.preferred = 4;
+    CHECK_EQ(leaves_within(MANY_ROUNDS), 0);
+    slow_disk();
+    CHECK(leaves_within(MANY_ROUNDS) == SLOW_ROUNDS && decision.successor == 2);
+}
+
 static void wavering_timings_end_in_an_abstention(void)
 {
     unsigned spells = 0;
@@ -109,8 +152,7 @@ static void successor_must_be_trusted(void)
 {
     begin();
     slow_disk();
-    t.table.rows[1].rests = true;
-    t.table.rows[2].lag_us = 5 * SECOND;
+    t.table.rows[1].lag_us = t.table.rows[2].lag_us = 5 * SECOND;
     CHECK_EQ(leaves_within(MANY_ROUNDS), 0);
     t.table.count = 1; /* the others have sent no row yet */
     CHECK_EQ(leaves_within(MANY_ROUNDS), 0);
@@ -207,9 +249,10 @@ static unsigned run_with_heavy_load(struct rig *r, unsigned seconds)
 static void load_that_follows_the_leader_does_not_flap(void)
 {
     struct rig *r = measured_rig();
-    CHECK_EQ(run_with_heavy_load(r, 590), 2);
-    CHECK_EQ(run_with_heavy_load(r, 600), 2);
-    CHECK_EQ(run_with_heavy_load(r, 600), 1);
+    CHECK_EQ(run_with_heavy_load(r, 30), 2);
+    CHECK_EQ(run_with_heavy_load(r, 20), 1);
+    CHECK_EQ(run_with_heavy_load(r, 550), 5);
+    CHECK_EQ(run_with_heavy_load(r, 1200), 4);
     rig_free(r);
 }
 
@@ -253,7 +296,11 @@ static const struct test_case cases[] = {
      slow_leader_hands_over},
     {"a leader stays if its slowness passes, or if no other would be quicker",
      passing_or_common_slowness_changes_nothing},
-    {"a member that rests, lags or reports nothing is no successor", successor_must_be_trusted},
+    {"a busy leader leaves only for a member that has processor time to spare",
+     successor_would_inherit_the_load},
+    {"a rest postpones a hand-over for speed, and prevents one for the zone",
+     rest_only_postpones_a_hand_over},
+    {"a member that lags or reports nothing is no successor", successor_must_be_trusted},
     {"a leader that is slow most of the time abstains", wavering_timings_end_in_an_abstention},
     {"a member without a row succeeds a leader that is unreachable",
      member_without_row_succeeds_only_a_failed_leader},

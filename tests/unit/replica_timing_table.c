@@ -97,6 +97,9 @@ static void only_the_outlier_is_named(void)
     test_timings_init(&t, 3);
     t.table.rows[0].sync_us = 40 * MS;
     CHECK_EQ(slow_resources(1), 0);
+    t.table.rows[0].sync_us = 90 * MS;
+    t.table.rows[0].longest_pause_us = 60 * MS;
+    CHECK_EQ(slow_resources(1), 0);
     t.table.rows[0].sync_us = 400 * MS;
     test_timings_links_of(&t, 1, LINK_WORKS, 200 * MS);
     CHECK_EQ(slow_resources(1), 101);
@@ -105,10 +108,25 @@ static void only_the_outlier_is_named(void)
     CHECK(timing_compare_link(&t.table, 2, 1).slow && !timing_compare_link(&t.table, 2, 3).slow);
     t.table.rows[0].pause_us = 200 * MS;
     CHECK_EQ(slow_resources(1), 10);
+    t.table.rows[1].pause_us = t.table.rows[2].pause_us = 60 * MS; /* all are throttled */
+    CHECK_EQ(slow_resources(1), 0);
     test_timings_init(&t, 3);
     for (size_t i = 0; i < 3; i++)
         t.table.rows[i].sync_us = (300 + 100 * i) * MS;
     CHECK_EQ(slow_resources(3), 0);
+}
+
+static void only_a_pausing_leader_asks_for_processor_tests(void)
+{
+    test_timings_init(&t, 3);
+    t.table.leader = 1;
+    t.table.rows[0].processor_rate = 50000;
+    t.table.rows[0].sync_us = 400 * MS;
+    CHECK_EQ(timing_rate_to_test(&t.table, &t.members, 2), 0);
+    t.table.rows[0].pause_us = t.table.rows[2].pause_us = 200 * MS;
+    CHECK_EQ(timing_rate_to_test(&t.table, &t.members, 1), 0);
+    CHECK_EQ(timing_rate_to_test(&t.table, &t.members, 2), 50000);
+    CHECK_EQ(timing_rate_to_test(&t.table, &t.members, 3), 0);
 }
 
 static void lag_is_measured_against_the_leader(void)
@@ -174,7 +192,8 @@ static void largest_row_travels_whole(void)
 {
     const struct digest cluster = {7, 9};
     struct timing_row row = {UINT64_MAX, UINT64_MAX, 5,          TIMING_NEVER,     true,
-                             UINT64_MAX, UINT64_MAX, UINT64_MAX, RAFT_MEMBERS_MAX, {{}}},
+                             UINT64_MAX, UINT64_MAX, UINT64_MAX, RAFT_MEMBERS_MAX, {{}},
+                             UINT64_MAX, UINT64_MAX, true},
                       back;
     char text[PEER_TIMINGS_BYTES];
     for (uint32_t i = 0; i < row.link_count; i++)
@@ -183,6 +202,8 @@ static void largest_row_travels_whole(void)
     REQUIRE(peer_timings_read(text, cluster, &back));
     CHECK(back.id == row.id && back.sync_us == PEER_TIMING_MAX && back.pause_us == 5);
     CHECK(back.lag_us == TIMING_NEVER && back.rests && back.link_count == RAFT_MEMBERS_MAX);
+    CHECK(back.processor_rate == PEER_TIMING_MAX && back.has_spare_processor);
+    CHECK_EQ(back.longest_pause_us, PEER_TIMING_MAX);
     CHECK(back.links[15].to == 16 && back.links[15].state == LINK_DOWN);
     CHECK(!peer_timings_read(text, (struct digest){7, 8}, &back));
 }
@@ -197,6 +218,8 @@ static void malformed_rows_are_refused(void)
                                         HEAD " -1 1 1 0 0 0 0",
                                         HEAD " 99999999999999999999999 1 1 0 0 0 0",
                                         HEAD " 1 1 1 0 0 0 0x",
+                                        HEAD " 1 1 1 0 0 0 0;processor 1",
+                                        HEAD " 1 1 1 0 0 0 0;processor 1 1 2",
                                         HEAD " 1 1 1 0 0 0 0 0000000000000002 3 1",
                                         HEAD " 1 1 1 0 0 0 0 0000000000000001 0 1",
                                         HEAD " 1 1 1 0 0 0 0 2 0 1"};
@@ -209,6 +232,8 @@ static void malformed_rows_are_refused(void)
 }
 
 static const struct test_case cases[] = {
+    {"only a leader that pauses asks for processor tests",
+     only_a_pausing_leader_asks_for_processor_tests},
     {"the fault tolerance counts only links that work", tolerance_follows_links},
     {"it equals what a search over all failures finds", tolerance_matches_a_search},
     {"a commit waits for the leader and the quickest majority",
