@@ -51,6 +51,8 @@ static void check_transfer(struct sim_node *n, raft_id to)
              "transfers leadership although the preferred zone gives no reason");
     SIM_MUST(n, l->peers[to].condition == PEER_SOUND && l->peers[to].space == PEER_SPACE,
              "hands over to a member of the preferred zone that would give leadership up again");
+    SIM_MUST(n, raft_match_index(replica_raft(n->replica), to) >= l->former_index,
+             "hands over to a member that lags, so writes wait until that has caught up");
     /* A second transfer for one preference and in one term means that the first has failed. */
     bool again = l->zone_clock_us > l->led_us;
     for (raft_index i = l->zone_index; again && i < l->applied; i++)
@@ -71,6 +73,13 @@ void sim_zones_turn(struct sim_node *n)
     replica_turn(n->replica, sim_clock(n), n->ledger.wall_ms);
     if (before == 0 && raft_transfer_target(raft) != 0)
         check_transfer(n, raft_transfer_target(raft));
+    struct ledger *l = &n->ledger;
+    if (!raft_handing_over(raft) && !replica_stalled(n->replica) &&
+        sim_clock(n) >= l->noted_us + n->election_us) {
+        l->former_index = l->noted_index;
+        l->noted_index = raft_last_index(raft);
+        l->noted_us = sim_clock(n);
+    }
 }
 
 static bool leads_in_zone(struct sim *s)

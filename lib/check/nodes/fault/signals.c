@@ -27,6 +27,8 @@ static const struct scene {
     {"equally slow members", signals_play_all_slow, .members = 0},
     {"a distant leader with large writes", signals_play_distant_under_load, .members = 0},
     {"a leader with a narrow uplink", signals_play_narrow_uplink, .members = 0},
+    {"disks that pause together", signals_play_shared_pauses, .members = 0},
+    {"a disk that is slow in each leader", signals_play_slow_in_office, .members = 3},
 };
 
 /* The scene follows from the number of the seed, so that each short series has all of them. */

@@ -39,5 +39,7 @@ void signals_play_kept_leader(struct prng *p);
 void signals_play_faulty_zone(struct prng *p);
 void signals_play_distant_zone(struct prng *p);
 void signals_play_all_slow(struct prng *p);
+void signals_play_shared_pauses(struct prng *p);
+void signals_play_slow_in_office(struct prng *p);
 
 #endif

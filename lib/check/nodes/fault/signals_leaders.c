@@ -10,6 +10,8 @@
 enum {
     SAMPLE_S = 3,
     STAY_S = 15, /* longer than a leader takes to decide on a hand-over */
+    REST_S = 24, /* for so long, a slow leader passes over the members that rest */
+    PAUSES = 3,
     LATENCY_FACTOR = 2,
     LATENCY_SPARE_US = 10000,
     BEARABLE_SYNC_US = 150000,
@@ -252,4 +254,52 @@ void signals_play_all_slow(struct prng *p)
         strike(f, n, us);
     os_sleep(2 * SIGNALS_NOTICE_S * OS_S);
     require_office(leader, began);
+}
+
+/* The disks resume at slightly different times. */
+void signals_play_shared_pauses(struct prng *p)
+{
+    const uint64_t began = os_now();
+    const struct node *leader = signals_leader();
+    for (int i = 0; i < PAUSES; i++) {
+        const uint64_t pause_ms = between(p, 400, one_in(p, 2) ? 2500 : 8000);
+        tell("fault", "all disks pause for %" PRIu64 " ms", pause_ms);
+        EACH_NODE(n)
+            n->host->stall_until = os_now() + (pause_ms + between(p, 0, 100)) * OS_MS;
+        os_sleep(pause_ms * OS_MS + SAMPLE_S * OS_S);
+        require_office(leader, began);
+        if (!signals_await_write(os_now() + SAMPLE_S * OS_S))
+            violated(PROMISE_PROGRESS, ALL_KEYS, "no write succeeds after a pause of the disks");
+    }
+}
+
+/* The leader's disk is slow until it has left, which must be within that many seconds. Returns how long it has stayed. */
+static uint64_t slow_spell(struct prng *p, unsigned seconds)
+{
+    struct node *slow = signals_leader();
+    const uint64_t began = os_now();
+    strike(&faults[DISK], slow, BEARABLE_SYNC_US - (uint32_t)between(p, 0, 20000));
+    for (; slow->led_until == OS_NEVER; os_sleep(100 * OS_MS))
+        if (os_now() > began + seconds * OS_S)
+            violated(PROMISE_PROGRESS, ALL_KEYS,
+                     "%s has had a slow disk for %u s, but leads beside healthy members",
+                     slow->host->name, seconds);
+    slow->host->slow_until = 0;
+    return slow->led_until - began;
+}
+
+/* The third leader finds only members that rest. It must neither pass the office on at once nor keep it. */
+void signals_play_slow_in_office(struct prng *p)
+{
+    bool has_led[NODES_MAX] = {};
+    for (unsigned i = 1; i < world.node_count; i++) {
+        has_led[signals_leader() - world.nodes] = true;
+        slow_spell(p, SIGNALS_NOTICE_S);
+        if (has_led[signals_leader() - world.nodes])
+            violated(PROMISE_PROGRESS, ALL_KEYS, "leadership returns at once to %s, which was slow",
+                     signals_leader()->host->name);
+    }
+    if (slow_spell(p, REST_S + SIGNALS_NOTICE_S) < REST_S * OS_S)
+        violated(PROMISE_PROGRESS, ALL_KEYS,
+                 "leadership goes round in a circle while its slowness follows it");
 }
