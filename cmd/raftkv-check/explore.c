@@ -22,7 +22,7 @@ static struct explore_options settings = {
 static const char *const disk_words[] = {"quick", "slow", nullptr};
 static const char *const followers_words[] = {"eager", "lazy", nullptr};
 static const char *const switch_words[] = {"on", "off", nullptr};
-static int disk_word, symmetry_word, followers_word;
+static int disk_word, symmetry_word, followers_word, progress_word = 1;
 
 #define BUDGET(name, which, text, shown)                                                           \
     {name, 0, OPT_UINT, &settings.budgets[which], "N", text, 0, EXPLORE_BUDGET_MAX, nullptr, shown}
@@ -47,6 +47,9 @@ static const struct opt options[] = {
     BUDGET("transfers", EXPLORE_TRANSFERS, "maximum leadership transfers", "0"),
     BUDGET("compactions", EXPLORE_COMPACTIONS, "maximum log compactions", "0"),
     BUDGET("reads", EXPLORE_READS, "maximum read requests", "0"),
+    BUDGET("relays", EXPLORE_RELAYS, "maximum relays that begin without a failed election", "0"),
+    {"progress", 0, OPT_WORD, &progress_word, "on|off",
+     "check that every majority with a hub can elect a leader", 0, 0, switch_words, "off"},
     {"disk", 0, OPT_WORD, &disk_word, "quick|slow",
      "quick: writes are durable at once; slow: a crash can lose them", 0, 0, disk_words, "quick"},
     {"followers", 0, OPT_WORD, &followers_word, "eager|lazy",
@@ -180,6 +183,7 @@ static int run(int, const char *const *)
     struct err err;
     settings.slow_disk = disk_word == 1;
     settings.lazy = followers_word == 1;
+    settings.hubs = progress_word == 0;
     settings.symmetry = symmetry_word == 0;
     if (settings.jobs == 0) {
         long processors = sysconf(_SC_NPROCESSORS_ONLN);

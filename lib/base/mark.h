@@ -19,6 +19,8 @@
     X(VOTE_LOST_ENTRIES, "a member with a rolled-back disk refuses a vote")                        \
     X(VOTE_LOST_TERM, "such a member refuses a longer log with an earlier last term")              \
     X(ONE_VOTE_TWICE, "a candidate asks again for a vote that it was granted")                     \
+    X(RELAY_TAKEN, "a member without a leader takes entries that another one relays")              \
+    X(RELAY_TRUNCATES, "relayed entries replace some of the receiver's")                           \
     /* leaders */                                                                                  \
     X(STOPS_READING, "a leader steps down with reads waiting")                                     \
     X(STOPS_JOINT, "a leader steps down within a joint configuration")                             \

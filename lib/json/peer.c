@@ -31,6 +31,8 @@ struct field {
 
 #define BIT(type)   (UINT32_C(1) << RAFT_##type)
 #define CANDIDATE   (BIT(PRE_VOTE) | BIT(VOTE))
+#define ENTRIES     (BIT(APPEND) | BIT(RELAY))
+#define HINT        (BIT(APPEND_REPLY) | BIT(RELAY_REPLY))
 #define FROM_LEADER (BIT(APPEND) | BIT(HEARTBEAT))
 #define TO_LEADER   (BIT(APPEND_REPLY) | BIT(HEARTBEAT_REPLY))
 #define DIGEST      (BIT(HEARTBEAT) | BIT(HEARTBEAT_REPLY))
@@ -44,19 +46,20 @@ struct field {
 static_assert(RAFT_MESSAGE_TYPES <= 32, "types fit into the bits");
 
 static const struct field fields[] = {
-    FIELD(last_index, false, CANDIDATE),
-    FIELD(last_term, false, CANDIDATE),
+    FIELD(last_index, false, CANDIDATE | BIT(RELAY)),
+    FIELD(last_term, false, CANDIDATE | BIT(RELAY)),
     FIELD(transfer, true, BIT(VOTE)),
     FIELD(granted, true,
-          BIT(PRE_VOTE_REPLY) | BIT(VOTE_REPLY) | BIT(READ_INDEX_REPLY) | BIT(TIMEOUT_NOW_REPLY)),
-    FIELD(prev_index, false, BIT(APPEND)),
-    FIELD(prev_term, false, BIT(APPEND)),
+          BIT(PRE_VOTE_REPLY) | BIT(VOTE_REPLY) | BIT(READ_INDEX_REPLY) | BIT(TIMEOUT_NOW_REPLY) |
+              BIT(RELAY_REPLY)),
+    FIELD(prev_index, false, ENTRIES),
+    FIELD(prev_term, false, ENTRIES),
     FIELD(commit, false, FROM_LEADER | BIT(READ_INDEX_REPLY)),
     FIELD(accepted, true, BIT(APPEND_REPLY)),
     FIELD(match_index, false, BIT(APPEND_REPLY)),
     FIELD(reject_index, false, BIT(APPEND_REPLY)),
-    FIELD(hint_index, false, BIT(APPEND_REPLY)),
-    FIELD(hint_term, false, BIT(APPEND_REPLY)),
+    FIELD(hint_index, false, HINT),
+    FIELD(hint_term, false, HINT),
     FIELD(round, false, FROM_LEADER | TO_LEADER),
     FIELD(promise_us, false, TO_LEADER),
     FIELD(sent_us, false, FROM_LEADER | TO_LEADER),
@@ -72,12 +75,14 @@ static const char *const type_names[RAFT_MESSAGE_TYPES] = {
     [RAFT_HEARTBEAT] = "heartbeat",
     [RAFT_READ_INDEX] = "read_index",
     [RAFT_TIMEOUT_NOW] = "timeout_now",
+    [RAFT_RELAY] = "relay",
     [RAFT_PRE_VOTE_REPLY] = "pre_vote_reply",
     [RAFT_VOTE_REPLY] = "vote_reply",
     [RAFT_APPEND_REPLY] = "append_reply",
     [RAFT_HEARTBEAT_REPLY] = "heartbeat_reply",
     [RAFT_READ_INDEX_REPLY] = "read_index_reply",
     [RAFT_TIMEOUT_NOW_REPLY] = "timeout_now_reply",
+    [RAFT_RELAY_REPLY] = "relay_reply",
     /* RAFT_SEND_SNAPSHOT is never sent as a message. */
 };
 
@@ -238,7 +243,7 @@ int peer_message_encode(const struct peer_message *m, struct buf *out)
         code = put_fields(out, &m->message);
     if (code == 0 && (DIGEST & UINT32_C(1) << m->message.type))
         code = put_digest(out, &m->digest);
-    if (code == 0 && m->message.type == RAFT_APPEND)
+    if (code == 0 && raft_message_has_entries(m->message.type))
         code = put_entries(out, m);
     return code < 0 ? code : buf_append_byte(out, '}');
 }
@@ -246,7 +251,7 @@ int peer_message_encode(const struct peer_message *m, struct buf *out)
 int peer_append_encode_binary(const struct peer_message *m, struct buf *out)
 {
     struct peer_message head = *m;
-    ASSERT(m->message.type == RAFT_APPEND && m->message.entry_count > 0);
+    ASSERT(raft_message_has_entries(m->message.type) && m->message.entry_count > 0);
     head.message.entry_count = 0;
     int code = peer_message_encode(&head, out);
     if (code == 0)
@@ -377,13 +382,13 @@ static bool take_message(struct slice rest, struct peer_message *m, struct slice
         (!skip(&rest, ",\"digest_index\":") || !take_u64(&rest, &m->digest.index) ||
          !skip(&rest, ",\"digest\":\"") || !take_digest(&rest, &m->digest.value)))
         return false;
-    if (message->type == RAFT_APPEND &&
+    if (raft_message_has_entries(message->type) &&
         (!skip(&rest, ",\"stream\":") || !take_u64(&rest, &m->stream) ||
          !skip(&rest, ",\"seq\":") || !take_u64(&rest, &m->seq) || !take_entries(&rest, entries)))
         return false;
     if (!skip(&rest, "}"))
         return false;
-    if (message->type != RAFT_APPEND || entries->len > 0 || !skip(&rest, "\n"))
+    if (!raft_message_has_entries(message->type) || entries->len > 0 || !skip(&rest, "\n"))
         return rest.len == 0;
     *run = rest;
     return true;
@@ -493,7 +498,7 @@ static void read_scalars(struct json_reader *r, struct peer_message *m)
         json_read_u64(r, "digest_index", true, &m->digest.index);
         json_read_hex128(r, "digest", true, &m->digest.value);
     }
-    if (message->type == RAFT_APPEND) {
+    if (raft_message_has_entries(message->type)) {
         struct slice nothing;
         json_read_u64(r, "stream", true, &m->stream);
         json_read_u64(r, "seq", true, &m->seq);
@@ -580,7 +585,7 @@ int peer_message_decode(struct slice body, struct peer_message *m, struct err *e
         found = (struct peer_message){};
         code = parse_message(body, &found, &entries, err);
     }
-    if (code == 0 && found.message.type == RAFT_APPEND)
+    if (code == 0 && raft_message_has_entries(found.message.type))
         code = run.len > 0 ? read_run(run, &found, err) : read_entries(entries, &found, err);
     if (code == 0)
         *m = found;

@@ -5,7 +5,7 @@
  *    …the fields of that type…, "stream":N,"seq":N,"entries":"base64 of entries_encode"}
  *
  * The fields may have any order, but `entries` must be last, because it is cut out before
- * parsing. Only appends have `stream`, `seq` and `entries`. The `context` of a message is local
+ * parsing. Only appends and relays have `stream`, `seq` and `entries`. The `context` of a message is local
  * to its receiver and is not sent, and `lost_up_to` is sent in a header. Integers are below
  * 2^53, and ids are hexadecimal strings.
  *
@@ -48,6 +48,9 @@ enum peer_condition peer_condition_of(const char *name);
 
 /* The reply header whose presence means raft_message.may_lag. */
 #define PEER_IDLE_HEADER "RaftKV-Idle"
+
+/* The header of a reply to a pre-vote whose presence means that the voter understands relays, as 0.5.0 does not. */
+#define PEER_RELAYS_HEADER "RaftKV-Relays"
 
 /* The header of a refusal whose presence means peer_refusal.repairing. */
 #define PEER_REPAIRING_HEADER "RaftKV-Repairing"

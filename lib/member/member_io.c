@@ -327,7 +327,7 @@ void member_peer_failed(void *self, const struct peer_request_info *asked, int c
     struct member *me = self;
     if (!me->replica)
         return;
-    if (code == ERR_OVERLOADED && !refusal && asked->type != RAFT_APPEND)
+    if (code == ERR_OVERLOADED && !refusal && !raft_message_has_entries(asked->type))
         /* Too many were in flight, so this one was never sent; that says nothing about the peer. */
         return;
     if (code == ERR_FORBIDDEN && refusal && refusal->configuration_index == DROPIN_FORCED_OUT)

@@ -77,7 +77,7 @@ const TELLINGS = {
         what: `${me} no longer leads term ${term}.`, effect: {state: 'follower', leader: ''}, detail: true}),
     TRUNCATES: ({me, peer, a, b, c, d}) => ({
         what: `${me} throws away its ${entryRange(a, b)}.`, effect: {last: a - 1},
-        why: `Its entry ${a} is of term ${c}, but its leader ${peer} has one of term ${d} there. These entries were never committed, so no client was told that they succeeded.`}),
+        why: `Its entry ${a} is of term ${c}, but ${peer} has one of term ${d} there. These entries were never committed, so no client was told that they succeeded.`}),
     PROBE: ({me, peer, d}) => ({
         what: `${me} goes back to entry ${d} for ${peer}.`, arrow: [me, peer, `from ${d}`],
         why: `A follower accepts entries only if its log matches the leader's up to the entry before them.`}),

@@ -4,7 +4,7 @@
 #include "lib/raft/raft_internal.h"
 
 /* Checks that a message describes its entries consistently, before anything acts on it. */
-static bool is_well_formed(const struct raft_message *m)
+bool raft_append_is_well_formed(const struct raft_message *m)
 {
     raft_index last = m->prev_index + m->entry_count;
     if (m->entry_count > RAFT_APPEND_ENTRIES_MAX || m->prev_index >> 62 != 0 ||
@@ -110,6 +110,18 @@ static raft_index extend(struct raft *r, const struct raft_message *m, raft_inde
     return last;
 }
 
+raft_index raft_append_from(struct raft *r, const struct raft_message *m, raft_index conflict)
+{
+    if (conflict <= r->terms.last) {
+        raft_trace_add(r, TRACE_TRUNCATES, m->from, conflict, r->terms.last,
+                       raft_terms_at(&r->terms, conflict), term_in(m, conflict));
+        raft_terms_truncate(&r->terms, conflict);
+        raft_persist_truncate(r, conflict);
+        raft_membership_truncate(r, conflict);
+    }
+    return extend(r, m, conflict);
+}
+
 /* The terms of compacted entries are no longer known, but none is later than the snapshot's. */
 static bool contradicts_snapshot(const struct raft *r, const struct raft_message *m)
 {
@@ -144,20 +156,13 @@ static bool take_entries(struct raft *r, const struct raft_message *m, raft_inde
         refuse_contradiction(r, m, conflict);
         return false;
     }
-    if (conflict <= r->terms.last) {
-        raft_trace_add(r, TRACE_TRUNCATES, m->from, conflict, r->terms.last,
-                       raft_terms_at(&r->terms, conflict), term_in(m, conflict));
-        raft_terms_truncate(&r->terms, conflict);
-        raft_persist_truncate(r, conflict);
-        raft_membership_truncate(r, conflict);
-    }
-    *verified = extend(r, m, conflict);
+    *verified = raft_append_from(r, m, conflict);
     return true;
 }
 
 int raft_append_receive(struct raft *r, const struct raft_message *m)
 {
-    if (!is_well_formed(m)) {
+    if (!raft_append_is_well_formed(m)) {
         raft_refuse(r, m);
         return ERR_BAD_REQUEST;
     }

@@ -117,6 +117,11 @@ static bool is_shorter(raft_term term, raft_index index, raft_term than_term, ra
     return term < than_term || (term == than_term && index < than_index);
 }
 
+bool raft_election_is_behind(const struct raft *r, const struct raft_message *m)
+{
+    return is_shorter(raft_terms_last(&r->terms), r->terms.last, m->last_term, m->last_index);
+}
+
 /* The leader reports that our disk no longer has entries that we acknowledged, and it may have
  * committed them on the strength of that acknowledgement. We must therefore vote as if we still
  * had them. Any log that contains them all ends at or after lost_up_to in the leader's term, or
@@ -284,6 +289,8 @@ void raft_election_tick(struct raft *r)
 {
     if (r->now_us < r->election_due_us)
         return;
+    if (r->state == RAFT_PRE_CANDIDATE)
+        raft_relay_offer(r);
     if (r->leader != 0) {
         raft_trace_add(r, TRACE_LEADER_SILENT, r->leader, r->now_us - r->contact_us, 0, 0, 0);
         forget_leader(r);

@@ -93,6 +93,12 @@ static void reply_to(struct raft *r, const struct raft_deferred *d, bool kept)
         m->granted = kept;
         return;
     }
+    if (d->type == RAFT_RELAY_REPLY) {
+        m->granted = kept && d->match > 0 && d->match >= r->terms.snapshot_index;
+        m->hint_index = d->match;
+        m->hint_term = raft_terms_at(&r->terms, d->match);
+        return;
+    }
     m->round = d->round;
     m->accepted = kept;
     if (!kept)
@@ -112,13 +118,13 @@ static bool is_durable(const struct raft *r, const struct raft_deferred *d)
     return r->persist_done >= d->persist && r->durable >= d->match;
 }
 
-/* Sends a reply once what it asserts is durable: either a granted vote, or an append accepted up
+/* Sends a reply once what it asserts is durable: either a granted vote, or entries accepted up
  * to `match`. Both commit us to the request's term, so both also wait for the term and vote. */
 void raft_persist_defer(struct raft *r, const struct raft_message *request, raft_index match)
 {
     bool is_vote = request->type == RAFT_VOTE;
     struct raft_deferred d = {
-        .type = is_vote ? RAFT_VOTE_REPLY : RAFT_APPEND_REPLY,
+        .type = request->type + (RAFT_PRE_VOTE_REPLY - RAFT_PRE_VOTE),
         .to = request->from,
         .context = request->context,
         .persist = hard_number(r),

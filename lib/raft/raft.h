@@ -123,6 +123,7 @@ enum raft_message_type {
     RAFT_HEARTBEAT,   /* round; commit = min(commit index, receiver's match index) */
     RAFT_READ_INDEX,  /* §6.4: from a follower to its leader */
     RAFT_TIMEOUT_NOW, /* §3.10 */
+    RAFT_RELAY,       /* relay.c: last_index, last_term, prev_index, prev_term, entries */
     /* Replies, in the same order as their requests. */
     RAFT_PRE_VOTE_REPLY, /* term, granted */
     RAFT_VOTE_REPLY,     /* term, granted */
@@ -132,6 +133,8 @@ enum raft_message_type {
     RAFT_HEARTBEAT_REPLY,  /* round, promise_us */
     RAFT_READ_INDEX_REPLY, /* granted, read_index, commit */
     RAFT_TIMEOUT_NOW_REPLY,
+    /* granted, if the sender should continue; hint_index and hint_term then say where. */
+    RAFT_RELAY_REPLY,
     /* This type is not sent over the network. It asks the replica to send a snapshot, and the
      * replica reports the result with RAFT_SNAPSHOT_SENT. */
     RAFT_SEND_SNAPSHOT,
@@ -145,17 +148,18 @@ struct raft_message {
     /* Chosen by the replica that receives the request. The core only copies it into the reply. */
     uint64_t context;
 
-    raft_index last_index; /* PRE_VOTE, VOTE: the candidate's last entry */
+    raft_index last_index; /* PRE_VOTE, VOTE, RELAY: the sender's last entry */
     raft_term last_term;
     /* VOTE: the leader requested this election, so the receiver must not refuse on the grounds
      * that it is in contact with that leader (§4.2.3). */
     bool transfer;
-    bool granted; /* PRE_VOTE_REPLY, VOTE_REPLY, READ_INDEX_REPLY */
+    bool granted; /* PRE_VOTE_REPLY, VOTE_REPLY, READ_INDEX_REPLY, RELAY_REPLY */
 
-    raft_index prev_index; /* APPEND */
+    raft_index prev_index; /* APPEND, RELAY */
     raft_term prev_term;
     /* APPEND: the message carries entries prev_index+1 to prev_index+entry_count. The sending
-     * replica attaches the payloads, and may split one append into several consecutive ones. */
+     * replica attaches the payloads, and may split one append into several consecutive ones.
+     * RELAY: likewise, but the replica may send only the first of them. */
     uint32_t entry_count;
     raft_index commit; /* APPEND, HEARTBEAT, READ_INDEX_REPLY: the leader's commit index */
     /* APPEND, HEARTBEAT and their replies: the ReadIndex round (§6.4). Confirming a round also
@@ -194,7 +198,7 @@ struct raft_message {
     /* SEND_SNAPSHOT: the receiver needs a snapshot that reaches at least this index. */
     raft_index snapshot_index;
 
-    /* Incoming APPEND only: a description of the attached entries, which the replica supplies.
+    /* Incoming APPEND or RELAY: a description of the attached entries, which the replica supplies.
      * The arrays are borrowed for the duration of the step. */
     const struct raft_run *runs; /* their terms; the first run starts at prev_index+1 */
     uint32_t run_count;
@@ -203,6 +207,7 @@ struct raft_message {
 };
 
 bool raft_message_is_request(enum raft_message_type type);
+bool raft_message_has_entries(enum raft_message_type type); /* APPEND and RELAY may have some */
 const char *raft_message_name(enum raft_message_type type); /* for example "append_reply" */
 
 /* ---- events ---- */

@@ -73,12 +73,12 @@ struct raft_write {
 
 /* A reply that waits for the disk (persist.c). */
 struct raft_deferred {
-    uint32_t type; /* RAFT_VOTE_REPLY or RAFT_APPEND_REPLY */
+    uint32_t type; /* RAFT_VOTE_REPLY, RAFT_APPEND_REPLY or RAFT_RELAY_REPLY */
     uint32_t pad;
     raft_id to;
     uint64_t context;
     uint64_t persist; /* the number of the write that holds our term and vote */
-    raft_index match; /* APPEND_REPLY: the index that must be durable */
+    raft_index match; /* the index that must be durable; 0 for a vote */
     uint64_t round;
     uint64_t sent_us;
 };
@@ -319,6 +319,8 @@ void raft_election_note_lost_entries(struct raft *r, const struct raft_message *
  * entries have been received again. */
 void raft_election_clear_lost_entries(struct raft *r);
 bool raft_election_eligible(const struct raft *r);
+/* §3.6.1: returns true if our log is less up to date than that of the message's sender. */
+bool raft_election_is_behind(const struct raft *r, const struct raft_message *m);
 /* At a start: neither votes nor campaigns for this long, unless a leader of a later term appears. */
 void raft_election_keep_former_promise(struct raft *r, uint64_t timeout_us);
 /* Returns true if granting this vote would break the promise made to a leader (§4.2.3). */
@@ -392,6 +394,15 @@ void raft_replication_heartbeat_reply(struct raft *r, const struct raft_message 
 void raft_replication_unreachable(struct raft *r, raft_id peer);
 int raft_append_receive(struct raft *r, const struct raft_message *m);
 void raft_append_heartbeat(struct raft *r, const struct raft_message *m);
+bool raft_append_is_well_formed(const struct raft_message *m);
+/* Replaces the log from `conflict` on with the message's entries. Returns the new last index. */
+raft_index raft_append_from(struct raft *r, const struct raft_message *m, raft_index conflict);
+
+/* relay.c */
+/* Offers our log to the voters that have granted a pre-vote in a round that ends undecided. */
+void raft_relay_offer(struct raft *r);
+int raft_relay_receive(struct raft *r, const struct raft_message *m);
+void raft_relay_reply(struct raft *r, const struct raft_message *m);
 
 /* configuration.c */
 struct raft_member *raft_configuration_member(struct raft_configuration *c, raft_id id);

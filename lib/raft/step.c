@@ -82,12 +82,14 @@ static int dispatch_message(struct raft *r, const struct raft_message *m)
     case RAFT_HEARTBEAT: raft_append_heartbeat(r, m); return 0;
     case RAFT_READ_INDEX: raft_read_index_receive(r, m); return 0;
     case RAFT_TIMEOUT_NOW: raft_transfer_timeout_now(r, m); return 0;
+    case RAFT_RELAY: return raft_relay_receive(r, m);
     case RAFT_PRE_VOTE_REPLY: raft_election_pre_vote_reply(r, m); return 0;
     case RAFT_VOTE_REPLY: raft_election_vote_reply(r, m); return 0;
     case RAFT_APPEND_REPLY: raft_replication_reply(r, m); return 0;
     case RAFT_HEARTBEAT_REPLY: raft_replication_heartbeat_reply(r, m); return 0;
     case RAFT_READ_INDEX_REPLY: raft_read_index_reply(r, m); return 0;
     case RAFT_TIMEOUT_NOW_REPLY: raft_transfer_reply(r, m); return 0;
+    case RAFT_RELAY_REPLY: raft_relay_reply(r, m); return 0;
     case RAFT_PRE_VOTE:
     case RAFT_SEND_SNAPSHOT:
     case RAFT_MESSAGE_TYPES: break;

@@ -9,6 +9,7 @@ static const bool routine[TRACE_DECISIONS] = {
     [TRACE_APPEND_TAKEN] = true, [TRACE_APPEND_GAP] = true,  [TRACE_REPLIES_FULL] = true,
     [TRACE_PIPELINE] = true,     [TRACE_PROBE] = true,       [TRACE_REFUSAL_STALE] = true,
     [TRACE_APPEND_LOST] = true,  [TRACE_UNREACHABLE] = true, [TRACE_COMPACTED] = true,
+    [TRACE_RELAY_TAKEN] = true,
 };
 
 void raft_trace_add(struct raft *r, enum raft_decision decision, raft_id peer, uint64_t a,

@@ -61,6 +61,9 @@
     X(ACK_BEYOND, "{p} acknowledges {a}, beyond our log's end {b}: ignored")                       \
     X(APPEND_LOST, "{p} answers heartbeats, not appends {a} to {b}: probes")                       \
     X(UNREACHABLE, "{p} is unreachable: back from {b} to {a}")                                     \
+    X(RELAY_TAKEN,                                                                                 \
+      "without a leader: takes entries {a} to {b} of {p}'s log, which ends at ({c},{d})")          \
+    X(RELAY_COMPACTED, "{p} needs the entries after ({a},{b}), compacted up to {c}: no relay")     \
     /* snapshots */                                                                                \
     X(COMPACTED, "log compacted up to ({a},{b})")                                                  \
     X(INSTALLED, "snapshot ({a},{b}) installed{?c:, log kept to {d}|, log replaced}")              \

@@ -286,16 +286,18 @@ bool raft_message_is_request(enum raft_message_type type)
     return type < RAFT_PRE_VOTE_REPLY;
 }
 
+bool raft_message_has_entries(enum raft_message_type type)
+{
+    return type == RAFT_APPEND || type == RAFT_RELAY;
+}
+
 const char *raft_message_name(enum raft_message_type type)
 {
     static const char *const names[] = {
-        "pre_vote",         "vote",
-        "append",           "heartbeat",
-        "read_index",       "timeout_now",
-        "pre_vote_reply",   "vote_reply",
-        "append_reply",     "heartbeat_reply",
-        "read_index_reply", "timeout_now_reply",
-        "send_snapshot",
+        "pre_vote",          "vote",         "append",          "heartbeat",
+        "read_index",        "timeout_now",  "relay",           "pre_vote_reply",
+        "vote_reply",        "append_reply", "heartbeat_reply", "read_index_reply",
+        "timeout_now_reply", "relay_reply",  "send_snapshot",
     };
     static_assert(sizeof(names) / sizeof(names[0]) == RAFT_MESSAGE_TYPES,
                   "every message type has a name");

@@ -121,6 +121,8 @@ static void hand_out_message(struct replica *replica, const struct raft_message 
         replica->io.reply(replica->io.self, m->context, &reply);
     } else if (m->type == RAFT_APPEND) {
         replica_outbox_add(replica, m, now_us);
+    } else if (m->type == RAFT_RELAY) {
+        replica_relay(replica, m);
     } else if (m->type == RAFT_SEND_SNAPSHOT) {
         /* Retain the log from this index, because the snapshot may reach no further. */
         replica_snapshot_sending(replica, m->to, m->snapshot_index);
@@ -296,6 +298,7 @@ void replica_log_read(struct replica *replica, uint64_t id, int code, struct ent
                       size_t count, uint64_t now_us)
 {
     if (id != replica->apply_read) {
+        replica_relay_log_read(replica, id, code, entries, count);
         if (!replica_peer_log_read(replica, id, code, entries, count, now_us)) {
             for (size_t i = 0; i < count; i++)
                 entry_unref(entries[i]);

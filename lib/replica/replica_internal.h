@@ -98,6 +98,10 @@ struct replica_peer {
     uint64_t log_read;    /* id of the log read in progress for the outbox's head; 0: none */
     struct entry **slice; /* references to the entries that the log read returned */
     size_t slice_count;
+    /* A relay is in flight, or waits in `relay` for the log read with the id `relay_read`. */
+    bool relaying;
+    uint64_t relay_read;
+    struct raft_message relay;
     /* Incoming appends. */
     raft_term in_term;
     raft_term tail_refused; /* the term in which we refused its inherited tail: see takes_tail */
@@ -537,6 +541,12 @@ bool replica_peer_log_read(struct replica *replica, uint64_t id, int code, struc
                            size_t count, uint64_t now_us);
 /* Delivers all held appends to the core, despite any gaps. */
 void replica_held_deliver(struct replica *replica, uint64_t now_us);
+
+/* relay.c */
+void replica_relay(struct replica *replica, const struct raft_message *m);
+/* Continues the relay that waits for this read, if any does. The entries are borrowed. */
+void replica_relay_log_read(struct replica *replica, uint64_t id, int code, struct entry **entries,
+                            size_t count);
 
 /* contact.c */
 void replica_contact_tick(struct replica *replica, uint64_t now_us); /* before the core's tick */

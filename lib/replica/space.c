@@ -303,6 +303,8 @@ bool replica_space_trim_append(struct replica *replica, struct peer_message *m)
             continue; /* the log already has it */
         struct replica_charge charge = entry_charge(replica, e);
         if (!has_place(replica, &m->message, e, charge, ahead)) {
+            if (m->message.type == RAFT_RELAY) /* the rules that follow concern a leader */
+                break;
             note_refusal(replica, &m->message, e);
             if (!must_come_first(replica, &m->message, e) || unwritten >= replica->space)
                 break;

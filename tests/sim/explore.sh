@@ -7,7 +7,7 @@ set -u
 states=$1 program=$2
 shift 2
 
-# Each line has the name of a space and its bounds. `make test-all` searches eleven of the eighteen spaces up to ten
+# Each line has the name of a space and its bounds. `make test-all` searches fourteen of the twenty-one spaces up to ten
 # million states each, and these seven completely:
 #
 #   space          events combined                                 nodes     states  depth
@@ -36,6 +36,9 @@ snapshots      --timeouts 3 --proposals 1 --messages 2 --compactions 2 --losses 
 transfers      --timeouts 2 --proposals 1 --messages 3 --transfers 2 --heartbeats 1
 members        --timeouts 2 --proposals 0 --messages 3 --changes 1 --spares 1 --heartbeats 1
 members-read   --timeouts 2 --proposals 0 --messages 2 --changes 1 --spares 1 --reads 1
+relays         --timeouts 3 --proposals 0 --messages 2 --relays 1 --crashes 1
+relays-changes --timeouts 2 --proposals 0 --messages 2 --relays 1 --crashes 1 --changes 1 --compactions 1 --disk slow
+hubs           --timeouts 2 --proposals 1 --messages 2 --nodes 4 --progress on
 two-changes    --timeouts 3 --proposals 0 --messages 2 --changes 2 --nodes 4
 '
 

@@ -546,6 +546,20 @@ static void test_usage(void)
     case_row_done();
 }
 
+static void test_progress(void)
+{
+    struct explore_options o = small();
+    struct explore_report r;
+    struct err err;
+    memset(o.budgets, 0, sizeof(o.budgets));
+    o.budgets[EXPLORE_TIMEOUTS] = 1;
+    o.nodes = 4;
+    o.hubs = true;
+    CHECK(search(&o, EXPLORE_WHOLE).states > 1);
+    o.budgets[EXPLORE_COMPACTIONS] = 1;
+    CHECK_EQ(explore_run(&o, &r, &err), ERR_USAGE);
+}
+
 static const struct test_case cases[] = {
     {"a packed core is the core that it was", test_round_trip},
     {"also where another was started before", test_after_start},
@@ -559,6 +573,7 @@ static const struct test_case cases[] = {
     {"threads make no difference", test_threads},
     {"states under other names count as one", test_symmetry},
     {"limits end a search", test_limits},
+    {"a hub is elected from every state, unless logs may be compacted", test_progress},
     {"bounds beyond what it holds", test_usage},
 };
 

@@ -42,6 +42,12 @@ static struct peer_message sample(struct prng *p, enum raft_message_type type, u
         r->sent_us = integer_max, m.stream = 1005, m.seq = 1006, r->entry_count = count;
         m.entries = count ? make_entries(p, 1003, 89, count, 130) : nullptr;
         break;
+    case RAFT_RELAY:
+        r->last_index = 2001, r->last_term = 89, r->prev_index = 1002, r->prev_term = 88;
+        r->entry_count = count;
+        m.entries = count ? make_entries(p, 1003, 89, count, 130) : nullptr;
+        break;
+    case RAFT_RELAY_REPLY: r->granted = true, r->hint_index = 1026, r->hint_term = 86; break;
     case RAFT_HEARTBEAT:
         r->commit = 1007, r->round = 1008, r->sent_us = 1009;
         m.digest = (struct peer_digest){.index = 1024, .value = {.hi = 3, .lo = 4}};
@@ -106,7 +112,8 @@ static int decode_text(const char *text, struct peer_message *m, struct err *e)
 static void test_round_trip(struct prng *p)
 {
     for (int type = 0; type < TYPES; type++) {
-        for (uint32_t count = 0; count <= (type == RAFT_APPEND ? 64 : 0); count += 16) {
+        for (uint32_t count = 0; count <= (type == RAFT_APPEND || type == RAFT_RELAY ? 64 : 0);
+             count += 16) {
             struct peer_message m = sample(p, (enum raft_message_type)type, count), back;
             struct buf text;
             struct err e = {};

@@ -18,12 +18,14 @@ static void requests_and_replies(void)
         {RAFT_HEARTBEAT, true, "heartbeat"},
         {RAFT_READ_INDEX, true, "read_index"},
         {RAFT_TIMEOUT_NOW, true, "timeout_now"},
+        {RAFT_RELAY, true, "relay"},
         {RAFT_PRE_VOTE_REPLY, false, "pre_vote_reply"},
         {RAFT_VOTE_REPLY, false, "vote_reply"},
         {RAFT_APPEND_REPLY, false, "append_reply"},
         {RAFT_HEARTBEAT_REPLY, false, "heartbeat_reply"},
         {RAFT_READ_INDEX_REPLY, false, "read_index_reply"},
         {RAFT_TIMEOUT_NOW_REPLY, false, "timeout_now_reply"},
+        {RAFT_RELAY_REPLY, false, "relay_reply"},
         {RAFT_SEND_SNAPSHOT, false, "send_snapshot"},
     };
     CHECK_EQ(sizeof(table) / sizeof(table[0]), RAFT_MESSAGE_TYPES);

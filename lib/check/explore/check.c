@@ -141,5 +141,7 @@ const char *check_state(const struct expansion *x, const struct state *s, uint32
         if (!is_matched(x, s, v))
             return "an entry that a leader counts as replicated is on the follower's disk";
     }
-    return is_durable(x, s) ? nullptr : "a committed entry stays on a majority's disks";
+    if (!is_durable(x, s))
+        return "a committed entry stays on a majority's disks";
+    return x->options->hubs ? check_progress(x, s) : nullptr;
 }

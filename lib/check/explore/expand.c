@@ -285,6 +285,9 @@ static void act_node(struct context *at, uint32_t node)
         spend_and_act(at, EXPLORE_COMPACTIONS, EXPLORE_COMPACT, node, 0, 0);
     if (v->has_leader)
         spend_and_act(at, EXPLORE_READS, EXPLORE_READ, node, at->state->committed_count, 0);
+    for (uint32_t id = 1; !v->has_leader && id <= at->x->node_count; id++)
+        if (id != node + 1 && member_byte(v->members, id))
+            spend_and_act(at, EXPLORE_RELAYS, EXPLORE_RELAY, node, id, 0);
 }
 
 static void act_message(struct context *at, uint8_t position)

@@ -42,6 +42,7 @@ enum explore_budget {
     EXPLORE_TRANSFERS,   /* leadership transfers */
     EXPLORE_COMPACTIONS, /* compactions of one node's log */
     EXPLORE_READS,
+    EXPLORE_RELAYS, /* relays that a node begins at any moment, without a failed pre-vote */
     EXPLORE_BUDGETS
 };
 
@@ -57,6 +58,7 @@ enum explore_kind {
     EXPLORE_TRANSFER,
     EXPLORE_COMPACT,
     EXPLORE_READ,
+    EXPLORE_RELAY,
     EXPLORE_SNAPSHOT_FAILS,
     EXPLORE_DELIVER,
     EXPLORE_DUPLICATE, /* a message is delivered and stays in flight */
@@ -83,6 +85,7 @@ struct explore_options {
     /* true: writes complete later, and a crash may lose them; false: they are durable at once */
     bool slow_disk;
     bool lazy;     /* every follower may lag */
+    bool hubs;     /* progress is checked too (progress.c) */
     bool symmetry; /* states that differ only in the names of voters count as one */
     /* limits; 0 means none, except for memory_bytes */
     uint64_t depth, states, memory_bytes, time_ms;

@@ -8,6 +8,7 @@
  *   seen.c    the set of fingerprints of visited states
  *   expand.c  the successors of a state
  *   check.c   invariants that involve several nodes
+ *   progress.c  the check that a leader can be elected from every state
  *   search.c  the multithreaded breadth-first search
  *   path.c    reconstruction and printing of a counterexample
  */
@@ -302,6 +303,7 @@ const char *check_commit(const struct expansion *x, const struct state *s, struc
 /* Checks a state in which node `changed` has just changed. Returns the violated invariant, or
  * NULL. */
 const char *check_state(const struct expansion *x, const struct state *s, uint32_t changed);
+const char *check_progress(const struct expansion *x, const struct state *s); /* progress.c */
 
 /* ---- counterexamples (path.c) ---- */
 

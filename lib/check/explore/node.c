@@ -247,7 +247,7 @@ void message_get(const uint8_t *data, struct message *m)
     r->snapshot_index = get(&at);
     r->request_term = get(&at);
     get_entries(&at, &m->entries);
-    r->entry_count = r->type == RAFT_APPEND && m->kind == MESSAGE_RAFT
+    r->entry_count = raft_message_has_entries(r->type) && m->kind == MESSAGE_RAFT
                          ? (uint32_t)(m->entries.last + 1 - m->entries.first)
                          : 0;
 }

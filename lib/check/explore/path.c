@@ -49,6 +49,7 @@ static void tell_action(struct buf *b, const struct action *a, const char *messa
         break;
     case EXPLORE_COMPACT: (void)buf_printf(b, "compacts its log"); break;
     case EXPLORE_READ: (void)buf_printf(b, "receives a read"); break;
+    case EXPLORE_RELAY: (void)buf_printf(b, "offers its log to node %d", a->a); break;
     case EXPLORE_SNAPSHOT_FAILS:
         (void)buf_printf(b, "fails to send its snapshot to node %d", a->a);
         break;

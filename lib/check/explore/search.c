@@ -425,6 +425,8 @@ static int check_options(const struct explore_options *o, struct err *err)
         return err_set(err, ERR_USAGE, "batch: must be from 1 to %d", EXPLORE_LOG_MAX);
     if (o->jobs < 1 || o->jobs > EXPLORE_JOBS_MAX)
         return err_set(err, ERR_USAGE, "jobs: must be from 1 to %d", EXPLORE_JOBS_MAX);
+    if (o->hubs && b[EXPLORE_CHANGES] + b[EXPLORE_COMPACTIONS] > 0)
+        return err_set(err, ERR_USAGE, "progress: cannot be checked with changes or compactions");
     /* Each election needs a term and a no-op, and each change at most three configurations. */
     uint64_t terms = 1 + b[EXPLORE_TIMEOUTS] + b[EXPLORE_TRANSFERS] + b[EXPLORE_CHANGES];
     if (terms + b[EXPLORE_PROPOSALS] + 3 * b[EXPLORE_CHANGES] > EXPLORE_LOG_MAX)
@@ -471,8 +473,8 @@ void explore_report_release(struct explore_report *report)
 const char *explore_budget_name(enum explore_budget budget)
 {
     static const char *const names[EXPLORE_BUDGETS] = {
-        "timeouts",  "heartbeats", "crashes",   "losses",      "duplicates",
-        "proposals", "changes",    "transfers", "compactions", "reads",
+        "timeouts", "heartbeats", "crashes",     "losses", "duplicates", "proposals",
+        "changes",  "transfers",  "compactions", "reads",  "relays",
     };
     return names[budget];
 }
@@ -480,8 +482,8 @@ const char *explore_budget_name(enum explore_budget budget)
 const char *explore_kind_name(enum explore_kind kind)
 {
     static const char *const names[EXPLORE_KINDS] = {
-        "timeout",  "heartbeat", "late", "persisted",       "crash",   "propose",   "change",
-        "transfer", "compact",   "read", "snapshot failed", "deliver", "duplicate",
+        "timeout",  "heartbeat", "late", "persisted", "crash",           "propose", "change",
+        "transfer", "compact",   "read", "relay",     "snapshot failed", "deliver", "duplicate",
     };
     return names[kind];
 }

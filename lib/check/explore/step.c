@@ -111,7 +111,7 @@ static void send(struct scratch *s, const struct raft_message *m)
     to->raft.context = 0;
     to->raft.sent_us = to->raft.promise_us = 0;
     to->entries.first = 1;
-    if (m->type == RAFT_APPEND) {
+    if (raft_message_has_entries(m->type)) {
         attach_entries(s, to, m);
     } else if (m->type == RAFT_SEND_SNAPSHOT) {
         to->kind = MESSAGE_SNAPSHOT;
@@ -409,6 +409,20 @@ static int compact(struct scratch *s)
     return 0;
 }
 
+/* The core begins a relay only if there are four voters or more, and after two timeouts. The rules must be safe whenever one begins. */
+static void offer(struct scratch *s, raft_id to)
+{
+    const struct entries *log = &s->node.log;
+    send(s, &(struct raft_message){.type = RAFT_RELAY,
+                                   .from = s->node.id,
+                                   .to = to,
+                                   .term = raft_term_current(s->core),
+                                   .last_index = log->last,
+                                   .last_term = log->terms[log->last],
+                                   .prev_index = log->last,
+                                   .prev_term = log->terms[log->last]});
+}
+
 /* ---- incoming messages ---- */
 
 static int deliver(struct scratch *s, struct message *m)
@@ -506,6 +520,7 @@ static int happen(struct scratch *s, uint32_t event)
     case EXPLORE_TRANSFER: return transfer(s, a);
     case EXPLORE_COMPACT: return compact(s);
     case EXPLORE_READ: return ask(s, a);
+    case EXPLORE_RELAY: offer(s, a); return 0;
     case EXPLORE_SNAPSHOT_FAILS: return sent(s, a, false, 0);
     case EXPLORE_DELIVER:
     case EXPLORE_DUPLICATE:
@@ -637,7 +652,7 @@ char *step_message_text(struct scratch *s, uint32_t message)
     else
         (void)buf_printf(&b, "%s of term %d from node %d", raft_message_name(r->type), (int)r->term,
                          (int)r->from);
-    if (r->type == RAFT_APPEND)
+    if (raft_message_has_entries(r->type))
         (void)buf_printf(&b, " (after %d, %u entries, commit %d)", (int)r->prev_index,
                          r->entry_count, (int)r->commit);
     return text_of(&b);

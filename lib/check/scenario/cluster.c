@@ -349,7 +349,8 @@ static void write_entries(struct cluster *c, struct cluster_node *n, const struc
             if (made->kind == RAFT_CONFIGURATION)
                 e.configuration =
                     cluster_keep(c, made->configuration, sizeof(*made->configuration));
-        } else if (event->type == RAFT_MESSAGE && entries && event->message->type == RAFT_APPEND) {
+        } else if (event->type == RAFT_MESSAGE && entries &&
+                   raft_message_has_entries(event->message->type)) {
             raft_index first = event->message->prev_index + 1;
             ASSERT(i >= first && i - first < event->message->entry_count);
             e = entries[i - first];

@@ -58,7 +58,7 @@ void cluster_send(struct cluster *c, struct cluster_node *n, const struct raft_m
                        c->names[n->id], raft_message_name(m->type), m->from, m->to);
         return;
     }
-    if (m->type == RAFT_APPEND) {
+    if (raft_message_has_entries(m->type)) {
         raft_index first = m->prev_index + 1;
         if (m->prev_index + m->entry_count > n->last || first <= n->disk->snapshot.index) {
             cluster_breach(c,

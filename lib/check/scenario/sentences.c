@@ -90,7 +90,7 @@ static const char *const sentences[TRACE_DECISIONS] = {
     [TRACE_APPEND_CONTRADICTS] = "{n} refuses an append from {p}. The append contradicts entry "
                                  "{a}, which is committed or was already verified in this term.",
     [TRACE_TRUNCATES] = "{n} throws away its {?a=b:entry {a}|entries {a} to {b}}. Its entry {a} is "
-                        "of term {c}, but its leader {p} has one of term {d} there. These entries "
+                        "of term {c}, but {p} has one of term {d} there. These entries "
                         "were never committed, so no client was told that they succeeded.",
     [TRACE_RUNS_FULL] = "{n} does not accept {p}'s {?a=b:entry {a}|entries {a} to {b}} yet. Its "
                         "log already holds as many different terms as it can.",
@@ -111,6 +111,12 @@ static const char *const sentences[TRACE_DECISIONS] = {
     [TRACE_APPEND_LOST] = "{n} sends {p} the entries after {a} again. {p} answers heartbeats but "
                           "not appends, so the appends were probably lost.",
     [TRACE_UNREACHABLE] = "{n} cannot reach {p}. It will send the entries after {a} again.",
+    [TRACE_RELAY_TAKEN] =
+        "{n} takes {?a=b:entry {a}|entries {a} to {b}} from {p}, which is not a leader. {n} "
+        "knows no leader, and cannot be elected while its log is behind {p}'s.",
+    [TRACE_RELAY_COMPACTED] =
+        "{n} cannot relay its log to {p}. {p} needs the entries after {a}, "
+        "but those up to {c} have been compacted, and only a leader sends snapshots.",
 
     /* snapshots */
     [TRACE_COMPACTED] = "{n} compacts its log. A snapshot replaces the entries up to {a}.",

@@ -192,7 +192,8 @@ static void put_append(struct scenario *s, const struct raft_message *m)
         scenario_put(s, ", no entries");
     else
         scenario_put(s, ", %u %s", m->entry_count, m->entry_count == 1 ? "entry" : "entries");
-    scenario_put(s, ", commit %" PRIu64, m->commit);
+    if (m->type == RAFT_APPEND)
+        scenario_put(s, ", commit %" PRIu64, m->commit);
 }
 
 void scenario_put_fields(struct scenario *s, const struct raft_message *m)
@@ -204,7 +205,15 @@ void scenario_put_fields(struct scenario *s, const struct raft_message *m)
         scenario_put(s, ", log to (%" PRIu64 ",%" PRIu64 ")%s", m->last_index, m->last_term,
                      m->transfer ? ", asked to by the leader" : "");
         break;
+    case RAFT_RELAY:
     case RAFT_APPEND: put_append(s, m); break;
+    case RAFT_RELAY_REPLY:
+        if (m->granted)
+            scenario_put(s, ", continue after (%" PRIu64 ",%" PRIu64 ")", m->hint_index,
+                         m->hint_term);
+        else
+            scenario_put(s, ", refused");
+        break;
     case RAFT_HEARTBEAT: scenario_put(s, ", commit %" PRIu64, m->commit); break;
     case RAFT_APPEND_REPLY:
         if (m->accepted)

@@ -170,6 +170,49 @@ static void no_majority(struct sim *s)
     write_until(s, 2 * sim_health_bound_us(s), nullptr);
 }
 
+/* ---- a hub that lacks entries ---- */
+
+static void cut_link(struct sim *s, raft_id a, raft_id b)
+{
+    s->nodes[a].cut_until_us[b] = s->nodes[b].cut_until_us[a] = UINT64_MAX;
+}
+
+static bool victim_leads(struct sim *s)
+{
+    const struct replica *replica = s->nodes[s->victim].replica;
+    return replica && raft_leader_ready(replica_raft(replica));
+}
+
+/* A voter is cut off while the others write, and then is the only one that reaches a majority. If it has led, its log may end in
+ * entries that the others have replaced. */
+static void stale_hub(struct sim *s)
+{
+    raft_id hub = sim_leader(s);
+    const uint32_t voters = leader_of(s)->witness.sets.voters;
+    for (uint32_t left = voters; left != 0;) {
+        const raft_id id = witness_take(&left);
+        hub = !s->nodes[id].wiped && prng_chance(&s->fault, 1, 4) ? id : hub;
+    }
+    sim_note(s, hub, "is cut off, and will then be the hub");
+    s->cuts_wait = true; /* no compaction: only a leader sends snapshots */
+    for (raft_id id = 1; id <= s->node_count; id++)
+        cut_link(s, hub, id);
+    write_until(s, sim_draw(&s->fault, 0, 5 * s->plan.election_us), nullptr);
+    const uint32_t lost =
+        sim_spare(s, witness_bit(sim_leader(s)) & ~witness_bit(hub), witness_bit(hub));
+    for (raft_id a = 1; a <= s->node_count; a++)
+        for (raft_id b = 1; b <= s->node_count; b++)
+            s->nodes[a].cut_until_us[b] =
+                (a == hub || b == hub) && !(lost & (witness_bit(a) | witness_bit(b))) ? 0
+                                                                                      : UINT64_MAX;
+    s->victim = hub;
+    write_until(s, sim_progress_us(s), victim_leads);
+    SIM_MUST(&s->nodes[hub], victim_leads(s) || s->setup.until_us > 0,
+             "is the only voter that reaches a majority, but is not elected");
+    sim_write_succeeds(s, ", while one voter alone reaches a majority");
+    s->cuts_wait = false;
+}
+
 /* ---- choosing a lasting fault ---- */
 
 static void recover(struct sim *s)
@@ -188,6 +231,10 @@ void sim_lasting_fault(struct sim *s)
     recover(s);
     if (__builtin_popcount(leader_of(s)->witness.sets.voters) > 1 && prng_chance(&s->fault, 1, 2)) {
         no_majority(s);
+        recover(s);
+    }
+    if (__builtin_popcount(leader_of(s)->witness.sets.voters) > 3) {
+        stale_hub(s);
         recover(s);
     }
 }

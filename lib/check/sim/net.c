@@ -196,7 +196,7 @@ static void overtake_earlier(struct sim *s, const struct sim_exchange *x)
 /* As in lib/net/peer_transport.c, an append lasts while it moves, or while one moves for which it may be waiting. */
 static uint64_t give_up_us(struct sim *s, const struct sim_exchange *x)
 {
-    if (x->type != RAFT_APPEND || s->plan.line_bytes_ms == 0)
+    if (!raft_message_has_entries(x->type) || s->plan.line_bytes_ms == 0)
         return x->give_up_us;
     const struct sim_line *l = sim_line(s, x->from, x->to);
     const bool follows_line = x->on_line || x->generation >= l->overtaken;

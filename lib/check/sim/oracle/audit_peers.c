@@ -26,7 +26,9 @@ static uint64_t check_entries(const struct sim_node *n, const struct peer_messag
         true_ &= e->index == index && (index < base || raft_term_at(r, index) == e->term);
         bytes += e->size;
     }
-    SIM_MUST(n, raft_state(r) == RAFT_LEADER && m->message.term == raft_term_current(r),
+    SIM_MUST(n,
+             m->message.type == RAFT_RELAY ||
+                 (raft_state(r) == RAFT_LEADER && m->message.term == raft_term_current(r)),
              "sends entries in a term in which it is not the leader");
     SIM_MUST(n, true_ && m->message.commit <= raft_commit_index(r),
              "sends an append that does not match its log or commit index");
@@ -43,6 +45,8 @@ void audit_sent(struct sim_node *n, const struct peer_message *m)
     if (m->message.type == RAFT_TIMEOUT_NOW)
         SIM_MUST(n, replica_timeout_now_sent(n->replica),
                  "forgets that it has told a member to campaign");
+    if (m->message.type == RAFT_RELAY)
+        check_entries(n, m);
     if (m->message.type != RAFT_APPEND)
         return;
     uint64_t bytes = check_entries(n, m);
@@ -239,7 +243,8 @@ void audit_message(struct sim_node *n, const struct raft_message *m)
 static bool is_stranger(const struct sim_node *n, const struct raft_message *m)
 {
     return !(n->witness.sets.members & witness_bit(m->from)) &&
-           (m->type == RAFT_PRE_VOTE || m->type == RAFT_VOTE || m->type == RAFT_READ_INDEX) &&
+           (m->type == RAFT_PRE_VOTE || m->type == RAFT_VOTE || m->type == RAFT_READ_INDEX ||
+            m->type == RAFT_RELAY) &&
            !raft_configuration_find(raft_configuration_committed(replica_raft(n->replica)),
                                     m->from);
 }
@@ -263,7 +268,7 @@ static void check_refusal(const struct sim_node *n, const struct peer_message *m
         no_space = audit_reservations_fill(n, 0, only_deletes(n, e));
     SIM_MUST(n,
              n->installing || no_space || (e && audit_log_hangs(n)) ||
-                 (m->message.type == RAFT_APPEND && replica_installing(n->replica)),
+                 (raft_message_has_entries(m->message.type) && replica_installing(n->replica)),
              "refuses a peer's request without a reason");
 }
 
@@ -290,7 +295,7 @@ int audit_request(struct sim_node *n, struct peer_message *m, uint64_t context,
                        (raft_leader_ready(r) ||
                         (type == RAFT_PRE_VOTE && (raft_leader(r) != 0 || raft_removed(r))));
     bool older = shows_older_disk(n, &m->message);
-    bool piles_up = append && m->message.entry_count > 0 && audit_log_hangs(n);
+    bool piles_up = m->message.entry_count > 0 && audit_log_hangs(n);
     if (append && m->message.entry_count > 0 && m->entries[0]->term < m->message.term &&
         l->space < UINT64_MAX)
         l->tail_term = sim_max(l->tail_term, m->message.term);
@@ -313,7 +318,8 @@ int audit_request(struct sim_node *n, struct peer_message *m, uint64_t context,
                  : code == 0,
              "misjudges whether a peer is a non-member, or since which configuration");
     SIM_MUST(n, !piles_up, "accepts entries into memory while its log writes hang");
-    SIM_MUST(n, !append || !drains, "accepts an append while a snapshot waits to be installed");
+    SIM_MUST(n, !raft_message_has_entries(type) || !drains,
+             "accepts an append while a snapshot waits to be installed");
     if (type == RAFT_HEARTBEAT && m->message.term == raft_term_current(r))
         audit_verdict_heard(n, m->digest.index);
     return code;

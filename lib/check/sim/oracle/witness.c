@@ -122,6 +122,29 @@ static bool check_append(const struct witness_step *x)
     return true;
 }
 
+/* A relay may change the log only of a member that has no leader and is behind, and must if it fits. */
+static void check_relay(const struct witness_step *x)
+{
+    const struct raft_message *m = x->m;
+    const raft_index had = raft_last_index(x->before), cut = x->u->truncate_from;
+    const raft_index last = m->prev_index + m->entry_count;
+    const bool later = m->term > raft_term_current(x->before);
+    const bool wanted =
+        (later || (raft_leader(x->before) == 0 && raft_state(x->before) != RAFT_CANDIDATE)) &&
+        witness_is_behind((struct witness_place){raft_term_at(x->before, had), had},
+                          (struct witness_place){m->last_term, m->last_index}) &&
+        m->prev_index >= raft_commit_index(x->before) && m->prev_index <= had &&
+        raft_term_at(x->before, m->prev_index) == m->prev_term;
+    SIM_MUST(x->n, wanted || (cut == 0 && x->u->write_first == 0),
+             "takes relayed entries although it has a leader, is not behind, or they do not fit");
+    SIM_MUST(x->n, !wanted || raft_term_at(x->after, last) == term_sent(m, last),
+             "does not take the relayed entries that it lacks");
+    SIM_MUST(x->n, cut == 0 || (cut <= last && raft_term_at(x->before, cut) != term_sent(m, cut)),
+             "truncates entries that conflict with nothing");
+    SIM_MUST(x->n, raft_term_current(x->after) == m->term + (cut > 0 && m->last_term < m->term),
+             "misjudges whether a relay makes it leave its term");
+}
+
 static void check_follower(const struct witness_step *x)
 {
     const struct raft_message *m = x->m;
@@ -130,6 +153,8 @@ static void check_follower(const struct witness_step *x)
     if (x->heard == RAFT_APPEND || x->heard == RAFT_HEARTBEAT) {
         SIM_MUST(x->n, raft_leader(x->after) == m->from, "does not follow the leader of its term");
         told = x->heard == RAFT_HEARTBEAT || check_append(x) ? m->commit : 0;
+    } else if (x->heard == RAFT_RELAY) {
+        check_relay(x);
     } else if (x->heard == RAFT_READ_INDEX_REPLY) {
         told = m->granted && raft_leader(x->after) == m->from ? m->commit : 0;
     } else if (x->event->type == RAFT_SNAPSHOT_INSTALLED) {
