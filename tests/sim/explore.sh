@@ -7,8 +7,8 @@ set -u
 states=$1 program=$2
 shift 2
 
-# Each line has the name of a space and its bounds. `make test-all` searches fourteen of the twenty-one spaces up to ten
-# million states each, and these seven completely:
+# Each line has the name of a space and its bounds. `make test-all` searches twelve of the twenty-one spaces up to ten
+# million states each, and these nine completely:
 #
 #   space          events combined                                 nodes     states  depth
 #   elections      three elections                                     3    456,756     40
@@ -18,6 +18,8 @@ shift 2
 #   join-snapshot  a change, a snapshot, a read                      2+1  2,163,610     49
 #   snapshot-disk  a snapshot, slow disks, a crash                     3    131,292     28
 #   everything     write, read, change, transfer, snapshot, crash      2    110,178     33
+#   relays         three elections, a relay, a crash                   3  1,916,948     40
+#   hubs           two elections, a write; progress                    4      5,888     39
 spaces='
 move-leader    --timeouts 2 --proposals 0 --messages 2 --changes 1 --transfers 1
 move-read      --timeouts 1 --proposals 1 --messages 2 --transfers 1 --reads 1 --heartbeats 1
