@@ -48,6 +48,8 @@ void peers_reply(void *member, uint64_t context, const struct raft_message *repl
         headers[out.header_count++] = (struct http_header){PEER_FREE_HEADER, writes};
         headers[out.header_count++] = (struct http_header){PEER_FREE_DELETES_HEADER, deletes};
     }
+    if (reply->type == RAFT_PRE_VOTE_REPLY)
+        headers[out.header_count++] = (struct http_header){PEER_RELAYS_HEADER, "1"};
     if (reply->may_lag)
         headers[out.header_count++] = (struct http_header){PEER_IDLE_HEADER, "1"};
     if (me->options.zone)
@@ -218,7 +220,7 @@ static void serve_message(void *member, struct http_request *r, struct slice)
         peer_message_release(&m);
         return;
     }
-    if (m.message.type == RAFT_APPEND && heal_has_conflict(me)) {
+    if (raft_message_has_entries(m.message.type) && heal_has_conflict(me)) {
         refuse(me, r, ERR_CONFLICT, 0, PEER_ERRORS_CONFLICT);
         peer_message_release(&m);
         return;

@@ -49,6 +49,7 @@ struct peer {
     uint64_t heartbeat_us; /* when the last one was due to be sent, and its term */
     raft_term heartbeat_term;
     struct heartbeat_pace pace;
+    bool takes_relays; /* according to its last reply to a pre-vote */
     enum http_trouble trouble;
     /* It has said so, and no exchange has failed since, as at a restart with another release. */
     bool reporting; /* a result is being reported, which may forget the peer */
@@ -111,7 +112,7 @@ static void drop_peer(struct peer *p)
 
 static unsigned *inflight(struct peer *p, enum raft_message_type type)
 {
-    return type == RAFT_APPEND ? &p->appends : &p->others;
+    return raft_message_has_entries(type) ? &p->appends : &p->others;
 }
 
 static enum raft_message_type reply_type(enum raft_message_type request)
@@ -279,6 +280,8 @@ static void on_reply(struct sending *s, const struct http_result *result)
                m.message.type != reply_type(s->asked.type)) {
         report(t, &s->asked, ERR_BAD_REQUEST, nullptr);
     } else {
+        if (s->asked.type == RAFT_PRE_VOTE)
+            s->peer->takes_relays = http_result_header(result, PEER_RELAYS_HEADER) != nullptr;
         if (s->asked.type == RAFT_HEARTBEAT)
             note_heartbeat_reply(s, result);
         else if (s->asked.flight.bytes > 0 && m.message.accepted)
@@ -338,7 +341,7 @@ static void report_refused(void *transport)
 
 static void refuse_sending(struct peer_transport *t, const struct peer_message *m, int code)
 {
-    bool is_append = m->message.type == RAFT_APPEND;
+    bool is_append = raft_message_has_entries(m->message.type);
     /* The caller counts its appends in flight, so each must be reported, and they have reserved
      * space. Reports of other messages may be dropped, because the core gets enough of them. */
     unsigned space = LIMIT_PEER_REFUSED + (is_append ? REFUSED_APPENDS : 0);
@@ -382,25 +385,27 @@ static uint32_t writing_ms(size_t bytes)
 void peer_transport_send(struct peer_transport *t, const struct peer_message *m)
 {
     const struct raft_message *raft = &m->message;
-    ASSERT(raft->type <= RAFT_TIMEOUT_NOW); /* only requests are sent, not replies */
+    ASSERT(raft_message_is_request(raft->type));
     struct peer *p = find_peer(t, raft->to);
     if (!p) {
         refuse_sending(t, m, ERR_UNREACHABLE);
         return;
     }
     if ((raft->type == RAFT_HEARTBEAT && !heartbeat_is_due(t, p, raft)) ||
+        (raft->type == RAFT_RELAY && !p->takes_relays) ||
         (raft->type == RAFT_READ_INDEX && p->read_indexes >= READ_INDEXES_MAX)) {
         refuse_sending(t, m, ERR_OVERLOADED);
         return;
     }
     unsigned *sent = inflight(p, raft->type);
-    if (*sent >= (raft->type == RAFT_APPEND ? LIMIT_PEER_APPENDS
-                                            : LIMIT_PEER_INFLIGHT - LIMIT_PEER_APPENDS)) {
+    if (*sent >= (raft_message_has_entries(raft->type)
+                      ? LIMIT_PEER_APPENDS
+                      : LIMIT_PEER_INFLIGHT - LIMIT_PEER_APPENDS)) {
         refuse_sending(t, m, ERR_OVERLOADED);
         return;
     }
     struct buf body;
-    const bool binary = raft->type == RAFT_APPEND && raft->entry_count > 0;
+    const bool binary = raft_message_has_entries(raft->type) && raft->entry_count > 0;
     buf_init(&body, binary ? LIMIT_PEER_LONG_MESSAGE_BYTES : LIMIT_PEER_MESSAGE_BYTES);
     if ((binary ? peer_append_encode_binary : peer_message_encode)(m, &body) < 0) {
         buf_release(&body);
@@ -447,7 +452,7 @@ void peer_transport_send(struct peer_transport *t, const struct peer_message *m)
     };
     call.body = buf_take(&body, &call.body_len);
     t->bytes_sent += call.body_len;
-    if (raft->type == RAFT_APPEND)
+    if (raft_message_has_entries(raft->type))
         call.silence_ms = t->timeout_ms + writing_ms(call.body_len);
     else
         call.timeout_ms =

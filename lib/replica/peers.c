@@ -107,6 +107,7 @@ void replica_peer_added(struct replica *replica, raft_id id)
     if (p) {
         outbox_clear(p);
         p->inflight = 0;
+        p->relaying = false;
         p->window = (struct flow_window){};
     }
 }
@@ -437,6 +438,8 @@ void replica_peer_reply(struct replica *replica, const struct peer_request_info 
     /* Appends of an earlier stream do not count as in flight, because the peer may hold them
      * until the next stream begins. */
     m.append_in_flight = p && (p->stream_inflight > 0 || p->outbox_count > 0);
+    if (p && asked->type == RAFT_RELAY)
+        p->relaying = false;
     if (replica->install == INSTALL_SWITCHING)
         return;
     replica_step(replica, &event, nullptr, 0);
@@ -449,6 +452,8 @@ void replica_peer_failed(struct replica *replica, const struct peer_request_info
 {
     struct raft_event event = {.type = RAFT_UNREACHABLE, .now_us = now_us, .peer = asked->to};
     struct replica_peer *p = replica_peer(replica, asked->to, false);
+    if (p && asked->type == RAFT_RELAY)
+        p->relaying = false;
     /* A peer whose slot was reused has no stream, so the failure of an append to it is ignored. That of a heartbeat does not
      * restart appends in flight, which may have crowded it out, and which fail by themselves if the peer is gone. */
     bool is_news = asked->type != RAFT_APPEND && !(p && p->stream_inflight > 0);
@@ -484,7 +489,7 @@ static void deliver(struct replica *replica, struct peer_message *m, uint64_t co
     uint32_t configurations_max = replica->options.raft.configurations_max
                                       ? replica->options.raft.configurations_max
                                       : RAFT_CONFIGURATIONS_MAX;
-    for (; m->message.type == RAFT_APPEND && n < m->message.entry_count; n++) {
+    for (; raft_message_has_entries(m->message.type) && n < m->message.entry_count; n++) {
         const struct entry *e = m->entries[n];
         if (run_count == 0 || runs[run_count - 1].term != e->term) {
             if (run_count == runs_max)
@@ -499,7 +504,7 @@ static void deliver(struct replica *replica, struct peer_message *m, uint64_t co
             configurations[configuration_count++] = membership.configuration;
         }
     }
-    if (m->message.type == RAFT_APPEND) {
+    if (raft_message_has_entries(m->message.type)) {
         if (n < m->message.entry_count)
             MARK(APPEND_CUT);
         for (uint32_t k = n; k < m->message.entry_count; k++)
@@ -663,7 +668,7 @@ int replica_peer_request(struct replica *replica, struct peer_message *m, uint64
         m->message.from == raft_self(replica->raft))
         return ERR_BAD_REQUEST;
     if (replica->install == INSTALL_SWITCHING ||
-        (replica->install == INSTALL_DRAINING && type == RAFT_APPEND) ||
+        (replica->install == INSTALL_DRAINING && raft_message_has_entries(type)) ||
         was_set_back(replica, &m->message))
         return ERR_AGAIN;
     if (!from_leader && is_stranger(replica, m->message.from) && may_refuse(replica, type)) {
@@ -671,11 +676,12 @@ int replica_peer_request(struct replica *replica, struct peer_message *m, uint64
         return ERR_FORBIDDEN;
     }
     /* Every accepted append, even a retransmitted one, would wait in memory for the hung disk. */
-    if (type == RAFT_APPEND && m->message.entry_count > 0 && replica_log_hangs(replica, now_us)) {
+    if (raft_message_has_entries(type) && m->message.entry_count > 0 &&
+        replica_log_hangs(replica, now_us)) {
         MARK(LOG_HANGS);
         return ERR_AGAIN;
     }
-    if (type == RAFT_APPEND && !replica_space_trim_append(replica, m))
+    if (raft_message_has_entries(type) && !replica_space_trim_append(replica, m))
         return ERR_AGAIN;
     if (type == RAFT_APPEND && m->stream > 0) {
         append_in(replica, m, context, now_us);

@@ -28,7 +28,8 @@ enum manner {
     REPAIRS,
     PLAIN_503,
     HOLDS,
-    RECEIVES /* it says that an append is arriving */
+    RECEIVES, /* it says that an append is arriving */
+    TAKES_RELAYS
 };
 
 struct failure {
@@ -97,6 +98,11 @@ static void answer(struct http_request *r, enum manner manner)
     struct http_reply reply = {.status = 200};
     if (m.message.type == RAFT_HEARTBEAT) {
         reply.headers = manner == RECEIVES ? &arriving : &space;
+        reply.header_count = 1;
+    }
+    if (manner == TAKES_RELAYS) {
+        static const struct http_header relays = {PEER_RELAYS_HEADER, "1"};
+        reply.headers = &relays;
         reply.header_count = 1;
     }
     if (manner == NOT_JSON) {
@@ -528,6 +534,25 @@ static void test_forget(void)
     is_u64(f.failures, 0, "nothing is reported while being freed");
 }
 
+/* A member of 0.5.0 would report a relay as a malformed message. */
+static void test_relays(void)
+{
+    static const enum manner manners[] = {GOOD, TAKES_RELAYS, GOOD};
+    begin(5000);
+    for (size_t i = 0; i < sizeof(manners) / sizeof(manners[0]); i++) {
+        const bool takes = manners[i] == TAKES_RELAYS;
+        f.manner = manners[i];
+        send_type(RAFT_PRE_VOTE, PEER);
+        run(1);
+        send_type(RAFT_RELAY, PEER);
+        run(1);
+        is_i64(f.seen.message.type, takes ? RAFT_RELAY : RAFT_PRE_VOTE,
+               "a relay goes only to a peer whose last reply to a pre-vote allows it");
+        is_u64(f.failures, !takes, "and is otherwise reported as failed");
+    }
+    end();
+}
+
 int main(void)
 {
     test_good();
@@ -540,5 +565,6 @@ int main(void)
     test_narrow_link();
     test_vote_timeout();
     test_forget();
+    test_relays();
     return done();
 }
