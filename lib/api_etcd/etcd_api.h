@@ -35,6 +35,7 @@ struct etcd_api_options {
 int etcd_api_listen(struct loop *loop, struct server *server,
                     const struct etcd_api_options *options, struct etcd_api **out, struct err *err);
 unsigned etcd_api_connections(const struct etcd_api *api);
+unsigned etcd_api_occupied(const struct etcd_api *api); /* see shared_port_occupied */
 /* See `etcd_calls` in struct server_host. */
 bool etcd_api_calls(const struct etcd_api *api, size_t *at, struct server_etcd_calls *out);
 

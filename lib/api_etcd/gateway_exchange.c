@@ -19,6 +19,7 @@
 #include "lib/base/mem.h"
 #include "lib/net/grpc/etcd_proto.h"
 #include "lib/net/http/websocket.h"
+#include "lib/net/shared_port.h"
 
 enum {
     /* Until a stream has begun, the HTTP server does not report that its client has gone. */
@@ -628,8 +629,25 @@ static bool socket_open(struct gateway_exchange *g)
 
 /* ---- calls ---- */
 
+/* Refuses a call that is not unary if it would take a connection that must stay free, and then returns true. */
+static bool crowded_out(struct etcd_api *api, const struct etcd_method *method,
+                        struct http_request *r)
+{
+    if (method->shape == ETCD_UNARY ||
+        shared_port_admits(api->port, etcd_method_occupant(method), true))
+        return false;
+    etcd_count(api, method, GRPC_UNAVAILABLE);
+    gateway_error_reply(r, &(struct gateway_error){.status = GRPC_UNAVAILABLE,
+                                                   .text = OCCUPANCY_REFUSAL,
+                                                   .of_stream = etcd_method_streams(method),
+                                                   .close = true});
+    return true;
+}
+
 void gateway_call(struct etcd_api *api, const struct etcd_method *method, struct http_request *r)
 {
+    if (crowded_out(api, method, r))
+        return;
     const char *leader = http_request_header(r, "Grpc-Metadata-Hasleader", nullptr);
     struct gateway_exchange *g = mem_zalloc(sizeof(*g));
     g->x = (struct etcd_exchange){.api = api,

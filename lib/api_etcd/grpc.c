@@ -4,6 +4,7 @@
 #include "lib/api_etcd/errors_internal.h"
 #include "lib/api_etcd/screen_internal.h"
 #include "lib/base/mem.h"
+#include "lib/net/shared_port.h"
 
 enum { METADATA_HAS_LEADER }; /* positions in the gRPC server's option `metadata` */
 
@@ -148,6 +149,18 @@ static bool turned_away(struct etcd_api *api, struct grpc_call *call, const stru
     return true;
 }
 
+/* Keeps a call that is not unary open, or else refuses it and returns false. */
+static bool keep(struct etcd_api *api, struct grpc_call *call, const struct etcd_method *m)
+{
+    if (grpc_connection_occupied(call) ||
+        shared_port_admits(api->port, etcd_method_occupant(m), false))
+        return grpc_keep_with_request(call);
+    etcd_count(api, m, GRPC_UNAVAILABLE);
+    grpc_reply(call,
+               &(struct grpc_answer){.status = GRPC_UNAVAILABLE, .message = OCCUPANCY_REFUSAL});
+    return false;
+}
+
 static void handle(void *self, struct grpc_call *call)
 {
     static const struct etcd_transport transport = {.end = end_call,
@@ -167,7 +180,7 @@ static void handle(void *self, struct grpc_call *call)
     const struct etcd_method *m = etcd_method_named(call->method);
     const char *has_leader = call->metadata[METADATA_HAS_LEADER];
     bool lasts = m && m->shape != ETCD_UNARY;
-    if (turned_away(api, call, m) || (lasts && !grpc_keep_with_request(call)))
+    if (turned_away(api, call, m) || (lasts && !keep(api, call, m)))
         return;
     struct etcd_grpc *g = mem_alloc(sizeof(*g));
     *g = (struct etcd_grpc){.x = {.api = api,

@@ -85,6 +85,11 @@ unsigned etcd_api_connections(const struct etcd_api *api)
            http_server_connections(api->gateway);
 }
 
+unsigned etcd_api_occupied(const struct etcd_api *api)
+{
+    return shared_port_occupied(api->port);
+}
+
 void etcd_api_quiesce(struct etcd_api *api)
 {
     shared_port_free(api->port);

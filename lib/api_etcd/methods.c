@@ -139,6 +139,13 @@ bool etcd_method_vital(const struct etcd_method *m)
     return m && ((m->access & API_OPEN_HEALTH) || m->serve == etcd_lease_keep_alive);
 }
 
+enum occupant etcd_method_occupant(const struct etcd_method *m)
+{
+    if (m->serve == etcd_watch || m->serve == etcd_observe || m->serve == etcd_health_watch)
+        return OCCUPANT_WATCH;
+    return m->serve == etcd_lease_keep_alive ? OCCUPANT_RENEWALS : OCCUPANT_WAIT;
+}
+
 void etcd_unimplemented(const struct etcd_method *method, char out[ETCD_UNIMPLEMENTED_BYTES])
 {
     if (method) {

@@ -3,6 +3,7 @@
 #define RAFTKV_API_ETCD_METHODS_H
 
 #include "lib/net/grpc/protobuf.h"
+#include "lib/net/occupancy.h"
 
 struct etcd_exchange;
 
@@ -39,6 +40,7 @@ extern const size_t etcd_method_count;
 const struct etcd_method *etcd_method_named(const char *name);
 const struct etcd_method *etcd_method_at(struct slice path);
 bool etcd_method_vital(const struct etcd_method *m); /* see server_vital; `m` may be NULL */
+enum occupant etcd_method_occupant(const struct etcd_method *m); /* unless it is ETCD_UNARY */
 /* Writes the message of Unimplemented for a method without `serve`, or for NULL. */
 enum { ETCD_UNIMPLEMENTED_BYTES = 256 };
 void etcd_unimplemented(const struct etcd_method *method, char out[ETCD_UNIMPLEMENTED_BYTES]);

@@ -168,3 +168,14 @@ void shared_port_free(struct shared_port *p)
     loop_timer_free(p->timer);
     mem_free(p);
 }
+
+unsigned shared_port_occupied(const struct shared_port *p)
+{
+    return p ? grpc_server_occupied(p->options.grpc) + http_server_occupied(p->options.http) : 0;
+}
+
+bool shared_port_admits(const struct shared_port *p, enum occupant who, bool is_counted)
+{
+    return !p ||
+           shared_port_occupied(p) - is_counted < occupancy_max(who, p->options.connections_max);
+}

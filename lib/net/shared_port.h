@@ -10,6 +10,7 @@
 
 #include "lib/net/grpc/grpc_server.h"
 #include "lib/net/http/http_server.h"
+#include "lib/net/occupancy.h"
 
 struct shared_port_options {
     struct io_threads *threads;
@@ -37,5 +38,9 @@ unsigned shared_port_undecided(
     const struct shared_port *p); /* connections that no server has yet */
 /* Stops listening, and closes those connections. `p` may be NULL. */
 void shared_port_free(struct shared_port *p);
+/* Returns the connections of both servers that cannot give way to a new one. `p` may be NULL. */
+unsigned shared_port_occupied(const struct shared_port *p);
+/* Returns whether a call may occupy its connection. The call of an HTTP request has been counted already. */
+bool shared_port_admits(const struct shared_port *p, enum occupant who, bool is_counted);
 
 #endif

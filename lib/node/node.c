@@ -283,6 +283,12 @@ static bool etcd_calls(void *self, size_t *at, struct server_etcd_calls *out)
     return n->etcd && etcd_api_calls(n->etcd, at, out);
 }
 
+static unsigned shared_occupancy(void *self)
+{
+    const struct node *n = self;
+    return n->etcd && n->options.etcd ? etcd_api_occupied(n->etcd) : 0;
+}
+
 /* ---- start ---- */
 
 /* Raises the limit on open files to its hard limit, so that --max-connections bounds the
@@ -374,6 +380,7 @@ static int start_listeners(struct node *n, struct err *err)
     const struct server_host host = {.link = http_api_link(n->http, member_link(n->member)),
                                      .listener_stats = listener_stats,
                                      .etcd_calls = etcd_calls,
+                                     .shared_occupancy = shared_occupancy,
                                      .self = n};
     const struct grpc_api_options grpc = {.tls = n->certificates.tls,
                                           .threads = n->threads,

@@ -252,6 +252,9 @@ struct server_host {
     void (*listener_stats)(void *self, struct server_listener_stats *out);
     /* Iterates over the counts that are not 0. `*at` is 0 at first. Returns false at the end. */
     bool (*etcd_calls)(void *self, size_t *at, struct server_etcd_calls *out);
+    /* If RaftKV's own API shares its port with etcd's, returns the occupied connections of that port (net/occupancy.h),
+     * including that of the present request. Otherwise returns 0. */
+    unsigned (*shared_occupancy)(void *self);
     void *self;
 };
 

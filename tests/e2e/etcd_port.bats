@@ -81,6 +81,12 @@ refused() { # MESSAGE FLAG…
     check limit
 }
 
+@test "watches leave an eighth of the connections to other calls" {
+    own_nodes
+    start_etcd_cluster 1 --max-connections 16
+    check watches_leave_room
+}
+
 @test "without a leader, calls wait for one, unless they have the metadata hasleader" {
     own_nodes
     start_etcd_cluster 2 --election-timeout 300ms

@@ -243,7 +243,7 @@ def admitted():
 
 def busy():
     h2 = Frames()
-    h2.send(headers(1, "Watch/Watch"))
+    h2.send(headers(1, "Lease/LeaseKeepAlive"))
     h2.ping()
     return h2
 
@@ -266,6 +266,23 @@ def limit():
         rest_of(newcomer.client)
     for h2 in kept:
         h2.ping()
+
+
+def watches_leave_room():
+    """The node admits 16 connections."""
+    def opens(h2, stream, method):
+        h2.send(headers(stream, method))
+        return not any(kind == HEADERS and flags & 1 for kind, flags, _, _ in h2.ping())
+
+    kept = [Frames() for _ in range(15)]
+    assert [opens(h2, 1, "Watch/Watch") for h2 in kept] == [True] * 14 + [False]
+    assert opens(kept[0], 3, "Watch/Watch")
+    assert opens(kept[14], 3, "Lease/LeaseKeepAlive")
+    put(b"k")
+    for h2 in kept[:2]:
+        h2.client.shutdown(socket.SHUT_WR)
+        rest_of(h2.client)
+    watch(b"k")
 
 
 def leaderless(other_pid, election_timeout):

@@ -22,6 +22,12 @@ clients() { python3 -B "$REPO/tests/e2e/etcd_websocket.py" "$@"; } # SCENE URL A
     clients slow "$(client_url_of m1)"
 }
 
+@test "watches of both APIs together leave connections for writes, renewals and health checks" {
+    ulimit -n 400
+    start_members 1
+    clients crowd "$(client_url_of m1)"
+}
+
 @test "over TLS, a token comes as a header, a cookie or a subprotocol, and a stopping member says so" {
     authority ca
     issue server ca "$server" "$here"

@@ -107,6 +107,28 @@ def until_no_watches():
         time.sleep(0.05)
 
 
+def crowd():
+    """The two kinds of watches share the connections of one port."""
+    def native():
+        connection = http.client.HTTPConnection(URL.netloc, timeout=PATIENCE)
+        connection.request("GET", "/watch?key=k")
+        return connection.getresponse()
+
+    lease = call("lease/grant", TTL=600)["ID"]
+    limit = int(fetch("GET", "/metrics").split("\nraftkv_connections_limit ")[1].split()[0])
+    streams = [native() for _ in range(limit // 2)]
+    sockets = [Socket() for _ in range(limit * 7 // 8 - len(streams))]
+    assert {s.status for s in streams} == {200} and {s.status for s in sockets} == {101}
+    assert (Socket().status, Socket("election/observe").status, native().status) == (503, 503, 429)
+    assert call("lease/keepalive", ID=lease)["result"]["TTL"] == "600"
+    fetch("GET", "/health")
+    assert sockets[0].send(create("k")).result()["created"]
+    assert put("k") == sockets[0].result()["header"]["revision"]
+    sockets[0].connection.sendall(frame(CLOSE))
+    sockets[0].ending()
+    assert Socket().status == 101
+
+
 def watches():
     """The first requests are Vitastor's, and do not wait for the handshake."""
     first = [create("w", watch_id=i, start_revision=0, progress_notify=True) for i in (1, 2)]

@@ -11,6 +11,7 @@
 #include "lib/base/limits.h"
 #include "lib/base/mem.h"
 #include "lib/net/grpc/grpc_server_internal.h"
+#include "lib/net/occupancy.h"
 
 const char *grpc_status_name(enum grpc_status status)
 {
@@ -72,6 +73,7 @@ void grpc_stream_leave(struct grpc_stream *s)
     s->connection->answer_bytes -= s->out_counted;
     s->connection->lasting -= s->lasting;
     s->server->lasting -= s->lasting;
+    s->server->occupied -= s->lasting && s->connection->lasting == 0;
     s->connection = nullptr;
     s->call.peer = nullptr;
     if (s->cut)
@@ -533,10 +535,26 @@ bool grpc_keep_with_request(struct grpc_call *call)
         grpc_refuse(s, GRPC_UNAVAILABLE, "too many streams are open");
         return false;
     }
+    if (!s->server->options.shared && c->lasting == 0 &&
+        s->server->occupied >= occupancy_max(OCCUPANT_WAIT, s->server->options.connections_max)) {
+        grpc_refuse(s, GRPC_UNAVAILABLE, OCCUPANCY_REFUSAL);
+        return false;
+    }
     s->lasting = true;
-    c->lasting++;
+    s->server->occupied += c->lasting++ == 0;
     s->server->lasting++;
     return true;
+}
+
+bool grpc_connection_occupied(const struct grpc_call *call)
+{
+    const struct grpc_connection *c = ((const struct grpc_stream *)call)->connection;
+    return c && c->lasting > 0;
+}
+
+unsigned grpc_server_occupied(const struct grpc_server *s)
+{
+    return s->occupied;
 }
 
 bool grpc_keep(struct grpc_call *call)

@@ -193,6 +193,9 @@ void grpc_server_quiesce(struct grpc_server *s);
  * grpc_server_quiesce, open connections are counted too. */
 unsigned grpc_server_pending(const struct grpc_server *s);
 unsigned grpc_server_connections(const struct grpc_server *s);
+/* A connection is occupied while it has a kept call. */
+unsigned grpc_server_occupied(const struct grpc_server *s);
+bool grpc_connection_occupied(const struct grpc_call *call);
 /* Closes all connections and frees the server. The handler must still reply to the calls that it
  * holds, and those replies are discarded. */
 void grpc_server_stop(struct grpc_server *s);

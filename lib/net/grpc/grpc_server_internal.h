@@ -83,6 +83,7 @@ struct grpc_server {
     struct grpc_inflater inflater;
     struct decode_budget decoding;
     unsigned connection_count, pending, lasting;
+    unsigned occupied;  /* connections that have a streaming call */
     unsigned strangers; /* calls of strangers */
     struct intake intake;
     uint64_t answer_bytes;

@@ -38,6 +38,7 @@ static void body_forget(struct request *r)
 
 void request_free(struct request *r)
 {
+    r->server->streams -= r->state == REQUEST_STREAMED;
     if (r->connection)
         r->connection->request = nullptr;
     body_forget(r);

@@ -276,6 +276,7 @@ bool http_stream_begin(struct http_request *request, const struct http_reply *re
         return false;
     }
     r->state = REQUEST_STREAMED;
+    r->server->streams++;
     r->stream = *stream;
     r->head.close = true;
     c->closing = !request_is_upgraded(r);

@@ -111,6 +111,11 @@ unsigned http_server_pending(const struct http_server *s)
     return s->pending;
 }
 
+unsigned http_server_occupied(const struct http_server *s)
+{
+    return s->pending + s->streams;
+}
+
 bool http_server_sending(const struct http_server *s)
 {
     return s->reply_bytes > 0;

@@ -203,8 +203,9 @@ uint16_t http_server_port(const struct http_server *s);
 /* Stops accepting connections. Open ones are still served, with "Connection: close" in each
  * reply. */
 void http_server_quiesce(struct http_server *s);
-unsigned http_server_pending(const struct http_server *s); /* requests that await a reply */
-bool http_server_sending(const struct http_server *s);     /* large replies are being sent */
+unsigned http_server_pending(const struct http_server *s);  /* requests that await a reply */
+bool http_server_sending(const struct http_server *s);      /* large replies are being sent */
+unsigned http_server_occupied(const struct http_server *s); /* pending requests, and streams */
 unsigned http_server_connections(const struct http_server *s);
 uint64_t http_server_refused(const struct http_server *s);
 void http_server_stop(struct http_server *s); /* answers pending requests with 503 and frees `s` */

@@ -117,7 +117,7 @@ struct http_server {
     uint64_t phase_us[PHASES_TIMED];
     struct http_connections ready; /* these have input to parse in the next loop iteration */
     LIST_HEAD(, request) handed;
-    unsigned pending, connections;
+    unsigned pending, streams, connections;
     unsigned taken[SLOTS];
     struct intake intake;
     uint64_t reply_bytes; /* of large replies that are being sent to clients */

@@ -22,12 +22,12 @@
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
+#include "lib/net/occupancy.h"
 #include "lib/server/server_internal.h"
 
 enum {
     LOCK_WAITERS_MAX = 4096,
     LOCK_CONNECTIONS_SHARE = 2, /* waiters leave half of the connections to holders and others */
-    LOCK_SPARE_SHARE = 16,      /* together with the watches, they leave this part free */
     LOCK_BYTES_MAX = 64 << 20,
     LOCK_VALUE_BYTES_MAX = 64 << 10, /* each attempt writes the value to the log */
     LOCK_EXTRAS_MAX = 256,           /* requests beyond these limits, which may try but not wait */
@@ -539,11 +539,12 @@ uint64_t locks_waiting_max(const struct locks *l)
 static bool too_many(const struct locks *l)
 {
     const struct server *s = l->server;
-    uint64_t connections = s->options.connections_max;
+    const uint64_t most = occupancy_max(OCCUPANT_WAIT, s->options.connections_max);
     uint64_t waiting = locks_waiting(l);
     const struct watch_stats watches = watches_stats(s->watches);
     return waiting > locks_waiting_max(l) || l->bytes > budget_scaled(LOCK_BYTES_MAX) ||
-           waiting + watches.open - watches.etcd > connections - connections / LOCK_SPARE_SHARE;
+           waiting + watches.open - watches.etcd > most ||
+           s->host.shared_occupancy(s->host.self) > most;
 }
 
 static void refuse_value(struct server *s, struct api_call *call)

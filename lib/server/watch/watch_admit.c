@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "lib/net/intake.h"
+#include "lib/net/occupancy.h"
 #include "lib/server/watch/watch_feed_internal.h"
 
 enum { ETCD_WATCHES_PER_CONNECTION = 4 };
@@ -60,8 +61,10 @@ static int select_keys(const struct api_watch *q, uint8_t space[WATCH_BOUND_BYTE
 /* An eighth of the connections is left for other requests, such as the renewals of leases. */
 static int check_space(const struct watches *ws, const struct api_watch *q, struct err *err)
 {
+    const struct server_host *host = &ws->server->host;
     uint64_t connections = ws->server->options.connections_max;
-    uint64_t most = q->etcd ? connections * ETCD_WATCHES_PER_CONNECTION : connections * 7 / 8;
+    uint64_t most = q->etcd ? connections * ETCD_WATCHES_PER_CONNECTION
+                            : occupancy_max(OCCUPANT_WATCH, connections);
     uint64_t used =
         q->etcd ? ws->etcd_open : ws->open - ws->etcd_open + locks_waiting(ws->server->locks);
     if (ws->stopped)
@@ -69,6 +72,8 @@ static int check_space(const struct watches *ws, const struct api_watch *q, stru
     /* A watch stays, like a connection, so it must leave memory for other requests. */
     if (!budget_allows(BUDGET_CONNECTION, 0))
         return err_set(err, ERR_OVERLOADED, "%s", intake_no_memory);
+    if (!q->etcd && used < most && host->shared_occupancy(host->self) > most)
+        return err_set(err, ERR_OVERLOADED, OCCUPANCY_REFUSAL);
     if (used < most)
         return 0;
     return err_set(err, ERR_OVERLOADED,
