@@ -13,6 +13,7 @@
  *   'w' waiter              deadline, previous waiter, next waiter, key
  *   'q' key                 first waiter, last waiter, length
  *   'd' deadline 'l'|'w' id (empty) the leases and waiters in the order of their deadlines
+ *   'e' deadline 'l'|'w' id (empty) the same for the urgent ones, which have no row 'd'; see lease.c
  *   'a' ...                 users, roles and tokens; see auth_internal.h
  *   'i' ..., 'x' ...        secondary indexes; see index_internal.h
  *   'j' ..., 'm' ..., 'p' ... mirrors; see mirror_internal.h
@@ -32,6 +33,7 @@ enum system_kind {
     SYSTEM_WAITER = 'w',
     SYSTEM_QUEUE = 'q',
     SYSTEM_DEADLINE = 'd',
+    SYSTEM_URGENT = 'e',
     SYSTEM_GROUP = 'g',
     SYSTEM_AUTH = 'a',
     SYSTEM_INDEX = 'i',
@@ -179,6 +181,7 @@ bool lease_first_key(struct draft *d, uint64_t id, struct slice from, struct sys
 uint64_t lease_deadline_of(struct slice value, uint64_t renewed_ms);
 bool lease_is_live(struct draft *d, uint64_t id);
 int lease_attach(struct draft *d, uint64_t id, struct slice key);
+void lease_make_urgent(struct draft *d, uint64_t id);
 void lease_detach(struct draft *d, uint64_t id, struct slice key);
 
 /* Finds the key that decides which shard has the lease: the first that was attached, or the one that its grant

@@ -64,7 +64,9 @@ enum {
     /* The header has the version at which the cluster joined another; see watch/join.h. */        \
     X(JOINED_VERSION, 7)                                                                           \
     /* An addition can keep the lease of its key; see TXN_INHERIT_LEASE. */                        \
-    X(INHERITED_LEASES, 7)
+    X(INHERITED_LEASES, 7)                                                                         \
+    /* A tick ends locks and waiters before other leases; see lease/lease.c. */                    \
+    X(URGENT_DEADLINES, 7)
 
 enum format_feature {
 #define FEATURE_ENUM_(id, format) FEATURE_##id,

@@ -177,6 +177,7 @@ static bool keeps(struct repair *r, const struct row *row)
     case SYSTEM_PART: return keeps_mirror(r);
     case SYSTEM_SHARD: return take_shard_row(r, row);
     case SYSTEM_DEADLINE:
+    case SYSTEM_URGENT:
     case SYSTEM_GROUP:
     case SYSTEM_INDEXED:
     case SYSTEM_JOURNAL: return false;

@@ -137,6 +137,8 @@ static void finish_step(struct command *c, struct parsed *p, struct buf *out)
     if (c->op == COMMAND_TICK) {
         c->keep_ms = p->words[1] ? number_in(p->words[1]) : UINT64_MAX;
         c->keep_bytes = p->words[2] ? number_in(p->words[2]) : UINT64_MAX;
+    } else if (c->op == COMMAND_UPGRADE) {
+        c->format = p->words[1] ? (uint8_t)number_in(p->words[1]) : 0;
     } else if (c->op != COMMAND_TXN) {
         c->key = bytes_in(p->words[1]);
         c->value = bytes_in(p->words[2]);

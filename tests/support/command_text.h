@@ -1,7 +1,7 @@
 /*
  * Commands and their results as short texts, for tests that are tables.
  *
- * A command is one of "upgrade", "tick [KEEP_MS KEEP_BYTES]", "step" (of an index), "set KEY VALUE" and
+ * A command is one of "upgrade [FORMAT]", "tick [KEEP_MS KEEP_BYTES]", "step" (of an index), "set KEY VALUE" and
  * "unset KEY" (a lone put and delete), or a transaction. That is a list of steps separated by ";". A
  * step is "fence", "if" or "else" (or nothing, for "then"), a kind, and its arguments:
  *

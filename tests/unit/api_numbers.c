@@ -194,6 +194,7 @@ static const struct {
     {NAMED(SYSTEM_WAITER), 'w'},
     {NAMED(SYSTEM_QUEUE), 'q'},
     {NAMED(SYSTEM_DEADLINE), 'd'},
+    {NAMED(SYSTEM_URGENT), 'e'},
     {NAMED(SYSTEM_GROUP), 'g'},
     {NAMED(SYSTEM_AUTH), 'a'},
     {NAMED(SYSTEM_INDEX), 'i'},

@@ -202,6 +202,41 @@ static const struct line advances[] = {
     {},
 };
 
+/* A tick ends two keys. Lease 5 is taken as a lock, and becomes due after those of the cache. */
+#define CACHE_AND_LOCK                                                                             \
+    {"put a 1 ttl=1000", "then put(a@3~3) | +a=1@3/3#1~3"},                                        \
+        {"put b 1 ttl=1000", "then put(b@4~4) | +b=1@4/4#1~4"},                                    \
+        {"at=100 if version k 0; put k v ttl=1000", "then put(k@5~5) | +k=v@5/5#1~5"}
+
+static const struct line lock_in_format_6[] = {
+    {"upgrade 6", "ok"}, CACHE_AND_LOCK, {"at=2000 tick", "ok | !a !b"}, {"tick", "ok | !k"}, {},
+};
+
+static const struct line lock_in_format_7[] = {
+    {"upgrade 7", "ok"}, CACHE_AND_LOCK, {"at=2000 tick", "ok | !a !k"}, {"tick", "ok | !b"}, {},
+};
+
+static const struct line older_lock[] = {
+    {"upgrade 6", "ok"},
+    CACHE_AND_LOCK,
+    {"upgrade 7", "ok"},
+    {"renew lease=5", "then renew(~5 1000)"},
+    {"at=2000 tick", "ok | !a !k"},
+    {"tick", "ok | !b"},
+    {},
+};
+
+static const struct line dead_waiter[] = {
+    {"upgrade 7", "ok"},
+    CACHE_AND_LOCK,
+    {"wait=1 if version k 0; put k v", "again"},
+    {"at=5000 wait=2 if version k 0; put k v", "again"},
+    {"at=5100 tick", "ok | !k, turn 2"},
+    {"wait=2 if version k 0; put k v", "then put(k@9) | +k=v@9/9#1"},
+    {"tick", "ok | !a !b"},
+    {},
+};
+
 #define LOCK(waiter) waiter " if version k 0; put k v ttl=60000"
 static const struct line locks[] = {
     {LOCK("wait=1"), "then put(k@2~2) | +k=v@2/2#1~2"},
@@ -414,7 +449,11 @@ int main(void)
                    {"flags and chosen ids", flags},
                    {"additions that keep a lease", inherited},
                    {"advances", advances},
-                   {"locks", locks}};
+                   {"locks", locks},
+                   {"format 6 ends leases by their deadlines", lock_in_format_6},
+                   {"format 7 ends a lock before a cache", lock_in_format_7},
+                   {"a renewal makes a lease urgent", older_lock},
+                   {"a silent waiter goes before a cache", dead_waiter}};
     for (size_t i = 0; i < sizeof(scripts) / sizeof(scripts[0]); i++) {
         for (int mode = 0; mode < KV_MODES; mode++)
             run_script(scripts[i].name, scripts[i].lines, mode, false);

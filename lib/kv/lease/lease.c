@@ -3,6 +3,10 @@
  *
  * The rows that list a lease's keys are only hints, because a plain put replaces a key without
  * reading it. A key belongs to the lease only if its own row says so.
+ *
+ * Format 7 has a second order, of urgent deadlines, which a tick serves first so that a lock does not wait behind the keys
+ * of a cache. All waiters are urgent. A lease becomes so when it is renewed, or when a transaction with a condition puts
+ * a key with it. Only the place of the deadline records that, so a lease's row is the same in each format.
  */
 #include "lib/kv/lease/lease.h"
 
@@ -52,32 +56,55 @@ uint64_t lease_deadline_of(struct slice value, uint64_t renewed_ms)
     return deadline_of(lease, renewed_ms);
 }
 
-static struct slice deadline_name(struct system_bytes *b, uint64_t ms, enum system_kind kind,
-                                  uint64_t id)
+static struct slice deadline_name(struct system_bytes *b, bool urgent, uint64_t ms,
+                                  enum system_kind kind, uint64_t id)
 {
     uint8_t holder[NAME_BYTES] = {(uint8_t)kind};
     be64enc(holder + 1, id);
-    return system_name(b, SYSTEM_DEADLINE, ms, slice_of(holder, sizeof(holder)));
+    return system_name(b, urgent ? SYSTEM_URGENT : SYSTEM_DEADLINE, ms,
+                       slice_of(holder, sizeof(holder)));
 }
 
-void deadline_move(struct draft *d, enum system_kind kind, uint64_t id, uint64_t from_ms,
-                   uint64_t to_ms)
+static bool has_urgent_order(const struct draft *d)
+{
+    return state_has(&d->header, FEATURE_URGENT_DEADLINES);
+}
+
+static bool is_urgent(struct draft *d, enum system_kind kind, uint64_t id, uint64_t ms)
+{
+    struct system_bytes name;
+    return ms > 0 && has_urgent_order(d) &&
+           draft_get(d, TABLE_SYSTEM, deadline_name(&name, true, ms, kind, id), ROW_BARE).version >
+               0;
+}
+
+/* A deadline that is urgent stays so. */
+static void move(struct draft *d, enum system_kind kind, uint64_t id, uint64_t from_ms,
+                 uint64_t to_ms, bool becomes_urgent)
 {
     struct state_header *h = &d->header;
     uint64_t *count = kind == SYSTEM_LEASE ? &h->leases : &h->waiters;
+    const bool was_urgent = is_urgent(d, kind, id, from_ms);
     struct system_bytes name;
     if (from_ms > 0) {
-        draft_delete(d, TABLE_SYSTEM, deadline_name(&name, from_ms, kind, id), false);
+        draft_delete(d, TABLE_SYSTEM, deadline_name(&name, was_urgent, from_ms, kind, id), false);
         --*count;
     }
     if (h->leases + h->waiters == 0)
         h->next_expiry_ms = UINT64_MAX;
     if (to_ms > 0) {
-        draft_put(d, TABLE_SYSTEM, deadline_name(&name, to_ms, kind, id), nothing, 0);
+        draft_put(d, TABLE_SYSTEM,
+                  deadline_name(&name, was_urgent || becomes_urgent, to_ms, kind, id), nothing, 0);
         ++*count;
         if (h->next_expiry_ms > to_ms)
             h->next_expiry_ms = to_ms;
     }
+}
+
+void deadline_move(struct draft *d, enum system_kind kind, uint64_t id, uint64_t from_ms,
+                   uint64_t to_ms)
+{
+    move(d, kind, id, from_ms, to_ms, kind == SYSTEM_WAITER && has_urgent_order(d));
 }
 
 /* ---- one lease ---- */
@@ -175,8 +202,23 @@ int lease_renew(struct draft *d, uint64_t id, uint64_t *ttl_ms)
     if (!load_live(d, id, &lease))
         return ERR_LEASE_UNKNOWN;
     *ttl_ms = lease.numbers[LEASE_TTL];
-    store(d, id, &lease, deadline_after(d->now_ms, *ttl_ms));
+    const uint64_t deadline_ms = deadline_after(d->now_ms, *ttl_ms);
+    if (has_urgent_order(d)) {
+        move(d, SYSTEM_LEASE, id, lease.numbers[LEASE_DEADLINE], deadline_ms, true);
+        lease.numbers[LEASE_DEADLINE] = deadline_ms;
+    }
+    store(d, id, &lease, deadline_ms);
     return 0;
+}
+
+void lease_make_urgent(struct draft *d, uint64_t id)
+{
+    struct stored lease;
+    if (!has_urgent_order(d) || !load(d, id, &lease))
+        return;
+    const uint64_t deadline_ms = lease.numbers[LEASE_DEADLINE];
+    if (!is_urgent(d, SYSTEM_LEASE, id, deadline_ms))
+        move(d, SYSTEM_LEASE, id, deadline_ms, deadline_ms, true);
 }
 
 bool lease_is_live(struct draft *d, uint64_t id)
@@ -386,24 +428,21 @@ uint64_t state_take_expired_leases(struct state *s)
     return count;
 }
 
-/* The scans begin at `next_expiry_ms`, because the rows before it are all deleted. */
-void deadlines_expire(struct draft *d)
+/* Ends what is due in one order of deadlines, and lowers `next_expiry_ms` to the first deadline that remains there.
+ * The scans begin at `from_ms`, because the rows before it are all deleted. */
+static void expire_in_order(struct draft *d, enum system_kind order, uint64_t from_ms,
+                            struct budget *budget)
 {
-    static const uint8_t kind = SYSTEM_DEADLINE;
+    const uint8_t kind = (uint8_t)order;
+    const uint32_t most = d->state->options.tick_rows_max;
     struct system_bytes from, to;
-    struct budget budget = {d->state->options.tick_rows_max, COMMAND_DELETED_BYTES};
-    uint32_t done = 0;
-    if (d->header.next_expiry_ms > d->now_ms || d->header.lease_grace_ms > d->now_ms ||
-        d->header.frozen_version > 0)
-        return;
-    struct state_scan scan = {
-        .prefix = slice_of(&kind, 1),
-        .start = system_name(&from, SYSTEM_DEADLINE, d->header.next_expiry_ms, nothing),
-        .end = system_name(&to, SYSTEM_DEADLINE, d->now_ms + 1, nothing),
-        .limit = budget.rows};
+    struct state_scan scan = {.prefix = slice_of(&kind, 1),
+                              .start = system_name(&from, order, from_ms, nothing),
+                              .end = system_name(&to, order, d->now_ms + 1, nothing),
+                              .limit = most};
     struct row_list due = draft_scan(d, TABLE_SYSTEM, ROW_BARE, &scan);
-    d->header.next_expiry_ms = UINT64_MAX;
-    for (; done < due.count && budget.rows > 0 && budget.bytes > 0; done++) {
+    uint32_t done = 0;
+    for (; done < due.count && budget->rows > 0 && budget->bytes > 0; done++) {
         struct slice name = due.rows[done].key;
         if (name.len != DEADLINE_BYTES) {
             system_broken(d, "a deadline has the wrong size");
@@ -412,8 +451,9 @@ void deadlines_expire(struct draft *d)
         uint64_t id = be64dec(name.data + NAME_BYTES + 1);
         if (name.data[NAME_BYTES] == SYSTEM_WAITER) {
             lock_leave(d, id);
-            budget.rows--;
-        } else if (!expire(d, id, done == 0, &budget)) {
+            budget->rows--;
+        } else if (!expire(d, id, budget->rows == most, budget)) {
+            budget->rows = 0;
             break;
         }
     }
@@ -426,6 +466,18 @@ void deadlines_expire(struct draft *d)
         d->header.next_expiry_ms = be64dec(next.rows[0].key.data + 1);
     row_list_release(&next);
     row_list_release(&due);
+}
+
+void deadlines_expire(struct draft *d)
+{
+    struct budget budget = {d->state->options.tick_rows_max, COMMAND_DELETED_BYTES};
+    const uint64_t from_ms = d->header.next_expiry_ms;
+    if (from_ms > d->now_ms || d->header.lease_grace_ms > d->now_ms || d->header.frozen_version > 0)
+        return;
+    d->header.next_expiry_ms = UINT64_MAX;
+    if (has_urgent_order(d))
+        expire_in_order(d, SYSTEM_URGENT, from_ms, &budget);
+    expire_in_order(d, SYSTEM_DEADLINE, from_ms, &budget);
 }
 
 /* ---- reads ---- */

@@ -20,6 +20,7 @@ struct run {
     struct txn_budget read;
     uint64_t cleared_rows, cleared_bytes; /* the keys that its spans with an end have passed */
     bool changes_catalog;
+    bool has_condition;    /* at the outermost level, so its puts may take a lock */
     uint32_t present_rows; /* the keys that the spans of its ranges of the past have now */
 };
 
@@ -162,6 +163,8 @@ static int run_put(struct run *r, const struct txn_step *s)
         }
     }
     int status = write_key(d, &put, put.value, &lease);
+    if (status == 0 && lease != 0 && r->has_condition)
+        lease_make_urgent(d, lease);
     if (txn_put_learns_lease(s))
         txn_numbers_add(&r->numbers, lease);
     if (kept)
@@ -426,6 +429,7 @@ static int check_conditions(struct run *r, const struct command *c, struct verdi
             held = held && c->queue != QUEUE_LEAVE && lock_is_next(r->draft, s.key, c->waiter);
         txn_numbers_add(&r->numbers, 2 * found.version + held);
         v->held[s.part] &= held;
+        r->has_condition |= s.part == TXN_IF;
         v->key = s.key;
         v->position = r->position;
     }

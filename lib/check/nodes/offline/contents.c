@@ -70,10 +70,11 @@ static void check_leases(const struct contents *c)
         char kind = kind_of_row(r);
         leases += kind == 'l';
         waiters += kind == 'w';
-        deadlines += kind == 'd';
+        deadlines += kind == 'd' || (kind == 'e' && h->format >= STATE_FORMAT_7);
         queued += kind == 'q' ? le64dec(r->value.data + 2 * sizeof(uint64_t)) : 0;
         if (kind == 'l' || kind == 'w')
-            REQUIRE(has_system_row(c, 'd', le64dec(r->value.data), r->key) &&
+            REQUIRE((has_system_row(c, 'd', le64dec(r->value.data), r->key) ||
+                     has_system_row(c, 'e', le64dec(r->value.data), r->key)) &&
                         le64dec(r->value.data) >= h->next_expiry_ms,
                     "no tick would find the deadline of a lease or a waiter");
     }

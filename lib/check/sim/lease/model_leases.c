@@ -13,6 +13,11 @@
 
 /* ---- leases ---- */
 
+bool sim_model_has_urgency(const struct sim *s)
+{
+    return s->model.now.header.format >= STATE_FORMAT_7;
+}
+
 static struct sim_lease *lease_of(struct sim *s, uint64_t id)
 {
     struct sim_leases *all = &s->model.leases;
@@ -147,6 +152,7 @@ bool sim_model_wait(struct sim *s, uint32_t key, uint64_t waiter)
         *w = (struct sim_waiter){.id = waiter, .key = key};
     }
     w->deadline_ms = s->model.entry.time_ms + s->plan.bounds.waiter_ms;
+    w->urgent = sim_model_has_urgency(s);
     return true;
 }
 
@@ -166,19 +172,19 @@ uint64_t sim_model_turn_us(struct sim *s, uint32_t key, uint64_t waiter)
 
 /* ---- ticks ---- */
 
-/* Finds what ends next: by deadline, then leases before waiters, then by id. At most one of the
+/* Finds what ends next in one of the two orders: by deadline, then leases before waiters, then by id. At most one of the
  * two is set. Returns the deadline, or UINT64_MAX. */
-static uint64_t next_due(struct sim_leases *all, struct sim_lease **lease,
+static uint64_t next_due(struct sim_leases *all, bool urgent, struct sim_lease **lease,
                          struct sim_waiter **waiter)
 {
     struct sim_lease *l = nullptr;
     struct sim_waiter *w = nullptr;
     for (struct sim_lease *x = all->items; x < all->items + all->count; x++)
-        if (!l || x->deadline_ms < l->deadline_ms)
+        if (x->urgent == urgent && (!l || x->deadline_ms < l->deadline_ms))
             l = x;
     for (struct sim_waiter *x = all->waiters; x < all->waiters + all->waiter_count; x++)
-        if (!w || x->deadline_ms < w->deadline_ms ||
-            (x->deadline_ms == w->deadline_ms && x->id < w->id))
+        if (x->urgent == urgent && (!w || x->deadline_ms < w->deadline_ms ||
+                                    (x->deadline_ms == w->deadline_ms && x->id < w->id)))
             w = x;
     *waiter = w && (!l || w->deadline_ms < l->deadline_ms) ? w : nullptr;
     *lease = *waiter ? nullptr : l;
@@ -204,8 +210,10 @@ void sim_model_tick(struct sim *s)
     const uint32_t most = s->plan.bounds.tick_rows_max;
     struct sim_lease *l;
     struct sim_waiter *w;
-    for (uint32_t left = most; left > 0 && !sim_model_indexed_a_step(s, 0) &&
-                               next_due(&s->model.leases, &l, &w) <= s->model.entry.time_ms;) {
+    for (uint32_t left = most;
+         left > 0 && !sim_model_indexed_a_step(s, 0) &&
+         (next_due(&s->model.leases, true, &l, &w) <= s->model.entry.time_ms ||
+          next_due(&s->model.leases, false, &l, &w) <= s->model.entry.time_ms);) {
         uint32_t rows = l && l->keys != 0 ? (uint32_t)__builtin_popcount(l->keys) : 1;
         if (rows > left && left < most)
             return;
@@ -256,7 +264,8 @@ uint64_t sim_model_leases_settle(struct sim *s)
     now->header.leases = all->count;
     now->header.waiters = all->waiter_count;
     now->header.last_lease_id = all->last;
-    now->header.next_expiry_ms = next_due(all, &lease, &waiter);
+    now->header.next_expiry_ms =
+        sim_min(next_due(all, true, &lease, &waiter), next_due(all, false, &lease, &waiter));
     now->leases_sum = queues_settle(s, &turn);
     for (const struct sim_lease *l = all->items; l < all->items + all->count; l++)
         now->leases_sum += l->ended ? 0 : sum_of(l->id, l->ttl_ms, l->deadline_ms);

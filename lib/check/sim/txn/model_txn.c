@@ -17,7 +17,7 @@ struct run { /* one evaluation of a transaction */
     uint32_t costly;        /* the rows that have added to those */
     uint32_t read, cleared; /* the keys in spans that have an end */
     uint32_t passed;        /* takes the place of `read` after the trial */
-    bool is_trial;
+    bool is_trial, has_condition;
 };
 
 static struct sim_version find(const struct run *x, uint32_t key)
@@ -116,6 +116,7 @@ static bool decide(struct run *x, bool behind)
             return refuse(x, step, ERR_TOO_LARGE);
         o->flag &= !(behind && step->part == TXN_IF);
         held[step->part] &= o->flag;
+        x->has_condition |= step->part == TXN_IF;
     }
     if (!held[TXN_FENCE] || (!held[TXN_IF] && !has_else)) {
         x->out->status = ERR_PRECONDITION_FAILED;
@@ -161,6 +162,7 @@ static int write_key(struct run *x, struct sim_outcome *o)
         if (!l)
             return status;
         l->own |= step->ttl_ms > 0;
+        l->urgent |= step->kind == TXN_PUT && x->has_condition && sim_model_has_urgency(s);
         sim_model_attach(l, step->key);
     }
     o->row = sim_model_put(s, step->key, step->flags & TXN_KEEP_VALUE ? old.value : value,
@@ -242,6 +244,7 @@ static int call_lease(struct run *x, struct sim_outcome *o)
         return status;
     o->row.lease = l->id;
     o->number = l->ttl_ms;
+    l->urgent |= step->kind == TXN_RENEW && sim_model_has_urgency(x->sim);
     if (step->kind == TXN_RENEW)
         sim_model_renew(x->sim, l);
     else if (step->kind == TXN_REVOKE)

@@ -97,6 +97,7 @@ struct sim_lease {
     uint64_t safe_us;    /* in true time, it must not run out before this */
     uint32_t keys;       /* the set of keys that were given it; a plain put may have taken some */
     bool own;            /* it ends with its only key */
+    bool urgent;         /* a tick ends it before the others */
     bool ended, expired; /* it has ended, but some of its keys are left */
 };
 
@@ -104,6 +105,7 @@ struct sim_waiter {
     uint64_t id, deadline_ms;
     uint32_t key;
     uint64_t turn_us; /* since when it is first and its key is free; 0: that is not so */
+    bool urgent;
 };
 
 enum { SIM_LEASES_MAX = 32, SIM_WAITERS_MAX = 16 };
@@ -127,6 +129,7 @@ void sim_model_detach(struct sim *s, uint64_t id, uint32_t key);
 bool sim_model_is_first(struct sim *s, uint32_t key, uint64_t waiter);
 bool sim_model_wait(struct sim *s, uint32_t key, uint64_t waiter); /* false: too many waiters */
 void sim_model_leave(struct sim *s, uint32_t key, uint64_t waiter);
+bool sim_model_has_urgency(const struct sim *s); /* the format has an order of urgent deadlines */
 void sim_model_tick(struct sim *s);
 /* Ends an entry. Returns what apply_result.turn must be. */
 uint64_t sim_model_leases_settle(struct sim *s);
