@@ -55,6 +55,7 @@
     X(NO_SPACE_FOR_SNAPSHOT, "no_space_for_snapshot")                                              \
     X(AWAITS_SNAPSHOT, "awaits_snapshot")                                                          \
     X(CATCHING_UP, "catching_up")                                                                  \
+    X(FALLING_BEHIND, "falling_behind")                                                            \
     X(DIVERGED, "diverged")                                                                        \
     X(COMMIT_CONFLICT, "commit_conflict")                                                          \
     X(WRITE_HANGS, "write_hangs")                                                                  \
@@ -112,6 +113,7 @@
     X(LINK_SLOW, "link_slow")                                                                      \
     X(MESSAGE_REFUSED, "message_refused")                                                          \
     X(OTHER_CLUSTER, "other_cluster")                                                              \
+    X(LEASES_OVERDUE, "leases_overdue")                                                            \
     X(MIRROR_BROKEN, "mirror_broken")                                                              \
     X(MIRROR_STALLED, "mirror_stalled")                                                            \
     X(MIRROR_DISK_FULL, "mirror_disk_full")                                                        \

@@ -231,7 +231,12 @@ static const char *advice_for(int cause)
     case CAUSE_MEMBER_NO_SPACE_FOR_SNAPSHOT:
     case CAUSE_RANGE_UNOWNED:
     case CAUSE_RANGE_OWNER_SILENT: return ""; /* the problem's own text says what to do */
-    case CAUSE_MEMBER_LAGS: return doctor_advice(CAUSE_CATCHING_UP);
+    case CAUSE_MEMBER_LAGS:
+        return "do not stop any other member. If the lag does not shrink, write less, or give the "
+               "member a faster link, disk or processor";
+    case CAUSE_LEASES_OVERDUE:
+        return "more leases are due than the cluster can end at once. If this recurs, spread their "
+               "TTLs, or let keys share a lease";
     case CAUSE_MEMBER_TLS_FAILED:
         return "correct that certificate, or the TLS files of the member that refuses it; the "
                "nodes "

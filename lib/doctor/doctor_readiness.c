@@ -103,6 +103,10 @@ static const struct check_advice {
     [CAUSE_INSTALLING_SNAPSHOT] = {catch_up_advice, TOPIC_SNAPSHOT},
     [CAUSE_AWAITS_SNAPSHOT] = {catch_up_advice, TOPIC_SNAPSHOT},
     [CAUSE_CATCHING_UP] = {catch_up_advice, TOPIC_SNAPSHOT},
+    [CAUSE_FALLING_BEHIND] = {"waiting will not help while this load lasts. Write less, or give "
+                              "the member a faster link, disk or processor. Send reads to the "
+                              "other members, and do not stop any of them",
+                              TOPIC_SNAPSHOT},
     [CAUSE_DIVERGED] = {diverged_advice, TOPIC_DIGEST},
     [CAUSE_COMMIT_CONFLICT] = {conflict_advice, TOPIC_DIGEST | TOPIC_CONFLICT},
     [CAUSE_WRITE_HANGS] = {hang_advice, TOPIC_DISK},
@@ -182,6 +186,7 @@ static bool is_consequence(const struct doctor *d, const char *name, int cause,
     case CAUSE_INSTALLING_SNAPSHOT:
     case CAUSE_AWAITS_SNAPSHOT:
     case CAUSE_CATCHING_UP:
+    case CAUSE_FALLING_BEHIND:
         return doctor_needs_help(d, name) || has_conflict(checks) ||
                doctor_leader_says(d, name, CAUSE_LEADER_NO_SPACE_FOR_SNAPSHOT);
     case CAUSE_NOTHING_APPLIED:

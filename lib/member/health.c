@@ -11,9 +11,10 @@
 #include "lib/member/member_internal.h"
 #include "lib/member/timings.h"
 #include "lib/replica/hand_over.h"
+#include "lib/replica/lag_trend.h"
+#include "lib/replica/ticks.h"
 
-#define MEMBER_CATCHING_UP                                                                         \
-    "this node has not caught up with its leader, so it cannot serve linearizable reads"
+enum { LEASES_OVERDUE_MS = 5000 }; /* leases may end this late without a report */
 
 /* ---- admission ---- */
 
@@ -188,12 +189,22 @@ static struct failure first_failure(const struct health_verdict *v, int first, i
         [HEALTH_FLUSH_HANGS] = {CAUSE_FLUSH_HANGS,
                                 "the write buffer is full, and its flush to kv.db hangs"},
         [HEALTH_READ_HANGS] = {CAUSE_READ_HANGS, "a read from the disk hangs"},
-        [HEALTH_LAGS] = {CAUSE_CATCHING_UP, MEMBER_CATCHING_UP},
     };
     for (int i = first; i <= last; i++)
         if (v->fails[i])
             return failures[i];
     return (struct failure){CAUSE_NONE, nullptr};
+}
+
+static struct failure lag_of(const struct member *me, const struct health_verdict *v)
+{
+    if (v->fails[HEALTH_LAGS] && replica_falls_behind(me->replica))
+        return (struct failure){
+            CAUSE_FALLING_BEHIND,
+            "this node keeps falling behind its leader, so it cannot serve linearizable reads"};
+    return failure_if(
+        v->fails[HEALTH_LAGS], CAUSE_CATCHING_UP,
+        "this node has not caught up with its leader, so it cannot serve linearizable reads");
 }
 
 static void describe_checks(struct member *me, const struct health_verdict *v, struct problems *out)
@@ -234,7 +245,7 @@ static void describe_checks(struct member *me, const struct health_verdict *v, s
               v->fails[HEALTH_NOTHING_APPLIED]
                   ? first_failure(v, HEALTH_NOTHING_APPLIED, HEALTH_NOTHING_APPLIED)
               : upgrade_awaited(me) ? (struct failure){CAUSE_OLD_FORMAT, upgrade_describe(me)}
-                                    : first_failure(v, HEALTH_LAGS, HEALTH_LAGS));
+                                    : lag_of(me, v));
     add_check(out, "snapshot", first_failure(v, HEALTH_INSTALLING, HEALTH_LACKS_STATE));
     add_check(out, "digest",
               heal_has_conflict(me) ? (struct failure){CAUSE_COMMIT_CONFLICT, MEMBER_CONFLICT}
@@ -266,6 +277,17 @@ bool member_serves(struct member *me)
 
 /* ---- health ---- */
 
+static bool describe_leases(const struct member *me, struct problems *problems)
+{
+    const uint64_t late_ms = replica_leases_overdue_ms(me->replica, clock_now_us());
+    if (late_ms > LEASES_OVERDUE_MS)
+        problems_add(problems, PROBLEM_FAILURE, CAUSE_LEASES_OVERDUE, nullptr,
+                     "leases end late: the oldest has been due for %.1f s, and its keys can still "
+                     "be read",
+                     (double)late_ms / 1000);
+    return late_ms > LEASES_OVERDUE_MS;
+}
+
 void member_health(struct member *me, struct api_health *out, struct problems *problems)
 {
     static const char *const statuses[] = {
@@ -273,8 +295,9 @@ void member_health(struct member *me, struct api_health *out, struct problems *p
     char why[512];
     availability_poll(me, clock_now_us());
     struct health_verdict v = availability_judge(me, peer_errors_describe(me, problems));
-    if (v.fails[HEALTH_LAGS])
-        problems_add(problems, PROBLEM_FAILURE, CAUSE_CATCHING_UP, nullptr, MEMBER_CATCHING_UP);
+    const struct failure lag = lag_of(me, &v);
+    if (lag.cause != CAUSE_NONE)
+        problems_add(problems, PROBLEM_FAILURE, lag.cause, nullptr, "%s", lag.text);
     const struct failure closed =
         is_open(me) && upgrade_awaited(me) && v.status != HEALTH_UNAVAILABLE
             ? (struct failure){CAUSE_OLD_FORMAT, upgrade_describe(me)}
@@ -293,6 +316,8 @@ void member_health(struct member *me, struct api_health *out, struct problems *p
     if (me->replica) {
         availability_describe(me, false, problems);
         if (timings_describe(me, problems) && v.status == HEALTH_OK)
+            out->status = statuses[HEALTH_DEGRADED];
+        if (v.writable && describe_leases(me, problems))
             out->status = statuses[HEALTH_DEGRADED];
         snapshots_describe(me, v.writable, problems);
         if (availability_majority_missing(me, why, sizeof(why)))

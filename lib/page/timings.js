@@ -2,6 +2,7 @@
 
 const HEALTH_POLL_MS = 1000;
 const TIMING_CAUSES = ['member_disk_slow', 'member_processor_slow', 'member_links_slow', 'member_lags', 'catching_up',
+    'falling_behind',
     'link_slow', 'link_down', 'link_drops_large'];
 
 /**

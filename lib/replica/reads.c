@@ -20,6 +20,13 @@ enum {
  * the version as its index, so those reads come last, in the order of their versions. */
 #define AWAITS_VERSION (UINT64_C(1) << 63)
 
+static void become_fresh(struct replica *replica, uint64_t asked_us)
+{
+    const uint64_t now_us = replica->now_us > asked_us ? replica->now_us : asked_us;
+    replica->fresh_us = asked_us;
+    lag_trend_note(&replica->proof.trend, now_us - asked_us, now_us);
+}
+
 /* Records a read index that was requested at `asked_us`. Once this node has handed that index to
  * the state machine, it has everything that was committed at that time. Only a read index proves
  * freshness: a former leader keeps sending until it notices, and its messages may have been
@@ -31,7 +38,7 @@ static void note_fresh(struct replica *replica, uint64_t asked_us, raft_index in
     if (replica->proof.confirmed_us < asked_us)
         replica->proof.confirmed_us = asked_us;
     if (asked_us > replica->fresh_us && index <= replica->applying) {
-        replica->fresh_us = asked_us;
+        become_fresh(replica, asked_us);
     } else if (asked_us > replica->fresh_us && replica->fresh_next_us == 0) {
         replica->fresh_next_us = asked_us;
         replica->fresh_next = index;
@@ -41,8 +48,8 @@ static void note_fresh(struct replica *replica, uint64_t asked_us, raft_index in
 static void note_handed(struct replica *replica)
 {
     if (replica->fresh_next_us > 0 && replica->fresh_next <= replica->applying) {
-        replica->fresh_us =
-            replica->fresh_next_us > replica->fresh_us ? replica->fresh_next_us : replica->fresh_us;
+        if (replica->fresh_next_us > replica->fresh_us)
+            become_fresh(replica, replica->fresh_next_us);
         replica->fresh_next_us = 0;
     }
 }
@@ -382,6 +389,11 @@ void replica_probe_read(struct replica *replica, uint64_t now_us)
         return;
     replica->proof.asked_us = now_us;
     replica_reads_request_index(replica, READS_BY_INDEX, now_us);
+}
+
+bool replica_falls_behind(const struct replica *replica)
+{
+    return replica->seen_state != RAFT_LEADER && replica->proof.trend.falls_behind;
 }
 
 uint64_t replica_lag_us(const struct replica *replica, uint64_t now_us)

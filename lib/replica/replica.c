@@ -333,6 +333,7 @@ void replica_log_read(struct replica *replica, uint64_t id, int code, struct ent
 void replica_applied(struct replica *replica, const struct replica_applied_entry *results,
                      size_t count, uint64_t now_us)
 {
+    replica_ticks_applied(replica, results, count, now_us);
     for (size_t i = 0; i < count; i++) {
         ASSERT(results[i].result.index == replica->applied + 1);
         replica->applied++;

@@ -26,6 +26,7 @@
 
 #include "lib/base/mark.h"
 #include "lib/kv/growth.h"
+#include "lib/replica/lag_trend.h"
 #include "lib/replica/leadership.h"
 #include "lib/replica/log_cache.h"
 #include "lib/replica/log_marks.h"
@@ -200,6 +201,17 @@ struct replica_proof {
     uint64_t asked_us;     /* when the last probe was sent */
     uint64_t confirmed_us; /* when the last read index that has arrived was requested */
     raft_index first;      /* the first one that has arrived; 0 before that */
+    struct lag_trend trend;
+};
+
+enum { REPLICA_TICKS_MAX = 32 };
+
+/* A leader's ticks that are not applied yet, and what it has learned from the last one that is. */
+struct replica_ticks {
+    raft_index pending[REPLICA_TICKS_MAX]; /* ascending */
+    uint32_t count;
+    uint64_t applied_ms; /* its cluster time */
+    uint64_t work_us;    /* the time for which it occupied the state machine */
 };
 
 /* The current period of join_pace.c. */
@@ -350,9 +362,8 @@ struct replica {
     /* Leader: the last entry that may change the format, the shift or anybody's rights, and whether one waits in `write_batch`. */
     raft_index may_change_rules;
     bool rules_batched;
-    /* Leader: the last tick that it proposed, which must be applied before the next one, and the
-     * cluster time of that proposal. If that was refused, the next attempt waits a while. */
-    raft_index tick_index;
+    struct replica_ticks ticks;
+    /* Leader: the cluster time of the last tick that it proposed. If that was refused, the next attempt waits a while. */
     uint64_t ticked_ms;
     kv_version ticked_floor; /* the floor of the history before the last tick */
     /* The floor that a compaction allows from this cluster time on, which spares the results of
@@ -636,6 +647,8 @@ uint64_t replica_ticks_wake_us(const struct replica *replica);
 /* Returns true while this shard has leases but serves no clients. Cluster time then does not
  * advance, because nobody could renew them. */
 bool replica_cluster_time_paused(const struct replica *replica);
+void replica_ticks_applied(struct replica *replica, const struct replica_applied_entry *results,
+                           size_t count, uint64_t now_us);
 void replica_ticks_turn(struct replica *replica, uint64_t now_us);
 bool replica_in_office(const struct replica *replica);   /* it leads, and may hand over */
 bool replica_may_propose(const struct replica *replica); /* an entry of its own */

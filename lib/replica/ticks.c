@@ -9,8 +9,13 @@
  *     of the time that this leader has been in office. An election loses the time since the last
  *     entry, and this bounds how much later leases then end, unless terms last under a second.
  *
- * Only one tick is in the log unapplied, because the state that it leaves decides about the next.
+ * Usually only one tick is in the log unapplied, because the state that it leaves decides about the next. If a tick has left
+ * leases behind that were due, the next ones follow at the pace of the state machine, and do not wait for a commit.
  */
+#include "lib/replica/ticks.h"
+
+#include <string.h>
+
 #include "lib/kv/mirror/mirror.h"
 #include "lib/replica/replica_internal.h"
 
@@ -22,6 +27,11 @@ enum {
     /* Ticks for deadlines, and those that continue a trim, are at most this many times as frequent as
      * the others, so that one of them ends many leases. */
     DEADLINE_TICKS = 100,
+    /* Ticks that follow each other leave a third of the state machine's time to other entries. */
+    TICK_PACE_PERCENT = 150,
+    /* Ticks that wait for their commit are applied in a row, and may delay a renewal by this much. */
+    TICK_BACKLOG_US = 250000,
+    TICK_SPACE_BYTES = 16 << 20, /* the free space that a majority needs for each pending tick */
 };
 
 static uint64_t later(uint64_t a, uint64_t b)
@@ -103,7 +113,8 @@ void replica_standby_has(struct replica *replica, kv_version version)
 void replica_ticks_begin(struct replica *replica)
 {
     replica->standby_version = 0;
-    replica->tick_index = replica->ticked_ms = replica->index_step = replica->allowed_floor = 0;
+    replica->ticks = (struct replica_ticks){};
+    replica->ticked_ms = replica->index_step = replica->allowed_floor = 0;
     replica->tick_refused = false;
     replica->last_put = 0;
     replica->wanted_floor_bytes = 0;
@@ -134,14 +145,70 @@ static uint64_t history_bytes(const struct replica *replica)
                                                                 : LIMIT_HISTORY_SHARE);
 }
 
+/* Returns the cluster time from which a tick finds a lease or a waiter to end, or UINT64_MAX. */
+static uint64_t expiry_ms(const struct state_header *h)
+{
+    return h->leases + h->waiters == 0 || h->frozen_version > 0
+               ? UINT64_MAX
+               : later(h->next_expiry_ms, h->lease_grace_ms);
+}
+
+uint64_t replica_leases_overdue_ms(const struct replica *replica, uint64_t now_us)
+{
+    const uint64_t due = later(expiry_ms(&replica->header), replica->header.leases_renewed_ms);
+    const uint64_t now_ms = raft_leader_ready(replica->raft)
+                                ? replica_cluster_time_ms(replica, now_us)
+                                : replica->cluster_time_ms;
+    return replica_cluster_time_paused(replica) ? 0 : now_ms - sooner(now_ms, due);
+}
+
+/* The entries of one call share its time by their weights. */
+void replica_ticks_applied(struct replica *replica, const struct replica_applied_entry *results,
+                           size_t count, uint64_t now_us)
+{
+    struct replica_ticks *t = &replica->ticks;
+    const uint64_t took_us = now_us - sooner(now_us, replica->apply_since_us);
+    uint64_t bytes = 1;
+    for (size_t i = 0; i < count && t->count > 0; i++)
+        bytes += results[i].bytes;
+    for (size_t i = 0; i < count && t->count > 0; i++) {
+        if (results[i].result.index < t->pending[0])
+            continue;
+        memmove(t->pending, t->pending + 1, --t->count * sizeof(t->pending[0]));
+        t->applied_ms = results[i].cluster_time_ms;
+        t->work_us = took_us * results[i].bytes / bytes;
+    }
+}
+
+/* Returns when another tick may follow the pending ones, or UINT64_MAX. The last part of the write buffer is left to
+ * renewals. */
+static uint64_t further_due_ms(const struct replica *replica)
+{
+    const struct state_header *h = &replica->header;
+    const struct replica_ticks *t = &replica->ticks;
+    uint64_t uncommitted = 0;
+    if (expiry_ms(h) > t->applied_ms || replica->tick_refused ||
+        t->count >= sooner(REPLICA_TICKS_MAX, h->leases + h->waiters))
+        return UINT64_MAX;
+    for (uint32_t i = 0; i < t->count; i++)
+        uncommitted += t->pending[i] > raft_commit_index(replica->raft);
+    if ((uncommitted + 1) * t->work_us > TICK_BACKLOG_US ||
+        replica_write_buffer_nearly_full(replica) ||
+        replica_lasting_space(replica) / TICK_SPACE_BYTES <= t->count)
+        return UINT64_MAX;
+    return replica->ticked_ms + later(t->work_us * TICK_PACE_PERCENT / 100 / 1000, 1);
+}
+
 /* Returns the cluster time at which the next tick is due, or UINT64_MAX. */
 static uint64_t due_ms(const struct replica *replica)
 {
     const struct state_header *h = &replica->header;
     const struct replica_options *o = &replica->options;
-    if (!replica_may_propose(replica) || replica->tick_index > replica->applied ||
-        replica->stalled || replica->shutting_down || replica_cluster_time_paused(replica))
+    if (!replica_may_propose(replica) || replica->stalled || replica->shutting_down ||
+        replica_cluster_time_paused(replica))
         return UINT64_MAX;
+    if (replica->ticks.count > 0)
+        return further_due_ms(replica);
     uint64_t pause_ms = later(o->history_min_ms, 1), short_ms = later(pause_ms / DEADLINE_TICKS, 1);
     uint64_t due = state_trim_due_ms(h, o->history_ms, history_bytes(replica), o->history_min_ms);
     if (replica->allowed_floor > h->floor)
@@ -197,6 +264,9 @@ static void note_compaction(struct replica *replica, uint64_t now_us)
 
 void replica_ticks_turn(struct replica *replica, uint64_t now_us)
 {
+    struct replica_ticks *t = &replica->ticks;
+    if (t->count > 0 && t->pending[t->count - 1] <= replica->applied)
+        t->count = 0; /* a new state has taken their place */
     note_compaction(replica, now_us);
     uint64_t due = due_ms(replica);
     if (replica_cluster_time_paused(replica)) {
@@ -216,11 +286,13 @@ void replica_ticks_turn(struct replica *replica, uint64_t now_us)
         replica->ticked_ms >= replica->allowed_ms && replica->allowed_floor > replica->header.floor
             ? replica->allowed_floor
             : 0;
-    replica->tick_index = replica_has_space(replica, command_encoded_bytes(&tick), true) &&
-                                  replica_others_have_space(replica, true)
-                              ? replica_propose_own(replica, &tick, now_us)
-                              : 0;
-    replica->tick_refused = replica->tick_index == 0;
+    const raft_index index = replica_has_space(replica, command_encoded_bytes(&tick), true) &&
+                                     replica_others_have_space(replica, true)
+                                 ? replica_propose_own(replica, &tick, now_us)
+                                 : 0;
+    if (index > 0)
+        t->pending[t->count++] = index;
+    replica->tick_refused = index == 0;
     replica->stats.history_cuts += !replica->tick_refused && would_trim(replica, tick.keep_bytes) &&
                                    !would_trim(replica, replica->options.history_bytes);
 }

@@ -1,4 +1,6 @@
 /* The metrics of the history, leases, locks, watches and indexes. */
+#include "lib/base/clock.h"
+#include "lib/replica/ticks.h"
 #include "lib/server/metrics_internal.h"
 #include "lib/server/writers_internal.h"
 
@@ -39,6 +41,9 @@ static void replicated(const struct server *s, const struct state_header *h, str
          "1 while the size limit has cut the history to less than a quarter of its age limit",
          history.is_short},
         {"raftkv_leases", "gauge", "leases in the cluster", (double)h->leases},
+        {"raftkv_leases_overdue_seconds", "gauge",
+         "time for which the oldest lease or lock waiter that has not ended has been due",
+         (double)replica_leases_overdue_ms(member_replica(s->member), clock_now_us()) / 1000},
         {"raftkv_lock_waiters", "gauge", "places in the queues of all locks in the cluster",
          (double)h->waiters},
     };

@@ -2,6 +2,8 @@
 #include <stdio.h>
 
 #include "lib/kv/mirror/mirror.h"
+#include "lib/kv/txn/txn.h"
+#include "lib/replica/ticks.h"
 #include "tests/support/command_text.h"
 #include "tests/support/replica_rig.h"
 
@@ -108,6 +110,68 @@ static void lease_ends_on_time(void)
     rig_run(r, 20 * SECOND);
     CHECK_EQ(raft_last_index(rig_core(r, 1)), last); /* without leases the log is idle */
     rig_free(r);
+}
+
+/* Each key has a lease of its own, and one tick ends each such set. */
+static void put_cache(struct rig *r, uint32_t sets)
+{
+    struct buf steps;
+    buf_init(&steps, TXN_BYTES_MAX);
+    for (uint32_t key = 0; key < sets * COMMAND_TICK_ROWS;) {
+        txn_step_append(&steps, &(struct txn_step){TXN_THEN, TXN_PUT, slice_of(&key, sizeof(key)),
+                                                   .ttl_ms = 1000});
+        if (++key % (COMMAND_TICK_ROWS / 2) != 0)
+            continue;
+        const struct command command = {COMMAND_TXN, .steps = slice_of(steps.data, steps.len)};
+        const struct rig_request *q = rig_write(r, 1, (struct rig_write){.command = &command});
+        rig_settle(r);
+        REQUIRE(q->answers == 1 && q->answer.code == 0 && q->answer.result.status == 0);
+        buf_clear(&steps);
+    }
+    buf_release(&steps);
+}
+
+/* What the leader proposes in this time commits at its end, and nothing else does. */
+static void commit_after(struct rig *r, uint64_t us)
+{
+    r->nodes[2].hold.disk = r->nodes[3].hold.disk = true;
+    r->nodes[1].hold.turn = false;
+    rig_run(r, us);
+    r->nodes[2].hold.disk = r->nodes[3].hold.disk = false;
+    r->nodes[1].hold.turn = true;
+    rig_settle(r);
+}
+
+static void ticks_overlap(void)
+{
+    enum { SETS = 5, TRIP_US = 80000 };
+    static const struct {
+        const char *name;
+        uint64_t space, buffered_percent, sets_left;
+    } rows[] = {
+        {"there is room", 1 << 30, 0, 0},
+        {"the disks have space for two ticks", 40 << 20, 0, SETS - 3},
+        {"the write buffer is nearly full", 1 << 30, 90, SETS - 2},
+    };
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        case_row("%s", rows[i].name);
+        struct rig *r = led(rig_options());
+        put_cache(r, SETS);
+        rig_run(r, SECOND);
+        CHECK_EQ(replica_leases_overdue_ms(rig_replica(r, 1), r->now_us), 0);
+        for (raft_id id = 1; id <= 3; id++)
+            replica_disk_space(rig_replica(r, id), rows[i].space, rows[i].space, r->now_us);
+        commit_after(r, TRIP_US);
+        CHECK_EQ(header_of(r, 1)->leases, (SETS - 1) * COMMAND_TICK_ROWS);
+        CHECK_EQ(replica_leases_overdue_ms(rig_replica(r, 1), r->now_us), TRIP_US / 1000 - 12);
+        replica_write_buffer_size(
+            rig_replica(r, 1), r->options.write_buffer_bytes_max / 100 * rows[i].buffered_percent,
+            r->now_us);
+        commit_after(r, TRIP_US);
+        CHECK_EQ(header_of(r, 1)->leases, rows[i].sets_left * COMMAND_TICK_ROWS);
+        rig_free(r);
+    }
+    case_row_done();
 }
 
 static void election_keeps_the_time(void)
@@ -311,6 +375,7 @@ static const struct test_case cases[] = {
     {"many revocations at once are overload, and other writes pass", sweeps_leave_space},
     {"an old format admits only the switch, and that also on full disks", only_the_switch_passes},
     {"a lease ends just after its TTL, with few ticks", lease_ends_on_time},
+    {"while leases are overdue, ticks do not wait for each other's commit", ticks_overlap},
     {"an election neither resets nor ends a lease", election_keeps_the_time},
     {"a lease ends even if no term lasts a tenth of its TTL", short_terms_add_up},
     {"a history of many seconds is trimmed without long pauses", old_history_goes_without_pauses},
