@@ -7,6 +7,7 @@
 #include "lib/check/nodes/etcd/conversion_internal.h"
 #include "lib/check/nodes/etcd/etcd_internal.h"
 #include "lib/check/nodes/inspection/inspection_internal.h"
+#include "lib/check/nodes/operator/operator_internal.h"
 #include "lib/kv/mirror/mirror.h"
 
 enum { PATIENCE_S = 90, POLL_US = 200000, QUIET_MS = 3000, STOP_S = 6, RECALLS_MAX = 30 };
@@ -320,6 +321,7 @@ void run_seed(void)
     if (inspects) {
         prove_progress();
         scripted_client_lists_across_compaction();
+        scripted_client_reads_across_moves();
     }
     world.ending = true;
     if (inspects) {

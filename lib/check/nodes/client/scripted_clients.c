@@ -316,6 +316,41 @@ void scripted_client_lists_across_compaction(void)
     stream_close(&c->stream);
 }
 
+/* ---- reads of a past that another shard has ---- */
+
+/* Returns the version of a value that the key has had and lost before its owner got it, or 0. */
+static uint64_t version_before_move(int key)
+{
+    const struct cluster *owner = owner_of(key);
+    const struct change *moved =
+        owner ? change_at(truth_head(key), truth_gained(cluster_latest(owner), key)) : nullptr;
+    const struct change *earlier = moved ? moved->former : nullptr;
+    while (earlier && !present(earlier))
+        earlier = earlier->former;
+    return earlier ? earlier->version : 0;
+}
+
+/* The owner has never had that value, so it must refuse the read. A transaction has a check of its own for that. */
+void scripted_client_reads_across_moves(void)
+{
+    struct prng p = random_stream("reads across moves", 0);
+    if (!truth_sharded())
+        return;
+    struct client *c = &scripted_client_new(&p, 0)->client;
+    EACH_KEY(k, ALL_KEYS) {
+        const uint64_t version = version_before_move(k);
+        if (version == 0)
+            continue;
+        json_t *range = json_pack("{s:s}", "key", key_name(k));
+        set_number(range, "revision", version);
+        struct call *call = call_new(c, kind_named("etcd txn"));
+        call->request = json_pack("{s:[{s:o}]}", "success", "request_range", range);
+        call->keys = KEY(k);
+        call_attempt(c, call);
+    }
+    stream_close(&c->stream);
+}
+
 /* ---- leases that a border may separate from their keys ---- */
 
 static void spread_leases(void *scripted)

@@ -50,6 +50,7 @@ static struct {
     uint64_t repair_began;
     bool cramped;      /* its next measurement finds no space for a snapshot */
     unsigned refusals; /* such measurements so far */
+    bool awaits_state; /* it has deleted a `cramped` state, and has no other yet */
     bool said_unreplaced;
     bool left_diverged; /* a state has been replaced whose quarantine it had recorded */
 } facts[NODES_MAX];
@@ -143,6 +144,12 @@ WRAP(int, damaged_delete_state, struct data_dir *dir, uint64_t generation, struc
     if (!damage_of(n)->present || damage_of(n)->quarantined)
         violated(PROMISE_HEALING, ALL_KEYS, "%s deletes a state that passes its checksums",
                  n->host->name);
+    EACH_NODE(other)
+        if (other != n && damage_of(n)->cramped && facts[other - world.nodes].awaits_state)
+            violated(PROMISE_HEALING, ALL_KEYS,
+                     "%s deletes its state before that of %s has been replaced", n->host->name,
+                     other->host->name);
+    facts[n - world.nodes].awaits_state |= damage_of(n)->cramped;
     facts[n - world.nodes].refusals = CRAMPED_CHUNKS;
     damage_of(n)->cramped = false;
     aims_pass(AIM_REPAIR);
@@ -163,6 +170,7 @@ void repairs_state_replaced(const struct node *n, uint64_t generation)
     struct damage *d = damage_of(n);
     if (!world.plan.unattended)
         return;
+    facts[n - world.nodes].awaits_state = false;
     d->present &= d->of_log || generation <= d->generation;
     d->diverges = d->disputed || d->flushes_wrongly;
     facts[n - world.nodes].left_diverged |= d->quarantined != 0;

@@ -14,8 +14,12 @@
 #include "lib/store/sqlite/page_sum.h"
 
 enum { MEMBERS = 3, ROUNDS = 8, ROUND_US = 200000, VALUE_BYTES = 4 * PAGE_BYTES };
+enum {
+    ACQUAINTANCE_US = 3000000
+}; /* a member that repairs itself asks the others within this time */
 
 static const struct exchange ready = {"GET /readyz", 200, .waits = true};
+static const struct exchange repairing = {"GET /readyz?verbose", 503, "repair", .waits = true};
 static const struct exchange put_other = {"PUT /kv/other $S", 200, .waits = true};
 static const struct exchange has_paid = {"GET /kv/paid?consistency=stale", 200, "only-here",
                                          .waits = true};
@@ -85,8 +89,13 @@ static void lose_most_states(struct node *first)
         stop(n);
     for (struct node *n = first + 1; n < first + MEMBERS; n++)
         damage_of(n)->cramped = spoil_pages(n, is_header);
-    for (struct node *n = first; n < first + MEMBERS; n++)
+    /* The two can take turns only if they know of each other before the source appears. */
+    for (struct node *n = first + 1; n < first + MEMBERS; n++)
         node_release(n);
+    for (struct node *n = first + 1; n < first + MEMBERS; n++)
+        rollback_insist(n, &repairing, "does not report its repair");
+    os_sleep(ACQUAINTANCE_US);
+    node_release(first);
     for (struct node *n = first; n < first + MEMBERS; n++) {
         rollback_insist(n, &ready, "is not repaired, although its damaged state could make room");
         rollback_insist(n, &has_paid, "lacks a write");
@@ -154,11 +163,9 @@ void spoilt_states_try(void)
 {
     struct prng p = random_stream("spoilt states", 0);
     struct node *first = &world.nodes[world.node_count];
-    if (one_in(&p, 2))
-        return;
     world.rolled_back = true;
     wipes_found(MEMBERS, 0);
-    if (one_in(&p, 2))
+    if (!one_in(&p, 3))
         lose_most_states(first);
     else
         read_damaged_value(&p, first);

@@ -32,6 +32,7 @@ const json_t *operator_posts(struct prng *p, const char *path, const char *body)
 void scripted_client_waits(struct prng *p, uint32_t keys);
 struct scripted_client *scripted_client_begins_session(struct prng *p, int border);
 void scripted_client_continues_session(struct scripted_client *e);
+void scripted_client_reads_across_moves(void); /* runs in the caller's thread */
 /* Sends writes of each kind to the followers at once, without sessions. They go on by themselves. */
 void scripted_clients_write(struct prng *p, const struct cluster *c, uint64_t timeout_ms);
 void scripted_clients_renew(struct prng *p,
