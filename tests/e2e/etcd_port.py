@@ -272,7 +272,8 @@ def watches_leave_room():
     """The node admits 16 connections."""
     def opens(h2, stream, method):
         h2.send(headers(stream, method))
-        return not any(kind == HEADERS and flags & 1 for kind, flags, _, _ in h2.ping())
+        replies = h2.ping() + h2.ping()  # the answer to the first may overtake a refusal
+        return not any(kind == HEADERS and flags & 1 for kind, flags, _, _ in replies)
 
     kept = [Frames() for _ in range(15)]
     assert [opens(h2, 1, "Watch/Watch") for h2 in kept] == [True] * 14 + [False]

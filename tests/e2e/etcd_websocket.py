@@ -111,7 +111,7 @@ def crowd():
     """The two kinds of watches share the connections of one port."""
     def native():
         connection = http.client.HTTPConnection(URL.netloc, timeout=PATIENCE)
-        connection.request("GET", "/watch?key=k")
+        connection.request("GET", "/watch?key=k", headers={"Accept": "application/x-ndjson"})
         return connection.getresponse()
 
     lease = call("lease/grant", TTL=600)["ID"]

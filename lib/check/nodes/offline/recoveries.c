@@ -369,6 +369,17 @@ static size_t check_saved_keys(const struct contents *c, const struct contents *
     return c->keys.count - now->keys.count;
 }
 
+/* Returns the row that has the same deadline in the other order, or NULL. A salvage makes no deadline urgent. */
+static const struct row *reordered(const struct rows *rows, const struct row *r, char from, char to)
+{
+    uint8_t name[SYSTEM_KEY_BYTES];
+    if (kind_of_row(r) != from)
+        return nullptr;
+    memcpy(name, r->key.data, r->key.len);
+    name[0] = (uint8_t)to;
+    return rows_find(rows, slice_of(name, r->key.len));
+}
+
 /* A salvage leaves out the history and the journal, and completes the indexes. */
 static void check_saved_rest(const struct contents *c, const struct contents *now)
 {
@@ -378,6 +389,9 @@ static void check_saved_rest(const struct contents *c, const struct contents *no
         const struct rows *own = side ? &c->system : &now->system;
         for (const struct row *r = own->list; r < own->list + own->count; r++) {
             const struct row *other = rows_find(side ? &now->system : &c->system, r->key);
+            if (!other)
+                other = side ? reordered(&now->system, r, 'e', 'd')
+                             : reordered(&c->system, r, 'd', 'e');
             REQUIRE(strchr(changed, kind_of_row(r)) ||
                         (other && slice_compare(other->value, r->value) == 0),
                     "a salvage %s a system row of kind '%c' without saying so",
