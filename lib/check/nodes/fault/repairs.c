@@ -122,8 +122,8 @@ WRAP(uint64_t, snapshot_receive_offset, const struct snapshot_receiver *r)
 {
     const struct node *n = node_current();
     if (n && world.plan.unattended && damage_of(n)->present &&
-        (damage_of(n)->cramped ||
-         (n->starts % 2 == 0 && facts[n - world.nodes].refusals < CRAMPED_CHUNKS)))
+        (damage_of(n)->cramped || ((n->starts % 2 == 0 || facts[n - world.nodes].awaits_state) &&
+                                   facts[n - world.nodes].refusals < CRAMPED_CHUNKS)))
         facts[n - world.nodes].cramped = true;
     return real_snapshot_receive_offset(r);
 }
@@ -149,8 +149,9 @@ WRAP(int, damaged_delete_state, struct data_dir *dir, uint64_t generation, struc
             violated(PROMISE_HEALING, ALL_KEYS,
                      "%s deletes its state before that of %s has been replaced", n->host->name,
                      other->host->name);
+    /* A leader sends one snapshot at a time, so it turns to another member only if this transfer fails. */
     facts[n - world.nodes].awaits_state |= damage_of(n)->cramped;
-    facts[n - world.nodes].refusals = CRAMPED_CHUNKS;
+    facts[n - world.nodes].refusals = damage_of(n)->cramped ? CRAMPED_CHUNKS - 2 : CRAMPED_CHUNKS;
     damage_of(n)->cramped = false;
     aims_pass(AIM_REPAIR);
     return real_damaged_delete_state(dir, generation, err);
