@@ -270,13 +270,17 @@ void etcd_call_init(struct api_call *call, const struct etcd_exchange *x, enum a
                     const struct api_responder *responder)
 {
     bool unary = x->method->shape == ETCD_UNARY;
-    *call = (struct api_call){
-        .request = {.op = op,
-                    .received_us = unary ? x->received_us : loop_now_us(x->api->loop),
-                    .timeout_ms = unary ? timeout_within(x->timeout_ms) : 0,
-                    .caller = x->caller,
-                    .etcd_limits = true},
-        .responder = responder};
+    uint64_t timeout_ms = unary ? timeout_within(x->timeout_ms) : 0;
+    if (timeout_ms > 0)
+        timeout_ms = timeout_ms > x->postponed_ms ? timeout_ms - x->postponed_ms : 1;
+    *call =
+        (struct api_call){.request = {.op = op,
+                                      .received_us = unary ? x->received_us + x->postponed_ms * 1000
+                                                           : loop_now_us(x->api->loop),
+                                      .timeout_ms = timeout_ms,
+                                      .caller = x->caller,
+                                      .etcd_limits = true},
+                          .responder = responder};
 }
 
 /* ---- unary calls that find no leader, or a busy one ---- */
@@ -289,6 +293,7 @@ static void serve_again(void *exchange)
         return;
     }
     unlist(x);
+    x->postponed_ms = (clock_now_us() - x->received_us) / 1000;
     if (etcd_gone(x))
         etcd_fail(x, GRPC_CANCELLED, "context canceled");
     else
@@ -296,7 +301,8 @@ static void serve_again(void *exchange)
 }
 
 /* etcd keeps a call waiting during an election, and so its clients do not repeat a write that has
- * failed. The same holds for a burst of range deletes, each of which reserves memory for its worst case.
+ * failed, and do not turn to another member. This covers what the server's queue does not hold: reads, calls to a member that
+ * is starting or cut off, and the refusals of a leader that runs release 0.5.0.
  * The last attempt leaves time for an answer, so that it does not end as a timeout. */
 bool etcd_postpone(struct etcd_exchange *x, const struct api_error *e)
 {

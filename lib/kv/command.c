@@ -31,6 +31,7 @@
 
 #include "lib/base/cause.h"
 #include "lib/base/check.h"
+#include "lib/kv/command_rows.h"
 #include "lib/kv/shard/shard_internal.h"
 #include "lib/kv/txn/trial.h"
 #include "lib/kv/txn/txn_internal.h"
@@ -542,17 +543,21 @@ bool command_has_delete_limit(const struct entry *e)
            le64dec(e->data + e->size - sizeof(uint64_t)) != COMMAND_TRIAL;
 }
 
-uint32_t command_weight(const struct entry *e)
+uint32_t command_rows(const struct command *c)
 {
     enum { WAITER_ROWS = 5 };
+    return c->write_count + txn_rows(c->steps) + mirror_step_rows(c->mirror) +
+           shard_step_rows(c->shard) + (c->queue != QUEUE_NONE ? WAITER_ROWS : 0) +
+           (c->op == COMMAND_TICK ? COMMAND_TICK_ROWS : 0) +
+           (c->op == COMMAND_INDEX_STEP ? 2 * COMMAND_TICK_ROWS : 0);
+}
+
+uint32_t command_weight(const struct entry *e)
+{
     struct reader r = reader_of(slice_of(e->data, e->size));
     struct command c;
     if (e->kind != RAFT_NORMAL || e->size < COMMON_BYTES || e->data[1] < COMMAND_BATCH)
         return (uint32_t)entry_held_bytes(e);
     decode_fields(&r, &c);
-    uint32_t rows = c.write_count + txn_rows(c.steps) + mirror_step_rows(c.mirror) +
-                    shard_step_rows(c.shard) + (c.queue != QUEUE_NONE ? WAITER_ROWS : 0) +
-                    (c.op == COMMAND_TICK ? COMMAND_TICK_ROWS : 0) +
-                    (c.op == COMMAND_INDEX_STEP ? 2 * COMMAND_TICK_ROWS : 0);
-    return (uint32_t)entry_held_bytes(e) + rows * COMMAND_ROW_BYTES;
+    return (uint32_t)entry_held_bytes(e) + command_rows(&c) * COMMAND_ROW_BYTES;
 }

@@ -11,6 +11,7 @@
 #include "lib/api/problems.h"
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
+#include "lib/member/availability.h"
 #include "lib/member/member_internal.h"
 #include "lib/replica/hand_over.h"
 
@@ -250,6 +251,17 @@ bool availability_majority_missing(const struct member *me, char *out, size_t by
     snprintf(out, bytes, "%u of %u voters answer%s, %u are needed: %s", up, voters,
              up == 1 ? "s" : "", needed, missing);
     return true;
+}
+
+bool member_misses_majority(const struct member *me)
+{
+    char why[AVAILABILITY_TEXT_BYTES];
+    return availability_majority_missing(me, why, sizeof(why));
+}
+
+uint64_t member_last_reply_us(const struct member *me)
+{
+    return me->availability.replied_us;
 }
 
 /* ---- logging ---- */

@@ -95,6 +95,7 @@ struct availability {
     struct health_view health;
     struct peer_troubles said; /* the members' troubles as last logged */
     uint64_t alone_us;         /* since when no leader has been known */
+    uint64_t replied_us;       /* when another member last replied to a message of Raft */
     uint64_t why_us;
     char why[512];                       /* the last logged reason why there is no leader */
     raft_id repairing[RAFT_MEMBERS_MAX]; /* by position in the configuration; 0 for the others */

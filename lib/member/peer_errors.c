@@ -194,6 +194,7 @@ static void look_for_contradiction(struct member *me, const struct raft_message 
 void peer_errors_answered(struct member *me, const struct raft_message *reply)
 {
     struct refusal *f;
+    me->availability.replied_us = loop_now_us(me->loop);
     if (reply->type == RAFT_APPEND_REPLY && raft_state(replica_raft(me->replica)) == RAFT_LEADER) {
         look_at_copy(me, reply);
         look_for_contradiction(me, reply);

@@ -9,6 +9,7 @@
 
 RB_HEAD(fair_ids, fair_group);
 RB_HEAD(fair_tags, fair_group);
+RB_HEAD(fair_burdens, fair_group);
 
 /* A group exists only while it has items. One of the last level has the items, and the others have children. */
 struct fair_group {
@@ -18,10 +19,12 @@ struct fair_group {
     uint64_t time;       /* the virtual time of its children */
     uint64_t arrival;    /* decides between equal tags */
     uint64_t arrivals;
+    uint64_t burden; /* the sum of its items' */
     struct fair_ids by_id;
     struct fair_tags by_tag;
-    TAILQ_HEAD(, fair_item) items;
-    RB_ENTRY(fair_group) id_link, tag_link;
+    struct fair_burdens by_burden;
+    TAILQ_HEAD(fair_items, fair_item) items;
+    RB_ENTRY(fair_group) id_link, tag_link, burden_link;
 };
 
 struct fair_queue {
@@ -40,6 +43,15 @@ static int compare_tags(const struct fair_group *a, const struct fair_group *b)
     return a->arrival < b->arrival ? -1 : a->arrival > b->arrival;
 }
 
+static int compare_burdens(const struct fair_group *a, const struct fair_group *b)
+{
+    if (a->burden != b->burden)
+        return a->burden < b->burden ? -1 : 1;
+    return compare_ids(a, b);
+}
+
+RB_PROTOTYPE(fair_burdens, fair_group, burden_link, compare_burdens)
+RB_GENERATE(fair_burdens, fair_group, burden_link, compare_burdens)
 RB_PROTOTYPE(fair_ids, fair_group, id_link, compare_ids)
 RB_PROTOTYPE(fair_tags, fair_group, tag_link, compare_tags)
 RB_GENERATE(fair_ids, fair_group, id_link, compare_ids)
@@ -76,8 +88,18 @@ static void update_tags(struct fair_group *g, uint64_t served)
             RB_INSERT(fair_tags, &parent->by_tag, g);
         } else {
             RB_REMOVE(fair_ids, &parent->by_id, g);
+            RB_REMOVE(fair_burdens, &parent->by_burden, g);
             mem_free(g);
         }
+    }
+}
+
+static void update_burdens(struct fair_group *g, uint64_t added, uint64_t removed)
+{
+    for (; g->parent; g = g->parent) {
+        RB_REMOVE(fair_burdens, &g->parent->by_burden, g);
+        g->burden = g->burden + added - removed;
+        RB_INSERT(fair_burdens, &g->parent->by_burden, g);
     }
 }
 
@@ -88,6 +110,7 @@ static struct fair_group *group_new(struct fair_group *parent, uint64_t id)
         .parent = parent, .id = id, .start = parent->time, .arrival = ++parent->arrivals};
     TAILQ_INIT(&g->items);
     RB_INSERT(fair_ids, &parent->by_id, g);
+    RB_INSERT(fair_burdens, &parent->by_burden, g);
     RB_INSERT(fair_tags, &parent->by_tag, g);
     return g;
 }
@@ -102,12 +125,14 @@ void fair_queue_add(struct fair_queue *q, struct fair_item *item)
     }
     item->group = g;
     TAILQ_INSERT_TAIL(&g->items, item, link);
+    update_burdens(g, item->burden, 0);
     update_tags(g, 0);
 }
 
 static void unlink_item(struct fair_item *item, uint64_t served)
 {
     TAILQ_REMOVE(&item->group->items, item, link);
+    update_burdens(item->group, 0, item->burden);
     update_tags(item->group, served);
     item->group = nullptr;
 }
@@ -140,12 +165,23 @@ unsigned fair_queue_classes(const struct fair_queue *q)
     return set;
 }
 
-bool fair_queue_has(struct fair_queue *q, const uint64_t path[FAIR_LEVELS], unsigned level)
+struct fair_item *fair_queue_first(struct fair_queue *q, unsigned class)
+{
+    struct fair_group *g = child_of(&q->root, class);
+    return g ? first_item(g) : nullptr;
+}
+
+struct fair_item *fair_queue_heaviest(struct fair_queue *q, const struct fair_item *newcomer)
 {
     struct fair_group *g = &q->root;
-    for (unsigned i = 0; g && i <= level; i++)
-        g = child_of(g, path[i]);
-    return g != nullptr;
+    bool is_own = true;
+    for (unsigned level = 0; level < FAIR_LEVELS; level++) {
+        struct fair_group *heaviest = RB_MAX(fair_burdens, &g->by_burden);
+        struct fair_group *own = is_own ? child_of(g, newcomer->path[level]) : nullptr;
+        is_own = own && own->burden + newcomer->burden >= heaviest->burden;
+        g = is_own ? own : heaviest;
+    }
+    return TAILQ_LAST(&g->items, fair_items);
 }
 
 struct fair_queue *fair_queue_new(void)

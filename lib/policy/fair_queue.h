@@ -18,12 +18,13 @@ enum { FAIR_CLASSES = 8 }; /* a class is below this, and is one bit in a set of 
 struct fair_group;
 struct fair_queue;
 
-/* The caller embeds this in its own record, and sets the first two fields. */
+/* The caller embeds this in its own record, and sets the first three fields. */
 struct fair_item {
     uint64_t path[FAIR_LEVELS];
     uint64_t cost;
+    uint64_t burden; /* what it takes of the queue's capacity */
     struct fair_group *group;
-    TAILQ_ENTRY(fair_item) link;
+    TAILQ_ENTRY(fair_item) link; /* the caller may use it while the item is not in the queue */
 };
 
 struct fair_queue *fair_queue_new(void);
@@ -36,7 +37,10 @@ struct fair_item *fair_queue_take(struct fair_queue *q, unsigned classes);
 void fair_queue_remove(struct fair_item *item);
 
 unsigned fair_queue_classes(const struct fair_queue *q); /* the set of those that have items */
-/* Returns whether an item waits whose path agrees with `path` down to `level`. */
-bool fair_queue_has(struct fair_queue *q, const uint64_t path[FAIR_LEVELS], unsigned level);
+/* Returns the item that fair_queue_take would remove from that class, or NULL. */
+struct fair_item *fair_queue_first(struct fair_queue *q, unsigned class);
+/* Returns the item that should leave a queue which `newcomer` has just overfilled: the last one of the group with the
+ * greatest burden, level by level. The newcomer's own group is chosen unless another is heavier by more than the newcomer. */
+struct fair_item *fair_queue_heaviest(struct fair_queue *q, const struct fair_item *newcomer);
 
 #endif

@@ -1,6 +1,6 @@
 /*
  * Decides when a leader's log takes another write. Nothing can overtake an entry of the log, so the log holds only what
- * commits soon. The other writes wait before it, where they take turns (server/txn/turns.c).
+ * commits soon. The other writes wait before it, where they take turns (server/txn/write_queue.c).
  *
  * There are two limits. The log window is the amount that commits within ADMISSION_DELAY_US. The pace is a lower rate, for a
  * write buffer that is nearly full or for a member that joins.
@@ -145,8 +145,8 @@ bool replica_write_buffer_nearly_full(const struct replica *replica)
 }
 
 /* Returns the footprint that may be proposed in options.backpressure_us, or 0 if there is no limit. The write buffer shrinks
- * only by whole memtables, and a busy disk takes seconds to flush one. If the buffer filled at full speed, all writes would be
- * refused for that long. Its last part is therefore filled slowly, and more slowly the less is left. */
+ * only by whole memtables, and a busy disk takes seconds to flush one. If the buffer filled at full speed, all writes would
+ * wait for that long. Its last part is therefore filled slowly, and more slowly the less is left. */
 static uint64_t allowance(const struct replica *replica)
 {
     const uint64_t answered = replica->write_buffer_bytes + replica->answered_footprint,
@@ -181,7 +181,7 @@ struct replica_admission replica_admission(const struct replica *replica, uint64
     const uint64_t ahead_us = replica->options.backpressure_us / PACE_STEPS;
     if (raft_state(replica->raft) != RAFT_LEADER || raft_handing_over(replica->raft) ||
         replica->shutting_down || replica->stalled || replica_refuses_clients(replica))
-        return (struct replica_admission){.window_bytes = size}; /* writes are refused at once */
+        return (struct replica_admission){.window_bytes = size}; /* it takes no writes at all */
     return (struct replica_admission){
         .window_bytes = size,
         .window_full = a->window.in_flight + replica->write_batch_bytes >= size ||

@@ -21,6 +21,7 @@
 #include "lib/kv/shard/shard.h"
 #include "lib/kv/txn/txn.h"
 #include "lib/replica/replica_internal.h"
+#include "lib/replica/writes.h"
 
 enum { REPLICA_GATHER_ENTRIES = 8 }; /* with fewer uncommitted ones, too few writes would gather */
 
@@ -130,6 +131,31 @@ enum replica_route replica_route_write(struct replica *replica, size_t bytes,
         return refuse(replica, a, ERR_OVERLOADED, "too many earlier writes are not applied yet");
     }
     return REPLICA_HERE;
+}
+
+enum replica_route replica_preview_route(struct replica *replica, size_t bytes,
+                                         enum command_need need, bool forwarded, raft_id *leader,
+                                         struct replica_answer *a)
+{
+    const enum replica_route found =
+        replica_route_write(replica, bytes, need, forwarded, leader, a);
+    replica->stats.refused -= found == REPLICA_REFUSE;
+    return found;
+}
+
+void replica_count_refusal(struct replica *replica)
+{
+    replica->stats.refused++;
+}
+
+uint64_t replica_buffer_used(const struct replica *replica)
+{
+    return replica->write_buffer_bytes + replica->pending_footprint + replica->answered_footprint;
+}
+
+uint64_t replica_buffer_max(const struct replica *replica)
+{
+    return replica->options.write_buffer_bytes_max;
 }
 
 /* Returns whether this node leads, and a write that it proposes now will be applied in the format, with

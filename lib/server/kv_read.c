@@ -12,7 +12,7 @@
 #include "lib/base/mem.h"
 #include "lib/kv/gaps.h"
 #include "lib/server/shard/shard_internal.h"
-#include "lib/server/txn/turns_internal.h"
+#include "lib/server/txn/write_queue_internal.h"
 
 enum {
     READ_BODY_MAX = 160 << 20, /* a page of 1 MiB, or a value of 16 MiB, with every byte escaped */
@@ -338,7 +338,7 @@ void kv_read_submit(struct server *s, struct api_call *call, const struct read_k
     r->encoder = call->rows;
     r->kind = kind;
     r->query = query;
-    r->work.bulky = turn_kind_of(q) == TURN_SCAN;
+    r->work.bulky = write_class_of(q) == WRITE_SCAN;
     r->at = kind->version ? kind->version(query) : q->read.at;
     r->has_at = kind->version ? r->at > 0 : q->read.has_at;
     r->by_cursor = scans(q) && q->scan.cursor.data;

@@ -1,4 +1,4 @@
-/* The path of a write to the log: it is proposed here, sent to the leader, or refused. */
+/* The path of a write to the log, and its result; see txn/write_queue_internal.h. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -7,17 +7,21 @@
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
+#include "lib/kv/command_rows.h"
 #include "lib/kv/txn/trial.h"
 #include "lib/replica/delete_limit.h"
+#include "lib/replica/writes.h"
 #include "lib/server/lease/renewal_groups_internal.h"
-#include "lib/server/txn/turns_internal.h"
+#include "lib/server/txn/write_queue_internal.h"
 #include "lib/server/writers_internal.h"
 #include "lib/threads/machine.h"
+
+enum { SMALL_BYTES = 2 << 10 };
 
 struct proposal {
     struct kv_request request; /* must be the first field */
     uint64_t delete_limit;     /* that of its entry */
-    enum turn_kind turn;
+    struct kv_write write;     /* `overdue_us` is 0 if it must not be repeated */
 };
 
 struct command command_of(const struct api_request *q)
@@ -49,50 +53,45 @@ static uint64_t deadline_of(const struct api_call *call)
     return clock_now_us() + call->request.timeout_ms * 1000;
 }
 
-static struct proposal *proposal_new(struct server *s, struct api_call *call, enum turn_kind turn,
-                                     uint64_t deadline_us)
+enum write_class write_class_of(const struct api_request *q)
 {
-    struct proposal *p = mem_zalloc(sizeof(*p));
-    struct kv_request *w = &p->request;
-    p->turn = turn;
-    w->server = s;
-    w->call = call;
-    w->replica.write = true;
-    w->replica.received_us = call->request.received_us;
-    w->replica.deadline_us = deadline_us;
-    return p;
+    struct txn_step step;
+    if (q->op != API_COMMAND || !q->command.command || q->command.command->op != COMMAND_TXN)
+        return WRITE_PLAIN;
+    if (txn_is_long(q->command.command->steps)) /* a trial would put it into the log twice */
+        return WRITE_LARGE;
+    for (struct txn_walk walk = {.rest = {q->command.command->steps}}; txn_walk_next(&walk, &step);)
+        if (step.end.len > 0 || step.kind == TXN_DELETE_RANGE || step.kind == TXN_REVOKE)
+            return WRITE_SCAN;
+    return WRITE_PLAIN;
 }
 
-static void propose(struct proposal *p, struct command *command, uint64_t served_revision)
+struct kv_write kv_write_of(struct api_call *call, uint64_t deadline_us)
 {
-    struct kv_request *w = &p->request;
-    if (p->turn == TURN_SCAN)
-        turns_scan_begins(w->server->turns);
-    w->replica.served_revision = served_revision;
-    replica_write_request(member_replica(w->server->member), &w->replica, command, clock_now_us());
-    p->delete_limit = command->delete_limit;
+    const struct command command = command_of(&call->request);
+    struct kv_write w = {.call = call,
+                         .class = write_class_of(&call->request),
+                         .need = command_need(&command),
+                         .bytes = command_encoded_bytes(&command),
+                         .overdue_us = clock_now_us() / 4 + deadline_us / 4 * 3,
+                         .deadline_us = deadline_us};
+    if (w.class == WRITE_PLAIN && w.need == COMMAND_RENEWS)
+        w.class = WRITE_RENEWAL;
+    else if (w.class == WRITE_PLAIN && w.bytes <= SMALL_BYTES)
+        w.class = WRITE_SMALL;
+    else
+        w.weight = w.bytes + (uint64_t)command_rows(&command) * COMMAND_ROW_BYTES;
+    return w;
 }
 
-void kv_write_propose(struct server *s, struct api_call *call, struct command *command)
+static void begin_as_large(struct server *s, const struct kv_write *w)
 {
-    propose(proposal_new(s, call, TURN_NONE, deadline_of(call)), command, 0);
+    struct kv_write large = kv_write_of(w->call, w->deadline_us);
+    large.class = WRITE_LARGE;
+    kv_write_resume(s, &large, WRITE_NEW);
 }
 
-static void send_to_leader(struct server *s, const struct turn *turn, uint64_t bytes, raft_id id)
-{
-    struct api_call *call = turn->call;
-    const struct member_address *leader = member_address_of(s->member, id);
-    struct api_error e;
-    if (!leader) {
-        api_error_set(&e, ERR_NO_LEADER, OUTCOME_NOT_APPLIED,
-                      "the leader's address is not known yet");
-        server_fail_here(s, call, &e);
-    } else if (call->request.redirect) {
-        server_redirect(s, call, leader);
-    } else {
-        forward_write(s, turn, bytes);
-    }
-}
+/* ---- refusals ---- */
 
 void kv_write_refuse(struct server *s, struct api_call *call, int code, const char *why)
 {
@@ -102,14 +101,21 @@ void kv_write_refuse(struct server *s, struct api_call *call, int code, const ch
     server_fail_here(s, call, &e);
 }
 
-static void refuse(struct server *s, struct api_call *call, const struct replica_answer *a)
+/* In a sharded store, the node that has the client waits for a move. */
+void kv_write_failed(struct server *s, const struct kv_write *w, const struct api_error *e)
+{
+    const bool passes = e->code == ERR_NO_LEADER || e->code == ERR_OVERLOADED ||
+                        (e->code == ERR_MOVING && server_shards(s)->revision == 0);
+    if (!passes || e->outcome != OUTCOME_NOT_APPLIED ||
+        !write_queue_defer(s->write_queue, w, false))
+        server_fail_here(s, w->call, e);
+}
+
+static void fail(struct server *s, const struct kv_write *w, const struct replica_answer *a)
 {
     struct api_error e;
     error_from_answer(&e, a);
-    if (a->code == ERR_MOVING && server_shards(s)->revision == 0)
-        mirror_hold_write(s, call);
-    else
-        server_fail_here(s, call, &e);
+    kv_write_failed(s, w, &e);
 }
 
 /* etcd's clients recognize the error by its exact text, so they find the advice only in the log. */
@@ -122,22 +128,69 @@ static void advise_on_delete(const struct delete_cost *cost, struct replica_answ
     log_warn("delete refused", "what=\"%s\"", a->message);
 }
 
-/* Returns true if the write waits for space. Otherwise it completes the refusal. */
-static bool awaits_space(struct server *s, const struct turn *turn, const struct command *command,
-                         const struct delete_cost *cost, struct replica_answer *refusal)
+/* The write waits if the members can free the space by themselves, or if another member with more of it takes over. */
+static void fail_for_space(struct server *s, const struct kv_write *w, struct replica_answer *a)
 {
-    uint64_t bytes = command_encoded_bytes(command) + (cost ? cost->bytes / REPLICA_COPIES : 0);
-    if (space_wait_takes(s->space_wait, turn, bytes, command_need(command) != COMMAND_ADDS))
-        return true;
-    if (replica_yield_for_space(member_replica(s->member), clock_now_us())) {
-        refusal->code = ERR_NO_LEADER;
-        snprintf(refusal->message, sizeof(refusal->message),
+    struct replica *replica = member_replica(s->member);
+    const uint64_t bytes = w->bytes + (w->cost ? w->cost->bytes / REPLICA_COPIES : 0);
+    const uint64_t now_us = clock_now_us(), since_us = w->call->request.received_us;
+    const bool deletes = w->need != COMMAND_ADDS;
+    if ((deletes || !replica_header(replica)->over_quota) &&
+        member_awaits_space(s->member, bytes, deletes, since_us, now_us) &&
+        write_queue_defer(s->write_queue, w, true))
+        return;
+    if (replica_yield_for_space(replica, now_us)) {
+        a->code = ERR_NO_LEADER;
+        snprintf(a->message, sizeof(a->message),
                  "leadership is being transferred to a member with more disk space");
-    } else if (cost && (command_need(command) != COMMAND_ADDS || refusal->message[0] == 0)) {
-        advise_on_delete(cost, refusal);
+    } else if (w->cost && (deletes || a->message[0] == 0)) {
+        advise_on_delete(w->cost, a);
     }
-    return false;
+    fail(s, w, a);
 }
+
+static void refuse_as_too_slow(struct server *s, const struct kv_write *w, uint64_t now_us)
+{
+    char why[sizeof(((struct replica_answer *)nullptr)->message)];
+    snprintf(why, sizeof(why),
+             "at the cluster's present speed, this write needs %" PRIu64
+             " ms to commit, which is more than is left of its timeout",
+             replica_commit_estimate_us(member_replica(s->member), w->bytes, now_us) / 1000);
+    kv_write_refuse(s, w->call, ERR_OVERLOADED, why);
+}
+
+static void refuse(struct server *s, const struct kv_write *w, struct write_verdict *v,
+                   uint64_t now_us)
+{
+    static const struct replica_answer buffer_full = {
+        ERR_OVERLOADED, OUTCOME_NOT_APPLIED, .retryable = true,
+        .message = "the write buffer is full: the disk cannot keep up with the writes"};
+    const enum write_obstacle obstacle = v->choice.obstacle;
+    struct api_error e;
+    if (obstacle == OBSTACLE_OUTLOOK || obstacle == OBSTACLE_BUFFER || obstacle == OBSTACLE_SEAL)
+        replica_count_refusal(member_replica(s->member));
+    else
+        write_queue_count_refusal(s->write_queue);
+    switch (obstacle) {
+    case OBSTACLE_SEAL: kv_write_refuse(s, w->call, ERR_MOVING, MIRROR_MOVING); return;
+    case OBSTACLE_SIZE: refuse_as_too_slow(s, w, now_us); return;
+    case OBSTACLE_CLASS: kv_write_refuse(s, w->call, ERR_OVERLOADED, TRIAL_BUSY); return;
+    case OBSTACLE_LOG:
+        kv_write_refuse(s, w->call, ERR_OVERLOADED,
+                        "the cluster receives more writes than it can commit");
+        return;
+    case OBSTACLE_BUFFER: v->refusal = buffer_full; break;
+    default: break;
+    }
+    if (v->refusal.code == ERR_DISK_FULL) {
+        fail_for_space(s, w, &v->refusal);
+        return;
+    }
+    error_from_answer(&e, &v->refusal);
+    server_fail_here(s, w->call, &e);
+}
+
+/* ---- proposing ---- */
 
 /* A promotion ends all sessions. A switch, a move or an adoption brings keys from a cluster whose age is not known here. */
 static bool has_foreign_keys(const struct state_header *h)
@@ -178,72 +231,105 @@ static void assume_since(const struct server *s, const struct api_request *q, st
         c->has_since = may_have_forgotten_sessions(s);
 }
 
-void kv_write_in_turn(struct server *s, const struct turn *turn, const struct delete_cost *cost)
+static void propose(struct server *s, const struct kv_write *w, struct command *command,
+                    uint64_t served_revision, uint64_t now_us)
 {
-    struct api_call *call = turn->call;
+    struct proposal *p = mem_zalloc(sizeof(*p));
+    struct replica_request *r = &p->request.replica;
+    p->write = *w;
+    p->write.cost = nullptr;
+    p->request.server = s;
+    p->request.call = w->call;
+    r->write = true;
+    r->received_us = w->call->request.received_us;
+    r->deadline_us = w->deadline_us;
+    r->served_revision = served_revision;
+    write_limits_charge(s->write_limits, w, now_us);
+    replica_write_request(member_replica(s->member), r, command, now_us);
+    p->delete_limit = command->delete_limit;
+}
+
+void kv_write_propose(struct server *s, struct api_call *call, struct command *command)
+{
+    const struct kv_write w = {call, .class = WRITE_PLAIN, .deadline_us = deadline_of(call)};
+    propose(s, &w, command, 0, clock_now_us());
+}
+
+/* Makes the checks that depend on the write's place in the log: its rights, its disk space and its shard. */
+static void admit(struct server *s, const struct kv_write *w, uint64_t now_us)
+{
     struct replica *replica = member_replica(s->member);
-    struct command command = command_of(&call->request);
+    struct command command = command_of(&w->call->request);
     struct replica_answer refusal;
-    raft_id leader = 0;
-    enum command_need need = command_need(&command);
-    const size_t bytes = command_encoded_bytes(&command);
-    enum replica_route route =
-        replica_route_write(replica, bytes, need, call->request.caller.member, &leader, &refusal);
-    const bool travels =
-        route == REPLICA_HERE || (route == REPLICA_FORWARD && !call->request.redirect);
-    if (travels && need != COMMAND_RENEWS && turns_hold(s->turns, turn, bytes))
-        return;
-    if (route == REPLICA_HERE)
-        assume_since(s, &call->request, &command);
-    /* The replica decides which delete limit the entry gets. */
-    command.delete_limit = 0;
-    if (route == REPLICA_HERE && !cost && turn->kind != TURN_NONE &&
-        replica_wants_cost(replica, &command, turn->kind == TURN_LARGE)) {
-        if (turn->kind == TURN_LARGE)
-            turns_measure(s->turns, turn);
+    uint64_t served_revision;
+    const bool large = w->class == WRITE_LARGE;
+    assume_since(s, &w->call->request, &command);
+    command.delete_limit = 0; /* the replica decides which one the entry gets */
+    if (!w->cost && (large || w->class == WRITE_SCAN) &&
+        replica_wants_cost(replica, &command, large)) {
+        if (large)
+            write_limits_measure(s->write_limits, w);
         else
-            kv_write_submit(s, call, TURN_LARGE, turn->deadline_us);
-        return;
-    }
-    if (route == REPLICA_HERE && !(cost ? replica_admits_cost(replica, &command, cost, &refusal)
-                                        : replica_admits(replica, &command, &refusal)))
-        route = REPLICA_REFUSE;
-    uint64_t served_revision = 0;
-    if (route == REPLICA_HERE && shards_admit_write(s, &command, &served_revision) != 0) {
-        refusal = (struct replica_answer){ERR_MOVING, OUTCOME_NOT_APPLIED, .retryable = true};
-        route = REPLICA_REFUSE;
-    }
-    if (route == REPLICA_REFUSE && refusal.code == ERR_DISK_FULL &&
-        awaits_space(s, turn, &command, cost, &refusal))
-        return;
-    if (route == REPLICA_HERE && need == COMMAND_ADDS)
-        member_found_space(s->member);
-    if (turn->kind != TURN_LARGE)
-        command.delete_limit = COMMAND_TRIAL;
-    switch (route) {
-    case REPLICA_HERE:
-        propose(proposal_new(s, call, turn->kind, turn->deadline_us), &command, served_revision);
-        break;
-    case REPLICA_FORWARD: send_to_leader(s, turn, bytes, leader); break;
-    case REPLICA_REFUSE: refuse(s, call, &refusal); break;
+            begin_as_large(s, w);
+    } else if (!(w->cost ? replica_admits_cost(replica, &command, w->cost, &refusal)
+                         : replica_admits(replica, &command, &refusal))) {
+        if (refusal.code == ERR_DISK_FULL)
+            fail_for_space(s, w, &refusal);
+        else
+            fail(s, w, &refusal);
+    } else if (shards_admit_write(s, &command, &served_revision) != 0) {
+        fail(s, w, &(struct replica_answer){ERR_MOVING, OUTCOME_NOT_APPLIED, .retryable = true});
+    } else {
+        if (w->need == COMMAND_ADDS)
+            member_found_space(s->member);
+        if (!large)
+            command.delete_limit = COMMAND_TRIAL;
+        propose(s, w, &command, served_revision, now_us);
     }
 }
 
-void kv_write_submit(struct server *s, struct api_call *call, enum turn_kind kind,
-                     uint64_t deadline_us)
+/* ---- the path ---- */
+
+void kv_write_resume(struct server *s, const struct kv_write *before, enum write_stage stage)
 {
-    const struct turn turn = {call, kind, deadline_us, false};
-    if (!write_probe_takes(s, &turn))
-        kv_write_in_turn(s, &turn, nullptr);
+    struct kv_write w = *before;
+    struct write_verdict v;
+    w.stage = stage;
+    if (!member_replica(s->member)) {
+        kv_write_refuse(s, w.call, ERR_SHUTTING_DOWN, "this node is shutting down");
+        return;
+    }
+    if (stage == WRITE_NEW && write_probe_takes(s, &w))
+        return;
+    const uint64_t now_us = clock_now_us();
+    const bool behind =
+        stage < WRITE_FIRST && write_queue_is_ahead(s->write_queue, w.class, now_us);
+    write_limits_judge(s->write_limits, &w, behind, now_us, &v);
+    switch (v.choice.action) {
+    case WRITE_PROPOSE: admit(s, &w, now_us); break;
+    case WRITE_WAIT: write_queue_add(s->write_queue, &w); break;
+    case WRITE_REFUSE: refuse(s, &w, &v, now_us); break;
+    case WRITE_FORWARD:
+        if (w.call->request.redirect)
+            server_redirect(s, w.call, member_leader(s->member));
+        else
+            forward_write(s, &w);
+        break;
+    }
 }
 
 void kv_write(struct server *s, struct api_call *call)
 {
     /* Only a forwarded transaction tells the leader that etcd's limits apply. */
-    if (api_needs_steps(&call->request) || call->request.value.len > s->options.value_bytes_max)
+    if (api_needs_steps(&call->request) || call->request.value.len > s->options.value_bytes_max) {
         txn_serve(s, call);
-    else if (!renewal_groups_take(s->groups, call, deadline_of(call)))
-        kv_write_submit(s, call, turn_kind_of(&call->request), deadline_of(call));
+        return;
+    }
+    const uint64_t deadline_us = deadline_of(call);
+    if (!renewal_groups_take(s->groups, call, deadline_us)) {
+        const struct kv_write w = kv_write_of(call, deadline_us);
+        kv_write_resume(s, &w, WRITE_NEW);
+    }
 }
 
 /* ---- the result ---- */
@@ -364,19 +450,19 @@ void kv_write_answered(struct kv_request *w, const struct replica_answer *a)
 {
     const struct proposal *p = (struct proposal *)w;
     int status = a->code == 0 ? a->result.status : 0;
-    if (p->turn == TURN_SCAN)
-        turns_scan_answered(w->server->turns, w->replica.index);
+    if (p->write.class == WRITE_SCAN)
+        write_limits_scan_answered(w->server->write_limits, w->replica.index);
     /* A refusal by the cluster's role or ranges is not stored in the session, so it is no result. */
     if (status == ERR_MOVING || status == ERR_STANDBY || status == ERR_WRONG_SHARD ||
         status == ERR_CROSS_SHARD)
-        refuse(w->server, w->call,
-               &(struct replica_answer){status, OUTCOME_NOT_APPLIED,
-                                        .retryable = status != ERR_CROSS_SHARD});
+        fail(w->server, &p->write,
+             &(struct replica_answer){status, OUTCOME_NOT_APPLIED,
+                                      .retryable = status != ERR_CROSS_SHARD});
     else if (trial_failed(p->delete_limit, status) && !a->result.replayed)
-        kv_write_submit(w->server, w->call, TURN_LARGE, w->replica.deadline_us);
+        begin_as_large(w->server, &p->write);
     else if (a->code == 0)
         finish_committed(w->server, w->call, &a->result);
     else
-        refuse(w->server, w->call, a);
+        fail(w->server, &p->write, a);
     mem_free(w);
 }

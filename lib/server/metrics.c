@@ -13,7 +13,7 @@
 #include "lib/net/tls/tls.h"
 #include "lib/server/archive_reports_internal.h"
 #include "lib/server/metrics_internal.h"
-#include "lib/server/txn/turns_internal.h"
+#include "lib/server/txn/write_queue_internal.h"
 #include "lib/threads/disk.h"
 
 static struct api_sample *add(struct samples *out, const struct metric *m)
@@ -154,7 +154,7 @@ static void consensus(const struct server *s, const struct replica *replica, str
 {
     const struct raft *raft = replica_raft(replica);
     const struct member_address *leader = member_leader(s->member);
-    const struct turns_stats queue = turns_stats(s->turns);
+    const struct write_queue_stats queue = write_queue_stats(s->write_queue);
     struct replica_stats f;
     replica_stats(replica, &f);
     const struct metric table[] = {
@@ -216,7 +216,7 @@ static void consensus(const struct server *s, const struct replica *replica, str
         {"raftkv_pending_writes", "gauge", "writes waiting for commit, including the queued ones",
          (double)(f.pending_writes + queue.writes)},
         {"raftkv_queued_writes", "gauge",
-         "writes waiting for their turn to enter the log or to be forwarded", (double)queue.writes},
+         "writes waiting for their turn, for a leader or for disk space", (double)queue.writes},
         {"raftkv_queued_write_bytes", "gauge", "size of the queued writes", (double)queue.bytes},
         {"raftkv_queue_refusals_total", "counter",
          "writes refused because the queue was full, or because they could not commit in time",

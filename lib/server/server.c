@@ -10,7 +10,7 @@
 #include "lib/server/lease/renewal_groups_internal.h"
 #include "lib/server/lease/renewals_internal.h"
 #include "lib/server/server_internal.h"
-#include "lib/server/txn/turns_internal.h"
+#include "lib/server/txn/write_queue_internal.h"
 #include "lib/server/writers_internal.h"
 
 /* ---- the end of a call ---- */
@@ -437,8 +437,8 @@ struct server *server_new(struct loop *loop, struct member *member,
     watchdog_start(s);
     s->watches = watches_new(s);
     s->locks = locks_new(s);
-    s->turns = turns_new(s);
-    s->space_wait = space_wait_new(s);
+    s->write_limits = write_limits_new(s);
+    s->write_queue = write_queue_new(s);
     s->renewals = renewals_new(s);
     s->groups = renewal_groups_new(s);
     s->passwords = passwords_new(loop);
@@ -463,7 +463,7 @@ void server_turn(struct server *s, uint64_t now_us)
     kv_read_turn(s);
     monotonic_reads_turn(s, now_us);
     watches_turn(s->watches, now_us);
-    turns_serve(s->turns);
+    write_queue_turn(s->write_queue);
     forward_turn(s, now_us);
     mirror_turn(s, now_us);
     shards_turn(s, now_us);
@@ -478,8 +478,7 @@ void server_stop(struct server *s)
     passwords_stop(s->passwords);
     renewals_stop(s->renewals);
     renewal_groups_stop(s->groups);
-    turns_stop(s->turns);
-    space_wait_stop(s->space_wait);
+    write_queue_stop(s->write_queue);
     mirror_stop(s->mover);
     kv_read_turn(s);
     forward_stop(s);
@@ -493,8 +492,8 @@ void server_free(struct server *s)
     logins_release(&s->logins);
     renewals_free(s->renewals);
     renewal_groups_free(s->groups);
-    turns_free(s->turns);
-    space_wait_free(s->space_wait);
+    write_queue_free(s->write_queue);
+    write_limits_free(s->write_limits);
     bundles_free(s->bundles);
     loop_timer_free(s->watchdog);
     loop_timer_free(s->waits_timer);

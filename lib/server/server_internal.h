@@ -18,7 +18,7 @@
  *   range_read.c  ranges with the options of etcd's API
  *   maintenance.c exports, hashes of the keys, and defragmentation
  *   read_state.c  the part of a read that runs on the state machine thread
- *   turns.c       the queue in which writes wait for their turn to enter the log
+ *   write_queue.c the queue in which writes wait; write_limits.c has the limits that they share
  *   renewals.c    the quotas of renewals for connections and users; renewal_groups.c lets renewals share an entry
  *   watchdog.c    reads that the state machine does not answer in time, or that wait for a version
  *   watch*.c      watches; see watch_internal.h
@@ -220,8 +220,8 @@ struct server {
     STAILQ_HEAD(switch_waits, switch_wait) before_switch; /* see guard_await_switch */
     struct watches *watches;
     struct locks *locks;
-    struct turns *turns;
-    struct space_wait *space_wait;
+    struct write_queue *write_queue;
+    struct write_limits *write_limits;
     struct renewals *renewals;
     struct passwords *passwords;
     struct logins logins;
@@ -432,8 +432,6 @@ void mirror_status_serve(struct server *s, struct api_call *call);
 void mirror_change_serve(struct server *s, struct api_call *call);
 void mirror_exchange_serve(struct server *s, struct api_call *call);
 void mirror_describe(const struct server *s, struct api_mirror *out);
-/* Takes a write that a sealed cluster has refused, and later passes it to kv_write again or ends it. */
-void mirror_hold_write(struct server *s, struct api_call *call);
 /* Returns 0 if the cluster's role allows the read. It runs on the state machine thread. */
 int mirror_judge_read(const struct kv_read *r, const struct state *state, struct err *err);
 /* If `e` is an ERR_STANDBY or ERR_MOVING, copies it to `out` with the message for clients. */

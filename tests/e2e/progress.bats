@@ -39,11 +39,11 @@ resident_mib() { # NODE
 }
 
 @test "a single node with a full write buffer is not writable" {
-    start_cluster 1 --enable-faults --write-buffer 8MiB
+    start_cluster 1 --enable-faults --write-buffer 8MiB --max-value-size 5MiB
     stall node1 kv.db
-    head -c 1000000 /dev/urandom >"$BATS_TEST_TMPDIR/large"
-    curl -s -X PUT --data-binary "@$BATS_TEST_TMPDIR/large" "$(url_of node1)/kv/large/[1-12]?timeout=200ms" >/dev/null
-    put_answers node1 429
+    head -c 5000000 /dev/urandom >"$BATS_TEST_TMPDIR/large" # smaller values would leave room for small writes
+    curl -s -X PUT --data-binary "@$BATS_TEST_TMPDIR/large" "$(url_of node1)/kv/large/[1-2]" >/dev/null
+    wait_until "$E2E_WAIT_SECONDS" put_answers node1 429 # a put is answered before it reaches the buffer
     problem_named node1 'write buffer is full'
     holds '.status == "degraded" and (.writable | not)'
     run -4 ctl doctor

@@ -108,21 +108,85 @@ static void closed_class_earns_no_credit(void)
     drain(q);
 }
 
+/* The quiet client's write is the larger one, so it has a turn only because the other client is charged for its own. */
+static void served_client_gives_up_its_turn(void)
+{
+    for (unsigned level = 0; level < FAIR_LEVELS; level++) {
+        struct fair_queue *q = fair_queue_new();
+        struct fair_item noisy[WRITERS], quiet = {.cost = 5 * SMALL / 2};
+        for (unsigned i = 0; i < WRITERS; i++) {
+            noisy[i] = (struct fair_item){.cost = SMALL};
+            fair_queue_add(q, &noisy[i]);
+        }
+        quiet.path[level] = 1;
+        fair_queue_add(q, &quiet);
+        case_row("level %u", level);
+        CHECK(fair_queue_first(q, 0) == &noisy[0]);
+        CHECK(fair_queue_take(q, ALL) == &noisy[0]);
+        CHECK(fair_queue_take(q, ALL) == &noisy[1]);
+        CHECK(fair_queue_first(q, (unsigned)quiet.path[FAIR_CLASS]) == &quiet);
+        CHECK(fair_queue_take(q, ALL) == &quiet);
+        drain(q);
+    }
+    case_row_done();
+}
+
+static void heaviest_client_loses_its_last_item(void)
+{
+    for (unsigned level = 0; level < FAIR_LEVELS; level++) {
+        struct fair_queue *q = fair_queue_new();
+        struct fair_item noisy[WRITERS], quiet = {.cost = SMALL, .burden = 4 * (uint64_t)SMALL};
+        for (unsigned i = 0; i < WRITERS; i++) {
+            noisy[i] = (struct fair_item){.cost = SMALL, .burden = SMALL};
+            fair_queue_add(q, &noisy[i]);
+        }
+        quiet.path[level] = 1;
+        fair_queue_add(q, &quiet);
+        case_row("level %u", level);
+        for (unsigned left = WRITERS; left > 8; left--) {
+            CHECK(fair_queue_heaviest(q, &quiet) == &noisy[left - 1]);
+            fair_queue_remove(&noisy[left - 1]);
+        }
+        CHECK(fair_queue_heaviest(q, &quiet) == &quiet);
+        drain(q);
+    }
+    case_row_done();
+}
+
 static bool same_path(const struct fair_item *a, const struct fair_item *b, unsigned level)
 {
     return memcmp(a->path, b->path, (level + 1) * sizeof(a->path[0])) == 0;
 }
 
-static void check_views(struct fair_queue *q, const struct fair_item *items, const uint64_t *added,
-                        const struct fair_item *asked, unsigned level)
+/* Returns the burden of the waiting items whose paths agree with that of `item` down to `level`. */
+static uint64_t burden_of(const struct fair_item *items, const uint64_t *added,
+                          const struct fair_item *item, unsigned level)
+{
+    uint64_t sum = 0;
+    for (unsigned i = 0; i < WRITERS; i++)
+        sum += added[i] && same_path(&items[i], item, level) ? items[i].burden : 0;
+    return sum;
+}
+
+static void check_heaviest(struct fair_queue *q, const struct fair_item *items,
+                           const uint64_t *added, const struct fair_item *newcomer, unsigned level)
+{
+    const struct fair_item *found = fair_queue_heaviest(q, newcomer);
+    const uint64_t burden = burden_of(items, added, found, level) +
+                            (same_path(found, newcomer, level) ? newcomer->burden : 0);
+    REQUIRE(added[found - items]);
+    for (unsigned i = 0; i < WRITERS; i++)
+        if (added[i] && (level == 0 || same_path(&items[i], found, level - 1)))
+            CHECK(burden_of(items, added, &items[i], level) <= burden);
+}
+
+static void check_classes(const struct fair_queue *q, const struct fair_item *items,
+                          const uint64_t *added)
 {
     unsigned classes = 0;
-    bool has = false;
-    for (unsigned i = 0; i < WRITERS; i++) {
+    for (unsigned i = 0; i < WRITERS; i++)
         classes |= added[i] ? 1U << items[i].path[FAIR_CLASS] : 0;
-        has |= added[i] && same_path(&items[i], asked, level);
-    }
-    REQUIRE(fair_queue_classes(q) == classes && fair_queue_has(q, asked->path, level) == has);
+    REQUIRE(fair_queue_classes(q) == classes);
 }
 
 static void random_operations(void)
@@ -139,8 +203,10 @@ static void random_operations(void)
             for (unsigned level = 0; level < FAIR_LEVELS; level++)
                 items[at].path[level] = prng_below(&g, 3);
             items[at].cost = 1 + prng_below(&g, LARGE);
+            items[at].burden = 1 + prng_below(&g, LARGE);
             fair_queue_add(q, &items[at]);
             added[at] = step;
+            check_heaviest(q, items, added, &items[at], (unsigned)prng_below(&g, FAIR_LEVELS));
         } else if (prng_chance(&g, 1, 3)) {
             fair_queue_remove(&items[at]);
             added[at] = 0;
@@ -156,7 +222,7 @@ static void random_operations(void)
                       added[i] >= added[item - items]);
             added[item - items] = 0;
         }
-        check_views(q, items, added, &items[at], (unsigned)prng_below(&g, FAIR_LEVELS));
+        check_classes(q, items, added);
     }
     drain(q);
 }
@@ -167,6 +233,9 @@ static const struct test_case cases[] = {
     {"a small write waits for at most one large one", small_write_waits_for_one_large_one},
     {"writers that come and go starve nobody", newcomers_starve_nobody},
     {"a class that had to wait earns no credit", closed_class_earns_no_credit},
+    {"a client that has been served gives up its turn", served_client_gives_up_its_turn},
+    {"the heaviest client loses its last item, until it is hardly heavier than the newcomer",
+     heaviest_client_loses_its_last_item},
     {"random operations keep the order within a path, and lose no item", random_operations},
 };
 CASES_MAIN(cases)

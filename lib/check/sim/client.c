@@ -161,7 +161,7 @@ static void write_here(struct sim_node *n, struct sim_op *op, const struct sim_r
     buf_release(&made.writes);
 }
 
-/* As in server/txn/turns.c, a write waits while the log takes none, and is refused if too little of its time is left.
+/* As in server/txn/write_queue.c, a write waits while the log takes none, and is refused if too little of its time is left.
  * Returns false if it may go on. */
 static bool hold_write(struct sim_node *n, struct sim_op *op, bool forwarded)
 {

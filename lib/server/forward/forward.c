@@ -11,7 +11,7 @@
 #include "lib/policy/forwarder.h"
 #include "lib/server/forward/bundles_internal.h"
 #include "lib/server/forward/commit_header.h"
-#include "lib/server/txn/turns_internal.h"
+#include "lib/server/txn/write_queue_internal.h"
 
 /* After this time, a node answers a query from its own knowledge. */
 enum { FORWARD_QUERY_MS = 1000 };
@@ -24,7 +24,8 @@ struct forward {
     struct server *server;
     struct api_call *call;
     struct server_attempt attempt;
-    struct flow_flight flight; /* zeros unless it is a write that turns.c counts */
+    struct kv_write write;     /* zeros unless it comes from forward_write */
+    struct flow_flight flight; /* of that write */
     struct link_call *carrier; /* the attempt's own call, or that of its bundle */
 };
 
@@ -41,37 +42,50 @@ static struct forward_view view_of(const struct server *s, uint64_t now_us)
 
 /* ---- ending the call ---- */
 
+/* Ends a write's attempt. Returns true if the write waits for another, because it has had no effect and a leader is expected. */
+static bool takes_back(struct forward *f, const struct api_response *response,
+                       const struct api_error *e)
+{
+    const struct server *s = f->server;
+    if (!f->write.call)
+        return false;
+    write_limits_forward_ends(s->write_limits, &f->write, &f->flight, response);
+    return e && e->outcome == OUTCOME_NOT_APPLIED &&
+           (e->code == ERR_NO_LEADER || e->code == ERR_SHUTTING_DOWN) &&
+           member_replica(s->member) && write_limits_miss_leader(s->write_limits, clock_now_us()) &&
+           write_queue_defer(s->write_queue, &f->write, false);
+}
+
 static void fail(void *server, struct forward_item *item, const struct replica_answer *answer,
                  bool timed_out)
 {
     struct server *s = server;
     struct forward *f = (struct forward *)item;
     struct api_error e;
-    turns_forward_ends(s->turns, &f->flight, nullptr);
-    s->forward_failed++;
-    s->timeouts += timed_out;
-    if (item->kind == FORWARD_QUERY) {
-        server_execute(s, f->call);
-    } else {
-        error_from_answer(&e, answer);
-        api_finish_error(f->call, &e);
+    error_from_answer(&e, answer);
+    if (!takes_back(f, nullptr, &e)) {
+        s->forward_failed++;
+        s->timeouts += timed_out;
+        if (item->kind == FORWARD_QUERY)
+            server_execute(s, f->call);
+        else
+            api_finish_error(f->call, &e);
     }
     mem_free(f);
 }
 
-static void relay(void *server, struct forward_item *item, const struct forward_result *result)
+static void relay(void *, struct forward_item *item, const struct forward_result *result)
 {
     struct forward *f = (struct forward *)item;
     struct api_response response = *(const struct api_response *)result->reply;
     struct api_timings timings;
-    const struct server *s = server;
-    turns_forward_ends(s->turns, &f->flight, &response);
     if (response.timings) {
         timings = *response.timings;
         api_timing_set(&timings, API_TIMING_FORWARD, clock_now_us() - item->submitted_us);
         response.timings = &timings;
     }
-    api_finish(f->call, &response);
+    if (!takes_back(f, &response, response.error))
+        api_finish(f->call, &response);
     mem_free(f);
 }
 
@@ -169,24 +183,22 @@ static struct forward_request describe(const struct server *s, const struct api_
         .timeout_ms = (uint32_t)q->timeout_ms};
     if (q->op == API_COMMAND) {
         request.bytes = q->command.command->steps.len;
-        request.scans = turn_kind_of(q) != TURN_NONE;
+        request.scans = write_class_of(q) != WRITE_PLAIN;
         if (command_need(q->command.command) == COMMAND_RENEWS)
             request.kind = FORWARD_RENEWAL;
     }
     return request;
 }
 
-static void submit(struct server *s, struct api_call *call, const struct forward_request *request,
-                   struct flow_flight flight)
+static void submit(struct forward *f, const struct forward_request *request)
 {
-    struct forward *f = mem_alloc(sizeof(*f));
+    struct server *s = f->server;
     const struct forward_view view = view_of(s, clock_now_us());
     struct err err;
-    *f = (struct forward){.server = s, .call = call, .flight = flight};
     if (forwarder_submit(s->forwarder, &f->item, request, &view, &err) != 0) {
-        turns_forward_ends(s->turns, &flight, nullptr);
+        takes_back(f, nullptr, nullptr);
+        api_refuse_err(f->call, &err);
         mem_free(f);
-        api_refuse_err(call, &err);
         return;
     }
     s->forwarded++;
@@ -195,20 +207,25 @@ static void submit(struct server *s, struct api_call *call, const struct forward
 void forward_call(struct server *s, struct api_call *call)
 {
     const struct forward_request request = describe(s, &call->request);
-    submit(s, call, &request, (struct flow_flight){});
+    struct forward *f = mem_alloc(sizeof(*f));
+    *f = (struct forward){.server = s, .call = call};
+    submit(f, &request);
 }
 
-void forward_write(struct server *s, const struct turn *turn, uint64_t bytes)
+void forward_write(struct server *s, const struct kv_write *w)
 {
-    struct forward_request request = describe(s, &turn->call->request);
-    struct flow_flight flight = {};
+    struct forward_request request = describe(s, &w->call->request);
+    struct forward *f = mem_alloc(sizeof(*f));
     const uint64_t now_us = clock_now_us();
-    if (turn->granted)
-        request.timeout_ms =
-            (uint32_t)((turn->deadline_us > now_us ? turn->deadline_us - now_us : 0) / 1000 + 1);
-    if (turn->kind == TURN_NONE && request.kind != FORWARD_RENEWAL)
-        flight = turns_forward_begins(s->turns, bytes);
-    submit(s, turn->call, &request, flight);
+    const uint64_t left_ms = (w->deadline_us > now_us ? w->deadline_us - now_us : 0) / 1000 + 1;
+    if (left_ms < request.timeout_ms)
+        request.timeout_ms = (uint32_t)left_ms;
+    *f = (struct forward){.server = s,
+                          .call = w->call,
+                          .write = *w,
+                          .flight = write_limits_forward_begins(s->write_limits, w)};
+    f->write.cost = nullptr;
+    submit(f, &request);
 }
 
 /* ---- life cycle ---- */

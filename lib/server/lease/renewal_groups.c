@@ -2,7 +2,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/server/lease/renewal_groups_internal.h"
-#include "lib/server/txn/turns_internal.h"
+#include "lib/server/txn/write_queue_internal.h"
 
 enum {
     GROUP_RENEWALS = 16, /* their TTLs always fit into the numbers of an apply_result */
@@ -36,19 +36,27 @@ static void group_free(struct group *g)
 
 /* ---- the end ---- */
 
+static void propose_call(struct server *s, struct api_call *call, uint64_t deadline_us)
+{
+    const struct kv_write w = kv_write_of(call, deadline_us);
+    kv_write_resume(s, &w, WRITE_PROBED);
+}
+
 static void propose_each(struct server *s, struct group *g)
 {
     for (unsigned i = 0; i < g->count; i++)
-        kv_write_in_turn(s, &(struct turn){g->calls[i], TURN_NONE, g->earliest_us, false}, nullptr);
+        propose_call(s, g->calls[i], g->earliest_us);
 }
 
-/* Returns whether the group has had no effect, for a reason that need not hold for each of its leases. */
-static bool blames_a_lease(const struct api_response *r)
+/* Returns whether the group has had no effect, for a reason that need not hold for each of its renewals. Unlike the group,
+ * they can follow the leadership to another member. */
+static bool splits(const struct api_response *r)
 {
     if (!r->error)
         return r->written->status != 0;
     return r->error->code == ERR_WRONG_SHARD || r->error->code == ERR_CROSS_SHARD ||
-           r->error->code == ERR_MOVING;
+           r->error->code == ERR_MOVING ||
+           (r->error->code == ERR_NO_LEADER && r->error->outcome == OUTCOME_NOT_APPLIED);
 }
 
 static void answer_each(struct server *s, struct group *g, const struct api_response *response)
@@ -69,7 +77,7 @@ static void ended(void *server, struct api_call *inner, struct api_response *res
     struct group *g = (struct group *)inner;
     if ((response->error ? response->error->code : response->written->status) == ERR_MOVING)
         ((struct server *)server)->groups->alone_until_us = clock_now_us() + MOVE_US;
-    if (blames_a_lease(response))
+    if (splits(response))
         propose_each(server, g);
     else
         answer_each(server, g, response);
@@ -93,7 +101,7 @@ static void propose(struct server *s, struct group *g)
     q->caller.member = true;  /* so it is never forwarded or redirected */
     q->command.command = &g->command;
     q->command.counted_as = API_COMMAND;
-    kv_write_in_turn(s, &(struct turn){&g->inner.call, TURN_NONE, g->earliest_us, false}, nullptr);
+    propose_call(s, &g->inner.call, g->earliest_us);
 }
 
 static void propose_all(void *groups)

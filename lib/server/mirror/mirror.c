@@ -315,7 +315,6 @@ void mirror_turn(struct server *s, uint64_t now_us)
         m->load_us = 0;
         watch_again(m);
     }
-    mover_release_writes(m, now_us);
     mover_change_turn(m, now_us);
     if (!mover_is_current(m)) {
         load(m, now_us);
@@ -338,15 +337,13 @@ struct mover *mirror_new(struct server *s)
     struct mover *m = mem_zalloc(sizeof(*m));
     m->server = s;
     m->timer = loop_timer_new(s->loop, woken, m);
-    m->timer_us = m->held_until_us = UINT64_MAX;
-    TAILQ_INIT(&m->held);
+    m->timer_us = UINT64_MAX;
     return m;
 }
 
 void mirror_stop(struct mover *m)
 {
     m->term = 0;
-    mover_release_writes(m, clock_now_us());
     mover_change_turn(m, clock_now_us());
 }
 

@@ -65,10 +65,6 @@ struct mover {
     struct link_call call;
     struct link_choice partner; /* among record.urls */
     bool both_use_tls;          /* all members of both clusters have https URLs */
-
-    TAILQ_HEAD(, held_write) held; /* the writes that wait while the cluster is sealed */
-    uint32_t held_count;
-    uint64_t held_until_us; /* the earliest of their deadlines */
 };
 
 /* ---- mirror.c ---- */
@@ -99,9 +95,5 @@ void mover_ask(struct mover *m,
 /* ---- mirror_call.c ---- */
 
 void mover_change_turn(struct mover *m, uint64_t now_us);
-
-/* ---- mirror_refuse.c ---- */
-
-void mover_release_writes(struct mover *m, uint64_t now_us);
 
 #endif

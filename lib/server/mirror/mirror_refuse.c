@@ -1,61 +1,8 @@
-/*
- * What clients of a cluster that takes no writes experience. A sealed cluster soon takes writes again or becomes
- * a standby, so its leader holds them until it knows which.
- */
+/* What clients of a cluster that takes no writes are told. While it is sealed, their writes wait in txn/write_queue.c. */
 #include <stdio.h>
 #include <string.h>
 
-#include "lib/base/mem.h"
 #include "lib/server/mirror/mirror_internal.h"
-
-struct held_write {
-    TAILQ_ENTRY(held_write) link;
-    struct api_call *call;
-    uint64_t deadline_us;
-};
-
-void mirror_hold_write(struct server *s, struct api_call *call)
-{
-    struct mover *m = s->mover;
-    if (m->held_count == MEMBER_PENDING_WRITES || m->term == 0) {
-        api_refuse(call, ERR_MOVING, MIRROR_MOVING);
-        return;
-    }
-    struct held_write *w = mem_alloc(sizeof(*w));
-    w->call = call;
-    w->deadline_us = call->request.received_us + call->request.timeout_ms * 1000;
-    TAILQ_INSERT_TAIL(&m->held, w, link);
-    m->held_count++;
-    if (w->deadline_us < m->held_until_us)
-        m->held_until_us = w->deadline_us;
-    mover_wake(m, m->held_until_us);
-}
-
-/* A write that ends may cause others to be held, so the list is taken over first. */
-void mover_release_writes(struct mover *m, uint64_t now_us)
-{
-    const struct replica *replica = member_replica(m->server->member);
-    bool sealed = m->term > 0 && replica_header(replica)->mirror_role == MIRROR_SEALED;
-    TAILQ_HEAD(, held_write) all = TAILQ_HEAD_INITIALIZER(all);
-    if (m->held_count == 0)
-        return;
-    if (sealed && now_us < m->held_until_us) {
-        mover_wake(m, m->held_until_us);
-        return;
-    }
-    TAILQ_CONCAT(&all, &m->held, link);
-    m->held_count = 0;
-    m->held_until_us = UINT64_MAX;
-    for (struct held_write *w = TAILQ_FIRST(&all), *next; w; w = next) {
-        next = TAILQ_NEXT(w, link);
-        if (now_us >= w->deadline_us || m->term == 0)
-            api_refuse(w->call, ERR_MOVING, MIRROR_MOVING);
-        else
-            kv_write(m->server, w->call);
-        mem_free(w);
-    }
-    mover_wake(m, 0); /* the replica has had its turn in this iteration */
-}
 
 int mirror_judge_read(const struct kv_read *r, const struct state *state, struct err *err)
 {

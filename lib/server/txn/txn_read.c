@@ -4,7 +4,7 @@
 #include "lib/base/mem.h"
 #include "lib/kv/gaps.h"
 #include "lib/kv/txn/trial.h"
-#include "lib/server/txn/turns_internal.h"
+#include "lib/server/txn/write_queue_internal.h"
 
 enum { RESULTS_TIMEOUT_MIN_MS = 50 };
 
@@ -138,7 +138,7 @@ static void collected(void *server, struct api_call *inner, struct api_response 
 {
     struct collection *c = (struct collection *)inner;
     if (c->scans)
-        turns_scan_ends(((struct server *)server)->turns);
+        write_limits_scan_ends(((struct server *)server)->write_limits);
     c->response.results = read->results;
     c->response.results_gone = read->error != nullptr;
     server_finish_here(server, c->inner.outer, &c->response, clock_now_us());
@@ -160,9 +160,9 @@ static void collect_from_state(struct server *s, struct api_call *call,
         c->timings = *response->timings;
         c->response.timings = &c->timings;
     }
-    c->scans = turn_kind_of(&call->request) == TURN_SCAN;
+    c->scans = write_class_of(&call->request) == WRITE_SCAN;
     if (c->scans)
-        turns_scan_begins(s->turns);
+        write_limits_scan_begins(s->write_limits);
     inner_call_init(&c->inner, s, call, API_COMMAND, collected);
     q->command.counted_as = API_COMMAND;
     q->read.consistency = API_STALE; /* this node has applied the entry */

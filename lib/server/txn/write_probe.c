@@ -7,13 +7,13 @@
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/kv/txn/txn.h"
-#include "lib/server/txn/turns_internal.h"
+#include "lib/server/txn/write_queue_internal.h"
 
 enum { PROBE_ROWS = 10000, PROBE_BYTES = 16 << 20 }; /* that are read of each range */
 
 struct probe {
     struct inner_call inner; /* must be the first field */
-    struct turn turn;
+    struct kv_write write;
 };
 
 /* The read may outlast the request, so it has a copy of the keys. Each span is followed by the bytes of its two bounds. */
@@ -90,27 +90,25 @@ static void probed(void *server, struct api_call *inner, struct api_response *re
     struct probe *p = (struct probe *)inner;
     struct api_error e = read->error ? *read->error : (struct api_error){};
     e.outcome = OUTCOME_NOT_APPLIED;
-    if (!member_replica(s->member))
-        kv_write_refuse(s, p->turn.call, ERR_SHUTTING_DOWN, "this node is shutting down");
-    else if (e.code == ERR_CORRUPT || e.code == ERR_NO_LEADER || e.code == ERR_TIMEOUT)
-        server_fail_here(s, p->turn.call, &e);
+    if (e.code == ERR_CORRUPT || e.code == ERR_NO_LEADER || e.code == ERR_TIMEOUT)
+        kv_write_failed(s, &p->write, &e);
     else
-        kv_write_in_turn(s, &p->turn, nullptr);
+        kv_write_resume(s, &p->write, WRITE_PROBED);
     mem_free(p);
 }
 
-bool write_probe_takes(struct server *s, const struct turn *turn)
+bool write_probe_takes(struct server *s, const struct kv_write *w)
 {
     static const struct read_kind kind = {evaluate, respond, release, .any_role = true};
     const uint64_t now_us = clock_now_us();
     if (!member_leads_damaged(s->member))
         return false;
-    const struct command command = command_of(&turn->call->request);
+    const struct command command = command_of(&w->call->request);
     struct probe *p = mem_zalloc(sizeof(*p));
     struct api_request *q = &p->inner.call.request;
-    p->turn = *turn;
-    inner_call_init(&p->inner, s, turn->call, API_COMMAND, probed);
-    q->timeout_ms = (turn->deadline_us > now_us ? turn->deadline_us - now_us : 0) / 1000 + 1;
+    p->write = *w;
+    inner_call_init(&p->inner, s, w->call, API_COMMAND, probed);
+    q->timeout_ms = (w->deadline_us > now_us ? w->deadline_us - now_us : 0) / 1000 + 1;
     q->command.counted_as = API_COMMAND;
     q->read.consistency = API_STALE;
     kv_read_submit(s, &p->inner.call, &kind, spans_of(&command));
