@@ -10,6 +10,9 @@ enum {
     CALL_S = 65,
     RETRY_US = 200000,
     QUIET_PAUSE_US = 400000,
+    RIVAL_FACTOR = 2, /* of the size of its values */
+    RIVAL_SHARE =
+        32, /* it has one write open, and must complete one for so many of the noisy client */
     LOCK_TTL_S = 10,
     LOCK_LEASE = 7,
     STATUS_OK = 200,
@@ -47,6 +50,7 @@ struct writers {
     uint64_t bytes, until;
     unsigned started, running;
     uint64_t successes;
+    bool patient;
 };
 
 static int put_value(struct stream *s, const struct writers *w, unsigned key, const char *timeout)
@@ -82,7 +86,7 @@ static void run_writer(void *writers)
     if (w->until == 0)
         write_once(&s, w, key);
     while (os_now() < w->until) {
-        if (put_value(&s, w, key, "5s") != STATUS_OK)
+        if (put_value(&s, w, key, w->patient ? "60s" : "5s") != STATUS_OK)
             os_sleep(RETRY_US);
         else if (os_now() <= w->until)
             w->successes++;
@@ -111,12 +115,26 @@ void narrow_write_at_once(const struct node *n, unsigned count, uint64_t bytes)
     run_writers(&(struct writers){n, bytes, .running = count});
 }
 
+/* The rival is in the same class of the queue, and has the larger values. It therefore gets a turn only if the noisy client
+ * is charged for its own. */
 uint64_t narrow_write_noisily(const struct node *n, unsigned writers, uint64_t bytes,
                               uint64_t until)
 {
     struct writers w = {n, bytes, until, .running = writers};
+    struct writers rival = {
+        n, RIVAL_FACTOR * bytes, until, .started = writers, .running = 1, .patient = true};
+    os_thread(run_writer, &rival);
     run_writers(&w);
-    return w.successes;
+    while (rival.running > 0)
+        os_await(&rival, OS_NEVER);
+    tell("run", "%" PRIu64 " writes of the noisy client and %" PRIu64 " of its rival succeed",
+         w.successes, rival.successes);
+    if (rival.successes < w.successes / RIVAL_SHARE)
+        violated(PROMISE_PROGRESS, ALL_KEYS,
+                 "a second client gets too few turns: %" PRIu64
+                 " of its writes succeed, and %" PRIu64 " of the noisy client's",
+                 rival.successes, w.successes);
+    return w.successes + RIVAL_FACTOR * rival.successes;
 }
 
 /* ---- what has arrived ---- */
