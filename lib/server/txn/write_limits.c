@@ -5,6 +5,7 @@
 #include "lib/kv/txn/trial.h"
 #include "lib/member/availability.h"
 #include "lib/replica/delete_limit.h"
+#include "lib/replica/hand_over.h"
 #include "lib/replica/writes.h"
 #include "lib/server/txn/write_queue_internal.h"
 
@@ -41,8 +42,13 @@ struct write_limits {
     bool measuring;
 };
 
-static const struct flow_rules forward_rules = {FLOW_WINDOW_MIN_BYTES, FORWARD_FIRST_BYTES,
-                                                FORWARD_DELAY_US, 0};
+/* A write waits for up to two syncs at the leader, and for one here. Members usually have the same kind of disk. */
+static struct flow_rules forward_rules(const struct write_limits *l, uint64_t now_us)
+{
+    const struct replica *replica = member_replica(l->server->member);
+    return (struct flow_rules){FLOW_WINDOW_MIN_BYTES, FORWARD_FIRST_BYTES, FORWARD_DELAY_US,
+                               replica ? 3 * replica_sync_us(replica, now_us) : 0};
+}
 
 /* ---- the wait for a leader ---- */
 
@@ -158,9 +164,10 @@ static bool has_applied_awaited(const struct write_limits *l)
 static bool forwards_more(const struct write_limits *l, const struct flow_window *w,
                           uint64_t now_us)
 {
-    const bool lags = now_us > l->awaited_us + FORWARD_DELAY_US && !has_applied_awaited(l);
-    return lags ? w->in_flight < forward_rules.min_bytes
-                : flow_window_is_open(w, forward_rules, now_us);
+    const struct flow_rules rules = forward_rules(l, now_us);
+    const bool lags =
+        now_us > l->awaited_us + rules.delay_us + rules.round_trip_us && !has_applied_awaited(l);
+    return lags ? w->in_flight < rules.min_bytes : flow_window_is_open(w, rules, now_us);
 }
 
 void write_limits_judge(struct write_limits *l, const struct kv_write *w, bool behind,
@@ -197,8 +204,9 @@ struct flow_flight write_limits_forward_begins(struct write_limits *l, const str
 {
     if (w->class > WRITE_PLAIN)
         return (struct flow_flight){};
-    return flow_window_begin(&l->forwards[w->class], forward_rules, w->bytes + WRITE_COST,
-                             clock_now_us());
+    const uint64_t now_us = clock_now_us();
+    return flow_window_begin(&l->forwards[w->class], forward_rules(l, now_us),
+                             w->bytes + WRITE_COST, now_us);
 }
 
 void write_limits_forward_ends(struct write_limits *l, const struct kv_write *w,
@@ -212,7 +220,7 @@ void write_limits_forward_ends(struct write_limits *l, const struct kv_write *w,
         l->missed_us = 0;
     if (w->class > WRITE_PLAIN)
         return;
-    flow_window_end(&l->forwards[w->class], forward_rules, flight, served, now_us);
+    flow_window_end(&l->forwards[w->class], forward_rules(l, now_us), flight, served, now_us);
     if (served && member_replica(l->server->member) && has_applied_awaited(l)) {
         l->awaited_version = response->index;
         l->awaited_us = now_us;
