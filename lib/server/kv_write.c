@@ -66,6 +66,12 @@ enum write_class write_class_of(const struct api_request *q)
     return WRITE_PLAIN;
 }
 
+bool write_is_small(const struct api_request *q)
+{
+    const struct command command = command_of(q);
+    return command_encoded_bytes(&command) <= SMALL_BYTES;
+}
+
 struct kv_write kv_write_of(struct api_call *call, uint64_t deadline_us)
 {
     const struct command command = command_of(&call->request);

@@ -2,6 +2,7 @@
 #include "lib/base/mem.h"
 #include "lib/server/forward/bundle_codec.h"
 #include "lib/server/forward/bundles_internal.h"
+#include "lib/server/txn/write_queue_internal.h"
 
 enum {
     OPEN_MAX = 8,        /* only this many of the latest bundles take further writes */
@@ -20,6 +21,7 @@ struct bundle {
     struct api_request request;
     enum forward_kind kind;
     enum command_need need;
+    enum write_class class;
     raft_id leader;
     uint32_t longest_ms; /* of the writes' timeouts */
     struct buf body;
@@ -119,13 +121,14 @@ static bool takes(const struct bundle *b, const struct forward_item *item, uint3
 static struct bundle *bundle_for(struct bundles *all, const struct forward_item *item,
                                  const struct server_attempt *write, enum command_need need)
 {
+    const enum write_class class = write_is_small(write->request) ? WRITE_SMALL : WRITE_PLAIN;
     struct bundle *b = TAILQ_LAST(&all->unsent, bundle_list);
     if (!b)
         loop_timer_at(all->timer, all->in_flight < BUSY_BUNDLES
                                       ? 0
                                       : loop_now_us(all->server->loop) + GATHER_US);
     for (unsigned i = 0; b && i < OPEN_MAX; i++, b = TAILQ_PREV(b, bundle_list, link))
-        if (b->need == need && takes(b, item, write->timeout_ms))
+        if (b->need == need && b->class == class && takes(b, item, write->timeout_ms))
             return b;
     b = mem_alloc(sizeof(*b));
     *b = (struct bundle){.attempt = {.request = &b->request,
@@ -136,6 +139,7 @@ static struct bundle *bundle_for(struct bundles *all, const struct forward_item 
                          .request.op = API_BUNDLE,
                          .kind = item->kind,
                          .need = need,
+                         .class = class,
                          .leader = item->leader};
     buf_init(&b->body, BUNDLE_BYTES);
     TAILQ_INSERT_TAIL(&all->unsent, b, link);

@@ -2,7 +2,7 @@
  * Gathers the writes that a follower forwards in one loop iteration into bundles (bundle_codec.h).
  *
  * A bundle is answered when its last write has ended, and is abandoned as a whole. Writes therefore share one only if
- * they have the same kind, need and leader and nearly the same deadline, and a write that scans is sent alone.
+ * they have the same kind, need, class and leader and nearly the same deadline, and a write that scans is sent alone.
  */
 #ifndef RAFTKV_SERVER_BUNDLES_INTERNAL_H
 #define RAFTKV_SERVER_BUNDLES_INTERNAL_H

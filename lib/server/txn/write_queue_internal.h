@@ -42,6 +42,7 @@ struct kv_write {
 
 /* Returns WRITE_SCAN, WRITE_LARGE, or WRITE_PLAIN for all others. */
 enum write_class write_class_of(const struct api_request *q);
+bool write_is_small(const struct api_request *q); /* by its size alone */
 struct kv_write kv_write_of(struct api_call *call, uint64_t deadline_us);
 /* Ends the call, now or later. */
 void kv_write_resume(struct server *s, const struct kv_write *w, enum write_stage stage);
