@@ -58,11 +58,21 @@ void replica_note_write(struct replica *replica, uint64_t now_us)
     }
 }
 
+/* Returns the time for a roll of the log on a disk that is only as slow as those of the other members. */
+static uint64_t shared_roll_us(const struct replica *replica)
+{
+    const struct timing_comparison disks =
+        timing_compare(replica_timings(replica), raft_self(replica->raft), TIMING_DISK);
+    return REPLICA_ROLL_SYNCS * MIN(usual_sync_us(replica), disks.peers_us);
+}
+
 /* A slow disk is given more time, or it would appear to fail and recover with every write, or with every roll of the log. */
 uint64_t replica_write_limit_us(const struct replica *replica)
 {
     const uint64_t timeout_us = replica->options.raft.election_timeout_us;
     const uint64_t most_us = REPLICA_SLOW_TIMEOUTS * timeout_us;
+    if (REPLICA_ROLL_SYNCS * usual_sync_us(replica) > most_us)
+        return MAX(most_us, shared_roll_us(replica));
     if (replica->disk_state != DISK_QUICK)
         return most_us;
     return MIN(MAX(timeout_us, REPLICA_ROLL_SYNCS * usual_sync_us(replica)), most_us);
