@@ -33,10 +33,11 @@ light_units = $(call unit_programs,$(BUILD)/san,$(filter-out $(heavy_units),$(un
 part_unit-light = $(call run_units,$(light_units))
 part_nodes-healing-san = $(BUILD)/san/bin/raftkv-check nodes --layout healing --seeds 1..6 --jobs $(JOBS)
 part_nodes-archive-san = $(BUILD)/san/bin/raftkv-check nodes --layout archive --seeds 1..4 --jobs $(JOBS)
+part_nodes-load-short = $(checker) nodes --layout load --seeds 1..14 --coverage --jobs $(JOBS)
 part_races = $(submake) VARIANT=tsan $(BUILD)/tsan/races && $(BUILD)/tsan/races 3 >/dev/null
 part_e2e = $(call run_e2e,$(call programs_in,$(BUILD),$(BUILD)/san,$(BUILD)),!quick$(comma)!full$(comma)!long,$(E2E_JOBS))
 
-ci_parts = $(if $(light_units),unit-light) $(call of_subject,nodes-healing-san nodes-archive-san races) $(if $(e2e_files),e2e)
+ci_parts = $(if $(light_units),unit-light) $(call of_subject,nodes-healing-san nodes-archive-san nodes-load-short races) $(if $(e2e_files),e2e)
 ci_build = $(submake) all tools && $(submake) VARIANT=san CHECKERS=release all tools $(light_units)
 test-ci:
 	$(call require_parts,$(ci_parts),test)
@@ -93,6 +94,7 @@ part_nodes-healing = $(checker) nodes --layout healing --seeds 1..200 --coverage
 part_nodes-archive = $(checker) nodes --layout archive --seeds 1..200 --coverage --jobs $(JOBS)
 part_nodes-narrow = $(checker) nodes --layout narrow --seeds 1..64 --coverage --jobs $(JOBS)
 part_nodes-signals = $(checker) nodes --layout signals --seeds 1..450 --coverage --jobs $(JOBS)
+part_nodes-load = $(checker) nodes --layout load --seeds 1..280 --coverage --jobs $(JOBS)
 part_nodes-clones = $(checker) nodes --layout clones --seeds 1..300 --coverage --jobs $(JOBS)
 part_nodes-formats = $(checker) nodes --layout formats --seeds 1..1000 --coverage --jobs $(JOBS)
 part_nodes-san = $(BUILD)/san/bin/raftkv-check nodes --seeds 1..30 --jobs $(JOBS)
@@ -145,7 +147,7 @@ $(foreach n,$(museum_shares),$(eval part_museum-$(n) = \
 	$$(again) museum BUGS="$$$$(basename -s .patch tests/museum/*.patch | sed -n $(n)~$(words $(museum_shares))p | xargs)"))
 
 all_parts := manual clang flags lint unit-san fuzz points power sim-long nodes-long conversions nodes-space nodes-healing nodes-archive \
-	nodes-narrow nodes-signals nodes-clones nodes-formats nodes-san explore-long mirror-long hand-over shards-long moves histories odd e2e-release long kills memory join join-busy run-1 run-2 gray owners \
+	nodes-narrow nodes-signals nodes-load nodes-clones nodes-formats nodes-san explore-long mirror-long hand-over shards-long moves histories odd e2e-release long kills memory join join-busy run-1 run-2 gray owners \
 	etcd etcd34 etcd35 etcd-testing dropin buckets drill chart $(museum_shares:%=museum-%) debian13 package e2e-san-1 e2e-san-2 unit-tsan \
 	e2e-tsan-1 e2e-tsan-2 e2e-tsan-3 soak
 test-all: export RAFTKV_FULL = 1

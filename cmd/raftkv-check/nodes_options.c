@@ -8,9 +8,9 @@
 
 struct nodes_options nodes_options = {.reduce_ms = 60000};
 
-static const char *const layouts[] = {"any",    "cluster",    "mirror", "shards",  "quiet",
-                                      "etcd",   "conversion", "space",  "healing", "archive",
-                                      "narrow", "signals",    "clones", "formats", nullptr};
+static const char *const layouts[] = {
+    "any",     "cluster", "mirror", "shards",  "quiet",  "etcd",    "conversion", "space",
+    "healing", "archive", "narrow", "signals", "clones", "formats", "load",       nullptr};
 
 static const struct opt options[] = {
     {.name = "seed",
@@ -46,7 +46,7 @@ static const struct opt options[] = {
      .value = &nodes_options.layout,
      .argument = "WORD",
      .help = "what to simulate: any, cluster, mirror, shards, quiet, etcd, conversion, space, "
-             "healing, archive, narrow, signals, clones or formats",
+             "healing, archive, narrow, signals, clones, formats or load",
      .words = layouts,
      .fallback = "any"},
     {.name = "only",

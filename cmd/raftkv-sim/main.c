@@ -75,7 +75,8 @@ static int explain(struct err *err)
                                                  " --layout narrow",
                                                  " --layout signals",
                                                  " --layout clones",
-                                                 " --layout formats"};
+                                                 " --layout formats",
+                                                 " --layout load"};
     static struct nodes_result told;
     if (nodes_options.reduce_ms > 0)
         printf("seed %" PRIu64 " breaks the promise of %s; looking for a smaller run\n", setup.seed,

@@ -9,6 +9,7 @@
 #include "lib/check/nodes/fault/clones_internal.h"
 #include "lib/check/nodes/fault/faults_internal.h"
 #include "lib/check/nodes/fault/formats_internal.h"
+#include "lib/check/nodes/fault/load_internal.h"
 #include "lib/check/nodes/fault/narrow_internal.h"
 #include "lib/check/nodes/fault/signals_internal.h"
 #include "lib/check/nodes/fault/space_internal.h"
@@ -59,6 +60,7 @@ void coverage_init(void)
     signals_register();
     clones_register();
     formats_register();
+    load_register();
     changes_register();
     archivers_register();
     first_operation = json_object_size(numbers);
@@ -97,6 +99,7 @@ WRAP(void, api_finish, struct api_call *call, struct api_response *response)
 WRAP(void, server_submit, struct server *s, struct api_call *call)
 {
     world.result->situations[first_operation + call->request.op]++;
+    load_compute();
     real_server_submit(s, call);
 }
 

@@ -172,12 +172,17 @@ void limits_register(void)
     coverage_add(TRIM_BETWEEN_SLICES, true);
 }
 
-bool limit_is_small(const char *name)
+static const struct limit *limit_named(const char *name)
 {
     EACH_LIMIT(l)
         if (strcmp(l->name, name) == 0)
-            return choice_of(l)->small;
+            return l;
     check_failed("a known limit", __FILE__, __LINE__);
+}
+
+bool limit_is_small(const char *name)
+{
+    return choice_of(limit_named(name))->small;
 }
 
 /* Speeds are measured with the real limits, and the checks of full disks rely on all but the first. A write
@@ -207,13 +212,16 @@ void limits_draw(struct plan *plan)
                   limit_is_small("index_rows_step");
 }
 
+void limits_set(const char *name, uint64_t value)
+{
+    *choice_of(limit_named(name)) = (struct choice){.small = true, .everywhere = true, value};
+}
+
 void limits_shorten_log(void)
 {
     static const char *const names[] = {"trailing-entries", "compaction_entries", "pace_ms"};
-    EACH_LIMIT(l)
-        for (size_t i = 0; i < COUNT(names); i++)
-            if (strcmp(l->name, names[i]) == 0)
-                *choice_of(l) = (struct choice){.small = true, .everywhere = true, l->values[0]};
+    for (size_t i = 0; i < COUNT(names); i++)
+        limits_set(names[i], limit_named(names[i])->values[0]);
 }
 
 /* ---- putting it into effect ---- */

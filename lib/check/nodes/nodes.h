@@ -46,6 +46,7 @@ enum layout {
     LAYOUT_SIGNALS,
     LAYOUT_CLONES,
     LAYOUT_FORMATS,
+    LAYOUT_LOAD,
     LAYOUTS
 };
 

@@ -3,6 +3,7 @@
 
 #include "lib/check/nodes/fault/clones_internal.h"
 #include "lib/check/nodes/fault/formats_internal.h"
+#include "lib/check/nodes/fault/load_internal.h"
 #include "lib/check/nodes/fault/narrow_internal.h"
 #include "lib/check/nodes/fault/signals_internal.h"
 #include "lib/kv/state.h"
@@ -172,7 +173,8 @@ void plan_draw(void)
                                                  [LAYOUT_NARROW] = "narrow links",
                                                  [LAYOUT_SIGNALS] = "signals",
                                                  [LAYOUT_CLONES] = "clones",
-                                                 [LAYOUT_FORMATS] = "old formats"};
+                                                 [LAYOUT_FORMATS] = "old formats",
+                                                 [LAYOUT_LOAD] = "load"};
     struct plan *plan = &world.plan;
     struct prng chance = random_stream("plan", 0), *p = &chance;
     plan->layout = draw_layout(p);
@@ -222,6 +224,8 @@ void plan_draw(void)
         clones_plan(p, plan);
     if (plan->layout == LAYOUT_FORMATS)
         formats_plan(p, plan);
+    if (plan->layout == LAYOUT_LOAD)
+        load_plan(p, plan);
     draw_healing(plan);
     limits_draw(plan);
     tell("plan", "%s: %u x %u nodes, format %u%s%s%s, %u clients, %u watchers, %" PRIu64 " s",
@@ -246,7 +250,8 @@ bool plan_has_model(void)
 bool plan_has_scenes(const struct plan *plan)
 {
     return plan->layout == LAYOUT_NARROW || plan->layout == LAYOUT_SIGNALS ||
-           plan->layout == LAYOUT_CLONES || plan->layout == LAYOUT_FORMATS;
+           plan->layout == LAYOUT_CLONES || plan->layout == LAYOUT_FORMATS ||
+           plan->layout == LAYOUT_LOAD;
 }
 
 bool plan_has_damage(const struct plan *plan)

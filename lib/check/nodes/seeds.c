@@ -17,6 +17,7 @@
 #include "lib/base/temp_dir.h"
 #include "lib/check/nodes/fault/clones_internal.h"
 #include "lib/check/nodes/fault/formats_internal.h"
+#include "lib/check/nodes/fault/load_internal.h"
 #include "lib/check/nodes/fault/narrow_internal.h"
 #include "lib/check/nodes/fault/signals_internal.h"
 #include "lib/check/nodes/fault/space_internal.h"
@@ -117,6 +118,7 @@ void nodes_release(void)
            : world.plan.layout == LAYOUT_SIGNALS ? signals_run
            : world.plan.layout == LAYOUT_CLONES  ? clones_run
            : world.plan.layout == LAYOUT_FORMATS ? formats_run
+           : world.plan.layout == LAYOUT_LOAD    ? load_run
                                                  : run_seed);
     j->result.trace = os_trace();
     j->result.virtual_us = os_now();

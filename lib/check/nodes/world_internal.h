@@ -247,8 +247,9 @@ struct arguments node_command_line(const struct node *n);
 /* ---- limits.c ---- */
 void limits_register(void);
 void limits_draw(struct plan *plan);
-void limits_shorten_log(void); /* at all nodes; before limits_choose */
-void limits_choose(void);      /* puts them into effect, before the first node starts */
+void limits_set(const char *name, uint64_t value); /* at all nodes; before limits_choose */
+void limits_shorten_log(void);                     /* likewise */
+void limits_choose(void); /* puts them into effect, before the first node starts */
 void limits_add_options(struct arguments *a, struct prng *p);
 struct member_options;
 void limits_set_member(struct member_options *o); /* of the node that is starting */

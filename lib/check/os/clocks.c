@@ -48,17 +48,48 @@ uint64_t clock_deadline(const struct timespec *at)
     return clock_after(us > now_us ? us - now_us : 0);
 }
 
-/* Computing takes no virtual time, so work that is sliced by time would never be interrupted. RaftKV's readings of
+static struct processor {
+    uint64_t computed_us;     /* by os_compute */
+    uint64_t period, used_us; /* of the quota */
+} processors[OS_HOSTS_MAX];
+
+/* As in a control group, all threads of a process that has used its quota wait for the next period. */
+static void use_quota(uint64_t us)
+{
+    const struct os_host *h = os_host();
+    struct processor *p = &processors[h->number];
+    const uint64_t period = os.now / OS_QUOTA_PERIOD_US, end = (period + 1) * OS_QUOTA_PERIOD_US;
+    p->used_us = us + (period == p->period ? p->used_us : 0);
+    p->period = period;
+    if (h->quota_us > 0 && p->used_us >= h->quota_us) {
+        os_pause(os_process(), end);
+        os_sleep_until(end);
+    }
+}
+
+void os_compute(uint64_t us)
+{
+    os_sleep(us);
+    processors[os_host()->number].computed_us += us;
+    use_quota(us);
+}
+
+/* Other computing takes no virtual time, so work that is sliced by time would never be interrupted. RaftKV's readings of
  * the clock therefore advance it. Libraries use other clocks, and how often they read them changes nothing. */
 REPLACE(int, clock_gettime, clockid_t clock, struct timespec *out)
 {
     if (!os.current)
         return (int)syscall(SYS_clock_gettime, clock, out);
-    if (clock == CLOCK_BOOTTIME)
-        os.now += os_draw(os_draw(WORK_ODDS) == 0 ? os.options.work_us : 1);
+    if (clock == CLOCK_BOOTTIME) {
+        const uint64_t work_us = os_draw(os_draw(WORK_ODDS) == 0 ? os.options.work_us : 1);
+        os.now += work_us;
+        use_quota(work_us);
+    }
     bool wall = clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE;
     bool cpu = clock == CLOCK_THREAD_CPUTIME_ID || clock == CLOCK_PROCESS_CPUTIME_ID;
-    uint64_t us = wall ? wall_us(os_host(), os.now) : cpu ? os.now / 100 : monotonic_us(os_host());
+    uint64_t us = wall  ? wall_us(os_host(), os.now)
+                  : cpu ? os.now / 100 + processors[os_host()->number].computed_us
+                        : monotonic_us(os_host());
     *out = (struct timespec){.tv_sec = (time_t)(us / OS_S), .tv_nsec = (long)(us % OS_S) * 1000};
     return 0;
 }

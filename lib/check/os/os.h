@@ -17,7 +17,7 @@
 #define OS_MS    UINT64_C(1000)
 #define OS_S     UINT64_C(1000000)
 
-enum { OS_HOSTS_MAX = 64, OS_NAME_BYTES = 16 };
+enum { OS_HOSTS_MAX = 64, OS_NAME_BYTES = 16, OS_QUOTA_PERIOD_US = 100000 };
 
 struct os_options {
     uint64_t seed;
@@ -53,6 +53,7 @@ struct os_host {
     uint64_t stall_until;     /* syncs wait */
     uint64_t slow_until;      /* syncs take `slow_min_us` longer, and up to `slow_us` more */
     uint32_t slow_min_us, slow_us;
+    uint32_t quota_us;   /* the processor time that it may use in each period; 0: any */
     uint64_t full_until; /* see os_disk_limit */
     uint64_t disk_bytes;
     bool sync_fails; /* syncs fail */
@@ -122,10 +123,15 @@ void os_pause(struct os_process *p, uint64_t until);
 bool os_returned(const struct os_process *p); /* it has ended by returning from main */
 const struct os_usage *os_usage(const struct os_process *p);
 
+/* ---- clocks.c ---- */
+
+void os_compute(uint64_t us); /* sleeps, and counts that as processor time of the calling host */
+
 /* ---- sockets.c ---- */
 
 /* Resets each of the process's connections with a chance of one in `odds`. */
 void os_reset_connections(const struct os_process *p, unsigned odds);
+void os_socket_move(int fd, struct os_host *h); /* it will connect from that host */
 
 /* ---- links.c ---- */
 

@@ -283,6 +283,11 @@ REPLACE(int, socket, int family, int, int)
                                            : failure(EAFNOSUPPORT);
 }
 
+void os_socket_move(int fd, struct os_host *h)
+{
+    socket_of(fd)->host = h;
+}
+
 static struct socket *listener_at(const struct os_host *h, uint16_t port)
 {
     for (int i = 0; i < socket_end; i++)

@@ -74,6 +74,8 @@ static void dial(struct stream *s, const struct stream_request *r)
     s->port = r->port;
     s->grpc = !r->method;
     s->fd = socket(AF_INET, SOCK_STREAM, 0);
+    if (s->from)
+        os_socket_move(s->fd, s->from);
     s->connected = connect(s->fd, (const struct sockaddr *)&address, sizeof(address)) == 0;
     buf_clear(&s->input);
     buf_clear(&s->output);

@@ -7,6 +7,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "lib/check/nodes/fault/load_internal.h"
 #include "lib/check/nodes/inspection/inspection_internal.h"
 #include "lib/check/nodes/inspection/reports_internal.h"
 #include "lib/check/os/interpose.h"
@@ -180,6 +181,7 @@ WRAP(int, kv_writer_flush, struct kv_writer *w, const struct memtable *m, struct
 {
     struct node *n = node_current();
     aims_pass(AIM_FLUSH);
+    load_flush(memtable_data_bytes(m));
     if (!n || !damage_of(n)->flushes_wrongly || !state_upgraded(memtable_header(m)))
         return real_kv_writer_flush(w, m, digest, keys, err);
     facts[n - world.nodes].extra_event = (struct digest){os_now(), n->host->number};

@@ -1,4 +1,4 @@
-/* The clients of the layout `narrow`, which `signals` uses too. Their own links are fast. */
+/* The clients of the layout `narrow`, which `signals` and `load` use too. Their own links are fast. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -25,7 +25,10 @@ int narrow_request(struct stream *s, const struct node *n, const char *method, c
                    struct slice body)
 {
     const uint64_t began = os_now();
-    stream_begin(s, &(struct stream_request){n, PORT_HTTP, method, path, nullptr, .body = body});
+    json_t *headers = strcmp(method, "POST") == 0
+                          ? json_pack("{s:s}", "Content-Type", "application/json")
+                          : nullptr;
+    stream_begin(s, &(struct stream_request){n, PORT_HTTP, method, path, headers, .body = body});
     while (stream_advance(s, began + CALL_S * OS_S))
         continue;
     world.result->calls++;
