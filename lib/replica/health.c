@@ -225,9 +225,7 @@ bool replica_stall_is_excused(struct replica *replica, uint64_t now_us)
     const uint64_t waited_us = now_us - MIN(replica->commit_waits_us, now_us);
     if (replica->seen_state != RAFT_LEADER || replica->core_stalled)
         return false;
-    const bool unproven =
-        replica->stalled && raft_commit_index(replica->raft) <= raft_durable_index(replica->raft);
-    if (replica->commit_waits_us > 0 && (waited_us >= grace_us || unproven) &&
+    if (replica->commit_waits_us > 0 && (waited_us >= grace_us || replica->stalled) &&
         (replica->stalled || replica->persist_done < replica->persist_issued) &&
         other_disks_hang(replica, now_us))
         replica->excused_until_us =
