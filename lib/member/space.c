@@ -17,6 +17,7 @@
 #include "lib/member/snapshots_internal.h"
 #include "lib/policy/flush_progress.h"
 #include "lib/policy/memtable_size.h"
+#include "lib/replica/hand_over.h"
 #include "lib/store/state/kv_link.h"
 
 enum {
@@ -156,6 +157,15 @@ static raft_index stored_by_all(const struct member *me, raft_index index)
     return index;
 }
 
+/* A roll stops the log for about seven syncs, so a slow disk gets larger segments. */
+static uint64_t wanted_segment_bytes(const struct member *me, uint64_t now_us)
+{
+    constexpr uint64_t step_us = 8000;
+    constexpr uint64_t steps_max = 8;
+    const uint64_t steps = replica_sync_us(me->replica, now_us) / step_us;
+    return log_segment_bytes_default * min_u64(max_u64(steps, 1), steps_max);
+}
+
 /* Limits the log that is kept before the checkpoint. That log only helps slow followers, so on a
  * small disk less is kept and the space goes to clients. The log can be compacted only after a
  * flush, and repeated writes to a few keys never fill a memtable, so a growing log also triggers
@@ -170,7 +180,7 @@ static void bound_log(struct member *me, const struct log_store_stats *log, uint
         max_u64(above(me->least_free + log->file_bytes, reserve) / SPACE_LOG_SHARE, least);
     uint64_t keep = min_u64(MEMBER_TRAILING_BYTES, share);
     uint64_t segment = max_u64(above(me->least_free, reserve) / SPACE_LOG_SHARE, least);
-    segment = min_u64(segment, log_segment_bytes_default);
+    segment = min_u64(segment, wanted_segment_bytes(me, now_us));
     bool pinned = above(log->file_bytes, share) > 2 * segment;
     me->log_excess = above(log->file_bytes, keep);
     disk_segment_bytes(me->disk, (uint32_t)segment);
