@@ -402,6 +402,8 @@ struct api_responder {
     bool (*event)(struct api_call *call, const struct api_response *event);
     /* Returns whether the client has cancelled the call or disconnected. */
     bool (*gone)(const struct api_call *call);
+    /* Optional: whether the client has closed its side, which is all that shows of one that has given up over HTTP/1. */
+    bool (*ended)(const struct api_call *call);
 };
 
 typedef void api_finisher(void *server, struct api_call *call, struct api_response *response);

@@ -174,6 +174,11 @@ static bool gone(const struct api_call *call)
     return http_request_gone(r) || (call->request.op == API_LOCK && http_request_ended(r));
 }
 
+static bool has_ended(const struct api_call *call)
+{
+    return http_request_ended(((const struct http_exchange *)call)->http);
+}
+
 /* ---- the request ---- */
 
 static void reject(struct http_exchange *x, const struct err *err)
@@ -198,7 +203,7 @@ static int check_unfenced(const struct http_exchange *x, struct err *err)
 void exchange_begin(struct http_api *api, const struct operation_route *route,
                     struct http_request *r, struct slice argument, const struct api_caller *caller)
 {
-    static const struct api_responder responder = {.done = done, .gone = gone};
+    static const struct api_responder responder = {.done = done, .gone = gone, .ended = has_ended};
     struct http_exchange *x = mem_zalloc(sizeof(*x));
     struct err err;
     x->api = api;

@@ -158,10 +158,16 @@ static bool outer_gone(const struct api_call *call)
     return outer && guard_unwanted(outer);
 }
 
+static bool outer_ended(const struct api_call *call)
+{
+    const struct api_call *outer = ((const struct inner_call *)call)->outer;
+    return outer && outer->responder->ended && outer->responder->ended(outer);
+}
+
 void inner_call_init(struct inner_call *inner, struct server *s, struct api_call *outer,
                      enum api_op op, api_finisher *ended)
 {
-    static const struct api_responder responder = {.gone = outer_gone};
+    static const struct api_responder responder = {.gone = outer_gone, .ended = outer_ended};
     const struct api_request *q = &outer->request;
     inner->outer = outer;
     inner->call = (struct api_call){

@@ -56,6 +56,22 @@ has_queued() { # NODE COUNT
     replied 200
 }
 
+@test "a waiting write is dropped when its client gives up" {
+    local other pid
+    start_cluster 3 --election-timeout 1s
+    other=$(followers | head -n 1)
+    kill_node "$(leader)"
+    curl -s -X PUT -d x "$(url_of "$other")/kv/abandoned?timeout=30s" 3>&- &
+    pid=$!
+    wait_until "$E2E_WAIT_SECONDS" has_queued "$other" 1
+    kill "$pid"
+    wait "$pid" || true
+    http PUT "$other" '/kv/next?timeout=30s' -d x
+    replied 200
+    http GET "$other" /kv/abandoned
+    replied 404
+}
+
 @test "a node that is cut off holds no write" {
     local left name
     start_cluster 3 --election-timeout 1s

@@ -11,6 +11,7 @@
 enum {
     POLL_US = 5000,
     DEFER_US = 50000,
+    ENDED_US = 100000, /* after this wait, a client that has closed its side counts as gone */
     RELEASE_US = 5000, /* the time that released writes may take in one loop iteration */
     /* A forwarded write occupies one of its member's few connections, and this node does not learn when its
      * client leaves. Only this many of the class WRITE_LARGE may therefore wait. */
@@ -105,11 +106,19 @@ static struct kv_write dismiss(struct write_queue *q, struct fair_item *item)
     return w;
 }
 
+/* The write of a client that has given up must not overtake that client's next one. */
+static bool is_abandoned(const struct api_call *call)
+{
+    const struct api_responder *r = call->responder;
+    return r->gone(call) ||
+           (r->ended && clock_now_us() > call->request.received_us + ENDED_US && r->ended(call));
+}
+
 static void release(struct write_queue *q, struct fair_item *item)
 {
     const bool deferred = item->path[FAIR_CLASS] == CLASS_DEFERRED;
     const struct kv_write w = dismiss(q, item);
-    if (w.call->responder->gone(w.call))
+    if (is_abandoned(w.call))
         kv_write_refuse(q->server, w.call, ERR_TIMEOUT, "the client has disconnected");
     else
         kv_write_resume(q->server, &w, deferred ? WRITE_NEW : WRITE_FIRST);
