@@ -633,8 +633,10 @@ static bool socket_open(struct gateway_exchange *g)
 static bool crowded_out(struct etcd_api *api, const struct etcd_method *method,
                         struct http_request *r)
 {
-    if (method->shape == ETCD_UNARY ||
-        shared_port_admits(api->port, etcd_method_occupant(method), true))
+    const enum occupant who = etcd_method_occupant(method);
+    /* Without a WebSocket, renewals end with those in the request's body. */
+    if (method->shape == ETCD_UNARY || (who == OCCUPANT_RENEWALS && !gateway_wants_socket(r)) ||
+        shared_port_admits(api->port, who, true))
         return false;
     etcd_count(api, method, GRPC_UNAVAILABLE);
     gateway_error_reply(r, &(struct gateway_error){.status = GRPC_UNAVAILABLE,

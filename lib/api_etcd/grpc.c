@@ -149,11 +149,21 @@ static bool turned_away(struct etcd_api *api, struct grpc_call *call, const stru
     return true;
 }
 
+/* A connection that is occupied under a wider limit gives no right to a narrower one, because the new call may outlast the others. */
+static bool may_occupy(const struct etcd_api *api, const struct grpc_call *call, enum occupant who)
+{
+    if (shared_port_admits(api->port, who, grpc_connection_occupied(call)))
+        return true;
+    for (const struct grpc_call *kept = nullptr; (kept = grpc_next_kept(call, kept)) != nullptr;)
+        if (etcd_method_occupant(etcd_method_named(kept->method)) <= who)
+            return true;
+    return false;
+}
+
 /* Keeps a call that is not unary open, or else refuses it and returns false. */
 static bool keep(struct etcd_api *api, struct grpc_call *call, const struct etcd_method *m)
 {
-    if (grpc_connection_occupied(call) ||
-        shared_port_admits(api->port, etcd_method_occupant(m), false))
+    if (may_occupy(api, call, etcd_method_occupant(m)))
         return grpc_keep_with_request(call);
     etcd_count(api, m, GRPC_UNAVAILABLE);
     grpc_reply(call,

@@ -11,10 +11,11 @@
     "the connections that this node has left are kept for short requests; try again later, or "    \
     "use another member"
 
+/* Each kind may occupy more connections than the one before it. */
 enum occupant {
     OCCUPANT_WATCH,
-    OCCUPANT_WAIT, /* a request for a lock, or a stream that ends by itself */
-    OCCUPANT_RENEWALS,
+    OCCUPANT_WAIT,     /* a request for a lock, or a stream that ends by itself */
+    OCCUPANT_RENEWALS, /* a stream of them */
 };
 
 /* Returns the number of occupied connections from which such a call may not occupy another. */
@@ -25,7 +26,7 @@ static inline uint64_t occupancy_max(enum occupant who, uint64_t connections)
     case OCCUPANT_WAIT: return connections - connections / 16;
     case OCCUPANT_RENEWALS: break;
     }
-    return UINT64_MAX;
+    return connections - connections / 32;
 }
 
 #endif

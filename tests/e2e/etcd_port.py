@@ -279,6 +279,8 @@ def watches_leave_room():
     assert [opens(h2, 1, "Watch/Watch") for h2 in kept] == [True] * 14 + [False]
     assert opens(kept[0], 3, "Watch/Watch")
     assert opens(kept[14], 3, "Lease/LeaseKeepAlive")
+    assert not opens(kept[14], 5, "Watch/Watch")
+    assert opens(kept[0], 5, "Watch/Watch")
     put(b"k")
     for h2 in kept[:2]:
         h2.client.shutdown(socket.SHUT_WR)

@@ -22,7 +22,7 @@ clients() { python3 -B "$REPO/tests/e2e/etcd_websocket.py" "$@"; } # SCENE URL A
     clients slow "$(client_url_of m1)"
 }
 
-@test "watches of both APIs together leave connections for writes, renewals and health checks" {
+@test "watches of both APIs and streams of renewals leave connections for writes, renewals and health checks" {
     ulimit -n 400
     start_members 1
     clients crowd "$(client_url_of m1)"

@@ -108,7 +108,7 @@ def until_no_watches():
 
 
 def crowd():
-    """The two kinds of watches share the connections of one port."""
+    """The two kinds of watches and the streams of renewals share the connections of one port."""
     def native():
         connection = http.client.HTTPConnection(URL.netloc, timeout=PATIENCE)
         connection.request("GET", "/watch?key=k", headers={"Accept": "application/x-ndjson"})
@@ -120,12 +120,15 @@ def crowd():
     sockets = [Socket() for _ in range(limit * 7 // 8 - len(streams))]
     assert {s.status for s in streams} == {200} and {s.status for s in sockets} == {101}
     assert (Socket().status, Socket("election/observe").status, native().status) == (503, 503, 429)
+    renewals = [Socket("lease/keepalive") for _ in range(limit - limit // 32 - limit * 7 // 8)]
+    assert {s.status for s in renewals} == {101} and Socket("lease/keepalive").status == 503
     assert call("lease/keepalive", ID=lease)["result"]["TTL"] == "600"
     fetch("GET", "/health")
     assert sockets[0].send(create("k")).result()["created"]
     assert put("k") == sockets[0].result()["header"]["revision"]
-    sockets[0].connection.sendall(frame(CLOSE))
-    sockets[0].ending()
+    for s in sockets[0], *renewals:
+        s.connection.sendall(frame(CLOSE))
+        s.ending()
     assert Socket().status == 101
 
 

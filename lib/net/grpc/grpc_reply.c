@@ -552,6 +552,18 @@ bool grpc_connection_occupied(const struct grpc_call *call)
     return c && c->lasting > 0;
 }
 
+const struct grpc_call *grpc_next_kept(const struct grpc_call *call, const struct grpc_call *after)
+{
+    const struct grpc_connection *c = ((const struct grpc_stream *)call)->connection;
+    if (!c)
+        return nullptr;
+    const struct grpc_stream *s =
+        after ? TAILQ_NEXT((const struct grpc_stream *)after, link) : TAILQ_FIRST(&c->streams);
+    while (s && !s->lasting)
+        s = TAILQ_NEXT(s, link);
+    return s ? &s->call : nullptr;
+}
+
 unsigned grpc_server_occupied(const struct grpc_server *s)
 {
     return s->occupied;

@@ -196,6 +196,8 @@ unsigned grpc_server_connections(const struct grpc_server *s);
 /* A connection is occupied while it has a kept call. */
 unsigned grpc_server_occupied(const struct grpc_server *s);
 bool grpc_connection_occupied(const struct grpc_call *call);
+/* Returns the kept call after `after` on the connection of `call`, or the first if `after` is NULL. Returns NULL at the end. */
+const struct grpc_call *grpc_next_kept(const struct grpc_call *call, const struct grpc_call *after);
 /* Closes all connections and frees the server. The handler must still reply to the calls that it
  * holds, and those replies are discarded. */
 void grpc_server_stop(struct grpc_server *s);
