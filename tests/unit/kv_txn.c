@@ -237,6 +237,49 @@ static const struct line dead_waiter[] = {
     {},
 };
 
+/* Lease 3 needs a whole tick, and is due at 1012 like the key c. The lock k is due at 1112. */
+#define LARGE_LEASE_AND_LOCK                                                                       \
+    {"upgrade 7", "ok"}, {"grant ttl=1000", "then grant(~3 1000)"},                                \
+        {"put a 1 lease=3; put b 1 lease=3",                                                       \
+         "then put(a@4~3) put(b@4~3) | +a=1@4/4#1~3 +b=1@4/4#1~3:1"},                              \
+        {"put c 1 ttl=1000", "then put(c@5~5) | +c=1@5/5#1~5"},                                    \
+        {"at=100 if version k 0; put k v ttl=1000", "then put(k@6~6) | +k=v@6/6#1~6"}
+
+static const struct line patient_lease[] = {
+    LARGE_LEASE_AND_LOCK,
+    {"at=2012 tick", "ok | !k"},
+    {"tick", "ok | !a !b"},
+    {},
+};
+
+static const struct line starved_lease[] = {
+    LARGE_LEASE_AND_LOCK,
+    {"at=2013 tick", "ok | !a !b"},
+    {"tick", "ok | !c !k"},
+    {},
+};
+
+static const struct line starved_lock[] = {
+    LARGE_LEASE_AND_LOCK,
+    {"at=2113 tick", "ok | !k"},
+    {"tick", "ok | !a !b"},
+    {},
+};
+
+static const struct line rest_beside_lock[] = {
+    {"upgrade 7", "ok"},
+    {"grant ttl=9000", "then grant(~3 9000)"},
+    {"put a 1 lease=3; put b 1 lease=3",
+     "then put(a@4~3) put(b@4~3) | +a=1@4/4#1~3 +b=1@4/4#1~3:1"},
+    {"put c 1 lease=3; put d 1 lease=3",
+     "then put(c@5~3) put(d@5~3) | +c=1@5/5#1~3 +d=1@5/5#1~3:1"},
+    {"if version k 0; put k v ttl=1000", "then put(k@6~6) | +k=v@6/6#1~6"},
+    {"at=1000 revoke lease=3", "then revoke(~3 2 yes) | -a -b"},
+    {"at=1012 tick", "ok | -c !k"},
+    {"tick", "ok | -d"},
+    {},
+};
+
 #define LOCK(waiter) waiter " if version k 0; put k v ttl=60000"
 static const struct line locks[] = {
     {LOCK("wait=1"), "then put(k@2~2) | +k=v@2/2#1~2"},
@@ -453,6 +496,10 @@ int main(void)
                    {"format 6 ends leases by their deadlines", lock_in_format_6},
                    {"format 7 ends a lock before a cache", lock_in_format_7},
                    {"a renewal makes a lease urgent", older_lock},
+                   {"a large lease waits a second for locks", patient_lease},
+                   {"a large lease then goes before them", starved_lease},
+                   {"a lock waits a second for large leases", starved_lock},
+                   {"the rest of a lease shares a tick with a lock", rest_beside_lock},
                    {"a silent waiter goes before a cache", dead_waiter}};
     for (size_t i = 0; i < sizeof(scripts) / sizeof(scripts[0]); i++) {
         for (int mode = 0; mode < KV_MODES; mode++)

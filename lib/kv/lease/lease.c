@@ -27,7 +27,8 @@ enum {
     NAME_BYTES = 1 + 8,
     DEADLINE_BYTES = 2 * NAME_BYTES,
     DRIFT_SHARE = 100,
-    DRIFT_MAX_MS = 1000
+    DRIFT_MAX_MS = 1000,
+    PATIENCE_MS = 1000 /* see starved_lease */
 };
 
 static const struct slice nothing = {nullptr, 0};
@@ -401,7 +402,8 @@ static bool expire(struct draft *d, uint64_t id, bool first, struct budget *budg
         return true;
     }
     struct row_list keys = hints(d, id, nothing, *budget);
-    bool is_large = keys.more, fits = first || !is_large;
+    const bool is_rest = has_urgent_order(d) && (lease.numbers[LEASE_FLAGS] & LEASE_ENDED);
+    bool is_large = keys.more, fits = first || !is_large || is_rest;
     if (fits) {
         if (!(lease.numbers[LEASE_FLAGS] & LEASE_ENDED)) {
             lease.numbers[LEASE_FLAGS] |= LEASE_EXPIRED;
@@ -468,6 +470,42 @@ static void expire_in_order(struct draft *d, enum system_kind order, uint64_t fr
     row_list_release(&due);
 }
 
+/* Returns the first deadline of an order if it has passed more than PATIENCE_MS ago. */
+static struct row_list first_overdue(struct draft *d, enum system_kind order, uint64_t from_ms)
+{
+    const uint8_t kind = (uint8_t)order;
+    struct system_bytes from, to;
+    const struct state_scan scan = {.prefix = slice_of(&kind, 1),
+                                    .start = system_name(&from, order, from_ms, nothing),
+                                    .end =
+                                        system_name(&to, order, d->now_ms - PATIENCE_MS, nothing),
+                                    .limit = 1};
+    return draft_scan(d, TABLE_SYSTEM, ROW_BARE, &scan);
+}
+
+/* Returns the lease that goes before the urgent ones, or 0. A lease with several keys may need a whole tick, and would hold up
+ * the ordinary order for as long as each tick has urgent work. It therefore goes first once it is overdue, unless an urgent
+ * deadline is overdue too. */
+static uint64_t starved_lease(struct draft *d, uint64_t from_ms)
+{
+    if (d->now_ms - from_ms <= PATIENCE_MS)
+        return 0;
+    struct row_list urgent = first_overdue(d, SYSTEM_URGENT, from_ms);
+    struct row_list ordinary = first_overdue(d, SYSTEM_DEADLINE, from_ms);
+    const struct slice name =
+        urgent.count == 0 && ordinary.count > 0 ? ordinary.rows[0].key : nothing;
+    uint64_t id = 0;
+    if (name.len == DEADLINE_BYTES && name.data[NAME_BYTES] == SYSTEM_LEASE) {
+        id = be64dec(name.data + NAME_BYTES + 1);
+        struct row_list keys = hints(d, id, nothing, (struct budget){2, COMMAND_DELETED_BYTES});
+        id = keys.count > 1 ? id : 0;
+        row_list_release(&keys);
+    }
+    row_list_release(&ordinary);
+    row_list_release(&urgent);
+    return id;
+}
+
 void deadlines_expire(struct draft *d)
 {
     struct budget budget = {d->state->options.tick_rows_max, COMMAND_DELETED_BYTES};
@@ -475,6 +513,9 @@ void deadlines_expire(struct draft *d)
     if (from_ms > d->now_ms || d->header.lease_grace_ms > d->now_ms || d->header.frozen_version > 0)
         return;
     d->header.next_expiry_ms = UINT64_MAX;
+    const uint64_t starved = has_urgent_order(d) ? starved_lease(d, from_ms) : 0;
+    if (starved > 0)
+        expire(d, starved, true, &budget);
     if (has_urgent_order(d))
         expire_in_order(d, SYSTEM_URGENT, from_ms, &budget);
     expire_in_order(d, SYSTEM_DEADLINE, from_ms, &budget);

@@ -203,8 +203,21 @@ static void run_out(struct sim *s, struct sim_lease *l)
                      s->model.entry.index, l->id, l->safe_us - at_us, l->ttl_ms);
 }
 
+/* Returns whether the first ordinary lease goes before the urgent ones: it has several keys and is over a second late, and
+ * they are not. */
+static bool is_starved(struct sim *s)
+{
+    constexpr uint64_t patience_ms = 1000;
+    const uint64_t late_ms = s->model.entry.time_ms - sim_min(s->model.entry.time_ms, patience_ms);
+    struct sim_lease *l;
+    struct sim_waiter *w;
+    return next_due(&s->model.leases, true, &l, &w) >= late_ms &&
+           next_due(&s->model.leases, false, &l, &w) < late_ms && l &&
+           __builtin_popcount(l->keys) > 1;
+}
+
 /* A tick divides the keys of a lease only if that lease is its first work, or has too many rows of
- * indexes by itself. */
+ * indexes by itself. In format 7, the rest of one that has ended takes what is left of any tick. */
 void sim_model_tick(struct sim *s)
 {
     const uint32_t most = s->plan.bounds.tick_rows_max;
@@ -212,10 +225,11 @@ void sim_model_tick(struct sim *s)
     struct sim_waiter *w;
     for (uint32_t left = most;
          left > 0 && !sim_model_indexed_a_step(s, 0) &&
-         (next_due(&s->model.leases, true, &l, &w) <= s->model.entry.time_ms ||
+         ((!(left == most && is_starved(s)) &&
+           next_due(&s->model.leases, true, &l, &w) <= s->model.entry.time_ms) ||
           next_due(&s->model.leases, false, &l, &w) <= s->model.entry.time_ms);) {
         uint32_t rows = l && l->keys != 0 ? (uint32_t)__builtin_popcount(l->keys) : 1;
-        if (rows > left && left < most)
+        if (rows > left && left < most && !(l && l->ended && sim_model_has_urgency(s)))
             return;
         if (w) {
             MARK(WAITER_EXPIRES);
