@@ -17,6 +17,7 @@
 #include "lib/member/peer_urls.h"
 #include "lib/member/timings.h"
 #include "lib/member/tls_names.h"
+#include "lib/replica/hand_over.h"
 
 enum { MEMBER_SECOND_US = 1000000 };
 
@@ -98,10 +99,12 @@ void member_wake(struct member *me)
         loop_timer_at(me->tick, replica_wake_us(me->replica));
 }
 
-static void note_computing(struct member *me, uint64_t now_us)
+static void note_progress(struct member *me, uint64_t now_us)
 {
     if (me->machine && machine_computes(me->machine, now_us))
         replica_apply_busy(me->replica, now_us);
+    if (me->disk)
+        replica_log_moved(me->replica, disk_synced_us(me->disk));
 }
 
 static void tick_due(void *argument)
@@ -110,7 +113,7 @@ static void tick_due(void *argument)
     if (me->replica && !member_paused(me)) {
         uint64_t now_us = clock_now_us();
         space_tick(me, now_us);
-        note_computing(me, now_us);
+        note_progress(me, now_us);
         replica_tick(me->replica, now_us, clock_wall_ms());
     }
 }
@@ -129,7 +132,7 @@ bool member_turn(struct member *me, uint64_t now_us)
     if (!me->replica || member_paused(me))
         return false;
     space_turn(me, now_us);
-    note_computing(me, now_us);
+    note_progress(me, now_us);
     upgrade_turn(me, now_us);
     change_guard_turn(me, now_us);
     replica_turn(me->replica, now_us, clock_wall_ms());

@@ -11,6 +11,8 @@ const struct timing_table *replica_timings(const struct replica *replica);
 
 /* Returns the time of a write of the log: the shorter of the last two, or that of the present one so far. */
 uint64_t replica_sync_us(const struct replica *replica, uint64_t now_us);
+/* Reports when a sync of the log's files last ended. One write may have to wait for many. */
+void replica_log_moved(struct replica *replica, uint64_t at_us);
 bool replica_rests(const struct replica *replica, uint64_t now_us);
 /* Reports when bytes of an entry last reached another member. */
 void replica_entries_moved(struct replica *replica, uint64_t at_us);

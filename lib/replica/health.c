@@ -12,6 +12,7 @@
 enum {
     REPLICA_COMMIT_TIMEOUTS = 2, /* election timeouts without a commit while entries wait */
     REPLICA_ROLL_SYNCS = 16,     /* a write that rolls the log takes fewer */
+    LATE_SYNCS = 3,              /* a single sync may take as long as so many usual ones */
     SHARED_SYNC_PART = 8,
 };
 
@@ -58,12 +59,21 @@ void replica_note_write(struct replica *replica, uint64_t now_us)
     }
 }
 
-/* Returns the time for a roll of the log on a disk that is only as slow as those of the other members. */
-static uint64_t shared_roll_us(const struct replica *replica)
+void replica_log_moved(struct replica *replica, uint64_t at_us)
+{
+    replica->log_moved_us = at_us;
+}
+
+/* Returns the time for the present write on a disk that is only as slow as those of the other members. The write may wait for
+ * a roll of the log, but only for as long as single syncs keep ending. */
+static uint64_t shared_limit_us(const struct replica *replica, uint64_t least_us)
 {
     const struct timing_comparison disks =
         timing_compare(replica_timings(replica), raft_self(replica->raft), TIMING_DISK);
-    return REPLICA_ROLL_SYNCS * MIN(usual_sync_us(replica), disks.peers_us);
+    const uint64_t sync_us = MIN(usual_sync_us(replica), disks.peers_us);
+    const uint64_t moved_us =
+        replica->log_moved_us - MIN(replica->persist_since_us, replica->log_moved_us);
+    return MIN(REPLICA_ROLL_SYNCS * sync_us, moved_us + MAX(least_us, LATE_SYNCS * sync_us));
 }
 
 /* A slow disk is given more time, or it would appear to fail and recover with every write, or with every roll of the log. */
@@ -72,7 +82,7 @@ uint64_t replica_write_limit_us(const struct replica *replica)
     const uint64_t timeout_us = replica->options.raft.election_timeout_us;
     const uint64_t most_us = REPLICA_SLOW_TIMEOUTS * timeout_us;
     if (REPLICA_ROLL_SYNCS * usual_sync_us(replica) > most_us)
-        return MAX(most_us, shared_roll_us(replica));
+        return MAX(most_us, shared_limit_us(replica, most_us));
     if (replica->disk_state != DISK_QUICK)
         return most_us;
     return MIN(MAX(timeout_us, REPLICA_ROLL_SYNCS * usual_sync_us(replica)), most_us);
@@ -225,8 +235,10 @@ bool replica_stall_is_excused(struct replica *replica, uint64_t now_us)
     const uint64_t waited_us = now_us - MIN(replica->commit_waits_us, now_us);
     if (replica->seen_state != RAFT_LEADER || replica->core_stalled)
         return false;
-    if (replica->commit_waits_us > 0 && (waited_us >= grace_us || replica->stalled) &&
-        (replica->stalled || replica->persist_done < replica->persist_issued) &&
+    /* A leader that keeps appending nearly always has a write outstanding, so only a late one is a sign of a pause. */
+    const bool is_late =
+        replica_sync_us(replica, now_us) > MAX(grace_us, 2 * usual_sync_us(replica));
+    if (replica->commit_waits_us > 0 && (replica->stalled || (is_late && waited_us >= grace_us)) &&
         other_disks_hang(replica, now_us))
         replica->excused_until_us =
             MAX(replica->excused_until_us, now_us + MIN(waited_us + 1, grace_us));
@@ -240,6 +252,23 @@ static uint64_t commit_limit_us(const struct replica *replica)
         if (replica->peers[i].condition == PEER_LOG_SLOW)
             timeouts = REPLICA_SLOW_TIMEOUTS;
     return timeouts * replica->options.raft.election_timeout_us;
+}
+
+/* A renewal is answered once it is committed, on this member's disk, and applied. replica_apply_busy covers a long apply. */
+uint64_t replica_renewals_stop_us(const struct replica *replica)
+{
+    if (replica->seen_state != RAFT_LEADER)
+        return UINT64_MAX;
+    if (replica->stalled || !replica_in_office(replica))
+        return 0;
+    if (replica->header.leases > 0 &&
+        (!replica_has_space(replica, 0, true) || !replica_others_have_space(replica, true) ||
+         replica_write_buffer_full(replica)))
+        return 0;
+    uint64_t since_us = replica->commit_waits_us > 0 ? replica->commit_waits_us : UINT64_MAX;
+    if (replica->persist_done < replica->persist_issued && !replica_only_probes(replica))
+        since_us = MIN(since_us, replica->persist_since_us);
+    return since_us == UINT64_MAX ? since_us : since_us + commit_limit_us(replica);
 }
 
 /* Followers learn only from this that their leader refuses writes. Every lasting refusal in

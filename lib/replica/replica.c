@@ -5,6 +5,7 @@
 #include "lib/replica/replica.h"
 
 #include <string.h>
+#include <sys/param.h>
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
@@ -45,6 +46,17 @@ static void note_cluster_time(struct replica *replica, uint64_t time_ms, uint64_
     }
     if (time_ms > replica->cluster_time_ms)
         replica->cluster_time_ms = time_ms;
+}
+
+/* Cluster time stands still while a leader cannot serve renewals, as it does without a leader. Otherwise a lease would end
+ * although its holder has tried to renew it in time. */
+static void pace_cluster_time(struct replica *replica, uint64_t now_us)
+{
+    const uint64_t stopped_us = MAX(replica->time_stops_us, replica->cluster_base_us);
+    if (now_us > stopped_us)
+        replica->cluster_base_us += now_us - stopped_us;
+    const uint64_t stops_us = replica_renewals_stop_us(replica);
+    replica->time_stops_us = MAX(stops_us, now_us);
 }
 
 /* The time that a disk needs for the bytes of a long transaction says nothing about its health, so the clock of such a
@@ -194,6 +206,7 @@ int replica_step(struct replica *replica, struct raft_event *event, struct entry
         replica_note_commit(replica, event->now_us);
         replica_admission_committed(replica, event->now_us);
     }
+    pace_cluster_time(replica, event->now_us);
     if (u.configuration_changed) { /* before anything is sent to a new member */
         replica_note_members(replica);
         replica->io.membership(replica->io.self, &replica->membership);
@@ -410,6 +423,7 @@ void replica_check_stall(struct replica *replica, uint64_t now_us)
     if (!replica->stalled)
         replica->stalled_us = now_us;
     replica->stalled = stalled;
+    pace_cluster_time(replica, now_us);
     const bool excused = replica_stall_is_excused(replica, now_us);
     event.ok = (stalled && !excused) || abstains(replica, now_us);
     if (event.ok != replica->core_stalled) {
@@ -499,6 +513,7 @@ void replica_turn(struct replica *replica, uint64_t now_us, uint64_t wall_ms)
     replica->now_us = now_us;
     replica->wall_ms = wall_ms;
     replica->wall_read_us = now_us;
+    pace_cluster_time(replica, now_us);
     if (replica->apply_due_us != 0 && !replica_is_idle(replica, now_us))
         replica_apply_committed(replica, now_us);
     replica_join_turn(replica, now_us);
@@ -520,6 +535,7 @@ uint64_t replica_cluster_time_ms(const struct replica *replica, uint64_t now_us)
 {
     if (replica_cluster_time_paused(replica))
         return replica->cluster_time_ms;
+    now_us = min_u64(now_us, replica->time_stops_us);
     /* replica_apply_busy may have moved the base into the future. */
     uint64_t by_clock =
         replica->cluster_base_ms + (now_us - min_u64(now_us, replica->cluster_base_us)) / 1000;
@@ -589,6 +605,7 @@ int replica_new(const struct replica_options *options, const struct replica_io *
     replica_header_changed(replica, &start->header);
     replica->auth = start->auth;
     replica->cluster_base_us = start->now_us;
+    replica->time_stops_us = UINT64_MAX;
     log_cache_init(&replica->cache, start->last_index + 1);
     log_marks_init(&replica->marks, start->marks, start->mark_count,
                    options->trailing_bytes / REPLICA_MARKS);

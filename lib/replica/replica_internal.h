@@ -294,7 +294,8 @@ struct replica {
     enum replica_disk_state disk_state;
     uint64_t slow_ended_us; /* when the last slow write ended */
     uint64_t syncs_us[2],
-        synced_us; /* the times of the last two syncs of the log, and the end of the last */
+        synced_us;         /* the times of the last two syncs of the log, and the end of the last */
+    uint64_t log_moved_us; /* see replica_log_moved */
     uint64_t persist_probe; /* the number of the last write of replica_probe_disk */
 
     /* The state machine. */
@@ -354,6 +355,7 @@ struct replica {
     uint64_t cluster_time_ms; /* the highest value in the applied entries */
     /* The cluster time and the local time at this leader's election. */
     uint64_t cluster_base_ms, cluster_base_us;
+    uint64_t time_stops_us; /* from this local time on, cluster time stands still */
     /* The last proposed entry that expires sessions. No other is proposed until it is applied. */
     raft_index expire_index;
 
@@ -621,6 +623,8 @@ bool replica_disk_unfit(const struct replica *replica, uint64_t now_us);
 bool replica_flush_hangs(const struct replica *replica, uint64_t now_us);
 /* Called after each step of a leader. */
 void replica_note_commit(struct replica *replica, uint64_t now_us);
+/* Returns the time from which this leader cannot serve renewals unless something changes: 0 if it cannot now, or UINT64_MAX. */
+uint64_t replica_renewals_stop_us(const struct replica *replica);
 
 /* zones.c */
 void replica_zones_header(struct replica *replica); /* the header has changed */

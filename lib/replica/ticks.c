@@ -241,7 +241,9 @@ uint64_t replica_ticks_wake_us(const struct replica *replica)
     if (due <= replica->cluster_time_ms)
         return 0;
     uint64_t wait_ms = due - sooner(due, replica->cluster_base_ms);
-    return wait_ms < UINT64_MAX / 2000 ? replica->cluster_base_us + wait_ms * 1000 : UINT64_MAX;
+    uint64_t wake_us =
+        wait_ms < UINT64_MAX / 2000 ? replica->cluster_base_us + wait_ms * 1000 : UINT64_MAX;
+    return wake_us <= replica->time_stops_us ? wake_us : UINT64_MAX;
 }
 
 static bool would_trim(const struct replica *replica, uint64_t keep_bytes)

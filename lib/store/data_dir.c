@@ -24,6 +24,7 @@
 #include "lib/store/inspect.h"
 #include "lib/store/sectors.h"
 #include "lib/store/sqlite/sum_list.h"
+#include "lib/store/sqlite/sync_clock.h"
 #include "lib/store/sqlite/write_pace.h"
 #include "lib/store/store_internal.h"
 
@@ -311,6 +312,7 @@ int data_dir_sync(struct data_dir *d, struct err *err)
     if (errnum)
         return err_errno(err, ERR_IO, errnum, "%s: cannot sync the directory", d->path);
     fault_directory_synced(d->path);
+    sync_clock_note();
     return 0;
 }
 

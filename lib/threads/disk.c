@@ -8,6 +8,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
+#include "lib/store/sqlite/sync_clock.h"
 #include "lib/threads/faults.h"
 
 enum {
@@ -36,6 +37,7 @@ struct disk {
     struct faults *faults;
     struct worker *worker;
     atomic_bool stopping, scarce;
+    atomic_uint_least64_t synced_us;
     atomic_uint segment_bytes; /* 0: the default */
     pthread_mutex_t mutex;     /* protects `stats`, `uncut` and `commit` */
     struct disk_stats stats;
@@ -352,6 +354,7 @@ static bool disk_batch(void *self, struct work_list *list)
     struct work *w;
     bool idle = STAILQ_EMPTY(list);
     int code = 0;
+    sync_clock_attach(&d->synced_us);
     writes_first(list);
     while ((w = STAILQ_FIRST(list)) != nullptr) {
         if (w->kind == DISK_WRITE) {
@@ -430,6 +433,11 @@ void disk_commit(struct disk *d, struct log_commit commit)
     pthread_mutex_lock(&d->mutex);
     d->commit = commit;
     pthread_mutex_unlock(&d->mutex);
+}
+
+uint64_t disk_synced_us(const struct disk *d)
+{
+    return atomic_load(&d->synced_us);
 }
 
 void disk_stats(struct disk *d, struct disk_stats *out)

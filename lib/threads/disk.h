@@ -86,6 +86,8 @@ void disk_scarce(struct disk *d, bool scarce);
 void disk_commit(struct disk *d, struct log_commit commit);
 /* Sets the size at which a segment of the log ends. Only whole segments can be deleted. */
 void disk_segment_bytes(struct disk *d, uint32_t bytes);
+/* Returns when the thread last ended a sync, also in the middle of a batch. */
+uint64_t disk_synced_us(const struct disk *d);
 void disk_stats(struct disk *d, struct disk_stats *out); /* all zeros if `d` is NULL */
 void disk_stop(struct disk *d);                          /* finishes the queued work first */
 

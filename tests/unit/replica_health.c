@@ -3,6 +3,7 @@
  * a leader knows when writes cannot commit.
  */
 #include "lib/policy/health.h"
+#include "lib/replica/hand_over.h"
 #include "tests/support/replica_rig.h"
 
 enum { VALUE = 100000, PLENTY = 1 << 30 };
@@ -327,6 +328,74 @@ static void slow_sync(struct rig *r)
         struct rig_node *n = &r->nodes[id];
         for (size_t left = n->write_count; left > 0; left--)
             rig_disk_one(r, id);
+    }
+}
+
+/* Returns timings in which all three members reach each other, and have equal disks. */
+static const struct timing_table *equal_timings(uint64_t sync_us)
+{
+    static struct timing_table t = {.count = 3, .leader = 1};
+    for (raft_id id = 1; id <= 3; id++) {
+        struct timing_row *row = &t.rows[id - 1];
+        *row = (struct timing_row){.id = id, .sync_us = sync_us};
+        for (raft_id to = 1; to <= 3; to++)
+            if (to != id)
+                row->links[row->link_count++] = (struct timing_link){to, LINK_WORKS, 100};
+    }
+    return &t;
+}
+
+/* Heartbeats pass, but no entries. The leader's disk is quick, and always has the next write. */
+static void busy_disk_excuses_nothing(void)
+{
+    struct replica_options o = rig_options();
+    o.hands_over = true;
+    struct rig *r = rig_new((struct rig_plan){.options = &o});
+    rig_elect(r, 1);
+    replica_set_timings(rig_replica(r, 1), equal_timings(1000));
+    r->nodes[1].hold.disk = r->held[1][2] = r->held[1][3] = true;
+    for (int i = 0; i < 140 && rig_leader(r) == 1; i++) {
+        hasty_put(r);
+        while (r->nodes[1].write_count > 1)
+            rig_disk_one(r, 1);
+        rig_run(r, RIG_HEARTBEAT);
+        for (struct rig_packet *p; (p = rig_find(r, RAFT_HEARTBEAT, 1, 0)) != nullptr;)
+            rig_deliver(r, p);
+        for (struct rig_packet *p; (p = rig_find(r, RAFT_APPEND, 1, 0)) != nullptr;)
+            rig_lose(r, p);
+    }
+    CHECK_EQ(replica_abstains_for(rig_replica(r, 1)), LEADERSHIP_STUCK);
+    rig_free(r);
+}
+
+/* All syncs take 1.2 election timeouts. The leader's write waits for some of them, as for a roll, and then its disk hangs. */
+static void slow_disk_is_judged_by_single_syncs(void)
+{
+    constexpr uint64_t sync_us = RIG_ELECTION * 6 / 5;
+    for (int syncs = 0; syncs <= 8; syncs += 8) {
+        case_row("%d syncs", syncs);
+        struct rig *r = rig_new((struct rig_plan){});
+        rig_elect(r, 1);
+        replica_set_timings(rig_replica(r, 1), equal_timings(sync_us));
+        hold_disks(r, true);
+        for (int i = 0; i < 2; i++) {
+            hasty_put(r);
+            slow_sync(r);
+        }
+        r->nodes[2].hold.disk = r->nodes[3].hold.disk = false;
+        rig_settle(r);
+        hasty_put(r);
+        for (int i = 0; i < syncs; i++) {
+            rig_run(r, sync_us);
+            replica_log_moved(rig_replica(r, 1), r->now_us);
+        }
+        rig_run(r, 3 * RIG_ELECTION);
+        CHECK(rig_leader(r) == 1 && obstacle(r, 1) == REPLICA_NO_OBSTACLE);
+        rig_run(r, 2 * RIG_ELECTION);
+        CHECK(rig_leader(r) > 1);
+        hold_disks(r, false);
+        rig_settle(r);
+        rig_free(r);
     }
 }
 
@@ -709,6 +778,10 @@ static const struct test_case cases[] = {
     {"… until the other disks form a majority", hung_leader_leaves_once_the_others_resume},
     {"a leader whose disk alone hangs leaves after one election timeout",
      lone_hung_leader_leaves_after_one_timeout},
+    {"a leader that cannot commit leaves although its disk is always writing",
+     busy_disk_excuses_nothing},
+    {"among slow disks, a write may take long only while single syncs end",
+     slow_disk_is_judged_by_single_syncs},
     {"a disk whose writes end late is called slow, not dead", slow_disk_is_called_slow},
     {"members elect a leader although a majority needs slow disks", slow_disks_elect},
     {"… but a refusal cuts the wait for their votes short", refusal_ends_wait_for_votes},

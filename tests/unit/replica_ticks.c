@@ -370,6 +370,64 @@ static void tick_overtakes_gathering_writes(void)
     rig_free(r);
 }
 
+static void pause_all_disks(struct rig *r, bool begins)
+{
+    for (raft_id id = 1; id <= 3; id++)
+        r->nodes[id].hold.disk = begins;
+}
+
+static void pause_other_disks(struct rig *r, bool begins)
+{
+    r->nodes[2].hold.disk = r->nodes[3].hold.disk = begins;
+}
+
+static void fill_all_disks(struct rig *r, bool begins)
+{
+    const uint64_t space = begins ? 0 : 1 << 30;
+    for (raft_id id = 3; id >= 1; id--) { /* the leader is last, or it would hand over */
+        replica_disk_space(rig_replica(r, id), space, space, r->now_us);
+        if (id > 1)
+            replica_peer_space(rig_replica(r, 1), id, begins ? PEER_SPACE_NONE : PEER_SPACE);
+    }
+}
+
+static void fill_write_buffer(struct rig *r, bool begins)
+{
+    replica_write_buffer_size(rig_replica(r, 1), begins ? UINT64_C(1) << 40 : 0, r->now_us);
+}
+
+/* The holder sends one renewal, which waits or is refused, and the next one after the obstacle has gone. */
+static void time_waits_for_renewals(void)
+{
+    static const struct {
+        const char *name;
+        void (*obstacle)(struct rig *, bool);
+    } rows[] = {
+        {"all disks pause", pause_all_disks},
+        {"the followers' disks pause", pause_other_disks},
+        {"all disks are full", fill_all_disks},
+        {"the write buffer is full", fill_write_buffer},
+    };
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        case_row("%s", rows[i].name);
+        struct rig *r = led(rig_options());
+        const raft_term term = raft_term_current(rig_core(r, 1));
+        run(r, 1, "grant ttl=2000");
+        rows[i].obstacle(r, true);
+        submit(r, 1, "renew lease=3");
+        rig_run(r, 5 * SECOND / 2);
+        CHECK(replica_wake_us(rig_replica(r, 1)) > r->now_us);
+        rows[i].obstacle(r, false);
+        rig_run(r, SECOND / 2);
+        REQUIRE(raft_term_current(rig_core(r, 1)) == term);
+        CHECK_EQ(run(r, 1, "renew lease=3").status, 0);
+        rig_run(r, 21 * SECOND / 10);
+        CHECK_EQ(header_of(r, 1)->leases, 0);
+        rig_free(r);
+    }
+    case_row_done();
+}
+
 static const struct test_case cases[] = {
     {"pending revocations are charged disk space, but renewals pass", sweeps_are_charged},
     {"many revocations at once are overload, and other writes pass", sweeps_leave_space},
@@ -377,6 +435,7 @@ static const struct test_case cases[] = {
     {"a lease ends just after its TTL, with few ticks", lease_ends_on_time},
     {"while leases are overdue, ticks do not wait for each other's commit", ticks_overlap},
     {"an election neither resets nor ends a lease", election_keeps_the_time},
+    {"a lease does not run out while the leader cannot serve renewals", time_waits_for_renewals},
     {"a lease ends even if no term lasts a tenth of its TTL", short_terms_add_up},
     {"a history of many seconds is trimmed without long pauses", old_history_goes_without_pauses},
     {"a compaction frees its own version only if it is to be complete",

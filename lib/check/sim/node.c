@@ -121,6 +121,7 @@ void sim_node_after(struct sim_node *n)
         n->due_us[SIM_DUE_TURN] = s->now_us + sim_draw(&s->state, 0, s->plan.turn_range_us);
     if (wake_us == 0)
         n->due_us[SIM_DUE_WAKE] = n->due_us[SIM_DUE_TURN];
+    audit_standstill(n);
     if (n->calls++ % SIM_AUDIT_CALLS == 0)
         audit_rest(n);
     sim_snapshot_poll(n);

@@ -1,6 +1,8 @@
 /* File and VFS methods that forward every call. */
 #include "lib/store/sqlite/vfs_wrap.h"
 
+#include "lib/store/sqlite/sync_clock.h"
+
 static sqlite3_file *real(sqlite3_file *file)
 {
     return ((struct wrapped_file *)(void *)file)->real;
@@ -24,7 +26,9 @@ static int wrapped_truncate(sqlite3_file *file, sqlite3_int64 bytes)
 }
 static int wrapped_sync(sqlite3_file *file, int flags)
 {
-    return real(file)->pMethods->xSync(real(file), flags);
+    const int code = real(file)->pMethods->xSync(real(file), flags);
+    sync_clock_note();
+    return code;
 }
 static int wrapped_size(sqlite3_file *file, sqlite3_int64 *bytes)
 {

@@ -257,10 +257,48 @@ void signals_play_all_slow(struct prng *p)
 }
 
 /* The disks resume at slightly different times. */
+static struct {
+    const struct node *node;
+    const char *path; /* of its renewals; NULL once it should stop */
+    bool runs;
+} holder;
+
+/* The holder of a lease repeats each renewal that fails, so it must never lose the lease. */
+static void hold_lease(void *)
+{
+    constexpr uint64_t interval_us = 300 * OS_MS;
+    constexpr int not_found = 404;
+    struct stream s = {};
+    for (; holder.path; os_sleep(interval_us))
+        if (narrow_request(&s, holder.node, "POST", holder.path, slice_str("")) == not_found)
+            violated(PROMISE_PROGRESS, ALL_KEYS,
+                     "a lease has ended although it was renewed on time");
+    stream_close(&s);
+    holder.runs = false;
+    os_notify(&holder);
+}
+
+static void begin_to_hold_lease(const struct node *n)
+{
+    struct stream s = {};
+    narrow_request(&s, n, "POST", "/leases", slice_str("{\"ttl\":\"3s\"}"));
+    json_t *answer = json_loadb((const char *)s.body.data, s.body.len, 0, nullptr);
+    const char *id = json_string_value(json_object_get(answer, "lease"));
+    if (!id)
+        violated(PROMISE_PROGRESS, ALL_KEYS, "%s grants no lease", n->host->name);
+    holder.node = n;
+    holder.path = text("/leases/%s/renew", id);
+    holder.runs = true;
+    json_decref(answer);
+    stream_close(&s);
+    os_thread(hold_lease, nullptr);
+}
+
 void signals_play_shared_pauses(struct prng *p)
 {
     const uint64_t began = os_now();
     const struct node *leader = signals_leader();
+    begin_to_hold_lease(one_in(p, 2) ? leader : signals_follower(p));
     for (int i = 0; i < PAUSES; i++) {
         const uint64_t pause_ms = between(p, 400, one_in(p, 2) ? 2500 : 8000);
         tell("fault", "all disks pause for %" PRIu64 " ms", pause_ms);
@@ -271,6 +309,8 @@ void signals_play_shared_pauses(struct prng *p)
         if (!signals_await_write(os_now() + SAMPLE_S * OS_S))
             violated(PROMISE_PROGRESS, ALL_KEYS, "no write succeeds after a pause of the disks");
     }
+    for (holder.path = nullptr; holder.runs;)
+        os_await(&holder, OS_NEVER);
 }
 
 /* The leader's disk is slow until it has left, which must be within that many seconds. Returns how long it has stayed. */

@@ -99,12 +99,43 @@ void audit_admission(struct sim_node *n, const struct sim_record *r, const struc
     audit_denial(n, r, refusal->code);
 }
 
-/* Cluster time must continue from that of the applied entries, at the rate of the leader's clock. */
+static uint64_t stood_us(const struct sim_node *n)
+{
+    return n->ledger.stood_us + sim_clock(n) - sim_min(n->ledger.stands_us, sim_clock(n));
+}
+
+/* Cluster time may stand still while renewals are refused, or have had to wait for two election timeouts. */
+void audit_standstill(struct sim_node *n)
+{
+    const struct raft *r = replica_raft(n->replica);
+    struct ledger *l = &n->ledger;
+    const uint64_t now_us = sim_clock(n);
+    if (raft_commit_index(r) == raft_last_index(r))
+        l->commit_waits_us = UINT64_MAX;
+    else if (raft_commit_index(r) != l->commit || l->commit_waits_us == UINT64_MAX)
+        l->commit_waits_us = now_us;
+    l->commit = raft_commit_index(r);
+    const bool lacks_space = l->delete_space <= AUDIT_COPIES * l->write_bytes ||
+                             audit_others_lack_space(n, true, false) || audit_buffer_full(n);
+    const bool refuses = !raft_leader_ready(r) || raft_handing_over(r) ||
+                         replica_stalled(n->replica) || replica_installing(n->replica) ||
+                         replica_refuses_clients(n->replica) || (l->has_leases && lacks_space);
+    const uint64_t since_us =
+        sim_min(l->commit_waits_us,
+                n->witness.durable < n->witness.issued ? n->witness.write_us : UINT64_MAX);
+    if (refuses)
+        l->stands_us = sim_min(l->stands_us, now_us);
+    else if (since_us != UINT64_MAX)
+        l->stands_us = sim_min(l->stands_us, sim_max(since_us + 2 * n->election_us, now_us));
+}
+
+/* Cluster time must otherwise continue from that of the applied entries, at the rate of the leader's clock. */
 void audit_time(struct sim_node *n, const struct command *c)
 {
     const struct ledger *l = &n->ledger;
     uint64_t led_for_ms = (sim_clock(n) - l->led_us) / 1000;
-    SIM_MUST(n, c->cluster_time_ms >= sim_max(l->time_ms, l->led_ms + led_for_ms),
+    uint64_t ran_ms = (sim_clock(n) - l->led_us - stood_us(n)) / 1000;
+    SIM_MUST(n, c->cluster_time_ms >= sim_max(l->time_ms, l->led_ms + ran_ms),
              "lets cluster time stand still or go backwards");
     SIM_MUST(n, c->cluster_time_ms <= l->led_max_ms + led_for_ms, "lets cluster time jump ahead");
     n->sim->time_max_ms = sim_max(n->sim->time_max_ms, c->cluster_time_ms);
@@ -134,6 +165,7 @@ static void begins_to_lead(struct sim_node *n, uint64_t now_us)
 {
     struct ledger *l = &n->ledger;
     l->led_us = now_us;
+    l->stood_us = 0;
     l->own_bytes = l->own_footprint = l->index_step = 0;
     for (raft_id id = 1; id <= SIM_NODES_MAX; id++)
         l->peers[id].condition = PEER_SOUND;
@@ -331,8 +363,11 @@ void audit_step(struct sim_node *n, const struct raft_event *event, const struct
     }
     for (raft_id id = 1; u->state_changed && id <= SIM_NODES_MAX; id++)
         l->peers[id].flows = false;
+    l->stood_us = stood_us(n); /* a standstill ends with the first step that has no reason for it */
+    l->stands_us = UINT64_MAX;
     if (u->state_changed && raft_state(replica_raft(n->replica)) == RAFT_LEADER)
         begins_to_lead(n, event->now_us);
+    audit_standstill(n);
     if (u->configuration_changed)
         l->left |= witness_sets_of(raft_configuration_latest(n->before)).members &
                    ~n->witness.sets.members;

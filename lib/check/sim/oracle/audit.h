@@ -68,6 +68,11 @@ struct ledger {
     /* When it became leader, its cluster time then, and the highest cluster time of any node
      * then. */
     uint64_t led_us, led_ms, led_max_ms;
+    /* For how long in that term its cluster time may have stood still, and from when it may do so next. */
+    uint64_t stood_us, stands_us;
+    raft_index commit;
+    uint64_t
+        commit_waits_us; /* since when entries have waited for `commit` to grow, or UINT64_MAX */
 
     raft_index applied, checkpointed;
     raft_index large_applying; /* the last entry with a delete limit that was handed over */
@@ -119,6 +124,7 @@ void audit_route(struct sim_node *n, size_t bytes, enum command_need need, bool 
 /* `refusal` is NULL if replica_admits has admitted the write. */
 void audit_admission(struct sim_node *n, const struct sim_record *r, const struct command *c,
                      const struct replica_answer *refusal);
+void audit_standstill(struct sim_node *n);                    /* after each call of the replica */
 void audit_time(struct sim_node *n, const struct command *c); /* a leader has stamped a command */
 void audit_command(struct sim_node *n, struct sim_op *op, const struct command *c);
 void audit_answer(struct sim_node *n, const struct sim_op *op, const struct replica_answer *a);
