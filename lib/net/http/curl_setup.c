@@ -23,7 +23,15 @@ enum {
     /* Earlier versions cannot reuse a connection that is HTTP/2 by prior knowledge
      * (https://github.com/curl/curl/issues/10634). */
     VERSION_REUSING_HTTP2 = 0x080000,
+    /* From this version on, the resolver's threads belong to the multi handle, which would join them. Older headers lack
+     * the name CURLMOPT_QUICK_EXIT, but a program that is built with them may run with such a library. */
+    VERSION_POOLING_LOOKUPS = 0x081400,
+    MULTI_OPTION_QUICK_EXIT = 21,
 };
+
+#if CURL_AT_LEAST_VERSION(8, 20, 0)
+static_assert((int)MULTI_OPTION_QUICK_EXIT == (int)CURLMOPT_QUICK_EXIT);
+#endif
 
 /* ---- multi handles ---- */
 
@@ -57,6 +65,8 @@ int curl_setup_multi(const struct curl_setup_pool *pool, CURLM **out, struct err
         return err_set(err, ERR_IO, "cannot create a libcurl handle");
     curl_multi_setopt(multi, CURLMOPT_PIPELINING,
                       pool->multiplex ? CURLPIPE_MULTIPLEX : CURLPIPE_NOTHING);
+    if (curl_version_info(CURLVERSION_NOW)->version_num >= VERSION_POOLING_LOOKUPS)
+        curl_multi_setopt(multi, (CURLMoption)MULTI_OPTION_QUICK_EXIT, 1L);
     set_limit(multi, CURLMOPT_MAX_HOST_CONNECTIONS, pool->per_host_max);
     set_limit(multi, CURLMOPT_MAX_TOTAL_CONNECTIONS, pool->total_max);
     set_limit(multi, CURLMOPT_MAXCONNECTS, pool->kept_max);
