@@ -226,7 +226,7 @@ $(OUT)/tests/tools/http-send: tests/tools/http-send.c $(OUT)/flags
 # The HTTP server's test with only the layers that it needs, for a short run under ThreadSanitizer.
 $(OUT)/races: $(call objects,tests/unit/net_server.c tests/support/http.c tests/support/tap.c \
 		$(wildcard lib/base/*.c lib/net/connection*.c lib/net/tls/tls*.c) \
-		$(patsubst %,lib/net/%.c,cert_recheck intake io_threads listener loop transfer url $(addprefix http/http_,connection parse request response server)))
+		$(patsubst %,lib/net/%.c,cert_recheck intake io_threads listener loop names resolver transfer url $(addprefix http/http_,connection parse request response server)))
 	$(link)
 	$(Q)$(CC) $(ALL_CFLAGS) $(ALL_LDFLAGS) -o $@ $^ $(LIBS)
 

@@ -22,6 +22,7 @@ SECTIONS
         *.a:check.o(.bss*)
         *.a:clock.o(.bss*)
         *.a:curl_setup.o(.bss*)
+        *.a:names.o(.bss*)
         *.a:opt.o(.bss*)
         *.a:program.o(.bss*)
         *.a:restart.o(.bss*)

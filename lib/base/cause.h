@@ -78,6 +78,7 @@
     X(CERTIFICATE_EXPIRING, "certificate_expiring")                                                \
     X(CERTIFICATE_EXPIRED, "certificate_expired")                                                  \
     X(TLS_RELOAD_FAILED, "tls_reload_failed")                                                      \
+    X(DNS_FAILS, "dns_fails")                                                                      \
     X(TLS_TRANSITION, "tls_transition")                                                            \
     X(TLS_INCOMPLETE, "tls_incomplete")                                                            \
     X(UNSECURED, "unsecured")                                                                      \

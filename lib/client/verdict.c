@@ -18,7 +18,7 @@ static void set_text(struct verdict *v, const char *text)
 static void of_silence(const struct exchange *x, struct verdict *v)
 {
     set_text(v, x->detail);
-    v->cause = x->tls_failed ? CAUSE_TLS_FAILED : CAUSE_NONE;
+    v->cause = x->tls_failed ? CAUSE_TLS_FAILED : x->unresolved ? CAUSE_DNS_FAILS : CAUSE_NONE;
     switch (x->end) {
     case EXCHANGE_NOT_SENT:
         v->kind = VERDICT_UNREACHABLE;

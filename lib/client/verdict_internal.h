@@ -23,6 +23,7 @@ struct exchange {
     enum exchange_end end;
     const char *detail; /* description of the failure, unless a reply arrived */
     bool tls_failed;    /* the handshake failed, as it will until a setting is changed */
+    bool unresolved;    /* the host name has no address, or its lookup did not end in time */
     int status;
     bool from_node; /* the reply has RaftKV-Node, as every success from a node does */
     int cause;      /* the first in RaftKV-Cause, or CAUSE_NONE */

@@ -522,6 +522,18 @@ static void begin(struct wire *w, const struct wire_request *request, struct wir
     buf_clear(&w->body);
 }
 
+static bool is_unresolved(const struct wire *w, CURLcode code)
+{
+    char host[LIMIT_URL_BYTES + 1];
+    struct in_addr address;
+    curl_off_t resolved_us = 0;
+    if (code != CURLE_OPERATION_TIMEDOUT || w->reply->sends > 0)
+        return code == CURLE_COULDNT_RESOLVE_HOST;
+    curl_easy_getinfo(w->curl, CURLINFO_NAMELOOKUP_TIME_T, &resolved_us);
+    return resolved_us == 0 && url_host(w->request->url, host) && !strchr(host, ':') &&
+           inet_pton(AF_INET, host, &address) != 1;
+}
+
 static void end(struct wire *w, CURLcode code)
 {
     struct wire_reply *reply = w->reply;
@@ -529,6 +541,7 @@ static void end(struct wire *w, CURLcode code)
     if (tls == CURL_TLS_REFUSED && reply->sends > 0)
         reply->sends--;
     reply->exchange.tls_failed = tls != CURL_TLS_NONE;
+    reply->exchange.unresolved = is_unresolved(w, code);
     reply->exchange.end = end_of(w, code);
     if (code != CURLE_OK)
         describe(w, code);

@@ -22,6 +22,10 @@ static void report_unanswered(struct doctor *d, const struct sighting *s, const 
         doctor_find(d, why->cause, about, why->text,
                     "correct the certificates or the TLS options; see 'TLS failures' in "
                     "raftkv-security(7)");
+    else if (why->cause == CAUSE_DNS_FAILS)
+        doctor_find(d, why->cause, about, why->text,
+                    "DNS gives this machine no address for that host, so the node may well be "
+                    "running; check the name, and the name servers in /etc/resolv.conf");
     else if (s->denied)
         doctor_find(d, CAUSE_ACCESS_DENIED, about, why->text,
                     "this node runs, but could not be checked; if the others accept these "

@@ -116,6 +116,9 @@ static const struct check_advice {
         {"free space on its file system or give it a larger one. While deletes are still accepted, "
          "deleting keys (raftkv-ctl delete KEY) also helps",
          TOPIC_SPACE},
+    [CAUSE_DNS_FAILS] = {"repair the name servers in its /etc/resolv.conf. Until then, do not "
+                         "restart or move a member, because that needs new answers",
+                         0},
     [CAUSE_TLS_RELOAD_FAILED] =
         {"correct the file; until then the node uses its former certificates, but it may not start "
          "again",

@@ -171,7 +171,7 @@ static void begin_locating(struct connection *c)
     struct socket *s = &c->socket;
     if (!c->peer || !c->port || !c->port->locates)
         return;
-    s->lookup_fd = tls_peer_locate(c->tls, c->peer, c->address);
+    s->lookup_fd = tls_peer_locate(c->peer, c->address);
     if (s->lookup_fd < 0)
         return;
     s->state = SOCKET_LOCATING;

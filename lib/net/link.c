@@ -245,6 +245,13 @@ const char *link_url_at(struct slice urls, uint32_t position, char out[LIMIT_URL
     return out;
 }
 
+void link_look_up(struct slice urls)
+{
+    char url[LIMIT_URL_BYTES + 1];
+    for (uint32_t i = 0; i < link_url_count(urls); i++)
+        http_client_look_up(link_url_at(urls, i, url), false);
+}
+
 /* The port stays the same, even if it was implied by the scheme. */
 static void use_tls(char url[LIMIT_URL_BYTES + 1])
 {

@@ -19,6 +19,7 @@
 #include "lib/base/opt.h"
 #include "lib/base/version.h"
 #include "lib/net/heartbeat_pace.h"
+#include "lib/net/names.h"
 #include "lib/net/net_internal.h"
 
 enum {
@@ -634,11 +635,9 @@ void peer_transport_address(struct peer_transport *t, raft_id peer, const char *
 void peer_transport_look_up(struct peer_transport *t)
 {
     for (int i = 0; i < PEERS_MAX; i++)
-        if (t->peers[i]) {
-            http_client_look_up(t->messages, t->peers[i]->url);
-            http_client_look_up(t->large_appends, t->peers[i]->url);
-            http_client_look_up(t->client, t->peers[i]->url);
-        }
+        if (t->peers[i])
+            http_client_look_up(t->peers[i]->url, true);
+    names_refresh();
 }
 
 void peer_transport_troubles(struct peer_transport *t, const char *text)

@@ -74,7 +74,7 @@ void peer_transport_name(struct peer_transport *t, const char *name);
  * addresses of all members after each configuration change. Messages in flight to a forgotten
  * peer are not reported. */
 void peer_transport_address(struct peer_transport *t, raft_id peer, const char *url);
-/* Resolves the host names of all peers that have no known address. Call it once a second, so
+/* Resolves the host names of all peers, and refreshes the process's names. Call it once a second, so
  * that the addresses of peers which are contacted only after a failure are known in advance. */
 void peer_transport_look_up(struct peer_transport *t);
 /* Sends a hello with this header over a connection for Raft's messages. Returns false, and never calls `done`, if the peer has no

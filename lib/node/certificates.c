@@ -5,7 +5,6 @@
 #include "lib/base/mem.h"
 #include "lib/net/http/curl_setup.h"
 #include "lib/net/tls/certs.h"
-#include "lib/net/tls/tls_exit.h"
 #include "lib/net/url.h"
 #include "lib/threads/work.h"
 
@@ -35,8 +34,6 @@ static int read_own(struct certificates *c, const struct node_options *o, struct
 
 int certificates_start(struct certificates *c, const struct node_options *o, struct err *err)
 {
-    if (o->etcd)
-        tls_outlast_exit(); /* nobody waits for the threads of tls_peer_locate */
     c->sets = mem_calloc(NODE_TLS_SETS, sizeof(struct tls *));
     const struct worker_options reloader = {
         .name = "raftkv-tls", .batch = reload, .self = c->sets, .idle_us = CERTIFICATES_POLL_US};

@@ -4,6 +4,7 @@
 #include "lib/base/mem.h"
 #include "lib/kv/version_jump.h"
 #include "lib/member/timings.h"
+#include "lib/net/names.h"
 #include "lib/server/archive_reports_internal.h"
 #include "lib/server/auth/token_expiry_internal.h"
 #include "lib/server/setup.h"
@@ -17,8 +18,11 @@ enum {
 bool server_ready(struct server *s, struct problems *checks)
 {
     bool ready = member_ready(s->member, checks);
+    struct err dns;
     if (checks)
         gate_describe(s, checks);
+    if (checks && names_trouble(&dns))
+        problems_add_check(checks, PROBLEM_WARNING, CAUSE_DNS_FAILS, "names", "%s", dns.text);
     return ready;
 }
 

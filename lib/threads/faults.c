@@ -14,7 +14,7 @@
 #include "lib/base/prng.h"
 #include "lib/kv/mirror/mirror.h"
 #include "lib/kv/shard/shard.h"
-#include "lib/net/http/names.h"
+#include "lib/net/resolver.h"
 #include "lib/store/fault/fault_vfs.h"
 
 struct active {
@@ -103,7 +103,7 @@ static void table_changed(struct faults *f)
         kinds |= 1U << f->list[i].fault.kind;
     atomic_store(&f->kinds, kinds);
     act_on_clocks(f);
-    names_silence(faults_have(f, API_FAULT_NAMES));
+    resolver_silence(faults_have(f, API_FAULT_NAMES));
 }
 
 bool faults_have(struct faults *f, enum api_fault_kind kind)
@@ -130,7 +130,7 @@ struct faults *faults_new(fault_peer_at *peer_at, void *argument)
     pthread_mutex_init(&f->mutex, nullptr);
     fault_vfs_enable();
     clock_skew_enable();
-    names_faults_enable();
+    resolver_faults_enable();
     return f;
 }
 

@@ -1,19 +1,22 @@
 /* Answers of name servers, and revocation lists: any bytes are refused or understood. */
-#include <resolv.h>
-
+#include "lib/net/resolver.h"
 #include "lib/net/tls/tls_inputs.h"
 #include "tests/fuzz/fuzz.h"
 
-static bool check_name(const void *, const char *name)
+static void read_pointers(struct slice message)
 {
-    FUZZ_CHECK(strlen(name) < NS_MAXDNAME);
-    return false;
+    struct buf names;
+    buf_init(&names, 1024);
+    resolver_read_pointers(message, &names);
+    for (const char *rest = names.len > 0 ? (const char *)names.data : ""; *rest;)
+        FUZZ_CHECK(resolver_next_item(&rest).len > 0);
+    buf_release(&names);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     if (fuzz_choose(&data, &size) % 2 == 0)
-        FUZZ_CHECK(!tls_origin_any_pointer(slice_of(data, size), check_name, nullptr));
+        read_pointers(slice_of(data, size));
     else
         tls_revoked_free(tls_revoked_parse(slice_of(data, size)));
     return 0;

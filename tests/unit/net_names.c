@@ -7,6 +7,7 @@
 #include <arpa/inet.h>
 #include <netdb.h>
 #include <pthread.h>
+#include <resolv.h>
 #include <sched.h>
 #include <stdio.h>
 #include <string.h>
@@ -49,6 +50,12 @@ int getaddrinfo(const char *, const char *, const struct addrinfo *, struct addr
                               .ai_addr = (struct sockaddr *)in,
                               .ai_addrlen = sizeof(*in)};
     return 0;
+}
+
+int res_search(const char *, int, int, unsigned char *, int)
+{
+    h_errno = HOST_NOT_FOUND;
+    return -1;
 }
 
 void freeaddrinfo(struct addrinfo *a)
@@ -155,6 +162,10 @@ static void known_and_silent(void)
     calls_ms("one.test", 1, 10000);
     is_u64(good, 1, "others are not held up");
     end(); /* does not wait for the resolver */
+    begin();
+    calls_ms("one.test", 1, 10000);
+    is_u64(good, 1, "another client reaches another port of that host without the resolver");
+    end();
     resolver_says(nullptr, false);
 }
 
@@ -165,7 +176,7 @@ static void looked_up_ahead(void)
     resolver_says("127.0.0.1", false);
     snprintf(url, sizeof(url), "http://ahead.test:%u", http_server_port(server));
     unsigned before = resolver_asked();
-    http_client_look_up(client, url);
+    http_client_look_up(url, true);
     while (resolver_asked() == before)
         sched_yield();
     resolver_says(nullptr, true); /* it has answered */
@@ -179,12 +190,12 @@ static void moved(void)
 {
     begin();
     resolver_says("127.0.0.2", false); /* nobody listens there */
-    calls_ms("one.test", 1, 10000);
+    calls_ms("moved.test", 1, 10000);
     is_u64(unsent, 1, "an address of the past");
     resolver_says("127.0.0.1", false);
     uint64_t from_us = clock_now_us();
     for (good = 0; good == 0 && clock_now_us() - from_us < 20000000;)
-        calls_ms("one.test", 1, 10000);
+        calls_ms("moved.test", 1, 10000);
     ok(clock_now_us() - from_us < 5000000, "the new one is found behind a call that failed");
     end();
 }

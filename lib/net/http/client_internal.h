@@ -8,7 +8,7 @@
 #include "lib/net/http/curl_request.h"
 #include "lib/net/http/curl_sockets.h"
 #include "lib/net/http/http_client.h"
-#include "lib/net/http/names.h"
+#include "lib/net/names.h"
 #include "lib/net/transfer.h"
 
 struct http_pending {
@@ -46,7 +46,8 @@ struct http_client {
     struct loop_timer *timer;
     char *user_agent; /* NULL: none */
     struct curl_sockets *sockets;
-    struct names *names;
+    struct names_watcher names_watcher; /* registered from the first call that awaits a name */
+    struct loop_wake *names_wake;
     struct http_pending *running, *unused;
     STAILQ_HEAD(, http_pending) ended; /* direct calls whose results are to be delivered */
     struct http_traffic traffic;

@@ -8,40 +8,86 @@
  *
  * A call's connection is examined for progress only when its deadline is reached, so a quick call costs no system call.
  */
+#include <arpa/inet.h>
+#include <stdlib.h>
+#include <string.h>
 #include <sys/param.h>
 
+#include "lib/base/mem.h"
 #include "lib/net/http/client_internal.h"
 #include "lib/net/net_internal.h"
+#include "lib/net/url.h"
+
+enum { LOOK_UP_GAP_US = 500000 }; /* the shortest interval between two lookups of one name */
 
 /* ---- names ---- */
 
-static struct name *name_of(const struct http_pending *call)
+/* Copies the URL's host if it needs a lookup. libcurl resolves localhost by itself, which no injected fault could reach. */
+static bool host_name_of(const char *url, char host[LIMIT_URL_BYTES + 1])
 {
-    const char *node = call->request.node_text;
-    return node ? names_find(call->client->names, node) : nullptr;
+    struct in_addr address;
+    return url && url_host(url, host) && !strchr(host, ':') &&
+           inet_pton(AF_INET, host, &address) != 1 &&
+           (resolver_has_faults() || !url_host_is_loopback(host) || host[strlen(host) - 1] == '.');
 }
 
-/* Gives the handle the host's current addresses. Returns false if none is known yet. */
-static bool tell_addresses(struct http_pending *call)
+static struct name addresses_of(const char *host)
 {
-    struct name *name = name_of(call);
-    if (!name)
-        return true;
-    if (!name_addresses(name)) {
-        name_look_up(name);
-        return false;
-    }
-    if (call->names_version != name_version(name))
-        curl_request_addresses(&call->request, name_addresses(name));
-    call->names_version = name_version(name);
+    return (struct name){RESOLVER_ADDRESSES, host};
+}
+
+static void tell_addresses(struct http_pending *call, const char *host, const char *addresses)
+{
+    const char *url = call->request.node_text, *port = url + url_scheme_bytes(url) + strlen(host);
+    struct buf line;
+    buf_init(&line, strlen(host) + strlen(addresses) + 32);
+    buf_printf(&line, "%s:%lu:%s", host,
+               *port == ':' ? strtoul(port + 1, nullptr, 10) : url_scheme_port(url), addresses);
+    curl_request_addresses(&call->request, (const char *)line.data);
+    buf_release(&line);
+}
+
+enum readiness { NAME_KNOWN, NAME_PENDING, NAME_UNKNOWN };
+
+/* Gives the handle its host's addresses after each lookup. They serve even if the name has been withdrawn, because every
+ * reply names its sender. */
+static enum readiness update_addresses(struct http_pending *call)
+{
+    char host[LIMIT_URL_BYTES + 1];
+    if (!host_name_of(call->request.node_text, host))
+        return NAME_KNOWN;
+    const struct names_answer answer = names_get(addresses_of(host));
+    if (!answer.items)
+        return answer.pending ? NAME_PENDING : NAME_UNKNOWN;
+    if (call->names_version != answer.version)
+        tell_addresses(call, host, answer.items);
+    call->names_version = answer.version;
+    mem_free(answer.items);
+    return NAME_KNOWN;
+}
+
+void http_client_look_up(const char *url, bool relies)
+{
+    char host[LIMIT_URL_BYTES + 1];
+    if (!host_name_of(url, host))
+        return;
+    if (relies)
+        names_rely_on(addresses_of(host));
+    names_look_up(addresses_of(host), UINT64_MAX); /* names_refresh repeats it */
+}
+
+void waiting_look_up(struct http_pending *call)
+{
+    char host[LIMIT_URL_BYTES + 1];
+    if (host_name_of(call->request.node_text, host))
+        names_look_up(addresses_of(host), LOOK_UP_GAP_US);
+}
+
+static bool wake_loop(void *client)
+{
+    const struct http_client *c = client;
+    loop_wake_send(c->names_wake);
     return true;
-}
-
-void http_client_look_up(struct http_client *c, const char *url)
-{
-    struct name *name = names_find(c->names, url);
-    if (name && !name_addresses(name))
-        name_look_up(name);
 }
 
 static void look_up_ended(void *client)
@@ -53,10 +99,15 @@ static void look_up_ended(void *client)
 static void start(struct http_pending *call)
 {
     struct http_client *c = call->client;
-    if (tell_addresses(call)) {
+    if (update_addresses(call) == NAME_KNOWN) {
         call_send(call);
         return;
     }
+    if (!c->names_watcher.changed) {
+        c->names_watcher = (struct names_watcher){.changed = wake_loop, .argument = c};
+        names_watch(&c->names_watcher);
+    }
+    waiting_look_up(call);
     call->nameless = c->handing = true;
     c->nameless++;
     loop_again(c->loop);
@@ -82,16 +133,14 @@ static void start_nameless(struct http_client *c)
 {
     for (struct http_pending *call = c->running, *next; call && c->nameless > 0; call = next) {
         next = call->next;
-        struct name *name = call->nameless ? name_of(call) : nullptr;
-        if (!name || (!name_addresses(name) && name_looked_up(name)))
-            continue;
-        if (!name_addresses(name)) {
+        const enum readiness name = call->nameless ? update_addresses(call) : NAME_PENDING;
+        if (name == NAME_UNKNOWN) {
             call_finish(call, CURLE_COULDNT_RESOLVE_HOST);
-            continue;
+        } else if (name == NAME_KNOWN) {
+            call->nameless = false;
+            c->nameless--;
+            call_send(call);
         }
-        call->nameless = false;
-        c->nameless--;
-        start(call);
     }
 }
 
@@ -243,24 +292,18 @@ void waiting_poll(struct http_client *c)
         start_nameless(c);
 }
 
-void waiting_look_up(struct http_pending *call)
-{
-    struct name *name = name_of(call);
-    if (name)
-        name_look_up(name);
-}
-
 void waiting_init(struct http_client *c)
 {
     c->held_timer = loop_timer_new(c->loop, held_due, c);
     c->end_timer = loop_timer_new(c->loop, end_due, c);
     c->end_us = UINT64_MAX;
-    c->names = names_new(c->loop, look_up_ended, c);
+    c->names_wake = loop_wake_new(c->loop, look_up_ended, c);
 }
 
 void waiting_release(struct http_client *c)
 {
-    names_free(c->names);
+    names_unwatch(&c->names_watcher);
+    loop_wake_free(c->names_wake);
     loop_timer_free(c->held_timer);
     loop_timer_free(c->end_timer);
 }

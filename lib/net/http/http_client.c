@@ -4,7 +4,7 @@
  * Results are delivered in the first stage of each loop iteration. Calls that were made during
  * an iteration are started in its last stage.
  *
- * Host names are resolved by names.c, because libcurl would delay each call for a lookup, and
+ * Host names are resolved by net/names.c, because libcurl would delay each call for a lookup, and
  * start a thread for each.
  */
 #include "lib/net/http/http_client.h"
@@ -112,6 +112,8 @@ static struct http_pending *take_unused(struct http_client *c, const char *url)
     c->unused_count--;
     call->too_large = call->has_head = call->nameless = call->held = call->lost = false;
     call->sendings = 0;
+    if (!curl_request_is_to(&call->request, url))
+        call->names_version = 0; /* libcurl keeps addresses for each port */
     call->detail[0] = '\0';
     return call;
 }

@@ -108,9 +108,10 @@ size_t http_client_received(
 uint64_t http_client_round_trip_us(
     const struct http_pending *call);                   /* as the kernel measures it, or 0 */
 bool http_client_sent(const struct http_pending *call); /* part of it may have been sent */
-/* Starts resolving the URL's host name unless an address is already known. A later call then
- * does not depend on the resolver, which may be unresponsive by that time. */
-void http_client_look_up(struct http_client *c, const char *url);
+/* Keeps the addresses of the URL's host name known, for all clients of this process. A later call
+ * then does not depend on the resolver, which may be unresponsive by that time. For `relies`, see
+ * names_rely_on. */
+void http_client_look_up(const char *url, bool relies);
 /* Sets the function that chooses the injected fault for each later call. With NULL, the default,
  * all calls are sent at once. */
 void http_client_fates(struct http_client *c, http_fate_of *fate_of, void *argument);

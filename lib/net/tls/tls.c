@@ -157,8 +157,6 @@ void tls_free(struct tls *t)
     tls_set_release(t->set);
     tls_revoked_free(t->revoked);
     buf_release(&t->revocations_text);
-    for (int i = 0; i < TLS_ORIGINS_MAX; i++)
-        tls_origin_release(t->origins[i]);
     for (int file = 0; file < TLS_FILES; file++) {
         mem_free(t->paths[file]);
         mem_free(t->lasting_paths[file]);

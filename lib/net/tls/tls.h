@@ -144,7 +144,7 @@ enum tls_verdict tls_peer_client(struct tls *t, struct tls_peer *p);
  * It never blocks. If the resolver must be asked, it returns a descriptor that becomes readable when
  * the result is known, and that the caller closes. Otherwise it returns -1.
  */
-int tls_peer_locate(struct tls *t, struct tls_peer *p, const uint8_t address[16]);
+int tls_peer_locate(struct tls_peer *p, const uint8_t address[16]);
 /* Like tls_peer_client, but TLS_WRONG_NAME unless the result of tls_peer_locate, if that was called, is
  * known and positive. Without `client_ca`, anybody is accepted. */
 enum tls_verdict tls_peer_admitted(struct tls *t, struct tls_peer *p);

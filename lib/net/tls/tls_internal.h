@@ -35,7 +35,7 @@ struct tls_set {
     SSL_CTX *server;                                /* NULL without a certificate */
 };
 
-enum { TLS_CAUSES_KEPT = 8, TLS_ORIGINS_MAX = 64 };
+enum { TLS_CAUSES_KEPT = 8 };
 
 struct tls {
     char *paths[TLS_FILES];
@@ -66,7 +66,6 @@ struct tls {
     STACK_OF(X509_CRL) * revoked;   /* NULL without a file of lists */
     uint64_t revoked_hash;          /* of their text */
     struct err revocations_failure; /* why their file is not in use; its code is 0 if it is */
-    struct tls_origin *origins[TLS_ORIGINS_MAX]; /* the running and the recent lookups, or NULL */
     struct {
         int reason;
         uint64_t said_us;
@@ -110,12 +109,10 @@ int tls_verify(struct tls *t, const struct tls_set *set, enum tls_file file, X50
 enum tls_place { TLS_PLACE_ALLOWED, TLS_PLACE_REFUSED, TLS_PLACE_BY_NAME };
 /* Returns what can be told about the certificate's use from this address without the resolver. */
 enum tls_place tls_origin_place(X509 *certificate, const uint8_t address[16]);
-/* Starts or joins a lookup, which the caller releases. Returns NULL if too many are running, which the
- * three functions below take for a lookup that has failed. */
-struct tls_origin *tls_origin_find(struct tls *t, X509 *certificate, const uint8_t address[16]);
-int tls_origin_descriptor(const struct tls_origin *o); /* as tls_peer_locate returns it */
-bool tls_origin_matched(const struct tls_origin *o);
-void tls_origin_release(struct tls_origin *o);
+/* Judges a certificate by its host names. `ended_fd` receives the descriptor that tls_peer_locate returns. */
+struct tls_origin *tls_origin_new(X509 *certificate, const uint8_t address[16], int *ended_fd);
+bool tls_origin_matched(const struct tls_origin *o); /* false for NULL */
+void tls_origin_free(struct tls_origin *o);
 
 /* ---- tls_revoked.c ---- */
 int tls_revoked_read(struct tls *t, struct err *err); /* for the first time */

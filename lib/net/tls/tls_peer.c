@@ -250,7 +250,7 @@ void tls_peer_free(struct tls_peer *p)
         return;
     X509_free(p->certificate);
     sk_X509_pop_free(p->chain, X509_free);
-    tls_origin_release(p->origin);
+    tls_origin_free(p->origin);
     mem_free(p->common_name);
     mem_free(p);
 }
@@ -283,12 +283,13 @@ enum tls_verdict tls_peer_client(struct tls *t, struct tls_peer *p)
 }
 
 /* Only a certificate that is otherwise accepted can make this process ask the resolver. */
-int tls_peer_locate(struct tls *t, struct tls_peer *p, const uint8_t address[16])
+int tls_peer_locate(struct tls_peer *p, const uint8_t address[16])
 {
+    int ended_fd = -1;
     p->place = tls_origin_place(p->certificate, address);
     if (p->place == TLS_PLACE_BY_NAME && p->as_client == X509_V_OK)
-        p->origin = tls_origin_find(t, p->certificate, address);
-    return tls_origin_descriptor(p->origin);
+        p->origin = tls_origin_new(p->certificate, address, &ended_fd);
+    return ended_fd;
 }
 
 enum tls_verdict tls_peer_admitted(struct tls *t, struct tls_peer *p)

@@ -79,6 +79,7 @@ void mover_take_record(struct mover *m, const struct mirror *record)
     m->record = taken;
     if (moved || !digest_equal(now->partner, before.partner)) {
         member_partner(m->server->member, now->partner, taken.urls);
+        link_look_up(slice_str(taken.urls));
         m->partner = (struct link_choice){};
     }
     mover_wake(m, 0);

@@ -107,6 +107,8 @@ void shards_take_map(struct shards *h, const struct shard_map *map)
         log_warn("shard detached", "what=\"%s\"", shard_refusal_texts[SHARD_DETACHED]);
     shard_map_copy(h->map, map);
     member_shards(h->server->member, map);
+    for (uint32_t i = 0; i < map->cluster_count; i++)
+        link_look_up(slice_str(map->clusters[i].urls));
     trips_hurry(h);
     tell_everybody(h);
     if (move->id != before.id || !digest_equal(move->partner, before.partner))

@@ -1,0 +1,215 @@
+/*
+ * Questions to the system's resolver; see resolver.h.
+ *
+ * The C library reports only what the last source in nsswitch.conf has said, so with "files dns myhostname" an outage of
+ * DNS looks like an unknown name. It also reports success if only one of the queries for A and AAAA is answered. An
+ * answer that has lost something is therefore definite only if a name server responds to a direct query.
+ */
+#include "lib/net/resolver.h"
+
+#include <arpa/inet.h>
+#include <netdb.h>
+#include <pthread.h>
+#include <resolv.h>
+#include <stdio.h>
+#include <string.h>
+
+enum { MESSAGE_BYTES = 8192 };
+
+/* ---- faults ---- */
+
+static struct {
+    pthread_mutex_t mutex;
+    pthread_cond_t speaks;
+    bool enabled;
+    bool silent;
+} faults = {.mutex = PTHREAD_MUTEX_INITIALIZER, .speaks = PTHREAD_COND_INITIALIZER};
+
+void resolver_faults_enable(void)
+{
+    faults.enabled = true;
+}
+
+bool resolver_has_faults(void)
+{
+    return faults.enabled;
+}
+
+void resolver_silence(bool silent)
+{
+    pthread_mutex_lock(&faults.mutex);
+    faults.silent = silent;
+    pthread_mutex_unlock(&faults.mutex);
+    pthread_cond_broadcast(&faults.speaks);
+}
+
+static void await_end_of_silence(void)
+{
+    pthread_mutex_lock(&faults.mutex);
+    while (faults.silent)
+        pthread_cond_wait(&faults.speaks, &faults.mutex);
+    pthread_mutex_unlock(&faults.mutex);
+}
+
+/* ---- lists ---- */
+
+struct slice resolver_next_item(const char **list)
+{
+    const struct slice item = slice_of(*list, strcspn(*list, ","));
+    *list += item.len + ((*list)[item.len] == ',');
+    return item;
+}
+
+/* An item that does not fit is left out, and so is one that would be read as two. */
+static void add_item(struct buf *answer, struct slice item)
+{
+    if (item.len > 0 && !memchr(item.data, ',', item.len))
+        buf_printf(answer, "%s%.*s", answer->len > 0 ? "," : "", (int)item.len,
+                   (const char *)item.data);
+}
+
+/* ---- the addresses of a name ---- */
+
+/* Returns whether a query with this result has had a definite response. */
+static bool is_response(int len)
+{
+    return len >= 0 || h_errno == HOST_NOT_FOUND || h_errno == NO_DATA;
+}
+
+static bool is_of_type(struct slice address, int type)
+{
+    return (memchr(address.data, ':', address.len) != nullptr) == (type == ns_t_aaaa);
+}
+
+static bool has_type(const char *addresses, int type)
+{
+    while (*addresses)
+        if (is_of_type(resolver_next_item(&addresses), type))
+            return true;
+    return false;
+}
+
+/* Returns false, and restores the addresses of this type, if they have vanished while DNS fails. */
+static bool confirm_type(const char *host, int type, const char *last, struct buf *answer)
+{
+    uint8_t message[MESSAGE_BYTES];
+    if (!has_type(last, type) || (answer->len > 0 && has_type((const char *)answer->data, type)) ||
+        is_response(res_search(host, ns_c_in, type, message, sizeof(message))))
+        return true;
+    while (*last) {
+        const struct slice address = resolver_next_item(&last);
+        if (is_of_type(address, type))
+            add_item(answer, address);
+    }
+    return false;
+}
+
+static bool find_addresses(const char *host, int family, const char *last, struct buf *answer)
+{
+    const struct addrinfo hints = {.ai_family = family, .ai_socktype = SOCK_STREAM};
+    struct addrinfo *found = nullptr;
+    const int code = getaddrinfo(host, nullptr, &hints, &found);
+    if (code != 0 && code != EAI_NONAME && code != EAI_NODATA && code != EAI_ADDRFAMILY)
+        return false;
+    for (const struct addrinfo *a = found; a; a = a->ai_next) {
+        char text[INET6_ADDRSTRLEN];
+        const void *bytes = a->ai_family == AF_INET6
+                                ? (const void *)&((struct sockaddr_in6 *)a->ai_addr)->sin6_addr
+                                : (const void *)&((struct sockaddr_in *)a->ai_addr)->sin_addr;
+        if (inet_ntop(a->ai_family, bytes, text, sizeof(text)))
+            add_item(answer, slice_str(text));
+    }
+    if (found)
+        freeaddrinfo(found);
+    const bool has_ipv4 = confirm_type(host, ns_t_a, last, answer);
+    return confirm_type(host, ns_t_aaaa, last, answer) && has_ipv4;
+}
+
+/* ---- the names of an address ---- */
+
+void resolver_read_pointers(struct slice message, struct buf *answer)
+{
+    if (message.len < NS_HFIXEDSZ)
+        return;
+    const uint8_t *start = message.data, *end = start + message.len, *at = start + NS_HFIXEDSZ;
+    const int questions = start[4] << 8 | start[5], records = start[6] << 8 | start[7];
+    char name[NS_MAXDNAME];
+    for (int i = 0; i < questions + records; i++) { /* RFC 1035 §4.1 */
+        int name_bytes = dn_expand(start, end, at, name, sizeof(name));
+        int fixed_bytes = i < questions ? NS_QFIXEDSZ : NS_RRFIXEDSZ;
+        if (name_bytes < 0 || end - at < name_bytes + fixed_bytes)
+            return;
+        const uint8_t *fixed = at + name_bytes;
+        at = fixed + fixed_bytes;
+        if (i < questions)
+            continue;
+        int type = fixed[0] << 8 | fixed[1], data_bytes = fixed[8] << 8 | fixed[9];
+        if (end - at < data_bytes)
+            return;
+        if (type == ns_t_ptr && dn_expand(start, end, at, name, sizeof(name)) == data_bytes)
+            add_item(answer, slice_str(name));
+        at += data_bytes;
+    }
+}
+
+/* Converts a numeric address, and returns its length in bytes. */
+static socklen_t parse_address(const char *text, uint8_t out[16])
+{
+    if (inet_pton(AF_INET, text, out) == 1)
+        return 4;
+    inet_pton(AF_INET6, text, out);
+    return 16;
+}
+
+/* With `answer` NULL, this only finds out whether a name server responds. */
+static bool find_pointers(const char *address, struct buf *answer)
+{
+    uint8_t a[16] = {}, message[MESSAGE_BYTES];
+    char question[NS_MAXDNAME];
+    const bool is_ipv4 = parse_address(address, a) == 4;
+    if (is_ipv4 ? a[0] == IN_LOOPBACKNET : memcmp(a, &in6addr_loopback, 16) == 0)
+        return true; /* no server is responsible for these (RFC 6303) */
+    if (is_ipv4) {
+        snprintf(question, sizeof(question), "%u.%u.%u.%u.in-addr.arpa", a[3], a[2], a[1], a[0]);
+    } else {
+        for (size_t i = 0; i < 16; i++)
+            snprintf(question + 4 * i, sizeof(question) - 4 * i, "%x.%x.ip6.arpa", a[15 - i] & 15U,
+                     (unsigned)a[15 - i] >> 4);
+    }
+    const int len = res_query(question, ns_c_in, ns_t_ptr, message, sizeof(message));
+    if (len > 0 && answer)
+        resolver_read_pointers(slice_of(message, len < MESSAGE_BYTES ? (size_t)len : MESSAGE_BYTES),
+                               answer);
+    return is_response(len);
+}
+
+static bool find_names(const char *address, const char *last, struct buf *answer)
+{
+    struct hostent entry, *found = nullptr;
+    char space[MESSAGE_BYTES];
+    uint8_t bytes[16] = {};
+    int error = 0;
+    const socklen_t len = parse_address(address, bytes);
+    gethostbyaddr_r(bytes, len, len == 4 ? AF_INET : AF_INET6, &entry, space, sizeof(space), &found,
+                    &error);
+    if (!found)
+        return (error == HOST_NOT_FOUND || error == NO_DATA) &&
+               (!last[0] || find_pointers(address, nullptr));
+    add_item(answer, slice_str(found->h_name));
+    for (char **alias = found->h_aliases; *alias; alias++)
+        add_item(answer, slice_str(*alias));
+    return true;
+}
+
+bool resolver_ask(enum resolver_question question, const char *subject, const char *last,
+                  struct buf *answer)
+{
+    await_end_of_silence();
+    switch (question) {
+    case RESOLVER_IPV4: return find_addresses(subject, AF_INET, last, answer);
+    case RESOLVER_IPV6: return find_addresses(subject, AF_INET6, last, answer);
+    case RESOLVER_NAMES: return find_names(subject, last, answer);
+    case RESOLVER_POINTERS: return find_pointers(subject, answer);
+    default: return find_addresses(subject, AF_UNSPEC, last, answer);
+    }
+}
