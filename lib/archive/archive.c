@@ -16,6 +16,7 @@ enum {
     STOP_POLL_US = 100000,
     NOTE_US = 30000000,
     LONE_FAILURES = 3, /* in a row, after which an object counts as damaged */
+    WITNESS_BYTES_MAX = 64 << 10,
 };
 
 /* The linker can replace a variable only outside the file that defines it. */
@@ -60,32 +61,42 @@ static bool repeats(struct archive *a, int code, unsigned failures, const struct
     return code == ERR_UNREACHABLE && repeats_step(a, failures, why);
 }
 
-/* Asks for an object beside `o` that does not exist. Under throttling a request may succeed at last, which does not count. */
-static bool answers_others(struct archive *a, const struct object *o, struct buf *scratch)
+/* Storage reports damage as an error more often than as wrong bytes. */
+static bool may_be_damage(int code)
 {
-    struct object absent = *o;
-    char name[BUCKET_NAME_BYTES];
-    const uint64_t repetitions = bucket_repetitions(a->bucket);
-    absent.index = 0;
-    return bucket_get(a->bucket, object_name(&absent, name), scratch, &(struct err){}) ==
-               ERR_NOT_FOUND &&
-           bucket_repetitions(a->bucket) == repetitions;
+    return code == ERR_CORRUPT || code == ERR_IO;
 }
 
-/* Storage reports damage as an error more often than as wrong bytes. */
+/* Returns whether another object can be read at the first attempt. It must exist, because a service answers for a missing one
+ * without its disks and its key management. */
+static bool reads_others(struct archive *a, const struct object *o, struct buf *scratch)
+{
+    for (size_t kind = OBJECT_KINDS; kind-- > 0;) {
+        const struct object *other = &a->witnesses[kind];
+        const uint64_t repetitions = bucket_repetitions(a->bucket);
+        char name[BUCKET_NAME_BYTES];
+        if (other->bytes == 0 || object_compare(other, o) == 0)
+            continue;
+        const int code = bucket_get(a->bucket, object_name(other, name), scratch, &(struct err){});
+        if (code == 0 || code == ERR_UNREACHABLE)
+            return code == 0 && bucket_repetitions(a->bucket) == repetitions;
+    }
+    return false;
+}
+
 static int fetch(struct archive *a, const struct object *o, const char *name, struct buf *sealed,
                  struct err *err)
 {
     unsigned lone_failures = 0;
     for (unsigned failures = 0;;) {
-        const int code = bucket_get(a->bucket, name, sealed, err);
-        if (code == 0 || code == ERR_NOT_FOUND || code == ERR_TOO_LARGE || is_stopped(a))
-            return code;
-        lone_failures = answers_others(a, o, sealed) ? lone_failures + 1 : 0;
+        int code = bucket_get(a->bucket, name, sealed, err);
+        lone_failures = may_be_damage(code) && reads_others(a, o, sealed) ? lone_failures + 1 : 0;
         if (lone_failures == LONE_FAILURES) {
             err->code = ERR_CORRUPT;
-            return err_prefix(err, "it cannot be read, although the bucket answers");
+            return err_prefix(err, "it cannot be read, although other objects can");
         }
+        if (code == ERR_CORRUPT) /* that is not proven yet */
+            code = err->code = ERR_UNREACHABLE;
         if (lone_failures > 0 ? !pause_for(a, PAUSE_US) : !repeats(a, code, ++failures, err))
             return code;
     }
@@ -207,7 +218,12 @@ static int visit_name(void *listing, const char *name, uint64_t bytes, struct er
     enum { PROGRESS_NAMES = 1000 };
     struct listing *l = listing;
     const struct archive_options *options = &l->archive->options;
+    struct object o;
     l->archive->answered_us = clock_now_us();
+    if (bytes > 0 && bytes <= WITNESS_BYTES_MAX && object_parse(name, &o)) {
+        o.bytes = bytes;
+        l->archive->witnesses[o.kind] = o;
+    }
     if (++l->names % PROGRESS_NAMES == 0 && options->progress)
         options->progress(options->bucket.self, "listing the objects", l->names, 0);
     return l->visit(l->self, name, bytes, err);

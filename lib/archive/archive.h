@@ -27,8 +27,9 @@ struct archive {
     struct archive_options options;
     struct bucket *bucket;
     struct prefetch *prefetch;
-    struct object damaged;        /* the last one that archive_read has found so */
-    _Atomic uint64_t answered_us; /* when the bucket last answered; 0 if it has not yet */
+    struct object damaged;                 /* the last one that archive_read has found so */
+    struct object witnesses[OBJECT_KINDS]; /* of each kind, the last small one that was listed */
+    _Atomic uint64_t answered_us;          /* when the bucket last answered; 0 if it has not yet */
     uint64_t failing_us,
         noted_us; /* since when the present step fails, and when that was last noted */
 };
@@ -40,8 +41,9 @@ void archive_close(struct archive *a);
 /* Encrypts with the first key, and sets o->key and o->bytes. */
 int archive_write(struct archive *a, struct object *o, struct slice contents, struct err *err);
 int archive_write_record(struct archive *a, struct object *o, struct err *err);
-/* Initialises `contents`, which the caller releases also after an error. An object that is missing or damaged, or that keeps failing
- * while the bucket answers other requests, is ERR_CORRUPT. One whose key is missing is ERR_UNAUTHENTICATED. Both set o->unusable. */
+/* Initialises `contents`, which the caller releases also after an error. An object that is missing or damaged, or that the storage
+ * keeps failing to read while it reads others, is ERR_CORRUPT. One whose key is missing is ERR_UNAUTHENTICATED. Both set
+ * o->unusable, which a refusal or throttling never does. */
 int archive_read(struct archive *a, struct object *o, struct buf *contents, struct err *err);
 int archive_delete(struct archive *a, const struct object *o, struct err *err);
 int archive_list(struct archive *a, const char *folder, bucket_visitor *visit, void *self,

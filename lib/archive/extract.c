@@ -167,6 +167,13 @@ static void note_doubts(const struct extraction *x, const struct extracted *s)
                      s->line->name, (newest_ms - s->line->latest_ms) / 1000);
     if (s->line->damage.code != 0)
         archive_note(x->archive, "the archive is damaged: %s", s->line->damage.text);
+    const struct object *used = extract_base(s);
+    for (const struct object *o = used; o && o <= last && o->index <= s->index; o++)
+        if (o->unusable)
+            archive_note(x->archive,
+                         "the base of version %" PRIu64 " in line %s cannot be used, so the state "
+                         "was built from the base of version %" PRIu64 " and the log",
+                         o->version, s->line->name, used->version);
     if (last->verdict >= BASE_FAILED && s->index < last->index)
         archive_note(
             x->archive,

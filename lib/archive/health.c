@@ -15,15 +15,47 @@ static uint64_t acceptances(uint64_t border_id)
 
 /* ---- faults ---- */
 
-int faults_record(struct archive *a, const struct object *o, struct err *err)
+static const struct object *latest_fault(const struct line *l, uint64_t hash)
 {
+    const struct object *latest = nullptr;
+    for (size_t i = 0; l && i < l->faults.count; i++)
+        if (l->faults.at[i].id == hash &&
+            (!latest || l->faults.at[i].faulty_kind > latest->faulty_kind))
+            latest = &l->faults.at[i];
+    return latest;
+}
+
+static bool is_withdrawal(const struct object *fault)
+{
+    return fault->faulty_kind / FAULT_KIND_STEP % 2 == 1;
+}
+
+struct object *faults_accused(const struct line *l, const struct object *fault)
+{
+    const bool stands =
+        !is_withdrawal(fault) && latest_fault(l, fault->id)->faulty_kind == fault->faulty_kind;
+    return stands ? line_find_faulty(l, fault) : nullptr;
+}
+
+int faults_record(struct archive *a, const struct line *l, const struct object *o, struct err *err)
+{
+    const struct object *latest = latest_fault(l, object_hash(o));
     struct object fault = {.cluster = o->cluster,
                            .line = o->line,
                            .kind = OBJECT_FAULT,
                            .index = o->index,
                            .id = object_hash(o),
-                           .faulty_kind = o->kind};
+                           .faulty_kind = latest ? latest->faulty_kind : o->kind};
+    fault.faulty_kind += is_withdrawal(&fault) ? FAULT_KIND_STEP : 0;
     return archive_write_record(a, &fault, err);
+}
+
+int faults_withdraw(struct archive *a, const struct object *fault, struct err *err)
+{
+    struct object withdrawal = *fault;
+    withdrawal.faulty_kind += FAULT_KIND_STEP;
+    const int code = archive_delete(a, fault, err);
+    return code == ERR_FORBIDDEN ? archive_write_record(a, &withdrawal, err) : code;
 }
 
 raft_index line_first_late_entry(const struct inventory *v, const struct line *l, raft_index fork)
@@ -71,7 +103,7 @@ void faults_mark(struct inventory *v, const struct archive_keys *keys)
         struct err first = {};
         struct object *o;
         for (size_t i = 0; i < l->faults.count; i++)
-            if ((o = line_find_faulty(l, &l->faults.at[i])) != nullptr)
+            if ((o = faults_accused(l, &l->faults.at[i])) != nullptr)
                 mark(l, o, FLAW_UNREADABLE, &first);
         for (o = l->bases.at; keys && o < l->terms.at; o++)
             if (o->kind != OBJECT_PART && !archive_keys_find(keys, o->key))

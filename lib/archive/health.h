@@ -22,7 +22,12 @@ struct branch {
  * with those whose key is missing. Whoever restores must not use this, because such an object may be readable again. */
 int faults_read_inventory(struct inventory *v, struct archive *a, const struct digest *cluster,
                           const struct archive_keys *keys, struct err *err);
-int faults_record(struct archive *a, const struct object *o, struct err *err);
+/* Records that an object cannot be read. `l` is its line, or NULL if the listing has none. */
+int faults_record(struct archive *a, const struct line *l, const struct object *o, struct err *err);
+/* Returns the object that one of the line's fault records calls unreadable, or NULL if it is gone or the record does not apply. */
+struct object *faults_accused(const struct line *l, const struct object *fault);
+/* Ends the effect of a fault record whose object has been read, even if the bucket forbids deletes. */
+int faults_withdraw(struct archive *a, const struct object *fault, struct err *err);
 /* Records that two clusters have written the line from that entry on, or from the result of line_first_late_entry. This counts as
  * a loss until an operator accepts it. */
 int faults_record_fork(struct archive *a, const struct inventory *v, const struct line *l,

@@ -120,9 +120,10 @@ struct line *inventory_branch_end(const struct inventory *v, struct digest clust
 
 struct object *line_find_faulty(const struct line *l, const struct object *fault)
 {
-    const struct object_list *list = fault->faulty_kind == OBJECT_BASE   ? &l->bases
-                                     : fault->faulty_kind == OBJECT_PART ? &l->parts
-                                                                         : &l->logs;
+    const uint64_t kind = fault->faulty_kind % FAULT_KIND_STEP;
+    const struct object_list *list = kind == OBJECT_BASE   ? &l->bases
+                                     : kind == OBJECT_PART ? &l->parts
+                                                           : &l->logs;
     for (struct object *o = list->at; o < list->at + list->count; o++)
         if (o->index == fault->index && object_hash(o) == fault->id)
             return o;

@@ -51,7 +51,7 @@ static bool suits_kind(const struct object *o)
 {
     switch (o->kind) {
     case OBJECT_LOG: return o->last >= o->index;
-    case OBJECT_FAULT: return o->faulty_kind <= OBJECT_LOG;
+    case OBJECT_FAULT: return o->faulty_kind <= UINT32_MAX;
     case OBJECT_END:
     case OBJECT_FORK: return true;
     case OBJECT_BORDER:

@@ -40,9 +40,13 @@ enum object_kind {
     OBJECT_KINDS
 };
 
+/* A fault record that cannot be deleted is replaced by one whose KIND is higher by this. The first, third and so on say that the
+ * object could not be read, and the others that it has been read again. Release 0.5.0 ignores all but the first. */
+enum { FAULT_KIND_STEP = OBJECT_LOG + 1 };
+
 /* What the replay from the previous base has shown. The numbers are stored. */
 enum base_verdict {
-    BASE_FIRST = 0,
+    BASE_FIRST = 0, /* there is no previous base, or the bucket has not let it be read */
     BASE_VERIFIED = 1,
     BASE_FAILED = 2,    /* the replay was impossible; 0.4.0 also stored this in place of the next */
     BASE_DISPROVED = 3, /* it has led to another state */

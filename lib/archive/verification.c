@@ -30,7 +30,7 @@ static int count_damage(struct verifier *v, int code, const struct err *err)
 static int count_object(struct verifier *v, int code, const struct err *err)
 {
     if (code == ERR_CORRUPT && v->archive->damaged.index > 0)
-        faults_record(v->archive, &v->archive->damaged, &(struct err){});
+        faults_record(v->archive, v->line, &v->archive->damaged, &(struct err){});
     v->archive->damaged = (struct object){};
     return count_damage(v, code, err);
 }
@@ -75,6 +75,25 @@ static int read_logs(struct verifier *v, struct err *err)
     }
     log_overlap_release(&overlap);
     return code;
+}
+
+/* A part has been read if its base is usable. */
+static bool was_read(const struct line *l, const struct object *o)
+{
+    for (size_t i = 0; o->kind == OBJECT_PART && i < l->bases.count; i++)
+        if (l->bases.at[i].id == o->id)
+            return !l->bases.at[i].unusable;
+    return o->kind != OBJECT_PART && !o->unusable;
+}
+
+static void withdraw_faults(const struct verifier *v)
+{
+    const struct object_list *faults = &v->line->faults;
+    for (size_t i = 0; i < faults->count; i++) {
+        const struct object *o = faults_accused(v->line, &faults->at[i]);
+        if (o && was_read(v->line, o))
+            faults_withdraw(v->archive, &faults->at[i], &(struct err){});
+    }
 }
 
 static bool has_base_of(const struct inventory *v, struct digest cluster)
@@ -141,6 +160,8 @@ int archive_verify_line(struct archive *a, const struct inventory *inventory, st
         if (!l->bases.at[i].unusable)
             code = count_object(&v, read_base(&v, &l->bases.at[i], err), err);
     code = code ? code : read_logs(&v, err);
+    if (code == 0)
+        withdraw_faults(&v);
     line_drop_unusable(l, err);
     const uint64_t object_faults = out->faults;
     for (size_t i = 0; code == 0 && i < l->window_count; i++)

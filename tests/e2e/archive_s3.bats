@@ -46,8 +46,55 @@ load s3
     run -0 bucket list ''
     assert_output 'a 6'
     faults '500 InternalError'{,,,,,,}
-    fails 'unreachable: .*500 InternalError' get a
+    fails 'unreachable: .*500 InternalError' put a
     assert_requests 6
+}
+
+@test "an error of KMS is a refusal whatever its status, unless it passes" {
+    local refusal
+    for refusal in '400 KMS.DisabledException' '400 kms:InvalidCiphertextException' '404 kms:KeyNotFound' \
+        '501 NotImplemented KMS is not configured'; do
+        faults "$refusal"
+        fails "forbidden: .*answered ${refusal:0:12}" get a
+        assert_requests 1
+    done
+    faults '400 KMS.ThrottlingException' '400 KMS.KMSInternalException'
+    bucket put a <<<text
+    assert_requests 3
+}
+
+# bats test_tags=long
+@test "a failed download suggests damage only if no attempt was throttled or refused by KMS" {
+    faults rotten cut '500 InternalError' 'web 502' '503 SlowDown Resource requested is unreadable' rotten
+    fails 'corrupt: .*503 SlowDownRead' get a
+    local fault
+    for fault in '503 SlowDown' '500 InternalError KMS is down' '500 ThrottlingException'; do
+        faults rotten rotten "$fault" rotten rotten rotten
+        fails unreachable get a
+    done
+}
+
+# bats test_tags=long
+@test "an upload waits while a proxy passes it on slowly, but a silent download is given up" {
+    head -c 1000000 /dev/urandom >large
+    faults 'delay 30'
+    bucket put large <large &
+    wait_until "$E2E_WAIT_SECONDS" test -s requests
+    echo stall >faults
+    fails not_found get a
+    wait $!
+    assert_equal "$(cut -d' ' -f1 requests | xargs)" 'PUT GET GET'
+}
+
+@test "the settings that choose a host, a region or a profile are followed or refused" {
+    python3 -B "$REPO/tests/e2e/s3_settings.py" "$BUCKET_CALL"
+}
+
+# bats test_tags=long
+@test "botocore chooses the same hosts, regions and profiles" {
+    python3 -c 'import botocore; assert botocore.__version__ >= "1.43"' || skip 'botocore 1.43 is not installed'
+    unshare -rn true || skip 'there are no network namespaces'
+    unshare -rn python3 -B "$REPO/tests/e2e/s3_settings.py" "$BUCKET_CALL" --botocore
 }
 
 @test "a wrong region, clock or secret is named at once, and a redirect is not followed" {
@@ -234,4 +281,78 @@ is_unverified() { curl -fsS "$(url_of node1)/metrics" | grep -x 'raftkv_archives
     kill "$archiver_pid"
     wait "$archiver_pid" || status=$?
     assert_equal "$status" 4
+}
+
+archive() { ctl archive "$@" --archive "$location"; }
+take_base() { archive base --no-encryption --temp-dir .; }
+fault_records() { bucket list '' | grep -c /fault-; }
+
+# Leaves two bases, and no archiver. `part` is a part of the newer one.
+archive_twice() {
+    start_archiving
+    take_base
+    kill "$archiver_pid"
+    wait "$archiver_pid"
+    part=$(bucket list '' | grep -o 'part-[^ ]*' | sort -V | tail -n 1)
+}
+
+@test "missing rights and errors of KMS are not damage, and leave no verdict in the archive" {
+    local refusal
+    archive_twice
+    for refusal in '403 AccessDenied kms:Decrypt' '400 KMS.DisabledException'; do
+        echo "$part $refusal" >unreadable
+        run -6 archive get state.db
+        assert_output --partial "${refusal:0:16}"
+        run -6 archive verify --temp-dir .
+    done
+    ctl put a 2
+    run -6 take_base
+    assert_output --regexp 'is not verified: .*KMS.DisabledException'
+    : >unreadable
+    assert_equal "$(fault_records)" 0
+    archive status
+    archive verify --temp-dir .
+}
+
+# bats test_tags=long
+@test "get outlasts the throttling of one object, and an outage of all objects" {
+    local fault
+    archive_twice
+    for fault in "$part 400 ThrottlingException" '. 500 InternalError'; do
+        echo "$fault" >unreadable
+        : >errors
+        archive get state.db 2>errors 3>&- &
+        wait_until 100 grep -q 'trying again' errors
+        : >unreadable
+        wait $!
+        run -1 grep 'damaged\|cannot be used' errors
+    done
+}
+
+# bats test_tags=long
+@test "get soon uses the previous base if MinIO calls the newest one unreadable, and says so" {
+    archive_twice
+    echo "$part rotten" >unreadable
+    local began=$SECONDS
+    run -0 archive get state.db
+    assert_output --partial 'cannot be used, so the state was built from the base of version'
+    assert_output --partial SlowDownRead
+    ((SECONDS - began < 40))
+}
+
+# bats test_tags=long
+@test "a successful read overrules a fault record, even if the bucket forbids deletes" {
+    archive_twice
+    part=$(bucket list '' | grep -o "[^ ]*/$part")
+    bucket get "$part" >intact
+    touch undeletable
+    for _ in 1 2; do
+        bucket put "$part" <<<"$(seq 100)"
+        run -70 archive verify --temp-dir .
+        bucket put "$part" <intact
+        run -70 archive status
+        if [ ! -e verified ]; then archive verify --temp-dir . >verified; else launch_archiver; fi
+        wait_until "$E2E_WAIT_SECONDS" archive status
+    done
+    assert_equal "$(fault_records)" 4
 }

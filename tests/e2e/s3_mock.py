@@ -6,11 +6,13 @@ It checks signatures and checksums as AWS does, and its listings are as awkward 
 AssumeRoleWithWebIdentity as STS. It uses these files of the current directory:
 
     account    "KEY_ID SECRET [TOKEN]"
-    faults     each request consumes a line: "STATUS CODE", or the name of a method fault_NAME
+    faults     each request consumes a line: "STATUS CODE [MESSAGE]", or the name of a method fault_NAME
     identity   "ROLE SESSION TOKEN SECONDS": what STS accepts, and the lifetime of the account that it then writes
     encrypted  has lines "NAME: VALUE" of headers that each upload needs
     read-only  forbids uploads if it exists
     write-only forbids downloads if it exists
+    unreadable has "PATTERN FAULT": each download of an existing object whose key matches gets that fault
+    undeletable forbids deletes if it exists
     unlisted   forbids listings if it exists, or leaves them unanswered if it contains "stall"
     after-base becomes the file "unlisted" when the manifest of a base is stored
     lost-base  is consumed by the next manifest, which is stored although the reply is a refusal
@@ -113,6 +115,20 @@ class Handler(BaseHTTPRequestHandler):
         given = [f"{name.lower()}: {value}" for name, value in self.headers.items() if "-encryption" in name.lower()]
         return sorted(given) == sorted(needed)
 
+    def fail(self, fault):
+        name, *arguments = fault.split(maxsplit=2)
+        if name.isdigit():
+            self.refuse(name, *arguments)
+        else:
+            getattr(self, f"fault_{name}")(*arguments)
+
+    def download(self, key):
+        pattern, _, fault = Path("unreadable").read_text().strip().partition(" ")
+        if fault and re.search(pattern, key):
+            self.fail(fault)
+        else:
+            self.reply(200, objects[key])
+
     def serve(self):
         url = urlsplit(self.path)
         path, query = unquote(url.path), dict(parse_qsl(url.query))
@@ -147,13 +163,15 @@ class Handler(BaseHTTPRequestHandler):
                 self.refuse(403, "AccessDenied")
             else:
                 self.reply(200, headers={"ETag": f'"{md5.hexdigest()}"'})
+        elif self.command == "DELETE" and Path("undeletable").exists():
+            self.refuse(403, "AccessDenied")
         elif self.command == "DELETE":
             objects.pop(key, None)
             self.reply(204)
         elif Path("write-only").exists():
             self.refuse(403, "AccessDenied")
         elif key in objects:
-            self.reply(200, objects[key])
+            self.download(key)
         else:
             self.refuse(404, "NoSuchKey")
 
@@ -167,11 +185,8 @@ class Handler(BaseHTTPRequestHandler):
             print(self.command, self.headers["Host"], self.path, file=log)
         if isinstance(self.connection, ssl.SSLSocket) and self.connection.getpeercert():
             self.refuse(400, "UnexpectedCertificate")
-        elif fault[:1].isdigit():
-            self.refuse(*fault.split())
         elif fault:
-            name, *arguments = fault.split()
-            getattr(self, f"fault_{name}")(*arguments)
+            self.fail(fault)
         else:
             self.serve()
 
@@ -209,6 +224,11 @@ class Handler(BaseHTTPRequestHandler):
     def fault_region(self):
         self.refuse(301, "PermanentRedirect", headers={"x-amz-bucket-region": "eu-west-3"})
 
+    def fault_rotten(self):
+        """This is MinIO's reply for an object whose checksum is wrong."""
+        self.refuse(503, "SlowDownRead", "Resource requested is unreadable, please reduce your request rate",
+                    {"Retry-After": 60})
+
     def fault_skew(self):
         self.refuse(403, "RequestTimeTooSkewed", headers={"Date": self.date_time_string(time.time() + 3610)})
 
@@ -229,6 +249,7 @@ def main():
         context.verify_mode = ssl.CERT_OPTIONAL
         server.socket = context.wrap_socket(server.socket, server_side=True)
     Path("faults").touch()
+    Path("unreadable").touch()
     Path("requests").touch()
     server.serve_forever()
 

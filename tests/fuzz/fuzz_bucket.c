@@ -80,8 +80,12 @@ static void read_profiles(struct slice text)
     struct err err = {};
     struct slice value = s3_profile_value(&p, "s3", "endpoint_url");
     FUZZ_CHECK(!memchr(value.data, '\n', value.len));
+    FUZZ_CHECK(value.len == 0 || (s3_profile_has(&p, "s3") && s3_profile_exists(&p)));
+    int code = s3_profile_check(&p, &err);
+    if (code)
+        fuzz_check_error(code, ERR_USAGE, &err);
     p.kind = "";
-    int code = s3_profile_credentials(&p, &c, &err);
+    code = s3_profile_credentials(&p, &c, &err);
     if (code)
         fuzz_check_error(code, ERR_USAGE, &err);
     FUZZ_CHECK(s3_secret_appears_in(c.secret, c.secret) == (code == 0));

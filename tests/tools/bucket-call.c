@@ -2,6 +2,9 @@
  * Makes one call of lib/archive/bucket, and prints the name and the text of its error. SIGTERM interrupts the call.
  *
  *     bucket-call LOCATION put|get|delete|list NAME [UPLOAD_HEADER...]
+ *     bucket-call LOCATION
+ *
+ * The second form sends no request. It prints the URL of the bucket, the region, and the id of the key or the URL of STS.
  *
  * These variables change the call:
  *
@@ -19,6 +22,7 @@
 #include <string.h>
 
 #include "lib/archive/bucket/bucket.h"
+#include "lib/archive/bucket/s3_config.h"
 #include "lib/base/check.h"
 
 enum { OBJECT_BYTES_MAX = 25 << 20, THREADS_MAX = 64 };
@@ -113,8 +117,20 @@ static void *open_and_call(void *arguments)
     return nullptr;
 }
 
+static int print_address(const char *location)
+{
+    static struct s3_config c;
+    struct err err;
+    report(s3_config_init(&c, location, &err), &err);
+    if (!failed)
+        printf("%s %s %s%s\n", c.url, c.region, c.credentials.key_id, c.source.sts_url);
+    return failed;
+}
+
 int main(int argc, char **argv)
 {
+    if (argc == 2)
+        return print_address(argv[1]);
     pthread_t threads[THREADS_MAX];
     unsigned count = number_in("THREADS");
     ASSERT(argc >= 4 && count <= THREADS_MAX);

@@ -259,6 +259,7 @@ static void test_sources(void)
         {"AWS_SHARED_CREDENTIALS_FILE=absent", "", "", "cannot open absent"},
         {"", "aws_access_key_id=f\n", KEYS("c"), "secret access key is missing"},
         {"", "", KEYS("c") "role_arn=r\nsource_profile=default\n", "has source_profile"},
+        {"", KEYS("f"), "role_arn=r\nsource_profile=default\n", "has source_profile"},
         {"", "", PROGRAM "role_arn=r\ncredential_source=Environment\n", "has credential_source"},
         {"", "", PROGRAM "role_arn=r\n", "has role_arn"},
         {"", "", KEYS("c") "sso_session=s\n", "has sso_session"},
@@ -328,6 +329,9 @@ static void test_program_output(void)
     must(!s3_process_parse(slice_str(OUTPUT(",\"Expiration\":\"1970-01-01T01:00:02.5+01:00\"")), &g,
                            &err));
     ok(g.expiry_wall_ms == 2500, "an expiry may have a fraction and an offset");
+    must(!s3_process_parse(slice_str(OUTPUT(",\"Expiration\":\"1970-01-01T01:00:03+0100\"")), &g,
+                           &err));
+    ok(g.expiry_wall_ms == 3000, "the offset needs no colon");
 }
 
 #define SSE "X-Amz-Server-Side-Encryption"

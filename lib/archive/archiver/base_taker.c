@@ -196,6 +196,26 @@ static enum base_verdict replay(struct attempt *t, struct err *why)
     return code == 0 ? BASE_VERIFIED : r.differs ? BASE_DISPROVED : BASE_FAILED;
 }
 
+/* A bucket that refuses or does not answer says nothing of its objects, so the base gets no verdict. Only a successful
+ * replay may end an earlier alert, though. */
+static void judge_failure(struct attempt *t, const struct err *why)
+{
+    struct archiver *a = t->feed->archiver;
+    const bool is_hindered = t->base.verdict == BASE_FAILED && !t->view.unverified &&
+                             (why->code == ERR_FORBIDDEN || why->code == ERR_UNREACHABLE);
+    if (!is_hindered) {
+        archiver_log(LOG_ERROR, "verification failed", t->feed, why->text);
+        return;
+    }
+    t->base.verdict = BASE_FIRST;
+    archiver_log(LOG_WARN, "base not verified", t->feed, why->text);
+    archiver_lock(a);
+    if (a->options->takes_one_base && a->incomplete.code == 0)
+        err_reword(&a->incomplete, why->code, why, "the base of cluster %s is not verified: %s",
+                   t->feed->name, why->text);
+    archiver_unlock(a);
+}
+
 /* Sets the verdict. Whatever fails here, the base has been read back and is kept. Another archiver may delete what the replay needs,
  * but only after it has added a base. */
 static int verify(struct attempt *t, struct err *err)
@@ -213,9 +233,10 @@ static int verify(struct attempt *t, struct err *err)
     if (listed == 0 && t->base.verdict != BASE_FIRST && list_again(t, &ignored) == NOT_NEEDED)
         return NOT_NEEDED;
     if (t->base.verdict >= BASE_FAILED)
-        archiver_log(LOG_ERROR, "verification failed", t->feed, why.text);
+        judge_failure(t, &why);
     if (archive->damaged.index > 0)
-        faults_record(archive, &archive->damaged, &ignored);
+        faults_record(archive, inventory_line(&t->inventory, t->base.cluster, t->base.line),
+                      &archive->damaged, &ignored);
     return 0;
 }
 

@@ -138,7 +138,7 @@ static int read_line(struct check *k, const struct line *l, struct err *err)
             continue;
         k->faults++;
         k->has_changed_records = true;
-        code = faults_record(k->archive, list[i], err);
+        code = faults_record(k->archive, l, list[i], err);
     }
     archive_prefetch(k->archive, nullptr, 0);
     if (code == 0 && overlap.fork != 0) {
@@ -155,7 +155,7 @@ static int retry_faults(struct check *k, const struct line *l, struct err *err)
     unsigned failures = 0;
     int code = 0;
     for (size_t i = 0; code == 0 && i < l->faults.count && failures < FAULTS_MAX; i++) {
-        struct object *o = line_find_faulty(l, &l->faults.at[i]);
+        struct object *o = faults_accused(l, &l->faults.at[i]);
         if (!o)
             continue;
         struct log_overlap alone;
@@ -165,8 +165,8 @@ static int retry_faults(struct check *k, const struct line *l, struct err *err)
         if (archive_is_at_fault(code)) {
             failures++;
             code = 0;
-        } else if (code == 0) { /* a bucket may forbid deletes */
-            k->has_changed_records |= archive_delete(k->archive, &l->faults.at[i], err) == 0;
+        } else if (code == 0) {
+            k->has_changed_records |= faults_withdraw(k->archive, &l->faults.at[i], err) == 0;
         }
     }
     return code;

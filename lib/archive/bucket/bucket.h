@@ -43,7 +43,8 @@ void bucket_close(struct bucket *b); /* accepts NULL */
 
 /* The object appears whole or not at all, and is durable on success. Several processes may put one name at once. */
 int bucket_put(struct bucket *b, const char *name, struct slice data, struct err *err);
-/* Replaces the contents of `out`. Returns ERR_TOO_LARGE if the object exceeds out->max. */
+/* Replaces the contents of `out`. Returns ERR_TOO_LARGE if the object exceeds out->max. Returns ERR_CORRUPT if a service
+ * has failed each attempt as it does for a damaged object, which an outage of its storage may also cause. */
 int bucket_get(struct bucket *b, const char *name, struct buf *out, struct err *err);
 /* The deletion is durable on success. A missing object is no error. */
 int bucket_delete(struct bucket *b, const char *name, struct err *err);

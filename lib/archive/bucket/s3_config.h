@@ -38,6 +38,5 @@ int s3_config_init(struct s3_config *c, const char *location, struct err *err);
 /* Reads the file with the keys again, and returns whether the credentials have changed. They stay as they are while the
  * file is missing or incomplete, as it may be during a rotation. */
 bool s3_config_refresh(struct s3_config *c);
-bool s3_region_is_valid(const char *region);
 
 #endif

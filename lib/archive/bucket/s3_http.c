@@ -1,16 +1,23 @@
 /* HTTP requests through libcurl; see s3_http.h. */
 #include "lib/archive/bucket/s3_http.h"
 
+#include <limits.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <stdio.h>
 #include <string.h>
+#include <strings.h>
+#include <sys/param.h>
 
 #include "lib/archive/bucket/bucket_internal.h"
+#include "lib/base/clock.h"
 #include "lib/base/version.h"
 
 enum {
     CONNECT_S = 10,
-    STALL_S = 20,
-    STALL_BYTES_PER_S = 1024,
+    STALL_MS = 20000,
+    UPLOAD_US_A_BYTE = 100, /* 10 kB/s, because a base and the log share the slowest link */
+    DEAD_PEER_MS = 180000,  /* a slow proxy may keep its window closed for two minutes */
     POLL_MS = 100,
     HEADER_BYTES_MAX = 64 << 10,
     ERROR_BYTES_MAX = 256 << 10, /* S3 echoes a refused request, also in hexadecimal */
@@ -48,6 +55,10 @@ static const struct {
     {"ThrottlingException", ERR_AGAIN},
     {"TooManyRequestsException", ERR_AGAIN},
     {"TransactionInProgressException", ERR_AGAIN},
+    /* KMS */
+    {"DependencyTimeoutException", ERR_AGAIN},
+    {"KMSInternalException", ERR_AGAIN},
+    {"KeyUnavailableException", ERR_AGAIN},
     /* STS */
     {"ExpiredTokenException", ERR_FORBIDDEN},
     {"ValidationError", ERR_USAGE},
@@ -95,8 +106,13 @@ static bool shows_secret(const struct s3_http *h, const char *text)
            s3_secret_appears_in(h->request.secrets[1], text);
 }
 
-static int report_transfer(const struct s3_http *h, CURLcode result, struct err *err)
+static int report_transfer(struct s3_http *h, CURLcode result, struct err *err)
 {
+    long tunnel_status = 0; /* a proxy's refusal is also CURLE_RECV_ERROR */
+    curl_easy_getinfo(h->easy, CURLINFO_HTTP_CONNECTCODE, &tunnel_status);
+    h->has_broken_off =
+        tunnel_status < 300 &&
+        (result == CURLE_PARTIAL_FILE || result == CURLE_RECV_ERROR || result == CURLE_GOT_NOTHING);
     if (h->reply_is_too_large)
         return err_set(err, ERR_TOO_LARGE, "the reply has more than %zu bytes",
                        h->request.reply->max);
@@ -113,20 +129,49 @@ static int report_transfer(const struct s3_http *h, CURLcode result, struct err 
     return err_set(err, result == CURLE_URL_MALFORMAT ? ERR_USAGE : ERR_AGAIN, "%s", text);
 }
 
-static int classify(long status, const char *name)
+/* Services pass the errors of their key management on under any status, even 404 and 501. */
+static bool is_from_kms(const struct s3_xml_error *e)
 {
-    if (status == 404 && strcmp(name, "NoSuchKey") == 0)
-        return ERR_NOT_FOUND;
+    return strncasecmp(e->code, "kms", 3) == 0 || strstr(e->message, "KMS");
+}
+
+/* Returns 0 for an unknown error. Those of KMS may have the prefix "KMS." or "kms:". */
+static int known_code(const char *name)
+{
+    if (strncasecmp(name, "kms", 3) == 0 && (name[3] == '.' || name[3] == ':'))
+        name += 4;
     for (size_t i = 0; i < sizeof(known_errors) / sizeof(*known_errors); i++)
         if (strcmp(name, known_errors[i].name) == 0)
             return known_errors[i].code;
-    if (status == 401 || status == 403 || status == 405)
-        return ERR_FORBIDDEN;
+    return 0;
+}
+
+static int classify(long status, const struct s3_xml_error *e)
+{
+    if (status == 404 && strcmp(e->code, "NoSuchKey") == 0)
+        return ERR_NOT_FOUND;
+    if (known_code(e->code))
+        return known_code(e->code);
     if (status == 507)
         return ERR_DISK_FULL;
     if (status == 408 || status == 429 || (status >= 500 && status != 501))
         return ERR_AGAIN;
+    if (status == 401 || status == 403 || status == 405 || is_from_kms(e))
+        return ERR_FORBIDDEN;
     return ERR_UNREACHABLE;
+}
+
+/* MinIO reports a rotten object in the form of throttling. Only the message differs in its older releases. */
+bool s3_http_suggests_damage(const struct s3_http *h)
+{
+    struct s3_xml_error e;
+    const long status = s3_http_status(h);
+    s3_xml_error(slice_of(h->error_body.data, h->error_body.len), &e);
+    if (status == 503)
+        return strcmp(e.code, "SlowDownRead") == 0 || strstr(e.message, "is unreadable");
+    if (status == 500 || status == 502 || status == 504)
+        return !known_code(e.code) && !is_from_kms(&e);
+    return status <= 200 && h->has_broken_off;
 }
 
 int s3_http_error(const struct s3_http *h, struct s3_xml_error *out)
@@ -136,7 +181,7 @@ int s3_http_error(const struct s3_http *h, struct s3_xml_error *out)
     s3_xml_error(slice_of(h->error_body.data, h->error_body.len), out);
     if (region)
         s3_xml_copy_printable(out->region, sizeof(out->region), region);
-    int code = classify(s3_http_status(h), out->code);
+    int code = classify(s3_http_status(h), out);
     for (size_t i = 0; i < sizeof(fields) / sizeof(*fields); i++)
         if (shows_secret(h, fields[i]))
             fields[i][0] = '\0';
@@ -156,6 +201,15 @@ char *s3_http_append_parameter(char *end, const char *head, const char *value)
     return end;
 }
 
+/* A large upload may be silent for many minutes, so the kernel ends a connection whose peer has vanished. */
+static int on_socket(void *self, curl_socket_t fd, curlsocktype)
+{
+    const struct s3_http *h = self;
+    const int timeout_ms = (int)MIN(MAX(h->stall_ms, DEAD_PEER_MS), INT_MAX);
+    setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &timeout_ms, sizeof(timeout_ms));
+    return CURL_SOCKOPT_OK;
+}
+
 static void configure(struct s3_http *h)
 {
     curl_setup_reset(h->easy, &h->receiver);
@@ -164,8 +218,9 @@ static void configure(struct s3_http *h)
     SET(CURLOPT_HTTPHEADER, h->request.headers);
     SET(CURLOPT_USERAGENT, "raftkv/" RAFTKV_VERSION);
     SET(CURLOPT_CONNECTTIMEOUT, (long)CONNECT_S);
-    SET(CURLOPT_LOW_SPEED_LIMIT, (long)STALL_BYTES_PER_S);
-    SET(CURLOPT_LOW_SPEED_TIME, h->stall_s);
+    SET(CURLOPT_TCP_KEEPALIVE, 1L);
+    SET(CURLOPT_SOCKOPTFUNCTION, on_socket);
+    SET(CURLOPT_SOCKOPTDATA, h);
     if (h->ca_bundle[0]) {
         SET(CURLOPT_CAINFO, h->ca_bundle);
         SET(CURLOPT_CAPATH, (char *)nullptr);
@@ -193,14 +248,42 @@ int s3_http_wait(const struct s3_http *h, uint64_t ms, struct err *err)
     return code ? err_set(err, ERR_IO, "libcurl has failed: %s", curl_multi_strerror(code)) : 0;
 }
 
-static int transfer(const struct s3_http *h, struct err *err)
+struct progress {
+    curl_off_t sent, received;
+    uint64_t silent_from_us; /* may lie in the future */
+};
+
+/* libcurl counts a byte as sent when the kernel takes it, and the kernel or a proxy may hold a whole object. Silence
+ * therefore begins only when the slowest link would have carried what was sent. */
+static bool has_stalled(const struct s3_http *h, struct progress *p)
 {
+    const uint64_t now_us = clock_now_us();
+    curl_off_t sent = 0, received = 0;
+    curl_easy_getinfo(h->easy, CURLINFO_SIZE_UPLOAD_T, &sent);
+    curl_easy_getinfo(h->easy, CURLINFO_SIZE_DOWNLOAD_T, &received);
+    received += (curl_off_t)h->header_bytes;
+    if (received != p->received)
+        p->silent_from_us = now_us;
+    if (sent > p->sent)
+        p->silent_from_us =
+            MAX(p->silent_from_us, now_us) + (uint64_t)(sent - p->sent) * UPLOAD_US_A_BYTE;
+    p->sent = sent;
+    p->received = received;
+    return now_us > p->silent_from_us + h->stall_ms * 1000;
+}
+
+static int transfer(struct s3_http *h, struct err *err)
+{
+    struct progress progress = {.silent_from_us = clock_now_us()};
     int count;
     CURLMcode failure = curl_multi_add_handle(h->multi, h->easy);
     while (!failure && !(failure = curl_multi_perform(h->multi, &count))) {
         const CURLMsg *done = curl_multi_info_read(h->multi, &count);
         if (done)
             return done->data.result ? report_transfer(h, done->data.result, err) : 0;
+        if ((h->has_broken_off = has_stalled(h, &progress)))
+            return err_set(err, ERR_AGAIN, "the service has been silent for %u seconds",
+                           (unsigned)(h->stall_ms / 1000));
         int code = s3_http_wait(h, POLL_MS, err);
         if (code)
             return code;
@@ -212,7 +295,7 @@ int s3_http_exchange(struct s3_http *h, const struct s3_http_request *request, s
 {
     h->request = *request;
     h->header_bytes = 0;
-    h->reply_is_too_large = false;
+    h->reply_is_too_large = h->has_broken_off = false;
     h->detail[0] = '\0';
     buf_clear(&h->error_body);
     if (request->reply)
@@ -226,11 +309,10 @@ int s3_http_exchange(struct s3_http *h, const struct s3_http_request *request, s
 int s3_http_init(struct s3_http *h, const char *ca_bundle, const struct bucket_options *options,
                  struct err *err)
 {
-    long stall_s = (long)((options->stall_ms + UINT64_C(999)) / 1000);
     *h = (struct s3_http){.ca_bundle = ca_bundle,
                           .stop = options->stop,
                           .self = options->self,
-                          .stall_s = stall_s > STALL_S ? stall_s : STALL_S};
+                          .stall_ms = MAX(options->stall_ms, STALL_MS)};
     int code = curl_setup_multi(&(struct curl_setup_pool){.kept_max = 1}, &h->multi, err);
     if (code)
         return code;

@@ -18,7 +18,7 @@ struct s3_http {
     const char *ca_bundle; /* empty for the system's authorities */
     bool (*stop)(void *self);
     void *self;
-    long stall_s;
+    uint64_t stall_ms;
     CURLM *multi;
     CURL *easy;
     struct curl_setup_receiver receiver;
@@ -27,6 +27,7 @@ struct s3_http {
     struct s3_http_request request;
     size_t header_bytes;
     bool reply_is_too_large;
+    bool has_broken_off; /* the service has closed the connection, or has fallen silent */
     struct buf error_body;
     char detail[CURL_ERROR_SIZE];
 };
@@ -45,6 +46,8 @@ long s3_http_status(const struct s3_http *h);
 const char *s3_http_header(const struct s3_http *h, const char *name); /* NULL if it is missing */
 /* Reads the error in the reply, without the fields that show a secret. Returns its code of bucket.h, or ERR_AGAIN. */
 int s3_http_error(const struct s3_http *h, struct s3_xml_error *out);
+/* Returns whether a service may fail in this way because an object is damaged. No refusal, throttling or error of KMS does. */
+bool s3_http_suggests_damage(const struct s3_http *h);
 
 /* Returns ERR_UNREACHABLE if the caller has asked for a stop. */
 int s3_http_check_stop(const struct s3_http *h, struct err *err);

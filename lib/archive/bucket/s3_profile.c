@@ -25,12 +25,14 @@ static struct slice trim(struct slice s)
     return s;
 }
 
-/* Returns what precedes the separator, and leaves what follows it in `rest`. */
-static struct slice split(struct slice *rest, char separator)
+/* Returns what precedes the first of the separators, and leaves what follows it in `rest`. */
+static struct slice split(struct slice *rest, const char *separators)
 {
-    const uint8_t *found = memchr(rest->data, separator, rest->len);
-    struct slice first = slice_of(rest->data, found ? (size_t)(found - rest->data) : rest->len);
-    *rest = skip(*rest, first.len + (found != nullptr));
+    struct slice first = slice_of(rest->data, 0);
+    while (first.len < rest->len &&
+           (!rest->data[first.len] || !strchr(separators, rest->data[first.len])))
+        first.len++;
+    *rest = skip(*rest, first.len + (first.len < rest->len));
     return first;
 }
 
@@ -47,42 +49,132 @@ static bool is_word(struct slice s, const char *word)
     return s.len == strlen(word) && strncasecmp((const char *)s.data, word, s.len) == 0;
 }
 
+static struct slice without_quotes(struct slice s)
+{
+    const bool is_quoted =
+        s.len >= 2 && (s.data[0] == '"' || s.data[0] == '\'') && s.data[s.len - 1] == s.data[0];
+    return is_quoted ? slice_of(s.data + 1, s.len - 2) : s;
+}
+
 /* The configuration file may call the default profile [default] or [profile default]. */
 static bool is_section(const struct s3_profile *p, struct slice title)
 {
-    bool is_bare = !p->kind[0] || (strcmp(p->kind, "profile") == 0 && is_word(title, "default"));
-    if (!is_bare && !is_word(split(&title, ' '), p->kind))
-        return false;
-    return slice_compare(trim(title), p->name) == 0;
+    if (!p->kind[0] || (strcmp(p->kind, "profile") == 0 && is_word(title, "default")))
+        return slice_compare(title, p->name) == 0;
+    return is_word(split(&title, " \t"), p->kind) &&
+           slice_compare(without_quotes(trim(title)), p->name) == 0;
+}
+
+/* A pass over the settings of a profile. */
+struct reader {
+    const struct s3_profile *profile;
+    size_t offset;
+    unsigned line_number, sections; /* the latter are those of the profile */
+    bool has_title, inside;
+    const char *flaw; /* of the first line that botocore would reject, or read otherwise */
+    unsigned flaw_line_number;
+    struct slice outer_key; /* of the last line that is not nested */
+    ptrdiff_t outer_indent;
+    bool outer_is_group;
+    struct slice group, key, value; /* the present setting */
+};
+
+static void note_flaw(struct reader *r, const char *flaw)
+{
+    if (r->flaw)
+        return;
+    r->flaw = flaw;
+    r->flaw_line_number = r->line_number;
+}
+
+static void read_title(struct reader *r, struct slice line)
+{
+    const struct slice title = trim(skip(split(&line, "]"), 1));
+    r->has_title = true;
+    r->inside = is_section(r->profile, title);
+    r->outer_key.len = 0;
+    if (slice_compare(title, slice_str("DEFAULT")) == 0)
+        note_flaw(r, "begins the section [DEFAULT], whose inheritance is not supported");
+    if (r->inside && ++r->sections > 1)
+        note_flaw(r, "begins a second section with the same name");
+}
+
+static void read_setting(struct reader *r, struct slice line, ptrdiff_t indent)
+{
+    const bool is_nested = r->outer_key.len > 0 && indent > r->outer_indent;
+    r->value = line;
+    const struct slice key = split(&r->value, is_nested ? "=" : "=:");
+    r->key = trim(key);
+    r->value = trim(r->value);
+    r->group = is_nested ? r->outer_key : slice_str("");
+    if (is_nested && !r->outer_is_group)
+        note_flaw(r, "is indented more than the setting before it");
+    if (key.len == line.len)
+        note_flaw(r, "lacks the form NAME = VALUE");
+    if (is_nested)
+        return;
+    r->outer_key = r->key;
+    r->outer_indent = indent;
+    r->outer_is_group = r->value.len == 0;
+}
+
+/* Advances to the next setting. Returns false at the end of the text. */
+static bool advance(struct reader *r)
+{
+    const struct slice text = r->profile->text;
+    while (r->offset < text.len) {
+        struct slice rest = skip(text, r->offset);
+        const struct slice raw = split(&rest, "\n"), line = trim(without_comment(raw));
+        r->offset = text.len - rest.len;
+        r->line_number++;
+        if (line.len == 0)
+            continue;
+        if (line.data[0] == '[') {
+            read_title(r, line);
+        } else if (!r->has_title) {
+            note_flaw(r, "precedes the first section");
+        } else if (r->inside) {
+            read_setting(r, r->profile->keeps_comments ? trim(raw) : line, line.data - raw.data);
+            return true;
+        }
+    }
+    return false;
 }
 
 struct slice s3_profile_value(const struct s3_profile *p, const char *group, const char *key)
 {
-    const struct slice none = slice_str("");
-    struct slice found = none, open_group = none;
-    ptrdiff_t group_indent = 0;
-    bool inside = false;
-    for (struct slice rest = p->text; rest.len > 0;) {
-        struct slice raw = split(&rest, '\n'), line = trim(without_comment(raw));
-        if (line.len > 0 && p->keeps_comments)
-            line = trim(raw);
-        ptrdiff_t indent = line.data - raw.data;
-        if (line.len > 0 && line.data[0] == '[') {
-            inside = is_section(p, trim(skip(split(&line, ']'), 1)));
-            open_group = none;
-        } else if (line.len > 0 && inside) {
-            struct slice name = trim(split(&line, '='));
-            if (indent <= group_indent)
-                open_group = none;
-            if (is_word(open_group, group) && is_word(name, key))
-                found = trim(line);
-            if (open_group.len == 0 && line.len == 0) {
-                open_group = name;
-                group_indent = indent;
-            }
-        }
-    }
+    struct slice found = slice_str("");
+    for (struct reader r = {.profile = p}; advance(&r);)
+        if (is_word(r.group, group) && is_word(r.key, key))
+            found = r.value;
     return found;
+}
+
+bool s3_profile_has(const struct s3_profile *p, const char *key)
+{
+    for (struct reader r = {.profile = p}; advance(&r);)
+        if (r.group.len == 0 && is_word(r.key, key))
+            return true;
+    return false;
+}
+
+static struct reader read_all(const struct s3_profile *p)
+{
+    struct reader r = {.profile = p};
+    while (advance(&r))
+        continue;
+    return r;
+}
+
+bool s3_profile_exists(const struct s3_profile *p)
+{
+    return read_all(p).sections > 0;
+}
+
+int s3_profile_check(const struct s3_profile *p, struct err *err)
+{
+    const struct reader r = read_all(p);
+    return r.flaw ? err_set(err, ERR_USAGE, "line %u %s", r.flaw_line_number, r.flaw) : 0;
 }
 
 int s3_profile_credentials(const struct s3_profile *p, struct s3_credentials *out, struct err *err)
@@ -131,11 +223,25 @@ void s3_grant_take(struct s3_grant_text *t, const char *name, struct slice value
                      (const char *)value.data);
 }
 
+/* The offset from UTC may lack its colon, as in the output of date +%z. */
+static bool parse_expiry(struct slice text, uint64_t *point)
+{
+    enum { OFFSET_BYTES = 5, TIME_BYTES = 64 };
+    char time[TIME_BYTES];
+    const char *start = (const char *)text.data;
+    if (text.len > OFFSET_BYTES && text.len < sizeof(time) - 1 &&
+        strchr("+-", start[text.len - OFFSET_BYTES])) {
+        snprintf(time, sizeof(time), "%.*s:%.2s", (int)text.len - 2, start, start + text.len - 2);
+        text = slice_str(time);
+    }
+    return history_point_parse(text, point) && history_point_is_time(*point);
+}
+
 int s3_grant_set(struct s3_grant *out, const struct s3_grant_text *t, struct err *err)
 {
     struct slice expiry = trim(slice_str(t->fields[S3_GRANT_EXPIRY]));
     uint64_t point = HISTORY_POINT_NUMBER_MAX;
-    if (expiry.len > 0 && (!history_point_parse(expiry, &point) || !history_point_is_time(point)))
+    if (expiry.len > 0 && !parse_expiry(expiry, &point))
         return err_set(err, ERR_USAGE, "Expiration is not a time such as 2026-05-01T09:30:00Z");
     out->expiry_wall_ms = history_point_ms(point);
     return s3_credentials_set(&out->credentials, slice_str(t->fields[S3_GRANT_KEY_ID]),

@@ -45,6 +45,10 @@ struct s3_profile {
 /* Returns the last value of a key, or an empty slice. Unless `group` is empty, the key must be indented below a line
  * "GROUP =". */
 struct slice s3_profile_value(const struct s3_profile *p, const char *group, const char *key);
+bool s3_profile_has(const struct s3_profile *p, const char *key); /* even with an empty value */
+bool s3_profile_exists(const struct s3_profile *p);
+/* Returns ERR_USAGE for a line by which a setting of this section could be missed. */
+int s3_profile_check(const struct s3_profile *p, struct err *err);
 
 /* Both ignore white space around the values. They return ERR_USAGE and leave `out` unchanged if a value is missing or
  * does not fit into a header. */

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "lib/archive/bucket/s3_address.h"
 #include "lib/archive/bucket/s3_cache.h"
 #include "lib/archive/bucket/s3_signature.h"
 #include "lib/base/clock.h"
@@ -25,6 +26,7 @@ struct s3_client {
     uint64_t *repetitions;
     struct s3_http http;
     const struct s3_request *request;
+    bool suggests_damage; /* the failure of the latest attempt does */
 };
 
 /* ---- replies ---- */
@@ -48,7 +50,7 @@ static int report_refusal(const struct s3_client *c, long status, struct err *er
              name);
 
     if ((code == ERR_USAGE || code == ERR_UNREACHABLE) && status <= 400 &&
-        s3_region_is_valid(e.region) && strcmp(e.region, c->config->region) != 0)
+        s3_address_region_is_valid(e.region) && strcmp(e.region, c->config->region) != 0)
         return err_set(err, ERR_USAGE, "%s: the bucket is not in %s; set AWS_REGION=%s", answer,
                        c->config->region, e.region);
     if (status / 100 == 3)
@@ -108,7 +110,10 @@ static int attempt(struct s3_client *c, struct err *err)
                                            (time_t)(clock_wall_ms() / 1000));
     int code = s3_http_exchange(&c->http, &request, err);
     curl_slist_free_all(request.headers);
-    return code ? code : judge_reply(c, err);
+    code = code ? code : judge_reply(c, err);
+    c->suggests_damage =
+        code == ERR_AGAIN && r->method == S3_GET && !r->accept && s3_http_suggests_damage(&c->http);
+    return code;
 }
 
 /* ---- credentials ---- */
@@ -125,6 +130,7 @@ static int update_credentials(struct s3_client *c, bool refused, struct err *err
 static int attempt_with_credentials(struct s3_client *c, bool *may_pass, struct err *err)
 {
     struct err why;
+    c->suggests_damage = false;
     int code = update_credentials(c, false, err);
     bool is_refused = !code && (code = attempt(c, err)) == ERR_FORBIDDEN;
     *may_pass = code == ERR_AGAIN;
@@ -143,14 +149,15 @@ static int attempt_with_credentials(struct s3_client *c, bool *may_pass, struct 
 
 /* ---- repetition ---- */
 
-/* Half of the pause is random, so that throttled clients do not return together. */
+/* Half of the pause is random, so that throttled clients do not return together. MinIO asks for a minute's pause
+ * after each read of a rotten object, which would only delay the use of another one. */
 static int back_off(const struct s3_client *c, unsigned failures, struct err *err)
 {
     uint64_t half_us = (UINT64_C(1000) * FIRST_BACKOFF_MS / 2) << (failures - 1);
     uint64_t due_us = clock_now_us() + half_us + random_id() % half_us;
     curl_off_t asked_s = 0;
     curl_easy_getinfo(c->http.easy, CURLINFO_RETRY_AFTER, &asked_s);
-    if (asked_s > 0)
+    if (asked_s > 0 && !c->suggests_damage)
         due_us += (uint64_t)(asked_s < RETRY_AFTER_S_MAX ? asked_s : RETRY_AFTER_S_MAX) * 1000000;
     int code = 0;
     for (uint64_t now_us; !code && (now_us = clock_now_us()) < due_us;)
@@ -162,14 +169,18 @@ int s3_request_send(struct s3_client *c, const struct s3_request *request, struc
 {
     uint64_t deadline_us = clock_now_us() + RETRYING_S * UINT64_C(1000000);
     struct err why = {};
+    bool is_suspect = true;
     c->request = request;
     for (unsigned attempts = 1;; attempts++) {
         bool may_pass;
         int code = attempt_with_credentials(c, &may_pass, &why);
         if (!code)
             return 0;
+        is_suspect &= c->suggests_damage;
+        if (code == ERR_AGAIN)
+            code = is_suspect ? ERR_CORRUPT : ERR_UNREACHABLE;
         if (!may_pass || attempts == ATTEMPTS || clock_now_us() > deadline_us)
-            return err_copy(err, code == ERR_AGAIN ? ERR_UNREACHABLE : code, &why);
+            return err_copy(err, code, &why);
         if ((code = back_off(c, attempts, err)))
             return code;
         ++*c->repetitions;

@@ -199,7 +199,7 @@ static void rewrite(struct prng *p, const struct stored *s, enum way way)
 
 static void damage(struct prng *p, struct stored *s)
 {
-    static const int errors[] = {ERR_IO, ERR_UNREACHABLE, ERR_FORBIDDEN};
+    static const int errors[] = {ERR_IO, ERR_CORRUPT};
     const enum way way = (enum way)prng_below(p, OUTLIVED);
     if (way == UNREADABLE)
         s->read_error = errors[prng_below(p, COUNT(errors))];
