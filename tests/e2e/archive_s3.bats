@@ -78,7 +78,7 @@ load s3
 @test "an upload waits while a proxy passes it on slowly, but a silent download is given up" {
     head -c 1000000 /dev/urandom >large
     faults 'delay 30'
-    bucket put large <large &
+    bucket put b <large &
     wait_until "$E2E_WAIT_SECONDS" test -s requests
     echo stall >faults
     fails not_found get a

@@ -1,12 +1,11 @@
 """Checks where AWS's settings send the requests:  s3_settings.py BUCKET_CALL [--botocore]
 
-Without the option, it compares bucket-call with the table CASES. With it, it compares bucket-call with botocore, for that table
-and for all combinations of the settings that choose among Amazon's hosts. Neither program sends a request.
+Without the option, it compares bucket-call with the table CASES. With it, it compares bucket-call with botocore, for
+that table and for all combinations of the settings that choose among Amazon's hosts. Neither program sends a request.
 """
 import itertools
 import os
 import re
-import socket
 import subprocess
 import sys
 import tempfile
@@ -76,19 +75,22 @@ CASES = [
     Case(ENV, "[default]|services=misspelt", "", "!lacks the section"),
     Case(ENV + "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS=True AWS_ENDPOINT_URL=http://own.test", "", "", f"{AMAZON} e"),
     Case(ENV, f"[default]|{URL}ignore_configured_endpoint_urls=true", "", f"{AMAZON} e"),
-    Case(ENV + "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS=false", f"[default]|{URL}ignore_configured_endpoint_urls=true", "", f"{OWN} e"),
+    Case(ENV + "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS=false",
+         f"[default]|{URL}ignore_configured_endpoint_urls=true", "", f"{OWN} e"),
     Case(ENV + "AWS_ENDPOINT_URL=http://own.test", VIRTUAL, "", "http://bkt.own.test us-east-1 e"),
     Case(ENV + "AWS_ENDPOINT_URL=http://127.0.0.1:9", VIRTUAL, "", "http://127.0.0.1:9/bkt us-east-1 e"),
     Case(ENV + "AWS_ENDPOINT_URL=http://own.test AWS_USE_FIPS_ENDPOINT=true", "", "", f"{OWN} e"),
     Case(ENV + "AWS_ENDPOINT_URL=http://own.test", FAST, "", "!use_accelerate_endpoint"),
     Case(ENV + "AWS_DATA_PATH=models", "", "", "!AWS_DATA_PATH"),
     # Amazon's hosts
-    Case(ENV + "AWS_DEFAULT_REGION=eusc-de-east-1", "[default]|region=r", "", "https://bkt.s3.eusc-de-east-1.amazonaws.eu eusc-de-east-1 e"),
+    Case(ENV + "AWS_DEFAULT_REGION=eusc-de-east-1", "[default]|region=r", "",
+         "https://bkt.s3.eusc-de-east-1.amazonaws.eu eusc-de-east-1 e"),
     Case(ENV + "AWS_USE_FIPS_ENDPOINT=true", "", "", "https://bkt.s3-fips.us-east-1.amazonaws.com us-east-1 e"),
     Case(ENV + "AWS_USE_FIPS_ENDPOINT=false", "[default]|use_fips_endpoint=true", "", f"{AMAZON} e"),
     Case(ENV + "AWS_USE_FIPS_ENDPOINT=1", "", "", "!must be true or false"),
     Case(ENV + "AWS_USE_FIPS_ENDPOINT=true AWS_DEFAULT_REGION=cn-north-1", "", "", "!no host for FIPS"),
-    Case(ENV, "", "[default]|use_dualstack_endpoint=true", "https://bkt.s3.dualstack.us-east-1.amazonaws.com us-east-1 e"),
+    Case(ENV, "", "[default]|use_dualstack_endpoint=true",
+         "https://bkt.s3.dualstack.us-east-1.amazonaws.com us-east-1 e"),
     Case(ENV, FAST, "", "https://bkt.s3-accelerate.amazonaws.com us-east-1 e"),
     Case(ENV, "[default]|s3=| us_east_1_regional_endpoint=legacy", "", "https://bkt.s3.amazonaws.com us-east-1 e"),
     Case(ENV, "[default]|s3_us_east_1_regional_endpoint=legacy", "", "https://bkt.s3.amazonaws.com us-east-1 e"),
@@ -104,21 +106,25 @@ CASES = [
     Case(ROLE + "AWS_ENDPOINT_URL_STS=http://sts.test", "", "", f"{AMAZON} http://sts.test"),
     Case(ROLE, "[default]|region=us-east-1|sts_regional_endpoints=legacy", "", f"{AMAZON} https://sts.amazonaws.com"),
     # deliberate differences
-    Case(ENV + "AWS_REGION=r", "", "", "https://bkt.s3.r.amazonaws.com r e", differs="only the AWS CLI reads AWS_REGION"),
+    Case(ENV + "AWS_REGION=r", "", "", "https://bkt.s3.r.amazonaws.com r e",
+         differs="only the AWS CLI reads AWS_REGION"),
     Case(ENV + "AWS_ENDPOINT_URL=http://127.0.0.1", VIRTUAL, "", "http://127.0.0.1/aaa.bbb us-east-1 e", "aaa.bbb",
          differs="it puts the name before the address"),
     Case(ENV + "AWS_PROFILE=", "", "", f"{AMAZON} e", differs="an empty variable is not unset"),
-    Case(ENV, "[default]|endpoint_url=http://own.test # ours", "", f"{OWN} e", differs="the comment belongs to the value"),
+    Case(ENV, "[default]|endpoint_url=http://own.test # ours", "", f"{OWN} e",
+         differs="the comment belongs to the value"),
     Case(ENV, f"[default]|s3=| {URL}", "", f"{OWN} e", differs="only a plugin of the AWS CLI reads it there"),
 ]
 
 # A setting of botocore that matches neither pattern is new, and must be examined.
-COVERED = ("profile|region|data_path|config_file|credentials_file|use_(fips|dualstack|accelerate)_endpoint|addressing_style|"
-           "ignore_configured_endpoint_urls|sts_regional_endpoints|us_east_1_regional_endpoint|defaults_mode")
+COVERED = (
+    "profile|region|data_path|config_file|credentials_file|use_(fips|dualstack|accelerate)_endpoint|addressing_style|"
+    "ignore_configured_endpoint_urls|sts_regional_endpoints|us_east_1_regional_endpoint|defaults_mode")
 IRRELEVANT = (  # to the host of a plain bucket and of STS; no metadata service is contacted
     ".*metadata.*|imds_.*|csm_.*|ca_bundle|api_versions|parameter_validation|retry_mode|max_attempts|user_agent_appid|"
-    "tcp_keepalive|.*(compression|checksum|signing).*|auth_scheme_preference|endpoint_discovery_enabled|account_id_endpoint_mode|"
-    "disable_host_prefix_injection|use_arn_region|s3_disable_(multiregion_access_points|express_session_auth)")
+    "tcp_keepalive|.*(compression|checksum|signing).*|auth_scheme_preference|endpoint_discovery_enabled|use_arn_region|"
+    "account_id_endpoint_mode|disable_host_prefix_injection|s3_disable_(multiregion_access_points|express_session_auth)"
+)
 
 
 def prepare(case, home):
@@ -130,7 +136,7 @@ def prepare(case, home):
 
 
 def ours(case, environment):
-    done = subprocess.run([sys.argv[1], f"s3://{case.bucket}"], env=environment, capture_output=True, text=True, check=False)
+    done = subprocess.run([sys.argv[1], f"s3://{case.bucket}"], env=environment, capture_output=True, text=True)
     assert done.returncode in (0, 1), done
     return f"!{done.stderr}" if done.returncode else done.stdout.strip()
 
@@ -142,7 +148,7 @@ class Botocore:
     def __init__(self):
         import botocore.session
         from botocore import configprovider
-        assert [name for _, name in socket.if_nameindex() if re.match("eth|en|wl", name)] == [], "use a network namespace"
+        assert not Path("/proc/net/route").read_text().splitlines()[1:], "this needs an empty network namespace"
         settings = [*configprovider.BOTOCORE_DEFAUT_SESSION_VARIABLES, *configprovider.DEFAULT_S3_CONFIG_VARS]
         assert not (new := [s for s in settings if not re.fullmatch(f"{COVERED}|{IRRELEVANT}", s)]), new
         self.new_session = botocore.session.Session
@@ -176,10 +182,11 @@ class Botocore:
             session.set_credentials("unused", "s")
         try:
             request = self.request(session.create_client("s3"), "get_object", Bucket=case.bucket, Key="key")
-            key_id, region = re.search(r"Credential=(\w+)/\d+/([^/]+)", request.headers["Authorization"].decode()).groups()
+            signature = request.headers["Authorization"].decode()
+            key_id, region = re.search(r"Credential=(\w+)/\d+/([^/]+)", signature).groups()
             if has_role:
-                key_id = self.request(session.create_client("sts"), "assume_role_with_web_identity", RoleArn="r" * 20,
-                                      RoleSessionName="name", WebIdentityToken="token").url.rstrip("/")
+                key_id = self.request(session.create_client("sts"), "assume_role_with_web_identity",
+                                      RoleArn="r" * 20, RoleSessionName="me", WebIdentityToken="token").url.rstrip("/")
         except (BotoCoreError, ValueError) as error:
             return f"!{error}"
         return f"{request.url.removesuffix('/key')} {region} {key_id}"
@@ -187,14 +194,17 @@ class Botocore:
     def combinations(self):
         switches = ["use_fips_endpoint=true|", "use_dualstack_endpoint=true|",
                     "sts_regional_endpoints=legacy|s3_us_east_1_regional_endpoint=legacy|"]
-        groups = ["", "s3=| use_dualstack_endpoint=true", "s3=| use_accelerate_endpoint=true", "s3=| addressing_style=path"]
+        groups = ["", "s3=| use_dualstack_endpoint=true", "s3=| use_accelerate_endpoint=true",
+                  "s3=| addressing_style=path"]
         for region in [p["outputs"]["implicitGlobalRegion"] for p in self.partitions] + ["garage"]:
             for *chosen, group in itertools.product(*(["", s] for s in switches), groups):
                 yield Case(ROLE, f"[default]|region={region}|{''.join(chosen)}{group}", "", None)
         for region in (r for p in self.partitions for r in p["regions"] if not r.endswith("-global")):
             yield Case(ROLE, f"[default]|region={region}|sts_regional_endpoints=legacy", "", None)
-        urls = ["", URL, "endpoint_url=https://own.test:9/path/|", "endpoint_url=https://s3-accelerate.amazonaws.com|"]
-        for url, style, bucket in itertools.product(urls, ["auto", "path", "virtual"], ["bkt", "aaa.bbb", "Old_Name", "bkt-"]):
+        urls = ["", URL, "endpoint_url=https://own.test:9/path/|",
+                "endpoint_url=https://s3-accelerate.amazonaws.com|"]
+        buckets = ["bkt", "aaa.bbb", "Old_Name", "bkt-"]
+        for url, style, bucket in itertools.product(urls, ["auto", "path", "virtual"], buckets):
             yield Case(ENV, f"[default]|region=eu-west-1|{url}s3=| addressing_style={style}", "", None, bucket)
 
 
@@ -215,7 +225,8 @@ def main():
         for case in cases:
             environment = prepare(case, Path(home))
             got = ours(case, environment)
-            theirs = botocore.result(case, environment) if botocore and "source_profile" not in case.config else None
+            is_compared = botocore and "source_profile" not in case.config  # botocore would ask STS for that role
+            theirs = botocore.result(case, environment) if is_compared else None
             if not is_right(case, got, theirs):
                 failures += 1
                 print(f"{case}\n  RaftKV:   {got}\n  botocore: {theirs}")

@@ -3,7 +3,6 @@
 
 #include <errno.h>
 #include <pthread.h>
-#include <pwd.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -12,7 +11,7 @@
 #include "lib/base/check.h"
 #include "lib/base/text_file.h"
 
-enum { FILE_BYTES_MAX = 1 << 20, ACCOUNT_BYTES = 4096 };
+enum { FILE_BYTES_MAX = 1 << 20 };
 
 struct slice s3_settings_variable(const char *name)
 {
@@ -34,14 +33,9 @@ bool s3_settings_offer(char *out, size_t size, struct slice value)
 
 /* ---- files ---- */
 
-/* Without HOME, as in a service, the home directory is that of the account. */
 static bool below_home(const char *folder, const char *name, char out[PATH_MAX])
 {
-    struct passwd entry, *account = nullptr;
-    char strings[ACCOUNT_BYTES];
     const char *home = getenv("HOME");
-    if (!home && getpwuid_r(getuid(), &entry, strings, sizeof(strings), &account) == 0 && account)
-        home = account->pw_dir;
     return home && snprintf(out, PATH_MAX, "%s/%s%s", home, folder, name) < PATH_MAX;
 }
 
