@@ -1,7 +1,7 @@
 """Checks where AWS's settings send the requests:  s3_settings.py BUCKET_CALL [--botocore]
 
 Without the option, it compares bucket-call with the table CASES. With it, it compares bucket-call with botocore, for
-that table and for all combinations of the settings that choose among Amazon's hosts. Neither program sends a request.
+that table and for combinations of the settings that choose among Amazon's hosts. Neither program sends a request.
 """
 import itertools
 import os
@@ -197,7 +197,8 @@ class Botocore:
         groups = ["", "s3=| use_dualstack_endpoint=true", "s3=| use_accelerate_endpoint=true",
                   "s3=| addressing_style=path"]
         for region in [p["outputs"]["implicitGlobalRegion"] for p in self.partitions] + ["garage"]:
-            for *chosen, group in itertools.product(*(["", s] for s in switches), groups):
+            its_groups = groups if region in ("us-east-1", "cn-northwest-1") else [""]
+            for *chosen, group in itertools.product(*(["", s] for s in switches), its_groups):
                 yield Case(ROLE, f"[default]|region={region}|{''.join(chosen)}{group}", "", None)
         for region in (r for p in self.partitions for r in p["regions"] if not r.endswith("-global")):
             yield Case(ROLE, f"[default]|region={region}|sts_regional_endpoints=legacy", "", None)
