@@ -14,6 +14,7 @@
 #include "lib/base/check.h"
 #include "lib/base/hash.h"
 #include "lib/base/mem.h"
+#include "lib/base/progress.h"
 
 int dir_file_open(struct dir_file *f, const char *directory, const char *name, struct err *err)
 {
@@ -52,6 +53,7 @@ int dir_file_read(const struct dir_file *f, uint64_t offset, void *out, size_t l
             return err_errno(err, ERR_IO, errno, "%s: cannot read at offset %" PRIu64, f->path,
                              offset + done);
         done += got > 0 ? (size_t)got : 0;
+        progress_note();
     }
     return 0;
 }

@@ -476,6 +476,8 @@ static int run_once(const struct node_options *options, struct err *err)
                        options->member.etcd->data_dir);
     }
     mask_signals(SIG_BLOCK);
+    if (code == ERR_AGAIN && !n.asked_to_stop)
+        systemd_opening();
     node_stop(&n);
     return code == ERR_AGAIN && n.asked_to_stop ? 0 : code;
 }
@@ -483,6 +485,7 @@ static int run_once(const struct node_options *options, struct err *err)
 int node_run(const struct node_options *options, struct err *err)
 {
     int code;
+    systemd_opening();
     do
         code = run_once(options, err);
     while (code == ERR_AGAIN);

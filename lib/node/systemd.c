@@ -6,8 +6,10 @@
 #include <stdlib.h>
 #include <string.h>
 #include <systemd/sd-daemon.h>
+#include <time.h>
 
 #include "lib/api/problems.h"
+#include "lib/base/progress.h"
 #include "lib/member/member.h"
 #include "lib/server/server.h"
 
@@ -17,6 +19,8 @@ enum {
     INTERVAL_MIN_US = 1000, /* the resolution of the loop's timers */
 };
 
+#define EXTEND_TIMEOUT "EXTEND_TIMEOUT_USEC=90000000\n"
+
 /* sd_notify() blocks while systemd is not reading, so it runs on a thread of its own, which
  * lives as long as the process. */
 static struct {
@@ -24,21 +28,64 @@ static struct {
     pthread_cond_t news;
     char status[STATUS_BYTES]; /* the status to send; empty once the thread has taken it */
     bool ready;
+    bool opening; /* from systemd_opening() until the next systemd_notify() */
     bool started;
 } teller = {.mutex = PTHREAD_MUTEX_INITIALIZER, .news = PTHREAD_COND_INITIALIZER};
+
+/* A node that opens its files again has SIGTERM blocked, and must not prolong the time that systemd gives it to stop. */
+static bool stop_is_pending(void)
+{
+    sigset_t pending;
+    return sigpending(&pending) == 0 && sigismember(&pending, SIGTERM) == 1;
+}
+
+/* The extension is a message of its own, because it also postpones the watchdog, which a keep-alive in the same message would
+ * undo. One sync of a large file may take longer than the watchdog allows the event loop. */
+static void tell_progress(void)
+{
+    if (!progress_take() || stop_is_pending())
+        return;
+    sd_notify(0, "WATCHDOG=1\nSTATUS=not ready: this node is opening its files");
+    sd_notify(0, EXTEND_TIMEOUT);
+}
+
+static struct timespec after_interval(void)
+{
+    struct timespec t;
+    clock_gettime(CLOCK_MONOTONIC, &t);
+    const uint64_t ns = (uint64_t)t.tv_nsec + systemd_interval_us() * 1000;
+    return (struct timespec){.tv_sec = t.tv_sec + (time_t)(ns / 1000000000),
+                             .tv_nsec = (long)(ns % 1000000000)};
+}
+
+/* Waits for a status from the event loop, and reports the progress with the files meanwhile. The caller holds the mutex. */
+static void await_status(void)
+{
+    while (!teller.status[0]) {
+        if (!teller.opening) {
+            pthread_cond_wait(&teller.news, &teller.mutex);
+            continue;
+        }
+        const struct timespec due = after_interval();
+        pthread_mutex_unlock(&teller.mutex);
+        tell_progress();
+        pthread_mutex_lock(&teller.mutex);
+        if (!teller.status[0])
+            pthread_cond_clockwait(&teller.news, &teller.mutex, CLOCK_MONOTONIC, &due);
+    }
+}
 
 static void *tell(void *unused)
 {
     char status[STATUS_BYTES];
     for (bool ready_told = false;;) {
         pthread_mutex_lock(&teller.mutex);
-        while (!teller.status[0])
-            pthread_cond_wait(&teller.news, &teller.mutex);
+        await_status();
         memcpy(status, teller.status, sizeof(status));
         teller.status[0] = '\0';
         bool ready = teller.ready;
         pthread_mutex_unlock(&teller.mutex);
-        const char *news = ready_told ? "" : ready ? "READY=1\n" : "EXTEND_TIMEOUT_USEC=90000000\n";
+        const char *news = ready_told ? "" : ready ? "READY=1\n" : EXTEND_TIMEOUT;
         if (sd_notifyf(0, "%sWATCHDOG=1\nSTATUS=%s", news, status) > 0)
             ready_told |= ready;
     }
@@ -85,14 +132,34 @@ uint64_t systemd_interval_us(void)
     return timeout_us / 3 > INTERVAL_MIN_US ? timeout_us / 3 : INTERVAL_MIN_US;
 }
 
-void systemd_notify(const struct member *member, struct server *server, bool started)
+/* Returns whether systemd has started the node, and then starts the thread unless it runs. */
+static bool is_supervised(void)
 {
     if (!getenv("NOTIFY_SOCKET"))
-        return;
+        return false;
     teller.started = teller.started || start_teller();
+    return true;
+}
+
+void systemd_opening(void)
+{
+    if (!is_supervised())
+        return;
+    progress_note(); /* the first message is sent at once */
+    pthread_mutex_lock(&teller.mutex);
+    teller.opening = true;
+    pthread_cond_signal(&teller.news);
+    pthread_mutex_unlock(&teller.mutex);
+}
+
+void systemd_notify(const struct member *member, struct server *server, bool started)
+{
+    if (!is_supervised())
+        return;
     pthread_mutex_lock(&teller.mutex);
     describe(member, server, teller.status);
     teller.ready = started;
+    teller.opening = false;
     pthread_cond_signal(&teller.news);
     pthread_mutex_unlock(&teller.mutex);
 }

@@ -20,6 +20,7 @@
 #include "lib/base/cause.h"
 #include "lib/base/durable_file.h"
 #include "lib/base/mem.h"
+#include "lib/base/progress.h"
 #include "lib/store/fault/fault_vfs.h"
 #include "lib/store/inspect.h"
 #include "lib/store/sectors.h"
@@ -493,6 +494,7 @@ int plain_write(struct plain_file *f, uint64_t offset, const void *data, size_t 
         if (n < 0)
             return plain_fail(f, errno, "write", err);
         done += (size_t)n;
+        progress_note();
     }
     return 0;
 }
@@ -504,6 +506,7 @@ int plain_truncate(struct plain_file *f, uint64_t bytes, struct err *err)
         return plain_fail(f, errnum, "truncate", err);
     if (ftruncate(f->fd, (off_t)bytes) != 0)
         return plain_fail(f, errno, "truncate", err);
+    progress_note();
     if (bytes == 0)
         f->lost = 0;
     return 0;

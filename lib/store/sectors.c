@@ -7,9 +7,12 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "lib/base/progress.h"
+
 ssize_t sectors_pread(int fd, void *out, size_t len, off_t offset)
 {
     const ssize_t n = pread(fd, out, len, offset);
+    progress_note();
     return n < 0 && errno == EIO ? pread(fd, out, len, offset) : n;
 }
 
@@ -35,6 +38,7 @@ int sectors_read(int fd, uint64_t offset, void *out, size_t len, struct sectors 
                      unit = MIN(left, SECTORS_UNIT_BYTES - at % SECTORS_UNIT_BYTES);
         ssize_t n =
             in_units ? sectors_pread(fd, to, unit, (off_t)at) : pread(fd, to, left, (off_t)at);
+        progress_note();
         if (n < 0 && errno == EIO && !in_units) {
             in_units = true;
             continue;

@@ -5,6 +5,7 @@
 
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
+#include "lib/base/progress.h"
 #include "lib/store/sqlite/page_sum.h"
 #include "lib/store/sqlite/wal_seal.h"
 
@@ -54,6 +55,7 @@ int joined_range_write(struct joined_range *r, sqlite3_file *file)
 {
     const int len = r->len;
     r->len = 0;
+    progress_note();
     return len > 0 ? file->pMethods->xWrite(file, r->bytes, len, r->offset) : SQLITE_OK;
 }
 

@@ -11,6 +11,7 @@
 #include "lib/base/buf.h"
 #include "lib/base/check.h"
 #include "lib/base/hash.h"
+#include "lib/base/progress.h"
 #include "lib/store/sqlite/vfs_wrap.h"
 
 enum { PENDING_BYTES_MAX = 64 << 10 }; /* SQLite's unixWrite accepts less than 128 KiB */
@@ -48,6 +49,7 @@ static int write_pending(struct sealed_file *f)
     if (f->pending.len == 0)
         return SQLITE_OK;
     int code = real->pMethods->xWrite(real, f->pending.data, (int)f->pending.len, f->pending_at);
+    progress_note();
     buf_clear(&f->pending);
     if (code != SQLITE_OK)
         f->end = -1;
