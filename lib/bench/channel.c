@@ -234,6 +234,8 @@ static int on_sending(void *argument, char *, char *, int, int)
 {
     struct channel_call *call = argument;
     long opened = 0;
+    if (curl_setup_drop_closed(call->easy))
+        return CURL_PREREQFUNC_OK;
     if (call->reuses && call->sendings == 0)
         curl_easy_getinfo(call->easy, CURLINFO_NUM_CONNECTS, &opened);
     call->misplaced = opened > 0;

@@ -63,6 +63,8 @@ struct wire {
 static int on_send(void *argument, char *remote, char *, int, int)
 {
     struct wire *w = argument;
+    if (curl_setup_drop_closed(w->curl))
+        return CURL_PREREQFUNC_OK;
     snprintf(w->address, sizeof(w->address), "%s", remote);
     if (w->reply->sends > 0 && !w->request->send_again)
         return CURL_PREREQFUNC_ABORT;

@@ -94,6 +94,8 @@ int getaddrinfo(const char *name, const char *service, const struct addrinfo *hi
     *out = nullptr;
     for (size_t i = 0; i < ADDRESSES_MAX && addresses[i]; i++) {
         bool is_six = strchr(addresses[i], ':') != nullptr;
+        if (hints && hints->ai_family == (is_six ? AF_INET : AF_INET6))
+            continue;
         size_t len = is_six ? sizeof(struct sockaddr_in6) : sizeof(struct sockaddr_in);
         struct addrinfo *one = calloc(1, sizeof(*one) + sizeof(struct sockaddr_in6));
         must(one);

@@ -507,7 +507,8 @@ static void test_odd_urls(void)
 {
     begin();
     script_start(script_wire);
-    wire(get_call("/\xc3\xa4?b#c"), "GET /%c3%a4?b", "\r\n");
+    /* The escapes have no letter, because their case depends on the version of libcurl. */
+    wire(get_call("/\x80\x99?b#c"), "GET /%80%99?b", "\r\n");
     begin();
     script_start(script_wire);
     wire(get_call(""), "GET /", "\r\n");

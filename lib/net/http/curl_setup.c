@@ -2,6 +2,7 @@
 #include "lib/net/http/curl_setup.h"
 
 #include <netinet/in.h>
+#include <poll.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <string.h>
@@ -27,6 +28,10 @@ enum {
      * the name CURLMOPT_QUICK_EXIT, but a program that is built with them may run with such a library. */
     VERSION_POOLING_LOOKUPS = 0x081400,
     MULTI_OPTION_QUICK_EXIT = 21,
+    /* From the first of these versions, and before the second, libcurl reuses a connection without a check if it was used in the
+     * last second (https://github.com/curl/curl/pull/22169). */
+    VERSION_SKIPPING_CHECKS = 0x081600,
+    VERSION_CHECKING_AGAIN = 0x081800,
 };
 
 #if CURL_AT_LEAST_VERSION(8, 20, 0)
@@ -222,6 +227,22 @@ bool curl_setup_is_current(uint64_t connected_us)
 {
     return !process_tls || (connected_us > tls_reloaded_us(process_tls) &&
                             clock_now_us() - connected_us < TLS_CONNECTION_S * UINT64_C(1000000));
+}
+
+/* These versions report the transfer's own socket in the callback, where earlier ones report that of the previous transfer. */
+bool curl_setup_drop_closed(CURL *easy)
+{
+    const unsigned version = curl_version_info(CURLVERSION_NOW)->version_num;
+    if (version < VERSION_SKIPPING_CHECKS || version >= VERSION_CHECKING_AGAIN)
+        return false;
+    long opened = 0;
+    struct pollfd connection = {.fd = CURL_SOCKET_BAD, .events = POLLRDHUP};
+    curl_easy_getinfo(easy, CURLINFO_NUM_CONNECTS, &opened);
+    curl_easy_getinfo(easy, CURLINFO_ACTIVESOCKET, &connection.fd);
+    if (opened > 0 || poll(&connection, 1, 0) != 1)
+        return false;
+    shutdown(connection.fd, SHUT_WR); /* it fails only if the connection is gone already */
+    return true;
 }
 
 void curl_setup_http2(CURL *easy, const char *url)

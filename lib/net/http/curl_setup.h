@@ -70,6 +70,10 @@ void curl_setup_reset(CURL *easy, const struct curl_setup_receiver *receiver);
 void curl_setup_renew(CURL *easy);
 /* Returns whether the same rule allows a further request on a connection that was made at this time. */
 bool curl_setup_is_current(uint64_t connected_us);
+/* Each `sending` callback calls this first. It returns true if libcurl is about to reuse a connection that has been closed, and
+ * then ensures that no byte leaves. The callback must allow that transmission and not count it: it fails, and libcurl takes
+ * another connection. The outcome of a write would otherwise be unknown. */
+bool curl_setup_drop_closed(CURL *easy);
 
 /* Chooses the lane in which a node performs the handshakes of the handle's new connections. */
 void curl_setup_lane(CURL *easy, enum tls_lane lane);

@@ -121,7 +121,9 @@ static void explain_certificate(CURL *easy, char detail[CURL_ERROR_SIZE])
             return;
         }
     }
-    if (result == X509_V_ERR_HOSTNAME_MISMATCH || result == X509_V_ERR_IP_ADDRESS_MISMATCH) {
+    /* Recent versions of libcurl check the name themselves before they store OpenSSL's result. */
+    if (result == X509_V_ERR_HOSTNAME_MISMATCH || result == X509_V_ERR_IP_ADDRESS_MISMATCH ||
+        strstr(detail, "certificate subject name")) {
         host_of(easy, host);
         snprintf(detail, CURL_ERROR_SIZE,
                  "the server's certificate is not valid for the name %.100s; use one of its "

@@ -82,6 +82,8 @@ static size_t on_reply_head(char *line, size_t size, size_t count, void *argumen
 static int on_sending(void *argument, char *, char *, int, int)
 {
     struct http_pending *call = argument;
+    if (curl_setup_drop_closed(call->request.easy))
+        return CURL_PREREQFUNC_OK;
     if (call->sendings++ && !call->idempotent)
         return CURL_PREREQFUNC_ABORT;
     return CURL_PREREQFUNC_OK;
