@@ -57,7 +57,11 @@ sanitizer := $(sanitize_$(VARIANT))
 OUT := $(if $(filter release,$(VARIANT)),$(BUILD),$(BUILD)/$(VARIANT))
 
 # --- flags
-modules := libcurl jansson libnghttp2 libuv sqlite3 libbsd libxxhash nettle libsystemd zlib libzstd openssl libargon2 libcrypt yaml-0.1 expat
+# The modules of pkg-config with their least versions, which raftkv-service(7) lists too. The rule for $(OUT)/flags checks them.
+least_versions := libcurl=7.87 jansson=2.7 libnghttp2=1.52 libuv=1.34 sqlite3=3.37 libbsd=0.8 libxxhash=0.8 nettle=3.4 \
+	libsystemd=209 zlib=1.2.11 libzstd=1.4 openssl=3.0 libcrypt=4.0 yaml-0.1=0.1.7 expat=2.2.5 libisal=2.30 jemalloc=5.0
+# Argon2 reports no version unless its packager has set one.
+modules := libargon2 $(filter-out libisal jemalloc,$(foreach module,$(least_versions),$(firstword $(subst =, ,$(module)))))
 # A later compiler's new warning must not stop a user's build, so only WERROR=1 makes warnings errors.
 WARNINGS := -Wall -Wextra $(if $(WERROR),-Werror) -Wconversion -Wshadow -Wstrict-prototypes -Wmissing-prototypes \
 	-Wvla -Wformat=2 -Wno-format-zero-length -Wcast-qual
@@ -81,6 +85,11 @@ cflags_variant_sanitize := -O1 -g1 -fsanitize=$(sanitizer) -fno-sanitize-recover
 	-fno-omit-frame-pointer -DRAFTKV_TEST_VFS \
 	$(if $(clang),,-Wno-maybe-uninitialized -fno-var-tracking)
 cflags_variant := $(if $(sanitizer),$(cflags_variant_sanitize),$(cflags_variant_$(VARIANT)))
+# Ubuntu and others build every package with -flto. raftkv-sim renames and replaces symbols in the objects of the other
+# programs, which is possible only in machine code.
+ifneq ($(filter -flto%,$(builder_flags)),)
+cflags_variant += -fno-lto
+endif
 # The console embeds CodeMirror 5 from the folder "codemirror" of this directory.
 JAVASCRIPT_DIR ?= /usr/share/javascript
 DEFINES := -D_GNU_SOURCE -I. --embed-dir=$(JAVASCRIPT_DIR)
@@ -150,11 +159,22 @@ tools: $(tools)
 
 # --- rules
 recorded_flags = '$(subst ','\'',$(CC) $(filter-out -Werror,$(ALL_CFLAGS)) | $(library_cflags) | $(ALL_LDFLAGS) $(LIBS))'
-# Every object depends on this file, so a compiler that is too old stops the build here. The fuzzers need clang.
+# Every object depends on this file, so a compiler or library that is too old stops the build here. The fuzzers need clang.
 $(OUT)/flags: FORCE
 	@printf '#if __GNUC__ < 16 && __clang_major__ < 22\n#error\n#endif\n' | $(CC) -E - >/dev/null 2>&1 || { \
 		echo "RaftKV needs GCC 16 or later, but $(CC) is $$($(CC) -dumpversion 2>/dev/null || echo missing)." \
 			"Name another compiler with CC=, or see man/raftkv-service.7.md for a way to install one." >&2; exit 1; }
+	@lacks() { echo "RaftKV needs $$1. See \"The libraries\" in man/raftkv-service.7.md." >&2; status=1; }; status=0; \
+	pkg-config --exists '$(subst =, >= ,$(least_versions))' || for module in $(least_versions); do \
+		name=$${module%=*} least=$${module#*=}; pkg-config --atleast-version=$$least $$name || \
+		lacks "$$name $$least or later, but pkg-config finds $$(pkg-config --modversion $$name 2>/dev/null || echo none)"; \
+	done; \
+	[ $$status = 1 ] || $(CC) $(PKG_CFLAGS) $(CPPFLAGS) -E -include nghttp2/nghttp2.h - </dev/null | \
+		grep -qw nghttp2_option_set_stream_reset_rate_limit || \
+		lacks "libnghttp2 1.57 or later, or an earlier one with the fix for CVE-2023-44487"; \
+	printf '#include <features.h>\n#if __GLIBC__ * 100 + __GLIBC_MINOR__ < 235\n#error\n#endif\n' | \
+		$(CC) $(CPPFLAGS) -E - >/dev/null 2>&1 || lacks "glibc 2.35 or later as its C library"; \
+	exit $$status
 	@mkdir -p $(@D)
 	@printf '%s\n' $(recorded_flags) | cmp -s - $@ || printf '%s\n' $(recorded_flags) >$@
 
