@@ -58,7 +58,7 @@ OUT := $(if $(filter release,$(VARIANT)),$(BUILD),$(BUILD)/$(VARIANT))
 
 # --- flags
 # The modules of pkg-config with their least versions, which raftkv-service(7) lists too. The rule for $(OUT)/flags checks them.
-least_versions := libcurl=7.87 jansson=2.7 libnghttp2=1.52 libuv=1.34 sqlite3=3.37 libbsd=0.8 libxxhash=0.8 nettle=3.4 \
+least_versions := libcurl=7.87 jansson=2.14 libnghttp2=1.52 libuv=1.34 sqlite3=3.37 libbsd=0.8 libxxhash=0.8 nettle=3.4 \
 	libsystemd=209 zlib=1.2.11 libzstd=1.4 openssl=3.0 libcrypt=4.0 yaml-0.1=0.1.7 expat=2.2.5 libisal=2.30 jemalloc=5.0
 # Argon2 reports no version unless its packager has set one.
 modules := libargon2 $(filter-out libisal jemalloc,$(foreach module,$(least_versions),$(firstword $(subst =, ,$(module)))))
