@@ -1,5 +1,5 @@
 # The libraries that the build requires.
-# shellcheck disable=SC2154,SC2016
+# shellcheck disable=SC2119,SC2120,SC2154
 load helper
 
 setup() {
