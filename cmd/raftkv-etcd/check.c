@@ -18,10 +18,12 @@
 #include "lib/base/temp_dir.h"
 #include "lib/member/etcd/directory.h"
 #include "lib/member/etcd/preflight.h"
+#include "lib/net/tls/tls_foresee.h"
 
 enum { LIVE_ATTEMPTS = 5 };
 
 static const char *wal_dir, *temp_dir;
+static struct opt_each clients;
 static volatile bool interrupted;
 
 static const struct opt options[] = {
@@ -36,6 +38,11 @@ static const struct opt options[] = {
      .argument = "DIR",
      .help = "where to keep temporary files during the check",
      .fallback = "$TMPDIR, or /tmp"},
+    {.name = "client",
+     .type = OPT_EACH,
+     .value = &clients,
+     .argument = "FILE",
+     .help = "a client's certificate that the member must accept; may be repeated"},
 };
 
 static const struct opt_set command = {
@@ -49,8 +56,9 @@ static const struct opt_set command = {
         "Give it the flags, the variables or the configuration file of the member. DIR replaces\n"
         "the data directory that those name.\n\n"
         "The exit status is 0 if it can be converted, 1 if etcd has no data there, 2 if a setting\n"
-        "is refused or narrowed, 4 if a running etcd prevented a verdict, 7 if a limit, the quota\n"
-        "or the free space is exceeded, and 70 if a file is damaged or cannot be read.\n"};
+        "is refused or narrowed or a certificate is refused, 4 if a running etcd prevented a\n"
+        "verdict, 7 if a limit, the quota or the free space is exceeded, and 70 if a file is\n"
+        "damaged or cannot be read.\n"};
 
 struct findings {
     bool running;
@@ -146,6 +154,11 @@ static void print_objection(const char *text)
     printf("problem    %s\n", text);
 }
 
+static void print_warning(const char *text)
+{
+    printf("warning    %s\n", text);
+}
+
 static int judge(const struct member_etcd *member, const struct findings *f, struct err *err)
 {
     struct statvfs disk;
@@ -155,7 +168,8 @@ static int judge(const struct member_etcd *member, const struct findings *f, str
                                 .dir = &f->dir,
                                 .image = &f->image,
                                 .free_bytes = (uint64_t)disk.f_bavail * disk.f_frsize,
-                                .objects = print_objection};
+                                .objects = print_objection,
+                                .warns = print_warning};
     printf("size       up to %" PRIu64 " bytes after the conversion, ", f->image.data_bytes);
     if (member->quota_bytes > 0)
         printf("and the quota is %" PRIu64 "\n", member->quota_bytes);
@@ -211,6 +225,25 @@ static int test_tls(const struct node_etcd *etcd, struct err *err)
     return code;
 }
 
+static int test_clients(const struct tls_files *port, struct err *err)
+{
+    int code = 0;
+    if (clients.count > 0 && !port->client_ca)
+        return err_set(err, ERR_USAGE,
+                       "--client needs the member's settings, with an https URL and "
+                       "--trusted-ca-file; without those, no client is asked for a certificate");
+    for (size_t i = 0; i < clients.count; i++) {
+        struct err flaw;
+        if (tls_foresee_client(port, "--client", clients.values[i], &flaw) == 0) {
+            printf("client     %s is accepted\n", clients.values[i]);
+            continue;
+        }
+        print_objection(flaw.text);
+        code = code ? code : err_copy(err, flaw.code, &flaw);
+    }
+    return code;
+}
+
 static bool has_settings(const struct flags *flags)
 {
     for (size_t row = 0; row < flag_count; row++)
@@ -232,6 +265,7 @@ static int read_settings(struct flags *flags, const char *dir, struct etcd_setti
     int code = configure(flags, s, &memory, err);
     code = code ? code : configure_outputs(flags, nullptr, err);
     code = code ? code : test_tls(&s->etcd, err);
+    code = code ? code : test_clients(s->member.tls_clients, err);
     if (code != 0)
         return code;
     wal_dir = wal_dir ? wal_dir : s->member.wal_dir;
@@ -244,18 +278,22 @@ static int read_settings(struct flags *flags, const char *dir, struct etcd_setti
 
 /* ---- the command ---- */
 
-/* A member that has shut etcd out only warns of narrowed settings. */
+/* A member that has shut etcd out only warns of narrowed settings and of its certificates. */
 static int check_directory(const struct flags *flags, const struct etcd_settings *settings,
                            struct err *err)
 {
     const struct member_etcd *member = &settings->member;
     struct findings f = {};
     enum directory_kind kind;
+    struct err flaw;
     int code = directory_classify(member->data_dir, wal_dir, &kind, err);
     if (code != 0)
         return code;
     if (kind == DIRECTORY_RAFTKV || kind == DIRECTORY_CONVERTING)
         print_warnings(&flags->narrowed);
+    if (kind == DIRECTORY_RAFTKV &&
+        tls_foresee_member(member->tls_peers, member->tls_outgoing, nullptr, &flaw) != 0)
+        print_warning(flaw.text);
     if (kind == DIRECTORY_RAFTKV)
         return check_converted(member->data_dir, temp_dir_parent(temp_dir), err);
     code = examine(member->data_dir, &f, err);

@@ -24,6 +24,7 @@ enum {
 };
 
 struct tls;
+struct tls_files;
 
 /* Whether etcd's member list, status and alarms need a login; see state_header.closed_status. */
 enum member_status_access { MEMBER_STATUS_AS_OPENED, MEMBER_STATUS_OPEN, MEMBER_STATUS_CLOSED };
@@ -41,6 +42,7 @@ struct member_etcd {
     bool strict;          /* a change of members is refused if it would cost the majority */
     uint64_t quota_bytes; /* 0: none */
     const char *narrowed; /* a line for each setting that does less than in etcd, or NULL */
+    const struct tls_files *tls_clients, *tls_peers, *tls_outgoing; /* all or none are NULL */
     /* What automatic compaction keeps. At most one is not 0. */
     uint64_t retain_ms, retain_revisions;
     enum member_status_access status_access;

@@ -55,7 +55,7 @@ static int refuse_certificate(const struct server *s, const struct tls *tls,
                       : "this node requires one of every client; give it with --tls-cert "
                         "and --tls-key, or with curl's --cert and --key");
     }
-    tls_peer_describe(peer, &d);
+    tls_peer_describe(peer, as_member, &d);
     switch (verdict) {
     case TLS_WRONG_NAME: return refuse_name(s, &d, err);
     case TLS_WRONG_SUBJECT:
@@ -66,9 +66,10 @@ static int refuse_certificate(const struct server *s, const struct tls *tls,
             d.subject, node, tls_member_subjects(member_options(s->member)->tls));
     case TLS_WRONG_USAGE:
         return err_caused(err, ERR_FORBIDDEN, CAUSE_TLS_FAILED,
-                          "wrong usage: the certificate of '%s' is not valid for %s", d.subject,
-                          as_member ? "server authentication, so it is not a member's"
-                                    : "client authentication");
+                          "wrong usage: the certificate of '%s' is not valid for %s%s", d.subject,
+                          d.for_server ? "server authentication, so it is not a member's"
+                                       : "client authentication",
+                          d.cause);
     case TLS_WRONG_AUTHORITY:
         return err_caused(
             err, ERR_UNAUTHENTICATED, CAUSE_TLS_FAILED,
@@ -100,7 +101,8 @@ static int refuse_certificate(const struct server *s, const struct tls *tls,
             node, d.subject);
     default:
         return err_caused(err, ERR_UNAUTHENTICATED, CAUSE_TLS_FAILED,
-                          "the certificate of '%s' is not acceptable: %s", d.subject, d.flaw);
+                          "the certificate of '%s' is not acceptable: %s%s", d.subject, d.flaw,
+                          d.cause);
     }
 }
 
@@ -118,7 +120,7 @@ static int judge_at_port(const struct server *s, const struct server_visitor *v,
         return 0;
     if (verdict != TLS_WRONG_NAME && verdict != TLS_WRONG_SUBJECT)
         return refuse_certificate(s, v->port->tls, v->peer, verdict, v->as_member, err);
-    tls_peer_describe(v->peer, &d);
+    tls_peer_describe(v->peer, v->as_member, &d);
     if (verdict == TLS_WRONG_NAME) {
         return err_caused(
             err, ERR_FORBIDDEN, CAUSE_TLS_FAILED,

@@ -97,6 +97,20 @@ refused() { # MESSAGE FLAG…
     soon gets 200 bob "$health"
 }
 
+@test "a revoked intermediate is refused, even if it has its root's subject and no key identifiers" {
+    local plain=({authority,subject}KeyIdentifier=none)
+    subject=ca issue twin ca basicConstraints=CA:TRUE "${plain[@]}"
+    issue carol twin "$client" "${plain[@]}"
+    cat twin.crt >>carol.crt
+    revoke clients.crl PEM
+    start_member m1 "${files[@]}" --client-crl-file=clients.crl
+    wait_healthy m1
+    gets 200 carol "$(client_url_of m1)/health"
+    revoke clients.crl PEM twin
+    soon gets 401 carol "$(client_url_of m1)/health"
+    grep -q 'revoked: ' body
+}
+
 @test "a revoked member is neither heard nor sent anything" {
     local cluster name
     cluster=$(initial_cluster m1 m2 m3)

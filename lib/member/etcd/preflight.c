@@ -4,6 +4,9 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "lib/net/tls/tls_foresee.h"
+#include "lib/net/url.h"
+
 enum { MIB = 1 << 20 };
 
 struct verdict {
@@ -49,6 +52,28 @@ static void judge_settings(struct verdict *v)
     }
 }
 
+/* The others reach this member at the URL that etcd has stored, whatever the flags say. */
+static void judge_certificates(struct verdict *v)
+{
+    const struct member_etcd *o = v->p->options;
+    const struct etcd_dir_facts *d = v->p->dir;
+    char host[LIMIT_URL_BYTES + 1];
+    struct err flaw;
+    if (!o->tls_clients)
+        return;
+    if (tls_foresee_version(o->tls_clients, &flaw) != 0)
+        object(v, ERR_USAGE, "%s", flaw.text);
+    for (const struct etcd_dir_member *m = d->members; m < d->members + d->member_count; m++) {
+        if (m->id != d->member_id || !url_is_tls(m->url) || !url_host(m->url, host) ||
+            tls_foresee_member(o->tls_peers, o->tls_outgoing, host, &flaw) == 0)
+            continue;
+        if (d->member_count > 1 && !o->force_new)
+            object(v, ERR_USAGE, "%s", flaw.text);
+        else if (v->p->warns)
+            v->p->warns(flaw.text);
+    }
+}
+
 /* The advice leaves half as much again for new writes. */
 static void judge_quota(struct verdict *v)
 {
@@ -78,6 +103,7 @@ int preflight_judge(const struct preflight *p, struct err *err)
     struct verdict v = {.p = p};
     judge_membership(&v);
     judge_settings(&v);
+    judge_certificates(&v);
     judge_quota(&v);
     judge_space(&v);
     return v.first.code ? err_copy(err, v.first.code, &v.first) : 0;

@@ -12,9 +12,11 @@ struct preflight {
     uint64_t free_bytes; /* on the disk of the data directory, before RaftKV has written to it */
     /* Receives each objection, with its remedy. It may be NULL. */
     void (*objects)(const char *text);
+    /* Receives what would be an objection if the cluster had other members. It may be NULL. */
+    void (*warns)(const char *text);
 };
 
-/* Returns 0 or the first objection: ERR_REMOVED, ERR_USAGE for a setting, ERR_TOO_LARGE for the quota, or ERR_DISK_FULL. */
+/* Returns 0 or the first objection: ERR_REMOVED, ERR_USAGE for a setting or a certificate, ERR_TOO_LARGE for the quota, or ERR_DISK_FULL. */
 int preflight_judge(const struct preflight *p, struct err *err);
 
 #endif

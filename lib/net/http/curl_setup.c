@@ -123,7 +123,8 @@ static void configure_tls(CURL *easy, struct tls *tls)
 {
     bool verifies = tls_verifies_servers(curl_setup_tls_of(tls));
     SET(CURLOPT_SSL_VERIFYPEER, verifies ? 1L : 0L);
-    SET(CURLOPT_SSL_VERIFYHOST, verifies ? 2L : 0L);
+    /* tls_connect has the host checked too, and libcurl would refuse wildcards that etcd accepts. */
+    SET(CURLOPT_SSL_VERIFYHOST, verifies && !tls_judges_as_etcd(curl_setup_tls_of(tls)) ? 2L : 0L);
     SET(CURLOPT_SSL_SESSIONID_CACHE, 0L); /* a resumed session checks no certificate */
     SET(CURLOPT_SSL_CTX_FUNCTION, curl_tls_prepare);
     SET(CURLOPT_SSL_CTX_DATA, curl_setup_tls_of(tls));

@@ -77,7 +77,8 @@ static const struct {
      "names the host of a removed member; raftkv-ctl member add admits it again"},
     {X509_V_ERR_APPLICATION_VERIFICATION, "has no name that matches --tls-member-names"},
     {X509_V_ERR_INVALID_PURPOSE,
-     "is not valid for server authentication; give the server a node's certificate"},
+     "is not valid for server authentication; give the server a node's certificate, or check "
+     "extendedKeyUsage and keyUsage in its chain"},
 };
 
 static const char plain_port[] =
@@ -130,8 +131,10 @@ static void explain_certificate(CURL *easy, char detail[CURL_ERROR_SIZE])
                  "subject alternative names, or issue a certificate with this one",
                  host);
     } else if (result != X509_V_OK && result != X509_V_ERR_UNSPECIFIED) {
-        snprintf(detail, CURL_ERROR_SIZE, "the server's certificate is not acceptable: %s",
-                 X509_verify_cert_error_string(result));
+        char cause[TLS_CAUSE_BYTES];
+        tls_flaw_cause((int)result, nullptr, true, cause);
+        snprintf(detail, CURL_ERROR_SIZE, "the server's certificate is not acceptable: %s%.80s",
+                 tls_flaw_text((int)result), cause);
     }
 }
 

@@ -428,6 +428,11 @@ bool tls_verifies_servers(const struct tls *t)
     return !t || !t->rules.any_server;
 }
 
+bool tls_judges_as_etcd(const struct tls *t)
+{
+    return t && t->rules.as_etcd;
+}
+
 /* The authorities become the store for verification, which takes precedence over the context's
  * ordinary store. libcurl may add the system's authorities to the latter at any time. */
 bool tls_connect(struct tls *t, struct ssl_ctx_st *context)

@@ -19,6 +19,7 @@
 
 struct ssl_st;
 struct ssl_ctx_st;
+struct x509_st;
 struct tls;
 struct tls_peer;
 
@@ -27,6 +28,7 @@ struct tls_rules {
     const char *const *options; /* the option of each enum tls_file, for messages */
     const char *ciphers;        /* a subset of the usual ones of TLS 1.2, in OpenSSL's notation */
     bool without_1_2, without_1_3;
+    bool as_etcd; /* chains and the hosts of servers are judged by etcd's rules, not by OpenSSL's */
     /* The common names or the hosts, separated by commas, of which the other side needs one. */
     const char *allowed_names, *allowed_hosts;
     bool servers_only; /* a client's certificate must also be valid for a server */
@@ -78,6 +80,7 @@ bool tls_connect(struct tls *t, struct ssl_ctx_st *context);
 void tls_rename_options(const struct tls *t, char *text, size_t size);
 
 bool tls_verifies_servers(const struct tls *t); /* `t` may be NULL */
+bool tls_judges_as_etcd(const struct tls *t);   /* `t` may be NULL */
 
 /* ---- the identity of peers ---- */
 
@@ -100,10 +103,12 @@ enum tls_verdict {
 #define TLS_AUTHORITY_UNIT "raftkv-authority"
 #define TLS_MEMBER_UNIT    "raftkv-member"
 
-/* The results of verifying a chain that lacks only a member's subject, or names a removed member. OpenSSL itself
- * never gives these codes, because policies are not checked. */
-#define TLS_V_ERR_SUBJECT X509_V_ERR_NO_EXPLICIT_POLICY
-#define TLS_V_ERR_REMOVED X509_V_ERR_INVALID_POLICY_EXTENSION
+/* The results of verifying a chain, besides OpenSSL's X509_V_*. */
+enum {
+    TLS_V_ERR_SUBJECT = 1000, /* it lacks only a member's subject, or an allowed name */
+    TLS_V_ERR_REMOVED,        /* it names a removed member */
+    TLS_V_ERR_ALGORITHM,      /* etcd does not support one of its keys or signatures */
+};
 
 /* Returns the members' subjects: `member_subjects`, or else TLS_MEMBER_UNIT in the same notation.
  * A node requires
@@ -156,13 +161,20 @@ unsigned tls_peer_standing(struct tls *t, struct tls_peer *p);
 const char *tls_peer_common_name(const struct tls_peer *p);
 
 /* Describes a certificate for a message, in printable ASCII without quotes or backslashes. */
-enum { TLS_TEXT_BYTES = 96 };
+enum { TLS_TEXT_BYTES = 96, TLS_CAUSE_BYTES = 2 * TLS_TEXT_BYTES + 32 };
 struct tls_description {
     char subject[TLS_TEXT_BYTES], issuer[TLS_TEXT_BYTES];
     char names[TLS_TEXT_BYTES]; /* the alternative names, or "none" */
     const char *flaw;           /* the reason for TLS_INVALID */
+    const char *cause;          /* as from tls_flaw_cause; it belongs to the peer */
+    bool for_server;            /* TLS_WRONG_USAGE concerns server authentication */
 };
-void tls_peer_describe(const struct tls_peer *p, struct tls_description *out);
+void tls_peer_describe(const struct tls_peer *p, bool as_member, struct tls_description *out);
+
+const char *tls_flaw_text(int result); /* of an X509_V_* or TLS_V_* code */
+/* Writes a remark that names the extension which has caused a result, with a leading blank, or else "".
+ * `c` is the certificate at which the verification has failed, or NULL if that is unknown. */
+void tls_flaw_cause(int result, struct x509_st *c, bool for_server, char out[TLS_CAUSE_BYTES]);
 
 /* Returns whether this program's own certificate is valid for a host name or IP address. */
 bool tls_has_name(struct tls *t, const char *host);

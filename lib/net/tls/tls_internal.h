@@ -5,6 +5,9 @@
  *   tls.c            the current set, reloading, and the two sides of a handshake
  *   tls_self_test.c  trying out a set before it is used
  *   tls_peer.c       judging certificates
+ *   tls_etcd.c       etcd's rules for chains and hosts
+ *   tls_flaw.c       the causes of refusals
+ *   tls_foresee.c    judging certificates without a connection
  *   tls_origin.c     the addresses from which a certificate may be used
  *   tls_revoked.c    revocation lists
  *   tls_subject.c    the subjects that identify members
@@ -83,6 +86,8 @@ int tls_verify_server(X509_STORE_CTX *context, void *tls);
 int tls_set_read(const struct tls *t, const struct tls_set *before, struct tls_set **out,
                  struct err *err);
 int tls_set_parse(struct tls *t, struct tls_set *set, struct err *err);
+/* Parses only the certificate and its chain. */
+int tls_set_parse_chain(const struct tls *t, struct tls_set *set, struct err *err);
 void tls_set_release(struct tls_set *set);
 /* Returns the validity of the certificate that expires first. */
 struct tls_validity tls_validity_of(const STACK_OF(X509) * certificates);
@@ -99,11 +104,29 @@ int tls_self_test_verify(struct tls *t, const struct tls_set *set, enum tls_file
                          struct err *err);
 
 /* ---- tls_peer.c ---- */
+struct tls_finding {
+    int64_t until_s;             /* it is lowered to the time at which a valid chain expires */
+    bool for_server;             /* the chain has failed as a server's */
+    char cause[TLS_CAUSE_BYTES]; /* see tls_flaw_cause */
+};
 /* Verifies a chain as a member's (TLS_CA) or a client's (TLS_CLIENT_CA), apart from host names and
- * with further X509_V_FLAG_*. Returns an X509_V_* code or TLS_V_ERR_SUBJECT. If the chain is valid,
- * `until_s` is lowered to the time at which it expires. */
+ * with further X509_V_FLAG_*. Returns an X509_V_* or TLS_V_* code. */
 int tls_verify(struct tls *t, const struct tls_set *set, enum tls_file file, X509 *certificate,
-               STACK_OF(X509) * chain, unsigned long flags, int64_t *until_s);
+               STACK_OF(X509) * chain, unsigned long flags, struct tls_finding *found);
+/* X509_verify_cert, or its counterpart with etcd's rules. `purpose` is an X509_PURPOSE_*. */
+bool tls_verify_chain(const struct tls *t, X509_STORE_CTX *context, int purpose);
+/* Returns whether the certificate's own extensions allow server authentication. */
+bool tls_may_serve(const struct tls *t, X509 *certificate);
+void tls_describe_name(const X509_NAME *name, char out[TLS_TEXT_BYTES]); /* `out` must be "" */
+
+/* ---- tls_etcd.c ---- */
+/* Sets the context's error, chain and current certificate as X509_verify_cert does. Of its parameters,
+ * only X509_V_FLAG_NO_CHECK_TIME counts. */
+bool tls_etcd_verify(X509_STORE_CTX *context, int purpose);
+/* Returns an X509_V_* code, and sets `faulty` if an extension is repeated, malformed or wrongly critical. */
+int tls_etcd_judge_extensions(const X509 *c, const ASN1_OBJECT **faulty);
+bool tls_etcd_permits(const X509 *c, int purpose);
+bool tls_etcd_has_host(X509 *c, const char *host);
 
 /* ---- tls_origin.c ---- */
 enum tls_place { TLS_PLACE_ALLOWED, TLS_PLACE_REFUSED, TLS_PLACE_BY_NAME };

@@ -17,47 +17,64 @@ struct tls_peer {
     bool named;               /* the certificate has the name of a member */
     bool removed;             /* it has that of a removed member instead */
     unsigned authorities_version, names_version; /* what these results are based on */
-    int64_t until_s;                             /* when the chain must be verified again */
-    enum tls_place place;                        /* see tls_peer_locate */
-    struct tls_origin *origin;                   /* the lookup for TLS_PLACE_BY_NAME */
-    bool unchecked;    /* it has connected while the revocation lists were unreadable */
-    char *common_name; /* may be NULL */
+    struct tls_finding member_finding, client_finding;
+    int64_t until_s;           /* when the chain must be verified again */
+    enum tls_place place;      /* see tls_peer_locate */
+    struct tls_origin *origin; /* the lookup for TLS_PLACE_BY_NAME */
+    bool unchecked;            /* it has connected while the revocation lists were unreadable */
+    char *common_name;         /* may be NULL */
 };
 
 /* ---- chains ---- */
 
-/* Applies our own rules to a chain that OpenSSL has verified. */
+bool tls_verify_chain(const struct tls *t, X509_STORE_CTX *context, int purpose)
+{
+    return t->rules.as_etcd ? tls_etcd_verify(context, purpose) : X509_verify_cert(context) == 1;
+}
+
+bool tls_may_serve(const struct tls *t, X509 *certificate)
+{
+    return t->rules.as_etcd ? tls_etcd_permits(certificate, X509_PURPOSE_SSL_SERVER)
+                            : X509_check_purpose(certificate, X509_PURPOSE_SSL_SERVER, 0) == 1;
+}
+
+/* Applies our own rules to a chain that is verified. */
 static int judge_verified(struct tls *t, enum tls_file file, const STACK_OF(X509) * verified)
 {
     X509 *certificate = sk_X509_value(verified, 0);
     if (tls_revoked_any(t, verified))
         return X509_V_ERR_CERT_REVOKED;
-    if (file == TLS_CA)
+    if (file == TLS_CA && !t->rules.as_etcd)
         return tls_subject_accepted(t, certificate) ? X509_V_OK : TLS_V_ERR_SUBJECT;
-    if (t->rules.servers_only && X509_check_purpose(certificate, X509_PURPOSE_SSL_SERVER, 0) != 1)
+    if (t->rules.servers_only && !tls_may_serve(t, certificate))
         return X509_V_ERR_INVALID_PURPOSE;
     return tls_subject_allowed(t, certificate) ? X509_V_OK : TLS_V_ERR_SUBJECT;
 }
 
 int tls_verify(struct tls *t, const struct tls_set *set, enum tls_file file, X509 *certificate,
-               STACK_OF(X509) * chain, unsigned long flags, int64_t *until_s)
+               STACK_OF(X509) * chain, unsigned long flags, struct tls_finding *found)
 {
     const int purpose = file == TLS_CA ? X509_PURPOSE_SSL_SERVER : X509_PURPOSE_SSL_CLIENT;
     X509_STORE_CTX *context = X509_STORE_CTX_new();
     int result = X509_V_ERR_UNSPECIFIED;
+    X509 *faulty = certificate;
+    found->for_server = file == TLS_CA;
     if (context && X509_STORE_CTX_init(context, set->authorities[file], certificate, chain) == 1 &&
         X509_STORE_CTX_set_purpose(context, purpose) == 1) {
         X509_STORE_CTX_set_flags(context, flags);
         X509_VERIFY_PARAM_set_auth_level(X509_STORE_CTX_get0_param(context), TLS_SECURITY_LEVEL);
-        if (X509_verify_cert(context) == 1) {
+        if (tls_verify_chain(t, context, purpose)) {
             const STACK_OF(X509) *verified = X509_STORE_CTX_get0_chain(context);
             int64_t expires_s = tls_validity_of(verified).until_s;
-            *until_s = expires_s < *until_s ? expires_s : *until_s;
+            found->until_s = expires_s < found->until_s ? expires_s : found->until_s;
             result = judge_verified(t, file, verified);
+            found->for_server |= result == X509_V_ERR_INVALID_PURPOSE;
         } else if (X509_STORE_CTX_get_error(context) != X509_V_OK) {
             result = X509_STORE_CTX_get_error(context);
+            faulty = X509_STORE_CTX_get_current_cert(context);
         }
     }
+    tls_flaw_cause(result, faulty, found->for_server, found->cause);
     X509_STORE_CTX_free(context);
     ERR_clear_error();
     return result;
@@ -87,9 +104,12 @@ static enum tls_verdict verdict_of(int result)
 static int verify_peer(struct tls *t, const struct tls_set *set, enum tls_file file,
                        struct tls_peer *p)
 {
+    struct tls_finding *found = file == TLS_CA ? &p->member_finding : &p->client_finding;
     if (!set->authorities[file])
         return X509_V_ERR_CERT_UNTRUSTED;
-    int result = tls_verify(t, set, file, p->certificate, p->chain, 0, &p->until_s);
+    found->until_s = p->until_s;
+    int result = tls_verify(t, set, file, p->certificate, p->chain, 0, found);
+    p->until_s = found->until_s;
     int64_t soon_s = time(nullptr) + 1;
     if (result == X509_V_ERR_CERT_NOT_YET_VALID && soon_s < p->until_s)
         p->until_s = soon_s;
@@ -183,12 +203,31 @@ static void judge_name(struct tls *t, struct tls_peer *p, bool as_server)
     ERR_clear_error();
 }
 
+/* X509_verify_cert checks the host by itself. */
+static bool has_wanted_host(X509_STORE_CTX *context)
+{
+    X509_VERIFY_PARAM *wanted = X509_STORE_CTX_get0_param(context);
+    const char *name = X509_VERIFY_PARAM_get0_host(wanted, 0);
+    char *address = name ? nullptr : X509_VERIFY_PARAM_get1_ip_asc(wanted);
+    const bool has = (name || address) &&
+                     tls_etcd_has_host(X509_STORE_CTX_get0_cert(context), name ? name : address);
+    OPENSSL_free(address);
+    return has;
+}
+
 int tls_verify_server(X509_STORE_CTX *context, void *tls)
 {
     struct tls *t = tls;
     struct tls_peer server = {.certificate = X509_STORE_CTX_get0_cert(context)};
-    if (X509_verify_cert(context) != 1)
+    ERR_set_mark(); /* the search for a path may try a wrong issuer */
+    const bool valid = tls_verify_chain(t, context, X509_PURPOSE_SSL_SERVER);
+    ERR_pop_to_mark();
+    if (!valid)
         return 0;
+    if (t->rules.as_etcd && !has_wanted_host(context)) {
+        X509_STORE_CTX_set_error(context, X509_V_ERR_HOSTNAME_MISMATCH);
+        return 0;
+    }
     if (tls_revoked_any(t, X509_STORE_CTX_get0_chain(context))) {
         X509_STORE_CTX_set_error(context, X509_V_ERR_CERT_REVOKED);
         return 0;
@@ -333,7 +372,7 @@ static void append_string(char out[TLS_TEXT_BYTES], const ASN1_STRING *s)
     append(out, ASN1_STRING_get0_data(s), (size_t)ASN1_STRING_length(s));
 }
 
-static void describe_name(const X509_NAME *name, char out[TLS_TEXT_BYTES])
+void tls_describe_name(const X509_NAME *name, char out[TLS_TEXT_BYTES])
 {
     int at = X509_NAME_get_index_by_NID(name, NID_commonName, -1);
     if (at >= 0)
@@ -358,12 +397,16 @@ static void describe_hosts(const X509 *certificate, char out[TLS_TEXT_BYTES])
     GENERAL_NAMES_free(names);
 }
 
-void tls_peer_describe(const struct tls_peer *p, struct tls_description *out)
+void tls_peer_describe(const struct tls_peer *p, bool as_member, struct tls_description *out)
 {
-    int result = verdict_of(p->as_client) == TLS_INVALID ? p->as_client : p->as_member;
-    *out = (struct tls_description){.flaw = X509_verify_cert_error_string(result)};
-    describe_name(X509_get_subject_name(p->certificate), out->subject);
-    describe_name(X509_get_issuer_name(p->certificate), out->issuer);
+    /* The peer ports of raftkv-etcd have only authorities for clients. */
+    as_member = as_member && p->as_member != X509_V_ERR_CERT_UNTRUSTED;
+    const struct tls_finding *found = as_member ? &p->member_finding : &p->client_finding;
+    *out = (struct tls_description){.flaw = tls_flaw_text(as_member ? p->as_member : p->as_client),
+                                    .cause = found->cause,
+                                    .for_server = found->for_server};
+    tls_describe_name(X509_get_subject_name(p->certificate), out->subject);
+    tls_describe_name(X509_get_issuer_name(p->certificate), out->issuer);
     describe_hosts(p->certificate, out->names);
     if (!out->names[0])
         snprintf(out->names, sizeof(out->names), "none");

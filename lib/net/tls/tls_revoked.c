@@ -145,13 +145,13 @@ static int count_entries(const STACK_OF(X509_CRL) * lists)
 /* The others refuse such a node, and it would otherwise log only that. This checks each state of the files once. */
 static void check_own_chain(struct tls *t)
 {
-    int64_t until_s = INT64_MAX;
+    struct tls_finding found = {};
     if (!t->revoked || !t->paths[TLS_CA] || t->own_chain_checked_us > tls_reloaded_us(t))
         return;
     t->own_chain_checked_us = clock_now_us();
     struct tls_set *set = tls_current(t);
     if (tls_verify(t, set, TLS_CA, set->certificate, set->chain, X509_V_FLAG_NO_CHECK_TIME,
-                   &until_s) == X509_V_ERR_CERT_REVOKED)
+                   &found) == X509_V_ERR_CERT_REVOKED)
         log_error("tls revoked",
                   "what=\"%s revokes this node's certificate or its authority, so the members "
                   "refuse it; issue a new certificate\"",
@@ -213,7 +213,7 @@ bool tls_revoked_any(struct tls *t, const STACK_OF(X509) * verified)
     pthread_mutex_lock(&t->mutex);
     for (int i = 0; !found && i < sk_X509_num(verified); i++) {
         X509 *c = sk_X509_value(verified, i);
-        found = (i == 0 || X509_self_signed(c, 0) != 1) && is_listed(t, c);
+        found = is_listed(t, c) && (i == 0 || X509_self_signed(c, 1) != 1);
     }
     pthread_mutex_unlock(&t->mutex);
     return found;

@@ -1,5 +1,6 @@
 /* Tries out a set of certificates, and so finds the flaws that no check of the files foresees. */
 #include <openssl/err.h>
+#include <openssl/x509v3.h>
 
 #include "lib/net/tls/tls_internal.h"
 
@@ -49,7 +50,7 @@ int tls_self_test_handshake(const struct tls *t, const struct tls_set *set, stru
 
 /* Verifies a certificate whose authority is unknown. The trust anchors are the other certificates
  * in its file or, if there are none, the certificate itself. */
-static int verify_alone(const struct tls_set *set)
+static int verify_alone(const struct tls *t, const struct tls_set *set)
 {
     STACK_OF(X509) *trusted = sk_X509_dup(set->chain);
     X509_STORE_CTX *context = X509_STORE_CTX_new();
@@ -59,7 +60,8 @@ static int verify_alone(const struct tls_set *set)
         X509_STORE_CTX_init(context, nullptr, set->certificate, nullptr) == 1) {
         X509_STORE_CTX_set0_trusted_stack(context, trusted);
         X509_STORE_CTX_set_flags(context, X509_V_FLAG_PARTIAL_CHAIN);
-        result = X509_verify_cert(context) == 1 ? X509_V_OK : X509_STORE_CTX_get_error(context);
+        result = tls_verify_chain(t, context, X509_PURPOSE_ANY) ? X509_V_OK
+                                                                : X509_STORE_CTX_get_error(context);
     }
     X509_STORE_CTX_free(context);
     sk_X509_free(trusted);
@@ -80,19 +82,20 @@ static bool has_valid_authority(X509_STORE *store)
 int tls_self_test_verify(struct tls *t, const struct tls_set *set, enum tls_file file,
                          struct err *err)
 {
-    int64_t until_s = INT64_MAX;
+    struct tls_finding found = {};
     if (!t->paths[file] || (file != TLS_CERT && has_valid_authority(set->authorities[file])))
         return 0;
     if (file != TLS_CERT)
         return err_set(err, ERR_USAGE, "%s %s: each authority has expired or is not valid yet",
                        tls_option(t, file), t->paths[file]);
     int result = t->serves && t->paths[TLS_CA]
-                     ? tls_verify(t, set, TLS_CA, set->certificate, set->chain, 0, &until_s)
-                     : verify_alone(set);
+                     ? tls_verify(t, set, TLS_CA, set->certificate, set->chain, 0, &found)
+                     : verify_alone(t, set);
     ERR_clear_error();
     if (result == X509_V_OK)
         return 0;
-    return err_set(err, ERR_USAGE, "%s %s: the certificate's chain cannot be verified now (%s)",
-                   tls_option(t, TLS_CERT), t->paths[TLS_CERT],
-                   X509_verify_cert_error_string(result));
+    if (!found.cause[0])
+        tls_flaw_cause(result, nullptr, true, found.cause);
+    return err_set(err, ERR_USAGE, "%s %s: the certificate's chain cannot be verified now (%s)%s",
+                   tls_option(t, TLS_CERT), t->paths[TLS_CERT], tls_flaw_text(result), found.cause);
 }

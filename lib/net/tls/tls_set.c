@@ -217,17 +217,18 @@ static int parse_key(const struct tls *t, struct tls_set *set, struct err *err)
  * are ignored, so that a wrong clock does not keep a node from starting. */
 static int check_serves(struct tls *t, const struct tls_set *set, struct err *err)
 {
-    int64_t until_s = INT64_MAX;
-    if (X509_check_purpose(set->certificate, X509_PURPOSE_SSL_SERVER, 0) != 1) {
-        return refuse(t, TLS_CERT,
-                      "wrong usage: the certificate is not valid for server authentication; a node "
-                      "cannot use a client's certificate",
-                      err);
+    struct tls_finding found = {};
+    if (!tls_may_serve(t, set->certificate)) {
+        tls_flaw_cause(X509_V_ERR_INVALID_PURPOSE, set->certificate, true, found.cause);
+        return err_set(err, ERR_USAGE,
+                       "%s %s: wrong usage: the certificate is not valid for server "
+                       "authentication%s; a node cannot use a client's certificate",
+                       tls_option(t, TLS_CERT), t->paths[TLS_CERT], found.cause);
     }
     int result = !set->authorities[TLS_CA]
                      ? X509_V_OK
                      : tls_verify(t, set, TLS_CA, set->certificate, set->chain,
-                                  X509_V_FLAG_NO_CHECK_TIME, &until_s);
+                                  X509_V_FLAG_NO_CHECK_TIME, &found);
     if (result == X509_V_OK)
         return 0;
     if (result == X509_V_ERR_CERT_REVOKED)
@@ -242,10 +243,18 @@ static int check_serves(struct tls *t, const struct tls_set *set, struct err *er
     }
     return err_set(err, ERR_USAGE,
                    "%s %s: the authorities in --tls-ca %s do not accept the certificate "
-                   "(%s); add its authority there first, and put any intermediate certificates "
+                   "(%s)%s; add its authority there first, and put any intermediate certificates "
                    "after it in its own file",
                    tls_option(t, TLS_CERT), t->paths[TLS_CERT], t->paths[TLS_CA],
-                   X509_verify_cert_error_string(result));
+                   tls_flaw_text(result), found.cause);
+}
+
+int tls_set_parse_chain(const struct tls *t, struct tls_set *set, struct err *err)
+{
+    int code = parse_certificates(t, set, TLS_CERT, &set->chain, err);
+    if (code == 0)
+        set->certificate = sk_X509_shift(set->chain);
+    return code;
 }
 
 int tls_set_parse(struct tls *t, struct tls_set *set, struct err *err)
@@ -258,10 +267,7 @@ int tls_set_parse(struct tls *t, struct tls_set *set, struct err *err)
         code = trust_system(set, err);
     if (code != 0 || !t->paths[TLS_CERT])
         return code;
-    code = parse_certificates(t, set, TLS_CERT, &set->chain, err);
-    if (code != 0)
-        return code;
-    set->certificate = sk_X509_shift(set->chain);
-    code = parse_key(t, set, err);
+    code = tls_set_parse_chain(t, set, err);
+    code = code ? code : parse_key(t, set, err);
     return code == 0 && t->serves ? check_serves(t, set, err) : code;
 }

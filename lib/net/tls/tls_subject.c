@@ -90,14 +90,6 @@ bool tls_subject_accepted(const struct tls *t, const X509 *certificate)
     return matches(certificate, tls_member_subjects(t));
 }
 
-/* As in etcd, an allowed host is no pattern: one with a wildcard matches only the same wildcard. */
-static bool has_host(X509 *certificate, const char *host)
-{
-    const unsigned literally = X509_CHECK_FLAG_NEVER_CHECK_SUBJECT | X509_CHECK_FLAG_NO_WILDCARDS;
-    return host[0] == '*' ? X509_check_host(certificate, host, 0, literally, nullptr) == 1
-                          : tls_certificate_has_name(certificate, host);
-}
-
 bool tls_subject_allowed(const struct tls *t, X509 *certificate)
 {
     const char *list = t->rules.allowed_names ? t->rules.allowed_names : t->rules.allowed_hosts;
@@ -109,7 +101,7 @@ bool tls_subject_allowed(const struct tls *t, X509 *certificate)
         found = t->rules.allowed_names
                     ? has_attribute(certificate,
                                     (struct attribute){NID_commonName, slice_of(list, len)})
-                    : len > 0 && has_host(certificate, host);
+                    : tls_etcd_has_host(certificate, host);
     }
     return found;
 }

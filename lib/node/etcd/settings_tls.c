@@ -105,7 +105,8 @@ static int choose_protocol(struct flags *f, struct etcd_settings *s, struct tls_
         flags_narrow(f,
                      "--cipher-suites has no suite that is offered, so clients need TLS 1.3; add "
                      "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256, or set --tls-min-version=TLS1.3");
-    *out = (struct tls_rules){.ciphers = len > 0 ? s->ciphers : nullptr,
+    *out = (struct tls_rules){.as_etcd = true,
+                              .ciphers = len > 0 ? s->ciphers : nullptr,
                               .without_1_2 =
                                   f->number[FLAG_TLS_MIN_VERSION] == 1 || (listed && len == 0),
                               .without_1_3 = f->number[FLAG_TLS_MAX_VERSION] == 0};
@@ -253,6 +254,9 @@ int settings_tls(struct flags *f, struct etcd_settings *s, struct err *err)
         return code;
     /* One authority often issues all certificates, and only this usage then sets those of clients apart. */
     e->tls[NODE_TLS_PEERS].rules.servers_only = !apart;
+    s->member.tls_clients = &e->tls[NODE_TLS_CLIENTS];
+    s->member.tls_peers = &e->tls[NODE_TLS_PEERS];
+    s->member.tls_outgoing = &e->tls[NODE_TLS_OUTGOING];
     s->node.server.certificate_users = f->number[FLAG_CERT_AUTH];
     s->node.server.client_certificates = e->tls[NODE_TLS_CLIENTS].client_ca != nullptr;
     s->node.server.member_certificates = e->tls[NODE_TLS_PEERS].client_ca != nullptr;
