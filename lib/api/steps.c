@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "lib/base/limit_hit.h"
 #include "lib/kv/lease/lease.h"
 
 enum { WHERE_BYTES = 32 };
@@ -83,6 +84,7 @@ static int add(struct builder *b, const struct txn_step *step)
                                    where_of(b, step->part, where), LIMIT_KEY_BYTES);
     }
     if (has_value && step->value.len > b->value_bytes_max) {
+        limit_hit(HIT_VALUE_SIZE);
         return api_error_too_large(b->error, OUTCOME_NOT_APPLIED, b->value_bytes_max,
                                    step->value.len, "%sthe value is too large",
                                    where_of(b, step->part, where));

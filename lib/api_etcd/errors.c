@@ -1,6 +1,7 @@
 /* etcd's errors, and the translation of the server's errors into them. */
 #include "lib/api_etcd/errors_internal.h"
 #include "lib/base/cause.h"
+#include "lib/base/limit_hit.h"
 
 const struct etcd_error_form etcd_errors[ETCD_ERRORS] = {
     [ETCD_EMPTY_KEY] = {GRPC_INVALID_ARGUMENT, "etcdserver: key is not provided"},
@@ -188,5 +189,7 @@ void etcd_fail_error(struct etcd_exchange *x, const struct api_error *e)
 
 void etcd_refuse(struct etcd_exchange *x, enum etcd_error error)
 {
+    if (error == ETCD_REQUEST_TOO_LARGE)
+        limit_hit(HIT_REQUEST_SIZE);
     etcd_fail(x, etcd_errors[error].status, etcd_errors[error].text);
 }

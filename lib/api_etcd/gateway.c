@@ -7,6 +7,7 @@
 #include "lib/api_etcd/gateway_internal.h"
 #include "lib/api_etcd/screen_internal.h"
 #include "lib/api_http/http_api.h"
+#include "lib/base/limit_hit.h"
 #include "lib/net/http/http_agent.h"
 
 enum {
@@ -240,6 +241,8 @@ static void listener_refuses(void *self, struct http_request *r, int status, con
         return;
     if (status == 429 && screened_out(api, r, route))
         return;
+    if (status == 413)
+        limit_hit(HIT_REQUEST_SIZE);
     if (status == 413 || status == 429)
         e.status = GRPC_RESOURCE_EXHAUSTED;
     else if (status == 503)

@@ -4,6 +4,7 @@
 
 #include "lib/api_etcd/errors_internal.h"
 #include "lib/api_etcd/kv_messages.h"
+#include "lib/base/limit_hit.h"
 #include "lib/base/mem.h"
 
 static int refuse(enum etcd_error error, struct err *err)
@@ -199,8 +200,10 @@ static int add_txn(const struct level *l, struct slice request, struct err *err)
         return code;
     uint64_t longest = r.success > r.failure ? r.success : r.failure;
     longest = r.compare > longest ? r.compare : longest;
-    if (longest > l->ops_max)
+    if (longest > l->ops_max) {
+        limit_hit(HIT_TXN_OPS);
         return refuse(ETCD_TOO_MANY_OPS, err);
+    }
     if (l->depth > TXN_DEPTH_MAX) {
         return err_set(err, ERR_BAD_REQUEST, "transactions may be nested at most %d levels deep",
                        TXN_DEPTH_MAX);

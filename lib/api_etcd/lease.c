@@ -4,6 +4,7 @@
 #include "lib/api_etcd/handlers_internal.h"
 #include "lib/api_etcd/task_internal.h"
 #include "lib/base/budget.h"
+#include "lib/base/limit_hit.h"
 
 enum { TTL_MIN_S = 2 }; /* etcd raises a TTL to this, given its default election timeout */
 
@@ -119,6 +120,7 @@ static void page_read(struct etcd_task *t, const struct api_response *response)
         etcd_task_fail_error(t, response->error);
     } else if (!budget_allows_message(t->reply.len, t->reply.len)) {
         const struct etcd_error_form *full = &etcd_errors[ETCD_TOO_MANY_REQUESTS];
+        limit_hit(HIT_REQUEST_MEMORY);
         etcd_task_fail(t, full->status, full->text);
     } else if (append_page(l, page) != 0) {
         etcd_task_fail(t, GRPC_RESOURCE_EXHAUSTED,

@@ -1,6 +1,7 @@
 /* The early refusals of very large requests; see screen_internal.h. */
 #include "lib/api_etcd/handlers_internal.h"
 #include "lib/api_etcd/screen_internal.h"
+#include "lib/base/limit_hit.h"
 
 /* The request has not been decoded. It is therefore refused only if even the cheapest one of its size would be. The refusal
  * names the limit for one that writes, and leaves the number of its elements to the reader. */
@@ -10,6 +11,7 @@ int etcd_screen_txn(const struct etcd_api *api, size_t bytes, struct err *err)
     struct err advice;
     if (bytes <= TXN_BYTES_MAX || server_check_txn_size(api->server, cheapest, &advice) == 0)
         return 0;
+    limit_hit(HIT_TXN_MEMORY);
     server_check_txn_size(api->server, writing, &advice);
     return err_set(err, ERR_TOO_LARGE, "%s, plus 2 KiB for each element", advice.text);
 }

@@ -6,6 +6,7 @@
 #include "lib/api/steps.h"
 #include "lib/api_http/decode_internal.h"
 #include "lib/base/clock.h"
+#include "lib/base/limit_hit.h"
 #include "lib/base/opt.h"
 
 /* ---- headers ---- */
@@ -289,6 +290,8 @@ int decode_batch(struct http_exchange *x, struct slice, struct err *err)
         return code;
     if (api_batch_decode(x->http->body, server_value_bytes_max(x->api->server), &writes,
                          &q->batch.count, &e) != 0) {
+        if (e.code == ERR_TOO_LARGE && e.limit == server_value_bytes_max(x->api->server))
+            limit_hit(HIT_VALUE_SIZE);
         x->limit = e.limit;
         x->actual = e.actual;
         return err_set(err, e.code, "%s", e.message);

@@ -16,6 +16,7 @@
 #include <strings.h>
 
 #include "lib/api_http/http_internal.h"
+#include "lib/base/limit_hit.h"
 #include "lib/net/url.h"
 
 /* Returns whether the host is an IP address, such as "192.0.2.1" or "[2001:db8::1]". "4.cc" is
@@ -142,6 +143,7 @@ static int check(const struct http_api *api, const struct http_request *r, bool 
     const char *option = r->port ? "host-whitelist" : "allowed-hosts";
     /* Only HTTP/1.0 may omit Host; browsers never do. */
     if (host && !host_passes(api, r, host, native)) {
+        limit_hit(HIT_HOST);
         return err_set(err, ERR_FORBIDDEN,
                        "Host %.100s is not this node; to allow that name, add it to --%s", host,
                        option);

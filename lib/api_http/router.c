@@ -6,6 +6,7 @@
 #include "lib/api/command_reply.h"
 #include "lib/api_http/watch_internal.h"
 #include "lib/base/check.h"
+#include "lib/base/limit_hit.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
 #include "lib/base/opt.h"
@@ -311,6 +312,8 @@ static void listener_refuses(void *self, struct http_request *r, int status, con
             status == 413 && e->route.body == BODY_COMMAND && limit == LIMIT_ENTRY_BYTES;
         const struct api_error error =
             listener_error(r, status, is_long ? COMMAND_LONG_REFUSAL : why, limit, actual);
+        if (status == 413 && e->route.body == BODY_VALUE)
+            limit_hit(HIT_VALUE_SIZE);
         if (status == 413 && e->route.body == BODY_PEER)
             e->mount->too_large(e->mount->self, why);
         if (!http_request_handed(r)) /* the server counts the calls that it was given */

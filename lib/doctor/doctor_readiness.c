@@ -127,6 +127,8 @@ static const struct check_advice {
         {"once all members and clients use https, restart the members one at a time without that "
          "option",
          0},
+    [CAUSE_AT_LIMIT] = {"raise that limit and restart it, or spread the clients over more members",
+                        0},
     [CAUSE_TLS_INCOMPLETE] = {"restart it with --tls-ca", 0},
     [CAUSE_CERTIFICATE_NOT_YET_VALID] =
         {"correct the clock of its machine, or replace the certificate", 0},
@@ -229,6 +231,13 @@ void doctor_report_failures(struct doctor *d, uint32_t member, const struct prob
     }
 }
 
+static void note_about(struct doctor *d, const char *name, const struct problem *p)
+{
+    struct err note;
+    err_set(&note, 0, "%s: %s", name, p->text);
+    doctor_note(d, p->cause, note.text);
+}
+
 /* The warnings about other members have no advice, because the leader reports those. */
 void doctor_report_warnings(struct doctor *d, uint32_t member, const struct problems *checks)
 {
@@ -243,6 +252,8 @@ void doctor_report_warnings(struct doctor *d, uint32_t member, const struct prob
             err_set(&d->repairs[member], 0, "%s", p->text);
         else if (p->cause == CAUSE_MEMBERS_REPLACED)
             err_set(&d->replacements, 0, "%s", p->text);
+        else if (p->cause == CAUSE_LIMIT_MET)
+            note_about(d, d->status.members[member].name, p);
         else if (advices[p->cause].advice)
             doctor_report_check(d, d->status.members[member].name, p);
     }

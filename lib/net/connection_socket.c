@@ -12,6 +12,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "lib/base/limit_hit.h"
 #include "lib/base/mem.h"
 #include "lib/net/connection_internal.h"
 #include "lib/net/port.h"
@@ -195,6 +196,7 @@ static void step_handshake(struct connection *c)
     struct socket *s = &c->socket;
     /* Thousands of connections can be accepted before their handshakes take any memory. */
     if (s->lane == TLS_LANE_CLIENT && !budget_allows(BUDGET_VITAL, 0)) {
+        limit_hit(HIT_CONNECTION_MEMORY);
         fail(c);
         watch(s);
         return;

@@ -2,6 +2,7 @@
 #include "lib/net/intake.h"
 
 #include "lib/base/clock.h"
+#include "lib/base/limit_hit.h"
 #include "lib/base/limits.h"
 #include "lib/net/connection_internal.h"
 
@@ -51,8 +52,12 @@ bool intake_fits(const struct intake *in, enum sender who, uint64_t counted, uin
         return true;
     if (who == SENDER_STRANGER && size > STRANGER_REQUEST_BYTES)
         return false;
-    return (others < BUDGET_LARGE_BYTES || others + size <= in->bytes_max[who]) &&
-           (who == SENDER_MEMBER || budget_allows_message(size, size - counted));
+    if (others >= BUDGET_LARGE_BYTES && others + size > in->bytes_max[who])
+        return false;
+    if (who == SENDER_MEMBER || budget_allows_message(size, size - counted))
+        return true;
+    limit_hit(HIT_REQUEST_MEMORY);
+    return false;
 }
 
 /* ---- the time of strangers ---- */

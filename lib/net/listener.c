@@ -11,6 +11,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "lib/base/limit_hit.h"
 #include "lib/base/limits.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
@@ -58,6 +59,7 @@ static void refuse_one(struct listener *l)
     l->spare_fd = -1;
     int fd = accept4(l->fd, nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC);
     if (fd >= 0) {
+        limit_hit(HIT_DESCRIPTORS);
         if (l->options.refused)
             l->options.refused(l->options.self, fd);
         shutdown(fd, SHUT_WR);

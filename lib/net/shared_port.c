@@ -5,6 +5,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "lib/base/limit_hit.h"
 #include "lib/base/mem.h"
 #include "lib/net/intake.h"
 #include "lib/net/listener.h"
@@ -115,6 +116,7 @@ static void on_accepted(void *port, int fd, struct port *rules)
     unsigned open = p->count + grpc_server_connections(o->grpc) + http_server_connections(o->http);
     bool guest = !make_place(p, open);
     if (guest && (open >= o->connections_max || !intake_make_guest_place(o->threads))) {
+        limit_hit(open >= o->connections_max ? HIT_CONNECTIONS : HIT_CONNECTION_MEMORY);
         close(fd);
         return;
     }
@@ -176,6 +178,8 @@ unsigned shared_port_occupied(const struct shared_port *p)
 
 bool shared_port_admits(const struct shared_port *p, enum occupant who, bool is_counted)
 {
-    return !p ||
-           shared_port_occupied(p) - is_counted < occupancy_max(who, p->options.connections_max);
+    if (!p || shared_port_occupied(p) - is_counted < occupancy_max(who, p->options.connections_max))
+        return true;
+    limit_hit(HIT_LASTING_CALLS);
+    return false;
 }

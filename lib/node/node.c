@@ -11,6 +11,7 @@
 #include "lib/api_grpc/grpc_api.h"
 #include "lib/base/budget.h"
 #include "lib/base/clock.h"
+#include "lib/base/limit_hit.h"
 #include "lib/base/log.h"
 #include "lib/base/restart.h"
 #include "lib/base/version.h"
@@ -189,9 +190,9 @@ static void watch_memory(struct node *n, uint64_t now_us)
         return;
     n->warn_after_us = now_us + NODE_WARN_US;
     log_warn("short of memory",
-             "limit=%lluMiB what=\"requests are being refused, large ones first; raise the memory "
-             "limit if this lasts\"",
-             (unsigned long long)(budget_limit() >> 20));
+             "limit=%lluMiB what=\"requests are being refused, large ones first; raise %s if "
+             "this lasts\"",
+             (unsigned long long)(budget_limit() >> 20), limit_hit_setting(HIT_REQUEST_MEMORY));
 }
 
 static void systemd_due(void *argument);
@@ -437,6 +438,8 @@ static int run_once(const struct node_options *options, struct err *err)
     char hex[HEX64_BYTES];
     signal(SIGPIPE, SIG_IGN);
     raise_descriptors(&n);
+    limit_hit_setup(options->etcd != nullptr,
+                    n.options.server.connections_max < options->server.connections_max);
     curl_setup_source(options->etcd ? options->etcd->source_host : "");
     int code = certificates_start(&n.certificates, options, err);
     if (code == 0 && options->audit_log)

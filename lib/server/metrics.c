@@ -6,6 +6,7 @@
 #include "lib/base/budget.h"
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
+#include "lib/base/limit_hit.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
 #include "lib/base/usage.h"
@@ -393,6 +394,16 @@ static void network(const struct server *s, const struct member_stats *member, s
     metrics_add(out, table, sizeof(table) / sizeof(table[0]));
 }
 
+static void limit_hits(struct samples *out)
+{
+    struct metric m = {"raftkv_limit_refusals_total", "counter",
+                       "refusals because of a setting, by the limit that was met", 0};
+    for (enum limit_hit hit = 0; hit < LIMIT_HITS; hit++) {
+        m.value = (double)limit_hit_count(hit);
+        metrics_add_labelled(out, &m, "limit", limit_hit_name(hit));
+    }
+}
+
 static void etcd_calls(const struct server *s, struct samples *out)
 {
     struct metric m = {"raftkv_etcd_calls_total", "counter",
@@ -540,6 +551,7 @@ void server_metrics(struct server *s,
     archive_reports_metrics(s, out);
     storage(s, member, out);
     network(s, member, out);
+    limit_hits(out);
     etcd_calls(s, out);
     certificates(s, out);
     metrics_security(s, out);

@@ -2,10 +2,12 @@
 #ifndef RAFTKV_SERVER_METRICS_INTERNAL_H
 #define RAFTKV_SERVER_METRICS_INTERNAL_H
 
+#include "lib/base/limit_hit.h"
 #include "lib/server/server_internal.h"
 
 enum {
-    SAMPLES_MAX = 282 + MIRROR_ROLES + 3 * API_OPS + 6 * RAFT_MEMBERS_MAX + SERVER_ETCD_CALLS_MAX
+    SAMPLES_MAX =
+        282 + LIMIT_HITS + MIRROR_ROLES + 3 * API_OPS + 6 * RAFT_MEMBERS_MAX + SERVER_ETCD_CALLS_MAX
 };
 
 struct samples {

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "lib/base/budget.h"
+#include "lib/base/limit_hit.h"
 #include "lib/base/mem.h"
 #include "lib/base/tuning.h"
 #include "lib/kv/tally.h"
@@ -226,8 +227,12 @@ static bool charge(struct range *g, uint64_t bytes)
 {
     uint64_t change = bytes - g->charged; /* modulo 2^64 */
     g->charged = bytes;
-    return atomic_fetch_add(&g->all->bytes, change) + change <= RANGES_BYTES &&
-           budget_allows_message(bytes, 0);
+    if (atomic_fetch_add(&g->all->bytes, change) + change > RANGES_BYTES)
+        return false;
+    if (budget_allows_message(bytes, 0))
+        return true;
+    limit_hit(HIT_REQUEST_MEMORY);
+    return false;
 }
 
 static int evaluate(struct kv_read *r, struct state *state, struct err *err)

@@ -6,6 +6,7 @@
 
 #include "lib/base/budget.h"
 #include "lib/base/clock.h"
+#include "lib/base/limit_hit.h"
 #include "lib/base/mem.h"
 #include "lib/base/tuning.h"
 #include "lib/kv/gaps.h"
@@ -224,6 +225,7 @@ static int keep_result(struct kv_read *r, struct err *err)
     if (r->rest != READ_DONE || r->kind->any_role || budget_allows_message(r->body.len, 0))
         return 0;
     buf_release(&r->body);
+    limit_hit(HIT_REQUEST_MEMORY);
     return err_set(err, ERR_OVERLOADED, "%s", intake_no_memory);
 }
 

@@ -1,6 +1,7 @@
 /* Reports on this node: its status, its readiness once or as a stream, and its health. */
 #include "lib/api/problems.h"
 #include "lib/base/clock.h"
+#include "lib/base/limit_hit.h"
 #include "lib/base/mem.h"
 #include "lib/kv/version_jump.h"
 #include "lib/member/timings.h"
@@ -15,14 +16,26 @@ enum {
     HEALTH_MIRROR_MS = 500, /* a disk that hangs must not keep the report from saying so */
 };
 
+static void describe_limit_hits(struct problems *checks)
+{
+    char text[LIMIT_HIT_TEXT_BYTES];
+    for (enum limit_hit hit = 0; hit < LIMIT_HITS; hit++) {
+        const int cause = limit_hit_describe(hit, text);
+        if (cause != CAUSE_NONE)
+            problems_add_check(checks, PROBLEM_WARNING, cause, "limits", "%s", text);
+    }
+}
+
 bool server_ready(struct server *s, struct problems *checks)
 {
     bool ready = member_ready(s->member, checks);
     struct err dns;
-    if (checks)
-        gate_describe(s, checks);
-    if (checks && names_trouble(&dns))
+    if (!checks)
+        return ready;
+    gate_describe(s, checks);
+    if (names_trouble(&dns))
         problems_add_check(checks, PROBLEM_WARNING, CAUSE_DNS_FAILS, "names", "%s", dns.text);
+    describe_limit_hits(checks);
     return ready;
 }
 

@@ -1,4 +1,5 @@
 /* Decides at its headers whether a call gets memory, and whose share it uses; see intake.h. */
+#include "lib/base/limit_hit.h"
 #include "lib/net/grpc/grpc_server_internal.h"
 
 enum {
@@ -41,6 +42,12 @@ bool grpc_has_memory(struct grpc_stream *s)
     return s->reserved;
 }
 
+void grpc_refuse_for_memory(struct grpc_stream *s)
+{
+    limit_hit(HIT_REQUEST_MEMORY);
+    grpc_refuse(s, GRPC_UNAVAILABLE, intake_no_memory);
+}
+
 bool grpc_admit(struct grpc_stream *s)
 {
     grpc_judge(s);
@@ -48,7 +55,7 @@ bool grpc_admit(struct grpc_stream *s)
         s->connection->strangers > STRANGERS_OWN_CALLS)
         grpc_refuse(s, GRPC_UNAVAILABLE, "too many calls without valid credentials are open");
     else if (!grpc_has_memory(s))
-        grpc_refuse(s, GRPC_UNAVAILABLE, intake_no_memory);
+        grpc_refuse_for_memory(s);
     return !s->refused;
 }
 
@@ -68,6 +75,7 @@ enum grpc_status grpc_screen(struct grpc_stream *s, size_t held, size_t announce
         return GRPC_OK;
     if (announced <= o->message_max)
         return o->screen(o->self, &s->call, announced > held ? announced : held, err);
+    limit_hit(HIT_REQUEST_SIZE);
     err_set(err, ERR_TOO_LARGE, "grpc: received message larger than max (%zu vs. %zu)", announced,
             o->message_max);
     return GRPC_RESOURCE_EXHAUSTED;

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "lib/base/check.h"
+#include "lib/base/limit_hit.h"
 #include "lib/base/limits.h"
 #include "lib/base/mem.h"
 #include "lib/net/grpc/grpc_server_internal.h"
@@ -537,6 +538,7 @@ bool grpc_keep_with_request(struct grpc_call *call)
     }
     if (!s->server->options.shared && c->lasting == 0 &&
         s->server->occupied >= occupancy_max(OCCUPANT_WAIT, s->server->options.connections_max)) {
+        limit_hit(HIT_LASTING_CALLS);
         grpc_refuse(s, GRPC_UNAVAILABLE, OCCUPANCY_REFUSAL);
         return false;
     }

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/base/limit_hit.h"
 #include "lib/base/limits.h"
 #include "lib/base/mem.h"
 #include "lib/net/grpc/grpc_server_internal.h"
@@ -27,6 +28,7 @@ uint32_t grpc_prefix_length(const uint8_t *prefix)
 const char *grpc_too_large(const struct grpc_stream *s, const uint8_t *prefix,
                            char out[TOO_LARGE_BYTES])
 {
+    limit_hit(HIT_REQUEST_SIZE);
     snprintf(out, TOO_LARGE_BYTES, "grpc: received message larger than max (%u vs. %zu)",
              grpc_prefix_length(prefix), s->server->options.message_max);
     return out;
@@ -46,6 +48,8 @@ static int on_begin(nghttp2_session *session, const nghttp2_frame *frame, void *
         return 0;
     /* REFUSED_STREAM lets the client repeat the call. */
     if (c->server->pending >= CALLS_MAX || !budget_allows(BUDGET_VITAL, 0)) {
+        if (c->server->pending < CALLS_MAX)
+            limit_hit(HIT_REQUEST_MEMORY);
         nghttp2_submit_rst_stream(session, NGHTTP2_FLAG_NONE, frame->hd.stream_id,
                                   NGHTTP2_REFUSED_STREAM);
         return 0;
@@ -283,7 +287,7 @@ void grpc_hand_over(struct grpc_stream *s)
         return;
     }
     if (!grpc_has_memory(s) || !budget_allows_message(s->in.len, INTAKE_COPIES * s->in.len)) {
-        grpc_refuse(s, GRPC_UNAVAILABLE, intake_no_memory);
+        grpc_refuse_for_memory(s);
         return;
     }
     s->handed = true;

@@ -5,6 +5,7 @@
 #include <dlfcn.h>
 #include <unistd.h>
 
+#include "lib/base/limit_hit.h"
 #include "lib/base/limits.h"
 #include "lib/base/mem.h"
 #include "lib/net/grpc/grpc_server_internal.h"
@@ -315,13 +316,17 @@ static void on_accepted(void *server, int fd, struct port *)
 {
     struct grpc_server *s = server;
     if (intake_has_place(s->connection_count, s->options.connections_max, BUDGET_CONNECTION) ||
-        grpc_server_evict(s))
+        grpc_server_evict(s)) {
         take_connection(s, fd, false);
-    else if (s->connection_count < s->options.connections_max &&
-             intake_make_guest_place(s->options.threads))
+        return;
+    }
+    const bool full = s->connection_count >= s->options.connections_max;
+    if (!full && intake_make_guest_place(s->options.threads)) {
         take_connection(s, fd, true);
-    else
-        close(fd);
+        return;
+    }
+    limit_hit(full ? HIT_CONNECTIONS : HIT_CONNECTION_MEMORY);
+    close(fd);
 }
 
 /* ---- life cycle ---- */

@@ -192,6 +192,7 @@ extern const char grpc_request_late[];
 bool grpc_admit(struct grpc_stream *s);
 /* This is asked again as the request arrives, which may be long after its headers. */
 bool grpc_has_memory(struct grpc_stream *s);
+void grpc_refuse_for_memory(struct grpc_stream *s);
 void grpc_judge(struct grpc_stream *s); /* decides whose share it uses */
 /* A unary request has grown by `len` bytes. Its sender's password may have been verified meanwhile. */
 void grpc_admit_piece(struct grpc_stream *s, size_t len);

@@ -1,4 +1,5 @@
 /* The connections of the HTTP server: their phases, deadlines and slots; see server_internal.h. */
+#include "lib/base/limit_hit.h"
 #include "lib/base/mem.h"
 #include "lib/net/http/server_internal.h"
 
@@ -207,6 +208,7 @@ static bool reads_ahead(struct http_connection *c)
 /* Refuses a connection that has not sent a request. */
 static void show_out(struct http_connection *c)
 {
+    limit_hit(budget_allows(BUDGET_CONNECTION, 0) ? HIT_CONNECTIONS : HIT_CONNECTION_MEMORY);
     request_refuse(request_new(c->server, c, 0, 0), 429, http_connections_full, 0, 0);
     http_connection_close(c, false);
 }

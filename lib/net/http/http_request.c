@@ -3,6 +3,7 @@
 #include <strings.h>
 
 #include "lib/base/check.h"
+#include "lib/base/limit_hit.h"
 #include "lib/base/mem.h"
 #include "lib/net/http/server_internal.h"
 
@@ -133,11 +134,14 @@ static const char *admit(struct request *r)
     r->sender = sender_of(r);
     bool tight = r->sender != SENDER_MEMBER && !budget_allows(BUDGET_CONNECTION, 0);
     bool vital = tight && request_is_vital(r);
-    if (tight && !budget_allows(vital ? BUDGET_VITAL : BUDGET_ORDINARY, 0))
+    if (tight && !budget_allows(vital ? BUDGET_VITAL : BUDGET_ORDINARY, 0)) {
+        limit_hit(HIT_REQUEST_MEMORY);
         return intake_no_memory;
+    }
     r->head.close |= vital && r->connection->slot == SLOT_DOOR; /* it does not keep the reserve */
     if (find_slot(r, vital ? BUDGET_VITAL : BUDGET_CONNECTION))
         return nullptr;
+    limit_hit(tight ? HIT_CONNECTION_MEMORY : HIT_CONNECTIONS);
     return tight ? intake_no_memory : http_connections_full;
 }
 
@@ -283,6 +287,7 @@ static bool hand_over(struct request *r)
         s->turn_bytes += r->body.len;
         body_forget(r);
     } else if (r->body.len > 0 && !has_memory(r)) {
+        limit_hit(HIT_REQUEST_MEMORY);
         request_refuse(r, 429, intake_no_memory, 0, 0);
         return false;
     }

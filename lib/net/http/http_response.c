@@ -6,6 +6,7 @@
 
 #include "lib/base/check.h"
 #include "lib/base/hash.h"
+#include "lib/base/limit_hit.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
 #include "lib/net/http/server_internal.h"
@@ -191,7 +192,10 @@ bool http_reply_fits(const struct http_request *request, size_t bytes)
     if (bytes >= BUDGET_LARGE_BYTES && s->reply_bytes > 0 &&
         s->reply_bytes + bytes > budget_scaled(LIMIT_HTTP_REPLIES_BYTES))
         return false;
-    return budget_allows_message(bytes, 0) || (request->method == HTTP_GET && request_is_vital(r));
+    if (budget_allows_message(bytes, 0) || (request->method == HTTP_GET && request_is_vital(r)))
+        return true;
+    limit_hit(HIT_REQUEST_MEMORY);
+    return false;
 }
 
 /* Accounts for a large reply, which stays in memory until the client has read it. Over the limit

@@ -20,6 +20,7 @@
 #include "lib/base/budget.h"
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
+#include "lib/base/limit_hit.h"
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
 #include "lib/net/occupancy.h"
@@ -77,6 +78,13 @@ struct locks {
 };
 
 static const char no_room[] = "this node has too many requests that wait for locks or changes";
+
+/* The bounds on the bytes and on the number of all waiters depend on no setting that an operator could usually raise. */
+static void note_no_room(const struct locks *l)
+{
+    if (l->bytes <= budget_scaled(LOCK_BYTES_MAX) && l->count < LOCK_WAITERS_MAX)
+        limit_hit(HIT_LASTING_CALLS);
+}
 
 static uint64_t least(uint64_t a, uint64_t b)
 {
@@ -386,6 +394,7 @@ static void applied(struct locks *l, struct waiter *w, struct api_response *resp
     } else if (w->extra) {
         /* It has joined and now leaves, because a session would replay a failed QUEUE_LAST. */
         w->queued = true;
+        note_no_room(l);
         if (dismiss(l, w, ERR_OVERLOADED, no_room))
             attempt(l, w);
     } else {
@@ -578,6 +587,7 @@ void lock_serve(struct server *s, struct api_call *call)
     w->extra = too_many(l);
     l->extras += w->extra;
     if (l->extras > LOCK_EXTRAS_MAX) {
+        note_no_room(l);
         fail(l, w, ERR_OVERLOADED, no_room);
         return;
     }

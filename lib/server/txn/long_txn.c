@@ -5,6 +5,7 @@
 #include <inttypes.h>
 
 #include "lib/base/budget.h"
+#include "lib/base/limit_hit.h"
 #include "lib/member/timings.h"
 #include "lib/server/server_internal.h"
 
@@ -61,6 +62,8 @@ static int judge(const struct server *s, struct slice steps, struct err *err)
     /* The request and the steps exist already. */
     if (code == 0 && !budget_allows(BUDGET_ORDINARY, peak_bytes(s, size) - 2 * steps.len))
         code = err_set(err, ERR_OVERLOADED, "this node is near its memory limit; try again later");
+    if (code != 0)
+        limit_hit(code == ERR_OVERLOADED ? HIT_REQUEST_MEMORY : HIT_TXN_MEMORY);
     return code;
 }
 

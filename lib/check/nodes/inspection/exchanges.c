@@ -73,10 +73,12 @@ static const char *body_of(const struct stream *s)
 
 static bool has_parts(const struct node *n, const char *body, const char *parts)
 {
-    const char *from = body;
+    /* The last lines of /readyz tell of earlier refusals, which some clients provoke on purpose. */
+    const char *from = body, *refusals = strstr(body, "[!]limits ");
+    const size_t judged = refusals ? (size_t)(refusals - body) : strlen(body);
     for (char *rest = mem_strdup(parts ? parts : ""); rest && from;) {
         const char *form = strsep(&rest, "|"), *part = expand(n, form + (*form == '!'));
-        if (*form == '!' && strstr(body, part))
+        if (*form == '!' && memmem(body, judged, part, strlen(part)))
             return false;
         if (*form != '!' && (from = strstr(from, part)) != nullptr)
             from += strlen(part);
