@@ -38,8 +38,9 @@ struct api_caller {
     bool member;         /* another member sent the request, so it is not forwarded again */
     bool direct;         /* it is to be told the owner of a key, instead of being forwarded there */
     bool shard; /* another shard has forwarded it; the proof is API_ASSERTED, and it is direct */
-    bool for_shard; /* this node makes the call in order to serve such a request */
-    bool insider;   /* see server_is_insider */
+    bool for_shard;   /* this node makes the call in order to serve such a request */
+    bool insider;     /* see server_is_insider */
+    bool holds_login; /* the call belongs to a stream that does; see server_hold_login */
     enum api_protocol protocol;
     uint8_t address[16]; /* of the connection's other end: IPv6, or IPv4 mapped to it */
     uint64_t connection; /* identifies a connection that carries concurrent calls; otherwise 0 */

@@ -77,16 +77,22 @@ static void retire(struct etcd_exchange *x, enum grpc_status status)
         etcd_metrics_time(&x->api->meters, row_of(x->method), clock_now_us() - x->received_us);
 }
 
+static void end(struct etcd_exchange *x, enum grpc_status status, const char *text,
+                struct buf *response)
+{
+    retire(x, status);
+    server_release_login(x->api->server, &x->caller);
+    x->transport->end(x, status, text, response);
+}
+
 void etcd_reply(struct etcd_exchange *x, struct buf *response)
 {
-    retire(x, GRPC_OK);
-    x->transport->end(x, GRPC_OK, nullptr, response);
+    end(x, GRPC_OK, nullptr, response);
 }
 
 void etcd_fail(struct etcd_exchange *x, enum grpc_status status, const char *text)
 {
-    retire(x, status);
-    x->transport->end(x, status, text, nullptr);
+    end(x, status, text, nullptr);
 }
 
 void etcd_abort(struct etcd_exchange *x)
@@ -186,6 +192,14 @@ void etcd_identify(struct etcd_exchange *x, const struct server_visitor *visitor
                                    &caller->credentials);
 }
 
+/* A call that lasts outlives the age and the eviction of its login. This node may have to catch up before it knows that login,
+ * so the call tries to hold it at each of its steps. */
+static void hold_login(struct etcd_exchange *x)
+{
+    if (x->method->shape != ETCD_UNARY)
+        server_hold_login(x->api->server, &x->caller);
+}
+
 void etcd_await_request(struct etcd_exchange *x)
 {
     if (x->api->quiet) {
@@ -220,12 +234,14 @@ void etcd_dispatch(struct etcd_exchange *x, struct slice request)
             enlist(x);
         else
             x->request = request;
+        hold_login(x);
         m->serve(x, request);
     }
 }
 
 void etcd_send(struct etcd_exchange *x, struct buf *response)
 {
+    hold_login(x);
     if (x->left)
         buf_release(response);
     else
@@ -266,13 +282,14 @@ static uint64_t timeout_within(uint64_t deadline_ms)
     return ms < API_TIMEOUT_MAX_MS ? ms : API_TIMEOUT_MAX_MS;
 }
 
-void etcd_call_init(struct api_call *call, const struct etcd_exchange *x, enum api_op op,
+void etcd_call_init(struct api_call *call, struct etcd_exchange *x, enum api_op op,
                     const struct api_responder *responder)
 {
     bool unary = x->method->shape == ETCD_UNARY;
     uint64_t timeout_ms = unary ? timeout_within(x->timeout_ms) : 0;
     if (timeout_ms > 0)
         timeout_ms = timeout_ms > x->postponed_ms ? timeout_ms - x->postponed_ms : 1;
+    hold_login(x);
     *call =
         (struct api_call){.request = {.op = op,
                                       .received_us = unary ? x->received_us + x->postponed_ms * 1000

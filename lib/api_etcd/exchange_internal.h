@@ -157,7 +157,7 @@ bool etcd_gone(const struct etcd_exchange *x);
 /* Prepares a call to the server on behalf of the exchange's client. Every such call must begin here,
  * because this sets the caller and etcd's limits. The timeout of a unary call follows the client's
  * deadline. */
-void etcd_call_init(struct api_call *call, const struct etcd_exchange *x, enum api_op op,
+void etcd_call_init(struct api_call *call, struct etcd_exchange *x, enum api_op op,
                     const struct api_responder *responder);
 /* Appends the ResponseHeader, which is field 1 of every response. */
 int etcd_header(struct etcd_api *api, kv_version revision, struct buf *out);

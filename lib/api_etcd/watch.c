@@ -3,8 +3,8 @@
  *
  * etcd's clients treat a cancelled watch as final, and resume all watches of a stream that has ended
  * with Unavailable. A watch is therefore cancelled only if no other member could continue it. Any other
- * failure ends the stream. That includes the end of a token, because clientv3 logs in again for each
- * new stream, and etcd's own watches outlast their tokens.
+ * failure ends the stream. That includes the revocation of a token, because clientv3 logs in again for
+ * each new stream.
  */
 #include <stdio.h>
 #include <string.h>
@@ -46,7 +46,7 @@ static void free_if_unused(struct etcd_stream *s)
     if (s->x || s->count > 0 || s->closing)
         return;
     LIST_REMOVE(s, link);
-    mem_free(s->watchers);
+    mem_free(s->slots);
     mem_free(s);
     if (!LIST_EMPTY(&all->streams))
         return;
@@ -100,19 +100,32 @@ static void insert(struct etcd_stream *s, struct etcd_watcher *w)
     const size_t each = sizeof(struct etcd_watcher *);
     size_t at = place_of(s, w->id);
     if (s->count == s->space) {
-        s->space = 2 * s->space + 1;
-        s->watchers = mem_realloc(s->watchers, s->space * each);
+        s->space = 2 * s->count + 1;
+        struct etcd_watcher **slots = mem_alloc(s->space * each);
+        if (s->count > 0)
+            memcpy(slots, s->watchers, s->count * each);
+        mem_free(s->slots);
+        s->watchers = s->slots = slots;
     }
     memmove(s->watchers + at + 1, s->watchers + at, (s->count++ - at) * each);
     s->watchers[at] = w;
 }
 
+/* Ending all watches of a stream must not take quadratic time. The shorter side therefore moves, and a stream that has ended
+ * only counts them, unless it is cancelling them itself. */
 static void take_out(struct etcd_stream *s, const struct etcd_watcher *w)
 {
-    size_t at = place_of(s, w->id);
-    memmove(s->watchers + at, s->watchers + at + 1,
-            (--s->count - at) * sizeof(struct etcd_watcher *));
+    const size_t each = sizeof(struct etcd_watcher *);
+    const size_t at = s->x || s->closing ? place_of(s, w->id) : s->count - 1;
+    s->count--;
     s->reached -= at < s->reached;
+    if (at < s->count / 2) {
+        memmove(s->watchers + 1, s->watchers, at * each);
+        s->watchers++;
+        s->space--;
+    } else {
+        memmove(s->watchers + at, s->watchers + at + 1, (s->count - at) * each);
+    }
 }
 
 /* Patroni would go on waiting on a JSON stream whose only watch has been cancelled. */
@@ -435,6 +448,7 @@ static void create(struct etcd_stream *s, const struct etcd_watch_create_request
     etcd_events_init(w);
     etcd_call_init(&w->call, s->x, API_WATCH, &responder);
     w->call.request.watch = &w->watch;
+    w->call.request.caller.holds_login = false; /* as in etcd, a new watch needs a current login */
     insert(s, w);
     set_task(s, ETCD_STREAM_CREATING);
     server_submit(s->all->api->server, &w->call);

@@ -65,6 +65,8 @@ enum {
     X(JOINED_VERSION, 7)                                                                           \
     /* An addition can keep the lease of its key; see TXN_INHERIT_LEASE. */                        \
     X(INHERITED_LEASES, 7)                                                                         \
+    /* The header counts the revocations of logins, and an evicted login can be revoked. */        \
+    X(REVOKED_LOGINS, 7)                                                                           \
     /* A tick ends locks and waiters before other leases; see lease/lease.c. */                    \
     X(URGENT_DEADLINES, 7)
 

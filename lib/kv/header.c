@@ -70,6 +70,8 @@ static const struct {
     FIELD(ended_store.hi),
     FIELD(ended_store.lo),
     FIELD(joined_version),
+    FIELD(login_revocations),
+    FIELD(revoked_login),
 };
 enum { FIELDS = sizeof(fields) / sizeof(fields[0]) };
 

@@ -149,6 +149,9 @@ struct state_header {
 
     /* Format 7: the version of the step by which the cluster became a standby or a shard of another; see join.h. */
     kv_version joined_version;
+    /* How often AUTH_TOKEN_REVOKE has ended a login, and the id of the last one. A node can thus tell a login that was revoked
+     * from one that a later login has evicted. */
+    uint64_t login_revocations, revoked_login;
 };
 
 enum { STATE_FIRST_VERSION = 1 };

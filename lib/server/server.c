@@ -4,6 +4,7 @@
 
 #include "lib/base/cause.h"
 #include "lib/base/clock.h"
+#include "lib/base/limit_hit.h"
 #include "lib/base/mem.h"
 #include "lib/server/auth/passwords_internal.h"
 #include "lib/server/forward/bundles_internal.h"
@@ -36,6 +37,9 @@ static void finish(void *server, struct api_call *call, struct api_response *res
         return;
     if ((failed || s->options.audit) && !call->request.caller.shard)
         audit_call(s, call, response, served);
+    if (failed && response->error->code == ERR_DISK_FULL && member_replica(s->member) &&
+        replica_header(member_replica(s->member))->over_quota)
+        limit_hit(HIT_QUOTA);
     void *copies = call->guard.copies;
     if (response->index == 0)
         response->index = call->request.etcd_limits ? server_present(s) : s->site->applied(s->site);
@@ -206,6 +210,7 @@ static int check_limits(const struct server *s, const struct api_call *call, str
                                    "a key may have at most %d bytes", LIMIT_KEY_BYTES);
     }
     if ((limits & LIMITS_VALUE) && q->value.len > value_limit(s, q)) {
+        limit_hit(HIT_VALUE_SIZE);
         return api_error_too_large(e, outcome, value_limit(s, q), q->value.len,
                                    "the value is too large");
     }
@@ -382,11 +387,15 @@ static void applied(void *server, const struct replica_applied_entry *results, s
     watches_applied(s->watches);
 }
 
-static void rights_changed(void *server)
+/* Between the changes of users and roles, only logins are evicted. */
+static void rights_changed(void *server, const struct state_header *header)
 {
     struct server *s = server;
+    const struct auth *auth = member_auth(s->member);
+    const bool only_evictions = auth_version(auth) == s->logins.auth_version;
+    logins_follow(&s->logins, auth, header);
     s->rights_changes++;
-    watches_check_rights(s->watches);
+    watches_check_rights(s->watches, only_evictions);
 }
 
 static void state_replaced(void *server, raft_index index)

@@ -72,6 +72,10 @@ kv_version server_password_version(const struct server *s, const struct api_call
  * `password` is the result of server_password_version from when the stream began. */
 bool server_still_admits(const struct server *s, const struct api_caller *caller,
                          kv_version password);
+/* Lets a stream of etcd's API hold its login, if it has one that is valid here. From then on only a revocation ends that login
+ * for the stream. This may be tried again, because the node may not know the login yet. The stream must release it at its end. */
+void server_hold_login(struct server *s, struct api_caller *caller);
+void server_release_login(struct server *s, struct api_caller *caller);
 
 /* ---- requests ---- */
 

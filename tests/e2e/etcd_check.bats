@@ -59,7 +59,7 @@ refuses_to_convert() { # STATUS TEXT [FLAG…]
     printf 'data-dir: %s\nmax-txn-ops: 1e6\nauth-token-ttl: 100000\n' "$data" >etcd.yml
     run -2 check --config-file etcd.yml
     assert_line --regexp '^problem .*set --max-txn-ops=131072'
-    assert_line --regexp '^problem .*set --auth-token-ttl=86400'
+    refute_output --partial auth-token-ttl
     refuses_to_convert 2 'set --max-txn-ops=131072' --max-txn-ops=500000
     run -0 check "$data" --max-txn-ops=131072 --max-request-bytes=104857600
 }

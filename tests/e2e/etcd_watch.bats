@@ -97,9 +97,9 @@ clients() { # SCENE NODE ARGUMENT…
     clients resumed node1 "$revision"
 }
 
-@test "a node with too many watches ends the stream" {
+@test "the limit on connections does not bound the watches of a stream" {
     own_node --max-connections 16
-    clients full node1 64
+    clients many node1 200
 }
 
 # bats test_tags=long

@@ -6,6 +6,7 @@ An endpoint is HOST:PORT of an etcd port, and a URL is that of the same node's H
 """
 import collections
 import concurrent.futures
+import itertools
 import json
 import os
 import queue
@@ -381,13 +382,41 @@ def resumed(endpoint, revision):
     assert outcome(store, 0, **prefix(b"q"), start_revision=int(revision)) == [written]
 
 
-def full(endpoint, count):
-    stream = Stream(Store(endpoint))
-    for _ in range(int(count) + 1):
+def many(endpoint, count):
+    store = Store(endpoint)
+    stream = Stream(store)
+    for _ in range(int(count)):
         stream.ask(key=b"a")
-    replies, code, text = stream.ending()
-    assert [(r.created, r.canceled) for r in replies] == [(True, False)] * int(count), replies
-    assert code == "UNAVAILABLE" and "--max-connections" in text, text
+    ids = [stream.read().watch_id for _ in range(int(count))]
+    for cancelled in ids[::3]:
+        stream.cancel(cancelled)
+        assert stream.read().canceled
+    left = set(ids) - set(ids[::3]) | {stream.create(key=b"a").watch_id for _ in ids}
+    store.put(b"a")
+    assert {reply.watch_id for reply in (stream.read() for _ in left) if reply.events} == left
+
+
+def crowded(endpoint):
+    streams = []
+    try:
+        while len(streams) < 100:
+            streams.append(Stream(Store(endpoint)))
+            streams[-1].create(key=b"a")
+    except grpc.RpcError as error:
+        assert error.code().name == "UNAVAILABLE" and "kept for short requests" in error.details(), error
+    assert len(streams) < 100
+
+
+def without_memory(endpoint):
+    stream = Stream(Store(endpoint))
+    keys = (b"%04000d" % i for i in range(100000))
+    try:
+        while True:
+            for key in itertools.islice(keys, 5):
+                stream.ask(key=key, range_end=key + b"0")
+            assert all(stream.read().created for _ in range(5))
+    except grpc.RpcError as error:
+        assert error.code().name == "UNAVAILABLE" and "memory limit" in error.details(), error
 
 
 if __name__ == "__main__":

@@ -292,6 +292,16 @@ static void test_logins(void)
         kv_rig_settle(&rig, KV_RESTARTED);
         follow();
     }
+    struct auth_change revoke = {AUTH_TOKEN_REVOKE, .number = first};
+    is_i64(change_as(member, revoke), AUTH_NO_TOKEN,
+           "before format 7, an evicted login is unknown");
+    kv_rig_apply(&rig, (struct command){.op = COMMAND_UPGRADE, .format = STATE_FORMAT_7});
+    ok(change_as(member, revoke) == 0 && state_header(rig.state)->revoked_login == first,
+       "then it can be revoked, and the header names it");
+    revoke.number = first + 5;
+    ok(change_as(member, revoke) == 0 && state_header(rig.state)->login_revocations == 2,
+       "the header also counts the revocation of a login in the ring");
+    is_i64(change_as(member, revoke), AUTH_NO_TOKEN, "an id above the oldest login is not evicted");
     make((struct auth_change){AUTH_USER_REMOVE, USER("ann")});
     kv_rig_settle(&rig, KV_RESTARTED);
     follow();

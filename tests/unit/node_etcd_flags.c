@@ -218,10 +218,10 @@ static void test_logins(void)
     ok(o->login_ttl_fixed && o->login_ttl_ms == 600000 && !*narrowed(),
        "JWT has its own, fixed time");
     must(with("--auth-token=jwt,priv-key=k,ttl=25h", "") == 0);
-    has_str(narrowed(), "ttl=24h", "more than a day is narrowed");
+    ok(o->login_ttl_ms == UINT64_C(25) * 3600000 && !*narrowed(), "it may exceed a day");
     must(with("--auth-token-ttl=18446744073709551615", "") == 0);
-    ok(!o->login_ttl_fixed && o->login_ttl_ms == API_LOGIN_TTL_MS && s.member.narrowed,
-       "also for simple tokens");
+    ok(!o->login_ttl_fixed && o->login_ttl_ms == UINT64_MAX && !s.member.narrowed,
+       "so may that of simple tokens");
 }
 
 static void test_yaml_numbers(void)

@@ -129,12 +129,34 @@ static enum auth_refusal token_add(struct run *r)
     return AUTH_TOO_MANY;
 }
 
+/* Returns whether a login with this id may have lost its slot to a later one. */
+static bool may_be_evicted(const struct run *r, uint64_t id)
+{
+    for (const struct auth_user *u = nullptr; (u = auth_next_user(r->auth, u)) != nullptr;) {
+        const struct auth_token *oldest = auth_index_find(&((const struct user *)u)->tokens,
+                                                          u->logins % AUTH_USER_LOGINS, nothing);
+        if (u->logins > AUTH_USER_LOGINS && u->password_version > 0 && u->password_version < id &&
+            id < (oldest ? oldest->id : draft_serial(r->draft)))
+            return true;
+    }
+    return false;
+}
+
+/* A node may still accept an evicted login, and learns from the header that it must not; see server/auth/logins.c. */
 static enum auth_refusal token_revoke(struct run *r)
 {
-    const struct auth_token *t = auth_token(r->auth, r->change->number);
+    struct state_header *h = &r->draft->header;
+    const uint64_t id = r->change->number;
+    const struct auth_token *t = auth_token(r->auth, id);
+    const bool counts =
+        state_has(h, FEATURE_REVOKED_LOGINS) && (t ? t->login : may_be_evicted(r, id));
     if (t)
         token_delete(r, t);
-    return t ? 0 : AUTH_NO_TOKEN;
+    if (counts) {
+        h->login_revocations++;
+        h->revoked_login = id;
+    }
+    return t || counts ? 0 : AUTH_NO_TOKEN;
 }
 
 /* Expired logins keep their slots, so in a crowded store each ring closes at the length that it has. */

@@ -79,11 +79,5 @@ int settings_logins(struct flags *f, struct etcd_settings *s, struct err *err)
     } else {
         return err_set(err, ERR_USAGE, "--auth-token must begin with simple or jwt");
     }
-    if (server->login_ttl_ms > API_LOGIN_TTL_MS) {
-        server->login_ttl_ms = API_LOGIN_TTL_MS;
-        flags_narrow(f, "a login lasts at most 24 hours; set %s",
-                     server->login_ttl_fixed ? "ttl=24h in --auth-token"
-                                             : "--auth-token-ttl=86400");
-    }
     return 0;
 }

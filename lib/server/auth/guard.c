@@ -150,6 +150,9 @@ void guard_turn(struct server *s)
 {
     struct switch_waits all = STAILQ_HEAD_INITIALIZER(all);
     struct switch_wait *w;
+    const struct replica *replica = member_replica(s->member);
+    if (replica) /* for the start and for a switch of the format, which change no right */
+        logins_follow(&s->logins, member_auth(s->member), replica_header(replica));
     STAILQ_CONCAT(&all, &s->before_switch);
     while ((w = STAILQ_FIRST(&all)) != nullptr) {
         STAILQ_REMOVE_HEAD(&all, link);
@@ -229,50 +232,102 @@ static bool ask_first_shard(struct server *s, struct api_call *call)
 
 /* ---- authentication ---- */
 
-static bool has_expired(const struct auth *auth, struct identity who)
+static bool is_by_etcd(const struct api_caller *caller)
 {
-    const struct auth_token *t = who.credential ? auth_token(auth, who.credential) : nullptr;
-    return t && t->expires_ms > 0 && t->expires_ms <= clock_wall_ms();
+    return caller->protocol == API_BY_ETCD_GRPC || caller->protocol == API_BY_ETCD_JSON;
 }
 
-static int by_token(const struct server *s, struct api_caller *caller, struct err *err)
+static bool is_past_expiry(const struct auth_token *t)
+{
+    return t->expires_ms > 0 && t->expires_ms <= clock_wall_ms();
+}
+
+/* A call of etcd's API that has begun outlasts its login. */
+static bool has_expired(const struct auth *auth, const struct api_request *q)
+{
+    const uint64_t credential = q->caller.who.credential;
+    const struct auth_token *t = credential ? auth_token(auth, credential) : nullptr;
+    return t && !(t->login && q->etcd_limits) && is_past_expiry(t);
+}
+
+static uint64_t login_ttl_ms(const struct server *s)
+{
+    return s->options.login_ttl_ms > 0 ? s->options.login_ttl_ms : API_LOGIN_TTL_MS;
+}
+
+/* etcd's API ignores the expiry that is stored with a login, and has only the time that this node counts. */
+static bool is_too_old(const struct server *s, const struct api_caller *caller,
+                       const struct auth_token *t)
+{
+    if (!(t->login && is_by_etcd(caller)) && is_past_expiry(t))
+        return true;
+    if (!t->login || caller->holds_login)
+        return false;
+    const struct login *used =
+        s->options.login_ttl_fixed ? nullptr : logins_find(&s->logins, t->id);
+    const uint64_t since_ms = used ? used->used_ms : t->created_ms, now_ms = clock_wall_ms();
+    return now_ms >= since_ms && now_ms - since_ms >= login_ttl_ms(s);
+}
+
+static const struct login *evicted_login(const struct server *s, const struct api_caller *caller)
+{
+    return caller->credentials.proof == API_TOKEN && is_by_etcd(caller)
+               ? logins_evicted(&s->logins, member_auth(s->member), caller->credentials.token)
+               : nullptr;
+}
+
+/* Returns NULL unless the caller's token is valid. This does not count as a use. */
+static const struct auth_token *valid_token(const struct server *s, const struct api_caller *caller,
+                                            struct err *err)
 {
     const struct api_credentials *c = &caller->credentials;
-    const struct auth_token *t = auth_token(member_auth(s->member), c->token);
+    const struct login *evicted = evicted_login(s, caller);
+    const struct auth_token *t =
+        evicted ? &evicted->token : auth_token(member_auth(s->member), c->token);
     uint8_t hash[AUTH_TOKEN_BYTES];
     memcpy(hash, c->secret, sizeof(hash));
     logins_bind(t && t->login ? s->options.login_key : nullptr, hash);
     if (!t || !secret_equal(t->hash, hash, AUTH_TOKEN_BYTES))
-        return err_set(err, ERR_UNAUTHENTICATED, "the token is unknown, or has been revoked");
-    if (t->expires_ms > 0 && t->expires_ms <= clock_wall_ms())
-        return err_set(err, ERR_UNAUTHENTICATED, "the token has expired");
-    caller->who = (struct identity){t->user, t->id};
+        err_set(err, ERR_UNAUTHENTICATED, "the token is unknown, or has been revoked");
+    else if (is_too_old(s, caller, t))
+        err_set(err, ERR_UNAUTHENTICATED, "the token has expired");
+    else
+        return t;
+    return nullptr;
+}
+
+static struct login *use_login(struct server *s, const struct auth_token *t)
+{
+    return logins_use(&s->logins, member_auth(s->member), t, login_ttl_ms(s), clock_wall_ms());
+}
+
+static int by_token(struct server *s, struct api_caller *caller, struct err *err)
+{
+    const struct auth_token *t = valid_token(s, caller, err);
+    if (!t)
+        return ERR_UNAUTHENTICATED;
+    const struct login *evicted = evicted_login(s, caller);
+    caller->who = (struct identity){t->user, evicted ? evicted->password : t->id};
+    if (t->login)
+        use_login(s, t);
     return 0;
 }
 
-static bool is_past_fixed_ttl(const struct server *s, struct identity who)
+void server_hold_login(struct server *s, struct api_caller *caller)
 {
-    const struct auth_token *t = s->options.login_ttl_fixed && who.credential
-                                     ? auth_token(member_auth(s->member), who.credential)
-                                     : nullptr;
-    return t && t->login && t->created_ms + s->options.login_ttl_ms <= clock_wall_ms();
+    if (caller->holds_login || caller->credentials.proof != API_TOKEN)
+        return;
+    const struct auth_token *t = valid_token(s, caller, nullptr);
+    caller->holds_login = t && t->login;
+    if (caller->holds_login)
+        use_login(s, t)->streams++;
 }
 
-/* Only a new call counts as a use, and a stream that is open outlasts the time without one. */
-static int by_used_token(struct server *s, struct api_caller *caller, struct err *err)
+void server_release_login(struct server *s, struct api_caller *caller)
 {
-    const struct auth *auth = member_auth(s->member);
-    int code = by_token(s, caller, err);
-    const struct auth_token *t = code == 0 && s->options.login_ttl_ms > 0
-                                     ? auth_token(auth, caller->who.credential)
-                                     : nullptr;
-    if (!t || !t->login ||
-        (s->options.login_ttl_fixed
-             ? !is_past_fixed_ttl(s, caller->who)
-             : logins_use(&s->logins, auth, t, s->options.login_ttl_ms, clock_wall_ms())))
-        return code;
-    caller->who = (struct identity){};
-    return err_set(err, ERR_UNAUTHENTICATED, "the token has expired");
+    if (caller->holds_login)
+        logins_find(&s->logins, caller->credentials.token)->streams--;
+    caller->holds_login = false;
 }
 
 static void verified(void *argument, int code, const char *)
@@ -322,7 +377,7 @@ static int identify(struct server *s, struct api_call *call, struct err *err)
         return 0;
     caller->who = (struct identity){};
     switch (caller->credentials.proof) {
-    case API_TOKEN: return by_used_token(s, caller, err);
+    case API_TOKEN: return by_token(s, caller, err);
     case API_PASSWORD: return by_password(s, call, err);
     case API_MEMBER_CERTIFICATE: caller->who.user = AUTH_MEMBER; return 0;
     case API_CERTIFICATE:
@@ -358,11 +413,11 @@ static bool passes_gate(const struct server *s, const struct server_visitor *v)
 }
 
 /* A password is not examined, because the verdict would allow guesses that no limit counts. */
-static bool is_known(const struct server *s, struct api_caller *caller)
+static bool is_known(const struct server *s, const struct api_caller *caller)
 {
     const struct auth *auth = member_auth(s->member);
     switch (caller->credentials.proof) {
-    case API_TOKEN: return by_token(s, caller, nullptr) == 0;
+    case API_TOKEN: return valid_token(s, caller, nullptr) != nullptr;
     case API_PASSWORD: return passwords_familiar(s->passwords, caller);
     case API_CERTIFICATE:
         return auth_user_named(auth, slice_str(caller->credentials.name)) != nullptr;
@@ -370,9 +425,10 @@ static bool is_known(const struct server *s, struct api_caller *caller)
     }
 }
 
+/* This cannot tell the streams of a login apart, so it gives all the benefit of one that holds it. */
 bool server_stranger(const struct server *s, const struct server_visitor *v, const char *proof)
 {
-    struct api_caller caller;
+    struct api_caller caller = {.protocol = v->protocol};
     if (!passes_gate(s, v))
         return true;
     if (v->as_member)
@@ -381,8 +437,9 @@ bool server_stranger(const struct server *s, const struct server_visitor *v, con
         return !server_is_insider(s, v);
     memcpy(caller.address, v->address, sizeof(caller.address));
     server_visitor_credentials(s, v, slice_str(proof ? proof : ""), true, &caller.credentials);
-    return !is_known(s, &caller) ||
-           (caller.credentials.proof == API_TOKEN && is_past_fixed_ttl(s, caller.who));
+    const struct login *login = logins_find(&s->logins, caller.credentials.token);
+    caller.holds_login = login && login->streams > 0;
+    return !is_known(s, &caller);
 }
 
 static void verified_early(void *, int, const char *)
@@ -422,11 +479,10 @@ kv_version server_password_version(const struct server *s, const struct api_call
 bool server_still_admits(const struct server *s, const struct api_caller *caller,
                          kv_version password)
 {
-    struct api_caller copy = *caller;
     if (!server_auth_enabled(s))
         return !server_shuts_out(s, caller);
     if (caller->credentials.proof != API_PASSWORD)
-        return is_known(s, &copy);
+        return is_known(s, caller);
     return password == server_password_version(s, caller) &&
            verify_now(s, caller) != ERR_UNAUTHENTICATED;
 }
@@ -545,14 +601,27 @@ static bool was_admitted_early(const struct api_caller *caller)
     return caller->who.user == 0 && caller->credentials.proof != API_NO_PROOF;
 }
 
-int guard_check_again(const struct server *s, const struct api_call *call, struct err *err)
+/* The login of a call may have been evicted since it began, and an evicted one may have been revoked. */
+static int authorize_again(const struct server *s, const struct api_request *q, struct err *err)
 {
     const struct authority a = authority_of(s);
+    const struct api_caller *caller = &q->caller;
+    if (caller->credentials.proof != API_TOKEN || caller->who.user == 0)
+        return authorize(&a, q, err);
+    const struct login *evicted = evicted_login(s, caller);
+    struct api_request now = *q;
+    now.caller.who.credential = evicted ? evicted->password : caller->credentials.token;
+    return authorize(&a, &now, err);
+}
+
+int guard_check_again(const struct server *s, const struct api_call *call, struct err *err)
+{
+    const struct auth *auth = member_auth(s->member);
     if (is_shut_out(s, &call->request))
         return exposure_refuse(s, !server_users_unknown(s), err);
-    if (auth_enabled(a.auth) && has_expired(a.auth, call->request.caller.who))
+    if (auth_enabled(auth) && has_expired(auth, &call->request))
         return err_set(err, ERR_UNAUTHENTICATED, "the token has expired");
-    int code = authorize(&a, &call->request, err);
+    int code = authorize_again(s, &call->request, err);
     if (code == ERR_UNAUTHENTICATED && was_admitted_early(&call->request.caller))
         return err_set(err, ERR_NO_LEADER,
                        "this node did not know the user yet when the call began; repeat the call");
@@ -568,8 +637,7 @@ static int check_lasting(struct api_call *call, struct err *err)
     if (!call->guard.passed || !(call->guard.reads || q->op == API_LOCK) ||
         loop_now_us(s->loop) < q->received_us + GUARD_LASTING_US)
         return 0;
-    if (call->guard.changes == s->rights_changes &&
-        !has_expired(member_auth(s->member), q->caller.who))
+    if (call->guard.changes == s->rights_changes && !has_expired(member_auth(s->member), q))
         return 0;
     int code = guard_check_again(s, call, err);
     if (code == 0)

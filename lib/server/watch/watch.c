@@ -9,9 +9,15 @@
 
 enum {
     SWEEP_US = 100000,
-    SWEEPS_PER_CHECK = 10,
+    SWEEP_ETCD_WATCHES = 8192, /* in one sweep; only memory bounds their number */
+    CHECK_US = 1000000,        /* between the checks of a watch for a token that has expired */
     SHARE_MAX_BYTES = 128 << 10,
 };
+
+static struct watchers *kind_of(const struct watcher *w)
+{
+    return w->call->request.watch->etcd ? &w->watches->etcd : &w->watches->native;
+}
 
 /* ---- the end ---- */
 
@@ -23,6 +29,7 @@ void watcher_end(struct watcher *w, const struct api_error *e)
     watcher_move(w, nullptr);
     watch_probe_forget(w);
     TAILQ_REMOVE(&ws->all, w, all_link);
+    TAILQ_REMOVE(kind_of(w), w, kind_link);
     ws->open--;
     ws->etcd_open -= call->request.watch->etcd;
     ASSERT(TAILQ_EMPTY(&ws->all) == (ws->open == 0) && ws->etcd_open <= ws->open);
@@ -141,13 +148,13 @@ struct state_scan watcher_keys(const struct watcher *w)
 
 /* Ending one watch can end others of its stream, so the refused ones are first moved to a list. Returns
  * whether there were any. */
-static bool end_refused(struct watches *ws)
+static bool end_refused(struct watches *ws, bool only_native)
 {
     struct watchers refused = TAILQ_HEAD_INITIALIZER(refused);
     struct watcher *w;
     struct err err;
-    TAILQ_FOREACH(w, &ws->all, all_link)
-    {
+    for (w = TAILQ_FIRST(only_native ? &ws->native : &ws->all); w;
+         w = only_native ? TAILQ_NEXT(w, kind_link) : TAILQ_NEXT(w, all_link)) {
         if (guard_check_again(ws->server, w->call, nullptr) != 0)
             watcher_move(w, &refused);
     }
@@ -160,12 +167,17 @@ static bool end_refused(struct watches *ws)
     return any;
 }
 
-/* Ending one watch can also resume a refused one, which thereby leaves that list. */
-void watches_check_rights(struct watches *ws)
+static bool needs_rights(const struct watches *ws)
 {
-    bool again = server_auth_enabled(ws->server) || exposure_is_closed(ws->server);
+    return server_auth_enabled(ws->server) || exposure_is_closed(ws->server);
+}
+
+/* Ending one watch can also resume a refused one, which thereby leaves that list. */
+void watches_check_rights(struct watches *ws, bool only_evictions)
+{
+    bool again = needs_rights(ws);
     while (again)
-        again = end_refused(ws);
+        again = end_refused(ws, only_evictions);
 }
 
 /* ---- the beginning ---- */
@@ -193,6 +205,7 @@ void watch_serve(struct server *s, struct api_call *call)
     watcher_attach(w, &selection);
     watcher_move(w, &ws->starting);
     TAILQ_INSERT_TAIL(&ws->all, w, all_link);
+    TAILQ_INSERT_TAIL(kind_of(w), w, kind_link);
     ws->etcd_open += call->request.watch->etcd;
     if (ws->open++ == 0)
         loop_timer_at(ws->sweep, now_us + SWEEP_US);
@@ -239,11 +252,22 @@ void watcher_begin(struct watcher *w, uint64_t now_us)
 
 /* ---- time ---- */
 
+static int check_if_due(struct watcher *w, uint64_t now_us, struct err *err)
+{
+    if (now_us < w->check_us)
+        return 0;
+    w->check_us = now_us + CHECK_US;
+    return needs_rights(w->watches) ? guard_check_again(w->watches->server, w->call, err) : 0;
+}
+
 static void sweep_watcher(struct watcher *w, uint64_t now_us)
 {
     const struct watches *ws = w->watches;
     bool patient = w->call->request.watch->patient;
-    if (w->list == &ws->starting) {
+    struct err err;
+    if (check_if_due(w, now_us, &err) != 0) {
+        watcher_fail(w, err.code, err.text);
+    } else if (w->list == &ws->starting) {
         if (now_us >= w->deadline_us)
             watcher_fail(w, ERR_TIMEOUT,
                          "this node could not confirm in time that it is up to date");
@@ -266,17 +290,23 @@ static void sweep_watcher(struct watcher *w, uint64_t now_us)
     }
 }
 
+/* Each watcher that is visited goes to the end of the list, so the next sweep continues with the others. */
+static void sweep_some(struct watchers *kind, uint64_t count, uint64_t now_us)
+{
+    for (struct watcher *w; count > 0 && (w = TAILQ_FIRST(kind)) != nullptr; count--) {
+        TAILQ_REMOVE(kind, w, kind_link);
+        TAILQ_INSERT_TAIL(kind, w, kind_link);
+        sweep_watcher(w, now_us);
+    }
+}
+
 static void sweep(void *watches)
 {
     struct watches *ws = watches;
     uint64_t now_us = clock_now_us();
     watches_end_if_unfit(ws);
-    if (ws->sweeps++ % SWEEPS_PER_CHECK == 0) /* for tokens that expire */
-        watches_check_rights(ws);
-    for (struct watcher *w = TAILQ_FIRST(&ws->all), *next; w; w = next) {
-        next = TAILQ_NEXT(w, all_link);
-        sweep_watcher(w, now_us);
-    }
+    sweep_some(&ws->native, ws->open - ws->etcd_open, now_us);
+    sweep_some(&ws->etcd, MIN(ws->etcd_open, SWEEP_ETCD_WATCHES), now_us);
     if (ws->open == 0)
         return;
     watch_probe_tick(ws, now_us);
@@ -336,6 +366,8 @@ struct watches *watches_new(struct server *s)
     ws->wake = loop_wake_new(s->loop, woken, ws);
     prng_seed(&ws->prng, random_id());
     TAILQ_INIT(&ws->all);
+    TAILQ_INIT(&ws->native);
+    TAILQ_INIT(&ws->etcd);
     TAILQ_INIT(&ws->starting);
     TAILQ_INIT(&ws->ready);
     TAILQ_INIT(&ws->behind);

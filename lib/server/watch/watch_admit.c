@@ -2,11 +2,10 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "lib/base/limit_hit.h"
 #include "lib/net/intake.h"
 #include "lib/net/occupancy.h"
 #include "lib/server/watch/watch_feed_internal.h"
-
-enum { ETCD_WATCHES_PER_CONNECTION = 4 };
 
 static int check_arguments(const struct api_watch *q, struct err *err)
 {
@@ -58,30 +57,29 @@ static int select_keys(const struct api_watch *q, uint8_t space[WATCH_BOUND_BYTE
     return 0;
 }
 
-/* An eighth of the connections is left for other requests, such as the renewals of leases. */
+/* The watches of etcd's API share their streams, so only memory bounds them. A native watch counts as a connection, and an
+ * eighth of those is left for other requests, such as the renewals of leases. */
 static int check_space(const struct watches *ws, const struct api_watch *q, struct err *err)
 {
     const struct server_host *host = &ws->server->host;
-    uint64_t connections = ws->server->options.connections_max;
-    uint64_t most = q->etcd ? connections * ETCD_WATCHES_PER_CONNECTION
-                            : occupancy_max(OCCUPANT_WATCH, connections);
-    uint64_t used =
-        q->etcd ? ws->etcd_open : ws->open - ws->etcd_open + locks_waiting(ws->server->locks);
+    const uint64_t most = occupancy_max(OCCUPANT_WATCH, ws->server->options.connections_max);
+    const uint64_t used = ws->open - ws->etcd_open + locks_waiting(ws->server->locks);
     if (ws->stopped)
         return err_set(err, ERR_SHUTTING_DOWN, "this node is shutting down");
     /* A watch stays, like a connection, so it must leave memory for other requests. */
-    if (!budget_allows(BUDGET_CONNECTION, 0))
+    if (!budget_allows(BUDGET_CONNECTION, 0)) {
+        limit_hit(HIT_WATCH_MEMORY);
         return err_set(err, ERR_OVERLOADED, "%s", intake_no_memory);
-    if (!q->etcd && used < most && host->shared_occupancy(host->self) > most)
-        return err_set(err, ERR_OVERLOADED, OCCUPANCY_REFUSAL);
-    if (used < most)
+    }
+    if (q->etcd || (used < most && host->shared_occupancy(host->self) <= most))
         return 0;
+    limit_hit(HIT_LASTING_CALLS);
+    if (used < most)
+        return err_set(err, ERR_OVERLOADED, OCCUPANCY_REFUSAL);
     return err_set(err, ERR_OVERLOADED,
-                   "this node has %" PRIu64 " watches %s, the most that %s "
+                   "this node has %" PRIu64 " watches and requests for locks, the most that %s "
                    "allows; try again later, or use another member",
-                   most, q->etcd ? "on its etcd port" : "and requests for locks",
-                   member_options(ws->server->member)->etcd ? "its limit on connections"
-                                                            : "--max-connections");
+                   most, limit_hit_setting(HIT_LASTING_CALLS));
 }
 
 int watch_admit(const struct watches *ws, const struct api_watch *q,

@@ -121,14 +121,14 @@ struct watcher {
     struct watch_feed *feed;
     struct watch_link *head; /* the next event to offer; NULL: none is queued */
     struct watch_cursor at;  /* the version is 0 while it is starting */
-    TAILQ_ENTRY(watcher) all_link, idle_link, confirm_link, link;
+    TAILQ_ENTRY(watcher) all_link, kind_link, idle_link, confirm_link, link;
     struct watchers *list; /* the list that `link` is in, or NULL */
     uint64_t round;        /* the first read index after its arrival, or its request for one */
     kv_version began;      /* the node's version when it was accepted */
     uint64_t began_us;
     /* The last version whose events this shard has, or WATCH_ENDLESS. With a limit, the feed stays private. */
     kv_version until;
-    uint64_t deadline_us, progress_us, delivered_us;
+    uint64_t deadline_us, progress_us, delivered_us, check_us;
     enum api_watch_flush why;          /* for the next flush */
     server_watch_confirmed *confirmed; /* NULL unless it is in the list `confirming` */
     bool local; /* it may begin after the present pass, without a read index */
@@ -173,15 +173,15 @@ struct watches {
     struct loop_wake *wake;
     struct prng prng;
     bool stopped;
-    uint64_t sweeps;
 
     struct watchers all;
-    struct watchers starting;   /* waiting for a read index, in the order of arrival */
-    struct watchers ready;      /* due for a delivery */
-    struct watchers behind;     /* due for a slice, or to join a shared feed */
-    struct watchers gathering;  /* the same, once a long scan continues */
-    struct watchers large;      /* the same, once there is space for a large event */
-    struct watchers confirming; /* see server_watch_confirm */
+    struct watchers native, etcd; /* all of each API, in the order in which sweeps visit them */
+    struct watchers starting;     /* waiting for a read index, in the order of arrival */
+    struct watchers ready;        /* due for a delivery */
+    struct watchers behind;       /* due for a slice, or to join a shared feed */
+    struct watchers gathering;    /* the same, once a long scan continues */
+    struct watchers large;        /* the same, once there is space for a large event */
+    struct watchers confirming;   /* see server_watch_confirm */
     uint64_t open, etcd_open, sharing, events, compacted;
 
     struct watch_pass pass;

@@ -23,8 +23,8 @@ void watches_turn(struct watches *w, uint64_t now_us); /* at the end of each loo
 /* Asks for a read index, and returns its round. It is asked for only once, and may be refused. */
 uint64_t watches_probe(struct watches *w);
 bool watches_probed(const struct watches *w, uint64_t round); /* this or a later one is applied */
-/* Ends the watches whose users have lost the right to them. */
-void watches_check_rights(struct watches *w);
+/* Ends the watches whose users have lost the right to them. Those of etcd's API outlast evictions of logins. */
+void watches_check_rights(struct watches *w, bool only_evictions);
 struct watcher;
 struct state_scan watcher_keys(
     const struct watcher *w); /* the bounds of the keys that it selects */
