@@ -98,7 +98,8 @@ def exclude(*bases):
 
 # The kind of a key is the first word of its name.
 KINDS = {"ec": "EC -pkeyopt group:P-256", "p384": "EC -pkeyopt group:P-384", "k256": "EC -pkeyopt group:secp256k1",
-         "rsa": "RSA -pkeyopt bits:2048", "rsa1024": "RSA -pkeyopt bits:1024", "ed25519": "ED25519", "ed448": "ED448"}
+         "rsa": "RSA -pkeyopt bits:2048", "rsa1024": "RSA -pkeyopt bits:1024", "ed25519": "ED25519", "ed448": "ED448",
+         "rsalong": "RSA -pkeyopt bits:2048 -pkeyopt rsa_keygen_pubexp:4294967297"}
 SHA256 = sequence(oid("2.16.840.1.101.3.4.2.1"), NULL)
 PSS = "-digest sha256 -pkeyopt rsa_padding_mode:pss -pkeyopt rsa_pss_saltlen:"
 
@@ -131,7 +132,8 @@ def encode(c, issuer):
     extensions = [sequence(oid(IDS[short]), TRUE * (short == c.get("critical")), der(4, c[short]))
                   for short in IDS if c.get(short)]
     algorithm, options = ALGORITHMS[c.get("algorithm", issuer["key"].split("-")[0])]
-    signed = sequence(der(0xa0, integer(2)) if extensions else b"", integer(c.get("serial", 1)), algorithm,
+    signed = sequence(der(0xa0, integer(c.get("version", 2))) if extensions else b"",
+                      integer(c.get("serial", 1)), algorithm,
                       name(issuer["subject"], c.get("issuer_type", UTF8)),
                       sequence(*map(moment, c.get("days", (-1, 30)))),
                       name(c["subject"]), public_key(c["key"]), der(0xa3, sequence(*extensions)) if extensions else b"")
@@ -250,6 +252,15 @@ CASES = {
     "subdomains-permitted": Case(beneath(permit(uri("a.test"), mail("a.test")), uri("spiffe://x.a.test/y"),
                                          mail("y@x.a.test"))),
     "subdomain-excluded": Case(beneath(exclude(uri("a.test")), uri("spiffe://x.a.test/y")), "nameConstraints"),
+    "colon-in-path": Case(beneath(permit(uri("a.test")), uri("spiffe://a.test/x:y"))),
+    "user-hides-excluded": Case(beneath(exclude(uri("a.test")), uri("spiffe://u@a.test/x")), "nameConstraints"),
+    "user-looks-permitted": Case(beneath(permit(uri("a.test")), uri("spiffe://a.test:p@b.test/x")), "nameConstraints"),
+    "uri-of-address": Case(beneath(exclude(uri("a.test")), uri("https://10.0.0.1/")), "nameConstraints"),
+    "uri-without-host": Case(beneath(exclude(dns("a.test")), uri("urn:x:y"))),
+    "final-dot": Case(beneath(exclude(dns("a.test")), dns("a.test.")), "nameConstraints"),
+    "zero-in-name": Case(beneath(permit(dns("a.test")), dns("b.test\0.a.test")), "nameConstraints"),
+    "long-exponent": Case([root(), middle(key="rsalong"), leaf(algorithm="rsa")], UNKNOWN),
+    "old-intermediate": Case([root(), middle(version=1), leaf()], "invalid CA"),
     "directory-not-permitted": Case(beneath(permit(DIRECTORY))),
     "critical-directory": Case(beneath(exclude(DIRECTORY), critical="constraints"), "nameConstraints"),
     "policy-demanded": Case([root(), middle(policies=POLICY, policy_constraints=sequence(integer(0, 0x80))),

@@ -7,6 +7,8 @@
  * on names, and policies.
  */
 #include <arpa/inet.h>
+#include <curl/curl.h>
+#include <openssl/core_names.h>
 #include <openssl/x509v3.h>
 #include <stdio.h>
 #include <string.h>
@@ -21,6 +23,7 @@ enum {
     SENT_ISSUERS_MAX = 16,
     SECURITY_BITS_MIN = 112, /* as at TLS_SECURITY_LEVEL */
     RSA_BITS_MAX = 8192,     /* of a key that a peer sends */
+    RSA_EXPONENT_BITS_MAX = 31,
     DOMAIN_BYTES = 256,
 };
 
@@ -120,6 +123,23 @@ bool tls_etcd_permits(const X509 *c, int purpose)
 
 /* ---- one certificate ---- */
 
+static bool has_long_exponent(const EVP_PKEY *key)
+{
+    BIGNUM *exponent = nullptr;
+    const bool is_long = (EVP_PKEY_is_a(key, "RSA") || EVP_PKEY_is_a(key, "RSA-PSS")) &&
+                         (EVP_PKEY_get_bn_param(key, OSSL_PKEY_PARAM_RSA_E, &exponent) != 1 ||
+                          BN_num_bits(exponent) > RSA_EXPONENT_BITS_MAX);
+    BN_free(exponent);
+    return is_long;
+}
+
+/* Returns whether a signature would take long to verify. Go supports no such key. */
+static bool is_costly(const EVP_PKEY *key)
+{
+    return EVP_PKEY_get_bits(key) > RSA_BITS_MAX || EVP_PKEY_is_a(key, "DSA") ||
+           has_long_exponent(key);
+}
+
 static bool has_supported_key(const X509 *c, bool is_leaf)
 {
     const unsigned char *point;
@@ -132,7 +152,7 @@ static bool has_supported_key(const X509 *c, bool is_leaf)
     X509_ALGOR_get0(&algorithm, &type, &parameter, identifier);
     const int nid = OBJ_obj2nid(algorithm);
     if (nid == NID_rsaEncryption)
-        return !is_leaf || EVP_PKEY_get_bits(X509_get0_pubkey(c)) <= RSA_BITS_MAX;
+        return !(is_leaf ? is_costly : has_long_exponent)(X509_get0_pubkey(c));
     if (nid != NID_X9_62_id_ecPublicKey)
         return nid == NID_ED25519;
     const int curve = type == V_ASN1_OBJECT ? OBJ_obj2nid(parameter) : NID_undef;
@@ -182,7 +202,7 @@ static int judge_authority(const X509 *c, int below, bool trusted)
     BASIC_CONSTRAINTS *basic = decoded(c, NID_basic_constraints);
     ASN1_BIT_STRING *usage = decoded(c, NID_key_usage);
     int result = X509_V_OK;
-    if (basic ? !basic->ca : !trusted || X509_get_version(c) == X509_VERSION_3)
+    if (X509_get_version(c) == X509_VERSION_3 ? !basic || !basic->ca : !trusted)
         result = X509_V_ERR_INVALID_CA;
     else if (usage && ASN1_STRING_length(usage) > 0 &&
              !ASN1_BIT_STRING_get_bit(usage, KEY_CERT_SIGN_BIT))
@@ -225,6 +245,57 @@ static bool adapt_subtrees(STACK_OF(GENERAL_SUBTREE) * subtrees)
     return true;
 }
 
+/* Reduces a URI to its host, because OpenSSL takes a user for a part of that, and a colon in the path for a port. A URI
+ * without a domain gets a form that fails every constraint on URIs. */
+static bool reduce_uri(ASN1_IA5STRING *uri)
+{
+    char text[DOMAIN_BYTES + sizeof("x://")] = "x:", *host = nullptr;
+    struct in_addr address;
+    CURLU *parsed = curl_url();
+    if (parsed &&
+        curl_url_set(parsed, CURLUPART_URL, (const char *)ASN1_STRING_get0_data(uri),
+                     CURLU_NON_SUPPORT_SCHEME) == CURLUE_OK &&
+        curl_url_get(parsed, CURLUPART_HOST, &host, 0) == CURLUE_OK && host[0] != '[' &&
+        strlen(host) < DOMAIN_BYTES && inet_pton(AF_INET, host, &address) != 1)
+        snprintf(text, sizeof(text), "x://%s", host);
+    curl_free(host);
+    curl_url_cleanup(parsed);
+    return ASN1_STRING_set(uri, text, -1) == 1;
+}
+
+static bool is_printable(const ASN1_STRING *name)
+{
+    const unsigned char *bytes = ASN1_STRING_get0_data(name);
+    for (int i = 0; i < ASN1_STRING_length(name); i++)
+        if (bytes[i] <= ' ' || bytes[i] > '~')
+            return false;
+    return true;
+}
+
+/* Returns false for a name that Go cannot compare with a constraint. */
+static bool adapt_name(GENERAL_NAME *name)
+{
+    if (name->type == GEN_URI)
+        return reduce_uri(name->d.ia5);
+    if (name->type != GEN_DNS)
+        return true;
+    const int len = ASN1_STRING_length(name->d.ia5);
+    return is_printable(name->d.ia5) &&
+           (len == 0 || ASN1_STRING_get0_data(name->d.ia5)[len - 1] != '.');
+}
+
+static bool adapt_names(X509 *c)
+{
+    GENERAL_NAMES *names = decoded(c, NID_subject_alt_name);
+    bool adapted = true;
+    for (int i = 0; adapted && i < sk_GENERAL_NAME_num(names); i++)
+        adapted = adapt_name(sk_GENERAL_NAME_value(names, i));
+    adapted = adapted && (!names || X509_add1_ext_i2d(c, NID_subject_alt_name, names, 0,
+                                                      X509V3_ADD_REPLACE) == 1);
+    GENERAL_NAMES_free(names);
+    return adapted;
+}
+
 /* Go constrains only the alternative names, so OpenSSL gets a copy without a subject. It finds those
  * names only after X509_check_purpose has decoded them. */
 static int judge_names(const X509 *c, NAME_CONSTRAINTS *constraints)
@@ -232,8 +303,10 @@ static int judge_names(const X509 *c, NAME_CONSTRAINTS *constraints)
     X509 *copy = X509_dup(c);
     X509_NAME *none = X509_NAME_new();
     int result = X509_V_ERR_INVALID_EXTENSION;
-    if (copy && none && X509_set_subject_name(copy, none) == 1 &&
-        X509_check_purpose(copy, -1, 0) == 1)
+    if (copy && !adapt_names(copy))
+        result = X509_V_ERR_UNSUPPORTED_NAME_SYNTAX;
+    else if (copy && none && X509_set_subject_name(copy, none) == 1 &&
+             X509_check_purpose(copy, -1, 0) == 1)
         result = NAME_CONSTRAINTS_check(copy, constraints);
     X509_NAME_free(none);
     X509_free(copy);
@@ -368,7 +441,8 @@ static bool extend(struct search *s) // NOLINT(misc-no-recursion): `tries_left` 
         const bool ends = pass == 0;
         for (int i = 0; !found && i < sk_X509_num(ends ? trusted : sent); i++) {
             X509 *issuer = sk_X509_value(ends ? trusted : sent, i);
-            if (!may_have_issued(s, issuer, last) || (!ends && s->tries_left-- <= 0) ||
+            if (!may_have_issued(s, issuer, last) ||
+                (!ends && (s->tries_left-- <= 0 || is_costly(X509_get0_pubkey(issuer)))) ||
                 X509_verify(last, X509_get0_pubkey(issuer)) != 1 ||
                 sk_X509_push(s->path, issuer) <= 0)
                 continue;
