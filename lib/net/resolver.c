@@ -89,12 +89,25 @@ static bool has_type(const char *addresses, int type)
     return false;
 }
 
+/* res_search reports the outcome for the bare name even if a search domain has failed, so each is asked separately. */
+static bool all_domains_respond(const char *host, int type)
+{
+    uint8_t message[MESSAGE_BYTES];
+    if (res_init() != 0)
+        return false;
+    if (host[strlen(host) - 1] != '.')
+        for (char **domain = _res.dnsrch; *domain; domain++)
+            if (!is_response(
+                    res_querydomain(host, *domain, ns_c_in, type, message, sizeof(message))))
+                return false;
+    return is_response(res_search(host, ns_c_in, type, message, sizeof(message)));
+}
+
 /* Returns false, and restores the addresses of this type, if they have vanished while DNS fails. */
 static bool confirm_type(const char *host, int type, const char *last, struct buf *answer)
 {
-    uint8_t message[MESSAGE_BYTES];
     if (!has_type(last, type) || (answer->len > 0 && has_type((const char *)answer->data, type)) ||
-        is_response(res_search(host, ns_c_in, type, message, sizeof(message))))
+        all_domains_respond(host, type))
         return true;
     while (*last) {
         const struct slice address = resolver_next_item(&last);

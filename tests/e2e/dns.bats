@@ -120,3 +120,19 @@ peer_gets() { # STATUS CERTIFICATE
         peer_gets 200 known
     done
 }
+
+# bats test_tags=full
+@test "so it is while only the search domain of its name fails" {
+    echo 'search zone' >>resolv.conf
+    dns_says '127.0.0.1 zone'
+    authority ca
+    issue own ca "$server,clientAuth" "$here"
+    issue known ca "$server,clientAuth" subjectAltName=DNS:m2.db
+    PEER_SCHEME=https
+    start_member m1 --peer-cert-file=own.crt --peer-key-file=own.key --peer-trusted-ca-file=ca.crt
+    wait_healthy m1
+    peer_gets 200 known
+    dns_says "$SERVFAIL zone"
+    eventually warns m1
+    peer_gets 200 known
+}

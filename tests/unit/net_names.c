@@ -58,6 +58,12 @@ int res_search(const char *, int, int, unsigned char *, int)
     return -1;
 }
 
+int res_querydomain(const char *name, const char *, int class, int type, unsigned char *answer,
+                    int anslen)
+{
+    return res_search(name, class, type, answer, anslen);
+}
+
 void freeaddrinfo(struct addrinfo *a)
 {
     if (a)

@@ -49,6 +49,12 @@ int res_search(const char *, int, int, unsigned char *, int)
     return -1;
 }
 
+int res_querydomain(const char *name, const char *, int class, int type, unsigned char *answer,
+                    int anslen)
+{
+    return res_search(name, class, type, answer, anslen);
+}
+
 int res_query(const char *dname, int class, int type, unsigned char *answer, int anslen)
 {
     static const char message[] = "\0\0\x81\x80\0\1\0\2\0\0\0\0"
