@@ -322,7 +322,7 @@ digest_at() { # NODE INDEX: its digest there is known
         http GET "$node" '/readyz?verbose'
         replied 200
         [ "$(grep -c '^\[+\][a-z]* ok$' <<<"$http_body")" -ge 5 ]
-        run -1 grep -v '^\[+\]' <<<"$http_body"
+        run -1 grep -v '^\[+\]\|^\[!\]limits' <<<"$http_body" # earlier tests have met limits
         [[ $(http_header Content-Type) == text/plain* ]]
         http GET "$node" /health
         replied 200

@@ -448,7 +448,7 @@ usage_error() { # what the line must name, arguments…
     done
     run -4 ctl --endpoints "$scripted_url,$(url_of node1)" doctor
     assert_line --index 0 --regexp "^$scripted_url: "
-    assert_equal "${#lines[@]}" 2
+    assert_equal "$(grep -cv '^note: .* has refused ' <<<"$output")" 2 # earlier tests have met limits
 }
 
 # ---- outcomes
