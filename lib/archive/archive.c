@@ -15,7 +15,7 @@ enum {
     PAUSE_DOUBLINGS = 4,
     STOP_POLL_US = 100000,
     NOTE_US = 30000000,
-    LONE_FAILURES = 3, /* in a row, after which an object counts as damaged */
+    LONE_FAILURES = 3, /* in a row, before which no object is given up */
     WITNESS_BYTES_MAX = 64 << 10,
 };
 
@@ -37,6 +37,19 @@ static bool pause_for(const struct archive *a, uint64_t time_us)
     return !is_stopped(a);
 }
 
+/* Announces the next attempt, and waits for it. Returns false if it was stopped. */
+static bool back_off(struct archive *a, unsigned failures, uint64_t left_us, const struct err *why)
+{
+    const uint64_t now_us = clock_now_us();
+    if (is_stopped(a))
+        return false;
+    if (a->noted_us == 0 || now_us >= a->noted_us + NOTE_US) {
+        a->noted_us = now_us;
+        archive_note(a, "%s; trying again for %" PRIu64 " s", why->text, left_us / 1000000);
+    }
+    return pause_for(a, (uint64_t)PAUSE_US << MIN(failures - 1, PAUSE_DOUBLINGS));
+}
+
 /* A bucket that has never answered probably has a wrong address, so that is reported at once. */
 static bool repeats_step(void *archive, unsigned failures, const struct err *why)
 {
@@ -44,14 +57,8 @@ static bool repeats_step(void *archive, unsigned failures, const struct err *why
     const uint64_t now_us = clock_now_us();
     a->failing_us = failures == 1 ? now_us : a->failing_us;
     const uint64_t until_us = a->failing_us + a->options.patience_ms * 1000;
-    if (a->answered_us == 0 || now_us >= until_us || is_stopped(a))
-        return false;
-    if (a->noted_us == 0 || now_us >= a->noted_us + NOTE_US) {
-        a->noted_us = now_us;
-        archive_note(a, "%s; trying again for %" PRIu64 " s", why->text,
-                     (until_us - now_us) / 1000000);
-    }
-    return pause_for(a, (uint64_t)PAUSE_US << MIN(failures - 1, PAUSE_DOUBLINGS));
+    const bool has_answered = a->answered_us != 0;
+    return has_answered && now_us < until_us && back_off(a, failures, until_us - now_us, why);
 }
 
 static bool repeats(struct archive *a, int code, unsigned failures, const struct err *why)
@@ -84,20 +91,36 @@ static bool reads_others(struct archive *a, const struct object *o, struct buf *
     return false;
 }
 
+/* A service fails on a damaged object as it does in a passing fault of some of its servers, so only time tells them apart.
+ * Damaged objects that follow each other share that time. A disk's error needs none, because the system has tried again. */
 static int fetch(struct archive *a, const struct object *o, const char *name, struct buf *sealed,
                  struct err *err)
 {
-    unsigned lone_failures = 0;
-    for (unsigned failures = 0;;) {
+    const uint64_t doubt_us = a->has_waited ? 0 : archive_doubt_ms_default * UINT64_C(1000);
+    uint64_t until_us = 0;
+    for (unsigned failures = 0, lone_failures = 0;;) {
         int code = bucket_get(a->bucket, name, sealed, err);
+        const bool may_pass = code == ERR_CORRUPT;
         lone_failures = may_be_damage(code) && reads_others(a, o, sealed) ? lone_failures + 1 : 0;
-        if (lone_failures == LONE_FAILURES) {
+        const uint64_t now_us = clock_now_us();
+        until_us = lone_failures == 1 ? now_us + doubt_us : until_us;
+        if (may_pass)
+            code = err->code = ERR_UNREACHABLE;
+        bool goes_on;
+        if (lone_failures == 0) {
+            goes_on = repeats(a, code, ++failures, err);
+        } else if (lone_failures < LONE_FAILURES) {
+            goes_on = pause_for(a, PAUSE_US);
+        } else if (may_pass && a->yields) {
+            return err->code = ERR_AGAIN;
+        } else if (may_pass && now_us < until_us) {
+            goes_on = back_off(a, lone_failures - LONE_FAILURES + 1, until_us - now_us, err);
+        } else {
+            a->has_waited = may_pass;
             err->code = ERR_CORRUPT;
             return err_prefix(err, "it cannot be read, although other objects can");
         }
-        if (code == ERR_CORRUPT) /* that is not proven yet */
-            code = err->code = ERR_UNREACHABLE;
-        if (lone_failures > 0 ? !pause_for(a, PAUSE_US) : !repeats(a, code, ++failures, err))
+        if (!goes_on)
             return code;
     }
 }
@@ -179,6 +202,7 @@ int archive_read(struct archive *a, struct object *o, struct buf *contents, stru
     int code = !key          ? refuse_key(a, o->key, err)
                : has_arrived ? 0
                              : fetch(a, o, name, &sealed, err);
+    a->has_waited &= code == ERR_CORRUPT;
     if (code == 0)
         a->answered_us = clock_now_us();
     if (code == 0)

@@ -8,6 +8,8 @@
 #include "lib/archive/object.h"
 
 enum { ARCHIVE_PATIENCE_MS = 300000 }; /* of a long job */
+/* A service must fail on one object for so long before that counts as damaged. It is as long, but the simulator lowers it. */
+extern const uint32_t archive_doubt_ms_default;
 
 /* What it points to must outlive the archive. The functions get bucket.self, and may be NULL. Any thread may call bucket.stop. */
 struct archive_options {
@@ -30,6 +32,8 @@ struct archive {
     struct object damaged;                 /* the last one that archive_read has found so */
     struct object witnesses[OBJECT_KINDS]; /* of each kind, the last small one that was listed */
     _Atomic uint64_t answered_us;          /* when the bucket last answered; 0 if it has not yet */
+    bool yields;     /* the caller can do without what it reads; see archive_read */
+    bool has_waited; /* the latest read has failed for the whole time of doubt */
     uint64_t failing_us,
         noted_us; /* since when the present step fails, and when that was last noted */
 };
@@ -43,7 +47,8 @@ int archive_write(struct archive *a, struct object *o, struct slice contents, st
 int archive_write_record(struct archive *a, struct object *o, struct err *err);
 /* Initialises `contents`, which the caller releases also after an error. An object that is missing or damaged, or that the storage
  * keeps failing to read while it reads others, is ERR_CORRUPT. One whose key is missing is ERR_UNAUTHENTICATED. Both set
- * o->unusable, which a refusal or throttling never does. */
+ * o->unusable, which a refusal or throttling never does. While a->yields is set, an object that a service fails to read
+ * is given up within seconds, with ERR_AGAIN and without a verdict. */
 int archive_read(struct archive *a, struct object *o, struct buf *contents, struct err *err);
 int archive_delete(struct archive *a, const struct object *o, struct err *err);
 int archive_list(struct archive *a, const char *folder, bucket_visitor *visit, void *self,

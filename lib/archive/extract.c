@@ -85,14 +85,18 @@ static int refuse_disproved(struct archive *a, struct extracted *s, struct err *
     return r.differs || !archive_is_at_fault(code) ? code : 0;
 }
 
-int extract_build(struct archive *a, struct extracted *s, struct err *err)
+/* If `yields` is set, a base that the service fails to read gives ERR_AGAIN within seconds. */
+static int build_from(struct archive *a, struct extracted *s, struct object *base, bool yields,
+                      struct err *err)
 {
-    struct object *base = extract_base(s);
     struct observer o = {.state = s, .command_ms = base->latest_ms};
     struct rebuild r = {.archive = a, .line = s->line, .applied = observe, .self = &o};
     workspace_close(&s->workspace);
     s->owners_index = base->index;
+    s->base = base;
+    a->yields = yields;
     int code = rebuild_open(&r, base, err);
+    a->yields = false;
     const struct state_header *header = &r.side.image.image.header;
     if (header->timeline_last_ms > 0)
         o.command_ms = header->timeline_last_ms;
@@ -107,11 +111,42 @@ int extract_build(struct archive *a, struct extracted *s, struct err *err)
                        r.version > s->wanted ? "the next one is" : "it ends with", r.version);
     code = code ? code : rebuild_take(&r, &s->workspace, err);
     rebuild_close(&r);
+    if (code == ERR_AGAIN || code == ERR_FORBIDDEN) /* another base may be tried */
+        return code;
     s->index = r.position.index;
     s->version = r.version;
     s->time_ms = s->time_ms ? s->time_ms : o.command_ms;
     code = code ? code : refuse_disproved(a, s, err);
     return code ? code : prove(a, s, err);
+}
+
+/* Returns the usable base before this one from which the log leads to it, or NULL. */
+static struct object *substitute_for(const struct line *l, struct object *base)
+{
+    for (const struct window *w = l->windows; w < l->windows + l->window_count; w++) {
+        if (base <= w->bases.at || base >= w->bases.at + w->bases.count)
+            continue;
+        for (struct object *o = base; o-- > w->bases.at;)
+            if (!o->unusable)
+                return o;
+    }
+    return nullptr;
+}
+
+/* A base that is passed over stays usable. If its substitute is damaged or refused, it is thus read again, and with patience. */
+int extract_build(struct archive *a, struct extracted *s, struct err *err)
+{
+    struct object *const best = extract_base(s);
+    for (struct object *base = best;;) {
+        struct object *substitute = substitute_for(s->line, base);
+        const int code = build_from(a, s, base, substitute != nullptr, err);
+        if (code == ERR_FORBIDDEN && base != best)
+            return build_from(a, s, best, false, err);
+        if (code != ERR_AGAIN || !substitute)
+            return code;
+        archive_note(a, "%s; trying an earlier base", err->text);
+        base = substitute;
+    }
 }
 
 void extract_remove(struct extraction *x, size_t i)
@@ -167,9 +202,9 @@ static void note_doubts(const struct extraction *x, const struct extracted *s)
                      s->line->name, (newest_ms - s->line->latest_ms) / 1000);
     if (s->line->damage.code != 0)
         archive_note(x->archive, "the archive is damaged: %s", s->line->damage.text);
-    const struct object *used = extract_base(s);
-    for (const struct object *o = used; o && o <= last && o->index <= s->index; o++)
-        if (o->unusable)
+    const struct object *used = s->base, *best = extract_base(s);
+    for (const struct object *o = used + 1; o <= last && o->index <= s->index; o++)
+        if (o->unusable || (best && o <= best))
             archive_note(x->archive,
                          "the base of version %" PRIu64 " in line %s cannot be used, so the state "
                          "was built from the base of version %" PRIu64 " and the log",

@@ -16,6 +16,7 @@ struct extract_request {
 
 struct extracted {
     struct line *line;
+    const struct object *base;  /* from which it was built */
     struct workspace workspace; /* its state file is a verified backup */
     struct backup_facts facts;
     kv_version version;

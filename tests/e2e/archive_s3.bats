@@ -64,11 +64,11 @@ load s3
 }
 
 # bats test_tags=long
-@test "a failed download suggests damage only if no attempt was throttled or refused by KMS" {
-    faults rotten cut '500 InternalError' 'web 502' '503 SlowDown Resource requested is unreadable' rotten
+@test "a failed download suggests damage only if no attempt was throttled, refused by KMS or failed by a gateway" {
+    faults rotten cut '500 InternalError' 'web 500' '503 SlowDown Resource requested is unreadable' rotten
     fails 'corrupt: .*503 SlowDownRead' get a
     local fault
-    for fault in '503 SlowDown' '500 InternalError KMS is down' '500 ThrottlingException'; do
+    for fault in '503 SlowDown' '500 InternalError KMS is down' '500 ThrottlingException' 'web 502' '504 GatewayTimeout'; do
         faults rotten rotten "$fault" rotten rotten rotten
         fails unreachable get a
     done
@@ -337,7 +337,68 @@ archive_twice() {
     run -0 archive get state.db
     assert_output --partial 'cannot be used, so the state was built from the base of version'
     assert_output --partial SlowDownRead
+    refute_output --partial damaged
     ((SECONDS - began < 40))
+}
+
+# The spell ends once the command has announced that it waits, or has exited. The command must succeed.
+outlasts() { # FILE_OF_THE_MOCK COMMAND…
+    : >errors
+    { "${@:2}" && echo succeeded || echo failed; } >errors 2>&1 3>&- &
+    wait_until 100 grep -q 'trying again\|^succeeded\|^failed' errors
+    : >"$1"
+    wait $!
+    run -0 cat errors
+    assert_output --partial 'trying again'
+    assert_line succeeded
+}
+
+# bats test_tags=long
+@test "a spell of server errors on the only base is outlasted, and leaves no verdict" {
+    local fault
+    start_archiving
+    kill "$archiver_pid"
+    wait "$archiver_pid"
+    for fault in '504 GatewayTimeout' '500 InternalError'; do
+        echo "/part- $fault" >unreadable
+        outlasts unreadable archive get "${fault:0:3}.db"
+        refute_output --partial damaged
+    done
+    echo '/part- 500 InternalError' >unreadable
+    outlasts unreadable archive verify --temp-dir .
+    assert_equal "$(fault_records)" 0
+    archive status
+}
+
+has_failed_reads() { (($(grep -c '^GET .*/part-' requests) >= $1)); }
+
+# bats test_tags=long
+@test "the archiver's scrub records no fault for a spell of server errors" {
+    start_archiving --scrub-interval 1s
+    echo '/part- 500 InternalError' >unreadable
+    : >requests
+    # These are more than five rounds of six attempts, of which one is a prefetch.
+    wait_until 100 has_failed_reads 31
+    run -1 grep '^PUT .*/fault-' requests
+    : >unreadable
+    archive status
+}
+
+# bats test_tags=long
+@test "get returns to a base that it has passed over if the earlier one is refused or damaged" {
+    local earlier
+    archive_twice
+    earlier=$(bucket list '' | grep -o '[^ ]*/part-[^ ]*' | grep -v "$part")
+    printf '%s\n' "$part 500 InternalError" "$earlier 403 InvalidObjectState" >unreadable
+    outlasts unreadable archive get refused.db
+    assert_output --partial 'trying an earlier base'
+    refute_output --regexp 'damaged|cannot be used'
+
+    bucket put "$earlier" <<<"$(seq 100)"
+    echo "$part 500 InternalError" >unreadable
+    outlasts unreadable archive get damaged.db
+    assert_output --partial "the archive is damaged: object $earlier"
+    refute_output --partial 'cannot be used'
 }
 
 # bats test_tags=long

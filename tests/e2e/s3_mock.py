@@ -11,7 +11,7 @@ AssumeRoleWithWebIdentity as STS. It uses these files of the current directory:
     encrypted  has lines "NAME: VALUE" of headers that each upload needs
     read-only  forbids uploads if it exists
     write-only forbids downloads if it exists
-    unreadable has "PATTERN FAULT": each download of an existing object whose key matches gets that fault
+    unreadable has lines "PATTERN FAULT": each download of an existing object whose key matches gets that fault
     undeletable forbids deletes if it exists
     unlisted   forbids listings if it exists, or leaves them unanswered if it contains "stall"
     after-base becomes the file "unlisted" when the manifest of a base is stored
@@ -123,11 +123,12 @@ class Handler(BaseHTTPRequestHandler):
             getattr(self, f"fault_{name}")(*arguments)
 
     def download(self, key):
-        pattern, _, fault = Path("unreadable").read_text().strip().partition(" ")
-        if fault and re.search(pattern, key):
-            self.fail(fault)
-        else:
-            self.reply(200, objects[key])
+        for line in Path("unreadable").read_text().splitlines():
+            pattern, _, fault = line.partition(" ")
+            if fault and re.search(pattern, key):
+                self.fail(fault)
+                return
+        self.reply(200, objects[key])
 
     def serve(self):
         url = urlsplit(self.path)

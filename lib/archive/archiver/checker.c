@@ -160,9 +160,11 @@ static int retry_faults(struct check *k, const struct line *l, struct err *err)
             continue;
         struct log_overlap alone;
         log_overlap_init(&alone, &o, 1);
+        k->archive->yields = true; /* the verdict stands already */
         code = read_object(k, &alone, o, err);
+        k->archive->yields = false;
         log_overlap_release(&alone);
-        if (archive_is_at_fault(code)) {
+        if (archive_is_at_fault(code) || code == ERR_AGAIN) {
             failures++;
             code = 0;
         } else if (code == 0) {

@@ -161,7 +161,8 @@ static int classify(long status, const struct s3_xml_error *e)
     return ERR_UNREACHABLE;
 }
 
-/* MinIO reports a rotten object in the form of throttling. Only the message differs in its older releases. */
+/* MinIO reports a rotten object in the form of throttling. Only the message differs in its older releases.
+ * 502 and 504 come from a gateway, which knows nothing of the object. */
 bool s3_http_suggests_damage(const struct s3_http *h)
 {
     struct s3_xml_error e;
@@ -169,7 +170,7 @@ bool s3_http_suggests_damage(const struct s3_http *h)
     s3_xml_error(slice_of(h->error_body.data, h->error_body.len), &e);
     if (status == 503)
         return strcmp(e.code, "SlowDownRead") == 0 || strstr(e.message, "is unreadable");
-    if (status == 500 || status == 502 || status == 504)
+    if (status == 500)
         return !known_code(e.code) && !is_from_kms(&e);
     return status <= 200 && h->has_broken_off;
 }

@@ -31,6 +31,7 @@ WRAP_VARIABLE(uint32_t, kv_repack_step_bytes_default);
 WRAP_VARIABLE(uint32_t, log_page_bytes_default);
 WRAP_VARIABLE(uint32_t, log_object_bytes_default);
 WRAP_VARIABLE(uint32_t, base_part_bytes_default);
+WRAP_VARIABLE(uint32_t, archive_doubt_ms_default);
 
 #define TRIM_BETWEEN_SLICES "the history is trimmed between two slices of a read"
 
@@ -265,6 +266,8 @@ void limits_choose(void)
     wrap_log_page_bytes_default = real_log_page_bytes_default;
     wrap_log_object_bytes_default = real_log_object_bytes_default;
     wrap_base_part_bytes_default = real_base_part_bytes_default;
+    wrap_archive_doubt_ms_default =
+        real_archive_doubt_ms_default / 100; /* a run is too short for more */
     set_fields(BY_DEFAULT, nullptr, nullptr);
     os_disk_crowded = enlarge_segments;
     EACH_LIMIT(l) {
