@@ -57,7 +57,7 @@ static bool repeats_step(void *archive, unsigned failures, const struct err *why
     const uint64_t now_us = clock_now_us();
     a->failing_us = failures == 1 ? now_us : a->failing_us;
     const uint64_t until_us = a->failing_us + a->options.patience_ms * 1000;
-    const bool has_answered = a->answered_us != 0;
+    const bool has_answered = a->answered_us != 0 || bucket_was_busy(a->bucket);
     return has_answered && now_us < until_us && back_off(a, failures, until_us - now_us, why);
 }
 

@@ -370,6 +370,19 @@ outlasts() { # FILE_OF_THE_MOCK COMMAND…
     archive status
 }
 
+# bats test_tags=long
+@test "get waits for a bucket that throttles from the first request, but not for a web server" {
+    start_archiving
+    kill "$archiver_pid"
+    wait "$archiver_pid"
+    faults 'web 503'{,,,,,}
+    run -4 archive get state.db
+    assert_requests 6
+    faults '503 SlowDown'{,,,,,}
+    run -0 archive get state.db
+    assert_output --regexp 'SlowDown.*trying again'
+}
+
 has_failed_reads() { (($(grep -c '^GET .*/part-' requests) >= $1)); }
 
 # bats test_tags=long

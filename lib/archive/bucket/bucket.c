@@ -45,6 +45,11 @@ uint64_t bucket_repetitions(const struct bucket *b)
     return b->repetitions;
 }
 
+bool bucket_was_busy(const struct bucket *b)
+{
+    return b->was_busy;
+}
+
 void bucket_close(struct bucket *b)
 {
     if (b)

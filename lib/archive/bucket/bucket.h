@@ -39,6 +39,8 @@ bool bucket_is_remote(const char *location);
 int bucket_open(const struct bucket_options *options, struct bucket **out, struct err *err);
 /* Returns how many requests have been repeated within calls so far. */
 uint64_t bucket_repetitions(const struct bucket *b);
+/* Returns whether the service has ever reported a passing failure, such as throttling, in the form of S3. */
+bool bucket_was_busy(const struct bucket *b);
 void bucket_close(struct bucket *b); /* accepts NULL */
 
 /* The object appears whole or not at all, and is durable on success. Several processes may put one name at once. */

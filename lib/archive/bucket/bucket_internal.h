@@ -15,6 +15,7 @@ struct bucket {
                 struct err *err);
     void (*close)(struct bucket *b);
     uint64_t repetitions;
+    bool was_busy;
 };
 
 /* Listings leave out all other names, so that a visitor can print a name and pass it on. */

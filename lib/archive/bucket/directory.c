@@ -297,8 +297,8 @@ int bucket_directory_open(const struct bucket_options *options, struct bucket **
     if (len >= ROOT_BYTES)
         return err_set(err, ERR_USAGE, "the path of the archive's directory is too long");
     struct directory *d = mem_zalloc(sizeof(*d));
-    d->bucket = (struct bucket){directory_put,  directory_get,   directory_delete,
-                                directory_list, directory_close, 0};
+    d->bucket = (struct bucket){
+        directory_put, directory_get, directory_delete, directory_list, directory_close, 0, false};
     memcpy(d->root, options->location, len);
     int code = options->creates ? create_root(d, err) : 0;
     if (!code)

@@ -167,14 +167,14 @@ static void s3_close(struct bucket *b)
 int bucket_s3_open(const struct bucket_options *options, struct bucket **out, struct err *err)
 {
     struct s3 *s = mem_zalloc(sizeof(*s));
-    s->bucket = (struct bucket){s3_put, s3_get, s3_delete, s3_list, s3_close, 0};
+    s->bucket = (struct bucket){s3_put, s3_get, s3_delete, s3_list, s3_close, 0, false};
     s->repeats_page = options->repeats_page;
     s->owner = options->owner;
     int code = s3_config_init(&s->config, options->location, err);
     if (!code)
         code = s3_headers_parse(options->upload_headers, &s->config.upload_headers, err);
     if (!code)
-        code = s3_client_open(&s->config, options, &s->bucket.repetitions, &s->client, err);
+        code = s3_client_open(&s->config, options, &s->bucket, &s->client, err);
     if (code)
         s3_close(&s->bucket);
     else

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "lib/archive/bucket/bucket_internal.h"
 #include "lib/archive/bucket/s3_address.h"
 #include "lib/archive/bucket/s3_cache.h"
 #include "lib/archive/bucket/s3_signature.h"
@@ -23,7 +24,7 @@ enum {
 
 struct s3_client {
     struct s3_config *config;
-    uint64_t *repetitions;
+    struct bucket *bucket;
     struct s3_http http;
     const struct s3_request *request;
     bool suggests_damage; /* the failure of the latest attempt does */
@@ -44,6 +45,7 @@ static int report_refusal(const struct s3_client *c, long status, struct err *er
     struct s3_xml_error e;
     char answer[128];
     int code = s3_http_error(&c->http, &e);
+    c->bucket->was_busy |= code == ERR_AGAIN && e.code[0];
     long long skew_s = clock_skew_s(c);
     const char *name = e.code, *message = e.message;
     snprintf(answer, sizeof(answer), "the service answered %ld%s%s", status, name[0] ? " " : "",
@@ -183,16 +185,16 @@ int s3_request_send(struct s3_client *c, const struct s3_request *request, struc
             return err_copy(err, code, &why);
         if ((code = back_off(c, attempts, err)))
             return code;
-        ++*c->repetitions;
+        c->bucket->repetitions++;
     }
 }
 
 int s3_client_open(struct s3_config *config, const struct bucket_options *options,
-                   uint64_t *repetitions, struct s3_client **out, struct err *err)
+                   struct bucket *bucket, struct s3_client **out, struct err *err)
 {
     struct s3_client *c = mem_zalloc(sizeof(*c));
     c->config = config;
-    c->repetitions = repetitions;
+    c->bucket = bucket;
     int code = s3_http_init(&c->http, config->ca_bundle, options, err);
     if (code)
         mem_free(c);

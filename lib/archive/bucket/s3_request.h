@@ -19,9 +19,9 @@ struct s3_request {
 
 struct s3_client;
 
-/* The client refreshes the credentials in `config`, and counts in `repetitions`. Both must outlive it. */
+/* The client refreshes the credentials in `config`, and records its repetitions and throttling in `bucket`. Both must outlive it. */
 int s3_client_open(struct s3_config *config, const struct bucket_options *options,
-                   uint64_t *repetitions, struct s3_client **out, struct err *err);
+                   struct bucket *bucket, struct s3_client **out, struct err *err);
 void s3_client_close(struct s3_client *c); /* accepts NULL */
 
 int s3_request_send(struct s3_client *c, const struct s3_request *request, struct err *err);
