@@ -3,9 +3,11 @@
 
 #include "lib/api_etcd/errors_internal.h"
 #include "lib/api_etcd/etcd_api.h"
+#include "lib/api_etcd/handlers_internal.h"
 #include "lib/base/clock.h"
 #include "lib/net/grpc/etcd_proto.h"
 #include "lib/net/http/http_server.h"
+#include "lib/server/auth/renewer.h"
 
 enum {
     LEADERLESS_TIMEOUTS = 3, /* election timeouts without a leader that a stream outlasts */
@@ -196,7 +198,9 @@ void etcd_identify(struct etcd_exchange *x, const struct server_visitor *visitor
  * so the call tries to hold it at each of its steps. */
 static void hold_login(struct etcd_exchange *x)
 {
-    if (x->method->shape != ETCD_UNARY)
+    if (x->method->serve == etcd_lease_keep_alive)
+        renewer_hold_login(x->api->server, &x->caller);
+    else if (x->method->shape != ETCD_UNARY)
         server_hold_login(x->api->server, &x->caller);
 }
 

@@ -40,7 +40,7 @@ start_with_jwt() {
     clients aged m1 12
 }
 
-@test "a login lasts beyond 24 hours while it renews a lease" {
+@test "a login lasts beyond 24 hours while it renews a lease, and a login that is too old only renews" {
     start_secure_cluster 1 --enable-faults
     on_secure_node days
 }
@@ -55,8 +55,8 @@ start_with_jwt() {
 @test "an evicted login also serves at a follower, and ends with its right or its user" {
     local follower
     start_members 3 --bcrypt-cost=4
-    add_users
     follower=$(followers | head -n 1)
+    add_users
     clients evicted "$follower" right
     etcd_ctl --user root:secret user grant-role ann app
     etcd_ctl --user root:secret role delete other
@@ -67,4 +67,22 @@ start_with_jwt() {
 @test "in format 6, an evicted login serves until the next change of users or roles" {
     start_secure_cluster 1 --data-format 6
     on_secure_node evicted format-6
+}
+
+# bats test_tags=long
+@test "a member that lags refuses an evicted login that has been revoked" {
+    local follower first
+    start_members 3 --bcrypt-cost=4
+    first=$(leader) follower=$(followers | head -n 1)
+    add_users
+    NODE_URL=$(url_of "$first") clients lagging "$follower" "$(pid_of "$follower")" revoke
+}
+
+# bats test_tags=long
+@test "in format 6, a member that lags refuses an evicted login that has ended" {
+    start_secure_cluster 3 --data-format 6
+    find_secure_roles
+    ETCDCTL_CACERT=$CERTS/ca.crt add_users
+    # shellcheck disable=SC2153 # find_secure_roles sets it
+    CA_FILE=$CERTS/ca.crt NODE_URL=$(secure_url_of "$LEADER") clients lagging "$FOLLOWER" "$(pid_of "$FOLLOWER")" role
 }

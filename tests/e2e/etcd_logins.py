@@ -11,6 +11,7 @@ import json
 import os
 import pathlib
 import queue
+import signal
 import socket
 import ssl
 import subprocess
@@ -62,14 +63,22 @@ def works(token):
     return True
 
 
-def ctl(*arguments):
+def ctl(*arguments, token=None):
     options = ["--endpoints", os.environ["NODE_URL"], *(["--tls-ca", CA_FILE] if CA_FILE else [])]
     return subprocess.run([os.environ["RAFTKV_BIN"] + "/raftkv-ctl", *options, *arguments],
-                          env={**os.environ, "RAFTKV_TOKEN": log_in("root")}, check=False).returncode
+                          env={**os.environ, "RAFTKV_TOKEN": token or log_in("root")}, check=False,
+                          capture_output=True, text=True)
 
 
 def revoke(token):
-    return ctl("token", "revoke", token.split("_")[1])
+    """Returns the exit status, and all that the command has printed."""
+    done = ctl("token", "revoke", token.split("_")[1])
+    return done.returncode, done.stdout + done.stderr
+
+
+def assert_unlisted(token, text):
+    status, output = revoke(token)
+    assert status == 1 and f"no token {token.split('_')[1]} is listed" in output and text in output, output
 
 
 def connect():
@@ -101,23 +110,14 @@ def websocket_watch(token):
         yield source.read(size if size < 126 else int.from_bytes(source.read(2), "big"))
 
 
-class Client:
-    """A login of ann with a watch over each transport, and a lease that a stream renews."""
+class Renewer:
+    """A stream that renews one lease."""
 
-    def __init__(self):
-        self.token = log_in("ann")
-        metadata = [("token", self.token)]
-        granted = call("Lease/LeaseGrant", pb.LeaseGrantRequest(TTL=600), self.token)
-        self.lease = pb.LeaseGrantResponse.FromString(granted).ID
-        self.watch = Stream(STORE, metadata)
-        self.watch.create(key=b"k")
-        self.json_watches = [gateway_watch(self.token), websocket_watch(self.token)]
-        for watch in self.json_watches:
-            assert "canceled" not in json.loads(next(watch))["result"]
+    def __init__(self, token, lease):
+        self.lease = lease
         self.renewals = queue.Queue()
         self.renewed = STORE.channel.stream_stream("/etcdserverpb.Lease/LeaseKeepAlive")(
-            iter(self.renewals.get, None), metadata=metadata, timeout=PATIENCE)
-        assert self.renews()
+            iter(self.renewals.get, None), metadata=[("token", token)], timeout=PATIENCE)
 
     def renews(self):
         self.renewals.put(pb.LeaseKeepAliveRequest(ID=self.lease).SerializeToString())
@@ -126,6 +126,22 @@ class Client:
         except grpc.RpcError as error:
             assert error.code().name in ("UNAUTHENTICATED", "UNAVAILABLE"), error
             return False
+
+
+class Client(Renewer):
+    """A login of ann with a watch over each transport, and a lease that a stream renews."""
+
+    def __init__(self):
+        self.token = log_in("ann")
+        metadata = [("token", self.token)]
+        granted = call("Lease/LeaseGrant", pb.LeaseGrantRequest(TTL=600), self.token)
+        super().__init__(self.token, pb.LeaseGrantResponse.FromString(granted).ID)
+        self.watch = Stream(STORE, metadata)
+        self.watch.create(key=b"k")
+        self.json_watches = [gateway_watch(self.token), websocket_watch(self.token)]
+        for watch in self.json_watches:
+            assert "canceled" not in json.loads(next(watch))["result"]
+        assert self.renews()
 
     def assert_watches_ended(self):
         replies, code, _ = self.watch.ending()
@@ -177,7 +193,8 @@ def aged(seconds):
     assert_served(revoked, other)
     other.watch.ask(key=b"k")
     assert "invalid auth token" in other.watch.read().cancel_reason
-    assert revoke(revoked.token) == 0
+    assert not Renewer(other.token, other.lease).renews()
+    assert revoke(revoked.token)[0] == 0
     assert_served(other)
     revoked.assert_watches_ended()
     assert not revoked.renews()
@@ -188,10 +205,15 @@ def aged(seconds):
 def days():
     client, idle = Client(), log_in("ann")
     for hours in 20, 40, 60:
-        assert ctl("fault", "clear") == 0 and ctl("fault", "add", "clock-offset", f"offset_ms={hours * 3600000}") == 0
+        ctl("fault", "clear").check_returncode()
+        ctl("fault", "add", "clock-offset", f"offset_ms={hours * 3600000}").check_returncode()
         assert client.renews()
     assert is_readable(client.token) and not is_readable(idle)
     assert_served(client)
+    late = Renewer(idle, client.lease)  # As after a restart, the node has seen no use of this login.
+    assert late.renews() and late.renews() and not is_readable(idle) and not works(idle)
+    assert revoke(idle)[0] == 0
+    assert not late.renews() and not Renewer(idle, client.lease).renews()
 
 
 def evicted(ending):
@@ -201,12 +223,14 @@ def evicted(ending):
     assert_served(revoked, other)
     assert not is_readable(unused) and is_readable(used)
     if ending == "format-6":
-        assert revoke(revoked.token) != 0
+        assert_unlisted(revoked.token, "set the password")
         add_role()
         other.assert_ended()
         return
     add_role()
-    assert revoke(revoked.token) == 0
+    no_login = f"rkv_{int(revoked.token.split('_')[1]) + 1}"  # The entry with this number has granted a lease.
+    for token in revoked.token, revoked.token, no_login:
+        assert_unlisted(token, "it has now ended")
     assert_served(other)
     revoked.assert_ended()
     assert other.watch.read().events
@@ -222,6 +246,30 @@ def evicted(ending):
         as_root("Auth/UserDelete", pb.AuthUserDeleteRequest(name="ann"))
     other.assert_ended()
     assert not works(used)
+
+
+def lagging(pid, ending):
+    """The member with this process id is paused while another one, at NODE_URL, ends an evicted login."""
+    root, tokens = log_in("root"), {path: log_in("ann") for path in ("put", "range")}
+    assert all(map(works, tokens.values()))
+    log_in("ann", RING + 1)
+    assert all(map(works, tokens.values()))
+    connections = {path: http.client.HTTPConnection(ENDPOINT) for path in tokens}
+    for connection in connections.values():
+        connection.sock = connect()
+    os.kill(int(pid), signal.SIGSTOP)
+    try:
+        for path, token in tokens.items():
+            if ending == "revoke":
+                ctl("token", "revoke", token.split("_")[1], token=root)
+            else:
+                ctl("role", "add", path, token=root).check_returncode()
+            connections[path].request("POST", "/v3/kv/" + path, '{"key": "aw=="}', {"Authorization": token})
+    finally:
+        os.kill(int(pid), signal.SIGCONT)
+    for connection in connections.values():
+        answer = connection.getresponse().read()
+        assert b"invalid auth token" in answer, answer
 
 
 globals()[sys.argv[1]](*sys.argv[3:])

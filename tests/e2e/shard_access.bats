@@ -146,6 +146,30 @@ shows() { as @a GET "$1" /metrics && grep -qx "$2" <<<"$http_body"; } # NODE LIN
     resume_node a1
 }
 
+# bats test_tags=long
+@test "the revocation of an evicted login is audited, and waits for every shard" {
+    local site id
+    for site in a b; do
+        start_secure_site $site --tls-member-names a.example,b.example --audit-log "$PWD/$site.audit"
+    done
+    at a auth enable >admin.token
+    export RAFTKV_TOKEN_FILE=admin.token
+    echo secret >password
+    at a user add shop --password-file password
+    answers 200 shop:secret POST a1 '/auth/login?timeout=50s' '{}'
+    id=$(field .token <<<"$http_body" | cut -d_ -f2)
+    yes "url = $(site_urls a)/auth/login" | head -n 4096 |
+        curl -fsS --parallel --parallel-max 16 --config - --cacert "$CERTS/ca.crt" --user shop:secret --json '{}' >/dev/null
+    move b --start m
+    answers 404 @a DELETE b1 "/tokens/$id"
+    jq -e '.error | (.message | endswith("it has now ended")) and .version > 0 and .outcome == null' <<<"$http_body"
+    await grep -q '"token_revoke".*"outcome":"ok","error":"not_found"' b.audit
+    pause_node b1
+    as @a DELETE a1 "/tokens/$id?timeout=1s"
+    [[ $http_body == *'is not known to be in force at the shard'* ]]
+    resume_node b1
+}
+
 @test "reads and lock requests stop waiting when their credentials end, here and in another shard" {
     local site user key id pids=() proofs=() identity
     for site in a b; do

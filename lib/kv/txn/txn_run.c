@@ -316,12 +316,15 @@ static int run_advance(struct draft *d, kv_version version)
 
 /* ---- operations ---- */
 
+/* The revocation of a token that is not listed may succeed, for the sake of an evicted login, and still says AUTH_NO_TOKEN. */
 static int run_auth(struct run *r, const struct txn_step *s)
 {
     struct auth_change change;
     auth_change_decode(s->value, &change);
+    const bool unlisted =
+        change.action == AUTH_TOKEN_REVOKE && !auth_token(draft_auth(r->draft), change.number);
     enum auth_refusal refusal = auth_run(r->draft, &change);
-    txn_numbers_add(&r->numbers, refusal);
+    txn_numbers_add(&r->numbers, unlisted ? AUTH_NO_TOKEN : refusal);
     if (state_is_dense(&r->draft->header))
         txn_numbers_add(&r->numbers, draft_serial(r->draft)); /* for auth_id_of */
     return refusal != 0 ? ERR_PRECONDITION_FAILED : 0;

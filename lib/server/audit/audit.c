@@ -9,6 +9,7 @@
 
 #include "lib/base/clock.h"
 #include "lib/server/audit/audit_internal.h"
+#include "lib/server/auth/auth_call_internal.h"
 #include "lib/server/server_internal.h"
 
 enum { READER_QUIET_US = 600000000 };
@@ -147,7 +148,10 @@ void audit_call(struct server *s, const struct api_call *call, const struct api_
     audit_word(line, "op", operations[operation_of(q)].name);
     if (call->decoded)
         audit_subject(line, call, response, refused);
-    audit_word(line, "outcome", !e ? "ok" : unknown ? "unknown" : "not_applied");
+    audit_word(line, "outcome",
+               !e || auth_revoked_unlisted(e) ? "ok"
+               : unknown                      ? "unknown"
+                                              : "not_applied");
     if (response->replayed)
         buf_append_str(line, ",\"replayed\":true");
     if (e)

@@ -16,6 +16,7 @@
 #include "lib/base/hash.h"
 #include "lib/base/mem.h"
 #include "lib/base/secret.h"
+#include "lib/server/auth/auth_call_internal.h"
 #include "lib/server/auth/passwords_internal.h"
 #include "lib/server/shard/shard_internal.h"
 
@@ -83,6 +84,18 @@ static int explain(const struct auth_change *c, enum auth_refusal refusal, struc
         "the leader has refused the change for a reason that this release does not know");
 }
 
+/* Returns whether a login may have been evicted in a data format that cannot revoke it. */
+static bool has_irrevocable_logins(const struct server *s)
+{
+    const struct auth *auth = member_auth(s->member);
+    if (format_has(server_format(s), FEATURE_REVOKED_LOGINS))
+        return false;
+    for (const struct auth_user *u = nullptr; (u = auth_next_user(auth, u)) != nullptr;)
+        if (u->logins > AUTH_USER_LOGINS)
+            return true;
+    return false;
+}
+
 static void describe(const struct api_call *call, const struct auth_change *c,
                      enum auth_refusal refusal, struct api_error *e)
 {
@@ -91,11 +104,33 @@ static void describe(const struct api_call *call, const struct auth_change *c,
         err_set(&err, ERR_CONFLICT,
                 "%s, and the users, roles and tokens of a sharded store may take 7 MiB",
                 limit_reached(c->action));
+    else if (refusal == AUTH_NO_TOKEN && has_irrevocable_logins(call->server))
+        err_set(&err, ERR_NOT_FOUND,
+                "no token %" PRIu64 " is listed; if it is an evicted login, set the password of "
+                "its user to end it",
+                c->number);
     else
         explain(c, refusal, &err);
     api_error_from(e, &err, call->refused_outcome);
     e->retryable = false;
     e->auth_refusal = refusal;
+}
+
+/* It has no outcome, because nobody knows whether there was a login to end. */
+static void describe_unlisted(uint64_t id, kv_version version, struct api_error *e)
+{
+    api_error_set(e, ERR_NOT_FOUND, OUTCOME_NONE,
+                  "no token %" PRIu64 " is listed; if it was an evicted login, it has now ended",
+                  id);
+    e->retryable = false;
+    e->auth_refusal = AUTH_NO_TOKEN;
+    e->has_version = true;
+    e->version = version;
+}
+
+bool auth_revoked_unlisted(const struct api_error *e)
+{
+    return e->auth_refusal == AUTH_NO_TOKEN && e->has_version;
 }
 
 static bool is_text(struct slice s)
@@ -196,11 +231,15 @@ static void applied(void *server, struct api_call *inner, struct api_response *o
         return;
     }
     monotonic_reads_note(server, result);
+    const bool unlisted = result->status == 0 && c->change.action == AUTH_TOKEN_REVOKE &&
+                          auth_refusal_of(result) == AUTH_NO_TOKEN;
     if (result->status == ERR_PRECONDITION_FAILED)
         describe(c->inner.outer, &c->change, auth_refusal_of(result), &e);
     else if (result->status != 0)
         describe_refusal(&inner->request, result, &e);
-    response.error = result->status != 0 ? &e : nullptr;
+    else if (unlisted)
+        describe_unlisted(c->change.number, result->version, &e);
+    response.error = result->status != 0 || unlisted ? &e : nullptr;
     response.auth_change.version = result->version;
     if (result->status == 0 && c->makes_token) {
         response.auth_change.token_id = auth_id_of(result);

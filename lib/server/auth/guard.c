@@ -11,6 +11,7 @@
  * the others too, so it also asks the owner of the first range about a token. A right that has been
  * revoked is caught later: a write when it is applied, a read after its evaluation, and a watch when
  * this node applies the revocation. The other calls of administrators catch up before they are served.
+ * No other node can check an evicted login, so its calls are served only if this node has caught up.
  * A read or a lock request that waits is given up like one whose client has gone; see guard_unwanted.
  */
 #include <string.h>
@@ -20,10 +21,12 @@
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/base/secret.h"
+#include "lib/kv/txn/txn.h"
 #include "lib/member/etcd/bootstrap.h"
 #include "lib/member/joining.h"
 #include "lib/server/auth/authorize_internal.h"
 #include "lib/server/auth/passwords_internal.h"
+#include "lib/server/auth/renewer.h"
 #include "lib/server/server_internal.h"
 
 enum {
@@ -255,13 +258,17 @@ static uint64_t login_ttl_ms(const struct server *s)
     return s->options.login_ttl_ms > 0 ? s->options.login_ttl_ms : API_LOGIN_TTL_MS;
 }
 
-/* etcd's API ignores the expiry that is stored with a login, and has only the time that this node counts. */
+/* etcd's API ignores the expiry that is stored with a login, and has only the time that this node counts. That time may
+ * lack the uses at other members or before a restart, so it must not cost a client the lease that it `renews`. */
 static bool is_too_old(const struct server *s, const struct api_caller *caller,
-                       const struct auth_token *t)
+                       const struct auth_token *t, bool renews)
 {
     if (!(t->login && is_by_etcd(caller)) && is_past_expiry(t))
         return true;
     if (!t->login || caller->holds_login)
+        return false;
+    if (renews && is_by_etcd(caller) && !s->options.login_ttl_fixed &&
+        auth_token(member_auth(s->member), t->id))
         return false;
     const struct login *used =
         s->options.login_ttl_fixed ? nullptr : logins_find(&s->logins, t->id);
@@ -278,7 +285,7 @@ static const struct login *evicted_login(const struct server *s, const struct ap
 
 /* Returns NULL unless the caller's token is valid. This does not count as a use. */
 static const struct auth_token *valid_token(const struct server *s, const struct api_caller *caller,
-                                            struct err *err)
+                                            bool renews, struct err *err)
 {
     const struct api_credentials *c = &caller->credentials;
     const struct login *evicted = evicted_login(s, caller);
@@ -289,7 +296,7 @@ static const struct auth_token *valid_token(const struct server *s, const struct
     logins_bind(t && t->login ? s->options.login_key : nullptr, hash);
     if (!t || !secret_equal(t->hash, hash, AUTH_TOKEN_BYTES))
         err_set(err, ERR_UNAUTHENTICATED, "the token is unknown, or has been revoked");
-    else if (is_too_old(s, caller, t))
+    else if (is_too_old(s, caller, t, renews))
         err_set(err, ERR_UNAUTHENTICATED, "the token has expired");
     else
         return t;
@@ -301,9 +308,10 @@ static struct login *use_login(struct server *s, const struct auth_token *t)
     return logins_use(&s->logins, member_auth(s->member), t, login_ttl_ms(s), clock_wall_ms());
 }
 
-static int by_token(struct server *s, struct api_caller *caller, struct err *err)
+static int by_token(struct server *s, struct api_request *q, struct err *err)
 {
-    const struct auth_token *t = valid_token(s, caller, err);
+    struct api_caller *caller = &q->caller;
+    const struct auth_token *t = valid_token(s, caller, q->op == API_LEASE_RENEW, err);
     if (!t)
         return ERR_UNAUTHENTICATED;
     const struct login *evicted = evicted_login(s, caller);
@@ -313,14 +321,24 @@ static int by_token(struct server *s, struct api_caller *caller, struct err *err
     return 0;
 }
 
-void server_hold_login(struct server *s, struct api_caller *caller)
+static void hold_login(struct server *s, struct api_caller *caller, bool renews)
 {
     if (caller->holds_login || caller->credentials.proof != API_TOKEN)
         return;
-    const struct auth_token *t = valid_token(s, caller, nullptr);
+    const struct auth_token *t = valid_token(s, caller, renews, nullptr);
     caller->holds_login = t && t->login;
     if (caller->holds_login)
         use_login(s, t)->streams++;
+}
+
+void server_hold_login(struct server *s, struct api_caller *caller)
+{
+    hold_login(s, caller, false);
+}
+
+void renewer_hold_login(struct server *s, struct api_caller *caller)
+{
+    hold_login(s, caller, true);
 }
 
 void server_release_login(struct server *s, struct api_caller *caller)
@@ -377,7 +395,7 @@ static int identify(struct server *s, struct api_call *call, struct err *err)
         return 0;
     caller->who = (struct identity){};
     switch (caller->credentials.proof) {
-    case API_TOKEN: return by_token(s, caller, err);
+    case API_TOKEN: return by_token(s, &call->request, err);
     case API_PASSWORD: return by_password(s, call, err);
     case API_MEMBER_CERTIFICATE: caller->who.user = AUTH_MEMBER; return 0;
     case API_CERTIFICATE:
@@ -417,7 +435,7 @@ static bool is_known(const struct server *s, const struct api_caller *caller)
 {
     const struct auth *auth = member_auth(s->member);
     switch (caller->credentials.proof) {
-    case API_TOKEN: return valid_token(s, caller, nullptr) != nullptr;
+    case API_TOKEN: return valid_token(s, caller, false, nullptr) != nullptr;
     case API_PASSWORD: return passwords_familiar(s->passwords, caller);
     case API_CERTIFICATE:
         return auth_user_named(auth, slice_str(caller->credentials.name)) != nullptr;
@@ -539,6 +557,35 @@ static bool needs_fresh_rights(const struct api_request *q)
     return administers && q->caller.who.user != AUTH_MEMBER;
 }
 
+/* Returns whether a call shows only what this node has applied, or has asked for a state that may be old. */
+static bool tolerates_lag(const struct api_call *call)
+{
+    const struct api_request *q = &call->request;
+    const struct operation *op = &operations[q->op];
+    if (q->read.consistency == API_STALE)
+        return call->guard.reads || (q->op == API_TXN && txn_only_reads(q->txn.encoded));
+    return call->guard.reads && op->route == ROUTE_HERE && op->shard.route == BY_NOTHING &&
+           !needs_fresh_rights(q);
+}
+
+/* The log and other nodes see only the password of an evicted login, so they would miss its revocation. */
+static bool may_miss_revocation(const struct server *s, const struct api_call *call)
+{
+    return !call->guard.current && call->request.caller.who.user != 0 &&
+           evicted_login(s, &call->request.caller) && !tolerates_lag(call);
+}
+
+static void confirm_login(struct server *s, struct api_call *call)
+{
+    struct err err;
+    if (catch_up(s, call))
+        return;
+    err_set(&err, ERR_NO_LEADER,
+            "this node cannot tell whether the login has been revoked, because it has not caught "
+            "up with a leader; try again, or log in again");
+    refuse(s, call, &err);
+}
+
 static bool is_shut_out(const struct server *s, const struct api_request *q)
 {
     return operations[q->op].rule != RULE_OPEN && server_shuts_out(s, &q->caller);
@@ -580,6 +627,8 @@ static void attempt(struct server *s, struct api_call *call)
         refuse(s, call, &proof);
     } else if (code != 0) {
         refuse(s, call, &err);
+    } else if (enabled && may_miss_revocation(s, call)) {
+        confirm_login(s, call);
     } else if (!enabled || !needs_fresh_rights(q) || !catch_up(s, call)) {
         call->guard.passed = true;
         call->routed = false;

@@ -69,7 +69,8 @@ static void make_room(struct logins *l, const struct auth *auth, uint64_t ttl_ms
     l->list = mem_realloc(l->list, l->space * sizeof(l->list[0]));
 }
 
-/* Setting a password ends the user's logins, so one that is still in the ring was made with the present password. */
+/* Setting a password ends the user's logins, so one that is still in the ring was made with the present password.
+ * A stream may use a login whose time is over, which does not make it valid again. */
 struct login *logins_use(struct logins *l, const struct auth *auth, const struct auth_token *t,
                          uint64_t ttl_ms, uint64_t now_ms)
 {
@@ -80,10 +81,12 @@ struct login *logins_use(struct logins *l, const struct auth *auth, const struct
         const size_t at = position_of(l, t->id);
         login = &l->list[at];
         memmove(login + 1, login, (l->count++ - at) * sizeof(*login));
-        *login =
-            (struct login){.token = *t, .password = auth_user(auth, t->user)->password_version};
+        *login = (struct login){.token = *t,
+                                .password = auth_user(auth, t->user)->password_version,
+                                .used_ms = t->created_ms};
     }
-    login->used_ms = now_ms;
+    if (now_ms < login->used_ms || now_ms - login->used_ms < ttl_ms)
+        login->used_ms = now_ms;
     return login;
 }
 

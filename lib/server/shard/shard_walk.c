@@ -10,6 +10,7 @@
 
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
+#include "lib/server/auth/auth_call_internal.h"
 #include "lib/server/shard/shard_internal.h"
 
 enum {
@@ -50,7 +51,8 @@ static void end(void *walk, const struct api_response *response, struct digest o
     struct walk *w = walk;
     struct api_response stated = *response;
     struct api_error e;
-    if (response->error && response->error->outcome == OUTCOME_NONE) {
+    if (response->error && response->error->outcome == OUTCOME_NONE &&
+        !auth_revoked_unlisted(response->error)) {
         e = *response->error;
         e.outcome = w->uncertain ? OUTCOME_UNKNOWN : w->call->refused_outcome;
         stated.error = &e;
@@ -442,13 +444,15 @@ static void changed(void *walk, const struct api_response *response, struct dige
 {
     struct walk *w = walk;
     const struct api_request *q = &w->call->request;
-    if (response->error) {
+    const struct api_error *e = response->error;
+    if (e && !auth_revoked_unlisted(e)) {
         end(w, response, owner);
         return;
     }
-    w->count =
-        q->op == API_AUTH_CHANGE ? response->auth_change.version : response->written->version;
-    w->has_token = q->op == API_AUTH_CHANGE && response->auth_change.token;
+    w->count = e                          ? e->version
+               : q->op == API_AUTH_CHANGE ? response->auth_change.version
+                                          : response->written->version;
+    w->has_token = !e && q->op == API_AUTH_CHANGE && response->auth_change.token;
     shard_response_encode(q, response, slice_of(nullptr, 0), &w->kept);
     sync_next(w);
 }
