@@ -69,8 +69,11 @@ static void examine(struct replica *replica, const struct raft_progress_view *vi
         f->able |= bit;
         return;
     }
-    if (!p || view->last_contact_us == 0 || now_us >= view->last_contact_us + f->round_us ||
-        p->condition != PEER_SOUND || p->space != PEER_SPACE || view->lost_up_to != 0)
+    if (!p || view->last_contact_us == 0 || now_us >= view->last_contact_us + f->round_us) {
+        f->silent |= bit;
+        return;
+    }
+    if (p->condition != PEER_SOUND || p->space != PEER_SPACE || view->lost_up_to != 0)
         return;
     f->able |= p->sending == 0 ? bit : 0;
     /* A reply may have waited unread for a whole pause of this leader, of which a sample shows about half. */

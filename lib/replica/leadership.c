@@ -41,9 +41,13 @@ static uint32_t own_position(const struct leadership_facts *f)
     return at;
 }
 
+/* A leader that cannot commit also counts the voters that only its successor would reach. */
 static uint64_t commit_us(const struct leadership_facts *f, raft_id leader)
 {
-    const uint64_t time_us = timing_commit_us(f->timings, f->members, f->able, leader);
+    const bool is_cut_off =
+        timing_commit_us(f->timings, f->members, f->able, f->self) == TIMING_NEVER;
+    const uint32_t able = leader != f->self && is_cut_off ? f->able | f->silent : f->able;
+    const uint64_t time_us = timing_commit_us(f->timings, f->members, able, leader);
     return time_us == TIMING_NEVER ? time_us
                                    : time_us + timing_inherited_us(f->timings, f->self, leader);
 }

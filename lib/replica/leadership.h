@@ -24,6 +24,7 @@ struct leadership_facts {
     bool may_transfer;  /* nothing else is in progress that a transfer would break */
     uint32_t preferred; /* the members in the preferred zone */
     uint32_t able;      /* those that answer, and whose disks take entries */
+    uint32_t silent;    /* those that do not answer this leader */
     uint32_t fit;       /* those that could lead at once */
     raft_index match[RAFT_MEMBERS_MAX];
     uint32_t zone_failures; /* each doubles the rounds before a transfer for the zone's sake */

@@ -214,6 +214,20 @@ static void stuck_leader_abstains_if_the_others_can_commit(void)
     CHECK_EQ(leaves_within(MANY_ROUNDS), 0);
 }
 
+/* Member 2 alone reaches a majority: the leader and member 4, which the leader does not reach. */
+static void cut_off_leader_counts_the_voters_of_its_successor(void)
+{
+    static const raft_id down[][2] = {{1, 4}, {1, 5}, {2, 3}, {2, 5}, {3, 4}, {3, 5}};
+    begin();
+    test_timings_init(&t, 5);
+    for (size_t i = 0; i < sizeof(down) / sizeof(down[0]); i++)
+        test_timings_link(&t, down[i][0], (struct timing_link){down[i][1], LINK_DOWN, 0});
+    test_timings_link(&t, 1, (struct timing_link){3, LINK_DROPS_LARGE, MS});
+    CHECK_EQ(leaves_within(MANY_ROUNDS), 0);
+    facts.silent = 0b11000;
+    CHECK(leaves_within(MANY_ROUNDS) > 0 && decision.successor == 2);
+}
+
 /* ---- with replicas ---- */
 
 static struct rig *measured_rig(void)
@@ -310,6 +324,8 @@ static const struct test_case cases[] = {
      leader_abstains_if_no_transfer_can_succeed},
     {"a leader that commits nothing abstains only if the others could commit",
      stuck_leader_abstains_if_the_others_can_commit},
+    {"a leader that is cut off counts the voters that its successor reaches",
+     cut_off_leader_counts_the_voters_of_its_successor},
     {"slowness that follows the leader moves it ever more rarely",
      load_that_follows_the_leader_does_not_flap},
     {"a member lags until it has applied a recent read index",
