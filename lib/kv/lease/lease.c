@@ -431,9 +431,10 @@ uint64_t state_take_expired_leases(struct state *s)
 }
 
 /* Ends what is due in one order of deadlines, and lowers `next_expiry_ms` to the first deadline that remains there.
- * The scans begin at `from_ms`, because the rows before it are all deleted. */
+ * The scans begin at `from_ms`, because the rows before it are all deleted. They still show the deadline of the lease
+ * `served`, which this tick has already handled. */
 static void expire_in_order(struct draft *d, enum system_kind order, uint64_t from_ms,
-                            struct budget *budget)
+                            uint64_t served, struct budget *budget)
 {
     const uint8_t kind = (uint8_t)order;
     const uint32_t most = d->state->options.tick_rows_max;
@@ -454,7 +455,7 @@ static void expire_in_order(struct draft *d, enum system_kind order, uint64_t fr
         if (name.data[NAME_BYTES] == SYSTEM_WAITER) {
             lock_leave(d, id);
             budget->rows--;
-        } else if (!expire(d, id, budget->rows == most, budget)) {
+        } else if (id != served && !expire(d, id, budget->rows == most, budget)) {
             budget->rows = 0;
             break;
         }
@@ -517,8 +518,8 @@ void deadlines_expire(struct draft *d)
     if (starved > 0)
         expire(d, starved, true, &budget);
     if (has_urgent_order(d))
-        expire_in_order(d, SYSTEM_URGENT, from_ms, &budget);
-    expire_in_order(d, SYSTEM_DEADLINE, from_ms, &budget);
+        expire_in_order(d, SYSTEM_URGENT, from_ms, starved, &budget);
+    expire_in_order(d, SYSTEM_DEADLINE, from_ms, starved, &budget);
 }
 
 /* ---- reads ---- */
