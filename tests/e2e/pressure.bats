@@ -12,7 +12,7 @@ setup() {
 # Sends writes of 256 KiB from many connections, until the test ends or the process is killed.
 flood() { # NODE
     "$RAFTKV_BIN/raftkv-bench" --endpoints "$(url_of "$1")" -w put --keys 1000000 --value-size 262144 \
-        -c 64 --time 60s --timeout 1s >/dev/null 2>&1 3>&- &
+        -c 64 --time 60s >/dev/null 2>&1 3>&- &
     # shellcheck disable=SC2034 # teardown ends it
     load_pid=$!
 }
