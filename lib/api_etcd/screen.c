@@ -3,17 +3,17 @@
 #include "lib/api_etcd/screen_internal.h"
 #include "lib/base/limit_hit.h"
 
-/* The request has not been decoded. It is therefore refused only if even the cheapest one of its size would be. The refusal
- * names the limit for one that writes, and leaves the number of its elements to the reader. */
+/* The request has not been decoded. It is therefore refused only if even the cheapest one of its size would be, and the
+ * refusal names a limit that suffices for the most costly. */
 int etcd_screen_txn(const struct etcd_api *api, size_t bytes, struct err *err)
 {
-    const struct txn_size cheapest = {.bytes = bytes}, writing = {.bytes = bytes, .writes = true};
-    struct err advice;
-    if (bytes <= TXN_BYTES_MAX || server_check_txn_size(api->server, cheapest, &advice) == 0)
+    const uint64_t steps = (TXN_PARTS - TXN_IF) * (uint64_t)api->settings.txn_ops + 1;
+    const struct txn_size cheapest = {.bytes = bytes};
+    const struct txn_size most_costly = {bytes + steps * TXN_STEP_OVERHEAD_BYTES, steps, true};
+    if (bytes <= TXN_BYTES_MAX || server_check_txn_size(api->server, cheapest, err) == 0)
         return 0;
     limit_hit(HIT_TXN_MEMORY);
-    server_check_txn_size(api->server, writing, &advice);
-    return err_set(err, ERR_TOO_LARGE, "%s, plus 2 KiB for each element", advice.text);
+    return server_check_txn_size(api->server, most_costly, err);
 }
 
 /* A stranger gets the error that a small request would get, on which clients log in again. */

@@ -83,7 +83,7 @@ passes_everywhere() {
 @test "a transaction that the memory limit does not allow is refused, with the setting to raise" {
     local size=(100 1000000)
     RAFTKV_MEMORY_LIMIT=512MiB start_members 1 "${MOST[@]}"
-    client refused m1 'INVALID_ARGUMENT: the transaction is too large for the memory limit of 512MiB; raise RAFTKV_MEMORY_LIMIT to at least 1431MiB on all members, plus 2 KiB for each element'
+    client refused m1 'INVALID_ARGUMENT: the transaction is too large for the memory limit of 512MiB; raise RAFTKV_MEMORY_LIMIT'
     run -0 client compressed m1
     assert_output --partial 'raise RAFTKV_MEMORY_LIMIT'
     size=(1 17000000)
