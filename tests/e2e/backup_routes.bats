@@ -71,12 +71,12 @@ balancer() { start_proxy balancer.py "$1" "$(port_of node1)" "$(port_of node2)" 
     ctl backup direct.db
     stop_node node1
     "$RAFTKV_TEST_TOOLS/kv-sql" "$(data_dir_of node1)/kv.1.db" "UPDATE kv SET value=x'58'"
-    sed -zi "1s|.*|$RAFTKV_BIN/raftkv-node|" "$(node_dir node1)/command"
+    sed -zi -e "1s|.*|$RAFTKV_BIN/raftkv-node|" -e '/^--data-format$/,+1d' "$(node_dir node1)/command"
     restart_node node1
     wait_ready
     run -0 backup_from "$via" b.db
     assert_output --regexp 'sent by node1 .* is invalid: .*from node[23]'
-    assert_equal "$(rows b.db)" "$(rows direct.db)"
+    assert_equal "$(rows b.db | cut -d"|" -f1-4)" "$(rows direct.db)" # the cluster has switched to format 6
 }
 
 @test "backup and check replicas: a member that takes another's place behind a balancer counts once" {

@@ -50,6 +50,7 @@ refuses_stolen() { raftkv-ctl --endpoints 10.0.0.1 --tls-ca prod/ca.crt --tls-ce
 $(examples 'Renewing the certificates' 'Restoring a lost cluster')
 touch stop
 wait \$writer
+cat failures
 [ "\$(raftkv-ctl scan --prefix shop/ --count)" = "\$(<writes)" ]
 raftkv-ctl -o json member list >members
 ssh 10.0.0.6 'raftkv-ctl doctor --wait 1m && systemctl restart raftkv && raftkv-ctl doctor --wait 1m'
