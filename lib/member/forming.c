@@ -48,9 +48,10 @@ struct forming {
     struct forming_peer peers[RAFT_MEMBERS_MAX];
     uint32_t peer_count; /* not counting this node */
     struct membership first;
-    struct digest view; /* zero until all peers have answered acceptably */
-    bool writing;       /* the cluster is being written to raft.db */
-    bool adopting;      /* it is an existing cluster, not a new one */
+    struct digest view;      /* zero until all peers have answered acceptably */
+    struct digest last_view; /* the latest one that was not zero */
+    bool writing;            /* the cluster is being written to raft.db */
+    bool adopting;           /* it is an existing cluster, not a new one */
     struct disk_cluster work;
     bool stopped;
     bool founder;                         /* its options tell it to found a cluster */
@@ -108,7 +109,7 @@ static void first_make(struct forming *f)
         }
         first_add(&f->first, &f->peers[i].address);
     }
-    f->view = membership_cluster_id(&f->first);
+    f->view = f->last_view = membership_cluster_id(&f->first);
 }
 
 /* ---- writing the cluster to disk ---- */
@@ -129,7 +130,9 @@ static void cluster_written(struct work *w)
     log_info(f->adopting ? "cluster entered" : "cluster formed", "cluster=%s members=%u",
              hex128(c->write.cluster_id, id), f->first.configuration.count);
     me->forming = nullptr;
-    me->calls = (struct calls){.founded_us = f->adopting ? 0 : clock_now_us()};
+    /* A founder adopts its own cluster if a message from a faster founder precedes the last hello. */
+    const bool founded = digest_equal(c->write.cluster_id, f->last_view);
+    me->calls = (struct calls){.founded_us = founded ? clock_now_us() : 0};
     member_enter_cluster(me, c->write.cluster_id, f->adopting ? nullptr : &f->first);
     loop_timer_free(f->timer);
     f->stopped = true;

@@ -745,6 +745,51 @@ static void late_call(void)
     finish();
 }
 
+/* The other founders answer one round of hellos as empty nodes, or fail to. */
+static void greet_founders(int code)
+{
+    w.timer(w.me.forming);
+    while (w.request_count > 0) {
+        const struct request q = w.requests[--w.request_count];
+        struct hello h = {.id = q.to, .count = w.me.options.cluster_count};
+        struct buf body;
+        snprintf(h.name, sizeof(h.name), "n%d", (int)q.to);
+        snprintf(h.url, sizeof(h.url), "http://n%d", (int)q.to);
+        memcpy(h.list, w.me.options.cluster, h.count * sizeof(h.list[0]));
+        buf_init(&body, HEAL_REPLY_BYTES);
+        REQUIRE(hello_encode(&h, &body) >= 0);
+        q.done(q.argument, &(struct http_result){.code = code,
+                                                 .status = 200,
+                                                 .detail = "",
+                                                 .body = slice_of(body.data, body.len)});
+        buf_release(&body);
+    }
+}
+
+static void overtaken_founder_withdraws(void)
+{
+    enum { OVERTAKEN, HELLOS_FAIL, ADDED_ELSEWHERE, ROWS };
+    for (int i = 0; i < ROWS; i++) {
+        struct member *me = begin(3);
+        struct digest cluster = membership_cluster_id(&w.rig->first);
+        case_row("row %d", i);
+        me->replica = nullptr;
+        me->options.cluster_count = 3;
+        memcpy(me->options.cluster, w.rig->first.addresses, 3 * sizeof(me->options.cluster[0]));
+        REQUIRE(forming_start(me, nullptr) == 0);
+        greet_founders(0);
+        if (i == HELLOS_FAIL)
+            greet_founders(ERR_UNREACHABLE);
+        cluster.lo += i == ADDED_ELSEWHERE;
+        REQUIRE(forming_adopt(me, cluster));
+        w.posted->done(w.posted);
+        me->replica = rig_replica(w.rig, SELF);
+        calls_note(me, nullptr, 9, "http://n9");
+        CHECK_EQ(stored_need() == REPAIR_RETIRING, i != ADDED_ELSEWHERE);
+        finish();
+    }
+}
+
 static void add_learner(void)
 {
     const struct raft_change add = {.kind = RAFT_ADD_LEARNER, .id = 4};
@@ -820,6 +865,7 @@ static const struct test_case cases[] = {
     {"a replacement is asked on condition of silence", replacement_needs_silence},
     {"a node that is called founds no cluster", called_node_founds_nothing},
     {"a late call ends a cluster without writes", late_call},
+    {"a founder that the others have overtaken withdraws too", overtaken_founder_withdraws},
     {"a cluster with any sign of a write stays", written_cluster_stays},
 };
 CASES_MAIN(cases)

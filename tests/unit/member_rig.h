@@ -53,6 +53,7 @@ static struct {
     struct request status; /* the last request for /status */
     void (*timer)(void *);
     void (*helped)(struct work *);
+    struct work *posted; /* the last work for a worker */
     void (*closed)(void *);
     const char *host; /* of every request that the member receives */
     uint64_t free_bytes;
@@ -99,7 +100,7 @@ WRAP(void, peer_transport_terms, struct peer_transport *, const char *)
 WRAP(void, machine_flush_soon, struct machine *, raft_index)
 {
 }
-WRAP(void, worker_post, struct worker *, struct work *)
+WRAP(void, member_enter_cluster, struct member *, struct digest, const struct membership *)
 {
 }
 WRAP(void, worker_flush, struct worker *)
@@ -113,6 +114,11 @@ WRAP(void, backup_drop, struct snapshots *)
 }
 WRAP(void, defragment_restart, struct snapshots *)
 {
+}
+
+WRAP(void, worker_post, struct worker *, struct work *work)
+{
+    w.posted = work;
 }
 
 WRAP(void, snapshots_discard_damaged, struct member *)
