@@ -27,6 +27,7 @@ struct look {
     raft_index expected;       /* the index that the next row should have */
     raft_term before;          /* the term of the previous entry */
     unsigned told;             /* number of bad rows so far */
+    unsigned noted;            /* the same for compacted rows of segments */
 };
 
 /* ---- rows of meta ---- */
@@ -201,8 +202,17 @@ static bool place_check(struct look *l, const struct entry *e)
     return next;
 }
 
+/* A start that drops damage leaves it in a segment which also has later entries. If the damage is in a row's key, the entries
+ * that this hides are reported as missing, because the end of a segment is known. */
 static void damaged(struct look *l, raft_index index, const struct err *err)
 {
+    if (index <= l->facts->base && l->end != UINT64_MAX) {
+        if (l->noted++ < INSPECT_FINDINGS_MAX)
+            inspect_tell(l->in, FINDING_NOTE, l->file,
+                         "table log, row %" PRIu64 " is damaged, but no longer part of the log",
+                         index);
+        return;
+    }
     wrong_row(l, index, err->text);
     if (index >= l->expected)
         l->expected = index + 1;

@@ -159,7 +159,7 @@ static sqlite3 *file_open(const char *dir, const char *file)
     char path[4096];
     sqlite3 *db;
     snprintf(path, sizeof(path), "%s/%s", dir, file);
-    int sums = strcmp(file, "raft.db") == 0 ? 0 : SQ_SUMS;
+    int sums = strncmp(file, "raft.db", strlen("raft.db")) == 0 ? 0 : SQ_SUMS;
     must(sq_open(path, SQ_WRITE | sums, &db, nullptr) == 0);
     must(sq_exec(db, "PRAGMA locking_mode=EXCLUSIVE", nullptr) == 0);
     return db;

@@ -273,6 +273,48 @@ static void test_stats(void)
                 "another membership");
 }
 
+/* Returns a directory whose only segment has the entries up to 200, and whose log begins after 100. */
+static const char *with_compacted_segment(void)
+{
+    const char *path = verify_make_dir("segment", &plain);
+    struct data_dir *dir;
+    struct log_store *log;
+    struct log_store_state state;
+    struct entry **last;
+    size_t count;
+    must(data_dir_open(path, &dir, nullptr) == 0);
+    must(log_store_open(dir, nullptr, &log, &state, nullptr) == 0);
+    struct membership members = state.memberships[0];
+    for (size_t i = 1; i < state.membership_count; i++)
+        if (state.memberships[i].configuration.index <= 100)
+            members = state.memberships[i];
+    log_store_forget_start(log);
+    must(log_store_tidy(log, 1, true, nullptr) == 0);
+    must(log_store_read(log, log_range(100, 100, SIZE_MAX), &last, &count, nullptr) == 0);
+    must(log_store_compact(log, 100, last[0]->term, &members, nullptr) == 0);
+    entry_unref(last[0]);
+    mem_free(last);
+    must(log_store_close(log, nullptr) == 0);
+    data_dir_close(dir);
+    return path;
+}
+
+static void test_compacted_rows(void)
+{
+    static const char segment[] = "raft.db-segment-1";
+    const char *path = with_compacted_segment();
+    struct found f;
+    verify_sql(path, segment, "UPDATE log SET data=x'00' WHERE idx=100");
+    find_data_of(path, &f);
+    found_sound(&f, "a damaged row before the log's start");
+    ok(strstr(found_text(&f), "row 100 is damaged, but no longer part of the log"), "it is noted");
+    found_release(&f);
+    verify_sql(path, segment, "UPDATE log SET data=x'00' WHERE idx=101");
+    wrong_after(path, "table log, row 101: entry 101", "a damaged first row");
+    verify_sql(path, segment, "UPDATE log SET idx=0 WHERE idx=200");
+    wrong_after(path, "row 200: missing", "a last row whose key seems compacted");
+}
+
 /* Entries that are whole, and cannot be. */
 static void test_entries(void)
 {
@@ -662,6 +704,7 @@ int main(void)
     test_lost_on_one();
     test_sql();
     test_stats();
+    test_compacted_rows();
     test_entries();
     test_removed();
     test_files();
