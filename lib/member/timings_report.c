@@ -250,6 +250,12 @@ void member_timings(const struct member *me, struct api_timing_table *out)
 
 void timings_say_hand_over(struct member *me, raft_id to)
 {
+    static const char *const abstentions[] = {
+        [LEADERSHIP_SLOW] =
+            "another voter would commit far sooner, but cannot be brought up to date",
+        [LEADERSHIP_STUCK] = "its entries do not reach the other members, although those answer",
+        [LEADERSHIP_DAMAGED] =
+            "its state is damaged, and a sound voter needs entries that its log no longer has"};
     const struct timing_table *t = replica_timings(me->replica);
     char own[TIME_BYTES], other[TIME_BYTES];
     struct replica_stats stats;
@@ -259,9 +265,7 @@ void timings_say_hand_over(struct member *me, raft_id to)
     if (to == 0)
         log_warn("leadership handed over",
                  "what=\"%s, so this leader steps down, and abstains from the next elections\"",
-                 replica_abstains_for(me->replica) == LEADERSHIP_STUCK
-                     ? "its entries do not reach the other members, although those answer"
-                     : "another voter would commit far sooner, but cannot be brought up to date");
+                 abstentions[replica_abstains_for(me->replica)]);
     else if (is_new)
         log_warn("leadership handed over",
                  "to=%s what=\"a commit takes %s under this leader, and would take %s under that "

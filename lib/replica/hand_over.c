@@ -11,7 +11,7 @@
 #include "lib/replica/replica_internal.h"
 
 #define REST_US UINT64_C(600000000)
-enum { REST_DOUBLINGS_MAX = 7 };
+enum { REST_DOUBLINGS_MAX = 7, GIVE_WAY_TIMEOUTS = 120 };
 
 /* ---- the timings ---- */
 
@@ -135,6 +135,14 @@ static void begin_rest(struct replica *replica, uint64_t now_us)
     replica->stats.slow_hand_overs++;
 }
 
+static void abstain_for(struct replica *replica, enum leadership_reason reason, uint64_t now_us)
+{
+    replica->hand_over.abstained_for = reason;
+    replica->hand_over.abstained_term = raft_term_current(replica->raft);
+    replica_abstain(replica, now_us);
+    replica_check_stall(replica, now_us);
+}
+
 static void carry_out(struct replica *replica, const struct leadership_decision *d, uint64_t now_us)
 {
     struct replica_hand_over *h = &replica->hand_over;
@@ -151,11 +159,31 @@ static void carry_out(struct replica *replica, const struct leadership_decision 
     if (d->successor != 0) {
         replica_transfer(replica, d->successor, now_us, nullptr);
     } else {
-        h->abstained_for = d->reason;
-        h->abstained_term = raft_term_current(replica->raft);
-        replica_abstain(replica, now_us);
-        replica_check_stall(replica, now_us);
+        abstain_for(replica, d->reason, now_us);
     }
+}
+
+/* A damaged state yields no snapshot, but another voter's log may reach back far enough. Only an election can show that. It is
+ * repeated rarely, because this leader may still serve most keys. */
+bool replica_gives_way(struct replica *replica, raft_id sound, uint64_t now_us)
+{
+    const uint64_t timeout_us = replica->options.raft.election_timeout_us;
+    struct raft_progress_view views[RAFT_MEMBERS_MAX];
+    const uint32_t count = raft_progress(replica->raft, views);
+    bool needs_snapshot = false, has_other = false;
+    for (const struct raft_progress_view *v = views; v < views + count; v++) {
+        if (v->id == raft_self(replica->raft))
+            continue;
+        if (v->next <= raft_snapshot_index(replica->raft))
+            needs_snapshot |= v->id == sound;
+        else
+            has_other |= v->flags & RAFT_VOTER && now_us < v->last_contact_us + timeout_us;
+    }
+    if (needs_snapshot && has_other && now_us >= replica->hand_over.gives_way_us) {
+        replica->hand_over.gives_way_us = now_us + GIVE_WAY_TIMEOUTS * timeout_us;
+        abstain_for(replica, LEADERSHIP_DAMAGED, now_us);
+    }
+    return needs_snapshot;
 }
 
 void replica_hand_over_reset(struct replica *replica)

@@ -32,7 +32,13 @@ struct leadership_facts {
     uint64_t stuck_us;      /* for so long, entries have waited and none of their bytes has moved */
 };
 
-enum leadership_reason { LEADERSHIP_NO_REASON, LEADERSHIP_ZONE, LEADERSHIP_SLOW, LEADERSHIP_STUCK };
+enum leadership_reason {
+    LEADERSHIP_NO_REASON,
+    LEADERSHIP_ZONE,
+    LEADERSHIP_SLOW,
+    LEADERSHIP_STUCK,
+    LEADERSHIP_DAMAGED
+};
 
 /* It begins as zeros in each term. */
 struct leadership_memory {

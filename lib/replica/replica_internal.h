@@ -194,6 +194,7 @@ struct replica_hand_over {
     uint32_t rests; /* the recent ones */
     raft_term rested_term, abstained_term;
     enum leadership_reason abstained_for;
+    uint64_t gives_way_us; /* the earliest next abstention for LEADERSHIP_DAMAGED */
 };
 
 /* The state of the read probes in reads.c. */
@@ -456,6 +457,8 @@ int replica_step(struct replica *replica, struct raft_event *event, struct entry
 /* Hands committed, durable entries to the state machine, as far as its limits allow. */
 void replica_apply_committed(struct replica *replica, uint64_t now_us);
 void replica_check_stall(struct replica *replica, uint64_t now_us);
+/* Returns false if this damaged leader's log continues that of the sound voter. Otherwise it may abstain. */
+bool replica_gives_way(struct replica *replica, raft_id sound, uint64_t now_us);
 void replica_abstain(struct replica *replica, uint64_t now_us); /* from the next check on */
 
 /* members.c */

@@ -438,8 +438,11 @@ bool replica_has_successor(const struct replica *replica)
 void replica_yield(struct replica *replica, uint64_t now_us)
 {
     replica->now_us = now_us;
-    if (raft_state(replica->raft) == RAFT_LEADER)
-        hand_over(replica, best_with_space(replica, PEER_SPACE, 0), now_us);
+    if (raft_state(replica->raft) != RAFT_LEADER)
+        return;
+    const raft_id to = best_with_space(replica, PEER_SPACE, 0);
+    if (!replica_gives_way(replica, to, now_us))
+        hand_over(replica, to, now_us);
 }
 
 bool replica_yield_for_space(struct replica *replica, uint64_t now_us)

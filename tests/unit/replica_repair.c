@@ -182,6 +182,67 @@ static void transfer_passes_over_damaged_member(void)
     rig_free(r);
 }
 
+/* Member 1 leads with a damaged state and a compacted log, 2 is halted, and 3 is sound but behind. */
+static struct rig *sound_member_behind(bool second_has_log)
+{
+    struct replica_options options = rig_options();
+    options.trailing_entries = 0;
+    struct rig *r = led_by_first((struct rig_plan){.options = &options});
+    rig_stop(r, 3);
+    rig_run(r, 4 * RIG_ELECTION);
+    put_many(r, 1, 100);
+    for (raft_id id = 1; id <= (second_has_log ? 1 : 2); id++) {
+        rig_checkpoint(r, id);
+        REQUIRE(r->nodes[id].compactions > 0);
+    }
+    r->nodes[1].hold.snapshots = true;
+    replica_set_damaged(rig_replica(r, 1), true, true);
+    replica_halt(rig_replica(r, 2), r->now_us);
+    rig_start(r, 3);
+    rig_run(r, 2 * RIG_ELECTION);
+    return r;
+}
+
+static void yield_for(struct rig *r, int timeouts)
+{
+    for (int i = 0; i < timeouts; i++) {
+        replica_peer_condition(rig_replica(r, 1), 2, PEER_DAMAGED);
+        replica_yield(rig_replica(r, 1), r->now_us);
+        rig_run(r, RIG_ELECTION);
+    }
+}
+
+static void damaged_leader_gives_way(void)
+{
+    struct rig *r = sound_member_behind(true);
+    yield_for(r, 20);
+    CHECK_EQ(rig_leader(r), 3);
+    rig_free(r);
+}
+
+static void damaged_leader_returns(void)
+{
+    struct rig *r = sound_member_behind(false);
+    yield_for(r, 20);
+    const raft_term term = raft_term_current(rig_core(r, 1));
+    yield_for(r, 80);
+    CHECK_EQ(rig_leader(r), 1);
+    CHECK_EQ(raft_term_current(rig_core(r, 1)), term);
+    rig_free(r);
+}
+
+static void damaged_leader_stays_alone(void)
+{
+    struct rig *r = sound_member_behind(true);
+    const raft_term term = raft_term_current(rig_core(r, 1));
+    rig_stop(r, 2);
+    rig_run(r, RIG_ELECTION);
+    yield_for(r, 20);
+    CHECK_EQ(rig_leader(r), 1);
+    CHECK_EQ(raft_term_current(rig_core(r, 1)), term);
+    rig_free(r);
+}
+
 static const struct test_case cases[] = {
     {"a halted member completes the majority", halted_member_completes_the_majority},
     {"a halted member hands on its log", halted_member_hands_on_its_log},
@@ -191,6 +252,9 @@ static const struct test_case cases[] = {
     {"a snapshot that fails while the leader replaces its state is sent again",
      transfer_ends_during_repair},
     {"a transfer passes over a damaged member", transfer_passes_over_damaged_member},
+    {"a damaged leader gives way to a log that the sound member needs", damaged_leader_gives_way},
+    {"it leads again, and stays, if no log reaches that member", damaged_leader_returns},
+    {"it stays if no other member could lead", damaged_leader_stays_alone},
     {"a state of another history is refused", state_of_another_history},
     {"the log is held while it fits or a state is on its way, and must continue the state",
      log_is_held},
