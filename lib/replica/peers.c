@@ -34,6 +34,9 @@ enum {
     REPLICA_LATE_ECHOES = 4,
     REPLICA_LATE_ECHO_US = 300000,
     REPLICA_QUEUES_US = 60000000, /* how long that is remembered */
+    /* An echo that is at most so late confirms the distance. If none does for so long, see has_room. */
+    REPLICA_PROMPT_ECHO_US = REPLICA_WINDOW_DELAY_US / 2,
+    REPLICA_DOUBT_US = 2000000,
 };
 
 static void slice_drop(struct replica_peer *p)
@@ -293,11 +296,19 @@ static void note_refusal(const struct replica *replica, struct replica_peer *p, 
         p->retry_us = now_us + (pause_us < most_us ? pause_us : most_us);
 }
 
+/* Late echoes show either the window's own queue or a distance that has grown, and only an empty window tells which. One that is
+ * too small for the distance never becomes empty by itself, so appends then travel one at a time until an echo fits again. */
+static bool has_room(const struct replica *replica, const struct replica_peer *p, uint64_t now_us)
+{
+    if (p->doubted_us > 0 && p->window.full_us > p->doubted_us + REPLICA_DOUBT_US)
+        return p->window.in_flight == 0;
+    return flow_window_is_open(&p->window, window_rules(replica, p, now_us), now_us);
+}
+
 void replica_outbox_send(struct replica *replica, struct replica_peer *p, uint64_t now_us)
 {
     while (p->outbox_count > 0 && p->inflight < replica->options.message_inflight_max &&
-           flow_window_is_open(&p->window, window_rules(replica, p, now_us), now_us) &&
-           p->log_read == 0) {
+           has_room(replica, p, now_us) && p->log_read == 0) {
         const struct replica_append *a = &p->outbox[p->outbox_head];
         if (a->term != raft_term_current(replica->raft) ||
             raft_state(replica->raft) != RAFT_LEADER) {
@@ -395,6 +406,10 @@ static void time_heartbeat(struct replica_peer *p, uint64_t took_us, uint64_t no
     p->late_echoes = is_late ? p->late_echoes + 1 : 0;
     if (p->late_echoes >= REPLICA_LATE_ECHOES)
         p->queues_until_us = now_us + REPLICA_QUEUES_US;
+    if (took_us <= distance_us + REPLICA_PROMPT_ECHO_US)
+        p->doubted_us = 0;
+    else if (p->doubted_us == 0)
+        p->doubted_us = now_us;
 }
 
 /* An append with none ahead of it is held for one sync. It takes two slow ones in a row to raise the estimate. */

@@ -87,6 +87,7 @@ struct replica_peer {
         last_sync_us;         /* how long its disk usually takes for an append, and last took */
     uint32_t late_echoes;     /* in a row */
     uint64_t queues_until_us; /* until then, its link counts as having a long queue */
+    uint64_t doubted_us; /* since when no echo has confirmed its distance; 0: the last one did */
     uint64_t contact_until_us, full_until_us; /* see contact.c */
     raft_index sent_end;                      /* the last entry of the newest append in flight */
     uint64_t quiet_us; /* since when no append of the current stream was answered */

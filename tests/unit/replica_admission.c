@@ -1,5 +1,6 @@
 /* What a leader does on a slow link or disk: the windows of its log and its appends, backpressure, and contact. */
 #include "lib/replica/contact.h"
+#include "lib/replica/replica_internal.h"
 #include "tests/support/replica_rig.h"
 
 #define MS     UINT64_C(1000)
@@ -176,6 +177,26 @@ static void distant_backlog_goes_in_long_appends(void)
     case_row_done();
 }
 
+/* The window is never empty unless the leader sees to it, because each reply makes room for the next append. */
+static void busy_link_is_measured_again(void)
+{
+    struct rig *r = leading_alone();
+    echo_for(r, MS, SECOND);
+    for (const uint64_t until_us = r->now_us + 2600 * MS; r->now_us < until_us;) {
+        for (int n = 0; n < 50; n++)
+            rig_write(r, 1, (struct rig_write){.key = "k", .value_bytes = 9000});
+        rig_settle(r);
+        rig_tick(r, 1);
+        rig_sleep(r, 100 * MS);
+        rig_beat(r);
+        accept_appends(r, 2, 0);
+    }
+    const struct replica_peer *p = replica_peer(rig_replica(r, 1), 2, false);
+    CHECK(flow_window_distance_us(&p->window) >= 100 * MS);
+    CHECK_EQ(p->doubted_us, 0);
+    rig_free(r);
+}
+
 static uint64_t estimate_us(struct rig *r, uint64_t bytes)
 {
     return replica_commit_estimate_us(rig_replica(r, 1), bytes, r->now_us);
@@ -350,6 +371,8 @@ static const struct test_case cases[] = {
     {"slow disks of the followers widen the log, and slow links do not", slow_disks_widen_the_log},
     {"a backlog goes in long appends over a distant link with a short queue",
      distant_backlog_goes_in_long_appends},
+    {"a distance that grows is noticed although the window stays full",
+     busy_link_is_measured_again},
     {"two slow writes in a row give an estimate, which expires", estimate_needs_two_slow_writes},
     {"one pause gives no estimate", one_pause_is_no_estimate},
     {"the parts of an append count as contact, for a limited time", parts_are_contact_for_a_while},
