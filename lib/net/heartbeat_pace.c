@@ -14,6 +14,7 @@ enum {
     PERIOD_US = 10000000,
     NARROW_HEARTBEATS = 3, /* those of one election timeout on such a link */
     NARROW_IN_FLIGHT = 4,  /* each further one would need a connection, and with TLS a handshake */
+    SILENT_GAP_MAX_US = 500000,
     /* A round trip above 1/N of the election timeout is that of a queue, in which TCP may pause for several of them. */
     QUEUE_SHARE = 4,
     QUEUE_ROUND_TRIPS = 4,
@@ -53,12 +54,20 @@ void heartbeat_pace_note_reply(struct heartbeat_pace *p, uint64_t took_us, uint6
     const uint64_t delay_us = on_link_us > election_us / QUEUE_SHARE
                                   ? MIN(QUEUE_ROUND_TRIPS * on_link_us, DELAY_MAX_US)
                                   : 0;
+    p->replied_us = now_us;
+    p->silent_gap_us = 0;
     if (on_link_us > quickest_us + NARROW_QUEUE_US && now_us >= p->narrow_until_us)
         p->narrow_until_us = now_us + PERIOD_US;
     if (delay_us >= p->delay_us || now_us >= p->delay_until_us) {
         p->delay_us = delay_us;
         p->delay_until_us = now_us + DELAY_MEMORY_US;
     }
+}
+
+void heartbeat_pace_note_timeout(struct heartbeat_pace *p, uint64_t took_us, uint64_t now_us)
+{
+    if (p->replied_us + took_us <= now_us)
+        p->silent_gap_us = MIN(took_us / NARROW_IN_FLIGHT, SILENT_GAP_MAX_US);
 }
 
 void heartbeat_pace_adopt_delay(struct heartbeat_pace *p, uint64_t delay_us)
@@ -72,6 +81,9 @@ bool heartbeat_pace_admits(struct heartbeat_pace *p, unsigned in_flight, uint64_
 {
     if (now_us < p->narrow_until_us && (now_us < p->next_us || in_flight >= NARROW_IN_FLIGHT))
         return false;
+    if (in_flight > 0 && now_us < p->sent_us + p->silent_gap_us)
+        return false;
+    p->sent_us = now_us;
     p->next_us = now_us + election_us / NARROW_HEARTBEATS;
     return true;
 }

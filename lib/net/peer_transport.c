@@ -306,6 +306,9 @@ static void on_done(void *argument, const struct http_result *result)
         LIST_REMOVE(s, link);
     s->peer->failures += result->code < 0;
     s->peer->trouble = result->trouble;
+    if (s->asked.type == RAFT_HEARTBEAT && result->trouble == HTTP_SILENT)
+        heartbeat_pace_note_timeout(&s->peer->pace, loop_now_us(t->loop) - s->began_us,
+                                    loop_now_us(t->loop));
     if (s->asked.flight.bytes > 0 && result->code == 0 && result->status != 200)
         t->moved_us = loop_now_us(t->loop);
     bool known = s->peer->id == s->asked.to && !t->finishing; /* otherwise it is not reported */

@@ -71,9 +71,25 @@ static void slow_transfer_narrows(void)
     CHECK_EQ(run(1, 1, 1), 20);
 }
 
+static void silence_thins(void)
+{
+    begin();
+    heartbeat_pace_note_timeout(&pace, 2000 * MS, now_us); /* later ones have been answered */
+    CHECK(heartbeat_pace_admits(&pace, 15, ELECTION, now_us));
+    now_us += 2000 * MS;
+    heartbeat_pace_note_timeout(&pace, 2000 * MS, now_us);
+    CHECK(heartbeat_pace_admits(&pace, 15, ELECTION, now_us));
+    CHECK(!heartbeat_pace_admits(&pace, 1, ELECTION, now_us + 499 * MS));
+    now_us += 500 * MS;
+    CHECK(heartbeat_pace_admits(&pace, 15, ELECTION, now_us));
+    heartbeat_pace_note_reply(&pace, MS, 0, ELECTION, now_us + MS);
+    CHECK(heartbeat_pace_admits(&pace, 15, ELECTION, now_us + INTERVAL));
+}
+
 static const struct test_case cases[] = {
     {"only a queue on the link thins heartbeats or delays elections", only_a_queue_counts},
     {"both effects end by themselves", effects_end},
     {"a slow transfer thins heartbeats for a while", slow_transfer_narrows},
+    {"a silent peer gets few heartbeats, until it answers one", silence_thins},
 };
 CASES_MAIN(cases)
