@@ -64,6 +64,12 @@ void replica_log_moved(struct replica *replica, uint64_t at_us)
     replica->log_moved_us = at_us;
 }
 
+/* Returns how long after the start of the present write the latest sync has ended, or 0. */
+static uint64_t moved_us(const struct replica *replica)
+{
+    return replica->log_moved_us - MIN(replica->persist_since_us, replica->log_moved_us);
+}
+
 /* Returns the time for the present write on a disk that is only as slow as those of the other members. The write may wait for
  * a roll of the log, but only for as long as single syncs keep ending. */
 static uint64_t shared_limit_us(const struct replica *replica, uint64_t least_us)
@@ -71,12 +77,12 @@ static uint64_t shared_limit_us(const struct replica *replica, uint64_t least_us
     const struct timing_comparison disks =
         timing_compare(replica_timings(replica), raft_self(replica->raft), TIMING_DISK);
     const uint64_t sync_us = MIN(usual_sync_us(replica), disks.peers_us);
-    const uint64_t moved_us =
-        replica->log_moved_us - MIN(replica->persist_since_us, replica->log_moved_us);
-    return MIN(REPLICA_ROLL_SYNCS * sync_us, moved_us + MAX(least_us, LATE_SYNCS * sync_us));
+    return MIN(REPLICA_ROLL_SYNCS * sync_us,
+               moved_us(replica) + MAX(least_us, LATE_SYNCS * sync_us));
 }
 
-/* A slow disk is given more time, or it would appear to fail and recover with every write, or with every roll of the log. */
+/* A slow disk is given more time, or it would appear to fail and recover with every write, or with every roll of the log.
+ * A roll may also be the first write that finds it slow, so each sync that ends renews the time. */
 uint64_t replica_write_limit_us(const struct replica *replica)
 {
     const uint64_t timeout_us = replica->options.raft.election_timeout_us;
@@ -85,7 +91,8 @@ uint64_t replica_write_limit_us(const struct replica *replica)
         return MAX(most_us, shared_limit_us(replica, most_us));
     if (replica->disk_state != DISK_QUICK)
         return most_us;
-    return MIN(MAX(timeout_us, REPLICA_ROLL_SYNCS * usual_sync_us(replica)), most_us);
+    return MIN(MAX(moved_us(replica) + timeout_us, REPLICA_ROLL_SYNCS * usual_sync_us(replica)),
+               most_us);
 }
 
 bool replica_log_hangs(const struct replica *replica, uint64_t now_us)

@@ -399,6 +399,28 @@ static void slow_disk_is_judged_by_single_syncs(void)
     }
 }
 
+/* The leader's disk has been quick until a write that takes several syncs, as a roll does. */
+static void first_slow_write_may_be_a_roll(void)
+{
+    for (int syncs = 4; syncs <= 10; syncs += 6) {
+        case_row("%d syncs", syncs);
+        struct rig *r = rig_new((struct rig_plan){});
+        rig_elect(r, 1);
+        r->nodes[1].hold.disk = true;
+        hasty_put(r);
+        for (int i = 0; i < syncs; i++) {
+            rig_run(r, RIG_ELECTION / 2);
+            replica_log_moved(rig_replica(r, 1), r->now_us);
+        }
+        CHECK_EQ(raft_state(rig_core(r, 1)) == RAFT_LEADER, syncs == 4);
+        rig_run(r, 3 * RIG_ELECTION / 2);
+        CHECK(raft_state(rig_core(r, 1)) != RAFT_LEADER);
+        hold_disks(r, false);
+        rig_settle(r);
+        rig_free(r);
+    }
+}
+
 static void slow_disk_is_called_slow(void)
 {
     struct rig *r = without_commits(nullptr);
@@ -782,6 +804,8 @@ static const struct test_case cases[] = {
      busy_disk_excuses_nothing},
     {"among slow disks, a write may take long only while single syncs end",
      slow_disk_is_judged_by_single_syncs},
+    {"a disk that becomes slow during a roll has up to four election timeouts",
+     first_slow_write_may_be_a_roll},
     {"a disk whose writes end late is called slow, not dead", slow_disk_is_called_slow},
     {"members elect a leader although a majority needs slow disks", slow_disks_elect},
     {"… but a refusal cuts the wait for their votes short", refusal_ends_wait_for_votes},
