@@ -489,6 +489,7 @@ void server_turn(struct server *s, uint64_t now_us)
 void server_stop(struct server *s)
 {
     server_quiesce(s);
+    bundle_turns_stop(bundles_turns(s->bundles));
     guard_turn(s);
     passwords_stop(s->passwords);
     renewals_stop(s->renewals);

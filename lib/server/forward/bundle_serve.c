@@ -1,22 +1,34 @@
 /* Serves a bundle on the leader. Each write passes the same checks as if it had been forwarded alone. */
 #include <string.h>
 
+#include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/server/forward/bundle_codec.h"
-#include "lib/server/server_internal.h"
+#include "lib/server/forward/bundles_internal.h"
+
+/* Members bypass the limit on the input of a loop iteration, but the writes of their clients must not hold up the heartbeats. */
+enum { TURN_US = 25000 };
 
 struct served {
     struct api_call *outer;
-    unsigned
-        references; /* one for each write that has not ended, and one while they are submitted */
+    unsigned references; /* one for each write that has not ended */
     struct buf reply;
 };
 
 struct served_write {
     struct api_call call; /* must be the first field */
+    STAILQ_ENTRY(served_write) link;
     struct served *bundle;
     unsigned position;
     struct command command;
+};
+
+struct bundle_turns {
+    struct server *server;
+    struct loop_timer *timer;
+    STAILQ_HEAD(, served_write) waiting;
+    uint64_t spent_us; /* on submitting, since the timer last fired */
+    bool stopped;
 };
 
 static void release(struct served *b)
@@ -46,7 +58,7 @@ static bool gone(const struct api_call *call)
     return outer->responder->gone(outer);
 }
 
-static void submit(struct server *s, struct served *b, struct served_write *w)
+static void prepare(struct served *b, struct served_write *w)
 {
     static const struct api_responder responder = {.done = done, .gone = gone};
     const struct api_request *outer = &b->outer->request;
@@ -59,8 +71,26 @@ static void submit(struct server *s, struct served *b, struct served_write *w)
     q->caller.credentials.proof = q->caller.who.user > 0 ? API_ASSERTED : API_NO_PROOF;
     w->call.responder = &responder;
     w->bundle = b;
-    b->references++;
-    server_submit(s, &w->call);
+}
+
+static void submit_waiting(struct bundle_turns *t)
+{
+    struct served_write *w;
+    while ((w = STAILQ_FIRST(&t->waiting)) != nullptr && (t->spent_us < TURN_US || t->stopped)) {
+        const uint64_t began_us = clock_now_us();
+        STAILQ_REMOVE_HEAD(&t->waiting, link);
+        server_submit(t->server, &w->call);
+        t->spent_us += clock_now_us() - began_us;
+    }
+    if (w)
+        loop_timer_at(t->timer, 0);
+}
+
+static void begin_turn(void *turns)
+{
+    struct bundle_turns *t = turns;
+    t->spent_us = 0;
+    submit_waiting(t);
 }
 
 void bundle_serve(struct server *s, struct api_call *call)
@@ -80,9 +110,33 @@ void bundle_serve(struct server *s, struct api_call *call)
         return;
     }
     struct served *b = mem_alloc(sizeof(*b));
-    *b = (struct served){.outer = call, .references = 1};
+    *b = (struct served){.outer = call, .references = count};
     buf_init(&b->reply, SERVER_REPLY_BYTES_MAX);
-    for (unsigned i = 0; i < count; i++)
-        submit(s, b, writes[i]);
-    release(b);
+    struct bundle_turns *t = bundles_turns(s->bundles);
+    for (unsigned i = 0; i < count; i++) {
+        prepare(b, writes[i]);
+        STAILQ_INSERT_TAIL(&t->waiting, writes[i], link);
+    }
+    submit_waiting(t);
+}
+
+struct bundle_turns *bundle_turns_new(struct server *s)
+{
+    struct bundle_turns *t = mem_zalloc(sizeof(*t));
+    t->server = s;
+    t->timer = loop_timer_new(s->loop, begin_turn, t);
+    STAILQ_INIT(&t->waiting);
+    return t;
+}
+
+void bundle_turns_stop(struct bundle_turns *t)
+{
+    t->stopped = true;
+    submit_waiting(t);
+}
+
+void bundle_turns_free(struct bundle_turns *t)
+{
+    loop_timer_free(t->timer);
+    mem_free(t);
 }

@@ -34,6 +34,7 @@ struct bundles {
     struct loop_timer *timer;
     TAILQ_HEAD(bundle_list, bundle) unsent;
     unsigned in_flight;
+    struct bundle_turns *turns;
 };
 
 /* ---- the end ---- */
@@ -174,7 +175,13 @@ struct bundles *bundles_new(struct server *s)
     all->server = s;
     all->timer = loop_timer_new(s->loop, send_all, all);
     TAILQ_INIT(&all->unsent);
+    all->turns = bundle_turns_new(s);
     return all;
+}
+
+struct bundle_turns *bundles_turns(const struct bundles *all)
+{
+    return all->turns;
 }
 
 /* A node that has stopped knows no leader. */
@@ -185,6 +192,7 @@ void bundles_stop(struct bundles *all)
 
 void bundles_free(struct bundles *all)
 {
+    bundle_turns_free(all->turns);
     loop_timer_free(all->timer);
     mem_free(all);
 }

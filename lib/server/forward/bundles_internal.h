@@ -19,4 +19,10 @@ void bundles_free(struct bundles *all);
 struct link_call *bundles_add(struct bundles *all, const struct forward_item *item,
                               struct server_attempt *attempt);
 
+/* The leader's side: the writes of received bundles, which wait for their turn to be submitted. */
+struct bundle_turns *bundles_turns(const struct bundles *all);
+struct bundle_turns *bundle_turns_new(struct server *s);
+void bundle_turns_stop(struct bundle_turns *t); /* no write waits from now on */
+void bundle_turns_free(struct bundle_turns *t);
+
 #endif
