@@ -266,6 +266,23 @@ static const struct line starved_lock[] = {
     {},
 };
 
+/* With four rows to a tick, the large lease leaves room for both orders, whose scans still show its deadline. */
+static const struct line starved_lease_shares[] = {
+    LARGE_LEASE_AND_LOCK,
+    {"at=2013 tick", "ok | !a !b !c !k"},
+    {},
+};
+
+/* The deadline of the lease that went first must not be taken for the next one. */
+static const struct line starved_lease_alone[] = {
+    {"upgrade 7", "ok"},
+    {"grant ttl=1000", "then grant(~3 1000)"},
+    {"put a 1 lease=3; put b 1 lease=3",
+     "then put(a@4~3) put(b@4~3) | +a=1@4/4#1~3 +b=1@4/4#1~3:1"},
+    {"at=2013 tick", "ok | !a !b"},
+    {},
+};
+
 static const struct line rest_beside_lock[] = {
     {"upgrade 7", "ok"},
     {"grant ttl=9000", "then grant(~3 9000)"},
@@ -346,7 +363,8 @@ static void describe(struct state *s, const struct command *c, const struct appl
     buf_release(&results);
 }
 
-static void run_script(const char *name, const struct line *script, int mode, bool failing)
+static void run_script(const char *name, const struct line *script, uint32_t tick_rows, int mode,
+                       bool failing)
 {
     struct state_options options = kv_rig_options();
     struct command_text t;
@@ -355,7 +373,8 @@ static void run_script(const char *name, const struct line *script, int mode, bo
     bool same = true;
     options.memtable_rows_max = 1000;
     options.sessions_max = options.leases_max = options.waiters_max = 3;
-    options.txn_rows_max = options.tick_rows_max = 2;
+    options.txn_rows_max = 2;
+    options.tick_rows_max = tick_rows;
     options.txn_bytes_max = 8;
     kv_rig_init(&rig, &options);
     kv_rig_apply(&rig, (struct command){.op = COMMAND_UPGRADE});
@@ -377,6 +396,13 @@ static void run_script(const char *name, const struct line *script, int mode, bo
        name, kv_modes[mode], failing ? ", with errors" : "");
     buf_release(&got);
     kv_rig_release(&rig);
+}
+
+static void run_everywhere(const char *name, const struct line *script, uint32_t tick_rows)
+{
+    for (int mode = 0; mode < KV_MODES; mode++)
+        run_script(name, script, tick_rows, mode, false);
+    run_script(name, script, tick_rows, KV_FLUSHED, true);
 }
 
 /* More numbers than a session holds are read from the history instead. */
@@ -498,14 +524,13 @@ int main(void)
                    {"a renewal makes a lease urgent", older_lock},
                    {"a large lease waits a second for locks", patient_lease},
                    {"a large lease then goes before them", starved_lease},
+                   {"a large lease that goes first leaves no deadline", starved_lease_alone},
                    {"a lock waits a second for large leases", starved_lock},
                    {"the rest of a lease shares a tick with a lock", rest_beside_lock},
                    {"a silent waiter goes before a cache", dead_waiter}};
-    for (size_t i = 0; i < sizeof(scripts) / sizeof(scripts[0]); i++) {
-        for (int mode = 0; mode < KV_MODES; mode++)
-            run_script(scripts[i].name, scripts[i].lines, mode, false);
-        run_script(scripts[i].name, scripts[i].lines, KV_FLUSHED, true);
-    }
+    for (size_t i = 0; i < sizeof(scripts) / sizeof(scripts[0]); i++)
+        run_everywhere(scripts[i].name, scripts[i].lines, 2);
+    run_everywhere("a large lease that goes first ends only once", starved_lease_shares, 4);
     many_results();
     long_keys("range - -", 2); /* each key is also removed from its lease */
     long_keys("revoke lease=2", 2);

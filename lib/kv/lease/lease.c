@@ -431,10 +431,10 @@ uint64_t state_take_expired_leases(struct state *s)
 }
 
 /* Ends what is due in one order of deadlines, and lowers `next_expiry_ms` to the first deadline that remains there.
- * The scans begin at `from_ms`, because the rows before it are all deleted. They still show the deadline of the lease
- * `served`, which this tick has already handled. */
+ * The scans begin at `from_ms`, because the rows before it are all deleted. They do not see the tick's own writes,
+ * so `first_is_served` says that the first row is of a lease that it has already handled. */
 static void expire_in_order(struct draft *d, enum system_kind order, uint64_t from_ms,
-                            uint64_t served, struct budget *budget)
+                            bool first_is_served, struct budget *budget)
 {
     const uint8_t kind = (uint8_t)order;
     const uint32_t most = d->state->options.tick_rows_max;
@@ -444,7 +444,7 @@ static void expire_in_order(struct draft *d, enum system_kind order, uint64_t fr
                               .end = system_name(&to, order, d->now_ms + 1, nothing),
                               .limit = most};
     struct row_list due = draft_scan(d, TABLE_SYSTEM, ROW_BARE, &scan);
-    uint32_t done = 0;
+    uint32_t done = first_is_served && due.count > 0;
     for (; done < due.count && budget->rows > 0 && budget->bytes > 0; done++) {
         struct slice name = due.rows[done].key;
         if (name.len != DEADLINE_BYTES) {
@@ -455,7 +455,7 @@ static void expire_in_order(struct draft *d, enum system_kind order, uint64_t fr
         if (name.data[NAME_BYTES] == SYSTEM_WAITER) {
             lock_leave(d, id);
             budget->rows--;
-        } else if (id != served && !expire(d, id, budget->rows == most, budget)) {
+        } else if (!expire(d, id, budget->rows == most, budget)) {
             budget->rows = 0;
             break;
         }
@@ -518,8 +518,8 @@ void deadlines_expire(struct draft *d)
     if (starved > 0)
         expire(d, starved, true, &budget);
     if (has_urgent_order(d))
-        expire_in_order(d, SYSTEM_URGENT, from_ms, starved, &budget);
-    expire_in_order(d, SYSTEM_DEADLINE, from_ms, starved, &budget);
+        expire_in_order(d, SYSTEM_URGENT, from_ms, false, &budget);
+    expire_in_order(d, SYSTEM_DEADLINE, from_ms, starved > 0, &budget);
 }
 
 /* ---- reads ---- */
