@@ -427,6 +427,20 @@ static void time_append(struct replica *replica, struct replica_peer *p,
             flow_window_size(&p->window, window_rules(replica, p, now_us), now_us)};
 }
 
+/* A peer that is short of space accepts only a part of an append. If no later append reveals the gap, the rest counts as failed
+ * once all are answered. The core would otherwise wait an election timeout for it. `match` is from the last reply, which
+ * others may have overtaken. */
+static void fail_rest(struct replica *replica, struct replica_peer *p, raft_index match,
+                      uint64_t now_us)
+{
+    struct raft_event event = {.type = RAFT_UNREACHABLE, .now_us = now_us, .peer = p->id};
+    if (p->stream_inflight > 0 || p->outbox_count > 0 ||
+        MAX(match, raft_match_index(replica->raft, p->id)) >= p->sent_end)
+        return;
+    outbox_clear(p);
+    replica_step(replica, &event, nullptr, 0);
+}
+
 void replica_peer_reply(struct replica *replica, const struct peer_request_info *asked,
                         const struct raft_message *reply, uint64_t now_us)
 {
@@ -458,6 +472,8 @@ void replica_peer_reply(struct replica *replica, const struct peer_request_info 
     if (replica->install == INSTALL_SWITCHING)
         return;
     replica_step(replica, &event, nullptr, 0);
+    if (p && asked->type == RAFT_APPEND && m.accepted && asked->stream == p->stream)
+        fail_rest(replica, p, m.match_index, now_us);
     if (p)
         replica_outbox_send(replica, p, now_us);
 }

@@ -447,6 +447,43 @@ static void lost_without_a_word(void)
     }
 }
 
+/* A follower that is short of space accepts only a part of an append, and no later one reveals the gap. */
+static void rest_of_a_cut_append(void)
+{
+    struct rig *r = rig_new((struct rig_plan){.alone = true});
+
+    rig_lead(r);
+    put_many(r, 3, 10);
+    REQUIRE(rig_count(r, RAFT_APPEND, 1, 2) == 1);
+    for (raft_index match = 3; match <= 5; match++) {
+        struct rig_packet *p = rig_find(r, RAFT_APPEND, 1, 2);
+
+        REQUIRE(p);
+        CHECK_EQ(p->m.message.prev_index, match - 1);
+        rig_reply(r, p, (struct raft_message){.accepted = true, .match_index = match});
+        CHECK_EQ(rig_count(r, RAFT_APPEND, 1, 2), 0); /* it needs time to make room */
+        beat_for(r, RIG_HEARTBEAT);
+    }
+    CHECK_EQ(rig_count(r, RAFT_APPEND, 1, 2), 0);
+    rig_free(r);
+}
+
+/* The last reply to arrive covers only the first append, but nothing is missing. */
+static void late_reply_is_no_cut(void)
+{
+    struct rig *r = rig_new((struct rig_plan){.alone = true});
+
+    rig_lead(r);
+    put_many(r, 1, 10);
+    put_many(r, 1, 10);
+    REQUIRE(rig_count(r, RAFT_APPEND, 1, 2) == 2);
+    rig_accept(r, rig_nth(r, RAFT_APPEND, 1, 2, 1));
+    rig_accept(r, rig_nth(r, RAFT_APPEND, 1, 2, 0));
+    put_many(r, 1, 10);
+    CHECK_EQ(rig_count(r, RAFT_APPEND, 1, 2), 1);
+    rig_free(r);
+}
+
 static void new_stream_after_a_refusal(void)
 {
     struct rig *r = rig_new((struct rig_plan){.alone = true});
@@ -1282,6 +1319,8 @@ static const struct test_case cases[] = {
     {"out: a new stream after a loss", new_stream_after_a_loss},
     {"out: what is on its way is not lost", on_its_way_is_not_lost},
     {"out: lost without a word", lost_without_a_word},
+    {"out: the rest of a cut append follows the next heartbeat", rest_of_a_cut_append},
+    {"out: a reply that was overtaken is not taken for a cut", late_reply_is_no_cut},
     {"out: a new stream after a refusal", new_stream_after_a_refusal},
     {"out: appends of a stream go on", appends_of_a_stream_go_on},
     {"out: an empty append is lost", empty_append_is_lost},
