@@ -36,6 +36,11 @@ passes_situation() { # SEED SENTENCE_OF_THE_MARK
     passes_situation 5 "a write may fail, because the leader's limit on values is lower"
 }
 
+@test "sim: no false alarm for a stalled leader that also gives up its tail" {
+    run check sim --seeds 5554..5554
+    assert_line 'no violation'
+}
+
 @test "sim: a leader that is removing itself does not call itself writable" {
     passes_situation 2 'a leader that is removing itself cannot take writes'
 }

@@ -319,13 +319,19 @@ static uint64_t stall_us(const struct sim_node *n, bool disk_counts)
     return due_us;
 }
 
-static void check_abstention(struct sim_node *n, uint64_t now_us)
+/* The core is told of a stall for an overdue write or apply, for a tail that cannot commit, or for both at once. */
+static void check_stall(struct sim_node *n, uint64_t now_us)
 {
-    SIM_MUST(n,
-             raft_state(n->before) == RAFT_LEADER && !raft_leader_ready(n->before) &&
-                 n->ledger.lack_heard,
-             "gives up leadership although its no-op is not blocked by a lack of disk space");
-    n->ledger.abstains_until_us = now_us + 12 * n->election_us;
+    const bool led = raft_state(n->before) == RAFT_LEADER;
+    const bool may_abstain = led && !raft_leader_ready(n->before) && n->ledger.lack_heard;
+    if (replica_stalled(n->replica))
+        SIM_MUST(n, now_us >= stall_us(n, disk_can_stall(n, led)),
+                 "reports a stall although no write or apply is overdue");
+    else
+        SIM_MUST(n, may_abstain,
+                 "gives up leadership although its no-op is not blocked by a lack of disk space");
+    if (may_abstain)
+        n->ledger.abstains_until_us = now_us + 12 * n->election_us;
 }
 
 static void note_uncommitted(struct sim_node *n, const struct raft *r)
@@ -337,7 +343,6 @@ static void note_uncommitted(struct sim_node *n, const struct raft *r)
 void audit_step(struct sim_node *n, const struct raft_event *event, const struct raft_update *u)
 {
     struct ledger *l = &n->ledger;
-    bool led = raft_state(n->before) == RAFT_LEADER;
     SIM_MUST(n, !n->installing, "steps its core during a snapshot installation");
     l->at_once = false;
     note_uncommitted(n, n->before);
@@ -345,11 +350,8 @@ void audit_step(struct sim_node *n, const struct raft_event *event, const struct
         audit_message(n, event->message);
     else if (event->type == RAFT_UNREACHABLE)
         l->peers[event->peer].flows = false;
-    else if (event->type == RAFT_STALL && event->ok && !replica_stalled(n->replica))
-        check_abstention(n, event->now_us);
     else if (event->type == RAFT_STALL && event->ok)
-        SIM_MUST(n, event->now_us >= stall_us(n, disk_can_stall(n, led)),
-                 "reports a stall although no write or apply is overdue");
+        check_stall(n, event->now_us);
     else if (event->type == RAFT_DIVERGED && event->ok)
         MARK(DIVERGED);
     else if (event->type == RAFT_DIVERGED)
