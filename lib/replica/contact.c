@@ -25,10 +25,19 @@ static void step_contact(struct replica *replica, raft_id peer, uint64_t now_us)
         replica_step(replica, &event, nullptr, 0);
 }
 
+bool replica_peer_was_away(const struct replica *replica, const struct replica_peer *p,
+                           uint64_t now_us)
+{
+    return now_us >
+           MAX(p->heard_us, p->contact_until_us) + replica->options.raft.election_timeout_us;
+}
+
 void replica_append_delivers(struct replica *replica, raft_id peer, uint64_t age_us,
                              uint64_t now_us)
 {
     struct replica_peer *p = replica_peer(replica, peer, false);
+    if (p && replica_peer_was_away(replica, p, now_us))
+        p->no_space_since_us = now_us;
     if (p)
         p->contact_until_us = MAX(p->contact_until_us, now_us + MIN(age_us, CONTACT_PAUSE_MAX_US));
     if (p && age_us >= FULL_AGE_US)

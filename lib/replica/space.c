@@ -15,6 +15,7 @@
  * An inherited tail is the uncommitted entries of earlier terms in a new leader's log.
  */
 #include "lib/kv/txn/trial.h"
+#include "lib/replica/contact.h"
 #include "lib/replica/replica_internal.h"
 
 enum {
@@ -345,7 +346,7 @@ static void note_starved(struct replica *replica, struct replica_peer *p)
         if (views[i].id == p->id)
             match = views[i].match;
     if (count == 0 || match != p->no_space_match || match >= raft_last_index(replica->raft) ||
-        replica->now_us > p->heard_us + replica->options.raft.election_timeout_us)
+        replica_peer_was_away(replica, p, replica->now_us))
         p->no_space_since_us = replica->now_us;
     p->no_space_match = match;
     p->heard_us = replica->now_us;

@@ -235,6 +235,38 @@ static void follower_gets_a_snapshot(void)
     rig_free(r);
 }
 
+static void win_votes(struct rig *r, enum raft_message_type type)
+{
+    for (int i = 0; i < 20 && !rig_find(r, type, 1, 2); i++)
+        rig_run(r, RIG_HEARTBEAT);
+    REQUIRE(rig_find(r, type, 1, 2));
+    rig_reply(r, rig_find(r, type, 1, 2), (struct raft_message){.granted = true});
+    rig_settle(r);
+}
+
+/* Each refused append fills the link for longer than an election timeout, and the replies wait behind it. */
+static void tail_is_stuck_on_a_narrow_link(void)
+{
+    enum { APPEND_BEATS = 3 * RIG_ELECTION / 2 / RIG_HEARTBEAT };
+    struct rig *r = rig_new((struct rig_plan){.alone = true});
+
+    win_votes(r, RAFT_PRE_VOTE);
+    win_votes(r, RAFT_VOTE);
+    for (uint64_t i = 0; i < 4 * APPEND_BEATS; i++) {
+        if (i <= APPEND_BEATS)
+            CHECK_EQ(rig_leader(r), 1);
+        for (raft_id id = 2; id <= 3; id++) {
+            if (i % APPEND_BEATS == 0)
+                replica_peer_space(rig_replica(r, 1), id, PEER_SPACE_DELETES);
+            replica_append_delivers(rig_replica(r, 1), id, i % APPEND_BEATS * RIG_HEARTBEAT,
+                                    r->now_us);
+        }
+        rig_run(r, RIG_HEARTBEAT);
+    }
+    CHECK_EQ(rig_leader(r), 0);
+    rig_free(r);
+}
+
 static const struct test_case cases[] = {
     {"no more is taken than there is room for", bytes_count},
     {"deletes may use more of the reserve", deletes_make_room},
@@ -244,5 +276,7 @@ static const struct test_case cases[] = {
     {"a follower without room takes no entry, follows and votes", follower_takes_nothing},
     {"… but what a commit needs, and deletes", follower_takes_what_must_be},
     {"… and gets a snapshot instead of the log", follower_gets_a_snapshot},
+    {"a leader whose no-op finds no room leaves, also on a narrow link",
+     tail_is_stuck_on_a_narrow_link},
 };
 CASES_MAIN(cases)
