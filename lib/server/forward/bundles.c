@@ -115,7 +115,8 @@ static bool takes(const struct bundle *b, const struct forward_item *item, uint3
 {
     uint32_t shortest = timeout_ms < b->attempt.timeout_ms ? timeout_ms : b->attempt.timeout_ms;
     uint32_t longest = timeout_ms > b->longest_ms ? timeout_ms : b->longest_ms;
-    return b->count < BUNDLE_WRITES && b->kind == item->kind && b->leader == item->leader &&
+    return b->count < BUNDLE_WRITES && b->body.len + item->bytes <= BUNDLE_WRITE_BYTES &&
+           b->kind == item->kind && b->leader == item->leader &&
            longest - shortest <= longest / DEADLINE_SHARE;
 }
 
