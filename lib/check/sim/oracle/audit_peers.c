@@ -4,6 +4,7 @@
 enum {
     AUDIT_LOW_TIMEOUTS = 20, /* election timeouts between two transfers for lack of disk space */
     AUDIT_FULL_US = 2000000, /* a window that has not been empty for so long may be drained */
+    AUDIT_PROMPT_US = 50000, /* a heartbeat that returns so soon confirms the distance */
 };
 
 /* ---- outgoing messages ---- */
@@ -106,6 +107,10 @@ void audit_settled(struct sim_node *n, const struct sim_exchange *x, bool replie
         p->condition = x->condition;
         n->ledger.lack_heard |= x->space != PEER_SPACE;
     }
+    if (replied && x->type == RAFT_HEARTBEAT && sim_clock(n) <= x->asked.sent_us + AUDIT_PROMPT_US)
+        p->late_us = 0;
+    else if (replied && x->type == RAFT_HEARTBEAT && p->late_us == 0)
+        p->late_us = sim_clock(n);
     if (x->type != RAFT_APPEND)
         return;
     p->wire--;
@@ -155,7 +160,8 @@ static bool may_wait(const struct sim_node *n, const struct ledger_peer *p)
 {
     const bool may_drain = sim_clock(n) > p->empty_us + AUDIT_FULL_US;
     const uint64_t window_min = n->options.window_min_bytes / (may_drain ? 4 : 1);
-    return p->wire == n->options.message_inflight_max ||
+    const bool may_measure = p->late_us > 0 && sim_clock(n) > p->late_us + AUDIT_FULL_US;
+    return p->wire == n->options.message_inflight_max || (may_measure && p->wire > 0) ||
            (window_min > 0 && p->wire_bytes >= window_min) || n->disk.read_count > 0 ||
            may_be_held(p) ||
            ((p->burst_was_full || p->burst_bytes > n->options.burst_bytes_max) &&
