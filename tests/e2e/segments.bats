@@ -11,6 +11,13 @@ put_large() { # NODE COUNT
 
 has_file() { [ -e "$(data_dir_of "$1")/$2" ]; }
 
+# Segments are larger while syncs are slow, as on a busy machine.
+write_until() { # NODE FILE
+    writes_on() { has_file "$@" || ! put_large "$1" 1; }
+    wait_until $((4 * E2E_WAIT_SECONDS)) writes_on "$@"
+    has_file "$@"
+}
+
 @test "a follower catches up from the segments of members that were killed" {
     local behind name others
     start_cluster 3 --election-timeout 2s
@@ -19,7 +26,7 @@ has_file() { [ -e "$(data_dir_of "$1")/$2" ]; }
     stop_node "$behind"
     put_large "${others[0]}" 20
     for name in "${others[@]}"; do
-        wait_until "$E2E_WAIT_SECONDS" has_file "$name" raft.db-segment-2-wal
+        write_until "$name" raft.db-segment-2-wal
     done
     for name in "${others[@]}"; do kill_node "$name"; done
     run -0 "$RAFTKV_BIN/raftkv-check" data "$(data_dir_of "${others[0]}")" "$(data_dir_of "${others[1]}")"
@@ -33,7 +40,7 @@ has_file() { [ -e "$(data_dir_of "$1")/$2" ]; }
     start_node node1 --trailing-entries 12
     wait_ready
     put_large node1 10
-    wait_until "$E2E_WAIT_SECONDS" has_file node1 raft.db-segment-1
+    write_until node1 raft.db-segment-1
     put_many node1 small 1 1500
     wait_until "$E2E_WAIT_SECONDS" eval '! has_file node1 raft.db-segment-1'
     run ! has_file node1 raft.db-segment-1-wal
@@ -44,6 +51,7 @@ has_file() { [ -e "$(data_dir_of "$1")/$2" ]; }
     start_node node1
     wait_ready
     put_large node1 10
+    write_until node1 raft.db-segment-1
     stop_node node1
     dir=$(data_dir_of node1)
     truncate -s 5M "$dir/raft.db-segment-1-wal"
