@@ -49,6 +49,9 @@ enum peer_condition peer_condition_of(const char *name);
 /* The reply header whose presence means raft_message.may_lag. */
 #define PEER_IDLE_HEADER "RaftKV-Idle"
 
+/* The reply header whose presence means raft_message.doubted. Release 0.5.0 would ignore it. */
+#define PEER_DOUBTED_HEADER "RaftKV-Doubted"
+
 /* The header of a reply to a pre-vote whose presence means that the voter understands relays, as 0.5.0 does not. */
 #define PEER_RELAYS_HEADER "RaftKV-Relays"
 

@@ -40,12 +40,13 @@ struct question {
 
 /* ---- the file ---- */
 
-/* Returns a hash of what must be stored at once, which is all but the progress of the members. */
+/* Returns a hash of what must be stored at once, which is all but the further progress of the members. */
 static uint64_t layout_of(const struct copy_table *t)
 {
     uint64_t sum = hash64(t->home, strlen(t->home), 0);
     for (const struct copy_record *r = t->records; r < t->records + COPY_RECORDS; r++)
-        sum += hash64(r->url, strlen(r->url), r->id + r->kind + r->decided_ms);
+        sum +=
+            hash64(r->url, strlen(r->url), r->id + r->kind + r->decided_ms) + (r->committed != 0);
     return sum;
 }
 
@@ -152,7 +153,7 @@ static void say_doubt(struct copies *c)
     const struct member *me = c->member;
     char code[HEX64_BYTES], quoted[2 * sizeof(c->why)];
     snprintf(c->why, sizeof(c->why),
-             "no leader is known, and this node votes only once all voters have answered, because "
+             "no leader is known, and this node's vote counts only if all voters agree, because "
              "its data directory was at %s before, and may be an older copy. Start the other "
              "members, and upgrade any of 0.5.0. If one is lost, and this directory has the latest "
              "writes of %s, restart "
@@ -168,10 +169,18 @@ bool copies_doubt(struct member *me)
     return c->doubts;
 }
 
-bool copies_bar_vote(struct member *me, const struct raft_message *m)
+static void tell_replica(struct member *me)
 {
-    return copies_doubt(me) && (m->type == RAFT_PRE_VOTE || m->type == RAFT_VOTE) &&
-           !discovery_log_is_latest(&me->discovery, m->last_term, m->last_index, clock_now_us());
+    replica_set_doubted(me->replica, copies_doubt(me), clock_now_us());
+}
+
+/* A candidate of 0.5.0 would count the vote in full. A leader's message would end the doubt, although that leader may be the
+ * only member that knows of this node. */
+bool copies_bar(struct member *me, const struct raft_message *m, const char *run)
+{
+    const bool elects = m->type == RAFT_PRE_VOTE || m->type == RAFT_VOTE || m->type == RAFT_RELAY;
+    tell_replica(me);
+    return copies_doubt(me) && (elects ? !run : !discovery_is_accepted(&me->discovery));
 }
 
 /* ---- asking ---- */
@@ -208,6 +217,8 @@ static void resume_if_clear(struct copies *c)
         say_doubt(c);
     if (member_resume(c->member, &err) != 0)
         member_give_up(c->member, &err);
+    else
+        tell_replica(c->member);
 }
 
 static void answered(void *question, const struct http_result *result)
@@ -246,6 +257,7 @@ static void ask_members(struct copies *c)
 static void follow_replica(struct copies *c, uint64_t now_us)
 {
     struct member *me = c->member;
+    tell_replica(me);
     if (member_leader(me)) {
         c->seeks_itself = false;
         snprintf(c->table.home, sizeof(c->table.home), "%s", me->options.advertise);
@@ -355,13 +367,9 @@ struct copy_table *copies_table(const struct member *me)
 const char *copies_incarnation(const struct member *me, char out[INCARNATION_BYTES])
 {
     struct incarnation own = me->copies->table.own;
-    if (me->replica) {
+    if (me->replica && !me->copies->moved) {
         const struct raft *raft = replica_raft(me->replica);
-        own.committed =
-            me->copies->moved ? 0 : MIN(raft_commit_index(raft), raft_durable_index(raft));
-        own.voters = discovery_voters(&me->discovery);
-        own.last_index = raft_last_index(raft);
-        own.last_term = raft_term_at(raft, own.last_index);
+        own.committed = MIN(raft_commit_index(raft), raft_durable_index(raft));
     }
     return incarnation_encode(&own, out);
 }

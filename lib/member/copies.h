@@ -30,8 +30,8 @@ void copies_free(struct copies *c);
 bool copies_hold(const struct member *me);
 /* Returns whether the node may be an older copy. copies_why_held() then says so. */
 bool copies_doubt(struct member *me);
-/* Returns whether this is a request for a vote that the node must neither send nor answer. */
-bool copies_bar_vote(struct member *me, const struct raft_message *m);
+/* Returns whether a node in doubt must refuse this request. `run` is NULL if the sender runs release 0.5.0. */
+bool copies_bar(struct member *me, const struct raft_message *m, const char *run);
 struct copy_table *copies_table(const struct member *me);
 const char *copies_incarnation(const struct member *me, char out[INCARNATION_BYTES]);
 /* Another member has answered this node's claim with `h`, and has called the node a copy. */

@@ -8,7 +8,6 @@
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
-#include "lib/member/copies.h"
 #include "lib/member/joining.h"
 #include "lib/member/log_reads.h"
 #include "lib/member/member_internal.h"
@@ -129,8 +128,6 @@ static void io_log_read(void *self, uint64_t id, raft_index first, raft_index la
 static void io_send(void *self, const struct peer_message *m)
 {
     struct member *me = self;
-    if (copies_bar_vote(me, &m->message))
-        return;
     if (m->message.type == RAFT_HEARTBEAT)
         zones_announce(me);
     if (m->message.type == RAFT_APPEND && dropin_withholds_log(me, m->message.to))

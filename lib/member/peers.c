@@ -50,6 +50,8 @@ void peers_reply(void *member, uint64_t context, const struct raft_message *repl
     }
     if (reply->type == RAFT_PRE_VOTE_REPLY)
         headers[out.header_count++] = (struct http_header){PEER_RELAYS_HEADER, "1"};
+    if (reply->doubted)
+        headers[out.header_count++] = (struct http_header){PEER_DOUBTED_HEADER, "1"};
     if (reply->may_lag)
         headers[out.header_count++] = (struct http_header){PEER_IDLE_HEADER, "1"};
     if (me->options.zone)
@@ -167,8 +169,9 @@ static bool verify(struct member *me, struct http_request *r, const struct peer_
         refuse(me, r, ERR_NO_LEADER, 0, ADDRESSES_DOUBT);
         return false;
     }
-    if (copies_bar_vote(me, &m->message)) {
-        refuse(me, r, ERR_NO_LEADER, 0, "this node has a new address, and does not vote yet");
+    if (copies_bar(me, &m->message, http_request_header(r, PEER_RUN_HEADER, nullptr))) {
+        refuse(me, r, ERR_NO_LEADER, 0,
+               "this node has a new address, and waits for the other voters");
         return false;
     }
     const enum dropin_sender sender = dropin_judge_sender(me, &m->message);

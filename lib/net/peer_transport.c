@@ -274,6 +274,7 @@ static void on_reply(struct sending *s, const struct http_result *result)
     if (held && opt_parse_uint(held, &held_ms) == 0)
         s->asked.flight.held_us = MIN(held_ms * 1000, loop_now_us(t->loop) - s->began_us);
     m.message.may_lag = http_result_header(result, PEER_IDLE_HEADER) != nullptr;
+    m.message.doubted = http_result_header(result, PEER_DOUBTED_HEADER) != nullptr;
     m.zone = http_result_header(result, PEER_ZONE_HEADER);
     if (!digest_equal(m.cluster, s->cluster)) {
         report(t, &s->asked, ERR_WRONG_CLUSTER, nullptr);

@@ -22,8 +22,7 @@ static bool read_numbers(const char **text, size_t count, uint64_t *const number
 
 const char *incarnation_encode(const struct incarnation *i, char out[INCARNATION_BYTES])
 {
-    const uint64_t numbers[] = {i->run,  i->arrived,   i->committed,  i->decided_ms,
-                                i->code, i->last_term, i->last_index, i->voters};
+    const uint64_t numbers[] = {i->run, i->arrived, i->committed, i->decided_ms, i->code};
     static_assert(sizeof(numbers) == sizeof(*i));
     for (size_t n = 0; n < sizeof(numbers) / sizeof(numbers[0]); n++) {
         hex64(numbers[n], out + n * HEX64_BYTES);
@@ -36,9 +35,8 @@ const char *incarnation_encode(const struct incarnation *i, char out[INCARNATION
 struct incarnation incarnation_decode(const char *text)
 {
     struct incarnation i;
-    uint64_t *const numbers[] = {&i.run,  &i.arrived,   &i.committed,  &i.decided_ms,
-                                 &i.code, &i.last_term, &i.last_index, &i.voters};
-    return text && read_numbers(&text, 8, numbers) ? i : (struct incarnation){};
+    uint64_t *const numbers[] = {&i.run, &i.arrived, &i.committed, &i.decided_ms, &i.code};
+    return text && read_numbers(&text, 5, numbers) ? i : (struct incarnation){};
 }
 
 /* ---- the rules ---- */

@@ -4,7 +4,6 @@
 #include <string.h>
 #include <strings.h>
 
-#include "lib/base/hash.h"
 #include "lib/replica/contact.h"
 
 enum {
@@ -14,7 +13,6 @@ enum {
     DISCOVERY_UNREACHED = 3,  /* consecutive failures after which a node counts as unreachable */
     DISCOVERY_REACHED_US = 5000000, /* interval of hellos to a member that can reach this leader */
     DISCOVERY_SEEN_US = 10000000,   /* interval of hellos that learn a member's progress */
-    DISCOVERY_FRESH_US = 3000000,   /* how long an answer shows where a member's log ends */
     /* Minimum interval between address changes of a member in the log. */
     DISCOVERY_WRITE_US = 10000000,
     /* Minimum interval between reports that this node is unreachable. */
@@ -128,17 +126,26 @@ static void found(struct discovery *d, raft_id id, const char *url, bool own_wor
     d->addresses_due = true;
 }
 
+/* A member that has committed more than this node's configuration knows who has left it. */
+static void note_departures(struct discovery *d, const struct discovery_hello *h)
+{
+    if (h->incarnation.committed <= latest(d)->index)
+        return;
+    for (auto m = latest(d)->members; m < latest(d)->members + latest(d)->count; m++) {
+        bool listed = false;
+        for (uint32_t i = 0; i < h->member_count; i++)
+            listed |= h->members[i].id == m->id;
+        whereabouts(d, m->id)->has_left |= !listed;
+    }
+}
+
 /* Records that this node is the member. */
 static void note_owner(struct discovery *d, const struct discovery_hello *h, uint64_t now_us)
 {
     struct whereabouts *w = whereabouts(d, h->id);
     w->run = h->incarnation.run;
-    w->last_term = h->incarnation.last_term;
-    w->last_index = h->incarnation.last_index;
-    w->voters = h->incarnation.voters;
-    w->lists_known = true;
-    for (uint32_t i = 0; i < h->member_count; i++)
-        w->lists_known &= raft_configuration_find(latest(d), h->members[i].id) != nullptr;
+    w->committed = h->incarnation.committed != 0;
+    note_departures(d, h);
     w->seen_us = now_us;
     w->seen_commit = raft_commit_index(replica_raft(d->replica));
     copy_table_note_owner(d->options.copies, h->id, h->url, &h->incarnation);
@@ -418,50 +425,24 @@ bool discovery_leader_missed(const struct discovery *d)
     return d->leader_missed >= DISCOVERY_UNREACHED && leader != 0 && discovery_address(d, leader);
 }
 
-static bool is_ahead(const struct whereabouts *w, raft_term term, raft_index index)
+static bool is_accepted_among(struct discovery *d, uint32_t flag)
 {
-    return w->last_term > term || (w->last_term == term && w->last_index > index);
-}
-
-static bool votes(const struct raft_member *m)
-{
-    return m->flags & (RAFT_VOTER | RAFT_VOTER_OLD);
-}
-
-uint64_t discovery_voters(const struct discovery *d)
-{
-    uint64_t sum = 0;
-    for (auto m = latest(d)->members; m < latest(d)->members + latest(d)->count; m++)
-        sum += votes(m) ? hash64(&m->id, sizeof(m->id), 0) : 0;
-    return sum;
-}
-
-/* A member of 0.5.0 has no run, and does not say where its log ends. */
-static bool has_told_log(const struct whereabouts *w, uint64_t now_us)
-{
-    return w->run != 0 && !w->silent && w->seen_us != 0 && now_us - w->seen_us < DISCOVERY_FRESH_US;
-}
-
-/* A change of the voters commits only on a majority of the former ones, so one of those shows it. Any learner may then
- * be a voter. A member that only a shorter log lists has been removed. */
-bool discovery_log_is_latest(struct discovery *d, raft_term term, raft_index index, uint64_t now_us)
-{
-    const struct raft *raft = replica_raft(d->replica);
-    const raft_index own = raft_last_index(raft);
-    bool voters_changed = false, learner_may_lead = false;
+    uint32_t voters = 0, others = 0, accept = 0;
     for (auto m = latest(d)->members; m < latest(d)->members + latest(d)->count; m++) {
-        if (m->id == d->options.id)
+        if (!(m->flags & flag) || whereabouts(d, m->id)->has_left)
             continue;
-        const struct whereabouts *w = whereabouts(d, m->id);
-        const bool may_lead = !has_told_log(w, now_us) || is_ahead(w, term, index);
-        const bool knows_change =
-            is_ahead(w, raft_term_at(raft, own), own) && w->voters != discovery_voters(d);
-        if ((votes(m) && may_lead) || (knows_change && !w->lists_known))
-            return false;
-        learner_may_lead |= may_lead;
-        voters_changed |= knows_change;
+        voters++;
+        if (m->id != d->options.id) {
+            others++;
+            accept += whereabouts(d, m->id)->reached && !whereabouts(d, m->id)->silent;
+        }
     }
-    return !(voters_changed && learner_may_lead);
+    return accept > voters / 2 || accept == others;
+}
+
+bool discovery_is_accepted(struct discovery *d)
+{
+    return is_accepted_among(d, RAFT_VOTER) && is_accepted_among(d, RAFT_VOTER_OLD);
 }
 
 /* ---- as a leader ---- */
@@ -573,11 +554,15 @@ static void say_loopback(struct discovery *d)
     }
 }
 
-/* A copy is known by the entries that it lacks, so each member follows the progress of all others. */
+/* A copy is known by the entries that it lacks, so each member follows the progress of all others. Until a member that has moved
+ * names a commit index, its former directory would pass for it. */
 static bool is_unseen(const struct discovery *d, const struct whereabouts *w, uint64_t now_us)
 {
-    return w->seen_us == 0 || (!w->silent && now_us > w->seen_us + DISCOVERY_SEEN_US &&
-                               raft_commit_index(replica_raft(d->replica)) > w->seen_commit);
+    if (w->seen_us == 0 || w->silent)
+        return w->seen_us == 0;
+    return (w->run != 0 && !w->committed) ||
+           (now_us > w->seen_us + DISCOVERY_SEEN_US &&
+            raft_commit_index(replica_raft(d->replica)) > w->seen_commit);
 }
 
 void discovery_poll(struct discovery *d, uint64_t now_us)

@@ -129,10 +129,8 @@ struct whereabouts {
     bool reached_there; /* it can do so at the address that this node advertises */
     unsigned unreached; /* consecutive answers in which it reports that it cannot */
     bool loopback_said;
-    bool lists_known;    /* when it last answered, it listed only members that this node knows */
-    raft_term last_term; /* of its last entry at that time */
-    raft_index last_index;
-    uint64_t voters;        /* see discovery_voters */
+    bool has_left;          /* it is in this node's configuration, but not in a later one */
+    bool committed;         /* when it last answered, it named a commit index */
     uint64_t run;           /* of the node whose Raft messages count */
     uint64_t seen_us;       /* when it last answered; 0 if it has not */
     raft_index seen_commit; /* this node's commit index at that time */
@@ -205,11 +203,7 @@ bool discovery_misdirected(const struct discovery *d, const struct discovery_que
 /* Returns true if this node hears from its leader but cannot reach it, so forwarded requests are
  * lost. */
 bool discovery_leader_missed(const struct discovery *d);
-/* Returns a hash of the ids of the voters in this node's latest configuration. */
-uint64_t discovery_voters(const struct discovery *d);
-/* Returns true if all other members that may be voters have just answered, and none has a log that is ahead of one that
- * ends so. */
-bool discovery_log_is_latest(struct discovery *d, raft_term term, raft_index index,
-                             uint64_t now_us);
+/* Returns true if the other voters that have accepted this node's claim are a majority, or all of them. */
+bool discovery_is_accepted(struct discovery *d);
 
 #endif

@@ -28,7 +28,7 @@ static void forget_leader(struct raft *r)
 
 static void forget_votes(struct raft *r)
 {
-    r->votes_granted = r->votes_refused = 0;
+    r->votes_granted = r->votes_doubted = r->votes_refused = 0;
     r->waits_for_vote = r->transferring = false;
 }
 
@@ -190,12 +190,13 @@ bool raft_election_eligible(const struct raft *r)
 
 /* ---- campaigning ---- */
 
-static void count_vote(struct raft *r, raft_id from, bool granted)
+static void count_vote(struct raft *r, raft_id from, bool granted, bool doubted)
 {
     const struct raft_configuration *c = raft_latest(r);
     for (uint32_t i = 0; i < c->count; i++) {
         if (c->members[i].id != from)
             continue;
+        r->votes_doubted |= (uint32_t)(granted && doubted) << i;
         if (granted)
             r->votes_granted |= 1u << i;
         else
@@ -226,7 +227,7 @@ static void start_pre_vote(struct raft *r)
     raft_election_reset_timer(r);
     raft_trace_add(r, TRACE_PRE_VOTE_STARTS, 0, r->term + 1, r->terms.last,
                    raft_terms_last(&r->terms), 0);
-    count_vote(r, r->options.id, true);
+    count_vote(r, r->options.id, true, r->doubted);
     if (raft_quorum_votes(r) == RAFT_VOTE_WON)
         raft_election_start(r, false);
     else
@@ -263,7 +264,7 @@ void raft_election_persisted(struct raft *r)
     if (r->state != RAFT_CANDIDATE || !r->waits_for_vote || !raft_persist_hard_durable(r))
         return;
     r->waits_for_vote = false;
-    count_vote(r, r->options.id, true);
+    count_vote(r, r->options.id, true, r->doubted);
     if (raft_quorum_votes(r) == RAFT_VOTE_WON) {
         raft_leader_start(r);
     } else {
@@ -289,7 +290,7 @@ void raft_election_tick(struct raft *r)
 {
     if (r->now_us < r->election_due_us)
         return;
-    if (r->state == RAFT_PRE_CANDIDATE)
+    if (r->state == RAFT_PRE_CANDIDATE && !r->doubted)
         raft_relay_offer(r);
     if (r->leader != 0) {
         raft_trace_add(r, TRACE_LEADER_SILENT, r->leader, r->now_us - r->contact_us, 0, 0, 0);
@@ -404,7 +405,7 @@ void raft_election_vote(struct raft *r, const struct raft_message *m)
 
 static bool tally(struct raft *r, const struct raft_message *m)
 {
-    count_vote(r, m->from, m->granted);
+    count_vote(r, m->from, m->granted, m->doubted);
     enum raft_vote_result result = raft_quorum_votes(r);
     raft_trace_add(r, TRACE_VOTE_COUNTED, m->from, m->granted, result, r->state, 0);
     if (result == RAFT_VOTE_LOST)

@@ -26,7 +26,7 @@ void raft_leader_start(struct raft *r)
     raft_trace_add(r, TRACE_LEADS, 0, r->terms.last + 1, r->commit, 0, 0);
     r->state = RAFT_LEADER;
     r->leader = r->term_leader = r->options.id;
-    r->votes_granted = r->votes_refused = 0;
+    r->votes_granted = r->votes_doubted = r->votes_refused = 0;
     r->transferring = false;
     r->noop = r->terms.last + 1;
     r->heartbeat_due_us = r->now_us + r->options.heartbeat_interval_us;

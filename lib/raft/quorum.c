@@ -51,18 +51,21 @@ uint64_t raft_quorum(const struct raft *r, enum raft_quorum_of what)
     return value;
 }
 
+/* Two majorities may have only a doubted voter in common, which may be two nodes. All voters together contain the other
+ * members of any majority. */
 static enum raft_vote_result votes_of(const struct raft *r, uint32_t flag)
 {
     const struct raft_configuration *c = raft_latest(r);
-    uint32_t voters = 0, granted = 0, refused = 0;
+    uint32_t voters = 0, granted = 0, doubted = 0, refused = 0;
     for (uint32_t i = 0; i < c->count; i++) {
         if (!(c->members[i].flags & flag))
             continue;
         voters++;
         granted += (r->votes_granted >> i) & 1;
+        doubted += (r->votes_doubted >> i) & 1;
         refused += (r->votes_refused >> i) & 1;
     }
-    if (granted > voters / 2)
+    if (granted - doubted > voters / 2 || (granted == voters && voters > 0))
         return RAFT_VOTE_WON;
     return voters - refused > voters / 2 ? RAFT_VOTE_PENDING : RAFT_VOTE_LOST;
 }

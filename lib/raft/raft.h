@@ -154,6 +154,7 @@ struct raft_message {
      * that it is in contact with that leader (§4.2.3). */
     bool transfer;
     bool granted; /* PRE_VOTE_REPLY, VOTE_REPLY, READ_INDEX_REPLY, RELAY_REPLY */
+    bool doubted; /* PRE_VOTE_REPLY, VOTE_REPLY: see RAFT_DOUBTED */
 
     raft_index prev_index; /* APPEND, RELAY */
     raft_term prev_term;
@@ -243,6 +244,9 @@ enum raft_event_type {
     /* A part of a large append has been delivered: by a leader to `peer`, or to a follower. That counts as contact, because
      * heartbeats may be lost or late on the link that the append fills. */
     RAFT_CONTACT,
+    /* If `ok` is true, another node may have acted under this node's id. This node's vote then counts only in a unanimous
+     * election, also for itself, and it relays no entries. */
+    RAFT_DOUBTED,
     RAFT_EVENT_TYPES
 };
 

@@ -169,6 +169,7 @@ struct raft {
     bool was_member;    /* a known configuration has included this node */
     bool stalled;       /* one of our writes hangs, so we do not campaign */
     bool diverged;      /* our state has diverged, so we campaign only if needed_as_leader */
+    bool doubted;       /* see RAFT_DOUBTED */
     /* While diverged, the number of election timeouts that have passed without a leader. */
     uint8_t leaderless_timeouts;
     /* This node is a learner or has diverged, but may campaign because the other members need
@@ -206,6 +207,7 @@ struct raft {
     raft_id promise_to;     /* 0 after a restart, when the promised leader is unknown */
     uint64_t contact_us;    /* when we last heard from our leader; 0: never */
     uint32_t votes_granted; /* one bit for each position in the latest configuration */
+    uint32_t votes_doubted; /* a subset of votes_granted */
     uint32_t votes_refused;
     /* After a restart with a shorter election timeout: the end of a promise that we may have made
      * with the longer one, and the last term in which we can have made it. Otherwise 0. */

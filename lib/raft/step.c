@@ -18,6 +18,7 @@ struct raft_message *raft_send(struct raft *r, enum raft_message_type type, raft
     m->to = to;
     m->term = r->term;
     m->sent_us = r->now_us;
+    m->doubted = r->doubted && (type == RAFT_PRE_VOTE_REPLY || type == RAFT_VOTE_REPLY);
     return m;
 }
 
@@ -239,6 +240,7 @@ static int dispatch(struct raft *r, const struct raft_event *event)
     case RAFT_PROBE_DISK: r->out.probe = true; return 0;
     case RAFT_COMMITTED: commit_reported(r, event->index, event->term); return 0;
     case RAFT_CONTACT: note_contact(r, event->peer); return 0;
+    case RAFT_DOUBTED: r->doubted = event->ok; return 0;
     case RAFT_EVENT_TYPES: break;
     }
     return ERR_BAD_REQUEST;

@@ -410,6 +410,15 @@ static bool abstains(struct replica *replica, uint64_t now_us)
     return now_us < replica->abstains_until_us;
 }
 
+void replica_set_doubted(struct replica *replica, bool doubted, uint64_t now_us)
+{
+    struct raft_event event = {.type = RAFT_DOUBTED, .now_us = now_us, .ok = doubted};
+    if (replica->install == INSTALL_SWITCHING || replica->doubted == doubted)
+        return;
+    replica->doubted = doubted;
+    replica_step(replica, &event, nullptr, 0);
+}
+
 /* A stall is a disk write or an apply that is outstanding for longer than an election timeout. A
  * disk that is known to be slow is allowed longer, and so is an apply that is computing: see
  * replica_write_limit_us and replica_apply_overdue_us. */

@@ -498,6 +498,8 @@ void replica_probe_disk(struct replica *replica, uint64_t now_us);
 /* Sets the disk space for the log that is retained for the receivers of snapshots. It replaces
  * options.sending_bytes_max. */
 void replica_log_space(struct replica *replica, uint64_t bytes);
+/* See RAFT_DOUBTED. The call is ignored while a snapshot replaces the log. */
+void replica_set_doubted(struct replica *replica, bool doubted, uint64_t now_us);
 /* Retains the log after `index` for as long as it fits into that space, because the receivers of
  * snapshots, from this node or from the leader, will continue from there. 0 retains nothing. */
 void replica_retain_log(struct replica *replica, raft_index index);

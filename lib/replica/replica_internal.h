@@ -389,7 +389,7 @@ struct replica {
     uint64_t fresh_us, fresh_next_us;
     raft_index fresh_next;
 
-    bool stalled, shutting_down;
+    bool stalled, doubted, shutting_down;
     /* The core was sent RAFT_STALL, either for a real stall or because this member abstains. */
     bool core_stalled;
     uint64_t stalled_us;       /* when the present stall began */

@@ -87,6 +87,32 @@ start_older_copy_in_outage() { # [FLAG…]
     [ "$http_body" = x ]
 }
 
+@test "nor does it on the strength of answers from before the write" {
+    local name
+    start_cluster 3
+    for name in node1 node2 node3; do kill_node $name; done
+    prepare_node copy
+    cp -aT "$(data_dir_of node3)" "$(data_dir_of copy)"
+    restart_node node1
+    start_node copy --node-id node3
+    wait_until "$E2E_WAIT_SECONDS" grep -q 'member moved' "$(log_of node1)"
+    pause_node copy
+    restart_node node3
+    wait_until "$E2E_WAIT_SECONDS" put_answers node3 200
+    put node3 paid x
+    kill_node node3
+    pause_node node1
+    restart_node node2
+    wait_until "$E2E_WAIT_SECONDS" says node2 leader
+    resume_node copy
+    http PUT node2 '/kv/stray?timeout=2s' --data-binary x
+    [ "$http_status" = 503 ]
+    resume_node node1
+    wait_ready node1 node2
+    http GET node2 '/kv/paid?raw'
+    [ "$http_body" = x ]
+}
+
 @test "nor does it while the member that has the write is at a new address too" {
     local list
     start_older_copy_in_outage
@@ -129,6 +155,22 @@ start_older_copy_in_outage() { # [FLAG…]
     wait_ready node1 node3
     http GET node1 '/kv/paid?raw'
     [ "$http_body" = x ]
+}
+
+@test "a copy follows no leader that alone knows of it" {
+    local name leader others=()
+    start_cluster 3 --election-timeout 2s
+    leader=$(wait_leader)
+    for name in node1 node2 node3; do [ "$name" = "$leader" ] || others+=("$name"); done
+    kill_node "${others[0]}"
+    kill_node "${others[1]}"
+    prepare_node copy
+    cp -aT "$(data_dir_of "${others[1]}")" "$(data_dir_of copy)"
+    start_node copy --node-id "${others[1]}"
+    http PUT "$leader" '/kv/stray?timeout=2s' --data-binary x
+    [ "$http_status" != 200 ]
+    restart_node "${others[0]}"
+    wait_ready copy
 }
 
 @test "raftkv-etcd: a member that loses its --initial flags has not moved" {

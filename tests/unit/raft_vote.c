@@ -428,7 +428,52 @@ static void election_step_by_step(void)
     cluster_free(c);
 }
 
+static struct cluster *doubted_core(bool doubted)
+{
+    struct cluster *c = cluster_new((struct cluster_plan){.alone = true});
+    cluster_step(c, 1, (struct raft_event){.type = RAFT_DOUBTED, .ok = doubted});
+    return c;
+}
+
+static void doubted_voter_says_so(void)
+{
+    for (int doubted = 0; doubted < 2; doubted++) {
+        struct cluster *c = doubted_core(doubted);
+        cluster_feed(c, 1, vote_from(2, 2, 1, 1));
+        REQUIRE(cluster_replied(c));
+        CHECK(cluster_replied(c)->granted);
+        CHECK_EQ(cluster_replied(c)->doubted, doubted);
+        cluster_free(c);
+    }
+}
+
+static void doubted_vote_needs_all_voters(void)
+{
+    for (raft_id doubted = 1; doubted <= 2; doubted++) {
+        struct cluster *c = doubted_core(doubted == 1);
+        cluster_become(c, 1, RAFT_PRE_CANDIDATE);
+        const raft_term term = raft_term_current(cluster_core(c, 1)) + 1;
+        for (int state = RAFT_PRE_CANDIDATE; state < RAFT_LEADER; state++) {
+            for (raft_id from = 2; from <= 3; from++) {
+                case_row("%d is doubted, state %d, reply of %d", (int)doubted, state, (int)from);
+                CHECK_EQ(raft_state(cluster_core(c, 1)), state);
+                auto type = state == RAFT_CANDIDATE ? RAFT_VOTE_REPLY : RAFT_PRE_VOTE_REPLY;
+                cluster_feed(c, 1,
+                             (struct raft_message){.type = type,
+                                                   .from = from,
+                                                   .term = term,
+                                                   .granted = true,
+                                                   .doubted = from == doubted});
+            }
+        }
+        CHECK_EQ(raft_state(cluster_core(c, 1)), RAFT_LEADER);
+        cluster_free(c);
+    }
+}
+
 static const struct test_case cases[] = {
+    {"a doubted voter says so in its reply", doubted_voter_says_so},
+    {"a doubted vote counts only if all voters agree", doubted_vote_needs_all_voters},
     {"§3.6.1 a vote goes only to a log that is at least as up-to-date", up_to_date_logs},
     {"§9.6 a pre-vote goes only to a log that is at least as up-to-date", pre_votes_the_same},
     {"§3.6.1 the end of a compacted log is the snapshot's", compacted_log_counts},
