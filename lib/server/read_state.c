@@ -11,6 +11,7 @@
 #include "lib/base/tuning.h"
 #include "lib/kv/gaps.h"
 #include "lib/kv/watch/history.h"
+#include "lib/kv/watch/join.h"
 #include "lib/net/intake.h"
 #include "lib/server/server_internal.h"
 #include "lib/store/state/kv_store.h"
@@ -147,13 +148,21 @@ static int scan_present(struct kv_read *r, struct state *state, bool *more, stru
     return code;
 }
 
+/* A watch continues a page from its version. An empty state is the same at all versions, and only the first stays valid after
+ * a join that cannot be recorded. */
+kv_version read_page_version(const struct kv_read *r, struct state *state)
+{
+    const bool is_given = r->has_at && history_point_is_version(r->at);
+    return !is_given && join_forbids_watches(state) ? STATE_FIRST_VERSION : r->seen;
+}
+
 int read_page(struct kv_read *r, struct state *state, struct err *err)
 {
     struct scan *scan = r->query;
     bool more = false;
     int code = 0;
     if (!r->continued) {
-        scan->end = (struct api_page_end){.index = r->seen};
+        scan->end = (struct api_page_end){.index = read_page_version(r, state)};
         scan->bytes = scan->slices = 0;
         buf_clear(&scan->resume);
         buf_clear(&scan->last);

@@ -405,6 +405,7 @@ int scan_check_choices(const struct api_scan *q, bool reverse, bool keys_only, s
 void read_evaluate(struct replica_request *request,
                    struct state *state); /* machine_read.evaluate */
 int read_get(struct kv_read *r, struct state *state, struct err *err);
+kv_version read_page_version(const struct kv_read *r, struct state *state);
 int read_page(struct kv_read *r, struct state *state, struct err *err);
 int read_count(struct kv_read *r, struct state *state, struct err *err);
 

@@ -56,3 +56,17 @@ serves_new_watches() {
     at b put pear 1
     serves_new_watches
 }
+
+@test "in format 6, a watch that continues the scan of an empty cluster misses nothing after a join" {
+    start_site a 1 --data-format 6
+    start_site b 1 --data-format 6
+    wait_ready a1 b1
+    curl -s -X DELETE "$(url_of b1)/kv/absent[1-40]" >/dev/null
+    position=$(curl -sf "$(url_of b1)/kv?start=p&at=now" | field '.index + 1')
+    at a put pear 1
+    move b --start m
+    curl -s -X DELETE "$(url_of a1)/kv/absent[1-40]" >/dev/null
+    at a put plum 2
+    run -0 --separate-stderr at b watch p --from "$position" --limit 1
+    assert_output --partial pear
+}

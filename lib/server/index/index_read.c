@@ -78,7 +78,7 @@ static int encode_page(struct kv_read *r, struct state *state, struct err *err)
             lookup_cursor_encode(&l->query, l->restored, slice_of(next.data, next.len),
                                  slice_of(version, l->keeps_version ? sizeof(version) : 0), &text);
     const struct api_page_end end = {.next = text.len > 0 ? (const char *)text.data : nullptr,
-                                     .index = r->seen,
+                                     .index = read_page_version(r, state),
                                      .rows = l->rows};
     code = code ? code : r->encoder->page_end(&end, &r->body);
     l->query.row_cursor = nullptr;
