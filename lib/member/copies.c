@@ -18,10 +18,21 @@ static constexpr uint32_t ask_ms = 2000;         /* as for a claim of discovery 
 static constexpr uint64_t claim_us = 3'000'000;  /* how often a copy repeats its claim */
 static constexpr uint64_t store_us = 10'000'000; /* how often the members' progress is stored */
 
+/* The latest leader that has called this node in its doubt. */
+struct caller {
+    raft_term term;
+    uint64_t since_us;
+    bool has_appended;
+    raft_index commit; /* in its first append */
+};
+
 struct copies {
     struct member *member;
     struct members_file *file;
     struct copy_table table;
+    struct caller caller;
+    raft_term
+        vote_term; /* of the latest request for its vote; a vote on the disk may be the original's */
     bool held, stopped;
     bool moved;        /* the file does not have this node's address yet */
     bool doubts;       /* nothing shows yet that this directory is the member's */
@@ -134,11 +145,11 @@ void copies_objected(struct member *me, const struct hello *h)
 
 /* ---- this node may be a copy ---- */
 
-/* The code changes with the address and the log, so an option that stays in a file does nothing later. */
+/* The code changes with the address and with the log that has come there, so an option that stays in a file does nothing later. */
 static const char *vote_code(const struct copies *c, char out[HEX64_BYTES])
 {
-    const char *url = c->member->options.advertise;
-    return hex64(hash64(url, strlen(url), c->table.own.arrived + c->member->id), out);
+    const uint64_t numbers[] = {c->table.arrived_at, c->table.own.arrived};
+    return hex64(hash64(numbers, sizeof(numbers), c->member->id), out);
 }
 
 static bool may_vote(const struct copies *c)
@@ -164,23 +175,59 @@ static void say_doubt(struct copies *c)
 
 bool copies_doubt(struct member *me)
 {
-    struct copies *c = me->copies;
-    c->doubts = c->doubts && !member_leader(me);
-    return c->doubts;
+    return me->copies->doubts && !member_leader(me);
 }
 
-static void tell_replica(struct member *me)
+static raft_index durable_commit(const struct raft *raft)
 {
-    replica_set_doubted(me->replica, copies_doubt(me), clock_now_us());
+    return MIN(raft_commit_index(raft), raft_durable_index(raft));
 }
 
-/* A candidate of 0.5.0 would count the vote in full. A leader's message would end the doubt, although that leader may be the
- * only member that knows of this node. */
+/* A new leader may not know the commit index, but all earlier commits precede its own entries. */
+static bool has_caught_up(const struct copies *c)
+{
+    const struct raft *raft = replica_raft(c->member->replica);
+    const raft_term term = raft_term_current(raft);
+    return raft_leader_ready(raft) || (c->caller.term == term && c->caller.has_appended &&
+                                       durable_commit(raft) >= c->caller.commit &&
+                                       raft_term_at(raft, durable_commit(raft)) == term);
+}
+
+static void review_doubt(struct copies *c, uint64_t now_us)
+{
+    c->doubts = c->doubts && !has_caught_up(c);
+    replica_set_doubted(c->member->replica, c->doubts, now_us);
+}
+
+/* A leader may be the only member that knows of this node. It then steps down within an election timeout. */
+static bool may_follow(struct copies *c, const struct raft_message *m, uint64_t now_us)
+{
+    const struct raft *raft = replica_raft(c->member->replica);
+    const uint64_t wait_us = 2 * UINT64_C(1000) * c->member->options.election_timeout_ms;
+    if (m->term > c->caller.term)
+        c->caller = (struct caller){.term = m->term, .since_us = now_us};
+    const bool has_voted =
+        c->vote_term == m->term && raft_term_current(raft) == m->term && raft_vote(raft) == m->from;
+    if (m->term < c->caller.term || (!has_voted && now_us < c->caller.since_us + wait_us))
+        return false;
+    if (m->type == RAFT_APPEND && !c->caller.has_appended) {
+        c->caller.has_appended = true;
+        c->caller.commit = m->commit;
+    }
+    return true;
+}
+
+/* A candidate of 0.5.0 would count the vote in full. */
 bool copies_bar(struct member *me, const struct raft_message *m, const char *run)
 {
-    const bool elects = m->type == RAFT_PRE_VOTE || m->type == RAFT_VOTE || m->type == RAFT_RELAY;
-    tell_replica(me);
-    return copies_doubt(me) && (elects ? !run : !discovery_is_accepted(&me->discovery));
+    const uint64_t now_us = clock_now_us();
+    review_doubt(me->copies, now_us);
+    if (m->type == RAFT_VOTE)
+        me->copies->vote_term = m->term;
+    if (!me->copies->doubts || m->type == RAFT_RELAY || m->type == RAFT_READ_INDEX)
+        return false;
+    return m->type == RAFT_PRE_VOTE || m->type == RAFT_VOTE ? !run
+                                                            : !may_follow(me->copies, m, now_us);
 }
 
 /* ---- asking ---- */
@@ -218,7 +265,7 @@ static void resume_if_clear(struct copies *c)
     if (member_resume(c->member, &err) != 0)
         member_give_up(c->member, &err);
     else
-        tell_replica(c->member);
+        review_doubt(c, clock_now_us());
 }
 
 static void answered(void *question, const struct http_result *result)
@@ -257,11 +304,10 @@ static void ask_members(struct copies *c)
 static void follow_replica(struct copies *c, uint64_t now_us)
 {
     struct member *me = c->member;
-    tell_replica(me);
-    if (member_leader(me)) {
-        c->seeks_itself = false;
+    review_doubt(c, now_us);
+    c->seeks_itself &= !member_leader(me);
+    if (member_leader(me) && !c->doubts)
         snprintf(c->table.home, sizeof(c->table.home), "%s", me->options.advertise);
-    }
     if (c->seeks_itself && c->asked == 0) {
         const struct member_address *logged = member_address_of(me, me->id);
         ask(c, c->table.home);
@@ -339,8 +385,10 @@ void copies_start(struct member *me)
     else
         logged = nullptr;
     t->own.run = run;
-    if (strcmp(t->home, me->options.advertise) != 0)
+    const uint64_t here = hash64(me->options.advertise, strlen(me->options.advertise), 0);
+    if (t->arrived_at != here)
         t->own.arrived = last;
+    t->arrived_at = here;
     if (!t->home[0])
         snprintf(t->home, sizeof(t->home), "%s", logged ? logged->url : me->options.advertise);
     take_decision(c, last);
@@ -367,10 +415,8 @@ struct copy_table *copies_table(const struct member *me)
 const char *copies_incarnation(const struct member *me, char out[INCARNATION_BYTES])
 {
     struct incarnation own = me->copies->table.own;
-    if (me->replica && !me->copies->moved) {
-        const struct raft *raft = replica_raft(me->replica);
-        own.committed = MIN(raft_commit_index(raft), raft_durable_index(raft));
-    }
+    if (me->replica && !me->copies->moved)
+        own.committed = durable_commit(replica_raft(me->replica));
     return incarnation_encode(&own, out);
 }
 

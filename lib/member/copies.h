@@ -1,7 +1,7 @@
 /*
  * Keeps a node out of its cluster if it runs on a copy of a member's data directory; lib/policy/README.md has the rules.
  * A node that is held has no replica, and refuses clients, Raft messages and hellos. One that takes part at another address
- * is cautious in elections until it has a leader.
+ * is in doubt until it has caught up with a leader.
  *
  *     start at another address --> held while it asks the members --> nobody objects: it takes part
  *                                            |                                   |
@@ -28,7 +28,7 @@ void copies_close(struct copies *c);
 void copies_free(struct copies *c);
 
 bool copies_hold(const struct member *me);
-/* Returns whether the node may be an older copy. copies_why_held() then says so. */
+/* Returns whether the node has no leader, and may be an older copy. copies_why_held() then says so. */
 bool copies_doubt(struct member *me);
 /* Returns whether a node in doubt must refuse this request. `run` is NULL if the sender runs release 0.5.0. */
 bool copies_bar(struct member *me, const struct raft_message *m, const char *run);

@@ -159,7 +159,7 @@ void copy_table_encode(const struct copy_table *t, struct digest cluster, raft_i
                        struct buf *out)
 {
     append_line(out, cluster.hi, self, t->own.arrived, t->own.decided_ms, t->home);
-    append_line(out, cluster.lo, self, 0, t->own.code, t->original);
+    append_line(out, cluster.lo, self, t->arrived_at, t->own.code, t->original);
     for (auto r = t->records; r < t->records + COPY_RECORDS; r++)
         if (r->kind == COPY_OWNER || r->kind == COPY_BARRED)
             append_line(out, r->kind, r->id, r->committed, r->decided_ms, r->url);
@@ -186,6 +186,7 @@ void copy_table_decode(const char *text, struct digest cluster, raft_id self, st
         return;
     t->own = (struct incarnation){
         .arrived = home.committed, .decided_ms = home.decided_ms, .code = original.decided_ms};
+    t->arrived_at = original.committed;
     memcpy(t->home, home.url, sizeof(t->home));
     memcpy(t->original, original.url, sizeof(t->original));
     for (size_t i = 0; i < COPY_RECORDS && read_line(&text, &kind, &r); i++) {

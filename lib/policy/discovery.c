@@ -126,26 +126,12 @@ static void found(struct discovery *d, raft_id id, const char *url, bool own_wor
     d->addresses_due = true;
 }
 
-/* A member that has committed more than this node's configuration knows who has left it. */
-static void note_departures(struct discovery *d, const struct discovery_hello *h)
-{
-    if (h->incarnation.committed <= latest(d)->index)
-        return;
-    for (auto m = latest(d)->members; m < latest(d)->members + latest(d)->count; m++) {
-        bool listed = false;
-        for (uint32_t i = 0; i < h->member_count; i++)
-            listed |= h->members[i].id == m->id;
-        whereabouts(d, m->id)->has_left |= !listed;
-    }
-}
-
 /* Records that this node is the member. */
 static void note_owner(struct discovery *d, const struct discovery_hello *h, uint64_t now_us)
 {
     struct whereabouts *w = whereabouts(d, h->id);
     w->run = h->incarnation.run;
     w->committed = h->incarnation.committed != 0;
-    note_departures(d, h);
     w->seen_us = now_us;
     w->seen_commit = raft_commit_index(replica_raft(d->replica));
     copy_table_note_owner(d->options.copies, h->id, h->url, &h->incarnation);
@@ -423,26 +409,6 @@ bool discovery_leader_missed(const struct discovery *d)
 {
     raft_id leader = raft_leader(replica_raft(d->replica));
     return d->leader_missed >= DISCOVERY_UNREACHED && leader != 0 && discovery_address(d, leader);
-}
-
-static bool is_accepted_among(struct discovery *d, uint32_t flag)
-{
-    uint32_t voters = 0, others = 0, accept = 0;
-    for (auto m = latest(d)->members; m < latest(d)->members + latest(d)->count; m++) {
-        if (!(m->flags & flag) || whereabouts(d, m->id)->has_left)
-            continue;
-        voters++;
-        if (m->id != d->options.id) {
-            others++;
-            accept += whereabouts(d, m->id)->reached && !whereabouts(d, m->id)->silent;
-        }
-    }
-    return accept > voters / 2 || accept == others;
-}
-
-bool discovery_is_accepted(struct discovery *d)
-{
-    return is_accepted_among(d, RAFT_VOTER) && is_accepted_among(d, RAFT_VOTER_OLD);
 }
 
 /* ---- as a leader ---- */

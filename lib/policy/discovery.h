@@ -129,7 +129,6 @@ struct whereabouts {
     bool reached_there; /* it can do so at the address that this node advertises */
     unsigned unreached; /* consecutive answers in which it reports that it cannot */
     bool loopback_said;
-    bool has_left;          /* it is in this node's configuration, but not in a later one */
     bool committed;         /* when it last answered, it named a commit index */
     uint64_t run;           /* of the node whose Raft messages count */
     uint64_t seen_us;       /* when it last answered; 0 if it has not */
@@ -203,7 +202,5 @@ bool discovery_misdirected(const struct discovery *d, const struct discovery_que
 /* Returns true if this node hears from its leader but cannot reach it, so forwarded requests are
  * lost. */
 bool discovery_leader_missed(const struct discovery *d);
-/* Returns true if the other voters that have accepted this node's claim are a majority, or all of them. */
-bool discovery_is_accepted(struct discovery *d);
 
 #endif

@@ -157,6 +157,20 @@ start_older_copy_in_outage() { # [FLAG…]
     [ "$http_body" = x ]
 }
 
+@test "nor does it if its first leader is lost before it has passed on the write" {
+    start_older_copy_in_outage --enable-faults
+    restart_node node1 --election-timeout 1s
+    wait_until "$E2E_WAIT_SECONDS" says node1 leader
+    post node1 /faults '{"kind":"delay","peer":"*","delay_ms":300}'
+    wait_until "$E2E_WAIT_SECONDS" grep -q leader=node1 "$(log_of copy)"
+    kill_node node1
+    http PUT node2 '/kv/stray?timeout=2s' --data-binary x
+    restart_node node1
+    wait_ready node1 node2
+    http GET node2 '/kv/paid?raw'
+    [ "$http_body" = x ]
+}
+
 @test "a copy follows no leader that alone knows of it" {
     local name leader others=()
     start_cluster 3 --election-timeout 2s
@@ -166,7 +180,7 @@ start_older_copy_in_outage() { # [FLAG…]
     kill_node "${others[1]}"
     prepare_node copy
     cp -aT "$(data_dir_of "${others[1]}")" "$(data_dir_of copy)"
-    start_node copy --node-id "${others[1]}"
+    start_node copy --node-id "${others[1]}" --election-timeout 2s
     http PUT "$leader" '/kv/stray?timeout=2s' --data-binary x
     [ "$http_status" != 200 ]
     restart_node "${others[0]}"
