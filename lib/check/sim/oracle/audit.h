@@ -31,8 +31,9 @@ struct ledger_reservation {
 };
 
 struct ledger_peer {
-    uint64_t wire_bytes; /* the payload of the appends in flight */
-    uint64_t empty_us;   /* when an append last began while none was in flight */
+    uint64_t wire_bytes;  /* the payload of the appends in flight */
+    uint64_t empty_us;    /* when an append last began while none was in flight */
+    uint64_t quickest_us; /* the shortest round trip of a heartbeat */
     uint64_t late_us; /* since when all heartbeats were late, so that appends may travel singly */
     /* unanswered appends to this peer: all, and those of the newest stream */
     uint32_t wire, in_stream;

@@ -4,7 +4,8 @@
 enum {
     AUDIT_LOW_TIMEOUTS = 20, /* election timeouts between two transfers for lack of disk space */
     AUDIT_FULL_US = 2000000, /* a window that has not been empty for so long may be drained */
-    AUDIT_PROMPT_US = 50000, /* a heartbeat that returns so soon confirms the distance */
+    AUDIT_PROMPT_US =
+        50000, /* a heartbeat that is at most so much later than the quickest confirms the distance */
 };
 
 /* ---- outgoing messages ---- */
@@ -90,6 +91,15 @@ static bool may_be_held(const struct ledger_peer *p)
            (p->refuses && p->space != PEER_SPACE && (p->pause_end_us > 0 || p->in_stream > 0));
 }
 
+static void note_echo(struct ledger_peer *p, uint64_t took_us, uint64_t now_us)
+{
+    p->quickest_us = p->quickest_us == 0 ? took_us : sim_min(p->quickest_us, took_us);
+    if (took_us <= p->quickest_us + AUDIT_PROMPT_US)
+        p->late_us = 0;
+    else if (p->late_us == 0)
+        p->late_us = now_us;
+}
+
 void audit_settled(struct sim_node *n, const struct sim_exchange *x, bool replied)
 {
     struct ledger_peer *p = &n->ledger.peers[x->to];
@@ -107,10 +117,8 @@ void audit_settled(struct sim_node *n, const struct sim_exchange *x, bool replie
         p->condition = x->condition;
         n->ledger.lack_heard |= x->space != PEER_SPACE;
     }
-    if (replied && x->type == RAFT_HEARTBEAT && sim_clock(n) <= x->asked.sent_us + AUDIT_PROMPT_US)
-        p->late_us = 0;
-    else if (replied && x->type == RAFT_HEARTBEAT && p->late_us == 0)
-        p->late_us = sim_clock(n);
+    if (replied && x->type == RAFT_HEARTBEAT)
+        note_echo(p, sim_clock(n) - x->asked.sent_us, sim_clock(n));
     if (x->type != RAFT_APPEND)
         return;
     p->wire--;
