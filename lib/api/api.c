@@ -60,7 +60,16 @@ bool api_client_valid(struct slice client)
 
 void api_finish(struct api_call *call, struct api_response *response)
 {
-    call->finish(call->server, call, response);
+    if (call->refused_outcome != OUTCOME_UNKNOWN || !response->error) {
+        call->finish(call->server, call, response);
+        return;
+    }
+    struct api_error e = *response->error;
+    struct api_response unknown = *response;
+    e.outcome = OUTCOME_UNKNOWN;
+    e.retryable = false;
+    unknown.error = &e;
+    call->finish(call->server, call, &unknown);
 }
 
 void api_finish_error(struct api_call *call, const struct api_error *e)

@@ -428,7 +428,7 @@ struct api_call {
     const struct api_row_encoder *rows; /* for get and scan */
 
     /* Set by the server, which sees each response before the responder does. */
-    enum outcome refused_outcome; /* the outcome to report if the call is refused without effect */
+    enum outcome refused_outcome; /* of a refusal; unknown once an attempt may have taken effect */
     bool decoded;                 /* the request has its arguments; see server_reject */
     bool routed;                  /* the router of shards has taken it over */
     api_finisher *finish;

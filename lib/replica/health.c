@@ -6,6 +6,7 @@
  */
 #include <sys/param.h>
 
+#include "lib/kv/lease/lease.h"
 #include "lib/replica/hand_over.h"
 #include "lib/replica/replica_internal.h"
 
@@ -261,7 +262,8 @@ static uint64_t commit_limit_us(const struct replica *replica)
     return timeouts * replica->options.raft.election_timeout_us;
 }
 
-/* A renewal is answered once it is committed, on this member's disk, and applied. replica_apply_busy covers a long apply. */
+/* A renewal is answered once it is committed, on this member's disk, and applied. replica_apply_busy covers a long apply.
+ * The holder of the shortest lease must have time left for its next renewal. */
 uint64_t replica_renewals_stop_us(const struct replica *replica)
 {
     if (replica->seen_state != RAFT_LEADER)
@@ -275,7 +277,8 @@ uint64_t replica_renewals_stop_us(const struct replica *replica)
     uint64_t since_us = replica->commit_waits_us > 0 ? replica->commit_waits_us : UINT64_MAX;
     if (replica->persist_done < replica->persist_issued && !replica_only_probes(replica))
         since_us = MIN(since_us, replica->persist_since_us);
-    return since_us == UINT64_MAX ? since_us : since_us + commit_limit_us(replica);
+    const uint64_t limit_us = MIN(commit_limit_us(replica), LEASE_TTL_MIN_MS * 1000 / 2);
+    return since_us == UINT64_MAX ? since_us : since_us + limit_us;
 }
 
 /* Followers learn only from this that their leader refuses writes. Every lasting refusal in

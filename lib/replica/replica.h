@@ -71,6 +71,7 @@ struct replica_request {
      * sets it. A put is plain only if the map still has that revision. */
     uint64_t served_revision;
     bool plain;       /* write: it is a plain put, whose result is just its index and timestamp */
+    bool renews;      /* write: it renews a lease, and so may be repeated */
     uint64_t wall_ms; /* write: that timestamp */
     raft_index index; /* write: the index of its entry; read: the index for which it waits */
     raft_index read_index; /* read: the one that it has obtained, or 0 */

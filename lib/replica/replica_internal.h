@@ -390,6 +390,8 @@ struct replica {
     raft_index fresh_next;
 
     bool stalled, doubted, shutting_down;
+    bool
+        may_hold_renewals; /* one has been proposed since replica_writes_release_renewals has last looked */
     /* The core was sent RAFT_STALL, either for a real stall or because this member abstains. */
     bool core_stalled;
     uint64_t stalled_us;       /* when the present stall began */
@@ -524,6 +526,7 @@ void replica_writes_refuse(struct replica *replica, struct replica_list *batch, 
 void replica_writes_committed(struct replica *replica, raft_index up_to);
 /* Answers the writes that were proposed at the index of an entry that has been applied. */
 void replica_writes_resolve(struct replica *replica, const struct replica_applied_entry *e);
+void replica_writes_release_renewals(struct replica *replica);
 /* Answers the writes that an installed snapshot covers, with the outcome unknown. */
 void replica_writes_superseded(struct replica *replica, raft_index up_to);
 

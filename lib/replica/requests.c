@@ -148,6 +148,7 @@ void replica_requests_turn(struct replica *replica, uint64_t now_us)
         return;
     }
     replica_writes_propose(replica, now_us);
+    replica_writes_release_renewals(replica);
     if (now_us >= replica->later_us)
         TAILQ_CONCAT(&replica->read_lists[READS_BY_INDEX], &replica->read_lists[READS_LATER], link);
     for (int i = READS_BY_INDEX; i <= READS_BY_READ_LEASE; i++)

@@ -4,6 +4,7 @@
  *   BATCHED --proposed--> APPLYING --applied, same term--> its result
  *      |                     |------applied, another term--> not applied: another entry was
  *      |                     |                               committed at its index
+ *      |                     |------a renewal, on a stalled former leader--> outcome unknown
  *      |                     |------deadline, snapshot or shutdown--> outcome unknown
  *      |                     '------a plain put is committed--> its index and timestamp
  *      '--refused by the core--> not applied
@@ -315,7 +316,9 @@ void replica_write_request(struct replica *replica, struct replica_request *r,
     replica->pending_peaks[0] = MAX(replica->pending_peaks[0], replica->pending_writes);
     replica->pending_bytes += r->entry->size;
     replica->pending_footprint += entry_footprint(command_weight(r->entry));
-    if (command_need(command) != COMMAND_RENEWS)
+    r->renews = command_need(command) == COMMAND_RENEWS;
+    replica->may_hold_renewals |= r->renews;
+    if (!r->renews)
         replica_admission_paced(replica, entry_footprint(command_weight(r->entry)), now_us);
     replica->rules_batched |= changes_rules(command);
     TAILQ_INSERT_TAIL(&replica->write_batch, r, link);
@@ -517,6 +520,30 @@ void replica_writes_superseded(struct replica *replica, raft_index up_to)
         replica_answer_error(replica, r, ERR_TIMEOUT, OUTCOME_UNKNOWN,
                              "this node lost leadership and then installed a snapshot, so it "
                              "cannot tell whether the write took effect");
+    }
+}
+
+/* A stalled member applies nothing, while the leases run on under its successor. */
+void replica_writes_release_renewals(struct replica *replica)
+{
+    struct replica_list released = TAILQ_HEAD_INITIALIZER(released);
+    struct replica_request *r, *next;
+    if (!replica->stalled || !replica->may_hold_renewals || raft_leader(replica->raft) == 0 ||
+        raft_state(replica->raft) == RAFT_LEADER)
+        return;
+    replica->may_hold_renewals = false;
+    for (r = RB_MIN(replica_index_tree, &replica->writes); r; r = next) {
+        next = RB_NEXT(replica_index_tree, &replica->writes, r);
+        if (r->renews) {
+            RB_REMOVE(replica_index_tree, &replica->writes, r);
+            TAILQ_INSERT_TAIL(&released, r, link);
+        }
+    }
+    while ((r = TAILQ_FIRST(&released)) != nullptr) {
+        TAILQ_REMOVE(&released, r, link);
+        replica_answer_error(replica, r, ERR_NO_LEADER, OUTCOME_UNKNOWN,
+                             "this node lost leadership while its disk was not responding; the "
+                             "renewal may still take effect");
     }
 }
 

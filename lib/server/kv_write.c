@@ -107,13 +107,22 @@ void kv_write_refuse(struct server *s, struct api_call *call, int code, const ch
     server_fail_here(s, call, &e);
 }
 
+bool kv_write_may_repeat(const struct kv_write *w, const struct api_error *e)
+{
+    if (e->outcome == OUTCOME_NOT_APPLIED)
+        return true;
+    if (w->need != COMMAND_RENEWS || e->code != ERR_NO_LEADER)
+        return false;
+    w->call->refused_outcome = OUTCOME_UNKNOWN;
+    return true;
+}
+
 /* In a sharded store, the node that has the client waits for a move. */
 void kv_write_failed(struct server *s, const struct kv_write *w, const struct api_error *e)
 {
     const bool passes = e->code == ERR_NO_LEADER || e->code == ERR_OVERLOADED ||
                         (e->code == ERR_MOVING && server_shards(s)->revision == 0);
-    if (!passes || e->outcome != OUTCOME_NOT_APPLIED ||
-        !write_queue_defer(s->write_queue, w, false))
+    if (!passes || !kv_write_may_repeat(w, e) || !write_queue_defer(s->write_queue, w, false))
         server_fail_here(s, w->call, e);
 }
 

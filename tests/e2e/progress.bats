@@ -38,6 +38,18 @@ resident_mib() { # NODE
     wait_until "$E2E_WAIT_SECONDS" health_says "$(leader)" '.status == "ok"'
 }
 
+@test "a renewal that waits for the leader's hung disk goes on to the successor" {
+    local lead lease
+    start_cluster 3 --enable-faults
+    lead=$(leader)
+    http PUT "$lead" '/kv/lock?ttl=60s' --data-binary me
+    lease=$(field .lease <<<"$http_body")
+    stall "$lead"
+    http POST "$lead" "/leases/$lease/renew?timeout=10s"
+    replied 200
+    other_leads "$lead"
+}
+
 @test "a single node with a full write buffer is not writable" {
     start_cluster 1 --enable-faults --write-buffer 8MiB --max-value-size 5MiB
     stall node1 kv.db

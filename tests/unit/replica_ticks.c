@@ -408,16 +408,19 @@ static void time_waits_for_renewals(void)
         {"all disks are full", fill_all_disks},
         {"the write buffer is full", fill_write_buffer},
     };
-    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
-        case_row("%s", rows[i].name);
-        struct rig *r = led(rig_options());
+    for (size_t i = 0; i < 2 * sizeof(rows) / sizeof(rows[0]); i++) {
+        case_row("%s, %s election timeout", rows[i / 2].name, i % 2 ? "long" : "short");
+        struct replica_options options = rig_options();
+        if (i % 2)
+            options.raft.election_timeout_us = 2 * SECOND;
+        struct rig *r = led(options);
         const raft_term term = raft_term_current(rig_core(r, 1));
         run(r, 1, "grant ttl=2000");
-        rows[i].obstacle(r, true);
+        rows[i / 2].obstacle(r, true);
         submit(r, 1, "renew lease=3");
         rig_run(r, 5 * SECOND / 2);
         CHECK(replica_wake_us(rig_replica(r, 1)) > r->now_us);
-        rows[i].obstacle(r, false);
+        rows[i / 2].obstacle(r, false);
         rig_run(r, SECOND / 2);
         REQUIRE(raft_term_current(rig_core(r, 1)) == term);
         CHECK_EQ(run(r, 1, "renew lease=3").status, 0);

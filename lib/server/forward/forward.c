@@ -42,7 +42,7 @@ static struct forward_view view_of(const struct server *s, uint64_t now_us)
 
 /* ---- ending the call ---- */
 
-/* Ends a write's attempt. Returns true if the write waits for another, because it has had no effect and a leader is expected. */
+/* Ends a write's attempt. Returns true if the write waits for another, because it may be repeated and a leader is expected. */
 static bool takes_back(struct forward *f, const struct api_response *response,
                        const struct api_error *e)
 {
@@ -50,9 +50,9 @@ static bool takes_back(struct forward *f, const struct api_response *response,
     if (!f->write.call)
         return false;
     write_limits_forward_ends(s->write_limits, &f->write, &f->flight, response);
-    return e && e->outcome == OUTCOME_NOT_APPLIED &&
-           (e->code == ERR_NO_LEADER || e->code == ERR_SHUTTING_DOWN) &&
-           member_replica(s->member) && write_limits_miss_leader(s->write_limits, clock_now_us()) &&
+    return e && (e->code == ERR_NO_LEADER || e->code == ERR_SHUTTING_DOWN) &&
+           kv_write_may_repeat(&f->write, e) && member_replica(s->member) &&
+           write_limits_miss_leader(s->write_limits, clock_now_us()) &&
            write_queue_defer(s->write_queue, &f->write, false);
 }
 

@@ -48,15 +48,14 @@ static void propose_each(struct server *s, struct group *g)
         propose_call(s, g->calls[i], g->earliest_us);
 }
 
-/* Returns whether the group has had no effect, for a reason that need not hold for each of its renewals. Unlike the group,
+/* Returns whether the group has failed for a reason that need not hold for each of its renewals. Unlike the group,
  * they can follow the leadership to another member. */
 static bool splits(const struct api_response *r)
 {
     if (!r->error)
         return r->written->status != 0;
     return r->error->code == ERR_WRONG_SHARD || r->error->code == ERR_CROSS_SHARD ||
-           r->error->code == ERR_MOVING ||
-           (r->error->code == ERR_NO_LEADER && r->error->outcome == OUTCOME_NOT_APPLIED);
+           r->error->code == ERR_MOVING || r->error->code == ERR_NO_LEADER;
 }
 
 static void answer_each(struct server *s, struct group *g, const struct api_response *response)
@@ -77,6 +76,9 @@ static void ended(void *server, struct api_call *inner, struct api_response *res
     struct group *g = (struct group *)inner;
     if ((response->error ? response->error->code : response->written->status) == ERR_MOVING)
         ((struct server *)server)->groups->alone_until_us = clock_now_us() + MOVE_US;
+    if (response->error && response->error->outcome == OUTCOME_UNKNOWN)
+        for (unsigned i = 0; i < g->count; i++)
+            g->calls[i]->refused_outcome = OUTCOME_UNKNOWN;
     if (splits(response))
         propose_each(server, g);
     else

@@ -48,6 +48,9 @@ struct kv_write kv_write_of(struct api_call *call, uint64_t deadline_us);
 void kv_write_resume(struct server *s, const struct kv_write *w, enum write_stage stage);
 /* Defers a write that has failed, if it has had no effect and the cause may pass in time. Otherwise it ends the call. */
 void kv_write_failed(struct server *s, const struct kv_write *w, const struct api_error *e);
+/* Returns whether the write has had no effect, or is a renewal that has lost its leader. The outcome of any later failure of the
+ * latter is unknown. */
+bool kv_write_may_repeat(const struct kv_write *w, const struct api_error *e);
 
 /* ---- write_queue.c ---- */
 

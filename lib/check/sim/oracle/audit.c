@@ -3,6 +3,7 @@
 
 #include "lib/base/check.h"
 #include "lib/check/sim/sim_internal.h"
+#include "lib/kv/lease/lease.h"
 
 void audit_start(struct sim_node *n)
 {
@@ -104,7 +105,8 @@ static uint64_t stood_us(const struct sim_node *n)
     return n->ledger.stood_us + sim_clock(n) - sim_min(n->ledger.stands_us, sim_clock(n));
 }
 
-/* Cluster time may stand still while renewals are refused, or have had to wait for two election timeouts. */
+/* Cluster time may stand still while renewals are refused, or have had to wait for two election timeouts or half of the
+ * shortest TTL. */
 void audit_standstill(struct sim_node *n)
 {
     const struct raft *r = replica_raft(n->replica);
@@ -123,10 +125,11 @@ void audit_standstill(struct sim_node *n)
     const uint64_t since_us =
         sim_min(l->commit_waits_us,
                 n->witness.durable < n->witness.issued ? n->witness.write_us : UINT64_MAX);
+    const uint64_t patience_us = sim_min(2 * n->election_us, LEASE_TTL_MIN_MS * 1000 / 2);
     if (refuses)
         l->stands_us = sim_min(l->stands_us, now_us);
     else if (since_us != UINT64_MAX)
-        l->stands_us = sim_min(l->stands_us, sim_max(since_us + 2 * n->election_us, now_us));
+        l->stands_us = sim_min(l->stands_us, sim_max(since_us + patience_us, now_us));
 }
 
 /* Cluster time must otherwise continue from that of the applied entries, at the rate of the leader's clock. */
@@ -187,11 +190,14 @@ static void check_write_answer(const struct sim_node *n, const struct sim_op *op
         SIM_MUST(n, hopeless,
                  "reports not_applied for a write that is committed or may still commit");
     } else {
-        SIM_MUST(
-            n,
-            a->outcome == OUTCOME_UNKNOWN && r->index > 0 &&
-                (n->dying || sim_clock(n) >= r->deadline_us || r->index <= n->install_cut.index),
-            "reports an unknown outcome for a write without a reason");
+        const bool is_released = sim_need(&n->sim->model.records[op->record]) == COMMAND_RENEWS &&
+                                 replica_stalled(n->replica) &&
+                                 raft_state(replica_raft(n->replica)) != RAFT_LEADER;
+        SIM_MUST(n,
+                 a->outcome == OUTCOME_UNKNOWN && r->index > 0 &&
+                     (n->dying || is_released || sim_clock(n) >= r->deadline_us ||
+                      r->index <= n->install_cut.index),
+                 "reports an unknown outcome for a write without a reason");
     }
     SIM_MUST(n, a->code == 0 || a->retryable == (a->outcome == OUTCOME_NOT_APPLIED),
              "sets the wrong retryable flag on a failed write");
@@ -387,6 +393,11 @@ static void check_renewal(const struct sim_node *n, const struct replica_request
                      r->index <= sim_min(raft_commit_index(core), raft_durable_index(core));
     SIM_MUST(n, r->state != REPLICA_BATCHED || wake_us <= sim_clock(n) + n->options.batch_delay_us,
              "holds back the renewal of a lease");
+    SIM_MUST(n,
+             r->state != REPLICA_APPLYING || !replica_stalled(n->replica) ||
+                 replica_installing(n->replica) || raft_leader(core) == 0 ||
+                 raft_state(core) == RAFT_LEADER,
+             "keeps a renewal during a stall, although another member leads");
     SIM_MUST(n,
              !may_apply || !n->ledger.has_leases || n->ledger.applied < n->handed ||
                  n->disk.read_count > 0,
