@@ -7,6 +7,7 @@
  */
 #include "lib/bench/channel_internal.h"
 
+#include <bsd/string.h>
 #include <curl/curl.h>
 #include <errno.h>
 #include <stdio.h>
@@ -14,6 +15,7 @@
 #include <string.h>
 #include <strings.h>
 #include <sys/epoll.h>
+#include <sys/param.h>
 #include <sys/socket.h>
 #include <time.h>
 #include <unistd.h>
@@ -22,6 +24,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/hash.h"
 #include "lib/base/mem.h"
+#include "lib/bench/lane_internal.h"
 #include "lib/net/http/curl_setup.h"
 #include "lib/net/http/curl_tls.h"
 #include "lib/net/url.h"
@@ -29,10 +32,12 @@
 enum {
     EVENTS = 256,          /* events per call to epoll */
     CONNECT_MS_MAX = 2000, /* connect timeout, within the request's timeout */
+    HEAD_BYTES_MAX = 1 << 20,
     REPLY_BYTES_MAX = 64 << 20,
 };
 
 struct channel_call {
+    struct lane_call plain; /* must be the first field */
     struct channel *channel;
     struct channel_call *next; /* list of all calls */
     CURL *easy;
@@ -61,6 +66,7 @@ struct watch {
 
 struct channel {
     CURLM *multi;
+    struct lane *lane;
     struct channel_options options;
     int epoll;
     struct watch *watches; /* indexed by descriptor */
@@ -107,7 +113,7 @@ static int on_close(void *channel, curl_socket_t fd)
 static int set_events(struct channel *c, int fd, uint32_t events)
 {
     struct watch *w = watch_of(c, fd);
-    struct epoll_event e = {.events = events, .data.fd = fd};
+    struct epoll_event e = {.events = events, .data.u64 = (uint64_t)fd};
     if (w->events == events)
         return 0;
     int op = events == 0 ? EPOLL_CTL_DEL : w->events == 0 ? EPOLL_CTL_ADD : EPOLL_CTL_MOD;
@@ -141,7 +147,9 @@ static int on_timeout(CURLM *, long timeout_ms, void *channel)
 
 static void act_on(struct channel *c, const struct epoll_event *e)
 {
-    int fd = e->data.fd, running;
+    if (lane_act_on(c->lane, e->data.u64, e->events))
+        return;
+    int fd = (int)e->data.u64, running;
     const struct watch *w = watch_of(c, fd);
     if (!w->wanted) {
         /* An idle connection was closed or has failed. libcurl checks it before reusing it. Any
@@ -179,55 +187,38 @@ static uint64_t number_in(const char *value)
     return strtoull(value, nullptr, 10);
 }
 
-static struct slice trimmed(const char *value, size_t len)
+static void take_header(struct channel_reply *r, const char *name, const char *value)
 {
-    while (len > 0 && *value == ' ')
-        value++, len--;
-    while (len > 0 && strchr("\r\n ", value[len - 1]))
-        len--;
-    return slice_of(value, len);
-}
-
-static void take_name(char out[LIMIT_NAME_BYTES + 1], struct slice name)
-{
-    if (name.len > LIMIT_NAME_BYTES)
-        return;
-    memcpy(out, name.data, name.len);
-    out[name.len] = '\0';
-}
-
-static void take_grpc(struct channel_reply *r, const char *line, size_t len)
-{
-    if (len > 12 && strncasecmp(line, "grpc-status:", 12) == 0) {
-        r->grpc_status = (int)(number_in(line + 12) & INT32_MAX);
-    } else if (len > 13 && strncasecmp(line, "grpc-message:", 13) == 0) {
-        const struct slice text = trimmed(line + 13, len - 13);
-        snprintf(r->grpc_message, sizeof(r->grpc_message), "%.*s", (int)text.len,
-                 (const char *)text.data);
+    const int len = (int)strcspn(value, "\r\n");
+    if (strcasecmp(name, "ETag") == 0) {
+        r->has_version = true;
+        r->version = number_in(value);
+    } else if (strcasecmp(name, "RaftKV-Node") == 0) {
+        r->from_node = true;
+        strlcpy(r->node, value, MIN((size_t)len + 1, sizeof(r->node)));
+    } else if (strcasecmp(name, "RaftKV-Index") == 0) {
+        r->has_index = true;
+        r->index = number_in(value);
+    } else if (strcasecmp(name, "RaftKV-Leader") == 0) {
+        strlcpy(r->leader, value, MIN((size_t)len + 1, sizeof(r->leader)));
+    } else if (strcasecmp(name, "grpc-status") == 0) {
+        r->grpc_status = (int)(number_in(value) & INT32_MAX);
+    } else if (strcasecmp(name, "grpc-message") == 0) {
+        strlcpy(r->grpc_message, value, MIN((size_t)len + 1, sizeof(r->grpc_message)));
     }
 }
 
+/* libcurl terminates the line with a NUL. */
 static size_t on_header(char *line, size_t size, size_t count, void *argument)
 {
     struct channel_call *call = argument;
-    size_t len = size * count; /* libcurl terminates the line with a NUL */
-    if (len > 5 && strncasecmp(line, "ETag:", 5) == 0) {
-        call->reply.has_version = true;
-        call->reply.version = number_in(line + 5);
-    } else if (len > 7 && strncasecmp(line, "RaftKV-", 7) == 0) {
-        if (len > 12 && strncasecmp(line + 7, "Node:", 5) == 0) {
-            call->reply.from_node = true;
-            take_name(call->reply.node, trimmed(line + 12, len - 12));
-        } else if (len > 13 && strncasecmp(line + 7, "Index:", 6) == 0) {
-            call->reply.has_index = true;
-            call->reply.index = number_in(line + 13);
-        } else if (len > 14 && strncasecmp(line + 7, "Leader:", 7) == 0) {
-            take_name(call->reply.leader, trimmed(line + 14, len - 14));
-        }
-    } else if (call->channel->options.grpc) {
-        take_grpc(&call->reply, line, len);
+    char name[32];
+    const size_t len = strcspn(line, ":");
+    if (line[len] == ':' && len < sizeof(name)) {
+        strlcpy(name, line, len + 1);
+        take_header(&call->reply, name, line + len + 1 + strspn(line + len + 1, " "));
     }
-    return len;
+    return size * count;
 }
 
 static int on_sending(void *argument, char *, char *, int, int)
@@ -246,11 +237,9 @@ static void set_constants(struct channel_call *call)
 {
     CURL *e = call->easy;
     struct channel *c = call->channel;
-    uint32_t connect_ms =
-        c->options.timeout_ms < CONNECT_MS_MAX ? c->options.timeout_ms : CONNECT_MS_MAX;
     curl_easy_setopt(e, CURLOPT_TIMEOUT_MS, (long)c->options.timeout_ms);
-    curl_easy_setopt(e, CURLOPT_CONNECTTIMEOUT_MS, (long)connect_ms);
-    curl_easy_setopt(e, CURLOPT_HTTPHEADER, c->headers[0]);
+    curl_easy_setopt(e, CURLOPT_CONNECTTIMEOUT_MS,
+                     (long)MIN(c->options.timeout_ms, CONNECT_MS_MAX));
     curl_easy_setopt(e, CURLOPT_CURLU, call->url);
     curl_easy_setopt(e, CURLOPT_OPENSOCKETFUNCTION, on_open);
     curl_easy_setopt(e, CURLOPT_OPENSOCKETDATA, c);
@@ -273,6 +262,9 @@ struct channel_call *channel_call_new(struct channel *c, void *owner)
     call->url = curl_url();
     ASSERT(call->url);
     buf_init(&call->body, REPLY_BYTES_MAX);
+    buf_init(&call->plain.head, HEAD_BYTES_MAX);
+    call->plain.reply = &call->reply;
+    call->plain.reply_body = &call->body;
     set_constants(call);
     call->next = c->calls;
     c->calls = call;
@@ -334,7 +326,6 @@ static void set_method(struct channel_call *call, enum channel_method method)
         return;
     CURL *e = call->easy;
     call->method = method;
-    curl_easy_setopt(e, CURLOPT_HTTPHEADER, call->channel->headers[has_body(method)]);
     if (has_body(method)) {
         curl_easy_setopt(e, CURLOPT_POST, 1L); /* POST mode takes the body from memory */
         curl_easy_setopt(e, CURLOPT_CUSTOMREQUEST, method == CHANNEL_PUT ? "PUT" : nullptr);
@@ -344,33 +335,37 @@ static void set_method(struct channel_call *call, enum channel_method method)
     curl_easy_setopt(e, CURLOPT_CUSTOMREQUEST, method == CHANNEL_DELETE ? "DELETE" : nullptr);
 }
 
-static void set_headers(struct channel_call *call, const struct channel_request *request)
+static struct curl_slist *choose_headers(struct channel_call *call,
+                                         const struct channel_request *request)
 {
     const struct channel *c = call->channel;
-    bool relayed = request->relayed || call->bytes;
-    bool own = request->condition || request->cluster || relayed;
-    if (!own && !call->headers)
-        return;
-    struct curl_slist *old = call->headers;
-    bool body = has_body(call->method);
+    const bool relayed = request->relayed || call->bytes, body = has_body(request->method);
+    curl_slist_free_all(call->headers);
+    call->headers = nullptr;
+    if (!request->condition && !request->cluster && !relayed)
+        return c->headers[body];
     call->headers =
-        own ? usual_headers(c, request->cluster ? request->cluster : c->cluster, body, relayed)
-            : nullptr;
+        usual_headers(c, request->cluster ? request->cluster : c->cluster, body, relayed);
     if (request->condition)
         call->headers = curl_setup_append(call->headers, request->condition);
-    curl_easy_setopt(call->easy, CURLOPT_HTTPHEADER, own ? call->headers : c->headers[body]);
-    curl_slist_free_all(old);
+    return call->headers;
 }
 
 /* Makes each client's first request open a new connection, up to the connection limit. Otherwise
  * libcurl would reuse any idle connection, and clients that are waiting for this thread rather
  * than for the node would share only a few. */
-static void set_fresh(struct channel_call *call)
+static bool wants_fresh(struct channel_call *call)
 {
     struct channel *c = call->channel;
-    bool fresh = call->first && c->opening < c->options.connections;
+    const bool fresh = call->first && c->opening < c->options.connections;
     call->first = false;
     c->opening += fresh;
+    return fresh;
+}
+
+static void set_fresh(struct channel_call *call)
+{
+    const bool fresh = wants_fresh(call);
     if (fresh != call->fresh)
         curl_easy_setopt(call->easy, CURLOPT_FRESH_CONNECT, fresh ? 1L : 0L);
     call->fresh = fresh;
@@ -404,35 +399,88 @@ static void begin_again(struct channel_call *call)
     c->due_us = 0;
 }
 
-void channel_send(struct channel_call *call, const struct channel_request *request)
+static void append_all(struct buf *out, const char *const *texts)
+{
+    for (; *texts; texts++)
+        buf_append_str(out, *texts);
+}
+
+static void send_plain(struct channel_call *call, const struct channel_request *request)
+{
+    static const char *const methods[] = {[CHANNEL_GET] = "GET ",
+                                          [CHANNEL_PUT] = "PUT ",
+                                          [CHANNEL_DELETE] = "DELETE ",
+                                          [CHANNEL_POST] = "POST "};
+    struct buf *head = &call->plain.head;
+    const struct curl_slist *headers = choose_headers(call, request);
+    buf_clear(head);
+    append_all(head,
+               (const char *[]){methods[request->method], request->target, " HTTP/1.1\r\nHost: ",
+                                call->node + url_scheme_bytes(call->node), "\r\n", nullptr});
+    for (; headers; headers = headers->next)
+        if (strchr(headers->data, ':')[1])
+            append_all(head, (const char *[]){headers->data, "\r\n", nullptr});
+    if (has_body(request->method))
+        buf_printf(head, "Content-Length: %zu\r\n", request->body.len);
+    buf_append_str(head, "\r\n");
+    call->plain.node = call->node;
+    call->plain.body = has_body(request->method) ? request->body : (struct slice){};
+    call->plain.fresh = wants_fresh(call);
+    lane_send(call->channel->lane, &call->plain);
+}
+
+static void send_by_curl(struct channel_call *call, const struct channel_request *request)
 {
     struct channel *c = call->channel;
     CURL *e = call->easy;
     set_fresh(call);
-    set_node(call, request->node);
     if (c->options.grpc)
         set_http2(call);
     set_method(call, request->method);
-    set_headers(call, request);
+    curl_easy_setopt(e, CURLOPT_HTTPHEADER, choose_headers(call, request));
     if (has_body(request->method)) {
         curl_easy_setopt(e, CURLOPT_POSTFIELDSIZE_LARGE, (curl_off_t)request->body.len);
         curl_easy_setopt(e, CURLOPT_POSTFIELDS,
                          request->body.len ? request->body.data : (const uint8_t *)"");
     }
     curl_easy_setopt(e, CURLOPT_REQUEST_TARGET, request->target);
-    buf_clear(&call->body);
-    memset(&call->reply, 0, sizeof(call->reply));
-    call->reply.grpc_status = -1;
     call->sendings = 0;
     CURLMcode code = curl_multi_add_handle(c->multi, e);
     ASSERT(code == CURLM_OK);
-    c->pending += !call->bytes;
     c->due_us = 0;
+}
+
+void channel_send(struct channel_call *call, const struct channel_request *request)
+{
+    struct channel *c = call->channel;
+    set_node(call, request->node);
+    buf_clear(&call->body);
+    call->reply = (struct channel_reply){.grpc_status = -1};
+    c->pending += !call->bytes;
+    if (c->options.grpc || call->bytes || url_is_tls(call->node))
+        send_by_curl(call, request);
+    else
+        send_plain(call, request);
 }
 
 /* ---- replies ---- */
 
-static void finish(struct channel_call *call, CURLcode code)
+static void finish(struct channel_call *call)
+{
+    call->reply.body = slice_of(call->body.data, call->body.len);
+    call->channel->pending -= !call->bytes;
+    call->done(call->owner, &call->reply);
+}
+
+static void finish_plain(struct channel_call *call)
+{
+    const struct reply_reader *r = &call->plain.reader;
+    for (size_t i = 0; r->status != 0 && i < r->head.header_count; i++)
+        take_header(&call->reply, r->headers[i].name, r->headers[i].value);
+    finish(call);
+}
+
+static void finish_by_curl(struct channel_call *call, CURLcode code)
 {
     struct channel *c = call->channel;
     struct channel_reply *r = &call->reply;
@@ -448,16 +496,18 @@ static void finish(struct channel_call *call, CURLcode code)
     } else {
         r->code = code == CURLE_OPERATION_TIMEDOUT ? ERR_TIMEOUT : ERR_UNKNOWN;
     }
-    r->body = slice_of(call->body.data, call->body.len);
     curl_multi_remove_handle(c->multi, call->easy);
-    c->pending -= !call->bytes;
-    call->done(call->owner, r);
+    finish(call);
 }
 
 static void hand_out(struct channel *c)
 {
     int left;
     CURLMsg *m;
+    /* A call that fails at once and is sent again must not keep the others waiting. */
+    struct lane_call *plain;
+    for (unsigned n = c->pending; n > 0 && (plain = lane_take(c->lane)); n--)
+        finish_plain((struct channel_call *)plain);
     while ((m = curl_multi_info_read(c->multi, &left))) {
         if (m->msg != CURLMSG_DONE)
             continue;
@@ -467,7 +517,7 @@ static void hand_out(struct channel *c)
         if (call->misplaced)
             begin_again(call);
         else
-            finish(call, m->data.result);
+            finish_by_curl(call, m->data.result);
     }
 }
 
@@ -476,8 +526,7 @@ static void hand_out(struct channel *c)
 static int wait_events(struct channel *c, struct epoll_event *events, uint64_t until_us)
 {
     uint64_t now = clock_now_us();
-    if (c->due_us < until_us)
-        until_us = c->due_us;
+    until_us = MIN(until_us, MIN(c->due_us, lane_due_us(c->lane)));
     uint64_t left_us = until_us > now ? until_us - now : 0;
     if (until_us == UINT64_MAX)
         left_us = 1000000;
@@ -530,6 +579,8 @@ int channel_new(const struct channel_options *options, struct channel **out, str
         channel_free(c);
         return code;
     }
+    c->lane = lane_new(c->epoll, options->connections, options->timeout_ms,
+                       MIN(options->timeout_ms, CONNECT_MS_MAX));
     if (options->cluster && options->cluster[0])
         snprintf(c->cluster, sizeof(c->cluster), "%s", options->cluster);
     c->headers[0] = usual_headers(c, c->cluster, false, false);
@@ -545,6 +596,7 @@ int channel_new(const struct channel_options *options, struct channel **out, str
 void channel_set_clusters(struct channel *c, unsigned count)
 {
     const long each = c->options.connections;
+    lane_set_connections(c->lane, c->options.connections * count);
     curl_multi_setopt(c->multi, CURLMOPT_MAX_HOST_CONNECTIONS, each);
     curl_multi_setopt(c->multi, CURLMOPT_MAX_TOTAL_CONNECTIONS, each * count);
     curl_multi_setopt(c->multi, CURLMOPT_MAXCONNECTS, each * count);
@@ -561,9 +613,12 @@ void channel_free(struct channel *c)
         curl_slist_free_all(call->headers);
         curl_url_cleanup(call->url);
         buf_release(&call->body);
+        buf_release(&call->plain.head);
+        reply_reader_release(&call->plain.reader);
         mem_free(call);
     }
     curl_multi_cleanup(c->multi);
+    lane_free(c->lane);
     curl_slist_free_all(c->headers[0]);
     curl_slist_free_all(c->headers[1]);
     if (c->epoll >= 0)

@@ -1,7 +1,7 @@
 /*
- * A channel sends one thread's requests to the nodes. It uses libcurl's multi socket interface
- * on epoll, and repeats as little setup as possible for each request: every client keeps its own
- * easy handle.
+ * A channel sends one thread's requests to the nodes. Plain HTTP goes through lane_internal.h. For
+ * TLS, gRPC and streams it uses libcurl's multi socket interface on epoll, and repeats as little setup
+ * as possible for each request: every client keeps its own easy handle.
  *
  * The client and loop of lib/net are not used, because their timers have a resolution of one
  * millisecond, which would show in the latencies of an open loop, and because they set up a
