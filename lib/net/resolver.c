@@ -3,7 +3,7 @@
  *
  * The C library reports only what the last source in nsswitch.conf has said, so with "files dns myhostname" an outage of
  * DNS looks like an unknown name. It also reports success if only one of the queries for A and AAAA is answered. An
- * answer that has lost something is therefore definite only if a name server responds to a direct query.
+ * answer that has lost something is therefore definite only if direct queries confirm the loss.
  */
 #include "lib/net/resolver.h"
 
@@ -13,6 +13,7 @@
 #include <resolv.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
 
 enum { MESSAGE_BYTES = 8192 };
 
@@ -68,6 +69,42 @@ static void add_item(struct buf *answer, struct slice item)
                    (const char *)item.data);
 }
 
+/* ---- messages ---- */
+
+/* Returns the number of answers of this type. If `names` is not NULL, the data of each is a name, which is added to it. */
+static unsigned read_records(struct slice message, int wanted, struct buf *names)
+{
+    if (message.len < NS_HFIXEDSZ)
+        return 0;
+    const uint8_t *start = message.data, *end = start + message.len, *at = start + NS_HFIXEDSZ;
+    const int questions = start[4] << 8 | start[5], records = start[6] << 8 | start[7];
+    char name[NS_MAXDNAME];
+    unsigned count = 0;
+    for (int i = 0; i < questions + records; i++) { /* RFC 1035 §4.1 */
+        int name_bytes = dn_expand(start, end, at, name, sizeof(name));
+        int fixed_bytes = i < questions ? NS_QFIXEDSZ : NS_RRFIXEDSZ;
+        if (name_bytes < 0 || end - at < name_bytes + fixed_bytes)
+            break;
+        const uint8_t *fixed = at + name_bytes;
+        at = fixed + fixed_bytes;
+        if (i < questions)
+            continue;
+        int type = fixed[0] << 8 | fixed[1], data_bytes = fixed[8] << 8 | fixed[9];
+        if (end - at < data_bytes)
+            break;
+        count += type == wanted;
+        if (type == wanted && names && dn_expand(start, end, at, name, sizeof(name)) == data_bytes)
+            add_item(names, slice_str(name));
+        at += data_bytes;
+    }
+    return count;
+}
+
+void resolver_read_pointers(struct slice message, struct buf *answer)
+{
+    read_records(message, ns_t_ptr, answer);
+}
+
 /* ---- the addresses of a name ---- */
 
 /* Returns whether a query with this result has had a definite response. */
@@ -89,32 +126,95 @@ static bool has_type(const char *addresses, int type)
     return false;
 }
 
-/* res_search reports the outcome for the bare name even if a search domain has failed, so each is asked separately. */
-static bool all_domains_respond(const char *host, int type)
+static bool has_item(const char *list, struct slice item)
 {
-    uint8_t message[MESSAGE_BYTES];
-    if (res_init() != 0)
-        return false;
-    if (host[strlen(host) - 1] != '.')
-        for (char **domain = _res.dnsrch; *domain; domain++)
-            if (!is_response(
-                    res_querydomain(host, *domain, ns_c_in, type, message, sizeof(message))))
-                return false;
-    return is_response(res_search(host, ns_c_in, type, message, sizeof(message)));
+    while (*list)
+        if (slice_compare(resolver_next_item(&list), item) == 0)
+            return true;
+    return false;
 }
 
-/* Returns false, and restores the addresses of this type, if they have vanished while DNS fails. */
+struct survey {
+    bool failed, found; /* a query has had no response; one has had an address */
+};
+
+/* res_search reports the outcome for the bare name even if a search domain has failed, so each is asked separately. */
+static struct survey ask_domains(res_state state, const char *host, int type)
+{
+    uint8_t message[MESSAGE_BYTES];
+    struct survey s = {};
+    const bool is_absolute = host[strlen(host) - 1] == '.';
+    for (char **domain = state->dnsrch; !s.found; domain++) {
+        const char *suffix = is_absolute ? nullptr : *domain;
+        const int len =
+            res_nquerydomain(state, host, suffix, ns_c_in, type, message, sizeof(message));
+        s.failed |= !is_response(len);
+        s.found = len > 0 && read_records(slice_of(message, MIN((size_t)len, sizeof(message))),
+                                          type, nullptr) > 0;
+        if (!suffix)
+            break;
+    }
+    return s;
+}
+
+/* The C library keeps a server's address in the second array if it is one of IPv6. */
+static void put_server_first(res_state state, int server)
+{
+    struct sockaddr_in6 *first = state->_u._ext.nsaddrs[0];
+    state->nsaddr_list[0] = state->nsaddr_list[server];
+    state->_u._ext.nsaddrs[0] = state->_u._ext.nsaddrs[server];
+    state->_u._ext.nsaddrs[server] = first;
+}
+
+/* A fallback server may not know the cluster's zone, so each server must deny the name. */
+static bool all_servers_deny(const char *host, int type)
+{
+    bool denies = true;
+    for (int server = 0, servers = 1; denies && server < servers; server++) {
+        struct __res_state state = {};
+        if (res_ninit(&state) != 0)
+            return false;
+        servers = state.nscount;
+        put_server_first(&state, MIN(server, servers - 1));
+        state.nscount = 1;
+        const struct survey s = ask_domains(&state, host, type);
+        denies = !s.failed && !s.found;
+        state.nscount = servers;
+        res_nclose(&state);
+    }
+    return denies;
+}
+
+/* A wildcard in a later search domain answers for every name while an earlier domain fails. */
+static bool may_be_of_later_domain(const char *host, int type)
+{
+    struct __res_state state = {};
+    if (res_ninit(&state) != 0)
+        return true;
+    const struct survey s =
+        state.dnsrch[0] && state.dnsrch[1] ? ask_domains(&state, host, type) : (struct survey){};
+    res_nclose(&state);
+    return s.failed && s.found;
+}
+
+/* Returns false, and adds the former addresses of this type after the new ones, if some have vanished while DNS fails. */
 static bool confirm_type(const char *host, int type, const char *last, struct buf *answer)
 {
-    if (!has_type(last, type) || (answer->len > 0 && has_type((const char *)answer->data, type)) ||
-        all_domains_respond(host, type))
-        return true;
+    const char *found = answer->len > 0 ? (const char *)answer->data : "";
+    struct buf lost;
+    buf_init(&lost, MESSAGE_BYTES);
     while (*last) {
         const struct slice address = resolver_next_item(&last);
-        if (is_of_type(address, type))
-            add_item(answer, address);
+        if (is_of_type(address, type) && !has_item(found, address))
+            add_item(&lost, address);
     }
-    return false;
+    const bool confirmed =
+        lost.len == 0 || (has_type(found, type) ? !may_be_of_later_domain(host, type)
+                                                : all_servers_deny(host, type));
+    for (const char *rest = confirmed ? "" : (const char *)lost.data; *rest;)
+        add_item(answer, resolver_next_item(&rest));
+    buf_release(&lost);
+    return confirmed;
 }
 
 static bool find_addresses(const char *host, int family, const char *last, struct buf *answer)
@@ -139,31 +239,6 @@ static bool find_addresses(const char *host, int family, const char *last, struc
 }
 
 /* ---- the names of an address ---- */
-
-void resolver_read_pointers(struct slice message, struct buf *answer)
-{
-    if (message.len < NS_HFIXEDSZ)
-        return;
-    const uint8_t *start = message.data, *end = start + message.len, *at = start + NS_HFIXEDSZ;
-    const int questions = start[4] << 8 | start[5], records = start[6] << 8 | start[7];
-    char name[NS_MAXDNAME];
-    for (int i = 0; i < questions + records; i++) { /* RFC 1035 §4.1 */
-        int name_bytes = dn_expand(start, end, at, name, sizeof(name));
-        int fixed_bytes = i < questions ? NS_QFIXEDSZ : NS_RRFIXEDSZ;
-        if (name_bytes < 0 || end - at < name_bytes + fixed_bytes)
-            return;
-        const uint8_t *fixed = at + name_bytes;
-        at = fixed + fixed_bytes;
-        if (i < questions)
-            continue;
-        int type = fixed[0] << 8 | fixed[1], data_bytes = fixed[8] << 8 | fixed[9];
-        if (end - at < data_bytes)
-            return;
-        if (type == ns_t_ptr && dn_expand(start, end, at, name, sizeof(name)) == data_bytes)
-            add_item(answer, slice_str(name));
-        at += data_bytes;
-    }
-}
 
 /* Converts a numeric address, and returns its length in bytes. */
 static socklen_t parse_address(const char *text, uint8_t out[16])

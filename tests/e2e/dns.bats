@@ -136,3 +136,24 @@ peer_gets() { # STATUS CERTIFICATE
     eventually warns m1
     peer_gets 200 known
 }
+
+# bats test_tags=full
+@test "and while only a fallback server answers, which does not know the name" {
+    local fallback
+    fallback=$(sed -n 's/^nameserver 127.53/127.54/p' resolv.conf)
+    echo "nameserver $fallback" >>resolv.conf
+    echo "$NXDOMAIN" >denial
+    python3 "$BATS_TEST_DIRNAME/name_server.py" "$fallback" denial >fallback.log 3>&- 4>&- &
+    echo $! >>scripted.pids
+    eventually test -s fallback.log
+    authority ca
+    issue own ca "$server,clientAuth" "$here"
+    issue known ca "$server,clientAuth" subjectAltName=DNS:m2.test
+    PEER_SCHEME=https
+    start_member m1 --peer-cert-file=own.crt --peer-key-file=own.key --peer-trusted-ca-file=ca.crt
+    wait_healthy m1
+    peer_gets 200 known
+    dns_says "$SERVFAIL"
+    eventually warns m1
+    peer_gets 200 known
+}
