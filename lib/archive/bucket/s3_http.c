@@ -162,7 +162,7 @@ static int classify(long status, const struct s3_xml_error *e)
 }
 
 /* MinIO reports a rotten object in the form of throttling. Only the message differs in its older releases.
- * 502 and 504 come from a gateway, which knows nothing of the object. */
+ * 502, 504 and an error without a code of S3 come from a gateway, which knows nothing of the object. */
 bool s3_http_suggests_damage(const struct s3_http *h)
 {
     struct s3_xml_error e;
@@ -171,7 +171,7 @@ bool s3_http_suggests_damage(const struct s3_http *h)
     if (status == 503)
         return strcmp(e.code, "SlowDownRead") == 0 || strstr(e.message, "is unreadable");
     if (status == 500)
-        return !known_code(e.code) && !is_from_kms(&e);
+        return e.code[0] && !known_code(e.code) && !is_from_kms(&e);
     return status <= 200 && h->has_broken_off;
 }
 
