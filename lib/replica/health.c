@@ -207,6 +207,10 @@ enum peer_condition replica_condition_of(const struct replica *replica, raft_id 
 void replica_note_commit(struct replica *replica, uint64_t now_us)
 {
     raft_index commit = raft_commit_index(replica->raft);
+    if (commit != replica->commit_seen && replica->commit_waits_us > 0) {
+        replica->commits_took_us[1] = replica->commits_took_us[0];
+        replica->commits_took_us[0] = now_us - MIN(replica->commit_waits_us, now_us);
+    }
     if (commit == raft_last_index(replica->raft))
         replica->commit_waits_us = 0;
     else if (commit != replica->commit_seen || replica->commit_waits_us == 0)
@@ -277,7 +281,9 @@ uint64_t replica_renewals_stop_us(const struct replica *replica)
     uint64_t since_us = replica->commit_waits_us > 0 ? replica->commit_waits_us : UINT64_MAX;
     if (replica->persist_done < replica->persist_issued && !replica_only_probes(replica))
         since_us = MIN(since_us, replica->persist_since_us);
-    const uint64_t limit_us = MIN(commit_limit_us(replica), LEASE_TTL_MIN_MS * 1000 / 2);
+    const uint64_t usual_us =
+        MAX(MIN(replica->commits_took_us[0], replica->commits_took_us[1]), usual_sync_us(replica));
+    const uint64_t limit_us = MIN(commit_limit_us(replica), usual_us + LEASE_TTL_MIN_MS * 1000 / 2);
     return since_us == UINT64_MAX ? since_us : since_us + limit_us;
 }
 

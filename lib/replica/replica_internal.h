@@ -351,7 +351,8 @@ struct replica {
     /* Leader: the commit index at the last step, and since when entries have been waiting for it
      * to advance. */
     raft_index commit_seen;
-    uint64_t commit_waits_us; /* 0 if no entry is waiting */
+    uint64_t commit_waits_us;    /* 0 if no entry is waiting */
+    uint64_t commits_took_us[2]; /* the last two waits */
 
     /* Cluster time, by which sessions (§6.3) and leases expire. It never depends on a wall clock. */
     uint64_t cluster_time_ms; /* the highest value in the applied entries */

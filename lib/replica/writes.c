@@ -431,8 +431,17 @@ static uint64_t gathers_until(const struct replica *replica)
                : 0;
 }
 
+/* A stalled member applies nothing, while the leases run on under its successor. */
+static bool strands_renewals(const struct replica *replica)
+{
+    return replica->stalled && replica->may_hold_renewals && raft_leader(replica->raft) != 0 &&
+           raft_state(replica->raft) != RAFT_LEADER;
+}
+
 uint64_t replica_writes_wake_us(const struct replica *replica)
 {
+    if (strands_renewals(replica))
+        return 0;
     return replica->write_batch_count == 0 ? UINT64_MAX : gathers_until(replica);
 }
 
@@ -523,13 +532,11 @@ void replica_writes_superseded(struct replica *replica, raft_index up_to)
     }
 }
 
-/* A stalled member applies nothing, while the leases run on under its successor. */
 void replica_writes_release_renewals(struct replica *replica)
 {
     struct replica_list released = TAILQ_HEAD_INITIALIZER(released);
     struct replica_request *r, *next;
-    if (!replica->stalled || !replica->may_hold_renewals || raft_leader(replica->raft) == 0 ||
-        raft_state(replica->raft) == RAFT_LEADER)
+    if (!strands_renewals(replica))
         return;
     replica->may_hold_renewals = false;
     for (r = RB_MIN(replica_index_tree, &replica->writes); r; r = next) {

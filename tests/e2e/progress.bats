@@ -50,6 +50,23 @@ resident_mib() { # NODE
     other_leads "$lead"
 }
 
+@test "so does one in a sharded store, also for a lease that the member has not stored" {
+    local lead lease
+    start_cluster 3 --enable-faults
+    start_node shard
+    wait_ready shard
+    lead=$(wait_leader node1 node2 node3)
+    ctl --endpoints "$(url_of "$lead")" shard move --yes --start x --to "$(url_of shard)" --wait "${E2E_WAIT_SECONDS}s"
+    http PUT "$lead" '/kv/lock?ttl=60s' --data-binary me
+    lease=$(field .lease <<<"$http_body")
+    stall "$lead"
+    http POST "$lead" "/leases/$lease/renew?timeout=10s"
+    replied 200
+    http PUT "$lead" '/kv/later?ttl=60s' --data-binary me
+    http POST "$lead" "/leases/$(field .lease <<<"$http_body")/renew?timeout=10s"
+    replied 200
+}
+
 @test "a single node with a full write buffer is not writable" {
     start_cluster 1 --enable-faults --write-buffer 8MiB --max-value-size 5MiB
     stall node1 kv.db

@@ -349,16 +349,20 @@ static void attempt(struct trip *t, uint64_t now_us)
     struct shards *h = t->shards;
     const struct member *member = h->server->member;
     const struct member_address *leader = member_leader(member);
+    /* A stalled member cannot read its latest state, but can forward the renewal of a lease. */
+    const bool escapes = t->request.op == API_LEASE_FIND && leader &&
+                         leader->id != member_id(member) && replica_stalled(member_replica(member));
     t->due_us = UINT64_MAX;
     if (h->stopped || member_stopping(member)) {
         fail(t, ERR_SHUTTING_DOWN, "this node is shutting down");
     } else if (now_us >= t->deadline_us || guard_unwanted(t->outer)) {
         fail(t, ERR_MOVING, t->delay[0] ? t->delay : SHARD_MOVING);
-    } else if (t->plan.here || (t->plan.to_leader ? !leader || leader->id == member_id(member)
-                                                  : shards_header(h)->shard_revision == 0)) {
+    } else if ((t->plan.here && !escapes) ||
+               (t->plan.to_leader ? !leader || leader->id == member_id(member)
+                                  : shards_header(h)->shard_revision == 0)) {
         t->target = h->map->self;
         serve_here(t, now_us);
-    } else if (t->plan.to_leader) {
+    } else if (t->plan.to_leader || (t->plan.here && escapes)) {
         aim(t,
             &(struct api_owner){.cluster = member_cluster(member), .urls = slice_str(leader->url)});
         send_away(t, now_us);

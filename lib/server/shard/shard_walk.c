@@ -220,10 +220,13 @@ static void asked_here(void *walk, const struct api_response *response, struct d
         ask(w, find_request(w), clock_now_us() + ASK_US, asked_shard);
 }
 
-/* This cluster is asked first, because a client usually talks to the shard of its lease. */
+/* This cluster is asked first, because a client usually talks to the shard of its lease. A renewal must not wait for this
+ * member's disk, so it first tries the home that the member knows. */
 static void find(struct walk *w, uint64_t after_us)
 {
-    const struct api_request q = find_request(w);
+    struct api_request q = find_request(w);
+    if (after_us == 0 && w->call->request.op == API_LEASE_RENEW)
+        q.read.consistency = API_STALE;
     w->next.len = 0;
     w->error.code = 0;
     trip_begin(w->shards, w->call, &q,

@@ -394,7 +394,7 @@ static void check_renewal(const struct sim_node *n, const struct replica_request
     SIM_MUST(n, r->state != REPLICA_BATCHED || wake_us <= sim_clock(n) + n->options.batch_delay_us,
              "holds back the renewal of a lease");
     SIM_MUST(n,
-             r->state != REPLICA_APPLYING || !replica_stalled(n->replica) ||
+             r->state != REPLICA_APPLYING || wake_us == 0 || !replica_stalled(n->replica) ||
                  replica_installing(n->replica) || raft_leader(core) == 0 ||
                  raft_state(core) == RAFT_LEADER,
              "keeps a renewal during a stall, although another member leads");
