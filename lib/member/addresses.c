@@ -260,7 +260,9 @@ bool addresses_moved(struct member *me, const struct hello *h, const char *url)
 void addresses_membership(struct member *me, const struct membership *m)
 {
     discovery_membership(&me->discovery, m);
+    copies_members_changed(me);
     dropin_members_changed(me);
+    calls_mark_members(me);
     tls_names_update(me, m);
 }
 
@@ -284,6 +286,7 @@ void addresses_poll(struct member *me, uint64_t now_us)
         return;
     discovery_poll(&me->discovery, now_us);
     peer_urls_poll(me);
+    calls_mark_members(me);
 }
 
 void addresses_turn(struct member *me, uint64_t now_us)

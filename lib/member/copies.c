@@ -11,6 +11,7 @@
 #include "lib/base/mark.h"
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
+#include "lib/member/former_timeout.h"
 #include "lib/member/member_internal.h"
 #include "lib/member/members_file.h"
 
@@ -203,7 +204,8 @@ static void review_doubt(struct copies *c, uint64_t now_us)
 static bool may_follow(struct copies *c, const struct raft_message *m, uint64_t now_us)
 {
     const struct raft *raft = replica_raft(c->member->replica);
-    const uint64_t wait_us = 2 * UINT64_C(1000) * c->member->options.election_timeout_ms;
+    const uint64_t wait_us = 2 * MAX(c->member->options.election_timeout_ms * UINT64_C(1000),
+                                     former_timeout_us(c->member->former_timeout));
     if (m->term > c->caller.term)
         c->caller = (struct caller){.term = m->term, .since_us = now_us};
     const bool has_voted =
@@ -217,13 +219,26 @@ static bool may_follow(struct copies *c, const struct raft_message *m, uint64_t 
     return true;
 }
 
+/* A moved node follows at once after an election, which may be before this member's log has the move. */
+static void prepare_vote(struct copies *c, raft_term term)
+{
+    struct member_address members[RAFT_MEMBERS_MAX];
+    const uint32_t count = addresses_list(c->member, members);
+    const uint64_t layout = layout_of(&c->table);
+    c->vote_term = term;
+    for (uint32_t i = 0; i < count; i++)
+        copy_table_note_logged(&c->table, members[i].id, members[i].url);
+    if (layout_of(&c->table) != layout)
+        store(c, true);
+}
+
 /* A candidate of 0.5.0 would count the vote in full. */
 bool copies_bar(struct member *me, const struct raft_message *m, const char *run)
 {
     const uint64_t now_us = clock_now_us();
     review_doubt(me->copies, now_us);
     if (m->type == RAFT_VOTE)
-        me->copies->vote_term = m->term;
+        prepare_vote(me->copies, m->term);
     if (!me->copies->doubts || m->type == RAFT_RELAY || m->type == RAFT_READ_INDEX)
         return false;
     return m->type == RAFT_PRE_VOTE || m->type == RAFT_VOTE ? !run
@@ -311,10 +326,18 @@ static void follow_replica(struct copies *c, uint64_t now_us)
     if (c->seeks_itself && c->asked == 0) {
         const struct member_address *logged = member_address_of(me, me->id);
         ask(c, c->table.home);
-        if (c->doubts && logged && strcmp(logged->url, c->table.home) != 0)
+        if (c->doubts && logged && strcmp(logged->url, c->table.home) != 0 &&
+            strcmp(logged->url, me->options.advertise) != 0)
             ask(c, logged->url);
     }
     store_if_due(c, now_us);
+}
+
+void copies_members_changed(struct member *me)
+{
+    if (!member_stopping(me) && !me->failed &&
+        layout_of(&me->copies->table) != me->copies->stored_layout)
+        store_if_due(me->copies, clock_now_us());
 }
 
 void copies_poll(struct member *me, uint64_t now_us)
@@ -386,7 +409,9 @@ void copies_start(struct member *me)
         logged = nullptr;
     t->own.run = run;
     const uint64_t here = hash64(me->options.advertise, strlen(me->options.advertise), 0);
-    if (t->arrived_at != here)
+    const bool arrives =
+        t->arrived_at != 0 ? t->arrived_at != here : strcmp(t->home, me->options.advertise) != 0;
+    if (arrives)
         t->own.arrived = last;
     t->arrived_at = here;
     if (!t->home[0])
@@ -394,6 +419,8 @@ void copies_start(struct member *me)
     take_decision(c, last);
     c->moved = strcmp(t->home, me->options.advertise) != 0;
     c->seeks_itself = m->configuration.count > 1;
+    if (arrives && c->moved)
+        store(c, true);
     c->doubts = c->moved && !may_vote(c);
     if (c->moved || t->own.code != 0)
         hold(c, m);

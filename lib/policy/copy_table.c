@@ -99,9 +99,19 @@ void copy_table_note_owner(struct copy_table *t, raft_id id, const char *url,
             r->decided_ms = MAX(r->decided_ms, i->decided_ms);
     }
     owner = owner ? owner : record_new(t);
-    *owner = (struct copy_record){
-        .kind = COPY_OWNER, .id = id, .committed = i->committed, .decided_ms = i->decided_ms};
+    *owner = (struct copy_record){.kind = COPY_OWNER,
+                                  .id = id,
+                                  .committed = i->committed,
+                                  .arrived = i->arrived,
+                                  .decided_ms = i->decided_ms};
     snprintf(owner->url, sizeof(owner->url), "%s", url);
+}
+
+void copy_table_note_logged(struct copy_table *t, raft_id id, const char *url)
+{
+    for (auto r = t->records; r < t->records + COPY_RECORDS; r++)
+        if (is_owner(r, id) && r->committed == 0 && strcmp(r->url, url) == 0)
+            r->committed = r->arrived;
 }
 
 struct copy_record *copy_table_note_copy(struct copy_table *t, raft_id id, const char *url,

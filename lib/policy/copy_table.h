@@ -35,6 +35,7 @@ struct copy_record {
     raft_id id;
     char url[LIMIT_URL_BYTES + 1]; /* the one that the node advertises */
     raft_index committed;          /* of an owner */
+    raft_index arrived;            /* likewise; it is not stored */
     uint64_t decided_ms;
     uint64_t heard_us; /* when a copy last made its claim; it is not stored */
 };
@@ -45,8 +46,9 @@ enum {
 };
 
 struct copy_table {
-    struct incarnation own;             /* only `arrived`, `decided_ms` and `code` are stored */
-    uint64_t arrived_at;                /* the hash of the address to which `own.arrived` belongs */
+    struct incarnation own; /* only `arrived`, `decided_ms` and `code` are stored */
+    uint64_t
+        arrived_at; /* the hash of the address to which `own.arrived` belongs; 0 means `home` */
     char home[LIMIT_URL_BYTES + 1];     /* where this node has last been known as the member */
     char original[LIMIT_URL_BYTES + 1]; /* if this node is a copy: where the member is */
     struct copy_record records[COPY_RECORDS];
@@ -58,6 +60,8 @@ bool copy_table_excludes(const struct copy_table *t, raft_id id, const char *url
                          const struct incarnation *i, const char *known);
 void copy_table_note_owner(struct copy_table *t, raft_id id, const char *url,
                            const struct incarnation *i);
+/* Reports the address that the log has for a member, or will have. If its owner is there, a directory that has not been there is outdated. */
+void copy_table_note_logged(struct copy_table *t, raft_id id, const char *url);
 /* Returns the record, whose `heard_us` the caller sets. A full table forgets the copy that has been silent longest. */
 struct copy_record *copy_table_note_copy(struct copy_table *t, raft_id id, const char *url,
                                          const struct incarnation *i, const char *known);

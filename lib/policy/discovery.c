@@ -135,6 +135,7 @@ static void note_owner(struct discovery *d, const struct discovery_hello *h, uin
     w->seen_us = now_us;
     w->seen_commit = raft_commit_index(replica_raft(d->replica));
     copy_table_note_owner(d->options.copies, h->id, h->url, &h->incarnation);
+    copy_table_note_logged(d->options.copies, h->id, w->logged);
 }
 
 static bool is_excluded(const struct discovery *d, raft_id id, const char *url,
@@ -160,6 +161,7 @@ void discovery_membership(struct discovery *d, const struct membership *m)
         const struct member_address *a = &m->addresses[i];
         struct whereabouts *w = whereabouts(d, a->id);
         memcpy(w->today.name, a->name, sizeof(w->today.name));
+        copy_table_note_logged(d->options.copies, a->id, a->url);
         d->poll_due |= !w->logged[0];         /* a new member may soon campaign */
         if (strcmp(w->logged, a->url) != 0) { /* a new entry supersedes what was found before */
             /* An operator announces a move before the member makes it. */

@@ -171,6 +171,7 @@ start_older_copy_in_outage() { # [FLAG…]
     [ "$http_body" = x ]
 }
 
+# bats test_tags=full
 @test "a copy follows no leader that alone knows of it" {
     local name leader others=()
     start_cluster 3 --election-timeout 2s
@@ -180,11 +181,31 @@ start_older_copy_in_outage() { # [FLAG…]
     kill_node "${others[1]}"
     prepare_node copy
     cp -aT "$(data_dir_of "${others[1]}")" "$(data_dir_of copy)"
-    start_node copy --node-id "${others[1]}" --election-timeout 2s
-    http PUT "$leader" '/kv/stray?timeout=2s' --data-binary x
+    start_node copy --node-id "${others[1]}"
+    http PUT "$leader" '/kv/stray?timeout=3s' --data-binary x
+    [ "$http_status" != 200 ]
+    # By now the leader has stepped down, and passes its entry of the move on to the copy.
+    http PUT "$leader" '/kv/stray?timeout=5s' --data-binary x
     [ "$http_status" != 200 ]
     restart_node "${others[0]}"
     wait_ready copy
+}
+
+@test "a member that has logged a move refuses the former directory" {
+    start_cluster 3
+    put node1 key x
+    wait_until "$E2E_WAIT_SECONDS" test -s "$(data_dir_of node3)/raft.copies"
+    stop_node node3
+    prepare_node moved
+    cp -aT "$(data_dir_of node3)" "$(data_dir_of moved)"
+    start_node moved --node-id node3
+    wait_until "$E2E_WAIT_SECONDS" grep -qsE "0[0-9a-f]*[1-9a-f]0* 0+ $(url_of moved)" "$(data_dir_of node2)/raft.copies"
+    kill_node node2
+    kill_node node1
+    kill_node moved
+    restart_node node2
+    restart_node node3
+    refuses node3
 }
 
 @test "raftkv-etcd: a member that loses its --initial flags has not moved" {
