@@ -151,7 +151,7 @@ objects = $(foreach source,$(1),$(if $(filter $(source),$(borrowed_sources)),$(B
 
 submake = $(MAKE) --no-print-directory -Otarget $(if $(findstring jobserver,$(MAKEFLAGS)),,-j$(JOBS))
 
-.PHONY: all man units tools deps demo bench bench-peers bench-matrix install uninstall clean format help FORCE
+.PHONY: all man units tools deps demo bench bench-peers bench-matrix bench-wide install uninstall clean format help FORCE
 all: $(binaries) $(if $(filter release,$(VARIANT)),man)
 man: $(man_pages)
 units: $(units)
@@ -231,7 +231,7 @@ else
 simulator := $(OUT)/bin/raftkv-check
 endif
 
-$(units) $(filter-out %/http-send,$(tools)): $(OUT)/%: $(OUT)/obj/%.o $(support) $(archives) $(OUT)/flags
+$(units) $(filter-out %/http-send %/library-load,$(tools)): $(OUT)/%: $(OUT)/obj/%.o $(support) $(archives) $(OUT)/flags
 	$(link)
 	$(Q)$(CC) $(ALL_CFLAGS) $(ALL_LDFLAGS) $(fast_linker) -o $@ $(filter %.o %.a,$^) $(LIBS)
 
@@ -276,6 +276,12 @@ bench-peers:
 	@PATH="$(abspath $(BUILD))/etcd-3.5/root/usr/bin:$$PATH:$(CURDIR)/build/redis/usr/bin" RAFTKV_BIN=$(BUILD)/bin \
 		RESULTS=$(BUILD)/bench/peers.jsonl tests/measure/bench_peers.sh
 
+bench-wide:
+	+@$(submake) all tools
+	@tests/compat/debian13_unpack.sh $(BUILD)/etcd-3.5 etcd-server
+	@PATH="$(abspath $(BUILD))/etcd-3.5/root/usr/bin:$$PATH:$(CURDIR)/build/redis/usr/bin" \
+		RAFTKV_BIN=$(or $(RAFTKV_BIN),$(BUILD)/bin) RAFTKV_TEST_TOOLS=$(BUILD)/tests/tools python3 -B tests/measure/wide/main.py
+
 bench-matrix:
 	+@$(submake) $(if $(RAFTKV_BIN),,all) $(BUILD)/tests/tools/slow-disk
 	@tests/compat/debian13_unpack.sh $(BUILD)/etcd-3.5 etcd-server
@@ -311,6 +317,7 @@ help:
 	@echo 'make sim          the simulator for SIM_TIME=60s, in a profile-guided build of its own'
 	@echo 'make bench        raftkv-bench on one node and three, BENCH_TIME=10s each; figures in $(BUILD)/bench'
 	@echo 'make bench-peers  RaftKV, etcd 3.5 and Redis in turn (ROUNDS=3), then the load of Kubernetes (PODS=150000)'
+	@echo 'make bench-wide   each feature through each interface, beside etcd and Redis; SEED, KEYS=200000, ROWS=PATTERN'
 	@echo 'make bench-matrix RaftKV and etcd 3.5 on slow disks and long links; SYNCS="2 200" DELAYS=0 VALUES=100 for some cells'
 	@echo 'make bench-bounds the durations of failovers, refusals and the demo against their bounds; needs an idle machine'
 	@echo 'make soak N=10    rounds of the random tests with new seeds, or from SEED'

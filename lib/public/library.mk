@@ -23,5 +23,9 @@ $(library_test): $(call objects,$(library_test_sources) $(public_sources)) $(sup
 	$(Q)$(CC) $(ALL_CFLAGS) $(ALL_LDFLAGS) -Wl,--wrap=malloc,--wrap=calloc,--wrap=realloc \
 		-o $@ $(filter %.o %.a,$^) $(LIBS)
 
+$(OUT)/tests/tools/library-load: $(OUT)/obj/tests/tools/library-load.o $(call objects,$(public_sources)) $(internal_archive) $(OUT)/flags
+	$(link)
+	$(Q)$(CC) $(ALL_CFLAGS) $(ALL_LDFLAGS) -o $@ $(filter %.o %.a,$^) $(LIBS)
+
 all: $(if $(filter release,$(VARIANT)),$(library))
 tools: $(library_test)
