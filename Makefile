@@ -280,7 +280,7 @@ bench-wide:
 	+@$(submake) all tools
 	@tests/compat/debian13_unpack.sh $(BUILD)/etcd-3.5 etcd-server
 	@PATH="$(abspath $(BUILD))/etcd-3.5/root/usr/bin:$$PATH:$(CURDIR)/build/redis/usr/bin" \
-		RAFTKV_BIN=$(or $(RAFTKV_BIN),$(BUILD)/bin) RAFTKV_TEST_TOOLS=$(BUILD)/tests/tools python3 -B tests/measure/wide/main.py
+		RAFTKV_BIN=$(or $(RAFTKV_BIN),$(BUILD)/bin) RAFTKV_TEST_TOOLS=$(BUILD)/tests/tools /usr/bin/python3 -B tests/measure/wide/main.py
 
 bench-matrix:
 	+@$(submake) $(if $(RAFTKV_BIN),,all) $(BUILD)/tests/tools/slow-disk

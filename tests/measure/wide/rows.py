@@ -2,9 +2,11 @@
 
 import functools
 import http.client
+import itertools
 import json
 import random
 import string
+import subprocess
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -12,7 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from stores import BIN, TOOLS, Counts, Etcd, Store, Stores, Work, run
+from stores import BIN, ENVIRONMENT, TOOLS, Counts, Etcd, Store, Stores, Work, run
 
 RANGE, TXN = "etcdserverpb.KV/Range", "etcdserverpb.KV/Txn"
 
@@ -71,10 +73,12 @@ def field(number: int, content: bytes) -> bytes:
 
 
 @functools.cache
-def channel(port: int) -> Any:
+def channel(port: int, _connection: int = 0) -> Any:
     import grpc  # its threads would otherwise exist while the first rows start their clients
 
-    return grpc.insecure_channel(f"127.0.0.1:{port}", [("grpc.max_receive_message_length", -1)])
+    return grpc.insecure_channel(
+        f"127.0.0.1:{port}", [("grpc.max_receive_message_length", -1), ("grpc.use_local_subchannel_pool", 1)]
+    )
 
 
 def etcd_port(store: Store) -> int:
@@ -187,18 +191,18 @@ def requests(s: Stores) -> Iterator[Row]:
         )
 
 
-def renew(store: Store, leases: list[int]) -> int:
+def renew(store: Store, leases: list[int], connections: int) -> int:
     """Renews each lease once through etcd's API, at 300 a second."""
+    began = time.monotonic()
 
-    def paced() -> Iterator[bytes]:
-        began = time.monotonic()
-        for number, lease in enumerate(leases):
+    def paced(first: int) -> Iterator[bytes]:
+        for number in range(first, len(leases), connections):
             time.sleep(max(0, began + number / 300 - time.monotonic()))
-            yield bytes([8, lease & 127 | 128, lease >> 7])
+            yield bytes([8, leases[number] & 127 | 128, leases[number] >> 7])
 
-    return sum(
-        1 for _ in channel(etcd_port(store)).stream_stream("/etcdserverpb.Lease/LeaseKeepAlive")(paced(), timeout=60)
-    )
+    method = "/etcdserverpb.Lease/LeaseKeepAlive"
+    streams = [channel(etcd_port(store), n).stream_stream(method)(paced(n), timeout=60) for n in range(connections)]
+    return sum(1 for stream in streams for _ in stream)
 
 
 def coordination(inputs: Inputs, s: Stores) -> Iterator[Row]:
@@ -212,18 +216,18 @@ def coordination(inputs: Inputs, s: Stores) -> Iterator[Row]:
         )
     leases = list(range(128, 128 + inputs.about(600)))
 
+    @functools.cache
     def grant() -> None:
         for store in both.values():
             store.start()
             for lease in leases:
                 call(store, "etcdserverpb.Lease/LeaseGrant", bytes([8, 120, 16, lease & 127 | 128, lease >> 7]))
 
-    yield Row(
-        "300 renewals a second, three nodes",
-        {name: functools.partial(renew, store, leases) for name, store in both.items()},
-        "servers",
-        grant,
-    )
+    for connections in (1, 50):
+        works: dict[str, Work] = {
+            name: functools.partial(renew, store, leases, connections) for name, store in both.items()
+        }
+        yield Row(f"300 renewals a second, three nodes, connections: {connections}", works, "servers", grant)
 
 
 def large_values(inputs: Inputs, s: Stores) -> Iterator[Row]:
@@ -295,15 +299,12 @@ def whole_store(inputs: Inputs, count: int, s: Stores) -> Iterator[Row]:
         store.ctl(*words, backup)
 
     def replay() -> None:
-        request = field(1, field(1, b"k/") + field(2, b"k0") + b"\x18\x01")
-        stream, events = (
-            channel(etcd_port(s.etcd)).stream_stream("/etcdserverpb.Watch/Watch")(iter([request]), timeout=300),
-            0,
-        )
-        for response in stream:
-            if (events := events + response.count(b"\x0a\x10k/")) >= count:
-                break
-        stream.cancel()
+        command = [str(word) for word in (*s.etcd.client(), "watch", "--prefix", "--rev", 1, "k/")]
+        with subprocess.Popen(command, stdout=subprocess.PIPE, env=ENVIRONMENT) as client:
+            printed = sum(1 for _ in itertools.islice(client.stdout or (), 3 * count))
+            client.kill()
+        if printed < 3 * count:
+            raise SystemExit("bench-wide: etcdctl watch has ended early")
 
     def row(name: str, own: Work, etcd: Work, repeats: bool = True, **redis: Work) -> Row:
         return Row(f"{name}, {count:,} keys", {"raftkv": own, "etcd": etcd, **redis}, prepare=fill, repeats=repeats)
