@@ -9,6 +9,8 @@ const struct tuning tuning_default = {
     .pass_after_steps = 8,
     .pass_cost_min = 512,
     .pass_bytes = 8 << 20,
+    .vacancy_keys = 16,
+    .vacancy_bytes = 4 << 20,
     .tally_events = 1024,
     .compaction_entries = 64,
     /* A page holds about 30 small rows, so a flush then has about seven rows for each page. */

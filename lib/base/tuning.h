@@ -15,6 +15,8 @@ struct tuning {
     uint32_t pass_after_steps;  /* an operation that walks less does not displace another pass */
     uint32_t pass_cost_min;     /* a pass reads about this many events at a time, or more */
     uint32_t pass_bytes;        /* the memory of one pass over the events */
+    uint32_t vacancy_keys;      /* a scan records a vacancy after this many deleted keys */
+    uint32_t vacancy_bytes;     /* the memory of the vacancies of one table */
     uint32_t tally_events;      /* those that one step of the correction of a tally reads */
 
     /* lib/replica */

@@ -283,7 +283,7 @@ void draft_write_through(struct draft *d, struct memwrite *w)
         w->row.timestamp_ms = d->wall_ms;
         d->event_bytes += trim_event_bytes(&w->row);
     }
-    memtable_write(state_active(d->state), d->state->row_hash, w);
+    state_write(d->state, w);
 }
 
 static int by_key(const void *one, const void *other)

@@ -94,6 +94,8 @@ void memtable_free(struct memtable *m, struct hash_index row_hashes[TABLES])
 {
     while (memtable_drop(m, row_hashes, UINT32_MAX))
         ;
+    for (int table = 0; table < TABLES; table++)
+        lazy_sort_release(&m->rows[table].early);
     shared_membership_unref(m->membership);
     bulk_free(m->bulk);
     mem_free(m->sessions);
@@ -144,6 +146,7 @@ static void insert(struct memrows *rows, struct memrow *row)
 {
     struct memrow *there = RB_INSERT(memrow_tree, &rows->tree, row);
     ASSERT(!there);
+    row->in_tree = true;
 }
 
 static_assert(sizeof(struct memrow) + sizeof(struct entry) <= COMMAND_ROW_BYTES,
@@ -173,7 +176,7 @@ void memtable_write(struct memtable *m, struct hash_index row_hashes[TABLES],
         to->link.hash = w->hash;
         to->table = m->number;
         to->row = w->row;
-        if (rows->in_order && here)
+        if (here && newest->in_tree)
             RB_REMOVE(memrow_tree, &rows->tree, newest);
         if (rows->in_order)
             insert(rows, to);
@@ -218,9 +221,10 @@ void memtable_note_session(struct memtable *m, const struct session *session, bo
  * ---- sorting ----
  *
  * Only scans and the flusher need the rows in order, and sorting many rows at once costs a
- * fraction of inserting them into a large tree one by one. The tree is therefore built at the
- * first scan. From then on, rows are inserted as they are written, so that later scans need not
- * wait for a sort. That continues until a whole memtable has been filled without a scan.
+ * fraction of inserting them into a large tree one by one. Rows therefore stay unsorted until the
+ * first scan, which sorts only the part that it reads (lazy_sort.c). From then on, rows are
+ * inserted into the tree as they are written. That continues until a whole memtable has been filled
+ * without a scan.
  */
 
 /* Comparisons or rows between calls of `rest`, which take less than a millisecond. */
@@ -312,25 +316,23 @@ static struct place *sorted(const struct memrows *rows, struct pause *pause)
     return places;
 }
 
-static void order(struct memrows *rows)
+/* ---- scans ---- */
+
+static void begin_order(struct memrows *rows)
 {
-    if (rows->in_order)
-        return;
-    struct place *places = sorted(rows, &(struct pause){});
-    for (uint32_t i = 0; i < rows->count; i++) {
-        struct memrow *row = places[i].row;
-        if (!row->newer || row->newer->table != row->table)
-            insert(rows, row);
-    }
+    struct lazy_sort *early = &rows->early;
+    struct memrow_chunk *chunk;
+    early->rows = mem_alloc(rows->count * sizeof(struct memrow *));
+    for (int list = 0; list < 2; list++)
+        for (chunk = TAILQ_FIRST(&rows->chunks[list]); chunk; chunk = TAILQ_NEXT(chunk, chunks))
+            for (struct memrow *row = chunk->rows; row < chunk->rows + chunk->used; row++)
+                if (!row->newer || row->newer->table != row->table)
+                    early->rows[early->count++] = row;
     rows->in_order = true;
-    mem_free(places);
 }
 
-struct memrow *memtable_seek(struct memtable *m, enum table table, struct slice from, bool reverse)
+static struct memrow *seek_tree(struct memrow_tree *tree, struct slice from, bool reverse)
 {
-    struct memrow_tree *tree = &m->rows[table].tree;
-    order(&m->rows[table]);
-    m->rows[table].scanned = true;
     if (from.len == 0)
         return reverse ? RB_MAX(memrow_tree, tree) : RB_MIN(memrow_tree, tree);
     struct memrow probe = {.row.key = from};
@@ -340,9 +342,32 @@ struct memrow *memtable_seek(struct memtable *m, enum table table, struct slice 
     return at ? RB_PREV(memrow_tree, tree, at) : RB_MAX(memrow_tree, tree);
 }
 
-struct memrow *memtable_step(struct memrow *row, bool reverse)
+struct memcursor memtable_seek(struct memtable *m, enum table table, enum memrun run,
+                               struct slice from, bool reverse)
 {
-    return reverse ? RB_PREV(memrow_tree, nullptr, row) : RB_NEXT(memrow_tree, nullptr, row);
+    struct memrows *rows = &m->rows[table];
+    if (!rows->in_order)
+        begin_order(rows);
+    rows->scanned = true;
+    if (run == MEMRUN_TREE)
+        return (struct memcursor){.row = seek_tree(&rows->tree, from, reverse)};
+    struct lazy_sort *early = &rows->early;
+    uint32_t rank = reverse && from.len == 0 ? early->count : lazy_sort_rank(early, from);
+    if (reverse && rank == 0)
+        return (struct memcursor){};
+    rank -= reverse;
+    return (struct memcursor){lazy_sort_row(early, rank), early, rank};
+}
+
+void memtable_step(struct memcursor *c, bool reverse)
+{
+    if (!c->early)
+        c->row =
+            reverse ? RB_PREV(memrow_tree, nullptr, c->row) : RB_NEXT(memrow_tree, nullptr, c->row);
+    else if (reverse)
+        c->row = c->rank > 0 ? lazy_sort_row(c->early, --c->rank) : nullptr;
+    else
+        c->row = lazy_sort_row(c->early, ++c->rank);
 }
 
 /* ---- events ---- */

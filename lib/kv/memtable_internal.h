@@ -17,6 +17,7 @@
 #include <stdint.h>
 
 #include "lib/kv/hash_index_internal.h"
+#include "lib/kv/lazy_sort_internal.h"
 #include "lib/kv/state.h"
 
 enum table { TABLE_KEYS, TABLE_SYSTEM, TABLES };
@@ -31,7 +32,7 @@ struct memrow {
     struct row row;
     uint32_t position; /* among the rows of its list in its memtable */
     uint16_t step;     /* as in struct event */
-    bool deleted : 1, expired : 1;
+    bool deleted : 1, expired : 1, in_tree : 1;
     bool event; /* it is part of the history, so a later write does not overwrite it */
 };
 
@@ -67,11 +68,12 @@ TAILQ_HEAD(memrow_chunks, memrow_chunk);
 /* The rows of one table in a memtable. */
 struct memrows {
     uint32_t count, event_count;
-    /* If true, the newest row of each key is in `tree`, and new rows are inserted immediately. If
-     * false, the tree is empty. */
+    /* If true, the newest row of each key is in `tree` or else in `early`, and new rows are inserted
+     * into the tree immediately. If false, both are empty. */
     bool in_order;
     bool scanned;
-    struct memrow_tree tree; /* for scans */
+    struct memrow_tree tree;
+    struct lazy_sort early; /* the rows that were written before the first scan */
     /* Two lists in the order of writing, which `memrow.event` selects. No key is in both. */
     struct memrow_chunks chunks[2];
 };
@@ -118,7 +120,7 @@ struct memwrite {
     bool silent; /* it is not an event, even if the memtable keeps history */
     uint16_t step;
 };
-/* Writes a row into the active memtable. */
+/* Writes a row into the active memtable. Only state_write calls it. */
 void memtable_write(struct memtable *m, struct hash_index row_hashes[TABLES],
                     const struct memwrite *w);
 /* Records the current contents of a session. `*record` is its position in this memtable, and is
@@ -126,10 +128,19 @@ void memtable_write(struct memtable *m, struct hash_index row_hashes[TABLES],
 void memtable_note_session(struct memtable *m, const struct session *session, bool gone, bool fresh,
                            uint32_t *record);
 
-/* Returns the first row with a key >= `from` or, if `reverse`, the last row with a key < `from`.
+/* A scan reads each memtable as two sorted runs. If both have a key, the row in the first one is newer. */
+enum memrun { MEMRUN_TREE, MEMRUN_EARLY, MEMRUNS };
+
+struct memcursor {
+    struct memrow *row;      /* NULL at the end */
+    struct lazy_sort *early; /* NULL in the tree */
+    uint32_t rank;
+};
+/* Finds the first row with a key >= `from` or, if `reverse`, the last row with a key < `from`.
  * An empty `from` selects the first or the last row of all. */
-struct memrow *memtable_seek(struct memtable *m, enum table table, struct slice from, bool reverse);
-struct memrow *memtable_step(struct memrow *row, bool reverse);
+struct memcursor memtable_seek(struct memtable *m, enum table table, enum memrun run,
+                               struct slice from, bool reverse);
+void memtable_step(struct memcursor *c, bool reverse);
 
 /* A place among the events of a memtable. `chunk` is NULL at the end. */
 struct memevent {

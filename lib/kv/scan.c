@@ -4,6 +4,8 @@
  *
  * A scan of the past also merges the keys that have landmarks, which include all keys that have
  * been deleted since. It looks up the former row of each key that has changed (past_internal.h).
+ *
+ * Both kinds record long runs of deleted keys, and skip those that are known (vacancy_internal.h).
  */
 #include <string.h>
 
@@ -18,9 +20,15 @@
 #define AGE_BASE      UINT32_MAX /* its row is in merge.base_row */
 
 struct source {
-    struct slice key;  /* the source's current key */
-    struct memrow *at; /* NULL unless the source is a memtable */
-    uint32_t age;      /* 0 is the active memtable */
+    struct slice key;    /* the source's current key */
+    struct memcursor at; /* its row is NULL unless the source is a run of a memtable */
+    uint32_t age;        /* 0 is the newest run of the active memtable */
+};
+
+/* The latest keys of a scan, if they have all been absent from its version on. */
+struct absence {
+    uint32_t keys; /* without those that were skipped */
+    struct buf first, last;
 };
 
 struct merge {
@@ -35,6 +43,8 @@ struct merge {
      * source. */
     struct source *heap;
     uint32_t count;
+    struct absence absence;
+    struct buf resume; /* the bound of the last seek past a vacancy */
 };
 
 /* ---- the range ---- */
@@ -168,26 +178,27 @@ static int add_base(struct merge *m, struct slice from, struct err *err)
         m->heap[m->count++] = (struct source){.key = m->base_row.key, .age = AGE_BASE};
     if (code != 0 || m->at == 0 || m->at >= m->state->base_version)
         return code;
-    m->landmark = mem_alloc(LIMIT_KEY_BYTES + 1);
+    if (!m->landmark)
+        m->landmark = mem_alloc(LIMIT_KEY_BYTES + 1);
     code = landmark_next(m, from, &key, &found, err);
     if (found)
         m->heap[m->count++] = (struct source){.key = key, .age = AGE_LANDMARKS};
     return code;
 }
 
-static int merge_start(struct merge *m, struct err *err)
+/* Positions all sources, as memtable_seek does. */
+static int merge_seek(struct merge *m, struct slice from, struct err *err)
 {
-    struct slice from = m->range.reverse ? m->range.high : m->range.low;
-    m->heap = mem_calloc((size_t)m->state->frozen + 3, sizeof(*m->heap));
     m->count = 0;
     uint32_t age = 0;
     struct memtable *table;
     TAILQ_FOREACH(table, &m->state->tables, tables)
     {
-        struct memrow *at = memtable_seek(table, m->table, from, m->range.reverse);
-        if (at && range_has(&m->range, at->row.key))
-            m->heap[m->count++] = (struct source){.key = at->row.key, .at = at, .age = age};
-        age++;
+        for (enum memrun run = 0; run < MEMRUNS; run++, age++) {
+            const struct memcursor at = memtable_seek(table, m->table, run, from, m->range.reverse);
+            if (at.row && range_has(&m->range, at.row->row.key))
+                m->heap[m->count++] = (struct source){at.row->row.key, at, age};
+        }
     }
     int code = add_base(m, from, err);
     for (uint32_t i = m->count / 2; i-- > 0;)
@@ -201,11 +212,11 @@ static int merge_step(struct merge *m, struct err *err)
     struct source *top = &m->heap[0];
     bool found;
     int code = 0;
-    if (top->at) {
-        top->at = memtable_step(top->at, m->range.reverse);
-        found = top->at && range_has(&m->range, top->at->row.key);
+    if (top->at.row) {
+        memtable_step(&top->at, m->range.reverse);
+        found = top->at.row && range_has(&m->range, top->at.row->row.key);
         if (found)
-            top->key = top->at->row.key;
+            top->key = top->at.row->row.key;
     } else if (top->age == AGE_BASE) {
         code = base_next(m, &found, err);
         top->key = m->base_row.key;
@@ -244,7 +255,7 @@ static int merge_row(const struct merge *m, struct row *row, struct err *err)
 {
     const struct source *top = &m->heap[0];
     if (top->age != AGE_BASE || (m->at > 0 && m->base_row.version > m->at)) {
-        const struct lookup l = {m->table, top->key, top->at, m->at, m->parts, &m->range};
+        const struct lookup l = {m->table, top->key, top->at.row, m->at, m->parts, &m->range};
         return state_lookup(m->state, &l, row, err);
     }
     bool deleted = bulk_hides(m->state, m->table, top->key, m->at, nullptr, nullptr);
@@ -255,6 +266,102 @@ static int merge_row(const struct merge *m, struct row *row, struct err *err)
         row_complete(row);
     return 0;
 }
+
+/* ---- vacancies ---- */
+
+static struct slice contents(const struct buf *b)
+{
+    return slice_of(b->data, b->len);
+}
+
+static void set_key(struct buf *b, struct slice key)
+{
+    buf_clear(b);
+    int code = buf_append(b, key.data, key.len);
+    ASSERT(code == 0);
+}
+
+/* Returns the version that the scan sees. The present of a standby may have a part of its next version. */
+static kv_version version_seen(const struct merge *m)
+{
+    return m->at > 0 ? m->at : state_version(m->state) + (m->state->header.frozen_version > 0);
+}
+
+/* Returns the latest row of the key at the top of the heap, or NULL if it has only landmarks. */
+static const struct row *latest_row(const struct merge *m)
+{
+    if (m->heap[0].at.row)
+        return &m->heap[0].at.row->row;
+    for (uint32_t i = 0; i < m->count; i++)
+        if (m->heap[i].age == AGE_BASE && slice_compare(m->heap[i].key, m->heap[0].key) == 0)
+            return &m->base_row;
+    return nullptr;
+}
+
+/* Finds out whether that key has changed after the version that the scan sees. */
+static int has_changed(const struct merge *m, bool *changed, struct err *err)
+{
+    const struct history_base *history = m->state->base->history;
+    const struct row *latest = latest_row(m);
+    kv_version landmark;
+    struct err detail;
+    if (latest) {
+        *changed = m->table == TABLE_KEYS && latest->version > version_seen(m);
+        return 0;
+    }
+    int code = history->landmark(history->self, m->heap[0].key, m->at, &landmark, &detail);
+    *changed = code != ERR_NOT_FOUND;
+    return base_result(code, &detail, err);
+}
+
+static void absence_end(struct merge *m)
+{
+    struct absence *a = &m->absence;
+    if (a->keys >= tuning_default.vacancy_keys) {
+        struct buf *low = m->range.reverse ? &a->last : &a->first;
+        struct buf *high = m->range.reverse ? &a->first : &a->last;
+        int code = buf_append(high, "", 1); /* with this byte it is the next possible key */
+        ASSERT(code == 0);
+        /* The system table has no past, so all its vacancies can have one version. */
+        vacancies_add(&m->state->vacancies[m->table], contents(low), contents(high),
+                      m->table == TABLE_KEYS ? version_seen(m) : 0, state_version(m->state));
+    }
+    a->keys = 0;
+}
+
+/* A seek costs as much as several steps, so the first few absent keys are simply passed. A limit of effort predicts what
+ * the past in the base costs the other members, which lack the vacancies of earlier reads. */
+static bool may_skip(const struct merge *m)
+{
+    return m->absence.keys >= tuning_default.vacancy_keys / 4 &&
+           (m->state->past_effort_max == 0 || m->at == 0 || m->at >= m->state->base_version);
+}
+
+/* Advances all sources past the absent key at the top of the heap, and past the vacancies that continue from it. */
+static int merge_skip_absent(struct merge *m, struct err *err)
+{
+    const struct slice key = m->heap[0].key;
+    struct slice bound = {};
+    bool changed;
+    int code = has_changed(m, &changed, err);
+    if (code != 0)
+        return code;
+    if (changed) {
+        absence_end(m);
+        return merge_skip(m, err);
+    }
+    if (m->absence.keys++ == 0)
+        set_key(&m->absence.first, key);
+    set_key(&m->absence.last, key);
+    if (may_skip(m))
+        bound = vacancies_skip(&m->state->vacancies[m->table], key, m->at, m->range.reverse);
+    if (bound.len == 0)
+        return merge_skip(m, err);
+    set_key(&m->resume, bound);
+    return merge_seek(m, contents(&m->resume), err);
+}
+
+/* ---- a scan ---- */
 
 static int merge_run(struct merge *m, const struct state_scan *scan,
                      int (*emit)(void *, const struct row *), void *argument, bool *more,
@@ -267,6 +374,9 @@ static int merge_run(struct merge *m, const struct state_scan *scan,
         int code = merge_row(m, &row, err);
         if (code != 0)
             return code;
+        m->state->keys_visited++;
+        if (row.version > 0)
+            absence_end(m);
         if (!(m->parts & ROW_VALUE))
             row.value = (struct slice){nullptr, 0};
         if (row.version > 0 || scan->visited) {
@@ -291,7 +401,7 @@ static int merge_run(struct merge *m, const struct state_scan *scan,
             buf_clear(scan->visited);
             buf_append(scan->visited, m->heap[0].key.data, m->heap[0].key.len);
         }
-        code = merge_skip(m, err);
+        code = row.version > 0 ? merge_skip(m, err) : merge_skip_absent(m, err);
         if (code != 0)
             return code;
     }
@@ -310,12 +420,20 @@ int table_scan(struct state *s, enum table table, unsigned parts, const struct s
         .range = range_of(scan, space),
         .parts = parts,
         .at = scan->at,
+        .heap = mem_calloc(((size_t)s->frozen + 1) * MEMRUNS + 2, sizeof(struct source)),
     };
+    struct buf *const keys[] = {&m.absence.first, &m.absence.last, &m.resume};
+    for (size_t i = 0; i < sizeof(keys) / sizeof(keys[0]); i++)
+        buf_init(keys[i], SIZE_MAX / 8);
+    vacancies_check(&s->vacancies[table], &s->header);
     int code = 0;
     if (m.range.high.len == 0 || slice_compare(m.range.low, m.range.high) < 0)
-        code = merge_start(&m, err);
+        code = merge_seek(&m, scan->reverse ? m.range.high : m.range.low, err);
     if (code == 0)
         code = merge_run(&m, scan, emit, argument, more, err);
+    absence_end(&m);
+    for (size_t i = 0; i < sizeof(keys) / sizeof(keys[0]); i++)
+        buf_release(keys[i]);
     mem_free(m.landmark);
     mem_free(m.heap);
     mem_free(space);

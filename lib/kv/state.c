@@ -88,6 +88,8 @@ static void load(struct state *s, const struct state_image *image)
     sessions_init(&s->sessions, s->options.sessions_max, s->options.session_ttl_ms);
     sessions_load(&s->sessions, image->sessions, image->session_count);
     passes_init(&s->passes);
+    for (int table = 0; table < TABLES; table++)
+        vacancies_init(&s->vacancies[table]);
     TAILQ_INIT(&s->tables);
     struct memtable *active =
         memtable_new(++s->table_number, s->applied + 1, false, keeps_history(s));
@@ -112,8 +114,10 @@ static void unload(struct state *s)
     index_truncated_forget(&s->indexes);
     mem_free(s->shards);
     s->shards = nullptr;
-    for (int table = 0; table < TABLES; table++)
+    for (int table = 0; table < TABLES; table++) {
         hash_index_release(&s->row_hash[table]);
+        vacancies_clear(&s->vacancies[table]);
+    }
     sessions_release(&s->sessions);
 }
 
@@ -182,7 +186,7 @@ static void freeze(struct state *s)
     sessions_frozen(&s->sessions);
     m->sessions_digest = s->sessions.digest;
     /* Keep the next memtable sorted if this one was scanned, or if much waits for the flusher,
-     * because a scan would otherwise have to sort it all. That doubles the cost of applying a put,
+     * because a scan would otherwise have to pass it all. That doubles the cost of applying a put,
      * so a flusher that is only briefly behind does not count. Long keys take longer to sort. */
     bool in_order = m->rows[TABLE_KEYS].scanned ||
                     s->frozen_rows / UNSORTED_TABLES >= s->options.memtable_rows_max ||
@@ -273,6 +277,8 @@ void state_flushed(struct state *s, const struct memtable *m)
         if (s->frozen_rows_most < t->row_count)
             s->frozen_rows_most = t->row_count;
     drop_retired(s, UINT32_MAX);
+    for (int table = 0; table < TABLES; table++)
+        vacancies_age(&s->vacancies[table]);
     s->retired = oldest;
     if (oldest->bulk) /* it no longer hides the rows of its memtable */
         drop_retired(s, UINT32_MAX);

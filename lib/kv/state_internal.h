@@ -16,6 +16,7 @@
  *   bridge.c   watches that resume from the trimmed history
  *   row.c      one key, now or in the past; scan.c reads ranges, and events.c the history
  *   past.c     the passes over the events that speed up scans of the past
+ *   vacancy.c  the ranges of deleted keys that scans skip
  */
 #ifndef RAFTKV_KV_STATE_INTERNAL_H
 #define RAFTKV_KV_STATE_INTERNAL_H
@@ -30,6 +31,7 @@
 #include "lib/kv/past_internal.h"
 #include "lib/kv/session_internal.h"
 #include "lib/kv/state.h"
+#include "lib/kv/vacancy_internal.h"
 
 TAILQ_HEAD(memtable_queue, memtable);
 
@@ -75,6 +77,8 @@ struct state {
      * between members, so it is never set while an entry is applied. */
     uint32_t past_effort_max;
     struct passes passes;
+    struct vacancies vacancies[TABLES];
+    uint64_t keys_visited; /* by all scans, whether the keys exist or not; for tests */
 
     struct { /* read by state_limits on other threads */
         _Atomic uint64_t bytes, rows, overflow, bulk, data, applied, flushed;
@@ -88,6 +92,14 @@ struct state {
 static inline struct memtable *state_active(const struct state *s)
 {
     return TAILQ_FIRST(&s->tables);
+}
+
+/* Writes a row into the active memtable. */
+static inline void state_write(struct state *s, const struct memwrite *w)
+{
+    if (!w->deleted && !RB_EMPTY(&s->vacancies[w->table].tree))
+        vacancies_note_put(&s->vacancies[w->table], w->row.key);
+    memtable_write(state_active(s), s->row_hash, w);
 }
 
 /* ---- apply.c ---- */

@@ -128,6 +128,8 @@ static const struct limit {
     {TUNING(pass_after_steps), 1, {0, 2}, ""},
     {TUNING(pass_cost_min), 1, {96, 160}, ""},
     {TUNING(pass_bytes), 2, {300, 1000}, ""},
+    {TUNING(vacancy_keys), 1, {1, 2}, ""},
+    {TUNING(vacancy_bytes), 2, {300, 2000}, ""},
     {STATE(tally_stride), 1, {1, 2}, ""},
     {TUNING(tally_events), 1, {1, 4}, ""},
     {STATE(index_visits_max), 1, {2, 3}, ""},

@@ -232,7 +232,7 @@ static bool take_key(struct import *x, const struct item *item)
     w.hash = hash_index_hash(&s->row_hash[TABLE_KEYS], w.row.key);
     w.newest = row_hash_find(&s->row_hash[TABLE_KEYS], w.row.key, w.hash);
     w.entry = row_copy(&w.row);
-    memtable_write(state_active(s), s->row_hash, &w);
+    state_write(s, &w);
     entry_unref(w.entry);
     x->draft->event_bytes += x->copying ? 0 : trim_event_bytes(&item->row);
     x->mirror->copied += !!(item->flags & ITEM_COPIED);

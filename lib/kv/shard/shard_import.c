@@ -69,7 +69,7 @@ static void write_keys(struct state *s, struct slice items)
         w.hash = hash_index_hash(&s->row_hash[TABLE_KEYS], w.row.key);
         w.newest = row_hash_find(&s->row_hash[TABLE_KEYS], w.row.key, w.hash);
         w.entry = row_copy(&w.row);
-        memtable_write(state_active(s), s->row_hash, &w);
+        state_write(s, &w);
         entry_unref(w.entry);
     }
 }
