@@ -136,15 +136,25 @@ static int page_end(struct kv_read *r, bool more)
     return code;
 }
 
-static int scan_present(struct kv_read *r, struct state *state, bool *more, struct err *err)
+/* Reads a page in one step, which needs no history, unless it passes many deleted keys. It then sets r->rest, and further
+ * slices read the same version. */
+static int scan_present(struct kv_read *r, struct state *state, struct err *err)
 {
-    const struct scan *scan = r->query;
+    struct scan *scan = r->query;
     struct state_scan range = scan->range;
+    bool more = false;
     int code = shard_clip_scan(r, state, &range, err);
     if (code != 0)
         return code;
-    while ((code = state_scan(state, &range, page_row, r, more, err)) == PAGE_HAS_FOLDER)
+    buf_release(&scan->visited);
+    buf_init(&scan->visited, LIMIT_KEY_BYTES);
+    range.visited = &scan->visited;
+    range.limit += tuning_default.read_slice_rows; /* page_row keeps the limits of the page */
+    range.bytes_max = UINT64_MAX;
+    while ((code = state_scan(state, &range, page_row, r, &more, err)) == PAGE_HAS_FOLDER)
         skip_folder(scan, &range);
+    if (code == 0 && more)
+        r->rest = READ_CONTINUES;
     return code;
 }
 
@@ -169,12 +179,12 @@ int read_page(struct kv_read *r, struct state *state, struct err *err)
         code = r->encoder->page_begin ? r->encoder->page_begin(&r->body) : 0;
     }
     /* A later page needs no history while nothing has been written since the first one. */
-    const bool unchanged = r->by_cursor && !r->continued && r->seen == state_version(state);
+    const bool unchanged = r->by_cursor && r->seen == state_version(state);
     if (code == 0)
-        code = r->has_at && !unchanged ? scan_slice(r, state, page_row, err)
-                                       : scan_present(r, state, &more, err);
+        code = r->continued || (r->has_at && !unchanged) ? scan_slice(r, state, page_row, err)
+                                                         : scan_present(r, state, err);
     /* Slices differ between members, whose pages of digests must not. */
-    if (code == 0 && r->rest == READ_CONTINUES && !scan->digest &&
+    if (code == 0 && r->rest == READ_CONTINUES && r->has_at && !scan->digest &&
         ++scan->slices == tuning_default.page_slices) {
         if (scan->visited.len > 0) {
             buf_clear(&scan->last);
