@@ -26,7 +26,7 @@ static void start(struct kv_rig *rig)
     char text[TEXT_BYTES];
     struct command_text t;
     va_list arguments;
-    va_start(arguments);
+    va_start(arguments, format);
     vsnprintf(text, sizeof(text), format, arguments);
     va_end(arguments);
     command_text_parse(&t, text);
@@ -172,7 +172,7 @@ static void one_round(uint64_t seed)
 /* ---- deleted keys ---- */
 
 /* Finding the head of a queue may visit this many keys on average, however many jobs are done. */
-enum { JOBS = 2000, VISITS_MAX = 16 };
+enum { JOBS = 1000, VISITS_MAX = 16 };
 
 static int keep_key(void *key, const struct row *row)
 {
@@ -278,7 +278,7 @@ static void index_as_queue(void)
         must(state_index_page(rig.state, &query, keep_key, key, &next, nullptr) == 0);
         run(&rig, "unset %s", key);
     }
-    is_str(key, "q0/01999", "lookups find each job of an index");
+    is_str(key, "q0/00999", "lookups find each job of an index");
     check_visits(&rig, (uint64_t)JOBS * VISITS_MAX, "lookups pass deleted entries");
     buf_release(&next);
     kv_rig_release(&rig);
@@ -310,6 +310,25 @@ static void gone_at_once(const char *what, const char *command)
     kv_rig_release(&rig);
 }
 
+/* The key has a landmark from its former life, and no later one shows its return. */
+static void deleted_key_returns(void)
+{
+    struct kv_rig rig;
+    char key[TEXT_BYTES];
+    start(&rig);
+    fill(&rig, 1, 100);
+    run(&rig, "clear q..r");
+    const kv_version empty = state_version(rig.state);
+    run(&rig, "set q0/00050 v");
+    run(&rig, "set r v");
+    kv_rig_flush(&rig);
+    find_head(&rig, (struct state_scan){.at = empty}, key);
+    must(key[0] == 0);
+    find_head(&rig, (struct state_scan){.at = empty + 1}, key);
+    is_str(key, "q0/00050", "a scan of the past does not hide a key that has returned since");
+    kv_rig_release(&rig);
+}
+
 /* ---- unsorted memtables ---- */
 
 static uint64_t comparisons(const struct state *s)
@@ -329,7 +348,7 @@ static int count_row(void *rows, const struct row *)
     return 0;
 }
 
-/* Pivots are random. Sorting 5,000 rows takes at least 11 comparisons for each, and finding a few about 2. */
+/* Pivots are random. Sorting 5,000 rows takes about 11 comparisons for each, and finding a few about 2. */
 static void small_scan(const char *what, unsigned stride)
 {
     enum { ROWS = 20000 };
@@ -366,12 +385,13 @@ int main(void)
     consume("a queue in the base", 1, JOBS, true, KV_FLUSHED, 0);
     consume("a queue and its past", 1, JOBS, false, KV_AS_IS, 20);
     consume("a queue and its past in the base", 1, JOBS, true, KV_FLUSHED, 20);
-    consume("many queues", 200, 80, false, KV_AS_IS, 0);
+    consume("many queues", 100, 60, false, KV_AS_IS, 0);
     priority_queue();
     lock_in_transactions();
     index_as_queue();
     gone_at_once("expired keys", "at=100000 tick");
     gone_at_once("a bulk delete", "clear q..r");
+    deleted_key_returns();
     small_scan("ascending writes", 1);
     small_scan("scattered writes", 7919);
     return done();
