@@ -43,7 +43,7 @@ static bool take(struct json_text *t, uint8_t c)
     return true;
 }
 
-static bool want(struct json_text *t, uint8_t c, const char *where)
+static inline bool want(struct json_text *t, uint8_t c, const char *where)
 {
     if (take(t, c))
         return true;
@@ -138,33 +138,31 @@ static bool escape(struct json_text *t)
     return true;
 }
 
-/* Returns whether all eight bytes are ASCII characters that need no escape. Any other byte sets
- * a high bit in one of the terms. */
-static bool are_plain(const uint8_t *at)
-{
-    const uint64_t each = UINT64_MAX / 0xff;
-    uint64_t word;
-    memcpy(&word, at, sizeof(word));
-    uint64_t controls = word - each * 0x20;
-    uint64_t quotes = (word ^ each * '"') - each, escapes = (word ^ each * '\\') - each;
-    return ((word | controls | quotes | escapes) & each * 0x80) == 0;
-}
-
-/* Consumes and returns the bytes up to the next quote, backslash or control character. */
-static struct slice run(struct json_text *t, uint8_t *bits)
+/* Consumes and returns the bytes up to the next quote, backslash or control character. Adds their bits to `bits`, and may
+ * add those of a few later bytes. */
+static inline struct slice run(struct json_text *t, uint64_t *bits)
 {
     const uint8_t *from = t->at, *at = from;
-    while (t->end - at >= 8 && are_plain(at))
-        at += 8;
-    while (at < t->end && *at != '"' && *at != '\\' && *at >= 0x20)
+    size_t plain = 8;
+    for (; t->end - at >= 8; at += 8) {
+        uint64_t word;
+        memcpy(&word, at, sizeof(word));
+        *bits |= word;
+        plain = json_text_plain_bytes(at);
+        if (plain < 8) {
+            at += plain;
+            break;
+        }
+    }
+    while (plain == 8 && at < t->end && *at != '"' && *at != '\\' && *at >= 0x20)
         *bits |= *at++;
     t->at = at;
-    return slice_of(from, (size_t)(at - from));
+    return (struct slice){from, (size_t)(at - from)};
 }
 
 bool json_text_string(struct json_text *t, struct slice *out)
 {
-    uint8_t bits = 0;
+    uint64_t bits = 0;
     if (!want(t, '"', "to begin a string"))
         return false;
     struct slice plain = run(t, &bits);
@@ -185,7 +183,7 @@ bool json_text_string(struct json_text *t, struct slice *out)
         return json_text_fail(t, "the text ends inside a string");
     if (*t->at != '"')
         return json_text_fail(t, "unescaped control character in a string");
-    if (bits & 0x80 && !utf8_valid(plain.data, plain.len))
+    if (bits & UINT64_C(0x8080808080808080) && !utf8_valid(plain.data, plain.len))
         return json_text_fail(t, "string is not UTF-8 (use a …_base64 field for binary data)");
     t->at++;
     *out = plain;

@@ -7,7 +7,9 @@
 #ifndef RAFTKV_BASE_JSON_TEXT_H
 #define RAFTKV_BASE_JSON_TEXT_H
 
+#include <endian.h>
 #include <stdint.h>
+#include <string.h>
 
 #include "lib/base/buf.h"
 
@@ -36,5 +38,19 @@ bool json_text_object(struct json_text *t,
                       void *argument);
 bool json_text_array(struct json_text *t, bool (*element)(void *argument, struct json_text *t),
                      void *argument);
+
+/* Returns how many of the eight bytes at `at` precede the first quote, backslash or control character. */
+static inline size_t json_text_plain_bytes(const uint8_t *at)
+{
+    constexpr uint64_t each = UINT64_MAX / 0xff;
+    uint64_t word;
+    memcpy(&word, at, sizeof(word));
+    word = le64toh(word);
+    /* Such a byte makes one of the terms borrow, which sets its high bit and affects only the later bytes. */
+    const uint64_t controls = word - each * 0x20;
+    const uint64_t quotes = (word ^ each * '"') - each, backslashes = (word ^ each * '\\') - each;
+    const uint64_t marks = (controls | quotes | backslashes) & ~word & each * 0x80;
+    return marks == 0 ? sizeof(word) : (size_t)__builtin_ctzll(marks) / 8;
+}
 
 #endif

@@ -1,9 +1,14 @@
 /* Writes JSON directly into a buffer. No tree is built, because this is a hot path. */
 #include <string.h>
+#include <sys/param.h>
 
 #include "lib/base/check.h"
+#include "lib/base/json_text.h"
 #include "lib/json/api.h"
 #include "lib/json/json_internal.h"
+
+constexpr size_t PIECE_BYTES = 512;
+constexpr size_t ESCAPE_BYTES_MAX = 6;
 
 /* How each byte is written in a string (RFC 8259, section 7): 0 means unchanged, 'u' means
  * \u00XX, and any other character is written after a backslash. */
@@ -15,24 +20,38 @@ static const char escapes[256] = {
     [26] = 'u',   [27] = 'u',    [28] = 'u', [29] = 'u',   [30] = 'u',   [31] = 'u',
 };
 
-/* Appends valid UTF-8 with escapes, but without the enclosing quotes. */
-static int put_escaped(struct buf *out, const uint8_t *at, size_t len)
+static inline uint8_t *write_byte(uint8_t *to, uint8_t byte)
 {
     static const char digits[] = "0123456789abcdef";
-    if (len == 0) /* `at` may be NULL */
-        return 0;
-    const uint8_t *end = at + len;
+    const char escape = escapes[byte];
+    if (!escape)
+        return mempcpy(to, &byte, 1);
+    if (escape != 'u')
+        return mempcpy(to, (char[]){'\\', escape}, 2);
+    return mempcpy(to, (char[]){'\\', 'u', '0', '0', digits[byte >> 4], digits[byte & 15]},
+                   ESCAPE_BYTES_MAX);
+}
+
+/* Appends valid UTF-8 with escapes, but without the enclosing quotes. A value that is itself JSON has an escape every few
+ * bytes, so the text is gathered in pieces, which need no test for space. */
+static int put_escaped(struct buf *out, const uint8_t *at, size_t len)
+{
+    uint8_t piece[PIECE_BYTES * ESCAPE_BYTES_MAX];
     int code = 0;
-    while (code == 0 && at < end) {
-        const uint8_t *plain = at;
-        while (at < end && !escapes[*at])
-            at++;
-        code = buf_append(out, plain, (size_t)(at - plain));
-        if (code < 0 || at == end)
-            break;
-        char escaped[6] = {'\\', escapes[*at], '0', '0', digits[*at >> 4], digits[*at & 15]};
-        code = buf_append(out, escaped, escapes[*at] == 'u' ? 6 : 2);
-        at++;
+    for (size_t done = 0; code == 0 && done < len;) {
+        const size_t end = MIN(len, done + PIECE_BYTES);
+        uint8_t *to = piece;
+        while (end - done >= 8) {
+            const size_t plain = json_text_plain_bytes(at + done);
+            memcpy(to, at + done, 8);
+            to += plain;
+            done += plain;
+            if (plain < 8)
+                to = write_byte(to, at[done++]);
+        }
+        while (done < end)
+            to = write_byte(to, at[done++]);
+        code = buf_append(out, piece, (size_t)(to - piece));
     }
     return code;
 }
