@@ -1,5 +1,4 @@
 /* Output helpers of the commands: error messages, notes, keys and tables. */
-#include <ctype.h>
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -83,15 +82,24 @@ void ctl_print_body(const struct ctl *c)
         putchar('\n');
 }
 
+static bool is_shown_as_is(uint8_t byte, bool is_text)
+{
+    return (byte >= ' ' && byte <= '~' && byte != '\\') || (byte >= 0x80 && is_text);
+}
+
 void print_escaped(struct slice bytes)
 {
     bool text = printable_is_text(bytes);
     for (size_t i = 0; i < bytes.len; i++) {
-        uint8_t byte = bytes.data[i];
+        const size_t plain = i;
+        while (i < bytes.len && is_shown_as_is(bytes.data[i], text))
+            i++;
+        fwrite(bytes.data + plain, 1, i - plain, stdout);
+        if (i == bytes.len)
+            break;
+        const uint8_t byte = bytes.data[i];
         if (byte == '\\' || byte == '\n' || byte == '\t')
             printf("\\%c", byte == '\n' ? 'n' : byte == '\t' ? 't' : '\\');
-        else if (byte < 0x80 ? isprint(byte) : text)
-            putchar(byte);
         else
             printf("\\x%02x", byte);
     }
@@ -100,7 +108,11 @@ void print_escaped(struct slice bytes)
 void print_item_line(uint64_t version, const char *op, const struct reply_item *item,
                      const char *remark)
 {
-    printf("%" PRIu64 "\t%s\t", version, op);
+    char digits[DECIMAL_BYTES];
+    fwrite(digits, 1, decimal(version, digits), stdout);
+    putchar('\t');
+    fputs(op, stdout);
+    putchar('\t');
     print_escaped(slice_of(item->key.data, item->key.len));
     if (item->has_value || remark) {
         putchar('\t');

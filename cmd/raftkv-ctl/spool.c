@@ -21,6 +21,7 @@ struct chunk {
 static struct {
     FILE
         *out; /* the former `stdout`, which only the writer uses; NULL unless the spool has begun */
+    bool is_direct; /* the output has no reader, and `stdout` has got `buffer` */
     pthread_t writer;
     pthread_mutex_t lock; /* protects the following fields */
     pthread_cond_t changed;
@@ -82,9 +83,14 @@ static bool has_reader(void)
 /* Without a stream or a thread, the command writes directly. Its result is the same, but a slow reader can make it fail. */
 void spool_begin(void)
 {
-    FILE *in = !spool.out && has_reader()
-                   ? fopencookie(nullptr, "w", (cookie_io_functions_t){.write = add_chunk})
-                   : nullptr;
+    if (spool.out || spool.is_direct)
+        return;
+    spool.is_direct = !has_reader();
+    if (spool.is_direct) {
+        setvbuf(stdout, spool.buffer, _IOFBF, sizeof(spool.buffer));
+        return;
+    }
+    FILE *in = fopencookie(nullptr, "w", (cookie_io_functions_t){.write = add_chunk});
     if (!in)
         return;
     setvbuf(in, spool.buffer, isatty(STDOUT_FILENO) ? _IOLBF : _IOFBF, sizeof(spool.buffer));
