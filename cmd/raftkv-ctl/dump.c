@@ -9,6 +9,7 @@
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
+#include "lib/json/client_items.h"
 #include "lib/json/item_stream.h"
 
 enum { PAGE_ITEMS = 1000 };
@@ -25,17 +26,17 @@ static int find_end(struct ctl *c, struct reply_item *item, struct lease_ends *e
 {
     int code = find_lease_end(c, item->lease, ends, end_ms, err);
     for (unsigned i = 0; code == 0 && *end_ms == END_PASSED && i < SUCCESSORS_MAX; i++) {
-        struct reply_item now;
-        code =
-            client_get(c->client, slice_of(item->key.data, item->key.len), false, &c->reply, err);
+        struct api_item now;
+        code = client_get_item(c->client, slice_of(item->key.data, item->key.len), 0, &c->reply,
+                               &now, err);
         if (code == ERR_NOT_FOUND) {
             *end_ms = clock_wall_ms();
             return 0;
         }
-        if (code != 0 || reply_item_decode(ctl_body(c), &now, err) != 0)
-            return code ? code : ERR_INTERNAL;
+        if (code != 0)
+            return code;
         const uint64_t lease = now.lease;
-        reply_item_release(&now);
+        api_item_release(&now);
         /* The cluster is still deleting the keys of that lease, unless this read is out of date. */
         if (lease == item->lease && !c->reads_stale)
             *end_ms = clock_wall_ms();
@@ -56,23 +57,24 @@ static void end_line(uint64_t number, bool is_last)
     puts(is_first == is_last ? "" : is_first ? DUMP_FIRST_MARK : DUMP_LAST_MARK);
 }
 
-static int print_items(struct ctl *c, struct reply_events *page, struct lease_ends *ends,
+static int print_items(struct ctl *c, const struct api_page *page, struct lease_ends *ends,
                        struct key_progress *progress, struct err *err)
 {
     struct buf line;
     int code = 0;
     buf_init(&line, ITEM_JSON_BYTES);
     for (size_t i = 0; i < page->count; i++) {
-        struct reply_item *item = &page->events[i].item;
+        struct reply_item item = reply_item_of(&page->items[i]);
         uint64_t end_ms = END_UNKNOWN;
-        if (item->lease > 0 && (code = find_end(c, item, ends, &end_ms, err)) != 0)
+        if (item.lease > 0 && (code = find_end(c, &item, ends, &end_ms, err)) != 0)
             break;
         buf_clear(&line);
-        ASSERT(reply_item_encode(item, &line) == 0);
+        ASSERT(buf_append_byte(&line, '{') == 0 && reply_item_encode(&item, &line) == 0);
         ASSERT(end_ms == END_UNKNOWN || buf_printf(&line, ",\"expires\":%" PRIu64, end_ms) == 0);
+        ASSERT(buf_append_byte(&line, '}') == 0);
         if (progress->keys > 0)
             end_line(progress->keys, false);
-        printf("{%s}", (const char *)line.data);
+        fwrite(line.data, 1, line.len, stdout);
         progress_add(progress, 1);
     }
     buf_release(&line);
@@ -84,7 +86,7 @@ static int run_dump(struct ctl *c, int argc, const char *const *argv)
     struct client_scan scan = {
         .prefix = slice_str(argc > 0 ? argv[0] : ""), .at = CLIENT_NOW, .limit = PAGE_ITEMS};
     struct key_progress progress = {.on = isatty(STDERR_FILENO) && !isatty(STDOUT_FILENO)};
-    struct reply_events page;
+    struct api_page page;
     struct lease_ends ends = {};
     struct err err;
     char *cursor = nullptr, shown[SHOWN_KEY_BYTES];
@@ -93,16 +95,14 @@ static int run_dump(struct ctl *c, int argc, const char *const *argv)
     spool_begin();
     do {
         scan.cursor = cursor;
-        code = client_scan(c->client, &scan, &c->reply, nullptr, &err);
+        code = client_scan(c->client, &scan, &c->reply, &page, &err);
         mem_free(cursor);
-        cursor = nullptr;
-        if (code == 0 && reply_page_decode(ctl_body(c), &page, &cursor, &err) != 0)
-            code = ERR_INTERNAL;
+        cursor = code == 0 && page.next ? mem_strdup(page.next) : nullptr;
         if (code != 0)
             break;
         code = print_items(c, &page, &ends, &progress, &err);
         version = page.index;
-        reply_events_release(&page);
+        api_page_release(&page);
     } while (code == 0 && cursor && !ferror(stdout));
     mem_free(cursor);
     number_map_release(&ends.times);

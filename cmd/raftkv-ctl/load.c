@@ -1,28 +1,14 @@
 /* The load command, which writes the keys of a dump, or of an export of etcd or Consul. */
 #include <inttypes.h>
+#include <poll.h>
 #include <stdio.h>
-#include <string.h>
-#include <sys/param.h>
 #include <unistd.h>
 
-#include "cmd/raftkv-ctl/load_writes.h"
-#include "cmd/raftkv-ctl/undo/receipt.h"
-#include "cmd/raftkv-ctl/undo/series.h"
-#include "lib/base/check.h"
+#include "cmd/raftkv-ctl/load_queue.h"
 #include "lib/base/clock.h"
 #include "lib/base/text_file.h"
 #include "lib/json/item_stream.h"
 #include "lib/kv/lease/lease.h"
-
-/* A batch is sent once a large write follows it, so that undo recognizes the last one; see series.h. */
-enum { WAITING_MAX = LIMIT_BATCH_WRITES + SERIES_KEYS_MIN };
-
-struct waiting_write {
-    uint64_t hash; /* of its key */
-    uint64_t line;
-    uint64_t first_line, repeats; /* of the earlier writes of its key, which it replaces */
-    size_t bytes;
-};
 
 /* Items are held back, so that the target's keys can be read for many of them at once. */
 enum { HELD_MAX = 256 };
@@ -72,72 +58,21 @@ static const struct opt options[] = {
 
 struct load {
     struct ctl *c;
-    struct key_progress progress;
+    struct load_queue *queue;
+    struct load_outcome outcome;
     struct item_stream stream;
     enum item_origin origin; /* of the items so far; ITEM_OF_NOTHING before the first */
     uint64_t line;           /* the number of lines that were taken */
-    uint64_t written;        /* the last line up to which everything is written */
-    /* The numbers of keys that were left out: without a known time, because of the target's key, and with no time left. */
-    uint64_t untimed, occupied, expired;
+    /* The numbers of keys that were left out: without a known time, and with no time left. */
+    uint64_t untimed, expired;
     uint64_t flagged; /* the number of keys whose flags of Consul were dropped */
     struct held_item held[HELD_MAX];
     uint32_t held_count;
     struct reply_txn found; /* the target's keys for the next held items that need them */
     size_t found_used;
-    struct buf writes; /* that wait */
-    uint32_t count;
-    struct waiting_write waiting[WAITING_MAX];
-    struct load_terms terms[WAITING_MAX];
     bool has_values;            /* an item so far has had a value */
     bool has_plain, has_base64; /* an item so far is evidence against, or for, undecoded base64 */
-    struct receipt receipt;
-    struct load_target target;
 };
-
-/* A line counts as written only when the write that has replaced it is. */
-static void note_written(struct load *l, const struct waiting_write *each, uint32_t count)
-{
-    l->written = l->line;
-    for (const struct waiting_write *w = each + count; w < l->waiting + l->count; w++)
-        l->written = MIN(l->written, w->first_line - 1);
-    for (uint32_t i = 0; i < count; i++)
-        progress_add(&l->progress, 1 + each[i].repeats);
-}
-
-static int name_lines(const struct load *l, const struct waiting_write *each, uint32_t count,
-                      int code, struct err *err)
-{
-    if (code != 0 && !l->stream.is_nested)
-        err_prefix(err, "lines %" PRIu64 " to %" PRIu64, each->line, each[count - 1].line);
-    return code;
-}
-
-/* A write that is too large, whose keys have too many indexed fields or span shards, or in which a condition or a lease
- * fails, is refused, and is then sent in two halves. */
-static int send_writes(struct load *l, struct slice writes, const struct waiting_write *each,
-                       uint32_t count, struct err *err)
-{
-    const uint32_t half = count > LIMIT_BATCH_WRITES ? LIMIT_BATCH_WRITES / 2 : count / 2;
-    struct slice rest = writes;
-    struct command_write w;
-    int code = load_writes_send(&l->target, writes, l->terms + (each - l->waiting), count, err);
-    const bool has_changed = code == ERR_PRECONDITION_FAILED && !reply_fence_failed(ctl_body(l->c));
-    if (code == 0) {
-        receipt_add_write(&l->receipt, l->c->reply.version);
-        note_written(l, each, count);
-    }
-    if (count == 1 && has_changed) {
-        l->occupied++;
-        return 0;
-    }
-    if (count == 1 || (code != ERR_TOO_LARGE && code != ERR_CROSS_SHARD &&
-                       code != ERR_LEASE_UNKNOWN && !has_changed))
-        return name_lines(l, each, count, code, err);
-    for (uint32_t i = 0; i < half; i++)
-        command_write_next(&rest, &w);
-    code = send_writes(l, slice_of(writes.data, writes.len - rest.len), each, half, err);
-    return code != 0 ? code : send_writes(l, rest, each + half, count - half, err);
-}
 
 /* Only a whole batch shows that an export has only keys, since etcd omits an empty value, or that it is in base64, since
  * consul kv import needs no field besides the key and the value. */
@@ -155,88 +90,32 @@ static int check_values(const struct load *l, struct err *err)
                    "--keys-only; if their values are empty, give --empty-values");
 }
 
-/* Removes `count` waiting writes from number `first` on, which begins at the offset `at`. */
-static void forget_writes(struct load *l, uint32_t first, uint32_t count, size_t at, size_t bytes)
-{
-    l->count -= count;
-    l->writes.len -= bytes;
-    memmove(l->waiting + first, l->waiting + first + count,
-            (l->count - first) * sizeof(*l->waiting));
-    memmove(l->terms + first, l->terms + first + count, (l->count - first) * sizeof(*l->terms));
-    memmove(l->writes.data + at, l->writes.data + at + bytes, l->writes.len - at);
-}
-
-/* Sends the first `count` waiting writes. If that fails, the others are dropped too. */
 static int flush(struct load *l, uint32_t count, struct err *err)
 {
-    size_t bytes = 0;
-    for (uint32_t i = 0; i < count; i++)
-        bytes += l->waiting[i].bytes;
-    if (count == 0)
-        return 0;
+    struct err flaw;
+    const struct load_batch batch = {.count = count,
+                                     .line = l->line,
+                                     .has_lines = !l->stream.is_nested,
+                                     .refusal = check_values(l, &flaw) != 0 ? &flaw : nullptr};
     l->found_used = l->found.count; /* the write may change those keys */
-    int code = name_lines(l, l->waiting, count, check_values(l, err), err);
-    code = code ? code : send_writes(l, slice_of(l->writes.data, bytes), l->waiting, count, err);
-    forget_writes(l, 0, code == 0 ? count : l->count, 0, code == 0 ? bytes : l->writes.len);
-    return code;
-}
-
-/* Returns the number of writes in the first full batch if a large write follows that, and otherwise 0. */
-static uint32_t count_due(const struct load *l)
-{
-    uint32_t count = 0;
-    size_t bytes = 0;
-    if (l->count < WAITING_MAX && l->writes.len < SERIES_FULL_BYTES + SERIES_LARGE_BYTES)
-        return 0;
-    while (count < l->count && count < LIMIT_BATCH_WRITES && bytes < SERIES_FULL_BYTES)
-        bytes += l->waiting[count++].bytes;
-    return l->count - count >= SERIES_KEYS_MIN || l->writes.len - bytes >= SERIES_LARGE_BYTES
-               ? count
-               : 0;
-}
-
-/* A batch may name a key only once, so a repeated key replaces its earlier write. */
-static void replace_key(struct load *l, struct slice key, struct waiting_write *later)
-{
-    size_t at = 0;
-    for (uint32_t i = 0; i < l->count; at += l->waiting[i++].bytes) {
-        struct slice one = slice_of(l->writes.data + at, l->waiting[i].bytes);
-        struct command_write w;
-        if (l->waiting[i].hash == later->hash && command_write_next(&one, &w) &&
-            slice_compare(w.key, key) == 0) {
-            later->first_line = l->waiting[i].first_line;
-            later->repeats = l->waiting[i].repeats + 1;
-            forget_writes(l, i, 1, at, l->waiting[i].bytes);
-            return;
-        }
-    }
+    return load_queue_send(l->queue, batch, err);
 }
 
 static int add_write(struct load *l, const struct held_item *h, struct err *err)
 {
-    const struct reply_item *item = &h->item;
-    struct command_write w = {COMMAND_PUT, slice_of(item->key.data, item->key.len),
-                              slice_of(item->value.data, item->value.len)};
-    struct waiting_write waiting = {hash64(w.key.data, w.key.len, 0), h->line, h->first_line,
-                                    .bytes = command_write_bytes(&w)};
     int code = 0;
-    replace_key(l, w.key, &waiting);
-    ASSERT(command_write_append(&l->writes, &w) == 0);
-    receipt_add_key(&l->receipt, w.key);
-    l->receipt.has_leases |= h->terms.ttl_ms > 0 || h->terms.group > 0;
-    l->terms[l->count] = h->terms;
-    l->waiting[l->count++] = waiting;
-    for (uint32_t due; code == 0 && (due = count_due(l)) > 0;)
+    load_queue_add(l->queue, &h->item, h->terms, h->first_line, h->line);
+    for (uint32_t due; code == 0 && (due = load_queue_due(l->queue)) > 0;)
         code = flush(l, due, err);
     return code;
 }
 
 /* A line with the fields of an export may have been decoded already, for example by jq. */
-static int decode_line(struct slice text, enum item_origin *origin, struct reply_item *item,
-                       struct err *err)
+static int decode_line(struct item_fields *fields, enum item_origin *origin,
+                       struct reply_item *item, struct err *err)
 {
-    if (item_stream_decode(text, *origin, item, err) != 0)
-        return item_stream_decode(text, *origin = ITEM_OF_DUMP, item, err);
+    if (item_stream_decode(fields, *origin, item, err) != 0)
+        return item_stream_decode(fields, *origin = ITEM_OF_DUMP, item, err);
     const struct buf *decoded = *origin == ITEM_OF_ETCD ? &item->key : &item->value;
     if (utf8_valid(decoded->data, decoded->len))
         return 0;
@@ -246,14 +125,14 @@ static int decode_line(struct slice text, enum item_origin *origin, struct reply
                    formats[*origin]);
 }
 
-static int decode_item(struct load *l, struct slice text, enum item_origin origin,
+static int decode_item(struct load *l, struct item_fields *fields, enum item_origin origin,
                        struct reply_item *item, struct err *err)
 {
     if (format >= 0)
-        return item_stream_decode(text, (enum item_origin)format, item, err);
+        return item_stream_decode(fields, (enum item_origin)format, item, err);
     const bool is_certain = origin == ITEM_OF_DUMP || origin == l->origin || l->stream.is_nested;
-    int code = is_certain ? item_stream_decode(text, origin, item, err)
-                          : decode_line(text, &origin, item, err);
+    int code = is_certain ? item_stream_decode(fields, origin, item, err)
+                          : decode_line(fields, &origin, item, err);
     /* An empty value, as that of a folder, is the same with and without base64. */
     if (code != 0 || origin == l->origin ||
         (!is_certain && origin == ITEM_OF_CONSUL && item->value.len == 0))
@@ -300,12 +179,12 @@ static int examine(struct load *l, struct held_item *h, enum load_finding *findi
                 keys[count++] = slice_of(next->item.key.data, next->item.key.len);
         reply_txn_release(&l->found);
         l->found_used = 0;
-        const int code = load_writes_read(&l->target, keys, count, &l->found, err);
+        const int code = load_writes_read(&l->outcome.target, keys, count, &l->found, err);
         if (code != 0)
             return code;
     }
     const struct reply_result *now = &l->found.results[l->found_used++];
-    return load_writes_examine(&l->target, &h->item,
+    return load_writes_examine(&l->outcome.target, &h->item,
                                now->existed ? &now->item : &(struct reply_item){}, &h->terms,
                                finding, err);
 }
@@ -314,10 +193,14 @@ static int place_item(struct load *l, struct held_item *h, struct err *err)
 {
     enum load_finding finding = FOUND_NO_LEASE;
     l->line = h->first_line - 1;
-    if (h->terms.group && !with_leases && examine(l, h, &finding, err) != 0)
+    if (!h->terms.group || with_leases)
+        return add_write(l, h, err);
+    if (load_queue_wait(l->queue, err) != 0)
+        return err->code;
+    if (examine(l, h, &finding, err) != 0)
         return err_prefix(err, "line %" PRIu64, h->first_line);
-    l->occupied += finding == FOUND_OTHER;
-    progress_add(&l->progress, finding == FOUND_COPY);
+    l->outcome.occupied += finding == FOUND_OTHER;
+    progress_add(&l->outcome.progress, finding == FOUND_COPY);
     return finding == FOUND_NO_LEASE ? add_write(l, h, err) : 0;
 }
 
@@ -364,18 +247,17 @@ static void note_look(struct load *l, const struct reply_item *item, const struc
     l->has_base64 |= look == LOOKS_BASE64;
 }
 
-static int take_item(struct load *l, struct slice text, struct err *err)
+static int take_fields(struct load *l, struct item_fields *fields, struct err *err)
 {
-    const enum item_origin origin = item_stream_origin(text);
+    const enum item_origin origin = item_stream_origin(fields);
     struct reply_item item;
     struct item_details details;
     struct load_terms terms;
-    l->line = l->stream.item_line - 1;
-    int code = item_stream_details(text, &details, err);
+    int code = item_stream_details(fields, &details, err);
     l->stream.is_partial = details.is_partial;
     if (code == 0 && origin == ITEM_OF_NOTHING)
         return 0;
-    if (code != 0 || decode_item(l, text, origin, &item, err) != 0)
+    if (code != 0 || decode_item(l, fields, origin, &item, err) != 0)
         return err_prefix(err, "line %" PRIu64, l->stream.item_line);
     note_look(l, &item, &details);
     l->has_values |= item.has_value;
@@ -387,6 +269,17 @@ static int take_item(struct load *l, struct slice text, struct err *err)
         return err_prefix(err, "line %" PRIu64, l->stream.item_line);
     l->line = l->stream.line;
     return l->held_count == HELD_MAX ? place_held(l, err) : 0;
+}
+
+static int take_item(struct load *l, struct slice text, struct err *err)
+{
+    struct item_fields fields;
+    l->line = l->stream.item_line - 1;
+    if (item_stream_parse(text, &fields, err) != 0)
+        return err_prefix(err, "line %" PRIu64, l->stream.item_line);
+    const int code = take_fields(l, &fields, err);
+    item_fields_release(&fields);
+    return code;
 }
 
 static int take_items(struct load *l, struct slice rest, bool is_last, struct err *err)
@@ -411,6 +304,15 @@ static int take_piece(struct load *l, struct slice piece, bool is_last, struct e
     return err->code;
 }
 
+/* The failure of a batch must be reported even if no more input arrives. */
+static int read_piece(struct load *l, struct text_file *file, struct buf *text, struct err *err)
+{
+    const bool has_input = poll(&(struct pollfd){.fd = file->fd, .events = POLLIN}, 1, 0) > 0;
+    const int code = has_input ? 0 : load_queue_wait(l->queue, err);
+    buf_clear(text);
+    return code != 0 ? code : text_file_read(file, TEXT_PIECE_BYTES, text, err);
+}
+
 static int take_file(struct load *l, struct text_file *file, struct err *err)
 {
     struct buf text;
@@ -418,8 +320,7 @@ static int take_file(struct load *l, struct text_file *file, struct err *err)
     buf_init(&text, 2 * (size_t)TEXT_PIECE_BYTES);
     item_stream_init(&l->stream, ITEM_JSON_BYTES);
     while (code == 0 && !file->ended) {
-        buf_clear(&text);
-        code = text_file_read(file, TEXT_PIECE_BYTES, &text, err);
+        code = read_piece(l, file, &text, err);
         code = code ? code : take_piece(l, slice_of(text.data, text.len), file->ended, err);
     }
     item_stream_release(&l->stream);
@@ -431,9 +332,9 @@ static int take_file(struct load *l, struct text_file *file, struct err *err)
 static bool explain_gaps(const struct load *l, const char *name)
 {
     const struct item_stream *s = &l->stream;
-    const uint64_t skipped = l->untimed + l->occupied;
+    const uint64_t skipped = l->untimed + l->outcome.occupied;
     const bool is_cut = s->dumps_begun > s->dumps_ended;
-    const bool is_empty = l->progress.keys + skipped + l->expired == 0;
+    const bool is_empty = l->outcome.progress.keys + skipped + l->expired == 0;
     if (is_cut)
         ctl_note("load: %s is a dump without its last line, so keys are missing; repeat the dump, "
                  "or give --no-strict if you have removed that line",
@@ -446,11 +347,11 @@ static bool explain_gaps(const struct load *l, const char *name)
         ctl_note("load: %" PRIu64 " keys with a lease were skipped, because the file does not say "
                  "when they expire; to load them, give --ttl",
                  l->untimed);
-    if (l->occupied > 0)
+    if (l->outcome.occupied > 0)
         ctl_note("load: %" PRIu64 " keys with a lease were skipped, because the target has other "
                  "keys with a lease in their place, which may be locks; to replace those, give "
                  "--with-leases",
-                 l->occupied);
+                 l->outcome.occupied);
     if (l->flagged > 0)
         ctl_note("load: the flags of %" PRIu64
                  " keys were dropped, because RaftKV has no flags; to "
@@ -462,19 +363,19 @@ static bool explain_gaps(const struct load *l, const char *name)
 static int report(struct load *l, const char *name, int code, const struct err *err)
 {
     int status = EXIT_DONE;
-    progress_end(&l->progress);
+    progress_end(&l->outcome.progress);
     if (code != 0) {
         status = ctl_failed(l->c, code, err, name);
-        if (l->stream.is_nested && l->progress.keys > 0)
-            ctl_note("load: the first %" PRIu64 " keys were written", l->progress.keys);
-        else if (l->written > 0 && !l->stream.is_nested)
+        if (l->stream.is_nested && l->outcome.progress.keys > 0)
+            ctl_note("load: the first %" PRIu64 " keys were written", l->outcome.progress.keys);
+        else if (l->outcome.written > 0 && !l->stream.is_nested)
             ctl_note("load: the first %" PRIu64 " lines, with %" PRIu64 " keys, were written",
-                     l->written, l->progress.keys);
+                     l->outcome.written, l->outcome.progress.keys);
     } else if (l->c->output == OUTPUT_JSON) {
         printf("{\"keys\":%" PRIu64 ",\"skipped\":%" PRIu64 ",\"expired\":%" PRIu64 "}\n",
-               l->progress.keys, l->untimed + l->occupied, l->expired);
+               l->outcome.progress.keys, l->untimed + l->outcome.occupied, l->expired);
     } else {
-        printf("%" PRIu64 "\n", l->progress.keys);
+        printf("%" PRIu64 "\n", l->outcome.progress.keys);
     }
     fflush(stdout);
     if (l->expired > 0)
@@ -482,33 +383,35 @@ static int report(struct load *l, const char *name, int code, const struct err *
                  l->expired);
     if (code == 0 && explain_gaps(l, name) && (strict || !no_strict))
         status = EXIT_INCOMPLETE;
-    receipt_print(l->c, &l->receipt);
+    receipt_print(l->c, &l->outcome.receipt);
     return status;
 }
 
 static int run_load(struct ctl *c, int, const char *const *argv)
 {
-    struct load l = {
-        .c = c, .target.c = c, .origin = ITEM_OF_NOTHING, .progress.on = isatty(STDERR_FILENO)};
+    struct load l = {.c = c,
+                     .outcome = {.target.c = c, .progress.on = isatty(STDERR_FILENO)},
+                     .origin = ITEM_OF_NOTHING};
     struct text_file file;
     struct err err, last;
     int code = text_file_open(&file, argv[0], &err);
     if (code != 0)
         return ctl_failed(c, code, &err, nullptr);
-    receipt_init(&l.receipt);
-    buf_init(&l.writes, 3 * (size_t)LIMIT_ENTRY_BYTES);
+    receipt_init(&l.outcome.receipt);
+    l.queue = load_queue_new(&l.outcome);
     code = take_file(&l, &file, &err);
     /* The lines before an invalid one are written too, so that the user can continue from it. */
-    if ((code == 0 || l.count > 0) && flush(&l, l.count, &last) != 0) {
+    const uint32_t rest = load_queue_count(l.queue);
+    if ((rest > 0 && flush(&l, rest, &last) != 0) || load_queue_wait(l.queue, &last) != 0) {
         err = last;
         code = err.code;
     }
     int status = report(&l, file.name, code, &err);
     text_file_close(&file);
-    buf_release(&l.writes);
+    load_queue_free(l.queue);
     reply_txn_release(&l.found);
-    number_map_release(&l.target.leases);
-    number_map_release(&l.target.ends.times);
+    number_map_release(&l.outcome.target.leases);
+    number_map_release(&l.outcome.target.ends.times);
     return status;
 }
 

@@ -96,7 +96,10 @@ static int accept_item(const struct call *call, struct client_reply *reply, stru
     reply->has_version = true;
     reply->version = item.version;
     reply->deleted = item.has_deleted && item.deleted;
-    api_item_release(&item);
+    if (code == 0 && call->result)
+        *(struct api_item *)call->result = item;
+    else
+        api_item_release(&item);
     return code;
 }
 
@@ -191,19 +194,32 @@ int client_batch(struct client *c, struct slice body, struct client_reply *reply
     return client_call(c, &call, reply, err);
 }
 
-int client_get_at(struct client *c, struct slice key, uint64_t at, bool raw,
-                  struct client_reply *reply, struct err *err)
+static int get(struct client *c, struct slice key, uint64_t at, bool raw,
+               struct client_reply *reply, struct api_item *item, struct err *err)
 {
     struct buf target;
     struct call call = {.kind = CALL_READ,
                         .method = "GET",
                         .raw = raw,
                         .key = key,
-                        .accept = raw ? accept_raw : accept_item};
+                        .accept = raw ? accept_raw : accept_item,
+                        .result = item};
     target_init(&target, "/kv/");
     int code = target_add(&target, "", key, err);
     code = code ? code : target_read(&target, c, at, err);
     return client_call_target(c, &call, &target, code, reply, err);
+}
+
+int client_get_at(struct client *c, struct slice key, uint64_t at, bool raw,
+                  struct client_reply *reply, struct err *err)
+{
+    return get(c, key, at, raw, reply, nullptr, err);
+}
+
+int client_get_item(struct client *c, struct slice key, uint64_t at, struct client_reply *reply,
+                    struct api_item *item, struct err *err)
+{
+    return get(c, key, at, false, reply, item, err);
 }
 
 int client_get(struct client *c, struct slice key, bool raw, struct client_reply *reply,

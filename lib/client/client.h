@@ -179,6 +179,9 @@ int client_get(struct client *c, struct slice key, bool raw, struct client_reply
  * ERR_COMPACTED if the history does not reach back that far. */
 int client_get_at(struct client *c, struct slice key, uint64_t at, bool raw,
                   struct client_reply *reply, struct err *err);
+/* Like client_get_at, but also decodes the item, which the caller releases after a success. */
+int client_get_item(struct client *c, struct slice key, uint64_t at, struct client_reply *reply,
+                    struct api_item *item, struct err *err);
 
 struct client_range { /* a slice whose data is NULL is not set */
     struct slice prefix, start, end;

@@ -11,6 +11,7 @@
 #include "lib/client/etcd_internal.h"
 #include "lib/client/retry_internal.h"
 #include "lib/json/api_shards.h"
+#include "lib/json/client_items.h"
 
 enum {
     SILENCE_MS = 15000, /* a node reports progress every 10 s */
@@ -250,13 +251,12 @@ static int read_state(struct client_watch *w, struct client_reply *reply,
                                .cursor = w->cursor,
                                .limit = o->key.data ? 1 : PAGE_ITEMS,
                                .keys_only = o->no_values};
-    struct err why;
-    char *cursor;
-    int code = client_scan(w->c, &scan, reply, nullptr, err);
+    struct api_page page;
+    int code = client_scan(w->c, &scan, reply, &page, err);
     if (code != 0)
         return code;
-    if (reply_page_decode(reply_body(reply), events, &cursor, &why) != 0)
-        return invalid_reply(reply, &why, err);
+    reply_events_take_page(events, &page);
+    char *cursor = page.next;
     if (!w->cursor && cursor && !o->key.data && w->c->protocol == CLIENT_HTTP)
         code = check_one_shard(w, reply, err);
     else if (w->cursor && w->c->protocol == CLIENT_HTTP && events->index != w->state_index)

@@ -1,4 +1,4 @@
-/* Decoders for the replies that format 3 added; see client_replies.h. */
+/* Decoders for the replies without items; client_items.c has the others of client_replies.h. */
 #include "lib/json/client_replies.h"
 
 #include <inttypes.h>
@@ -59,13 +59,6 @@ void *reply_read_list(struct json_reader *r, const char *name, bool required, ob
     return list;
 }
 
-static void read_lease_id(struct json_reader *r, bool required, uint64_t *id)
-{
-    char text[24];
-    if (json_read_text(r, "lease", required, text, sizeof(text)) && opt_parse_uint(text, id) != 0)
-        json_reader_fail(r, "lease", "must be a decimal number");
-}
-
 static char *read_cursor(struct json_reader *r)
 {
     const json_t *next = json_read(r, "next", true);
@@ -77,55 +70,6 @@ static char *read_cursor(struct json_reader *r)
 }
 
 /* ---- items and numbers ---- */
-
-static void read_item(struct json_reader *r, void *out)
-{
-    struct reply_item *i = out;
-    json_read_bytes(r, "key", "key_base64", true, LIMIT_KEY_BYTES, &i->key);
-    i->has_value =
-        json_read_bytes(r, "value", "value_base64", false, LIMIT_VALUE_BYTES_CEILING, &i->value);
-    json_read_u64(r, "version", false, &i->version);
-    json_read_u64(r, "timestamp", false, &i->timestamp_ms);
-    json_read_u64(r, "created", false, &i->created);
-    json_read_u64(r, "writes", false, &i->writes);
-    read_lease_id(r, false, &i->lease);
-}
-
-void reply_item_release(struct reply_item *item)
-{
-    buf_release(&item->key);
-    buf_release(&item->value);
-}
-
-int reply_item_decode(struct slice body, struct reply_item *item, struct err *err)
-{
-    *item = (struct reply_item){};
-    int code = reply_decode(body, read_item, item, err);
-    if (code == 0 && item->version == 0)
-        code = err_set(err, ERR_BAD_REQUEST, "field 'version' is missing");
-    if (code != 0)
-        reply_item_release(item);
-    return code;
-}
-
-static void read_dump_line(struct json_reader *r, void *out)
-{
-    struct reply_item *item = out;
-    read_item(r, item);
-    if (item->key.len == 0)
-        json_reader_fail(r, "key", "must not be empty");
-    if (!item->has_value)
-        json_reader_fail(r, "value", "is missing");
-}
-
-int dump_line_decode(struct slice line, struct reply_item *item, struct err *err)
-{
-    *item = (struct reply_item){};
-    int code = reply_decode(line, read_dump_line, item, err);
-    if (code != 0)
-        reply_item_release(item);
-    return code;
-}
 
 int reply_item_encode(const struct reply_item *item, struct buf *out)
 {
@@ -200,55 +144,6 @@ int reply_deleted_decode(struct slice body, uint64_t *count, bool *more, uint64_
 }
 
 /* ---- transactions ---- */
-
-/* Accepts the operations up to `last`. */
-static enum reply_op read_op(struct json_reader *r, enum reply_op last)
-{
-    struct slice name;
-    if (json_read_string(r, "op", true, &name)) {
-        for (enum reply_op op = REPLY_PUT; op <= last; op++)
-            if (json_text_is(name, reply_op_names[op]))
-                return op;
-        json_reader_fail(r, "op", "is not a known operation");
-    }
-    return REPLY_PUT;
-}
-
-static void read_result(struct json_reader *r, void *out)
-{
-    struct reply_result *result = out;
-    result->op = read_op(r, REPLY_GET);
-    if (result->op == REPLY_GET || result->op == REPLY_DELETE)
-        json_read_bool(r, result->op == REPLY_GET ? "found" : "deleted", true, &result->existed);
-    read_item(r, &result->item);
-}
-
-static void read_txn(struct json_reader *r, void *out)
-{
-    struct reply_txn *txn = out;
-    json_read_bool(r, "succeeded", true, &txn->succeeded);
-    json_read_u64(r, "version", true, &txn->version);
-    json_read_bool(r, "results_gone", false, &txn->results_gone);
-    txn->results = reply_read_list(r, "results", !txn->results_gone, read_result,
-                                   sizeof(*txn->results), &txn->count);
-}
-
-void reply_txn_release(struct reply_txn *txn)
-{
-    for (size_t i = 0; i < txn->count; i++)
-        reply_item_release(&txn->results[i].item);
-    mem_free(txn->results);
-    *txn = (struct reply_txn){};
-}
-
-int reply_txn_decode(struct slice body, struct reply_txn *txn, struct err *err)
-{
-    *txn = (struct reply_txn){};
-    int code = reply_decode(body, read_txn, txn, err);
-    if (code != 0)
-        reply_txn_release(txn);
-    return code;
-}
 
 static bool take_version(void *version, struct json_text *t, struct slice name)
 {
@@ -364,7 +259,7 @@ bool reply_fence_failed(struct slice body)
 static void read_lease(struct json_reader *r, void *out)
 {
     struct reply_lease *lease = out;
-    read_lease_id(r, true, &lease->id);
+    json_read_lease(r, "lease", true, &lease->id);
     json_read_u64(r, "ttl_ms", true, &lease->ttl_ms);
     json_read_u64(r, "remaining_ms", false, &lease->remaining_ms);
 }
@@ -415,111 +310,5 @@ int reply_leases_decode(struct slice body, struct reply_leases *page, struct err
     int code = reply_decode(body, read_leases, page, err);
     if (code != 0)
         reply_leases_release(page);
-    return code;
-}
-
-/* ---- watches ---- */
-
-static void read_event(struct json_reader *r, void *out)
-{
-    struct reply_event *e = out;
-    e->deleted = read_op(r, REPLY_DELETE) == REPLY_DELETE;
-    json_read_bool(r, "expired", false, &e->expired);
-    read_item(r, &e->item);
-    e->has_before = read_inner(r, "before", read_item, &e->before);
-}
-
-static void read_events(struct json_reader *r, void *out)
-{
-    struct reply_events *line = out;
-    uint64_t version, timestamp_ms;
-    line->ended = json_read(r, "error", false) != nullptr;
-    line->events =
-        reply_read_list(r, "events", false, read_event, sizeof(*line->events), &line->count);
-    json_read_u64(r, "version", line->count > 0, &version);
-    json_read_u64(r, "timestamp", false, &timestamp_ms);
-    json_read_u64(r, "next", !line->ended, &line->next);
-    json_read_u64(r, "index", false, &line->index);
-    for (size_t i = 0; i < line->count; i++) {
-        line->events[i].item.version = version;
-        line->events[i].item.timestamp_ms = timestamp_ms;
-    }
-}
-
-void reply_events_release(struct reply_events *events)
-{
-    for (size_t i = 0; i < events->count; i++) {
-        reply_item_release(&events->events[i].item);
-        reply_item_release(&events->events[i].before);
-    }
-    mem_free(events->events);
-    *events = (struct reply_events){};
-}
-
-int reply_events_decode(struct slice line, struct reply_events *events, struct err *err)
-{
-    *events = (struct reply_events){};
-    int code = reply_decode(line, read_events, events, err);
-    if (code == 0 && events->ended)
-        code = api_error_decode(line, &events->error, err);
-    if (code != 0)
-        reply_events_release(events);
-    return code;
-}
-
-struct page {
-    struct reply_events *events;
-    char *cursor;
-};
-
-static void read_row(struct json_reader *r, void *out)
-{
-    read_item(r, &((struct reply_event *)out)->item);
-}
-
-static void read_page(struct json_reader *r, void *out)
-{
-    struct page *p = out;
-    struct reply_events *e = p->events;
-    e->events = reply_read_list(r, "items", true, read_row, sizeof(*e->events), &e->count);
-    json_read_u64(r, "index", true, &e->index);
-    p->cursor = read_cursor(r);
-}
-
-int reply_page_decode(struct slice body, struct reply_events *events, char **cursor,
-                      struct err *err)
-{
-    *events = (struct reply_events){.initial = true};
-    struct page page = {events, nullptr};
-    int code = reply_decode(body, read_page, &page, err);
-    if (code != 0) {
-        reply_events_release(events);
-        mem_free(page.cursor);
-        return code;
-    }
-    *cursor = page.cursor;
-    return 0;
-}
-
-/* ---- mirrors ---- */
-
-static void read_lost(struct json_reader *r, void *out)
-{
-    struct reply_lost *page = out;
-    struct reply_events *all = &page->events;
-    all->events = reply_read_list(r, "events", true, read_event, sizeof(*all->events), &all->count);
-    json_read_bool(r, "complete", true, &page->complete);
-    json_read_bool(r, "users_lost", false, &page->users_lost);
-    page->next = read_cursor(r);
-}
-
-int reply_lost_decode(struct slice body, struct reply_lost *page, struct err *err)
-{
-    *page = (struct reply_lost){};
-    int code = reply_decode(body, read_lost, page, err);
-    if (code != 0) {
-        reply_events_release(&page->events);
-        mem_free(page->next);
-    }
     return code;
 }

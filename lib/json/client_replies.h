@@ -22,8 +22,6 @@ int reply_item_decode(struct slice body, struct reply_item *item, struct err *er
 void reply_item_release(struct reply_item *item);
 /* Appends the fields of the item, without braces. */
 int reply_item_encode(const struct reply_item *item, struct buf *out);
-/* Reads an item that must have a key and a value, but need not have a version. */
-int dump_line_decode(struct slice line, struct reply_item *item, struct err *err);
 /* Parses an optional minus sign and decimal digits. */
 bool reply_integer(struct slice text, int64_t *out);
 
@@ -113,10 +111,6 @@ struct reply_events {
     struct api_error error;
 };
 int reply_events_decode(struct slice line, struct reply_events *events, struct err *err);
-/* Reads a page of a scan as initial events. The caller frees `*cursor`, which is NULL on the last
- * page. */
-int reply_page_decode(struct slice body, struct reply_events *events, char **cursor,
-                      struct err *err);
 void reply_events_release(struct reply_events *events);
 
 /* A page of GET /mirror/lost. The caller releases `events`, which have versions of their own, and frees

@@ -8,6 +8,7 @@
 #include "lib/base/json_text.h"
 #include "lib/base/mem.h"
 #include "lib/base/opt.h"
+#include "lib/json/client_items.h"
 
 static bool is_blank(uint8_t c)
 {
@@ -16,7 +17,7 @@ static bool is_blank(uint8_t c)
 
 /* ---- the fields of an object ---- */
 
-enum field : uint8_t {
+enum kind : uint8_t {
     KEY,
     VALUE,
     FLAGS,
@@ -35,6 +36,7 @@ enum field : uint8_t {
     EXPIRES,
     OTHER
 };
+static_assert(OTHER + 1 == ITEM_FIELD_KINDS);
 enum {
     OF_ITEM = 1 << KEY | 1 << KEY_BASE64,
     OF_CONSUL = (1 << (PARTITION + 1)) - 1,
@@ -51,8 +53,8 @@ enum : uint8_t {
 };
 
 static const struct field_name {
-    const char *name;
-    enum field field;
+    char name[16];
+    enum kind kind;
     uint8_t origins;
 } field_names[] = {
     {"key", KEY, IN_ANY},
@@ -91,22 +93,23 @@ static const struct field_name {
     {"next", NEXT, IN_NO_ITEM},
 };
 
-struct fields {
-    unsigned present;
-    unsigned excluded;                 /* the origins that lack one of the fields */
-    struct slice text[OTHER + 1];      /* of each value */
-    char unknown[ITEM_OF_NOTHING][48]; /* for each of those origins, the first such field */
-};
+constexpr size_t FIELD_NAMES = sizeof(field_names) / sizeof(field_names[0]);
+static_assert(FIELD_NAMES < 64);
 
-static struct field_name find_name(struct slice name)
+/* Returns FIELD_NAMES for an unknown name. */
+static size_t find_name(struct slice name)
 {
-    for (size_t i = 0; i < sizeof(field_names) / sizeof(field_names[0]); i++)
-        if (slice_compare(name, slice_str(field_names[i].name)) == 0)
-            return field_names[i];
-    return (struct field_name){.field = OTHER, .origins = IN_NO_ITEM};
+    if (name.len == 0 || name.len >= sizeof(field_names[0].name))
+        return FIELD_NAMES;
+    size_t i = 0;
+    for (const struct field_name *n = field_names; i < FIELD_NAMES; i++, n++)
+        if ((uint8_t)n->name[0] == name.data[0] && n->name[name.len] == '\0' &&
+            memcmp(n->name, name.data, name.len) == 0)
+            break;
+    return i;
 }
 
-static void note_unknown(struct fields *f, struct slice name, unsigned origins)
+static void note_unknown(struct item_fields *f, struct slice name, unsigned origins)
 {
     for (unsigned origin = 0; origin < ITEM_OF_NOTHING; origin++) {
         if ((origins | f->excluded) & 1U << origin)
@@ -118,31 +121,36 @@ static void note_unknown(struct fields *f, struct slice name, unsigned origins)
     }
 }
 
-static bool note_field(void *fields, struct json_text *t, struct slice name)
+static struct slice *note_field(void *fields, struct slice name)
 {
-    struct fields *f = fields;
-    const struct field_name known = find_name(name);
-    const enum field i = known.field;
-    note_unknown(f, name, known.origins);
-    while (t->at < t->end && is_blank(*t->at))
-        t->at++;
-    const uint8_t *from = t->at;
-    const bool valid = json_text_skip(t);
-    f->present |= 1U << i;
-    f->text[i] = slice_of(from, (size_t)(t->at - from));
-    return valid;
+    static const struct field_name unknown = {.kind = OTHER, .origins = IN_NO_ITEM};
+    struct item_fields *f = fields;
+    const size_t i = find_name(name);
+    const struct field_name *known = i < FIELD_NAMES ? &field_names[i] : &unknown;
+    note_unknown(f, name, known->origins);
+    if (i < FIELD_NAMES && (f->names >> i & 1))
+        f->repeated = known->name;
+    f->names |= UINT64_C(1) << i;
+    f->present |= 1U << known->kind;
+    return &f->text[known->kind];
 }
 
-static int read_fields(struct slice text, struct fields *f, struct err *err)
+/* The origin is known only after the last field, so the item is decoded as a line of a dump meanwhile. */
+int item_stream_parse(struct slice text, struct item_fields *f, struct err *err)
 {
-    struct json_text t;
-    struct buf scratch;
-    *f = (struct fields){};
-    buf_init(&scratch, text.len);
-    json_text_init(&t, text, &scratch);
-    const bool valid = json_text_object(&t, note_field, f) && json_text_end(&t);
-    buf_release(&scratch);
-    return valid ? 0 : err_set(err, ERR_BAD_REQUEST, "bad JSON: %s", t.why);
+    struct field_stream s = {.err = &f->flaw, .locate = note_field, .argument = f};
+    *f = (struct item_fields){};
+    const int code = field_stream_read(&s, text, dump_line_read, &f->line, err);
+    if (code != 0)
+        item_fields_release(f);
+    else if (f->repeated)
+        err_set(&f->flaw, ERR_BAD_REQUEST, "field '%s' has a duplicate", f->repeated);
+    return code;
+}
+
+void item_fields_release(struct item_fields *f)
+{
+    reply_item_release(&f->line);
 }
 
 /* ---- splitting ---- */
@@ -200,7 +208,7 @@ static void begin_array(struct item_stream *s, size_t frame_len)
     s->is_nested = true;
 }
 
-static bool says_more_follow(const struct fields *f)
+static bool says_more_follow(const struct item_fields *f)
 {
     return slice_has_prefix(f->text[MORE], slice_str("true")) ||
            slice_has_prefix(f->text[NEXT], slice_str("\""));
@@ -208,19 +216,25 @@ static bool says_more_follow(const struct fields *f)
 
 static int check_frame(struct item_stream *s, struct err *err)
 {
-    struct fields f;
-    int code = read_fields(slice_of(s->text.data, s->text.len), &f, err);
+    struct item_fields f;
+    int code = item_stream_parse(slice_of(s->text.data, s->text.len), &f, err);
+    item_fields_release(&f);
     s->is_partial = says_more_follow(&f);
     if (code == 0 && (f.present & OF_ITEM))
         return err_set(err, ERR_BAD_REQUEST, "the object has both a key and a list of items");
     return code;
 }
 
-static int add(struct item_stream *s, uint8_t c, struct err *err)
+static int add_bytes(struct item_stream *s, struct slice bytes, struct err *err)
 {
-    return buf_append_byte(&s->text, c) == 0
+    return buf_append(&s->text, bytes.data, bytes.len) == 0
                ? 0
                : err_set(err, ERR_TOO_LARGE, "it is longer than any key and value");
+}
+
+static int add(struct item_stream *s, uint8_t c, struct err *err)
+{
+    return add_bytes(s, (struct slice){&c, 1}, err);
 }
 
 /* Takes a byte that lies in no item, and in no object around items. */
@@ -272,15 +286,29 @@ static int take_byte(struct item_stream *s, uint8_t c, struct err *err)
     return add(s, c, err);
 }
 
-/* Most of a large input is within strings. */
-static void take_plain(struct item_stream *s, struct slice *rest)
+/* Takes the bytes within an object for which take_byte would only follow the strings. It leaves at least one. */
+static int take_run(struct item_stream *s, struct slice *rest, struct err *err)
 {
-    size_t len = 0;
-    while (len < rest->len && rest->data[len] != '"' && rest->data[len] != '\\' &&
-           rest->data[len] != '\n')
-        len++;
-    if (len > 1 && buf_append(&s->text, rest->data, len - 1) == 0)
-        *rest = slice_of(rest->data + len - 1, rest->len - len + 1);
+    static const bool matters[256] = {['"'] = true, ['\\'] = true, ['\n'] = true, [':'] = true,
+                                      ['{'] = true, ['}'] = true,  ['['] = true,  [']'] = true};
+    const uint8_t *at = rest->data, *last = at + rest->len - 1;
+    bool in_string = s->in_string;
+    for (; at < last; at++) {
+        for (size_t plain = 8; in_string && plain == 8 && last - at > 8; at += plain)
+            plain = json_text_plain_bytes(at);
+        if (!matters[*at])
+            continue;
+        if (*at == '"')
+            in_string = !in_string;
+        else if (*at == '\\' && in_string && at + 1 < last && at[1] != '\n')
+            at++;
+        else if (*at == '\\' || *at == '\n' || (!in_string && (*at != ':' || !s->is_item)))
+            break;
+    }
+    const struct slice run = {rest->data, (size_t)(at - rest->data)};
+    s->in_string = in_string;
+    *rest = (struct slice){at, rest->len - run.len};
+    return add_bytes(s, run, err);
 }
 
 static void count_marks(struct item_stream *s, uint8_t c)
@@ -300,8 +328,8 @@ int item_stream_next(struct item_stream *s, struct slice *rest, struct slice *it
 {
     *item = slice_of(nullptr, 0);
     while (rest->len > 0) {
-        if (s->in_string && !s->escaped)
-            take_plain(s, rest);
+        if (s->depth > 0 && !s->escaped && take_run(s, rest, err) != 0)
+            return ERR_TOO_LARGE;
         if (s->depth == 0)
             buf_clear(&s->text);
         const uint8_t c = rest->data[0];
@@ -334,20 +362,17 @@ int item_stream_end(struct item_stream *s, struct err *err)
                    s->depth > 0 ? "the object that begins here" : "an array");
 }
 
-/* ---- decoding; etcd's numbers are too large for the reader of replies ---- */
+/* ---- decoding ---- */
 
-enum item_origin item_stream_origin(struct slice text)
+enum item_origin item_stream_origin(const struct item_fields *f)
 {
-    struct fields f;
-    if (read_fields(text, &f, nullptr) != 0)
-        return ITEM_OF_DUMP;
-    if (f.text[FLAGS].len > 0 && !(f.excluded & IN_CONSUL))
+    if (f->text[FLAGS].len > 0 && !(f->excluded & IN_CONSUL))
         return ITEM_OF_CONSUL;
-    if ((f.present & OF_ETCD) == OF_ETCD)
+    if ((f->present & OF_ETCD) == OF_ETCD)
         return ITEM_OF_ETCD;
     const bool is_frame =
-        f.present == 1 << HEADER || slice_compare(f.text[ITEMS], slice_str("[]")) == 0;
-    return is_frame && !(f.present & OF_ITEM) ? ITEM_OF_NOTHING : ITEM_OF_DUMP;
+        f->present == 1 << HEADER || slice_compare(f->text[ITEMS], slice_str("[]")) == 0;
+    return is_frame && !(f->present & OF_ITEM) ? ITEM_OF_NOTHING : ITEM_OF_DUMP;
 }
 
 static bool is_given(struct slice text)
@@ -396,7 +421,7 @@ static int take_bytes(struct json_text *t, struct slice text, const char *name, 
                : err_set(err, ERR_TOO_LARGE, "field '%s' has more than %zu bytes", name, max);
 }
 
-static int decode_foreign(struct json_text *t, const struct fields *f, enum item_origin origin,
+static int decode_foreign(struct json_text *t, const struct item_fields *f, enum item_origin origin,
                           struct reply_item *item, struct err *err)
 {
     int code = take_bytes(t, f->text[KEY], "key", origin == ITEM_OF_ETCD, LIMIT_KEY_BYTES,
@@ -415,22 +440,24 @@ static int decode_foreign(struct json_text *t, const struct fields *f, enum item
                       origin == ITEM_OF_ETCD ? "etcd" : "Consul");
 }
 
-int item_stream_decode(struct slice text, enum item_origin origin, struct reply_item *item,
+int item_stream_decode(struct item_fields *f, enum item_origin origin, struct reply_item *item,
                        struct err *err)
 {
-    struct fields f;
     struct buf scratch;
     *item = (struct reply_item){};
-    int code = read_fields(text, &f, err);
-    if (code == 0 && (f.excluded & 1U << origin))
-        return err_set(err, ERR_BAD_REQUEST, "field '%s' is unknown; %s", f.unknown[origin],
-                       f.excluded & IN_CONSUL ? "correct it, or remove it with jq"
-                                              : "if the file is Consul's, give --format consul");
-    if (origin == ITEM_OF_DUMP)
-        return dump_line_decode(text, item, err);
-    buf_init(&scratch, text.len);
-    code = code ? code
-                : decode_foreign(&(struct json_text){.scratch = &scratch}, &f, origin, item, err);
+    if (f->excluded & 1U << origin)
+        return err_set(err, ERR_BAD_REQUEST, "field '%s' is unknown; %s", f->unknown[origin],
+                       f->excluded & IN_CONSUL ? "correct it, or remove it with jq"
+                                               : "if the file is Consul's, give --format consul");
+    if (origin == ITEM_OF_DUMP && f->flaw.code != 0)
+        return err_copy(err, f->flaw.code, &f->flaw);
+    if (origin == ITEM_OF_DUMP) {
+        *item = f->line;
+        f->line = (struct reply_item){};
+        return 0;
+    }
+    buf_init(&scratch, f->text[KEY].len + f->text[VALUE].len);
+    const int code = decode_foreign(&(struct json_text){.scratch = &scratch}, f, origin, item, err);
     buf_release(&scratch);
     return code;
 }
@@ -459,27 +486,23 @@ static bool parse_number(struct slice text, uint64_t *number)
     return opt_parse_uint(digits, number) == 0;
 }
 
-int item_stream_details(struct slice text, struct item_details *details, struct err *err)
+int item_stream_details(const struct item_fields *f, struct item_details *details, struct err *err)
 {
-    struct fields f;
-    const int code = read_fields(text, &f, err);
-    const bool in_ms = is_given(f.text[TTL_MS]);
-    const struct slice ttl = f.text[in_ms ? TTL_MS : TTL];
+    const bool in_ms = is_given(f->text[TTL_MS]);
+    const struct slice ttl = f->text[in_ms ? TTL_MS : TTL];
     *details = (struct item_details){
-        .has_flags = is_set(f.text[FLAGS]),
-        .fits_consul = (f.present & ~(unsigned)(OF_CONSUL | OF_TTL)) == 0,
-        .is_partial = says_more_follow(&f),
+        .has_flags = is_set(f->text[FLAGS]),
+        .fits_consul = (f->present & ~(unsigned)(OF_CONSUL | OF_TTL)) == 0,
+        .is_partial = says_more_follow(f),
     };
-    if (code != 0)
-        return code;
     if (is_given(ttl) && !parse_ttl(ttl, in_ms ? "ms" : "s", &details->ttl_ms))
         return err_set(err, ERR_BAD_REQUEST,
                        "field '%s' must be a whole number, or a duration such as \"90s\"",
                        in_ms ? "ttl_ms" : "ttl");
     /* A time in seconds, or a duration, would be long past, and the key would be left out. */
     constexpr uint64_t earliest_ms = 100'000'000'000;
-    if (is_given(f.text[EXPIRES]) &&
-        (!parse_number(f.text[EXPIRES], &details->expires_ms) || details->expires_ms < earliest_ms))
+    if (is_given(f->text[EXPIRES]) && (!parse_number(f->text[EXPIRES], &details->expires_ms) ||
+                                       details->expires_ms < earliest_ms))
         return err_set(err, ERR_BAD_REQUEST,
                        "field 'expires' must be a time in milliseconds since 1970; for a duration, "
                        "use 'ttl'");

@@ -38,11 +38,30 @@ int item_stream_next(struct item_stream *s, struct slice *rest, struct slice *it
 int item_stream_end(struct item_stream *s, struct err *err);
 
 enum item_origin { ITEM_OF_DUMP, ITEM_OF_ETCD, ITEM_OF_CONSUL, ITEM_OF_NOTHING };
+constexpr size_t ITEM_FIELD_KINDS = 17;
+
+/* An item that has been parsed. It refers to the item's text, and only item_stream.c uses its fields. */
+struct item_fields {
+    unsigned present;
+    unsigned excluded;                   /* the origins that lack one of the fields */
+    uint64_t names;                      /* those that have occurred, by their place in the table */
+    const char *repeated;                /* one that has occurred twice, or NULL */
+    struct slice text[ITEM_FIELD_KINDS]; /* of each value */
+    char unknown[ITEM_OF_NOTHING][48]; /* for each excluded origin, the first field that it lacks */
+    struct reply_item line;            /* the item as a line of a dump */
+    struct err flaw;                   /* why it is no such line; its code is 0 if it is one */
+};
+
+/* Fails if the text is not a JSON object. After a success, the caller releases `f`. */
+[[nodiscard]] int item_stream_parse(struct slice text, struct item_fields *f, struct err *err);
+void item_fields_release(struct item_fields *f);
+
 /* Returns the origin that the item's fields suggest. ITEM_OF_NOTHING is a page or an export without keys. */
-enum item_origin item_stream_origin(struct slice text);
-/* After a success, the caller releases `item`. An export may lack the value, and `has_value` is then false. A field that
- * no origin has is an error. Of an export's lease, or Consul's session, `item` shows only that there is one. */
-int item_stream_decode(struct slice text, enum item_origin origin, struct reply_item *item,
+enum item_origin item_stream_origin(const struct item_fields *f);
+/* After a success, the caller releases `item`, and must not decode `f` again. An export may lack the value, and `has_value`
+ * is then false. A field that no origin has is an error. Of an export's lease, or Consul's session, `item` shows only that
+ * there is one. */
+int item_stream_decode(struct item_fields *f, enum item_origin origin, struct reply_item *item,
                        struct err *err);
 
 /* What an item states besides its key and value. A number that it does not state is 0. */
@@ -53,7 +72,7 @@ struct item_details {
     bool fits_consul;    /* it has no field that an input of consul kv import cannot have */
     bool is_partial;     /* it is a page without keys, and more pages follow */
 };
-[[nodiscard]] int item_stream_details(struct slice text, struct item_details *details,
+[[nodiscard]] int item_stream_details(const struct item_fields *f, struct item_details *details,
                                       struct err *err);
 
 enum item_look : uint8_t { LOOKS_PLAIN, LOOKS_EITHER, LOOKS_BASE64 };

@@ -6,6 +6,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/client/pages.h"
+#include "lib/json/client_items.h"
 #include "lib/public/public_internal.h"
 
 enum { PAGE_SIZE_DEFAULT = 1000 };
@@ -192,14 +193,7 @@ int raftkv_iter_next(raftkv_iter *iter, const raftkv_item **item)
     }
     if (status != RAFTKV_OK)
         return status;
-    const struct api_item *row = &STAILQ_FIRST(&iter->queue)->page.items[iter->at++];
-    iter->item.row = (struct reply_item){.key = row->key,
-                                         .value = row->value,
-                                         .has_value = row->has_value,
-                                         .version = row->version,
-                                         .timestamp_ms = row->timestamp_ms,
-                                         .created = row->created,
-                                         .lease = row->lease};
+    iter->item.row = reply_item_of(&STAILQ_FIRST(&iter->queue)->page.items[iter->at++]);
     OUTPUT(item, &iter->item);
     return RAFTKV_OK;
 }

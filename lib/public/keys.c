@@ -1,5 +1,6 @@
 /* Items, and the calls for one key or one lease. */
 #include "lib/base/mem.h"
+#include "lib/json/client_items.h"
 #include "lib/public/public_internal.h"
 
 /* ---- items ---- */
@@ -52,19 +53,18 @@ void raftkv_item_free(raftkv_item *item)
 static int get(raftkv *kv, struct slice key, const raftkv_options *o, raftkv_item **item)
 {
     struct err *err = &kv->err;
-    raftkv_item found;
+    struct api_item row;
     int code = check_key(key.data, key.len, err);
     code = code ? code : check_given("item", item, err);
     code = code ? code : options_check(o, OPTION(AT), err);
     code = code ? code : handle_connect(kv);
     code = code ? code
-                : client_get_at(kv->client, key, options_number(o, RAFTKV_OPT_AT), false,
-                                &kv->reply, err);
+                : client_get_item(kv->client, key, options_number(o, RAFTKV_OPT_AT), &kv->reply,
+                                  &row, err);
     if (code != 0)
         return code;
-    if (reply_item_decode(slice_of(kv->reply.body.data, kv->reply.body.len), &found.row, err) != 0)
-        return RAFTKV_INTERNAL;
-    if (!found.row.has_value) {
+    raftkv_item found = {reply_item_of(&row)};
+    if (!row.has_value || row.version == 0) {
         reply_item_release(&found.row);
         return err_set(err, RAFTKV_INTERNAL, "the reply from %s has no value", kv->reply.endpoint);
     }

@@ -246,3 +246,40 @@ groups() { raftkv-ctl dump "$@" | jq -rs 'map(select(.lease)) | group_by(.lease)
     assert_equal "$(raftkv-ctl load twice)" 3000
     assert_equal "$(groups p/ | wc -w)" 1500
 }
+
+# Prints lines of 200 bytes.
+wide_lines() { seq -f "{\"key\":\"%05g\",\"value\":\"$(printf %0173d 0)\"}" "$1"; } # COUNT
+
+has_read() { (($(awk '/^pos:/ { print $2 }' "/proc/$1/fdinfo/0") >= $2)); } # PID BYTES
+
+@test "load prepares a batch while another is in flight" {
+    local loader
+    one_node
+    wide_lines 4000 >keys
+    pause_node node1
+    raftkv-ctl load - <keys >count 3>&- &
+    loader=$!
+    # The first batch is sent after 1,280 lines, and the second after 2,304.
+    await has_read "$loader" $((2304 * 200))
+    resume_node node1
+    wait "$loader"
+    assert_equal "$(<count) $(raftkv-ctl scan --count)" '4000 4000'
+}
+
+@test "load sends nothing after a batch has failed, and reports that without waiting for more input" {
+    local input file
+    start_cluster 1 --max-value-size 1000
+    RAFTKV_ENDPOINTS=$(url_of node1)
+    wide_lines 4000 | sed "1025s/000\"}/$(printf %01000d 0)\"}/" >keys
+    echo 'not JSON' | cat <(head -n 2400 keys) - >invalid
+    mkfifo pipe
+    exec {input}<>pipe
+    head -n 2400 keys >pipe 3>&- {input}>&- &
+    for file in pipe keys invalid; do
+        run ! raftkv-ctl load "$file"
+        assert_output --partial 'lines 1025 to 1025'
+        assert_output --partial 'the first 1024 lines, with 1024 keys, were written'
+        assert_equal "$(raftkv-ctl scan --count)" 1024
+    done
+    exec {input}>&-
+}

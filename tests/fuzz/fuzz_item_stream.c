@@ -18,8 +18,13 @@ static uint64_t split(const uint8_t *data, size_t size, size_t piece_bytes)
         struct slice rest = slice_of(data + at, size - at < piece_bytes ? size - at : piece_bytes);
         while ((code = item_stream_next(&s, &rest, &item, &err)) == 0 && item.len > 0) {
             FUZZ_CHECK(item.data[0] == '{' && item.len <= ITEM_BYTES && s.item_line <= s.line);
-            struct item_details details;
-            const int verdict = item_stream_details(item, &details, &err);
+            struct item_fields fields;
+            struct item_details details = {};
+            int verdict = item_stream_parse(item, &fields, &err);
+            if (verdict == 0) {
+                verdict = item_stream_details(&fields, &details, &err);
+                item_fields_release(&fields);
+            }
             FUZZ_CHECK(verdict == 0 || verdict == ERR_BAD_REQUEST);
             hash = hash64(item.data, item.len,
                           hash + s.item_line + details.ttl_ms + details.expires_ms);

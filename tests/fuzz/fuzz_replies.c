@@ -3,7 +3,7 @@
 #include "lib/base/mem.h"
 #include "lib/json/client_auth.h"
 #include "lib/json/client_indexes.h"
-#include "lib/json/client_replies.h"
+#include "lib/json/client_items.h"
 #include "lib/json/item_stream.h"
 #include "tests/fuzz/fuzz.h"
 
@@ -23,7 +23,8 @@ static void check_round_trip(struct reply_item *item)
     buf_init(&text, 8 << 20);
     FUZZ_CHECK(buf_append_byte(&text, '{') == 0 && reply_item_encode(item, &text) == 0 &&
                buf_append_byte(&text, '}') == 0);
-    FUZZ_CHECK(dump_line_decode(slice_of(text.data, text.len), &again, nullptr) == 0);
+    FUZZ_CHECK(
+        field_stream_decode(slice_of(text.data, text.len), dump_line_read, &again, nullptr) == 0);
     fuzz_check_same(&item->key, &again.key);
     fuzz_check_same(&item->value, &again.value);
     FUZZ_CHECK(item->version == again.version && item->lease == again.lease);
@@ -35,6 +36,9 @@ static void check_round_trip(struct reply_item *item)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct slice text = slice_of(data, size);
+    struct item_fields fields;
+    struct api_page page;
+    struct reply_lost lost;
     struct reply_item item;
     struct reply_txn txn;
     struct reply_found found;
@@ -44,11 +48,15 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct reply_indexes indexes;
     uint64_t version;
     bool created;
-    char *cursor, token[REPLY_TOKEN_BYTES];
+    char token[REPLY_TOKEN_BYTES];
     int64_t number;
-    if (item_stream_decode(text, item_stream_origin(text), &item, &err) == 0) {
-        item.has_value = true; /* load stores a missing value as an empty one */
-        check_round_trip(&item);
+    if (accepted(item_stream_parse(text, &fields, &err))) {
+        const enum item_origin origin = item_stream_origin(&fields);
+        if (origin != ITEM_OF_NOTHING && item_stream_decode(&fields, origin, &item, &err) == 0) {
+            item.has_value = true; /* load stores a missing value as an empty one */
+            check_round_trip(&item);
+        }
+        item_fields_release(&fields);
     }
     if (accepted(reply_txn_decode(text, &txn, &err)))
         reply_txn_release(&txn);
@@ -58,9 +66,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         reply_leases_release(&leases);
     if (accepted(reply_events_decode(text, &events, &err)))
         reply_events_release(&events);
-    if (accepted(reply_page_decode(text, &events, &cursor, &err))) {
+    if (accepted(api_page_decode(text, &page, &err))) {
+        reply_events_take_page(&events, &page);
         reply_events_release(&events);
-        mem_free(cursor);
+        api_page_release(&page);
+    }
+    if (accepted(reply_lost_decode(text, &lost, &err))) {
+        reply_events_release(&lost.events);
+        mem_free(lost.next);
     }
     for (enum reply_auth_kind kind = REPLY_CALLER; kind <= REPLY_TOKENS; kind++)
         if (accepted(reply_auth_decode(text, kind, &auth, &err)))

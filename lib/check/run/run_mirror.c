@@ -10,6 +10,7 @@
 #include "lib/base/mem.h"
 #include "lib/check/run/admin.h"
 #include "lib/check/run/run_internal.h"
+#include "lib/json/client_items.h"
 #include "lib/json/client_replies.h"
 
 enum {
@@ -213,22 +214,15 @@ const struct run_hand_over run_mirror_switch = {"switch", choose_switch, advance
 struct side {
     struct client *client;
     struct client_reply reply;
-    struct reply_events page;
+    struct api_page page;
     struct buf item; /* one item with all its fields, as text */
 };
 
 static int read_page(struct side *s, struct slice start, uint64_t at, struct err *err)
 {
     struct client_scan scan = {.start = start, .at = at, .limit = PAGE_ITEMS};
-    char *cursor = nullptr;
-    reply_events_release(&s->page);
-    s->page = (struct reply_events){};
-    int code = client_scan(s->client, &scan, &s->reply, nullptr, err);
-    if (code == 0)
-        code = reply_page_decode(slice_of(s->reply.body.data, s->reply.body.len), &s->page, &cursor,
-                                 err);
-    mem_free(cursor);
-    return code;
+    api_page_release(&s->page);
+    return client_scan(s->client, &scan, &s->reply, &s->page, err);
 }
 
 static const char *item_text(struct side *s, size_t i)
@@ -236,8 +230,8 @@ static const char *item_text(struct side *s, size_t i)
     if (i >= s->page.count)
         return "nothing";
     buf_clear(&s->item);
-    ASSERT(reply_item_encode(&s->page.events[i].item, &s->item) == 0 &&
-           buf_append_byte(&s->item, '\0') == 0);
+    const struct reply_item item = reply_item_of(&s->page.items[i]);
+    ASSERT(reply_item_encode(&item, &s->item) == 0 && buf_append_byte(&s->item, '\0') == 0);
     return (const char *)s->item.data;
 }
 
@@ -273,7 +267,7 @@ static int compare_all(struct side *source, struct side *standby, uint64_t goal,
     while ((code = compare_page(source, standby, slice_of(start.data, start.len), goal, err)) ==
                0 &&
            standby->page.count > 0) {
-        const struct buf *key = &standby->page.events[standby->page.count - 1].item.key;
+        const struct buf *key = &standby->page.items[standby->page.count - 1].key;
         *keys += standby->page.count;
         buf_clear(&start);
         ASSERT(buf_append(&start, key->data, key->len) == 0 && buf_append_byte(&start, '\0') == 0);
@@ -299,7 +293,7 @@ static int compare_sites(struct run *r, uint64_t *goal, uint64_t *keys, struct e
     for (unsigned i = 0; i < 2; i++) {
         client_free(sides[i].client);
         client_reply_release(&sides[i].reply);
-        reply_events_release(&sides[i].page);
+        api_page_release(&sides[i].page);
         buf_release(&sides[i].item);
     }
     return code;
