@@ -43,7 +43,7 @@ struct api_caller {
     bool holds_login; /* the call belongs to a stream that does; see server_hold_login */
     enum api_protocol protocol;
     uint8_t address[16]; /* of the connection's other end: IPv6, or IPv4 mapped to it */
-    uint64_t connection; /* identifies a connection that carries concurrent calls; otherwise 0 */
+    uint64_t connection; /* identifies the connection among those that are open; 0: unknown */
     /* A token or password takes precedence over a certificate; see server_visitor_credentials. */
     struct api_credentials credentials;
     struct identity who; /* set by the server, unless the proof is API_ASSERTED */

@@ -36,6 +36,7 @@ int admission_identify(const struct http_api *api, const struct http_request *r,
     unsigned count;
     caller->protocol = API_BY_HTTP;
     memcpy(caller->address, r->address, sizeof(caller->address));
+    caller->connection = http_request_connection_id(r);
     caller->insider = server_is_insider(api->server, visitor);
     int code = header_once(r, "RaftKV-User", &user, err);
     if (code != 0)

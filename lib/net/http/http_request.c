@@ -396,6 +396,11 @@ bool http_request_handed(const struct http_request *request)
     return ((const struct request *)request)->state == REQUEST_HANDED;
 }
 
+uint64_t http_request_connection_id(const struct http_request *request)
+{
+    return (uintptr_t)((const struct request *)request)->connection;
+}
+
 bool http_request_gone(const struct http_request *request)
 {
     return !((const struct request *)request)->connection;

@@ -60,6 +60,8 @@ const char *http_request_header(const struct http_request *r, const char *name, 
 const char *http_request_nth_header(const struct http_request *r, const char *name, unsigned n);
 /* Returns whether this is a GET of HTTP/1.1 without a body that asks for an upgrade to the protocol. */
 bool http_request_upgrades(const struct http_request *r, const char *protocol);
+/* Returns a number that no other open connection has, or 0 if the client has disconnected. */
+uint64_t http_request_connection_id(const struct http_request *r);
 /* Returns whether the client has disconnected, so that a reply would be discarded. */
 bool http_request_gone(const struct http_request *r);
 /* Returns whether the client has disconnected or closed its side. A client that has merely exited looks

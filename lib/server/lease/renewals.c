@@ -2,11 +2,16 @@
  * Fairness among the renewals of leases. They overtake other writes, but not each other, so one client's flood
  * would cost the others their leases. Each connection, and then each user, therefore has a quota of renewals in
  * progress. Further ones wait here, in the order of their arrival.
+ *
+ * Before that, a renewal may wait briefly for others with which it can share a commit; see policy/renewal_pace.h.
  */
+#include <sys/param.h>
+
 #include "lib/base/budget.h"
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
+#include "lib/policy/renewal_pace.h"
 #include "lib/server/lease/renewals_internal.h"
 
 enum level { OF_CONNECTION, OF_USER, LEVELS };
@@ -39,7 +44,9 @@ RB_HEAD(quotas, quota);
 
 struct renewals {
     struct server *server;
-    struct loop_timer *ready_timer, *sweep_timer;
+    struct loop_timer *ready_timer, *sweep_timer, *pace_timer;
+    struct renewal_pace pace;
+    struct tickets paced;         /* these wait for others, and have no place yet */
     struct quotas quotas[LEVELS]; /* only those that are in use */
     unsigned quota_count[LEVELS], taken[LEVELS];
     struct tickets ready; /* these have been given a place, and go on in the next iteration */
@@ -120,6 +127,37 @@ static void advance(struct renewals *r, struct renewal_ticket *t)
     kv_write(r->server, t->call);
 }
 
+static void send_paced(struct renewals *r)
+{
+    if (!member_replica(r->server->member))
+        renewals_stop(r);
+    while (!TAILQ_EMPTY(&r->paced))
+        advance(r, TAILQ_FIRST(&r->paced));
+}
+
+static void wait_over(void *renewals)
+{
+    struct renewals *r = renewals;
+    renewal_pace_wait_over(&r->pace);
+    send_paced(r);
+}
+
+/* A follower has no clock for cluster time, so this counts from the last applied entry. */
+static uint64_t expiry_in_us(const struct server *s)
+{
+    const struct replica *replica = member_replica(s->member);
+    if (!replica)
+        return 0;
+    const uint64_t expiry_ms = MIN(replica_header(replica)->next_expiry_ms, UINT64_MAX / 1000);
+    return (expiry_ms - MIN(expiry_ms, replica_cluster_time_ms(replica, 0))) * 1000;
+}
+
+/* The wall clock makes the waits of all nodes end together, so that their renewals share a commit too. */
+static uint64_t wait_end_us(uint64_t now_us)
+{
+    return now_us + RENEWAL_PACE_US - clock_wall_ms() * 1000 % RENEWAL_PACE_US;
+}
+
 void renewals_submit(struct renewals *r, struct txn_call *txn)
 {
     const struct api_caller *caller = &txn->inner.outer->request.caller;
@@ -127,7 +165,18 @@ void renewals_submit(struct renewals *r, struct txn_call *txn)
     *txn->ticket = (struct renewal_ticket){
         .call = &txn->inner.call,
         .owners = {[OF_CONNECTION] = caller->connection, [OF_USER] = caller->who.user}};
-    advance(r, txn->ticket);
+    const uint64_t now_us = clock_now_us();
+    const struct renewal_arrival arrival = {.connection = caller->connection,
+                                            .timeout_us = txn->inner.call.request.timeout_ms * 1000,
+                                            .expiry_in_us = expiry_in_us(r->server)};
+    if (renewal_pace_arrives(&r->pace, &arrival, now_us)) {
+        if (TAILQ_EMPTY(&r->paced))
+            loop_timer_at(r->pace_timer, wait_end_us(now_us));
+        move_to(r, txn->ticket, &r->paced);
+    } else {
+        send_paced(r);
+        advance(r, txn->ticket);
+    }
 }
 
 static void give_back(struct renewals *r, enum level level, struct quota *q)
@@ -156,6 +205,7 @@ void renewals_end(struct renewals *r, struct renewal_ticket *t)
     for (enum level level = 0; level < LEVELS; level++)
         if (t->held[level])
             give_back(r, level, t->held[level]);
+    renewal_pace_ends(&r->pace, t->owners[OF_CONNECTION], clock_now_us());
     mem_free(t);
 }
 
@@ -198,6 +248,8 @@ struct renewals *renewals_new(struct server *s)
     r->server = s;
     r->ready_timer = loop_timer_new(s->loop, serve_ready, r);
     r->sweep_timer = loop_timer_new(s->loop, sweep, r);
+    r->pace_timer = loop_timer_new(s->loop, wait_over, r);
+    TAILQ_INIT(&r->paced);
     TAILQ_INIT(&r->ready);
     TAILQ_INIT(&r->all_waiting);
     return r;
@@ -214,5 +266,6 @@ void renewals_free(struct renewals *r)
 {
     loop_timer_free(r->ready_timer);
     loop_timer_free(r->sweep_timer);
+    loop_timer_free(r->pace_timer);
     mem_free(r);
 }
