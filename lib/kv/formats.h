@@ -68,7 +68,9 @@ enum {
     /* The header counts the revocations of logins, and an evicted login can be revoked. */        \
     X(REVOKED_LOGINS, 7)                                                                           \
     /* A tick ends locks and waiters before other leases; see lease/lease.c. */                    \
-    X(URGENT_DEADLINES, 7)
+    X(URGENT_DEADLINES, 7)                                                                         \
+    /* One entry keeps the places of many waiters; see lease/places.h. */                          \
+    X(SHARED_PLACES, 7)
 
 enum format_feature {
 #define FEATURE_ENUM_(id, format) FEATURE_##id,

@@ -62,6 +62,7 @@ static struct summary txn_summary(const struct command *c)
         [TXN_GRANT] = "grant",
         [TXN_RENEW] = "renew",
         [TXN_REVOKE] = "revoke",
+        [TXN_KEEP_PLACES] = "keep_places",
     };
     struct summary s = {};
     struct txn_step step;

@@ -2,7 +2,8 @@
 
 const LOG_COLUMN_PX = 68, LOG_GAP_PX = 18, LOG_MARGIN_PX = 90, LOG_COLUMNS_MAX = 16;
 const INDEX_DIGITS_MAX = 7; // This many fit into a column, but a restored cluster has indexes of 16 digits.
-const OP_NAMES = new Map([['delete_range', 'delete range'], ['leave_queue', 'give up'], ['grant', 'new lease']]);
+const OP_NAMES = new Map([['delete_range', 'delete range'], ['leave_queue', 'give up'], ['grant', 'new lease'],
+    ['keep_places', 'still waiting']]);
 
 /** The heading of a column shows the last digits of a long index, which are those that differ.
  * @param {number} index 0 for the entries that are left out */

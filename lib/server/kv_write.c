@@ -343,7 +343,7 @@ void kv_write(struct server *s, struct api_call *call)
     const uint64_t deadline_us = deadline_of(call);
     if (!renewal_groups_take(s->groups, call, deadline_us)) {
         const struct kv_write w = kv_write_of(call, deadline_us);
-        kv_write_resume(s, &w, WRITE_NEW);
+        locks_submit_write(s->locks, &w);
     }
 }
 

@@ -345,10 +345,15 @@ void txn_collect(struct server *s, struct api_call *call, struct api_response *r
                  uint64_t now_us);
 
 /* ---- lock.c ---- */
+struct kv_write;
 struct locks *locks_new(struct server *s);
 void locks_free(struct locks *l);
 void lock_serve(struct server *s, struct api_call *call);
 void locks_applied(struct locks *l, const struct replica_applied_entry *results, size_t count);
+/* Submits a write. If it may release a lock, the node's next waiter for that lock tries right behind it. */
+void locks_submit_write(struct locks *l, const struct kv_write *w);
+/* Returns whether an entry that this node has stored, but not seen committed, may bring the turn of one of its waiters. */
+bool locks_await_commit(struct locks *l, const struct replica *replica);
 void locks_state_replaced(struct locks *l, raft_index index);
 /* Ends the calls that wait, or lets them end with their attempt in flight. May be called again. */
 void locks_stop(struct locks *l);

@@ -183,6 +183,7 @@ static void step_note(struct data_directory *d, struct data_line *line, const st
     case TXN_GET:
     case TXN_GRANT:
     case TXN_RENEW:
+    case TXN_KEEP_PLACES:
     case TXN_KINDS: return;
     }
     name_note(d, line, data_key_name(step->key));

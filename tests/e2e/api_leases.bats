@@ -259,6 +259,55 @@ renew_at_once() { # LEASE…
     passes_at_once || passes_at_once || passes_at_once
 }
 
+# bats test_tags=long
+@test "the leader's next waiter takes a lock in the commit that releases it" {
+    unset E2E_DIR
+    three_nodes --election-timeout 2s
+    local name
+    take "$LEADER" shared
+    waiter next "$LEADER" shared 1
+    for name in $(followers); do pause_node "$name"; done
+    run -28 curl -sS -m 0.2 -X DELETE -H "If-Match: \"$version\"" "$(url_of "$LEADER")/kv/shared"
+    both_are_proposed() {
+        ask "$LEADER" /debug/raft | jq -e '[.entries[].op | select(. != "tick")][-2:] == ["delete", "lock"]'
+    }
+    wait_until "$E2E_WAIT_SECONDS" both_are_proposed
+    for name in $(running_nodes); do resume_node "$name"; done
+    answer_of next
+    holds '.version > $v' --argjson v "$version"
+}
+
+ops_since() { # INDEX OP: counts the leader's entries of that kind after the index
+    ask "$LEADER" /debug/raft | jq --argjson i "$1" --arg op "$2" '[.entries[] | select(.index > $i and .op == $op)] | length'
+}
+
+has_ops_since() { # INDEX OP COUNT
+    (($(ops_since "$1" "$2") >= $3))
+}
+
+idle_waiters() { # OP COUNT OTHER_OP: the places of three waiters outlast five seconds by COUNT entries of OP, and none of OTHER_OP
+    local before place
+    take "$LEADER" idle
+    for place in 1 2 3; do waiter "w$place" "$FOLLOWER" idle $place; done
+    before=$(metric_of "$LEADER" raftkv_raft_last_index)
+    wait_until 20 has_ops_since "$before" "$1" "$2"
+    assert_equal "$(ops_since "$before" "$3")" 0
+    queue_is 3
+    for place in 1 2 3; do hand_over idle "w$place"; done
+}
+
+# bats test_tags=long
+@test "one entry keeps the places of all waiters of a node" {
+    idle_waiters keep_places 4 lock
+}
+
+# bats test_tags=long
+@test "in format 6, each waiter keeps its own place" {
+    unset E2E_DIR
+    three_nodes --data-format 6
+    idle_waiters lock 9 keep_places
+}
+
 @test "a lock that is granted after its client has gone is released" {
     unset E2E_DIR
     three_nodes --election-timeout 2s

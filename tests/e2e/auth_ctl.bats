@@ -205,6 +205,21 @@ who() { "$@" -o json auth status | field .user; }
     assert_equal "$status" 6
 }
 
+# bats test_tags=long
+@test "a follower keeps the places of a user's waiters with its own right" {
+    local waiter
+    as "$SHOP" PUT "$LEADER" '/kv/shop/kept?ttl=1m' -d holder
+    RAFTKV_ENDPOINTS=$(secure_url_of "$FOLLOWER") shop lock shop/kept -- true 3>&- &
+    waiter=$!
+    is_kept_twice() {
+        as "$ADMIN_TOKEN" GET "$LEADER" /debug/raft
+        jq -e '[.entries[].op | select(. != "tick")][-2:] == ["keep_places", "keep_places"]' <<<"$http_body"
+    }
+    wait_until "$E2E_WAIT_SECONDS" is_kept_twice
+    shop delete shop/kept
+    wait "$waiter"
+}
+
 @test "the role monitor is enough to look at the cluster, and doctor says what it could not check" {
     local command
     for command in status leader health node 'member list'; do

@@ -343,6 +343,7 @@ static void command_seeds(struct buf *b)
         "tick 1000 1000",
         "client=c seq=1 since=1 if value a 1; add n 1; get n; else put a 1 ttl=5; else delete b",
         "wait=1 fence version f 0; if version k 0; put k v ttl=1000",
+        "places 1 2:5",
         "range a b",
         "revoke lease=2",
         "grant ttl=1000 lease=5",

@@ -7,11 +7,12 @@
 
 #include "lib/base/check.h"
 #include "lib/kv/index/index.h"
+#include "lib/kv/lease/places.h"
 
 static const char *const kinds[TXN_KINDS] = {
-    "",      "version", "present", "value",   "compare", "nothing", "get",
-    "put",   "delete",  "add",     "read",    "clear",   "nested",  "range",
-    "grant", "renew",   "revoke",  "compact", "advance", "auth",    "index"};
+    "",       "version", "present", "value", "compare", "nothing", "get",   "put",
+    "delete", "add",     "read",    "clear", "nested",  "range",   "grant", "renew",
+    "revoke", "compact", "advance", "auth",  "index",   "alarm",   "places"};
 static const char *const queues[] = {"", "wait", "last", "leave"};
 static const char *const fields[ROW_FIELDS] = {"KEY",     "WRITES", "CREATED",
                                                "VERSION", "VALUE",  "LEASE"};
@@ -129,6 +130,21 @@ static void append_index(const struct parsed *p, struct buf *out)
     ASSERT(code == 0);
 }
 
+static void append_places(const struct parsed *p, struct buf *out)
+{
+    struct buf places;
+    buf_init(&places, TXN_BYTES_MAX);
+    for (size_t i = 1; i < 5 && p->words[i]; i++) {
+        const char *colon = strchr(p->words[i], ':');
+        places_append(&places, number_in(p->words[i]), colon ? number_in(colon + 1) : 0);
+    }
+    const struct txn_step step = {TXN_THEN, TXN_KEEP_PLACES,
+                                  .value = slice_of(places.data, places.len)};
+    int code = txn_step_append(out, &step);
+    ASSERT(code == 0);
+    buf_release(&places);
+}
+
 static void finish_step(struct command *c, struct parsed *p, struct buf *out)
 {
     static const char *const lone[] = {"", "set", "unset", "", "", "upgrade", "", "tick", "step"};
@@ -144,6 +160,8 @@ static void finish_step(struct command *c, struct parsed *p, struct buf *out)
         c->value = bytes_in(p->words[2]);
     } else if (strcmp(p->words[0], kinds[TXN_INDEX]) == 0) {
         append_index(p, out);
+    } else if (strcmp(p->words[0], kinds[TXN_KEEP_PLACES]) == 0) {
+        append_places(p, out);
     } else {
         append_step(p, out);
     }

@@ -10,6 +10,7 @@
  *   compact V       advance V     clear SPAN    read SPAN (a TXN_RANGE)
  *   compare SPAN FIELD RELATION OPERAND         { STEPS } (a nested transaction)
  *   index NAME PREFIX PATH TYPE ("-" is empty)  index NAME (drops it)
+ *   places WAITER[:LEASE]… (up to four)
  *
  * A span is "KEY", "KEY..END" or "KEY..". The fields are KEY, WRITES, CREATED, VERSION, VALUE and
  * LEASE, and the relations are "is", "above", "below" and "not". The flags are "former", "keep_value"

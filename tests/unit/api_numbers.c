@@ -370,7 +370,8 @@ static const struct {
     {NAMED(TXN_AUTH), 19},
     {NAMED(TXN_INDEX), 20},
     {NAMED(TXN_ALARM), 21},
-    {NAMED(TXN_KINDS), 22},
+    {NAMED(TXN_KEEP_PLACES), 22},
+    {NAMED(TXN_KINDS), 23},
 
     {NAMED(TXN_FORMER), 1},
     {NAMED(TXN_KEEP_VALUE), 2},

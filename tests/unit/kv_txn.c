@@ -323,6 +323,22 @@ static const struct line locks[] = {
     {},
 };
 
+static const struct line kept_places[] = {
+    {"upgrade 7", "ok"},
+    {LOCK("wait=1"), "then put(k@3~3) | +k=v@3/3#1~3"},
+    {"grant ttl=3000", "then grant(~4 3000)"},
+    {LOCK("wait=2"), "again"},
+    {LOCK("wait=3"), "again"},
+    {"wait=4 if version k 0; put k v lease=4", "again"},
+    {"at=4000 places 2 9 4:4", "then places( 2)"}, /* 9 has no place, and gets none */
+    {"at=5000 tick", "ok"},
+    {"places 2 3 4:4", "then places( 6)"}, /* 3 has lost its place, and 4 its lease */
+    {"unset k", "ok | -k, turn 2"},
+    {"at=8000 places 2", "then places( 1)"}, /* it must take its turn, or lose it */
+    {"at=10000 tick", "ok"},
+    {},
+};
+
 static unsigned wants_all(void *, struct slice)
 {
     return EVENT_ROW | EVENT_VALUE;
@@ -519,6 +535,7 @@ int main(void)
                    {"additions that keep a lease", inherited},
                    {"advances", advances},
                    {"locks", locks},
+                   {"one entry keeps many places", kept_places},
                    {"format 6 ends leases by their deadlines", lock_in_format_6},
                    {"format 7 ends a lock before a cache", lock_in_format_7},
                    {"a renewal makes a lease urgent", older_lock},

@@ -211,6 +211,7 @@ static bool may_run(const struct auth *a, const struct powers *p, struct identit
     case TXN_REVOKE: return has_any(p, AUTH_WRITE);
     case TXN_NOTHING:
     case TXN_NESTED: return true;
+    case TXN_KEEP_PLACES:
     case TXN_ALARM:
     case TXN_COMPACT:
     case TXN_INDEX:

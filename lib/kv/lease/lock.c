@@ -2,9 +2,11 @@
  * The queues of locks. A queue is a doubly linked list of system rows, so that no step needs a
  * scan, which would have to pass the deleted rows of all earlier waiters.
  */
+#include <bsd/sys/endian.h>
 #include <string.h>
 
 #include "lib/kv/lease/lease.h"
+#include "lib/kv/lease/places.h"
 #include "lib/kv/state_internal.h"
 
 enum { QUEUE_FIRST = 0, QUEUE_END = 1, QUEUE_LENGTH = 2, QUEUE_NUMBERS };
@@ -112,10 +114,18 @@ void lock_leave(struct draft *d, uint64_t waiter)
         lock_freed(d, w.key);
 }
 
+static void keep_place(struct draft *d, uint64_t id, struct waiter *w)
+{
+    const uint64_t deadline_ms = d->now_ms + d->state->options.waiter_ms;
+    deadline_move(d, SYSTEM_WAITER, id, w->numbers[WAITER_DEADLINE], deadline_ms);
+    w->numbers[WAITER_DEADLINE] = deadline_ms;
+    waiter_store(d, id, w);
+}
+
 int lock_wait(struct draft *d, struct slice key, uint64_t waiter)
 {
     struct waiter w;
-    uint64_t queue[QUEUE_NUMBERS], deadline_ms = d->now_ms + d->state->options.waiter_ms;
+    uint64_t queue[QUEUE_NUMBERS];
     if (!waiter_load(d, waiter, &w) || slice_compare(w.key, key) != 0) {
         lock_leave(d, waiter); /* it may have waited for another key */
         if (d->header.waiters >= d->state->options.waiters_max)
@@ -129,10 +139,37 @@ int lock_wait(struct draft *d, struct slice key, uint64_t waiter)
         queue[QUEUE_LENGTH]++;
         queue_store(d, key, queue);
     }
-    deadline_move(d, SYSTEM_WAITER, waiter, w.numbers[WAITER_DEADLINE], deadline_ms);
-    w.numbers[WAITER_DEADLINE] = deadline_ms;
-    waiter_store(d, waiter, &w);
+    keep_place(d, waiter, &w);
     return 0;
+}
+
+void places_append(struct buf *places, uint64_t waiter, uint64_t lease)
+{
+    uint8_t place[PLACE_BYTES];
+    le64enc(place, waiter);
+    le64enc(place + 8, lease);
+    buf_append(places, place, sizeof(place));
+}
+
+static bool has_turn(struct draft *d, const struct waiter *w)
+{
+    return w->numbers[WAITER_PREVIOUS] == 0 &&
+           draft_get(d, TABLE_KEYS, w->key, ROW_BARE).version == 0;
+}
+
+uint64_t places_keep(struct draft *d, struct slice places)
+{
+    uint64_t repeats = 0;
+    for (size_t i = 0; i < places.len / PLACE_BYTES; i++) {
+        const uint8_t *place = places.data + i * PLACE_BYTES;
+        const uint64_t id = le64dec(place), lease = le64dec(place + 8);
+        struct waiter w;
+        if (!waiter_load(d, id, &w) || has_turn(d, &w) || (lease != 0 && !lease_is_live(d, lease)))
+            repeats |= places_bit(i);
+        else
+            keep_place(d, id, &w);
+    }
+    return repeats;
 }
 
 int state_lock_queue(struct state *s, struct slice key, struct lock_queue *out, struct err *err)

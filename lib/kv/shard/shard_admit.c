@@ -17,6 +17,7 @@ static bool range_of_step(const struct txn_step *s, struct key_range *range)
     case TXN_NESTED:
     case TXN_ALARM:
     case TXN_COMPACT: /* it concerns this cluster's own versions */
+    case TXN_KEEP_PLACES:
     case TXN_RENEW:
     case TXN_REVOKE: return false;
     case TXN_DELETE_RANGE: range->high = s->value; return true;

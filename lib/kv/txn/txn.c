@@ -16,6 +16,7 @@
 
 #include "lib/base/hash.h"
 #include "lib/base/mem.h"
+#include "lib/kv/lease/places.h"
 #include "lib/kv/txn/txn_internal.h"
 #include "lib/kv/wire_internal.h"
 
@@ -51,6 +52,7 @@ const struct txn_traits txn_traits[TXN_KINDS] = {
     [TXN_ALARM] = {.has = ALONE | HAS_NUMBER},
     [TXN_AUTH] = {.has = ALONE | HAS_VALUE},
     [TXN_INDEX] = {.has = ALONE | NEEDS_KEY | HAS_VALUE},
+    [TXN_KEEP_PLACES] = {.has = ALONE | HAS_VALUE},
 };
 
 const char *const txn_part_names[TXN_PARTS] = {"fence", "if", "then", "else"};
@@ -253,13 +255,15 @@ struct txn_branch txn_branch_of(struct slice steps, enum txn_part part)
  * counts as the rows that take as much memory. */
 static uint32_t rows_of(const struct txn_step *s)
 {
-    enum { LEASE_ROWS = 3 };
+    enum { LEASE_ROWS = 3, PLACE_ROWS = 3 };
     bool leased = s->lease != 0 || s->ttl_ms != 0 || (s->flags & TXN_KEEP_LEASE);
     uint32_t rows = (uint32_t)(leased * LEASE_ROWS + txn_step_writes_key(s));
     if (s->kind == TXN_AUTH)
         return AUTH_ROLE_RIGHTS_MAX;
     if (s->kind == TXN_INDEX)
         return 2 * COMMAND_TICK_ROWS;
+    if (s->kind == TXN_KEEP_PLACES)
+        return (uint32_t)(s->value.len / PLACE_BYTES * PLACE_ROWS);
     if (s->kind == TXN_REVOKE)
         return rows + TXN_RANGE_ROWS / 2;
     if (txn_step_deletes_range(s))

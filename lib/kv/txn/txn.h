@@ -59,6 +59,7 @@ enum txn_kind {
     TXN_INDEX = 20, /* see index_create_append */
     TXN_ALARM =
         21, /* format 4; number: sets state_header.over_quota if it is not 0, and clears it otherwise */
+    TXN_KEEP_PLACES = 22, /* format 7; value: the waiters of locks, as lease/places.h describes */
     TXN_KINDS
 };
 
@@ -203,7 +204,7 @@ struct txn_result {
      * Nested transaction: its conditions held. */
     bool flag;
     /* Range delete, clear or revoke: the number of keys deleted. Grant or renew: the TTL in ms. Range:
-     * the number of keys in its span. */
+     * the number of keys in its span. TXN_KEEP_PLACES: see lease/places.h. */
     uint64_t number;
     struct slice rows; /* for row_next: those of a range, or the former ones with TXN_FORMER */
     /* The key is set for each step that has one.

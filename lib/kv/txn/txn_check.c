@@ -10,6 +10,7 @@
 #include "lib/base/mem.h"
 #include "lib/kv/index/index.h"
 #include "lib/kv/lease/lease.h"
+#include "lib/kv/lease/places.h"
 #include "lib/kv/txn/txn_internal.h"
 
 #define ADVANCE_MAX (UINT64_C(1) << 52) /* later versions must still be exact in JSON */
@@ -95,6 +96,8 @@ static const char *step_flaw(const struct txn_step *s, bool is_long)
         return "the change to users or roles is malformed";
     if (s->kind == TXN_INDEX && !index_step_decode(s, &index))
         return "the definition of the secondary index is malformed";
+    if (s->kind == TXN_KEEP_PLACES && !places_valid(s->value))
+        return "the list of waiters is malformed";
     return nullptr;
 }
 

@@ -203,6 +203,7 @@ static void from_numbers(struct builder *b, const struct txn_step *s)
         r->number = s->ttl_ms;
         break;
     case TXN_CLEAR:
+    case TXN_KEEP_PLACES:
     case TXN_RENEW: r->number = next_number(numbers); break;
     case TXN_DELETE_RANGE:
     case TXN_INDEX:

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "lib/base/check.h"
+#include "lib/kv/lease/places.h"
 #include "lib/kv/shard/shard_internal.h"
 #include "lib/kv/state_internal.h"
 #include "lib/kv/txn/trial.h"
@@ -376,6 +377,7 @@ static int run_operation(struct run *r, const struct txn_step *s)
         status = lease_grant(d, s->ttl_ms, s->key, false, &number);
         break;
     case TXN_RENEW: status = lease_renew(d, s->lease, &number); break;
+    case TXN_KEEP_PLACES: number = places_keep(d, s->value); break;
     case TXN_INDEX:
     case TXN_REVOKE:
         status = s->kind == TXN_INDEX ? index_run(d, s, &number, &more)

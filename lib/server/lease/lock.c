@@ -7,6 +7,9 @@
  *       |------the client has gone--> QUEUE_LEAVE
  *       '------granted--> the lock; if the result was replayed, its lease is renewed first
  *
+ * In format 7, one entry keeps the places of all idle waiters (keeper.c), and a waiter repeats its command only if that
+ * entry fails or tells it to.
+ *
  * If the node made the session up, nobody can ask again for a lock whose client has gone, so the node
  * releases it.
  *
@@ -23,8 +26,10 @@
 #include "lib/base/limit_hit.h"
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
+#include "lib/kv/lease/places.h"
 #include "lib/net/occupancy.h"
-#include "lib/server/server_internal.h"
+#include "lib/server/lease/keeper_internal.h"
+#include "lib/server/txn/write_queue_internal.h"
 
 enum {
     LOCK_WAITERS_MAX = 4096,
@@ -33,6 +38,8 @@ enum {
     LOCK_VALUE_BYTES_MAX = 64 << 10, /* each attempt writes the value to the log */
     LOCK_EXTRAS_MAX = 256,           /* requests beyond these limits, which may try but not wait */
     LOCK_KEEPS = 3, /* a waiter is heard from this often within state_options.waiter_ms */
+    LOCK_SESSION_SHARE =
+        4, /* it uses its session after 1/N of what the cluster needs to forget one */
     LOCK_RETRY_US = 50000,
     LOCK_SWEEP_MIN_US = 10000,
     LOCK_SWEEP_MAX_US = 100000, /* a client that has gone is noticed within this time */
@@ -49,11 +56,20 @@ struct waiter {
     bool own_session;  /* the client has none, so the node made one up */
     bool queued;       /* it may have a place in the queue */
     bool in_doubt;     /* an attempt whose outcome is unknown may take the lock */
+    bool guessed;      /* it has tried behind a release, before its turn was known */
     raft_index turn;   /* the last entry that has announced its turn */
     raft_index joined; /* the first entry that is known to have it in the queue; 0: none */
     uint64_t key_hash;
     uint64_t due_us; /* when the next attempt starts */
     uint64_t heard_us, wait_end_us, deadline_us;
+
+    bool idle;       /* it has been told to wait, and has had no reason for an attempt since */
+    uint64_t keeper; /* the number of the pending shared entry that keeps its place, or 0 */
+    uint64_t keeper_bit;
+    struct {
+        raft_index index;
+        uint64_t at_us, shard_revision;
+    } repeated; /* the last attempt that was told to wait */
 
     /* The grant, and the command behind its fence: the renewal that checks a replayed result
      * (WAITER_CONFIRMS), or the delete (WAITER_RELEASES). */
@@ -71,7 +87,10 @@ struct locks {
      * traversed meanwhile. */
     struct waiter_list ready;
     uint64_t count, bytes;
-    uint64_t extras; /* included in `count` */
+    uint64_t extras;  /* included in `count` */
+    uint64_t keepers; /* the number of the last shared entry */
+    raft_index examined,
+        may_free; /* the last entry that locks_await_commit has seen, and has chosen */
     struct loop_timer *timer;
     uint64_t timer_us;
     bool stopped;
@@ -94,6 +113,21 @@ static uint64_t least(uint64_t a, uint64_t b)
 static uint64_t place_kept_us(void)
 {
     return state_options_default.waiter_ms * 1000;
+}
+
+static uint64_t keep_period_us(void)
+{
+    return place_kept_us() / LOCK_KEEPS;
+}
+
+static bool shares_places(const struct locks *l)
+{
+    return format_has(server_format(l->server), FEATURE_SHARED_PLACES);
+}
+
+static uint64_t shard_revision(const struct locks *l)
+{
+    return server_shards(l->server)->revision;
 }
 
 static void sweep_by(struct locks *l, uint64_t at_us)
@@ -190,12 +224,13 @@ static bool client_gone(const struct waiter *w)
     return w->txn.inner.call.responder->gone(&w->txn.inner.call);
 }
 
-static struct slice key_of(const struct waiter *w)
+static struct txn_step put_of(const struct waiter *w)
 {
-    struct slice rest = w->txn.command.steps, key = {nullptr, 0};
+    struct slice rest = w->txn.command.steps;
+    struct txn_step put = {};
     for (struct txn_step step; txn_step_next(&rest, &step);)
-        key = step.key; /* the last step is the put */
-    return key;
+        put = step; /* the last step is the put */
+    return put;
 }
 
 /* The next attempts run `step` if the key still has the version of the grant. */
@@ -203,7 +238,7 @@ static void fence_by_grant(struct waiter *w, const struct txn_step *step)
 {
     buf_release(&w->fenced_steps);
     buf_init(&w->fenced_steps, TXN_BYTES_MAX);
-    txn_step_append(&w->fenced_steps, &(struct txn_step){TXN_FENCE, TXN_VERSION, key_of(w),
+    txn_step_append(&w->fenced_steps, &(struct txn_step){TXN_FENCE, TXN_VERSION, put_of(w).key,
                                                          .number = w->granted.version});
     txn_step_append(&w->fenced_steps, step);
     w->fenced = (struct command){.op = COMMAND_TXN,
@@ -214,7 +249,7 @@ static void fence_by_grant(struct waiter *w, const struct txn_step *step)
 static void begin_release(struct waiter *w)
 {
     w->phase = WAITER_RELEASES;
-    fence_by_grant(w, &(struct txn_step){TXN_THEN, TXN_DELETE, .key = key_of(w)});
+    fence_by_grant(w, &(struct txn_step){TXN_THEN, TXN_DELETE, .key = put_of(w).key});
 }
 
 /* Answers with an error, and prepares the command that gives up the place or the lock. Returns false
@@ -248,6 +283,8 @@ static void attempt(struct locks *l, struct waiter *w)
 {
     struct api_request *q = &w->txn.inner.call.request;
     uint64_t now_us = clock_now_us();
+    w->idle = false;
+    w->keeper = 0;
     if (client_gone(w) && !dismiss(l, w, ERR_TIMEOUT, "the client has gone, or has lost its right"))
         return;
     if (w->txn.inner.outer) {
@@ -261,6 +298,7 @@ static void attempt(struct locks *l, struct waiter *w)
     q->received_us = now_us;
     q->command.command = granted ? &w->fenced : &w->txn.command;
     w->in_flight = true;
+    w->repeated.shard_revision = shard_revision(l);
     kv_write(l->server, &w->txn.inner.call);
 }
 
@@ -296,11 +334,20 @@ static void attempt_failed(struct locks *l, struct waiter *w, const struct api_e
     }
 }
 
+/* An idle waiter gives the shared entry one period, and then still has time to keep its place by itself. */
+static void schedule_repetition(const struct locks *l, struct waiter *w)
+{
+    w->due_us = least(w->heard_us + (shares_places(l) ? 2 : 1) * keep_period_us(), w->wait_end_us);
+}
+
 static void keep_waiting(struct locks *l, struct waiter *w, const struct api_response *response)
 {
     w->queued = true;
     w->joined = w->joined ? w->joined : response->written->index;
-    w->due_us = least(w->heard_us + place_kept_us() / LOCK_KEEPS, w->wait_end_us);
+    w->repeated.index = response->written->index;
+    w->repeated.at_us = w->heard_us;
+    w->idle = true;
+    schedule_repetition(l, w);
     if (w->turn > response->written->index) /* the turn has overtaken the leader's reply */
         attempt(l, w);
     else
@@ -521,13 +568,140 @@ void locks_state_replaced(struct locks *l, raft_index index)
     }
 }
 
+/* ---- before a release is committed ---- */
+
+/* Returns the key of a delete, which may have fences and conditions, and otherwise an empty slice. */
+static struct slice deleted_key(const struct api_request *q)
+{
+    struct txn_step step;
+    if (q->op == API_DELETE)
+        return q->key;
+    if (q->op != API_COMMAND)
+        return (struct slice){};
+    for (struct slice rest = q->command.command->steps; txn_step_next(&rest, &step);)
+        if (step.part == TXN_THEN && step.kind == TXN_DELETE)
+            return step.key;
+    return (struct slice){};
+}
+
+static struct waiter *first_waiter_of(const struct locks *l, uint64_t key_hash)
+{
+    struct waiter *first = nullptr, *w;
+    TAILQ_FOREACH(w, &l->all, link)
+    {
+        if (w->key_hash == key_hash && w->phase == WAITER_WAITS && w->joined > 0 &&
+            (!first || w->joined < first->joined))
+            first = w;
+    }
+    return first;
+}
+
+/* If the waiter is the next of the whole queue, it takes the lock in the same commit as the release. Otherwise the state
+ * machine tells it to wait, so it makes only one such guess. */
+void locks_submit_write(struct locks *l, const struct kv_write *write)
+{
+    const struct slice key = l->count > 0 ? deleted_key(&write->call->request) : (struct slice){};
+    const uint64_t key_hash = key.len > 0 ? hash64(key.data, key.len, 0) : 0;
+    kv_write_resume(l->server, write, WRITE_NEW); /* which may free the key, and waiters */
+    struct waiter *w = key.len > 0 && !l->stopped ? first_waiter_of(l, key_hash) : nullptr;
+    if (w && w->idle && !w->guessed && !w->in_flight) {
+        w->guessed = true;
+        attempt(l, w);
+    }
+}
+
+/* A request for a lock passes the turn on only if it is refused, and the next heartbeat reports that soon enough. */
+static bool may_bring_turn(const struct entry *e)
+{
+    struct command c;
+    if (!e || command_is_put(e))
+        return !e;
+    return e->kind == RAFT_NORMAL && command_decode_quickly(e, &c) == 0 && c.queue != QUEUE_WAIT;
+}
+
+bool locks_await_commit(struct locks *l, const struct replica *replica)
+{
+    const struct raft *raft = replica_raft(replica);
+    const raft_index stored = raft_durable_index(raft), committed = raft_commit_index(raft);
+    if (locks_waiting(l) == 0)
+        return false;
+    if (l->examined < committed || l->examined > stored)
+        l->examined = l->may_free = committed;
+    while (l->examined < stored)
+        if (may_bring_turn(replica_log_entry(replica, ++l->examined)))
+            l->may_free = l->examined;
+    return l->may_free > committed;
+}
+
+/* ---- the places of idle waiters ---- */
+
+/* The shared entry does not use a waiter's session, which expires or is displaced by those of later entries. Nor does it
+ * ask whether this shard still has the key. */
+static bool needs_own_entry(const struct locks *l, const struct waiter *w, raft_index index,
+                            uint64_t now_us)
+{
+    const struct state_options *o = &state_options_default;
+    return index > w->repeated.index + o->sessions_max / LOCK_SESSION_SHARE ||
+           now_us > w->repeated.at_us + o->session_ttl_ms * 1000 / LOCK_SESSION_SHARE ||
+           w->repeated.shard_revision != shard_revision(l);
+}
+
+/* The attempts start from the timer, because this may be called while the waiters are traversed. */
+static void places_kept(struct server *s, const struct keeper_result *result)
+{
+    struct locks *l = s->locks;
+    const uint64_t now_us = clock_now_us();
+    struct waiter *w;
+    TAILQ_FOREACH(w, &l->all, link)
+    {
+        if (w->keeper != result->number)
+            continue;
+        w->keeper = 0;
+        if ((result->repeats & w->keeper_bit) || needs_own_entry(l, w, result->index, now_us)) {
+            w->idle = false;
+            w->due_us = 0;
+            sweep_by(l, now_us);
+        } else {
+            w->heard_us = now_us;
+            schedule_repetition(l, w);
+        }
+    }
+}
+
+static bool may_be_kept(const struct waiter *w)
+{
+    return w->idle && w->keeper == 0;
+}
+
+static void keep_places(struct locks *l)
+{
+    struct buf places;
+    size_t count = 0;
+    buf_init(&places, (size_t)PLACES_MAX * PLACE_BYTES);
+    l->keepers++;
+    for (struct waiter *w = TAILQ_FIRST(&l->all); w && count < PLACES_MAX;
+         w = TAILQ_NEXT(w, link)) {
+        if (!may_be_kept(w))
+            continue;
+        w->keeper = l->keepers;
+        w->keeper_bit = places_bit(count++);
+        places_append(&places, w->txn.command.waiter, put_of(w).lease);
+    }
+    if (count > 0)
+        keeper_submit(l->server, l->keepers, slice_of(places.data, places.len),
+                      keep_period_us() / 1000, places_kept);
+    buf_release(&places);
+}
+
 static void sweep(void *locks)
 {
     struct locks *l = locks;
     struct waiter *w;
     uint64_t now_us = clock_now_us(), next_us = now_us + LOCK_SWEEP_MAX_US;
+    bool keeps = false;
     TAILQ_FOREACH(w, &l->all, link)
     {
+        keeps |= may_be_kept(w) && w->heard_us + keep_period_us() <= now_us;
         if (w->due_us <= now_us || client_gone(w))
             make_ready(l, w);
         else
@@ -537,6 +711,9 @@ static void sweep(void *locks)
     if (l->count > 0)
         sweep_by(l, next_us > now_us + LOCK_SWEEP_MIN_US ? next_us : now_us + LOCK_SWEEP_MIN_US);
     start_ready(l);
+    /* All waiters are kept when the first is due, so that they fall due together from then on. */
+    for (uint64_t first = 0; keeps && shares_places(l) && first < l->count; first += PLACES_MAX)
+        keep_places(l);
 }
 
 uint64_t locks_waiting_max(const struct locks *l)

@@ -55,11 +55,12 @@ bool watches_read_refused(struct watches *ws, const struct replica_request *r,
 
 /* Returns whether a follower with watches, or with waiters for locks, should ask if the entries that it
  * has stored are committed. */
-static bool awaits_commit(struct watches *ws, const struct raft *raft)
+static bool awaits_commit(struct watches *ws, const struct replica *replica)
 {
+    const struct raft *raft = replica_raft(replica);
     raft_index stored = raft_durable_index(raft);
-    bool awaited = ws->tree || locks_waiting(ws->server->locks) > 0;
-    if (!awaited || raft_state(raft) != RAFT_FOLLOWER || stored <= raft_commit_index(raft))
+    if (raft_state(raft) != RAFT_FOLLOWER || stored <= raft_commit_index(raft) ||
+        !(ws->tree || locks_await_commit(ws->server->locks, replica)))
         return false;
     if (stored != ws->stored)
         ws->commit_probes = 0;
@@ -77,7 +78,7 @@ void watch_probe_turn(struct watches *ws, struct replica *replica, uint64_t now_
         if (ws->probe == PROBE_IDLE)
             ws->indexed = ws->asked;
     }
-    if (ws->probe != PROBE_IDLE || !(ws->probe_wanted || awaits_commit(ws, replica_raft(replica))))
+    if (ws->probe != PROBE_IDLE || !(ws->probe_wanted || awaits_commit(ws, replica)))
         return;
     ws->probe = PROBE_ASKED;
     ws->probe_wanted = false;

@@ -129,6 +129,7 @@ static bool may_step(const struct sender *x, const struct sim_step *step)
     case TXN_REVOKE: return x->writes != 0;
     case TXN_NOTHING:
     case TXN_NESTED: return true;
+    case TXN_KEEP_PLACES:
     case TXN_ALARM:
     case TXN_COMPACT:
     case TXN_ADVANCE:

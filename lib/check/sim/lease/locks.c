@@ -86,6 +86,25 @@ static void release(struct sim *s, struct sim_locker *l, struct sim_record *r)
     l->token = 0;
 }
 
+size_t sim_locks_places(const struct sim *s, uint64_t record, const struct sim_txn *out[SIM_PLACES])
+{
+    size_t count = 0;
+    for (; record > 0 && count < SIM_PLACES; record--) {
+        const struct sim_txn *t = s->model.records[record].txn;
+        if (t && t->waiter > 0)
+            out[count++] = t;
+    }
+    return count;
+}
+
+/* The holder acts as a node that keeps the places of recent waiters, some of which have left. */
+static void keep_places(struct sim *s, struct sim_record *r)
+{
+    struct sim_step step = sim_step_of(TXN_THEN, TXN_KEEP_PLACES, SIM_NO_KEY);
+    step.number = s->model.record_count;
+    sim_txn_set(s, r, &step, 1);
+}
+
 void sim_locker_draw(struct sim *s, struct sim_record *r)
 {
     struct sim_locker *l = &s->locks.lockers[r->client];
@@ -96,6 +115,8 @@ void sim_locker_draw(struct sim *s, struct sim_record *r)
         acquire(s, l, r);
     else if (l->rounds-- == 0)
         release(s, l, r);
+    else if (!s->calm && s->model.now.header.format >= STATE_FORMAT_7 && prng_chance(g, 1, 4))
+        keep_places(s, r);
     else if (prng_chance(g, 1, 2))
         renew(s, l, r);
     else

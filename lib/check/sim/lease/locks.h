@@ -9,6 +9,7 @@
 struct sim;
 struct sim_node;
 struct sim_record;
+struct sim_txn;
 
 struct sim_locker {
     uint32_t key;
@@ -37,6 +38,11 @@ struct sim_locks {
 bool sim_is_locker(const struct sim *s, uint32_t client);
 bool sim_locker_has_session(const struct sim *s); /* whether its next request may use one */
 void sim_locker_draw(struct sim *s, struct sim_record *r);
+/* Finds the last requests for locks up to a record, and returns their number. A step TXN_KEEP_PLACES has that record as its
+ * `number`, and names their waiters. */
+enum { SIM_PLACES = 6 };
+size_t sim_locks_places(const struct sim *s, uint64_t record,
+                        const struct sim_txn *out[SIM_PLACES]);
 /* Returns the time for which a locker rests between two requests. */
 uint64_t sim_locker_rest_us(struct sim *s, uint32_t client);
 /* The request was told to wait. Returns the time after which it is sent again. */

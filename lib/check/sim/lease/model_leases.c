@@ -156,6 +156,26 @@ bool sim_model_wait(struct sim *s, uint32_t key, uint64_t waiter)
     return true;
 }
 
+uint64_t sim_model_keep_places(struct sim *s, const struct sim_step *step)
+{
+    const struct sim_txn *requests[SIM_PLACES];
+    const size_t count = sim_locks_places(s, step->number, requests);
+    uint64_t repeats = 0;
+    for (size_t i = 0; i < count; i++) {
+        const uint64_t id = requests[i]->waiter;
+        const struct sim_step *put = &requests[i]->steps[requests[i]->count - 1];
+        const bool has_turn = sim_model_is_first(s, put->key, id) &&
+                              sim_model_version(s, put->key, UINT64_MAX).value.record == 0;
+        if (!waiter_of(s, put->key, id) || has_turn ||
+            (put->lease > 0 && !sim_model_lease(s, put->lease))) {
+            repeats |= UINT64_C(1) << i;
+        } else {
+            sim_model_wait(s, put->key, id);
+        }
+    }
+    return repeats;
+}
+
 void sim_model_leave(struct sim *s, uint32_t key, uint64_t waiter)
 {
     struct sim_leases *all = &s->model.leases;

@@ -20,6 +20,7 @@ static bool row_is(const struct sim *s, const struct row *row, const struct sim_
     case TXN_RANGE:
     case TXN_CLEAR:
     case TXN_NESTED:
+    case TXN_KEEP_PLACES:
     case TXN_ALARM:
     case TXN_COMPACT:
     case TXN_ADVANCE:

@@ -314,6 +314,7 @@ static int operate(struct run *x, struct sim_outcome *o)
     case TXN_DELETE_RANGE: delete_range(x, o); return 0;
     case TXN_RANGE: return read_range(x, o);
     case TXN_CLEAR: return clear(x, o);
+    case TXN_KEEP_PLACES: o->number = sim_model_keep_places(x->sim, o->step); return 0;
     case TXN_NESTED: return decide_nested(x, o);
     case TXN_COMPACT: return compact(x, o->step->number);
     case TXN_ADVANCE: return advance(x, o->step->number);

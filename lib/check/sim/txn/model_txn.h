@@ -128,6 +128,8 @@ void sim_model_attach(struct sim_lease *l, uint32_t key);
 void sim_model_detach(struct sim *s, uint64_t id, uint32_t key);
 bool sim_model_is_first(struct sim *s, uint32_t key, uint64_t waiter);
 bool sim_model_wait(struct sim *s, uint32_t key, uint64_t waiter); /* false: too many waiters */
+uint64_t sim_model_keep_places(struct sim *s,
+                               const struct sim_step *step); /* the result's number */
 void sim_model_leave(struct sim *s, uint32_t key, uint64_t waiter);
 bool sim_model_has_urgency(const struct sim *s); /* the format has an order of urgent deadlines */
 void sim_model_tick(struct sim *s);

@@ -12,6 +12,7 @@
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/check/sim/sim_internal.h"
+#include "lib/kv/lease/places.h"
 
 enum {
     SIM_SHORT_VALUE_BYTES = 40,
@@ -66,6 +67,20 @@ static void encode_step(const struct sim *s, const struct sim_step *x, struct bu
     buf_release(&inner);
 }
 
+static void encode_places(const struct sim *s, const struct sim_step *x, struct buf *out)
+{
+    const struct sim_txn *requests[SIM_PLACES];
+    const size_t count = sim_locks_places(s, x->number, requests);
+    struct buf places;
+    buf_init(&places, TXN_BYTES_MAX);
+    for (size_t i = 0; i < count; i++)
+        places_append(&places, requests[i]->waiter,
+                      requests[i]->steps[requests[i]->count - 1].lease);
+    txn_step_append(
+        out, &(struct txn_step){x->part, x->kind, .value = slice_of(places.data, places.len)});
+    buf_release(&places);
+}
+
 void sim_txn_encode(const struct sim *s, const struct sim_txn *t, struct buf *out)
 {
     for (const struct sim_step *x = t->steps; x < t->steps + t->count; x = sim_step_after(x)) {
@@ -73,6 +88,8 @@ void sim_txn_encode(const struct sim *s, const struct sim_txn *t, struct buf *ou
             sim_auth_encode(s, &x->change, out);
         else if (x->kind == TXN_INDEX)
             sim_index_encode(&x->index, out);
+        else if (x->kind == TXN_KEEP_PLACES)
+            encode_places(s, x, out);
         else
             encode_step(s, x, out);
     }
