@@ -185,6 +185,7 @@ void kv_read_ready(void *server, struct replica_request *request)
     r->work.owner = s;
     r->work.request = request;
     r->work.evaluate = read_evaluate;
+    r->work.restartable = r->kind->restartable && !r->continued;
     watchdog_add(r);
     machine_post_read(member_machine(s->member), &r->work);
 }
@@ -425,14 +426,15 @@ static bool scan_touches(const struct kv_read *r, const struct gap *gap)
 
 void kv_get(struct server *s, struct api_call *call)
 {
-    static const struct read_kind get = {read_get, respond_item, .keyed = true, .cached = true,
-                                         .touches = get_touches};
+    static const struct read_kind get = {
+        read_get,       respond_item,        .keyed = true,
+        .cached = true, .restartable = true, .touches = get_touches};
     kv_read_submit(s, call, &get, nullptr);
 }
 
 void kv_scan(struct server *s, struct api_call *call)
 {
-    static const struct read_kind page = {read_page, respond_page, scan_free,
+    static const struct read_kind page = {read_page, respond_page, scan_free, .restartable = true,
                                           .touches = scan_touches};
     static const struct read_kind count = {read_count, respond_count, scan_free,
                                            .touches = scan_touches};

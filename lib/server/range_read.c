@@ -295,7 +295,8 @@ static struct slice copy_to(uint8_t *space, struct slice bytes)
 
 void range_read(struct server *s, struct api_call *call)
 {
-    static const struct read_kind kind = {evaluate, respond, .release = release};
+    static const struct read_kind kind = {evaluate, respond, .release = release,
+                                          .restartable = true};
     struct api_request *q = &call->request;
     const struct span span = span_of(q->range.span.key, q->range.span.end);
     struct range *g = mem_zalloc(sizeof(*g) + span.key.len + span.end.len);

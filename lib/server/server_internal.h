@@ -96,6 +96,7 @@ struct read_kind {
     bool any_role;                /* a cluster that does not own the keys serves it too */
     bool keyed;                   /* it reads request.key, which it finds in r->key */
     bool cached;                  /* only for a get: the cache knows a response by its key alone */
+    bool restartable;             /* its first slice is; see struct machine_read */
     /* Returns whether the read has a key in the gap. NULL: it may have any of the cluster's keys. */
     bool (*touches)(const struct kv_read *r, const struct gap *gap);
     /* May be NULL. Returns the version to read if the query has one of its own, and otherwise 0. */

@@ -1,7 +1,6 @@
 #include "lib/store/sectors.h"
 
 #include <errno.h>
-#include <sqlite3.h>
 #include <string.h>
 #include <sys/param.h>
 #include <sys/stat.h>
@@ -54,14 +53,4 @@ int sectors_read(int fd, uint64_t offset, void *out, size_t len, struct sectors 
         got->len += n > 0 ? (size_t)n : 0;
     }
     return 0;
-}
-
-/* SQLite uses one of the two names, and refuses neither. */
-void sectors_install(void)
-{
-    sqlite3_vfs *vfs = sqlite3_vfs_find("unix");
-    if (!vfs || vfs->iVersion < 3 || !vfs->xSetSystemCall)
-        return;
-    vfs->xSetSystemCall(vfs, "pread64", (sqlite3_syscall_ptr)sectors_pread);
-    vfs->xSetSystemCall(vfs, "pread", (sqlite3_syscall_ptr)sectors_pread);
 }

@@ -24,7 +24,4 @@ struct sectors {
 /* Reads past unreadable sectors. Returns 0, or the errno of another failure. */
 int sectors_read(int fd, uint64_t offset, void *out, size_t len, struct sectors *got);
 
-/* Makes SQLite use sectors_pread. Call it once, before any file is opened. */
-void sectors_install(void);
-
 #endif

@@ -213,6 +213,7 @@ int machine_start(const struct machine_options *options, struct machine **out, s
         m->cluster_id = *options->cluster_id;
     STAILQ_INIT(&m->reads);
     STAILQ_INIT(&m->bulky_reads);
+    STAILQ_INIT(&m->arrived);
     pthread_mutex_init(&m->mutex, nullptr);
     int code = options->closed ? 0 : open_state(m, err);
     if (code != 0)
@@ -308,34 +309,26 @@ void machine_stats(struct machine *m, struct machine_stats *out)
     }
 }
 
-/* Returns the queued reads as skipped. The state machine thread has ended. */
-static void skip_reads(struct machine *m)
-{
-    struct work *w;
-    STAILQ_CONCAT(&m->reads, &m->bulky_reads);
-    STAILQ_FOREACH(w, &m->reads, link)
-    {
-        ((struct machine_read *)w)->skipped = true;
-    }
-    done_post(m->options.done, &m->reads);
-}
-
 static void last_done(struct work *)
 {
 }
 
 void machine_halt(struct machine *m)
 {
+    struct work_list skipped = STAILQ_HEAD_INITIALIZER(skipped);
     if (!m || m->stopped)
         return;
     m->stopped_us = clock_now_us();
+    pthread_mutex_lock(&m->mutex); /* from here on, the waiter leaves m->machine alone */
     __atomic_store_n(&m->stopped, true, __ATOMIC_RELEASE); /* the threads read it too */
+    pthread_mutex_unlock(&m->mutex);
     if (m->pace)
         loop_timer_at(m->pace, UINT64_MAX);
     machine_flush_hurry(m);
     worker_stop(m->machine);
     m->machine = nullptr;
-    skip_reads(m);
+    machine_reads_drain(m, &skipped);
+    done_post(m->options.done, &skipped);
     done_run(m->options.done);
 }
 

@@ -64,6 +64,10 @@ struct machine_read {
     bool bulky;   /* it may take long, so other reads may overtake it */
     bool late;    /* atomic: no client waits for the result any longer */
     bool skipped; /* result: not evaluated, because it was late or the machine is stopping */
+    /* If a key needs the disk, the state may fail with ERR_IO instead of waiting. `evaluate` is then called again later, and
+     * must start from the beginning. */
+    bool restartable;
+    uint8_t restarts; /* result: how often that has happened, or MACHINE_RESTARTS_MAX */
 };
 
 /* Finds expired sessions, whose removal the leader then proposes. */

@@ -3,7 +3,8 @@
  *
  * - machine.c: starting, posting work, statistics and stopping (event loop)
  * - machine_flush.c: the stages of a flush, and switching to another generation (event loop)
- * - machine_threads.c: the work done by the state machine thread and the flusher
+ * - machine_reads.c: the queues of reads, and their waits for the disk (state machine thread)
+ * - machine_threads.c: the other work done by the state machine thread and the flusher
  */
 #ifndef RAFTKV_THREADS_MACHINE_INTERNAL_H
 #define RAFTKV_THREADS_MACHINE_INTERNAL_H
@@ -64,6 +65,13 @@ enum flush_stage {
  * the rows from the log faster than it could recover a WAL that was not emptied in time. */
 enum { MACHINE_LAST_PAGES = 16384 };
 
+enum {
+    /* A read that has restarted this often waits for the disk itself, because each restart repeats its work. */
+    MACHINE_RESTARTS_MAX = 8,
+    /* No read begins while this many wait for the disk, so that the device's queue has room for the log. */
+    MACHINE_WAITING_MAX = 128,
+};
+
 struct machine {
     struct machine_options options;
     struct worker *machine, *flusher;
@@ -73,7 +81,11 @@ struct machine {
     struct kv_reader *reader;
     struct state_base base;
     struct work_list reads, bulky_reads; /* reads that wait to be evaluated */
-    bool leaves;                         /* shutting down: no more entries are applied */
+    bool bulky_last;
+    struct worker *waiter; /* NULL until a read needs the disk */
+    uint32_t waiting;      /* reads that it has, or that are in `arrived` */
+    uint64_t prefetch_until_us;
+    bool leaves; /* shutting down: no more entries are applied */
 
     /* Owned by the flusher once it runs. */
     struct kv_writer *writer;
@@ -124,8 +136,26 @@ struct machine {
     pthread_mutex_t mutex;
     struct state_limits limits;
     size_t sessions;
+    struct work_list
+        arrived; /* the waits that have ended, the newest first; the waiter adds them */
     _Atomic uint64_t leases_expired; /* needs no mutex */
 };
+
+static inline bool machine_is_stopped(const struct machine *m) /* any thread */
+{
+    return __atomic_load_n(&m->stopped, __ATOMIC_ACQUIRE);
+}
+
+/* machine_reads.c */
+void machine_reads_queue(struct machine *m, struct machine_read *r);
+/* Evaluates a slice of each queue, and returns whether more reads are ready. */
+bool machine_reads_run(struct machine *m, uint64_t batch_start_us, struct work_list *finished);
+/* Ends the waiter, and finishes all reads. They are skipped if the machine has stopped. */
+void machine_reads_drain(struct machine *m, struct work_list *finished);
+/* If applies have lately needed the disk, begins to read the keys of all applies in the list at once. */
+void machine_reads_prefetch(struct machine *m, const struct work_list *list, uint64_t now_us);
+/* Ends kv_reader_watch after applies, and notes whether they have needed the disk. */
+void machine_reads_note_cold(struct machine *m, uint64_t now_us);
 
 /* machine_threads.c */
 /* Frees the image's sessions, which the state has copied. */

@@ -16,12 +16,6 @@
 #include "lib/threads/machine_internal.h"
 
 enum {
-    /* A slice of reads ends after MACHINE_SLICE_READS reads or MACHINE_SLICE_US. Slices are short, so
-     * that the event loop answers one while the next is evaluated. After longer applies a slice may
-     * last as long as they did, up to MACHINE_SLICE_MAX_US, so that reads do not starve. */
-    MACHINE_SLICE_READS = 64,
-    MACHINE_SLICE_US = 200,
-    MACHINE_SLICE_MAX_US = 5000,
     MACHINE_SPACE_MS = 50, /* the interval between retries while the disk is full */
     /* At shutdown, applying stops after this long, and the next start replays the rest. */
     MACHINE_LAST_APPLIES_US = 1000000,
@@ -34,11 +28,6 @@ enum {
  * follow, the thread waits for space, as log writes do.
  */
 
-static bool ends(const struct machine *m)
-{
-    return __atomic_load_n(&m->stopped, __ATOMIC_ACQUIRE);
-}
-
 /* Retries `act` while the disk is full. Returns 0 unless the node is stopping. */
 static int with_space(struct machine *m, int (*act)(struct machine *, struct err *))
 {
@@ -46,7 +35,7 @@ static int with_space(struct machine *m, int (*act)(struct machine *, struct err
     struct err err = {};
     bool full = false;
     int code;
-    while ((code = act(m, &err)) == ERR_DISK_FULL && !ends(m)) {
+    while ((code = act(m, &err)) == ERR_DISK_FULL && !machine_is_stopped(m)) {
         if (!full)
             log_error("disk full",
                       "what=\"%s; the write is tried again until there is disk space\"", err.text);
@@ -92,7 +81,7 @@ static int set_cluster(struct machine *m, struct err *err)
  * too. */
 static bool leaves_the_rest(struct machine *m)
 {
-    if (!m->leaves && ends(m))
+    if (!m->leaves && machine_is_stopped(m))
         m->leaves = clock_now_us() >= m->stopped_us + MACHINE_LAST_APPLIES_US;
     return m->leaves;
 }
@@ -129,11 +118,13 @@ static void run_apply(struct machine *m, struct machine_apply *a)
     state_memtable_rows(m->state, __atomic_load_n(&m->rows_max, __ATOMIC_RELAXED));
     a->results = mem_calloc(a->count, sizeof(*a->results));
     size_t applied = 0;
+    kv_reader_watch(m->reader, false);
     for (size_t i = 0; i < a->count; i++) {
         if (!leaves_the_rest(m) && apply_one(m, a, i))
             applied++;
         entry_unref(a->entries[i]);
     }
+    machine_reads_note_cold(m, start_us);
     a->count = applied;
     a->header = *state_header(m->state);
     a->large_compaction = state_large_compaction(m->state, &a->unreadable_compaction);
@@ -163,15 +154,7 @@ static void run_machine_work(struct machine *m, struct work *w)
     struct err err;
     switch ((enum machine_kind)w->kind) {
     case MACHINE_APPLY: run_apply(m, (struct machine_apply *)w); break;
-    case MACHINE_READ: {
-        struct machine_read *r = (struct machine_read *)w;
-        /* A shutdown does not wait for reads, of which thousands may be queued. Late reads are
-         * skipped too, because an overload would never end if they were still evaluated. */
-        r->skipped = ends(m) || __atomic_load_n(&r->late, __ATOMIC_RELAXED);
-        if (!r->skipped)
-            r->evaluate(r->request, m->state);
-        break;
-    }
+    case MACHINE_READ: machine_reads_queue(m, (struct machine_read *)w); break;
     case MACHINE_EXPIRED: {
         struct machine_expired *e = (struct machine_expired *)w;
         e->count = state_sessions_expired(m->state, e->cluster_time_ms, e->ids);
@@ -227,60 +210,22 @@ static void run_machine_work(struct machine *m, struct work *w)
     }
 }
 
-static void run_first(struct machine *m, struct work_list *list, struct work_list *finished)
-{
-    struct work *w = STAILQ_FIRST(list);
-    STAILQ_REMOVE_HEAD(list, link);
-    run_machine_work(m, w);
-    STAILQ_INSERT_TAIL(finished, w, link);
-}
-
-static uint64_t slice_end_us(uint64_t batch_start_us)
-{
-    uint64_t now_us = clock_now_us(), waited_us = now_us - batch_start_us;
-    if (waited_us < MACHINE_SLICE_US)
-        return now_us + MACHINE_SLICE_US;
-    return now_us + (waited_us < MACHINE_SLICE_MAX_US ? waited_us : MACHINE_SLICE_MAX_US);
-}
-
-static void run_slice(struct machine *m, struct work_list *reads, uint64_t batch_start_us,
-                      struct work_list *finished)
-{
-    uint64_t end_us = STAILQ_EMPTY(reads) ? 0 : slice_end_us(batch_start_us);
-    for (unsigned n = 1; !STAILQ_EMPTY(reads) && n <= MACHINE_SLICE_READS; n++) {
-        run_first(m, reads, finished);
-        if (clock_now_us() >= end_us)
-            break;
-    }
-}
-
-static void queue_read(struct machine *m, struct work_list *list)
-{
-    struct work *w = STAILQ_FIRST(list);
-    struct work_list *queue = ((struct machine_read *)w)->bulky ? &m->bulky_reads : &m->reads;
-    STAILQ_REMOVE_HEAD(list, link);
-    STAILQ_INSERT_TAIL(queue, w, link);
-}
-
 bool machine_state_batch(void *self, struct work_list *list)
 {
     struct machine *m = self;
     struct work_list finished = STAILQ_HEAD_INITIALIZER(finished);
     uint64_t start_us = clock_now_us();
     struct work *w;
+    machine_reads_prefetch(m, list, start_us);
     while ((w = STAILQ_FIRST(list)) != nullptr) {
-        if (w->kind == MACHINE_READ) {
-            queue_read(m, list);
-            continue;
-        }
+        STAILQ_REMOVE_HEAD(list, link);
         if (w->kind == MACHINE_CLOSE)
-            STAILQ_CONCAT(&m->reads, &m->bulky_reads);
-        while (w->kind == MACHINE_CLOSE && !STAILQ_EMPTY(&m->reads))
-            run_first(m, &m->reads, &finished);
-        run_first(m, list, &finished);
+            machine_reads_drain(m, &finished);
+        run_machine_work(m, w);
+        if (w->kind != MACHINE_READ)
+            STAILQ_INSERT_TAIL(&finished, w, link);
     }
-    run_slice(m, &m->bulky_reads, start_us, &finished);
-    run_slice(m, &m->reads, start_us, &finished);
+    const bool more = machine_reads_run(m, start_us, &finished);
     if (m->state) {
         pthread_mutex_lock(&m->mutex);
         state_limits(m->state, &m->limits);
@@ -288,7 +233,7 @@ bool machine_state_batch(void *self, struct work_list *list)
         pthread_mutex_unlock(&m->mutex);
     }
     done_post(m->options.done, &finished);
-    return !STAILQ_EMPTY(&m->reads) || !STAILQ_EMPTY(&m->bulky_reads);
+    return more;
 }
 
 /* ---- the flusher ---- */

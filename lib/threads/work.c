@@ -84,7 +84,7 @@ struct worker {
     pthread_mutex_t mutex;
     pthread_cond_t more;
     struct work_list queue;
-    bool stopping, ended;
+    bool woken, stopping, ended;
     pthread_cond_t end;
     struct work_list posted; /* posted but not yet flushed; used only by the event loop */
 };
@@ -118,8 +118,9 @@ static void *worker_main(void *argument)
     for (;;) {
         struct work_list list = STAILQ_HEAD_INITIALIZER(list);
         pthread_mutex_lock(&w->mutex);
-        while (STAILQ_EMPTY(&w->queue) && !w->stopping && !again)
+        while (STAILQ_EMPTY(&w->queue) && !w->stopping && !w->woken && !again)
             again = !wait_for_more(w);
+        w->woken = false;
         STAILQ_CONCAT(&list, &w->queue);
         bool stop = w->stopping;
         pthread_mutex_unlock(&w->mutex);
@@ -173,6 +174,14 @@ void worker_flush(struct worker *w)
         return;
     pthread_mutex_lock(&w->mutex);
     STAILQ_CONCAT(&w->queue, &w->posted);
+    pthread_mutex_unlock(&w->mutex);
+    pthread_cond_signal(&w->more);
+}
+
+void worker_wake(struct worker *w)
+{
+    pthread_mutex_lock(&w->mutex);
+    w->woken = true;
     pthread_mutex_unlock(&w->mutex);
     pthread_cond_signal(&w->more);
 }

@@ -47,9 +47,11 @@ struct worker_options {
     uint64_t idle_us; /* if not 0, `batch` is also called after this long without work */
 };
 int worker_start(const struct worker_options *options, struct worker **out, struct err *err);
-/* Queues an item, which the worker sees at the next worker_flush. Event loop only. */
+/* Queues an item, which the worker sees at the next worker_flush. Only one thread may call these two, normally the event loop. */
 void worker_post(struct worker *w, struct work *work);
-void worker_flush(struct worker *w); /* event loop, once in each iteration */
+void worker_flush(struct worker *w); /* once in each iteration */
+/* Makes the worker call `batch` even if no work is queued. Any thread may call this. */
+void worker_wake(struct worker *w);
 /* Returns the processor time that the worker's thread has used, or 0 if it has ended. */
 uint64_t worker_cpu_us(const struct worker *w);
 /* Tells the worker to finish its queue and end, and waits for that. Returns false on timeout.

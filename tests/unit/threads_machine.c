@@ -2,7 +2,12 @@
  * The state machine's and the flusher's threads at their end: whatever is under way when they are
  * told to stop, nothing is handed to a thread that has ended, and nothing is lost.
  */
+#include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
+#include <sys/syscall.h>
+#include <sys/uio.h>
+#include <unistd.h>
 
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
@@ -630,6 +635,300 @@ static void stopped_without_room(void)
     data_dir_close(f.dir);
 }
 
+/* ---- reads that need the disk ---- */
+
+/* Keys that are COLD_STRIDE rows apart lie in different pages. */
+enum { COLD_KEYS = 150, COLD_STRIDE = 16, COLD_VALUE_BYTES = 300, COLD_PAGES = 1024 };
+
+/* The page cache and the disk, for files of less than COLD_PAGES. */
+static struct {
+    atomic_bool on, forgets, fails, unsupported;
+    atomic_bool cached[COLD_PAGES], begun[COLD_PAGES];
+    atomic_uint tries, begun_count,
+        unannounced;      /* the last counts waits for pages that were not begun */
+    pthread_mutex_t busy; /* no read ends while this is locked */
+} disk = {.busy = PTHREAD_MUTEX_INITIALIZER};
+
+ssize_t disk_pread(int fd, void *out, size_t len, off_t at) __asm__("pread");
+ssize_t disk_preadv2(int fd, const struct iovec *v, int, off_t at, int) __asm__("preadv2");
+ssize_t disk_pread64(int fd, void *out, size_t len, off_t at) __asm__("pread64");
+int disk_fadvise(int, off_t at, off_t, int) __asm__("posix_fadvise");
+
+/* Only the leaves of tables, which have the blocks of rows, ever leave the cache. */
+static bool is_cold(int fd, off_t at)
+{
+    enum { TABLE_LEAF = 0x0d };
+    uint8_t kind;
+    return disk.on && syscall(SYS_pread64, fd, &kind, 1, at) == 1 && kind == TABLE_LEAF &&
+           !disk.cached[at / PAGE_BYTES];
+}
+
+ssize_t disk_pread(int fd, void *out, size_t len, off_t at)
+{
+    if (is_cold(fd, at)) {
+        pthread_mutex_lock(&disk.busy);
+        pthread_mutex_unlock(&disk.busy);
+        errno = EIO;
+        if (disk.fails)
+            return -1;
+        disk.unannounced += !disk.begun[at / PAGE_BYTES];
+        disk.cached[at / PAGE_BYTES] = !disk.forgets;
+    }
+    return syscall(SYS_pread64, fd, out, len, at);
+}
+
+ssize_t disk_pread64(int fd, void *out, size_t len, off_t at)
+{
+    return disk_pread(fd, out, len, at);
+}
+
+ssize_t disk_preadv2(int fd, const struct iovec *v, int, off_t at, int)
+{
+    disk.tries++;
+    if (!disk.unsupported && !is_cold(fd, at))
+        return syscall(SYS_pread64, fd, v->iov_base, v->iov_len, at);
+    errno = disk.unsupported ? EOPNOTSUPP : EAGAIN;
+    return -1;
+}
+
+int disk_fadvise(int, off_t at, off_t, int)
+{
+    if (disk.on)
+        disk.begun_count += !atomic_exchange(&disk.begun[at / PAGE_BYTES], true);
+    return 0;
+}
+
+static struct get {
+    struct machine_read read;
+    int code;
+    kv_version version;
+} gets[COLD_KEYS];
+
+static unsigned gets_ended, gets_awaited;
+
+static void cold_key(size_t row, char key[32])
+{
+    snprintf(key, 32, "key%04zu", row);
+}
+
+static void get_evaluate(struct replica_request *r, struct state *state)
+{
+    struct get *g = (void *)r;
+    struct row row = {};
+    struct err err;
+    char key[32];
+    cold_key((size_t)(g - gets) * COLD_STRIDE, key);
+    g->code = state_get(state, slice_str(key), &row, &err);
+    g->version = row.version;
+}
+
+static void get_done(struct work *)
+{
+    if (++gets_ended == gets_awaited)
+        loop_stop(f.loop);
+}
+
+static void gets_post(size_t count, bool restartable)
+{
+    gets_ended = gets_awaited = 0;
+    for (size_t i = 0; i < count; i++) {
+        gets[i] = (struct get){.read = {.work.done = get_done,
+                                        .request = (void *)&gets[i],
+                                        .evaluate = get_evaluate,
+                                        .restartable = restartable}};
+        machine_post_read(f.machine, &gets[i].read);
+    }
+    machine_hand_over(f.machine);
+}
+
+static void gets_await(unsigned count)
+{
+    gets_awaited = count;
+    if (gets_ended < count)
+        loop_run(f.loop);
+}
+
+static void gets_check(size_t count, unsigned restarts)
+{
+    for (size_t i = 0; i < count; i++) {
+        CHECK_EQ(gets[i].code, 0);
+        CHECK_EQ(gets[i].version, i * COLD_STRIDE + 2);
+        CHECK_EQ(gets[i].read.restarts, restarts);
+    }
+}
+
+static void applies_await(void)
+{
+    f.awaited = f.posted;
+    machine_hand_over(f.machine);
+    loop_run(f.loop);
+}
+
+static void reopen(void)
+{
+    machine_close(f.machine, switched, nullptr);
+    loop_run(f.loop);
+    machine_open(f.machine, 1, switched, nullptr);
+    loop_run(f.loop);
+}
+
+/* Leaves all rows in kv.db, and none of them in a cache. */
+static void begin_cold(void)
+{
+    static const uint8_t value[COLD_VALUE_BYTES];
+    const size_t rows = (size_t)(COLD_KEYS + 1) * COLD_STRIDE;
+    char key[32];
+
+    begin_with(NEVER_MS, 2 * COLD_KEYS * COLD_STRIDE, 0);
+    post((struct command){.op = COMMAND_UPGRADE, .format = 6});
+    for (size_t i = 0; i < rows; i++) {
+        cold_key(i, key);
+        struct command c = make_put(key, "");
+        c.value = slice_of(value, sizeof(value));
+        post(c);
+    }
+    applies_await();
+    machine_flush_soon(f.machine, f.posted);
+    number_when_tidy("SELECT 1");
+    reopen();
+    REQUIRE(store_file_bytes(data_dir_path(f.dir), "kv.1.db") < (uint64_t)COLD_PAGES * PAGE_BYTES);
+    for (size_t i = 0; i < COLD_PAGES; i++)
+        disk.cached[i] = disk.begun[i] = false;
+    disk.tries = disk.begun_count = disk.unannounced = 0;
+    disk.forgets = disk.fails = disk.unsupported = false;
+    disk.on = true;
+}
+
+static void end_cold(void)
+{
+    disk.on = false;
+    end(1, f.posted);
+}
+
+/* The thread has no event for this. Each apply is followed by a slice of reads. */
+static void apply_until_begun(unsigned pages)
+{
+    do {
+        post(make_put("other", "value"));
+        applies_await();
+    } while (disk.begun_count < pages);
+}
+
+static void cold_reads_overlap(void)
+{
+    begin_cold();
+    pthread_mutex_lock(&disk.busy);
+    gets_post(COLD_KEYS, true);
+    apply_until_begun(MACHINE_WAITING_MAX);
+    apply_until_begun(0);
+    CHECK_EQ(disk.begun_count, MACHINE_WAITING_MAX);
+    CHECK_EQ(gets_ended, 0);
+    pthread_mutex_unlock(&disk.busy);
+    gets_await(COLD_KEYS);
+    gets_check(COLD_KEYS, 1);
+    CHECK_EQ(disk.unannounced, 0);
+    end_cold();
+}
+
+static void warm_reads_need_no_waiter(void)
+{
+    begin_cold();
+    disk.on = false;
+    gets_post(COLD_KEYS, true);
+    gets_await(COLD_KEYS);
+    gets_check(COLD_KEYS, 0);
+    CHECK(!f.machine->waiter);
+    end_cold();
+}
+
+static void reads_that_wait_themselves(void)
+{
+    begin_cold();
+    gets_post(2, false);
+    gets_await(2);
+    gets_check(2, 0);
+    CHECK_EQ(disk.unannounced, 2);
+    end_cold();
+
+    begin_cold();
+    disk.unsupported = true;
+    gets_post(2, true);
+    gets_await(2);
+    gets_check(2, 0);
+    CHECK_EQ(disk.tries, 1);
+    end_cold();
+
+    begin_cold();
+    disk.forgets = true;
+    gets_post(2, true);
+    gets_await(2);
+    gets_check(2, MACHINE_RESTARTS_MAX);
+    end_cold();
+}
+
+static void cold_read_of_an_unreadable_page(void)
+{
+    begin_cold();
+    disk.fails = true;
+    gets_post(1, true);
+    gets_await(1);
+    CHECK_EQ(gets[0].code, ERR_CORRUPT);
+    end_cold();
+}
+
+static void cold_reads_at_a_close(void)
+{
+    begin_cold();
+    pthread_mutex_lock(&disk.busy);
+    gets_post(COLD_KEYS, true);
+    apply_until_begun(MACHINE_WAITING_MAX);
+    machine_close(f.machine, switched, nullptr);
+    pthread_mutex_unlock(&disk.busy);
+    loop_run(f.loop);
+    disk.on = false;
+    CHECK_EQ(gets_ended, COLD_KEYS);
+    for (size_t i = 0; i < COLD_KEYS; i++)
+        CHECK_EQ(gets[i].version, i * COLD_STRIDE + 2);
+    machine_stop(f.machine);
+    done_queue_free(f.done);
+    loop_free(f.loop);
+    data_dir_close(f.dir);
+}
+
+static void cold_reads_at_the_end(void)
+{
+    begin_cold();
+    pthread_mutex_lock(&disk.busy);
+    gets_post(COLD_KEYS, true);
+    apply_until_begun(MACHINE_WAITING_MAX);
+    pthread_mutex_unlock(&disk.busy);
+    machine_halt(f.machine);
+    CHECK_EQ(gets_ended, COLD_KEYS);
+    for (size_t i = 0; i < COLD_KEYS; i++)
+        CHECK(gets[i].read.skipped || gets[i].version == i * COLD_STRIDE + 2);
+    end_cold();
+}
+
+static void applies_prefetch_their_keys(void)
+{
+    char key[32];
+
+    begin_cold();
+    for (size_t i = 0; i < COLD_KEYS; i++) {
+        cold_key(i * COLD_STRIDE, key);
+        post(i % 2 == 0 ? make_delete(key) : make_put(key, "value"));
+        if (i == 0) {
+            applies_await();
+            CHECK(f.machine->prefetch_until_us > 0);
+            f.machine->prefetch_until_us = UINT64_MAX; /* however slow this machine is */
+        }
+    }
+    applies_await();
+    CHECK_EQ(disk.unannounced, 1);
+    CHECK_EQ(disk.begun_count, COLD_KEYS / 2 - 1);
+    end_cold();
+}
+
 static const struct test_case cases[] = {
     {"a memtable of many pages at the end is left to the log", large_one_at_the_end},
     {"steady writes postpone the flush, but not for ever", steady_writes_postpone_the_flush},
@@ -645,6 +944,16 @@ static const struct test_case cases[] = {
     {"applies go before reads", applies_go_before_reads},
     {"long applies are followed by a long slice of reads", reads_get_their_share},
     {"a read passes bulky ones", bulky_reads_are_passed},
+    {"reads of the disk overlap up to a limit, and applies pass them", cold_reads_overlap},
+    {"reads from the page cache start no thread", warm_reads_need_no_waiter},
+    {"a read waits for the disk itself if restarting is impossible or futile",
+     reads_that_wait_themselves},
+    {"a read that has waited for an unreadable page reports the damage",
+     cold_read_of_an_unreadable_page},
+    {"reads that wait for the disk are answered before the file is closed", cold_reads_at_a_close},
+    {"stopped while reads wait for the disk", cold_reads_at_the_end},
+    {"once an apply has needed the disk, deletes prefetch their keys and puts do not",
+     applies_prefetch_their_keys},
     {"stopped while the files are being closed", closing},
     {"stopped while other files are being opened", opening},
     {"told to open other files when it stops", asked_to_open_at_the_end},

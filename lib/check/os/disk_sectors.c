@@ -6,6 +6,7 @@
 #include <fcntl.h>
 #include <stdlib.h>
 #include <sys/syscall.h>
+#include <sys/uio.h>
 #include <unistd.h>
 
 #include "lib/base/check.h"
@@ -100,4 +101,15 @@ REPLACE(ssize_t, pread, int fd, void *out, size_t len, off_t offset)
 REPLACE(ssize_t, pread64, int fd, void *out, size_t len, off64_t offset)
 {
     return replace_pread(fd, out, len, offset);
+}
+
+/* The real page cache must not decide a run, so a part of the reads are said to need the disk. */
+REPLACE(ssize_t, preadv2, int fd, const struct iovec *parts, int count, off_t offset, int flags)
+{
+    enum { COLD_ONE_IN = 4 };
+    ASSERT(count == 1 && flags == RWF_NOWAIT);
+    if (!os.current || prng_below(&os.current->prng, COLD_ONE_IN) > 0)
+        return replace_pread(fd, parts->iov_base, parts->iov_len, offset);
+    errno = EAGAIN;
+    return -1;
 }

@@ -11,6 +11,7 @@
 #include "lib/base/hash.h"
 #include "lib/base/mem.h"
 #include "lib/store/sectors.h"
+#include "lib/store/sqlite/cold_read.h"
 #include "lib/store/sqlite/joined_io.h"
 #include "lib/store/sqlite/member_mark.h"
 #include "lib/store/sqlite/vfs_wrap.h"
@@ -149,7 +150,7 @@ static uint64_t number_at(sqlite3_int64 offset)
  * pages that the file has had, so a missing one means that the file was cut. */
 static int read_page(sqlite3_file *file, uint8_t *out, sqlite3_int64 offset)
 {
-    int code = real(file)->pMethods->xRead(real(file), out, PAGE_BYTES, offset);
+    int code = cold_read_result(real(file)->pMethods->xRead(real(file), out, PAGE_BYTES, offset));
     const bool unreadable = code == SQLITE_IOERR_CORRUPTFS,
                cut = code == SQLITE_IOERR_SHORT_READ && !creating_tables;
     if (code == SQLITE_OK ? is_current(file, out, number_at(offset)) : !unreadable && !cut)

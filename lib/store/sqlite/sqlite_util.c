@@ -11,6 +11,7 @@
 #include "lib/base/mem.h"
 #include "lib/store/fault/fault_internal.h"
 #include "lib/store/sectors.h"
+#include "lib/store/sqlite/cold_read.h"
 #include "lib/store/sqlite/page_cache.h"
 #include "lib/store/sqlite/page_sum.h"
 #include "lib/store/sqlite/wal_seal.h"
@@ -25,7 +26,7 @@ static void start_once(void)
     ASSERT(code == SQLITE_OK || code == SQLITE_MISUSE); /* MISUSE: SQLite was already initialized */
     page_cache_install();
     write_pace_install();
-    sectors_install();
+    cold_read_install();
     if (fault_vfs_on())
         ASSERT(fault_vfs_register(nullptr) == 0);
     code = sqlite3_initialize();

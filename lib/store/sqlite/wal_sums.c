@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "lib/base/hash.h"
+#include "lib/store/sqlite/cold_read.h"
 #include "lib/store/sqlite/joined_io.h"
 #include "lib/store/sqlite/page_sum.h"
 #include "lib/store/sqlite/vfs_wrap.h"
@@ -57,7 +58,7 @@ static bool ends_with_page(int len, sqlite3_int64 offset)
 static int summed_read(sqlite3_file *file, void *out, int len, sqlite3_int64 offset)
 {
     struct summed_file *f = of(file);
-    int code = joined_wal_read(&f->joined, f->file.real, out, len, offset);
+    int code = cold_read_result(joined_wal_read(&f->joined, f->file.real, out, len, offset));
     if (code == SQLITE_IOERR_CORRUPTFS && recovering && (offset == 0 || len == FRAME_BYTES)) {
         memset(out, 0, (size_t)len);
         met_unreadable = true;

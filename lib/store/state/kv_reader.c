@@ -61,9 +61,14 @@ struct kv_reader {
     sqlite3_stmt *length; /* of a large value */
     bool measures;        /* see kv_reader_measure */
     bool in_transaction;
-    uint64_t epoch;     /* kv_epoch when the transaction began */
-    raft_index applied; /* as the transaction sees it */
-    uint64_t format;    /* that for which the statements are prepared; 0: none */
+    uint64_t epoch;       /* kv_epoch when the transaction began */
+    raft_index applied;   /* as the transaction sees it */
+    uint64_t format;      /* that for which the statements are prepared; 0: none */
+    bool watches, missed; /* see kv_reader_watch */
+    struct kv_miss miss;
+    struct cold_watch cold; /* of one call */
+    pthread_mutex_t files;  /* held while another thread uses a descriptor of `db` */
+    uint64_t connection;    /* counts those that were closed; changes under that mutex */
     struct table rows, system;
     struct events events;
     struct state_base system_base;
@@ -201,6 +206,9 @@ static void detach(struct kv_reader *r)
     r->meta = (struct sq_meta){};
     finalize(&r->begin);
     finalize(&r->commit);
+    pthread_mutex_lock(&r->files);
+    r->connection++;
+    pthread_mutex_unlock(&r->files);
     sq_close(r->db);
     r->db = nullptr;
 }
@@ -285,27 +293,89 @@ static int opened(struct kv_reader *r, int code, struct kv_reader **out)
     return code;
 }
 
-int kv_reader_adopt(struct data_dir *dir, sqlite3 *db, struct kv_reader **out, struct err *err)
+static struct kv_reader *reader_new(struct data_dir *dir)
 {
     struct kv_reader *r = mem_zalloc(sizeof(*r));
     r->dir = dir;
+    pthread_mutex_init(&r->files, nullptr);
+    return r;
+}
+
+int kv_reader_adopt(struct data_dir *dir, sqlite3 *db, struct kv_reader **out, struct err *err)
+{
+    struct kv_reader *r = reader_new(dir);
     return opened(r, attach(r, db, err), out);
 }
 
 int kv_reader_open(struct data_dir *dir, uint64_t generation, struct kv_reader **out,
                    struct err *err)
 {
-    struct kv_reader *r = mem_zalloc(sizeof(*r));
-    r->dir = dir;
+    struct kv_reader *r = reader_new(dir);
     r->generation = generation;
     return opened(r, follow_file(r, err), out);
 }
 
 void kv_reader_close(struct kv_reader *r)
 {
-    if (r)
-        detach(r);
+    if (!r)
+        return;
+    detach(r);
+    pthread_mutex_destroy(&r->files);
     mem_free(r);
+}
+
+/* ---- reads that need the disk ---- */
+
+void kv_reader_watch(struct kv_reader *r, bool yields)
+{
+    if (!r)
+        return;
+    r->cold.yields = yields;
+    r->watches = true;
+    r->missed = false;
+}
+
+bool kv_reader_unwatch(struct kv_reader *r, struct kv_miss *miss)
+{
+    if (!r)
+        return false;
+    r->watches = false;
+    *miss = r->miss;
+    return r->missed;
+}
+
+/* The descriptor is SQLite's, because closing a duplicate would release SQLite's POSIX locks. */
+bool kv_reader_await(struct kv_reader *r, const struct kv_miss *miss)
+{
+    pthread_mutex_lock(&r->files);
+    const bool readable = miss->connection != r->connection || cold_read_await(miss->range);
+    pthread_mutex_unlock(&r->files);
+    return readable;
+}
+
+static void watch_begin(const struct table *t)
+{
+    struct kv_reader *r = t->reader;
+    r->cold.met = false;
+    cold_read_watch(r->watches && t == &r->rows ? &r->cold : nullptr);
+}
+
+/* A read that has yielded keeps the transaction, because beginning one costs several times as much as finding a key. */
+static int watch_end(const struct table *t, int code, struct err *err)
+{
+    struct kv_reader *r = t->reader;
+    cold_read_watch(nullptr);
+    if (!r->cold.met)
+        return outcome(r, code);
+    r->missed = true;
+    r->miss = (struct kv_miss){r->cold.range, r->connection};
+    if (!r->cold.yields)
+        return outcome(r, code);
+    if (code == ERR_IO && !sqlite3_get_autocommit(r->db))
+        close_all(r);
+    else
+        end_transaction(r);
+    return err_set(err, ERR_IO, "a page of the state has not been read yet");
 }
 
 /* ---- rows ---- */
@@ -334,7 +404,7 @@ static int row_give(struct table *t, struct lookup *l, int code, const struct kv
                     struct row *row, struct err *err)
 {
     if (code)
-        return outcome(t->reader, code);
+        return code;
     *row = s->row;
     if (!l->with_value)
         row->value = (struct slice){};
@@ -342,7 +412,7 @@ static int row_give(struct table *t, struct lookup *l, int code, const struct kv
         (l == &t->cursor && is_hidden(t, row->key, row->version)))
         return 0;
     l->has_large = true;
-    return outcome(t->reader, large_read(t->reader, &l->large, s->value_id, &row->value, err));
+    return large_read(t->reader, &l->large, s->value_id, &row->value, err);
 }
 
 static int reader_get(void *self, struct slice key, bool with_value, struct row *row,
@@ -355,8 +425,9 @@ static int reader_get(void *self, struct slice key, bool with_value, struct row 
     if (code)
         return code;
     t->point.with_value = with_value;
+    watch_begin(t);
     code = kv_rows_get(t->point.rows, key, with_value ? KV_PARTS_VALUE : KV_PARTS_BARE, &s, err);
-    return row_give(t, &t->point, code, &s, row, err);
+    return watch_end(t, row_give(t, &t->point, code, &s, row, err), err);
 }
 
 /* SQLite must copy the key of a cursor, which outlives the call that begins it. */
@@ -387,8 +458,9 @@ static int reader_next(void *self, struct row *row, struct err *err)
 {
     struct table *t = self;
     struct kv_stored s;
+    watch_begin(t);
     int code = kv_rows_next(t->cursor.rows, &s, err);
-    return row_give(t, &t->cursor, code, &s, row, err);
+    return watch_end(t, row_give(t, &t->cursor, code, &s, row, err), err);
 }
 
 static void reader_hide(void *self, state_has_newer *has, const void *argument)

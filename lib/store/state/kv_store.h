@@ -64,6 +64,7 @@
 #include "lib/kv/state.h"
 #include "lib/kv/watch/history.h"
 #include "lib/store/log/log_store.h"
+#include "lib/store/sqlite/cold_read.h"
 
 enum { KV_INLINE_BYTES = 400 };
 
@@ -268,6 +269,19 @@ void kv_reader_base(struct kv_reader *r, struct state_base *base);
 /* Ends the read transaction until the next read. Call this after each flush and before the
  * following checkpoint. Otherwise an idle reader would keep that checkpoint from completing. */
 void kv_reader_refresh(struct kv_reader *r);
+
+/* A page that the kernel's page cache lacked. */
+struct kv_miss {
+    struct cold_range range;
+    uint64_t connection;
+};
+/* Between these two calls, the reader notices if a key or its value needs the disk. If it `yields`, it then only begins
+ * that read and fails with ERR_IO. The second call returns whether that has happened, and the last such page. System rows and
+ * events are not watched. Both accept NULL for `r`. */
+void kv_reader_watch(struct kv_reader *r, bool yields);
+bool kv_reader_unwatch(struct kv_reader *r, struct kv_miss *miss);
+/* Waits until the page has arrived, and returns false if it cannot be read. Any thread may call this while the reader is open. */
+bool kv_reader_await(struct kv_reader *r, const struct kv_miss *miss);
 
 /* ---- snapshots: run on a helper thread, with their own connections and files ---- */
 
