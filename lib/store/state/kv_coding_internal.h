@@ -52,15 +52,18 @@ static inline uint64_t take_number(struct input *in)
         in->rest.len--;
         return *in->rest.data++;
     }
-    for (unsigned shift = 0;; shift += 7) {
-        struct slice byte = take(in, 1);
-        if (byte.len == 0 ||
-            !need(in, (shift == 0 || byte.data[0] != 0) && (shift < 63 || byte.data[0] == 1)))
-            return 0;
-        number |= (uint64_t)(byte.data[0] & 0x7f) << shift;
-        if (byte.data[0] < 0x80)
-            return number;
+    const size_t most = in->rest.len < NUMBER_BYTES_MAX ? in->rest.len : NUMBER_BYTES_MAX;
+    size_t len = 0;
+    uint8_t last = 0x80;
+    for (; len < most && last >= 0x80; len++) {
+        last = in->rest.data[len];
+        number |= (uint64_t)(last & 0x7f) << 7 * len;
     }
+    if (!need(in, last > 0 && last < (len < NUMBER_BYTES_MAX ? 0x80 : 2)))
+        return 0;
+    in->rest.data += len;
+    in->rest.len -= len;
+    return number;
 }
 
 static inline size_t common_prefix(struct slice a, struct slice b)
