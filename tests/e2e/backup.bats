@@ -234,7 +234,7 @@ node4_for_node1() { # which does not hear of it
     three_pieces
     run -0 /usr/bin/python3 -c 'import pty, sys; sys.exit(pty.spawn(sys.argv[1:]) != 0)' \
         "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(endpoints)" backup b.db </dev/null
-    assert_output --regexp $'fetching: 0 of 3 MiB.*verifying: 3 of 3 MiB.*converting\r\e\\[Kb.db: 23 keys'
+    assert_output --regexp $'fetching: 0 of 3 MiB.*verifying and converting: 3 of 3 MiB\r\e\\[Kb.db: 23 keys'
     run -0 --separate-stderr ctl backup b.db
     assert_equal "$stderr" ''
 }
@@ -357,6 +357,17 @@ pwrite64 EDQUOT 7
 sync_file_range EIO 70
 fsync EIO 70
 CASES
+}
+
+@test "backup: a conversion that fills the disk leaves no file, and the next backup removes a killed one's" {
+    one_node
+    ctl put key value
+    run -7 injected pwrite64 error=ENOSPC -P "$PWD/b.db.raftkv-par~" "$RAFTKV_BIN/raftkv-ctl" --endpoints "$(endpoints)" backup b.db
+    assert_output --partial 'cannot convert the backup'
+    assert_equal "$(ls)" ''
+    echo half >'b.db.raftkv-par~'
+    ctl backup b.db
+    assert_equal "$(ls)" b.db
 }
 
 @test "backup: a large one is synced on its way, and such a sync's error is heard" {

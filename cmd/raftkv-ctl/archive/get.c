@@ -146,8 +146,11 @@ int archive_get(struct archive_access *a, struct err *err)
     int code = (d.is_directory ? prepare_directory : prepare_file)(&d, path, err);
     code = code ? code : archive_open(&a->archive, &options, err);
     code = code ? code : archive_extract(&a->archive, &request, &x, err);
-    for (size_t i = 0; code == 0 && !reading_options.compact && i < x.count; i++)
-        code = backup_expand(x.states[i].workspace.state, &x.states[i].facts, err);
+    for (size_t i = 0; code == 0 && !reading_options.compact && i < x.count; i++) {
+        char spare[sizeof(x.states->workspace.state) + 1];
+        snprintf(spare, sizeof(spare), "%s~", x.states[i].workspace.state);
+        code = backup_expand(x.states[i].workspace.state, spare, &x.states[i].facts, err);
+    }
     access_clear(a);
     if (code == 0)
         code = d.is_directory ? deliver_shards(a->ctl, &d, &x, err)

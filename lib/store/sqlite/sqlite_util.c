@@ -175,6 +175,7 @@ int sq_open_disposable(const char *path, sqlite3 **db, struct err *err)
     int code = open_private(path, SQLITE_OPEN_READWRITE, page_sum_vfs(false), db, err);
     if (code != 0)
         return code;
+    reserve(*db);
     sqlite3_db_config(*db, SQLITE_DBCONFIG_DEFENSIVE, 0, nullptr); /* which ignores this mode */
     code = sq_exec(*db, "PRAGMA journal_mode=OFF", err);
     sqlite3_db_config(*db, SQLITE_DBCONFIG_DEFENSIVE, 1, nullptr);

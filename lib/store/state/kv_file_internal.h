@@ -49,6 +49,9 @@ int kv_file_verify(sqlite3 *db, struct kv_head *head, struct err *err);
 /* A faster, single-pass form of kv_file_verify (see kv_walk.h), for a file that has no WAL and
  * whose page checksums are known to be correct. If it returns false, kv_file_verify must decide. */
 bool kv_file_is_whole(sqlite3 *db, const struct kv_head *head);
+/* Verifies how such a file of format 5 or later stores its rows, but not what they contain. The caller reads all
+ * blocks with KV_PARTS_ALL, and verifies a copy of the rows. */
+int kv_file_verify_structure(sqlite3 *db, const struct state_header *header, struct err *err);
 /* Returns the value of the session's batch_existed column, borrowed from `s`. */
 struct slice kv_session_batch(const struct session *s);
 uint32_t kv_session_crc(const struct session *s);
@@ -75,6 +78,8 @@ void kv_reader_measure(struct kv_reader *r, bool on);
 int snapshot_info_read(sqlite3 *db, struct snapshot_info *info, struct err *err);
 /* Opens a new file that is used only once it is complete and synced, and so needs no journal file. */
 int kv_copy_open(const char *path, sqlite3 **db, struct err *err);
+/* Begins the first transaction of such a file, and creates the empty tables of a format. */
+int kv_copy_begin(sqlite3 *db, uint64_t format, struct err *err);
 /* Makes such a file, which SQLite has closed, say whether it is in WAL mode. */
 int kv_copy_set_wal(struct plain_file *f, bool wal, struct err *err);
 /* Changes page 1 to say that the database has no WAL, as a copy needs, and updates its checksum. */

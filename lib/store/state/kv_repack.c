@@ -382,6 +382,19 @@ static int follow(struct kv_repack *c, bool upgraded, struct err *err)
 
 /* Without secure_delete, SQLite would not write a page that is freed in the transaction that has added
  * it, and that page would have no checksum. */
+int kv_copy_begin(sqlite3 *db, uint64_t format, struct err *err)
+{
+    int code = sq_exec(db,
+                       "PRAGMA secure_delete=ON; PRAGMA page_size=4096; "
+                       "BEGIN; PRAGMA auto_vacuum=INCREMENTAL",
+                       err);
+    if (code == 0)
+        code = sq_format_create(db, &kv_format, err);
+    if (code == 0 && format_has(format, FEATURE_SYSTEM_TABLE))
+        code = migrate_schema(db, STATE_FORMAT_2, format, err);
+    return code;
+}
+
 static int create(struct kv_repack *c, uint64_t format, struct err *err)
 {
     int code = data_dir_unlink(c->dir, c->path, err);
@@ -390,14 +403,7 @@ static int create(struct kv_repack *c, uint64_t format, struct err *err)
     if (code == 0)
         code = kv_copy_open(c->file.path, &c->db, err);
     if (code == 0)
-        code = sq_exec(c->db,
-                       "PRAGMA secure_delete=ON; PRAGMA page_size=4096; "
-                       "BEGIN; PRAGMA auto_vacuum=INCREMENTAL",
-                       err);
-    if (code == 0)
-        code = sq_format_create(c->db, &kv_format, err);
-    if (code == 0 && format_has(format, FEATURE_SYSTEM_TABLE))
-        code = migrate_schema(c->db, STATE_FORMAT_2, format, err);
+        code = kv_copy_begin(c->db, format, err);
     if (code == 0)
         c->rows = kv_rows_writer_new(c->db);
     return code;

@@ -111,7 +111,7 @@ static bool small_tables_are_whole(sqlite3 *db)
     return whole;
 }
 
-bool kv_file_is_whole(sqlite3 *db, const struct kv_head *head)
+static bool walk(sqlite3 *db, const struct state_header *header, struct kv_walk *file)
 {
     static const char *const tables[KV_WALK_TREES] = {[KV_TREE_ROWS] = "kv",
                                                       [KV_TREE_META] = "meta",
@@ -123,17 +123,34 @@ bool kv_file_is_whole(sqlite3 *db, const struct kv_head *head)
                                                       [KV_TREE_LARGE] = "large",
                                                       [KV_TREE_BLOCKS] = "blocks",
                                                       [KV_TREE_BLOCK_STARTS] = "block_starts"};
-    struct kv_walk file = {.read = read_pages,
-                           .self = db,
-                           .pages = number_or_0(db, "PRAGMA page_count"),
-                           .upgraded = state_upgraded(&head->header),
-                           .has_blocks = state_has(&head->header, FEATURE_ROW_BLOCKS)};
+    *file = (struct kv_walk){.read = read_pages,
+                             .self = db,
+                             .pages = number_or_0(db, "PRAGMA page_count"),
+                             .upgraded = state_upgraded(header),
+                             .has_blocks = state_has(header, FEATURE_ROW_BLOCKS)};
     for (size_t i = 0; i < KV_WALK_TREES; i++) {
         char sql[96];
         snprintf(sql, sizeof(sql), "SELECT rootpage FROM sqlite_schema WHERE name='%s'", tables[i]);
-        file.roots[i] = number_or_0(db, sql);
+        file->roots[i] = number_or_0(db, sql);
     }
-    if (!kv_walk(&file))
+    return kv_walk(file);
+}
+
+int kv_file_verify_structure(sqlite3 *db, const struct state_header *header, struct err *err)
+{
+    struct kv_walk file;
+    if (walk(db, header, &file) && small_tables_are_whole(db))
+        return kv_rows_audit(db, err);
+    struct kv_head *head = mem_zalloc(sizeof(*head));
+    const int code = kv_file_verify(db, head, err);
+    mem_free(head);
+    return code;
+}
+
+bool kv_file_is_whole(sqlite3 *db, const struct kv_head *head)
+{
+    struct kv_walk file;
+    if (!walk(db, &head->header, &file))
         return false;
     struct kv_audit audit = {.db = db,
                              .head = head,

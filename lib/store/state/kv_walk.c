@@ -3,36 +3,18 @@
 #include <string.h>
 
 #include "lib/base/mem.h"
-#include "lib/store/sqlite/page_sum.h"
+#include "lib/store/sqlite/btree_format.h"
 #include "lib/store/state/kv_file_internal.h"
 
 enum {
-    USABLE = PAGE_BYTES - PAGE_SUM_BYTES,
-    LOCAL_MAX = (USABLE - 12) * 64 / 255 - 23, /* record bytes stored in the cell */
-    LOCAL_MAX_ROWID = USABLE - 35,             /* the same in a table with rowids */
-    LOCAL_MIN = (USABLE - 12) * 32 / 255 - 23,
-    LINK = 4,      /* size of a page number */
     BLOCK_MIN = 4, /* minimum size of a free block; smaller gaps are fragments */
-    INNER = 2,
-    LEAF = 10,
-    INNER_ROWID = 5,
-    LEAF_ROWID = 13,
     AT_RESERVED = 20,
     AT_FREE_LIST = 32,
     AT_VACUUM = 52,
     AT_VACUUM_STEPS = 64,
-    LOCK_PAGE = 0x40000000 / PAGE_BYTES + 1,
-    BLOB_TYPE = 12, /* that of an empty blob; lower types are NULL and numbers */
-    DEPTH_MAX = 20,
     AHEAD = 32, /* pages to read ahead during sequential access */
     RECORD_MAX = 32 << 20,
-    MAP_ENTRY_BYTES = 1 + LINK,
-    MAP_STRIDE =
-        USABLE / MAP_ENTRY_BYTES + 1, /* a page of the pointer map, and those it describes */
 };
-
-/* What the pointer map says of a page. */
-enum role { ROOT = 1, FREE = 2, FIRST_OVERFLOW = 3, NEXT_OVERFLOW = 4, CHILD = 5 };
 
 struct walker {
     struct kv_walk *file;
@@ -58,7 +40,7 @@ static bool need(struct walker *w, bool holds)
 
 /* ---- bytes, taken from the front of a slice ---- */
 
-static struct slice take(struct walker *w, struct slice *from, uint64_t len)
+static inline struct slice take(struct walker *w, struct slice *from, uint64_t len)
 {
     struct slice taken = {.data = from->data, .len = need(w, len <= from->len) ? (size_t)len : 0};
     from->data += taken.len;
@@ -66,7 +48,7 @@ static struct slice take(struct walker *w, struct slice *from, uint64_t len)
     return taken;
 }
 
-static uint64_t take_number(struct walker *w, struct slice *from, uint64_t len)
+static inline uint64_t take_number(struct walker *w, struct slice *from, uint64_t len)
 {
     struct slice bytes = take(w, from, len);
     uint64_t number = 0;
@@ -75,9 +57,13 @@ static uint64_t take_number(struct walker *w, struct slice *from, uint64_t len)
     return number;
 }
 
-static uint64_t take_varint_of(struct walker *w, struct slice *from, int bytes_max)
+static inline uint64_t take_varint_of(struct walker *w, struct slice *from, int bytes_max)
 {
     uint64_t number = 0, byte = 0x80;
+    if (from->len > 0 && from->data[0] < 0x80) {
+        from->len--;
+        return *from->data++;
+    }
     for (int i = 0; byte & 0x80 && need(w, i < bytes_max); i++) {
         byte = take_number(w, from, 1);
         number = number << 7 | (byte & 0x7f);
@@ -105,7 +91,9 @@ static void take_rowid(struct walker *w, struct slice *from, bool inner)
 static struct slice take_blob(struct walker *w, struct slice *types, struct slice *from)
 {
     uint64_t type = take_varint(w, types);
-    return take(w, from, need(w, type >= BLOB_TYPE && type % 2 == 0) ? (type - BLOB_TYPE) / 2 : 0);
+    return take(w, from,
+                need(w, type >= BTREE_BLOB_TYPE && type % 2 == 0) ? (type - BTREE_BLOB_TYPE) / 2
+                                                                  : 0);
 }
 
 static uint64_t take_integer(struct walker *w, struct slice *types, struct slice *from)
@@ -160,7 +148,7 @@ static void add_value(struct walker *w, struct slice record)
     need(w, take_varint(w, &types) == 0); /* the column of the rowid holds NULL */
     struct kv_large stored = {};
     struct digest hash;
-    const bool compressed = types.len > 0 && types.data[0] < BLOB_TYPE;
+    const bool compressed = types.len > 0 && types.data[0] < BTREE_BLOB_TYPE;
     if (compressed)
         need(w, (stored.plain_len = take_integer(w, &types, &record)) > 0);
     stored.bytes = take_blob(w, &types, &record);
@@ -192,7 +180,8 @@ static struct slice use_and_read(struct walker *w, uint64_t page)
         need(w, w->file->read(w->file->self, (page - 1) * PAGE_BYTES, w->window,
                               (size_t)w->count * PAGE_BYTES));
     }
-    return w->wrong ? slice_of(w->window[0], 0) : slice_of(w->window[page - w->first], USABLE);
+    return w->wrong ? slice_of(w->window[0], 0)
+                    : slice_of(w->window[page - w->first], BTREE_USABLE);
 }
 
 static struct digest map_entry(uint64_t page, uint64_t role, uint64_t parent)
@@ -201,7 +190,7 @@ static struct digest map_entry(uint64_t page, uint64_t role, uint64_t parent)
     return digest_bytes(entry, sizeof(entry), 0);
 }
 
-static void expect(struct walker *w, uint64_t page, enum role role, uint64_t parent)
+static void expect(struct walker *w, uint64_t page, enum btree_role role, uint64_t parent)
 {
     if (w->mapped)
         w->map = digest_add(w->map, map_entry(page, role, parent));
@@ -220,21 +209,21 @@ static bool has_rowids(const struct walker *w)
 static struct slice take_record(struct walker *w, struct slice *cell, uint64_t parent)
 {
     bool rowids = has_rowids(w);
-    uint64_t len = take_varint(w, cell), local_max = rowids ? LOCAL_MAX_ROWID : LOCAL_MAX;
+    uint64_t len = take_varint(w, cell), local = btree_local_bytes(len, rowids);
     if (rowids)
         take_rowid(w, cell, false);
-    if (len <= local_max)
+    if (len == local)
         return take(w, cell, len);
-    uint64_t local = LOCAL_MIN + (len - LOCAL_MIN) % (USABLE - LINK);
     buf_clear(&w->record);
-    keep_part(w, take(w, cell, local <= local_max ? local : LOCAL_MIN));
-    uint64_t next = take_number(w, cell, LINK);
-    for (enum role role = FIRST_OVERFLOW; !w->wrong && w->record.len < len; role = NEXT_OVERFLOW) {
+    keep_part(w, take(w, cell, local));
+    uint64_t next = take_number(w, cell, BTREE_LINK);
+    for (enum btree_role role = BTREE_FIRST_OVERFLOW; !w->wrong && w->record.len < len;
+         role = BTREE_NEXT_OVERFLOW) {
         expect(w, next, role, parent);
         parent = next;
         struct slice page = use_and_read(w, next);
         uint64_t left = len - w->record.len;
-        next = take_number(w, &page, LINK);
+        next = take_number(w, &page, BTREE_LINK);
         keep_part(w, take(w, &page, left < page.len ? left : page.len));
     }
     need(w, next == 0);
@@ -246,19 +235,20 @@ static struct slice take_record(struct walker *w, struct slice *cell, uint64_t p
 struct space {
     const uint8_t *page;
     uint64_t left; /* bytes that nothing has claimed */
-    uint8_t claimed[USABLE];
+    uint8_t claimed[BTREE_USABLE];
 };
 
 static struct slice from_offset(struct walker *w, const struct space *s, uint64_t at)
 {
-    struct slice rest = slice_of(s->page, USABLE);
+    struct slice rest = slice_of(s->page, BTREE_USABLE);
     take(w, &rest, at);
     return rest;
 }
 
 static void claim(struct walker *w, struct space *s, uint64_t at, uint64_t len)
 {
-    if (!need(w, at <= USABLE && len <= USABLE - at && !memchr(s->claimed + at, 1, len)))
+    if (!need(w,
+              at <= BTREE_USABLE && len <= BTREE_USABLE - at && !memchr(s->claimed + at, 1, len)))
         return;
     memset(s->claimed + at, 1, len);
     s->left -= len;
@@ -292,33 +282,34 @@ static void take_cell(struct walker *w, struct slice *cell, uint64_t page, bool 
 
 static void walk_tree(struct walker *w, uint64_t number, uint64_t parent, unsigned depth)
 {
-    uint8_t page[USABLE];
-    expect(w, number, parent ? CHILD : ROOT, parent);
+    uint8_t page[BTREE_USABLE];
+    expect(w, number, parent ? BTREE_CHILD : BTREE_ROOT, parent);
     struct slice head = use_and_read(w, number);
-    if (!need(w, depth <= DEPTH_MAX))
+    if (!need(w, depth <= BTREE_DEPTH_MAX))
         return;
-    head.data = memcpy(page, head.data, USABLE);
-    struct space space = {.page = page, .left = USABLE};
+    head.data = memcpy(page, head.data, BTREE_USABLE);
+    struct space space = {.page = page, .left = BTREE_USABLE};
     take(w, &head, 1);
     claim_free_blocks(w, &space, take_number(w, &head, 2));
     uint64_t cells = take_number(w, &head, 2);
     uint64_t content = take_number(w, &head, 2);
     uint64_t fragments = take_number(w, &head, 1);
-    bool inner = page[0] == (has_rowids(w) ? INNER_ROWID : INNER);
-    uint64_t rightmost = inner ? take_number(w, &head, LINK) : 0;
-    need(w, USABLE - head.len + 2 * cells <= content);
+    bool inner = page[0] == (has_rowids(w) ? BTREE_INNER_ROWID : BTREE_INNER);
+    uint64_t rightmost = inner ? take_number(w, &head, BTREE_LINK) : 0;
+    need(w, BTREE_USABLE - head.len + 2 * cells <= content);
     claim(w, &space, 0, content);
     if (!inner && w->leaf_depth == 0)
         w->leaf_depth = depth;
-    need(w, inner || (page[0] == (has_rowids(w) ? LEAF_ROWID : LEAF) && depth == w->leaf_depth));
+    need(w, inner || (page[0] == (has_rowids(w) ? BTREE_LEAF_ROWID : BTREE_LEAF) &&
+                      depth == w->leaf_depth));
     need(w, cells > 0 || (!inner && depth == 1));
     for (uint64_t i = 0; i < cells && !w->wrong; i++) {
         uint64_t at = take_number(w, &head, 2);
         struct slice cell = from_offset(w, &space, at);
         if (inner)
-            walk_tree(w, take_number(w, &cell, LINK), number, depth + 1);
+            walk_tree(w, take_number(w, &cell, BTREE_LINK), number, depth + 1);
         take_cell(w, &cell, number, inner);
-        claim(w, &space, at, USABLE - cell.len - at);
+        claim(w, &space, at, BTREE_USABLE - cell.len - at);
     }
     need(w, space.left == fragments);
     if (inner)
@@ -351,18 +342,16 @@ static void check_vacuum(struct walker *w, struct slice header)
     need_number(w, header, AT_VACUUM_STEPS, 4, w->mapped);
 }
 
-/* With pages of this size, the map never falls on the lock page. */
-static_assert((LOCK_PAGE - 2) % MAP_STRIDE != 0, "the map is evenly spaced");
-
 static void walk_map(struct walker *w)
 {
     for (uint64_t first = 2; w->mapped && first <= w->file->pages && !w->wrong;
-         first += MAP_STRIDE) {
+         first += BTREE_MAP_STRIDE) {
         struct slice entries = use_and_read(w, first);
-        for (uint64_t page = first + 1; page < first + MAP_STRIDE && page <= w->file->pages;
+        for (uint64_t page = first + 1; page < first + BTREE_MAP_STRIDE && page <= w->file->pages;
              page++) {
-            uint64_t role = take_number(w, &entries, 1), parent = take_number(w, &entries, LINK);
-            if (page != LOCK_PAGE)
+            uint64_t role = take_number(w, &entries, 1),
+                     parent = take_number(w, &entries, BTREE_LINK);
+            if (page != PAGE_NEVER_WRITTEN)
                 w->map = digest_sub(w->map, map_entry(page, role, parent));
         }
     }
@@ -376,15 +365,15 @@ static void walk_header(struct walker *w)
     need_number(w, page, AT_RESERVED, 1, PAGE_SUM_BYTES);
     check_vacuum(w, page);
     take(w, &page, AT_FREE_LIST);
-    uint64_t next = take_number(w, &page, LINK);
+    uint64_t next = take_number(w, &page, BTREE_LINK);
     uint64_t used_then = w->used_count + take_number(w, &page, 4);
     while (next != 0 && !w->wrong) {
-        expect(w, next, FREE, 0);
+        expect(w, next, BTREE_FREE, 0);
         page = use_and_read(w, next);
-        next = take_number(w, &page, LINK);
+        next = take_number(w, &page, BTREE_LINK);
         for (uint64_t leaves = take_number(w, &page, 4); leaves > 0 && !w->wrong; leaves--) {
-            uint64_t leaf = take_number(w, &page, LINK);
-            expect(w, leaf, FREE, 0);
+            uint64_t leaf = take_number(w, &page, BTREE_LINK);
+            expect(w, leaf, BTREE_FREE, 0);
             use(w, leaf);
         }
     }
@@ -400,8 +389,8 @@ bool kv_walk(struct kv_walk *file)
     buf_init(&w->last_key, LIMIT_KEY_BYTES);
     file->digest = file->values = (struct digest){};
     file->keys = 0;
-    if (file->pages >= LOCK_PAGE)
-        use(w, LOCK_PAGE);
+    if (file->pages >= PAGE_NEVER_WRITTEN)
+        use(w, PAGE_NEVER_WRITTEN);
     walk_header(w);
     for (int i = 0; i < tree_count(file); i++) {
         w->tree = (enum kv_tree)i;

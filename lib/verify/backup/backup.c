@@ -372,10 +372,11 @@ static int fetch_copy(struct fetch *f, struct err *err)
 static int prove(struct fetch *f, struct backup_facts *facts, struct err *err)
 {
     char ours[HEX128_BYTES], theirs[HEX128_BYTES];
-    progress(f, "verifying", f->bytes, f->bytes);
+    progress(f, f->options->expands ? "verifying and converting" : "verifying", f->bytes, f->bytes);
     int code = backup_file_sync(&f->file, err);
     if (code == 0)
-        code = backup_prove(f->file.path, facts, err);
+        code = f->options->expands ? backup_file_expand(&f->file, facts, err)
+                                   : backup_prove(f->file.path, facts, err);
     if (code == 0 && facts->sqlite_copy) /* a member always sends valid checksums */
         code = err_set(err, ERR_CORRUPT, "its first page is damaged");
     f->file_failed = code != 0 && code != ERR_CORRUPT;
@@ -527,14 +528,6 @@ static int fetch_from_any(struct fetch *f, struct backup_facts *facts, struct er
     return code == ERR_NOT_FOUND ? ERR_UNREACHABLE : code;
 }
 
-static int expand(struct fetch *f, struct backup_facts *facts, struct err *err)
-{
-    progress(f, "converting", 0, 0);
-    const int code = backup_expand(f->file.path, facts, err);
-    f->file.written = facts->bytes;
-    return code;
-}
-
 /* Only a leader has the terms. The backup is valid without them, but then replaces none that has them. */
 static void record_terms(struct fetch *f, const struct backup_facts *facts)
 {
@@ -560,8 +553,6 @@ int backup_fetch(const struct backup_options *options, struct backup_result *out
         code = backup_members_find(&f->members, err);
     if (code == 0)
         code = fetch_from_any(f, &out->facts, err);
-    if (code == 0 && options->expands)
-        code = expand(f, &out->facts, err);
     if (code == 0 && options->records_terms && f->members.status.leader[0] && f->file.stream < 0)
         record_terms(f, &out->facts);
     if (code == 0)

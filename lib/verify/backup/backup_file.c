@@ -257,6 +257,23 @@ int backup_file_sync(struct backup_file *f, struct err *err)
     return code || durable_sync_file(f->fd) ? code : fail(f, "sync", err);
 }
 
+/* The second file is locked before it takes the place of the first. Its name is no longer than that one's. */
+int backup_file_expand(struct backup_file *f, struct backup_facts *facts, struct err *err)
+{
+    struct backup_file spare = {.path = mem_strdup(f->path), .fd = -1, .stream = -1};
+    spare.path[strlen(spare.path) - 1] = '~';
+    int code = create_locked(&spare, err);
+    code = code ? code : backup_expand(f->path, spare.path, facts, err);
+    if (code == 0 && is_still_there(spare.fd, f->path)) {
+        close(f->fd);
+        f->fd = spare.fd;
+        f->written = facts->bytes;
+        spare.fd = -1;
+    }
+    backup_file_close(&spare);
+    return code;
+}
+
 /* ---- delivering ---- */
 
 /* Only an equivalent backup may be replaced. A backup of another cluster or log can have the same time

@@ -31,6 +31,8 @@ int backup_file_begin(struct backup_file *f, uint64_t bytes, struct err *err);
 /* Takes over the contents of `bytes`, and queues them for writing. */
 int backup_file_write(struct backup_file *f, struct buf *bytes, struct err *err);
 int backup_file_sync(struct backup_file *f, struct err *err);
+/* Verifies and converts the complete file; see backup_expand. */
+int backup_file_expand(struct backup_file *f, struct backup_facts *facts, struct err *err);
 /* Delivers the backup durably. In a directory of backups, its index becomes part of its name. */
 int backup_file_finish(struct backup_file *f, const struct backup_facts *facts, struct err *err);
 void backup_file_close(struct backup_file *f); /* deletes the file if it was not delivered */
