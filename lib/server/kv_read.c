@@ -440,8 +440,11 @@ void kv_scan(struct server *s, struct api_call *call)
                                            .touches = scan_touches};
     struct scan *scan;
     struct err err;
-    if (scan_new(&call->request, server_cursor_salt(s), &scan, &err) != 0)
+    if (scan_new(&call->request, server_cursor_salt(s), &scan, &err) != 0) {
         kv_read_reject(s, call, &err);
-    else
-        kv_read_submit(s, call, call->request.op == API_COUNT ? &count : &page, scan);
+        return;
+    }
+    if (call->request.op == API_COUNT)
+        scan->count = count_new(ranges_tallies(s->ranges));
+    kv_read_submit(s, call, scan->count ? &count : &page, scan);
 }

@@ -71,6 +71,11 @@ void ranges_free(struct ranges *all)
     mem_free(all);
 }
 
+struct tallies *ranges_tallies(struct ranges *all)
+{
+    return all->tallies;
+}
+
 /* ---- the evaluation ---- */
 
 static bool is_sorted(const struct range *g)

@@ -10,13 +10,15 @@
 #include "lib/base/mem.h"
 #include "lib/base/tuning.h"
 #include "lib/kv/gaps.h"
+#include "lib/kv/tally.h"
 #include "lib/kv/watch/history.h"
 #include "lib/kv/watch/join.h"
 #include "lib/net/intake.h"
 #include "lib/server/server_internal.h"
+#include "lib/server/shard/shard_internal.h"
 #include "lib/store/state/kv_store.h"
 
-enum { PAGE_IS_FULL = 1, PAGE_HAS_FOLDER = 2 };
+enum { PAGE_IS_FULL = 1, PAGE_HAS_FOLDER = 2, COUNT_IS_KNOWN = 3 };
 
 int read_get(struct kv_read *r, struct state *state, struct err *err)
 {
@@ -200,19 +202,67 @@ int read_page(struct kv_read *r, struct state *state, struct err *err)
 
 /* ---- a count ---- */
 
-static int count_row(void *read, const struct row *)
+struct count {
+    struct tallies *tallies;
+    struct scan_bounds bounds;
+    struct counter counter;
+};
+
+struct count *count_new(struct tallies *tallies)
+{
+    struct count *count = mem_zalloc(sizeof(*count));
+    count->tallies = tallies;
+    return count;
+}
+
+void count_free(struct count *count)
+{
+    if (count)
+        counter_release(&count->counter);
+    mem_free(count);
+}
+
+static int count_row(void *read, const struct row *row)
 {
     struct scan *scan = ((struct kv_read *)read)->query;
-    scan->end.rows++;
+    struct counter *counter = &scan->count->counter;
+    counter_reach(counter, row->key);
+    if (counter->known)
+        return COUNT_IS_KNOWN;
+    counter_pass(counter, row->key);
     return 0;
 }
 
+/* The borders of a shard cut the range, so a shard visits every key. It neither uses nor leaves a tally. */
 int read_count(struct kv_read *r, struct state *state, struct err *err)
 {
     struct scan *scan = r->query;
-    if (!r->continued)
-        scan->end.rows = 0;
-    return scan_slice(r, state, count_row, err);
+    struct count *count = scan->count;
+    struct counter *counter = &count->counter;
+    if (!r->continued) {
+        buf_clear(&scan->visited);
+        scan_bounds_set(&count->bounds, &scan->range);
+        counter_release(counter);
+    }
+    if (state_header(state)->shard_revision > 0) {
+        const uint64_t passed = counter->count;
+        counter_release(counter);
+        counter->count = passed;
+    } else if (!r->continued) {
+        counter_begin(counter, count->tallies, state, count->bounds.range.low,
+                      count->bounds.range.high, r->seen, !scan->range.reverse);
+    }
+    int code = counter_prepare(counter, state, err);
+    if (code == ERR_AGAIN) {
+        r->rest = READ_CONTINUES;
+        return 0;
+    }
+    if (code == 0 && !counter->known)
+        code = scan_slice(r, state, count_row, err);
+    if (code == 0 && r->rest == READ_DONE)
+        counter_end(counter);
+    scan->end.rows = counter->count;
+    return code == COUNT_IS_KNOWN ? 0 : code;
 }
 
 /* ---- all reads ---- */

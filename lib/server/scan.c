@@ -194,5 +194,6 @@ void scan_free(void *argument)
     buf_release(&scan->last);
     buf_release(&scan->resume);
     buf_release(&scan->visited);
+    count_free(scan->count);
     mem_free(scan);
 }

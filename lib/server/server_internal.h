@@ -79,6 +79,7 @@ struct scan {
     struct buf last;            /* the key of the last row */
     struct buf visited;         /* the next slice begins after this key */
     struct buf resume;          /* the first possible key after the last folder of the page */
+    struct count *count;        /* NULL unless the scan only counts */
 };
 /* Returns the name of the folder that has this key of the scan, or an empty slice. */
 struct slice scan_folder_of(const struct scan *scan, struct slice key);
@@ -391,6 +392,7 @@ void mirror_lost_serve(struct server *s, struct api_call *call);
 /* ---- range_read.c ---- */
 struct ranges *ranges_new(void);
 void ranges_free(struct ranges *all);
+struct tallies *ranges_tallies(struct ranges *all);
 void range_read(struct server *s, struct api_call *call);
 
 /* ---- maintenance.c ---- */
@@ -414,6 +416,8 @@ int read_get(struct kv_read *r, struct state *state, struct err *err);
 kv_version read_page_version(const struct kv_read *r, struct state *state);
 int read_page(struct kv_read *r, struct state *state, struct err *err);
 int read_count(struct kv_read *r, struct state *state, struct err *err);
+struct count *count_new(struct tallies *tallies); /* for the scan of read_count */
+void count_free(struct count *count);             /* accepts NULL */
 
 /* ---- watchdog.c ---- */
 void watchdog_start(struct server *s);

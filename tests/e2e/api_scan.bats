@@ -255,3 +255,23 @@ pages() { # QUERY
     pages 'prefix=odd/&limit=1'
     [ "$pages" -eq 2 ]
 }
+
+@test "a repeated count follows the writes since the first, also in the past and from a later key" {
+    local before
+    counted() { # QUERY COUNT
+        scan "$LEADER" "count&prefix=counted/$1"
+        assert_equal "$(the .count)" "$2"
+    }
+    seq -f $'PUT\t/kv/counted/%g\tx' 1000 1599 | requests "$LEADER"
+    counted '' 600
+    before=$(the .index)
+    counted '' 600
+    printf '%s\t/kv/counted/%s\tx\n' PUT 1100 PUT 1100a PUT 9 | requests "$LEADER"
+    counted '' 602
+    counted '&start=counted/1050' 552
+    http DELETE "$LEADER" '/kv?prefix=counted/13'
+    replied 200
+    counted '' 502
+    counted '&start=counted/1350' 201
+    counted "&at=$before" 600
+}
