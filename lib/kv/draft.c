@@ -8,7 +8,7 @@
 #include "lib/kv/state_internal.h"
 #include "lib/kv/wire_internal.h"
 
-enum { DRAFT_ROWS_EXPECTED = 16 };
+enum { DRAFT_ROWS_EXPECTED = 16, LOOKUPS_AHEAD = 32 };
 
 struct draft_row {
     struct hash_link link; /* must be the first field */
@@ -292,6 +292,16 @@ static int by_key(const void *one, const void *other)
     return compare_rows(*a, *b);
 }
 
+/* The keys of a range are in order already, and checking that takes one comparison for each. */
+static void sort_rows(struct draft_row **rows, size_t count)
+{
+    size_t ordered = 1;
+    while (ordered < count && compare_rows(rows[ordered - 1], rows[ordered]) <= 0)
+        ordered++;
+    if (ordered < count)
+        qsort(rows, count, sizeof(struct draft_row *), by_key);
+}
+
 /* ---- bulk deletes ---- */
 
 static bool keeps_journal(const struct draft *d)
@@ -331,7 +341,7 @@ static size_t sort_deletes(struct draft *d)
             d->rows[first++] = r;
         }
     }
-    qsort(d->rows + first, d->count - first, sizeof(struct draft_row *), by_key);
+    sort_rows(d->rows + first, d->count - first);
     return first;
 }
 
@@ -379,13 +389,34 @@ static void write_bulk(struct draft *d)
 
 /* ---- committing ---- */
 
+/* A lookup in the row hash misses the cache for its bucket, and again for each row of the chain. This hashes the next rows of the
+ * draft, and lets their misses overlap. */
+static void prepare_lookups(struct draft *d, enum table table, size_t first)
+{
+    const struct hash_index *row_hash = &d->state->row_hash[table];
+    const struct hash_link *chains[LOOKUPS_AHEAD];
+    uint64_t hashes[LOOKUPS_AHEAD];
+    size_t count = 0;
+    for (size_t i = first; i < d->count && i < first + LOOKUPS_AHEAD; i++) {
+        struct memwrite *w = &d->rows[i]->write;
+        if (w->table == table)
+            hashes[count++] = w->hash = hash_index_hash(row_hash, w->row.key);
+    }
+    for (size_t i = 0; i < count; i++)
+        __builtin_prefetch(chains[i] = hash_index_chain(row_hash, hashes[i]));
+    for (size_t i = 0; i < count; i++)
+        if (chains[i])
+            __builtin_prefetch(chains[i]->next);
+}
+
 static void write_table(struct draft *d, enum table table)
 {
     const struct hash_index *row_hash = &d->state->row_hash[table];
     for (size_t i = 0; i < d->count; i++) {
         struct memwrite *w = &d->rows[i]->write;
+        if (i % LOOKUPS_AHEAD == 0)
+            prepare_lookups(d, table, i);
         if (w->table == table) {
-            w->hash = hash_index_hash(row_hash, w->row.key);
             w->newest = row_hash_find(row_hash, w->row.key, w->hash);
             draft_write_through(d, w);
             if (table == TABLE_SYSTEM && w->row.key.data[0] == SYSTEM_AUTH)
@@ -428,8 +459,7 @@ void draft_commit(struct draft *d)
         write_bulk(d);
     if (keeps_journal(d))
         keep_for_standby(d);
-    if (d->count > 1) /* the events of one version are ordered by key */
-        qsort(d->rows, d->count, sizeof(struct draft_row *), by_key);
+    sort_rows(d->rows, d->count); /* the events of one version are ordered by key */
     write_table(d, TABLE_KEYS);
     if (d->event_bytes > 0 && state_upgraded(&d->header))
         trim_note(d, d->event_bytes);
