@@ -485,9 +485,9 @@ static void finish_by_curl(struct channel_call *call, CURLcode code)
     struct channel *c = call->channel;
     struct channel_reply *r = &call->reply;
     long status = 0;
-    enum curl_tls_failure tls = curl_tls_explain(call->easy, code, call->detail);
-    r->tls_failure = tls == CURL_TLS_NONE ? nullptr : call->detail;
-    r->sent = call->sendings > 0 && tls != CURL_TLS_REFUSED;
+    enum tls_failure tls = curl_tls_explain(call->easy, code, call->detail);
+    r->tls_failure = tls == TLS_FAILURE_NONE ? nullptr : call->detail;
+    r->sent = call->sendings > 0 && tls != TLS_FAILURE_REFUSED;
     if (code == CURLE_OK) {
         curl_easy_getinfo(call->easy, CURLINFO_RESPONSE_CODE, &status);
         r->status = (int)status;

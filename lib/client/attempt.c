@@ -190,9 +190,10 @@ static bool waiting_ends(void *retry)
     struct wire_reply wire;
     if (client_is_stopped(c))
         return true;
-    if (clock_now_us() - t->checked_us < (uint64_t)CHECK_EVERY_MS * 1000 ||
-        (!c->side_wire && wire_new(c->tls, &c->side_wire, nullptr) != 0))
+    if (clock_now_us() - t->checked_us < (uint64_t)CHECK_EVERY_MS * 1000)
         return false;
+    if (!c->side_wire)
+        c->side_wire = wire_new(c->tls);
     struct wire_name name = retry_endpoint(t)->name;
     struct wire_request like = {.timeout_ms = t->silence_ms,
                                 .connect_timeout_ms = t->silence_ms,
@@ -296,7 +297,7 @@ static void fill_request(struct retry *t, struct wire_request *request)
     request->name = !t->call->pinned     ? &retry_endpoint(t)->name
                     : t->c->pin.known[0] ? &t->c->pin
                                          : nullptr;
-    /* If libcurl resent a write, we would not learn that the first copy may have been applied. */
+    /* If the wire resent a write, we would not learn that the first copy may have been applied. */
     request->send_again = t->call->kind == CALL_READ;
     buf_clear(&t->url);
     if (c->protocol == CLIENT_GRPC)

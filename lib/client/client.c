@@ -97,12 +97,11 @@ int client_new(const struct client_options *options, struct client **out, struct
     buf_init(&c->fences, LIMIT_HTTP_HEAD_BYTES);
     prng_seed(&c->prng, random_id());
     int code = add_endpoints(c, options->endpoints, err);
-    if (code == 0)
-        code = wire_new(c->tls, &c->wire, err);
     if (code != 0) {
         client_free(c);
         return code;
     }
+    c->wire = wire_new(c->tls);
     *out = c;
     return 0;
 }

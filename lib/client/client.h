@@ -7,7 +7,7 @@
  * Writes of keys are safe to retry because they carry a session (a client id and a sequence
  * number), so the cluster applies them only once. Membership changes and leadership transfers
  * have no session: if one was sent and no reply came, its outcome is unknown and it is not sent
- * again. libcurl's own automatic resending is allowed only for reads.
+ * again. Only a read is resent at once if its connection was stale.
  *
  * The write that opens a session carries RaftKV-Since, so that it is not applied twice even if the
  * cluster has forgotten the session by the time of a retry. A client that has not seen a version

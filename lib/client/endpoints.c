@@ -4,7 +4,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "lib/base/check.h"
 #include "lib/client/retry_internal.h"
 
 void endpoints_await(struct client *c)
@@ -38,7 +37,7 @@ void endpoints_look_up(struct client *c, size_t endpoint, struct endpoints_addre
 void endpoints_pin(struct client *c, const char *address)
 {
     if (address[0] || c->pin.known[0])
-        ASSERT(wire_disconnect(c->wire)); /* an open connection leads to the former address */
-    c->pin = (struct wire_name){.ipv4 = 1, .known_until_us = UINT64_MAX};
+        wire_disconnect(c->wire); /* an open connection leads to the former address */
+    c->pin = (struct wire_name){.ipv4 = 1, .is_pinned = true};
     snprintf(c->pin.known, sizeof(c->pin.known), "%s", address);
 }

@@ -40,8 +40,9 @@ static bool refresh_tls(struct client *c, uint64_t age_us)
         return false;
     tls_refresh(tls, age_us);
     uint64_t reloaded_us = tls_reloaded_us(tls);
-    if (reloaded_us == c->tls_reloaded_us || !wire_disconnect(c->wire))
+    if (reloaded_us == c->tls_reloaded_us)
         return false;
+    wire_disconnect(c->wire);
     wire_free(c->side_wire);
     c->side_wire = nullptr;
     c->tls_reloaded_us = reloaded_us;

@@ -10,7 +10,7 @@
 #include "lib/base/buf.h"
 #include "lib/json/api.h"
 
-/* How libcurl ended the exchange. */
+/* How the exchange has ended. */
 enum exchange_end {
     EXCHANGE_REPLIED,    /* a complete reply arrived */
     EXCHANGE_NOT_SENT,   /* no connection was made, so nothing was sent */

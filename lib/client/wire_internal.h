@@ -1,18 +1,19 @@
 /*
- * Performs one blocking HTTP exchange over a persistent connection. This is the client's only
- * use of libcurl.
+ * Performs one blocking HTTP exchange over a persistent connection, in HTTP/1.1 or, for gRPC, in HTTP/2.
+ * wire.c moves the request and its reply, wire_connect.c finds and keeps connections, and wire_headers.c
+ * decodes headers.
  *
  * An exchange fails after `silence_ms` without progress, by the rule of net/transfer.h. Progress is a byte of the reply
  * arriving, or the peer's kernel acknowledging a byte of the request. On a slow link, the whole
  * exchange may therefore take longer than `silence_ms`.
  *
- * A host name can resolve to the addresses of several nodes. libcurl tries the next address only
- * if it cannot connect, but a hung node still accepts connections. struct wire_name therefore
+ * A host name can resolve to the addresses of several nodes. The next address is tried only
+ * if one cannot be reached, but a hung node still accepts connections. struct wire_name therefore
  * records the addresses that failed, so that they are skipped.
  *
  * Paths are sent unmodified. No redirects are followed, no proxy or Expect header is used, and
- * no signal is raised. libcurl resends a request by itself if a reused connection dies before
- * the first byte of the reply; that is allowed only if the request sets `send_again`.
+ * no signal is raised. If a reused connection dies before the first byte of the reply, a request
+ * that sets `send_again` is repeated on a new one.
  */
 #ifndef RAFTKV_CLIENT_WIRE_INTERNAL_H
 #define RAFTKV_CLIENT_WIRE_INTERNAL_H
@@ -39,9 +40,9 @@ struct wire_name {
     unsigned ipv4, ipv6;   /* number of addresses of each family */
     unsigned passed_count; /* number of addresses to skip, listed in `passed` */
     char passed[WIRE_PASSED_MAX][WIRE_ADDRESS_BYTES];
-    /* The last addresses found, separated by commas. It is empty if they cannot all be listed. */
+    /* The last addresses found, separated by commas. */
     char known[WIRE_PASSED_MAX * WIRE_ADDRESS_BYTES];
-    uint64_t known_until_us; /* until then, they are used without asking the resolver */
+    bool is_pinned; /* they replace those of the resolver */
 };
 
 struct wire_request {
@@ -54,12 +55,12 @@ struct wire_request {
     struct slice body;         /* sent if data is not NULL */
     bool grpc;                 /* use HTTP/2 */
     bool stream;           /* a reply with status 200 stays open after its first line has arrived */
-    bool send_again;       /* libcurl may resend the request */
+    bool send_again;       /* repeating the request does no harm */
     bool follows_progress; /* only the silence ends it, and not `timeout_ms` */
     uint32_t timeout_ms, connect_timeout_ms, silence_ms;
     bool (*stop)(void *argument); /* optional; returning true ends the exchange as a timeout */
     void *argument;
-    struct wire_name *name; /* state of the URL's host name; NULL lets libcurl choose the address */
+    struct wire_name *name; /* state of the URL's host name; NULL allows any of its addresses */
 };
 
 /* The contents of the gRPC trailers. */
@@ -87,20 +88,22 @@ struct wire_reply {
 struct wire;
 struct tls;
 /* `tls` must outlive the wire. NULL selects that of the process. */
-int wire_new(struct tls *tls, struct wire **out, struct err *err);
+struct wire *wire_new(struct tls *tls);
 void wire_free(struct wire *w);
-/* Closes all connections. Returns false, and changes nothing, if libcurl fails. */
-bool wire_disconnect(struct wire *w);
+void wire_disconnect(struct wire *w); /* closes all connections */
 /* Estimates the number of nodes behind the name, which is at least 1. One IPv4 and one IPv6
  * address together count as one node. */
 unsigned wire_name_nodes(const struct wire_name *name);
 /* Skips the address of the last exchange from now on, until all addresses of the name have been
  * tried. */
-void wire_pass_over(const struct wire *w, struct wire_name *name);
-/* Resolves the host name into request->name without connecting. Returns false if it has no
- * address or the lookup timed out; `reply` then describes an exchange that was not sent. */
+void wire_pass_over(struct wire *w, struct wire_name *name);
+/* Resolves the host name into request->name without connecting. It waits only if the process has
+ * never had an address for it. Returns false if it has none or the lookup timed out; `reply` then describes
+ * an exchange that was not sent. */
 bool wire_look_up(struct wire *w, const struct wire_request *request, struct wire_reply *reply);
 void wire_exchange(struct wire *w, const struct wire_request *request, struct wire_reply *reply);
+/* Stores a header or a trailer of the reply, if the client uses it. */
+void wire_take_header(struct wire_reply *reply, const char *name, const char *value);
 
 /* Identifies the open stream, or returns 0. The next exchange closes it. */
 uint64_t wire_stream(const struct wire *w);

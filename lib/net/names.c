@@ -40,6 +40,37 @@ static struct {
     LIST_HEAD(, names_watcher) list;
 } watchers = {.mutex = PTHREAD_MUTEX_INITIALIZER};
 
+/* ---- fork ---- */
+
+static void lock_all(void)
+{
+    pthread_mutex_lock(&watchers.mutex);
+    pthread_mutex_lock(&cache.mutex);
+}
+
+static void unlock_all(void)
+{
+    pthread_mutex_unlock(&cache.mutex);
+    pthread_mutex_unlock(&watchers.mutex);
+}
+
+/* A child has none of the threads that look up names or wait for them. */
+static void forget_threads(void)
+{
+    for (struct entry *e = TAILQ_FIRST(&cache.entries); e; e = TAILQ_NEXT(e, link)) {
+        e->answer.pending = false;
+        e->began_us = 0;
+    }
+    cache.running = 0;
+    LIST_INIT(&watchers.list);
+    unlock_all();
+}
+
+[[gnu::constructor]] static void prepare_for_forks(void)
+{
+    pthread_atfork(lock_all, unlock_all, forget_threads);
+}
+
 /* ---- watchers ---- */
 
 static void unlist(struct names_watcher *w)
@@ -105,17 +136,25 @@ static void make_room(void)
         forget(least);
 }
 
+/* It releases the mutex while it allocates. */
 static struct entry *find_or_add(struct name name)
 {
-    struct entry *e = find(name);
-    if (e)
-        return e;
+    struct entry *known = find(name);
+    if (known)
+        return known;
+    const size_t bytes = strlen(name.subject) + 1;
+    pthread_mutex_unlock(&cache.mutex);
+    struct entry *e = mem_zalloc(sizeof(*e) + bytes);
+    pthread_mutex_lock(&cache.mutex);
+    known = find(name);
+    if (known) {
+        mem_free(e);
+        return known;
+    }
     if (cache.count == 0)
         TAILQ_INIT(&cache.entries);
     if (cache.count == ENTRIES_MAX)
         make_room();
-    const size_t bytes = strlen(name.subject) + 1;
-    e = mem_zalloc(sizeof(*e) + bytes);
     e->question = name.question;
     memcpy(e->subject, name.subject, bytes);
     TAILQ_INSERT_TAIL(&cache.entries, e, link);
@@ -133,14 +172,17 @@ static bool has_answer(const struct entry *e)
 static void *look_up(void *entry)
 {
     struct entry *e = entry;
-    struct buf items;
+    struct buf items, kept;
     buf_init(&items, ANSWER_BYTES);
+    buf_init(&kept, ANSWER_BYTES);
     const bool definite =
+        buf_try_reserve(&items, ANSWER_BYTES) == 0 &&
         resolver_ask(e->question, e->subject, has_answer(e) ? e->answer.items : "", &items);
     pthread_mutex_lock(&cache.mutex);
-    if (items.len > 0) {
+    if (items.len > 0 && buf_try_reserve(&kept, items.len) == 0) {
+        buf_append(&kept, items.data, items.len);
         mem_free(e->answer.items);
-        e->answer.items = mem_strdup((const char *)items.data);
+        e->answer.items = (char *)kept.data;
     }
     if (items.len > 0 || definite)
         e->answer.withdrawn = items.len == 0;
@@ -212,6 +254,21 @@ struct names_answer names_get(struct name name)
         answer.items = mem_strdup(answer.items);
     pthread_mutex_unlock(&cache.mutex);
     return answer;
+}
+
+uint64_t names_copy(struct name name, char *items, size_t size)
+{
+    pthread_mutex_lock(&cache.mutex);
+    const struct entry *e = find(name);
+    const char *all = e && e->answer.items ? e->answer.items : "";
+    const uint64_t began_us = e && e->answer.pending ? e->began_us : 0;
+    size_t len = strnlen(all, size - 1);
+    while (len > 0 && all[len] != '\0' && all[len] != ',')
+        len--;
+    memcpy(items, all, len);
+    items[len] = '\0';
+    pthread_mutex_unlock(&cache.mutex);
+    return began_us;
 }
 
 uint64_t names_version(void)

@@ -3,7 +3,10 @@
  *
  * An answer stays in use until a definite other one arrives, so a resolver that fails or is slow delays nothing that it
  * has answered once. Each lookup runs on a thread of its own, which nobody joins, and an entry has at most one lookup at a
- * time. No function waits for the resolver, and any thread may call them.
+ * time. No function waits for the resolver, and any thread may call them. The child of a fork keeps the answers.
+ *
+ * libraftkv survives a failed allocation, so none that can fail is made on a lookup's thread, or by the functions that
+ * it calls while they hold a mutex.
  */
 #ifndef RAFTKV_NET_NAMES_H
 #define RAFTKV_NET_NAMES_H
@@ -33,6 +36,8 @@ struct names_answer {
 
 /* Returns what is known, without starting a lookup. */
 struct names_answer names_get(struct name name);
+/* The same without allocating: writes as many whole items as fit. Returns when the running lookup began, or 0. */
+uint64_t names_copy(struct name name, char *items, size_t size);
 uint64_t names_version(void); /* the number of lookups that have ended */
 
 /* Starts a lookup, unless the last one began less than `gap_us` ago. Returns whether one is running. */

@@ -4,7 +4,7 @@
  * The layers below abort when an allocation or an assertion fails. libraftkv has its own
  * check_failed, which returns to the guard of the present call instead. Every call into those layers
  * that can allocate or assert must therefore be inside a guard. They must not fail in this way while
- * they hold a mutex, or inside a callback of libcurl or OpenSSL.
+ * they hold a mutex, or inside a callback of nghttp2 or OpenSSL.
  *
  * The memory that only the abandoned functions knew is lost. An object that was being changed can
  * still be freed, but no longer be used; so results are decoded into local variables first.

@@ -67,7 +67,7 @@ struct exit_thread {
     struct exit_thread *next;
 };
 
-/* Call it before the first use of libcurl or OpenSSL. */
+/* Call it before the first use of OpenSSL. */
 void exit_prepare(void);
 /* A thread of a lock does its work between these two, unless the first returns false. */
 bool exit_admit(struct exit_thread *t);

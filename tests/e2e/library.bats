@@ -82,7 +82,7 @@ suite() {
         grep -qw "$name" page.txt || fail "raftkv(3) lacks $name"
     done
     nm -D --undefined-only "$library" | awk '{ sub(/@.*/, "", $2); print $2 }' >imports
-    grep -x curl_multi_perform imports
+    grep -x SSL_connect imports
     run grep -xE '(__)?(v?[fd]?printf|f?puts|f?putc|putchar|f?write|writev|perror|v?syslog|v?(err|warn)x?)(_chk)?|std(out|err)' imports
     assert_output ''
     run grep -xE '_?exit|_Exit|quick_exit|abort|__assert_fail|raise|kill|signal|sigaction|(secure_)?getenv|setenv|setlocale' imports
@@ -90,7 +90,7 @@ suite() {
     run grep -E 'json_set_alloc_funcs|CRYPTO_set_mem|curl_global_(init_mem|cleanup)' imports
     assert_output ''
     assert_equal "$(readelf -d "$library" | grep -oP 'NEEDED.*\[\Klib\w+' | sort | paste -sd' ')" \
-        'libc libcrypto libcurl libjansson libnettle libssl'
+        'libc libcrypto libcurl libjansson libnettle libnghttp2 libssl'
 }
 
 # bats test_tags=quick

@@ -262,6 +262,9 @@ struct fake_node *fake_node_start_at(const char *address, unsigned port,
     for (size_t i = 0; i < CONNECTIONS_MAX; i++)
         n->connections[i].fd = -1;
     n->listen_fd = bind_to(address, port, &n->port);
+    /* A buffer that grows would acknowledge the request long before the node has read it. */
+    if (count > 0 && steps[0].act == FAKE_SLOW)
+        must(setsockopt(n->listen_fd, SOL_SOCKET, SO_RCVBUF, &(int){64 << 10}, sizeof(int)) == 0);
     must(listen(n->listen_fd, 16) == 0);
     n->stop_fd = eventfd(0, EFD_CLOEXEC);
     must(n->stop_fd >= 0);

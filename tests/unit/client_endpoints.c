@@ -4,13 +4,16 @@
  */
 #include <arpa/inet.h>
 #include <netdb.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include "lib/base/mem.h"
 #include "lib/client/client.h"
+#include "lib/net/names.h"
 #include "tests/support/cases.h"
 #include "tests/support/fake_node.h"
 #include "tests/unit/tap.h"
@@ -82,15 +85,19 @@ static void slow_is_not_silent(void)
 /* ---- names ---- */
 
 enum { ADDRESSES_MAX = 4 };
-static const char *addresses[ADDRESSES_MAX]; /* of nodes.test, in this order */
+static const char
+    *_Atomic addresses[ADDRESSES_MAX]; /* of every name in nodes.test, in this order */
+static pthread_mutex_t resolver = PTHREAD_MUTEX_INITIALIZER; /* it is silent while this is held */
 
-/* Before libc's, also for libcurl. */
+/* Before libc's. The process remembers names, so each test has its own. */
 int getaddrinfo(const char *name, const char *service, const struct addrinfo *hints,
                 struct addrinfo **out)
 {
     struct addrinfo **last = out;
-    if (!name || strcmp(name, "nodes.test") != 0)
+    if (!name || !strstr(name, ".nodes.test"))
         return EAI_NONAME;
+    pthread_mutex_lock(&resolver);
+    pthread_mutex_unlock(&resolver);
     *out = nullptr;
     for (size_t i = 0; i < ADDRESSES_MAX && addresses[i]; i++) {
         bool is_six = strchr(addresses[i], ':') != nullptr;
@@ -152,7 +159,6 @@ static void a_stalled_handshake_leads_to_the_next_address(void)
     socklen_t len = sizeof(at);
     char endpoint[64];
     int listening[2];
-    memset(addresses, 0, sizeof(addresses));
     for (unsigned i = 0; i < COUNT(listening); i++) {
         addresses[i] = own_address(i);
         listening[i] = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK, 0);
@@ -160,7 +166,8 @@ static void a_stalled_handshake_leads_to_the_next_address(void)
              bind(listening[i], (struct sockaddr *)&at, len) == 0 && listen(listening[i], 8) == 0 &&
              getsockname(listening[i], (struct sockaddr *)&at, &len) == 0);
     }
-    snprintf(endpoint, sizeof(endpoint), "https://nodes.test:%u", (unsigned)ntohs(at.sin_port));
+    snprintf(endpoint, sizeof(endpoint), "https://stalled.nodes.test:%u",
+             (unsigned)ntohs(at.sin_port));
     begin(endpoint, 6000); /* leaves time for the second address after a pause of the machine */
     CHECK_EQ(put(slice_str("v")), ERR_UNREACHABLE);
     CHECK_EQ(reply.outcome, OUTCOME_NOT_APPLIED);
@@ -181,7 +188,7 @@ static void the_next_address_is_asked(void)
     unsigned port = fake_node_port(first);
     struct fake_node *second = fake_node_start_at(addresses[1], port, silent, 1);
     struct fake_node *third = fake_node_start_at(addresses[2], port, answers, COUNT(answers));
-    snprintf(host, sizeof(host), "nodes.test:%u", port);
+    snprintf(host, sizeof(host), "silent.nodes.test:%u", port);
     snprintf(endpoint, sizeof(endpoint), "http://%s", host);
     begin(endpoint, 4000);
     CHECK_EQ(put(slice_str("v")), 0);
@@ -210,7 +217,7 @@ static void the_next_address_has_a_leader(void)
     struct fake_node *first = fake_node_start_at(addresses[0], 0, refusals, COUNT(refusals));
     struct fake_node *second =
         fake_node_start_at(addresses[1], fake_node_port(first), answers, COUNT(answers));
-    snprintf(endpoint, sizeof(endpoint), "http://nodes.test:%u", fake_node_port(first));
+    snprintf(endpoint, sizeof(endpoint), "http://leaderless.nodes.test:%u", fake_node_port(first));
     begin(endpoint, 10000);
     CHECK_EQ(put(slice_str("v")), 0);
     CHECK_EQ(get(), 0);
@@ -230,7 +237,7 @@ static void two_families_are_no_two_nodes(void)
     addresses[2] = nullptr;
     struct fake_node *six = fake_node_start_at(addresses[0], 0, silent, 1);
     struct fake_node *four = fake_node_start_at(addresses[1], fake_node_port(six), silent, 1);
-    snprintf(endpoint, sizeof(endpoint), "http://nodes.test:%u", fake_node_port(six));
+    snprintf(endpoint, sizeof(endpoint), "http://dual.nodes.test:%u", fake_node_port(six));
     begin(endpoint, 1000);
     CHECK(get() != 0);
     CHECK_EQ(reply.sends, 1);
@@ -250,7 +257,7 @@ static void several_nodes_of_both_families(void)
     struct fake_node *six = fake_node_start_at(addresses[0], 0, silent, 1);
     struct fake_node *four = fake_node_start_at(addresses[1], fake_node_port(six), answers, 1);
     struct fake_node *other = fake_node_start_at(addresses[2], fake_node_port(six), answers, 1);
-    snprintf(endpoint, sizeof(endpoint), "http://nodes.test:%u", fake_node_port(six));
+    snprintf(endpoint, sizeof(endpoint), "http://many.nodes.test:%u", fake_node_port(six));
     begin(endpoint, 3000);
     CHECK_EQ(get(), 0);
     CHECK_EQ(reply.sends, 2);
@@ -258,6 +265,74 @@ static void several_nodes_of_both_families(void)
     fake_node_stop(six);
     fake_node_stop(four);
     fake_node_stop(other);
+}
+
+static void name_one_address(unsigned number)
+{
+    addresses[0] = own_address(number);
+    for (size_t i = 1; i < ADDRESSES_MAX; i++)
+        addresses[i] = nullptr;
+}
+
+static void await_lookups(const char *host)
+{
+    char none[1];
+    while (names_copy((struct name){RESOLVER_ADDRESSES, host}, none, sizeof(none)) > 0)
+        sched_yield();
+}
+
+/* The lookup that the failure has begun never ends, and neither a new client nor a child process waits for it. */
+static void a_known_name_needs_no_resolver(void)
+{
+    static const struct fake_step closing[] = {{FAKE_REPLY_CLOSE, 200, "ETag: \"42\"\r\n", ITEM},
+                                               {FAKE_REPLY_CLOSE, 200, "ETag: \"42\"\r\n", ITEM},
+                                               {FAKE_REPLY_CLOSE, 200, "ETag: \"42\"\r\n", ITEM}};
+    char endpoint[64], none[1];
+    int status = -1;
+    name_one_address(0);
+    struct fake_node *node = fake_node_start_at(addresses[0], 0, closing, 1);
+    struct fake_node *other = fake_node_start_at(addresses[0], 0, closing, COUNT(closing));
+    snprintf(endpoint, sizeof(endpoint), "http://known.nodes.test:%u", fake_node_port(node));
+    begin(endpoint, 10000);
+    CHECK_EQ(get(), 0);
+    pthread_mutex_lock(&resolver);
+    fake_node_stop(node);
+    CHECK_EQ(get(), ERR_UNREACHABLE);
+    CHECK(strstr(err.text, "Failed to connect"));
+    end();
+    snprintf(endpoint, sizeof(endpoint), "http://known.nodes.test:%u", fake_node_port(other));
+    begin(endpoint, 10000);
+    CHECK_EQ(get(), 0);
+    CHECK_EQ(get(), 0);
+    end();
+    const struct name name = {RESOLVER_ADDRESSES, "known.nodes.test"};
+    CHECK(names_copy(name, none, sizeof(none)) > 0);
+    const pid_t child = fork();
+    if (child == 0)
+        _exit(names_copy(name, endpoint, sizeof(endpoint)) > 0 ||
+              strcmp(endpoint, addresses[0]) != 0);
+    CHECK(waitpid(child, &status, 0) == child && status == 0);
+    pthread_mutex_unlock(&resolver);
+    await_lookups(name.subject);
+    fake_node_stop(other);
+}
+
+static void a_new_address_is_followed_within_one_call(void)
+{
+    char endpoint[64];
+    name_one_address(0);
+    struct fake_node *node = fake_node_start_at(addresses[0], 0, answers, 1);
+    const unsigned port = fake_node_port(node);
+    snprintf(endpoint, sizeof(endpoint), "http://moved.nodes.test:%u", port);
+    begin(endpoint, 10000);
+    CHECK_EQ(get(), 0);
+    fake_node_stop(node);
+    name_one_address(1);
+    node = fake_node_start_at(addresses[0], port, answers, 1);
+    CHECK_EQ(put(slice_str("v")), 0);
+    CHECK_EQ(reply.sends, 1);
+    end();
+    fake_node_stop(node);
 }
 
 /* ---- a node that is left over from an old cluster ---- */
@@ -381,5 +456,7 @@ static const struct test_case cases[] = {
     {"the_next_address_has_a_leader", the_next_address_has_a_leader},
     {"two_families_are_no_two_nodes", two_families_are_no_two_nodes},
     {"several_nodes_of_both_families", several_nodes_of_both_families},
+    {"a_known_name_needs_no_resolver", a_known_name_needs_no_resolver},
+    {"a_new_address_is_followed_within_one_call", a_new_address_is_followed_within_one_call},
 };
 CASES_MAIN(cases)

@@ -1,6 +1,6 @@
 /*
  * What the client sends: paths, headers, conditions, client id and sequence over retries and calls;
- * to whom, how often, and when. And libcurl's traps: it neither normalises a path nor asks a proxy,
+ * to whom, how often, and when. It neither normalises a path nor asks a proxy,
  * follows no redirect, and sends nothing twice that must not be.
  */
 #include <netdb.h>
@@ -208,7 +208,7 @@ static void a_replayed_answer_is_told(void)
     end();
 }
 
-/* ---- libcurl's own second sending ---- */
+/* ---- the wire's own second sending ---- */
 
 static const struct fake_step dying[] = {DONE, {FAKE_CLOSE, 0, nullptr, nullptr}, DONE};
 
@@ -588,7 +588,7 @@ static pthread_mutex_t resolver_lock = PTHREAD_MUTEX_INITIALIZER;
 static pthread_cond_t resolver_changed = PTHREAD_COND_INITIALIZER;
 static bool resolver_release, resolver_done;
 
-/* Before libc's, also for libcurl, which asks it for names only, not for addresses: one that is
+/* Before libc's. It is asked for names only, not for addresses: one that is
  * looked up for as long as the test wants, though not for ever. */
 int getaddrinfo(const char *name, const char *, const struct addrinfo *, struct addrinfo **)
 {
@@ -607,7 +607,7 @@ int getaddrinfo(const char *name, const char *, const struct addrinfo *, struct 
     return EAI_AGAIN;
 }
 
-/* libcurl waits for its thread that looks up a name, which can take longer than the call may. */
+/* A lookup can take longer than the call may. */
 static void a_name_server_that_is_silent_is_not_waited_for(void)
 {
     static const struct fake_step steps[] = {DONE};

@@ -1,7 +1,7 @@
 /*
  * The one place where libcurl is initialised and its handles are created and configured. The node
- * (http_client.c), the client library and the benchmark add only their own event handling, timeouts
- * and requests, so a setting that is made here applies to every connection that a program opens.
+ * (http_client.c) and the benchmark add only their own event handling, timeouts
+ * and requests, so a setting that is made here applies to every connection that libcurl opens.
  *
  * A request uses its URL as given and HTTP/1.1. It uses no proxy, follows no redirect, raises no
  * signal, and does not wait for a name lookup that is still running when it ends. An https

@@ -260,10 +260,10 @@ void call_finish(struct http_pending *call, CURLcode code)
 {
     struct http_client *c = call->client;
     long status = 0;
-    enum curl_tls_failure tls = curl_tls_explain(call->request.easy, code, call->detail);
-    if (tls != CURL_TLS_NONE)
+    enum tls_failure tls = curl_tls_explain(call->request.easy, code, call->detail);
+    if (tls != TLS_FAILURE_NONE)
         tls_rename_options(curl_setup_tls_of(nullptr), call->detail, sizeof(call->detail));
-    if (tls == CURL_TLS_REFUSED && call->sendings == 1)
+    if (tls == TLS_FAILURE_REFUSED && call->sendings == 1)
         call->sendings = 0;
     const char *detail = call->detail[0] ? call->detail : curl_easy_strerror(code);
     if (call->sendings > 1 && !call->idempotent)
@@ -289,7 +289,7 @@ void call_finish(struct http_pending *call, CURLcode code)
         result.status = call->direct ? direct_status(call) : (int)status;
         result.detail = "";
     } else {
-        result.trouble = tls == CURL_TLS_NONE ? trouble_of(call, code) : HTTP_TLS;
+        result.trouble = tls == TLS_FAILURE_NONE ? trouble_of(call, code) : HTTP_TLS;
     }
     call->failed = result.code != 0;
     c->traffic.sent += call->sendings * call->body_len;

@@ -72,7 +72,7 @@ void tls_flooded(struct tls *t, const char *address);
 struct tls_peer *tls_peer_new(struct tls *t, struct ssl_st *ssl);
 void tls_peer_free(struct tls_peer *p); /* `p` may be NULL */
 
-/* Gives a client's context, which libcurl has made for one connection, the current certificate, key
+/* Gives a client's context, which was made for one connection, the current certificate, key
  * and authorities. Returns false if OpenSSL fails. */
 bool tls_connect(struct tls *t, struct ssl_ctx_st *context);
 
