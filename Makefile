@@ -108,8 +108,6 @@ ALL_LDFLAGS = -pie -Wl,-z,relro,-z,now,-z,noexecstack -Wl,--as-needed $(LDFLAGS)
 # more requests than glibc's caches hold.
 allocator := $(if $(filter release ubsan cov,$(VARIANT)),-ljemalloc)
 LIBS = $(allocator) $(PKG_LIBS) -lisal -lwslay -lpthread -lm
-# Scripts start raftkv-ctl for each request, and jemalloc would add the loading of libstdc++ to every start.
-$(OUT)/bin/raftkv-ctl: private allocator :=
 
 # --- what there is
 files_below = $(sort $(shell find $(1) -name '$(2)' ! -name '.*'))
@@ -220,7 +218,8 @@ $(OUT)/bin/$(1): $(call objects,$(filter cmd/$(1)/%,$(cmd_sources))) \
 	$$(link)
 	$$(Q)$$(CC) $$(ALL_CFLAGS) $$(ALL_LDFLAGS) -o $$@ $$(filter %.o,$$^) $$(filter %.a,$$^) $$(LIBS)
 endef
-$(foreach program,$(filter-out raftkv-sim,$(programs)),$(eval $(call program_rule,$(program))))
+$(foreach program,$(filter-out raftkv-ctl raftkv-sim,$(programs)),$(eval $(call program_rule,$(program))))
+include cmd/raftkv-ctl/ctl.mk
 include cmd/raftkv-sim/sim.mk
 
 # The program that `make sim` runs. With gcc it is a profile-guided build.

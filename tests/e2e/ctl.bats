@@ -16,6 +16,16 @@ assert_complaint() {
     [[ $stderr == *"$1"* ]] || fail_with "does not name '$1': $stderr"
 }
 
+@test "the commands for keys load no library that they do not call" {
+    local command
+    [ "$RAFTKV_BIN" = "$REPO/build/bin" ] && [ -s "$REPO/build/deferred/raftkv-ctl.c" ] || skip "needs a release built with GCC"
+    for command in 'put light 1' 'get light' 'add light 1' 'delete light' health; do
+        # shellcheck disable=SC2086
+        LD_DEBUG=files "$RAFTKV_BIN/raftkv-ctl" --endpoints "localhost:$(port_of node1)" $command 2>"$BATS_TEST_TMPDIR/loader"
+        assert_equal "$(grep -oP 'calling init: .*/\Klib\w+(?=[^/]*$)' "$BATS_TEST_TMPDIR/loader" | sort | paste -sd' ')" 'libc libjansson'
+    done
+}
+
 # ---- help and usage
 
 @test "--help, of the program and of each command, goes to stdout" {
