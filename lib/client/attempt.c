@@ -229,6 +229,9 @@ static void fill_http(struct retry *t, struct wire_request *request)
     if (call->pass_timeout)
         ASSERT(buf_printf(&t->url, "%ctimeout=%" PRIu32 "ms", strchr(call->target, '?') ? '&' : '?',
                           node_timeout_ms(request)) == 0);
+    /* A proxy may take the whole body at once, and pass it on at 50 kB/s. */
+    if (request->follows_progress)
+        request->silence_ms += (uint32_t)(call->body.len / 50);
     if (call->waits)
         add_wait(t, request);
     request->stream = call->stream;
