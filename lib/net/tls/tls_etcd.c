@@ -7,7 +7,6 @@
  * on names, and policies.
  */
 #include <arpa/inet.h>
-#include <curl/curl.h>
 #include <openssl/core_names.h>
 #include <openssl/x509v3.h>
 #include <stdio.h>
@@ -245,21 +244,31 @@ static bool adapt_subtrees(STACK_OF(GENERAL_SUBTREE) * subtrees)
     return true;
 }
 
+/* Go compares no domain that has an empty label, which includes one after a final dot. */
+static bool has_labels(const char *domain, size_t len)
+{
+    return len == 0 ||
+           (domain[0] != '.' && domain[len - 1] != '.' && !memmem(domain, len, "..", 2));
+}
+
 /* Reduces a URI to its host, because OpenSSL takes a user for a part of that, and a colon in the path for a port. A URI
  * without a domain gets a form that fails every constraint on URIs. */
 static bool reduce_uri(ASN1_IA5STRING *uri)
 {
-    char text[DOMAIN_BYTES + sizeof("x://")] = "x:", *host = nullptr;
+    char text[DOMAIN_BYTES + sizeof("x://")] = "x:", host[DOMAIN_BYTES] = "";
     struct in_addr address;
-    CURLU *parsed = curl_url();
-    if (parsed &&
-        curl_url_set(parsed, CURLUPART_URL, (const char *)ASN1_STRING_get0_data(uri),
-                     CURLU_NON_SUPPORT_SCHEME) == CURLUE_OK &&
-        curl_url_get(parsed, CURLUPART_HOST, &host, 0) == CURLUE_OK && host[0] != '[' &&
-        strlen(host) < DOMAIN_BYTES && inet_pton(AF_INET, host, &address) != 1)
+    const char *at = (const char *)ASN1_STRING_get0_data(uri);
+    at += strcspn(at, ":/?#");
+    at += *at == ':';
+    if (strncmp(at, "//", 2) == 0) { /* RFC 3986 §3.2 */
+        const char *authority = at + 2, *user = memrchr(authority, '@', strcspn(authority, "/?#"));
+        const char *start = user ? user + 1 : authority;
+        const size_t len = strcspn(start, ":/?#");
+        if (len < sizeof(host) && has_labels(start, len))
+            memcpy(host, start, len);
+    }
+    if (host[0] && !strpbrk(host, "[% ") && inet_pton(AF_INET, host, &address) != 1)
         snprintf(text, sizeof(text), "x://%s", host);
-    curl_free(host);
-    curl_url_cleanup(parsed);
     return ASN1_STRING_set(uri, text, -1) == 1;
 }
 
@@ -277,11 +286,13 @@ static bool adapt_name(GENERAL_NAME *name)
 {
     if (name->type == GEN_URI)
         return reduce_uri(name->d.ia5);
-    if (name->type != GEN_DNS)
+    if (name->type != GEN_DNS && name->type != GEN_EMAIL)
         return true;
-    const int len = ASN1_STRING_length(name->d.ia5);
-    return is_printable(name->d.ia5) &&
-           (len == 0 || ASN1_STRING_get0_data(name->d.ia5)[len - 1] != '.');
+    const char *text = (const char *)ASN1_STRING_get0_data(name->d.ia5);
+    const char *domain =
+        name->type == GEN_EMAIL && strchr(text, '@') ? strrchr(text, '@') + 1 : text;
+    return (name->type == GEN_EMAIL || is_printable(name->d.ia5)) &&
+           has_labels(domain, strlen(domain));
 }
 
 static bool adapt_names(X509 *c)
