@@ -3,7 +3,7 @@
 # SQLite or libuv.
 library_layers := base kv json net client public
 library_cflags := -fPIC -fvisibility=hidden -ffunction-sections -fdata-sections
-library_libs := $(shell pkg-config --libs libcurl libnghttp2 jansson openssl nettle 2>/dev/null) -lpthread
+library_libs := $(shell pkg-config --libs libnghttp2 jansson openssl nettle 2>/dev/null) -lpthread
 
 soname := libraftkv.so.0
 library := $(OUT)/lib/$(soname)

@@ -90,7 +90,7 @@ suite() {
     run grep -E 'json_set_alloc_funcs|CRYPTO_set_mem|curl_global_(init_mem|cleanup)' imports
     assert_output ''
     assert_equal "$(readelf -d "$library" | grep -oP 'NEEDED.*\[\Klib\w+' | sort | paste -sd' ')" \
-        'libc libcrypto libcurl libjansson libnettle libnghttp2 libssl'
+        'libc libcrypto libjansson libnettle libnghttp2 libssl'
 }
 
 # bats test_tags=quick
