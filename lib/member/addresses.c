@@ -262,7 +262,6 @@ void addresses_membership(struct member *me, const struct membership *m)
     discovery_membership(&me->discovery, m);
     copies_members_changed(me);
     dropin_members_changed(me);
-    calls_mark_members(me);
     tls_names_update(me, m);
 }
 
@@ -286,7 +285,6 @@ void addresses_poll(struct member *me, uint64_t now_us)
         return;
     discovery_poll(&me->discovery, now_us);
     peer_urls_poll(me);
-    calls_mark_members(me);
 }
 
 void addresses_turn(struct member *me, uint64_t now_us)

@@ -30,12 +30,11 @@ static bool may_have_writes(const struct member *me)
             raft_configuration_latest(replica_raft(me->replica))->index > 1);
 }
 
-/* Test suites found clusters at addresses that nobody calls, so they may wait only for a leader. */
-static bool listens_briefly(const struct member *me)
+/* Test suites found thousands of clusters at addresses that nobody calls, so they may wait only for a leader. */
+static bool listens_briefly(void)
 {
     const char *brief = getenv("RAFTKV_TEST_BRIEF_LISTENING");
-    return (brief && *brief) ||
-           (me->calls.founded_us == 0 && port_marks_absent(me->options.advertise));
+    return brief && *brief;
 }
 
 enum founding_verdict calls_judge(const struct member *me)
@@ -47,7 +46,7 @@ enum founding_verdict calls_judge(const struct member *me)
         .called_us = age_of(c->called_us, now_us),
         .founded_us = age_of(c->founded_us, now_us),
         .written = me->replica && may_have_writes(me),
-        .patient = me->options.heal == MEMBER_HEAL_ALL || !listens_briefly(me),
+        .patient = me->options.heal == MEMBER_HEAL_ALL || !listens_briefly(),
         .heartbeat_interval_us = me->options.heartbeat_interval_ms * 1000,
         .election_timeout_us = me->options.election_timeout_ms * 1000,
     };
@@ -85,12 +84,6 @@ void calls_note(struct member *me, struct http_request *r, raft_id from, const c
         heal_retire(me, "a member of another cluster has called this node just after it had "
                         "bootstrapped one, which has no writes yet");
     }
-}
-
-void calls_mark_members(struct member *me)
-{
-    struct member_address members[RAFT_MEMBERS_MAX];
-    port_marks_hold(&me->calls.marks, members, addresses_list(me, members), me->id);
 }
 
 void calls_forget_caller(struct member *me)

@@ -3,7 +3,6 @@
 #define RAFTKV_MEMBER_CALLS_H
 
 #include "lib/member/member.h"
-#include "lib/member/port_marks.h"
 #include "lib/policy/founding.h"
 
 struct http_request;
@@ -12,13 +11,11 @@ struct http_request;
 struct calls {
     uint64_t began_us, called_us, founded_us;
     struct member_address caller; /* the id and the URL of one that has named them, or zeros */
-    struct port_marks marks;      /* of the members that this node calls */
 };
 
 void calls_begin(struct member *me); /* the node has no cluster, and begins to answer */
 /* Reports a request from a member of a cluster that is not this node's. `url` is the member's, or NULL. */
 void calls_note(struct member *me, struct http_request *r, raft_id from, const char *url);
-void calls_mark_members(struct member *me);  /* their addresses may have changed */
 void calls_forget_caller(struct member *me); /* the next one is then kept */
 enum founding_verdict calls_judge(const struct member *me);
 void calls_describe(const struct member *me, struct buf *out); /* FOUNDING_FORBIDDEN, in words */

@@ -327,7 +327,6 @@ void member_free(struct member *me)
     etcd_urls_free(me->etcd_urls);
     former_timeout_free(me->former_timeout);
     copies_free(me->copies);
-    port_marks_hold(&me->calls.marks, nullptr, 0, 0);
     listed_nodes_free(me->listed_nodes);
     peer_urls_free(me);
     dropin_free(me->dropin);

@@ -58,20 +58,6 @@ founded() { [ "$(grep -c 'cluster formed' "$(log_of "$1")")" = "$2" ]; }
     founded node1 1
 }
 
-@test "members mark the loopback ports that they call, for as long as one of them does" {
-    local mark
-    grow 3
-    mark=$(printf ' 0100007F:%04X ' "$(port_of node1)")
-    [ "$(grep -c "$mark" /proc/net/udp)" = 2 ]
-    kill_node node3
-    [ "$(grep -c "$mark" /proc/net/udp)" = 1 ]
-    wipe node1
-    kill_node node2
-    # With a mark, it would listen for ten seconds.
-    RAFTKV_TEST_BRIEF_LISTENING='' restart_node node1 --election-timeout 5s
-    wait_until 8 put_answers node1 200
-}
-
 @test "a cluster does not call the address of a founder that it has removed" {
     start_cluster 3
     ctl member remove node1 --yes

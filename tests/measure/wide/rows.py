@@ -357,6 +357,8 @@ def starts(s: Stores) -> Iterator[Row]:
     yield Row(
         f"start of {s.raftkv.members} empty until the first write", {name: s[name].start for name in names}, "wall"
     )
+    s.raftkv.environment = ENVIRONMENT | {"RAFTKV_TEST_BRIEF_LISTENING": "1"}
+    yield Row(f"start of {s.raftkv.members} with brief listening", {name: s[name].start for name in names}, "wall")
 
 
 def groups(inputs: Inputs, keys: int) -> list[Group]:

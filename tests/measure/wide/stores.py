@@ -51,6 +51,7 @@ class Store:
     def __init__(self, folder: Path, members: int, tls: Path | None) -> None:
         self.folder, self.members, self.tls = folder, members, tls
         self.ports = [[free_port() for _ in range(3)] for _ in range(members)]
+        self.environment = ENVIRONMENT
         self.scheme = "https" if tls else "http"
         self.processes: list[subprocess.Popen[bytes]] = []
 
@@ -79,7 +80,7 @@ class Store:
         self.folder.mkdir()
         with (self.folder / "log").open("wb") as log:
             self.processes = [
-                subprocess.Popen([str(word) for word in self.server(member)], stdout=log, stderr=log, env=ENVIRONMENT)
+                subprocess.Popen([str(word) for word in self.server(member)], stdout=log, stderr=log, env=self.environment)
                 for member in range(self.members)
             ]
         deadline = time.monotonic() + 60
