@@ -11,7 +11,6 @@
 #include "lib/base/mark.h"
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
-#include "lib/member/former_timeout.h"
 #include "lib/member/member_internal.h"
 #include "lib/member/members_file.h"
 
@@ -204,8 +203,9 @@ static void review_doubt(struct copies *c, uint64_t now_us)
 static bool may_follow(struct copies *c, const struct raft_message *m, uint64_t now_us)
 {
     const struct raft *raft = replica_raft(c->member->replica);
-    const uint64_t wait_us = 2 * MAX(c->member->options.election_timeout_ms * UINT64_C(1000),
-                                     former_timeout_us(c->member->former_timeout));
+    const uint64_t timeout_ms = MAX(c->member->options.election_timeout_ms,
+                                    discovery_election_timeout_ms(&c->member->discovery, m->from));
+    const uint64_t wait_us = 2 * timeout_ms * 1000;
     if (m->term > c->caller.term)
         c->caller = (struct caller){.term = m->term, .since_us = now_us};
     const bool has_voted =
@@ -411,8 +411,8 @@ void copies_start(struct member *me)
     const uint64_t here = hash64(me->options.advertise, strlen(me->options.advertise), 0);
     const bool arrives =
         t->arrived_at != 0 ? t->arrived_at != here : strcmp(t->home, me->options.advertise) != 0;
-    if (arrives)
-        t->own.arrived = last;
+    if (arrives) /* the others may know the former number, and the log may have been truncated since */
+        t->own.arrived = MAX(last, t->own.arrived);
     t->arrived_at = here;
     if (!t->home[0])
         snprintf(t->home, sizeof(t->home), "%s", logged ? logged->url : me->options.advertise);
@@ -442,6 +442,7 @@ struct copy_table *copies_table(const struct member *me)
 const char *copies_incarnation(const struct member *me, char out[INCARNATION_BYTES])
 {
     struct incarnation own = me->copies->table.own;
+    own.election_timeout_ms = me->options.election_timeout_ms;
     if (me->replica && !me->copies->moved)
         own.committed = durable_commit(replica_raft(me->replica));
     return incarnation_encode(&own, out);

@@ -22,7 +22,8 @@ static bool read_numbers(const char **text, size_t count, uint64_t *const number
 
 const char *incarnation_encode(const struct incarnation *i, char out[INCARNATION_BYTES])
 {
-    const uint64_t numbers[] = {i->run, i->arrived, i->committed, i->decided_ms, i->code};
+    const uint64_t numbers[] = {i->run,        i->arrived, i->committed,
+                                i->decided_ms, i->code,    i->election_timeout_ms};
     static_assert(sizeof(numbers) == sizeof(*i));
     for (size_t n = 0; n < sizeof(numbers) / sizeof(numbers[0]); n++) {
         hex64(numbers[n], out + n * HEX64_BYTES);
@@ -35,8 +36,9 @@ const char *incarnation_encode(const struct incarnation *i, char out[INCARNATION
 struct incarnation incarnation_decode(const char *text)
 {
     struct incarnation i;
-    uint64_t *const numbers[] = {&i.run, &i.arrived, &i.committed, &i.decided_ms, &i.code};
-    return text && read_numbers(&text, 5, numbers) ? i : (struct incarnation){};
+    uint64_t *const numbers[] = {&i.run,        &i.arrived, &i.committed,
+                                 &i.decided_ms, &i.code,    &i.election_timeout_ms};
+    return text && read_numbers(&text, 6, numbers) ? i : (struct incarnation){};
 }
 
 /* ---- the rules ---- */

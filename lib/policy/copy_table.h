@@ -17,9 +17,10 @@ struct incarnation {
     raft_index committed; /* the last committed entry on its disk; 0 until `arrived` is durable */
     uint64_t decided_ms;  /* when an operator last let this directory take the member over */
     uint64_t code; /* not 0 if the node knows that it is a copy; an operator's decision names it */
+    uint64_t election_timeout_ms;
 };
 
-enum { INCARNATION_BYTES = 5 * HEX64_BYTES };
+enum { INCARNATION_BYTES = 6 * HEX64_BYTES };
 const char *incarnation_encode(const struct incarnation *i, char out[INCARNATION_BYTES]);
 struct incarnation incarnation_decode(const char *text); /* zeros if it is NULL or malformed */
 

@@ -132,6 +132,7 @@ static void note_owner(struct discovery *d, const struct discovery_hello *h, uin
     struct whereabouts *w = whereabouts(d, h->id);
     w->run = h->incarnation.run;
     w->committed = h->incarnation.committed != 0;
+    w->election_timeout_ms = (uint32_t)h->incarnation.election_timeout_ms;
     w->seen_us = now_us;
     w->seen_commit = raft_commit_index(replica_raft(d->replica));
     copy_table_note_owner(d->options.copies, h->id, h->url, &h->incarnation);
@@ -411,6 +412,14 @@ bool discovery_leader_missed(const struct discovery *d)
 {
     raft_id leader = raft_leader(replica_raft(d->replica));
     return d->leader_missed >= DISCOVERY_UNREACHED && leader != 0 && discovery_address(d, leader);
+}
+
+uint32_t discovery_election_timeout_ms(const struct discovery *d, raft_id id)
+{
+    for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++)
+        if (d->whereabouts[i].today.id == id)
+            return d->whereabouts[i].election_timeout_ms;
+    return 0;
 }
 
 /* ---- as a leader ---- */

@@ -129,12 +129,13 @@ struct whereabouts {
     bool reached_there; /* it can do so at the address that this node advertises */
     unsigned unreached; /* consecutive answers in which it reports that it cannot */
     bool loopback_said;
-    bool committed;         /* when it last answered, it named a commit index */
-    uint64_t run;           /* of the node whose Raft messages count */
-    uint64_t seen_us;       /* when it last answered; 0 if it has not */
-    raft_index seen_commit; /* this node's commit index at that time */
-    uint64_t reached_us;    /* when it last reported whether it can reach this node */
-    uint64_t written_us;    /* when this node last wrote its address into the log */
+    bool committed;               /* when it last answered, it named a commit index */
+    uint32_t election_timeout_ms; /* as it has last said, or 0 */
+    uint64_t run;                 /* of the node whose Raft messages count */
+    uint64_t seen_us;             /* when it last answered; 0 if it has not */
+    raft_index seen_commit;       /* this node's commit index at that time */
+    uint64_t reached_us;          /* when it last reported whether it can reach this node */
+    uint64_t written_us;          /* when this node last wrote its address into the log */
 };
 
 /* All fields are private. */
@@ -202,5 +203,7 @@ bool discovery_misdirected(const struct discovery *d, const struct discovery_que
 /* Returns true if this node hears from its leader but cannot reach it, so forwarded requests are
  * lost. */
 bool discovery_leader_missed(const struct discovery *d);
+/* Returns the election timeout of another member, or 0 if that is not known. */
+uint32_t discovery_election_timeout_ms(const struct discovery *d, raft_id id);
 
 #endif

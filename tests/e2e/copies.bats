@@ -208,6 +208,26 @@ start_older_copy_in_outage() { # [FLAG…]
     refuses node3
 }
 
+# bats test_tags=full
+@test "a member moves twice although its log is truncated after the first move" {
+    local name lead
+    start_cluster 3 --enable-faults
+    lead=$(leader)
+    post "$lead" /faults '{"kind":"isolate"}'
+    curl -s -Z --parallel-immediate -X PUT -d x "$(url_of "$lead")/kv/lost[1-30]?timeout=1s" >/dev/null 2>&1
+    kill_node "$lead"
+    prepare_node first
+    prepare_node second
+    mv -T "$(data_dir_of "$lead")" "$(data_dir_of first)"
+    start_node first --node-id "$lead"
+    wait_ready first
+    for name in $(running_nodes); do kill_node "$name"; done
+    for name in node1 node2 node3; do [ "$name" = "$lead" ] || restart_node "$name"; done
+    mv -T "$(data_dir_of first)" "$(data_dir_of second)"
+    start_node second --node-id "$lead"
+    wait_ready second
+}
+
 @test "raftkv-etcd: a member that loses its --initial flags has not moved" {
     local name command
     start_members 3
