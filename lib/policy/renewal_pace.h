@@ -12,7 +12,10 @@
 #include <stdint.h>
 
 enum {
-    RENEWAL_PACE_US = 50000, /* the longest wait, which is a twentieth of the shortest TTL */
+    /* The longest wait. A pool of connections can hide a client that sends one renewal after another, so the wait must not
+     * exceed what a commit may take anyway. */
+    RENEWAL_PACE_US = 5000,
+    RENEWAL_PACE_RECENT_US = 50000,
     RENEWAL_PACE_WAITING_MAX = 15,
     RENEWAL_PACE_CONNECTIONS = 64,
 };

@@ -75,7 +75,7 @@ static void many_clients(void)
     ok(!renewal_pace_arrives(&pace, &(struct renewal_arrival){4, SECOND_US, 499000}, now_us),
        "nor does any while a lease is about to end");
     ok(!waits(0), "nor one whose connection is unknown");
-    now_us += RENEWAL_PACE_US;
+    now_us += RENEWAL_PACE_RECENT_US;
     ok(!waits(5), "nor one after a pause");
 }
 
