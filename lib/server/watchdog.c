@@ -101,5 +101,8 @@ void watchdog_remove(struct kv_read *r)
 bool watchdog_reads_hang(const struct server *s)
 {
     uint64_t patience_us = member_options(s->member)->election_timeout_ms * 1000;
-    return !TAILQ_EMPTY(&s->reads) && loop_now_us(s->loop) > s->reads_since_us + patience_us;
+    uint64_t since_us = machine_disk_waits_since_us(member_machine(s->member));
+    if (!TAILQ_EMPTY(&s->reads) && s->reads_since_us < since_us)
+        since_us = s->reads_since_us;
+    return since_us != UINT64_MAX && loop_now_us(s->loop) > since_us + patience_us;
 }

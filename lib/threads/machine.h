@@ -195,6 +195,9 @@ void machine_hand_over(struct machine *m);
 void machine_close(struct machine *m, void (*closed)(void *), void *argument);
 void machine_open(struct machine *m, uint64_t generation, void (*opened)(void *), void *argument);
 
+/* Returns since when a read has been waiting for its page of kv.db, or UINT64_MAX. `m` may be NULL. */
+uint64_t machine_disk_waits_since_us(const struct machine *m);
+
 /* These three report zeros if `m` is NULL. */
 const struct hist *machine_commit_times(const struct machine *m); /* one for each flush */
 uint64_t machine_leases_expired(const struct machine *m);         /* since the start */

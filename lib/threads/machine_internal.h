@@ -82,8 +82,9 @@ struct machine {
     struct state_base base;
     struct work_list reads, bulky_reads; /* reads that wait to be evaluated */
     bool bulky_last;
-    struct worker *waiter; /* NULL until a read needs the disk */
-    uint32_t waiting;      /* reads that it has, or that are in `arrived` */
+    struct worker *waiter;           /* NULL until a read needs the disk */
+    _Atomic uint64_t waits_since_us; /* of the waiter's present page, or 0 */
+    uint32_t waiting;                /* reads that it has, or that are in `arrived` */
     uint64_t prefetch_until_us;
     bool leaves; /* shutting down: no more entries are applied */
 

@@ -56,9 +56,11 @@ static bool waiter_batch(void *self, struct work_list *list)
 {
     struct machine *m = self;
     for (struct wait *w; (w = (struct wait *)take_first(list)) != nullptr;) {
+        m->waits_since_us = clock_now_us();
         /* After a failure, the next evaluation reads the page itself, and so reports the error. */
         if (!machine_is_stopped(m) && !kv_reader_await(m->reader, &w->miss))
             w->read->restarts = MACHINE_RESTARTS_MAX;
+        m->waits_since_us = 0;
         pthread_mutex_lock(&m->mutex);
         STAILQ_INSERT_HEAD(&m->arrived, &w->work, link);
         if (!machine_is_stopped(m))
@@ -66,6 +68,12 @@ static bool waiter_batch(void *self, struct work_list *list)
         pthread_mutex_unlock(&m->mutex);
     }
     return false;
+}
+
+uint64_t machine_disk_waits_since_us(const struct machine *m)
+{
+    const uint64_t since_us = m ? m->waits_since_us : 0;
+    return since_us > 0 ? since_us : UINT64_MAX;
 }
 
 static void wait_begin(struct machine *m, struct machine_read *r, struct kv_miss miss)

@@ -823,8 +823,11 @@ static void cold_reads_overlap(void)
     apply_until_begun(0);
     CHECK_EQ(disk.begun_count, MACHINE_WAITING_MAX);
     CHECK_EQ(gets_ended, 0);
+    while (machine_disk_waits_since_us(f.machine) == UINT64_MAX)
+        apply_until_begun(0);
     pthread_mutex_unlock(&disk.busy);
     gets_await(COLD_KEYS);
+    CHECK_EQ(machine_disk_waits_since_us(f.machine), UINT64_MAX);
     gets_check(COLD_KEYS, 1);
     CHECK_EQ(disk.unannounced, 0);
     end_cold();
