@@ -324,6 +324,23 @@ static void send_away(struct trip *t, uint64_t now_us)
     buf_release(&body);
 }
 
+/* A stalled member cannot read its latest state, but can forward the renewal of a lease. */
+static bool asks_leader(const struct trip *t)
+{
+    const struct member *member = t->shards->server->member;
+    const struct member_address *leader = member_leader(member);
+    return t->request.op == API_LEASE_FIND && leader && leader->id != member_id(member) &&
+           replica_stalled(member_replica(member));
+}
+
+static void send_to_leader(struct trip *t, uint64_t now_us)
+{
+    const struct member *member = t->shards->server->member;
+    aim(t, &(struct api_owner){.cluster = member_cluster(member),
+                               .urls = slice_str(member_leader(member)->url)});
+    send_away(t, now_us);
+}
+
 static void attempt_by_key(struct trip *t, uint64_t now_us)
 {
     const struct shard_map *map = t->shards->map;
@@ -334,7 +351,9 @@ static void attempt_by_key(struct trip *t, uint64_t now_us)
     shard_owner_of(map, row, &owner);
     if (owner.epoch >= t->epoch)
         aim(t, &owner);
-    if (digest_equal(t->target, map->self)) {
+    if (digest_equal(t->target, map->self) && asks_leader(t)) {
+        send_to_leader(t, now_us);
+    } else if (digest_equal(t->target, map->self)) {
         serve_here(t, now_us);
     } else if (t->plan.direct) {
         shard_misdirected(t->shards, row, t->outer->refused_outcome, &owner, &e);
@@ -349,9 +368,7 @@ static void attempt(struct trip *t, uint64_t now_us)
     struct shards *h = t->shards;
     const struct member *member = h->server->member;
     const struct member_address *leader = member_leader(member);
-    /* A stalled member cannot read its latest state, but can forward the renewal of a lease. */
-    const bool escapes = t->request.op == API_LEASE_FIND && leader &&
-                         leader->id != member_id(member) && replica_stalled(member_replica(member));
+    const bool escapes = asks_leader(t);
     t->due_us = UINT64_MAX;
     if (h->stopped || member_stopping(member)) {
         fail(t, ERR_SHUTTING_DOWN, "this node is shutting down");
@@ -363,9 +380,7 @@ static void attempt(struct trip *t, uint64_t now_us)
         t->target = h->map->self;
         serve_here(t, now_us);
     } else if (t->plan.to_leader || (t->plan.here && escapes)) {
-        aim(t,
-            &(struct api_owner){.cluster = member_cluster(member), .urls = slice_str(leader->url)});
-        send_away(t, now_us);
+        send_to_leader(t, now_us);
     } else if (shards_header(h)->detached) {
         fail(t, ERR_REMOVED, SHARD_IS_DETACHED);
     } else if (h->map->revision == 0) {
