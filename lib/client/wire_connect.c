@@ -138,11 +138,10 @@ bool dial_look_up(struct dial *d)
     bool is_late = false;
     if (uses_resolver(d)) {
         names_copy(name_of(d->host), name->known, sizeof(name->known));
-        names_look_up(name_of(d->host), name->known[0] ? REFRESH_US : 0);
-        if (!name->known[0]) {
-            is_late = await_lookup(d, d->deadline_us);
-            names_copy(name_of(d->host), name->known, sizeof(name->known));
-        }
+        /* The former address of a name may still serve, for another cluster, so an old answer is only the last resort. */
+        if (names_look_up(name_of(d->host), name->known[0] ? REFRESH_US : 0))
+            is_late = await_lookup(d, name->known[0] ? LOOKUP_PATIENCE_US : d->deadline_us);
+        names_copy(name_of(d->host), name->known, sizeof(name->known));
     } else if (!name->is_pinned) {
         snprintf(name->known, sizeof(name->known), "%s", fixed_addresses(d->host));
     }

@@ -335,6 +335,27 @@ static void a_new_address_is_followed_within_one_call(void)
     fake_node_stop(node);
 }
 
+static void an_old_answer_is_renewed_although_its_address_serves(void)
+{
+    char endpoint[64];
+    name_one_address(0);
+    struct fake_node *former = fake_node_start_at(addresses[0], 0, answers, 1);
+    snprintf(endpoint, sizeof(endpoint), "http://aged.nodes.test:%u", fake_node_port(former));
+    begin(endpoint, 10000);
+    CHECK_EQ(get(), 0);
+    end();
+    name_one_address(1);
+    struct fake_node *present =
+        fake_node_start_at(addresses[0], fake_node_port(former), answers, 1);
+    nanosleep(&(struct timespec){.tv_sec = 1}, nullptr); /* the answer becomes old */
+    begin(endpoint, 10000);
+    CHECK_EQ(get(), 0);
+    CHECK_EQ(fake_node_requests(present), 1);
+    end();
+    fake_node_stop(former);
+    fake_node_stop(present);
+}
+
 /* ---- a node that is left over from an old cluster ---- */
 
 #define OLD "RaftKV-Cluster: ffeeddccbbaa99887766554433221100\r\n"
@@ -458,5 +479,7 @@ static const struct test_case cases[] = {
     {"several_nodes_of_both_families", several_nodes_of_both_families},
     {"a_known_name_needs_no_resolver", a_known_name_needs_no_resolver},
     {"a_new_address_is_followed_within_one_call", a_new_address_is_followed_within_one_call},
+    {"an old answer is renewed although its address serves",
+     an_old_answer_is_renewed_although_its_address_serves},
 };
 CASES_MAIN(cases)

@@ -80,7 +80,9 @@ class Store:
         self.folder.mkdir()
         with (self.folder / "log").open("wb") as log:
             self.processes = [
-                subprocess.Popen([str(word) for word in self.server(member)], stdout=log, stderr=log, env=self.environment)
+                subprocess.Popen(
+                    [str(word) for word in self.server(member)], stdout=log, stderr=log, env=self.environment
+                )
                 for member in range(self.members)
             ]
         deadline = time.monotonic() + 60
