@@ -457,7 +457,7 @@ void channel_send(struct channel_call *call, const struct channel_request *reque
     buf_clear(&call->body);
     call->reply = (struct channel_reply){.grpc_status = -1};
     c->pending += !call->bytes;
-    if (c->options.grpc || call->bytes || url_is_tls(call->node))
+    if (c->options.grpc || call->bytes || !lane_reaches(c->lane, call->node))
         send_by_curl(call, request);
     else
         send_plain(call, request);

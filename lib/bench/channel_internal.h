@@ -1,6 +1,6 @@
 /*
  * A channel sends one thread's requests to the nodes. Plain HTTP goes through lane_internal.h. For
- * TLS, gRPC and streams it uses libcurl's multi socket interface on epoll, and repeats as little setup
+ * host names, TLS, gRPC and streams it uses libcurl's multi socket interface on epoll, and repeats as little setup
  * as possible for each request: every client keeps its own easy handle.
  *
  * The client and loop of lib/net are not used, because their timers have a resolution of one

@@ -23,7 +23,7 @@ TAILQ_HEAD(lane_calls, lane_call);
 struct lane_node {
     struct lane_node *next;
     char url[LIMIT_URL_BYTES + 1];
-    struct addrinfo *addresses, *address; /* the latter is tried first */
+    struct addrinfo *address; /* NULL if the lane does not serve it */
     TAILQ_HEAD(, lane_connection) idle;
 };
 
@@ -33,7 +33,6 @@ struct lane_connection {
     uint32_t place, events;
     bool connects;
     struct lane_node *node;
-    struct addrinfo *address;
     struct lane_call *call;
 };
 
@@ -51,6 +50,18 @@ struct lane {
 
 /* ---- nodes and connections ---- */
 
+/* Returns NULL unless the URL has a numeric address. */
+static struct addrinfo *address_of(const char *url)
+{
+    static const struct addrinfo hints = {.ai_flags = AI_NUMERICHOST, .ai_socktype = SOCK_STREAM};
+    struct addrinfo *address = nullptr;
+    char host[LIMIT_URL_BYTES + 1];
+    const char *colon = strrchr(url + url_scheme_bytes(url), ':');
+    const char *port = colon && !strchr(colon, ']') ? colon + 1 : "80";
+    return url_host(url, host) && getaddrinfo(host, port, &hints, &address) == 0 ? address
+                                                                                 : nullptr;
+}
+
 static struct lane_node *node_of(struct lane *l, const char *url)
 {
     struct lane_node *n = l->nodes;
@@ -60,19 +71,15 @@ static struct lane_node *node_of(struct lane *l, const char *url)
         return n;
     n = mem_zalloc(sizeof(*n));
     snprintf(n->url, sizeof(n->url), "%s", url);
+    n->address = url_is_tls(url) ? nullptr : address_of(url);
     TAILQ_INIT(&n->idle);
     n->next = l->nodes;
     return l->nodes = n;
 }
 
-static void resolve(struct lane_node *n)
+bool lane_reaches(struct lane *l, const char *url)
 {
-    char host[LIMIT_URL_BYTES + 1];
-    const char *authority = n->url + url_scheme_bytes(n->url), *colon = strrchr(authority, ':');
-    const char *port = colon && !strchr(colon, ']') ? colon + 1 : "80";
-    if (url_host(n->url, host) &&
-        getaddrinfo(host, port, &(struct addrinfo){.ai_socktype = SOCK_STREAM}, &n->addresses) == 0)
-        n->address = n->addresses;
+    return node_of(l, url)->address != nullptr;
 }
 
 static void watch(const struct lane *l, struct lane_connection *c, uint32_t events)
@@ -101,11 +108,7 @@ static void disconnect(struct lane *l, struct lane_connection *c)
 /* A failure of connect() is reported by the epoll, as one that comes later is. */
 static struct lane_connection *connect_to(struct lane *l, struct lane_node *n)
 {
-    if (!n->address)
-        resolve(n);
-    const int fd =
-        n->address ? socket(n->address->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0)
-                   : -1;
+    const int fd = socket(n->address->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd < 0)
         return nullptr;
     struct lane_connection *c = TAILQ_FIRST(&l->unused);
@@ -117,12 +120,11 @@ static struct lane_connection *connect_to(struct lane *l, struct lane_node *n)
         l->connections = mem_realloc(l->connections, l->count * sizeof(struct lane_connection *));
         l->connections[c->place] = c;
     }
-    *c = (struct lane_connection){
-        .fd = fd, .place = c->place, .connects = true, .node = n, .address = n->address};
+    *c = (struct lane_connection){.fd = fd, .place = c->place, .connects = true, .node = n};
     l->open++;
     setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
     limit_silence(c, l->connect_ms);
-    (void)connect(fd, c->address->ai_addr, c->address->ai_addrlen);
+    (void)connect(fd, n->address->ai_addr, n->address->ai_addrlen);
     watch(l, c, EPOLLOUT);
     return c;
 }
@@ -201,23 +203,15 @@ static void attach(struct lane *l, struct lane_call *call, struct lane_connectio
         write_request(l, call);
 }
 
-/* After a failure the call goes on to the name's next address, until it has tried each. */
 static void connected(struct lane *l, struct lane_connection *c, bool succeeded)
 {
-    struct lane_call *call = c->call;
-    struct lane_node *n = c->node;
-    unsigned addresses = 0;
-    if (succeeded) {
-        c->connects = false;
-        limit_silence(c, 0);
-        write_request(l, call);
+    if (!succeeded) {
+        end(l, &l->running, c->call, ERR_UNREACHABLE);
         return;
     }
-    n->address = c->address->ai_next ? c->address->ai_next : n->addresses;
-    for (const struct addrinfo *a = n->addresses; a; a = a->ai_next)
-        addresses++;
-    disconnect(l, c);
-    attach(l, call, ++call->addresses_tried < addresses ? connect_to(l, n) : nullptr);
+    c->connects = false;
+    limit_silence(c, 0);
+    write_request(l, c->call);
 }
 
 static void start_waiting(struct lane *l)
@@ -239,7 +233,7 @@ static void start_waiting(struct lane *l)
 void lane_send(struct lane *l, struct lane_call *call)
 {
     call->connection = nullptr;
-    call->written = call->addresses_tried = 0;
+    call->written = 0;
     call->deadline_us = clock_now_us() + l->timeout_ms * UINT64_C(1000);
     reply_reader_begin(&call->reader, HTTP_GET);
     TAILQ_INSERT_TAIL(&l->waiting, call, link);
@@ -316,8 +310,8 @@ void lane_free(struct lane *l)
     }
     for (struct lane_node *n = l->nodes, *next; n; n = next) {
         next = n->next;
-        if (n->addresses)
-            freeaddrinfo(n->addresses);
+        if (n->address)
+            freeaddrinfo(n->address);
         mem_free(n);
     }
     mem_free(l->connections);

@@ -1,5 +1,5 @@
 /*
- * The requests of a channel that use HTTP/1.1 without TLS. They are written and read here, because a transfer of libcurl costs
+ * The requests of a channel that go to a numeric address over HTTP/1.1 without TLS. They are written and read here, because a transfer of libcurl costs
  * more than the node's work for a small request. The connections are kept in a pool, and are watched by the channel's epoll.
  */
 #ifndef RAFTKV_BENCH_LANE_INTERNAL_H
@@ -28,12 +28,12 @@ struct lane_call {
     struct lane_connection *connection;
     uint64_t deadline_us;
     size_t written;
-    unsigned addresses_tried;
 };
 
 struct lane *lane_new(int epoll, unsigned connections, uint32_t timeout_ms, uint32_t connect_ms);
 void lane_free(struct lane *l); /* drops the calls in flight */
 void lane_set_connections(struct lane *l, unsigned connections);
+bool lane_reaches(struct lane *l, const char *url);
 void lane_send(struct lane *l, struct lane_call *call);
 /* Handles an event of the epoll, and returns false if it is not the lane's. */
 bool lane_act_on(struct lane *l, uint64_t data, uint32_t events);
