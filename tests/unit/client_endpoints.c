@@ -350,7 +350,7 @@ static void an_old_answer_is_renewed_although_its_address_serves(void)
     nanosleep(&(struct timespec){.tv_sec = 1}, nullptr); /* the answer becomes old */
     begin(endpoint, 10000);
     CHECK_EQ(get(), 0);
-    CHECK_EQ(fake_node_requests(present), 1);
+    CHECK_EQ(fake_node_request_count(present), 1);
     end();
     fake_node_stop(former);
     fake_node_stop(present);

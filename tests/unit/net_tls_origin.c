@@ -43,16 +43,10 @@ int gethostbyaddr_r(const void *addr, socklen_t len, int, struct hostent *result
     return 0;
 }
 
-int res_search(const char *, int, int, unsigned char *, int)
+int res_nquerydomain(res_state, const char *, const char *, int, int, unsigned char *, int)
 {
     h_errno = h_errno_of_mode();
     return -1;
-}
-
-int res_querydomain(const char *name, const char *, int class, int type, unsigned char *answer,
-                    int anslen)
-{
-    return res_search(name, class, type, answer, anslen);
 }
 
 int res_query(const char *dname, int class, int type, unsigned char *answer, int anslen)
