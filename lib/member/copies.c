@@ -355,6 +355,11 @@ void copies_poll(struct member *me, uint64_t now_us)
 
 /* ---- the start ---- */
 
+static uint64_t place_of(const struct member *me)
+{
+    return hash64(me->options.advertise, strlen(me->options.advertise), 0);
+}
+
 static void take_decision(struct copies *c, raft_index last)
 {
     struct incarnation *own = &c->table.own;
@@ -408,9 +413,8 @@ void copies_start(struct member *me)
     else
         logged = nullptr;
     t->own.run = run;
-    const uint64_t here = hash64(me->options.advertise, strlen(me->options.advertise), 0);
-    const bool arrives =
-        t->arrived_at != 0 ? t->arrived_at != here : strcmp(t->home, me->options.advertise) != 0;
+    const uint64_t here = place_of(me);
+    const bool arrives = t->arrived_at != here;
     if (arrives) /* the others may know the former number, and the log may have been truncated since */
         t->own.arrived = MAX(last, t->own.arrived);
     t->arrived_at = here;
@@ -484,6 +488,7 @@ struct copies *copies_new(struct member *me)
     c->member = me;
     c->file = members_file_new(me, "raft.copies", written);
     c->table.own.run = random_id();
+    c->table.arrived_at = place_of(me);
     return c;
 }
 

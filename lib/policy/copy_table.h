@@ -47,9 +47,8 @@ enum {
 };
 
 struct copy_table {
-    struct incarnation own; /* only `arrived`, `decided_ms` and `code` are stored */
-    uint64_t
-        arrived_at; /* the hash of the address to which `own.arrived` belongs; 0 means `home` */
+    struct incarnation own;             /* only `arrived`, `decided_ms` and `code` are stored */
+    uint64_t arrived_at;                /* the hash of the address to which `own.arrived` belongs */
     char home[LIMIT_URL_BYTES + 1];     /* where this node has last been known as the member */
     char original[LIMIT_URL_BYTES + 1]; /* if this node is a copy: where the member is */
     struct copy_record records[COPY_RECORDS];
