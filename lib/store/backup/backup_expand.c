@@ -10,6 +10,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "lib/base/durable_file.h"
 #include "lib/base/mem.h"
 #include "lib/store/backup/backup.h"
 #include "lib/store/sqlite/tree_writer.h"
@@ -200,7 +201,9 @@ static int replace(const char *path, const char *spare, struct err *err)
     char sums[PATH_MAX + sizeof(SUM_LIST_SUFFIX)];
     snprintf(sums, sizeof(sums), "%s" SUM_LIST_SUFFIX, path);
     (void)unlink(sums);
-    return rename(spare, path) == 0 ? 0 : err_errno(err, ERR_IO, errno, "%s: cannot rename", spare);
+    return durable_rename(AT_FDCWD, spare, path, true)
+               ? 0
+               : err_errno(err, ERR_IO, errno, "%s: cannot rename", spare);
 }
 
 int backup_expand(const char *path, const char *spare, struct backup_facts *facts, struct err *err)
