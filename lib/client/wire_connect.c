@@ -138,9 +138,11 @@ bool dial_look_up(struct dial *d)
     bool is_late = false;
     if (uses_resolver(d)) {
         names_copy(name_of(d->host), name->known, sizeof(name->known));
+        const uint64_t left_us = d->deadline_us - MIN(d->deadline_us, clock_now_us());
         /* The former address of a name may still serve, for another cluster, so an old answer is only the last resort. */
         if (names_look_up(name_of(d->host), name->known[0] ? REFRESH_US : 0))
-            is_late = await_lookup(d, name->known[0] ? LOOKUP_PATIENCE_US : d->deadline_us);
+            is_late = await_lookup(d, name->known[0] ? MIN(LOOKUP_PATIENCE_US, left_us / 2)
+                                                     : d->deadline_us);
         names_copy(name_of(d->host), name->known, sizeof(name->known));
     } else if (!name->is_pinned) {
         snprintf(name->known, sizeof(name->known), "%s", fixed_addresses(d->host));
