@@ -56,8 +56,7 @@ static uint64_t layout_of(const struct copy_table *t)
 {
     uint64_t sum = hash64(t->home, strlen(t->home), 0);
     for (const struct copy_record *r = t->records; r < t->records + COPY_RECORDS; r++)
-        sum +=
-            hash64(r->url, strlen(r->url), r->id + r->kind + r->decided_ms) + (r->committed != 0);
+        sum += hash64(r->url, strlen(r->url), r->id + r->kind + r->decided_ms) + r->moves;
     return sum;
 }
 
@@ -415,15 +414,17 @@ void copies_start(struct member *me)
     t->own.run = run;
     const uint64_t here = place_of(me);
     const bool arrives = t->arrived_at != here;
-    if (arrives) /* the others may know the former number, and the log may have been truncated since */
-        t->own.arrived = MAX(last, t->own.arrived);
-    t->arrived_at = here;
     if (!t->home[0])
         snprintf(t->home, sizeof(t->home), "%s", logged ? logged->url : me->options.advertise);
+    if (arrives) {
+        t->own.arrived = last;
+        t->own.moves += t->arrived_at != 0 || strcmp(t->home, me->options.advertise) != 0;
+    }
+    t->arrived_at = here;
     take_decision(c, last);
     c->moved = strcmp(t->home, me->options.advertise) != 0;
     c->seeks_itself = m->configuration.count > 1;
-    if (arrives && c->moved)
+    if (arrives && t->own.moves > 0)
         store(c, true);
     c->doubts = c->moved && !may_vote(c);
     if (c->moved || t->own.code != 0)

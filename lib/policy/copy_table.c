@@ -22,8 +22,8 @@ static bool read_numbers(const char **text, size_t count, uint64_t *const number
 
 const char *incarnation_encode(const struct incarnation *i, char out[INCARNATION_BYTES])
 {
-    const uint64_t numbers[] = {i->run,        i->arrived, i->committed,
-                                i->decided_ms, i->code,    i->election_timeout_ms};
+    const uint64_t numbers[] = {
+        i->run, i->arrived, i->committed, i->decided_ms, i->code, i->election_timeout_ms, i->moves};
     static_assert(sizeof(numbers) == sizeof(*i));
     for (size_t n = 0; n < sizeof(numbers) / sizeof(numbers[0]); n++) {
         hex64(numbers[n], out + n * HEX64_BYTES);
@@ -36,9 +36,9 @@ const char *incarnation_encode(const struct incarnation *i, char out[INCARNATION
 struct incarnation incarnation_decode(const char *text)
 {
     struct incarnation i;
-    uint64_t *const numbers[] = {&i.run,        &i.arrived, &i.committed,
-                                 &i.decided_ms, &i.code,    &i.election_timeout_ms};
-    return text && read_numbers(&text, 6, numbers) ? i : (struct incarnation){};
+    uint64_t *const numbers[] = {
+        &i.run, &i.arrived, &i.committed, &i.decided_ms, &i.code, &i.election_timeout_ms, &i.moves};
+    return text && read_numbers(&text, 7, numbers) ? i : (struct incarnation){};
 }
 
 /* ---- the rules ---- */
@@ -53,11 +53,12 @@ static bool is_owner(const struct copy_record *r, raft_id id)
     return r->kind == COPY_OWNER && r->id == id;
 }
 
-/* A member that moves takes all its entries along. */
+/* A member that moves takes all its entries along, and counts that move. */
 static bool is_outdated(const struct copy_record *owner, const char *url,
                         const struct incarnation *i)
 {
-    return i->run != 0 && strcmp(owner->url, url) != 0 && i->arrived < owner->committed;
+    return i->run != 0 && strcmp(owner->url, url) != 0 &&
+           (i->arrived < owner->committed || (owner->moves > 0 && i->moves <= owner->moves));
 }
 
 bool copy_table_excludes(const struct copy_table *t, raft_id id, const char *url,
@@ -101,10 +102,13 @@ void copy_table_note_owner(struct copy_table *t, raft_id id, const char *url,
             r->decided_ms = MAX(r->decided_ms, i->decided_ms);
     }
     owner = owner ? owner : record_new(t);
+    const bool counts =
+        i->committed > 0 || (owner->moves == i->moves && strcmp(owner->url, url) == 0);
     *owner = (struct copy_record){.kind = COPY_OWNER,
                                   .id = id,
                                   .committed = i->committed,
-                                  .arrived = i->arrived,
+                                  .named_moves = i->moves,
+                                  .moves = counts ? i->moves : 0,
                                   .decided_ms = i->decided_ms};
     snprintf(owner->url, sizeof(owner->url), "%s", url);
 }
@@ -112,8 +116,8 @@ void copy_table_note_owner(struct copy_table *t, raft_id id, const char *url,
 void copy_table_note_logged(struct copy_table *t, raft_id id, const char *url)
 {
     for (auto r = t->records; r < t->records + COPY_RECORDS; r++)
-        if (is_owner(r, id) && r->committed == 0 && strcmp(r->url, url) == 0)
-            r->committed = r->arrived;
+        if (is_owner(r, id) && strcmp(r->url, url) == 0)
+            r->moves = MAX(r->moves, r->named_moves);
 }
 
 struct copy_record *copy_table_note_copy(struct copy_table *t, raft_id id, const char *url,
@@ -148,16 +152,18 @@ void copy_table_keep_members(struct copy_table *t, const struct raft_configurati
 /* ---- the text: lines of four numbers and a URL, and then a checksum ---- */
 
 /* The first two lines describe the node itself, and hold the cluster's id in place of a kind. */
-static void append_line(struct buf *out, uint64_t kind, raft_id id, uint64_t index, uint64_t last,
+static void append_line(struct buf *out, uint64_t kind, const struct copy_record *r,
                         const char *url)
 {
-    buf_printf(out, "%016" PRIx64 " %016" PRIx64 " %016" PRIx64 " %016" PRIx64 " %s\n", kind, id,
-               index, last, url);
+    buf_printf(out,
+               "%016" PRIx64 " %016" PRIx64 " %016" PRIx64 " %016" PRIx64 " %016" PRIx64 " %s\n",
+               kind, r->id, r->committed, r->decided_ms, r->moves, url);
 }
 
 static bool read_line(const char **text, uint64_t *kind, struct copy_record *r)
 {
-    if (!read_numbers(text, 4, (uint64_t *const[]){kind, &r->id, &r->committed, &r->decided_ms}))
+    if (!read_numbers(text, 5,
+                      (uint64_t *const[]){kind, &r->id, &r->committed, &r->decided_ms, &r->moves}))
         return false;
     const char *end = strchr(*text, '\n');
     if (!end)
@@ -170,11 +176,17 @@ static bool read_line(const char **text, uint64_t *kind, struct copy_record *r)
 void copy_table_encode(const struct copy_table *t, struct digest cluster, raft_id self,
                        struct buf *out)
 {
-    append_line(out, cluster.hi, self, t->own.arrived, t->own.decided_ms, t->home);
-    append_line(out, cluster.lo, self, t->arrived_at, t->own.code, t->original);
+    const struct copy_record home = {.id = self,
+                                     .committed = t->own.arrived,
+                                     .moves = t->own.moves,
+                                     .decided_ms = t->own.decided_ms};
+    const struct copy_record original = {
+        .id = self, .committed = t->arrived_at, .decided_ms = t->own.code};
+    append_line(out, cluster.hi, &home, t->home);
+    append_line(out, cluster.lo, &original, t->original);
     for (auto r = t->records; r < t->records + COPY_RECORDS; r++)
         if (r->kind == COPY_OWNER || r->kind == COPY_BARRED)
-            append_line(out, r->kind, r->id, r->committed, r->decided_ms, r->url);
+            append_line(out, r->kind, r, r->url);
     buf_printf(out, "%016" PRIx64 "\n", hash64(out->data, out->len, 0));
 }
 
@@ -196,8 +208,10 @@ void copy_table_decode(const char *text, struct digest cluster, raft_id self, st
         !read_line(&text, &named.lo, &original) || named.hi != cluster.hi ||
         named.lo != cluster.lo || home.id != self)
         return;
-    t->own = (struct incarnation){
-        .arrived = home.committed, .decided_ms = home.decided_ms, .code = original.decided_ms};
+    t->own = (struct incarnation){.arrived = home.committed,
+                                  .decided_ms = home.decided_ms,
+                                  .code = original.decided_ms,
+                                  .moves = home.moves};
     t->arrived_at = original.committed;
     memcpy(t->home, home.url, sizeof(t->home));
     memcpy(t->original, original.url, sizeof(t->original));

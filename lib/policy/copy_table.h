@@ -18,9 +18,10 @@ struct incarnation {
     uint64_t decided_ms;  /* when an operator last let this directory take the member over */
     uint64_t code; /* not 0 if the node knows that it is a copy; an operator's decision names it */
     uint64_t election_timeout_ms;
+    uint64_t moves; /* how often its directory has started at another address than before */
 };
 
-enum { INCARNATION_BYTES = 6 * HEX64_BYTES };
+enum { INCARNATION_BYTES = 7 * HEX64_BYTES };
 const char *incarnation_encode(const struct incarnation *i, char out[INCARNATION_BYTES]);
 struct incarnation incarnation_decode(const char *text); /* zeros if it is NULL or malformed */
 
@@ -36,19 +37,20 @@ struct copy_record {
     raft_id id;
     char url[LIMIT_URL_BYTES + 1]; /* the one that the node advertises */
     raft_index committed;          /* of an owner */
-    raft_index arrived;            /* likewise; it is not stored */
+    /* An owner's moves: those that it has last named, which are not stored, and those that can count in elections. */
+    uint64_t named_moves, moves;
     uint64_t decided_ms;
     uint64_t heard_us; /* when a copy last made its claim; it is not stored */
 };
 
 enum {
     COPY_RECORDS = 4 * RAFT_MEMBERS_MAX,
-    COPY_TABLE_BYTES = (COPY_RECORDS + 4) * (LIMIT_URL_BYTES + 5 * HEX64_BYTES),
+    COPY_TABLE_BYTES = (COPY_RECORDS + 4) * (LIMIT_URL_BYTES + 6 * HEX64_BYTES),
 };
 
 struct copy_table {
-    struct incarnation own;             /* only `arrived`, `decided_ms` and `code` are stored */
-    uint64_t arrived_at;                /* the hash of the address to which `own.arrived` belongs */
+    struct incarnation own; /* only `arrived`, `decided_ms`, `code` and `moves` are stored */
+    uint64_t arrived_at;    /* the hash of the address to which `own.arrived` belongs */
     char home[LIMIT_URL_BYTES + 1];     /* where this node has last been known as the member */
     char original[LIMIT_URL_BYTES + 1]; /* if this node is a copy: where the member is */
     struct copy_record records[COPY_RECORDS];

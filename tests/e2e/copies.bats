@@ -194,12 +194,12 @@ start_older_copy_in_outage() { # [FLAG…]
 @test "a member that has logged a move refuses the former directory" {
     start_cluster 3
     put node1 key x
-    wait_until "$E2E_WAIT_SECONDS" test -s "$(data_dir_of node3)/raft.copies"
     stop_node node3
+    rm -f "$(data_dir_of node3)/raft.copies" # as in a directory of 0.5.0
     prepare_node moved
     cp -aT "$(data_dir_of node3)" "$(data_dir_of moved)"
     start_node moved --node-id node3
-    wait_until "$E2E_WAIT_SECONDS" grep -qsE "0[0-9a-f]*[1-9a-f]0* 0+ $(url_of moved)" "$(data_dir_of node2)/raft.copies"
+    wait_until "$E2E_WAIT_SECONDS" grep -qsE "01 $(url_of moved)" "$(data_dir_of node2)/raft.copies"
     kill_node node2
     kill_node node1
     kill_node moved
