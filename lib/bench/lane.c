@@ -10,6 +10,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/net/url.h"
@@ -90,9 +91,9 @@ static void watch(const struct lane *l, struct lane_connection *c, uint32_t even
     c->events = events;
 }
 
-static void limit_silence(const struct lane_connection *c, uint32_t ms)
+static void limit_silence(int fd, uint32_t ms)
 {
-    setsockopt(c->fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &ms, sizeof(ms));
+    setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &ms, sizeof(ms));
 }
 
 static void disconnect(struct lane *l, struct lane_connection *c)
@@ -105,12 +106,18 @@ static void disconnect(struct lane *l, struct lane_connection *c)
     l->open--;
 }
 
-/* A failure of connect() is reported by the epoll, as one that comes later is. */
 static struct lane_connection *connect_to(struct lane *l, struct lane_node *n)
 {
+    ASSERT(n->address);
     const int fd = socket(n->address->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd < 0)
         return nullptr;
+    setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
+    limit_silence(fd, l->connect_ms);
+    if (connect(fd, n->address->ai_addr, n->address->ai_addrlen) != 0 && errno != EINPROGRESS) {
+        close(fd);
+        return nullptr;
+    }
     struct lane_connection *c = TAILQ_FIRST(&l->unused);
     if (c) {
         TAILQ_REMOVE(&l->unused, c, link);
@@ -122,9 +129,6 @@ static struct lane_connection *connect_to(struct lane *l, struct lane_node *n)
     }
     *c = (struct lane_connection){.fd = fd, .place = c->place, .connects = true, .node = n};
     l->open++;
-    setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
-    limit_silence(c, l->connect_ms);
-    (void)connect(fd, n->address->ai_addr, n->address->ai_addrlen);
     watch(l, c, EPOLLOUT);
     return c;
 }
@@ -210,7 +214,7 @@ static void connected(struct lane *l, struct lane_connection *c, bool succeeded)
         return;
     }
     c->connects = false;
-    limit_silence(c, 0);
+    limit_silence(c->fd, 0);
     write_request(l, c->call);
 }
 
