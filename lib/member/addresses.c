@@ -74,6 +74,9 @@ static void take_answer(struct member *me, const struct discovery_question *q,
             return;
         }
         answer = &heard;
+        copy_table_learn_moves(copies_table(me), http_result_header(result, INCARNATION_HEADER),
+                               replica_membership(me->replica));
+        copies_members_changed(me);
         peer_urls_heard(me, &h, result);
         heal_replacements_told(me, http_result_header(result, REPLACEMENTS_HEADER));
         if (url_is_tls(q->url))

@@ -23,8 +23,7 @@ struct copies *copies_new(struct member *me);
 /* Reads the record of a member that has a cluster. If the node is then held, it calls member_resume() when it may. */
 void copies_start(struct member *me);
 void copies_poll(struct member *me, uint64_t now_us);
-void copies_members_changed(
-    struct member *me); /* stores at once what a move in the log has changed */
+void copies_members_changed(struct member *me); /* stores at once what a move has changed */
 void copies_leave(struct copies *c);
 void copies_close(struct copies *c);
 void copies_free(struct copies *c);

@@ -319,11 +319,13 @@ void reply_hello(struct member *me, struct http_request *r, const struct http_he
 {
     struct hello h;
     struct buf body, etcd_urls;
-    char terms[TERM_HISTORY_BYTES], incarnation[INCARNATION_BYTES];
+    char terms[TERM_HISTORY_BYTES], incarnation[COPY_MOVES_BYTES];
     struct reply reply = {.status = 200, .body = &body};
     if (extra)
         reply.extra[reply.extra_count++] = *extra;
-    reply_header(&reply, INCARNATION_HEADER, copies_incarnation(me, incarnation));
+    copies_incarnation(me, incarnation);
+    copy_table_append_moves(copies_table(me), incarnation);
+    reply_header(&reply, INCARNATION_HEADER, incarnation);
     upgrade_hello_headers(me, &reply);
     tls_required_hello_header(me, &reply);
     etcd_urls_hello_header(me, &reply, &etcd_urls);

@@ -149,6 +149,48 @@ void copy_table_keep_members(struct copy_table *t, const struct raft_configurati
             *r = (struct copy_record){};
 }
 
+/* ---- telling others ---- */
+
+static uint64_t url_hash(const char *url)
+{
+    return hash64(url, strlen(url), 0);
+}
+
+void copy_table_append_moves(const struct copy_table *t, char incarnation[COPY_MOVES_BYTES])
+{
+    size_t len = INCARNATION_BYTES - 1;
+    for (auto r = t->records; r < t->records + COPY_RECORDS && len + 1 < COPY_MOVES_BYTES; r++)
+        if (r->kind == COPY_OWNER && r->moves > 0)
+            len += (size_t)snprintf(incarnation + len, COPY_MOVES_BYTES - len,
+                                    ",%016" PRIx64 ",%016" PRIx64 ",%016" PRIx64, r->id, r->moves,
+                                    url_hash(r->url));
+}
+
+/* An operator's decision may have gone back to a directory with fewer moves. */
+static bool knows_better(const struct copy_table *t, raft_id id, uint64_t moves)
+{
+    for (auto r = t->records; r < t->records + COPY_RECORDS; r++)
+        if (is_owner(r, id))
+            return MAX(r->moves, r->named_moves) >= moves || r->decided_ms != 0;
+    return moves == 0;
+}
+
+void copy_table_learn_moves(struct copy_table *t, const char *incarnation,
+                            const struct membership *logged)
+{
+    uint64_t id, moves, place;
+    if (!incarnation || strlen(incarnation) < INCARNATION_BYTES)
+        return;
+    for (const char *rest = incarnation + INCARNATION_BYTES;
+         read_numbers(&rest, 3, (uint64_t *const[]){&id, &moves, &place});) {
+        const struct member_address *a = membership_by_id(logged, id);
+        if (!a || url_hash(a->url) != place || knows_better(t, id, moves))
+            continue;
+        copy_table_note_owner(t, id, a->url, &(struct incarnation){.moves = moves});
+        copy_table_note_logged(t, id, a->url);
+    }
+}
+
 /* ---- the text: lines of four numbers and a URL, and then a checksum ---- */
 
 /* The first two lines describe the node itself, and hold the cluster's id in place of a kind. */

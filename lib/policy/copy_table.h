@@ -71,6 +71,13 @@ struct copy_record *copy_table_note_copy(struct copy_table *t, raft_id id, const
 bool copy_record_is_live(const struct copy_record *r, uint64_t now_us);
 void copy_table_keep_members(struct copy_table *t, const struct raft_configuration *c);
 
+/* The answer to a hello continues its incarnation with the moves that count, for members that do not reach the new addresses. */
+enum { COPY_MOVES_BYTES = INCARNATION_BYTES + RAFT_MEMBERS_MAX * 3 * HEX64_BYTES };
+void copy_table_append_moves(const struct copy_table *t, char incarnation[COPY_MOVES_BYTES]);
+/* Takes over those that have led to the addresses in `logged`. The text may be NULL. */
+void copy_table_learn_moves(struct copy_table *t, const char *incarnation,
+                            const struct membership *logged);
+
 /* The text names its member and has a checksum. Decoding any other gives an empty table. */
 void copy_table_encode(const struct copy_table *t, struct digest cluster, raft_id self,
                        struct buf *out);

@@ -155,6 +155,13 @@ static void note_copy(struct discovery *d, raft_id id, const char *url, const st
     r->heard_us = now_us;
 }
 
+static void ask_all_again(struct discovery *d)
+{
+    for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++)
+        d->whereabouts[i].seen_us = 0;
+    d->poll_due = true;
+}
+
 void discovery_membership(struct discovery *d, const struct membership *m)
 {
     copy_table_keep_members(d->options.copies, &m->configuration);
@@ -165,6 +172,8 @@ void discovery_membership(struct discovery *d, const struct membership *m)
         copy_table_note_logged(d->options.copies, a->id, a->url);
         d->poll_due |= !w->logged[0];         /* a new member may soon campaign */
         if (strcmp(w->logged, a->url) != 0) { /* a new entry supersedes what was found before */
+            if (w->logged[0])                 /* the others may know more of the move */
+                ask_all_again(d);
             /* An operator announces a move before the member makes it. */
             if (!d->options.log_fixed || membership_unclaimed(a))
                 w->today.url[0] = '\0';

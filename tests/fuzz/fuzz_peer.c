@@ -189,6 +189,10 @@ static void fuzz_incarnation(struct slice value)
     const struct incarnation i = incarnation_decode(text);
     const struct incarnation again = incarnation_decode(incarnation_encode(&i, encoded));
     FUZZ_CHECK(memcmp(&i, &again, sizeof(i)) == 0);
+    static struct copy_table table;
+    static const struct membership members = {{.count = 1, .members = {{.id = 1}}},
+                                              {{.id = 1, .url = "http://a:1"}}};
+    copy_table_learn_moves(&table, text, &members);
     mem_free(text);
 }
 

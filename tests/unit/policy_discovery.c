@@ -144,7 +144,31 @@ static void table_outlasts_a_restart(void)
     buf_release(&text);
 }
 
+static void a_move_is_learned_from_others(void)
+{
+    static struct copy_table leader, t;
+    static struct membership log = {{.count = 1, .members = {{.id = 2}}},
+                                    {{.id = 2, .url = "http://a"}}};
+    const struct incarnation former = {.run = 7, .arrived = 50};
+    char text[COPY_MOVES_BYTES];
+    copy_table_note_owner(&leader, 2, "http://b", &(struct incarnation){.run = 8, .moves = 1});
+    copy_table_note_logged(&leader, 2, "http://b");
+    incarnation_encode(&former, text);
+    copy_table_append_moves(&leader, text);
+    CHECK_EQ(incarnation_decode(text).arrived, 50);
+    copy_table_learn_moves(&t, text, &log);
+    CHECK(!copy_table_excludes(&t, 2, "http://a", &former, "http://a"));
+    log.addresses[0] = (struct member_address){.id = 2, .url = "http://b"};
+    copy_table_learn_moves(&t, text, &log);
+    CHECK(copy_table_excludes(&t, 2, "http://a", &former, "http://b"));
+    CHECK(copy_table_excludes(&t, 2, "http://c", &(struct incarnation){9, .moves = 1}, "http://b"));
+    CHECK(
+        !copy_table_excludes(&t, 2, "http://a", &(struct incarnation){9, .moves = 2}, "http://b"));
+}
+
 static const struct test_case cases[] = {
+    {"a member that does not reach a new address learns of the move",
+     a_move_is_learned_from_others},
     {"of two nodes with one id, only that at the known address is heard by Raft",
      only_the_owner_is_heard},
     {"the table of copies is read back, unless it is damaged or another member's",
