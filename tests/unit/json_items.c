@@ -107,7 +107,7 @@ static void test_page_and_dump_line(void)
 {
     struct api_page page;
     struct reply_events state;
-    struct reply_item item;
+    struct reply_item item = {};
     must(
         api_page_decode(json("{'items':[{'key':'a','version':2,'writes':3}],'next':'c','index':8}"),
                         &page, &err) == 0);

@@ -457,7 +457,8 @@ static void doubted_vote_needs_all_voters(void)
             for (raft_id from = 2; from <= 3; from++) {
                 case_row("%d is doubted, state %d, reply of %d", (int)doubted, state, (int)from);
                 CHECK_EQ(raft_state(cluster_core(c, 1)), state);
-                auto type = state == RAFT_CANDIDATE ? RAFT_VOTE_REPLY : RAFT_PRE_VOTE_REPLY;
+                const enum raft_message_type type =
+                    state == RAFT_CANDIDATE ? RAFT_VOTE_REPLY : RAFT_PRE_VOTE_REPLY;
                 cluster_feed(c, 1,
                              (struct raft_message){.type = type,
                                                    .from = from,

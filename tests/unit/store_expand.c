@@ -227,7 +227,8 @@ int main(void)
     snprintf(spare, sizeof(spare), "%s/spare", store_scratch());
     test_trees(false);
     test_trees(true);
-    for (uint8_t format = STATE_FORMAT_5; format <= STATE_FORMAT_7; format++) {
+    for (unsigned number = STATE_FORMAT_5; number <= STATE_FORMAT_7; number++) {
+        const uint8_t format = (uint8_t)number;
         const struct image image = make_backup(format);
         test_backup(image, format);
         if (format == STATE_FORMAT_7) {
