@@ -50,7 +50,7 @@ founders() { # NAME…: prints their --cluster list
     list=$(founders node1 node2 node3)
     for name in node1 node2 node3; do start_node $name --cluster "$list" --election-timeout 1s; done
     # The leader waits for the hello of a founder that has fallen silent.
-    for name in node1 node2 node3; do await grep -qs 'cluster formed' "$(log_of $name)"; done
+    for name in node1 node2 node3; do await grep -qsE 'cluster (formed|entered)' "$(log_of $name)"; done
     pause_node node3
     is_led() { ask node1 /node | jq -e .leader >/dev/null; }
     await is_led
@@ -64,7 +64,7 @@ founders() { # NAME…: prints their --cluster list
     local list name
     list=$(founders node1 node2 node3)
     for name in node1 node2 node3; do start_node $name --cluster "$list" --election-timeout 2s; done
-    for name in node1 node2 node3; do await grep -qs 'cluster formed' "$(log_of $name)"; done
+    for name in node1 node2 node3; do await grep -qsE 'cluster (formed|entered)' "$(log_of $name)"; done
     for name in node1 node2 node3; do kill_node $name; done
     for name in node1 node2 node3; do restart_node $name; done
     wait_ready
