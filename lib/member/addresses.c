@@ -74,9 +74,6 @@ static void take_answer(struct member *me, const struct discovery_question *q,
             return;
         }
         answer = &heard;
-        copy_table_learn_moves(copies_table(me), http_result_header(result, INCARNATION_HEADER),
-                               replica_membership(me->replica));
-        copies_members_changed(me);
         peer_urls_heard(me, &h, result);
         heal_replacements_told(me, http_result_header(result, REPLACEMENTS_HEADER));
         if (url_is_tls(q->url))
@@ -86,6 +83,7 @@ static void take_answer(struct member *me, const struct discovery_question *q,
     if (discovery_misdirected(&me->discovery, q, answer))
         http_result_misdirected(result);
     discovery_answered(&me->discovery, q, answer, clock_now_us());
+    copies_members_changed(me);
 }
 
 static void answered(void *argument, const struct http_result *result)
@@ -234,7 +232,7 @@ void addresses_start(struct member *me)
     for (uint32_t i = 0; i < me->options.join_count; i++)
         o.seeds[o.seed_count++] = me->options.join[i];
     discovery_init(&me->discovery, &o, &io, me->replica);
-    peer_transport_set_run(me->transport, o.copies->own.run);
+    peer_transport_set_run(me->transport, incarnation_token(&o.copies->own));
 }
 
 const struct member_address *member_address_of(const struct member *me, raft_id id)
@@ -280,6 +278,7 @@ void addresses_greet_members(struct member *me)
 void addresses_state(struct member *me)
 {
     discovery_state_changed(&me->discovery);
+    copies_members_changed(me);
 }
 
 void addresses_poll(struct member *me, uint64_t now_us)

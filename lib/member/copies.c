@@ -41,6 +41,7 @@ struct copies {
     unsigned asked;    /* hellos in flight */
     uint64_t ask_due_us, store_due_us;
     uint64_t stored_layout; /* see layout_of */
+    uint64_t stored_moves;  /* the hash of the counted moves in the file */
     char why[2 * LIMIT_URL_BYTES + 400];
 };
 
@@ -54,7 +55,7 @@ struct question {
 /* Returns a hash of what must be stored at once, which is all but the further progress of the members. */
 static uint64_t layout_of(const struct copy_table *t)
 {
-    uint64_t sum = hash64(t->home, strlen(t->home), 0);
+    uint64_t sum = hash64(t->home, strlen(t->home), t->own.moves);
     for (const struct copy_record *r = t->records; r < t->records + COPY_RECORDS; r++)
         sum += hash64(r->url, strlen(r->url), r->id + r->kind + r->decided_ms) + r->moves;
     return sum;
@@ -91,6 +92,39 @@ static void store_if_due(struct copies *c, uint64_t now_us)
     c->store_due_us = now_us + store_us;
     c->stores_home = strcmp(c->table.home, c->member->options.advertise) == 0;
     store(c, false);
+}
+
+/* ---- moves that count ---- */
+
+/* A node that is about to follow, to vote or to ask for either must remember the moves. Returns whether the file has them. */
+static bool store_moves(struct copies *c)
+{
+    const uint64_t moves = incarnation_moves_hash(&c->table.own);
+    if (moves == c->stored_moves)
+        return true;
+    peer_transport_set_run(c->member->transport, incarnation_token(&c->table.own));
+    if (store(c, true))
+        c->stored_moves = moves;
+    return moves == c->stored_moves;
+}
+
+/* A moved node follows a leader whether or not the log has its move. */
+static void count_moves(struct copies *c)
+{
+    const struct raft_configuration *members =
+        raft_configuration_latest(replica_raft(c->member->replica));
+    for (uint32_t i = 0; i < members->count; i++)
+        copy_table_count_move(&c->table, members->members[i].id, nullptr);
+}
+
+static void review_moves(struct copies *c)
+{
+    const enum raft_state state = raft_state(replica_raft(c->member->replica));
+    if (state == RAFT_CANDIDATE || state == RAFT_LEADER) {
+        count_moves(c);
+        copy_table_count_own_move(&c->table, c->member->id);
+    }
+    store_moves(c);
 }
 
 /* ---- this node is a copy ---- */
@@ -218,26 +252,17 @@ static bool may_follow(struct copies *c, const struct raft_message *m, uint64_t 
     return true;
 }
 
-/* A moved node follows at once after an election, which may be before this member's log has the move. */
-static void prepare_vote(struct copies *c, raft_term term)
-{
-    struct member_address members[RAFT_MEMBERS_MAX];
-    const uint32_t count = addresses_list(c->member, members);
-    const uint64_t layout = layout_of(&c->table);
-    c->vote_term = term;
-    for (uint32_t i = 0; i < count; i++)
-        copy_table_note_logged(&c->table, members[i].id, members[i].url);
-    if (layout_of(&c->table) != layout)
-        store(c, true);
-}
-
 /* A candidate of 0.5.0 would count the vote in full. */
 bool copies_bar(struct member *me, const struct raft_message *m, const char *run)
 {
     const uint64_t now_us = clock_now_us();
     review_doubt(me->copies, now_us);
-    if (m->type == RAFT_VOTE)
-        prepare_vote(me->copies, m->term);
+    if (m->type == RAFT_VOTE) {
+        me->copies->vote_term = m->term;
+        count_moves(me->copies);
+    }
+    if (!store_moves(me->copies))
+        return true;
     if (!me->copies->doubts || m->type == RAFT_RELAY || m->type == RAFT_READ_INDEX)
         return false;
     return m->type == RAFT_PRE_VOTE || m->type == RAFT_VOTE ? !run
@@ -334,8 +359,10 @@ static void follow_replica(struct copies *c, uint64_t now_us)
 
 void copies_members_changed(struct member *me)
 {
-    if (!member_stopping(me) && !me->failed &&
-        layout_of(&me->copies->table) != me->copies->stored_layout)
+    if (member_stopping(me) || me->failed || !me->replica)
+        return;
+    review_moves(me->copies);
+    if (layout_of(&me->copies->table) != me->copies->stored_layout)
         store_if_due(me->copies, clock_now_us());
 }
 
@@ -353,11 +380,6 @@ void copies_poll(struct member *me, uint64_t now_us)
 }
 
 /* ---- the start ---- */
-
-static uint64_t place_of(const struct member *me)
-{
-    return hash64(me->options.advertise, strlen(me->options.advertise), 0);
-}
 
 static void take_decision(struct copies *c, raft_index last)
 {
@@ -412,7 +434,8 @@ void copies_start(struct member *me)
     else
         logged = nullptr;
     t->own.run = run;
-    const uint64_t here = place_of(me);
+    c->stored_moves = incarnation_moves_hash(&t->own);
+    const uint64_t here = copy_place(me->options.advertise);
     const bool arrives = t->arrived_at != here;
     if (!t->home[0])
         snprintf(t->home, sizeof(t->home), "%s", logged ? logged->url : me->options.advertise);
@@ -489,7 +512,7 @@ struct copies *copies_new(struct member *me)
     c->member = me;
     c->file = members_file_new(me, "raft.copies", written);
     c->table.own.run = random_id();
-    c->table.arrived_at = place_of(me);
+    c->table.arrived_at = copy_place(me->options.advertise);
     return c;
 }
 

@@ -31,7 +31,7 @@ void copies_free(struct copies *c);
 bool copies_hold(const struct member *me);
 /* Returns whether the node has no leader, and may be an older copy. copies_why_held() then says so. */
 bool copies_doubt(struct member *me);
-/* Returns whether a node in doubt must refuse this request. `run` is NULL if the sender runs release 0.5.0. */
+/* Returns whether this node must refuse the request, since it is in doubt or cannot store a move. `run` is NULL if the sender runs release 0.5.0. */
 bool copies_bar(struct member *me, const struct raft_message *m, const char *run);
 struct copy_table *copies_table(const struct member *me);
 const char *copies_incarnation(const struct member *me, char out[INCARNATION_BYTES]);

@@ -170,8 +170,9 @@ static bool verify(struct member *me, struct http_request *r, const struct peer_
         return false;
     }
     if (copies_bar(me, &m->message, http_request_header(r, PEER_RUN_HEADER, nullptr))) {
-        refuse(me, r, ERR_NO_LEADER, 0,
-               "this node has a new address, and waits for the other voters");
+        refuse(
+            me, r, ERR_NO_LEADER, 0,
+            "this node has a new address and waits for the other voters, or cannot store a move");
         return false;
     }
     const enum dropin_sender sender = dropin_judge_sender(me, &m->message);
@@ -319,13 +320,11 @@ void reply_hello(struct member *me, struct http_request *r, const struct http_he
 {
     struct hello h;
     struct buf body, etcd_urls;
-    char terms[TERM_HISTORY_BYTES], incarnation[COPY_MOVES_BYTES];
+    char terms[TERM_HISTORY_BYTES], incarnation[INCARNATION_BYTES];
     struct reply reply = {.status = 200, .body = &body};
     if (extra)
         reply.extra[reply.extra_count++] = *extra;
-    copies_incarnation(me, incarnation);
-    copy_table_append_moves(copies_table(me), incarnation);
-    reply_header(&reply, INCARNATION_HEADER, incarnation);
+    reply_header(&reply, INCARNATION_HEADER, copies_incarnation(me, incarnation));
     upgrade_hello_headers(me, &reply);
     tls_required_hello_header(me, &reply);
     etcd_urls_hello_header(me, &reply, &etcd_urls);

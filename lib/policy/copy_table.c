@@ -20,25 +20,128 @@ static bool read_numbers(const char **text, size_t count, uint64_t *const number
     return true;
 }
 
+/* Writes a comma before each number. `out` has space for all moves. */
+static const char *moves_encode(const struct move moves[], char *out)
+{
+    char *end = out;
+    *end = '\0';
+    for (auto m = moves; m < moves + RAFT_MEMBERS_MAX; m++)
+        if (m->id != 0)
+            end += snprintf(end, 4 * HEX64_BYTES + 1,
+                            ",%016" PRIx64 ",%016" PRIx64 ",%016" PRIx64 ",%016" PRIx64, m->id,
+                            m->decided_ms, m->moves, m->place);
+    return out;
+}
+
+static void moves_decode(const char *text, struct move moves[])
+{
+    struct move m;
+    uint64_t *const numbers[] = {&m.id, &m.decided_ms, &m.moves, &m.place};
+    for (size_t n = 0; n < RAFT_MEMBERS_MAX && read_numbers(&text, 4, numbers) && m.id != 0; n++)
+        moves[n] = m;
+}
+
 const char *incarnation_encode(const struct incarnation *i, char out[INCARNATION_BYTES])
 {
     const uint64_t numbers[] = {
         i->run, i->arrived, i->committed, i->decided_ms, i->code, i->election_timeout_ms, i->moves};
-    static_assert(sizeof(numbers) == sizeof(*i));
-    for (size_t n = 0; n < sizeof(numbers) / sizeof(numbers[0]); n++) {
-        hex64(numbers[n], out + n * HEX64_BYTES);
-        out[(n + 1) * HEX64_BYTES - 1] = ',';
+    static_assert(sizeof(numbers) + sizeof(i->counted) == sizeof(*i));
+    char *end = out;
+    for (size_t n = 0; n < sizeof(numbers) / sizeof(numbers[0]); n++, end += HEX64_BYTES) {
+        hex64(numbers[n], end);
+        end[HEX64_BYTES - 1] = ',';
     }
-    out[INCARNATION_BYTES - 1] = '\0';
+    moves_encode(i->counted, end - 1);
     return out;
 }
 
 struct incarnation incarnation_decode(const char *text)
 {
-    struct incarnation i;
+    struct incarnation i = {};
     uint64_t *const numbers[] = {
         &i.run, &i.arrived, &i.committed, &i.decided_ms, &i.code, &i.election_timeout_ms, &i.moves};
-    return text && read_numbers(&text, 7, numbers) ? i : (struct incarnation){};
+    if (!text || !read_numbers(&text, sizeof(numbers) / sizeof(numbers[0]), numbers))
+        return (struct incarnation){};
+    moves_decode(text, i.counted);
+    return i;
+}
+
+uint64_t incarnation_moves_hash(const struct incarnation *i)
+{
+    uint64_t sum = 0;
+    for (auto m = i->counted; m < i->counted + RAFT_MEMBERS_MAX; m++)
+        sum += m->id != 0 ? hash64(m, sizeof(*m), 0) : 0;
+    return sum;
+}
+
+uint64_t incarnation_token(const struct incarnation *i)
+{
+    return i->run + incarnation_moves_hash(i);
+}
+
+/* ---- moves ---- */
+
+uint64_t copy_place(const char *url)
+{
+    return hash64(url, strlen(url), 0);
+}
+
+/* An operator's decision may have gone back to a directory with fewer moves. */
+static bool is_later(const struct move *a, const struct move *b)
+{
+    return a->decided_ms != b->decided_ms ? a->decided_ms > b->decided_ms : a->moves > b->moves;
+}
+
+static bool supersedes(const struct move *counted, const struct move *m)
+{
+    return counted->id == m->id && counted->place != m->place && !is_later(m, counted);
+}
+
+/* Of two copies of one directory, all members choose the same. */
+static void count(struct copy_table *t, const struct move *m)
+{
+    struct move *slot = nullptr;
+    for (auto c = t->own.counted; c < t->own.counted + RAFT_MEMBERS_MAX; c++)
+        if (c->id == m->id || (c->id == 0 && !slot))
+            slot = c;
+    if (slot && (is_later(m, slot) || (slot->id && !is_later(slot, m) && m->place > slot->place)))
+        *slot = *m;
+}
+
+static struct move own_move(const struct copy_table *t, raft_id self)
+{
+    return (struct move){self, t->own.decided_ms, t->own.moves, t->arrived_at};
+}
+
+void copy_table_count_move(struct copy_table *t, raft_id id, const char *url)
+{
+    for (auto r = t->records; r < t->records + COPY_RECORDS; r++)
+        if (r->kind == COPY_OWNER && r->id == id && (!url || strcmp(r->url, url) == 0))
+            count(t, &(struct move){id, r->decided_ms, r->moves, copy_place(r->url)});
+}
+
+void copy_table_count_own_move(struct copy_table *t, raft_id self)
+{
+    const struct move own = own_move(t, self);
+    count(t, &own);
+}
+
+void copy_table_learn_moves(struct copy_table *t, const struct incarnation *other, raft_id self,
+                            const struct raft_configuration *c)
+{
+    const struct move own = own_move(t, self), *const end = other->counted + RAFT_MEMBERS_MAX;
+    /* A node that has this one elsewhere may belong to a cluster of copies. */
+    for (auto m = other->counted; m < end; m++)
+        if (supersedes(m, &own))
+            return;
+    for (auto m = other->counted; m < end; m++) {
+        if (m->id != 0 && raft_configuration_find(c, m->id))
+            count(t, m);
+        if (m->id == self && is_later(m, &own)) { /* this node has lost its file */
+            t->own.decided_ms = m->decided_ms;
+            t->own.moves = m->moves;
+        }
+    }
 }
 
 /* ---- the rules ---- */
@@ -53,12 +156,11 @@ static bool is_owner(const struct copy_record *r, raft_id id)
     return r->kind == COPY_OWNER && r->id == id;
 }
 
-/* A member that moves takes all its entries along, and counts that move. */
+/* A member that moves takes all its entries along. */
 static bool is_outdated(const struct copy_record *owner, const char *url,
                         const struct incarnation *i)
 {
-    return i->run != 0 && strcmp(owner->url, url) != 0 &&
-           (i->arrived < owner->committed || (owner->moves > 0 && i->moves <= owner->moves));
+    return i->run != 0 && strcmp(owner->url, url) != 0 && i->arrived < owner->committed;
 }
 
 bool copy_table_excludes(const struct copy_table *t, raft_id id, const char *url,
@@ -71,6 +173,10 @@ bool copy_table_excludes(const struct copy_table *t, raft_id id, const char *url
             i->decided_ms <= r->decided_ms)
             return true;
     }
+    const struct move claimed = {id, i->decided_ms, i->moves, copy_place(url)};
+    for (auto m = t->own.counted; m < t->own.counted + RAFT_MEMBERS_MAX; m++)
+        if (i->run != 0 && supersedes(m, &claimed))
+            return true;
     return i->code != 0;
 }
 
@@ -102,22 +208,14 @@ void copy_table_note_owner(struct copy_table *t, raft_id id, const char *url,
             r->decided_ms = MAX(r->decided_ms, i->decided_ms);
     }
     owner = owner ? owner : record_new(t);
-    const bool counts =
-        i->committed > 0 || (owner->moves == i->moves && strcmp(owner->url, url) == 0);
     *owner = (struct copy_record){.kind = COPY_OWNER,
                                   .id = id,
                                   .committed = i->committed,
-                                  .named_moves = i->moves,
-                                  .moves = counts ? i->moves : 0,
+                                  .moves = i->moves,
                                   .decided_ms = i->decided_ms};
     snprintf(owner->url, sizeof(owner->url), "%s", url);
-}
-
-void copy_table_note_logged(struct copy_table *t, raft_id id, const char *url)
-{
-    for (auto r = t->records; r < t->records + COPY_RECORDS; r++)
-        if (is_owner(r, id) && strcmp(r->url, url) == 0)
-            r->moves = MAX(r->moves, r->named_moves);
+    if (i->committed > 0)
+        copy_table_count_move(t, id, url);
 }
 
 struct copy_record *copy_table_note_copy(struct copy_table *t, raft_id id, const char *url,
@@ -147,51 +245,12 @@ void copy_table_keep_members(struct copy_table *t, const struct raft_configurati
     for (auto r = t->records; r < t->records + COPY_RECORDS; r++)
         if (!raft_configuration_find(c, r->id))
             *r = (struct copy_record){};
+    for (auto m = t->own.counted; m < t->own.counted + RAFT_MEMBERS_MAX; m++)
+        if (!raft_configuration_find(c, m->id))
+            *m = (struct move){};
 }
 
-/* ---- telling others ---- */
-
-static uint64_t url_hash(const char *url)
-{
-    return hash64(url, strlen(url), 0);
-}
-
-void copy_table_append_moves(const struct copy_table *t, char incarnation[COPY_MOVES_BYTES])
-{
-    size_t len = INCARNATION_BYTES - 1;
-    for (auto r = t->records; r < t->records + COPY_RECORDS && len + 1 < COPY_MOVES_BYTES; r++)
-        if (r->kind == COPY_OWNER && r->moves > 0)
-            len += (size_t)snprintf(incarnation + len, COPY_MOVES_BYTES - len,
-                                    ",%016" PRIx64 ",%016" PRIx64 ",%016" PRIx64, r->id, r->moves,
-                                    url_hash(r->url));
-}
-
-/* An operator's decision may have gone back to a directory with fewer moves. */
-static bool knows_better(const struct copy_table *t, raft_id id, uint64_t moves)
-{
-    for (auto r = t->records; r < t->records + COPY_RECORDS; r++)
-        if (is_owner(r, id))
-            return MAX(r->moves, r->named_moves) >= moves || r->decided_ms != 0;
-    return moves == 0;
-}
-
-void copy_table_learn_moves(struct copy_table *t, const char *incarnation,
-                            const struct membership *logged)
-{
-    uint64_t id, moves, place;
-    if (!incarnation || strlen(incarnation) < INCARNATION_BYTES)
-        return;
-    for (const char *rest = incarnation + INCARNATION_BYTES;
-         read_numbers(&rest, 3, (uint64_t *const[]){&id, &moves, &place});) {
-        const struct member_address *a = membership_by_id(logged, id);
-        if (!a || url_hash(a->url) != place || knows_better(t, id, moves))
-            continue;
-        copy_table_note_owner(t, id, a->url, &(struct incarnation){.moves = moves});
-        copy_table_note_logged(t, id, a->url);
-    }
-}
-
-/* ---- the text: lines of four numbers and a URL, and then a checksum ---- */
+/* ---- the text: lines of five numbers and a URL, a line of moves, and a checksum ---- */
 
 /* The first two lines describe the node itself, and hold the cluster's id in place of a kind. */
 static void append_line(struct buf *out, uint64_t kind, const struct copy_record *r,
@@ -229,6 +288,8 @@ void copy_table_encode(const struct copy_table *t, struct digest cluster, raft_i
     for (auto r = t->records; r < t->records + COPY_RECORDS; r++)
         if (r->kind == COPY_OWNER || r->kind == COPY_BARRED)
             append_line(out, r->kind, r, r->url);
+    char moves[INCARNATION_BYTES];
+    buf_printf(out, "%s\n", moves_encode(t->own.counted, moves));
     buf_printf(out, "%016" PRIx64 "\n", hash64(out->data, out->len, 0));
 }
 
@@ -261,4 +322,6 @@ void copy_table_decode(const char *text, struct digest cluster, raft_id self, st
         r.kind = kind == COPY_OWNER ? COPY_OWNER : COPY_BARRED;
         t->records[i] = r;
     }
+    if (*text == ',')
+        moves_decode(text + 1, t->own.counted);
 }

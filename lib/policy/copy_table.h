@@ -10,6 +10,13 @@
 #include "lib/base/buf.h"
 #include "lib/replica/replica.h"
 
+/* The latest directory of a member that can have taken part in the cluster. An id of 0 marks an unused one. */
+struct move {
+    raft_id id;
+    uint64_t decided_ms, moves; /* as in its incarnation */
+    uint64_t place;             /* the hash of its address */
+};
+
 /* What a node says of itself in a hello and in the answer to one. Release 0.5.0 says nothing, which gives zeros. */
 struct incarnation {
     uint64_t run;         /* random for each start */
@@ -19,11 +26,16 @@ struct incarnation {
     uint64_t code; /* not 0 if the node knows that it is a copy; an operator's decision names it */
     uint64_t election_timeout_ms;
     uint64_t moves; /* how often its directory has started at another address than before */
+    struct move counted[RAFT_MEMBERS_MAX]; /* the moves of members that it knows to count */
 };
 
-enum { INCARNATION_BYTES = 7 * HEX64_BYTES };
+enum { INCARNATION_BYTES = (7 + 4 * RAFT_MEMBERS_MAX) * HEX64_BYTES };
 const char *incarnation_encode(const struct incarnation *i, char out[INCARNATION_BYTES]);
-struct incarnation incarnation_decode(const char *text); /* zeros if it is NULL or malformed */
+struct incarnation incarnation_decode(const char *text);      /* zeros if it is NULL or malformed */
+uint64_t incarnation_moves_hash(const struct incarnation *i); /* 0 if it counts no move */
+/* Returns what the node's Raft messages carry. That changes with the counted moves, so that each receiver asks for them. */
+uint64_t incarnation_token(const struct incarnation *i);
+uint64_t copy_place(const char *url);
 
 enum copy_kind {
     COPY_FREE,
@@ -37,19 +49,18 @@ struct copy_record {
     raft_id id;
     char url[LIMIT_URL_BYTES + 1]; /* the one that the node advertises */
     raft_index committed;          /* of an owner */
-    /* An owner's moves: those that it has last named, which are not stored, and those that can count in elections. */
-    uint64_t named_moves, moves;
+    uint64_t moves;                /* of an owner */
     uint64_t decided_ms;
     uint64_t heard_us; /* when a copy last made its claim; it is not stored */
 };
 
 enum {
     COPY_RECORDS = 4 * RAFT_MEMBERS_MAX,
-    COPY_TABLE_BYTES = (COPY_RECORDS + 4) * (LIMIT_URL_BYTES + 6 * HEX64_BYTES),
+    COPY_TABLE_BYTES = (COPY_RECORDS + 4) * (LIMIT_URL_BYTES + 6 * HEX64_BYTES) + INCARNATION_BYTES,
 };
 
 struct copy_table {
-    struct incarnation own; /* only `arrived`, `decided_ms`, `code` and `moves` are stored */
+    struct incarnation own; /* `run`, `committed` and `election_timeout_ms` are not stored */
     uint64_t arrived_at;    /* the hash of the address to which `own.arrived` belongs */
     char home[LIMIT_URL_BYTES + 1];     /* where this node has last been known as the member */
     char original[LIMIT_URL_BYTES + 1]; /* if this node is a copy: where the member is */
@@ -62,8 +73,6 @@ bool copy_table_excludes(const struct copy_table *t, raft_id id, const char *url
                          const struct incarnation *i, const char *known);
 void copy_table_note_owner(struct copy_table *t, raft_id id, const char *url,
                            const struct incarnation *i);
-/* Reports the address that the log has for a member, or will have. If its owner is there, a directory that has not been there is outdated. */
-void copy_table_note_logged(struct copy_table *t, raft_id id, const char *url);
 /* Returns the record, whose `heard_us` the caller sets. A full table forgets the copy that has been silent longest. */
 struct copy_record *copy_table_note_copy(struct copy_table *t, raft_id id, const char *url,
                                          const struct incarnation *i, const char *known);
@@ -71,12 +80,12 @@ struct copy_record *copy_table_note_copy(struct copy_table *t, raft_id id, const
 bool copy_record_is_live(const struct copy_record *r, uint64_t now_us);
 void copy_table_keep_members(struct copy_table *t, const struct raft_configuration *c);
 
-/* The answer to a hello continues its incarnation with the moves that count, for members that do not reach the new addresses. */
-enum { COPY_MOVES_BYTES = INCARNATION_BYTES + RAFT_MEMBERS_MAX * 3 * HEX64_BYTES };
-void copy_table_append_moves(const struct copy_table *t, char incarnation[COPY_MOVES_BYTES]);
-/* Takes over those that have led to the addresses in `logged`. The text may be NULL. */
-void copy_table_learn_moves(struct copy_table *t, const char *incarnation,
-                            const struct membership *logged);
+/* Lets the move of a member's owner count, so that its former directories are refused. Unless `url` is NULL, the owner must be there. */
+void copy_table_count_move(struct copy_table *t, raft_id id, const char *url);
+void copy_table_count_own_move(struct copy_table *t, raft_id self);
+/* Takes over the moves that another member counts. */
+void copy_table_learn_moves(struct copy_table *t, const struct incarnation *other, raft_id self,
+                            const struct raft_configuration *c);
 
 /* The text names its member and has a checksum. Decoding any other gives an empty table. */
 void copy_table_encode(const struct copy_table *t, struct digest cluster, raft_id self,

@@ -73,6 +73,12 @@ static bool is_other_member(const struct discovery *d, raft_id id)
     return id != d->options.id && raft_configuration_find(latest(d), id);
 }
 
+/* A member's messages count only while neither node has counted another move since their last hello. Members of 0.5.0 have no token. */
+static uint64_t agreed(const struct discovery *d, uint64_t token)
+{
+    return token == 0 ? 0 : token + incarnation_moves_hash(&d->options.copies->own);
+}
+
 /* `id` must be a member. The table has space for all members, since a new one takes the slot of a
  * former one. */
 static struct whereabouts *whereabouts(struct discovery *d, raft_id id)
@@ -87,7 +93,7 @@ static struct whereabouts *whereabouts(struct discovery *d, raft_id id)
     }
     memset(unused, 0, sizeof(*unused));
     unused->today.id = id;
-    unused->run = id == d->outsider ? d->outsider_run : 0;
+    unused->token = id == d->outsider ? d->outsider_token : 0;
     return unused;
 }
 
@@ -126,17 +132,24 @@ static void found(struct discovery *d, raft_id id, const char *url, bool own_wor
     d->addresses_due = true;
 }
 
+/* From now on, the Raft messages of this run count as the member's. */
+static void hear(struct discovery *d, raft_id id, const struct incarnation *i)
+{
+    copy_table_learn_moves(d->options.copies, i, d->options.id, latest(d));
+    whereabouts(d, id)->token = agreed(d, incarnation_token(i));
+}
+
 /* Records that this node is the member. */
 static void note_owner(struct discovery *d, const struct discovery_hello *h, uint64_t now_us)
 {
     struct whereabouts *w = whereabouts(d, h->id);
-    w->run = h->incarnation.run;
     w->committed = h->incarnation.committed != 0;
     w->election_timeout_ms = (uint32_t)h->incarnation.election_timeout_ms;
     w->seen_us = now_us;
     w->seen_commit = raft_commit_index(replica_raft(d->replica));
     copy_table_note_owner(d->options.copies, h->id, h->url, &h->incarnation);
-    copy_table_note_logged(d->options.copies, h->id, w->logged);
+    copy_table_count_move(d->options.copies, h->id, w->logged);
+    hear(d, h->id, &h->incarnation);
 }
 
 static bool is_excluded(const struct discovery *d, raft_id id, const char *url,
@@ -169,7 +182,7 @@ void discovery_membership(struct discovery *d, const struct membership *m)
         const struct member_address *a = &m->addresses[i];
         struct whereabouts *w = whereabouts(d, a->id);
         memcpy(w->today.name, a->name, sizeof(w->today.name));
-        copy_table_note_logged(d->options.copies, a->id, a->url);
+        copy_table_count_move(d->options.copies, a->id, a->url);
         d->poll_due |= !w->logged[0];         /* a new member may soon campaign */
         if (strcmp(w->logged, a->url) != 0) { /* a new entry supersedes what was found before */
             if (w->logged[0])                 /* the others may know more of the move */
@@ -372,7 +385,7 @@ static void probe_answered(struct discovery *d, const struct discovery_question 
         else if (!contested && answers && q->at_claimed)
             found(d, q->to, q->claimed, true);
         else if (!contested && !answers) /* it may lead until it finds that nobody reaches it */
-            whereabouts(d, q->to)->run = q->claimant.run;
+            hear(d, q->to, &q->claimant);
         if (contested)
             reach = DISCOVERY_COPY;
         else if (answers && (q->at_claimed || same))
@@ -398,14 +411,14 @@ void discovery_answered(struct discovery *d, const struct discovery_question *q,
         hello_answered(d, q, hello, now_us);
 }
 
-bool discovery_admits(struct discovery *d, raft_id id, uint64_t run)
+bool discovery_admits(struct discovery *d, raft_id id, uint64_t token)
 {
     if (!is_other_member(d, id)) {
         d->outsider = id;
-        d->outsider_run = run;
+        d->outsider_token = agreed(d, token);
         return true;
     }
-    if (whereabouts(d, id)->run == run)
+    if (whereabouts(d, id)->token == agreed(d, token))
         return true;
     ask_member(d, id);
     return false;
@@ -546,7 +559,7 @@ static bool is_unseen(const struct discovery *d, const struct whereabouts *w, ui
 {
     if (w->seen_us == 0 || w->silent)
         return w->seen_us == 0;
-    return (w->run != 0 && !w->committed) ||
+    return (w->token != 0 && !w->committed) ||
            (now_us > w->seen_us + DISCOVERY_SEEN_US &&
             raft_commit_index(replica_raft(d->replica)) > w->seen_commit);
 }

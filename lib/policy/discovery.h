@@ -131,7 +131,7 @@ struct whereabouts {
     bool loopback_said;
     bool committed;               /* when it last answered, it named a commit index */
     uint32_t election_timeout_ms; /* as it has last said, or 0 */
-    uint64_t run;                 /* of the node whose Raft messages count */
+    uint64_t token;               /* of the node whose Raft messages count */
     uint64_t seen_us;             /* when it last answered; 0 if it has not */
     raft_index seen_commit;       /* this node's commit index at that time */
     uint64_t reached_us;          /* when it last reported whether it can reach this node */
@@ -145,7 +145,7 @@ struct discovery {
     struct replica *replica;
     struct whereabouts whereabouts[RAFT_MEMBERS_MAX];
     raft_id outsider; /* the last sender that was no member, as the leader of a new node is */
-    uint64_t outsider_run;
+    uint64_t outsider_token;
     unsigned strangers_asked; /* hellos in flight to URLs whose owner is not known */
     bool addresses_due;       /* the leader may have an address to write into the log */
     /* There is a new leader, so the next discovery_turn() polls at once. */
@@ -181,8 +181,8 @@ void discovery_answered(struct discovery *d, const struct discovery_question *q,
  * the request, now or later, and false if the claim is ignored and the owner has to answer. */
 bool discovery_claimed(struct discovery *d, raft_id by, const char *url,
                        const struct incarnation *claimant, void *request, uint64_t now_us);
-/* Returns whether a request from that run of a node may go to Raft. If not, the member is asked. */
-bool discovery_admits(struct discovery *d, raft_id id, uint64_t run);
+/* Returns whether a request with that incarnation_token() may go to Raft. If not, the member is asked. */
+bool discovery_admits(struct discovery *d, raft_id id, uint64_t token);
 /* Reports that a node with this id, name and advertised URL has answered at `url`. Returns true
  * if it is a member that advertises that URL, which then becomes its address. */
 bool discovery_met(struct discovery *d, const struct member_address *node, const char *url);

@@ -199,13 +199,40 @@ start_older_copy_in_outage() { # [FLAG…]
     prepare_node moved
     cp -aT "$(data_dir_of node3)" "$(data_dir_of moved)"
     start_node moved --node-id node3
-    wait_until "$E2E_WAIT_SECONDS" grep -qsE "01 $(url_of moved)" "$(data_dir_of node2)/raft.copies"
+    wait_until "$E2E_WAIT_SECONDS" grep -qs '^,' "$(data_dir_of node2)/raft.copies" # a move that counts
     kill_node node2
     kill_node node1
     kill_node moved
     restart_node node2
     restart_node node3
     refuses node3
+}
+
+# bats test_tags=full
+@test "a member that cannot reach the new address refuses the former directory, although the log lacks the move" {
+    local name lead blind mover others=()
+    start_cluster 3 --enable-faults
+    lead=$(leader)
+    for name in node1 node2 node3; do [ "$name" = "$lead" ] || others+=("$name"); done
+    blind=${others[0]} mover=${others[1]}
+    prepare_node first
+    prepare_node second
+    kill_node "$mover"
+    mv -T "$(data_dir_of "$mover")" "$(data_dir_of first)"
+    start_node first --node-id "$mover"
+    wait_ready first
+    kill_node first
+    post "$blind" /faults '{"kind":"names"}'
+    cp -aT "$(data_dir_of first)" "$(data_dir_of second)"
+    start_node second --node-id "$mover" --advertise "http://localhost:$(port_of second)"
+    wait_ready second
+    kill_node "$blind"
+    put "$lead" paid x
+    kill_node "$lead"
+    kill_node second
+    restart_node "$blind"
+    restart_node first
+    refuses first
 }
 
 # bats test_tags=full

@@ -190,9 +190,8 @@ static void fuzz_incarnation(struct slice value)
     const struct incarnation again = incarnation_decode(incarnation_encode(&i, encoded));
     FUZZ_CHECK(memcmp(&i, &again, sizeof(i)) == 0);
     static struct copy_table table;
-    static const struct membership members = {{.count = 1, .members = {{.id = 1}}},
-                                              {{.id = 1, .url = "http://a:1"}}};
-    copy_table_learn_moves(&table, text, &members);
+    static const struct raft_configuration members = {.count = 1, .members = {{.id = 1}}};
+    copy_table_learn_moves(&table, &i, 2, &members);
     mem_free(text);
 }
 

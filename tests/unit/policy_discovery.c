@@ -114,6 +114,9 @@ static void only_the_owner_is_heard(void)
     CHECK(claim_beside_owner(&d, &hellos, 8) == DISCOVERY_COPY);
     CHECK(discovery_admits(&d, 2, 7));
     CHECK(!discovery_admits(&d, 2, 8) && !discovery_admits(&d, 2, 0));
+    /* The member must first be told of a move. */
+    options.copies->own.counted[0] = (struct move){.id = 3, .moves = 1};
+    CHECK(!discovery_admits(&d, 2, 7));
     rig_free(r);
 }
 
@@ -144,31 +147,81 @@ static void table_outlasts_a_restart(void)
     buf_release(&text);
 }
 
+static const struct raft_configuration three = {.count = 3,
+                                                .members = {{.id = 1}, {.id = 2}, {.id = 3}}};
+
+/* Member 3 learns through the header and its file what a leader counts of member 2 at `url`. */
+static void learn(struct copy_table *t, const char *url, struct incarnation owner)
+{
+    static struct copy_table leader;
+    char header[INCARNATION_BYTES];
+    struct buf text;
+    leader = (struct copy_table){};
+    copy_table_note_owner(&leader, 2, url, &owner);
+    CHECK(incarnation_token(&leader.own) == 0);
+    copy_table_count_move(&leader, 2, nullptr);
+    CHECK(incarnation_token(&leader.own) != 0);
+    const struct incarnation heard = incarnation_decode(incarnation_encode(&leader.own, header));
+    copy_table_learn_moves(t, &heard, 3, &three);
+    buf_init(&text, COPY_TABLE_BYTES);
+    copy_table_encode(t, (struct digest){1, 2}, 3, &text);
+    copy_table_decode((const char *)text.data, (struct digest){1, 2}, 3, t);
+    buf_release(&text);
+}
+
+static bool refuses(const struct copy_table *t, const char *url, struct incarnation i)
+{
+    i.run = 9;
+    return copy_table_excludes(t, 2, url, &i, "http://a");
+}
+
 static void a_move_is_learned_from_others(void)
 {
-    static struct copy_table leader, t;
-    static struct membership log = {{.count = 1, .members = {{.id = 2}}},
-                                    {{.id = 2, .url = "http://a"}}};
-    const struct incarnation former = {.run = 7, .arrived = 50};
-    char text[COPY_MOVES_BYTES];
-    copy_table_note_owner(&leader, 2, "http://b", &(struct incarnation){.run = 8, .moves = 1});
-    copy_table_note_logged(&leader, 2, "http://b");
-    incarnation_encode(&former, text);
-    copy_table_append_moves(&leader, text);
-    CHECK_EQ(incarnation_decode(text).arrived, 50);
-    copy_table_learn_moves(&t, text, &log);
-    CHECK(!copy_table_excludes(&t, 2, "http://a", &former, "http://a"));
-    log.addresses[0] = (struct member_address){.id = 2, .url = "http://b"};
-    copy_table_learn_moves(&t, text, &log);
-    CHECK(copy_table_excludes(&t, 2, "http://a", &former, "http://b"));
-    CHECK(copy_table_excludes(&t, 2, "http://c", &(struct incarnation){9, .moves = 1}, "http://b"));
-    CHECK(
-        !copy_table_excludes(&t, 2, "http://a", &(struct incarnation){9, .moves = 2}, "http://b"));
+    static struct copy_table t;
+    CHECK(!refuses(&t, "http://a", (struct incarnation){}));
+    learn(&t, "http://b", (struct incarnation){.moves = 1});
+    CHECK(refuses(&t, "http://a", (struct incarnation){}));
+    CHECK(refuses(&t, "http://c", (struct incarnation){.moves = 1}));
+    CHECK(!refuses(&t, "http://b", (struct incarnation){.moves = 1}));
+    CHECK(!refuses(&t, "http://a", (struct incarnation){.moves = 2}));
+    /* A node that is only seen does not undo that. */
+    copy_table_note_owner(&t, 2, "http://c", &(struct incarnation){.run = 8, .moves = 2});
+    CHECK(refuses(&t, "http://a", (struct incarnation){}));
+    learn(&t, "http://a", (struct incarnation){.decided_ms = 5});
+    learn(&t, "http://b", (struct incarnation){.moves = 1});
+    CHECK(refuses(&t, "http://b", (struct incarnation){.moves = 1}));
+    CHECK(!refuses(&t, "http://a", (struct incarnation){.decided_ms = 5}));
+    learn(&t, "http://c", (struct incarnation){.decided_ms = 5, .moves = 1});
+    CHECK(refuses(&t, "http://a", (struct incarnation){.decided_ms = 5}));
+}
+
+static void members_agree_on_one_of_two_copies(void)
+{
+    static struct copy_table t, other;
+    learn(&t, "http://b", (struct incarnation){.moves = 1});
+    learn(&t, "http://c", (struct incarnation){.moves = 1});
+    learn(&other, "http://c", (struct incarnation){.moves = 1});
+    learn(&other, "http://b", (struct incarnation){.moves = 1});
+    CHECK(incarnation_token(&t.own) == incarnation_token(&other.own));
+}
+
+static void nothing_is_learned_from_a_cluster_of_copies(void)
+{
+    static struct copy_table t = {.arrived_at = 7};
+    struct incarnation other = {.counted = {{2, 0, 1, 5}, {3, 0, 1, 6}}};
+    copy_table_learn_moves(&t, &other, 3, &three);
+    CHECK(incarnation_moves_hash(&t.own) == 0);
+    other.counted[1].place = t.arrived_at;
+    copy_table_learn_moves(&t, &other, 3, &three);
+    CHECK(incarnation_moves_hash(&t.own) == incarnation_moves_hash(&other) && t.own.moves == 1);
 }
 
 static const struct test_case cases[] = {
     {"a member that does not reach a new address learns of the move",
      a_move_is_learned_from_others},
+    {"members that have counted different copies agree on one", members_agree_on_one_of_two_copies},
+    {"a node learns no move from one that has it elsewhere",
+     nothing_is_learned_from_a_cluster_of_copies},
     {"of two nodes with one id, only that at the known address is heard by Raft",
      only_the_owner_is_heard},
     {"the table of copies is read back, unless it is damaged or another member's",
