@@ -71,8 +71,8 @@ static void add_item(struct buf *answer, struct slice item)
 
 /* ---- messages ---- */
 
-/* Returns the number of answers of this type. If `names` is not NULL, the data of each is a name, which is added to it. */
-static unsigned read_records(struct slice message, int wanted, struct buf *names)
+/* Returns the number of answers of this type. Their names or addresses are added to `items`. */
+static unsigned read_records(struct slice message, int wanted, struct buf *items)
 {
     if (message.len < NS_HFIXEDSZ)
         return 0;
@@ -93,8 +93,12 @@ static unsigned read_records(struct slice message, int wanted, struct buf *names
         if (end - at < data_bytes)
             break;
         count += type == wanted;
-        if (type == wanted && names && dn_expand(start, end, at, name, sizeof(name)) == data_bytes)
-            add_item(names, slice_str(name));
+        if (type == wanted &&
+            (type == ns_t_ptr
+                 ? dn_expand(start, end, at, name, sizeof(name)) == data_bytes
+                 : data_bytes == (type == ns_t_a ? NS_INADDRSZ : NS_IN6ADDRSZ) &&
+                       inet_ntop(type == ns_t_a ? AF_INET : AF_INET6, at, name, sizeof(name))))
+            add_item(items, slice_str(name));
         at += data_bytes;
     }
     return count;
@@ -139,7 +143,7 @@ struct survey {
 };
 
 /* res_search reports the outcome for the bare name even if a search domain has failed, so each is asked separately. */
-static struct survey ask_domains(res_state state, const char *host, int type)
+static struct survey ask_domains(res_state state, const char *host, int type, struct buf *addresses)
 {
     uint8_t message[MESSAGE_BYTES];
     struct survey s = {};
@@ -150,7 +154,7 @@ static struct survey ask_domains(res_state state, const char *host, int type)
             res_nquerydomain(state, host, suffix, ns_c_in, type, message, sizeof(message));
         s.failed |= !is_response(len);
         s.found = len > 0 && read_records(slice_of(message, MIN((size_t)len, sizeof(message))),
-                                          type, nullptr) > 0;
+                                          type, addresses) > 0;
         if (!suffix)
             break;
     }
@@ -166,54 +170,65 @@ static void put_server_first(res_state state, int server)
     state->_u._ext.nsaddrs[server] = first;
 }
 
-/* A fallback server may not know the cluster's zone, so each server must deny the name. */
-static bool all_servers_deny(const char *host, int type)
-{
-    bool denies = true;
-    for (int server = 0, servers = 1; denies && server < servers; server++) {
-        struct __res_state state = {};
-        if (res_ninit(&state) != 0)
-            return false;
-        servers = state.nscount;
-        put_server_first(&state, MIN(server, servers - 1));
-        state.nscount = 1;
-        const struct survey s = ask_domains(&state, host, type);
-        denies = !s.failed && !s.found;
-        state.nscount = servers;
-        res_nclose(&state);
-    }
-    return denies;
-}
+enum { ANY_SERVER = -1 };
 
-/* A wildcard in a later search domain answers for every name while an earlier domain fails. */
-static bool may_be_of_later_domain(const char *host, int type)
+/* Asks one of the configured servers, or each in turn until one responds. One that does not exist finds nothing. */
+static struct survey ask_server(int server, const char *host, int type, struct buf *addresses)
 {
     struct __res_state state = {};
     if (res_ninit(&state) != 0)
-        return true;
+        return (struct survey){.failed = true};
+    const int servers = state.nscount;
+    if (server != ANY_SERVER && server < servers) {
+        put_server_first(&state, server);
+        state.nscount = 1;
+    }
     const struct survey s =
-        state.dnsrch[0] && state.dnsrch[1] ? ask_domains(&state, host, type) : (struct survey){};
+        server < servers ? ask_domains(&state, host, type, addresses) : (struct survey){};
+    state.nscount = servers;
     res_nclose(&state);
-    return s.failed && s.found;
+    return s;
 }
 
-/* Returns false, and adds the former addresses of this type after the new ones, if some have vanished while DNS fails. */
+/* A fallback server may not know the cluster's zone, so each server must deny the name. */
+static bool all_servers_deny(const char *host, int type, struct buf *addresses)
+{
+    struct survey s = {};
+    for (int server = 0; server < MAXNS && !s.failed && !s.found; server++)
+        s = ask_server(server, host, type, addresses);
+    return !s.failed && !s.found;
+}
+
+/* A fallback server may have other addresses for the name, and so has a wildcard in a later search domain. */
+static bool may_be_fallback(const char *host, int type, struct buf *addresses)
+{
+    const struct survey first = ask_server(0, host, type, addresses);
+    return first.failed && (first.found || ask_server(ANY_SERVER, host, type, addresses).found);
+}
+
+/* Returns false if addresses of this type have vanished while DNS fails. Those are added after the new ones, and so are
+ * those that a direct query still finds. */
 static bool confirm_type(const char *host, int type, const char *last, struct buf *answer)
 {
     const char *found = answer->len > 0 ? (const char *)answer->data : "";
-    struct buf lost;
+    struct buf lost, direct;
     buf_init(&lost, MESSAGE_BYTES);
+    buf_init(&direct, MESSAGE_BYTES);
     while (*last) {
         const struct slice address = resolver_next_item(&last);
         if (is_of_type(address, type) && !has_item(found, address))
             add_item(&lost, address);
     }
     const bool confirmed =
-        lost.len == 0 || (has_type(found, type) ? !may_be_of_later_domain(host, type)
-                                                : all_servers_deny(host, type));
-    for (const char *rest = confirmed ? "" : (const char *)lost.data; *rest;)
-        add_item(answer, resolver_next_item(&rest));
+        lost.len == 0 || (has_type(found, type) ? !may_be_fallback(host, type, &direct)
+                                                : all_servers_deny(host, type, &direct));
+    for (const char *rest = lost.len > 0 ? (const char *)lost.data : ""; *rest;) {
+        const struct slice address = resolver_next_item(&rest);
+        if (!confirmed || (direct.len > 0 && has_item((const char *)direct.data, address)))
+            add_item(answer, address);
+    }
     buf_release(&lost);
+    buf_release(&direct);
     return confirmed;
 }
 

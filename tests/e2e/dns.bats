@@ -138,7 +138,7 @@ peer_gets() { # STATUS CERTIFICATE
 }
 
 # bats test_tags=full
-@test "and while only a fallback server answers, which does not know the name" {
+@test "and while only a fallback server answers, which does not know the name or has another address" {
     local fallback
     fallback=$(sed -n 's/^nameserver 127.53/127.54/p' resolv.conf)
     echo "nameserver $fallback" >>resolv.conf
@@ -153,6 +153,12 @@ peer_gets() { # STATUS CERTIFICATE
     start_member m1 --peer-cert-file=own.crt --peer-key-file=own.key --peer-trusted-ca-file=ca.crt
     wait_healthy m1
     peer_gets 200 known
+    dns_says "$SERVFAIL"
+    eventually warns m1
+    peer_gets 200 known
+    dns_says 127.0.0.1
+    eventually is_content m1
+    echo 127.0.0.9 >denial.new && mv denial.new denial
     dns_says "$SERVFAIL"
     eventually warns m1
     peer_gets 200 known
