@@ -110,8 +110,8 @@ struct member_clients {
     void (*applying)(void *self, struct entry *const *entries, size_t count);
     /* Reports entries that the state machine has applied, after the replica has seen them. */
     void (*applied)(void *self, const struct replica_applied_entry *results, size_t count);
-    /* Somebody may have lost a right. It precedes everything that follows from later entries. */
-    void (*rights_changed)(void *self, const struct state_header *header);
+    /* Somebody may have lost a right. It precedes everything that follows from later entries. `revoked` is as in struct machine_apply. */
+    void (*rights_changed)(void *self, const struct state_header *header, struct slice revoked);
     /* The state machine restarts from the state at `index`, at startup or after a snapshot. */
     void (*state_replaced)(void *self, raft_index index);
     /* Takes back a call that must be forwarded to a new leader. */

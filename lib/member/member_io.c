@@ -45,8 +45,9 @@ static void applied(struct work *w)
     struct member *me = a->owner;
     kv_version rights = auth_version(me->auth);
     hist_record(&me->stats.apply, a->took_us);
-    if (auth_update(me->auth, slice_of(a->auth.data, a->auth.len)))
-        me->clients.rights_changed(me->clients.self, &a->header);
+    if (auth_update(me->auth, slice_of(a->auth.data, a->auth.len)) || a->revoked.len > 0)
+        me->clients.rights_changed(me->clients.self, &a->header,
+                                   slice_of(a->revoked.data, a->revoked.len));
     /* After a crash, a node decides by the users in kv.db until it hears from a leader. */
     if (auth_version(me->auth) != rights && a->count > 0)
         machine_flush_soon(me->machine, a->results[a->count - 1].result.index);

@@ -461,7 +461,8 @@ static void opened(void *argument)
              (unsigned long long)s->install.cut.index, (unsigned long long)s->install.cut.term,
              s->install.kept_tail ? "yes" : "no");
     machine_start_auth(me->machine, me->auth);
-    me->clients.rights_changed(me->clients.self, machine_start_header(me->machine));
+    me->clients.rights_changed(me->clients.self, machine_start_header(me->machine),
+                               (struct slice){});
     me->clients.state_replaced(me->clients.self, s->install.cut.index);
     heal_snapshot_installed(me, r->from, &r->terms);
     if (me->replica) {

@@ -388,11 +388,12 @@ static void applied(void *server, const struct replica_applied_entry *results, s
 }
 
 /* Between the changes of users and roles, only logins are evicted. */
-static void rights_changed(void *server, const struct state_header *header)
+static void rights_changed(void *server, const struct state_header *header, struct slice revoked)
 {
     struct server *s = server;
     const struct auth *auth = member_auth(s->member);
     const bool only_evictions = auth_version(auth) == s->logins.auth_version;
+    logins_revoke(&s->logins, revoked);
     logins_follow(&s->logins, auth, header);
     s->rights_changes++;
     watches_check_rights(s->watches, only_evictions);

@@ -31,6 +31,7 @@ static void apply_done(struct work *w)
     mem_free(a->apply.damage);
     mem_free(a->apply.results);
     buf_release(&a->apply.auth);
+    buf_release(&a->apply.revoked);
     mem_free(a);
 }
 

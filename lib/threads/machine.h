@@ -48,7 +48,8 @@ struct machine_apply {
     struct state_header header;  /* after the last entry */
     kv_version large_compaction; /* see state_large_compaction */
     bool unreadable_compaction;
-    struct buf auth; /* what they changed; see state_auth_changes */
+    struct buf auth;    /* what they changed; see state_auth_changes */
+    struct buf revoked; /* the ids of the logins that they revoked, each a uint64_t */
     uint64_t write_buffer_bytes;
     uint64_t added_rows, added_overflow_bytes; /* what these entries added to the write buffer */
     uint32_t frozen; /* memtables that wait for the flusher or are being flushed */

@@ -119,9 +119,13 @@ static void run_apply(struct machine *m, struct machine_apply *a)
     a->results = mem_calloc(a->count, sizeof(*a->results));
     size_t applied = 0;
     kv_reader_watch(m->reader, false);
+    buf_init(&a->revoked, a->count * sizeof(uint64_t));
     for (size_t i = 0; i < a->count; i++) {
+        const uint64_t revocations = state_header(m->state)->login_revocations;
         if (!leaves_the_rest(m) && apply_one(m, a, i))
             applied++;
+        if (state_header(m->state)->login_revocations != revocations)
+            buf_append(&a->revoked, &state_header(m->state)->revoked_login, sizeof(uint64_t));
         entry_unref(a->entries[i]);
     }
     machine_reads_note_cold(m, start_us);

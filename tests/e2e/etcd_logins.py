@@ -250,8 +250,8 @@ def evicted(ending):
 
 def lagging(pid, ending):
     """The member with this process id is paused while another one, at NODE_URL, ends an evicted login."""
-    root, tokens = log_in("root"), {path: log_in("ann") for path in ("put", "range")}
-    assert all(map(works, tokens.values()))
+    root, spared, tokens = log_in("root"), log_in("ann"), {path: log_in("ann") for path in ("put", "range")}
+    assert all(map(works, [spared, *tokens.values()]))
     log_in("ann", RING + 1)
     assert all(map(works, tokens.values()))
     connections = {path: http.client.HTTPConnection(ENDPOINT) for path in tokens}
@@ -270,6 +270,7 @@ def lagging(pid, ending):
     for connection in connections.values():
         answer = connection.getresponse().read()
         assert b"invalid auth token" in answer, answer
+    assert works(spared) == (ending == "revoke")
 
 
 globals()[sys.argv[1]](*sys.argv[3:])

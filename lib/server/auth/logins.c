@@ -97,6 +97,21 @@ static bool counts_revocations(const struct state_header *h)
            mirror_owns(h->mirror_role);
 }
 
+static void end_login(struct logins *l, uint64_t token)
+{
+    struct login *login = logins_find(l, token);
+    if (login)
+        login->password = 0;
+}
+
+void logins_revoke(struct logins *l, struct slice ids)
+{
+    for (uint64_t id, at = 0; at < ids.len; at += sizeof(id), l->revocations++) {
+        memcpy(&id, ids.data + at, sizeof(id));
+        end_login(l, id);
+    }
+}
+
 /* The rows do not show why a login has left them. The header names the last one that was revoked. If that is not enough to
  * tell, every login that has left counts as revoked. */
 void logins_follow(struct logins *l, const struct auth *auth, const struct state_header *h)
@@ -105,9 +120,8 @@ void logins_follow(struct logins *l, const struct auth *auth, const struct state
     const bool counted = counts_revocations(h);
     const bool in_doubt =
         counted && l->counted ? revocations > 1 : auth_version(auth) != l->auth_version;
-    struct login *revoked = revocations > 0 ? logins_find(l, h->revoked_login) : nullptr;
-    if (revoked)
-        revoked->password = 0;
+    if (revocations > 0)
+        end_login(l, h->revoked_login);
     for (size_t i = 0; in_doubt && i < l->count; i++)
         if (!auth_token(auth, l->list[i].token.id))
             l->list[i].password = 0;

@@ -36,7 +36,9 @@ const struct login *logins_evicted(const struct logins *l, const struct auth *au
 /* Records the use of a valid login. Others that have been unused for `ttl_ms` may be forgotten. */
 struct login *logins_use(struct logins *l, const struct auth *auth, const struct auth_token *t,
                          uint64_t ttl_ms, uint64_t now_ms);
-/* Takes note of revocations. Call it after each change of `auth`, with the header of the same state. */
+/* Takes note of the next revocations, as in struct machine_apply. */
+void logins_revoke(struct logins *l, struct slice ids);
+/* Takes note of further revocations. Call it after each change of `auth`, with the header of the same state. */
 void logins_follow(struct logins *l, const struct auth *auth, const struct state_header *h);
 void logins_release(struct logins *l);
 
