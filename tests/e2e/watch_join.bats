@@ -57,12 +57,17 @@ serves_new_watches() {
     serves_new_watches
 }
 
-@test "in format 6, a watch that continues the scan of an empty cluster misses nothing after a join" {
+@test "in format 6, a watch that continues a read of an empty cluster misses nothing after a join" {
     start_site a 1 --data-format 6
     start_site b 1 --data-format 6
     wait_ready a1 b1
     curl -s -X DELETE "$(url_of b1)/kv/absent[1-40]" >/dev/null
     position=$(curl -sf "$(url_of b1)/kv?start=p&at=now" | field '.index + 1')
+    assert_equal "$(curl -sf "$(url_of b1)/kv?start=p&count" | field '.index + 1')" "$position"
+    http GET b1 /kv/pear
+    assert_equal "$http_status $(($(http_header RaftKV-Index) + 1))" "404 $position"
+    http POST b1 /txn -H 'Content-Type: application/json' -d '{"then": [{"op": "get", "key": "pear"}]}'
+    assert_equal "$(field '.version + 1' <<<"$http_body")" "$position"
     at a put pear 1
     move b --start m
     curl -s -X DELETE "$(url_of a1)/kv/absent[1-40]" >/dev/null

@@ -432,7 +432,7 @@ static json_t *model_lookup(struct sketch *d)
         d->at = first->version;
         d->unfit |= !sketch_merges(d) && d->commit->version != d->at;
     }
-    const uint64_t shown = d->call->past ? number_of(first->reply, "index") : sketch_page_index(d);
+    const uint64_t shown = d->call->past ? number_of(first->reply, "index") : sketch_index(d);
     json_t *reply = json_pack("{s:I}", "index", (json_int_t)shown);
     d->unfit |= (v.in | v.out) != ALL_KEYS;
     if (has(v.lookup, "count")) {

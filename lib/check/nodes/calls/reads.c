@@ -124,22 +124,21 @@ bool sketch_on_standby(const struct sketch *d)
            d->commit->cluster == d->call->node->cluster;
 }
 
+/* In format 6, a read of an empty cluster's keys names the first version. */
+bool sketch_names_first_version(const struct sketch *d)
+{
+    bool is_first = world.plan.format < STATE_FORMAT_7 && d->call->version == STATE_FIRST_VERSION;
+    for (int key = 0; key < KEYS; key++)
+        is_first &= !present(d->state->rows[key]);
+    return is_first;
+}
+
 uint64_t sketch_index(const struct sketch *d)
 {
     const struct commit *latest = cluster_at(d->call->node->cluster, d->call->ended_at);
     if (sketch_merges(d) && latest && number_of(d->reply, "index") <= latest->version)
         return number_of(d->reply, "index");
-    return d->at ? d->at : d->commit->version;
-}
-
-/* In format 6, the page of an empty cluster names the first version. */
-uint64_t sketch_page_index(const struct sketch *d)
-{
-    bool is_first =
-        world.plan.format < STATE_FORMAT_7 && number_of(d->reply, "index") == STATE_FIRST_VERSION;
-    for (int key = 0; key < KEYS; key++)
-        is_first &= !present(d->state->rows[key]);
-    return is_first ? STATE_FIRST_VERSION : sketch_index(d);
+    return sketch_names_first_version(d) ? STATE_FIRST_VERSION : d->at ? d->at : d->commit->version;
 }
 
 /* ---- get ---- */
@@ -331,7 +330,7 @@ static json_t *model_page(struct sketch *d, const json_t *scan, uint32_t keys, u
     bool reverse = flag_of(scan, "reverse");
     bool folds = has(scan, "delimiter") && !strchr(string_of(scan, "prefix"), '/');
     uint32_t run = sketch_run(d, keys, reverse), rest = keys & ~run;
-    json_t *reply = json_pack("{s:[],s:I}", "items", "index", (json_int_t)sketch_page_index(d));
+    json_t *reply = json_pack("{s:[],s:I}", "items", "index", (json_int_t)sketch_index(d));
     uint64_t count = 0, bytes = 0;
     for (int i = 0; i < KEYS; i++) {
         int key = reverse ? KEYS - 1 - i : i;

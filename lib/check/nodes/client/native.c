@@ -273,13 +273,6 @@ static uint64_t highest_version(void)
     return highest;
 }
 
-/* In format 6, the page of an empty cluster names the first version instead of the present one. */
-static bool names_first_version(const json_t *page)
-{
-    return world.plan.format < STATE_FORMAT_7 && number_of(page, "index") == STATE_FIRST_VERSION &&
-           json_array_size(json_object_get(page, "items")) == 0;
-}
-
 static void end_http(const struct stream *s, struct call *call)
 {
     json_t *body = s->head_only && s->status >= 400
@@ -300,8 +293,7 @@ static void end_http(const struct stream *s, struct call *call)
     if (!body || !sound ||
         (has(s->headers, "etag") && !code &&
          native_header(s, "etag") != number_of(body, "version")) ||
-        (has(body, "index") && number_of(body, "index") != call->version &&
-         !names_first_version(body)) ||
+        (has(body, "index") && number_of(body, "index") != call->version) ||
         (strcmp(string_of(s->headers, "raftkv-node"), s->node->host->name) != 0 &&
          !(world.plan.etcd && strcmp(call->kind->name, "metrics") == 0)))
         violated(PROMISE_PROTOCOL, call->keys,
@@ -339,7 +331,6 @@ void native_end(struct client *c, struct call *call)
         violated(PROMISE_PROTOCOL, call->keys, "%s: the response is not one message",
                  call_shown(call));
     }
-    if ((call->kind->merges && truth_sharded()) ||
-        (call->protocol != API_BY_HTTP && names_first_version(call->reply)))
+    if (call->kind->merges && truth_sharded())
         call->version = 0;
 }
