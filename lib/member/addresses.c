@@ -68,7 +68,8 @@ static void take_answer(struct member *me, const struct discovery_question *q,
     struct hello h;
     struct discovery_hello heard;
     const struct discovery_hello *answer = nullptr;
-    if (addresses_read_answer(me, result, &h, &heard)) {
+    if (addresses_read_answer(me, result, &h, &heard) &&
+        !discovery_is_apart(&me->discovery, h.id, q->url, &heard.incarnation)) {
         if (heard.reach == DISCOVERY_COPY && !q->request) {
             copies_objected(me, &h);
             return;

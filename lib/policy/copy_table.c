@@ -126,15 +126,23 @@ void copy_table_count_own_move(struct copy_table *t, raft_id self)
     count(t, &own);
 }
 
+bool copy_table_is_disowned(const struct copy_table *t, const struct incarnation *other,
+                            raft_id self)
+{
+    const struct move own = own_move(t, self);
+    for (auto m = other->counted; m < other->counted + RAFT_MEMBERS_MAX; m++)
+        if (supersedes(m, &own))
+            return true;
+    return false;
+}
+
 void copy_table_learn_moves(struct copy_table *t, const struct incarnation *other, raft_id self,
                             const struct raft_configuration *c)
 {
-    const struct move own = own_move(t, self), *const end = other->counted + RAFT_MEMBERS_MAX;
-    /* A node that has this one elsewhere may belong to a cluster of copies. */
-    for (auto m = other->counted; m < end; m++)
-        if (supersedes(m, &own))
-            return;
-    for (auto m = other->counted; m < end; m++) {
+    const struct move own = own_move(t, self);
+    if (copy_table_is_disowned(t, other, self))
+        return;
+    for (auto m = other->counted; m < other->counted + RAFT_MEMBERS_MAX; m++) {
         if (m->id != 0 && raft_configuration_find(c, m->id))
             count(t, m);
         if (m->id == self && is_later(m, &own)) { /* this node has lost its file */

@@ -158,6 +158,13 @@ static bool is_excluded(const struct discovery *d, raft_id id, const char *url,
     return copy_table_excludes(d->options.copies, id, url, i, discovery_address(d, id)->url);
 }
 
+bool discovery_is_apart(const struct discovery *d, raft_id id, const char *url,
+                        const struct incarnation *i)
+{
+    return is_other_member(d, id) && strcmp(discovery_address(d, id)->url, url) != 0 &&
+           copy_table_is_disowned(d->options.copies, i, d->options.id);
+}
+
 static void note_copy(struct discovery *d, raft_id id, const char *url, const struct incarnation *i,
                       uint64_t now_us)
 {
@@ -323,6 +330,10 @@ bool discovery_claimed(struct discovery *d, raft_id by, const char *url,
 {
     if (!raft_configuration_find(latest(d), by) || (d->options.tls_only && !is_tls(url)))
         return false;
+    if (discovery_is_apart(d, by, url, claimant)) {
+        d->io.reply(d->io.self, request, DISCOVERY_REACH_LATER);
+        return true;
+    }
     if (is_excluded(d, by, url, claimant)) {
         /* The claim may be a late one of the member's former run. A true copy repeats it with a code, if it can. */
         if (claimant->code != 0 || claimant->run == 0)

@@ -236,6 +236,30 @@ start_older_copy_in_outage() { # [FLAG…]
 }
 
 # bats test_tags=full
+@test "a node from a cluster of copies neither passes for its member nor expels the originals" {
+    local i list=
+    start_cluster 3
+    for i in 1 2 3; do kill_node node$i; done
+    for i in 1 2 3; do
+        prepare_node copy$i
+        cp -aT "$(data_dir_of node$i)" "$(data_dir_of copy$i)"
+        list+=,node$i=$(url_of copy$i)
+    done
+    for i in 1 2 3; do start_node copy$i --node-id node$i --cluster "${list#,}"; done
+    wait_ready copy1 copy2 copy3
+    for i in 1 2 3; do kill_node copy$i; done
+    for i in 1 2; do restart_node node$i; done
+    wait_ready node1 node2
+    start_node copy3 --node-id node3 --cluster "node1=$(url_of node1),node2=$(url_of node2),node3=$(url_of copy3)"
+    wait_until "$E2E_WAIT_SECONDS" says copy3 leader
+    http PUT copy3 '/kv/stray?timeout=4s' --data-binary x
+    [ "$http_status" = 503 ]
+    [ "$(url_in_list node1 node3)" = "$(url_of node3)" ]
+    restart_node node3
+    wait_ready node1 node2 node3
+}
+
+# bats test_tags=full
 @test "a member moves twice although its log is truncated after the first move" {
     local name lead
     start_cluster 3 --enable-faults
