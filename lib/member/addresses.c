@@ -68,12 +68,16 @@ static void take_answer(struct member *me, const struct discovery_question *q,
     struct hello h;
     struct discovery_hello heard;
     const struct discovery_hello *answer = nullptr;
-    if (addresses_read_answer(me, result, &h, &heard) &&
-        !discovery_is_apart(&me->discovery, h.id, q->url, &heard.incarnation)) {
-        if (heard.reach == DISCOVERY_COPY && !q->request) {
-            copies_objected(me, &h);
-            return;
-        }
+    const bool has_answer = addresses_read_answer(me, result, &h, &heard);
+    const bool is_apart =
+        has_answer && discovery_is_apart(&me->discovery, h.id, q->url, &heard.incarnation);
+    /* A node without a leader has looked for its cluster there, so it accepts that verdict. */
+    if (has_answer && heard.reach == DISCOVERY_COPY && !q->request &&
+        !(is_apart && member_leader(me))) {
+        copies_objected(me, &h);
+        return;
+    }
+    if (has_answer && !is_apart) {
         answer = &heard;
         peer_urls_heard(me, &h, result);
         heal_replacements_told(me, http_result_header(result, REPLACEMENTS_HEADER));

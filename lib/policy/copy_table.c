@@ -126,6 +126,14 @@ void copy_table_count_own_move(struct copy_table *t, raft_id self)
     count(t, &own);
 }
 
+bool copy_table_lacks_move(const struct copy_table *t, const struct move *m)
+{
+    for (auto c = t->own.counted; c < t->own.counted + RAFT_MEMBERS_MAX; c++)
+        if (c->id == m->id && !is_later(m, c))
+            return c->place != m->place && !is_later(c, m);
+    return true;
+}
+
 bool copy_table_is_disowned(const struct copy_table *t, const struct incarnation *other,
                             raft_id self)
 {

@@ -83,6 +83,8 @@ void copy_table_keep_members(struct copy_table *t, const struct raft_configurati
 /* Lets the move of a member's owner count, so that its former directories are refused. Unless `url` is NULL, the owner must be there. */
 void copy_table_count_move(struct copy_table *t, raft_id id, const char *url);
 void copy_table_count_own_move(struct copy_table *t, raft_id self);
+/* Returns whether the table has neither this move nor a later one of its member. */
+bool copy_table_lacks_move(const struct copy_table *t, const struct move *m);
 /* Returns whether another node counts a move that has taken this node's member elsewhere. */
 bool copy_table_is_disowned(const struct copy_table *t, const struct incarnation *other,
                             raft_id self);

@@ -161,8 +161,16 @@ static bool is_excluded(const struct discovery *d, raft_id id, const char *url,
 bool discovery_is_apart(const struct discovery *d, raft_id id, const char *url,
                         const struct incarnation *i)
 {
-    return is_other_member(d, id) && strcmp(discovery_address(d, id)->url, url) != 0 &&
-           copy_table_is_disowned(d->options.copies, i, d->options.id);
+    if (!is_other_member(d, id) || strcmp(discovery_address(d, id)->url, url) == 0)
+        return false;
+    /* A leader knows all moves that have mattered in its cluster, and has told its followers. */
+    const bool is_led = raft_leader(replica_raft(d->replica)) != 0;
+    for (auto m = i->counted; is_led && m < i->counted + RAFT_MEMBERS_MAX; m++)
+        if (m->id != id && is_other_member(d, m->id) &&
+            m->place != copy_place(discovery_address(d, m->id)->url) &&
+            copy_table_lacks_move(d->options.copies, m))
+            return true;
+    return copy_table_is_disowned(d->options.copies, i, d->options.id);
 }
 
 static void note_copy(struct discovery *d, raft_id id, const char *url, const struct incarnation *i,

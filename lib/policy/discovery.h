@@ -181,8 +181,8 @@ void discovery_answered(struct discovery *d, const struct discovery_question *q,
  * the request, now or later, and false if the claim is ignored and the owner has to answer. */
 bool discovery_claimed(struct discovery *d, raft_id by, const char *url,
                        const struct incarnation *claimant, void *request, uint64_t now_us);
-/* Returns whether the node at `url` is at a new address, and has this node's member at one too. Either of the two may belong to a
- * cluster of copies, so neither follows the other nor objects to it. Its answers must be treated as none. */
+/* Returns whether the node at `url` is at a new address, and counts moves that contradict this node's cluster. Either of the two
+ * may belong to a cluster of copies, so its answers must be treated as none. */
 bool discovery_is_apart(const struct discovery *d, raft_id id, const char *url,
                         const struct incarnation *i);
 /* Returns whether a request with that incarnation_token() may go to Raft. If not, the member is asked. */

@@ -260,6 +260,24 @@ start_older_copy_in_outage() { # [FLAG…]
 }
 
 # bats test_tags=full
+@test "former directories that list the new addresses of a whole cluster are refused" {
+    local i list=
+    start_cluster 3
+    for i in 1 2 3; do kill_node node$i; done
+    for i in 1 2 3; do
+        prepare_node moved$i
+        cp -aT "$(data_dir_of node$i)" "$(data_dir_of moved$i)"
+        list+=,node$i=$(url_of moved$i)
+    done
+    for i in 1 2 3; do start_node moved$i --node-id node$i --cluster "${list#,}"; done
+    wait_ready moved1 moved2 moved3
+    for i in 1 2; do start_node node$i --cluster "node$i=$(url_of node$i),node3=$(url_of moved3)"; done
+    refuses node1
+    refuses node2
+    wait_ready moved1 moved2 moved3
+}
+
+# bats test_tags=full
 @test "a member moves twice although its log is truncated after the first move" {
     local name lead
     start_cluster 3 --enable-faults
