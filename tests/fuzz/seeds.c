@@ -526,6 +526,8 @@ static void file_seeds(void)
     seeds_begin("fuzz_tls_inputs");
     seed('\0', "\0\0\0\0\0\1\0\1\0\0\0\0\1x\0\0\14\0\1\xc0\14\0\14\0\1\0\0\0\1\0\2\xc0\14", 33);
     seed_text('\1', "-----BEGIN X509 CRL-----\nMAA=\n-----END X509 CRL-----\n");
+    seed_text('\2', "\1\7\"u\"@a.b\\u@a.b");
+    seed_text('\2', "\2\15x://u@a.b:1/c.b");
     seeds_begin("fuzz_text_file");
     seed('a', "\r\nb\r", 4);
     seed('\xef', "\xbb\xbf{}\r\n", 6);

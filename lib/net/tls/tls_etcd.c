@@ -3,13 +3,12 @@
  *
  * X509_verify_cert cannot be configured to follow them, because it chooses one issuer by key
  * identifiers and never tries another. This file therefore searches for the path, and decides which
- * checks apply to it. OpenSSL still decodes everything, and judges signatures, dates, the constraints
- * on names, and policies.
+ * checks apply to it. OpenSSL still decodes everything, and judges signatures, dates and
+ * policies.
  */
 #include <arpa/inet.h>
 #include <openssl/core_names.h>
 #include <openssl/x509v3.h>
-#include <stdio.h>
 #include <string.h>
 #include <strings.h>
 #include <time.h>
@@ -23,7 +22,6 @@ enum {
     SECURITY_BITS_MIN = 112, /* as at TLS_SECURITY_LEVEL */
     RSA_BITS_MAX = 8192,     /* of a key that a peer sends */
     RSA_EXPONENT_BITS_MAX = 31,
-    DOMAIN_BYTES = 256,
 };
 
 /* ---- extensions ---- */
@@ -33,17 +31,10 @@ static void *decoded(const X509 *c, int nid)
     return X509_get_ext_d2i(c, nid, nullptr, nullptr);
 }
 
-/* Go ignores the other kinds of names, such as those of directories. */
-static bool is_known_name(const GENERAL_NAME *name)
-{
-    return name->type == GEN_DNS || name->type == GEN_IPADD || name->type == GEN_EMAIL ||
-           name->type == GEN_URI;
-}
-
 static bool any_name_known(const GENERAL_NAMES *names)
 {
     for (int i = 0; i < sk_GENERAL_NAME_num(names); i++)
-        if (is_known_name(sk_GENERAL_NAME_value(names, i)))
+        if (tls_etcd_knows_name(sk_GENERAL_NAME_value(names, i)))
             return true;
     return false;
 }
@@ -51,7 +42,7 @@ static bool any_name_known(const GENERAL_NAMES *names)
 static bool all_subtrees_known(const STACK_OF(GENERAL_SUBTREE) * subtrees)
 {
     for (int i = 0; i < sk_GENERAL_SUBTREE_num(subtrees); i++)
-        if (!is_known_name(sk_GENERAL_SUBTREE_value(subtrees, i)->base))
+        if (!tls_etcd_knows_name(sk_GENERAL_SUBTREE_value(subtrees, i)->base))
             return false;
     return true;
 }
@@ -85,8 +76,13 @@ static int judge_extension(X509_EXTENSION *extension)
         void *value = X509V3_EXT_d2i(extension);
         if (!value)
             return X509_V_ERR_INVALID_EXTENSION;
+        const bool is_sound = nid == NID_name_constraints
+                                  ? tls_etcd_parses_constraints(value)
+                                  : nid != NID_subject_alt_name || tls_etcd_parses_names(value);
         refused = refused && !may_be_critical(nid, value);
         ASN1_item_free(value, ASN1_ITEM_ptr(X509V3_EXT_get(extension)->it));
+        if (!is_sound)
+            return X509_V_ERR_INVALID_EXTENSION;
     }
     return refused ? X509_V_ERR_UNHANDLED_CRITICAL_EXTENSION : X509_V_OK;
 }
@@ -213,132 +209,6 @@ static int judge_authority(const X509 *c, int below, bool trusted)
     return result;
 }
 
-/* To Go, the domain of a mailbox or a URI includes its subdomains. OpenSSL needs a second subtree for
- * those, with a leading dot. */
-static bool add_subdomains(STACK_OF(GENERAL_SUBTREE) * subtrees, const GENERAL_NAME *base)
-{
-    char domain[DOMAIN_BYTES];
-    if (base->type != GEN_EMAIL && base->type != GEN_URI)
-        return true;
-    const int len = snprintf(domain, sizeof(domain), ".%.*s", ASN1_STRING_length(base->d.ia5),
-                             (const char *)ASN1_STRING_get0_data(base->d.ia5));
-    if (len >= DOMAIN_BYTES || domain[1] == '.' || strchr(domain, '@'))
-        return true;
-    GENERAL_SUBTREE *added = GENERAL_SUBTREE_new();
-    if (added && a2i_GENERAL_NAME(added->base, nullptr, nullptr, base->type, domain, 1) &&
-        sk_GENERAL_SUBTREE_push(subtrees, added) > 0)
-        return true;
-    GENERAL_SUBTREE_free(added);
-    return false;
-}
-
-static bool adapt_subtrees(STACK_OF(GENERAL_SUBTREE) * subtrees)
-{
-    for (int i = sk_GENERAL_SUBTREE_num(subtrees) - 1; i >= 0; i--) {
-        const GENERAL_NAME *base = sk_GENERAL_SUBTREE_value(subtrees, i)->base;
-        if (!is_known_name(base))
-            GENERAL_SUBTREE_free(sk_GENERAL_SUBTREE_delete(subtrees, i));
-        else if (!add_subdomains(subtrees, base))
-            return false;
-    }
-    return true;
-}
-
-/* Go compares no domain that has an empty label, which includes one after a final dot. */
-static bool has_labels(const char *domain, size_t len)
-{
-    return len == 0 ||
-           (domain[0] != '.' && domain[len - 1] != '.' && !memmem(domain, len, "..", 2));
-}
-
-/* Reduces a URI to its host, because OpenSSL takes a user for a part of that, and a colon in the path for a port. A URI
- * without a domain gets a form that fails every constraint on URIs. */
-static bool reduce_uri(ASN1_IA5STRING *uri)
-{
-    char text[DOMAIN_BYTES + sizeof("x://")] = "x:", host[DOMAIN_BYTES] = "";
-    struct in_addr address;
-    const char *at = (const char *)ASN1_STRING_get0_data(uri);
-    at += strcspn(at, ":/?#");
-    at += *at == ':';
-    if (strncmp(at, "//", 2) == 0) { /* RFC 3986 §3.2 */
-        const char *authority = at + 2, *user = memrchr(authority, '@', strcspn(authority, "/?#"));
-        const char *start = user ? user + 1 : authority;
-        const size_t len = strcspn(start, ":/?#");
-        if (len < sizeof(host) && has_labels(start, len))
-            memcpy(host, start, len);
-    }
-    if (host[0] && !strpbrk(host, "[% ") && inet_pton(AF_INET, host, &address) != 1)
-        snprintf(text, sizeof(text), "x://%s", host);
-    return ASN1_STRING_set(uri, text, -1) == 1;
-}
-
-static bool is_printable(const ASN1_STRING *name)
-{
-    const unsigned char *bytes = ASN1_STRING_get0_data(name);
-    for (int i = 0; i < ASN1_STRING_length(name); i++)
-        if (bytes[i] <= ' ' || bytes[i] > '~')
-            return false;
-    return true;
-}
-
-/* Returns false for a name that Go cannot compare with a constraint. */
-static bool adapt_name(GENERAL_NAME *name)
-{
-    if (name->type == GEN_URI)
-        return reduce_uri(name->d.ia5);
-    if (name->type != GEN_DNS && name->type != GEN_EMAIL)
-        return true;
-    const char *text = (const char *)ASN1_STRING_get0_data(name->d.ia5);
-    const char *domain =
-        name->type == GEN_EMAIL && strchr(text, '@') ? strrchr(text, '@') + 1 : text;
-    return (name->type == GEN_EMAIL || is_printable(name->d.ia5)) &&
-           has_labels(domain, strlen(domain));
-}
-
-static bool adapt_names(X509 *c)
-{
-    GENERAL_NAMES *names = decoded(c, NID_subject_alt_name);
-    bool adapted = true;
-    for (int i = 0; adapted && i < sk_GENERAL_NAME_num(names); i++)
-        adapted = adapt_name(sk_GENERAL_NAME_value(names, i));
-    adapted = adapted && (!names || X509_add1_ext_i2d(c, NID_subject_alt_name, names, 0,
-                                                      X509V3_ADD_REPLACE) == 1);
-    GENERAL_NAMES_free(names);
-    return adapted;
-}
-
-/* Go constrains only the alternative names, so OpenSSL gets a copy without a subject. It finds those
- * names only after X509_check_purpose has decoded them. */
-static int judge_names(const X509 *c, NAME_CONSTRAINTS *constraints)
-{
-    X509 *copy = X509_dup(c);
-    X509_NAME *none = X509_NAME_new();
-    int result = X509_V_ERR_INVALID_EXTENSION;
-    if (copy && !adapt_names(copy))
-        result = X509_V_ERR_UNSUPPORTED_NAME_SYNTAX;
-    else if (copy && none && X509_set_subject_name(copy, none) == 1 &&
-             X509_check_purpose(copy, -1, 0) == 1)
-        result = NAME_CONSTRAINTS_check(copy, constraints);
-    X509_NAME_free(none);
-    X509_free(copy);
-    return result;
-}
-
-static int judge_name_constraints(const STACK_OF(X509) * path, int at)
-{
-    NAME_CONSTRAINTS *constraints = decoded(sk_X509_value(path, at), NID_name_constraints);
-    if (!constraints)
-        return X509_V_OK;
-    int result = adapt_subtrees(constraints->permittedSubtrees) &&
-                         adapt_subtrees(constraints->excludedSubtrees)
-                     ? X509_V_OK
-                     : X509_V_ERR_OUT_OF_MEM;
-    for (int i = 0; result == X509_V_OK && i < at; i++)
-        result = judge_names(sk_X509_value(path, i), constraints);
-    NAME_CONSTRAINTS_free(constraints);
-    return result;
-}
-
 /* ---- a path ---- */
 
 struct search {
@@ -359,7 +229,7 @@ static int judge_at(const struct search *s, int at)
     result = result || trusted ? result : judge_signature_algorithm(c);
     result = result || (flags & X509_V_FLAG_NO_CHECK_TIME) ? result : judge_dates(c);
     result = result || at == 0 ? result : judge_authority(c, at - 1, trusted);
-    result = result || at == 0 ? result : judge_name_constraints(s->path, at);
+    result = result || at == 0 ? result : tls_etcd_judge_constraints(s->path, at);
     return result || tls_etcd_permits(c, s->purpose) ? result : X509_V_ERR_INVALID_PURPOSE;
 }
 
