@@ -33,7 +33,8 @@ struct connection {
     struct h2_client *h2; /* NULL in HTTP/1.1 */
     char origin[LIMIT_URL_BYTES + 1], address[WIRE_ADDRESS_BYTES];
     uint64_t used_us;
-    bool is_spent; /* it must carry no further request */
+    bool is_spent;       /* it must carry no further request */
+    bool is_provisional; /* the resolver was late, and may yet withdraw the address */
 };
 
 enum progress { GOES_ON, COMPLETE, BROKEN, OVER_LIMIT, SILENT, TOO_LATE };
@@ -326,7 +327,8 @@ static bool is_usable(struct wire *w, struct connection *c)
 {
     size_t len;
     if (c->is_spent || clock_now_us() - c->used_us > IDLE_US ||
-        dial_passes_over(w->request->name, c->address))
+        dial_passes_over(w->request->name, c->address) ||
+        (c->is_provisional && !dial_has_address(w->dial.host, c->address)))
         return false;
     enum socket_result result;
     while ((result = client_socket_receive(&c->socket, w->input, sizeof(w->input), &len)) ==
@@ -374,6 +376,7 @@ static bool open_connection(struct wire *w)
         return false;
     snprintf(c->origin, sizeof(c->origin), "%.*s", (int)origin.len, (const char *)origin.data);
     memcpy(c->address, w->dial.address, sizeof(c->address));
+    c->is_provisional = w->dial.is_late;
     if (w->request->grpc)
         c->h2 = h2_client_new(&(struct h2_receiver){w, take_header, take_body});
     return true;
@@ -384,7 +387,7 @@ unsigned wire_name_nodes(const struct wire_name *name)
     return MAX(MAX(name->ipv4, name->ipv6), 1);
 }
 
-/* A connection to an address that the name has lost is kept for as long as it serves. */
+/* A connection to an address that the name has lost is kept for as long as it serves, unless it is provisional. */
 void wire_pass_over(struct wire *w, struct wire_name *name)
 {
     const char *address = w->dial.address;

@@ -135,14 +135,14 @@ static bool await_lookup(const struct dial *d, uint64_t patience_us)
 bool dial_look_up(struct dial *d)
 {
     struct wire_name *name = d->request->name;
-    bool is_late = false;
+    d->is_late = false;
     if (uses_resolver(d)) {
         names_copy(name_of(d->host), name->known, sizeof(name->known));
         const uint64_t left_us = d->deadline_us - MIN(d->deadline_us, clock_now_us());
         /* The former address of a name may still serve, for another cluster, so an old answer is only the last resort. */
         if (names_look_up(name_of(d->host), name->known[0] ? REFRESH_US : 0))
-            is_late = await_lookup(d, name->known[0] ? MIN(LOOKUP_PATIENCE_US, left_us / 2)
-                                                     : d->deadline_us);
+            d->is_late = await_lookup(d, name->known[0] ? MIN(LOOKUP_PATIENCE_US, left_us / 2)
+                                                        : d->deadline_us);
         names_copy(name_of(d->host), name->known, sizeof(name->known));
     } else if (!name->is_pinned) {
         snprintf(name->known, sizeof(name->known), "%s", fixed_addresses(d->host));
@@ -158,7 +158,7 @@ bool dial_look_up(struct dial *d)
     d->unresolved = !name->known[0];
     if (d->unresolved)
         snprintf(d->detail, sizeof(d->detail), "Could not resolve host: %.160s%s", d->host,
-                 is_late ? " (the resolver has not answered in time)" : "");
+                 d->is_late ? " (the resolver has not answered in time)" : "");
     return !d->unresolved;
 }
 

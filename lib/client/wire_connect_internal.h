@@ -2,7 +2,7 @@
  * Opens a connection for a request: its addresses, TCP and TLS.
  *
  * Addresses come from the process's cache (net/names.h), so only the first connection to a name waits for the resolver.
- * A later one uses the last answer and refreshes it in the background. It turns to a new answer if that arrives while it
+ * A later one waits briefly for a new answer, and otherwise uses the last. It turns to a new answer if that arrives while it
  * is still connecting, or soon after it has failed.
  */
 #ifndef RAFTKV_CLIENT_WIRE_CONNECT_INTERNAL_H
@@ -20,6 +20,7 @@ struct dial {
     char host[LIMIT_URL_BYTES + 1];
     char address[WIRE_ADDRESS_BYTES]; /* the one that has accepted the connection, or "" */
     bool unresolved;
+    bool is_late;    /* the addresses were chosen while a lookup was still running */
     bool tls_failed; /* as in struct exchange */
     char detail[TLS_DETAIL_BYTES];
 };

@@ -163,3 +163,29 @@ peer_gets() { # STATUS CERTIFICATE
     eventually warns m1
     peer_gets 200 known
 }
+
+# bats test_tags=full
+@test "a client that connected while the resolver was late leaves the former address once it answers" {
+    local answer
+    start_node old --allowed-hosts db.test
+    prepare_node new
+    cp "$(node_dir old port)" "$(node_dir new port)"
+    start_node new --host 127.0.0.2 --allowed-hosts db.test
+    wait_ready old
+    stores old
+    eventually curl -sf -o /dev/null "http://127.0.0.2:$(port_of new)/readyz"
+    sed "s|$RAFTKV_BIN/raftkv-ctl|$RAFTKV_TEST_CLIENTS/client-calls|" raftkv-ctl >client-calls
+    chmod +x client-calls
+    coproc CALLS { ./client-calls http "http://db.test:$(port_of old)" 3>&-; }
+    gets() { echo 'get k' >&"${CALLS[1]}" && read -r answer <&"${CALLS[0]}" && [[ $answer == $1* ]]; }
+    gets 'ok old'
+    kill -STOP "$(<scripted.pids)"
+    dns_says 127.0.0.2
+    kill_node old
+    gets unreachable
+    restart_node old
+    wait_ready old
+    gets 'ok old'
+    kill -CONT "$(<scripted.pids)"
+    eventually gets wrong_cluster
+}
