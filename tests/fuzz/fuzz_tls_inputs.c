@@ -1,7 +1,7 @@
 /* Answers of name servers, revocation lists, and names with their constraints: any bytes are refused or understood. */
 #include "lib/net/resolver.h"
+#include "lib/net/tls/tls_etcd_names.h"
 #include "lib/net/tls/tls_inputs.h"
-#include "lib/net/tls/tls_internal.h"
 #include "tests/fuzz/fuzz.h"
 
 static void read_pointers(struct slice message)

@@ -13,6 +13,7 @@
 #include <strings.h>
 #include <time.h>
 
+#include "lib/net/tls/tls_etcd_names.h"
 #include "lib/net/tls/tls_internal.h"
 #include "lib/net/url.h"
 

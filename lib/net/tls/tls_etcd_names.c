@@ -4,14 +4,15 @@
  * NAME_CONSTRAINTS_check differs in most details: it ignores malformed constraints, compares mailboxes without
  * unquoting them, takes a URI's user for a part of its host, and also constrains the subject.
  */
+#include "lib/net/tls/tls_etcd_names.h"
+
 #include <arpa/inet.h>
 #include <ctype.h>
-#include <openssl/x509v3.h>
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
 
-#include "lib/net/tls/tls_internal.h"
+#include "lib/base/buf.h"
 
 enum { COMPARISONS_MAX = 250000 }; /* for one authority, as in Go */
 

@@ -6,7 +6,6 @@
  *   tls_self_test.c  trying out a set before it is used
  *   tls_peer.c       judging certificates
  *   tls_etcd.c       etcd's rules for chains and hosts
- *   tls_etcd_names.c its rules for alternative names and their constraints
  *   tls_flaw.c       the causes of refusals
  *   tls_foresee.c    judging certificates without a connection
  *   tls_origin.c     the addresses from which a certificate may be used
@@ -17,7 +16,6 @@
 #define RAFTKV_NET_TLS_INTERNAL_H
 
 #include <openssl/ssl.h>
-#include <openssl/x509v3.h>
 #include <pthread.h>
 #include <stdatomic.h>
 
@@ -129,14 +127,6 @@ bool tls_etcd_verify(X509_STORE_CTX *context, int purpose);
 int tls_etcd_judge_extensions(const X509 *c, const ASN1_OBJECT **faulty);
 bool tls_etcd_permits(const X509 *c, int purpose);
 bool tls_etcd_has_host(X509 *c, const char *host);
-
-/* ---- tls_etcd_names.c ---- */
-bool tls_etcd_knows_name(
-    const GENERAL_NAME *name); /* etcd ignores other kinds, such as directories */
-bool tls_etcd_parses_names(const GENERAL_NAMES *names);
-bool tls_etcd_parses_constraints(const NAME_CONSTRAINTS *c);
-/* Returns an X509_V_* code for the names below the issuer at `at`. The extensions up to that one must have been judged. */
-int tls_etcd_judge_constraints(const STACK_OF(X509) * path, int at);
 
 /* ---- tls_origin.c ---- */
 enum tls_place { TLS_PLACE_ALLOWED, TLS_PLACE_REFUSED, TLS_PLACE_BY_NAME };
