@@ -71,8 +71,8 @@ static void add_item(struct buf *answer, struct slice item)
 
 /* ---- messages ---- */
 
-/* Returns the number of answers of this type. Their names or addresses are added to `items`. */
-static unsigned read_records(struct slice message, int wanted, struct buf *items)
+/* Returns the number of answers of this type. If `names` is not NULL, the data of each is a name, which is added to it. */
+static unsigned read_records(struct slice message, int wanted, struct buf *names)
 {
     if (message.len < NS_HFIXEDSZ)
         return 0;
@@ -93,12 +93,8 @@ static unsigned read_records(struct slice message, int wanted, struct buf *items
         if (end - at < data_bytes)
             break;
         count += type == wanted;
-        if (type == wanted &&
-            (type == ns_t_ptr
-                 ? dn_expand(start, end, at, name, sizeof(name)) == data_bytes
-                 : data_bytes == (type == ns_t_a ? NS_INADDRSZ : NS_IN6ADDRSZ) &&
-                       inet_ntop(type == ns_t_a ? AF_INET : AF_INET6, at, name, sizeof(name))))
-            add_item(items, slice_str(name));
+        if (type == wanted && names && dn_expand(start, end, at, name, sizeof(name)) == data_bytes)
+            add_item(names, slice_str(name));
         at += data_bytes;
     }
     return count;
@@ -143,7 +139,7 @@ struct survey {
 };
 
 /* res_search reports the outcome for the bare name even if a search domain has failed, so each is asked separately. */
-static struct survey ask_domains(res_state state, const char *host, int type, struct buf *addresses)
+static struct survey ask_domains(res_state state, const char *host, int type)
 {
     uint8_t message[MESSAGE_BYTES];
     struct survey s = {};
@@ -154,7 +150,7 @@ static struct survey ask_domains(res_state state, const char *host, int type, st
             res_nquerydomain(state, host, suffix, ns_c_in, type, message, sizeof(message));
         s.failed |= !is_response(len);
         s.found = len > 0 && read_records(slice_of(message, MIN((size_t)len, sizeof(message))),
-                                          type, addresses) > 0;
+                                          type, nullptr) > 0;
         if (!suffix)
             break;
     }
@@ -170,66 +166,75 @@ static void put_server_first(res_state state, int server)
     state->_u._ext.nsaddrs[server] = first;
 }
 
-enum { ANY_SERVER = -1 };
-
-/* Asks one of the configured servers, or each in turn until one responds. One that does not exist finds nothing. */
-static struct survey ask_server(int server, const char *host, int type, struct buf *addresses)
+/* Asks one of the configured servers, once. One that does not exist finds nothing. */
+static struct survey ask_server(int server, const char *host, int type)
 {
     struct __res_state state = {};
+    struct survey s = {};
     if (res_ninit(&state) != 0)
         return (struct survey){.failed = true};
     const int servers = state.nscount;
-    if (server != ANY_SERVER && server < servers) {
+    if (server < servers) {
         put_server_first(&state, server);
-        state.nscount = 1;
+        state.nscount = state.retry = 1;
+        s = ask_domains(&state, host, type);
     }
-    const struct survey s =
-        server < servers ? ask_domains(&state, host, type, addresses) : (struct survey){};
     state.nscount = servers;
     res_nclose(&state);
     return s;
 }
 
 /* A fallback server may not know the cluster's zone, so each server must deny the name. */
-static bool all_servers_deny(const char *host, int type, struct buf *addresses)
+static bool all_servers_deny(const char *host, int type)
 {
     struct survey s = {};
     for (int server = 0; server < MAXNS && !s.failed && !s.found; server++)
-        s = ask_server(server, host, type, addresses);
+        s = ask_server(server, host, type);
     return !s.failed && !s.found;
 }
 
-/* A fallback server may have other addresses for the name, and so has a wildcard in a later search domain. */
-static bool may_be_fallback(const char *host, int type, struct buf *addresses)
+/* A fallback server may have other addresses for the name, and so has a wildcard in a later search domain. If no server
+ * has any, the answer is from another source, such as the file of hosts. */
+static bool may_be_fallback(const char *host, int type)
 {
-    const struct survey first = ask_server(0, host, type, addresses);
-    return first.failed && (first.found || ask_server(ANY_SERVER, host, type, addresses).found);
+    struct survey s = ask_server(0, host, type);
+    const bool failed = s.failed;
+    for (int server = 1; failed && server < MAXNS && !s.found; server++)
+        s = ask_server(server, host, type);
+    return failed && s.found;
 }
 
-/* Returns false if addresses of this type have vanished while DNS fails. Those are added after the new ones, and so are
- * those that a direct query still finds. */
-static bool confirm_type(const char *host, int type, const char *last, struct buf *answer)
+/* Returns false, and adds the former addresses of this type to `kept`, if some have vanished while DNS fails. */
+static bool confirm_type(const char *host, int type, const char *last, const char *found,
+                         struct buf *kept)
 {
-    const char *found = answer->len > 0 ? (const char *)answer->data : "";
-    struct buf lost, direct;
-    buf_init(&lost, MESSAGE_BYTES);
-    buf_init(&direct, MESSAGE_BYTES);
+    bool has_lost = false;
+    for (const char *rest = last; *rest;) {
+        const struct slice address = resolver_next_item(&rest);
+        has_lost |= is_of_type(address, type) && !has_item(found, address);
+    }
+    if (!has_lost ||
+        (has_type(found, type) ? !may_be_fallback(host, type) : all_servers_deny(host, type)))
+        return true;
     while (*last) {
         const struct slice address = resolver_next_item(&last);
-        if (is_of_type(address, type) && !has_item(found, address))
-            add_item(&lost, address);
+        if (is_of_type(address, type))
+            add_item(kept, address);
     }
-    const bool confirmed =
-        lost.len == 0 || (has_type(found, type) ? !may_be_fallback(host, type, &direct)
-                                                : all_servers_deny(host, type, &direct));
-    for (const char *rest = lost.len > 0 ? (const char *)lost.data : ""; *rest;) {
-        const struct slice address = resolver_next_item(&rest);
-        if (!confirmed || (direct.len > 0 && has_item((const char *)direct.data, address)))
+    return false;
+}
+
+/* Puts the former addresses that are in doubt before the new ones, at which a stranger may accept connections. */
+static bool confirm(const char *host, const char *last, const char *found, struct buf *answer)
+{
+    const bool has_ipv4 = confirm_type(host, ns_t_a, last, found, answer);
+    const bool has_ipv6 = confirm_type(host, ns_t_aaaa, last, found, answer);
+    while (*found) {
+        const struct slice address = resolver_next_item(&found);
+        if (answer->len == 0 || !has_item((const char *)answer->data, address))
             add_item(answer, address);
     }
-    buf_release(&lost);
-    buf_release(&direct);
-    return confirmed;
+    return has_ipv4 && has_ipv6;
 }
 
 static bool find_addresses(const char *host, int family, const char *last, struct buf *answer)
@@ -239,18 +244,21 @@ static bool find_addresses(const char *host, int family, const char *last, struc
     const int code = getaddrinfo(host, nullptr, &hints, &found);
     if (code != 0 && code != EAI_NONAME && code != EAI_NODATA && code != EAI_ADDRFAMILY)
         return false;
+    struct buf list;
+    buf_init(&list, MESSAGE_BYTES);
     for (const struct addrinfo *a = found; a; a = a->ai_next) {
         char text[INET6_ADDRSTRLEN];
         const void *bytes = a->ai_family == AF_INET6
                                 ? (const void *)&((struct sockaddr_in6 *)a->ai_addr)->sin6_addr
                                 : (const void *)&((struct sockaddr_in *)a->ai_addr)->sin_addr;
         if (inet_ntop(a->ai_family, bytes, text, sizeof(text)))
-            add_item(answer, slice_str(text));
+            add_item(&list, slice_str(text));
     }
     if (found)
         freeaddrinfo(found);
-    const bool has_ipv4 = confirm_type(host, ns_t_a, last, answer);
-    return confirm_type(host, ns_t_aaaa, last, answer) && has_ipv4;
+    const bool definite = confirm(host, last, list.len > 0 ? (const char *)list.data : "", answer);
+    buf_release(&list);
+    return definite;
 }
 
 /* ---- the names of an address ---- */

@@ -52,6 +52,16 @@ start_named_nodes() {
     wait_ready
 }
 
+start_fallback() { # ANSWER
+    local address
+    address=$(sed -n 's/^nameserver 127.53/127.54/p' resolv.conf)
+    echo "nameserver $address" >>resolv.conf
+    echo "$1" >fallback
+    python3 "$BATS_TEST_DIRNAME/name_server.py" "$address" fallback >fallback.log 3>&- 4>&- &
+    echo $! >>scripted.pids
+    eventually test -s fallback.log
+}
+
 has_copy() { [ "$(ask standby '/kv/k?consistency=stale' | field .value)" = "$1" ]; }
 stores() { curl -sf -o /dev/null --max-time 2 -X PUT -d "$1" "$(url_of "$1")/kv/k"; }
 
@@ -139,13 +149,7 @@ peer_gets() { # STATUS CERTIFICATE
 
 # bats test_tags=full
 @test "and while only a fallback server answers, which does not know the name or has another address" {
-    local fallback
-    fallback=$(sed -n 's/^nameserver 127.53/127.54/p' resolv.conf)
-    echo "nameserver $fallback" >>resolv.conf
-    echo "$NXDOMAIN" >denial
-    python3 "$BATS_TEST_DIRNAME/name_server.py" "$fallback" denial >fallback.log 3>&- 4>&- &
-    echo $! >>scripted.pids
-    eventually test -s fallback.log
+    start_fallback "$NXDOMAIN"
     authority ca
     issue own ca "$server,clientAuth" "$here"
     issue known ca "$server,clientAuth" subjectAltName=DNS:m2.test
@@ -158,7 +162,7 @@ peer_gets() { # STATUS CERTIFICATE
     peer_gets 200 known
     dns_says 127.0.0.1
     eventually is_content m1
-    echo 127.0.0.9 >denial.new && mv denial.new denial
+    echo 127.0.0.9 >fallback.new && mv fallback.new fallback
     dns_says "$SERVFAIL"
     eventually warns m1
     peer_gets 200 known
@@ -188,4 +192,19 @@ peer_gets() { # STATUS CERTIFICATE
     gets 'ok old'
     kill -CONT "$(<scripted.pids)"
     eventually gets wrong_cluster
+}
+
+# bats test_tags=full
+@test "members elect a leader although a fallback server gives the address of a web server" {
+    local name
+    start_fallback 127.0.0.9
+    start_named_nodes
+    for name in node{1,2,3}; do
+        python3 -m http.server -b 127.0.0.9 "$(port_of "$name")" &>/dev/null 3>&- 4>&- &
+        echo $! >>scripted.pids
+    done
+    dns_says "$SERVFAIL"
+    for name in node{1,2,3}; do eventually warns "$name"; done
+    kill_node "$(wait_leader)"
+    eventually stores "$(running_nodes | head -n 1)"
 }
