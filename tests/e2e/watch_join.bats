@@ -53,7 +53,10 @@ serves_new_watches() {
     http GET b1 '/watch?from=0'
     assert_equal "$(field .error.code <<<"$http_body")" upgrade_pending
     [[ $http_body == *'raftkv-ctl upgrade'* ]]
-    at b put pear 1
+    # The version of a read also serves for the first write of a session.
+    http GET b1 /kv/pear
+    http PUT b1 /kv/pear -d 1 -H 'RaftKV-Client: c' -H 'RaftKV-Seq: 1' -H "RaftKV-Since: $(http_header RaftKV-Index)"
+    assert_equal "$http_status" 200
     serves_new_watches
 }
 
